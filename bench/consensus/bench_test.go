@@ -30,11 +30,12 @@ func TestEverySystemAppliesAllCommandsOnAllNodes(t *testing.T) {
 	for _, s := range systems {
 		t.Run(s.name, func(t *testing.T) {
 			out, err := measure(t.Context(), spec{
-				System:    s.name,
-				Proposers: 8,
-				Warmup:    20 * time.Millisecond,
-				Window:    200 * time.Millisecond,
-				Dir:       t.TempDir(),
+				System:       s.name,
+				Proposers:    8,
+				Warmup:       20 * time.Millisecond,
+				Window:       100 * time.Millisecond,
+				MinProposals: 1,
+				Dir:          t.TempDir(),
 			})
 			if err != nil {
 				t.Fatal(err)

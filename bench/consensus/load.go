@@ -22,6 +22,9 @@ type spec struct {
 	Window    time.Duration
 	Dir       string
 	Profile   profile
+	// MinProposals makes each proposer continue after the window until it has this many samples.
+	// Tests set it, so that they do not depend on the speed of the machine. It inflates the rate.
+	MinProposals int
 }
 
 // result holds the statistics of one measurement.
@@ -119,6 +122,7 @@ type load struct {
 	cluster                cluster
 	start                  time.Time
 	windowStart, windowEnd time.Duration // measurement window, relative to start
+	minProposals           int           // see spec.MinProposals
 	proposers              []proposer
 }
 
@@ -132,10 +136,11 @@ type proposer struct {
 
 func newLoad(c cluster, s spec) *load {
 	l := &load{
-		cluster:     c,
-		windowStart: s.Warmup,
-		windowEnd:   s.Warmup + s.Window,
-		proposers:   make([]proposer, s.Proposers),
+		cluster:      c,
+		minProposals: s.MinProposals,
+		windowStart:  s.Warmup,
+		windowEnd:    s.Warmup + s.Window,
+		proposers:    make([]proposer, s.Proposers),
 	}
 	for i := range l.proposers {
 		l.proposers[i].id = i
@@ -181,7 +186,7 @@ func (l *load) propose(ctx context.Context, p *proposer) error {
 		}
 		p.sent++
 		end := time.Since(l.start)
-		if end >= l.windowEnd {
+		if end >= l.windowEnd && len(p.latencies) >= l.minProposals {
 			return nil
 		}
 		if end >= l.windowStart {

@@ -4,41 +4,38 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"os"
+	"os/exec"
 	"path/filepath"
-	"strconv"
-	"syscall"
+	"slices"
 	"time"
 
 	"github.com/lockd/lockd/bench/internal/rig"
+	"github.com/lockd/lockd/bench/internal/service"
 	"github.com/lockd/lockd/internal/test/netlab"
 )
 
 // clusterSize is the number of nodes in every cluster.
 const clusterSize = 3
 
-// node is one server. It persists across restarts of the server process.
-type node struct {
-	name    string
-	host    int // host index in the lab
-	address string
-	dir     string
-	log     *os.File     // nil discards the log
-	process *rig.Process // current or most recent process
-}
+// Every node has its own host, so all nodes of all systems use the same ports.
+const (
+	clientPort = "7400"
+	peerPort   = "7401"
+	gossipPort = "7402"
+	httpPort   = "7403"
+)
 
-// hostPort returns the node's address with the given port.
-func (n *node) hostPort(port int) string { return net.JoinHostPort(n.address, strconv.Itoa(port)) }
-
-// cluster is a running cluster of one system.
+// cluster is a running cluster of one system. Every node has its own lab host.
 type cluster struct {
+	*rig.Cluster
 	system     system
-	binary     string
-	dir        string
 	lab        *netlab.Lab
+	firstHost  int // index of the first node's host
 	clientHost int // index of the host that runs the clients
-	nodes      []*node
+	logs       []*os.File
 }
 
 // startCluster starts a cluster on consecutive lab hosts, beginning at firstHost. If logDir is not
@@ -50,147 +47,110 @@ func startCluster(
 	lab *netlab.Lab,
 	firstHost, clientHost int,
 ) (_ *cluster, err error) {
-	dir, err := os.MkdirTemp(parent, "lockd-failover-")
-	if err != nil {
+	c := &cluster{system: s, lab: lab, firstHost: firstHost, clientHost: clientHost}
+	if c.Cluster, err = rig.NewCluster(parent, clusterSize); err != nil {
 		return nil, err
 	}
-	c := &cluster{system: s, binary: binary, dir: dir, lab: lab, clientHost: clientHost}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, c.close())
 		}
 	}()
-	if err := errors.Join(rig.CheckOnDisk(dir), s.prepare(dir)); err != nil {
+	for i, n := range c.Nodes {
+		n.Client, n.Peer, n.HTTP = c.address(n, clientPort), c.address(n, peerPort), c.address(n, httpPort)
+		var log io.Writer
+		if logDir != "" {
+			name := filepath.Join(logDir, fmt.Sprintf("%s-%d-%s.log", s.binary.Name, c.host(n), n.Name))
+			file, err := os.OpenFile(name, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+			if err != nil {
+				return nil, err
+			}
+			log, c.logs = file, append(c.logs, file)
+		}
+		n.Command = func(ctx context.Context) *exec.Cmd {
+			cmd := lab.Command(ctx, c.host(n), binary, s.args(c, i)...)
+			cmd.Stderr = log
+			return cmd
+		}
+	}
+	if err := s.prepare(c.Dir); err != nil {
 		return nil, err
 	}
-	for i := range clusterSize {
-		name := fmt.Sprint("n", i+1)
-		n := &node{
-			name:    name,
-			host:    firstHost + i,
-			address: lab.Addr(firstHost + i).String(),
-			dir:     filepath.Join(dir, name),
-		}
-		c.nodes = append(c.nodes, n)
-		if logDir == "" {
-			continue
-		}
-		file := filepath.Join(logDir, fmt.Sprintf("%s-%d-%s.log", s.binary.Name, n.host, name))
-		if n.log, err = os.OpenFile(file, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600); err != nil {
-			return nil, err
-		}
-	}
-	for _, n := range c.nodes {
-		if err := c.startNode(ctx, n); err != nil {
-			return nil, err
-		}
+	if err := c.Start(ctx); err != nil {
+		return nil, err
 	}
 	_, _, err = c.waitStable(ctx)
 	return c, err
 }
 
-// startNode starts a node that is not running.
-func (c *cluster) startNode(ctx context.Context, n *node) error {
-	i := n.host - c.nodes[0].host
-	cmd := c.lab.Command(ctx, n.host, c.binary, c.system.args(c, i)...)
-	if n.log != nil {
-		cmd.Stderr = n.log
-	}
-	p, err := rig.Launch(cmd, false)
-	if err != nil {
-		return fmt.Errorf("start %s: %w", n.name, err)
-	}
-	n.process = p
-	return nil
+// host returns the index of a node's lab host.
+func (c *cluster) host(n *rig.Node) int { return c.firstHost + slices.Index(c.Nodes, n) }
+
+func (c *cluster) address(n *rig.Node, port string) string {
+	return net.JoinHostPort(c.lab.Addr(c.host(n)).String(), port)
 }
 
 func (c *cluster) dial() dialFunc { return c.lab.Dial(c.clientHost) }
 
 // endpoints returns the client addresses of the nodes.
 func (c *cluster) endpoints() (list []string) {
-	port := lockdClientPort
-	if c.system.binary.Name == etcd.binary.Name {
-		port = etcdClientPort
-	}
-	for _, n := range c.nodes {
-		list = append(list, n.hostPort(port))
+	for _, n := range c.Nodes {
+		list = append(list, n.Client)
 	}
 	return list
 }
 
 // waitStable waits until all nodes follow the same leader and have applied its committed entries.
 // It returns the leader and its term.
-func (c *cluster) waitStable(ctx context.Context) (leader *node, term uint64, err error) {
-	const timeout, interval = time.Minute, 10 * time.Millisecond
-	ctx, cancel := context.WithTimeoutCause(ctx, timeout, errors.New("nodes did not converge"))
-	defer cancel()
-	for {
-		leader, term, err := c.checkStable(ctx)
-		if err == nil {
-			return leader, term, nil
-		}
-		for _, n := range c.nodes {
-			if exitErr := n.process.CheckAlive(); exitErr != nil {
-				return nil, 0, fmt.Errorf("%s: %s: %w", c.system.name, n.name, exitErr)
-			}
-		}
-		if e := rig.Sleep(ctx, interval); e != nil {
-			return nil, 0, fmt.Errorf("wait for %s: %w; last error: %w", c.system.name, e, err)
-		}
-	}
+func (c *cluster) waitStable(ctx context.Context) (leader *rig.Node, term uint64, err error) {
+	err = c.Await(ctx, 10*time.Millisecond, time.Second, func(ctx context.Context) (err error) {
+		leader, term, err = c.checkStable(ctx)
+		return err
+	})
+	return leader, term, err
 }
 
 // checkStable returns the leader and its term. It returns an error unless all nodes follow that
 // leader and have applied its committed entries.
-func (c *cluster) checkStable(ctx context.Context) (leader *node, term uint64, err error) {
-	const timeout = time.Second
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	statuses := make([]nodeStatus, len(c.nodes))
+func (c *cluster) checkStable(ctx context.Context) (leader *rig.Node, term uint64, err error) {
+	statuses := make([]service.Status, len(c.Nodes))
 	var commit uint64
 	for range 2 { // the first pass determines the commit index
-		for i, n := range c.nodes {
+		for i, n := range c.Nodes {
 			if statuses[i], err = c.system.status(ctx, c.dial(), n); err != nil {
-				return nil, 0, fmt.Errorf("%s: %w", n.name, err)
+				return nil, 0, fmt.Errorf("%s: %w", n.Name, err)
 			}
 		}
 		if commit > 0 {
 			break
 		}
 		for _, v := range statuses {
-			commit = max(commit, v.commit)
+			commit = max(commit, v.Commit)
 		}
 	}
 	for i, v := range statuses {
 		switch {
-		case v.leader == 0 || v.leader != statuses[0].leader || v.term != statuses[0].term:
+		case v.Leader != statuses[0].Leader || v.Term != statuses[0].Term:
 			return nil, 0, fmt.Errorf("%s follows %x in term %d, but %s follows %x in term %d",
-				c.nodes[0].name, statuses[0].leader, statuses[0].term,
-				c.nodes[i].name, v.leader, v.term)
-		case v.applied < commit:
-			return nil, 0, fmt.Errorf("%s has applied index %d, want %d", c.nodes[i].name, v.applied, commit)
-		case v.leader == v.node:
-			leader = c.nodes[i]
+				c.Nodes[0].Name, statuses[0].Leader, statuses[0].Term,
+				c.Nodes[i].Name, v.Leader, v.Term)
+		case v.Applied < commit:
+			return nil, 0, fmt.Errorf("%s has applied index %d, want %d", c.Nodes[i].Name, v.Applied, commit)
+		case v.Leader == v.Node:
+			leader = c.Nodes[i]
 		}
 	}
 	if leader == nil {
 		return nil, 0, errors.New("leader is not a node of this cluster")
 	}
-	return leader, statuses[0].term, nil
+	return leader, statuses[0].Term, nil
 }
 
 // close kills the nodes and removes their data.
 func (c *cluster) close() error {
-	var errs []error
-	for _, n := range c.nodes {
-		if n.process != nil {
-			errs = append(errs, n.process.Kill())
-		}
-		if n.log != nil {
-			errs = append(errs, n.log.Close())
-		}
+	err := c.Close()
+	for _, log := range c.logs {
+		err = errors.Join(err, log.Close())
 	}
-	errs = append(errs, os.RemoveAll(c.dir))
-	syscall.Sync() // flush pending writes so that they do not slow the next run
-	return errors.Join(errs...)
+	return err
 }

@@ -98,7 +98,7 @@ func quantile(list []time.Duration, q float64) time.Duration {
 func (r report) check() error {
 	var errs []error
 	for _, sc := range r.scenarios {
-		if sc.system.binary != lockdBinary {
+		if sc.system.binary != lockd.binary {
 			continue
 		}
 		_, failures, timeouts, violations := sc.tracker.counts()

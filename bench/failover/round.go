@@ -125,7 +125,7 @@ func (r *round) closeSessions(ctx context.Context) error {
 		errs = append(errs, err)
 	}
 	for _, s := range r.sessions {
-		if err := s.close(ctx); err != nil {
+		if err := s.Close(ctx); err != nil {
 			errs = append(errs, fmt.Errorf("close session: %w", err))
 		}
 	}
@@ -134,7 +134,7 @@ func (r *round) closeSessions(ctx context.Context) error {
 
 // failLeader starts the load and injects the fault. It returns when the sessions have received
 // grants again or have timed out.
-func (r *round) failLeader(ctx context.Context, leader *node) error {
+func (r *round) failLeader(ctx context.Context, leader *rig.Node) error {
 	for i, s := range r.sessions[:loadSessions] {
 		r.load.Go(func() { r.generateLoad(ctx, s, fmt.Sprintf("%s%d", r.prefix, i)) })
 		r.probes.Go(func() { r.firstGrants[i] = r.probe(ctx, s, fmt.Sprintf("%sprobe-%d-", r.prefix, i)) })
@@ -259,7 +259,7 @@ func (r *round) result() (res result) {
 		res.WaiterGrant = r.waiterGrant.Sub(r.faultTime)
 	}
 	for _, s := range r.sessions {
-		if !s.alive() {
+		if !s.Alive() {
 			res.LostSessions++
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/bench/internal/rig"
+	"github.com/lockd/lockd/bench/internal/service"
 )
 
 // sessionTTL is the TTL of every session.
@@ -28,16 +29,9 @@ type system struct {
 	// args returns the command-line arguments for node i.
 	args func(c *cluster, i int) []string
 	// status queries the Raft status of a node.
-	status func(ctx context.Context, d dialFunc, n *node) (nodeStatus, error)
+	status func(ctx context.Context, d dialFunc, n *rig.Node) (service.Status, error)
 	// connect opens a session on a new connection.
 	connect func(ctx context.Context, d dialFunc, endpoints []string) (session, error)
-}
-
-// nodeStatus is the Raft status that a node reports.
-type nodeStatus struct {
-	node, leader    uint64 // node IDs; leader is 0 if unknown
-	term            uint64
-	commit, applied uint64
 }
 
 // errHeld is returned by tryLock if the lock is already held.
@@ -51,10 +45,10 @@ type session interface {
 	tryLock(ctx context.Context, name string) (grant, error)
 	// heldLocks returns the names of the held locks that start with prefix.
 	heldLocks(ctx context.Context, prefix string) ([]string, error)
-	// alive reports whether the session is still active.
-	alive() bool
-	// close closes the session and its connection.
-	close(ctx context.Context) error
+	// Alive reports whether the session is still active.
+	Alive() bool
+	// Close closes the session and its connection.
+	Close(ctx context.Context) error
 }
 
 // grant is an acquired lock.

@@ -22,25 +22,23 @@ var lockdViaGateway = func() system {
 
 // startGateway starts a gateway for the nodes, and waits until a lock can be acquired through it.
 func (c *cluster) startGateway(ctx context.Context, address string) error {
-	const timeout, interval = time.Minute, 20 * time.Millisecond
+	const timeout = time.Minute
 	endpoints, _ := c.addresses()
-	p, err := rig.Launch(exec.CommandContext(ctx, c.binary, "gateway",
-		"--endpoints="+strings.Join(endpoints, ","), "--listen-redis="+address, "--log-level=error"), c.isolate)
-	if err != nil {
-		return fmt.Errorf("start gateway: %w", err)
+	c.gateway = &rig.Node{Name: "gateway", Client: address, Command: func(ctx context.Context) *exec.Cmd {
+		return exec.CommandContext(ctx, c.binary, "gateway",
+			"--endpoints="+strings.Join(endpoints, ","), "--listen-redis="+address, "--log-level=error")
+	}}
+	c.Nodes = append(c.Nodes, c.gateway)
+	if err := c.Start(ctx); err != nil {
+		return err
 	}
-	c.gateway = &node{name: "gateway", client: address, process: p}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	for {
+	return c.Await(ctx, pollInterval, timeout, func(ctx context.Context) error {
 		s, err := probeOnce(ctx, c.system, job{Endpoints: []string{address}, TTL: timeout / 4})
-		if err == nil {
-			return s.close(ctx)
+		if err != nil {
+			return err
 		}
-		if e := errors.Join(c.checkAlive(), rig.Sleep(ctx, interval)); e != nil {
-			return fmt.Errorf("wait for the gateway: %w; last error: %w", e, err)
-		}
-	}
+		return s.Close(ctx)
+	})
 }
 
 // connectionsTrial measures the resident memory of the gateway with idle connections. Each
@@ -48,7 +46,7 @@ func (c *cluster) startGateway(ctx context.Context, address string) error {
 // does not force a garbage collection.
 func connectionsTrial(ctx context.Context, c *cluster, s scale, j job) (_ metrics, err error) {
 	const mebibyte = 1 << 20
-	pid := c.gateway.process.PID()
+	pid := c.gateway.Process.PID()
 	before, err := rig.RSS(pid)
 	if err != nil {
 		return nil, err

@@ -154,7 +154,7 @@ func TestPipeliningTrialsReportTheMetricsOfTheirGoals(t *testing.T) {
 		rounds:  1,
 		timeout: time.Minute,
 		dir:     diskDir(t),
-		scale:   scale{Warmup: 50 * time.Millisecond, Window: 500 * time.Millisecond, Pipeline: 4, Locks: 200},
+		scale:   scale{Warmup: 50 * time.Millisecond, Window: testWindow, MinPairs: 1, Pipeline: 4, Locks: 200},
 	}
 	all, err := p.run(t.Context(), io.Discard)
 	if err != nil || len(all) != len(selected) {

@@ -154,11 +154,12 @@ func TestGrowthTrials(t *testing.T) {
 // This test measures points of two curves end to end, with real server and worker processes.
 func TestGrowthEndToEnd(t *testing.T) {
 	i := slices.IndexFunc(curves, func(c curve) bool { return c.name == "values" })
-	p, _, err := parse([]string{"-quick", "-growth", "unused", "-systems", "lockd", "-dir", "."})
+	p, _, err := parse([]string{"-quick", "-growth", "unused", "-systems", "lockd", "-dir", diskDir(t)})
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.scale.Warmup, p.scale.Window = 1, 300_000_000
+	// The kernel reports CPU time in ticks of 10 ms, which a few pairs do not fill.
+	p.scale.Warmup, p.scale.Window, p.scale.MinPairs = 1, testWindow, 500
 	p.trials = slices.DeleteFunc(p.trials,
 		func(p trial) bool { return p.name != "values/0" && p.name != "values/4096" && p.name != "nodes/5" })
 	var progress bytes.Buffer

@@ -4,13 +4,17 @@ import (
 	"context"
 	"fmt"
 	"sync/atomic"
+
+	"github.com/lockd/lockd/bench/internal/rig"
 )
 
 // lockdWithoutHistory runs lockd with the durable history turned off, to measure its cost.
 var lockdWithoutHistory = func() system {
 	s := lockd
 	s.name, s.description = "nohistory", "lockd with --history-retention=off"
-	s.args = func(nodes []*node, i int) []string { return append(lockdArgs(nodes, i), "--history-retention=off") }
+	s.args = func(nodes []*rig.Node, i int) []string {
+		return append(lockdArgs(nodes, i), "--history-retention=off")
+	}
 	return s
 }()
 

@@ -33,7 +33,7 @@ func learnersTrial(ctx context.Context, c *cluster, s scale, j job) (metrics, er
 	if err != nil {
 		return nil, err
 	}
-	j.ServerPIDs = []int{leader.process.PID()}
+	j.ServerPIDs = []int{leader.Process.PID()}
 	noSessions := s
 	noSessions.Sessions = 0
 	base, err := idleTrial(ctx, c, noSessions, j)
@@ -48,7 +48,7 @@ func learnersTrial(ctx context.Context, c *cluster, s scale, j job) (metrics, er
 	if err := rig.Sleep(ctx, idleTTL); err != nil { // let the learners' sessions expire
 		return nil, err
 	}
-	j.System, j.Endpoints = lockd.name, []string{leader.client}
+	j.System, j.Endpoints = lockd.name, []string{leader.Client}
 	direct, err := idleTrial(ctx, c, s, j)
 	if err != nil {
 		return nil, err
@@ -69,17 +69,17 @@ func learnersTrial(ctx context.Context, c *cluster, s scale, j job) (metrics, er
 }
 
 // demoteToLearners demotes numLearners followers and returns their client addresses.
-func demoteToLearners(ctx context.Context, c *cluster, leader *node) (addresses []string, err error) {
-	for _, n := range c.nodes {
+func demoteToLearners(ctx context.Context, c *cluster, leader *rig.Node) (addresses []string, err error) {
+	for _, n := range c.members {
 		if n == leader || len(addresses) == numLearners {
 			continue
 		}
-		cmd := exec.CommandContext(ctx, c.binary, "cluster", "demote", n.name, "--http", leader.http)
+		cmd := exec.CommandContext(ctx, c.binary, "cluster", "demote", n.Name, "--http", leader.HTTP)
 		out, err := cmd.CombinedOutput()
 		if err != nil {
-			return nil, errors.Join(fmt.Errorf("demote %s: %s", n.name, out), err)
+			return nil, errors.Join(fmt.Errorf("demote %s: %s", n.Name, out), err)
 		}
-		addresses = append(addresses, n.client)
+		addresses = append(addresses, n.Client)
 	}
 	return addresses, nil
 }

@@ -40,11 +40,11 @@ const (
 
 // limitArgs returns the node's directory and address. The first node is the leader, and also
 // receives the addresses of the followers.
-func limitArgs(nodes []*node, i int) []string {
-	args := []string{limitCommand, nodes[i].dir, nodes[i].client}
+func limitArgs(nodes []*rig.Node, i int) []string {
+	args := []string{limitCommand, nodes[i].Dir, nodes[i].Client}
 	if i == 0 {
 		for _, n := range nodes[1:] {
-			args = append(args, n.client)
+			args = append(args, n.Client)
 		}
 	}
 	return args
@@ -52,16 +52,16 @@ func limitArgs(nodes []*node, i int) []string {
 
 // limitIsLeader commits a record if n is the leader. The leader starts to listen only after all
 // followers are ready.
-func limitIsLeader(ctx context.Context, n *node, _ int) (bool, error) {
-	if n.name != nodeName(0) {
+func limitIsLeader(ctx context.Context, n *rig.Node, _ int) (bool, error) {
+	if n.Name != rig.NodeName(0) {
 		return false, nil
 	}
-	conn, err := dialBlocking(n.client)
+	conn, err := dialBlocking(n.Client)
 	if err != nil {
 		return false, err
 	}
 	s := &limitSession{conn: conn}
-	return true, errors.Join(s.commit(ctx), s.close(ctx))
+	return true, errors.Join(s.commit(ctx), s.Close(ctx))
 }
 
 // limitNode is the leader or a follower. A follower is a node that has no followers of its own.
@@ -194,6 +194,6 @@ func (s *limitSession) isFree(context.Context, string) (bool, error) {
 	return false, errors.ErrUnsupported
 }
 
-func (s *limitSession) alive() bool { return true }
+func (s *limitSession) Alive() bool { return true }
 
-func (s *limitSession) close(context.Context) error { return s.conn.close() }
+func (s *limitSession) Close(context.Context) error { return s.conn.close() }

@@ -19,7 +19,7 @@ func TestLimitMeasuresPairs(t *testing.T) {
 		rounds:  1,
 		timeout: time.Minute,
 		dir:     diskDir(t),
-		scale:   scale{Window: 300 * time.Millisecond},
+		scale:   scale{Window: testWindow, MinPairs: 1},
 	}
 	all, err := p.run(t.Context(), io.Discard)
 	if err != nil || len(all) != 1 || all[0].Metrics["rate1"] <= 0 || len(all[0].Errors) > 0 {

@@ -26,6 +26,9 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
+// testWindow is the measurement window of the tests that run real servers.
+const testWindow = 100 * time.Millisecond
+
 // diskDir returns a directory in which fsync is not a no-op.
 func diskDir(t *testing.T) string {
 	t.Helper()
@@ -50,7 +53,8 @@ func TestComparisonRunsAndCleansUp(t *testing.T) {
 		dir:     dir,
 		scale: scale{
 			Warmup:     50 * time.Millisecond,
-			Window:     300 * time.Millisecond,
+			Window:     testWindow,
+			MinPairs:   1,
 			GCWait:     time.Millisecond,
 			IdleWindow: 100 * time.Millisecond,
 			Sessions:   4,
@@ -86,8 +90,8 @@ func TestComparisonRunsAndCleansUp(t *testing.T) {
 func TestGatewayCountsAsServer(t *testing.T) {
 	dir := diskDir(t)
 	check := func(_ context.Context, c *cluster, _ scale, j job) (metrics, error) {
-		measured := slices.Contains(j.ServerPIDs, c.gateway.process.PID())
-		if !measured || !slices.Equal(j.Endpoints, []string{c.gateway.client}) {
+		measured := slices.Contains(j.ServerPIDs, c.gateway.Process.PID())
+		if !measured || !slices.Equal(j.Endpoints, []string{c.gateway.Client}) {
 			t.Errorf("job %+v does not use and measure the gateway %+v", j, c.gateway)
 		}
 		return metrics{}, nil
@@ -102,7 +106,7 @@ func TestGatewayCountsAsServer(t *testing.T) {
 		rounds:  1,
 		timeout: time.Minute,
 		dir:     dir,
-		scale:   scale{Warmup: 50 * time.Millisecond, Window: 300 * time.Millisecond, Sessions: 50},
+		scale:   scale{Warmup: 50 * time.Millisecond, Window: testWindow, MinPairs: 1, Sessions: 50},
 	}
 	all, err := p.run(t.Context(), io.Discard)
 	if err != nil {

@@ -113,13 +113,14 @@ func (p plan) runTrial(ctx context.Context, round int, t trial, s system, b bina
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, c.close()) }()
+	defer func() { err = errors.Join(err, c.Close()) }()
 	j := job{
 		System:     s.name,
 		Executable: b.worker,
 		TTL:        15 * time.Second,
 		Warmup:     p.scale.Warmup,
 		Window:     p.scale.Window,
+		MinPairs:   p.scale.MinPairs,
 		ServerPIDs: c.pids(),
 		Isolate:    p.isolate,
 	}
@@ -129,7 +130,7 @@ func (p plan) runTrial(ctx context.Context, round int, t trial, s system, b bina
 		j.Profile.Name = fmt.Sprintf("%s-%d", t.name, round)
 	}
 	f, err := t.run(ctx, c, p.scale, j)
-	if exitErr := c.checkAlive(); exitErr != nil {
+	if exitErr := c.CheckAlive(); exitErr != nil {
 		err = errors.Join(err, exitErr)
 	}
 	if err != nil && ctx.Err() != nil {

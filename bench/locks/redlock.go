@@ -11,6 +11,8 @@ import (
 	redsyncredis "github.com/go-redsync/redsync/v4/redis"
 	"github.com/go-redsync/redsync/v4/redis/goredis/v9"
 	"github.com/redis/go-redis/v9"
+
+	"github.com/lockd/lockd/bench/internal/rig"
 )
 
 // redlock is a common alternative to consensus. A client locks a majority of independent Redis
@@ -25,22 +27,22 @@ var redlock = system{
 	connect:     connectRedlock,
 }
 
-func redisArgs(nodes []*node, i int) []string {
+func redisArgs(nodes []*rig.Node, i int) []string {
 	n := nodes[i]
-	host, port, err := net.SplitHostPort(n.client)
+	host, port, err := net.SplitHostPort(n.Client)
 	if err != nil {
 		panic(err) // the benchmark generated this address
 	}
 	return []string{
-		"--bind", host, "--port", port, "--dir", n.dir, "--save", "",
+		"--bind", host, "--port", port, "--dir", n.Dir, "--save", "",
 		"--appendonly", "yes", "--appendfsync", "always", "--loglevel", "warning",
 	}
 }
 
-func redisIsLeader(ctx context.Context, n *node, _ int) (isLeader bool, err error) {
-	c := redis.NewClient(&redis.Options{Addr: n.client})
+func redisIsLeader(ctx context.Context, n *rig.Node, _ int) (isLeader bool, err error) {
+	c := redis.NewClient(&redis.Options{Addr: n.Client})
 	defer func() { err = errors.Join(err, c.Close()) }()
-	return n.name == nodeName(0), c.Ping(ctx).Err()
+	return n.Name == rig.NodeName(0), c.Ping(ctx).Err()
 }
 
 type redlockSession struct {
@@ -59,7 +61,7 @@ func connectRedlock(ctx context.Context, endpoints []string, ttl time.Duration) 
 		s.servers = append(s.servers, c)
 		pools = append(pools, goredis.NewPool(c))
 		if err := c.Ping(ctx).Err(); err != nil {
-			return nil, errors.Join(fmt.Errorf("%s: %w", e, err), s.close(ctx))
+			return nil, errors.Join(fmt.Errorf("%s: %w", e, err), s.Close(ctx))
 		}
 	}
 	s.locks = redsync.New(pools...)
@@ -97,10 +99,10 @@ func unlockFunc(m *redsync.Mutex) func(context.Context) error {
 	}
 }
 
-// alive always returns true, because Redlock has no sessions.
-func (s *redlockSession) alive() bool { return true }
+// Alive always returns true, because Redlock has no sessions.
+func (s *redlockSession) Alive() bool { return true }
 
-func (s *redlockSession) close(context.Context) error {
+func (s *redlockSession) Close(context.Context) error {
 	var errs []error
 	for _, c := range s.servers {
 		errs = append(errs, c.Close())

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/lockd/lockd/bench/internal/rig"
 )
 
 // defaultClusterSize is the number of nodes in a cluster, unless the trial overrides it.
@@ -25,12 +27,12 @@ type system struct {
 	hasGateway  bool   // clients connect to a lockd gateway in front of the nodes
 
 	// args returns the command-line arguments for node i.
-	args func(nodes []*node, i int) []string
+	args func(nodes []*rig.Node, i int) []string
 	// pprof returns a node's pprof address. It is nil if the system does not support pprof.
-	pprof func(n *node) string
+	pprof func(n *rig.Node) string
 	// isLeader reports whether n is the leader of a cluster with size nodes. It returns an error if
 	// the node is not ready.
-	isLeader func(ctx context.Context, n *node, size int) (bool, error)
+	isLeader func(ctx context.Context, n *rig.Node, size int) (bool, error)
 	// keepaliveInterval returns the time between a session's keepalives. If it is nil, the window
 	// for idle sessions is used unchanged.
 	keepaliveInterval func(ttl time.Duration) time.Duration
@@ -55,10 +57,10 @@ type session interface {
 	lock(ctx context.Context, name string, value []byte) (unlock func(context.Context) error, err error)
 	// isFree reports whether a lock is free by trying to acquire and release it.
 	isFree(ctx context.Context, name string) (bool, error)
-	// alive reports whether the session is still active.
-	alive() bool
-	// close closes the session and its connection.
-	close(ctx context.Context) error
+	// Alive reports whether the session is still active.
+	Alive() bool
+	// Close closes the session and its connection.
+	Close(ctx context.Context) error
 }
 
 // systems lists the systems that are compared by default. The first is the baseline for ratios.

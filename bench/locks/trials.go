@@ -24,6 +24,10 @@ type scale struct {
 	Pipeline   int           // requests that each heavy client keeps in flight
 	Kills      int           // leader kills per trial
 	Holders    int           // holders killed simultaneously per trial
+
+	// MinPairs extends the window until this many pairs have completed. Tests set it, so that their
+	// short windows do not depend on the speed of the machine.
+	MinPairs int `json:"-"`
 }
 
 // metrics holds the results of a trial, keyed by row.key.
@@ -195,7 +199,7 @@ func measureHeld(
 	if err := beforeRestart(m); err != nil {
 		return nil, err
 	}
-	if err := killNodes(c.nodes...); err != nil {
+	if err := rig.Kill(c.members...); err != nil {
 		return nil, err
 	}
 	start := time.Now()
@@ -234,7 +238,7 @@ func leaderTrial(ctx context.Context, c *cluster, s scale, j job) (_ metrics, er
 			return nil, err
 		}
 		kills = append(kills, time.Now())
-		if err := killNodes(leader); err != nil {
+		if err := rig.Kill(leader); err != nil {
 			return nil, err
 		}
 		if err := rig.Sleep(ctx, s.Recovery); err != nil {

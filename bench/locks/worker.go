@@ -34,6 +34,7 @@ type job struct {
 	TTL        time.Duration
 	Warmup     time.Duration
 	Window     time.Duration // length of the measurement window
+	MinPairs   int           // see scale.MinPairs
 	Profile    profile
 	Isolate    bool // run each process in its own scheduling group
 }

@@ -107,7 +107,7 @@ func runProbe(ctx context.Context, j job, ready func(stats) error, _ <-chan stru
 		}
 		st.HeldLocks++
 	}
-	return st, c.close(ctx)
+	return st, c.Close(ctx)
 }
 
 // probeOnce opens a session and acquires and releases a lock, all within one second. It returns the
@@ -125,7 +125,7 @@ func probeOnce(ctx context.Context, s system, j job) (session, error) {
 		err = unlock(probeCtx)
 	}
 	if err != nil {
-		_ = c.close(probeCtx) // best effort; the session is discarded
+		_ = c.Close(probeCtx) // best effort; the session is discarded
 		return nil, err
 	}
 	return c, nil

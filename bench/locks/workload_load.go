@@ -64,7 +64,7 @@ func closeAll(ctx context.Context, sessions []session) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	return inParallel(ctx, concurrency, len(sessions),
-		func(ctx context.Context, i int) error { return sessions[i].close(ctx) })
+		func(ctx context.Context, i int) error { return sessions[i].Close(ctx) })
 }
 
 // runPairs measures the rate at which clients acquire and release uncontended locks.
@@ -98,6 +98,7 @@ type loop struct {
 	start                  time.Time
 	windowStart, windowEnd time.Duration     // measurement window, relative to start
 	latencies              [][]time.Duration // one slice per goroutine
+	missingPairs           atomic.Int64      // pairs that must still complete before the window can end
 }
 
 func closedLoop(
@@ -130,6 +131,7 @@ func (l *loop) run(ctx context.Context, j job) (st stats, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var wg sync.WaitGroup
+	l.missingPairs.Store(int64(j.MinPairs))
 	l.start = time.Now()
 	for i := range l.latencies {
 		wg.Go(func() {
@@ -138,7 +140,11 @@ func (l *loop) run(ctx context.Context, j job) (st stats, err error) {
 			}
 		})
 	}
-	st, err = measureUsage(ctx, j, l.start.Add(l.windowStart), l.start.Add(l.windowEnd))
+	st, err = measureUsage(ctx, j, l.start.Add(l.windowStart), l.start.Add(l.windowEnd), func() {
+		if l.missingPairs.Load() > 0 {
+			wg.Wait()
+		}
+	})
 	wg.Wait()
 	if err = errors.Join(err, context.Cause(ctx)); err != nil {
 		return st, err
@@ -177,17 +183,21 @@ func (l *loop) runClient(ctx context.Context, i int) error {
 			return err
 		}
 		end := time.Since(l.start)
-		if end >= l.windowEnd {
+		if end >= l.windowEnd && l.missingPairs.Load() <= 0 {
 			return nil
 		}
 		if end >= l.windowStart {
 			l.latencies[i] = append(l.latencies[i], end-start)
+			if l.missingPairs.Load() > 0 { // avoids contended writes in a benchmark
+				l.missingPairs.Add(-1)
+			}
 		}
 	}
 }
 
 // measureUsage measures resource usage between from and to, and records any requested profiles.
-func measureUsage(ctx context.Context, j job, from, to time.Time) (st stats, err error) {
+// The window continues after to for as long as extend blocks.
+func measureUsage(ctx context.Context, j job, from, to time.Time, extend func()) (st stats, err error) {
 	if err := rig.Sleep(ctx, time.Until(from)); err != nil {
 		return st, nil // the caller reports the context's cause
 	}
@@ -201,6 +211,7 @@ func measureUsage(ctx context.Context, j job, from, to time.Time) (st stats, err
 	if err := rig.Sleep(ctx, time.Until(to)); err != nil {
 		return st, nil
 	}
+	extend()
 	st.Window = time.Since(start)
 	after, err := readUsage(j.ServerPIDs)
 	st.ContextSwitches = after.switches - before.switches
@@ -250,7 +261,7 @@ func runIdle(ctx context.Context, j job, ready func(stats) error, _ <-chan struc
 	}
 	// Lost sessions cannot acquire locks. They are counted again in the second window.
 	err = inParallel(ctx, concurrency, len(sessions), func(ctx context.Context, i int) error {
-		if _, err := sessions[i].lock(ctx, heldName(i), nil); err != nil && sessions[i].alive() {
+		if _, err := sessions[i].lock(ctx, heldName(i), nil); err != nil && sessions[i].Alive() {
 			return err
 		}
 		return nil
@@ -272,9 +283,9 @@ func measureIdle(ctx context.Context, j job, sessions []session) (stats, error) 
 	}
 	j.Window = s.idleWindow(j.Window, j.TTL)
 	from := time.Now().Add(j.Warmup)
-	st, err := measureUsage(ctx, j, from, from.Add(j.Window))
+	st, err := measureUsage(ctx, j, from, from.Add(j.Window), func() {})
 	for _, c := range sessions {
-		if !c.alive() {
+		if !c.Alive() {
 			st.LostSessions++
 		}
 	}

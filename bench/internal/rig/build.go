@@ -44,7 +44,9 @@ func Build(ctx context.Context, dir string, binaries ...Binary) (map[string]stri
 				return nil, err
 			}
 		}
-		cmd := exec.CommandContext(ctx, "go", "build", "-o", paths[p.Name], p.Package)
+		// Unlike go build, go run keeps the linked executable in the build cache. Its -exec flag
+		// copies the executable instead of running it.
+		cmd := exec.CommandContext(ctx, "go", "run", "-exec=cp", p.Package, paths[p.Name])
 		cmd.Dir = moduleDir
 		if out, err := cmd.CombinedOutput(); err != nil {
 			return nil, fmt.Errorf("build %s: %w: %s", p.Package, err, out)
