@@ -222,7 +222,8 @@ func leaseUpdatesScenario(s *shell) {
 	s.run("lockd lease release $LEASE --after 1h -o json")
 	s.run("lockd show backup -o json")
 	s.recordExitCodes(
-		"lockd lease set-value $LEASE --value third", "lockd lease set-value $LEASE", "lockd lease acquire backup --try",
+		"lockd lease set-value $LEASE --value third", "lockd lease set-value $LEASE",
+		"lockd lease acquire backup --try",
 	)
 	s.run("lockd history --prefix back --since 1h -o json")
 }

@@ -47,7 +47,7 @@ func BinaryAt(t testing.TB, commit string) string {
 		output(t, root, "git", "archive", "--output", filepath.Join(source, "source.tar"), commit)
 		output(t, source, "tar", "-xf", "source.tar")
 		root = source
-		// Releases do not use cgo. With -trimpath, the build cache does not depend on the directory.
+		// Releases do not use cgo. With -trimpath, cache keys do not include the directory.
 		build = append(append([]string{"env", "CGO_ENABLED=0"}, build...), "-trimpath")
 	}
 	dir, err := os.MkdirTemp("", "lockd-binary-") //nolint:usetesting // the executable outlives t
