@@ -38,6 +38,8 @@ const (
 	GroupSignaled EventKind = "broadcast"
 	// KillDenied means that the guardian lacks permission to signal a process.
 	KillDenied EventKind = "forbidden"
+	// DeadlineReached means that the guardian is killing the tree because its deadline has passed.
+	DeadlineReached EventKind = "deadline"
 	// Exited means that the command exited. Its descendants may run until the event channel is
 	// closed.
 	Exited EventKind = "ended"

@@ -208,7 +208,11 @@ func (g *guardian) run() {
 		case <-g.exitTimer.C:
 			g.reportExit(g.descendants())
 		case <-g.killTimer.C:
+			isRetry := g.killing
 			g.killAll()
+			if !isRetry {
+				g.sendEvent(Event{Kind: DeadlineReached})
+			}
 		}
 	}
 }

@@ -206,6 +206,14 @@ func TestKillIn(t *testing.T) {
 	tree.KillIn(time.Hour)
 	tree.KillIn(time.Millisecond)
 	waitForExit(t, lines)
+	expectKillAtDeadline(t, tree)
+}
+
+func expectKillAtDeadline(t *testing.T, tree *proctree.Tree) {
+	t.Helper()
+	if e := receive(t, tree.Events); e.Kind != proctree.DeadlineReached {
+		t.Fatalf("got event %+v, want the deadline", e)
+	}
 	if e := receive(t, tree.Events); e.Code != 128+9 {
 		t.Errorf("got event %+v, want an exit by SIGKILL", e)
 	}
@@ -223,9 +231,7 @@ func TestDeadline(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if e := receive(t, tree.Events); e.Code != 128+9 {
-		t.Errorf("got event %+v, want an exit by SIGKILL", e)
-	}
+	expectKillAtDeadline(t, tree)
 }
 
 // TestStop checks that Stop sends SIGTERM to descendants in every session, and kills the remaining

@@ -1,6 +1,7 @@
 package supervise
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -258,6 +259,11 @@ func (s *Supervisor) handleEvent(e proctree.Event) (done bool) {
 	case proctree.KillDenied:
 		s.killDenied = true
 		s.Logf("process %d (%s) belongs to another user; lockd cannot stop it if the lock is lost", e.PID, e.Name)
+	case proctree.DeadlineReached:
+		// If this process or the guardian has stalled, the kill is the first sign of the problem.
+		if s.stopCause == nil && !s.finished() {
+			s.stopCause = cmp.Or(s.Hold.Err(), errUnconfirmed)
+		}
 	case proctree.Exited:
 		s.handleExit(e)
 	}

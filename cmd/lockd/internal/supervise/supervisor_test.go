@@ -134,6 +134,21 @@ func TestLockLossKillsCommandBeforeValidityDeadline(t *testing.T) {
 	pipetest.WaitClosed(t, s.lines)
 }
 
+// The guardian kills the command if the supervisor stalls. That counts as a loss even if the cluster
+// confirms the lock before the supervisor continues.
+func TestKillDuringStallIsReportedAsLoss(t *testing.T) {
+	t.Parallel()
+	h := newHold(t, 4*time.Second)
+	s := startScript(t, h, time.Second, loopForever)
+	h.mu.Lock() // blocks the supervisor
+	pipetest.WaitClosed(t, s.lines)
+	h.validUntil = time.Now().Add(time.Hour)
+	h.mu.Unlock()
+	if res := s.wait(t); !errors.Is(res.LossErr, errUnconfirmed) {
+		t.Errorf("got %+v, want an unconfirmed lock", res)
+	}
+}
+
 // The validity deadline may already have passed when the loss is detected, for example after a
 // system suspend.
 func TestLockLossAfterValidityDeadlineKillsImmediately(t *testing.T) {
