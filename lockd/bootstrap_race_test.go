@@ -6,9 +6,7 @@ import (
 	"log/slog"
 	"maps"
 	"math/rand/v2"
-	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -16,6 +14,7 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/test/seeds"
 	"github.com/lockd/lockd/lockd"
 	"github.com/lockd/lockd/membership"
 )
@@ -87,53 +86,35 @@ type raceResult struct {
 	bootstrapTime time.Duration // from the end of the faults until all nodes were voters
 }
 
-// raceSeeds returns the number of races and the first seed. LOCKD_FORMING or LOCKD_SEEDS overrides
-// the default number, and LOCKD_SEED the first seed.
-func raceSeeds(t *testing.T, defaultCount int) (n, first uint64) {
-	t.Helper()
-	envUint := func(name string, fallback uint64) uint64 {
-		text, ok := os.LookupEnv(name)
-		if !ok {
-			return fallback
-		}
-		n, err := strconv.ParseUint(text, 10, 32)
-		if err != nil {
-			t.Fatalf("invalid number in %s=%q", name, text)
-		}
-		return n
-	}
-	return max(1, envUint("LOCKD_FORMING", envUint("LOCKD_SEEDS", uint64(defaultCount)))), envUint("LOCKD_SEED", 1)
-}
-
 // TestBootstrapRaces checks that five nodes create exactly one cluster under any interleaving of
-// starts, crashes, partitions and Init calls.
+// starts, crashes, partitions and Init calls. LOCKD_FORMING overrides the number of seeds.
 func TestBootstrapRaces(t *testing.T) {
-	defaultCount := 12
-	if testing.Short() {
-		defaultCount = 3
-	}
-	n, first := raceSeeds(t, defaultCount)
-	n = min(n, 100_000)
+	var mu sync.Mutex // guards the statistics below
 	var total int64
 	counts, methods := map[string]int64{}, map[string]int64{}
 	var maxBootstrapTime time.Duration
-	for seed := first; seed < first+n; seed++ {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			total++
-			result := runRace(t, seed)
-			maxBootstrapTime = max(maxBootstrapTime, result.bootstrapTime)
-			methods[result.method]++
-			if result.contended {
-				methods[result.method+", raced"]++
-			}
-			if result.concurrent {
-				methods["concurrent bootstraps"]++
-			}
-			for event, k := range result.counts {
-				counts[event] += k
-			}
+	seeds.Run(t, seeds.EnvInt(t, "LOCKD_FORMING", seeds.Count(t, 12, 3)), func(t *testing.T, seed uint64) {
+		var result raceResult
+		withSimCluster(t, func(t *testing.T, sim *simCluster) {
+			r := newRace(t, sim, seed)
+			defer r.cleanup()
+			result = r.run()
 		})
-	}
+		mu.Lock()
+		defer mu.Unlock()
+		total++
+		maxBootstrapTime = max(maxBootstrapTime, result.bootstrapTime)
+		methods[result.method]++
+		if result.contended {
+			methods[result.method+", raced"]++
+		}
+		if result.concurrent {
+			methods["concurrent bootstraps"]++
+		}
+		for event, k := range result.counts {
+			counts[event] += k
+		}
+	})
 	t.Logf("%d races: %v; faults: %v; longest time from repair to five voters: %v",
 		total, methods, counts, maxBootstrapTime)
 	if total >= 100 {
@@ -148,16 +129,6 @@ func TestBootstrapRaces(t *testing.T) {
 				methods["concurrent bootstraps"], total)
 		}
 	}
-}
-
-func runRace(t *testing.T, seed uint64) (result raceResult) {
-	t.Helper()
-	withSimCluster(t, func(t *testing.T, sim *simCluster) {
-		r := newRace(t, sim, seed)
-		defer r.cleanup()
-		result = r.run()
-	})
-	return result
 }
 
 func newRace(t *testing.T, sim *simCluster, seed uint64) *race {

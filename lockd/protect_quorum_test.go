@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/test/fakenet"
+	"github.com/lockd/lockd/internal/test/seeds"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 )
@@ -187,22 +188,17 @@ func TestProtectQuorumWaitsForBrieflyUnreachableVoter(t *testing.T) {
 
 // TestProtectQuorumWithRandomRestarts stops and restarts all nodes but n0 in random order, with
 // brief partitions. A majority must keep running, and every shutdown must complete in the end.
-// LOCKD_SEED is the first seed and LOCKD_SEEDS is the number of seeds.
 func TestProtectQuorumWithRandomRestarts(t *testing.T) {
-	first := testcluster.EnvInt(t, "LOCKD_SEED", 1)
-	for i := range testcluster.EnvInt(t, "LOCKD_SEEDS", 2) {
-		seed := first + i
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				c := startProtected(t, 3+seed%2*2)
-				r := rand.New(rand.NewPCG(uint64(seed), 0))
-				for range 6 {
-					c.randomRound(r)
-				}
-				c.finishShutdowns()
-			})
+	seeds.Run(t, seeds.Count(t, 2, 2), func(t *testing.T, seed uint64) {
+		synctest.Test(t, func(t *testing.T) {
+			c := startProtected(t, 3+int(seed%2)*2)
+			r := rand.New(rand.NewPCG(seed, 0))
+			for range 6 {
+				c.randomRound(r)
+			}
+			c.finishShutdowns()
 		})
-	}
+	})
 }
 
 // randomRound runs random stops and restarts. One node may be isolated during the first 4 s. The

@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockd/lockd/internal/test/seeds"
 	"github.com/lockd/lockd/raft"
 	"github.com/lockd/lockd/raft/tcp"
 	"github.com/lockd/lockd/raft/wal"
@@ -184,13 +185,7 @@ func (n *tcpNode) start(t *testing.T, config *raft.Config, snapshots *atomic.Int
 // Set LOCKD_SNAPSHOT_BYTES to test a larger snapshot. The test logs the memory growth of the
 // process, which includes both the sender and the receiver.
 func TestLearnerCatchesUpUnderLoad(t *testing.T) {
-	size := int64(48 << 20)
-	if s := os.Getenv("LOCKD_SNAPSHOT_BYTES"); s != "" {
-		var err error
-		if size, err = strconv.ParseInt(s, 10, 64); err != nil {
-			t.Fatal(err)
-		}
-	}
+	size := int64(seeds.EnvInt(t, "LOCKD_SNAPSHOT_BYTES", 48<<20))
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer cancel()
 	var snapshots atomic.Int32

@@ -15,7 +15,7 @@ import (
 
 	"github.com/lockd/lockd/integrations/internal/check"
 	"github.com/lockd/lockd/integrations/internal/gatewaytest"
-	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/seeds"
 )
 
 func TestMain(m *testing.M) {
@@ -31,9 +31,9 @@ func (silentLogger) Printf(context.Context, string, ...any) {}
 // seed returns the seed of a random test, and logs it.
 func seed(t *testing.T) uint64 {
 	t.Helper()
-	n := testcluster.EnvInt(t, "LOCKD_SEED", 1)
+	n := seeds.First(t)
 	t.Logf("LOCKD_SEED=%d", n)
-	return uint64(n)
+	return n
 }
 
 // size returns short with the -short flag, and long otherwise.

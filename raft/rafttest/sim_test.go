@@ -2,15 +2,12 @@ package rafttest_test
 
 import (
 	"fmt"
-	"os"
-	"runtime"
-	"strconv"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/lockd/lockd/internal/test/seeds"
 	"github.com/lockd/lockd/raft/rafttest"
 )
 
@@ -23,65 +20,34 @@ const (
 	minCoverageSeeds = 1000
 )
 
-func envUint(t *testing.T, name string, def uint64) uint64 {
-	t.Helper()
-	text := os.Getenv(name)
-	if text == "" {
-		return def
-	}
-	n, err := strconv.ParseUint(text, 10, 64)
-	if err != nil {
-		t.Fatalf("%s: %v", name, err)
-	}
-	return n
-}
-
 // TestSim checks the invariants on a random cluster with random faults for each seed.
 func TestSim(t *testing.T) {
-	seeds, firstSeed := envUint(t, "LOCKD_SEEDS", defaultSeeds), envUint(t, "LOCKD_SEED", 1)
-	trace := int(envUint(t, "LOCKD_TRACE", defaultTrace))
-	var (
-		next  atomic.Uint64
-		wg    sync.WaitGroup
-		mu    sync.Mutex // guards total
-		total = totals{Coverage: rafttest.Coverage{}}
-	)
-	for range runtime.GOMAXPROCS(0) {
-		wg.Go(func() {
-			for !t.Failed() {
-				i := next.Add(1) - 1
-				if i >= seeds {
-					return
-				}
-				params := rafttest.NewSwarm(firstSeed + i)
-				params.TraceEvents = trace
-				start := time.Now()
-				r := rafttest.Run(params)
-				elapsed := time.Since(start)
-				mu.Lock()
-				total.add(r, elapsed)
-				if r.Err != nil {
-					t.Errorf("seed %d: %v\noptions: %v\nlast events:\n%s\nreplay: %s",
-						params.Seed, r.Err, params, strings.Join(r.Trace, "\n"), replayCommand(params.Seed))
-				}
-				mu.Unlock()
-			}
-		})
-	}
-	wg.Wait()
+	count, trace := seeds.Count(t, defaultSeeds, defaultSeeds), seeds.EnvInt(t, "LOCKD_TRACE", defaultTrace)
+	var mu sync.Mutex // guards total
+	total := totals{Coverage: rafttest.Coverage{}}
+	seeds.Run(t, count, func(t *testing.T, seed uint64) {
+		params := rafttest.NewSwarm(seed)
+		params.TraceEvents = trace
+		start := time.Now()
+		r := rafttest.Run(params)
+		elapsed := time.Since(start)
+		if r.Err != nil {
+			t.Errorf("%v\noptions: %v\nlast events (LOCKD_TRACE=2000 prints more):\n%s",
+				r.Err, params, strings.Join(r.Trace, "\n"))
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		total.add(r, elapsed)
+	})
 	t.Logf("\n%v", &total)
-	if missing := total.Missing(rafttest.Expected()); seeds >= minCoverageSeeds && len(missing) > 0 && !t.Failed() {
-		t.Errorf("%d seeds did not cover: %s", seeds, strings.Join(missing, "; "))
+	if missing := total.Missing(rafttest.Expected()); count >= minCoverageSeeds && len(missing) > 0 && !t.Failed() {
+		t.Errorf("%d seeds did not cover: %s", count, strings.Join(missing, "; "))
 	}
-}
-
-func replayCommand(seed uint64) string {
-	return fmt.Sprintf("LOCKD_SEED=%d LOCKD_SEEDS=1 LOCKD_TRACE=2000 go test ./raft/rafttest -run '^TestSim$' -v", seed)
 }
 
 // The same seed must produce the same run, so that failures can be replayed.
 func TestSimIsDeterministic(t *testing.T) {
-	firstSeed := envUint(t, "LOCKD_SEED", 1)
+	firstSeed := seeds.First(t)
 	hashes := map[uint64]uint64{}
 	for seed := firstSeed; seed < firstSeed+6; seed++ {
 		params := rafttest.NewSwarm(seed)

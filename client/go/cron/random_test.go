@@ -4,7 +4,6 @@ package cron_test
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"math/rand/v2"
 	"sync"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/client/go/cron"
+	"github.com/lockd/lockd/internal/test/seeds"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 )
@@ -37,23 +37,20 @@ const (
 // while replicas and nodes are partitioned and restarted. No tick may run twice, no two holders may
 // overlap, and every tick must run once the faults have ended.
 func TestRandomFaults(t *testing.T) {
-	for seed := range uint64(testcluster.EnvInt(t, "LOCKD_RUNS", 2)) {
-		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			t.Parallel()
-			synctest.Test(t, func(t *testing.T) {
-				cluster := testcluster.StartBubble(t, 3, func(_ int, c *lockd.Config) {
-					if seed%2 == 1 {
-						c.MaxClusterVersion = 4 // the client emulates the minimum hold time with a lease
-					}
-				})
-				s := &simulation{
-					t: t, cluster: cluster, endpoints: cluster.Endpoints(), start: time.Now(),
-					sleep: func(d time.Duration) { time.Sleep(d) },
+	seeds.Run(t, seeds.EnvInt(t, "LOCKD_RUNS", 2), func(t *testing.T, seed uint64) {
+		synctest.Test(t, func(t *testing.T) {
+			cluster := testcluster.StartBubble(t, 3, func(_ int, c *lockd.Config) {
+				if seed%2 == 1 {
+					c.MaxClusterVersion = 4 // the client emulates the minimum hold time with a lease
 				}
-				s.run(seed)
 			})
+			s := &simulation{
+				t: t, cluster: cluster, endpoints: cluster.Endpoints(), start: time.Now(),
+				sleep: func(d time.Duration) { time.Sleep(d) },
+			}
+			s.run(seed)
 		})
-	}
+	})
 }
 
 // A simulation is a cluster with replicas that schedule two jobs.

@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
-	"os"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -15,32 +13,26 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/lockd/lockd/internal/storage/checkpoint"
+	"github.com/lockd/lockd/internal/test/seeds"
 	"github.com/lockd/lockd/raft"
 )
 
 // TestDiskMatchesMemory makes the same random calls to a Disk and a Memory. They must return the
 // same kinds of errors and identical snapshots, and their state must match the model.
 func TestDiskMatchesMemory(t *testing.T) {
-	seeds, err := strconv.ParseUint(os.Getenv("LOCKD_SEEDS"), 10, 16)
-	if err != nil {
-		seeds = 4
-	}
-	for seed := range seeds {
-		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			t.Parallel()
-			p := &storePair{
-				t:        t,
-				rng:      rand.New(rand.NewPCG(seed, 0)),
-				fixtures: [2]fixture{diskFixture(t), memoryFixture(t)},
-				model:    newModel(),
-			}
-			p.reopen()
-			for range 60 {
-				p.randomOp()
-			}
-			p.reopen()
-		})
-	}
+	seeds.Run(t, seeds.Count(t, 4, 4), func(t *testing.T, seed uint64) {
+		p := &storePair{
+			t:        t,
+			rng:      rand.New(rand.NewPCG(seed, 0)),
+			fixtures: [2]fixture{diskFixture(t), memoryFixture(t)},
+			model:    newModel(),
+		}
+		p.reopen()
+		for range 60 {
+			p.randomOp()
+		}
+		p.reopen()
+	})
 }
 
 type storePair struct {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/test/seeds"
 	"github.com/lockd/lockd/internal/test/testcluster"
 )
 
@@ -151,40 +152,37 @@ func injectChaos(
 // TestChaos runs competing clients while the network and the nodes fail at random. Two clients must
 // never hold a lock at the same time, and every lock must be free at the end.
 func TestChaos(t *testing.T) {
-	for run := range runCount(t, 3) {
-		seed := uint64(testcluster.EnvInt(t, "LOCKD_SEED", 1) + run)
-		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			runInBubble(t, func(t *testing.T, c *testcluster.Cluster) {
-				rng := rand.New(rand.NewPCG(seed, 1))
-				e := &exclusionChecker{t: t, held: map[string][]*client.Lock{}, lastToken: map[string]uint64{}}
-				names, hosts := []string{"x", "y"}, []string{c.Name(0), c.Name(1), c.Name(2)}
-				ctx, stop := context.WithCancel(t.Context())
-				var wg sync.WaitGroup
-				for i := range 4 {
-					host := fmt.Sprint("c", i)
-					hosts = append(hosts, host)
-					cl := dialFrom(t, c, host, time.Duration(1+2*i)*time.Second, func(cfg *client.Config) {
-						if i%2 == 1 {
-							cfg.Grace = time.Second
-						}
-					})
-					for j := range 3 {
-						clientRNG := rand.New(rand.NewPCG(seed, uint64(10*i+j+2)))
-						wg.Go(func() { e.runClient(ctx, cl, clientRNG, names) })
+	seeds.Run(t, seeds.EnvInt(t, "LOCKD_RUNS", 3), func(t *testing.T, seed uint64) {
+		runInBubble(t, func(t *testing.T, c *testcluster.Cluster) {
+			rng := rand.New(rand.NewPCG(seed, 1))
+			e := &exclusionChecker{t: t, held: map[string][]*client.Lock{}, lastToken: map[string]uint64{}}
+			names, hosts := []string{"x", "y"}, []string{c.Name(0), c.Name(1), c.Name(2)}
+			ctx, stop := context.WithCancel(t.Context())
+			var wg sync.WaitGroup
+			for i := range 4 {
+				host := fmt.Sprint("c", i)
+				hosts = append(hosts, host)
+				cl := dialFrom(t, c, host, time.Duration(1+2*i)*time.Second, func(cfg *client.Config) {
+					if i%2 == 1 {
+						cfg.Grace = time.Second
 					}
+				})
+				for j := range 3 {
+					clientRNG := rand.New(rand.NewPCG(seed, uint64(10*i+j+2)))
+					wg.Go(func() { e.runClient(ctx, cl, clientRNG, names) })
 				}
-				faults := injectChaos(ctx, c, rng, hosts, 100)
-				stop()
-				wg.Wait()
-				time.Sleep(20 * time.Second)
-				verifier := dialFrom(t, c, "last", 5*time.Second)
-				for _, name := range names {
-					if _, err := verifier.TryLock(t.Context(), name); err != nil {
-						t.Errorf("%s was not released: %v: %+v", name, err, mustGet(t, verifier, name))
-					}
+			}
+			faults := injectChaos(ctx, c, rng, hosts, 100)
+			stop()
+			wg.Wait()
+			time.Sleep(20 * time.Second)
+			verifier := dialFrom(t, c, "last", 5*time.Second)
+			for _, name := range names {
+				if _, err := verifier.TryLock(t.Context(), name); err != nil {
+					t.Errorf("%s was not released: %v: %+v", name, err, mustGet(t, verifier, name))
 				}
-				t.Logf("%d grants, faults: %v", e.grants, faults)
-			})
+			}
+			t.Logf("%d grants, faults: %v", e.grants, faults)
 		})
-	}
+	})
 }

@@ -2,8 +2,6 @@ package acceptance
 
 import (
 	"context"
-	"os"
-	"strconv"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -16,20 +14,6 @@ import (
 func runInBubble(t *testing.T, f func(t *testing.T, c *testcluster.Cluster)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) { f(t, testcluster.StartBubble(t, 3)) })
-}
-
-// runCount returns the number of repetitions set by LOCKD_RUNS, or fallback if it is not set.
-func runCount(t *testing.T, fallback int) int {
-	t.Helper()
-	text := os.Getenv("LOCKD_RUNS")
-	if text == "" {
-		return fallback
-	}
-	n, err := strconv.Atoi(text)
-	if err != nil || n < 1 {
-		t.Fatalf("LOCKD_RUNS = %q, want a positive integer", text)
-	}
-	return n
 }
 
 // dialFrom returns a client that connects from the named host of the in-memory network. The client

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/test/seeds"
 	"github.com/lockd/lockd/internal/test/testcluster"
 )
 
@@ -15,7 +16,7 @@ import (
 // nodes, starting at a random time. The holder must detect the loss of its lock no later than
 // ValidUntil, and before the lock is granted to the next waiter.
 func TestPitfallPartitionedHolderDetectsLoss(t *testing.T) {
-	n := runCount(t, 300)
+	n := seeds.EnvInt(t, "LOCKD_RUNS", 300)
 	runInBubble(t, func(t *testing.T, c *testcluster.Cluster) {
 		holder, next := dialFrom(t, c, "holder", 2*time.Second), dialFrom(t, c, "next", 2*time.Second)
 		rng := rand.New(rand.NewPCG(2, 2))

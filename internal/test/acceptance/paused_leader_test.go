@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/test/seeds"
 	"github.com/lockd/lockd/internal/test/testcluster"
 )
 
@@ -93,8 +94,8 @@ func checkAllHeld(t *testing.T, c *client.Client, held []*client.Lock) {
 // leader must not serve stale reads when it resumes.
 func TestPitfallPausedLeaderKeepsSessions(t *testing.T) {
 	const ttl = 6 * time.Second
-	sessions := testcluster.EnvInt(t, "LOCKD_SESSIONS", 200)
-	pause := time.Duration(testcluster.EnvInt(t, "LOCKD_PAUSE", 8)) * time.Second
+	sessions := seeds.EnvInt(t, "LOCKD_SESSIONS", 200)
+	pause := time.Duration(seeds.EnvInt(t, "LOCKD_PAUSE", 8)) * time.Second
 	cluster := testcluster.StartProcesses(t, 3)
 	oldLeader := leaderProcess(t, newClient(t, cluster.Endpoints(), ttl), cluster)
 	var followers []string

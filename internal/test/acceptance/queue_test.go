@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/test/seeds"
 	"github.com/lockd/lockd/internal/test/testcluster"
 )
 
@@ -69,7 +70,7 @@ func TestPitfallExpiredWaiterLeavesQueue(t *testing.T) {
 // TestPitfallCancelRacesWithGrant cancels a Lock call shortly before or after the lock is granted.
 // The call may succeed or fail, but a failed call must not leave the lock held.
 func TestPitfallCancelRacesWithGrant(t *testing.T) {
-	n := runCount(t, 500)
+	n := seeds.EnvInt(t, "LOCKD_RUNS", 500)
 	runInBubble(t, func(t *testing.T, c *testcluster.Cluster) {
 		for i := range 3 { // latency widens the race window
 			c.Net.Delay(c.Name(i), "a", time.Millisecond)
@@ -110,7 +111,7 @@ func TestPitfallCancelRacesWithGrant(t *testing.T) {
 func TestPitfallRetriedUnlockKeepsNewerGrant(t *testing.T) {
 	runInBubble(t, func(t *testing.T, c *testcluster.Cluster) {
 		cl, reader := dialFrom(t, c, "flaky", 20*time.Second), dialFrom(t, c, "reader", 5*time.Second)
-		for range runCount(t, 20) {
+		for range seeds.EnvInt(t, "LOCKD_RUNS", 20) {
 			old := mustLock(t, cl, "door")
 			for i := range 3 {
 				c.Net.CutOneWay(c.Name(i), "flaky") // drop responses only

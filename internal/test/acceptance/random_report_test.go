@@ -168,25 +168,25 @@ func isRequest(kind wire.Type) bool { return (&wire.Unknown{Kind: kind}).IsReque
 
 // check fails the test if an expected situation never occurred. It skips the check for small
 // batches, which may miss some situations by chance.
-func (c *coverage) check(t *testing.T, first, seeds int) {
+func (c *coverage) check(t *testing.T, first uint64, count int) {
 	t.Helper()
 	var summary strings.Builder
 	for _, situation := range slices.Sorted(maps.Keys(c.counts)) {
 		fmt.Fprintf(&summary, "\n%8d %s", c.counts[situation], situation)
 	}
 	if testing.Verbose() {
-		t.Logf("situations in %d seeds:%s", seeds, &summary)
+		t.Logf("situations in %d seeds:%s", count, &summary)
 	}
 	if t.Failed() {
 		return
 	}
-	if includesDefault := first == 1 && seeds >= defaultSeeds; !includesDefault && seeds < coverageSeeds {
+	if includesDefault := first == 1 && count >= defaultSeeds; !includesDefault && count < coverageSeeds {
 		t.Logf("coverage is checked only for the default seeds, or for at least %d", coverageSeeds)
 		return
 	}
 	for _, situation := range expectedSituations() {
 		if c.counts[situation] == 0 {
-			t.Errorf("%q never occurred in %d seeds", situation, seeds)
+			t.Errorf("%q never occurred in %d seeds", situation, count)
 		}
 	}
 }

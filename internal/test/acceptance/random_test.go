@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/test/seeds"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 	"github.com/lockd/lockd/lockd/locktable"
@@ -33,16 +34,9 @@ const (
 // network and the nodes fail. It compares the clients' observations with the replicated log.
 //
 // A seed selects the mix of operations, options and faults. It does not determine the goroutine
-// schedule, so a rare failure may need several runs to recur. LOCKD_SEED is the first seed and
-// LOCKD_SEEDS is the number of seeds. The test stops after LOCKD_FAILURES failed seeds, by default
-// 3. LOCKD_TRACE=1 prints every seed's complete trace.
+// schedule, so a rare failure may need several runs to recur. LOCKD_TRACE=1 prints every seed's
+// complete trace.
 func TestRandomWorkload(t *testing.T) {
-	seeds := defaultSeeds
-	if testing.Short() {
-		seeds = shortSeeds
-	}
-	first, seeds := testcluster.EnvInt(t, "LOCKD_SEED", 1), testcluster.EnvInt(t, "LOCKD_SEEDS", seeds)
-	maxFailures := testcluster.EnvInt(t, "LOCKD_FAILURES", 3)
 	// The live heap is small and allocation is fast, so with the default setting the garbage
 	// collector would run constantly.
 	defer debug.SetGCPercent(debug.SetGCPercent(400))
@@ -51,25 +45,11 @@ func TestRandomWorkload(t *testing.T) {
 		t.Fatal(err)
 	}
 	var total coverage
-	var failed atomic.Int32
-	t.Run("seed", func(t *testing.T) {
-		for seed := first; seed < first+seeds; seed++ {
-			t.Run(fmt.Sprint(seed), func(t *testing.T) {
-				t.Parallel()
-				if int(failed.Load()) >= maxFailures {
-					t.Skip("enough seeds have failed")
-				}
-				t.Cleanup(func() {
-					if t.Failed() {
-						failed.Add(1)
-						t.Logf("replay: make soak SUITE=random SEED=%d SEEDS=1", seed)
-					}
-				})
-				synctest.Test(t, func(t *testing.T) { newWorkload(t, runSeed(seed), rules, &total).run(t) })
-			})
-		}
+	count := seeds.Count(t, defaultSeeds, shortSeeds)
+	seeds.Run(t, count, func(t *testing.T, seed uint64) {
+		synctest.Test(t, func(t *testing.T) { newWorkload(t, runSeed(seed), rules, &total).run(t) })
 	})
-	total.check(t, first, seeds)
+	total.check(t, seeds.First(t), count)
 }
 
 // workload is the state of one run: a cluster, its clients and the checks.

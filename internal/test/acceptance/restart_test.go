@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/test/seeds"
 	"github.com/lockd/lockd/internal/test/testcluster"
 )
 
@@ -83,7 +84,7 @@ func (l *restartLoad) finish() int64 {
 // TestRollingRestart restarts one node at a time, as an upgrade does. Sessions with a TTL of three
 // seconds must survive, and the cluster must keep granting locks.
 func TestRollingRestart(t *testing.T) {
-	rounds := runCount(t, 3)
+	rounds := seeds.EnvInt(t, "LOCKD_RUNS", 3)
 	var grants int64
 	start := time.Now()
 	var elapsed time.Duration
@@ -108,13 +109,9 @@ func TestRollingRestart(t *testing.T) {
 // TestRestartStorm repeatedly crashes nodes right after they start, usually before they can elect a
 // leader. Afterward, every acknowledged hold must still exist, and tokens must have increased.
 func TestRestartStorm(t *testing.T) {
-	rounds := runCount(t, 5)
-	var grants, crashes int64
-	var elapsed time.Duration
-	for round := range rounds {
-		seed := uint64(testcluster.EnvInt(t, "LOCKD_SEED", 1) + round)
+	seeds.Run(t, seeds.EnvInt(t, "LOCKD_RUNS", 5), func(t *testing.T, seed uint64) {
 		runInBubble(t, func(t *testing.T, c *testcluster.Cluster) {
-			start := time.Now()
+			start, crashes := time.Now(), 0
 			rng := rand.New(rand.NewPCG(seed, 7))
 			s := startRestartLoad(t, c, seed, 5*time.Minute)
 			for range 40 {
@@ -130,9 +127,8 @@ func TestRestartStorm(t *testing.T) {
 			}
 			c.WaitReady()
 			s.awaitGrant()
-			grants += s.finish()
-			elapsed += time.Since(start)
+			grants := s.finish()
+			t.Logf("%d crashes, %d grants in %v", crashes, grants, time.Since(start))
 		})
-	}
-	t.Logf("%d crashes, %d grants in %v", crashes, grants, elapsed)
+	})
 }

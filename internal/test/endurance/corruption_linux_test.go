@@ -14,6 +14,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lockd/lockd/internal/test/seeds"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/internal/test/testdisk"
 )
@@ -128,8 +129,8 @@ func TestDiskCorruptFiles(t *testing.T) {
 	cluster.Run(victim)
 	cluster.WaitReady()
 	<-l.nextRound()
-	rng := rand.New(rand.NewPCG(uint64(envCount(t, "LOCKD_SEED", 1)), 1))
-	for round := range envCount(t, "LOCKD_DAMAGES", 1) {
+	rng := rand.New(rand.NewPCG(seeds.First(t), 1))
+	for round := range seeds.EnvInt(t, "LOCKD_DAMAGES", 1) {
 		for i, kind := range slices.Sorted(maps.Keys(filesByKind(t, v.dataDir))) {
 			c := corruptions[(i+round)%len(corruptions)]
 			v.corrupt(kind, c, rng)

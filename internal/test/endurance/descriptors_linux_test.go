@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/test/seeds"
 	"github.com/lockd/lockd/internal/test/testcluster"
 )
 
@@ -21,7 +22,7 @@ import (
 // return to their values after the first round.
 func TestRestartsDoNotLeakDescriptors(t *testing.T) {
 	c := testcluster.Start(t, 3)
-	n := envCount(t, "LOCKD_RESTARTS", 4)
+	n := seeds.EnvInt(t, "LOCKD_RESTARTS", 4)
 	round := func() {
 		for i := range 3 {
 			exerciseCluster(t, c)

@@ -1,10 +1,9 @@
 package endurance
 
 import (
-	"os"
-	"strconv"
 	"testing"
 
+	"github.com/lockd/lockd/internal/test/seeds"
 	"github.com/lockd/lockd/internal/test/testcluster"
 )
 
@@ -12,21 +11,6 @@ func TestMain(m *testing.M) { testcluster.Main(m, configureRecording, configureB
 
 // numWorkers is the number of concurrent clients in a load.
 const numWorkers = 8
-
-// envCount returns the positive integer in an environment variable, or fallback if the variable is
-// not set.
-func envCount(t *testing.T, variable string, fallback int) int {
-	t.Helper()
-	text := os.Getenv(variable)
-	if text == "" {
-		return fallback
-	}
-	n, err := strconv.Atoi(text)
-	if err != nil || n < 1 {
-		t.Fatalf("%s = %q, want a positive integer", variable, text)
-	}
-	return n
-}
 
 // TestKillAll repeatedly kills all three nodes simultaneously with SIGKILL, under load. Every
 // acknowledged hold and lease must survive, and tokens must keep increasing.
@@ -36,7 +20,7 @@ func TestKillAll(t *testing.T) {
 	reader := newClient(t, cluster.Endpoints())
 	stop := l.startWorkers(t, cluster.Endpoints(), numWorkers)
 	defer stop()
-	n := envCount(t, "LOCKD_KILLS", 3)
+	n := seeds.EnvInt(t, "LOCKD_KILLS", 3)
 	for range n {
 		<-l.nextRound()
 		cluster.Kill(0, 1, 2)

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/lockd/lockd/internal/test/seeds"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 )
@@ -50,7 +51,7 @@ func TestNoLeaksAcrossLeaderChanges(t *testing.T) {
 	// A short run takes samples more often, because a few oscillating values can look like growth
 	// by chance.
 	const shortSamples, shortFirstSample = 30, 4
-	changes, seed := changesPerHour*envCount(t, "LOCKD_HOURS", 2), uint64(envCount(t, "LOCKD_SEED", 1))
+	changes, seed := changesPerHour*seeds.EnvInt(t, "LOCKD_HOURS", 2), seeds.First(t)
 	samples, firstSample := changes/changesPerHour, 4
 	if samples < 2*firstSample {
 		samples, firstSample = shortSamples, shortFirstSample

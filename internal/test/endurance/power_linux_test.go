@@ -3,6 +3,7 @@ package endurance
 import (
 	"testing"
 
+	"github.com/lockd/lockd/internal/test/seeds"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/internal/test/testdisk"
 )
@@ -25,7 +26,7 @@ func TestDiskPowerCutOnAllNodes(t *testing.T) {
 	reader := newClient(t, cluster.Endpoints())
 	stop := l.startWorkers(t, cluster.Endpoints(), numWorkers)
 	defer stop()
-	n := envCount(t, "LOCKD_POWER_CUTS", 3)
+	n := seeds.EnvInt(t, "LOCKD_POWER_CUTS", 3)
 	for range n {
 		<-l.nextRound()
 		l.pauseRecording()

@@ -5,13 +5,13 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strconv"
 	"testing"
 	"time"
 
 	"github.com/lockd/lockd/internal/test/checker"
 	"github.com/lockd/lockd/internal/test/clockskew"
 	"github.com/lockd/lockd/internal/test/netlab"
+	"github.com/lockd/lockd/internal/test/seeds"
 )
 
 // totals accumulates the statistics of all scenarios.
@@ -39,19 +39,14 @@ func requireNemesis(t *testing.T) {
 // settingsFromEnv returns the total run time and the first seed.
 func settingsFromEnv(t *testing.T) (length time.Duration, seed uint64) {
 	t.Helper()
-	length, seed = scenarioLength, 1
+	length = scenarioLength
 	var err error
 	if text := os.Getenv("LOCKD_NEMESIS"); text != "" {
 		if length, err = time.ParseDuration(text); err != nil || length < 10*time.Second {
 			t.Fatalf("invalid LOCKD_NEMESIS=%q: want a duration of at least 10s", text)
 		}
 	}
-	if text := os.Getenv("LOCKD_SEED"); text != "" {
-		if seed, err = strconv.ParseUint(text, 10, 64); err != nil {
-			t.Fatalf("invalid LOCKD_SEED=%q: want an unsigned integer", text)
-		}
-	}
-	return length, seed
+	return length, seeds.First(t)
 }
 
 // TestNemesis runs scenarios with consecutive seeds for the duration in LOCKD_NEMESIS. If that is

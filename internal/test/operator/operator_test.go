@@ -8,13 +8,12 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/lockd/lockd/internal/test/fakenet"
-	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/seeds"
 )
 
 const (
@@ -26,42 +25,19 @@ const (
 
 // TestOperator applies random sequences of procedures to a cluster.
 //
-// LOCKD_SEED is the first seed and LOCKD_SEEDS is the number of seeds. A seed does not determine
-// the goroutine schedule or the node IDs, so a rare failure may need several runs to recur. The
-// test stops after LOCKD_FAILURES failed seeds, by default 3. LOCKD_TRACE=1 prints the steps of
-// every seed together with the logs of the nodes.
+// A seed does not determine the goroutine schedule or the node IDs, so a rare failure may need
+// several runs to recur. LOCKD_TRACE=1 prints the steps of every seed together with the logs of the
+// nodes.
 func TestOperator(t *testing.T) {
-	seeds := defaultSeeds
-	if testing.Short() {
-		seeds = shortSeeds
-	}
-	first, seeds := testcluster.EnvInt(t, "LOCKD_SEED", 1), testcluster.EnvInt(t, "LOCKD_SEEDS", seeds)
-	maxFailures := testcluster.EnvInt(t, "LOCKD_FAILURES", 3)
 	// The live heap is small and allocation is fast, so with the default setting the garbage
 	// collector would run constantly.
 	defer debug.SetGCPercent(debug.SetGCPercent(400))
 	var completed sync.Map // The names of the procedures that ran.
-	var failed atomic.Int32
-	t.Run("seed", func(t *testing.T) {
-		for seed := first; seed < first+seeds; seed++ {
-			t.Run(fmt.Sprint(seed), func(t *testing.T) {
-				t.Parallel()
-				if int(failed.Load()) >= maxFailures {
-					t.Skip("enough seeds have failed")
-				}
-				t.Cleanup(func() {
-					if t.Failed() {
-						failed.Add(1)
-						t.Logf("replay: make soak SUITE=operator SEED=%d SEEDS=1", seed)
-					}
-				})
-				runSeed(t, uint64(seed), &completed)
-			})
-		}
-	})
+	count := seeds.Count(t, defaultSeeds, shortSeeds)
+	seeds.Run(t, count, func(t *testing.T, seed uint64) { runSeed(t, seed, &completed) })
 	for _, p := range procedures() {
-		if _, ok := completed.Load(p.name); !ok && seeds >= coverageSeeds && !t.Failed() {
-			t.Errorf("procedure %q never ran in %d seeds", p.name, seeds)
+		if _, ok := completed.Load(p.name); !ok && count >= coverageSeeds && !t.Failed() {
+			t.Errorf("procedure %q never ran in %d seeds", p.name, count)
 		}
 	}
 }

@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"fmt"
 	"math/rand/v2"
 	"strings"
 	"time"
@@ -59,11 +58,4 @@ func Run(seed uint64, logLine func(string)) Result {
 	}
 	r.Stats, r.Hash = s.stats, r.Hash^s.hash()
 	return r
-}
-
-// Failure describes a failed run and includes the command that replays it.
-func (r Result) Failure(seed uint64) string {
-	return fmt.Sprintf("seed %d: %v\noptions: %s\n%s\n"+
-		"replay: LOCKD_SEED=%d LOCKD_SEEDS=1 LOCKD_TRACE=1 go test ./internal/test/sim/ -run '^TestSimSeeds$' -v",
-		seed, r.Err, r.Options, r.TraceTail, seed)
 }

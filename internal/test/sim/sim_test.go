@@ -2,31 +2,15 @@ package sim_test
 
 import (
 	"os"
-	"runtime"
-	"strconv"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/lockd/lockd/internal/test/seeds"
 	"github.com/lockd/lockd/internal/test/sim"
 	"github.com/lockd/lockd/raft/rafttest"
 )
-
-// envUint returns the value of the named environment variable, or fallback if it is unset.
-func envUint(t *testing.T, name string, fallback uint64) uint64 {
-	t.Helper()
-	s := os.Getenv(name)
-	if s == "" {
-		return fallback
-	}
-	n, err := strconv.ParseUint(s, 10, 64)
-	if err != nil {
-		t.Fatalf("%s: %v", name, err)
-	}
-	return n
-}
 
 // coverageSeeds is the minimum number of seeds in which every event in sim.ExpectedEvents must
 // occur.
@@ -55,43 +39,31 @@ func (t *totals) add(r sim.Result) {
 // TestSimSeeds runs LOCKD_SEEDS seeds, starting at LOCKD_SEED. With LOCKD_TRACE=1 it logs their
 // full traces.
 func TestSimSeeds(t *testing.T) {
-	first, seeds := envUint(t, "LOCKD_SEED", 1), envUint(t, "LOCKD_SEEDS", 60)
-	var logLine func(string)
-	workers := runtime.GOMAXPROCS(0)
-	if os.Getenv("LOCKD_TRACE") != "" {
-		logLine, workers = func(line string) { t.Log(line) }, 1
-	}
-	var next atomic.Uint64
+	count := seeds.Count(t, 60, 60)
 	var mu sync.Mutex // guards total
 	total := totals{coverage: rafttest.Coverage{}}
 	start := time.Now()
-	var wg sync.WaitGroup
-	for range workers {
-		wg.Go(func() {
-			for !t.Failed() {
-				i := next.Add(1) - 1
-				if i >= seeds {
-					return
-				}
-				r := sim.Run(first+i, logLine)
-				mu.Lock()
-				total.add(r)
-				if r.Err != nil {
-					t.Error(r.Failure(first + i))
-				}
-				mu.Unlock()
-			}
-		})
-	}
-	wg.Wait()
+	seeds.Run(t, count, func(t *testing.T, seed uint64) {
+		var logLine func(string)
+		if os.Getenv("LOCKD_TRACE") != "" {
+			logLine = func(line string) { t.Log(line) }
+		}
+		r := sim.Run(seed, logLine)
+		if r.Err != nil {
+			t.Errorf("%v\noptions: %s\n%s\nLOCKD_TRACE=1 prints the full trace", r.Err, r.Options, r.TraceTail)
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		total.add(r)
+	})
 	elapsed := time.Since(start)
 	if !t.Failed() {
 		t.Logf(
 			"%d seeds, %v of virtual time, %d events, %d commits, %d grants, %d quorum rounds in %v: %.0f events/s\n%v",
 			total.seeds, total.virtualTime.Round(time.Second), total.steps, total.stats.Commits, total.stats.Grants,
 			total.stats.Rounds, elapsed.Round(time.Millisecond), float64(total.steps)/elapsed.Seconds(), total.coverage)
-		if missing := total.coverage.Missing(sim.ExpectedEvents()); seeds >= coverageSeeds && len(missing) > 0 {
-			t.Errorf("events that never occurred in %d seeds: %s", seeds, strings.Join(missing, "; "))
+		if missing := total.coverage.Missing(sim.ExpectedEvents()); count >= coverageSeeds && len(missing) > 0 {
+			t.Errorf("events that never occurred in %d seeds: %s", count, strings.Join(missing, "; "))
 		}
 	}
 }
@@ -99,7 +71,7 @@ func TestSimSeeds(t *testing.T) {
 // TestSimSameSeedSameTrace checks that runs are deterministic and that different seeds produce
 // different traces.
 func TestSimSameSeedSameTrace(t *testing.T) {
-	first := envUint(t, "LOCKD_SEED", 1)
+	first := seeds.First(t)
 	hashes := map[uint64]uint64{}
 	for seed := first; seed < first+5; seed++ {
 		a, b := sim.Run(seed, nil), sim.Run(seed, nil)

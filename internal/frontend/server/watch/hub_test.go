@@ -7,14 +7,15 @@ import (
 	"io"
 	"maps"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"strconv"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/internal/test/seeds"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/session"
 )
@@ -253,79 +254,71 @@ func (c *testClient) eventsBetween(from, to revision) (events []*wire.Changed) {
 // their event logs. Outside of a resync, each event must arrive exactly once and in order. At every
 // progress notification, the client's state must equal the leader's.
 func TestWatchersTrackState(t *testing.T) {
-	seeds, first := 100, uint64(1)
-	if text := os.Getenv("LOCKD_SEEDS"); text != "" {
-		seeds, _ = strconv.Atoi(text)
-	}
-	if text := os.Getenv("LOCKD_SEED"); text != "" {
-		first, _ = strconv.ParseUint(text, 10, 64)
-	}
-	resyncs, reconnects := 0, 0
-	for seed := first; seed < first+uint64(seeds); seed++ {
-		t.Run(fmt.Sprint("LOCKD_SEED=", seed), func(t *testing.T) {
-			r := rand.New(rand.NewPCG(seed, 0))
-			l := newTestLeader()
-			for i := range 3 {
-				l.sessions, l.seqs = append(l.sessions, l.openSession(t, session.ID{byte(i + 1)})), append(l.seqs, 0)
+	count := seeds.Count(t, 100, 100)
+	var resyncs, reconnects atomic.Int64
+	seeds.Run(t, count, func(t *testing.T, seed uint64) {
+		r := rand.New(rand.NewPCG(seed, 0))
+		l := newTestLeader()
+		for i := range 3 {
+			l.sessions, l.seqs = append(l.sessions, l.openSession(t, session.ID{byte(i + 1)})), append(l.seqs, 0)
+		}
+		nodes := []*testNode{newTestNode(), newTestNode()}
+		var clients []*testClient
+		patterns := []pattern{{"a/1", false}, {"a", false}, {"a", true}, {"a/", true}, {"", true}, {"c", true}}
+		for _, p := range patterns {
+			c := &testClient{pattern: p, leader: l}
+			c.connect(nodes[0])
+			clients = append(clients, c)
+		}
+		catchUp := func(n *testNode, entries int) {
+			for range min(entries, len(l.entries)-int(n.index())) {
+				n.apply(t, l.entries[n.index()])
 			}
-			nodes := []*testNode{newTestNode(), newTestNode()}
-			var clients []*testClient
-			patterns := []pattern{{"a/1", false}, {"a", false}, {"a", true}, {"a/", true}, {"", true}, {"c", true}}
-			for _, p := range patterns {
-				c := &testClient{pattern: p, leader: l}
-				c.connect(nodes[0])
-				clients = append(clients, c)
-			}
-			catchUp := func(n *testNode, entries int) {
-				for range min(entries, len(l.entries)-int(n.index())) {
-					n.apply(t, l.entries[n.index()])
+		}
+		for range 300 {
+			n, c := nodes[r.IntN(2)], clients[r.IntN(len(clients))]
+			switch r.IntN(12) {
+			case 0, 1, 2, 3:
+				l.proposeRandom(t, r)
+			case 4, 5:
+				catchUp(n, r.IntN(6))
+			case 6:
+				if r.IntN(5) == 0 && n.index() < l.index() {
+					n.installSnapshot(t, l.table)
 				}
-			}
-			for range 300 {
-				n, c := nodes[r.IntN(2)], clients[r.IntN(len(clients))]
-				switch r.IntN(12) {
-				case 0, 1, 2, 3:
-					l.proposeRandom(t, r)
-				case 4, 5:
-					catchUp(n, r.IntN(6))
-				case 6:
-					if r.IntN(5) == 0 && n.index() < l.index() {
-						n.installSnapshot(t, l.table)
-					}
-				case 7:
-					n.dispatch()
-				case 8:
-					n.RequestProgress()
-				case 9:
-					// A real server waits for a read index before it starts a watch.
-					catchUp(n, int(max(c.rev.index, n.index())-n.index()))
-					c.connect(n)
-					reconnects++
-				default:
-					c.receive(t)
-				}
-			}
-			for _, n := range nodes {
-				catchUp(n, len(l.entries))
-				for n.dispatch() {
-					continue
-				}
+			case 7:
+				n.dispatch()
+			case 8:
 				n.RequestProgress()
+			case 9:
+				// A real server waits for a read index before it starts a watch.
+				catchUp(n, int(max(c.rev.index, n.index())-n.index()))
+				c.connect(n)
+				reconnects.Add(1)
+			default:
+				c.receive(t)
 			}
-			for _, c := range clients {
-				for c.receive(t) {
-					continue
-				}
-				if want := endOfEntry(l.index()); c.rev != want || c.resyncing {
-					t.Errorf("%v: ended at %v with resyncing = %t, want %v and false",
-						c.pattern, c.rev, c.resyncing, want)
-				}
-				resyncs += c.resyncs
+		}
+		for _, n := range nodes {
+			catchUp(n, len(l.entries))
+			for n.dispatch() {
+				continue
 			}
-		})
-	}
-	if resyncs < 7*seeds || reconnects < seeds {
-		t.Errorf("got %d resyncs and %d reconnects, want at least %d and %d", resyncs, reconnects, 7*seeds, seeds)
+			n.RequestProgress()
+		}
+		for _, c := range clients {
+			for c.receive(t) {
+				continue
+			}
+			if want := endOfEntry(l.index()); c.rev != want || c.resyncing {
+				t.Errorf("%v: ended at %v with resyncing = %t, want %v and false",
+					c.pattern, c.rev, c.resyncing, want)
+			}
+			resyncs.Add(int64(c.resyncs))
+		}
+	})
+	if n := int64(count); resyncs.Load() < 7*n || reconnects.Load() < n {
+		t.Errorf("got %d resyncs and %d reconnects, want at least %d and %d", resyncs.Load(), reconnects.Load(), 7*n, n)
 	}
 }
 
