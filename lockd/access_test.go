@@ -236,12 +236,7 @@ func TestAccessRulesApplyToDeadlocksAndWaiters(t *testing.T) {
 	defer cancel()
 	clientFor := func(credential string) *client.Client {
 		t.Helper()
-		c, err := client.New(client.Config{Endpoints: []string{endpoint}, Credential: []byte(credential)})
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { _ = c.Close(context.WithoutCancel(ctx)) })
-		return c
+		return testcluster.NewClient(t, client.Config{Endpoints: []string{endpoint}, Credential: []byte(credential)})
 	}
 	a, secondA, b := clientFor("a"), clientFor("a"), clientFor("b")
 	lock := func(c *client.Client, name string) *client.Lock {

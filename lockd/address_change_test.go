@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -20,13 +21,13 @@ func (sim *simCluster) awaitAddress(name, address string) {
 		synctest.Wait()
 		problems = ""
 		var applied []uint64
-		for _, n := range sim.nodes {
+		for _, n := range sim.Nodes {
 			s := sim.status(n)
 			applied = append(applied, s.Applied)
 			for _, member := range s.Nodes {
 				if member.Name == name && member.Raft != address || s.Leader == "" || applied[0] != s.Applied {
 					problems += fmt.Sprintf("%s (leader %q, applied %d) lists %s at %s\n",
-						n.config.Name, s.Leader, s.Applied, member.Name, member.Raft)
+						n.Config.Name, s.Leader, s.Applied, member.Name, member.Raft)
 				}
 			}
 		}
@@ -51,34 +52,34 @@ func TestRaftAddressChange(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withSimCluster(t, func(t *testing.T, sim *simCluster) {
 				for range 3 {
-					sim.run(sim.add(option))
+					sim.add(option).Start()
 				}
-				sim.awaitMembers("n1 n2 n3", sim.nodes...)
-				move := func(n *simNode, host int) {
+				sim.awaitMembers("n1 n2 n3", sim.Nodes...)
+				move := func(n *testcluster.Node, host int) {
 					t.Helper()
-					n.crash()
-					n.config.ListenRaft = hostIP(host) + ":7501"
-					n.config.AdvertiseRaft = n.config.ListenRaft
-					sim.run(n)
+					n.Crash()
+					n.Config.ListenRaft = hostIP(host) + ":7501"
+					n.Config.AdvertiseRaft = n.Config.ListenRaft
+					n.Start()
 					time.Sleep(5 * time.Second)
-					sim.awaitAddress(n.config.Name, n.config.ListenRaft)
-					sim.awaitMembers("n1 n2 n3", sim.nodes...)
+					sim.awaitAddress(n.Config.Name, n.Config.ListenRaft)
+					sim.awaitMembers("n1 n2 n3", sim.Nodes...)
 				}
 				follower, leader := -1, -1
-				for i, n := range sim.nodes {
+				for i, n := range sim.Nodes {
 					if sim.status(n).Role == "leader" {
 						leader = i
 					} else {
 						follower = i
 					}
 				}
-				move(sim.nodes[follower], follower)
-				move(sim.nodes[leader], leader)
+				move(sim.Nodes[follower], follower)
+				move(sim.Nodes[leader], leader)
 				// The two moved nodes must form a quorum without the third node.
-				sim.nodes[3-follower-leader].crash()
+				sim.Nodes[3-follower-leader].Crash()
 				time.Sleep(5 * time.Second)
-				if s := sim.status(sim.nodes[follower]); s.Leader == "" ||
-					strings.HasPrefix(s.Leader, sim.nodes[3-follower-leader].config.Name) {
+				if s := sim.status(sim.Nodes[follower]); s.Leader == "" ||
+					strings.HasPrefix(s.Leader, sim.Nodes[3-follower-leader].Config.Name) {
 					t.Errorf("got leader %q, want one of the moved nodes", s.Leader)
 				}
 			})

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"testing"
 
+	"github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 )
@@ -46,7 +47,8 @@ func TestAdvertisedClientAddress(t *testing.T) {
 				t.Fatal(err)
 			}
 			loopback := netip.AddrPortFrom(netip.MustParseAddr("127.0.0.1"), addr.Port())
-			nodes, err := dialClient(t, loopback.String()).Nodes(t.Context())
+			cl := testcluster.NewClient(t, client.Config{Endpoints: []string{loopback.String()}})
+			nodes, err := cl.Nodes(t.Context())
 			if err != nil || len(nodes) != 1 {
 				t.Fatal(nodes, err)
 			}

@@ -13,7 +13,7 @@ func (r *race) maybeInjectFault(result *raceResult) {
 	probability := r.faultRate
 	inProgress, allJoined := false, true
 	for _, n := range r.raceNodes[:numRaceNodes] {
-		s := n.config.Disk.BootstrapState()
+		s := n.Config.Disk.BootstrapState()
 		inProgress = inProgress || s.Prepared != ""
 		allJoined = allJoined && s.Cluster != ""
 	}
@@ -37,7 +37,7 @@ func (r *race) injectFault() bool {
 	switch kind := r.rng.IntN(8); {
 	case kind < 3: // crashes are biased toward the coordinator
 		for _, candidate := range r.raceNodes[:numRaceNodes] {
-			if candidate.config.Disk.BootstrapState().IsCoordinator && r.rng.IntN(2) == 0 {
+			if candidate.Config.Disk.BootstrapState().IsCoordinator && r.rng.IntN(2) == 0 {
 				n = candidate
 			}
 		}
@@ -59,20 +59,20 @@ func (r *race) injectFault() bool {
 		for i := range numRaceNodes {
 			for j := range i {
 				if sideMask>>i&1 != sideMask>>j&1 {
-					r.cut(i, j, until, r.net.Cut)
+					r.cut(i, j, until, r.Net.Cut)
 				}
 			}
 		}
 		r.count("partition")
 	case kind == 5:
-		r.cut(n.index, other.index, time.Now().Add(r.randDuration(maxDuration)), r.net.Cut)
+		r.cut(n.index, other.index, time.Now().Add(r.randDuration(maxDuration)), r.Net.Cut)
 		r.count("link cut")
 	case kind == 6:
-		r.cut(n.index, other.index, time.Now().Add(r.randDuration(maxDuration)), r.net.CutOneWay)
+		r.cut(n.index, other.index, time.Now().Add(r.randDuration(maxDuration)), r.Net.CutOneWay)
 		r.count("one-way cut")
 	default:
 		if n.index != other.index {
-			r.net.Delay(hostIP(n.index), hostIP(other.index), r.randDuration(maxRaceDelay))
+			r.Net.Delay(hostIP(n.index), hostIP(other.index), r.randDuration(maxRaceDelay))
 		}
 		r.count("delay")
 	}
@@ -87,13 +87,13 @@ func (r *race) mayCrash(n *raceNode) bool {
 
 func (r *race) callersJoined() bool {
 	return !slices.ContainsFunc(r.initCallers,
-		func(i int) bool { return r.raceNodes[i].config.Disk.BootstrapState().Cluster == "" })
+		func(i int) bool { return r.raceNodes[i].Config.Disk.BootstrapState().Cluster == "" })
 }
 
 // mayWipe reports whether the disk of n may be wiped. It must not be wiped if the node coordinates
 // a bootstrap or has a cluster, or if other nodes could already depend on its stored state.
 func (r *race) mayWipe(n *raceNode) bool {
-	s := n.config.Disk.BootstrapState()
+	s := n.Config.Disk.BootstrapState()
 	switch {
 	case r.wipesLeft == 0 || n.wasCoordinator || s.IsCoordinator || s.Cluster != "" ||
 		slices.Contains(r.initCallers, n.index):
@@ -126,7 +126,7 @@ func (r *race) repair(result *raceResult) {
 	for _, n := range r.raceNodes {
 		if n.fixConfig != nil {
 			n.crash(0, false)
-			n.fixConfig(&n.config)
+			n.fixConfig(&n.Config)
 			r.healAndStartAll(result)
 		}
 	}
@@ -157,12 +157,12 @@ func (r *race) repair(result *raceResult) {
 
 func (r *race) hasCluster() bool {
 	return slices.ContainsFunc(r.raceNodes,
-		func(n *raceNode) bool { return n.config.Disk.BootstrapState().Cluster != "" })
+		func(n *raceNode) bool { return n.Config.Disk.BootstrapState().Cluster != "" })
 }
 
 func (r *race) anyPrepared() bool {
 	return slices.ContainsFunc(r.raceNodes,
-		func(n *raceNode) bool { return n.config.Disk.BootstrapState().Prepared != "" })
+		func(n *raceNode) bool { return n.Config.Disk.BootstrapState().Prepared != "" })
 }
 
 // allDiscovered reports whether every node sees all other nodes as alive in gossip.
@@ -212,7 +212,7 @@ func (r *race) setUpBridge(startSpread time.Duration) {
 	for i := range numRaceNodes {
 		for j := range i {
 			if j <= bridgeNode && bridgeNode < i {
-				r.cut(i, j, r.bridgeSwitchAt.Add(time.Minute), r.net.Cut)
+				r.cut(i, j, r.bridgeSwitchAt.Add(time.Minute), r.Net.Cut)
 			}
 		}
 	}
@@ -220,9 +220,9 @@ func (r *race) setUpBridge(startSpread time.Duration) {
 
 func (r *race) switchBridge(result *raceResult) {
 	n := r.raceNodes[bridgeNode]
-	createdWithoutBridge := n.config.Disk.BootstrapState().Cluster == "" &&
+	createdWithoutBridge := n.Config.Disk.BootstrapState().Cluster == "" &&
 		slices.ContainsFunc(r.raceNodes[:bridgeNode],
-			func(n *raceNode) bool { return n.config.Disk.BootstrapState().Cluster != "" })
+			func(n *raceNode) bool { return n.Config.Disk.BootstrapState().Cluster != "" })
 	if r.bridgeSwitchAt.IsZero() || time.Now().Before(r.bridgeSwitchAt) && !createdWithoutBridge || !n.isUp {
 		return
 	}
@@ -230,7 +230,7 @@ func (r *race) switchBridge(result *raceResult) {
 	for i := range numRaceNodes {
 		switch {
 		case i < bridgeNode:
-			r.cut(i, bridgeNode, time.Now().Add(time.Minute), r.net.Cut)
+			r.cut(i, bridgeNode, time.Now().Add(time.Minute), r.Net.Cut)
 		case i > bridgeNode:
 			r.heal(nodePair(i, bridgeNode))
 		}

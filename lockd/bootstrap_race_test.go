@@ -15,6 +15,7 @@ import (
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/test/seeds"
+	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 	"github.com/lockd/lockd/membership"
 )
@@ -63,7 +64,7 @@ type race struct {
 
 // raceNode is a node in a race.
 type raceNode struct {
-	*simNode
+	*testcluster.Node
 	r              *race
 	index          int
 	startAt        time.Time
@@ -151,7 +152,7 @@ func newRace(t *testing.T, sim *simCluster, seed uint64) *race {
 	}
 	for i := range r.raceNodes {
 		for j := range i {
-			r.net.Delay(hostIP(i), hostIP(j), r.randDuration(maxRaceDelay))
+			r.Net.Delay(hostIP(i), hostIP(j), r.randDuration(maxRaceDelay))
 		}
 	}
 	if r.hasBridge {
@@ -229,7 +230,7 @@ func (r *race) newNode(i int, key string, options ...func(*lockd.Config)) *raceN
 		c.GossipKey, c.ListenGossip = key, hostIP(i)+":7402"
 		c.Logger = slog.New(&raceLog{r: r, Handler: slog.DiscardHandler, nodeName: c.Name})
 	}}, options...)...)
-	return &raceNode{simNode: n, r: r, index: i, key: key}
+	return &raceNode{Node: n, r: r, index: i, key: key}
 }
 
 // addMisconfiguration adds a node with a wrong setting, or gives one of the five nodes a wrong
@@ -249,7 +250,7 @@ func (r *race) addMisconfiguration(key string) {
 		r.raceNodes[i].misconfig = "another cluster name"
 	case r.method == methodExpect:
 		n := r.raceNodes[r.rng.IntN(numRaceNodes)]
-		n.misconfig, n.config.BootstrapExpect = "another number", r.expectedNodes+1
+		n.misconfig, n.Config.BootstrapExpect = "another number", r.expectedNodes+1
 		n.fixConfig = func(c *lockd.Config) { c.BootstrapExpect = r.expectedNodes }
 	default:
 		return
@@ -364,7 +365,7 @@ func (r *race) initUntilCreated(ctx context.Context, n *raceNode, initialDelay, 
 		}
 		r.count("init call")
 		err := s.Init(ctx)
-		r.logf("Init on %s: %v", n.config.Name, err)
+		r.logf("Init on %s: %v", n.Config.Name, err)
 		if err == nil || strings.Contains(err.Error(), "already belongs to a cluster") {
 			return
 		}
@@ -378,29 +379,29 @@ func (n *raceNode) running() *lockd.Server {
 	if !n.isUp {
 		return nil
 	}
-	return n.server
+	return n.Server
 }
 
 func (n *raceNode) start() {
-	n.r.logf("start %s", n.config.Name)
+	n.r.logf("start %s", n.Config.Name)
 	n.r.mu.Lock()
 	defer n.r.mu.Unlock()
-	n.r.simCluster.run(n.simNode)
+	n.Start()
 	n.isUp, n.everStarted = true, true
 }
 
 // crash stops the node as if its process had been killed. Nothing that it does while it shuts down
 // reaches its disk or the network.
 func (n *raceNode) crash(downtime time.Duration, wipe bool) {
-	n.r.logf("crash %s for %v, wiped: %v", n.config.Name, downtime, wipe)
+	n.r.logf("crash %s for %v, wiped: %v", n.Config.Name, downtime, wipe)
 	n.r.observe(n)
 	n.r.mu.Lock()
 	n.isUp = false
 	n.r.mu.Unlock()
-	undo := n.config.Disk.Crash()
+	undo := n.Config.Disk.Crash()
 	for j := range n.r.raceNodes {
 		if j != n.index {
-			n.r.net.Cut(hostIP(n.index), hostIP(j))
+			n.r.Net.Cut(hostIP(n.index), hostIP(j))
 		}
 	}
 	crashDone := make(chan struct{})
@@ -408,13 +409,13 @@ func (n *raceNode) crash(downtime time.Duration, wipe bool) {
 	n.startAt = time.Now().Add(downtime)
 	go func() {
 		defer close(crashDone)
-		n.simNode.crash()
+		n.Crash()
 		undo()
-		n.r.net.Reset(hostIP(n.index))
+		n.r.Net.Reset(hostIP(n.index))
 	}()
 	if wipe {
 		n.wasCoordinator = false
-		n.config.Disk = &lockd.MemoryDisk{}
+		n.Config.Disk = &lockd.MemoryDisk{}
 	}
 }
 
@@ -427,7 +428,7 @@ func (n *raceNode) awaitCrash() {
 	n.crashDone = nil
 	for j := range n.r.raceNodes {
 		if _, cut := n.r.cuts[nodePair(n.index, j)]; j != n.index && !cut && n.r.raceNodes[j].crashDone == nil {
-			n.r.net.Heal(hostIP(n.index), hostIP(j))
+			n.r.Net.Heal(hostIP(n.index), hostIP(j))
 		}
 	}
 }
@@ -469,7 +470,7 @@ func (r *race) step(result *raceResult) {
 func (r *race) heal(p [2]int) {
 	delete(r.cuts, p)
 	if r.raceNodes[p[0]].crashDone == nil && r.raceNodes[p[1]].crashDone == nil {
-		r.net.Heal(hostIP(p[0]), hostIP(p[1]))
+		r.Net.Heal(hostIP(p[0]), hostIP(p[1]))
 	}
 }
 
@@ -478,9 +479,9 @@ func (r *race) heal(p [2]int) {
 func (r *race) checkDisks(result *raceResult) {
 	clusters, coordinators := map[string]string{}, 0
 	for _, n := range r.raceNodes {
-		s := n.config.Disk.BootstrapState()
+		s := n.Config.Disk.BootstrapState()
 		if s.Cluster != "" {
-			clusters[s.Cluster] += " " + n.config.Name
+			clusters[s.Cluster] += " " + n.Config.Name
 		}
 		if s.IsCoordinator && s.Cluster == "" {
 			coordinators++
@@ -508,7 +509,7 @@ func (r *race) observe(n *raceNode) lockd.NodeStatus {
 		return lockd.NodeStatus{}
 	}
 	if strings.Trim(status.Incarnation, "0") != "" {
-		r.incarnations[status.Incarnation] += " " + n.config.Name
+		r.incarnations[status.Incarnation] += " " + n.Config.Name
 		if len(r.incarnations) > 1 && !r.violationReported {
 			r.violationReported = true
 			r.t.Errorf("got cluster incarnations %v, want at most one", r.incarnations)
@@ -536,7 +537,7 @@ func (r *race) awaitCluster(result *raceResult) {
 			// A leader is reported by ID until its name is known.
 			if !voter || s.Leader == "" || len(leaders) > 1 {
 				problems = append(problems,
-					fmt.Sprintf("%s has role %s, cluster %q, leader %q", n.config.Name, s.Role, s.Cluster, s.Leader))
+					fmt.Sprintf("%s has role %s, cluster %q, leader %q", n.Config.Name, s.Role, s.Cluster, s.Leader))
 			}
 		}
 		if problems == nil {
@@ -554,11 +555,11 @@ func (r *race) verify() {
 	}
 	for _, n := range r.raceNodes[:numRaceNodes] {
 		if err := r.lockVia(n); err != nil {
-			r.t.Errorf("lock via %s: %v", n.config.Name, err)
+			r.t.Errorf("lock via %s: %v", n.Config.Name, err)
 		}
 	}
 	for _, n := range r.raceNodes[numRaceNodes:] {
-		if s := n.config.Disk.BootstrapState(); s.Cluster != "" {
+		if s := n.Config.Disk.BootstrapState(); s.Cluster != "" {
 			r.t.Errorf("node with %s joined cluster %s", n.misconfig, s.Cluster)
 		}
 		if !r.logContains("gossip join rejected", strings.TrimPrefix(n.misconfig, "another ")) {
@@ -571,13 +572,13 @@ func (r *race) lockVia(n *raceNode) (err error) {
 	ctx, cancel := context.WithTimeout(r.t.Context(), 30*time.Second)
 	defer cancel()
 	c, err := client.New(client.Config{
-		Endpoints: []string{n.config.ListenClient}, Dial: r.net.Host("client").Dial, Identity: "client",
+		Endpoints: []string{n.Config.ListenClient}, Dial: r.Net.Host("client").Dial, Identity: "client",
 		Suspended: func() time.Duration { return 0 },
 	})
 	if err != nil {
 		return err
 	}
-	l, err := c.TryLock(ctx, "through/"+n.config.Name)
+	l, err := c.TryLock(ctx, "through/"+n.Config.Name)
 	if err == nil {
 		err = l.Unlock(ctx)
 	}

@@ -34,27 +34,27 @@ func TestAbortedBootstrapReleasesParticipant(t *testing.T) {
 		coordinator := sim.add(blockDial(hostIP(2)+":7401", &blockThird))
 		participant := sim.add(blockDial(hostIP(0)+":7401", &blockCoordinator))
 		third := sim.add()
-		for _, n := range sim.nodes {
-			sim.run(n)
+		for _, n := range sim.Nodes {
+			n.Start()
 		}
 		time.Sleep(5 * time.Second)
 		blockThird.Store(true)
-		if err := coordinator.server.Init(t.Context()); err == nil ||
+		if err := coordinator.Init(t.Context()); err == nil ||
 			!strings.Contains(err.Error(), "requires every node") {
 			t.Fatalf("Init with an unreachable node: got %v, want an error that all nodes are required", err)
 		}
-		participant.crash()
+		participant.Crash()
 		blockThird.Store(false)
 		time.Sleep(15 * time.Second) // until gossip detects the crash
-		if err := coordinator.server.Init(t.Context()); err != nil {
+		if err := coordinator.Init(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		sim.awaitMembers("n1 n3", coordinator, third)
 		blockCoordinator.Store(true) // n2 discovers the cluster before it can query the coordinator
-		sim.run(participant)
+		participant.Start()
 		time.Sleep(10 * time.Second)
 		blockCoordinator.Store(false)
-		sim.awaitMembers("n1 n2 n3", sim.nodes...)
+		sim.awaitMembers("n1 n2 n3", sim.Nodes...)
 	})
 }
 
@@ -66,35 +66,35 @@ func TestCoordinatorChangesAddress(t *testing.T) {
 		coordinator := sim.add(blockDial(hostIP(2)+":7401", &blockThird))
 		sim.add()
 		sim.add()
-		for _, n := range sim.nodes {
-			sim.run(n)
+		for _, n := range sim.Nodes {
+			n.Start()
 		}
 		time.Sleep(5 * time.Second)
 		blockThird.Store(true)
 		initErr := make(chan error, 1)
 		ctx, cancel := context.WithCancel(t.Context())
-		go func() { initErr <- coordinator.server.Init(ctx) }()
+		go func() { initErr <- coordinator.Init(ctx) }()
 		time.Sleep(500 * time.Millisecond) // n2 is prepared, n3 is not
-		coordinator.crash()
+		coordinator.Crash()
 		cancel()
 		if err := <-initErr; err == nil {
 			t.Fatal("Init succeeded on a crashed node, want an error")
 		}
 		blockThird.Store(false)
-		coordinator.config.ListenRaft = hostIP(0) + ":7501"
+		coordinator.Config.ListenRaft = hostIP(0) + ":7501"
 		// Restart the coordinator several times. Only at the first restart does its disk still
 		// record the interrupted bootstrap.
 		for range 2 {
-			sim.run(coordinator)
+			coordinator.Start()
 			time.Sleep(5 * time.Second)
-			coordinator.crash()
+			coordinator.Crash()
 		}
-		sim.run(coordinator)
+		coordinator.Start()
 		time.Sleep(15 * time.Second)
-		if err := coordinator.server.Init(t.Context()); err != nil {
+		if err := coordinator.Init(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		sim.awaitMembers("n1 n2 n3", sim.nodes...)
+		sim.awaitMembers("n1 n2 n3", sim.Nodes...)
 	})
 }
 
@@ -102,20 +102,20 @@ func TestCoordinatorChangesAddress(t *testing.T) {
 // not create a second cluster.
 func TestInitWaitsForSeeds(t *testing.T) {
 	withSimCluster(t, func(t *testing.T, sim *simCluster) {
-		sim.run(sim.add())
+		sim.add().Start()
 		time.Sleep(5 * time.Second)
-		if err := sim.nodes[0].server.Init(t.Context()); err != nil {
+		if err := sim.Nodes[0].Init(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		sim.awaitMembers("n1", sim.nodes...)
-		sim.net.Delay(hostIP(0), hostIP(1), 100*time.Millisecond)
+		sim.awaitMembers("n1", sim.Nodes...)
+		sim.Net.Delay(hostIP(0), hostIP(1), 100*time.Millisecond)
 		newNode := sim.add()
-		sim.run(newNode)
+		newNode.Start()
 		synctest.Wait() // the first request to a seed is now in flight
-		if err := newNode.server.Init(t.Context()); err == nil ||
+		if err := newNode.Init(t.Context()); err == nil ||
 			!strings.Contains(err.Error(), "already belongs to a cluster") {
 			t.Errorf("Init on a new node: got %v, want an error that the cluster exists", err)
 		}
-		sim.awaitMembers("n1 n2", sim.nodes...)
+		sim.awaitMembers("n1 n2", sim.Nodes...)
 	})
 }

@@ -84,16 +84,7 @@ func TestLeakLeavesCapacityForOtherClients(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				cluster := testcluster.StartBubble(t, 1, func(_ int, c *lockd.Config) { c.MaxState = 1 << 20 })
-				connect := func() *client.Client {
-					c, err := client.New(
-						client.Config{Endpoints: cluster.Endpoints(), Dial: cluster.Net.Host("app").Dial},
-					)
-					if err != nil {
-						t.Fatal(err)
-					}
-					t.Cleanup(func() { _ = c.Close(context.WithoutCancel(t.Context())) })
-					return c
-				}
+				connect := func() *client.Client { return newAppClient(t, cluster, cluster.Endpoints()...) }
 				leaker, value := connect(), client.Value(make([]byte, 4<<10))
 				existingLease, err := connect().TryLease(t.Context(), "early", time.Hour)
 				for n := 0; err == nil && n < 1000; n++ {

@@ -1,19 +1,14 @@
 package lockd_test
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"log/slog"
-	"os"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/lockd/lockd/internal/test/fakenet"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 )
@@ -21,17 +16,8 @@ import (
 // simCluster runs nodes on a fake network in a synctest bubble. Each node has its own host, and by
 // default the nodes discover each other via gossip.
 type simCluster struct {
-	t     *testing.T
-	net   *fakenet.Network
-	nodes []*simNode
-}
-
-type simNode struct {
-	config  lockd.Config
-	server  *lockd.Server
-	stop    context.CancelFunc
-	runErr  chan error
-	failure error // unexpected error from Run
+	*testcluster.Cluster
+	t *testing.T
 }
 
 // hostIP returns the host of node i. It is an IP address because gossip does not advertise host
@@ -41,81 +27,48 @@ func hostIP(i int) string { return fmt.Sprintf("10.0.0.%d", i+1) }
 func withSimCluster(t *testing.T, f func(t *testing.T, sim *simCluster)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		sim := &simCluster{t: t, net: fakenet.New()}
+		sim := &simCluster{testcluster.NewBubble(t), t}
 		defer time.Sleep(time.Minute) // let memberlist's last probes time out
-		defer sim.close()
+		defer sim.CrashAll()
 		f(t, sim)
 	})
 }
 
 // add creates the next node without starting it. Its seeds are the nodes that were added earlier.
-func (sim *simCluster) add(options ...func(c *lockd.Config)) *simNode {
-	i := len(sim.nodes)
-	c := testcluster.HostConfig(sim.net, hostIP(i))
-	c.Name, c.ListenGossip = fmt.Sprintf("n%d", i+1), hostIP(i)+":7402"
-	c.Memory, c.Disk, c.TokenFloor = true, &lockd.MemoryDisk{}, 1<<30
+func (sim *simCluster) add(options ...func(c *lockd.Config)) *testcluster.Node {
+	i := len(sim.Nodes)
+	n := sim.Add(hostIP(i))
+	n.Config.ListenGossip = hostIP(i) + ":7402"
 	for j := range max(i, 1) {
-		c.Join = append(c.Join, hostIP(j))
-	}
-	if os.Getenv("LOCKD_LOG") != "" {
-		c.Logger = slog.New(slog.NewTextHandler(os.Stderr, nil)).With("me", c.Name)
+		n.Config.Join = append(n.Config.Join, hostIP(j))
 	}
 	for _, f := range options {
-		f(&c)
+		f(&n.Config)
 	}
-	n := &simNode{config: c}
-	sim.nodes = append(sim.nodes, n)
 	return n
 }
 
-func (sim *simCluster) run(n *simNode) {
+// bootstrap starts three nodes with BootstrapExpect, and waits until they have formed a cluster.
+func (sim *simCluster) bootstrap(options ...func(c *lockd.Config)) {
 	sim.t.Helper()
-	var err error
-	if n.server, err = lockd.New(n.config); err != nil {
-		sim.t.Fatal(err)
+	for range 3 {
+		sim.add(append(options, bootstrapExpect(3))...).Start()
 	}
-	ctx, stop := context.WithCancel(sim.t.Context())
-	n.stop, n.runErr = stop, make(chan error, 1)
-	go func() { n.runErr <- n.server.Run(ctx) }()
+	sim.awaitMembers("n1 n2 n3", sim.Nodes...)
 }
 
-func (n *simNode) crash() {
-	if n.stop == nil {
-		return
-	}
-	_ = n.server.Close()
-	if err := <-n.runErr; err != nil && !errors.Is(err, lockd.ErrClosed) {
-		n.failure = err
-	}
-	n.stop()
-	n.stop = nil
-}
-
-func (sim *simCluster) close() {
-	var wg sync.WaitGroup
-	for _, n := range sim.nodes {
-		wg.Go(n.crash)
-	}
-	wg.Wait()
-	for _, n := range sim.nodes {
-		if n.failure != nil {
-			sim.t.Errorf("%s: %v", n.config.Name, n.failure)
-		}
-	}
-}
-
-func (sim *simCluster) status(n *simNode) lockd.NodeStatus {
+func (sim *simCluster) status(n *testcluster.Node) lockd.NodeStatus {
 	sim.t.Helper()
-	s, err := n.server.Status(sim.t.Context())
+	s, err := n.Status(sim.t.Context())
 	if err != nil {
-		sim.t.Fatalf("%s: %v", n.config.Name, err)
+		sim.t.Fatalf("%s: %v", n.Config.Name, err)
 	}
 	return s
 }
 
 // members returns a node's view of the membership. Learners are in parentheses, for example "n1 n2
 // n3 (n4)".
-func (sim *simCluster) members(n *simNode) string {
+func (sim *simCluster) members(n *testcluster.Node) string {
 	var list []string
 	for _, s := range sim.status(n).Nodes {
 		if name := s.Name; s.Voter {
@@ -132,7 +85,7 @@ func (sim *simCluster) members(n *simNode) string {
 
 // awaitMembers waits until the given nodes have a leader, belong to the same cluster, and report
 // the wanted members.
-func (sim *simCluster) awaitMembers(want string, nodes ...*simNode) {
+func (sim *simCluster) awaitMembers(want string, nodes ...*testcluster.Node) {
 	sim.t.Helper()
 	var problems string
 	for range 600 {
@@ -144,7 +97,7 @@ func (sim *simCluster) awaitMembers(want string, nodes ...*simNode) {
 			s := sim.status(n)
 			if got := sim.members(n); got != want || s.Leader == "" || cluster != "" && s.Cluster != cluster {
 				problems += fmt.Sprintf("%s: role %s, members %q, leader %q, cluster %s\n",
-					n.config.Name, s.Role, got, s.Leader, s.Cluster)
+					n.Config.Name, s.Role, got, s.Leader, s.Cluster)
 			}
 			cluster = s.Cluster
 		}
@@ -157,7 +110,7 @@ func (sim *simCluster) awaitMembers(want string, nodes ...*simNode) {
 
 // clusters returns the distinct cluster IDs of the nodes.
 func (sim *simCluster) clusters() (list []string) {
-	for _, n := range sim.nodes {
+	for _, n := range sim.Nodes {
 		if c := sim.status(n).Cluster; c != "" && !slices.Contains(list, c) {
 			list = append(list, c)
 		}
@@ -172,42 +125,42 @@ func bootstrapExpect(n int) func(*lockd.Config) {
 func TestBootstrapExpectWithFiveNodes(t *testing.T) {
 	withSimCluster(t, func(t *testing.T, sim *simCluster) {
 		for range 5 {
-			sim.run(sim.add(bootstrapExpect(5)))
+			sim.add(bootstrapExpect(5)).Start()
 		}
-		sim.awaitMembers("n1 n2 n3 n4 n5", sim.nodes...)
+		sim.awaitMembers("n1 n2 n3 n4 n5", sim.Nodes...)
 		if c := sim.clusters(); len(c) != 1 {
 			t.Errorf("got clusters %v, want one", c)
 		}
-		sim.nodes[2].crash()
-		sim.run(sim.nodes[2])
-		sim.awaitMembers("n1 n2 n3 n4 n5", sim.nodes...)
+		sim.Nodes[2].Crash()
+		sim.Nodes[2].Start()
+		sim.awaitMembers("n1 n2 n3 n4 n5", sim.Nodes...)
 	})
 }
 
 func TestInitCreatesClusterAndOthersJoin(t *testing.T) {
 	withSimCluster(t, func(t *testing.T, sim *simCluster) {
 		for range 5 {
-			sim.run(sim.add())
+			sim.add().Start()
 		}
 		time.Sleep(5 * time.Second)
 		if c := sim.clusters(); len(c) != 0 {
 			t.Fatalf("got clusters %v before Init, want none", c)
 		}
-		if err := sim.nodes[1].server.Init(t.Context()); err != nil {
+		if err := sim.Nodes[1].Init(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		sim.awaitMembers("n1 n2 n3 n4 n5", sim.nodes...)
-		for _, n := range sim.nodes {
-			if err := n.server.Init(t.Context()); err == nil ||
+		sim.awaitMembers("n1 n2 n3 n4 n5", sim.Nodes...)
+		for _, n := range sim.Nodes {
+			if err := n.Init(t.Context()); err == nil ||
 				!strings.Contains(err.Error(), "already belongs to a cluster") {
-				t.Errorf("second Init on %s: got %v, want an error that the cluster exists", n.config.Name, err)
+				t.Errorf("second Init on %s: got %v, want an error that the cluster exists", n.Config.Name, err)
 			}
 		}
 		learner := sim.add(func(c *lockd.Config) { c.NonVoter = true })
-		sim.run(learner)
-		sim.awaitMembers("n1 n2 n3 n4 n5 (n6)", sim.nodes...)
+		learner.Start()
+		sim.awaitMembers("n1 n2 n3 n4 n5 (n6)", sim.Nodes...)
 		time.Sleep(time.Minute)
-		sim.awaitMembers("n1 n2 n3 n4 n5 (n6)", sim.nodes...)
+		sim.awaitMembers("n1 n2 n3 n4 n5 (n6)", sim.Nodes...)
 	})
 }
 
@@ -225,8 +178,8 @@ func TestRacingStartsFormOneCluster(t *testing.T) {
 					sim.add(bootstrapExpect(size),
 						func(c *lockd.Config) { c.Join = []string{hostIP(0), hostIP(1), hostIP(n - 1)} })
 				}
-				for i, node := range sim.nodes {
-					sim.run(node)
+				for i, node := range sim.Nodes {
+					node.Start()
 					switch round % 4 {
 					case 1:
 						time.Sleep(time.Duration(round*137%1500) * time.Millisecond)
@@ -237,13 +190,13 @@ func TestRacingStartsFormOneCluster(t *testing.T) {
 					case 3:
 						if i == 1 { // crash a node during the bootstrap
 							time.Sleep(time.Duration(round*211%2500) * time.Millisecond)
-							sim.nodes[0].crash()
-							sim.run(sim.nodes[0])
+							sim.Nodes[0].Crash()
+							sim.Nodes[0].Start()
 						}
 					}
 				}
 				if n == size {
-					sim.awaitMembers("n1 n2 n3", sim.nodes...)
+					sim.awaitMembers("n1 n2 n3", sim.Nodes...)
 				}
 				for range 20 {
 					time.Sleep(time.Second)
@@ -258,12 +211,9 @@ func TestRacingStartsFormOneCluster(t *testing.T) {
 
 func TestClusterCommands(t *testing.T) {
 	withSimCluster(t, func(t *testing.T, sim *simCluster) {
-		for range 3 {
-			sim.run(sim.add(bootstrapExpect(3)))
-		}
-		sim.awaitMembers("n1 n2 n3", sim.nodes...)
+		sim.bootstrap()
 		execute := func(i int, kind lockd.CommandKind, node string) error {
-			result, err := sim.nodes[i].server.Execute(t.Context(), lockd.ClusterCommand{Kind: kind, Node: node})
+			result, err := sim.Nodes[i].Execute(t.Context(), lockd.ClusterCommand{Kind: kind, Node: node})
 			if err == nil && result == "" {
 				t.Errorf("%s %s: got an empty result", kind, node)
 			}
@@ -278,8 +228,8 @@ func TestClusterCommands(t *testing.T) {
 			!strings.Contains(fmt.Sprint(err), "members are n1, n2, n3") {
 			t.Errorf("removing an unknown node: got %v, want ErrNode", err)
 		}
-		sim.run(sim.add())
-		sim.awaitMembers("n1 n2 n3 n4", sim.nodes...)
+		sim.add().Start()
+		sim.awaitMembers("n1 n2 n3 n4", sim.Nodes...)
 		if err := execute(0, lockd.CommandDemote, "n2"); err != nil {
 			t.Fatal(err)
 		}
@@ -289,15 +239,15 @@ func TestClusterCommands(t *testing.T) {
 		if err := execute(3, lockd.CommandRemove, "n1"); err != nil {
 			t.Fatal(err)
 		}
-		sim.awaitMembers("n2 n3 n4", sim.nodes[1:]...)
+		sim.awaitMembers("n2 n3 n4", sim.Nodes[1:]...)
 		time.Sleep(time.Minute) // the removed node must not rejoin
-		sim.awaitMembers("n2 n3 n4", sim.nodes[1:]...)
-		if _, err := sim.nodes[0].server.Health(t.Context()); err == nil ||
+		sim.awaitMembers("n2 n3 n4", sim.Nodes[1:]...)
+		if _, err := sim.Nodes[0].Health(t.Context()); err == nil ||
 			!strings.Contains(err.Error(), lockd.RemovedText) {
 			t.Errorf("Health on the removed node: got %v, want a removal error", err)
 		}
-		sim.nodes[0].crash()
-		sim.nodes[1].crash()
+		sim.Nodes[0].Crash()
+		sim.Nodes[1].Crash()
 		time.Sleep(5 * time.Second)
 		if err := execute(2, lockd.CommandRemove, "n3"); err == nil ||
 			!strings.Contains(err.Error(), "2 of 3 voters are healthy, 2 required") {
@@ -306,6 +256,6 @@ func TestClusterCommands(t *testing.T) {
 		if err := execute(2, lockd.CommandRemove, "n2"); err != nil {
 			t.Error(err)
 		}
-		sim.awaitMembers("n3 n4", sim.nodes[2:]...)
+		sim.awaitMembers("n3 n4", sim.Nodes[2:]...)
 	})
 }

@@ -51,13 +51,10 @@ func TestDiagnose(t *testing.T) {
 // unreachable.
 func TestDiagnoseProbesGossipPorts(t *testing.T) {
 	withSimCluster(t, func(t *testing.T, sim *simCluster) {
-		for range 3 {
-			sim.run(sim.add(bootstrapExpect(3)))
-		}
-		sim.awaitMembers("n1 n2 n3", sim.nodes...)
+		sim.bootstrap()
 		diagnose := func() *lockd.Diagnostics {
 			t.Helper()
-			c, err := sim.nodes[0].server.Diagnose(t.Context())
+			c, err := sim.Nodes[0].Diagnose(t.Context())
 			if err != nil || len(c.Peers) != 2 || c.Host.Disk.Path != "" {
 				t.Fatalf("got %+v, %v; want two peers and no disk check", c, err)
 			}
@@ -68,7 +65,7 @@ func TestDiagnoseProbesGossipPorts(t *testing.T) {
 				t.Errorf("got peer %+v, want all ports reachable", p)
 			}
 		}
-		sim.nodes[2].crash()
+		sim.Nodes[2].Crash()
 		if p := diagnose().Peers; p[0].UDPError+p[0].TCPError != "" || p[1].UDPError == "" ||
 			p[1].TCPError == "" || p[1].RaftError == "" {
 			t.Errorf("after crashing n3: got %+v, want errors only for n3", p)
@@ -80,11 +77,11 @@ func TestDiagnoseProbesGossipPorts(t *testing.T) {
 // discovered.
 func TestDiagnoseBeforeJoin(t *testing.T) {
 	withSimCluster(t, func(t *testing.T, sim *simCluster) {
-		sim.run(sim.add())
-		sim.run(sim.add())
+		sim.add().Start()
+		sim.add().Start()
 		time.Sleep(5 * time.Second)
 		synctest.Wait()
-		c, err := sim.nodes[0].server.Diagnose(t.Context())
+		c, err := sim.Nodes[0].Diagnose(t.Context())
 		if err != nil || c.Joined || len(c.Peers) != 1 || c.Peers[0].Name != "n2" ||
 			c.Peers[0].RaftError+c.Peers[0].UDPError != "" || c.Peers[0].Clock.Known {
 			t.Errorf("got %+v, %v; want n2 reachable, without a clock check", c, err)

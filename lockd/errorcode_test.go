@@ -60,7 +60,7 @@ func TestErrorCodeWithoutQuorum(t *testing.T) {
 func TestErrorCodeOfUnreachableSeed(t *testing.T) {
 	withSimCluster(t, func(t *testing.T, sim *simCluster) {
 		n := sim.add(seededWith(0))
-		sim.run(n)
+		n.Start()
 		time.Sleep(3 * time.Second)
 		_, err := sim.joinAt(n, 8)
 		if got := lockd.ErrorCodeOf(err); got != lockd.CodeSeedUnreachable {
@@ -73,14 +73,14 @@ func TestErrorCodeOfTLSMismatch(t *testing.T) {
 	withSimCluster(t, func(t *testing.T, sim *simCluster) {
 		p := newPKI(t)
 		sim.startThree(p.withMode(lockd.TLSRequire))
-		member, joining := sim.nodes[2], sim.add()
+		member, joining := sim.Nodes[2], sim.add()
 		sim.restartWith(member, p.withMode(noTLS))
-		sim.run(joining)
+		joining.Start()
 		time.Sleep(4 * time.Second)
 		if s := sim.status(joining); s.WaitsCode != lockd.CodeTLSMismatch {
 			t.Errorf("joining node: got code %q for error %q, want %q", s.WaitsCode, s.Waits, lockd.CodeTLSMismatch)
 		}
-		_, err := member.server.Health(t.Context())
+		_, err := member.Health(t.Context())
 		if got := lockd.ErrorCodeOf(err); got != lockd.CodeTLSMismatch {
 			t.Errorf("ErrorCodeOf(%v) = %q, want %q", err, got, lockd.CodeTLSMismatch)
 		}

@@ -1,7 +1,6 @@
 package lockd_test
 
 import (
-	"context"
 	"io"
 	"net/http"
 	"regexp"
@@ -26,7 +25,7 @@ func TestMetricsHaveTraceExemplars(t *testing.T) {
 	c := testcluster.Start(t, 1, func(_ int, c *lockd.Config) {
 		c.TracerProvider, c.MeterProvider, c.Metrics = tracer, meter.MeterProvider, meter.Metrics
 	})
-	cl := dialClient(t, c.Endpoints()...)
+	cl := testcluster.NewClient(t, client.Config{Endpoints: c.Endpoints(), Identity: "the-test"})
 	if _, err := cl.TryLock(t.Context(), "lock"); err != nil {
 		t.Fatal(err)
 	}
@@ -59,18 +58,4 @@ func TestMetricsHaveTraceExemplars(t *testing.T) {
 			t.Errorf("%s: got exemplar %s, want a trace of that method", method, match)
 		}
 	}
-}
-
-func dialClient(t *testing.T, endpoints ...string) *client.Client {
-	t.Helper()
-	c, err := client.New(client.Config{Endpoints: endpoints, Identity: "the-test"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		ctx, cancel := context.WithCancel(context.Background())
-		cancel() // the nodes have stopped, so Close must not wait for them
-		_ = c.Close(ctx)
-	})
-	return c
 }

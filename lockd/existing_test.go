@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -24,24 +25,24 @@ func (sim *simCluster) saveAndStop() string {
 	if err != nil {
 		sim.t.Fatal(err)
 	}
-	if err := errors.Join(sim.nodes[0].server.SaveSnapshot(sim.t.Context(), file), file.Close()); err != nil {
+	if err := errors.Join(sim.Nodes[0].SaveSnapshot(sim.t.Context(), file), file.Close()); err != nil {
 		sim.t.Fatal(err)
 	}
-	for _, n := range sim.nodes {
-		n.crash()
-		n.config.Disk = &lockd.MemoryDisk{}
+	for _, n := range sim.Nodes {
+		n.Crash()
+		n.Config.Disk = &lockd.MemoryDisk{}
 	}
 	return file.Name()
 }
 
 // restore creates a data directory from a snapshot for a stopped node. initialCluster may be nil.
-func (sim *simCluster) restore(n *simNode, snapshot string, initialCluster []lockd.Member) {
+func (sim *simCluster) restore(n *testcluster.Node, snapshot string, initialCluster []lockd.Member) {
 	sim.t.Helper()
-	n.config.Memory, n.config.Disk, n.config.DataDir = false, nil, filepath.Join(sim.t.TempDir(), "data")
+	n.Config.Memory, n.Config.Disk, n.Config.DataDir = false, nil, filepath.Join(sim.t.TempDir(), "data")
 	_, err := lockd.Restore(sim.t.Context(), lockd.RestoreOptions{
-		Snapshot: snapshot, Name: n.config.Name, DataDir: n.config.DataDir,
+		Snapshot: snapshot, Name: n.Config.Name, DataDir: n.Config.DataDir,
 		InitialCluster: initialCluster, NoWait: true,
-		TokenFloor: n.config.TokenFloor,
+		TokenFloor: n.Config.TokenFloor,
 	})
 	if err != nil {
 		sim.t.Fatal(err)
@@ -60,27 +61,27 @@ func TestTwoRestoredNodesCreateNoCluster(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withThreeNodes(t, test.topology, func(t *testing.T, sim *simCluster) {
 				oldCluster, snapshot := sim.clusters()[0], sim.saveAndStop()
-				for _, n := range sim.nodes[:2] {
+				for _, n := range sim.Nodes[:2] {
 					var initialCluster []lockd.Member
 					if test.withInitialCluster {
-						initialCluster = n.config.InitialCluster
+						initialCluster = n.Config.InitialCluster
 					}
 					sim.restore(n, snapshot, initialCluster)
 				}
-				for _, n := range sim.nodes {
-					sim.run(n)
+				for _, n := range sim.Nodes {
+					n.Start()
 				}
-				sim.wantWaiting(sim.nodes[0], "only one node may be restored")
+				sim.wantWaiting(sim.Nodes[0], "only one node may be restored")
 				if got := sim.clusters(); len(got) > 0 {
 					t.Fatalf("clusters = %v, want none", got)
 				}
-				if !sim.status(sim.nodes[0]).RestoreBlocked || sim.nodes[0].server.Init(t.Context()) == nil {
+				if !sim.status(sim.Nodes[0]).RestoreBlocked || sim.Nodes[0].Init(t.Context()) == nil {
 					t.Error("restored node is not blocked, want RestoreBlocked to be set and Init to fail")
 				}
-				second := sim.nodes[1]
-				second.config.Memory, second.config.DataDir = true, ""
+				second := sim.Nodes[1]
+				second.Config.Memory, second.Config.DataDir = true, ""
 				sim.wipe(second)
-				sim.awaitMembers("n1 n2 n3", sim.nodes...)
+				sim.awaitMembers("n1 n2 n3", sim.Nodes...)
 				if sim.clusters()[0] == oldCluster {
 					t.Errorf("the restored cluster has the ID of the old one, %s", oldCluster)
 				}
@@ -108,16 +109,16 @@ func TestRestoredNodeWaitsForARunningCluster(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withThreeNodes(t, bootstrapExpect(3), func(_ *testing.T, sim *simCluster) {
 				snapshot := sim.saveAndStop()
-				for _, n := range sim.nodes {
-					sim.run(n)
+				for _, n := range sim.Nodes {
+					n.Start()
 				}
-				sim.awaitMembers("n1 n2 n3", sim.nodes...)
+				sim.awaitMembers("n1 n2 n3", sim.Nodes...)
 				restored := sim.add(option)
 				sim.restore(restored, snapshot, nil)
-				sim.run(restored)
+				restored.Start()
 				sim.wantWaiting(restored, "only one node may be restored")
-				for _, n := range sim.nodes[:3] {
-					n.crash()
+				for _, n := range sim.Nodes[:3] {
+					n.Crash()
 				}
 				sim.awaitMembers("n4", restored)
 			})
@@ -129,11 +130,11 @@ func TestRestoredNodeWaitsForARunningCluster(t *testing.T) {
 // responsive. The replacement must be admitted anyway.
 func TestImmediateReplacementAtAnotherAddress(t *testing.T) {
 	withThreeNodes(t, bootstrapExpect(3), func(_ *testing.T, sim *simCluster) {
-		sim.execute(sim.nodes[0], lockd.CommandTransfer, "n1")
-		sim.nodes[2].crash()
+		mustExecute(sim.t, sim.Nodes[0].Server, lockd.CommandTransfer, "n1")
+		sim.Nodes[2].Crash()
 		replacement := sim.add(func(c *lockd.Config) { c.Name, c.Join = "n3", []string{hostIP(0)} })
-		sim.run(replacement)
-		sim.awaitMembers("n1 n2 n3", sim.nodes[0], sim.nodes[1], replacement)
+		replacement.Start()
+		sim.awaitMembers("n1 n2 n3", sim.Nodes[0], sim.Nodes[1], replacement)
 	})
 }
 
@@ -144,10 +145,10 @@ func TestWipedNodeWithDefaultClusterNameExits(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withThreeNodes(t, func(c *lockd.Config) { staticCluster(3)(c); c.ClusterName = "prod" },
 				func(t *testing.T, sim *simCluster) {
-					n := sim.nodes[2]
-					n.crash()
-					n.config.InitialCluster, n.config.ClusterName = nil, ""
-					n.config.Ready = func(lockd.Addresses) {
+					n := sim.Nodes[2]
+					n.Crash()
+					n.Config.InitialCluster, n.Config.ClusterName = nil, ""
+					n.Config.Ready = func(lockd.Addresses) {
 						if !partitioned {
 							t.Error("node became ready, want it to exit")
 						}
@@ -168,13 +169,13 @@ func TestWipedNodeWithDefaultClusterNameExits(t *testing.T) {
 // joining that cluster.
 func TestNewNodeDoesNotJoinLeaderlessCluster(t *testing.T) {
 	withThreeNodes(t, bootstrapExpect(3), func(_ *testing.T, sim *simCluster) {
-		sim.nodes[1].crash()
-		sim.nodes[2].crash()
+		sim.Nodes[1].Crash()
+		sim.Nodes[2].Crash()
 		time.Sleep(5 * time.Second)
-		sim.net.Cut(hostIP(3), hostIP(1))
-		sim.net.Cut(hostIP(3), hostIP(2))
+		sim.Net.Cut(hostIP(3), hostIP(1))
+		sim.Net.Cut(hostIP(3), hostIP(2))
 		n := sim.add(bootstrapExpect(3))
-		sim.run(n)
+		n.Start()
 		sim.wantWaiting(n, "start a majority")
 	})
 }
@@ -191,15 +192,15 @@ func TestGossipPortBehindNATReportsNoMismatch(t *testing.T) {
 				withTLS := newPKI(t).withMode("")
 				for range 3 {
 					time.Sleep(delay)
-					sim.run(sim.add(withTLS, bootstrapExpect(3), func(c *lockd.Config) {
+					sim.add(withTLS, bootstrapExpect(3), func(c *lockd.Config) {
 						dial := c.Dial
 						c.Join = []string{aliasOf(0), aliasOf(1), aliasOf(2)}
 						c.Dial = func(ctx context.Context, address string) (net.Conn, error) {
 							return dial(ctx, strings.Replace(address, ":17402", ":7402", 1))
 						}
-					}))
+					}).Start()
 				}
-				sim.awaitMembers("n1 n2 n3", sim.nodes...)
+				sim.awaitMembers("n1 n2 n3", sim.Nodes...)
 				sim.wantNoMismatch()
 			})
 		})
@@ -210,10 +211,10 @@ func TestJoinViaRaftPortAlsoJoinsGossip(t *testing.T) {
 	withSimCluster(t, func(t *testing.T, sim *simCluster) {
 		withTLS := newPKI(t).withMode("")
 		sim.startThree(withTLS)
-		sim.run(sim.add(withTLS, func(c *lockd.Config) { c.Join = []string{hostIP(0) + ":7401"} }))
-		sim.awaitMembers("n1 n2 n3 n4", sim.nodes...)
+		sim.add(withTLS, func(c *lockd.Config) { c.Join = []string{hostIP(0) + ":7401"} }).Start()
+		sim.awaitMembers("n1 n2 n3 n4", sim.Nodes...)
 		sim.wantNoMismatch()
-		if members, err := sim.nodes[3].server.GossipMembers(); err != nil || len(members) != 4 {
+		if members, err := sim.Nodes[3].GossipMembers(); err != nil || len(members) != 4 {
 			t.Errorf("gossip members = %+v, %v; want 4", members, err)
 		}
 	})
@@ -248,9 +249,9 @@ func TestGossipStopsDialingARaftSeed(t *testing.T) {
 			}
 		})
 		for _, start := range []string{"first start", "restart"} {
-			n.crash()
-			sim.run(n)
-			sim.awaitMembers("n1 n2 n3 n4", sim.nodes...)
+			n.Crash()
+			n.Start()
+			sim.awaitMembers("n1 n2 n3 n4", sim.Nodes...)
 			time.Sleep(2 * time.Second)
 			before := streams.Load()
 			time.Sleep(5 * time.Second)
@@ -266,23 +267,21 @@ func TestGossipStopsDialingARaftSeed(t *testing.T) {
 func TestGossipPortOfAnotherClusterDoesNotBlockBootstrap(t *testing.T) {
 	withSimCluster(t, func(t *testing.T, sim *simCluster) {
 		otherGossipAddr := hostIP(0) + ":7502"
-		sim.run(
-			sim.add(func(c *lockd.Config) {
-				c.ClusterName, c.ListenGossip, c.Join = "other", otherGossipAddr, []string{otherGossipAddr}
-			}),
-		)
+		sim.add(func(c *lockd.Config) {
+			c.ClusterName, c.ListenGossip, c.Join = "other", otherGossipAddr, []string{otherGossipAddr}
+		}).Start()
 		n := sim.add(newPKI(t).withMode(""), bootstrapExpect(1),
 			func(c *lockd.Config) { c.Join = []string{otherGossipAddr} })
-		sim.run(n)
+		n.Start()
 		sim.awaitMembers("n2", n)
 	})
 }
 
 func (sim *simCluster) wantNoMismatch() {
 	sim.t.Helper()
-	for _, n := range sim.nodes {
+	for _, n := range sim.Nodes {
 		if got := sim.status(n).Mismatches; len(got) > 0 {
-			sim.t.Errorf("%s reports mismatches %v, want none", n.config.Name, got)
+			sim.t.Errorf("%s reports mismatches %v, want none", n.Config.Name, got)
 		}
 	}
 }

@@ -1,7 +1,6 @@
 package lockd_test
 
 import (
-	"context"
 	"errors"
 	"os"
 	"path/filepath"
@@ -20,42 +19,13 @@ import (
 // full.
 const hugeMinFree = 1 << 60
 
-// startNode runs a node on loopback until the test ends or stop is called. It returns the client
-// address.
-func startNode(t *testing.T, c lockd.Config) (client string, stop func() error) {
+// runOnLoopback runs a node on free ports until it fails, and returns the error.
+func runOnLoopback(t *testing.T, c lockd.Config) error {
 	t.Helper()
-	ready := make(chan lockd.Addresses, 1)
-	c.ListenClient, c.ListenRaft, c.ListenHTTP = "127.0.0.1:0", "127.0.0.1:0", lockd.Off
-	c.Ready = func(a lockd.Addresses) { ready <- a }
-	s, err := lockd.New(c)
-	if err != nil {
-		t.Fatal(err)
-	}
-	ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context()))
-	runErr := make(chan error, 1)
-	go func() { runErr <- s.Run(ctx) }()
-	stopped := false
-	stop = func() error {
-		if stopped {
-			return nil
-		}
-		stopped = true
-		cancel()
-		return <-runErr
-	}
-	t.Cleanup(func() {
-		if err := stop(); err != nil {
-			t.Errorf("Run: %v", err)
-		}
-	})
-	select {
-	case a := <-ready:
-		return a.Client, stop
-	case err := <-runErr:
-		runErr <- nil
-		t.Fatalf("node stopped before it was ready: %v", err)
-		return "", stop
-	}
+	c.Listen, c.ListenClient, c.ListenRaft, c.ListenHTTP = nil, "127.0.0.1:0", "127.0.0.1:0", lockd.Off
+	n := testcluster.Launch(t, c)
+	defer n.Crash()
+	return n.Wait(time.Minute)
 }
 
 // expectFailure sends a request and fails the test unless the node rejects it.
@@ -85,17 +55,16 @@ func acquireRequest(ref wire.Ref, seq uint64, name string) func(id uint64) wire.
 }
 
 func TestFullDiskRejectsOnlyGrowth(t *testing.T) {
-	dir := filepath.Join(t.TempDir(), "data")
-	address, stop := startNode(t, lockd.Config{DataDir: dir})
-	c := connect(t, dialTCP, address)
+	node := testcluster.Start(t, 1, func(_ int, c *lockd.Config) { c.Name = "" }).Nodes[0]
+	c := connect(t, dialTCP, node.Config.ListenClient)
 	ref := c.open(1, time.Minute)
 	held := c.acquire(ref, 1, "a", 0)
-	if err := stop(); err != nil {
-		t.Fatal(err)
-	}
+	node.Stop()
 
-	address, _ = startNode(t, lockd.Config{DataDir: dir, MinFree: hugeMinFree})
-	c = connect(t, dialTCP, address)
+	node.Config.MinFree = hugeMinFree
+	node.Start()
+	node.WaitReady()
+	c = connect(t, dialTCP, node.Config.ListenClient)
 	failure := c.expectFailure(acquireRequest(ref, 2, "b"))
 	if failure.Code != wire.DiskFull || !failure.NoEffect || !strings.Contains(failure.Text, "lockd-1") {
 		t.Errorf("Acquire on a full disk: got %+v, want DiskFull with NoEffect and the node's name", failure)
@@ -174,24 +143,15 @@ func TestOneFullDiskIsTolerated(t *testing.T) {
 }
 
 func TestCorruptLogErrorSuggestsRestore(t *testing.T) {
-	dir := filepath.Join(t.TempDir(), "data")
-	address, stop := startNode(t, lockd.Config{DataDir: dir})
-	c := connect(t, dialTCP, address)
+	node := testcluster.Start(t, 1).Nodes[0]
+	dir, c := node.Config.DataDir, connect(t, dialTCP, node.Config.ListenClient)
 	ref := c.open(1, time.Minute)
 	for seq := range uint64(20) {
 		c.acquire(ref, seq+1, string(rune('a'+seq)), 0)
 	}
-	if err := stop(); err != nil {
-		t.Fatal(err)
-	}
+	node.Stop()
 	corruptLog(t, filepath.Join(dir, "log"))
-	s, err := lockd.New(
-		lockd.Config{DataDir: dir, ListenClient: "127.0.0.1:0", ListenRaft: "127.0.0.1:0", ListenHTTP: lockd.Off},
-	)
-	if err != nil {
-		t.Fatal(err)
-	}
-	err = s.Run(t.Context())
+	err := runOnLoopback(t, node.Config)
 	if !errors.Is(err, wal.ErrCorrupt) {
 		t.Fatalf("Run with a corrupt log: got %v, want ErrCorrupt", err)
 	}
@@ -222,29 +182,18 @@ func corruptLog(t *testing.T, dir string) {
 
 // Two processes with copies of one data directory would be the same voter, so the second must stop.
 func TestClonedDataDirectoryIsRejected(t *testing.T) {
-	original := filepath.Join(t.TempDir(), "data")
-	var config lockd.Config
-	c := testcluster.Start(t, 3, func(i int, c *lockd.Config) {
-		if i == 0 {
-			c.DataDir = original
-			config = *c
-		}
-	})
+	c := testcluster.Start(t, 3)
+	config := c.Nodes[0].Config
 	c.Stop(0)
 	clone := filepath.Join(t.TempDir(), "copy")
-	if err := os.CopyFS(clone, os.DirFS(original)); err != nil {
+	if err := os.CopyFS(clone, os.DirFS(config.DataDir)); err != nil {
 		t.Fatal(err)
 	}
 	c.Run(0)
 	c.WaitReady()
 
-	config.DataDir, config.Listen = clone, nil
-	config.ListenClient, config.ListenRaft, config.ListenHTTP = "127.0.0.1:0", "127.0.0.1:0", lockd.Off
-	second, err := lockd.New(config)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := second.Run(t.Context()); !errors.Is(err, lockd.ErrClone) {
+	config.DataDir = clone
+	if err := runOnLoopback(t, config); !errors.Is(err, lockd.ErrClone) {
 		t.Errorf("Run with a copied directory: got %v, want ErrClone", err)
 	}
 }

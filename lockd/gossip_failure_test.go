@@ -11,6 +11,7 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -57,15 +58,15 @@ func TestGossipFailureDoesNotAffectRaft(t *testing.T) {
 		blocked := make([]atomic.Bool, 4)
 		withDeclaredSize := func(c *lockd.Config) { c.DeclaredSize, c.ReplaceAfter = 3, 5*time.Second }
 		for i := range 3 {
-			sim.run(sim.add(bootstrapExpect(3), blockableGossip(blocked, i), withDeclaredSize))
+			sim.add(bootstrapExpect(3), blockableGossip(blocked, i), withDeclaredSize).Start()
 		}
-		sim.awaitMembers("n1 n2 n3", sim.nodes...)
-		sim.run(sim.add(blockableGossip(blocked, 3), withDeclaredSize))
-		sim.awaitMembers("n1 n2 n3 (n4)", sim.nodes...)
+		sim.awaitMembers("n1 n2 n3", sim.Nodes...)
+		sim.add(blockableGossip(blocked, 3), withDeclaredSize).Start()
+		sim.awaitMembers("n1 n2 n3 (n4)", sim.Nodes...)
 		time.Sleep(30 * time.Second) // n4 becomes eligible for promotion
 
 		c, err := client.New(
-			client.Config{Endpoints: []string{hostIP(0) + ":7400"}, Dial: sim.net.Host("10.0.1.1").Dial},
+			client.Config{Endpoints: []string{hostIP(0) + ":7400"}, Dial: sim.Net.Host("10.0.1.1").Dial},
 		)
 		if err != nil {
 			t.Fatal(err)
@@ -75,9 +76,9 @@ func TestGossipFailureDoesNotAffectRaft(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		initial := sim.status(sim.nodes[0])
+		initial := sim.status(sim.Nodes[0])
 		countFailed := func(observer int) (n int) {
-			members, err := sim.nodes[observer].server.GossipMembers()
+			members, err := sim.Nodes[observer].GossipMembers()
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -88,15 +89,15 @@ func TestGossipFailureDoesNotAffectRaft(t *testing.T) {
 			}
 			return n
 		}
-		leader := slices.IndexFunc(sim.nodes, func(n *simNode) bool { return n.config.Name == initial.Leader })
+		leader := slices.IndexFunc(sim.Nodes, func(n *testcluster.Node) bool { return n.Config.Name == initial.Leader })
 		checkUnchanged := func(stage string) {
 			time.Sleep(time.Minute)
 			synctest.Wait()
-			for _, n := range sim.nodes {
+			for _, n := range sim.Nodes {
 				if s := sim.status(n); s.Term != initial.Term || s.Leader != initial.Leader ||
 					sim.members(n) != "n1 n2 n3 (n4)" || s.Sessions != 1 {
 					t.Errorf("%s blocked: %s has leader %s in term %d (was %s in term %d), "+
-						"members %s, %d sessions; want no change", stage, n.config.Name,
+						"members %s, %d sessions; want no change", stage, n.Config.Name,
 						s.Leader, s.Term, initial.Leader, initial.Term, sim.members(n), s.Sessions)
 				}
 			}

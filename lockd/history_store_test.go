@@ -87,8 +87,7 @@ func TestPartitionedNodeClaimsNoCoverage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.StartBubble(t, 3)
 		time.Sleep(3 * time.Second)
-		c.Net.Cut(c.Name(2), c.Name(0))
-		c.Net.Cut(c.Name(2), c.Name(1))
+		c.Isolate(c.Name(2))
 		time.Sleep(5 * time.Second)
 		at := time.Now()
 		time.Sleep(5 * time.Second)

@@ -43,11 +43,7 @@ func TestHTTPEndpointsReflectLockActivity(t *testing.T) {
 	cluster := testcluster.Start(t, 1, func(_ int, c *lockd.Config) {
 		c.MeterProvider, c.Metrics, c.LockClasses = providers.MeterProvider, providers.Metrics, []string{"jobs/"}
 	})
-	c, err := client.New(client.Config{Endpoints: cluster.Endpoints()})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = c.Close(t.Context()) }()
+	c := testcluster.NewClient(t, client.Config{Endpoints: cluster.Endpoints()})
 	l, err := c.Lock(t.Context(), "jobs/nightly")
 	if err != nil {
 		t.Fatal(err)

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -16,11 +17,11 @@ func seededWith(i int) func(*lockd.Config) {
 }
 
 // joinAt calls Join on n with the gossip address of node i.
-func (sim *simCluster) joinAt(n *simNode, i int) (string, error) {
+func (sim *simCluster) joinAt(n *testcluster.Node, i int) (string, error) {
 	sim.t.Helper()
 	ctx, cancel := context.WithTimeout(sim.t.Context(), 30*time.Second)
 	defer cancel()
-	return n.server.Join(ctx, hostIP(i)+":7402")
+	return n.Join(ctx, hostIP(i)+":7402")
 }
 
 func wantError(t *testing.T, op string, err error, parts ...string) {
@@ -36,13 +37,13 @@ func wantError(t *testing.T, op string, err error, parts ...string) {
 func TestJoin(t *testing.T) {
 	withSimCluster(t, func(t *testing.T, sim *simCluster) {
 		for i := range 4 {
-			sim.run(sim.add(seededWith(i)))
+			sim.add(seededWith(i)).Start()
 		}
 		time.Sleep(3 * time.Second)
-		first, second, joiner := sim.nodes[0], sim.nodes[1], sim.nodes[2]
+		first, second, joiner := sim.Nodes[0], sim.Nodes[1], sim.Nodes[2]
 		_, err := sim.joinAt(second, 0)
 		wantError(t, "seed without a cluster", err, "has no cluster either", "lockd cluster init")
-		if err := first.server.Init(t.Context()); err != nil {
+		if err := first.Init(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		sim.awaitMembers("n1 n2", first, second) // n2 joins because the failed Join connected it to n1
@@ -50,7 +51,7 @@ func TestJoin(t *testing.T) {
 		wantError(t, "unreachable seed", err, "no node is met there", hostIP(8)+":7402")
 		_, err = sim.joinAt(joiner, 2)
 		wantError(t, "own address", err, "this node itself")
-		_, err = joiner.server.Join(t.Context(), "a b")
+		_, err = joiner.Join(t.Context(), "a b")
 		wantError(t, "invalid address", err, "host:port")
 		// Waits is the reason why the node has not joined a cluster.
 		if s := sim.status(joiner); s.Cluster != "" || !strings.Contains(s.Waits, "no cluster was found") {
@@ -68,15 +69,15 @@ func TestJoin(t *testing.T) {
 		}
 		sim.awaitMembers("n1 n2 n3", first, second, joiner)
 
-		otherClusterNode := sim.nodes[3]
-		if err := otherClusterNode.server.Init(t.Context()); err != nil {
+		otherClusterNode := sim.Nodes[3]
+		if err := otherClusterNode.Init(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Second) // gossip announces the new cluster shortly after Init returns
 		_, err = sim.joinAt(joiner, 3)
 		wantError(t, "seed in another cluster", err, "belongs to cluster", sim.status(first).Cluster,
 			sim.status(otherClusterNode).Cluster)
-		if _, err := first.server.Execute(t.Context(),
+		if _, err := first.Execute(t.Context(),
 			lockd.ClusterCommand{Kind: lockd.CommandRemove, Node: "n3"}); err != nil {
 			t.Fatal(err)
 		}
@@ -92,12 +93,12 @@ func TestJoin(t *testing.T) {
 // address.
 func TestUnadmittedNodeReportsReason(t *testing.T) {
 	withSimCluster(t, func(t *testing.T, sim *simCluster) {
-		sim.run(sim.add(bootstrapExpect(1)))
-		sim.awaitMembers("n1", sim.nodes[0])
+		sim.add(bootstrapExpect(1)).Start()
+		sim.awaitMembers("n1", sim.Nodes[0])
 		unreachable := sim.add(seededWith(0), func(c *lockd.Config) { c.AdvertiseRaft = hostIP(8) + ":7401" })
-		sim.run(unreachable)
+		unreachable.Start()
 		time.Sleep(5 * time.Second)
-		_, err := unreachable.server.Health(t.Context())
+		_, err := unreachable.Health(t.Context())
 		wantError(t, "unadmitted node", err, "has not been admitted yet", "reach its Raft port, "+hostIP(8)+":7401")
 	})
 }
@@ -107,22 +108,22 @@ func TestUnadmittedNodeReportsReason(t *testing.T) {
 func TestJoinRejectsMismatchedNodes(t *testing.T) {
 	withSimCluster(t, func(t *testing.T, sim *simCluster) {
 		key := strings.Repeat("A", 43) + "="
-		sim.run(sim.add(seededWith(0), func(c *lockd.Config) { c.GossipKey = key }))
-		sim.run(sim.add(seededWith(1), func(c *lockd.Config) { c.GossipKey = "B" + key[1:] }))
-		sim.run(sim.add(seededWith(2), func(c *lockd.Config) { c.GossipKey, c.ClusterName = key, "other" }))
-		sim.run(sim.add(seededWith(3)))
-		sim.run(sim.add(seededWith(4),
-			func(c *lockd.Config) { c.InitialCluster, c.Join, c.ListenGossip = nil, nil, lockd.Off }))
+		sim.add(seededWith(0), func(c *lockd.Config) { c.GossipKey = key }).Start()
+		sim.add(seededWith(1), func(c *lockd.Config) { c.GossipKey = "B" + key[1:] }).Start()
+		sim.add(seededWith(2), func(c *lockd.Config) { c.GossipKey, c.ClusterName = key, "other" }).Start()
+		sim.add(seededWith(3)).Start()
+		sim.add(seededWith(4),
+			func(c *lockd.Config) { c.InitialCluster, c.Join, c.ListenGossip = nil, nil, lockd.Off }).Start()
 		time.Sleep(3 * time.Second)
-		if err := sim.nodes[0].server.Init(t.Context()); err != nil {
+		if err := sim.Nodes[0].Init(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		for i, want := range map[int]string{
 			1: "different gossip key", 2: `cluster name "other"`, 3: "no gossip key", 4: "gossip is disabled",
 		} {
-			_, err := sim.joinAt(sim.nodes[i], 0)
-			wantError(t, sim.nodes[i].config.Name, err, want)
+			_, err := sim.joinAt(sim.Nodes[i], 0)
+			wantError(t, sim.Nodes[i].Config.Name, err, want)
 		}
-		sim.awaitMembers("n1", sim.nodes[0])
+		sim.awaitMembers("n1", sim.Nodes[0])
 	})
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -48,11 +49,11 @@ func (d *countingDialer) takeDials() (n int) {
 }
 
 // openConns returns the number of open connections to each node.
-func (d *countingDialer) openConns(nodes ...*simNode) (list []int) {
+func (d *countingDialer) openConns(nodes ...*testcluster.Node) (list []int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, n := range nodes {
-		list = append(list, d.open[n.config.ListenClient])
+		list = append(list, d.open[n.Config.ListenClient])
 	}
 	return list
 }
@@ -76,8 +77,8 @@ const (
 // and hold one lock each.
 type learnerFixture struct {
 	*simCluster
-	learners []*simNode
-	leader   *simNode
+	learners []*testcluster.Node
+	leader   *testcluster.Node
 	dialer   *countingDialer
 	locks    []*client.Lock
 }
@@ -85,21 +86,17 @@ type learnerFixture struct {
 func withLearners(t *testing.T, f func(t *testing.T, c *learnerFixture)) {
 	t.Helper()
 	withSimCluster(t, func(t *testing.T, sim *simCluster) {
-		for range 3 {
-			sim.run(sim.add(bootstrapExpect(3)))
-		}
-		sim.awaitMembers("n1 n2 n3", sim.nodes...)
+		sim.bootstrap()
 		for range 2 {
-			sim.run(sim.add(func(c *lockd.Config) { c.NonVoter = true }))
+			sim.add(func(c *lockd.Config) { c.NonVoter = true }).Start()
 		}
-		sim.awaitMembers("n1 n2 n3 (n4) (n5)", sim.nodes...)
-		isLeader := func(n *simNode) bool { return sim.status(n).Leader == n.config.Name }
+		sim.awaitMembers("n1 n2 n3 (n4) (n5)", sim.Nodes...)
 		c := &learnerFixture{
-			simCluster: sim, learners: sim.nodes[3:], leader: sim.nodes[slices.IndexFunc(sim.nodes, isLeader)],
-			dialer: &countingDialer{dial: sim.net.Host("clients").Dial, open: map[string]int{}},
+			simCluster: sim, learners: sim.Nodes[3:], leader: sim.Nodes[sim.MustLeader()],
+			dialer: &countingDialer{dial: sim.Net.Host("clients").Dial, open: map[string]int{}},
 		}
 		for i := range numClients {
-			cl := c.client(sim.nodes[i%len(sim.nodes)])
+			cl := c.client(sim.Nodes[i%len(sim.Nodes)])
 			defer func() { _ = cl.Close(t.Context()) }() // the lock need not be released
 			l, err := cl.Lock(t.Context(), fmt.Sprint("held/", i))
 			if err != nil {
@@ -113,11 +110,11 @@ func withLearners(t *testing.T, f func(t *testing.T, c *learnerFixture)) {
 }
 
 // client returns a client with a single initial endpoint.
-func (c *learnerFixture) client(endpoint *simNode) *client.Client {
+func (c *learnerFixture) client(endpoint *testcluster.Node) *client.Client {
 	c.t.Helper()
 	cl, err := client.New(
 		client.Config{
-			Endpoints: []string{endpoint.config.ListenClient},
+			Endpoints: []string{endpoint.Config.ListenClient},
 			Dial:      c.dialer.Dial,
 			Prefer:    client.PreferLearners,
 		},
@@ -130,7 +127,7 @@ func (c *learnerFixture) client(endpoint *simNode) *client.Client {
 
 // connsAfter sleeps for d, checks that no lock was lost, and returns the number of connections to
 // each node.
-func (c *learnerFixture) connsAfter(d time.Duration, nodes ...*simNode) []int {
+func (c *learnerFixture) connsAfter(d time.Duration, nodes ...*testcluster.Node) []int {
 	c.t.Helper()
 	time.Sleep(d)
 	synctest.Wait()
@@ -156,19 +153,19 @@ func (c *learnerFixture) checkBalanced(delay time.Duration) {
 func TestClientsRebalanceAcrossLearners(t *testing.T) {
 	withLearners(t, func(t *testing.T, c *learnerFixture) {
 		first, second := c.learners[0], c.learners[1]
-		first.crash()
+		first.Crash()
 		if conns := c.connsAfter(30*time.Second, second, c.leader); !slices.Equal(conns, []int{numClients, 0}) {
 			t.Errorf("remaining learner and leader have %v connections, want all on the learner", conns)
 		}
-		second.crash()
+		second.Crash()
 		if conns := c.connsAfter(30*time.Second, c.leader); conns[0] != 0 {
 			t.Errorf("without learners, the leader has %v connections, want 0", conns)
 		}
-		c.run(first)
+		first.Start()
 		if conns := c.connsAfter(rebalanceTime, first); conns[0] != numClients {
 			t.Errorf("restarted learner has %v connections, want all clients", conns)
 		}
-		c.run(second)
+		second.Start()
 		c.checkBalanced(rebalanceTime)
 	})
 }
@@ -183,7 +180,7 @@ func TestLearnersServeReadsAndWatches(t *testing.T) {
 				t.Errorf("%s: learners have %v connections, want all clients", stage, conns)
 			}
 		}
-		for _, n := range c.nodes[:3] {
+		for _, n := range c.Nodes[:3] {
 			reader, watcher := c.client(n), c.client(n)
 			if _, err := reader.Get(t.Context(), "held/0"); err != nil {
 				t.Error(err)
@@ -213,13 +210,13 @@ func TestLearnersServeReadsAndWatches(t *testing.T) {
 func TestClientsLeavePartitionedLearner(t *testing.T) {
 	withLearners(t, func(t *testing.T, c *learnerFixture) {
 		for i := range 3 {
-			c.net.Cut(hostIP(3), hostIP(i))
+			c.Net.Cut(hostIP(3), hostIP(i))
 		}
 		if conns := c.connsAfter(time.Minute, c.learners...); !slices.Equal(conns, []int{0, numClients}) {
 			t.Errorf("partitioned and healthy learner have %v connections, want all on the healthy one", conns)
 		}
 		for i := range 3 {
-			c.net.Heal(hostIP(3), hostIP(i))
+			c.Net.Heal(hostIP(3), hostIP(i))
 		}
 		c.checkBalanced(rebalanceTime)
 	})
@@ -230,7 +227,7 @@ func TestClientsLeavePartitionedLearner(t *testing.T) {
 func TestClientsBackOffFromBrokenLearner(t *testing.T) {
 	withLearners(t, func(t *testing.T, c *learnerFixture) {
 		for i := range 3 {
-			c.net.CutOneWay(hostIP(3), hostIP(i))
+			c.Net.CutOneWay(hostIP(3), hostIP(i))
 		}
 		c.connsAfter(time.Minute)
 		c.dialer.takeDials()

@@ -1,16 +1,12 @@
 package lockd_test
 
 import (
-	"context"
 	"fmt"
 	"math/rand/v2"
-	"slices"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/lockd/lockd/internal/test/fakenet"
 	"github.com/lockd/lockd/internal/test/seeds"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
@@ -18,56 +14,24 @@ import (
 
 // protectedCluster is a cluster with Config.ProtectQuorum whose shutdowns do not block the test.
 type protectedCluster struct {
-	t       *testing.T
-	network *fakenet.Network
-	nodes   []*protectedNode
-}
-
-type protectedNode struct {
-	config   lockd.Config
-	cancel   context.CancelFunc
-	stopping bool
-	running  atomic.Bool
+	*testcluster.Cluster
+	t        *testing.T
+	stopping map[int]bool // nodes whose shutdown has begun since their last start
 }
 
 func startProtected(t *testing.T, size int) *protectedCluster {
-	c := &protectedCluster{t: t, network: fakenet.New()}
-	var members []lockd.Member
-	for i := range size {
-		members = append(members, lockd.Member{Name: fmt.Sprint("n", i), Raft: fmt.Sprintf("n%d:7401", i)})
-	}
-	for i, m := range members {
-		config := testcluster.HostConfig(c.network, m.Name)
-		config.Name, config.InitialCluster, config.ProtectQuorum = m.Name, members, true
-		config.Memory, config.Disk = true, &lockd.MemoryDisk{}
-		config.TokenFloor = 1 << 30 // a bubble's clock is too early to derive tokens from
-		c.nodes = append(c.nodes, &protectedNode{config: config})
-		c.start(i)
-	}
+	protect := func(_ int, c *lockd.Config) { c.ProtectQuorum = true }
+	c := &protectedCluster{testcluster.StartBubble(t, size, protect), t, map[int]bool{}}
+	t.Cleanup(c.CrashAll) // a graceful stop would wait for the other nodes
 	c.wantRunning(size)
 	return c
 }
 
-func (c *protectedCluster) start(i int) {
-	n := c.nodes[i]
-	server, err := lockd.New(n.config)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	ctx, cancel := context.WithCancel(context.WithoutCancel(c.t.Context()))
-	n.cancel, n.stopping = cancel, false
-	n.running.Store(true)
-	exited := make(chan struct{})
-	go func() {
-		defer close(exited)
-		c.logf("n%d exited: %v", i, server.Run(ctx))
-		n.running.Store(false)
-	}()
-	c.t.Cleanup(func() {
-		_ = server.Close()
-		cancel()
-		<-exited
-	})
+// restart starts a node that has exited.
+func (c *protectedCluster) restart(i int) {
+	c.Stop(i) // reports the error with which the node exited
+	delete(c.stopping, i)
+	c.Run(i)
 }
 
 func (c *protectedCluster) logf(format string, args ...any) {
@@ -76,17 +40,8 @@ func (c *protectedCluster) logf(format string, args ...any) {
 
 func (c *protectedCluster) stop(nodes ...int) {
 	for _, i := range nodes {
-		c.nodes[i].stopping = true
-		c.nodes[i].cancel()
-	}
-}
-
-// setLinks applies change to all links of a node.
-func (c *protectedCluster) setLinks(i int, change func(a, b string)) {
-	for j, other := range c.nodes {
-		if j != i {
-			change(c.nodes[i].config.Name, other.config.Name)
-		}
+		c.stopping[i] = true
+		c.Nodes[i].Shutdown()
 	}
 }
 
@@ -94,8 +49,8 @@ func (c *protectedCluster) setLinks(i int, change func(a, b string)) {
 func (c *protectedCluster) runningAfter(d time.Duration) (count int) {
 	time.Sleep(d)
 	synctest.Wait()
-	for _, n := range c.nodes {
-		if n.running.Load() {
+	for _, n := range c.Nodes {
+		if !n.Exited() {
 			count++
 		}
 	}
@@ -113,14 +68,12 @@ func (c *protectedCluster) wantRunning(want int) {
 func TestProtectQuorumWaitsForUnreachableVoter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startProtected(t, 3)
-		c.network.Cut("n0", "n1")
-		c.network.Cut("n0", "n2")
+		c.Isolate("n1")
 		c.stop(2)
 		c.wantRunning(3)
 		c.stop(1) // a second rollout
 		c.wantRunning(3)
-		c.network.Heal("n0", "n1")
-		c.network.Heal("n0", "n2")
+		c.Reconnect("n1")
 		c.wantRunning(2)
 	})
 }
@@ -132,7 +85,7 @@ func TestProtectQuorumOutlastsBriefQuorumLoss(t *testing.T) {
 		c.wantRunning(2)
 		c.stop(2)
 		c.wantRunning(2)
-		c.network.Cut("n1", "n2")
+		c.Net.Cut("n2", "n3")
 		c.wantRunning(2)
 		time.Sleep(time.Minute)
 		c.wantRunning(1)
@@ -168,8 +121,7 @@ func TestProtectQuorumAllowsStoppingDegradedCluster(t *testing.T) {
 func TestProtectQuorumDoesNotWaitWithoutQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startProtected(t, 3)
-		c.network.Cut("n0", "n1")
-		c.network.Cut("n0", "n2")
+		c.Isolate("n1")
 		c.stop(0)
 		c.wantRunning(2)
 	})
@@ -178,15 +130,15 @@ func TestProtectQuorumDoesNotWaitWithoutQuorum(t *testing.T) {
 func TestProtectQuorumWaitsForBrieflyUnreachableVoter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startProtected(t, 3)
-		c.setLinks(0, c.network.Cut)
+		c.Isolate("n1")
 		c.stop(1, 2)
 		time.Sleep(4 * time.Second)
-		c.setLinks(0, c.network.Heal)
+		c.Reconnect("n1")
 		c.wantRunning(2)
 	})
 }
 
-// TestProtectQuorumWithRandomRestarts stops and restarts all nodes but n0 in random order, with
+// TestProtectQuorumWithRandomRestarts stops and restarts all nodes but n1 in random order, with
 // brief partitions. A majority must keep running, and every shutdown must complete in the end.
 func TestProtectQuorumWithRandomRestarts(t *testing.T) {
 	seeds.Run(t, seeds.Count(t, 2, 2), func(t *testing.T, seed uint64) {
@@ -204,23 +156,23 @@ func TestProtectQuorumWithRandomRestarts(t *testing.T) {
 // randomRound runs random stops and restarts. One node may be isolated during the first 4 s. The
 // round lasts long enough that the partitions of two rounds do not count as one outage.
 func (c *protectedCluster) randomRound(r *rand.Rand) {
-	size, isolated := len(c.nodes), r.IntN(len(c.nodes))
+	size, isolated := len(c.Nodes), r.IntN(len(c.Nodes))
 	if r.IntN(3) > 0 {
-		c.logf("isolate n%d", isolated)
-		c.setLinks(isolated, c.network.Cut)
+		c.logf("isolate %s", c.Name(isolated))
+		c.Isolate(c.Name(isolated))
 	}
 	burst := r.IntN(2) == 0
 	for step := range 100 {
 		if step == 40 {
-			c.setLinks(isolated, c.network.Heal)
+			c.Reconnect(c.Name(isolated))
 		}
-		for i, n := range c.nodes {
-			switch running := n.running.Load(); {
+		for i, n := range c.Nodes {
+			switch running := !n.Exited(); {
 			case !running && r.IntN(20) == 0:
-				c.logf("start n%d", i)
-				c.start(i)
-			case running && i > 0 && !n.stopping && (burst && step == 0 || r.IntN(100) == 0):
-				c.logf("stop n%d", i)
+				c.logf("start %s", c.Name(i))
+				c.restart(i)
+			case running && i > 0 && !c.stopping[i] && (burst && step == 0 || r.IntN(100) == 0):
+				c.logf("stop %s", c.Name(i))
 				c.stop(i)
 			}
 		}
@@ -233,12 +185,12 @@ func (c *protectedCluster) randomRound(r *rand.Rand) {
 // finishShutdowns restarts each node that has exited, until no shutdown is pending.
 func (c *protectedCluster) finishShutdowns() {
 	for range 30 {
-		for i, n := range c.nodes {
-			if !n.running.Load() {
-				c.start(i)
+		for i, n := range c.Nodes {
+			if n.Exited() {
+				c.restart(i)
 			}
 		}
-		if !slices.ContainsFunc(c.nodes, func(n *protectedNode) bool { return n.stopping }) {
+		if len(c.stopping) == 0 {
 			return
 		}
 		c.runningAfter(time.Second)
@@ -252,7 +204,7 @@ func TestProtectQuorumWithRepeatedRestart(t *testing.T) {
 	for _, pair := range [][2]int{{1, 2}, {2, 1}} { // only the node with the higher ID yields
 		synctest.Test(t, func(t *testing.T) {
 			c, first, second := startProtected(t, 5), pair[0], pair[1]
-			c.setLinks(0, c.network.Cut)
+			c.Isolate("n1")
 			c.wantRunning(5)
 			c.stop(first)
 			time.Sleep(time.Second)
@@ -260,7 +212,7 @@ func TestProtectQuorumWithRepeatedRestart(t *testing.T) {
 			if got := c.runningAfter(time.Second); got != 4 {
 				t.Fatalf("%d nodes are running before the restart, want 4", got)
 			}
-			c.start(first)
+			c.restart(first)
 			time.Sleep(1500 * time.Millisecond)
 			c.stop(first)
 			c.wantRunning(4)

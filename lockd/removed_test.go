@@ -42,12 +42,7 @@ func statusOf(t *testing.T, s *lockd.Server) lockd.NodeStatus {
 // newAppClient returns a client that is closed when the test ends.
 func newAppClient(t *testing.T, c *testcluster.Cluster, endpoints ...string) *client.Client {
 	t.Helper()
-	cl, err := client.New(client.Config{Endpoints: endpoints, Dial: c.Net.Host("app").Dial})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = cl.Close(context.WithoutCancel(t.Context())) })
-	return cl
+	return testcluster.NewClient(t, client.Config{Endpoints: endpoints, Dial: c.Net.Host("app").Dial})
 }
 
 // requestN3 sends a request to the HTTP port of n3.
@@ -98,8 +93,7 @@ func TestRemovedNodeRejectsAllRequests(t *testing.T) {
 			c.Run(2)
 		},
 		"partitioned": func(t *testing.T, c cluster) {
-			c.Net.Cut("n3", "n1")
-			c.Net.Cut("n3", "n2")
+			c.Isolate("n3")
 			remove(t, c)
 			time.Sleep(5 * time.Second)
 			synctest.Wait()
@@ -221,20 +215,17 @@ func TestNodeWithoutQuorumIsNotRemoved(t *testing.T) {
 
 func TestKeyRotationExcludesRemovedNode(t *testing.T) {
 	withSimCluster(t, func(t *testing.T, sim *simCluster) {
-		for range 3 {
-			sim.run(sim.add(bootstrapExpect(3), func(c *lockd.Config) { c.GossipKey = strings.Repeat("A", 43) + "=" }))
-		}
-		sim.awaitMembers("n1 n2 n3", sim.nodes...)
-		mustExecute(t, sim.nodes[0].server, lockd.CommandRemove, "n3")
+		sim.bootstrap(func(c *lockd.Config) { c.GossipKey = strings.Repeat("A", 43) + "=" })
+		mustExecute(t, sim.Nodes[0].Server, lockd.CommandRemove, "n3")
 		time.Sleep(4 * time.Second)
 		install := lockd.KeyCommand{Kind: lockd.KeyInstall, Key: strings.Repeat("B", 42) + "A="}
-		wantError(t, "a rotation on the removed node", sim.nodes[2].server.RotateKeys(t.Context(), install),
+		wantError(t, "a rotation on the removed node", sim.Nodes[2].RotateKeys(t.Context(), install),
 			lockd.RemovedText)
-		if err := sim.nodes[0].server.RotateKeys(t.Context(), install); err != nil {
+		if err := sim.Nodes[0].RotateKeys(t.Context(), install); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(2 * time.Second)
-		members, err := sim.nodes[0].server.GossipMembers()
+		members, err := sim.Nodes[0].GossipMembers()
 		var keys []string
 		for _, m := range members {
 			keys = append(keys, fmt.Sprint(m.Name, ":", len(m.Keys)))
@@ -251,20 +242,20 @@ func TestReplacedNodeDetectsRemovalViaGossip(t *testing.T) {
 	withSimCluster(t, func(t *testing.T, sim *simCluster) {
 		first := sim.add(bootstrapExpect(1))
 		oldNode := sim.add(func(c *lockd.Config) { c.NonVoter = true })
-		sim.run(first)
-		sim.run(oldNode)
+		first.Start()
+		oldNode.Start()
 		sim.awaitMembers("n1 (n2)", first, oldNode)
-		oldNode.crash()
-		mustExecute(t, first.server, lockd.CommandRemove, "n2")
+		oldNode.Crash()
+		mustExecute(t, first.Server, lockd.CommandRemove, "n2")
 		replacement := sim.add(func(c *lockd.Config) { c.Name = "n2" })
-		sim.run(replacement)
+		replacement.Start()
 		sim.awaitMembers("n1 n2", first, replacement)
-		mustExecute(t, first.server, lockd.CommandRemove, "n1")
+		mustExecute(t, first.Server, lockd.CommandRemove, "n1")
 		sim.awaitMembers("n2", replacement)
-		first.crash()
+		first.Crash()
 
-		oldNode.config.Join = []string{hostIP(2)}
-		sim.run(oldNode)
+		oldNode.Config.Join = []string{hostIP(2)}
+		oldNode.Start()
 		time.Sleep(10 * time.Second)
 		if s := sim.status(oldNode); s.Removed == "" {
 			t.Errorf("the old node does not report its removal: %+v", s)
@@ -278,34 +269,31 @@ func TestReplacedNodeDetectsRemovalViaGossip(t *testing.T) {
 // startWithSpareLearner starts three voters and the learner n4, and returns the ID of n3.
 func startWithSpareLearner(t *testing.T, sim *simCluster) (n3ID string) {
 	t.Helper()
-	for range 3 {
-		sim.run(sim.add(bootstrapExpect(3)))
-	}
-	sim.awaitMembers("n1 n2 n3", sim.nodes...)
-	mustExecute(t, sim.nodes[0].server, lockd.CommandTransfer, "n1")
-	n3ID = sim.status(sim.nodes[2]).ID
-	sim.run(sim.add(func(c *lockd.Config) { c.NonVoter = true }))
-	sim.awaitMembers("n1 n2 n3 (n4)", sim.nodes[0])
+	sim.bootstrap()
+	mustExecute(t, sim.Nodes[0].Server, lockd.CommandTransfer, "n1")
+	n3ID = sim.status(sim.Nodes[2]).ID
+	sim.add(func(c *lockd.Config) { c.NonVoter = true }).Start()
+	sim.awaitMembers("n1 n2 n3 (n4)", sim.Nodes[0])
 	return n3ID
 }
 
 func TestPromotionDemotesDeadVoter(t *testing.T) {
 	withSimCluster(t, func(t *testing.T, sim *simCluster) {
 		n3ID := startWithSpareLearner(t, sim)
-		sim.nodes[2].crash()
+		sim.Nodes[2].Crash()
 		time.Sleep(2 * time.Second)
-		result := mustExecute(t, sim.nodes[1].server, lockd.CommandPromote, "n4")
+		result := mustExecute(t, sim.Nodes[1].Server, lockd.CommandPromote, "n4")
 		if !strings.Contains(result, "remove "+n3ID) {
 			t.Errorf("result = %q, want the command that removes n3", result)
 		}
-		if members := sim.members(sim.nodes[0]); members != "n1 n2 (n3) n4" {
+		if members := sim.members(sim.Nodes[0]); members != "n1 n2 (n3) n4" {
 			t.Errorf("members = %s, want n3 demoted", members)
 		}
-		result = mustExecute(t, sim.nodes[0].server, lockd.CommandRemove, "n3")
+		result = mustExecute(t, sim.Nodes[0].Server, lockd.CommandRemove, "n3")
 		if strings.Contains(result, "Warning") {
 			t.Errorf("removing the dead learner: got %q, want no warning", result)
 		}
-		result = mustExecute(t, sim.nodes[0].server, lockd.CommandDemote, "n4")
+		result = mustExecute(t, sim.Nodes[0].Server, lockd.CommandDemote, "n4")
 		if !strings.Contains(result, "from 1 to 0") {
 			t.Errorf("demoting one of three voters: %q, want a warning", result)
 		}
@@ -315,9 +303,9 @@ func TestPromotionDemotesDeadVoter(t *testing.T) {
 func TestDeadLearnerIsNotPromoted(t *testing.T) {
 	withSimCluster(t, func(t *testing.T, sim *simCluster) {
 		startWithSpareLearner(t, sim)
-		sim.nodes[3].crash()
+		sim.Nodes[3].Crash()
 		time.Sleep(2 * time.Second)
-		_, err := sim.nodes[0].server.Execute(t.Context(), lockd.ClusterCommand{Kind: lockd.CommandPromote, Node: "n4"})
+		_, err := sim.Nodes[0].Execute(t.Context(), lockd.ClusterCommand{Kind: lockd.CommandPromote, Node: "n4"})
 		wantError(t, "promoting a dead learner", err, membership.ErrQuorum.Error(), "n4 is unreachable")
 	})
 }
@@ -351,17 +339,10 @@ func TestUncommittedRemovalIsOverwrittenAtSameIndex(t *testing.T) {
 		defer cancel()
 		clientAt := func(node int) *client.Client {
 			host := fmt.Sprint("app", node)
-			for other := range 5 {
-				if other != node {
-					c.Net.Cut(host, fmt.Sprint("n", other+1))
-				}
-			}
-			cl, err := client.New(client.Config{Endpoints: c.Endpoints()[node : node+1], Dial: c.Net.Host(host).Dial})
-			if err != nil {
-				t.Fatal(err)
-			}
-			t.Cleanup(func() { _ = cl.Close(context.WithoutCancel(ctx)) })
-			return cl
+			c.Isolate(host)
+			c.Net.Heal(host, c.Name(node))
+			return testcluster.NewClient(t,
+				client.Config{Endpoints: c.Endpoints()[node : node+1], Dial: c.Net.Host(host).Dial})
 		}
 		appendEntry := func(ctx context.Context, cl *client.Client) error {
 			return cl.Break(ctx, "free", 1, client.BreakOptions{})
@@ -373,10 +354,7 @@ func TestUncommittedRemovalIsOverwrittenAtSameIndex(t *testing.T) {
 		// The isolated leader appends some entries and the removal of n4.
 		const entries = 8
 		lastIndex := statusOf(t, c.Server(0)).Commit + entries
-		others := []string{"n2", "n3", "n4", "n5"}
-		for _, other := range others {
-			c.Net.Cut("n1", other)
-		}
+		c.Isolate("n1")
 		shortCtx, stop := context.WithTimeout(ctx, 100*time.Millisecond)
 		defer stop()
 		for range entries {
@@ -399,9 +377,7 @@ func TestUncommittedRemovalIsOverwrittenAtSameIndex(t *testing.T) {
 
 		// Drop the delayed append messages, so that a single message replaces the log.
 		c.Net.Reset("n1")
-		for _, other := range others {
-			c.Net.Heal("n1", other)
-		}
+		c.Reconnect("n1")
 		time.Sleep(3 * time.Second)
 		mustExecute(t, c.Server(1), lockd.CommandTransfer, "n1")
 		if err := appendEntry(ctx, clientAt(3)); !errors.Is(err, client.ErrNotHeld) {

@@ -1,7 +1,6 @@
 package lockd_test
 
 import (
-	"context"
 	"encoding/base64"
 	"errors"
 	"fmt"
@@ -11,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -33,35 +33,28 @@ func withThreeNodes(t *testing.T, topology func(*lockd.Config), f func(t *testin
 	t.Helper()
 	withSimCluster(t, func(t *testing.T, sim *simCluster) {
 		for range 3 {
-			sim.run(sim.add(topology, func(c *lockd.Config) {
+			sim.add(topology, func(c *lockd.Config) {
 				if c.Join != nil {
 					c.Join = []string{hostIP(0), hostIP(1), hostIP(2)}
 				}
-			}))
+			}).Start()
 		}
-		sim.awaitMembers("n1 n2 n3", sim.nodes...)
+		sim.awaitMembers("n1 n2 n3", sim.Nodes...)
 		time.Sleep(5 * time.Second)
 		f(t, sim)
 	})
 }
 
 // wipe crashes a node and starts it with an empty disk.
-func (sim *simCluster) wipe(n *simNode) {
-	n.crash()
-	n.config.Disk = &lockd.MemoryDisk{}
-	sim.run(n)
-}
-
-func (sim *simCluster) execute(via *simNode, kind lockd.CommandKind, node string) {
-	sim.t.Helper()
-	if _, err := via.server.Execute(sim.t.Context(), lockd.ClusterCommand{Kind: kind, Node: node}); err != nil {
-		sim.t.Fatal(err)
-	}
+func (sim *simCluster) wipe(n *testcluster.Node) {
+	n.Crash()
+	n.Config.Disk = &lockd.MemoryDisk{}
+	n.Start()
 }
 
 // wantWaiting checks that a node still has no cluster after 20 seconds, and that its status gives
 // the expected reason for not joining.
-func (sim *simCluster) wantWaiting(n *simNode, reason string) {
+func (sim *simCluster) wantWaiting(n *testcluster.Node, reason string) {
 	sim.t.Helper()
 	time.Sleep(20 * time.Second)
 	synctest.Wait()
@@ -73,20 +66,16 @@ func (sim *simCluster) wantWaiting(n *simNode, reason string) {
 }
 
 // wantExit checks that a node fails with an error that contains text, and returns the error.
-func (sim *simCluster) wantExit(n *simNode, text string) error {
+func (sim *simCluster) wantExit(n *testcluster.Node, text string) error {
 	sim.t.Helper()
-	select {
-	case err := <-n.runErr:
-		n.stop()
-		n.stop = nil
-		if err == nil || !strings.Contains(err.Error(), text) {
-			sim.t.Fatalf("%s stopped with %v, want an error containing %q", n.config.Name, err, text)
-		}
-		return err
-	case <-time.After(20 * time.Second):
-		sim.t.Fatalf("%s is still running in cluster %q, want it to exit", n.config.Name, sim.status(n).Cluster)
-		return nil
+	err := n.Wait(20 * time.Second)
+	if !n.Exited() {
+		sim.t.Fatalf("%s is still running in cluster %q, want it to exit", n.Config.Name, sim.status(n).Cluster)
 	}
+	if err == nil || !strings.Contains(err.Error(), text) {
+		sim.t.Fatalf("%s stopped with %v, want an error containing %q", n.Config.Name, err, text)
+	}
+	return err
 }
 
 func TestWipedNodesRejoinUnderSameName(t *testing.T) {
@@ -94,14 +83,14 @@ func TestWipedNodesRejoinUnderSameName(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withThreeNodes(t, topology, func(t *testing.T, sim *simCluster) {
 				cluster := sim.clusters()
-				for _, n := range sim.nodes {
+				for _, n := range sim.Nodes {
 					sim.wipe(n)
 					time.Sleep(7 * time.Second)
 					sim.wipe(n) // the second wipe occurs while the node is a learner
-					sim.awaitMembers("n1 n2 n3", sim.nodes...)
-					n.crash()
-					sim.run(n)
-					sim.awaitMembers("n1 n2 n3", sim.nodes...)
+					sim.awaitMembers("n1 n2 n3", sim.Nodes...)
+					n.Crash()
+					n.Start()
+					sim.awaitMembers("n1 n2 n3", sim.Nodes...)
 				}
 				if got := sim.clusters(); !slices.Equal(got, cluster) {
 					t.Errorf("clusters = %v, want %v", got, cluster)
@@ -120,12 +109,12 @@ func TestNewNodeReplacesDeadVoter(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			withThreeNodes(t, test.topology, func(_ *testing.T, sim *simCluster) {
-				sim.nodes[2].crash()
+				sim.Nodes[2].Crash()
 				newNode := sim.add(test.newNodeOption)
-				sim.run(newNode)
-				sim.awaitMembers("n1 n2 (n3) n4", sim.nodes[:2]...)
-				sim.execute(newNode, lockd.CommandRemove, "n3")
-				sim.awaitMembers("n1 n2 n4", sim.nodes[0], sim.nodes[1], newNode)
+				newNode.Start()
+				sim.awaitMembers("n1 n2 (n3) n4", sim.Nodes[:2]...)
+				mustExecute(sim.t, newNode.Server, lockd.CommandRemove, "n3")
+				sim.awaitMembers("n1 n2 n4", sim.Nodes[0], sim.Nodes[1], newNode)
 			})
 		})
 	}
@@ -133,12 +122,12 @@ func TestNewNodeReplacesDeadVoter(t *testing.T) {
 
 func TestInitialClusterMayGrowAfterBootstrap(t *testing.T) {
 	withThreeNodes(t, staticCluster(3), func(_ *testing.T, sim *simCluster) {
-		sim.run(sim.add(staticCluster(4), func(c *lockd.Config) { c.NonVoter = true }))
+		sim.add(staticCluster(4), func(c *lockd.Config) { c.NonVoter = true }).Start()
 		time.Sleep(30 * time.Second)
-		sim.nodes[0].crash()
-		staticCluster(4)(&sim.nodes[0].config)
-		sim.run(sim.nodes[0])
-		sim.awaitMembers("n1 n2 n3 (n4)", sim.nodes...)
+		sim.Nodes[0].Crash()
+		staticCluster(4)(&sim.Nodes[0].Config)
+		sim.Nodes[0].Start()
+		sim.awaitMembers("n1 n2 n3 (n4)", sim.Nodes...)
 	})
 }
 
@@ -146,15 +135,15 @@ func TestRunningMemberIsNotReplaced(t *testing.T) {
 	withThreeNodes(t, staticCluster(3), func(_ *testing.T, sim *simCluster) {
 		duplicate := sim.add(staticCluster(3),
 			func(c *lockd.Config) { c.Name, c.InitialCluster[2].Raft = "n3", c.ListenRaft })
-		originalID := sim.status(sim.nodes[2]).ID
-		sim.run(duplicate)
+		originalID := sim.status(sim.Nodes[2]).ID
+		duplicate.Start()
 		time.Sleep(time.Minute)
-		if nodes := sim.status(sim.nodes[0]).Nodes; len(nodes) != 3 ||
+		if nodes := sim.status(sim.Nodes[0]).Nodes; len(nodes) != 3 ||
 			!slices.ContainsFunc(nodes, func(n lockd.NodeState) bool { return n.ID == originalID }) {
 			sim.t.Fatalf("members = %+v, want the original three", nodes)
 		}
-		sim.nodes[2].crash()
-		sim.awaitMembers("n1 n2 n3", sim.nodes[0], sim.nodes[1], duplicate)
+		sim.Nodes[2].Crash()
+		sim.awaitMembers("n1 n2 n3", sim.Nodes[0], sim.Nodes[1], duplicate)
 	})
 }
 
@@ -167,21 +156,21 @@ func TestWipedInitialMembersRejoinCluster(t *testing.T) {
 	}
 	withSimCluster(t, func(t *testing.T, sim *simCluster) {
 		for range 3 {
-			sim.run(sim.add(withListAndGossip))
+			sim.add(withListAndGossip).Start()
 		}
-		sim.awaitMembers("n1 n2 n3", sim.nodes...)
+		sim.awaitMembers("n1 n2 n3", sim.Nodes...)
 		newNode := sim.add()
-		sim.run(newNode)
-		sim.awaitMembers("n1 n2 n3 n4", sim.nodes...)
-		sim.execute(newNode, lockd.CommandTransfer, "n4")
-		for _, n := range sim.nodes[:3] {
-			sim.execute(newNode, lockd.CommandRemove, n.config.Name)
-			n.crash()
+		newNode.Start()
+		sim.awaitMembers("n1 n2 n3 n4", sim.Nodes...)
+		mustExecute(sim.t, newNode.Server, lockd.CommandTransfer, "n4")
+		for _, n := range sim.Nodes[:3] {
+			mustExecute(sim.t, newNode.Server, lockd.CommandRemove, n.Config.Name)
+			n.Crash()
 		}
-		for _, n := range sim.nodes[:3] {
+		for _, n := range sim.Nodes[:3] {
 			sim.wipe(n)
 		}
-		sim.awaitMembers("n1 n2 n3 n4", sim.nodes...)
+		sim.awaitMembers("n1 n2 n3 n4", sim.Nodes...)
 	})
 }
 
@@ -190,19 +179,19 @@ func TestWipedNodesWaitWhileClusterHasNoLeader(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withThreeNodes(t, topology, func(t *testing.T, sim *simCluster) {
 				oldCluster := sim.clusters()[0]
-				sim.nodes[0].crash()
-				sim.nodes[1].crash()
+				sim.Nodes[0].Crash()
+				sim.Nodes[1].Crash()
 				time.Sleep(5 * time.Second)
-				sim.wipe(sim.nodes[0])
-				sim.wipe(sim.nodes[1])
-				sim.wantWaiting(sim.nodes[0], "start a majority")
-				for _, n := range sim.nodes {
-					n.crash()
+				sim.wipe(sim.Nodes[0])
+				sim.wipe(sim.Nodes[1])
+				sim.wantWaiting(sim.Nodes[0], "start a majority")
+				for _, n := range sim.Nodes {
+					n.Crash()
 				}
-				for _, n := range sim.nodes {
+				for _, n := range sim.Nodes {
 					sim.wipe(n)
 				}
-				sim.awaitMembers("n1 n2 n3", sim.nodes...)
+				sim.awaitMembers("n1 n2 n3", sim.Nodes...)
 				if sim.clusters()[0] == oldCluster {
 					t.Errorf("the new cluster has the old ID %s, want a new ID", oldCluster)
 				}
@@ -218,10 +207,10 @@ func TestWipedNodeWithoutSeedsExits(t *testing.T) {
 	for name, partitioned := range map[string]bool{"connected": false, "partitioned": true} {
 		t.Run(name, func(t *testing.T) {
 			withThreeNodes(t, staticCluster(3), func(t *testing.T, sim *simCluster) {
-				n := sim.nodes[2]
-				n.crash()
-				staticCluster(0)(&n.config)
-				n.config.Ready = func(lockd.Addresses) {
+				n := sim.Nodes[2]
+				n.Crash()
+				staticCluster(0)(&n.Config)
+				n.Config.Ready = func(lockd.Addresses) {
 					if !partitioned {
 						t.Error("node became ready, want it to exit")
 					}
@@ -234,13 +223,13 @@ func TestWipedNodeWithoutSeedsExits(t *testing.T) {
 				if err := sim.wantExit(n, "add --join"); !errors.Is(err, lockd.ErrWiped) {
 					t.Errorf("error = %v, want ErrWiped", err)
 				}
-				sim.execute(sim.nodes[0], lockd.CommandRemove, "n3")
-				sim.run(n)
+				mustExecute(sim.t, sim.Nodes[0].Server, lockd.CommandRemove, "n3")
+				n.Start()
 				_ = sim.wantExit(n, "waiting to join")
-				n.config.Ready = nil
-				staticCluster(3)(&n.config)
-				sim.run(n)
-				sim.awaitMembers("n1 n2 n3", sim.nodes...)
+				n.Config.Ready = nil
+				staticCluster(3)(&n.Config)
+				n.Start()
+				sim.awaitMembers("n1 n2 n3", sim.Nodes...)
 			})
 		})
 	}
@@ -249,13 +238,9 @@ func TestWipedNodeWithoutSeedsExits(t *testing.T) {
 // wipeWhilePartitioned isolates node i from the other nodes and restarts it with an empty disk. It
 // heals the partition after the duration d, and then returns.
 func (sim *simCluster) wipeWhilePartitioned(i int, d time.Duration) {
-	for j := range sim.nodes {
-		if j != i {
-			sim.net.Cut(hostIP(i), hostIP(j))
-			defer sim.net.Heal(hostIP(i), hostIP(j))
-		}
-	}
-	sim.wipe(sim.nodes[i])
+	sim.Isolate(hostIP(i))
+	defer sim.Reconnect(hostIP(i))
+	sim.wipe(sim.Nodes[i])
 	time.Sleep(d)
 	synctest.Wait()
 }
@@ -264,15 +249,15 @@ func (sim *simCluster) wipeWhilePartitioned(i int, d time.Duration) {
 // important data, so it must report the conflict with the original cluster instead of exiting.
 func TestLongPartitionedNodeReportsClusterConflict(t *testing.T) {
 	withThreeNodes(t, staticCluster(3), func(t *testing.T, sim *simCluster) {
-		n, cluster := sim.nodes[2], sim.clusters()[0]
-		n.crash()
-		staticCluster(0)(&n.config)
+		n, cluster := sim.Nodes[2], sim.clusters()[0]
+		n.Crash()
+		staticCluster(0)(&n.Config)
 		sim.wipeWhilePartitioned(2, 2*time.Minute)
 		time.Sleep(20 * time.Second)
 		if got := sim.status(n).Conflict; !strings.Contains(got, cluster) {
 			t.Errorf("conflict = %q, want cluster %s", got, cluster)
 		}
-		sim.execute(sim.nodes[0], lockd.CommandRemove, "n3")
+		mustExecute(sim.t, sim.Nodes[0].Server, lockd.CommandRemove, "n3")
 		time.Sleep(20 * time.Second)
 		if got := sim.status(n).Conflict; got != "" {
 			t.Errorf("conflict after the removal = %q, want none", got)
@@ -288,13 +273,13 @@ func TestRaftPortAdmissionRequiresTheGossipKey(t *testing.T) {
 	withThreeNodes(t, func(c *lockd.Config) { bootstrapExpect(3)(c); gossipKey(1)(c) },
 		func(_ *testing.T, sim *simCluster) {
 			n := sim.add(gossipKey(2))
-			sim.run(n)
+			n.Start()
 			sim.wantWaiting(n, "gossip key")
-			n.crash()
-			gossipKey(1)(&n.config)
-			n.config.Join = []string{hostIP(0) + ":7401"}
-			sim.run(n)
-			sim.awaitMembers("n1 n2 n3 n4", sim.nodes...)
+			n.Crash()
+			gossipKey(1)(&n.Config)
+			n.Config.Join = []string{hostIP(0) + ":7401"}
+			n.Start()
+			sim.awaitMembers("n1 n2 n3 n4", sim.Nodes...)
 		})
 }
 
@@ -303,19 +288,16 @@ func TestEnablingGossipKeyDoesNotEvictVoter(t *testing.T) {
 		c.BootstrapExpect, c.DeclaredSize, c.ReplaceAfter = 3, 3, 10*time.Second
 	}
 	withThreeNodes(t, withDeclaredSize, func(t *testing.T, sim *simCluster) {
-		sim.execute(sim.nodes[0], lockd.CommandTransfer, "n1")
-		sim.run(sim.add(withDeclaredSize))
-		sim.awaitMembers("n1 n2 n3 (n4)", sim.nodes...)
-		n := sim.nodes[2]
-		n.stop() // a graceful stop also leaves gossip
-		if err := <-n.runErr; err != nil && !errors.Is(err, context.Canceled) {
-			t.Fatal(err)
-		}
-		gossipKey(1)(&n.config)
-		sim.run(n)
+		mustExecute(sim.t, sim.Nodes[0].Server, lockd.CommandTransfer, "n1")
+		sim.add(withDeclaredSize).Start()
+		sim.awaitMembers("n1 n2 n3 (n4)", sim.Nodes...)
+		n := sim.Nodes[2]
+		n.Stop() // a graceful stop also leaves gossip
+		gossipKey(1)(&n.Config)
+		n.Start()
 		time.Sleep(time.Minute)
-		sim.awaitMembers("n1 n2 n3 (n4)", sim.nodes...)
-		if h, err := n.server.Health(t.Context()); err != nil || h.Healthy != 3 {
+		sim.awaitMembers("n1 n2 n3 (n4)", sim.Nodes...)
+		if h, err := n.Health(t.Context()); err != nil || h.Healthy != 3 {
 			t.Errorf("health = %+v, %v; want 3 healthy voters", h, err)
 		}
 	})
@@ -324,11 +306,11 @@ func TestEnablingGossipKeyDoesNotEvictVoter(t *testing.T) {
 func TestJoinAcceptsARaftAddress(t *testing.T) {
 	withThreeNodes(t, staticCluster(3), func(t *testing.T, sim *simCluster) {
 		n := sim.add(func(c *lockd.Config) { c.Join = []string{hostIP(9)} })
-		sim.run(n)
+		n.Start()
 		sim.wantWaiting(n, "no cluster was found")
-		if _, err := n.server.Join(t.Context(), hostIP(0)+":7401"); err != nil {
+		if _, err := n.Join(t.Context(), hostIP(0)+":7401"); err != nil {
 			t.Fatal(err)
 		}
-		sim.awaitMembers("n1 n2 n3 n4", sim.nodes...)
+		sim.awaitMembers("n1 n2 n3 n4", sim.Nodes...)
 	})
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"log/slog"
 	"net"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -118,10 +117,7 @@ func TestRemovalIsLoggedOnce(t *testing.T) {
 			}
 		})
 		time.Sleep(time.Second)
-		if _, err := c.Server(0).Execute(t.Context(),
-			lockd.ClusterCommand{Kind: lockd.CommandRemove, Node: "n3"}); err != nil {
-			t.Fatal(err)
-		}
+		mustExecute(t, c.Server(0), lockd.CommandRemove, "n3")
 		time.Sleep(5 * time.Minute)
 		synctest.Wait()
 		if n := strings.Count(log.String(), "this node was removed from its cluster"); n != 1 {
@@ -154,13 +150,9 @@ func TestLeaderLossIsLogged(t *testing.T) {
 					c.Logger = slog.New(slog.NewTextHandler(&log, nil))
 				}
 			})
-			for i := range 2 {
-				c.Net.Cut("n3", c.Name(i))
-			}
+			c.Isolate("n3")
 			<-heal
-			for i := range 2 {
-				c.Net.Heal("n3", c.Name(i))
-			}
+			c.Reconnect("n3")
 			time.Sleep(time.Minute)
 			synctest.Wait()
 			var messages []string
@@ -232,7 +224,7 @@ func TestSessionExpiresWithoutKeepalives(t *testing.T) {
 func TestGracefulStopOfTheLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.StartBubble(t, 3)
-		leader := leaderOf(t, c)
+		leader := c.MustLeader()
 		client := connect(t, c.Net.Host("client").Dial, c.Endpoints()[(leader+1)%3])
 		ref := client.open(1, time.Minute)
 		start := time.Now()
@@ -251,7 +243,7 @@ func TestGracefulStopOfTheLeader(t *testing.T) {
 func TestTransferLeadership(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.StartBubble(t, 3)
-		leader := leaderOf(t, c)
+		leader := c.MustLeader()
 		start := time.Now()
 		for i := range 3 {
 			if i != leader {
@@ -260,13 +252,13 @@ func TestTransferLeadership(t *testing.T) {
 				}
 			}
 		}
-		if got := leaderOf(t, c); got != leader {
+		if got := c.MustLeader(); got != leader {
 			t.Fatalf("leader changed to %s after calls on followers", c.Name(got))
 		}
 		if err := c.Server(leader).TransferLeadership(t.Context()); err != nil {
 			t.Error(err)
 		}
-		if got := leaderOf(t, c); got == leader {
+		if got := c.MustLeader(); got == leader {
 			t.Errorf("%s is still the leader", c.Name(got))
 		}
 		if elapsed := time.Since(start); elapsed > 300*time.Millisecond {
@@ -297,21 +289,6 @@ func TestGracefulStopSendsGoodbye(t *testing.T) {
 			t.Errorf("got Goodbye code %v, want ShuttingDown", goodbye.Code)
 		}
 	})
-}
-
-func leaderOf(t *testing.T, c *testcluster.Cluster) int {
-	t.Helper()
-	for i := range 3 {
-		s, err := c.Server(i).Status(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
-		if s.Role == "leader" {
-			return i
-		}
-	}
-	t.Fatal("cluster has no leader")
-	return 0
 }
 
 func TestCloseStopsRunImmediately(t *testing.T) {
@@ -371,21 +348,8 @@ func (s idleListener) Close() error {
 func (idleListener) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1} }
 
 func TestDataDirectoryInUseIsRejected(t *testing.T) {
-	dir := filepath.Join(t.TempDir(), "data")
-	testcluster.Start(t, 1, func(_ int, c *lockd.Config) { c.DataDir = dir })
-	second, err := lockd.New(
-		lockd.Config{
-			Name:         "n1",
-			DataDir:      dir,
-			ListenClient: "127.0.0.1:0",
-			ListenRaft:   "127.0.0.1:0",
-			ListenHTTP:   lockd.Off,
-		},
-	)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := second.Run(t.Context()); !errors.Is(err, lockd.ErrDataDirInUse) {
+	c := testcluster.Start(t, 1)
+	if err := runOnLoopback(t, c.Nodes[0].Config); !errors.Is(err, lockd.ErrDataDirInUse) {
 		t.Errorf("Run on a data directory in use: got %v, want ErrDataDirInUse", err)
 	}
 }
@@ -406,7 +370,7 @@ func TestSnapshotIsSaved(t *testing.T) {
 func TestUnresponsiveLeaderIsReplaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.StartBubble(t, 3)
-		leader := leaderOf(t, c)
+		leader := c.MustLeader()
 		dial := c.Net.Host("client").Dial
 		var clients []*rawClient
 		var refs []wire.Ref
@@ -416,11 +380,7 @@ func TestUnresponsiveLeaderIsReplaced(t *testing.T) {
 				clients, refs = append(clients, client), append(refs, client.open(uint64(i+1), time.Minute))
 			}
 		}
-		for i := range 3 {
-			if i != leader {
-				c.Net.Cut(c.Name(leader), c.Name(i))
-			}
-		}
+		c.Isolate(c.Name(leader))
 		partitionedAt := time.Now()
 		for i, client := range clients {
 			client.renewWithRetry(refs[i], 500*time.Millisecond)

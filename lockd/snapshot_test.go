@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -53,10 +52,7 @@ func snapshotIndex(t *testing.T, snapshot *bytes.Buffer) uint64 {
 func startWithLeaderN1(t *testing.T) *testcluster.Cluster {
 	t.Helper()
 	c := testcluster.StartBubble(t, 3)
-	if _, err := c.Server(0).Execute(t.Context(),
-		lockd.ClusterCommand{Kind: lockd.CommandTransfer, Node: "n1"}); err != nil {
-		t.Fatal(err)
-	}
+	mustExecute(t, c.Server(0), lockd.CommandTransfer, "n1")
 	time.Sleep(time.Second)
 	synctest.Wait()
 	return c
@@ -73,14 +69,9 @@ func TestSaveSnapshotFailsOnStaleNode(t *testing.T) {
 				c := startWithLeaderN1(t)
 				name := c.Name(test.node)
 				if test.removed {
-					remove := lockd.ClusterCommand{Kind: lockd.CommandRemove, Node: name}
-					if _, err := c.Server(0).Execute(t.Context(), remove); err != nil {
-						t.Fatal(err)
-					}
+					mustExecute(t, c.Server(0), lockd.CommandRemove, name)
 				} else {
-					for _, other := range slices.Delete([]string{"n1", "n2", "n3"}, test.node, test.node+1) {
-						c.Net.Cut(name, other)
-					}
+					c.Isolate(name)
 				}
 				ackedIndex := leaseVia(t, c, 1, "a")
 

@@ -8,7 +8,6 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/lockd/lockd/internal/test/fakenet"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 )
@@ -17,39 +16,21 @@ import (
 // its ports. They must return ErrNotRunning instead of reading partly initialized fields.
 func TestGossipMethodsFailDuringStartup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var server *lockd.Server
 		var startupErrs []error
-		host := fakenet.New().Host("10.0.0.1")
-		c := lockd.Config{
-			Name:         "n1",
-			Memory:       true,
-			TokenFloor:   1 << 30,
-			ListenHTTP:   lockd.Off,
-			ListenClient: "10.0.0.1:7400",
-			ListenRaft:   "10.0.0.1:7401",
-			ListenGossip: "10.0.0.1:7402",
-			Join:         []string{"10.0.0.2"},
-			Dial:         host.Dial,
-			ListenPacket: func(_ context.Context, address string) (net.PacketConn, error) {
-				return host.ListenPacket(address)
-			},
-			Listen: func(ctx context.Context, address string) (net.Listener, error) {
-				if address == "10.0.0.1:7400" {
-					_, membersErr := server.GossipMembers()
-					_, diagnoseErr := server.Diagnose(ctx)
-					startupErrs = append(startupErrs, membersErr,
-						server.RotateKeys(ctx, lockd.KeyCommand{Kind: lockd.KeyUse}), diagnoseErr)
-				}
-				return host.Listen(address)
-			},
+		n := testcluster.NewBubble(t).Add("10.0.0.1")
+		n.Config.ListenGossip, n.Config.Join = "10.0.0.1:7402", []string{"10.0.0.2"}
+		listen := n.Config.Listen
+		n.Config.Listen = func(ctx context.Context, address string) (net.Listener, error) {
+			if address == n.Config.ListenClient {
+				_, membersErr := n.GossipMembers()
+				_, diagnoseErr := n.Diagnose(ctx)
+				startupErrs = append(startupErrs, membersErr,
+					n.RotateKeys(ctx, lockd.KeyCommand{Kind: lockd.KeyUse}), diagnoseErr)
+			}
+			return listen(ctx, address)
 		}
-		var err error
-		if server, err = lockd.New(c); err != nil {
-			t.Fatal(err)
-		}
-		ctx, cancel := context.WithCancel(t.Context())
-		runErr := make(chan error, 1)
-		go func() { runErr <- server.Run(ctx) }()
+		n.Start()
+		defer n.Stop()
 		synctest.Wait()
 		if len(startupErrs) != 3 {
 			t.Errorf("got %d results during startup, want 3", len(startupErrs))
@@ -59,12 +40,8 @@ func TestGossipMethodsFailDuringStartup(t *testing.T) {
 				t.Errorf("call during startup: got %v, want ErrNotRunning", err)
 			}
 		}
-		if list, err := server.GossipMembers(); err != nil || len(list) > 1 {
+		if list, err := n.GossipMembers(); err != nil || len(list) > 1 {
 			t.Errorf("GossipMembers after startup = %v, %v; want at most this node", list, err)
-		}
-		cancel()
-		if err := <-runErr; err != nil {
-			t.Error(err)
 		}
 	})
 }

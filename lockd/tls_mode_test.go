@@ -20,6 +20,7 @@ import (
 	"github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/security/certs"
+	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -98,29 +99,26 @@ func (p *pki) withMode(mode lockd.TLSMode) func(*lockd.Config) {
 func (sim *simCluster) startThree(options ...func(*lockd.Config)) {
 	sim.t.Helper()
 	for i := range 3 {
-		sim.run(sim.add(append(options, func(c *lockd.Config) {
+		sim.add(append(options, func(c *lockd.Config) {
 			c.BootstrapExpect, c.ListenHTTP = 3, hostIP(i)+":7403"
 			c.Join = []string{hostIP(0), hostIP(1), hostIP(2)}
-		})...))
+		})...).Start()
 	}
-	sim.awaitMembers("n1 n2 n3", sim.nodes...)
+	sim.awaitMembers("n1 n2 n3", sim.Nodes...)
 }
 
 // restartWith stops a node gracefully and starts it with a changed configuration.
-func (sim *simCluster) restartWith(n *simNode, change func(*lockd.Config)) {
+func (sim *simCluster) restartWith(n *testcluster.Node, change func(*lockd.Config)) {
 	sim.t.Helper()
-	n.stop()
-	if err := <-n.runErr; err != nil {
-		sim.t.Fatal(err)
-	}
-	change(&n.config)
-	sim.run(n)
+	n.Stop()
+	change(&n.Config)
+	n.Start()
 }
 
 // dialFrom returns a dial function for a client host. A nil config means plaintext.
 func (sim *simCluster) dialFrom(host string, config *tls.Config) func(context.Context, string) (net.Conn, error) {
 	return func(ctx context.Context, address string) (net.Conn, error) {
-		conn, err := sim.net.Host(host).Dial(ctx, address)
+		conn, err := sim.Net.Host(host).Dial(ctx, address)
 		if err != nil || config == nil {
 			return conn, err
 		}
@@ -129,14 +127,14 @@ func (sim *simCluster) dialFrom(host string, config *tls.Config) func(context.Co
 }
 
 // httpGet requests a path from a node's HTTP port. The status is 0 if the request fails.
-func (sim *simCluster) httpGet(n *simNode, path string, config *tls.Config) (status int, body string) {
+func (sim *simCluster) httpGet(n *testcluster.Node, path string, config *tls.Config) (status int, body string) {
 	sim.t.Helper()
 	dial := sim.dialFrom("browser", config)
 	browser := http.Client{Transport: &http.Transport{
 		DisableKeepAlives: true,
 		DialContext:       func(ctx context.Context, _, address string) (net.Conn, error) { return dial(ctx, address) },
 	}}
-	request, err := http.NewRequestWithContext(sim.t.Context(), http.MethodGet, "http://"+n.config.ListenHTTP+path, nil)
+	request, err := http.NewRequestWithContext(sim.t.Context(), http.MethodGet, "http://"+n.Config.ListenHTTP+path, nil)
 	if err != nil {
 		sim.t.Fatal(err)
 	}
@@ -150,16 +148,16 @@ func (sim *simCluster) httpGet(n *simNode, path string, config *tls.Config) (sta
 }
 
 // acceptsHello reports whether a node accepts a Hello with the given role on its client port.
-func (sim *simCluster) acceptsHello(n *simNode, role wire.Role, config *tls.Config, cluster wire.ID) bool {
+func (sim *simCluster) acceptsHello(n *testcluster.Node, role wire.Role, config *tls.Config, cluster wire.ID) bool {
 	sim.t.Helper()
-	conn, err := sim.dialFrom("app", config)(sim.t.Context(), n.config.ListenClient)
+	conn, err := sim.dialFrom("app", config)(sim.t.Context(), n.Config.ListenClient)
 	if err != nil {
 		sim.t.Fatal(err)
 	}
 	defer func() { _ = conn.Close() }()
 	c := newRawClient(sim.t, conn)
 	// A Hello with the node role must contain the ID of a cluster member.
-	member := sim.status(sim.nodes[1]).ID
+	member := sim.status(sim.Nodes[1]).ID
 	hello := &wire.Hello{Magic: wire.Magic, MinVersion: 1, MaxVersion: 1, Role: role, Cluster: cluster}
 	if _, err := fmt.Sscanf(member, "%d.%x", &hello.Node, &hello.NodeIncarnation); err != nil {
 		sim.t.Fatal(err)
@@ -179,7 +177,7 @@ func TestTLSIsEnabledAndDisabledByRollingRestarts(t *testing.T) {
 		holderTLS := make(chan *tls.Config, 1)
 		holderTLS <- nil
 		holder, err := client.New(client.Config{
-			Endpoints: []string{sim.nodes[0].config.ListenClient},
+			Endpoints: []string{sim.Nodes[0].Config.ListenClient},
 			Dial: func(ctx context.Context, address string) (net.Conn, error) {
 				config := <-holderTLS
 				holderTLS <- config
@@ -203,16 +201,16 @@ func TestTLSIsEnabledAndDisabledByRollingRestarts(t *testing.T) {
 		} {
 			<-holderTLS
 			holderTLS <- step.client
-			for i, n := range sim.nodes {
+			for i, n := range sim.Nodes {
 				sim.restartWith(n, p.withMode(step.mode))
-				sim.awaitMembers("n1 n2 n3", sim.nodes...)
+				sim.awaitMembers("n1 n2 n3", sim.Nodes...)
 				// A write through each node checks forwarding between different stages.
-				for j, via := range sim.nodes {
-					c := connect(t, sim.dialFrom("app", step.client), via.config.ListenClient)
+				for j, via := range sim.Nodes {
+					c := connect(t, sim.dialFrom("app", step.client), via.Config.ListenClient)
 					c.open(uint64(100*round+10*i+j+1), time.Second)
 					p.must(c.conn.Close())
 					if got := sim.status(via).Mismatches; len(got) > 0 {
-						t.Errorf("%s at %s: %s reports %q", n.config.Name, step.mode, via.config.Name, got)
+						t.Errorf("%s at %s: %s reports %q", n.Config.Name, step.mode, via.Config.Name, got)
 					}
 				}
 			}
@@ -241,7 +239,7 @@ func TestTLSModesAdmitAndReportClients(t *testing.T) {
 				sim.startThree(p.withMode(test.mode))
 				// Check every node. The leader also has connections from other nodes, which it must
 				// not list as clients.
-				for _, n := range sim.nodes {
+				for _, n := range sim.Nodes {
 					acceptsHello := func(config *tls.Config) bool {
 						return sim.acceptsHello(n, wire.RoleClient, config, wire.ID{})
 					}
@@ -254,7 +252,7 @@ func TestTLSModesAdmitAndReportClients(t *testing.T) {
 						t.Errorf("API request without a certificate: unexpected response %d %s", status, body)
 					}
 					if diff := cmp.Diff(test.wantInsecure, insecureClients(sim.status(n))); diff != "" {
-						t.Errorf("insecure clients of %s (-want +got):\n%s", n.config.Name, diff)
+						t.Errorf("insecure clients of %s (-want +got):\n%s", n.Config.Name, diff)
 					}
 				}
 			})
@@ -278,11 +276,11 @@ func TestAccessRulesRejectPlaintextNodes(t *testing.T) {
 		rules := p.writeFile("access.yaml",
 			[]byte("identities:\n  app: { certificates: [app], may: [{ admin: true }] }\n"))
 		sim.startThree(p.withMode(lockd.TLSPrefer), func(c *lockd.Config) { c.AccessFile = rules })
-		n := sim.nodes[0]
-		cluster := connect(t, sim.dialFrom("app", nil), n.config.ListenClient).welcome.Cluster
+		n := sim.Nodes[0]
+		cluster := connect(t, sim.dialFrom("app", nil), n.Config.ListenClient).welcome.Cluster
 		acceptsHello := func(config *tls.Config) bool { return sim.acceptsHello(n, wire.RoleNode, config, cluster) }
 		got := []bool{
-			acceptsHello(nil), acceptsHello(p.anonymousTLS), acceptsHello(p.appTLS), acceptsHello(n.config.PeerTLS),
+			acceptsHello(nil), acceptsHello(p.anonymousTLS), acceptsHello(p.appTLS), acceptsHello(n.Config.PeerTLS),
 		}
 		if want := []bool{false, false, false, true}; !cmp.Equal(got, want) {
 			t.Errorf("accepts a node by plaintext, TLS, client certificate, node certificate: %v, want %v", got, want)
@@ -300,7 +298,7 @@ func TestAccessRulesRejectPlaintextNodes(t *testing.T) {
 		}
 
 		// The Raft port rejects a node that dials in plaintext.
-		plaintextNode := sim.nodes[2]
+		plaintextNode := sim.Nodes[2]
 		sim.restartWith(plaintextNode, func(c *lockd.Config) { c.AccessFile, c.TLSMode = "", lockd.TLSAllow })
 		time.Sleep(3 * time.Second)
 		wantMismatch(sim, plaintextNode, "the peer requires TLS")
@@ -318,17 +316,17 @@ func TestHTTPPortKeepsRequireAnyClientCert(t *testing.T) {
 			c.ClientTLS = &tls.Config{Certificates: []tls.Certificate{pair}, ClientAuth: tls.RequireAnyClientCert}
 		})
 		for config, want := range map[*tls.Config]int{p.anonymousTLS: 0, p.appTLS: http.StatusOK} {
-			if status, body := sim.httpGet(sim.nodes[0], "/status", config); status != want {
+			if status, body := sim.httpGet(sim.Nodes[0], "/status", config); status != want {
 				t.Errorf("/status: %d %s, want %d", status, body, want)
 			}
 		}
 	})
 }
 
-func wantMismatch(sim *simCluster, n *simNode, want string) {
+func wantMismatch(sim *simCluster, n *testcluster.Node, want string) {
 	sim.t.Helper()
 	if got := strings.Join(sim.status(n).Mismatches, "\n"); !strings.Contains(got, want) {
-		sim.t.Errorf("%s reports the mismatches %q, want %q", n.config.Name, got, want)
+		sim.t.Errorf("%s reports the mismatches %q, want %q", n.Config.Name, got, want)
 	}
 }
 
@@ -366,11 +364,11 @@ func TestBothNodesReportSecurityMismatch(t *testing.T) {
 				if test.otherCA {
 					p = newPKI(t)
 				}
-				n := sim.nodes[2]
+				n := sim.Nodes[2]
 				sim.restartWith(n, func(c *lockd.Config) { p.withMode(test.newMode)(c); c.GossipKey = test.gossipKey })
 				time.Sleep(4 * time.Second)
 				wantMismatch(sim, n, test.wantLocal)
-				wantMismatch(sim, sim.nodes[0], test.wantPeer)
+				wantMismatch(sim, sim.Nodes[0], test.wantPeer)
 				status, body := sim.httpGet(n, "/ready", nil)
 				ready := test.gossipKey != "" // Raft does not depend on gossip
 				hasReason := strings.Contains(body, test.wantLocal) && !strings.Contains(body, "voters are down")
@@ -387,12 +385,12 @@ func TestJoiningNodeReportsMismatches(t *testing.T) {
 		p := newPKI(t)
 		sim.startThree(p.withMode(lockd.TLSRequire))
 		plaintext, otherName := sim.add(), sim.add(func(c *lockd.Config) { c.ClusterName = "other" })
-		sim.run(plaintext)
-		sim.run(otherName)
+		plaintext.Start()
+		otherName.Start()
 		time.Sleep(4 * time.Second)
-		for n, want := range map[*simNode]string{plaintext: "TLS mismatch", otherName: "cluster name"} {
+		for n, want := range map[*testcluster.Node]string{plaintext: "TLS mismatch", otherName: "cluster name"} {
 			if reason := sim.status(n).Waits; !strings.Contains(reason, want) {
-				t.Errorf("%s: reason for not joining = %q, want %q", n.config.Name, reason, want)
+				t.Errorf("%s: reason for not joining = %q, want %q", n.Config.Name, reason, want)
 			}
 		}
 	})
@@ -415,12 +413,12 @@ func TestSecuredSingleNodeRejectsUnauthenticatedJoin(t *testing.T) {
 					c.Join, c.BootstrapExpect, c.ListenGossip = nil, 0, lockd.Off
 					protect(newPKI(t), c)
 				})
-				sim.run(single)
+				single.Start()
 				sim.awaitMembers("n1", single)
 				joiner := sim.add(func(c *lockd.Config) {
-					c.Join, c.ListenHTTP = []string{single.config.ListenRaft}, hostIP(1)+":7403"
+					c.Join, c.ListenHTTP = []string{single.Config.ListenRaft}, hostIP(1)+":7403"
 				})
-				sim.run(joiner)
+				joiner.Start()
 				time.Sleep(10 * time.Second)
 				if got := sim.status(single).Nodes; len(got) != 1 {
 					t.Errorf("members: %+v, want only n1", got)

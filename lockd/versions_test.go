@@ -6,12 +6,13 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // awaitVersion waits until the nodes report the given cluster version.
-func (sim *simCluster) awaitVersion(version uint64, nodes ...*simNode) {
+func (sim *simCluster) awaitVersion(version uint64, nodes ...*testcluster.Node) {
 	sim.t.Helper()
 	for range 200 {
 		time.Sleep(100 * time.Millisecond)
@@ -28,7 +29,7 @@ func (sim *simCluster) awaitVersion(version uint64, nodes ...*simNode) {
 	}
 	for _, n := range nodes {
 		s := sim.status(n)
-		sim.t.Errorf("timed out: %s has version %d, held back by %q", n.config.Name, s.ClusterVersion, s.HeldBackBy)
+		sim.t.Errorf("timed out: %s has version %d, held back by %q", n.Config.Name, s.ClusterVersion, s.HeldBackBy)
 	}
 	sim.t.FailNow()
 }
@@ -39,13 +40,13 @@ func (sim *simCluster) awaitVersion(version uint64, nodes ...*simNode) {
 func TestClusterVersionIsRaisedWhenAllSupportIt(t *testing.T) {
 	withSimCluster(t, func(t *testing.T, sim *simCluster) {
 		for range 2 {
-			sim.run(sim.add(bootstrapExpect(3)))
+			sim.add(bootstrapExpect(3)).Start()
 		}
 		pinnedNode := sim.add(bootstrapExpect(3),
 			func(c *lockd.Config) { c.MaxClusterVersion = locktable.VersionFirst })
-		sim.run(pinnedNode)
-		sim.awaitMembers("n1 n2 n3", sim.nodes...)
-		wantBlockedBy := func(reason string, nodes ...*simNode) {
+		pinnedNode.Start()
+		sim.awaitMembers("n1 n2 n3", sim.Nodes...)
+		wantBlockedBy := func(reason string, nodes ...*testcluster.Node) {
 			t.Helper()
 			time.Sleep(20 * time.Second)
 			for _, n := range nodes {
@@ -53,26 +54,26 @@ func TestClusterVersionIsRaisedWhenAllSupportIt(t *testing.T) {
 				if s.ClusterVersion != locktable.VersionFirst || len(s.HeldBackBy) != 1 ||
 					!strings.Contains(s.HeldBackBy[0], reason) {
 					t.Errorf("%s has version %d, held back by %q; want the first version, held back by %q",
-						n.config.Name, s.ClusterVersion, s.HeldBackBy, reason)
+						n.Config.Name, s.ClusterVersion, s.HeldBackBy, reason)
 				}
 			}
 		}
-		wantBlockedBy("n3: configured to stay at cluster version 1", sim.nodes...)
-		pinnedNode.crash()
-		wantBlockedBy("n3: not responding", sim.nodes[:2]...)
-		pinnedNode.config.MaxClusterVersion = 0
-		sim.run(pinnedNode)
-		sim.awaitVersion(locktable.MaxVersion, sim.nodes...)
-		for _, n := range sim.nodes {
+		wantBlockedBy("n3: configured to stay at cluster version 1", sim.Nodes...)
+		pinnedNode.Crash()
+		wantBlockedBy("n3: not responding", sim.Nodes[:2]...)
+		pinnedNode.Config.MaxClusterVersion = 0
+		pinnedNode.Start()
+		sim.awaitVersion(locktable.MaxVersion, sim.Nodes...)
+		for _, n := range sim.Nodes {
 			if s := sim.status(n); len(s.HeldBackBy) > 0 {
-				t.Errorf("%s: got HeldBackBy %q, want none", n.config.Name, s.HeldBackBy)
+				t.Errorf("%s: got HeldBackBy %q, want none", n.Config.Name, s.HeldBackBy)
 			}
 		}
 
 		// MaxClusterVersion has no effect on a node that joins after the version was raised.
 		newNode := sim.add(func(c *lockd.Config) { c.MaxClusterVersion = locktable.VersionFirst })
-		sim.run(newNode)
-		sim.awaitMembers("n1 n2 n3 n4", sim.nodes...)
-		sim.awaitVersion(locktable.MaxVersion, sim.nodes...)
+		newNode.Start()
+		sim.awaitMembers("n1 n2 n3 n4", sim.Nodes...)
+		sim.awaitVersion(locktable.MaxVersion, sim.Nodes...)
 	})
 }

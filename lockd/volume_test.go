@@ -31,11 +31,7 @@ func TestFullDiskIsReportedByReadyNode(t *testing.T) {
 		t.Errorf("/ready = %d %q, want 200 with a warning", response.StatusCode, text)
 	}
 
-	cl, err := client.New(client.Config{Endpoints: c.Endpoints()})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = cl.Close(t.Context()) }()
+	cl := testcluster.NewClient(t, client.Config{Endpoints: c.Endpoints()})
 	s, err := cl.Status(t.Context(), c.Endpoints()[0])
 	if err != nil {
 		t.Fatal(err)

@@ -14,26 +14,11 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// leaderIndex returns the index of the leader.
-func leaderIndex(t *testing.T, c *testcluster.Cluster) int {
-	t.Helper()
-	for i := range c.Endpoints() {
-		if s, err := c.Server(i).Status(t.Context()); err == nil && s.Role == "leader" {
-			return i
-		}
-	}
-	t.Fatal("the cluster has no leader")
-	return 0
-}
-
 // dialOnly returns a client that can reach only the given node.
 func dialOnly(t *testing.T, c *testcluster.Cluster, node int) *client.Client {
 	t.Helper()
-	for i := range c.Endpoints() {
-		if i != node {
-			c.Net.Cut("app", c.Name(i))
-		}
-	}
+	c.Isolate("app")
+	c.Net.Heal("app", c.Name(node))
 	return dialFrom(t, c, "app", 15*time.Second,
 		func(cfg *client.Config) { cfg.Endpoints = []string{c.Addresses(node).Client} })
 }
@@ -45,7 +30,7 @@ func TestLeaderAtConnectionLimitServesFollowers(t *testing.T) {
 	const maxConns = 8
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.StartBubble(t, 3, func(_ int, c *lockd.Config) { c.Limits.Connections = maxConns })
-		leader := leaderIndex(t, c)
+		leader := c.MustLeader()
 		follower := (leader + 1) % 3
 		c.Crash(follower)
 		hello := &wire.Hello{Magic: wire.Magic, MinVersion: 1, MaxVersion: 1, Role: wire.RoleClient, Agent: "test/1"}

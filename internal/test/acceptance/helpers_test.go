@@ -69,20 +69,6 @@ func mustGet(t *testing.T, c *client.Client, name string) client.LockInfo {
 	return info
 }
 
-// isolateHost partitions a host from all nodes.
-func isolateHost(c *testcluster.Cluster, host string) {
-	for i := range 3 {
-		c.Net.Cut(host, c.Name(i))
-	}
-}
-
-// healHost reverses isolateHost.
-func healHost(c *testcluster.Cluster, host string) {
-	for i := range 3 {
-		c.Net.Heal(host, c.Name(i))
-	}
-}
-
 // endTime returns a channel that receives the time at which the lock's context is canceled.
 func endTime(l *client.Lock) <-chan time.Time {
 	ch := make(chan time.Time, 1)

@@ -27,7 +27,7 @@ func TestPitfallPartitionedHolderDetectsLoss(t *testing.T) {
 			waiter := lockAsync(t.Context(), next, "shop")
 			time.Sleep(time.Duration(rng.Int64N(int64(3 * time.Second))))
 			validUntil := l.ValidUntil()
-			isolateHost(c, "holder")
+			c.Isolate("holder")
 			granted := waiter.wait(t)
 			validUntil = maxTime(validUntil, l.ValidUntil())
 			lostAt := <-lost
@@ -42,7 +42,7 @@ func TestPitfallPartitionedHolderDetectsLoss(t *testing.T) {
 					granted.Token(), l.Token(), granted.Previous().How)
 			}
 			mustUnlock(t, granted)
-			healHost(c, "holder")
+			c.Reconnect("holder")
 		}
 		t.Logf("%d partitions; minimum time from the loss to the next grant: %v", n, minMargin)
 	})
@@ -65,13 +65,13 @@ func TestPitfallSuspendedClientLosesLock(t *testing.T) {
 			cfg.Suspended = func() time.Duration { return time.Duration(suspended.Load()) }
 		})
 		l := mustLock(t, cl, "draft")
-		isolateHost(c, "laptop") // no node can report the loss
+		c.Isolate("laptop") // no node can report the loss
 		suspended.Store(int64(10 * time.Second))
 		if err := l.Err(); !errors.Is(err, client.ErrLockLost) {
 			t.Errorf("after a 10s suspend: got %v, want ErrLockLost", err)
 		}
 		<-l.Context().Done()
-		healHost(c, "laptop")
+		c.Reconnect("laptop")
 		reacquired := mustLock(t, cl, "draft")
 		if reacquired.Token() <= l.Token() {
 			t.Errorf("got token %d, want one above %d", reacquired.Token(), l.Token())

@@ -120,11 +120,7 @@ func TestPitfallPausedHolderIsFenced(t *testing.T) {
 	if err := holder.Process.Signal(syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	c, err := client.New(client.Config{Endpoints: cluster.Endpoints()})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = c.Close(t.Context()) }()
+	c := testcluster.NewClient(t, client.Config{Endpoints: cluster.Endpoints()})
 	l := mustLock(t, c, "ledger")
 	if code, err := put(t.Context(), url, l.Token(), "next"); err != nil || code != http.StatusOK ||
 		<-written != "next" {

@@ -1,7 +1,6 @@
 package acceptance
 
 import (
-	"context"
 	"fmt"
 	"sync"
 	"syscall"
@@ -33,16 +32,7 @@ func leaderProcess(t *testing.T, c *client.Client, p *testcluster.Processes) int
 
 func newClient(t *testing.T, endpoints []string, ttl time.Duration) *client.Client {
 	t.Helper()
-	c, err := client.New(client.Config{Endpoints: endpoints, TTL: ttl})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), 5*time.Second)
-		defer cancel()
-		_ = c.Close(ctx)
-	})
-	return c
+	return testcluster.NewClient(t, client.Config{Endpoints: endpoints, TTL: ttl})
 }
 
 // holdMany opens the given number of sessions and acquires one lock in each.

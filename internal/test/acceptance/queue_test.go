@@ -29,7 +29,7 @@ func TestPitfallExpiredWaiterLeavesQueue(t *testing.T) {
 		if info := mustGet(t, holder, "gate"); info.Waiting != 2 || info.Waiters[0].Identity != "second" {
 			t.Fatalf("got %d waiters %+v, want 2 with \"second\" at the head", info.Waiting, info.Waiters)
 		}
-		isolateHost(c, "second")
+		c.Isolate("second")
 		time.Sleep(4 * time.Second) // longer than the waiter's TTL
 		if info := mustGet(t, holder, "gate"); info.Waiting != 1 || info.Waiters[0].Identity != "third" {
 			t.Fatalf("after the expiry: got %d waiters %+v, want only \"third\"", info.Waiting, info.Waiters)
@@ -44,7 +44,7 @@ func TestPitfallExpiredWaiterLeavesQueue(t *testing.T) {
 		if expiring.err == nil {
 			t.Error("the expired waiter was granted the lock")
 		}
-		healHost(c, "second")
+		c.Reconnect("second")
 	})
 	runInBubble(t, func(t *testing.T, c *testcluster.Cluster) {
 		cl := dialFrom(t, c, "one", 5*time.Second)
@@ -125,7 +125,7 @@ func TestPitfallRetriedUnlockKeepsNewerGrant(t *testing.T) {
 			relock := lockAsync(t.Context(), cl, "door") // uses the same session
 			time.Sleep(100 * time.Millisecond)
 			c.Net.Reset("flaky")
-			healHost(c, "flaky")
+			c.Reconnect("flaky")
 			l := relock.wait(t)
 			if err := <-unlocked; err != nil {
 				t.Errorf("Unlock: %v", err)

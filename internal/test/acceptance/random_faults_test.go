@@ -17,12 +17,12 @@ var clientFaults = []choice[clientFault]{
 		return func() { w.cluster.Net.Reset(host) }
 	}},
 	{"disconnect", 1, func(w *workload, host string) func() {
-		w.eachNode(func(node string) { w.cluster.Net.Cut(node, host) })
+		w.cluster.Isolate(host)
 		w.cluster.Net.Reset(host)
 		return func() {}
 	}},
 	{"stalled connections", 1, func(w *workload, host string) func() {
-		w.eachNode(func(node string) { w.cluster.Net.Cut(node, host) })
+		w.cluster.Isolate(host)
 		return func() {}
 	}},
 	{"connection reset", 1, func(w *workload, host string) func() {
@@ -145,7 +145,7 @@ func (w *workload) startClientFault(
 	w.background.Go(func() {
 		pause(context.WithoutCancel(ctx), duration)
 		end()
-		w.eachNode(func(node string) { w.cluster.Net.Heal(node, host) })
+		w.cluster.Reconnect(host)
 	})
 }
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/test/testcluster"
 )
 
 // grantsPerRound is the minimum number of acknowledged grants in each round of a test.
@@ -181,15 +182,5 @@ func (l *grantLog) startWorkers(t *testing.T, endpoints []string, workers int) (
 // newClient returns a client whose session TTL outlasts every outage in these tests.
 func newClient(t *testing.T, endpoints []string) *client.Client {
 	t.Helper()
-	c, err := client.New(client.Config{Endpoints: endpoints, TTL: 10 * time.Minute})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeoutCause(context.WithoutCancel(t.Context()),
-			5*time.Second, errors.New("the cluster is unavailable"))
-		defer cancel()
-		_ = c.Close(ctx) // the nodes may have stopped already
-	})
-	return c
+	return testcluster.NewClient(t, client.Config{Endpoints: endpoints, TTL: 10 * time.Minute})
 }

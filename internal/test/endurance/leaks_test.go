@@ -103,21 +103,21 @@ func (lt *leakTest) totalChanges() (n int) {
 func (lt *leakTest) changeLeader(kind string) {
 	lt.t.Helper()
 	const downtime = 8 * time.Second
-	oldLeader, term := lt.leader()
+	oldLeader, term := lt.cluster.Leader()
 	if oldLeader == stableNode {
 		lt.stableLeaderCount++
 		// StableNode must not stop, so move the leadership first.
 		if kind == "crashed" || kind == "stopped" {
 			lt.transferLeadership(oldLeader)
 			lt.awaitNewLeader(oldLeader, term, "transferred")
-			oldLeader, term = lt.leader()
+			oldLeader, term = lt.cluster.Leader()
 		}
 	}
 	switch kind {
 	case "transferred":
 		lt.transferLeadership(oldLeader)
 	case "partitioned":
-		lt.forEachLink(oldLeader, lt.cluster.Net.Cut)
+		lt.cluster.Isolate(lt.cluster.Name(oldLeader))
 	case "crashed":
 		lt.cluster.Crash(oldLeader)
 		lt.cluster.Net.Reset(lt.cluster.Name(oldLeader))
@@ -127,7 +127,7 @@ func (lt *leakTest) changeLeader(kind string) {
 	lt.awaitNewLeader(oldLeader, term, kind)
 	sleep(downtime)
 	if kind == "partitioned" {
-		lt.forEachLink(oldLeader, lt.cluster.Net.Heal)
+		lt.cluster.Reconnect(lt.cluster.Name(oldLeader))
 	}
 	if !lt.cluster.Running(oldLeader) {
 		lt.cluster.Run(oldLeader)
@@ -146,32 +146,9 @@ func (lt *leakTest) transferLeadership(i int) {
 func (lt *leakTest) awaitNewLeader(oldLeader int, term uint64, kind string) {
 	lt.t.Helper()
 	lt.await(fmt.Sprintf("a new leader after %s was %s", lt.cluster.Name(oldLeader), kind), func() bool {
-		i, newTerm := lt.leader()
+		i, newTerm := lt.cluster.Leader()
 		return i >= 0 && i != oldLeader && newTerm > term
 	})
-}
-
-func (lt *leakTest) forEachLink(i int, f func(a, b string)) {
-	for j := range 3 {
-		if j != i {
-			f(lt.cluster.Name(i), lt.cluster.Name(j))
-		}
-	}
-}
-
-// leader returns the index and term of the leader with the highest term. The index is -1 if there
-// is no leader.
-func (lt *leakTest) leader() (index int, term uint64) {
-	index = -1
-	for i := range 3 {
-		if s := lt.cluster.Server(i); s != nil {
-			status, err := s.Status(lt.t.Context())
-			if err == nil && status.Role == "leader" && status.Term > term {
-				index, term = i, status.Term
-			}
-		}
-	}
-	return index, term
 }
 
 // await advances fake time until condition returns true.

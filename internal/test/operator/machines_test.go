@@ -32,9 +32,9 @@ type machine struct {
 	decommissioned bool
 	isolated       bool // Clients reach the machine, but other machines do not.
 
-	node      *testcluster.Instance // It is nil while the machine is stopped.
-	status    lockd.NodeStatus      // The latest status of the node.
-	changedAt time.Time             // The time of the last call of markChanged.
+	node      *testcluster.Node // It is nil while the machine is stopped.
+	status    lockd.NodeStatus  // The latest status of the node.
+	changedAt time.Time         // The time of the last call of markChanged.
 }
 
 func (m *machine) String() string { return m.flags.name + "@" + strings.TrimPrefix(m.host, subnet) }
@@ -164,20 +164,28 @@ func (h *harness) stop(m *machine, graceful bool) {
 	h.markChanged(m)
 	if !graceful {
 		h.trace("crash %s", m)
-		node.Crash()
+		crash(node)
 		return
 	}
 	h.trace("stop %s", m)
+	node.Shutdown()
 	var err error
-	h.await(func() { err = node.Stop() })
+	h.await(func() { err = node.Wait(time.Minute) })
 	if err != nil {
 		h.fail("unexpected exit", "%s did not stop gracefully: %v", m, err)
 	}
 }
 
+// crash is like Node.Crash, but ignores the error of the node. A wiped node may have exited since
+// the last observation.
+func crash(node *testcluster.Node) {
+	_ = node.Close()
+	_ = node.Wait(time.Minute)
+}
+
 func (h *harness) crashAll() {
 	for _, m := range h.running() {
-		m.node.Crash()
+		crash(m.node)
 		m.node = nil
 		h.markChanged(m)
 	}

@@ -86,8 +86,8 @@ func (h *harness) await(call func()) {
 // observe updates the status of every node and checks any change of the configuration.
 func (h *harness) observe() {
 	for _, m := range h.running() {
-		if exited, err := m.node.Exited(); exited {
-			h.handleExit(m, err)
+		if m.node.Exited() {
+			h.handleExit(m, m.node.Wait(time.Second))
 		} else {
 			h.readStatus(m)
 		}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"os"
 	"path/filepath"
 	"sync"
 	"testing"
@@ -16,29 +17,14 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// nodeTimeout is how long a node may take to start or stop. It makes a stuck test fail with a clear
-// message before the test binary times out.
-const nodeTimeout = time.Minute
-
 // Cluster is a set of nodes that run in the test process. It is not safe for concurrent use.
 type Cluster struct {
-	// Net is the in-memory network of a cluster from StartBubble, and nil otherwise. Each node is
-	// the host with the node's name.
+	// Net is the in-memory network of a cluster in a bubble, and nil otherwise.
 	Net *fakenet.Network
+	// Nodes lists the nodes in the order in which they were added.
+	Nodes []*Node
 
-	t     testing.TB
-	nodes []*node
-}
-
-// node is the state of a cluster member that persists across restarts.
-type node struct {
-	config lockd.Config
-
-	mu        sync.Mutex // guards listeners
-	listeners map[string]net.Listener
-
-	server *Instance // nil while the node is down
-	ready  chan lockd.Addresses
+	t testing.TB
 }
 
 // Start runs n nodes on loopback and waits until all are ready. Each option can modify the
@@ -46,33 +32,49 @@ type node struct {
 func Start(t testing.TB, n int, options ...func(i int, c *lockd.Config)) *Cluster {
 	t.Helper()
 	c := &Cluster{t: t}
-	for i := range n {
-		nd := &node{listeners: map[string]net.Listener{}}
-		nd.config = lockd.Config{
-			Name: fmt.Sprintf("n%d", i+1), DataDir: filepath.Join(t.TempDir(), "data"), Listen: nd.listen,
-			ListenClient: nd.reservePort(t), ListenRaft: nd.reservePort(t), ListenHTTP: nd.reservePort(t),
-			Logger: slog.New(slog.DiscardHandler),
-		}
-		c.nodes = append(c.nodes, nd)
+	for range n {
+		var p ports
+		c.add(lockd.Config{
+			DataDir: filepath.Join(t.TempDir(), "data"), Listen: p.listen,
+			ListenClient: p.reserve(t), ListenRaft: p.reserve(t), ListenHTTP: p.reserve(t),
+		})
 	}
 	c.start(options)
 	return c
 }
 
-// StartBubble is like Start, but for a testing/synctest bubble. The network is in memory, and so
-// are the disks, which survive node restarts. Node i runs on the host Name(i). Clients dial with
-// Net.Host(name).Dial, using any other name.
+// NewBubble returns a cluster without nodes for a testing/synctest bubble. Its network is in
+// memory. The caller must stop or crash the nodes that it adds.
+func NewBubble(t testing.TB) *Cluster { return &Cluster{t: t, Net: fakenet.New()} }
+
+// Add adds a node on a host of the in-memory network, and does not start it. The nodes are named
+// n1, n2 and so on. Their disks are in memory and survive restarts.
+func (c *Cluster) Add(host string) *Node {
+	config := HostConfig(c.Net, host)
+	config.Memory, config.Disk = true, &lockd.MemoryDisk{}
+	// Set the first fencing token explicitly. Tokens are normally derived from the clock, but a
+	// bubble's clock starts in the year 2000, which is too early.
+	config.TokenFloor = 1 << 30
+	return c.add(config)
+}
+
+func (c *Cluster) add(config lockd.Config) *Node {
+	config.Name = fmt.Sprint("n", len(c.Nodes)+1)
+	if os.Getenv("LOCKD_LOG") != "" {
+		config.Logger = slog.New(slog.NewTextHandler(os.Stderr, nil)).With("me", config.Name)
+	}
+	n := &Node{Config: config, t: c.t}
+	c.Nodes = append(c.Nodes, n)
+	return n
+}
+
+// StartBubble is like Start, but for a testing/synctest bubble. Node i runs on the host Name(i) of
+// the in-memory network. Clients dial with Net.Host(name).Dial, using any other name.
 func StartBubble(t testing.TB, n int, options ...func(i int, c *lockd.Config)) *Cluster {
 	t.Helper()
-	c := &Cluster{t: t, Net: fakenet.New()}
+	c := NewBubble(t)
 	for i := range n {
-		name := fmt.Sprintf("n%d", i+1)
-		nd := &node{config: HostConfig(c.Net, name)}
-		nd.config.Name, nd.config.Memory, nd.config.Disk = name, true, &lockd.MemoryDisk{}
-		// Set the first fencing token explicitly. Tokens are normally derived from the clock, but a
-		// bubble's clock starts in the year 2000, which is too early.
-		nd.config.TokenFloor = 1 << 30
-		c.nodes = append(c.nodes, nd)
+		c.Add(fmt.Sprint("n", i+1))
 	}
 	c.start(options)
 	// Wait until the followers have connected to the leader and the cluster version has been
@@ -85,35 +87,42 @@ func StartBubble(t testing.TB, n int, options ...func(i int, c *lockd.Config)) *
 func (c *Cluster) start(options []func(i int, c *lockd.Config)) {
 	c.t.Helper()
 	var members []lockd.Member
-	for _, n := range c.nodes {
-		members = append(members, lockd.Member{Name: n.config.Name, Raft: n.config.ListenRaft})
+	for _, n := range c.Nodes {
+		members = append(members, lockd.Member{Name: n.Config.Name, Raft: n.Config.ListenRaft})
 	}
-	for i, n := range c.nodes {
-		if len(c.nodes) > 1 {
-			n.config.InitialCluster = members
+	for i, n := range c.Nodes {
+		if len(c.Nodes) > 1 {
+			n.Config.InitialCluster = members
 		}
 		for _, f := range options {
-			f(i, &n.config)
+			f(i, &n.Config)
 		}
 	}
-	c.t.Cleanup(c.close)
-	for i := range c.nodes {
-		c.Run(i)
+	c.t.Cleanup(func() {
+		for _, n := range c.Nodes {
+			n.Stop()
+		}
+	})
+	for _, n := range c.Nodes {
+		n.Start()
 	}
 	c.WaitReady()
 }
 
-// reservePort listens on a free port, so that no other process takes it before the node starts. It
-// also keeps a connection to the port open until the test ends, which prevents the system from
+// ports holds the reserved listeners of a node, by address, until its first start.
+type ports struct{ listeners sync.Map }
+
+// reserve listens on a free port, so that no other process takes it before the node starts. It also
+// keeps a connection to the port open until the test ends, which prevents the system from
 // reassigning the port while the node is down.
-func (n *node) reservePort(t testing.TB) string {
+func (p *ports) reserve(t testing.TB) string {
 	t.Helper()
 	l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	address := l.Addr().String()
-	n.listeners[address] = l
+	p.listeners.Store(address, l)
 	dialed, err := new(net.Dialer).DialContext(t.Context(), "tcp", address)
 	if err != nil {
 		t.Fatal(err)
@@ -122,48 +131,28 @@ func (n *node) reservePort(t testing.TB) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = errors.Join(dialed.Close(), accepted.Close()) })
+	t.Cleanup(func() { _ = errors.Join(dialed.Close(), accepted.Close(), l.Close()) })
 	return address
 }
 
 // listen implements Config.Listen. On the node's first start it returns the reserved listener.
-func (n *node) listen(ctx context.Context, address string) (net.Listener, error) {
-	n.mu.Lock()
-	l := n.listeners[address]
-	delete(n.listeners, address)
-	n.mu.Unlock()
-	if l != nil {
+func (p *ports) listen(ctx context.Context, address string) (net.Listener, error) {
+	reserved, _ := p.listeners.LoadAndDelete(address)
+	if l, ok := reserved.(net.Listener); ok {
 		return l, nil
 	}
 	return new(net.ListenConfig).Listen(ctx, "tcp", address)
 }
 
 // Run starts node i, which must be down. Use WaitReady to wait until it is ready.
-func (c *Cluster) Run(i int) {
-	c.t.Helper()
-	n := c.nodes[i]
-	n.ready = make(chan lockd.Addresses, 1)
-	config := n.config
-	config.Ready = func(a lockd.Addresses) { n.ready <- a }
-	n.server = Launch(c.t, config)
-}
+func (c *Cluster) Run(i int) { c.Nodes[i].Start() }
 
 // WaitReady waits until all running nodes are ready.
 func (c *Cluster) WaitReady() {
 	c.t.Helper()
-	timeout := time.NewTimer(nodeTimeout)
-	defer timeout.Stop()
-	for _, n := range c.nodes {
-		if n.server == nil {
-			continue
-		}
-		select {
-		case a := <-n.ready:
-			n.ready <- a
-		case <-n.server.done:
-			c.t.Fatalf("node %s exited: %v", n.config.Name, n.server.err)
-		case <-timeout.C:
-			c.t.Fatalf("node %s is not ready after %v", n.config.Name, nodeTimeout)
+	for i, n := range c.Nodes {
+		if c.Running(i) {
+			n.WaitReady()
 		}
 	}
 }
@@ -174,7 +163,7 @@ func (c *Cluster) WaitUpgraded() {
 	c.t.Helper()
 	const pollInterval = 5 * time.Millisecond
 	deadline := time.Now().Add(nodeTimeout)
-	for i := range c.nodes {
+	for i := range c.Nodes {
 		for c.Running(i) {
 			s, err := c.Server(i).Status(c.t.Context())
 			if err == nil && s.ClusterVersion == locktable.MaxVersion {
@@ -190,39 +179,75 @@ func (c *Cluster) WaitUpgraded() {
 }
 
 // Stop shuts node i down gracefully.
-func (c *Cluster) Stop(i int) {
-	c.t.Helper()
-	n := c.nodes[i]
-	if err := n.server.Stop(); err != nil {
-		c.t.Errorf("node %s: %v", n.config.Name, err)
-	}
-	n.server = nil
-}
+func (c *Cluster) Stop(i int) { c.Nodes[i].Stop() }
 
 // Crash stops node i abruptly, as if its process had crashed.
-func (c *Cluster) Crash(i int) {
+func (c *Cluster) Crash(i int) { c.Nodes[i].Crash() }
+
+// CrashAll crashes all nodes concurrently.
+func (c *Cluster) CrashAll() {
+	var wg sync.WaitGroup
+	for _, n := range c.Nodes {
+		wg.Go(n.Crash)
+	}
+	wg.Wait()
+}
+
+// Isolate cuts the links between a host of the in-memory network and all nodes on other hosts.
+func (c *Cluster) Isolate(host string) { c.changeLinks(host, c.Net.Cut) }
+
+// Reconnect reverses Isolate.
+func (c *Cluster) Reconnect(host string) { c.changeLinks(host, c.Net.Heal) }
+
+func (c *Cluster) changeLinks(host string, change func(a, b string)) {
+	for _, n := range c.Nodes {
+		if other, _, _ := net.SplitHostPort(n.Config.ListenClient); other != host {
+			change(host, other)
+		}
+	}
+}
+
+// Leader returns the index and term of the leader with the highest term. The index is -1 if there
+// is no leader.
+func (c *Cluster) Leader() (index int, term uint64) {
+	index = -1
+	for i, n := range c.Nodes {
+		if !c.Running(i) {
+			continue
+		}
+		if s, err := n.Status(c.t.Context()); err == nil && s.Role == "leader" && s.Term > term {
+			index, term = i, s.Term
+		}
+	}
+	return index, term
+}
+
+// MustLeader returns the index of the leader. It fails the test if there is no leader.
+func (c *Cluster) MustLeader() int {
 	c.t.Helper()
-	n := c.nodes[i]
-	n.server.Crash()
-	n.server = nil
+	i, _ := c.Leader()
+	if i < 0 {
+		c.t.Fatal("the cluster has no leader")
+	}
+	return i
 }
 
 // Name returns the name of node i.
-func (c *Cluster) Name(i int) string { return c.nodes[i].config.Name }
+func (c *Cluster) Name(i int) string { return c.Nodes[i].Config.Name }
 
 // Running reports whether node i is running.
-func (c *Cluster) Running(i int) bool { return c.nodes[i].server != nil }
+func (c *Cluster) Running(i int) bool { return c.Nodes[i].run != nil }
 
 // Addresses returns the listen addresses of node i, even if it is down.
 func (c *Cluster) Addresses(i int) lockd.Addresses {
-	n := c.nodes[i].config
+	n := c.Nodes[i].Config
 	return lockd.Addresses{Client: n.ListenClient, Raft: n.ListenRaft, HTTP: n.ListenHTTP}
 }
 
 // Endpoints returns the client addresses of all nodes.
 func (c *Cluster) Endpoints() []string {
 	var endpoints []string
-	for i := range c.nodes {
+	for i := range c.Nodes {
 		endpoints = append(endpoints, c.Addresses(i).Client)
 	}
 	return endpoints
@@ -233,16 +258,5 @@ func (c *Cluster) Server(i int) *lockd.Server {
 	if !c.Running(i) {
 		return nil
 	}
-	return c.nodes[i].server.Server
-}
-
-func (c *Cluster) close() {
-	for i, n := range c.nodes {
-		if n.server != nil {
-			c.Stop(i)
-		}
-		for _, l := range n.listeners {
-			_ = l.Close()
-		}
-	}
+	return c.Nodes[i].Server
 }
