@@ -21,10 +21,7 @@ type conn struct {
 }
 
 func newConn(n *Network, local, remote Addr, in, out *pipe) *conn {
-	c := &conn{net: n, local: local, remote: remote, in: in, out: out, closed: make(chan struct{})}
-	c.readDeadline.set(time.Time{})
-	c.writeDeadline.set(time.Time{})
-	return c
+	return &conn{net: n, local: local, remote: remote, in: in, out: out, closed: make(chan struct{})}
 }
 
 // Read reads the available data into b. It blocks until some data has arrived.
@@ -46,8 +43,7 @@ func (c *conn) Read(b []byte) (int, error) {
 func (c *conn) Write(b []byte) (int, error) {
 	written := 0
 	for {
-		expired := c.writeDeadline.done()
-		if isClosed(expired) {
+		if c.writeDeadline.hasPassed() {
 			return written, c.wrapError("write", os.ErrDeadlineExceeded)
 		}
 		n, changed, err := c.out.write(b[written:])
@@ -55,14 +51,14 @@ func (c *conn) Write(b []byte) (int, error) {
 		if err != nil || written == len(b) {
 			return written, c.wrapError("write", err)
 		}
-		c.wait(changed, 0, expired)
+		c.wait(changed, 0, c.writeDeadline.done())
 	}
 }
 
 // TryWrite writes as much of b as fits in the send buffer and does not block, like a write to a
 // nonblocking TCP socket.
 func (c *conn) TryWrite(b []byte) (n int, err error) {
-	if isClosed(c.writeDeadline.done()) {
+	if c.writeDeadline.hasPassed() {
 		return 0, c.wrapError("write", os.ErrDeadlineExceeded)
 	}
 	n, _, err = c.out.write(b)
@@ -154,25 +150,43 @@ func (c *conn) SetWriteDeadline(t time.Time) error {
 	return nil
 }
 
-// deadline is a resettable deadline that goroutines can wait for. The set method must be called
-// before first use.
+// deadline is a resettable deadline that goroutines can wait for. It uses no timer until the first
+// call of done, because servers set a deadline for every write and few writes block.
 type deadline struct {
 	mu         sync.Mutex // guards the fields below
+	at         time.Time  // zero if there is no deadline
 	timer      *time.Timer
-	generation uint64        // incremented by set, to invalidate earlier timers
-	expired    chan struct{} // closed when the deadline passes
+	generation uint64        // incremented by schedule, to invalidate earlier timers
+	expired    chan struct{} // closed when the deadline passes; nil until done is called
+}
+
+func (d *deadline) hasPassed() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return !d.at.IsZero() && time.Until(d.at) <= 0
 }
 
 // done returns a channel that is closed when the deadline passes.
 func (d *deadline) done() <-chan struct{} {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if d.expired == nil {
+		d.schedule()
+	}
 	return d.expired
 }
 
 func (d *deadline) set(t time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	d.at = t
+	if d.expired != nil {
+		d.schedule()
+	}
+}
+
+// schedule arranges for d.expired to be closed at d.at. d.mu must be held.
+func (d *deadline) schedule() {
 	if d.timer != nil {
 		d.timer.Stop()
 	}
@@ -180,10 +194,10 @@ func (d *deadline) set(t time.Time) {
 	if d.expired == nil || isClosed(d.expired) {
 		d.expired = make(chan struct{})
 	}
-	if t.IsZero() {
+	if d.at.IsZero() {
 		return
 	}
-	remaining := time.Until(t)
+	remaining := time.Until(d.at)
 	if remaining <= 0 {
 		close(d.expired)
 		return

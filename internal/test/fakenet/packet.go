@@ -46,7 +46,6 @@ func (h *Host) ListenPacket(address string) (net.PacketConn, error) {
 		queue:  make(chan datagram, packetBacklog),
 		closed: make(chan struct{}),
 	}
-	c.readDeadline.set(time.Time{})
 	n.sockets[addr] = c
 	return c, nil
 }

@@ -21,7 +21,7 @@ type pipe struct {
 	size     int       // total bytes in inFlight
 	writer   pipeEnd
 	reader   pipeEnd
-	changed  chan struct{}
+	changed  chan struct{} // closed by notify; nil until a goroutine has to wait
 }
 
 // segment is the data of one write. A segment without data marks the end of the stream.
@@ -38,13 +38,23 @@ type pipeEnd struct {
 }
 
 func newPipe(l link, s linkState) *pipe {
-	return &pipe{link: l, state: s, changed: make(chan struct{})}
+	return &pipe{link: l, state: s}
+}
+
+// watch returns a channel that is closed when the pipe next changes. p.mu must be held.
+func (p *pipe) watch() <-chan struct{} {
+	if p.changed == nil {
+		p.changed = make(chan struct{})
+	}
+	return p.changed
 }
 
 // notify wakes all goroutines that are waiting on the pipe. p.mu must be held.
 func (p *pipe) notify() {
-	close(p.changed)
-	p.changed = make(chan struct{})
+	if p.changed != nil {
+		close(p.changed)
+		p.changed = nil
+	}
 }
 
 func (p *pipe) setState(s linkState) {
@@ -82,8 +92,8 @@ func (p *pipe) reset(host string) {
 	p.notify()
 }
 
-// write appends as much of b as fits in the buffer. The returned channel is closed when the pipe
-// next changes.
+// write appends as much of b as fits in the buffer. If b does not fit, the returned channel is
+// closed when the pipe next changes.
 func (p *pipe) write(b []byte) (n int, changed <-chan struct{}, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -100,7 +110,10 @@ func (p *pipe) write(b []byte) (n int, changed <-chan struct{}, err error) {
 		p.size += n
 		p.notify()
 	}
-	return n, p.changed, nil
+	if n == len(b) {
+		return n, nil, nil
+	}
+	return n, p.watch(), nil
 }
 
 // read copies the data that has arrived into b. If there is none, wait is the time until the next
@@ -116,7 +129,7 @@ func (p *pipe) read(b []byte) (n int, wait time.Duration, changed <-chan struct{
 	case len(b) == 0:
 		return 0, 0, nil, nil
 	case p.state.cut:
-		return 0, 0, p.changed, nil
+		return 0, 0, p.watch(), nil
 	}
 	for n < len(b) && len(p.inFlight) > 0 {
 		first := &p.inFlight[0]
@@ -137,11 +150,12 @@ func (p *pipe) read(b []byte) (n int, wait time.Duration, changed <-chan struct{
 			p.inFlight = p.inFlight[1:]
 		}
 	}
-	if n > 0 {
-		p.size -= n
-		p.notify()
+	if n == 0 {
+		return 0, wait, p.watch(), nil
 	}
-	return n, wait, p.changed, nil
+	p.size -= n
+	p.notify()
+	return n, wait, nil, nil
 }
 
 // closeWrite appends the end-of-stream marker after the data already written.
