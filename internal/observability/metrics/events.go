@@ -2,6 +2,7 @@ package metrics
 
 import (
 	"strings"
+	"sync"
 	"time"
 
 	"go.opentelemetry.io/otel/attribute"
@@ -22,9 +23,10 @@ const (
 	failureCodeLimit = 120 // all codes of failures are lower
 )
 
-// initCallAttrs precomputes the attributes for every combination of request type and response code.
-func (m *Metrics) initCallAttrs() {
-	m.callAttrs = make(map[callKey][]metric.RecordOption)
+// sharedCallAttrs returns the attributes for every combination of request type and response code.
+// Building the map takes milliseconds, so all nodes of a process share it. It must not be modified.
+var sharedCallAttrs = sync.OnceValue(func() map[callKey][]metric.RecordOption {
+	attrs := make(map[callKey][]metric.RecordOption)
 	for kind := wire.TypeOpen; kind <= wire.TypeWatch; kind++ {
 		method := server.MethodName(kind)
 		if method == "" {
@@ -34,10 +36,11 @@ func (m *Metrics) initCallAttrs() {
 			if code == 0 || code >= outcomeCodeLimit && code < firstFailureCode {
 				continue
 			}
-			m.callAttrs[callKey{kind, code}] = callAttributes(method, code)
+			attrs[callKey{kind, code}] = callAttributes(method, code)
 		}
 	}
-}
+	return attrs
+})
 
 // callAttributes follows the OpenTelemetry RPC conventions, which set error.type only on failures.
 func callAttributes(method string, code wire.Code) []metric.RecordOption {

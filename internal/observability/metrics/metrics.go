@@ -202,7 +202,7 @@ func (m *Metrics) initAttrs() {
 		}
 		m.classAttrs = append(m.classAttrs, c)
 	}
-	m.initCallAttrs()
+	m.callAttrs = sharedCallAttrs()
 }
 
 // Applied records the durations of the waits and holds that a log entry ended. Only the leader

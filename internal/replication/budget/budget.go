@@ -1,7 +1,6 @@
 package budget
 
 import (
-	"cmp"
 	"context"
 	"log/slog"
 	"sync/atomic"
@@ -51,9 +50,12 @@ type State struct {
 // NewState returns a budget of limit bytes for the lock table that view exposes. A limit of 0
 // selects a share of the available memory.
 func NewState(limit uint64, view func(func(*locktable.Table))) *State {
+	if limit == 0 {
+		limit = defaultLimit()
+	}
 	s := &State{
 		view:      view,
-		limit:     cmp.Or(limit, defaultLimit()),
+		limit:     limit,
 		consumers: consumerScanner{sem: make(chan struct{}, 1)},
 	}
 	s.Refresh()
