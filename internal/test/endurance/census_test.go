@@ -32,6 +32,13 @@ type collector struct {
 	counts census
 	bytes  census // sizes of the values behind slices and pointers
 	seen   map[visitKey]bool
+	fields map[reflect.Type][]field // cached results of fieldsOf
+}
+
+// A field is a struct field that can refer to other values.
+type field struct {
+	index int
+	path  string
 }
 
 // A visitKey identifies a value, so that the collector visits it only once.
@@ -44,7 +51,7 @@ type visitKey struct {
 // takeCensus returns the element counts and byte sizes of all containers that are reachable from
 // roots.
 func takeCensus(roots ...any) (counts, bytes census) {
-	c := collector{census{}, census{}, map[visitKey]bool{}}
+	c := collector{census{}, census{}, map[visitKey]bool{}, map[reflect.Type][]field{}}
 	for _, r := range roots {
 		c.walk(reflect.ValueOf(r), "root")
 	}
@@ -72,9 +79,10 @@ func (c *collector) walk(v reflect.Value, path string) {
 			return
 		}
 		c.counts[path] += v.Len()
+		keyPath, valuePath := path+"[key]", path+"[]"
 		for it := v.MapRange(); it.Next(); {
-			c.walk(it.Key(), path+"[key]")
-			c.walk(it.Value(), path+"[]")
+			c.walk(it.Key(), keyPath)
+			c.walk(it.Value(), valuePath)
 		}
 	case reflect.Slice:
 		if v.Len() == 0 || !c.markVisited(v.UnsafePointer(), v.Len(), v.Type()) {
@@ -100,8 +108,9 @@ func (c *collector) walkElements(v reflect.Value, path string) {
 	if !mayReferenceValues(v.Type().Elem()) {
 		return
 	}
+	path += "[]"
 	for i := range v.Len() {
-		c.walk(v.Index(i), path+"[]")
+		c.walk(v.Index(i), path)
 	}
 }
 
@@ -117,9 +126,23 @@ func (c *collector) walkFields(v reflect.Value) {
 	default:
 		return
 	}
-	for i := range v.NumField() {
-		c.walk(v.Field(i), strings.TrimPrefix(t.String(), "*")+"."+t.Field(i).Name)
+	for _, f := range c.fieldsOf(t) {
+		c.walk(v.Field(f.index), f.path)
 	}
+}
+
+func (c *collector) fieldsOf(t reflect.Type) []field {
+	fields, ok := c.fields[t]
+	if ok {
+		return fields
+	}
+	for i := range t.NumField() {
+		if f := t.Field(i); mayReferenceValues(f.Type) {
+			fields = append(fields, field{i, t.String() + "." + f.Name})
+		}
+	}
+	c.fields[t] = fields
+	return fields
 }
 
 // walkAtomicPointer follows an atomic.Pointer[T]. It gets T from the first field, whose type is
