@@ -61,6 +61,7 @@ func TestAllRoutesAreInPermissionTable(t *testing.T) {
 // TestHTTPPortWithRules checks that an HTTP port that is not restricted to loopback uses TLS and
 // serves only probes and administrators, and that admin commands and denials are audited.
 func TestHTTPPortWithRules(t *testing.T) {
+	t.Parallel()
 	rules := filepath.Join(t.TempDir(), "access.yaml")
 	hash := func(credential string) string { return access.HashOf([]byte(credential)).String() }
 	file := fmt.Sprintf(`identities:

@@ -22,6 +22,7 @@ func (l wildcardListener) Addr() net.Addr {
 // TestAdvertisedClientAddress checks that a node that listens on all interfaces, as in a container,
 // advertises a dialable address.
 func TestAdvertisedClientAddress(t *testing.T) {
+	t.Parallel()
 	useWildcard := func(c *lockd.Config) {
 		listen := c.Listen
 		c.Listen = func(ctx context.Context, address string) (net.Listener, error) {

@@ -13,6 +13,7 @@ import (
 
 // TestCrossOriginRequestsAreRejected checks both the admin endpoints and the API.
 func TestCrossOriginRequestsAreRejected(t *testing.T) {
+	t.Parallel()
 	c := testcluster.Start(t, 1)
 	for _, route := range []string{
 		"GET /status", "GET /metrics", "GET /snapshot", "POST /cluster/order", "GET /v1/locks", "POST /v1/locks/a",
@@ -76,6 +77,7 @@ func TestAPIRequiresCertificateForRemoteRequests(t *testing.T) {
 // TestRemoteAPIIsReadOnlyWithoutRules checks that remote callers can read but not write if the node
 // has no access rules.
 func TestRemoteAPIIsReadOnlyWithoutRules(t *testing.T) {
+	t.Parallel()
 	c := testcluster.Start(t, 1)
 	for _, test := range []struct {
 		route, forwardedFor string

@@ -14,6 +14,7 @@ import (
 
 // TestDiagnose checks the report on the host and on every peer, including a crashed one.
 func TestDiagnose(t *testing.T) {
+	t.Parallel()
 	dirs := []string{}
 	c := testcluster.Start(t, 3, func(_ int, c *lockd.Config) { dirs = append(dirs, c.DataDir) })
 	got, err := c.Server(0).Diagnose(t.Context())
@@ -92,6 +93,7 @@ func TestDiagnoseBeforeJoin(t *testing.T) {
 // TestCheckHostWithMissingDirectory checks that CheckHost uses the nearest existing ancestor and
 // creates no directory.
 func TestCheckHostWithMissingDirectory(t *testing.T) {
+	t.Parallel()
 	ancestor := t.TempDir()
 	h := lockd.CheckHost(t.Context(), filepath.Join(ancestor, "data", "n1"))
 	if h.Disk.Path != ancestor || h.Disk.Error != "" || h.Disk.Records == 0 || h.Processors == 0 ||

@@ -50,6 +50,7 @@ func (sim *simCluster) restore(n *testcluster.Node, snapshot string, initialClus
 }
 
 func TestTwoRestoredNodesCreateNoCluster(t *testing.T) {
+	t.Parallel()
 	for name, test := range map[string]struct {
 		topology           func(*lockd.Config)
 		withInitialCluster bool
@@ -102,6 +103,7 @@ func blockRaftPorts(c *lockd.Config) {
 }
 
 func TestRestoredNodeWaitsForARunningCluster(t *testing.T) {
+	t.Parallel()
 	for name, option := range map[string]func(*lockd.Config){
 		"reachable":   bootstrapExpect(3),
 		"gossip only": blockRaftPorts,

@@ -55,6 +55,7 @@ func acquireRequest(ref wire.Ref, seq uint64, name string) func(id uint64) wire.
 }
 
 func TestFullDiskRejectsOnlyGrowth(t *testing.T) {
+	t.Parallel()
 	node := testcluster.Start(t, 1, func(_ int, c *lockd.Config) { c.Name = "" }).Nodes[0]
 	c := connect(t, dialTCP, node.Config.ListenClient)
 	ref := c.open(1, time.Minute)
@@ -83,6 +84,7 @@ func TestFullDiskRejectsOnlyGrowth(t *testing.T) {
 // If a majority of the nodes have full disks, the leader must reject requests that add state, even
 // if its own disk has free space. It needs that majority to commit.
 func TestLeaderRejectsGrowthIfMajorityIsFull(t *testing.T) {
+	t.Parallel()
 	c := testcluster.Start(t, 3, func(i int, c *lockd.Config) {
 		if i > 0 {
 			c.MinFree = hugeMinFree
@@ -111,6 +113,7 @@ func TestLeaderRejectsGrowthIfMajorityIsFull(t *testing.T) {
 // One full disk out of three must not cause rejections, even if that node is the leader or serves
 // the client.
 func TestOneFullDiskIsTolerated(t *testing.T) {
+	t.Parallel()
 	c := testcluster.Start(t, 3, func(i int, c *lockd.Config) {
 		if i == 0 {
 			c.MinFree = hugeMinFree
@@ -143,6 +146,7 @@ func TestOneFullDiskIsTolerated(t *testing.T) {
 }
 
 func TestCorruptLogErrorSuggestsRestore(t *testing.T) {
+	t.Parallel()
 	node := testcluster.Start(t, 1).Nodes[0]
 	dir, c := node.Config.DataDir, connect(t, dialTCP, node.Config.ListenClient)
 	ref := c.open(1, time.Minute)
@@ -182,6 +186,7 @@ func corruptLog(t *testing.T, dir string) {
 
 // Two processes with copies of one data directory would be the same voter, so the second must stop.
 func TestClonedDataDirectoryIsRejected(t *testing.T) {
+	t.Parallel()
 	c := testcluster.Start(t, 3)
 	config := c.Nodes[0].Config
 	c.Stop(0)

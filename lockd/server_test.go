@@ -62,11 +62,13 @@ func checkLockHandoff(t *testing.T, dial func(context.Context, string) (net.Conn
 }
 
 func TestSingleNodeServes(t *testing.T) {
+	t.Parallel()
 	c := testcluster.Start(t, 1)
 	checkLockHandoff(t, dialTCP, c.Endpoints())
 }
 
 func TestThreeNodesServe(t *testing.T) {
+	t.Parallel()
 	c := testcluster.Start(t, 3)
 	for i := range 3 {
 		if got, want := c.Server(i).Addresses(), c.Addresses(i); got != want {
@@ -348,6 +350,7 @@ func (s idleListener) Close() error {
 func (idleListener) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1} }
 
 func TestDataDirectoryInUseIsRejected(t *testing.T) {
+	t.Parallel()
 	c := testcluster.Start(t, 1)
 	if err := runOnLoopback(t, c.Nodes[0].Config); !errors.Is(err, lockd.ErrDataDirInUse) {
 		t.Errorf("Run on a data directory in use: got %v, want ErrDataDirInUse", err)
@@ -355,6 +358,7 @@ func TestDataDirectoryInUseIsRejected(t *testing.T) {
 }
 
 func TestSnapshotIsSaved(t *testing.T) {
+	t.Parallel()
 	c := testcluster.Start(t, 1)
 	var b bytes.Buffer
 	if err := c.Server(0).SaveSnapshot(t.Context(), &b); err != nil {

@@ -55,6 +55,7 @@ func newSelfSignedCert(t *testing.T) (*tls.Config, *x509.CertPool) {
 
 // TestTLSOnEveryPort uses mutual TLS for clients, for forwarding between nodes, and for Raft.
 func TestTLSOnEveryPort(t *testing.T) {
+	t.Parallel()
 	certConfig, caPool := newSelfSignedCert(t)
 	mutualTLS := certConfig.Clone()
 	mutualTLS.ClientAuth, mutualTLS.ClientCAs, mutualTLS.RootCAs = tls.RequireAndVerifyClientCert, caPool, caPool

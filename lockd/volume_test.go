@@ -13,6 +13,7 @@ import (
 )
 
 func TestFullDiskIsReportedByReadyNode(t *testing.T) {
+	t.Parallel()
 	c := testcluster.Start(t, 1, func(_ int, c *lockd.Config) { c.MinFree = hugeMinFree })
 	if disk := statusOf(t, c.Server(0)).Disk; !disk.Full || disk.Mark != hugeMinFree {
 		t.Errorf("disk = %+v, want it full at the configured threshold", disk)

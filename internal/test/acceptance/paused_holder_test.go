@@ -76,6 +76,7 @@ func put(ctx context.Context, url string, token uint64, body string) (int, error
 // second client acquires the lock and writes to a store. When the first holder resumes, its context
 // must already be canceled. It writes anyway, and the store must reject its stale token.
 func TestPitfallPausedHolderIsFenced(t *testing.T) {
+	t.Parallel()
 	cluster := testcluster.Start(t, 3)
 	var gate guard.Gate
 	written := make(chan string, 10)

@@ -83,6 +83,7 @@ func checkAllHeld(t *testing.T, c *client.Client, held []*client.Lock) {
 // many sessions, which send their keepalives to the other nodes. No session may expire, and the old
 // leader must not serve stale reads when it resumes.
 func TestPitfallPausedLeaderKeepsSessions(t *testing.T) {
+	t.Parallel()
 	const ttl = 6 * time.Second
 	sessions := seeds.EnvInt(t, "LOCKD_SESSIONS", 200)
 	pause := time.Duration(seeds.EnvInt(t, "LOCKD_PAUSE", 8)) * time.Second

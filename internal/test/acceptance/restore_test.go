@@ -17,6 +17,7 @@ import (
 // token must be higher than all tokens of the old cluster, including those granted after the
 // backup. Renewing a lease that the backup does not contain must fail with ErrNotHeld.
 func TestPitfallTokensIncreaseAfterRestore(t *testing.T) {
+	t.Parallel()
 	old := testcluster.Start(t, 3)
 	holder := newClient(t, old.Endpoints(), 15*time.Second)
 	mustLock(t, holder, "before")
