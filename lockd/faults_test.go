@@ -4,8 +4,10 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/lockd/lockd/internal/protocol/locktypes"
@@ -81,68 +83,73 @@ func TestFullDiskRejectsOnlyGrowth(t *testing.T) {
 	}
 }
 
+// startWithFullDisks starts three nodes with real data directories, and the given nodes treat their
+// disks as full. The nodes run on fake time, so a slow fsync cannot cause an election.
+func startWithFullDisks(t *testing.T, full ...int) *testcluster.Cluster {
+	t.Helper()
+	return testcluster.StartBubble(t, 3, func(i int, c *lockd.Config) {
+		c.Memory, c.Disk, c.DataDir = false, nil, filepath.Join(t.TempDir(), "data")
+		if slices.Contains(full, i) {
+			c.MinFree = hugeMinFree
+		}
+	})
+}
+
 // If a majority of the nodes have full disks, the leader must reject requests that add state, even
 // if its own disk has free space. It needs that majority to commit.
 func TestLeaderRejectsGrowthIfMajorityIsFull(t *testing.T) {
 	t.Parallel()
-	c := testcluster.Start(t, 3, func(i int, c *lockd.Config) {
-		if i > 0 {
-			c.MinFree = hugeMinFree
+	synctest.Test(t, func(t *testing.T) {
+		c := startWithFullDisks(t, 1, 2)
+		client := connect(t, c.Net.Host("client").Dial, c.Endpoints()[0]) // the only node with free space
+		for n := uint64(1); ; n++ {
+			m, err := client.roundTrip(func(id uint64) wire.Message {
+				return &wire.Open{ID: id, Session: wire.ID{byte(n), byte(n >> 8), 1}, TTL: time.Minute}
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+			if f, ok := m.(*wire.Failure); ok {
+				if f.Code != wire.DiskFull {
+					t.Errorf("Open: got %+v, want DiskFull", f)
+				}
+				return
+			}
+			if n > 1<<16 {
+				t.Fatal("all requests succeeded with two of three disks full, want DiskFull")
+			}
 		}
 	})
-	client := connect(t, dialTCP, c.Endpoints()[0]) // the only node with free space
-	for n := uint64(1); ; n++ {
-		m, err := client.roundTrip(func(id uint64) wire.Message {
-			return &wire.Open{ID: id, Session: wire.ID{byte(n), byte(n >> 8), 1}, TTL: time.Minute}
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if f, ok := m.(*wire.Failure); ok {
-			if f.Code != wire.DiskFull {
-				t.Errorf("Open: got %+v, want DiskFull", f)
-			}
-			return
-		}
-		if n > 1<<16 {
-			t.Fatal("all requests succeeded with two of three disks full, want DiskFull")
-		}
-	}
 }
 
 // One full disk out of three must not cause rejections, even if that node is the leader or serves
 // the client.
 func TestOneFullDiskIsTolerated(t *testing.T) {
 	t.Parallel()
-	c := testcluster.Start(t, 3, func(i int, c *lockd.Config) {
-		if i == 0 {
-			c.MinFree = hugeMinFree
+	synctest.Test(t, func(t *testing.T) {
+		c := startWithFullDisks(t, 0)
+		mustExecute(t, c.Server(1), lockd.CommandTransfer, c.Name(0))
+		tick := time.NewTicker(10 * time.Millisecond)
+		defer tick.Stop()
+		for i, endpoint := range c.Endpoints() {
+			client := connect(t, c.Net.Host("client").Dial, endpoint)
+			for tries := 0; ; tries++ {
+				m, err := client.roundTrip(func(id uint64) wire.Message {
+					return &wire.Open{ID: id, Session: wire.ID{byte(i + 1), 2}, TTL: time.Minute}
+				})
+				if err != nil {
+					t.Fatal(err)
+				}
+				if _, ok := m.(*wire.Reply); ok {
+					break
+				}
+				if tries == 1000 {
+					t.Fatalf("Open via node %d: got %+v, want a Reply", i+1, m)
+				}
+				<-tick.C
+			}
 		}
 	})
-	if _, err := c.Server(1).Execute(t.Context(),
-		lockd.ClusterCommand{Kind: lockd.CommandTransfer, Node: c.Name(0)}); err != nil {
-		t.Fatal(err)
-	}
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	for i, endpoint := range c.Endpoints() {
-		client := connect(t, dialTCP, endpoint)
-		for tries := 0; ; tries++ {
-			m, err := client.roundTrip(func(id uint64) wire.Message {
-				return &wire.Open{ID: id, Session: wire.ID{byte(i + 1), 2}, TTL: time.Minute}
-			})
-			if err != nil {
-				t.Fatal(err)
-			}
-			if _, ok := m.(*wire.Reply); ok {
-				break
-			}
-			if tries == 1000 {
-				t.Fatalf("Open via node %d: got %+v, want a Reply", i+1, m)
-			}
-			<-tick.C
-		}
-	}
 }
 
 func TestCorruptLogErrorSuggestsRestore(t *testing.T) {
