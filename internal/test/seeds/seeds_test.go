@@ -36,7 +36,8 @@ func TestRun(t *testing.T) {
 		for _, match := range regexp.MustCompile(`RUN +TestRun/seed=(\d+)`).FindAllSubmatch(output, -1) {
 			started = append(started, string(match[1]))
 		}
-		if got := strings.Join(started, " "); got != test.wantSeeds || !strings.Contains(string(output), test.wantOutput) {
+		got := strings.Join(started, " ")
+		if got != test.wantSeeds || !strings.Contains(string(output), test.wantOutput) {
 			t.Errorf("%q: got seeds %q, want %q and the text %q: %v\n%s",
 				test.env, got, test.wantSeeds, test.wantOutput, err, output)
 		}
