@@ -40,7 +40,7 @@ run: build ## Run a three-node demo with failovers (RUNFLAGS=-once exits afterwa
 	$(GO) run ./internal/demo -lockd bin/lockd $(RUNFLAGS)
 
 # The slowest packages come first, so that the other packages run while they wait.
-PACKAGES ?= ./internal/test/rolling ./cmd/lockd/... ./client/... ./lockd/... ./internal/test/... ./...
+PACKAGES ?= ./internal/test/endurance ./internal/test/rolling ./cmd/lockd/... ./client/... ./lockd/... ./internal/test/... ./...
 
 # Many tests mostly wait, so more of them run at once than a small machine has cores. -shuffle
 # disables the test cache, and is therefore not the default.

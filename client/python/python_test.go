@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/lockd/lockd/internal/test/clients"
-	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/seeds"
 )
 
 func TestScenarios(t *testing.T) {
@@ -77,7 +77,7 @@ func TestGreenlets(t *testing.T) {
 		t.Parallel()
 		runUnitTests(t, program, "green", env...)
 	})
-	all := testcluster.EnvInt(t, "LOCKD_TEST_GEVENT", 0) != 0
+	all := seeds.EnvInt(t, "LOCKD_TEST_GEVENT", 0) != 0
 	for _, library := range []string{"gevent", "eventlet"} {
 		for _, patching := range []string{"first", "running", "partial", "none"} {
 			t.Run(library+"_"+patching, func(t *testing.T) {
@@ -92,7 +92,7 @@ func TestGreenlets(t *testing.T) {
 }
 
 func TestScenariosUnderGevent(t *testing.T) {
-	if testcluster.EnvInt(t, "LOCKD_TEST_GEVENT", 0) == 0 {
+	if seeds.EnvInt(t, "LOCKD_TEST_GEVENT", 0) == 0 {
 		t.Skip("repeats all scenarios; set LOCKD_TEST_GEVENT=1 or run make soak SUITE=gevent")
 	}
 	t.Setenv("PYTHONPATH", packageDir)

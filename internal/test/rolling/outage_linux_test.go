@@ -5,13 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
-	"strconv"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/test/seeds"
 )
 
 const (
@@ -26,13 +25,7 @@ const (
 // random order, either together or one at a time. A quorum must serve without the remaining nodes.
 // All holds must keep their tokens and sessions, and no request with a long timeout may fail.
 func TestOutage(t *testing.T) {
-	n, seed := soakRounds(t), uint64(1)
-	if text := os.Getenv("LOCKD_SEED"); text != "" {
-		var err error
-		if seed, err = strconv.ParseUint(text, 10, 64); err != nil {
-			t.Fatalf("LOCKD_SEED = %q, want an unsigned integer", text)
-		}
-	}
+	n, seed := soakRounds(t), seeds.First(t)
 	soak := n > 0
 	if !soak {
 		t.Parallel() // the recovery time is not checked

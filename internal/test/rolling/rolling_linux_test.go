@@ -4,29 +4,20 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/test/seeds"
 )
 
 // soakRounds returns the number of rounds set by LOCKD_ROLLING. It returns 0 outside the soak
 // suites, where tests run a shorter variant or are skipped.
 func soakRounds(t testing.TB) int {
 	t.Helper()
-	text := os.Getenv("LOCKD_ROLLING")
-	if text == "" {
-		return 0
-	}
-	n, err := strconv.Atoi(text)
-	if err != nil || n < 1 {
-		t.Fatalf("LOCKD_ROLLING = %q, want a positive integer", text)
-	}
-	return n
+	return seeds.EnvInt(t, "LOCKD_ROLLING", 0)
 }
 
 // TestRestartUnderLoad restarts one node at a time under load, as an upgrade does, first with
