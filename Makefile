@@ -94,8 +94,8 @@ check: $(LINT) api ## Check formatting, lint, types, go.mod files and API compat
 		echo 'skipping the JavaScript and TypeScript checks: run npm ci first'; [ "$${CI:-}" != true ]; \
 	fi
 
-api: bin/apidiff ## Compare the exported Go API with every release
-	tools/api.sh
+api: bin/apidiff ## Compare the exported Go API with the latest release (OLD=releases for all, or OLD=COMMIT)
+	tools/api.sh $(OLD)
 
 fix: $(LINT) ## Format the source and apply automatic lint fixes
 	$(LINT) fmt

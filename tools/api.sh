@@ -1,13 +1,18 @@
 #!/usr/bin/env bash
-# Usage: tools/api.sh [COMMIT...]
+# Usage: tools/api.sh [latest | releases | COMMIT...]
 #
 # Compares the exported API of every importable package with that of each commit, and fails on an
-# incompatible change. The default is every release in internal/test/releases/releases.txt.
+# incompatible change. The default is the latest release in internal/test/releases/releases.txt.
 # TestReleasedCLI in internal/test/rolling checks the command line, and TestHTTPPaths in
 # internal/frontend/admin checks the HTTP routes.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-commits=${*:-$(awk '/^[^#]/ { print $2 }' internal/test/releases/releases.txt)}
+releases=$(awk '/^[^#]/ { print $2 }' internal/test/releases/releases.txt)
+case ${1:-latest} in
+latest) commits=$(tail -n 1 <<<"$releases") ;;
+releases) commits=$releases ;;
+*) commits=$* ;;
+esac
 [ -n "$commits" ] || { echo "releases.txt lists no release"; exit 1; }
 apidiff=$PWD/bin/apidiff
 module=$(go list -m)

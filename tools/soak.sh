@@ -20,10 +20,8 @@ need_root() { ((EUID == 0)) || fail 'this suite mounts file systems or creates n
 
 # run_tests PATTERN PACKAGE... runs the matching tests. Unlike go test, it fails if none match.
 run_tests() {
-	local names
-	names=$("$go" test -list "$1" "${@:2}") || fail "$names"
-	grep -q '^Test' <<<"$names" || fail "no test matches $1 in ${*:2}"
-	"$go" test -count=1 -v -timeout=24h -run "$1" "${@:2}"
+	"$go" test -count=1 -v -timeout=24h -run "$1" "${@:2}" |
+		awk '{ print; fflush() } /^=== RUN/ { ran = 1 } END { if (!ran) { print "soak: no test ran"; exit 1 } }'
 }
 
 # busy COMMAND... runs a command while a loop competes with it for each processor.
@@ -54,9 +52,9 @@ suite_operator() { # the manual's procedures in random order, on fake time: SEED
 	LOCKD_SEEDS=${SEEDS:-300} run_tests '^TestOperator$' ./internal/test/operator/
 }
 
-suite_sim() { # the service and Raft simulators: SEEDS=300
-	make sim SUITE=service SEEDS="${SEEDS:-300}" SEED="$SEED"
-	make sim SUITE=raft SEEDS="${SEEDS:-300}" SEED="$SEED"
+suite_sim() { # the service and Raft simulators: SEEDS=1000
+	make sim SUITE=service SEEDS="${SEEDS:-1000}" SEED="$SEED"
+	make sim SUITE=raft SEEDS="${SEEDS:-1000}" SEED="$SEED"
 }
 
 suite_properties() { # the lock table against its reference model, with new cases: RUNS=5000
@@ -138,8 +136,16 @@ suite_outage() { # stop all five nodes and start them in any order: ROUNDS=3
 	LOCKD_ROLLING=${ROUNDS:-3} run_tests '^TestOutage' ./internal/test/rolling/
 }
 
-suite_upgrade() { # upgrade five nodes of each release under load, roll back and upgrade again: SHORT=1 OLD=COMMIT
-	LOCKD_OLD=${OLD:-releases} run_tests '^TestMixed' ${SHORT:+-short} ./internal/test/rolling/
+suite_upgrade() { # compare the CLI with each release; upgrade under load, and roll back: SHORT=1 OLD=latest|COMMIT
+	LOCKD_OLD=${OLD:-releases} run_tests '^Test(Mixed|Released)' -parallel=8 ${SHORT:+-short} ./internal/test/rolling/
+}
+
+suite_api() { # compare the exported Go API with every release
+	make api OLD=releases
+}
+
+suite_bench() { # the tests of the benchmarks
+	"$go" test -C bench -count=1 -p=4 -parallel=8 ./...
 }
 
 suite_bootstrap() { # five nodes form a cluster amid crashes and partitions: RUNS=30 on fake time, PROCESSES=3
@@ -152,7 +158,7 @@ suite_snapshot() { # send a 1 GiB snapshot to a new learner under load
 }
 
 suite_integrations() { # Kubernetes manifests, alerts, fencing examples, Node.js tools, proxies, schedulers and gateway clients: SHORT=1
-	"$go" test -C integrations -count=1 ${SHORT:+-short} -skip '^TestScenarios$' \
+	"$go" test -C integrations -count=1 -p=4 -parallel=4 ${SHORT:+-short} -skip '^TestScenarios$' \
 		./fencing/ ./kubernetes/ ./leases/ ./monitoring/ ./nodejs/ ./proxy/ ./redis/ ./schedulers/
 }
 

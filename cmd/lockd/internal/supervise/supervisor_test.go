@@ -134,8 +134,8 @@ func TestLockLossKillsCommandBeforeValidityDeadline(t *testing.T) {
 	pipetest.WaitClosed(t, s.lines)
 }
 
-// The guardian kills the command if the supervisor stalls. That counts as a loss even if the cluster
-// confirms the lock before the supervisor continues.
+// The guardian kills the command if the supervisor stalls. That counts as a loss even if the
+// cluster confirms the lock before the supervisor continues.
 func TestKillDuringStallIsReportedAsLoss(t *testing.T) {
 	t.Parallel()
 	h := newHold(t, 4*time.Second)
