@@ -20,12 +20,6 @@ const (
 	requestTimeout  = 10 * time.Second
 	requestInterval = 4 * time.Millisecond
 	requestsPerStep = 200 // minimum number of requests between operator steps
-
-	// An operator step follows each call of awaitProgress. The load runs at full rate during the
-	// call and for stepWindow afterward. Unless LOCKD_ROLLING is set, it then slows to
-	// idleRequestInterval, which saves CPU time while the test waits for the cluster.
-	stepWindow          = 300 * time.Millisecond
-	idleRequestInterval = 50 * time.Millisecond
 )
 
 // A load is a set of clients that send requests continuously. It counts the requests and records
@@ -49,7 +43,6 @@ type load struct {
 	totalRequests int64
 	goalReached   chan struct{} // closed when totalRequests reaches goal
 	goal          int64
-	lastGoalTime  time.Time // when the previous goal was reached
 }
 
 // A criticalSection tracks the holder and the latest token of an exclusive lock.
@@ -142,27 +135,17 @@ func (l *load) newClient() *client.Client {
 // repeat calls work in a new goroutine until ctx is canceled. It limits the rate to leave CPU time
 // for other tests.
 func (l *load) repeat(ctx context.Context, work func()) {
-	isSoak := soakRounds(l.t) > 0
 	l.wg.Go(func() {
+		tick := time.NewTicker(requestInterval)
+		defer tick.Stop()
 		for ctx.Err() == nil {
-			interval := idleRequestInterval
-			if isSoak || l.isNearStep() {
-				interval = requestInterval
-			}
-			next := time.After(interval)
 			work()
 			select {
-			case <-next:
+			case <-tick.C:
 			case <-ctx.Done():
 			}
 		}
 	})
-}
-
-func (l *load) isNearStep() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.goalReached != nil || time.Since(l.lastGoalTime) < stepWindow
 }
 
 // request runs one request, records the result and reports whether it succeeded within the timeout.
@@ -180,7 +163,7 @@ func (l *load) request(ctx context.Context, op string, f func(ctx context.Contex
 	l.totalRequests++
 	if l.goalReached != nil && l.totalRequests >= l.goal {
 		close(l.goalReached)
-		l.goalReached, l.lastGoalTime = nil, time.Now()
+		l.goalReached = nil
 	}
 	if err != nil {
 		l.failures = append(l.failures,
