@@ -53,7 +53,9 @@ func readHistory(t *testing.T, c *client.Client) *historyRecords {
 			}
 		}
 	}
-	h.Holds = slices.DeleteFunc(h.Holds, func(r client.HoldRecord) bool { return r.Ended.IsZero() || r.Name == newLock })
+	h.Holds = slices.DeleteFunc(h.Holds, func(r client.HoldRecord) bool {
+		return r.Ended.IsZero() || r.Name == newLock
+	})
 	for i := range h.Holds {
 		r := &h.Holds[i]
 		makeRelative(&r.Began, &r.Ended, &r.Break.At, &r.FirstBreak.At)

@@ -12,7 +12,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"log"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -46,7 +45,7 @@ var packageDir string
 func TestMain(m *testing.M) {
 	root, err := os.MkdirTemp("", "lockd-python")
 	if err != nil {
-		log.Fatal(err)
+		panic(err)
 	}
 	defer func() { _ = os.RemoveAll(root) }()
 	packageDir = filepath.Join(root, "client", "python")
@@ -63,8 +62,12 @@ var copySources = sync.OnceValue(func() error {
 		os.CopyFS(filepath.Join(packageDir, "../../examples"), os.DirFS("../../examples")))
 })
 
-// interpreters maps a list of modules to a function that calls prepareInterpreter once.
-var interpreters sync.Map
+// interpreters maps each list of modules to the result of prepareInterpreter.
+var interpreters = map[string]func() string{
+	baseModules:  sync.OnceValue(func() string { return prepareInterpreter(baseModules) }),
+	greenModules: sync.OnceValue(func() string { return prepareInterpreter(greenModules) }),
+	otelModules:  sync.OnceValue(func() string { return prepareInterpreter(otelModules) }),
+}
 
 // findPython returns the first python3 on the PATH that can import the given modules.
 func findPython(t *testing.T, modules string) string {
@@ -72,8 +75,7 @@ func findPython(t *testing.T, modules string) string {
 	if err := copySources(); err != nil {
 		t.Fatal(err)
 	}
-	prepare, _ := interpreters.LoadOrStore(modules, sync.OnceValue(func() string { return prepareInterpreter(modules) }))
-	program := prepare.(func() string)()
+	program := interpreters[modules]()
 	if program == "" {
 		const missing = "no python3 on the PATH can import %s (see client/python/README.md)"
 		if os.Getenv("CI") != "true" {
@@ -94,7 +96,6 @@ func prepareInterpreter(modules string) string {
 		if err != nil {
 			continue
 		}
-		//nolint:noctx // several tests share the result
 		if out, err := exec.Command(program, "-c", script, packageDir).Output(); err == nil {
 			return strings.TrimSpace(string(out))
 		}
@@ -105,7 +106,9 @@ func prepareInterpreter(modules string) string {
 // startNode starts a node and returns the variable that contains its address. config may be nil.
 func startNode(t *testing.T, config *tls.Config) string {
 	t.Helper()
-	node := testcluster.Start(t, 1, func(_ int, c *lockd.Config) { c.Memory, c.DataDir, c.ClientTLS = true, "", config })
+	node := testcluster.Start(t, 1, func(_ int, c *lockd.Config) {
+		c.Memory, c.DataDir, c.ClientTLS = true, "", config
+	})
 	node.WaitUpgraded()
 	return "LOCKD_ENDPOINTS=" + node.Endpoints()[0]
 }

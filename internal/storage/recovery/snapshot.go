@@ -302,7 +302,8 @@ func (s *snapshot) explain(err error) error {
 	case s.input.bytesRead == 0:
 		help = "The file is empty. Use another snapshot."
 	case len(s.prefix) == tarMagicOffset+len(tarMagic) && string(s.prefix[tarMagicOffset:]) == tarMagic:
-		help = fmt.Sprintf("The file is a tar archive. Extract it: tar -xOf %s >unpacked.snap", textvalue.ShellQuote(s.name))
+		help = fmt.Sprintf("The file is a tar archive. Extract it: tar -xOf %s >unpacked.snap",
+			textvalue.ShellQuote(s.name))
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		help = fmt.Sprintf("The file is truncated after %d bytes. "+
 			"Copy it again from its source, or use another snapshot.", s.input.bytesRead)
