@@ -53,7 +53,7 @@ metadata:
     app.kubernetes.io/instance: lockd
     app.kubernetes.io/name: lockd
   annotations:
-    checksum/pod-template: 71fa8916c309188c2c0cc9a4c03308b4c8fb416e8435aeee7bbb13d1cc3e6ae7
+    checksum/pod-template: c53157a47314be330010b68fa37b08bb732d43192cd009f98e19b3416015e2b7
 spec:
   serviceName: lockd
   replicas: 3
