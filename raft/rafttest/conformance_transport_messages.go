@@ -135,8 +135,8 @@ func testSendNeverBlocks(t *transportTest) {
 	go func() {
 		defer close(sent)
 		for i := range raft.Index(5000) {
+			e := raft.NewEntry(raft.Position{Index: i + 1, Term: 2}, raft.KindCommand, data)
 			for _, to := range []raft.PeerID{b.id, peerID(3), peerID(4)} {
-				e := raft.NewEntry(raft.Position{Index: i + 1, Term: 2}, raft.KindCommand, data)
 				a.tr.Send([]raft.Message{
 					{
 						From: a.id,

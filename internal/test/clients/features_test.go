@@ -46,16 +46,16 @@ var featureScenarios = map[string]string{
 func TestFeatureTables(t *testing.T) {
 	languages := []struct{ name, declaration, source, driver string }{
 		{
-			"Go", `(?m)^(func (\(.*?\) )?|type |\t(\w+, )*)%s\b`,
+			"Go", `^(func (\(.*?\) )?|type |\t(\w+, )*)%s\b`,
 			readFiles(t, "client/go/*.go", "client/go/*/*.go"), readFiles(t, "internal/test/clients/go_test.go"),
 		},
 		{
-			"Python", `(?m)^ *((async )?def %s\(|class %s\b|%s: )`,
+			"Python", `^ *((async )?def %s\(|class %s\b|%s: )`,
 			readFiles(t, "client/python/lockd/*.py", "client/python/lockd/*/*.py"),
 			readFiles(t, "client/python/tests/driver.py"),
 		},
 		{
-			"TypeScript", `(?m)^(export (class|function) |  (async )?\*?)%s[ (<?]`,
+			"TypeScript", `^(export (class|function) |  (async )?\*?)%s[ (<?]`,
 			readFiles(t, "client/typescript/src/*.ts", "client/typescript/src/*/*.ts"),
 			readFiles(t, "client/typescript/test/driver.ts"),
 		},
@@ -79,11 +79,10 @@ func TestFeatureTables(t *testing.T) {
 					continue
 				}
 				for name := range strings.SplitSeq(strings.ReplaceAll(cells[j+1], "`", ""), ", ") {
-					declaration := regexp.MustCompile(strings.ReplaceAll(language.declaration, "%s", name))
-					if !declaration.MatchString(language.source) {
+					if !hasLine(language.source, language.declaration, name) {
 						t.Errorf("%s: the %s client does not declare %s", feature, language.name, name)
 					}
-					if isShared && !regexp.MustCompile(`\b`+name+`\b`).MatchString(language.driver) {
+					if isShared && !hasLine(language.driver, `\b%s\b`, name) {
 						t.Errorf("%s: the %s driver does not use %s", feature, language.name, name)
 					}
 				}
@@ -118,4 +117,15 @@ func readFiles(t *testing.T, patterns ...string) string {
 		}
 	}
 	return text.String()
+}
+
+// hasLine reports whether a line of text matches pattern, in which %s stands for name.
+func hasLine(text, pattern, name string) bool {
+	re := regexp.MustCompile(strings.ReplaceAll(pattern, "%s", name))
+	for line := range strings.Lines(text) {
+		if strings.Contains(line, name) && re.MatchString(line) {
+			return true
+		}
+	}
+	return false
 }
