@@ -101,6 +101,7 @@ func twoSegmentLog(t *testing.T) (r *runner, want model, lastBatchOffset int) {
 // the log permanently, even if the bit is restored later. A flip in the last batch must be treated
 // as a torn tail, which is an incomplete final write. No other data may be lost.
 func TestBitFlipDisablesLog(t *testing.T) {
+	skipIfShort(t)
 	r, want, lastBatchOffset := twoSegmentLog(t)
 	wantIfTorn := want.apply(step{})
 	wantIfTorn.entries, wantIfTorn.hard = wantIfTorn.entries[:24], hardState(8, 3)

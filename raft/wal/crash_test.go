@@ -59,6 +59,7 @@ func (r *runner) openAndResync(models []model, stepsDone *int) error {
 // TestPowerCutAtEveryOperation cuts the power during each disk operation of the full workload. No
 // acknowledged entry or hard state may be lost, and the workload must be able to continue.
 func TestPowerCutAtEveryOperation(t *testing.T) {
+	skipIfShort(t)
 	steps := fullWorkload()
 	models := expectedStates(steps)
 	cuts, numTorn := 0, 0
@@ -84,6 +85,7 @@ func TestPowerCutAtEveryOperation(t *testing.T) {
 // TestRepeatedPowerCuts checks that data left by one torn write does not become valid when later
 // writes are torn as well.
 func TestRepeatedPowerCuts(t *testing.T) {
+	skipIfShort(t)
 	steps := fullWorkload()
 	models := expectedStates(steps)
 	for seed := range uint64(400) {

@@ -84,6 +84,7 @@ func (r *runner) reboot(rng *rand.Rand, err error) error {
 // lack of file descriptors or memory, including during recovery. After each fault the log must
 // contain all acknowledged writes, and either all or none of the interrupted write.
 func TestRandomFaults(t *testing.T) {
+	skipIfShort(t)
 	faults, diskFullErrors, resourceErrors := 0, 0, 0
 	for seed := range uint64(150) {
 		rng := rand.New(rand.NewPCG(seed, 2))

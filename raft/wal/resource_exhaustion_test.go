@@ -43,6 +43,7 @@ func TestPreallocationFailureIsNotPermanent(t *testing.T) {
 // effect and succeed on retry. A lack of memory may fail the log, but must not lose acknowledged
 // data.
 func TestResourceExhaustionAtEveryCall(t *testing.T) {
+	skipIfShort(t)
 	steps := fullWorkload()
 	models := expectedStates(steps)
 	for _, errno := range []syscall.Errno{syscall.EMFILE, syscall.ENOMEM} {

@@ -33,6 +33,14 @@ func newOpener(segmentBytes int64, background func(func()), mount func() (wal.FS
 	}
 }
 
+// skipIfShort skips a test that runs on one goroutine, where the race detector can find nothing.
+func skipIfShort(t *testing.T) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("skipping in short mode: not concurrent, and slow with the race detector")
+	}
+}
+
 func TestStorageConformanceOnDirectory(t *testing.T) {
 	for _, c := range []struct {
 		name  string
