@@ -66,15 +66,15 @@ race: export CGO_ENABLED := 1
 # By default each process sleeps for a second when it exits, and the tests start hundreds.
 race: export GORACE ?= atexit_sleep_ms=0
 race: ## Run the tests under the race detector
-	$(call seeds,10) $(GO) test -race -cpu=1 -short $(TESTFLAGS) $$($(GO) list -f '$(IMPORTS)' $(PACKAGES) | \
+	$(call seeds) $(GO) test -race -cpu=1 -short $(TESTFLAGS) $$($(GO) list -f '$(IMPORTS)' $(PACKAGES) | \
 		grep -E ' ($(CONCURRENT))( |$$)' | cut -d ' ' -f 1 | grep -vE '/($(NO_RACE))$$')
 
 sim-service := ./internal/test/sim/
 sim-raft    := ./raft/rafttest/
 sim: ## Run a simulator (SUITE=service|raft SEEDS=200 SEED=1)
-	@# go test -run succeeds if no test matches, so check that first.
-	@$(GO) test -list '^TestSim' $(call select,sim,service) | grep '^TestSim' >/dev/null
-	$(call seeds,200) $(GO) test -count=1 -v -run '^TestSim' -timeout=24h $(call select,sim,service)
+	@# go test -run succeeds if no test matches, so awk checks that one ran.
+	$(call seeds,200) $(GO) test -count=1 -v -run '^TestSim' -timeout=24h $(call select,sim,service) | \
+		awk '/^=== / { ran = 1; next } !/--- PASS: .*seed=/ { print; fflush() } END { exit !ran }'
 
 soak: ## Run the long test suites (SUITE=list describes them; some need root)
 	@tools/soak.sh $(SUITE)

@@ -30,8 +30,9 @@ in_old() { (cd "$old" && CGO_ENABLED=0 GOFLAGS="$(go env GOFLAGS) -trimpath" "$@
 # Each current package is loaded only once, because apidiff type-checks all dependencies from source.
 apidiff_changes() {
 	local current=$tmp/${1//\//_}
-	in_old "$apidiff" -w "$old/api" "$1"
+	in_old "$apidiff" -w "$old/api" "$1" &
 	[ -f "$current" ] || "$apidiff" -w "$current" "$1"
+	wait $!
 	"$apidiff" -incompatible "$old/api" "$current" | sed '/: changed from /d'
 }
 

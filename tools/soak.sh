@@ -172,7 +172,7 @@ suite_gevent() { # the Python client: the shared scenarios under gevent, and eve
 }
 
 suite_browser() { # the web UI in Chromium
-	"$go" test -C integrations -count=1 ./browser/
+	"$go" test -C integrations -count=1 -parallel=4 ./browser/
 }
 
 suite_install() { # build a release, install it and the clients by every method, and use each: SHORT=1; needs root
