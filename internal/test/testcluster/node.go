@@ -33,7 +33,7 @@ func HostConfig(network *fakenet.Network, host string) lockd.Config {
 type Node struct {
 	*lockd.Server
 
-	// Config is the configuration for the next start. Start replaces its Ready function.
+	// Config is the configuration for the next start.
 	Config lockd.Config
 
 	t   testing.TB
@@ -61,7 +61,13 @@ func (n *Node) Start() {
 	n.t.Helper()
 	r := &run{ready: make(chan struct{}), done: make(chan struct{})}
 	config := n.Config
-	config.Ready = func(lockd.Addresses) { close(r.ready) }
+	onReady := config.Ready
+	config.Ready = func(addrs lockd.Addresses) {
+		if onReady != nil {
+			onReady(addrs)
+		}
+		close(r.ready)
+	}
 	server, err := lockd.New(config)
 	if err != nil {
 		n.t.Fatal(err)
