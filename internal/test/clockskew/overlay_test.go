@@ -31,6 +31,10 @@ func TestSkewed(t *testing.T) {
 	if runtime.GOOS != "linux" || runtime.GOARCH != "amd64" {
 		t.Skipf("the overlay does not support %s/%s", runtime.GOOS, runtime.GOARCH)
 	}
+	// Listing the directory makes the test cache track files that only the child process compiles.
+	if _, err := os.ReadDir("."); err != nil {
+		t.Fatal(err)
+	}
 	overlay, err := clockskew.Overlay(goroot(t), t.TempDir())
 	if err != nil {
 		t.Fatal(err)
