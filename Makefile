@@ -52,12 +52,14 @@ test race sim check: export GOGC ?= 400
 test: ## Run the tests (PACKAGES=./raft/... selects packages, SHUFFLE=on or a seed changes the order)
 	$(call seeds) $(GO) test $(TESTFLAGS) $(PACKAGES)
 
-# The race detector runs on the packages that import one of CONCURRENT, in their code or their tests.
-# NO_RACE lists the exceptions, which are simulators or mainly run other programs.
+# By default the race detector runs on the packages that import one of CONCURRENT, in their code or
+# their tests. NO_RACE lists the exceptions, which are simulators or mainly run other programs.
 CONCURRENT := sync|sync/atomic|context|testing/synctest|[^ ]*/testcluster
 NO_RACE    := internal/test/(lint|mutants|typecompat|sim|rolling|endurance)|raft/rafttest
 NO_RACE    := $(NO_RACE)|client/(python|typescript)|examples/[^ ]*
 IMPORTS    := {{.ImportPath}} {{join .Imports " "}} {{join .TestImports " "}} {{join .XTestImports " "}}
+racing      = $$($(GO) list -f '$(IMPORTS)' $(PACKAGES) | \
+	grep -E ' ($(CONCURRENT))( |$$)' | cut -d ' ' -f 1 | grep -vE '/($(NO_RACE))$$')
 
 # -cpu=1 avoids a crash in Go 1.25 and 1.26: all timers of a synctest bubble share one race
 # detector context, which two threads must not use concurrently. The detector analyzes the
@@ -65,9 +67,9 @@ IMPORTS    := {{.ImportPath}} {{join .Imports " "}} {{join .TestImports " "}} {{
 race: export CGO_ENABLED := 1
 # By default each process sleeps for a second when it exits, and the tests start hundreds.
 race: export GORACE ?= atexit_sleep_ms=0
-race: ## Run the tests under the race detector
-	$(call seeds) $(GO) test -race -cpu=1 -short $(TESTFLAGS) $$($(GO) list -f '$(IMPORTS)' $(PACKAGES) | \
-		grep -E ' ($(CONCURRENT))( |$$)' | cut -d ' ' -f 1 | grep -vE '/($(NO_RACE))$$')
+race: ## Run the tests under the race detector (PACKAGES selects packages)
+	$(call seeds) $(GO) test -race -cpu=1 -short $(TESTFLAGS) \
+		$(if $(filter file,$(origin PACKAGES)),$(racing),$(PACKAGES))
 
 sim-service := ./internal/test/sim/
 sim-raft    := ./raft/rafttest/
