@@ -39,7 +39,7 @@ func TestCopiesOfNumber(t *testing.T) {
 		}
 		for _, m := range matches {
 			if got := text[m[2]:m[3]]; got != buildinfo.Number {
-				t.Errorf("%s:%d: change version %s to %s, the value of buildinfo.Number",
+				t.Errorf("%s:%d: the current version is %s, want %s (buildinfo.Number)",
 					c.file, 1+strings.Count(text[:m[2]], "\n"), got, buildinfo.Number)
 			}
 		}
