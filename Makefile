@@ -40,17 +40,17 @@ run: build ## Run a three-node demo with failovers (RUNFLAGS=-once exits afterwa
 	$(GO) run ./internal/demo -lockd bin/lockd $(RUNFLAGS)
 
 # The slowest packages come first, so that the other packages run while they wait.
-PACKAGES ?= ./internal/test/endurance ./internal/test/rolling ./cmd/lockd/... ./client/... ./lockd/... ./internal/test/... ./...
+PACKAGES ?= ./internal/test/endurance ./internal/test/rolling ./lockd ./cmd/lockd/... ./client/... ./lockd/... ./internal/test/... ./...
 
 # Many tests mostly wait, so more of them run at once than a small machine has cores. -shuffle
 # disables the test cache, and is therefore not the default.
-TESTFLAGS = -p=4 -parallel=8 -timeout=$(TIMEOUT) $(if $(SHUFFLE),-shuffle=$(SHUFFLE))
+TESTFLAGS = -p=4 -timeout=$(TIMEOUT) $(if $(SHUFFLE),-shuffle=$(SHUFFLE))
 
 # The compiler, the linters and the tests all allocate heavily, but have small heaps.
 test race sim check: export GOGC ?= 400
 
 test: ## Run the tests (PACKAGES=./raft/... selects packages, SHUFFLE=on or a seed changes the order)
-	$(call seeds) $(GO) test $(TESTFLAGS) $(PACKAGES)
+	$(call seeds) $(GO) test -parallel=8 $(TESTFLAGS) $(PACKAGES)
 
 # By default the race detector runs on the packages that import one of CONCURRENT, in their code or
 # their tests. NO_RACE lists the exceptions, which are simulators or mainly run other programs.
@@ -63,12 +63,13 @@ racing      = $$($(GO) list -f '$(IMPORTS)' $(PACKAGES) | \
 
 # -cpu=1 avoids a crash in Go 1.25 and 1.26: all timers of a synctest bubble share one race
 # detector context, which two threads must not use concurrently. The detector analyzes the
-# happens-before order, so it also finds races on a single processor.
+# happens-before order, so it also finds races on a single processor. Tests that shared that
+# processor would starve each other's nodes into elections, hence -parallel=1.
 race: export CGO_ENABLED := 1
 # By default each process sleeps for a second when it exits, and the tests start hundreds.
 race: export GORACE ?= atexit_sleep_ms=0
 race: ## Run the tests under the race detector (PACKAGES selects packages)
-	$(call seeds) $(GO) test -race -cpu=1 -short $(TESTFLAGS) \
+	$(call seeds) $(GO) test -race -cpu=1 -parallel=1 -short $(TESTFLAGS) \
 		$(if $(filter file,$(origin PACKAGES)),$(racing),$(PACKAGES))
 
 sim-service := ./internal/test/sim/
