@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/lockd/lockd/membership"
@@ -88,6 +90,8 @@ func (s *shell) normalizeNumber(name string, v json.Number) string {
 		return "<log index>"
 	case name == "term" && n > 0 && uint64(n) == s.term:
 		return "<term of the node>" // a slow disk causes additional elections
+	case name == "began_ms" || name == "ended_ms":
+		return relativeTime(time.UnixMilli(n))
 	case strings.HasSuffix(name, "_ms") && name != "ttl_ms" && name != "grace_ms":
 		d := time.Duration(n) * time.Millisecond
 		isFutureTime := slices.Contains([]string{"left_ms", "wait_ms", "expected_ms"}, name)
@@ -101,6 +105,11 @@ func (s *shell) normalizeNumber(name string, v json.Number) string {
 		return fmt.Sprintf("<about %v>", d.Round(precision))
 	}
 	return v.String()
+}
+
+// relativeTime returns the value to record for a point in time.
+func relativeTime(t time.Time) string {
+	return fmt.Sprintf("<now + %v>", time.Until(t).Round(precision))
 }
 
 func (s *shell) processName(pid string) string {
@@ -124,7 +133,7 @@ func (s *shell) record(step, field, value string) {
 		if err != nil {
 			return text
 		}
-		return fmt.Sprintf("<now + %v>", time.Until(parsed).Round(precision))
+		return relativeTime(parsed)
 	})
 	value = revision.ReplaceAllString(value, "$1-<log index>")
 	value = caName.ReplaceAllString(value, "lockd CA <random>")
@@ -137,4 +146,23 @@ func (s *shell) record(step, field, value string) {
 		return "<host>:" + s.processName(pid)
 	})
 	s.results = append(s.results, result{step, field, value})
+}
+
+func TestUnixTimesAreRecordedRelativeToNow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		normalize := func(name string, age time.Duration) string {
+			s := &shell{startTime: time.Now()}
+			return s.normalizeNumber(name, json.Number(fmt.Sprint(time.Now().Add(-age).UnixMilli())))
+		}
+		for _, name := range []string{"began_ms", "ended_ms"} {
+			first := normalize(name, 0)
+			time.Sleep(precision)
+			if later := normalize(name, 0); later != first {
+				t.Errorf("%s: the current time is recorded as %s, and in a later run as %s", name, first, later)
+			}
+			if past := normalize(name, precision); past == first {
+				t.Errorf("%s: an earlier time is also recorded as %s", name, past)
+			}
+		}
+	})
 }
