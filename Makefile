@@ -66,6 +66,8 @@ racing      = $$($(GO) list -f '$(IMPORTS)' $(PACKAGES) | \
 # happens-before order, so it also finds races on a single processor. Tests that shared that
 # processor would starve each other's nodes into elections, hence -parallel=1.
 race: export CGO_ENABLED := 1
+# The largest package runs for about six minutes, and for twice as long on a busy machine.
+race: TIMEOUT := 20m
 # By default each process sleeps for a second when it exits, and the tests start hundreds.
 race: export GORACE ?= atexit_sleep_ms=0
 race: ## Run the tests under the race detector (PACKAGES selects packages)
