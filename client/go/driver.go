@@ -446,6 +446,8 @@ func (d *driver) handleFinished(now time.Duration, e clientcore.Finished) {
 	case e.Code == clientcore.SessionLost && call.op == opUnlock:
 		// The lock may stay unavailable until the session expires in the cluster.
 		call.fail(&Error{Err: ErrSessionExpired})
+	case e.Code == clientcore.SessionLost && call.op == opUpdateKeys && call.sent && d.closing:
+		call.fail(&Error{Err: ErrClosed}) // a key outlives the session
 	case e.Code == clientcore.SessionLost && call.acquire != nil && call.acquire.MinHold > 0:
 		d.failMinHoldCall(call)
 	case e.Code == clientcore.SessionLost && (d.closing || d.rejection != nil):

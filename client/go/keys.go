@@ -12,7 +12,10 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-const opUpdateKeys = "update key"
+const (
+	opUpdateKeys = "update key"
+	opReadKey    = "read key"
+)
 
 // NoExpiry is the TTL of a key that lasts until it is deleted or broken.
 const NoExpiry = locktypes.Forever
@@ -26,7 +29,56 @@ const (
 	KeyPut    = locktypes.KeyPut    // create or replace the key, with a new fencing token
 	KeyRenew  = locktypes.KeyRenew  // set the value and TTL, and keep the fencing token
 	KeyDelete = locktypes.KeyDelete // release the key
+
+	// The remaining actions require [Client.UpdateKeysGuarded].
+	KeyConfirm = locktypes.KeyConfirm // set only the revision
+	KeyExtend  = locktypes.KeyExtend  // make the key last for at least the TTL, whatever its revision
+	KeyTrim    = locktypes.KeyTrim    // remove the unused part of the margin
 )
+
+// A KeyGuard keeps [Client.UpdateKeysGuarded] from taking effect late. Its deadline is derived from
+// the Term and Uptime of a [KeyInfo].
+type KeyGuard = locktypes.KeyGuard
+
+// KeyState is the state of a lock, as far as it matters to a gateway.
+type KeyState = locktypes.KeyState
+
+// KeyInfo is the result of [Client.ReadKey].
+type KeyInfo struct {
+	KeyState
+	Identity string // unverified name of the holder
+	Program  string // program of the holder
+
+	Term   uint64        // Raft term of the leader
+	Uptime time.Duration // the leader's monotonic time, which is comparable only within the term
+}
+
+// ReadKey returns the state of a lock, after all guarded changes of it that have reached the leader
+// in time. It returns [ErrNotHeld] if another lock is no longer in the state that an element of
+// earlier expects. It requires cluster version 7.
+func (c *Client) ReadKey(ctx context.Context, name string, earlier ...KeyUpdate) (KeyInfo, error) {
+	trace, versions := encodeTrace(ctx), make([]wire.KeyVersion, len(earlier))
+	for i, u := range earlier {
+		versions[i] = wire.KeyVersion{Name: u.Name, InUse: u.InUse, Token: u.Token, Revision: u.Revision}
+	}
+	m, err := c.invoke(ctx, &rpc{op: opReadKey, name: name, request: func(id uint64) wire.Message {
+		return &wire.ReadKey{ID: id, Trace: trace, Name: name, Earlier: versions}
+	}})
+	if err != nil {
+		return KeyInfo{}, err
+	}
+	r, ok := m.(*wire.KeyReply)
+	switch {
+	case !ok:
+		return KeyInfo{}, unexpectedResponse(m, opReadKey, name)
+	case r.Changed:
+		return KeyInfo{}, &Error{Op: opReadKey, Name: name, Known: true, Err: ErrNotHeld}
+	}
+	return KeyInfo{
+		KeyState: r.Key, Term: r.Term, Uptime: r.Uptime,
+		Identity: decodePerson(r.Key.Metadata).Identity, Program: decodeOrigin(r.Key.Metadata, "").Program,
+	}, nil
+}
 
 // A KeyUpdate is the expected state of one lock, and the change to make to its key.
 type KeyUpdate struct {
@@ -44,8 +96,11 @@ type KeyUpdate struct {
 	Deadline time.Duration
 
 	Action KeyAction
-	TTL    time.Duration // for KeyPut and KeyRenew: from 1 ms to 30 days, or NoExpiry
+	TTL    time.Duration // for KeyPut, KeyRenew and KeyExtend: from 1 ms to 30 days, or NoExpiry
 	Value  []byte        // for KeyPut and KeyRenew: at most 2 KiB
+
+	// Revision is the expected revision of the key. In a guarded request, it replaces Deadline.
+	Revision uint64
 }
 
 // UpdateKeys atomically checks the state of up to 64 locks and changes their keys. It is intended
@@ -60,10 +115,19 @@ type KeyUpdate struct {
 // is not a key, [ErrForbidden] if a key belongs to another identity, and [ErrBroken] if a break
 // prevents the change. It requires cluster version 6.
 func (c *Client) UpdateKeys(ctx context.Context, updates ...KeyUpdate) (firstToken uint64, err error) {
+	return c.UpdateKeysGuarded(ctx, KeyGuard{}, updates...)
+}
+
+// UpdateKeysGuarded is like [Client.UpdateKeys], but also returns [ErrNotHeld] if the request misses
+// the guard's deadline or a key has another revision. A guard that is not zero requires cluster
+// version 7.
+func (c *Client) UpdateKeysGuarded(
+	ctx context.Context, guard KeyGuard, updates ...KeyUpdate,
+) (firstToken uint64, err error) {
 	if err := validateKeyUpdates(updates); err != nil {
 		return 0, &Error{Code: uint16(wire.Invalid), Op: opUpdateKeys, Known: true, Err: err}
 	}
-	m := wire.UpdateKeys{Trace: encodeTrace(ctx), Keys: make([]wire.KeyUpdate, len(updates))}
+	m := wire.UpdateKeys{Trace: encodeTrace(ctx), Keys: make([]wire.KeyUpdate, len(updates)), Guard: guard}
 	m.Metadata = c.callerMetadata(ctx, c.cfg.Identity, m.Trace)
 	for i, u := range updates {
 		m.Keys[i] = wire.KeyUpdate(u)
@@ -82,9 +146,40 @@ func (c *Client) UpdateKeys(ctx context.Context, updates ...KeyUpdate) (firstTok
 			return r.outcome.Token, nil
 		case errors.Is(r.err, ErrSessionExpired) && asError(r.err).Known && ctx.Err() == nil:
 			continue // a key outlives sessions
+		case errors.Is(r.err, ErrForbidden) && asError(r.err).Known && !call.sent && needsNoSession(&m):
+			// An identity that may hold no lock cannot open a session.
+			return 0, c.deleteKeys(ctx, m)
 		}
 		return 0, keyError(*asError(r.err))
 	}
+}
+
+func needsNoSession(m *wire.UpdateKeys) bool {
+	keeps := func(u wire.KeyUpdate) bool { return u.Action != KeyCheck && u.Action != KeyDelete }
+	return m.Guard != KeyGuard{} && !slices.ContainsFunc(m.Keys, keeps)
+}
+
+// deleteKeys sends m without a session.
+func (c *Client) deleteKeys(ctx context.Context, m wire.UpdateKeys) error {
+	req := &rpc{op: opUpdateKeys, name: m.Keys[0].Name, mutates: true, request: func(id uint64) wire.Message {
+		request := m
+		request.ID = id
+		return &request
+	}}
+	response, err := c.invoke(ctx, req)
+	if err != nil {
+		return err
+	}
+	r, ok := response.(*wire.Reply)
+	if !ok {
+		return unexpectedResponse(response, req.op, req.name)
+	}
+	if code := r.Outcome.Code; code != wire.OK {
+		return keyError(Error{
+			Code: uint16(code), Op: req.op, Name: req.name, Known: !req.outcomeUnknown, Err: codeError(code, ""),
+		})
+	}
+	return nil
 }
 
 // keyError replaces the text of the errors whose code has a different meaning for keys.

@@ -105,6 +105,8 @@ func (d *decoder) decode(data []byte, intern func([]byte) string) (Command, erro
 		return extended.Acquire, nil
 	case delayedRelease:
 		return extended.ReleaseLease, nil
+	case guardedKeys:
+		return extended.UpdateKeys, nil
 	}
 	return cmd, nil
 }

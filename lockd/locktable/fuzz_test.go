@@ -137,6 +137,10 @@ func version6Seeds() (seeds [][]byte) {
 	}
 	id := session.ID{'L'}
 	return append(seeds,
+		locktable.Encode(&locktable.UpdateKeys{
+			Request: locktable.Request{Session: ref, Seq: 20}, Guard: locktable.KeyGuard{Term: 1, Revision: 1},
+			Keys: []locktable.KeyUpdate{{Name: "key", InUse: true, Token: keyToken, Action: locktable.KeyConfirm}},
+		}),
 		locktable.Encode(&locktable.Break{Name: "key", Token: keyToken, Grace: time.Second}),
 		locktable.Encode(&locktable.RenewLease{Name: "l", ID: id, Token: leaseToken, TTL: time.Millisecond}),
 		locktable.Encode(&locktable.ReleaseLease{Name: "l", ID: id, Token: leaseToken, After: time.Millisecond}))

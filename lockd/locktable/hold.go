@@ -246,6 +246,7 @@ func (t *Table) unindexLease(h *hold) {
 	t.addUsage(x.account, 0, -1, 0)
 	x.account = nil
 	if x.acquirer != 0 {
+		t.countKey(h, -1)
 		if c := t.sessions.At(x.acquirer); c != nil {
 			c.Held.leases--
 		}

@@ -168,7 +168,11 @@ func (l *Loader) readHold(key []byte, c session.Cursor) (row, error) {
 		return nil, err
 	}
 	v := c.Byte()
-	isKey := v == holdAsKey
+	isKey := v == holdAsKey || v == holdWithRevision
+	var revision *keyRevision
+	if v == holdWithRevision {
+		revision = &keyRevision{id: c.Uint64(), minExpiry: c.Duration()}
+	}
 	if isKey {
 		v = c.Byte()
 	}
@@ -181,7 +185,7 @@ func (l *Loader) readHold(key []byte, c session.Cursor) (row, error) {
 	h.levels = uint32(c.Uint(math.MaxUint32))
 	loaded.names = readNames(&c)
 	if c.Bool() {
-		x := &holdExtra{isKey: isKey, delay: c.Duration()}
+		x := &holdExtra{isKey: isKey, revision: revision, delay: c.Duration()}
 		c.Fixed(x.leaseID[:])
 		x.ttl, x.expiresAt, x.takenFrom, x.endReason = c.Duration(), c.Duration(), c.Uint64(), readEndReason(&c)
 		x.value, x.metadata = bytes.Clone(c.Bytes(MaxValueLen)), bytes.Clone(c.Bytes(session.MaxMetadata))
@@ -408,6 +412,7 @@ func (l *Loader) attachHold(loaded loadedHold) error {
 	} else {
 		t.setHoldDeadline(h, h.extra.expiresAt)
 		t.indexTakeover(h)
+		t.countKey(h, 1)
 		if c := t.sessions.At(h.extra.acquirer); c != nil {
 			c.Held.leases++
 		}

@@ -120,6 +120,7 @@ type holdExtra struct {
 	metadata   []byte
 	deadline   *deadline
 	details    *holdDetails
+	revision   *keyRevision // nil unless the lease is a key with a revision
 }
 
 var emptyHoldExtra holdExtra

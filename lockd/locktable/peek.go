@@ -5,8 +5,21 @@ import "github.com/lockd/lockd/session"
 // IsGracefulBreak reports whether data is an encoded [Break] without Now. For any other kind of
 // command it reads only the header, so the leader can call it for every proposal.
 func IsGracefulBreak(data []byte) bool {
+	b, ok := decodeKind(data, kindBreak).(*Break)
+	return ok && !b.Now
+}
+
+// DecodeGuarded returns the command in data if it is an [UpdateKeys] with a guard, and otherwise
+// nil. Like [IsGracefulBreak], it reads only the header of any other command.
+func DecodeGuarded(data []byte) *UpdateKeys {
+	cmd, _ := decodeKind(data, kindGuardedKeys).(*UpdateKeys)
+	return cmd
+}
+
+// decodeKind returns the command in data, or nil if it is malformed or of another kind.
+func decodeKind(data []byte, want kind) Command {
 	if len(data) < bodyOffset {
-		return false
+		return nil
 	}
 	k := kind(data[1])
 	if k == kindWithAccount {
@@ -17,10 +30,9 @@ func IsGracefulBreak(data []byte) bool {
 		}
 		k = kind(c.Byte())
 	}
-	if k != kindBreak {
-		return false
+	if k != want {
+		return nil
 	}
-	cmd, _ := Decode(data) // nil if data is malformed
-	b, ok := cmd.(*Break)
-	return ok && !b.Now
+	cmd, _ := Decode(data)
+	return cmd
 }

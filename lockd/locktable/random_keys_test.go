@@ -29,14 +29,36 @@ func randomKeyUpdates(rng *rand.Rand, table *locktable.Table, names []string) (k
 	return keys
 }
 
+// maybeGuard gives half of the commands a guard, and some of the actions that need one.
+func maybeGuard(rng *rand.Rand, table *locktable.Table, cmd *locktable.UpdateKeys) *locktable.UpdateKeys {
+	if rng.IntN(2) == 0 {
+		return cmd
+	}
+	index, term := table.Index()
+	cmd.Guard = locktable.KeyGuard{
+		Term: max(term, 1), Revision: ^index, Margin: time.Duration(rng.IntN(3)) * time.Second, Owner: rng.Uint64N(3),
+	}
+	for i := range cmd.Keys {
+		u := &cmd.Keys[i]
+		u.Revision = table.Key(u.Name, 0).Revision
+		if u.Action == locktable.KeyCheck && u.Token != 0 {
+			u.Action = locktable.KeyConfirm + locktable.KeyAction(rng.IntN(3))
+		}
+		if u.Action == locktable.KeyExtend {
+			u.TTL = time.Second
+		}
+	}
+	return cmd
+}
+
 // v6Command returns a command that requires cluster version 6.
 func (gen *commandGen) v6Command(name string) locktable.Command {
 	v, _ := gen.table().Lock(name, 1)
 	if len(v.Holders) == 0 || v.Holders[0].TTL == 0 || v.Holders[0].IsKey && gen.intN(10) > 0 {
-		return &locktable.UpdateKeys{
+		return maybeGuard(gen.rng, gen.table(), &locktable.UpdateKeys{
 			Request: gen.request(), Metadata: make([]byte, gen.intN(20)),
 			Keys: randomKeyUpdates(gen.rng, gen.table(), append(gen.names(), fmt.Sprint("key", gen.intN(2)))),
-		}
+		})
 	}
 	lease, short := v.Holders[0], time.Duration(1+gen.intN(999))*time.Millisecond
 	switch gen.intN(3) {
@@ -62,9 +84,9 @@ func (h *history) v6Command() locktable.Command {
 	}
 	prefix := []string{"n", "lease/", "many/"}[h.rng.IntN(3)]
 	names := numberedNames(prefix, h.rng.IntN(h.numNames), 1+h.rng.IntN(locktable.MaxNames))
-	return &locktable.UpdateKeys{
+	return maybeGuard(h.rng, h.table, &locktable.UpdateKeys{
 		Request: h.randomRequest(h.randomSession()), Keys: randomKeyUpdates(h.rng, h.table, names),
-	}
+	})
 }
 
 // keyCoverage counts the kinds of holds of cluster version 6 that rebuilt tables have contained.

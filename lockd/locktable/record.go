@@ -45,6 +45,9 @@ const (
 // other versions.
 const holdAsKey = 7
 
+// holdWithRevision is like holdAsKey, but the complete record is preceded by a keyRevision.
+const holdWithRevision = 8
+
 func (h *hold) appendValue(b []byte) []byte {
 	x := h.extras()
 	version := byte(recordVersion)
@@ -64,7 +67,9 @@ func (h *hold) appendValue(b []byte) []byte {
 	if s.breakMark != nil && s.breakMark.Account != "" {
 		version = holdWithOperator
 	}
-	if x.isKey {
+	if r := x.revision; r != nil {
+		b = session.AppendDuration(binary.AppendUvarint(append(b, holdWithRevision), r.id), r.minExpiry)
+	} else if x.isKey {
 		b = append(b, holdAsKey)
 	}
 	b = append(b, version, byte(h.mode))

@@ -28,13 +28,14 @@ type Table struct {
 	brokenHolds     map[uint64]*hold        // session holds that await an EndBroken, by token
 	revocations     orderedList[revocation] // by entry index
 	// takeovers maps the token of a lease that was taken over to the lease that replaced it.
-	takeovers map[uint64]*hold
-	leaseIDs  leaseIDs
-	children  childIndex
-	accounts  map[string]*account
-	size      int // see Size
-	holds     int // number of holds, including lock-delays
-	waiters   int // number of queued waiters
+	takeovers   map[uint64]*hold
+	leaseIDs    leaseIDs
+	children    childIndex
+	accounts    map[string]*account
+	keysByOwner map[keyOwner]int
+	size        int // see Size
+	holds       int // number of holds, including lock-delays
+	waiters     int // number of queued waiters
 
 	// The following fields are valid only while an entry is being applied.
 	//
@@ -88,14 +89,15 @@ const stepsPerRecord = MaxEntrySteps / MaxEntryRecords
 // NewTable returns an empty table to which no entry has been applied.
 func NewTable() *Table {
 	t := &Table{
-		version:    VersionFirst,
-		sessions:   session.NewTable[holdings](),
-		locks:      make(map[string]*lock),
-		takeovers:  make(map[uint64]*hold),
-		leaseIDs:   make(leaseIDs),
-		children:   make(childIndex),
-		accounts:   make(map[string]*account),
-		tombstones: tombstones{byName: make(map[string]*tombstone)},
+		version:     VersionFirst,
+		sessions:    session.NewTable[holdings](),
+		locks:       make(map[string]*lock),
+		takeovers:   make(map[uint64]*hold),
+		leaseIDs:    make(leaseIDs),
+		children:    make(childIndex),
+		accounts:    make(map[string]*account),
+		keysByOwner: make(map[keyOwner]int),
+		tombstones:  tombstones{byName: make(map[string]*tombstone)},
 	}
 	t.intern = t.internName
 	return t

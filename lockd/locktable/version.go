@@ -30,8 +30,10 @@ const (
 	// VersionKeys adds UpdateKeys, leases with a TTL below one second, and delayed releases of
 	// leases.
 	VersionKeys = 6
+	// VersionKeyGuard adds UpdateKeys.Guard, and keeps restored keys from being renewed.
+	VersionKeyGuard = 7
 	// MaxVersion is the newest cluster version that this build supports.
-	MaxVersion = 6
+	MaxVersion = 7
 )
 
 // ErrVersion is wrapped by the error for a cluster version above [MaxVersion].

@@ -106,11 +106,14 @@ func (c *client) checkAccess(m wire.Message, firstName string) *result {
 		}
 		names = nil
 	}
-	filtered := requestTypes[m.Type()].filtered
+	filtered, exempt := requestTypes[m.Type()].filtered, requestTypes[m.Type()].exempt
 	for _, name := range names {
 		_, ok := identity.Allows(perm.verb, name)
 		if !ok && filtered != nil && filtered(m) {
 			ok = len(identity.AllowedPrefixes(perm.verb, name)) > 0
+		}
+		if !ok && exempt != nil {
+			ok = exempt(c.server, identity, m, name)
 		}
 		if !ok {
 			return accessDenied(identity, perm.verb, name)

@@ -104,12 +104,15 @@ func requestsForHold(id uint64, ref wire.Ref, seq uint64, name string, token uin
 		},
 		&wire.Nominate{ID: id, Request: r, Name: name, Token: token},
 		&wire.Ready{ID: id, Request: r, Target: 1},
-		&wire.UpdateKeys{ID: id, Request: r, Keys: []wire.KeyUpdate{{Name: name, InUse: true, Token: token}}},
+		&wire.UpdateKeys{ID: id, Request: r, Keys: []wire.KeyUpdate{
+			{Name: name, InUse: true, Token: token, Action: locktable.KeyDelete},
+		}},
 		&wire.CheckTokens{ID: id, Tokens: []wire.Token{{Name: name}}},
 		&wire.Get{
 			ID:   id,
 			Name: name,
 		},
+		&wire.ReadKey{ID: id, Name: name},
 		&wire.List{ID: id, Prefix: "a/"},
 		&wire.GetSession{ID: id, Session: ref},
 		&wire.ListSessions{ID: id},

@@ -54,7 +54,7 @@ func TestEveryRequestOnPartlyForbiddenHold(t *testing.T) {
 		"Close": false, "Release": false, "Cancel": false, "ReleaseLease": false,
 		// Queries are allowed if their response omits the forbidden lock. They are rejected if they
 		// need permission for all locks or for another prefix.
-		"Get": false, "History": false, "CheckTokens": false, "Watch": false, "Status": false,
+		"Get": false, "History": false, "CheckTokens": false, "Watch": false, "Status": false, "ReadKey": false,
 		"List": true, "GetSession": true, "ListSessions": true, "Top": true,
 	}
 	for n := range 256 {

@@ -308,6 +308,13 @@ func (n *testNode) isLeader() bool {
 
 func (n *testNode) Clock() (time.Duration, bool) { return n.cluster.clock(), n.isLeader() }
 
+func (n *testNode) Now() (leader.Time, bool) {
+	status, _, _ := n.Status(context.Background())
+	return leader.Time{Term: status.Term, Clock: n.cluster.clock()}, n.isLeader()
+}
+
+func (*testNode) AwaitKey(context.Context, string) error { return nil }
+
 func (n *testNode) checkGrowth([]byte) error {
 	return withLock(n.cluster, func() error { return n.growthErr })
 }

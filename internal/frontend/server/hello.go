@@ -32,13 +32,13 @@ func (s *Server) handleConn(ctx context.Context, stream *conn.Stream) error {
 				return conn.NewCloseError(wire.Forbidden, err.Error())
 			}
 		}
-		return s.admitPeer(stream, hello)
+		return s.admitPeer(ctx, stream, hello)
 	}
 	return conn.NewCloseError(wire.Unsupported, fmt.Sprintf("unsupported role %d", hello.Role))
 }
 
 // admitPeer admits and serves a connection from another node. The client limit does not apply.
-func (s *Server) admitPeer(stream *conn.Stream, hello *wire.Hello) error {
+func (s *Server) admitPeer(ctx context.Context, stream *conn.Stream, hello *wire.Hello) error {
 	listed := slices.ContainsFunc(s.opts.nodes(), func(n wire.Node) bool { return n.ID == hello.Node })
 	evicted, ok := s.admission.AdmitNode(stream, hello.Node, listed)
 	if !ok {
@@ -47,7 +47,7 @@ func (s *Server) admitPeer(stream *conn.Stream, hello *wire.Hello) error {
 	if evicted != nil {
 		evicted.Shutdown(conn.NewCloseError(wire.OutOfSync, "replaced by a newer connection from the same node"))
 	}
-	return s.servePeer(stream, hello)
+	return s.servePeer(ctx, stream, hello)
 }
 
 // readHello reads and validates the first message of a connection, which must be a Hello.

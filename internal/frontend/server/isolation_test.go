@@ -153,6 +153,7 @@ func (observed *collector) queryAll(c *testClient, names []string) {
 	for _, name := range names {
 		query(&wire.Get{ID: c.nextID(), Name: name, MaxEntries: 99, Mode: locktypes.Exclusive})
 		query(&wire.History{ID: c.nextID(), Name: name})
+		query(&wire.ReadKey{ID: c.nextID(), Name: name})
 		query(&wire.CheckTokens{ID: c.nextID(), Tokens: []wire.Token{{Name: name, Token: 1}}})
 	}
 	for id := range maps.Clone(observed.ids) {

@@ -1,7 +1,10 @@
 package server
 
 import (
+	"slices"
+
 	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/internal/security/access"
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
@@ -13,9 +16,30 @@ func keyNames(m *wire.UpdateKeys) []string {
 	return names
 }
 
+// mayUpdateWithoutHold reports whether an identity that may not hold the named lock may make the
+// change that m makes to it. Like a native client, it can still release its own hold.
+func mayUpdateWithoutHold(s *Server, identity *access.Identity, m wire.Message, name string) bool {
+	keys := m.(*wire.UpdateKeys).Keys //nolint:errcheck // ensured by requestTypes
+	u := keys[slices.IndexFunc(keys, func(u wire.KeyUpdate) bool { return u.Name == name })]
+	if u.Action == locktable.KeyCheck {
+		return maySee(identity, name)
+	}
+	return u.Action == locktable.KeyDelete && u.Token != 0 && u.Token == s.ownKey(identity, name)
+}
+
+// ownKey returns the token of the identity's key on the named lock, or 0 if it has none.
+func (s *Server) ownKey(identity *access.Identity, name string) (token uint64) {
+	s.opts.State.View(func(t *locktable.Table) {
+		if key := t.Key(name, 0); key.IsKey && key.Account == identity.Name {
+			token = key.Token
+		}
+	})
+	return token
+}
+
 func convertUpdateKeys(m *wire.UpdateKeys) (commandInfo, *locktable.UpdateKeys) {
 	info := sessionCommandInfo(m.ID, m.Trace, &m.Request, "")
-	cmd := &locktable.UpdateKeys{Request: toTableRequest(&m.Request), Metadata: m.Metadata}
+	cmd := &locktable.UpdateKeys{Request: toTableRequest(&m.Request), Metadata: m.Metadata, Guard: m.Guard}
 	for _, u := range m.Keys {
 		cmd.Keys = append(cmd.Keys, locktable.KeyUpdate(u))
 	}

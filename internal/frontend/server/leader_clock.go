@@ -31,6 +31,14 @@ func (c *leaderClock) record(clock time.Duration) {
 	c.sample, c.sampledAt = clock, time.Now()
 }
 
+// reset discards the sample. A new leader resumes the cluster time from the last log entry, which
+// can be far behind the previous leader's time.
+func (c *leaderClock) reset() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.sampledAt = time.Time{}
+}
+
 // estimate returns the current cluster time, or 0 if there is no sample. It also reports whether
 // the sample is recent.
 func (c *leaderClock) estimate() (clock time.Duration, recent bool) {

@@ -25,11 +25,13 @@ type link struct {
 	peer              raft.PeerID
 	stopCloseOnCancel func() bool // unregisters the callback that closes the link when ctx is done
 	liveness          livenessFetcher
+	keyReadSlots      chan struct{} // semaphore for keyReads
 
 	mu          sync.Mutex // guards the fields below; acquired before the stream's mutex
 	queue       []*command // commands that have not been sent yet
 	sentBatches map[uint64]*forwardBatch
-	lastBatch   uint64 // number of the latest batch
+	lastBatch   uint64                           // number of the latest batch
+	keyReads    map[uint64]chan<- *wire.KeyReply // by request ID; each has capacity 1
 	closeTimer  *time.Timer
 	failed      bool
 
@@ -66,10 +68,12 @@ func (s *Server) dialLink(ctx context.Context, leader raft.PeerID) (*link, error
 		return nil, err
 	}
 	l := &link{
-		Stream:      conn.NewStream(c, s.workers, &s.nodeLimits, nil),
-		server:      s,
-		peer:        leader,
-		sentBatches: make(map[uint64]*forwardBatch),
+		Stream:       conn.NewStream(c, s.workers, &s.nodeLimits, nil),
+		server:       s,
+		peer:         leader,
+		sentBatches:  make(map[uint64]*forwardBatch),
+		keyReadSlots: make(chan struct{}, maxRelayedKeyReads),
+		keyReads:     make(map[uint64]chan<- *wire.KeyReply),
 	}
 	l.liveness.init(l.Stream)
 	l.SetFill(l.appendForward)
@@ -197,6 +201,10 @@ func (l *link) serve() error {
 		case *wire.LivenessResponse:
 			l.server.leaderClock.record(m.Clock)
 			l.liveness.handleResponse(m)
+		case *wire.KeyReply:
+			l.finishKeyRead(m.ID, m)
+		case *wire.Failure:
+			l.finishKeyRead(m.ID, nil)
 		case *wire.Goodbye:
 			return conn.NewCloseError(m.Code, m.Text)
 		}

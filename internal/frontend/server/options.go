@@ -43,8 +43,15 @@ type LocalLeader interface {
 	Disconnected(node uint64, refs []session.Ref)
 	// Liveness returns the liveness of each session, or nil if this node is not the leader.
 	Liveness(refs []session.Ref) []session.Liveness
+	LeaderReader
+}
+
+// LeaderReader is the part of a LocalLeader that queries use.
+type LeaderReader interface {
 	// Clock returns the current cluster time. If this node is not the leader, isLeader is false.
 	Clock() (clock time.Duration, isLeader bool)
+	Now() (now leader.Time, isLeader bool)
+	AwaitKey(ctx context.Context, name string) error
 }
 
 // Options configures a [Server].

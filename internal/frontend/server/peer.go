@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"fmt"
 	"sync"
 	"time"
@@ -27,7 +28,7 @@ type forwardedResult struct {
 }
 
 // servePeer serves another node until its connection ends.
-func (s *Server) servePeer(stream *conn.Stream, hello *wire.Hello) error {
+func (s *Server) servePeer(ctx context.Context, stream *conn.Stream, hello *wire.Hello) error {
 	if err := s.members.add(stream, hello); err != nil {
 		return err
 	}
@@ -44,7 +45,7 @@ func (s *Server) servePeer(stream *conn.Stream, hello *wire.Hello) error {
 	for err == nil {
 		var m wire.Message
 		if m, err = stream.Read(); err == nil {
-			err = p.handle(m)
+			err = p.handle(ctx, m)
 		}
 	}
 	return p.handleReadError(err)
@@ -60,7 +61,7 @@ func (p *peer) handleReadError(err error) error {
 	return err
 }
 
-func (p *peer) handle(m wire.Message) error {
+func (p *peer) handle(ctx context.Context, m wire.Message) error {
 	switch m := m.(type) {
 	case *wire.Digest:
 		p.server.keepAlives.relay(p, m)
@@ -70,6 +71,8 @@ func (p *peer) handle(m wire.Message) error {
 		p.handleForward(m)
 	case *wire.GetLiveness:
 		return p.handleGetLiveness(m)
+	case *wire.ReadKey:
+		p.server.wg.Go(func() { p.serveReadKey(ctx, m) })
 	case *wire.Goodbye:
 		return errGoodbye
 	case *wire.Hello:

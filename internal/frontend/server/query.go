@@ -51,6 +51,11 @@ func (c *client) handleQuery(ctx context.Context, q *query) {
 	}
 	q.arrivedAt = time.Now()
 	q.span = c.server.startSpan(ctx, q.request.Type(), q.trace, q.name)
+	if req, ok := q.request.(*wire.ReadKey); ok {
+		// This read can wait for a commit, so it must not delay other reads. Its response is small.
+		c.server.wg.Go(func() { c.serveReadKey(ctx, q, req) })
+		return
+	}
 	queue := &c.linearizableReads
 	if q.stale {
 		queue = &c.staleReads
@@ -105,23 +110,28 @@ func (c *client) serveQueries(ctx context.Context, queries []*query) {
 		default:
 			m, res = c.server.execute(ctx, q)
 		}
-		if res != nil {
-			m = res.failure(q.id)
-		} else {
-			res = &result{outcome: wire.Outcome{Code: wire.OK}}
-		}
-		endSpan(q.span, res)
-		c.endRequest(Request{Type: q.request.Type(), Code: res.outcome.Code, Name: q.name, Span: q.span}, q.arrivedAt)
-		if minEncodedSize(m) < largeResponseBytes {
-			c.send(m)
-		} else {
-			c.server.buffers.Admit(c.Stream, func() { c.send(m) })
-		}
-		if isWatch && res.outcome.Code == wire.OK {
-			c.Wake() // events may be sent now that the response is queued
-		}
-		c.server.requestDone()
+		c.finishQuery(q, m, res)
 	}
+}
+
+// finishQuery sends the response m, or the failure res if that is not nil.
+func (c *client) finishQuery(q *query, m wire.Message, res *result) {
+	if res != nil {
+		m = res.failure(q.id)
+	} else {
+		res = &result{outcome: wire.Outcome{Code: wire.OK}}
+	}
+	endSpan(q.span, res)
+	c.endRequest(Request{Type: q.request.Type(), Code: res.outcome.Code, Name: q.name, Span: q.span}, q.arrivedAt)
+	if minEncodedSize(m) < largeResponseBytes {
+		c.send(m)
+	} else {
+		c.server.buffers.Admit(c.Stream, func() { c.send(m) })
+	}
+	if q.request.Type() == wire.TypeWatch && res.outcome.Code == wire.OK {
+		c.Wake() // events may be sent now that the response is queued
+	}
+	c.server.requestDone()
 }
 
 // largeResponseBytes is the minimum size of a response that must wait for space in the buffer
@@ -169,10 +179,13 @@ func (s *Server) waitReadIndex(ctx context.Context) *result {
 	case errors.Is(err, raft.ErrClosed), errors.Is(err, context.Canceled):
 		return rejection(wire.ShuttingDown, 0, "the node is shutting down")
 	case errors.Is(err, context.DeadlineExceeded):
-		return rejection(wire.NoLeader, noLeaderRetryAfter,
-			"read not confirmed by a leader within "+leaderTimeout.String())
+		return unconfirmedRead()
 	}
 	return rejection(wire.NoLeader, noLeaderRetryAfter, err.Error())
+}
+
+func unconfirmedRead() *result {
+	return rejection(wire.NoLeader, noLeaderRetryAfter, "read not confirmed by a leader within "+leaderTimeout.String())
 }
 
 // execute runs a query against the local state.

@@ -28,6 +28,9 @@ type requestType struct {
 	// that the sender may not see. The permission on any lock with that prefix is then sufficient.
 	// It is nil if the request type is never filtered.
 	filtered func(wire.Message) bool
+	// exempt reports whether the request may use a name on which the sender lacks the permission.
+	// It is nil if there are no exemptions.
+	exempt func(s *Server, identity *access.Identity, m wire.Message, name string) bool
 	// audit returns the options to record in the audit log. It is nil for queries.
 	audit func(wire.Message) AuditOptions
 
@@ -245,6 +248,7 @@ var requestTypes = [256]requestType{
 		permission: permission{access.Hold, namedLocks},
 		urgent:     true,
 		names:      adapt(keyNames),
+		exempt:     mayUpdateWithoutHold,
 		command:    newCommandType((*locktable.UpdateKeys).HasPut, convertUpdateKeys),
 		audit:      adapt(keyOptions),
 	},
@@ -269,6 +273,17 @@ var requestTypes = [256]requestType{
 		query: adapt(func(m *wire.Get) *query {
 			return &query{id: m.ID, trace: m.Trace, name: m.Name, stale: m.Stale}
 		}),
+	},
+	wire.TypeReadKey: {
+		method:        "lockd.v1.Lease/ReadKey",
+		permission:    permission{access.See, namedLocks},
+		allowReadOnly: true,
+		names:         adapt(readKeyNames),
+		// A gateway must read a key in order to release it.
+		exempt: func(s *Server, identity *access.Identity, _ wire.Message, name string) bool {
+			return s.ownKey(identity, name) != 0
+		},
+		query: adapt(func(m *wire.ReadKey) *query { return &query{id: m.ID, trace: m.Trace, name: m.Name} }),
 	},
 	wire.TypeList: {
 		method:        "lockd.v1.Lock/List",

@@ -263,6 +263,9 @@ func (s *Server) SetSoftState(state raft.SoftState) {
 	changed := s.leader != leader
 	s.leader = leader
 	s.mu.Unlock()
+	if changed && !leader.IsZero() {
+		s.leaderClock.reset()
+	}
 	s.forwarder.setLeader(leader)
 	if !leader.IsZero() {
 		s.history.start(state.Term)

@@ -25,8 +25,12 @@ func (s *Server) checkVersion(cmd locktable.Command) *result {
 			return nil
 		}
 	}
-	text := fmt.Sprintf("request requires cluster version %d, but the cluster is at version %d",
-		locktable.RequiredVersion(cmd), version)
+	return s.versionRejection(locktable.RequiredVersion(cmd), version)
+}
+
+// versionRejection returns the result of a request that requires a newer cluster version.
+func (s *Server) versionRejection(required, version uint64) *result {
+	text := fmt.Sprintf("request requires cluster version %d, but the cluster is at version %d", required, version)
 	if s.opts.UpgradeBlockers == nil {
 		return rejection(wire.Unsupported, 0, text)
 	}

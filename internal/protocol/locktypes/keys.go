@@ -23,12 +23,42 @@ const (
 	KeyPut    KeyAction = 1 // create or replace the key, with a new fencing token
 	KeyRenew  KeyAction = 2 // set the value and TTL, and keep the fencing token
 	KeyDelete KeyAction = 3 // release the key
+
+	// The remaining actions require a KeyGuard.
+	KeyConfirm KeyAction = 4 // set only the revision
+	KeyExtend  KeyAction = 5 // make the key last for at least the TTL, whatever its revision
+	KeyTrim    KeyAction = 6 // remove the unused part of the margin
 )
 
 // String returns the name of the action.
 func (a KeyAction) String() string {
-	if a > KeyDelete {
+	if a > KeyTrim {
 		return "KeyAction(" + strconv.Itoa(int(a)) + ")"
 	}
-	return [...]string{"check", "put", "renew", "delete"}[a]
+	return [...]string{"check", "put", "renew", "delete", "confirm", "extend", "trim"}[a]
+}
+
+// KeyGuard keeps a change of keys from taking effect late. The zero value is no guard.
+type KeyGuard struct {
+	Term     uint64        // the only Raft term in which the request can take effect
+	NotAfter time.Duration // the leader's uptime after which the request has no effect
+	Revision uint64        // random revision for the keys that are put, renewed or confirmed
+	Margin   time.Duration // time that is added to each TTL, to allow for a slow response
+	Owner    uint64        // the gateway's client; limits on a session apply to each owner
+}
+
+// KeyState is the state of a lock, as far as it matters to a gateway.
+type KeyState struct {
+	InUse    bool   // true if the lock is in use
+	IsKey    bool   // true if a valid key holds the lock
+	Token    uint64 // token of the first hold; 0 if it is not valid
+	Revision uint64 // revision of the key
+	// Left is the time until the hold ends, or 2^63-1 if it has no deadline. For a key, it is at
+	// most the last TTL, so a margin is not written back.
+	Left     time.Duration
+	Breaking bool   // true if an operator is breaking the hold
+	Restored bool   // true if the key predates a restore or recovery, and can only be deleted
+	Value    []byte `wire:"2048"` // value of the key
+	Metadata []byte `wire:"4096"` // holder description; see Metadata
+	Account  string `wire:"256"`  // authenticated identity of the holder
 }

@@ -207,31 +207,3 @@ type Ready struct {
 
 // Type returns [TypeReady].
 func (*Ready) Type() Type { return TypeReady }
-
-// UpdateKeys atomically checks the state of locks and changes their keys. A key is a lease that a
-// gateway holds for a client of another protocol. If the outcome is OK, its token is that of the
-// first key that was put, and the others have consecutive tokens. Any other outcome means that
-// nothing changed.
-type UpdateKeys struct {
-	ID       uint64       // request ID
-	Trace    TraceContext // trace context of the caller
-	Request  Request      // session and sequence number
-	Keys     []KeyUpdate  `wire:"64"`   // one or more updates with distinct names
-	Metadata []byte       `wire:"1024"` // holder description for new keys; see Metadata
-}
-
-// Type returns [TypeUpdateKeys].
-func (*UpdateKeys) Type() Type { return TypeUpdateKeys }
-
-// KeyUpdate is the expected state of one lock, and the change to make to its key.
-type KeyUpdate struct {
-	Name  string `wire:"512"` // lock name
-	InUse bool   // true if the lock is expected to be in use
-	Token uint64 // token of the expected hold; 0 accepts any use of the lock except a key
-	// Deadline is the cluster time at which that hold is expected to expire, or 0 for any time. It
-	// is 2^63-1 for a key that does not expire. It is required to shorten a key.
-	Deadline time.Duration
-	Action   locktypes.KeyAction // 0: check only, 1: put, 2: renew, 3: delete
-	TTL      time.Duration       // TTL for put and renew; 2^63-1 for no expiry
-	Value    []byte              `wire:"2048"` // value for put and renew
-}

@@ -137,6 +137,7 @@ func examples() []wire.Message {
 		&wire.History{ID: 13, Name: "jobs/nightly"},
 		&wire.Top{ID: 14, Limit: 20},
 		&wire.Watch{ID: 13, Name: "jobs/", Prefix: true, Incarnation: filledID(0xc2), Index: 1309, Position: 1},
+		&wire.ReadKey{ID: 18, Name: "jobs/nightly", Earlier: []wire.KeyVersion{{Name: "jobs/daily"}}},
 
 		&wire.WaitOver{Session: ref, Seq: 1, Index: 1311, Clock: clock, Outcome: granted},
 		&wire.Revoked{
@@ -268,6 +269,9 @@ func examples() []wire.Message {
 				HeldFor:     time.Minute,
 				Metadata:    []byte("m"),
 			},
+		}},
+		&wire.KeyReply{ID: 18, Term: 3, Uptime: time.Hour, Key: locktypes.KeyState{
+			InUse: true, IsKey: true, Token: token, Revision: 7, Left: 8 * time.Second, Value: []byte("3fa9c2"),
 		}},
 	}
 }

@@ -3,6 +3,8 @@ package wire
 import (
 	"fmt"
 	"reflect"
+
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 )
 
 // Type is the message type of a frame. The numeric values must never change.
@@ -48,6 +50,7 @@ const (
 	TypeHistory      Type = 0x26
 	TypeTop          Type = 0x27
 	TypeWatch        Type = 0x28
+	TypeReadKey      Type = 0x2a
 
 	TypeWaitOver       Type = 0x40
 	TypeRevoked        Type = 0x41
@@ -77,6 +80,7 @@ const (
 	TypeStatusReply  Type = 0x95
 	TypeHistoryReply Type = 0x96
 	TypeTopReply     Type = 0x97
+	TypeKeyReply     Type = 0x98
 )
 
 // typeAcquireMinHold is the frame type of an [Acquire] with a minimum hold time. With the usual
@@ -89,6 +93,9 @@ const typeAcquireMinHold Type = 0x1d
 // it keeps an older node from ignoring the field, which would free the lock too early.
 const typeDelayedRelease Type = 0x1f
 
+// typeGuardedKeys is the frame type of an [UpdateKeys] with a guard, for the same reason.
+const typeGuardedKeys Type = 0x2b
+
 // frameType returns the type byte of the frame that carries m.
 func frameType(m Message) Type {
 	switch m := m.(type) {
@@ -99,6 +106,10 @@ func frameType(m Message) Type {
 	case *ReleaseLease:
 		if m.After != 0 {
 			return typeDelayedRelease
+		}
+	case *UpdateKeys:
+		if m.Guard != (locktypes.KeyGuard{}) {
+			return typeGuardedKeys
 		}
 	}
 	return m.Type()
@@ -111,6 +122,9 @@ func messageType(t Type) Type {
 	}
 	if t == typeDelayedRelease {
 		return TypeReleaseLease
+	}
+	if t == typeGuardedKeys {
+		return TypeUpdateKeys
 	}
 	return t
 }
@@ -171,6 +185,7 @@ var registry = register(
 	newMessage[History],
 	newMessage[Top],
 	newMessage[Watch],
+	newMessage[ReadKey],
 
 	newMessage[WaitOver],
 	newMessage[Revoked],
@@ -199,6 +214,7 @@ var registry = register(
 	newMessage[StatusReply],
 	newMessage[HistoryReply],
 	newMessage[TopReply],
+	newMessage[KeyReply],
 )
 
 func newMessage[T any, M interface {

@@ -50,6 +50,7 @@ func (s *State) classify(command []byte) (isLargeSession, outlivesSession bool) 
 	// The server has already encoded or validated the command.
 	decoded, _ := locktable.Decode(command)
 	var request locktable.Request
+	var owner uint64 // each client of a gateway counts as a session
 	switch c := decoded.(type) {
 	case *locktable.Open, *locktable.TakeLease: // taking a lease only replaces another lease
 		return false, false
@@ -58,10 +59,10 @@ func (s *State) classify(command []byte) (isLargeSession, outlivesSession bool) 
 	case *locktable.SetValue:
 		request, outlivesSession = c.Request, c.LeaseID != [16]byte{}
 	case *locktable.UpdateKeys:
-		request, outlivesSession = c.Request, true
+		request, owner, outlivesSession = c.Request, c.Guard.Owner, true
 	default:
 		return false, true
 	}
-	s.view(func(t *locktable.Table) { isLargeSession = t.SessionTotal(request.Session) >= largeSessionLocks })
+	s.view(func(t *locktable.Table) { isLargeSession = t.OwnerTotal(request.Session, owner) >= largeSessionLocks })
 	return isLargeSession, outlivesSession
 }

@@ -48,6 +48,7 @@ type Leader struct {
 	mu              sync.Mutex  // guards the fields below and the Core
 	core            *Core       // nil unless the node is the leader
 	queuedProposals []*Proposal // proposals submitted before the Core started serving
+	keyChanges      keyChanges
 	leaderID        raft.PeerID
 	lastApplied     raft.Position // last entry applied on this node
 }
@@ -58,7 +59,10 @@ func New(opts Options) *Leader {
 	if opts.Logger == nil {
 		opts.Logger = slog.New(slog.DiscardHandler)
 	}
-	return &Leader{opts: opts, start: time.Now(), wake: make(chan struct{}, 1), wakeSoon: make(chan struct{}, 1)}
+	return &Leader{
+		opts: opts, start: time.Now(), wake: make(chan struct{}, 1), wakeSoon: make(chan struct{}, 1),
+		keyChanges: make(keyChanges),
+	}
 }
 
 // now returns the monotonic time for the Core. The caller must hold mu. To timestamp an input such
@@ -133,12 +137,8 @@ func (l *Leader) Disconnected(node uint64, refs []session.Ref) {
 // Clock returns the current cluster time. It returns false unless the node is the leader and is
 // serving.
 func (l *Leader) Clock() (clock time.Duration, ok bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.core == nil || !l.core.Serving() {
-		return 0, false
-	}
-	return l.core.Stamp(l.now()), true
+	now, ok := l.Now()
+	return now.Clock, ok
 }
 
 func signal(c chan struct{}) {

@@ -33,6 +33,7 @@ type Proposal struct {
 	// breakCore is the Core that tracks this command if it is a graceful Break (without Now), and
 	// nil otherwise.
 	breakCore *Core
+	keyChange *keyChange // nil unless the command is tracked in Leader.keyChanges
 	result    raft.Result
 	err       error
 }
@@ -47,6 +48,7 @@ var _ raft.Waiter = (*Proposal)(nil)
 // is a *raft.NotLeaderError or an error from raft.Node.Submit.
 func (l *Leader) Submit(p *Proposal) error {
 	p.leader = l
+	keys := locktable.DecodeGuarded(p.Data)
 	l.mu.Lock()
 	core := l.core
 	switch {
@@ -69,11 +71,15 @@ func (l *Leader) Submit(p *Proposal) error {
 		}
 		p.breakCore = core
 	}
+	if keys != nil {
+		l.admitKeysLocked(p, keys, now)
+	}
 	l.mu.Unlock()
 	locktable.SetStamp(p.Data, stamp)
 	err := l.opts.Raft.Submit(raft.Proposal{Term: core.term, Data: p.Data}, p)
 	if err != nil {
 		p.untrackBreak()
+		p.untrackKeys(raft.Result{})
 	}
 	return err
 }
@@ -92,6 +98,7 @@ func (p *Proposal) untrackBreak() {
 // Proposed implements raft.Waiter.
 func (p *Proposal) Proposed(result raft.Result, err error) {
 	p.untrackBreak()
+	p.untrackKeys(result)
 	p.result, p.err = result, err
 	p.Callback.Decided()
 }

@@ -86,7 +86,10 @@ func newHistory(t *rapid.T) *history {
 	}
 	h.apply(t, &locktable.Incarnate{Incarnation: [16]byte{1}, Seed: 1000})
 	const newest = locktable.MaxVersion
-	versions := []uint64{1, 1, locktable.VersionAccounts, locktable.VersionMinHold, newest, newest, newest, newest}
+	versions := []uint64{
+		1, 1, locktable.VersionAccounts, locktable.VersionMinHold, locktable.VersionKeys,
+		newest, newest, newest, newest,
+	}
 	if v := pick(t, "version", versions); v > 1 {
 		h.apply(t, &locktable.Upgrade{Term: h.term, Version: v})
 	}

@@ -2,6 +2,7 @@ package model
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 	"time"
 
@@ -45,22 +46,34 @@ func isWellFormedUpdate(u *locktable.KeyUpdate) bool {
 		return hasValidContent && (!u.InUse || u.Token != 0)
 	case locktable.KeyRenew:
 		return hasValidContent && u.Token != 0
-	case locktable.KeyDelete:
+	case locktable.KeyExtend:
+		return hasValidContent && len(u.Value) == 0 && u.Token != 0
+	case locktable.KeyDelete, locktable.KeyConfirm, locktable.KeyTrim:
 		return hasNoContent && u.Token != 0
 	}
 	return false
 }
 
 func (m *Model) updateKeys(cmd *locktable.UpdateKeys) locktable.Reply {
+	if hasGuard(cmd) && (m.version < locktable.VersionKeyGuard || cmd.Guard.Revision == 0 ||
+		cmd.Guard.Margin > locktable.MaxLeaseTTL) {
+		return locktable.Reply{Code: locktable.Invalid}
+	}
 	var names []string
+	needsSession := !hasGuard(cmd)
 	for _, u := range cmd.Keys {
-		if !isWellFormedUpdate(&u) || slices.Contains(names, u.Name) {
+		if !isWellFormedUpdate(&u) || slices.Contains(names, u.Name) ||
+			(u.Action > locktable.KeyDelete && !hasGuard(cmd)) {
 			return locktable.Reply{Code: locktable.Invalid}
 		}
 		names = append(names, u.Name)
+		needsSession = needsSession || (u.Action != locktable.KeyCheck && u.Action != locktable.KeyDelete)
 	}
-	if len(names) == 0 || cmd.Seq == 0 || len(cmd.Metadata) > maxKeyMetadataLen {
+	if len(names) == 0 || (cmd.Seq == 0 && needsSession) || len(cmd.Metadata) > maxKeyMetadataLen {
 		return locktable.Reply{Code: locktable.Invalid}
+	}
+	if cmd.Seq == 0 {
+		return m.changeKeys(nil, cmd)
 	}
 	s, reply, isNew := m.startRequest(&cmd.Request, "update keys", names)
 	if !isNew {
@@ -69,32 +82,41 @@ func (m *Model) updateKeys(cmd *locktable.UpdateKeys) locktable.Reply {
 	if !m.assignAccount(s, cmd.For) {
 		return m.storeReply(s, cmd.Seq, locktable.Reply{Code: locktable.HoldQuota})
 	}
-	for _, name := range names {
-		m.cleanUp(name)
-	}
-	reply = locktable.Reply{Code: m.checkUpdates(cmd)}
-	if reply.Code != locktable.OK {
-		return m.storeReply(s, cmd.Seq, reply)
+	return m.storeReply(s, cmd.Seq, m.changeKeys(s, cmd))
+}
+
+func hasGuard(cmd *locktable.UpdateKeys) bool { return cmd.Guard != locktable.KeyGuard{} }
+
+func (m *Model) changeKeys(s *sessionState, cmd *locktable.UpdateKeys) locktable.Reply {
+	if hasGuard(cmd) && (cmd.Late || cmd.Guard.Term != m.term) {
+		return locktable.Reply{Code: locktable.NotHeld}
 	}
 	for _, u := range cmd.Keys {
-		m.changeKey(s, &u)
+		m.cleanUp(u.Name)
+	}
+	reply := locktable.Reply{Code: m.checkUpdates(cmd)}
+	if reply.Code != locktable.OK {
+		return reply
+	}
+	for _, u := range cmd.Keys {
+		m.changeKey(s, &u, cmd)
 		if u.Action == locktable.KeyPut && reply.Token == 0 {
 			reply.Token = m.lastToken
 		}
 	}
 	m.grantFreedLocks()
-	return m.storeReply(s, cmd.Seq, reply)
+	return reply
 }
 
 // checkUpdates returns the result code of cmd. A failed condition takes precedence over every other
 // rejection.
 func (m *Model) checkUpdates(cmd *locktable.UpdateKeys) locktable.Code {
-	if slices.ContainsFunc(cmd.Keys, func(u locktable.KeyUpdate) bool { return !m.meetsCondition(&u) }) {
+	if slices.ContainsFunc(cmd.Keys, func(u locktable.KeyUpdate) bool { return !m.meetsCondition(&u, cmd) }) {
 		return locktable.NotHeld
 	}
 	added := 0 // keys that the caller's account gains
 	for _, u := range cmd.Keys {
-		if code := m.checkAction(&u, cmd.For); code != locktable.OK {
+		if code := m.checkAction(&u, cmd); code != locktable.OK {
 			return code
 		}
 		if u.Action == locktable.KeyPut && (!u.InUse || cmd.For != nil && m.holds[u.Token].account != cmd.For.Name) {
@@ -109,19 +131,22 @@ func (m *Model) checkUpdates(cmd *locktable.UpdateKeys) locktable.Code {
 	return locktable.OK
 }
 
-func (m *Model) meetsCondition(u *locktable.KeyUpdate) bool {
+func (m *Model) meetsCondition(u *locktable.KeyUpdate, cmd *locktable.UpdateKeys) bool {
 	if u.Token == 0 {
 		view, inUse := m.Lock(u.Name)
 		isValidKey := func(h locktable.Holder) bool { return h.IsKey && h.Ended == locktable.NotEnded }
 		return inUse == u.InUse && !slices.ContainsFunc(view.Holders, isValidKey)
 	}
 	h := m.findHold(u.Name, u.Token)
+	if h != nil && hasGuard(cmd) && u.Action != locktable.KeyExtend && u.Revision != h.revision {
+		return false
+	}
 	return h != nil && m.isValid(h) && (u.Deadline == 0 || u.Deadline == h.endTime)
 }
 
 // checkAction returns OK if the caller may perform the action of u, whose condition is met.
-func (m *Model) checkAction(u *locktable.KeyUpdate, caller *locktable.Account) locktable.Code {
-	h := m.holds[u.Token]
+func (m *Model) checkAction(u *locktable.KeyUpdate, cmd *locktable.UpdateKeys) locktable.Code {
+	h, caller := m.holds[u.Token], cmd.For
 	switch {
 	case u.Action == locktable.KeyPut && m.clock < m.embargoEnd:
 		return locktable.Embargo
@@ -131,10 +156,11 @@ func (m *Model) checkAction(u *locktable.KeyUpdate, caller *locktable.Account) l
 		return locktable.WrongKind
 	case caller != nil && h.account != "" && h.account != caller.Name:
 		return locktable.Held
-	case u.Action == locktable.KeyPut && h.pendingBreak != nil:
+	case u.Action == locktable.KeyPut && h.pendingBreak != nil,
+		u.Action != locktable.KeyDelete && h.restored && m.version >= locktable.VersionKeyGuard:
 		return locktable.BeingBroken
-	case u.Action == locktable.KeyRenew:
-		return m.checkKeyRenewal(h, u.Deadline != 0, addSaturating(m.clock, u.TTL))
+	case u.Action == locktable.KeyRenew, u.Action == locktable.KeyExtend:
+		return m.checkKeyRenewal(h, u.Deadline != 0 || hasGuard(cmd), addSaturating(m.clock, u.TTL))
 	}
 	return locktable.OK
 }
@@ -151,8 +177,10 @@ func (m *Model) checkKeyRenewal(h *hold, mayShorten bool, until time.Duration) l
 }
 
 // changeKey performs the action of u. It leaves the grants of a freed lock to the caller.
-func (m *Model) changeKey(s *sessionState, u *locktable.KeyUpdate) {
-	h := m.holds[u.Token]
+func (m *Model) changeKey(s *sessionState, u *locktable.KeyUpdate, cmd *locktable.UpdateKeys) {
+	h, guard := m.holds[u.Token], cmd.Guard
+	lifetime := addSaturating(u.TTL, guard.Margin)
+	until := addSaturating(m.clock, lifetime)
 	switch u.Action {
 	case locktable.KeyCheck:
 	case locktable.KeyPut:
@@ -163,14 +191,32 @@ func (m *Model) changeKey(s *sessionState, u *locktable.KeyUpdate) {
 		m.grant(&hold{
 			session: s, names: []string{u.Name}, mode: locktable.Exclusive, slotCount: 1,
 			isKey: true, lease: session.ID{15: 1}, value: u.Value,
-		}, u.TTL)
+			owner: guard.Owner, revision: guard.Revision, keyTTL: u.TTL,
+		}, lifetime)
 	case locktable.KeyRenew:
-		m.scheduleHoldEnd(h, addSaturating(m.clock, u.TTL))
+		shortens := u.TTL < h.keyTTL && addSaturating(m.clock, u.TTL) < h.endTime
+		h.keyTTL, h.promised = u.TTL, 0
+		if hasGuard(cmd) && !shortens {
+			h.promised = addSaturating(h.endTime, 1)
+		}
+		if m.version >= locktable.VersionKeyGuard {
+			h.revision = cmp.Or(guard.Revision, m.index)
+		}
+		m.scheduleHoldEnd(h, max(until, h.promised))
 		if !bytes.Equal(h.value, u.Value) {
 			h.value = u.Value
 			m.emitChanged(h.names)
 		}
 	case locktable.KeyDelete:
 		m.endHold(h, locktable.Released, m.clock)
+	case locktable.KeyConfirm:
+		h.revision, h.promised = guard.Revision, h.endTime
+	case locktable.KeyExtend:
+		if u.Revision != h.revision {
+			h.promised = max(h.promised, until)
+		}
+		m.scheduleHoldEnd(h, max(h.endTime, until))
+	case locktable.KeyTrim:
+		m.scheduleHoldEnd(h, min(h.endTime, max(h.promised, addSaturating(m.clock, h.keyTTL))))
 	}
 }

@@ -56,10 +56,43 @@ func (h *history) keyCommand(t *rapid.T) locktable.Command {
 	}) {
 		c.Keys = append(c.Keys, h.keyUpdate(t, name))
 	}
+	if (h.model.Version() >= locktable.VersionKeyGuard || randomInt(t, "early guard", 8) == 1) &&
+		randomInt(t, "guard", 2) == 1 {
+		h.addGuard(t, c)
+	}
 	if randomInt(t, "unusual update", 8) == 7 {
 		h.distort(t, c)
 	}
 	return c
+}
+
+// addGuard gives c a guard, which usually admits it, and some of the actions that need one.
+func (h *history) addGuard(t *rapid.T, c *locktable.UpdateKeys) {
+	c.Guard = locktable.KeyGuard{
+		Term: h.term, Revision: h.index, Owner: uint64(randomInt(t, "owner", 3)),
+		Margin: pick(t, "margin", []time.Duration{0, time.Second, time.Minute}),
+	}
+	for i := range c.Keys {
+		u := &c.Keys[i]
+		u.Revision = h.table.Key(u.Name, 0).Revision
+		if u.Token == 0 || randomInt(t, "adjust", 2) == 0 {
+			continue
+		}
+		u.Action, u.TTL, u.Value = locktable.KeyConfirm+locktable.KeyAction(randomInt(t, "adjustment", 3)), 0, nil
+		if u.Action == locktable.KeyExtend {
+			u.TTL = 10 * time.Second
+		}
+	}
+	switch randomInt(t, "unusual guard", 16) {
+	case 1:
+		c.Late = true
+	case 2:
+		c.Guard.Term++
+	case 3, 4:
+		c.Keys[0].Revision++
+	case 5:
+		c.Request = locktable.Request{}
+	}
 }
 
 // randomHolder returns a holder of the named lock, or the zero Holder if there is none.
@@ -113,7 +146,7 @@ func (h *history) distort(t *rapid.T, c *locktable.UpdateKeys) {
 	case 5, 6:
 		u.Deadline = max(u.Deadline-1, 1)
 	case 7:
-		u.Action = locktable.KeyAction(randomInt(t, "any action", 5))
+		u.Action = locktable.KeyAction(randomInt(t, "any action", 8))
 	case 8:
 		u.TTL = pick(t, "any ttl", []time.Duration{0, time.Millisecond - 1, locktable.MaxLeaseTTL + 1})
 	case 9:
@@ -136,6 +169,9 @@ var keyScenarios = map[string]scenario{
 	"key is deleted ahead of a waiter":  withKeyUpdate(locktable.KeyDelete, hasWaiters),
 	"broken key is renewed":             withKeyUpdate(locktable.KeyRenew, isBeingBroken),
 	"broken key is deleted":             withKeyUpdate(locktable.KeyDelete, isBeingBroken),
+	"key is confirmed":                  withKeyUpdate(locktable.KeyConfirm, isAnyUpdate),
+	"key is extended":                   withKeyUpdate(locktable.KeyExtend, isAnyUpdate),
+	"key is trimmed":                    withKeyUpdate(locktable.KeyTrim, isAnyUpdate),
 	"key is shortened": withKeyUpdate(locktable.KeyRenew, func(u locktable.KeyUpdate, _ locktable.View) bool {
 		return u.Deadline == locktable.Forever && u.TTL != locktable.Forever
 	}),
@@ -194,6 +230,8 @@ var keyScenarios = map[string]scenario{
 		return old.Broken != nil
 	}),
 }
+
+func isAnyUpdate(locktable.KeyUpdate, locktable.View) bool { return true }
 
 func hasWaiters(_ locktable.KeyUpdate, v locktable.View) bool { return len(v.Waiters) > 0 }
 

@@ -11,6 +11,7 @@ import (
 // Model is the state of the reference state machine.
 type Model struct {
 	index, lastToken uint64
+	term             uint64
 	clock            time.Duration
 	now              time.Duration // equals clock, except while a deadline fires
 	embargoEnd       time.Duration
@@ -98,6 +99,11 @@ type hold struct {
 	// originalEndReason is set if this lease exists only to enforce the minimum hold time of a
 	// session hold, or the delay of a release. It is the reason why the original hold ended.
 	originalEndReason locktable.EndReason
+
+	revision uint64        // of a key
+	keyTTL   time.Duration // last TTL of a key, without the margin
+	promised time.Duration // time below which a key cannot be trimmed
+	restored bool          // the hold is from an earlier incarnation
 }
 
 // waiter is a queued acquire request.
@@ -139,7 +145,7 @@ func (m *Model) Apply(
 	cmd locktable.Command,
 	stamp time.Duration,
 ) (locktable.Reply, []locktable.Effect) {
-	m.index, m.effects = index, m.effects[:0]
+	m.index, m.term, m.effects = index, term, m.effects[:0]
 	proposalTerm := term
 	switch c := cmd.(type) {
 	case *locktable.Expire:

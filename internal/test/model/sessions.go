@@ -153,6 +153,9 @@ func (m *Model) incarnate(c *locktable.Incarnate) locktable.Reply {
 		m.embargoEnd = max(m.embargoEnd, addSaturating(m.clock, embargo))
 	}
 	m.lastToken, m.incarnation = seed, c.Incarnation
+	for _, h := range m.holds {
+		h.restored = true
+	}
 	// Sessions that ended in the previous incarnation and are not yet cleaned up are treated as
 	// ending now, together with the live ones.
 	for _, s := range m.endedSessions {

@@ -1,0 +1,115 @@
+package leader
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/lockd/lockd/internal/replication/replica"
+	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/raft"
+)
+
+// Time is a reading of the leader's clocks.
+type Time struct {
+	Term raft.Term
+	// Uptime is the leader's monotonic time, which is comparable only within a term. Unlike the
+	// cluster time, it advances while the leader is paused.
+	Uptime time.Duration
+	Clock  time.Duration // cluster time
+}
+
+// Now returns the current time. It returns false unless the node is the leader and is serving.
+func (l *Leader) Now() (Time, bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.core == nil || !l.core.Serving() {
+		return Time{}, false
+	}
+	now := l.now()
+	return Time{Term: l.core.term, Uptime: now, Clock: l.core.Stamp(now)}, true
+}
+
+// A keyChange is a guarded UpdateKeys command that has met its deadline, but has not been applied.
+// Its sender may have given up, so a read that overtook it would make it take effect late.
+type keyChange struct {
+	cmd    *locktable.UpdateKeys
+	copies int           // proposals in flight, including retries; 0 once done is closed
+	done   chan struct{} // closed when a copy has been applied, or all copies have failed
+}
+
+// keyChanges lists the changes in flight by lock name.
+type keyChanges map[string][]*keyChange
+
+// add records a proposal of cmd, which must have a key.
+func (m keyChanges) add(cmd *locktable.UpdateKeys) *keyChange {
+	for _, c := range m[cmd.Keys[0].Name] {
+		if cmd.Seq != 0 && c.cmd.Seq == cmd.Seq && c.cmd.Session == cmd.Session {
+			c.copies++
+			return c
+		}
+	}
+	c := &keyChange{cmd: cmd, copies: 1, done: make(chan struct{})}
+	for i := range cmd.Keys {
+		name := cmd.Keys[i].Name
+		m[name] = append(m[name], c)
+	}
+	return c
+}
+
+// remove records the end of a proposal of c. If isFinal is set, other copies can have no effect.
+func (m keyChanges) remove(c *keyChange, isFinal bool) {
+	if c.copies == 0 {
+		return
+	}
+	c.copies--
+	if c.copies > 0 && !isFinal {
+		return
+	}
+	c.copies = 0
+	close(c.done)
+	for i := range c.cmd.Keys {
+		name := c.cmd.Keys[i].Name
+		m[name] = slices.DeleteFunc(m[name], func(other *keyChange) bool { return other == c })
+		if len(m[name]) == 0 {
+			delete(m, name)
+		}
+	}
+}
+
+// admitKeysLocked marks the command of p as late, or tracks it until it is applied.
+func (l *Leader) admitKeysLocked(p *Proposal, cmd *locktable.UpdateKeys, now time.Duration) {
+	if cmd.Guard.Term != uint64(l.core.term) || now > cmd.Guard.NotAfter {
+		locktable.SetLate(p.Data)
+	} else if len(cmd.Keys) > 0 {
+		p.keyChange = l.keyChanges.add(cmd)
+	}
+}
+
+// untrackKeys records that the proposal, if it changes keys, is no longer in flight.
+func (p *Proposal) untrackKeys(result raft.Result) {
+	if p.keyChange == nil {
+		return
+	}
+	outcome, isApplied := result.Value.(*replica.Outcome)
+	p.leader.mu.Lock()
+	defer p.leader.mu.Unlock()
+	p.leader.keyChanges.remove(p.keyChange, isApplied && outcome.Reply.Code != locktable.WindowFull)
+	p.keyChange = nil
+}
+
+// AwaitKey blocks until the guarded changes of the named lock that this node has already proposed
+// are no longer in flight. Unless the term has ended, they have then been applied or never will be.
+func (l *Leader) AwaitKey(ctx context.Context, name string) error {
+	l.mu.Lock()
+	changes := slices.Clone(l.keyChanges[name])
+	l.mu.Unlock()
+	for _, c := range changes {
+		select {
+		case <-c.done:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	return nil
+}
