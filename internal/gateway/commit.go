@@ -1,10 +1,12 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
@@ -24,28 +26,34 @@ const (
 // errConflict ends a run whose keys were not in the state that it used.
 var errConflict = errors.New("the keys have changed")
 
+// A request is the state of one call of [Gateway.Do].
+type request struct {
+	*backend
+	caller *Caller
+	// unconfirmed is the state in which earlier runs failed to confirm keys, by name.
+	unconfirmed map[string]client.KeyUpdate
+}
+
 // Do runs f as a transaction: its reads and changes take effect atomically. If f returns an error,
-// nothing is changed and Do returns that error.
+// nothing is changed and Do returns that error. After a success, the caller must observe c.ReplyBy.
 //
 // Do may call f several times, and only the last call is guaranteed to see the actual state.
 // Therefore f must have no side effects, other than on tx and on results that it overwrites.
 func (g *Gateway) Do(ctx context.Context, c *Caller, f func(tx *Txn) error) error {
 	ctx, cancel := context.WithTimeout(ctx, g.timeout)
 	defer cancel()
+	c.ReplyBy, c.acquired = time.Time{}, nil
 	b, err := g.pool.get(ctx, c.Credential)
 	if err != nil {
 		return err
 	}
 	defer g.pool.release(ctx, b)
+	r := &request{backend: b, caller: c}
 	for run := range maxRuns {
-		if run >= immediateRuns {
-			select {
-			case <-time.After(rand.N(time.Duration(run) * time.Millisecond)):
-			case <-ctx.Done():
-				return ErrContended
-			}
+		if run >= immediateRuns && !sleep(ctx, rand.N(time.Duration(run)*time.Millisecond)) {
+			return ErrContended
 		}
-		err := b.run(ctx, c, run == 0 && c.Protocol == Redis, f)
+		err := r.run(ctx, run == 0 && c.Protocol == Redis, f)
 		if errors.Is(err, ErrUnauthenticated) {
 			b.verified.Store(false)
 		}
@@ -57,74 +65,101 @@ func (g *Gateway) Do(ctx context.Context, c *Caller, f func(tx *Txn) error) erro
 }
 
 // run calls f once and commits its changes.
-func (b *backend) run(ctx context.Context, c *Caller, guess bool, f func(tx *Txn) error) error {
-	tx := &Txn{caller: c, guessing: guess, load: func(name string) (*entry, error) {
+func (r *request) run(ctx context.Context, mayGuess bool, f func(tx *Txn) error) error {
+	tx := &Txn{caller: r.caller, unconfirmed: r.unconfirmed, clock: r.clock.Load()}
+	guess := mayGuess && tx.clock.isRecent()
+	tx.guessing = guess
+	tx.load = func(name string) (*entry, error) {
 		if guess {
-			return newEntry(name, b.recent.guess(name)), nil
+			return newEntry(name, r.recent.guess(name)), nil
 		}
-		e, err := readEntry(ctx, b.client, c.Protocol, name)
-		if err == nil && c.Protocol == Redis {
-			b.recent.store(name, e.key)
-		}
-		return e, err
-	}}
+		return r.readEntry(ctx, tx, name)
+	}
 	err := f(tx)
 	switch {
 	case tx.err != nil:
 		return tx.err
 	case err == nil && tx.hasChanges():
-		return b.commit(ctx, tx)
+		return r.commit(ctx, tx)
 	case guess && len(tx.entries) > 0:
 		return errNeedsRead // a read is cheaper than a commit that only confirms the guesses
-	case err == nil && len(tx.entries) > 1:
-		return b.commit(ctx, tx) // the keys were read at different times
-	case len(tx.entries) > 1 && b.hasChanged(ctx, tx):
-		return errConflict // err may describe a state that never existed
+	case len(tx.entries) > 1 && !tx.clock.supportsGuards():
+		return cmp.Or(r.checkUnguardedReads(ctx, tx), err)
+	case err == nil && slices.ContainsFunc(tx.entries, (*entry).isConfirmed):
+		return r.confirm(ctx, tx)
 	}
 	return err
 }
 
-// hasChanged reports whether a key is known to have changed since tx read it.
-func (b *backend) hasChanged(ctx context.Context, tx *Txn) bool {
-	checks := make([]client.KeyUpdate, len(tx.entries))
-	for i, e := range tx.entries {
-		checks[i] = e.update
-		checks[i].Action, checks[i].TTL, checks[i].Value = client.KeyCheck, 0, nil
-	}
-	_, err := b.client.UpdateKeys(ctx, checks...)
-	return errors.Is(err, client.ErrNotHeld)
-}
-
 // commit applies the changes of tx if all of its keys are still in the state that it used.
-func (b *backend) commit(ctx context.Context, tx *Txn) error {
-	updates := make([]client.KeyUpdate, len(tx.entries))
-	for i, e := range tx.entries {
-		updates[i] = e.update
+func (r *request) commit(ctx context.Context, tx *Txn) error {
+	// This check must follow the reads and guesses. Any later command of a client that leaves then
+	// changes a revision that this commit expects.
+	if r.caller.hasLeft() {
+		return ErrCallerLeft
 	}
-	c := tx.caller
+	c := r.caller
 	ctx = impersonate.NewContext(ctx, impersonate.Principal{
 		Identity: locktypes.FitText(c.Identity, maxCallerLen),
 		Host:     locktypes.FitText(c.Host, maxCallerLen),
 		Program:  string(c.Protocol),
 	})
-	token, err := b.client.UpdateKeys(ctx, updates...)
-	if e, ok := errors.AsType[*client.Error](err); ok && !e.Known && tx.hasChanges() {
-		return fmt.Errorf("%w: %w", ErrOutcomeUnknown, e.Err)
+	w := &write{
+		backend: r.backend, clock: tx.clock, revision: newRevision(), owner: c.Owner,
+		margin: r.initialMargin(ctx, c.Protocol),
 	}
-	switch {
-	case errors.Is(err, client.ErrNotHeld):
-		return errConflict
-	case err != nil:
+	if err := r.pending.add(w.revision); err != nil {
 		return err
 	}
-	for _, e := range tx.entries {
-		if e.update.Action == client.KeyPut {
-			e.key.Token = token
-			token++
-		}
-		if c.Protocol == Redis {
-			b.recent.store(e.update.Name, e.key)
+	acquired := newAcquisition(w, tx)
+	token, err := w.send(ctx, tx.updates())
+	mayExist := acquired != nil && (err == nil || errors.Is(err, ErrOutcomeUnknown))
+	if err == nil {
+		tx.setCommitted(token, w.revision)
+		err = w.coverReply(ctx, tx)
+	}
+	if err == nil && acquired != nil && c.hasLeft() {
+		err = fmt.Errorf("%w: %w", ErrOutcomeUnknown, ErrCallerLeft)
+	}
+	switch {
+	case err != nil && mayExist:
+		w.settle(ctx, acquired.undo)
+		return err
+	case err != nil:
+		w.settle(ctx, nil)
+		return err
+	}
+	c.ReplyBy, c.acquired = w.replyDeadline(tx), acquired
+	w.settle(ctx, w.trimmer(tx))
+	if c.Protocol == Redis {
+		for _, e := range tx.entries {
+			r.recent.store(e.update.Name, e.key)
 		}
 	}
 	return nil
+}
+
+// confirm commits a transaction that changes only revisions; see [Txn.Confirm].
+func (r *request) confirm(ctx context.Context, tx *Txn) error {
+	err := r.commit(ctx, tx)
+	switch {
+	case errors.Is(err, client.ErrForbidden):
+		return nil // the caller may read the keys, but is not their holder
+	case errors.Is(err, errConflict):
+		r.unconfirmed = make(map[string]client.KeyUpdate)
+		for _, e := range tx.entries {
+			r.unconfirmed[e.update.Name] = e.update
+		}
+	}
+	return err
+}
+
+// sleep waits for d. It returns false if ctx ends first.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
 }

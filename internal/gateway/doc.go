@@ -16,6 +16,23 @@
 // takes one request to the cluster. A guess never reaches the caller unless a commit has confirmed
 // it. This relies on a rule of the Redis gateway: the value of a key changes only with its token.
 //
+// # Late commands
+//
+// Each write has a deadline on the leader's monotonic clock, and is valid in only one term. Do
+// reports an unknown outcome only after that deadline. Reads run on the leader and wait for the
+// writes that met their deadline. A client's next command therefore follows its previous one.
+//
+// A client can also leave while a write is in flight. Each write expects the revision that its keys
+// had while the client was still connected, and every command on which a client can rely changes
+// the revision. A write chooses its new revision at random, so the gateway can find and delete the
+// keys of an abandoned acquisition even if the response was lost.
+//
+// # Slow commands
+//
+// The cluster starts a TTL at some time after the gateway has sent the write, but a client counts
+// from the reply. A write therefore adds a margin for its expected duration. If it takes longer,
+// the gateway extends the keys before it replies. If it is much faster, the gateway trims them.
+//
 // # Identities
 //
 // The gateway has one client for each credential that its callers present. The cluster applies

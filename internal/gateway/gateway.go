@@ -24,6 +24,8 @@ var (
 	ErrUnauthenticated = client.ErrUnauthenticated
 	// ErrOutcomeUnknown is returned if a change was sent to the cluster but not confirmed.
 	ErrOutcomeUnknown = errors.New("the change may have been applied")
+	// ErrCallerLeft is returned for a change whose client has closed its side of the connection.
+	ErrCallerLeft = errors.New("the client closed the connection before the reply; keep it open until then")
 	// ErrContended is returned if the keys of a transaction changed during each of its runs.
 	ErrContended = errors.New("other clients keep changing the keys")
 )
@@ -60,7 +62,20 @@ type Caller struct {
 	Credential string // empty selects the gateway's own identity
 	Identity   string // unverified name that is shown as the holder
 	Host       string // host from which the request came
+
+	// Owner distinguishes the clients that share a credential. The cluster applies the limits of a
+	// session to each owner.
+	Owner uint64
+	// HasLeft reports whether the client has closed its connection. It may be nil.
+	HasLeft func() bool
+
+	// ReplyBy is set by [Gateway.Do]. Unless it is zero, a reply must not be sent after that time,
+	// because the client would rely on a hold for too long.
+	ReplyBy  time.Time
+	acquired *acquisition
 }
+
+func (c *Caller) hasLeft() bool { return c.HasLeft != nil && c.HasLeft() }
 
 // A Gateway runs the requests of Redis and Kubernetes clients. It is safe for concurrent use.
 type Gateway struct {

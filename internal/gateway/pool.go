@@ -16,14 +16,20 @@ const (
 	maxCredentials = 1024
 	// idleTimeout is the time after which the client of an unused credential is closed.
 	idleTimeout = time.Minute
+	// cleanupGrace is the time for which a closing pool waits for its cleanups.
+	cleanupGrace = time.Second
 )
 
 // A backend is the connection to the cluster for one credential.
 type backend struct {
+	pool       *pool
 	client     *client.Client
 	credential string
 	recent     recentKeys
-	verified   atomic.Bool // the cluster has accepted the credential
+	verified   atomic.Bool                 // the cluster has accepted the credential
+	clock      atomic.Pointer[leaderClock] // the latest reading, or nil
+	latency    atomic.Int64                // see lastLatency
+	pending    pendingWrites
 
 	refs      int       // requests in flight; guarded by pool.mu
 	idleSince time.Time // time at which refs reached 0; guarded by pool.mu
@@ -31,9 +37,10 @@ type backend struct {
 
 // A pool has one backend for each credential. It is safe for concurrent use.
 type pool struct {
-	opts    Options
-	own     *backend // for callers without a credential
-	closing sync.WaitGroup
+	opts     Options
+	own      *backend // for callers without a credential
+	closing  sync.WaitGroup
+	cleanups sync.WaitGroup
 
 	mu           sync.Mutex // guards the fields below
 	byCredential map[string]*backend
@@ -45,7 +52,9 @@ func newPool(opts Options) (*pool, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &pool{opts: opts, own: &backend{client: c}, byCredential: make(map[string]*backend)}, nil
+	p := &pool{opts: opts, byCredential: make(map[string]*backend)}
+	p.own = &backend{pool: p, client: c}
+	return p, nil
 }
 
 func (p *pool) hasOwnCredential() bool {
@@ -106,7 +115,7 @@ func (p *pool) retain(credential string) (*backend, error) {
 		if err != nil {
 			return nil, err
 		}
-		b = &backend{client: c, credential: credential}
+		b = &backend{pool: p, client: c, credential: credential}
 		p.byCredential[credential] = b
 	}
 	b.refs++
@@ -128,6 +137,21 @@ func (p *pool) release(ctx context.Context, b *backend) {
 	if !b.verified.Load() {
 		p.removeLocked(ctx, b)
 	}
+}
+
+// goCleanUp runs f in the background and keeps b open for it, unless the pool is closed. The context
+// of f is never canceled, so f must return when the client of b is closed.
+func (p *pool) goCleanUp(ctx context.Context, b *backend, f func(context.Context)) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.closed || (b != p.own && p.byCredential[b.credential] != b) {
+		return
+	}
+	b.refs++
+	p.cleanups.Go(func() {
+		defer p.release(ctx, b)
+		f(context.WithoutCancel(ctx))
+	})
 }
 
 // removeLocked deletes b from the pool and closes it in the background. The caller must hold p.mu.
@@ -155,10 +179,17 @@ func (p *pool) closeIdle(ctx context.Context) {
 func (p *pool) close(ctx context.Context) {
 	p.mu.Lock()
 	p.closed = true
-	p.removeLocked(ctx, p.own)
-	for _, b := range p.byCredential {
-		p.removeLocked(ctx, b)
-	}
 	p.mu.Unlock()
+	closeBackends := sync.OnceFunc(func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.removeLocked(ctx, p.own)
+		for _, b := range p.byCredential {
+			p.removeLocked(ctx, b)
+		}
+	})
+	defer time.AfterFunc(cleanupGrace, closeBackends).Stop()
+	p.cleanups.Wait()
+	closeBackends()
 	p.closing.Wait()
 }

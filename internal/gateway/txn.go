@@ -1,7 +1,6 @@
 package gateway
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -31,8 +30,10 @@ type Key struct {
 	Value []byte
 	// Holder is the unverified identity of the holder.
 	Holder string
-	// Breaking reports whether an operator is breaking the hold.
+	// Breaking reports whether an operator is breaking the hold, or the key predates a restore.
 	Breaking bool
+
+	revision uint64
 }
 
 // A Txn is one run of a transaction; see [Gateway.Do]. Its reads include its own changes. It is not
@@ -40,9 +41,11 @@ type Key struct {
 type Txn struct {
 	caller *Caller
 	// load returns the entry for a name that the transaction has not used yet.
-	load     func(name string) (*entry, error)
-	entries  []*entry
-	guessing bool // the entries contain guesses instead of the results of reads
+	load        func(name string) (*entry, error)
+	entries     []*entry
+	guessing    bool                        // the entries contain guesses instead of the results of reads
+	clock       *leaderClock                // the latest reading; not nil once there is an entry
+	unconfirmed map[string]client.KeyUpdate // see request.unconfirmed
 	// err is the error of a failed read, or errNeedsRead. It ends the transaction even if the
 	// request ignores it.
 	err error
@@ -59,7 +62,8 @@ type entry struct {
 var errNeedsRead = errors.New("the transaction must read its keys")
 
 func newEntry(name string, key Key) *entry {
-	return &entry{update: client.KeyUpdate{Name: name, InUse: key.Held, Token: key.Token}, key: key}
+	update := client.KeyUpdate{Name: name, InUse: key.Held, Token: key.Token, Revision: key.revision}
+	return &entry{update: update, key: key}
 }
 
 func (tx *Txn) find(name string) *entry {
@@ -154,6 +158,21 @@ func (tx *Txn) Update(name string, value []byte, ttl time.Duration) error {
 	return e.write(client.KeyRenew, value, ttl)
 }
 
+// Confirm declares that the caller may take the reply as proof that it holds a key that the
+// transaction has read. The commit then changes the key's revision, so that no abandoned request can
+// still delete the key.
+func (tx *Txn) Confirm(name string) {
+	e := tx.find(name)
+	if e == nil || !e.key.Held || e.key.Foreign || e.isChanged() || !tx.clock.supportsGuards() {
+		return
+	}
+	// A revision that has changed during this request has the same effect. Concurrent confirmations
+	// therefore do not compete.
+	if earlier := tx.unconfirmed[name]; earlier.Token != e.update.Token || earlier.Revision == e.update.Revision {
+		e.update.Action = client.KeyConfirm
+	}
+}
+
 // Delete releases a key. It does nothing if the lock is free.
 func (tx *Txn) Delete(name string) error {
 	e, err := tx.writable(name)
@@ -200,38 +219,36 @@ func (e *entry) write(action client.KeyAction, value []byte, ttl time.Duration) 
 	return nil
 }
 
-func (tx *Txn) hasChanges() bool {
-	return slices.ContainsFunc(tx.entries, func(e *entry) bool { return e.update.Action != client.KeyCheck })
+func (e *entry) isAcquired() bool  { return e.update.Action == client.KeyPut && !e.update.InUse }
+func (e *entry) isConfirmed() bool { return e.update.Action == client.KeyConfirm }
+func (e *entry) isChanged() bool   { return e.update.Action != client.KeyCheck && !e.isConfirmed() }
+
+func (tx *Txn) hasChanges() bool { return slices.ContainsFunc(tx.entries, (*entry).isChanged) }
+
+func (tx *Txn) onlyAcquires() bool {
+	return !slices.ContainsFunc(tx.entries, func(e *entry) bool { return e.isChanged() && !e.isAcquired() })
 }
 
-// readEntry reads the state of a lock from the cluster.
-func readEntry(ctx context.Context, c *client.Client, p Protocol, name string) (*entry, error) {
-	info, err := c.Get(ctx, name, client.Limit(1))
-	switch {
-	case errors.Is(err, client.ErrNotFound):
-		return newEntry(name, Key{}), nil
-	case err != nil:
-		return nil, err
+func (tx *Txn) updates() []client.KeyUpdate {
+	updates := make([]client.KeyUpdate, len(tx.entries))
+	for i, e := range tx.entries {
+		updates[i] = e.update
+		if !tx.clock.supportsGuards() {
+			updates[i].Revision = 0
+		}
 	}
-	var h client.Holder
-	if len(info.Holders) > 0 {
-		h = info.Holders[0]
+	return updates
+}
+
+// setCommitted records the tokens and the revision that the commit has assigned.
+func (tx *Txn) setCommitted(token, revision uint64) {
+	for _, e := range tx.entries {
+		if e.update.Action == client.KeyPut {
+			e.key.Token = token
+			token++
+		}
+		if e.update.Action != client.KeyCheck {
+			e.key.revision = revision
+		}
 	}
-	key := Key{Held: true, Foreign: true, Holder: h.Identity, Breaking: h.Broken != nil}
-	if h.Ended == client.EndUnknown {
-		key.Token = h.Token
-	}
-	if h.IsKey && key.Token != 0 && h.Origin.Program == string(p) {
-		key.Foreign, key.Value = false, h.Value
-	}
-	e := newEntry(name, key)
-	// A lease exists until the leader has processed its deadline, so its TTL is never 0.
-	e.ttl = max(h.Left, locktypes.MinKeyTTL)
-	if h.KeyDeadline == Forever || h.Lease == (client.LeaseID{}) && h.Left == 0 {
-		e.ttl = Forever
-	}
-	if !key.Foreign {
-		e.update.Deadline = h.KeyDeadline
-	}
-	return e, nil
 }

@@ -98,6 +98,7 @@ func (h *handler) serve(ctx context.Context, r *request, rt route) (err error) {
 	if r.caller.Credential, err = r.credential(); err != nil {
 		return err
 	}
+	r.describeConnection()
 	if r.timeout > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, r.timeout)

@@ -122,7 +122,7 @@ func renew(tx *gateway.Txn, n leaseName, r *record) error {
 	if err != nil {
 		return err
 	}
-	// A transaction detects a concurrent renewal by its deadline, so the deadline must change.
+	// At cluster version 6, a concurrent renewal is detected by its deadline, which must change.
 	remaining = min(remaining+time.Millisecond, locktypes.MaxLeaseTTL)
 	return tx.Update(n.lock(), value, max(r.Spec.duration(), remaining))
 }

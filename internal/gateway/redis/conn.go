@@ -43,7 +43,8 @@ type conn struct {
 
 	libraryName, libraryVersion string // from CLIENT SETINFO
 
-	created tokenRing // the holds that this connection created most recently
+	committed *gateway.Caller // the caller of the current command, once its transaction has succeeded
+	created   tokenRing       // the holds that this connection created most recently
 	session
 }
 
@@ -124,10 +125,20 @@ func (c *conn) runBurst(ctx context.Context) {
 			}
 			c.closing = true
 		default:
-			reply := c.handle(ctx, args) // may change c.version
-			c.stream.write(reply, c.version)
+			c.reply(ctx, c.handle(ctx, args))
 		}
 	}
+}
+
+// reply queues the reply to the current command. The reply of a transaction is sent at once,
+// because a hold may end while the next command waits for the cluster.
+func (c *conn) reply(ctx context.Context, reply resp.Value) {
+	c.stream.write(reply, c.version)
+	if c.committed != nil && c.stream.flushBy(c.committed.ReplyBy) != nil {
+		c.committed.ReplyFailed(ctx)
+		c.closing = true
+	}
+	c.committed = nil
 }
 
 func (c *conn) reportProtocolError(err error) {
@@ -180,7 +191,10 @@ func (c *conn) dispatch(ctx context.Context, cmd *command, args []string) (resp.
 			return resp.NewStatus("QUEUED"), nil
 		}
 	case cmd.has(usesKeys):
-		return c.transact(ctx, func(x *execution) (resp.Value, error) { return cmd.run(x, ctx, args) })
+		return c.transact(ctx, func(x *execution) (resp.Value, error) {
+			x.args = args
+			return cmd.run(x, ctx, args)
+		})
 	default:
 		x := &execution{conn: c, db: c.db}
 		return cmd.run(x, ctx, args)
@@ -198,6 +212,8 @@ func (c *conn) caller() *gateway.Caller {
 		Credential: c.credential,
 		Identity:   cmp.Or(c.name, c.address),
 		Host:       c.host,
+		Owner:      uint64(c.id),
+		HasLeft:    c.stream.hasLeft,
 	}
 }
 

@@ -39,7 +39,7 @@ func (x *execution) eval(ctx context.Context, args []string) (resp.Value, error)
 
 	// A script's SELECT and its knowledge of keys end with the script.
 	defer func(db int) { x.db, x.seen = db, nil }(x.db)
-	x.seen = make(map[string]knowledge)
+	x.seen, x.args = make(map[string]knowledge), rest
 	return engine.Run(ctx, compiled, rest[:count], rest[count:], func(args []string) (resp.Value, error) {
 		reply, err := x.callFromScript(ctx, args, readOnly)
 		if ordinary, ok := errors.AsType[redisError](err); ok {

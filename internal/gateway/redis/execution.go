@@ -28,6 +28,7 @@ type execution struct {
 	conn *conn
 	tx   *gateway.Txn // nil for a command that uses no keys
 	db   int
+	args []string // of the running command or script
 
 	// hideBreaking presents a hold that an operator is breaking as a foreign hold.
 	hideBreaking bool
@@ -75,8 +76,9 @@ func (c *conn) transact(ctx context.Context, f func(*execution) (resp.Value, err
 		x     execution
 		reply resp.Value
 	)
+	caller := c.caller()
 	run := func(hideBreaking bool) error {
-		return c.server.gateway.Do(ctx, c.caller(), func(tx *gateway.Txn) (err error) {
+		return c.server.gateway.Do(ctx, caller, func(tx *gateway.Txn) (err error) {
 			x = execution{conn: c, tx: tx, db: c.db, hideBreaking: hideBreaking}
 			reply, err = f(&x)
 			return err
@@ -92,7 +94,7 @@ func (c *conn) transact(ctx context.Context, f func(*execution) (resp.Value, err
 	if err != nil {
 		return resp.Value{}, err
 	}
-	c.db = x.db
+	c.db, c.committed = x.db, caller
 	for _, name := range x.created {
 		c.created.add(x.tx.Token(name))
 	}
@@ -135,8 +137,18 @@ func (x *execution) read(redisKey string, reveals knowledge) (key, error) {
 	return k, err
 }
 
-// reveal records that the running script, if any, has gained knowledge of k.
+// confirmIfNamed confirms k if the client has sent its value, as a holder does to check its lock.
+func (x *execution) confirmIfNamed(k key) {
+	if slices.ContainsFunc(x.args, k.equals) {
+		x.tx.Confirm(k.name)
+	}
+}
+
+// reveal records that the client or its script has gained knowledge of k.
 func (x *execution) reveal(k key, gained knowledge) {
+	if gained == knowsValue {
+		x.confirmIfNamed(k)
+	}
 	if x.seen != nil {
 		x.seen[k.name] = max(x.seen[k.name], gained)
 	}

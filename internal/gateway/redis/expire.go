@@ -60,14 +60,14 @@ func toTTL(command string, ms int64) (time.Duration, error) {
 	return time.Duration(ms) * time.Millisecond, nil
 }
 
-// remaining returns the TTL of a held key in whole milliseconds, or gateway.Forever. It is at least
-// one millisecond, so that a script that writes the result back does not delete the key.
+// remaining returns the TTL of a held key in whole milliseconds, or gateway.Forever. It rounds up,
+// so that a script that writes the result back does not shorten the key.
 func (x *execution) remaining(k key) (time.Duration, error) {
 	ttl, err := x.tx.TTL(k.name)
 	if err != nil || ttl == gateway.Forever {
 		return ttl, err
 	}
-	return max(ttl.Truncate(time.Millisecond), time.Millisecond), nil
+	return (ttl + time.Millisecond - 1).Truncate(time.Millisecond), nil
 }
 
 // expireConditions are the options of EXPIRE.
@@ -127,6 +127,7 @@ func (x *execution) expire(_ context.Context, args []string) (resp.Value, error)
 	}
 	if conditions != (expireConditions{}) {
 		if current, err := x.remaining(k); err != nil || !conditions.allow(current, ms) {
+			x.tx.Confirm(k.name) // the client may conclude that its key lasts long enough
 			return boolReply(false), err
 		}
 	}
@@ -144,6 +145,7 @@ func (x *execution) persist(_ context.Context, args []string) (resp.Value, error
 		return boolReply(false), err
 	}
 	if current, err := x.remaining(k); err != nil || current == gateway.Forever && !k.Foreign {
+		x.tx.Confirm(k.name)
 		return boolReply(false), err
 	}
 	return boolReply(true), x.setTTL(k, gateway.Forever)

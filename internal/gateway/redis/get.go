@@ -113,5 +113,6 @@ func (x *execution) token(_ context.Context, args []string) (resp.Value, error) 
 	case k.Token == 0:
 		return resp.Value{}, nil
 	}
+	x.confirmIfNamed(k)
 	return resp.NewInteger(int64(k.Token)), nil
 }

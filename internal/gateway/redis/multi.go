@@ -97,7 +97,7 @@ func (x *execution) runBlock(ctx context.Context, commands []queued) (resp.Value
 		if time.Since(start) > maxExecTime {
 			return resp.Value{}, rejectf("exec", "ran for more than %v", maxExecTime)
 		}
-		x.position = i
+		x.position, x.args = i, q.args
 		changes := x.changes
 		reply, err := x.runNested(ctx, q.cmd, q.args)
 		if err != nil {

@@ -141,7 +141,7 @@ func TestUnknownOutcomeHasACodeThatClientsDoNotRetry(t *testing.T) {
 			PING => +PONG`)
 		f.cluster.Net.Heal(f.cluster.Name(0), "gateway")
 		advance(time.Minute)
-		c.run(`GET k => "v"`)
+		c.run("GET k => $-1") // the acquisition was undone
 	})
 }
 

@@ -38,16 +38,16 @@ func (c countingConn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-func TestPipelineNeedsOneWrite(t *testing.T) {
+func TestPipelineWithoutKeysNeedsOneWrite(t *testing.T) {
 	var writes atomic.Int64
 	wrap := func(l net.Listener) net.Listener { return countingListener{l, &writes} }
 	withServer(t, setup{wrap: wrap}, func(t *testing.T, f *fixture) {
 		c := f.dial()
-		c.send(strings.Repeat("SETNX k v\r\n*2\r\n$3\r\nGET\r\n$1\r\nk\r\n\r\nDEL k\r\n", 10) + "*1\r\n$4\r\nPI")
+		c.send(strings.Repeat("PING\r\n*2\r\n$4\r\nECHO\r\n$1\r\nv\r\n\r\nSELECT 1\r\n", 10) + "*1\r\n$4\r\nPI")
 		for range 10 {
-			c.expect(":1")
+			c.expect("+PONG")
 			c.expect(`"v"`)
-			c.expect(":1")
+			c.expect("+OK")
 		}
 		if got := writes.Load(); got != 1 {
 			t.Errorf("the server wrote %d times, want 1", got)

@@ -113,6 +113,7 @@ func (x *execution) store(command, redisKey, value string, o setOptions) (old ke
 	}
 	if o.expiry == "keepttl" && old.Held {
 		if old.equals(value) {
+			x.tx.Confirm(old.name)
 			return old, true, nil
 		}
 		if ttl, err = x.remaining(old); err != nil {

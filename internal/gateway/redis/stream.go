@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"io"
@@ -31,13 +32,16 @@ const (
 	maxIdleBuffer = 1 << 10
 )
 
-// A stream reads commands from a connection and writes replies to it. It sends replies only when it
-// runs out of input, so a pipeline needs few writes. Only interrupt is safe for concurrent use.
+// A stream reads commands from a connection and writes replies to it. It queues replies until it
+// runs out of input or is flushed. Only interrupt is safe for concurrent use.
 type stream struct {
 	conn   net.Conn
 	in     io.Reader
 	writer *socket.Writer // nil if conn does not support non-blocking writes
 	reader *resp.Reader
+
+	ahead    []byte    // input that hasLeft has read
+	received time.Time // when the current command was read
 
 	out      []byte // replies that have not been sent
 	writeErr error  // the first failed write, after which the replies are incomplete
@@ -95,7 +99,9 @@ func (s *stream) wait(until time.Time) error {
 // readCommand reads a command that has started to arrive.
 func (s *stream) readCommand(limits resp.Limits) ([]string, error) {
 	s.inCommand, s.due = true, time.Time{}
-	return s.reader.ReadCommand(limits)
+	args, err := s.reader.ReadCommand(limits)
+	s.received = time.Now()
+	return args, err
 }
 
 // Read supplies s.reader with input. It first sends the pending replies, because the client may be
@@ -103,6 +109,14 @@ func (s *stream) readCommand(limits resp.Limits) ([]string, error) {
 func (s *stream) Read(b []byte) (int, error) {
 	if err := s.flush(); err != nil {
 		return 0, err
+	}
+	if len(s.ahead) > 0 {
+		n := copy(b, s.ahead)
+		s.ahead = s.ahead[n:]
+		if len(s.ahead) == 0 {
+			s.ahead = nil
+		}
+		return n, nil
 	}
 	if s.inCommand && s.due.IsZero() {
 		s.due = time.Now().Add(requestTimeout)
@@ -141,14 +155,20 @@ func (s *stream) write(reply resp.Value, version int) {
 }
 
 // flush sends the queued replies. After an error, all later calls fail.
-func (s *stream) flush() error {
+func (s *stream) flush() error { return s.flushBy(time.Time{}) }
+
+// flushBy is like flush, but sends nothing after the deadline, unless that is zero.
+func (s *stream) flushBy(deadline time.Time) error {
 	if s.writeErr == nil {
-		s.writeErr = s.send()
+		s.writeErr = s.send(deadline)
 	}
 	return s.writeErr
 }
 
-func (s *stream) send() error {
+func (s *stream) send(deadline time.Time) error {
+	if !deadline.IsZero() && time.Now().After(deadline) {
+		return os.ErrDeadlineExceeded
+	}
 	out := s.out
 	if s.out = out[:0]; cap(out) > maxIdleBuffer {
 		s.out = nil
@@ -163,7 +183,7 @@ func (s *stream) send() error {
 	if len(out) == 0 {
 		return nil
 	}
-	_ = s.conn.SetWriteDeadline(time.Now().Add(writeTimeout))
+	_ = s.conn.SetWriteDeadline(cmp.Or(deadline, time.Now().Add(writeTimeout)))
 	_, err := s.conn.Write(out)
 	_ = s.conn.SetWriteDeadline(time.Time{})
 	return err

@@ -35,7 +35,8 @@ func (e ProtocolError) Error() string { return "Protocol error: " + string(e) }
 
 // A Reader decodes commands. It is not safe for concurrent use.
 type Reader struct {
-	in *bufio.Reader
+	in     *bufio.Reader
+	inline bool
 }
 
 // NewReader returns a Reader that buffers r.
@@ -49,6 +50,9 @@ func (r *Reader) Wait() error {
 	return err
 }
 
+// WasInline reports whether the last command was an inline command.
+func (r *Reader) WasInline() bool { return r.inline }
+
 // ReadCommand returns the next command, which is an array of strings or an inline command. An empty
 // array or a blank line yields no arguments. The error is a ProtocolError or an error from the
 // underlying reader.
@@ -59,7 +63,8 @@ func (r *Reader) ReadCommand(limits Limits) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	if first[0] != '*' {
+	r.inline = first[0] != '*'
+	if r.inline {
 		return r.readInline(limits)
 	}
 	count, err := r.readHeader('*', "invalid multibulk length")

@@ -1,0 +1,75 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/protocol/locktypes"
+)
+
+// readKey is like [client.Client.ReadKey], but also records the leader's clock.
+func (b *backend) readKey(
+	ctx context.Context, name string, earlier ...client.KeyUpdate,
+) (client.KeyInfo, *leaderClock, error) {
+	info, err := b.client.ReadKey(ctx, name, earlier...)
+	if err != nil && !errors.Is(err, client.ErrUnsupported) {
+		return info, nil, err
+	}
+	clock := &leaderClock{term: info.Term, uptime: info.Uptime, received: time.Now()}
+	b.clock.Store(clock)
+	return info, clock, err
+}
+
+// readEntry reads the state of a lock for tx. It returns errConflict if that state is not
+// consistent with the earlier reads of tx.
+func (r *request) readEntry(ctx context.Context, tx *Txn, name string) (*entry, error) {
+	// A transaction uses the same kind of read throughout.
+	if (len(tx.entries) > 0 || tx.clock.isRecent()) && !tx.clock.supportsGuards() {
+		return r.readUnguarded(ctx, name)
+	}
+	info, clock, err := r.readKey(ctx, name, tx.updates()...)
+	switch {
+	case errors.Is(err, client.ErrNotHeld), errors.Is(err, client.ErrUnsupported):
+		return nil, errConflict
+	case err != nil:
+		return nil, err
+	}
+	tx.clock = clock
+	// A client must not rely on a key that this gateway is about to undo, and a renewal must not
+	// overtake a trim.
+	if done := r.pending.done(info.Revision); done != nil {
+		select {
+		case <-done:
+			return nil, errConflict
+		case <-ctx.Done():
+			return nil, fmt.Errorf("%w: a change of %q is still in progress", client.ErrUnavailable, name)
+		}
+	}
+	return r.toEntry(name, &info), nil
+}
+
+// toEntry converts the result of a read, and remembers it for later guesses.
+func (r *request) toEntry(name string, info *client.KeyInfo) *entry {
+	p := r.caller.Protocol
+	key := Key{
+		Held: info.InUse, Foreign: info.InUse, Token: info.Token, Holder: info.Identity,
+		Breaking: info.Breaking || info.Restored, revision: info.Revision,
+	}
+	// Some electors start to lead as soon as they read a Lease with their name.
+	isHidden := info.Restored && p == Kubernetes
+	if info.IsKey && info.Program == string(p) && !isHidden {
+		key.Foreign, key.Value = false, info.Value
+	}
+	if p == Redis {
+		r.recent.store(name, key)
+	}
+	e := newEntry(name, key)
+	if key.Held {
+		// A lease exists until the leader has processed its deadline, so its TTL is never 0.
+		e.ttl = max(info.Left, locktypes.MinKeyTTL)
+	}
+	return e
+}

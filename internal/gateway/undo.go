@@ -1,0 +1,75 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	client "github.com/lockd/lockd/client/go"
+)
+
+// undoRetryDelay is the time between attempts to undo an acquisition.
+const undoRetryDelay = 100 * time.Millisecond
+
+// An acquisition is a write that creates keys. It is undone unless its client learns of it.
+type acquisition struct {
+	backend  *backend
+	revision uint64
+	names    []string
+}
+
+// newAcquisition returns the acquisition that w makes for tx, or nil if there is none to undo.
+func newAcquisition(w *write, tx *Txn) *acquisition {
+	var names []string
+	for _, e := range tx.entries {
+		if e.isAcquired() {
+			names = append(names, e.update.Name)
+		}
+	}
+	if len(names) == 0 || !w.clock.supportsGuards() {
+		return nil
+	}
+	return &acquisition{backend: w.backend, revision: w.revision, names: names}
+}
+
+// ReplyFailed undoes the acquisitions of the caller's last transaction. Call it only if the client
+// cannot have received the reply.
+func (c *Caller) ReplyFailed(ctx context.Context) {
+	if a := c.acquired; a != nil {
+		a.backend.pool.goCleanUp(ctx, a.backend, a.undo)
+	}
+}
+
+// undo deletes the keys of a. It retries for as long as the cluster is unavailable.
+func (a *acquisition) undo(ctx context.Context) {
+	for _, name := range a.names {
+		err := a.deleteKey(ctx, name)
+		for isTemporary(err) && sleep(ctx, undoRetryDelay) {
+			err = a.deleteKey(ctx, name)
+		}
+		if log := a.backend.pool.opts.Client.Logger; err != nil && log != nil {
+			log.Warn("cannot undo a failed acquisition; the lock may stay held", "lock", name, "error", err)
+		}
+	}
+}
+
+func isTemporary(err error) bool {
+	return err != nil && !errors.Is(err, client.ErrClosed) && !errors.Is(err, client.ErrForbidden) &&
+		!errors.Is(err, ErrUnauthenticated) && !errors.Is(err, client.ErrVersion)
+}
+
+// deleteKey deletes the named key if it still has the revision of a. Any other revision means that
+// the acquisition never took effect, or that a client has since taken the key as its own.
+func (a *acquisition) deleteKey(ctx context.Context, name string) error {
+	ctx, cancel := context.WithTimeout(ctx, a.backend.pool.opts.Timeout)
+	defer cancel()
+	info, clock, err := a.backend.readKey(ctx, name)
+	if err != nil || info.Revision != a.revision {
+		return err
+	}
+	w := &write{backend: a.backend, clock: clock, revision: a.revision}
+	_, err = w.send(ctx, []client.KeyUpdate{
+		{Name: name, InUse: true, Token: info.Token, Revision: info.Revision, Action: client.KeyDelete},
+	})
+	return err
+}

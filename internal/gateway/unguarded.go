@@ -1,0 +1,54 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	client "github.com/lockd/lockd/client/go"
+)
+
+// This file serves a cluster at version 6, which has no guards, revisions or reads on the leader.
+
+// versionCheckInterval is the time between attempts to use cluster version 7.
+const versionCheckInterval = time.Second
+
+// readUnguarded reads the state of a lock from any node.
+func (r *request) readUnguarded(ctx context.Context, name string) (*entry, error) {
+	lock, err := r.client.Get(ctx, name, client.Limit(1))
+	switch {
+	case errors.Is(err, client.ErrNotFound):
+		return r.toEntry(name, &client.KeyInfo{}), nil
+	case err != nil:
+		return nil, err
+	}
+	var h client.Holder
+	if len(lock.Holders) > 0 {
+		h = lock.Holders[0]
+	}
+	state := client.KeyState{InUse: true, Left: h.Left, Breaking: h.Broken != nil, Value: h.Value}
+	if h.Ended == client.EndUnknown {
+		state.Token, state.IsKey = h.Token, h.IsKey
+	}
+	if h.KeyDeadline == Forever || (h.Lease == client.LeaseID{} && h.Left == 0) {
+		state.Left = Forever
+	}
+	e := r.toEntry(name, &client.KeyInfo{KeyState: state, Identity: h.Identity, Program: h.Origin.Program})
+	if !e.key.Foreign {
+		e.update.Deadline = h.KeyDeadline
+	}
+	return e, nil
+}
+
+// checkUnguardedReads returns errConflict if a key has changed since tx read it.
+func (r *request) checkUnguardedReads(ctx context.Context, tx *Txn) error {
+	checks := tx.updates()
+	for i := range checks {
+		checks[i].Action, checks[i].TTL, checks[i].Value = client.KeyCheck, 0, nil
+	}
+	_, err := r.client.UpdateKeys(ctx, checks...)
+	if errors.Is(err, client.ErrNotHeld) {
+		return errConflict
+	}
+	return err
+}

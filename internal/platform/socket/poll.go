@@ -1,0 +1,29 @@
+package socket
+
+import (
+	"crypto/tls"
+	"net"
+)
+
+// Poll reports whether a read from c, or from the connection below its TLS layer, would not block.
+// It also reports whether the peer has reset the connection or closed its sending side. Outside
+// Linux, unread data hides a close.
+//
+// Poll does not block or consume data, and may run concurrently with a read. A connection that is
+// not a socket can provide its own Poll method.
+func Poll(c net.Conn) (readable, closed bool) {
+	if secure, ok := c.(*tls.Conn); ok {
+		c = secure.NetConn()
+	}
+	if p, ok := c.(interface {
+		Poll() (readable, closed bool)
+	}); ok {
+		return p.Poll()
+	}
+	raw := rawConn(c)
+	if raw == nil {
+		return false, false
+	}
+	err := raw.Control(func(fd uintptr) { readable, closed = poll(fd) })
+	return readable, closed || err != nil
+}
