@@ -1,6 +1,8 @@
 package lockd
 
 import (
+	"time"
+
 	"github.com/lockd/lockd/internal/storage/historystore"
 	"github.com/lockd/lockd/internal/storage/nodestore"
 )
@@ -12,6 +14,10 @@ type MemoryDisk struct {
 	store   nodestore.Memory
 	history historystore.FS // nil until a node uses it
 }
+
+// SetSyncDelay simulates a slow disk: each later write to the Raft log takes the given time. It may
+// be called while a Server uses d.
+func (d *MemoryDisk) SetSyncDelay(delay time.Duration) { d.store.SetSyncDelay(delay) }
 
 func (d *MemoryDisk) historyFS() historystore.FS {
 	if d.history == nil {

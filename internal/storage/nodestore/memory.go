@@ -3,6 +3,8 @@ package nodestore
 import (
 	"log/slog"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/lockd/lockd/internal/storage/checkpoint"
 	"github.com/lockd/lockd/raft"
@@ -11,6 +13,8 @@ import (
 
 // Memory is an in-memory [Store]. The zero value is an empty store. Its contents survive Close.
 type Memory struct {
+	syncDelay atomic.Int64 // a time.Duration
+
 	mu    sync.Mutex // guards the fields below
 	id    Identity
 	media checkpoint.Media
@@ -64,7 +68,21 @@ func (m *Memory) OpenLog(id Identity) (raft.Storage, error) {
 	} else {
 		m.log = m.log.Reopen()
 	}
-	return m.log, nil
+	return delayedLog{m.log, &m.syncDelay}, nil
+}
+
+// SetSyncDelay sets the time that each later write to the log takes.
+func (m *Memory) SetSyncDelay(delay time.Duration) { m.syncDelay.Store(int64(delay)) }
+
+type delayedLog struct {
+	*memlog.Log
+	delay *atomic.Int64
+}
+
+// Write implements raft.Storage.
+func (l delayedLog) Write(ws []raft.Write) error {
+	time.Sleep(time.Duration(l.delay.Load()))
+	return l.Log.Write(ws)
 }
 
 // Close implements Store.
