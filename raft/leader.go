@@ -27,9 +27,10 @@ type leader struct {
 	catchUpIndex Index
 	// notifyAt is the time at which to send a commit index that no Append has carried yet. It is
 	// zero if there is no such index.
-	notifyAt time.Duration
-	reads    readQueue
-	transfer struct {
+	notifyAt  time.Duration
+	overtaken overtaking
+	reads     readQueue
+	transfer  struct {
 		to        PeerID
 		expiresAt time.Duration
 	}
@@ -220,7 +221,7 @@ func (l *leader) maybeCommit(c *Core) {
 }
 
 func (l *leader) wake(c *Core) {
-	if c.diskStalled() || l.hasLostQuorum(c) {
+	if l.hasSlowerDisk(c) || l.hasLostQuorum(c) {
 		c.become(&follower{electAt: c.now + c.randomizedTimeout()})
 		return
 	}

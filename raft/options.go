@@ -24,8 +24,8 @@ type Options struct {
 	// heartbeat intervals, where a leader change would cost more than waiting for the leader to
 	// resume.
 	IgnoreHints bool
-	// DiskStall is how long a write may be pending before a leader steps down. The default is twice
-	// ElectionTimeout.
+	// DiskStall is how long a write may be pending before a leader steps down in favor of a voter
+	// with a faster disk. The default is twice ElectionTimeout.
 	DiskStall time.Duration
 	// MaxAppendBytes limits the total size of the entries in one Append. A larger entry is sent on
 	// its own. The default is 512 KiB.
