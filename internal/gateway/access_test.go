@@ -106,3 +106,38 @@ func TestRequiredCredentialNeedsAccessRules(t *testing.T) {
 		}
 	})
 }
+
+func TestIdentityWithoutHoldCanReadAndRelease(t *testing.T) {
+	withAccessRules(t, func(t *testing.T, c *testcluster.Cluster) {
+		billing, reports := newUser(t, c, "billing"), newUser(t, c, "reports")
+		billing.must(put("jobs/a", "v"))
+		reports.must(put("jobs/b", "v"))
+		const format = "  %s: { credentials: [sha256:%x], may: [{ see: %s }] }\n"
+		rules := "identities:\n" + fmt.Sprintf(format, "billing", sha256.Sum256([]byte("billing")), "other/") +
+			fmt.Sprintf(format, "reports", sha256.Sum256([]byte("reports")), "jobs/")
+		err := os.WriteFile(c.Nodes[0].Config.AccessFile, []byte(rules), 0o600)
+		for i := range c.Nodes {
+			err = errors.Join(err, c.Server(i).ReloadAccess())
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		readBoth := func(tx *gateway.Txn) error {
+			_, errA := tx.Get("jobs/a")
+			_, errB := tx.Get("jobs/b")
+			tx.Confirm("jobs/a")
+			return errors.Join(errA, errB)
+		}
+		advance(time.Second)
+		reports.must(readBoth)
+		billing.mustFail(readBoth, client.ErrForbidden)
+		reports.mustFail(remove("jobs/a"), client.ErrForbidden)
+		reports.mustFail(setTTL("jobs/b", time.Hour), client.ErrForbidden)
+		reports.must(remove("jobs/b"))
+		advance(time.Minute) // the sessions end
+		billing.must(remove("jobs/a"))
+		if key, _ := reports.get("jobs/a"); key.Held {
+			t.Error("the key was not released")
+		}
+	})
+}

@@ -50,7 +50,7 @@ func TestCommandTypesMatchKinds(t *testing.T) {
 		k := kind(i)
 		// These kinds depend on the fields of the command, which are still zero here.
 		if row.decodeTarget == nil || k == kindAcquireWithOptions || k == kindAcquireWithMinHold ||
-			k == kindDelayedRelease {
+			k == kindDelayedRelease || k == kindGuardedKeys {
 			continue
 		}
 		if cmd := row.decodeTarget(new(decoder)); cmd.kind() != k {

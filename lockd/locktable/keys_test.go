@@ -93,3 +93,15 @@ func TestConditionWithoutTokenDoesNotMatchAKey(t *testing.T) {
 	fx.expect(fx.updateKeys(ref, locktable.KeyUpdate{Name: "native", InUse: true}).Code, locktable.OK)
 	fx.expect(fx.updateKeys(ref, locktable.KeyUpdate{Name: "key", InUse: true}).Code, locktable.NotHeld)
 }
+
+// The entries that a restore has lost may have given the lock to a holder with a higher token.
+func TestRestoredKeyCanOnlyBeDeleted(t *testing.T) {
+	fx := newFixture(t)
+	u := locktable.KeyUpdate{Name: "x", Action: locktable.KeyPut, TTL: time.Hour}
+	token := fx.updateKeys(fx.open(), u).Token
+	fx.apply(&locktable.Incarnate{Incarnation: [16]byte{99}})
+	u.InUse, u.Token, u.Action = true, token, locktable.KeyRenew
+	fx.expect(fx.updateKeys(fx.open(), u).Code, locktable.BeingBroken)
+	u.Action, u.TTL = locktable.KeyDelete, 0
+	fx.expect(fx.updateKeys(fx.open(), u).Code, locktable.OK)
+}

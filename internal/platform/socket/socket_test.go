@@ -77,3 +77,23 @@ func TestWrapperIsNotBypassed(t *testing.T) {
 		t.Error("NewWriter or NewReader bypassed the wrapper")
 	}
 }
+
+func TestPollReportsDataAndClose(t *testing.T) {
+	client, server := connect(t)
+	expect := func(wantReadable, wantClosed bool) {
+		t.Helper()
+		if readable, closed := socket.Poll(server); readable != wantReadable || closed != wantClosed {
+			t.Errorf("Poll = %t, %t; want %t, %t", readable, closed, wantReadable, wantClosed)
+		}
+	}
+	expect(false, false)
+	_, err := client.Write([]byte("ab"))
+	must(t, err)
+	_, err = server.Read(make([]byte, 1))
+	must(t, err)
+	expect(true, false)
+	must(t, client.Close())
+	_, err = io.ReadAll(server)
+	must(t, err)
+	expect(true, true)
+}

@@ -64,8 +64,13 @@ func (n *Network) Heal(a, b string) {
 // Delay sets the one-way latency between two hosts, in both directions. It applies to data sent
 // after the call.
 func (n *Network) Delay(a, b string, d time.Duration) {
-	n.updateLink(link{a, b}, func(s *linkState) { s.delay = d })
-	n.updateLink(link{b, a}, func(s *linkState) { s.delay = d })
+	n.DelayOneWay(a, b, d)
+	n.DelayOneWay(b, a, d)
+}
+
+// DelayOneWay is like Delay, but affects only one direction.
+func (n *Network) DelayOneWay(from, to string, d time.Duration) {
+	n.updateLink(link{from, to}, func(s *linkState) { s.delay = d })
 }
 
 // Reset resets all connections of a host, as the kernel does when a process dies. A peer behind a

@@ -11,12 +11,7 @@ import (
 // addVersion3Clients adds clients that use priorities, slot numbers, breaks and lease takeovers.
 // The cluster must have version 3 or later.
 func (l *load) addVersion3Clients() {
-	ctx, cancel := context.WithCancel(l.t.Context())
-	cancelOthers := l.cancel
-	l.cancel = func() {
-		cancel()
-		cancelOthers()
-	}
+	ctx := l.newContext()
 	for i := range 3 {
 		c := l.newClient()
 		l.repeat(ctx, func() { l.lockSlot(ctx, c, i) })
@@ -24,6 +19,17 @@ func (l *load) addVersion3Clients() {
 	c := l.newClient()
 	l.repeat(ctx, func() { l.breakHold(ctx, c) })
 	l.repeat(ctx, func() { l.takeOver(ctx, c) })
+}
+
+// newContext returns a context that ends when the load stops.
+func (l *load) newContext() context.Context {
+	ctx, cancel := context.WithCancel(l.t.Context())
+	cancelOthers := l.cancel
+	l.cancel = func() {
+		cancel()
+		cancelOthers()
+	}
+	return ctx
 }
 
 // lockSlot acquires one of two slots with a priority, and checks that no other holder has the same

@@ -55,6 +55,7 @@ func testUpgradeFrom(t *testing.T, release binary) {
 	checkKeys := checkKeysUnsupported
 	if release.ClusterVersion >= locktable.VersionKeys {
 		checkKeys = checkKeysWork
+		mf.addOldGateway()
 	}
 	checkKeys(t, g)
 
@@ -89,7 +90,11 @@ func testUpgradeFrom(t *testing.T, release binary) {
 	for _, m := range mf.machines {
 		mf.awaitHealthy(m)
 	}
+	mf.load.awaitProgress()
 	requests := mf.load.finish()
+	if release.ClusterVersion >= locktable.VersionKeys {
+		checkOldKey(t, g)
+	}
 	t.Logf("%d restarts with another binary, %d requests", mf.restarts, requests)
 }
 

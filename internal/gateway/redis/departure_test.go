@@ -1,0 +1,88 @@
+package redis_test
+
+import (
+	"crypto/tls"
+	"fmt"
+	"net"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lockd/lockd/internal/test/testcluster"
+)
+
+// asArray encodes a command as libraries do.
+func asArray(command string) string {
+	var b strings.Builder
+	args := strings.Fields(command)
+	fmt.Fprintf(&b, "*%d\r\n", len(args))
+	for _, arg := range args {
+		fmt.Fprintf(&b, "$%d\r\n%s\r\n", len(arg), arg)
+	}
+	return b.String()
+}
+
+func TestEndOfInputCancelsChanges(t *testing.T) {
+	for _, useTLS := range []bool{false, true} {
+		t.Run(fmt.Sprint("TLS=", useTLS), func(t *testing.T) {
+			var s setup
+			config := testcluster.BubbleTLS(t)
+			if useTLS {
+				s.wrap = func(l net.Listener) net.Listener { return tls.NewListener(l, config) }
+			}
+			withServer(t, s, func(t *testing.T, f *fixture) {
+				f.cluster.Net.Delay("app", "gateway", time.Millisecond) // the input and its end arrive together
+				sendAndClose := func(input string) *testConn {
+					c := f.dial()
+					if useTLS {
+						c = newTestConn(t, tls.Client(c.Conn, config))
+					}
+					c.send(input)
+					half, _ := c.Conn.(interface{ CloseWrite() error })
+					check(t, half.CloseWrite())
+					return c
+				}
+				sendAndClose("SET k v NX\r\n").expect("+OK") // as nc does
+				c := sendAndClose(asArray("DEL k") + strings.Repeat(asArray("PING"), 1000) + asArray("GET k"))
+				if got := c.receive(); !strings.HasPrefix(got, "-ERR 'del' failed: the client closed") {
+					t.Errorf("DEL: got %s, want an error", got)
+				}
+				c.receiveMany(1000)
+				c.expect(`"v"`)
+			})
+		})
+	}
+}
+
+func TestReplyDoesNotWaitForTheNextCommand(t *testing.T) {
+	withServer(t, setup{}, func(_ *testing.T, f *fixture) {
+		c := f.dial()
+		f.cluster.Net.Delay("gateway", f.cluster.Name(0), 20*time.Millisecond)
+		c.send("SET k v NX PX 1000\r\n" + strings.Repeat("GET other\r\n", 70))
+		c.expect("+OK")
+		f.dial().run(`GET k => "v"`)
+	})
+}
+
+func TestCheckOfOwnershipChangesTheRevision(t *testing.T) {
+	withServer(t, setup{}, func(t *testing.T, f *fixture) {
+		c, native := f.dial(), f.native()
+		c.run("SET k 1 NX => +OK")
+		for command, want := range map[string]bool{
+			`EVAL "return redis.call('GET', KEYS[1]) == ARGV[1]" 1 k 1`: true,
+			`EVAL "return redis.call('GET', KEYS[1]) == ARGV[1]" 1 k 2`: false,
+
+			"SET k 1 NX GET": true, "SET k 1 XX KEEPTTL": true, "LOCKD.TOKEN k 1": true, "PEXPIRE k 5 GT": true,
+			"PERSIST k": true, "SET k 1 NX": false, "GET k": false, "LOCKD.TOKEN k": false,
+		} {
+			before, err := native.ReadKey(t.Context(), "k")
+			check(t, err)
+			c.do(command)
+			after, err := native.ReadKey(t.Context(), "k")
+			check(t, err)
+			if got := after.Revision != before.Revision; got != want {
+				t.Errorf("%s: changed = %t, want %t", command, got, want)
+			}
+		}
+	})
+}

@@ -1,0 +1,229 @@
+package gateway_test
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/gateway"
+	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/lockd"
+)
+
+// A pair is one node with two gateways. Faults affect only the link of a.
+type pair struct {
+	*testcluster.Cluster
+	a, b *user
+}
+
+func withPair(t *testing.T, f func(t *testing.T, p pair), options ...func(int, *lockd.Config)) {
+	t.Helper()
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := testcluster.StartBubble(t, 1, options...)
+		p := pair{Cluster: c, a: newUser(t, c, "")}
+		other := client.Config{Endpoints: c.Endpoints(), Dial: c.Net.Host("other").Dial}
+		p.b = &user{t, start(t, gateway.Options{Client: other}), p.a.caller}
+		p.a.must(put("a", "opens the session"))
+		p.b.must(put("b", "opens the session"))
+		f(t, p)
+	})
+}
+
+func (p pair) delaySyncs(d time.Duration)     { p.Nodes[0].Config.Disk.SetSyncDelay(d) }
+func (p pair) delayRequests(d time.Duration)  { p.Net.DelayOneWay("gateway", p.Name(0), d) }
+func (p pair) delayResponses(d time.Duration) { p.Net.DelayOneWay(p.Name(0), "gateway", d) }
+
+func (u *user) mustFail(f func(*gateway.Txn) error, want error) {
+	u.t.Helper()
+	if err := u.do(f); !errors.Is(err, want) {
+		u.t.Errorf("got error %v, want %v", err, want)
+	}
+}
+
+func (u *user) expectHeld(want bool) {
+	u.t.Helper()
+	if key, _ := u.get("x"); key.Held != want {
+		u.t.Errorf("held = %t, want %t", key.Held, want)
+	}
+}
+
+// abandon starts a request whose client leaves after 100 ms, and returns at that time.
+func (u *user) abandon(f func(*gateway.Txn) error) {
+	var left atomic.Bool
+	var wg sync.WaitGroup
+	leaving := *u
+	leaving.caller.HasLeft = left.Load
+	wg.Go(func() { _ = leaving.do(f) })
+	u.t.Cleanup(wg.Wait)
+	advance(100 * time.Millisecond)
+	left.Store(true)
+}
+
+func putFor(ttl time.Duration) func(*gateway.Txn) error {
+	return func(tx *gateway.Txn) error { return tx.Put("x", []byte("v"), ttl) }
+}
+
+func confirm(tx *gateway.Txn) error {
+	_, err := tx.Get("x")
+	tx.Confirm("x")
+	return err
+}
+
+func TestChangeHasNoEffectAfterItsError(t *testing.T) {
+	withPair(t, func(_ *testing.T, p pair) {
+		p.a.must(put("x", "v"))
+		p.delayRequests(5100 * time.Millisecond)
+		p.a.mustFail(remove("x"), gateway.ErrOutcomeUnknown)
+		p.delayRequests(0)
+		advance(10 * time.Second)
+		p.b.expectHeld(true)
+	})
+}
+
+func TestReadFollowsAnUncommittedChange(t *testing.T) {
+	withPair(t, func(_ *testing.T, p pair) {
+		p.a.must(put("x", "v"))
+		p.delaySyncs(6 * time.Second)
+		p.a.mustFail(remove("x"), gateway.ErrOutcomeUnknown)
+		p.delaySyncs(0)
+		p.b.expectHeld(false)
+	})
+}
+
+func TestAbandonedRequestDoesNotEndALaterHold(t *testing.T) {
+	for name, retake := range map[string]func(*gateway.Txn) error{
+		"renewal": setTTL("x", gateway.Forever), "confirmation": confirm,
+	} {
+		t.Run("release before "+name, func(t *testing.T) {
+			withPair(t, func(_ *testing.T, p pair) {
+				p.a.must(putFor(gateway.Forever))
+				p.delayRequests(300 * time.Millisecond)
+				p.a.abandon(remove("x"))
+				p.b.must(retake)
+				advance(10 * time.Second)
+				p.b.expectHeld(true)
+			})
+		})
+		t.Run("acquisition before "+name, func(t *testing.T) {
+			withPair(t, func(_ *testing.T, p pair) {
+				p.delayResponses(300 * time.Millisecond)
+				p.a.abandon(putFor(gateway.Forever))
+				p.b.must(retake)
+				advance(10 * time.Second)
+				p.b.expectHeld(true)
+			})
+		})
+	}
+}
+
+func TestAbandonedAcquisitionIsUndone(t *testing.T) {
+	withPair(t, func(_ *testing.T, p pair) {
+		p.delaySyncs(time.Second)
+		p.a.abandon(putFor(gateway.Forever))
+		p.a.expectHeld(false)
+		p.b.expectHeld(false)
+	})
+}
+
+func TestTTLStartsAtTheReply(t *testing.T) {
+	for name, delay := range map[string]func(pair, time.Duration){
+		"sync": pair.delaySyncs, "response": pair.delayResponses, "request": pair.delayRequests,
+	} {
+		for _, protocol := range []gateway.Protocol{gateway.Redis, gateway.Kubernetes} {
+			for _, ttl := range []time.Duration{500 * time.Millisecond, 15 * time.Second} {
+				t.Run(fmt.Sprint(name, "/", protocol, "/", ttl), func(t *testing.T) {
+					withPair(t, func(_ *testing.T, p pair) {
+						p.a.caller.Protocol = protocol
+						delay(p, 900*time.Millisecond)
+						time.AfterFunc(time.Millisecond, func() { delay(p, 0) })
+						p.a.must(putFor(ttl))
+						advance(ttl - gateway.MaxShortfall)
+						p.b.expectHeld(true)
+						advance(2 * gateway.MaxShortfall)
+						p.b.expectHeld(false)
+					})
+				})
+			}
+		}
+	}
+}
+
+func TestConcurrentRenewalKeepsTheMarginOfASlowReply(t *testing.T) {
+	withPair(t, func(_ *testing.T, p pair) {
+		p.a.caller.Protocol, p.b.caller.Protocol = gateway.Kubernetes, gateway.Kubernetes
+		time.AfterFunc(time.Millisecond, func() { p.b.must(setTTL("x", 15*time.Second)) })
+		p.a.must(func(tx *gateway.Txn) error {
+			defer p.delayResponses(3 * time.Second) // after the read
+			return putFor(15 * time.Second)(tx)
+		})
+		advance(15*time.Second - gateway.MaxShortfall)
+		p.b.expectHeld(true)
+	})
+}
+
+func TestLeaseIsRenewableWithSlowSyncs(t *testing.T) {
+	inCluster(t, func(t *testing.T, c *testcluster.Cluster) {
+		delaySyncs := func(d time.Duration) {
+			for _, n := range c.Nodes {
+				n.Config.Disk.SetSyncDelay(d)
+			}
+		}
+		u := newUser(t, c, "")
+		u.caller.Protocol = gateway.Kubernetes
+		u.must(putFor(15 * time.Second))
+		advance(time.Millisecond)
+		delaySyncs(2500 * time.Millisecond)
+		for range 20 {
+			advance(2 * time.Second)
+			u.must(setTTL("x", 15*time.Second))
+		}
+		delaySyncs(0)
+		advance(15*time.Second - gateway.MaxShortfall)
+		u.expectHeld(true)
+	})
+}
+
+func TestLeakingCallerLeavesTheReserveToOthers(t *testing.T) {
+	withPair(t, func(t *testing.T, p pair) {
+		value := strings.Repeat("v", gateway.MaxValueLen)
+		p.a.caller.Owner = 1
+		var err error
+		for i := 0; err == nil; i++ {
+			err = p.a.do(put(fmt.Sprint("leak", i), value))
+		}
+		if !errors.Is(err, client.ErrStateFull) {
+			t.Fatalf("the leak ended with %v, want ErrStateFull", err)
+		}
+		p.a.caller.Owner = 2
+		p.a.must(put("x", value))
+	}, func(_ int, c *lockd.Config) { c.MaxState = 1 << 20 })
+}
+
+func TestKeysOfClusterVersion6SurviveTheUpgrade(t *testing.T) {
+	withPair(t, func(t *testing.T, p pair) {
+		p.a.must(put("x", "v"))
+		p.b.must(setTTL("x", time.Minute))
+		before, ttl := p.a.get("x")
+		if ttl != time.Minute {
+			t.Errorf("TTL = %v, want 1m", ttl)
+		}
+		p.Stop(0)
+		p.Nodes[0].Config.MaxClusterVersion = 0
+		p.Run(0)
+		p.WaitUpgraded()
+		advance(2 * time.Second)
+		p.b.must(setTTL("x", time.Hour))
+		if after, _ := p.a.get("x"); after.Token != before.Token || string(after.Value) != "v" {
+			t.Errorf("got %+v after the upgrade, want %+v", after, before)
+		}
+		p.a.must(remove("x"))
+		p.b.expectHeld(false)
+	}, func(_ int, c *lockd.Config) { c.MaxClusterVersion = 6 })
+}
