@@ -363,6 +363,7 @@ func (n *node) createComponents(result *bootstrap.Result) (err error) {
 	n.clients, err = server.New(server.Options{
 		Listener:            n.clientListener,
 		TLS:                 n.clientTLS,
+		CurrentTLS:          func() *tls.Config { return currentTLSConfig(n.config.ClientTLS) },
 		Dial:                n.config.dialPeer,
 		Cluster:             n.clusterIDs,
 		Self:                n.directory.Self,

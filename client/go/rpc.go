@@ -172,6 +172,8 @@ func responseID(m wire.Message) (id uint64, ok bool) {
 		return m.ID, true
 	case *wire.SessionReply:
 		return m.ID, true
+	case *wire.CertificateReply:
+		return m.ID, true
 	case *wire.StatusReply:
 		return m.ID, true
 	case *wire.HistoryReply:

@@ -48,6 +48,9 @@ func (g *Gateway) Do(ctx context.Context, c *Caller, f func(tx *Txn) error) erro
 		return err
 	}
 	defer g.pool.release(ctx, b)
+	if f, err = g.pool.restrict(ctx, c, f); err != nil {
+		return err
+	}
 	r := &request{backend: b, caller: c}
 	for run := range maxRuns {
 		if run >= immediateRuns && !sleep(ctx, rand.N(time.Duration(run)*time.Millisecond)) {

@@ -42,6 +42,8 @@ type pool struct {
 	closing  sync.WaitGroup
 	cleanups sync.WaitGroup
 
+	certificates certificateCache
+
 	mu           sync.Mutex // guards the fields below
 	byCredential map[string]*backend
 	closed       bool

@@ -201,7 +201,7 @@ func (observed *collector) tryAll(c *testClient, tokens map[string]uint64) {
 						if a.Result != wire.Ended {
 							c.t.Errorf("%+v: got %v, want Ended", m, a.Result)
 						}
-					case *wire.Failure, *wire.StatusReply:
+					case *wire.Failure, *wire.StatusReply, *wire.CertificateReply:
 					default: // events of other sessions must not be delivered
 						c.t.Errorf("%+v: got unexpected %T", m, a)
 					}

@@ -60,6 +60,9 @@ type Options struct {
 	Listener net.Listener
 	// TLS configures TLS for accepted connections. If nil, the server does not add TLS.
 	TLS *tls.Config
+	// CurrentTLS returns the configuration that verifies new clients, even if Listener performs the
+	// handshake. Without TLS, the function or its result is nil.
+	CurrentTLS func() *tls.Config
 	// Dial connects to the client port of another node, using TLS if it is configured.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 

@@ -190,6 +190,9 @@ func unconfirmedRead() *result {
 
 // execute runs a query against the local state.
 func (s *Server) execute(ctx context.Context, q *query) (m wire.Message, res *result) {
+	if req, ok := q.request.(*wire.CheckCertificate); ok {
+		return s.checkCertificate(q, req)
+	}
 	if req, ok := q.request.(*wire.Status); ok {
 		m, res = s.status(ctx, req, q.canSeeAll())
 		if status, ok := m.(*wire.StatusReply); ok {

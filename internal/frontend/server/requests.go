@@ -315,6 +315,14 @@ var requestTypes = [256]requestType{
 		allowReadOnly: true,
 		query:         adapt(func(m *wire.Status) *query { return &query{id: m.ID, trace: m.Trace, stale: true} }),
 	},
+	wire.TypeCheckCertificate: {
+		method:        "lockd.v1.Node/CheckCertificate",
+		permission:    permission{scope: noLocks},
+		allowReadOnly: true,
+		query: adapt(func(m *wire.CheckCertificate) *query {
+			return &query{id: m.ID, trace: m.Trace, stale: true}
+		}),
+	},
 	wire.TypeHistory: {
 		method:        "lockd.v1.Lock/History",
 		permission:    permission{access.See, namedLocks},

@@ -1,29 +1,19 @@
 package kubernetes
 
 import (
-	"context"
 	"hash/crc32"
-	"net"
 	"net/http"
 
+	"github.com/lockd/lockd/internal/gateway"
 	"github.com/lockd/lockd/internal/platform/socket"
 )
-
-type connKey struct{}
-
-// ConnContext is the ConnContext function for the handler's [http.Server]. The server detects a
-// closed connection in the background, which can be too late for a gateway that was paused.
-func ConnContext(ctx context.Context, c net.Conn) context.Context {
-	return context.WithValue(ctx, connKey{}, c)
-}
 
 // describeConnection sets the fields of r.caller that depend on the connection.
 func (r *request) describeConnection() {
 	r.caller.Owner = uint64(crc32.ChecksumIEEE([]byte(r.RemoteAddr)))
-	r.caller.HasLeft = func() (closed bool) {
-		if c, ok := r.Context().Value(connKey{}).(net.Conn); ok {
-			_, closed = socket.Poll(c)
-		}
+	r.caller.HasLeft = func() bool {
+		// The server detects a close in the background, which can be too late after a pause.
+		_, closed := socket.Poll(gateway.ConnFromContext(r.Context()))
 		return closed || r.Context().Err() != nil
 	}
 }

@@ -76,6 +76,7 @@ func newConn(s *Server, nc net.Conn) *conn {
 // Scripts, transactions and TLS handshakes grow a goroutine's stack, and the runtime is slow to
 // shrink it. They run in bursts on short-lived goroutines, so an idle connection has a small stack.
 func (c *conn) serve(ctx context.Context) {
+	ctx = gateway.WithConn(ctx, c.stream.conn)
 	defer c.stream.close()
 	defer context.AfterFunc(ctx, c.stream.interrupt)()
 	var wg sync.WaitGroup

@@ -134,6 +134,7 @@ func examples() []wire.Message {
 		&wire.GetSession{ID: 10, Session: wire.Ref{ID: ref.ID}},
 		&wire.ListSessions{ID: 11, After: 1200, Limit: 100},
 		&wire.Status{ID: 12},
+		&wire.CheckCertificate{ID: 15, Chain: [][]byte{{0x30, 0x00}}},
 		&wire.History{ID: 13, Name: "jobs/nightly"},
 		&wire.Top{ID: 14, Limit: 20},
 		&wire.Watch{ID: 13, Name: "jobs/", Prefix: true, Incarnation: filledID(0xc2), Index: 1309, Position: 1},
@@ -258,6 +259,7 @@ func examples() []wire.Message {
 			},
 			{Token: token, Session: ref, Mode: locktypes.Exclusive, StartedAgo: time.Second},
 		}},
+		&wire.CertificateReply{ID: 15, Restricted: true, See: []string{"jobs/"}, Hold: []string{"jobs/eu/"}},
 		&wire.TopReply{ID: 14, Index: 1314, Window: 5 * time.Minute, Locks: []wire.Contention{
 			{
 				Name:        "jobs/nightly",

@@ -52,6 +52,8 @@ const (
 	TypeWatch        Type = 0x28
 	TypeReadKey      Type = 0x2a
 
+	TypeCheckCertificate Type = 0x2c
+
 	TypeWaitOver       Type = 0x40
 	TypeRevoked        Type = 0x41
 	TypeSessionEnded   Type = 0x42
@@ -81,6 +83,8 @@ const (
 	TypeHistoryReply Type = 0x96
 	TypeTopReply     Type = 0x97
 	TypeKeyReply     Type = 0x98
+
+	TypeCertificateReply Type = 0x99
 )
 
 // typeAcquireMinHold is the frame type of an [Acquire] with a minimum hold time. With the usual
@@ -182,6 +186,7 @@ var registry = register(
 	newMessage[GetSession],
 	newMessage[ListSessions],
 	newMessage[Status],
+	newMessage[CheckCertificate],
 	newMessage[History],
 	newMessage[Top],
 	newMessage[Watch],
@@ -212,6 +217,7 @@ var registry = register(
 	newMessage[ListReply],
 	newMessage[SessionReply],
 	newMessage[StatusReply],
+	newMessage[CertificateReply],
 	newMessage[HistoryReply],
 	newMessage[TopReply],
 	newMessage[KeyReply],

@@ -229,7 +229,7 @@ func (d *gatewayDaemon) serveKubernetes(ctx, abortCtx context.Context, l net.Lis
 	var connections sync.Map // net.Conn to the function that ends its tracking
 	server := &http.Server{
 		Handler:     kubernetes.NewHandler(d.gateway, options),
-		ConnContext: kubernetes.ConnContext,
+		ConnContext: gateway.WithConn,
 		ReadTimeout: kubernetesIOTimeout, WriteTimeout: d.Timeout() + 2*kubernetesIOTimeout,
 		IdleTimeout: kubernetesIdleTimeout, MaxHeaderBytes: maxKubernetesHeaderBytes,
 		ErrorLog: slog.NewLogLogger(d.Log.Handler(), slog.LevelDebug),

@@ -1,0 +1,171 @@
+package gateway
+
+import (
+	"context"
+	"crypto/sha256"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	client "github.com/lockd/lockd/client/go"
+)
+
+const (
+	// maxCertificates limits the number of certificates whose permissions are cached.
+	maxCertificates = 10_000
+	// maxAccessAge is the time after which new access rules apply to a caller's certificate.
+	maxAccessAge = time.Second
+	// maxUnrestrictedAge replaces maxAccessAge for a certificate that is not subject to the rules.
+	// Only a restart of the nodes or a new client CA can change that.
+	maxUnrestrictedAge = time.Minute
+)
+
+// A peer is the connection on which a request arrived.
+type peer struct {
+	conn net.Conn
+
+	once        sync.Once           // sets the fields below, after the TLS handshake
+	chain       []*x509.Certificate // the verified client certificate and its issuers, or nil
+	fingerprint [sha256.Size]byte   // of chain[0]
+}
+
+type peerKey struct{}
+
+// WithConn returns the context for the requests that arrive on conn. A server that accepts client
+// certificates must use it, so that [Gateway.Do] applies the access rules to them.
+func WithConn(ctx context.Context, conn net.Conn) context.Context {
+	return context.WithValue(ctx, peerKey{}, &peer{conn: conn})
+}
+
+// ConnFromContext returns the connection that was passed to [WithConn], or nil.
+func ConnFromContext(ctx context.Context) net.Conn {
+	if p, ok := ctx.Value(peerKey{}).(*peer); ok {
+		return p.conn
+	}
+	return nil
+}
+
+func (p *peer) hasCertificate() bool {
+	p.once.Do(func() {
+		conn, ok := p.conn.(interface{ ConnectionState() tls.ConnectionState })
+		if !ok {
+			return
+		}
+		if chains := conn.ConnectionState().VerifiedChains; len(chains) > 0 {
+			p.chain = chains[0]
+			p.fingerprint = sha256.Sum256(p.chain[0].Raw)
+		}
+	})
+	return p.chain != nil
+}
+
+// restrict limits a transaction to the locks that the access rules allow the caller's certificate.
+// As on a node, a credential takes precedence over a certificate.
+//
+// The transaction still runs with the gateway's identity. A node cannot verify that the caller has
+// the certificate's key, so a certificate can only remove permissions. A release needs the hold
+// permission, because the key may belong to another caller of that identity.
+func (p *pool) restrict(ctx context.Context, c *Caller, f func(*Txn) error) (func(*Txn) error, error) {
+	from, ok := ctx.Value(peerKey{}).(*peer)
+	if !ok || c.Credential != "" || !from.hasCertificate() {
+		return f, nil
+	}
+	access, err := p.certificates.entry(from).get(ctx, p.own.client, from.chain)
+	if err != nil || !access.Restricted {
+		return f, err
+	}
+	check := func(verb string, prefixes []string, name string) error {
+		subject := from.chain[0].Subject.CommonName
+		switch {
+		case slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) }):
+			return nil
+		case access.Anonymous:
+			return fmt.Errorf("%w: the access rules do not list certificate %q", ErrUnauthenticated, subject)
+		}
+		return fmt.Errorf("%w: the access rules must allow both certificate %q and the gateway to %s %q",
+			client.ErrForbidden, subject, verb, name)
+	}
+	return func(tx *Txn) error {
+		load := tx.load
+		tx.load = func(name string) (*entry, error) {
+			if err := check("see", access.See, name); err != nil {
+				return nil, err
+			}
+			return load(name)
+		}
+		err := f(tx)
+		for _, e := range tx.entries {
+			if err == nil && e.isChanged() {
+				err = check("hold", access.Hold, e.update.Name)
+			}
+			if e.isConfirmed() && check("hold", access.Hold, e.update.Name) != nil {
+				e.update.Action = client.KeyCheck
+			}
+		}
+		return err
+	}, nil
+}
+
+// A certificateCache holds the permissions of callers' certificates. The zero value is ready to
+// use, and it is safe for concurrent use.
+type certificateCache struct {
+	mu            sync.Mutex // guards byFingerprint
+	byFingerprint map[[sha256.Size]byte]*cachedAccess
+}
+
+// entry returns the entry for the peer's certificate, and creates it if necessary.
+func (c *certificateCache) entry(p *peer) *cachedAccess {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if e := c.byFingerprint[p.fingerprint]; e != nil {
+		return e
+	}
+	if c.byFingerprint == nil || len(c.byFingerprint) >= maxCertificates {
+		c.byFingerprint = make(map[[sha256.Size]byte]*cachedAccess)
+	}
+	e := &cachedAccess{turn: make(chan struct{}, 1)}
+	c.byFingerprint[p.fingerprint] = e
+	return e
+}
+
+// cachedAccess is the latest response of the cluster for one certificate.
+type cachedAccess struct {
+	turn    chan struct{} // a semaphore that guards the fields below
+	access  client.CertificateAccess
+	expires time.Time
+}
+
+// get returns the permissions of a certificate. Concurrent calls share one request to the cluster.
+func (e *cachedAccess) get(
+	ctx context.Context, c *client.Client, chain []*x509.Certificate,
+) (client.CertificateAccess, error) {
+	arrived := time.Now()
+	select {
+	case e.turn <- struct{}{}:
+		defer func() { <-e.turn }()
+	case <-ctx.Done():
+		return client.CertificateAccess{}, fmt.Errorf("check certificate: %w: %w", client.ErrUnavailable, ctx.Err())
+	}
+	if arrived.Before(e.expires) {
+		return e.access, nil
+	}
+	sent := time.Now()
+	access, err := c.CheckCertificate(ctx, chain)
+	switch {
+	case errors.Is(err, client.ErrUnsupported):
+		access = e.access // a 0.3.0 node must not lift a restriction that a newer node has reported
+	case err != nil:
+		return access, err
+	}
+	e.access, e.expires = access, sent.Add(maxUnrestrictedAge)
+	if access.Restricted {
+		e.expires = sent.Add(maxAccessAge)
+	}
+	return access, nil
+}
