@@ -78,6 +78,7 @@ func (r *request) run(ctx context.Context, mayGuess bool, f func(tx *Txn) error)
 		}
 		return r.readEntry(ctx, tx, name)
 	}
+	defer traceKeys(ctx, tx)
 	err := f(tx)
 	switch {
 	case tx.err != nil:

@@ -127,6 +127,7 @@ func TestGatewayServesUntilSignal(t *testing.T) {
 	}
 	second.expect(second.ErrBuf.String(), "choose another port")
 
+	g.expect(g.get(listenerHTTP, "/metrics"), "service_instance_id=")
 	checkGatewayMetrics(t, g.get(listenerHTTP, "/metrics"))
 	g.Signal(syscall.SIGTERM)
 	if code := g.ExitCode(); code != 0 {

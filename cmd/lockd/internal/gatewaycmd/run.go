@@ -1,6 +1,7 @@
 package gatewaycmd
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -42,7 +43,8 @@ type gatewayDaemon struct {
 func (d *gatewayDaemon) run(ctx context.Context) error {
 	service.SetSoftMemoryLimit()
 	d.Level.Set(d.settings.logLevel)
-	t := d.SetUpTelemetry(ctx, telemetry.Options{Service: "lockd-gateway"}, d.settings.logFormat)
+	options := telemetry.Options{Service: "lockd-gateway", Instance: d.instanceID()}
+	t := d.SetUpTelemetry(ctx, options, d.settings.logFormat)
 	defer d.FlushTelemetry(ctx, t)
 	if err := d.openTLS(t); err != nil {
 		return err
@@ -55,6 +57,12 @@ func (d *gatewayDaemon) run(ctx context.Context) error {
 		return err
 	}
 	return d.serve(ctx, t.Metrics)
+}
+
+// instanceID distinguishes the exported metrics of several gateways, and is stable across restarts.
+func (d *gatewayDaemon) instanceID() string {
+	host, _ := os.Hostname()
+	return host + "/" + cmp.Or(d.settings.addresses[listenerRedis], d.settings.addresses[listenerKubernetes])
 }
 
 func (d *gatewayDaemon) openTLS(t *telemetry.Telemetry) (err error) {
