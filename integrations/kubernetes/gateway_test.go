@@ -99,6 +99,35 @@ func TestGatewayRejectsInconsistentValues(t *testing.T) {
 	}
 }
 
+func TestNodesVerifyTheGatewayCertificate(t *testing.T) {
+	const certificate = "--set=secrets.tls=nodes,secrets.access=rules,gateway.secrets.certificate=identity"
+	for values, want := range map[string][]string{
+		"gateway.replicas=1":                                  {"/etc/lockd/tls/ca.crt", "optional-client-cert"},
+		"env[0].name=LOCKD_TLS_MODE,env[0].value=prefer":      {"/etc/lockd/tls/ca.crt", "prefer"},
+		"env[0].name=LOCKD_TLS_CLIENT_CA,env[0].value=ca.pem": {"ca.pem"},
+		"settings.tlsClientCA=ca.pem":                         nil,
+		"settings.config=lockd.yaml":                          nil,
+		"envFrom[0].configMapRef.name=settings":               nil,
+		"gateway.secrets.credential=preferred":                nil,
+		"gateway.secrets.certificate=":                        nil,
+		"secrets.access=":                                     nil,
+	} {
+		nodes, _ := renderWithGateway(t, certificate, "--set="+values)
+		var got []string
+		for _, v := range nodes.statefulSet.Spec.Template.Spec.Containers[0].Env {
+			if v.Name == "LOCKD_TLS_CLIENT_CA" || v.Name == "LOCKD_TLS_MODE" {
+				got = append(got, v.Value)
+			}
+		}
+		checkEqual(t, values, got, want)
+	}
+	// A client CA would lock out the clients that have only a credential.
+	_, err := helmTemplate(t, "lockd", enableGateway, certificate, "--set=settings.tls_mode=require")
+	if !strings.Contains(fmt.Sprint(err), "settings.tls_client_ca") {
+		t.Errorf("tls_mode=require: got %v, want an error about settings.tls_client_ca", err)
+	}
+}
+
 func TestGatewayWithEveryValue(t *testing.T) {
 	values := []string{"--values=testdata/everything.yaml", "--values=testdata/gateway.yaml"}
 	_, err := helm(t, append([]string{"lint", "--strict", chart}, values...)...)

@@ -106,7 +106,7 @@ gateway:
     tls: "" # must contain tls.crt and tls.key; enables TLS for callers
     clientCA: "" # must contain ca.crt; requires mTLS from callers
     credential: "" # must contain credential, the gateway's own credential for the nodes
-    certificate: "" # must contain tls.crt and tls.key, the gateway's client certificate for the nodes
+    certificate: "" # must contain tls.crt and tls.key, the gateway's client certificate; restarts the nodes
   # Allowed ingress sources. "clients" and "http" default to the lists in the top-level allow.
   allow: {}
   service: {type: ClusterIP, annotations: {}}

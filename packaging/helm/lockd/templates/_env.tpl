@@ -28,6 +28,7 @@
 - {name: LOCKD_TLS_CERT, value: /etc/lockd/tls/tls.crt}
 - {name: LOCKD_TLS_KEY, value: /etc/lockd/tls/tls.key}
 - {name: LOCKD_TLS_CA, value: /etc/lockd/tls/ca.crt}
+{{- include "lockd.gatewayTrustEnv" . }}
 # Client settings for commands run with kubectl exec.
 - {name: LOCKD_CACERT, value: /etc/lockd/tls/ca.crt}
 - {name: LOCKD_SERVER_NAME, value: "$(LOCKD_NAME).{{ $domain }}"}

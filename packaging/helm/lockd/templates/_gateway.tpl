@@ -34,6 +34,34 @@
 {{- end -}}
 {{- end -}}
 
+{{/*
+lockd.gatewayTrustEnv prints the node variables that make the gateway's certificate its identity.
+Certificates stay optional for other clients. The variables would override a client CA from envFrom
+or a configuration file, and relax its TLS mode, so they are omitted if one could exist.
+*/}}
+{{- define "lockd.gatewayTrustEnv" -}}
+{{- $secrets := (include "lockd.gateway" . | default "{}" | fromJson).secrets | default dict -}}
+{{- $settings := dict -}}
+{{- range .Values.env -}}
+{{- if hasPrefix "LOCKD_" .name -}}
+{{- $_ := set $settings (trimPrefix "LOCKD_" .name | lower | replace "_" "") .value -}}
+{{- end -}}
+{{- end -}}
+{{- range $key, $value := .Values.settings -}}
+{{- $_ := set $settings (regexReplaceAll "[-_]" (lower $key) "") $value -}}
+{{- end -}}
+{{- $hasRules := or .Values.secrets.access (hasKey $settings "accessfile") -}}
+{{- $mayHaveCA := or (hasKey $settings "tlsclientca") (hasKey $settings "config") .Values.envFrom -}}
+{{- if and $secrets.certificate (not $secrets.credential) $hasRules (not $mayHaveCA) -}}
+{{- $mode := get $settings "tlsmode" | toString | lower -}}
+{{- if and (hasKey $settings "tlsmode") (not (regexMatch "^(prefer|optional)" $mode)) -}}
+{{- fail "gateway.secrets.certificate has no effect with this tls_mode: remove tls_mode, or set settings.tls_client_ca=/etc/lockd/tls/ca.crt to require certificates from all clients" -}}
+{{- end }}
+- {name: LOCKD_TLS_CLIENT_CA, value: /etc/lockd/tls/ca.crt}
+- {name: LOCKD_TLS_MODE, value: optional-client-cert}
+{{- end -}}
+{{- end -}}
+
 {{/* The name differs from the nodes', so that their Service, budget and policy do not select a gateway. */}}
 {{- define "lockd.gatewaySelector" -}}
 {app.kubernetes.io/name: lockd-gateway, app.kubernetes.io/instance: {{ quote .Release.Name }}}
