@@ -22,17 +22,17 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-const gatewayHelp = `Lets Redis lock libraries and Kubernetes leader election use lockd. The gateway
-is a stateless client of the cluster, so any number of gateways can serve the
-same locks. Set --listen-redis, --listen-kubernetes or both.
+const gatewayHelp = `Lets Redis lock libraries and Kubernetes leader election use lockd. Gateways are
+stateless clients of the cluster, so several can serve the same locks.
+Set --listen-redis, --listen-kubernetes or both.
 
 A listen address without a host, such as 7379 or :7379, is on loopback. To
 accept remote callers, name an address of this host, or 0.0.0.0.
 
 The global flags (-e, --cacert, --cert, --credential-file, ...) configure the
-connection to the cluster. A caller without a credential uses the gateway's own
-credential or certificate, but only if the listeners are on loopback or
---tls-client-ca is set.
+connection to the cluster. On loopback or with --tls-client-ca, a caller without
+a credential uses the gateway's identity. Access rules also limit certificates
+from the nodes' client CA.
 
 SIGHUP reloads the TLS files. SIGTERM or SIGINT starts a graceful shutdown, and
 a second signal stops the gateway immediately. Locks remain held in both cases.
@@ -43,7 +43,8 @@ Examples:
 lockd gateway --listen-redis 7379
 lockd gateway -e n1,n2,n3 --listen-redis 7379 --listen-kubernetes 7443
 lockd gateway -e n1,n2,n3 --cacert ca.pem --listen-redis 0.0.0.0:7379 \
---tls-cert gateway.pem --tls-key gateway.key --require-credential`
+--cert gateway.pem --key gateway.key \
+--tls-cert gateway.pem --tls-key gateway.key`
 
 // The gateway's listeners. Each has a flag --listen-NAME.
 const (

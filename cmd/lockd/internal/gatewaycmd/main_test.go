@@ -7,11 +7,12 @@ import (
 
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/command"
+	"github.com/lockd/lockd/cmd/lockd/internal/tlscmd"
 )
 
 func TestMain(m *testing.M) { clitest.Main(m, commands) }
 
 // commands returns the commands of the lockd that these tests run.
 func commands(p *command.Program) []*cli.Command {
-	return []*cli.Command{Gateway(p)}
+	return []*cli.Command{Gateway(p), tlscmd.Setup(p), tlscmd.TLS(p)}
 }
