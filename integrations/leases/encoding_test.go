@@ -101,8 +101,8 @@ func testErrorsHaveKubernetesReasons(t *testing.T, c *gatewaytest.Cluster) {
 			{second(leases.List(ctx, metav1.ListOptions{})), metav1.StatusReasonMethodNotAllowed},
 			{second(leases.Watch(ctx, metav1.ListOptions{})), metav1.StatusReasonMethodNotAllowed},
 			{
-				second(leases.Patch(ctx, name, types.MergePatchType, []byte("{}"), metav1.PatchOptions{})),
-				metav1.StatusReasonMethodNotAllowed,
+				second(leases.Patch(ctx, "missing", types.MergePatchType, []byte("{}"), metav1.PatchOptions{})),
+				metav1.StatusReasonNotFound,
 			},
 			{getAs("outsider"), metav1.StatusReasonForbidden},
 			{getAs("unknown"), metav1.StatusReasonUnauthorized},

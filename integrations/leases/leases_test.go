@@ -46,6 +46,7 @@ func TestLeases(t *testing.T) {
 		{"NativeContender", testNativeContender},
 		{"EncodingMatchesKubernetes", testEncodingMatchesKubernetes},
 		{"ErrorsHaveKubernetesReasons", testErrorsHaveKubernetesReasons},
+		{"StrategicPatchMatchesKubernetes", testStrategicPatchMatchesKubernetes},
 		{"Kubectl", testKubectl},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

@@ -88,6 +88,10 @@ func testKubectl(t *testing.T, c *gatewaytest.Cluster) {
 	l, err := team.leases.Create(t.Context(), newLease("shown", "worker-1"), metav1.CreateOptions{})
 	check.OK(t, err)
 	token := l.Annotations[tokenAnnotation]
+	manifest := filepath.Join(t.TempDir(), "lease.yaml")
+	check.OK(t, os.WriteFile(manifest, []byte("apiVersion: coordination.k8s.io/v1\nkind: Lease\n"+
+		"metadata: {name: applied}\nspec: {holderIdentity: a, leaseDurationSeconds: 600}\n"), 0o600))
+	const release = `patch lease applied -p {"spec":{"holderIdentity":null}}`
 	for _, tt := range []struct {
 		via        *endpoint
 		args, want string
@@ -95,6 +99,12 @@ func testKubectl(t *testing.T, c *gatewaytest.Cluster) {
 		{team, "get lease shown", `^NAME +HOLDER +AGE +TOKEN\nshown +worker-1 +\w+ +` + token + `\n$`},
 		{team, `get lease shown -o jsonpath={.metadata.annotations.lockd\.dev/fencing-token}`, `^` + token + `$`},
 		{team, "get lease missing", `\(NotFound\): leases.coordination.k8s.io "missing" not found\n$`},
+		{team, "apply --server-side --validate=false -f " + manifest, `serverside-applied\n$`},
+		{team, "apply --validate=false -f " + manifest, `configured\n$`},
+		{team, "label lease applied a=b", `labeled\n$`},
+		{team, release, `\(Conflict\).*fieldManager`},
+		{team, release + " --field-manager=a", `patched\n$`},
+		{team, "get lease applied", `NotFound`},
 		{team, "get leases", `does not support list`},
 		{team, "version", `Server Version: v1\.\d+\.0\+lockd`},
 		{connect(t, c, g, "", ""), "get lease shown", `You must be logged in to the server`},

@@ -1,7 +1,6 @@
 package kubernetes
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/json"
 	"errors"
@@ -69,27 +68,40 @@ func parseAccept(entry string) (f format, quality float64) {
 	return formatJSON, 0
 }
 
-// readLease decodes the body of a request.
-func (r *request) readLease() (*lease, error) {
-	contentType := cmp.Or(r.Header.Get("Content-Type"), jsonType)
-	mediaType, _, _ := mime.ParseMediaType(contentType)
-	if mediaType != jsonType && mediaType != protobufType {
+// mediaType returns the media type of the request's body.
+func (r *request) mediaType() string {
+	mediaType, _, _ := mime.ParseMediaType(cmp.Or(r.Header.Get("Content-Type"), jsonType))
+	return mediaType
+}
+
+// readBody returns a body that has one of the media types and at most limit bytes.
+func (r *request) readBody(limit int64, mediaTypes ...string) ([]byte, error) {
+	if !slices.Contains(mediaTypes, r.mediaType()) {
 		return nil, newStatus(http.StatusUnsupportedMediaType, "UnsupportedMediaType",
-			"unsupported Content-Type %.100q; use %s or %s", contentType, jsonType, protobufType)
+			"unsupported Content-Type %.100q; use %s", r.Header.Get("Content-Type"), strings.Join(mediaTypes, " or "))
 	}
 	if coding := r.Header.Get("Content-Encoding"); coding != "" && coding != "identity" {
 		return nil, newStatus(http.StatusUnsupportedMediaType, "UnsupportedMediaType",
 			"unsupported Content-Encoding %.100q; send the body uncompressed", coding)
 	}
-	body, err := io.ReadAll(http.MaxBytesReader(r.w, r.Body, maxBodySize))
+	body, err := io.ReadAll(http.MaxBytesReader(r.w, r.Body, limit))
 	if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {
 		return nil, newStatus(http.StatusRequestEntityTooLarge, "RequestEntityTooLarge",
-			"the request body exceeds %d bytes", maxBodySize)
+			"the request body exceeds %d bytes", limit)
 	} else if err != nil {
 		return nil, badRequest("read request body: %v", err)
 	}
+	return body, nil
+}
+
+// readLease decodes the body of a request.
+func (r *request) readLease() (*lease, error) {
+	body, err := r.readBody(maxBodySize, jsonType, protobufType)
+	if err != nil {
+		return nil, err
+	}
 	l := new(lease)
-	if mediaType == protobufType {
+	if r.mediaType() == protobufType {
 		err = l.unmarshalProtobuf(body)
 	} else {
 		err = r.decodeJSON(body, l)
@@ -100,8 +112,7 @@ func (r *request) readLease() (*lease, error) {
 	return l, nil
 }
 
-// decodeJSON decodes body into l. An unknown field is an error unless the parameter fieldValidation
-// allows it.
+// decodeJSON decodes body into l, and reports unknown fields.
 func (r *request) decodeJSON(body []byte, l *lease) error {
 	if !utf8.Valid(body) {
 		return errors.New("invalid UTF-8")
@@ -109,17 +120,11 @@ func (r *request) decodeJSON(body []byte, l *lease) error {
 	if err := json.Unmarshal(body, l); err != nil {
 		return err
 	}
-	strict := json.NewDecoder(bytes.NewReader(body))
-	strict.DisallowUnknownFields()
-	err := strict.Decode(new(lease))
-	switch mode := r.query.Get("fieldValidation"); {
-	case err == nil || mode == "Ignore":
-		return nil
-	case mode == "Warn":
-		r.w.Header().Add("Warning", `299 - "unknown fields were ignored"`)
-		return nil
+	var document object
+	if err := json.Unmarshal(body, &document); err != nil {
+		return err
 	}
-	return err
+	return r.removeUnknownFields(document, strings.EqualFold) // Unmarshal ignores case
 }
 
 // respond sends an object in the negotiated format. It ignores write errors, which mean that the

@@ -11,7 +11,7 @@ const (
 	kubernetesMinor = "34"
 )
 
-// An object is a JSON object of a type that the gateway only sends.
+// An object is a JSON object without a Go type of its own.
 type object = map[string]any
 
 // versionInfo returns the response to GET /version.
@@ -39,7 +39,7 @@ func discoveryDocuments() map[string]object {
 			"kind": "APIResourceList", "apiVersion": "v1", "groupVersion": groupVersion,
 			"resources": []object{{
 				"name": resource, "singularName": "lease", "kind": leaseKind, "namespaced": true,
-				"verbs": []string{"create", "get", "update"},
+				"verbs": []string{"create", "get", "patch", "update"},
 			}},
 		},
 	}

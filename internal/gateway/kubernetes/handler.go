@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net/http"
 	"os"
+	"strconv"
 	"strings"
 	"time"
 
@@ -26,12 +27,16 @@ type Options struct {
 	// LoopbackOnly indicates that the listener relies on its loopback address for protection. The
 	// handler then rejects plaintext requests for host names other than localhost.
 	LoopbackOnly bool
+
+	// HostID distinguishes the gateway's host from other hosts of the same name. If it is empty,
+	// the handler derives it from the operating system.
+	HostID string
 }
 
 type handler struct {
 	gateway   *gateway.Gateway
 	options   Options
-	hostname  string
+	local     origin // origin of loopback connections
 	discovery map[string]object
 }
 
@@ -40,9 +45,8 @@ type handler struct {
 func NewHandler(g *gateway.Gateway, options Options) http.Handler {
 	options.Logger = cmp.Or(options.Logger, slog.New(slog.DiscardHandler))
 	hostname, _ := os.Hostname()
-	return &handler{
-		gateway: g, options: options, hostname: cmp.Or(hostname, "localhost"), discovery: discoveryDocuments(),
-	}
+	local := origin{Host: cmp.Or(hostname, "localhost"), HostID: cmp.Or(options.HostID, localHostID())}
+	return &handler{gateway: g, options: options, local: local, discovery: discoveryDocuments()}
 }
 
 // A route is the way in which a request is served.
@@ -70,6 +74,10 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, httpReq *http.Request) {
 	if status.Code == http.StatusUnauthorized {
 		w.Header().Set("WWW-Authenticate", `Bearer realm="lockd"`)
 	}
+	if status.isRetryable() && !r.failFast {
+		w.Header().Set("Retry-After", strconv.Itoa(retryAfterSeconds))
+		status.Details = &statusDetails{RetryAfterSeconds: retryAfterSeconds}
+	}
 	r.respond(status.Code, status)
 	if status.isRoutine() {
 		end(nil)
@@ -94,7 +102,8 @@ func (h *handler) serve(ctx context.Context, r *request, rt route) (err error) {
 	if err := r.parseQuery(); err != nil {
 		return err
 	}
-	r.caller = gateway.Caller{Protocol: gateway.Kubernetes, Host: r.clientHost(h.hostname)}
+	r.origin = originOf(r.RemoteAddr, h.local)
+	r.caller = gateway.Caller{Protocol: gateway.Kubernetes, Host: r.origin.Host}
 	if r.caller.Credential, err = r.credential(); err != nil {
 		return err
 	}
@@ -154,6 +163,9 @@ func (h *handler) leaseRoute(r *request, n leaseName) route {
 	case http.MethodPut:
 		serve := func(ctx context.Context, r *request) error { return h.serveUpdate(ctx, r, n) }
 		return route{operation: "update", formats: []format{formatProtobuf}, serve: serve}
+	case http.MethodPatch:
+		serve := func(ctx context.Context, r *request) error { return h.servePatch(ctx, r, n) }
+		return route{operation: "patch", formats: []format{formatProtobuf}, serve: serve}
 	}
 	return unsupportedVerb(strings.ToLower(r.Method))
 }
@@ -187,7 +199,8 @@ func unsupportedVerb(verb string) route {
 		"delete": "update the Lease with an empty holderIdentity, or use lockd break",
 	}[verb]
 	return route{operation: "unsupported", rejection: newStatus(http.StatusMethodNotAllowed, "MethodNotAllowed",
-		"the lockd gateway does not support %.16s on Leases; %s", verb, cmp.Or(hint, "use get, create and update"))}
+		"the lockd gateway does not support %.16s on Leases; %s",
+		verb, cmp.Or(hint, "get, create, update or patch a single Lease"))}
 }
 
 // serveHealth serves the health checks, which need no credential. kube-controller-manager waits for
@@ -208,6 +221,7 @@ func (h *handler) serveGet(ctx context.Context, r *request, n leaseName) error {
 	if err := n.validate(); err != nil {
 		return err
 	}
+	r.failFast = true
 	l, err := h.getLease(ctx, &r.caller, n)
 	if err != nil {
 		return err
@@ -230,7 +244,7 @@ func (h *handler) serveCreate(ctx context.Context, r *request, namespace string)
 		return err
 	}
 	r.caller.Identity = l.Spec.HolderIdentity
-	if l, err = h.createLease(ctx, &r.caller, n, l); err != nil {
+	if l, err = h.createLease(ctx, r, n, l); err != nil {
 		return err
 	}
 	r.respond(http.StatusCreated, l)
@@ -246,12 +260,13 @@ func (h *handler) serveUpdate(ctx context.Context, r *request, n leaseName) erro
 		return err
 	}
 	r.caller.Identity = l.Spec.HolderIdentity
+	r.failFast = l.Spec.HolderIdentity == ""
 	// As in Kubernetes, an update without a resource version can only create a Lease.
 	write, code := h.updateLease, http.StatusOK
 	if l.Metadata.ResourceVersion == "" {
 		write, code = h.createLease, http.StatusCreated
 	}
-	if l, err = write(ctx, &r.caller, n, l); err != nil {
+	if l, err = write(ctx, r, n, l); err != nil {
 		if toStatus(err).Reason == "AlreadyExists" {
 			return invalidField(n, "metadata.resourceVersion", "is required to update an existing Lease")
 		}

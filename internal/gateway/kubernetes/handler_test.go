@@ -1,6 +1,8 @@
 package kubernetes_test
 
 import (
+	"context"
+	"slices"
 	"strings"
 	"testing"
 
@@ -8,8 +10,14 @@ import (
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
 
 	"github.com/lockd/lockd/internal/gateway"
+	"github.com/lockd/lockd/internal/gateway/kubernetes"
 	"github.com/lockd/lockd/internal/test/testcluster"
 )
+
+var reasons = map[int]string{
+	400: "BadRequest", 401: "Unauthorized", 403: "Forbidden", 404: "NotFound", 405: "MethodNotAllowed",
+	406: "NotAcceptable", 409: "Conflict", 413: "RequestEntityTooLarge", 415: "UnsupportedMediaType", 422: "Invalid",
+}
 
 func TestRejectionsNameTheReason(t *testing.T) {
 	const held = `"holderIdentity": "a", "leaseDurationSeconds": 15`
@@ -20,10 +28,6 @@ func TestRejectionsNameTheReason(t *testing.T) {
 		return `{"metadata": {"name": "job", ` + fields + `}, "spec": {` + held + `}}`
 	}
 	valid, post := newLease("a", 15).String(), "POST "+collectionPath
-	reasons := map[int]string{
-		400: "BadRequest", 401: "Unauthorized", 403: "Forbidden", 404: "NotFound", 405: "MethodNotAllowed",
-		406: "NotAcceptable", 413: "RequestEntityTooLarge", 415: "UnsupportedMediaType", 422: "Invalid",
-	}
 	tests := []struct {
 		request, header, body string
 		code                  int
@@ -33,7 +37,7 @@ func TestRejectionsNameTheReason(t *testing.T) {
 		{"GET /apis/coordination.k8s.io/v1/leases", "", "", 405, "support list"},
 		{"GET " + collectionPath + "?watch=true", "", "", 405, "support watch"},
 		{"GET /apis/coordination.k8s.io/v1/watch/leases", "", "", 405, "support watch"},
-		{"PATCH " + leasePath, "", "{}", 405, "support patch"},
+		{"PATCH " + leasePath, "", "{}", 415, "merge-patch+json"},
 		{"DELETE " + leasePath, "", "", 405, "lockd break"},
 		{"GET " + leasePath + "/status", "", "", 404, "only Leases"},
 		{"POST /api/v1/namespaces/ns/events", "", "{}", 404, "only Leases"},
@@ -66,7 +70,8 @@ func TestRejectionsNameTheReason(t *testing.T) {
 		{post, "", meta(`"finalizers": ["a"]`), 422, "finalizers"},
 		{post, "", meta(`"labels": {"a": "` + "\xff" + `"}`), 400, "UTF-8"},
 		{post, "", meta(`"annotations": {"a": "` + strings.Repeat("x", 2048) + `"}`), 413, "limit is 2048"},
-		{post, "", spec(`"leaseDuration": 1`), 400, `"leaseDuration"`},
+		{post + "?fieldValidation=Strict", "", spec(`"leaseDuration": 1`), 400, `"spec.leaseDuration"`},
+		{post + "?force=true", "", valid, 400, "force"},
 		{post, "", spec(`"renewTime": "today"`), 400, "invalid time"},
 		{post, "", spec(`"renewTime": "9999-12-31T23:59:59-01:00"`), 400, "invalid time"},
 		{post, "", spec(`"strategy": "OldestEmulationVersion"`), 422, "coordinated"},
@@ -149,5 +154,52 @@ func TestRequestContinuesTheCallersTrace(t *testing.T) {
 			}
 		}
 		t.Error("the trace has no span for the request")
+	})
+}
+
+func TestUnknownFieldsCauseWarnings(t *testing.T) {
+	inCluster(t, func(t *testing.T, _ *testcluster.Cluster, u user) {
+		const body = `{"metadata": {"name": "job", "labels": {"a": "b"}, "ownerReferences": [{"x": 1}]},
+			"spec": {"holderIdentity": "a", "leaseDurationSeconds": 15, "future": {}}}`
+		warnings := []string{
+			`299 - "unknown field \"metadata.ownerReferences[0].x\""`, `299 - "unknown field \"spec.future\""`,
+		}
+		for _, tt := range []struct {
+			method, path, contentType string
+			want                      []string
+		}{
+			{"POST", collectionPath, "application/json", warnings},
+			{"PATCH", leasePath, mergePatch, warnings},
+			{"PATCH", leasePath + "?fieldValidation=Ignore", mergePatch, nil},
+		} {
+			w := u.withHeader("Content-Type", tt.contentType).send(tt.method, tt.path, body)
+			if got := w.Header().Values("Warning"); w.Code >= 300 || !slices.Equal(got, tt.want) {
+				t.Errorf("%s %s: got %d %q, want success and %q", tt.method, tt.path, w.Code, got, tt.want)
+			}
+		}
+	})
+}
+
+func TestRetryAfterDoesNotDelayALeaderThatMustStop(t *testing.T) {
+	inCluster(t, func(t *testing.T, c *testcluster.Cluster, u user) {
+		l := u.create(newLease("a", 15))
+		g, err := gateway.New(gateway.Options{Client: clientConfig(c)})
+		must(t, err)
+		stopped, cancel := context.WithCancel(t.Context())
+		cancel()
+		_ = g.Run(stopped)
+		u.handler = kubernetes.NewHandler(g, kubernetes.Options{})
+		for _, tt := range []struct{ method, path, body, want string }{
+			{"POST", collectionPath, newLease("b", 15).String(), "1"},
+			{"PUT", leasePath, l.String(), "1"},
+			{"GET", "/readyz", "", "1"},
+			{"GET", leasePath, "", ""},
+			{"PUT", leasePath, l.with("", 1).String(), ""},
+		} {
+			w := u.send(tt.method, tt.path, tt.body)
+			if got := w.Header().Get("Retry-After"); w.Code != 503 || got != tt.want {
+				t.Errorf("%v: got %d with Retry-After %q", tt, w.Code, got)
+			}
+		}
 	})
 }

@@ -65,6 +65,7 @@ func (o object) String() string {
 // A user sends requests to one handler.
 type user struct {
 	t       *testing.T
+	gateway *gateway.Gateway
 	handler http.Handler
 	address string
 	header  http.Header
@@ -79,7 +80,7 @@ func newUser(t *testing.T, options gateway.Options) user {
 	wg.Go(func() { _ = g.Run(ctx) })
 	t.Cleanup(func() { cancel(); wg.Wait() })
 	handler := kubernetes.NewHandler(g, kubernetes.Options{Version: "1.2.3", LoopbackOnly: true})
-	return user{t, handler, "192.0.2.1:1000", http.Header{}}
+	return user{t, g, handler, "192.0.2.1:1000", http.Header{}}
 }
 
 // withHeader returns a copy of u that also sends a header.

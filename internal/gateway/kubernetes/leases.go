@@ -25,65 +25,75 @@ func (h *handler) getLease(ctx context.Context, caller *gateway.Caller, n leaseN
 }
 
 // createLease acquires the lock for the holder of l.
-func (h *handler) createLease(ctx context.Context, caller *gateway.Caller, n leaseName, l *lease) (*lease, error) {
+func (h *handler) createLease(ctx context.Context, r *request, n leaseName, l *lease) (*lease, error) {
 	if l.Metadata.ResourceVersion != "" {
 		return nil, badRequest("metadata.resourceVersion must be empty when a Lease is created")
 	}
-	r := newRecord(l, caller.Host, time.Now())
-	value, err := r.encode()
-	if err != nil {
-		return nil, err
-	}
+	first := newRecord(l, r.origin, time.Now())
 	var last *gateway.Txn
-	err = h.gateway.Do(ctx, caller, func(tx *gateway.Txn) error {
+	err := h.gateway.Do(ctx, &r.caller, func(tx *gateway.Txn) error {
 		last = tx
-		switch key, err := tx.Get(n.lock()); {
-		case err != nil:
-			return err
-		case key.Held:
-			return alreadyExists(n)
-		case l.Spec.HolderIdentity == "":
-			return invalidField(n, "spec.holderIdentity", "is required: in lockd, a Lease exists only while it is held")
-		}
-		return tx.Put(n.lock(), value, l.Spec.duration())
+		return acquire(tx, n, first)
 	})
 	if err != nil {
 		return nil, err
 	}
-	return r.lease(n, last.Token(n.lock())), nil
+	return first.lease(n, last.Token(n.lock())), nil
+}
+
+// acquire stores r as the first record of a new hold.
+func acquire(tx *gateway.Txn, n leaseName, r *record) error {
+	value, err := r.encode()
+	if err != nil {
+		return err
+	}
+	switch key, err := tx.Get(n.lock()); {
+	case err != nil:
+		return err
+	case key.Held:
+		return alreadyExists(n)
+	case r.Spec.HolderIdentity == "":
+		return invalidField(n, "spec.holderIdentity", "is required: in lockd, a Lease exists only while it is held")
+	}
+	return tx.Put(n.lock(), value, r.Spec.duration())
 }
 
 // updateLease renews the Lease n, or releases it if l has no holder.
-func (h *handler) updateLease(ctx context.Context, caller *gateway.Caller, n leaseName, l *lease) (*lease, error) {
-	var updated *lease
-	err := h.gateway.Do(ctx, caller, func(tx *gateway.Txn) error {
-		key, err := tx.Get(n.lock())
-		if err != nil {
+func (h *handler) updateLease(ctx context.Context, r *request, n leaseName, l *lease) (*lease, error) {
+	var key gateway.Key
+	var written *record
+	err := h.gateway.Do(ctx, &r.caller, func(tx *gateway.Txn) (err error) {
+		if key, err = tx.Get(n.lock()); err != nil {
 			return err
 		}
 		if !key.Held {
 			return notFound(n)
 		}
-		now := time.Now()
-		current := recordOf(key, now)
-		if err := checkUpdate(n, key, current, l, caller.Host); err != nil {
-			return err
-		}
-		next := current.next(l, caller.Host, now)
-		updated = next.lease(n, key.Token)
-		if l.Spec.HolderIdentity == "" {
-			return tx.Delete(n.lock())
-		}
-		return renew(tx, n, next)
+		written, err = replace(tx, n, key, l, r.origin)
+		return err
 	})
 	if err != nil {
 		return nil, err
 	}
-	return updated, nil
+	return written.lease(n, key.Token), nil
 }
 
-// checkUpdate returns an error unless a client on host may replace the current record with l.
-func checkUpdate(n leaseName, key gateway.Key, current *record, l *lease, host string) error {
+// replace writes l to a key that is held, and returns the new record.
+func replace(tx *gateway.Txn, n leaseName, key gateway.Key, l *lease, from origin) (*record, error) {
+	now := time.Now()
+	current := recordOf(key, now)
+	if err := checkUpdate(n, key, current, l, from); err != nil {
+		return nil, err
+	}
+	next := current.next(l, from, now)
+	if l.Spec.HolderIdentity == "" {
+		return next, tx.Delete(n.lock())
+	}
+	return next, renew(tx, n, next)
+}
+
+// checkUpdate returns an error unless a client at from may replace the current record with l.
+func checkUpdate(n leaseName, key gateway.Key, current *record, l *lease, from origin) error {
 	holder, isRelease := current.Spec.HolderIdentity, l.Spec.HolderIdentity == ""
 	switch {
 	case l.Metadata.ResourceVersion != current.resourceVersion(key.Token):
@@ -94,9 +104,9 @@ func checkUpdate(n leaseName, key gateway.Key, current *record, l *lease, host s
 	// evidence of the sender. The status is not Conflict, because client-go would retry.
 	case isRelease && current.foreign:
 		return forbidden(n, "the holder %q is not a Kubernetes client; use lockd break to end its hold", holder)
-	case isRelease && host != current.Host:
+	case isRelease && !from.matches(current.origin):
 		return forbidden(n, "the holder %q last wrote the Lease from %s, so it cannot be released from %s; "+
-			"let it expire or use lockd break", holder, current.Host, host)
+			"let it expire or use lockd break", holder, current.origin, from)
 	case isRelease:
 		return nil
 

@@ -84,7 +84,7 @@ func (s *statusError) marshalProtobuf() []byte {
 		for _, c := range d.Causes {
 			details = details.bytes(4, message{}.string(1, c.Reason).string(2, c.Message).string(3, c.Field))
 		}
-		m = m.bytes(5, details.int(5, 0).string(6, ""))
+		m = m.bytes(5, details.int(5, d.RetryAfterSeconds).string(6, ""))
 	}
 	return envelope(s.typeMeta, m.int(6, int64(s.Code)))
 }

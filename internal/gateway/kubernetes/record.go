@@ -34,20 +34,20 @@ type record struct {
 	OwnerReferences []ownerReference  `json:"ownerReferences,omitempty"`
 	Created         time.Time         `json:"created"`
 	Revision        uint64            `json:"revision"` // number of writes under the key's token
-	Host            string            `json:"host"`     // host from which the last write came
+	origin                            // source of the last write
 
 	foreign bool // the record describes a hold that is not a Lease, and is not stored
 }
 
 // newRecord returns the first record of a hold.
-func newRecord(l *lease, host string, now time.Time) *record {
+func newRecord(l *lease, from origin, now time.Time) *record {
 	first := record{Created: now.UTC().Truncate(time.Second), Spec: leaseSpec{AcquireTime: microTime{now}}}
-	return first.next(l, host, now)
+	return first.next(l, from, now)
 }
 
-// next returns the record that replaces r when a client on host writes l. It fills in missing
+// next returns the record that replaces r when a client writes l. It fills in missing
 // times, because the Java client treats a Lease without them as free.
-func (r *record) next(l *lease, host string, now time.Time) *record {
+func (r *record) next(l *lease, from origin, now time.Time) *record {
 	next := &record{
 		Spec:            l.Spec,
 		Labels:          l.Metadata.Labels,
@@ -55,7 +55,7 @@ func (r *record) next(l *lease, host string, now time.Time) *record {
 		OwnerReferences: l.Metadata.OwnerReferences,
 		Created:         r.Created,
 		Revision:        r.Revision + 1,
-		Host:            host,
+		origin:          from,
 	}
 	delete(next.Annotations, tokenAnnotation)
 	if next.Spec.AcquireTime.IsZero() {
@@ -87,6 +87,12 @@ func (r *record) encode() ([]byte, error) {
 	value, err := json.Marshal(r)
 	if err != nil {
 		return nil, fmt.Errorf("encode Lease: %w", err)
+	}
+	// The host ID does not count toward the limit, so a Lease that 0.3.0 accepted stays renewable.
+	if len(value) > gateway.MaxValueLen && r.HostID != "" {
+		shorter := *r
+		shorter.HostID = ""
+		return shorter.encode()
 	}
 	if len(value) > gateway.MaxValueLen {
 		return nil, newStatus(http.StatusRequestEntityTooLarge, "RequestEntityTooLarge",

@@ -2,11 +2,11 @@ package kubernetes
 
 import (
 	"maps"
-	"net"
 	"net/http"
 	"net/netip"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -21,6 +21,12 @@ type request struct {
 	format  format        // format of the response
 	timeout time.Duration // value of the parameter "timeout"; 0 if absent
 	caller  gateway.Caller
+	origin  origin
+
+	// failFast omits Retry-After from the response. A client-go leader that has failed to renew
+	// reads and releases its Lease before it stops. Automatic retries of those two requests would
+	// keep it leading after the Lease has expired.
+	failFast bool
 }
 
 // parseQuery parses the request's parameters, and rejects those that the gateway cannot honor.
@@ -33,6 +39,10 @@ func (r *request) parseQuery() (err error) {
 		// Managed fields are not tracked, a read always returns the latest version, and a table
 		// always includes the object.
 		case "pretty", "fieldManager", "resourceVersion", "includeObject":
+		case "force": // overrides conflicts between field managers, which never occur
+			if _, err := strconv.ParseBool(value); err != nil || r.mediaType() != applyPatchType {
+				return badRequest("invalid force %.64q (use true or false, and only with server-side apply)", value)
+			}
 		case "timeout":
 			if r.timeout, err = time.ParseDuration(value); err != nil || r.timeout < 0 {
 				return badRequest("invalid timeout %.64q (use e.g. 5s)", value)
@@ -78,14 +88,4 @@ func (r *request) checkOrigin(loopbackOnly bool) error {
 			"unknown host %.100q: use the gateway's IP address or localhost", host)
 	}
 	return nil
-}
-
-// clientHost returns the client's IP address. For a loopback address it returns localHost, which
-// distinguishes clients that each have a gateway on their own machine.
-func (r *request) clientHost(localHost string) string {
-	host, _, err := net.SplitHostPort(r.RemoteAddr)
-	if err != nil || net.ParseIP(host).IsLoopback() {
-		return localHost
-	}
-	return host
 }

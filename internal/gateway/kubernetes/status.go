@@ -10,6 +10,9 @@ import (
 	"github.com/lockd/lockd/internal/gateway"
 )
 
+// retryAfterSeconds is the delay before a client should repeat a retryable request.
+const retryAfterSeconds = 1
+
 // A statusError is a meta/v1 Status that describes a failed request. Clients identify the error by
 // Reason.
 type statusError struct {
@@ -27,6 +30,8 @@ type statusDetails struct {
 	Group  string        `json:"group,omitempty"`
 	Kind   string        `json:"kind,omitempty"`
 	Causes []statusCause `json:"causes,omitempty"`
+
+	RetryAfterSeconds int64 `json:"retryAfterSeconds,omitempty"`
 }
 
 type statusCause struct {
@@ -55,6 +60,11 @@ func (s *statusError) Unwrap() error {
 // isRoutine reports whether the status is a normal outcome of an election.
 func (s *statusError) isRoutine() bool {
 	return s.Details != nil && (s.Code == http.StatusNotFound || s.Code == http.StatusConflict)
+}
+
+// isRetryable reports whether the request had no effect and may succeed later.
+func (s *statusError) isRetryable() bool {
+	return s.Code == http.StatusTooManyRequests || s.Code == http.StatusServiceUnavailable
 }
 
 func newStatus(code int, reason, format string, args ...any) *statusError {
@@ -100,6 +110,10 @@ func invalidField(n leaseName, field, problem string) error {
 		Causes: []statusCause{{Reason: "FieldValueInvalid", Message: problem, Field: field}},
 	}
 	return s
+}
+
+func invalidPatch(n leaseName, err error) error {
+	return invalidField(n, "patch", fmt.Sprintf("%.300v", err))
 }
 
 func badRequest(format string, args ...any) error {
