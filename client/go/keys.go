@@ -55,14 +55,14 @@ type KeyInfo struct {
 
 // ReadKey returns the state of a lock, after all guarded changes of it that have reached the leader
 // in time. It returns [ErrNotHeld] if another lock is no longer in the state that an element of
-// earlier expects. It requires cluster version 7.
-func (c *Client) ReadKey(ctx context.Context, name string, earlier ...KeyUpdate) (KeyInfo, error) {
+// earlier expects. The only option is [Stale]. It requires cluster version 7.
+func (c *Client) ReadKey(ctx context.Context, name string, earlier []KeyUpdate, opts ...ReadOption) (KeyInfo, error) {
 	trace, versions := encodeTrace(ctx), make([]wire.KeyVersion, len(earlier))
 	for i, u := range earlier {
 		versions[i] = wire.KeyVersion{Name: u.Name, InUse: u.InUse, Token: u.Token, Revision: u.Revision}
 	}
 	m, err := c.invoke(ctx, &rpc{op: opReadKey, name: name, request: func(id uint64) wire.Message {
-		return &wire.ReadKey{ID: id, Trace: trace, Name: name, Earlier: versions}
+		return &wire.ReadKey{ID: id, Trace: trace, Name: name, Earlier: versions, Stale: newReadOptions(opts).stale}
 	}})
 	if err != nil {
 		return KeyInfo{}, err

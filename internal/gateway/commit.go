@@ -29,7 +29,8 @@ var errConflict = errors.New("the keys have changed")
 // A request is the state of one call of [Gateway.Do].
 type request struct {
 	*backend
-	caller *Caller
+	caller    *Caller
+	readStale bool // the next run uses stale reads as its guesses
 	// unconfirmed is the state in which earlier runs failed to confirm keys, by name.
 	unconfirmed map[string]client.KeyUpdate
 }
@@ -51,12 +52,12 @@ func (g *Gateway) Do(ctx context.Context, c *Caller, f func(tx *Txn) error) erro
 	if f, err = g.pool.restrict(ctx, c, f); err != nil {
 		return err
 	}
-	r := &request{backend: b, caller: c}
+	r := &request{backend: b, caller: c, readStale: c.ExpectsChange}
 	for run := range maxRuns {
 		if run >= immediateRuns && !sleep(ctx, rand.N(time.Duration(run)*time.Millisecond)) {
 			return ErrContended
 		}
-		err := r.run(ctx, run == 0 && c.Protocol == Redis, f)
+		err := r.run(ctx, run == 0, f)
 		if errors.Is(err, ErrUnauthenticated) {
 			b.verified.Store(false)
 		}
@@ -70,16 +71,18 @@ func (g *Gateway) Do(ctx context.Context, c *Caller, f func(tx *Txn) error) erro
 // run calls f once and commits its changes.
 func (r *request) run(ctx context.Context, mayGuess bool, f func(tx *Txn) error) error {
 	tx := &Txn{caller: r.caller, unconfirmed: r.unconfirmed, clock: r.clock.Load()}
-	guess := mayGuess && tx.clock.isRecent()
+	fromMemory := mayGuess && r.caller.Protocol == Redis && tx.clock.isRecent()
+	guess := fromMemory || r.readStale
 	tx.guessing = guess
 	tx.load = func(name string) (*entry, error) {
-		if guess {
+		if fromMemory {
 			return newEntry(name, r.recent.guess(name)), nil
 		}
 		return r.readEntry(ctx, tx, name)
 	}
 	defer traceKeys(ctx, tx)
 	err := f(tx)
+	r.readStale = errors.Is(tx.err, errNeedsRead) // usually an extension
 	switch {
 	case tx.err != nil:
 		return tx.err

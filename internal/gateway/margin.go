@@ -92,7 +92,7 @@ var errExpired = errors.New("the key has expired")
 // checkStillHeld returns an error if a key of updates has ended. It also refreshes w.clock.
 func (w *write) checkStillHeld(ctx context.Context, updates []client.KeyUpdate) error {
 	for _, u := range updates {
-		info, clock, err := w.readKey(ctx, u.Name)
+		info, clock, err := w.readKey(ctx, u.Name, nil)
 		switch {
 		case err != nil:
 			return err

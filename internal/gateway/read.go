@@ -12,9 +12,9 @@ import (
 
 // readKey is like [client.Client.ReadKey], but also records the leader's clock.
 func (b *backend) readKey(
-	ctx context.Context, name string, earlier ...client.KeyUpdate,
+	ctx context.Context, name string, earlier []client.KeyUpdate, opts ...client.ReadOption,
 ) (client.KeyInfo, *leaderClock, error) {
-	info, err := b.client.ReadKey(ctx, name, earlier...)
+	info, err := b.client.ReadKey(ctx, name, earlier, opts...)
 	if err != nil && !errors.Is(err, client.ErrUnsupported) {
 		return info, nil, err
 	}
@@ -30,7 +30,11 @@ func (r *request) readEntry(ctx context.Context, tx *Txn, name string) (*entry, 
 	if (len(tx.entries) > 0 || tx.clock.isRecent()) && !tx.clock.supportsGuards() {
 		return r.readUnguarded(ctx, name)
 	}
-	info, clock, err := r.readKey(ctx, name, tx.updates()...)
+	var opts []client.ReadOption
+	if tx.guessing {
+		opts = append(opts, client.Stale())
+	}
+	info, clock, err := r.readKey(ctx, name, tx.updates(), opts...)
 	switch {
 	case errors.Is(err, client.ErrNotHeld), errors.Is(err, client.ErrUnsupported):
 		return nil, errConflict

@@ -172,11 +172,12 @@ func TestLeaseIsRenewableWithSlowSyncs(t *testing.T) {
 	inCluster(t, func(t *testing.T, c *testcluster.Cluster) {
 		delaySyncs := func(d time.Duration) {
 			for _, n := range c.Nodes {
-				n.Config.Disk.SetSyncDelay(d)
+				n.Config.Disk.SetSyncDelay(d - d/100) // real disks do not finish together
 			}
+			c.Nodes[c.MustLeader()].Config.Disk.SetSyncDelay(d)
 		}
 		u := newUser(t, c, "")
-		u.caller.Protocol = gateway.Kubernetes
+		u.caller.Protocol, u.caller.ExpectsChange = gateway.Kubernetes, true
 		u.must(putFor(15 * time.Second))
 		advance(time.Millisecond)
 		delaySyncs(2500 * time.Millisecond)

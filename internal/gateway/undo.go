@@ -63,7 +63,7 @@ func isTemporary(err error) bool {
 func (a *acquisition) deleteKey(ctx context.Context, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, a.backend.pool.opts.Timeout)
 	defer cancel()
-	info, clock, err := a.backend.readKey(ctx, name)
+	info, clock, err := a.backend.readKey(ctx, name, nil)
 	if err != nil || info.Revision != a.revision {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/security/access"
 	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/raft"
 )
 
 // maxRelayedKeyReads limits the reads in flight on a link, so that they cannot fill the queues that
@@ -67,11 +68,10 @@ func (s *Server) readKey(ctx context.Context, req *wire.ReadKey) (*wire.KeyReply
 // readKeyAsLeader returns the response to req, or nil unless this node is the leader throughout.
 func (s *Server) readKeyAsLeader(ctx context.Context, req *wire.ReadKey) (reply *wire.KeyReply) {
 	start, isLeader := s.opts.LocalLeader.Now()
-	if !isLeader || s.opts.LocalLeader.AwaitKey(ctx, req.Name) != nil || s.waitReadIndex(ctx) != nil {
+	if !isLeader || s.opts.LocalLeader.AwaitKey(ctx, req.Name) != nil {
 		return nil
 	}
-	// Another leader may have served the read index. LocalLeader can learn of that later than Raft.
-	if status, _, err := s.opts.Raft.Status(ctx); err != nil || status.Term != start.Term {
+	if !req.Stale && !s.waitReadIndexInTerm(ctx, start.Term) {
 		return nil
 	}
 	s.opts.State.View(func(t *locktable.Table) {
@@ -86,6 +86,15 @@ func (s *Server) readKeyAsLeader(ctx context.Context, req *wire.ReadKey) (reply 
 		})
 	})
 	return reply
+}
+
+// waitReadIndexInTerm reports whether waitReadIndex succeeds and no later leader has served it.
+func (s *Server) waitReadIndexInTerm(ctx context.Context, term raft.Term) bool {
+	if s.waitReadIndex(ctx) != nil {
+		return false
+	}
+	status, _, err := s.opts.Raft.Status(ctx)
+	return err == nil && status.Term == term
 }
 
 // serveReadKey responds to a ReadKey that another node has relayed.

@@ -75,10 +75,10 @@ func TestCheckOfOwnershipChangesTheRevision(t *testing.T) {
 			"SET k 1 NX GET": true, "SET k 1 XX KEEPTTL": true, "LOCKD.TOKEN k 1": true, "PEXPIRE k 5 GT": true,
 			"PERSIST k": true, "SET k 1 NX": false, "GET k": false, "LOCKD.TOKEN k": false,
 		} {
-			before, err := native.ReadKey(t.Context(), "k")
+			before, err := native.ReadKey(t.Context(), "k", nil)
 			check(t, err)
 			c.do(command)
-			after, err := native.ReadKey(t.Context(), "k")
+			after, err := native.ReadKey(t.Context(), "k", nil)
 			check(t, err)
 			if got := after.Revision != before.Revision; got != want {
 				t.Errorf("%s: changed = %t, want %t", command, got, want)

@@ -45,6 +45,9 @@ type ReadKey struct {
 	Name  string       `wire:"512"` // lock name
 	// Earlier lists the states of other locks that the caller has read.
 	Earlier []KeyVersion `wire:"64"`
+	// Stale is true to read the leader's state without a read index. A guarded change that expects
+	// that state then confirms it.
+	Stale bool
 }
 
 // Type returns [TypeReadKey].

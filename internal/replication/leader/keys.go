@@ -104,6 +104,10 @@ func (l *Leader) AwaitKey(ctx context.Context, name string) error {
 	l.mu.Lock()
 	changes := slices.Clone(l.keyChanges[name])
 	l.mu.Unlock()
+	l.opts.State.View(func(t *locktable.Table) {
+		// A retry may have arrived just after the first copy was applied.
+		changes = slices.DeleteFunc(changes, func(c *keyChange) bool { return t.IsDuplicate(c.cmd) })
+	})
 	for _, c := range changes {
 		select {
 		case <-c.done:
