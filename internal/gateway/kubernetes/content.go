@@ -130,6 +130,9 @@ func (r *request) decodeJSON(body []byte, l *lease) error {
 // respond sends an object in the negotiated format. It ignores write errors, which mean that the
 // client has disconnected.
 func (r *request) respond(code int, object any) {
+	if l, ok := object.(*lease); ok {
+		r.transitions.observe(l)
+	}
 	r.limitResponse()
 	if p, ok := object.(interface{ marshalProtobuf() []byte }); ok && r.format == formatProtobuf {
 		r.w.Header().Set("Content-Type", protobufType)

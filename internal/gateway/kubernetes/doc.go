@@ -3,7 +3,7 @@
 //
 // The Lease NAME in namespace NAMESPACE is the lock NAMESPACE/NAME. A Lease exists only while it is
 // held: a create acquires the key, an update renews it, and an update without a holder releases it.
-// The key's value stores the rest of the object, so a handler has no state of its own.
+// The key's value stores the rest of the object, so any handler can serve any Lease.
 //
 // In Kubernetes, a candidate decides that a Lease has expired and overwrites it. Here, the cluster
 // decides. The following rules keep a second holder from being elected early:

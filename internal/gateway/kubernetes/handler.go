@@ -34,10 +34,11 @@ type Options struct {
 }
 
 type handler struct {
-	gateway   *gateway.Gateway
-	options   Options
-	local     origin // origin of loopback connections
-	discovery map[string]object
+	gateway     *gateway.Gateway
+	options     Options
+	local       origin // origin of loopback connections
+	discovery   map[string]object
+	transitions transitions
 }
 
 // NewHandler returns a handler that serves the Lease API from the keys of g. The handler expects to
@@ -59,10 +60,11 @@ type route struct {
 
 // ServeHTTP implements [http.Handler].
 func (h *handler) ServeHTTP(w http.ResponseWriter, httpReq *http.Request) {
-	r := &request{Request: httpReq, w: w}
+	r := &request{Request: httpReq, w: w, transitions: &h.transitions}
 	rt := h.route(r)
 	ctx := propagation.TraceContext{}.Extract(httpReq.Context(), propagation.HeaderCarrier(r.Header))
 	ctx, end := h.gateway.StartRequest(ctx, gateway.Kubernetes, rt.operation)
+	r.w = gateway.TraceHTTP(ctx, w, httpReq)
 	w.Header().Set("Cache-Control", "no-store")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	err := h.serve(ctx, r, rt)
@@ -108,6 +110,7 @@ func (h *handler) serve(ctx context.Context, r *request, rt route) (err error) {
 		return err
 	}
 	r.describeConnection()
+	r.caller.ExpectsChange = r.Method != http.MethodGet
 	if r.timeout > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, r.timeout)

@@ -29,6 +29,7 @@ func (h *handler) createLease(ctx context.Context, r *request, n leaseName, l *l
 	if l.Metadata.ResourceVersion != "" {
 		return nil, badRequest("metadata.resourceVersion must be empty when a Lease is created")
 	}
+	r.transitions.resume(n, &l.Spec)
 	first := newRecord(l, r.origin, time.Now())
 	var last *gateway.Txn
 	err := h.gateway.Do(ctx, &r.caller, func(tx *gateway.Txn) error {

@@ -249,3 +249,15 @@ func TestUnavailableClusterIsNotReportedAsFree(t *testing.T) {
 		}
 	})
 }
+
+func TestTransitionsCountChangesOfHolder(t *testing.T) {
+	inCluster(t, func(t *testing.T, _ *testcluster.Cluster, u user) {
+		for _, holder := range []string{"a", "b", "b", "a"} {
+			advance(2 * time.Second)
+			u.update(u.create(newLease(holder, 1)))
+		}
+		if got := u.send("GET", leasePath, "").Body.String(); !strings.Contains(got, `"leaseTransitions":2`) {
+			t.Errorf("got %s, want 2 transitions", got)
+		}
+	})
+}

@@ -56,6 +56,7 @@ func (r *request) patchFree(tx *gateway.Txn, n leaseName, p *patch) (*record, er
 		return nil, err
 	}
 	r.caller.Identity = l.Spec.HolderIdentity
+	r.transitions.resume(n, &l.Spec)
 	first := newRecord(l, r.origin, time.Now())
 	return first, acquire(tx, n, first)
 }

@@ -58,6 +58,8 @@ func (r *record) next(l *lease, from origin, now time.Time) *record {
 		origin:          from,
 	}
 	delete(next.Annotations, tokenAnnotation)
+	// client-go keeps sending the 0 with which it created the Lease.
+	next.Spec.LeaseTransitions = cmp.Or(next.Spec.LeaseTransitions, r.Spec.LeaseTransitions)
 	if next.Spec.AcquireTime.IsZero() {
 		next.Spec.AcquireTime = r.Spec.AcquireTime
 	}

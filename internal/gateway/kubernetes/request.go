@@ -21,7 +21,9 @@ type request struct {
 	format  format        // format of the response
 	timeout time.Duration // value of the parameter "timeout"; 0 if absent
 	caller  gateway.Caller
-	origin  origin
+
+	transitions *transitions
+	origin      origin
 
 	// failFast omits Retry-After from the response. A client-go leader that has failed to renew
 	// reads and releases its Lease before it stops. Automatic retries of those two requests would
