@@ -55,14 +55,19 @@ func rejectf(command, format string, args ...any) error {
 
 // unknownCommand starts with Redis's words, on which some libraries fall back to another command.
 func unknownCommand(name string) error {
+	const mustPoll = "lockd sends no notifications to Redis clients; configure the lock library to poll"
 	reason := "lockd supports only the commands that locks need"
 	switch lower(name) {
 	case "keys", "scan", "dbsize":
 		reason = "use the lockd command or the web UI to list locks"
 	case "flushdb", "flushall":
 		reason = "lockd does not end all holds with one command; delete keys by name"
-	case "subscribe", "psubscribe", "ssubscribe", "publish", "spublish", "blpop", "brpop":
-		reason = "lockd sends no notifications to Redis clients; configure the lock library to poll"
+	case "subscribe", "psubscribe", "ssubscribe":
+		reason = mustPoll + " (Spring: setRedisLockType(RedisLockType.SPIN_LOCK))"
+	case "blpop", "brpop":
+		reason = mustPoll + " (python-redis-lock: retry acquire(blocking=False))"
+	case "publish", "spublish":
+		reason = mustPoll
 	case "cluster", "sentinel", "readonly", "readwrite":
 		reason = "the lockd gateway acts as a standalone server; turn off the client's cluster or Sentinel mode"
 	}

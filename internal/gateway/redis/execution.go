@@ -53,7 +53,7 @@ const (
 // A key is the state of a lock in a transaction.
 type key struct {
 	gateway.Key
-	name string // of the lock, including the database prefix
+	name string // of the lock, including the database prefix; empty for a signal list
 }
 
 // equals reports whether k is a Redis key with the given value.
@@ -128,7 +128,12 @@ func (x *execution) load(name string) (key, error) {
 }
 
 // lookup returns the state of a key for a command that changes it.
-func (x *execution) lookup(redisKey string) (key, error) { return x.load(x.lockName(redisKey)) }
+func (x *execution) lookup(redisKey string) (key, error) {
+	if x.isSignalList(redisKey) {
+		return key{}, nil
+	}
+	return x.load(x.lockName(redisKey))
+}
 
 // read returns the state of a key for a command whose reply reveals the given knowledge.
 func (x *execution) read(redisKey string, reveals knowledge) (key, error) {
@@ -156,6 +161,9 @@ func (x *execution) reveal(k key, gained knowledge) {
 
 // prepareChange must precede every change to k.
 func (x *execution) prepareChange(k key) error {
+	if k.name == "" {
+		return errSignalList
+	}
 	if x.hideBreaking && k.Breaking {
 		return fmt.Errorf("lock %q: %w", k.name, client.ErrBroken)
 	}

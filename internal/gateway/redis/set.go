@@ -92,7 +92,8 @@ func (x *execution) checkOwnership(command string, k key, value string, o *setOp
 	case k.equals(value) || x.conn.created.contains(k.Token):
 		return nil
 	}
-	return rejectf(command, "with XX would overwrite a lock that another connection acquired; use SET with IFEQ")
+	return rejectf(command, "with XX would overwrite a lock that another connection acquired; "+
+		"use SET with IFEQ, or ShedLock 6.7 or later")
 }
 
 // store sets a key if the condition of o matches. It returns the previous state of the key.

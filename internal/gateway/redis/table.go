@@ -78,6 +78,10 @@ func commandTable() []command {
 		{"expiretime", 2, read, (*execution).ttl},
 		{"pexpiretime", 2, read, (*execution).ttl},
 
+		{"publish", 3, writes, (*execution).publish},
+		{"spublish", 3, writes, (*execution).publish},
+		{"lpush", -3, write, (*execution).push},
+
 		{"eval", -3, eval, (*execution).eval},
 		{"evalsha", -3, eval, (*execution).eval},
 		{"eval_ro", -3, eval, (*execution).eval},
