@@ -104,14 +104,6 @@ func (c *conn) transact(ctx context.Context, f func(*execution) (resp.Value, err
 	return reply, nil
 }
 
-// lockName returns the name of the lock for a key in the selected database.
-func (x *execution) lockName(key string) string {
-	if x.db == 0 || key == "" { // an empty key stays empty and is rejected as a name
-		return key
-	}
-	return "db" + strconv.Itoa(x.db) + "/" + key
-}
-
 // load returns the state of a lock.
 func (x *execution) load(name string) (key, error) {
 	if x.hideBreaking {
@@ -131,6 +123,9 @@ func (x *execution) load(name string) (key, error) {
 func (x *execution) lookup(redisKey string) (key, error) {
 	if x.isSignalList(redisKey) {
 		return key{}, nil
+	}
+	if isReservedKey(redisKey) {
+		return key{}, errReservedKey
 	}
 	return x.load(x.lockName(redisKey))
 }
