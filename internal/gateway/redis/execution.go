@@ -20,6 +20,10 @@ const (
 
 	// maxRememberedHolds is the number of holds that a connection remembers having created.
 	maxRememberedHolds = 1024
+
+	// minShortening distinguishes a delayed release, which a break allows, from an extension that
+	// repeats the previous TTL.
+	minShortening = time.Second
 )
 
 // An execution is one run of a command, including the commands of its script or MULTI block. A
@@ -58,6 +62,8 @@ type key struct {
 
 // equals reports whether k is a Redis key with the given value.
 func (k *key) equals(value string) bool { return k.Held && !k.Foreign && string(k.Value) == value }
+
+func (k *key) brokenError() error { return fmt.Errorf("lock %q: %w", k.name, client.ErrBroken) }
 
 // reply returns the reply of GET for k.
 func (k *key) reply() resp.Value {
@@ -160,7 +166,7 @@ func (x *execution) prepareChange(k key) error {
 		return errSignalList
 	}
 	if x.hideBreaking && k.Breaking {
-		return fmt.Errorf("lock %q: %w", k.name, client.ErrBroken)
+		return k.brokenError()
 	}
 	x.changes++
 	return nil
@@ -184,6 +190,15 @@ func (x *execution) setTTL(k key, ttl time.Duration) error {
 	}
 	if err := x.prepareChange(k); err != nil {
 		return err
+	}
+	// The cluster accepts renewals within the grace period of a break, but only a failed extension
+	// notifies a Redis client. Reading the TTL also ensures that k is not a guess.
+	left, err := x.tx.TTL(k.name)
+	if err != nil {
+		return err
+	}
+	if k.Breaking && !k.Foreign && ttl > left-minShortening {
+		return k.brokenError()
 	}
 	return x.tx.SetTTL(k.name, ttl)
 }

@@ -87,6 +87,8 @@ func (x *execution) checkOwnership(command string, k key, value string, o *setOp
 	case o.condition != "xx":
 		return rejectf(command, "could overwrite a lock or store cache data, which lockd does not allow; "+
 			"use SET with NX or IFEQ, or GET the key first in a script")
+	case x.hideBreaking && k.Breaking:
+		return k.brokenError()
 	case k.Foreign:
 		return fmt.Errorf("lock %q: %w", k.name, gateway.ErrForeign)
 	case k.equals(value) || x.conn.created.contains(k.Token):
