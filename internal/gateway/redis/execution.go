@@ -44,6 +44,8 @@ type execution struct {
 	pending  []pendingToken // LOCKD.TOKEN replies that need such a token
 	position int            // index of the running command in its MULTI block
 	changes  int            // number of changes so far
+
+	selfContended string // lock that already had the client's value; see noteContention
 }
 
 // knowledge is the part of a key's state that a script has read.
@@ -107,6 +109,7 @@ func (c *conn) transact(ctx context.Context, f func(*execution) (resp.Value, err
 	for _, p := range x.pending {
 		reply.Elems[p.position] = resp.NewInteger(int64(x.tx.Token(p.name)))
 	}
+	x.warnOfSelfContention()
 	return reply, nil
 }
 

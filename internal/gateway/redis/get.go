@@ -72,6 +72,7 @@ func (x *execution) exists(_ context.Context, args []string) (resp.Value, error)
 			return resp.Value{}, err
 		}
 		if k.Held {
+			x.noteContention(k, x.args...)
 			count++
 		}
 	}

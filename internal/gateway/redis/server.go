@@ -55,7 +55,8 @@ type Server struct {
 	connections atomic.Int64 // open connections, excluding rejected ones
 	rejections  atomic.Int64 // rejected connections that are still open
 	lastID      atomic.Int64
-	nextWarning atomic.Int64 // time since started
+
+	nextWarning, nextRedlockWarning atomic.Int64 // time since started
 }
 
 // NewServer returns a Server that keeps its keys in g.
@@ -142,7 +143,10 @@ func tryIncrement(n *atomic.Int64, limit int) bool {
 }
 
 // shouldWarn returns true at most once per warningInterval, so that clients cannot flood the log.
-func (s *Server) shouldWarn() bool {
-	now, next := time.Since(s.started), s.nextWarning.Load()
-	return int64(now) >= next && s.nextWarning.CompareAndSwap(next, int64(now+warningInterval))
+func (s *Server) shouldWarn() bool { return s.isDue(&s.nextWarning, warningInterval) }
+
+// isDue reports whether the time in due has passed, and if so, sets it to one interval from now.
+func (s *Server) isDue(due *atomic.Int64, interval time.Duration) bool {
+	now, next := time.Since(s.started), due.Load()
+	return int64(now) >= next && due.CompareAndSwap(next, int64(now+interval))
 }

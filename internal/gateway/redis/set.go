@@ -109,6 +109,9 @@ func (x *execution) store(command, redisKey, value string, o setOptions) (old ke
 	}
 	old, err = x.lookup(redisKey)
 	if err != nil || !o.matches(old) {
+		if o.condition == "nx" {
+			x.noteContention(old, value)
+		}
 		return old, false, err
 	}
 	if err := x.checkOwnership(command, old, value, &o); err != nil {
@@ -198,6 +201,7 @@ func (x *execution) msetNX(_ context.Context, args []string) (resp.Value, error)
 	}
 	for pair := range slices.Chunk(args[1:], 2) {
 		if k, err := x.lookup(pair[0]); err != nil || k.Held {
+			x.noteContention(k, pair[1])
 			return boolReply(false), err
 		}
 	}
