@@ -85,6 +85,7 @@ type Gateway struct {
 	timeout   time.Duration
 	pool      *pool
 	telemetry *telemetry
+	outage    outage
 }
 
 // New returns a Gateway. It does not connect to the cluster. Call [Gateway.Run] to release its
@@ -136,9 +137,11 @@ func (g *Gateway) Authenticate(ctx context.Context, credential string) error {
 }
 
 // Ready returns an error unless the cluster has a leader and supports keys. It also records the
-// result as a metric.
+// result as a metric, and for [Gateway.Outage].
 func (g *Gateway) Ready(ctx context.Context) error {
+	start := time.Now()
 	err := g.checkCluster(ctx)
+	g.outage.record(start, err)
 	var value int64
 	if err == nil {
 		value = 1

@@ -37,6 +37,9 @@ const (
 	errNoScript   redisError = "NOSCRIPT No matching script. Please use EVAL."
 )
 
+// errNotReady is the error of PING during an outage.
+var errNotReady = errors.New("the gateway is not ready")
+
 // A rejection is an error for a command that Redis might have accepted. Its text is the reply.
 //
 // A script cannot catch it. Scripts such as those of node-redlock ignore the result of redis.pcall,
@@ -112,6 +115,8 @@ func errorCode(err error) string {
 	switch {
 	case is(gateway.ErrOutcomeUnknown):
 		return "UNCERTAIN"
+	case is(errNotReady):
+		return "MASTERDOWN"
 	case is(gateway.ErrUnauthenticated):
 		return "NOAUTH"
 	case is(client.ErrForbidden):

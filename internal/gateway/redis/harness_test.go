@@ -24,6 +24,7 @@ const serverAddress = "gateway:7379"
 // A setup configures a fixture. The zero value selects the defaults.
 type setup struct {
 	accessFile string // enables access rules, and makes the gateway require a credential
+	nodes      int    // the default is 1
 	options    redis.Options
 	wrap       func(net.Listener) net.Listener
 }
@@ -32,6 +33,7 @@ type setup struct {
 type fixture struct {
 	t       *testing.T
 	cluster *testcluster.Cluster
+	gateway *gateway.Gateway
 	stop    func() // stops the server and waits for Serve to return
 }
 
@@ -41,13 +43,14 @@ func withServer(t *testing.T, s setup, test func(t *testing.T, f *fixture)) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fixture{t: t}
 		if s.accessFile != "" {
-			f.cluster = testcluster.StartBubble(t, 1, testcluster.BubbleAccess(t, s.accessFile))
+			f.cluster = testcluster.StartBubble(t, max(s.nodes, 1), testcluster.BubbleAccess(t, s.accessFile))
 		} else {
-			f.cluster = testcluster.StartBubble(t, 1)
+			f.cluster = testcluster.StartBubble(t, max(s.nodes, 1))
 		}
 		f.cluster.WaitUpgraded()
 		g, err := gateway.New(gateway.Options{Client: f.clientConfig("gateway"), RequireCredential: s.accessFile != ""})
 		check(t, err)
+		f.gateway = g
 		t.Cleanup(start(t, g.Run))
 		listener, err := f.cluster.Net.Host("gateway").Listen(serverAddress)
 		check(t, err)

@@ -16,8 +16,18 @@ import (
 // has RESP3, CLIENT SETINFO and the options of EXPIRE.
 const redisVersion = "7.2.0"
 
+// outage returns the reason why health checks must fail, or nil. The gateway then responds to them
+// like a replica that has lost its master. It does not report "loading", for which ioredis would
+// queue commands and send them after the outage.
+func (c *conn) outage() error { return c.server.gateway.Outage(c.credential) }
+
+func (c *conn) isDown() bool { return c.outage() != nil }
+
 // ping implements PING [message]. It does not contact the cluster.
 func (x *execution) ping(_ context.Context, args []string) (resp.Value, error) {
+	if err := x.conn.outage(); err != nil && x.tx == nil {
+		return resp.Value{}, fmt.Errorf("%w: %w", errNotReady, err)
+	}
 	switch len(args) {
 	case 1:
 		return resp.NewStatus("PONG"), nil
@@ -44,6 +54,10 @@ func (x *execution) clock(context.Context, []string) (resp.Value, error) {
 // info implements INFO [section ...]. It has the fields that clients check when they connect.
 func (x *execution) info(_ context.Context, args []string) (resp.Value, error) {
 	s := x.conn.server
+	role := "role:master\n"
+	if x.conn.isDown() {
+		role = "role:slave\nmaster_link_status:down\n"
+	}
 	sections := []struct{ name, fields string }{
 		{"Server", fmt.Sprintf(
 			"redis_version:%s\nredis_mode:standalone\narch_bits:%d\nlockd_version:%s\nuptime_in_seconds:%d\n",
@@ -52,7 +66,7 @@ func (x *execution) info(_ context.Context, args []string) (resp.Value, error) {
 			s.connections.Load(), s.options.MaxConnections)},
 		{"Memory", "maxmemory_policy:noeviction\n"},
 		{"Persistence", "loading:0\n"},
-		{"Replication", "role:master\nconnected_slaves:0\n"},
+		{"Replication", role + "connected_slaves:0\n"},
 		{"Cluster", "cluster_enabled:0\n"},
 	}
 	var parts []string
@@ -69,6 +83,10 @@ func (x *execution) info(_ context.Context, args []string) (resp.Value, error) {
 
 // role implements ROLE.
 func (x *execution) role(context.Context, []string) (resp.Value, error) {
+	if x.conn.isDown() {
+		host, port, offset := resp.NewBulk(""), resp.NewInteger(0), resp.NewInteger(-1)
+		return resp.NewArray(resp.NewBulk("slave"), host, port, resp.NewBulk("connect"), offset), nil
+	}
 	return resp.NewArray(resp.NewBulk("master"), resp.NewInteger(0), resp.NewArray()), nil
 }
 

@@ -15,7 +15,7 @@ import (
 // Timing of the gateway's readiness checks.
 const (
 	readyTimeout       = 2 * time.Second
-	readyInterval      = 5 * time.Second
+	readyInterval      = 2 * time.Second        // also delays the result of Redis health checks
 	minRetryInterval   = 250 * time.Millisecond // after a failure; doubles up to readyInterval
 	notReadyLogPeriod  = time.Minute            // between log messages for the same kind of failure
 	probeWriteDeadline = 10 * time.Second
