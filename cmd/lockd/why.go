@@ -43,7 +43,7 @@ enough recent history, the command also estimates the wait.
 For up to three holders, it shows whether the holder is connected, when its hold
 expires, any pending break, and the next step. Holders that appear to be stuck
 come first. For a free lock, it reports if the previous hold expired or was
-broken in the last 24 hours.
+broken in the last 24 hours, and lists Redis keys that add a prefix to NAME.
 
 Examples:
 lockd why jobs/nightly
@@ -83,11 +83,17 @@ func runWhy(ctx context.Context, c *cmdContext) error {
 		// If the lock is a semaphore and no mode was chosen, explain a request for a slot.
 		if err == nil && w.Obstacle == client.ObstacleKind && !c.Flags.IsSet("slots") && !c.Flags.IsSet("shared") {
 			w, err = explain(ctx, args[0], client.Slots(w.Lock.Slots))
+			if err == nil && !c.JSON && w.Obstacle == client.ObstacleNone && w.Lock.Slots > 0 {
+				return c.printAvailableSemaphore(ctx, cl, w)
+			}
 		}
 		if err != nil {
 			return err
 		}
 		if err := c.printExplanation(w); err != nil || c.JSON || w.Obstacle != client.ObstacleNone || w.Lock.Held > 0 {
+			return err
+		}
+		if err := c.printPrefixedKeys(ctx, cl, args[0]); err != nil {
 			return err
 		}
 		return c.printLostHold(ctx, cl, args[0])

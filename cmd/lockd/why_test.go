@@ -316,3 +316,31 @@ func TestWhyMentionsLostHoldOfFreeLock(t *testing.T) {
 		}
 	}
 }
+
+func TestWhyExplainsFreeLocksThatBlockRedisClients(t *testing.T) {
+	t.Parallel()
+	cluster := clitest.StartCluster(t, 1)
+	cluster.WaitUpgraded()
+	endpoint := cluster.Endpoints()[0]
+	c := clitest.NewClient(t, endpoint)
+	for _, name := range []string{"db2/report", "db2/report2", "db2/old/report", "mutex:report"} {
+		put := client.KeyUpdate{Name: name, Action: client.KeyPut, TTL: time.Hour}
+		if _, err := c.UpdateKeys(t.Context(), put); err != nil {
+			t.Fatal(err)
+		}
+	}
+	clitest.MustLock(t, c, "db3/report")
+	clitest.MustLock(t, c, "busy", client.Slots(2))
+	runAgainst(t, endpoint, "slots", "idle", "3")
+	for line, want := range map[string]string{
+		"why report":         "Run:\n  lockd why db2/report\n  lockd why mutex:report\n",
+		"why idle":           "run:\n  lockd slots idle reset\n",
+		"why idle --slots 3": "would be granted now\n",
+		"why busy":           "held.\n",
+	} {
+		stdout, stderr, code := runAgainst(t, endpoint, strings.Fields(line)...)
+		if code != 0 || !strings.HasSuffix(stdout, want) {
+			t.Errorf("%s: got exit code %d, %q and %q, want the suffix %q", line, code, stdout, stderr, want)
+		}
+	}
+}
