@@ -116,14 +116,20 @@ func redislockDriver(protocol int) driverFactory {
 	}
 }
 
-// pythonDriver uses a redis-py whose major version satisfies a Python comparison, such as ">= 7".
+// findPython returns a Python with a redis-py whose major version satisfies a comparison, such as
+// ">= 7".
+func findPython(t *testing.T, version string) string {
+	t.Helper()
+	// Importing the package would take much longer than reading its metadata.
+	const probe = "from importlib.metadata import version; assert int(version('redis').split('.')[0]) "
+	return findProgram(t, "python3", "with redis-py "+version, func(path string) bool {
+		return exec.Command(path, "-Ic", probe+version).Run() == nil
+	})
+}
+
 func pythonDriver(version string, args ...string) driverFactory {
 	return func(t *testing.T, caFile string) driver {
-		// Importing the package would take much longer than reading its metadata.
-		const probe = "from importlib.metadata import version; assert int(version('redis').split('.')[0]) "
-		python := findProgram(t, "python3", "with redis-py "+version, func(path string) bool {
-			return exec.Command(path, "-Ic", probe+version).Run() == nil
-		})
+		python := findPython(t, version)
 		return startDriver(t, python, append([]string{"-IB", "testdata/driver.py", caFile}, args...)...)
 	}
 }
