@@ -118,9 +118,9 @@ func (c *Client) UpdateKeys(ctx context.Context, updates ...KeyUpdate) (firstTok
 	return c.UpdateKeysGuarded(ctx, KeyGuard{}, updates...)
 }
 
-// UpdateKeysGuarded is like [Client.UpdateKeys], but also returns [ErrNotHeld] if the request misses
-// the guard's deadline or a key has another revision. A guard that is not zero requires cluster
-// version 7.
+// UpdateKeysGuarded is like [Client.UpdateKeys], but also returns [ErrNotHeld] if the request
+// misses the guard's deadline or a key has another revision. A guard that is not zero requires
+// cluster version 7.
 func (c *Client) UpdateKeysGuarded(
 	ctx context.Context, guard KeyGuard, updates ...KeyUpdate,
 ) (firstToken uint64, err error) {

@@ -66,8 +66,8 @@ type Caller struct {
 	// Owner distinguishes the clients that share a credential. The cluster applies the limits of a
 	// session to each owner.
 	Owner uint64
-	// ExpectsChange lets the first run use stale reads as its guesses. On slow disks, a linearizable
-	// read can take as long as a sync.
+	// ExpectsChange lets the first run use stale reads as its guesses. On slow disks, a
+	// linearizable read can take as long as a sync.
 	ExpectsChange bool
 	// HasLeft reports whether the client has closed its connection. It may be nil.
 	HasLeft func() bool

@@ -11,8 +11,8 @@ import (
 // maxPendingWrites limits the pending writes of one credential.
 const maxPendingWrites = 50_000
 
-// pendingWrites holds the writes that this gateway may still undo or trim. It is safe for concurrent
-// use.
+// pendingWrites holds the writes that this gateway may still undo or trim. It is safe for
+// concurrent use.
 type pendingWrites struct {
 	mu         sync.Mutex               // guards byRevision
 	byRevision map[uint64]chan struct{} // each is nil until a read waits for it

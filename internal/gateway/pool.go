@@ -141,8 +141,8 @@ func (p *pool) release(ctx context.Context, b *backend) {
 	}
 }
 
-// goCleanUp runs f in the background and keeps b open for it, unless the pool is closed. The context
-// of f is never canceled, so f must return when the client of b is closed.
+// goCleanUp runs f in the background and keeps b open for it, unless the pool is closed. The
+// context of f is never canceled, so f must return when the client of b is closed.
 func (p *pool) goCleanUp(ctx context.Context, b *backend, f func(context.Context)) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -159,8 +159,8 @@ func (tx *Txn) Update(name string, value []byte, ttl time.Duration) error {
 }
 
 // Confirm declares that the caller may take the reply as proof that it holds a key that the
-// transaction has read. The commit then changes the key's revision, so that no abandoned request can
-// still delete the key.
+// transaction has read. The commit then changes the key's revision, so that no abandoned request
+// can still delete the key.
 func (tx *Txn) Confirm(name string) {
 	e := tx.find(name)
 	if e == nil || !e.key.Held || e.key.Foreign || e.isChanged() || !tx.clock.supportsGuards() {

@@ -13,7 +13,8 @@ import (
 const (
 	// minWindow is the time in which a write must reach the leader of a fast cluster.
 	minWindow = 500 * time.Millisecond
-	// maxClockAge is the age up to which a reading of the leader's clock is used without a new read.
+	// maxClockAge is the age up to which a reading of the leader's clock is used without a new
+	// read.
 	maxClockAge = 10 * time.Second
 	// driftDivisor bounds the difference between the rates of two clocks to 1%.
 	driftDivisor = 100

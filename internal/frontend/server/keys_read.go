@@ -38,7 +38,8 @@ func (c *client) serveReadKey(ctx context.Context, q *query, req *wire.ReadKey) 
 // and a gateway may write the remaining time back.
 func (s *Server) readKey(ctx context.Context, req *wire.ReadKey) (*wire.KeyReply, *result) {
 	if s.version.Load() < locktable.VersionKeyGuard {
-		// A rejection makes the gateway work without guards, so it must not come from a stale state.
+		// A rejection makes the gateway work without guards, so it must not come from a stale
+		// state.
 		if res := s.waitReadIndex(ctx); res != nil {
 			return nil, res
 		}

@@ -76,8 +76,8 @@ func checkKeysWork(t *testing.T, g *gateway.Gateway) {
 	}
 }
 
-// addOldGateway runs the gateway of the old release, and adds a Redis client to the load. The client
-// takes and releases one key, and keeps extending another that it sets now.
+// addOldGateway runs the gateway of the old release, and adds a Redis client to the load. The
+// client takes and releases one key, and keeps extending another that it sets now.
 func (mf *mixedFleet) addOldGateway() {
 	mf.t.Helper()
 	address := mf.machines[0].address("7379")
