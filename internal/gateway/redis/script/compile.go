@@ -1,6 +1,7 @@
 package script
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -48,17 +49,19 @@ func parseShebang(source string) (code string, readOnly bool, err error) {
 }
 
 func compile(code string) (proto *lua.FunctionProto, err error) {
-	// The rewriter reports errors by panicking, and so does gopher-lua for some invalid programs.
+	// The scanner and the rewriter report errors by panicking, and sometimes gopher-lua does too.
 	defer func() {
 		if failure := recover(); failure != nil {
 			proto, err = nil, compileError(failure)
 		}
 	}()
-	chunk, err := parse.Parse(strings.NewReader(code), chunkName)
+	w := &rewriter{gotoAlias: "goto_" + sha1Hex(code)} // a script cannot contain its own digest
+	chunk, err := parse.Parse(strings.NewReader(normalize(code, w.gotoAlias)), chunkName)
 	if err != nil {
-		return nil, compileError(strings.Join(strings.Fields(err.Error()), " "))
+		message := strings.ReplaceAll(err.Error(), w.gotoAlias, "goto")
+		return nil, compileError(strings.Join(strings.Fields(message), " "))
 	}
-	proto, err = lua.Compile(new(rewriter).block(chunk), chunkName)
+	proto, err = lua.Compile(w.block(chunk), chunkName)
 	if err != nil {
 		return nil, compileError(err)
 	}
@@ -68,11 +71,16 @@ func compile(code string) (proto *lua.FunctionProto, err error) {
 
 // disableUnsafeFeatures changes a compiled function and its nested functions in two ways:
 //
-//   - Variadic functions get no table "arg", which would be allocated without a charge.
+//   - The virtual machine creates no table "arg", which it would allocate without a charge.
 //   - Tail calls become ordinary calls, because gopher-lua panics if a tail call overflows the
 //     stack. The compiler always emits a return instruction after a tail call.
+//
+// It also rejects a function whose number of upvalues has overflowed.
 func disableUnsafeFeatures(p *lua.FunctionProto) {
 	const opcodeShift = 26
+	if len(p.DbgUpvalues) > maxUpvalues {
+		reject(p.LineDefined, fmt.Sprintf("function exceeds the limit of %d upvalues", maxUpvalues))
+	}
 	p.IsVarArg &^= lua.VarArgNeedsArg
 	for i, instruction := range p.Code {
 		if int(instruction>>opcodeShift) == lua.OP_TAILCALL {

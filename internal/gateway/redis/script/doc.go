@@ -11,6 +11,9 @@
 //   - The libraries of gopher-lua are never opened. The functions in this package replace them,
 //     and charge the meter for their work.
 //
+// The scanner (scanner.go) and the rewriter also replace or reject the constructs that gopher-lua
+// gets wrong. Tests compare the results with Redis for programs from testdata/grammar.txt.
+//
 // The libraries are immutable and shared by all runs of an Engine. Scripts cannot create
 // metatables, so a metatable marks a table as read-only.
 package script

@@ -61,6 +61,39 @@ func TestScriptCannotCatchGoError(t *testing.T) {
 	}
 }
 
+// Redis runs each of these statements, so a script that caught the error would take another path.
+func TestScriptCannotCatchErrorThatRedisLacks(t *testing.T) {
+	e := stoppedEngine()
+	for statement, want := range map[string]string{
+		`cjson.decode("1")`:                                        "'cjson' is not supported",
+		`table.foreach({}, type)`:                                  "'table.foreach' is not supported",
+		`redis.set_repl(redis.REPL_NONE)`:                          "supports only redis.REPL_ALL",
+		`unpack({}, 1, 5000)`:                                      "stack limit",
+		`type(1, unpack({}, 1, 4095))`:                             "registry overflow",
+		`string.find("", ("a?"):rep(600))`:                         "pattern exceeds",
+		`local function f(n) return n == 0 or f(n - 1) end f(300)`: "stack overflow",
+	} {
+		for _, catch := range []string{"pcall(f)", "pcall(pcall, f)", "xpcall(f, type)", "xpcall(error, f)"} {
+			source := "local function f() " + statement + " end " + catch + " return 1"
+			if got := eval(t, e, source); !strings.Contains(got, want) {
+				t.Errorf("%s: got %s, want an error with %q", source, got, want)
+			}
+		}
+	}
+}
+
+func TestTooManyUpvaluesAreRejected(t *testing.T) {
+	var names []string
+	for i := range 256 {
+		names = append(names, fmt.Sprint("v", i))
+	}
+	source := fmt.Sprintf("local %s return function() local %s return function() return {%[1]s, %[2]s} end end",
+		strings.Join(names[:128], ","), strings.Join(names[128:], ","))
+	if got := eval(t, script.NewEngine(), source); !strings.Contains(got, "limit of 255 upvalues") {
+		t.Errorf("got %s, want an error for the limit", got)
+	}
+}
+
 func TestPanicEndsOnlyTheScript(t *testing.T) {
 	e := script.NewEngine()
 	s := mustCompile(t, e, `pcall(redis.call, "get", "a")`)
@@ -145,6 +178,32 @@ func BenchmarkUnlock(b *testing.B) {
 	b.ReportAllocs()
 	for b.Loop() {
 		if _, err := e.Run(b.Context(), e.Lookup(sha), keys, args, call); err != nil {
+			b.Fatal(err)
+		}
+	}
+}
+
+// BenchmarkExtend measures a script with loops and arithmetic.
+func BenchmarkExtend(b *testing.B) {
+	e := script.NewEngine()
+	s := mustCompile(b, e, `
+		for i = 1, #KEYS do if redis.call("GET", KEYS[i]) ~= ARGV[1] then return 0 end end
+		local count = 0
+		for _, key in ipairs(KEYS) do
+			redis.call("PEXPIRE", key, tonumber(ARGV[2]) * 1000 + redis.call("PTTL", key))
+			count = count + 1
+		end
+		return count`)
+	keys, args := []string{"a", "b"}, []string{"owner", "30"}
+	call := func(args []string) (resp.Value, error) {
+		if args[0] == "GET" {
+			return resp.NewBulk("owner"), nil
+		}
+		return resp.NewInteger(1), nil
+	}
+	b.ReportAllocs()
+	for b.Loop() {
+		if _, err := e.Run(b.Context(), s, keys, args, call); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -71,28 +71,34 @@ func parseDirective(l *lua.LState, s string) (d directive, rest string) {
 func (r *run) formatArg(l *lua.LState, d directive, arg int) string {
 	switch d.verb {
 	case 'd', 'i':
-		return d.sprint('d', toInteger(r.numberArg(l, arg)))
-	case 'u':
-		return d.sprint('d', uint64(toInteger(r.numberArg(l, arg))))
-	case 'o', 'x', 'X':
-		return d.sprint(d.verb, uint64(toInteger(r.numberArg(l, arg))))
+		n := toInteger(r.numberArg(l, arg))
+		if n == 0 && d.precision == 0 {
+			return d.pad(d.plusSign())
+		}
+		return d.sprint('d', n)
+	case 'u', 'o', 'x', 'X':
+		return d.unsigned(toUnsigned(r.numberArg(l, arg)))
 	case 'e', 'E', 'f', 'g', 'G':
 		n := r.numberArg(l, arg)
 		if math.IsInf(n, 0) || math.IsNaN(n) {
-			return d.pad(formatNumber(n, 0))
+			return d.nonFinite(n)
 		}
 		if d.precision < 0 {
 			d.precision = 6
 		}
 		return d.sprint(d.verb, n)
 	case 'c':
-		return d.pad(string([]byte{byte(r.intArg(l, arg))}))
+		return cString(d.pad(string([]byte{byte(toInteger(r.numberArg(l, arg)))})))
 	case 's':
 		s := stringArg(l, arg)
+		const minUnformatted = 100 // Lua passes only shorter strings to sprintf
+		if d.precision < 0 && len(s) >= minUnformatted {
+			return s
+		}
 		if d.precision >= 0 {
 			s = s[:min(d.precision, len(s))]
 		}
-		return d.pad(s)
+		return d.pad(cString(s))
 	case 'q':
 		s := stringArg(l, arg)
 		r.allocate(len(s), len(`\000`))
@@ -100,6 +106,56 @@ func (r *run) formatArg(l *lua.LState, d directive, arg int) string {
 		return `"` + escaper.Replace(s) + `"`
 	}
 	l.RaiseError("invalid option '%%%c' to 'format'", d.verb)
+	return ""
+}
+
+// toUnsigned truncates n as Redis does on x86-64.
+func toUnsigned(n float64) uint64 {
+	if n >= 1<<63 {
+		return uint64(toInteger(n-(1<<63))) ^ (1 << 63)
+	}
+	return uint64(toInteger(n))
+}
+
+// unsigned formats n as in C. Package fmt differs in signs and prefixes.
+func (d directive) unsigned(n uint64) string {
+	verb := strings.Replace(string(d.verb), "u", "d", 1)
+	precision := d.precision
+	if precision < 0 {
+		precision = 1
+	}
+	prefix, digits := "", fmt.Sprintf("%.*"+verb, precision, n)
+	switch {
+	case !strings.Contains(d.flags, "#"):
+	case verb == "o" && !strings.HasPrefix(digits, "0"):
+		prefix = "0"
+	case strings.EqualFold(verb, "x") && n != 0:
+		prefix = "0" + verb
+	}
+	if d.precision < 0 && strings.Contains(d.flags, "0") && !strings.Contains(d.flags, "-") {
+		prefix += strings.Repeat("0", max(d.width-len(prefix)-len(digits), 0))
+	}
+	return d.pad(prefix + digits)
+}
+
+func (d directive) nonFinite(n float64) string {
+	text := formatNumber(n, 0)
+	if d.verb == 'E' || d.verb == 'G' {
+		text = strings.ToUpper(text)
+	}
+	if n < 0 {
+		return d.pad(text)
+	}
+	return d.pad(d.plusSign() + text)
+}
+
+// plusSign returns the prefix of a number that is not negative.
+func (d directive) plusSign() string {
+	for _, sign := range []string{"+", " "} {
+		if strings.Contains(d.flags, sign) {
+			return sign
+		}
+	}
 	return ""
 }
 

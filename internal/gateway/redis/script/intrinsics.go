@@ -15,11 +15,17 @@ const (
 	keyName     = "(key)"
 	valuesName  = "(values)"
 	closureName = "(closure)"
-	boundName   = "(bound)"
+	boundsName  = "(bounds)"
+	argName     = "(arg)"
+	inputPrefix = "input " // followed by KEYS or ARGV
+
+	// Each arithmetic operator is also the name of an intrinsic. With this prefix, the intrinsic
+	// takes the right operand first.
+	reversedPrefix = "reversed "
 )
 
 func intrinsics() map[string]builtin {
-	return map[string]builtin{
+	functions := map[string]builtin{
 		setName:    intrinsicSet,
 		concatName: intrinsicConcat,
 		tableName: func(r *run, l *lua.LState) int {
@@ -27,7 +33,8 @@ func intrinsics() map[string]builtin {
 			return 1
 		},
 		keyName: func(r *run, l *lua.LState) int {
-			r.allocate(arrayIndex(l.Get(1)), arraySlot)
+			r.allocate(arrayIndex(l.Get(-1)), arraySlot)
+			l.SetTop(1)
 			return 1
 		},
 		valuesName: func(r *run, l *lua.LState) int {
@@ -38,14 +45,40 @@ func intrinsics() map[string]builtin {
 			r.allocate(1, closureBytes+upvalueBytes*len(l.CheckFunction(1).Upvalues))
 			return 1
 		},
-		boundName: func(r *run, l *lua.LState) int {
-			n, ok := r.toNumber(l.Get(1))
-			if !ok {
-				l.RaiseError("'for' initial value, limit and step must be numbers")
-			}
-			return pushNumber(l, n)
-		},
+		boundsName: intrinsicBounds,
+		argName:    intrinsicArg,
+
+		inputPrefix + "KEYS": pushKeys,
+		inputPrefix + "ARGV": pushArgs,
 	}
+	for _, operator := range []byte(operators) {
+		functions[string(operator)] = arithmetic(operator, 1, 2)
+		functions[reversedPrefix+string(operator)] = arithmetic(operator, 2, 1)
+	}
+	return functions
+}
+
+func intrinsicBounds(r *run, l *lua.LState) int {
+	for i := 1; i <= l.GetTop(); i++ {
+		if l.Get(i).Type() == lua.LTNumber {
+			continue
+		}
+		n, ok := r.toNumber(l.Get(i))
+		if !ok {
+			l.RaiseError("'for' initial value, limit and step must be numbers")
+		}
+		l.Replace(i, lua.LNumber(n))
+	}
+	return l.GetTop()
+}
+
+func intrinsicArg(r *run, l *lua.LState) int {
+	t := r.newTable(l, l.GetTop(), 1)
+	for i := 1; i <= l.GetTop(); i++ {
+		t.RawSetInt(i, l.Get(i))
+	}
+	t.RawSetString("n", lua.LNumber(l.GetTop()))
+	return push(l, t)
 }
 
 func intrinsicSet(r *run, l *lua.LState) int {
@@ -63,7 +96,7 @@ func (r *run) set(l *lua.LState, t *lua.LTable, key, value lua.LValue) {
 		raiseReadOnly(r, l)
 	}
 	if t.RawGet(key) == lua.LNil {
-		if value == lua.LNil && key != lua.LNil {
+		if n, _ := key.(lua.LNumber); value == lua.LNil && key != lua.LNil && !math.IsNaN(float64(n)) {
 			return
 		}
 		if index := arrayIndex(key); index > 0 {
@@ -71,8 +104,27 @@ func (r *run) set(l *lua.LState, t *lua.LTable, key, value lua.LValue) {
 		} else {
 			r.allocate(1, hashSlot)
 		}
+	} else if value == lua.LNil {
+		if r.removed == nil {
+			r.removed = map[slot]bool{}
+		}
+		r.removed[slotOf(t, key)] = true
 	}
 	l.RawSet(t, key, value)
+}
+
+// A slot is a key of a table. All array indexes share a slot, which bounds the memory for slots by
+// the charges for tables and their other keys.
+type slot struct {
+	table *lua.LTable
+	key   lua.LValue
+}
+
+func slotOf(t *lua.LTable, key lua.LValue) slot {
+	if arrayIndex(key) > 0 {
+		key = lua.LNil
+	}
+	return slot{t, key}
 }
 
 func raiseReadOnly(_ *run, l *lua.LState) int {

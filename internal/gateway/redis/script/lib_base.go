@@ -1,6 +1,8 @@
 package script
 
 import (
+	"fmt"
+	"hash/maphash"
 	"strconv"
 	"strings"
 
@@ -22,7 +24,7 @@ func baseFunctions() map[string]builtin {
 		"ipairs":   func(_ *run, l *lua.LState) int { return push(l, nextIndex, l.CheckTable(1), lua.LNumber(0)) },
 		"rawequal": func(_ *run, l *lua.LState) int { return push(l, lua.LBool(l.CheckAny(1) == l.CheckAny(2))) },
 		"rawget":   func(_ *run, l *lua.LState) int { return push(l, l.CheckTable(1).RawGet(l.CheckAny(2))) },
-		"tostring": func(_ *run, l *lua.LState) int { return pushString(l, toString(l.CheckAny(1))) },
+		"tostring": baseToString(),
 		"type":     func(_ *run, l *lua.LState) int { return pushString(l, l.CheckAny(1).Type().String()) },
 		"rawset": func(r *run, l *lua.LState) int {
 			r.set(l, l.CheckTable(1), l.CheckAny(2), l.CheckAny(3))
@@ -31,24 +33,48 @@ func baseFunctions() map[string]builtin {
 	}
 }
 
-func baseAssert(_ *run, l *lua.LState) int {
+// baseToString gives each table and function a distinct string, with a hash for its address.
+func baseToString() builtin {
+	seed := maphash.MakeSeed()
+	return func(r *run, l *lua.LState) int {
+		v := l.CheckAny(1)
+		text := toString(v)
+		if v.Type() == lua.LTTable || v.Type() == lua.LTFunction {
+			text = fmt.Sprintf("%s: %#x", text, maphash.Comparable(seed, v))
+			r.allocateString(len(text))
+		}
+		return pushString(l, text)
+	}
+}
+
+func baseAssert(r *run, l *lua.LState) int {
 	if lua.LVIsFalse(l.CheckAny(1)) {
-		l.RaiseError("%s", l.OptString(2, "assertion failed!"))
+		message := "assertion failed!"
+		if l.Get(2) != lua.LNil {
+			message = stringArg(l, 2)
+		}
+		r.raise(l, lua.LString(message), 1)
 	}
 	return l.GetTop()
 }
 
-// baseError treats every level above 0 as level 1.
 func baseError(r *run, l *lua.LState) int {
-	value := l.Get(1)
-	if lua.LVCanConvToString(value) && r.optionalIntArg(l, 2, 1) > 0 {
-		value = lua.LString(toString(value))
-		if currentLine(l) > 0 {
-			l.Error(value, 1)
-		}
-	}
-	l.Error(value, 0)
+	r.raise(l, l.Get(1), r.optionalIntArg(l, 2, 1))
 	return 0
+}
+
+// raise raises a value of the script. A message gets the position of the Lua function at the given
+// level of the stack, if there is one.
+func (r *run) raise(l *lua.LState, value lua.LValue, level int) {
+	if lua.LVCanConvToString(value) && level > 0 {
+		message := toString(value)
+		if position := l.Where(level); strings.HasPrefix(position, chunkName) {
+			message = position + " " + message
+		}
+		value = lua.LString(message)
+	}
+	r.raising = true
+	l.Error(value, 0)
 }
 
 func basePcall(r *run, l *lua.LState) int {
@@ -97,6 +123,9 @@ func (r *run) try(l *lua.LState, n int) (pushed int, raised lua.LValue) {
 	if r.aborted != nil {
 		r.abort(r.aborted)
 	}
+	if r.fatal {
+		l.Error(raised, 0)
+	}
 	if message, ok := raised.(lua.LString); ok {
 		r.allocateString(len(message))
 	}
@@ -109,7 +138,13 @@ func (r *run) try(l *lua.LState, n int) (pushed int, raised lua.LValue) {
 }
 
 func baseNext(r *run, l *lua.LState) int {
-	key, value := r.next(l.CheckTable(1), l.Get(2))
+	t, key := l.CheckTable(1), l.Get(2)
+	if key != lua.LNil && t.RawGet(key) == lua.LNil && !r.removed[slotOf(t, key)] {
+		if index := arrayIndex(key); index == 0 || index > t.Len() {
+			l.RaiseError("invalid key to 'next'") // gopher-lua would skip an entry
+		}
+	}
+	key, value := r.next(t, key)
 	if key == lua.LNil {
 		return push(l, key)
 	}
@@ -126,7 +161,7 @@ func (r *run) next(t *lua.LTable, key lua.LValue) (nextKey, value lua.LValue) {
 // baseNextIndex is the iterator of ipairs.
 func baseNextIndex(r *run, l *lua.LState) int {
 	i := r.intArg(l, 2) + 1
-	if value := l.CheckTable(1).RawGetInt(i); value != lua.LNil {
+	if value := element(l.CheckTable(1), i); value != lua.LNil {
 		return push(l, lua.LNumber(i), value)
 	}
 	return 0
@@ -134,7 +169,7 @@ func baseNextIndex(r *run, l *lua.LState) int {
 
 func baseSelect(r *run, l *lua.LState) int {
 	count := l.GetTop() - 1
-	if l.Get(1) == lua.LString("#") {
+	if s, _ := l.Get(1).(lua.LString); strings.HasPrefix(string(s), "#") {
 		return pushNumber(l, count)
 	}
 	first := r.intArg(l, 1)
@@ -160,14 +195,19 @@ func baseToNumber(r *run, l *lua.LState) int {
 	}
 	digits := stringArg(l, 1)
 	r.scan(len(digits))
-	digits = strings.ToLower(strings.Trim(digits, whitespace))
+	// The rest follows strtoul in C.
+	digits, negative := cutSign(strings.ToLower(strings.Trim(cString(digits), whitespace)))
 	if base == 16 {
 		digits = strings.TrimPrefix(digits, "0x")
 	}
-	if n, err := strconv.ParseUint(digits, base, 64); err == nil {
-		return pushNumber(l, float64(n))
+	if digits == "" || strings.Trim(digits, "0123456789abcdefghijklmnopqrstuvwxyz"[:base]) != "" {
+		return push(l, lua.LNil)
 	}
-	return push(l, lua.LNil)
+	n, err := strconv.ParseUint(digits, base, 64) // the maximum if out of range
+	if negative && err == nil {
+		n = -n
+	}
+	return pushNumber(l, float64(n))
 }
 
 func baseUnpack(r *run, l *lua.LState) int {
@@ -184,6 +224,7 @@ func baseUnpack(r *run, l *lua.LState) int {
 // reserve charges for pushing count results.
 func (r *run) reserve(l *lua.LState, count int) {
 	if count > maxStackValues {
+		r.fatal = true
 		l.RaiseError("%d results exceed the stack limit of %d values", count, maxStackValues)
 	}
 	r.step(count)

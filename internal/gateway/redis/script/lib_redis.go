@@ -148,6 +148,7 @@ func redisSetResp(r *run, l *lua.LState) int {
 
 func redisSetRepl(r *run, l *lua.LState) int {
 	if l.Get(1) != lua.LNumber(replAll) {
+		r.fatal = true
 		r.raiseReply(l, "ERR redis.set_repl() supports only redis.REPL_ALL, because lockd replicates every change")
 	}
 	return 0

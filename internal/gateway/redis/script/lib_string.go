@@ -106,7 +106,7 @@ func (r *run) searchArgs(l *lua.LState) (subject, pattern string, offset int) {
 
 func stringFind(r *run, l *lua.LState) int {
 	subject, pattern, offset := r.searchArgs(l)
-	if l.ToBool(4) || !strings.ContainsAny(pattern, "^$*+?.([%-") {
+	if l.ToBool(4) || !strings.ContainsAny(cString(pattern), "^$*+?.([%-") {
 		i := strings.Index(subject[offset:], pattern)
 		if i < 0 {
 			r.scan(len(subject) - offset + len(pattern))
@@ -116,7 +116,7 @@ func stringFind(r *run, l *lua.LState) int {
 		return pushNumber(l, offset+i+1) + pushNumber(l, offset+i+len(pattern))
 	}
 	m := r.newMatcher(l, subject, pattern, true)
-	if !m.search(offset) {
+	if !m.search(l, offset) {
 		return push(l, lua.LNil)
 	}
 	pushed := pushNumber(l, m.start+1) + pushNumber(l, m.end)
@@ -129,7 +129,7 @@ func stringFind(r *run, l *lua.LState) int {
 func stringMatch(r *run, l *lua.LState) int {
 	subject, pattern, offset := r.searchArgs(l)
 	m := r.newMatcher(l, subject, pattern, true)
-	if !m.search(offset) {
+	if !m.search(l, offset) {
 		return push(l, lua.LNil)
 	}
 	return m.pushCaptures(l)
@@ -141,7 +141,7 @@ func stringGmatch(r *run, l *lua.LState) int {
 	r.allocate(1, closureBytes)
 	offset := 0
 	return push(l, builtin(func(_ *run, l *lua.LState) int {
-		if !m.search(offset) {
+		if !m.search(l, offset) {
 			return 0
 		}
 		offset = m.nextOffset()
@@ -159,7 +159,7 @@ func stringGsub(r *run, l *lua.LState) int {
 	}
 	var b strings.Builder
 	count, copied := 0, 0
-	for offset := 0; count < limit && m.search(offset); offset = m.nextOffset() {
+	for offset := 0; count < limit && m.search(l, offset); offset = m.nextOffset() {
 		r.write(&b, subject[copied:m.start])
 		r.writeReplacement(l, &b, m, l.Get(3))
 		count, copied = count+1, m.end
@@ -173,7 +173,7 @@ func (r *run) writeReplacement(l *lua.LState, b *strings.Builder, m *matcher, re
 	var value lua.LValue
 	switch replacement := replacement.(type) {
 	case *lua.LTable:
-		value = replacement.RawGet(m.capture(0))
+		value = l.GetTable(replacement, m.capture(0))
 	case *lua.LFunction:
 		l.Push(replacement)
 		l.Call(m.pushCaptures(l), 1)
@@ -196,10 +196,13 @@ func (r *run) writeReplacement(l *lua.LState, b *strings.Builder, m *matcher, re
 // writeTemplate appends template, in which %0 is the match and %1 to %9 are its captures.
 func (r *run) writeTemplate(l *lua.LState, b *strings.Builder, m *matcher, template string) {
 	for {
-		literal, rest, _ := strings.Cut(template, "%")
+		literal, rest, found := strings.Cut(template, "%")
 		r.write(b, literal)
 		switch {
-		case rest == "":
+		case !found:
+			return
+		case rest == "": // Lua reads the terminator of the string
+			r.write(b, "\x00")
 			return
 		case rest[0] == '0':
 			r.write(b, m.text())

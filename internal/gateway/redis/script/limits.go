@@ -6,6 +6,7 @@ import "time"
 const (
 	maxSourceBytes  = 32 << 10
 	maxNesting      = 200 // statements and expressions; the compiler is recursive
+	maxUpvalues     = 255 // gopher-lua counts them in a byte
 	maxCacheScripts = 4096
 	maxCacheBytes   = 16 << 20
 )

@@ -50,6 +50,8 @@ func TestRunawayScriptsReachLimit(t *testing.T) {
 		{`local t = {} t[6e6] = 1`, memory},
 		{`local t, u = {}, {} t.a, u[6e6] = 1, 1`, memory},
 		{`return {[6e6] = 1}`, memory},
+		{`local k = 6e6 return {[k] = 1}`, memory},
+		{`local function f(...) return arg end while true do f() end`, memory},
 		{`rawset({}, 6e6, 1)`, memory},
 		{`table.insert({}, 6e6, 1)`, memory},
 		{`table.insert({}, -1e9, 1)`, steps},

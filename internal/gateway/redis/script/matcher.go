@@ -9,10 +9,11 @@ import (
 // A matcher searches one string for one pattern by backtracking. Unlike the matcher of gopher-lua,
 // it charges for every attempt, so a pattern that takes exponential time reaches the step limit.
 type matcher struct {
-	meter    *meter
-	subject  string
-	items    []item
-	anchored bool
+	meter     *meter
+	subject   string
+	items     []item
+	malformed error // the defect that follows the items, or nil
+	anchored  bool
 
 	start, end int // the latest match
 	captures   []span
@@ -24,26 +25,31 @@ type span struct {
 	isPosition bool
 }
 
-// newMatcher raises an error if the pattern is malformed. A leading caret is an ordinary character
-// unless canAnchor is true.
+// newMatcher treats a leading caret as an ordinary character unless canAnchor is true.
 func (r *run) newMatcher(l *lua.LState, subject, pattern string, canAnchor bool) *matcher {
 	m := &matcher{meter: &r.meter, subject: subject}
+	pattern = cString(pattern)
 	if canAnchor {
 		pattern, m.anchored = strings.CutPrefix(pattern, "^")
 	}
-	items, captures, err := parsePattern(pattern)
-	if err != nil {
-		l.RaiseError("%v", err)
+	if len(pattern) > maxPatternBytes {
+		r.fatal = true
+		l.RaiseError("pattern exceeds the size limit of %d bytes", maxPatternBytes)
 	}
+	items, captures, err := parsePattern(pattern)
 	r.step(len(pattern))
-	m.items, m.captures = items, make([]span, captures)
+	m.items, m.captures, m.malformed = items, make([]span, captures), err
 	return m
 }
 
-// search finds the first match at or after offset.
-func (m *matcher) search(offset int) bool {
+// search finds the first match at or after offset. As in Lua, a malformed pattern raises an error
+// only if the items before the defect match.
+func (m *matcher) search(l *lua.LState, offset int) bool {
 	for m.start = offset; m.start <= len(m.subject); m.start++ {
 		if m.match(m.items, m.start) {
+			if m.malformed != nil {
+				l.RaiseError("%v", m.malformed)
+			}
 			return true
 		}
 		if m.anchored {

@@ -2,7 +2,6 @@ package script
 
 import (
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 )
@@ -36,15 +35,13 @@ type item struct {
 }
 
 // parsePattern returns the items of a pattern without a leading anchor, and its number of captures.
+// If the pattern is malformed, the items are those before the error.
 func parsePattern(pattern string) (items []item, captures int, err error) {
-	if len(pattern) > maxPatternBytes {
-		return nil, 0, fmt.Errorf("pattern exceeds the size limit of %d bytes", maxPatternBytes)
-	}
 	var open []int
 	for pattern != "" {
 		var it item
 		if it, pattern, err = parseItem(pattern); err != nil {
-			return nil, 0, err
+			return items, captures, err
 		}
 		switch it.kind {
 		case itemOpen, itemPosition:
@@ -55,12 +52,12 @@ func parsePattern(pattern string) (items []item, captures int, err error) {
 			captures++
 		case itemClose:
 			if len(open) == 0 {
-				return nil, 0, errors.New("invalid pattern capture")
+				return items, captures, errors.New("invalid pattern capture")
 			}
 			it.capture, open = open[len(open)-1], open[:len(open)-1]
 		case itemBackReference:
 			if it.capture < 0 || it.capture >= captures || slices.Contains(open, it.capture) {
-				return nil, 0, errors.New("invalid capture index")
+				return items, captures, errors.New("invalid capture index")
 			}
 		default:
 		}
@@ -68,9 +65,9 @@ func parsePattern(pattern string) (items []item, captures int, err error) {
 	}
 	switch {
 	case len(open) > 0:
-		return nil, 0, errors.New("unfinished capture")
+		return items, captures, errors.New("unfinished capture")
 	case captures > maxCaptures:
-		return nil, 0, errors.New("too many captures")
+		return items, captures, errors.New("too many captures")
 	}
 	return items, captures, nil
 }

@@ -19,17 +19,9 @@ import (
 // errors differs between versions of Redis, so only their codes are compared.
 func TestExamplesMatchRedis(t *testing.T) {
 	examples := readExamples(t)
-	conn := startRedis(t)
-	replies := bufio.NewReader(conn)
+	redis := startRedis(t)
 	for _, ex := range examples {
-		command := resp.NewArray()
-		for _, arg := range []string{"EVAL", ex.source, "2", "k1", "k2", "a", "010"} {
-			command.Elems = append(command.Elems, resp.NewBulk(arg))
-		}
-		if _, err := conn.Write(resp.Append(nil, command, 2)); err != nil {
-			t.Fatal(err)
-		}
-		reply := readReply(t, replies)
+		reply := redis.eval(t, ex.source)
 		got, want := format(reply), ex.want
 		if reply.Kind == resp.Error {
 			got, want = strings.Fields(got)[0], strings.Fields(want)[0]
@@ -40,8 +32,31 @@ func TestExamplesMatchRedis(t *testing.T) {
 	}
 }
 
+// A redisConn is a connection to a Redis server. It is not safe for concurrent use.
+type redisConn struct {
+	conn    net.Conn
+	replies *bufio.Reader
+}
+
+func (c redisConn) do(t *testing.T, args ...string) resp.Value {
+	t.Helper()
+	command := resp.NewArray()
+	for _, arg := range args {
+		command.Elems = append(command.Elems, resp.NewBulk(arg))
+	}
+	if _, err := c.conn.Write(resp.Append(nil, command, 2)); err != nil {
+		t.Fatal(err)
+	}
+	return readReply(t, c.replies)
+}
+
+func (c redisConn) eval(t *testing.T, source string) resp.Value {
+	t.Helper()
+	return c.do(t, "EVAL", source, "2", "k1", "k2", "a", "010")
+}
+
 // startRedis starts a server that listens only on a Unix socket, and connects to it.
-func startRedis(t *testing.T) net.Conn {
+func startRedis(t *testing.T) redisConn {
 	t.Helper()
 	if _, err := exec.LookPath("redis-server"); err != nil {
 		if os.Getenv("CI") == "true" {
@@ -51,6 +66,7 @@ func startRedis(t *testing.T) net.Conn {
 	}
 	t.Chdir(t.TempDir()) // a relative path stays below the length limit of socket addresses
 	cmd := exec.CommandContext(t.Context(), "redis-server", "--port", "0", "--unixsocket", "redis.sock", "--save", "")
+	cmd.Env = append(os.Environ(), "LC_ALL=C") // the locale determines the order of strings
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -69,7 +85,7 @@ func startRedis(t *testing.T) net.Conn {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = conn.Close() })
-	return conn
+	return redisConn{conn, bufio.NewReader(conn)}
 }
 
 func readReply(t *testing.T, r *bufio.Reader) resp.Value {

@@ -3,7 +3,7 @@ package script
 import (
 	"errors"
 	"fmt"
-	"math/rand/v2"
+	"strings"
 
 	lua "github.com/yuin/gopher-lua"
 
@@ -17,13 +17,19 @@ type run struct {
 	call       func(args []string) (resp.Value, error)
 	keys, args []string
 
-	keysTable, argsTable *lua.LTable // created on first use
-	resp3                bool        // set by redis.setresp
-	random               *rand.Rand  // created on first use
-	depth                int         // active calls of protect
-	errorLine            int         // the line that raised the latest error
+	keysTable, argsTable *lua.LTable   // created on first use
+	resp3                bool          // set by redis.setresp
+	random               uint64        // the state of math.random, or 0 before its first use
+	removed              map[slot]bool // deleted keys, from which next can continue
+	depth                int           // active calls of protect
+	errorLine            int           // the line that raised the latest error
 	resultBytes          int
 	result               resp.Value
+
+	// fatal is set for an error that Redis would not raise. pcall does not catch the error, because
+	// the script would continue on another path than in Redis.
+	fatal   bool
+	raising bool // the current error is from the function error or assert
 }
 
 // A builtin is a Go function that scripts can call. Like a lua.LGFunction, it pushes its results
@@ -100,9 +106,15 @@ func (r *run) containPanic() {
 
 // onError records the line of a Lua error, whose value is on top of the stack.
 func onError(l *lua.LState) {
+	r := runOf(l)
 	if line := currentLine(l); line > 0 {
-		runOf(l).errorLine = line
+		r.errorLine = line
 	}
+	// gopher-lua identifies an overflow of its call stack or its value stack only by the text.
+	if message, ok := l.Get(-1).(lua.LString); ok && !r.raising && strings.HasSuffix(string(message), " overflow") {
+		r.fatal = true
+	}
+	r.raising = false
 	unwind(l.Get(-1))
 }
 

@@ -10,7 +10,7 @@ import (
 
 // A sandbox holds the global variables and libraries. It is immutable after newSandbox returns.
 type sandbox struct {
-	env             *lua.LTable // empty, so that every assignment to a global reaches __newindex
+	env             *lua.LTable // only intrinsics, so that assignments to globals reach __newindex
 	stringMetatable *lua.LTable
 }
 
@@ -30,12 +30,9 @@ func newSandbox() *sandbox {
 	globals.Metatable = newLibrary(map[string]builtin{"__index": lookUpGlobal}, nil)
 
 	// Only compiled code can reach the intrinsics; _G does not contain them.
-	scope := newLibrary(intrinsics(), nil)
-	globals.ForEach(scope.RawSet)
-	scope.Metatable = globals.Metatable
-
-	env := newLibrary(nil, nil)
-	env.Metatable = newLibrary(map[string]builtin{"__newindex": raiseReadOnly}, map[string]lua.LValue{"__index": scope})
+	env := newLibrary(intrinsics(), nil)
+	env.Metatable = newLibrary(
+		map[string]builtin{"__newindex": raiseReadOnly}, map[string]lua.LValue{"__index": globals})
 	return &sandbox{
 		env:             env,
 		stringMetatable: newLibrary(stringArithmetic(), map[string]lua.LValue{"__index": stringLibrary}),
@@ -71,15 +68,9 @@ func (s *sandbox) newState() *lua.LState {
 func lookUpGlobal(r *run, l *lua.LState) int {
 	switch name := toString(l.Get(2)); name {
 	case "KEYS":
-		if r.keysTable == nil {
-			r.keysTable = r.stringTable(l, r.keys)
-		}
-		l.Push(r.keysTable)
+		pushKeys(r, l)
 	case "ARGV":
-		if r.argsTable == nil {
-			r.argsTable = r.stringTable(l, r.args)
-		}
-		l.Push(r.argsTable)
+		pushArgs(r, l)
 	case "bit", "cjson", "cmsgpack", "collectgarbage", "coroutine", "gcinfo", "getmetatable", "load", "loadstring",
 		"os", "setmetatable", "struct":
 		unsupported(name)(r, l)
@@ -87,6 +78,20 @@ func lookUpGlobal(r *run, l *lua.LState) int {
 		l.RaiseError("Script attempted to access nonexistent global variable '%s'", name)
 	}
 	return 1
+}
+
+func pushKeys(r *run, l *lua.LState) int {
+	if r.keysTable == nil {
+		r.keysTable = r.stringTable(l, r.keys)
+	}
+	return push(l, r.keysTable)
+}
+
+func pushArgs(r *run, l *lua.LState) int {
+	if r.argsTable == nil {
+		r.argsTable = r.stringTable(l, r.args)
+	}
+	return push(l, r.argsTable)
 }
 
 func (r *run) stringTable(l *lua.LState, list []string) *lua.LTable {
@@ -105,7 +110,8 @@ func (r *run) newTable(l *lua.LState, arraySize, hashSize int) *lua.LTable {
 
 // unsupported returns a function that raises an error for a feature that only Redis provides.
 func unsupported(name string) builtin {
-	return func(_ *run, l *lua.LState) int {
+	return func(r *run, l *lua.LState) int {
+		r.fatal = true
 		l.RaiseError("'%s' is not supported in scripts on a lockd gateway", name)
 		return 0
 	}

@@ -45,7 +45,10 @@ func toString(v lua.LValue) string {
 
 // parseNumber parses a decimal or hexadecimal number like strtod in C.
 func parseNumber(s string) (float64, bool) {
-	s = strings.Trim(s, whitespace)
+	s = strings.Trim(cString(s), whitespace)
+	if unsigned, _ := cutSign(s); strings.EqualFold(unsigned, "nan") {
+		return math.NaN(), true
+	}
 	if strings.Contains(s, "_") {
 		return 0, false
 	}
@@ -54,6 +57,19 @@ func parseNumber(s string) (float64, bool) {
 	}
 	n, err := strconv.ParseFloat(s, 64)
 	return n, err == nil || errors.Is(err, strconv.ErrRange)
+}
+
+// cString returns s up to its first zero byte, for places where Lua uses a C string.
+func cString(s string) string {
+	s, _, _ = strings.Cut(s, "\x00")
+	return s
+}
+
+func cutSign(s string) (unsigned string, negative bool) {
+	if unsigned, negative = strings.CutPrefix(s, "-"); negative {
+		return unsigned, true
+	}
+	return strings.TrimPrefix(s, "+"), false
 }
 
 // toNumber converts a number or a numeric string.
