@@ -32,7 +32,7 @@ const (
 
 	// The remaining actions require [Client.UpdateKeysGuarded].
 	KeyConfirm = locktypes.KeyConfirm // set only the revision
-	KeyExtend  = locktypes.KeyExtend  // make the key last for at least the TTL, whatever its revision
+	KeyExtend  = locktypes.KeyExtend  // make the key last for at least the TTL
 	KeyTrim    = locktypes.KeyTrim    // remove the unused part of the margin
 )
 

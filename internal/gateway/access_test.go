@@ -111,7 +111,11 @@ func TestIdentityWithoutHoldCanReadAndRelease(t *testing.T) {
 	withAccessRules(t, func(t *testing.T, c *testcluster.Cluster) {
 		billing, reports := newUser(t, c, "billing"), newUser(t, c, "reports")
 		billing.must(put("jobs/a", "v"))
-		reports.must(put("jobs/b", "v"))
+		reports.must(func(tx *gateway.Txn) error {
+			_, err := tx.Get("jobs/a")
+			tx.Confirm("jobs/a") // the key of another identity
+			return errors.Join(err, put("jobs/b", "v")(tx))
+		})
 		const format = "  %s: { credentials: [sha256:%x], may: [{ see: %s }] }\n"
 		rules := "identities:\n" + fmt.Sprintf(format, "billing", sha256.Sum256([]byte("billing")), "other/") +
 			fmt.Sprintf(format, "reports", sha256.Sum256([]byte("reports")), "jobs/")

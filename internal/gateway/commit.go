@@ -19,6 +19,9 @@ const (
 	maxRuns = 50
 	// immediateRuns is the number of runs before the first backoff.
 	immediateRuns = 3
+	// maxSlowReads limits how often a slow read of a TTL is repeated, because all reads may be
+	// slow.
+	maxSlowReads = 2
 	// maxCallerLen limits the identity and the host in the metadata of a key.
 	maxCallerLen = 256
 )
@@ -26,12 +29,16 @@ const (
 // errConflict ends a run whose keys were not in the state that it used.
 var errConflict = errors.New("the keys have changed")
 
+var errLeftAfterCommit = fmt.Errorf("%w: %w", ErrOutcomeUnknown, ErrCallerLeft)
+
 // A request is the state of one call of [Gateway.Do].
 type request struct {
 	*backend
 	caller    *Caller
 	readStale bool // the next run uses stale reads as its guesses
-	// unconfirmed is the state in which earlier runs failed to confirm keys, by name.
+	runs      int  // number of earlier runs
+	slowReads int  // number of runs that were repeated for an outdated TTL
+	// unconfirmed is the state in which earlier runs found the keys to confirm, by name.
 	unconfirmed map[string]client.KeyUpdate
 }
 
@@ -57,7 +64,8 @@ func (g *Gateway) Do(ctx context.Context, c *Caller, f func(tx *Txn) error) erro
 		if run >= immediateRuns && !sleep(ctx, rand.N(time.Duration(run)*time.Millisecond)) {
 			return ErrContended
 		}
-		err := r.run(ctx, run == 0, f)
+		r.runs = run
+		err := r.run(ctx, f)
 		if errors.Is(err, ErrUnauthenticated) {
 			b.verified.Store(false)
 		}
@@ -69,9 +77,9 @@ func (g *Gateway) Do(ctx context.Context, c *Caller, f func(tx *Txn) error) erro
 }
 
 // run calls f once and commits its changes.
-func (r *request) run(ctx context.Context, mayGuess bool, f func(tx *Txn) error) error {
+func (r *request) run(ctx context.Context, f func(tx *Txn) error) error {
 	tx := &Txn{caller: r.caller, unconfirmed: r.unconfirmed, clock: r.clock.Load()}
-	fromMemory := mayGuess && r.caller.Protocol == Redis && tx.clock.isRecent()
+	fromMemory := r.runs == 0 && r.caller.Protocol == Redis && tx.clock.isRecent()
 	guess := fromMemory || r.readStale
 	tx.guessing = guess
 	tx.load = func(name string) (*entry, error) {
@@ -81,19 +89,29 @@ func (r *request) run(ctx context.Context, mayGuess bool, f func(tx *Txn) error)
 		return r.readEntry(ctx, tx, name)
 	}
 	defer traceKeys(ctx, tx)
+	start := time.Now()
 	err := f(tx)
 	r.readStale = errors.Is(tx.err, errNeedsRead) // usually an extension
 	switch {
 	case tx.err != nil:
 		return tx.err
 	case err == nil && tx.hasChanges():
-		return r.commit(ctx, tx)
+		err = r.commit(ctx, tx)
+		if isDenied(err) && tx.dropConfirmations() {
+			err = r.commit(ctx, tx)
+		}
+		if errors.Is(err, errConflict) && !fromMemory {
+			r.reserve(ctx, tx)
+		}
 	case guess && len(tx.entries) > 0:
 		return errNeedsRead // a read is cheaper than a commit that only confirms the guesses
 	case len(tx.entries) > 1 && !tx.clock.supportsGuards():
 		return cmp.Or(r.checkUnguardedReads(ctx, tx), err)
 	case err == nil && slices.ContainsFunc(tx.entries, (*entry).isConfirmed):
 		return r.confirm(ctx, tx)
+	case tx.usesTTL && time.Since(start) > MaxShortfall && r.slowReads < maxSlowReads:
+		r.slowReads++
+		return errNeedsRead
 	}
 	return err
 }
@@ -112,7 +130,7 @@ func (r *request) commit(ctx context.Context, tx *Txn) error {
 		Program:  string(c.Protocol),
 	})
 	w := &write{
-		backend: r.backend, clock: tx.clock, revision: newRevision(), owner: c.Owner,
+		backend: r.backend, clock: tx.clock, revision: newRevision(tx.revisionKind()), owner: c.Owner,
 		margin: r.initialMargin(ctx, c.Protocol),
 	}
 	if err := r.pending.add(w.revision); err != nil {
@@ -126,7 +144,7 @@ func (r *request) commit(ctx context.Context, tx *Txn) error {
 		err = w.coverReply(ctx, tx)
 	}
 	if err == nil && acquired != nil && c.hasLeft() {
-		err = fmt.Errorf("%w: %w", ErrOutcomeUnknown, ErrCallerLeft)
+		err = errLeftAfterCommit
 	}
 	switch {
 	case err != nil && mayExist:
@@ -144,21 +162,6 @@ func (r *request) commit(ctx context.Context, tx *Txn) error {
 		}
 	}
 	return nil
-}
-
-// confirm commits a transaction that changes only revisions; see [Txn.Confirm].
-func (r *request) confirm(ctx context.Context, tx *Txn) error {
-	err := r.commit(ctx, tx)
-	switch {
-	case errors.Is(err, client.ErrForbidden):
-		return nil // the caller may read the keys, but is not their holder
-	case errors.Is(err, errConflict):
-		r.unconfirmed = make(map[string]client.KeyUpdate)
-		for _, e := range tx.entries {
-			r.unconfirmed[e.update.Name] = e.update
-		}
-	}
-	return err
 }
 
 // sleep waits for d. It returns false if ctx ends first.

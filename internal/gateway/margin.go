@@ -69,12 +69,15 @@ func (tx *Txn) adjustments(action client.KeyAction) (updates []client.KeyUpdate)
 // coverReply extends the keys of a committed transaction until their TTLs can be counted from now.
 func (w *write) coverReply(ctx context.Context, tx *Txn) error {
 	for tx.startsTTL() && w.unusedMargin() < -maxCommitShortfall {
+		if tx.caller.hasLeft() {
+			return errLeftAfterCommit
+		}
 		extension, updates := *w, tx.adjustments(client.KeyExtend)
 		extension.margin = min(2*time.Since(w.sent), timeLeft(ctx))
 		_, err := extension.send(ctx, updates)
 		if err == nil {
 			*w = extension
-		} else if errors.Is(err, errConflict) { // the extension was late, or a key has ended
+		} else if errors.Is(err, errConflict) { // the extension was late, or a key has changed
 			err = w.checkStillHeld(ctx, updates)
 		}
 		switch {
@@ -89,19 +92,19 @@ func (w *write) coverReply(ctx context.Context, tx *Txn) error {
 
 var errExpired = errors.New("the key has expired")
 
-// checkStillHeld returns an error if a key of updates has ended. It also refreshes w.clock.
+// checkStillHeld returns an error if a key of updates has changed. It also refreshes w.clock.
 func (w *write) checkStillHeld(ctx context.Context, updates []client.KeyUpdate) error {
 	for _, u := range updates {
 		info, clock, err := w.readKey(ctx, u.Name, nil)
 		switch {
 		case err != nil:
 			return err
-		case info.Token == u.Token:
+		case info.Revision == u.Revision:
 			w.clock = clock
-		case u.TTL+w.unusedMargin() <= 0:
+		case info.Token != u.Token && u.TTL+w.unusedMargin() <= 0:
 			return errExpired
 		default:
-			return client.ErrNotHeld
+			return errConflict
 		}
 	}
 	return nil

@@ -168,6 +168,51 @@ func TestConcurrentRenewalKeepsTheMarginOfASlowReply(t *testing.T) {
 	})
 }
 
+func TestSlowAcquisitionDoesNotOverrideAShorterTTL(t *testing.T) {
+	withPair(t, func(_ *testing.T, p pair) {
+		p.delayResponses(300 * time.Millisecond)
+		time.AfterFunc(time.Millisecond, func() { p.b.must(setTTL("x", 2*time.Second)) })
+		p.a.mustFail(putFor(time.Hour), gateway.ErrOutcomeUnknown)
+		advance(2 * time.Second)
+		p.b.expectHeld(false)
+	})
+}
+
+func TestSlowCheckReportsTheCurrentTTL(t *testing.T) {
+	withPair(t, func(t *testing.T, p pair) {
+		p.a.must(putFor(4 * time.Second))
+		p.delaySyncs(1500 * time.Millisecond)
+		var ttl time.Duration
+		p.a.must(func(tx *gateway.Txn) (err error) {
+			ttl, err = tx.TTL("x")
+			tx.Confirm("x")
+			return err
+		})
+		p.delaySyncs(0)
+		if ttl > 2500*time.Millisecond {
+			t.Errorf("TTL = %v after a commit of 1.5s, want at most 2.5s", ttl)
+		}
+	})
+}
+
+func TestChecksDoNotStarveADistantHolder(t *testing.T) {
+	withPair(t, func(_ *testing.T, p pair) {
+		p.a.must(putFor(time.Hour))
+		p.delayRequests(30 * time.Millisecond)
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		wg.Go(func() {
+			if err := errors.Join(p.a.do(setTTL("x", time.Hour)), p.a.do(remove("x"))); err != nil {
+				p.a.t.Error(err)
+			}
+		})
+		for range 600 {
+			p.b.must(confirm)
+			advance(10 * time.Millisecond)
+		}
+	})
+}
+
 func TestLeaseIsRenewableWithSlowSyncs(t *testing.T) {
 	inCluster(t, func(t *testing.T, c *testcluster.Cluster) {
 		delaySyncs := func(d time.Duration) {

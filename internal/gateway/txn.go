@@ -46,6 +46,7 @@ type Txn struct {
 	guessing    bool                        // the entries contain guesses instead of the results of reads
 	clock       *leaderClock                // the latest reading; not nil once there is an entry
 	unconfirmed map[string]client.KeyUpdate // see request.unconfirmed
+	usesTTL     bool                        // the result may depend on a remaining time
 	// err is the error of a failed read, or errNeedsRead. It ends the transaction even if the
 	// request ignores it.
 	err error
@@ -119,6 +120,7 @@ func (tx *Txn) TTL(name string) (time.Duration, error) {
 		tx.err = errNeedsRead
 		return 0, tx.err
 	}
+	tx.usesTTL = true
 	return e.ttl, nil
 }
 
@@ -156,21 +158,6 @@ func (tx *Txn) Update(name string, value []byte, ttl time.Duration) error {
 		return e.write(client.KeyPut, value, ttl)
 	}
 	return e.write(client.KeyRenew, value, ttl)
-}
-
-// Confirm declares that the caller may take the reply as proof that it holds a key that the
-// transaction has read. The commit then changes the key's revision, so that no abandoned request
-// can still delete the key.
-func (tx *Txn) Confirm(name string) {
-	e := tx.find(name)
-	if e == nil || !e.key.Held || e.key.Foreign || e.isChanged() || !tx.clock.supportsGuards() {
-		return
-	}
-	// A revision that has changed during this request has the same effect. Concurrent confirmations
-	// therefore do not compete.
-	if earlier := tx.unconfirmed[name]; earlier.Token != e.update.Token || earlier.Revision == e.update.Revision {
-		e.update.Action = client.KeyConfirm
-	}
 }
 
 // Delete releases a key. It does nothing if the lock is free.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
@@ -57,10 +56,6 @@ type write struct {
 	sent     time.Time     // start of the last call of send
 }
 
-// newRevision returns a random revision. The high bit separates it from the log indexes that the
-// cluster uses as revisions for older gateways.
-func newRevision() uint64 { return rand.Uint64() | 1<<63 }
-
 // send applies updates and returns the first new token. When it returns, the leader has either
 // received the updates or will reject them. The context must have a deadline.
 func (w *write) send(ctx context.Context, updates []client.KeyUpdate) (uint64, error) {
@@ -68,7 +63,7 @@ func (w *write) send(ctx context.Context, updates []client.KeyUpdate) (uint64, e
 	var guard client.KeyGuard
 	var notAfter time.Time
 	if w.clock.supportsGuards() {
-		notAfter = w.sent.Add(minWindow + 2*w.lastLatency())
+		notAfter = w.sent.Add(w.window())
 		if deadline, _ := ctx.Deadline(); deadline.Before(notAfter) {
 			notAfter = deadline
 		}
@@ -95,6 +90,9 @@ func (w *write) send(ctx context.Context, updates []client.KeyUpdate) (uint64, e
 
 // lastLatency returns the duration of the latest write that reached the log.
 func (b *backend) lastLatency() time.Duration { return time.Duration(b.latency.Load()) }
+
+// window returns the time in which a write must reach the leader.
+func (b *backend) window() time.Duration { return minWindow + 2*b.lastLatency() }
 
 // timeLeft returns the time until the deadline of ctx.
 func timeLeft(ctx context.Context) time.Duration {

@@ -78,7 +78,7 @@ const (
 
 	// The remaining actions require a guard.
 	KeyConfirm = locktypes.KeyConfirm // set only the revision
-	KeyExtend  = locktypes.KeyExtend  // make the key last for at least the TTL, whatever its revision
+	KeyExtend  = locktypes.KeyExtend  // make the key last for at least the TTL
 	KeyTrim    = locktypes.KeyTrim    // remove the unused part of the margin
 )
 

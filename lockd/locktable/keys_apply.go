@@ -122,10 +122,17 @@ func (t *Table) isExpected(l *lock, u *KeyUpdate, isGuarded bool) bool {
 	switch {
 	case h == nil || !t.isValid(h):
 		return false
-	case isGuarded && u.Action != KeyExtend && u.Revision != h.extras().keyRevision().id:
+	case isGuarded && u.Revision != h.extras().keyRevision().id && !u.acceptsAnyRevision(h):
 		return false
 	}
 	return u.Deadline == 0 || u.Deadline == h.extras().expiresAt
+}
+
+// acceptsAnyRevision reports whether u may follow other writes of the key h. An extension must not
+// override a shorter TTL.
+func (u *KeyUpdate) acceptsAnyRevision(h *hold) bool {
+	x := h.extras()
+	return (u.Action == KeyExtend && x.isKey && u.TTL <= x.ttl) || (u.Action == KeyConfirm && u.Revision == 0)
 }
 
 // hasValidKey reports whether a key holds l. A key is exclusive, so it would be the only holder.

@@ -3,6 +3,7 @@ package kubernetes
 import (
 	"hash/crc32"
 	"net/http"
+	"time"
 
 	"github.com/lockd/lockd/internal/gateway"
 	"github.com/lockd/lockd/internal/platform/socket"
@@ -20,7 +21,13 @@ func (r *request) describeConnection() {
 
 // limitResponse makes the response fail if it cannot be sent by r.caller.ReplyBy.
 func (r *request) limitResponse() {
-	if !r.caller.ReplyBy.IsZero() {
-		_ = http.NewResponseController(r.w).SetWriteDeadline(r.caller.ReplyBy) // fails if the client has left
+	deadline := r.caller.ReplyBy
+	if deadline.IsZero() {
+		return
 	}
+	if time.Now().After(deadline) {
+		r.caller.ReplyFailed(r.Context())
+		panic(http.ErrAbortHandler)
+	}
+	_ = http.NewResponseController(r.w).SetWriteDeadline(deadline) // fails if the client has left
 }

@@ -225,7 +225,7 @@ func (h *handler) serveGet(ctx context.Context, r *request, n leaseName) error {
 		return err
 	}
 	r.failFast = true
-	l, err := h.getLease(ctx, &r.caller, n)
+	l, err := h.getLease(ctx, r, n)
 	if err != nil {
 		return err
 	}

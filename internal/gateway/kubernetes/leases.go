@@ -9,10 +9,14 @@ import (
 )
 
 // getLease returns the Lease n.
-func (h *handler) getLease(ctx context.Context, caller *gateway.Caller, n leaseName) (*lease, error) {
+func (h *handler) getLease(ctx context.Context, r *request, n leaseName) (*lease, error) {
 	var key gateway.Key
-	err := h.gateway.Do(ctx, caller, func(tx *gateway.Txn) (err error) {
+	err := h.gateway.Do(ctx, &r.caller, func(tx *gateway.Txn) (err error) {
 		key, err = tx.Get(n.lock())
+		// Some electors start to lead as soon as they read a Lease with their name.
+		if key.Held && r.origin.matches(recordOf(key, time.Now()).origin) {
+			tx.Adopt(n.lock())
+		}
 		return err
 	})
 	switch {

@@ -261,3 +261,27 @@ func TestTransitionsCountChangesOfHolder(t *testing.T) {
 		}
 	})
 }
+
+// Fabric8 starts to lead when it reads its own Lease, even if its create request has failed.
+func TestFailedCreationIsUndoneUnlessItsHostHasReadIt(t *testing.T) {
+	inCluster(t, func(t *testing.T, c *testcluster.Cluster, u user) {
+		config := clientConfig(c)
+		config.Dial = c.Net.Host("other").Dial
+		sameHost := newUser(t, gateway.Options{Client: config})
+		otherHost := sameHost
+		otherHost.address = "192.0.2.99:1"
+		u.update(u.create(newLease("a", 60)).with("", 1)) // opens the session
+		failCreation := func(reader user) {
+			c.Nodes[0].Config.Disk.SetSyncDelay(10 * time.Millisecond)
+			time.AfterFunc(time.Millisecond, func() { c.Net.CutOneWay(c.Name(0), "gateway") })
+			u.expect(504, "Timeout", "POST", collectionPath, newLease("a", 60).String())
+			reader.get()
+			c.Net.Heal(c.Name(0), "gateway")
+			advance(10 * time.Second)
+		}
+		failCreation(otherHost)
+		u.expectFree()
+		failCreation(sameHost)
+		u.get()
+	})
+}

@@ -27,7 +27,7 @@ const (
 // A client that closes only its sending side looks the same. Programs such as nc do that and then
 // wait for the reply, so inline commands, which no lock library sends, are exempt at first.
 func (s *stream) hasLeft() bool {
-	if s.reader.WasInline() && time.Since(s.received) < inlineGrace {
+	if s.reader.WasInline() && max(time.Since(s.received), socket.InputAge(s.conn)) < inlineGrace {
 		return false
 	}
 	// The close can be behind other input, or be a TLS alert that has already left the socket.

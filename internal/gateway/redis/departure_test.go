@@ -67,14 +67,16 @@ func TestReplyDoesNotWaitForTheNextCommand(t *testing.T) {
 func TestCheckOfOwnershipChangesTheRevision(t *testing.T) {
 	withServer(t, setup{}, func(t *testing.T, f *fixture) {
 		c, native := f.dial(), f.native()
-		c.run("SET k 1 NX => +OK")
 		for command, want := range map[string]bool{
 			`EVAL "return redis.call('GET', KEYS[1]) == ARGV[1]" 1 k 1`: true,
 			`EVAL "return redis.call('GET', KEYS[1]) == ARGV[1]" 1 k 2`: false,
+			`EVAL "return redis.call('GET', KEYS[1]) == '1'" 1 k`:       true,
 
 			"SET k 1 NX GET": true, "SET k 1 XX KEEPTTL": true, "LOCKD.TOKEN k 1": true, "PEXPIRE k 5 GT": true,
 			"PERSIST k": true, "SET k 1 NX": false, "GET k": false, "LOCKD.TOKEN k": false,
 		} {
+			c.do("DEL k")
+			c.run("SET k 1 NX => +OK")
 			before, err := native.ReadKey(t.Context(), "k", nil)
 			check(t, err)
 			c.do(command)

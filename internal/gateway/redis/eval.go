@@ -40,13 +40,23 @@ func (x *execution) eval(ctx context.Context, args []string) (resp.Value, error)
 	// A script's SELECT and its knowledge of keys end with the script.
 	defer func(db int) { x.db, x.seen = db, nil }(x.db)
 	x.seen, x.args = make(map[string]knowledge), rest
-	return engine.Run(ctx, compiled, rest[:count], rest[count:], func(args []string) (resp.Value, error) {
+	result, err := engine.Run(ctx, compiled, rest[:count], rest[count:], func(args []string) (resp.Value, error) {
 		reply, err := x.callFromScript(ctx, args, readOnly)
 		if ordinary, ok := errors.AsType[redisError](err); ok {
 			return resp.NewError(string(ordinary)), nil
 		}
 		return reply, err
 	})
+	// A script can recognize its value in ways that confirmIfNamed misses. Scripts that poll
+	// another client's lock return nil or 0.
+	if result.Int > 0 || result.Str != "" || len(result.Elems) > 0 {
+		for name, known := range x.seen {
+			if known == knowsValue {
+				x.tx.Adopt(name)
+			}
+		}
+	}
+	return result, err
 }
 
 // callFromScript implements redis.call and redis.pcall.

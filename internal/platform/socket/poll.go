@@ -3,6 +3,7 @@ package socket
 import (
 	"crypto/tls"
 	"net"
+	"time"
 )
 
 // Poll reports whether a read from c, or from the connection below its TLS layer, would not block.
@@ -12,9 +13,7 @@ import (
 // Poll does not block or consume data, and may run concurrently with a read. A connection that is
 // not a socket can provide its own Poll method.
 func Poll(c net.Conn) (readable, closed bool) {
-	if secure, ok := c.(*tls.Conn); ok {
-		c = secure.NetConn()
-	}
+	c = belowTLS(c)
 	if p, ok := c.(interface {
 		Poll() (readable, closed bool)
 	}); ok {
@@ -26,4 +25,20 @@ func Poll(c net.Conn) (readable, closed bool) {
 	}
 	err := raw.Control(func(fd uintptr) { readable, closed = poll(fd) })
 	return readable, closed || err != nil
+}
+
+// InputAge returns the time since data last arrived on c, even if this process was paused then. It
+// returns 0 if that time is unknown, as it is outside Linux.
+func InputAge(c net.Conn) (age time.Duration) {
+	if raw := rawConn(belowTLS(c)); raw != nil {
+		_ = raw.Control(func(fd uintptr) { age = inputAge(fd) })
+	}
+	return age
+}
+
+func belowTLS(c net.Conn) net.Conn {
+	if secure, ok := c.(*tls.Conn); ok {
+		return secure.NetConn()
+	}
+	return c
 }

@@ -1,19 +1,25 @@
 package socket
 
 import (
-	"syscall"
+	"time"
 	"unsafe"
+
+	"golang.org/x/sys/unix"
 )
 
 func poll(fd uintptr) (readable, closed bool) {
-	// The events of poll have the same values as those of epoll.
-	request := struct {
-		fd               int32
-		events, returned int16
-	}{fd: int32(fd), events: syscall.EPOLLIN | syscall.EPOLLRDHUP}
-	var noWait syscall.Timespec
+	request := unix.PollFd{Fd: int32(fd), Events: unix.POLLIN | unix.POLLRDHUP}
+	var noWait unix.Timespec
 	// A signal interrupts the call only if there is no event.
-	_, _, _ = syscall.RawSyscall6(syscall.SYS_PPOLL,
+	_, _, _ = unix.RawSyscall6(unix.SYS_PPOLL,
 		uintptr(unsafe.Pointer(&request)), 1, uintptr(unsafe.Pointer(&noWait)), 0, 0, 0)
-	return request.returned != 0, request.returned&^syscall.EPOLLIN != 0
+	return request.Revents != 0, request.Revents&^unix.POLLIN != 0
+}
+
+func inputAge(fd uintptr) time.Duration {
+	info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO)
+	if err != nil {
+		return 0
+	}
+	return time.Duration(info.Last_data_recv) * time.Millisecond
 }

@@ -5,6 +5,7 @@ package socket
 import (
 	"errors"
 	"syscall"
+	"time"
 )
 
 func poll(fd uintptr) (readable, closed bool) {
@@ -15,3 +16,5 @@ func poll(fd uintptr) (readable, closed bool) {
 	}
 	return true, n <= 0
 }
+
+func inputAge(uintptr) time.Duration { return 0 }

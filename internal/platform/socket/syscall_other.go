@@ -2,7 +2,10 @@
 
 package socket
 
-import "errors"
+import (
+	"errors"
+	"time"
+)
 
 const supported = false
 
@@ -11,3 +14,5 @@ func read(uintptr, []byte) (int, error) { return 0, errors.ErrUnsupported }
 func write(uintptr, []byte) (int, error) { return 0, errors.ErrUnsupported }
 
 func poll(uintptr) (readable, closed bool) { return false, false }
+
+func inputAge(uintptr) time.Duration { return 0 }

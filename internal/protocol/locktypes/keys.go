@@ -26,7 +26,7 @@ const (
 
 	// The remaining actions require a KeyGuard.
 	KeyConfirm KeyAction = 4 // set only the revision
-	KeyExtend  KeyAction = 5 // make the key last for at least the TTL, whatever its revision
+	KeyExtend  KeyAction = 5 // make the key last for at least the TTL
 	KeyTrim    KeyAction = 6 // remove the unused part of the margin
 )
 

@@ -27,7 +27,14 @@ func (l *Leader) Now() (Time, bool) {
 		return Time{}, false
 	}
 	now := l.now()
-	return Time{Term: l.core.term, Uptime: now, Clock: l.core.Stamp(now)}, true
+	return Time{Term: l.core.term, Uptime: l.uptime(now), Clock: l.core.Stamp(now)}, true
+}
+
+// uptime converts the time of the Core to a Time.Uptime. It starts at the wall-clock time, because
+// a restored cluster can repeat a term, and the old leader's deadlines must not lie far in its
+// future.
+func (l *Leader) uptime(now time.Duration) time.Duration {
+	return time.Duration(max(l.start.UnixNano(), 0)) + now
 }
 
 // A keyChange is a guarded UpdateKeys command that has met its deadline, but has not been applied.
@@ -79,7 +86,7 @@ func (m keyChanges) remove(c *keyChange, isFinal bool) {
 
 // admitKeysLocked marks the command of p as late, or tracks it until it is applied.
 func (l *Leader) admitKeysLocked(p *Proposal, cmd *locktable.UpdateKeys, now time.Duration) {
-	if cmd.Guard.Term != uint64(l.core.term) || now > cmd.Guard.NotAfter {
+	if cmd.Guard.Term != uint64(l.core.term) || l.uptime(now) > cmd.Guard.NotAfter {
 		locktable.SetLate(p.Data)
 	} else if len(cmd.Keys) > 0 {
 		p.keyChange = l.keyChanges.add(cmd)

@@ -138,8 +138,13 @@ func (m *Model) meetsCondition(u *locktable.KeyUpdate, cmd *locktable.UpdateKeys
 		return inUse == u.InUse && !slices.ContainsFunc(view.Holders, isValidKey)
 	}
 	h := m.findHold(u.Name, u.Token)
-	if h != nil && hasGuard(cmd) && u.Action != locktable.KeyExtend && u.Revision != h.revision {
-		return false
+	if h != nil && hasGuard(cmd) && u.Revision != h.revision {
+		switch {
+		case u.Action == locktable.KeyExtend && h.keyTTL >= u.TTL:
+		case u.Action == locktable.KeyConfirm && u.Revision == 0:
+		default:
+			return false
+		}
 	}
 	return h != nil && m.isValid(h) && (u.Deadline == 0 || u.Deadline == h.endTime)
 }

@@ -90,6 +90,8 @@ func (h *history) addGuard(t *rapid.T, c *locktable.UpdateKeys) {
 		c.Guard.Term++
 	case 3, 4:
 		c.Keys[0].Revision++
+	case 6:
+		c.Keys[0].Revision = 0
 	case 5:
 		c.Request = locktable.Request{}
 	}

@@ -1,0 +1,127 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"slices"
+
+	client "github.com/lockd/lockd/client/go"
+)
+
+// A revisionKind is the kind of write that chose a revision. It is stored in the top bits of the
+// revision, which are 0 in the revisions that the cluster assigns for older gateways.
+type revisionKind uint64
+
+const (
+	byChange       revisionKind = 1
+	byAcquisition  revisionKind = 2 // the key can still be undone
+	byConfirmation revisionKind = 3
+	byReservation  revisionKind = 4 // a change is about to follow, so confirmations wait
+
+	revisionKindShift = 61
+)
+
+// reservationPolls is the number of times that a confirmation reads a reserved key before it
+// proceeds.
+const reservationPolls = 20
+
+func newRevision(kind revisionKind) uint64 {
+	return uint64(kind)<<revisionKindShift | rand.Uint64N(1<<revisionKindShift)
+}
+
+// writtenBy returns the kind of the key's revision at the start of the transaction.
+func (e *entry) writtenBy() revisionKind { return revisionKind(e.update.Revision >> revisionKindShift) }
+
+func (tx *Txn) revisionKind() revisionKind {
+	switch {
+	case slices.ContainsFunc(tx.entries, (*entry).isAcquired):
+		return byAcquisition
+	case tx.hasChanges():
+		return byChange
+	}
+	return byConfirmation
+}
+
+// Confirm declares that the caller may take the reply as proof that it holds a key that the
+// transaction has read. The commit then changes the key's revision, so that no abandoned request
+// can still delete the key.
+func (tx *Txn) Confirm(name string) {
+	e := tx.find(name)
+	if e == nil || !e.key.Held || e.key.Foreign || e.isChanged() || !tx.clock.supportsGuards() {
+		return
+	}
+	// A revision that has changed during this request has the same effect. Concurrent confirmations
+	// therefore do not compete.
+	if earlier := tx.unconfirmed[name]; earlier.Token != e.update.Token || earlier.Revision == e.update.Revision {
+		e.update.Action = client.KeyConfirm
+	}
+}
+
+// Adopt is like Confirm, but only keeps the key's acquisition from being undone. It therefore
+// causes at most one commit for each hold.
+func (tx *Txn) Adopt(name string) {
+	if e := tx.find(name); e != nil && e.writtenBy() == byAcquisition {
+		tx.Confirm(name)
+	}
+}
+
+// isDenied reports whether the access rules have rejected a request, which had no effect.
+func isDenied(err error) bool {
+	return !errors.Is(err, ErrOutcomeUnknown) &&
+		(errors.Is(err, client.ErrForbidden) || errors.Is(err, ErrUnauthenticated))
+}
+
+// dropConfirmations turns confirmations into checks, because a caller may read keys that it cannot
+// change. It reports whether there were any.
+func (tx *Txn) dropConfirmations() (dropped bool) {
+	for _, e := range tx.entries {
+		if e.isConfirmed() {
+			e.update.Action, dropped = client.KeyCheck, true
+		}
+	}
+	return dropped
+}
+
+// confirm commits a transaction that changes only revisions. The transaction must then run again,
+// because its result may have become outdated during the commit.
+func (r *request) confirm(ctx context.Context, tx *Txn) error {
+	if r.unconfirmed == nil {
+		r.unconfirmed = make(map[string]client.KeyUpdate)
+	}
+	isReserved := false
+	for _, e := range tx.entries {
+		if e.isConfirmed() {
+			r.unconfirmed[e.update.Name] = e.update
+			isReserved = isReserved || e.writtenBy() == byReservation
+		}
+	}
+	if isReserved && r.runs < reservationPolls {
+		sleep(ctx, r.window()/reservationPolls)
+		return errConflict
+	}
+	switch err := r.commit(ctx, tx); {
+	case isDenied(err):
+		return nil // the caller may read the keys, but is not their holder
+	case err != nil:
+		return err
+	}
+	return errConflict
+}
+
+// reserve makes confirmations wait for the next run of tx, whose commit has failed. Otherwise
+// frequent confirmations could keep a distant holder from ever renewing or releasing its key.
+func (r *request) reserve(ctx context.Context, tx *Txn) {
+	var updates []client.KeyUpdate
+	for _, e := range tx.entries {
+		if e.isChanged() && e.writtenBy() == byConfirmation {
+			u := e.update
+			updates = append(updates,
+				client.KeyUpdate{Name: u.Name, InUse: true, Token: u.Token, Action: client.KeyConfirm})
+		}
+	}
+	if len(updates) > 0 && !r.caller.hasLeft() {
+		w := &write{backend: r.backend, clock: tx.clock, revision: newRevision(byReservation)}
+		_, _ = w.send(ctx, updates) // the next run reports any lasting error
+	}
+}
