@@ -16,7 +16,10 @@ import (
 type actor struct {
 	*workload
 	*appHost
-	rand *rand.Rand
+	rand   *rand.Rand
+	number int // Distinguishes the actors of a host.
+	// lastElectors contains the actor's latest elector for each Lease. Only one goroutine uses it.
+	lastElectors map[string]*elector
 	// parent is the hold that the actor keeps while it acquires other locks, or nil.
 	parent        *claim
 	session       *client.Session // Nil selects the default session.
@@ -57,9 +60,8 @@ func operations() []choice[operation] {
 }
 
 // work runs random operations until end.
-func (a *actor) work(ctx context.Context, end time.Time) {
-	choices := operations()
-	for pause(ctx, randomDuration(a.rand, 150*time.Millisecond)) && time.Now().Before(end) {
+func (a *actor) work(ctx context.Context, end time.Time, maxPause time.Duration, choices []choice[operation]) {
+	for pause(ctx, randomDuration(a.rand, maxPause)) && time.Now().Before(end) {
 		choose(a.seed, a.rand, choices).value(a, ctx)
 	}
 }

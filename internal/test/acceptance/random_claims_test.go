@@ -95,6 +95,9 @@ func (o *oracle) register(c *claim) {
 		o.w.fail("token order", c.names[0], "%v was requested after a client had received token %d", c, c.prevToken)
 	}
 	o.highestToken = max(o.highestToken, c.token)
+	for _, name := range c.names {
+		o.highestTokens[name] = max(o.highestTokens[name], c.token)
+	}
 	o.claims = append(o.claims, c)
 	if c.minHold > 0 {
 		o.minHoldClaims = append(o.minHoldClaims, c)
@@ -189,8 +192,14 @@ func (o *oracle) checkValidity(c *claim) {
 // TTL.
 func (o *oracle) checkLive(c *claim) {
 	g := o.grants[c.token]
+	if g != nil && g.isKey && g.restoredAt.IsZero() {
+		o.checkKeyDeadline(c)
+	}
 	if g == nil || g.endedAt.IsZero() || g.brokenNow && time.Since(g.endedAt) <= c.ttl {
 		return
+	}
+	if !g.restoredAt.IsZero() && !g.endedAt.Before(g.restoredAt) {
+		return // The embargo protects the holder instead, which checkOverlap verifies.
 	}
 	reason := g.endReason.String()
 	if g.brokenNow {

@@ -84,6 +84,8 @@ func (c *logClock) bounds(m moment, queryDuration time.Duration) client.Period {
 
 func earlier(a, b time.Time) time.Time { return slices.MinFunc([]time.Time{a, b}, time.Time.Compare) }
 
+func later(a, b time.Time) time.Time { return slices.MaxFunc([]time.Time{a, b}, time.Time.Compare) }
+
 // covers reports whether one of the periods contains all of p.
 func covers(periods []client.Period, p client.Period) bool {
 	return slices.ContainsFunc(periods, func(c client.Period) bool {

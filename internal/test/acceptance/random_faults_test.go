@@ -47,7 +47,10 @@ var nodeFaults = []choice[nodeFault]{
 		return w.partition(node, w.nodeNames())
 	}},
 	{"hung node", 2, func(_ context.Context, w *workload, node int) func() {
-		peers := append(w.nodeNames(), w.pinnedHost.host)
+		peers := w.nodeNames()
+		if w.pinnedHost != nil {
+			peers = append(peers, w.pinnedHost.host)
+		}
 		for _, h := range w.hosts {
 			peers = append(peers, h.host)
 		}
@@ -65,12 +68,7 @@ var nodeFaults = []choice[nodeFault]{
 		w.eachNode(func(peer string) { w.cluster.Net.Delay(name, peer, 100*time.Millisecond) })
 		return func() { w.eachNode(func(peer string) { w.cluster.Net.Delay(name, peer, 0) }) }
 	}},
-	{"leadership transfer", 1, func(ctx context.Context, w *workload, _ int) func() {
-		ctx, cancel := context.WithTimeout(ctx, time.Second)
-		defer cancel()
-		_ = w.cluster.Server(w.leaderOr(ctx, 0)).TransferLeadership(ctx) // It fails if the followers lag.
-		return func() {}
-	}},
+	{"leadership transfer", 1, transferLeadership},
 	{"power failure", 1, func(_ context.Context, w *workload, _ int) func() {
 		for node := range nodeCount {
 			w.cluster.Crash(node)
@@ -80,6 +78,13 @@ var nodeFaults = []choice[nodeFault]{
 		}
 		return func() {}
 	}},
+}
+
+func transferLeadership(ctx context.Context, w *workload, _ int) func() {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	_ = w.cluster.Server(w.leaderOr(ctx, 0)).TransferLeadership(ctx) // It fails if the followers lag.
+	return func() {}
 }
 
 // numOutageFaults is the number of entries at the start of nodeFaults that keep one node out of the

@@ -37,6 +37,9 @@ func (w *workload) newHost(t *testing.T, host string, role *role, node int) *app
 	t.Helper()
 	r := w.seed.newRand(host)
 	h := &appHost{host: host, role: role, node: node, ttl: oneOf(r, time.Second, 2*time.Second, 3*time.Second)}
+	if w.isSlow {
+		h.ttl = w.maxKeyTTL
+	}
 	network := w.cluster.Net.Host(host)
 	w.eachNode(func(node string) { w.cluster.Net.Delay(node, host, hostLatency) })
 	h.dial = func(ctx context.Context, address string) (net.Conn, error) {
@@ -61,10 +64,11 @@ func (w *workload) newHost(t *testing.T, host string, role *role, node int) *app
 		c.RequestTimeout = oneOf(r, 500*time.Millisecond, 2*time.Second)
 		c.Prefer = oneOf(r, client.PreferLeader, client.PreferLearners)
 		c.Suspended = func() time.Duration { return 0 } // The default reads the real clock.
+		c.OnUnreachable = func(time.Duration, error) {} // The default logs a warning.
 		if w.seed.chance(r, "session grace") {
 			c.Grace = time.Second
 		}
-		h.gateway = startGateway(t, *c)
+		h.gateway = w.startGateway(t, *c)
 	})
 	return h
 }

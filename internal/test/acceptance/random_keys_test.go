@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
-	"testing"
 	"time"
 
 	"github.com/lockd/lockd/client/go"
@@ -14,26 +12,9 @@ import (
 	"github.com/lockd/lockd/internal/security/access"
 )
 
-// protocolSeparator separates the host from the protocol in the identity of a key's holder.
+// protocolSeparator separates the host, the protocol and the optional number of the actor in the
+// identity of a key's holder.
 const protocolSeparator = "+"
-
-// startGateway runs a gateway until the test ends.
-func startGateway(t *testing.T, config client.Config) *gateway.Gateway {
-	t.Helper()
-	config.Identity = "gateway on " + config.Identity // Its sessions belong to the roles of its callers.
-	g, err := gateway.New(gateway.Options{Client: config})
-	if err != nil {
-		t.Fatal(err)
-	}
-	var running sync.WaitGroup
-	running.Go(func() {
-		if err := g.Run(t.Context()); err != nil {
-			t.Errorf("run the %s: %v", config.Identity, err)
-		}
-	})
-	t.Cleanup(running.Wait)
-	return g
-}
 
 // keyUser is a client of a gateway. It takes, changes and releases a group of keys together, and
 // recognizes them by a unique value, as Redis lock libraries do. It relies on a key for the whole
@@ -251,7 +232,9 @@ func (o *oracle) orphanedKeys() (keys []client.NamedToken) {
 	defer o.mu.Unlock()
 	for _, name := range o.w.names {
 		view, _ := o.table.Lock(name, 1)
-		if h := view.Holders; len(h) > 0 && h[0].IsKey && h[0].Until == 0 && len(o.validClaims(name)) == 0 {
+		h := view.Holders
+		isUnlimited := len(h) > 0 && h[0].IsKey && h[0].Until == 0
+		if isUnlimited && len(o.validClaims(name)) == 0 && !o.isGatewayResponsible(o.grants[h[0].Token]) {
 			keys = append(keys, client.NamedToken{Name: name, Token: h[0].Token})
 		}
 	}

@@ -24,6 +24,7 @@ type oracle struct {
 
 	mu          sync.Mutex // guards the fields below
 	table       *locktable.Table
+	entries     []lockd.Entry       // The entries that table contains.
 	hashes      map[uint64][16]byte // State hash by log index.
 	lastApplied [nodeCount]uint64   // Last index applied by each node.
 	events      []logEvent
@@ -32,6 +33,7 @@ type oracle struct {
 	failedWaits []failedWait
 	sessions    map[string]*loggedSession // Keyed by public ID.
 	clock       logClock
+	latest      moment // Time of the latest command.
 
 	claims          []*claim // Claims that are valid or ended recently.
 	minHoldClaims   []*claim // Claims with a minimum hold time.
@@ -39,6 +41,11 @@ type oracle struct {
 	watchers        []*watchCheck
 	forecasts       []expiryForecast
 	delayedReleases []delayedRelease
+
+	highestTokens    map[string]uint64 // Like highestToken, for each lock.
+	writes           map[keyValue]*keyWrite
+	observedAt       map[string]time.Time // Start of the latest gateway request that returned a lock's state.
+	resourceVersions map[keyValue]string  // The write that each version of a Lease identifies.
 }
 
 // logEvent is an event as watchers must receive it.
@@ -65,7 +72,10 @@ type grant struct {
 	brokenNow bool
 	successor uint64 // Token of the lease that took this one over.
 	handover  bool   // The holder nominated a successor.
+	// restoredAt is the time of a restore after the grant, or zero.
+	restoredAt time.Time
 
+	write       *keyWrite // Source of the value, if a Redis or Kubernetes client wrote it.
 	isKey       bool
 	isUnlimited bool // The key has had no deadline at some point.
 	// mayEndSooner is true if a request may have shortened the key or lease.
@@ -82,7 +92,8 @@ func (g *grant) heldSince(t time.Time) bool { return g.start.appliedAt.Before(t)
 func newOracle(w *workload) *oracle {
 	return &oracle{
 		w: w, hashes: map[uint64][16]byte{}, grants: map[uint64]*grant{}, maxSlots: map[string]int{},
-		sessions: map[string]*loggedSession{},
+		sessions: map[string]*loggedSession{}, highestTokens: map[string]uint64{}, writes: map[keyValue]*keyWrite{},
+		observedAt: map[string]time.Time{}, resourceVersions: map[keyValue]string{},
 	}
 }
 
@@ -116,32 +127,40 @@ func (o *oracle) apply(e lockd.Entry) error {
 		// entry that a new leader appends.
 		o.table = locktable.NewTable()
 		initial := &locktable.Incarnate{Incarnation: [16]byte{1}, Seed: e.Token, Exact: true}
-		_, err := o.table.Apply(e.Index, e.Term, locktable.Encode(initial))
+		e.Command = locktable.Encode(initial)
+		_, err := o.replay(e)
 		return err
 	}
 	if _, term := o.table.Index(); term != e.Term {
 		o.w.count("leader changed")
 		o.w.trace("fault: term %d starts at index %d", e.Term, e.Index)
 	}
-	if len(e.Command) == 0 {
-		return o.table.Skip(e.Index, e.Term)
-	}
-	data := slices.Clone(e.Command)
-	command, err := locktable.Decode(data)
-	if err != nil {
+	e.Command = slices.Clone(e.Command)
+	result, err := o.replay(e)
+	if err != nil || len(e.Command) == 0 {
 		return err
 	}
-	result, err := o.table.Apply(e.Index, e.Term, data)
+	command, err := locktable.Decode(e.Command)
 	if err != nil {
 		return err
 	}
 	o.clock.recordClock(e.Index, e.Term, o.table.Clock())
+	o.latest = moment{e.Index, o.table.Clock(), time.Now()}
 	o.recordSessions(e.Index, command)
 	o.recordCommand(command, result.Reply)
 	for i := range result.Events {
 		o.recordEvent(&result.Events[i], client.Revision{Index: e.Index, Place: uint64(i + 1)})
 	}
 	return nil
+}
+
+// replay applies an entry to the table without any checks.
+func (o *oracle) replay(e lockd.Entry) (locktable.Applied, error) {
+	o.entries = append(o.entries, e)
+	if len(e.Command) == 0 {
+		return locktable.Applied{}, o.table.Skip(e.Index, e.Term)
+	}
+	return o.table.Apply(e.Index, e.Term, e.Command)
 }
 
 func (o *oracle) recordCommand(command locktable.Command, reply locktable.Reply) {
@@ -185,12 +204,16 @@ func (o *oracle) recordCommand(command locktable.Command, reply locktable.Reply)
 
 func (o *oracle) recordKeyUpdates(c *locktable.UpdateKeys, reply locktable.Reply) {
 	index, _ := o.table.Index()
-	o.w.trace("log %d: update keys %+v: %v", index, c.Keys, reply.Code)
 	o.w.countIf(reply.Index < index, "duplicate key update")
 	for _, u := range c.Keys {
+		o.w.trace("log %d: %v key %s token %d, TTL %v, value %.30q: %v",
+			index, u.Action, u.Name, u.Token, u.TTL, u.Value, reply.Code)
 		if u.Action == locktable.KeyRenew && reply.Code == locktable.OK {
 			g := o.grants[u.Token]
 			g.mayEndSooner, g.isUnlimited = true, g.isUnlimited || u.TTL == locktable.Forever
+			if reply.Index == index {
+				o.recordValue(g, u.Value)
+			}
 		}
 	}
 }
@@ -244,6 +267,9 @@ func (o *oracle) recordGrant(e *locktable.Event, host string, at moment) {
 		h := view.Holders[i]
 		g.lease, g.isKey, g.isUnlimited = client.LeaseID(h.Lease), h.IsKey, h.IsKey && h.Until == 0
 		o.w.countIf(!h.IsKey && h.TTL > 0 && h.TTL < time.Second, "short lease")
+		if h.IsKey {
+			o.recordValue(g, h.Value)
+		}
 	}
 	g.limits[e.Name] = int(view.Limit)
 	o.maxSlots[e.Name] = max(o.maxSlots[e.Name], int(view.Limit))
@@ -268,6 +294,7 @@ func (o *oracle) recordEnd(e *locktable.Event, at moment) {
 		g.finalBreakReason = e.Broken.Reason
 	}
 	o.w.count("ended: " + e.How.String())
+	o.w.countIf(g.write != nil && g.write.isAbandoned && e.How == client.EndReleased, "acquisition undone")
 	o.w.countIf(g.isKey, "key ended: "+e.How.String())
 	o.w.countIf(g.isKey && o.table.Queued(e.Name) > 0, "waiter behind a key")
 	for _, c := range o.claims {

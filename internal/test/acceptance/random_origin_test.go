@@ -26,6 +26,7 @@ type httpOrigin struct {
 // programOf returns the program that a holder with this identity reports.
 func programOf(identity string) string {
 	if _, protocol, isKey := strings.Cut(identity, protocolSeparator); isKey {
+		protocol, _, _ = strings.Cut(protocol, protocolSeparator)
 		return protocol
 	}
 	return identity + ".sh"

@@ -79,6 +79,15 @@ func (a *actor) read(ctx context.Context) {
 			return err
 		})
 	}
+	if a.rand.IntN(8) == 0 {
+		_ = a.do(ctx, "check certificate", "", []string{""}, func(ctx context.Context) error {
+			got, err := a.client.CheckCertificate(ctx, nil)
+			if got.Restricted {
+				a.fail("wrong read", "", "a node without client certificates reports the restriction %+v", got)
+			}
+			return err
+		})
+	}
 }
 
 // readWindow records the state at the start of a linearizable read of one lock. The result of the

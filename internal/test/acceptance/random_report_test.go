@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/internal/test/seeds"
 )
 
 // traceLines is the number of trace lines printed for a failure.
@@ -115,9 +116,9 @@ func (r *recorder) countIf(occurred bool, situation string) {
 	}
 }
 
-// expectedSituations lists everything that a batch of seeds must exercise. The request types come
+// busySituations lists everything that a batch of busy runs must exercise. The request types come
 // from the protocol's registry, so a new type fails the test until the workload sends it.
-func expectedSituations() []string {
+func busySituations() []string {
 	situations := []string{
 		"sent " + wire.TypeKeepAlive.String(),
 		"readers together", "slot holders together", "several slots", "several names", "lease of several names",
@@ -130,6 +131,7 @@ func expectedSituations() []string {
 		"waiter behind a key", "gateway finds a foreign hold", "native hold protected from UpdateKeys",
 		"key protected from another identity", "change of a broken key rejected", "orphaned key broken",
 		"key change with an unknown outcome", "duplicate key update", "key rejected at an old cluster version",
+		"Redis acquisition", "Lease write",
 		"successor prepared", "elected", "leader observed", "slots changed",
 		"graceful break", "break enforced", "break now", "break callback", "burst of revocations",
 		"watch event", "watch resumed", "watch resync", "HTTP watch event", "HTTP watch resumed",
@@ -164,11 +166,26 @@ func expectedSituations() []string {
 	return situations
 }
 
+// slowSituations lists everything that a batch of slow runs must exercise.
+func slowSituations() []string {
+	situations := []string{
+		"Redis acquisition", "Redis renewal", "Redis acquisition with a reused value", "Redis extension",
+		"Redis KEEPTTL", "Redis PEXPIRE GT", "Redis UNCERTAIN", "Redis client closes first", "success in a pipeline",
+		"Lease write", "Lease renewal", "Lease release", "Lease 504", "Lease client closes first",
+		jsonPatch, mergePatch, applyPatch, "Redis lock kept after a failed release",
+		"slow success", "acquisition undone", "fault: restore", "fault: leader change after an idle period",
+	}
+	for _, f := range stalls {
+		situations = append(situations, "fault: "+f.name)
+	}
+	return situations
+}
+
 func isRequest(kind wire.Type) bool { return (&wire.Unknown{Kind: kind}).IsRequest() }
 
 // check fails the test if an expected situation never occurred. It skips the check for small
 // batches, which may miss some situations by chance.
-func (c *coverage) check(t *testing.T, first uint64, count int) {
+func (c *coverage) check(t *testing.T, count int, expected []string) {
 	t.Helper()
 	var summary strings.Builder
 	for _, situation := range slices.Sorted(maps.Keys(c.counts)) {
@@ -180,11 +197,11 @@ func (c *coverage) check(t *testing.T, first uint64, count int) {
 	if t.Failed() {
 		return
 	}
-	if includesDefault := first == 1 && count >= defaultSeeds; !includesDefault && count < coverageSeeds {
-		t.Logf("coverage is checked only for the default seeds, or for at least %d", coverageSeeds)
+	if includesDefault := seeds.First(t) == 1 && count >= defaultSeeds; !includesDefault && count < coverageSeeds {
+		t.Logf("coverage is checked only for the first %d seeds, or for at least %d", defaultSeeds, coverageSeeds)
 		return
 	}
-	for _, situation := range expectedSituations() {
+	for _, situation := range expected {
 		if c.counts[situation] == 0 {
 			t.Errorf("%q never occurred in %d seeds", situation, count)
 		}

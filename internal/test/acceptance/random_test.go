@@ -3,6 +3,7 @@ package acceptance
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"runtime/debug"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/test/fakenet"
 	"github.com/lockd/lockd/internal/test/seeds"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
@@ -33,6 +35,9 @@ const (
 // TestRandomWorkload runs real nodes, Go clients, HTTP callers and gateways on fake time while the
 // network and the nodes fail. It compares the clients' observations with the replicated log.
 //
+// A busy run has many operations and short faults. A slow run has few operations, long stalls and
+// restores.
+//
 // A seed selects the mix of operations, options and faults. It does not determine the goroutine
 // schedule, so a rare failure may need several runs to recur. LOCKD_TRACE=1 prints every seed's
 // complete trace.
@@ -44,12 +49,22 @@ func TestRandomWorkload(t *testing.T) {
 	if err := os.WriteFile(rules, accessRules(), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	var total coverage
-	count := seeds.Count(t, defaultSeeds, shortSeeds)
-	seeds.Run(t, count, func(t *testing.T, seed uint64) {
-		synctest.Test(t, func(t *testing.T) { newWorkload(t, runSeed(seed), rules, &total).run(t) })
+	t.Run("busy", func(t *testing.T) {
+		var total coverage
+		count := seeds.Count(t, defaultSeeds, shortSeeds)
+		seeds.Run(t, count, func(t *testing.T, seed uint64) {
+			synctest.Test(t, func(t *testing.T) { newBusyWorkload(t, runSeed(seed), rules, &total).runBusy(t) })
+		})
+		total.check(t, count, busySituations())
 	})
-	total.check(t, seeds.First(t), count)
+	t.Run("slow", func(t *testing.T) {
+		var total coverage
+		count := seeds.Count(t, defaultSeeds/4, shortSeeds/4)
+		seeds.Run(t, count, func(t *testing.T, seed uint64) {
+			synctest.Test(t, func(t *testing.T) { newSlowWorkload(t, runSeed(seed), rules, &total).runSlow(t) })
+		})
+		total.check(t, count, slowSituations())
+	})
 }
 
 // workload is the state of one run: a cluster, its clients and the checks.
@@ -62,12 +77,23 @@ type workload struct {
 	hosts          []*appHost
 	oracle         *oracle
 
+	// gatewayNet connects Redis and Kubernetes clients to the gateways. It has no latency and no
+	// faults, because the guarantees start at the gateway's end of a connection.
+	gatewayNet     *fakenet.Network
+	gatewayTimeout time.Duration
+	maxKeyTTL      time.Duration // Longest time for which those clients rely on a reply.
+
+	isSlow      bool
+	dir         string // Directory for a backup and the restored node.
+	disks       [nodeCount]atomic.Pointer[lockd.MemoryDisk]
+	blockedNode atomic.Pointer[int] // The node that cannot connect to client ports, or nil.
+
 	// useOldVersion keeps the cluster at the previous cluster version, at which the client emulates
 	// AtLeast.
 	useOldVersion bool
 
 	// pinnedHost runs a watcher that can reach only one node. That node is unavailable when the
-	// workload ends.
+	// workload ends. A slow run has no such host.
 	pinnedHost *appHost
 	// httpNodes are the nodes to which all hosts except pinnedHost send HTTP requests. The list may
 	// exclude the node of pinnedHost, because that node's HTTP API would write to the log as soon
@@ -80,29 +106,15 @@ type workload struct {
 	background   sync.WaitGroup  // Goroutines that end client network faults.
 }
 
-func newWorkload(t *testing.T, s runSeed, rules string, total *coverage) *workload {
+func newBusyWorkload(t *testing.T, s runSeed, rules string, total *coverage) *workload {
 	t.Helper()
 	r := s.newRand("world")
 	w := &workload{
 		recorder: &recorder{start: time.Now(), coverage: total}, seed: s, hasAccessRules: r.IntN(3) > 0,
 		names: s.lockNames(), offers: make(chan leaseOffer, 4),
-		useOldVersion: r.IntN(6) == 0,
+		useOldVersion: r.IntN(6) == 0, gatewayTimeout: 5 * time.Second, maxKeyTTL: maxLeaseTTL,
 	}
-	w.oracle = newOracle(w)
-	t.Cleanup(func() { w.report(t) })
-	retention := oneOf(r, 4, 4, 4, 32, 0)
-	options := []func(int, *lockd.Config){testcluster.BubbleHTTP, func(i int, c *lockd.Config) {
-		c.Heartbeat, c.DrainTimeout, c.LogRetention = 200*time.Millisecond, 3*time.Second, retention
-		c.Applied = func(e lockd.Entry) { w.oracle.onApplied(i, e) }
-		if w.useOldVersion {
-			c.MaxClusterVersion = locktable.VersionAccounts
-		}
-	}}
-	if w.hasAccessRules {
-		options = append(options, testcluster.BubbleAccess(t, rules))
-	}
-	w.cluster = testcluster.StartBubble(t, nodeCount, options...)
-	w.trace("run: access rules %t, legacy version %t, log retention %d", w.hasAccessRules, w.useOldVersion, retention)
+	w.startCluster(t, r, rules)
 	for i := range 3 + r.IntN(2) {
 		role := oneOf(r, roles...)
 		if i == 0 {
@@ -119,29 +131,42 @@ func newWorkload(t *testing.T, s runSeed, rules string, total *coverage) *worklo
 	return w
 }
 
-// run executes the workload, ends all faults and checks the final state.
-func (w *workload) run(t *testing.T) {
+func (w *workload) startCluster(t *testing.T, r *rand.Rand, rules string) {
+	t.Helper()
+	w.oracle, w.gatewayNet = newOracle(w), fakenet.New()
+	t.Cleanup(func() { w.report(t) })
+	retention := oneOf(r, 4, 4, 4, 32, 0)
+	options := []func(int, *lockd.Config){testcluster.BubbleHTTP, w.addFaultHooks, func(i int, c *lockd.Config) {
+		c.Heartbeat, c.DrainTimeout, c.LogRetention = 200*time.Millisecond, 3*time.Second, retention
+		c.Applied = func(e lockd.Entry) { w.oracle.onApplied(i, e) }
+		if w.useOldVersion {
+			c.MaxClusterVersion = locktable.VersionAccounts
+		}
+	}}
+	if w.hasAccessRules {
+		options = append(options, testcluster.BubbleAccess(t, rules))
+	}
+	w.cluster = testcluster.StartBubble(t, nodeCount, options...)
+	w.trace("run: access rules %t, legacy version %t, log retention %d", w.hasAccessRules, w.useOldVersion, retention)
+}
+
+// runBusy executes the workload, ends all faults and checks the final state.
+func (w *workload) runBusy(t *testing.T) {
 	t.Helper()
 	var observers, workers sync.WaitGroup
 	defer observers.Wait()
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
-	observers.Go(func() {
-		for pause(ctx, checkInterval) {
-			synctest.Wait()
-			w.oracle.checkAll()
-		}
-	})
-	observers.Go(func() { w.newAdmin("operator").breakOrphanedKeys(ctx) })
+	w.startObservers(ctx, &observers)
 	watchers := w.startWatchers(ctx, &observers)
 
 	end := time.Now().Add(workloadTime)
-	for _, h := range w.hosts {
-		for i := range 2 {
-			a := &actor{workload: w, appHost: h, rand: w.seed.newRand(fmt.Sprint(h.host, "/", i))}
-			workers.Go(func() { a.work(ctx, end) })
-		}
+	for _, a := range w.newActors() {
+		workers.Go(func() { a.work(ctx, end, 150*time.Millisecond, operations()) })
 	}
+	// These operations take long, so in the mix above they would make all others rare.
+	libraryUser := oneOf(w.seed.newRand("library user"), w.newActors()...).fork()
+	workers.Go(func() { libraryUser.work(ctx, end, time.Second, libraryOperations()) })
 	restoreNode := w.injectFaults(ctx, end)
 	workers.Wait()
 	w.background.Wait()
@@ -161,6 +186,30 @@ func (w *workload) run(t *testing.T) {
 	w.checkHealthyClient(ctx)
 	w.oracle.checkForecasts()
 	w.checkFinalHistory(ctx, client.Period{From: end.Add(-workloadTime), To: end})
+}
+
+// startObservers starts the periodic checks and the operator, which run until ctx ends.
+func (w *workload) startObservers(ctx context.Context, observers *sync.WaitGroup) {
+	observers.Go(func() {
+		for pause(ctx, checkInterval) {
+			synctest.Wait()
+			w.oracle.checkAll()
+		}
+	})
+	observers.Go(func() { w.newAdmin("operator").breakOrphanedKeys(ctx) })
+}
+
+// newActors returns two actors for each host.
+func (w *workload) newActors() (actors []*actor) {
+	for _, h := range w.hosts {
+		for i := range 2 {
+			r := w.seed.newRand(fmt.Sprint(h.host, "/", i))
+			actors = append(actors, &actor{
+				workload: w, appHost: h, rand: r, number: i, lastElectors: map[string]*elector{},
+			})
+		}
+	}
+	return actors
 }
 
 // newAdmin returns an actor on the first host, which has all permissions.

@@ -240,7 +240,7 @@ func (c *Cluster) Running(i int) bool { return c.Nodes[i].run != nil }
 
 // Addresses returns the listen addresses of node i, even if it is down.
 func (c *Cluster) Addresses(i int) lockd.Addresses {
-	n := c.Nodes[i].Config
+	n := &c.Nodes[i].Config
 	return lockd.Addresses{Client: n.ListenClient, Raft: n.ListenRaft, HTTP: n.ListenHTTP}
 }
 
