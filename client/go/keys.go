@@ -99,7 +99,7 @@ type KeyUpdate struct {
 	TTL    time.Duration // for KeyPut, KeyRenew and KeyExtend: from 1 ms to 30 days, or NoExpiry
 	Value  []byte        // for KeyPut and KeyRenew: at most 2 KiB
 
-	// Revision is the expected revision of the key. In a guarded request, it replaces Deadline.
+	// Revision is the expected revision of the key. It applies only to a guarded request.
 	Revision uint64
 }
 
@@ -133,6 +133,11 @@ func (c *Client) UpdateKeysGuarded(
 		m.Keys[i] = wire.KeyUpdate(u)
 		m.Keys[i].Value = slices.Clone(u.Value)
 	}
+	// A confirmation serves a read, which must work even if no session can be opened. The expected
+	// revision makes a retry harmless.
+	if needsNoSession(&m) && !slices.ContainsFunc(m.Keys, needsOneAttempt) {
+		return 0, c.invokeKeys(ctx, m)
+	}
 	for {
 		call := newCall(opUpdateKeys, updates[0].Name)
 		call.buildRequest = func(id uint64, r wire.Request) wire.Message {
@@ -148,19 +153,24 @@ func (c *Client) UpdateKeysGuarded(
 			continue // a key outlives sessions
 		case errors.Is(r.err, ErrForbidden) && asError(r.err).Known && !call.sent && needsNoSession(&m):
 			// An identity that may hold no lock cannot open a session.
-			return 0, c.deleteKeys(ctx, m)
+			return 0, c.invokeKeys(ctx, m)
 		}
 		return 0, keyError(*asError(r.err))
 	}
 }
 
-func needsNoSession(m *wire.UpdateKeys) bool {
-	keeps := func(u wire.KeyUpdate) bool { return u.Action != KeyCheck && u.Action != KeyDelete }
-	return m.Guard != KeyGuard{} && !slices.ContainsFunc(m.Keys, keeps)
+// needsOneAttempt reports whether repeating u could change its effect or its result for the caller.
+func needsOneAttempt(u wire.KeyUpdate) bool {
+	return u.Action != KeyCheck && (u.Action != KeyConfirm || u.Revision == 0)
 }
 
-// deleteKeys sends m without a session.
-func (c *Client) deleteKeys(ctx context.Context, m wire.UpdateKeys) error {
+func needsNoSession(m *wire.UpdateKeys) bool {
+	inSession := func(u wire.KeyUpdate) bool { return u.Action.NeedsSession() }
+	return m.Guard != KeyGuard{} && !slices.ContainsFunc(m.Keys, inSession)
+}
+
+// invokeKeys sends m without a session.
+func (c *Client) invokeKeys(ctx context.Context, m wire.UpdateKeys) error {
 	req := &rpc{op: opUpdateKeys, name: m.Keys[0].Name, mutates: true, request: func(id uint64) wire.Message {
 		request := m
 		request.ID = id

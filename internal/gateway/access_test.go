@@ -137,6 +137,21 @@ func TestIdentityWithoutHoldCanReadAndRelease(t *testing.T) {
 		billing.mustFail(readBoth, client.ErrForbidden)
 		reports.mustFail(remove("jobs/a"), client.ErrForbidden)
 		reports.mustFail(setTTL("jobs/b", time.Hour), client.ErrForbidden)
+		config := clientConfig(c)
+		config.Credential = []byte("reports")
+		native, err := client.New(config)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer func() { _ = native.Close(t.Context()) }()
+		for name, isOwn := range map[string]bool{"jobs/a": false, "jobs/b": true} {
+			before, errBefore := native.ReadKey(t.Context(), name, nil)
+			reports.must(func(tx *gateway.Txn) error { _, err := tx.Get(name); tx.Confirm(name); return err })
+			after, errAfter := native.ReadKey(t.Context(), name, nil)
+			if err := errors.Join(errBefore, errAfter); err != nil || (after.Revision != before.Revision) != isOwn {
+				t.Errorf("check of %s: revisions %d and %d, error %v", name, before.Revision, after.Revision, err)
+			}
+		}
 		reports.must(remove("jobs/b"))
 		advance(time.Minute) // the sessions end
 		billing.must(remove("jobs/a"))

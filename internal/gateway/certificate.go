@@ -104,9 +104,6 @@ func (p *pool) restrict(ctx context.Context, c *Caller, f func(*Txn) error) (fun
 			if err == nil && e.isChanged() {
 				err = check("hold", access.Hold, e.update.Name)
 			}
-			if e.isConfirmed() && check("hold", access.Hold, e.update.Name) != nil {
-				e.update.Action = client.KeyCheck
-			}
 		}
 		return err
 	}, nil

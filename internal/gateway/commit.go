@@ -97,9 +97,6 @@ func (r *request) run(ctx context.Context, f func(tx *Txn) error) error {
 		return tx.err
 	case err == nil && tx.hasChanges():
 		err = r.commit(ctx, tx)
-		if isDenied(err) && tx.dropConfirmations() {
-			err = r.commit(ctx, tx)
-		}
 		if errors.Is(err, errConflict) && !fromMemory {
 			r.reserve(ctx, tx)
 		}

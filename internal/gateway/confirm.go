@@ -59,28 +59,11 @@ func (tx *Txn) Confirm(name string) {
 }
 
 // Adopt is like Confirm, but only keeps the key's acquisition from being undone. It therefore
-// causes at most one commit for each hold.
+// causes at most one commit for each hold. Both fail for a restored key.
 func (tx *Txn) Adopt(name string) {
-	if e := tx.find(name); e != nil && e.writtenBy() == byAcquisition {
+	if e := tx.find(name); e != nil && (e.writtenBy() == byAcquisition || e.key.restored) {
 		tx.Confirm(name)
 	}
-}
-
-// isDenied reports whether the access rules have rejected a request, which had no effect.
-func isDenied(err error) bool {
-	return !errors.Is(err, ErrOutcomeUnknown) &&
-		(errors.Is(err, client.ErrForbidden) || errors.Is(err, ErrUnauthenticated))
-}
-
-// dropConfirmations turns confirmations into checks, because a caller may read keys that it cannot
-// change. It reports whether there were any.
-func (tx *Txn) dropConfirmations() (dropped bool) {
-	for _, e := range tx.entries {
-		if e.isConfirmed() {
-			e.update.Action, dropped = client.KeyCheck, true
-		}
-	}
-	return dropped
 }
 
 // confirm commits a transaction that changes only revisions. The transaction must then run again,
@@ -100,11 +83,21 @@ func (r *request) confirm(ctx context.Context, tx *Txn) error {
 		sleep(ctx, r.window()/reservationPolls)
 		return errConflict
 	}
+	// If the outcome is unknown, the next run needs time to read it.
+	ctx, cancel := context.WithTimeout(ctx, timeLeft(ctx)/2)
+	defer cancel()
 	switch err := r.commit(ctx, tx); {
-	case isDenied(err):
+	case errors.Is(err, ErrOutcomeUnknown):
+	case errors.Is(err, client.ErrForbidden):
 		return nil // the caller may read the keys, but is not their holder
 	case err != nil:
 		return err
+	default:
+		for _, e := range tx.entries {
+			if e.isConfirmed() { // the key of another identity has kept its revision
+				r.unconfirmed[e.update.Name] = client.KeyUpdate{Token: e.update.Token, Revision: ^e.update.Revision}
+			}
+		}
 	}
 	return errConflict
 }

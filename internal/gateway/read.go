@@ -60,7 +60,7 @@ func (r *request) toEntry(name string, info *client.KeyInfo) *entry {
 	p := r.caller.Protocol
 	key := Key{
 		Held: info.InUse, Foreign: info.InUse, Token: info.Token, Holder: info.Identity,
-		Breaking: info.Breaking || info.Restored, revision: info.Revision,
+		Breaking: info.Breaking || info.Restored, revision: info.Revision, restored: info.Restored,
 	}
 	// Some electors start to lead as soon as they read a Lease with their name.
 	isHidden := info.Restored && p == Kubernetes
@@ -68,9 +68,17 @@ func (r *request) toEntry(name string, info *client.KeyInfo) *entry {
 		key.Foreign, key.Value = false, info.Value
 	}
 	if p == Redis {
+		key.GrantedBy = time.Now().Add(-info.Age)
+		if known := r.recent.guess(name); known.Token == key.Token && known.GrantedBy.Before(key.GrantedBy) {
+			key.GrantedBy = known.GrantedBy // the age omits the time without a leader
+		}
 		r.recent.store(name, key)
 	}
 	e := newEntry(name, key)
+	if !key.Foreign {
+		// The remaining time may be written back, and KeyExtend changes it without a new revision.
+		e.update.Deadline = info.Deadline
+	}
 	if key.Held {
 		// A lease exists until the leader has processed its deadline, so its TTL is never 0.
 		e.ttl = max(info.Left, locktypes.MinKeyTTL)

@@ -178,6 +178,30 @@ func TestSlowAcquisitionDoesNotOverrideAShorterTTL(t *testing.T) {
 	})
 }
 
+func TestOutdatedTTLDoesNotUndoAnExtension(t *testing.T) {
+	withPair(t, func(t *testing.T, p pair) {
+		p.delayResponses(900 * time.Millisecond)
+		var acquired sync.WaitGroup
+		acquired.Go(func() {
+			if err := p.a.do(putFor(3 * time.Second)); err != nil {
+				t.Error(err)
+			}
+		})
+		advance(800 * time.Millisecond)
+		p.delayResponses(0)
+		p.b.must(func(tx *gateway.Txn) error {
+			ttl, err := tx.TTL("x")
+			if ttl == 0 {
+				return err // a guess
+			}
+			acquired.Wait()
+			return tx.SetTTL("x", ttl)
+		})
+		advance(3*time.Second - gateway.MaxShortfall)
+		p.b.expectHeld(true)
+	})
+}
+
 func TestSlowCheckReportsTheCurrentTTL(t *testing.T) {
 	withPair(t, func(t *testing.T, p pair) {
 		p.a.must(putFor(4 * time.Second))

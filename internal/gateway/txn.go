@@ -32,8 +32,12 @@ type Key struct {
 	Holder string
 	// Breaking reports whether an operator is breaking the hold, or the key predates a restore.
 	Breaking bool
+	// GrantedBy is an upper bound for the time at which a Redis key was put. It is zero for a key
+	// that the current transaction has put.
+	GrantedBy time.Time
 
 	revision uint64
+	restored bool
 }
 
 // A Txn is one run of a transaction; see [Gateway.Do]. Its reads include its own changes. It is not
@@ -231,7 +235,7 @@ func (tx *Txn) updates() []client.KeyUpdate {
 func (tx *Txn) setCommitted(token, revision uint64) {
 	for _, e := range tx.entries {
 		if e.update.Action == client.KeyPut {
-			e.key.Token = token
+			e.key.Token, e.key.GrantedBy = token, time.Now()
 			token++
 		}
 		if e.update.Action != client.KeyCheck {

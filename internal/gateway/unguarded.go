@@ -26,18 +26,16 @@ func (r *request) readUnguarded(ctx context.Context, name string) (*entry, error
 	if len(lock.Holders) > 0 {
 		h = lock.Holders[0]
 	}
-	state := client.KeyState{InUse: true, Left: h.Left, Breaking: h.Broken != nil, Value: h.Value}
+	state := client.KeyState{
+		InUse: true, Left: h.Left, Deadline: h.KeyDeadline, Age: h.Since, Breaking: h.Broken != nil, Value: h.Value,
+	}
 	if h.Ended == client.EndUnknown {
 		state.Token, state.IsKey = h.Token, h.IsKey
 	}
 	if h.KeyDeadline == Forever || (h.Lease == client.LeaseID{} && h.Left == 0) {
 		state.Left = Forever
 	}
-	e := r.toEntry(name, &client.KeyInfo{KeyState: state, Identity: h.Identity, Program: h.Origin.Program})
-	if !e.key.Foreign {
-		e.update.Deadline = h.KeyDeadline
-	}
-	return e, nil
+	return r.toEntry(name, &client.KeyInfo{KeyState: state, Identity: h.Identity, Program: h.Origin.Program}), nil
 }
 
 // checkUnguardedReads returns errConflict if a key has changed since tx read it.

@@ -33,8 +33,8 @@ type UpdateKeys struct {
 	// Metadata describes the holder of the keys that the command puts.
 	Metadata []byte
 
-	// Guard requires cluster version 7. A guarded command that only checks and deletes keys may
-	// have a zero Request. A retry of such a command returns NotHeld.
+	// Guard requires cluster version 7. A guarded command that only checks, confirms and deletes
+	// keys may have a zero Request. A retry of such a command returns NotHeld.
 	Guard KeyGuard
 	// Late reports that the command reached the leader after Guard.NotAfter; see [SetLate].
 	Late bool
@@ -174,8 +174,8 @@ func (c *UpdateKeys) read(r *reader) {
 }
 
 func (c *UpdateKeys) validate(uint64) error {
-	keeps := func(u KeyUpdate) bool { return u.Action != KeyCheck && u.Action != KeyDelete }
-	needsSession := !c.isGuarded() || slices.ContainsFunc(c.Keys, keeps)
+	inSession := func(u KeyUpdate) bool { return u.Action.NeedsSession() }
+	needsSession := !c.isGuarded() || slices.ContainsFunc(c.Keys, inSession)
 	switch {
 	case c.isGuarded() && (c.Guard.Term == 0 || c.Guard.Revision == 0):
 		return errors.New("guard: term and revision must not be 0")

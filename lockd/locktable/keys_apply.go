@@ -143,11 +143,11 @@ func (t *Table) hasValidKey(l *lock) bool {
 
 // checkKeyChange returns OK if the sender of cmd may apply u to the valid hold h.
 func (t *Table) checkKeyChange(h *hold, u *KeyUpdate, cmd *UpdateKeys) Code {
-	x, caller := h.extras(), cmd.For
+	x := h.extras()
 	switch {
 	case !x.isKey:
 		return WrongKind
-	case caller != nil && x.account != nil && x.account.Name != caller.Name:
+	case u.Action != KeyConfirm && x.excludes(cmd.For):
 		return Held
 	case u.Action == KeyPut && h.details().breakMark != nil,
 		u.Action != KeyDelete && t.isRestored(h),
@@ -157,6 +157,11 @@ func (t *Table) checkKeyChange(h *hold, u *KeyUpdate, cmd *UpdateKeys) Code {
 		return NotHeld
 	}
 	return OK
+}
+
+// excludes reports whether a key belongs to another account than the caller's, which may be nil.
+func (x *holdExtra) excludes(caller *Account) bool {
+	return caller != nil && x.account != nil && x.account.Name != caller.Name
 }
 
 // putKey creates a key. If u replaces a key, the new one bypasses the queue, because the lock is
@@ -216,6 +221,9 @@ func (t *Table) renewKey(h *hold, u *KeyUpdate, cmd *UpdateKeys) {
 // adjustKey applies a KeyConfirm, KeyExtend or KeyTrim.
 func (t *Table) adjustKey(h *hold, u *KeyUpdate, cmd *UpdateKeys) {
 	x := h.extra
+	if x.excludes(cmd.For) {
+		return // another account may confirm a key, but must not disturb its holder
+	}
 	r := x.keyRevision()
 	switch u.Action {
 	case KeyConfirm:

@@ -33,6 +33,7 @@ func (t *Table) Key(name string, clock time.Duration) KeyState {
 		h := t.locks[name].holder(first.Token)
 		s.IsKey, s.Value, s.Restored = true, first.Value, t.isRestored(h)
 		s.Revision, s.Left = h.extra.keyRevision().id, h.extra.keyLeft(clock)
+		s.Deadline, s.Age = h.extra.expiresAt, max(clock-h.since, 0)
 	}
 	return s
 }

@@ -39,6 +39,9 @@ type limitConn struct {
 	release func()
 }
 
+// NetConn returns the wrapped connection.
+func (c *limitConn) NetConn() net.Conn { return c.Conn }
+
 // Close closes the connection and releases its slot.
 func (c *limitConn) Close() error {
 	defer c.release()

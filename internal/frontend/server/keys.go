@@ -21,20 +21,26 @@ func keyNames(m *wire.UpdateKeys) []string {
 func mayUpdateWithoutHold(s *Server, identity *access.Identity, m wire.Message, name string) bool {
 	keys := m.(*wire.UpdateKeys).Keys //nolint:errcheck // ensured by requestTypes
 	u := keys[slices.IndexFunc(keys, func(u wire.KeyUpdate) bool { return u.Name == name })]
-	if u.Action == locktable.KeyCheck {
-		return maySee(identity, name)
+	key := s.localKey(name)
+	isOwn := key.Token == u.Token && key.Account == identity.Name
+	switch u.Action {
+	case locktable.KeyCheck:
+		return isOwn || maySee(identity, name)
+	case locktable.KeyConfirm: // has no effect on the key of another account
+		return isOwn || (maySee(identity, name) && (key.Token != u.Token || key.Account != ""))
+	default:
+		return isOwn && u.Action == locktable.KeyDelete
 	}
-	return u.Action == locktable.KeyDelete && u.Token != 0 && u.Token == s.ownKey(identity, name)
 }
 
-// ownKey returns the token of the identity's key on the named lock, or 0 if it has none.
-func (s *Server) ownKey(identity *access.Identity, name string) (token uint64) {
+// localKey returns the key on the named lock in this node's state, or the zero value.
+func (s *Server) localKey(name string) (key locktable.KeyState) {
 	s.opts.State.View(func(t *locktable.Table) {
-		if key := t.Key(name, 0); key.IsKey && key.Account == identity.Name {
-			token = key.Token
+		if state := t.Key(name, 0); state.IsKey {
+			key = state
 		}
 	})
-	return token
+	return key
 }
 
 func convertUpdateKeys(m *wire.UpdateKeys) (commandInfo, *locktable.UpdateKeys) {

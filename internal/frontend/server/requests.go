@@ -281,7 +281,7 @@ var requestTypes = [256]requestType{
 		names:         adapt(readKeyNames),
 		// A gateway must read a key in order to release it.
 		exempt: func(s *Server, identity *access.Identity, _ wire.Message, name string) bool {
-			return s.ownKey(identity, name) != 0
+			return s.localKey(name).Account == identity.Name
 		},
 		query: adapt(func(m *wire.ReadKey) *query { return &query{id: m.ID, trace: m.Trace, name: m.Name} }),
 	},

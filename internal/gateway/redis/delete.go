@@ -46,6 +46,7 @@ func (x *execution) delIfEq(_ context.Context, args []string) (resp.Value, error
 func (x *execution) deleteIf(redisKey string, o setOptions) (resp.Value, error) {
 	k, err := x.lookup(redisKey)
 	if err != nil || !k.Held || !o.matches(k) {
+		x.confirmIfNamed(k)
 		return boolReply(false), err
 	}
 	return boolReply(true), x.remove(k)

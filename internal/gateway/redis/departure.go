@@ -21,13 +21,18 @@ const (
 	readAheadTimeout = 10 * time.Millisecond
 )
 
+// commandAge returns the time since the current command reached this machine.
+func (s *stream) commandAge() time.Duration {
+	return max(time.Since(s.received), socket.InputAge(s.conn))
+}
+
 // hasLeft reports whether the client has closed the connection, and so no longer waits for the
 // current command.
 //
 // A client that closes only its sending side looks the same. Programs such as nc do that and then
 // wait for the reply, so inline commands, which no lock library sends, are exempt at first.
 func (s *stream) hasLeft() bool {
-	if s.reader.WasInline() && max(time.Since(s.received), socket.InputAge(s.conn)) < inlineGrace {
+	if s.reader.WasInline() && s.commandAge() < inlineGrace {
 		return false
 	}
 	// The close can be behind other input, or be a TLS alert that has already left the socket.

@@ -74,6 +74,7 @@ func TestCheckOfOwnershipChangesTheRevision(t *testing.T) {
 
 			"SET k 1 NX GET": true, "SET k 1 XX KEEPTTL": true, "LOCKD.TOKEN k 1": true, "PEXPIRE k 5 GT": true,
 			"PERSIST k": true, "SET k 1 NX": false, "GET k": false, "LOCKD.TOKEN k": false,
+			"SET k 2 IFNE 1": true, "DELEX k IFNE 1": true,
 		} {
 			c.do("DEL k")
 			c.run("SET k 1 NX => +OK")
@@ -86,5 +87,24 @@ func TestCheckOfOwnershipChangesTheRevision(t *testing.T) {
 				t.Errorf("%s: changed = %t, want %t", command, got, want)
 			}
 		}
+	})
+}
+
+// ShedLock releases with a plain DEL.
+func TestDelayedDelDoesNotEndTheNextHold(t *testing.T) {
+	withServer(t, setup{}, func(t *testing.T, f *fixture) {
+		c, other := f.dial(), f.dial()
+		c.run("SET k a NX PX 1000 => +OK")
+		other.run("SET long a NX PX 60000 => +OK")
+		f.cluster.Net.Delay("gateway", f.cluster.Name(0), 20*time.Millisecond)
+		c.send(strings.Repeat("GET x\r\n", 50) + "DEL k\r\nDEL long\r\n")
+		advance(1200 * time.Millisecond)
+		other.run("SET k b NX PX 60000 => +OK")
+		c.receiveMany(50)
+		if got := c.receive(); !strings.HasPrefix(got, "-ERR the command was delayed") {
+			t.Errorf("DEL: got %s, want an error", got)
+		}
+		c.expect(":1")
+		other.run(`GET k => "b"`)
 	})
 }

@@ -21,6 +21,13 @@ const (
 	// maxRememberedHolds is the number of holds that a connection remembers having created.
 	maxRememberedHolds = 1024
 
+	// maxBlindDelay is the time after the arrival of a DEL within which a grant counts as earlier.
+	// It allows for the error of Key.GrantedBy.
+	maxBlindDelay = gateway.MaxShortfall
+
+	// minNamedPrefix is the length from which a prefix of a value identifies its holder.
+	minNamedPrefix = 8
+
 	// minShortening distinguishes a delayed release, which a break allows, from an extension that
 	// repeats the previous TTL.
 	minShortening = time.Second
@@ -146,9 +153,17 @@ func (x *execution) read(redisKey string, reveals knowledge) (key, error) {
 	return k, err
 }
 
+// names reports whether an argument is the value of k or, as with bsm/redislock, a prefix of it.
+func (x *execution) names(k key) bool {
+	return slices.ContainsFunc(x.args, func(arg string) bool {
+		isPrefix := len(arg) <= len(k.Value) && string(k.Value[:len(arg)]) == arg
+		return k.equals(arg) || (isPrefix && len(arg) >= minNamedPrefix && x.lockName(arg) != k.name)
+	})
+}
+
 // confirmIfNamed confirms k if the client has sent its value, as a holder does to check its lock.
 func (x *execution) confirmIfNamed(k key) {
-	if slices.ContainsFunc(x.args, k.equals) {
+	if x.names(k) {
 		x.tx.Confirm(k.name)
 	}
 }
@@ -171,8 +186,23 @@ func (x *execution) prepareChange(k key) error {
 	if x.hideBreaking && k.Breaking {
 		return k.brokenError()
 	}
+	if x.mayHitSuccessor(k) {
+		return errDelayed
+	}
 	x.changes++
 	return nil
+}
+
+const errDelayed rejection = "ERR the command was delayed, and the lock may have a new holder; " +
+	"compare the value, for example with DELEX IFEQ"
+
+// mayHitSuccessor reports whether a command that ignores the value, such as DEL, may have been
+// meant for a hold that ended while the command waited.
+func (x *execution) mayHitSuccessor(k key) bool {
+	if k.Foreign || k.Token == 0 || x.seen[k.name] == knowsValue || x.names(k) || x.conn.created.contains(k.Token) {
+		return false
+	}
+	return x.conn.stream.commandAge()-time.Since(k.GrantedBy) > maxBlindDelay
 }
 
 // put gives k a value and a new token.

@@ -112,6 +112,9 @@ func (x *execution) store(command, redisKey, value string, o setOptions) (old ke
 		if o.condition == "nx" {
 			x.noteContention(old, value)
 		}
+		if o.condition == "ifne" {
+			x.confirmIfNamed(old)
+		}
 		return old, false, err
 	}
 	if err := x.checkOwnership(command, old, value, &o); err != nil {

@@ -41,7 +41,7 @@ type stream struct {
 	reader *resp.Reader
 
 	ahead    []byte    // input that hasLeft has read
-	received time.Time // when the current command was read
+	received time.Time // time of the last Read from the connection
 
 	out      []byte // replies that have not been sent
 	writeErr error  // the first failed write, after which the replies are incomplete
@@ -99,9 +99,7 @@ func (s *stream) wait(until time.Time) error {
 // readCommand reads a command that has started to arrive.
 func (s *stream) readCommand(limits resp.Limits) ([]string, error) {
 	s.inCommand, s.due = true, time.Time{}
-	args, err := s.reader.ReadCommand(limits)
-	s.received = time.Now()
-	return args, err
+	return s.reader.ReadCommand(limits)
 }
 
 // Read supplies s.reader with input. It first sends the pending replies, because the client may be
@@ -128,7 +126,9 @@ func (s *stream) Read(b []byte) (int, error) {
 	if err := s.setReadDeadline(deadline); err != nil {
 		return 0, err
 	}
-	return s.in.Read(b)
+	n, err := s.in.Read(b)
+	s.received = time.Now()
+	return n, err
 }
 
 // setReadDeadline fails after interrupt, whose deadline it may have replaced.

@@ -1,19 +1,18 @@
 package socket
 
 import (
-	"crypto/tls"
 	"net"
 	"time"
 )
 
-// Poll reports whether a read from c, or from the connection below its TLS layer, would not block.
+// Poll reports whether a read from c, or from the connection that it wraps, would not block.
 // It also reports whether the peer has reset the connection or closed its sending side. Outside
 // Linux, unread data hides a close.
 //
 // Poll does not block or consume data, and may run concurrently with a read. A connection that is
 // not a socket can provide its own Poll method.
 func Poll(c net.Conn) (readable, closed bool) {
-	c = belowTLS(c)
+	c = unwrap(c)
 	if p, ok := c.(interface {
 		Poll() (readable, closed bool)
 	}); ok {
@@ -30,15 +29,16 @@ func Poll(c net.Conn) (readable, closed bool) {
 // InputAge returns the time since data last arrived on c, even if this process was paused then. It
 // returns 0 if that time is unknown, as it is outside Linux.
 func InputAge(c net.Conn) (age time.Duration) {
-	if raw := rawConn(belowTLS(c)); raw != nil {
+	if raw := rawConn(unwrap(c)); raw != nil {
 		_ = raw.Control(func(fd uintptr) { age = inputAge(fd) })
 	}
 	return age
 }
 
-func belowTLS(c net.Conn) net.Conn {
-	if secure, ok := c.(*tls.Conn); ok {
-		return secure.NetConn()
+// unwrap returns the connection below TLS and other wrappers.
+func unwrap(c net.Conn) net.Conn {
+	if wrapper, ok := c.(interface{ NetConn() net.Conn }); ok {
+		return unwrap(wrapper.NetConn())
 	}
 	return c
 }

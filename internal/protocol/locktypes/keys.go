@@ -30,6 +30,9 @@ const (
 	KeyTrim    KeyAction = 6 // remove the unused part of the margin
 )
 
+// NeedsSession reports whether even a guarded request needs a session for the action.
+func (a KeyAction) NeedsSession() bool { return a != KeyCheck && a != KeyDelete && a != KeyConfirm }
+
 // String returns the name of the action.
 func (a KeyAction) String() string {
 	if a > KeyTrim {
@@ -56,9 +59,11 @@ type KeyState struct {
 	// Left is the time until the hold ends, or 2^63-1 if it has no deadline. For a key, it is at
 	// most the last TTL, so a margin is not written back.
 	Left     time.Duration
-	Breaking bool   // true if an operator is breaking the hold
-	Restored bool   // true if the key predates a restore or recovery, and can only be deleted
-	Value    []byte `wire:"2048"` // value of the key
-	Metadata []byte `wire:"4096"` // holder description; see Metadata
-	Account  string `wire:"256"`  // authenticated identity of the holder
+	Deadline time.Duration // cluster time at which the key expires, or 2^63-1
+	Age      time.Duration // cluster time since the key was put
+	Breaking bool          // true if an operator is breaking the hold
+	Restored bool          // true if the key predates a restore or recovery, and can only be deleted
+	Value    []byte        `wire:"2048"` // value of the key
+	Metadata []byte        `wire:"4096"` // holder description; see Metadata
+	Account  string        `wire:"256"`  // authenticated identity of the holder
 }

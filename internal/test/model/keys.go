@@ -67,7 +67,8 @@ func (m *Model) updateKeys(cmd *locktable.UpdateKeys) locktable.Reply {
 			return locktable.Reply{Code: locktable.Invalid}
 		}
 		names = append(names, u.Name)
-		needsSession = needsSession || (u.Action != locktable.KeyCheck && u.Action != locktable.KeyDelete)
+		needsSession = needsSession ||
+			(u.Action != locktable.KeyCheck && u.Action != locktable.KeyDelete && u.Action != locktable.KeyConfirm)
 	}
 	if len(names) == 0 || (cmd.Seq == 0 && needsSession) || len(cmd.Metadata) > maxKeyMetadataLen {
 		return locktable.Reply{Code: locktable.Invalid}
@@ -159,7 +160,7 @@ func (m *Model) checkAction(u *locktable.KeyUpdate, cmd *locktable.UpdateKeys) l
 		return locktable.OK
 	case !h.isKey:
 		return locktable.WrongKind
-	case caller != nil && h.account != "" && h.account != caller.Name:
+	case caller != nil && h.account != "" && h.account != caller.Name && u.Action != locktable.KeyConfirm:
 		return locktable.Held
 	case u.Action == locktable.KeyPut && h.pendingBreak != nil,
 		u.Action != locktable.KeyDelete && h.restored && m.version >= locktable.VersionKeyGuard:
@@ -215,7 +216,9 @@ func (m *Model) changeKey(s *sessionState, u *locktable.KeyUpdate, cmd *locktabl
 	case locktable.KeyDelete:
 		m.endHold(h, locktable.Released, m.clock)
 	case locktable.KeyConfirm:
-		h.revision, h.promised = guard.Revision, h.endTime
+		if cmd.For == nil || h.account == "" || h.account == cmd.For.Name {
+			h.revision, h.promised = guard.Revision, h.endTime
+		}
 	case locktable.KeyExtend:
 		if u.Revision != h.revision {
 			h.promised = max(h.promised, until)
