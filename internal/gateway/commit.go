@@ -29,7 +29,11 @@ const (
 // errConflict ends a run whose keys were not in the state that it used.
 var errConflict = errors.New("the keys have changed")
 
-var errLeftAfterCommit = fmt.Errorf("%w: %w", ErrOutcomeUnknown, ErrCallerLeft)
+// Errors of a transaction that has committed.
+var (
+	errLeftAfterCommit = fmt.Errorf("%w: %w", ErrOutcomeUnknown, ErrCallerLeft)
+	errTooSlow         = fmt.Errorf("%w, but too slowly for its keys to last as requested", ErrOutcomeUnknown)
+)
 
 // A request is the state of one call of [Gateway.Do].
 type request struct {
@@ -78,7 +82,7 @@ func (g *Gateway) Do(ctx context.Context, c *Caller, f func(tx *Txn) error) erro
 
 // run calls f once and commits its changes.
 func (r *request) run(ctx context.Context, f func(tx *Txn) error) error {
-	tx := &Txn{caller: r.caller, unconfirmed: r.unconfirmed, clock: r.clock.Load()}
+	tx := &Txn{caller: r.caller, unconfirmed: r.unconfirmed, clock: r.clock.Load(), start: time.Now()}
 	fromMemory := r.runs == 0 && r.caller.Protocol == Redis && tx.clock.isRecent()
 	guess := fromMemory || r.readStale
 	tx.guessing = guess
@@ -89,12 +93,15 @@ func (r *request) run(ctx context.Context, f func(tx *Txn) error) error {
 		return r.readEntry(ctx, tx, name)
 	}
 	defer traceKeys(ctx, tx)
-	start := time.Now()
 	err := f(tx)
 	r.readStale = errors.Is(tx.err, errNeedsRead) // usually an extension
 	switch {
 	case tx.err != nil:
 		return tx.err
+	case fromMemory && slices.ContainsFunc(tx.entries, (*entry).isConfirmed):
+		return errNeedsRead // isOutdated needs the TTL
+	case err == nil && tx.isOutdated():
+		return errNeedsRead
 	case err == nil && tx.hasChanges():
 		err = r.commit(ctx, tx)
 		if errors.Is(err, errConflict) && !fromMemory {
@@ -106,7 +113,7 @@ func (r *request) run(ctx context.Context, f func(tx *Txn) error) error {
 		return cmp.Or(r.checkUnguardedReads(ctx, tx), err)
 	case err == nil && slices.ContainsFunc(tx.entries, (*entry).isConfirmed):
 		return r.confirm(ctx, tx)
-	case tx.usesTTL && time.Since(start) > MaxShortfall && r.slowReads < maxSlowReads:
+	case tx.usesTTL && time.Since(tx.start) > MaxShortfall && r.slowReads < maxSlowReads:
 		r.slowReads++
 		return errNeedsRead
 	}
@@ -139,6 +146,9 @@ func (r *request) commit(ctx context.Context, tx *Txn) error {
 	if err == nil {
 		tx.setCommitted(token, w.revision)
 		err = w.coverReply(ctx, tx)
+	}
+	if err == nil && tx.isOutdated() {
+		err = errTooSlow
 	}
 	if err == nil && acquired != nil && c.hasLeft() {
 		err = errLeftAfterCommit

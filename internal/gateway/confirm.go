@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math/rand/v2"
 	"slices"
+	"time"
 
 	client "github.com/lockd/lockd/client/go"
 )
@@ -46,16 +47,28 @@ func (tx *Txn) revisionKind() revisionKind {
 // Confirm declares that the caller may take the reply as proof that it holds a key that the
 // transaction has read. The commit then changes the key's revision, so that no abandoned request
 // can still delete the key.
-func (tx *Txn) Confirm(name string) {
+func (tx *Txn) Confirm(name string) { tx.ConfirmFor(name, 0) }
+
+// ConfirmFor is like Confirm for a reply that implies that the key lasts for at least d.
+func (tx *Txn) ConfirmFor(name string, d time.Duration) {
 	e := tx.find(name)
 	if e == nil || !e.key.Held || e.key.Foreign || e.isChanged() || !tx.clock.supportsGuards() {
 		return
 	}
+	e.isReliedOn, e.reliedFor = true, max(e.reliedFor, d)
 	// A revision that has changed during this request has the same effect. Concurrent confirmations
 	// therefore do not compete.
 	if earlier := tx.unconfirmed[name]; earlier.Token != e.update.Token || earlier.Revision == e.update.Revision {
 		e.update.Action = client.KeyConfirm
 	}
+}
+
+// isOutdated reports whether a key that tx has only confirmed may now end sooner than the reply
+// implies.
+func (tx *Txn) isOutdated() bool {
+	return slices.ContainsFunc(tx.entries, func(e *entry) bool {
+		return e.isReliedOn && !e.isChanged() && e.ttl-time.Since(tx.start) < e.reliedFor-maxCommitShortfall
+	})
 }
 
 // Adopt is like Confirm, but only keeps the key's acquisition from being undone. It therefore

@@ -3,7 +3,6 @@ package gateway
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
@@ -84,7 +83,7 @@ func (w *write) coverReply(ctx context.Context, tx *Txn) error {
 		case errors.Is(err, errExpired) && tx.onlyAcquires():
 			return errConflict // no client has relied on the keys, so start again
 		case err != nil:
-			return fmt.Errorf("%w, but too slowly to last for its TTL: %s", ErrOutcomeUnknown, err.Error())
+			return errTooSlow
 		}
 	}
 	return nil

@@ -50,7 +50,8 @@ type Txn struct {
 	guessing    bool                        // the entries contain guesses instead of the results of reads
 	clock       *leaderClock                // the latest reading; not nil once there is an entry
 	unconfirmed map[string]client.KeyUpdate // see request.unconfirmed
-	usesTTL     bool                        // the result may depend on a remaining time
+	start       time.Time
+	usesTTL     bool // the result may depend on a remaining time
 	// err is the error of a failed read, or errNeedsRead. It ends the transaction even if the
 	// request ignores it.
 	err error
@@ -61,6 +62,9 @@ type entry struct {
 	update client.KeyUpdate // the state at the start of the transaction, and the change to commit
 	key    Key              // the current state
 	ttl    time.Duration    // the current TTL; 0 if it is unknown
+	// isReliedOn reports that the caller may rely on the key for reliedFor after the reply.
+	isReliedOn bool
+	reliedFor  time.Duration
 }
 
 // errNeedsRead ends a run that needs more information than a guess provides.

@@ -60,7 +60,7 @@ type session struct {
 }
 
 func newConn(s *Server, nc net.Conn) *conn {
-	c := &conn{server: s, stream: newStream(nc), id: s.lastID.Add(1), address: nc.RemoteAddr().String()}
+	c := &conn{server: s, stream: newStream(nc, &s.pauses), id: s.lastID.Add(1), address: nc.RemoteAddr().String()}
 	if host, port, err := net.SplitHostPort(c.address); err == nil {
 		// A loopback address would not identify the machine that holds a lock.
 		if ip, err := netip.ParseAddr(host); err == nil && ip.IsLoopback() {

@@ -127,7 +127,11 @@ func (x *execution) expire(_ context.Context, args []string) (resp.Value, error)
 	}
 	if conditions != (expireConditions{}) {
 		if current, err := x.remaining(k); err != nil || !conditions.allow(current, ms) {
-			x.tx.Confirm(k.name) // the client may conclude that its key lasts long enough
+			var implied time.Duration
+			if conditions.gt && current != gateway.Forever { // the key already lasts that long
+				implied = time.Duration(ms) * time.Millisecond
+			}
+			x.tx.ConfirmFor(k.name, implied)
 			return boolReply(false), err
 		}
 	}

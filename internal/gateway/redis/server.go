@@ -51,6 +51,7 @@ type Server struct {
 	scripts  *script.Engine
 	hostname string // empty if unknown
 	started  time.Time
+	pauses   pauseDetector
 
 	connections atomic.Int64 // open connections, excluding rejected ones
 	rejections  atomic.Int64 // rejected connections that are still open
@@ -87,7 +88,7 @@ func (s *Server) Serve(ctx context.Context, listener net.Listener) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	wg.Go(func() {
-		<-ctx.Done()
+		s.pauses.run(ctx)
 		_ = listener.Close()
 	})
 	for {
@@ -126,7 +127,7 @@ func (s *Server) admit(ctx context.Context, nc net.Conn) func() {
 	if tryIncrement(&s.rejections, maxRejections) {
 		return func() {
 			defer s.rejections.Add(-1)
-			newStream(nc).reject("ERR max number of clients reached")
+			newStream(nc, &s.pauses).reject("ERR max number of clients reached")
 		}
 	}
 	_ = nc.Close()

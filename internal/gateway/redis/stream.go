@@ -40,8 +40,11 @@ type stream struct {
 	writer *socket.Writer // nil if conn does not support non-blocking writes
 	reader *resp.Reader
 
-	ahead    []byte    // input that hasLeft has read
-	received time.Time // time of the last Read from the connection
+	ahead   []byte    // input that readAhead has buffered
+	chunks  []chunk   // the parts of ahead
+	emptyAt time.Time // all input that is still in the connection arrived after this time
+	arrival time.Time // the current command arrived after this time
+	pauses  *pauseDetector
 
 	out      []byte // replies that have not been sent
 	writeErr error  // the first failed write, after which the replies are incomplete
@@ -53,8 +56,9 @@ type stream struct {
 	interrupted atomic.Bool
 }
 
-func newStream(conn net.Conn) *stream {
+func newStream(conn net.Conn, pauses *pauseDetector) *stream {
 	s := &stream{conn: conn, in: socket.NewReader(conn), writer: socket.NewWriter(conn)}
+	s.pauses, s.emptyAt = pauses, pauses.lastRunning()
 	s.reader = resp.NewReader(s)
 	return s
 }
@@ -109,12 +113,7 @@ func (s *stream) Read(b []byte) (int, error) {
 		return 0, err
 	}
 	if len(s.ahead) > 0 {
-		n := copy(b, s.ahead)
-		s.ahead = s.ahead[n:]
-		if len(s.ahead) == 0 {
-			s.ahead = nil
-		}
-		return n, nil
+		return s.takeAhead(b), nil
 	}
 	if s.inCommand && s.due.IsZero() {
 		s.due = time.Now().Add(requestTimeout)
@@ -126,9 +125,7 @@ func (s *stream) Read(b []byte) (int, error) {
 	if err := s.setReadDeadline(deadline); err != nil {
 		return 0, err
 	}
-	n, err := s.in.Read(b)
-	s.received = time.Now()
-	return n, err
+	return s.readConn(b)
 }
 
 // setReadDeadline fails after interrupt, whose deadline it may have replaced.
@@ -159,6 +156,9 @@ func (s *stream) flush() error { return s.flushBy(time.Time{}) }
 
 // flushBy is like flush, but sends nothing after the deadline, unless that is zero.
 func (s *stream) flushBy(deadline time.Time) error {
+	if time.Since(s.emptyAt) > maxArrivalError {
+		s.readAhead() // before the client can react to the replies
+	}
 	if s.writeErr == nil {
 		s.writeErr = s.send(deadline)
 	}

@@ -1,9 +1,6 @@
 package socket
 
-import (
-	"net"
-	"time"
-)
+import "net"
 
 // Poll reports whether a read from c, or from the connection that it wraps, would not block.
 // It also reports whether the peer has reset the connection or closed its sending side. Outside
@@ -24,15 +21,6 @@ func Poll(c net.Conn) (readable, closed bool) {
 	}
 	err := raw.Control(func(fd uintptr) { readable, closed = poll(fd) })
 	return readable, closed || err != nil
-}
-
-// InputAge returns the time since data last arrived on c, even if this process was paused then. It
-// returns 0 if that time is unknown, as it is outside Linux.
-func InputAge(c net.Conn) (age time.Duration) {
-	if raw := rawConn(unwrap(c)); raw != nil {
-		_ = raw.Control(func(fd uintptr) { age = inputAge(fd) })
-	}
-	return age
 }
 
 // unwrap returns the connection below TLS and other wrappers.

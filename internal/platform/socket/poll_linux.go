@@ -1,7 +1,6 @@
 package socket
 
 import (
-	"time"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -14,12 +13,4 @@ func poll(fd uintptr) (readable, closed bool) {
 	_, _, _ = unix.RawSyscall6(unix.SYS_PPOLL,
 		uintptr(unsafe.Pointer(&request)), 1, uintptr(unsafe.Pointer(&noWait)), 0, 0, 0)
 	return request.Revents != 0, request.Revents&^unix.POLLIN != 0
-}
-
-func inputAge(fd uintptr) time.Duration {
-	info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO)
-	if err != nil {
-		return 0
-	}
-	return time.Duration(info.Last_data_recv) * time.Millisecond
 }

@@ -5,7 +5,6 @@ package socket
 import (
 	"errors"
 	"syscall"
-	"time"
 )
 
 func poll(fd uintptr) (readable, closed bool) {
@@ -16,5 +15,3 @@ func poll(fd uintptr) (readable, closed bool) {
 	}
 	return true, n <= 0
 }
-
-func inputAge(uintptr) time.Duration { return 0 }

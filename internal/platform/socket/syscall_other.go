@@ -2,10 +2,7 @@
 
 package socket
 
-import (
-	"errors"
-	"time"
-)
+import "errors"
 
 const supported = false
 
@@ -14,5 +11,3 @@ func read(uintptr, []byte) (int, error) { return 0, errors.ErrUnsupported }
 func write(uintptr, []byte) (int, error) { return 0, errors.ErrUnsupported }
 
 func poll(uintptr) (readable, closed bool) { return false, false }
-
-func inputAge(uintptr) time.Duration { return 0 }

@@ -97,14 +97,46 @@ func TestDelayedDelDoesNotEndTheNextHold(t *testing.T) {
 		c.run("SET k a NX PX 1000 => +OK")
 		other.run("SET long a NX PX 60000 => +OK")
 		f.cluster.Net.Delay("gateway", f.cluster.Name(0), 20*time.Millisecond)
-		c.send(strings.Repeat("GET x\r\n", 50) + "DEL k\r\nDEL long\r\n")
+		c.send(strings.Repeat("GET x\r\n", 50))
+		advance(time.Millisecond)
+		c.send("DEL k\r\nDEL long\r\n")
 		advance(1200 * time.Millisecond)
 		other.run("SET k b NX PX 60000 => +OK")
+		c.send("PING\r\n") // later input must not make the DEL look recent
 		c.receiveMany(50)
 		if got := c.receive(); !strings.HasPrefix(got, "-ERR the command was delayed") {
 			t.Errorf("DEL: got %s, want an error", got)
 		}
 		c.expect(":1")
 		other.run(`GET k => "b"`)
+	})
+}
+
+func TestBusyPipelineDoesNotLookDelayed(t *testing.T) {
+	withServer(t, setup{}, func(_ *testing.T, f *fixture) {
+		c, other := f.dial(), f.dial()
+		c.run("SET own v NX => +OK")
+		f.cluster.Net.Delay("gateway", f.cluster.Name(0), 2*time.Millisecond)
+		renew := asArray("PEXPIRE own 60000")
+		c.send(strings.Repeat(renew, 8))
+		for range 200 {
+			c.expect(":1")
+			c.send(renew)
+		}
+		other.run("SET k v NX => +OK")
+		c.send(asArray("DEL k"))
+		c.receiveMany(8)
+		c.expect(":1")
+	})
+}
+
+func TestSlowScriptFailsIfACheckedKeyFallsShort(t *testing.T) {
+	withServer(t, setup{}, func(_ *testing.T, f *fixture) {
+		c := f.dial()
+		c.run("SET k v NX PX 4100 => +OK")
+		f.cluster.Nodes[0].Config.Disk.SetSyncDelay(600 * time.Millisecond)
+		const script = `EVAL "redis.call('PEXPIRE', 'k', ARGV[1], 'GT') return redis.call('SETNX', KEYS[1], 'v')" 1 `
+		c.run(script + "a 4000 => -UNCERTAIN...")
+		c.run(script + "b 100 => :1")
 	})
 }
