@@ -27,6 +27,7 @@ type ActiveHold struct {
 	Metadata []byte
 	Account  string
 	Breaking bool // a break is pending
+	IsKey    bool // see Holder.IsKey
 }
 
 // Scan iterates in order of name over the locks whose names start with prefix and are not less than
@@ -70,7 +71,7 @@ func (s ScannedLock) ActiveHolds(yield func(ActiveHold) bool) {
 		v := ActiveHold{
 			Token: h.token, Session: h.sessionRef(), Since: h.since, Until: x.expiresAt, TTL: x.ttl,
 			Retained: details.retainedReason, Metadata: x.metadata, Account: h.accountName(),
-			Breaking: details.breakMark != nil,
+			Breaking: details.breakMark != nil, IsKey: x.isKey,
 		}
 		if h.session != nil {
 			v.Metadata = effectiveMetadata(v.Metadata, h.session)

@@ -153,6 +153,7 @@ func (l *lister) summarize(lock locktable.ScannedLock, hold locktable.ActiveHold
 		s.Metadata, s.Account, s.Breaking = hold.Metadata, hold.Account, hold.Breaking
 		if l.req.WithLiveness {
 			lease := locktable.Holder{Until: hold.Until, TTL: hold.TTL, Retained: hold.Retained}
+			lease.IsKey = hold.IsKey
 			if hold.Until == locktable.Forever {
 				lease = locktable.Holder{Since: hold.Since, IsKey: true}
 			}

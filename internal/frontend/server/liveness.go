@@ -23,6 +23,9 @@ func leaseLiveness(h locktable.Holder, clock time.Duration) wire.Liveness {
 		return wire.Liveness{}
 	}
 	l := wire.Liveness{ExpiresIn: max(h.Until-clock, time.Millisecond)}
+	if h.IsKey && h.TTL > 0 {
+		l.ExpiresIn = min(l.ExpiresIn, h.TTL) // the rest is a margin that may be trimmed
+	}
 	if h.Ended == locktable.NotEnded && h.Retained == locktable.NotEnded {
 		l.State, l.KeepAliveAge = locktypes.Leased, max(clock-(h.Until-h.TTL), 0)
 	}
