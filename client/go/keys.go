@@ -59,7 +59,7 @@ type KeyInfo struct {
 func (c *Client) ReadKey(ctx context.Context, name string, earlier []KeyUpdate, opts ...ReadOption) (KeyInfo, error) {
 	trace, versions := encodeTrace(ctx), make([]wire.KeyVersion, len(earlier))
 	for i, u := range earlier {
-		versions[i] = wire.KeyVersion{Name: u.Name, InUse: u.InUse, Token: u.Token, Revision: u.Revision}
+		versions[i] = wire.KeyVersion{Name: u.Name, InUse: u.InUse, Token: u.Token, Deadline: u.Deadline}
 	}
 	m, err := c.invoke(ctx, &rpc{op: opReadKey, name: name, request: func(id uint64) wire.Message {
 		return &wire.ReadKey{ID: id, Trace: trace, Name: name, Earlier: versions, Stale: newReadOptions(opts).stale}

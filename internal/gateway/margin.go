@@ -43,6 +43,8 @@ func (w *write) unusedMargin() time.Duration {
 // hasNewDeadline reports whether the transaction has given the key a TTL.
 func (e *entry) hasNewDeadline() bool { return e.update.TTL != 0 && e.update.TTL != Forever }
 
+func (e *entry) promisesAHold() bool { return e.isAcquired() || e.update.TTL > MaxShortfall }
+
 // startsTTL reports whether the client will count a TTL from the reply, and the cluster can allow
 // for that.
 func (tx *Txn) startsTTL() bool {
@@ -82,6 +84,8 @@ func (w *write) coverReply(ctx context.Context, tx *Txn) error {
 		switch {
 		case errors.Is(err, errExpired) && tx.onlyAcquires():
 			return errConflict // no client has relied on the keys, so start again
+		case errors.Is(err, errExpired) && !slices.ContainsFunc(tx.entries, (*entry).promisesAHold):
+			w.sent, w.margin = time.Now(), 0 // a release with a short delay has nothing to cover
 		case err != nil:
 			return errTooSlow
 		}

@@ -68,9 +68,13 @@ func (r *request) toEntry(name string, info *client.KeyInfo) *entry {
 		key.Foreign, key.Value = false, info.Value
 	}
 	if p == Redis {
-		key.GrantedBy = time.Now().Add(-info.Age)
+		age := info.Age
+		if info.AcquiredAt != 0 { // cluster time omits pauses and elections
+			age = max(age, info.Uptime-info.AcquiredAt)
+		}
+		key.GrantedBy = time.Now().Add(-age)
 		if known := r.recent.guess(name); known.Token == key.Token && known.GrantedBy.Before(key.GrantedBy) {
-			key.GrantedBy = known.GrantedBy // the age omits the time without a leader
+			key.GrantedBy = known.GrantedBy // this response may have been slow
 		}
 		r.recent.store(name, key)
 	}

@@ -156,15 +156,43 @@ func TestTTLStartsAtTheReply(t *testing.T) {
 }
 
 func TestConcurrentRenewalKeepsTheMarginOfASlowReply(t *testing.T) {
-	withPair(t, func(_ *testing.T, p pair) {
-		p.a.caller.Protocol, p.b.caller.Protocol = gateway.Kubernetes, gateway.Kubernetes
-		time.AfterFunc(time.Millisecond, func() { p.b.must(setTTL("x", 15*time.Second)) })
-		p.a.must(func(tx *gateway.Txn) error {
-			defer p.delayResponses(3 * time.Second) // after the read
-			return putFor(15 * time.Second)(tx)
+	const ttl = 15 * time.Second
+	for name, concurrent := range map[string]func(*gateway.Txn) error{
+		"renewal": setTTL("x", ttl), "shorter renewal": setTTL("x", ttl-time.Millisecond), "new value": putFor(ttl),
+	} {
+		t.Run(name, func(t *testing.T) {
+			withPair(t, func(_ *testing.T, p pair) {
+				p.a.caller.Protocol, p.b.caller.Protocol = gateway.Kubernetes, gateway.Kubernetes
+				time.AfterFunc(time.Millisecond, func() { p.b.must(concurrent) })
+				p.a.must(func(tx *gateway.Txn) error {
+					defer p.delayResponses(3 * time.Second) // after the read
+					return putFor(ttl)(tx)
+				})
+				advance(ttl - gateway.MaxShortfall)
+				p.b.expectHeld(true)
+			})
 		})
-		advance(15*time.Second - gateway.MaxShortfall)
-		p.b.expectHeld(true)
+	}
+}
+
+func TestAgeOfAKeyIncludesOutages(t *testing.T) {
+	withPair(t, func(t *testing.T, p pair) {
+		p.a.must(put("x", "v"))
+		granted := time.Now()
+		p.Crash(0)
+		advance(2 * time.Second)
+		p.Run(0)
+		if key, _ := p.b.get("x"); !key.GrantedBy.Equal(granted) {
+			t.Errorf("GrantedBy = %v, want %v", key.GrantedBy, granted)
+		}
+	})
+}
+
+func TestSlowDelayedReleaseSucceeds(t *testing.T) {
+	withPair(t, func(_ *testing.T, p pair) {
+		p.a.must(put("x", "v"))
+		p.delaySyncs(300 * time.Millisecond)
+		p.a.must(setTTL("x", 50*time.Millisecond))
 	})
 }
 

@@ -36,8 +36,8 @@ type UpdateKeys struct {
 	// Guard requires cluster version 7. A guarded command that only checks, confirms and deletes
 	// keys may have a zero Request. A retry of such a command returns NotHeld.
 	Guard KeyGuard
-	// Late reports that the command reached the leader after Guard.NotAfter; see [SetLate].
-	Late bool
+	// Received is the leader's uptime when it received a guarded command; see [SetReceived].
+	Received time.Duration
 }
 
 // KeyGuard keeps an [UpdateKeys] command from taking effect late.
@@ -140,12 +140,19 @@ func (c *UpdateKeys) appendTo(b []byte) []byte {
 	g := &c.Guard
 	b = session.AppendDuration(binary.AppendUvarint(b, g.Term), g.NotAfter)
 	b = session.AppendDuration(binary.AppendUvarint(b, g.Revision), g.Margin)
-	return session.AppendBool(binary.AppendUvarint(b, g.Owner), c.Late)
+	return binary.BigEndian.AppendUint64(binary.AppendUvarint(b, g.Owner), uint64(c.Received))
 }
 
-// SetLate sets [UpdateKeys.Late] in place, in a command that [DecodeGuarded] accepts. The leader
-// still proposes a late command, because an earlier copy may have a stored reply.
-func SetLate(command []byte) { command[len(command)-1] = 1 }
+// SetReceived sets [UpdateKeys.Received] in place, in a command that [DecodeGuarded] accepts. The
+// leader also proposes a late command, because an earlier copy may have a stored reply.
+func SetReceived(command []byte, uptime time.Duration) {
+	binary.BigEndian.PutUint64(command[len(command)-8:], uint64(uptime))
+}
+
+// IsLate reports whether the command has a guard, and misses its deadline in the given term.
+func (c *UpdateKeys) IsLate(term uint64) bool {
+	return c.isGuarded() && (c.Guard.Term != term || c.Received > c.Guard.NotAfter)
+}
 
 // guardedKeys decodes an UpdateKeys of kindGuardedKeys.
 type guardedKeys struct{ *UpdateKeys }
@@ -159,7 +166,9 @@ func (c guardedKeys) read(r *reader) {
 	c.Guard = KeyGuard{
 		Term: max(r.Uint64(), 1), NotAfter: r.Duration(), Revision: r.Uint64(), Margin: r.Duration(), Owner: r.Uint64(),
 	}
-	c.Late = r.Bool()
+	var received [8]byte
+	r.Fixed(received[:])
+	c.Received = time.Duration(min(binary.BigEndian.Uint64(received[:]), uint64(Forever)))
 }
 
 func (c *UpdateKeys) read(r *reader) {

@@ -15,6 +15,8 @@ type keyRevision struct {
 	// minExpiry is the cluster time until which the senders of other commands may rely on the key.
 	// KeyTrim does not go below it.
 	minExpiry time.Duration
+	// acquiredAt is the leader's uptime when the lock was last free, or 0 if that is unknown.
+	acquiredAt time.Duration
 }
 
 // keyOwner identifies one client of a gateway.
@@ -40,7 +42,7 @@ func (t *Table) updateKeys(cmd *UpdateKeys) Reply {
 
 // changeKeys executes a new request. The session c may be nil if cmd puts no key.
 func (t *Table) changeKeys(c *clientSession, cmd *UpdateKeys, names []string) Reply {
-	if cmd.isGuarded() && (cmd.Late || cmd.Guard.Term != t.term) {
+	if cmd.IsLate(t.term) {
 		return Reply{Code: NotHeld}
 	}
 	t.findLocks(names)
@@ -132,7 +134,8 @@ func (t *Table) isExpected(l *lock, u *KeyUpdate, isGuarded bool) bool {
 // override a shorter TTL.
 func (u *KeyUpdate) acceptsAnyRevision(h *hold) bool {
 	x := h.extras()
-	return (u.Action == KeyExtend && x.isKey && u.TTL <= x.ttl) || (u.Action == KeyConfirm && u.Revision == 0)
+	return u.Action == KeyCheck || (u.Action == KeyExtend && x.isKey && u.TTL <= x.ttl) ||
+		(u.Action == KeyConfirm && u.Revision == 0)
 }
 
 // hasValidKey reports whether a key holds l. A key is exclusive, so it would be the only holder.
@@ -168,8 +171,11 @@ func (x *holdExtra) excludes(caller *Account) bool {
 // never free.
 func (t *Table) putKey(c *clientSession, u *KeyUpdate, cmd *UpdateKeys) {
 	l := t.getOrCreateLock(u.Name, 0)
+	revision := keyRevision{id: cmd.Guard.Revision, acquiredAt: cmd.Received}
 	if u.InUse {
-		t.detachLease(l.holder(u.Token))
+		old := l.holder(u.Token)
+		revision.minExpiry, revision.acquiredAt = t.keptDeadline(old.extra, u), old.extra.keyRevision().acquiredAt
+		t.detachLease(old)
 	} else {
 		t.recordWaitTime(l.name, 0, Granted)
 	}
@@ -179,16 +185,29 @@ func (t *Table) putKey(c *clientSession, u *KeyUpdate, cmd *UpdateKeys) {
 		value: slices.Clone(u.Value), metadata: slices.Clone(cmd.Metadata),
 	}
 	if cmd.isGuarded() {
-		x.revision = &keyRevision{id: cmd.Guard.Revision}
+		x.revision = &revision
 	}
 	h := l.holder(t.grant(c, cmd.Guard.Owner, Exclusive, []*lock{l}, x).Token)
 	t.countKey(h, 1)
-	t.moveKeyDeadline(x, t.keyDeadline(u, cmd))
+	t.moveKeyDeadline(x, max(t.keyDeadline(u, cmd), x.keyRevision().minExpiry))
 }
 
 // keyDeadline returns the cluster time at which the TTL of u and the margin of cmd end.
 func (t *Table) keyDeadline(u *KeyUpdate, cmd *UpdateKeys) time.Duration {
 	return addSaturating(addSaturating(t.clock, u.TTL), cmd.Guard.Margin)
+}
+
+// keptDeadline returns the end of the TTL of u, plus the rest of the key's current margin. The
+// reply to the previous write may still be in flight, and the sender of u cannot see that margin.
+func (t *Table) keptDeadline(x *holdExtra, u *KeyUpdate) time.Duration {
+	deadline := addSaturating(t.clock, u.TTL)
+	if x.ttl != Forever {
+		deadline = addSaturating(deadline, x.expiresAt-t.clock-x.keyLeft(t.clock))
+	}
+	if deadline == x.expiresAt { // an unguarded command detects a renewal only by its deadline
+		deadline = addSaturating(deadline, 1)
+	}
+	return deadline
 }
 
 func (t *Table) moveKeyDeadline(x *holdExtra, at time.Duration) {
@@ -198,16 +217,12 @@ func (t *Table) moveKeyDeadline(x *holdExtra, at time.Duration) {
 
 func (t *Table) renewKey(h *hold, u *KeyUpdate, cmd *UpdateKeys) {
 	x := h.extra
-	switch {
-	case cmd.isGuarded():
-		x.revision = &keyRevision{id: cmd.Guard.Revision}
-		if u.TTL >= x.keyLeft(t.clock) {
-			// The renewal is not meant to shorten the key, so an earlier margin stays. The deadline
-			// must change, because an unguarded command detects a renewal only by that.
-			x.revision.minExpiry = addSaturating(x.expiresAt, 1)
+	if t.version >= VersionKeyGuard {
+		r := keyRevision{id: t.index, acquiredAt: x.keyRevision().acquiredAt}
+		if cmd.isGuarded() {
+			r.id, r.minExpiry = cmd.Guard.Revision, t.keptDeadline(x, u)
 		}
-	case t.version >= VersionKeyGuard:
-		x.revision = &keyRevision{id: t.index}
+		x.revision = &r
 	}
 	x.ttl = u.TTL
 	t.moveKeyDeadline(x, max(t.keyDeadline(u, cmd), x.keyRevision().minExpiry))
@@ -227,7 +242,7 @@ func (t *Table) adjustKey(h *hold, u *KeyUpdate, cmd *UpdateKeys) {
 	r := x.keyRevision()
 	switch u.Action {
 	case KeyConfirm:
-		r = keyRevision{id: cmd.Guard.Revision, minExpiry: x.expiresAt}
+		r.id, r.minExpiry = cmd.Guard.Revision, x.expiresAt
 	case KeyExtend:
 		until := t.keyDeadline(u, cmd)
 		if r.id != u.Revision {

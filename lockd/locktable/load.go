@@ -171,7 +171,7 @@ func (l *Loader) readHold(key []byte, c session.Cursor) (row, error) {
 	isKey := v == holdAsKey || v == holdWithRevision
 	var revision *keyRevision
 	if v == holdWithRevision {
-		revision = &keyRevision{id: c.Uint64(), minExpiry: c.Duration()}
+		revision = &keyRevision{id: c.Uint64(), minExpiry: c.Duration(), acquiredAt: c.Duration()}
 	}
 	if isKey {
 		v = c.Byte()

@@ -38,6 +38,7 @@ func maybeGuard(rng *rand.Rand, table *locktable.Table, cmd *locktable.UpdateKey
 	cmd.Guard = locktable.KeyGuard{
 		Term: max(term, 1), Revision: ^index, Margin: time.Duration(rng.IntN(3)) * time.Second, Owner: rng.Uint64N(3),
 	}
+	cmd.Guard.NotAfter, cmd.Received = 8, time.Duration(rng.IntN(10))
 	for i := range cmd.Keys {
 		u := &cmd.Keys[i]
 		u.Revision = table.Key(u.Name, 0).Revision

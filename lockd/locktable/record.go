@@ -69,6 +69,7 @@ func (h *hold) appendValue(b []byte) []byte {
 	}
 	if r := x.revision; r != nil {
 		b = session.AppendDuration(binary.AppendUvarint(append(b, holdWithRevision), r.id), r.minExpiry)
+		b = session.AppendDuration(b, r.acquiredAt)
 	} else if x.isKey {
 		b = append(b, holdAsKey)
 	}

@@ -7,7 +7,7 @@ const (
 	sessionMemory       = 230 // in addition to the encoded session record
 	holdMemory          = 132
 	holdExtraMemory     = 176
-	keyRevisionMemory   = 16
+	keyRevisionMemory   = 24
 	deadlineMemory      = 64
 	waiterMemory        = 430
 	queueEntryMemory    = 140 // per queue that a waiter is in
@@ -56,7 +56,7 @@ func (h *hold) size() (encoded, memory int) {
 			encoded += 96 + len(x.account.Name)
 		}
 		if x.revision != nil {
-			encoded, memory = encoded+20, memory+keyRevisionMemory
+			encoded, memory = encoded+30, memory+keyRevisionMemory
 		}
 		if x.expiresAt > 0 {
 			memory += deadlineMemory

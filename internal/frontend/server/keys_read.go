@@ -83,7 +83,7 @@ func (s *Server) readKeyAsLeader(ctx context.Context, req *wire.ReadKey) (reply 
 		reply = &wire.KeyReply{ID: req.ID, Term: uint64(now.Term), Uptime: now.Uptime, Key: t.Key(req.Name, now.Clock)}
 		reply.Changed = slices.ContainsFunc(req.Earlier, func(v wire.KeyVersion) bool {
 			key := t.Key(v.Name, now.Clock)
-			return key.InUse != v.InUse || key.Token != v.Token || key.Revision != v.Revision
+			return key.InUse != v.InUse || key.Token != v.Token || (v.Deadline != 0 && key.Deadline != v.Deadline)
 		})
 	})
 	return reply

@@ -21,9 +21,9 @@ const (
 	// maxRememberedHolds is the number of holds that a connection remembers having created.
 	maxRememberedHolds = 1024
 
-	// maxBlindDelay is the time after the arrival of a DEL within which a grant counts as earlier.
-	// It allows for the error of Key.GrantedBy.
-	maxBlindDelay = gateway.MaxShortfall
+	// maxGrantDelay is the time after the arrival of a command within which a grant counts as
+	// earlier. It allows for the error of Key.GrantedBy.
+	maxGrantDelay = gateway.MaxShortfall
 
 	// minNamedPrefix is the length from which a prefix of a value identifies its holder.
 	minNamedPrefix = 8
@@ -187,22 +187,23 @@ func (x *execution) prepareChange(k key) error {
 		return k.brokenError()
 	}
 	if x.mayHitSuccessor(k) {
+		_, _ = x.tx.TTL(k.name) // makes the transaction repeat a slow read, which understates the age
 		return errDelayed
 	}
 	x.changes++
 	return nil
 }
 
-const errDelayed rejection = "ERR the command was delayed, and the lock may have a new holder; " +
-	"compare the value, for example with DELEX IFEQ"
+const errDelayed rejection = "ERR the command was delayed, and the lock may have a new holder"
 
-// mayHitSuccessor reports whether a command that ignores the value, such as DEL, may have been
-// meant for a hold that ended while the command waited.
+// mayHitSuccessor reports whether the command may have been meant for a hold that ended while the
+// command waited. Comparing values does not exclude that, because clients can share a value.
 func (x *execution) mayHitSuccessor(k key) bool {
-	if k.Foreign || k.Token == 0 || x.seen[k.name] == knowsValue || x.names(k) || x.conn.created.contains(k.Token) {
+	if k.Foreign || k.Token == 0 {
 		return false
 	}
-	return x.conn.stream.commandAge()-time.Since(k.GrantedBy) > maxBlindDelay
+	return x.conn.stream.commandAge()-time.Since(k.GrantedBy) > maxGrantDelay &&
+		!x.conn.created.contains(k.Token)
 }
 
 // put gives k a value and a new token.

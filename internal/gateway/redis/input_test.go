@@ -99,13 +99,13 @@ func TestDelayedDelDoesNotEndTheNextHold(t *testing.T) {
 		f.cluster.Net.Delay("gateway", f.cluster.Name(0), 20*time.Millisecond)
 		c.send(strings.Repeat("GET x\r\n", 50))
 		advance(time.Millisecond)
-		c.send("DEL k\r\nDEL long\r\n")
+		c.send("DEL k\r\nDELIFEQ k b\r\nDEL long\r\n")
 		advance(1200 * time.Millisecond)
 		other.run("SET k b NX PX 60000 => +OK")
 		c.send("PING\r\n") // later input must not make the DEL look recent
 		c.receiveMany(50)
-		if got := c.receive(); !strings.HasPrefix(got, "-ERR the command was delayed") {
-			t.Errorf("DEL: got %s, want an error", got)
+		for range 2 {
+			c.expect("-ERR the command was delayed, and the lock may have a new holder")
 		}
 		c.expect(":1")
 		other.run(`GET k => "b"`)

@@ -58,12 +58,13 @@ type KeyState struct {
 	Revision uint64 // revision of the key
 	// Left is the time until the hold ends, or 2^63-1 if it has no deadline. For a key, it is at
 	// most the last TTL, so a margin is not written back.
-	Left     time.Duration
-	Deadline time.Duration // cluster time at which the key expires, or 2^63-1
-	Age      time.Duration // cluster time since the key was put
-	Breaking bool          // true if an operator is breaking the hold
-	Restored bool          // true if the key predates a restore or recovery, and can only be deleted
-	Value    []byte        `wire:"2048"` // value of the key
-	Metadata []byte        `wire:"4096"` // holder description; see Metadata
-	Account  string        `wire:"256"`  // authenticated identity of the holder
+	Left       time.Duration
+	Deadline   time.Duration // cluster time at which the key expires, or 2^63-1
+	Age        time.Duration // cluster time since the key was put
+	AcquiredAt time.Duration // the leader's uptime when the lock was last free; 0 if unknown
+	Breaking   bool          // true if an operator is breaking the hold
+	Restored   bool          // true if the key predates a restore or recovery, and can only be deleted
+	Value      []byte        `wire:"2048"` // value of the key
+	Metadata   []byte        `wire:"4096"` // holder description; see Metadata
+	Account    string        `wire:"256"`  // authenticated identity of the holder
 }

@@ -55,10 +55,10 @@ func (*ReadKey) Type() Type { return TypeReadKey }
 
 // KeyVersion identifies a KeyState.
 type KeyVersion struct {
-	Name     string `wire:"512"` // lock name
-	InUse    bool   // true if the lock was in use
-	Token    uint64 // token of the first hold
-	Revision uint64 // revision of the key
+	Name     string        `wire:"512"` // lock name
+	InUse    bool          // true if the lock was in use
+	Token    uint64        // token of the first hold
+	Deadline time.Duration // deadline of the key; 0 accepts any
 }
 
 // KeyReply is the response to ReadKey.

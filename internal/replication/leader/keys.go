@@ -13,7 +13,7 @@ import (
 // Time is a reading of the leader's clocks.
 type Time struct {
 	Term raft.Term
-	// Uptime is the leader's monotonic time, which is comparable only within a term. Unlike the
+	// Uptime is the leader's monotonic time, which is exact only within a term. Unlike the
 	// cluster time, it advances while the leader is paused.
 	Uptime time.Duration
 	Clock  time.Duration // cluster time
@@ -84,11 +84,11 @@ func (m keyChanges) remove(c *keyChange, isFinal bool) {
 	}
 }
 
-// admitKeysLocked marks the command of p as late, or tracks it until it is applied.
+// admitKeysLocked stamps the command of p. Unless it is late, it is tracked until it is applied.
 func (l *Leader) admitKeysLocked(p *Proposal, cmd *locktable.UpdateKeys, now time.Duration) {
-	if cmd.Guard.Term != uint64(l.core.term) || l.uptime(now) > cmd.Guard.NotAfter {
-		locktable.SetLate(p.Data)
-	} else if len(cmd.Keys) > 0 {
+	cmd.Received = l.uptime(now)
+	locktable.SetReceived(p.Data, cmd.Received)
+	if !cmd.IsLate(uint64(l.core.term)) && len(cmd.Keys) > 0 {
 		p.keyChange = l.keyChanges.add(cmd)
 	}
 }

@@ -89,7 +89,7 @@ func (m *Model) updateKeys(cmd *locktable.UpdateKeys) locktable.Reply {
 func hasGuard(cmd *locktable.UpdateKeys) bool { return cmd.Guard != locktable.KeyGuard{} }
 
 func (m *Model) changeKeys(s *sessionState, cmd *locktable.UpdateKeys) locktable.Reply {
-	if hasGuard(cmd) && (cmd.Late || cmd.Guard.Term != m.term) {
+	if hasGuard(cmd) && (cmd.Received > cmd.Guard.NotAfter || cmd.Guard.Term != m.term) {
 		return locktable.Reply{Code: locktable.NotHeld}
 	}
 	for _, u := range cmd.Keys {
@@ -141,6 +141,7 @@ func (m *Model) meetsCondition(u *locktable.KeyUpdate, cmd *locktable.UpdateKeys
 	h := m.findHold(u.Name, u.Token)
 	if h != nil && hasGuard(cmd) && u.Revision != h.revision {
 		switch {
+		case u.Action == locktable.KeyCheck:
 		case u.Action == locktable.KeyExtend && h.keyTTL >= u.TTL:
 		case u.Action == locktable.KeyConfirm && u.Revision == 0:
 		default:
@@ -186,6 +187,14 @@ func (m *Model) checkKeyRenewal(h *hold, mayShorten bool, until time.Duration) l
 func (m *Model) changeKey(s *sessionState, u *locktable.KeyUpdate, cmd *locktable.UpdateKeys) {
 	h, guard := m.holds[u.Token], cmd.Guard
 	lifetime := addSaturating(u.TTL, guard.Margin)
+	var promised time.Duration
+	if h != nil && hasGuard(cmd) {
+		oldMargin := max(h.endTime-addSaturating(m.clock, h.keyTTL), 0)
+		promised = addSaturating(m.clock+oldMargin, u.TTL)
+		if promised == h.endTime {
+			promised = addSaturating(promised, 1)
+		}
+	}
 	until := addSaturating(m.clock, lifetime)
 	switch u.Action {
 	case locktable.KeyCheck:
@@ -197,14 +206,10 @@ func (m *Model) changeKey(s *sessionState, u *locktable.KeyUpdate, cmd *locktabl
 		m.grant(&hold{
 			session: s, names: []string{u.Name}, mode: locktable.Exclusive, slotCount: 1,
 			isKey: true, lease: session.ID{15: 1}, value: u.Value,
-			owner: guard.Owner, revision: guard.Revision, keyTTL: u.TTL,
-		}, lifetime)
+			owner: guard.Owner, revision: guard.Revision, keyTTL: u.TTL, promised: promised,
+		}, max(lifetime, promised-m.clock))
 	case locktable.KeyRenew:
-		shortens := u.TTL < h.keyTTL && addSaturating(m.clock, u.TTL) < h.endTime
-		h.keyTTL, h.promised = u.TTL, 0
-		if hasGuard(cmd) && !shortens {
-			h.promised = addSaturating(h.endTime, 1)
-		}
+		h.keyTTL, h.promised = u.TTL, promised
 		if m.version >= locktable.VersionKeyGuard {
 			h.revision = cmp.Or(guard.Revision, m.index)
 		}

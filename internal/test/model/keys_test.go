@@ -85,7 +85,7 @@ func (h *history) addGuard(t *rapid.T, c *locktable.UpdateKeys) {
 	}
 	switch randomInt(t, "unusual guard", 16) {
 	case 1:
-		c.Late = true
+		c.Received = 1
 	case 2:
 		c.Guard.Term++
 	case 3, 4:
