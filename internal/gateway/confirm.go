@@ -32,7 +32,9 @@ func newRevision(kind revisionKind) uint64 {
 }
 
 // writtenBy returns the kind of the key's revision at the start of the transaction.
-func (e *entry) writtenBy() revisionKind { return revisionKind(e.update.Revision >> revisionKindShift) }
+func (e *entry) writtenBy() revisionKind { return kindOf(e.update.Revision) }
+
+func kindOf(revision uint64) revisionKind { return revisionKind(revision >> revisionKindShift) }
 
 func (tx *Txn) revisionKind() revisionKind {
 	switch {

@@ -42,9 +42,10 @@ func (r *request) readEntry(ctx context.Context, tx *Txn, name string) (*entry, 
 		return nil, err
 	}
 	tx.clock = clock
-	// A client must not rely on a key that this gateway is about to undo, and a renewal must not
-	// overtake a trim.
-	if done := r.pending.done(info.Revision); done != nil {
+	// A client must not rely on a key that this gateway is about to undo, and the renewal of a
+	// Lease must not overtake a trim.
+	mustWait := kindOf(info.Revision) == byAcquisition || r.caller.Protocol == Kubernetes
+	if done := r.pending.done(info.Revision); mustWait && done != nil {
 		select {
 		case <-done:
 			return nil, errConflict
@@ -60,7 +61,7 @@ func (r *request) toEntry(name string, info *client.KeyInfo) *entry {
 	p := r.caller.Protocol
 	key := Key{
 		Held: info.InUse, Foreign: info.InUse, Token: info.Token, Holder: info.Identity,
-		Breaking: info.Breaking || info.Restored, revision: info.Revision, restored: info.Restored,
+		Breaking: info.Breaking || info.Restored, revision: info.Revision, restored: info.Restored, Owner: info.Owner,
 	}
 	// Some electors start to lead as soon as they read a Lease with their name.
 	isHidden := info.Restored && p == Kubernetes

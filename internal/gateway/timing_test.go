@@ -175,6 +175,23 @@ func TestConcurrentRenewalKeepsTheMarginOfASlowReply(t *testing.T) {
 	}
 }
 
+func TestConcurrentRenewalsDoNotCompete(t *testing.T) {
+	withPair(t, func(t *testing.T, p pair) {
+		p.a.must(put("x", "v"))
+		p.delaySyncs(200 * time.Millisecond)
+		var wg sync.WaitGroup
+		for range 50 {
+			u := *p.b
+			wg.Go(func() {
+				if err := u.do(setTTL("x", time.Hour)); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		wg.Wait()
+	})
+}
+
 func TestAgeOfAKeyIncludesOutages(t *testing.T) {
 	withPair(t, func(t *testing.T, p pair) {
 		p.a.must(put("x", "v"))
@@ -215,14 +232,16 @@ func TestOutdatedTTLDoesNotUndoAnExtension(t *testing.T) {
 				t.Error(err)
 			}
 		})
-		advance(800 * time.Millisecond)
+		advance(time.Millisecond)
 		p.delayResponses(0)
+		advance(800 * time.Millisecond)
 		p.b.must(func(tx *gateway.Txn) error {
 			ttl, err := tx.TTL("x")
 			if ttl == 0 {
 				return err // a guess
 			}
 			acquired.Wait()
+			advance(time.Millisecond) // for the trim
 			return tx.SetTTL("x", ttl)
 		})
 		advance(3*time.Second - gateway.MaxShortfall)
@@ -233,7 +252,7 @@ func TestOutdatedTTLDoesNotUndoAnExtension(t *testing.T) {
 func TestSlowCheckReportsTheCurrentTTL(t *testing.T) {
 	withPair(t, func(t *testing.T, p pair) {
 		p.a.must(putFor(4 * time.Second))
-		p.delaySyncs(1500 * time.Millisecond)
+		p.delaySyncs(600 * time.Millisecond)
 		var ttl time.Duration
 		p.a.must(func(tx *gateway.Txn) (err error) {
 			ttl, err = tx.TTL("x")
@@ -241,8 +260,8 @@ func TestSlowCheckReportsTheCurrentTTL(t *testing.T) {
 			return err
 		})
 		p.delaySyncs(0)
-		if ttl > 2500*time.Millisecond {
-			t.Errorf("TTL = %v after a commit of 1.5s, want at most 2.5s", ttl)
+		if ttl > 3400*time.Millisecond {
+			t.Errorf("TTL = %v after a commit of 0.6s, want at most 3.4s", ttl)
 		}
 	})
 }

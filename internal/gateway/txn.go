@@ -35,6 +35,8 @@ type Key struct {
 	// GrantedBy is an upper bound for the time at which a Redis key was put. It is zero for a key
 	// that the current transaction has put.
 	GrantedBy time.Time
+	// Owner is the Caller.Owner that put the key, or 0 if it is unknown.
+	Owner uint64
 
 	revision uint64
 	restored bool
@@ -120,16 +122,23 @@ func (tx *Txn) Get(name string) (Key, error) {
 // TTL returns the time until the named lock expires. It returns [Forever] if the lock has no
 // deadline, and 0 if it is free.
 func (tx *Txn) TTL(name string) (time.Duration, error) {
-	e, err := tx.entry(name)
-	switch {
-	case err != nil:
+	if err := tx.RequireRead(name); err != nil {
 		return 0, err
-	case tx.guessing && e.key.Held && e.ttl == 0:
-		tx.err = errNeedsRead
-		return 0, tx.err
 	}
+	e := tx.find(name)
 	tx.usesTTL = true
 	return e.ttl, nil
+}
+
+// RequireRead ends the run if the named lock is held and its state is only remembered. A commit
+// verifies the token and the value of such a guess, but not its TTL or Key.Breaking.
+func (tx *Txn) RequireRead(name string) error {
+	e, err := tx.entry(name)
+	if err == nil && tx.guessing && e.key.Held && e.ttl == 0 {
+		tx.err = errNeedsRead
+		return tx.err
+	}
+	return err
 }
 
 // Put creates or replaces a key. The key gets a new fencing token.
@@ -141,7 +150,7 @@ func (tx *Txn) Put(name string, value []byte, ttl time.Duration) error {
 	if err := e.write(client.KeyPut, value, ttl); err != nil {
 		return err
 	}
-	e.key = Key{Held: true, Value: value, Holder: tx.caller.Identity}
+	e.key = Key{Held: true, Value: value, Holder: tx.caller.Identity, Owner: tx.caller.Owner}
 	return nil
 }
 
@@ -230,6 +239,8 @@ func (tx *Txn) updates() []client.KeyUpdate {
 		updates[i] = e.update
 		if !tx.clock.supportsGuards() {
 			updates[i].Revision = 0
+		} else if !tx.usesTTL {
+			updates[i].Deadline = 0
 		}
 	}
 	return updates

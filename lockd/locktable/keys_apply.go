@@ -15,7 +15,7 @@ type keyRevision struct {
 	// minExpiry is the cluster time until which the senders of other commands may rely on the key.
 	// KeyTrim does not go below it.
 	minExpiry time.Duration
-	// acquiredAt is the leader's uptime when the lock was last free, or 0 if that is unknown.
+	// acquiredAt is the leader's uptime when the key was put, or 0 if that is unknown.
 	acquiredAt time.Duration
 }
 
@@ -130,12 +130,21 @@ func (t *Table) isExpected(l *lock, u *KeyUpdate, isGuarded bool) bool {
 	return u.Deadline == 0 || u.Deadline == h.extras().expiresAt
 }
 
-// acceptsAnyRevision reports whether u may follow other writes of the key h. An extension must not
-// override a shorter TTL.
+// acceptsAnyRevision reports whether u may follow other writes of the key h.
 func (u *KeyUpdate) acceptsAnyRevision(h *hold) bool {
 	x := h.extras()
-	return u.Action == KeyCheck || (u.Action == KeyExtend && x.isKey && u.TTL <= x.ttl) ||
-		(u.Action == KeyConfirm && u.Revision == 0)
+	switch u.Action {
+	case KeyCheck:
+		return true
+	case KeyConfirm:
+		return u.Revision == 0
+	case KeyExtend: // must not override a shorter TTL
+		return x.isKey && u.TTL <= x.ttl
+	case KeyRenew: // repeats the last write, so concurrent renewals need not compete
+		return x.isKey && u.Deadline == 0 && u.TTL == x.ttl && bytes.Equal(u.Value, x.value)
+	default:
+		return false
+	}
 }
 
 // hasValidKey reports whether a key holds l. A key is exclusive, so it would be the only holder.
@@ -174,7 +183,7 @@ func (t *Table) putKey(c *clientSession, u *KeyUpdate, cmd *UpdateKeys) {
 	revision := keyRevision{id: cmd.Guard.Revision, acquiredAt: cmd.Received}
 	if u.InUse {
 		old := l.holder(u.Token)
-		revision.minExpiry, revision.acquiredAt = t.keptDeadline(old.extra, u), old.extra.keyRevision().acquiredAt
+		revision.minExpiry = t.keptDeadline(old.extra, u)
 		t.detachLease(old)
 	} else {
 		t.recordWaitTime(l.name, 0, Granted)

@@ -34,7 +34,7 @@ func (t *Table) Key(name string, clock time.Duration) KeyState {
 		s.IsKey, s.Value, s.Restored = true, first.Value, t.isRestored(h)
 		s.Revision, s.Left = h.extra.keyRevision().id, h.extra.keyLeft(clock)
 		s.Deadline, s.Age = h.extra.expiresAt, max(clock-h.since, 0)
-		s.AcquiredAt = h.extra.keyRevision().acquiredAt
+		s.AcquiredAt, s.Owner = h.extra.keyRevision().acquiredAt, h.owner
 	}
 	return s
 }

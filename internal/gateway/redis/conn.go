@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"net"
 	"net/netip"
 	"strings"
@@ -37,6 +38,7 @@ type conn struct {
 	server  *Server
 	stream  *stream
 	id      int64
+	owner   uint64 // identifies the connection among those of all gateways
 	host    string // the client's machine
 	address string // host and the client's port
 	closing bool   // the connection ends after the current reply
@@ -61,6 +63,7 @@ type session struct {
 
 func newConn(s *Server, nc net.Conn) *conn {
 	c := &conn{server: s, stream: newStream(nc, &s.pauses), id: s.lastID.Add(1), address: nc.RemoteAddr().String()}
+	c.owner = 1 + rand.Uint64N(1<<53-1) // exact in JSON
 	if host, port, err := net.SplitHostPort(c.address); err == nil {
 		// A loopback address would not identify the machine that holds a lock.
 		if ip, err := netip.ParseAddr(host); err == nil && ip.IsLoopback() {
@@ -213,7 +216,7 @@ func (c *conn) caller() *gateway.Caller {
 		Credential: c.credential,
 		Identity:   cmp.Or(c.name, c.address),
 		Host:       c.host,
-		Owner:      uint64(c.id),
+		Owner:      c.owner,
 		HasLeft:    c.stream.hasLeft,
 	}
 }

@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -123,8 +124,7 @@ func (c *conn) transact(ctx context.Context, f func(*execution) (resp.Value, err
 // load returns the state of a lock.
 func (x *execution) load(name string) (key, error) {
 	if x.hideBreaking {
-		// A guess would not show the break. The TTL is never guessed, so this forces a read.
-		if _, err := x.tx.TTL(name); err != nil {
+		if err := x.tx.RequireRead(name); err != nil {
 			return key{}, err
 		}
 	}
@@ -199,7 +199,7 @@ const errDelayed rejection = "ERR the command was delayed, and the lock may have
 // mayHitSuccessor reports whether the command may have been meant for a hold that ended while the
 // command waited. Comparing values does not exclude that, because clients can share a value.
 func (x *execution) mayHitSuccessor(k key) bool {
-	if k.Foreign || k.Token == 0 {
+	if k.Foreign || k.Owner == x.conn.owner {
 		return false
 	}
 	return x.conn.stream.commandAge()-time.Since(k.GrantedBy) > maxGrantDelay &&
@@ -226,13 +226,14 @@ func (x *execution) setTTL(k key, ttl time.Duration) error {
 		return err
 	}
 	// The cluster accepts renewals within the grace period of a break, but only a failed extension
-	// notifies a Redis client. Reading the TTL also ensures that k is not a guess.
-	left, err := x.tx.TTL(k.name)
-	if err != nil {
+	// notifies a Redis client.
+	if err := x.tx.RequireRead(k.name); err != nil {
 		return err
 	}
-	if k.Breaking && !k.Foreign && ttl > left-minShortening {
-		return k.brokenError()
+	if k.Breaking && !k.Foreign {
+		if left, err := x.tx.TTL(k.name); err != nil || ttl > left-minShortening {
+			return cmp.Or(err, k.brokenError())
+		}
 	}
 	return x.tx.SetTTL(k.name, ttl)
 }

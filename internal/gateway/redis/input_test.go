@@ -140,3 +140,17 @@ func TestSlowScriptFailsIfACheckedKeyFallsShort(t *testing.T) {
 		c.run(script + "b 100 => :1")
 	})
 }
+
+func TestLongPipelineCanChangeItsOwnKeys(t *testing.T) {
+	withServer(t, setup{}, func(_ *testing.T, f *fixture) {
+		const keys = 1300
+		c := f.dial()
+		f.cluster.Net.Delay("gateway", f.cluster.Name(0), time.Millisecond)
+		for i := range keys {
+			c.send(asArray(fmt.Sprint("SETNX ", i, " v")))
+		}
+		c.send(asArray("DEL 200"))
+		c.receiveMany(keys)
+		c.expect(":1")
+	})
+}

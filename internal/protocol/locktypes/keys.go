@@ -61,7 +61,8 @@ type KeyState struct {
 	Left       time.Duration
 	Deadline   time.Duration // cluster time at which the key expires, or 2^63-1
 	Age        time.Duration // cluster time since the key was put
-	AcquiredAt time.Duration // the leader's uptime when the lock was last free; 0 if unknown
+	AcquiredAt time.Duration // the leader's uptime when the key was put; 0 if unknown
+	Owner      uint64        // owner in the guard that put the key
 	Breaking   bool          // true if an operator is breaking the hold
 	Restored   bool          // true if the key predates a restore or recovery, and can only be deleted
 	Value      []byte        `wire:"2048"` // value of the key

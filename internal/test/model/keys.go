@@ -142,6 +142,7 @@ func (m *Model) meetsCondition(u *locktable.KeyUpdate, cmd *locktable.UpdateKeys
 	if h != nil && hasGuard(cmd) && u.Revision != h.revision {
 		switch {
 		case u.Action == locktable.KeyCheck:
+		case u.Action == locktable.KeyRenew && u.Deadline == 0 && u.TTL == h.keyTTL && bytes.Equal(u.Value, h.value):
 		case u.Action == locktable.KeyExtend && h.keyTTL >= u.TTL:
 		case u.Action == locktable.KeyConfirm && u.Revision == 0:
 		default:
