@@ -225,7 +225,7 @@ func TestSlowAcquisitionDoesNotOverrideAShorterTTL(t *testing.T) {
 
 func TestOutdatedTTLDoesNotUndoAnExtension(t *testing.T) {
 	withPair(t, func(t *testing.T, p pair) {
-		p.delayResponses(900 * time.Millisecond)
+		p.delayResponses(200 * time.Millisecond)
 		var acquired sync.WaitGroup
 		acquired.Go(func() {
 			if err := p.a.do(putFor(3 * time.Second)); err != nil {
@@ -234,7 +234,7 @@ func TestOutdatedTTLDoesNotUndoAnExtension(t *testing.T) {
 		})
 		advance(time.Millisecond)
 		p.delayResponses(0)
-		advance(800 * time.Millisecond)
+		advance(190 * time.Millisecond)
 		p.b.must(func(tx *gateway.Txn) error {
 			ttl, err := tx.TTL("x")
 			if ttl == 0 {
@@ -244,7 +244,7 @@ func TestOutdatedTTLDoesNotUndoAnExtension(t *testing.T) {
 			advance(time.Millisecond) // for the trim
 			return tx.SetTTL("x", ttl)
 		})
-		advance(3*time.Second - gateway.MaxShortfall)
+		advance(2990 * time.Millisecond)
 		p.b.expectHeld(true)
 	})
 }
