@@ -42,6 +42,8 @@ type request struct {
 	readStale bool // the next run uses stale reads as its guesses
 	runs      int  // number of earlier runs
 	slowReads int  // number of runs that were repeated for an outdated TTL
+	// discount is subtracted from reported TTLs, if reads keep being too slow for them.
+	discount time.Duration
 	// unconfirmed is the state in which earlier runs found the keys to confirm, by name.
 	unconfirmed map[string]client.KeyUpdate
 }
@@ -82,7 +84,9 @@ func (g *Gateway) Do(ctx context.Context, c *Caller, f func(tx *Txn) error) erro
 
 // run calls f once and commits its changes.
 func (r *request) run(ctx context.Context, f func(tx *Txn) error) error {
-	tx := &Txn{caller: r.caller, unconfirmed: r.unconfirmed, clock: r.clock.Load(), start: time.Now()}
+	tx := &Txn{
+		caller: r.caller, unconfirmed: r.unconfirmed, discount: r.discount, clock: r.clock.Load(), start: time.Now(),
+	}
 	fromMemory := r.runs == 0 && r.caller.Protocol == Redis && tx.clock.isRecent()
 	guess := fromMemory || r.readStale
 	tx.guessing = guess
@@ -101,6 +105,10 @@ func (r *request) run(ctx context.Context, f func(tx *Txn) error) error {
 	case fromMemory && slices.ContainsFunc(tx.entries, (*entry).isConfirmed):
 		return errNeedsRead // isOutdated needs the TTL
 	case err == nil && tx.isOutdated():
+		r.slowReads++
+		if r.slowReads >= maxSlowReads {
+			r.discount = time.Since(tx.start)
+		}
 		return errNeedsRead
 	case err == nil && tx.hasChanges():
 		err = r.commit(ctx, tx)

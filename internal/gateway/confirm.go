@@ -27,6 +27,10 @@ const (
 // proceeds.
 const reservationPolls = 20
 
+// maxReportAge is the part of MaxShortfall by which a reported TTL may be outdated, in addition to
+// maxCommitShortfall.
+const maxReportAge = 175 * time.Millisecond
+
 func newRevision(kind revisionKind) uint64 {
 	return uint64(kind)<<revisionKindShift | rand.Uint64N(1<<revisionKindShift)
 }
@@ -65,10 +69,24 @@ func (tx *Txn) ConfirmFor(name string, d time.Duration) {
 	}
 }
 
-// isOutdated reports whether a key that tx has only confirmed may now end sooner than the reply
+// ReportTTL is like [Txn.TTL] for a time that the caller or its script receives. Unless the
+// transaction changes the key, the key lasts that long from the reply, less MaxShortfall.
+func (tx *Txn) ReportTTL(name string) (time.Duration, error) {
+	ttl, err := tx.TTL(name)
+	e := tx.find(name)
+	if err != nil || ttl == Forever || !e.key.Held || e.key.Foreign || e.isChanged() {
+		return ttl, err
+	}
+	e.discount = min(tx.discount, ttl-1)
+	ttl -= e.discount
+	e.isReliedOn, e.reliedFor = true, max(e.reliedFor, ttl-maxReportAge)
+	return ttl, nil
+}
+
+// isOutdated reports whether a key that tx has not changed may now end sooner than the reply
 // implies.
 func (tx *Txn) isOutdated() bool {
-	return slices.ContainsFunc(tx.entries, func(e *entry) bool {
+	return tx.clock != nil && tx.clock.supportsGuards() && slices.ContainsFunc(tx.entries, func(e *entry) bool {
 		return e.isReliedOn && !e.isChanged() && e.ttl-time.Since(tx.start) < e.reliedFor-maxCommitShortfall
 	})
 }
@@ -103,8 +121,8 @@ func (r *request) confirm(ctx context.Context, tx *Txn) error {
 	defer cancel()
 	switch err := r.commit(ctx, tx); {
 	case errors.Is(err, ErrOutcomeUnknown):
-	case errors.Is(err, client.ErrForbidden):
-		return nil // the caller may read the keys, but is not their holder
+	case errors.Is(err, client.ErrForbidden) && len(r.unconfirmed) == 1:
+		return nil // the caller may read the key, but is not its holder
 	case err != nil:
 		return err
 	default:

@@ -46,7 +46,9 @@ func (x *execution) delIfEq(_ context.Context, args []string) (resp.Value, error
 func (x *execution) deleteIf(redisKey string, o setOptions) (resp.Value, error) {
 	k, err := x.lookup(redisKey)
 	if err != nil || !k.Held || !o.matches(k) {
-		x.confirmIfNamed(k)
+		if o.condition == "ifne" {
+			x.tx.Confirm(k.name)
+		}
 		return boolReply(false), err
 	}
 	return boolReply(true), x.remove(k)

@@ -47,7 +47,7 @@ func (x *execution) eval(ctx context.Context, args []string) (resp.Value, error)
 		}
 		return reply, err
 	})
-	// A script can recognize its value in ways that confirmIfNamed misses. Scripts that poll
+	// A script can recognize its value without having it as an argument. Scripts that poll
 	// another client's lock return nil or 0.
 	if result.Int > 0 || result.Str != "" || len(result.Elems) > 0 {
 		for name, known := range x.seen {

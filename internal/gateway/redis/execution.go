@@ -161,17 +161,10 @@ func (x *execution) names(k key) bool {
 	})
 }
 
-// confirmIfNamed confirms k if the client has sent its value, as a holder does to check its lock.
-func (x *execution) confirmIfNamed(k key) {
-	if x.names(k) {
-		x.tx.Confirm(k.name)
-	}
-}
-
 // reveal records that the client or its script has gained knowledge of k.
 func (x *execution) reveal(k key, gained knowledge) {
-	if gained == knowsValue {
-		x.confirmIfNamed(k)
+	if gained == knowsValue && x.names(k) { // as a holder does to check its lock
+		x.tx.Confirm(k.name)
 	}
 	if x.seen != nil {
 		x.seen[k.name] = max(x.seen[k.name], gained)

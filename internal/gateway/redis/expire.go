@@ -63,7 +63,10 @@ func toTTL(command string, ms int64) (time.Duration, error) {
 // remaining returns the TTL of a held key in whole milliseconds, or gateway.Forever. It rounds up,
 // so that a script that writes the result back does not shorten the key.
 func (x *execution) remaining(k key) (time.Duration, error) {
-	ttl, err := x.tx.TTL(k.name)
+	return roundUp(x.tx.TTL(k.name))
+}
+
+func roundUp(ttl time.Duration, err error) (time.Duration, error) {
 	if err != nil || ttl == gateway.Forever {
 		return ttl, err
 	}
@@ -184,7 +187,7 @@ func (x *execution) ttl(_ context.Context, args []string) (resp.Value, error) {
 	if err != nil || !k.Held {
 		return resp.NewInteger(noKey), err
 	}
-	ttl, err := x.remaining(k)
+	ttl, err := roundUp(x.tx.ReportTTL(k.name))
 	if err != nil || ttl == gateway.Forever {
 		return resp.NewInteger(noExpiry), err
 	}

@@ -114,6 +114,8 @@ func (x *execution) token(_ context.Context, args []string) (resp.Value, error) 
 	case k.Token == 0:
 		return resp.Value{}, nil
 	}
-	x.confirmIfNamed(k)
+	if len(args) == 3 {
+		x.tx.Confirm(k.name)
+	}
 	return resp.NewInteger(int64(k.Token)), nil
 }

@@ -70,6 +70,7 @@ func TestCheckOfOwnershipChangesTheRevision(t *testing.T) {
 		for command, want := range map[string]bool{
 			`EVAL "return redis.call('GET', KEYS[1]) == ARGV[1]" 1 k 1`: true,
 			`EVAL "return redis.call('GET', KEYS[1]) == ARGV[1]" 1 k 2`: false,
+			`EVAL "return redis.call('LOCKD.TOKEN', KEYS[1], '1')" 1 k`: true,
 			`EVAL "return redis.call('GET', KEYS[1]) == '1'" 1 k`:       true,
 
 			"SET k 1 NX GET": true, "SET k 1 XX KEEPTTL": true, "LOCKD.TOKEN k 1": true, "PEXPIRE k 5 GT": true,
@@ -152,5 +153,19 @@ func TestLongPipelineCanChangeItsOwnKeys(t *testing.T) {
 		c.send(asArray("DEL 200"))
 		c.receiveMany(keys)
 		c.expect(":1")
+	})
+}
+
+func TestReportedTTLCountsFromTheReply(t *testing.T) {
+	withServer(t, setup{}, func(_ *testing.T, f *fixture) {
+		c := f.dial()
+		c.run("SET k v NX PX 10000 => +OK")
+		f.cluster.Net.DelayOneWay(f.cluster.Name(0), "gateway", 240*time.Millisecond)
+		end := time.Now().Add(10 * time.Second)
+		got := c.do("PTTL k")
+		if want := fmt.Sprint(":", (time.Until(end) + time.Millisecond - 1).Milliseconds()); got != want {
+			c.t.Errorf("PTTL = %s, want %s", got, want)
+		}
+		c.run(`EVAL "redis.call('SET', 'b', 'v', 'NX', 'PX', 9000) return redis.call('PTTL', 'k')" 0 => -UNCERTAIN...`)
 	})
 }

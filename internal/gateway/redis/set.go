@@ -112,8 +112,8 @@ func (x *execution) store(command, redisKey, value string, o setOptions) (old ke
 		if o.condition == "nx" {
 			x.noteContention(old, value)
 		}
-		if o.condition == "ifne" {
-			x.confirmIfNamed(old)
+		if o.condition == "ifne" || (o.get && old.equals(value)) {
+			x.tx.Confirm(old.name)
 		}
 		return old, false, err
 	}
