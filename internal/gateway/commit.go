@@ -21,13 +21,15 @@ const (
 	immediateRuns = 3
 	// maxSlowReads limits how often a slow read of a TTL is repeated, because all reads may be
 	// slow.
-	maxSlowReads = 2
+	maxSlowReads = 5
 	// maxCallerLen limits the identity and the host in the metadata of a key.
 	maxCallerLen = 256
 )
 
 // errConflict ends a run whose keys were not in the state that it used.
 var errConflict = errors.New("the keys have changed")
+
+var errSlowReads = fmt.Errorf("%w in time: reads are too slow to report a remaining time", client.ErrUnavailable)
 
 // Errors of a transaction that has committed.
 var (
@@ -42,8 +44,6 @@ type request struct {
 	readStale bool // the next run uses stale reads as its guesses
 	runs      int  // number of earlier runs
 	slowReads int  // number of runs that were repeated for an outdated TTL
-	// discount is subtracted from reported TTLs, if reads keep being too slow for them.
-	discount time.Duration
 	// unconfirmed is the state in which earlier runs found the keys to confirm, by name.
 	unconfirmed map[string]client.KeyUpdate
 }
@@ -84,9 +84,7 @@ func (g *Gateway) Do(ctx context.Context, c *Caller, f func(tx *Txn) error) erro
 
 // run calls f once and commits its changes.
 func (r *request) run(ctx context.Context, f func(tx *Txn) error) error {
-	tx := &Txn{
-		caller: r.caller, unconfirmed: r.unconfirmed, discount: r.discount, clock: r.clock.Load(), start: time.Now(),
-	}
+	tx := &Txn{caller: r.caller, unconfirmed: r.unconfirmed, clock: r.clock.Load(), start: time.Now()}
 	fromMemory := r.runs == 0 && r.caller.Protocol == Redis && tx.clock.isRecent()
 	guess := fromMemory || r.readStale
 	tx.guessing = guess
@@ -102,12 +100,12 @@ func (r *request) run(ctx context.Context, f func(tx *Txn) error) error {
 	switch {
 	case tx.err != nil:
 		return tx.err
-	case fromMemory && slices.ContainsFunc(tx.entries, (*entry).isConfirmed):
+	case fromMemory && slices.ContainsFunc(tx.entries, (*entry).isOnlyReliedOn):
 		return errNeedsRead // isOutdated needs the TTL
 	case err == nil && tx.isOutdated():
 		r.slowReads++
 		if r.slowReads >= maxSlowReads {
-			r.discount = time.Since(tx.start)
+			return errSlowReads
 		}
 		return errNeedsRead
 	case err == nil && tx.hasChanges():
@@ -121,8 +119,10 @@ func (r *request) run(ctx context.Context, f func(tx *Txn) error) error {
 		return cmp.Or(r.checkUnguardedReads(ctx, tx), err)
 	case err == nil && slices.ContainsFunc(tx.entries, (*entry).isConfirmed):
 		return r.confirm(ctx, tx)
+	case err == nil:
+		r.caller.ReplyBy = tx.limitReply(time.Time{})
 	case tx.usesTTL && time.Since(tx.start) > MaxShortfall && r.slowReads < maxSlowReads:
-		r.slowReads++
+		r.slowReads++ // err may be the result of an outdated time
 		return errNeedsRead
 	}
 	return err
@@ -130,11 +130,6 @@ func (r *request) run(ctx context.Context, f func(tx *Txn) error) error {
 
 // commit applies the changes of tx if all of its keys are still in the state that it used.
 func (r *request) commit(ctx context.Context, tx *Txn) error {
-	// This check must follow the reads and guesses. Any later command of a client that leaves then
-	// changes a revision that this commit expects.
-	if r.caller.hasLeft() {
-		return ErrCallerLeft
-	}
 	c := r.caller
 	ctx = impersonate.NewContext(ctx, impersonate.Principal{
 		Identity: locktypes.FitText(c.Identity, maxCallerLen),
@@ -143,7 +138,7 @@ func (r *request) commit(ctx context.Context, tx *Txn) error {
 	})
 	w := &write{
 		backend: r.backend, clock: tx.clock, revision: newRevision(tx.revisionKind()), owner: c.Owner,
-		margin: r.initialMargin(ctx, c.Protocol),
+		margin: r.initialMargin(ctx, c.Protocol), caller: c,
 	}
 	if err := r.pending.add(w.revision); err != nil {
 		return err
@@ -169,7 +164,7 @@ func (r *request) commit(ctx context.Context, tx *Txn) error {
 		w.settle(ctx, nil)
 		return err
 	}
-	c.ReplyBy, c.acquired = w.replyDeadline(tx), acquired
+	c.ReplyBy, c.acquired = tx.limitReply(w.replyDeadline(tx)), acquired
 	w.settle(ctx, w.trimmer(tx))
 	if c.Protocol == Redis {
 		for _, e := range tx.entries {

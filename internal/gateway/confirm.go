@@ -27,10 +27,6 @@ const (
 // proceeds.
 const reservationPolls = 20
 
-// maxReportAge is the part of MaxShortfall by which a reported TTL may be outdated, in addition to
-// maxCommitShortfall.
-const maxReportAge = 175 * time.Millisecond
-
 func newRevision(kind revisionKind) uint64 {
 	return uint64(kind)<<revisionKindShift | rand.Uint64N(1<<revisionKindShift)
 }
@@ -57,11 +53,10 @@ func (tx *Txn) Confirm(name string) { tx.ConfirmFor(name, 0) }
 
 // ConfirmFor is like Confirm for a reply that implies that the key lasts for at least d.
 func (tx *Txn) ConfirmFor(name string, d time.Duration) {
-	e := tx.find(name)
-	if e == nil || !e.key.Held || e.key.Foreign || e.isChanged() || !tx.clock.supportsGuards() {
+	e := tx.relyOn(name, d)
+	if e == nil {
 		return
 	}
-	e.isReliedOn, e.reliedFor = true, max(e.reliedFor, d)
 	// A revision that has changed during this request has the same effect. Concurrent confirmations
 	// therefore do not compete.
 	if earlier := tx.unconfirmed[name]; earlier.Token != e.update.Token || earlier.Revision == e.update.Revision {
@@ -69,32 +64,10 @@ func (tx *Txn) ConfirmFor(name string, d time.Duration) {
 	}
 }
 
-// ReportTTL is like [Txn.TTL] for a time that the caller or its script receives. Unless the
-// transaction changes the key, the key lasts that long from the reply, less MaxShortfall.
-func (tx *Txn) ReportTTL(name string) (time.Duration, error) {
-	ttl, err := tx.TTL(name)
-	e := tx.find(name)
-	if err != nil || ttl == Forever || !e.key.Held || e.key.Foreign || e.isChanged() {
-		return ttl, err
-	}
-	e.discount = min(tx.discount, ttl-1)
-	ttl -= e.discount
-	e.isReliedOn, e.reliedFor = true, max(e.reliedFor, ttl-maxReportAge)
-	return ttl, nil
-}
-
-// isOutdated reports whether a key that tx has not changed may now end sooner than the reply
-// implies.
-func (tx *Txn) isOutdated() bool {
-	return tx.clock != nil && tx.clock.supportsGuards() && slices.ContainsFunc(tx.entries, func(e *entry) bool {
-		return e.isReliedOn && !e.isChanged() && e.ttl-time.Since(tx.start) < e.reliedFor-maxCommitShortfall
-	})
-}
-
 // Adopt is like Confirm, but only keeps the key's acquisition from being undone. It therefore
 // causes at most one commit for each hold. Both fail for a restored key.
 func (tx *Txn) Adopt(name string) {
-	if e := tx.find(name); e != nil && (e.writtenBy() == byAcquisition || e.key.restored) {
+	if e := tx.relyOn(name, 0); e != nil && (e.writtenBy() == byAcquisition || e.key.restored) {
 		tx.Confirm(name)
 	}
 }
@@ -119,11 +92,12 @@ func (r *request) confirm(ctx context.Context, tx *Txn) error {
 	// If the outcome is unknown, the next run needs time to read it.
 	ctx, cancel := context.WithTimeout(ctx, timeLeft(ctx)/2)
 	defer cancel()
-	switch err := r.commit(ctx, tx); {
+	err := r.commit(ctx, tx)
+	r.caller.ReplyBy = time.Time{} // the next run produces the reply
+	isOnlyReader := errors.Is(err, client.ErrForbidden) && len(r.unconfirmed) == 1
+	switch {
 	case errors.Is(err, ErrOutcomeUnknown):
-	case errors.Is(err, client.ErrForbidden) && len(r.unconfirmed) == 1:
-		return nil // the caller may read the key, but is not its holder
-	case err != nil:
+	case err != nil && !isOnlyReader:
 		return err
 	default:
 		for _, e := range tx.entries {
@@ -146,8 +120,8 @@ func (r *request) reserve(ctx context.Context, tx *Txn) {
 				client.KeyUpdate{Name: u.Name, InUse: true, Token: u.Token, Action: client.KeyConfirm})
 		}
 	}
-	if len(updates) > 0 && !r.caller.hasLeft() {
-		w := &write{backend: r.backend, clock: tx.clock, revision: newRevision(byReservation)}
+	if len(updates) > 0 {
+		w := &write{backend: r.backend, clock: tx.clock, revision: newRevision(byReservation), caller: r.caller}
 		_, _ = w.send(ctx, updates) // the next run reports any lasting error
 	}
 }

@@ -70,9 +70,6 @@ func (tx *Txn) adjustments(action client.KeyAction) (updates []client.KeyUpdate)
 // coverReply extends the keys of a committed transaction until their TTLs can be counted from now.
 func (w *write) coverReply(ctx context.Context, tx *Txn) error {
 	for tx.startsTTL() && w.unusedMargin() < -maxCommitShortfall {
-		if tx.caller.hasLeft() {
-			return errLeftAfterCommit
-		}
 		extension, updates := *w, tx.adjustments(client.KeyExtend)
 		extension.margin = min(2*time.Since(w.sent), timeLeft(ctx))
 		_, err := extension.send(ctx, updates)

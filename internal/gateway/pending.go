@@ -59,6 +59,7 @@ func (w *write) settle(ctx context.Context, cleanUp func(context.Context)) {
 		w.pending.remove(w.revision)
 		return
 	}
+	w.caller = nil
 	w.pool.goCleanUp(ctx, w.backend, func(ctx context.Context) {
 		cleanUp(ctx)
 		w.pending.remove(w.revision)

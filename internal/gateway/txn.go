@@ -53,8 +53,7 @@ type Txn struct {
 	clock       *leaderClock                // the latest reading; not nil once there is an entry
 	unconfirmed map[string]client.KeyUpdate // see request.unconfirmed
 	start       time.Time
-	discount    time.Duration // see request.discount
-	usesTTL     bool          // the result may depend on a remaining time
+	usesTTL     bool // the result may depend on a remaining time
 	// err is the error of a failed read, or errNeedsRead. It ends the transaction even if the
 	// request ignores it.
 	err error
@@ -62,10 +61,9 @@ type Txn struct {
 
 // An entry is the state of one lock in a transaction.
 type entry struct {
-	update   client.KeyUpdate // the state at the start of the transaction, and the change to commit
-	key      Key              // the current state
-	ttl      time.Duration    // the current TTL; 0 if it is unknown
-	discount time.Duration    // by which the reported TTL was too low
+	update client.KeyUpdate // the state at the start of the transaction, and the change to commit
+	key    Key              // the current state
+	ttl    time.Duration    // the current TTL; 0 if it is unknown
 	// isReliedOn reports that the caller may rely on the key for reliedFor after the reply.
 	isReliedOn bool
 	reliedFor  time.Duration
@@ -219,9 +217,6 @@ func (e *entry) write(action client.KeyAction, value []byte, ttl time.Duration) 
 	case ttl != Forever && (ttl < locktypes.MinKeyTTL || ttl > locktypes.MaxLeaseTTL):
 		return fmt.Errorf("%w: a TTL of %v is not between %v and %d days",
 			client.ErrInvalid, ttl, locktypes.MinKeyTTL, locktypes.MaxLeaseTTL/(24*time.Hour))
-	}
-	if ttl != Forever {
-		ttl = min(ttl+e.discount, locktypes.MaxLeaseTTL) // ttl may be derived from the reported TTL
 	}
 	e.update.Action, e.update.Value, e.update.TTL = action, value, ttl
 	e.key.Value, e.ttl = value, ttl

@@ -49,6 +49,7 @@ func (c *leaderClock) uptimeAt(t time.Time) time.Duration {
 // A write sends changes of keys to the cluster under a guard.
 type write struct {
 	*backend
+	caller   *Caller // nil for a write in the background
 	clock    *leaderClock
 	revision uint64
 	owner    uint64
@@ -60,6 +61,11 @@ type write struct {
 // received the updates or will reject them. The context must have a deadline.
 func (w *write) send(ctx context.Context, updates []client.KeyUpdate) (uint64, error) {
 	w.sent = time.Now()
+	// This check must follow the reads and the start of the window. Any later command of a client
+	// that leaves then changes a revision that this write expects.
+	if w.caller != nil && w.caller.hasLeft() {
+		return 0, ErrCallerLeft
+	}
 	var guard client.KeyGuard
 	var notAfter time.Time
 	if w.clock.supportsGuards() {

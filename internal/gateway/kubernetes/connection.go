@@ -9,6 +9,9 @@ import (
 	"github.com/lockd/lockd/internal/platform/socket"
 )
 
+// maxResponseTime limits a write deadline that replaces that of the server.
+const maxResponseTime = 10 * time.Second
+
 // describeConnection sets the fields of r.caller that depend on the connection.
 func (r *request) describeConnection() {
 	r.caller.Owner = uint64(crc32.ChecksumIEEE([]byte(r.RemoteAddr)))
@@ -28,6 +31,9 @@ func (r *request) limitResponse() {
 	if time.Now().After(deadline) {
 		r.caller.ReplyFailed(r.Context())
 		panic(http.ErrAbortHandler)
+	}
+	if time.Until(deadline) > maxResponseTime {
+		deadline = time.Now().Add(maxResponseTime)
 	}
 	_ = http.NewResponseController(r.w).SetWriteDeadline(deadline) // fails if the client has left
 }

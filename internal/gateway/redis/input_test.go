@@ -160,12 +160,10 @@ func TestReportedTTLCountsFromTheReply(t *testing.T) {
 	withServer(t, setup{}, func(_ *testing.T, f *fixture) {
 		c := f.dial()
 		c.run("SET k v NX PX 10000 => +OK")
-		f.cluster.Net.DelayOneWay(f.cluster.Name(0), "gateway", 240*time.Millisecond)
-		end := time.Now().Add(10 * time.Second)
-		got := c.do("PTTL k")
-		if want := fmt.Sprint(":", (time.Until(end) + time.Millisecond - 1).Milliseconds()); got != want {
-			c.t.Errorf("PTTL = %s, want %s", got, want)
-		}
+		f.cluster.Net.DelayOneWay(f.cluster.Name(0), "gateway", 280*time.Millisecond)
+		c.run("PTTL k => -TRYAGAIN...")
+		f.cluster.Net.DelayOneWay(f.cluster.Name(0), "gateway", 0)
+		f.cluster.Nodes[0].Config.Disk.SetSyncDelay(300 * time.Millisecond)
 		c.run(`EVAL "redis.call('SET', 'b', 'v', 'NX', 'PX', 9000) return redis.call('PTTL', 'k')" 0 => -UNCERTAIN...`)
 	})
 }

@@ -1,7 +1,6 @@
 package redis
 
 import (
-	"cmp"
 	"crypto/tls"
 	"errors"
 	"io"
@@ -183,7 +182,10 @@ func (s *stream) send(deadline time.Time) error {
 	if len(out) == 0 {
 		return nil
 	}
-	_ = s.conn.SetWriteDeadline(cmp.Or(deadline, time.Now().Add(writeTimeout)))
+	if deadline.IsZero() || time.Until(deadline) > writeTimeout {
+		deadline = time.Now().Add(writeTimeout)
+	}
+	_ = s.conn.SetWriteDeadline(deadline)
 	_, err := s.conn.Write(out)
 	_ = s.conn.SetWriteDeadline(time.Time{})
 	return err

@@ -1,0 +1,47 @@
+package gateway
+
+import "time"
+
+// minReplyTime is the time that a transaction must leave for sending its reply.
+const minReplyTime = 50 * time.Millisecond
+
+// ReportTTL is like [Txn.TTL] for a time that the caller or its script receives. Unless the
+// transaction changes the key, the key lasts that long from the reply, less MaxShortfall.
+func (tx *Txn) ReportTTL(name string) (time.Duration, error) {
+	ttl, err := tx.TTL(name)
+	tx.relyOn(name, ttl)
+	return ttl, err
+}
+
+// relyOn records that the caller may rely on the named key for d after the reply. It returns the
+// key's entry, or nil if that does not apply.
+func (tx *Txn) relyOn(name string, d time.Duration) *entry {
+	e := tx.find(name)
+	if e == nil || !e.key.Held || e.key.Foreign || e.isChanged() || !tx.clock.supportsGuards() {
+		return nil
+	}
+	e.isReliedOn, e.reliedFor = true, max(e.reliedFor, d)
+	return e
+}
+
+func (e *entry) isOnlyReliedOn() bool { return e.isReliedOn && !e.isChanged() }
+
+// limitReply lowers a deadline to the time after which an unchanged key may end sooner than the
+// reply implies. The zero time means no deadline.
+func (tx *Txn) limitReply(deadline time.Time) time.Time {
+	for _, e := range tx.entries {
+		if !e.isOnlyReliedOn() || e.ttl == Forever {
+			continue
+		}
+		if limit := tx.start.Add(e.ttl - e.reliedFor + MaxShortfall); deadline.IsZero() || limit.Before(deadline) {
+			deadline = limit
+		}
+	}
+	return deadline
+}
+
+// isOutdated reports whether it is too late to reply with the result of tx.
+func (tx *Txn) isOutdated() bool {
+	deadline := tx.limitReply(time.Time{})
+	return !deadline.IsZero() && time.Until(deadline) < minReplyTime
+}
