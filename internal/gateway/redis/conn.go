@@ -45,8 +45,9 @@ type conn struct {
 
 	libraryName, libraryVersion string // from CLIENT SETINFO
 
-	committed *gateway.Caller // the caller of the current command, once its transaction has succeeded
-	created   tokenRing       // the holds that this connection created most recently
+	committed  *gateway.Caller // the caller of the current command, once its transaction has succeeded
+	created    tokenRing       // the holds that this connection created most recently
+	unreleased unreleasedLocks
 	session
 }
 
@@ -63,6 +64,7 @@ type session struct {
 
 func newConn(s *Server, nc net.Conn) *conn {
 	c := &conn{server: s, stream: newStream(nc, &s.pauses), id: s.lastID.Add(1), address: nc.RemoteAddr().String()}
+	c.unreleased = make(unreleasedLocks)
 	c.owner = 1 + rand.Uint64N(1<<53-1) // exact in JSON
 	if host, port, err := net.SplitHostPort(c.address); err == nil {
 		// A loopback address would not identify the machine that holds a lock.

@@ -22,10 +22,6 @@ const (
 	// maxRememberedHolds is the number of holds that a connection remembers having created.
 	maxRememberedHolds = 1024
 
-	// maxGrantDelay is the time after the arrival of a command within which a grant counts as
-	// earlier. It allows for the error of Key.GrantedBy.
-	maxGrantDelay = gateway.MaxShortfall
-
 	// minNamedPrefix is the length from which a prefix of a value identifies its holder.
 	minNamedPrefix = 8
 
@@ -48,10 +44,11 @@ type execution struct {
 	// seen records the running script's reads, by lock name. It is nil outside scripts.
 	seen map[string]knowledge
 
-	created  []string       // locks that get a new token when the transaction commits
-	pending  []pendingToken // LOCKD.TOKEN replies that need such a token
-	position int            // index of the running command in its MULTI block
-	changes  int            // number of changes so far
+	created     []string // locks that get a new token when the transaction commits
+	transitions []transition
+	pending     []pendingToken // LOCKD.TOKEN replies that need such a token
+	position    int            // index of the running command in its MULTI block
+	changes     int            // number of changes so far
 
 	selfContended string // lock that already had the client's value; see noteContention
 }
@@ -113,6 +110,9 @@ func (c *conn) transact(ctx context.Context, f func(*execution) (resp.Value, err
 	c.db, c.committed = x.db, caller
 	for _, name := range x.created {
 		c.created.add(x.tx.Token(name))
+	}
+	for _, t := range x.transitions {
+		c.unreleased.record(t)
 	}
 	for _, p := range x.pending {
 		reply.Elems[p.position] = resp.NewInteger(int64(x.tx.Token(p.name)))
@@ -180,23 +180,10 @@ func (x *execution) prepareChange(k key) error {
 		return k.brokenError()
 	}
 	if x.mayHitSuccessor(k) {
-		_, _ = x.tx.TTL(k.name) // makes the transaction repeat a slow read, which understates the age
 		return errDelayed
 	}
 	x.changes++
 	return nil
-}
-
-const errDelayed rejection = "ERR the command was delayed, and the lock may have a new holder"
-
-// mayHitSuccessor reports whether the command may have been meant for a hold that ended while the
-// command waited. Comparing values does not exclude that, because clients can share a value.
-func (x *execution) mayHitSuccessor(k key) bool {
-	if k.Foreign || k.Owner == x.conn.owner {
-		return false
-	}
-	return x.conn.stream.commandAge()-time.Since(k.GrantedBy) > maxGrantDelay &&
-		!x.conn.created.contains(k.Token)
 }
 
 // put gives k a value and a new token.
@@ -206,6 +193,9 @@ func (x *execution) put(k key, value string, ttl time.Duration) error {
 	}
 	x.forget(k.name)
 	x.created = append(x.created, k.name)
+	if !k.Held {
+		x.transitions = append(x.transitions, transition{name: k.name, isAcquired: true})
+	}
 	return x.tx.Put(k.name, []byte(value), ttl)
 }
 
@@ -240,6 +230,7 @@ func (x *execution) remove(k key) error {
 		return err
 	}
 	x.forget(k.name)
+	x.transitions = append(x.transitions, transition{name: k.name})
 	return x.tx.Delete(k.name)
 }
 

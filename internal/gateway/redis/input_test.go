@@ -167,3 +167,16 @@ func TestReportedTTLCountsFromTheReply(t *testing.T) {
 		c.run(`EVAL "redis.call('SET', 'b', 'v', 'NX', 'PX', 9000) return redis.call('PTTL', 'k')" 0 => -UNCERTAIN...`)
 	})
 }
+
+func TestDelayedDelSparesTheNextHolderOnItsConnection(t *testing.T) {
+	withServer(t, setup{}, func(_ *testing.T, f *fixture) {
+		c := f.dial()
+		c.run("SET k a NX PX 1000 => +OK")
+		f.cluster.Net.Delay("gateway", f.cluster.Name(0), 20*time.Millisecond)
+		c.send(strings.Repeat("GET x\r\n", 50) + "SET k b NX PX 60000\r\nDEL k\r\n")
+		c.receiveMany(50)
+		c.expect("+OK")
+		c.expect("-ERR the command was delayed, and the lock may have a new holder")
+		c.run("DEL k => :1")
+	})
+}
