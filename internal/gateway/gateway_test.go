@@ -258,3 +258,26 @@ func TestErrorFromInconsistentReadsIsNotReturned(t *testing.T) {
 		})
 	})
 }
+
+func TestTTLsAreReadFromOneState(t *testing.T) {
+	withPair(t, func(t *testing.T, p pair) {
+		var a, b time.Duration
+		var once sync.Once
+		p.a.caller.Protocol, p.b.caller.Protocol = gateway.Kubernetes, gateway.Kubernetes // no guesses
+		p.b.must(func(tx *gateway.Txn) error { return errors.Join(put("x", "v")(tx), put("y", "v")(tx)) })
+		advance(time.Millisecond)
+		shorten := func(tx *gateway.Txn) error {
+			return errors.Join(tx.SetTTL("x", time.Minute), tx.SetTTL("y", time.Minute))
+		}
+		p.a.must(func(tx *gateway.Txn) error {
+			_, _ = tx.Get("x") // a failed read ends the transaction
+			once.Do(func() { p.b.must(shorten) })
+			b, _ = tx.TTL("y")
+			a, _ = tx.TTL("x")
+			return nil
+		})
+		if a != b {
+			t.Errorf("read the TTLs %v and %v, which never existed together", a, b)
+		}
+	})
+}

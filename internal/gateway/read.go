@@ -34,7 +34,7 @@ func (r *request) readEntry(ctx context.Context, tx *Txn, name string) (*entry, 
 	if tx.guessing {
 		opts = append(opts, client.Stale())
 	}
-	info, clock, err := r.readKey(ctx, name, tx.updates(), opts...)
+	info, clock, err := r.readKey(ctx, name, tx.states(), opts...)
 	switch {
 	case errors.Is(err, client.ErrNotHeld), errors.Is(err, client.ErrUnsupported):
 		return nil, errConflict

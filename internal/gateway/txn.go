@@ -233,10 +233,19 @@ func (tx *Txn) onlyAcquires() bool {
 	return !slices.ContainsFunc(tx.entries, func(e *entry) bool { return e.isChanged() && !e.isAcquired() })
 }
 
-func (tx *Txn) updates() []client.KeyUpdate {
+// states returns the updates with all of their conditions.
+func (tx *Txn) states() []client.KeyUpdate {
 	updates := make([]client.KeyUpdate, len(tx.entries))
 	for i, e := range tx.entries {
 		updates[i] = e.update
+	}
+	return updates
+}
+
+// updates returns the updates with the conditions that the commit needs.
+func (tx *Txn) updates() []client.KeyUpdate {
+	updates := tx.states()
+	for i := range updates {
 		if !tx.clock.supportsGuards() {
 			updates[i].Revision = 0
 		} else if !tx.usesTTL {
