@@ -14,17 +14,22 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// gossipFlags returns the flags that enable gossip on a node, with a constant key. If the CLI is
-// older than the server, the flags also limit the cluster version to the highest one that the CLI
-// supports, because the CLI cannot read files of a later version.
+// gossipFlags returns the flags that enable gossip on a node, with a constant key. They include
+// versionFlags.
 func (s *shell) gossipFlags(m *machine) []string {
 	s.writeFile(m.name+".key", "bG9ja2QgdGVzdCBrZXksIDMyIGJ5dGVzIGxvbmcuLi4=\n")
 	flags := []string{"--listen-gossip", m.address("7402"), "--gossip-key-file", filepath.Join(s.dir, m.name+".key")}
-	if s.cli.ClusterVersion < s.server.ClusterVersion {
-		s.clusterVersion = s.cli.ClusterVersion
-		flags = append(flags, "--max-cluster-version", fmt.Sprint(s.clusterVersion))
+	return append(flags, s.versionFlags()...)
+}
+
+// versionFlags limits the cluster version to the highest one that the CLI supports, because an
+// older CLI cannot read files of a later version.
+func (s *shell) versionFlags() []string {
+	if s.cli.ClusterVersion >= s.server.ClusterVersion {
+		return nil
 	}
-	return flags
+	s.clusterVersion = s.cli.ClusterVersion
+	return []string{"--max-cluster-version", fmt.Sprint(s.clusterVersion)}
 }
 
 // nodeScenario covers the administration of one node with a data directory.
@@ -99,7 +104,7 @@ func membershipScenario(s *shell) {
 // embargoScenario restores a snapshot and ends the embargo of the new cluster.
 func embargoScenario(s *shell) {
 	m := s.machines[0]
-	s.serve(m)
+	s.serve(m, s.versionFlags()...)
 	s.run("lockd lease acquire kept --ttl 2h")
 	s.recordExitCodes("lockd cluster end-wait", "lockd snapshot save saved.snap")
 	m.Kill()
