@@ -2,6 +2,8 @@ package kubernetes_test
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -106,6 +108,7 @@ func TestNodesVerifyTheGatewayCertificate(t *testing.T) {
 		"env[0].name=LOCKD_TLS_MODE,env[0].value=prefer":      {"/etc/lockd/tls/ca.crt", "prefer"},
 		"env[0].name=LOCKD_TLS_CLIENT_CA,env[0].value=ca.pem": {"ca.pem"},
 		"settings.tlsClientCA=ca.pem":                         nil,
+		"settings.tls_mode=require":                           nil,
 		"settings.config=lockd.yaml":                          nil,
 		"envFrom[0].configMapRef.name=settings":               nil,
 		"gateway.secrets.credential=preferred":                nil,
@@ -122,10 +125,28 @@ func TestNodesVerifyTheGatewayCertificate(t *testing.T) {
 		checkEqual(t, values, got, want)
 	}
 	// A client CA would lock out the clients that have only a credential.
-	_, err := helmTemplate(t, "lockd", enableGateway, certificate, "--set=settings.tls_mode=require")
-	if !strings.Contains(fmt.Sprint(err), "settings.tls_client_ca") {
-		t.Errorf("tls_mode=require: got %v, want an error about settings.tls_client_ca", err)
+	for mode, want := range map[string]bool{"require": true, "prefer": false} {
+		notes := renderNotes(t, enableGateway, certificate, "--set=settings.tls_mode="+mode)
+		checkEqual(t, "warning in mode "+mode, strings.Contains(notes, "WARNING: gateway.secrets.certificate"), want)
 	}
+}
+
+// renderNotes returns a manifest that contains the chart's notes, which "helm template" omits.
+func renderNotes(t *testing.T, args ...string) string {
+	t.Helper()
+	const name, template = "templates/notes.yaml", `notes: {{ include "lockd/templates/NOTES.txt" . | quote }}`
+	dir := t.TempDir()
+	if err := os.CopyFS(dir, os.DirFS(chart)); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(filepath.Join(dir, name), []byte(template), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	out, err := helm(t, append([]string{"template", "--kube-version=1.30.0", "--show-only=" + name, dir}, args...)...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return out
 }
 
 func TestGatewayWithEveryValue(t *testing.T) {

@@ -38,6 +38,7 @@
 lockd.gatewayTrustEnv prints the node variables that make the gateway's certificate its identity.
 Certificates stay optional for other clients. The variables would override a client CA from envFrom
 or a configuration file, and relax its TLS mode, so they are omitted if one could exist.
+NOTES.txt shows the warning.
 */}}
 {{- define "lockd.gatewayTrustEnv" -}}
 {{- $secrets := (include "lockd.gateway" . | default "{}" | fromJson).secrets | default dict -}}
@@ -54,11 +55,12 @@ or a configuration file, and relax its TLS mode, so they are omitted if one coul
 {{- $mayHaveCA := or (hasKey $settings "tlsclientca") (hasKey $settings "config") .Values.envFrom -}}
 {{- if and $secrets.certificate (not $secrets.credential) $hasRules (not $mayHaveCA) -}}
 {{- $mode := get $settings "tlsmode" | toString | lower -}}
-{{- if and (hasKey $settings "tlsmode") (not (regexMatch "^(prefer|optional)" $mode)) -}}
-{{- fail "gateway.secrets.certificate has no effect with this tls_mode: remove tls_mode, or set settings.tls_client_ca=/etc/lockd/tls/ca.crt to require certificates from all clients" -}}
-{{- end }}
+{{- if and (hasKey $settings "tlsmode") (not (regexMatch "^(prefer|optional)" $mode)) }}
+# WARNING: gateway.secrets.certificate has no effect with this tls_mode. Remove tls_mode, or set settings.tls_client_ca=/etc/lockd/tls/ca.crt to require certificates from all clients.
+{{- else }}
 - {name: LOCKD_TLS_CLIENT_CA, value: /etc/lockd/tls/ca.crt}
 - {name: LOCKD_TLS_MODE, value: optional-client-cert}
+{{- end -}}
 {{- end -}}
 {{- end -}}
 
