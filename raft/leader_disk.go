@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// maxDiskPatience limits the time, in multiples of Options.DiskStall, for which a leader waits for
+// maxDiskLag limits the time, in multiples of Options.DiskStall, for which a leader waits for
 // its disk after another voter has stored the same entries.
-const maxDiskPatience = 3
+const maxDiskLag = 3
 
 // An overtaking records that another voter has stored an entry before the leader.
 type overtaking struct {
@@ -28,6 +28,6 @@ func (l *leader) hasSlowerDisk(c *Core) bool {
 		l.overtaken = overtaking{index: next, after: age}
 	}
 	// An equally fast disk can take twice as long, if the write has to wait for the previous sync.
-	patience := min(2*l.overtaken.after, maxDiskPatience*c.opt.DiskStall)
-	return c.diskStalled() && age >= l.overtaken.after+patience
+	allowedLag := min(2*l.overtaken.after, maxDiskLag*c.opt.DiskStall)
+	return c.diskStalled() && age >= l.overtaken.after+allowedLag
 }
