@@ -60,6 +60,7 @@ type decoder struct {
 	release Release
 	cancel  Cancel
 	tick    Tick
+	keys    UpdateKeys // always guarded
 	account Account
 	reader  reader
 }

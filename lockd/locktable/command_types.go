@@ -41,7 +41,7 @@ var commandTypes = [...]commandType{
 	kindEndEmbargo:         {VersionMinHold, newCommand[EndEmbargo]},
 	kindUpdateKeys:         {VersionKeys, newCommand[UpdateKeys]},
 	kindDelayedRelease:     {VersionKeys, func(*decoder) decodable { return delayedRelease{new(ReleaseLease)} }},
-	kindGuardedKeys:        {VersionKeyGuard, func(*decoder) decodable { return guardedKeys{new(UpdateKeys)} }},
+	kindGuardedKeys:        {VersionKeyGuard, func(d *decoder) decodable { return guardedKeys{&d.keys} }},
 }
 
 // newCommand allocates a command of type T.

@@ -173,6 +173,7 @@ func (c guardedKeys) read(r *reader) {
 
 func (c *UpdateKeys) read(r *reader) {
 	r.request(&c.Request)
+	c.Keys = c.Keys[:0]
 	for range r.Uint(MaxNames) {
 		c.Keys = append(c.Keys, KeyUpdate{
 			Name: r.name(), InUse: r.Bool(), Token: r.Uint64(), Deadline: r.Duration(),
