@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"crypto/tls"
@@ -26,13 +27,15 @@ const (
 	maxUnrestrictedAge = time.Minute
 )
 
+type fingerprint [sha256.Size]byte
+
 // A peer is the connection on which a request arrived.
 type peer struct {
 	conn net.Conn
 
 	once        sync.Once           // sets the fields below, after the TLS handshake
 	chain       []*x509.Certificate // the verified client certificate and its issuers, or nil
-	fingerprint [sha256.Size]byte   // of chain[0]
+	fingerprint fingerprint         // of chain[0]
 }
 
 type peerKey struct{}
@@ -76,7 +79,7 @@ func (p *pool) restrict(ctx context.Context, c *Caller, f func(*Txn) error) (fun
 	if !ok || c.Credential != "" || !from.hasCertificate() {
 		return f, nil
 	}
-	access, err := p.certificates.entry(from).get(ctx, p.own.client, from.chain)
+	access, err := p.accessOf(from.fingerprint).get(ctx, p.own.client, from.chain)
 	if err != nil || !access.Restricted {
 		return f, err
 	}
@@ -109,26 +112,14 @@ func (p *pool) restrict(ctx context.Context, c *Caller, f func(*Txn) error) (fun
 	}, nil
 }
 
-// A certificateCache holds the permissions of callers' certificates. The zero value is ready to
-// use, and it is safe for concurrent use.
-type certificateCache struct {
-	mu            sync.Mutex // guards byFingerprint
-	byFingerprint map[[sha256.Size]byte]*cachedAccess
-}
-
-// entry returns the entry for the peer's certificate, and creates it if necessary.
-func (c *certificateCache) entry(p *peer) *cachedAccess {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if e := c.byFingerprint[p.fingerprint]; e != nil {
+// accessOf returns the cache entry of a certificate, and creates it if necessary.
+func (p *pool) accessOf(certificate fingerprint) *cachedAccess {
+	if e, ok := p.certificates.Get(certificate); ok {
 		return e
 	}
-	if c.byFingerprint == nil || len(c.byFingerprint) >= maxCertificates {
-		c.byFingerprint = make(map[[sha256.Size]byte]*cachedAccess)
-	}
 	e := &cachedAccess{turn: make(chan struct{}, 1)}
-	c.byFingerprint[p.fingerprint] = e
-	return e
+	concurrent, _, _ := p.certificates.PeekOrAdd(certificate, e)
+	return cmp.Or(concurrent, e)
 }
 
 // cachedAccess is the latest response of the cluster for one certificate.

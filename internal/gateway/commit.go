@@ -103,11 +103,7 @@ func (r *request) run(ctx context.Context, f func(tx *Txn) error) error {
 	case fromMemory && slices.ContainsFunc(tx.entries, (*entry).isOnlyReliedOn):
 		return errNeedsRead // isOutdated needs the TTL
 	case err == nil && tx.isOutdated():
-		r.slowReads++
-		if r.slowReads >= maxSlowReads {
-			return errSlowReads
-		}
-		return errNeedsRead
+		return r.repeatSlowRead(errSlowReads)
 	case err == nil && tx.hasChanges():
 		err = r.commit(ctx, tx)
 		if errors.Is(err, errConflict) && !fromMemory {
@@ -121,11 +117,19 @@ func (r *request) run(ctx context.Context, f func(tx *Txn) error) error {
 		return r.confirm(ctx, tx)
 	case err == nil:
 		r.caller.ReplyBy = tx.limitReply(time.Time{})
-	case tx.usesTTL && time.Since(tx.start) > MaxShortfall && r.slowReads < maxSlowReads:
-		r.slowReads++ // err may be the result of an outdated time
-		return errNeedsRead
+	case tx.usesTTL && time.Since(tx.start) > MaxShortfall:
+		return r.repeatSlowRead(err) // err may be the result of an outdated time
 	}
 	return err
+}
+
+// repeatSlowRead returns errNeedsRead, or err once the request has made maxSlowReads slow reads.
+func (r *request) repeatSlowRead(err error) error {
+	r.slowReads++
+	if r.slowReads >= maxSlowReads {
+		return err
+	}
+	return errNeedsRead
 }
 
 // commit applies the changes of tx if all of its keys are still in the state that it used.

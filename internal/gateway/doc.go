@@ -27,11 +27,15 @@
 // the revision. A write chooses its new revision at random, so the gateway can find and delete the
 // keys of an abandoned acquisition even if the response was lost.
 //
+// A read that proves ownership also changes the revision; see [Txn.Confirm]. If such reads make a
+// write fail, the write reserves the key, and further confirmations wait for its next run.
+//
 // # Slow commands
 //
 // The cluster starts a TTL at some time after the gateway has sent the write, but a client counts
 // from the reply. A write therefore adds a margin for its expected duration. If it takes longer,
 // the gateway extends the keys before it replies. If it is much faster, the gateway trims them.
+// A reply that starts or reports a TTL has a deadline, Caller.ReplyBy, after which it is not sent.
 //
 // # Identities
 //

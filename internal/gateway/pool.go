@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	lru "github.com/hashicorp/golang-lru/v2"
+
 	client "github.com/lockd/lockd/client/go"
 )
 
@@ -42,7 +44,7 @@ type pool struct {
 	closing  sync.WaitGroup
 	cleanups sync.WaitGroup
 
-	certificates certificateCache
+	certificates *lru.Cache[fingerprint, *cachedAccess]
 
 	mu           sync.Mutex // guards the fields below
 	byCredential map[string]*backend
@@ -55,8 +57,14 @@ func newPool(opts Options) (*pool, error) {
 		return nil, err
 	}
 	p := &pool{opts: opts, byCredential: make(map[string]*backend)}
-	p.own = &backend{pool: p, client: c}
+	p.own = p.newBackend(c, "")
+	p.certificates, _ = lru.New[fingerprint, *cachedAccess](maxCertificates) // the size is valid
 	return p, nil
+}
+
+func (p *pool) newBackend(c *client.Client, credential string) *backend {
+	keys, _ := lru.New[string, Key](maxRecentKeys) // the size is valid
+	return &backend{pool: p, client: c, credential: credential, recent: recentKeys{keys}}
 }
 
 func (p *pool) hasOwnCredential() bool {
@@ -117,7 +125,7 @@ func (p *pool) retain(credential string) (*backend, error) {
 		if err != nil {
 			return nil, err
 		}
-		b = &backend{pool: p, client: c, credential: credential}
+		b = p.newBackend(c, credential)
 		p.byCredential[credential] = b
 	}
 	b.refs++

@@ -2,7 +2,8 @@ package gateway
 
 import (
 	"strings"
-	"sync"
+
+	lru "github.com/hashicorp/golang-lru/v2"
 )
 
 // Limits on the keys that one backend remembers.
@@ -13,33 +14,18 @@ const (
 
 // recentKeys is the last known state of keys that were in use. It is the source of a transaction's
 // guesses, so a missing or outdated entry costs only time. It is safe for concurrent use.
-type recentKeys struct {
-	mu     sync.Mutex // guards byName
-	byName map[string]Key
-}
+type recentKeys struct{ byName *lru.Cache[string, Key] }
 
 // guess returns the last known state of a key, or the free state.
-func (r *recentKeys) guess(name string) Key {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.byName[name]
+func (r recentKeys) guess(name string) Key {
+	key, _ := r.byName.Peek(name)
+	return key
 }
 
-func (r *recentKeys) store(name string, key Key) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	delete(r.byName, name)
+func (r recentKeys) store(name string, key Key) {
 	if !key.Held || len(key.Value) > maxRecentValueLen {
+		r.byName.Remove(name)
 		return
 	}
-	if r.byName == nil {
-		r.byName = make(map[string]Key)
-	}
-	if len(r.byName) >= maxRecentKeys {
-		for arbitrary := range r.byName {
-			delete(r.byName, arbitrary)
-			break
-		}
-	}
-	r.byName[strings.Clone(name)] = key // name may be a small part of a large request
+	r.byName.Add(strings.Clone(name), key) // name may be a small part of a large request
 }

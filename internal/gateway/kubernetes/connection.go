@@ -9,7 +9,7 @@ import (
 	"github.com/lockd/lockd/internal/platform/socket"
 )
 
-// maxResponseTime limits a write deadline that replaces that of the server.
+// maxResponseTime limits a write deadline, which replaces the server's write timeout.
 const maxResponseTime = 10 * time.Second
 
 // describeConnection sets the fields of r.caller that depend on the connection.

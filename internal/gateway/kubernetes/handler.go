@@ -38,7 +38,7 @@ type handler struct {
 	options     Options
 	local       origin // origin of loopback connections
 	discovery   map[string]object
-	transitions transitions
+	transitions *transitions
 }
 
 // NewHandler returns a handler that serves the Lease API from the keys of g. The handler expects to
@@ -47,7 +47,9 @@ func NewHandler(g *gateway.Gateway, options Options) http.Handler {
 	options.Logger = cmp.Or(options.Logger, slog.New(slog.DiscardHandler))
 	hostname, _ := os.Hostname()
 	local := origin{Host: cmp.Or(hostname, "localhost"), HostID: cmp.Or(options.HostID, localHostID())}
-	return &handler{gateway: g, options: options, local: local, discovery: discoveryDocuments()}
+	return &handler{
+		gateway: g, options: options, local: local, discovery: discoveryDocuments(), transitions: newTransitions(),
+	}
 }
 
 // A route is the way in which a request is served.
@@ -60,7 +62,7 @@ type route struct {
 
 // ServeHTTP implements [http.Handler].
 func (h *handler) ServeHTTP(w http.ResponseWriter, httpReq *http.Request) {
-	r := &request{Request: httpReq, w: w, transitions: &h.transitions}
+	r := &request{Request: httpReq, w: w, transitions: h.transitions}
 	rt := h.route(r)
 	ctx := propagation.TraceContext{}.Extract(httpReq.Context(), propagation.HeaderCarrier(r.Header))
 	ctx, end := h.gateway.StartRequest(ctx, gateway.Kubernetes, rt.operation)

@@ -3,7 +3,8 @@ package kubernetes
 import (
 	"math"
 	"strings"
-	"sync"
+
+	lru "github.com/hashicorp/golang-lru/v2"
 )
 
 // maxRememberedLeases limits the size of a transitions value.
@@ -13,8 +14,12 @@ const maxRememberedLeases = 10_000
 // holds, but a candidate polls it first, so the candidate's gateway has usually seen the previous
 // holder. It is safe for concurrent use.
 type transitions struct {
-	mu     sync.Mutex // guards byName
-	byName map[leaseName]lastHolder
+	byName *lru.Cache[leaseName, lastHolder]
+}
+
+func newTransitions() *transitions {
+	byName, _ := lru.New[leaseName, lastHolder](maxRememberedLeases) // the size is valid
+	return &transitions{byName}
 }
 
 type lastHolder struct {
@@ -29,19 +34,12 @@ func (t *transitions) observe(l *lease) {
 	}
 	// The names may be small parts of a large request.
 	n := leaseName{strings.Clone(l.Metadata.Namespace), strings.Clone(l.Metadata.Name)}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.byName == nil || len(t.byName) >= maxRememberedLeases {
-		t.byName = make(map[leaseName]lastHolder)
-	}
-	t.byName[n] = lastHolder{l.Spec.HolderIdentity, l.Spec.LeaseTransitions}
+	t.byName.Add(n, lastHolder{l.Spec.HolderIdentity, l.Spec.LeaseTransitions})
 }
 
 // resume sets the count of a new hold of n, unless the client has set one.
 func (t *transitions) resume(n leaseName, spec *leaseSpec) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	last, ok := t.byName[n]
+	last, ok := t.byName.Peek(n)
 	if !ok || spec.LeaseTransitions != 0 {
 		return
 	}

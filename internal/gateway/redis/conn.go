@@ -29,8 +29,8 @@ const (
 	// authTimeout is the time in which a connection must authenticate, if that is required.
 	authTimeout = 30 * time.Second
 
-	// burstDuration is the time for which one goroutine waits for the commands of a connection.
-	burstDuration = 100 * time.Millisecond
+	// maxBurstGap is the longest time for which a burst waits for its next command.
+	maxBurstGap = 100 * time.Millisecond
 )
 
 // A conn is the state of one client connection. It belongs to the goroutine that runs serve.
@@ -64,7 +64,7 @@ type session struct {
 
 func newConn(s *Server, nc net.Conn) *conn {
 	c := &conn{server: s, stream: newStream(nc, &s.pauses), id: s.lastID.Add(1), address: nc.RemoteAddr().String()}
-	c.unreleased = make(unreleasedLocks)
+	c.unreleased = newUnreleasedLocks()
 	c.owner = 1 + rand.Uint64N(1<<53-1) // exact in JSON
 	if host, port, err := net.SplitHostPort(c.address); err == nil {
 		// A loopback address would not identify the machine that holds a lock.
@@ -107,9 +107,13 @@ func (c *conn) open(ctx context.Context) bool {
 	return err == nil
 }
 
-// runBurst runs the commands that arrive within burstDuration.
+// runBurst runs commands until the connection becomes idle.
 func (c *conn) runBurst(ctx context.Context) {
-	for end := time.Now().Add(burstDuration); !c.closing; {
+	var end time.Time
+	for !c.closing {
+		if time.Until(end) < maxBurstGap/2 { // a new deadline for every command would be slower
+			end = time.Now().Add(maxBurstGap)
+		}
 		if err := c.stream.wait(end); err != nil {
 			c.closing = !errors.Is(err, errIdle)
 			return

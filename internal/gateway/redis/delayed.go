@@ -1,7 +1,6 @@
 package redis
 
 import (
-	"strings"
 	"time"
 
 	"github.com/lockd/lockd/internal/gateway"
@@ -22,35 +21,10 @@ func (x *execution) mayHitSuccessor(k key) bool {
 	// A pipeline may change a key that it has acquired, unless the connection may be shared with a
 	// previous holder.
 	isOwn := k.Owner == x.conn.owner || x.conn.created.contains(k.Token)
-	if isOwn && !x.conn.unreleased[k.name] {
+	if isOwn && !x.conn.unreleased.wasReacquired(k.name) {
 		return false
 	}
 	// Using the TTL also makes the transaction repeat a slow read, which understates the key's age.
 	ttl, _ := x.tx.TTL(k.name)              // an error ends the transaction
 	return !isOwn || ttl != gateway.Forever // the EXPIRE after a SETNX must not fail
-}
-
-// unreleasedLocks holds up to maxRememberedHolds locks that a connection has acquired and not
-// released. The value is true if the connection has acquired the lock again since.
-type unreleasedLocks map[string]bool
-
-// A transition is an acquisition or a release.
-type transition struct {
-	name       string
-	isAcquired bool
-}
-
-func (u unreleasedLocks) record(t transition) {
-	if !t.isAcquired {
-		delete(u, t.name)
-		return
-	}
-	_, isRepeated := u[t.name]
-	if !isRepeated && len(u) >= maxRememberedHolds {
-		for arbitrary := range u {
-			delete(u, arbitrary)
-			break
-		}
-	}
-	u[strings.Clone(t.name)] = isRepeated // the name may be a small part of a large request
 }

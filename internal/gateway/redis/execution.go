@@ -19,9 +19,6 @@ const (
 	// store it, so no client mistakes such a lock for its own.
 	foreignValue = "lockd:held"
 
-	// maxRememberedHolds is the number of holds that a connection remembers having created.
-	maxRememberedHolds = 1024
-
 	// minNamedPrefix is the length from which a prefix of a value identifies its holder.
 	minNamedPrefix = 8
 
@@ -239,23 +236,6 @@ func (x *execution) forget(name string) {
 	x.created = slices.DeleteFunc(x.created, func(n string) bool { return n == name })
 	x.pending = slices.DeleteFunc(x.pending, func(p pendingToken) bool { return p.name == name })
 }
-
-// A tokenRing holds the last maxRememberedHolds tokens that were added to it.
-type tokenRing struct {
-	tokens []uint64
-	oldest int
-}
-
-func (r *tokenRing) add(token uint64) {
-	if len(r.tokens) < maxRememberedHolds {
-		r.tokens = append(r.tokens, token)
-		return
-	}
-	r.tokens[r.oldest] = token
-	r.oldest = (r.oldest + 1) % maxRememberedHolds
-}
-
-func (r *tokenRing) contains(token uint64) bool { return slices.Contains(r.tokens, token) }
 
 // parseInt accepts only the canonical form of a number, as Redis does.
 func parseInt(text string) (int64, error) {

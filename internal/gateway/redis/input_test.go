@@ -180,3 +180,22 @@ func TestDelayedDelSparesTheNextHolderOnItsConnection(t *testing.T) {
 		c.run("DEL k => :1")
 	})
 }
+
+// A connection of a pool accumulates acquisitions whose releases use other connections.
+func TestConnectionRemembersItsLatestUnreleasedLocks(t *testing.T) {
+	withServer(t, setup{}, func(_ *testing.T, f *fixture) {
+		const keys, remembered = 2048, 1024
+		c := f.dial()
+		for i := range keys {
+			c.run(fmt.Sprint("SET ", i, " a NX PX 1000 => +OK"))
+		}
+		f.cluster.Net.Delay("gateway", f.cluster.Name(0), 20*time.Millisecond)
+		for i := range 20 {
+			key := keys - remembered + i
+			c.send(strings.Repeat("GET x\r\n", 50) + fmt.Sprintf("SET %d b NX PX 60000\r\nDEL %[1]d\r\n", key))
+			c.receiveMany(50)
+			c.expect("+OK")
+			c.expect("-ERR the command was delayed, and the lock may have a new holder")
+		}
+	})
+}
