@@ -2,8 +2,7 @@ package gateway
 
 import (
 	"strings"
-
-	lru "github.com/hashicorp/golang-lru/v2"
+	"sync"
 )
 
 // Limits on the keys that one backend remembers.
@@ -14,18 +13,33 @@ const (
 
 // recentKeys is the last known state of keys that were in use. It is the source of a transaction's
 // guesses, so a missing or outdated entry costs only time. It is safe for concurrent use.
-type recentKeys struct{ byName *lru.Cache[string, Key] }
-
-// guess returns the last known state of a key, or the free state.
-func (r recentKeys) guess(name string) Key {
-	key, _ := r.byName.Peek(name)
-	return key
+type recentKeys struct {
+	mu     sync.Mutex // guards byName
+	byName map[string]Key
 }
 
-func (r recentKeys) store(name string, key Key) {
+// guess returns the last known state of a key, or the free state.
+func (r *recentKeys) guess(name string) Key {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.byName[name]
+}
+
+func (r *recentKeys) store(name string, key Key) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	delete(r.byName, name)
 	if !key.Held || len(key.Value) > maxRecentValueLen {
-		r.byName.Remove(name)
 		return
 	}
-	r.byName.Add(strings.Clone(name), key) // name may be a small part of a large request
+	if r.byName == nil {
+		r.byName = make(map[string]Key)
+	}
+	if len(r.byName) >= maxRecentKeys {
+		for arbitrary := range r.byName {
+			delete(r.byName, arbitrary)
+			break
+		}
+	}
+	r.byName[strings.Clone(name)] = key // name may be a small part of a large request
 }

@@ -97,6 +97,9 @@ func NewReader(c net.Conn) io.Reader {
 }
 
 func (r *reader) Read(b []byte) (int, error) {
+	if len(b) == 0 {
+		return r.conn.Read(b) // recvfrom would wait for input
+	}
 	r.buf = b
 	err := r.raw.Read(r.attempt)
 	r.buf = nil
@@ -113,7 +116,7 @@ func (r *reader) Read(b []byte) (int, error) {
 			Addr:   r.conn.RemoteAddr(),
 			Err:    os.NewSyscallError("read", r.err),
 		}
-	case r.n == 0 && len(b) > 0:
+	case r.n == 0:
 		return 0, io.EOF
 	}
 	return r.n, nil

@@ -97,3 +97,10 @@ func TestPollReportsDataAndClose(t *testing.T) {
 	must(t, err)
 	expect(true, true)
 }
+
+func TestEmptyReadDoesNotWait(t *testing.T) {
+	client, _ := connect(t)
+	if n, err := socket.NewReader(client).Read(nil); n != 0 || err != nil {
+		t.Errorf("got %d, %v, want 0, nil", n, err)
+	}
+}

@@ -5,16 +5,20 @@ package socket
 import (
 	"syscall"
 	"unsafe"
+
+	"golang.org/x/sys/unix"
 )
 
 const supported = true
 
-func read(fd uintptr, b []byte) (int, error) { return transfer(syscall.SYS_READ, fd, b) }
+// read and write use the socket calls, which bypass the file system layer of the kernel.
 
-func write(fd uintptr, b []byte) (int, error) { return transfer(syscall.SYS_WRITE, fd, b) }
+func read(fd uintptr, b []byte) (int, error) { return transfer(unix.SYS_RECVFROM, fd, b) }
+
+func write(fd uintptr, b []byte) (int, error) { return transfer(unix.SYS_SENDTO, fd, b) }
 
 func transfer(trap, fd uintptr, b []byte) (int, error) {
-	n, _, errno := syscall.RawSyscall(trap, fd, uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)))
+	n, _, errno := syscall.RawSyscall6(trap, fd, uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)), 0, 0, 0)
 	if errno != 0 {
 		return 0, errno
 	}
