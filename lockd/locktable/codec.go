@@ -30,7 +30,7 @@ var ErrCommand = errors.New("malformed command")
 
 // Encode returns the encoding of cmd for the Raft log.
 func Encode(cmd Command) []byte {
-	b := make([]byte, bodyOffset, 128)
+	b := make([]byte, bodyOffset, 192)
 	b[0], b[1] = CommandVersion, byte(cmd.kind())
 	head := cmd.header()
 	SetStamp(b, head.Stamp)
@@ -54,13 +54,13 @@ func Decode(data []byte) (Command, error) {
 }
 
 // decoder holds a reusable value for each frequent kind of command, so that Apply does not allocate
-// to decode it.
+// to decode it. Large values are allocated on first use, because [Decode] needs only one.
 type decoder struct {
-	acquire Acquire
-	release Release
-	cancel  Cancel
+	acquire *Acquire
+	release *Release
+	cancel  *Cancel
 	tick    Tick
-	keys    UpdateKeys // always guarded
+	keys    *UpdateKeys // always guarded
 	account Account
 	reader  reader
 }

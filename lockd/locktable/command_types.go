@@ -21,27 +21,29 @@ var commandTypes = [...]commandType{
 	kindExpire:             {VersionFirst, newCommand[Expire]},
 	kindTick:               {VersionFirst, func(d *decoder) decodable { return &d.tick }},
 	kindIncarnate:          {VersionFirst, newCommand[Incarnate]},
-	kindAcquire:            {VersionFirst, func(d *decoder) decodable { return &d.acquire }},
-	kindRelease:            {VersionFirst, func(d *decoder) decodable { return &d.release }},
-	kindCancel:             {VersionFirst, func(d *decoder) decodable { return &d.cancel }},
+	kindAcquire:            {VersionFirst, func(d *decoder) decodable { return lazy(&d.acquire) }},
+	kindRelease:            {VersionFirst, func(d *decoder) decodable { return lazy(&d.release) }},
+	kindCancel:             {VersionFirst, func(d *decoder) decodable { return lazy(&d.cancel) }},
 	kindSetValue:           {VersionFirst, newCommand[SetValue]},
 	kindRenewLease:         {VersionFirst, newCommand[RenewLease]},
 	kindReleaseLease:       {VersionFirst, newCommand[ReleaseLease]},
 	kindTakeLease:          {VersionFirst, newCommand[TakeLease]},
 	kindUpgrade:            {VersionFirst, newCommand[Upgrade]},
 	kindExpireWaiters:      {VersionFirst, func(*decoder) decodable { return &Expire{Waiters: true} }},
-	kindAcquireWithOptions: {VersionBreak, func(d *decoder) decodable { return acquireWithOptions{&d.acquire} }},
+	kindAcquireWithOptions: {VersionBreak, func(d *decoder) decodable { return acquireWithOptions{lazy(&d.acquire)} }},
 	kindBreak:              {VersionBreak, newCommand[Break]},
 	kindEndBroken:          {VersionBreak, newCommand[EndBroken]},
 	kindNominate:           {VersionBreak, newCommand[Nominate]},
 	kindReady:              {VersionBreak, newCommand[Ready]},
 	kindSetSlots:           {VersionBreak, newCommand[SetSlots]},
 	kindWithAccount:        {}, // a prefix, not a command
-	kindAcquireWithMinHold: {VersionMinHold, func(d *decoder) decodable { return acquireWithMinHold{&d.acquire} }},
-	kindEndEmbargo:         {VersionMinHold, newCommand[EndEmbargo]},
-	kindUpdateKeys:         {VersionKeys, newCommand[UpdateKeys]},
-	kindDelayedRelease:     {VersionKeys, func(*decoder) decodable { return delayedRelease{new(ReleaseLease)} }},
-	kindGuardedKeys:        {VersionKeyGuard, func(d *decoder) decodable { return guardedKeys{&d.keys} }},
+	kindAcquireWithMinHold: {VersionMinHold, func(d *decoder) decodable {
+		return acquireWithMinHold{lazy(&d.acquire)}
+	}},
+	kindEndEmbargo:     {VersionMinHold, newCommand[EndEmbargo]},
+	kindUpdateKeys:     {VersionKeys, newCommand[UpdateKeys]},
+	kindDelayedRelease: {VersionKeys, func(*decoder) decodable { return delayedRelease{new(ReleaseLease)} }},
+	kindGuardedKeys:    {VersionKeyGuard, func(d *decoder) decodable { return guardedKeys{lazy(&d.keys)} }},
 }
 
 // newCommand allocates a command of type T.
@@ -50,6 +52,14 @@ func newCommand[T any, P interface {
 	decodable
 }](*decoder) decodable {
 	return P(new(T))
+}
+
+// lazy returns *p, and first allocates it if it is nil.
+func lazy[T any](p **T) *T {
+	if *p == nil {
+		*p = new(T)
+	}
+	return *p
 }
 
 // RequiredVersion returns the cluster version that cmd requires.
