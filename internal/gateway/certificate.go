@@ -68,48 +68,53 @@ func (p *peer) hasCertificate() bool {
 	return p.chain != nil
 }
 
-// restrict limits a transaction to the locks that the access rules allow the caller's certificate.
-// As on a node, a credential takes precedence over a certificate.
+// A restriction limits a transaction to the locks that the access rules allow the caller's
+// certificate.
 //
 // The transaction still runs with the gateway's identity. A node cannot verify that the caller has
-// the certificate's key, so a certificate can only remove permissions. A release needs the hold
-// permission, because the key may belong to another caller of that identity.
-func (p *pool) restrict(ctx context.Context, c *Caller, f func(*Txn) error) (func(*Txn) error, error) {
+// the certificate's key, so a certificate can only remove permissions.
+type restriction struct {
+	client.CertificateAccess
+	subject string
+}
+
+// restrictionOf returns the restriction of a caller, or nil if there is none. As on a node, a
+// credential takes precedence over a certificate.
+func (p *pool) restrictionOf(ctx context.Context, c *Caller) (r *restriction, err error) {
 	from, ok := ctx.Value(peerKey{}).(*peer)
-	if !ok || c.Credential != "" || !from.hasCertificate() {
-		return f, nil
-	}
-	access, err := p.accessOf(from.fingerprint).get(ctx, p.own.client, from.chain)
-	if err != nil || !access.Restricted {
-		return f, err
-	}
-	check := func(verb string, prefixes []string, name string) error {
-		subject := from.chain[0].Subject.CommonName
-		switch {
-		case slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) }):
-			return nil
-		case access.Anonymous:
-			return fmt.Errorf("%w: the access rules do not list certificate %q", ErrUnauthenticated, subject)
+	if ok && c.Credential == "" && from.hasCertificate() {
+		var access client.CertificateAccess
+		access, err = p.accessOf(from.fingerprint).get(ctx, p.own.client, from.chain)
+		if access.Restricted {
+			r = &restriction{access, from.chain[0].Subject.CommonName}
 		}
-		return fmt.Errorf("%w: the access rules must allow both certificate %q and the gateway to %s %q",
-			client.ErrForbidden, subject, verb, name)
 	}
-	return func(tx *Txn) error {
-		load := tx.load
-		tx.load = func(name string) (*entry, error) {
-			if err := check("see", access.See, name); err != nil {
-				return nil, err
-			}
-			return load(name)
+	return r, err
+}
+
+// checkChanges returns an error unless r allows the changes of tx. A release needs the hold
+// permission, because the key may belong to another caller of the gateway's identity.
+func (r *restriction) checkChanges(tx *Txn) error {
+	for _, e := range tx.entries {
+		if !e.isChanged() {
+			continue
 		}
-		err := f(tx)
-		for _, e := range tx.entries {
-			if err == nil && e.isChanged() {
-				err = check("hold", access.Hold, e.update.Name)
-			}
+		if err := r.check("hold", r.Hold, e.update.Name); err != nil {
+			return err
 		}
-		return err
-	}, nil
+	}
+	return nil
+}
+
+func (r *restriction) check(verb string, prefixes []string, name string) error {
+	switch {
+	case slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) }):
+		return nil
+	case r.Anonymous:
+		return fmt.Errorf("%w: the access rules do not list certificate %q", ErrUnauthenticated, r.subject)
+	}
+	return fmt.Errorf("%w: the access rules must allow both certificate %q and the gateway to %s %q",
+		client.ErrForbidden, r.subject, verb, name)
 }
 
 // accessOf returns the cache entry of a certificate, and creates it if necessary.

@@ -40,10 +40,11 @@ var (
 // A request is the state of one call of [Gateway.Do].
 type request struct {
 	*backend
-	caller    *Caller
-	readStale bool // the next run uses stale reads as its guesses
-	runs      int  // number of earlier runs
-	slowReads int  // number of runs that were repeated for an outdated TTL
+	caller      *Caller
+	restriction *restriction // nil if there is none
+	readStale   bool         // the next run uses stale reads as its guesses
+	runs        int          // number of earlier runs
+	slowReads   int          // number of runs that were repeated for an outdated TTL
 	// unconfirmed is the state in which earlier runs found the keys to confirm, by name.
 	unconfirmed map[string]client.KeyUpdate
 }
@@ -62,10 +63,11 @@ func (g *Gateway) Do(ctx context.Context, c *Caller, f func(tx *Txn) error) erro
 		return err
 	}
 	defer g.pool.release(ctx, b)
-	if f, err = g.pool.restrict(ctx, c, f); err != nil {
+	r := &request{backend: b, caller: c, readStale: c.ExpectsChange}
+	r.restriction, err = g.pool.restrictionOf(ctx, c)
+	if err != nil {
 		return err
 	}
-	r := &request{backend: b, caller: c, readStale: c.ExpectsChange}
 	for run := range maxRuns {
 		if run >= immediateRuns && !sleep(ctx, rand.N(time.Duration(run)*time.Millisecond)) {
 			return ErrContended
@@ -86,16 +88,13 @@ func (g *Gateway) Do(ctx context.Context, c *Caller, f func(tx *Txn) error) erro
 func (r *request) run(ctx context.Context, f func(tx *Txn) error) error {
 	tx := &Txn{caller: r.caller, unconfirmed: r.unconfirmed, clock: r.clock.Load(), start: time.Now()}
 	fromMemory := r.runs == 0 && r.caller.Protocol == Redis && tx.clock.isRecent()
-	guess := fromMemory || r.readStale
-	tx.guessing = guess
-	tx.load = func(name string) (*entry, error) {
-		if fromMemory {
-			return newEntry(name, r.recent.guess(name)), nil
-		}
-		return r.readEntry(ctx, tx, name)
-	}
+	tx.guessing = fromMemory || r.readStale
+	tx.load = func(name string) (*entry, error) { return r.load(ctx, tx, name, fromMemory) }
 	defer traceKeys(ctx, tx)
 	err := f(tx)
+	if err == nil && r.restriction != nil {
+		err = r.restriction.checkChanges(tx)
+	}
 	r.readStale = errors.Is(tx.err, errNeedsRead) // usually an extension
 	switch {
 	case tx.err != nil:
@@ -109,7 +108,7 @@ func (r *request) run(ctx context.Context, f func(tx *Txn) error) error {
 		if errors.Is(err, errConflict) && !fromMemory {
 			r.reserve(ctx, tx)
 		}
-	case guess && len(tx.entries) > 0:
+	case tx.guessing && len(tx.entries) > 0:
 		return errNeedsRead // a read is cheaper than a commit that only confirms the guesses
 	case len(tx.entries) > 1 && !tx.clock.supportsGuards():
 		return cmp.Or(r.checkUnguardedReads(ctx, tx), err)

@@ -57,14 +57,9 @@ func newPool(opts Options) (*pool, error) {
 		return nil, err
 	}
 	p := &pool{opts: opts, byCredential: make(map[string]*backend)}
-	p.own = p.newBackend(c, "")
+	p.own = &backend{pool: p, client: c}
 	p.certificates, _ = lru.New[fingerprint, *cachedAccess](maxCertificates) // the size is valid
 	return p, nil
-}
-
-func (p *pool) newBackend(c *client.Client, credential string) *backend {
-	keys, _ := lru.New[string, Key](maxRecentKeys) // the size is valid
-	return &backend{pool: p, client: c, credential: credential, recent: recentKeys{keys}}
 }
 
 func (p *pool) hasOwnCredential() bool {
@@ -125,7 +120,7 @@ func (p *pool) retain(credential string) (*backend, error) {
 		if err != nil {
 			return nil, err
 		}
-		b = p.newBackend(c, credential)
+		b = &backend{pool: p, client: c, credential: credential}
 		p.byCredential[credential] = b
 	}
 	b.refs++

@@ -23,6 +23,19 @@ func (b *backend) readKey(
 	return info, clock, err
 }
 
+// load returns a new entry for tx, from the cluster or from memory.
+func (r *request) load(ctx context.Context, tx *Txn, name string, fromMemory bool) (*entry, error) {
+	if r.restriction != nil {
+		if err := r.restriction.check("see", r.restriction.See, name); err != nil {
+			return nil, err
+		}
+	}
+	if fromMemory {
+		return newEntry(name, r.recent.guess(name)), nil
+	}
+	return r.readEntry(ctx, tx, name)
+}
+
 // readEntry reads the state of a lock for tx. It returns errConflict if that state is not
 // consistent with the earlier reads of tx.
 func (r *request) readEntry(ctx context.Context, tx *Txn, name string) (*entry, error) {
