@@ -121,6 +121,9 @@ type Holder struct {
 	// KeyDeadline is the cluster time at which a key expires, or [NoExpiry]. It is 0 for other
 	// holds. See [KeyUpdate].
 	KeyDeadline time.Duration
+
+	// Restored reports whether the hold is a key from before a restore, which cannot be renewed.
+	Restored bool
 }
 
 // Waiter describes a queued request.
@@ -279,7 +282,7 @@ func newLockInfo(r *wire.LockReply) LockInfo {
 			holder.Left = max(h.ExpiresAt-r.Clock, 0)
 		}
 		if h.IsKey {
-			holder.IsKey, holder.KeyDeadline = true, cmp.Or(h.ExpiresAt, NoExpiry)
+			holder.IsKey, holder.KeyDeadline, holder.Restored = true, cmp.Or(h.ExpiresAt, NoExpiry), h.Restored
 		}
 		for _, n := range h.Slots {
 			holder.Slots = append(holder.Slots, int(n)-1)

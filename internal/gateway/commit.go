@@ -29,6 +29,9 @@ const (
 // errConflict ends a run whose keys were not in the state that it used.
 var errConflict = errors.New("the keys have changed")
 
+// ErrRestored is the error for renewing or confirming a restored key. It wraps [client.ErrBroken].
+var ErrRestored = fmt.Errorf("%w: the key predates a restore, so it can only be deleted", client.ErrBroken)
+
 var errSlowReads = fmt.Errorf("%w in time: reads are too slow to report a remaining time", client.ErrUnavailable)
 
 // Errors of a transaction that has committed.
@@ -94,6 +97,9 @@ func (r *request) run(ctx context.Context, f func(tx *Txn) error) error {
 	err := f(tx)
 	if err == nil && r.restriction != nil {
 		err = r.restriction.checkChanges(tx)
+	}
+	if err == nil && slices.ContainsFunc(tx.entries, (*entry).revivesRestored) {
+		err = ErrRestored // a cluster at version 6 would accept the change
 	}
 	r.readStale = errors.Is(tx.err, errNeedsRead) // usually an extension
 	switch {

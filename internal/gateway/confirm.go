@@ -67,7 +67,7 @@ func (tx *Txn) ConfirmFor(name string, d time.Duration) {
 // Adopt is like Confirm, but only keeps the key's acquisition from being undone. It therefore
 // causes at most one commit for each hold. Both fail for a restored key.
 func (tx *Txn) Adopt(name string) {
-	if e := tx.relyOn(name, 0); e != nil && (e.writtenBy() == byAcquisition || e.key.restored) {
+	if e := tx.relyOn(name, 0); e != nil && (e.writtenBy() == byAcquisition || e.key.Restored) {
 		tx.Confirm(name)
 	}
 }

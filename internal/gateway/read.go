@@ -74,7 +74,7 @@ func (r *request) toEntry(name string, info *client.KeyInfo) *entry {
 	p := r.caller.Protocol
 	key := Key{
 		Held: info.InUse, Foreign: info.InUse, Token: info.Token, Holder: info.Identity,
-		Breaking: info.Breaking || info.Restored, revision: info.Revision, restored: info.Restored, Owner: info.Owner,
+		Breaking: info.Breaking || info.Restored, revision: info.Revision, Restored: info.Restored, Owner: info.Owner,
 	}
 	// Some electors start to lead as soon as they read a Lease with their name.
 	isHidden := info.Restored && p == Kubernetes

@@ -1,6 +1,10 @@
 package gateway
 
-import "time"
+import (
+	"time"
+
+	client "github.com/lockd/lockd/client/go"
+)
 
 // minReplyTime is the time that a transaction must leave for sending its reply.
 const minReplyTime = 50 * time.Millisecond
@@ -13,16 +17,23 @@ func (tx *Txn) ReportTTL(name string) (time.Duration, error) {
 	return ttl, err
 }
 
+// Report declares that the caller receives the value of a key that the transaction has read. The
+// reply is then sent at most MaxShortfall after the key expires.
+func (tx *Txn) Report(name string) { tx.relyOn(name, 0) }
+
 // relyOn records that the caller may rely on the named key for d after the reply. It returns the
 // key's entry, or nil if that does not apply.
 func (tx *Txn) relyOn(name string, d time.Duration) *entry {
 	e := tx.find(name)
-	if e == nil || !e.key.Held || e.key.Foreign || e.isChanged() || !tx.clock.supportsGuards() {
+	if e == nil || !e.key.Held || e.key.Foreign || e.isChanged() || (!tx.clock.supportsGuards() && !e.key.Restored) {
 		return nil
 	}
 	e.isReliedOn, e.reliedFor = true, max(e.reliedFor, d)
 	return e
 }
+
+// revivesRestored reports whether the transaction renews or confirms a restored key.
+func (e *entry) revivesRestored() bool { return e.key.Restored && e.update.Action != client.KeyCheck }
 
 func (e *entry) isOnlyReliedOn() bool { return e.isReliedOn && !e.isChanged() }
 

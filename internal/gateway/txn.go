@@ -32,6 +32,8 @@ type Key struct {
 	Holder string
 	// Breaking reports whether an operator is breaking the hold, or the key predates a restore.
 	Breaking bool
+	// Restored reports whether the key predates a restore.
+	Restored bool
 	// GrantedBy is an upper bound for the time at which a Redis key was put. It is zero for a key
 	// that the current transaction has put.
 	GrantedBy time.Time
@@ -39,7 +41,6 @@ type Key struct {
 	Owner uint64
 
 	revision uint64
-	restored bool
 }
 
 // A Txn is one run of a transaction; see [Gateway.Do]. Its reads include its own changes. It is not

@@ -30,7 +30,7 @@ func (r *request) readUnguarded(ctx context.Context, name string) (*entry, error
 		InUse: true, Left: h.Left, Deadline: h.KeyDeadline, Age: h.Since, Breaking: h.Broken != nil, Value: h.Value,
 	}
 	if h.Ended == client.EndUnknown {
-		state.Token, state.IsKey = h.Token, h.IsKey
+		state.Token, state.IsKey, state.Restored = h.Token, h.IsKey, h.Restored
 	}
 	if h.KeyDeadline == Forever || (h.Lease == client.LeaseID{} && h.Left == 0) {
 		state.Left = Forever

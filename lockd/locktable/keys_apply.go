@@ -162,7 +162,7 @@ func (t *Table) checkKeyChange(h *hold, u *KeyUpdate, cmd *UpdateKeys) Code {
 	case u.Action != KeyConfirm && x.excludes(cmd.For):
 		return Held
 	case u.Action == KeyPut && h.details().breakMark != nil,
-		u.Action != KeyDelete && t.isRestored(h),
+		u.Action != KeyDelete && t.version >= VersionKeyGuard && t.isRestored(h),
 		(u.Action == KeyRenew || u.Action == KeyExtend) && t.renewalExceedsGrace(h, u.TTL):
 		return BeingBroken
 	case u.Action == KeyRenew && !cmd.isGuarded() && u.Deadline == 0 && addSaturating(t.clock, u.TTL) < x.expiresAt:
@@ -277,7 +277,7 @@ func (x *holdExtra) keyRevision() keyRevision {
 // isRestored reports whether the key h predates a restore or recovery. The lost entries may have
 // ended it and granted a higher token, so it must not have a holder again.
 func (t *Table) isRestored(h *hold) bool {
-	return t.version >= VersionKeyGuard && h.index < t.incarnationEnd.Index
+	return h.index < t.incarnationEnd.Index
 }
 
 // countKey adds delta to the count of the owner of the lease h, if it is a key with an owner.

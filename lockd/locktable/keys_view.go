@@ -31,7 +31,7 @@ func (t *Table) Key(name string, clock time.Duration) KeyState {
 	s.Token = first.Token
 	if first.IsKey {
 		h := t.locks[name].holder(first.Token)
-		s.IsKey, s.Value, s.Restored = true, first.Value, t.isRestored(h)
+		s.IsKey, s.Value, s.Restored = true, first.Value, first.Restored
 		s.Revision, s.Left = h.extra.keyRevision().id, h.extra.keyLeft(clock)
 		s.Deadline, s.Age = h.extra.expiresAt, max(clock-h.since, 0)
 		s.AcquiredAt, s.Owner = h.extra.keyRevision().acquiredAt, h.owner

@@ -59,6 +59,8 @@ type Holder struct {
 	// IsKey reports whether the hold is a key; see [UpdateKeys]. If a key does not expire, Until
 	// and TTL are 0.
 	IsKey bool
+	// Restored reports whether the hold is a key from before a restore, which cannot be renewed.
+	Restored bool
 }
 
 // Waiter is a read-only view of a queued request.
@@ -283,6 +285,7 @@ func (t *Table) appendHolder(list []Holder, l *lock, h *hold) []Holder {
 		Broken:   h.details().breakMark,
 		Account:  h.accountName(),
 		IsKey:    x.isKey,
+		Restored: x.isKey && t.isRestored(h),
 	}
 	if x.ttl == Forever {
 		v.Until, v.TTL = 0, 0

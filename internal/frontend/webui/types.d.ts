@@ -81,6 +81,7 @@ export interface Holder extends LockRequest {
   /** True if a gateway holds the lock for a Redis or Kubernetes client. */
   key?: boolean;
   no_expiry?: boolean;
+  restored?: boolean;
   slot_numbers?: number[];
   break?: PendingBreak;
 }

@@ -2,6 +2,7 @@ package kubernetes
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/lockd/lockd/internal/gateway"
@@ -108,7 +109,7 @@ func checkUpdate(n leaseName, key gateway.Key, current *record, l *lease, from o
 	// Lease again and releases it, even if it has a new holder by then. The host is the only
 	// evidence of the sender. The status is not Conflict, because client-go would retry.
 	case isRelease && current.foreign:
-		return forbidden(n, "the holder %q is not a Kubernetes client; use lockd break to end its hold", holder)
+		return forbidden(n, "%s; use lockd break to end its hold", whyReadOnly(key, holder))
 	case isRelease && !from.matches(current.origin):
 		return forbidden(n, "the holder %q last wrote the Lease from %s, so it cannot be released from %s; "+
 			"let it expire or use lockd break", holder, current.origin, from)
@@ -124,6 +125,14 @@ func checkUpdate(n leaseName, key gateway.Key, current *record, l *lease, from o
 		return conflict(n, "an operator is breaking the hold, so it cannot be renewed")
 	}
 	return nil
+}
+
+// whyReadOnly explains why Kubernetes clients cannot change a foreign hold.
+func whyReadOnly(key gateway.Key, holder string) string {
+	if key.Restored {
+		return "it predates a restore of the cluster"
+	}
+	return fmt.Sprintf("the holder %q is not a Kubernetes client", holder)
 }
 
 // renew stores r under the key's current token. It never moves the deadline back: the holder may

@@ -65,7 +65,7 @@ func (r *request) patchFree(tx *gateway.Txn, n leaseName, p *patch) (*record, er
 func (r *request) patchHeld(tx *gateway.Txn, n leaseName, key gateway.Key, p *patch) (*record, error) {
 	current := recordOf(key, time.Now())
 	if current.foreign {
-		return nil, conflict(n, "the holder %q is not a Kubernetes client", current.Spec.HolderIdentity)
+		return nil, conflict(n, "%s", whyReadOnly(key, current.Spec.HolderIdentity))
 	}
 	old := current.lease(n, key.Token)
 	l, err := r.patched(n, old, p)

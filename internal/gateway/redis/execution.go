@@ -67,7 +67,13 @@ type key struct {
 // equals reports whether k is a Redis key with the given value.
 func (k *key) equals(value string) bool { return k.Held && !k.Foreign && string(k.Value) == value }
 
-func (k *key) brokenError() error { return fmt.Errorf("lock %q: %w", k.name, client.ErrBroken) }
+func (k *key) brokenError() error {
+	cause := client.ErrBroken
+	if k.Restored {
+		cause = gateway.ErrRestored
+	}
+	return fmt.Errorf("lock %q: %w", k.name, cause)
+}
 
 // reply returns the reply of GET for k.
 func (k *key) reply() resp.Value {
@@ -165,6 +171,8 @@ func (x *execution) reveal(k key, gained knowledge) {
 	}
 	if x.seen != nil {
 		x.seen[k.name] = max(x.seen[k.name], gained)
+	} else if gained == knowsValue {
+		x.tx.Report(k.name)
 	}
 }
 

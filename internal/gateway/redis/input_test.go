@@ -199,3 +199,19 @@ func TestConnectionRemembersItsLatestUnreleasedLocks(t *testing.T) {
 		}
 	})
 }
+
+// redis-py's owned() is a plain GET.
+func TestSlowReadDoesNotReturnAnExpiredValue(t *testing.T) {
+	for _, step := range []string{"GET k => $-1", `GETRANGE k 0 -1 => ""`, "GETEX k => $-1"} {
+		t.Run(step, func(t *testing.T) {
+			withServer(t, setup{}, func(_ *testing.T, f *fixture) {
+				c := f.dial()
+				c.run("SET long v NX PX 60000 => +OK")
+				c.run("SET k v NX PX 100 => +OK")
+				f.cluster.Net.DelayOneWay(f.cluster.Name(0), "gateway", 400*time.Millisecond)
+				c.run(step)
+				c.run(`GET long => "v"`)
+			})
+		})
+	}
+}

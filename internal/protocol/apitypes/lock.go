@@ -48,6 +48,7 @@ type Holder struct {
 	// IsKey is true for the key of a Redis or Kubernetes client. Its LeaseID is a placeholder.
 	IsKey    bool `json:"key,omitempty"`
 	NoExpiry bool `json:"no_expiry,omitempty"` // the key lasts until it is deleted or broken
+	Restored bool `json:"restored,omitempty"`  // the key predates a restore and cannot be renewed
 }
 
 // PendingBreak describes a break whose hold has not ended yet.
@@ -147,7 +148,7 @@ func newHolder(h client.Holder) Holder {
 		ClientInfo: NewClientInfo(h.Person, h.Session, h.Mode), Token: h.Token, HeldFor: Milliseconds(h.Since),
 		EndsIn: Milliseconds(h.Left), Names: h.Names, Value: NewValue(h.Value),
 		Origin: Origin(h.Origin), Liveness: NewLiveness(h.Liveness), SlotNumbers: h.Slots,
-		Break: NewPendingBreak(h.Broken), IsKey: h.IsKey, NoExpiry: NeverExpires(h),
+		Break: NewPendingBreak(h.Broken), IsKey: h.IsKey, NoExpiry: NeverExpires(h), Restored: h.Restored,
 	}
 	if h.Ended != client.EndUnknown {
 		holder.EndReason = h.Ended.String()

@@ -147,6 +147,8 @@ type Holder struct {
 	// IsKey is true if the hold is a key; see UpdateKeys. If a key does not expire, expires_at is
 	// 0.
 	IsKey bool `optional:"true"`
+	// Restored is true if the hold is a key from before a restore.
+	Restored bool `optional:"true"`
 }
 
 // Waiter describes a queued request in a query response.

@@ -85,18 +85,19 @@ func (m *Model) Lock(name string) (v locktable.View, ok bool) {
 
 func holderView(h *hold, name string) locktable.Holder {
 	v := locktable.Holder{
-		Token:  h.token,
-		Owner:  h.owner,
-		Mode:   h.mode,
-		Levels: h.reentryDepth,
-		Names:  h.names,
-		Lease:  h.lease,
-		Until:  h.endTime,
-		Ended:  h.delayReason,
-		Value:  h.value,
-		Slots:  h.slots[name],
-		Broken: h.pendingBreak,
-		IsKey:  h.isKey,
+		Token:    h.token,
+		Owner:    h.owner,
+		Mode:     h.mode,
+		Levels:   h.reentryDepth,
+		Names:    h.names,
+		Lease:    h.lease,
+		Until:    h.endTime,
+		Ended:    h.delayReason,
+		Value:    h.value,
+		Slots:    h.slots[name],
+		Broken:   h.pendingBreak,
+		IsKey:    h.isKey,
+		Restored: h.isKey && h.restored,
 	}
 	if h.endTime == locktable.Forever {
 		v.Until = 0
