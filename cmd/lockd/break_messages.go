@@ -45,7 +45,7 @@ func explainBreak(name string, h client.Holder, grace, ttl time.Duration) (lines
 		grace = min(grace, remaining)
 	}
 	if h.IsKey {
-		return append(lines, explainKeyBreak(name, h, grace)...)
+		return append(lines, explainKeyBreak(name, h)...)
 	}
 	if h.Session == (client.SessionID{}) {
 		addf("%s holds %q as a lease (held for %s) and is notified at its next renewal",
@@ -83,18 +83,13 @@ func explainBreak(name string, h client.Holder, grace, ttl time.Duration) (lines
 }
 
 // explainKeyBreak is the part of explainBreak that applies to a key.
-func explainKeyBreak(name string, h client.Holder, grace time.Duration) []string {
+func explainKeyBreak(name string, h client.Holder) []string {
 	approx := apitypes.ApproxDuration
 	holder := fmt.Sprintf("%s holds %q as a %s (held for %s) and cannot be notified",
 		h.Identity, name, apitypes.KeyNoun(h), approx(h.Since))
-	switch {
-	case apitypes.NeverExpires(h):
+	if apitypes.NeverExpires(h) {
 		return []string{holder, "the key has no expiry, so the break ends only if the client deletes the key"}
-	case h.Left >= grace:
-		return []string{holder, fmt.Sprintf(
-			"the break can take up to %s, until the key expires: its client may rely on it until then", approx(h.Left))}
 	}
 	return []string{holder, fmt.Sprintf(
-		"the break can take up to %s: the key expires in %s, but can be renewed during the grace period",
-		approx(grace), approx(h.Left))}
+		"the break can take up to %s, until the key expires: its client may rely on it until then", approx(h.Left))}
 }

@@ -42,6 +42,8 @@ func TestWhyAndBreakDescribeKeys(t *testing.T) {
 		}
 		young := sampleKey("redis", 2*s, 6*s)
 		young.Since = time.Minute
+		restored := sampleKey("kubernetes", s, 14*s)
+		restored.Restored = true
 		for _, incident := range []struct {
 			name   string
 			holder client.Holder
@@ -53,6 +55,7 @@ func TestWhyAndBreakDescribeKeys(t *testing.T) {
 			{"renewed for unusually long", sampleKey("redis", 2*s, 6*s)},
 			{"leader", sampleKey("kubernetes", s, 14*s)},
 			{"leader whose renewals stopped", sampleKey("kubernetes", 11*s, 4*s)},
+			{"restored", restored},
 			{"pending break", broken(sampleKey("kubernetes", s, 14*s))},
 			{"pending break without an expiry", broken(sampleKey("redis", time.Hour, 0))},
 		} {

@@ -23,11 +23,14 @@ func adviseOnKey(e client.Explanation, h client.Holder) (advice, breakFlags stri
 		return "A break is pending, but the client is not notified, and its key does not expire. " +
 			ifFinished, breakNow
 	case h.Broken != nil:
-		return "A break is pending. The client is not notified, but cannot renew past the grace period. " +
+		return "A break is pending. The client is not notified, but its renewals fail. " +
 			"The hold ends when the client releases it or it expires. " + ifFinished, breakNow
 	case apitypes.NeverExpires(h):
 		return holder + " without an expiry. It lasts until its client deletes it, even if that client has " +
 			"crashed. " + ifFinished, breakNow
+	case h.Restored:
+		return holder + " from before a restore. It cannot be renewed, and expires in " + expiresIn + ". " +
+			ifFinished, breakNow
 	case !isRenewing && h.Left > maxTolerableWait:
 		return holder + " that expires in " + expiresIn + " unless its client renews it. It outlives the " +
 			"client's connection, so the client may have crashed. " + ifFinished, breakNow
