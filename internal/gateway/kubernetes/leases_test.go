@@ -19,6 +19,7 @@ import (
 	"github.com/lockd/lockd/internal/gateway"
 	"github.com/lockd/lockd/internal/security/access"
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/lockd"
 )
 
 func TestLeaseKeepsItsTokenAcrossGateways(t *testing.T) {
@@ -126,7 +127,7 @@ func TestDelayedUpdateHasNoEffect(t *testing.T) {
 }
 
 func TestOneOfConcurrentUpdatesSucceeds(t *testing.T) {
-	inCluster(t, func(t *testing.T, _ *testcluster.Cluster, u user) {
+	race := func(t *testing.T, _ *testcluster.Cluster, u user) {
 		u.create(newLease("a", 15))
 		for round := range 200 {
 			body := u.get().String()
@@ -144,6 +145,10 @@ func TestOneOfConcurrentUpdatesSucceeds(t *testing.T) {
 				t.Fatalf("round %d: %d updates of one resource version succeeded, want 1", round, n)
 			}
 		}
+	}
+	t.Run("by revision", func(t *testing.T) { inCluster(t, race) })
+	t.Run("by deadline", func(t *testing.T) {
+		inCluster(t, race, func(_ int, c *lockd.Config) { c.MaxClusterVersion = 6 })
 	})
 }
 

@@ -1,6 +1,7 @@
 package testcluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -157,7 +158,7 @@ func (c *Cluster) WaitReady() {
 	}
 }
 
-// WaitUpgraded waits until every running node has applied the newest cluster version. A new cluster
+// WaitUpgraded waits until every running node has applied its newest cluster version. A new cluster
 // is ready before that, and records no accounts or break details in the meantime.
 func (c *Cluster) WaitUpgraded() {
 	c.t.Helper()
@@ -166,7 +167,7 @@ func (c *Cluster) WaitUpgraded() {
 	for i := range c.Nodes {
 		for c.Running(i) {
 			s, err := c.Server(i).Status(c.t.Context())
-			if err == nil && s.ClusterVersion == locktable.MaxVersion {
+			if err == nil && s.ClusterVersion == cmp.Or(c.Nodes[i].Config.MaxClusterVersion, locktable.MaxVersion) {
 				break
 			}
 			if time.Now().After(deadline) {
