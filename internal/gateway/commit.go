@@ -29,9 +29,6 @@ const (
 // errConflict ends a run whose keys were not in the state that it used.
 var errConflict = errors.New("the keys have changed")
 
-// ErrRestored is the error for renewing or confirming a restored key. It wraps [client.ErrBroken].
-var ErrRestored = fmt.Errorf("%w: the key predates a restore, so it can only be deleted", client.ErrBroken)
-
 var errSlowReads = fmt.Errorf("%w in time: reads are too slow to report a remaining time", client.ErrUnavailable)
 
 // Errors of a transaction that has committed.

@@ -18,6 +18,11 @@ const minClusterVersion = 6
 
 // Errors of a gateway. Requests can also fail with the errors of package client.
 var (
+	// ErrRestored is returned for a renewal or confirmation of a restored key.
+	ErrRestored = fmt.Errorf("%w: the key predates a restore, so it can only be deleted", client.ErrBroken)
+	// ErrNoAccessRules is returned for a required credential that the cluster cannot verify.
+	ErrNoAccessRules = fmt.Errorf("%w: the cluster has no access rules, so it cannot verify the credential",
+		ErrUnauthenticated)
 	// ErrForeign is returned for a change to a lock that is in use through another interface.
 	ErrForeign = errors.New("the lock is in use through another lockd interface")
 	// ErrUnauthenticated is returned if a credential is invalid, or is missing but required.

@@ -91,8 +91,7 @@ func (p *pool) verify(ctx context.Context, b *backend) error {
 	status, err := b.client.Status(ctx, "")
 	// A node with access rules always reports the usage of the caller's own identity.
 	if err == nil && p.opts.RequireCredential && len(status.Usage.Identities) == 0 {
-		err = fmt.Errorf("%w: the cluster has no access rules, so it cannot verify the credential",
-			ErrUnauthenticated)
+		err = ErrNoAccessRules
 	}
 	b.verified.Store(err == nil)
 	return err

@@ -117,7 +117,7 @@ func checkUpdate(n leaseName, key gateway.Key, current *record, l *lease, from o
 		return nil
 
 	case l.Spec.HolderIdentity != holder:
-		return conflict(n, "it is held by %q and has not expired", holder)
+		return heldBy(n, holder)
 
 	// A failed renewal is the only way to make a leader stop, so renewals fail from the start of
 	// the grace period.
@@ -125,6 +125,10 @@ func checkUpdate(n leaseName, key gateway.Key, current *record, l *lease, from o
 		return conflict(n, "an operator is breaking the hold, so it cannot be renewed")
 	}
 	return nil
+}
+
+func heldBy(n leaseName, holder string) error {
+	return conflict(n, "it is held by %q and has not expired", holder)
 }
 
 // whyReadOnly explains why Kubernetes clients cannot change a foreign hold.

@@ -119,6 +119,8 @@ func (p *patch) checkSender(n leaseName, old, l *lease, sameOrigin bool) error {
 	hasVersion := p.stated(versionPath) == old.Metadata.ResourceVersion
 	isOutdated := !l.Spec.RenewTime.IsZero() && l.Spec.RenewTime.Before(old.Spec.RenewTime.Time)
 	switch {
+	case l.Spec.HolderIdentity != holder && l.Spec.HolderIdentity != "":
+		return heldBy(n, holder)
 	case !namesHolder && !hasVersion:
 		return conflict(n, "it is held by %q; a patch of the spec must contain the current resourceVersion, "+
 			"or name the holder in holderIdentity or fieldManager", holder)

@@ -66,6 +66,9 @@ func (r *request) readPatch() (*patch, error) {
 }
 
 func (p *patch) decode(body []byte) error {
+	if len(body) == 0 {
+		return errors.New("the body is empty")
+	}
 	if !utf8.Valid(body) {
 		return errors.New("invalid UTF-8")
 	}

@@ -23,7 +23,7 @@ func (e redisError) Error() string { return string(e) }
 
 // Unwrap classifies the error for metrics.
 func (e redisError) Unwrap() error {
-	if e == errNoAuth || e == errWrongPass {
+	if e == errNoAuth || e == errWrongPass || e == errNoRules {
 		return gateway.ErrUnauthenticated
 	}
 	return client.ErrInvalid
@@ -34,6 +34,7 @@ const (
 	errNotInteger redisError = "ERR value is not an integer or out of range"
 	errNoAuth     redisError = "NOAUTH Authentication required."
 	errWrongPass  redisError = "WRONGPASS invalid username-password pair or user is disabled."
+	errNoRules    redisError = "WRONGPASS the gateway requires a credential, but the cluster has no access rules"
 	errNoScript   redisError = "NOSCRIPT No matching script. Please use EVAL."
 )
 

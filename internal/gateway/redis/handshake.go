@@ -77,9 +77,12 @@ func (x *execution) auth(ctx context.Context, args []string) (resp.Value, error)
 // authenticate switches to a credential. After an error, the connection keeps its identity.
 func (c *conn) authenticate(ctx context.Context, credential string) error {
 	err := c.server.gateway.Authenticate(ctx, credential)
-	if errors.Is(err, gateway.ErrUnauthenticated) {
+	switch {
+	case errors.Is(err, gateway.ErrNoAccessRules):
+		return errNoRules
+	case errors.Is(err, gateway.ErrUnauthenticated):
 		return errWrongPass
-	} else if err != nil {
+	case err != nil:
 		return err
 	}
 	c.authenticated, c.credential = true, credential
