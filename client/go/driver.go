@@ -351,14 +351,10 @@ func (d *driver) handleLost(e clientcore.Lost) {
 	// a different cause.
 	d.instance.until.Store(min(d.instance.until.Load(), int64(d.c.clock.now())))
 	d.c.telemetry.recordLost(d.s.ctx, len(e.Holds))
-	message := "session lost"
-	if len(e.Holds) > 0 {
-		message += "; its locks are no longer held"
-	}
 	d.c.log.LogAttrs(
 		d.s.ctx,
 		slog.LevelWarn,
-		message,
+		"session lost; its locks are no longer held, but leases and keys remain",
 		slog.String(
 			"session",
 			publicID(e.Ref).String(),
