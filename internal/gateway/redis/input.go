@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"context"
 	"crypto/tls"
 	"errors"
 	"os"
@@ -92,12 +93,49 @@ func (s *stream) takeAhead(b []byte) int {
 	return n
 }
 
+// errResumed ends the read of an idle connection after a pause.
+var errResumed = errors.New("the process has resumed")
+
+// readIdle is like readConn, but returns errResumed after a pause. The caller then checks whether
+// the connection is empty, so that later input does not appear to be as old as the pause.
+func (s *stream) readIdle(b []byte) (int, error) {
+	woken := make(chan time.Time, 1)
+	stop := context.AfterFunc(s.period.ctx, func() {
+		now := time.Now()
+		_ = s.conn.SetReadDeadline(now) // on a closed connection, the read fails as well
+		woken <- now
+	})
+	n, err := s.readConn(b)
+	if !stop() {
+		s.deadline = <-woken
+		if n == 0 && errors.Is(err, os.ErrDeadlineExceeded) {
+			err = errResumed
+		}
+	}
+	return n, err
+}
+
 // readConn reads from the connection. No input arrives while a read waits, unless the process is
-// paused.
+// paused or overloaded.
 func (s *stream) readConn(b []byte) (int, error) {
-	start := time.Now()
+	start, before := time.Now(), s.period
 	n, err := s.in.Read(b)
-	s.emptyAt = s.emptyAt.Add(max(s.pauses.lastRunning().Sub(start), 0))
+	waited := time.Since(start)
+	s.period = s.pauses.current()
+	if n == 0 {
+		return 0, err
+	}
+	if waited > maxArrivalError {
+		sinceInput, _ := socket.IdleTimes(s.conn)
+		waited -= sinceInput
+	}
+	if !s.due.IsZero() {
+		waited = min(waited, s.due.Sub(start))
+	}
+	if s.period != before {
+		waited = min(waited, before.end.Sub(start))
+	}
+	s.emptyAt = s.emptyAt.Add(max(waited, 0))
 	s.arrival = s.emptyAt
 	return n, err
 }

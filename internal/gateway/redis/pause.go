@@ -9,17 +9,23 @@ import (
 const (
 	// pulseInterval is the time between the signs of life of a pauseDetector.
 	pulseInterval = 100 * time.Millisecond
-	// minPause is the gap between pulses that counts as a pause. It is also the time after a pause
-	// in which connections read the input that has accumulated.
+	// minPause is the gap between pulses that counts as a pause.
 	minPause = 250 * time.Millisecond
 )
 
 // A pauseDetector detects that the process has not been running, so that input may have waited. It
 // is safe for concurrent use.
 type pauseDetector struct {
-	mu         sync.Mutex // guards the fields below
-	lastPulse  time.Time
-	start, end time.Time // of the latest pause
+	mu        sync.Mutex // guards the fields below
+	lastPulse time.Time
+	period    *period
+}
+
+// A period is a time in which the process runs without a pause.
+type period struct {
+	ctx    context.Context //nolint:containedctx // canceled when a pause is detected
+	cancel context.CancelFunc
+	end    time.Time // the start of that pause; valid once ctx is canceled
 }
 
 // run keeps an idle process from appearing paused. It returns when ctx is done.
@@ -27,7 +33,7 @@ func (d *pauseDetector) run(ctx context.Context) {
 	ticker := time.NewTicker(pulseInterval)
 	defer ticker.Stop()
 	for {
-		d.lastRunning()
+		d.current()
 		select {
 		case <-ticker.C:
 		case <-ctx.Done():
@@ -36,20 +42,20 @@ func (d *pauseDetector) run(ctx context.Context) {
 	}
 }
 
-// lastRunning returns the start of a pause that has just ended, and otherwise the current time.
-func (d *pauseDetector) lastRunning() time.Time {
+// current records a sign of life, and returns the period to which it belongs.
+func (d *pauseDetector) current() *period {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	now := time.Now()
-	if !d.lastPulse.IsZero() && now.Sub(d.lastPulse) > minPause {
-		if d.lastPulse.Sub(d.end) >= minPause { // otherwise the previous pause continues
-			d.start = d.lastPulse
-		}
-		d.end = now
+	if d.period != nil && now.Sub(d.lastPulse) > minPause {
+		d.period.end = d.lastPulse
+		d.period.cancel()
+		d.period = nil
+	}
+	if d.period == nil {
+		d.period = new(period)
+		d.period.ctx, d.period.cancel = context.WithCancel(context.Background()) //nolint:forbidigo // only a signal
 	}
 	d.lastPulse = now
-	if now.Sub(d.end) < minPause {
-		return d.start
-	}
-	return now
+	return d.period
 }

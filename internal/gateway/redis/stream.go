@@ -44,6 +44,7 @@ type stream struct {
 	emptyAt time.Time // all input that is still in the connection arrived after this time
 	arrival time.Time // the current command arrived after this time
 	pauses  *pauseDetector
+	period  *period // in which the last read ended
 
 	out      []byte // replies that have not been sent
 	writeErr error  // the first failed write, after which the replies are incomplete
@@ -57,7 +58,9 @@ type stream struct {
 
 func newStream(conn net.Conn, pauses *pauseDetector) *stream {
 	s := &stream{conn: conn, in: socket.NewReader(conn), writer: socket.NewWriter(conn)}
-	s.pauses, s.emptyAt = pauses, pauses.lastRunning()
+	now := time.Now()
+	_, age := socket.IdleTimes(conn) // the connection may have waited to be accepted
+	s.pauses, s.period, s.emptyAt = pauses, pauses.current(), now.Add(-age)
 	s.reader = resp.NewReader(s)
 	return s
 }
@@ -93,6 +96,9 @@ func (s *stream) wait(until time.Time) error {
 	}
 	s.inCommand, s.due = false, until
 	err := s.reader.Wait()
+	for errors.Is(err, errResumed) {
+		err = s.reader.Wait()
+	}
 	if !until.IsZero() && s.writeErr == nil && errors.Is(err, os.ErrDeadlineExceeded) {
 		return errIdle
 	}
@@ -123,6 +129,9 @@ func (s *stream) Read(b []byte) (int, error) {
 	}
 	if err := s.setReadDeadline(deadline); err != nil {
 		return 0, err
+	}
+	if s.due.IsZero() {
+		return s.readIdle(b)
 	}
 	return s.readConn(b)
 }
