@@ -3,6 +3,7 @@ package redis
 import (
 	"time"
 
+	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/gateway"
 )
 
@@ -14,7 +15,7 @@ const errDelayed rejection = "ERR the command was delayed, and the lock may have
 
 // mayHitSuccessor reports whether the command may have been meant for a hold that ended while the
 // command waited. Comparing values does not exclude that, because clients can share a value.
-func (x *execution) mayHitSuccessor(k key) bool {
+func (x *execution) mayHitSuccessor(k key, action client.KeyAction) bool {
 	if k.Foreign || k.Token == 0 || x.conn.stream.commandAge()-time.Since(k.GrantedBy) <= maxGrantDelay {
 		return false
 	}
@@ -25,6 +26,7 @@ func (x *execution) mayHitSuccessor(k key) bool {
 		return false
 	}
 	// Using the TTL also makes the transaction repeat a slow read, which understates the key's age.
-	ttl, _ := x.tx.TTL(k.name)              // an error ends the transaction
-	return !isOwn || ttl != gateway.Forever // the EXPIRE after a SETNX must not fail
+	ttl, _ := x.tx.TTL(k.name) // an error ends the transaction
+	// The EXPIRE after a SETNX must not fail.
+	return !isOwn || ttl != gateway.Forever || action != client.KeyRenew
 }

@@ -177,14 +177,14 @@ func (x *execution) reveal(k key, gained knowledge) {
 }
 
 // prepareChange must precede every change to k.
-func (x *execution) prepareChange(k key) error {
+func (x *execution) prepareChange(k key, action client.KeyAction) error {
 	if k.name == "" {
 		return errSignalList
 	}
 	if x.hideBreaking && k.Breaking {
 		return k.brokenError()
 	}
-	if x.mayHitSuccessor(k) {
+	if x.mayHitSuccessor(k, action) {
 		return errDelayed
 	}
 	x.changes++
@@ -193,7 +193,7 @@ func (x *execution) prepareChange(k key) error {
 
 // put gives k a value and a new token.
 func (x *execution) put(k key, value string, ttl time.Duration) error {
-	if err := x.prepareChange(k); err != nil {
+	if err := x.prepareChange(k, client.KeyPut); err != nil {
 		return err
 	}
 	x.forget(k.name)
@@ -210,7 +210,7 @@ func (x *execution) setTTL(k key, ttl time.Duration) error {
 	if ttl <= 0 {
 		return x.remove(k)
 	}
-	if err := x.prepareChange(k); err != nil {
+	if err := x.prepareChange(k, client.KeyRenew); err != nil {
 		return err
 	}
 	// The cluster accepts renewals within the grace period of a break, but only a failed extension
@@ -231,7 +231,7 @@ func (x *execution) remove(k key) error {
 	if !k.Held {
 		return nil
 	}
-	if err := x.prepareChange(k); err != nil {
+	if err := x.prepareChange(k, client.KeyDelete); err != nil {
 		return err
 	}
 	x.forget(k.name)

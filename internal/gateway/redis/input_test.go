@@ -215,3 +215,16 @@ func TestSlowReadDoesNotReturnAnExpiredValue(t *testing.T) {
 		})
 	}
 }
+
+func TestDelayedDelSparesAHoldThatAwaitsItsTTL(t *testing.T) {
+	withServer(t, setup{}, func(_ *testing.T, f *fixture) {
+		c := f.dial()
+		c.run("SET k a NX PX 1000 => +OK")
+		f.cluster.Net.Delay("gateway", f.cluster.Name(0), 20*time.Millisecond)
+		c.send(strings.Repeat("GET x\r\n", 50) + "SETNX k b\r\nDEL k\r\nEXPIRE k 60\r\n")
+		c.receiveMany(50)
+		c.expect(":1")
+		c.expect("-ERR the command was delayed, and the lock may have a new holder")
+		c.expect(":1")
+	})
+}
