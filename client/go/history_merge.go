@@ -25,7 +25,9 @@ func mergeHistory(q *historyQuery, responses []historyResponse, now time.Time) H
 		return cmp.Compare(totalDuration(b.coverage), totalDuration(a.coverage))
 	})
 	h := History{Name: q.Name, Holds: mergeHolds(parts), FailedWaits: mergeWaits(parts)}
-	h.Summaries, h.WaitSummaries = mergeSummaries(parts, false, h.Holds), mergeSummaries(parts, true, nil)
+	var uncountedHolds, uncountedWaits []Period
+	h.Summaries, uncountedHolds = mergeSummaries(parts, false, h.Holds)
+	h.WaitSummaries, uncountedWaits = mergeSummaries(parts, true, nil)
 	for _, p := range parts {
 		h.Coverage = unionPeriods(h.Coverage, p.coverage)
 		if p.cutoff.After(h.Cutoff) {
@@ -57,6 +59,7 @@ func mergeHistory(q *historyQuery, responses []historyResponse, now time.Time) H
 	if h.Truncated = !h.Cutoff.IsZero(); h.Truncated && !h.Cutoff.Before(complete.From) {
 		complete.From = h.Cutoff.Add(time.Nanosecond)
 	}
+	h.Coverage = subtractPeriods(h.Coverage, unionPeriods(uncountedHolds, uncountedWaits))
 	if h.Coverage = clipPeriods(h.Coverage, complete); len(h.Coverage) > 0 {
 		h.Since = h.Coverage[len(h.Coverage)-1].From
 	}
@@ -267,6 +270,23 @@ func unionPeriods(a, b []Period) (union []Period) {
 		}
 	}
 	return union
+}
+
+// subtractPeriods returns the parts of periods that lie outside holes, which must be sorted.
+func subtractPeriods(periods, holes []Period) (rest []Period) {
+	for _, p := range periods {
+		inside := clipPeriods(holes, p)
+		for _, hole := range inside {
+			if hole.From.After(p.From) {
+				rest = append(rest, Period{p.From, hole.From})
+			}
+			p.From = hole.To
+		}
+		if len(inside) == 0 || p.To.After(p.From) {
+			rest = append(rest, p)
+		}
+	}
+	return rest
 }
 
 // clipPeriods returns the parts of periods that lie within bounds.

@@ -27,21 +27,29 @@ type keyedSummary struct {
 // mergeSummaries returns one summary of holds or of waits for each lock and minute, oldest first.
 // The summaries do not count the listed holds. If several nodes have a summary of the same lock and
 // minute, the one with the highest remaining count is used, because a node may have recorded only
-// part of the minute.
-func mergeSummaries(parts []historyPart, ofWaits bool, listed []HoldRecord) []HistorySummary {
+// part of the minute. It also returns the periods that only the discarded summaries count.
+func mergeSummaries(parts []historyPart, ofWaits bool, listed []HoldRecord) (merged []HistorySummary, uncounted []Period) {
 	best := make(map[summaryKey]HistorySummary)
+	counted, discarded := make(map[summaryKey][]Period), make(map[summaryKey][]Period)
 	for i := range parts {
 		for _, summaries := range parts[i].unlistedSummaries(ofWaits, listed) {
 			for _, s := range summaries {
+				other := s.HistorySummary
 				if s.Count > best[s.key].Count {
-					best[s.key] = s.HistorySummary
+					other, best[s.key], counted[s.key] = best[s.key], s.HistorySummary, parts[i].coverage
+				}
+				if other.Count > 0 {
+					discarded[s.key] = append(discarded[s.key], other.Period)
 				}
 			}
 		}
 	}
+	for key, periods := range discarded {
+		uncounted = append(uncounted, subtractPeriods(periods, counted[key])...)
+	}
 	return slices.SortedFunc(maps.Values(best), func(a, b HistorySummary) int {
 		return cmp.Or(a.To.Compare(b.To), strings.Compare(a.Name, b.Name))
-	})
+	}), uncounted
 }
 
 // unlistedSummaries returns the summaries of p by lock name, with the listed holds subtracted.
