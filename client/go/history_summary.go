@@ -28,7 +28,7 @@ type keyedSummary struct {
 // The summaries do not count the listed holds. If several nodes have a summary of the same lock and
 // minute, the one with the highest remaining count is used, because a node may have recorded only
 // part of the minute. It also returns the periods that only the discarded summaries count.
-func mergeSummaries(parts []historyPart, ofWaits bool, listed []HoldRecord) (merged []HistorySummary, uncounted []Period) {
+func mergeSummaries(parts []historyPart, ofWaits bool, listed []HoldRecord) ([]HistorySummary, []Period) {
 	best := make(map[summaryKey]HistorySummary)
 	counted, discarded := make(map[summaryKey][]Period), make(map[summaryKey][]Period)
 	for i := range parts {
@@ -44,6 +44,7 @@ func mergeSummaries(parts []historyPart, ofWaits bool, listed []HoldRecord) (mer
 			}
 		}
 	}
+	var uncounted []Period
 	for key, periods := range discarded {
 		uncounted = append(uncounted, subtractPeriods(periods, counted[key])...)
 	}

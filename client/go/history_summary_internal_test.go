@@ -10,8 +10,8 @@ import (
 
 func TestCoverageOmitsHoldsThatNoSummaryCounts(t *testing.T) {
 	now := time.Unix(1000, 0)
-	ago := func(from, to time.Duration) wire.Period {
-		return wire.Period{FromAgo: from * time.Second, ToAgo: to * time.Second}
+	ago := func(from, to int) wire.Period {
+		return wire.Period{FromAgo: time.Duration(from) * time.Second, ToAgo: time.Duration(to) * time.Second}
 	}
 	node := func(count uint64, coverage ...wire.Period) historyResponse {
 		return historyResponse{sentAt: now, reply: &wire.HistoryReply{
