@@ -116,15 +116,19 @@ func formatHoldValue(h client.Holder) string {
 
 // formatHoldEnd describes when a hold ends.
 func formatHoldEnd(h client.Holder) string {
+	key := "key"
+	if h.Restored {
+		key = "restored key"
+	}
 	switch {
 	case h.Ended != client.EndUnknown:
 		return fmt.Sprintf("%s; lock-delay for %s", h.Ended, apitypes.ApproxDuration(h.Left))
 	case h.Retained != client.EndUnknown:
 		return "minimum hold, in " + apitypes.ApproxDuration(h.Left)
 	case apitypes.NeverExpires(h):
-		return "key, no expiry"
+		return key + ", no expiry"
 	case h.IsKey:
-		return "key, in " + apitypes.ApproxDuration(h.Left)
+		return key + ", in " + apitypes.ApproxDuration(h.Left)
 	case h.Lease != client.LeaseID{}:
 		return "lease, in " + apitypes.ApproxDuration(h.Left)
 	default:

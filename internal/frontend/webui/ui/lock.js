@@ -258,7 +258,8 @@ function describeEnd(holder) {
 	if (holder.retained) return `${holder.retained}; minimum hold ends in ${remaining}`;
 	if (!holder.lease) return 'with its session';
 	if (holder.no_expiry) return 'when its client deletes it';
-	return holder.break || holder.restored ? `in ${remaining} at the latest` : `in ${remaining}, unless renewed`;
+	if (holder.restored) return `in ${remaining}; a restored key cannot be renewed`;
+	return holder.break ? `in ${remaining} at the latest` : `in ${remaining}, unless renewed`;
 }
 
 /** @param {Lock} lock */
