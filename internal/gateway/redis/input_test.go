@@ -168,13 +168,20 @@ func TestReportedTTLCountsFromTheReply(t *testing.T) {
 	})
 }
 
+// queuePastExpiry acquires k, and sends commands that wait on the same connection until it expires.
+func (f *fixture) queuePastExpiry(commands string) *testConn {
+	f.t.Helper()
+	c := f.dial()
+	c.run("SET k a NX PX 1000 => +OK")
+	f.cluster.Net.Delay("gateway", f.cluster.Name(0), 20*time.Millisecond)
+	c.send(strings.Repeat("GET x\r\n", 50) + commands)
+	c.receiveMany(50)
+	return c
+}
+
 func TestDelayedDelSparesTheNextHolderOnItsConnection(t *testing.T) {
 	withServer(t, setup{}, func(_ *testing.T, f *fixture) {
-		c := f.dial()
-		c.run("SET k a NX PX 1000 => +OK")
-		f.cluster.Net.Delay("gateway", f.cluster.Name(0), 20*time.Millisecond)
-		c.send(strings.Repeat("GET x\r\n", 50) + "SET k b NX PX 60000\r\nDEL k\r\n")
-		c.receiveMany(50)
+		c := f.queuePastExpiry("SET k b NX PX 60000\r\nDEL k\r\n")
 		c.expect("+OK")
 		c.expect("-ERR the command was delayed, and the lock may have a new holder")
 		c.run("DEL k => :1")
@@ -218,11 +225,7 @@ func TestSlowReadDoesNotReturnAnExpiredValue(t *testing.T) {
 
 func TestDelayedDelSparesAHoldThatAwaitsItsTTL(t *testing.T) {
 	withServer(t, setup{}, func(_ *testing.T, f *fixture) {
-		c := f.dial()
-		c.run("SET k a NX PX 1000 => +OK")
-		f.cluster.Net.Delay("gateway", f.cluster.Name(0), 20*time.Millisecond)
-		c.send(strings.Repeat("GET x\r\n", 50) + "SETNX k b\r\nDEL k\r\nEXPIRE k 60\r\n")
-		c.receiveMany(50)
+		c := f.queuePastExpiry("SETNX k b\r\nDEL k\r\nEXPIRE k 60\r\n")
 		c.expect(":1")
 		c.expect("-ERR the command was delayed, and the lock may have a new holder")
 		c.expect(":1")
