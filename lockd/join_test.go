@@ -89,6 +89,38 @@ func TestJoin(t *testing.T) {
 	})
 }
 
+// TestJoinWaitsForHealthReport uses a slow disk, so that the leader lists the new member before it
+// has acknowledged an entry. A member that needs much longer has still joined.
+func TestJoinWaitsForHealthReport(t *testing.T) {
+	for _, test := range []struct {
+		syncDelay   time.Duration
+		wantHealthy bool
+	}{
+		{400 * time.Millisecond, true},
+		{5 * time.Second, false},
+	} {
+		t.Run(test.syncDelay.String(), func(t *testing.T) {
+			withSimCluster(t, func(t *testing.T, sim *simCluster) {
+				first, joiner := sim.add(seededWith(0)), sim.add(seededWith(1))
+				first.Start()
+				joiner.Start()
+				time.Sleep(3 * time.Second)
+				joiner.Config.Disk.SetSyncDelay(test.syncDelay)
+				if err := first.Init(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+				if _, err := sim.joinAt(joiner, 0); err != nil {
+					t.Fatal(err)
+				}
+				h, err := joiner.Health(t.Context())
+				if err != nil || len(h.Servers) != 2 || (test.wantHealthy && !h.Servers[1].Fit) {
+					t.Errorf("Health = %+v, %v; want two members, the second healthy: %v", h, err, test.wantHealthy)
+				}
+			})
+		})
+	}
+}
+
 // TestUnadmittedNodeReportsReason starts a node that the leader cannot reach at its advertised
 // address.
 func TestUnadmittedNodeReportsReason(t *testing.T) {

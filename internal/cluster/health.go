@@ -211,7 +211,8 @@ func (n *Node) LogLeaderLoss(ctx context.Context) error {
 
 // ConfirmMembership checks that the leader lists this node as a member. The check needs the leader,
 // because a removed node cannot detect its removal locally. It retries, because a new member
-// appears in the health report only after the next autopilot iteration.
+// appears in the health report only after the next autopilot iteration, and as healthy only after
+// it has acknowledged an entry. A member that needs longer to catch up is also confirmed.
 //
 // On success it returns "NAME is " followed by format, which must contain one formatting verb for
 // the cluster ID.
@@ -220,10 +221,11 @@ func (n *Node) ConfirmMembership(ctx context.Context, format string) (string, er
 	defer ticker.Stop()
 	const maxAttempts = 4
 	var err error
-	for range maxAttempts {
+	isHealthySelf := func(s peers.ServerHealth) bool { return s.ID == n.Self.String() && s.Fit }
+	for attempt := 1; attempt <= maxAttempts; attempt++ {
 		var h *peers.ClusterHealth
 		h, err = n.Health(ctx)
-		if err == nil && n.isListed(h) {
+		if err == nil && n.isListed(h) && (attempt == maxAttempts || slices.ContainsFunc(h.Servers, isHealthySelf)) {
 			return n.Directory.Self.Name + " is " + fmt.Sprintf(format, n.Cluster), nil
 		}
 		select {
