@@ -1,6 +1,10 @@
 package client
 
-import "time"
+import (
+	"time"
+
+	"github.com/lockd/lockd/internal/platform/suspend"
+)
 
 // A clock measures client time: the time since the clock was created, including any time during
 // which the host was suspended. Validity deadlines are stored in client time because Go's monotonic
@@ -14,7 +18,7 @@ type clock struct {
 func newClock(readSuspended func() time.Duration) clock {
 	c := clock{base: time.Now(), readSuspended: readSuspended}
 	if c.readSuspended == nil {
-		c.readSuspended = platformSuspended()
+		c.readSuspended = suspend.NewMeter()
 	}
 	c.baseSuspended = c.readSuspended()
 	return c

@@ -1,6 +1,6 @@
 //go:build linux || darwin
 
-package client
+package suspend
 
 import (
 	"sync/atomic"
@@ -13,31 +13,31 @@ const (
 	// clockTolerance is the allowed difference between two clocks that are read consecutively.
 	clockTolerance = 100 * time.Microsecond
 
-	// maxReadingAge is how long a suspendMeter reuses a measurement. It limits how long a suspend
+	// maxReadingAge is how long a meter reuses a measurement. It limits how long a suspend
 	// that the wall clock does not reveal can go unnoticed after the host resumes.
 	maxReadingAge = 50 * time.Millisecond
 )
 
-// platformSuspended returns a function that reports the total time the host has been suspended
-// since boot.
-func platformSuspended() func() time.Duration {
+// NewMeter returns a function that reports the total time the host has been suspended since
+// boot. The function is safe for concurrent use.
+func NewMeter() func() time.Duration {
 	start := time.Now()
-	return (&suspendMeter{read: readClock, readGoClocks: func() (wall, awake time.Duration) {
+	return (&meter{read: readClock, readGoClocks: func() (wall, awake time.Duration) {
 		now := time.Now()
 		return time.Duration(now.UnixNano() - start.UnixNano()), now.Sub(start)
 	}}).suspended
 }
 
-// A suspendMeter measures suspended time by comparing bootClock, which includes it, with
+// A meter measures suspended time by comparing bootClock, which includes it, with
 // awakeClock, which does not.
-type suspendMeter struct {
+type meter struct {
 	read         func(clock int32) time.Duration    // makes a system call
 	readGoClocks func() (wall, awake time.Duration) // makes no system call
-	last         atomic.Pointer[suspendReading]
+	last         atomic.Pointer[reading]
 }
 
-// A suspendReading is a measurement, along with the values of Go's clocks just before it.
-type suspendReading struct {
+// A reading is a measurement, along with the values of Go's clocks just before it.
+type reading struct {
 	wall, awake time.Duration
 	suspended   time.Duration
 }
@@ -50,7 +50,7 @@ type suspendReading struct {
 // contributes to their result. To hide a suspend, it would have to be set back by the duration of
 // that suspend to within clockTolerance. The result would then omit the whole suspend, so an
 // expired lock could appear valid for up to maxReadingAge.
-func (m *suspendMeter) suspended() time.Duration {
+func (m *meter) suspended() time.Duration {
 	last := m.last.Load()
 	wall, awake := m.readGoClocks()
 	if last != nil {
@@ -60,15 +60,18 @@ func (m *suspendMeter) suspended() time.Duration {
 		}
 	}
 	suspended, accurate := m.measure()
+	if last != nil && suspended-last.suspended <= clockTolerance {
+		suspended = last.suspended // the error of a measurement must not move a clock
+	}
 	if accurate {
-		m.last.Store(&suspendReading{wall: wall, awake: awake, suspended: suspended})
+		m.last.Store(&reading{wall: wall, awake: awake, suspended: suspended})
 	}
 	return suspended
 }
 
 // measure reads awakeClock before and after bootClock to bound the error, and reports whether the
 // error is within clockTolerance. It never overestimates the suspended time.
-func (m *suspendMeter) measure() (suspended time.Duration, accurate bool) {
+func (m *meter) measure() (suspended time.Duration, accurate bool) {
 	for range 10 {
 		before, boot, after := m.read(awakeClock), m.read(bootClock), m.read(awakeClock)
 		suspended = max(boot-after, 0)

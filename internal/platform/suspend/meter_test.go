@@ -1,21 +1,21 @@
 //go:build linux || darwin
 
-package client
+package suspend
 
 import (
 	"testing"
 	"time"
 )
 
-// A fakeHost has the clocks that a suspendMeter reads.
+// A fakeHost has the clocks that a meter reads.
 type fakeHost struct {
 	awake, suspended time.Duration
 	wallSteps        time.Duration // sum of the adjustments of the wall clock
 	systemCalls      int
 }
 
-func (h *fakeHost) newMeter() *suspendMeter {
-	return &suspendMeter{
+func (h *fakeHost) newMeter() *meter {
+	return &meter{
 		read: func(clock int32) time.Duration {
 			h.systemCalls++
 			if clock == bootClock {
@@ -27,9 +27,9 @@ func (h *fakeHost) newMeter() *suspendMeter {
 	}
 }
 
-// TestSuspendMeter checks that the meter detects each suspend on the next call, even if the wall
+// TestMeter checks that the meter detects each suspend on the next call, even if the wall
 // clock was also set, and makes no system call for a check shortly afterward.
-func TestSuspendMeter(t *testing.T) {
+func TestMeter(t *testing.T) {
 	var h fakeHost
 	m := h.newMeter()
 	for _, test := range []struct{ suspend, wallStep time.Duration }{
@@ -56,15 +56,27 @@ func TestSuspendMeter(t *testing.T) {
 	}
 }
 
-// TestSuspendMeterWithCanceledWallClockJump sets the wall clock back by exactly the duration of a
-// suspend. The meter must still detect the suspend within the shortest safety margin.
-func TestSuspendMeterWithCanceledWallClockJump(t *testing.T) {
+// TestMeterWithCanceledWallClockJump sets the wall clock back by exactly the duration of a
+// suspend. The meter must still detect the suspend within half of a client's shortest safety
+// margin.
+func TestMeterWithCanceledWallClockJump(t *testing.T) {
 	var h fakeHost
 	m := h.newMeter()
 	m.suspended()
 	h.suspended, h.wallSteps = time.Hour, -time.Hour
-	h.awake += safetyMargin(time.Second) / 2
+	h.awake += 50 * time.Millisecond
 	if got := m.suspended(); got != time.Hour {
 		t.Errorf("got %v, want %v", got, time.Hour)
+	}
+}
+
+func TestMeterIgnoresMeasurementErrors(t *testing.T) {
+	h := fakeHost{suspended: time.Hour}
+	m := h.newMeter()
+	for _, offset := range []time.Duration{0, -clockTolerance, clockTolerance} {
+		h.awake, h.suspended = h.awake+time.Second, time.Hour+offset
+		if got := m.suspended(); got != time.Hour {
+			t.Errorf("with an error of %v: got %v, want %v", offset, got, time.Hour)
+		}
 	}
 }

@@ -1,0 +1,3 @@
+// Package suspend measures the time for which the host has been suspended. Go's monotonic clock
+// omits that time on Linux and macOS, although leases continue to expire elsewhere.
+package suspend
