@@ -57,7 +57,7 @@ type request struct {
 func (g *Gateway) Do(ctx context.Context, c *Caller, f func(tx *Txn) error) error {
 	ctx, cancel := context.WithTimeout(ctx, g.timeout)
 	defer cancel()
-	c.ReplyBy, c.acquired = time.Time{}, nil
+	c.replyBy, c.acquired, c.gateway, c.suspendedAtStart = time.Time{}, nil, g, g.suspended()
 	b, err := g.pool.get(ctx, c.Credential)
 	if err != nil {
 		return err
@@ -118,7 +118,7 @@ func (r *request) run(ctx context.Context, f func(tx *Txn) error) error {
 	case err == nil && slices.ContainsFunc(tx.entries, (*entry).isConfirmed):
 		return r.confirm(ctx, tx)
 	case err == nil:
-		r.caller.ReplyBy = tx.limitReply(time.Time{})
+		r.caller.replyBy = tx.limitReply(time.Time{})
 	case tx.usesTTL && time.Since(tx.start) > MaxShortfall:
 		return r.repeatSlowRead(err) // err may be the result of an outdated time
 	}
@@ -170,7 +170,7 @@ func (r *request) commit(ctx context.Context, tx *Txn) error {
 		w.settle(ctx, nil)
 		return err
 	}
-	c.ReplyBy, c.acquired = tx.limitReply(w.replyDeadline(tx)), acquired
+	c.replyBy, c.acquired = tx.limitReply(w.replyDeadline(tx)), acquired
 	w.settle(ctx, w.trimmer(tx))
 	if c.Protocol == Redis {
 		for _, e := range tx.entries {

@@ -93,7 +93,7 @@ func (r *request) confirm(ctx context.Context, tx *Txn) error {
 	ctx, cancel := context.WithTimeout(ctx, timeLeft(ctx)/2)
 	defer cancel()
 	err := r.commit(ctx, tx)
-	r.caller.ReplyBy = time.Time{} // the next run produces the reply
+	r.caller.replyBy = time.Time{} // the next run produces the reply
 	isOnlyReader := errors.Is(err, client.ErrForbidden) && len(r.unconfirmed) == 1
 	switch {
 	case errors.Is(err, ErrOutcomeUnknown):

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/platform/suspend"
 )
 
 // defaultTimeout is the default of Options.Timeout.
@@ -39,7 +40,7 @@ var (
 type Options struct {
 	// Client is the configuration for connections to the cluster. Its credential or certificate is
 	// the identity of callers that present no credential. The gateway also uses its logger, tracer
-	// provider and meter provider.
+	// provider, meter provider and Suspended function.
 	Client client.Config
 
 	// RequireCredential rejects callers that present no credential. It rejects all callers if the
@@ -77,10 +78,21 @@ type Caller struct {
 	// HasLeft reports whether the client has closed its connection. It may be nil.
 	HasLeft func() bool
 
-	// ReplyBy is set by [Gateway.Do]. Unless it is zero, a reply must not be sent after that time,
-	// because the client would rely on a hold for too long.
-	ReplyBy  time.Time
-	acquired *acquisition
+	// The fields below describe the last call of [Gateway.Do].
+	replyBy          time.Time
+	acquired         *acquisition
+	gateway          *Gateway
+	suspendedAtStart time.Duration
+}
+
+// ReplyBy returns the deadline of the reply to the last transaction, or zero if there is none. With
+// a later reply, the client would rely on a hold for too long. A suspend of the host moves the
+// deadline back, so call ReplyBy directly before sending.
+func (c *Caller) ReplyBy() time.Time {
+	if c.replyBy.IsZero() {
+		return time.Time{}
+	}
+	return c.replyBy.Add(c.suspendedAtStart - c.gateway.suspended())
 }
 
 func (c *Caller) hasLeft() bool { return c.HasLeft != nil && c.HasLeft() }
@@ -88,6 +100,7 @@ func (c *Caller) hasLeft() bool { return c.HasLeft != nil && c.HasLeft() }
 // A Gateway runs the requests of Redis and Kubernetes clients. It is safe for concurrent use.
 type Gateway struct {
 	timeout   time.Duration
+	suspended func() time.Duration // total time for which the host has been suspended
 	pool      *pool
 	telemetry *telemetry
 	outage    outage
@@ -102,6 +115,9 @@ func New(opts Options) (*Gateway, error) {
 	if opts.Client.OnUnreachable == nil {
 		opts.Client.OnUnreachable = func(time.Duration, error) {} // each request reports its own error
 	}
+	if opts.Client.Suspended == nil {
+		opts.Client.Suspended = suspend.NewMeter()
+	}
 	t, err := newTelemetry(opts.Client.TracerProvider, opts.Client.MeterProvider)
 	if err != nil {
 		return nil, err
@@ -110,8 +126,12 @@ func New(opts Options) (*Gateway, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Gateway{timeout: opts.Timeout, pool: p, telemetry: t}, nil
+	return &Gateway{timeout: opts.Timeout, suspended: opts.Client.Suspended, pool: p, telemetry: t}, nil
 }
+
+// Now reads a clock that also advances while the host is suspended. Its readings are comparable
+// only with each other.
+func (g *Gateway) Now() time.Time { return time.Now().Add(g.suspended()) }
 
 // Run closes idle connections to the cluster until ctx is canceled, and then closes all of them.
 // Keys remain valid.

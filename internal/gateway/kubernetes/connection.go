@@ -24,7 +24,7 @@ func (r *request) describeConnection() {
 
 // limitResponse makes the response fail if it cannot be sent by r.caller.ReplyBy.
 func (r *request) limitResponse() {
-	deadline := r.caller.ReplyBy
+	deadline := r.caller.ReplyBy()
 	if deadline.IsZero() {
 		return
 	}

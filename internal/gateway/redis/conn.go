@@ -144,7 +144,7 @@ func (c *conn) runBurst(ctx context.Context) {
 // because a hold may end while the next command waits for the cluster.
 func (c *conn) reply(ctx context.Context, reply resp.Value) {
 	c.stream.write(reply, c.version)
-	if c.committed != nil && c.stream.flushBy(c.committed.ReplyBy) != nil {
+	if c.committed != nil && c.stream.flushBy(c.committed.ReplyBy()) != nil {
 		c.committed.ReplyFailed(ctx)
 		c.closing = true
 	}

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -35,6 +36,8 @@ type fixture struct {
 	cluster *testcluster.Cluster
 	gateway *gateway.Gateway
 	stop    func() // stops the server and waits for Serve to return
+
+	suspended atomic.Int64 // time that the gateway's host has missed
 }
 
 func withServer(t *testing.T, s setup, test func(t *testing.T, f *fixture)) {
@@ -48,7 +51,9 @@ func withServer(t *testing.T, s setup, test func(t *testing.T, f *fixture)) {
 			f.cluster = testcluster.StartBubble(t, max(s.nodes, 1))
 		}
 		f.cluster.WaitUpgraded()
-		g, err := gateway.New(gateway.Options{Client: f.clientConfig("gateway"), RequireCredential: s.accessFile != ""})
+		config := f.clientConfig("gateway")
+		config.Suspended = func() time.Duration { return time.Duration(f.suspended.Load()) }
+		g, err := gateway.New(gateway.Options{Client: config, RequireCredential: s.accessFile != ""})
 		check(t, err)
 		f.gateway = g
 		t.Cleanup(start(t, g.Run))

@@ -31,7 +31,10 @@ type chunk struct {
 }
 
 // commandAge returns an upper bound for the time since the current command reached this machine.
-func (s *stream) commandAge() time.Duration { return time.Since(s.arrival) }
+func (s *stream) commandAge() time.Duration { return s.since(s.arrival) }
+
+// since is like [time.Since] for the clock that dates input.
+func (s *stream) since(t time.Time) time.Duration { return s.pauses.now().Sub(t) }
 
 // hasLeft reports whether the client has closed the connection, and so no longer waits for the
 // current command.
@@ -50,7 +53,7 @@ func (s *stream) hasLeft() bool {
 func (s *stream) readAhead() (closed bool) {
 	_, isTLS := s.conn.(*tls.Conn)
 	for {
-		now := time.Now()
+		now := s.pauses.now()
 		readable, closed := socket.Poll(s.conn)
 		switch {
 		case closed || len(s.ahead) >= maxReadAhead:
@@ -59,9 +62,9 @@ func (s *stream) readAhead() (closed bool) {
 			s.emptyAt = now
 			return false
 		}
-		s.deadline = now
+		s.deadline = time.Now()
 		if readable {
-			s.deadline = now.Add(readAheadTimeout)
+			s.deadline = s.deadline.Add(readAheadTimeout)
 		}
 		_ = s.conn.SetReadDeadline(s.deadline) // on a closed connection, the read fails as well
 		s.ahead = slices.Grow(s.ahead, minReadAhead)
@@ -118,9 +121,9 @@ func (s *stream) readIdle(b []byte) (int, error) {
 // readConn reads from the connection. No input arrives while a read waits, unless the process is
 // paused or overloaded.
 func (s *stream) readConn(b []byte) (int, error) {
-	start, before := time.Now(), s.period
+	start, before, timeout := s.pauses.now(), s.period, time.Until(s.due)
 	n, err := s.in.Read(b)
-	waited := time.Since(start)
+	waited := s.since(start)
 	s.period = s.pauses.current()
 	if n == 0 {
 		return 0, err
@@ -130,7 +133,7 @@ func (s *stream) readConn(b []byte) (int, error) {
 		waited -= sinceInput
 	}
 	if !s.due.IsZero() {
-		waited = min(waited, s.due.Sub(start))
+		waited = min(waited, timeout)
 	}
 	if s.period != before {
 		waited = min(waited, before.end.Sub(start))

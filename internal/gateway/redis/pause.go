@@ -16,6 +16,8 @@ const (
 // A pauseDetector detects that the process has not been running, so that input may have waited. It
 // is safe for concurrent use.
 type pauseDetector struct {
+	now func() time.Time // the clock that dates pauses and input; it includes suspends
+
 	mu        sync.Mutex // guards the fields below
 	lastPulse time.Time
 	period    *period
@@ -46,7 +48,7 @@ func (d *pauseDetector) run(ctx context.Context) {
 func (d *pauseDetector) current() *period {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	now := time.Now()
+	now := d.now()
 	if d.period != nil && now.Sub(d.lastPulse) > minPause {
 		d.period.end = d.lastPulse
 		d.period.cancel()

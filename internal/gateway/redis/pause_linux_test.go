@@ -36,7 +36,7 @@ func TestInputThatWaitsInTheKernelIsDelayed(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			var pauses pauseDetector
+			pauses := pauseDetector{now: time.Now}
 			go pauses.run(t.Context())
 			listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 			must(err)

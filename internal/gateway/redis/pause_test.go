@@ -16,7 +16,7 @@ func TestAgeOfInputIncludesPauses(t *testing.T) {
 		"after a pause":    {resume: 2 * s, send: 3 * s, want: 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			var pauses pauseDetector
+			pauses := pauseDetector{now: time.Now}
 			time.AfterFunc(test.resume, func() { pauses.run(t.Context()) })
 			client, server := net.Pipe()
 			stream := newStream(slowConn{server, func() { time.Sleep(test.notice) }}, &pauses)

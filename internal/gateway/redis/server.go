@@ -72,6 +72,7 @@ func NewServer(g *gateway.Gateway, options Options) *Server {
 		scripts:  script.NewEngine(),
 		hostname: hostname,
 		started:  time.Now(),
+		pauses:   pauseDetector{now: g.Now},
 	}
 	for _, cmd := range commandTable() {
 		s.commands[cmd.name] = &cmd

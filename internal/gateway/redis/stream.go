@@ -39,12 +39,12 @@ type stream struct {
 	writer *socket.Writer // nil if conn does not support non-blocking writes
 	reader *resp.Reader
 
-	ahead   []byte    // input that readAhead has buffered
-	chunks  []chunk   // the parts of ahead
-	emptyAt time.Time // all input that is still in the connection arrived after this time
-	arrival time.Time // the current command arrived after this time
-	pauses  *pauseDetector
-	period  *period // in which the last read ended
+	ahead   []byte         // input that readAhead has buffered
+	chunks  []chunk        // the parts of ahead
+	emptyAt time.Time      // all input that is still in the connection arrived after this time
+	arrival time.Time      // the current command arrived after this time
+	pauses  *pauseDetector // its clock is that of emptyAt, arrival and chunks
+	period  *period        // in which the last read ended
 
 	out      []byte // replies that have not been sent
 	writeErr error  // the first failed write, after which the replies are incomplete
@@ -58,7 +58,7 @@ type stream struct {
 
 func newStream(conn net.Conn, pauses *pauseDetector) *stream {
 	s := &stream{conn: conn, in: socket.NewReader(conn), writer: socket.NewWriter(conn)}
-	now := time.Now()
+	now := pauses.now()
 	_, age := socket.IdleTimes(conn) // the connection may have waited to be accepted
 	s.pauses, s.period, s.emptyAt = pauses, pauses.current(), now.Add(-age)
 	s.reader = resp.NewReader(s)
@@ -164,7 +164,7 @@ func (s *stream) flush() error { return s.flushBy(time.Time{}) }
 
 // flushBy is like flush, but sends nothing after the deadline, unless that is zero.
 func (s *stream) flushBy(deadline time.Time) error {
-	if time.Since(s.emptyAt) > maxArrivalError {
+	if s.since(s.emptyAt) > maxArrivalError {
 		s.readAhead() // before the client can react to the replies
 	}
 	if s.writeErr == nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -39,11 +40,15 @@ type fakeNode struct {
 	responses   []session.Response
 	clocks      []time.Duration
 	start       time.Time
+	suspended   atomic.Int64
 }
 
 func newFakeNode(t *testing.T) *fakeNode {
 	n := &fakeNode{t: t, table: locktable.NewTable(), role: raft.Follower, start: time.Now()}
-	n.leader = leader.New(leader.Options{Raft: n, State: n, Respond: n.respond})
+	n.leader = leader.New(leader.Options{
+		Raft: n, State: n, Respond: n.respond,
+		Suspended: func() time.Duration { return time.Duration(n.suspended.Load()) },
+	})
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- n.leader.Run(ctx) }()

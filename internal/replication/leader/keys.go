@@ -14,7 +14,7 @@ import (
 type Time struct {
 	Term raft.Term
 	// Uptime is the leader's monotonic time, which is exact only within a term. Unlike the
-	// cluster time, it advances while the leader is paused.
+	// cluster time, it advances while the leader is paused or its host is suspended.
 	Uptime time.Duration
 	Clock  time.Duration // cluster time
 }
@@ -34,7 +34,7 @@ func (l *Leader) Now() (Time, bool) {
 // a restored cluster can repeat a term, and the old leader's deadlines must not lie far in its
 // future.
 func (l *Leader) uptime(now time.Duration) time.Duration {
-	return time.Duration(max(l.start.UnixNano(), 0)) + now
+	return l.uptimeOffset + now + l.opts.Suspended()
 }
 
 // A keyChange is a guarded UpdateKeys command that has met its deadline, but has not been applied.

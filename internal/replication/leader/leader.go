@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lockd/lockd/internal/platform/suspend"
 	"github.com/lockd/lockd/internal/replication/replica"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/raft"
@@ -36,6 +37,9 @@ type Options struct {
 	Respond func(clock time.Duration, responses []session.Response)
 	Logger  *slog.Logger // nil disables logging
 	Events  Events
+	// Suspended returns the total time for which the host has been suspended. If it is nil, the
+	// operating system is queried.
+	Suspended func() time.Duration
 }
 
 // Leader runs the leader's loop whenever the node is the Raft leader.
@@ -44,6 +48,8 @@ type Leader struct {
 	start    time.Time     // origin of the monotonic time that is passed to the Core
 	wake     chan struct{} // requests an immediate iteration
 	wakeSoon chan struct{} // requests an iteration, subject to minInterval
+
+	uptimeOffset time.Duration // makes Time.Uptime start at the wall-clock time
 
 	mu              sync.Mutex  // guards the fields below and the Core
 	core            *Core       // nil unless the node is the leader
@@ -59,9 +65,13 @@ func New(opts Options) *Leader {
 	if opts.Logger == nil {
 		opts.Logger = slog.New(slog.DiscardHandler)
 	}
+	if opts.Suspended == nil {
+		opts.Suspended = suspend.NewMeter()
+	}
+	start := time.Now()
 	return &Leader{
-		opts: opts, start: time.Now(), wake: make(chan struct{}, 1), wakeSoon: make(chan struct{}, 1),
-		keyChanges: make(keyChanges),
+		opts: opts, start: start, wake: make(chan struct{}, 1), wakeSoon: make(chan struct{}, 1),
+		keyChanges: make(keyChanges), uptimeOffset: time.Duration(max(start.UnixNano(), 0)) - opts.Suspended(),
 	}
 }
 

@@ -421,6 +421,19 @@ func TestResponsesCarryClusterTime(t *testing.T) {
 	})
 }
 
+func TestSuspendAdvancesOnlyTheUptime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := newFakeNode(t)
+		node.becomeLeader(1)
+		want, _ := node.leader.Now()
+		want.Uptime += time.Hour
+		node.suspended.Add(int64(time.Hour))
+		if got, _ := node.leader.Now(); got != want {
+			t.Errorf("Now() = %+v after a suspend, want %+v", got, want)
+		}
+	})
+}
+
 // A new leader queues commands until it has applied its first entry. If the term ends before then,
 // the commands were never proposed, so their error must not wrap ErrUnknown.
 func TestQueuedCommandIsRejectedWhenTermEnds(t *testing.T) {
