@@ -7,16 +7,22 @@ import (
 	"github.com/lockd/lockd/internal/gateway"
 )
 
-// maxGrantDelay is the time after the arrival of a command within which a grant counts as earlier.
-// It allows for the error of Key.GrantedBy.
-const maxGrantDelay = gateway.MaxShortfall
+// maxDelay is the time for which a command can wait without counting as delayed. It allows for the
+// errors of stream.commandAge and Key.GrantedBy.
+const maxDelay = gateway.MaxShortfall
 
 const errDelayed rejection = "ERR the command was delayed, and the lock may have a new holder"
 
 // mayHitSuccessor reports whether the command may have been meant for a hold that ended while the
 // command waited. Comparing values does not exclude that, because clients can share a value.
 func (x *execution) mayHitSuccessor(k key, action client.KeyAction) bool {
-	if k.Foreign || k.Token == 0 || x.conn.stream.commandAge()-time.Since(k.GrantedBy) <= maxGrantDelay {
+	commandAge := x.conn.stream.commandAge()
+	if k.Foreign || k.Token == 0 || commandAge <= maxDelay {
+		return false
+	}
+	// A command that names the value most likely comes from the holder, so it may seem to precede
+	// the grant.
+	if ahead := commandAge - time.Since(k.GrantedBy); ahead <= 0 || (ahead <= maxDelay && x.names(k)) {
 		return false
 	}
 	// A pipeline may change a key that it has acquired, unless the connection may be shared with a

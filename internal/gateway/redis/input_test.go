@@ -231,3 +231,21 @@ func TestDelayedDelSparesAHoldThatAwaitsItsTTL(t *testing.T) {
 		c.expect(":1")
 	})
 }
+
+// The grant follows the arrival of the command too closely to prove their order.
+func TestDelayedDelSparesAnImmediateSuccessor(t *testing.T) {
+	withServer(t, setup{}, func(_ *testing.T, f *fixture) {
+		blind, comparing, successor := f.dial(), f.dial(), f.dial()
+		successor.run("SET earlier a NX PX 60000 => +OK")
+		f.cluster.Net.Delay("gateway", f.cluster.Name(0), 10*time.Millisecond)
+		advance(time.Second)
+		blind.send(strings.Repeat("GET x\r\n", 50) + "DEL k\r\nDEL earlier\r\n")
+		comparing.send(strings.Repeat("GET x\r\n", 60) + "DELIFEQ k b\r\n")
+		successor.run("SET k b NX PX 60000 => +OK")
+		blind.receiveMany(50)
+		blind.expect("-ERR the command was delayed, and the lock may have a new holder")
+		blind.expect(":1")
+		comparing.receiveMany(60)
+		comparing.expect(":1")
+	})
+}

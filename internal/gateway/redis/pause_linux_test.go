@@ -15,7 +15,7 @@ func awaitOldInput(t *testing.T, c net.Conn) {
 	t.Helper()
 	ticks, timeout := time.Tick(10*time.Millisecond), time.After(time.Minute)
 	for {
-		if age, _ := socket.IdleTimes(c); age > 2*maxGrantDelay {
+		if age, _ := socket.IdleTimes(c); age > 2*maxDelay {
 			return
 		}
 		select {
@@ -54,7 +54,7 @@ func TestInputThatWaitsInTheKernelIsDelayed(t *testing.T) {
 			s := newStream(slowConn{server, func() { awaitOldInput(t, server) }}, &pauses)
 			defer s.close()
 			must(s.wait(time.Time{}))
-			if s.commandAge() <= maxGrantDelay {
+			if s.commandAge() <= maxDelay {
 				t.Error("the command does not count as delayed")
 			}
 		})
