@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,12 +16,12 @@ func (b *backend) readKey(
 	ctx context.Context, name string, earlier []client.KeyUpdate, opts ...client.ReadOption,
 ) (client.KeyInfo, *leaderClock, error) {
 	info, err := b.client.ReadKey(ctx, name, earlier, opts...)
-	if err != nil && !errors.Is(err, client.ErrUnsupported) {
+	if err != nil {
 		return info, nil, err
 	}
 	clock := &leaderClock{term: info.Term, uptime: info.Uptime, received: time.Now()}
 	b.clock.Store(clock)
-	return info, clock, err
+	return info, clock, nil
 }
 
 // load returns a new entry for tx, from the cluster or from memory.
@@ -49,7 +50,9 @@ func (r *request) readEntry(ctx context.Context, tx *Txn, name string) (*entry, 
 	}
 	info, clock, err := r.readKey(ctx, name, tx.states(), opts...)
 	switch {
-	case errors.Is(err, client.ErrNotHeld), errors.Is(err, client.ErrUnsupported):
+	case errors.Is(err, client.ErrUnsupported):
+		return nil, cmp.Or(r.checkVersion(ctx, name), errConflict)
+	case errors.Is(err, client.ErrNotHeld):
 		return nil, errConflict
 	case err != nil:
 		return nil, err

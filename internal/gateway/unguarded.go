@@ -13,6 +13,21 @@ import (
 // versionCheckInterval is the time between attempts to use cluster version 7.
 const versionCheckInterval = time.Second
 
+// checkVersion turns the guards off if the cluster is still at version 6. The rejection of a
+// ReadKey does not prove that, because a removed 0.3.0 node responds without a quorum. A
+// linearizable read first moves the client to a member.
+func (r *request) checkVersion(ctx context.Context, name string) error {
+	if _, err := r.readUnguarded(ctx, name); err != nil {
+		return err
+	}
+	_, _, err := r.readKey(ctx, name, nil)
+	if errors.Is(err, client.ErrUnsupported) {
+		r.clock.Store(&leaderClock{received: time.Now()})
+		return nil
+	}
+	return err
+}
+
 // readUnguarded reads the state of a lock from any node.
 func (r *request) readUnguarded(ctx context.Context, name string) (*entry, error) {
 	lock, err := r.client.Get(ctx, name, client.Limit(1))

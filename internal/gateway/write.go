@@ -84,6 +84,10 @@ func (w *write) send(ctx context.Context, updates []client.KeyUpdate) (uint64, e
 		time.Sleep(time.Until(notAfter))
 		return 0, fmt.Errorf("%w: %w", ErrOutcomeUnknown, e.Err)
 	}
+	if errors.Is(err, client.ErrUnsupported) && w.clock.supportsGuards() {
+		w.backend.clock.Store(nil) // the next run checks the cluster version
+		return 0, errConflict
+	}
 	if err != nil && !errors.Is(err, client.ErrNotHeld) {
 		return 0, err
 	}
