@@ -101,6 +101,7 @@ func (c *cmdContext) recoverCluster(ctx context.Context) error {
 	c.Infof("recovered %s as node %s of a new cluster %q at index %d; new fencing tokens start above %d",
 		options.DataDir, result.Name, result.ClusterName, result.Index, result.Seed)
 	c.printEmbargo(result.WaitFor, result.RemainingEmbargo)
+	c.warnAboutLostLeases(result.WaitFor, "after this node's last entry")
 	c.warnAboutKeysWithoutExpiry(result.KeysWithoutExpiry)
 	c.printNextSteps(result.Name, result.Before)
 	return nil

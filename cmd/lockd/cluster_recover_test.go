@@ -44,6 +44,14 @@ func TestClusterRecover(t *testing.T) {
 	if _, err := os.Stat(backup); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("stat backup without confirmation: got error %v, want ErrNotExist", err)
 	}
+	copied := t.TempDir()
+	if err := os.CopyFS(copied, os.DirFS(dir)); err != nil {
+		t.Fatal(err)
+	}
+	_, stderr, code = clitest.Run(t, "", "cluster", "recover", "--data-dir", copied, "--yes", "--wait=15s")
+	if code != 0 || !strings.Contains(stderr, "after this node's last entry are lost") {
+		t.Errorf("short embargo: got exit code %d (want 0 and a warning about leases), stderr: %s", code, stderr)
+	}
 	stdout, stderr, code := clitest.Run(t, "", "cluster", "recover", "--data-dir", dir,
 		"--yes", "--no-wait", "-o", "json")
 	if code != 0 {

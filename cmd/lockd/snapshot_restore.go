@@ -62,10 +62,9 @@ embargo lasts ten minutes, which is the maximum session TTL. If the old cluster
 still had more than ten minutes of an earlier embargo left, the default is the
 remainder of the earlier embargo.
 
---wait sets the length of the embargo. Set it to the longest session TTL that
-any client used. --no-wait skips the embargo. Use it only if all sessions of the
-old cluster have expired, that is, if the cluster has been down for longer than
-the longest session TTL.`
+--wait sets the length of the embargo. Set it to the longest TTL of any session,
+lease or gateway key, plus the gateway's --timeout. --no-wait skips the embargo.
+Use it only if the old cluster has been down for longer than that.`
 
 func embargoFlag() cli.Flag {
 	return &cli.DurationFlag{
@@ -185,13 +184,18 @@ func (c *cmdContext) printRestored(opts *lockd.RestoreOptions, result *lockd.Res
 		opts.Snapshot, opts.DataDir, opts.Name, opts.ClusterName, output.Plural(result.Locks, "lock", "locks"),
 		tokenSeed)
 	c.printEmbargo(embargo, oldEmbargo)
-	if embargo < locktable.MaxLeaseTTL {
-		c.Infof("leases acquired or renewed after the snapshot are lost: their locks can be granted again once " +
-			"the embargo ends, so only resources that check fencing tokens are safe")
-	}
+	c.warnAboutLostLeases(embargo, "after the snapshot")
 	c.warnAboutKeysWithoutExpiry(result.KeysWithoutExpiry)
 	c.printNextSteps(opts.Name, oldDataDir)
 	return nil
+}
+
+// warnAboutLostLeases reports that a client can rely on a lost lease beyond the embargo.
+func (c *cmdContext) warnAboutLostLeases(embargo time.Duration, when string) {
+	if embargo < locktable.MaxLeaseTTL {
+		c.Infof("leases acquired or renewed %s are lost, as are such gateway keys: their locks can be granted "+
+			"again once the embargo ends, so only resources that check fencing tokens are safe", when)
+	}
 }
 
 // warnAboutKeysWithoutExpiry reports keys that a restore or recovery may have brought back after
