@@ -95,6 +95,8 @@ func (p *patch) decode(body []byte) error {
 		return errors.New("expected an object")
 	case p.mediaType == applyPatchType && (p.stated("/apiVersion") == "" || p.stated("/kind") == ""):
 		return errors.New("server-side apply requires apiVersion and kind")
+	case p.mediaType == applyPatchType && p.fields["spec"] == nil:
+		delete(p.fields, "spec") // an empty "spec:" in a manifest must not release the Lease
 	}
 	return nil
 }

@@ -189,6 +189,15 @@ func TestLabelPatchDoesNotTransferTheRightToRelease(t *testing.T) {
 	})
 }
 
+func TestApplyOfAnEmptySpecKeepsTheLease(t *testing.T) {
+	inCluster(t, func(t *testing.T, _ *testcluster.Cluster, u user) {
+		u.create(newLease("a", 15))
+		if l := u.patch(200, patch{applyPatch, "fieldManager=a", applyJob + "spec:\n"}); l.Spec.Holder != "a" {
+			t.Errorf("got %v, want the holder a", l)
+		}
+	})
+}
+
 func TestPatchRejectionsNameTheReason(t *testing.T) {
 	const manager = "fieldManager=a"
 	repeat := func(op string, n int) string { return "[" + strings.Repeat(op+",", n-1) + op + "]" }
