@@ -58,3 +58,17 @@ func TestRestoredKeyHasNoHolder(t *testing.T) {
 		})
 	}
 }
+
+// The restore may have lost a check by the key's holder, which would have prevented the undo.
+func TestRestoredKeyIsNotUndone(t *testing.T) {
+	dir := t.TempDir()
+	withPair(t, func(t *testing.T, p pair) {
+		p.a.must(putFor(gateway.Forever))
+		p.Net.Cut("gateway", p.Name(0))
+		p.a.caller.ReplyFailed(t.Context())
+		p.restore(t, dir)
+		p.Net.Heal("gateway", p.Name(0))
+		advance(time.Minute)
+		p.b.expectHeld(true)
+	})
+}

@@ -59,12 +59,13 @@ func isTemporary(err error) bool {
 }
 
 // deleteKey deletes the named key if it still has the revision of a. Any other revision means that
-// the acquisition never took effect, or that a client has since taken the key as its own.
+// the acquisition never took effect, or that a client has since taken the key as its own. A
+// restored key stays, because the restore may have lost that later revision.
 func (a *acquisition) deleteKey(ctx context.Context, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, a.backend.pool.opts.Timeout)
 	defer cancel()
 	info, clock, err := a.backend.readKey(ctx, name, nil)
-	if err != nil || info.Revision != a.revision {
+	if err != nil || info.Revision != a.revision || info.Restored {
 		return err
 	}
 	w := &write{backend: a.backend, clock: clock, revision: a.revision}
