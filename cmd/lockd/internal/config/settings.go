@@ -353,7 +353,7 @@ func operationSettings() []Setting {
 		{
 			Name: "no-wait", Category: categoryTuning,
 			Usage: "Skip the embargo, the period after a restore or recovery in which no locks are granted. Safe " +
-				"only if all sessions of the old cluster have ended",
+				"only if no client still relies on a lock of the old cluster",
 			field: func(s *Values) any { return &s.NoWait },
 		},
 		{
