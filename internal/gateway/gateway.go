@@ -100,6 +100,7 @@ func (c *Caller) hasLeft() bool { return c.HasLeft != nil && c.HasLeft() }
 // A Gateway runs the requests of Redis and Kubernetes clients. It is safe for concurrent use.
 type Gateway struct {
 	timeout   time.Duration
+	started   time.Time            // time.Since is faster than time.Now
 	suspended func() time.Duration // total time for which the host has been suspended
 	pool      *pool
 	telemetry *telemetry
@@ -126,12 +127,14 @@ func New(opts Options) (*Gateway, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Gateway{timeout: opts.Timeout, suspended: opts.Client.Suspended, pool: p, telemetry: t}, nil
+	return &Gateway{
+		timeout: opts.Timeout, started: time.Now(), suspended: opts.Client.Suspended, pool: p, telemetry: t,
+	}, nil
 }
 
 // Now reads a clock that also advances while the host is suspended. Its readings are comparable
 // only with each other.
-func (g *Gateway) Now() time.Time { return time.Now().Add(g.suspended()) }
+func (g *Gateway) Now() time.Time { return g.started.Add(time.Since(g.started) + g.suspended()) }
 
 // Run closes idle connections to the cluster until ctx is canceled, and then closes all of them.
 // Keys remain valid.

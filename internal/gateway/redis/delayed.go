@@ -16,8 +16,11 @@ const errDelayed rejection = "ERR the command was delayed, and the lock may have
 // mayHitSuccessor reports whether the command may have been meant for a hold that ended while the
 // command waited. Comparing values does not exclude that, because clients can share a value.
 func (x *execution) mayHitSuccessor(k key, action client.KeyAction) bool {
+	if k.Foreign || k.Token == 0 {
+		return false
+	}
 	commandAge := x.conn.stream.commandAge()
-	if k.Foreign || k.Token == 0 || commandAge <= maxDelay {
+	if commandAge <= maxDelay {
 		return false
 	}
 	// A command that names the value most likely comes from the holder, so it may seem to precede

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	lru "github.com/hashicorp/golang-lru/v2"
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 )
 
 // maxRememberedHolds is the number of holds that a connection remembers having created.
@@ -35,10 +35,10 @@ type transition struct {
 
 // unreleasedLocks holds the last maxRememberedHolds locks that a connection has acquired and not
 // released.
-type unreleasedLocks struct{ reacquired *lru.Cache[string, bool] }
+type unreleasedLocks struct{ reacquired *simplelru.LRU[string, bool] }
 
 func newUnreleasedLocks() unreleasedLocks {
-	reacquired, _ := lru.New[string, bool](maxRememberedHolds) // the size is valid
+	reacquired, _ := simplelru.NewLRU[string, bool](maxRememberedHolds, nil) // the size is valid
 	return unreleasedLocks{reacquired}
 }
 

@@ -123,11 +123,12 @@ func (s *stream) readIdle(b []byte) (int, error) {
 func (s *stream) readConn(b []byte) (int, error) {
 	start, before, timeout := s.pauses.now(), s.period, time.Until(s.due)
 	n, err := s.in.Read(b)
-	waited := s.since(start)
-	s.period = s.pauses.current()
+	end, after := s.pauses.current()
+	s.period = after
 	if n == 0 {
 		return 0, err
 	}
+	waited := end.Sub(start)
 	if waited > maxArrivalError {
 		sinceInput, _ := socket.IdleTimes(s.conn)
 		waited -= sinceInput

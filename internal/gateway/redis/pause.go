@@ -44,8 +44,8 @@ func (d *pauseDetector) run(ctx context.Context) {
 	}
 }
 
-// current records a sign of life, and returns the period to which it belongs.
-func (d *pauseDetector) current() *period {
+// current records a sign of life, and returns its time and the period to which it belongs.
+func (d *pauseDetector) current() (time.Time, *period) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	now := d.now()
@@ -59,5 +59,5 @@ func (d *pauseDetector) current() *period {
 		d.period.ctx, d.period.cancel = context.WithCancel(context.Background()) //nolint:forbidigo // only a signal
 	}
 	d.lastPulse = now
-	return d.period
+	return now, d.period
 }
