@@ -145,8 +145,12 @@ type Config struct {
 	// GossipProfile selects the gossip timing. It defaults to membership.Default.
 	GossipProfile membership.Profile
 
-	// Zone is an informational label for the node's location.
+	// Zone is the name of the node's zone or site.
 	Zone string
+
+	// PreferredLeaders lists the names or zones of the nodes that should lead, in order of
+	// preference. It should be the same on all nodes. Another node leads while they are down.
+	PreferredLeaders []string
 
 	// AdvertiseClient and AdvertiseRaft are the addresses at which clients and other nodes reach
 	// this node. They default to the listen addresses, except that AdvertiseRaft defaults to the

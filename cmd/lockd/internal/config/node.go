@@ -84,6 +84,7 @@ func (c *Config) ServerConfig() (lockd.Config, error) {
 		LeaveOnTerminate:  c.LeaveOnTerminate,
 		ProtectQuorum:     c.ProtectQuorum,
 		Zone:              c.Zone,
+		PreferredLeaders:  c.PreferredLeaders,
 		ListenGossip:      c.ListenGossip,
 		AdvertiseGossip:   c.AdvertiseGossip,
 		GossipProfile:     membership.Profile(c.GossipProfile),

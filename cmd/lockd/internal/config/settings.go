@@ -29,6 +29,7 @@ type Values struct {
 	LeaveOnTerminate  bool
 	ProtectQuorum     bool
 	Zone              string
+	PreferredLeaders  []string
 
 	ListenClient, ListenRaft, ListenGossip, ListenHTTP string
 	AdvertiseClient, AdvertiseRaft, AdvertiseGossip    string
@@ -192,8 +193,13 @@ func clusterSettings() []Setting {
 		},
 		{
 			Name: "zone", Category: categoryMembership,
-			Usage: "Zone or site `NAME`, shown by lockd cluster members",
+			Usage: "Zone or site `NAME` of this node",
 			field: func(s *Values) any { return &s.Zone },
+		},
+		{
+			Name: "preferred-leaders", Category: categoryMembership,
+			Usage: "Prefer a leader among these nodes or zones, `NAME`,..., in this order",
+			field: func(s *Values) any { return &s.PreferredLeaders },
 		},
 		{
 			Name: "listen-gossip", Category: categoryMembership,
