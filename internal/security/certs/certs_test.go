@@ -547,7 +547,7 @@ func TestRunReloadsChangedFiles(t *testing.T) {
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
-			store.Run(ctx, slog.New(slog.NewTextHandler(out, nil)))
+			certs.NewReloader(store).Run(ctx, slog.New(slog.NewTextHandler(out, nil)))
 		}()
 		step := func() string {
 			time.Sleep(30 * time.Second)
@@ -593,6 +593,50 @@ func TestRunReloadsChangedFiles(t *testing.T) {
 		}
 		cancel()
 		<-done
+	})
+}
+
+// TestReloadIsAllOrNothing replaces the files with those of another cluster, which only the store
+// of the Raft port rejects.
+func TestReloadIsAllOrNothing(t *testing.T) {
+	dir := t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		ca := newTestCA(t, "ca")
+		later := func(c *x509.Certificate) { c.NotAfter = c.NotAfter.Add(time.Hour) }
+		cert, key := ca.issue(dir, "n1", nil, certs.NodeName("prod"))
+		caFile := writeFile(t, filepath.Join(dir, "ca.pem"), ca.pem())
+		clients := openStore(t, certs.Options{Cert: cert, Key: key, CA: caFile})
+		peers := openStore(t, certs.Options{Cert: cert, Key: key, CA: caFile, Node: certs.NodeName("prod")})
+		reloader := certs.NewReloader(clients, nil, peers)
+		go reloader.Run(t.Context(), slog.New(slog.DiscardHandler))
+		first := clients.NotAfter()
+		check := func(state string, wantErr, wantNew bool) {
+			t.Helper()
+			time.Sleep(30 * time.Second)
+			synctest.Wait()
+			if err := reloader.Err(); (err != nil) != wantErr {
+				t.Errorf("%s: Err = %v, want an error: %t", state, err, wantErr)
+			}
+			for _, s := range []*certs.Store{clients, peers} {
+				if isNew := s.NotAfter() != first; isNew != wantNew {
+					t.Errorf("%s: store uses the new certificate: %t, want %t", state, isNew, wantNew)
+				}
+			}
+		}
+		rename := func(from, to string) {
+			t.Helper()
+			if err := os.Rename(from, to); err != nil {
+				t.Fatal(err)
+			}
+		}
+		rename(key, key+".away")
+		check("missing key", true, false)
+		rename(key+".away", key)
+		check("key moved back", false, false)
+		ca.issue(dir, "n1", later, certs.NodeName("lockd"))
+		check("certificate of another cluster", true, false)
+		ca.issue(dir, "n1", later, certs.NodeName("prod"))
+		check("valid certificate", false, true)
 	})
 }
 

@@ -1,13 +1,15 @@
-// Package certs loads and issues TLS certificates. A [Store] reloads its files when they change, so
-// certificates and certificate authorities (CAs) can be rotated without a restart.
+// Package certs loads and issues TLS certificates. A [Reloader] reloads the files of each [Store]
+// when they change, so certificates and certificate authorities (CAs) can be rotated without a
+// restart.
 //
 //	store, err := certs.Open(certs.Options{
 //		Cert: "node.pem", Key: "node.key", CA: "ca.pem", Node: certs.NodeName("lockd"),
 //	})
 //	if err != nil { … }
-//	go store.Run(ctx, logger)   // polls the files every ten seconds
 //	config, err := store.Peer() // for the Raft port
-//	err = store.Reload()        // reloads immediately, for example on SIGHUP
+//	reloader := certs.NewReloader(store)
+//	go reloader.Run(ctx, logger) // polls the files every ten seconds
+//	err = reloader.Reload()      // reloads immediately, for example on SIGHUP
 //
 // # CA rotation
 //

@@ -1,22 +1,16 @@
 package certs
 
 import (
-	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"log/slog"
-	"os"
 	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/lockd/lockd/internal/platform/textfile"
 )
-
-// defaultPollInterval is the default for Options.PollInterval.
-const defaultPollInterval = 10 * time.Second
 
 // NodeName returns node.CLUSTER.lockd, the DNS name that only the certificates of the cluster's
 // nodes contain.
@@ -32,9 +26,6 @@ type Options struct {
 	CA string
 	// Node is the name that identifies node certificates; see [NodeName]. [Store.Peer] requires it.
 	Node string
-	// PollInterval is how often [Store.Run] checks the files for changes. The default is ten
-	// seconds.
-	PollInterval time.Duration
 }
 
 // Store holds the certificate and CAs from the last successful load.
@@ -52,15 +43,6 @@ type bundle struct {
 	roots []*x509.Certificate // the certificates in caPool
 }
 
-// fileStamps holds the size and modification time of the certificate, key and CA files, to detect
-// changes.
-type fileStamps [3]fileStamp
-
-type fileStamp struct {
-	size    int64
-	modTime time.Time
-}
-
 // Open loads the files. Errors include the name of the invalid file.
 func Open(opts Options) (*Store, error) {
 	if (opts.Cert == "") != (opts.Key == "") {
@@ -68,9 +50,6 @@ func Open(opts Options) (*Store, error) {
 	}
 	if opts.Node != "" && (opts.Cert == "" || opts.CA == "") {
 		return nil, errors.New("a node needs a certificate, a key and a CA file")
-	}
-	if opts.PollInterval <= 0 {
-		opts.PollInterval = defaultPollInterval
 	}
 	s := &Store{opts: opts}
 	if err := s.Reload(); err != nil {
@@ -80,44 +59,13 @@ func Open(opts Options) (*Store, error) {
 }
 
 // Reload reads the files again. If it fails, the previous certificates remain in use, and the error
-// includes the name of the invalid file.
-func (s *Store) Reload() error {
+// includes the name of the invalid file. A process with several stores needs a [Reloader].
+func (s *Store) Reload() error { return NewReloader(s).Reload() }
+
+func (s *Store) load() (*bundle, error) {
 	// Stat the files before reading them, so that the next poll detects a concurrent change.
 	b := &bundle{stamps: s.statFiles()}
-	if err := errors.Join(b.readCertificate(s.opts), b.readCAs(s.opts.CA)); err != nil {
-		return err
-	}
-	s.current.Store(b)
-	return nil
-}
-
-// Run polls the files until ctx is done and reloads them when they change. It logs each reload and
-// each failure.
-func (s *Store) Run(ctx context.Context, log *slog.Logger) {
-	ticker := time.NewTicker(s.opts.PollInterval)
-	defer ticker.Stop()
-	var failedStamps fileStamps // files that failed to load, so that the failure is logged once
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-		}
-		stamps := s.statFiles()
-		if stamps == s.current.Load().stamps || stamps == failedStamps {
-			continue
-		}
-		if err := s.Reload(); err != nil {
-			failedStamps = stamps
-			log.WarnContext(ctx, "failed to reload certificates; keeping the previous ones", "error", err)
-			continue
-		}
-		failedStamps = fileStamps{}
-		log.InfoContext(ctx, "certificates reloaded", "file", s.opts.Cert, "not_after", s.NotAfter())
-		for _, warning := range textfile.PEMWarnings(s.opts.Cert, s.opts.Key, s.opts.CA) {
-			log.WarnContext(ctx, "ignoring input", "problem", warning)
-		}
-	}
+	return b, errors.Join(b.readCertificate(s.opts), b.readCAs(s.opts.CA))
 }
 
 // NotAfter returns the expiration time of the local certificate, or the zero time if there is none.
@@ -142,18 +90,6 @@ const maxExpiryWarning = 14 * 24 * time.Hour
 // needs attention.
 func ExpiresSoon(notBefore, notAfter, now time.Time) bool {
 	return notAfter.Sub(now) < min(notAfter.Sub(notBefore)/6, maxExpiryWarning)
-}
-
-func (s *Store) statFiles() (stamps fileStamps) {
-	for i, file := range [...]string{s.opts.Cert, s.opts.Key, s.opts.CA} {
-		if file == "" {
-			continue
-		}
-		if info, err := os.Stat(file); err == nil {
-			stamps[i] = fileStamp{info.Size(), info.ModTime()}
-		}
-	}
-	return stamps
 }
 
 func (b *bundle) readCertificate(opts Options) error {

@@ -19,6 +19,7 @@ type TLS struct {
 	files       [4]string
 	clientStore *certs.Store // for the client port; nil without TLS
 	peerStore   *certs.Store // for peer connections; nil without TLS
+	reloader    *certs.Reloader
 }
 
 // tlsFiles returns the paths of the certificate, the key, the node CA and the client CA.
@@ -26,7 +27,7 @@ func tlsFiles(s *Values) [4]string { return [4]string{s.TLSCert, s.TLSKey, s.TLS
 
 // OpenTLS loads the TLS files and sets the TLS fields of c.
 func OpenTLS(s *Values, c *lockd.Config) (*TLS, error) {
-	t := &TLS{files: tlsFiles(s)}
+	t := &TLS{files: tlsFiles(s), reloader: certs.NewReloader()}
 	switch {
 	case t.files == [4]string{}:
 		return t, nil
@@ -50,18 +51,9 @@ func OpenTLS(s *Values, c *lockd.Config) (*TLS, error) {
 	if t.clientStore, err = certs.Open(certs.Options{Cert: s.TLSCert, Key: s.TLSKey, CA: s.TLSClientCA}); err != nil {
 		return nil, err
 	}
+	t.reloader = certs.NewReloader(t.clientStore, t.peerStore)
 	c.ClientTLS, err = t.clientStore.Server(t.peerStore)
 	return t, err
-}
-
-func (t *TLS) stores() []*certs.Store {
-	var stores []*certs.Store
-	for _, s := range []*certs.Store{t.clientStore, t.peerStore} {
-		if s != nil {
-			stores = append(stores, s)
-		}
-	}
-	return stores
 }
 
 // Validity returns the validity period of the node's certificate. TLS must be enabled.
@@ -69,14 +61,13 @@ func (t *TLS) Validity() (notBefore, notAfter time.Time) { return t.clientStore.
 
 // Run reloads the files when they change and logs expiry warnings, until ctx is done.
 func (t *TLS) Run(ctx context.Context, log *slog.Logger) {
+	if t.clientStore == nil {
+		return
+	}
 	var wg sync.WaitGroup
-	for _, s := range t.stores() {
-		wg.Go(func() { s.Run(ctx, log) })
-	}
+	wg.Go(func() { t.reloader.Run(ctx, log) })
 	// Check the expiry in only one store, because both have the same certificate.
-	if t.clientStore != nil {
-		wg.Go(func() { warnBeforeExpiry(ctx, log, t.clientStore.Validity) })
-	}
+	warnBeforeExpiry(ctx, log, t.clientStore.Validity)
 	wg.Wait()
 }
 
@@ -114,14 +105,22 @@ func (t *TLS) RegisterMetrics(tel *telemetry.Telemetry) error {
 		map[string]*certs.Store{"client": t.clientStore, "raft": t.peerStore})
 }
 
-// Reload rereads the TLS files. It fails if s names different files, which requires a restart.
-func (t *TLS) Reload(s *Values) error {
+// CheckPaths returns an error if s names other TLS files, which requires a restart.
+func (t *TLS) CheckPaths(s *Values) error {
 	if tlsFiles(s) != t.files {
 		return errors.New("changing the paths of TLS files requires a restart; only their contents are reloaded")
 	}
-	var errs []error
-	for _, store := range t.stores() {
-		errs = append(errs, store.Reload())
-	}
-	return errors.Join(errs...)
+	return nil
 }
+
+// Reload rereads the TLS files, for all ports or for none. It fails if s names different files.
+func (t *TLS) Reload(s *Values) error {
+	if err := t.CheckPaths(s); err != nil {
+		return err
+	}
+	return t.reloader.Reload()
+}
+
+// ReloadError returns the reason why the current TLS files are not in use, or nil if the last
+// reload succeeded.
+func (t *TLS) ReloadError() error { return t.reloader.Err() }
