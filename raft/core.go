@@ -348,12 +348,6 @@ func (c *Core) canCampaign() bool {
 	return voter && !c.log.pendingReset
 }
 
-// diskStalled reports whether a write has been pending for at least Options.DiskStall.
-func (c *Core) diskStalled() bool {
-	issuedAt, ok := c.log.oldestWrite()
-	return ok && c.now >= issuedAt+c.opt.DiskStall
-}
-
 // appendEntry appends e to the log. If e holds a configuration, it takes effect immediately.
 func (c *Core) appendEntry(e Entry) {
 	c.log.append(e)

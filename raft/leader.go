@@ -109,11 +109,15 @@ func (l *leader) step(c *Core, m Message) {
 		l.handleRead(c, readRequest{from: m.From, id: r.Read}) // Read is the request number
 		return
 	}
+	if c.now > p.lastContact+c.opt.heartbeatTimeout() {
+		p.awaitedSince = c.now
+	}
 	p.lastContact = c.now
 	switch b := m.Body.(type) {
 	case AppendReply:
 		if b.Session == p.session { // ignore replies from other replication sessions
 			l.handleAppendReply(c, p, b)
+			p.awaitsReply, p.awaitedSince = len(p.window.appends) > 0, c.now
 		}
 	case HeartbeatReply:
 		if b.Round > p.stateLostRound { // an older reply may predate a snapshot

@@ -9,9 +9,6 @@ import (
 	"time"
 )
 
-// slowWriteThreshold is the duration above which a log write is reported to Events.Slow.
-const slowWriteThreshold = 500 * time.Millisecond
-
 // loopState is the state that persists between iterations of the event loop. The goroutine that
 // receives it from Node.idleState has exclusive access to it and to the engine.
 type loopState struct {

@@ -134,6 +134,9 @@ type Status struct {
 	Peers []PeerStatus
 	// Elections holds this node's election counters.
 	Elections Elections
+	// DiskStall is the time for which this node's oldest log write has been pending. It is zero
+	// below 500 ms. A stall is visible only while there is something to write.
+	DiskStall time.Duration
 }
 
 // PeerStatus is the leader's view of a peer's replication progress.
@@ -145,6 +148,10 @@ type PeerStatus struct {
 	State string
 	// Heard is the time of the last contact with the peer, on the same clock as Status.Now.
 	Heard time.Duration
+	// DiskStall is the time for which the peer has replied to heartbeats without acknowledging the
+	// entries sent to it. It is zero below 500 ms, and for a peer that is unreachable or receiving
+	// a snapshot. For the leader itself, it equals Status.DiskStall.
+	DiskStall time.Duration
 }
 
 // Status returns the Core's status. It allocates, so use SoftState to poll for changes.
@@ -160,13 +167,17 @@ func (c *Core) Status() Status {
 		Config:    c.config(),
 		Stateless: c.stateLost,
 		Elections: c.elections,
+		DiskStall: reportedStall(c.writeAge()),
 	}
 	s.Role, s.Leader = c.roleAndLeader()
 	if l, ok := c.role.(*leader); ok {
 		s.Ready = c.commit >= l.noopIndex
 		s.Transfer = l.transfer.to
 		for _, p := range l.peers {
-			s.Peers = append(s.Peers, PeerStatus{p.id, p.match, p.next, p.state.String(), p.lastContact})
+			s.Peers = append(s.Peers, PeerStatus{
+				ID: p.id, Match: p.match, Next: p.next, State: p.state.String(), Heard: p.lastContact,
+				DiskStall: l.diskStall(c, p),
+			})
 		}
 	}
 	return s

@@ -22,6 +22,11 @@ type progress struct {
 	ackedRound   uint64 // latest heartbeat round that the peer acknowledged
 	sentCommit   Index  // last commit index sent to the peer
 
+	// awaitsReply reports that an Append is unanswered. awaitedSince is the start of that wait. Each
+	// reply to an Append restarts the wait, and so does a gap in the peer's heartbeat replies.
+	awaitsReply  bool
+	awaitedSince time.Duration
+
 	probedAt time.Duration // time at which the last probe was sent
 	// stateLost reports that the peer's state machine has lost its state and needs a snapshot.
 	stateLost bool

@@ -279,11 +279,14 @@ func (w *scriptWorld) peers(a scriptArgs) error {
 	}
 	s, _ := n.engine.Status()
 	for _, p := range s.Peers {
+		line := fmt.Sprintf("%v %s, match %d, next %d", p.ID, p.State, p.Match, p.Next)
 		if p.ID == n.id {
-			w.printf("%v itself, match %d", p.ID, p.Match)
-			continue
+			line = fmt.Sprintf("%v itself, match %d", p.ID, p.Match)
 		}
-		w.printf("%v %s, match %d, next %d", p.ID, p.State, p.Match, p.Next)
+		if p.DiskStall > 0 {
+			line += fmt.Sprintf(", disk stalled for %v", p.DiskStall)
+		}
+		w.printf("%s", line)
 	}
 	return nil
 }
