@@ -8,7 +8,6 @@ import (
 	"io"
 	"net/http"
 	"os"
-	"path/filepath"
 	"strings"
 	"time"
 
@@ -17,6 +16,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/adminclient"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
+	"github.com/lockd/lockd/cmd/lockd/internal/snapfile"
 	"github.com/lockd/lockd/internal/frontend/admin"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 	"github.com/lockd/lockd/internal/storage/checkpoint"
@@ -26,20 +26,26 @@ import (
 func saveCommand(p *program) *cli.Command {
 	return &cli.Command{
 		Name: "save", Usage: "Save a snapshot of a running cluster",
-		UsageText: "lockd snapshot save FILE [flags]",
+		UsageText: "lockd snapshot save FILE [flags]\nlockd snapshot save --keep N DIR [flags]",
 		Description: `The snapshot is linearizable: it includes every change that was acknowledged
-before the command started. The command fails if the node cannot confirm with
-the leader that its state is current. --stale skips that check and saves the
-node's local state, which may be arbitrarily old.
+before the command started. If a node cannot provide such a snapshot, the
+command tries the other nodes, unless --http selects one. --stale saves a node's
+local state instead, which may be arbitrarily old.
 
 The snapshot is written to a temporary file, verified and then renamed. Use - as
-FILE to write to standard output.
+FILE to write to a pipe. Do not redirect the output to an existing backup: the
+shell empties that file even if the command fails.
+
+With --keep, the command adds a file to DIR and then removes all but the last N
+verified snapshots of the same cluster. It never removes other files.
 
 Examples:
-lockd snapshot save lockd-$(date +%F).snap -e n1,n2,n3
+lockd snapshot save lockd.snap -e n1,n2,n3
+lockd snapshot save --keep 24 /var/backups/lockd
 lockd snapshot save survivor.snap --stale --http n1:7403`,
 		Flags: []cli.Flag{
 			httpFlag(), &cli.BoolFlag{Name: "stale", Usage: "Save the node's local state, even if it is outdated"},
+			&cli.IntFlag{Name: "keep", Usage: "Save into a directory, and keep the last `N` snapshots there"},
 		},
 		Action: p.action(runSnapshotSave),
 	}
@@ -53,33 +59,88 @@ type saveResult struct {
 	Index         uint64 `json:"index"`
 	Stale         bool   `json:"stale"`
 
-	Cluster string `json:"cluster"` // cluster ID
-	Node    string `json:"node"`
+	Cluster string   `json:"cluster"` // cluster ID
+	Node    string   `json:"node"`
+	Removed []string `json:"removed,omitempty"` // files that --keep has pruned
 }
 
 func runSnapshotSave(ctx context.Context, c *cmdContext) error {
-	args, err := c.Args("FILE")
+	path, err := c.saveDestination()
 	if err != nil {
 		return err
 	}
-	start := time.Now()
-	result := saveResult{File: args[0], Stale: c.Flags.Bool("stale")}
-	download := func(w io.Writer) (err error) {
-		result.Index, result.Bytes, err = c.downloadSnapshot(ctx, w, result.Stale)
+	if err := c.admin.Select(ctx, adminclient.PurposeBackup); err != nil {
 		return err
 	}
-	if result.File == "-" {
-		err = download(c.Stdout)
-	} else {
-		err = writeAtomically(result.File, download)
-	}
+	start := time.Now()
+	keep := c.Flags.Int("keep")
+	result := saveResult{File: path, Stale: c.Flags.Bool("stale")}
+	var added snapfile.File
+	err = c.admin.WithFallback(ctx, adminclient.PurposeBackup, func() (canRetry bool, err error) {
+		download := func(w io.Writer) (err error) {
+			t := &teeReader{dst: w}
+			result.Index, err = c.downloadSnapshot(ctx, t, result.Stale)
+			result.Bytes = t.size
+			// Another node does not help with a local error, and cannot continue a partial stream.
+			code, _ := exit.Status(err)
+			canRetry = err != nil && code != exit.Denied && t.writeErr == nil && (path != "-" || t.size == 0)
+			return err
+		}
+		switch {
+		case keep > 0:
+			added, err = snapfile.Add(path, time.Now(), download)
+			result.File = added.Path
+		case path == "-":
+			err = download(c.Stdout)
+		default:
+			err = snapfile.Write(path, download)
+		}
+		return canRetry, err
+	})
 	if err != nil {
 		return err
 	}
 	if result.Stale {
 		c.Warn("this snapshot is the node's local state and may lack acknowledged changes")
 	}
-	elapsed := time.Since(start)
+	if keep > 0 {
+		if result.Removed, err = snapfile.Prune(added, keep, c.Warn); err != nil {
+			return fmt.Errorf("saved %s, but cannot remove old snapshots: %w", result.File, err)
+		}
+	}
+	return c.printSaveResult(result, time.Since(start))
+}
+
+// saveDestination returns the argument of "lockd snapshot save", and checks it against the flags.
+func (c *cmdContext) saveDestination() (string, error) {
+	if !c.Flags.IsSet("keep") {
+		args, err := c.Args("FILE")
+		if err != nil {
+			return "", err
+		}
+		if info, err := os.Lstat(args[0]); err == nil && info.IsDir() && args[0] != "-" {
+			return "", fmt.Errorf("%s is a directory: name a file, or pass --keep N", args[0])
+		}
+		return args[0], nil
+	}
+	args, err := c.Args("DIR")
+	switch {
+	case err != nil:
+		return "", err
+	case c.Flags.Int("keep") < 1:
+		return "", c.UsageErrorf("invalid --keep %d: the minimum is 1", c.Flags.Int("keep"))
+	case c.Flags.Bool("stale"):
+		return "", c.UsageErrorf("--keep cannot be combined with --stale: save a stale snapshot to its own file")
+	case args[0] == "-":
+		return "", c.UsageErrorf("--keep requires a directory, not standard output")
+	}
+	if info, err := os.Stat(args[0]); err == nil && !info.IsDir() {
+		return "", c.UsageErrorf("--keep requires a directory, but %s is a file", args[0])
+	}
+	return args[0], nil
+}
+
+func (c *cmdContext) printSaveResult(result saveResult, elapsed time.Duration) error {
 	result.ElapsedMillis = apitypes.Milliseconds(elapsed)
 	result.Cluster, result.Node = c.admin.Target.Status.Cluster, c.admin.Target.Status.Node
 	if c.JSON && result.File != "-" {
@@ -87,29 +148,8 @@ func runSnapshotSave(ctx context.Context, c *cmdContext) error {
 	}
 	c.Infof("saved %s from %s: index %d, %s in %s",
 		result.File, c.admin.Target, result.Index, output.FormatBytes(result.Bytes), apitypes.ApproxDuration(elapsed))
-	return nil
-}
-
-// writeAtomically creates or replaces a file with the output of write. The file gets its name only
-// when it is complete and durable.
-func writeAtomically(name string, write func(io.Writer) error) error {
-	f, err := os.CreateTemp(filepath.Dir(name), filepath.Base(name)+".part-")
-	if err != nil {
-		return err
-	}
-	if err = write(f); err == nil {
-		err = f.Sync()
-	}
-	if err = errors.Join(err, f.Close()); err == nil {
-		err = os.Rename(f.Name(), name)
-	}
-	if err != nil {
-		return errors.Join(err, os.Remove(f.Name()))
-	}
-	// Syncing the directory is best effort: some systems do not support it, and the directory may
-	// be write-only.
-	if dir, err := os.Open(filepath.Dir(name)); err == nil {
-		_, _ = dir.Sync(), dir.Close()
+	for _, path := range result.Removed {
+		c.Infof("removed %s", path)
 	}
 	return nil
 }
@@ -122,53 +162,46 @@ const (
 	appliedPollInterval = 20 * time.Millisecond // between status requests to a node that is catching up
 )
 
-// downloadSnapshot selects a node, copies its snapshot to w and verifies the checksum. It returns
-// the index of the last entry and the size in bytes.
-func (c *cmdContext) downloadSnapshot(
-	ctx context.Context,
-	w io.Writer,
-	stale bool,
-) (index uint64, size int64, err error) {
-	if err := c.admin.Select(ctx, adminclient.PurposeBackup); err != nil {
-		return 0, 0, err
-	}
+// downloadSnapshot reads a snapshot from the selected node through t, and verifies the checksum. It
+// returns the index of the last entry.
+func (c *cmdContext) downloadSnapshot(ctx context.Context, t *teeReader, stale bool) (index uint64, err error) {
 	path, minIndex := pathSnapshot, uint64(0)
 	if stale {
 		path += "?stale=true"
 	} else if minIndex, err = c.minSnapshotIndex(ctx); err != nil {
-		return 0, 0, err
+		return 0, err
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	response, err := c.admin.Send(ctx, c.admin.Target, http.MethodGet, path, nil)
 	if err != nil {
-		return 0, 0, err
+		return 0, err
 	}
 	defer func() { _ = response.Body.Close() }()
 	host := response.Request.URL.Host
 	if response.StatusCode != http.StatusOK {
 		reason, _ := io.ReadAll(io.LimitReader(response.Body, adminclient.MaxErrorBody))
-		return 0, 0, fmt.Errorf("get a snapshot from %s: %s: %s",
+		return 0, fmt.Errorf("get a snapshot from %s: %s: %s",
 			host, response.Status, strings.TrimSpace(string(reason)))
 	}
 	if !stale && minIndex == 0 && response.Header.Get(admin.HeaderConsistency) != admin.Linearizable {
-		return 0, 0, &exit.Error{Code: exit.Failure, Hint: staleHint, Err: fmt.Errorf("%s: %w", host, lockd.ErrStale)}
+		return 0, &exit.Error{Code: exit.Failure, Hint: staleHint, Err: fmt.Errorf("%s: %w", host, lockd.ErrStale)}
 	}
-	t := &teeReader{src: response.Body, dst: w, bar: c.NewProgress("saving"), abort: cancel}
+	t.src, t.bar, t.abort = response.Body, c.NewProgress("saving"), cancel
 	defer t.bar.Clear()
 	header, err := checkpoint.Verify(bufio.NewReaderSize(t, 256<<10))
 	switch {
 	case t.writeErr != nil:
-		return 0, 0, t.writeErr
+		return 0, t.writeErr
 	case err != nil:
-		return 0, 0, fmt.Errorf("the snapshot from %s is incomplete or corrupt after %s: %w",
+		return 0, fmt.Errorf("the snapshot from %s is incomplete or corrupt after %s: %w",
 			host, output.FormatBytes(t.size), err)
 	case uint64(header.Index) < minIndex:
 		err = fmt.Errorf("the snapshot from %s is outdated: it ends at index %d, but index %d was committed",
 			host, header.Index, minIndex)
-		return 0, 0, &exit.Error{Code: exit.Failure, Hint: staleHint, Err: err}
+		return 0, &exit.Error{Code: exit.Failure, Hint: staleHint, Err: err}
 	}
-	return uint64(header.Index), t.size, nil
+	return uint64(header.Index), nil
 }
 
 // minSnapshotIndex returns the log index that a snapshot must reach to include every acknowledged

@@ -32,9 +32,8 @@ func (c *Client) discover(ctx context.Context, cluster ProbeList, p Purpose) ([]
 	}
 	targets := c.candidates(ctx, sources, p)
 	verified := c.verify(ctx, targets, cluster, p)
-	if len(verified) == 0 && cluster != nil && p != PurposeHealth && p != PurposeJoin {
-		members := c.ProbeAll(ctx, c.OtherMembers(ctx, cluster), StatusTimeout).InCluster(cluster.id())
-		verified = c.verify(ctx, c.candidates(ctx, members, p), cluster, p)
+	if len(verified) == 0 && p != PurposeHealth && p != PurposeJoin {
+		verified = c.discoverMembers(ctx, cluster, p)
 	}
 	switch {
 	case len(verified) > 0 && p == PurposeJoin:
@@ -50,6 +49,16 @@ func (c *Client) discover(ctx context.Context, cluster ProbeList, p Purpose) ([]
 		return false
 	})
 	return nil, exit.Join(reasons)
+}
+
+// discoverMembers finds the HTTP ports of the cluster's members that are not among the probes, and
+// returns them best first.
+func (c *Client) discoverMembers(ctx context.Context, cluster ProbeList, p Purpose) []*Target {
+	if len(cluster) == 0 {
+		return nil
+	}
+	members := c.ProbeAll(ctx, c.OtherMembers(ctx, cluster), StatusTimeout).InCluster(cluster.id())
+	return c.verify(ctx, c.candidates(ctx, members, p), cluster, p)
 }
 
 // httpAddresses returns the possible HTTP addresses of a probed node, the most likely one first. A

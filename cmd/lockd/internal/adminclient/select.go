@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/diagnose"
@@ -204,4 +205,31 @@ func (c *Client) SelectToRead(ctx context.Context) error {
 		c.Logf("reading from %s", c.Target)
 	}
 	return err
+}
+
+// WithFallback calls try, which must send its requests to c.Target. If try fails and canRetry is
+// true, WithFallback repeats the call with the other nodes at the endpoints, and then with the
+// remaining members of the cluster. A node that was selected by its HTTP address has no fallback.
+func (c *Client) WithFallback(ctx context.Context, p Purpose, try func() (canRetry bool, err error)) error {
+	tried := make(map[string]bool) // by node name, because a node can have several addresses
+	searchMembers := !c.HTTP.IsSet && c.Endpoints.IsSet
+	for {
+		tried[c.Target.Status.Node] = true
+		canRetry, err := try()
+		if err == nil || !canRetry || ctx.Err() != nil {
+			return err
+		}
+		c.fallbacks = slices.DeleteFunc(c.fallbacks, func(t *Target) bool { return tried[t.Status.Node] })
+		if len(c.fallbacks) == 0 && searchMembers {
+			searchMembers = false
+			members := c.discoverMembers(ctx, c.Probes.InCluster(c.Target.ID()), p)
+			c.fallbacks = slices.DeleteFunc(members, func(t *Target) bool { return tried[t.Status.Node] })
+		}
+		if len(c.fallbacks) == 0 {
+			return err
+		}
+		c.Target, c.fallbacks = c.fallbacks[0], c.fallbacks[1:]
+		reason, _, _ := strings.Cut(err.Error(), "\n")
+		c.Logf("warning: %s; trying node %s", reason, c.Target.Status.Node)
+	}
 }

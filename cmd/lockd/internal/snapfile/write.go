@@ -1,0 +1,59 @@
+package snapfile
+
+import (
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"runtime"
+	"syscall"
+)
+
+// partSuffix, followed by a random number, ends the name of a file that is being written.
+const partSuffix = ".part-"
+
+// Write creates or replaces a file with the output of write. The file gets its name only when it is
+// complete and durable.
+func Write(name string, write func(io.Writer) error) error {
+	part, err := writePart(name, write)
+	if err != nil {
+		return err
+	}
+	if err := os.Rename(part, name); err != nil {
+		return errors.Join(err, os.Remove(part))
+	}
+	_ = syncDir(filepath.Dir(name)) // best effort, because the directory may be write-only
+	return nil
+}
+
+// writePart writes a durable temporary file whose path starts with name, and returns that path. It
+// leaves no file behind if it fails.
+func writePart(name string, write func(io.Writer) error) (string, error) {
+	f, err := os.CreateTemp(filepath.Dir(name), filepath.Base(name)+partSuffix)
+	if err != nil {
+		return "", err
+	}
+	if err = write(f); err == nil {
+		err = f.Sync()
+	}
+	if err = errors.Join(err, f.Close()); err != nil {
+		return "", errors.Join(err, os.Remove(f.Name()))
+	}
+	return f.Name(), nil
+}
+
+// syncDir makes the names in a directory durable, if the file system supports that.
+func syncDir(path string) error {
+	if runtime.GOOS == "windows" {
+		return nil
+	}
+	dir, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	err = dir.Sync()
+	if errors.Is(err, syscall.EINVAL) || errors.Is(err, errors.ErrUnsupported) {
+		err = nil
+	}
+	return errors.Join(err, dir.Close())
+}
