@@ -155,6 +155,8 @@ func exampleCommands(t *testing.T, endpoint string) map[string]string {
 		examples[command] = command + " " + l.Ref().String()
 	}
 	examples["lease set-value"] += " --value v"
+	ca, _ := clitest.SelfSignedCert(t)
+	examples["tls check"] = "tls check --cacert " + ca
 	return examples
 }
 

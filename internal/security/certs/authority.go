@@ -151,8 +151,11 @@ func ReplaceFirst(file string, cert *x509.Certificate) ([]byte, error) {
 }
 
 // Cluster returns the cluster name that was passed to NewAuthority, or "" for any other CA.
-func (a *Authority) Cluster() string {
-	subject := a.cert.Subject
+func (a *Authority) Cluster() string { return ClusterOf(a.cert) }
+
+// ClusterOf is like [Authority.Cluster] for the certificate of a CA.
+func ClusterOf(ca *x509.Certificate) string {
+	subject := ca.Subject
 	if slices.Equal(subject.Organization, []string{organization}) && len(subject.OrganizationalUnit) == 1 {
 		return subject.OrganizationalUnit[0]
 	}

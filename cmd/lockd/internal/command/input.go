@@ -28,7 +28,8 @@ const SessionVariable = "LOCKD_SESSION"
 
 // offlineCommands lists the commands that do not connect to a cluster, with their subcommands.
 var offlineCommands = []string{
-	"serve", "version", "man", "completion", "setup", "tls", "keyring generate", "access credential", "access check",
+	"serve", "version", "man", "completion", "setup", "tls ca", "tls node", "tls client", "tls renew",
+	"keyring generate", "access credential", "access check",
 	"snapshot inspect", "snapshot restore", "cluster recover", "gateway kubeconfig",
 }
 

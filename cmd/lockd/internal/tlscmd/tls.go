@@ -34,8 +34,9 @@ const (
 const caName = "ca"
 
 const tlsHelp = `Creates a certificate authority (CA) and certificates for mutual TLS (mTLS).
-These commands only read and write local files. Private keys are ECDSA P-256,
-with file mode 0600. To create all files for a new cluster, use lockd setup.
+Except for "check", these commands only read and write local files. Private keys
+are ECDSA P-256, with file mode 0600. To create all files for a new cluster, use
+lockd setup.
 
 Examples:
 lockd tls ca
@@ -115,6 +116,10 @@ func TLS(p *command.Program) *cli.Command {
 				Description: tlsRenewHelp, Action: p.Action(runTLSRenew),
 				Flags: withCAFlags(daysFlag(certDays + ", or 1825 for a CA")),
 			},
+			{
+				Name: "check", Usage: "Verify the certificates and CAs that nodes or gateways use",
+				UsageText: "lockd tls check [flags] [FILE...]", Description: tlsCheckHelp, Action: p.Action(runTLSCheck),
+			},
 		},
 	}
 }
@@ -157,7 +162,22 @@ func runTLSCA(_ context.Context, c *command.Context) error {
 	if err := b.createCA(b.expiry(defaultCADays)); err != nil {
 		return err
 	}
+	b.warnIfOtherCluster()
 	return b.commit()
+}
+
+// warnIfOtherCluster warns if a new CA gets the default cluster name although the CA in the current
+// directory, which it probably replaces, has another.
+func (b *certBatch) warnIfOtherCluster() {
+	const file = caName + ".pem"
+	old, err := certs.ReadCertificates(file)
+	if err != nil || b.IsEnabled("cluster-name") {
+		return
+	}
+	if name := certs.ClusterOf(old[0]); name != "" && name != b.cluster() {
+		b.Warnf("the new CA is for the cluster %q, but %s is for %q; a replacement needs --cluster-name %[3]s",
+			b.cluster(), file, name)
+	}
 }
 
 func runTLSNode(_ context.Context, c *command.Context) error {
@@ -300,6 +320,12 @@ func (b *certBatch) addNode(node nodeSpec) (*certs.Issued, error) {
 	issued, err := b.ca.IssueNode(b.cluster(), node.name, hosts, b.expiry(defaultCertDays))
 	if err != nil {
 		return nil, b.toUsageError(err)
+	}
+	for _, host := range issued.Certificate.DNSNames {
+		if strings.Contains(host, "_") && host != certs.NodeName(b.cluster()) {
+			b.Warnf("Java clients reject the host name %s because of its underscore; they must connect to an IP "+
+				"address or another name of the certificate", host)
+		}
 	}
 	return issued, b.addLeaf(node.name, issued)
 }
