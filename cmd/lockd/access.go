@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -87,7 +86,7 @@ func runAccessCredential(_ context.Context, c *cmdContext) error {
 	f, err := os.OpenFile(args[0], os.O_WRONLY|os.O_CREATE|os.O_EXCL, ownerOnly)
 	switch {
 	case err == nil:
-		_, err = f.WriteString("lockd-" + rand.Text() + "\n")
+		_, err = f.Write(access.NewCredential())
 		if err = errors.Join(err, f.Close()); err != nil {
 			return err
 		}

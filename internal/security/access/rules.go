@@ -1,6 +1,7 @@
 package access
 
 import (
+	"crypto/rand"
 	"crypto/sha256"
 	"crypto/subtle"
 	"encoding/hex"
@@ -58,6 +59,9 @@ type credentialEntry struct {
 func HashOf(credential []byte) Hash {
 	return sha256.Sum256([]byte(strings.TrimSpace(string(credential))))
 }
+
+// NewCredential returns the content of a new credential file.
+func NewCredential() []byte { return []byte("lockd-" + rand.Text() + "\n") }
 
 const hashPrefix = "sha256:"
 

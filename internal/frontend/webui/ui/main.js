@@ -164,7 +164,12 @@ function showSignIn(reason) {
 		h('p', { class: hasCredential() && 'error' }, userText(reason)),
 		h('label', { for: 'credential' }, 'Credential'),
 		credential,
-		h('p', { class: 'note' }, 'Paste the contents of your credential file. It is stored until you close this tab.'),
+		h(
+			'p',
+			{ class: 'note' },
+			'Paste the contents of your credential file, such as admin.credential from lockd setup. ',
+			'It is stored until you close this tab.',
+		),
 		h('div', { class: 'buttons' }, h('button', { type: 'submit' }, 'Sign in')),
 	);
 	replaceView([form], 'Sign in · lockd');
