@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"strconv"
 
+	"github.com/lockd/lockd/internal/cluster"
+	"github.com/lockd/lockd/internal/cluster/bootstrap"
 	"github.com/lockd/lockd/internal/cluster/peers"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/membership"
@@ -167,6 +169,8 @@ func (n *node) rotateKeys(ctx context.Context, cmd KeyCommand) error {
 		if required, err = n.cluster.KeyRecipients(ctx); err != nil {
 			return err
 		}
+	} else if clusters, _ := bootstrap.ClustersOf(n.gossip.Members()); len(clusters) > 0 {
+		return cluster.ErrRotationOnNonMember
 	}
 	if cmd.Kind == KeyInstall {
 		k, err := membership.ParseKey(cmd.Key)

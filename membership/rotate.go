@@ -250,8 +250,8 @@ func (g *Gossip) waitUntilReady(
 }
 
 // participants returns the live members that take part in a rotation, or an error if a required
-// member is missing. It omits former members of this node's cluster, so that they do not receive
-// the new key.
+// member is missing. If this node belongs to a cluster, only the required members take part. Gossip
+// metadata cannot identify a removed node, which may still appear to be joining or starting.
 func (g *Gossip) participants(required []Peer) (members []Member, err error) {
 	g.mu.Lock()
 	cluster := g.self.Cluster
@@ -260,7 +260,7 @@ func (g *Gossip) participants(required []Peer) (members []Member, err error) {
 	var missingNames []string
 	for _, m := range g.Members() {
 		switch {
-		case isClusterMember && m.Cluster == cluster && !m.Joining && !slices.Contains(required, m.Peer):
+		case isClusterMember && !slices.Contains(required, m.Peer):
 		case m.Status == Alive:
 			members = append(members, m)
 		case slices.Contains(required, m.Peer):
