@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/netip"
 
+	"github.com/lockd/lockd/internal/cluster/peers"
 	"github.com/lockd/lockd/internal/frontend/admin"
 	"github.com/lockd/lockd/internal/frontend/httpinput"
 	"github.com/lockd/lockd/internal/frontend/server"
@@ -73,20 +74,19 @@ func (n *node) rulesFunc() func() *access.Rules {
 // different rules.
 func (n *node) rulesChecksum() string {
 	if n.access == nil {
-		return "none"
+		return peers.NoRules
 	}
 	return n.access.Rules().Checksum()
 }
 
 // openAccess loads the access rules if Config.AccessFile is set.
 func (n *node) openAccess() (err error) {
-	if n.config.AccessFile == "" {
-		return nil
+	if n.config.AccessFile != "" {
+		if n.access, err = access.Open(n.config.AccessFile); err != nil {
+			return fmt.Errorf("load access rules: %w", err)
+		}
 	}
-	if n.access, err = access.Open(n.config.AccessFile); err != nil {
-		return fmt.Errorf("load access rules: %w", err)
-	}
-	return nil
+	return n.checkRulesKept()
 }
 
 // httpUsesTLS reports whether the HTTP port uses TLS. That is the case if the client port uses TLS

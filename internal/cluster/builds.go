@@ -10,8 +10,9 @@ import (
 )
 
 const (
-	buildsMaxAge  = 10 * time.Second // minimum time between two polls of the members
-	buildsTimeout = time.Second      // maximum duration of a poll
+	buildsMaxAge  = 10 * time.Second // minimum time between two polls for Builds
+	buildsTimeout = time.Second      // maximum duration of a poll for Builds
+	pollTimeout   = 2 * time.Second  // maximum duration of any poll of the members
 )
 
 // buildCache holds the result of the latest poll of the members' lockd versions.
@@ -42,27 +43,33 @@ func (n *Node) Builds(ctx context.Context) map[string]string {
 	if err != nil {
 		return builds
 	}
-	builds = n.pollBuilds(ctx, s.Config.Peers())
+	builds = make(map[string]string)
+	for id, info := range n.pollMembers(ctx, s.Config.Peers()) {
+		builds[id.String()] = info.Version
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.builds = builds
 	return builds
 }
 
-func (n *Node) pollBuilds(ctx context.Context, members []raft.Peer) map[string]string {
+// pollMembers queries the given nodes concurrently. The result omits those that do not respond.
+func (n *Node) pollMembers(ctx context.Context, members []raft.Peer) map[raft.PeerID]*peers.NodeInfo {
+	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
+	defer cancel()
 	infos := make([]*peers.NodeInfo, len(members))
 	var wg sync.WaitGroup
 	for i, p := range members {
 		wg.Go(func() { infos[i] = n.memberInfo(ctx, p) })
 	}
 	wg.Wait()
-	builds := make(map[string]string)
+	byID := make(map[raft.PeerID]*peers.NodeInfo)
 	for i, info := range infos {
 		if info != nil {
-			builds[members[i].ID.String()] = info.Version
+			byID[members[i].ID] = info
 		}
 	}
-	return builds
+	return byID
 }
 
 // memberInfo returns the versions of member p. It returns nil if the member does not respond, or if

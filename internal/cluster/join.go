@@ -128,6 +128,9 @@ func (n *Node) admit(ctx context.Context, s raft.Status, p raft.Peer) error {
 	if err := n.upgrader.checkJoin(ctx, p); err != nil {
 		return err
 	}
+	if err := n.checkRules(ctx, s, p); err != nil {
+		return err
+	}
 	for _, member := range s.Config.Peers() {
 		replaced, err := n.isReplaced(ctx, s, member, p, name)
 		if err != nil {

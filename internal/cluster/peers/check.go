@@ -79,6 +79,13 @@ type NodeInfo struct {
 	Rules string `json:"access_rules,omitempty"`
 }
 
+// NoRules is the checksum of a node without access rules.
+const NoRules = "none"
+
+// HasRules reports whether the node has access rules. Version 0.1.0 has none and reports no
+// checksum. The receiver may be nil.
+func (i *NodeInfo) HasRules() bool { return i != nil && i.Rules != "" && i.Rules != NoRules }
+
 // checkTarget is a node to check, taken from the Raft configuration or from gossip.
 type checkTarget struct {
 	name                       string

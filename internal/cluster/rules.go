@@ -1,0 +1,36 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/lockd/lockd/raft"
+)
+
+// checkRules returns an error if the new node p has no access rules although the cluster has them.
+// Such a node would serve the whole state to any caller.
+//
+// The other voters count too, because the leader may be the last to restart while rules are added.
+func (n *Node) checkRules(ctx context.Context, s raft.Status, p raft.Peer) error {
+	infos := n.pollMembers(ctx, []raft.Peer{p})
+	if infos[p.ID] == nil {
+		return fmt.Errorf("%w: the new node has not reported its access rules", errAdmissionPending)
+	}
+	if infos[p.ID].HasRules() {
+		return nil
+	}
+	voters := n.reachableVoters(s)
+	infos = n.pollMembers(ctx, voters)
+	i := slices.IndexFunc(voters, func(v raft.Peer) bool { return infos[v.ID].HasRules() })
+	if i < 0 {
+		return nil
+	}
+	return fmt.Errorf("%s has access rules, but the new node has none: start it with the same --access-file",
+		n.displayName(voters[i].ID))
+}
+
+// reachableVoters returns the voters that respond to this leader, including the leader itself.
+func (n *Node) reachableVoters(s raft.Status) []raft.Peer {
+	return slices.DeleteFunc(slices.Clone(s.Config.Voters), func(p raft.Peer) bool { return !n.isReachable(s, p.ID) })
+}
