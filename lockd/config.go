@@ -190,6 +190,11 @@ type Config struct {
 	// empty, every client that can reach the node has all permissions.
 	AccessFile string
 
+	// ReloadError, if non-nil, returns the reason why the program failed to reload the node's
+	// certificates, access rules or settings, or nil if it did not fail. The node includes the
+	// error in its status. ReloadError is called concurrently and must not block.
+	ReloadError func() error
+
 	// NoLoopbackTrust makes the HTTP port treat loopback requests like remote ones. Set it if a
 	// reverse proxy on this host forwards to the port. Admin requests then need AccessFile.
 	NoLoopbackTrust bool

@@ -118,6 +118,9 @@ type NodeStatus struct {
 	// Mismatches describes the peers that failed to communicate with this node in the last few
 	// seconds because of their TLS settings, certificates, gossip keys or cluster names.
 	Mismatches []string `json:"mismatches,omitempty"`
+	// ReloadError is the message of Config.ReloadError. While it is set, the node runs with
+	// previous certificates, access rules or settings, and may be unable to restart.
+	ReloadError string `json:"reload_error,omitempty"`
 
 	// Client is the advertised address of the node's client port.
 	Client string `json:"client,omitempty"`
@@ -163,7 +166,7 @@ type DiskState struct {
 // status implements Server.Status.
 func (n *node) status(ctx context.Context) (NodeStatus, error) {
 	s := NodeStatus{Node: n.config.Name, Version: version(), Started: n.startTime, Role: "starting"}
-	s.TLS, s.Mismatches = n.tlsStatus(), n.mismatches()
+	s.TLS, s.Mismatches, s.ReloadError = n.tlsStatus(), n.mismatches(), n.reloadError()
 	if n.hasOpened() {
 		s.Client = n.advertisedClient()
 	}

@@ -143,3 +143,14 @@ func (n *node) tlsStatus() *TLSStatus {
 	}
 	return &TLSStatus{Mode: n.config.TLSMode, InsecureClients: n.insecureClients.List()}
 }
+
+// reloadError returns the message of Config.ReloadError, or "" if there is no error.
+func (n *node) reloadError() string {
+	if n.config.ReloadError == nil {
+		return ""
+	}
+	if err := n.config.ReloadError(); err != nil {
+		return err.Error()
+	}
+	return ""
+}

@@ -10,6 +10,7 @@ import (
 	"runtime"
 	"runtime/debug"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -72,6 +73,8 @@ type daemon struct {
 	server            *lockd.Server
 	audit             *audit.Log // nil if auditing is disabled
 	startedOnTerminal bool       // standard error was a terminal at startup
+
+	settingsErr atomic.Pointer[error] // why the last SIGHUP did not apply the settings or the access rules
 }
 
 func runServe(ctx context.Context, c *command.Context) error {
@@ -135,7 +138,7 @@ func (d *daemon) run(ctx context.Context, cfg lockd.Config) error {
 	if err := d.tls.RegisterMetrics(t); err != nil {
 		return err
 	}
-	cfg.Logger, cfg.Metrics = t.Logger, t.Metrics
+	cfg.Logger, cfg.Metrics, cfg.ReloadError = t.Logger, t.Metrics, d.reloadError
 	cfg.TracerProvider, cfg.MeterProvider = t.TracerProvider, t.MeterProvider
 	if err := d.openAudit(&cfg, t); err != nil {
 		return err
@@ -218,9 +221,11 @@ func (d *daemon) reload() {
 		_, err = newSettings.ServerConfig()
 	}
 	if err == nil {
-		err = errors.Join(d.tls.Reload(&newSettings.Values), d.server.ReloadAccess())
+		// Invalid certificates must not delay the revocation of a permission.
+		err = errors.Join(d.tls.CheckPaths(&newSettings.Values), d.server.ReloadAccess())
 	}
-	if err != nil {
+	d.settingsErr.Store(new(err))
+	if err = errors.Join(err, d.tls.Reload()); err != nil {
 		d.Log.Error("reload failed; keeping the current settings", "error", err)
 		return
 	}
@@ -241,6 +246,14 @@ func (d *daemon) reload() {
 	d.settings = newSettings
 	d.LogWarnings(newSettings.Warnings())
 	d.Log.Info("reloaded settings", "changed", changedKeys, "after_restart", restartKeys)
+}
+
+// reloadError returns the reason why the node's files are not in effect, or nil.
+func (d *daemon) reloadError() error {
+	if err := d.settingsErr.Load(); err != nil {
+		return errors.Join(*err, d.tls.ReloadError())
+	}
+	return d.tls.ReloadError()
 }
 
 // auditReopenTimeout limits the time to reopen the audit log.

@@ -5,9 +5,11 @@ package main
 import (
 	"bufio"
 	"encoding/json"
+	"fmt"
 	"io"
 	"log/slog"
 	"net"
+	"net/http"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -70,6 +72,28 @@ func waitForLog(t *testing.T, records <-chan logRecord, message string) logRecor
 	}
 }
 
+// reloadErrorOf returns the reload error in /status of the node that logged the record "serving".
+func reloadErrorOf(t *testing.T, serving map[string]any) string {
+	t.Helper()
+	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet,
+		fmt.Sprintf("http://%s/status", serving["http"]), http.NoBody)
+	if err != nil {
+		t.Fatal(err)
+	}
+	response, err := http.DefaultClient.Do(request)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = response.Body.Close() }()
+	var status struct {
+		ReloadError string `json:"reload_error"`
+	}
+	if err := json.NewDecoder(response.Body).Decode(&status); err != nil {
+		t.Fatal(err)
+	}
+	return status.ReloadError
+}
+
 // TestServe checks that a node logs its addresses, notifies the service manager, reloads its
 // settings on SIGHUP and shuts down gracefully.
 func TestServe(t *testing.T) {
@@ -122,6 +146,14 @@ func TestServe(t *testing.T) {
 	r = waitForLog(t, log, "reload failed; keeping the current settings")
 	if text, ok := r["error"].(string); !ok || !strings.Contains(text, ":1: unknown key") {
 		t.Errorf("got record %v, want an error about the unknown key", r)
+	}
+	if got := reloadErrorOf(t, serving); !strings.Contains(got, ":1: unknown key") {
+		t.Errorf("got reload error %q in /status, want the unknown key", got)
+	}
+	rewriteFile("log_level: debug\n")
+	waitForLog(t, log, "reloaded settings")
+	if got := reloadErrorOf(t, serving); got != "" {
+		t.Errorf("got reload error %q in /status after a successful reload", got)
 	}
 
 	p.Signal(syscall.SIGTERM)

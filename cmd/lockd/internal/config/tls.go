@@ -113,13 +113,8 @@ func (t *TLS) CheckPaths(s *Values) error {
 	return nil
 }
 
-// Reload rereads the TLS files, for all ports or for none. It fails if s names different files.
-func (t *TLS) Reload(s *Values) error {
-	if err := t.CheckPaths(s); err != nil {
-		return err
-	}
-	return t.reloader.Reload()
-}
+// Reload rereads the TLS files, for all ports or for none.
+func (t *TLS) Reload() error { return t.reloader.Reload() }
 
 // ReloadError returns the reason why the current TLS files are not in use, or nil if the last
 // reload succeeded.

@@ -203,7 +203,7 @@ func (d *gatewayDaemon) announce(name string) net.Listener {
 }
 
 func (d *gatewayDaemon) reload() {
-	if err := d.certs.Reload(&d.settings.tls); err != nil {
+	if err := d.certs.Reload(); err != nil {
 		d.Log.Error("reload failed; keeping the current certificates", "error", err)
 		return
 	}
