@@ -25,10 +25,10 @@ func recoverCommand(p *program) *cli.Command {
 		Usage:     "Recover a cluster that has lost its quorum",
 		UsageText: "lockd cluster recover [flags]",
 		Description: `Use this command only if a majority of the voters is permanently lost. Stop all
-nodes, and run the command on the surviving node with the longest log. To help
-you compare nodes, the command shows the node's last log entry before it asks
-for confirmation. The node becomes the first node of a new cluster and keeps
-every entry in its log. Entries that were stored only on other nodes are lost.
+nodes, and run the command on the surviving node with the highest rank, which
+the command shows before it asks for confirmation. The node becomes the first
+node of a new cluster and keeps every entry in its log. Entries that were stored
+only on other nodes are lost.
 
 Recovery ends all sessions but preserves leases, keys and values. Every new
 fencing token is higher than all tokens of the old cluster. The command keeps
@@ -142,12 +142,14 @@ func (c *cmdContext) confirmRecovery(ctx context.Context, r lockd.Recovery) erro
   voters   %s: %d of %d needed for a quorum
   log      ends at entry %d of term %d; the checkpoint ends at entry %d
   term     %d%s
+  rank     %s
 If %d of the voters can still run, start them instead, and nothing is lost.
+Otherwise recover the surviving node with the highest rank.
 Recovery keeps this node's whole log, committed or not. Later grants, releases
 and renewals are lost. No node may run with its old data again.
 `,
 		r.Name, r.ClusterName, role, r.OldClusterID, strings.Join(r.Voters, ", "), r.Needed, len(r.Voters),
-		r.Index, r.Term, r.Checkpoint, r.Heard, laterTermNote(r), r.Needed)
+		r.Index, r.Term, r.Checkpoint, r.Heard, laterTermNote(r), r.Rank(), r.Needed)
 	for _, addr := range r.Voters {
 		if conn, err := (&net.Dialer{Timeout: diagnose.DialTimeout}).DialContext(ctx, "tcp", addr); err == nil {
 			_ = conn.Close()
@@ -176,7 +178,7 @@ and renewals are lost. No node may run with its old data again.
 // term of its last log entry.
 func laterTermNote(r lockd.Recovery) string {
 	if highestSeenTerm := r.Heard; highestSeenTerm > r.Term {
-		return ": later elections took place, so another survivor may have a longer log"
+		return ": later elections took place, so another survivor may have a higher rank"
 	}
 	return ""
 }

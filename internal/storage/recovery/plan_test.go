@@ -28,3 +28,12 @@ func TestPlanReportsRoleDuringMembershipChange(t *testing.T) {
 		}
 	}
 }
+
+func TestRankOrdersByTermAndThenByIndex(t *testing.T) {
+	ascending := []Recovery{{Term: 2, Index: 99}, {Term: 2, Index: 100}, {Term: 9, Index: 20}, {Term: 10, Index: 7}}
+	for i, r := range ascending[1:] {
+		if previous := ascending[i].Rank(); previous >= r.Rank() {
+			t.Errorf("rank %s is not below %s", previous, r.Rank())
+		}
+	}
+}

@@ -21,8 +21,8 @@ import (
 
 // RecoverOptions configures the recovery of a cluster that has permanently lost its quorum.
 type RecoverOptions struct {
-	// DataDir is the data directory of the surviving node with the most up-to-date log. The node
-	// must be stopped.
+	// DataDir is the data directory of the surviving node with the highest [Recovery.Rank]. The
+	// node must be stopped.
 	DataDir string
 	// Name and ClusterName, if not empty, must match the node in DataDir.
 	Name, ClusterName string
@@ -73,6 +73,11 @@ type Recovery struct {
 	// KeysWithoutExpiry is like the field of [SnapshotInfo]. It is set together with Locks.
 	KeysWithoutExpiry int
 }
+
+// Rank returns a value that orders the surviving nodes of one cluster, both as text and as a
+// decimal number. The node with the highest rank is the best one to recover. The term counts first,
+// because a deposed leader can have a longer log that lacks committed entries.
+func (r Recovery) Rank() string { return fmt.Sprintf("%08d.%014d", r.Term, r.Index) }
 
 // ErrNoRecovery is wrapped by the error for a data directory that cannot be recovered or does not
 // need recovery.
