@@ -103,6 +103,11 @@ type Config struct {
 	// and agreed to it. The field has no effect if a cluster already exists.
 	BootstrapExpect int
 
+	// BootstrapFile is the path of a file that "lockd setup" has written. It acts like
+	// BootstrapExpect, but only for the first data directory that is started with it, and only for
+	// seven days. It requires Join, and the node must be able to write to the file.
+	BootstrapFile string
+
 	// NonVoter keeps the node a learner. It serves reads and forwards client requests, but does not
 	// count toward the quorum.
 	NonVoter bool

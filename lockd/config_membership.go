@@ -64,6 +64,9 @@ func (c *Config) checkMembership() error {
 	if c.BootstrapExpect > 0 && len(c.InitialCluster) > 0 {
 		errs = append(errs, errors.New("BootstrapExpect and InitialCluster are mutually exclusive"))
 	}
+	if c.BootstrapFile != "" && (len(c.Join) == 0 || len(c.InitialCluster) > 0) {
+		errs = append(errs, errors.New("BootstrapFile requires Join, and cannot be used with InitialCluster"))
+	}
 	if c.DeclaredSize < 0 || c.DeclaredSize > raft.MaxVoters || c.ReplaceAfter < 0 {
 		errs = append(errs,
 			fmt.Errorf("DeclaredSize %d must be between 0 and %d, and ReplaceAfter %v must not be negative",

@@ -17,9 +17,8 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// saveAndStop saves a snapshot, crashes all nodes and wipes their disks. It returns the snapshot's
-// path.
-func (sim *simCluster) saveAndStop() string {
+// save saves a snapshot and returns its path.
+func (sim *simCluster) save() string {
 	sim.t.Helper()
 	file, err := os.Create(filepath.Join(sim.t.TempDir(), "lockd.snap"))
 	if err != nil {
@@ -28,11 +27,18 @@ func (sim *simCluster) saveAndStop() string {
 	if err := errors.Join(sim.Nodes[0].SaveSnapshot(sim.t.Context(), file), file.Close()); err != nil {
 		sim.t.Fatal(err)
 	}
+	return file.Name()
+}
+
+// saveAndStop is like save, but also crashes all nodes and wipes their disks.
+func (sim *simCluster) saveAndStop() string {
+	sim.t.Helper()
+	path := sim.save()
 	for _, n := range sim.Nodes {
 		n.Crash()
 		n.Config.Disk = &lockd.MemoryDisk{}
 	}
-	return file.Name()
+	return path
 }
 
 // restore creates a data directory from a snapshot for a stopped node. initialCluster may be nil.

@@ -54,11 +54,11 @@ func adviceFor(err error, c *Config, hasPeers bool) string {
 	switch {
 	case errors.Is(err, ErrClone):
 		return "Each node needs its own data directory; never copy one. " +
-			"If the other process is the intended node, move this directory aside."
+			"This directory is now outdated and cannot be used again: move it aside."
 	case errors.Is(err, wal.ErrNoLog):
 		return "If the log's volume is not mounted, mount it. Otherwise this node must not vote again: " +
 			lostLogAdvice(c, hasPeers)
-	case errors.Is(err, wal.ErrCorrupt), errors.Is(err, raft.ErrLogLost), errors.Is(err, raft.ErrInconsistent):
+	case hasLostWrites(err):
 		return "This node has lost acknowledged writes and must not vote again: " + lostLogAdvice(c, hasPeers)
 	case errors.Is(err, ErrWiped):
 		return "If the previous data directory still exists, start the node with it. Otherwise add --join " +
@@ -100,7 +100,8 @@ func lostLogAdvice(c *Config, hasPeers bool) string {
 // replacementAdvice returns the instructions for replacing this node while the cluster is running.
 func replacementAdvice(c *Config) string {
 	text := fmt.Sprintf(
-		"replace it while a majority of the cluster is running. Move %s aside and start this node again",
+		"replace it while a majority of the cluster is running. Move the files in %s into a subdirectory "+
+			"named before-1, and start this node again",
 		c.DataDir,
 	)
 	if !c.isMultiNode() {

@@ -14,6 +14,7 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
+	"github.com/lockd/lockd/raft"
 	"github.com/lockd/lockd/raft/wal"
 )
 
@@ -207,5 +208,9 @@ func TestClonedDataDirectoryIsRejected(t *testing.T) {
 	config.DataDir = clone
 	if err := runOnLoopback(t, config); !errors.Is(err, lockd.ErrClone) {
 		t.Errorf("Run with a copied directory: got %v, want ErrClone", err)
+	}
+	c.CrashAll()
+	if err := runOnLoopback(t, config); !errors.Is(err, raft.ErrLogLost) {
+		t.Errorf("Run with the copy after the original has stopped: got %v, want ErrLogLost", err)
 	}
 }

@@ -146,6 +146,9 @@ func (n *node) open(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	if n.id.Retired != "" { // checked now, because the advice depends on the stored membership
+		return &retiredError{n.id.Retired}
+	}
 	n.budget = budget.NewState(n.config.maxState(), n.state.View)
 	if err := n.listen(ctx); err != nil {
 		return err
@@ -268,6 +271,7 @@ func (n *node) join(ctx context.Context) error {
 		Client:     n.advertisedClient(),
 		Build:      version(),
 		Expect:     n.config.BootstrapExpect,
+		PermitFile: n.config.BootstrapFile,
 		TokenFloor: n.config.TokenFloor,
 		NoWait:     n.config.NoWait,
 		OnWait:     n.bootstrapErr.set,

@@ -31,6 +31,10 @@ func (n *node) dispatchPeerRequest(
 	switch {
 	case req.Prepare != nil, !req.Active.IsZero():
 		resp, err = n.participant.HandleRequest(from, req)
+	case req.Invite != "":
+		if !n.hasJoined() {
+			n.finder.HandleInvite(from, req.Invite)
+		}
 	case req.Command != nil, req.Health, req.NewAddress != "":
 		if !n.hasJoined() && req.Health {
 			return resp, cluster.ErrNotLeader

@@ -40,7 +40,7 @@ func (g *taskGroup) start(ctx context.Context, name string, f func(ctx context.C
 func (n *node) run(ctx, nodeCtx context.Context) (err error) {
 	defer func() {
 		n.fail(nil) // cancel all remaining goroutines
-		err = errors.Join(err, n.close())
+		err = errors.Join(err, n.retireIfNeeded(err), n.close())
 	}()
 	if err := n.open(ctx); err != nil {
 		return err
@@ -283,14 +283,5 @@ func (n *node) awaitReady(ctx context.Context) {
 	_ = n.role.WaitTimeout(ctx, n.config.ElectionTimeout, func(s raft.SoftState) bool { return !s.Leader.IsZero() })
 	if n.config.Ready != nil {
 		n.config.Ready(n.listenAddresses())
-	}
-}
-
-// awaitFailure stops the node if Raft fails.
-func (n *node) awaitFailure(ctx context.Context) {
-	select {
-	case <-ctx.Done():
-	case <-n.raft.Done():
-		n.fail(n.raft.Err())
 	}
 }

@@ -47,6 +47,7 @@ type bootstrap struct {
 	pendingInit     *initRequest          // pending "cluster init" request, or nil
 	abortedClusters []nodestore.ClusterID // bootstraps that this node coordinated and aborted
 	openedAt        time.Time             // when the Raft port was first opened
+	whyNoCreation   error                 // why Expect is 0 despite the settings, or nil
 }
 
 // Options configures [Run].
@@ -72,6 +73,8 @@ type Options struct {
 	// Expect is the number of nodes that must discover each other before they create a cluster. If
 	// it is 0, discovery creates a cluster only on an operator's request.
 	Expect int
+	// PermitFile, if set, is the path of a file from [NewPermit], which provides Expect once.
+	PermitFile string
 	// TokenFloor has the same meaning as in lockd.Config.
 	TokenFloor uint64
 	// NoWait makes a restored cluster grant locks immediately. By default it first waits until the
@@ -90,6 +93,7 @@ func Run(ctx context.Context, o Options) (*Result, error) {
 		identity:  o.Participant.identity,
 		gossip:    o.Participant.gossip,
 	}
+	b.limitCreation()
 	return b.run(ctx)
 }
 
@@ -133,7 +137,7 @@ func (b *bootstrap) run(ctx context.Context) (_ *Result, err error) {
 	result := &Result{Identity: *b.identity, Transport: p.transport, Address: p.advertise, Voters: voters}
 	result.Monitor = &Monitor{
 		finder: b.Finder, participant: b.Participant, transport: p.transport, self: b.identity.Peer(),
-		cluster: b.identity.Cluster(), log: b.Logger,
+		cluster: b.identity.Cluster(), log: b.Logger, formerConflicts: map[string]error{},
 	}
 	if !b.identity.Bootstrapped && !b.identity.Joins && len(b.identity.Members) == 0 && b.State.AppliedIndex() == 0 {
 		result.Monitor.stopOnConflictUntil = time.Now().Add(conflictStopPeriod)
@@ -141,7 +145,7 @@ func (b *bootstrap) run(ctx context.Context) (_ *Result, err error) {
 	if b.identity.Bootstrapped {
 		result.Log, result.Voters, err = b.openLog()
 	} else {
-		result.Log, err = b.createLog(voters)
+		result.Log, err = b.createLog(p, voters)
 		result.Identity = *b.identity
 	}
 	if err != nil {
@@ -207,6 +211,7 @@ func (b *bootstrap) updateGossipMeta(raftAddress string) error {
 	}
 	return b.gossip.SetSelf(func(m *membership.Meta) {
 		m.Raft, m.Joining = raftAddress, b.identity.Joins && !b.identity.Admitted
+		m.Expect = uint8(b.Expect)
 		if b.identity.Bootstrapped {
 			m.Cluster = b.identity.Cluster()
 		}
@@ -225,20 +230,32 @@ func (b *bootstrap) resolveCluster(ctx context.Context, p *raftPort) ([]raft.Pee
 		return []raft.Peer{{ID: b.identity.Peer(), Address: p.advertise}}, b.waitToCreate(ctx, p)
 	case !b.identity.ClusterID.IsZero():
 		return nil, nil
-	case len(b.Finder.config.Members) > 0:
-		return nil, b.waitToJoin(ctx, p)
-	default:
-		return b.discover(ctx, p)
 	}
+	// Abort a bootstrap that this node was coordinating when it last stopped.
+	if plan := b.Participant.preparedPlan(); plan != nil && plan.Coordinator == b.identity.Peer() {
+		if err := b.abort(plan); err != nil {
+			return nil, err
+		}
+	}
+	attempt := b.discoverOnce
+	if len(b.Finder.config.Members) > 0 {
+		attempt = b.joinListedOnce
+	}
+	var voters []raft.Peer
+	err := b.poll(ctx, func() (waitErr, fatalErr error) { return attempt(ctx, p, &voters) })
+	return voters, err
 }
 
 // createLog creates the node's log. The log is empty unless this node creates the cluster.
-func (b *bootstrap) createLog(voters []raft.Peer) (raft.Storage, error) {
+func (b *bootstrap) createLog(p *raftPort, voters []raft.Peer) (raft.Storage, error) {
 	log, err := b.nodeStore.OpenLog(*b.identity)
 	if err != nil {
 		return nil, err
 	}
-	if b.identity.Bootstraps() {
+	if b.identity.Restored != nil {
+		err = b.saveFormerMembers(p.advertise)
+	}
+	if err == nil && b.identity.Bootstraps() {
 		err = b.createCluster(log, voters)
 	}
 	if err == nil {

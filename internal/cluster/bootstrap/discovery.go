@@ -15,22 +15,10 @@ import (
 	"github.com/lockd/lockd/raft/tcp"
 )
 
-// discover finds the cluster of a node that has neither an initial cluster list nor a log. If no
-// cluster exists, it creates one together with the expected nodes, or alone on an operator's
-// request, and returns the voters.
-func (b *bootstrap) discover(ctx context.Context, p *raftPort) (voters []raft.Peer, err error) {
-	// Abort a bootstrap that this node was coordinating when it last stopped.
-	if plan := b.Participant.preparedPlan(); plan != nil && plan.Coordinator == b.identity.Peer() {
-		if err := b.abort(plan); err != nil {
-			return nil, err
-		}
-	}
-	err = b.poll(ctx, func() (waitErr, fatalErr error) { return b.discoverOnce(ctx, p, &voters) })
-	return voters, err
-}
-
-// discoverOnce makes one attempt to find or create the cluster. Its results have the meaning that
-// poll describes.
+// discoverOnce makes one attempt to find the cluster of a node that has neither an initial cluster
+// list nor a log. If no cluster exists, it creates one together with the expected nodes, or alone
+// on an operator's request, and stores the voters. Its results have the meaning that poll
+// describes.
 func (b *bootstrap) discoverOnce(ctx context.Context, p *raftPort, voters *[]raft.Peer) (waitErr, fatalErr error) {
 	s := b.survey(ctx, p)
 	members := slices.DeleteFunc(b.gossip.Members(), func(m membership.Member) bool {
@@ -54,28 +42,19 @@ func (b *bootstrap) discoverOnce(ctx context.Context, p *raftPort, voters *[]raf
 		return b.joinAny(ctx, p, clusterMembers)
 	}
 	if plan := b.Participant.preparedPlan(); plan != nil {
-		b.completeInit(fmt.Errorf("this node is taking part in a bootstrap coordinated by %s", plan.Address))
+		b.completeInit(errPrepared(plan))
 		return b.checkCoordinator(ctx, p, plan)
 	}
 	if waitErr = b.checkCanCreate(s); waitErr != nil {
-		if !errors.Is(waitErr, errListening) {
-			b.completeInit(waitErr)
-		}
-		return waitErr, nil
+		return b.refuseInit(waitErr), nil
 	}
 	self := raft.Peer{ID: b.identity.Peer(), Address: p.advertise}
 	joiningMembers := slices.DeleteFunc(slices.Clone(members), func(m membership.Member) bool { return !m.Joining })
 	if b.pendingInit != nil {
-		waitErr, fatalErr = b.coordinate(ctx, p, []raft.Peer{self}, otherPeers(joiningMembers, self), voters)
-		if err := errors.Join(fatalErr, waitErr); err != nil {
-			b.completeInit(err)
-		}
-		return waitErr, fatalErr
+		return b.createOnRequest(ctx, p, otherPeers(joiningMembers, self), voters)
 	}
 	if b.Expect == 0 {
-		return errors.New(
-			"no cluster was found: start a node of the existing cluster, or run \"lockd cluster init\" on one " +
-				"node to create a new one"), nil
+		return b.errNoCluster(), nil
 	}
 	expectedPeers, waitErr := b.expectedVoters(joiningMembers)
 	if waitErr == nil && expectedPeers[0].ID != self.ID {
@@ -86,6 +65,23 @@ func (b *bootstrap) discoverOnce(ctx context.Context, p *raftPort, voters *[]raf
 		return waitErr, nil
 	}
 	return b.coordinate(ctx, p, expectedPeers, expectedPeers, voters)
+}
+
+func errPrepared(plan *nodestore.Plan) error {
+	return fmt.Errorf("this node is taking part in a bootstrap coordinated by %s", plan.Address)
+}
+
+// createOnRequest serves the pending "cluster init" request: it creates a cluster in which this
+// node is the only voter, provided that the participants agree.
+func (b *bootstrap) createOnRequest(ctx context.Context, p *raftPort, participants []raft.Peer, voters *[]raft.Peer) (
+	waitErr, fatalErr error,
+) {
+	self := raft.Peer{ID: b.identity.Peer(), Address: p.advertise}
+	waitErr, fatalErr = b.coordinate(ctx, p, []raft.Peer{self}, participants, voters)
+	if err := errors.Join(fatalErr, waitErr); err != nil {
+		b.completeInit(err)
+	}
+	return waitErr, fatalErr
 }
 
 // checkNoCluster returns an error if any of the members, alive or not, belongs to a cluster.
@@ -134,6 +130,10 @@ func (b *bootstrap) expectedVoters(joiningMembers []membership.Member) (expected
 	for _, m := range joiningMembers {
 		if m.NonVoter {
 			continue
+		}
+		if m.Expect == 0 {
+			return nil, fmt.Errorf("%q only joins an existing cluster: start a node of that cluster, restore a "+
+				`backup, or run "lockd cluster init" on one node to create a new one`, m.Name)
 		}
 		if int(m.Expect) != wantCount {
 			return nil, fmt.Errorf("%q expects %d nodes but this node expects %d: start all nodes with the same number",
@@ -212,9 +212,11 @@ func (b *bootstrap) sendPrepare(ctx context.Context, p *raftPort, peer raft.Peer
 // waiting. If the coordinator has aborted the plan, this node aborts it too.
 func (b *bootstrap) checkCoordinator(ctx context.Context, p *raftPort, plan *nodestore.Plan) (waitErr, fatalErr error) {
 	address := plan.Address
-	for _, m := range b.gossip.Members() { // the coordinator's address may have changed
-		if peers.RaftID(m.Peer) == plan.Coordinator && m.Raft != "" {
-			address = m.Raft
+	if b.gossip != nil {
+		for _, m := range b.gossip.Members() { // the coordinator's address may have changed
+			if peers.RaftID(m.Peer) == plan.Coordinator && m.Raft != "" {
+				address = m.Raft
+			}
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, peers.RequestTimeout)
@@ -263,6 +265,15 @@ func (b *bootstrap) joinCluster(ctx context.Context, p *raftPort, m membership.M
 		return err, nil
 	}
 	return b.adoptCluster(ctx, p, nodestore.ClusterID(m.Cluster), m.Name)
+}
+
+// refuseInit fails the pending "cluster init" request with an error from checkCanCreate, unless the
+// node is about to complete its check. It returns err.
+func (b *bootstrap) refuseInit(err error) error {
+	if !errors.Is(err, errListening) {
+		b.completeInit(err)
+	}
+	return err
 }
 
 // completeInit sends the result to the pending "cluster init" request, if there is one.

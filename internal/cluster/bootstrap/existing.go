@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/lockd/lockd/internal/cluster/peers"
@@ -12,6 +14,7 @@ import (
 	"github.com/lockd/lockd/internal/storage/nodestore"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/membership"
+	"github.com/lockd/lockd/raft"
 )
 
 // listenPeriod is how long a node listens on its Raft port before it may create a cluster. A
@@ -30,7 +33,7 @@ var ErrRestoreBlocked = errors.New("only one node may be restored, and the other
 func (b *bootstrap) survey(ctx context.Context, p *raftPort) survey {
 	// Decide whether the survey is complete before probing. By then, every seed must have been
 	// tried, and every node that expects a member at this address must have had time to connect.
-	complete := b.gossip == nil && netaddr.IsLoopback(netaddr.Host(p.advertise)) ||
+	complete := b.gossip == nil && !b.Finder.config.HasPeers() && netaddr.IsLoopback(netaddr.Host(p.advertise)) ||
 		time.Since(b.openedAt) >= listenPeriod && (b.gossip == nil || b.gossip.SeedsTried())
 	s := b.Finder.survey(ctx, p.transport, b.identity.Peer())
 	s.complete = complete
@@ -45,7 +48,7 @@ func (b *bootstrap) checkCanCreate(s survey) error {
 	}
 	switch {
 	case errors.Is(err, errOtherCluster) && b.identity.Restored != nil:
-		return fmt.Errorf("%w; %w: stop that node and move its data directory aside", err, ErrRestoreBlocked)
+		return fmt.Errorf("%w; %w: stop that node and empty its data directory", err, ErrRestoreBlocked)
 	case err != nil:
 		return err
 	case !s.complete:
@@ -91,16 +94,32 @@ func (b *bootstrap) waitToCreate(ctx context.Context, p *raftPort) error {
 	})
 }
 
-// waitToJoin joins a running cluster. It is used by a node that has an initial cluster list but
-// must not create a cluster.
-func (b *bootstrap) waitToJoin(ctx context.Context, p *raftPort) error {
-	return b.poll(ctx, func() (waitErr, fatalErr error) {
-		if s := b.survey(ctx, p); len(s.members) > 0 {
-			return b.joinLeader(ctx, p, s)
+// joinListedOnce is like discoverOnce, for a node that has an initial cluster list but must not
+// create a cluster from it.
+func (b *bootstrap) joinListedOnce(ctx context.Context, p *raftPort, voters *[]raft.Peer) (waitErr, fatalErr error) {
+	s := b.survey(ctx, p)
+	if len(s.members) > 0 {
+		b.completeInit(ErrHasCluster)
+		return b.joinLeader(ctx, p, s)
+	}
+	if plan := b.Participant.preparedPlan(); plan != nil {
+		b.completeInit(errPrepared(plan))
+		return b.checkCoordinator(ctx, p, plan)
+	}
+	if b.pendingInit == nil {
+		return b.errNoCluster(), nil
+	}
+	if err := b.checkCanCreate(s); err != nil {
+		return b.refuseInit(err), nil
+	}
+	// As with gossip, the other waiting nodes must agree, so that two requests create one cluster.
+	var participants []raft.Peer
+	for _, address := range slices.Sorted(maps.Keys(s.byAddress)) {
+		if node := s.byAddress[address]; node.err == nil && node.Status.Empty && node.detail.Joins {
+			participants = append(participants, raft.Peer{ID: node.ID, Address: address})
 		}
-		return errors.New("no running cluster was found, and this data directory can only join one: " +
-			"to create a cluster from the list, stop the node and empty the directory"), nil
-	})
+	}
+	return b.createOnRequest(ctx, p, participants, voters)
 }
 
 // joinLeader joins the cluster whose leader the survey found, by adopting its cluster ID.

@@ -80,6 +80,14 @@ func (f *Finder) recordCaller(from tcp.Caller) {
 	}
 }
 
+// HandleInvite handles [peers.Request.Invite] on a node that has no cluster. The next survey
+// includes the sender.
+func (f *Finder) HandleInvite(from tcp.Caller, clusterName string) {
+	if clusterName == f.config.ClusterName {
+		f.recordCaller(from)
+	}
+}
+
 // recentCallers returns the callers that have not timed out.
 func (f *Finder) recentCallers() map[string]caller {
 	f.mu.Lock()

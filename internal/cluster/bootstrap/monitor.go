@@ -1,6 +1,7 @@
 package bootstrap
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"sync"
@@ -22,7 +23,7 @@ const (
 )
 
 // A Monitor completes the bootstrap after Raft has started. It requests admission for a new node,
-// and it detects another cluster that expects a member at this node's address.
+// invites the former members of a restored cluster, and detects a conflicting cluster.
 type Monitor struct {
 	finder      *Finder
 	participant *Participant
@@ -35,11 +36,17 @@ type Monitor struct {
 
 	mu                  sync.Mutex // guards the fields below
 	rejection, conflict error
+	formerConflicts     map[string]error // by the Raft address of the former member
 }
 
 // Run runs the monitor until ctx is done. It returns an error that wraps ErrWiped if the node must
 // stop because it has created a second cluster by accident.
 func (m *Monitor) Run(ctx context.Context) error {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	wg.Go(func() { m.inviteFormerMembers(ctx) })
 	ticker := time.NewTicker(monitorInterval)
 	defer ticker.Stop()
 	for {
@@ -53,7 +60,7 @@ func (m *Monitor) Run(ctx context.Context) error {
 		if m.record(&m.rejection, rejection) {
 			m.log.Error("the leader has not admitted this node", slog.Any("error", rejection))
 		}
-		if m.record(&m.conflict, conflict) {
+		if conflict = cmp.Or(conflict, m.formerConflict()); m.record(&m.conflict, conflict) {
 			m.log.Error("two clusters may grant the same locks", slog.Any("error", conflict))
 		}
 		select {
@@ -81,8 +88,8 @@ func (m *Monitor) Rejection() error {
 	return m.rejection
 }
 
-// Conflict returns an error if another cluster has a leader and expects a member at this node's
-// address. Clients of that cluster may then reach this node by mistake.
+// Conflict returns an error if another cluster has a leader, and either expects a member at this
+// node's address or contains a former member of this cluster. Clients may then reach both.
 func (m *Monitor) Conflict() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()

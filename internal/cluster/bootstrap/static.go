@@ -22,6 +22,8 @@ import (
 // voters and must be the same on every node.
 func (b *bootstrap) bootstrapStatic(ctx context.Context, p *raftPort) (voters []raft.Peer, err error) {
 	err = b.poll(ctx, func() (waitErr, fatalErr error) {
+		b.completeInit(errors.New("this node creates its cluster from --initial-cluster; " +
+			"if another listed node asks for this command, run it there"))
 		s := b.survey(ctx, p)
 		isFirst := b.identity.Bootstraps()
 		switch {
@@ -62,6 +64,9 @@ func (b *bootstrap) listedVoters(s survey, p *raftPort) (voters []raft.Peer, wai
 			missingNames, waitErr = append(missingNames, m.Name), node.err
 			continue
 		}
+		if b.identity.Restored != nil && node.Status.Empty && node.detail.Joins {
+			continue // the node was emptied, and joins once the cluster exists
+		}
 		if waitErr, fatalErr := b.checkListed(m, node); waitErr != nil || fatalErr != nil {
 			return nil, waitErr, fatalErr
 		}
@@ -83,7 +88,7 @@ func (b *bootstrap) listedVoters(s survey, p *raftPort) (voters []raft.Peer, wai
 func (b *bootstrap) checkListed(m nodestore.Member, node probeResult) (waitErr, fatalErr error) {
 	switch {
 	case node.Status.Empty && node.detail.Joins:
-		return fmt.Errorf("%v was restored or started without --initial-cluster, and has no cluster yet", node), nil
+		return fmt.Errorf("%v has no cluster yet, and was restored, emptied or started without --initial-cluster", node), nil
 	case node.ID.Node != nodestore.DeriveNodeID(b.identity.ClusterName, m.Name):
 		return nil, fmt.Errorf("the node at %s is not %q of cluster %q: "+
 			"check the names and addresses of the initial cluster", m.Raft, m.Name, b.identity.ClusterName)

@@ -40,6 +40,9 @@ type Request struct {
 	NewAddress string `json:"moved,omitempty"`
 	// Locate requests a member's Location and NodeInfo. The sender need not be a member.
 	Locate bool `json:"locate,omitempty"`
+	// Invite is the name of a restored cluster that the recipient should join if it has none.
+	// Versions up to 0.3.0 reject it.
+	Invite string `json:"invite,omitempty"`
 	// Join requests that the leader admit the sender as a learner.
 	Join bool `json:"join,omitempty"`
 	// History requests the node's history records on behalf of an HTTP caller.

@@ -87,6 +87,7 @@ func (d *Dir) claim() error {
 	}
 	foreignFiles := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
 		return name == lostAndFound || name == IdentityFile+tempSuffix || name == StagingDir ||
+			strings.HasPrefix(name, formerMembersFile) ||
 			strings.HasPrefix(name, ArchivePrefix) || name == HistoryDir && d.hasOnlyHistoryFiles()
 	})
 	_, stagedErr := os.Lstat(filepath.Join(d.Path, StagingDir, IdentityFile))
@@ -177,13 +178,15 @@ func decodeIdentity(b []byte) (id Identity, err error) {
 }
 
 // Save implements Store. It replaces the identity file atomically.
-func (d *Dir) Save(id Identity) error {
-	b, err := json.MarshalIndent(id, "", "  ")
+func (d *Dir) Save(id Identity) error { return d.writeJSON(IdentityFile, id) }
+
+func (d *Dir) writeJSON(name string, v any) error {
+	b, err := json.MarshalIndent(v, "", "  ")
 	if err == nil {
-		err = d.writeAtomic(IdentityFile, append(b, '\n'))
+		err = d.writeAtomic(name, append(b, '\n'))
 	}
 	if err != nil {
-		return fmt.Errorf("write %s: %w", filepath.Join(d.Path, IdentityFile), err)
+		return fmt.Errorf("write %s: %w", filepath.Join(d.Path, name), err)
 	}
 	return nil
 }

@@ -28,6 +28,13 @@ type Store interface {
 	// OpenLog opens the Raft log. If the node has not been bootstrapped, OpenLog discards any
 	// existing log and creates an empty one.
 	OpenLog(id Identity) (raft.Storage, error)
+	// LoadFormerMembers returns the saved former members, or the zero value if there are none.
+	LoadFormerMembers() (FormerMembers, error)
+	// SaveFormerMembers durably stores f.
+	SaveFormerMembers(f FormerMembers) error
+	// WasMemberOf reports whether the store was emptied after it had belonged to a cluster with the
+	// given name.
+	WasMemberOf(clusterName string) bool
 	Close() error
 }
 
@@ -60,6 +67,9 @@ type Identity struct {
 	Bootstrapped bool `json:"founded"`
 	// Restored is set by a restore or recovery, and cleared once the node has created its cluster.
 	Restored *RestoreInfo `json:"restored,omitempty"`
+	// Retired, if not empty, is the reason why the node must never vote again. Older lockd versions
+	// reject the field, so they do not start the node either.
+	Retired string `json:"retired,omitempty"`
 
 	// The following fields apply to nodes that are not in the initial member list.
 	// Joins reports whether the node finds its cluster by discovery.
@@ -176,6 +186,9 @@ type IdentityConfig struct {
 	Members           []Member // sorted; empty if there is no initial member list
 	Joins             bool     // a new node joins a cluster instead of creating one
 }
+
+// HasPeers reports whether the settings imply that the cluster has or will have other nodes.
+func (c IdentityConfig) HasPeers() bool { return c.Joins || len(c.Members) > 1 }
 
 // NewIdentity returns the identity of a new node. The first listed node generates the nonce, and
 // the other listed nodes adopt it.

@@ -19,6 +19,9 @@ func LoadOrCreateIdentity(store Store, cfg IdentityConfig) (Identity, error) {
 	case err != nil:
 		return Identity{}, err
 	case !id.Exists():
+		if cfg.HasPeers() && store.WasMemberOf(cfg.ClusterName) {
+			cfg.Joins, cfg.Members = true, nil // the list must not create a second cluster
+		}
 		id = NewIdentity(cfg)
 		return id, store.Save(id)
 	case id.Format != IdentityFormat:

@@ -15,11 +15,12 @@ import (
 type Memory struct {
 	syncDelay atomic.Int64 // a time.Duration
 
-	mu    sync.Mutex // guards the fields below
-	id    Identity
-	media checkpoint.Media
-	log   *memlog.Log
-	inUse bool
+	mu     sync.Mutex // guards the fields below
+	id     Identity
+	former FormerMembers
+	media  checkpoint.Media
+	log    *memlog.Log
+	inUse  bool
 }
 
 var _ Store = (*Memory)(nil)
@@ -50,6 +51,24 @@ func (m *Memory) Save(id Identity) error {
 	m.id = id
 	return nil
 }
+
+// LoadFormerMembers implements Store.
+func (m *Memory) LoadFormerMembers() (FormerMembers, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.former, nil
+}
+
+// SaveFormerMembers implements Store.
+func (m *Memory) SaveFormerMembers(f FormerMembers) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.former = f
+	return nil
+}
+
+// WasMemberOf implements Store. A Memory cannot be emptied.
+func (*Memory) WasMemberOf(string) bool { return false }
 
 // OpenCheckpoint implements Store.
 func (m *Memory) OpenCheckpoint(id Identity, _ *slog.Logger) (checkpoint.Store, error) {

@@ -78,6 +78,7 @@ func (c *Config) ServerConfig() (lockd.Config, error) {
 		AdvertiseRaft:     c.AdvertiseRaft,
 		Join:              c.Join,
 		BootstrapExpect:   c.BootstrapExpect,
+		BootstrapFile:     c.BootstrapFile,
 		NonVoter:          c.NonVoter,
 		DeclaredSize:      c.DeclaredSize,
 		ReplaceAfter:      c.ReplaceAfter,

@@ -28,6 +28,7 @@ type Values struct {
 	ReplaceAfter      time.Duration
 	LeaveOnTerminate  bool
 	ProtectQuorum     bool
+	BootstrapFile     string
 	Zone              string
 	PreferredLeaders  []string
 
@@ -158,8 +159,13 @@ func clusterSettings() []Setting {
 		},
 		{
 			Name: "bootstrap-expect", Category: categoryMembership,
-			Usage: "Bootstrap a cluster once exactly `N` nodes with this setting have discovered each other",
+			Usage: "Create a cluster whenever exactly `N` empty nodes find each other; lockd cluster init is safer",
 			field: func(s *Values) any { return &s.BootstrapExpect },
+		},
+		{
+			Name: "bootstrap-file", Category: categoryMembership,
+			Usage: "`FILE` from lockd setup that lets the first nodes create a cluster once",
+			field: func(s *Values) any { return &s.BootstrapFile },
 		},
 		{
 			Name: "non-voter", Category: categoryMembership,

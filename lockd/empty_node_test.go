@@ -1,0 +1,177 @@
+package lockd_test
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/lockd/lockd/internal/cluster/bootstrap"
+	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/lockd"
+)
+
+// onDisk returns an option that applies topology and gives the node a data directory.
+func onDisk(t *testing.T, topology func(*lockd.Config)) func(*lockd.Config) {
+	return func(c *lockd.Config) {
+		topology(c)
+		c.Memory, c.Disk, c.DataDir = false, nil, filepath.Join(t.TempDir(), "data")
+	}
+}
+
+// empty stops a node and empties its data directory as the manual describes.
+func (sim *simCluster) empty(n *testcluster.Node) {
+	sim.t.Helper()
+	n.Crash()
+	dir := n.Config.DataDir
+	err := errors.Join(os.Rename(dir, dir+".old"), os.Mkdir(dir, 0o700),
+		os.Rename(dir+".old", filepath.Join(dir, "before-1")))
+	if err != nil {
+		sim.t.Fatal(err)
+	}
+}
+
+func TestEmptiedDirectoriesCreateAClusterOnlyOnRequest(t *testing.T) {
+	t.Parallel()
+	for name, topology := range topologies {
+		t.Run(name, func(t *testing.T) {
+			withThreeNodes(t, onDisk(t, topology), func(t *testing.T, sim *simCluster) {
+				for _, n := range sim.Nodes {
+					sim.empty(n)
+				}
+				if err := os.RemoveAll(sim.Nodes[0].Config.DataDir); err != nil {
+					t.Fatal(err)
+				}
+				for _, n := range sim.Nodes {
+					n.Start()
+				}
+				sim.wantWaiting(sim.Nodes[1], "lockd cluster init")
+				sim.Nodes[1].Crash()
+				sim.Nodes[1].Start()
+				sim.wantWaiting(sim.Nodes[1], "lockd cluster init")
+				if got := sim.clusters(); len(got) > 0 {
+					t.Fatalf("clusters = %v, want none", got)
+				}
+				if err := sim.Nodes[1].Init(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+				sim.awaitMembers("n1 n2 n3", sim.Nodes...)
+			})
+		})
+	}
+}
+
+func TestEmptiedDirectoriesJoinTheRestoredFirstMember(t *testing.T) {
+	t.Parallel()
+	withThreeNodes(t, onDisk(t, staticCluster(3)), func(_ *testing.T, sim *simCluster) {
+		snapshot := sim.save()
+		sim.Nodes[0].Crash()
+		sim.empty(sim.Nodes[1])
+		sim.empty(sim.Nodes[2])
+		sim.restore(sim.Nodes[0], snapshot, sim.Nodes[0].Config.InitialCluster)
+		for _, n := range sim.Nodes {
+			n.Start()
+		}
+		sim.awaitMembers("n1 n2 n3", sim.Nodes...)
+	})
+}
+
+// restoreAddedNode adds n4, which no other node lists, stops all nodes, and restores n4. The other
+// nodes keep their data.
+func (sim *simCluster) restoreAddedNode() *testcluster.Node {
+	sim.t.Helper()
+	added := sim.add()
+	if sim.Nodes[0].Config.InitialCluster != nil {
+		staticCluster(4)(&added.Config)
+	}
+	added.Start()
+	sim.awaitMembers("n1 n2 n3 n4", sim.Nodes...)
+	snapshot := sim.save()
+	sim.CrashAll()
+	added.Config.Join = []string{hostIP(3)} // only the backup names the other nodes
+	added.Config.InitialCluster, added.Config.ListenGossip = nil, hostIP(3)+":7402"
+	sim.restore(added, snapshot, nil)
+	added.Start()
+	sim.awaitMembers("n4", added)
+	return added
+}
+
+func TestFormerMembersJoinARestoredNodeThatTheyDoNotList(t *testing.T) {
+	t.Parallel()
+	for name, topology := range topologies {
+		t.Run(name, func(t *testing.T) {
+			withThreeNodes(t, topology, func(_ *testing.T, sim *simCluster) {
+				restored := sim.restoreAddedNode()
+				restored.Crash() // it must remember the former members
+				restored.Start()
+				time.Sleep(time.Minute)
+				for _, n := range sim.Nodes[:3] {
+					n.Config.Disk = &lockd.MemoryDisk{}
+					n.Start()
+				}
+				sim.awaitMembers("n1 n2 n3 n4", sim.Nodes...)
+			})
+		})
+	}
+}
+
+func TestRestoredNodeReportsFormerMembersThatKeptTheirData(t *testing.T) {
+	t.Parallel()
+	withThreeNodes(t, staticCluster(3), func(t *testing.T, sim *simCluster) {
+		restored := sim.restoreAddedNode()
+		// The old cluster cannot connect to the restored node, which must find it by itself.
+		for _, n := range sim.Nodes[:3] {
+			enabled := new(atomic.Bool)
+			enabled.Store(true)
+			blockDial(hostIP(3)+":7401", enabled)(&n.Config)
+			n.Start()
+		}
+		time.Sleep(10 * time.Second)
+		if got := sim.status(restored).Conflict; !strings.Contains(got, "former member") {
+			t.Errorf("conflict = %q, want one that names a former member", got)
+		}
+	})
+}
+
+func TestBootstrapFileCreatesOneCluster(t *testing.T) {
+	t.Parallel()
+	issue := func(t *testing.T, c *lockd.Config, issued time.Time) {
+		t.Helper()
+		c.BootstrapFile = filepath.Join(t.TempDir(), "bootstrap")
+		if err := os.WriteFile(c.BootstrapFile, bootstrap.NewPermit(3, issued), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	permitted := func(c *lockd.Config) { issue(t, c, time.Now()) }
+	withThreeNodes(t, permitted, func(t *testing.T, sim *simCluster) {
+		sim.CrashAll()
+		for _, n := range sim.Nodes {
+			n.Config.Disk = &lockd.MemoryDisk{}
+			n.Start()
+		}
+		sim.wantWaiting(sim.Nodes[0], "lockd cluster init")
+
+		sim.CrashAll()
+		for _, n := range sim.Nodes {
+			issue(t, &n.Config, time.Now().Add(-bootstrap.PermitLifetime-time.Second))
+			n.Start()
+		}
+		sim.wantWaiting(sim.Nodes[0], "lockd cluster init")
+
+		// A node that restarts before the cluster has formed still takes part.
+		sim.CrashAll()
+		for _, n := range sim.Nodes {
+			permitted(&n.Config)
+			n.Start()
+			time.Sleep(time.Second)
+			n.Crash()
+		}
+		for _, n := range sim.Nodes {
+			n.Start()
+		}
+		sim.awaitMembers("n1 n2 n3", sim.Nodes...)
+	})
+}
