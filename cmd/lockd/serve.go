@@ -40,10 +40,8 @@ Prometheus metrics are always available at /metrics on the HTTP port.
 Examples:
 lockd serve --dev
 lockd serve --data-dir /var/lib/lockd
-lockd serve --name n1 --data-dir /var/lib/lockd --listen-raft n1:7401 \
---listen-client n1:7400 --initial-cluster n1=n1:7401,n2=n2:7401,n3=n3:7401
 lockd serve --name n1 --data-dir /var/lib/lockd --join n1,n2,n3 \
---bootstrap-expect 3 --gossip-key-file /etc/lockd/gossip.key
+--gossip-key-file /etc/lockd/gossip.key
 lockd serve --config /etc/lockd.yaml --check-config`
 
 func (p *program) serveCommand() *cli.Command {

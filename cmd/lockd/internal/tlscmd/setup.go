@@ -17,6 +17,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/certfile"
 	"github.com/lockd/lockd/cmd/lockd/internal/command"
 	"github.com/lockd/lockd/cmd/lockd/internal/config"
+	"github.com/lockd/lockd/internal/cluster/bootstrap"
 	"github.com/lockd/lockd/internal/platform/textfile"
 	"github.com/lockd/lockd/internal/security/access"
 	"github.com/lockd/lockd/internal/security/certs"
@@ -28,7 +29,8 @@ const setupHelp = `Generates the files for a cluster with mutual TLS (mTLS), gos
 access rules and an audit log. It writes only local files: a CA, a client
 certificate for the identity "admin", and an archive NAME.tar for each node.
 Extract each archive as root into /etc/lockd on its host and start the systemd
-unit.
+unit. The archives create a cluster once, within seven days. Afterward, empty
+nodes wait for an existing cluster, a restore, or "lockd cluster init".
 
 IP is the address that the node listens on. Each HOST is an additional DNS name
 or IP address for its certificate. With --join, the nodes are added to a running
@@ -43,6 +45,7 @@ const (
 	adminName     = "admin"
 	gossipKeyFile = "gossip.key"
 	accessFile    = "access.yaml"
+	bootstrapFile = "bootstrap.json"
 )
 
 const initialRules = `# Access rules. Anything that no rule allows is denied. See: lockd help access
@@ -69,8 +72,8 @@ func Setup(p *command.Program) *cli.Command {
 type clusterFiles struct {
 	caCert, gossipKey, rules []byte
 
-	seeds           []string
-	bootstrapExpect int // 0 for nodes that join a running cluster
+	seeds  []string
+	permit []byte // contents of bootstrapFile; nil for nodes that join a running cluster
 }
 
 // setupNode is a node and the IP address that it listens on.
@@ -163,7 +166,7 @@ func (b *certBatch) createClusterFiles(nodes []setupNode) (*clusterFiles, error)
 	}
 	common := &clusterFiles{
 		caCert: b.files[0].Data, gossipKey: []byte(membership.NewKey().String() + "\n"), rules: []byte(initialRules),
-		bootstrapExpect: len(nodes),
+		permit: bootstrap.NewPermit(len(nodes), b.now),
 	}
 	var endpoints []string
 	for _, node := range nodes {
@@ -252,7 +255,7 @@ type nodeConfig struct {
 	ListenGossip    string   `yaml:"listen_gossip"`
 	ListenHTTP      string   `yaml:"listen_http"`
 	Join            []string `yaml:"join,flow"`
-	BootstrapExpect int      `yaml:"bootstrap_expect,omitempty"`
+	BootstrapFile   string   `yaml:"bootstrap_file,omitempty"`
 	GossipKeyFile   string   `yaml:"gossip_key_file"`
 	TLSCert         string   `yaml:"tls_cert"`
 	TLSKey          string   `yaml:"tls_key"`
@@ -269,20 +272,27 @@ type nodeConfig struct {
 // directory's permissions.
 func nodeArchive(node setupNode, cluster string, issued *certs.Issued, common *clusterFiles) ([]byte, error) {
 	const dir = configDir + "/"
-	cfg, err := yaml.Marshal(nodeConfig{
+	settings := nodeConfig{
 		Name: node.name, ClusterName: cluster, DataDir: unitDataDir,
 		ListenClient: node.address(lockd.DefaultListenClient), ListenRaft: node.address(lockd.DefaultListenRaft),
 		ListenGossip: node.address(lockd.DefaultListenGossip), ListenHTTP: node.address(lockd.DefaultListenHTTP),
-		Join: common.seeds, BootstrapExpect: common.bootstrapExpect, GossipKeyFile: dir + gossipKeyFile,
+		Join: common.seeds, GossipKeyFile: dir + gossipKeyFile,
 		TLSCert: dir + "node.pem", TLSKey: dir + "node.key", TLSCA: dir + "ca.pem", TLSClientCA: dir + "ca.pem",
 		AccessFile: dir + accessFile, NoLoopbackTrust: true, Audit: auditLog,
-	})
+	}
+	var permit []certfile.File
+	if common.permit != nil {
+		settings.BootstrapFile = dir + bootstrapFile
+		// The service user owns secret files, so it can mark this one as used.
+		permit = append(permit, certfile.File{Path: bootstrapFile, Data: common.permit, Secret: true})
+	}
+	cfg, err := yaml.Marshal(settings)
 	if err != nil {
 		return nil, err
 	}
 	var archive bytes.Buffer
 	w := tar.NewWriter(&archive)
-	for _, f := range []certfile.File{
+	for _, f := range append([]certfile.File{
 		{Path: "lockd.env", Data: fmt.Appendf(nil, "LOCKD_CONFIG=%slockd.yaml\n", dir)},
 		{Path: "lockd.yaml", Data: cfg},
 		{Path: accessFile, Data: common.rules},
@@ -290,7 +300,7 @@ func nodeArchive(node setupNode, cluster string, issued *certs.Issued, common *c
 		{Path: "node.pem", Data: issued.CertPEM},
 		{Path: "node.key", Data: issued.KeyPEM, Secret: true},
 		{Path: gossipKeyFile, Data: common.gossipKey, Secret: true},
-	} {
+	}, permit...) {
 		header := &tar.Header{
 			Name: f.Path, Size: int64(len(f.Data)), ModTime: time.Now().Truncate(time.Second),
 			Mode: groupReadableMode, Uname: "root", Gname: serviceUser,
