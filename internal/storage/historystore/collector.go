@@ -20,15 +20,10 @@ type collector struct {
 // recordList holds up to twice the limit of records of one kind, in any order.
 type recordList struct {
 	records   []*Record
-	summaries map[summaryKey]*Record // index of records, for merging the parts of summaries
+	byKey     map[recordKey]*Record // index of records
 	truncated bool
 	// cutoff is the end time before which records cannot be part of the result.
 	cutoff int64
-}
-
-type summaryKey struct {
-	name   string
-	minute uint64
 }
 
 // newCollector returns a collector that ignores records that ended before oldest.
@@ -39,7 +34,7 @@ func newCollector(q *Query, oldest int64) *collector {
 		c.period.to = unixNano(q.Until)
 	}
 	for kind := range c.lists {
-		c.lists[kind] = recordList{summaries: make(map[summaryKey]*Record), cutoff: math.MinInt64}
+		c.lists[kind] = recordList{byKey: make(map[recordKey]*Record), cutoff: math.MinInt64}
 	}
 	return c
 }
@@ -91,15 +86,19 @@ func (c *collector) addFrames(frames []frame) (coverage []span) {
 	return union(coverage)
 }
 
+// add adds a record. It combines the parts of a summary, and the versions of a hold or wait that
+// different nodes have recorded.
 func (l *recordList) add(r *Record, limit int) {
-	if r.Kind.isSummary() {
-		key := summaryKey{r.Name, r.Minute}
-		if other := l.summaries[key]; other != nil {
+	key := r.key()
+	if other := l.byKey[key]; other != nil {
+		if r.Kind.isSummary() {
 			other.merge(r)
-			return
+		} else {
+			other.combine(r)
 		}
-		l.summaries[key] = r
+		return
 	}
+	l.byKey[key] = r
 	if l.records = append(l.records, r); len(l.records) > 2*limit {
 		l.trim(limit)
 	}
@@ -116,7 +115,7 @@ func (l *recordList) trim(limit int) {
 		return
 	}
 	for _, r := range l.records[:excess] {
-		delete(l.summaries, summaryKey{r.Name, r.Minute})
+		delete(l.byKey, r.key())
 	}
 	l.records, l.truncated = slices.Delete(l.records, 0, excess), true
 	oldest := l.records[0]

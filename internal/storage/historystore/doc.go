@@ -38,6 +38,14 @@
 // store receives consecutive log entries and drops no record, even across a restart. It extends to
 // the last entry or the last confirmation, whichever is later.
 //
+// # Copies
+//
+// [Store.CopyFrom] fills the gaps in the coverage from another node. It downloads the segments that
+// overlap a gap, and stores the missing records and periods as new segments. Nodes assign slightly
+// different times to an event, so the copy includes a margin around each gap, and a query combines
+// the records of the same hold or wait. A summary that crosses the edge of a gap cannot be split.
+// Its period, of up to five seconds, remains a gap in the busy tier.
+//
 // # Time
 //
 // Events carry cluster time, which lags behind wall-clock time by an amount that grows with each

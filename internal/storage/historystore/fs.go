@@ -19,9 +19,9 @@ import (
 type FS interface {
 	// List returns the regular files in any order.
 	List() ([]FileInfo, error)
-	// Read returns the first size bytes of a file, or fewer if the file is shorter. The caller must
-	// not modify them.
-	Read(name string, size int64) ([]byte, error)
+	// Read returns the size bytes at offset in a file, or fewer if the file is shorter. The caller
+	// must not modify them.
+	Read(name string, offset, size int64) ([]byte, error)
 	// Append adds data to a file whose size must be offset. If offset is 0, it creates the file. If
 	// durable is true, it flushes the file to stable storage.
 	Append(name string, offset int64, data []byte, durable bool) error
@@ -57,13 +57,13 @@ func (d DirFS) List() (files []FileInfo, err error) {
 }
 
 // Read implements FS.
-func (d DirFS) Read(name string, size int64) ([]byte, error) {
+func (d DirFS) Read(name string, offset, size int64) ([]byte, error) {
 	f, err := os.Open(d.path(name))
 	if err != nil {
 		return nil, err
 	}
 	data := make([]byte, size)
-	n, err := f.ReadAt(data, 0)
+	n, err := f.ReadAt(data, offset)
 	if errors.Is(err, io.EOF) {
 		err = nil
 	}
@@ -136,14 +136,15 @@ func (m *MemoryFS) List() (files []FileInfo, err error) {
 }
 
 // Read implements FS.
-func (m *MemoryFS) Read(name string, size int64) ([]byte, error) {
+func (m *MemoryFS) Read(name string, offset, size int64) ([]byte, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	f, ok := m.files[name]
 	if !ok {
 		return nil, fs.ErrNotExist
 	}
-	return slices.Clip(f.data[:min(size, int64(len(f.data)))]), nil
+	rest := f.data[min(offset, int64(len(f.data))):]
+	return slices.Clip(rest[:min(size, int64(len(rest)))]), nil
 }
 
 // Append implements FS.

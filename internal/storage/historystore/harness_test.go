@@ -50,10 +50,10 @@ func (f *faultyFS) List() ([]historystore.FileInfo, error) {
 	return f.MemoryFS.List()
 }
 
-func (f *faultyFS) Read(name string, size int64) ([]byte, error) {
+func (f *faultyFS) Read(name string, offset, size int64) ([]byte, error) {
 	_ = f.fault() // only writes fail
 	f.set(func() { f.reads++ })
-	return f.MemoryFS.Read(name, size)
+	return f.MemoryFS.Read(name, offset, size)
 }
 
 func (f *faultyFS) Append(name string, offset int64, data []byte, durable bool) error {
@@ -86,7 +86,7 @@ func (f *faultyFS) used() (total int64) {
 
 // rewrite replaces the contents of a file.
 func (f *faultyFS) rewrite(file historystore.FileInfo, change func([]byte) []byte) {
-	data, _ := f.MemoryFS.Read(file.Name, file.Size)
+	data, _ := f.MemoryFS.Read(file.Name, 0, file.Size)
 	_ = f.Remove(file.Name)
 	_ = f.MemoryFS.Append(file.Name, 0, change(slices.Clone(data)), false)
 }
@@ -112,6 +112,7 @@ type node struct {
 	isOffline  bool
 	isFollower bool
 	token      uint64
+	followers  []*node // nodes that receive the entries of this one
 }
 
 func inBubble(t *testing.T, test func(t *testing.T, n *node), options ...func(*historystore.Options)) {
@@ -129,7 +130,11 @@ func inBubble(t *testing.T, test func(t *testing.T, n *node), options ...func(*h
 		}
 		n.open()
 		n.sleep(time.Second)
-		defer func() { n.store.Close() }()
+		defer func() {
+			for _, running := range n.members() {
+				running.store.Close()
+			}
+		}()
 		test(t, n)
 	})
 }
@@ -167,10 +172,14 @@ func (n *node) crash() {
 func (n *node) sleep(d time.Duration) {
 	time.Sleep(d)
 	synctest.Wait()
-	if !n.isOffline {
-		n.store.Confirm(n.position.Index, time.Now())
+	for _, member := range n.members() {
+		if !member.isOffline {
+			member.store.Confirm(n.position.Index, time.Now())
+		}
 	}
 }
+
+func (n *node) members() []*node { return append([]*node{n}, n.followers...) }
 
 func (n *node) clock() time.Duration { return n.termClock + time.Since(n.termStart) }
 
@@ -185,10 +194,12 @@ func (n *node) elect() {
 func (n *node) commit(events ...locktable.Event) {
 	n.position.Index++
 	n.position.Clock = n.clock()
-	n.log = append(n.log, entry{n.position, events})
-	if !n.isOffline {
-		n.store.Apply(n.position, events, time.Now(), !n.isFollower)
-		n.applied = len(n.log)
+	for _, member := range n.members() {
+		member.position, member.log = n.position, append(member.log, entry{n.position, events})
+		if !member.isOffline {
+			member.store.Apply(n.position, events, time.Now(), !member.isFollower)
+			member.applied = len(member.log)
+		}
 	}
 }
 

@@ -19,7 +19,8 @@ func (w *writer) load() [numTiers][]segment {
 	s.mu.Unlock()
 	var last [numTiers]frame
 	for t := range numTiers {
-		for _, seg := range slices.Backward(segments[t][max(len(segments[t])-maxResumeSegments, 0):]) {
+		own := slices.DeleteFunc(slices.Clone(segments[t]), func(seg segment) bool { return seg.isCopy })
+		for _, seg := range slices.Backward(own[max(len(own)-maxResumeSegments, 0):]) {
 			if frames := s.readSegment(seg); len(frames) > 0 {
 				last[t] = frames[len(frames)-1]
 				break
@@ -41,7 +42,11 @@ func (w *writer) list() error {
 	}
 	slices.SortFunc(files, func(a, b FileInfo) int { return cmp.Compare(a.Name, b.Name) })
 	var segments [numTiers][]segment
+	var copies []segment
 	for _, f := range files {
+		if seg, seq, ok := parseCopy(f); ok {
+			w.seq, copies = max(w.seq, seq), append(copies, seg)
+		}
 		prefix, seq, ok := parseFileName(f.Name)
 		if !ok {
 			continue
@@ -56,6 +61,9 @@ func (w *writer) list() error {
 			}
 		}
 	}
+	for _, seg := range copies {
+		segments[seg.tier] = insertCopy(segments[seg.tier], seg)
+	}
 	w.isListed = true
 	w.store.mu.Lock()
 	defer w.store.mu.Unlock()
@@ -66,7 +74,7 @@ func (w *writer) list() error {
 // readClock returns the frame of the newest valid clock file, or the zero frame.
 func (w *writer) readClock() frame {
 	for _, f := range slices.Backward(w.clockFiles) {
-		data, err := w.store.opts.FS.Read(f.Name, min(f.Size, maxSegmentBytes))
+		data, err := w.store.opts.FS.Read(f.Name, 0, min(f.Size, maxSegmentBytes))
 		if frames, _ := decodeFrames(data); err == nil && len(frames) == 1 {
 			return frames[0]
 		}

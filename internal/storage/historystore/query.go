@@ -62,34 +62,43 @@ type Period struct{ From, To time.Time }
 // are not an error; their periods are missing from the coverage. Query returns when ctx is done,
 // even if the disk hangs.
 func (s *Store) Query(ctx context.Context, q Query) (Result, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, QueryTimeout, ErrTimeout)
-	defer cancel()
 	if q.Limit < 0 || q.Limit > MaxLimit {
 		return Result{}, fmt.Errorf("invalid history limit %d (maximum: %d)", q.Limit, MaxLimit)
 	}
+	return runQuery(ctx, s, func(ctx context.Context) (Result, error) { return s.scan(ctx, &q), nil })
+}
+
+// runQuery calls read, which may block on the disk, within the limits on the number and duration of
+// queries.
+func runQuery[T any](ctx context.Context, s *Store, read func(context.Context) (T, error)) (zero T, _ error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, QueryTimeout, ErrTimeout)
+	defer cancel()
 	select {
 	case <-s.loaded:
 	case <-ctx.Done():
-		return Result{}, context.Cause(ctx)
+		return zero, context.Cause(ctx)
 	}
 	select {
 	case s.queries <- struct{}{}:
 	case <-ctx.Done():
-		return Result{}, context.Cause(ctx)
+		return zero, context.Cause(ctx)
 	}
-	done := make(chan Result, 1)
+	var result T
+	done := make(chan error, 1)
 	go func() {
 		defer func() { <-s.queries }()
-		done <- s.scan(ctx, &q)
+		var err error
+		result, err = read(ctx)
+		done <- err
 	}()
 	select {
-	case result := <-done:
+	case err := <-done:
 		if ctx.Err() == nil {
-			return result, nil
+			return result, err
 		}
 	case <-ctx.Done():
 	}
-	return Result{}, context.Cause(ctx)
+	return zero, context.Cause(ctx)
 }
 
 // scan runs a query. The result is incomplete if ctx is done.

@@ -1,6 +1,7 @@
 package historystore
 
 import (
+	"cmp"
 	"encoding/binary"
 	"time"
 
@@ -60,6 +61,39 @@ type Record struct {
 type Break struct {
 	By, Account, Reason string
 	At                  time.Time
+}
+
+// recordKey identifies a record among those of its kind, on all nodes.
+type recordKey struct {
+	name      string
+	id        uint64 // token, sequence number or minute
+	session   session.Ref
+	endReason locktable.EndReason // a hold that a restore has revived ends twice
+}
+
+func (r *Record) key() recordKey {
+	if r.Kind == FailedWait {
+		return recordKey{name: r.Name, id: r.Seq, session: r.Session}
+	}
+	return recordKey{name: r.Name, id: cmp.Or(r.Token, r.Minute), endReason: r.EndReason}
+}
+
+// combine completes r with another node's record of the same hold or wait.
+func (r *Record) combine(other *Record) {
+	if r.BeganEstimated && (!other.BeganEstimated || other.Began.Before(r.Began)) {
+		r.Began, r.BeganEstimated = other.Began, other.BeganEstimated
+	}
+	r.Waited, r.FirstBreak = max(r.Waited, other.Waited), cmp.Or(r.FirstBreak, other.FirstBreak)
+}
+
+// shift moves the times of r by offset.
+func (r *Record) shift(offset time.Duration) {
+	r.Began, r.Ended = r.Began.Add(offset), r.Ended.Add(offset)
+	for _, request := range [...]*Break{r.Break, r.FirstBreak} {
+		if request != nil {
+			request.At = request.At.Add(offset)
+		}
+	}
 }
 
 // merge adds another part of the same summary to r.

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
-	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -37,12 +36,41 @@ func parseFileName(name string) (prefix string, seq uint64, ok bool) {
 	return prefix, seq, err == nil && name == fileName(prefix, seq)
 }
 
+// copyName returns the file name of a segment whose records come from another node. The name has
+// the time of the newest record in Unix seconds, because the modification time does not show the
+// age of the records. Version 0.3.0 ignores these names, and must not resume from such a file.
+func copyName(t tier, seq uint64, newest time.Time) string {
+	return fmt.Sprintf("%s-%010d-%d%s", t, seq, newest.Unix(), fileSuffix)
+}
+
+// parseCopy returns the segment and the sequence number of a file that copyName has named.
+func parseCopy(f FileInfo) (seg segment, seq uint64, ok bool) {
+	for t := range numTiers {
+		var newest int64
+		_, err := fmt.Sscanf(f.Name, t.String()+"-%d-%d"+fileSuffix, &seq, &newest)
+		if f.Modified = time.Unix(newest, 0); err == nil && f.Name == copyName(t, seq, f.Modified) {
+			return segment{FileInfo: f, tier: t, isCopy: true}, seq, true
+		}
+	}
+	return segment{}, 0, false
+}
+
+// insertCopy adds a copied segment to a list, before the first segment with newer records.
+func insertCopy(segments []segment, seg segment) []segment {
+	i := slices.IndexFunc(segments, func(other segment) bool { return other.Modified.After(seg.Modified) })
+	if i < 0 {
+		i = len(segments)
+	}
+	return slices.Insert(segments, i, seg)
+}
+
 // segment describes a file of one tier.
 type segment struct {
 	FileInfo
 	tier    tier
 	index   *segmentIndex // nil until the file has been read; never modified
 	corrupt bool          // corruption has been reported
+	isCopy  bool          // the records come from another node; Modified is the time of the newest
 }
 
 // segmentIndex lets a query skip a segment.
@@ -51,22 +79,30 @@ type segmentIndex struct {
 	// extents holds the earliest start and the latest end of the records of each kind. An element
 	// is zero if there are no such records.
 	extents [numKinds]span
+	ends    span // from the earliest to the latest end of a record
+}
+
+// extent returns the smallest period that includes the coverage and the end of every record.
+func (x *segmentIndex) extent() span {
+	extent := x.ends
+	for _, s := range x.coverage {
+		extent = extent.hull(s)
+	}
+	return extent
 }
 
 // with returns an index that also describes frames. The receiver may be nil.
 func (x *segmentIndex) with(frames []frame) *segmentIndex {
 	next := new(segmentIndex)
 	if x != nil {
-		next.coverage, next.extents = slices.Clone(x.coverage), x.extents
+		*next = *x
+		next.coverage = slices.Clone(x.coverage)
 	}
 	var r rawRecord
 	for _, f := range frames {
 		for d := (decoder{data: f.payload}); d.next(&r); {
-			e := &next.extents[r.kind]
-			if e.isZero() {
-				*e = span{from: math.MaxInt64, to: math.MinInt64}
-			}
-			e.from, e.to = min(e.from, r.began), max(e.to, r.ended)
+			next.extents[r.kind] = next.extents[r.kind].hull(span{from: r.began, to: r.ended})
+			next.ends = next.ends.hull(span{from: r.ended, to: r.ended})
 		}
 		next.coverage = append(next.coverage, f.span)
 	}
@@ -84,7 +120,7 @@ func diskUsage(segments []segment) (total int64) {
 // readSegment returns the valid frames of a segment. It updates the segment's index, and logs the
 // first failure to read it.
 func (s *Store) readSegment(seg segment) []frame {
-	data, err := s.opts.FS.Read(seg.Name, min(seg.Size, maxReadBytes))
+	data, err := s.opts.FS.Read(seg.Name, 0, min(seg.Size, maxReadBytes))
 	frames, intact := decodeFrames(data)
 	intact = intact && err == nil && int64(len(data)) == seg.Size
 	if intact && seg.index != nil {

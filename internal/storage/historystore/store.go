@@ -57,11 +57,13 @@ type Stats struct {
 type Store struct {
 	opts    Options
 	wg      sync.WaitGroup
-	loaded  chan struct{} // closed when the state of the previous run has been read
-	wake    chan struct{} // signals that a queue is filling up; capacity 1
-	closing chan struct{} // closed when Close is called
-	closed  chan struct{} // closed when Close returns
-	queries chan struct{} // semaphore for concurrent queries
+	loaded  chan struct{}      // closed when the state of the previous run has been read
+	indexed chan struct{}      // closed when all segments of earlier runs have been read
+	tasks   chan func(*writer) // work for the writer's goroutine
+	wake    chan struct{}      // signals that a queue is filling up; capacity 1
+	closing chan struct{}      // closed when Close is called
+	closed  chan struct{}      // closed when Close returns
+	queries chan struct{}      // semaphore for concurrent queries
 
 	mu       sync.Mutex // guards the fields below
 	recorder *recorder
@@ -86,6 +88,8 @@ func Open(opts Options) *Store {
 	s := &Store{
 		opts:      opts,
 		loaded:    make(chan struct{}),
+		indexed:   make(chan struct{}),
+		tasks:     make(chan func(*writer)),
 		wake:      make(chan struct{}, 1),
 		closing:   make(chan struct{}),
 		closed:    make(chan struct{}),
@@ -96,7 +100,10 @@ func Open(opts Options) *Store {
 	s.wg.Go(func() {
 		w := &writer{store: s}
 		segments := w.load()
-		s.wg.Go(func() { s.loadSamples(segments) })
+		s.wg.Go(func() {
+			defer close(s.indexed)
+			s.loadSamples(segments)
+		})
 		w.run()
 	})
 	return s

@@ -49,7 +49,7 @@ func TestRecordsSurviveRestart(t *testing.T) {
 			n.open()
 		}
 		for _, file := range n.fs.files("") {
-			data, _ := n.fs.Read(file.Name, file.Size)
+			data, _ := n.fs.Read(file.Name, 0, file.Size)
 			if bytes.Contains(data, testSession.ID[:]) || bytes.Contains(data, e.Value) {
 				t.Errorf("%s contains the private session ID or the value", file.Name)
 			}
@@ -123,9 +123,11 @@ func TestQuerySkipsSegments(t *testing.T) {
 
 func TestBusyLockIsSummarized(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *node) {
-		for range 100 { // spans several frames
+		for seq := range uint64(100) { // spans several frames
 			n.hold("hot", 200*time.Millisecond, locktable.Released)
-			n.commit(locktable.Event{Kind: locktable.WaitFailed, Name: "hot", At: n.clock(), Since: n.clock()})
+			n.commit(locktable.Event{
+				Kind: locktable.WaitFailed, Name: "hot", At: n.clock(), Since: n.clock(), Seq: seq,
+			})
 		}
 		n.hold("hot", time.Millisecond, locktable.Expired)
 		n.hold("hot", historystore.LongHold, locktable.Released)
@@ -199,7 +201,7 @@ func TestOldRecordsAreDeleted(t *testing.T) {
 		n.wantCovered(all, start.Add(time.Minute), false)
 		n.wantCovered(all, time.Now().Add(-time.Hour), true)
 		for _, file := range n.fs.files("notable") {
-			if data, _ := n.fs.Read(file.Name, file.Size); strings.Contains(string(data), "lock0") {
+			if data, _ := n.fs.Read(file.Name, 0, file.Size); strings.Contains(string(data), "lock0") {
 				t.Errorf("%s still contains an old record", file.Name)
 			}
 		}

@@ -1,6 +1,7 @@
 package historystore
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -51,6 +52,8 @@ func (w *writer) run() {
 		select {
 		case <-ticker.C:
 		case <-w.store.wake:
+		case task := <-w.store.tasks:
+			task(w)
 		case <-w.store.closing:
 		}
 		isFinal := w.store.isClosing()
@@ -62,7 +65,25 @@ func (w *writer) run() {
 	}
 }
 
-// sealDue seals the open frames that are due to be written.
+// inWriter runs task on the writer's goroutine. It returns when ctx is done, even if the disk hangs.
+func (s *Store) inWriter(ctx context.Context, task func(*writer) error) error {
+	done := make(chan error, 1)
+	select {
+	case s.tasks <- func(w *writer) { done <- task(w) }:
+	case <-s.closing:
+		return errClosed
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// sealDue seals the open frames that are due to be written. If isFinal is true, all are due.
 func (w *writer) sealDue(now time.Time, isFinal bool) {
 	isRoutineDue := now.Sub(w.sealedAt) >= routineInterval
 	if isRoutineDue {
@@ -141,7 +162,7 @@ func (w *writer) saveClock() error {
 // more remain.
 func (w *writer) writeFrames(t tier) (more bool, err error) {
 	s, now := w.store, time.Now()
-	segmentBytes := min(s.opts.MaxSize/segmentsPerLimit, maxSegmentBytes)
+	segmentBytes := s.segmentBytes()
 	var seg segment
 	s.mu.Lock()
 	frames, total := s.recorder.queues[t].sealed, len(s.recorder.queues[t].sealed)
@@ -152,7 +173,7 @@ func (w *writer) writeFrames(t tier) (more bool, err error) {
 	if total == 0 {
 		return false, nil
 	}
-	isNew := seg.index == nil || seg.corrupt || seg.Size >= segmentBytes ||
+	isNew := seg.index == nil || seg.corrupt || seg.isCopy || seg.Size >= segmentBytes ||
 		now.Sub(w.startedAt[t]) >= s.opts.Retention/segmentsPerRetention
 	if isNew {
 		w.seq++
@@ -180,12 +201,15 @@ func (w *writer) writeFrames(t tier) (more bool, err error) {
 	return n < total, nil
 }
 
+// segmentBytes returns the size at which a segment is complete.
+func (s *Store) segmentBytes() int64 { return min(s.opts.MaxSize/segmentsPerLimit, maxSegmentBytes) }
+
 // evict deletes the segments that exceed the limits on age, size and free space.
 func (w *writer) evict() error {
 	s := w.store
 	for {
 		// Leave space for one more segment, so that writing continues on a nearly full disk.
-		isLow := s.opts.FS.Free() < s.opts.MinFree+min(s.opts.MaxSize/segmentsPerLimit, maxSegmentBytes)
+		isLow := s.opts.FS.Free() < s.opts.MinFree+s.segmentBytes()
 		seg, ok := s.nextVictim(time.Now(), isLow)
 		if !ok {
 			return nil
