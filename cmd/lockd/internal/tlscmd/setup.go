@@ -27,9 +27,9 @@ import (
 
 const setupHelp = `Generates the files for a cluster with mutual TLS (mTLS), gossip encryption,
 access rules and an audit log. It writes only local files: a CA, a client
-certificate for the identity "admin", and an archive NAME.tar for each node.
-Extract each archive as root into /etc/lockd on its host and start the systemd
-unit. The archives create a cluster once, within seven days. Afterward, empty
+certificate and a web UI credential for the identity "admin", and an archive
+NAME.tar for each node. Extract each archive as root into /etc/lockd on its host
+and start the systemd unit. The archives create a cluster once, within seven days. Afterward, empty
 nodes wait for an existing cluster, a restore, or "lockd cluster init".
 
 IP is the address that the node listens on. Each HOST is an additional DNS name
@@ -48,10 +48,12 @@ const (
 	bootstrapFile = "bootstrap.json"
 )
 
+// initialRules is the access file of a new cluster, without the hash of admin.credential.
 const initialRules = `# Access rules. Anything that no rule allows is denied. See: lockd help access
 identities:
   admin:
     certificates: [admin]
+    credentials: [%s]
     may: [{ hold: "", watch: "", break: "", admin: true }]
 `
 
@@ -164,8 +166,10 @@ func (b *certBatch) createClusterFiles(nodes []setupNode) (*clusterFiles, error)
 	if err := b.createCA(b.now.AddDate(0, 0, max(b.days, defaultCADays))); err != nil {
 		return nil, err
 	}
+	credential := access.NewCredential() // for the web UI, because browsers cannot import PEM keys
 	common := &clusterFiles{
-		caCert: b.files[0].Data, gossipKey: []byte(membership.NewKey().String() + "\n"), rules: []byte(initialRules),
+		caCert: b.files[0].Data, gossipKey: []byte(membership.NewKey().String() + "\n"),
+		rules:  fmt.Appendf(nil, initialRules, access.HashOf(credential)),
 		permit: bootstrap.NewPermit(len(nodes), b.now),
 	}
 	var endpoints []string
@@ -180,6 +184,7 @@ func (b *certBatch) createClusterFiles(nodes []setupNode) (*clusterFiles, error)
 	b.files = append(b.files,
 		certfile.File{Path: b.path(gossipKeyFile), Kind: "gossip key", Secret: true, Data: common.gossipKey},
 		certfile.File{Path: b.path(accessFile), Kind: "access rules", Data: common.rules},
+		certfile.File{Path: b.path(adminName + ".credential"), Kind: "credential", Secret: true, Data: credential},
 		certfile.File{Path: b.path(adminName + ".env"), Kind: "shell variables", Data: adminEnv(dir, endpoints)})
 	return common, b.addClient(adminName)
 }

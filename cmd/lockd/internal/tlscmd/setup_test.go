@@ -15,6 +15,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
+	"github.com/lockd/lockd/internal/security/access"
 	"github.com/lockd/lockd/internal/test/docgen"
 )
 
@@ -48,9 +49,23 @@ func TestSetupArchiveFitsPackagedLayout(t *testing.T) {
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("files in the archive (-want +got):\n%s", diff)
 	}
-	for _, name := range []string{"n1.tar", "gossip.key"} {
+	for _, name := range []string{"n1.tar", "gossip.key", "admin.credential"} {
 		if info, err := os.Stat(filepath.Join(dir, name)); err != nil || info.Mode() != 0o600 {
 			t.Errorf("stat %s: got %v, %v; want mode 0600", name, info, err)
 		}
+	}
+}
+
+func TestSetupCredentialIdentifiesAdmin(t *testing.T) {
+	dir := t.TempDir()
+	clitest.GenerateFiles(t, commands, dir, "setup n1=10.0.0.1")
+	files := clitest.DirContents(t, dir)
+	rules, err := access.Parse([]byte(files["access.yaml"]))
+	if err != nil {
+		t.Fatal(err)
+	}
+	hash := access.HashOf([]byte(files["admin.credential"]))
+	if identity, err := rules.Identify(access.AuthInfo{Credential: &hash}); err != nil || identity.Name != "admin" {
+		t.Errorf("Identify = %+v, %v; want admin", identity, err)
 	}
 }
