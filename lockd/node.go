@@ -341,10 +341,11 @@ func (n *node) join(ctx context.Context) error {
 // createComponents creates the components that Raft drives.
 func (n *node) createComponents(result *bootstrap.Result) (err error) {
 	n.leader = leader.New(leader.Options{
-		Raft:   &n.raft,
-		State:  n.state,
-		Logger: n.log,
-		Events: n.metrics.LeaderEvents(),
+		Raft:      &n.raft,
+		State:     n.state,
+		Logger:    n.log,
+		Events:    n.metrics.LeaderEvents(),
+		WallClock: func(ctx context.Context) (time.Time, error) { return n.cluster.WallClock(ctx) },
 		Respond: func(clock time.Duration, responses []session.Response) {
 			n.clients.DeliverKeepAlives(clock, responses)
 		},

@@ -44,6 +44,7 @@ var commandTypes = [...]commandType{
 	kindUpdateKeys:     {VersionKeys, newCommand[UpdateKeys]},
 	kindDelayedRelease: {VersionKeys, func(*decoder) decodable { return delayedRelease{new(ReleaseLease)} }},
 	kindGuardedKeys:    {VersionKeyGuard, func(d *decoder) decodable { return guardedKeys{lazy(&d.keys)} }},
+	kindRaiseTokens:    {VersionKeyGuard, newCommand[RaiseTokens]},
 }
 
 // newCommand allocates a command of type T.

@@ -328,6 +328,8 @@ func (env *scriptEnv) parseCommand(a args) locktable.Command {
 		return &locktable.Tick{Term: env.termOf(a)}
 	case "end-embargo":
 		return &locktable.EndEmbargo{Term: env.termOf(a)}
+	case "raise-tokens":
+		return &locktable.RaiseTokens{Seed: env.number(a.pairs["seed"])}
 	case "upgrade":
 		return &locktable.Upgrade{Term: env.termOf(a), Version: env.number(a.words[1])}
 	case "incarnate":

@@ -147,8 +147,13 @@ func (t *Table) Apply(index, term uint64, data []byte) (Applied, error) {
 	// t.clock.
 	t.clock = max(t.clock, cmd.header().Stamp)
 	t.reservedBytes = 0
-	if c, ok := cmd.(*UpdateKeys); ok {
+	switch c := cmd.(type) {
+	case *UpdateKeys:
 		t.reservedBytes = c.payloadSize()
+	case *RaiseTokens:
+		if t.accepts(c) {
+			t.lastToken = max(t.lastToken, c.Seed)
+		}
 	}
 	t.fireDeadlines()
 	t.pruneRevocations()
@@ -195,11 +200,16 @@ func termOf(cmd Command) uint64 {
 	return 0
 }
 
-// execute applies cmd if it is valid at the current cluster version. Servers reject invalid
+// accepts reports whether cmd is valid at the current cluster version. Servers reject invalid
 // commands before they reach the log, but the table cannot rely on that.
+func (t *Table) accepts(cmd Command) bool {
+	a := cmd.header().For
+	return RequiredVersion(cmd) <= t.version && (a == nil || a.Name != "") && cmd.validate(t.version) == nil
+}
+
+// execute applies cmd if it is valid.
 func (t *Table) execute(cmd Command) Reply {
-	if a := cmd.header().For; RequiredVersion(cmd) > t.version || a != nil && a.Name == "" ||
-		cmd.validate(t.version) != nil {
+	if !t.accepts(cmd) {
 		return Reply{Code: Invalid}
 	}
 	return cmd.apply(t)

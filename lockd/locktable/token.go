@@ -1,6 +1,7 @@
 package locktable
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"time"
@@ -11,7 +12,7 @@ import (
 // grants. In these cases, only time orders the clusters. Each incarnation of the cluster (a
 // new, restored or recovered cluster) therefore starts its tokens at a seed that is derived from
 // the wall clock. Seeds grow faster than a cluster can issue tokens, so no incarnation reaches the
-// seed of a later one.
+// seed of a later one. A running cluster catches up with the clock through [RaiseTokens].
 //
 // This scheme depends on wall clocks in two ways:
 //
@@ -67,4 +68,31 @@ func TokenSeed(wall, build, saved time.Time, counter uint64) (uint64, error) {
 			ErrWallClock, seed, counter)
 	}
 	return seed, nil
+}
+
+// RaiseTokens raises the token counter to Seed, which must not exceed [MaxSeed]. The leader
+// proposes it so that tokens also increase if the whole cluster was reverted to an earlier state.
+// It requires cluster version 7. The counter never decreases.
+type RaiseTokens struct {
+	Header
+	Seed uint64 // see [TokenSeed]
+}
+
+const kindRaiseTokens kind = 27
+
+func (*RaiseTokens) kind() kind { return kindRaiseTokens }
+
+// apply does nothing, because [Table.Apply] raises the counter before it fires deadlines, which can
+// grant locks.
+func (*RaiseTokens) apply(*Table) Reply { return Reply{Code: OK} }
+
+func (c *RaiseTokens) appendTo(b []byte) []byte { return binary.AppendUvarint(b, c.Seed) }
+
+func (c *RaiseTokens) read(r *reader) { c.Seed = r.Uint64() }
+
+func (c *RaiseTokens) validate(uint64) error {
+	if c.Seed > MaxSeed {
+		return fmt.Errorf("seed: %d exceeds the maximum of %d", c.Seed, uint64(MaxSeed))
+	}
+	return nil
 }

@@ -65,7 +65,7 @@ func TestEveryRequestIsRegistered(t *testing.T) {
 func TestLeaderCommandsAreNotForwardable(t *testing.T) {
 	for _, cmd := range []locktable.Command{
 		&locktable.Expire{}, &locktable.Tick{}, &locktable.Incarnate{}, &locktable.Upgrade{},
-		&locktable.EndBroken{}, &locktable.EndEmbargo{},
+		&locktable.EndBroken{}, &locktable.EndEmbargo{}, &locktable.RaiseTokens{},
 	} {
 		if _, ok := forwardable(cmd); ok {
 			t.Errorf("forwardable(%T) = true, want false", cmd)

@@ -43,12 +43,16 @@ type fakeNode struct {
 	suspended   atomic.Int64
 }
 
-func newFakeNode(t *testing.T) *fakeNode {
+func newFakeNode(t *testing.T, changes ...func(*leader.Options)) *fakeNode {
 	n := &fakeNode{t: t, table: locktable.NewTable(), role: raft.Follower, start: time.Now()}
-	n.leader = leader.New(leader.Options{
+	options := leader.Options{
 		Raft: n, State: n, Respond: n.respond,
 		Suspended: func() time.Duration { return time.Duration(n.suspended.Load()) },
-	})
+	}
+	for _, change := range changes {
+		change(&options)
+	}
+	n.leader = leader.New(options)
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- n.leader.Run(ctx) }()

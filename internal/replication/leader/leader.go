@@ -40,6 +40,9 @@ type Options struct {
 	// Suspended returns the total time for which the host has been suspended. If it is nil, the
 	// operating system is queried.
 	Suspended func() time.Duration
+	// WallClock returns the time to which the token counter is raised. If it is nil, the counter
+	// only counts grants.
+	WallClock func(ctx context.Context) (time.Time, error)
 }
 
 // Leader runs the leader's loop whenever the node is the Raft leader.
@@ -53,7 +56,8 @@ type Leader struct {
 
 	mu              sync.Mutex  // guards the fields below and the Core
 	core            *Core       // nil unless the node is the leader
-	queuedProposals []*Proposal // proposals submitted before the Core started serving
+	queuedProposals []*Proposal // proposals that wait for the Core to serve, or for tokens
+	tokens          tokenGuard
 	keyChanges      keyChanges
 	leaderID        raft.PeerID
 	lastApplied     raft.Position // last entry applied on this node
@@ -96,6 +100,7 @@ func (l *Leader) setRole(s raft.SoftState) (queuedProposals []*Proposal) {
 	if l.core != nil && (!isLeader || l.core.term != s.Term) {
 		l.core.End()
 		l.core = nil
+		l.tokens.notify()
 		queuedProposals, l.queuedProposals = l.queuedProposals, nil
 	}
 	if isLeader && l.core == nil {
@@ -113,6 +118,7 @@ func (l *Leader) Applied(a replica.Applied) {
 	if l.core == nil {
 		return
 	}
+	l.tokens.enabled = l.opts.WallClock != nil && a.Table.Version() >= locktable.VersionKeyGuard
 	l.core.Applied(l.now(), a)
 	if !l.core.Serving() && a.Term == l.core.term || l.core.NeedsIteration(a.Table) {
 		signal(l.wake)

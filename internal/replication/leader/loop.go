@@ -84,6 +84,7 @@ func (l *Leader) lead(ctx context.Context, core *Core) {
 		if d.Ended {
 			return
 		}
+		term.startRaise(ctx)
 		term.execute(ctx, d)
 		nextIteration = lastIteration.Add(d.Wait)
 		timer.Reset(time.Until(nextIteration))

@@ -42,7 +42,8 @@ var _ raft.Waiter = (*Proposal)(nil)
 
 // Submit writes the cluster time into p.Data and proposes the command, without blocking. It
 // notifies p.Callback when the command has been applied on this node or the proposal has failed. A
-// newly elected leader queues the command until it has applied the first entry of its term.
+// newly elected leader queues the command until it has applied the first entry of its term and
+// raised the token counter.
 //
 // If Submit returns an error, the command has no effect and p.Callback is not notified. The error
 // is a *raft.NotLeaderError or an error from raft.Node.Submit.
@@ -50,18 +51,19 @@ func (l *Leader) Submit(p *Proposal) error {
 	p.leader = l
 	keys := locktable.DecodeGuarded(p.Data)
 	l.mu.Lock()
-	core := l.core
+	core, stamped := l.core, time.Now()
 	switch {
 	case core == nil:
 		leader := l.leaderID
 		l.mu.Unlock()
 		return &raft.NotLeaderError{Leader: leader}
-	case !core.Serving():
+	case !core.Serving() || l.mustRaiseLocked(stamped):
 		l.queuedProposals = append(l.queuedProposals, p)
 		l.mu.Unlock()
+		signal(l.wakeSoon)
 		return nil
 	}
-	p.Stamped = time.Now()
+	p.Stamped = stamped
 	now := p.Stamped.Sub(l.start)
 	stamp := core.Stamp(now)
 	if locktable.IsGracefulBreak(p.Data) {
@@ -125,7 +127,7 @@ func (p *Proposal) Result() (Result, error) {
 	return Result{Outcome: outcome, At: p.result.At}, nil
 }
 
-// submitQueued submits the proposals that were queued before the leader started serving.
+// submitQueued submits the proposals that Submit has queued.
 func (l *Leader) submitQueued() {
 	l.mu.Lock()
 	queued := l.queuedProposals
@@ -165,10 +167,15 @@ func (l *Leader) Upgrade(ctx context.Context, term raft.Term, version uint64) er
 
 // propose stamps and proposes a command that originates on the leader.
 func (l *leadership) propose(ctx context.Context, cmd locktable.Command) error {
+	stamp, err := l.awaitStamp(ctx)
+	if err != nil {
+		return err
+	}
+	return l.proposeAt(ctx, cmd, stamp)
+}
+
+func (l *leadership) proposeAt(ctx context.Context, cmd locktable.Command, stamp time.Duration) error {
 	data := locktable.Encode(cmd)
-	l.mu.Lock()
-	stamp := l.core.Stamp(l.now())
-	l.mu.Unlock()
 	locktable.SetStamp(data, stamp)
 	_, err := l.opts.Raft.Propose(ctx, raft.Proposal{Term: l.core.term, Own: true, Data: data})
 	return err

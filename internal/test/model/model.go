@@ -163,6 +163,9 @@ func (m *Model) Apply(
 		return locktable.Reply{Code: locktable.Ignored, Index: index}, nil
 	}
 	m.clock = max(m.clock, stamp)
+	if c, ok := cmd.(*locktable.RaiseTokens); ok && m.canRaise(c) {
+		m.lastToken = max(m.lastToken, c.Seed)
+	}
 	m.fireDue()
 	reply := locktable.Reply{Code: locktable.Invalid}
 	supported := m.version >= locktable.VersionBreak || !needsVersion3(cmd)
@@ -180,6 +183,10 @@ func (m *Model) Apply(
 		reply.Index = index
 	}
 	return reply, m.effects
+}
+
+func (m *Model) canRaise(c *locktable.RaiseTokens) bool {
+	return m.version >= locktable.VersionKeyGuard && c.Seed <= locktable.MaxSeed
 }
 
 func (m *Model) execute(cmd locktable.Command) locktable.Reply {
@@ -209,6 +216,10 @@ func (m *Model) execute(cmd locktable.Command) locktable.Reply {
 			return locktable.Reply{Code: locktable.Ignored}
 		}
 		m.version = max(m.version, c.Version)
+	case *locktable.RaiseTokens:
+		if !m.canRaise(c) {
+			return locktable.Reply{Code: locktable.Invalid}
+		}
 	case *locktable.Incarnate:
 		return m.incarnate(c)
 	case *locktable.Acquire:
