@@ -175,3 +175,27 @@ func TestBootstrapFileCreatesOneCluster(t *testing.T) {
 		sim.awaitMembers("n1 n2 n3", sim.Nodes...)
 	})
 }
+
+func TestStaticClusterSwitchesToJoin(t *testing.T) {
+	t.Parallel()
+	withThreeNodes(t, staticCluster(3), func(t *testing.T, sim *simCluster) {
+		cluster := sim.clusters()[0]
+		for i, n := range sim.Nodes {
+			n.Stop()
+			n.Config.InitialCluster, n.Config.ListenGossip = nil, hostIP(i)+":7402"
+			n.Config.Join = []string{hostIP(0), hostIP(1), hostIP(2)}
+			n.Start()
+			sim.awaitMembers("n1 n2 n3", sim.Nodes...)
+		}
+		sim.wipe(sim.Nodes[0])
+		sim.awaitMembers("n1 n2 n3", sim.Nodes...)
+		if got := sim.clusters(); len(got) != 1 || got[0] != cluster {
+			t.Errorf("clusters = %v, want only %s", got, cluster)
+		}
+		sim.saveAndStop()
+		for _, n := range sim.Nodes {
+			n.Start()
+		}
+		sim.wantWaiting(sim.Nodes[0], "lockd cluster init")
+	})
+}

@@ -64,11 +64,11 @@ func reconcile(id Identity, cfg IdentityConfig) (Identity, error) {
 			"%w: it contains a single-node cluster, which cannot join another cluster: remove --join and "+
 				"--initial-cluster to keep its data, or use an empty directory to join",
 			ErrOtherNode)
-	case slices.ContainsFunc(cfg.Members, func(m Member) bool {
+	case cfg.Joins || slices.ContainsFunc(cfg.Members, func(m Member) bool {
 		return m.Name == cfg.Name && slices.Contains(id.Members, m)
 	}):
 		return id, nil // The cluster ID is derived from the original list, so keep that list.
 	}
 	return Identity{}, fmt.Errorf("%w: it was created with initial cluster %v, but the current setting is %v: "+
-		"keep this node's original entry in the list", ErrOtherNode, id.Members, cfg.Members)
+		"keep this node's original entry in the list, or replace the list with --join", ErrOtherNode, id.Members, cfg.Members)
 }
