@@ -29,8 +29,8 @@ const setupHelp = `Generates the files for a cluster with mutual TLS (mTLS), gos
 access rules and an audit log. It writes only local files: a CA, a client
 certificate and a web UI credential for the identity "admin", and an archive
 NAME.tar for each node. Extract each archive as root into /etc/lockd on its host
-and start the systemd unit. The archives create a cluster once, within seven days. Afterward, empty
-nodes wait for an existing cluster, a restore, or "lockd cluster init".
+and start the systemd unit. The archives create a cluster once, within seven
+days. Afterward, empty nodes wait for a cluster or for "lockd cluster init".
 
 IP is the address that the node listens on. Each HOST is an additional DNS name
 or IP address for its certificate. With --join, the nodes are added to a running
