@@ -184,12 +184,13 @@ func (p *parser) addIdentity(name string, spec identitySpec) {
 		} else if other := p.rules.byCertName[certName]; other != nil {
 			p.errorf(c.Line, "%q and %q have the same certificate name %q", other.Name, name, certName)
 		}
+		p.checkCertificateName(c)
 		p.rules.byCertName[certName] = identity
 	}
 	for _, permissions := range spec.May {
 		for _, verb := range slices.Sorted(maps.Keys(permissions)) {
 			value := permissions[verb]
-			p.addGrants(identity, Verb(strings.ToLower(verb)), resolveAlias(&value))
+			p.addGrants(identity, verb, resolveAlias(&value))
 		}
 	}
 	for _, key := range slices.Sorted(maps.Keys(spec.AtMost)) {
@@ -228,10 +229,12 @@ func (p *parser) setQuota(q *Quota, key string, value *yaml.Node) {
 
 // addGrants adds the grants for one verb. The value is a prefix or a list of prefixes, or a boolean
 // for admin.
-func (p *parser) addGrants(identity *Identity, verb Verb, value *yaml.Node) {
-	switch {
+func (p *parser) addGrants(identity *Identity, key string, value *yaml.Node) {
+	switch verb := Verb(strings.ToLower(key)); {
+	case !verb.Valid() && value.Tag == "!!null": // as in {hold: a/, b/}
+		p.errorf(value.Line, "%q is not a permission; write several prefixes as a list, as in hold: [a/, b/]", key)
 	case !verb.Valid():
-		p.errorf(value.Line, "unknown permission %q (use see, watch, hold, break or admin)", string(verb))
+		p.errorf(value.Line, "unknown permission %q (use see, watch, hold, break or admin)", key)
 	case verb == Admin:
 		if enabled, err := textvalue.ParseBool(value.Value); err != nil && value.Tag != "!!null" {
 			p.errorf(value.Line, "admin expects true or false, not a lock name prefix")
@@ -240,21 +243,25 @@ func (p *parser) addGrants(identity *Identity, verb Verb, value *yaml.Node) {
 		}
 	case value.Kind == yaml.SequenceNode:
 		for _, item := range value.Content {
-			p.addPrefixGrant(identity, verb, resolveAlias(item))
+			p.addPrefixGrant(identity, verb, resolveAlias(item), true)
 		}
 	default:
-		p.addPrefixGrant(identity, verb, value)
+		p.addPrefixGrant(identity, verb, value, false)
 	}
 }
 
-func (p *parser) addPrefixGrant(identity *Identity, verb Verb, value *yaml.Node) {
+func (p *parser) addPrefixGrant(identity *Identity, verb Verb, value *yaml.Node, inList bool) {
 	switch {
 	case value.Kind != yaml.ScalarNode || value.Tag == "!!null" || value.Tag == "!!bool":
 		p.errorf(value.Line, `%s expects a lock name prefix, such as "billing/", or "" for all locks`, verb)
+	case strings.HasSuffix(value.Value, "*") && strings.Contains(strings.TrimRight(value.Value, "*"), "*"):
+		p.errorf(value.Line, "%s: %q contains wildcards, but rules match by literal prefix; list each prefix",
+			verb, value.Value)
 	case strings.HasSuffix(value.Value, "*"):
 		p.errorf(value.Line, "%s: %q ends with a wildcard; rules always match by prefix, so use %q", verb, value.Value,
 			strings.TrimRight(value.Value, "*"))
 	default:
+		p.checkPrefix(verb, value, inList)
 		identity.grants = append(identity.grants, Grant{Verb: verb, Prefix: value.Value, Line: value.Line})
 	}
 }

@@ -43,7 +43,7 @@ type Rules struct {
 	warnings    []string
 }
 
-// Warnings describes the parts of the file that were ignored or rounded.
+// Warnings describes the parts of the file that were ignored or rounded, or are probably mistakes.
 func (r *Rules) Warnings() []string { return slices.Clone(r.warnings) }
 
 // Hash is the SHA-256 hash of a credential. Nodes store only hashes.
