@@ -71,7 +71,7 @@ func WithPort(address, port string) string {
 	if _, _, err := net.SplitHostPort(address); err == nil {
 		return address
 	}
-	if ip := net.ParseIP(address); ip != nil {
+	if _, err := netip.ParseAddr(address); err == nil {
 		return net.JoinHostPort(address, port)
 	}
 	return address + ":" + port

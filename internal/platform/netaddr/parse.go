@@ -29,8 +29,9 @@ func Parse(text, defaultPort string) (address string, isTLS bool, err error) {
 		default:
 			return invalid("use host:port without " + scheme + "://")
 		}
-		address = strings.TrimRight(rest, "/")
+		address = rest
 	}
+	address = strings.TrimRight(address, "/")
 	switch {
 	case address == "":
 		return invalid("use host:port")

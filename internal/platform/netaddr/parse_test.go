@@ -12,6 +12,7 @@ func TestParse(t *testing.T) {
 		"n1:1": "n1:1", " N1\r": "N1:7400", ":1": ":1", "::1": "[::1]:7400", "[::1]": "[::1]:7400",
 		"[fe80::1%eth0]:1": "[fe80::1%eth0]:1", "n1:domain": "n1:domain", "tcp://n1:1": "n1:1",
 		"HTTP://n1/": "n1:7400", "lockd://n1": "n1:7400", "https://n1:1/": "n1:1", "tls://n1": "n1:7400",
+		"n1:1/": "n1:1", "fe80::1%eth0": "[fe80::1%eth0]:7400",
 	} {
 		wantTLS := strings.Contains(text, "s://")
 		if got, isTLS, err := netaddr.Parse(text, "7400"); got != want || isTLS != wantTLS || err != nil {

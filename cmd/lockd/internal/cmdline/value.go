@@ -5,6 +5,7 @@ import (
 	"os"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -13,12 +14,16 @@ import (
 	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
-// normalizeValue converts the value of f to the Go syntax that package cli requires. A value that
-// already has this syntax is returned unchanged. The error refers to the value by source, which is
+// normalizeValue converts the value of f to the Go syntax that package cli requires, and resolves a
+// path. Any other value is returned unchanged. The error refers to the value by source, which is
 // the name of a flag or an environment variable.
 func normalizeValue(f cli.Flag, source, value string) (string, error) {
 	var err error
 	switch f.(type) {
+	case *cli.StringFlag:
+		if KindOf(f) == KindPath {
+			value, err = ResolvePath(value)
+		}
 	case *cli.BoolFlag:
 		if _, err = strconv.ParseBool(value); err != nil {
 			var b bool
@@ -43,6 +48,9 @@ func normalizeValue(f cli.Flag, source, value string) (string, error) {
 		}
 	}
 	if invalid, ok := errors.AsType[*textvalue.Error](err); ok {
+		if cause := textvalue.Mistake(strings.TrimSpace(invalid.Text)); cause != "" {
+			invalid.Hint = "it " + cause
+		}
 		return "", errors.New(invalid.For(source))
 	}
 	return value, err

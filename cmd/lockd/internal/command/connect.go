@@ -42,7 +42,7 @@ func (c *Context) ClientConfig() (cfg client.Config, err error) {
 	case "", client.PreferLeader, client.PreferLearners:
 	default:
 		return cfg, c.UsageErrorf("invalid --prefer %q (use %s or %s)",
-			cfg.Prefer, client.PreferLeader, client.PreferLearners)
+			c.Flags.String("prefer"), client.PreferLeader, client.PreferLearners)
 	}
 	if cfg.Identity, err = c.identity(); err != nil {
 		return cfg, err

@@ -111,6 +111,7 @@ func (c *Context) checkInput(settings *config.Config) error {
 	for _, notice := range c.Line.Notices() {
 		c.warnHarmlessf("%s", notice)
 	}
+	c.warnAboutMistakes(settings)
 	if err := c.checkIgnoredFlags(settings); err != nil {
 		return err
 	}
@@ -124,6 +125,35 @@ func (c *Context) checkInput(settings *config.Config) error {
 		}
 	}
 	return c.checkEnvironment(settings)
+}
+
+// warnAboutMistakes reports the paths and addresses that are probably not what the user meant.
+func (c *Context) warnAboutMistakes(settings *config.Config) {
+	if settings != nil && !c.IsOneOf("serve", "health") { // serve reports all warnings of its settings
+		for _, mistake := range settings.Mistakes() {
+			c.Warnf("%s", mistake)
+		}
+	}
+	for _, f := range c.Line.Flags() {
+		name, kind := f.Names()[0], cmdline.KindOf(f)
+		isSetting := settings != nil && settings.IsSet(name)
+		if kind == cmdline.KindOther || isSetting || c.ignoresFlag(name) || !c.Flags.IsSet(name) {
+			continue
+		}
+		values := []string{c.Flags.String(name)}
+		if _, isList := f.(*cli.StringSliceFlag); isList {
+			values = c.Flags.StringSlice(name)
+		}
+		for _, value := range values {
+			if _, err := os.Lstat(value); kind == cmdline.KindPath && err == nil {
+				continue
+			}
+			if mistake := kind.Mistake(value); mistake != "" {
+				c.Warnf("%s: %s", c.FlagSource(name), mistake)
+				break
+			}
+		}
+	}
 }
 
 // isSet reports whether a flag, a variable or the configuration file has set an option.

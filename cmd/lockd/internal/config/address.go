@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"strconv"
@@ -64,8 +65,12 @@ func (c *Config) normalizeAddresses() (errs []error) {
 	}
 	c.Join = splitAtSpaces(c.Join)
 	for i, seed := range c.Join {
-		if strings.Contains(seed, "://") && !strings.HasPrefix(seed, seedFileScheme) {
+		switch {
+		case strings.HasPrefix(seed, seedFileScheme):
+		case strings.Contains(seed, "://"):
 			c.Join[i] = parse("join", seed, strconv.Itoa(membership.DefaultPort))
+		default:
+			c.Join[i] = cmp.Or(strings.TrimRight(seed, "/"), seed)
 		}
 	}
 	return errs

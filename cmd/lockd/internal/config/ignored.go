@@ -47,9 +47,11 @@ func (c *Config) isNewNode() bool {
 // discoversPeers reports whether the node finds its cluster through gossip.
 func (c *Config) discoversPeers() bool { return len(c.Join) > 0 || c.BootstrapExpect != 0 }
 
-// Warnings describes the input that the node ignores, in the settings and in the files they name.
+// Warnings describes the input that the node ignores or that is probably a mistake, in the settings
+// and in the files they name.
 func (c *Config) Warnings() []string {
-	warnings := slices.Concat(c.warnings, textfile.PEMWarnings(c.TLSCert, c.TLSKey, c.TLSCA, c.TLSClientCA))
+	warnings := slices.Concat(c.warnings, c.Mistakes(),
+		textfile.PEMWarnings(c.TLSCert, c.TLSKey, c.TLSCA, c.TLSClientCA))
 	if textfile.IsRegular(c.AccessFile) {
 		if file, err := access.Open(c.AccessFile); err == nil {
 			for _, warning := range file.Rules().Warnings() {

@@ -26,6 +26,8 @@ type Config struct {
 	// warnings describes the input that Load has ignored.
 	warnings    []string
 	ignoredKeys []ignoredKey
+	// mistakes maps the name of a setting to the reason why its value is probably unintended.
+	mistakes map[string]string
 }
 
 // A FlagSet provides the values of flags and their environment variables. *cli.Context implements
@@ -41,7 +43,7 @@ type FlagSet interface {
 // onCommandLine function distinguishes flags from environment variables. The error lists every
 // invalid value with its source.
 func Load(file string, flags FlagSet, onCommandLine func(name string) bool) (*Config, error) {
-	c := &Config{Values: *Defaults(), sources: map[string]string{}}
+	c := &Config{Values: *Defaults(), sources: map[string]string{}, mistakes: map[string]string{}}
 	var errs []error
 	if file != "" {
 		errs = append(errs, c.readFile(file)...)
@@ -66,13 +68,13 @@ func Load(file string, flags FlagSet, onCommandLine func(name string) bool) (*Co
 		default:
 			value = flags.String(s.Name)
 		}
-		if err := parseValue(s.field(&c.Values), value); err != nil {
+		if err := c.set(s, value); err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", c.sources[s.Name], err))
 		}
 	}
 	c.normalize()
 	errs = append(errs, c.normalizeAddresses()...)
-	return c, errors.Join(errs...)
+	return c, c.withMistakes(errors.Join(errs...))
 }
 
 // IsSet reports whether the named setting was given in a flag, a variable or the file.
@@ -81,11 +83,14 @@ func (c *Config) IsSet(name string) bool { return c.sources[name] != "" }
 // normalize converts keywords to lowercase, replaces 0 with the default where 0 is not a valid
 // value, and scales the default of --min-free to the data volume.
 func (c *Config) normalize() {
-	for _, word := range []*string{&c.LogLevel, &c.LogFormat, &c.GossipProfile, &c.Relay, &c.TLSMode} {
-		*word = strings.ToLower(strings.TrimSpace(*word))
-	}
 	defaults := Defaults()
 	for _, s := range Settings() {
+		if text, ok := s.field(&c.Values).(*string); ok {
+			// An unknown keyword stays as it is, for the error message.
+			if word := strings.ToLower(strings.TrimSpace(*text)); slices.Contains(keywords(s.Name), word) {
+				*text = word
+			}
+		}
 		if s.Name == "drain-timeout" || s.Name == "min-free" {
 			continue // keep a value of 0, which is valid for these settings
 		}
@@ -108,10 +113,24 @@ func (c *Config) normalize() {
 	}
 }
 
+// keywords returns the values of a setting that selects one of several words, and otherwise nil.
+func keywords(name string) []string {
+	return map[string][]string{
+		"log-level":      {"", "debug", "info", "warn", "warning", "error"},
+		"log-format":     {"", "text", "json"},
+		"gossip-profile": {"", "default", "lan", "wan", "fast"},
+		"relay":          {"", "auto", "on", "off"},
+		"tls-mode":       {"", "allow", "prefer", "optional-client-cert", "require"},
+	}[name]
+}
+
 // readFile loads the settings in a YAML file.
 func (c *Config) readFile(file string) []error {
 	data, err := textfile.Read(file)
 	if err != nil {
+		if mistake := cmdline.KindPath.Mistake(file); mistake != "" {
+			c.mistakes["config"] = "--config " + mistake
+		}
 		return []error{fmt.Errorf("--config: %w", err)}
 	}
 	for i, line := range bytes.Split(data, []byte("\n")) {
@@ -165,6 +184,12 @@ func yamlError(file string, err error) error {
 	if rest, ok := strings.CutPrefix(text, "line "); ok {
 		line, text, _ = strings.Cut(rest, ": ")
 	}
+	switch text {
+	case "found unknown escape character", "did not find expected hexdecimal number":
+		text += "; put a value with backslashes in single quotes"
+	case "found character that cannot start any token", "did not find expected alphabetic or numeric character":
+		text += "; indent with spaces, and put a value that starts with *, % or @ in quotes"
+	}
 	return fmt.Errorf("%s:%s: %s", file, line, text)
 }
 
@@ -190,12 +215,12 @@ func (c *Config) setFromYAML(file string, key, value *yaml.Node, keyLines map[st
 	if value.Kind == yaml.AliasNode {
 		value = value.Alias
 	}
-	if list, ok := field.(*[]string); ok && value.Kind == yaml.SequenceNode {
+	if _, ok := field.(*[]string); ok && value.Kind == yaml.SequenceNode {
 		var items []string
 		if err := value.Decode(&items); err != nil {
 			return fmt.Errorf("%s: expected a list of strings", key.Value)
 		}
-		return parseValue(list, strings.Join(items, ","))
+		return c.set(settings[i], strings.Join(items, ","))
 	}
 	if value.Tag == "!!null" {
 		return fmt.Errorf("%s: missing value; delete the line to use the default", key.Value)
@@ -203,7 +228,7 @@ func (c *Config) setFromYAML(file string, key, value *yaml.Node, keyLines map[st
 	if value.Kind != yaml.ScalarNode {
 		return fmt.Errorf("%s: expected a single value", key.Value)
 	}
-	if err := parseValue(field, value.Value); err != nil {
+	if err := c.set(settings[i], value.Value); err != nil {
 		return fmt.Errorf("%s: %w", key.Value, err)
 	}
 	return nil

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -23,10 +24,10 @@ func (c *Config) Node() (lockd.Config, *TLS, error) {
 		tls, err = OpenTLS(&c.Values, &cfg)
 	}
 	if err == nil {
-		err = cfg.Validate()
+		err = UseSettingNames(cfg.Validate())
 	}
 	if err != nil {
-		err = &exit.Error{Code: exit.Usage, Err: c.addSources(UseSettingNames(err)), Hint: "see: lockd help serve"}
+		err = &exit.Error{Code: exit.Usage, Err: c.withMistakes(c.addSources(err)), Hint: "see: lockd help serve"}
 	}
 	return cfg, tls, err
 }
@@ -35,9 +36,10 @@ func (c *Config) Node() (lockd.Config, *TLS, error) {
 func (c *Config) addSources(err error) error {
 	lines := strings.Split(err.Error(), "\n")
 	for i, line := range lines {
+		words := messageWord.FindAllString(line, -1)
 		for _, s := range Settings() {
 			mentioned := strings.HasPrefix(line, s.Key()) ||
-				strings.Contains(s.Key(), "_") && strings.Contains(line, s.Key())
+				strings.Contains(s.Key(), "_") && slices.Contains(words, s.Key())
 			if source := c.sources[s.Name]; mentioned && source != "" {
 				lines[i] = source + ": " + line
 				break
@@ -47,9 +49,17 @@ func (c *Config) addSources(err error) error {
 	return errors.New(strings.Join(lines, "\n"))
 }
 
-// UseSettingNames replaces the lockd.Config field names in err with the keys of the settings.
+// messageWord matches the words of an error message. A quoted value, a path and an address are one
+// word each.
+var messageWord = regexp.MustCompile(`"(\\.|[^"\\])*"|[^\s",;:()]+(:[^\s",;:()]+)*`)
+
+// UseSettingNames replaces the lockd.Config field names in err with the keys of the settings. It
+// does not change the user's values in the message, and returns nil if err is nil.
 func UseSettingNames(err error) error {
-	message := err.Error()
+	if err == nil {
+		return nil
+	}
+	keys := map[string]string{"Memory": "dev", "HTTPPublicURLs": "http_public_url"}
 	for _, s := range Settings() {
 		var field strings.Builder
 		for word := range strings.SplitSeq(s.Name, "-") {
@@ -58,9 +68,11 @@ func UseSettingNames(err error) error {
 			}
 			field.WriteString(strings.ToUpper(word[:1]) + word[1:])
 		}
-		message = regexp.MustCompile(`\b`+field.String()+`\b`).ReplaceAllString(message, s.Key())
+		keys[field.String()] = s.Key()
 	}
-	return errors.New(strings.NewReplacer("Memory", "dev", "HTTPPublicURLs", "http_public_url").Replace(message))
+	return errors.New(messageWord.ReplaceAllStringFunc(err.Error(), func(word string) string {
+		return cmp.Or(keys[word], word)
+	}))
 }
 
 // ServerConfig converts the settings to a lockd.Config, without loading certificates or calling

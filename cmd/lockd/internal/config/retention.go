@@ -2,6 +2,7 @@ package config
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"time"
 
@@ -13,6 +14,11 @@ import (
 // Retention is how long data is kept: a duration that may be given in days or weeks, or "off".
 type Retention time.Duration
 
+// minutesOrMonths matches the retentions from 1m to 120m, all of which are also valid as months.
+var minutesOrMonths = regexp.MustCompile(`(?i)^\s*([1-9]\d?(\.\d+)?|1[01]\d|120) ?m\s*$`)
+
+const day = 24 * time.Hour
+
 func (r *Retention) parse(value string) error {
 	d, ok := apitypes.ParseAge(value)
 	switch word := strings.ToLower(strings.TrimSpace(value)); {
@@ -21,7 +27,10 @@ func (r *Retention) parse(value string) error {
 	case textvalue.IsNumber(value) && !strings.Contains(word, "-"):
 		return fmt.Errorf("missing unit in duration %q (use e.g. %sd or %sh)", value, word, word)
 	case !ok || strings.Contains(word, "-") || strings.HasSuffix(word, "ago"):
-		return fmt.Errorf("invalid duration %q (use e.g. 12h, 7d or off)", value)
+		return fmt.Errorf("invalid duration %q (use e.g. 12h, 7d or off; give months and years in days)", value)
+	case minutesOrMonths.MatchString(value):
+		// Reading months as minutes would delete the history. The opposite mistake loses nothing.
+		d *= 30 * day / time.Minute
 	}
 	*r = Retention(d)
 	return nil
@@ -29,12 +38,13 @@ func (r *Retention) parse(value string) error {
 
 // String formats r in days if it is a whole number of days.
 func (r *Retention) String() string {
-	const day = 24 * time.Hour
 	switch d := time.Duration(*r); {
 	case d == lockd.HistoryOff:
 		return "off"
 	case d > 0 && d%day == 0:
 		return fmt.Sprintf("%dd", d/day)
+	case minutesOrMonths.MatchString(apitypes.FormatDuration(d)):
+		return apitypes.FormatDuration(d) + "in"
 	default:
 		return apitypes.FormatDuration(d)
 	}

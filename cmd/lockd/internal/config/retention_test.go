@@ -6,6 +6,7 @@ func TestParseRetention(t *testing.T) {
 	for text, want := range map[string]string{
 		"7d": "7d", "168h": "7d", "2w": "14d", "30 days": "30d", "36h": "36h", "1d12h": "36h",
 		"off": "off", "OFF": "off", "false": "off", "0": "off", "0d": "off",
+		"6m": "180d", "6M": "180d", "1.5 m": "45d", "120m": "3600d", "180m": "3h", "6min": "6min", "6m0s": "6min",
 	} {
 		var got Retention
 		if err := got.parse(text); err != nil || got.String() != want {

@@ -33,6 +33,8 @@ func OpenTLS(s *Values, c *lockd.Config) (*TLS, error) {
 		return t, nil
 	case s.TLSCert == "":
 		return nil, errors.New("tls_cert is required when other TLS files are set")
+	case s.TLSKey == "":
+		return nil, errors.New("tls_cert requires tls_key: a certificate and its key must be set together")
 	case s.TLSCA == "" && len(s.InitialCluster) > 1:
 		return nil, errors.New("tls_ca is required so that the nodes can authenticate each other")
 	}

@@ -148,7 +148,8 @@ func parseSettings(c *command.Context) (*gatewaySettings, error) {
 		return nil, c.UsageErrorf("%s: invalid level %q (use debug, info, warn or error)",
 			c.FlagSource("log-level"), c.Flags.String("log-level"))
 	case s.logFormat != "text" && s.logFormat != "json":
-		return nil, c.UsageErrorf("%s: invalid format %q (use text or json)", c.FlagSource("log-format"), s.logFormat)
+		return nil, c.UsageErrorf("%s: invalid format %q (use text or json)",
+			c.FlagSource("log-format"), c.Flags.String("log-format"))
 	case s.addresses[listenerRedis] == "" && s.addresses[listenerKubernetes] == "":
 		return nil, c.UsageErrorf("no protocol to serve: use --listen-redis %s, --listen-kubernetes %s or both",
 			defaultRedisPort, defaultKubernetesPort)
@@ -204,8 +205,8 @@ func parseListenAddress(text, defaultPort string) (address string, isTLS bool, e
 		return "", false, nil
 	case notBool == nil, strings.HasPrefix(text, "-"): // a flag without a value has consumed the next flag
 		return "", false, fmt.Errorf("invalid address %q (use a port such as %s, or host:port)", text, defaultPort)
-	case rest != "" && (scheme == "redis" || scheme == "rediss"):
-		text, isTLS = "tcp://"+rest, scheme == "rediss"
+	case rest != "" && (strings.EqualFold(scheme, "redis") || strings.EqualFold(scheme, "rediss")):
+		text, isTLS = "tcp://"+rest, strings.EqualFold(scheme, "rediss")
 	}
 	address, hasTLSScheme, err := netaddr.Parse(text, defaultPort)
 	if err != nil {

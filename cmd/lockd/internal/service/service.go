@@ -50,10 +50,10 @@ func (s *Service) FlushTelemetry(ctx context.Context, t *telemetry.Telemetry) {
 	}
 }
 
-// LogWarnings logs each warning about ignored input.
+// LogWarnings logs each warning about the input.
 func (s *Service) LogWarnings(warnings []string) {
 	for _, warning := range warnings {
-		s.Log.Warn("ignoring input", "problem", warning)
+		s.Log.Warn("ignored or suspicious input", "problem", warning)
 	}
 }
 

@@ -1,0 +1,128 @@
+//go:build unix
+
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
+	"github.com/lockd/lockd/cmd/lockd/internal/config"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+)
+
+// forEachSource runs "lockd serve --check-config" with a setting as a flag, as a variable and in the
+// file.
+func forEachSource(t *testing.T, name, value string, check func(t *testing.T, stdout, stderr string, code int)) {
+	t.Helper()
+	key := strings.ReplaceAll(name, "-", "_")
+	for _, source := range []string{"flag", "variable", "file"} {
+		t.Run(name+"/"+source, func(t *testing.T) {
+			var args []string
+			switch source {
+			case "flag":
+				args = []string{"--" + name + "=" + value}
+			case "variable":
+				t.Setenv("LOCKD_"+strings.ToUpper(key), value)
+			default:
+				args = []string{"--config", clitest.WriteFile(t, "lockd.yaml", key+": '"+value+"'\n")}
+			}
+			stdout, stderr, code := runCheckConfig(t, args...)
+			check(t, stdout, stderr, code)
+		})
+	}
+}
+
+func TestEverySettingExplainsUnexpandedVariable(t *testing.T) {
+	for _, s := range config.Settings() {
+		forEachSource(t, s.Name, "${VALUE}", func(t *testing.T, _, stderr string, _ int) {
+			if !strings.Contains(stderr, `"${VALUE}"`) || !strings.Contains(stderr, "does not expand") {
+				t.Errorf("stderr does not name the value and the cause: %q", stderr)
+			}
+		})
+	}
+}
+
+// TestSuspiciousSettingsOnlyWarn covers values that nodes of earlier releases start with.
+func TestSuspiciousSettingsOnlyWarn(t *testing.T) {
+	for _, test := range []struct{ name, value, effective, warning string }{
+		{"name", "${HOSTNAME}", "name: ${HOSTNAME} #", "does not expand"},
+		{"cluster-name", `"prod"`, `cluster_name: '"prod"' #`, "quotation marks"},
+		{"data-dir", "/data # disk 2", "data_dir: '/data # disk 2' #", "includes a comment"},
+		{"join", "n1;n2", "join: [n1;n2] #", "semicolon"},
+		{"advertise-client", "fd00::1:7400", "[fd00::1:7400]:7400", "use brackets"},
+		{"lock-classes", "jobs/*", "lock_classes: [jobs/*] #", "wildcard"},
+		{"audit", "off", `audit: "off" #`, "is used as a file name"},
+		{"history-retention", "6m", "history_retention: 180d #", "minutes or months"},
+		{"history-retention", "0", `history_retention: "off" #`, "disables the history"},
+		{"min-free", "10", "min_free: 10B #", "number of bytes"},
+		{"election-timeout", "500m", "election_timeout: 8h20m #", "for milliseconds, use ms"},
+		{"replace-after", "5", "replace_after: 5s #", "has no unit"},
+	} {
+		forEachSource(t, test.name, test.value, func(t *testing.T, stdout, stderr string, code int) {
+			if code != 0 || !strings.Contains(stdout, test.effective) || !strings.Contains(stderr, test.warning) {
+				t.Errorf("got exit code %d, stderr %q; want 0, the warning %q, and %q in:\n%s",
+					code, stderr, test.warning, test.effective, stdout)
+			}
+		})
+	}
+}
+
+func TestPathsAreResolvedUnlessTheyExistAsWritten(t *testing.T) {
+	home := t.TempDir()
+	t.Setenv("HOME", home)
+	t.Chdir(t.TempDir())
+	for _, value := range []string{"~/lockd", "$HOME/lockd", "${HOME}/lockd", `"~/lockd"`, home + "/lockd "} {
+		forEachSource(t, "data-dir", value, func(t *testing.T, stdout, stderr string, _ int) {
+			if !strings.Contains(stdout, "data_dir: "+home+"/lockd #") || stderr != "" {
+				t.Errorf("%q: want the home directory and no warning; got stderr %q, stdout:\n%s", value, stderr, stdout)
+			}
+		})
+	}
+
+	// Release 0.3.0 keeps its data in a directory named ~.
+	for _, dir := range []string{"~/lockd/log", filepath.Join(home, "lockd")} {
+		if err := os.MkdirAll(dir, 0o700); err != nil {
+			t.Fatal(err)
+		}
+	}
+	forEachSource(t, "data-dir", "~/lockd", func(t *testing.T, stdout, stderr string, code int) {
+		if code != 0 || !strings.Contains(stdout, "data_dir: ~/lockd #") || !strings.Contains(stderr, "named ~") {
+			t.Errorf("want the existing directory and a warning; got exit code %d, stderr %q, stdout:\n%s",
+				code, stderr, stdout)
+		}
+	})
+}
+
+func TestErrorsKeepTheUsersValue(t *testing.T) {
+	for name, value := range map[string]string{
+		"name": "Memory Zone", "access-file": "/no/Memory/Name.yaml", "log-level": "Verbose", "tls-mode": "Strict",
+		"http-public-url": "DataDir",
+	} {
+		forEachSource(t, name, value, func(t *testing.T, _, stderr string, code int) {
+			if code != exit.Usage || !strings.Contains(stderr, value) {
+				t.Errorf("got exit code %d, stderr %q; want a usage error with %q", code, stderr, value)
+			}
+		})
+	}
+}
+
+func TestOtherCommandsExplainPathsAndAddresses(t *testing.T) {
+	t.Setenv("HOME", "/no/home")
+	t.Setenv("LOCKD_ENDPOINTS", clitest.ClosedAddress(t))
+	for line, want := range map[string]string{
+		"ls --cacert=~/ca.pem":                                  "open /no/home/ca.pem",
+		"ls --credential-file ${DIR}/a":                         `--credential-file: "${DIR}/a" contains a variable`,
+		"ls -e n1;n2":                                           "separate the items of a list with commas",
+		`gateway --listen-redis "0"`:                            "quotation marks",
+		"gateway --listen-redis 0 --log-format XML":             `"XML"`,
+		"gateway --listen-redis 0 --tls-cert ~/a --tls-key ~/b": "open /no/home/a",
+		"serve --check-config --config $DIR/a":                  "does not expand",
+	} {
+		if _, stderr, code := runInProcess(t, strings.Fields(line)...); code == 0 || !strings.Contains(stderr, want) {
+			t.Errorf("lockd %s: got exit code %d, stderr %q; want a failure with %q", line, code, stderr, want)
+		}
+	}
+}
