@@ -94,7 +94,7 @@ func (d *Disk) compact() (err error) {
 	if err := dst.load(d.closing, head, func(Record) error { return nil }); err != nil {
 		return err
 	}
-	if sinceTS, err = copyChanges(dst.db, g.db, sinceTS); err != nil {
+	if sinceTS, err = d.copyChanges(dst.db, g.db, sinceTS); err != nil {
 		return err
 	}
 	keepCopy, err = d.switchToCopy(g, dst, sinceTS)
@@ -112,7 +112,7 @@ func (d *Disk) switchToCopy(g, dst *generation, sinceTS uint64) (keepCopy bool, 
 	if d.current != g {
 		return false, fmt.Errorf("%w: a snapshot was installed during compaction", ErrOutOfOrder)
 	}
-	if _, err := copyChanges(dst.db, g.db, sinceTS); err != nil {
+	if _, err := d.copyChanges(dst.db, g.db, sinceTS); err != nil {
 		return false, err
 	}
 	if err := d.switchCurrent(dst.name); err != nil {
@@ -124,7 +124,7 @@ func (d *Disk) switchToCopy(g, dst *generation, sinceTS uint64) (keepCopy bool, 
 
 // copyChanges copies all changes that were committed to src after the timestamp sinceTS, including
 // the head, to dst. It returns the timestamp up to which dst is now current.
-func copyChanges(dst, src *badger.DB, sinceTS uint64) (uint64, error) {
+func (d *Disk) copyChanges(dst, src *badger.DB, sinceTS uint64) (uint64, error) {
 	txn := src.NewTransaction(false)
 	defer txn.Discard()
 	o := badger.DefaultIteratorOptions
@@ -147,7 +147,7 @@ func copyChanges(dst, src *badger.DB, sinceTS uint64) (uint64, error) {
 		}
 		n := len(key) + len(value) + recordOverhead
 		if records++; records > MaxSetRecords || size+n > MaxSetBytes {
-			if err := dstTxn.Commit(); err != nil {
+			if err := d.commitCopy(dst, dstTxn); err != nil {
 				return 0, err
 			}
 			dstTxn, records, size = dst.NewTransaction(true), 1, 0
@@ -162,5 +162,18 @@ func copyChanges(dst, src *badger.DB, sinceTS uint64) (uint64, error) {
 			return 0, err
 		}
 	}
-	return txn.ReadTs(), dstTxn.Commit()
+	return txn.ReadTs(), d.commitCopy(dst, dstTxn)
+}
+
+// commitCopy commits a transaction of a compaction's new store if the disk has room for it, and for
+// the table that the commit may flush. It requires less than the reserve, because a compaction that
+// completes frees space.
+func (d *Disk) commitCopy(db *badger.DB, txn *badger.Txn) error {
+	if err := allocateLog(db.Opts().Dir); err != nil {
+		return err
+	}
+	if err := d.checkFreeSpace(min(memTableLogBytes, d.opt.Reserve)); err != nil {
+		return err
+	}
+	return txn.Commit()
 }

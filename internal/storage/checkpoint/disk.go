@@ -176,6 +176,12 @@ func (d *Disk) fail(err error) error {
 // checkReserve returns an error if the file system has less free space than Options.Reserve.
 func (d *Disk) checkReserve() error { return d.checkFreeSpace(d.opt.Reserve) }
 
+// checkTableSpace returns an error if the file system may have no room for the files that Badger
+// writes when it opens or closes a store.
+func (d *Disk) checkTableSpace() error {
+	return d.checkFreeSpace(min(maxOpenWriteBytes, d.opt.Reserve))
+}
+
 // checkFreeSpace returns an error wrapping raft.ErrDiskFull if fewer than required bytes are free.
 func (d *Disk) checkFreeSpace(required uint64) error {
 	free, err := diskspace.Free(d.opt.Dir)
@@ -330,11 +336,34 @@ func (d *Disk) release(g *generation) {
 
 // drop closes and removes an unused generation. If that fails, the next Open removes its files.
 func (d *Disk) drop(g *generation) {
-	err := RunWithTimeout(d.opt.Timeout, "close", g.db.Close)
+	err := RunWithTimeout(d.opt.Timeout, "close", func() error {
+		// A store that closeBadger leaves open would keep its disk space. An empty store closes
+		// without writing a table.
+		if errors.Is(d.checkTableSpace(), raft.ErrDiskFull) {
+			if err := g.db.DropAll(); err != nil {
+				return err
+			}
+		}
+		return g.db.Close()
+	})
 	if err = errors.Join(err, d.files.remove(g.name)); err != nil {
 		d.opt.Logger.Warn("checkpoint: failed to remove old state; it will be removed at the next start",
 			slog.String("dir", g.name), slog.Any("error", err))
 	}
+}
+
+// closeBadger closes db, or abandons it if the disk is full.
+//
+// Badger's Close flushes the memtable to a memory-mapped table in a background goroutine, where a
+// full disk kills the process with SIGBUS. An abandoned store loses nothing, because every commit
+// is synced and the next Open replays the log. It writes nothing more, but keeps its memory,
+// descriptors and idle goroutines until the process exits.
+func (d *Disk) closeBadger(db *badger.DB) error {
+	if err := d.checkTableSpace(); errors.Is(err, raft.ErrDiskFull) {
+		d.opt.Logger.Warn("checkpoint: skipped the final table flush; no data is lost", slog.Any("reason", err))
+		return nil
+	}
+	return db.Close()
 }
 
 // Close implements Store. Open snapshots then return ErrClosed, and staged states are removed.
@@ -355,7 +384,7 @@ func (d *Disk) Close() error {
 		for _, dep := range remaining {
 			dep.shutdown()
 		}
-		return errors.Join(d.fds.release(), d.current.db.Close())
+		return errors.Join(d.fds.release(), d.closeBadger(d.current.db))
 	})
 	return errors.Join(err, dirlock.Close(d.lock))
 }

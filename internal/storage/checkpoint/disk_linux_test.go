@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -11,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/lockd/lockd/internal/platform/diskspace"
 	"github.com/lockd/lockd/internal/storage/checkpoint"
 	"github.com/lockd/lockd/internal/test/testdisk"
 	"github.com/lockd/lockd/raft"
@@ -199,4 +201,63 @@ func TestDiskFillsAfterTheSpaceCheck(t *testing.T) {
 	}
 	m.check(t, d, false)
 	mustClose(t, d)
+}
+
+// TestDiskFullAtClose checks that Close does not crash the process on a full file system, and that
+// the state survives.
+func TestDiskFullAtClose(t *testing.T) {
+	disk := testdisk.Tmpfs(t, "160m")
+	dir := filepath.Join(disk.Dir, "state")
+	d := openDisk(t, dir)
+	m := newModel()
+	m.check(t, d, false)
+	mustFlush(t, d, m.apply(1, bulkRecords(1)...))
+	disk.Fill(t)
+	mustClose(t, d)
+
+	disk.Free(t)
+	d = openDisk(t, dir)
+	m.check(t, d, false)
+	mustClose(t, d)
+}
+
+// TestDiskFullWhenStoreIsDropped releases the last reader of a replaced store on a full file system.
+// Removing that store must free its space.
+func TestDiskFullWhenStoreIsDropped(t *testing.T) {
+	disk := testdisk.Tmpfs(t, "160m")
+	dir := filepath.Join(disk.Dir, "state")
+	d := openDisk(t, dir)
+	mustLoad(t, d)
+	mustFlush(t, d, newModel().apply(1, bulkRecords(1)...))
+	reader, err := d.Snapshot()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := installSnapshot(d, io.Discard); err != nil {
+		t.Fatal(err)
+	}
+	disk.Fill(t)
+	if err := reader.Close(); err != nil {
+		t.Fatal(err)
+	}
+	checkNoLeftovers(t, dir)
+	if free, err := diskspace.Free(dir); err != nil || free < 1<<20 {
+		t.Errorf("got %d free bytes and error %v, want the space of the old store", free, err)
+	}
+}
+
+// TestDiskFullDuringCompaction fills the file system after the copy has been opened, and before it
+// receives the changes that were flushed in the meantime.
+func TestDiskFullDuringCompaction(t *testing.T) {
+	disk := testdisk.Tmpfs(t, "160m")
+	dir := filepath.Join(disk.Dir, "state")
+	d := openDisk(t, dir)
+	mustLoad(t, d)
+	m := newModel()
+	mustFlush(t, d, m.apply(1, bulkRecords(1)...))
+	err := d.CopyToNewStore(func() { disk.Fill(t) })
+	if !errors.Is(err, raft.ErrDiskFull) {
+		t.Errorf("got error %v, want ErrDiskFull", err)
+	}
+	checkNoLeftovers(t, dir)
 }

@@ -69,3 +69,16 @@ func TablesPerLevel(dir string) (levels []int, err error) {
 	}
 	return levels, errors.Join(err, f.Close())
 }
+
+// CopyToNewStore runs the catch-up step of a compaction on an empty store, and then drops that
+// store. It calls onOpen before the step.
+func (d *Disk) CopyToNewStore(onOpen func()) error {
+	dst, err := d.createGeneration(newStoreName(0), d.head, func(func(Record) error) error { return nil })
+	if err != nil {
+		return err
+	}
+	defer d.drop(dst)
+	onOpen()
+	_, err = d.copyChanges(dst.db, d.current.db, 0)
+	return err
+}

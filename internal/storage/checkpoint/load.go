@@ -96,7 +96,7 @@ func (d *Disk) Load(add func(Record) error) error {
 
 // abandonCorrupt closes and quarantines the current store g, and replaces it with an empty one.
 func (d *Disk) abandonCorrupt(g *generation, cause error) error {
-	if err := RunWithTimeout(d.opt.Timeout, "close", g.db.Close); err != nil {
+	if err := RunWithTimeout(d.opt.Timeout, "close", func() error { return d.closeBadger(g.db) }); err != nil {
 		// Continue anyway. The directory can be renamed even if the store is still open.
 		d.opt.Logger.Warn("checkpoint: failed to close corrupt store", slog.Any("error", err))
 	}

@@ -126,7 +126,7 @@ func (d *Disk) writeCurrent(name string) error {
 }
 
 func (d *Disk) openStore(name string) error {
-	if err := d.checkFreeSpace(min(maxOpenWriteBytes, d.opt.Reserve)); err != nil {
+	if err := d.checkTableSpace(); err != nil {
 		return err
 	}
 	db, err := openBadger(badgerOptions(d.files.path(name), d.opt.Logger))
@@ -140,7 +140,7 @@ func (d *Disk) openStore(name string) error {
 		err = fmt.Errorf("store %s is at index %d, before its initial index %d", name, head.Index, initial)
 	}
 	if err != nil {
-		return errors.Join(err, RunWithTimeout(d.opt.Timeout, "close", db.Close))
+		return errors.Join(err, RunWithTimeout(d.opt.Timeout, "close", func() error { return d.closeBadger(db) }))
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
