@@ -16,15 +16,15 @@
 //   - OTEL_TRACES_SAMPLER and OTEL_TRACES_SAMPLER_ARG.
 //   - OTEL_SERVICE_NAME and OTEL_RESOURCE_ATTRIBUTES.
 //   - OTEL_BSP_* and OTEL_METRIC_EXPORT_INTERVAL.
-//   - OTEL_SDK_DISABLED=true, which disables the SDK.
+//   - OTEL_SDK_DISABLED=true, which disables all exporters.
 //
 // The defaults are chosen to minimize overhead and differ from the SDK's. The exporter is none,
 // except that an OTLP endpoint selects otlp for traces. The sampler is parentbased_traceidratio,
 // with a ratio of 0.01 for a service and 1 for a CLI command.
 //
 // The Prometheus handler is always available, in addition to any exporter. It serves application,
-// Go runtime and process metrics. If the SDK is disabled, it omits the application metrics. It
-// includes exemplars if the scraper requests the OpenMetrics format.
+// Go runtime and process metrics. It includes exemplars if the scraper requests the OpenMetrics
+// format.
 //
 // # Concurrency
 //

@@ -27,32 +27,35 @@ const (
 	logsExporter    = "OTEL_LOGS_EXPORTER"
 )
 
-// setMetrics creates a meter provider with a reader for the Prometheus handler, and a second reader
-// if an exporter is configured.
-func (t *Telemetry) setMetrics(
-	ctx context.Context,
-	res *resource.Resource,
-	o Options,
-	registry *prometheus.Registry,
-) error {
-	reader, err := otelprometheus.New(otelprometheus.WithRegisterer(registry), otelprometheus.WithoutScopeInfo())
+// setMetrics creates a meter provider with a reader for the Prometheus handler, and with pushReader
+// unless it is nil.
+func (t *Telemetry) setMetrics(res *resource.Resource, r *prometheus.Registry, pushReader sdkmetric.Reader) error {
+	reader, err := otelprometheus.New(otelprometheus.WithRegisterer(r), otelprometheus.WithoutScopeInfo())
 	if err != nil {
 		return fmt.Errorf("create Prometheus exporter: %w", err)
 	}
 	options := []sdkmetric.Option{sdkmetric.WithResource(res), sdkmetric.WithReader(reader)}
-	pushReader, err := newExporter(ctx, o, metricsExporter, func(ctx context.Context) (sdkmetric.Reader, error) {
-		return autoexport.NewMetricReader(ctx, autoexport.WithFallbackMetricReader(noExporter[sdkmetric.Reader]))
-	}, func() (sdkmetric.Reader, error) {
-		exporter, err := stdoutmetric.New(stdoutmetric.WithWriter(os.Stderr))
-		return sdkmetric.NewPeriodicReader(exporter), err
-	})
-	if err == nil && pushReader != nil && !autoexport.IsNoneMetricReader(pushReader) {
+	if pushReader != nil {
 		options = append(options, sdkmetric.WithReader(pushReader))
 	}
 	provider := sdkmetric.NewMeterProvider(options...)
 	t.MeterProvider = provider
 	t.shutdownFuncs = append(t.shutdownFuncs, provider.Shutdown)
-	return err
+	return nil
+}
+
+// newPushReader returns the reader of the configured metrics exporter, or nil if there is none.
+func newPushReader(ctx context.Context, o Options) (sdkmetric.Reader, error) {
+	reader, err := newExporter(ctx, o, metricsExporter, func(ctx context.Context) (sdkmetric.Reader, error) {
+		return autoexport.NewMetricReader(ctx, autoexport.WithFallbackMetricReader(noExporter[sdkmetric.Reader]))
+	}, func() (sdkmetric.Reader, error) {
+		exporter, err := stdoutmetric.New(stdoutmetric.WithWriter(os.Stderr))
+		return sdkmetric.NewPeriodicReader(exporter), err
+	})
+	if err != nil || autoexport.IsNoneMetricReader(reader) {
+		return nil, err
+	}
+	return reader, nil
 }
 
 // setLogs makes the logger also write to the log exporter, if one is configured.

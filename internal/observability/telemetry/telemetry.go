@@ -86,10 +86,15 @@ func Setup(ctx context.Context, o Options) *Telemetry {
 	disabled, err := sdkDisabled()
 	_, notBoolean := strconv.ParseBool(strings.TrimSpace(os.Getenv(sdkDisabledVariable)))
 	t.addError(err, notBoolean == nil)
-	if disabled {
+	if disabled && o.Command {
 		return t
 	}
 	res, err := o.resource(ctx)
+	if disabled {
+		// The variable is often set for a whole host, and the alerts depend on /metrics.
+		t.addError(t.setMetrics(res, registry, nil), false)
+		return t
+	}
 	t.addError(err, false)
 	// Call this before setLogs, so that export errors are logged only locally.
 	t.handleSDKErrors(o)
@@ -97,7 +102,9 @@ func Setup(ctx context.Context, o Options) *Telemetry {
 		t.addError(t.setLogs(ctx, res, o), false)
 	}
 	t.addError(t.setTraces(ctx, res, o), os.Getenv(tracesExporter) == "")
-	t.addError(t.setMetrics(ctx, res, o, registry), false)
+	pushReader, err := newPushReader(ctx, o)
+	t.addError(err, false)
+	t.addError(t.setMetrics(res, registry, pushReader), false)
 	return t
 }
 

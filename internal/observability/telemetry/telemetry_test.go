@@ -372,12 +372,13 @@ func TestPrometheusHandlerServesExemplars(t *testing.T) {
 	}
 }
 
-func TestDisabledSDKExportsNoSpansOrApplicationMetrics(t *testing.T) {
+func TestDisabledSDKExportsNothingButServesMetrics(t *testing.T) {
 	receiver := otlptest.Start(t)
 	setEnv(
 		t,
 		map[string]string{
 			"OTEL_SDK_DISABLED":           "true",
+			"OTEL_METRICS_EXPORTER":       "otlp",
 			"OTEL_TRACES_EXPORTER":        "otlp",
 			"OTEL_EXPORTER_OTLP_ENDPOINT": receiver.HTTP,
 			"OTEL_TRACES_SAMPLER":         "always_on",
@@ -394,12 +395,14 @@ func TestDisabledSDKExportsNoSpansOrApplicationMetrics(t *testing.T) {
 		t.Fatal(err)
 	}
 	count.Add(t.Context(), 1)
-	if text := scrape(t, got.Metrics, "text/plain"); strings.Contains(text, "lockd_") ||
-		!strings.Contains(text, "go_goroutines ") {
-		t.Errorf("/metrics has the wrong content, want only runtime and process metrics:\n%s", text)
+	if text := scrape(t, got.Metrics, "text/plain"); !strings.Contains(text, "lockd_test_count_total 1") {
+		t.Errorf("/metrics lacks the application's metrics:\n%s", text)
 	}
 	if err := got.Shutdown(t.Context()); err != nil || len(receiver.Spans()) != 0 {
 		t.Errorf("Shutdown = %v with %d spans exported; want nil and 0", err, len(receiver.Spans()))
+	}
+	if exported := receiver.Metrics(); len(exported) != 0 {
+		t.Errorf("got exported metrics %v, want none", exported)
 	}
 }
 
