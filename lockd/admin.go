@@ -58,6 +58,7 @@ func (n *node) adminHandler() http.Handler {
 		result, err := n.execute(ctx, req)
 		return CommandResult{result}, err
 	})
+	admin.HandleNotice(mux, admin.PathStored, n.recordBackup)
 	admin.HandleCommand(mux, "/cluster/end-wait", n.serveEndWait)
 	admin.HandleCommand(mux, "/keyring", func(ctx context.Context, req KeyCommand) (CommandResult, error) {
 		setAuditDetails(ctx, AuditDetails{Action: string(req.Kind)}) // the key is a secret, so omit it

@@ -2,7 +2,9 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -14,10 +16,12 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/adminclient"
+	"github.com/lockd/lockd/cmd/lockd/internal/config"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/cmd/lockd/internal/snapfile"
 	"github.com/lockd/lockd/internal/frontend/admin"
+	"github.com/lockd/lockd/internal/platform/netaddr"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 	"github.com/lockd/lockd/internal/storage/checkpoint"
 	"github.com/lockd/lockd/lockd"
@@ -37,7 +41,8 @@ FILE to write to a pipe. Do not redirect the output to an existing backup: the
 shell empties that file even if the command fails.
 
 With --keep, the command adds a file to DIR and then removes all but the last N
-verified snapshots of the same cluster. It never removes other files.
+verified snapshots of the same cluster. It never removes other files. Without an
+address, it uses the node that LOCKD_CONFIG or LOCKD_LISTEN_HTTP configures.
 
 Examples:
 lockd snapshot save lockd.snap -e n1,n2,n3
@@ -69,7 +74,7 @@ func runSnapshotSave(ctx context.Context, c *cmdContext) error {
 	if err != nil {
 		return err
 	}
-	if err := c.admin.Select(ctx, adminclient.PurposeBackup); err != nil {
+	if err := c.selectBackupNode(ctx); err != nil {
 		return err
 	}
 	start := time.Now()
@@ -104,11 +109,47 @@ func runSnapshotSave(ctx context.Context, c *cmdContext) error {
 		c.Warn("this snapshot is the node's local state and may lack acknowledged changes")
 	}
 	if keep > 0 {
+		c.reportBackup(ctx, added)
 		if result.Removed, err = snapfile.Prune(added, keep, c.Warn); err != nil {
 			return fmt.Errorf("saved %s, but cannot remove old snapshots: %w", result.File, err)
 		}
 	}
 	return c.printSaveResult(result, time.Since(start))
+}
+
+// selectBackupNode selects the first node to try. With --keep and no address, that is the node that
+// the environment configures, so that the systemd timer follows the node's settings.
+func (c *cmdContext) selectBackupNode(ctx context.Context) error {
+	if c.Flags.IsSet("keep") && !c.admin.HTTP.IsSet && !c.admin.Endpoints.IsSet {
+		settings, err := config.Load(os.Getenv("LOCKD_CONFIG"), c.Flags, c.IsOnCommandLine)
+		if err != nil {
+			return err
+		}
+		listen := cmp.Or(os.Getenv("LOCKD_LISTEN_HTTP"), settings.ListenHTTP)
+		if listen == lockd.Off {
+			return errors.New("the local node has no HTTP port: listen_http is off; select other nodes with -e")
+		}
+		if listen, _, err = netaddr.Parse(listen, adminclient.DefaultHTTPPort); err != nil {
+			return fmt.Errorf("LOCKD_LISTEN_HTTP: %w", err)
+		}
+		c.admin.HTTP.Value = netaddr.Dialable(listen)
+	}
+	return c.admin.Select(ctx, adminclient.PurposeBackup)
+}
+
+// reportBackup notifies the selected node of a stored backup, for its metrics. A failure is only a
+// warning, because the backup itself has succeeded.
+func (c *cmdContext) reportBackup(ctx context.Context, f snapfile.File) {
+	body, err := json.Marshal(admin.StoredSnapshot{Incarnation: f.Incarnation})
+	if err == nil {
+		_, err = c.admin.Fetch(ctx, http.MethodPost, admin.PathStored, body)
+	}
+	if e, ok := errors.AsType[*adminclient.ResponseError](err); ok && e.StatusCode == http.StatusNotFound {
+		err = errors.New("its version of lockd has no backup metric")
+	}
+	if err != nil {
+		c.Warn(fmt.Sprintf("%s has not recorded the backup: %v", c.admin.Target, err))
+	}
 }
 
 // saveDestination returns the argument of "lockd snapshot save", and checks it against the flags.

@@ -96,6 +96,9 @@ func (m metric) panel() panel {
 	}[m.kind]
 	p := newPanel(m.name, m.name, append([]string{"instance"}, m.labels...)...)
 	p.description = m.description
+	if strings.HasSuffix(m.name, "_timestamp_seconds") {
+		p.title, p.query = "Age of "+p.title, "time() - "+p.query
+	}
 	return p
 }
 
@@ -104,14 +107,47 @@ func (m metric) row() string {
 	switch strings.Split(m.name, "_")[1] {
 	case "lock", "locks", "holds", "waiters", "session", "sessions":
 		return "Locks and sessions"
-	case "raft", "leader":
+	case "raft", "leader", "cluster":
 		return "Raft"
 	case "checkpoint", "disk", "state":
 		return "Storage"
+	case "backup", "embargo":
+		return "Backup and restore"
+	case "history":
+		return "History"
 	case "gossip":
 		return "Gossip"
 	}
 	return "Clients and limits"
+}
+
+// gatewayPanels returns the panels for the gateways, which Prometheus scrapes as a separate job.
+// nodeMetrics provides the metrics that a gateway shares with a node.
+func gatewayPanels(nodeMetrics, gatewayMetrics metricTable) []panel {
+	panels := []panel{
+		ratePanel("Gateway requests", "lockd_gateway_request_duration_seconds_count", "protocol", "result"),
+	}
+	shared := slices.DeleteFunc(slices.Clone(nodeMetrics), func(m metric) bool {
+		return m.name != "lockd_tls_cert_expiry_seconds" && m.name != "lockd_reload_failed"
+	})
+	for _, m := range slices.Concat(gatewayMetrics, shared) {
+		panels = append(panels, m.panel())
+	}
+	for i := range panels {
+		panels[i].query = strings.ReplaceAll(panels[i].query, jobSelector, `{job="$gateway_job"}`)
+	}
+	return panels
+}
+
+func jobVariable(name, label, selector string) object {
+	return object{
+		"name":       name,
+		"label":      label,
+		"type":       "query",
+		"datasource": datasource(),
+		"query":      "label_values(up{" + selector + "}, job)",
+		"refresh":    2,
+	}
 }
 
 func datasource() object { return object{"type": "prometheus", "uid": "${datasource}"} }
@@ -149,10 +185,10 @@ func (l *layout) grid(kind string, width, height int, panels []panel) (items []o
 	return items
 }
 
-func dashboard(metrics metricTable) object {
+func dashboard(metrics, gatewayMetrics metricTable) object {
 	var l layout
 	panels := slices.Concat(l.grid("stat", 4, 4, statPanels()), l.grid("timeseries", 8, 8, overviewPanels()))
-	rows := map[string][]panel{}
+	rows := map[string][]panel{"Gateway": gatewayPanels(metrics, gatewayMetrics)}
 	for _, m := range metrics {
 		rows[m.row()] = append(rows[m.row()], m.panel())
 	}
@@ -174,29 +210,25 @@ func dashboard(metrics metricTable) object {
 		"panels":        panels,
 		"templating": object{"list": []object{
 			{"name": "datasource", "label": "Data source", "type": "datasource", "query": "prometheus"},
-			{
-				"name":       "job",
-				"label":      "Job",
-				"type":       "query",
-				"datasource": datasource(),
-				"query":      `label_values(up{job=~".*lockd.*", job!~".*lockd[-_]gateway.*"}, job)`,
-				"refresh":    2,
-			},
+			jobVariable("job", "Job", `job=~".*lockd.*", job!~".*lockd[-_]gateway.*"`),
+			jobVariable("gateway_job", "Gateway job", `job=~".*lockd[-_]gateway.*"`),
 		}},
 	}
 }
 
 func TestDashboardIsGenerated(t *testing.T) {
-	text, err := json.MarshalIndent(dashboard(readTable(t, docFile)), "", "  ")
+	text, err := json.MarshalIndent(dashboard(readTable(t, docFile), readTable(t, gatewayDoc)), "", "  ")
 	check.OK(t, err)
 	check.Generated(t, monitoringDir+"dashboard.json", string(text)+"\n")
 }
 
 func TestDashboardQueries(t *testing.T) {
-	metrics, panels := readTable(t, docFile), slices.Concat(statPanels(), overviewPanels())
+	metrics, gatewayMetrics := readTable(t, docFile), readTable(t, gatewayDoc)
+	panels := slices.Concat(statPanels(), overviewPanels(), gatewayPanels(metrics, gatewayMetrics))
 	for _, m := range metrics {
 		panels = append(panels, m.panel())
 	}
+	metrics = append(metrics, gatewayMetrics...)
 	var rules []object // wrap the queries in recording rules so that promtool can parse them
 	for i, p := range panels {
 		if err := metrics.checkQuery(p.query); err != nil {

@@ -11,6 +11,31 @@ groups:
           summary: No scraped node is the leader.
           description: The cluster cannot grant locks without a leader. Restart the failed nodes with their existing data.
 
+      - alert: LockdSecondCluster
+        expr: lockd_cluster_conflict == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: A node has detected a second cluster, which may grant the same locks.
+          description: Find the other cluster with `lockd doctor`, and stop its nodes.
+
+      # This also covers two clusters that have no contact with each other.
+      - alert: LockdMultipleLeaders
+        expr: count by (job) (lockd_raft_is_leader == 1) > 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: The scraped nodes have more than one leader.
+          description: If the job has several clusters by design, split it. Otherwise, stop the nodes of the wrong cluster.
+
+      - alert: LockdEmbargo
+        expr: max by (job) (lockd_embargo_remaining_seconds) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The cluster grants no locks, because it was restored or recovered.
+          description: When no client relies on the old cluster anymore, run `lockd cluster end-wait`.
+
       - alert: LockdNotScraped
         expr: absent(up{job=~".*lockd.*", job!~".*lockd[-_]gateway.*"})
         for: 5m
@@ -69,6 +94,15 @@ groups:
         annotations:
           summary: The p99 latency of log writes exceeds 100 ms.
           description: Disk latency delays every grant. Use a dedicated SSD for the node.
+
+      # LockdSlowDisk sees only the writes that have completed.
+      - alert: LockdDiskStalled
+        expr: lockd_disk_stall_seconds > 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: A node's log writes hang.
+          description: Repair the disk or replace the node. Grants wait while a majority of the voters is affected.
 
       - alert: LockdLowDiskSpace
         expr: lockd_disk_free_bytes < 5 * lockd_state_size_bytes + 2^30 unless lockd_disk_free_bytes > 0.4 * (lockd_disk_size_bytes < 2^31)
@@ -143,6 +177,14 @@ groups:
           summary: A certificate expires within seven days.
           description: Replace the certificate file. No restart is required.
 
+      - alert: LockdReloadFailed
+        expr: lockd_reload_failed == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A node or gateway still uses its previous certificates, access rules or settings.
+          description: Fix the file that the log names, and send SIGHUP. Do not restart the process before that.
+
       - alert: LockdAuditRecordsLost
         expr: increase(lockd_audit_lost_total[15m]) > 0
         for: 1m
@@ -150,6 +192,16 @@ groups:
         annotations:
           summary: Audit log records were lost.
           description: Check whether the audit log's disk is full or slow.
+
+      # Only the node that served a backup has its time, so the range bridges the loss of that node.
+      # A cluster that has never had a scheduled backup exports no such series.
+      - alert: LockdBackupTooOld
+        expr: time() - max by (job) (max_over_time(lockd_backup_last_success_timestamp_seconds[7d])) > 26 * 3600 and on (job) up
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The last scheduled backup is more than 26 hours old.
+          description: Run `journalctl -u lockd-backup`, or read the log of the CronJob.
 
       - alert: LockdGatewayDown
         expr: up{job=~".*lockd[-_]gateway.*"} == 0

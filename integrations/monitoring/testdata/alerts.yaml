@@ -218,3 +218,57 @@ tests:
     promql_expr_test:
       - {eval_time: 6m, expr: &firing 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdGatewayNotReady", alertstate="firing"})'}
       - {eval_time: 7m, expr: *firing, exp_samples: [{labels: '{job="lockd-gateway", instance="a"}', value: 1}]}
+
+  - name: a node detects a second cluster
+    interval: 1m
+    input_series:
+      - {series: 'lockd_cluster_conflict{job="lockd", instance="a"}', values: 0x4 1x25}
+    promql_expr_test:
+      - {eval_time: 5m, expr: &firing 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdSecondCluster", alertstate="firing"})'}
+      - {eval_time: 6m, expr: *firing, exp_samples: [{labels: '{job="lockd", instance="a"}', value: 1}]}
+
+  - name: two leaders outlast an election
+    interval: 1m
+    input_series:
+      - {series: 'lockd_raft_is_leader{job="lockd", instance="a"}', values: 1x30}
+      - {series: 'lockd_raft_is_leader{job="lockd", instance="b"}', values: 0 1 0 0 0 1x25}
+      - {series: 'lockd_raft_is_leader{job="lockd-eu", instance="a"}', values: 1x30}
+    promql_expr_test:
+      - {eval_time: 6m, expr: &firing 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdMultipleLeaders", alertstate="firing"})'}
+      - {eval_time: 7m, expr: *firing, exp_samples: [{labels: '{job="lockd"}', value: 1}]}
+
+  - name: an embargo
+    interval: 1m
+    input_series:
+      - {series: 'lockd_embargo_remaining_seconds{job="lockd", instance="a"}', values: 0x4 600x25}
+    promql_expr_test:
+      - {eval_time: 5m, expr: &firing 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdEmbargo", alertstate="firing"})'}
+      - {eval_time: 6m, expr: *firing, exp_samples: [{labels: '{job="lockd"}', value: 1}]}
+
+  - name: a brief stall does not fire
+    interval: 1m
+    input_series:
+      - {series: 'lockd_disk_stall_seconds{job="lockd", instance="a"}', values: 0 3 0 0 0 30+60x25}
+    promql_expr_test:
+      - {eval_time: 5m, expr: &firing 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdDiskStalled", alertstate="firing"})'}
+      - {eval_time: 6m, expr: *firing, exp_samples: [{labels: '{job="lockd", instance="a"}', value: 1}]}
+
+  - name: a reload that fails only while files are copied does not fire
+    interval: 1m
+    input_series:
+      - {series: 'lockd_reload_failed{job="lockd", instance="a"}', values: 0 1 0 0 0 1x25}
+    promql_expr_test:
+      - {eval_time: 9m, expr: &firing 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdReloadFailed", alertstate="firing"})'}
+      - {eval_time: 10m, expr: *firing, exp_samples: [{labels: '{job="lockd", instance="a"}', value: 1}]}
+
+  - name: the node with the latest backup is lost, and then backups stop
+    interval: 1m
+    input_series:
+      - {series: 'up{job="lockd", instance="a"}', values: 1x1600}
+      - {series: 'lockd_backup_last_success_timestamp_seconds{job="lockd", instance="a"}', values: -200000x1600}
+      - {series: 'lockd_backup_last_success_timestamp_seconds{job="lockd", instance="b"}', values: 0x4 stale}
+      - {series: 'up{job="lockd-without-backups", instance="a"}', values: 1x1600}
+      - {series: 'lockd_backup_last_success_timestamp_seconds{job="lockd-deleted", instance="a"}', values: 0x4 stale}
+    promql_expr_test:
+      - {eval_time: 1575m, expr: &firing 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdBackupTooOld", alertstate="firing"})'}
+      - {eval_time: 1576m, expr: *firing, exp_samples: [{labels: '{job="lockd"}', value: 1}]}

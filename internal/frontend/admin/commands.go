@@ -41,11 +41,24 @@ func HandleReport[T any](mux *http.ServeMux, path string, get func(ctx context.C
 // web page in a local browser cannot run them either: it cannot send JSON to another origin, and it
 // cannot forge a loopback Host header.
 func HandleCommand[T, R any](mux *http.ServeMux, path string, run func(ctx context.Context, command T) (R, error)) {
-	mux.HandleFunc("POST "+path, withTimeout(commandTimeout+writeTimeout, func(w http.ResponseWriter, r *http.Request) {
+	serve := commandHandler(run)
+	mux.HandleFunc("POST "+path, withWriteTimeout(func(w http.ResponseWriter, r *http.Request) {
 		if !mayRunCommand(r) {
 			http.Error(w, untrustedMessage, http.StatusForbidden)
 			return
 		}
+		serve(w, r)
+	}))
+}
+
+// HandleNotice is like [HandleCommand], but accepts every caller that may read the reports. Use it
+// only for requests that do not change the cluster.
+func HandleNotice[T, R any](mux *http.ServeMux, path string, run func(ctx context.Context, notice T) (R, error)) {
+	mux.HandleFunc("POST "+path, commandHandler(run))
+}
+
+func commandHandler[T, R any](run func(ctx context.Context, command T) (R, error)) http.HandlerFunc {
+	return withTimeout(commandTimeout+writeTimeout, func(w http.ResponseWriter, r *http.Request) {
 		mediaType, _, err := mime.ParseMediaType(r.Header.Get("Content-Type"))
 		if err != nil || mediaType != "application/json" {
 			http.Error(w, "Content-Type must be application/json", http.StatusUnsupportedMediaType)
@@ -67,7 +80,7 @@ func HandleCommand[T, R any](mux *http.ServeMux, path string, run func(ctx conte
 		default:
 			writeError(w, err, http.StatusConflict)
 		}
-	}))
+	})
 }
 
 // withoutParams wraps the handler of an endpoint that has no parameters, to report unknown input.

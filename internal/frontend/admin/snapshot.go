@@ -18,6 +18,15 @@ const (
 	Stale        = "stale"        // the local state of the node, which may be of any age
 )
 
+// PathStored is the endpoint that receives a [StoredSnapshot]. Versions up to 0.3.0 lack it.
+const PathStored = "/snapshot/stored"
+
+// A StoredSnapshot reports that a scheduled backup has been verified and stored. A node cannot
+// infer that from a download, which may still fail on the client's disk.
+type StoredSnapshot struct {
+	Incarnation string `json:"incarnation"` // of the cluster in the snapshot, in hexadecimal
+}
+
 // serveSnapshot streams a snapshot. If an error occurs after the first byte, it aborts the
 // connection, so the client can detect that the snapshot is incomplete.
 func (h *handler) serveSnapshot(w http.ResponseWriter, r *http.Request) {

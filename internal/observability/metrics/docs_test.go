@@ -21,11 +21,13 @@ import (
 	"go.opentelemetry.io/otel/metric"
 
 	"github.com/lockd/lockd/internal/frontend/server"
+	"github.com/lockd/lockd/internal/observability/telemetry"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/replication/replica"
 	"github.com/lockd/lockd/internal/security/access"
 	"github.com/lockd/lockd/internal/security/audit"
 	"github.com/lockd/lockd/internal/security/certs"
+	"github.com/lockd/lockd/internal/storage/historystore"
 	"github.com/lockd/lockd/internal/test/docgen"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/membership"
@@ -41,6 +43,7 @@ func recordAll(t *testing.T, m *Metrics) {
 	m.Applied(replica.Applied{Timings: []locktable.Timing{{Code: locktable.Granted}, {How: locktable.Expired}}})
 	m.RoleChanged(raft.SoftState{Term: 1, Leader: raft.PeerID{Node: 1}})
 	m.SlowWrite()
+	m.SetLastBackup(time.Unix(1, 0))
 	m.Snapshot(true, errFailed)
 	_ = m.Storage(fullStorage{}).Write(nil)
 	leaderEvents.Expired(1)
@@ -58,6 +61,10 @@ func recordAll(t *testing.T, m *Metrics) {
 	serverEvents.KeepAlives(1)
 	serverEvents.Forwarded(1)
 	serverEvents.NoQuorum(time.Second)
+	history := historystore.Open(historystore.Options{
+		FS: new(historystore.MemoryFS), Retention: time.Hour, MaxSize: historystore.MinSize,
+	})
+	t.Cleanup(history.Close)
 	stop, err := m.Observe(Sources{
 		Table: func(f func(*locktable.Table)) { f(locktable.NewTable()) },
 		Status: func(context.Context) (raft.Status, raft.Index, error) {
@@ -69,6 +76,7 @@ func recordAll(t *testing.T, m *Metrics) {
 		Gossip: new(membership.Gossip),
 		Relays: func() (uint64, uint64) { return 0, 0 },
 
+		History:    history,
 		Budgets:    func(observe func(string, uint64, uint64)) { observe("state", 0, 0) },
 		Identities: func() []server.IdentityUsage { return []server.IdentityUsage{{Limit: access.Quota{Holds: 1}}} },
 	})
@@ -87,6 +95,48 @@ type sameMeter struct {
 
 func (s sameMeter) Meter(string, ...metric.MeterOption) metric.Meter { return s.meter }
 
+// listingMeter lists the instruments that are created, because a scrape omits those without a
+// value.
+type listingMeter struct {
+	metric.Meter
+	names []string
+}
+
+func (m *listingMeter) Int64Counter(
+	name string, options ...metric.Int64CounterOption,
+) (metric.Int64Counter, error) {
+	m.names = append(m.names, name)
+	return m.Meter.Int64Counter(name, options...)
+}
+
+func (m *listingMeter) Float64Histogram(
+	name string, options ...metric.Float64HistogramOption,
+) (metric.Float64Histogram, error) {
+	m.names = append(m.names, name)
+	return m.Meter.Float64Histogram(name, options...)
+}
+
+func (m *listingMeter) Int64ObservableCounter(
+	name string, options ...metric.Int64ObservableCounterOption,
+) (metric.Int64ObservableCounter, error) {
+	m.names = append(m.names, name)
+	return m.Meter.Int64ObservableCounter(name, options...)
+}
+
+func (m *listingMeter) Int64ObservableGauge(
+	name string, options ...metric.Int64ObservableGaugeOption,
+) (metric.Int64ObservableGauge, error) {
+	m.names = append(m.names, name)
+	return m.Meter.Int64ObservableGauge(name, options...)
+}
+
+func (m *listingMeter) Float64ObservableGauge(
+	name string, options ...metric.Float64ObservableGaugeOption,
+) (metric.Float64ObservableGauge, error) {
+	m.names = append(m.names, name)
+	return m.Meter.Float64ObservableGauge(name, options...)
+}
+
 // observeOptional adds the instruments of a node with a certificate and an audit log.
 func observeOptional(t *testing.T, provider metric.MeterProvider) {
 	t.Helper()
@@ -101,8 +151,9 @@ func observeOptional(t *testing.T, provider metric.MeterProvider) {
 		t.Fatal(err)
 	}
 	store, err := certs.Open(certs.Options{Cert: file, Key: file})
-	if err := errors.Join(err, certs.RegisterMetrics(provider, map[string]*certs.Store{"client": store}),
-		new(audit.Log).RegisterMetrics(provider)); err != nil {
+	err = errors.Join(err, certs.RegisterMetrics(provider, map[string]*certs.Store{"client": store}),
+		new(audit.Log).RegisterMetrics(provider), telemetry.ObserveReload(provider, func() error { return nil }))
+	if err != nil {
 		t.Fatal(err)
 	}
 }
@@ -159,12 +210,20 @@ func metricsTable(scrape string) string {
 // TestMetricsAreDocumented compares docs/monitoring.md with the exported metrics, and regenerates
 // the table if REWRITE=1 is set.
 func TestMetricsAreDocumented(t *testing.T) {
-	m, scrape := newTestMetrics(t)
+	base, scrape := newTestMetrics(t)
+	meter := &listingMeter{Meter: base.meter}
+	m, err := New(sameMeter{meter: meter}, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
 	recordAll(t, m)
-	observeOptional(t, sameMeter{meter: m.meter})
+	observeOptional(t, sameMeter{meter: meter})
 	table := metricsTable(scrape())
-	if !strings.Contains(table, "`lockd_locks`") { // a panic in one callback drops all gauges
-		t.Fatalf("gauges are missing:\n%s", table)
+	for _, name := range meter.names {
+		pattern := "`" + strings.ReplaceAll(name, ".", "_") + "(_bytes|_seconds)?(_total)?`"
+		if !regexp.MustCompile(pattern).MatchString(table) {
+			t.Errorf("%s is missing from the reference, because recordAll records no value for it", name)
+		}
 	}
 	docgen.Check(t, "../../../docs/monitoring.md", "metrics", table)
 }

@@ -88,3 +88,10 @@ func (b *observableBuilder) gauge(name, unit, description string) metric.Int64Ob
 	b.instruments, b.errs = append(b.instruments, g), append(b.errs, err)
 	return g
 }
+
+// seconds creates a gauge for a duration.
+func (b *observableBuilder) seconds(name, description string) metric.Float64ObservableGauge {
+	g, err := b.meter.Float64ObservableGauge(name, metric.WithUnit("s"), metric.WithDescription(description))
+	b.instruments, b.errs = append(b.instruments, g), append(b.errs, err)
+	return g
+}

@@ -39,6 +39,8 @@ type Sources struct {
 	// nil.
 	DiskFull func() error
 	Removal  func() error // returns an error if the node was removed from its cluster; may be nil
+	// Conflict returns an error while another cluster may grant the same locks. It may be nil.
+	Conflict func() error
 
 	Budgets func(observe func(name string, used, limit uint64))
 	// Identities returns the usage and quotas of the identities in the access rules.
@@ -52,6 +54,8 @@ type gauges struct {
 	isLeader, term, commit, applied, hasLeader, followerLag metric.Int64ObservableGauge
 	connections, freeSpace, budgetUsed, budgetLimit         metric.Int64ObservableGauge
 	volume, minFree, diskFull, removed                      metric.Int64ObservableGauge
+	conflict, lastBackup                                    metric.Int64ObservableGauge
+	embargo, diskStall                                      metric.Float64ObservableGauge
 	identityUsage, quota                                    metric.Int64ObservableGauge
 	elections                                               electionCounters
 	relayed, missed                                         metric.Int64ObservableCounter
@@ -83,6 +87,7 @@ func (m *Metrics) Observe(sources Sources) (stop func() error, err error) {
 		"Entries of the leader that a follower has not acknowledged.")
 	gauge(&g.connections, "lockd.connections", "{connection}", "Open connections on the client port.")
 	g.createDiskGauges(b)
+	g.createRecoveryGauges(b)
 	gauge(&g.removed, "lockd.raft.removed", "",
 		"1 if the node was removed from its cluster. It then omits the gauges of the lock table.")
 	gauge(&g.budgetUsed, "lockd.budget.used", "",
@@ -123,6 +128,10 @@ func (m *Metrics) Observe(sources Sources) (stop func() error, err error) {
 			g.history.observe(observer, sources.History.Stats())
 		}
 		g.observeDisk(observer, sources)
+		observer.ObserveInt64(g.conflict, boolToInt(sources.Conflict != nil && sources.Conflict() != nil))
+		if at := m.lastBackup.Load(); at != 0 {
+			observer.ObserveInt64(g.lastBackup, at)
+		}
 		return g.observeRaft(ctx, observer, sources)
 	}, b.instruments...)
 	if err != nil {
@@ -136,7 +145,21 @@ func (g *gauges) createDiskGauges(b *observableBuilder) {
 	g.volume = b.gauge("lockd.disk.size", "By", "Size of the data volume when the node started.")
 	g.minFree = b.gauge("lockd.disk.min_free", "By", "Free space below which the node rejects new locks (--min-free).")
 	g.diskFull = b.gauge("lockd.disk.full", "", "1 while the node rejects new locks for lack of disk space.")
+	g.diskStall = b.seconds("lockd.disk.stall", "Time for which a log write has been pending; 0 below 500 ms.")
 }
+
+func (g *gauges) createRecoveryGauges(b *observableBuilder) {
+	g.conflict = b.gauge("lockd.cluster.conflict", "",
+		"1 while this node detects a second cluster that may grant the same locks.")
+	g.embargo = b.seconds("lockd.embargo.remaining",
+		"Time until a restored or recovered cluster grants locks, otherwise 0. Same on every node.")
+	g.lastBackup = b.gauge("lockd.backup.last_success.timestamp", "s",
+		"Unix time at which `lockd snapshot save --keep` last stored a verified snapshot from this node.")
+}
+
+// SetLastBackup sets the time of the last backup. The gauge is omitted until the first call, so
+// that a cluster without scheduled backups raises no alert.
+func (m *Metrics) SetLastBackup(at time.Time) { m.lastBackup.Store(at.Unix()) }
 
 func (g *gauges) observeDisk(observer metric.Observer, sources Sources) {
 	if sources.Free == nil {
@@ -167,6 +190,7 @@ func (g *gauges) observeTable(observer metric.Observer, sources Sources) {
 		observer.ObserveInt64(g.waiters, int64(waits))
 		observer.ObserveInt64(g.sessions, int64(live))
 		observer.ObserveInt64(g.endedSessions, int64(endedSessions))
+		observer.ObserveFloat64(g.embargo, t.EmbargoLeft().Seconds())
 	})
 }
 
@@ -211,6 +235,7 @@ func (g *gauges) observeRaft(ctx context.Context, observer metric.Observer, sour
 	observer.ObserveInt64(g.term, int64(status.Term))
 	observer.ObserveInt64(g.commit, int64(status.Commit))
 	observer.ObserveInt64(g.applied, int64(applied))
+	observer.ObserveFloat64(g.diskStall, status.DiskStall.Seconds())
 	g.elections.observe(observer, status.Elections)
 	for _, p := range status.Peers {
 		if p.ID != status.ID {
