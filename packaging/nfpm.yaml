@@ -15,10 +15,13 @@ contents:
   - {src: lockd, dst: /usr/bin/lockd}
   - {src: systemd/lockd.service, dst: /usr/lib/systemd/system/lockd.service}
   - {src: systemd/lockd-gateway.service, dst: /usr/lib/systemd/system/lockd-gateway.service}
+  - {src: systemd/lockd-backup.service, dst: /usr/lib/systemd/system/lockd-backup.service}
+  - {src: systemd/lockd-backup.timer, dst: /usr/lib/systemd/system/lockd-backup.timer}
   - {src: systemd/sysusers.conf, dst: /usr/lib/sysusers.d/lockd.conf}
   - {src: systemd/tmpfiles.conf, dst: /usr/lib/tmpfiles.d/lockd.conf}
   - {dst: /etc/lockd, type: dir, file_info: {mode: 0750, group: lockd}}
   - {src: systemd/lockd.env, dst: /etc/lockd/lockd.env, type: config|noreplace, file_info: {mode: 0640, group: lockd}}
+  - {src: systemd/backup.env, dst: /etc/lockd/backup.env, type: config|noreplace, file_info: {mode: 0640, group: lockd}}
   - {dst: /etc/lockd-gateway, type: dir, file_info: {mode: 0750, group: lockd-gateway}}
   - src: systemd/gateway.env
     dst: /etc/lockd-gateway/gateway.env

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Keep the data directory and the users, even on purge. The directory may hold the last copy of
+# Keep the data directory, the backups and the users, even on purge. They may hold the last copy of
 # the cluster's state.
 set -e
 

@@ -5,8 +5,8 @@ set -e
 
 [ "$1" = remove ] || [ "$1" = 0 ] || exit 0
 if [ -d /run/systemd/system ]; then
-	systemctl stop lockd.service lockd-gateway.service
+	systemctl stop lockd.service lockd-gateway.service lockd-backup.timer lockd-backup.service
 fi
 if command -v systemctl >/dev/null; then
-	systemctl --no-reload disable lockd.service lockd-gateway.service || true
+	systemctl --no-reload disable lockd.service lockd-gateway.service lockd-backup.timer || true
 fi

@@ -29,7 +29,7 @@ exec_unit() {
 	local file=$root/usr/lib/systemd/system/$1.service
 	setting() { sed -n "s/^$1=-\?//p" "$file"; }
 	exec chroot --userspec="$(setting User):$(setting Group)" "$root" \
-		sh -aec "$(setting Environment)"$'\n'". $(setting EnvironmentFile); exec $(setting ExecStart)"
+		sh -aec "$(setting Environment && setting EnvironmentFile | sed 's/^/. /'); exec $(setting ExecStart)"
 }
 
 start_service() { start_node exec_unit lockd; }
@@ -49,6 +49,13 @@ check_gateway() {
 	expect '*"token"*' lockd show via-gateway -o json
 	kill "$gateway"
 	wait "$gateway"
+}
+
+# check_backup runs the backup unit with its packaged settings. systemd would create the directory.
+check_backup() {
+	in_chroot install -d -o lockd -g lockd -m 700 /var/lib/lockd-backup
+	(exec_unit lockd-backup)
+	expect '*verified*' in_chroot sh -c 'lockd snapshot inspect /var/lib/lockd-backup/lockd-*.snap'
 }
 
 if [[ $new == *.deb ]]; then
@@ -94,11 +101,12 @@ expect '*"token"*' lockd show kept -o json
 expect 'root:lockd-gateway:750 root:lockd-gateway:640 ' \
 	in_chroot stat --printf '%U:%G:%a ' /etc/lockd-gateway /etc/lockd-gateway/gateway.env
 check_gateway
+check_backup
 stop_node
 
 remove_package
-expect '*stop lockd.service lockd-gateway.service*disable lockd.service lockd-gateway.service*' \
-	cat "$root/run/systemctl.log"
+units='lockd.service lockd-gateway.service lockd-backup.timer'
+expect "*stop $units*disable $units*" cat "$root/run/systemctl.log"
 expect '' find layers/upper/usr -name '*lockd*'
 
 install_package "$new" # the data must survive removal of the package
