@@ -154,7 +154,8 @@ type Config struct {
 	Zone string
 
 	// PreferredLeaders lists the names or zones of the nodes that should lead, in order of
-	// preference. It should be the same on all nodes. Another node leads while they are down.
+	// preference. It should be the same on all nodes. Another node leads while they are down, and
+	// leadership returns once a more preferred voter has been stable for at least ten seconds.
 	PreferredLeaders []string
 
 	// AdvertiseClient and AdvertiseRaft are the addresses at which clients and other nodes reach

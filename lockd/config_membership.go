@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 	"strings"
 
 	"github.com/lockd/lockd/internal/cluster/bootstrap"
@@ -72,11 +73,36 @@ func (c *Config) checkMembership() error {
 			fmt.Errorf("DeclaredSize %d must be between 0 and %d, and ReplaceAfter %v must not be negative",
 				c.DeclaredSize, raft.MaxVoters, c.ReplaceAfter))
 	}
-	errs = append(errs, c.checkGossip())
+	errs = append(errs, c.checkGossip(), c.checkPreferredLeaders())
 	if c.discoversCluster() {
 		errs = append(errs, checkAdvertised("AdvertiseRaft", c.AdvertiseRaft, c.ListenRaft))
 	}
 	return errors.Join(errs...)
+}
+
+// maxPreferredLeaders is the maximum number of entries in Config.PreferredLeaders.
+const maxPreferredLeaders = 32
+
+// checkPreferredLeaders validates the form of the list. An entry that matches no voter is only a
+// warning in the health report, because the members can change.
+func (c *Config) checkPreferredLeaders() error {
+	if len(c.PreferredLeaders) > maxPreferredLeaders {
+		return fmt.Errorf("PreferredLeaders has %d entries; the maximum is %d",
+			len(c.PreferredLeaders), maxPreferredLeaders)
+	}
+	for i, entry := range c.PreferredLeaders {
+		switch {
+		case entry == "":
+			return errors.New("PreferredLeaders has an empty entry")
+		case len(entry) > maxNameBytes:
+			return fmt.Errorf("PreferredLeaders entry %q has %d bytes; the maximum is %d", entry, len(entry), maxNameBytes)
+		case entry != strings.TrimSpace(entry) || strings.Contains(entry, ","):
+			return fmt.Errorf("PreferredLeaders entry %q must be one node name or zone, without surrounding spaces", entry)
+		case slices.Contains(c.PreferredLeaders[:i], entry):
+			return fmt.Errorf("PreferredLeaders lists %q twice", entry)
+		}
+	}
+	return nil
 }
 
 // checkAdvertised returns an error if a port would be advertised with a wildcard address.

@@ -66,7 +66,7 @@ func CheckHost(ctx context.Context, dir string) Host {
 // resource limits, its cgroup and the host's memory.
 func MemoryLimit() uint64 { return host.MemoryLimit() }
 
-// nodeInfo returns the clock readings and versions that this node reports to its peers.
+// nodeInfo returns the clock readings, versions and conditions that this node reports to its peers.
 func (n *node) nodeInfo() *peers.NodeInfo {
 	now := time.Now()
 	info := &peers.NodeInfo{
@@ -77,6 +77,7 @@ func (n *node) nodeInfo() *peers.NodeInfo {
 		MaxSupportedVersion: locktable.MaxVersion,
 		MaxAllowedVersion:   n.config.MaxClusterVersion,
 		Rules:               n.rulesChecksum(),
+		Report:              n.nodeReport(),
 	}
 	n.state.View(func(t *locktable.Table) { info.ClusterVersion = t.Version() })
 	return info

@@ -143,8 +143,20 @@ type ClusterHealth = peers.ClusterHealth
 // ServerHealth is the health of one member, as observed by the leader.
 type ServerHealth = peers.ServerHealth
 
-// Health requests the cluster health report from the leader. It returns an error if no leader
-// provides a report within two seconds.
+// MemberReport contains the settings and conditions that a member reports about itself.
+type MemberReport = peers.MemberReport
+
+// Values of MemberReport.Disk.
+const (
+	DiskFull    = peers.DiskFull    // the free space is below Config.MinFree
+	DiskStalled = peers.DiskStalled // log writes take more than a second
+)
+
+// HealthWarning describes a condition that needs attention but does not make the cluster unhealthy.
+type HealthWarning = peers.HealthWarning
+
+// Health requests the cluster health report from the leader, and adds the report of each member. It
+// returns an error if no leader provides a report within two seconds.
 func (s *Server) Health(ctx context.Context) (*ClusterHealth, error) {
 	n, err := s.runningNode()
 	if err != nil {
@@ -164,7 +176,7 @@ func (n *node) health(ctx context.Context) (*ClusterHealth, error) {
 	if !n.hasJoined() {
 		return nil, errJoining
 	}
-	return n.cluster.Health(ctx)
+	return n.cluster.Report(ctx)
 }
 
 // GossipMember describes a node that is known via gossip.

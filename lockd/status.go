@@ -65,7 +65,7 @@ func (n *node) checkReady(ctx context.Context) error {
 		return n.cluster.NoLeaderError(ctx)
 	}
 	if _, err := n.raft.Read(ctx); err != nil {
-		return fmt.Errorf("leader did not confirm its leadership: %w", err)
+		return errors.Join(n.stallError(), fmt.Errorf("leader did not confirm its leadership: %w", err))
 	}
 	return nil
 }
@@ -161,6 +161,8 @@ type DiskState struct {
 	Free uint64 `json:"free_bytes"`
 	Mark uint64 `json:"mark_bytes"` // free space threshold; see Config.MinFree
 	Full bool   `json:"full"`
+	// Stalled reports whether log writes take more than a second.
+	Stalled bool `json:"stalled,omitempty"`
 }
 
 // status implements Server.Status.
@@ -214,7 +216,10 @@ func (n *node) diskState() DiskState {
 	if n.config.Memory {
 		return DiskState{}
 	}
-	return DiskState{Free: n.disk.LastFree(), Mark: n.config.MinFree, Full: n.disk.CheckGrowth() != nil}
+	return DiskState{
+		Free: n.disk.LastFree(), Mark: n.config.MinFree, Full: n.disk.CheckGrowth() != nil,
+		Stalled: n.cluster.IsDiskStalled(),
+	}
 }
 
 func roleName(s raft.Status) string {

@@ -2,16 +2,27 @@ package lockd
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 
 	"github.com/lockd/lockd/internal/cluster"
 	"github.com/lockd/lockd/internal/cluster/peers"
 )
 
-// warning returns the problems that /ready reports with status 200. A full disk is only a warning,
-// because an unready node would be taken out of service and clients could no longer release their
-// locks.
-func (n *node) warning() error { return errors.Join(n.disk.CheckGrowth(), n.mismatchError()) }
+// warning returns the problems that /ready reports with status 200. A full or stalled disk is only a
+// warning, because an unready node would be taken out of service and clients could no longer keep or
+// release their locks.
+func (n *node) warning() error {
+	return errors.Join(n.disk.CheckGrowth(), n.stallError(), n.mismatchError())
+}
+
+// stallError returns an error if the log writes of this node, which must have joined, are stalled.
+func (n *node) stallError() error {
+	if n.cluster.IsDiskStalled() {
+		return fmt.Errorf("the disk of node %s is stalled: log writes take more than a second", n.config.Name)
+	}
+	return nil
+}
 
 // mismatches describes the peers whose security settings are incompatible with this node's.
 func (n *node) mismatches() []string {

@@ -29,7 +29,7 @@ type Options struct {
 	// Relay returns the relay via which the leader reaches a member, or the zero ID if there is
 	// none.
 	Relay func(raft.PeerID) raft.PeerID
-	// NodeInfo returns this node's clock readings and versions.
+	// NodeInfo returns this node's clock readings, versions and report.
 	NodeInfo func() *peers.NodeInfo
 	Policy   membership.Policy // autopilot policy
 
@@ -45,6 +45,7 @@ type Node struct {
 	Options
 	health         healthCache
 	builds         buildCache
+	conditions     conditions
 	upgrader       upgrader
 	addressChanges addressChanges
 	removal        atomic.Pointer[error]         // see Removal

@@ -88,14 +88,14 @@ func (n *Node) attemptCommand(ctx context.Context, s raft.Status, cmd peers.Clus
 		return n.endWait(ctx, s, cmd)
 	}
 	if cmd.Kind == peers.CommandTransfer && cmd.Node == "" {
-		return n.transfer(ctx, s, raft.Peer{})
+		return n.transferByCommand(ctx, s, raft.Peer{})
 	}
 	p, err := n.resolveTarget(s, cmd)
 	if err != nil {
 		return "", err
 	}
 	if cmd.Kind == peers.CommandTransfer {
-		return n.transfer(ctx, s, p)
+		return n.transferByCommand(ctx, s, p)
 	}
 	name := n.displayName(p.ID)
 	next, err := nextConfig(s.Config, p, cmd.Kind)

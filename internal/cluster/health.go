@@ -142,7 +142,7 @@ func (n *Node) NoLeaderError(ctx context.Context) error {
 	for _, p := range members {
 		go func() { reports <- n.fetchHealth(ctx, p.Address) }()
 	}
-	err = errMajorityDown
+	err = n.diagnoseVoters(ctx, s.Config.Voters)
 	for range members {
 		switch h := <-reports; {
 		case h == nil:

@@ -77,6 +77,8 @@ type NodeInfo struct {
 	MaxAllowedVersion uint64 `json:"max_cluster_version,omitempty"`
 	// Rules is a checksum of the node's access rules, as in PeerCheck.Rules.
 	Rules string `json:"access_rules,omitempty"`
+	// Report is nil for versions up to 0.3.0.
+	Report *NodeReport `json:"report,omitempty"`
 }
 
 // NoRules is the checksum of a node without access rules.

@@ -14,6 +14,15 @@ type ClusterHealth struct {
 	// Why is the reason for Action, or the condition that autopilot is waiting for.
 	Why     string         `json:"autopilot_why,omitempty"`
 	Servers []ServerHealth `json:"servers"` // sorted by name
+	// Warnings describes conditions that need attention but do not make the cluster unhealthy.
+	Warnings []HealthWarning `json:"warnings,omitempty"`
+}
+
+// A HealthWarning is an element of ClusterHealth.Warnings.
+type HealthWarning struct {
+	Check   string `json:"check"` // "zones", "distance", "leaders" or "members"
+	Message string `json:"message"`
+	Advice  string `json:"advice"`
 }
 
 // ServerHealth is the health of one member as observed by the leader.
@@ -21,8 +30,8 @@ type ServerHealth struct {
 	Name string `json:"name"`
 	ID   string `json:"id"`
 	Role string `json:"role"` // "leader", "voter" or "learner"
-	// Fit reports whether the member is healthy: it responds to the leader and has caught up with
-	// the log.
+	// Fit reports whether the member is healthy: it responds to the leader, has caught up with the
+	// log, and has a working disk.
 	Fit bool `json:"fit"`
 	// Contact is the time in milliseconds since the member last responded to the leader. It is
 	// negative if the member has never responded.
@@ -40,4 +49,10 @@ type ServerHealth struct {
 	// Relay is the name of the node that forwards the leader's messages to the member. It is empty
 	// if the leader sends them directly.
 	Relay string `json:"relay,omitempty"`
+
+	// Rules is a checksum of the member's access rules, or "none". It is empty if the member did not
+	// respond.
+	Rules string `json:"access_rules,omitempty"`
+	// MemberReport is zero if the member did not respond or runs version 0.3.0 or earlier.
+	MemberReport
 }

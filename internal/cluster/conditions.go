@@ -1,0 +1,138 @@
+package cluster
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/lockd/lockd/internal/cluster/peers"
+	"github.com/lockd/lockd/membership"
+	"github.com/lockd/lockd/raft"
+)
+
+const (
+	diskSampleInterval = 250 * time.Millisecond
+	// A disk counts as stalled once a write has been pending for minDiskStall, and for
+	// diskStallMemory afterward. The condition therefore persists between the writes of a slow disk.
+	minDiskStall    = time.Second
+	diskStallMemory = 2 * time.Second
+
+	// Round-trip times are measured every pingInterval, or every pingRetryInterval while the
+	// reachable voters are not a quorum.
+	pingInterval      = 10 * time.Second
+	pingRetryInterval = 2 * time.Second
+	// A round trip that takes longer than nearRTT is repeated, up to maxPings in total, so that a
+	// scheduling delay is not mistaken for distance.
+	nearRTT  = 2 * time.Millisecond
+	maxPings = 3
+)
+
+// conditions holds what a node has observed about itself.
+type conditions struct {
+	isDiskStalled atomic.Bool
+	isStopping    atomic.Bool
+	quorumRTT     atomic.Int64 // see peers.MemberReport.QuorumRTT
+}
+
+// MarkStopping records that a graceful shutdown has begun, so that the leader no longer transfers
+// leadership to this node.
+func (n *Node) MarkStopping() { n.conditions.isStopping.Store(true) }
+
+// IsDiskStalled reports whether this node's log writes are stalled. It does not block.
+func (n *Node) IsDiskStalled() bool { return n.conditions.isDiskStalled.Load() }
+
+// Conditions returns a report with only the fields that this package observes. It does not block.
+func (n *Node) Conditions() *peers.NodeReport {
+	r := &peers.NodeReport{Stopping: n.conditions.isStopping.Load() || n.shutdown.Load() != nil}
+	r.QuorumRTT = time.Duration(n.conditions.quorumRTT.Load())
+	if n.IsDiskStalled() {
+		r.Disk = peers.DiskStalled
+	}
+	return r
+}
+
+// WatchConditions keeps [Node.Conditions] up to date until ctx is done.
+func (n *Node) WatchConditions(ctx context.Context) error {
+	var wg sync.WaitGroup
+	wg.Go(func() { n.watchDisk(ctx) })
+	wg.Go(func() { n.watchDistance(ctx) })
+	wg.Wait()
+	return nil
+}
+
+func (n *Node) watchDisk(ctx context.Context) {
+	var lastStall time.Time
+	for sleep(ctx, diskSampleInterval) {
+		if s, _, err := n.Raft.Status(ctx); err == nil && s.DiskStall >= minDiskStall {
+			lastStall = time.Now()
+		}
+		n.conditions.isDiskStalled.Store(time.Since(lastStall) < diskStallMemory)
+	}
+}
+
+func (n *Node) watchDistance(ctx context.Context) {
+	for interval := pingRetryInterval; sleep(ctx, interval); {
+		rtt := n.measureQuorumRTT(ctx)
+		n.conditions.quorumRTT.Store(int64(rtt))
+		interval = pingInterval
+		if rtt == 0 {
+			interval = pingRetryInterval
+		}
+	}
+}
+
+// measureQuorumRTT returns the round-trip time to the nearest quorum. It returns zero if this node
+// is not a voter or cannot reach a quorum.
+func (n *Node) measureQuorumRTT(ctx context.Context) time.Duration {
+	s, _, err := n.Raft.Status(ctx)
+	if err != nil || !s.Config.IsVoter(n.Self) {
+		return 0
+	}
+	rtts := make([]time.Duration, len(s.Config.Voters))
+	var wg sync.WaitGroup
+	for i, p := range s.Config.Voters {
+		wg.Go(func() { rtts[i] = n.measureRTT(ctx, p) })
+	}
+	wg.Wait()
+	quorum := membership.Majority(len(rtts))
+	rtts = slices.DeleteFunc(rtts, func(rtt time.Duration) bool { return rtt == 0 })
+	if len(rtts) < quorum {
+		return 0
+	}
+	slices.Sort(rtts)
+	return rtts[quorum-1]
+}
+
+// measureRTT returns the positive round-trip time to p, or zero if p does not respond.
+func (n *Node) measureRTT(ctx context.Context, p raft.Peer) (best time.Duration) {
+	if p.ID == n.Self {
+		return time.Nanosecond
+	}
+	ctx, cancel := context.WithTimeout(ctx, peers.RequestTimeout)
+	defer cancel()
+	for range maxPings {
+		rtt, err := peers.Ping(ctx, n.Transport, p.Address)
+		if err != nil {
+			break
+		}
+		if best == 0 || rtt < best {
+			best = max(rtt, time.Nanosecond)
+		}
+		if best <= nearRTT {
+			break
+		}
+	}
+	return best
+}
+
+// sleep waits for d and reports whether ctx is still active.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}

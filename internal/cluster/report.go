@@ -1,0 +1,81 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/lockd/lockd/internal/cluster/peers"
+	"github.com/lockd/lockd/membership"
+	"github.com/lockd/lockd/raft"
+)
+
+// maxPolledContact is the longest silence after which a member is still polled for its report. A
+// dead member would delay every report until the timeout.
+const maxPolledContact = time.Second
+
+// Report returns the leader's health report, completed with the current report of each member and
+// with warnings about the placement of the voters. A member with a full or stalled disk is not
+// healthy. This node polls the members itself, so the leader may run an earlier version.
+func (n *Node) Report(ctx context.Context) (*peers.ClusterHealth, error) {
+	h, err := n.Health(ctx)
+	if err != nil {
+		return nil, err
+	}
+	s, _, err := n.Raft.Status(ctx)
+	if err != nil {
+		return nil, err
+	}
+	polled := slices.DeleteFunc(s.Config.Peers(), func(p raft.Peer) bool {
+		return !slices.ContainsFunc(h.Servers, func(server peers.ServerHealth) bool {
+			return server.ID == p.ID.String() && server.Contact >= 0 && server.Contact <= maxPolledContact.Milliseconds()
+		})
+	})
+	infos := n.pollMembers(ctx, polled)
+	reports := map[string]*peers.NodeReport{}
+	for _, p := range polled {
+		i := slices.IndexFunc(h.Servers, func(server peers.ServerHealth) bool { return server.ID == p.ID.String() })
+		server, info := &h.Servers[i], infos[p.ID]
+		if info == nil {
+			h.Warnings = append(h.Warnings, peers.HealthWarning{
+				Check: "members", Advice: "unless that node is stopping, run lockd doctor on both nodes",
+				Message: fmt.Sprintf("%s did not respond to %s, so its disk and settings were not checked",
+					server.Name, n.Directory.Self.Name),
+			})
+			continue
+		}
+		server.Rules = info.Rules
+		if info.Report != nil {
+			reports[server.ID], server.MemberReport = info.Report, info.Report.MemberReport
+		}
+		if server.Disk != "" && server.Fit {
+			server.Fit, server.Healthy = false, 0
+			if isVoter(*server) {
+				h.Healthy--
+				h.Margin--
+			}
+		}
+	}
+	h.Warnings = append(h.Warnings, placementWarnings(h.Servers, reports)...)
+	return h, nil
+}
+
+// diagnoseVoters returns the reason why the voters have no leader. It names the stalled disks if
+// enough voters are running, because a vote must be written to disk.
+func (n *Node) diagnoseVoters(ctx context.Context, voters []raft.Peer) error {
+	infos := n.pollMembers(ctx, voters)
+	var stalled []string
+	for _, info := range infos {
+		if info.Report != nil && info.Report.Disk == peers.DiskStalled {
+			stalled = append(stalled, info.Report.Name)
+		}
+	}
+	if len(stalled) == 0 || len(infos) < membership.Majority(len(voters)) {
+		return errMajorityDown
+	}
+	slices.Sort(stalled)
+	return peers.WithCode(peers.CodeNoLeader, fmt.Errorf("%s: the disk is stalled on %s, and voting requires a write",
+		peers.LegacyNoLeader, strings.Join(stalled, ", ")))
+}

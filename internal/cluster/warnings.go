@@ -1,0 +1,113 @@
+package cluster
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/lockd/lockd/internal/cluster/peers"
+	"github.com/lockd/lockd/membership"
+)
+
+// The leader is distant if its round trip to a quorum is at least distantFactor times that of
+// another voter, and at least minDistance longer.
+const (
+	distantFactor = 2
+	minDistance   = 10 * time.Millisecond
+)
+
+func isVoter(s peers.ServerHealth) bool { return s.Role != "learner" }
+
+// placementWarnings checks the zones, the leader's distance and the lists of preferred leaders.
+// reports contains the available reports by member ID.
+func placementWarnings(servers []peers.ServerHealth, reports map[string]*peers.NodeReport) []peers.HealthWarning {
+	voters := slices.DeleteFunc(slices.Clone(servers), func(s peers.ServerHealth) bool { return !isVoter(s) })
+	return slices.Concat(checkZones(servers, voters), checkDistance(voters), checkPreferences(servers, voters, reports))
+}
+
+// checkZones warns if the members span several zones and one zone has a majority of the voters.
+func checkZones(servers, voters []peers.ServerHealth) []peers.HealthWarning {
+	counts := map[string]int{}
+	for _, v := range voters {
+		counts[v.Zone]++
+	}
+	for zone, count := range counts {
+		isElsewhere := func(s peers.ServerHealth) bool { return s.Zone != "" && s.Zone != zone }
+		if zone != "" && count >= membership.Majority(len(voters)) && slices.ContainsFunc(servers, isElsewhere) {
+			return []peers.HealthWarning{{
+				Check: "zones",
+				Message: fmt.Sprintf("zone %q has %d of %d voters, so the cluster stops if that zone fails",
+					zone, count, len(voters)),
+				Advice: "to survive the loss of any zone, spread the voters over three zones; see docs/sites.md",
+			}}
+		}
+	}
+	return nil
+}
+
+// checkDistance warns if another healthy voter is much closer to a quorum than the leader.
+func checkDistance(voters []peers.ServerHealth) []peers.HealthWarning {
+	var leader, nearest peers.ServerHealth
+	for _, v := range voters {
+		if v.Role == "leader" {
+			leader = v
+		} else if v.Fit && v.QuorumRTT > 0 && (nearest.QuorumRTT == 0 || v.QuorumRTT < nearest.QuorumRTT) {
+			nearest = v
+		}
+	}
+	if nearest.QuorumRTT == 0 || leader.QuorumRTT < max(distantFactor*nearest.QuorumRTT, nearest.QuorumRTT+minDistance) {
+		return nil
+	}
+	return []peers.HealthWarning{{
+		Check: "distance",
+		Message: fmt.Sprintf("every lock is slower than necessary: a round trip to a quorum takes %d ms "+
+			"from the leader %s, but %d ms from %s",
+			leader.QuorumRTT.Milliseconds(), leader.Name, max(nearest.QuorumRTT.Milliseconds(), 1), nearest.Name),
+		Advice: fmt.Sprintf("run lockd cluster transfer %s, and set preferred_leaders on every node; "+
+			"see docs/sites.md", nearest.Name),
+	}}
+}
+
+// checkPreferences warns about lists of preferred leaders that differ, and about entries that match
+// no voter.
+func checkPreferences(
+	servers, voters []peers.ServerHealth,
+	reports map[string]*peers.NodeReport,
+) (warnings []peers.HealthWarning) {
+	nodesByList, entries := map[string][]string{}, map[string]bool{}
+	for _, s := range servers {
+		r := reports[s.ID]
+		if r == nil || !isVoter(s) && len(r.PreferredLeaders) == 0 { // a learner needs no list
+			continue
+		}
+		list := fmt.Sprintf("%q", r.PreferredLeaders)
+		nodesByList[list] = append(nodesByList[list], s.Name)
+		for _, entry := range r.PreferredLeaders {
+			entries[entry] = true
+		}
+	}
+	if len(nodesByList) > 1 {
+		var parts []string
+		for _, list := range slices.Sorted(maps.Keys(nodesByList)) {
+			parts = append(parts, list+" on "+strings.Join(nodesByList[list], ", "))
+		}
+		warnings = append(warnings, peers.HealthWarning{
+			Check: "leaders", Message: "preferred_leaders differs: " + strings.Join(parts, "; "),
+			Advice: "use the same list on every node; until then, leadership may stay where it is",
+		})
+	}
+	for _, entry := range slices.Sorted(maps.Keys(entries)) {
+		// A voter without a report may be in any zone.
+		mayMatch := func(v peers.ServerHealth) bool { return v.Name == entry || v.Zone == entry || reports[v.ID] == nil }
+		if !slices.ContainsFunc(voters, mayMatch) {
+			warnings = append(warnings, peers.HealthWarning{
+				Check:   "leaders",
+				Message: fmt.Sprintf("preferred_leaders contains %q, which is not the name or zone of any voter", entry),
+				Advice:  "correct the list, or set zone on the nodes that should lead",
+			})
+		}
+	}
+	return warnings
+}

@@ -1,0 +1,23 @@
+package lockd
+
+import "github.com/lockd/lockd/internal/cluster/peers"
+
+// nodeReport returns the settings and conditions that this node reports to the other members.
+func (n *node) nodeReport() *peers.NodeReport {
+	r := &peers.NodeReport{}
+	if n.hasJoined() {
+		r = n.cluster.Conditions()
+		if err := n.monitor.Conflict(); err != nil {
+			r.Conflict = err.Error()
+		}
+	}
+	c := n.config
+	r.Name, r.Zone, r.PreferredLeaders, r.ReloadError = c.Name, c.Zone, c.PreferredLeaders, n.reloadError()
+	switch {
+	case c.BootstrapExpect > 0:
+		r.CreatesCluster = "bootstrap_expect"
+	case len(c.InitialCluster) > 0:
+		r.CreatesCluster = "initial_cluster"
+	}
+	return r
+}
