@@ -8,10 +8,12 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/adminclient"
+	"github.com/lockd/lockd/cmd/lockd/internal/diagnose"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/lockd"
@@ -83,8 +85,8 @@ func (p *program) clusterCommand() *cli.Command {
 			{
 				Name: "init", Usage: "Bootstrap a new cluster", UsageText: "lockd cluster init [flags]",
 				Description: `Run this command once, on one of the nodes that were started with --join. The
-other nodes then join the new cluster. The command fails if an endpoint already
-belongs to a cluster.
+other nodes then join the new cluster. The command waits for a node that is
+still starting, and fails if an endpoint already belongs to a cluster.
 
 Nodes that were started with --initial-cluster or --bootstrap-expect create
 their cluster automatically and do not need this command.
@@ -135,7 +137,11 @@ lockd cluster demote n4`,
 			adminCommand(
 				"transfer",
 				"Transfer leadership to another voter",
-				`Without NODE, the voter with the longest log becomes the leader.
+				`Without NODE, the best other voter becomes the leader: a preferred one if
+possible, and otherwise a near or up-to-date one.
+
+The command does not override --preferred-leaders. Leadership returns to a more
+preferred voter once that voter has been stable for at least 10 s.
 
 Examples:
 lockd cluster transfer n2`,
@@ -153,7 +159,53 @@ func runClusterInit(ctx context.Context, c *cmdContext) error {
 	if _, err := c.Args(); err != nil {
 		return err
 	}
-	return c.printResult(c.admin.Change(ctx, adminclient.PurposeInit, "create a cluster", "/cluster/init", struct{}{}))
+	if err := c.selectInitTarget(ctx); err != nil {
+		return err
+	}
+	var result lockd.CommandResult
+	err := c.admin.Post(ctx, "/cluster/init", struct{}{}, &result,
+		func() { c.Infof("create a cluster: sending the request to %s", c.admin.Target) })
+	return c.printResult(result, err)
+}
+
+// Timing of the wait of "lockd cluster init" for a node that is starting.
+const (
+	initWaitTimeouts  = 6 // multiples of --timeout
+	initRetryInterval = 200 * time.Millisecond
+)
+
+// selectInitTarget selects the node that creates the cluster. It retries while no node responds,
+// because scripts run the command right after they start the nodes.
+func (c *cmdContext) selectInitTarget(ctx context.Context) error {
+	wait := initWaitTimeouts * c.Timeout()
+	deadline := time.Now().Add(wait)
+	for attempt := 0; ; attempt++ {
+		c.admin.Probes = nil
+		err := c.admin.Select(ctx, adminclient.PurposeInit)
+		if !c.mayBeStarting(err) || time.Now().After(deadline) {
+			return err
+		}
+		if attempt == 0 {
+			c.Infof("waiting up to %v for a node to start", wait)
+		}
+		select {
+		case <-time.After(initRetryInterval):
+		case <-ctx.Done():
+			return err
+		}
+	}
+}
+
+// mayBeStarting reports whether the selection of a node failed with err because a port is not open
+// yet.
+func (c *cmdContext) mayBeStarting(err error) bool {
+	if code, _ := exit.Status(err); err == nil || code != exit.Unavailable {
+		return false
+	}
+	if t := c.admin.Target; t != nil {
+		return diagnose.IsUnreachable(t.Err)
+	}
+	return slices.ContainsFunc(c.admin.Probes, func(p adminclient.Probe) bool { return !p.Connected })
 }
 
 func runAdminCommand(ctx context.Context, c *cmdContext, kind lockd.CommandKind) error {

@@ -51,7 +51,11 @@ func runClusterHealth(ctx context.Context, c *cmdContext) error {
 	if err := c.printHealth(h); err != nil || healthy {
 		return err
 	}
-	return &exit.Error{Code: exit.Failure, Err: errors.New("some nodes are unhealthy"), Hint: doctor.UnhealthyAdvice}
+	hint := doctor.UnhealthyAdvice
+	if doctor.HasOnlyDiskProblems(&h) {
+		hint = "check the disks of these nodes; see lockd cluster status"
+	}
+	return &exit.Error{Code: exit.Failure, Err: errors.New("some nodes are unhealthy"), Hint: hint}
 }
 
 func (c *cmdContext) printHealth(h lockd.ClusterHealth) error {
@@ -85,6 +89,8 @@ func healthState(s lockd.ServerHealth) string {
 	timeHealthy := time.Duration(s.Healthy) * time.Millisecond
 	timeUnreachable := time.Duration(s.Silent) * time.Millisecond
 	switch {
+	case s.Disk != "":
+		return "disk " + s.Disk
 	case isHealthy:
 		return "healthy, " + apitypes.ApproxDuration(timeHealthy)
 	case timeUnreachable > 0:

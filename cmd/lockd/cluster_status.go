@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -24,9 +25,10 @@ func clusterStatusCommand(p *program) *cli.Command {
 	return &cli.Command{
 		Name: "status", Usage: "Show a cluster overview and any problems", UsageText: "lockd cluster status [flags]",
 		Description: `Shows the leader, the failure tolerance, the state of each node, and advice for
-each problem. Exits with 1 if there is a problem, such as endpoints that belong
-to different clusters. Exits with 69 if the node has no cluster or the cluster
-has no leader.
+each problem. Exits with 1 if any member has a problem, such as a full disk, a
+failed reload, different access rules or a second cluster. Exits with 69 if the
+node has no cluster or the cluster has no leader. Warnings do not affect the
+exit code.
 
 Examples:
 lockd cluster status
@@ -46,6 +48,8 @@ type clusterView struct {
 	FailureTolerance *int               `json:"margin"`
 	Nodes            []memberHealthView `json:"nodes"`
 	Findings         []doctor.Finding   `json:"wrong"`
+	// GrantsIn is the remaining time of the embargo, in milliseconds.
+	GrantsIn int64 `json:"grants_in_ms,omitempty"`
 
 	// quorumText is the wording of Quorum in the table output.
 	quorumText string
@@ -64,6 +68,9 @@ type memberHealthView struct {
 	// Relay is the node via which the leader reaches the member. It is empty for a direct
 	// connection.
 	Relay string `json:"relay,omitempty"`
+	// Disk and QuorumRTT are the fields of lockd.MemberReport.
+	Disk      string        `json:"disk,omitempty"`
+	QuorumRTT time.Duration `json:"quorum_rtt_ns,omitempty"`
 
 	// stateText is the wording of State in the table output.
 	stateText string
@@ -126,6 +133,7 @@ func newClusterView(
 		Quorum:         jsonQuorum(nil),
 		Nodes:          []memberHealthView{},
 		Findings:       []doctor.Finding{},
+		GrantsIn:       s.GrantsIn,
 		quorumText:     "unknown",
 	}
 	report := &doctor.Report{}
@@ -162,10 +170,7 @@ func newClusterView(
 	report.CheckSecurity(s)
 	report.CheckBuilds(groupByVersion(view.Nodes))
 	report.CheckEmbargo(s)
-	if s.Disk.Full {
-		report.AddProblem("space", s.Node, "free up disk space; requests that add state are rejected",
-			"the disk is full")
-	}
+	report.CheckMembers(s, h)
 	for _, item := range report.Findings {
 		if item.Severity != doctor.OK {
 			view.Findings = append(view.Findings, item)
@@ -183,6 +188,7 @@ func newMemberHealthView(m memberView, h *lockd.ClusterHealth) memberHealthView 
 		if s.ID == m.ID {
 			view.Role, view.State, view.stateText = s.Role, jsonNodeState(s), healthState(s)
 			view.LastContactMillis, view.LogLag, view.Relay = s.Contact, s.Behind, s.Relay
+			view.Zone, view.Disk, view.QuorumRTT = cmp.Or(s.Zone, m.Zone), s.Disk, s.QuorumRTT
 		}
 	}
 	return view
@@ -215,7 +221,11 @@ func (c *cmdContext) printCluster(s clusterView) error {
 	if err != nil {
 		return err
 	}
-	l := c.NewList("node", "ROLE", "STATE", "CONTACT", "BEHIND", "GOSSIP", "build")
+	columns := []string{"node", "ROLE", "STATE", "CONTACT", "BEHIND", "GOSSIP", "build"}
+	if slices.ContainsFunc(s.Nodes, func(n memberHealthView) bool { return n.Zone != "" }) {
+		columns = append(columns, "zone")
+	}
+	l := c.NewList(columns...)
 	for _, n := range s.Nodes {
 		contact, logLag := "-", "-"
 		if n.State != "" {
@@ -227,8 +237,11 @@ func (c *cmdContext) printCluster(s clusterView) error {
 		if n.Relay != "" {
 			contact += " via " + n.Relay
 		}
-		if err := l.Add(n, n.Name, n.Role, output.OrDash(n.stateText), contact, logLag, output.OrDash(n.GossipStatus),
-			output.OrDash(n.Version)); err != nil {
+		cells := []string{
+			n.Name, n.Role, output.OrDash(n.stateText), contact, logLag, output.OrDash(n.GossipStatus),
+			output.OrDash(n.Version), output.OrDash(n.Zone),
+		}
+		if err := l.Add(n, cells[:len(columns)]...); err != nil {
 			return err
 		}
 	}
@@ -237,9 +250,9 @@ func (c *cmdContext) printCluster(s clusterView) error {
 	}
 	width := max(terminal.Width(c.Stdout), terminal.DefaultWidth) - output.ColumnGap
 	for _, item := range s.Findings {
-		lines := output.Wrap(item.Severity+": "+item.Subject+": "+item.Detail, width)
+		lines := output.Wrap(output.Sanitize(item.Severity+": "+item.Subject+": "+item.Detail), width)
 		if item.Advice != "" {
-			lines = append(lines, output.Wrap("→ "+item.Advice, width)...)
+			lines = append(lines, output.Wrap(output.Sanitize("→ "+item.Advice), width)...)
 		}
 		if _, err := fmt.Fprintf(c.Stdout, "\n%s\n", strings.Join(lines, "\n  ")); err != nil {
 			return err

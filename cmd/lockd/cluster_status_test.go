@@ -116,3 +116,50 @@ func TestClusterStatusAdviceForTLSMismatch(t *testing.T) {
 		t.Errorf("findings = %+v, want one problem with advice about TLS", got)
 	}
 }
+
+func TestClusterStatusReportsOtherMembers(t *testing.T) {
+	t.Parallel()
+	for want, change := range map[string]func(*lockd.NodeStatus, *lockd.ClusterHealth){
+		"problem n2: the disk is full": func(_ *lockd.NodeStatus, h *lockd.ClusterHealth) {
+			h.Servers[1].Disk = lockd.DiskFull
+		},
+		"problem n2: the disk is stalled": func(_ *lockd.NodeStatus, h *lockd.ClusterHealth) {
+			h.Servers[1].Disk = lockd.DiskStalled
+		},
+		"problem n2: cluster 2 expects": func(_ *lockd.NodeStatus, h *lockd.ClusterHealth) {
+			h.Servers[1].Conflict = "cluster 2 expects a member here"
+		},
+		"problem n2: the previous certificates": func(_ *lockd.NodeStatus, h *lockd.ClusterHealth) {
+			h.Servers[1].ReloadError = "bad CA"
+		},
+		"problem n1: the previous certificates": func(s *lockd.NodeStatus, h *lockd.ClusterHealth) {
+			s.ReloadError, h.Servers[0].ReloadError = "bad CA", "bad CA"
+		},
+		"problem cluster: the access rules differ": func(_ *lockd.NodeStatus, h *lockd.ClusterHealth) {
+			h.Servers[0].Rules, h.Servers[1].Rules = "1f2e", "none"
+		},
+		"warning cluster: one zone": func(_ *lockd.NodeStatus, h *lockd.ClusterHealth) {
+			h.Warnings = []lockd.HealthWarning{{Check: "zones", Message: "one zone"}}
+		},
+		"warning cluster: the cluster was restored and grants no locks for another 42s": func(
+			s *lockd.NodeStatus, _ *lockd.ClusterHealth,
+		) {
+			s.GrantsIn = 42000
+		},
+	} {
+		status := lockd.NodeStatus{Cluster: "1", Node: "n1", ID: "a"}
+		h := &lockd.ClusterHealth{Margin: 1, Servers: []lockd.ServerHealth{
+			{Name: "n1", ID: "a", Fit: true}, {Name: "n2", ID: "b", Fit: true},
+		}}
+		change(&status, h)
+		var got []string
+		for _, f := range newClusterView(status, nil, h, nil).Findings {
+			if f.Check != "quorum" {
+				got = append(got, f.Severity+" "+f.Subject+": "+f.Detail)
+			}
+		}
+		if len(got) != 1 || !strings.HasPrefix(got[0], want) {
+			t.Errorf("findings = %q, want only %q", got, want)
+		}
+	}
+}

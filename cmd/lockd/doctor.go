@@ -108,7 +108,9 @@ func (c *cmdContext) checkRunningNode(ctx context.Context, report *doctor.Report
 	}
 	report.CheckHost(diagnostics.Host, settings)
 	report.CheckBudgets(diagnostics)
-	report.CheckCertificate(diagnostics.CertificateFrom, diagnostics.CertificateUntil, time.Now())
+	if c.admin.Target.Status.ReloadError == "" { // otherwise the certificate in use may be outdated
+		report.CheckCertificate(diagnostics.CertificateFrom, diagnostics.CertificateUntil, time.Now())
+	}
 	report.CheckPeers(diagnostics)
 	report.CheckVersions(diagnostics)
 	report.CheckAccessRules(diagnostics)
@@ -161,14 +163,16 @@ func (c *cmdContext) checkCluster(ctx context.Context, report *doctor.Report, jo
 	s := c.admin.Target.Status
 	report.CheckOtherClusters(s, gossip)
 	report.CheckEmbargo(s)
+	var h lockd.ClusterHealth
 	if joined {
-		var h lockd.ClusterHealth
 		err := c.admin.DoJSON(ctx, http.MethodGet, "/cluster/health", nil, &h)
 		report.CheckQuorum(&h, err)
 	} else {
 		report.AddWarning("quorum", "cluster", doctor.JoinAdvice(s, gossip),
 			"the node has not joined a cluster yet: %s", output.OrDash(s.Waits)) // the reason
 	}
+	report.CheckMembers(s, &h)
+	report.CheckBootstrapSettings(&h)
 	report.CheckSecurity(s)
 	if gossipErr != nil {
 		report.AddProblem("keys", "cluster", "", "%v", gossipErr)

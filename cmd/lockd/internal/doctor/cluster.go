@@ -18,8 +18,8 @@ const (
 	UnhealthyAdvice = "check the logs of the unhealthy nodes and restart them; to replace a lost node, " +
 		"start a node with the same name and flags and an empty data directory; " +
 		"if its replacement has another name, run: lockd cluster remove NODE"
-	noQuorumAdvice = "start the stopped voters with their data; a majority must be running and connected; " +
-		"if a majority is lost permanently, see: lockd help cluster recover"
+	noQuorumAdvice = "start the stopped voters with their data; a majority must be running and connected, " +
+		"with working disks; if a majority is lost permanently, see: lockd help cluster recover"
 	addVotersAdvice = "three voters tolerate one failure, and five tolerate two: start empty nodes with --join " +
 		"and the Raft or gossip address of a member"
 )
@@ -44,12 +44,17 @@ func (r *Report) CheckQuorum(h *lockd.ClusterHealth, err error) {
 	detail := FormatQuorum(h)
 	var unhealthy []string
 	for _, s := range h.Servers {
-		if isHealthy := s.Fit; !isHealthy {
+		switch {
+		case s.Disk != "":
+			unhealthy = append(unhealthy, s.Name+" (disk "+s.Disk+")")
+		case !s.Fit:
 			unhealthy = append(unhealthy, s.Name)
 		}
 	}
 	switch {
-	case h.Margin < 0: // Margin is the number of further voters that may fail
+	case HasOnlyDiskProblems(h):
+		r.AddProblem("quorum", "cluster", "", "%s; unhealthy: %s", detail, strings.Join(unhealthy, ", "))
+	case h.Margin < 0 && !slices.ContainsFunc(h.Servers, hasDiskProblem):
 		r.AddProblem("quorum", "cluster", noQuorumAdvice, "%s", detail)
 	case len(unhealthy) > 0:
 		r.AddProblem("quorum", "cluster", UnhealthyAdvice, "%s; unhealthy: %s", detail, strings.Join(unhealthy, ", "))
@@ -60,17 +65,27 @@ func (r *Report) CheckQuorum(h *lockd.ClusterHealth, err error) {
 	}
 }
 
-// FormatQuorum summarizes the health of the voters and the failure tolerance.
-func FormatQuorum(h *lockd.ClusterHealth) string {
-	return fmt.Sprintf("%d of %s healthy, %d needed: %s",
-		h.Healthy, output.Plural(h.Voters, "voter", "voters"), h.Needed, formatFailureTolerance(h.Margin))
+// HasOnlyDiskProblems reports whether some members are unhealthy, and all of them because of their
+// disks.
+func HasOnlyDiskProblems(h *lockd.ClusterHealth) bool {
+	hasOtherProblem := func(s lockd.ServerHealth) bool { return !s.Fit && s.Disk == "" }
+	return slices.ContainsFunc(h.Servers, hasDiskProblem) && !slices.ContainsFunc(h.Servers, hasOtherProblem)
 }
 
-func formatFailureTolerance(tolerance int) string {
-	if tolerance < 0 {
-		return "quorum lost"
+func hasDiskProblem(s lockd.ServerHealth) bool { return s.Disk != "" }
+
+// FormatQuorum summarizes the health of the voters and the failure tolerance.
+func FormatQuorum(h *lockd.ClusterHealth) string {
+	tolerance := fmt.Sprintf("%d more may fail", h.Margin)
+	switch {
+	case h.Margin >= 0:
+	case slices.ContainsFunc(h.Servers, hasDiskProblem):
+		tolerance = "too few working disks"
+	default:
+		tolerance = "quorum lost"
 	}
-	return fmt.Sprintf("%d more may fail", tolerance)
+	return fmt.Sprintf("%d of %s healthy, %d needed: %s",
+		h.Healthy, output.Plural(h.Voters, "voter", "voters"), h.Needed, tolerance)
 }
 
 // CheckNonMember reports a node that takes part in gossip but is not a member of the cluster. Such
@@ -116,7 +131,7 @@ func JoinAdvice(s lockd.NodeStatus, gossip []lockd.GossipMember) string {
 			"of a member in the list"
 	}
 	return "to join a running cluster: lockd cluster join ADDRESS, with the gossip address of a member; " +
-		"for a new cluster, start as many nodes as --bootstrap-expect requires, or else run lockd cluster init once"
+		"for a new cluster, run lockd cluster init once, or start as many nodes as --bootstrap-expect requires"
 }
 
 // EmbargoAdvice is the advice for a cluster that grants no locks after a restore or recovery.
@@ -142,17 +157,18 @@ func InOtherCluster(s lockd.NodeStatus, g lockd.GossipMember) bool {
 	return g.Status == "alive" && s.Cluster != "" && g.Cluster != "" && g.Cluster != s.Cluster
 }
 
+const otherClusterAdvice = "two clusters can grant the same lock: find out which one is wrong, stop its nodes, " +
+	"and start them with empty data directories and --join with a member of the other"
+
 // CheckOtherClusters reports any evidence of a second cluster that a node has found.
 func (r *Report) CheckOtherClusters(s lockd.NodeStatus, gossip []lockd.GossipMember) {
-	const advice = "two clusters can grant the same lock: find out which one is wrong, stop its nodes, " +
-		"and start them with empty data directories and --join with a member of the other"
 	if s.Conflict != "" {
-		r.AddProblem("clusters", s.Node, advice, "%s", s.Conflict)
+		r.AddProblem("clusters", s.Node, otherClusterAdvice, "%s", s.Conflict)
 	}
 	for _, g := range gossip {
 		if InOtherCluster(s, g) {
-			r.AddProblem("clusters", g.Name, advice, "the gossip member at %s belongs to cluster %s, not to %s",
-				g.Gossip, g.Cluster, s.Cluster)
+			r.AddProblem("clusters", g.Name, otherClusterAdvice,
+				"the gossip member at %s belongs to cluster %s, not to %s", g.Gossip, g.Cluster, s.Cluster)
 		}
 	}
 }

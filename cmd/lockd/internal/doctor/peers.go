@@ -98,6 +98,9 @@ func formatDrift(check lockd.ClockCheck) string {
 	return fmt.Sprintf("runs %.2f%% %s (± %.2f)", math.Abs(drift)*100, direction, driftUncertainty*100)
 }
 
+const rulesAdvice = "use the same --access-file on all nodes and send SIGHUP; " +
+	"otherwise a client's permissions depend on the node"
+
 // CheckAccessRules checks that all nodes have the same access rules. Each node reports a checksum
 // of its rules in the Rules field, or "none" if it has no rules.
 func (r *Report) CheckAccessRules(d *lockd.Diagnostics) {
@@ -112,10 +115,7 @@ func (r *Report) CheckAccessRules(d *lockd.Diagnostics) {
 	})
 	switch {
 	case len(groups) > 1:
-		r.AddProblem("access", "cluster",
-			"use the same --access-file on all nodes and send SIGHUP; "+
-				"otherwise a client's permissions depend on the node",
-			"%s", formatGroups(groups))
+		r.AddProblem("access", "cluster", rulesAdvice, "%s", formatGroups(groups))
 	case d.Rules != "none":
 		r.AddOK("access", "cluster", "the same rules on %s",
 			output.Plural(len(groups["rules "+d.Rules]), "node", "nodes"))

@@ -1,6 +1,9 @@
 package doctor
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+)
 
 // Severities of a Finding.
 const (
@@ -34,6 +37,11 @@ func (r *Report) AddWarning(check, subject, advice, format string, args ...any) 
 // AddProblem records a check that failed.
 func (r *Report) AddProblem(check, subject, advice, format string, args ...any) {
 	r.Findings = append(r.Findings, Finding{check, subject, Problem, fmt.Sprintf(format, args...), advice})
+}
+
+// has reports whether the report contains a finding of the given check and severity.
+func (r *Report) has(check, severity string) bool {
+	return slices.ContainsFunc(r.Findings, func(f Finding) bool { return f.Check == check && f.Severity == severity })
 }
 
 // Count returns the number of findings with the given severity.
