@@ -7,6 +7,9 @@ func (n *node) nodeReport() *peers.NodeReport {
 	r := &peers.NodeReport{}
 	if n.hasJoined() {
 		r = n.cluster.Conditions()
+		if n.disk.IsLow() { // a full disk can also stall writes
+			r.Disk = peers.DiskFull
+		}
 		if err := n.monitor.Conflict(); err != nil {
 			r.Conflict = err.Error()
 		}

@@ -105,6 +105,8 @@ func (n *node) serve(ctx, nodeCtx, serveCtx context.Context, tasks *taskGroup, s
 		tasks.start(serveCtx, "gossip monitor", n.cluster.JoinLeaderGossip)
 	}
 	tasks.start(serveCtx, "autopilot", n.cluster.RunAutopilot)
+	tasks.start(serveCtx, "condition monitor", n.cluster.WatchConditions)
+	tasks.start(serveCtx, "leader placement", n.cluster.RunPlacement)
 	tasks.start(serveCtx, "membership", n.monitor.Run)
 	tasks.start(serveCtx, "cluster version upgrade", n.cluster.RaiseVersion)
 	tasks.wg.Go(func() { n.awaitReady(serveCtx) })
@@ -218,6 +220,7 @@ func (n *node) monitorRole(ctx context.Context) error {
 // drain transfers leadership and disconnects the clients gracefully, within Config.DrainTimeout.
 func (n *node) drain(nodeCtx context.Context) {
 	n.log.Info("stopping")
+	n.cluster.MarkStopping()
 	ctx, cancel := context.WithTimeoutCause(nodeCtx, n.config.DrainTimeout, errDrainTimeout)
 	defer cancel()
 	if n.config.LeaveOnTerminate {
@@ -256,7 +259,7 @@ func (n *node) transferLeadership(ctx context.Context) error {
 	if !n.isLeader() || n.isSoleVoter(ctx) {
 		return nil
 	}
-	err := n.raft.Transfer(ctx, raft.PeerID{})
+	err := n.raft.Transfer(ctx, n.cluster.Successor(ctx))
 	if err == nil {
 		err = n.role.WaitTimeout(ctx, n.config.ElectionTimeout,
 			func(s raft.SoftState) bool { return s.Role != raft.Leader })

@@ -64,6 +64,13 @@ func (d *Disk) CheckGrowth() error {
 	return d.growthErr
 }
 
+// IsLow reports whether this node's own disk is below the threshold.
+func (d *Disk) IsLow() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.low
+}
+
 // NewDisk returns a Disk after checking the free space once and publishing the result to other
 // nodes.
 func NewDisk(opts DiskOptions) *Disk {
