@@ -145,7 +145,9 @@ func (n *node) registerGauges() (stop func() error, err error) {
 		Gossip:   n.gossip,
 		History:  n.history,
 		MaxState: n.budget.Limit(),
+		Conflict: n.monitor.Conflict,
 	}
+	n.loadBackupTime()
 	o.Relays = func() (relayed, missed uint64) {
 		s := n.relays.Stats()
 		return s.Relayed, s.Missed

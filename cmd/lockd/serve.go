@@ -133,7 +133,8 @@ func (d *daemon) run(ctx context.Context, cfg lockd.Config) error {
 	if err := setTimerSlack(); err != nil {
 		d.Log.Debug("cannot set timer slack; CPU usage may be slightly higher", "error", err)
 	}
-	if err := d.tls.RegisterMetrics(t); err != nil {
+	err = errors.Join(d.tls.RegisterMetrics(t), telemetry.ObserveReload(t.MeterProvider, d.reloadError))
+	if err != nil {
 		return err
 	}
 	cfg.Logger, cfg.Metrics, cfg.ReloadError = t.Logger, t.Metrics, d.reloadError

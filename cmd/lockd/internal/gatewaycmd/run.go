@@ -73,7 +73,7 @@ func (d *gatewayDaemon) openTLS(t *telemetry.Telemetry) (err error) {
 	}
 	d.tlsConfig = cfg.ClientTLS
 	d.LogWarnings(textfile.PEMWarnings(files.TLSCert, files.TLSKey, files.TLSClientCA))
-	return d.certs.RegisterMetrics(t)
+	return errors.Join(d.certs.RegisterMetrics(t), telemetry.ObserveReload(t.MeterProvider, d.certs.ReloadError))
 }
 
 func (d *gatewayDaemon) listen(ctx context.Context) error {

@@ -48,13 +48,28 @@ const (
 	bootstrapFile = "bootstrap.json"
 )
 
-// initialRules is the access file of a new cluster, without the hash of admin.credential.
+// initialRules is the access file of a new cluster, without the hash of admin.credential and the
+// name that all node certificates share.
 const initialRules = `# Access rules. Anything that no rule allows is denied. See: lockd help access
 identities:
   admin:
     certificates: [admin]
     credentials: [%s]
     may: [{ hold: "", watch: "", break: "", admin: true }]
+  backup: # lockd-backup.timer uses the certificate of its node
+    certificates: [%s]
+    may: [{ admin: true }]
+`
+
+// backupEnv is a format string for the settings of lockd-backup.service. It takes the node's client
+// address and the configuration directory.
+const backupEnv = `# To turn on scheduled backups, run: systemctl enable --now lockd-backup.timer
+#BACKUP_DIR=/var/lib/lockd-backup
+#BACKUP_KEEP=48
+LOCKD_ENDPOINTS=%[1]s
+LOCKD_CACERT=%[2]s/ca.pem
+LOCKD_CERT=%[2]s/node.pem
+LOCKD_KEY=%[2]s/node.key
 `
 
 // Setup returns the command "lockd setup".
@@ -169,7 +184,7 @@ func (b *certBatch) createClusterFiles(nodes []setupNode) (*clusterFiles, error)
 	credential := access.NewCredential() // for the web UI, because browsers cannot import PEM keys
 	common := &clusterFiles{
 		caCert: b.files[0].Data, gossipKey: []byte(membership.NewKey().String() + "\n"),
-		rules:  fmt.Appendf(nil, initialRules, access.HashOf(credential)),
+		rules:  fmt.Appendf(nil, initialRules, access.HashOf(credential), certs.NodeName(b.cluster())),
 		permit: bootstrap.NewPermit(len(nodes), b.now),
 	}
 	var endpoints []string
@@ -300,6 +315,7 @@ func nodeArchive(node setupNode, cluster string, issued *certs.Issued, common *c
 	for _, f := range append([]certfile.File{
 		{Path: "lockd.env", Data: fmt.Appendf(nil, "LOCKD_CONFIG=%slockd.yaml\n", dir)},
 		{Path: "lockd.yaml", Data: cfg},
+		{Path: "backup.env", Data: fmt.Appendf(nil, backupEnv, settings.ListenClient, configDir)},
 		{Path: accessFile, Data: common.rules},
 		{Path: "ca.pem", Data: common.caCert},
 		{Path: "node.pem", Data: issued.CertPEM},
