@@ -124,7 +124,7 @@ func TestParseErrors(t *testing.T) {
 		{"identities:\n\ta: {}", "line 2: invalid character, such as a tab"},
 		{
 			"identities:\n  a: { may: { see: * } }",
-			`line 2: an unquoted * starts a YAML alias; use "" to match all locks`,
+			`line 2: an unquoted * starts a YAML alias, not a wildcard; use "" to match all locks`,
 		},
 		{"identities:\n  a: { mai: x }\n  b: 5", "at_most)\nline 3: cannot"},
 		{"Identities: {}", "line 1: field Identities not found in the rules file (valid fields: identities"},

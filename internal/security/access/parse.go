@@ -63,7 +63,7 @@ var yamlErrorReplacer = strings.NewReplacer(
 	"yaml: ", "",
 	"found character that cannot start any token", "invalid character, such as a tab; indent with spaces",
 	"did not find expected alphabetic or numeric character",
-	`an unquoted * starts a YAML alias; use "" to match all locks`,
+	`an unquoted * starts a YAML alias, not a wildcard; use "" to match all locks`,
 	"type access.identitySpec", "an identity (valid fields: credentials, certificates, may, at_most)",
 	"type access.fileSpec", "the rules file (valid fields: identities, anonymous)",
 	"map[string]access.identitySpec", "a map of identities by name",
