@@ -9,7 +9,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/config"
+	"github.com/lockd/lockd/cmd/lockd/internal/grouprestore"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
+	"github.com/lockd/lockd/cmd/lockd/internal/snapfile"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 	"github.com/lockd/lockd/lockd"
 	"github.com/lockd/lockd/lockd/locktable"
@@ -38,6 +40,11 @@ snapshot was saved. It can grant their locks to other clients when the embargo
 ends, although the old holders may rely on their leases for up to 30 days. Only
 resources that check fencing tokens are protected from those old holders.
 
+--group is for nodes that all run this command before every start, as the pods
+of the Helm chart do. The first node verifies the snapshot and waits until all
+nodes run the command. It then restores the snapshot, and the other nodes empty
+their data directories. Later runs with the same --group-dir change nothing.
+
 Examples:
 lockd snapshot restore lockd.snap --name n1 --data-dir /var/lib/lockd
 lockd snapshot restore lockd.snap --config /etc/lockd/lockd.yaml --replace`,
@@ -50,6 +57,9 @@ lockd snapshot restore lockd.snap --config /etc/lockd/lockd.yaml --replace`,
 				Usage: "Restore even if the data directory contains a stopped node's data. The old data is kept as " +
 					"a backup",
 			},
+			&cli.BoolFlag{Name: "latest", Usage: `Restore the latest snapshot in FILE, a directory of "save --keep"`},
+			&cli.StringSliceFlag{Name: "group", Usage: "Restore once for all nodes with these `NAMES`"},
+			&cli.StringFlag{Name: "group-dir", Usage: "New `DIR` for this restore, shared by the nodes of --group"},
 		),
 		Action: p.action(runSnapshotRestore),
 	}
@@ -136,8 +146,30 @@ func runSnapshotRestore(ctx context.Context, c *cmdContext) error {
 	if err != nil {
 		return err
 	}
+	options.Snapshot = args[0]
+	group := grouprestore.Group{
+		Dir: c.Flags.String("group-dir"), Nodes: c.Flags.StringSlice("group"),
+		Name: options.Name, DataDir: options.DataDir, Logf: c.Infof,
+	}
+	if !c.Flags.IsSet("group") && !c.Flags.IsSet("group-dir") {
+		return c.restore(ctx, &options, func() error { return nil })
+	}
+	if group.Dir == "" || len(group.Nodes) == 0 || !options.Replace {
+		return c.UsageErrorf("a restore of a group requires --group, --group-dir and --replace")
+	}
+	return group.Run(ctx, func(emptyOthers func() error) error { return c.restore(ctx, &options, emptyOthers) })
+}
+
+// restore restores a snapshot and prints the result. It calls confirm when the snapshot has been
+// verified and the data directory is still unchanged.
+func (c *cmdContext) restore(ctx context.Context, options *lockd.RestoreOptions, confirm func() error) (err error) {
+	if c.Flags.Bool("latest") {
+		if options.Snapshot, err = snapfile.Latest(options.Snapshot); err != nil {
+			return err
+		}
+	}
 	progress := c.NewProgress("restoring")
-	options.Snapshot, options.From = args[0], c.stdinIfDash(args[0])
+	options.From = c.stdinIfDash(options.Snapshot)
 	options.Progress = func(bytesRead, totalBytes int64) {
 		fraction := -1.0
 		if totalBytes > 0 {
@@ -148,18 +180,18 @@ func runSnapshotRestore(ctx context.Context, c *cmdContext) error {
 	options.Confirm = func(r lockd.Restored) error {
 		progress.Clear()
 		c.Infof("%s is a snapshot of cluster incarnation %x at log index %d, saved %s; the voters were %s",
-			args[0], r.Incarnation, r.Index, formatSaveTime(r.Saved), strings.Join(r.Voters, ", "))
+			options.Snapshot, r.Incarnation, r.Index, formatSaveTime(r.Saved), strings.Join(r.Voters, ", "))
 		if r.ReplacedCluster != "" {
 			c.Infof("replacing node %s of cluster %s in %s", options.Name, r.ReplacedCluster, options.DataDir)
 		}
-		return nil
+		return confirm()
 	}
-	result, err := lockd.Restore(ctx, options)
+	result, err := lockd.Restore(ctx, *options)
 	progress.Clear()
 	if err != nil {
 		return err
 	}
-	return c.printRestored(&options, &result)
+	return c.printRestored(options, &result)
 }
 
 func (c *cmdContext) printRestored(opts *lockd.RestoreOptions, result *lockd.Restored) error {
@@ -186,7 +218,11 @@ func (c *cmdContext) printRestored(opts *lockd.RestoreOptions, result *lockd.Res
 	c.printEmbargo(embargo, oldEmbargo)
 	c.warnAboutLostLeases(embargo, "after the snapshot")
 	c.warnAboutKeysWithoutExpiry(result.KeysWithoutExpiry)
-	c.printNextSteps(opts.Name, oldDataDir)
+	if !c.Flags.IsSet("group") {
+		c.printNextSteps(opts.Name, oldDataDir)
+	} else if oldDataDir != "" {
+		c.Infof("the old files are kept in %s", oldDataDir)
+	}
 	return nil
 }
 

@@ -1,0 +1,240 @@
+// Package grouprestore restores a snapshot once for a group of nodes that all run the same command
+// before every start, as the pods of a StatefulSet do in an init container.
+//
+// The nodes communicate through files in a shared directory. The first node of the group does the
+// restore:
+//
+//  1. It verifies the snapshot, and waits until every other node runs the command too. No node of
+//     the old cluster is running then. Up to here, no node's data has changed.
+//  2. It waits until the other nodes have emptied their data directories.
+//  3. It replaces its own data, and records that the restore is done. All nodes then start.
+//
+// Each node keeps a copy of that record, so the restore is not repeated after the loss of either
+// the shared directory or all data directories.
+package grouprestore
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/lockd/lockd/internal/storage/nodestore"
+)
+
+const (
+	pollInterval = 250 * time.Millisecond
+
+	// A node acknowledges requestFile by copying it to its own reply file. Each request ends in a
+	// random value, so a reply from an abandoned attempt does not count.
+	requestFile = "request"
+	replySuffix = ".reply"
+	doneFile    = "done"
+
+	requestStop  = "stop "
+	requestEmpty = "empty "
+)
+
+// A Group is one node's view of a restore.
+type Group struct {
+	Dir     string   // shared by all nodes; its last element identifies the restore
+	Nodes   []string // the names of all nodes, in the same order on each
+	Name    string   // this node
+	DataDir string
+	Logf    func(format string, args ...any)
+}
+
+// Run blocks until the restore is done. On the first node, it calls restore unless an earlier run
+// has completed. That function must call emptyOthers after it has verified the snapshot and before
+// it changes the data directory.
+func (g *Group) Run(ctx context.Context, restore func(emptyOthers func() error) error) error {
+	if !slices.Contains(g.Nodes, g.Name) {
+		return fmt.Errorf("node %q is not in the group %q", g.Name, g.Nodes)
+	}
+	// The prefix lets a node start with this file in an otherwise empty directory.
+	local := filepath.Join(g.DataDir, nodestore.ArchivePrefix+filepath.Base(g.Dir)+"."+doneFile)
+	shared := filepath.Join(g.Dir, doneFile)
+	done, err := anyExists(local, shared)
+	switch {
+	case err != nil:
+	case done:
+		g.Logf("%s has already been done and is not repeated", filepath.Base(g.Dir))
+	case g.Name == g.Nodes[0]:
+		err = restore(func() error { return g.emptyOthers(ctx) })
+	default:
+		err = g.follow(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	return errors.Join(create(shared), create(local))
+}
+
+func (g *Group) emptyOthers(ctx context.Context) error {
+	if err := g.request(ctx, requestStop, "the snapshot is valid; waiting for %s to be restarted"); err != nil {
+		return err
+	}
+	return g.request(ctx, requestEmpty, "waiting for the data of %s to be moved aside")
+}
+
+// request blocks until all other nodes have acknowledged a request.
+func (g *Group) request(ctx context.Context, kind, waitFormat string) error {
+	request := kind + rand.Text()
+	if err := write(filepath.Join(g.Dir, requestFile), request); err != nil {
+		return err
+	}
+	var logged []string
+	return poll(ctx, func() (bool, error) {
+		var missing []string
+		for _, name := range g.Nodes[1:] {
+			reply, err := read(filepath.Join(g.Dir, name+replySuffix))
+			if err != nil {
+				return false, err
+			}
+			if reply != request {
+				missing = append(missing, name)
+			}
+		}
+		if len(missing) > 0 && !slices.Equal(missing, logged) {
+			g.Logf(waitFormat, strings.Join(missing, ", "))
+			logged = missing
+		}
+		return len(missing) == 0, nil
+	})
+}
+
+// follow handles the requests of the first node until the restore is done.
+func (g *Group) follow(ctx context.Context) (err error) {
+	dir, err := nodestore.OpenDir(g.DataDir) // fails if the node is running
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, dir.Close()) }()
+	g.Logf("waiting for %s to restore the snapshot", g.Nodes[0])
+	// A request to empty the directory may be left from an abandoned attempt, and the node may have
+	// joined a cluster since. Obeying it is still safe, because an empty node only joins a cluster.
+	var acknowledged string
+	return poll(ctx, func() (bool, error) {
+		if done, err := anyExists(filepath.Join(g.Dir, doneFile)); done || err != nil {
+			return done, err
+		}
+		request, err := read(filepath.Join(g.Dir, requestFile))
+		if err != nil || request == acknowledged {
+			return false, err
+		}
+		if strings.HasPrefix(request, requestEmpty) {
+			if err := g.emptyDataDir(); err != nil {
+				return false, fmt.Errorf("empty data directory %s: %w", g.DataDir, err)
+			}
+		}
+		acknowledged = request
+		return false, write(filepath.Join(g.Dir, g.Name+replySuffix), request)
+	})
+}
+
+// emptyDataDir moves the node's files into a new archive directory. The lock history stays.
+func (g *Group) emptyDataDir() error {
+	entries, err := os.ReadDir(g.DataDir)
+	if err != nil {
+		return err
+	}
+	archive, err := os.MkdirTemp(g.DataDir, nodestore.ArchivePrefix+"restore-")
+	if err != nil {
+		return err
+	}
+	// The identity moves last, because a directory with other files cannot be opened without it.
+	var names, last []string
+	for _, e := range entries {
+		switch name := e.Name(); {
+		case name == nodestore.IdentityFile:
+			last = append(last, name)
+		case name != nodestore.HistoryDir && name != "lost+found" && !strings.HasPrefix(name, nodestore.ArchivePrefix):
+			names = append(names, name)
+		}
+	}
+	for _, name := range append(names, last...) {
+		if err := os.Rename(filepath.Join(g.DataDir, name), filepath.Join(archive, name)); err != nil {
+			return err
+		}
+	}
+	if err := errors.Join(syncDir(archive), syncDir(g.DataDir)); err != nil {
+		return err
+	}
+	g.Logf("the old files are kept in %s", archive)
+	return nil
+}
+
+func poll(ctx context.Context, isDone func() (bool, error)) error {
+	ticker := time.NewTicker(pollInterval)
+	defer ticker.Stop()
+	for {
+		if done, err := isDone(); done || err != nil {
+			return err
+		}
+		select {
+		case <-ticker.C:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
+
+func anyExists(paths ...string) (bool, error) {
+	for _, path := range paths {
+		if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
+			return err == nil, err
+		}
+	}
+	return false, nil
+}
+
+// read returns the contents of a file, or "" if it does not exist.
+func read(path string) (string, error) {
+	text, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return "", nil
+	}
+	return string(text), err
+}
+
+// create creates an empty file unless it exists.
+func create(path string) error {
+	if exists, err := anyExists(path); exists || err != nil {
+		return err
+	}
+	return write(path, "")
+}
+
+// write durably writes a file, and creates its directory if necessary. The write is not atomic,
+// because a partial request or reply matches no complete one.
+func write(path, text string) error {
+	dir := filepath.Dir(path)
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteString(text)
+	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	// Some network file systems cannot sync a directory.
+	_, _ = syncDir(dir), syncDir(filepath.Dir(dir))
+	return nil
+}
+
+func syncDir(path string) error {
+	dir, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	return errors.Join(dir.Sync(), dir.Close())
+}
