@@ -81,15 +81,20 @@ func (c *cluster) wantFailure(script, want string) {
 }
 
 // procedure returns the shell blocks of a section of the manual, with the namespace filled in.
-func (c *cluster) procedure(heading string) (blocks []string) {
+func (c *cluster) procedure(heading string) []string {
 	c.t.Helper()
-	_, section, _ := strings.Cut(check.Read(c.t, manual), "# "+heading+"\n")
+	return c.procedureIn(manual, heading)
+}
+
+func (c *cluster) procedureIn(page, heading string) (blocks []string) {
+	c.t.Helper()
+	_, section, _ := strings.Cut(check.Read(c.t, page), "# "+heading+"\n")
 	section, _, _ = strings.Cut(section, "\n##")
 	for _, match := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(section, -1) {
 		blocks = append(blocks, strings.ReplaceAll(match[1], "NAMESPACE", c.namespace))
 	}
 	if len(blocks) == 0 {
-		c.t.Fatalf("%s has no commands under the heading %q", manual, heading)
+		c.t.Fatalf("%s has no commands under the heading %q", page, heading)
 	}
 	return blocks
 }
@@ -102,11 +107,27 @@ func (c *cluster) follow(blocks []string) {
 	}
 }
 
-// install installs the chart, and waits until the cluster is healthy.
+// install installs the chart, creates the cluster, and waits until it is healthy.
 func (c *cluster) install(flags string) {
 	c.t.Helper()
 	c.run("helm install lockd packaging/helm/lockd " + flags)
+	c.initCluster()
+}
+
+func (c *cluster) initCluster() {
+	c.t.Helper()
+	c.waitLive(c.name + "-0")
+	c.mustLockd(c.name+"-0", "cluster init")
 	c.waitRollout()
+}
+
+// waitLive waits until a pod passes its liveness probe.
+func (c *cluster) waitLive(name string) {
+	c.t.Helper()
+	waitFor(c.t, func() error {
+		p := c.process(name)
+		return c.probe(c.t.Context(), p, p.Spec.Containers[0].LivenessProbe)
+	})
 }
 
 // upgrade starts an upgrade that keeps the values that flags does not set.

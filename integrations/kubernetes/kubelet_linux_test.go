@@ -89,6 +89,9 @@ func newKubelet(t *testing.T, cp *controlPlane, namespace string, images map[str
 		k.wg.Wait()
 	})
 	k.addMachines(3)
+	check.OK(t, cp.create(ctx, "/api/v1/persistentvolumes", `{"metadata": {"name": "%s-shared"},
+		"spec": {"storageClassName": "local", "accessModes": ["ReadWriteMany"], "capacity": {"storage": "10Gi"},
+			"hostPath": {"path": "/unused"}}}`, namespace))
 	return k
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	apps "k8s.io/api/apps/v1"
+	batch "k8s.io/api/batch/v1"
 	core "k8s.io/api/core/v1"
 	networking "k8s.io/api/networking/v1"
 	policy "k8s.io/api/policy/v1"
@@ -37,6 +38,8 @@ type manifests struct {
 	deployment  apps.Deployment
 	pod         core.Pod
 	account     core.ServiceAccount
+	cronJob     batch.CronJob
+	claim       core.PersistentVolumeClaim
 }
 
 // decode parses a multi-document YAML file as strictly as the API server. It rejects unknown and
@@ -46,7 +49,7 @@ func decode(text string) (*manifests, error) {
 	objects := map[string]any{
 		"apps/v1 StatefulSet": &m.statefulSet, "v1 Service": &m.service, "policy/v1 PodDisruptionBudget": &m.budget,
 		"networking.k8s.io/v1 NetworkPolicy": &m.network, "apps/v1 Deployment": &m.deployment, "v1 Pod": &m.pod,
-		"v1 ServiceAccount": &m.account,
+		"v1 ServiceAccount": &m.account, "batch/v1 CronJob": &m.cronJob, "v1 PersistentVolumeClaim": &m.claim,
 	}
 	for document := range strings.SplitSeq(text, "\n---\n") {
 		data, err := yaml.YAMLToJSONStrict([]byte(document))

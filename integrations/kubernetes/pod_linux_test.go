@@ -24,15 +24,17 @@ import (
 // assignedUser is the user of a pod that specifies none. OpenShift assigns such IDs, with group 0.
 const assignedUser = 1000680000
 
-// pod is a pod on a running machine. Only its first container is run.
+// pod is a pod on a running machine. Only its init containers and its first container are run.
 type pod struct {
 	*core.Pod               // as first observed
 	terminate chan struct{} // closed when the pod is deleted
 	done      chan struct{} // closed when runPod has returned
 
-	host      int
-	container container
-	args      []string
+	host        int
+	container   container
+	args        []string
+	initialized bool // the init containers have succeeded
+	finished    bool // the container has exited and is not restarted
 }
 
 // runPod runs a pod until it is deleted, or until ctx is done because its machine has died.
@@ -43,7 +45,7 @@ func (k *kubelet) runPod(ctx context.Context, p *pod) {
 		case <-ctx.Done():
 		case <-p.terminate:
 		case <-time.After(backoff):
-			if p.DeletionTimestamp == nil && k.images[p.Spec.Containers[0].Image] != "" {
+			if p.DeletionTimestamp == nil && !p.finished && k.images[p.Spec.Containers[0].Image] != "" {
 				if err := k.runContainer(ctx, p); ctx.Err() == nil {
 					k.report(err)
 				}
@@ -69,6 +71,18 @@ func (k *kubelet) runContainer(ctx context.Context, p *pod) error {
 			return err
 		}
 	}
+	if err := k.runInitContainers(ctx, p); err != nil || !p.initialized {
+		return err
+	}
+	if p.Spec.RestartPolicy == core.RestartPolicyNever {
+		p.finished = true
+		phase := core.PodSucceeded
+		if k.runToCompletion(ctx, p, p.container, p.args) != nil {
+			phase = core.PodFailed
+		}
+		k.callForPod(http.MethodPatch, p, "/status", `{"metadata": {"uid": %q}, "status": {"phase": %q}}`, p.UID, phase)
+		return nil
+	}
 	cmd := p.container.command(ctx, p.args...)
 	cmd.Stdout = k.stdout
 	stderr, err := cmd.StderrPipe()
@@ -88,6 +102,65 @@ func (k *kubelet) runContainer(ctx context.Context, p *pod) error {
 		exited <- err
 	}()
 	return k.supervise(ctx, p, cmd, exited)
+}
+
+// runInitContainers runs the init containers in order, and sets p.initialized if all succeed.
+func (k *kubelet) runInitContainers(ctx context.Context, p *pod) error {
+	if p.initialized {
+		return nil
+	}
+	for _, spec := range p.Spec.InitContainers {
+		c, args, err := k.newContainer(ctx, p, spec)
+		if err != nil {
+			return err
+		}
+		k.setPhase(p, core.PodPending, false)
+		if err := k.runToCompletion(ctx, p, c, args); err != nil {
+			if k.allowCrashes.Load() || p.isDeleted() {
+				return nil
+			}
+			return fmt.Errorf("init container of %s: %w", p.Name, err)
+		}
+	}
+	p.initialized = !p.isDeleted()
+	return nil
+}
+
+func (p *pod) isDeleted() bool {
+	select {
+	case <-p.terminate:
+		return true
+	default:
+		return false
+	}
+}
+
+// runToCompletion runs a process until it exits. It sends SIGTERM if the pod is deleted.
+func (k *kubelet) runToCompletion(ctx context.Context, p *pod, c container, args []string) error {
+	cmd := c.command(ctx, args...)
+	stderr, err := cmd.StderrPipe()
+	if err != nil {
+		return err
+	}
+	if err := k.lab.RunIn(p.host, cmd.Start); err != nil {
+		return err
+	}
+	exited := make(chan error, 1)
+	go func() {
+		k.copyLog(p.Name, stderr)
+		exited <- cmd.Wait()
+	}()
+	// A process with ID 1 ignores a signal until it has installed a handler, so repeat the signal.
+	for {
+		select {
+		case err := <-exited:
+			return err
+		case <-time.After(time.Second):
+			if p.isDeleted() {
+				_ = cmd.Process.Signal(syscall.SIGTERM) // fails only after an exit
+			}
+		}
+	}
 }
 
 func (k *kubelet) copyLog(name string, r io.Reader) {
@@ -154,12 +227,14 @@ func (k *kubelet) exec(ctx context.Context, p *pod, args ...string) (out string,
 }
 
 // setStatus reports that a pod has started, and whether it is ready.
-func (k *kubelet) setStatus(p *pod, ready bool) {
+func (k *kubelet) setStatus(p *pod, ready bool) { k.setPhase(p, core.PodRunning, ready) }
+
+func (k *kubelet) setPhase(p *pod, phase core.PodPhase, ready bool) {
 	status := map[bool]core.ConditionStatus{true: core.ConditionTrue, false: core.ConditionFalse}[ready]
 	k.callForPod(http.MethodPatch, p, "/status", `{"metadata": {"uid": %q}, "status": {
-		"phase": "Running", "podIP": "%s", "podIPs": [{"$patch": "replace"}, {"ip": "%[2]s"}],
+		"phase": %q, "podIP": "%s", "podIPs": [{"$patch": "replace"}, {"ip": "%[3]s"}],
 		"conditions": [{"type": "Ready", "status": %q, "lastTransitionTime": %q}]}}`,
-		p.UID, k.lab.Addr(p.host), status, time.Now().Format(time.RFC3339))
+		p.UID, phase, k.lab.Addr(p.host), status, time.Now().Format(time.RFC3339))
 }
 
 // callForPod sends a request whose body has the pod's UID as a precondition. It ignores the errors
@@ -174,35 +249,42 @@ func (k *kubelet) callForPod(method string, p *pod, subresource, format string, 
 }
 
 // createSandbox gives a pod an unused IP address, its file systems and its command line.
-func (k *kubelet) createSandbox(ctx context.Context, p *pod) error {
+func (k *kubelet) createSandbox(ctx context.Context, p *pod) (err error) {
 	host := int(k.hostsUsed.Add(1))
 	if host >= numHosts {
 		return fmt.Errorf("start %s: all %d addresses have been used", p.Name, numHosts)
 	}
 	p.host = host
-	image, security := k.images[p.Spec.Containers[0].Image], p.Spec.SecurityContext
-	p.container = container{
-		Root:   filepath.Join(k.dir, fmt.Sprint("root-", host)),
+	p.container, p.args, err = k.newContainer(ctx, p, p.Spec.Containers[0])
+	return err
+}
+
+// newContainer creates the file systems of one of a pod's containers, and returns its command line.
+func (k *kubelet) newContainer(ctx context.Context, p *pod, spec core.Container) (
+	c container, args []string, err error,
+) {
+	image, security := k.images[spec.Image], p.Spec.SecurityContext
+	c = container{
+		Root:   filepath.Join(k.dir, fmt.Sprint("root-", p.host)),
 		Mounts: map[string]string{"/usr/bin": image, "/app": image},
 		User:   idOr(security.RunAsUser, assignedUser),
 		Group:  idOr(security.RunAsGroup, 0),
 		Groups: []int{idOr(security.FSGroup, 0)},
 		Env:    []string{"PATH=/usr/bin", "LOCKD_DATA_DIR=/var/lib/lockd"},
 	}
-	k.expandCommand(p)
+	c.Env, args = k.expandCommand(p, spec, c.Env)
 	resolver := fmt.Sprintf("nameserver %s\nsearch %s.svc.%s svc.%[3]s %[3]s\noptions ndots:5\n",
 		k.lab.Addr(0), k.namespace, domain)
-	var err error
 	for path, text := range map[string]string{"/etc/resolv.conf": resolver, os.DevNull: ""} {
-		path = p.container.Root + path
+		path = c.Root + path
 		err = errors.Join(err, os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(text), 0o644))
 	}
-	for _, m := range p.Spec.Containers[0].VolumeMounts {
+	for _, m := range spec.VolumeMounts {
 		v := p.Spec.Volumes[slices.IndexFunc(p.Spec.Volumes, func(v core.Volume) bool { return v.Name == m.Name })]
-		dir, volumeErr := k.createVolume(ctx, p, v)
-		p.container.Mounts[m.MountPath], err = dir, errors.Join(err, volumeErr)
+		dir, volumeErr := k.createVolume(ctx, c, v)
+		c.Mounts[m.MountPath], err = dir, errors.Join(err, volumeErr)
 	}
-	return err
+	return c, args, err
 }
 
 func idOr(id *int64, fallback int) int {
@@ -212,9 +294,9 @@ func idOr(id *int64, fallback int) int {
 	return int(*id)
 }
 
-// expandCommand sets the pod's environment and arguments, and expands their $(NAME) references.
-func (k *kubelet) expandCommand(p *pod) {
-	c := p.Spec.Containers[0]
+// expandCommand returns a container's environment and arguments, with $(NAME) references expanded.
+func (k *kubelet) expandCommand(p *pod, c core.Container, imageEnv []string) (env, args []string) {
+	env = imageEnv
 	fields := map[string]string{
 		"metadata.name":      p.Name,
 		"metadata.namespace": p.Namespace,
@@ -228,20 +310,21 @@ func (k *kubelet) expandCommand(p *pod) {
 		}
 		references = append(references, "$("+v.Name+")", value)
 		// Prepend, because the first occurrence of a name takes precedence.
-		p.container.Env = slices.Insert(p.container.Env, 0, v.Name+"="+value)
+		env = slices.Insert(env, 0, v.Name+"="+value)
 	}
 	if c.Command == nil {
 		c.Command = []string{"lockd"} // the image's entry point
 	}
 	for _, arg := range slices.Concat(c.Command, c.Args) {
-		p.args = append(p.args, strings.NewReplacer(references...).Replace(arg))
+		args = append(args, strings.NewReplacer(references...).Replace(arg))
 	}
+	return env, args
 }
 
 // createVolume returns the directory that backs v. It is owned by root and the pod's fsGroup.
 // Volumes other than claims and Secrets are empty.
-func (k *kubelet) createVolume(ctx context.Context, p *pod, v core.Volume) (dir string, err error) {
-	dir = p.container.Root + "-" + v.Name
+func (k *kubelet) createVolume(ctx context.Context, c container, v core.Volume) (dir string, err error) {
+	dir = c.Root + "-" + v.Name
 	var claim core.PersistentVolumeClaim
 	var secret core.Secret
 	switch {
@@ -252,7 +335,7 @@ func (k *kubelet) createVolume(ctx context.Context, p *pod, v core.Volume) (dir 
 	case v.Secret != nil:
 		err = k.cp.call(ctx, http.MethodGet, k.path("secrets/"+v.Secret.SecretName), nil, &secret)
 	}
-	err = errors.Join(err, os.MkdirAll(dir, 0o700), os.Chown(dir, 0, p.container.Groups[0]),
+	err = errors.Join(err, os.MkdirAll(dir, 0o700), os.Chown(dir, 0, c.Groups[0]),
 		os.Chmod(dir, 0o775|os.ModeSetgid))
 	for key, data := range secret.Data {
 		if items := v.Secret.Items; items != nil {

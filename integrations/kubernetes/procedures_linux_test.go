@@ -21,7 +21,7 @@ func replaceVolume(t *testing.T, c *cluster) {
 	c.createSecrets()
 	c.run(`helm install prod packaging/helm/lockd --set-json 'allow.http=[{"podSelector":{}}]' \
 		--set secrets.tls=tls,secrets.gossip=gossip,secrets.access=access,replaceAfter=10,openshift=true`)
-	c.waitRollout()
+	c.initCluster()
 	c.monitorQuorum()
 	c.createLease()
 	lost := c.memberID("prod-lockd-0")
@@ -87,20 +87,6 @@ func recoverFromOneVolume(_ *testing.T, c *cluster) {
 	c.checkLease("lockd-2")
 }
 
-// restore follows the manual to restore a backup into a healthy cluster, and to return to the
-// default discovery.
-func restore(_ *testing.T, c *cluster) {
-	c.install("")
-	c.createLease()
-	recovery, backup := c.procedure("Recover from one volume"), c.procedure("Back up and restore")
-	c.follow([]string{backup[0], recovery[0], backup[1]})
-	c.waitRollout()
-	c.checkLease("lockd-2")
-	c.follow([]string{recovery[0], strings.ReplaceAll(recovery[1], "lockd/data", "lockd/restored"), backup[2]})
-	c.waitRollout()
-	c.checkLease("lockd-2")
-}
-
 // resize follows the manual to scale to five pods and back.
 func resize(t *testing.T, c *cluster) {
 	c.install("")
@@ -108,6 +94,10 @@ func resize(t *testing.T, c *cluster) {
 	stop := c.startLoad()
 	c.addMachines(2)
 	for i, block := range c.procedure("Change the size") {
+		if i == 1 {
+			c.wantFailure("helm upgrade lockd packaging/helm/lockd --reuse-values --set replicas=3",
+				"lockd-3, which is still a member")
+		}
 		c.run(block)
 		checkEqual(t, "number of voters", c.waitRollout().Healthy, []int{5, 3}[i])
 	}
@@ -131,7 +121,8 @@ func growVolumes(t *testing.T, c *cluster) {
 	c.waitPod("lockd-2", "adopted", func(p *core.Pod) bool { return len(p.OwnerReferences) == 1 })
 
 	c.run(`helm template all packaging/helm/lockd \
-		--values packaging/../integrations/kubernetes/testdata/everything.yaml |
+		--values packaging/../integrations/kubernetes/testdata/everything.yaml \
+		--values packaging/../integrations/kubernetes/testdata/backup.yaml |
 		kubectl apply --server-side --dry-run=server --warnings-as-errors -f -`)
 }
 

@@ -94,6 +94,8 @@ func upgradeWithDeadMachine(dead string) func(*testing.T, *cluster) {
 // waiting pod does not block the removal of the cluster.
 func drainAndRestartWithDeadMachine(_ *testing.T, c *cluster) {
 	c.follow(c.procedure("Install with Kustomize"))
+	c.waitLive("lockd-0")
+	c.follow(c.procedure("Create the cluster"))
 	c.waitRollout()
 	stop := c.monitorQuorum()
 	c.killMachineOf("lockd-0")
@@ -168,7 +170,7 @@ func upgradeAsRestrictedUser(_ *testing.T, c *cluster) {
 // upgradeFromRelease upgrades the chart and the image of lockd 0.2.0, whose pods stop
 // unconditionally.
 func upgradeFromRelease(t *testing.T, c *cluster) {
-	source := checkOutRelease(t)
+	source := checkOutRelease(t, "0.2.0")
 	c.images["lockd:0.2.0"] = buildImage(t, source, "./cmd/lockd")
 	check.OK(t, os.WriteFile(filepath.Join(c.home, "values.yaml"), []byte(`
 image: {tag: 0.2.0}
@@ -199,6 +201,55 @@ podAnnotations: {example.org/team: platform}
 	c.run("helm rollback lockd")
 	c.waitRollout()
 	c.checkLease("lockd-0")
+}
+
+// installRelease030 installs the chart of lockd 0.3.0, which sets bootstrap_expect, with the current
+// binary. It returns the directory of that release.
+func (c *cluster) installRelease030() string {
+	source := checkOutRelease(c.t, "0.3.0", "packaging", "docs")
+	c.images["lockd:0.3.0"] = c.images["lockd:next"]
+	c.run("helm install lockd " + source + "/packaging/helm/lockd")
+	c.waitRollout()
+	c.createLease()
+	return source
+}
+
+// upgradeFromBootstrapExpect upgrades a release whose pods created their cluster automatically.
+func upgradeFromBootstrapExpect(_ *testing.T, c *cluster) {
+	c.installRelease030()
+	c.monitorQuorum()
+	for _, command := range []string{
+		"helm upgrade lockd packaging/helm/lockd --reuse-values",
+		"helm rollback lockd",
+		"helm upgrade lockd packaging/helm/lockd --set settings.bootstrap_expect=3",
+	} {
+		c.run(command)
+		c.waitRollout()
+		c.checkLease("lockd-0")
+	}
+}
+
+// upgradeFromRestoredRelease upgrades a release that was restored as the manual of lockd 0.3.0
+// describes, which changes the data directory and sets initial_cluster. It then restores it again.
+func upgradeFromRestoredRelease(_ *testing.T, c *cluster) {
+	source := c.installRelease030()
+	stop := c.procedureIn(source+"/docs/kubernetes.md", "Recover from one volume")[0]
+	restore := c.procedureIn(source+"/docs/kubernetes.md", "Back up and restore")
+	c.run("cd " + source + "\n" + restore[0] + stop + restore[1])
+	c.waitRollout()
+
+	c.wantFailure("helm upgrade lockd packaging/helm/lockd --set image.tag=next", "/var/lib/lockd/restored")
+	c.run("helm get values lockd --output yaml > values.yaml")
+	for _, flags := range []string{"--reuse-values", "--values values.yaml " + onlyManualBackups} {
+		c.run("helm upgrade lockd packaging/helm/lockd " + flags)
+		c.waitRollout()
+		c.checkLease("lockd-0")
+	}
+	before := c.clusterID()
+	c.backUp("first")
+	c.upgrade("--set restore.snapshot=latest,restore.id=1,settings.initial_cluster=")
+	c.follow(c.procedure("Restore a backup")[1:])
+	c.checkRestored(before)
 }
 
 // restartAllMachines verifies that the pods find each other by name after a total outage. A pod

@@ -68,26 +68,32 @@ func TestChartWithEveryValue(t *testing.T) {
 
 func TestChartRejectsInvalidValues(t *testing.T) {
 	for args, want := range map[string]string{
-		"lockd --set=replicas=2":                           "replicas",
-		"lockd --set=replicaCount=3":                       "replicaCount",
-		"lockd --set=storage.size=10":                      "size",
-		"lockd --set=podLabel.team=shop":                   "podLabel",
-		"lockd --set=image.pullpolicy=Always":              "pullpolicy",
-		"lockd --set=resources.limit.memory=1Gi":           "limit",
-		"lockd --set=podSecurityContext.runAsuser=1":       "runAsuser",
-		"lockd --set=securityContext.fsGroup=1":            "fsGroup",
-		"lockd --set=serviceAccount.enabled=true":          "enabled",
-		"lockd --set=serviceAccount.annotations.a=b":       "requires serviceAccount.create",
-		"lockd --set=env[0].name=A,env[0].val=b":           "val",
-		"lockd --set=image.digest=1234abcd":                "digest",
-		`lockd --set-json=image.tag=1.10`:                  "put the tag in quotes",
-		`lockd --set=podLabels.app\.kubernetes\.io/name=x`: "part of the selector",
-		"lockd --set=secrets.access=rules":                 "requires secrets.tls",
-		"lockd --set=gateway.enable=true":                  "enable",
-		"lockd --set=gateway.replicas=-1":                  "replicas",
-		"lockd --set=gateway.secrets.key=a":                "key",
-		"a.b":                                              "no dots",
-		"lockd --namespace=" + strings.Repeat("n", 58):     "shorter",
+		"lockd --set=replicas=2":                                                "replicas",
+		"lockd --set=replicaCount=3":                                            "replicaCount",
+		"lockd --set=storage.size=10":                                           "size",
+		"lockd --set=podLabel.team=shop":                                        "podLabel",
+		"lockd --set=image.pullpolicy=Always":                                   "pullpolicy",
+		"lockd --set=resources.limit.memory=1Gi":                                "limit",
+		"lockd --set=podSecurityContext.runAsuser=1":                            "runAsuser",
+		"lockd --set=securityContext.fsGroup=1":                                 "fsGroup",
+		"lockd --set=serviceAccount.enabled=true":                               "enabled",
+		"lockd --set=serviceAccount.annotations.a=b":                            "requires serviceAccount.create",
+		"lockd --set=env[0].name=A,env[0].val=b":                                "val",
+		"lockd --set=image.digest=1234abcd":                                     "digest",
+		`lockd --set-json=image.tag=1.10`:                                       "put the tag in quotes",
+		`lockd --set=podLabels.app\.kubernetes\.io/name=x`:                      "part of the selector",
+		"lockd --set=secrets.access=rules":                                      "requires secrets.tls",
+		"lockd --set=gateway.enable=true":                                       "enable",
+		"lockd --set=gateway.replicas=-1":                                       "replicas",
+		"lockd --set=gateway.secrets.key=a":                                     "key",
+		"lockd --set=backup.keep=0":                                             "keep",
+		"lockd --set=restore.snapshot=latest":                                   "requires restore.id",
+		"lockd --set=restore.id=1":                                              "requires restore.snapshot",
+		"lockd --set=restore.snapshot=a,restore.id=../b":                        "id",
+		"lockd --set=backup.storage.accessMode=ReadWriteOnce " + requestRestore: "ReadWriteMany",
+		"lockd --set=secrets.tls=a,secrets.access=b " + enableBackup:            "requires backup.secrets.credential",
+		"a.b": "no dots",
+		"lockd --namespace=" + strings.Repeat("n", 58): "shorter",
 	} {
 		_, err := helmTemplate(t, strings.Fields(args)...)
 		if _, message, _ := strings.Cut(fmt.Sprint(err), "\n"); !strings.Contains(message, want) {
@@ -149,28 +155,26 @@ func TestChartDisablesFeatures(t *testing.T) {
 
 // An upgrade with --reuse-values uses the old chart's values.yaml with the new templates.
 func TestChartWithDefaultsOfRelease(t *testing.T) {
-	dir := t.TempDir()
-	check.OK(t, os.CopyFS(dir, os.DirFS(chart)))
-	old := check.Read(t, checkOutRelease(t, "packaging/helm")+"/packaging/helm/lockd/values.yaml")
-	check.OK(t, os.WriteFile(dir+"/values.yaml", []byte(old), 0o600))
-	got, err := helm(t, "template", "--kube-version=1.30.0", "lockd", dir)
-	check.OK(t, err)
-	want, err := helmTemplate(t, "lockd")
-	check.OK(t, err)
-	checkEqual(t, "manifests", got, want)
-
-	got, err = helm(t, "template", "--kube-version=1.30.0", "lockd", dir, enableGateway)
-	check.OK(t, err)
-	want, err = helmTemplate(t, "lockd", enableGateway)
-	check.OK(t, err)
-	checkEqual(t, "manifests with a gateway", got, want)
+	for _, version := range []string{"0.2.0", "0.3.0"} {
+		dir := t.TempDir()
+		check.OK(t, os.CopyFS(dir, os.DirFS(chart)))
+		old := check.Read(t, checkOutRelease(t, version, "packaging/helm")+"/packaging/helm/lockd/values.yaml")
+		check.OK(t, os.WriteFile(dir+"/values.yaml", []byte(old), 0o600))
+		for _, flag := range []string{"--set=replicas=3", enableGateway, enableBackup, requestRestore} {
+			got, err := helm(t, "template", "--kube-version=1.30.0", "lockd", dir, flag)
+			check.OK(t, err)
+			want, err := helmTemplate(t, "lockd", flag)
+			check.OK(t, err)
+			checkEqual(t, "manifests for "+version+" with "+flag, got, want)
+		}
+	}
 }
 
-// checkOutRelease returns a directory with the source of lockd 0.2.0, or with some of its paths.
-func checkOutRelease(t *testing.T, paths ...string) string {
+// checkOutRelease returns a directory with the source of a release, or with some of its paths.
+func checkOutRelease(t *testing.T, version string, paths ...string) string {
 	t.Helper()
 	all := releases.All(t)
-	commit := all[slices.IndexFunc(all, func(r releases.Release) bool { return r.Version == "0.2.0" })].Commit
+	commit := all[slices.IndexFunc(all, func(r releases.Release) bool { return r.Version == version })].Commit
 	if check.Command(t, "git", "cat-file", "-e", commit).Run() != nil {
 		check.Missing(t, "commit "+commit+" is not available")
 	}

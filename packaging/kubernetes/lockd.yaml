@@ -53,7 +53,7 @@ metadata:
     app.kubernetes.io/instance: lockd
     app.kubernetes.io/name: lockd
   annotations:
-    checksum/pod-template: c53157a47314be330010b68fa37b08bb732d43192cd009f98e19b3416015e2b7
+    checksum/pod-template: 213322bc0aca0c18a560e75d8840104f50fbcc8085501c2e90c2c7cc043e4288
 spec:
   serviceName: lockd
   replicas: 3
@@ -130,8 +130,6 @@ spec:
               value: $(LOCKD_NAME).lockd.$(POD_NAMESPACE).svc:7401
             - name: LOCKD_JOIN
               value: lockd.$(POD_NAMESPACE).svc:7402
-            - name: LOCKD_BOOTSTRAP_EXPECT
-              value: "3"
             - name: LOCKD_DECLARED_SIZE
               value: "3"
             - name: LOCKD_REPLACE_AFTER

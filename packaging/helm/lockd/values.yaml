@@ -13,8 +13,8 @@ replicas: 3
 # Allow multiple lockd pods on one Kubernetes node. If that node fails, the cluster can lose quorum.
 shareMachines: false
 
-# Reject an upgrade that would restart a pod that the quorum depends on, and keep such a pod running
-# if it is deleted anyway.
+# Reject an upgrade that would restart or remove a pod that the quorum depends on, and keep such a
+# pod running if it is deleted anyway.
 protectQuorum: true
 # Start the upgrade regardless, for example because the unready pod needs the new values.
 allowDegradedUpgrade: false
@@ -52,7 +52,7 @@ secrets:
 # Allowed ingress sources, in the format of a NetworkPolicy "from" field. An empty list denies all.
 allow:
   clients: [{podSelector: {}}] # all pods in this namespace
-  http: [] # metrics, snapshots and the web UI; if empty, the port listens only on loopback
+  http: [] # metrics, snapshots and the web UI; if empty, the port is on loopback unless backup.enabled
 
 networkPolicy: {enabled: true}
 podDisruptionBudget: {enabled: true}
@@ -90,6 +90,35 @@ extraVolumes: []
 extraVolumeMounts: []
 initContainers: []
 extraContainers: []
+
+# A CronJob that saves verified snapshots. It uses the image, service account, security contexts,
+# nodeSelector and tolerations above. Enabling it restarts the nodes unless allow.http is set.
+backup:
+  enabled: false
+  schedule: "@hourly"
+  keep: 48 # number of snapshots
+  # The volume is kept when the release is uninstalled.
+  storage:
+    size: 10Gi
+    className: ""
+    accessMode: ReadWriteMany # or ReadWriteOnce, which restore.snapshot cannot use
+  existingClaim: "" # a PersistentVolumeClaim to use instead
+  # Names of existing Secrets. With access rules, the identity needs the admin permission.
+  secrets:
+    credential: "" # must contain credential
+    certificate: "" # must contain tls.crt and tls.key; for nodes with a tls_client_ca
+  resources:
+    requests: {cpu: 100m, memory: 128Mi}
+    limits: {memory: 128Mi}
+  env: []
+  podLabels: {}
+  podAnnotations: {}
+
+# Replaces the cluster with a snapshot from the backup volume; see docs/kubernetes.md.
+restore:
+  snapshot: "" # a file name, or latest
+  id: "" # any new name; the restore runs once for each
+  wait: "" # length of the embargo; the default is 10m, and 0 disables it
 
 # A shared gateway for Redis and Kubernetes Lease clients; see docs/gateway.md. It uses the image,
 # service account, security contexts, networkPolicy and podDisruptionBudget values above.

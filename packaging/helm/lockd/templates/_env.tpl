@@ -2,7 +2,6 @@
 {{- $name := include "lockd.name" . -}}
 {{- $domain := printf "%s.$(POD_NAMESPACE).svc" $name -}}
 {{- $secrets := .Values.secrets -}}
-{{- $replaceAfter := include "lockd.string" (ternary "1m" .Values.replaceAfter (kindIs "invalid" .Values.replaceAfter)) -}}
 - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
 - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
 - {name: LOCKD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
@@ -13,14 +12,14 @@
 - {name: LOCKD_LISTEN_CLIENT, value: ":7400"}
 - {name: LOCKD_LISTEN_RAFT, value: ":7401"}
 - {name: LOCKD_LISTEN_GOSSIP, value: "[$(POD_IP)]:7402"}
-- {name: LOCKD_LISTEN_HTTP, value: "{{ if not .Values.allow.http }}127.0.0.1{{ end }}:7403"}
+- {name: LOCKD_LISTEN_HTTP, value: "{{ if not (include "lockd.servesHTTP" .) }}127.0.0.1{{ end }}:7403"}
 - {name: LOCKD_ADVERTISE_CLIENT, value: "$(LOCKD_NAME).{{ $domain }}:7400"}
 - {name: LOCKD_ADVERTISE_RAFT, value: "$(LOCKD_NAME).{{ $domain }}:7401"}
+# Without bootstrap_expect, pods with empty volumes wait for a cluster instead of creating one.
 - {name: LOCKD_JOIN, value: "{{ $domain }}:7402"}
-- {name: LOCKD_BOOTSTRAP_EXPECT, value: "{{ .Values.replicas }}"}
 # A pod with a new volume joins as a new member and replaces the lost voter.
 - {name: LOCKD_DECLARED_SIZE, value: "{{ .Values.replicas }}"}
-- {name: LOCKD_REPLACE_AFTER, value: "{{ $replaceAfter }}{{ if regexMatch "^[0-9.]+$" $replaceAfter }}s{{ end }}"}
+- {name: LOCKD_REPLACE_AFTER, value: "{{ include "lockd.duration" (ternary "1m" .Values.replaceAfter (kindIs "invalid" .Values.replaceAfter)) }}"}
 {{- if include "lockd.protectsQuorum" . }}
 - {name: LOCKD_PROTECT_QUORUM, value: "true"}
 {{- end }}
@@ -38,6 +37,27 @@
 {{- end }}
 {{- if $secrets.access }}
 - {name: LOCKD_ACCESS_FILE, value: /etc/lockd/access/access.yaml}
+{{- end }}
+{{- end -}}
+
+{{/* lockd.clientEnv prints the variables of a client of the nodes. It takes the root and its secrets. */}}
+{{- define "lockd.clientEnv" -}}
+{{- $name := include "lockd.name" .root -}}
+{{- $endpoints := list -}}
+{{- range until (int .root.Values.replicas) -}}
+{{- $endpoints = append $endpoints (printf "%s-%d.%s.$(POD_NAMESPACE).svc:7400" $name . $name) -}}
+{{- end -}}
+- {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+- {name: LOCKD_ENDPOINTS, value: {{ join "," $endpoints | quote }}}
+{{- if .root.Values.secrets.tls }}
+- {name: LOCKD_CACERT, value: /etc/lockd/ca/ca.crt}
+{{- end }}
+{{- if .secrets.certificate }}
+- {name: LOCKD_CERT, value: /etc/lockd/certificate/tls.crt}
+- {name: LOCKD_KEY, value: /etc/lockd/certificate/tls.key}
+{{- end }}
+{{- if .secrets.credential }}
+- {name: LOCKD_CREDENTIAL_FILE, value: /etc/lockd/credential/credential}
 {{- end }}
 {{- end -}}
 

@@ -71,30 +71,14 @@ NOTES.txt shows the warning.
 
 {{/* lockd.gatewayEnv takes the root and the result of lockd.gateway. */}}
 {{- define "lockd.gatewayEnv" -}}
-{{- $name := include "lockd.name" .root -}}
 {{- $secrets := .gateway.secrets -}}
-{{- $endpoints := list -}}
-{{- range until (int .root.Values.replicas) -}}
-{{- $endpoints = append $endpoints (printf "%s-%d.%s.$(POD_NAMESPACE).svc:7400" $name . $name) -}}
-{{- end -}}
-- {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
-- {name: LOCKD_ENDPOINTS, value: {{ join "," $endpoints | quote }}}
+{{ include "lockd.clientEnv" (dict "root" .root "secrets" $secrets) }}
 {{- range $protocol, $port := .gateway.ports }}
 - {name: LOCKD_LISTEN_{{ upper $protocol }}, value: "0.0.0.0:{{ $port }}"}
 {{- end }}
 - {name: LOCKD_LISTEN_HTTP, value: "{{ ternary "127.0.0.1" "0.0.0.0" (empty .gateway.allow.http) }}:7404"}
 {{- if .gateway.requireCredential }}
 - {name: LOCKD_REQUIRE_CREDENTIAL, value: "true"}
-{{- end }}
-{{- if .root.Values.secrets.tls }}
-- {name: LOCKD_CACERT, value: /etc/lockd/ca/ca.crt}
-{{- end }}
-{{- if $secrets.certificate }}
-- {name: LOCKD_CERT, value: /etc/lockd/certificate/tls.crt}
-- {name: LOCKD_KEY, value: /etc/lockd/certificate/tls.key}
-{{- end }}
-{{- if $secrets.credential }}
-- {name: LOCKD_CREDENTIAL_FILE, value: /etc/lockd/credential/credential}
 {{- end }}
 {{- if $secrets.tls }}
 - {name: LOCKD_TLS_CERT, value: /etc/lockd/tls/tls.crt}
@@ -179,15 +163,6 @@ spec:
         {{- end }}
       {{- end }}
   {{- with $volumes }}
-  volumes:
-    {{- range $use, $secret := . }}
-    - name: {{ $use }}
-      secret:
-        secretName: {{ quote $secret }}
-        defaultMode: 288 # 0440
-        {{- if has $use (list "ca" "client-ca") }}
-        items: [{key: ca.crt, path: ca.crt}] # omits any private key, such as the nodes'
-        {{- end }}
-    {{- end }}
+  volumes: {{- include "lockd.secretVolumes" . | trim | nindent 4 }}
   {{- end }}
 {{- end -}}

@@ -26,6 +26,12 @@ value that lockd 0.2.0 lacks therefore has its default in the templates.
 {{- if kindIs "string" . }}{{ . }}{{ else }}{{ toJson . }}{{ end -}}
 {{- end -}}
 
+{{/* lockd.duration formats a duration. A number means seconds. */}}
+{{- define "lockd.duration" -}}
+{{- $text := include "lockd.string" . -}}
+{{- $text }}{{ if regexMatch "^[0-9.]+$" $text }}s{{ end -}}
+{{- end -}}
+
 {{/* lockd.stringMap merges a list of maps and converts their values to strings. Later maps win. */}}
 {{- define "lockd.stringMap" -}}
 {{- $result := dict -}}
@@ -57,6 +63,11 @@ annotations: {{- nindent 2 . }}
 {{/* lockd.enabled is not empty unless its argument, a map or nil, contains "enabled: false". */}}
 {{- define "lockd.enabled" -}}
 {{- if ne (toString (get (. | default dict) "enabled")) "false" }}true{{ end -}}
+{{- end -}}
+
+{{/* lockd.servesHTTP is not empty if other pods connect to the HTTP port of the nodes. */}}
+{{- define "lockd.servesHTTP" -}}
+{{- if or .Values.allow.http (.Values.backup).enabled }}true{{ end -}}
 {{- end -}}
 
 {{- define "lockd.image" -}}
@@ -105,6 +116,21 @@ place of the value, all fields.
 {{- define "lockd.pullSecrets" -}}
 {{- range concat (.Values.image.pullSecrets | default list) (.Values.imagePullSecrets | default list) }}
 - name: {{ if kindIs "map" . }}{{ quote .name }}{{ else }}{{ quote . }}{{ end }}
+{{- end }}
+{{- end -}}
+
+{{/* lockd.secretVolumes prints the volumes of a client, from a map of volume names to Secret names. */}}
+{{- define "lockd.secretVolumes" -}}
+{{- range $use, $secret := . }}
+{{- if $secret }}
+- name: {{ $use }}
+  secret:
+    secretName: {{ quote $secret }}
+    defaultMode: 288 # 0440
+    {{- if has $use (list "ca" "client-ca") }}
+    items: [{key: ca.crt, path: ca.crt}] # omits any private key, such as the nodes'
+    {{- end }}
+{{- end }}
 {{- end }}
 {{- end -}}
 

@@ -1,4 +1,15 @@
+{{- define "lockd.volumeMounts" -}}
+- {name: data, mountPath: /var/lib/lockd}
+{{- range $use, $secret := .Values.secrets }}
+{{- if $secret }}
+- {name: {{ $use }}, mountPath: /etc/lockd/{{ $use }}, readOnly: true}
+{{- end }}
+{{- end }}
+{{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 0 }}{{ end }}
+{{- end -}}
+
 {{- define "lockd.podTemplate" -}}
+{{- $restore := include "lockd.restoreContainer" . -}}
 {{- $selector := include "lockd.selector" . -}}
 {{- $protectsQuorum := include "lockd.protectsQuorum" . -}}
 {{- $secrets := .Values.secrets -}}
@@ -40,13 +51,20 @@ spec:
   {{- with include "lockd.stringMap" (list .Values.nodeSelector) }}
   nodeSelector: {{- nindent 4 . }}
   {{- end }}
-  {{- range $key, $value := pick .Values "affinity" "tolerations" "priorityClassName" "initContainers" }}
+  {{- range $key, $value := pick .Values "affinity" "tolerations" "priorityClassName" }}
   {{- if $value }}
   {{ $key }}: {{ toJson $value }}
   {{- end }}
   {{- end }}
   {{- with include "lockd.pullSecrets" . }}
   imagePullSecrets: {{- trim . | nindent 4 }}
+  {{- end }}
+  {{- if or .Values.initContainers $restore }}
+  initContainers:
+    {{- with .Values.initContainers }}{{ toYaml . | nindent 4 }}{{ end }}
+    {{- with $restore }}
+    - {{ indent 6 . | trim }}
+    {{- end }}
   {{- end }}
   containers:
     - name: lockd
@@ -66,7 +84,7 @@ spec:
         - {name: raft, containerPort: 7401}
         - {name: gossip, containerPort: 7402}
         - {name: gossip-udp, containerPort: 7402, protocol: UDP}
-        {{- if .Values.allow.http }}
+        {{- if include "lockd.servesHTTP" . }}
         - {name: http, containerPort: 7403}
         {{- end }}
       startupProbe: # allows time to load the state from disk
@@ -89,21 +107,17 @@ spec:
         timeoutSeconds: 5
       resources: {{- toYaml .Values.resources | nindent 8 }}
       securityContext: {{- include "lockd.containerSecurityContext" . | nindent 8 }}
-      volumeMounts:
-        - {name: data, mountPath: /var/lib/lockd}
-        {{- range $use, $secret := $secrets }}
-        {{- if $secret }}
-        - {name: {{ $use }}, mountPath: /etc/lockd/{{ $use }}, readOnly: true}
-        {{- end }}
-        {{- end }}
-        {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 8 }}{{ end }}
+      volumeMounts: {{- include "lockd.volumeMounts" . | nindent 8 }}
     {{- with .Values.extraContainers }}{{ toYaml . | nindent 4 }}{{ end }}
-  {{- if or (compact (values $secrets)) .Values.extraVolumes }}
+  {{- if or (compact (values $secrets)) .Values.extraVolumes $restore }}
   volumes:
     {{- range $use, $secret := $secrets }}
     {{- if $secret }}
     - {name: {{ $use }}, secret: {secretName: {{ quote $secret }}, defaultMode: 288}} # 0440
     {{- end }}
+    {{- end }}
+    {{- if $restore }}
+    - {name: lockd-backup, persistentVolumeClaim: {claimName: {{ include "lockd.backupClaim" . | quote }}}}
     {{- end }}
     {{- with .Values.extraVolumes }}{{ toYaml . | nindent 4 }}{{ end }}
   {{- end }}

@@ -19,6 +19,12 @@ spec:
         - podSelector:
             matchLabels: {{ include "lockd.gatewaySelector" . }}
     {{- end }}
+    {{- if (.Values.backup).enabled }}
+    - ports: [{port: 7400}, {port: 7403}]
+      from:
+        - podSelector:
+            matchLabels: {{ include "lockd.backupSelector" . }}
+    {{- end }}
     {{- with .Values.allow.clients }}
     - ports: [{port: 7400}]
       from: {{- toYaml . | nindent 8 }}

@@ -2,6 +2,8 @@
 {{- $selector := include "lockd.selector" . -}}
 {{- $template := include "lockd.podTemplate" . -}}
 {{- $checksum := fromYaml $template | toJson | sha256sum -}}
+{{- include "lockd.checkDataDir" . -}}
+{{- include "lockd.checkRestoreID" . -}}
 {{- include "lockd.checkRollout" (dict "root" . "checksum" $checksum) -}}
 apiVersion: apps/v1
 kind: StatefulSet

@@ -1,0 +1,149 @@
+package kubernetes_test
+
+import (
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/lockd/lockd/integrations/internal/check"
+	"github.com/lockd/lockd/lockd"
+)
+
+// onlyManualBackups suspends the schedule, so that the scenario decides when a backup is taken.
+const onlyManualBackups = "--set 'backup.enabled=true,backup.schedule=0 0 30 2 *'"
+
+// backUpAndRestore restores a backup of the CronJob into a running cluster that has TLS and access
+// rules, and rolls the release back.
+func backUpAndRestore(t *testing.T, c *cluster) {
+	c.flags = []string{"--credential-file=/etc/lockd/access/admin.credential"}
+	c.createSecrets()
+	c.run("kubectl create secret generic own --from-literal=credential=" + adminCredential)
+	c.install(onlyManualBackups + " --set backup.keep=2,backup.secrets.credential=own " +
+		"--set secrets.tls=tls,secrets.gossip=gossip,secrets.access=access")
+	c.backUp("first")
+	c.mustLockd("lockd-0", "lease acquire other")
+	c.backUp("second")
+	c.createLease()
+	c.backUp("third")
+	snapshots := c.findOnVolumes("*.snap")
+	checkEqual(t, "number of snapshots", len(snapshots), 2)
+	before := c.clusterID()
+
+	// Neither a corrupt file nor a restore that is waiting for old pods affects the cluster.
+	stop := c.monitorQuorum()
+	c.allowCrashes.Store(true)
+	check.OK(t, os.WriteFile(filepath.Join(filepath.Dir(snapshots[0]), "corrupt.snap"), []byte("corrupt"), 0o644))
+	c.upgrade("--set restore.snapshot=corrupt.snap,restore.id=1")
+	c.waitLog("lockd-2", "corrupt.snap")
+	c.waitTwoReady()
+	c.upgrade("--set restore.snapshot=latest")
+	c.waitLog("lockd-2", "waiting for lockd-1, lockd-0 to be restarted")
+	c.allowCrashes.Store(false)
+	c.mustLockd("lockd-0", "lease acquire after/backup --ttl 1h")
+	c.run("helm rollback lockd 1")
+	c.waitRollout()
+	checkEqual(t, "cluster after a canceled restore", c.clusterID(), before)
+	stop()
+
+	c.follow(c.procedure("Restore a backup"))
+	restored := c.checkRestored(before)
+	checkEqual(t, "number of old data directories",
+		len(c.findOnVolumes("data/before-*/node.json"))+len(c.findOnVolumes("data.before-*/node.json")), 3)
+	if out := c.mustLockd("lockd-0", "ls"); strings.Contains(out, "after/backup") {
+		t.Errorf("the restored cluster has a lease from after the backup: %s", out)
+	}
+	c.wantFailure("helm upgrade lockd packaging/helm/lockd --reuse-values --set restore.snapshot=other.snap",
+		"also change restore.id")
+
+	c.monitorQuorum()
+	c.run("helm rollback lockd 1")
+	c.waitRollout()
+	checkEqual(t, "cluster after a rollback", c.clusterID(), restored)
+}
+
+// restoreAfterLossOfAllVolumes verifies that empty pods neither create a cluster nor repeat a
+// restore that is still in the values.
+func restoreAfterLossOfAllVolumes(t *testing.T, c *cluster) {
+	c.install(onlyManualBackups)
+	c.createLease()
+	c.backUp("first")
+	before := c.clusterID()
+	const uninstall = "helm uninstall lockd\nkubectl delete pvc data-lockd-0 data-lockd-1 data-lockd-2\n"
+	const install = "helm install lockd packaging/helm/lockd --set replaceAfter=10 " + requestRestore
+	c.run(uninstall + install)
+	restored := c.checkRestored(before)
+
+	lost := c.memberID("lockd-2") // the pod that did the restore
+	c.run("kubectl delete pvc/data-lockd-2 pod/lockd-2")
+	c.waitHealthy(lost)
+	checkEqual(t, "cluster after the loss of one volume", c.clusterID(), restored)
+
+	c.addMachines(1) // each volume is used only once
+	c.run(uninstall)
+	check.OK(t, c.stderr.Truncate(0))
+	c.run(install)
+	for _, name := range c.podNames() {
+		c.waitLog(name, "restore-1 has already been done")
+		c.waitLog(name, "no cluster was found")
+	}
+
+	c.follow(c.procedure("Restore a backup"))
+	c.checkRestored(restored)
+}
+
+// restoreLocalFile follows the manual to restore a file with the plain manifests.
+func restoreLocalFile(t *testing.T, c *cluster) {
+	c.follow(c.procedure("Install with Kustomize"))
+	c.initCluster()
+	c.createLease()
+	before := c.clusterID()
+	save := c.procedure("Save a backup to a local file")[0]
+	save = "PATH=" + c.images["lockd:next"] + ":$PATH\n" + save
+	c.run(save)
+	saved := check.Read(t, c.home+"/lockd.snap")
+	c.wantFailure(strings.ReplaceAll(save, "lockd-0", "lockd-9"), "lockd-9")
+	checkEqual(t, "backup after a failed attempt", check.Read(t, c.home+"/lockd.snap"), saved)
+
+	recovery := c.procedure("Recover from one volume")
+	c.follow([]string{recovery[0], c.procedure("Restore from a local file")[0], recovery[2]})
+	c.checkRestored(before)
+}
+
+// backUp runs the CronJob once.
+func (c *cluster) backUp(name string) {
+	c.t.Helper()
+	c.run("kubectl create job --from=cronjob/lockd-backup " + name +
+		"\nkubectl wait --for=condition=Complete --timeout=5m job/" + name)
+}
+
+// findOnVolumes returns the files of all volumes that match a pattern.
+func (c *cluster) findOnVolumes(pattern string) []string {
+	paths, err := filepath.Glob(filepath.Join(c.dir, "volume-*", pattern))
+	check.OK(c.t, err)
+	return paths
+}
+
+func (c *cluster) clusterID() string {
+	c.t.Helper()
+	var status lockd.NodeStatus
+	check.OK(c.t, json.Unmarshal([]byte(c.mustLockd("lockd-0", "cluster status -o json")), &status))
+	return status.Cluster
+}
+
+// checkRestored verifies that all pods form a new cluster that has the lease and is under an
+// embargo. It returns the ID of that cluster.
+func (c *cluster) checkRestored(oldID string) string {
+	c.t.Helper()
+	c.waitRollout()
+	c.checkLease("lockd-0")
+	if out, err := c.runLockd("lockd-1", "lease acquire new --try"); err == nil {
+		c.t.Errorf("a lock was granted during the embargo: %s", out)
+	}
+	id := c.clusterID()
+	if id == oldID {
+		c.t.Errorf("the cluster still has the ID %q", id)
+	}
+	return id
+}
