@@ -245,10 +245,14 @@ func TestStateGauges(t *testing.T) {
 			return raft.Status{
 				ID: self, Role: raft.Leader, Leader: self, Term: 4, Last: raft.Position{Index: 90}, Commit: 80,
 				Peers: []raft.PeerStatus{{ID: self, Match: 90}, {ID: other, Match: 60}},
+
+				DiskStall: 1500 * time.Millisecond,
 			}, 79, statusErr
 		},
 		Name: func(id raft.PeerID) string { return fmt.Sprint("n", id.Node) },
 		Free: func() (uint64, error) { return 1 << 30, nil },
+
+		Conflict: func() error { return errors.New("another cluster") },
 
 		Relays:  func() (uint64, uint64) { return 7, 1 },
 		Budgets: func(observe func(string, uint64, uint64)) { observe("state", 3, 4) },
@@ -268,6 +272,7 @@ func TestStateGauges(t *testing.T) {
 		`lockd_waiters 1`,
 		`lockd_sessions 1`,
 		`lockd_sessions_dead 0`,
+		`lockd_cluster_conflict 1`,
 		`lockd_connections{lockd_role="client"} 12`,
 		`lockd_connections{lockd_role="node"} 2`,
 		`lockd_disk_free_bytes 1.073741824e+09`,
@@ -278,7 +283,8 @@ func TestStateGauges(t *testing.T) {
 	}
 	wantLines(t, scrape(), append(state,
 		`lockd_raft_is_leader 1`, `lockd_raft_has_leader 1`, `lockd_raft_term 4`, `lockd_raft_commit_index 80`,
-		`lockd_raft_applied_index 79`, `lockd_raft_follower_lag{lockd_node_name="n2"} 30`)...)
+		`lockd_raft_applied_index 79`, `lockd_raft_follower_lag{lockd_node_name="n2"} 30`,
+		`lockd_disk_stall_seconds 1.5`)...)
 
 	statusErr = errors.New("timeout") // the other gauges must survive a stuck Raft loop
 	wantLines(t, scrape(), state...)

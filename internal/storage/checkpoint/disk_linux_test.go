@@ -221,8 +221,8 @@ func TestDiskFullAtClose(t *testing.T) {
 	mustClose(t, d)
 }
 
-// TestDiskFullWhenStoreIsDropped releases the last reader of a replaced store on a full file system.
-// Removing that store must free its space.
+// TestDiskFullWhenStoreIsDropped releases the last reader of a replaced store on a full file
+// system. Removing that store must free its space.
 func TestDiskFullWhenStoreIsDropped(t *testing.T) {
 	disk := testdisk.Tmpfs(t, "160m")
 	dir := filepath.Join(disk.Dir, "state")

@@ -76,6 +76,6 @@
 //
 // All methods are safe for concurrent use. Flush, Load and Commit are serialized. Head, Snapshot
 // and Restore do not wait for them. Badger's goroutines and any compaction run until Close, except
-// that Close leaves Badger open and idle on a full disk. A replaced store is shut down when its last
-// reader finishes.
+// that Close leaves Badger open and idle on a full disk. A replaced store is shut down when its
+// last reader finishes.
 package checkpoint
