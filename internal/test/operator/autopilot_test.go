@@ -1,6 +1,7 @@
 package operator
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
@@ -62,3 +63,20 @@ func (h *harness) healthyVoters(v clusterView) (n int) {
 
 // faultTolerance returns the number of additional voters that can fail without a loss of quorum.
 func (h *harness) faultTolerance(v clusterView) int { return h.healthyVoters(v) - v.quorum() }
+
+// leaderPlacementProblem returns a reason unless a preferred voter leads, or no voter is preferred.
+func (h *harness) leaderPlacementProblem() string {
+	preferred := filter(h.voters(), func(m *machine) bool { return slices.Contains(h.preferredLeaders, m.zone) })
+	if len(preferred) == 0 || slices.Contains(preferred, h.view.leader) {
+		return ""
+	}
+	return fmt.Sprintf("the leader is %v, but should be one of %v", h.view.leader, preferred)
+}
+
+// voters returns the machines in service whose nodes vote.
+func (h *harness) voters() []*machine {
+	return filter(h.inService(), func(m *machine) bool {
+		n, _ := h.view.find(m.disk.id)
+		return n.Voter
+	})
+}

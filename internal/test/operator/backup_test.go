@@ -3,12 +3,12 @@ package operator
 import (
 	"bytes"
 	"context"
+	"errors"
 	"os"
 	"slices"
 	"strings"
 	"time"
 
-	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -19,6 +19,7 @@ type backup struct {
 	path string
 	// ackedLeases lists the leases that were acknowledged before the backup started.
 	ackedLeases []string
+	members     []lockd.NodeState // The configuration at the time of the backup.
 }
 
 // backUpAny saves a snapshot on any running node. It prefers nodes that are likely to be behind.
@@ -51,9 +52,8 @@ func (h *harness) backUp(m *machine) {
 		}
 		return
 	}
-	if err := os.WriteFile(b.path, data.Bytes(), 0o600); err != nil {
-		h.t.Fatal(err)
-	}
+	h.must(os.WriteFile(b.path, data.Bytes(), 0o600))
+	b.members = m.disk.members
 	switch info, err := lockd.Inspect(b.path); {
 	case err != nil:
 		h.fail("invalid backup", "from %s: %v", m, err)
@@ -65,9 +65,9 @@ func (h *harness) backUp(m *machine) {
 	}
 }
 
-// restore restores a random earlier backup, on the same machines or on new ones.
+// restore restores a random earlier backup on any node, on the same machines or on new ones.
 func (h *harness) restore() bool {
-	if len(h.backups) == 0 {
+	if len(h.backups) == 0 || h.oneIn(2) {
 		h.settle()
 		h.backUp(oneOf(h.rand, h.inService()...))
 		h.check()
@@ -75,16 +75,29 @@ func (h *harness) restore() bool {
 	if len(h.backups) == 0 {
 		return false
 	}
-	b := oneOf(h.rand, h.backups...)
+	b := h.backups[len(h.backups)-1]
+	if h.oneIn(2) {
+		b = oneOf(h.rand, h.backups...)
+	}
 	h.trace("restore a backup with %d leases", len(b.ackedLeases))
 	h.endGeneration(nil)
+	h.ackedLeases = slices.Clone(b.ackedLeases)
 	if h.oneIn(4) {
 		for _, old := range h.inService() {
 			h.decommission(old)
 			h.newMachine().flags.nonVoter = old.flags.nonVoter
 		}
+		h.configureAll()
 	}
-	first := oneOf(h.rand, h.voterCandidates()...)
+	machines := h.inService()
+	if !slices.ContainsFunc(machines, func(m *machine) bool { return !h.onlyJoins(m) }) && h.oneIn(2) {
+		h.trace("the empty nodes start before the restore")
+		h.startAll(machines)
+		h.pause()
+		h.probeEndpoints()
+		h.crashAll()
+	}
+	first := oneOf(h.rand, oneOf(h.rand, machines...), machines[len(machines)-1])
 	var list []lockd.Member
 	if h.useOldProcedures { // The restored cluster is static, and it starts on the first node of the list.
 		voters := h.voterCandidates()
@@ -94,79 +107,119 @@ func (h *harness) restore() bool {
 		first = slices.MinFunc(voters, func(a, b *machine) int { return strings.Compare(a.flags.name, b.flags.name) })
 		list = membersOf(voters)
 		h.initialCluster, h.bootstrapExpect = list, 0
+		h.configureAll()
 	}
-	h.configureAll()
-	first.disk = h.newDisk(true)
+	if first.disk.dir == "" {
+		first.disk = h.newDisk(true)
+	}
 	_, err := lockd.Restore(h.t.Context(), lockd.RestoreOptions{
-		Snapshot: b.path, Name: first.flags.name, DataDir: first.disk.dir, InitialCluster: list, WaitFor: sessionTTL,
+		Snapshot: b.path, Name: first.flags.name, ClusterName: h.clusterName, DataDir: first.disk.dir,
+		Replace: true, InitialCluster: list, WaitFor: sessionTTL,
 	})
 	if err != nil {
 		h.abort("procedure incomplete", "%v", err)
 	}
-	h.ackedLeases = slices.Clone(b.ackedLeases)
-	h.startGeneration(first)
+	h.startGeneration(first, b.members)
 	return true
 }
 
-// recoverCluster wipes all machines but one and recovers the cluster from that survivor.
+// recoverCluster loses all machines but one or two, and recovers the cluster as the manual
+// describes. Every acknowledged lease that any survivor has must be kept.
 func (h *harness) recoverCluster() bool {
-	survivor := h.pickSurvivor()
-	h.trace("recover from %s", survivor)
-	h.endGeneration(survivor)
-	options := lockd.RecoverOptions{DataDir: survivor.disk.dir, WaitFor: sessionTTL}
+	if h.realDisks && !h.oneIn(4) {
+		h.shiftFailures()
+	}
+	survivors := h.pickSurvivors()
+	h.crashAll()
+	first := slices.MaxFunc(survivors, func(a, b *machine) int { return strings.Compare(h.rank(a), h.rank(b)) })
+	h.trace("recover from %s of the survivors %v", first, survivors)
+	ackedCount := 0
+	for _, m := range survivors {
+		ackedCount = max(ackedCount, m.disk.ackedCount)
+	}
+	h.endGeneration(first)
+	options := lockd.RecoverOptions{DataDir: first.disk.dir, WaitFor: sessionTTL}
 	if _, err := lockd.Recover(h.t.Context(), options); err != nil {
 		h.abort("procedure incomplete", "%v", err)
 	}
-	h.ackedLeases = h.ackedLeases[:survivor.disk.ackedCount]
-	survivor.disk = &disk{dir: survivor.disk.dir, generation: h.generation}
-	if h.useOldProcedures {
-		h.gossip, h.initialCluster, h.bootstrapExpect = true, nil, 0
-	}
-	h.configureAll()
+	h.ackedLeases = h.ackedLeases[:ackedCount]
+	formerMembers := first.disk.members
+	first.disk = &disk{dir: first.disk.dir, generation: h.generation}
 	if h.useOldProcedures { // The survivor starts with --listen-gossip only.
-		survivor.flags.join = nil
+		h.gossip, h.initialCluster, h.bootstrapExpect = true, nil, 0
+		h.configureAll()
+		first.flags.join = nil
 	}
-	h.startGeneration(survivor)
+	h.startGeneration(first, formerMembers)
 	return true
 }
 
-// pickSurvivor returns a member whose data directory is on the real file system. The member may lag
-// behind the leader. If there is no such member, pickSurvivor first gives a machine a real data
-// directory.
-func (h *harness) pickSurvivor() *machine {
+// rank runs "lockd cluster recover" on a stopped machine, and declines the confirmation. It returns
+// the value by which the manual compares survivors.
+func (h *harness) rank(m *machine) (rank string) {
+	errDeclined := errors.New("declined")
+	_, err := lockd.Recover(h.t.Context(), lockd.RecoverOptions{
+		DataDir: m.disk.dir,
+		Confirm: func(plan lockd.Recovery) error {
+			h.trace("the log of %s ends at entry %d of term %d", m, plan.Index, plan.Term)
+			rank = plan.Rank()
+			return errDeclined
+		},
+	})
+	if !errors.Is(err, errDeclined) {
+		h.abort("procedure incomplete", "plan the recovery of %s: %v", m, err)
+	}
+	return rank
+}
+
+// pickSurvivors returns one or two members whose data directories are on the real file system. It
+// prefers a member that is cut off from the leader. If no member has a real data directory,
+// pickSurvivors first gives one to a machine.
+func (h *harness) pickSurvivors() []*machine {
 	for {
 		h.sleep(observePeriod)
-		machines := filter(h.voterCandidates(), func(m *machine) bool {
-			return m.disk.dir != "" && m.disk.ackedCount > 0 && m.disk.wasMember && !m.disk.soleVoter && h.isMember(m)
+		machines := filter(h.inService(), func(m *machine) bool {
+			d := m.disk
+			return d.dir != "" && d.ackedCount > 0 && d.wasMember && !d.soleVoter && !d.reverted && h.isMember(m)
 		})
 		switch {
 		case len(machines) > 0:
-			return oneOf(h.rand, machines...)
+			machines = h.shuffled(machines)
+			if i := slices.IndexFunc(machines, func(m *machine) bool { return !m.reachable() }); i > 0 {
+				machines[0], machines[i] = machines[i], machines[0]
+			}
+			return machines[:min(len(machines), oneOf(h.rand, 1, 2, 2, 2))]
 		case !h.settled:
 			h.settle()
 		default:
 			h.enableJoin()
-			m := oneOf(h.rand, h.voterCandidates()...)
+			m := oneOf(h.rand, h.inService()...)
 			h.wipe(m)
-			h.configure(m, len(m.flags.initialCluster) > 0)
+			h.updateList(m)
 			m.disk = h.newDisk(true)
 			h.settle()
 		}
 	}
 }
 
-// endGeneration stops all nodes and wipes every machine except keep. A generation is the lifetime
-// of a cluster between two restores or recoveries.
+// endGeneration stops all nodes, and empties or replaces the disk of every machine except keep. A
+// generation is the lifetime of a cluster between two restores or recoveries.
 func (h *harness) endGeneration(keep *machine) {
 	h.observe()
 	h.crashAll()
 	h.generation++
 	h.view, h.maxFailedVoterSlots = clusterView{}, 0
 	clear(h.failedVoterSlots)
+	disksLost := h.oneIn(4)
 	for _, m := range h.machines {
 		h.setIsolated(m, false)
-		if m != keep {
+		m.invited = false
+		switch {
+		case m == keep:
+		case disksLost || m.decommissioned:
 			h.wipe(m)
+		default:
+			h.empty(m)
 		}
 	}
 	h.sleep(h.randomDuration(time.Second))
@@ -179,35 +232,33 @@ func (h *harness) configureAll() {
 	}
 }
 
-// startGeneration starts a restored or recovered node and the empty nodes. The new cluster must
-// contain every lease in h.ackedLeases.
-func (h *harness) startGeneration(first *machine) {
-	if machines := h.inService(); len(machines) == 3 && h.oneIn(2) {
-		// The two empty nodes cannot form a cluster on their own, so any start order is safe.
+// startGeneration starts a restored or recovered node and the empty nodes, usually with their
+// existing config files. The new cluster must contain every lease in h.ackedLeases.
+func (h *harness) startGeneration(first *machine, formerMembers []lockd.NodeState) {
+	machines := h.inService()
+	others := filter(machines, func(m *machine) bool { return m != first })
+	// These nodes could create a second cluster if they do not find the first node. The first node
+	// contacts the former members, so only other nodes need a current list.
+	creators := filter(others, func(m *machine) bool { return !h.onlyJoins(m) })
+	isUnknown := func(m *machine) bool { return !hasAddress(formerMembers, m) }
+	if !h.useOldProcedures && (slices.ContainsFunc(creators, isUnknown) || h.oneIn(4)) {
+		h.configureAll()
+	}
+	first.disk.invites = true
+	for _, m := range others {
+		m.invited = !isUnknown(m) && !first.flags.isStandalone()
+	}
+	if len(creators) < 3 && h.oneIn(2) { // Too few to form a cluster, so any start order is safe.
 		h.startAll(machines)
 	} else {
 		h.startAll([]*machine{first})
-		h.startAll(filter(machines, func(m *machine) bool { return m != first }))
+		if !h.useOldProcedures && h.oneIn(4) {
+			h.check()
+			h.revertCluster()
+		}
+		h.startAll(others)
 	}
+	first.flags.nonVoter = false // The first node votes in any case.
 	h.check()
-	held := map[string]bool{}
-	var err error
-	h.await(func() {
-		err = h.withClient("", serveTimeout, func(ctx context.Context, c *client.Client) error {
-			for lock, err := range c.List(ctx, "") {
-				if err != nil {
-					return err
-				}
-				held[lock.Name] = true
-			}
-			return nil
-		})
-	})
-	if err != nil {
-		h.abort("unavailable", "list the locks: %v", err)
-	}
-	missing := slices.DeleteFunc(slices.Clone(h.ackedLeases), func(name string) bool { return held[name] })
-	if len(missing) > 0 {
-		h.fail("leases lost", "the new cluster lacks %v", missing)
-	}
+	h.checkLeases()
 }

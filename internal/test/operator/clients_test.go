@@ -2,24 +2,27 @@ package operator
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/security/certs"
 )
 
 const (
 	// permanentLock is leased at the start and never released, so every backup contains it.
-	permanentLock = "anchor"
-	workerLock    = "job" // The lock for which the workers compete.
-	sessionTTL    = 4 * time.Second
-	leaseTTL      = 24 * time.Hour
-	probeTimeout  = time.Second
+	permanentLock  = "anchor"
+	workerLock     = "job" // The lock for which the workers compete.
+	sessionTTL     = 4 * time.Second
+	workerLifetime = 3 * sessionTTL // The time after which a worker creates a new client.
+	leaseTTL       = 24 * time.Hour
+	probeTimeout   = time.Second
 	// serveTimeout is long enough for an election and for the period after a restore in which no
 	// locks are granted.
 	serveTimeout = 20 * time.Second
@@ -27,12 +30,12 @@ const (
 
 // clients is the state that all clients share. It is safe for concurrent use.
 type clients struct {
-	mu         sync.Mutex // Guards the fields below.
-	endpoints  []string   // The endpoints that new clients are configured with.
-	tls        *tls.Config
-	maxToken   uint64       // The highest token that was acknowledged.
-	holder     *client.Lock // The latest grant of workerLock.
-	leaseCount int          // The number of lease names that were used.
+	mu         sync.Mutex    // Guards the fields below.
+	endpoints  []string      // The endpoints that new clients are configured with.
+	tlsFiles   certs.Options // It is zero while clients use plaintext.
+	maxToken   uint64        // The highest token that was acknowledged.
+	holder     *client.Lock  // The latest grant of workerLock.
+	leaseCount int           // The number of lease names that were used.
 }
 
 func (c *clients) highestToken() uint64 {
@@ -63,7 +66,18 @@ func (h *harness) withClient(
 	f func(context.Context, *client.Client) error,
 ) error {
 	h.clients.mu.Lock()
-	config := client.Config{Endpoints: h.clients.endpoints, TLS: h.clients.tls, TTL: sessionTTL, Identity: "app"}
+	files := h.clients.tlsFiles
+	h.clients.mu.Unlock()
+	return h.runClient(h.clientConfig(onlyEndpoint, files), timeout, f)
+}
+
+func (h *harness) clientConfig(onlyEndpoint string, files certs.Options) client.Config {
+	config := client.Config{
+		TTL: sessionTTL, Identity: "app", Logger: slog.New(slog.DiscardHandler),
+		CAFile: files.CA, CertFile: files.Cert, KeyFile: files.Key,
+	}
+	h.clients.mu.Lock()
+	config.Endpoints = h.clients.endpoints
 	h.clients.mu.Unlock()
 	if onlyEndpoint != "" {
 		config.Endpoints = []string{onlyEndpoint}
@@ -74,6 +88,14 @@ func (h *harness) withClient(
 		}
 		return h.net.Host("app").Dial(ctx, address)
 	}
+	return config
+}
+
+func (h *harness) runClient(
+	config client.Config,
+	timeout time.Duration,
+	f func(context.Context, *client.Client) error,
+) error {
 	c, err := client.New(config)
 	if err != nil {
 		return err
@@ -145,19 +167,46 @@ func (h *harness) check() {
 	h.ackedLeases = append(h.ackedLeases, name)
 }
 
-// probeEndpoints requests permanentLock and a new lease through each running node. If h.settled is
-// true, every member must respond.
+// checkLeases verifies that the cluster contains every lease in h.ackedLeases.
+func (h *harness) checkLeases() {
+	held := map[string]bool{}
+	var err error
+	h.await(func() {
+		err = h.withClient("", serveTimeout, func(ctx context.Context, c *client.Client) error {
+			for lock, err := range c.List(ctx, "") {
+				if err != nil {
+					return err
+				}
+				held[lock.Name] = true
+			}
+			return nil
+		})
+	})
+	if err != nil {
+		h.abort("unavailable", "list the locks: %v", err)
+	}
+	missing := slices.DeleteFunc(slices.Clone(h.ackedLeases), func(name string) bool { return held[name] })
+	if len(missing) > 0 {
+		h.fail("leases lost", "the cluster lacks %v", missing)
+	}
+}
+
+// probeEndpoints requests the latest acknowledged lease and a new lease through each running node.
+// If h.settled is true, every member must respond.
 func (h *harness) probeEndpoints() {
 	machines := h.running()
 	names, errs := make([]string, len(machines)), make([]error, len(machines))
-	timeout := probeTimeout
+	timeout, held := probeTimeout, permanentLock
+	if len(h.ackedLeases) > 0 {
+		held = h.ackedLeases[len(h.ackedLeases)-1]
+	}
 	if h.settled {
 		timeout *= 5
 	}
 	h.await(func() {
 		var probes sync.WaitGroup
 		for i, m := range machines {
-			probes.Go(func() { names[i], errs[i] = h.probe(m.endpoint(), timeout) })
+			probes.Go(func() { names[i], errs[i] = h.probe(m.endpoint(), held, timeout) })
 		}
 		probes.Wait()
 	})
@@ -170,12 +219,12 @@ func (h *harness) probeEndpoints() {
 	}
 }
 
-func (h *harness) probe(endpoint string, timeout time.Duration) (name string, err error) {
+func (h *harness) probe(endpoint, held string, timeout time.Duration) (name string, err error) {
 	err = h.withClient(endpoint, timeout, func(ctx context.Context, c *client.Client) error {
-		lease, err := c.TryLease(ctx, permanentLock, leaseTTL)
+		lease, err := c.TryLease(ctx, held, leaseTTL)
 		if err == nil {
-			h.fail("conflicting grant", "%s granted the permanently held lease again, with token %d",
-				endpoint, lease.Token())
+			h.fail("conflicting grant", "%s granted the held lease %s again, with token %d",
+				endpoint, held, lease.Token())
 		} else if !errors.Is(err, client.ErrNotAcquired) {
 			return err
 		}
@@ -192,7 +241,7 @@ func (h *harness) startWorkers() (stop func()) {
 	for range 2 {
 		workers.Go(func() {
 			for running.Err() == nil {
-				_ = h.withClient("", 3*sessionTTL, h.work) // Errors are expected during outages.
+				_ = h.withClient("", workerLifetime, h.work) // Errors are expected during outages.
 				sleepContext(running, time.Second)
 			}
 		})

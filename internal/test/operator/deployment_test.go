@@ -3,10 +3,12 @@ package operator
 import (
 	"fmt"
 	"log/slog"
+	"os"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/lockd/lockd/internal/cluster/bootstrap"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 	"github.com/lockd/lockd/membership"
@@ -19,19 +21,27 @@ const (
 	gossipKey    = "MDEyMzQ1Njc4OWFiY2RlZg=="
 )
 
+func zones() []string { return []string{"a", "b", "c"} }
+
 // deployment is the operator's choice of settings. Some procedures change it.
 type deployment struct {
 	// useOldProcedures selects the procedures in the manual of version 0.2.0.
 	useOldProcedures bool
 	gossip           bool // Every node has --join. Otherwise the cluster is static.
 	// initialCluster is the --initial-cluster list that nodes still use after gossip is enabled.
-	initialCluster  []lockd.Member
-	bootstrapExpect int    // --bootstrap-expect
-	declaredSize    int    // --declared-size
-	gossipKey       string // Empty until a key is enabled.
-	tls             tlsStage
-	profile         membership.Profile
-	latency         time.Duration // Between machines, in one direction.
+	initialCluster []lockd.Member
+	// createsOnce is true if no setting can create another cluster.
+	createsOnce bool
+	// realDisks is true if all data directories are on the real file system.
+	realDisks        bool
+	preferredLeaders []string // --preferred-leaders, which lists at most one zone.
+	clusterName      string   // --cluster-name
+	bootstrapExpect  int      // --bootstrap-expect
+	declaredSize     int      // --declared-size
+	gossipKey        string   // Empty until a key is enabled.
+	tls              tlsStage
+	profile          membership.Profile
+	latency          time.Duration // Between machines, in one direction.
 }
 
 // flags are the settings in the config file of one machine.
@@ -72,12 +82,25 @@ func (f flags) String() string {
 
 // deploy selects the deployment and starts the cluster.
 func (h *harness) deploy() {
-	size, topology := oneOf(h.rand, 3, 3, 3, 3, 5), oneOf(h.rand, "static", "gossip", "static with --join")
-	h.useOldProcedures, h.gossip, h.declaredSize = h.oneIn(3), topology != "static", oneOf(h.rand, 0, 0, size)
+	size := oneOf(h.rand, 3, 3, 3, 3, 5)
+	topology := oneOf(h.rand, "static", "static", "gossip", "static with --join", "init", "bootstrap file")
+	h.gossip, h.declaredSize = topology != "static", oneOf(h.rand, 0, 0, size)
+	h.createsOnce = topology == "init" || topology == "bootstrap file"
+	h.useOldProcedures, h.realDisks = !h.createsOnce && h.oneIn(3), h.oneIn(3)
+	h.clusterName = oneOf(h.rand, lockd.DefaultClusterName, "prod", "prod")
 	h.profile = oneOf(h.rand, membership.Default, membership.LAN, membership.LAN)
 	h.latency = oneOf(h.rand, 0, 0, h.randomDuration(20*time.Millisecond))
-	h.trace("%s cluster of %d, --declared-size %d, gossip profile %s, latency %v, 0.2.0 manual %t",
-		topology, size, h.declaredSize, h.profile, h.latency, h.useOldProcedures)
+	h.trace("%s cluster %q of %d, --declared-size %d, gossip profile %s, latency %v, 0.2.0 manual %t, real disks %t",
+		topology, h.clusterName, size, h.declaredSize, h.profile, h.latency, h.useOldProcedures, h.realDisks)
+	if h.oneIn(3) {
+		h.preferredLeaders = []string{oneOf(h.rand, zones()...)}
+		h.trace("--preferred-leaders %s", h.preferredLeaders)
+	}
+	if !h.useOldProcedures && h.oneIn(6) {
+		h.tls = tlsRequire
+		h.createFirstCA()
+		h.enableClientTLS()
+	}
 	for range size {
 		h.newMachine()
 	}
@@ -86,11 +109,19 @@ func (h *harness) deploy() {
 		h.bootstrapExpect = size
 	case "static with --join":
 		h.initialCluster = membersOf(h.machines)
+	case "bootstrap file":
+		for _, m := range h.machines {
+			m.bootstrapFile = h.newPath("bootstrap")
+			h.must(os.WriteFile(m.bootstrapFile, bootstrap.NewPermit(size, time.Now()), 0o600))
+		}
 	}
 	for _, m := range h.machines {
 		h.configure(m, true)
 	}
 	h.startAll(h.machines)
+	if topology == "init" {
+		h.initCluster(oneOf(h.rand, h.machines...))
+	}
 	h.settle()
 	h.acquirePermanentLock()
 	if h.oneIn(2) {
@@ -99,6 +130,16 @@ func (h *harness) deploy() {
 		spare.flags.nonVoter = h.declaredSize == 0
 		h.provision(spare)
 		h.settle()
+	}
+}
+
+func (h *harness) initCluster(m *machine) {
+	h.trace("cluster init on %s", m)
+	node := m.node
+	var err error
+	h.await(func() { err = node.Init(h.t.Context()) })
+	if err != nil {
+		h.abort("procedure incomplete", "cluster init on %s: %v", m, err)
 	}
 }
 
@@ -131,6 +172,19 @@ func (h *harness) configure(m *machine, useInitialCluster bool) {
 		}
 	}
 	m.flags = f
+	if h.tls != tlsOff && m.caDir != h.caDir {
+		h.trustCAs(m.tlsDir, h.caDir)
+		h.issueNodeCertificate(m)
+	}
+}
+
+// updateList rewrites the addresses in the config file of a machine for the current inventory.
+func (h *harness) updateList(m *machine) { h.configure(m, len(m.flags.initialCluster) > 0) }
+
+// lists reports whether the flags contain an address of a machine.
+func (f flags) lists(m *machine) bool {
+	return slices.Contains(f.join, m.host) || slices.Contains(f.join, m.member().Raft) ||
+		slices.ContainsFunc(f.initialCluster, func(listed lockd.Member) bool { return listed.Raft == m.member().Raft })
 }
 
 // provision configures and starts machines that have empty data directories.
@@ -144,27 +198,25 @@ func (h *harness) provision(machines ...*machine) {
 
 // inventoryChanged is called after machines are added or removed. It sometimes updates the
 // addresses in all config files, which takes effect at the next start.
-//
-// A wiped node with an outdated config file can still rejoin, as long as the other members keep
-// contacting it. With --declared-size they stop doing so, because autopilot removes dead nodes. In
-// that case the files are always updated.
 func (h *harness) inventoryChanged() {
-	if h.declaredSize == 0 && h.oneIn(2) {
+	if !h.oneIn(3) {
 		return
 	}
 	for _, m := range h.inService() {
 		if !m.flags.isStandalone() {
-			h.configure(m, len(m.flags.initialCluster) > 0)
+			h.updateList(m)
 		}
 	}
 }
 
-// config returns the configuration with which a machine starts.
+// config returns the configuration with which a machine starts, except for TLS.
 func (h *harness) config(m *machine) lockd.Config {
 	f, c := m.flags, testcluster.HostConfig(h.net, m.host)
 	c.Name, c.InitialCluster, c.Join, c.BootstrapExpect = f.name, f.initialCluster, f.join, f.bootstrapExpect
 	c.NonVoter, c.DeclaredSize, c.ReplaceAfter = f.nonVoter, h.declaredSize, replaceAfter
 	c.DataDir, c.Memory, c.Disk, c.MinFree = m.disk.dir, m.disk.dir == "", m.disk.memory, 1
+	c.ClusterName, c.BootstrapFile = h.clusterName, m.bootstrapFile
+	c.Zone, c.PreferredLeaders = m.zone, h.preferredLeaders
 	c.Heartbeat, c.DrainTimeout = heartbeat, 3*time.Second
 	if f.gossip || len(f.join) > 0 {
 		c.ListenGossip, c.GossipKey, c.GossipProfile = m.host+":7402", f.gossipKey, h.profile
@@ -179,6 +231,5 @@ func (h *harness) config(m *machine) lockd.Config {
 		handler := slog.NewTextHandler(h.report, &slog.HandlerOptions{ReplaceAttr: dropTime})
 		c.Logger = slog.New(handler).With("on", m.String())
 	}
-	h.applyTLS(&c, m)
 	return c
 }

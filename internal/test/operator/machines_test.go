@@ -7,34 +7,43 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockd/lockd/internal/security/certs"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 )
 
 const (
-	subnet = "10.0.0."
-	// realDiskOneIn is n such that one in n new disks is a real directory.
-	realDiskOneIn = 20
+	subnet       = "10.0.0."
+	restartDelay = 2 * time.Second // RestartSec of the systemd unit.
 )
 
 // machine is a host with a config file and a data directory.
 type machine struct {
 	host string
+	zone string
 	// position identifies a machine together with its replacements: a new machine inherits the
 	// position of the machine that it replaces. Failures are counted per position; see
 	// harness.maxFailedVoterSlots.
-	position int
-	flags    flags
-	disk     *disk
+	position      int
+	flags         flags
+	disk          *disk
+	bootstrapFile string // The path for --bootstrap-file, or empty.
+	tlsDir        string // The directory with the machine's TLS files.
+	caDir         string // The directory of the CA that issued the machine's certificate.
 
 	// decommissioned is true if the machine should no longer be in the cluster. It may still be
 	// running.
 	decommissioned bool
-	isolated       bool // Clients reach the machine, but other machines do not.
+	// invited is true from a restore or recovery until a former member has joined the new cluster.
+	invited  bool
+	isolated bool // Clients reach the machine, but other machines do not.
 
 	node      *testcluster.Node // It is nil while the machine is stopped.
 	status    lockd.NodeStatus  // The latest status of the node.
 	changedAt time.Time         // The time of the last call of markChanged.
+	// restartAt is the time at which systemd restarts a node that has exited by itself, or zero.
+	restartAt time.Time
+	certs     *certs.Reloader // The TLS files that the node has loaded.
 }
 
 func (m *machine) String() string { return m.flags.name + "@" + strings.TrimPrefix(m.host, subnet) }
@@ -47,26 +56,6 @@ func (m *machine) endpoint() string { return m.host + ":7400" }
 
 func (m *machine) reachable() bool { return m.node != nil && !m.isolated }
 
-// disk is a data directory. Most disks are in memory, because a real directory costs as much CPU
-// time as running a cluster for a minute of fake time. Restore and Recover need real directories.
-type disk struct {
-	dir    string
-	memory *lockd.MemoryDisk
-
-	generation int
-	id         string // The ID of its node, or empty if the node has not found a cluster.
-	// wasMember is true if the disk's node has ever been a member.
-	wasMember bool
-	soleVoter bool // Its node is the only voter in its own configuration.
-	// ackedCount is the number of leases in harness.ackedLeases that the disk is known to contain.
-	ackedCount int
-
-	// machine and flags record where and how the disk was last used. They are set when wipe
-	// replaces the disk.
-	machine *machine
-	flags   flags
-}
-
 func (h *harness) newName() string {
 	h.nameCount++
 	return fmt.Sprint("x", h.nameCount)
@@ -74,18 +63,11 @@ func (h *harness) newName() string {
 
 func (h *harness) newPath(prefix string) string { return filepath.Join(h.root, prefix+"-"+h.newName()) }
 
-func (h *harness) newDisk(useRealDir bool) *disk {
-	if useRealDir {
-		return &disk{dir: h.newPath("data"), generation: h.generation}
-	}
-	return &disk{memory: &lockd.MemoryDisk{}, generation: h.generation}
-}
-
 // newMachine adds a machine with an empty disk to the inventory.
 func (h *harness) newMachine() *machine {
 	n := len(h.machines) + 1
 	m := &machine{host: fmt.Sprint(subnet, n), position: n, flags: flags{name: fmt.Sprint("n", n)}}
-	m.disk = h.newDisk(h.oneIn(realDiskOneIn))
+	m.zone, m.disk, m.tlsDir = zones()[n%len(zones())], h.newDisk(h.realDisks), h.newPath("tls")
 	for _, other := range h.machines {
 		h.net.Delay(m.host, other.host, h.latency)
 		if other.isolated {
@@ -122,19 +104,24 @@ func (h *harness) shuffled(machines []*machine) []*machine {
 // markChanged records that a machine has started, stopped, or lost or regained the network.
 func (h *harness) markChanged(m *machine) { m.changedAt, h.settled = time.Now(), false }
 
+// start starts the node of a machine, unless it is running.
 func (h *harness) start(m *machine) {
-	h.trace("start %s with %s: %s", m, m.disk, m.flags)
-	m.node, m.status = testcluster.Launch(h.t, h.config(m)), lockd.NodeStatus{}
-	h.markChanged(m)
-	h.publishEndpoints()
+	if m.node == nil {
+		h.launch(m)
+	}
 	h.sleep(time.Millisecond)
 }
 
-func (d *disk) String() string {
-	if d.id == "" {
-		return "a new directory"
+// launch is like start, but does not advance the time.
+func (h *harness) launch(m *machine) {
+	h.trace("start %s with %s: %s", m, m.disk, m.flags)
+	config := h.config(m)
+	if err := h.applyTLS(&config, m); err != nil {
+		h.abort("cannot restart", "%s: %v", m, err)
 	}
-	return fmt.Sprintf("directory %s of generation %d", shortID(d.id), d.generation)
+	m.node, m.status, m.restartAt = testcluster.Launch(h.t, config), lockd.NodeStatus{}, time.Time{}
+	h.markChanged(m)
+	h.publishEndpoints()
 }
 
 // startAll starts machines in random order, either together or one by one. Some crash and restart
@@ -145,7 +132,7 @@ func (h *harness) startAll(machines []*machine) {
 		h.start(m)
 		h.sleep(h.randomDuration(gap))
 	}
-	if h.oneIn(5) {
+	if len(machines) > 0 && h.oneIn(5) {
 		m := oneOf(h.rand, machines...)
 		h.sleep(h.randomDuration(2 * time.Second))
 		h.stop(m, false)
@@ -156,6 +143,7 @@ func (h *harness) startAll(machines []*machine) {
 // stop stops or crashes the node of a machine, if it is running.
 func (h *harness) stop(m *machine, graceful bool) {
 	h.observe()
+	m.restartAt = time.Time{}
 	node := m.node
 	if node == nil {
 		return
@@ -172,7 +160,7 @@ func (h *harness) stop(m *machine, graceful bool) {
 	var err error
 	h.await(func() { err = node.Wait(time.Minute) })
 	if err != nil {
-		h.fail("unexpected exit", "%s did not stop gracefully: %v", m, err)
+		h.recordExit(m, err)
 	}
 }
 
@@ -184,22 +172,14 @@ func crash(node *testcluster.Node) {
 }
 
 func (h *harness) crashAll() {
-	for _, m := range h.running() {
-		crash(m.node)
-		m.node = nil
-		h.markChanged(m)
+	for _, m := range h.machines {
+		m.restartAt = time.Time{}
+		if m.node != nil {
+			crash(m.node)
+			m.node = nil
+			h.markChanged(m)
+		}
 	}
-}
-
-// wipe crashes a machine and replaces its disk with an empty one. The old disk may be restarted
-// later.
-func (h *harness) wipe(m *machine) {
-	h.stop(m, false)
-	if old := m.disk; old.wasMember && !slices.Contains(h.oldDisks, old) {
-		old.machine, old.flags = m, m.flags
-		h.oldDisks = append(h.oldDisks, old)
-	}
-	m.disk = h.newDisk(h.oneIn(realDiskOneIn))
 }
 
 // decommission stops a machine and takes it out of the inventory.

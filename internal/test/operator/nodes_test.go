@@ -46,9 +46,8 @@ func (h *harness) transferLeadership() bool {
 
 // powerOutage crashes all machines and starts them again with their disks.
 func (h *harness) powerOutage() bool {
-	// Finish pending joins first. An empty node that cannot reach any member would assume that it
-	// belongs to a new cluster.
-	if slices.ContainsFunc(h.inService(), func(m *machine) bool { return m.disk.id == "" }) {
+	// Finish the pending joins of nodes that would create a cluster if they reached no member.
+	if slices.ContainsFunc(h.inService(), func(m *machine) bool { return m.disk.id == "" && !h.onlyJoins(m) }) {
 		h.settle()
 	}
 	h.trace("power outage")
@@ -206,7 +205,7 @@ func (h *harness) replaceNode() bool {
 	h.trace("replace %s", old)
 	m := old
 	if h.oneIn(4) {
-		h.wipe(m)
+		h.empty(m)
 		m.flags.name = h.newName()
 	} else {
 		h.decommission(old)
@@ -245,6 +244,18 @@ func (h *harness) enableJoin() {
 	h.settle()
 	h.gossip, h.initialCluster = true, h.inService()[0].flags.initialCluster
 	h.rollingRestart("add --join", func(m *machine) { h.configure(m, true) })
+}
+
+// removeBootstrapSettings replaces --bootstrap-expect and --initial-cluster with --join alone.
+func (h *harness) removeBootstrapSettings() bool {
+	if h.createsOnce || h.useOldProcedures {
+		return false
+	}
+	h.settle()
+	h.gossip, h.initialCluster, h.bootstrapExpect = true, nil, 0
+	h.rollingRestart("remove the bootstrap settings", func(m *machine) { h.configure(m, false) })
+	h.createsOnce = true
+	return true
 }
 
 func (h *harness) enableGossipKey() bool {

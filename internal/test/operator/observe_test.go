@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/lockd"
+	"github.com/lockd/lockd/raft"
 )
 
 // observePeriod is shorter than autopilot's period, so each of its changes is seen separately.
@@ -63,6 +64,16 @@ func (h *harness) sleep(d time.Duration) {
 	}
 }
 
+// sleepUntil sleeps until done returns true, but at most for d. It returns the last result of done.
+func (h *harness) sleepUntil(d time.Duration, done func() bool) bool {
+	for deadline := time.Now().Add(d); !done(); h.sleep(observePeriod) {
+		if time.Now().After(deadline) {
+			return false
+		}
+	}
+	return true
+}
+
 // await runs a blocking call while observing the cluster. The call must not modify h.
 func (h *harness) await(call func()) {
 	done := make(chan struct{})
@@ -85,6 +96,11 @@ func (h *harness) await(call func()) {
 
 // observe updates the status of every node and checks any change of the configuration.
 func (h *harness) observe() {
+	for _, m := range h.machines {
+		if !m.restartAt.IsZero() && time.Now().After(m.restartAt) {
+			h.launch(m)
+		}
+	}
 	for _, m := range h.running() {
 		if m.node.Exited() {
 			h.handleExit(m, m.node.Wait(time.Second))
@@ -110,9 +126,12 @@ func (h *harness) readStatus(m *machine) {
 	if m.status.ID == "" {
 		return
 	}
-	m.disk.id = m.status.ID
+	if m.disk.exitErr != nil && m.status.Term > 0 {
+		h.fail("exit forgotten", "%s is running again after this error: %v", m, m.disk.exitErr)
+	}
+	m.disk.id, m.disk.members = m.status.ID, m.status.Nodes
 	self, member := clusterView{nodes: m.status.Nodes}.find(m.disk.id)
-	m.disk.wasMember = m.disk.wasMember || member
+	m.disk.wasMember, m.invited = m.disk.wasMember || member, m.invited && !member
 	m.disk.soleVoter = self.Voter && len(votersOf(m.status.Nodes)) == 1
 	if !m.isolated {
 		h.lastHealthy[m.disk.id] = time.Now()
@@ -151,19 +170,24 @@ func (h *harness) observeLeader(m *machine) {
 	}
 }
 
-// handleExit handles a node that exited by itself. That is expected only of a wiped node that is
-// configured according to the 0.2.0 manual. The operator then follows the advice in the error
-// message and uses --join.
+// handleExit handles a node that exited by itself. Like systemd, observe restarts it later.
 func (h *harness) handleExit(m *machine, err error) {
-	h.trace("%s exited: %v", m, err)
-	m.node = nil
+	m.node, m.restartAt = nil, time.Now().Add(restartDelay)
 	h.markChanged(m)
-	if !h.useOldProcedures || !errors.Is(err, lockd.ErrWiped) {
+	h.recordExit(m, err)
+}
+
+// recordExit checks the error with which a node exited. An error is expected only of a node with a
+// reverted disk, and of a wiped node that is configured according to the 0.2.0 manual. The operator
+// follows the advice in the error message when settle is called.
+func (h *harness) recordExit(m *machine, err error) {
+	h.trace("%s exited: %v", m, err)
+	switch {
+	case m.disk.exitErr != nil:
+	case m.disk.reverted && errors.Is(err, raft.ErrLogLost), h.useOldProcedures && errors.Is(err, lockd.ErrWiped):
+		m.disk.exitErr = err
+	default:
 		h.fail("unexpected exit", "%s: %v", m, err)
 		h.t.FailNow()
-	}
-	if !m.decommissioned {
-		m.disk = h.newDisk(false)
-		h.configure(m, false)
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/lockd/lockd/internal/test/fakenet"
 	"github.com/lockd/lockd/internal/test/seeds"
+	"github.com/lockd/lockd/internal/test/testcluster"
 )
 
 const (
@@ -22,6 +23,8 @@ const (
 	coverageSeeds = 300 // Enough to run every procedure from any first seed.
 	stepsPerSeed  = 8
 )
+
+func TestMain(m *testing.M) { testcluster.Main(m) }
 
 // TestOperator applies random sequences of procedures to a cluster.
 //
@@ -87,6 +90,7 @@ type harness struct {
 	machines    []*machine // Every machine that was ever used.
 	oldDisks    []*disk    // Data directories that were replaced by wipe.
 	backups     []backup
+	caDir       string   // The directory of the current CA, or empty before TLS is enabled.
 	ackedLeases []string // The leases that the cluster must contain.
 
 	generation int             // The number of restores and recoveries so far.
@@ -115,6 +119,8 @@ type procedure struct {
 	followUps []string            // Risky follow-up procedures, which are chosen more often.
 }
 
+const recoverName, replaceCAName = "recover", "replace the CA"
+
 func procedures() []procedure {
 	const loseDisk, startOldDisk = "lose a disk", "start an old directory"
 	const reuse, backUp = "reuse retired machines", "back up"
@@ -126,16 +132,20 @@ func procedures() []procedure {
 		{"power outage", 2, (*harness).powerOutage, nil},
 		{loseDisk, 4, (*harness).loseDisk, []string{loseDisk, startOldDisk}},
 		{startOldDisk, 3, (*harness).startOldDisk, nil},
-		{"add", 2, (*harness).addNode, nil},
+		{"add", 2, (*harness).addNode, []string{"restore"}},
 		{"remove", 3, (*harness).removeNode, []string{backUp}},
 		{"replace", 3, (*harness).replaceNode, []string{loseDisk, startOldDisk}},
 		{"move", 2, (*harness).moveCluster, []string{reuse}},
 		{reuse, 2, (*harness).reuseMachines, nil},
 		{backUp, 3, (*harness).backUpAny, nil},
-		{"restore", 2, (*harness).restore, []string{startOldDisk}},
-		{"recover", 2, (*harness).recoverCluster, []string{loseDisk}},
+		{"restore", 3, (*harness).restore, []string{startOldDisk}},
+		{recoverName, 3, (*harness).recoverCluster, []string{loseDisk}},
+		{"unstable period", 4, (*harness).unstablePeriod, []string{recoverName}},
+		{"revert the cluster", 1, (*harness).revertSettledCluster, nil},
+		{"remove the bootstrap settings", 1, (*harness).removeBootstrapSettings, []string{"restore"}},
 		{"enable a gossip key", 1, (*harness).enableGossipKey, nil},
-		{"enable TLS", 1, (*harness).enableTLS, nil},
+		{"enable TLS", 1, (*harness).enableTLS, []string{replaceCAName}},
+		{replaceCAName, 2, (*harness).replaceCA, nil},
 	}
 }
 
@@ -149,12 +159,20 @@ func (h *harness) runSteps(seed uint64, completed *sync.Map) {
 		}
 	}
 	var p procedure
+	// Start with the procedures that only a few deployments allow.
+	if h.realDisks {
+		p.followUps = append(p.followUps, recoverName)
+	}
+	if h.tls == tlsRequire {
+		p.followUps = append(p.followUps, replaceCAName)
+	}
 	for step := range uint64(stepsPerSeed) {
 		// The number of retries depends on the goroutine schedule. Each step has its own random
 		// source, so that retries do not change later steps.
 		h.rand = rand.New(rand.NewPCG(seed, step+1))
 		p = h.runStep(choices, p.followUps)
 		h.check()
+		h.checkVerification()
 		completed.Store(p.name, true)
 		h.trace("-- step %d done: %s", step+1, p.name)
 		if h.oneIn(4) {
@@ -165,6 +183,8 @@ func (h *harness) runSteps(seed uint64, completed *sync.Map) {
 	}
 	h.settle()
 	h.check()
+	h.checkLeases()
+	h.waitUntil(h.leaderPlacementProblem)
 }
 
 // runStep runs one procedure that applies now. It often selects one of the preferred ones.

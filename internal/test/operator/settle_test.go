@@ -1,6 +1,7 @@
 package operator
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -47,9 +48,11 @@ func (h *harness) settle() {
 // repair takes the operator's next action and returns the reason to keep waiting, if any.
 func (h *harness) repair() string {
 	for _, m := range h.inService() {
-		if m.node == nil {
-			h.start(m)
+		if m.disk.exitErr != nil {
+			h.empty(m)
+			h.configure(m, !h.useOldProcedures && len(m.flags.initialCluster) > 0)
 		}
+		h.start(m)
 	}
 	if h.observe(); h.view.leader == nil {
 		return "the cluster has no leader"
@@ -60,8 +63,14 @@ func (h *harness) repair() string {
 		}
 		if m.disk.wasMember && h.declaredSize > 0 {
 			h.trace("autopilot removed %s", m)
-			h.wipe(m)
-			h.configure(m, len(m.flags.initialCluster) > 0)
+			h.empty(m)
+			if m.flags.isStandalone() {
+				h.configure(m, false)
+			}
+		} else if !m.disk.wasMember && !h.canFindCluster(m) {
+			h.trace("the list of %s is outdated", m)
+			h.stop(m, false)
+			h.updateList(m)
 		}
 		return fmt.Sprintf("%s is not a member", m)
 	}
@@ -81,6 +90,18 @@ func (h *harness) repair() string {
 		}
 	}
 	return ""
+}
+
+// canFindCluster reports whether an empty node must be able to join without a new list. That is the
+// case if it lists a member, or if the cluster contacts its address.
+func (h *harness) canFindCluster(m *machine) bool {
+	return m.invited || hasAddress(h.view.nodes, m) || slices.ContainsFunc(h.inService(), func(other *machine) bool {
+		return m.flags.lists(other) && h.isMember(other)
+	})
+}
+
+func hasAddress(nodes []lockd.NodeState, m *machine) bool {
+	return slices.ContainsFunc(nodes, func(n lockd.NodeState) bool { return n.Raft == m.member().Raft })
 }
 
 // removeNextDeadMember removes a member whose node no longer exists, once its vote is not needed.
@@ -123,12 +144,15 @@ func (h *harness) command(kind lockd.CommandKind, id string) (err error) {
 	return err
 }
 
-// healthProblem returns the reason why "lockd health --ready" or "lockd cluster health" would fail
+// healthProblem returns the reason why "lockd health --ready" or "lockd cluster status" would fail
 // on a machine, or the empty string if both would succeed.
 func (h *harness) healthProblem(m *machine) string {
 	node := m.node
 	if node == nil || m.status.Leader == "" {
 		return fmt.Sprintf("%s is not ready", m)
+	}
+	if problem := cmp.Or(m.status.Conflict, m.status.ReloadError); problem != "" {
+		return fmt.Sprintf("%s reports: %s", m, problem)
 	}
 	var health *lockd.ClusterHealth
 	var err error
@@ -142,4 +166,21 @@ func (h *harness) healthProblem(m *machine) string {
 		}
 	}
 	return ""
+}
+
+// checkVerification runs the health check with which the procedures end, on a random machine. It
+// must fail if that machine is not in the operator's cluster, or if a member is down.
+func (h *harness) checkVerification() {
+	m, before, start := oneOf(h.rand, h.running()...), h.view, time.Now()
+	if start.Sub(m.changedAt) <= detectionTime || h.healthProblem(m) != "" {
+		return
+	}
+	if m.disk.generation != h.generation || m.isolated || m.status.Cluster != h.view.cluster {
+		h.fail("failure not reported", "%s is healthy, but is not connected to the cluster", m)
+	}
+	for _, n := range before.nodes {
+		if _, member := h.view.find(n.ID); member && start.Sub(h.lastHealthy[n.ID]) > detectionTime {
+			h.fail("failure not reported", "%s is healthy, but %s is down", m, describe([]lockd.NodeState{n}))
+		}
+	}
 }
