@@ -86,10 +86,12 @@ func (c *clockMap) observe(p Position, previous time.Duration, now, notBefore in
 // result is an upper bound, or 0 if there is none.
 func (c *clockMap) timeOf(cluster time.Duration) (unixNano int64, exact bool) {
 	i := sort.Search(len(c.epochs), func(i int) bool { return c.epochs[i].start > cluster }) - 1
+	// The last entry of a snapshot can have the cluster time of an entry from an earlier term.
+	isAmbiguous := i > 0 && c.epochs[i-1].term == 0 && cluster == c.epochs[i].start
 	// The lag only grows, so the lag of a later epoch is an upper bound.
 	for j := max(i, 0); j < len(c.epochs); j++ {
 		if e := &c.epochs[j]; e.lag != 0 {
-			return int64(cluster) + e.lag, e.exact && j == i
+			return int64(cluster) + e.lag, e.exact && j == i && !isAmbiguous
 		}
 	}
 	return 0, false

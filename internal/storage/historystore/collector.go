@@ -15,6 +15,8 @@ type collector struct {
 	limit  int
 	period span
 	lists  [numKinds]recordList
+	// superseded holds the tokens of the forgotten holds to omit; see Store.findSuperseded.
+	superseded map[uint64]bool
 }
 
 // recordList holds up to twice the limit of records of one kind, in any order.
@@ -62,6 +64,7 @@ func (c *collector) matches(r *rawRecord) bool {
 		c.wants(r.kind, span{from: r.began, to: r.ended}) &&
 		(len(q.EndReasons) == 0 || slices.Contains(q.EndReasons, r.endReason) ||
 			r.flags&flagBreak != 0 && slices.Contains(q.EndReasons, locktable.Broken)) &&
+		(r.endReason != locktable.Forgotten || !c.superseded[r.token()]) &&
 		(q.Visible == nil || q.Visible(string(r.name)))
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/maphash"
 	"slices"
 	"time"
 )
@@ -18,6 +19,10 @@ var errNotCurrent = errors.New("this node has not caught up with the leader")
 //
 // CopyFrom fails until the first call to Confirm. It must not be called concurrently with itself.
 func (s *Store) CopyFrom(ctx context.Context, src Source) (written int64, err error) {
+	// The flush fails unless the store has listed its files and can write.
+	if err := s.inWriter(ctx, (*writer).flush); err != nil {
+		return 0, fmt.Errorf("write history: %w", err)
+	}
 	if err := s.awaitIndexes(ctx); err != nil {
 		return 0, err
 	}
@@ -34,12 +39,18 @@ func (s *Store) CopyFrom(ctx context.Context, src Source) (written int64, err er
 	for _, f := range files[busy] {
 		busyExtents = append(busyExtents, c.extent(f))
 	}
-	// Nodes can put the same hold in different tiers. The source's busy tier is therefore complete
-	// only together with its other tiers, which are copied first.
+	// Nodes put the same hold in different tiers, so the other tiers of one node cannot complete the
+	// busy tier of another. Wherever the busy tier is copied, the other tiers are copied first.
 	withBusy := intersect(gaps[busy], union(busyExtents))
+	gaps[quiet] = intersect(gaps[quiet], gaps[busy])
+	filter := &gapFilter{offset: c.offset, seed: maphash.MakeSeed()}
 	for t := range numTiers {
-		f := gapFilter{gaps: gaps[t], wanted: union(slices.Concat(gaps[t], withBusy)), offset: c.offset}
-		if err := c.copyTier(ctx, t, files[t], &f); err != nil {
+		filter.gaps, filter.wanted = gaps[t], union(slices.Concat(gaps[t], withBusy))
+		if t == busy {
+			filter.gaps = intersect(filter.gaps, union(filter.quietCoverage))
+			slices.Sort(filter.quietHolds)
+		}
+		if err := c.copyTier(ctx, t, files[t], filter); err != nil {
 			return c.written, err
 		}
 	}
@@ -114,20 +125,21 @@ func (c *copier) extent(f CatalogFile) span { return span{f.From, f.To}.shift(in
 // copyTier copies the files of a tier, which are sorted newest first, until the store is full.
 func (c *copier) copyTier(ctx context.Context, t tier, files []CatalogFile, filter *gapFilter) error {
 	for _, file := range files {
-		if !filter.needs(c.extent(file)) {
+		near := filter.near(c.extent(file))
+		if len(near) == 0 {
 			continue
 		}
 		frames, err := c.download(ctx, file)
 		if err != nil {
 			return fmt.Errorf("read history file %s: %w", file.Name, err)
 		}
-		filter.known, err = runQuery(ctx, c.store, func(context.Context) (recordSet, error) {
-			return c.store.recordsIn(t, c.extent(file).widen(maxEntryDelay)), nil
+		filter.local, err = runQuery(ctx, c.store, func(context.Context) (localRecords, error) {
+			return c.store.recordsIn(near), nil
 		})
 		if err != nil {
 			return err
 		}
-		for frames = filter.apply(frames); len(frames) > 0; {
+		for frames = filter.apply(t, frames, near); len(frames) > 0; {
 			start := c.store.lastSegmentStart(frames)
 			isKept, err := c.write(ctx, t, frames[start:])
 			if err != nil || !isKept { // the remaining records are older
@@ -208,7 +220,9 @@ func (c *copier) write(ctx context.Context, t tier, frames []frame) (isKept bool
 // addCopy names a copied segment, writes it and enforces the store's limits.
 func (w *writer) addCopy(seg *segment, data []byte) error {
 	s := w.store
-	if err := w.write(); err != nil { // fails if the files are not listed or the disk is nearly full
+	// The copy omits the store's own records, so they must be written first. The store's position
+	// must be written too, or a replay after a crash would record the copied entries again.
+	if err := w.flush(); err != nil {
 		return err
 	}
 	w.seq++

@@ -1,69 +1,102 @@
 package historystore
 
 import (
+	"hash/maphash"
 	"slices"
 	"time"
+
+	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// gapFilter selects the records of another node that one tier of a store lacks.
+// gapFilter selects the records of another node that a store lacks.
 type gapFilter struct {
-	gaps   []span        // periods that the tier does not cover
-	wanted []span        // periods whose holds and waits are copied; includes gaps
 	offset time.Duration // local clock minus the other node's clock
-	known  recordSet     // holds and waits that the tier has near the frames to be filtered
+	wanted []span        // periods whose holds and waits are copied
+	gaps   []span        // periods whose coverage and summaries are copied; a part of wanted
+	local  localRecords  // the store's records near the frames to be filtered
+
+	// quietCoverage and quietHolds describe the other node's quiet tier, as far as it was read. The
+	// holds are hashes of their keys, because there can be millions.
+	quietCoverage []span
+	quietHolds    []uint64
+	seed          maphash.Seed
 }
 
-// recordSet holds keys of holds and waits. The value reports whether the record's start is exact.
-type recordSet map[recordKey]bool
-
-// needs reports whether records that ended within extent may be missing. It allows for the
-// difference between the times that two nodes assign to an event.
-func (g *gapFilter) needs(extent span) bool {
-	return slices.ContainsFunc(g.wanted, extent.widen(maxEntryDelay).overlaps)
+// near returns the wanted periods that overlap extent. It widens both, because two nodes assign
+// different times to an event.
+func (g *gapFilter) near(extent span) (periods []span) {
+	for _, s := range g.wanted {
+		periods = append(periods, s.widen(maxEntryDelay))
+	}
+	return intersect(union(periods), []span{extent.widen(maxEntryDelay)})
 }
 
-// apply returns frames with the missing records and periods, on the local clock. The frames identify
-// no log entry.
-func (g *gapFilter) apply(frames []frame) (missing []frame) {
+// apply returns frames with the missing records and periods of tier t, on the local clock. The
+// frames identify no log entry.
+func (g *gapFilter) apply(t tier, frames []frame, near []span) (missing []frame) {
 	for _, f := range frames {
-		missing = append(missing, g.filter(f)...)
+		period := f.span.shift(int64(g.offset))
+		records, summaries, ok := decodeShifted(f.payload, g.offset)
+		if !ok {
+			continue
+		}
+		if t == quiet {
+			g.quietCoverage = append(g.quietCoverage, period)
+			for _, r := range records {
+				g.quietHolds = append(g.quietHolds, maphash.Comparable(g.seed, r.key()))
+			}
+		}
+		for _, s := range summaries {
+			g.subtractListed(s, period, records)
+		}
+		records = slices.DeleteFunc(records, func(r *Record) bool {
+			return !slices.ContainsFunc(near, r.end().overlaps) || g.local.has(r)
+		})
+		missing = append(missing, g.newFrames(period, records, summaries)...)
 	}
 	return missing
 }
 
-// filter returns one frame for each gap that f covers. Each has all records of its period, so that
-// its coverage does not depend on another frame.
-func (g *gapFilter) filter(f frame) []frame {
-	period := f.span.shift(int64(g.offset))
-	records, summaries, ok := decodeShifted(f.payload, g.offset)
-	if !ok {
-		return nil
+// subtractListed removes the records that the store lists individually from a summary. Nodes differ
+// in which records they list if one of them started within the minute. The summary's frame has the
+// given period and records.
+func (g *gapFilter) subtractListed(summary *Record, period span, records []*Record) {
+	counted := summary.endsWithin(period)
+	for _, r := range g.local.listed[summaryKey{summary.Kind, summary.Name}] {
+		if summary.Count == 0 || !counted.contains(r.Ended.UnixNano()) {
+			continue
+		}
+		key := r.key()
+		_, isQuiet := slices.BinarySearch(g.quietHolds, maphash.Comparable(g.seed, key))
+		if !isQuiet && !slices.ContainsFunc(records, func(other *Record) bool { return other.key() == key }) {
+			summary.Count, summary.Total = summary.Count-1, max(summary.Total-r.Ended.Sub(r.Began), 0)
+		}
 	}
-	var summarized span // the part of period in which the summarized records ended
-	for _, r := range summaries {
-		clamp := func(t int64) int64 { return min(max(t, period.from), period.to) }
-		summarized = summarized.hull(span{clamp(r.Began.UnixNano() - 1), clamp(r.Ended.UnixNano())})
+}
+
+// newFrames distributes the contents of a frame over one frame for each gap in its period.
+func (g *gapFilter) newFrames(period span, records, summaries []*Record) []frame {
+	var summarized span
+	for _, s := range summaries {
+		summarized = summarized.hull(s.endsWithin(period))
 	}
 	covered := intersect(union([]span{period}), g.gaps)
 	// A summary cannot be split. Unless it lies within a gap, it counts records that the store has.
 	withSummaries := slices.IndexFunc(covered, func(gap span) bool { return gap.hull(summarized) == gap })
 	if withSummaries < 0 {
-		covered = subtract(covered, union([]span{summarized}))
+		covered, summaries = subtract(covered, union([]span{summarized})), nil
 	}
 	frames := make([]frame, max(len(covered), 1))
 	for i, s := range covered {
 		frames[i].span = s
 	}
 	for _, r := range records {
-		ended := span{r.Ended.UnixNano(), r.Ended.UnixNano()}
-		i := slices.IndexFunc(covered, ended.overlaps)
-		if i >= 0 || (g.needs(ended) && g.known.lacks(r)) {
-			frames[max(i, 0)].payload = appendRecord(frames[max(i, 0)].payload, r)
-		}
+		f := &frames[max(slices.IndexFunc(covered, r.end().overlaps), 0)]
+		f.payload = appendRecord(f.payload, r)
 	}
-	if withSummaries >= 0 {
-		for _, r := range summaries {
-			frames[withSummaries].payload = appendRecord(frames[withSummaries].payload, r)
+	for _, s := range summaries {
+		if f := &frames[withSummaries]; s.Count > 0 {
+			f.payload = appendRecord(f.payload, s)
 		}
 	}
 	return slices.DeleteFunc(frames, func(f frame) bool { return f.span.isZero() && len(f.payload) == 0 })
@@ -89,34 +122,80 @@ func decodeShifted(payload []byte, offset time.Duration) (records, summaries []*
 	return records, summaries, !d.failed
 }
 
-// lacks reports whether r is not in the set, or has a better start than the record there.
-func (set recordSet) lacks(r *Record) bool {
-	isExact, ok := set[r.key()]
-	return !ok || !isExact && !r.BeganEstimated
+func (r *Record) end() span { return span{r.Ended.UnixNano(), r.Ended.UnixNano()} }
+
+// endsWithin returns the part of its frame's period in which the records of a summary ended.
+func (r *Record) endsWithin(period span) span {
+	clamp := func(t int64) int64 { return min(max(t, period.from), period.to) }
+	return span{clamp(r.Began.UnixNano() - 1), clamp(r.Ended.UnixNano())}
 }
 
-// recordsIn returns the holds and waits of a tier that ended within period.
-func (s *Store) recordsIn(t tier, period span) recordSet {
-	set := make(recordSet)
-	add := func(frames []frame) {
-		var raw rawRecord
-		for _, f := range frames {
-			for d := (decoder{data: f.payload}); d.next(&raw); {
-				if raw.kind.isSummary() || !period.overlaps(span{raw.ended, raw.ended}) {
-					continue
-				}
-				if r, ok := raw.decode(); ok {
-					set[r.key()] = set[r.key()] || !r.BeganEstimated
+// summaryKey identifies the summaries of one kind for one lock.
+type summaryKey struct {
+	kind Kind
+	name string
+}
+
+// summaryKey returns the summaries in which another node may count a hold or wait, if there are any.
+func (r *Record) summaryKey() (summaryKey, bool) {
+	if r.Kind == FailedWait {
+		return summaryKey{WaitSummary, r.Name}, true
+	}
+	isRoutine := r.EndReason == locktable.Released && r.Break == nil && r.Ended.Sub(r.Began) < LongHold
+	return summaryKey{HoldSummary, r.Name}, isRoutine
+}
+
+// localRecords is an index of a store's records in some periods.
+type localRecords struct {
+	isExact    map[recordKey]bool       // holds and waits, and whether their start is exact
+	listed     map[summaryKey][]*Record // holds and waits that another node may have summarized
+	summarized map[summaryKey][]span    // periods in which all unlisted records are in a summary
+}
+
+// has reports whether the store lists or counts r, and would gain nothing from it.
+func (l *localRecords) has(r *Record) bool {
+	if isExact, ok := l.isExact[r.key()]; ok {
+		return isExact || r.BeganEstimated
+	}
+	key, isRoutine := r.summaryKey()
+	return isRoutine && slices.ContainsFunc(l.summarized[key], func(s span) bool { return s.contains(r.Ended.UnixNano()) })
+}
+
+// add indexes the records of frames that are relevant to periods.
+func (l *localRecords) add(frames []frame, periods []span) {
+	var raw rawRecord
+	for _, f := range frames {
+		for d := (decoder{data: f.payload}); d.next(&raw); {
+			if !raw.kind.isSummary() && !slices.ContainsFunc(periods, span{raw.ended, raw.ended}.overlaps) {
+				continue
+			}
+			switch r, ok := raw.decode(); {
+			case !ok:
+			case r.Kind.isSummary():
+				key := summaryKey{r.Kind, r.Name}
+				l.summarized[key] = append(l.summarized[key], r.endsWithin(f.span))
+			default:
+				wasExact, isDuplicate := l.isExact[r.key()]
+				l.isExact[r.key()] = wasExact || !r.BeganEstimated
+				if key, isRoutine := r.summaryKey(); isRoutine && !isDuplicate {
+					l.listed[key] = append(l.listed[key], r)
 				}
 			}
 		}
 	}
+}
+
+// recordsIn returns the records that ended in periods.
+func (s *Store) recordsIn(periods []span) localRecords {
+	l := localRecords{map[recordKey]bool{}, map[summaryKey][]*Record{}, map[summaryKey][]span{}}
 	segments, queued := s.snapshot()
-	add(queued[t])
-	for _, seg := range segments[t] {
-		if seg.index != nil && seg.index.ends.overlaps(period) {
-			add(s.readSegment(seg))
+	for t := range numTiers {
+		l.add(queued[t], periods)
+		for _, seg := range segments[t] {
+			if seg.index != nil && slices.ContainsFunc(periods, seg.index.extent().overlaps) {
+				l.add(s.readSegment(seg), periods)
+			}
 		}
 	}
-	return set
+	return l
 }

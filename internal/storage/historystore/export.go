@@ -52,13 +52,17 @@ func (s *Store) Catalog(ctx context.Context, after string) (Catalog, error) {
 	c := Catalog{Started: time.Now().UnixNano()}
 	ctx, cancel := context.WithTimeoutCause(ctx, QueryTimeout, ErrTimeout)
 	defer cancel()
-	if err := s.awaitIndexes(ctx); err != nil {
-		return Catalog{}, err
-	}
 	if after == "" {
-		if err := s.inWriter(ctx, (*writer).flush); err != nil {
+		err := s.inWriter(ctx, func(w *writer) error {
+			w.report(w.flush()) // a node with a full disk can still serve its older records
+			return nil
+		})
+		if err != nil {
 			return Catalog{}, err
 		}
+	}
+	if err := s.awaitIndexes(ctx); err != nil {
+		return Catalog{}, err
 	}
 	segments, _ := s.snapshot()
 	for _, seg := range slices.Concat(segments[:]...) {
@@ -73,22 +77,24 @@ func (s *Store) Catalog(ctx context.Context, after string) (Catalog, error) {
 	return c, nil
 }
 
-// flush writes the queued records. It does not return a failure to write, because a node with a
-// full disk can still serve its older records.
-func (w *writer) flush() error {
-	w.sealDue(time.Now(), true)
-	w.report(w.write())
-	return nil
-}
-
 // awaitIndexes waits until every readable segment has an index.
 func (s *Store) awaitIndexes(ctx context.Context) error {
 	select {
 	case <-s.indexed:
-		return nil
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
+	// Retry the files that a temporary error has left unread.
+	_, err := runQuery(ctx, s, func(ctx context.Context) (none struct{}, _ error) {
+		segments, _ := s.snapshot()
+		for _, seg := range slices.Concat(segments[:]...) {
+			if seg.index == nil && ctx.Err() == nil {
+				s.readSegment(seg)
+			}
+		}
+		return none, nil
+	})
+	return err
 }
 
 // ReadFile implements [Source].

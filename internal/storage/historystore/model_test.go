@@ -16,16 +16,19 @@ type modelHold struct {
 	event        locktable.Event
 	began, ended time.Time
 	reason       locktable.EndReason
+	restored     time.Time // time of a restore that discarded the hold, possibly after its real end
 }
 
-// TestRandomHistoryMatchesModel checks, under restarts, crashes, partitions, snapshots and write
-// failures, that every record is true and unique, and that covered periods have no missing holds.
+// TestRandomHistoryMatchesModel checks, under restarts, crashes, partitions, snapshots, write
+// failures, replaced nodes and restores, that every record is true and unique, and that covered
+// periods have no missing holds.
 func TestRandomHistoryMatchesModel(t *testing.T) {
 	for seed := range uint64(100) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			inBubble(t, func(t *testing.T, n *node) {
 				rng := rand.New(rand.NewPCG(seed, 0))
 				n.isFollower = seed%2 == 0
+				peer := n.join()
 				var current []modelHold
 				ended := make(map[uint64]modelHold)
 				for range 600 {
@@ -35,6 +38,12 @@ func TestRandomHistoryMatchesModel(t *testing.T) {
 						injectEvent(n, rng)
 					case choice < 5:
 						checkModel(t, n, ended)
+						checkModel(t, peer, ended)
+					case choice < 7:
+						injectCopy(n, peer, rng)
+					case choice == 7 && rng.IntN(4) == 0:
+						injectRestore(t, n, current, ended)
+						current = nil
 					case choice < 50 || len(current) == 0:
 						e := n.acquire(fmt.Sprint("lock", rng.IntN(3)))
 						current = append(current, modelHold{event: e, began: time.Now()})
@@ -86,18 +95,75 @@ func injectEvent(n *node, rng *rand.Rand) {
 	}
 }
 
+// injectCopy lets one of two nodes copy from the other. It may erase that node first.
+func injectCopy(n, peer *node, rng *rand.Rand) {
+	dst, src := n, peer
+	if rng.IntN(2) == 0 {
+		dst, src = peer, n
+	}
+	if rng.IntN(3) == 0 {
+		dst.stop()
+		dst.fs = new(faultyFS)
+		dst.opts.FS, dst.applied = dst.fs, len(dst.log)
+		dst.open()
+	}
+	if dst.isOffline {
+		return // a node copies only after it has caught up
+	}
+	// A failure, or a source that stops responding, must leave a consistent history too.
+	_, _ = dst.store.CopyFrom(n.t.Context(), &faultySource{src.store, 1 + rng.IntN(12)})
+}
+
+// injectRestore restores a backup that has the current holds and, as if it were older, some holds
+// that have ended.
+func injectRestore(t *testing.T, n *node, current []modelHold, ended map[uint64]modelHold) {
+	t.Helper()
+	var events []locktable.Event
+	for _, h := range current {
+		events = append(events, h.event)
+	}
+	for token := n.token; token+5 > n.token && token > 0; token-- {
+		if h, ok := ended[token]; ok && h.restored.IsZero() {
+			events = append(events, h.event)
+		}
+	}
+	restored := n.restore(time.Now(), n.position, events...)
+	for _, h := range current {
+		h.ended, h.reason = restored, locktable.Forgotten
+		ended[h.event.Token] = h
+	}
+	for _, e := range events {
+		h := ended[e.Token]
+		h.restored = restored
+		ended[e.Token] = h
+	}
+	listed := n.query(all).Holds
+	for _, e := range events {
+		if !slices.ContainsFunc(listed, func(r historystore.Record) bool { return r.Token == e.Token }) {
+			t.Fatalf("the restore discarded token %d, which is not listed", e.Token)
+		}
+	}
+}
+
 func checkModel(t *testing.T, n *node, ended map[uint64]modelHold) {
 	t.Helper()
 	got := n.query(all)
-	seen := make(map[uint64]bool)
+	listed, seen := make(map[uint64]bool), make(map[uint64]bool) // seen excludes revived holds
 	for _, r := range got.Holds {
 		h := ended[r.Token]
-		isBeganTrue := r.Began.Equal(h.began) || r.BeganEstimated && r.Began.After(h.began)
-		if seen[r.Token] || r.Name != h.event.Name || r.EndReason != h.reason ||
-			!r.Ended.Equal(h.ended) || !isBeganTrue {
-			t.Fatalf("got %+v (duplicate: %t), want %+v", r, seen[r.Token], h)
+		isRevived := r.EndReason == locktable.Forgotten && h.reason != locktable.Forgotten
+		if isRevived {
+			h.reason = locktable.Forgotten
 		}
-		seen[r.Token] = true
+		if h.reason == locktable.Forgotten && !r.Ended.Before(h.restored) {
+			h.ended = r.Ended // the end of a forgotten hold is an upper bound
+		}
+		isBeganTrue := r.Began.Equal(h.began) || r.BeganEstimated && r.Began.After(h.began)
+		if listed[r.Token] || r.Name != h.event.Name || r.EndReason != h.reason ||
+			!r.Ended.Equal(h.ended) || !isBeganTrue {
+			t.Fatalf("got %+v (duplicate: %t), want %+v", r, listed[r.Token], h)
+		}
+		listed[r.Token], seen[r.Token] = true, !isRevived
 	}
 	for _, s := range got.HoldSummaries {
 		var unlisted, covered uint64

@@ -107,6 +107,7 @@ func (s *Store) scan(ctx context.Context, q *Query) Result {
 	oldest := now.Add(-s.opts.Retention).UnixNano()
 	c := newCollector(q, oldest)
 	segments, queued := s.snapshot()
+	c.superseded = s.findSuperseded(ctx, c, segments, queued)
 	// The upper bound matters only if the wall clock was set back.
 	coverage := []span{{from: oldest - 1, to: time.Now().UnixNano()}}
 	for t := range numTiers {

@@ -194,6 +194,13 @@ func (d *decoder) next(r *rawRecord) bool {
 	return !d.failed
 }
 
+// token returns the token of a hold, without decoding the rest of the body.
+func (raw *rawRecord) token() uint64 {
+	d := decoder{data: raw.body}
+	d.fixed(1) // the mode
+	return d.uvarint()
+}
+
 // decode returns a copy of the complete record, and reports whether its body is valid.
 func (raw *rawRecord) decode() (*Record, bool) {
 	r := &Record{

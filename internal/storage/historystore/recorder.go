@@ -29,6 +29,10 @@ type recorder struct {
 	// firstBreaks has the first break of current holds, by token. The lock table keeps only the
 	// last.
 	firstBreaks map[uint64]*locktable.BreakMark
+	// restoredFrom is Options.RestoredFrom, until skipTo converts it to restoredLag. That is an
+	// upper bound for the lag of cluster time before the restore, or 0.
+	restoredFrom time.Time
+	restoredLag  int64
 	// publicRefs caches public refs by session index, because deriving one requires a hash.
 	publicRefs [256]struct{ private, public session.Ref }
 
@@ -36,13 +40,14 @@ type recorder struct {
 	recorded, overflowed, untimed uint64
 }
 
-func newRecorder() *recorder {
+func newRecorder(restoredFrom time.Time) *recorder {
 	return &recorder{
-		holds:       summarizer{kind: HoldSummary},
-		waits:       summarizer{kind: WaitSummary},
-		samples:     make(samples),
-		waited:      make(map[uint64]time.Duration),
-		firstBreaks: make(map[uint64]*locktable.BreakMark),
+		restoredFrom: restoredFrom,
+		holds:        summarizer{kind: HoldSummary},
+		waits:        summarizer{kind: WaitSummary},
+		samples:      make(samples),
+		waited:       make(map[uint64]time.Duration),
+		firstBreaks:  make(map[uint64]*locktable.BreakMark),
 	}
 }
 
@@ -75,6 +80,9 @@ func (r *recorder) skipTo(p Position, now int64) {
 	r.clock.advance(p, r.moveTo(p.Incarnation, p.Index))
 	r.clock.observe(p, p.Clock, now, 0)
 	r.index = p.Index
+	if !r.restoredFrom.IsZero() {
+		r.restoredLag, r.restoredFrom = r.restoredFrom.UnixNano()-int64(p.Clock), time.Time{}
+	}
 }
 
 // apply records an entry that was applied at now. See clockMap.observe for notBefore.
@@ -135,6 +143,13 @@ func (r *recorder) confirm(asOf, now int64) {
 func (r *recorder) add(p Position, e *locktable.Event) {
 	ended, exact := r.clock.timeOf(e.At)
 	began, beganExact := r.clock.timeOf(e.Since)
+	if e.How == locktable.Forgotten {
+		// The real end of the hold is unknown, so an upper bound is as good as an exact time.
+		exact = ended != 0
+		if r.restoredLag != 0 {
+			began = min(began, int64(e.Since)+r.restoredLag)
+		}
+	}
 	rec := Record{
 		Kind:           FailedWait,
 		Name:           e.Name,
@@ -146,8 +161,11 @@ func (r *recorder) add(p Position, e *locktable.Event) {
 	t, summaries := busy, &r.waits
 	if e.Kind == locktable.HoldEnded {
 		rec.Kind, summaries = Hold, &r.holds
-		// Cluster time understates a hold that spans a change of leader.
-		if isNotable(e.How) || e.Broken != nil || max(e.At-e.Since, time.Duration(ended-began)) >= LongHold {
+		held := e.At - e.Since
+		if exact { // cluster time understates a hold that spans a change of leader
+			held = max(held, time.Duration(ended-began))
+		}
+		if isNotable(e.How) || e.Broken != nil || held >= LongHold {
 			t = notable
 		}
 	}

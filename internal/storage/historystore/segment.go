@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/lockd/lockd/lockd/locktable"
 )
 
 const (
@@ -78,8 +80,10 @@ type segmentIndex struct {
 	coverage []span
 	// extents holds the earliest start and the latest end of the records of each kind. An element
 	// is zero if there are no such records.
-	extents [numKinds]span
-	ends    span // from the earliest to the latest end of a record
+	extents      [numKinds]span
+	ends         span // from the earliest to the latest end of a record
+	tokens       span // from the lowest to the highest token of a hold
+	hasForgotten bool // a hold ended as locktable.Forgotten
 }
 
 // extent returns the smallest period that includes the coverage and the end of every record.
@@ -103,6 +107,11 @@ func (x *segmentIndex) with(frames []frame) *segmentIndex {
 		for d := (decoder{data: f.payload}); d.next(&r); {
 			next.extents[r.kind] = next.extents[r.kind].hull(span{from: r.began, to: r.ended})
 			next.ends = next.ends.hull(span{from: r.ended, to: r.ended})
+			if r.kind == Hold {
+				token := int64(r.token())
+				next.tokens = next.tokens.hull(span{from: token, to: token})
+				next.hasForgotten = next.hasForgotten || r.endReason == locktable.Forgotten
+			}
 		}
 		next.coverage = append(next.coverage, f.span)
 	}

@@ -16,6 +16,9 @@ func (s span) isZero() bool { return s == span{} }
 
 func (s span) overlaps(other span) bool { return s.from <= other.to && other.from <= s.to }
 
+// contains reports whether a span of coverage includes t.
+func (s span) contains(t int64) bool { return s.from < t && t <= s.to }
+
 // hull returns the smallest span that includes s and other. It ignores a zero span.
 func (s span) hull(other span) span {
 	if s.isZero() || other.isZero() {

@@ -34,7 +34,10 @@ type Options struct {
 	// MinFree is the free disk space, in bytes, that the store leaves for other files. Below it,
 	// the store shrinks to as little as MinSize, and then stops writing.
 	MinFree int64
-	Logger  *slog.Logger // nil disables logging
+	// RestoredFrom is the time of the backup from which this node creates a cluster, or of the last
+	// write before a recovery. It bounds the start of forgotten holds. It is zero on other nodes.
+	RestoredFrom time.Time
+	Logger       *slog.Logger // nil disables logging
 }
 
 // Position identifies the state of the lock table after a log entry.
@@ -94,7 +97,7 @@ func Open(opts Options) *Store {
 		closing:   make(chan struct{}),
 		closed:    make(chan struct{}),
 		queries:   make(chan struct{}, maxQueries),
-		recorder:  newRecorder(),
+		recorder:  newRecorder(opts.RestoredFrom),
 		isLoading: true,
 	}
 	s.wg.Go(func() {

@@ -102,6 +102,12 @@ func (w *writer) sealDue(now time.Time, isFinal bool) {
 	}
 }
 
+// flush writes all queued records.
+func (w *writer) flush() error {
+	w.sealDue(time.Now(), true)
+	return w.write()
+}
+
 // write saves the clock and the sealed frames. Frames that cannot be written stay in their queue.
 func (w *writer) write() error {
 	if !w.isListed {
