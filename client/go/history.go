@@ -96,8 +96,10 @@ type HoldRecord struct {
 	Session SessionID // zero for a lease
 	Mode    Mode
 	Began   time.Time // time of the grant
-	Ended   time.Time // end time; zero if the hold has not ended
-	How     EndReason // reason the hold ended
+	// Ended is the end time, or zero if the hold has not ended. For [EndForgotten], it is the time
+	// of the restore or recovery, and the hold may have ended earlier.
+	Ended time.Time
+	How   EndReason // reason the hold ended
 
 	Name   string // lock name
 	Origin Origin

@@ -225,13 +225,13 @@ func (p *historyPart) knowsEnded(key pastHoldKey, lagging *historyPart) bool {
 }
 
 // combineHolds merges two records of the same hold. It prefers a, unless b has more information. A
-// node may lag behind, or may have missed the grant.
+// node may lag behind, may have missed the grant, or may lack the real end of a forgotten hold.
 func combineHolds(a, b HoldRecord) HoldRecord {
-	if a.How == EndUnknown && b.How != EndUnknown {
+	if b.How != EndUnknown && (a.How == EndUnknown || (a.How == EndForgotten && b.How != EndForgotten)) {
 		a, b = b, a
 	}
-	if a.BeganEstimated && !b.BeganEstimated {
-		a.Began, a.BeganEstimated = b.Began, false
+	if a.BeganEstimated && (!b.BeganEstimated || b.Began.Before(a.Began)) { // an estimate is an upper bound
+		a.Began, a.BeganEstimated = b.Began, b.BeganEstimated
 	}
 	a.Waited = max(a.Waited, b.Waited)
 	a.Origin.Account = cmp.Or(a.Origin.Account, b.Origin.Account)

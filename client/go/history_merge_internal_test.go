@@ -133,6 +133,25 @@ func TestMergeCombinesPartialRecords(t *testing.T) {
 	}
 }
 
+func TestMergePrefersRealEndToForgotten(t *testing.T) {
+	forgotten := wire.HoldRecord{
+		Token: 1, StartedAgo: 9 * time.Minute, StartEstimated: true, EndedAgo: time.Minute, EndReason: EndForgotten,
+	}
+	earlier := forgotten
+	earlier.StartedAgo = time.Hour
+	released := wire.HoldRecord{Token: 1, StartedAgo: 2 * time.Hour, EndedAgo: time.Hour, EndReason: EndReleased}
+	for _, better := range []wire.HoldRecord{earlier, released} {
+		a := wire.HistoryReply{Filtered: true, Holds: []wire.HoldRecord{better}}
+		b := wire.HistoryReply{Filtered: true, Holds: []wire.HoldRecord{forgotten}}
+		q := HistoryQuery{Name: "x"}
+		for _, merged := range []History{mergeReplies(q, a, b), mergeReplies(q, b, a)} {
+			if diff := cmp.Diff(mergeReplies(q, a).Holds, merged.Holds); diff != "" {
+				t.Errorf("merged holds differ (-want +got):\n%s", diff)
+			}
+		}
+	}
+}
+
 func TestMergeReportsLaterGaps(t *testing.T) {
 	a := wire.HistoryReply{Filtered: true, Coverage: []wire.Period{
 		agoPeriod(900, 800), agoPeriod(700, 300), agoPeriod(100, 5),

@@ -171,10 +171,13 @@ func newHoldRow(r *client.HoldRecord, verbose, withToken bool) historyRow {
 	if r.Ended.IsZero() {
 		row.outcome, held = "-", "still held after "+apitypes.ApproxDuration(time.Since(r.Began))
 	}
-	if r.BeganEstimated {
+	isForgotten := r.How == client.EndForgotten
+	if isForgotten {
+		held = "discarded by a restore or recovery; may have started and ended earlier"
+	} else if r.BeganEstimated {
 		held += " or longer (the grant was not recorded)"
 	}
-	if verbose || r.BeganEstimated || r.How == client.EndExpired || !r.Break.At.IsZero() {
+	if verbose || isForgotten || r.BeganEstimated || r.How == client.EndExpired || !r.Break.At.IsZero() {
 		facts := []string{held}
 		if r.Waited >= time.Millisecond {
 			facts = append(facts, "waited "+apitypes.ApproxDuration(r.Waited))

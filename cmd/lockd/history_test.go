@@ -217,6 +217,14 @@ func TestHistoryMarksEstimatedStartOfCurrentHold(t *testing.T) {
 
 // TestHistoryPeriod checks how times without a date are resolved, and that a day other than the
 // current one is stated.
+func TestHistoryClaimsNoDurationForForgottenHold(t *testing.T) {
+	hold := client.HoldRecord{Began: time.Now().Add(-time.Hour), Ended: time.Now(), How: client.EndForgotten}
+	details := strings.Join(newHoldRow(&hold, false, false).details, "; ")
+	if !strings.Contains(details, "ended earlier") || strings.Contains(details, "held") {
+		t.Errorf("got details %q, want no duration and a note that the hold may have ended earlier", details)
+	}
+}
+
 func TestHistoryPeriod(t *testing.T) {
 	now := time.Date(2026, 3, 2, 15, 11, 0, 0, time.FixedZone("", 2*60*60))
 	for _, test := range []struct{ since, until, want, wantNote string }{
