@@ -38,15 +38,23 @@ func (n *node) relayHistory(ctx context.Context, identity *access.Identity, node
 
 // handleHistoryRequest executes a history query that another member has relayed.
 func (n *node) handleHistoryRequest(ctx context.Context, from tcp.Caller, req *peers.HistoryRequest) ([]byte, error) {
+	if err := n.checkHistoryCaller(ctx, from); err != nil {
+		return nil, err
+	}
+	return n.clients.RelayedHistory(ctx, req.Frame, req.Visible, maxRelayedHistoryBytes)
+}
+
+// checkHistoryCaller returns an error unless the caller is a member of this node's cluster.
+func (n *node) checkHistoryCaller(ctx context.Context, from tcp.Caller) error {
 	if !n.hasJoined() {
-		return nil, errJoining
+		return errJoining
 	}
 	status, _, err := n.raft.Status(ctx)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	if from.Cluster != n.cluster.Cluster || !status.Config.Contains(from.ID) {
-		return nil, errors.New("history queries are accepted only from members of the same cluster")
+		return errors.New("history queries are accepted only from members of the same cluster")
 	}
-	return n.clients.RelayedHistory(ctx, req.Frame, req.Visible, maxRelayedHistoryBytes)
+	return nil
 }

@@ -47,6 +47,8 @@ type Request struct {
 	Join bool `json:"join,omitempty"`
 	// History requests the node's history records on behalf of an HTTP caller.
 	History *HistoryRequest `json:"history,omitempty"`
+	// HistoryCopy requests the node's history files. Versions up to 0.3.0 reject it.
+	HistoryCopy *HistoryCopyRequest `json:"history_copy,omitempty"`
 	// Shutdown requests the node's ShutdownStatus and NodeInfo. Versions up to 0.2.0 ignore it.
 	Shutdown bool `json:"shutdown,omitempty"`
 
@@ -61,6 +63,14 @@ type HistoryRequest struct {
 	Visible []string `json:"visible"` // prefixes of the locks that the caller may see
 }
 
+// A HistoryCopyRequest requests the bytes of File at Offset. If File is empty, it requests the JSON
+// encoding of a historystore.Catalog, which starts after the file name in After.
+type HistoryCopyRequest struct {
+	File   string `json:"file,omitempty"`
+	Offset int64  `json:"offset,omitempty"`
+	After  string `json:"after,omitempty"`
+}
+
 // A Response is the result of a [Request].
 type Response struct {
 	Active   bool            `json:"stands,omitempty"` // the queried bootstrap was not aborted
@@ -68,7 +78,7 @@ type Response struct {
 	Health   *ClusterHealth  `json:"health,omitempty"`
 	Info     *NodeInfo       `json:"clock,omitempty"`
 	Location *Location       `json:"location,omitempty"`
-	History  []byte          `json:"history,omitempty"` // frame of a wire.HistoryReply
+	History  []byte          `json:"history,omitempty"` // frame of a wire.HistoryReply, or copied data
 	Shutdown *ShutdownStatus `json:"shutdown,omitempty"`
 
 	// Error is set, and all other fields are empty, if a request with ErrorCodes failed.

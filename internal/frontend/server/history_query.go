@@ -17,7 +17,7 @@ import (
 const (
 	// historyScanBatch is the number of locks that a history query reads while it blocks the table.
 	historyScanBatch = 256
-	// maxRelayedHistory is the maximum number of concurrent queries from other nodes. It leaves
+	// maxRelayedHistory is the maximum number of concurrent requests from other nodes. It leaves
 	// capacity for other peer RPCs.
 	maxRelayedHistory = 8
 )
@@ -48,7 +48,7 @@ func (s *Server) queryHistory(ctx context.Context, q *query, req *wire.History) 
 func (s *Server) RelayedHistory(ctx context.Context, frame []byte, visible []string, maxBytes int) ([]byte, error) {
 	defer s.historyRelays.Add(-1)
 	if s.historyRelays.Add(1) > maxRelayedHistory {
-		return nil, fmt.Errorf("too many relayed history queries (maximum %d)", maxRelayedHistory)
+		return nil, errHistoryBusy
 	}
 	m, err := wire.NewReader(bytes.NewReader(frame), wire.MaxFrameSize).Read()
 	if err != nil {

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/lockd/lockd/internal/storage/historystore"
@@ -23,7 +24,7 @@ func (s *Server) refreshHistory(ctx context.Context) {
 	hasLeader := !s.leader.IsZero()
 	s.mu.Unlock()
 	if hasLeader {
-		s.confirmHistory(ctx, historyConfirmTimeout)
+		_ = s.confirmHistory(ctx, historyConfirmTimeout) // a failure appears as a gap in the coverage
 	}
 }
 
@@ -32,7 +33,7 @@ func (s *Server) confirmHistoryPeriodically(ctx context.Context) {
 	ticker := time.NewTicker(historystore.ConfirmInterval)
 	defer ticker.Stop()
 	for {
-		s.confirmHistory(ctx, historystore.ConfirmInterval)
+		_ = s.confirmHistory(ctx, historystore.ConfirmInterval) // a failure appears as a gap in the coverage
 		select {
 		case <-ticker.C:
 		case <-ctx.Done():
@@ -41,15 +42,20 @@ func (s *Server) confirmHistoryPeriodically(ctx context.Context) {
 	}
 }
 
-// confirmHistory notifies the durable history if this node is up to date. A failure needs no
-// report, because it appears as a gap in the coverage.
-func (s *Server) confirmHistory(ctx context.Context, timeout time.Duration) {
+// confirmHistory notifies the durable history if this node is up to date.
+func (s *Server) confirmHistory(ctx context.Context, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	start := time.Now()
-	if index, err := s.opts.Raft.Read(ctx); err == nil && s.opts.State.Wait(ctx, index) == nil {
-		s.opts.History.Confirm(uint64(index), start)
+	index, err := s.opts.Raft.Read(ctx)
+	if err == nil {
+		err = s.opts.State.Wait(ctx, index)
 	}
+	if err != nil {
+		return fmt.Errorf("catch up with the leader: %w", err)
+	}
+	s.opts.History.Confirm(uint64(index), start)
+	return nil
 }
 
 // skipHistory moves the durable history to the current state, whose entries it has not received.
