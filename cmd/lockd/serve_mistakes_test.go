@@ -13,8 +13,8 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 )
 
-// forEachSource runs "lockd serve --check-config" with a setting as a flag, as a variable and in the
-// file.
+// forEachSource runs "lockd serve --check-config" with a setting as a flag, as a variable and in
+// the file.
 func forEachSource(t *testing.T, name, value string, check func(t *testing.T, stdout, stderr string, code int)) {
 	t.Helper()
 	key := strings.ReplaceAll(name, "-", "_")
@@ -77,7 +77,8 @@ func TestPathsAreResolvedUnlessTheyExistAsWritten(t *testing.T) {
 	for _, value := range []string{"~/lockd", "$HOME/lockd", "${HOME}/lockd", `"~/lockd"`, home + "/lockd "} {
 		forEachSource(t, "data-dir", value, func(t *testing.T, stdout, stderr string, _ int) {
 			if !strings.Contains(stdout, "data_dir: "+home+"/lockd #") || stderr != "" {
-				t.Errorf("%q: want the home directory and no warning; got stderr %q, stdout:\n%s", value, stderr, stdout)
+				t.Errorf("%q: want the home directory and no warning; got stderr %q, stdout:\n%s",
+					value, stderr, stdout)
 			}
 		})
 	}

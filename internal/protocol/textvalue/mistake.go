@@ -1,16 +1,22 @@
 package textvalue
 
-import "regexp"
+import (
+	"regexp"
+	"sync"
+)
 
 // A Pattern recognizes a common mistake in a value.
 type Pattern struct {
-	expr  *regexp.Regexp
+	expr  func() *regexp.Regexp
 	cause string
 }
 
 // NewPattern returns a pattern for the values that match the regular expression expr. The cause
-// continues a sentence whose subject is the value. NewPattern panics if expr is invalid.
-func NewPattern(expr, cause string) Pattern { return Pattern{regexp.MustCompile(expr), cause} }
+// continues a sentence whose subject is the value. The expression is compiled at its first use,
+// because most commands need none.
+func NewPattern(expr, cause string) Pattern {
+	return Pattern{sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(expr) }), cause}
+}
 
 // unprocessed matches text that was meant for a shell, a template engine or a YAML parser. The
 // environment files of systemd and Docker pass much of it on unchanged.
@@ -30,7 +36,7 @@ var unprocessed = []Pattern{
 func Mistake(text string, patterns ...Pattern) string {
 	for _, list := range [][]Pattern{unprocessed, patterns} {
 		for _, p := range list {
-			if p.expr.MatchString(text) {
+			if p.expr().MatchString(text) {
 				return p.cause
 			}
 		}

@@ -14,7 +14,6 @@ import (
 
 	"github.com/lockd/lockd/cmd/lockd/internal/command"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
-	"github.com/lockd/lockd/internal/platform/netaddr"
 	"github.com/lockd/lockd/internal/security/certs"
 )
 
@@ -106,7 +105,8 @@ func (p *portChecker) inspect(ctx context.Context, endpoint string) (*certs.Port
 	}
 	defer func() { _ = conn.Close() }()
 	config := p.config.Clone()
-	config.ServerName = cmp.Or(config.ServerName, netaddr.Host(endpoint))
+	host, _, _ := net.SplitHostPort(endpoint) // the dial has succeeded
+	config.ServerName = cmp.Or(config.ServerName, host)
 	return certs.Inspect(ctx, conn, config)
 }
 

@@ -118,7 +118,8 @@ func TLS(p *command.Program) *cli.Command {
 			},
 			{
 				Name: "check", Usage: "Verify the certificates and CAs that nodes or gateways use",
-				UsageText: "lockd tls check [flags] [FILE...]", Description: tlsCheckHelp, Action: p.Action(runTLSCheck),
+				UsageText: "lockd tls check [flags] [FILE...]", Description: tlsCheckHelp,
+				Action: p.Action(runTLSCheck),
 			},
 		},
 	}
