@@ -53,7 +53,7 @@ func runClusterHealth(ctx context.Context, c *cmdContext) error {
 	}
 	hint := doctor.UnhealthyAdvice
 	if doctor.HasOnlyDiskProblems(&h) {
-		hint = "check the disks of these nodes; see lockd cluster status"
+		hint = doctor.DiskAdvice
 	}
 	return &exit.Error{Code: exit.Failure, Err: errors.New("some nodes are unhealthy"), Hint: hint}
 }

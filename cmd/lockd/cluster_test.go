@@ -15,6 +15,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/doctor"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -81,6 +82,23 @@ func TestClusterJoin(t *testing.T) {
 	if code != 0 || len(s.Nodes) != 2 || s.Leader != "n1" {
 		t.Errorf("after the join: got exit code %d and status %+v, want 0 and two nodes with leader n1", code, s)
 	}
+}
+
+func TestClusterInitWaitsForStartingNode(t *testing.T) {
+	clitest.SkipIfShort(t)
+	t.Parallel()
+	host := testcluster.ReserveLoopback(t)
+	command := clitest.NewProcess(t, "", "cluster", "init", "--http", host+":7403").Start()
+	command.WaitForLog("waiting up to")
+	node := testcluster.Launch(t, lockd.Config{
+		Name: "n1", Memory: true, Join: []string{host + ":7402"}, ListenGossip: host + ":7402",
+		ListenClient: host + ":7400", ListenRaft: host + ":7401", ListenHTTP: host + ":7403",
+	})
+	defer node.Crash()
+	if code := command.ExitCode(); code != 0 {
+		t.Fatalf("got exit code %d, stderr: %s; want 0", code, command.ErrBuf.String())
+	}
+	node.WaitReady()
 }
 
 // TestClusterJoinHintDependsOnErrorCode checks that the error code, not the error message, selects

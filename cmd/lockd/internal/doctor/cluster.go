@@ -18,6 +18,7 @@ const (
 	UnhealthyAdvice = "check the logs of the unhealthy nodes and restart them; to replace a lost node, " +
 		"start a node with the same name and flags and an empty data directory; " +
 		"if its replacement has another name, run: lockd cluster remove NODE"
+	DiskAdvice     = "check the disks of the unhealthy nodes; restarting them does not help"
 	noQuorumAdvice = "start the stopped voters with their data; a majority must be running and connected, " +
 		"with working disks; if a majority is lost permanently, see: lockd help cluster recover"
 	addVotersAdvice = "three voters tolerate one failure, and five tolerate two: start empty nodes with --join " +
@@ -53,7 +54,7 @@ func (r *Report) CheckQuorum(h *lockd.ClusterHealth, err error) {
 	}
 	switch {
 	case HasOnlyDiskProblems(h):
-		r.AddProblem("quorum", "cluster", "", "%s; unhealthy: %s", detail, strings.Join(unhealthy, ", "))
+		r.AddProblem("quorum", "cluster", DiskAdvice, "%s; unhealthy: %s", detail, strings.Join(unhealthy, ", "))
 	case h.Margin < 0 && !slices.ContainsFunc(h.Servers, hasDiskProblem):
 		r.AddProblem("quorum", "cluster", noQuorumAdvice, "%s", detail)
 	case len(unhealthy) > 0:
