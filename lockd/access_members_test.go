@@ -27,11 +27,13 @@ func TestNodeWithoutRulesIsNotAdmitted(t *testing.T) {
 				leader := map[bool]string{true: "n1", false: "n2"}[leaderHasRules]
 				mustExecute(t, sim.Nodes[0].Server, lockd.CommandTransfer, leader)
 
-				n4 := sim.add(p.withMode(lockd.TLSRequire), func(c *lockd.Config) { c.ListenHTTP = hostIP(3) + ":7403" })
+				n4 := sim.add(p.withMode(lockd.TLSRequire))
+				n4.Config.ListenHTTP = hostIP(3) + ":7403"
 				n4.Start()
 				time.Sleep(20 * time.Second)
-				if members, applied := sim.members(sim.Nodes[0]), sim.status(n4).Applied; members != "n1 n2 n3" || applied != 0 {
-					t.Fatalf("the members are %s, and n4 has applied %d entries; want n4 to stay empty", members, applied)
+				members, applied := sim.members(sim.Nodes[0]), sim.status(n4).Applied
+				if members != "n1 n2 n3" || applied != 0 {
+					t.Fatalf("members %s, %d entries on n4; want n4 to stay out", members, applied)
 				}
 				if _, body := sim.httpGet(n4, "/ready", nil); !strings.Contains(body, "n1 has access rules") {
 					t.Errorf("/ready of n4 = %q, want the reason for the rejection", body)

@@ -95,9 +95,11 @@ func (c *Config) checkPreferredLeaders() error {
 		case entry == "":
 			return errors.New("PreferredLeaders has an empty entry")
 		case len(entry) > maxNameBytes:
-			return fmt.Errorf("PreferredLeaders entry %q has %d bytes; the maximum is %d", entry, len(entry), maxNameBytes)
+			return fmt.Errorf("PreferredLeaders entry %q has %d bytes; the maximum is %d",
+				entry, len(entry), maxNameBytes)
 		case entry != strings.TrimSpace(entry) || strings.Contains(entry, ","):
-			return fmt.Errorf("PreferredLeaders entry %q must be one node name or zone, without surrounding spaces", entry)
+			return fmt.Errorf("PreferredLeaders entry %q must be one node name or zone, without surrounding spaces",
+				entry)
 		case slices.Contains(c.PreferredLeaders[:i], entry):
 			return fmt.Errorf("PreferredLeaders lists %q twice", entry)
 		}

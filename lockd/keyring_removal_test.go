@@ -13,7 +13,8 @@ import (
 func withGossipKey(c *lockd.Config) { c.GossipKey = strings.Repeat("A", 43) + "=" }
 
 func (sim *simCluster) installKey(via *testcluster.Node) error {
-	return via.RotateKeys(sim.t.Context(), lockd.KeyCommand{Kind: lockd.KeyInstall, Key: strings.Repeat("B", 42) + "A="})
+	install := lockd.KeyCommand{Kind: lockd.KeyInstall, Key: strings.Repeat("B", 42) + "A="}
+	return via.RotateKeys(sim.t.Context(), install)
 }
 
 // wantKeys checks the number of gossip keys of each node, once any pending key has arrived.

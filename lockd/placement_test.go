@@ -207,7 +207,7 @@ func TestPlacementWarnings(t *testing.T) {
 		t.Run(zones, func(t *testing.T) {
 			withSites(t, zones, []string{"a,eu-west"}, func(_ *testing.T, c siteCluster) {
 				time.Sleep(15 * time.Second)
-				c.wantWarnings(`preferred_leaders contains "eu-west", which is not the name or zone of any voter`)
+				c.wantWarnings(`preferred_leaders contains "eu-west", which is no voter's name or zone`)
 				c.Crash(2) // the zone of a stopped voter is unknown
 				time.Sleep(5 * time.Second)
 				c.wantWarnings()

@@ -9,9 +9,9 @@ import (
 	"github.com/lockd/lockd/internal/cluster/peers"
 )
 
-// warning returns the problems that /ready reports with status 200. A full or stalled disk is only a
-// warning, because an unready node would be taken out of service and clients could no longer keep or
-// release their locks.
+// warning returns the problems that /ready reports with status 200. A full or stalled disk is only
+// a warning, because an unready node would be taken out of service and clients could no longer keep
+// or release their locks.
 func (n *node) warning() error {
 	return errors.Join(n.disk.CheckGrowth(), n.stallError(), n.mismatchError())
 }

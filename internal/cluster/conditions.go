@@ -15,12 +15,13 @@ import (
 const (
 	diskSampleInterval = 250 * time.Millisecond
 	// A disk counts as stalled once a write has been pending for minDiskStall, and for
-	// diskStallMemory afterward. The condition therefore persists between the writes of a slow disk.
+	// diskStallMemory afterward. The condition therefore persists between the writes of a slow
+	// disk.
 	minDiskStall    = time.Second
 	diskStallMemory = 2 * time.Second
 
-	// Round-trip times are measured every pingInterval, or every pingRetryInterval while the
-	// reachable voters are not a quorum.
+	// Round-trip times are measured every pingInterval, or every pingRetryInterval while a voter is
+	// unreachable.
 	pingInterval      = 10 * time.Second
 	pingRetryInterval = 2 * time.Second
 	// A round trip that takes longer than nearRTT is repeated, up to maxPings in total, so that a
@@ -74,21 +75,21 @@ func (n *Node) watchDisk(ctx context.Context) {
 
 func (n *Node) watchDistance(ctx context.Context) {
 	for interval := pingRetryInterval; sleep(ctx, interval); {
-		rtt := n.measureQuorumRTT(ctx)
+		rtt, isComplete := n.measureQuorumRTT(ctx)
 		n.conditions.quorumRTT.Store(int64(rtt))
 		interval = pingInterval
-		if rtt == 0 {
+		if !isComplete {
 			interval = pingRetryInterval
 		}
 	}
 }
 
 // measureQuorumRTT returns the round-trip time to the nearest quorum. It returns zero if this node
-// is not a voter or cannot reach a quorum.
-func (n *Node) measureQuorumRTT(ctx context.Context) time.Duration {
+// is not a voter or cannot reach a quorum. isComplete reports whether every voter responded.
+func (n *Node) measureQuorumRTT(ctx context.Context) (rtt time.Duration, isComplete bool) {
 	s, _, err := n.Raft.Status(ctx)
 	if err != nil || !s.Config.IsVoter(n.Self) {
-		return 0
+		return 0, false
 	}
 	rtts := make([]time.Duration, len(s.Config.Voters))
 	var wg sync.WaitGroup
@@ -99,10 +100,10 @@ func (n *Node) measureQuorumRTT(ctx context.Context) time.Duration {
 	quorum := membership.Majority(len(rtts))
 	rtts = slices.DeleteFunc(rtts, func(rtt time.Duration) bool { return rtt == 0 })
 	if len(rtts) < quorum {
-		return 0
+		return 0, false
 	}
 	slices.Sort(rtts)
-	return rtts[quorum-1]
+	return rtts[quorum-1], len(rtts) == len(s.Config.Voters)
 }
 
 // measureRTT returns the positive round-trip time to p, or zero if p does not respond.

@@ -116,7 +116,7 @@ func shouldYield(leader, voter *peers.NodeReport) bool {
 }
 
 // candidates returns the other voters that have the log up to minMatch, have a working disk and are
-// not stopping. They are sorted by preference, and then by their distance from a quorum.
+// not stopping. They are sorted by preference, and then by distance.
 func (n *Node) candidates(ctx context.Context, s raft.Status, minMatch raft.Index) (list []candidate) {
 	voters := slices.DeleteFunc(n.reachableVoters(s), func(v raft.Peer) bool {
 		isBehind := func(p raft.PeerStatus) bool { return p.ID == v.ID && (p.Match < minMatch || p.DiskStall > 0) }
@@ -129,10 +129,17 @@ func (n *Node) candidates(ctx context.Context, s raft.Status, minMatch raft.Inde
 			list = append(list, candidate{report, id, info.Uptime})
 		}
 	}
-	preferred := n.NodeInfo().Report.PreferredLeaders
+	self := n.NodeInfo().Report
+	// The leader's own zone comes first, because a voter that has just started has no measurement.
+	distance := func(c candidate) time.Duration {
+		if c.Zone != "" && c.Zone == self.Zone {
+			return 0
+		}
+		return cmp.Or(c.QuorumRTT, math.MaxInt64)
+	}
 	slices.SortFunc(list, func(a, b candidate) int {
-		return cmp.Or(cmp.Compare(a.Rank(preferred), b.Rank(preferred)),
-			cmp.Compare(cmp.Or(a.QuorumRTT, math.MaxInt64), cmp.Or(b.QuorumRTT, math.MaxInt64)), a.id.Compare(b.id))
+		return cmp.Or(cmp.Compare(a.Rank(self.PreferredLeaders), b.Rank(self.PreferredLeaders)),
+			cmp.Compare(distance(a), distance(b)), a.id.Compare(b.id))
 	})
 	return list
 }

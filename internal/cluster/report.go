@@ -30,7 +30,8 @@ func (n *Node) Report(ctx context.Context) (*peers.ClusterHealth, error) {
 	}
 	polled := slices.DeleteFunc(s.Config.Peers(), func(p raft.Peer) bool {
 		return !slices.ContainsFunc(h.Servers, func(server peers.ServerHealth) bool {
-			return server.ID == p.ID.String() && server.Contact >= 0 && server.Contact <= maxPolledContact.Milliseconds()
+			isInContact := server.Contact >= 0 && server.Contact <= maxPolledContact.Milliseconds()
+			return server.ID == p.ID.String() && isInContact
 		})
 	})
 	infos := n.pollMembers(ctx, polled)

@@ -57,7 +57,8 @@ func checkDistance(voters []peers.ServerHealth) []peers.HealthWarning {
 			nearest = v
 		}
 	}
-	if nearest.QuorumRTT == 0 || leader.QuorumRTT < max(distantFactor*nearest.QuorumRTT, nearest.QuorumRTT+minDistance) {
+	limit := max(distantFactor*nearest.QuorumRTT, nearest.QuorumRTT+minDistance)
+	if nearest.QuorumRTT == 0 || leader.QuorumRTT < limit {
 		return nil
 	}
 	return []peers.HealthWarning{{
@@ -100,11 +101,13 @@ func checkPreferences(
 	}
 	for _, entry := range slices.Sorted(maps.Keys(entries)) {
 		// A voter without a report may be in any zone.
-		mayMatch := func(v peers.ServerHealth) bool { return v.Name == entry || v.Zone == entry || reports[v.ID] == nil }
+		mayMatch := func(v peers.ServerHealth) bool {
+			return v.Name == entry || v.Zone == entry || reports[v.ID] == nil
+		}
 		if !slices.ContainsFunc(voters, mayMatch) {
 			warnings = append(warnings, peers.HealthWarning{
 				Check:   "leaders",
-				Message: fmt.Sprintf("preferred_leaders contains %q, which is not the name or zone of any voter", entry),
+				Message: fmt.Sprintf("preferred_leaders contains %q, which is no voter's name or zone", entry),
 				Advice:  "correct the list, or set zone on the nodes that should lead",
 			})
 		}

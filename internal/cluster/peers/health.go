@@ -50,8 +50,8 @@ type ServerHealth struct {
 	// if the leader sends them directly.
 	Relay string `json:"relay,omitempty"`
 
-	// Rules is a checksum of the member's access rules, or "none". It is empty if the member did not
-	// respond.
+	// Rules is a checksum of the member's access rules, or "none". It is empty if the member did
+	// not respond.
 	Rules string `json:"access_rules,omitempty"`
 	// MemberReport is zero if the member did not respond or runs version 0.3.0 or earlier.
 	MemberReport
