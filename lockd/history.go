@@ -35,12 +35,15 @@ func (c *Config) checkHistory() error {
 }
 
 // openHistory returns the node's durable history, or nil if it is turned off. It does not wait for
-// the disk.
-func (c *Config) openHistory() *historystore.Store {
+// the disk. The argument is nil unless the node is about to create a cluster from old data.
+func (c *Config) openHistory(restored *nodestore.RestoreInfo) *historystore.Store {
 	if c.HistoryRetention == HistoryOff {
 		return nil
 	}
 	opts := historystore.Options{Retention: c.HistoryRetention, Logger: c.Logger}
+	if restored != nil {
+		opts.RestoredFrom = restored.SavedAt
+	}
 	size := uint64(DefaultHistoryMaxSize)
 	if c.Memory {
 		opts.FS, size = cmp.Or(c.Disk, &MemoryDisk{}).historyFS(), memoryHistorySize

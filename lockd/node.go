@@ -61,6 +61,7 @@ type node struct {
 	state       *replica.Replica
 	budget      *budget.State
 	history     *historystore.Store // nil if the durable history is turned off
+	historyCopy historyCopy
 
 	clientListener, httpListener net.Listener
 	access                       *access.File // nil without access rules
@@ -131,7 +132,7 @@ func (n *node) open(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	n.history = n.config.openHistory()
+	n.history = n.config.openHistory(n.id.Restored)
 	if n.checkpoints, err = n.nodeStore.OpenCheckpoint(n.id, n.log); err != nil {
 		return err
 	}

@@ -7,6 +7,7 @@ func (n *node) nodeReport() *peers.NodeReport {
 	r := &peers.NodeReport{}
 	if n.hasJoined() {
 		r = n.cluster.Conditions()
+		r.HistoryCopy = n.historyCopyStatus()
 		if n.disk.IsLow() { // a full disk can also stall writes
 			r.Disk = peers.DiskFull
 		}

@@ -52,6 +52,8 @@ func (n *node) dispatchPeerRequest(
 		err = n.cluster.HandleJoin(ctx, from)
 	case req.History != nil:
 		resp.History, err = n.handleHistoryRequest(ctx, from, req.History)
+	case req.HistoryCopy != nil:
+		resp.History, err = n.handleHistoryCopy(ctx, from, req.HistoryCopy)
 	case req.Shutdown:
 		resp.Info, resp.Shutdown = n.nodeInfo(), n.cluster.ShutdownStatus(ctx)
 	case req.Info:

@@ -51,6 +51,12 @@ func (n *Node) Report(ctx context.Context) (*peers.ClusterHealth, error) {
 		if info.Report != nil {
 			reports[server.ID], server.MemberReport = info.Report, info.Report.MemberReport
 		}
+		if server.HistoryCopy != "" {
+			h.Warnings = append(h.Warnings, peers.HealthWarning{
+				Check: "history", Advice: "to keep the history, do not replace or remove another node yet",
+				Message: server.Name + " has not finished copying the lock history: " + server.HistoryCopy,
+			})
+		}
 		if server.Disk != "" && server.Fit {
 			server.Fit, server.Healthy = false, 0
 			if isVoter(*server) {

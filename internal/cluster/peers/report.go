@@ -30,6 +30,9 @@ type MemberReport struct {
 	// CreatesCluster is the setting with which the member would create a cluster if its data
 	// directory were empty: "bootstrap_expect", "initial_cluster" or none.
 	CreatesCluster string `json:"creates_cluster,omitempty"`
+	// HistoryCopy is the reason why the member may lack lock history that a voter has. It is empty
+	// once the member has copied that history.
+	HistoryCopy string `json:"history_copy,omitempty"`
 }
 
 // A NodeReport is a MemberReport with the details that determine whether a node should lead.

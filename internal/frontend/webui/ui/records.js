@@ -127,6 +127,7 @@ function renderEnd({ how, ended_ms: ended, break: last, first_break: first }) {
 	return [
 		h('span', { class: `badge ${endSeverity[how ?? ''] ?? 'neutral'}` }, userText(how ?? 'still held')),
 		ended !== undefined && ` at ${formatTime(new Date(ended), true)}`,
+		how === 'forgotten' && ' or earlier',
 		renderBreak('First break', first),
 		renderBreak('Break', last),
 	];
@@ -166,7 +167,7 @@ export function renderHolds(holds, showLock) {
 			],
 			[timelineLink(hold.name, hold.began_ms, hold.ended_ms), hold.began_estimated && ' or earlier'],
 			hold.waited_ms ? formatDuration(hold.waited_ms) : '',
-			formatDuration((hold.ended_ms ?? serverNow()) - hold.began_ms),
+			hold.how === 'forgotten' ? 'unknown' : formatDuration((hold.ended_ms ?? serverNow()) - hold.began_ms),
 			renderEnd(hold),
 		],
 	}));
