@@ -64,9 +64,9 @@ func (g *Group) Run(ctx context.Context, restore func(emptyOthers func() error) 
 	switch {
 	case err != nil:
 	case done:
-		g.Logf("%s has already been done and is not repeated", filepath.Base(g.Dir))
+		g.Logf("%s has already been done or superseded, so nothing is restored", filepath.Base(g.Dir))
 	case g.Name == g.Nodes[0]:
-		err = restore(func() error { return g.emptyOthers(ctx) })
+		err = g.lead(ctx, restore)
 	default:
 		err = g.follow(ctx)
 	}
@@ -74,6 +74,31 @@ func (g *Group) Run(ctx context.Context, restore func(emptyOthers func() error) 
 		return err
 	}
 	return errors.Join(create(shared), create(local))
+}
+
+func (g *Group) lead(ctx context.Context, restore func(emptyOthers func() error) error) error {
+	// The empty request replaces that of an earlier attempt, and marks Dir for supersedeOthers.
+	if err := write(filepath.Join(g.Dir, requestFile), ""); err != nil {
+		return err
+	}
+	if err := restore(func() error { return g.emptyOthers(ctx) }); err != nil {
+		return err
+	}
+	return g.supersedeOthers()
+}
+
+// supersedeOthers marks the abandoned restores next to Dir as done. A rollback of the nodes'
+// configuration could otherwise resume one of them, which would replace the restored cluster.
+func (g *Group) supersedeOthers() error {
+	parent := filepath.Dir(filepath.Clean(g.Dir))
+	entries, err := os.ReadDir(parent)
+	for _, e := range entries {
+		// Files and unreadable directories, such as lost+found, are not restores.
+		if isRestore, _ := anyExists(filepath.Join(parent, e.Name(), requestFile)); isRestore {
+			err = errors.Join(err, create(filepath.Join(parent, e.Name(), doneFile)))
+		}
+	}
+	return err
 }
 
 func (g *Group) emptyOthers(ctx context.Context) error {

@@ -19,13 +19,14 @@ var nodes = []string{"a", "b", "c"}
 // fixture is a group whose nodes all have the data of an old cluster.
 type fixture struct {
 	t        *testing.T
+	id       string // name of the restore
 	root     string
 	invalid  error // result of the snapshot's verification
 	restores int   // number of completed restores
 }
 
 func newFixture(t *testing.T) *fixture {
-	f := &fixture{t: t, root: t.TempDir()}
+	f := &fixture{t: t, id: "restore-1", root: t.TempDir()}
 	for _, name := range nodes {
 		f.addData(name)
 	}
@@ -64,7 +65,7 @@ func (f *fixture) run(names ...string) (started []string) {
 	results := map[string]chan error{}
 	for _, name := range names {
 		g := grouprestore.Group{
-			Dir: filepath.Join(f.root, "shared", "restore-1"), Nodes: nodes, Name: name,
+			Dir: filepath.Join(f.root, "shared", f.id), Nodes: nodes, Name: name,
 			DataDir: filepath.Join(f.root, name), Logf: f.t.Logf,
 		}
 		result := make(chan error)
@@ -130,6 +131,21 @@ func TestRunningNodeBlocksTheRestore(t *testing.T) {
 		defer func() { _ = dir.Close() }()
 		f.check("started nodes", f.run(nodes...))
 		f.check("nodes with old data", f.find(nodestore.IdentityFile), nodes...)
+	})
+}
+
+func TestAbandonedRestoreIsSuperseded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.id, f.invalid = "abandoned", errors.New("missing")
+		f.run("a")
+		f.id, f.invalid = "completed", nil
+		f.run(nodes...)
+		f.id = "abandoned"
+		f.check("started nodes", f.run(nodes...), nodes...)
+		if f.restores != 1 {
+			t.Errorf("got %d restores, want 1", f.restores)
+		}
 	})
 }
 
