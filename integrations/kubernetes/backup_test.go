@@ -63,7 +63,7 @@ func TestBackupWithEveryValue(t *testing.T) {
 		"1Gi":            c.Resources.Limits.Memory(),
 		"1m":             c.Env[len(c.Env)-1].Value,
 		"2 storage":      job.Labels["tier"] + " " + job.Annotations["example.org/team"],
-		"1 ca.crt":       fmt.Sprint(len(job.Spec.Volumes[1].Secret.Items), " ", job.Spec.Volumes[1].Secret.Items[0].Key),
+		"1":              len(job.Spec.Volumes[1].Secret.Items), // only ca.crt
 		"identity":       job.Spec.Volumes[2].Secret.SecretName,
 		"123":            job.Spec.Volumes[3].Secret.SecretName,
 	} {

@@ -2,6 +2,7 @@ package kubernetes_test
 
 import (
 	"encoding/json"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -58,9 +59,11 @@ func backUpAndRestore(t *testing.T, c *cluster) {
 		"also change restore.id")
 
 	c.monitorQuorum()
-	c.run("helm rollback lockd 1")
-	c.waitRollout()
-	checkEqual(t, "cluster after a rollback", c.clusterID(), restored)
+	for _, revision := range []string{"3", "1"} { // the canceled restore, and the installation
+		c.run("helm rollback lockd " + revision)
+		c.waitRollout()
+		checkEqual(t, "cluster after a rollback to revision "+revision, c.clusterID(), restored)
+	}
 }
 
 // restoreAfterLossOfAllVolumes verifies that empty pods neither create a cluster nor repeat a
@@ -138,8 +141,8 @@ func (c *cluster) checkRestored(oldID string) string {
 	c.t.Helper()
 	c.waitRollout()
 	c.checkLease("lockd-0")
-	if out, err := c.runLockd("lockd-1", "lease acquire new --try"); err == nil {
-		c.t.Errorf("a lock was granted during the embargo: %s", out)
+	if _, err := c.runLockd("lockd-1", "lease acquire new --try"); !strings.Contains(fmt.Sprint(err), "restore") {
+		c.t.Errorf("acquire during the embargo: got %v, want an error about the restore", err)
 	}
 	id := c.clusterID()
 	if id == oldID {

@@ -203,11 +203,11 @@ podAnnotations: {example.org/team: platform}
 	c.checkLease("lockd-0")
 }
 
-// installRelease030 installs the chart of lockd 0.3.0, which sets bootstrap_expect, with the current
-// binary. It returns the directory of that release.
+// installRelease030 installs the chart of lockd 0.3.0, which sets bootstrap_expect, with the
+// current binary. It returns the directory of that release.
 func (c *cluster) installRelease030() string {
 	source := checkOutRelease(c.t, "0.3.0", "packaging", "docs")
-	c.images["lockd:0.3.0"] = c.images["lockd:next"]
+	c.images["lockd:dev"] = c.images["lockd:next"] // the default image of that chart
 	c.run("helm install lockd " + source + "/packaging/helm/lockd")
 	c.waitRollout()
 	c.createLease()

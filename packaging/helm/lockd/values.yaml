@@ -97,7 +97,8 @@ backup:
   enabled: false
   schedule: "@hourly"
   keep: 48 # number of snapshots
-  # The volume is kept when the release is uninstalled.
+  # The volume is kept when the release is uninstalled. With a class that binds on first use, it is
+  # pending until the first backup, which blocks "helm --wait".
   storage:
     size: 10Gi
     className: ""
