@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/lockd/lockd/internal/test/testcluster"
@@ -21,6 +22,7 @@ func (sim *simCluster) installKey(via *testcluster.Node) error {
 func (sim *simCluster) wantKeys(want string) {
 	sim.t.Helper()
 	time.Sleep(5 * time.Second)
+	synctest.Wait()
 	var counts []int
 	for _, n := range sim.Nodes {
 		members, err := n.GossipMembers()

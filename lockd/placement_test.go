@@ -54,6 +54,7 @@ func (c siteCluster) transfer(node string) string {
 func (c siteCluster) wantLeaderAfter(d time.Duration, want string) {
 	c.t.Helper()
 	time.Sleep(d)
+	synctest.Wait()
 	if got := c.Name(c.MustLeader()); got != want {
 		c.t.Fatalf("the leader is %s, want %s", got, want)
 	}
