@@ -60,7 +60,8 @@ func checkDocumented(t *testing.T, scrape, jobVariable string) {
 		if !regexp.MustCompile(name + `(_bucket)?\{job=\\"\$` + jobVariable + `\\"`).MatchString(text) {
 			t.Errorf("%s has no panel for $%s", name, jobVariable)
 		}
-		row := regexp.MustCompile(fmt.Sprintf("(?m)^\\| `%s` \\| %s \\| (.+?) \\|", name, kind)).FindStringSubmatch(text)
+		rowPattern := fmt.Sprintf("(?m)^\\| `%s` \\| %s \\| (.+?) \\|", name, kind)
+		row := regexp.MustCompile(rowPattern).FindStringSubmatch(text)
 		if row == nil {
 			t.Errorf("the %s %s is missing from the reference", kind, name)
 			continue

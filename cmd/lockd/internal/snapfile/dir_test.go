@@ -187,7 +187,8 @@ func TestConcurrentRunsKeepTheLastSnapshots(t *testing.T) {
 	b := newBackups(t)
 	var files []snapfile.File
 	for i := range 6 {
-		f, err := snapfile.Add(b.dir, start.Add(time.Duration(i)*time.Second), writing(snapshot(t, realCluster, 7), nil))
+		now := start.Add(time.Duration(i) * time.Second)
+		f, err := snapfile.Add(b.dir, now, writing(snapshot(t, realCluster, 7), nil))
 		must(t, err)
 		files = append(files, f)
 	}
