@@ -154,7 +154,7 @@ func (g *gauges) createRecoveryGauges(b *observableBuilder) {
 	g.embargo = b.seconds("lockd.embargo.remaining",
 		"Time until a restored or recovered cluster grants locks, otherwise 0. Same on every node.")
 	g.lastBackup = b.gauge("lockd.backup.last_success.timestamp", "s",
-		"Unix time at which `lockd snapshot save --keep` last stored a verified snapshot from this node.")
+		"Unix time at which a scheduled backup last stored a verified snapshot from this node.")
 }
 
 // SetLastBackup sets the time of the last backup. The gauge is omitted until the first call, so
