@@ -36,31 +36,40 @@ type cluster struct {
 	firstHost  int // index of the first node's host
 	clientHost int // index of the host that runs the clients
 	logs       []*os.File
+	volumes    []*volume // one per node; nil unless disks are frozen
 }
 
-// startCluster starts a cluster on consecutive lab hosts, beginning at firstHost. If logDir is not
-// empty, the nodes write their logs there.
-func startCluster(
+// startCluster starts a cluster on consecutive lab hosts, beginning at firstHost.
+func (p plan) startCluster(
 	ctx context.Context,
 	s system,
-	binary, parent, logDir string,
+	binary string,
 	lab *netlab.Lab,
 	firstHost, clientHost int,
 ) (_ *cluster, err error) {
 	c := &cluster{system: s, lab: lab, firstHost: firstHost, clientHost: clientHost}
-	if c.Cluster, err = rig.NewCluster(parent, clusterSize); err != nil {
+	if c.Cluster, err = rig.NewCluster(p.dir, clusterSize); err != nil {
 		return nil, err
 	}
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, c.close())
+			err = errors.Join(err, c.close(ctx))
 		}
 	}()
 	for i, n := range c.Nodes {
 		n.Client, n.Peer, n.HTTP = c.address(n, clientPort), c.address(n, peerPort), c.address(n, httpPort)
+		if p.freeze > 0 {
+			v, err := mountVolume(ctx, n.Dir)
+			if v != nil {
+				c.volumes = append(c.volumes, v)
+			}
+			if err != nil {
+				return nil, err
+			}
+		}
 		var log io.Writer
-		if logDir != "" {
-			name := filepath.Join(logDir, fmt.Sprintf("%s-%d-%s.log", s.binary.Name, c.host(n), n.Name))
+		if p.logDir != "" {
+			name := filepath.Join(p.logDir, fmt.Sprintf("%s-%d-%s.log", s.binary.Name, c.host(n), n.Name))
 			file, err := os.OpenFile(name, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 			if err != nil {
 				return nil, err
@@ -147,8 +156,11 @@ func (c *cluster) checkStable(ctx context.Context) (leader *rig.Node, term uint6
 }
 
 // close kills the nodes and removes their data.
-func (c *cluster) close() error {
-	err := c.Close()
+func (c *cluster) close(ctx context.Context) (err error) {
+	for _, v := range c.volumes {
+		err = errors.Join(err, v.unmount(ctx))
+	}
+	err = errors.Join(err, c.Close())
 	for _, log := range c.logs {
 		err = errors.Join(err, log.Close())
 	}

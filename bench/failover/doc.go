@@ -23,7 +23,12 @@
 // Every attempt must be granted and released within a timeout that the report prints. The report
 // counts errors, timeouts, and evidence that a request took effect twice; see tracker.
 //
+// With -freeze, the command measures disk stalls instead. Every node has its own ext4 file system,
+// and 100 sessions hold one lock each. Four more sessions request an unused lock every 10 ms. The
+// command freezes all file systems once, and in a new cluster only that of the leader.
+//
 //	go run ./failover -kills 50
+//	go run ./failover -freeze 60s -systems lockd,etcd
 //	go run ./failover -kills 2 -systems lockd -faults stop -log DIR
 //
 // The command must run as root. It removes its processes, namespaces and data on exit.

@@ -218,3 +218,14 @@ func TestParseFlags(t *testing.T) {
 		t.Errorf("parse = %+v, %v; want systems etcd and lockd, 1 fault and 3 kills", p, err)
 	}
 }
+
+func TestFreezeDelays(t *testing.T) {
+	at := func(second int64) time.Time { return time.Unix(second, 0) }
+	grants := []timedGrant{{at(0), at(1)}, {at(1), at(11)}, {at(11), at(16)}, {at(17), at(19)}}
+	if got := longestGap(grants, at(8)); got != 5*time.Second {
+		t.Errorf("longestGap = %v, want 5s", got)
+	}
+	if got := firstGrantAfter(grants, at(10)); got != 6*time.Second {
+		t.Errorf("firstGrantAfter = %v, want 6s", got)
+	}
+}

@@ -47,11 +47,15 @@ func parse(args []string) (p plan, err error) {
 	flags.StringVar(&p.dir, "dir", "", "parent directory for node data (default: system temp directory)")
 	flags.StringVar(&p.logDir, "log", "", "directory for node logs (default: discard logs)")
 	flags.Uint64Var(&p.seed, "seed", 1, "random seed for the simulated network")
+	flags.DurationVar(&p.freeze, "freeze", 0, "freeze the disks for this `duration` instead of failing the leader")
 	if err := flags.Parse(args); err != nil {
 		return p, err
 	}
 	if p.kills < 1 {
 		return p, errors.New("-kills must be at least 1")
+	}
+	if p.freeze < 0 || (p.freeze > 0 && *faultNames != "") {
+		return p, errors.New("-freeze must be positive, and cannot be combined with -faults")
 	}
 	if p.systems, err = selectByName(*systemNames, systems, func(s system) string { return s.name }); err != nil {
 		return p, err

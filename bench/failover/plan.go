@@ -20,6 +20,7 @@ type plan struct {
 	dir     string
 	logDir  string
 	seed    uint64
+	freeze  time.Duration // if not 0, disks are frozen for this time, and faults is ignored
 }
 
 // scenario holds the results of all rounds for one fault and system.
@@ -52,13 +53,18 @@ func (p plan) run(ctx context.Context, w io.Writer) (scenarios []*scenario, err 
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, lab.Close()) }()
+	if p.freeze > 0 {
+		return nil, p.runFreezes(ctx, os.Stdout, func(s system) (*cluster, error) {
+			return p.startCluster(ctx, s, paths[s.binary.Name], lab, 0, clientHost)
+		})
+	}
 	clusters := make([]*cluster, len(p.systems))
 	for i, s := range p.systems {
-		c, err := startCluster(ctx, s, paths[s.binary.Name], p.dir, p.logDir, lab, clusterSize*i, clientHost)
+		c, err := p.startCluster(ctx, s, paths[s.binary.Name], lab, clusterSize*i, clientHost)
 		if err != nil {
 			return nil, fmt.Errorf("start %s: %w", s.name, err)
 		}
-		defer func() { err = errors.Join(err, c.close()) }()
+		defer func() { err = errors.Join(err, c.close(ctx)) }()
 		clusters[i] = c
 	}
 	return p.runRounds(ctx, w, clusters)
