@@ -107,12 +107,16 @@ func (r *candidate) step(c *Core, m Message) {
 		}
 		r.tallyVotes(c)
 	case ReadIndex:
-		c.replyAfterHardState(m, ReadIndexReply{Read: b.Read})
+		c.replyNow(m, ReadIndexReply{Read: b.Read})
 	}
 }
 
 func (r *candidate) wake(c *Core) {
 	if c.now < r.expiresAt {
+		return
+	}
+	if !r.isPreVote && c.isSavingHardState() {
+		r.expiresAt = c.now + c.opt.Heartbeat // the vote requests have not been sent yet
 		return
 	}
 	if !c.canCampaign() || c.diskStalled() {

@@ -150,6 +150,9 @@ func (c *Core) Deadline() time.Duration { return c.role.deadline(c) }
 // Persisted reports that all writes up to and including sequence number seq are durable.
 func (c *Core) Persisted(now time.Duration, seq uint64) {
 	c.advanceClock(now)
+	if c.durableSeq < c.hardStateSeq && seq >= c.hardStateSeq {
+		c.extendElection(c.writeAge())
+	}
 	c.durableSeq = max(c.durableSeq, seq)
 	c.log.confirm(seq)
 	c.log.evict(c.opt.CacheBytes, c.opt.CacheEntries)
@@ -391,13 +394,10 @@ func (c *Core) reply(m Message, b Body) {
 	c.sendAfterWrite(Message{To: m.From, Term: c.hardState.Term, Body: b})
 }
 
-// replyAfterHardState queues a reply that depends on this node's term but not on its log. The reply
-// waits for the hard state to be durable, but not for log entries.
-func (c *Core) replyAfterHardState(m Message, b Body) {
-	if c.hardStateDirty || c.durableSeq < c.hardStateSeq {
-		c.reply(m, b)
-		return
-	}
+// replyNow queues a reply that does not wait for the disk. It may claim only that this node has not
+// seen a later term. That holds even if the current term is not durable yet, because the durable
+// term is never higher.
+func (c *Core) replyNow(m Message, b Body) {
 	c.send(Message{To: m.From, Term: c.hardState.Term, Body: b})
 }
 

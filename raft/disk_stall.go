@@ -35,3 +35,22 @@ func (l *leader) diskStall(c *Core, p *progress) time.Duration {
 	}
 	return reportedStall(p.lastContact - p.awaitedSince)
 }
+
+// isSavingHardState reports whether the term or the vote is not durable yet. A campaign would then
+// only queue another write, and cancel an election that is waiting for this one.
+func (c *Core) isSavingHardState() bool { return c.durableSeq < c.hardStateSeq }
+
+// extendElection postpones the next campaign after a term or vote took the given time to become
+// durable. The other voters' disks are probably as slow, and a voter's write may have to wait for
+// an earlier one. Without the extension, no election could finish on such disks.
+func (c *Core) extendElection(writeTime time.Duration) {
+	until := c.now + 2*min(writeTime, maxExtensionTimeouts*c.opt.ElectionTimeout)
+	switch r := c.role.(type) {
+	case *candidate:
+		r.expiresAt = max(r.expiresAt, until)
+	case *follower:
+		if r.leader.IsZero() {
+			r.electAt = max(r.electAt, until)
+		}
+	}
+}

@@ -34,8 +34,8 @@
 //     a vote or the reply to an Append, is sent after that write.
 //  3. An entry from the leader's current term is committed once it is durable on a quorum. The
 //     leader's disk counts like any other.
-//  4. Each node applies the entries that are committed and on its own disk. The leader returns the
-//     results to the callers.
+//  4. Each node applies the entries that are committed and on its own disk. An [EarlyApplier]
+//     does not wait for that disk. The leader returns the results to the callers.
 //
 // On a lightly loaded node, switching between these goroutines is a large part of the cost of a
 // proposal. [FastPath] removes most switches, except for the one to the goroutine that writes the
@@ -53,6 +53,13 @@
 // current state remains in use. If the Core accepts the snapshot, the StateMachine installs it
 // atomically, and then the log is reset to start after it. A node that crashes between these two
 // steps completes the reset when it restarts.
+//
+// # Disk stalls
+//
+// Heartbeats and their replies never wait for a disk, so a leader keeps its role and serves reads
+// even if all disks are stalled. An election does need the disks of a quorum. A leader whose own
+// disk is stalled therefore transfers leadership only after the other voters have promptly
+// committed a no-op entry without it. [Status] reports the stalls.
 //
 // # Failover
 //

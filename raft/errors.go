@@ -31,6 +31,8 @@ var (
 	ErrNotCaughtUp = errors.New("raft: new voter is not a caught-up learner")
 	// ErrBadTarget means that the target of a leadership transfer is not another voter.
 	ErrBadTarget = errors.New("raft: transfer target must be another voter")
+	// ErrDiskStalled means that a stalled disk prevents a proposal or a leadership transfer.
+	ErrDiskStalled = errors.New("raft: a disk is stalled")
 	// ErrUnknown means that the outcome of a proposal is unknown. The entry may already be
 	// committed, may be committed later, or may be lost.
 	ErrUnknown = errors.New("raft: outcome unknown")

@@ -57,7 +57,7 @@ func (f *follower) step(c *Core, m Message) {
 	case ReadIndexReply:
 		f.reads.handleReply(c, m.From, f.leader, b)
 	case ReadIndex:
-		c.replyAfterHardState(m, ReadIndexReply{Read: b.Read})
+		c.replyNow(m, ReadIndexReply{Read: b.Read})
 	}
 }
 
@@ -137,7 +137,7 @@ func (f *follower) handleHeartbeat(c *Core, m Message, h Heartbeat) {
 	}
 	c.commitTo(h.Commit)
 	if h.Round > 0 {
-		c.replyAfterHardState(m, HeartbeatReply{Round: h.Round, Stateless: c.stateLost})
+		c.replyNow(m, HeartbeatReply{Round: h.Round, Stateless: c.stateLost})
 	}
 }
 
@@ -307,7 +307,7 @@ func (f *follower) wake(c *Core) {
 		f.electAt = c.now + c.opt.Heartbeat
 		return
 	}
-	if !c.canCampaign() || c.diskStalled() {
+	if !c.canCampaign() || c.diskStalled() || c.isSavingHardState() {
 		// This node cannot campaign. Forget the leader anyway, so that reads are no longer sent to
 		// a node that has failed.
 		c.become(&follower{electAt: c.now + c.randomizedTimeout()})

@@ -27,10 +27,10 @@ type leader struct {
 	catchUpIndex Index
 	// notifyAt is the time at which to send a commit index that no Append has carried yet. It is
 	// zero if there is no such index.
-	notifyAt  time.Duration
-	overtaken overtaking
-	reads     readQueue
-	transfer  struct {
+	notifyAt time.Duration
+	probe    diskProbe
+	reads    readQueue
+	transfer struct {
 		to        PeerID
 		expiresAt time.Duration
 	}
@@ -154,6 +154,7 @@ func (l *leader) handleAppendReply(c *Core, p *progress, r AppendReply) {
 	l.maybeCommit(c)
 	// Committing a configuration may have made this node step down.
 	if c.role == role(l) {
+		l.handOverAfterProbe(c)
 		l.maybeTransfer(c)
 	}
 }
@@ -194,7 +195,17 @@ func (l *leader) retryStalled(c *Core, p *progress) {
 			p.becomeProbing()
 			return
 		}
-		l.sendAppend(c, p, Position{prev, t}, nil)
+		// A peer with a stalled disk still receives entries, so that it can apply them. Only the size
+		// of the window limits them, because this rate of Appends is low.
+		var entries []Entry
+		if p.window.bytes < c.opt.MaxInflightBytes && l.diskStall(c, p) > 0 {
+			entries = c.log.slice(p.next, c.log.last, c.opt.MaxAppendBytes)
+		}
+		if entries != nil {
+			l.sendEntries(c, p, Position{prev, t}, entries)
+		} else {
+			l.sendAppend(c, p, Position{prev, t}, nil)
+		}
 		p.window.appends[0].sentAt = c.now
 	}
 }
@@ -225,7 +236,7 @@ func (l *leader) maybeCommit(c *Core) {
 }
 
 func (l *leader) wake(c *Core) {
-	if l.hasSlowerDisk(c) || l.hasLostQuorum(c) {
+	if l.hasLostQuorum(c) {
 		c.become(&follower{electAt: c.now + c.randomizedTimeout()})
 		return
 	}
@@ -234,6 +245,7 @@ func (l *leader) wake(c *Core) {
 	}
 	if c.now >= l.heartbeatAt {
 		l.heartbeatAt = c.now + c.opt.Heartbeat
+		l.probeDisks(c)
 		l.broadcastHeartbeat(c, true)
 		l.catchUpIndex = c.log.last
 	}
@@ -356,7 +368,8 @@ func (l *leader) startTransfer(c *Core, to PeerID) {
 
 // Transfer starts a leadership transfer to the given voter, or to the most up-to-date voter if to
 // is zero. Proposals fail with ErrTransferring until the transfer completes or is aborted after an
-// ElectionTimeout. Transfer returns a *NotLeaderError or ErrBadTarget if it cannot start.
+// ElectionTimeout. Transfer returns a *NotLeaderError, ErrBadTarget or ErrDiskStalled if it cannot
+// start.
 func (c *Core) Transfer(now time.Duration, to PeerID) error {
 	c.advanceClock(now)
 	l, ok := c.role.(*leader)
@@ -370,6 +383,9 @@ func (c *Core) Transfer(now time.Duration, to PeerID) error {
 	}
 	if to == c.opt.ID || !c.config().IsVoter(to) {
 		return ErrBadTarget
+	}
+	if !l.disksAllowElection(c, to) {
+		return ErrDiskStalled
 	}
 	l.startTransfer(c, to)
 	l.maybeTransfer(c)

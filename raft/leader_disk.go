@@ -1,33 +1,41 @@
 package raft
 
-import (
-	"slices"
-	"time"
-)
+import "time"
 
-// maxDiskLag limits the time, in multiples of Options.DiskStall, for which a leader waits for
-// its disk after another voter has stored the same entries.
-const maxDiskLag = 3
-
-// An overtaking records that another voter has stored an entry before the leader.
-type overtaking struct {
-	index Index         // the leader's first entry that was not durable
-	after time.Duration // age of the leader's oldest write at that time
+// diskProbe is a no-op entry with which a leader whose disk is stalled tests the other disks.
+//
+// An election needs a quorum of working disks, and no reads are served until it ends. The leader
+// therefore hands over only after the other voters have just committed an entry without it, and
+// quickly enough for an election to succeed. Earlier commits prove nothing, because disks often
+// stall one after the other.
+type diskProbe struct {
+	index  Index
+	sentAt time.Duration
 }
 
-// hasSlowerDisk reports whether the leader's disk is stalled and another voter's disk is clearly
-// faster. If all disks are slow, an election would only add to the delay.
-func (l *leader) hasSlowerDisk(c *Core) bool {
-	issuedAt, isWriting := c.log.oldestWrite()
-	next := c.log.stableIndex() + 1
-	if !isWriting || !slices.ContainsFunc(l.peers, func(p *progress) bool { return p.isVoter && p.match >= next }) {
-		return false
+// probeDisks appends a probe if the leader's disk is stalled and the previous probe is committed.
+func (l *leader) probeDisks(c *Core) {
+	isDue := l.probe.index == 0 || c.now >= l.probe.sentAt+c.opt.ElectionTimeout
+	if !isDue || !c.diskStalled() || c.stateLost || c.commit < l.probe.index || !l.transfer.to.IsZero() {
+		return
 	}
-	age := c.now - issuedAt
-	if l.overtaken.index != next {
-		l.overtaken = overtaking{index: next, after: age}
+	l.probe = diskProbe{index: c.log.last + 1, sentAt: c.now}
+	c.appendEntry(NewEntry(Position{l.probe.index, c.hardState.Term}, KindNoop, nil))
+}
+
+// handOverAfterProbe starts a leadership transfer if the probe has succeeded.
+func (l *leader) handOverAfterProbe(c *Core) {
+	succeeded := l.probe.index > 0 && c.commit >= l.probe.index && c.now < l.probe.sentAt+c.opt.ElectionTimeout/4
+	if !succeeded || !c.diskStalled() || !l.transfer.to.IsZero() {
+		return
 	}
-	// An equally fast disk can take twice as long, if the write has to wait for the previous sync.
-	allowedLag := min(2*l.overtaken.after, maxDiskLag*c.opt.DiskStall)
-	return c.diskStalled() && age >= l.overtaken.after+allowedLag
+	if best := l.bestSuccessor(); best != nil && best.match >= l.probe.index {
+		l.startTransfer(c, best.id)
+	}
+}
+
+// disksAllowElection reports whether the target and a quorum have no known disk stall.
+func (l *leader) disksAllowElection(c *Core, target PeerID) bool {
+	works := func(id PeerID) bool { return l.diskStall(c, findProgress(l.peers, id)) == 0 }
+	return works(target) && c.config().HasQuorum(works)
 }

@@ -57,6 +57,7 @@ type Node struct {
 	startTime time.Time
 	inbox     inbox
 	engine    *Engine
+	early     EarlyApplier // nil unless the state machine implements the interface
 	// idleState holds the loop state between iterations. Receiving from it acts as a lock.
 	idleState chan *loopState
 	// hasPending reports that proposals were pending after the last iteration.
@@ -99,6 +100,7 @@ func Start(o NodeOptions) (*Node, error) {
 		done:      make(chan struct{}),
 	}
 	n.inbox.wake = make(chan struct{}, 1)
+	n.early, o.Engine.ApplyEarly = o.Machine.(EarlyApplier)
 	n.engine, err = NewEngine(0, o.Core, o.Engine, state, o.Machine.Mark())
 	if err != nil {
 		return nil, err

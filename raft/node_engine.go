@@ -54,6 +54,10 @@ type EngineOptions struct {
 	// MaxApplyBytes limits the total size of the entries in one Batch. A larger entry is applied on
 	// its own. The default is 1 MiB.
 	MaxApplyBytes int
+	// ApplyEarly applies committed entries before they are durable on this node. The caller must
+	// pass the result of Engine.Synced to an EarlyApplier. Start sets the field if the state machine
+	// implements that interface.
+	ApplyEarly bool
 }
 
 // Work is the work that the caller of Engine.NextWork must perform. The caller may retain its
@@ -166,6 +170,9 @@ func (e *Engine) Transfer(now time.Duration, to PeerID) error { return e.core.Tr
 
 // Status returns the node's status and the index of the last entry applied to its state machine.
 func (e *Engine) Status() (s Status, applied Index) { return e.core.Status(), e.applied }
+
+// Synced returns the index up to which the log is both committed and durable on this node.
+func (e *Engine) Synced() Index { return min(e.core.commit, e.core.log.stableIndex()) }
 
 // SoftState returns the node's role, term, leader and configuration index.
 func (e *Engine) SoftState() SoftState { return e.core.SoftState() }
@@ -388,7 +395,7 @@ func (e *Engine) maybeCompact() {
 
 // scheduleApply passes entries that are both committed and locally durable to an idle apply worker.
 // A persistent state machine therefore never runs ahead of the log. Otherwise, a healthy node would
-// appear to have lost entries after a power failure.
+// appear to have lost entries after a power failure. An EarlyApplier enforces that rule itself.
 func (e *Engine) scheduleApply(now time.Duration) {
 	e.applyDelayed = false
 	if e.applyBusy || e.fatalErr != nil {
@@ -400,7 +407,10 @@ func (e *Engine) scheduleApply(now time.Duration) {
 		}
 		return
 	}
-	last := min(e.core.commit, e.core.log.stableIndex())
+	last := e.Synced()
+	if e.opt.ApplyEarly && e.applied+1 >= e.core.log.firstCached { // the Storage has only durable entries
+		last = e.core.commit
+	}
 	if e.core.stateLost || e.applied >= last {
 		return
 	}

@@ -72,6 +72,9 @@ func (n *Node) iterate(state *loopState) Work {
 		n.engine.SetApplyDelay(delay())
 	}
 	work := n.engine.NextWork(now)
+	if n.early != nil {
+		n.early.LogSynced(n.engine.Synced())
+	}
 	n.hasPending.Store(n.engine.pendingProposals() > 0)
 	if due := min(n.engine.Deadline(), n.batchFlushTime(state, now)); due < state.timerAt || now >= state.timerAt {
 		state.timerAt = min(due, now+time.Hour)

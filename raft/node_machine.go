@@ -26,6 +26,15 @@ type StateMachine interface {
 	Restore(meta SnapshotMeta, r io.Reader) (Installation, error)
 }
 
+// EarlyApplier is an optional interface for a StateMachine. Such a machine receives entries as soon
+// as they are committed, so that proposals and reads do not wait for this node's disk. Its durable
+// state must never include an entry that is not durable in the local log.
+type EarlyApplier interface {
+	// LogSynced permits durable state up to index i, or up to a higher index from an earlier call.
+	// It is called before the first Apply, and then often. It must not block.
+	LogSynced(i Index)
+}
+
 // Batch is a sequence of committed entries for a StateMachine to apply.
 type Batch struct {
 	// Entries holds at least one entry and has no gaps. It includes no-op and configuration

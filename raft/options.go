@@ -24,8 +24,8 @@ type Options struct {
 	// heartbeat intervals, where a leader change would cost more than waiting for the leader to
 	// resume.
 	IgnoreHints bool
-	// DiskStall is how long a write may be pending before a leader steps down in favor of a voter
-	// with a faster disk. The default is twice ElectionTimeout.
+	// DiskStall is how long a write may be pending before a leader transfers leadership, if the
+	// other voters have a quorum of working disks. The default is twice ElectionTimeout.
 	DiskStall time.Duration
 	// MaxAppendBytes limits the total size of the entries in one Append. A larger entry is sent on
 	// its own. The default is 512 KiB.
@@ -86,6 +86,9 @@ const (
 	// length.
 	pauseFactor         = 3
 	pauseMemoryTimeouts = 60
+
+	// maxExtensionTimeouts is the longest write for which an election is extended in full.
+	maxExtensionTimeouts = 3
 
 	// commitNotifyDelay is how long a commit notification waits for an Append to carry it.
 	commitNotifyDelay = time.Millisecond

@@ -1,6 +1,9 @@
 package raft
 
-import "time"
+import (
+	"fmt"
+	"time"
+)
 
 // Proposal is a command to replicate.
 type Proposal struct {
@@ -37,6 +40,9 @@ func (c *Core) Propose(now time.Duration, p Proposal) (Position, error) {
 		return Position{}, ErrTransferring
 	case !p.Own && l.uncommittedBytes > 0 && l.uncommittedBytes+len(p.Data) > c.opt.MaxUncommittedBytes:
 		return Position{}, ErrBusy
+	case !p.Own && c.log.cacheBytes-c.opt.CacheBytes > c.opt.MaxInflightBytes && c.diskStalled():
+		// Entries stay in the cache until they are durable, even if the other voters commit them.
+		return Position{}, fmt.Errorf("%w: %w", ErrBusy, ErrDiskStalled)
 	}
 	pos := Position{c.log.last + 1, c.hardState.Term}
 	c.appendEntry(c.allocEntry(pos, KindCommand, p.Data))

@@ -284,7 +284,7 @@ func (s *Sim) stallDisk(duration time.Duration) bool {
 	if n == nil {
 		return false
 	}
-	n.store.stalledUntil = s.World.now + duration + s.World.expDelay(s.Swarm.Election)
+	n.StallDisk(duration + s.World.expDelay(s.Swarm.Election))
 	return true
 }
 

@@ -172,6 +172,9 @@ func (c *checker) checkIteration(n *Node) {
 		status.Last.Index > n.lastIndex {
 		c.world.Fail("stateless leader %v accepted a request", n)
 	}
+	if status.Stable < status.Last.Index { // a leader with a stalled disk starts a transfer by itself
+		n.transferDeadline = n.clock.read(c.world.now) + c.world.opt.Core.ElectionTimeout
+	}
 	if !status.Transfer.IsZero() && !status.Stateless && n.clock.read(c.world.now) >= n.transferDeadline {
 		c.world.Fail("%v is still transferring leadership to %v after the timeout", n, status.Transfer)
 	}

@@ -26,8 +26,8 @@ func (c *checker) checkSend(n *Node, m raft.Message) {
 		}
 	case raft.TimeoutNow:
 		c.checkTimeoutNow(n, m)
-	case raft.ReadIndex:
-		return
+	case raft.ReadIndex, raft.HeartbeatReply:
+		return // these messages promise nothing that must survive a crash
 	case raft.ReadIndexReply:
 		if !b.OK {
 			return
@@ -78,7 +78,7 @@ func (c *checker) checkApply(n *Node, b raft.Batch) {
 			w.Fail("%v applied entry %d after entry %d", n, e.Index(), applied.Index+raft.Index(i))
 			return
 		}
-		if e.Index() > n.store.mem.last() {
+		if e.Index() > n.store.mem.last() && !w.opt.Engine.ApplyEarly {
 			w.Fail("%v applied entry %d, but its log is durable only up to %d", n, e.Index(), n.store.mem.last())
 		}
 		c.recordApplied(n, e)

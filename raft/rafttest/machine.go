@@ -45,6 +45,7 @@ type Registers struct {
 	flushProbability float64
 	state            registerState
 	durable          registerState
+	unsynced         raft.Index // first entry that the durable state may not include; zero if there is no limit
 }
 
 type registerState struct {
@@ -101,10 +102,13 @@ func (r *Registers) Apply(b raft.Batch) {
 		r.state.hash = mix(r.state.hash, value)
 	}
 	r.state.meta.Config, r.state.meta.Installed = b.Config, false
-	if r.rand.Float64() < r.flushProbability {
+	if r.rand.Float64() < r.flushProbability && (r.unsynced == 0 || r.state.meta.Index < r.unsynced) {
 		r.durable = r.state
 	}
 }
+
+// LogSynced implements raft.EarlyApplier.
+func (r *Registers) LogSynced(i raft.Index) { r.unsynced = max(r.unsynced, i+1) }
 
 // Mark returns the metadata of the durable state.
 func (r *Registers) Mark() raft.SnapshotMeta { return r.durable.meta }
@@ -122,7 +126,7 @@ func (r *Registers) Applied() (raft.Position, uint64) {
 }
 
 // Crash implements Machine.
-func (r *Registers) Crash() { r.state = r.durable }
+func (r *Registers) Crash() { r.state, r.unsynced = r.durable, 0 }
 
 // Lose implements Machine.
 func (r *Registers) Lose() { r.state, r.durable = registerState{}, registerState{} }

@@ -160,7 +160,10 @@ func (n *Node) Start() error {
 	meta := n.machine.Mark()
 	w.trace.record(w.now, n, "starts", fmt.Sprintf("%+v, log %d to %d/%d, state %d", state.Hard, state.Base.Index+1,
 		n.store.mem.last(), n.store.mem.lastPosition().Term, meta.Index))
-	engine, err := raft.NewEngine(n.clock.read(w.now), opt, w.opt.Engine, state, meta)
+	engineOpt := w.opt.Engine
+	_, isEarlyApplier := n.machine.(raft.EarlyApplier)
+	engineOpt.ApplyEarly = engineOpt.ApplyEarly && isEarlyApplier
+	engine, err := raft.NewEngine(n.clock.read(w.now), opt, engineOpt, state, meta)
 	if err != nil {
 		w.Fail("%v failed to start: %v", n, err)
 		return err
@@ -227,6 +230,9 @@ func (n *Node) runIteration() {
 		n.engine.Wake(now)
 	}
 	work := n.engine.NextWork(now)
+	if early, ok := n.machine.(raft.EarlyApplier); ok {
+		early.LogSynced(n.engine.Synced())
+	}
 	prevState := n.softState
 	w.checker.checkIteration(n)
 	if p, ok := n.machine.(Process); ok && n.softState != prevState {
@@ -340,6 +346,9 @@ func (n *Node) Transfer(to raft.PeerID) {
 func (n *Node) Suspect(peer raft.PeerID) {
 	n.call("suspect", func(e *raft.Engine, now time.Duration) { e.Suspect(now, peer, raft.CauseConnectionLost) })
 }
+
+// StallDisk makes log writes wait until d has passed or the process exits.
+func (n *Node) StallDisk(d time.Duration) { n.store.stalledUntil = n.world.now + d }
 
 // Pause suspends the process like SIGSTOP. Its clock keeps running, and its inputs are queued.
 func (n *Node) Pause() {

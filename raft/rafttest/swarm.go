@@ -49,6 +49,7 @@ type Swarm struct {
 	TraceEvents int // number of events to report on failure; not randomized
 
 	ApplyDelay time.Duration // see raft.Engine.SetApplyDelay
+	ApplyEarly bool          // see raft.EngineOptions; applies only to a raft.EarlyApplier
 }
 
 // NewSwarm returns the parameters derived from seed.
@@ -118,6 +119,7 @@ func NewSwarm(seed uint64) Swarm {
 	}
 	s.Relay = r.IntN(3) == 0
 	s.ApplyDelay = pick[time.Duration](r, 0, 0, 10, 100) * time.Millisecond
+	s.ApplyEarly = r.IntN(2) == 0
 	return s
 }
 
@@ -131,7 +133,9 @@ func (s Swarm) newWorld(maybeCrash func(*Node, string) bool, workload Workload, 
 			Heartbeat: s.Heartbeat, ElectionTimeout: s.Election,
 			MaxAppendBytes: s.MaxAppendBytes, MaxInflight: s.MaxInflight, CacheBytes: s.CacheBytes,
 		},
-		Engine:       raft.EngineOptions{KeepEntries: s.KeepEntries, MaxApplyBytes: s.MaxApplyBytes},
+		Engine: raft.EngineOptions{
+			KeepEntries: s.KeepEntries, MaxApplyBytes: s.MaxApplyBytes, ApplyEarly: s.ApplyEarly,
+		},
 		NewMachine:   workload.Machine,
 		CommandID:    o.CommandID,
 		Beside:       o.Beside,
