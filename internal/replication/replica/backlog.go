@@ -13,6 +13,8 @@ import (
 const (
 	maxBacklogSets  = 64
 	maxBacklogBytes = 32 << 20
+	// maxBacklogAge is the time for which a set may wait before the backlog counts as congested.
+	maxBacklogAge = 500 * time.Millisecond
 )
 
 // changeSet holds the changes up to a log entry. It is written in one transaction.
@@ -20,6 +22,7 @@ type changeSet struct {
 	meta    raft.SnapshotMeta
 	changes locktable.Changes
 	bytes   int
+	addedAt time.Time
 }
 
 func (s changeSet) encode() checkpoint.ChangeSet {
@@ -54,6 +57,7 @@ func (b *backlog) add(s changeSet) (full bool) {
 	for _, r := range s.changes.Records {
 		s.bytes += len(r.Key) + len(r.Value)
 	}
+	s.addedAt = time.Now()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.sets = append(b.sets, s)
@@ -64,6 +68,16 @@ func (b *backlog) add(s changeSet) (full bool) {
 
 // full reports whether the backlog has reached a limit. b.mu must be held.
 func (b *backlog) full() bool { return len(b.sets) >= maxBacklogSets || b.bytes >= maxBacklogBytes }
+
+// IsCongested reports whether the disk is so slow that the backlog is half full. The leader must then
+// reject commands, because a full backlog blocks Apply, and with it the keepalives.
+func (r *Replica) IsCongested() bool {
+	b := &r.backlog
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	isHalfFull := len(b.sets) >= maxBacklogSets/2 || b.bytes >= maxBacklogBytes/2
+	return isHalfFull && time.Since(b.sets[0].addedAt) >= maxBacklogAge
+}
 
 // wait blocks until the backlog has space or is closed, and returns how long it blocked. Only Apply
 // calls it.

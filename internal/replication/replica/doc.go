@@ -16,6 +16,9 @@
 // slower disk leads to longer intervals between cuts. The backlog of unwritten sets is bounded: if
 // the disk cannot keep up, Apply blocks without holding any lock.
 //
+// Entries are applied once they are committed, even if this node's log write is still pending. A
+// stalled disk therefore delays only the checkpoint; see [Replica.LogSynced].
+//
 // The sole voter of a cluster cannot fetch its state from another node. It therefore periodically
 // writes a complete, verified backup of the checkpoint, and retains the log from that point (see
 // [Replica.Mark]). If the checkpoint is corrupt, the state is rebuilt from the backup and the log.

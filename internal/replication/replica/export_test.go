@@ -1,7 +1,7 @@
 package replica
 
 // FlushAll makes all applied entries durable.
-func (r *Replica) FlushAll() error { return r.flush(true) }
+func (r *Replica) FlushAll() error { return r.Flush() }
 
 // Backlogged returns the number of change sets waiting to be written.
 func (r *Replica) Backlogged() int {

@@ -40,7 +40,7 @@ func (r *Replica) Run(ctx context.Context) error {
 	err := r.flushLoop(ctx)
 	cancel()
 	if err == nil {
-		err = r.flush(true)
+		err = r.Flush()
 	}
 	if isTemporary(err) {
 		r.log.Warn("final checkpoint flush failed; the changes remain in the log", slog.Any("error", err))
@@ -85,11 +85,17 @@ func (r *Replica) flushLoop(ctx context.Context) error {
 			all, timerSet = true, false
 		}
 		start := time.Now()
-		err := r.flush(all)
+		var target raft.Index
+		if all {
+			target = r.AppliedIndex()
+		}
+		err := r.flushAfterLog(ctx, target)
 		if all {
 			interval = r.interval(time.Since(start))
 		}
 		switch {
+		case ctx.Err() != nil && errors.Is(err, context.Cause(ctx)):
+			return nil
 		case isTemporary(err):
 			if !retrying {
 				r.log.Warn("checkpoint flush failed; will retry (the changes remain in the log)",
@@ -120,29 +126,59 @@ func (r *Replica) interval(lastDuration time.Duration) time.Duration {
 	return min(max(flushIntervalFactor*lastDuration, minFlushInterval), maxFlushInterval)
 }
 
-// Flush writes all entries that were applied before the call to the store, and blocks until they
-// are durable. Run flushes periodically, so Flush is needed only if Run is not used.
-func (r *Replica) Flush() error { return r.flush(true) }
+// LogSynced implements raft.EarlyApplier. From the first call on, a change set is written only once
+// its last entry is durable in the log. A checkpoint that is ahead of the log would look like a loss
+// of entries after a crash.
+func (r *Replica) LogSynced(i raft.Index) {
+	r.followsLog.Store(true)
+	if uint64(i) > r.synced.applied.Load() {
+		r.synced.advance(i)
+	}
+}
 
-// flush writes the change sets in the backlog. If all is true, it writes all changes that were
-// applied before the call.
-func (r *Replica) flush(all bool) error {
-	target := r.AppliedIndex()
+// Flush writes all entries that were applied before the call to the store, and blocks until they
+// are durable. It stops at a change set that is ahead of the log; see LogSynced. Run flushes
+// periodically, so Flush is needed only if Run is not used.
+func (r *Replica) Flush() error {
+	_, err := r.flush(r.AppliedIndex())
+	return err
+}
+
+// flushAfterLog is like flush, but waits for the log. It returns the cause of ctx if ctx is done
+// during that wait.
+func (r *Replica) flushAfterLog(ctx context.Context, target raft.Index) error {
+	for {
+		unsynced, err := r.flush(target)
+		if unsynced == 0 {
+			return err
+		}
+		if err := r.synced.wait(ctx, unsynced); err != nil {
+			return err
+		}
+	}
+}
+
+// flush writes the change sets in the backlog, and all changes up to the applied entry target. If a
+// change set is ahead of the log, flush stops and returns the index of that set.
+func (r *Replica) flush(target raft.Index) (unsynced raft.Index, err error) {
 	r.flushSem <- struct{}{}
 	defer func() { <-r.flushSem }()
 	for {
 		s, ok := r.backlog.first()
 		switch {
 		case ok:
-		case !all || r.store.Head().Index >= target:
-			return nil
+		case r.store.Head().Index >= target:
+			return 0, nil
 		case !r.cutNow():
-			return fmt.Errorf("replica: flush: %w", r.stopError())
+			return 0, fmt.Errorf("replica: flush: %w", r.stopError())
 		default:
 			continue
 		}
+		if r.followsLog.Load() && uint64(s.meta.Index) > r.synced.applied.Load() {
+			return s.meta.Index, nil
+		}
 		if err := r.write(s); err != nil {
-			return err
+			return 0, err
 		}
 		r.backlog.drop()
 	}
@@ -183,7 +219,7 @@ func (r *Replica) write(s changeSet) error {
 // It may take seconds, but blocks no other operation. It returns an error from w or the store, or
 // the cause of ctx.
 func (r *Replica) Save(ctx context.Context, w io.Writer) (checkpoint.Head, error) {
-	if err := r.flush(true); err != nil {
+	if err := r.flushAfterLog(ctx, r.AppliedIndex()); err != nil {
 		return checkpoint.Head{}, err
 	}
 	s, err := r.store.Snapshot()

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/lockd/lockd/internal/storage/checkpoint"
@@ -101,12 +102,14 @@ type Replica struct {
 	backups    backupStore // nil if the store does not support backups
 	corruption error
 
-	flushSem  chan struct{} // semaphore held while writing change sets to the store
-	backlog   backlog
-	waiters   waitList
-	changed   chan struct{} // signals that an entry was applied
-	backupNow chan struct{} // requests an immediate backup
-	failedCh  chan struct{} // closed when failure is set
+	flushSem   chan struct{} // semaphore held while writing change sets to the store
+	backlog    backlog
+	waiters    waitList
+	synced     waitList      // entries that are durable in the log; see LogSynced
+	followsLog atomic.Bool   // LogSynced has been called
+	changed    chan struct{} // signals that an entry was applied
+	backupNow  chan struct{} // requests an immediate backup
+	failedCh   chan struct{} // closed when failure is set
 
 	mu           sync.RWMutex // guards the fields below
 	table        *locktable.Table
@@ -118,7 +121,10 @@ type Replica struct {
 	failure      error
 }
 
-var _ raft.StateMachine = (*Replica)(nil)
+var (
+	_ raft.StateMachine = (*Replica)(nil)
+	_ raft.EarlyApplier = (*Replica)(nil)
+)
 
 // Open loads the state from the store.
 //
@@ -285,6 +291,7 @@ func (r *Replica) fail(err error) {
 	}
 	r.backlog.close()
 	r.waiters.fail(err)
+	r.synced.fail(err)
 	r.log.Error("replicated state has failed; the node must stop", slog.Any("error", err))
 	if r.opts.Events.Failed != nil {
 		r.opts.Events.Failed(err)

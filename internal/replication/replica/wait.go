@@ -32,15 +32,19 @@ func (r *Replica) AppliedIndex() raft.Index { return raft.Index(r.waiters.applie
 // until a snapshot that covers it is installed. It returns the cause of ctx if ctx is done first,
 // and the fatal error if the Replica has failed.
 func (r *Replica) Wait(ctx context.Context, index raft.Index) error {
-	w, err := r.waiters.add(index)
+	return r.waiters.wait(ctx, index)
+}
+
+func (l *waitList) wait(ctx context.Context, index raft.Index) error {
+	w, err := l.add(index)
 	if w == nil {
 		return err
 	}
 	select {
 	case <-w.woken:
-		return r.waiters.result(index)
+		return l.result(index)
 	case <-ctx.Done():
-		r.waiters.remove(w)
+		l.remove(w)
 		return context.Cause(ctx)
 	}
 }
