@@ -39,7 +39,7 @@ type clock struct {
 	countedTime time.Duration
 	// highWater is the largest value that countedAt has returned.
 	highWater time.Duration
-	// offset is cluster time minus counted time. It is set once per term.
+	// offset is cluster time minus counted time. Only Start and LimitStamp change it.
 	offset time.Duration
 }
 

@@ -280,6 +280,12 @@ func (k *Keeper) Stamp(now time.Duration) time.Duration {
 	return k.clock.countedAt(now) + k.clock.offset
 }
 
+// LimitStamp pauses the cluster time if it has passed limit. The limit must not be lower than any
+// earlier stamp. Session deadlines are not affected.
+func (k *Keeper) LimitStamp(now, limit time.Duration) {
+	k.clock.offset -= max(k.Stamp(now)-limit, 0)
+}
+
 // After returns the deadline that lies d after now, for use with [Keeper.Passed]. As with a session
 // deadline, neither a pause of the loop nor a clock jump can make it pass early.
 func (k *Keeper) After(now, d time.Duration) time.Duration {

@@ -16,11 +16,17 @@ const breakRetryDelay = 500 * time.Millisecond
 // maxEndsInFlight limits the number of EndBroken commands in flight.
 const maxEndsInFlight = 64
 
-// maxBreakDelay limits how long the leader may keep confirming keepalives while a Break command is
-// proposed but not yet applied. A holder measures its grace period from the last keepalive response
-// that did not report the break. Because of this limit, the holder's grace period starts at most
-// maxBreakDelay after the timestamp of the Break.
+// maxBreakDelay limits the cluster time that passes while a Break command is proposed but not yet
+// applied. A holder measures its grace period from the last keepalive response that did not report
+// the break. Because of this limit, the holder's grace period starts at most maxBreakDelay after the
+// timestamp of the Break.
 const maxBreakDelay = 500 * time.Millisecond
+
+// proposedBreak is a graceful Break in flight.
+type proposedBreak struct {
+	at    time.Duration // monotonic time of the proposal
+	stamp time.Duration
+}
 
 // brokenHold is a hold that an operator has broken, that is, requested to end. Either the holder
 // releases it, or the leader ends it once the holder can no longer rely on it.
@@ -38,29 +44,31 @@ type brokenHold struct {
 // AdmitBreak records that a graceful Break (without Now) is proposed at the given time. The caller
 // must pass the same time to BreakDecided when the command has been applied or has failed.
 //
-// It returns [raft.ErrBusy] while an earlier Break is overdue. Keepalives are not confirmed during
-// that time (see breakOverdue), so a stream of slow breaks could otherwise make every client lose
-// its session.
+// It returns [raft.ErrBusy] while an earlier Break is overdue, because a stream of slow breaks would
+// otherwise keep the cluster time from advancing.
 func (c *Core) AdmitBreak(at time.Duration) error {
-	if c.breakOverdue(at) {
+	if len(c.proposedBreaks) > 0 && at-c.proposedBreaks[0].at > maxBreakDelay {
 		return raft.ErrBusy
 	}
-	c.proposedBreaks = append(c.proposedBreaks, at)
+	c.proposedBreaks = append(c.proposedBreaks, proposedBreak{at, c.Stamp(at)})
 	return nil
 }
 
 // BreakDecided removes the record that AdmitBreak made.
 func (c *Core) BreakDecided(at time.Duration) {
-	if i := slices.Index(c.proposedBreaks, at); i >= 0 {
+	if i := slices.IndexFunc(c.proposedBreaks, func(b proposedBreak) bool { return b.at == at }); i >= 0 {
 		c.proposedBreaks = slices.Delete(c.proposedBreaks, i, i+1)
 	}
 }
 
-// breakOverdue reports whether a Break has been in flight for longer than maxBreakDelay. If so, no
-// quorum round may start, because the round would confirm keepalives without reporting the break to
-// the holder.
-func (c *Core) breakOverdue(now time.Duration) bool {
-	return len(c.proposedBreaks) > 0 && now-c.proposedBreaks[0] > maxBreakDelay
+// pauseForBreak enforces maxBreakDelay by pausing the cluster time. Withholding keepalive responses
+// instead would cost every session its locks during a disk stall.
+func (c *Core) pauseForBreak(now time.Duration) {
+	// The time between the last call and BreakDecided is counted too.
+	const margin = 2 * session.MaxCountedInterval
+	if len(c.proposedBreaks) > 0 {
+		c.keeper.LimitStamp(now, c.proposedBreaks[0].stamp+maxBreakDelay-margin)
+	}
 }
 
 // remainingGrace returns an upper bound on the remaining grace period of a hold that was broken in

@@ -35,9 +35,8 @@ type Core struct {
 	// earlier at the last call to Decide.
 	plannedUntil time.Duration
 
-	// proposedBreaks lists the proposal time of each graceful Break (without Now) that is in
-	// flight, oldest first.
-	proposedBreaks []time.Duration
+	// proposedBreaks lists each graceful Break (without Now) that is in flight, oldest first.
+	proposedBreaks []proposedBreak
 }
 
 // NewCore returns a Core for a node that has become the leader of term.
@@ -56,7 +55,10 @@ func (c *Core) Term() raft.Term { return c.term }
 func (c *Core) Serving() bool { return c.started && !c.ended }
 
 // Stamp returns the cluster time at now, for use as the timestamp of a command.
-func (c *Core) Stamp(now time.Duration) time.Duration { return c.keeper.Stamp(now) }
+func (c *Core) Stamp(now time.Duration) time.Duration {
+	c.pauseForBreak(now)
+	return c.keeper.Stamp(now)
+}
 
 // End records that the node is no longer the leader of the Core's term.
 func (c *Core) End() {
@@ -135,6 +137,7 @@ func (c *Core) Decide(now time.Duration, applied raft.Position, table *locktable
 		d.Stall = elapsed
 	}
 	c.keeper.Step(now)
+	c.pauseForBreak(now)
 	c.lastStep = now
 	if !c.started && applied.Term == c.term {
 		c.serve(now, table)
@@ -148,9 +151,6 @@ func (c *Core) Decide(now time.Duration, applied raft.Position, table *locktable
 		work = c.pendingWork(table)
 	}
 	d.Output = c.keeper.Output(now, uint64(applied.Index), work)
-	if c.breakOverdue(now) {
-		d.Round = 0 // skip the quorum round; the Keeper requests it again later
-	}
 	// Deserted lists abandoned sessions, whose connections have closed. End one early only if it
 	// waits for a lock and holds none. The first cluster version does not support this.
 	d.Deserted = slices.DeleteFunc(slices.Clone(d.Deserted), func(ref session.Ref) bool {

@@ -89,18 +89,18 @@ func TestNewLeaderWaitsForRemainingGrace(t *testing.T) {
 // the hold before that grace period has passed.
 func TestSlowBreakDoesNotShortenGrace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const grace, delay = 6 * ttl, ttl / 2
+		const grace, delay = 6 * ttl, 3 * ttl
 		h := newHolder(t, locktable.MaxVersion)
 		h.set(func() { h.submitDelay = delay })
 		go h.submit(&locktable.Break{Name: "a", Token: h.token, Grace: grace})
 		h.keepAliveUntil(delay - 100*time.Millisecond)
 		last := h.lastConfirmed()
+		if last != h.keepAliveNumber {
+			t.Errorf("last confirmed keepalive before the commit = %d, want %d", last, h.keepAliveNumber)
+		}
 		deadline := time.Duration(last-1)*100*time.Millisecond + grace
 
-		h.keepAliveUntil(2 * ttl)
-		if resumed := h.lastConfirmed(); resumed != h.keepAliveNumber {
-			t.Errorf("last confirmed keepalive after the commit = %d, want %d", resumed, h.keepAliveNumber)
-		}
+		h.keepAliveUntil(delay + ttl)
 		h.depose(2)
 		h.becomeLeader(3)
 		h.keepAliveUntil(3 * grace)
@@ -115,39 +115,41 @@ func (h *holder) lastConfirmed() uint64 {
 	return get(h.fakeNode, func() uint64 { return h.responses[len(h.responses)-1].Number })
 }
 
-// TestSlowBreaksDoNotStarveKeepAlives submits breaks faster than they commit. Each slow break
-// pauses the confirmation of keepalives, but the pauses must not add up.
-func TestSlowBreaksDoNotStarveKeepAlives(t *testing.T) {
+// TestSlowBreaksDoNotStopClusterTime submits breaks faster than they commit. Each slow break pauses
+// the cluster time, but the pauses must not add up.
+func TestSlowBreaksDoNotStopClusterTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const delay, interval = time.Second, 100 * time.Millisecond
 		h := newHolder(t, locktable.MaxVersion)
 		h.set(func() { h.submitDelay = delay })
+		rejected := 0
 		for h.elapsed() < 10*delay {
 			data := locktable.Encode(&locktable.Break{Name: "other", Token: 1, Grace: time.Minute})
 			go func() {
-				if _, err := propose(h.leader, data); err != nil && !errors.Is(err, raft.ErrBusy) {
+				if _, err := propose(h.leader, data); errors.Is(err, raft.ErrBusy) {
+					h.set(func() { rejected++ })
+				} else if err != nil {
 					t.Error(err)
 				}
 			}()
 			h.keepAliveUntil(h.elapsed() + interval)
-			if gap := time.Duration(h.keepAliveNumber-h.lastConfirmed()) * interval; gap > 2*delay {
-				t.Errorf("no keepalive was confirmed for %v", gap)
-				break
-			}
+		}
+		if clock, _ := h.leader.Clock(); clock < 3*delay || get(h.fakeNode, func() int { return rejected }) == 0 {
+			t.Errorf("cluster time is %v after %v, want at least %v and a rejected break", clock, h.elapsed(), 3*delay)
 		}
 		time.Sleep(2 * delay) // lets the remaining breaks commit
 	})
 }
 
-func TestSlowImmediateBreakDoesNotPauseKeepAlives(t *testing.T) {
+func TestSlowImmediateBreakDoesNotPauseClusterTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const delay = 2 * time.Second
 		h := newHolder(t, locktable.MaxVersion)
 		h.set(func() { h.submitDelay = delay })
 		go h.submit(&locktable.Break{Name: "other", Token: 1, Now: true})
 		h.keepAliveUntil(delay - 200*time.Millisecond)
-		if last := h.lastConfirmed(); last != h.keepAliveNumber {
-			t.Errorf("last confirmed keepalive = %d, want %d", last, h.keepAliveNumber)
+		if clock, _ := h.leader.Clock(); clock != h.elapsed() {
+			t.Errorf("cluster time = %v, want %v", clock, h.elapsed())
 		}
 		time.Sleep(delay) // lets the break commit
 	})
