@@ -28,9 +28,10 @@ type directory struct {
 	creds         *credentialStore
 	onUnreachable func(elapsed time.Duration, err error)
 	prefer        Preference
-	seed          maphash.Seed   // determines this client's ranking of the nodes
-	attempts      sync.WaitGroup // goroutines that are connecting
-	received      atomic.Bool    // a message has arrived since the last failed search
+	seed          maphash.Seed              // determines this client's ranking of the nodes
+	attempts      sync.WaitGroup            // goroutines that are connecting
+	received      atomic.Bool               // a message has arrived since the last failed search
+	diskStall     atomic.Pointer[diskStall] // latest report; nil if there was none
 
 	mu          sync.Mutex // guards the fields below
 	cluster     wire.ID    // zero until the first handshake

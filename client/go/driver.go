@@ -302,6 +302,9 @@ func (d *driver) cancelCall(now time.Duration, call *pendingCall, cause error) {
 			e.Err = wrapBoth(e.Err, d.connectErr)
 		}
 	}
+	if !call.wasQueued {
+		e.Err = d.c.dir.withDiskStall(e.Err)
+	}
 	call.fail(e)
 	d.openWaiters = slices.DeleteFunc(d.openWaiters, func(other *pendingCall) bool { return other == call })
 	if call.id != 0 {

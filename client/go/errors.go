@@ -57,6 +57,10 @@ var (
 	// ErrDiskFull is returned when the cluster is out of disk space.
 	ErrDiskFull = errors.New("cluster disk is full")
 
+	// ErrDiskStalled is returned together with the context's error if a request was waiting for a
+	// stalled disk in the cluster. Sessions and their locks are not affected.
+	ErrDiskStalled = errors.New("cluster disk is stalled")
+
 	// ErrInvalid is returned when an argument is malformed or exceeds a limit.
 	ErrInvalid = errors.New("invalid")
 

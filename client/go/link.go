@@ -72,6 +72,10 @@ func (l *link) read(handle func(wire.Message)) error {
 			return goodbyeError(bye, l.endpoint)
 		}
 		l.dir.markReceived()
+		if stall, ok := m.(*wire.DiskStalled); ok {
+			l.dir.diskStall.Store(&diskStall{stall.Text, time.Now()})
+			continue
+		}
 		handle(m)
 	}
 }

@@ -271,7 +271,7 @@ func (c *Client) invoke(ctx context.Context, req *rpc) (wire.Message, error) {
 			req.retries++
 		}
 		if ctx.Err() != nil {
-			return nil, req.finalError(context.Cause(ctx))
+			return nil, req.finalError(c.dir.withDiskStall(context.Cause(ctx)))
 		}
 	}
 }

@@ -68,6 +68,8 @@ class Connection:
             raise error_for_code(fields[0], fields[1])
         if kind == wire.NODES:
             self._dialer.update(self, fields[0], fields[1])
+        if kind == wire.DISK_STALLED:
+            self._dialer.record_disk_stall(fields[0])
         return kind, fields
 
     def close(self) -> None:
@@ -86,12 +88,22 @@ class Dialer:
         self._discovered_addresses: list[str] = []
         self._cluster = [wire.NO_ID, wire.NO_ID]  # cluster ID and incarnation
         self._failed_at: dict[str, int] = {}
+        self._disk_stall, self._disk_stall_until = "", 0
         # Whether the current cluster has ever reported a leader. Until it has, the client may
         # switch to another cluster, because the node that it reached first may be left over from
         # before a restore.
         self._had_leader = False
         self._unreachable_warning = RepeatedWarning("cannot reach any lockd node, retrying: %s")
         self._certificate_warning = RepeatedWarning("cannot connect to lockd, retrying: %s")
+
+    def record_disk_stall(self, text: str) -> None:
+        """Record a node's report that requests are waiting for a disk."""
+        self._disk_stall, self._disk_stall_until = text, wire.now() + 2 * wire.SECOND
+
+    @property
+    def disk_stall(self) -> str:
+        """A description of a recently reported disk stall, or an empty string."""
+        return f"cluster disk is stalled: {self._disk_stall}" if wire.now() < self._disk_stall_until else ""
 
     def update(self, conn: Connection, leader: int, nodes: list[Fields] | None) -> None:
         """Record the leader and members that a node reported on conn.

@@ -102,7 +102,7 @@ class Engine:
         def error() -> Error:
             endpoints = ", ".join(self.config.endpoints)
             cause = self.dialer.last_error or self.transport.last_error or f"no response from {endpoints}"
-            return Unavailable(f"lockd did not respond within {seconds:g} s: {cause}")
+            return Unavailable(f"lockd did not respond within {seconds:g} s: {self.dialer.disk_stall or cause}")
 
         return time_limit(None if wait == wire.FOREVER else seconds, error)
 

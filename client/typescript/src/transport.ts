@@ -8,6 +8,9 @@ import type { Value } from "./msgpack.js";
 import { readEndReason } from "./views.js";
 import { Code, type Fields, type Message, NO_ID, Type } from "./wire.js";
 
+/** The time for which a DiskStalled event explains a timeout, in milliseconds. */
+const DISK_STALL_MEMORY = 2000;
+
 /** Retries are paused on a connection that has this many requests in flight. */
 const MAX_IN_FLIGHT = 1024;
 
@@ -71,6 +74,8 @@ export class Transport {
   #dialing: Scope | undefined;
   #lastId = 0;
   #lastFailure = "";
+  /** A node's latest report of a stalled disk, and the time until which it explains a timeout. */
+  #diskStall = { text: "", until: 0 };
   /** The time at which the newest connection was opened. */
   #connectedAt = 0;
   /** The number of connections opened since the last call to `confirm`. */
@@ -126,7 +131,8 @@ export class Transport {
 
   /** Returns the error for a call that timed out. */
   unavailable(): LockdError {
-    const details = [this.#lastFailure, ...this.#dialer.lastErrors].filter(Boolean).join("; ");
+    const stall = this.#clock.now() < this.#diskStall.until ? `cluster disk is stalled: ${this.#diskStall.text}` : "";
+    const details = [stall, this.#lastFailure, ...this.#dialer.lastErrors].filter(Boolean).join("; ");
     return new LockdError(
       this.#states.size > 0 ? "unavailable" : this.#dialer.timeoutCode,
       `the cluster did not respond in time (${details || this.#dialer.endpoints.join(", ")})`,
@@ -179,6 +185,8 @@ export class Transport {
     this.listener?.handleMessage(state.connection, message);
     if (message.type === Type.Nodes)
       this.#dialer.update(state.connection, message.fields.number(0) !== 0, message.fields.structs(1));
+    if (message.type === Type.DiskStalled)
+      this.#diskStall = { text: message.fields.string(0), until: this.#clock.now() + DISK_STALL_MEMORY };
     if (message.type === Type.Revoked) this.#handleLeaseBreak(message.fields);
     if (message.type >= Type.Reply) this.#handleResponse(state, message);
   }

@@ -34,6 +34,7 @@ export const Type = {
   Nodes: 0x45,
   Nominated: 0x47,
   SuccessorReady: 0x48,
+  DiskStalled: 0x49,
   Reply: 0x80,
   Failure: 0x81,
 } as const;

@@ -228,6 +228,7 @@ func (c *client) startRequest() *result {
 			fmt.Sprintf("connection has reached its limit of %d requests in flight", c.server.opts.Limits.InFlight))
 	}
 	c.server.inFlight.Add(1)
+	signal(c.server.activity)
 	return nil
 }
 

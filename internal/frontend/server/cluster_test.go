@@ -59,12 +59,14 @@ type testNode struct {
 
 	// The fields below are guarded by testCluster.mu.
 	applied           raft.Index
-	paused            bool  // no entries are applied
-	skipReadWait      bool  // Read returns before its index is applied
-	proposeErr        error // error for all proposals
-	blockCommits      bool  // proposals block until this is cleared
-	ignoreKeepAlives  bool  // keepalives get no response
-	growthErr         error // returned by checkGrowth
+	paused            bool          // no entries are applied
+	skipReadWait      bool          // Read returns before its index is applied
+	proposeErr        error         // error for all proposals
+	blockCommits      bool          // proposals block until this is cleared
+	ignoreKeepAlives  bool          // keepalives get no response
+	growthErr         error         // returned by checkGrowth
+	diskStall         time.Duration // returned by Status
+	congested         bool          // returned by IsCongested
 	keepAliveBatches  [][]session.KeepAlive
 	disconnectReports [][]session.Ref
 	proposals         [][]byte // commands that were submitted to this node
@@ -277,6 +279,10 @@ func (n *testNode) AppliedIndex() raft.Index {
 	return withLock(n.cluster, func() raft.Index { return n.applied })
 }
 
+func (n *testNode) IsCongested() bool {
+	return withLock(n.cluster, func() bool { return n.congested })
+}
+
 func (n *testNode) Wait(ctx context.Context, index raft.Index) error {
 	return n.cluster.waitUntil(ctx, func() bool { return n.applied >= index })
 }
@@ -296,6 +302,10 @@ func (n *testNode) Status(context.Context) (raft.Status, raft.Index, error) {
 	n.cluster.mu.Lock()
 	defer n.cluster.mu.Unlock()
 	s := raft.Status{ID: peerID(n.index), Term: n.cluster.term, Commit: raft.Index(len(n.cluster.entries))}
+	s.DiskStall = n.diskStall
+	if n.cluster.leader == n.index {
+		s.Role = raft.Leader
+	}
 	if n.cluster.leader >= 0 {
 		s.Leader = peerID(n.cluster.leader)
 	}

@@ -138,6 +138,10 @@ func (s *Server) dispatch(cmd *command, ticket fairqueue.Ticket[*command]) {
 
 // propose submits a command to the local leader. It does not block.
 func (s *Server) propose(cmd *command) {
+	if s.opts.State.IsCongested() {
+		s.finish(cmd, rejection(wire.Overloaded, overloadRetryAfter, "the leader's disk is too slow"))
+		return
+	}
 	cmd.proposal.Callback = cmd
 	if err := s.opts.LocalLeader.Submit(&cmd.proposal); err != nil {
 		s.handleProposeError(cmd, err)

@@ -45,6 +45,11 @@
 // subscriptions, and their clients reconnect and retry. Watchers stay connected and receive the
 // current state.
 //
+// # Disk stalls
+//
+// Keepalives need no disk. While commands wait for one, their clients receive DiskStalled events;
+// see disk_stall.go.
+//
 // # Watches
 //
 // Package watch keeps the recent events and delivers them. Watching connections use a separate

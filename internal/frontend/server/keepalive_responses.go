@@ -155,12 +155,31 @@ func (k *keepAliveBatcher) run(ctx context.Context) {
 		k.delayedBatches, k.numDelayed = nil, 0
 		k.mu.Unlock()
 		for _, readyBatch := range batches {
+			k.setBlockedSince(time.Now())
 			if err := k.server.opts.State.Wait(ctx, raft.Index(readyBatch.readIndex)); err != nil {
 				return // ctx is done, or the replica has failed
 			}
+			k.setBlockedSince(time.Time{})
 			k.deliver(readyBatch)
 		}
 	}
+}
+
+func (k *keepAliveBatcher) setBlockedSince(t time.Time) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.blockedSince = t
+}
+
+// responseDelay returns the time for which the oldest delayed response has waited for its read
+// index, or zero if there is none.
+func (k *keepAliveBatcher) responseDelay() time.Duration {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.blockedSince.IsZero() {
+		return 0
+	}
+	return time.Since(k.blockedSince)
 }
 
 // deliver sends keepalive responses and unsubscribes from sessions that have ended. It drops a

@@ -57,7 +57,8 @@ type keepAliveBatcher struct {
 	unconfirmedSince time.Time // arrival time of the oldest unconfirmed keepalive, or zero
 
 	delayedBatches []responseBatch
-	numDelayed     int // number of responses in delayedBatches
+	numDelayed     int       // number of responses in delayedBatches
+	blockedSince   time.Time // start of the current wait for a read index, or zero
 	stopped        bool
 }
 
@@ -186,6 +187,7 @@ func (k *keepAliveBatcher) resume() {
 func (k *keepAliveBatcher) flush() {
 	k.flushMu.Lock()
 	defer k.flushMu.Unlock()
+	signal(k.server.activity)
 	isLeader, l := k.server.forwarder.route()
 	k.mu.Lock()
 	k.flushScheduled = false

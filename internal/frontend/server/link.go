@@ -201,6 +201,8 @@ func (l *link) serve() error {
 		case *wire.LivenessResponse:
 			l.server.leaderClock.record(m.Clock)
 			l.liveness.handleResponse(m)
+		case *wire.DiskStalled:
+			l.server.notifyWaitingClients(m)
 		case *wire.KeyReply:
 			l.finishKeyRead(m.ID, m)
 		case *wire.Failure:

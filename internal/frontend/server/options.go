@@ -27,6 +27,8 @@ type State interface {
 	// Wait blocks until the entry is applied and [Server.Applied] has been called for it.
 	Wait(ctx context.Context, index raft.Index) error
 	AppliedIndex() raft.Index
+	// IsCongested reports whether further entries would soon have to wait for the disk.
+	IsCongested() bool
 }
 
 // Raft is the part of the local Raft node that the server uses.

@@ -89,6 +89,7 @@ func (p *peer) handle(ctx context.Context, m wire.Message) error {
 func (p *peer) handleForward(m *wire.Forward) {
 	now := time.Now()
 	p.server.commands.Bypassed(len(m.Commands), now)
+	signal(p.server.activity)
 	for i := range m.Commands {
 		cmd := &command{
 			origin:     p,

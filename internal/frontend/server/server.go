@@ -53,6 +53,7 @@ type Server struct {
 	// connClosed signals that a connection has closed. It has capacity 1.
 	connClosed    chan struct{}
 	drainProgress chan struct{} // signals progress to Drain; capacity 1
+	activity      chan struct{} // wakes monitorDisks; capacity 1
 
 	mu      sync.Mutex // guards the fields below
 	streams map[*conn.Stream]struct{}
@@ -89,6 +90,7 @@ func New(opts Options) (*Server, error) {
 		inProcess:     make(chan *inProcessConn),
 		connClosed:    make(chan struct{}, 1),
 		drainProgress: make(chan struct{}, 1),
+		activity:      make(chan struct{}, 1),
 		streams:       make(map[*conn.Stream]struct{}),
 		clients:       make(map[*client]struct{}),
 	}
@@ -114,6 +116,7 @@ func (s *Server) Run(ctx context.Context) error {
 	s.watches.SkipTo(s.appliedIndex.Load())
 	s.wg.Go(func() { s.forwarder.run(ctx) })
 	s.wg.Go(func() { s.keepAlives.run(ctx) })
+	s.wg.Go(func() { s.monitorDisks(ctx) })
 	s.wg.Go(func() { s.buffers.Run(ctx) })
 	s.wg.Go(func() { s.watches.Run(ctx) })
 	s.wg.Go(func() { s.watchWorkers.Run(ctx) })
@@ -219,6 +222,7 @@ func (s *Server) Applied(a replica.Applied) {
 	s.history.record(a)
 	s.watches.Publish(uint64(a.Index), a.Table.Clock(), a.Events)
 	s.appliedIndex.Store(uint64(a.Index))
+	signal(s.activity)
 }
 
 // SnapshotInstalled notifies the server that a snapshot has replaced the state. The events of the

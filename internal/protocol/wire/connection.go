@@ -129,3 +129,13 @@ type NoQuorum struct {
 
 // Type returns [TypeNoQuorum].
 func (*NoQuorum) Type() Type { return TypeNoQuorum }
+
+// DiskStalled notifies a client that commands are waiting for a stalled disk. A node repeats it
+// every 250 ms while the stall lasts. It requires no action, and sessions are not affected. The
+// client should add the text to the error of a request that times out within the next two seconds.
+type DiskStalled struct {
+	Text string `wire:"1024"` // human-readable description of the affected nodes
+}
+
+// Type returns [TypeDiskStalled].
+func (*DiskStalled) Type() Type { return TypeDiskStalled }

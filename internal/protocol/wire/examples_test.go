@@ -168,6 +168,7 @@ func examples() []wire.Message {
 		&wire.Resync{Reason: wire.ResyncBehind, Index: 1313},
 		&wire.Nodes{Leader: 7, Nodes: nodes},
 		&wire.NoQuorum{Elapsed: 1500 * time.Millisecond},
+		&wire.DiskStalled{Text: "writes on n1 are too slow"},
 		&wire.Nominated{Session: ref, Seq: 1, Name: "jobs/nightly", Index: 1315, Clock: clock},
 		&wire.SuccessorReady{Session: ref, Name: "jobs/nightly", Token: token, Index: 1316, Clock: clock},
 

@@ -63,6 +63,7 @@ const (
 	TypeNoQuorum       Type = 0x46
 	TypeNominated      Type = 0x47
 	TypeSuccessorReady Type = 0x48
+	TypeDiskStalled    Type = 0x49
 
 	TypeDigest         Type = 0x60
 	TypeDigestResponse Type = 0x61
@@ -201,6 +202,7 @@ var registry = register(
 	newMessage[NoQuorum],
 	newMessage[Nominated],
 	newMessage[SuccessorReady],
+	newMessage[DiskStalled],
 
 	newMessage[Digest],
 	newMessage[DigestResponse],
