@@ -275,6 +275,9 @@ func (p *clientProcess) handleEffect(e clientcore.Effect) {
 			env.fail("client %d lost session %x@%d after the faults ended: %v",
 				p.id, e.Ref.ID[8:], e.Ref.Index, e.Cause)
 		}
+		if len(e.Holds) > 0 && env.onHoldsLost != nil {
+			env.onHoldsLost(p)
+		}
 		for _, id := range e.Holds {
 			p.removeHold(id)
 			p.finishCall(id)

@@ -15,6 +15,7 @@ func ExpectedEvents() []string {
 		// Clients and their connections.
 		"break",
 		"connection stalled",
+		"long disk stall",
 		"client pause",
 		"client suspend",
 		"client kill",

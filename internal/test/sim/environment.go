@@ -18,6 +18,8 @@ type environment struct {
 	stats       Stats
 	faultsEnded bool  // fault injection has ended
 	err         error // first failure
+	// onHoldsLost, if not nil, is called when a client loses a session that holds locks.
+	onHoldsLost func(*clientProcess)
 
 	now   time.Duration // virtual time; nodes and clients read their own clocks instead
 	queue eventQueue

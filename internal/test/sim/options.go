@@ -30,6 +30,8 @@ type options struct {
 	restoreFromBackup bool
 	// saturateNode causes idle connections to use up one node's client limit, even after a restart.
 	saturateNode bool
+	// onlyDiskStalls replaces all other faults with long disk stalls. No holder may then lose a lock.
+	onlyDiskStalls bool
 }
 
 // clientOptions configures the workload and the faults of the client processes. Each rate is a
@@ -159,13 +161,17 @@ func randomOptions(seed uint64, rng *rand.Rand) options {
 		o.backupInterval = pickDuration(s, 5*s)
 		o.raft.Duration /= 2
 	}
+	o.raft.ApplyEarly = true // as in production
+	if seed%10 == 2 {
+		o.useOnlyDiskStalls()
+	}
 	return o
 }
 
 // String formats all options for a failure report.
 func (o *options) String() string {
 	return fmt.Sprintf("%v drop=%d duplicate=%d late=%d peer-latency=%v propose=%v flush=%v crash-in-flush=%d "+
-		"backup=%v restore=%t saturated=%t raft=%v",
+		"backup=%v restore=%t saturated=%t only-disk-stalls=%t raft=%v",
 		&o.client, o.dropRate, o.duplicateRate, o.lateRate, o.maxPeerLatency, o.maxProposeDelay, o.maxFlushDelay,
-		o.flushCrashRate, o.backupInterval, o.restoreFromBackup, o.saturateNode, o.raft)
+		o.flushCrashRate, o.backupInterval, o.restoreFromBackup, o.saturateNode, o.onlyDiskStalls, o.raft)
 }

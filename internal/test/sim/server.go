@@ -128,6 +128,7 @@ func (srv *server) handleSoftState(s raft.SoftState) {
 	isLeader := s.Role == raft.Leader
 	if srv.core != nil && (!isLeader || srv.core.Term() != s.Term) {
 		srv.tracef("node %d is no longer the leader of term %d", srv.nodeIndex, srv.core.Term())
+		srv.stalls.leaderChanges = append(srv.stalls.leaderChanges, srv.now)
 		srv.core.End()
 		srv.core, srv.expiryMonitor = nil, nil
 	}

@@ -30,6 +30,8 @@ type simulation struct {
 	// the default.
 	embargo time.Duration
 
+	stalls stallMonitor
+
 	phase          int           // current phase of the final checks
 	phaseStart     time.Duration // when that phase started
 	killedSessions []session.Ref
@@ -59,6 +61,9 @@ func (s *simulation) Begin(cluster *rafttest.Sim) {
 	}
 	s.startClients()
 	s.scheduleFaults()
+	if s.config.onlyDiskStalls {
+		s.scheduleDiskStalls()
+	}
 	if s.opts.keyRate > 0 {
 		s.breakOrphanedKeys()
 	}

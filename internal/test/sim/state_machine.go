@@ -117,6 +117,9 @@ func (m *stateMachine) flush() {
 // Mark implements raft.StateMachine.
 func (m *stateMachine) Mark() raft.SnapshotMeta { return m.replica.Mark() }
 
+// LogSynced implements raft.EarlyApplier.
+func (m *stateMachine) LogSynced(i raft.Index) { m.replica.LogSynced(i) }
+
 // Snapshot implements raft.StateMachine.
 func (m *stateMachine) Snapshot() (raft.Snapshot, error) { return m.replica.Snapshot() }
 

@@ -1,0 +1,142 @@
+package acceptance
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/test/testcluster"
+)
+
+const (
+	stallTTL    = 5 * time.Second
+	stallLength = 3 * stallTTL
+	// noStall is the start time of a disk that keeps working.
+	noStall = -1
+)
+
+// TestDiskStallsKeepLocks stalls disks for three TTLs while clients keep requesting locks.
+func TestDiskStallsKeepLocks(t *testing.T) {
+	t.Parallel()
+	const ms = time.Millisecond
+	for name, c := range map[string]struct {
+		starts    []time.Duration // start of the stall of each node, beginning with the leader
+		elections uint64
+		grants    bool // locks are granted during the stall
+	}{
+		"single node":             {starts: []time.Duration{0}},
+		"all at once":             {starts: []time.Duration{0, 0, 0}},
+		"leader first":            {starts: []time.Duration{0, 100 * ms, 200 * ms}},
+		"leader last":             {starts: []time.Duration{3000 * ms, 0, 1000 * ms}},
+		"just before a handover":  {starts: []time.Duration{0, 1900 * ms, 1900 * ms}},
+		"just after a handover":   {starts: []time.Duration{0, 2500 * ms, 2500 * ms}, elections: 1},
+		"both followers":          {starts: []time.Duration{noStall, 0, 500 * ms}},
+		"leader and one follower": {starts: []time.Duration{0, 500 * ms, noStall}},
+		"one follower":            {starts: []time.Duration{noStall, 0, noStall}, grants: true},
+		"leader":                  {starts: []time.Duration{0, noStall, noStall}, elections: 1, grants: true},
+		"three of five":           {starts: []time.Duration{0, 0, 1000 * ms, noStall, noStall}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				cluster := testcluster.StartBubble(t, len(c.starts))
+				cluster.WaitUpgraded()
+				leader, term := cluster.Leader()
+				var clients []*client.Client
+				var held []*client.Lock
+				for i := range c.starts {
+					clients = append(clients, dialFrom(t, cluster, fmt.Sprint("app", i), stallTTL, onlyNode(cluster, i)))
+					held = append(held, mustLock(t, clients[i], fmt.Sprint("held/", i)))
+				}
+				operator := dialFrom(t, cluster, "operator", stallTTL)
+				broken := mustLock(t, operator, "broken")
+
+				var wg sync.WaitGroup
+				wg.Go(func() { requestLocks(t.Context(), operator, stallLength) })
+				for i, start := range c.starts {
+					wg.Go(func() { stallDisk(t.Context(), cluster, (leader+i)%len(c.starts), start) })
+				}
+				time.Sleep(4 * time.Second)
+				wg.Go(func() { // a pending break must not affect other holders
+					if err := operator.Break(t.Context(), "broken", broken.Token(), client.BreakOptions{}); err != nil {
+						t.Errorf("break: %v", err)
+					}
+				})
+				for i, cl := range clients {
+					checkGrantDuringStall(t, cl, fmt.Sprint("during/", i), c.grants)
+				}
+				checkAllHeld(t, operator, held)
+				if _, now := cluster.Leader(); now-term != c.elections {
+					t.Errorf("got %d elections during the stall, want %d", now-term, c.elections)
+				}
+				wg.Wait()
+
+				mustLock(t, operator, "after")
+				time.Sleep(stallTTL)
+				checkAllHeld(t, operator, held)
+			})
+		})
+	}
+}
+
+// onlyNode is a client option that makes all nodes but one unreachable.
+func onlyNode(cluster *testcluster.Cluster, node int) func(*client.Config) {
+	return func(config *client.Config) {
+		endpoint, dial := cluster.Endpoints()[node], config.Dial
+		config.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+			if address != endpoint {
+				return nil, syscall.ECONNREFUSED
+			}
+			return dial(ctx, address)
+		}
+	}
+}
+
+// stallDisk blocks the log writes of a node from start until stallLength.
+func stallDisk(ctx context.Context, cluster *testcluster.Cluster, node int, start time.Duration) {
+	if start == noStall {
+		return
+	}
+	disk := cluster.Nodes[node].Config.Disk
+	pause(ctx, start)
+	disk.SetSyncDelay(stallLength - start)
+	pause(ctx, stallLength-start)
+	disk.SetSyncDelay(0)
+}
+
+// requestLocks requests unused locks for the given time, without waiting for the responses.
+func requestLocks(ctx context.Context, c *client.Client, duration time.Duration) {
+	const interval = 20 * time.Millisecond
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	for i := range duration / interval {
+		wg.Go(func() {
+			ctx, cancel := context.WithTimeout(ctx, time.Second)
+			defer cancel()
+			_, _ = c.TryLock(ctx, fmt.Sprint("load/", int(i))) // fails during a stall
+		})
+		pause(ctx, interval)
+	}
+}
+
+// checkGrantDuringStall checks that a request is either granted or fails because of the disk.
+func checkGrantDuringStall(t *testing.T, c *client.Client, name string, wantGrant bool) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+	defer cancel()
+	_, err := c.TryLock(ctx, name)
+	switch {
+	case wantGrant && err != nil:
+		t.Errorf("lock %s: %v", name, err)
+	case !wantGrant && (!errors.Is(err, client.ErrDiskStalled) || !strings.Contains(err.Error(), "writes on n")):
+		t.Errorf("lock %s: got error %v, want ErrDiskStalled with the name of a node", name, err)
+	}
+}
