@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
+	"os"
+	"path/filepath"
 	"runtime/debug"
 	"strings"
 	"time"
@@ -163,6 +165,13 @@ func (s *scan) close() {
 // does not finish within timeout. In that case f keeps running. A timeout is needed because Badger
 // retries some failures forever and a disk may hang.
 func RunWithTimeout(timeout time.Duration, op string, f func() error) error {
+	return runWhileDiskWorks(timeout, op, f, func() {})
+}
+
+// runWhileDiskWorks is like RunWithTimeout, but calls probeDisk while it waits, and restarts the
+// timeout whenever that call is slow.
+func runWhileDiskWorks(timeout time.Duration, op string, f func() error, probeDisk func()) error {
+	const slowProbe = 100 * time.Millisecond
 	done := make(chan error, 1)
 	go func() { done <- catchPanic(f) }()
 	tracker := newTimeoutTracker(timeout)
@@ -178,8 +187,27 @@ func RunWithTimeout(timeout time.Duration, op string, f func() error) error {
 		if tracker.consume(time.Since(start)) {
 			return fmt.Errorf("checkpoint: %s timed out after %v", op, timeout)
 		}
+		if tracker.step >= slowProbe {
+			start = time.Now()
+			probeDisk()
+			if time.Since(start) >= slowProbe {
+				tracker.remaining = timeout
+			}
+		}
 		timer.Reset(tracker.step)
 	}
+}
+
+// probeDisk writes and syncs a small file, and therefore blocks while the disk is stalled. Errors
+// are ignored, because only the duration matters.
+func (d *Disk) probeDisk() {
+	path := filepath.Join(d.opt.Dir, "probe")
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600)
+	if err != nil {
+		return
+	}
+	_, err = f.Write([]byte{0})
+	_ = errors.Join(err, f.Sync(), f.Close(), os.Remove(path))
 }
 
 // timeoutTracker counts down a timeout in short steps. It excludes time during which the whole

@@ -37,7 +37,8 @@ type Options struct {
 	// Logger receives messages from this package and from Badger. If nil, nothing is logged.
 	Logger *slog.Logger
 	// Timeout limits each Badger commit and close. A commit that times out makes the store
-	// unusable. If zero, DefaultTimeout is used.
+	// unusable, but a commit does not time out while the disk is stalled. If zero, DefaultTimeout is
+	// used.
 	Timeout time.Duration
 	// Reserve is the number of free bytes that Flush and Restore require on the file system. With
 	// less, they return raft.ErrDiskFull. The check is necessary because Badger memory-maps its
@@ -228,7 +229,7 @@ func (d *Disk) Flush(s ChangeSet) error {
 		return d.fail(err)
 	}
 	// Do not discard txn after a timeout. Commit may still be using it, and discards it when done.
-	if err := RunWithTimeout(d.opt.Timeout, "commit", txn.Commit); err != nil {
+	if err := runWhileDiskWorks(d.opt.Timeout, "commit", txn.Commit, d.probeDisk); err != nil {
 		return d.fail(fmt.Errorf("checkpoint: write change set at index %d: %w", s.Index, err))
 	}
 	s.Installed = false
