@@ -61,6 +61,9 @@ func (c *Context) findCause(ctx context.Context, err error) error {
 	if clientErr, ok := errors.AsType[*client.Error](err); ok && clientErr.Code == codeEmbargo {
 		return diagnose.Embargo.Wrap(cmp.Or(clientErr.Name, "this"), nil)
 	}
+	if errors.Is(err, client.ErrDiskStalled) {
+		return err // the error names the nodes, and the endpoints work
+	}
 	code, _ := exit.Status(err)
 	_, hasCode := errors.AsType[*exit.Error](err)
 	unreachable := errors.Is(err, client.ErrUnavailable) || errors.Is(err, context.DeadlineExceeded)
