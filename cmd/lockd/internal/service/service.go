@@ -24,15 +24,18 @@ type Service struct {
 	*command.Context
 	Level slog.LevelVar
 	Log   *slog.Logger // set by SetUpTelemetry
+
+	logOutput logWriter
 }
 
 // SetUpTelemetry creates the logger and the exporters that the environment configures. It sets the
 // version and the log handler in o.
 func (s *Service) SetUpTelemetry(ctx context.Context, o telemetry.Options, logFormat string) *telemetry.Telemetry {
+	s.logOutput.out = s.Stderr
 	options := &slog.HandlerOptions{Level: &s.Level}
-	o.Version, o.Logs = s.Version, slog.NewTextHandler(s.Stderr, options)
+	o.Version, o.Logs = s.Version, slog.NewTextHandler(&s.logOutput, options)
 	if logFormat == "json" {
-		o.Logs = slog.NewJSONHandler(s.Stderr, options)
+		o.Logs = slog.NewJSONHandler(&s.logOutput, options)
 	}
 	t := telemetry.Setup(ctx, o)
 	s.Log = t.Logger
@@ -48,6 +51,7 @@ func (s *Service) FlushTelemetry(ctx context.Context, t *telemetry.Telemetry) {
 	if err := t.Shutdown(context.WithoutCancel(ctx)); err != nil {
 		s.Log.Warn("failed to flush traces and metrics", "error", err)
 	}
+	s.logOutput.wait(time.Second)
 }
 
 // LogWarnings logs each warning about the input.
