@@ -51,11 +51,7 @@ func runClusterHealth(ctx context.Context, c *cmdContext) error {
 	if err := c.printHealth(h); err != nil || healthy {
 		return err
 	}
-	hint := doctor.UnhealthyAdvice
-	if doctor.HasOnlyDiskProblems(&h) {
-		hint = doctor.DiskAdvice
-	}
-	return &exit.Error{Code: exit.Failure, Err: errors.New("some nodes are unhealthy"), Hint: hint}
+	return &exit.Error{Code: exit.Failure, Err: errors.New("some nodes are unhealthy"), Hint: doctor.HealthAdvice(&h)}
 }
 
 func (c *cmdContext) printHealth(h lockd.ClusterHealth) error {

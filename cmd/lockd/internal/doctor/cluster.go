@@ -18,7 +18,7 @@ const (
 	UnhealthyAdvice = "check the logs of the unhealthy nodes and restart them; to replace a lost node, " +
 		"start a node with the same name and flags and an empty data directory; " +
 		"if its replacement has another name, run: lockd cluster remove NODE"
-	DiskAdvice     = "check the disks of the unhealthy nodes; restarting them does not help"
+	diskAdvice     = "repair a full or stalled disk instead of restarting its node"
 	noQuorumAdvice = "start the stopped voters with their data; a majority must be running and connected, " +
 		"with working disks; if a majority is lost permanently, see: lockd help cluster recover"
 	addVotersAdvice = "three voters tolerate one failure, and five tolerate two: start empty nodes with --join " +
@@ -53,12 +53,10 @@ func (r *Report) CheckQuorum(h *lockd.ClusterHealth, err error) {
 		}
 	}
 	switch {
-	case HasOnlyDiskProblems(h):
-		r.AddProblem("quorum", "cluster", DiskAdvice, "%s; unhealthy: %s", detail, strings.Join(unhealthy, ", "))
 	case h.Margin < 0 && !slices.ContainsFunc(h.Servers, hasDiskProblem):
 		r.AddProblem("quorum", "cluster", noQuorumAdvice, "%s", detail)
 	case len(unhealthy) > 0:
-		r.AddProblem("quorum", "cluster", UnhealthyAdvice, "%s; unhealthy: %s", detail, strings.Join(unhealthy, ", "))
+		r.AddProblem("quorum", "cluster", HealthAdvice(h), "%s; unhealthy: %s", detail, strings.Join(unhealthy, ", "))
 	case h.Margin == 0:
 		r.AddWarning("quorum", "cluster", addVotersAdvice, "%s", detail)
 	default:
@@ -66,11 +64,16 @@ func (r *Report) CheckQuorum(h *lockd.ClusterHealth, err error) {
 	}
 }
 
-// HasOnlyDiskProblems reports whether some members are unhealthy, and all of them because of their
-// disks.
-func HasOnlyDiskProblems(h *lockd.ClusterHealth) bool {
+// HealthAdvice returns the advice for a cluster with unhealthy members.
+func HealthAdvice(h *lockd.ClusterHealth) string {
 	hasOtherProblem := func(s lockd.ServerHealth) bool { return !s.Fit && s.Disk == "" }
-	return slices.ContainsFunc(h.Servers, hasDiskProblem) && !slices.ContainsFunc(h.Servers, hasOtherProblem)
+	switch {
+	case !slices.ContainsFunc(h.Servers, hasDiskProblem):
+		return UnhealthyAdvice
+	case slices.ContainsFunc(h.Servers, hasOtherProblem):
+		return diskAdvice + "; for the other nodes, " + UnhealthyAdvice
+	}
+	return diskAdvice
 }
 
 func hasDiskProblem(s lockd.ServerHealth) bool { return s.Disk != "" }

@@ -55,7 +55,7 @@ func (r *Report) checkDiskCondition(node, condition string) {
 		r.AddProblem("disk", node, "check the volume and its I/O limits; new grants wait unless a majority of the "+
 			"voters have working disks", "the disk is stalled: log writes take more than a second")
 	default: // reported by a later version
-		r.AddProblem("disk", node, DiskAdvice, "the disk is %s", condition)
+		r.AddProblem("disk", node, diskAdvice, "the disk is %s", condition)
 	}
 }
 
