@@ -2,6 +2,8 @@ package config
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"time"
@@ -28,12 +30,25 @@ func (r *Retention) parse(value string) error {
 		return fmt.Errorf("missing unit in duration %q (use e.g. %sd or %sh)", value, word, word)
 	case !ok || strings.Contains(word, "-") || strings.HasSuffix(word, "ago"):
 		return fmt.Errorf("invalid duration %q (use e.g. 12h, 7d or off; give months and years in days)", value)
-	case minutesOrMonths.MatchString(value):
-		// Reading months as minutes would delete the history. The opposite mistake loses nothing.
-		d *= 30 * day / time.Minute
 	}
 	*r = Retention(d)
 	return nil
+}
+
+// historyRetention returns the retention to apply. A value such as 6m means minutes, as in every
+// release, unless that would delete a much older history. The user then probably means months.
+func (c *Config) historyRetention() time.Duration {
+	retention := time.Duration(c.HistoryRetention)
+	if retention <= 0 || c.mistakes["history-retention"] == "" {
+		return retention
+	}
+	files, _ := os.ReadDir(filepath.Join(c.DataDir, "history")) // a new node has none
+	for _, f := range files {
+		if info, err := f.Info(); err == nil && !f.IsDir() && time.Since(info.ModTime()) > retention+time.Hour {
+			return retention * (30 * day / time.Minute)
+		}
+	}
+	return retention
 }
 
 // String formats r in days if it is a whole number of days.
