@@ -37,7 +37,7 @@ func TestSystemdUnit(t *testing.T) {
 		t.Setenv(line[1], line[2])
 	}
 	stdout, stderr, code := runCheckConfig(t)
-	if code != 0 || strings.Count(stdout, "# LOCKD_") != 7 {
+	if code != 0 || strings.Count(stdout, "# LOCKD_") != 6 {
 		t.Errorf("got exit code %d (want 0), output:\n%s%s", code, stderr, stdout)
 	}
 	verifyUnit(t, "lockd.service")

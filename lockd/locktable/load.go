@@ -51,6 +51,13 @@ func NewLoader(index, term uint64, meta []byte) (*Loader, error) {
 	return &Loader{table: t}, nil
 }
 
+// Incarnation returns the incarnation ID of the cluster that wrote the checkpoint. The ID is part
+// of the meta record, so it is available before any record is added.
+func (l *Loader) Incarnation() [16]byte {
+	id, _ := l.table.Incarnation()
+	return id
+}
+
 // Expect preallocates memory for the given number of records. The number may be untrusted, so the
 // allocation is capped.
 func (l *Loader) Expect(records int) {

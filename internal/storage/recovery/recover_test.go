@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -136,17 +137,19 @@ func TestRecoverAfterQuorumLoss(t *testing.T) {
 	}
 	for i := range 2 { // nodes cannot rejoin with their old data
 		oldConfig := lost.config
-		oldConfig.DataDir, oldConfig.InitialCluster, oldConfig.Join = lost.dirs[i], nil, []string{"127.0.0.1"}
+		oldConfig.DataDir, oldConfig.InitialCluster, oldConfig.Join = lost.dirs[i], nil, []string{c.Addresses(0).Raft}
 		oldConfig.Name = []string{"n1", "n2"}[i]
 		const anyPort = "127.0.0.1:0"
 		oldConfig.ListenClient, oldConfig.ListenRaft, oldConfig.ListenGossip = anyPort, anyPort, anyPort
 		oldConfig.ListenHTTP = lockd.Off
-		server, err := lockd.New(oldConfig)
-		if err != nil {
-			t.Fatal(err)
+		old := testcluster.Launch(t, oldConfig)
+		var status lockd.NodeStatus
+		for status.Cluster == "" && !old.Exited() {
+			status, _ = old.Status(t.Context()) // fails until the node runs
+			runtime.Gosched()
 		}
-		if err := server.Run(t.Context()); !errors.Is(err, lockd.ErrOtherNode) {
-			t.Errorf("old node tried to join: got error %v, want ErrOtherNode", err)
+		if old.Crash(); status.Cluster != plan.OldClusterID {
+			t.Errorf("old node is in cluster %q, want the old cluster %s", status.Cluster, plan.OldClusterID)
 		}
 	}
 	_, err = os.Stat(filepath.Join(result.Before, "node.json"))

@@ -44,8 +44,7 @@ func TestSetupArchiveFitsPackagedLayout(t *testing.T) {
 	const public, secret = "root:lockd 640", "lockd:lockd 600"
 	want := map[string]string{
 		"lockd.env": public, "lockd.yaml": public, "access.yaml": public, "ca.pem": public, "node.pem": public,
-		"backup.env": public,
-		"node.key":   secret, "gossip.key": secret,
+		"backup.env": public, "node.key": secret, "gossip.key": secret, "bootstrap.json": secret,
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("files in the archive (-want +got):\n%s", diff)
