@@ -35,12 +35,14 @@ func (s *Store) CopyFrom(ctx context.Context, src Source) (written int64, err er
 	if err != nil {
 		return 0, fmt.Errorf("list history files: %w", err)
 	}
+	// Records of one source need no comparison with each other, so the copied ones are left out.
+	c.segments, c.queued = s.snapshot()
 	var busyExtents []span
 	for _, f := range files[busy] {
 		busyExtents = append(busyExtents, c.extent(f))
 	}
-	// Nodes put the same hold in different tiers, so the other tiers of one node cannot complete the
-	// busy tier of another. Wherever the busy tier is copied, the other tiers are copied first.
+	// Nodes put the same hold in different tiers, so the other tiers of one node cannot complete
+	// the busy tier of another. Wherever the busy tier is copied, the other tiers are copied first.
 	withBusy := intersect(gaps[busy], union(busyExtents))
 	gaps[quiet] = intersect(gaps[quiet], gaps[busy])
 	filter := &gapFilter{offset: c.offset, seed: maphash.MakeSeed()}
@@ -90,6 +92,9 @@ type copier struct {
 	source  Source
 	offset  time.Duration // local clock minus the source's clock
 	written int64
+	// segments and queued are the store's records from before the copy.
+	segments [numTiers][]segment
+	queued   [numTiers][]frame
 }
 
 // list returns the source's files by tier, newest first, and measures the offset of its clock.
@@ -133,8 +138,8 @@ func (c *copier) copyTier(ctx context.Context, t tier, files []CatalogFile, filt
 		if err != nil {
 			return fmt.Errorf("read history file %s: %w", file.Name, err)
 		}
-		filter.local, err = runQuery(ctx, c.store, func(context.Context) (localRecords, error) {
-			return c.store.recordsIn(near), nil
+		filter.local, err = runQuery(ctx, c.store, func(ctx context.Context) (localRecords, error) {
+			return c.readLocal(ctx, near, frames), nil
 		})
 		if err != nil {
 			return err
@@ -169,8 +174,7 @@ func (c *copier) download(ctx context.Context, file CatalogFile) ([]frame, error
 	return frames, nil
 }
 
-// lastSegmentStart returns the index from which the remaining frames fit in one segment, by size and
-// by age.
+// lastSegmentStart returns the index from which the frames fit in one segment, by size and by age.
 func (s *Store) lastSegmentStart(frames []frame) int {
 	var size int64
 	var period span
@@ -188,7 +192,7 @@ func (s *Store) lastSegmentStart(frames []frame) int {
 }
 
 // write stores frames as a new segment, and reports whether the store had space to keep it. It then
-// pauses for as long as the write took, which leaves the disk to the Raft log for half of the time.
+// pauses for as long as the write took, which leaves the disk to the Raft log half of the time.
 func (c *copier) write(ctx context.Context, t tier, frames []frame) (isKept bool, err error) {
 	var data []byte
 	for i := range frames {

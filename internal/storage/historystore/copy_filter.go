@@ -1,8 +1,10 @@
 package historystore
 
 import (
+	"context"
 	"hash/maphash"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/lockd/lockd/lockd/locktable"
@@ -136,7 +138,7 @@ type summaryKey struct {
 	name string
 }
 
-// summaryKey returns the summaries in which another node may count a hold or wait, if there are any.
+// summaryKey returns the summaries in which another node may count a hold or wait, if any.
 func (r *Record) summaryKey() (summaryKey, bool) {
 	if r.Kind == FailedWait {
 		return summaryKey{WaitSummary, r.Name}, true
@@ -158,15 +160,16 @@ func (l *localRecords) has(r *Record) bool {
 		return isExact || r.BeganEstimated
 	}
 	key, isRoutine := r.summaryKey()
-	return isRoutine && slices.ContainsFunc(l.summarized[key], func(s span) bool { return s.contains(r.Ended.UnixNano()) })
+	isCounted := func(s span) bool { return s.contains(r.Ended.UnixNano()) }
+	return isRoutine && slices.ContainsFunc(l.summarized[key], isCounted)
 }
 
-// add indexes the records of frames that are relevant to periods.
-func (l *localRecords) add(frames []frame, periods []span) {
+// add indexes the records of frames that are relevant.
+func (l *localRecords) add(frames []frame, isRelevant func(*rawRecord) bool) {
 	var raw rawRecord
 	for _, f := range frames {
 		for d := (decoder{data: f.payload}); d.next(&raw); {
-			if !raw.kind.isSummary() && !slices.ContainsFunc(periods, span{raw.ended, raw.ended}.overlaps) {
+			if !isRelevant(&raw) {
 				continue
 			}
 			switch r, ok := raw.decode(); {
@@ -185,15 +188,29 @@ func (l *localRecords) add(frames []frame, periods []span) {
 	}
 }
 
-// recordsIn returns the records that ended in periods.
-func (s *Store) recordsIn(periods []span) localRecords {
+// readLocal returns the store's records that ended in periods, for the locks that occur in frames.
+// The result is incomplete if ctx is done.
+func (c *copier) readLocal(ctx context.Context, periods []span, frames []frame) localRecords {
 	l := localRecords{map[recordKey]bool{}, map[summaryKey][]*Record{}, map[summaryKey][]span{}}
-	segments, queued := s.snapshot()
+	names := sync.OnceValue(func() map[string]bool { // most files overlap no local records
+		set := make(map[string]bool)
+		var r rawRecord
+		for _, f := range frames {
+			for d := (decoder{data: f.payload}); d.next(&r); {
+				set[string(r.name)] = true
+			}
+		}
+		return set
+	})
+	isRelevant := func(r *rawRecord) bool {
+		isNear := r.kind.isSummary() || slices.ContainsFunc(periods, span{r.ended, r.ended}.overlaps)
+		return isNear && names()[string(r.name)]
+	}
 	for t := range numTiers {
-		l.add(queued[t], periods)
-		for _, seg := range segments[t] {
-			if seg.index != nil && slices.ContainsFunc(periods, seg.index.extent().overlaps) {
-				l.add(s.readSegment(seg), periods)
+		l.add(c.queued[t], isRelevant)
+		for _, seg := range c.segments[t] {
+			if ctx.Err() == nil && seg.index != nil && slices.ContainsFunc(periods, seg.index.extent().overlaps) {
+				l.add(c.store.readSegment(seg), isRelevant)
 			}
 		}
 	}

@@ -54,9 +54,9 @@
 // recent. A replayed or delayed entry is recorded only if the lag of its term is known. Otherwise,
 // it leaves a gap in the coverage.
 //
-// A forgotten hold is the exception. Its end is the time at which the node started with the restored
-// state, although the hold may have ended at any time since the backup. A query omits it if the
-// store also has its real end.
+// A forgotten hold is the exception. Its end is the time at which the node started with the
+// restored state, although the hold may have ended at any time since the backup. A query omits it
+// if the store also has its real end.
 //
 // # Concurrency
 //

@@ -22,8 +22,8 @@ type Source interface {
 	// Catalog returns the next files whose names sort after the given one. If that name is empty,
 	// the source first writes its queued records.
 	Catalog(ctx context.Context, after string) (Catalog, error)
-	// ReadFile returns the next bytes at offset in a file of the catalog. It returns no bytes at the
-	// end of the file, or if the file has been deleted.
+	// ReadFile returns the next bytes at offset in a file of the catalog. It returns no bytes at
+	// the end of the file, or if the file has been deleted.
 	ReadFile(ctx context.Context, name string, offset int64) ([]byte, error)
 }
 

@@ -7,9 +7,9 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// findSuperseded returns the tokens of the forgotten holds that match the query of c, and whose real
-// end the store has too. A restore brings back the holds of its backup, even those that ended after
-// the backup. The record of the real end counts whether or not it matches the query.
+// findSuperseded returns the tokens of the forgotten holds that match the query of c, and whose
+// real end the store has too. A restore brings back the holds of its backup, even those that ended
+// after the backup. The record of the real end counts whether or not it matches the query.
 func (s *Store) findSuperseded(
 	ctx context.Context,
 	c *collector,

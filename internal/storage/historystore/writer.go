@@ -65,7 +65,7 @@ func (w *writer) run() {
 	}
 }
 
-// inWriter runs task on the writer's goroutine. It returns when ctx is done, even if the disk hangs.
+// inWriter runs task on the writer's goroutine. It returns when ctx is done, even if task blocks.
 func (s *Store) inWriter(ctx context.Context, task func(*writer) error) error {
 	done := make(chan error, 1)
 	select {
