@@ -195,8 +195,8 @@ func (l *leader) retryStalled(c *Core, p *progress) {
 			p.becomeProbing()
 			return
 		}
-		// A peer with a stalled disk still receives entries, so that it can apply them. Only the size
-		// of the window limits them, because this rate of Appends is low.
+		// A peer with a stalled disk still receives entries, so that it can apply them. Only the
+		// size of the window limits them, because this rate of Appends is low.
 		var entries []Entry
 		if p.window.bytes < c.opt.MaxInflightBytes && l.diskStall(c, p) > 0 {
 			entries = c.log.slice(p.next, c.log.last, c.opt.MaxAppendBytes)

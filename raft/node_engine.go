@@ -55,8 +55,8 @@ type EngineOptions struct {
 	// its own. The default is 1 MiB.
 	MaxApplyBytes int
 	// ApplyEarly applies committed entries before they are durable on this node. The caller must
-	// pass the result of Engine.Synced to an EarlyApplier. Start sets the field if the state machine
-	// implements that interface.
+	// pass the result of Engine.Synced to an EarlyApplier. Start sets the field if the state
+	// machine implements that interface.
 	ApplyEarly bool
 }
 

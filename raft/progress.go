@@ -22,8 +22,8 @@ type progress struct {
 	ackedRound   uint64 // latest heartbeat round that the peer acknowledged
 	sentCommit   Index  // last commit index sent to the peer
 
-	// awaitsReply reports that an Append is unanswered. awaitedSince is the start of that wait. Each
-	// reply to an Append restarts the wait, and so does a gap in the peer's heartbeat replies.
+	// awaitsReply reports that an Append is unanswered. awaitedSince is the start of that wait.
+	// Each reply to an Append restarts the wait, and so does a gap in the peer's heartbeat replies.
 	awaitsReply  bool
 	awaitedSince time.Duration
 

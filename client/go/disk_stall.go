@@ -15,11 +15,23 @@ type diskStall struct {
 	receivedAt time.Time
 }
 
-// withDiskStall adds a recently reported disk stall to err, the cause of an unanswered request.
-func (d *directory) withDiskStall(err error) error {
+// withDiskStall returns the error of a request that was canceled with the given cause. If a node
+// has just reported a disk stall, the result names the stall in place of err, but still matches
+// err.
+func (d *directory) withDiskStall(cause, err error) error {
 	stall := d.diskStall.Load()
 	if stall == nil || time.Since(stall.receivedAt) >= diskStallMemory {
 		return err
 	}
-	return fmt.Errorf("%w: %w: %s", err, ErrDiskStalled, stall.text)
+	return &diskStallError{fmt.Sprintf("%v: %v: %s", cause, ErrDiskStalled, stall.text), err}
 }
+
+type diskStallError struct {
+	text string
+	err  error
+}
+
+func (e *diskStallError) Error() string { return e.text }
+
+// Unwrap returns ErrDiskStalled and the error that it has replaced.
+func (e *diskStallError) Unwrap() []error { return []error{ErrDiskStalled, e.err} }

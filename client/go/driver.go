@@ -303,7 +303,7 @@ func (d *driver) cancelCall(now time.Duration, call *pendingCall, cause error) {
 		}
 	}
 	if !call.wasQueued {
-		e.Err = d.c.dir.withDiskStall(e.Err)
+		e.Err = d.c.dir.withDiskStall(cause, e.Err)
 	}
 	call.fail(e)
 	d.openWaiters = slices.DeleteFunc(d.openWaiters, func(other *pendingCall) bool { return other == call })

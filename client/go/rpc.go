@@ -271,7 +271,9 @@ func (c *Client) invoke(ctx context.Context, req *rpc) (wire.Message, error) {
 			req.retries++
 		}
 		if ctx.Err() != nil {
-			return nil, req.finalError(c.dir.withDiskStall(context.Cause(ctx)))
+			e := asError(req.finalError(context.Cause(ctx)))
+			e.Err = c.dir.withDiskStall(context.Cause(ctx), e.Err)
+			return nil, e
 		}
 	}
 }

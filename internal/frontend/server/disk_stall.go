@@ -19,8 +19,8 @@ const (
 	// diskRecoveryTime is the time without a stall after which a disk counts as recovered. It keeps
 	// a slow disk from being logged for each write.
 	diskRecoveryTime = 5 * time.Second
-	// maxResponseDelay is how long a node with a stalled disk may withhold keepalive responses before
-	// it disconnects its sessions.
+	// maxResponseDelay is how long a node with a stalled disk may withhold keepalive responses
+	// before it disconnects its sessions.
 	maxResponseDelay = time.Second
 )
 

@@ -18,8 +18,8 @@ const maxEndsInFlight = 64
 
 // maxBreakDelay limits the cluster time that passes while a Break command is proposed but not yet
 // applied. A holder measures its grace period from the last keepalive response that did not report
-// the break. Because of this limit, the holder's grace period starts at most maxBreakDelay after the
-// timestamp of the Break.
+// the break. Because of this limit, the holder's grace period starts at most maxBreakDelay after
+// the timestamp of the Break.
 const maxBreakDelay = 500 * time.Millisecond
 
 // proposedBreak is a graceful Break in flight.
@@ -44,8 +44,8 @@ type brokenHold struct {
 // AdmitBreak records that a graceful Break (without Now) is proposed at the given time. The caller
 // must pass the same time to BreakDecided when the command has been applied or has failed.
 //
-// It returns [raft.ErrBusy] while an earlier Break is overdue, because a stream of slow breaks would
-// otherwise keep the cluster time from advancing.
+// It returns [raft.ErrBusy] while an earlier Break is overdue, because a stream of slow breaks
+// would otherwise keep the cluster time from advancing.
 func (c *Core) AdmitBreak(at time.Duration) error {
 	if len(c.proposedBreaks) > 0 && at-c.proposedBreaks[0].at > maxBreakDelay {
 		return raft.ErrBusy

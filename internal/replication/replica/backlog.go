@@ -69,8 +69,8 @@ func (b *backlog) add(s changeSet) (full bool) {
 // full reports whether the backlog has reached a limit. b.mu must be held.
 func (b *backlog) full() bool { return len(b.sets) >= maxBacklogSets || b.bytes >= maxBacklogBytes }
 
-// IsCongested reports whether the disk is so slow that the backlog is half full. The leader must then
-// reject commands, because a full backlog blocks Apply, and with it the keepalives.
+// IsCongested reports whether the disk is so slow that the backlog is half full. The leader must
+// then reject commands, because a full backlog blocks Apply, and with it the keepalives.
 func (r *Replica) IsCongested() bool {
 	b := &r.backlog
 	b.mu.Lock()

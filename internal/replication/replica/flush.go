@@ -127,8 +127,8 @@ func (r *Replica) interval(lastDuration time.Duration) time.Duration {
 }
 
 // LogSynced implements raft.EarlyApplier. From the first call on, a change set is written only once
-// its last entry is durable in the log. A checkpoint that is ahead of the log would look like a loss
-// of entries after a crash.
+// its last entry is durable in the log. A checkpoint that is ahead of the log would look like a
+// loss of entries after a crash.
 func (r *Replica) LogSynced(i raft.Index) {
 	r.followsLog.Store(true)
 	if uint64(i) > r.synced.applied.Load() {

@@ -53,8 +53,8 @@ func TestDiskStallsKeepLocks(t *testing.T) {
 				var clients []*client.Client
 				var held []*client.Lock
 				for i := range c.starts {
-					clients = append(clients, dialFrom(t, cluster, fmt.Sprint("app", i), stallTTL, onlyNode(cluster, i)))
-					held = append(held, mustLock(t, clients[i], fmt.Sprint("held/", i)))
+					cl := dialFrom(t, cluster, fmt.Sprint("app", i), stallTTL, onlyNode(cluster, i))
+					clients, held = append(clients, cl), append(held, mustLock(t, cl, fmt.Sprint("held/", i)))
 				}
 				operator := dialFrom(t, cluster, "operator", stallTTL)
 				broken := mustLock(t, operator, "broken")

@@ -27,7 +27,7 @@
 //   - Messages between the client ports of the nodes are dropped, duplicated and delayed.
 //   - In some seeds all nodes are lost, and a new cluster incarnation is restored from an outdated
 //     backup.
-//   - In other seeds the only faults are disk stalls of several TTLs, and no holder may lose a lock.
+//   - In other seeds the only faults are long disk stalls, and no holder may lose a lock.
 //
 // # Checks
 //

@@ -30,7 +30,8 @@ type options struct {
 	restoreFromBackup bool
 	// saturateNode causes idle connections to use up one node's client limit, even after a restart.
 	saturateNode bool
-	// onlyDiskStalls replaces all other faults with long disk stalls. No holder may then lose a lock.
+	// onlyDiskStalls replaces all other faults with long disk stalls. No holder may then lose a
+	// lock.
 	onlyDiskStalls bool
 }
 
