@@ -233,8 +233,9 @@ func upgradeFromBootstrapExpect(_ *testing.T, c *cluster) {
 // describes, which changes the data directory and sets initial_cluster. It then restores it again.
 func upgradeFromRestoredRelease(_ *testing.T, c *cluster) {
 	source := c.installRelease030()
-	stop := c.procedureIn(source+"/docs/kubernetes.md", "Recover from one volume")[0]
-	restore := c.procedureIn(source+"/docs/kubernetes.md", "Back up and restore")
+	page := filepath.Join(source, "docs/kubernetes.md")
+	stop := c.procedureIn(page, "Recover from one volume")[0]
+	restore := c.procedureIn(page, "Back up and restore")
 	c.run("cd " + source + "\n" + restore[0] + stop + restore[1])
 	c.waitRollout()
 
