@@ -38,6 +38,10 @@ func (g *gapFilter) near(extent span) (periods []span) {
 func (g *gapFilter) apply(t tier, frames []frame, near []span) (missing []frame) {
 	for _, f := range frames {
 		period := f.span.shift(int64(g.offset))
+		if t != quiet && g.acceptsUnchanged(period) {
+			missing = append(missing, frame{span: period, payload: f.payload})
+			continue
+		}
 		records, summaries, ok := decodeShifted(f.payload, g.offset)
 		if !ok {
 			continue
@@ -57,6 +61,13 @@ func (g *gapFilter) apply(t tier, frames []frame, near []span) (missing []frame)
 		missing = append(missing, g.newFrames(period, records, summaries)...)
 	}
 	return missing
+}
+
+// acceptsUnchanged reports whether a frame with the given period can be copied without decoding its
+// records. That is true of most frames.
+func (g *gapFilter) acceptsUnchanged(period span) bool {
+	return g.offset == 0 && len(g.local.isExact) == 0 && len(g.local.summarized) == 0 && period.from < period.to &&
+		slices.ContainsFunc(g.gaps, func(gap span) bool { return gap.hull(period) == gap })
 }
 
 // subtractListed removes the records that the store lists individually from a summary. Nodes differ
