@@ -12,6 +12,7 @@ import (
 
 	"github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/security/access"
+	"github.com/lockd/lockd/lockd"
 )
 
 // queryHistory runs a history query with random filters and checks the result.
@@ -151,7 +152,7 @@ func (r *httpRecord) mode() (mode client.Mode) {
 }
 
 // checkFinalHistory checks the complete history after all faults have ended. Some runs then restart
-// all nodes at the same time, which must not change the history.
+// all nodes at the same time or replace one after the other, which must not change the history.
 func (w *workload) checkFinalHistory(ctx context.Context, workload client.Period) {
 	a := w.newAdmin("final history")
 	fetch := func(useHTTP bool) (h client.History) {
@@ -172,10 +173,40 @@ func (w *workload) checkFinalHistory(ctx context.Context, workload client.Period
 		w.fail("history coverage", "", "the coverage is %s, want at least %s",
 			w.formatPeriods(before.Coverage...), w.formatPeriods(workload))
 	}
-	if a.rand.IntN(4) > 0 || before.Truncated {
+	event := oneOf(a.rand, "restart", "restart", "replacement", "", "", "", "", "")
+	if event == "" || before.Truncated {
 		return
 	}
-	w.trace("fault: restart of all nodes")
+	w.trace("fault: %s of all nodes", event)
+	if event == "restart" {
+		w.restartAllNodes()
+	} else {
+		w.replaceAllNodes(ctx)
+	}
+	after := fetch(false)
+	w.countIf(len(before.Holds) > 0, "history after a full "+event)
+	for _, r := range before.Holds {
+		isSame := func(other client.HoldRecord) bool { return other.Name == r.Name && other.Token == r.Token }
+		// A node that started within a minute lists holds that the others have summarized.
+		isCounted := func(s client.HistorySummary) bool {
+			return event == "replacement" && r.How == client.EndReleased && s.Name == r.Name &&
+				r.Ended.After(s.From.Add(-checkInterval)) && r.Ended.Before(s.To.Add(checkInterval))
+		}
+		if !slices.ContainsFunc(after.Holds, isSame) && !slices.ContainsFunc(after.Summaries, isCounted) {
+			w.fail("history lost", r.Name, "a %s removed token %d from the history of %s", event, r.Token, r.Name)
+		}
+	}
+	for _, p := range before.Coverage {
+		// The two results differ by the latency of their requests.
+		p = client.Period{From: p.From.Add(checkInterval), To: p.To.Add(-checkInterval)}
+		if p.From.Before(p.To) && !covers(after.Coverage, p) {
+			w.fail("history lost", "", "a %s changed the coverage from %s to %s",
+				event, w.formatPeriods(before.Coverage...), w.formatPeriods(after.Coverage...))
+		}
+	}
+}
+
+func (w *workload) restartAllNodes() {
 	for node := range nodeCount {
 		w.cluster.Stop(node)
 	}
@@ -183,20 +214,22 @@ func (w *workload) checkFinalHistory(ctx context.Context, workload client.Period
 		w.cluster.Run(node)
 	}
 	w.cluster.WaitReady()
-	after := fetch(false)
-	w.countIf(len(before.Holds) > 0, "history after a full restart")
-	for _, r := range before.Holds {
-		isSame := func(other client.HoldRecord) bool { return other.Name == r.Name && other.Token == r.Token }
-		if !slices.ContainsFunc(after.Holds, isSame) {
-			w.fail("history lost", r.Name, "a restart removed token %d from the history of %s", r.Token, r.Name)
-		}
-	}
-	for _, p := range before.Coverage {
-		// The two results differ by the latency of their requests.
-		p = client.Period{From: p.From.Add(checkInterval), To: p.To.Add(-checkInterval)}
-		if p.From.Before(p.To) && !covers(after.Coverage, p) {
-			w.fail("history lost", "", "a restart changed the coverage from %s to %s",
-				w.formatPeriods(before.Coverage...), w.formatPeriods(after.Coverage...))
-		}
+}
+
+// replaceAllNodes starts each node in turn with an empty disk, and waits until it is a voter.
+func (w *workload) replaceAllNodes(ctx context.Context) {
+	for node := range nodeCount {
+		w.cluster.Stop(node)
+		config := &w.cluster.Nodes[node].Config
+		config.Disk = &lockd.MemoryDisk{}
+		w.disks[node].Store(config.Disk)
+		w.cluster.Run(node)
+		w.cluster.WaitReady()
+		w.eventually(ctx, "replacement", func() string {
+			if s, err := w.cluster.Server(node).Status(ctx); err != nil || s.Role == "learner" {
+				return fmt.Sprintf("%s has the role %q and the error %v", config.Name, s.Role, err)
+			}
+			return ""
+		})
 	}
 }

@@ -140,7 +140,7 @@ func busySituations() []string {
 		"response lost", "leader changed", "snapshot installed",
 		"hold in the coverage", "summary of holds", "summary of waits", "history by end reason", "history truncated",
 		"history with a silent node", "history with partial rights",
-		"HTTP history", "history after a full restart",
+		"HTTP history", "history after a full restart", "history after a full replacement",
 		"liveness: connected", "liveness: unresponsive", "liveness: disconnected", "liveness: lease",
 		"forecast of a session expiry", "forecast of a lease expiry",
 		"search result", "listed break", "listing with partial rights", "HTTP listing with partial rights",
