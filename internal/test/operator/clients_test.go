@@ -121,17 +121,20 @@ func (h *harness) checkToken(name string, token, prevToken uint64) {
 	h.clients.maxToken = max(h.clients.maxToken, token)
 }
 
-func (h *harness) acquirePermanentLock() {
+// mustServe runs f with a new client, and aborts the run if f fails.
+func (h *harness) mustServe(action string, f func(context.Context, *client.Client) error) {
 	var err error
-	h.await(func() {
-		err = h.withClient("", serveTimeout, func(ctx context.Context, c *client.Client) error {
-			_, err := c.AcquireLease(ctx, permanentLock, leaseTTL)
-			return err
-		})
-	})
+	h.await(func() { err = h.withClient("", serveTimeout, f) })
 	if err != nil {
-		h.abort("unavailable", "the new cluster does not serve requests: %v", err)
+		h.abort("unavailable", "cannot %s for %v with a healthy majority: %v", action, serveTimeout, err)
 	}
+}
+
+func (h *harness) acquirePermanentLock() {
+	h.mustServe("acquire the first lease", func(ctx context.Context, c *client.Client) error {
+		_, err := c.AcquireLease(ctx, permanentLock, leaseTTL)
+		return err
+	})
 	h.ackedLeases = append(h.ackedLeases, permanentLock)
 }
 
@@ -154,37 +157,25 @@ func (h *harness) check() {
 	h.publishEndpoints()
 	h.probeEndpoints()
 	var name string
-	var err error
-	h.await(func() {
-		err = h.withClient("", serveTimeout, func(ctx context.Context, c *client.Client) (err error) {
-			name, err = h.acquireNewLease(ctx, c)
-			return err
-		})
+	h.mustServe("acquire a lease", func(ctx context.Context, c *client.Client) (err error) {
+		name, err = h.acquireNewLease(ctx, c)
+		return err
 	})
-	if err != nil {
-		h.abort("unavailable", "no grant for %v with a healthy majority: %v", serveTimeout, err)
-	}
 	h.ackedLeases = append(h.ackedLeases, name)
 }
 
 // checkLeases verifies that the cluster contains every lease in h.ackedLeases.
 func (h *harness) checkLeases() {
 	held := map[string]bool{}
-	var err error
-	h.await(func() {
-		err = h.withClient("", serveTimeout, func(ctx context.Context, c *client.Client) error {
-			for lock, err := range c.List(ctx, "") {
-				if err != nil {
-					return err
-				}
-				held[lock.Name] = true
+	h.mustServe("list the locks", func(ctx context.Context, c *client.Client) error {
+		for lock, err := range c.List(ctx, "") {
+			if err != nil {
+				return err
 			}
-			return nil
-		})
+			held[lock.Name] = true
+		}
+		return nil
 	})
-	if err != nil {
-		h.abort("unavailable", "list the locks: %v", err)
-	}
 	missing := slices.DeleteFunc(slices.Clone(h.ackedLeases), func(name string) bool { return held[name] })
 	if len(missing) > 0 {
 		h.fail("leases lost", "the cluster lacks %v", missing)

@@ -124,6 +124,7 @@ func (h *harness) deploy() {
 	}
 	h.settle()
 	h.acquirePermanentLock()
+	h.recordHold()
 	if h.oneIn(2) {
 		h.enableJoin()
 		spare := h.newMachine()

@@ -13,7 +13,7 @@
 //   - A successful backup contains every grant that was acknowledged before the backup started.
 //   - A health check fails on a node outside the cluster, and while a member is down.
 //   - After a CA is replaced and the documented checks pass, its certificates are rejected.
-//   - Leadership settles on a preferred voter.
+//   - Leadership settles on a preferred voter, and the history survives the replacement of nodes.
 //
 // Every procedure must also complete. The package contains only tests.
 package operator

@@ -184,6 +184,7 @@ func (h *harness) runSteps(seed uint64, completed *sync.Map) {
 	h.settle()
 	h.check()
 	h.checkLeases()
+	h.checkHistory()
 	h.waitUntil(h.leaderPlacementProblem)
 }
 

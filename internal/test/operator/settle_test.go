@@ -89,7 +89,7 @@ func (h *harness) repair() string {
 			return pendingReason
 		}
 	}
-	return ""
+	return h.historyWarning(h.inService()[0])
 }
 
 // canFindCluster reports whether an empty node must be able to join without a new list. That is the
@@ -144,19 +144,22 @@ func (h *harness) command(kind lockd.CommandKind, id string) (err error) {
 	return err
 }
 
+func (h *harness) clusterHealth(m *machine) (health *lockd.ClusterHealth, err error) {
+	node := m.node
+	h.await(func() { health, err = node.Health(h.t.Context()) })
+	return health, err
+}
+
 // healthProblem returns the reason why "lockd health --ready" or "lockd cluster status" would fail
 // on a machine, or the empty string if both would succeed.
 func (h *harness) healthProblem(m *machine) string {
-	node := m.node
-	if node == nil || m.status.Leader == "" {
+	if m.node == nil || m.status.Leader == "" {
 		return fmt.Sprintf("%s is not ready", m)
 	}
 	if problem := cmp.Or(m.status.Conflict, m.status.ReloadError); problem != "" {
 		return fmt.Sprintf("%s reports: %s", m, problem)
 	}
-	var health *lockd.ClusterHealth
-	var err error
-	h.await(func() { health, err = node.Health(h.t.Context()) })
+	health, err := h.clusterHealth(m)
 	if err != nil {
 		return fmt.Sprintf("cluster health on %s: %v", m, err)
 	}
