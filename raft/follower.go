@@ -93,6 +93,12 @@ func (f *follower) handleAppend(c *Core, m Message, a Append) {
 	}
 	if !c.log.contains(a.Prev) {
 		reply.Prev, reply.Hint = a.Prev.Index, c.log.lastPossibleMatch(a.Prev)
+		if c.writeAge() >= slowWriteThreshold {
+			// A rejection acknowledges nothing. Without it, a new leader would never find the
+			// entries that this node needs to serve reads during the stall.
+			c.replyNow(m, reply)
+			return
+		}
 		c.reply(m, reply)
 		return
 	}

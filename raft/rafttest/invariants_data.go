@@ -21,7 +21,10 @@ func (c *checker) checkSend(n *Node, m raft.Message) {
 			c.checkVoteDurable(n, m.Term, m.To)
 		}
 	case raft.AppendReply:
-		if b.OK && m.Term == mem.hard.Term && b.Match > mem.last() {
+		if !b.OK {
+			return // a rejection acknowledges nothing
+		}
+		if m.Term == mem.hard.Term && b.Match > mem.last() {
 			w.Fail("%v acknowledged index %d, but its log is durable only up to %d", n, b.Match, mem.last())
 		}
 	case raft.TimeoutNow:

@@ -42,7 +42,10 @@ func TestDiskStallsKeepLocks(t *testing.T) {
 		"leader and one follower": {starts: []time.Duration{0, 500 * ms, noStall}},
 		"one follower":            {starts: []time.Duration{noStall, 0, noStall}, grants: true},
 		"leader":                  {starts: []time.Duration{0, noStall, noStall}, elections: 1, grants: true},
-		"three of five":           {starts: []time.Duration{0, 0, 1000 * ms, noStall, noStall}},
+		"two of five": {
+			starts: []time.Duration{1010 * ms, 0, noStall, noStall, noStall}, elections: 1, grants: true,
+		},
+		"three of five": {starts: []time.Duration{0, 0, 1000 * ms, noStall, noStall}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -108,7 +111,7 @@ func stallDisk(ctx context.Context, cluster *testcluster.Cluster, node int, star
 	disk := cluster.Nodes[node].Config.Disk
 	pause(ctx, start)
 	disk.SetSyncDelay(stallLength - start)
-	pause(ctx, stallLength-start)
+	pause(ctx, time.Second) // a write begins in this time, and blocks all later ones
 	disk.SetSyncDelay(0)
 }
 

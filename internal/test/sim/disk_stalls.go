@@ -29,6 +29,7 @@ func (o *options) useOnlyDiskStalls() {
 	const ms = time.Millisecond
 	c, r := o.client, o.raft
 	c.ttl, c.graceRate, c.stallRate = 6*time.Second, 0, 0
+	c.maxHoldTime, c.lockCount = 3*c.ttl, 8 // a holder that is already releasing has nothing to lose
 	c.disconnectInterval, c.pauseInterval, c.suspendInterval, c.killInterval, c.exitInterval = 0, 0, 0, 0, 0
 	r.Voters, r.Spares, r.Duration = min(r.Voters, 3), 0, 90*time.Second
 	r.Heartbeat, r.Election = 60*ms, time.Second

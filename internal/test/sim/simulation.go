@@ -180,6 +180,7 @@ func (s *simulation) Calm() {
 	// Reduce the load, so that a lagging peer can catch up even if its replication window is one
 	// small message.
 	s.opts.maxThinkTime = max(s.opts.maxThinkTime, 8*s.raftOptions.Heartbeat)
+	s.opts.maxHoldTime = min(s.opts.maxHoldTime, 2*time.Second)
 	s.restartClients()
 }
 
