@@ -43,7 +43,7 @@ func TestDiskStallsKeepLocks(t *testing.T) {
 		"one follower":            {starts: []time.Duration{noStall, 0, noStall}, grants: true},
 		"leader":                  {starts: []time.Duration{0, noStall, noStall}, elections: 1, grants: true},
 		"two of five": {
-			starts: []time.Duration{1010 * ms, 0, noStall, noStall, noStall}, elections: 1, grants: true,
+			starts: []time.Duration{1710 * ms, 0, noStall, noStall, noStall}, elections: 1, grants: true,
 		},
 		"three of five": {starts: []time.Duration{0, 0, 1000 * ms, noStall, noStall}},
 	} {
