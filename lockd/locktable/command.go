@@ -203,7 +203,7 @@ type SetValue struct {
 }
 
 // RenewLease extends the deadline of a lease to TTL from now. It never shortens the lease. It
-// requires no session and is safe to retry.
+// requires no session and is safe to retry. From cluster version 7 on, it fails during an embargo.
 type RenewLease struct {
 	Header
 	Name  string

@@ -191,6 +191,9 @@ func (t *Table) renewLease(cmd *RenewLease) Reply {
 	if h == nil {
 		return Reply{Code: Gone}
 	}
+	if t.version >= VersionKeyGuard && t.clock < t.embargoEnd {
+		return Reply{Code: Embargo} // the lease may have ended since the backup, and have a successor
+	}
 	ttl := paddedTTL(cmd.TTL)
 	if t.renewalExceedsGrace(h, ttl) {
 		return Reply{Code: BeingBroken, Token: h.token, Deadline: h.extra.expiresAt}

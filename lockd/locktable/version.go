@@ -30,8 +30,8 @@ const (
 	// VersionKeys adds UpdateKeys, leases with a TTL below one second, and delayed releases of
 	// leases.
 	VersionKeys = 6
-	// VersionKeyGuard adds UpdateKeys.Guard and RaiseTokens, and keeps restored keys from being
-	// renewed.
+	// VersionKeyGuard adds UpdateKeys.Guard and RaiseTokens, and restricts the renewal of restored
+	// keys and leases.
 	VersionKeyGuard = 7
 	// MaxVersion is the newest cluster version that this build supports.
 	MaxVersion = 7

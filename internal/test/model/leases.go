@@ -53,6 +53,9 @@ func (m *Model) renewLease(cmd *locktable.RenewLease) locktable.Reply {
 	if h == nil {
 		return locktable.Reply{Code: locktable.Gone}
 	}
+	if m.version >= locktable.VersionKeyGuard && m.clock < m.embargoEnd {
+		return locktable.Reply{Code: locktable.Embargo}
+	}
 	until := addSaturating(m.clock, leaseDuration(cmd.TTL))
 	if h.pendingBreak != nil && until > addSaturating(h.pendingBreak.At, h.pendingBreak.Grace) {
 		return locktable.Reply{Code: locktable.BeingBroken, Token: h.token, Deadline: h.endTime}
