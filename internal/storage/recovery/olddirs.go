@@ -31,6 +31,9 @@ type tokenSearch struct {
 	// the snapshot or node that is being restored.
 	tokenDir string
 	warnings []string // directories that could not be read completely
+
+	target        string        // the data directory that receives the new node
+	targetEmbargo time.Duration // remaining embargo of the node that is replaced there
 }
 
 // visitSource is like visit, for the directory that is being restored or recovered. It does not
@@ -47,6 +50,7 @@ func (s *tokenSearch) visitSource(ctx context.Context, dir string) {
 
 // seed searches dataDir and its siblings, and returns the value above which tokens start.
 func (s *tokenSearch) seed(ctx context.Context, dataDir string, floor uint64) (uint64, error) {
+	s.target = dataDir
 	if err := s.visit(ctx, dataDir); err != nil {
 		s.warn(dataDir, err)
 	}
@@ -100,11 +104,16 @@ func (s *tokenSearch) visit(ctx context.Context, dir string) error {
 	if modTime, err := latestModTime(filepath.Join(dir, nodestore.LogDir)); err == nil && modTime.After(s.lastWrite) {
 		s.lastWrite = modTime
 	}
+	var embargo time.Duration
 	if id.Restored != nil {
 		s.recordToken(dir, id.Restored.TokenSeed)
+		embargo = id.Restored.Wait
 	}
 	if id.Bootstrapped {
-		s.readToken(ctx, dir)
+		embargo = s.readToken(ctx, dir).RemainingEmbargo
+	}
+	if dir == s.target {
+		s.targetEmbargo = embargo
 	}
 	return nil
 }
@@ -130,8 +139,8 @@ func archivesIn(dir string) (archives []string) {
 }
 
 // readToken reads the highest token from the checkpoint and the log in dir. If they are corrupt, it
-// falls back to the checkpoint's backup copy.
-func (s *tokenSearch) readToken(ctx context.Context, dir string) {
+// falls back to the checkpoint's backup copy. It returns the state that it has read.
+func (s *tokenSearch) readToken(ctx context.Context, dir string) SnapshotInfo {
 	info, err := s.inspectCopy(ctx, dir)
 	if err != nil {
 		// Ignore an error from the backup copy, because err is reported below.
@@ -142,6 +151,7 @@ func (s *tokenSearch) readToken(ctx context.Context, dir string) {
 	if s.recordToken(dir, info.Token); err != nil {
 		s.warn(dir, err)
 	}
+	return info
 }
 
 // inspectCopy inspects a temporary copy of dir. A copy is needed because opening a checkpoint or a

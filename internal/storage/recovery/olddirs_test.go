@@ -140,6 +140,17 @@ func TestRestoreReplacesOnlyTheSameNode(t *testing.T) {
 	}
 }
 
+func TestSecondRestoreKeepsTheEmbargo(t *testing.T) {
+	o := newRestoreOptions(t)
+	o.NoWait, o.WaitFor = false, 720*time.Hour
+	_, err := Restore(t.Context(), o)
+	must(t, err)
+	o.WaitFor, o.Replace = 0, true
+	if result, err := Restore(t.Context(), o); err != nil || result.WaitFor != 720*time.Hour {
+		t.Errorf("got an embargo of %v, %v; want that of the replaced node", result.WaitFor, err)
+	}
+}
+
 // TestRestoreCrashes interrupts a restore at each step. The directory must be reported as
 // interrupted, so that no node starts in it, and repeating the restore must succeed.
 func TestRestoreCrashes(t *testing.T) {

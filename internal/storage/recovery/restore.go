@@ -39,8 +39,8 @@ type RestoreOptions struct {
 	// WaitFor is the duration of the embargo: the period after startup during which no locks are
 	// granted, so that the sessions of the old cluster expire first. NoWait disables the embargo.
 	//
-	// If neither is set, the embargo lasts for DefaultWaitFor or SnapshotInfo.RemainingEmbargo,
-	// whichever is longer.
+	// If neither is set, the embargo lasts for DefaultWaitFor, or for the remaining embargo of the
+	// snapshot or of the replaced node if that is longer.
 	WaitFor time.Duration
 	NoWait  bool
 	Logger  *slog.Logger
@@ -184,6 +184,7 @@ func (r *Restored) stageState(ctx context.Context, staged *nodestore.Dir, s *sna
 	if r.Seed, err = search.seed(ctx, o.DataDir, o.TokenFloor); err != nil {
 		return id, err
 	}
+	r.RemainingEmbargo = max(r.RemainingEmbargo, search.targetEmbargo)
 	if r.WaitFor, err = resolveEmbargo(staged, r.RemainingEmbargo, o.NoWait, o.WaitFor, o.Logger); err != nil {
 		return id, err
 	}
