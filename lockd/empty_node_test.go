@@ -199,3 +199,37 @@ func TestStaticClusterSwitchesToJoin(t *testing.T) {
 		sim.wantWaiting(sim.Nodes[0], "lockd cluster init")
 	})
 }
+
+func TestFirstNodeOfAGrownClusterCreatesNoOtherCluster(t *testing.T) {
+	t.Parallel()
+	withSimCluster(t, func(t *testing.T, sim *simCluster) {
+		first := sim.add(onDisk(t, staticCluster(0)))
+		first.Start()
+		sim.awaitMembers("n1", first)
+		restartWithJoin := func() {
+			first.Stop()
+			first.Config.Join, first.Config.ListenGossip = []string{hostIP(1)}, hostIP(0)+":7402"
+			first.Start()
+		}
+		restartWithJoin()
+		sim.wantExit(first, "contains a single-node cluster")
+
+		staticCluster(0)(&first.Config)
+		first.Start()
+		sim.add().Start()
+		sim.add().Start()
+		sim.awaitMembers("n1 n2 n3", sim.Nodes...)
+		restartWithJoin()
+		sim.awaitMembers("n1 n2 n3", sim.Nodes...)
+
+		sim.CrashAll()
+		sim.empty(first)
+		staticCluster(0)(&first.Config)
+		first.Start()
+		sim.wantWaiting(first, "lockd cluster init")
+		if err := first.Init(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		sim.awaitMembers("n1", first)
+	})
+}

@@ -150,6 +150,9 @@ func (n *node) open(ctx context.Context) (err error) {
 	if n.id.Retired != "" { // checked now, because the advice depends on the stored membership
 		return &retiredError{n.id.Retired}
 	}
+	if err := n.id.CheckMembers(n.config.identityConfig(), len(n.state.Mark().Config.Peers())); err != nil {
+		return err
+	}
 	n.budget = budget.NewState(n.config.maxState(), n.state.View)
 	if err := n.listen(ctx); err != nil {
 		return err

@@ -225,7 +225,7 @@ func TestWipedNodeWithoutSeedsExits(t *testing.T) {
 				}
 				mustExecute(sim.t, sim.Nodes[0].Server, lockd.CommandRemove, "n3")
 				n.Start()
-				_ = sim.wantExit(n, "waiting to join")
+				_ = sim.wantExit(n, "can only join")
 				n.Config.Ready = nil
 				staticCluster(3)(&n.Config)
 				n.Start()

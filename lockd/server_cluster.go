@@ -26,7 +26,7 @@ func (s *Server) Init(ctx context.Context) error {
 }
 
 func (n *node) initCluster(ctx context.Context) error {
-	if n.hasJoined() || !n.config.isMultiNode() {
+	if n.hasJoined() {
 		return bootstrap.ErrHasCluster
 	}
 	return n.initRequests.Create(ctx, n.joined)

@@ -28,7 +28,7 @@ address of any member. If the cluster uses --initial-cluster, give the new node
 that list with its own entry added. The node joins as a learner (a non-voting
 member) and is promoted to voter once it has caught up.
 
-To replace a lost node, start a node with the same name and flags and an empty
+To replace a lost node, start a node with the same name, --join and an empty
 data directory. Adding or replacing a node does not require restarting the other
 nodes.
 

@@ -30,7 +30,7 @@ func (b *bootstrap) discoverOnce(ctx context.Context, p *raftPort, voters *[]raf
 	hasLocation := slices.ContainsFunc(s.members, func(node probeResult) bool { return node.location != nil })
 	switch {
 	case hasLocation && b.Participant.preparedPlan() == nil && (len(clusters) != 1 || !s.hasLegacyLeader()):
-		b.completeInit(ErrHasCluster)
+		b.completeInit(errClusterExists(s.members[0].detail.Name))
 		return b.joinLeader(ctx, p, s)
 	case len(clusters) > 1:
 		waitErr = fmt.Errorf("found nodes of %d different clusters (%s): give each cluster its own name",
@@ -38,7 +38,7 @@ func (b *bootstrap) discoverOnce(ctx context.Context, p *raftPort, voters *[]raf
 		b.completeInit(waitErr)
 		return waitErr, nil
 	case len(clusters) == 1:
-		b.completeInit(ErrHasCluster)
+		b.completeInit(errClusterExists(clusterMembers[0].Name))
 		return b.joinAny(ctx, p, clusterMembers)
 	}
 	if plan := b.Participant.preparedPlan(); plan != nil {
@@ -65,6 +65,10 @@ func (b *bootstrap) discoverOnce(ctx context.Context, p *raftPort, voters *[]raf
 		return waitErr, nil
 	}
 	return b.coordinate(ctx, p, expectedPeers, expectedPeers, voters)
+}
+
+func errClusterExists(member string) error {
+	return fmt.Errorf("%q already belongs to a cluster, which this node joins once it has a leader", member)
 }
 
 func errPrepared(plan *nodestore.Plan) error {

@@ -74,7 +74,7 @@ func checkNoLiveMember(members []membership.Member) error {
 //
 // If another cluster exists, a restored node waits until that cluster has stopped. A node with
 // neither an initial cluster list nor seeds returns an error, because it has probably lost its disk
-// or its configuration.
+// or its configuration. If its directory was emptied, it also waits for an operator's request.
 func (b *bootstrap) waitToCreate(ctx context.Context, p *raftPort) error {
 	return b.poll(ctx, func() (waitErr, fatalErr error) {
 		waitErr = b.checkCanCreate(b.survey(ctx, p))
@@ -89,6 +89,9 @@ func (b *bootstrap) waitToCreate(ctx context.Context, p *raftPort) error {
 				b.identity.Cluster()); conflict != nil {
 				return nil, b.Participant.requireJoin(conflict)
 			}
+			if b.whyNoCreation != nil && b.pendingInit == nil {
+				return b.errNoCluster(), nil
+			}
 		}
 		return waitErr, nil
 	})
@@ -99,7 +102,7 @@ func (b *bootstrap) waitToCreate(ctx context.Context, p *raftPort) error {
 func (b *bootstrap) joinListedOnce(ctx context.Context, p *raftPort, voters *[]raft.Peer) (waitErr, fatalErr error) {
 	s := b.survey(ctx, p)
 	if len(s.members) > 0 {
-		b.completeInit(ErrHasCluster)
+		b.completeInit(errClusterExists(s.members[0].detail.Name))
 		return b.joinLeader(ctx, p, s)
 	}
 	if plan := b.Participant.preparedPlan(); plan != nil {

@@ -91,5 +91,5 @@ func (b *bootstrap) errNoCluster() error {
 		found += fmt.Sprintf(", and %v", b.whyNoCreation)
 	}
 	return errors.New(found + `: start a node of the existing cluster, restore a backup, or run "lockd cluster init" ` +
-		"on one node to create a new one")
+		"on one node to create a new one that knows no earlier locks")
 }

@@ -28,7 +28,7 @@ type MemberReport struct {
 	// ReloadError is the reason why the member still uses its previous certificates or settings.
 	ReloadError string `json:"reload_error,omitempty"`
 	// CreatesCluster is the setting with which the member would create a cluster if its data
-	// directory were empty: "bootstrap_expect", "initial_cluster" or none.
+	// directory were empty: "bootstrap_expect", "initial_cluster", "no_join" or none.
 	CreatesCluster string `json:"creates_cluster,omitempty"`
 	// HistoryCopy is the reason why the member may lack lock history that a voter has. It is empty
 	// once the member has copied that history.

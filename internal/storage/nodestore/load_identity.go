@@ -49,8 +49,7 @@ func reconcile(id Identity, cfg IdentityConfig) (Identity, error) {
 	case !id.ClusterID.IsZero():
 		return id, nil // The cluster ID is fixed, so the list only provides addresses.
 	case id.Joins && (!hasPeers || id.PreparedPlan != nil):
-		return Identity{}, errors.New("this node is waiting to join a cluster: set --join (Config.Join), " +
-			"or empty the data directory to create a new cluster")
+		return Identity{}, errors.New("this node can only join an existing cluster: set --join to the address of a member")
 	case id.Joins:
 		return id, nil // The node keeps trying to join, now via the listed addresses.
 	case id.Restored != nil && hasPeers:
@@ -60,10 +59,7 @@ func reconcile(id Identity, cfg IdentityConfig) (Identity, error) {
 	case !id.Bootstrapped && hasPeers:
 		return NewIdentity(cfg), nil // The node has never voted or stored an entry.
 	case len(id.Members) == 0:
-		return Identity{}, fmt.Errorf(
-			"%w: it contains a single-node cluster, which cannot join another cluster: remove --join and "+
-				"--initial-cluster to keep its data, or use an empty directory to join",
-			ErrOtherNode)
+		return id, nil // See Identity.CheckMembers.
 	case cfg.Joins || slices.ContainsFunc(cfg.Members, func(m Member) bool {
 		return m.Name == cfg.Name && slices.Contains(id.Members, m)
 	}):
@@ -71,4 +67,14 @@ func reconcile(id Identity, cfg IdentityConfig) (Identity, error) {
 	}
 	return Identity{}, fmt.Errorf("%w: it was created with initial cluster %v, but the current setting is %v: "+
 		"keep this node's original entry in the list, or replace the list with --join", ErrOtherNode, id.Members, cfg.Members)
+}
+
+// CheckMembers returns an error if cfg names other nodes, but this node has created a cluster alone
+// and is still its only member. The node would keep running apart from those nodes.
+func (id *Identity) CheckMembers(cfg IdentityConfig, members int) error {
+	if id.Joins || !id.Bootstrapped || len(id.Members) > 0 || members != 1 || !cfg.Joins && len(cfg.Members) == 0 {
+		return nil
+	}
+	return fmt.Errorf("%w: it contains a single-node cluster, which cannot join another cluster: remove --join and "+
+		"--initial-cluster to keep its data, or use an empty directory to join", ErrOtherNode)
 }

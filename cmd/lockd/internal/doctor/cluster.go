@@ -16,7 +16,7 @@ import (
 // Advice about the quorum.
 const (
 	UnhealthyAdvice = "check the logs of the unhealthy nodes and restart them; to replace a lost node, " +
-		"start a node with the same name and flags and an empty data directory; " +
+		"start a node with the same name, --join and an empty data directory; " +
 		"if its replacement has another name, run: lockd cluster remove NODE"
 	diskAdvice     = "repair a full or stalled disk instead of restarting its node"
 	noQuorumAdvice = "start the stopped voters with their data; a majority must be running and connected, " +

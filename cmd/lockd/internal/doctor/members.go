@@ -69,21 +69,22 @@ func (r *Report) checkReload(node, reloadError string) {
 // CheckBootstrapSettings recommends safer settings for the members that would create another
 // cluster if their data directories were empty.
 func (r *Report) CheckBootstrapSettings(h *lockd.ClusterHealth) {
-	for _, setting := range []struct{ name, advice string }{
-		{"bootstrap_expect", "remove bootstrap_expect and keep join"},
-		{"initial_cluster", "replace initial_cluster with join, which also uses the gossip port"},
+	for _, setting := range []struct{ name, state, advice string }{
+		{"no_join", "join is not set", "set join to the addresses of the other members"},
+		{"bootstrap_expect", "bootstrap_expect is still set", "remove bootstrap_expect and keep join"},
+		{"initial_cluster", "initial_cluster is still set", "replace initial_cluster with join and listen_gossip"},
 	} {
 		var nodes []string
 		for _, m := range h.Servers {
-			if m.CreatesCluster == setting.name {
+			if m.CreatesCluster == setting.name && (len(h.Servers) > 1 || setting.name != "no_join") {
 				nodes = append(nodes, m.Name)
 			}
 		}
 		if len(nodes) > 0 {
 			r.AddWarning("bootstrap", "cluster",
 				setting.advice+"; only lockd cluster init can then create a cluster",
-				"%s is still set on %s; with empty data directories, these nodes can create a second cluster",
-				setting.name, strings.Join(nodes, ", "))
+				"%s on %s; with empty data directories, these nodes can create a second cluster",
+				setting.state, strings.Join(nodes, ", "))
 		}
 	}
 }
