@@ -1,6 +1,10 @@
 package locktable
 
-import "github.com/lockd/lockd/session"
+import (
+	"slices"
+
+	"github.com/lockd/lockd/session"
+)
 
 // IsGracefulBreak reports whether data is an encoded [Break] without Now. For any other kind of
 // command it reads only the header, so the leader can call it for every proposal.
@@ -14,6 +18,15 @@ func IsGracefulBreak(data []byte) bool {
 func DecodeGuarded(data []byte) *UpdateKeys {
 	cmd, _ := decodeKind(data, kindGuardedKeys).(*UpdateKeys)
 	return cmd
+}
+
+// IsRenewal reports whether data is an encoded [RenewLease], or an [UpdateKeys] without a guard
+// that renews a key. Like [IsGracefulBreak], it reads only the header of any other command.
+func IsRenewal(data []byte) bool {
+	if cmd, ok := decodeKind(data, kindUpdateKeys).(*UpdateKeys); ok {
+		return slices.ContainsFunc(cmd.Keys, func(u KeyUpdate) bool { return u.Action == KeyRenew })
+	}
+	return decodeKind(data, kindRenewLease) != nil
 }
 
 // decodeKind returns the command in data, or nil if it is malformed or of another kind.

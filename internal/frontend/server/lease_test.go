@@ -103,3 +103,28 @@ func TestShortLeaseAndDelayedReleaseNeedClusterVersion6(t *testing.T) {
 		c.call(c.newAcquire(h.ref, 5, 0, "job"), wire.Granted)
 	})
 }
+
+func TestEmbargoRejectsRenewalsBelowClusterVersion7(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newRevocableHold(t, locktable.VersionKeys)
+		c := h.cluster.connect(1)
+		acquire := c.newAcquire(h.ref, 2, 0, "job")
+		acquire.Lease, acquire.LeaseTTL = wire.ID{1}, time.Hour
+		token := c.call(acquire, wire.Granted).Token
+		for i := range byte(2) { // the first incarnation of a table has no embargo
+			h.cluster.propose(locktable.Encode(&locktable.Incarnate{Incarnation: [16]byte{i + 1}, Wait: time.Minute}))
+		}
+		renew := func() wire.Message {
+			c = h.cluster.connect(1)
+			return &wire.RenewLease{ID: c.nextID(), Name: "job", Lease: wire.ID{1}, Token: token, TTL: time.Hour}
+		}
+		request := renew()
+		c.send(request)
+		if f := c.expectFailure(); !f.NoEffect || !strings.Contains(f.Text, "embargo") {
+			t.Fatalf("got %+v, want a failure that names the embargo", f)
+		}
+		h.cluster.propose(locktable.Encode(&locktable.EndEmbargo{Term: 1}))
+		request = renew()
+		c.call(request, wire.OK)
+	})
+}
