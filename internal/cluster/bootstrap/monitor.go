@@ -110,8 +110,10 @@ func (m *Monitor) requestAdmission(ctx context.Context) error {
 		}
 		ctx, cancel := context.WithTimeout(ctx, peers.RequestTimeout)
 		defer cancel()
-		_, err := peers.Call(ctx, m.transport, leader.address, peers.Request{Join: true})
-		return err
+		if _, err := peers.Call(ctx, m.transport, leader.address, peers.Request{Join: true}); err != nil {
+			return err
+		}
+		return m.Rejection() // a busy leader accepts the request without checking it
 	}
 	return nil
 }
