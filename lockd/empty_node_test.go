@@ -212,7 +212,7 @@ func TestFirstNodeOfAGrownClusterCreatesNoOtherCluster(t *testing.T) {
 			first.Start()
 		}
 		restartWithJoin()
-		sim.wantExit(first, "contains a single-node cluster")
+		_ = sim.wantExit(first, "contains a single-node cluster")
 
 		staticCluster(0)(&first.Config)
 		first.Start()

@@ -27,7 +27,7 @@ func TestRevertedNodeNeverStartsAgain(t *testing.T) {
 		reverted.Crash()
 		reverted.Config.DataDir = image
 		reverted.Start()
-		sim.wantExit(reverted, "must not vote again")
+		_ = sim.wantExit(reverted, "must not vote again")
 
 		sim.Nodes[1].Crash() // no other node knows what the reverted one has acknowledged
 		reverted.Start()

@@ -48,7 +48,8 @@ func (b *bootstrap) checkCanCreate(s survey) error {
 	}
 	switch {
 	case errors.Is(err, errOtherCluster) && b.identity.Restored != nil:
-		return fmt.Errorf("%w; %w: stop that node and empty its data directory", err, ErrRestoreBlocked)
+		return fmt.Errorf("%w; %w: if this restore replaces that cluster, stop its nodes and empty their data "+
+			"directories; for a rehearsal, restore with another --cluster-name", err, ErrRestoreBlocked)
 	case err != nil:
 		return err
 	case !s.complete:

@@ -88,7 +88,8 @@ func (b *bootstrap) listedVoters(s survey, p *raftPort) (voters []raft.Peer, wai
 func (b *bootstrap) checkListed(m nodestore.Member, node probeResult) (waitErr, fatalErr error) {
 	switch {
 	case node.Status.Empty && node.detail.Joins:
-		return fmt.Errorf("%v has no cluster yet, and was restored, emptied or started without --initial-cluster", node), nil
+		return fmt.Errorf("%v has no cluster yet, and was restored, emptied or started without --initial-cluster",
+			node), nil
 	case node.ID.Node != nodestore.DeriveNodeID(b.identity.ClusterName, m.Name):
 		return nil, fmt.Errorf("the node at %s is not %q of cluster %q: "+
 			"check the names and addresses of the initial cluster", m.Raft, m.Name, b.identity.ClusterName)

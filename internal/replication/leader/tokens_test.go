@@ -25,7 +25,7 @@ func newClockedNode(t *testing.T, year int64) *clockedNode {
 	n.year.Store(year)
 	n.fakeNode = newFakeNode(t, func(o *leader.Options) {
 		o.WallClock = func(context.Context) (time.Time, error) {
-			time.Sleep(100 * time.Millisecond)
+			<-time.NewTimer(100 * time.Millisecond).C // the round trip to a quorum
 			return startOf(n.year.Load()), nil
 		}
 	})

@@ -37,8 +37,8 @@ type Options struct {
 	// Logger receives messages from this package and from Badger. If nil, nothing is logged.
 	Logger *slog.Logger
 	// Timeout limits each Badger commit and close. A commit that times out makes the store
-	// unusable, but a commit does not time out while the disk is stalled. If zero, DefaultTimeout is
-	// used.
+	// unusable, but a commit does not time out while the disk is stalled. If zero, DefaultTimeout
+	// is used.
 	Timeout time.Duration
 	// Reserve is the number of free bytes that Flush and Restore require on the file system. With
 	// less, they return raft.ErrDiskFull. The check is necessary because Badger memory-maps its

@@ -17,10 +17,8 @@ import (
 // Store holds a node's identity, checkpoint and Raft log, on disk or in memory. Only one node may
 // use a Store at a time.
 type Store interface {
-	// Load returns the node's identity, or the zero Identity if none has been saved.
-	Load() (Identity, error)
-	// Save durably stores id.
-	Save(id Identity) error
+	identityStore
+	pastStore
 	// OpenCheckpoint opens the checkpoint. The caller must close it. If the node is still
 	// discovering its cluster, OpenCheckpoint discards any state from an interrupted bootstrap and
 	// returns an empty checkpoint.
@@ -28,6 +26,18 @@ type Store interface {
 	// OpenLog opens the Raft log. If the node has not been bootstrapped, OpenLog discards any
 	// existing log and creates an empty one.
 	OpenLog(id Identity) (raft.Storage, error)
+	Close() error
+}
+
+type identityStore interface {
+	// Load returns the node's identity, or the zero Identity if none has been saved.
+	Load() (Identity, error)
+	// Save durably stores id.
+	Save(id Identity) error
+}
+
+// pastStore holds what a node knows about earlier clusters.
+type pastStore interface {
 	// LoadFormerMembers returns the saved former members, or the zero value if there are none.
 	LoadFormerMembers() (FormerMembers, error)
 	// SaveFormerMembers durably stores f.
@@ -35,7 +45,6 @@ type Store interface {
 	// WasMemberOf reports whether the store was emptied after it had belonged to a cluster with the
 	// given name.
 	WasMemberOf(clusterName string) bool
-	Close() error
 }
 
 // IdentityFormat is the format version of the identity and of the data directory layout. The log

@@ -49,7 +49,8 @@ func reconcile(id Identity, cfg IdentityConfig) (Identity, error) {
 	case !id.ClusterID.IsZero():
 		return id, nil // The cluster ID is fixed, so the list only provides addresses.
 	case id.Joins && (!hasPeers || id.PreparedPlan != nil):
-		return Identity{}, errors.New("this node can only join an existing cluster: set --join to the address of a member")
+		return Identity{}, errors.New(
+			"this node can only join an existing cluster: set --join to the address of a member")
 	case id.Joins:
 		return id, nil // The node keeps trying to join, now via the listed addresses.
 	case id.Restored != nil && hasPeers:
@@ -66,7 +67,8 @@ func reconcile(id Identity, cfg IdentityConfig) (Identity, error) {
 		return id, nil // The cluster ID is derived from the original list, so keep that list.
 	}
 	return Identity{}, fmt.Errorf("%w: it was created with initial cluster %v, but the current setting is %v: "+
-		"keep this node's original entry in the list, or replace the list with --join", ErrOtherNode, id.Members, cfg.Members)
+		"keep this node's original entry in the list, or replace the list with --join",
+		ErrOtherNode, id.Members, cfg.Members)
 }
 
 // CheckMembers returns an error if cfg names other nodes, but this node has created a cluster alone

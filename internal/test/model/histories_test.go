@@ -158,7 +158,7 @@ func (h *history) randomCommand(t *rapid.T) locktable.Command {
 	case n < 10:
 		return &locktable.EndEmbargo{Term: h.randomTerm(t)}
 	case n < 11:
-		return &locktable.RaiseTokens{Seed: h.table.Counter() - min(h.table.Counter(), 2) + uint64(randomInt(t, "raise", 5))}
+		return &locktable.RaiseTokens{Seed: max(h.table.Counter(), 2) - 2 + uint64(randomInt(t, "raise", 5))}
 	case n < 15:
 		return &locktable.Tick{Term: h.randomTerm(t)}
 	case n < 16 && randomInt(t, "upgrade", 4) == 0:

@@ -98,7 +98,7 @@ func (h *harness) empty(m *machine) {
 		return
 	}
 	dir := h.copyDisk(old).dir
-	archive, err := os.MkdirTemp(dir, "before-") //nolint:usetesting // the location matters
+	archive, err := os.MkdirTemp(dir, "before-")
 	h.must(err)
 	entries, err := os.ReadDir(dir)
 	h.must(err)

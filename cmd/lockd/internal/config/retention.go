@@ -45,7 +45,7 @@ func (c *Config) historyRetention() time.Duration {
 	files, _ := os.ReadDir(filepath.Join(c.DataDir, "history")) // a new node has none
 	for _, f := range files {
 		if info, err := f.Info(); err == nil && !f.IsDir() && time.Since(info.ModTime()) > retention+time.Hour {
-			return retention * (30 * day / time.Minute)
+			return time.Duration(retention.Minutes() * float64(30*day))
 		}
 	}
 	return retention
