@@ -88,6 +88,7 @@ func TestChartRejectsInvalidValues(t *testing.T) {
 		"lockd --set=gateway.secrets.key=a":                                     "key",
 		"lockd --set=backup.keep=0":                                             "keep",
 		"lockd --set=restore.snapshot=latest":                                   "requires restore.id",
+		"lockd --set=restore.wait=0":                                            "clear it too",
 		"lockd --set=restore.id=1":                                              "requires restore.snapshot",
 		"lockd --set=restore.snapshot=a,restore.id=../b":                        "id",
 		"lockd --set=backup.storage.accessMode=ReadWriteOnce " + requestRestore: "ReadWriteMany",

@@ -117,6 +117,8 @@ volumeMounts:
   - {name: lockd-backup, mountPath: /var/backups/lockd}
 {{- else if $restore.id -}}
 {{- fail "restore.id requires restore.snapshot: set both, or clear both" -}}
+{{- else if and (not (kindIs "invalid" $restore.wait)) (ne (toString $restore.wait) "") -}}
+{{- fail "restore.wait requires restore.snapshot: clear it too, so that it does not apply to the next restore" -}}
 {{- end -}}
 {{- end -}}
 
