@@ -87,6 +87,20 @@ var corrections = []correction{
 		replacement:  zeroID + "-",
 		reason:       "LOCKD_EVENT_REVISION is also zero for events that describe the initial state",
 	},
+	{
+		version: "0.3.0", stepPattern: `^lockd setup --dir setup n1=.* -o json$`, field: "json0",
+		valuePattern: "16", replacement: "17", reason: "setup also writes admin.credential, which it lists last",
+	},
+	{
+		version: "0.3.0", stepPattern: `^ls tls setup$`, field: "stdout",
+		valuePattern: `admin\.env`, replacement: `admin.credential\nadmin.env`,
+		reason: "setup also writes admin.credential",
+	},
+	{
+		version: "0.3.0", stepPattern: `^tar -tf setup/n1.tar$`, field: "stdout",
+		valuePattern: `gossip\.key`, replacement: `gossip.key\nbackup.env\nbootstrap.json`,
+		reason: "the archive also has the settings of the backup timer and the bootstrap file",
+	},
 }
 
 // applyCorrections returns a copy of a version's transcript with that version's corrections

@@ -91,6 +91,8 @@ type clusterFiles struct {
 
 	seeds  []string
 	permit []byte // contents of bootstrapFile; nil for nodes that join a running cluster
+
+	credential []byte // the administrator's, which no archive contains; nil for a running cluster
 }
 
 // setupNode is a node and the IP address that it listens on.
@@ -135,6 +137,11 @@ func runSetup(_ context.Context, c *command.Context) error {
 		b.files = append(b.files, certfile.File{
 			Path: b.path(node.name + ".tar"), Kind: "node archive", Secret: true,
 			Data: archive, Replace: c.Flags.Bool("force"),
+		})
+	}
+	if common.credential != nil { // last, so that the other files keep their positions in the JSON output
+		b.files = append(b.files, certfile.File{
+			Path: b.path(adminName + ".credential"), Kind: "credential", Secret: true, Data: common.credential,
 		})
 	}
 	if err := b.commit(); err != nil {
@@ -185,7 +192,7 @@ func (b *certBatch) createClusterFiles(nodes []setupNode) (*clusterFiles, error)
 	common := &clusterFiles{
 		caCert: b.files[0].Data, gossipKey: []byte(membership.NewKey().String() + "\n"),
 		rules:  fmt.Appendf(nil, initialRules, access.HashOf(credential), certs.NodeName(b.cluster())),
-		permit: bootstrap.NewPermit(len(nodes), b.now),
+		permit: bootstrap.NewPermit(len(nodes), b.now), credential: credential,
 	}
 	var endpoints []string
 	for _, node := range nodes {
@@ -199,7 +206,6 @@ func (b *certBatch) createClusterFiles(nodes []setupNode) (*clusterFiles, error)
 	b.files = append(b.files,
 		certfile.File{Path: b.path(gossipKeyFile), Kind: "gossip key", Secret: true, Data: common.gossipKey},
 		certfile.File{Path: b.path(accessFile), Kind: "access rules", Data: common.rules},
-		certfile.File{Path: b.path(adminName + ".credential"), Kind: "credential", Secret: true, Data: credential},
 		certfile.File{Path: b.path(adminName + ".env"), Kind: "shell variables", Data: adminEnv(dir, endpoints)})
 	return common, b.addClient(adminName)
 }
@@ -315,12 +321,12 @@ func nodeArchive(node setupNode, cluster string, issued *certs.Issued, common *c
 	for _, f := range append([]certfile.File{
 		{Path: "lockd.env", Data: fmt.Appendf(nil, "LOCKD_CONFIG=%slockd.yaml\n", dir)},
 		{Path: "lockd.yaml", Data: cfg},
-		{Path: "backup.env", Data: fmt.Appendf(nil, backupEnv, settings.ListenClient, configDir)},
 		{Path: accessFile, Data: common.rules},
 		{Path: "ca.pem", Data: common.caCert},
 		{Path: "node.pem", Data: issued.CertPEM},
 		{Path: "node.key", Data: issued.KeyPEM, Secret: true},
 		{Path: gossipKeyFile, Data: common.gossipKey, Secret: true},
+		{Path: "backup.env", Data: fmt.Appendf(nil, backupEnv, settings.ListenClient, configDir)},
 	}, permit...) {
 		header := &tar.Header{
 			Name: f.Path, Size: int64(len(f.Data)), ModTime: time.Now().Truncate(time.Second),
