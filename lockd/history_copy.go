@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/cluster/peers"
+	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/internal/storage/historystore"
 	"github.com/lockd/lockd/raft"
 	"github.com/lockd/lockd/raft/tcp"
@@ -61,9 +62,7 @@ func (n *node) copyHistory(ctx context.Context) {
 			hasWarned = true
 			n.log.Warn("history copy is incomplete; retrying", slog.Any("error", err))
 		}
-		select {
-		case <-time.After(backoff):
-		case <-ctx.Done():
+		if !sleep.For(ctx, backoff) {
 			return
 		}
 	}

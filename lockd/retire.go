@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/raft"
 	"github.com/lockd/lockd/raft/wal"
 )
@@ -56,9 +57,7 @@ func (n *node) awaitFailure(ctx context.Context) {
 	defer n.fail(cause)
 	for err := n.retireIfNeeded(cause); err != nil; err = n.retireIfNeeded(cause) {
 		n.log.Error("do not restart this node with its data directory", slog.Any("error", errors.Join(cause, err)))
-		select {
-		case <-time.After(retryInterval):
-		case <-ctx.Done():
+		if !sleep.For(ctx, retryInterval) {
 			return
 		}
 	}

@@ -10,9 +10,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/cmd/lockd/internal/command"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
+	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
@@ -101,7 +101,7 @@ func (c *cmdContext) followTop(ctx context.Context, cl *client.Client) error {
 // waitForQuit waits for the given time. It returns true early if the user presses q or ctx is done.
 func waitForQuit(ctx context.Context, keys *terminal.Keyboard, wait time.Duration) bool {
 	if keys == nil {
-		return !command.Sleep(ctx, wait)
+		return !sleep.For(ctx, wait)
 	}
 	for start := time.Now(); time.Since(start) < wait; {
 		if key := keys.ReadKey(); key == 'q' || key == 'Q' || ctx.Err() != nil {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/cluster/peers"
+	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/membership"
 	"github.com/lockd/lockd/raft"
 )
@@ -65,7 +66,7 @@ func (n *Node) WatchConditions(ctx context.Context) error {
 
 func (n *Node) watchDisk(ctx context.Context) {
 	var lastStall time.Time
-	for sleep(ctx, diskSampleInterval) {
+	for sleep.For(ctx, diskSampleInterval) {
 		if s, _, err := n.Raft.Status(ctx); err == nil && s.DiskStall >= minDiskStall {
 			lastStall = time.Now()
 		}
@@ -74,7 +75,7 @@ func (n *Node) watchDisk(ctx context.Context) {
 }
 
 func (n *Node) watchDistance(ctx context.Context) {
-	for interval := pingRetryInterval; sleep(ctx, interval); {
+	for interval := pingRetryInterval; sleep.For(ctx, interval); {
 		rtt, isComplete := n.measureQuorumRTT(ctx)
 		n.conditions.quorumRTT.Store(int64(rtt))
 		interval = pingInterval
@@ -126,14 +127,4 @@ func (n *Node) measureRTT(ctx context.Context, p raft.Peer) (best time.Duration)
 		}
 	}
 	return best
-}
-
-// sleep waits for d and reports whether ctx is still active.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

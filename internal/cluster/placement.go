@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/cluster/peers"
+	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/raft"
 )
 
@@ -56,7 +57,7 @@ type candidate struct {
 // is done.
 func (n *Node) RunPlacement(ctx context.Context) error {
 	p := &placement{n: n, backoffs: map[raft.PeerID]backoff{}}
-	for sleep(ctx, placementInterval) {
+	for sleep.For(ctx, placementInterval) {
 		if n.Role.Current().Role != raft.Leader {
 			continue
 		}

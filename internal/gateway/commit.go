@@ -10,6 +10,7 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/security/impersonate"
 )
@@ -69,7 +70,7 @@ func (g *Gateway) Do(ctx context.Context, c *Caller, f func(tx *Txn) error) erro
 		return err
 	}
 	for run := range maxRuns {
-		if run >= immediateRuns && !sleep(ctx, rand.N(time.Duration(run)*time.Millisecond)) {
+		if run >= immediateRuns && !sleep.For(ctx, rand.N(time.Duration(run)*time.Millisecond)) {
 			return ErrContended
 		}
 		r.runs = run
@@ -178,14 +179,4 @@ func (r *request) commit(ctx context.Context, tx *Txn) error {
 		}
 	}
 	return nil
-}
-
-// sleep waits for d. It returns false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
+
+	"github.com/lockd/lockd/internal/platform/sleep"
 )
 
 // A revisionKind is the kind of write that chose a revision. It is stored in the top bits of the
@@ -86,7 +88,7 @@ func (r *request) confirm(ctx context.Context, tx *Txn) error {
 		}
 	}
 	if isReserved && r.runs < reservationPolls {
-		sleep(ctx, r.window()/reservationPolls)
+		sleep.For(ctx, r.window()/reservationPolls)
 		return errConflict
 	}
 	// If the outcome is unknown, the next run needs time to read it.

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
+
+	"github.com/lockd/lockd/internal/platform/sleep"
 )
 
 // undoRetryDelay is the time between attempts to undo an acquisition.
@@ -44,7 +46,7 @@ func (c *Caller) ReplyFailed(ctx context.Context) {
 func (a *acquisition) undo(ctx context.Context) {
 	for _, name := range a.names {
 		err := a.deleteKey(ctx, name)
-		for isTemporary(err) && sleep(ctx, undoRetryDelay) {
+		for isTemporary(err) && sleep.For(ctx, undoRetryDelay) {
 			err = a.deleteKey(ctx, name)
 		}
 		if log := a.backend.pool.opts.Client.Logger; err != nil && log != nil {

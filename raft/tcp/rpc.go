@@ -47,19 +47,32 @@ func (e *HandlerError) Error() string { return e.Reason }
 // have handled the request. If the remote node rejects the connection or responds with an error,
 // the error wraps a [*HandshakeError] or a [*HandlerError].
 func (t *Transport) Call(ctx context.Context, address string, req []byte) ([]byte, error) {
+	resp, _, err := t.timedCall(ctx, address, req)
+	return resp, err
+}
+
+// Ping is like [Transport.Call], but returns the round-trip time instead of the response. The time
+// excludes the connection setup.
+func (t *Transport) Ping(ctx context.Context, address string, req []byte) (time.Duration, error) {
+	_, rtt, err := t.timedCall(ctx, address, req)
+	return rtt, err
+}
+
+func (t *Transport) timedCall(ctx context.Context, address string, req []byte) ([]byte, time.Duration, error) {
 	if len(req) > MaxCallBytes {
-		return nil, fmt.Errorf("call %s: request size %d exceeds the maximum of %d bytes",
+		return nil, 0, fmt.Errorf("call %s: request size %d exceeds the maximum of %d bytes",
 			address, len(req), MaxCallBytes)
 	}
 	pc, _, err := t.dial(ctx, address, hello{kind: connRPC})
 	if err != nil {
-		return nil, fmt.Errorf("call %s: %w", address, err)
+		return nil, 0, fmt.Errorf("call %s: %w", address, err)
 	}
 	defer pc.closeWithError(nil)
 	defer context.AfterFunc(ctx, func() { pc.closeWithError(context.Cause(ctx)) })()
+	start := time.Now()
 	resp, err := roundTrip(pc, req)
 	if err == nil {
-		return resp, nil
+		return resp, time.Since(start), nil
 	}
 	if cause := context.Cause(ctx); cause != nil {
 		err = cause
@@ -67,7 +80,7 @@ func (t *Transport) Call(ctx context.Context, address string, req []byte) ([]byt
 	if _, isHandlerErr := errors.AsType[*HandlerError](err); !isHandlerErr {
 		err = fmt.Errorf("%w: %w", raft.ErrUnreachable, err)
 	}
-	return nil, fmt.Errorf("call %s: %w", address, err)
+	return nil, 0, fmt.Errorf("call %s: %w", address, err)
 }
 
 func roundTrip(pc *peerConn, req []byte) ([]byte, error) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockd/lockd/internal/frontend/server/admission"
 	"github.com/lockd/lockd/internal/frontend/server/conn"
+	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/security/tlsmux"
 )
@@ -33,23 +34,11 @@ func (s *Server) accept(ctx context.Context) error {
 			return err
 		default:
 			s.opts.Logger.Warn("failed to accept connection", "error", err)
-			if !sleep(ctx, backoff) {
+			if !sleep.For(ctx, backoff) {
 				return nil
 			}
 			backoff = min(2*backoff, time.Second)
 		}
-	}
-}
-
-// sleep waits for d. It returns false if ctx is done first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }
 

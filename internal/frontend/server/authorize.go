@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/security/access"
 	"github.com/lockd/lockd/lockd/locktable"
@@ -119,7 +120,7 @@ func allowsAll(identity *access.Identity, verb access.Verb, names ...string) boo
 // caller must check them.
 func (s *Server) Leases(ctx context.Context, name string, id wire.ID) (leases []locktable.Lease, err error) {
 	for res := s.waitReadIndex(ctx); res != nil; res = s.waitReadIndex(ctx) {
-		if res.outcome.Code != wire.NoLeader || !sleep(ctx, res.retryAfter) {
+		if res.outcome.Code != wire.NoLeader || !sleep.For(ctx, res.retryAfter) {
 			return nil, fmt.Errorf("look up lease: %s", res.text)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/frontend/server/conn"
+	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/raft"
 )
@@ -38,7 +39,7 @@ func (s *Server) monitorDisks(ctx context.Context) {
 				activeAt = time.Now()
 			}
 		}
-		sleep(ctx, diskCheckInterval)
+		sleep.For(ctx, diskCheckInterval)
 		if status, _, err := s.opts.Raft.Status(ctx); err == nil { // otherwise the node is stopping
 			stalls := s.findStalls(&status)
 			s.handleStalls(&status, stalls)

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/raft"
 )
@@ -174,7 +175,7 @@ func (f *forwarder) maintainLink(ctx context.Context, leader raft.PeerID) {
 		l, err := f.server.dialLink(ctx, leader)
 		if err != nil {
 			f.server.opts.Logger.Debug("failed to connect to the leader", "leader", leader.String(), "error", err)
-			sleep(ctx, backoff)
+			sleep.For(ctx, backoff)
 			backoff = min(2*backoff, maxLinkBackoff)
 			continue
 		}

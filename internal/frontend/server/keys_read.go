@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/security/access"
 	"github.com/lockd/lockd/lockd/locktable"
@@ -60,7 +61,7 @@ func (s *Server) readKey(ctx context.Context, req *wire.ReadKey) (*wire.KeyReply
 			reply.ID = req.ID
 			return reply, nil
 		}
-		if !sleep(ctx, retryInterval) {
+		if !sleep.For(ctx, retryInterval) {
 			return nil, unconfirmedRead()
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
@@ -63,7 +64,7 @@ func (s *Server) sendWatchProgress(ctx context.Context) {
 			return
 		case <-s.watches.Added():
 		}
-		for s.watches.Len() > 0 && sleep(ctx, progressInterval) {
+		for s.watches.Len() > 0 && sleep.For(ctx, progressInterval) {
 			if s.waitReadIndex(ctx) == nil {
 				s.watches.RequestProgress()
 			}

@@ -5,6 +5,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+
+	"github.com/lockd/lockd/internal/platform/fsync"
 )
 
 // files performs file operations in one directory. Each operation is a step that tests can trace or
@@ -58,7 +60,7 @@ func (f files) rename(from, to string) error {
 
 func (f files) sync(name string) error {
 	f.step("sync", name)
-	return syncPath(f.path(name))
+	return fsync.Path(f.path(name))
 }
 
 // syncTree syncs the named directory, all files in it, and its parent.
@@ -68,7 +70,7 @@ func (f files) syncTree(name string) error {
 		if err != nil || d.IsDir() {
 			return err
 		}
-		return syncPath(path)
+		return fsync.Path(path)
 	})
 	return errors.Join(err, f.sync(name), f.sync("."))
 }
@@ -76,12 +78,4 @@ func (f files) syncTree(name string) error {
 func (f files) remove(name string) error {
 	f.step("remove", name)
 	return os.RemoveAll(f.path(name))
-}
-
-func syncPath(path string) error {
-	file, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(file.Sync(), file.Close())
 }

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/lockd/lockd/internal/platform/fsync"
 	"github.com/lockd/lockd/internal/storage/nodestore"
 )
 
@@ -30,15 +31,7 @@ func renameSync(from, to string) error {
 	if err := os.Rename(from, to); err != nil {
 		return err
 	}
-	return errors.Join(syncDir(filepath.Dir(to)), syncDir(filepath.Dir(from)))
-}
-
-func syncDir(path string) error {
-	dir, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
+	return errors.Join(fsync.Path(filepath.Dir(to)), fsync.Path(filepath.Dir(from)))
 }
 
 // cleanDirPath cleans path so that its last element is the directory's name rather than "." or

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/lockd/lockd/internal/platform/fsync"
 	"github.com/lockd/lockd/internal/protocol/textvalue"
 	"github.com/lockd/lockd/internal/storage/nodestore"
 )
@@ -81,7 +82,7 @@ func DiscardStaged(dir string) error {
 	if err := s.discard(); err != nil {
 		return fmt.Errorf("remove files of interrupted restore or recovery: %w", err)
 	}
-	return syncDir(dir)
+	return fsync.Path(dir)
 }
 
 // staging replaces a node's files in a locked data directory.
@@ -179,7 +180,7 @@ func (s *staging) archiveOld() (archive string, err error) {
 		if err := os.MkdirAll(previous, 0o700); err != nil {
 			return "", err
 		}
-		if err := errors.Join(syncDir(s.path()), renameSync(old, filepath.Join(previous, name))); err != nil {
+		if err := errors.Join(fsync.Path(s.path()), renameSync(old, filepath.Join(previous, name))); err != nil {
 			return "", fmt.Errorf("%w: fix the problem and run the command again", err)
 		}
 		if err := s.crashPoint(stepIdentityMoved + step(i)); err != nil {

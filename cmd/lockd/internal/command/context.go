@@ -8,7 +8,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -157,16 +156,4 @@ func (c *Context) HasNodeSettings() bool {
 	return c.Flags.IsSet("config") || slices.ContainsFunc(config.Settings(), func(s config.Setting) bool {
 		return c.IsOnCommandLine(s.Name) || os.Getenv(s.EnvVar()) != ""
 	})
-}
-
-// Sleep waits for d. It returns false if ctx is done first.
-func Sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 	"github.com/lockd/lockd/internal/protocol/textvalue"
+	"github.com/lockd/lockd/internal/storage/nodestore"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -42,7 +43,7 @@ func (c *Config) historyRetention() time.Duration {
 	if retention <= 0 || c.mistakes["history-retention"] == "" {
 		return retention
 	}
-	files, _ := os.ReadDir(filepath.Join(c.DataDir, "history")) // a new node has none
+	files, _ := os.ReadDir(filepath.Join(c.DataDir, nodestore.HistoryDir)) // a new node has none
 	for _, f := range files {
 		if info, err := f.Info(); err == nil && !f.IsDir() && time.Since(info.ModTime()) > retention+time.Hour {
 			return time.Duration(retention.Minutes() * float64(30*day))

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockd/lockd/internal/platform/fsync"
 	"github.com/lockd/lockd/internal/storage/nodestore"
 )
 
@@ -175,7 +176,7 @@ func (g *Group) emptyDataDir() error {
 			return err
 		}
 	}
-	if err := errors.Join(syncDir(archive), syncDir(g.DataDir)); err != nil {
+	if err := errors.Join(fsync.Path(archive), fsync.Path(g.DataDir)); err != nil {
 		return err
 	}
 	g.Logf("the old files are kept in %s", archive)
@@ -239,14 +240,6 @@ func write(path, text string) error {
 		return err
 	}
 	// Some network file systems cannot sync a directory.
-	_, _ = syncDir(dir), syncDir(filepath.Dir(dir))
+	_, _ = fsync.Path(dir), fsync.Path(filepath.Dir(dir))
 	return nil
-}
-
-func syncDir(path string) error {
-	dir, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
 }

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/cmd/lockd/internal/command"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/platform/proctree"
+	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
@@ -141,7 +141,7 @@ func (c *runner) requestLock(
 // returns nil if ctx is done first, or if there are no more than n enclosing locks.
 func pollBlockedTokens(ctx context.Context, ancestors *proctree.Ancestors, outerTokens []uint64, n int) []uint64 {
 	var previous []uint64
-	for n < len(outerTokens) && command.Sleep(ctx, awaitedPollInterval) {
+	for n < len(outerTokens) && sleep.For(ctx, awaitedPollInterval) {
 		blockedLocks := blockedTokens(ancestors, outerTokens)
 		if len(blockedLocks) > n && slices.Equal(blockedLocks, previous) {
 			return blockedLocks

@@ -7,9 +7,9 @@ import (
 	"unicode/utf8"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/cmd/lockd/internal/command"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
+	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
@@ -67,7 +67,7 @@ func (c *runner) reportWait(
 			delay = waitLogDelay
 		}
 		defer line.Clear()
-		for command.Sleep(ctx, delay) {
+		for sleep.For(ctx, delay) {
 			explainCtx, cancelExplain := context.WithTimeout(ctx, c.Timeout())
 			explanation, err := explain(explainCtx)
 			cancelExplain()

@@ -1,0 +1,2 @@
+// Package fsync flushes files and directories to disk by name.
+package fsync
