@@ -17,9 +17,12 @@ const (
 // include those that confirm keepalives. Writes are synchronous as long as they are fast.
 type logWriter struct {
 	out io.Writer
+	// reportDropped is called with the number of dropped records when the output works again.
+	reportDropped func(records int)
 
 	mu      sync.Mutex // guards the fields below
 	backlog []byte
+	dropped int
 	done    chan struct{} // closed when the backlog has been written; nil if no write is pending
 }
 
@@ -28,6 +31,8 @@ func (w *logWriter) Write(record []byte) (int, error) {
 	w.mu.Lock()
 	if len(w.backlog) < maxLogBacklog {
 		w.backlog = append(w.backlog, record...)
+	} else {
+		w.dropped++
 	}
 	wasIdle := w.done == nil
 	if wasIdle {
@@ -59,14 +64,17 @@ func (w *logWriter) drain(done chan<- struct{}) {
 	defer close(done)
 	for {
 		w.mu.Lock()
-		records := w.backlog
-		w.backlog = nil
+		records, dropped := w.backlog, w.dropped
+		w.backlog, w.dropped = nil, 0
 		if len(records) == 0 {
 			w.done = nil
 		}
 		w.mu.Unlock()
 		if len(records) == 0 {
 			return
+		}
+		if dropped > 0 {
+			w.reportDropped(dropped) // adds a record to the new backlog
 		}
 		_, _ = w.out.Write(records)
 	}

@@ -1,6 +1,7 @@
 package service
 
 import (
+	"fmt"
 	"io"
 	"strings"
 	"testing"
@@ -12,6 +13,7 @@ func TestStalledLogDoesNotBlock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, pipe := io.Pipe()
 		w := &logWriter{out: pipe}
+		w.reportDropped = func(records int) { _, _ = fmt.Fprintf(w, "%d lost\n", records) }
 		large := strings.Repeat("x", maxLogBacklog)
 		for _, record := range []string{"first\n", "second\n", large, "dropped\n"} {
 			_, _ = w.Write([]byte(record))
@@ -20,8 +22,8 @@ func TestStalledLogDoesNotBlock(t *testing.T) {
 			w.wait(time.Minute)
 			_ = pipe.Close()
 		}()
-		if got, err := io.ReadAll(r); err != nil || string(got) != "first\nsecond\n"+large {
-			t.Errorf("got %d bytes and error %v, want the first three records", len(got), err)
+		if got, err := io.ReadAll(r); err != nil || string(got) != "first\nsecond\n"+large+"1 lost\n" {
+			t.Errorf("got %d bytes and error %v, want three records and the report of the fourth", len(got), err)
 		}
 	})
 }

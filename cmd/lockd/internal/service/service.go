@@ -37,6 +37,10 @@ func (s *Service) SetUpTelemetry(ctx context.Context, o telemetry.Options, logFo
 	if logFormat == "json" {
 		o.Logs = slog.NewJSONHandler(&s.logOutput, options)
 	}
+	local := slog.New(o.Logs)
+	s.logOutput.reportDropped = func(records int) {
+		local.Warn("log records were dropped because the output was stalled", "records", records)
+	}
 	t := telemetry.Setup(ctx, o)
 	s.Log = t.Logger
 	if t.Err != nil {
