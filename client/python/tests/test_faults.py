@@ -15,6 +15,7 @@ import lockd
 from lockd import wire
 from lockd._config import Config
 from lockd._connection import Connection, Dialer
+from lockd._engine import Engine
 from lockd._grant import Deadline
 from lockd._orphans import release_orphans
 from lockd._request import Request
@@ -84,6 +85,24 @@ class FaultsTest(ClientTest):
         for cluster in b"a" * 16, b"b" * 16:
             with self.assertRaises(Rejected):
                 welcome(cluster, b"j" * 16, 1)
+
+    def test_timeout_names_a_recent_disk_stall(self) -> None:
+        async def report_stall(engine: Engine) -> None:
+            reader, body = asyncio.StreamReader(), wire.pack(["writes on n2 are too slow"])
+            reader.feed_data(wire.HEADER.pack(len(body) + 1, wire.DISK_STALLED) + body)
+            await Connection(engine.dialer, NODE, reader, mock.Mock()).read()
+
+        async def time_out(engine: Engine) -> None:
+            with engine.timeout_scope(-TIMEOUT * wire.SECOND):
+                await asyncio.Event().wait()
+
+        with mock.patch.object(wire, "now", return_value=wire.now()) as now:
+            Job(self.client._worker, report_stall).result()
+            with self.assertRaisesRegex(lockd.Unavailable, "disk is stalled: writes on n2"):
+                Job(self.client._worker, time_out).result()
+            now.return_value += 2 * wire.SECOND
+            with self.assertRaisesRegex(lockd.Unavailable, "no response from"):
+                Job(self.client._worker, time_out).result()
 
     def test_names_resolve_after_the_main_thread_has_ended(self) -> None:
         output = subprocess.check_output([sys.executable, "-B", "-c", AFTER_MAIN, NODE, str(TIMEOUT)], text=True)

@@ -155,3 +155,19 @@ test("old revocations are evicted, but their grants stay revoked", () => {
   assert.equal(revocations.find("a", intact, holds), undefined);
   assert.equal(revocations.find("a", last + 1, holds), undefined);
 });
+
+test("a timeout names a recent disk stall", async (t) => {
+  const context = newContext(t);
+  let now = context.clock.now();
+  t.mock.method(context.clock, "now", () => now);
+  await new Acquisition(context, t.name, {}).lock();
+  const read = t.mock.method(Connection.prototype, "read");
+  read.mock.mockImplementationOnce(async () => ({
+    type: Type.DiskStalled,
+    fields: new Fields(["writes on n2 are too slow"]),
+  }));
+  await new Acquisition(context, `${t.name}/other`, {}).lock(); // its response starts the next read
+  assert.match(context.transport.unavailable().message, /disk is stalled: writes on n2/);
+  now += 2000;
+  assert.doesNotMatch(context.transport.unavailable().message, /disk/);
+});
