@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"sync"
 	"time"
+
+	"github.com/lockd/lockd/lockd"
 )
 
 // A clientFault starts a network fault between a host and all nodes. It returns a function that
@@ -68,6 +70,10 @@ var nodeFaults = []choice[nodeFault]{
 		w.eachNode(func(peer string) { w.cluster.Net.Delay(name, peer, 100*time.Millisecond) })
 		return func() { w.eachNode(func(peer string) { w.cluster.Net.Delay(name, peer, 0) }) }
 	}},
+	{"stalled disk", 1, func(_ context.Context, w *workload, node int) func() { return w.stallDisks(node) }},
+	{"stalled disks", 1, func(_ context.Context, w *workload, node int) func() {
+		return w.stallDisks(node, (node+1)%nodeCount)
+	}},
 	{"leadership transfer", 1, transferLeadership},
 	{"power failure", 1, func(_ context.Context, w *workload, _ int) func() {
 		for node := range nodeCount {
@@ -85,6 +91,22 @@ func transferLeadership(ctx context.Context, w *workload, _ int) func() {
 	defer cancel()
 	_ = w.cluster.Server(w.leaderOr(ctx, 0)).TransferLeadership(ctx) // It fails if the followers lag.
 	return func() {}
+}
+
+// stallDisks makes each log write of the nodes take long enough for a leader to hand over.
+func (w *workload) stallDisks(nodes ...int) (end func()) {
+	return w.setSyncDelay(nodes, 5*lockd.DefaultElection/2)
+}
+
+// setSyncDelay delays the log writes that the nodes start until end is called.
+func (w *workload) setSyncDelay(nodes []int, delay time.Duration) (end func()) {
+	set := func(delay time.Duration) {
+		for _, node := range nodes {
+			w.disks[node].Load().SetSyncDelay(delay)
+		}
+	}
+	set(delay)
+	return func() { set(0) }
 }
 
 // numOutageFaults is the number of entries at the start of nodeFaults that keep one node out of the

@@ -149,11 +149,8 @@ func (w *workload) startStall(ctx context.Context, r *rand.Rand, host string, du
 
 // delaySyncs delays the log writes that the nodes start within a period.
 func (w *workload) delaySyncs(ctx context.Context, nodes []int, delay, period time.Duration) {
-	for _, node := range nodes {
-		disk := w.disks[node].Load()
-		disk.SetSyncDelay(delay)
-		defer disk.SetSyncDelay(0)
-	}
+	end := w.setSyncDelay(nodes, delay)
+	defer end()
 	pause(ctx, period)
 }
 
