@@ -120,7 +120,7 @@ var (
 	Unresponsive = &Problem{
 		Code:   exit.Unavailable,
 		Format: "%s accepts connections but does not respond",
-		Cause:  "The node is waiting for the other members of a new cluster, or is paused or overloaded.",
+		Cause:  "The node has no cluster yet, as before `lockd cluster init`, or is paused or overloaded.",
 		Remedy: "on that host, run lockd health --ready to see what the node is waiting for, " +
 			"and lockd doctor to check its resources",
 	}
