@@ -79,8 +79,8 @@ func TestEmptiedDirectoriesJoinTheRestoredFirstMember(t *testing.T) {
 	})
 }
 
-// restoreAddedNode adds n4, which no other node lists, stops all nodes, and restores n4. The other
-// nodes keep their data.
+// restoreAddedNode adds n4, which no other node lists, stops all nodes, and restores n4 without
+// starting it. The other nodes keep their data.
 func (sim *simCluster) restoreAddedNode() *testcluster.Node {
 	sim.t.Helper()
 	added := sim.add()
@@ -94,8 +94,6 @@ func (sim *simCluster) restoreAddedNode() *testcluster.Node {
 	added.Config.Join = []string{hostIP(3)} // only the backup names the other nodes
 	added.Config.InitialCluster, added.Config.ListenGossip = nil, hostIP(3)+":7402"
 	sim.restore(added, snapshot, nil)
-	added.Start()
-	sim.awaitMembers("n4", added)
 	return added
 }
 
@@ -105,6 +103,8 @@ func TestFormerMembersJoinARestoredNodeThatTheyDoNotList(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withThreeNodes(t, topology, func(_ *testing.T, sim *simCluster) {
 				restored := sim.restoreAddedNode()
+				restored.Start()
+				sim.awaitMembers("n4", restored)
 				restored.Crash() // it must remember the former members
 				restored.Start()
 				time.Sleep(time.Minute)
@@ -118,10 +118,31 @@ func TestFormerMembersJoinARestoredNodeThatTheyDoNotList(t *testing.T) {
 	}
 }
 
+// The empty nodes finish their search for a cluster before the restored node has created one.
+func TestFormerMembersWaitForARestoredNodeThatIsStarting(t *testing.T) {
+	t.Parallel()
+	for name, topology := range topologies {
+		t.Run(name, func(t *testing.T) {
+			withThreeNodes(t, topology, func(_ *testing.T, sim *simCluster) {
+				restored := sim.restoreAddedNode()
+				for _, n := range sim.Nodes[:3] {
+					n.Config.Disk = &lockd.MemoryDisk{}
+					n.Start()
+				}
+				time.Sleep(time.Second)
+				restored.Start()
+				sim.awaitMembers("n1 n2 n3 n4", sim.Nodes...)
+			})
+		})
+	}
+}
+
 func TestRestoredNodeReportsFormerMembersThatKeptTheirData(t *testing.T) {
 	t.Parallel()
 	withThreeNodes(t, staticCluster(3), func(t *testing.T, sim *simCluster) {
 		restored := sim.restoreAddedNode()
+		restored.Start()
+		sim.awaitMembers("n4", restored)
 		// The old cluster cannot connect to the restored node, which must find it by itself.
 		for _, n := range sim.Nodes[:3] {
 			enabled := new(atomic.Bool)

@@ -130,15 +130,19 @@ func (b *bootstrap) run(ctx context.Context) (_ *Result, err error) {
 	if err := b.updateGossipMeta(p.advertise); err != nil {
 		return nil, err
 	}
+	if b.identity.Restored != nil && !b.identity.Bootstrapped {
+		if err := b.saveFormerMembers(p.advertise); err != nil {
+			return nil, err
+		}
+		stop := b.startInvitations(ctx, p)
+		defer stop()
+	}
 	voters, err := b.resolveCluster(ctx, p)
 	if err != nil {
 		return nil, err
 	}
 	result := &Result{Identity: *b.identity, Transport: p.transport, Address: p.advertise, Voters: voters}
-	result.Monitor = &Monitor{
-		finder: b.Finder, participant: b.Participant, transport: p.transport, self: b.identity.Peer(),
-		cluster: b.identity.Cluster(), log: b.Logger, formerConflicts: map[string]error{},
-	}
+	result.Monitor = b.newMonitor(p)
 	if !b.identity.Bootstrapped && !b.identity.Joins && len(b.identity.Members) == 0 && b.State.AppliedIndex() == 0 {
 		result.Monitor.stopOnConflictUntil = time.Now().Add(conflictStopPeriod)
 	}
@@ -252,10 +256,7 @@ func (b *bootstrap) createLog(p *raftPort, voters []raft.Peer) (raft.Storage, er
 	if err != nil {
 		return nil, err
 	}
-	if b.identity.Restored != nil {
-		err = b.saveFormerMembers(p.advertise)
-	}
-	if err == nil && b.identity.Bootstraps() {
+	if b.identity.Bootstraps() {
 		err = b.createCluster(log, voters)
 	}
 	if err == nil {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/cluster/peers"
+	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/internal/storage/nodestore"
 )
 
@@ -43,6 +44,19 @@ func (b *bootstrap) saveFormerMembers(self string) error {
 	return b.nodeStore.SaveFormerMembers(former)
 }
 
+// startInvitations contacts the former members until stop is called. It covers the time in which a
+// restored node waits to create its cluster, because empty nodes could create another one first.
+func (b *bootstrap) startInvitations(ctx context.Context, p *raftPort) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	m := b.newMonitor(p)
+	var wg sync.WaitGroup
+	wg.Go(func() { m.inviteFormerMembers(ctx) })
+	return func() {
+		cancel()
+		wg.Wait()
+	}
+}
+
 // inviteFormerMembers contacts each former member until it has joined this node's cluster. It
 // returns when none is left or ctx is done.
 func (m *Monitor) inviteFormerMembers(ctx context.Context) {
@@ -62,9 +76,7 @@ func (m *Monitor) inviteFormerMembers(ctx context.Context) {
 		wg.Go(func() {
 			defer m.setFormerConflict(address, nil)
 			for !m.invite(ctx, address) {
-				select {
-				case <-time.After(monitorInterval):
-				case <-ctx.Done():
+				if !sleep.For(ctx, monitorInterval) {
 					return
 				}
 			}

@@ -39,6 +39,13 @@ type Monitor struct {
 	formerConflicts     map[string]error // by the Raft address of the former member
 }
 
+func (b *bootstrap) newMonitor(p *raftPort) *Monitor {
+	return &Monitor{
+		finder: b.Finder, participant: b.Participant, transport: p.transport, self: b.identity.Peer(),
+		cluster: b.identity.Cluster(), log: b.Logger, formerConflicts: map[string]error{},
+	}
+}
+
 // Run runs the monitor until ctx is done. It returns an error that wraps ErrWiped if the node must
 // stop because it has created a second cluster by accident.
 func (m *Monitor) Run(ctx context.Context) error {
