@@ -25,6 +25,10 @@ type epoch struct {
 	exact bool          // if false, lag is only an upper bound
 }
 
+// includes reports whether the entry at p belongs to e, which must be the last epoch. Cluster time
+// can stand still, so the entry may have the last cluster time of the previous epoch.
+func (e *epoch) includes(p Position) bool { return p.Term == e.term && p.Clock >= e.start-1 }
+
 // clockMap converts cluster time to wall-clock time.
 type clockMap struct {
 	epochs []epoch
@@ -63,7 +67,7 @@ func (c *clockMap) add(e epoch) {
 // therefore keeps its smallest measurement.
 func (c *clockMap) observe(p Position, previous time.Duration, now, notBefore int64) {
 	e := &c.epochs[len(c.epochs)-1]
-	if p.Term != e.term || p.Clock < e.start {
+	if !e.includes(p) {
 		return // a replayed entry
 	}
 	switch lag := now - int64(p.Clock); {
@@ -76,7 +80,7 @@ func (c *clockMap) observe(p Position, previous time.Duration, now, notBefore in
 			}
 		}
 	case notBefore-int64(p.Clock)-e.lag >= int64(minPause):
-		c.add(epoch{term: p.Term, start: min(previous+1, p.Clock), lag: lag, exact: true})
+		c.add(epoch{term: p.Term, start: min(previous, p.Clock) + 1, lag: lag, exact: true})
 	case !e.exact && notBefore != 0:
 		e.lag, e.exact, c.dirty = min(e.lag, lag), true, true
 	}
@@ -95,6 +99,15 @@ func (c *clockMap) timeOf(cluster time.Duration) (unixNano int64, exact bool) {
 		}
 	}
 	return 0, false
+}
+
+// timeAt is like timeOf for an event of the current entry, which is at p. If two epochs share the
+// event's cluster time, it uses the later one, whereas timeOf uses the earlier one.
+func (c *clockMap) timeAt(p Position, cluster time.Duration) (unixNano int64, exact bool) {
+	if e := &c.epochs[len(c.epochs)-1]; cluster == p.Clock && cluster < e.start && e.includes(p) && e.lag != 0 {
+		return int64(cluster) + e.lag, e.exact
+	}
+	return c.timeOf(cluster)
 }
 
 func appendEpochs(b []byte, epochs []epoch) []byte {

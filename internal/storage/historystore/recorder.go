@@ -95,7 +95,7 @@ func (r *recorder) apply(p Position, events []locktable.Event, now, notBefore in
 	var exact bool
 	if len(events) > 0 {
 		r.clock.observe(p, previous, now, notBefore)
-		at, exact = r.clock.timeOf(p.Clock)
+		at, exact = r.clock.timeAt(p, p.Clock)
 	}
 	for i := range events {
 		switch e := &events[i]; e.Kind {
@@ -141,7 +141,7 @@ func (r *recorder) confirm(asOf, now int64) {
 
 // add records the end of a hold or wait.
 func (r *recorder) add(p Position, e *locktable.Event) {
-	ended, exact := r.clock.timeOf(e.At)
+	ended, exact := r.clock.timeAt(p, e.At)
 	began, beganExact := r.clock.timeOf(e.Since)
 	if e.How == locktable.Forgotten {
 		// The real end of the hold is unknown, so an upper bound is as good as an exact time.

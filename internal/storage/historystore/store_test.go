@@ -358,6 +358,25 @@ func TestLagChangesWithinTerm(t *testing.T) {
 	}
 }
 
+// TestEntriesWithTheSameClusterTime ends a hold after cluster time has stood still since its start.
+func TestEntriesWithTheSameClusterTime(t *testing.T) {
+	for name, newTerms := range map[string]uint64{"pause": 0, "election": 1} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, n *node) {
+				began, e := time.Now(), n.acquire("a")
+				n.sleep(time.Minute)
+				n.termClock -= time.Minute
+				n.position.Term += newTerms
+				n.end(e, locktable.Expired)
+				got := n.query(all).Holds
+				if len(got) != 1 || !got[0].Began.Equal(began) || !got[0].Ended.Equal(time.Now()) {
+					t.Errorf("got %+v, want one hold from %v to %v", got, began, time.Now())
+				}
+			})
+		})
+	}
+}
+
 func TestRestoreKeepsEarlierRecords(t *testing.T) {
 	inBubble(t, func(_ *testing.T, n *node) {
 		n.hold("old", time.Hour, locktable.Expired)
