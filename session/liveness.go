@@ -54,6 +54,9 @@ func (k *Keeper) Liveness(ref Ref) Liveness {
 	}
 	now := k.clock.countedTime
 	l := Liveness{ExpiresIn: max(s.expiresAt()-now, time.Millisecond)}
+	if s.expiring { // a later keepalive moves the deadline, but cannot save the session
+		l.ExpiresIn = time.Millisecond
+	}
 	if s.node == noKeepAliveYet {
 		return l
 	}
@@ -62,7 +65,7 @@ func (k *Keeper) Liveness(ref Ref) Liveness {
 	switch {
 	case s.disconnectedAt != 0:
 		l.State, l.DisconnectedFor = LivenessDisconnected, max(now-s.disconnectedAt, 0)
-	case l.KeepAliveAge > overdueAfter(s.params.TTL):
+	case s.expiring || l.KeepAliveAge > overdueAfter(s.params.TTL):
 		l.State = LivenessUnresponsive
 	default:
 		l.State = LivenessConnected

@@ -47,6 +47,16 @@ func TestLiveness(t *testing.T) {
 			state: session.LivenessUnresponsive, age: 7 * s, until: 8100 * ms,
 		},
 		{
+			name: "keepalive while the expiry waits for a disk",
+			run: func() {
+				wait(16 * s)
+				k.RoundDone(1, 0)
+				wait(s)
+				keepAlive(1)
+			},
+			state: session.LivenessUnresponsive, until: ms,
+		},
+		{
 			name: "killed", run: func() { keepAlive(1); wait(s); disconnect(1); wait(3 * s) },
 			state: session.LivenessDisconnected, age: 4 * s, closed: 3 * s, until: 11100 * ms,
 		},
