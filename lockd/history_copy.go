@@ -21,20 +21,29 @@ const (
 	// minCopyBackoff and maxCopyBackoff bound the time between attempts to copy the history.
 	minCopyBackoff = 250 * time.Millisecond
 	maxCopyBackoff = 8 * time.Second
+	// gapCheckInterval is the time between checks for new gaps in the history.
+	gapCheckInterval = time.Second
 	// copyRequestTimeout allows for the time limit of the other node's disk.
 	copyRequestTimeout = historystore.QueryTimeout + peers.RequestTimeout
 )
 
 // historyCopy is the progress of copyHistory. It is safe for concurrent use.
 type historyCopy struct {
-	isDone  atomic.Bool
-	failure lastError // why the last attempt failed
+	completed atomic.Pointer[uint64] // the store's Misses before the last complete copy, or nil
+	failure   lastError              // why the last attempt failed
+}
+
+// isHistoryCopied reports whether the node has copied from every voter since it last missed
+// records.
+func (n *node) isHistoryCopied() bool {
+	misses := n.historyCopy.completed.Load()
+	return misses != nil && *misses == n.history.Misses()
 }
 
 // historyCopyStatus explains why this node may still lack history that a voter has. It returns the
 // empty string if the node has copied the history, or keeps none.
 func (n *node) historyCopyStatus() string {
-	if n.config.HistoryRetention == HistoryOff || n.historyCopy.isDone.Load() {
+	if n.config.HistoryRetention == HistoryOff || n.isHistoryCopied() {
 		return ""
 	}
 	if err := n.historyCopy.failure.get(); err != nil {
@@ -43,21 +52,38 @@ func (n *node) historyCopyStatus() string {
 	return "in progress"
 }
 
-// copyHistory fills the gaps in this node's history from each other voter. It retries until all of
-// them have responded or ctx is done. It runs after every start, because the node may be new, may
-// have missed entries, or may have been stopped during an earlier copy.
+// copyHistory fills the gaps in this node's history until ctx is done. It copies after every start,
+// because the node may be new or may have been stopped during a copy, and again whenever the node
+// has missed records.
 func (n *node) copyHistory(ctx context.Context) {
 	if n.history == nil {
 		return
 	}
-	copied := map[raft.PeerID]bool{n.peerID: true}
+	for ctx.Err() == nil {
+		if !n.isHistoryCopied() {
+			n.copyUntilComplete(ctx)
+		}
+		sleep.For(ctx, gapCheckInterval)
+	}
+}
+
+// copyRound records which voters a node has copied from since it last missed records.
+type copyRound struct {
+	misses uint64
+	copied map[raft.PeerID]bool
+}
+
+// copyUntilComplete copies from each other voter. It retries until all of them have responded or
+// ctx is done.
+func (n *node) copyUntilComplete(ctx context.Context) {
+	var round copyRound
 	for backoff, hasWarned := minCopyBackoff, false; ; backoff = min(2*backoff, maxCopyBackoff) {
-		err := n.copyFromVoters(ctx, copied)
+		err := n.copyFromVoters(ctx, &round)
+		n.historyCopy.failure.set(err)
 		if err == nil {
-			n.historyCopy.isDone.Store(true)
+			n.historyCopy.completed.Store(&round.misses)
 			return
 		}
-		n.historyCopy.failure.set(err)
 		if backoff == maxCopyBackoff && !hasWarned && ctx.Err() == nil {
 			hasWarned = true
 			n.log.Warn("history copy is incomplete; retrying", slog.Any("error", err))
@@ -68,11 +94,18 @@ func (n *node) copyHistory(ctx context.Context) {
 	}
 }
 
-// copyFromVoters copies the history of the voters that are not in copied, and adds them to it.
-func (n *node) copyFromVoters(ctx context.Context, copied map[raft.PeerID]bool) error {
-	// Wait for the leader, because a new node has no configuration yet.
-	if _, err := n.raft.Read(ctx); err != nil {
+// copyFromVoters copies the history of the voters that are not in round, and adds them to it.
+func (n *node) copyFromVoters(ctx context.Context, round *copyRound) error {
+	// Catch up first, because that can cause gaps, and because a new node has no configuration yet.
+	index, err := n.raft.Read(ctx)
+	if err == nil {
+		err = n.state.Wait(ctx, index)
+	}
+	if err != nil {
 		return fmt.Errorf("wait for the leader: %w", err)
+	}
+	if misses := n.history.Misses(); round.copied == nil || misses != round.misses {
+		*round = copyRound{misses, map[raft.PeerID]bool{n.peerID: true}}
 	}
 	status, _, err := n.raft.Status(ctx)
 	if err != nil {
@@ -81,7 +114,7 @@ func (n *node) copyFromVoters(ctx context.Context, copied map[raft.PeerID]bool) 
 	var errs []error
 	// The voters are in the order of their promotion, so original records come before copies.
 	for _, voter := range status.Config.Voters {
-		if copied[voter.ID] {
+		if round.copied[voter.ID] {
 			continue
 		}
 		start, name := time.Now(), n.directory.Name(voter.ID)
@@ -90,7 +123,7 @@ func (n *node) copyFromVoters(ctx context.Context, copied map[raft.PeerID]bool) 
 			errs = append(errs, fmt.Errorf("copy from %s: %w", name, err))
 			continue
 		}
-		copied[voter.ID] = true
+		round.copied[voter.ID] = true
 		if written > 0 {
 			n.log.Info("copied missing history", slog.String("from", name), slog.Int64("bytes", written),
 				slog.Duration("took", time.Since(start)))

@@ -72,6 +72,28 @@ func TestHistorySurvivesReplacementOfAllNodes(t *testing.T) {
 	})
 }
 
+func TestHistoryIsCopiedAfterAPartition(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testcluster.StartBubble(t, 3)
+		time.Sleep(10 * time.Second) // the first copy ends
+		isolated, _ := c.Leader()
+		c.Isolate(c.Name(isolated))
+		time.Sleep(10 * time.Second)
+		if _, err := newBubbleClient(t, c).AcquireLease(t.Context(), "missed", time.Second); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(10 * time.Second)
+		c.Reconnect(c.Name(isolated))
+		time.Sleep(30 * time.Second)
+		if got := storedHistory(t, c.Server(isolated)).Holds; len(got) != 1 {
+			t.Errorf("got the holds %v, want the one that the node has missed", got)
+		}
+		if warnings := historyWarnings(t, c, isolated); len(warnings) > 0 {
+			t.Errorf("got the warnings %q, want none", warnings)
+		}
+	})
+}
+
 func TestHealthWarnsUntilHistoryIsCopied(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.StartBubble(t, 3)

@@ -59,6 +59,14 @@ func (s *Store) CopyFrom(ctx context.Context, src Source) (written int64, err er
 	return c.written, nil
 }
 
+// Misses returns a counter that increases whenever the store misses records because its node was
+// behind. Another call to [Store.CopyFrom] can then fill the new gap.
+func (s *Store) Misses() uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.recorder.skips + s.recorder.untimed
+}
+
 // gaps returns the periods that each tier lacks, from the start of the retention period to the end
 // of its coverage.
 func (s *Store) gaps() (gaps [numTiers][]span, err error) {

@@ -38,6 +38,7 @@ type recorder struct {
 
 	// The following counters are the numbers of records since Open.
 	recorded, overflowed, untimed uint64
+	skips                         uint64 // calls to skipTo
 }
 
 func newRecorder(restoredFrom time.Time) *recorder {
@@ -80,6 +81,7 @@ func (r *recorder) skipTo(p Position, now int64) {
 	r.clock.advance(p, r.moveTo(p.Incarnation, p.Index))
 	r.clock.observe(p, p.Clock, now, 0)
 	r.index = p.Index
+	r.skips++
 	if !r.restoredFrom.IsZero() {
 		r.restoredLag, r.restoredFrom = r.restoredFrom.UnixNano()-int64(p.Clock), time.Time{}
 	}

@@ -155,12 +155,12 @@ func (r *httpRecord) mode() (mode client.Mode) {
 // all nodes at the same time or replace one after the other, which must not change the history.
 func (w *workload) checkFinalHistory(ctx context.Context, workload client.Period) {
 	a := w.newAdmin("final history")
-	fetch := func(useHTTP bool) (h client.History) {
+	fetch := func(useHTTP bool, ended ...client.EndReason) (h client.History) {
 		w.eventually(ctx, "history unavailable", func() string {
 			ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 			defer cancel()
 			var err error
-			if h, err = a.checkHistory(ctx, client.HistoryQuery{}, useHTTP); err != nil || len(h.Silent) > 0 {
+			if h, err = a.checkHistory(ctx, client.HistoryQuery{Ended: ended}, useHTTP); err != nil || len(h.Silent) > 0 {
 				return fmt.Sprintf("the healed cluster has the silent nodes %v and the error %v", h.Silent, err)
 			}
 			return ""
@@ -177,6 +177,7 @@ func (w *workload) checkFinalHistory(ctx context.Context, workload client.Period
 	if event == "" || before.Truncated {
 		return
 	}
+	expiredBefore := fetch(false, client.EndExpired)
 	w.trace("fault: %s of all nodes", event)
 	if event == "restart" {
 		w.restartAllNodes()
@@ -196,6 +197,15 @@ func (w *workload) checkFinalHistory(ctx context.Context, workload client.Period
 			w.fail("history lost", r.Name, "a %s removed token %d from the history of %s", event, r.Token, r.Name)
 		}
 	}
+	w.checkCoverageKept(event, expiredBefore, fetch(false, client.EndExpired))
+	// A copy omits the period of a summary that crosses the edge of a gap. Expired holds are never
+	// summarized.
+	if event == "restart" {
+		w.checkCoverageKept(event, before, after)
+	}
+}
+
+func (w *workload) checkCoverageKept(event string, before, after client.History) {
 	for _, p := range before.Coverage {
 		// The two results differ by the latency of their requests.
 		p = client.Period{From: p.From.Add(checkInterval), To: p.To.Add(-checkInterval)}
@@ -216,9 +226,25 @@ func (w *workload) restartAllNodes() {
 	w.cluster.WaitReady()
 }
 
+// describeHistoryCopies returns the warning that the manual says to wait out before replacing a
+// node, or the empty string.
+func (w *workload) describeHistoryCopies(ctx context.Context) string {
+	health, err := w.cluster.Server(0).Health(ctx)
+	if err != nil {
+		return err.Error()
+	}
+	for _, s := range health.Servers {
+		if s.HistoryCopy != "" {
+			return s.Name + " has not copied the history: " + s.HistoryCopy
+		}
+	}
+	return ""
+}
+
 // replaceAllNodes starts each node in turn with an empty disk, and waits until it is a voter.
 func (w *workload) replaceAllNodes(ctx context.Context) {
 	for node := range nodeCount {
+		w.eventually(ctx, "replacement", func() string { return w.describeHistoryCopies(ctx) })
 		w.cluster.Stop(node)
 		config := &w.cluster.Nodes[node].Config
 		config.Disk = &lockd.MemoryDisk{}
