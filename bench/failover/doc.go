@@ -25,7 +25,7 @@
 //
 // With -freeze, the command measures disk stalls instead. Every node has its own ext4 file system,
 // and 100 sessions hold one lock each. Four more sessions request an unused lock every 10 ms. The
-// command freezes all file systems once, and in a new cluster only that of the leader.
+// command freezes all file systems once, and in a new cluster only the leader's.
 //
 //	go run ./failover -kills 50
 //	go run ./failover -freeze 60s -systems lockd,etcd

@@ -94,7 +94,7 @@ func (m *Monitor) inviteFormerMembers(ctx context.Context) {
 	}
 }
 
-// invite tells the node at address about this cluster if that node is empty, and records a conflict
+// invite sends an invitation to the node at address if that node is empty, and records a conflict
 // if it leads another cluster. It reports whether the address needs no further invitations.
 func (m *Monitor) invite(ctx context.Context, address string) (finished bool) {
 	name, node := m.finder.config.ClusterName, probe(ctx, m.transport, address)

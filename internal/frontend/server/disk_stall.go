@@ -71,7 +71,7 @@ type diskStall struct {
 	seenAt   time.Time
 }
 
-// findStalls returns the stall of this node's disk and, on the leader, those of the other members.
+// findStalls returns the stalled disks. A leader checks all members, and a follower only itself.
 func (s *Server) findStalls(status *raft.Status) (stalls []diskStall) {
 	if status.DiskStall > 0 || s.opts.State.IsCongested() {
 		stalls = append(stalls, diskStall{s.nodeName(status.ID), status.DiskStall, time.Now()})

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// errNotCurrent means that a store cannot tell its gaps from the entries that it has yet to record.
+// errNotCurrent means that a gap in the store may be due to entries that are not yet applied.
 var errNotCurrent = errors.New("this node has not caught up with the leader")
 
 // CopyFrom fills the gaps in the store's coverage with the records of src, as far as the limits on

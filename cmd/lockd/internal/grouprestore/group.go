@@ -65,7 +65,7 @@ func (g *Group) Run(ctx context.Context, restore func(emptyOthers func() error) 
 }
 
 func (g *Group) lead(ctx context.Context, restore func(emptyOthers func() error) error) error {
-	// The empty request replaces that of an earlier attempt, and marks Dir for supersedeOthers.
+	// The empty request replaces an earlier request, and marks Dir for supersedeOthers.
 	if err := write(filepath.Join(g.Dir, requestFile), ""); err != nil {
 		return err
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 // Latest returns the path of the most recent snapshot that [Add] has stored in dir. It fails if the
-// snapshots are from several incarnations, because the most recent one could then be that of an
+// snapshots are from several incarnations, because the most recent one could then come from an
 // empty cluster that was created by accident.
 func Latest(dir string) (string, error) {
 	files, err := list(dir)
