@@ -18,6 +18,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
+	"github.com/lockd/lockd/internal/platform/netaddr"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/lockd"
 )
@@ -99,6 +100,7 @@ func runStatus(ctx context.Context, c *cmdContext) error {
 	if err = errors.Join(err, c.Disconnect(ctx, cl)); err == nil {
 		probes = c.probeMembers(ctx, probes, nodes)
 		err = c.printStatus(nodes, nodeName)
+		probes = c.retryNonMembers(ctx, probes, nodes)
 	}
 	if splitErr := probes.SplitError(); splitErr != nil {
 		return exit.Join([]error{splitErr, err})
@@ -144,6 +146,24 @@ func (c *cmdContext) probeMembers(
 		}
 	}
 	return append(probes, c.admin.ProbeAll(ctx, addresses, adminclient.StatusTimeout)...)
+}
+
+// retryNonMembers repeats the failed probes of endpoints that are not in nodes, with the full
+// timeout. Such an endpoint may be a slow node of a second cluster, and has no row in the output.
+func (c *cmdContext) retryNonMembers(
+	ctx context.Context, probes adminclient.ProbeList, nodes []nodeView,
+) adminclient.ProbeList {
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout())
+	defer cancel()
+	unchecked := probes.Failed().Filter(func(p adminclient.Probe) bool {
+		isAtEndpoint := func(n nodeView) bool { return netaddr.SameAddress(ctx, n.Address, p.Endpoint) }
+		return !slices.ContainsFunc(nodes, isAtEndpoint)
+	})
+	retried := c.admin.ProbeAll(ctx, unchecked.Endpoints(), c.Timeout())
+	for _, endpoint := range retried.Failed().Endpoints() {
+		c.Warnf("%s did not respond, and is not the address of a member", endpoint)
+	}
+	return append(probes, retried...)
 }
 
 // printStatus prints all nodes, or the details of one node if nodeName is set.
