@@ -64,6 +64,27 @@ func TestEmptiedDirectoriesCreateAClusterOnlyOnRequest(t *testing.T) {
 	}
 }
 
+// The manual's command leaves an empty subdirectory on a new disk.
+func TestEmptiedNewDisksCreateNoCluster(t *testing.T) {
+	t.Parallel()
+	for name, topology := range topologies {
+		t.Run(name, func(t *testing.T) {
+			withThreeNodes(t, onDisk(t, topology), func(t *testing.T, sim *simCluster) {
+				sim.CrashAll()
+				for _, n := range sim.Nodes {
+					dir := n.Config.DataDir
+					err := errors.Join(os.RemoveAll(dir), os.MkdirAll(filepath.Join(dir, "before-1"), 0o700))
+					if err != nil {
+						t.Fatal(err)
+					}
+					n.Start()
+				}
+				sim.wantWaiting(sim.Nodes[0], "lockd cluster init")
+			})
+		})
+	}
+}
+
 func TestEmptiedDirectoriesJoinTheRestoredFirstMember(t *testing.T) {
 	t.Parallel()
 	withThreeNodes(t, onDisk(t, staticCluster(3)), func(_ *testing.T, sim *simCluster) {

@@ -80,7 +80,7 @@ func (b *bootstrap) limitCreation() {
 		b.Expect = cmp.Or(b.Expect, nodes)
 	}
 	if !b.identity.Bootstrapped && b.nodeStore.WasMemberOf(b.identity.ClusterName) {
-		b.Expect, b.whyNoCreation = 0, errors.New("this data directory belonged to a cluster before it was emptied")
+		b.Expect, b.whyNoCreation = 0, errors.New("this data directory was emptied, so it may have belonged to a cluster")
 	}
 }
 

@@ -49,8 +49,9 @@ func (d *Dir) SaveFormerMembers(f FormerMembers) error {
 	return nil
 }
 
-// WasMemberOf implements Store. It looks for the files of an earlier node in the subdirectories
-// whose names start with ArchivePrefix. An identity that cannot be read counts as a member's.
+// WasMemberOf implements Store. Any subdirectory whose name starts with ArchivePrefix counts, unless
+// it contains a node of another cluster. It can be empty, because the operator may have emptied a
+// disk that replaces a lost one.
 func (d *Dir) WasMemberOf(clusterName string) bool {
 	entries, _ := os.ReadDir(d.Path) // OpenDir has listed the directory
 	for _, e := range entries {
@@ -58,7 +59,7 @@ func (d *Dir) WasMemberOf(clusterName string) bool {
 			continue
 		}
 		id, err := ReadIdentity(filepath.Join(d.Path, e.Name()))
-		if err != nil || id.ClusterName == clusterName && (id.Bootstrapped || id.Restored != nil) {
+		if err != nil || !id.Exists() || id.ClusterName == clusterName {
 			return true
 		}
 	}

@@ -42,8 +42,8 @@ type pastStore interface {
 	LoadFormerMembers() (FormerMembers, error)
 	// SaveFormerMembers durably stores f.
 	SaveFormerMembers(f FormerMembers) error
-	// WasMemberOf reports whether the store was emptied after it had belonged to a cluster with the
-	// given name.
+	// WasMemberOf reports whether the store was emptied, and may have belonged to a cluster with
+	// the given name.
 	WasMemberOf(clusterName string) bool
 }
 
