@@ -49,9 +49,9 @@ func (d *Dir) SaveFormerMembers(f FormerMembers) error {
 	return nil
 }
 
-// WasMemberOf implements Store. Any subdirectory whose name starts with ArchivePrefix counts, unless
-// it contains a node of another cluster. It can be empty, because the operator may have emptied a
-// disk that replaces a lost one.
+// WasMemberOf implements Store. Any subdirectory whose name starts with ArchivePrefix counts,
+// unless it contains a node of another cluster. It can be empty, because the operator may have
+// emptied a disk that replaces a lost one.
 func (d *Dir) WasMemberOf(clusterName string) bool {
 	entries, _ := os.ReadDir(d.Path) // OpenDir has listed the directory
 	for _, e := range entries {
