@@ -275,3 +275,32 @@ func TestFirstNodeOfAGrownClusterCreatesNoOtherCluster(t *testing.T) {
 		sim.awaitMembers("n1", first)
 	})
 }
+
+func TestEmptiedNodeCreatesNoClusterFromAListOfItself(t *testing.T) {
+	t.Parallel()
+	for name, firstStart := range map[string]int{"same list": 1, "list added later": 0} {
+		t.Run(name, func(t *testing.T) {
+			withSimCluster(t, func(t *testing.T, sim *simCluster) {
+				n := sim.add(onDisk(t, staticCluster(1)))
+				n.Start()
+				sim.awaitMembers("n1", n)
+				sim.empty(n)
+				for _, listed := range []int{firstStart, 1} {
+					staticCluster(listed)(&n.Config)
+					n.Start()
+					sim.wantWaiting(n, "lockd cluster init")
+					n.Crash()
+				}
+				n.Start()
+				sim.wantWaiting(n, "lockd cluster init")
+				if err := n.Init(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+				sim.awaitMembers("n1", n)
+				n.Crash()
+				n.Start()
+				sim.awaitMembers("n1", n)
+			})
+		})
+	}
+}

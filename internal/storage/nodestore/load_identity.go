@@ -15,13 +15,14 @@ var ErrOtherNode = errors.New("the data directory belongs to another node")
 // could result in a second cluster.
 func LoadOrCreateIdentity(store Store, cfg IdentityConfig) (Identity, error) {
 	id, err := store.Load()
-	switch {
-	case err != nil:
+	if err != nil {
 		return Identity{}, err
+	}
+	if len(cfg.Members) > 0 && !id.Bootstrapped && id.Restored == nil && store.WasMemberOf(cfg.ClusterName) {
+		cfg.Joins, cfg.Members = true, nil // the list must not create a second cluster
+	}
+	switch {
 	case !id.Exists():
-		if cfg.HasPeers() && store.WasMemberOf(cfg.ClusterName) {
-			cfg.Joins, cfg.Members = true, nil // the list must not create a second cluster
-		}
 		id = NewIdentity(cfg)
 		return id, store.Save(id)
 	case id.Format != IdentityFormat:
