@@ -196,6 +196,8 @@ func (n *Node) isReplaced(ctx context.Context, s raft.Status, member, p raft.Pee
 	case sameID:
 		return false, fmt.Errorf("member %s is running at %s: stop it, or give the new node another name",
 			name, member.Address)
+	case sameAddress: // the member has taken the address back since p was verified
+		return false, errAdmissionPending
 	}
 	return false, nil
 }
