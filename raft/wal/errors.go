@@ -24,7 +24,7 @@ var (
 	// ErrCorrupt is wrapped by the error that Open returns for a corrupt log. The condition is
 	// permanent: all later calls to Open fail as well.
 	ErrCorrupt = errors.New("wal: log has lost entries or votes, so this node identity cannot be used again; " +
-		"move the directory aside and restart with an empty one so that the node joins as a new node")
+		"if the cluster has other nodes, this one joins as a new node once its directory is emptied")
 	// ErrClosed is returned by the methods of a Log after Close.
 	ErrClosed = errors.New("wal: closed")
 )

@@ -273,7 +273,7 @@ func (b *bootstrap) createLog(p *raftPort, voters []raft.Peer) (raft.Storage, er
 func (b *bootstrap) createCluster(log raft.Storage, voters []raft.Peer) error {
 	if r := b.identity.Restored; r != nil && b.State.AppliedIndex() < r.Index {
 		return errors.Join(
-			errors.New("the restored state is missing: move the data directory aside and restore the snapshot again"),
+			errors.New("the restored state is missing: " + restoreAdvice),
 			b.State.Corruption())
 	}
 	var lastToken uint64
@@ -336,8 +336,11 @@ func (b *bootstrap) loadConfig(log raft.Storage) (raft.Config, error) {
 
 // ErrStateLost is returned if the only voter of a cluster has lost its state.
 var ErrStateLost = errors.New("this node's state is lost and cannot be rebuilt from its log or from another node: " +
-	"move the data directory aside " +
-	"and restore a snapshot with \"lockd snapshot restore\"")
+	restoreAdvice)
+
+// restoreAdvice keeps the data directory in place, because a supervisor would otherwise restart the
+// node as an empty cluster.
+const restoreAdvice = `stop the service, and run "lockd snapshot restore FILE --replace"`
 
 // poll calls attempt with exponential backoff until it succeeds or fails permanently. An attempt
 // returns waitErr if it should be retried and fatalErr if it should not. The reason for waiting is
