@@ -80,7 +80,8 @@ func (b *bootstrap) limitCreation() {
 		b.Expect = cmp.Or(b.Expect, nodes)
 	}
 	if !b.identity.Bootstrapped && b.nodeStore.WasMemberOf(b.identity.ClusterName) {
-		b.Expect, b.whyNoCreation = 0, errors.New("this data directory was emptied, so it may have belonged to a cluster")
+		b.Expect = 0
+		b.whyNoCreation = errors.New("this data directory was emptied, so it may have belonged to a cluster")
 	}
 }
 
