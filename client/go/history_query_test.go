@@ -11,6 +11,7 @@ import (
 
 	"github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/lockd"
 )
 
 func TestQueryHistoryRejectsInvalidQueries(t *testing.T) {
@@ -124,6 +125,14 @@ func TestHistoryCountsSummarizedHoldsBeforeGap(t *testing.T) {
 		nodes, err := c.Nodes(t.Context())
 		must(t, err)
 		leader := nodes[slices.IndexFunc(nodes, func(n client.Node) bool { return n.Leader })].Name
+		for i, n := range env.Nodes {
+			if n.Config.Name != leader { // the leader would otherwise copy the records from this node
+				env.Stop(i)
+				n.Config.HistoryRetention = lockd.HistoryOff
+				env.Run(i)
+				time.Sleep(time.Second)
+			}
+		}
 		env.partition(leader)
 		time.Sleep(5 * time.Second)
 		for range missed {

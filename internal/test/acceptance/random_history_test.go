@@ -160,7 +160,8 @@ func (w *workload) checkFinalHistory(ctx context.Context, workload client.Period
 			ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 			defer cancel()
 			var err error
-			if h, err = a.checkHistory(ctx, client.HistoryQuery{Ended: ended}, useHTTP); err != nil || len(h.Silent) > 0 {
+			h, err = a.checkHistory(ctx, client.HistoryQuery{Ended: ended}, useHTTP)
+			if err != nil || len(h.Silent) > 0 {
 				return fmt.Sprintf("the healed cluster has the silent nodes %v and the error %v", h.Silent, err)
 			}
 			return ""
