@@ -34,9 +34,10 @@ func TestClusterStatus(t *testing.T) {
 	t.Parallel()
 	c := clitest.StartCluster(t, 3)
 	http := c.Addresses(0).HTTP
-	clitest.WaitFor(t, "all nodes to be healthy", func() bool {
+	clitest.WaitFor(t, "all nodes to be healthy and to have copied the history", func() bool {
 		s, code := runClusterStatusJSON(t, http)
-		return code == 0 && s.FailureTolerance != nil && *s.FailureTolerance == 1
+		isCopying := slices.ContainsFunc(s.Findings, func(f doctor.Finding) bool { return f.Check == "history" })
+		return code == 0 && s.FailureTolerance != nil && *s.FailureTolerance == 1 && !isCopying
 	})
 	s, _ := runClusterStatusJSON(t, http)
 	if len(s.Nodes) != 3 || s.Leader == "" || s.Term == 0 || len(s.Cluster) != 32 ||
