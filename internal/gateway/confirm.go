@@ -8,7 +8,6 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
-
 	"github.com/lockd/lockd/internal/platform/sleep"
 )
 

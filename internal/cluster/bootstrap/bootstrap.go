@@ -273,7 +273,7 @@ func (b *bootstrap) createLog(p *raftPort, voters []raft.Peer) (raft.Storage, er
 func (b *bootstrap) createCluster(log raft.Storage, voters []raft.Peer) error {
 	if r := b.identity.Restored; r != nil && b.State.AppliedIndex() < r.Index {
 		return errors.Join(
-			errors.New("the restored state is missing: " + restoreAdvice),
+			errors.New("the restored state is missing: "+restoreAdvice),
 			b.State.Corruption())
 	}
 	var lastToken uint64
