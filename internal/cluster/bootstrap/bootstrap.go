@@ -149,7 +149,7 @@ func (b *bootstrap) run(ctx context.Context) (_ *Result, err error) {
 	if b.identity.Bootstrapped {
 		result.Log, result.Voters, err = b.openLog()
 	} else {
-		result.Log, err = b.createLog(p, voters)
+		result.Log, err = b.createLog(voters)
 		result.Identity = *b.identity
 	}
 	if err != nil {
@@ -251,7 +251,7 @@ func (b *bootstrap) resolveCluster(ctx context.Context, p *raftPort) ([]raft.Pee
 }
 
 // createLog creates the node's log. The log is empty unless this node creates the cluster.
-func (b *bootstrap) createLog(p *raftPort, voters []raft.Peer) (raft.Storage, error) {
+func (b *bootstrap) createLog(voters []raft.Peer) (raft.Storage, error) {
 	log, err := b.nodeStore.OpenLog(*b.identity)
 	if err != nil {
 		return nil, err
