@@ -26,7 +26,7 @@ type epoch struct {
 }
 
 // includes reports whether the entry at p belongs to e, which must be the last epoch. Cluster time
-// can stand still, so the entry may have the last cluster time of the previous epoch.
+// can pause, so the entry may have the last cluster time of the previous epoch.
 func (e *epoch) includes(p Position) bool { return p.Term == e.term && p.Clock >= e.start-1 }
 
 // clockMap converts cluster time to wall-clock time.

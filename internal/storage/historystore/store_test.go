@@ -358,7 +358,7 @@ func TestLagChangesWithinTerm(t *testing.T) {
 	}
 }
 
-// TestEntriesWithTheSameClusterTime ends a hold after cluster time has stood still since its start.
+// TestEntriesWithTheSameClusterTime starts and ends a hold at the same cluster time.
 func TestEntriesWithTheSameClusterTime(t *testing.T) {
 	for name, newTerms := range map[string]uint64{"pause": 0, "election": 1} {
 		t.Run(name, func(t *testing.T) {
