@@ -158,6 +158,23 @@ func TestFormerMembersWaitForARestoredNodeThatIsStarting(t *testing.T) {
 	}
 }
 
+func TestOutdatedListWaitsForARestoredNodeThatIsStarting(t *testing.T) {
+	t.Parallel()
+	withThreeNodes(t, staticCluster(3), func(_ *testing.T, sim *simCluster) {
+		snapshot := sim.save()
+		sim.CrashAll()
+		renamed, restored, outdated := sim.Nodes[0], sim.Nodes[1], sim.Nodes[2]
+		sim.restore(restored, snapshot, nil)
+		renamed.Config.Name, renamed.Config.InitialCluster[0].Name = "m1", "m1"
+		renamed.Config.Disk, outdated.Config.Disk = &lockd.MemoryDisk{}, &lockd.MemoryDisk{}
+		for _, n := range []*testcluster.Node{restored, renamed, outdated} {
+			n.Start()
+			time.Sleep(100 * time.Millisecond)
+		}
+		sim.awaitMembers("m1 n2 n3", sim.Nodes...)
+	})
+}
+
 func TestRestoredNodeReportsFormerMembersThatKeptTheirData(t *testing.T) {
 	t.Parallel()
 	withThreeNodes(t, staticCluster(3), func(t *testing.T, sim *simCluster) {

@@ -67,7 +67,7 @@ func (b *bootstrap) listedVoters(s survey, p *raftPort) (voters []raft.Peer, wai
 		if b.identity.Restored != nil && node.Status.Empty && node.detail.Joins {
 			continue // the node was emptied, and joins once the cluster exists
 		}
-		if waitErr, fatalErr := b.checkListed(m, node); waitErr != nil || fatalErr != nil {
+		if waitErr, fatalErr := b.checkListed(s, m); waitErr != nil || fatalErr != nil {
 			return nil, waitErr, fatalErr
 		}
 		if node.Cluster != b.identity.Cluster() {
@@ -85,16 +85,25 @@ func (b *bootstrap) listedVoters(s survey, p *raftPort) (voters []raft.Peer, wai
 
 // checkListed checks that the node at a listed address is the listed node, and that it can take
 // part in creating a cluster from the list.
-func (b *bootstrap) checkListed(m nodestore.Member, node probeResult) (waitErr, fatalErr error) {
-	switch {
+func (b *bootstrap) checkListed(s survey, m nodestore.Member) (waitErr, fatalErr error) {
+	switch node := s.byAddress[m.Raft]; {
 	case node.Status.Empty && node.detail.Joins:
 		return fmt.Errorf("%v has no cluster yet, and was restored, emptied or started without --initial-cluster",
 			node), nil
 	case node.ID.Node != nodestore.DeriveNodeID(b.identity.ClusterName, m.Name):
-		return nil, fmt.Errorf("the node at %s is not %q of cluster %q: "+
-			"check the names and addresses of the initial cluster", m.Raft, m.Name, b.identity.ClusterName)
+		return s.listMismatch(fmt.Errorf("the node at %s is not %q of cluster %q: "+
+			"check the names and addresses of the initial cluster", m.Raft, m.Name, b.identity.ClusterName))
 	}
 	return nil, nil
+}
+
+// listMismatch returns mismatch as a fatal error unless a cluster may exist. Lists differ after a
+// cluster has changed its members, and a node that joins the cluster does not depend on its list.
+func (s survey) listMismatch(mismatch error) (waitErr, fatalErr error) {
+	if err := s.checkNoCluster(); err != nil {
+		return err, nil
+	}
+	return nil, mismatch
 }
 
 // followFirstNode adopts the cluster ID of the first listed node, which is empty or unreachable,
@@ -105,19 +114,14 @@ func (b *bootstrap) followFirstNode(p *raftPort, s survey) (waitErr, fatalErr er
 	if node.err != nil {
 		return fmt.Errorf("%s, which creates the cluster, is not responding: %w", first.Name, node.err), nil
 	}
-	if waitErr, fatalErr := b.checkListed(first, node); waitErr != nil || fatalErr != nil {
+	if waitErr, fatalErr := b.checkListed(s, first); waitErr != nil || fatalErr != nil {
 		return waitErr, fatalErr
 	}
 	waitErr = fmt.Errorf("%s has not created the cluster yet", first.Name)
 	switch nonce := node.detail.Nonce; {
 	case node.Cluster != nodestore.DeriveClusterID(b.identity.ClusterName, b.identity.Members, nonce):
-		if err := s.checkNoCluster(); err != nil {
-			// Keep waiting instead of failing. The lists may legitimately differ if an existing
-			// cluster has changed its members.
-			return err, nil
-		}
-		return nil, fmt.Errorf("%s was started with a different initial cluster list; this node has %v",
-			first.Name, b.identity.Members)
+		return s.listMismatch(fmt.Errorf("%s was started with a different initial cluster list; this node has %v",
+			first.Name, b.identity.Members))
 	case nonce != b.identity.Nonce:
 		if err := b.Participant.setNonce(nonce); err != nil {
 			return nil, err
