@@ -188,6 +188,17 @@ func (f flags) lists(m *machine) bool {
 		slices.ContainsFunc(f.initialCluster, func(listed lockd.Member) bool { return listed.Raft == m.member().Raft })
 }
 
+// hasConflictingList reports whether m and another machine may create a cluster from different
+// --initial-cluster lists.
+func (h *harness) hasConflictingList(m *machine) bool {
+	creators := filter(h.inService(), func(other *machine) bool {
+		return len(other.flags.initialCluster) > 0 && !h.onlyJoins(other)
+	})
+	return slices.Contains(creators, m) && slices.ContainsFunc(creators, func(other *machine) bool {
+		return !slices.Equal(other.flags.initialCluster, m.flags.initialCluster)
+	})
+}
+
 // provision configures and starts machines that have empty data directories.
 func (h *harness) provision(machines ...*machine) {
 	for _, m := range machines {
