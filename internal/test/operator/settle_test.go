@@ -181,6 +181,7 @@ func (h *harness) checkVerification() {
 	if m.disk.generation != h.generation || m.isolated || m.status.Cluster != h.view.cluster {
 		h.fail("failure not reported", "%s is healthy, but is not connected to the cluster", m)
 	}
+	h.observe() // The leader may have removed a member since the last observation.
 	for _, n := range before.nodes {
 		if _, member := h.view.find(n.ID); member && start.Sub(h.lastHealthy[n.ID]) > detectionTime {
 			h.fail("failure not reported", "%s is healthy, but %s is down", m, describe([]lockd.NodeState{n}))
