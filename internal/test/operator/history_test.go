@@ -20,7 +20,7 @@ func (h *harness) recordHold() {
 		}
 		return lease.Release(ctx)
 	})
-	h.sleep(3 * time.Second)
+	h.sleep(7 * time.Second) // The store writes a short hold within six seconds.
 }
 
 // checkHistory verifies that the hold of historyLock has outlived the nodes that recorded it. A
