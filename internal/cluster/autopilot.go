@@ -140,6 +140,19 @@ func sinceLastContact(s raft.Status, id raft.PeerID) (elapsed time.Duration, ok 
 	return s.Now - s.Peers[i].Heard, true // Heard is the time of the last response
 }
 
+// hasLostAddress reports whether another member has responded from the address of p since p last
+// did. Then p has stopped, however recent its response is.
+func hasLostAddress(s raft.Status, p raft.Peer) bool {
+	own, _ := sinceLastContact(s, p.ID)
+	return slices.ContainsFunc(s.Config.Peers(), func(other raft.Peer) bool {
+		if other.Address != p.Address {
+			return false
+		}
+		elapsed, ok := sinceLastContact(s, other.ID)
+		return ok && elapsed < own
+	})
+}
+
 // observe updates the observations and returns the input for [membership.Advise].
 func (a *autopilot) observe(now time.Time, s raft.Status, members []membership.Member) (servers []membership.Server) {
 	for _, p := range s.Config.Peers() {
@@ -164,6 +177,9 @@ func (a *autopilot) observe(now time.Time, s raft.Status, members []membership.M
 				a.n.Policy.Fit(server) {
 				server.Contact = -1
 			}
+		}
+		if server.InContact() && hasLostAddress(s, p) {
+			server.Contact = -1
 		}
 		// A member that gossip does not list, for example because gossip is disabled, is judged
 		// only by its contact with the leader.
