@@ -19,8 +19,10 @@ func TestOnlyOneMemberIsHealthyAtAnAddress(t *testing.T) {
 	leader, other, replacement, old := peer(1, "a:1"), peer(2, "b:1"), peer(3, "c:1"), peer(4, "c:1")
 	s := raft.Status{ID: leader.ID, Now: time.Minute}
 	s.Config = raft.Config{Voters: []raft.Peer{leader, other, replacement}, Learners: []raft.Peer{old}}
-	for p, age := range map[raft.Peer]time.Duration{other: 400, replacement: 10, old: 300} {
-		s.Peers = append(s.Peers, raft.PeerStatus{ID: p.ID, Match: 1, Heard: s.Now - age*time.Millisecond})
+	s.Peers = []raft.PeerStatus{
+		{ID: other.ID, Match: 1, Heard: s.Now - 400*time.Millisecond},
+		{ID: replacement.ID, Match: 1, Heard: s.Now - 10*time.Millisecond},
+		{ID: old.ID, Match: 1, Heard: s.Now - 300*time.Millisecond},
 	}
 	n := &Node{}
 	n.Policy, n.Directory = membership.DefaultPolicy(), peers.NewDirectory(wire.Node{}, "lockd", nil)

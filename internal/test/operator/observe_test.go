@@ -181,8 +181,8 @@ func (h *harness) handleExit(m *machine, err error) {
 // reverted disk, and of a wiped node that is configured according to the 0.2.0 manual. The operator
 // follows the advice in the error message when settle is called.
 //
-// After a restore, a node on a new disk also exits if it finds a node with a conflicting list before
-// it is invited. The operator does nothing, so the node must join after its restart.
+// After a restore, a node on a new disk also exits if it finds a node with a conflicting list
+// before it is invited. The operator does nothing, so the node must join after its restart.
 func (h *harness) recordExit(m *machine, err error) {
 	h.trace("%s exited: %v", m, err)
 	switch {
