@@ -1,6 +1,6 @@
 import "./realm.js";
 import { setMaxListeners } from "node:events";
-import { clearTimeout, setTimeout } from "node:timers";
+import { startTimer, stopTimer } from "./real-time.js";
 
 /** The maximum delay that setTimeout supports. It fires immediately for longer delays. */
 const MAX_TIMER_DELAY = 2 ** 31 - 1;
@@ -31,15 +31,15 @@ export class Scope extends AbortController implements Disposable {
    * previous timer.
    */
   after(delay: number, callback: () => void): void {
-    clearTimeout(this.#timer);
+    stopTimer(this.#timer);
     this.#timer =
       delay > MAX_TIMER_DELAY
-        ? setTimeout(() => this.after(delay - MAX_TIMER_DELAY, callback), MAX_TIMER_DELAY)
-        : setTimeout(callback, delay);
+        ? startTimer(() => this.after(delay - MAX_TIMER_DELAY, callback), MAX_TIMER_DELAY)
+        : startTimer(callback, delay);
   }
 
   [Symbol.dispose](): void {
-    clearTimeout(this.#timer);
+    stopTimer(this.#timer);
     for (const listener of this.#listeners) listener[Symbol.dispose]();
   }
 }

@@ -9,7 +9,7 @@ import { type Owner, SessionLock } from "./lock.js";
 import { checkNames, type LockOptions, type LockParams, resolveLockParams } from "./lock-options.js";
 import { releaseRetained, releaseUnclaimed } from "./min-hold.js";
 import type { Value } from "./msgpack.js";
-import { host } from "./realm.js";
+import { callLater } from "./real-time.js";
 import type { Session } from "./session.js";
 import type { WaitSpan } from "./telemetry.js";
 import { checkLeaseTTL, invalid } from "./validate.js";
@@ -215,7 +215,7 @@ export class Acquisition {
   #reportQueued(ahead: number): void {
     if (this.#queued) return;
     this.#queued = true;
-    host.queueMicrotask(() => this.#options.onQueued?.(ahead));
+    callLater(() => this.#options.onQueued?.(ahead));
     this.#span?.queued(ahead, async () => {
       const response = await this.#context.request(Type.Get, getRequest(this.#names[0], MAX_LINKED_HOLDERS));
       return readHolderTraces(response.fields);

@@ -1,7 +1,7 @@
 // Checks of PEM certificates that OpenSSL either omits or reports without naming the certificate.
 
 import { createPrivateKey, X509Certificate } from "node:crypto";
-import { host } from "./realm.js";
+import { wallClock } from "./real-time.js";
 
 /**
  * Repairs the damage that concatenating and pasting do to PEM text. OpenSSL would silently skip the
@@ -30,7 +30,7 @@ export function matchesKey(certificate: X509Certificate, key: string, passphrase
 
 /** Describes a certificate that is outside its validity period, and otherwise returns undefined. */
 export function describeValidity(label: string, certificate: X509Certificate): string | undefined {
-  const [now, from, to] = [host.Date.now(), new Date(certificate.validFrom), new Date(certificate.validTo)];
+  const [now, from, to] = [wallClock(), new Date(certificate.validFrom), new Date(certificate.validTo)];
   const name = `${label} (${certificate.subject?.replaceAll("\n", ", ") ?? "no subject"})`;
   if (now > to.getTime()) return `${name} expired at ${formatTime(to)}`;
   if (now < from.getTime()) return `${name} is not valid until ${formatTime(from)}`;

@@ -1,13 +1,13 @@
 import os from "node:os";
 import { performance } from "node:perf_hooks";
-import { host } from "./realm.js";
+import { wallClock } from "./real-time.js";
 
 /** The resolution of /proc/uptime, in milliseconds. */
 const UPTIME_STEP = 10;
 
 /** A monotonic clock, in milliseconds, that includes time spent suspended. */
 export class Clock {
-  #wallOffset = host.Date.now() - performance.now();
+  #wallOffset = wallClock() - performance.now();
   // An upper bound on the system uptime minus the monotonic clock. Using an upper bound ensures
   // that a pause between the two readings is never mistaken for a suspend.
   readonly #bootOffset = -performance.now() + os.uptime() * 1000 + UPTIME_STEP;
@@ -15,7 +15,7 @@ export class Clock {
 
   now(): number {
     // A suspend shifts the wall clock relative to the monotonic clock, which is cheap to detect.
-    const jump = host.Date.now() - performance.now() - this.#wallOffset;
+    const jump = wallClock() - performance.now() - this.#wallOffset;
     if (Math.abs(jump) > UPTIME_STEP) {
       this.#wallOffset += jump;
       // On Linux, the uptime distinguishes a suspend from a clock adjustment. Other systems treat

@@ -1,11 +1,10 @@
 import net from "node:net";
-import { clearTimeout, setTimeout } from "node:timers";
 import tls from "node:tls";
 import { ignore } from "./abort.js";
 import { parseEndpoint } from "./config.js";
 import { LockdError, messageOf, wireError } from "./errors.js";
 import type { Value } from "./msgpack.js";
-import { host } from "./realm.js";
+import { nextTick, startTimer, stopTimer } from "./real-time.js";
 import { type Fields, frame, type Message, NO_ID, readMessages, Type } from "./wire.js";
 
 const CONNECT_TIMEOUT = 5000;
@@ -24,9 +23,9 @@ export class Connection {
     const address = parseEndpoint(endpoint);
     const servername = secure?.servername ?? (net.isIP(address.host) ? undefined : address.host);
     const socket = secure ? tls.connect({ ...secure, ...address, servername }) : net.connect(address);
-    socket.setNoDelay().setTimeout(CONNECT_TIMEOUT);
-    socket.on("connect", () => socket.setTimeout(0));
-    socket.on("timeout", () => socket.destroy(new Error("connect timed out")));
+    socket.setNoDelay();
+    const timer = startTimer(() => socket.destroy(new Error("connect timed out")), CONNECT_TIMEOUT).unref();
+    for (const event of ["connect", "close"]) socket.once(event, () => stopTimer(timer));
     socket.on("error", ignore); // read() reports the error.
     this.endpoint = endpoint;
     this.#socket = socket;
@@ -58,7 +57,7 @@ export class Connection {
     if (!socket.writable) return;
     if (!socket.writableCorked) {
       socket.cork(); // Batch the frames of one tick into a single system call.
-      host.process.nextTick(() => socket.uncork());
+      nextTick(() => socket.uncork());
     }
     socket.write(frame(type, fields));
   }
@@ -68,8 +67,8 @@ export class Connection {
    * sent a reason.
    */
   async read(timeout?: number): Promise<Message> {
-    const timer = timeout && setTimeout(() => this.#socket.destroy(new Error("read timed out")), timeout);
-    const { value } = await this.#messages.next().finally(() => clearTimeout(timer));
+    const timer = timeout ? startTimer(() => this.#socket.destroy(new Error("read timed out")), timeout) : undefined;
+    const { value } = await this.#messages.next().finally(() => stopTimer(timer));
     if (!value) throw new Error("the node closed the connection");
     if (value.type === Type.Goodbye) throw wireError(value.fields.number(0), value.fields.string(1));
     return value;

@@ -1,8 +1,8 @@
-import { clearTimeout, setTimeout } from "node:timers";
 import { ignore, Scope } from "./abort.js";
 import type { CallOptions, Context } from "./context.js";
 import { hasCode, LockdError, messageOf } from "./errors.js";
 import { checkOptions, type Signature, signal, warnOnce } from "./options.js";
+import { startTimer, stopTimer } from "./real-time.js";
 import type { EndReason, Grant } from "./views.js";
 
 export type Names = readonly [string, ...string[]];
@@ -165,7 +165,7 @@ export abstract class BaseHold implements Hold {
   end(reason: LockdError): void {
     if (this.#endReason) return;
     this.#endReason = reason;
-    clearTimeout(this.#timer);
+    stopTimer(this.#timer);
     this.onEnd?.(reason);
     this.#controller.abort(reason);
   }
@@ -174,9 +174,9 @@ export abstract class BaseHold implements Hold {
 
   /** Starts a timer that aborts the signal at the deadline even if the signal is never read. */
   protected watchDeadline(): void {
-    clearTimeout(this.#timer);
+    stopTimer(this.#timer);
     if (this.held)
-      this.#timer = setTimeout(() => this.watchDeadline(), Math.min(this.remaining, this.pollInterval)).unref();
+      this.#timer = startTimer(() => this.watchDeadline(), Math.min(this.remaining, this.pollInterval)).unref();
   }
 }
 

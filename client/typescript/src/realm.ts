@@ -2,10 +2,7 @@
 
 import { runInThisContext } from "node:vm";
 
-/**
- * The global object of Node.js itself. Jest's fake timers do not replace its clocks. The client
- * needs real time, because the cluster expires sessions in real time.
- */
+/** The global object of Node.js itself. */
 export const host: typeof globalThis = runInThisContext("globalThis");
 
 // Node.js 20 and 22 define these symbols only in the main context.

@@ -1,12 +1,11 @@
 import { randomBytes } from "node:crypto";
-import { clearInterval, setInterval } from "node:timers";
 import { ignore, Scope } from "./abort.js";
 import { type Clock, safetyMargin, validityPeriod } from "./clock.js";
 import { type CommandSession, Commands } from "./commands.js";
 import type { Config, SessionState } from "./config.js";
 import type { Connection } from "./connection.js";
 import { type LockdError, LockLostError } from "./errors.js";
-import { host } from "./realm.js";
+import { callLater, startTimer, stopTimer } from "./real-time.js";
 import { type Revocation, Revocations } from "./revocations.js";
 import type { Listener, Response, Transport } from "./transport.js";
 import { checkOutcome, readBreak } from "./views.js";
@@ -93,7 +92,7 @@ export class Session implements Listener, CommandSession {
     this.#confirmed = { sent: opened.firstSent, clusterTime: opened.fields.milliseconds(2) };
     this.#lastKeepAlive = opened.firstSent - (Math.random() * config.effectiveTTL) / 10;
     // Timers do not advance during a suspend, so the session polls the clock.
-    this.#timer = setInterval(() => this.#tick(), safetyMargin(config.effectiveTTL) / 4);
+    this.#timer = startTimer(() => this.#tick(), safetyMargin(config.effectiveTTL) / 4);
     context.closing.addEventListener("abort", this.#close);
     transport.listener = this;
     this.#report("open");
@@ -190,6 +189,7 @@ export class Session implements Listener, CommandSession {
 
   #tick(): void {
     if (!this.check()) return;
+    this.#timer.refresh();
     const { clock, config, transport } = this.#context;
     const now = clock.now();
     const interval = Math.min(config.effectiveTTL / 6, this.commands.pending > 0 ? WAITING_INTERVAL : Infinity);
@@ -245,7 +245,7 @@ export class Session implements Listener, CommandSession {
 
   #end(reason: LockdError): void {
     const { transport, closing } = this.#context;
-    clearInterval(this.#timer);
+    stopTimer(this.#timer);
     closing.removeEventListener("abort", this.#close);
     transport.listener = undefined;
     // Close releases the locks, so it is deferred until the holders have been notified below.
@@ -256,6 +256,6 @@ export class Session implements Listener, CommandSession {
   }
 
   #report(state: SessionState): void {
-    host.queueMicrotask(() => this.#context.config.onSession?.(state));
+    callLater(() => this.#context.config.onSession?.(state));
   }
 }

@@ -1,10 +1,10 @@
-import { clearTimeout, setTimeout } from "node:timers";
 import { abortable, backoff, type Deferred, deferred, Scope, sleep } from "./abort.js";
 import type { Clock } from "./clock.js";
 import type { Connection } from "./connection.js";
 import type { Dialer } from "./dialer.js";
 import { LockdError, wireError } from "./errors.js";
 import type { Value } from "./msgpack.js";
+import { startTimer, stopTimer } from "./real-time.js";
 import { readEndReason } from "./views.js";
 import { Code, type Fields, type Message, NO_ID, Type } from "./wire.js";
 
@@ -249,7 +249,7 @@ export class Transport {
    */
   #retry(state: ConnectionState, call: Call, attempt: number, delay: number, busy = false): void {
     cancelRetry(state, call);
-    const timer = setTimeout(() => {
+    const timer = startTimer(() => {
       if (state.inFlight.size < MAX_IN_FLIGHT) this.#send(state, call, attempt);
       else this.#retry(state, call, attempt, this.#responseTimeout);
       // Compare with 90% of the timeout, because timers can fire a little early.
@@ -259,7 +259,7 @@ export class Transport {
   }
 
   #drop(connection: Connection): void {
-    this.#states.get(connection)?.retries.forEach(clearTimeout);
+    this.#states.get(connection)?.retries.forEach(stopTimer);
     this.#states.delete(connection);
     connection.close();
   }
@@ -270,6 +270,6 @@ export class Transport {
 }
 
 function cancelRetry(state: ConnectionState, call: Call): void {
-  clearTimeout(state.retries.get(call));
+  stopTimer(state.retries.get(call));
   state.retries.delete(call);
 }

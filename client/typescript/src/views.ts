@@ -3,7 +3,7 @@
 import { createHash } from "node:crypto";
 import { LockBrokenError, wireError } from "./errors.js";
 import { decode, type Value } from "./msgpack.js";
-import { host } from "./realm.js";
+import { wallClock } from "./real-time.js";
 import { invalid } from "./validate.js";
 import { Code, Fields, NO_ID } from "./wire.js";
 
@@ -229,7 +229,7 @@ function activeHolders(reply: Fields): Fields[] {
 
 export function readLockInfo(reply: Fields, withLiveness: boolean): LockInfo | undefined {
   if (!reply.boolean(4)) return undefined;
-  const epoch = host.Date.now() - reply.milliseconds(2);
+  const epoch = wallClock() - reply.milliseconds(2);
   const lock = reply.struct(5);
   const read = (entry: Fields, value: Buffer, client: ClientInfo, liveness: Fields): Waiter => ({
     ...client,

@@ -2,7 +2,7 @@ import { backoff, onAbort, sleep } from "./abort.js";
 import type { Connection } from "./connection.js";
 import type { CallOptions, Context } from "./context.js";
 import { hasCode, LockdError, wireError } from "./errors.js";
-import { host } from "./realm.js";
+import { callLater, wallClock } from "./real-time.js";
 import { checkName, checkPrefix, invalid } from "./validate.js";
 import {
   type EndReason,
@@ -158,8 +158,8 @@ export class Watcher {
       case Type.Reply:
         if (this.#revision.index === 0 && !this.#needsState)
           this.#revision = { incarnation, index: fields.number(1), offset: 0 };
-        if (!this.#started) host.queueMicrotask(() => this.#options.onStart?.());
-        this.#epoch = host.Date.now() - fields.milliseconds(2);
+        if (!this.#started) callLater(() => this.#options.onStart?.());
+        this.#epoch = wallClock() - fields.milliseconds(2);
         this.#started = true;
         this.#failures = 0;
         break;
@@ -176,7 +176,7 @@ export class Watcher {
   }
 
   #handleChanged(message: Fields, revision: Revision): WatchEvent | undefined {
-    const epoch = host.Date.now() - message.milliseconds(3);
+    const epoch = wallClock() - message.milliseconds(3);
     const isHeartbeat = message.number(0) === 0;
     if (!isHeartbeat) {
       if (!this.#needsState) this.#revision = revision;
