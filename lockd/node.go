@@ -332,6 +332,7 @@ func (n *node) join(ctx context.Context) error {
 		NodeInfo:        n.nodeInfo,
 		Policy:          n.config.autopilotPolicy(),
 		AdmissionErr:    n.config.checkAdmitsNodes(),
+		InMemory:        n.config.Memory,
 		ElectionTimeout: n.config.ElectionTimeout,
 		Logger:          n.log,
 	})

@@ -52,6 +52,7 @@ func (p *program) serveCommand() *cli.Command {
 			Name:  "check-config",
 			Usage: "Validate and print the effective settings and their sources, then exit",
 		},
+		&cli.BoolFlag{Name: "stop-at-eof", Usage: "With --dev, stop when standard input ends"},
 	}
 	for _, s := range config.Settings() {
 		flags = append(flags, s.Flag(defaults))
@@ -86,6 +87,9 @@ func runServe(ctx context.Context, c *command.Context) error {
 	var err error
 	if d.settings, err = c.LoadSettings(); err != nil {
 		return err
+	}
+	if c.Flags.Bool("stop-at-eof") && !d.settings.Dev {
+		return c.UsageErrorf("--stop-at-eof requires --dev")
 	}
 	cfg, tls, err := d.settings.Node()
 	if err != nil {
@@ -181,6 +185,12 @@ func (d *daemon) run(ctx context.Context, cfg lockd.Config) error {
 	defer d.runAudit(ctx, &wg)()
 	wg.Go(func() { trimHeapWhenIdle(runCtx, readHeapStats, debug.FreeOSMemory) })
 	wg.Go(func() { d.notifyStartup(runCtx, server, serving) })
+	if d.settings.Dev {
+		wg.Go(func() { d.announceReady(runCtx, &cfg, serving) })
+	}
+	if d.Flags.Bool("stop-at-eof") {
+		go d.stopAtEOF(stop) // a read of standard input cannot be interrupted
+	}
 	return server.Run(runCtx)
 }
 
@@ -204,12 +214,6 @@ func (d *daemon) notifyStartup(ctx context.Context, server *lockd.Server, servin
 		Status:    server.Status,
 	}
 	s.Run(ctx, serving)
-}
-
-// isOrphaned reports whether a dev node has lost the terminal that it was started on. Such a node
-// exits on SIGHUP to free its ports.
-func (d *daemon) isOrphaned() bool {
-	return d.settings.Dev && d.startedOnTerminal && !terminal.IsTerminal(d.Stderr)
 }
 
 // reload reloads the settings and applies those that do not require a restart.

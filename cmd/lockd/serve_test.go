@@ -193,6 +193,32 @@ func TestServeDev(t *testing.T) {
 	}
 }
 
+func TestServeDevAnnouncesReadyAndStopsAtEOF(t *testing.T) {
+	t.Parallel()
+	p, log := newServeProcess(t, "--dev", "--stop-at-eof")
+	stdin, err := p.StdinPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	p.Start()
+	serving := waitForLog(t, log, "serving")
+	ready := waitForLog(t, log, "ready")
+	if ready["client"] != serving["client"] || ready["ui"] != fmt.Sprintf("http://%s/", serving["http"]) {
+		t.Errorf("got %v, want the addresses of %v", ready, serving)
+	}
+	args := []string{"lease", "acquire", "a", "--ttl", "1ms"} // needs a raised cluster version
+	if _, stderr, _ := clitest.Run(t, fmt.Sprint(ready["client"]), args...); strings.Contains(stderr, "version") {
+		t.Errorf("a ready node lacks a feature: %s", stderr)
+	}
+	_ = stdin.Close()
+	if code := p.ExitCode(); code != 0 {
+		t.Errorf("got exit code %d, want 0", code)
+	}
+	if _, stderr, code := runCheckConfig(t, "--stop-at-eof"); code != exit.Usage {
+		t.Errorf("without --dev: got exit code %d (want %d), stderr: %s", code, exit.Usage, stderr)
+	}
+}
+
 // TestServeRejectsDataDirInUse checks that a second node on the same data directory fails with an
 // error that names the directory.
 func TestServeRejectsDataDirInUse(t *testing.T) {

@@ -36,6 +36,9 @@ type Options struct {
 	// AdmissionErr, if not nil, is the error with which this node rejects every new member.
 	AdmissionErr error
 
+	// InMemory is true if the node keeps no data, so that no other build ever opens it.
+	InMemory bool
+
 	ElectionTimeout time.Duration
 	Logger          *slog.Logger
 }

@@ -121,7 +121,11 @@ func (u *upgrader) step(ctx context.Context) error {
 	if u.n.NodeInfo().ClusterVersion < next { // the lock table had pending work and did not upgrade
 		return nil
 	}
-	u.n.Logger.Info("raised the cluster version; builds that do not support it can no longer join",
+	level := slog.LevelInfo
+	if u.n.InMemory {
+		level = slog.LevelDebug
+	}
+	u.n.Logger.Log(ctx, level, "raised the cluster version; builds that do not support it can no longer join",
 		slog.Uint64("version", next))
 	return nil
 }
