@@ -153,15 +153,16 @@ func asError(err error) *Error {
 // core detected the failure itself.
 func callError(code clientcore.Code, body any) *Error {
 	var outcome wire.Code
+	var holder string
 	switch body := body.(type) {
 	case *Error:
 		return body
 	case *wire.Outcome:
-		outcome = body.Code
+		outcome, holder = body.Code, body.Holder
 	}
 	switch code {
 	case clientcore.NotAcquired, clientcore.TimedOut:
-		return &Error{Code: uint16(outcome), Known: true, Err: ErrNotAcquired}
+		return &Error{Code: uint16(outcome), Known: true, Holder: holder, Err: ErrNotAcquired}
 	case clientcore.NotHeld:
 		return &Error{Code: uint16(wire.NotHeld), Known: true, Err: ErrNotHeld}
 	case clientcore.SessionLost, clientcore.SessionUnknown:

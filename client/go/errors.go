@@ -137,6 +137,10 @@ type Error struct {
 	// RetryAfter is the delay that the cluster recommends before a retry, or 0 if it gave none.
 	RetryAfter time.Duration
 
+	// Holder is the identity of a conflicting holder if the error matches [ErrNotAcquired]. It is
+	// empty if the cluster named none, for example because the request only had waiters ahead.
+	Holder string
+
 	// Err is the underlying error. It usually wraps one of the sentinel errors.
 	Err error
 }
@@ -161,6 +165,9 @@ func (e *Error) Error() string {
 		fmt.Fprintf(&b, " %q", e.Name)
 	}
 	fmt.Fprintf(&b, ": %v", e.Err)
+	if e.Holder != "" {
+		fmt.Fprintf(&b, ", held by %q", e.Holder)
+	}
 	if e.Endpoint != "" {
 		fmt.Fprintf(&b, " (from %s)", e.Endpoint)
 	}

@@ -174,7 +174,9 @@ func (cmd *command) Decided() {
 		r, err := cmd.proposal.Result()
 		s.finishProposal(cmd, r, err)
 	}
-	if s.opts.Tracer != nil || !s.tryRespondDirectly(cmd, finish) { // ending a span can block in the exporter
+	// Ending a span can block in the exporter, and naming a holder reads the lock table.
+	mayBlock := s.opts.Tracer != nil || namesHolder(cmd.proposal.Code())
+	if mayBlock || !s.tryRespondDirectly(cmd, finish) {
 		s.workers.Submit(cmd)
 	}
 }
@@ -195,7 +197,11 @@ func (s *Server) finishProposal(cmd *command, r leader.Result, err error) {
 		s.handleProposeError(cmd, err)
 		return
 	}
-	s.finish(cmd, s.appliedResult(r))
+	res := s.appliedResult(r)
+	if namesHolder(r.Outcome.Reply.Code) {
+		res.outcome.Holder = s.holderAgainstCommand(cmd)
+	}
+	s.finish(cmd, res)
 }
 
 // handleProposeError handles a failed proposal. If this node is not the leader, a command from a

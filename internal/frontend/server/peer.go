@@ -176,11 +176,11 @@ func nextForwarded(results []forwardedResult) (m *wire.Forwarded, rest []forward
 	m = &wire.Forwarded{Batch: results[0].batch}
 	budget, n := sizeBudget(maxResponseBytes), 0
 	for ; n < len(results) && n < wire.MaxForwardCommands && results[n].batch == m.Batch; n++ {
-		cycleSize := 0
+		size := len(results[n].Outcome.Holder)
 		for _, step := range results[n].Outcome.Cycle {
-			cycleSize += structOverhead + len(step.Name) + len(step.Metadata)
+			size += structOverhead + len(step.Name) + len(step.Metadata)
 		}
-		if !budget.reserve(cycleSize) {
+		if !budget.reserve(size) {
 			break
 		}
 		m.Results = append(m.Results, results[n].Result)

@@ -7,8 +7,8 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// TestForwardedResultsFitInFrames checks that results with the largest deadlock cycles are split
-// across frames, and that a full batch of ordinary results fits in one.
+// TestForwardedResultsFitInFrames checks that results with the largest deadlock cycles or holders are
+// split across frames, and that a full batch of ordinary results fits in one.
 func TestForwardedResultsFitInFrames(t *testing.T) {
 	step := wire.DeadlockStep{Name: strings.Repeat("n", 512), Metadata: make([]byte, wire.MaxMetadata)}
 	cycle := make([]wire.DeadlockStep, 64)
@@ -20,6 +20,7 @@ func TestForwardedResultsFitInFrames(t *testing.T) {
 		outcome         wire.Outcome
 	}{
 		{10, 4, wire.Outcome{Code: wire.Deadlock, Cycle: cycle}},
+		{wire.MaxForwardCommands, 5, wire.Outcome{Code: wire.Held, Holder: strings.Repeat("h", 1024)}},
 		{wire.MaxForwardCommands, 1, wire.Outcome{
 			Code: wire.Granted, Token: 1 << 52, Floor: 1 << 52, Deadline: wire.Forever,
 			WaitersAhead: 1 << 40, WaitersBehind: 1 << 40, Slot: 1 << 20,

@@ -285,7 +285,11 @@ func effectEvent(applied replica.Applied, e *locktable.Effect) wire.Message {
 	ref, index, clock := e.Session, uint64(applied.Index), applied.Table.Clock()
 	switch e.Kind {
 	case locktable.WaitEnded:
-		return &wire.WaitOver{Session: ref, Seq: e.Seq, Index: index, Clock: clock, Outcome: toWireOutcome(e.Reply)}
+		outcome := toWireOutcome(e.Reply)
+		if namesHolder(e.Reply.Code) {
+			outcome.Holder = holderAgainstWait(applied, e)
+		}
+		return &wire.WaitOver{Session: ref, Seq: e.Seq, Index: index, Clock: clock, Outcome: outcome}
 	case locktable.Revoked:
 		b := endingBreak(applied, e)
 		return &wire.Revoked{

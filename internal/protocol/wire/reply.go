@@ -30,6 +30,9 @@ type Outcome struct {
 	Slot uint32 `optional:"true"`
 	// Cycle is the wait cycle of a deadlock, limited to its first steps.
 	Cycle []DeadlockStep `wire:"64" optional:"true"`
+	// Holder is the identity of a conflicting holder if the code is Held or TimedOut. It is
+	// advisory, and empty if the node found none.
+	Holder string `wire:"1024" optional:"true"`
 }
 
 // DeadlockStep is one waiter in a deadlock cycle. The owner in the next step either holds the

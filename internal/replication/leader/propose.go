@@ -127,6 +127,15 @@ func (p *Proposal) Result() (Result, error) {
 	return Result{Outcome: outcome, At: p.result.At}, nil
 }
 
+// Code returns the reply code of the command, or 0 if it was not applied. Call it after the
+// callback has run.
+func (p *Proposal) Code() locktable.Code {
+	if outcome, ok := p.result.Value.(*replica.Outcome); ok {
+		return outcome.Reply.Code
+	}
+	return 0
+}
+
 // submitQueued submits the proposals that Submit has queued.
 func (l *Leader) submitQueued() {
 	l.mu.Lock()
