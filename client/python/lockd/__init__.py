@@ -3,7 +3,9 @@
     with lockd.Client() as client, client.lock("jobs/nightly") as lock:
         settle(lock.token)
 
-AsyncClient provides the same API for asyncio.
+AsyncClient provides the same API for asyncio, and lockd.testing runs a node for tests.
+
+PYTEST_DONT_REWRITE (prevents a warning if the package is imported before pytest loads its plugin)
 """
 
 from ._async import Acquiring, AsyncClient, AsyncLeasedLock, AsyncLock, AsyncWatch, PendingLock

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import ssl
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 
 from . import _arguments, _config, _telemetry, wire
 from ._durations import Duration, nanoseconds
@@ -22,6 +22,9 @@ from .errors import Broken, invalid, wrong_type
 
 _MAX_OPERATOR_SIZE, _MAX_REASON_SIZE = 256, 1024
 _MAX_BREAK_GRACE = 24 * 3600 * wire.SECOND
+
+# Set by lockd.testing. It returns the worker that replaces a client's own, or None.
+redirect: Callable[[BaseClient], Worker | None] | None = None
 
 
 class BaseClient:
@@ -89,11 +92,14 @@ class BaseClient:
                 tls_required=_config.requires_tls(addresses),
             ),
         )
+        self._has_explicit_endpoints = endpoints is not None
         # Keyed by process ID, so that a forked child gets its own session.
         self._workers: dict[int, Worker] = {}
 
     @property
     def _worker(self) -> Worker:
+        if redirect and (worker := redirect(self)):
+            return worker
         return self._workers.get(os.getpid()) or self._workers.setdefault(os.getpid(), Worker(self._config))
 
     @contextlib.contextmanager
