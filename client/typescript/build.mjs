@@ -16,7 +16,7 @@ import { createRequire } from "node:module";
 import { delimiter, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 
-const ENTRY_POINTS = ["index", "guard"];
+const ENTRY_POINTS = ["index", "guard", "testing"];
 const MODULE_URL = 'require("node:url").pathToFileURL(__filename).href';
 
 // The tsc command is an ES module without a file extension, which Node.js 20.5 cannot run.

@@ -1,0 +1,132 @@
+// The client's side of lockd/testing. A program may create its client before it imports
+// lockd/testing, so a client selects its context on each call.
+
+import type { Scope } from "./abort.js";
+import { type ClientOptions, DEFAULT_ENDPOINT, resolveConfig, splitAddresses } from "./config.js";
+import { type Attempt, Context } from "./context.js";
+import type { Duration } from "./duration.js";
+import { env } from "./environment.js";
+import { LockBrokenError, LockdError, LockLostError } from "./errors.js";
+import { BaseHold } from "./hold.js";
+import { SessionLock } from "./lock.js";
+import type { Session } from "./session.js";
+
+/** An address of a test node, and the contexts that use it. */
+export interface Route {
+  readonly endpoint: string;
+  readonly contexts: Set<TestContext>;
+}
+
+/** The test nodes of a process. */
+export interface Router {
+  /** Returns the route of a running node that has this endpoint. */
+  find(endpoint: string): Route | undefined;
+  /** Returns the route for clients without endpoints, or the reason that there is none. */
+  defaultRoute(): Route | string;
+}
+
+/** The router is global because a test runner can load several copies of this package. */
+export const ROUTER: unique symbol = Symbol.for("lockd.testing.router");
+export const globals = globalThis as { [ROUTER]?: Router };
+
+const DEFAULT_ADDRESS = /^(\w+:\/\/)?(127\.0\.0\.1|localhost|\[::1\])(:7400)?\/?$/;
+
+/** Provides the context of a client: its own, or a new one for each test node. */
+export class ContextSelector {
+  /** The context that the client uses unless lockd/testing is loaded. */
+  readonly own: Context;
+  readonly #options: ClientOptions<Duration>;
+  readonly #endpoints: string;
+  /** Whether the client has no endpoints other than those that it would use by default. */
+  readonly #usesDefault: boolean;
+  #test: TestContext | undefined;
+
+  constructor(options: ClientOptions<Duration>) {
+    const endpoints = splitAddresses(options.endpoints ?? DEFAULT_ENDPOINT).join();
+    this.#options = options;
+    this.#endpoints = endpoints;
+    this.#usesDefault = DEFAULT_ADDRESS.test(endpoints) || endpoints === splitAddresses(env("LOCKD_ENDPOINTS")).join();
+    const router = globals[ROUTER];
+    const isRouted = router && (this.#usesDefault || router.find(endpoints));
+    // A routed client never connects with its own context, so its certificates need not exist.
+    this.own = new Context(resolveConfig(isRouted ? forTestNode(options, "unused.invalid") : options));
+  }
+
+  get current(): Context {
+    const router = globals[ROUTER];
+    if (!router || this.own.closing.aborted) return this.own;
+    const route = router.find(this.#endpoints) ?? (this.#usesDefault ? router.defaultRoute() : undefined);
+    if (route === undefined) return this.#test ?? this.own;
+    if (typeof route === "string") throw new LockdError("invalid", route);
+    if (!this.#test || !route.contexts.has(this.#test)) {
+      this.#test = new TestContext(resolveConfig(forTestNode(this.#options, route.endpoint)));
+      route.contexts.add(this.#test);
+    }
+    return this.#test;
+  }
+
+  async close(): Promise<void> {
+    await Promise.all([this.own.close(), this.#test?.close()]);
+  }
+}
+
+function forTestNode(options: ClientOptions<Duration>, endpoint: string): ClientOptions<Duration> {
+  const { caFile, certFile, keyFile, credentialFile, ...rest } = options;
+  return { ...rest, endpoints: endpoint, tls: false, credential: "" };
+}
+
+/** A context whose holds and calls a test can end before their deadlines. */
+export class TestContext extends Context {
+  readonly #holds = new Map<BaseHold, Session>();
+  /** The scope of each call, and the time for which the call may wait for a lock. */
+  readonly #calls = new Map<Scope, number>();
+
+  override async withSession<T>(attempt: Attempt<T>, signal: AbortSignal): Promise<T> {
+    return await super.withSession(async (session, signal) => {
+      const result = await attempt(session, signal);
+      if (result instanceof BaseHold) this.#holds.set(result, session);
+      return result;
+    }, signal);
+  }
+
+  override scope(signal: AbortSignal | undefined, wait = 0): Scope {
+    const scope = super.scope(signal, wait);
+    this.#calls.set(scope, wait);
+    return scope;
+  }
+
+  /** Reports whether this context has acquired the token and still holds it. */
+  holds(token: number): boolean {
+    return [...this.#holds.keys()].some((hold) => hold.token === token && hold.held);
+  }
+
+  /** Ends the holds with the token, as the notification of a break does. */
+  revoke(name: string, token: number, by: string): void {
+    const error = new LockBrokenError(name, by, "");
+    this.leases.end(token, error);
+    for (const hold of this.#holds.keys())
+      if (hold.token === token && hold instanceof SessionLock) hold.revoke({ error, until: -Infinity });
+  }
+
+  /** Ends the holds with the token, as their deadline does. A lock ends with its whole session. */
+  expire(name: string, token: number): void {
+    this.leases.end(token, new LockLostError(`the lease of ${name} has expired`));
+    for (const [hold, session] of this.#holds)
+      if (hold.token === token && hold instanceof SessionLock) session.markLost("not confirmed by the cluster in time");
+  }
+
+  /** Ends every call that would eventually time out in an outage, including `close`. */
+  timeOut(): void {
+    if (this.closing.aborted) this.transport.close(this.closing.reason);
+    for (const [scope, wait] of this.#calls)
+      if (wait !== Infinity || !this.dialer.everConnected) scope.abort(this.transport.unavailable());
+    this.#calls.clear();
+  }
+
+  /** Closes the context without waiting for the node. */
+  async discard(): Promise<void> {
+    const closed = this.close();
+    this.transport.close(this.closing.reason);
+    await closed;
+  }
+}
