@@ -48,6 +48,9 @@ func TestTypeScript(t *testing.T) {
 			t.Run(strings.TrimSuffix(filepath.Base(file), ".test.js"), func(t *testing.T) {
 				t.Parallel()
 				env := append(startNodeWithTLS(t), startNodeWithCA(t)...)
+				if strings.HasPrefix(filepath.Base(file), "testing") {
+					env = append(env, "LOCKD_BINARY="+testcluster.Binary(t))
+				}
 				run(t, env, "node", "--test-reporter=spec", file)
 			})
 		}
@@ -56,7 +59,7 @@ func TestTypeScript(t *testing.T) {
 
 // build compiles a copy of the package, including its tests and examples, and returns the directory
 // of the compiled tests.
-func build(t *testing.T) string {
+func build(t testing.TB) string {
 	t.Helper()
 	for _, program := range []string{"node", tsc} {
 		if _, err := exec.LookPath(program); err != nil {
@@ -157,7 +160,7 @@ func startNodeWithCA(t *testing.T) []string {
 
 // run runs a program and fails the test unless it exits successfully within the timeout. A leaked
 // socket or timer prevents Node.js from exiting.
-func run(t *testing.T, env []string, program string, args ...string) {
+func run(t testing.TB, env []string, program string, args ...string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
@@ -167,7 +170,7 @@ func run(t *testing.T, env []string, program string, args ...string) {
 	check(t, cmd.Run())
 }
 
-func check(t *testing.T, err error) {
+func check(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)

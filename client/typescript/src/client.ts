@@ -1,8 +1,8 @@
 import { Acquisition } from "./acquire.js";
 import { type BreakOptions, breakLock } from "./break.js";
 import { checkClientOptions } from "./client-options.js";
-import { type ClientOptions, resolveConfig } from "./config.js";
-import { type CallOptions, Context } from "./context.js";
+import type { ClientOptions } from "./config.js";
+import type { CallOptions, Context } from "./context.js";
 import type { Duration } from "./duration.js";
 import { type CampaignOptions, campaign, leaders } from "./election.js";
 import { hasCode, LockLostError } from "./errors.js";
@@ -21,6 +21,7 @@ import type { LeaseOptions, LockOptions } from "./lock-options.js";
 import { isOptions, typeName } from "./options.js";
 import { SharedOptions } from "./shared-options.js";
 import * as signatures from "./signatures.js";
+import { ContextSelector } from "./testing-hook.js";
 import { checkInteger, checkLeaseTTL, checkName, checkPrefix, invalid } from "./validate.js";
 import {
   getRequest,
@@ -52,7 +53,7 @@ export interface GetOptions extends CallOptions {
  * keeps the process alive until it is closed.
  */
 export class Client implements AsyncDisposable {
-  readonly #context: Context;
+  readonly #contexts: ContextSelector;
   readonly #options: SharedOptions;
   #closed: Promise<void> | undefined;
 
@@ -60,8 +61,12 @@ export class Client implements AsyncDisposable {
   constructor(options?: ClientOptions<Duration>);
   constructor(...args: unknown[]) {
     const options = checkClientOptions(args);
-    this.#context = new Context(resolveConfig(options));
-    this.#options = new SharedOptions(args.find(isOptions) ?? {}, { ...options, ttl: this.#context.config.ttl });
+    this.#contexts = new ContextSelector(options);
+    this.#options = new SharedOptions(args.find(isOptions) ?? {}, { ...options, ttl: this.#contexts.own.config.ttl });
+  }
+
+  get #context(): Context {
+    return this.#contexts.current;
   }
 
   /**
@@ -256,7 +261,7 @@ export class Client implements AsyncDisposable {
    * cluster to respond, and never rejects.
    */
   close(): Promise<void> {
-    this.#closed ??= this.#context.close();
+    this.#closed ??= this.#contexts.close();
     return this.#closed;
   }
 
