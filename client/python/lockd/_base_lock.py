@@ -54,12 +54,12 @@ class BaseLock:
         has received and reject lower tokens. If the hold covers several names, this is the highest
         of their floors.
         """
-        return int(self._grant.outcome[2])
+        return self._grant.outcome.floor
 
     @property
     def behind(self) -> int:
         """The number of other requests that were still waiting when the lock was granted."""
-        return int(self._grant.outcome[5])
+        return self._grant.outcome.waiters_behind
 
     @property
     def previous(self) -> EndReason:
@@ -67,13 +67,13 @@ class BaseLock:
 
         After "expired", "broken" or "forgotten", the previous holder's work may be incomplete.
         """
-        return enum_name(END_REASONS, self._grant.outcome[6][0])
+        return enum_name(END_REASONS, self._grant.outcome.previous.how)
 
     @property
     def slot(self) -> int | None:
         """The lowest zero-based slot number that is held, or None if the lock has no slots."""
-        outcome = self._grant.outcome
-        return outcome[7] - 1 if len(outcome) > 7 and outcome[7] else None
+        slot = self._grant.outcome.slot
+        return slot - 1 if slot else None
 
     @property
     def held(self) -> bool:

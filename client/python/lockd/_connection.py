@@ -14,6 +14,7 @@ from ._config import Config, parse_endpoint
 from ._log import RepeatedWarning
 from ._log import log as log
 from ._loop import open_socket
+from ._messages import DiskStalled, Goodbye, Node, Nodes, Welcome, decode, decode_list
 from .errors import Rejected, error_for_code
 from .wire import Fields
 
@@ -65,11 +66,13 @@ class Connection:
             if timer:
                 timer.cancel()
         if kind == wire.GOODBYE:
-            raise error_for_code(fields[0], fields[1])
+            goodbye = decode(Goodbye, fields)
+            raise error_for_code(goodbye.code, goodbye.text)
         if kind == wire.NODES:
-            self._dialer.update(self, fields[0], fields[1])
+            members = decode(Nodes, fields)
+            self._dialer.update(self, members.leader, members.nodes)
         if kind == wire.DISK_STALLED:
-            self._dialer.record_disk_stall(fields[0])
+            self._dialer.record_disk_stall(decode(DiskStalled, fields).text)
         return kind, fields
 
     def close(self) -> None:
@@ -114,19 +117,22 @@ class Dialer:
             # A member list without a leader may be outdated, for example if it comes from a
             # removed node. In that case, keep the addresses that are already known.
             known_addresses = self._discovered_addresses if self._had_leader and not leader else []
-            self._discovered_addresses = list({*known_addresses, *(node[2] for node in nodes or [] if node[2])})
+            reported = (node.address for node in decode_list(Node, nodes) if node.address)
+            self._discovered_addresses = list({*known_addresses, *reported})
             self._had_leader = self._had_leader or leader != 0
 
-    def _handle_welcome(self, conn: Connection, welcome: Fields) -> None:
+    def _handle_welcome(self, conn: Connection, fields: Fields) -> None:
         """Record a Welcome message.
 
         Raises Rejected if the node belongs to another cluster and the client may not switch to it.
         """
-        cluster, incarnation, leader = welcome[1], welcome[2], welcome[7]
+        welcome = decode(Welcome, fields)
+        cluster, incarnation, leader = welcome.cluster, welcome.incarnation, welcome.leader
+        known_cluster, known_incarnation = self._cluster
         # A new node may not have received the incarnation yet.
-        incarnations = {incarnation, self._cluster[1]} - {wire.NO_ID}
-        if cluster != self._cluster[0] or len(incarnations) > 1:
-            if self._cluster[0] != wire.NO_ID and (self._had_leader or not leader):
+        incarnations = {incarnation, known_incarnation} - {wire.NO_ID}
+        if cluster != known_cluster or len(incarnations) > 1:
+            if known_cluster != wire.NO_ID and (self._had_leader or not leader):
                 raise error_for_code(wire.WRONG_CLUSTER, "the node belongs to another cluster")
             for old in [old for old in self.connections if old.handshake_done]:
                 old.close()  # a session must never use two clusters
@@ -136,7 +142,7 @@ class Dialer:
         conn.handshake_done, conn.incarnation, self.last_error = True, incarnation, ""
         self._unreachable_warning.reset()
         self._certificate_warning.reset()
-        self.update(conn, leader, welcome[8])
+        self.update(conn, leader, welcome.nodes)
         if not self._had_leader:
             self.deprioritize(conn.address)
 

@@ -10,11 +10,12 @@ import os
 import re
 from typing import NamedTuple
 
-from . import _arguments, _telemetry, wire
+from . import _arguments, _messages, _telemetry, wire
 from ._config import Config
 from ._connection import Dialer
 from ._grant import Grant, check_outcome, safety_margin, validity_period
 from ._leases import LeaseRegistry
+from ._messages import Outcome, Reply, decode, decode_list
 from ._request import Request
 from ._session_state import SessionState, lease_grant
 from ._tasks import Tasks, time_limit
@@ -67,7 +68,7 @@ class LeaseRef(NamedTuple):
 class Renewal(NamedTuple):
     """The result of a successful lease renewal."""
 
-    outcome: Fields
+    outcome: Outcome
     sent: int  # time from which the new TTL is measured
     broken: Broken | None  # the pending break, if an operator is breaking the lease
 
@@ -192,7 +193,7 @@ class Engine:
     async def _link_to_holders(self, name: str, queued: asyncio.Event) -> None:
         await queued.wait()
         if lock := await self.get(name, _MAX_LINKED_HOLDERS):
-            _telemetry.link_to_holders(lock[7] or [])
+            _telemetry.link_to_holders(decode_list(_messages.Holder, lock.holders))
 
     async def release(self, grant: Grant, delay: int = 0) -> None:
         await self.background.run(self._release(grant, delay))
@@ -219,7 +220,7 @@ class Engine:
     async def set_value(self, ref: LeaseRef, value: bytes) -> None:
         """Set the value of a lease, or of a session hold if the lease ID is zero."""
         try:
-            await self.command(await self.ensure_session(), wire.SET_VALUE, [ref.name, ref.token, ref.id, value])
+            await self.command(await self.ensure_session(), wire.SET_VALUE, ref.name, ref.token, ref.id, value)
         except NotHeld:
             self._leases.end(ref.id, Lost(_LEASE_GONE_MESSAGE))
             raise
@@ -227,36 +228,36 @@ class Engine:
     async def break_hold(self, name: str, token: int, details: Broken, grace: int, now: bool) -> None:
         call = _new_call(wire.BREAK, [name, token, details.by, details.reason, grace, now])
         try:
-            reply = await self.transport.request(call)
+            reply = await self.transport.command(call)
         except (Error, asyncio.CancelledError):
             if now and call.attempts:  # the break may have taken effect
                 self._leases.end_token(token, details)
             raise
         # After a retry, GONE means that an earlier attempt probably ended the hold.
-        if reply[3][0] == wire.GONE and call.attempts == 1:
+        if reply.outcome.code == wire.GONE and call.attempts == 1:
             raise NotHeld(wire.GONE, f"{name}: not held with token {token}")
-        if reply[3][0] != wire.GONE:
+        if reply.outcome.code != wire.GONE:
             check_outcome(name, reply)
         if now:  # the notification to the holder of a lease is best effort
             self._leases.end_token(token, details)
 
-    async def command(self, session: SessionState, kind: int, fields: Fields) -> None:
-        check_outcome(fields[0], await self.background.run(session.command(kind, fields)))
+    async def command(self, session: SessionState, kind: int, name: str, *fields: object) -> None:
+        check_outcome(name, await self.background.run(session.command(kind, [name, *fields])))
 
     # Leases.
 
     async def renew_lease(self, ref: LeaseRef, ttl: int) -> Grant:
         renewal = await self.renew(ref, ttl)
-        renewal.outcome[1] = ref.token
-        grant = lease_grant((ref.name,), renewal.outcome, ref.id, renewal.sent, ttl)
+        grant = lease_grant((ref.name,), renewal.outcome._replace(token=ref.token), ref.id, renewal.sent, ttl)
         grant.report_lease_break(renewal.broken)
         return self._register_lease(grant, ttl)
 
     async def renew(self, ref: LeaseRef, ttl: int) -> Renewal:
         call = _new_call(wire.RENEW_LEASE, [*ref, ttl])
+        call.lease_token = ref.token
         try:
             with self._leases.renewing(ref.name, ref.id):
-                outcome = _check_lease_outcome(ref.name, await self.transport.request(call), call.broken)
+                outcome = _check_lease_outcome(ref.name, await self.transport.command(call), call.broken)
                 return Renewal(outcome, call.attempt_sent, call.broken)
         except NotHeld:
             self._leases.end(ref.id, call.broken or Lost(_LEASE_GONE_MESSAGE))
@@ -275,9 +276,10 @@ class Engine:
         earlier_id = self._takeover_ids.pop(ref, None)
         new_id = earlier_id or os.urandom(16)
         call = _new_call(wire.TAKE_LEASE, [*ref, new_id, ttl, self.config.metadata(_telemetry.trace_context())])
+        call.lease_token = ref.token
         try:
             with self._leases.ending(ref.id):
-                outcome = _check_lease_outcome(ref.name, await self.transport.request(call), call.broken)
+                outcome = _check_lease_outcome(ref.name, await self.transport.command(call), call.broken)
         except asyncio.CancelledError:
             self._takeover_ids[ref] = new_id
             raise
@@ -287,15 +289,15 @@ class Engine:
     async def release_lease(self, ref: LeaseRef, delay: int = 0) -> None:
         call = _new_call(wire.RELEASE_LEASE_AFTER, [*ref, delay]) if delay else _new_call(wire.RELEASE_LEASE, [*ref])
 
-        async def release() -> Fields:
+        async def release() -> Reply:
             with self._leases.ending(ref.id):
-                return await self.transport.request(call)
+                return await self.transport.command(call)
 
         try:
             with self._leases.ending(ref.id):  # the task starts later and may outlive this call
                 reply = await self.background.run(release())
             # After a retry, GONE means that an earlier attempt released the lease.
-            if reply[3][0] != wire.GONE or call.attempts == 1:
+            if reply.outcome.code != wire.GONE or call.attempts == 1:
                 check_outcome(ref.name, reply)
         except Unsupported as error:
             raise Unsupported(wire.UNSUPPORTED, f"{ref.name}: {_DELAY_UNSUPPORTED_MESSAGE}") from error
@@ -325,8 +327,9 @@ class Engine:
         return await self.transport.request(_new_call(kind, fields))
 
     async def check(self, *tokens: tuple[str, int]) -> list[TokenCheck]:
-        checks = (await self.read(wire.CHECK_TOKENS, [tokens]))[3]
-        return [TokenCheck(enum_name(VALIDITIES, check[0]), check[1], check[2]) for check in checks or []]
+        reply = decode(_messages.TokensReply, await self.read(wire.CHECK_TOKENS, [tokens]))
+        checks = decode_list(_messages.Check, reply.checks)
+        return [TokenCheck(enum_name(VALIDITIES, check.validity), check.newest, check.floor) for check in checks]
 
     async def valid_tokens(self, name: str, tokens: list[int]) -> list[int]:
         valid: list[int] = []
@@ -336,9 +339,9 @@ class Engine:
                 valid += itertools.compress(batch, await self.check(*((name, token) for token in batch)))
         return valid
 
-    async def get(self, name: str, limit: int, liveness: bool = False) -> Fields | None:
-        found, lock = (await self.read(wire.GET, _get_query(name, limit, liveness, False)))[4:6]
-        return list(lock) if found else None
+    async def get(self, name: str, limit: int, liveness: bool = False) -> _messages.Lock | None:
+        reply = decode(_messages.LockReply, await self.read(wire.GET, _get_query(name, limit, liveness, False)))
+        return decode(_messages.Lock, reply.lock) if reply.found else None
 
     async def lock_info(self, name: str, limit: int, liveness: bool = False, stale: bool = False) -> LockInfo | None:
         return read_lock_info(await self.read(wire.GET, _get_query(name, limit, liveness, stale)), liveness)
@@ -352,7 +355,7 @@ def _get_query(name: str, limit: int, liveness: bool, stale: bool) -> Fields:
     return [stale, name, limit, 0, 0, [wire.NO_ID, 0], wire.NO_ID, bool(liveness)]
 
 
-def _check_lease_outcome(name: str, reply: Fields, broken: Broken | None) -> Fields:
+def _check_lease_outcome(name: str, reply: Reply, broken: Broken | None) -> Outcome:
     """Like check_outcome, but add the details of a break to the error."""
     try:
         return check_outcome(name, reply)

@@ -10,9 +10,9 @@ from collections.abc import Callable
 from concurrent.futures import InvalidStateError
 
 from . import wire
+from ._messages import Outcome, Reply
 from ._threads import Future, new_mutex
-from .errors import Broken, Error, Lost, describe, error_for_code
-from .wire import Fields
+from .errors import Broken, Error, Lost, NotAcquired, describe, error_for_code
 
 
 def safety_margin(ttl: int) -> int:
@@ -28,12 +28,23 @@ def validity_period(ttl: int) -> int:
     return ttl // 100 * 99 - safety_margin(ttl)
 
 
-def check_outcome(name: str, reply: Fields) -> Fields:
+def check_outcome(name: str, reply: Reply) -> Outcome:
     """Return the outcome of a Reply, or raise Rejected if the outcome is an error."""
-    outcome: Fields = reply[3]
-    if outcome[0] not in (wire.OK, wire.GRANTED, wire.REENTERED):
-        raise error_for_code(outcome[0], f"{name}: {describe(outcome[0])}")
-    return outcome
+    outcome = reply.outcome
+    if outcome.code in (wire.OK, wire.GRANTED, wire.REENTERED):
+        return outcome
+    if not outcome.holder:
+        raise error_for_code(outcome.code, f"{name}: {describe(outcome.code)}")
+    prefix = "" if outcome.code == wire.HELD else f"{describe(outcome.code)}, "
+    error = NotAcquired(outcome.code, f"{name}: {prefix}held by {_quote(outcome.holder)}")
+    error.holder = outcome.holder
+    raise error
+
+
+def _quote(text: str) -> str:
+    """Quote another client's text, so that it cannot add lines or control a terminal."""
+    escaped = (c if c.isprintable() and c != "\\" else c.encode("unicode_escape").decode() for c in text)
+    return '"' + "".join(escaped).replace('"', '\\"') + '"'
 
 
 class Deadline:
@@ -75,9 +86,9 @@ class Deadline:
 class Grant:
     """The client-side state of a hold. Each re-entry has its own Grant."""
 
-    def __init__(self, names: tuple[str, ...], outcome: Fields, deadline: Deadline, owner: int, lease: bytes) -> None:
+    def __init__(self, names: tuple[str, ...], outcome: Outcome, deadline: Deadline, owner: int, lease: bytes) -> None:
         self.names, self.outcome, self.deadline, self.owner, self.lease = names, outcome, deadline, owner, lease
-        self.token: int = outcome[1]
+        self.token = outcome.token
         self.ended: Future[Error] = Future()  # result is Lost, or NotHeld after a release
         self.breaking: Future[Broken] = Future()
         self.grace: Deadline | None = None  # end of the grace period, if an operator broke the hold

@@ -25,10 +25,10 @@ async def nominate(engine: Engine, grant: Grant, to: Waiter | None) -> int:
     session = _session_of(engine, grant)
     with engine.timeout_scope():
         reply = await engine.background.run(session.command(wire.NOMINATE, [name, grant.token, *successor]))
-    if reply[3][0] == wire.GONE:
+    if reply.outcome.code == wire.GONE:
         raise NotHeld(wire.GONE, f"{name}: {'the nominee is no longer waiting' if to else 'no waiter to nominate'}")
     check_outcome(name, reply)
-    return int(reply[1])
+    return reply.log_index
 
 
 async def wait_for_successor(engine: Engine, grant: Grant, to: Waiter | None, timeout: float) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from . import _arguments, wire
+from . import _arguments, _messages, wire
 from ._engine import Engine
 from ._views import Summary
 from ._worker import Job, Worker
@@ -23,10 +23,14 @@ class Pages:
         return Job.with_timeout(self._worker, self._fetch)
 
     async def _fetch(self, engine: Engine) -> list[Summary]:
-        reply = await engine.read(wire.LIST, [self._stale, self._prefix, self._after, self._page_size])
-        page = [Summary(*lock[:5]) for lock in reply[5] or []]
+        fields = await engine.read(wire.LIST, [self._stale, self._prefix, self._after, self._page_size])
+        reply = _messages.decode(_messages.ListReply, fields)
+        page = [
+            Summary(lock.name, lock.limit, lock.holder_count, lock.waiter_count, lock.newest_token)
+            for lock in _messages.decode_list(_messages.Summary, reply.locks)
+        ]
         # A page can be short or empty if access rules hide locks. The node then reports in an
         # optional field how far it has scanned. Code points sort like their UTF-8 encodings.
-        last = max([self._after, *(lock.name for lock in page[-1:]), *reply[6:7]])
-        self.more, self._after = reply[4] and last > self._after, last
+        last = max([self._after, *(lock.name for lock in page[-1:]), reply.next])
+        self.more, self._after = reply.more and last > self._after, last
         return page

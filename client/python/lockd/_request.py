@@ -8,11 +8,10 @@ from dataclasses import dataclass, field
 from . import wire
 from ._durations import Duration
 from ._grant import Grant
+from ._messages import Outcome
 from .errors import Rejected, error_for_code, invalid
 from .wire import Fields
 
-# Index of the slot in an outcome. Nodes that ignore count and priority omit this field.
-_SLOT_FIELD = 7
 _MAX_DURATION = 30 * 86400 * wire.SECOND  # of a wait, a lease, a delay or a minimum hold
 
 
@@ -86,16 +85,16 @@ class Request:
             self.min_hold,
         ]
 
-    def unsupported_option_error(self, outcome: Fields) -> Rejected | None:
+    def unsupported_option_error(self, outcome: Outcome) -> Rejected | None:
         """Return an error if a node granted or queued the request but ignored an option.
 
         The parent option is exempt, because it only enables deadlock detection and does not affect
         the grant.
         """
-        if outcome[0] not in (wire.GRANTED, wire.REENTERED, wire.QUEUED):
+        if outcome.code not in (wire.GRANTED, wire.REENTERED, wire.QUEUED):
             return None
-        old_node = len(outcome) <= _SLOT_FIELD
-        if self.count > 1 and (old_node or (outcome[0] == wire.GRANTED and not outcome[_SLOT_FIELD])):
+        old_node = outcome.slot is None
+        if self.count > 1 and (old_node or (outcome.code == wire.GRANTED and not outcome.slot)):
             option = "count"
         elif self.priority and old_node:
             option = "priority"

@@ -7,12 +7,26 @@ import contextlib
 import os
 import random
 from collections.abc import Callable
+from typing import Union
 
 from . import wire
 from ._config import Config
 from ._connection import Connection
 from ._grant import Deadline, Grant, check_outcome, safety_margin, validity_period
 from ._log import log
+from ._messages import (
+    KeepAliveResponse,
+    Nominated,
+    Outcome,
+    Ref,
+    Reply,
+    Revoked,
+    SessionEnded,
+    SuccessorReady,
+    WaitOver,
+    decode,
+    decode_reply,
+)
 from ._orphans import release_orphans, retained_lease
 from ._request import Request
 from ._revocations import Revocations
@@ -23,12 +37,14 @@ from ._window import RequestWindow
 from .errors import Broken, Error, Lost, Rejected, Unavailable, Unsupported, error_for_code
 from .wire import Fields
 
-_CLUSTER_TIME_FIELD = {
-    wire.KEEPALIVE_RESPONSE: 4,
-    wire.REPLY: 2,
-    wire.WAIT_OVER: 3,
-    wire.REVOKED: 5,
-    wire.SESSION_ENDED: 3,
+_Event = Union[KeepAliveResponse, WaitOver, Revoked, SessionEnded, Nominated, SuccessorReady]
+_EVENTS: dict[int, type[_Event]] = {
+    wire.KEEPALIVE_RESPONSE: KeepAliveResponse,
+    wire.WAIT_OVER: WaitOver,
+    wire.REVOKED: Revoked,
+    wire.SESSION_ENDED: SessionEnded,
+    wire.NOMINATED: Nominated,
+    wire.SUCCESSOR_READY: SuccessorReady,
 }
 # Keepalive interval while requests are waiting. After a failover, a session that has waiters but no
 # holds is ended by the cluster if it sends nothing for one second.
@@ -44,14 +60,14 @@ class SessionState:
     async def open(cls, config: Config, transport: Transport, background: Tasks) -> SessionState:
         session_id, metadata = b"priv" + os.urandom(12), config.metadata()
         call = Call(wire.OPEN, lambda: [session_id, config.ttl, config.grace, metadata])
-        reply = await transport.request(call)
+        reply = await transport.command(call)
         check_outcome("open session", reply)
-        return cls(config, transport, background, [session_id, reply[1]], call.first_sent, reply[2])
+        return cls(config, transport, background, Ref(session_id, reply.log_index), call.first_sent, reply.clock)
 
     def __init__(
-        self, config: Config, transport: Transport, background: Tasks, ref: Fields, sent: int, cluster_time: int
+        self, config: Config, transport: Transport, background: Tasks, ref: Ref, sent: int, cluster_time: int
     ) -> None:
-        self.ref = ref  # the session ID and the index of the log entry that opened it
+        self.ref = ref
         self.deadline = Deadline(
             sent + validity_period(config.effective_ttl), Lost("the cluster did not confirm the session in time")
         )
@@ -108,7 +124,7 @@ class SessionState:
 
     # Commands.
 
-    async def command(self, kind: int, fields: Fields, cancel_target: int = 0) -> Fields:
+    async def command(self, kind: int, fields: Fields, cancel_target: int = 0) -> Reply:
         """Send a command other than Acquire and return its Reply.
 
         Run this as a background task, so that cancellation cannot abandon a sequence number.
@@ -127,7 +143,7 @@ class SessionState:
         """
         seq = await self._window.next_seq()
 
-        def handle_queued(outcome: Fields) -> None:
+        def handle_queued(outcome: Outcome) -> None:
             if error := request.unsupported_option_error(outcome):
                 call.finish(error)
                 return
@@ -140,7 +156,7 @@ class SessionState:
         try:
             with time_limit(timeout, Unavailable):
                 reply = await self._send_command(seq, call)
-            if unsupported := request.unsupported_option_error(reply[3]):
+            if unsupported := request.unsupported_option_error(reply.outcome):
                 raise unsupported
         except asyncio.CancelledError:
             self._background.start(self._cancel(seq, request))
@@ -162,33 +178,33 @@ class SessionState:
         self._window.acknowledge(seq, wait_ended=request.wait != 0)
         return self._accept_grant(request, check_outcome(", ".join(request.names), reply), call.first_sent)
 
-    def _accept_grant(self, request: Request, outcome: Fields, sent: int) -> Grant:
+    def _accept_grant(self, request: Request, outcome: Outcome, sent: int) -> Grant:
         if request.lease_ttl:
             return lease_grant(request.names, outcome, request.lease, sent, request.lease_ttl)
         grant = Grant(request.names, outcome, self.deadline, request.owner, wire.NO_ID)
         grant.mode = request.mode
         if request.min_hold:
             self._last_min_hold_token = max(self._last_min_hold_token, grant.token)
-            if outcome[0] == wire.GRANTED:  # a re-entry shares the minimum hold of its ancestor
+            if outcome.code == wire.GRANTED:  # a re-entry shares the minimum hold of its ancestor
                 grant.retained_lease = retained_lease(self.ref, grant.token)
         if grace := self._revocations.find(grant.token, self.grants):
             grant.revoke(grace, self._config.effective_ttl)
         self.grants.add(grant)
         return grant
 
-    async def _send_command(self, seq: int, call: Call) -> Fields:
+    async def _send_command(self, seq: int, call: Call) -> Reply:
         self._require_alive()
         command_fields, seen = call.fields, self._window.take_seen()
         call.fields = lambda: [[self.ref, seq, self._window.acked, seen], *command_fields()]
         self._calls[seq] = call
         try:
-            reply = await self._transport.request(call)
+            reply = await self._transport.command(call)
         except (Rejected, asyncio.CancelledError):
             self._window.seen += seen  # the cluster may not have received this list
             raise
         finally:
             del self._calls[seq]
-        if reply[3][0] == wire.SESSION_UNKNOWN:
+        if reply.outcome.code == wire.SESSION_UNKNOWN:
             self.end(_ENDED_MESSAGE)
         self._require_alive()
         return reply
@@ -196,7 +212,8 @@ class SessionState:
     async def _cancel(self, seq: int, request: Request) -> int:
         """Cancel an Acquire and return the outcome code."""
         try:
-            return int((await self.command(wire.CANCEL, [seq, request.names[0]], cancel_target=seq))[3][0])
+            reply = await self.command(wire.CANCEL, [seq, request.names[0]], cancel_target=seq)
+            return reply.outcome.code
         except Lost:
             if request.lease_ttl or request.min_hold:
                 await release_orphans(self._transport, self.ref, request, self._last_min_hold_token)
@@ -252,27 +269,31 @@ class SessionState:
     # Messages.
 
     def handle_message(self, conn: Connection, kind: int, fields: Fields) -> None:
-        if (
-            self.is_alive()
-            and kind in _CLUSTER_TIME_FIELD
-            and self._clock_was_paused(fields[_CLUSTER_TIME_FIELD[kind]])
-        ):
-            self.end("the local clock was paused")
-        if self.ended.done() or not fields or not isinstance(fields[0], list) or fields[0][:2] != self.ref:
-            return
-        if kind == wire.SESSION_ENDED or (kind == wire.KEEPALIVE_RESPONSE and fields[2] == wire.ENDED):
+        if kind == wire.REPLY:
+            self._check_clock(decode_reply(fields).clock)
+        elif kind in _EVENTS:
+            event = decode(_EVENTS[kind], fields)
+            self._check_clock(event.clock)
+            if not self.ended.done() and decode(Ref, event.session) == self.ref:
+                self._handle_event(conn, event)
+
+    def _handle_event(self, conn: Connection, event: _Event) -> None:
+        if isinstance(event, SessionEnded):
             self.end(_ENDED_MESSAGE)
-        elif kind == wire.KEEPALIVE_RESPONSE and fields[2] == wire.RENEWED and fields[1] in self._pending_keepalives:
-            self._confirm(conn, fields[1], fields[4])
-        elif kind == wire.WAIT_OVER and fields[1] in self._calls:
-            # Without the session ref, a WaitOver has the same layout as a Reply.
-            self._calls[fields[1]].finish(fields[1:])
-        elif kind == wire.NOMINATED:
-            self._handle_nomination(fields[1], fields[3])
-        elif kind == wire.SUCCESSOR_READY:
-            self._handle_successor_ready(fields[2], fields[3])
-        elif kind == wire.REVOKED:
-            self._revoke(fields[2], *fields[6:11])
+        elif isinstance(event, KeepAliveResponse):
+            if event.result == wire.ENDED:
+                self.end(_ENDED_MESSAGE)
+            elif event.result == wire.RENEWED and event.number in self._pending_keepalives:
+                self._confirm(conn, event.number, event.clock)
+        elif isinstance(event, WaitOver):
+            if call := self._calls.get(event.seq):
+                call.finish([event.seq, event.log_index, event.clock, event.outcome])  # as a Reply
+        elif isinstance(event, Nominated):
+            self._handle_nomination(event.seq, event.log_index)
+        elif isinstance(event, SuccessorReady):
+            self._handle_successor_ready(event.token, event.log_index)
+        else:
+            self._revoke(event)
 
     def _handle_nomination(self, seq: int, index: int) -> None:
         def send_ready() -> None:
@@ -294,6 +315,10 @@ class SessionState:
                 grant.successor_ready_at = max(grant.successor_ready_at, index)
                 grant.on_successor_ready()
 
+    def _check_clock(self, cluster_time: int) -> None:
+        if self.is_alive() and self._clock_was_paused(cluster_time):
+            self.end("the local clock was paused")
+
     def _clock_was_paused(self, cluster_time: int) -> bool:
         """Return whether the local clock was paused, for example by a hypervisor.
 
@@ -303,21 +328,19 @@ class SessionState:
         drift = cluster_time - self._confirmed_cluster_time - elapsed
         return self._confirmed_cluster_time > 0 and drift > safety_margin(self._config.effective_ttl) + elapsed // 100
 
-    def _revoke(
-        self, token: int, pending: bool = False, grace: int = 0, by: str = "", reason: str = "", account: str = ""
-    ) -> None:
+    def _revoke(self, revoked: Revoked) -> None:
         # A node sends a revocation before it confirms a later KeepAlive, so the last confirmed
         # KeepAlive was sent before the break. It is therefore safe to measure the grace period from
         # that KeepAlive's send time.
-        latest = self._confirmed_sent + validity_period(max(grace, self._config.ttl))
-        until = min(wire.now() + grace, latest) if pending else 0
-        deadline = Deadline(until, Broken(by, reason, account))
-        self._revocations.add(token, deadline)
+        latest = self._confirmed_sent + validity_period(max(revoked.grace, self._config.ttl))
+        until = min(wire.now() + revoked.grace, latest) if revoked.pending else 0
+        deadline = Deadline(until, Broken(revoked.operator, revoked.reason, revoked.operator_account))
+        self._revocations.add(revoked.token, deadline)
         self._revocations.trim(self.grants, len(self._calls))
         for grant in self.grants:
-            if grant.token == token:
+            if grant.token == revoked.token:
                 grant.revoke(deadline, self._config.effective_ttl)
 
 
-def lease_grant(names: tuple[str, ...], outcome: Fields, lease: bytes, sent: int, ttl: int) -> Grant:
+def lease_grant(names: tuple[str, ...], outcome: Outcome, lease: bytes, sent: int, ttl: int) -> Grant:
     return Grant(names, outcome, Deadline(sent + validity_period(ttl), Lost("the lease expired")), 0, lease)

@@ -10,10 +10,11 @@ import time
 from collections.abc import Callable, Iterator
 
 from ._grant import Grant
+from ._messages import Holder
 from ._request import Request
 from ._views import END_REASONS, MODES, enum_name, read_metadata
 from .errors import Error, Lost, NotAcquired, Yielded
-from .wire import SECOND, Fields
+from .wire import SECOND
 
 try:
     from opentelemetry import context, metrics, trace
@@ -79,19 +80,19 @@ def trace_wait(request: Request) -> Iterator[None]:
 def record_grant(grant: Grant) -> None:
     if is_recording():
         trace.get_current_span().set_attributes(
-            {"lockd.token": grant.token, "lockd.previous": enum_name(END_REASONS, grant.outcome[6][0])}
+            {"lockd.token": grant.token, "lockd.previous": enum_name(END_REASONS, grant.outcome.previous.how)}
         )
 
 
-def link_to_holders(holders: list[Fields]) -> None:
+def link_to_holders(holders: list[Holder]) -> None:
     """Link the current span to the spans in which the holders acquired the lock."""
     span = trace.get_current_span()
     for holder in holders:
-        holder_trace = read_metadata(holder[11]).trace
+        holder_trace = read_metadata(holder.metadata).trace
         if holder_trace and span.is_recording() and hasattr(span, "add_link"):
             ids = int.from_bytes(holder_trace[:16], "big"), int.from_bytes(holder_trace[16:24], "big")
             link = trace.SpanContext(*ids, is_remote=True, trace_flags=trace.TraceFlags(holder_trace[24]))
-            span.add_link(link, {"lockd.link": "blocked_by", "lockd.token": holder[0]})
+            span.add_link(link, {"lockd.link": "blocked_by", "lockd.token": holder.token})
 
 
 def start_hold(grant: Grant) -> Callable[[], None]:

@@ -11,6 +11,7 @@ from . import _telemetry, wire
 from ._config import Config
 from ._connection import CONNECTION_ERRORS, Connection, Dialer, backoff
 from ._log import log
+from ._messages import Failure, Outcome, Ref, Reply, Response, Revoked, decode, decode_reply
 from ._tasks import Tasks
 from .errors import Broken, Error, Rejected, error_for_code
 from .wire import Fields
@@ -40,7 +41,7 @@ class Call:
         self,
         kind: int,
         fields: Callable[[], Fields],
-        on_queued: Callable[[Fields], None] = lambda _: None,
+        on_queued: Callable[[Outcome], None] = lambda _: None,
     ) -> None:
         self.kind, self.fields, self.on_queued = kind, fields, on_queued
         self.trace = _telemetry.trace_context()
@@ -49,7 +50,8 @@ class Call:
         self.attempt_sent = 0  # send time of the attempt that received the response
         self.attempts = 0  # number of attempts that may take effect
         self.failures = 0
-        self.broken: Broken | None = None  # a break of the lease that the request renews or takes over
+        self.lease_token = 0  # token of the lease that the request renews or takes over
+        self.broken: Broken | None = None  # a break of that lease
         self.retry_timers: dict[Connection, asyncio.TimerHandle] = {}
 
     def finish(self, response: Fields | Error) -> None:
@@ -100,6 +102,10 @@ class Transport:
         if isinstance(response, Error):
             raise response
         return response
+
+    async def command(self, call: Call) -> Reply:
+        """Like request, for a request whose response is a Reply."""
+        return decode_reply(await self.request(call))
 
     def start_failover(self) -> None:
         """Connect to another node, unless a connection attempt is already in progress."""
@@ -187,9 +193,9 @@ class Transport:
                     return
                 if self.listener:
                     self.listener.handle_message(conn, kind, fields)
-                if kind == wire.REVOKED and fields[0][0] == wire.NO_ID and fields[3] == wire.BROKEN:
-                    self._handle_lease_break(fields)
-                if kind >= wire.REPLY and fields[0] in self.connections[conn]:
+                if kind == wire.REVOKED:
+                    self._handle_lease_break(decode(Revoked, fields))
+                if kind >= wire.REPLY:
                     self._handle_response(conn, kind, fields)
         except (*CONNECTION_ERRORS, Rejected) as error:
             if conn in self.connections:
@@ -199,41 +205,45 @@ class Transport:
                 if self._calls or self.listener:
                     self.start_failover()
 
-    def _handle_lease_break(self, revoked: Fields) -> None:
+    def _handle_lease_break(self, revoked: Revoked) -> None:
         """Record a break that a node reports before it responds to a renewal or takeover."""
-        by, reason, account = (*revoked[8:11], "", "", "")[:3]
+        if decode(Ref, revoked.session).id != wire.NO_ID or revoked.end_reason != wire.BROKEN:
+            return
         for call in self._calls:
-            if call.kind in (wire.RENEW_LEASE, wire.TAKE_LEASE) and call.fields()[2] == revoked[2]:
-                call.broken = Broken(by, reason, account)
+            if call.lease_token == revoked.token:
+                call.broken = Broken(revoked.operator, revoked.reason, revoked.operator_account)
 
     def _handle_response(self, conn: Connection, kind: int, fields: Fields) -> None:
-        call, sent = self.connections[conn].pop(fields[0])
+        attempt = self.connections[conn].pop(decode(Response, fields).id, None)
+        if not attempt:
+            return
+        call, sent = attempt
         if call.response.done():
             return
         if kind == wire.FAILURE:
-            self._handle_failure(call, conn, fields)
+            self._handle_failure(call, conn, decode(Failure, fields))
             return
         self.last_error = ""
         # With an open session, only a KeepAlive response confirms a connection, because a lagging
         # node can forward commands even though it cannot renew the session.
         if not self.listener:
             self.confirm(conn)
-        if kind == wire.REPLY and fields[3][0] == wire.QUEUED:
+        outcome = decode_reply(fields).outcome if kind == wire.REPLY else None
+        if outcome and outcome.code == wire.QUEUED:
             self._schedule_retry(call, conn, None)
-            call.on_queued(fields[3])
+            call.on_queued(outcome)
         else:
             call.attempt_sent = sent
             call.finish(fields)
 
-    def _handle_failure(self, call: Call, conn: Connection, fields: Fields) -> None:
-        code, definite, retry_after, text = fields[1:5]
-        if definite:
+    def _handle_failure(self, call: Call, conn: Connection, failure: Failure) -> None:
+        if failure.no_effect:
             call.attempts -= 1
-            if code not in wire.RETRYABLE_CODES:
-                call.finish(error_for_code(code, text))
+            if failure.code not in wire.RETRYABLE_CODES:
+                call.finish(error_for_code(failure.code, failure.text))
                 return
-        self.last_error = f"{conn.address}: {text}"
-        self._schedule_retry(call, conn, max(retry_after / wire.SECOND, backoff(call.failures)), failover=False)
+        self.last_error = f"{conn.address}: {failure.text}"
+        self._schedule_retry(call, conn, max(failure.retry_after / wire.SECOND, backoff(call.failures)), failover=False)
         call.failures += 1
-        if code in wire.FAILOVER_CODES:
+        if failure.code in wire.FAILOVER_CODES:
             self.start_failover()

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import contextlib
+from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Literal, NamedTuple, TypeVar, cast
+from typing import Literal, NamedTuple, TypeVar
 
-from . import wire
+from . import _messages, wire
+from ._messages import decode, decode_list
 from .errors import Broken
 from .wire import Fields
 
@@ -216,69 +218,70 @@ def read_metadata(metadata: bytes | None) -> Metadata:
     return Metadata()
 
 
-def optional_field(fields: Fields, position: int, default: T) -> T:
-    """Return a field that older nodes omit."""
-    return cast(T, fields[position]) if position < len(fields) else default
-
-
 def with_details(view: T, **details: object) -> T:
     """Set the attributes of a Holder or Event that are not dataclass fields. See Origin."""
     vars(view).update(details)
     return view
 
 
-def read_lock_info(reply: Fields, liveness: bool) -> LockInfo | None:
+def read_lock_info(fields: Fields, liveness: bool) -> LockInfo | None:
     """Decode a LockReply."""
-    clock, _, found, lock = reply[2:6]
-    if not found:
+    reply = decode(_messages.LockReply, fields)
+    if not reply.found:
         return None
-    holders = [_read_holder(holder, clock, liveness) for holder in lock[7] or []]
-    waiters = [_read_waiter(waiter, clock, liveness) for waiter in lock[8] or []]
-    name, slots, held, waiting, floor, newest = lock[:6]
-    return LockInfo(name, slots, held, waiting, floor, newest, holders, waiters)
+    lock = decode(_messages.Lock, reply.lock)
+    return LockInfo(
+        name=lock.name,
+        slots=lock.limit,
+        held=lock.holder_count,
+        waiting=lock.waiter_count,
+        floor=lock.floor,
+        newest=lock.newest_token,
+        holders=[_read_holder(holder, reply.clock, liveness) for holder in decode_list(_messages.Holder, lock.holders)],
+        waiters=[_read_waiter(waiter, reply.clock, liveness) for waiter in decode_list(_messages.Waiter, lock.waiters)],
+    )
 
 
 def find_leader(holders: list[Holder]) -> Holder | None:
     return next((holder for holder in holders if holder.mode == "exclusive"), None)
 
 
-def _read_holder(holder: Fields, clock: int, liveness: bool) -> Holder:
-    client = read_metadata(holder[11])
-    is_breaking, retained = optional_field(holder, 15, 0) != 0, optional_field(holder, 19, 0)
+def _read_holder(holder: _messages.Holder, clock: int, liveness: bool) -> Holder:
+    client, mode = read_metadata(holder.metadata), enum_name(MODES, holder.mode)
     return with_details(
-        Holder(holder[0], enum_name(MODES, holder[3]), holder[10] or b"", client.identity, client.host, client.pid),
+        Holder(holder.token, mode, holder.value or b"", client.identity, client.host, client.pid),
         program=client.program,
-        account=optional_field(holder, 16, ""),
+        account=holder.account,
         trace_id=client.trace_id,
-        breaking=Broken(holder[13], holder[14], optional_field(holder, 17, "")) if is_breaking else None,
-        liveness=_read_liveness(optional_field(holder, 18, [0, 0, 0, 0])) if liveness else None,
-        names=tuple(holder[6] or ()),
-        held_for=_seconds_between(holder[4], clock),
-        expires_in=_seconds_between(clock, holder[8]) if holder[8] else None,
-        ended=enum_name(END_REASONS, holder[9]) if holder[9] else None,
-        retained=enum_name(END_REASONS, retained) if retained else None,
+        breaking=Broken(holder.broken_by, holder.reason, holder.operator_account) if holder.break_deadline else None,
+        liveness=_read_liveness(holder.liveness) if liveness else None,
+        names=tuple(holder.names or ()),
+        held_for=_seconds_between(holder.granted_at, clock),
+        expires_in=_seconds_between(clock, holder.expires_at) if holder.expires_at else None,
+        ended=enum_name(END_REASONS, holder.end_reason) if holder.end_reason else None,
+        retained=enum_name(END_REASONS, holder.retained) if holder.retained else None,
     )
 
 
-def _read_waiter(waiter: Fields, clock: int, liveness: bool) -> Waiter:
-    client = read_metadata(waiter[8])
+def _read_waiter(waiter: _messages.Waiter, clock: int, liveness: bool) -> Waiter:
+    client = read_metadata(waiter.metadata)
     return Waiter(
         identity=client.identity,
         host=client.host,
         pid=client.pid,
         program=client.program,
-        account=optional_field(waiter, 11, ""),
+        account=waiter.account,
         trace_id=client.trace_id,
-        names=tuple(waiter[6] or ()),
-        mode=enum_name(MODES, waiter[3]),
-        value=waiter[7] or b"",
-        priority=optional_field(waiter, 9, 0),
-        count=optional_field(waiter, 10, 0),
-        waiting_for=_seconds_between(waiter[4], clock),
-        expires_in=None if waiter[5] == wire.FOREVER else _seconds_between(clock, waiter[5]),
-        liveness=_read_liveness(optional_field(waiter, 12, [0, 0, 0, 0])) if liveness else None,
-        session_index=waiter[0][1],
-        seq=waiter[1],
+        names=tuple(waiter.names or ()),
+        mode=enum_name(MODES, waiter.mode),
+        value=waiter.value or b"",
+        priority=waiter.priority,
+        count=waiter.slot_count,
+        waiting_for=_seconds_between(waiter.queued_at, clock),
+        expires_in=None if waiter.deadline == wire.FOREVER else _seconds_between(clock, waiter.deadline),
+        liveness=_read_liveness(waiter.liveness) if liveness else None,
+        session_index=decode(_messages.Ref, waiter.session).log_index,
+        seq=waiter.seq,
     )
 
 
@@ -286,5 +289,11 @@ def _seconds_between(start: int, end: int) -> float:
     return max(end - start, 0) / wire.SECOND
 
 
-def _read_liveness(fields: Fields) -> Liveness:
-    return Liveness(enum_name(LIVENESS_STATES, fields[0]), *(duration / wire.SECOND for duration in fields[1:4]))
+def _read_liveness(fields: Sequence[int]) -> Liveness:
+    liveness = decode(_messages.Liveness, fields)
+    return Liveness(
+        state=enum_name(LIVENESS_STATES, liveness.state),
+        keepalive_age=liveness.keepalive_age / wire.SECOND,
+        disconnected_for=liveness.disconnected_for / wire.SECOND,
+        expires_in=liveness.expires_in / wire.SECOND,
+    )

@@ -13,7 +13,8 @@ from . import _telemetry, wire
 from ._connection import CONNECTION_ERRORS, Connection, Dialer, backoff
 from ._engine import Engine
 from ._log import log
-from ._views import END_REASONS, KINDS, MODES, Event, Holder, enum_name, optional_field, read_metadata, with_details
+from ._messages import Changed, Failure, Resync, decode, decode_reply
+from ._views import END_REASONS, KINDS, MODES, Event, Holder, enum_name, read_metadata, with_details
 from ._worker import Job, Worker
 from .errors import Closed, Rejected, describe, error_for_code, invalid
 from .wire import Fields
@@ -60,51 +61,52 @@ class Cursor:
 
     def read(self, incarnation: bytes, kind: int, fields: Fields) -> Event | None:
         if kind == wire.REPLY and not self._revision.log_index and not self._needs_state:
-            self._revision = Revision(incarnation, fields[1], _MAX_OFFSET)
+            self._revision = Revision(incarnation, decode_reply(fields).log_index, _MAX_OFFSET)
         elif kind == wire.RESYNC:
             self._syncing = self._needs_state = True
             # Use an incarnation that no cluster has. A watch that resumes from this revision then
             # receives the whole state again.
-            self._revision = Revision(wire.NO_ID, max(fields[1], 1), _MAX_OFFSET)
+            self._revision = Revision(wire.NO_ID, max(decode(Resync, fields).log_index, 1), _MAX_OFFSET)
             return Event("resync", str(self._revision))
         elif kind == wire.CHANGED:
-            change, index, offset = fields[:3]
+            changed = decode(Changed, fields)
+            change, index, offset = changed.kind, changed.log_index, changed.position
             caught_up = index >= self._revision.log_index or incarnation != self._revision.incarnation
             if (change and not self._syncing) or (not change and caught_up):
                 self._revision = Revision(incarnation, index, offset or _MAX_OFFSET)
             if 0 < change < len(KINDS):
-                return _decode_event(str(self._revision), fields)
+                return _decode_event(str(self._revision), changed)
             if not change and self._syncing:
                 self._syncing = self._needs_state = False
                 return Event("current", str(self._revision))
         return None
 
 
-def _decode_event(revision: str, changed: Fields) -> Event:
-    client = read_metadata(changed[14])
+def _decode_event(revision: str, changed: Changed) -> Event:
+    client = read_metadata(changed.metadata)
     event = Event(
-        kind=KINDS[changed[0]],
+        kind=KINDS[changed.kind],
         revision=revision,
-        name=changed[4],
-        current=changed[2] == 0,
-        token=changed[9],
-        mode=enum_name(MODES, changed[7]),
-        value=changed[13] or b"",
+        name=changed.name,
+        current=changed.position == 0,
+        token=changed.token,
+        mode=enum_name(MODES, changed.mode),
+        value=changed.value or b"",
         identity=client.identity,
         host=client.host,
         pid=client.pid,
-        how=enum_name(END_REASONS, changed[11]),
-        by=changed[16],
-        reason=describe(changed[12]) if changed[12] else changed[17],
-        slots=changed[15],
-        more=changed[19],
+        how=enum_name(END_REASONS, changed.end_reason),
+        by=changed.operator,
+        reason=describe(changed.code) if changed.code else changed.reason,
+        slots=changed.slots,
+        more=changed.omitted,
     )
     return with_details(
         event,
         program=client.program,
-        account=optional_field(changed, 20, ""),
+        account=changed.account,
         trace_id=client.trace_id,
-        by_account=optional_field(changed, 21, ""),
+        by_account=changed.operator_account,
     )
 
 
@@ -201,7 +203,8 @@ class Feed(Generic[T]):
         while True:
             kind, fields = await conn.read(_READ_TIMEOUT)
             if kind == wire.FAILURE:
-                raise error_for_code(fields[1], fields[4])
+                failure = decode(Failure, fields)
+                raise error_for_code(failure.code, failure.text)
             if kind == wire.REPLY:
                 self._started, self._failures = True, 0
             if event := self._cursor.read(conn.incarnation, kind, fields):

@@ -80,7 +80,16 @@ class Rejected(Error):
 
 
 class NotAcquired(Rejected):
-    """The lock was not granted within the wait time."""
+    """The lock was not granted within the wait time.
+
+    Attributes:
+        holder: The identity of a client that holds the lock, or None if it is unknown.
+    """
+
+    holder: "str | None" = None
+
+    def __reduce__(self) -> tuple[object, ...]:
+        return *super().__reduce__(), {"holder": self.holder}
 
 
 class NotHeld(Rejected):

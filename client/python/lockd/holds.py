@@ -3,21 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import Any
 
+from ._messages import Outcome, decode
 from .errors import Lost as Lost
-from .wire import SECOND, Fields, now
+from .wire import SECOND, now
 
 
 class Hold:
     """One or more locks held by a Session."""
 
-    def __init__(self, names: Sequence[str], outcome: Fields) -> None:
+    def __init__(self, names: Sequence[str], outcome: Sequence[Any]) -> None:
+        granted = decode(Outcome, outcome)
         self.names = names
-        self.token: int = outcome[1]
-        self.floor: int = outcome[2]
-        self.behind: int = outcome[5]  # number of requests still waiting at the time of the grant
-        self.previous_end_reason: int = outcome[6][0]
-        self.previous_token: int = outcome[6][1]
+        self.token = granted.token
+        self.floor = granted.floor
+        self.behind = granted.waiters_behind  # number of requests still waiting at the time of the grant
+        self.previous_end_reason = granted.previous.how
+        self.previous_token = granted.previous.token
         self.revoked: int | None = None  # the end reason, if the hold was revoked
 
         # Deprecated aliases.
@@ -28,7 +31,7 @@ class Hold:
 class Lease(Hold):
     """A hold with its own TTL that outlives its Session."""
 
-    def __init__(self, names: Sequence[str], outcome: Fields, lease: bytes) -> None:
+    def __init__(self, names: Sequence[str], outcome: Sequence[Any], lease: bytes) -> None:
         super().__init__(names, outcome)
         self.id = lease
         self.until = 0  # validity deadline on the wire.now() clock

@@ -97,10 +97,10 @@ class Session:
             raise
         close = self._worker.close  # a reference to self would prevent garbage collection
         self._state.ended.add_done_callback(lambda _: close())
-        self.index: int = self._state.ref[1]
+        self.index: int = self._state.ref.log_index
         # The public session ID, which identifies this session's holds in the result of get(). See
         # client/README.md.
-        self.id = b"publ" + self.index.to_bytes(8, "big") + hashlib.sha256(self._state.ref[0]).digest()[:4]
+        self.id = b"publ" + self.index.to_bytes(8, "big") + hashlib.sha256(self._state.ref.id).digest()[:4]
 
     def __enter__(self) -> Self:
         return self
@@ -172,14 +172,14 @@ class Session:
                 self._state.grants.remove(levels.pop())
                 if not levels:
                     del self._holds[hold.token]
-            await engine.command(self._state, wire.RELEASE, [hold.names[0], hold.token])
+            await engine.command(self._state, wire.RELEASE, hold.names[0], hold.token)
 
         self._run(release)
 
     def set_value(self, hold: Hold, value: bytes) -> None:
         """Replace the value that other clients can read from the lock."""
-        fields = [hold.names[0], hold.token, getattr(hold, "id", wire.NO_ID), value]
-        self._run(lambda engine: engine.command(self._state, wire.SET_VALUE, fields))
+        name, lease = hold.names[0], getattr(hold, "id", wire.NO_ID)
+        self._run(lambda engine: engine.command(self._state, wire.SET_VALUE, name, hold.token, lease, value))
 
     def lease(
         self, *names: str, ttl: Duration, wait: Duration | None = 0, timeout: Duration | None = None, value: bytes = b""

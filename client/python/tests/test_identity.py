@@ -123,6 +123,17 @@ class DetailsTest(ClientTest):
             self.assertEqual((clone.args, clone.account), (("alice", "stuck"), "ops"))
         self.assertEqual(str(error), "hold broken by alice (authenticated as ops): stuck")
 
+    def test_not_acquired_names_the_holder(self) -> None:
+        identity = 'web "é"\\\n\x1b\u202e'
+        with lockd.Client(identity=identity, timeout=TIMEOUT) as client, client.lock(self.name):
+            for wait, prefix in (0, ""), (0.01, "timed out, "):
+                with self.assertRaises(lockd.NotAcquired) as caught:
+                    self.other.lock(self.name, wait=wait)
+                error = pickle.loads(pickle.dumps(caught.exception))
+                self.assertEqual(error.holder, identity)
+                self.assertEqual(error.text, rf'{self.name}: {prefix}held by "web \"é\"\\\n\x1b\u202e"')
+        self.assertIsNone(lockd.NotAcquired(5).holder)
+
     def test_lock_from_an_old_node(self) -> None:
         holder = [7, [wire.NO_ID, 0], 0, 1, 0, 1, ["a"], wire.NO_ID, 0, 0, None, wire.pack(["me", "web", 1, None])]
         waiter = [[wire.NO_ID, 3], 1, 0, 1, 0, wire.FOREVER, ["a"], None, None]

@@ -9,6 +9,7 @@ from unittest import mock
 import lockd
 from lockd import wire
 from lockd._connection import Connection
+from lockd._messages import decode_reply
 from lockd._transport import Transport
 from tests.support import ClientTest, wait_until
 
@@ -20,8 +21,9 @@ class MinHoldTest(ClientTest):
         handle_response, lost = Transport._handle_response, list[int]()
 
         def intercept(transport: Transport, conn: Connection, kind: int, fields: wire.Fields) -> None:
-            if not lost and kind == wire.REPLY and fields[3][0] == wire.GRANTED and transport.listener:
-                lost.append(fields[3][1])
+            outcome = decode_reply(fields).outcome if kind == wire.REPLY else None
+            if not lost and outcome and outcome.code == wire.GRANTED and transport.listener:
+                lost.append(outcome.token)
                 transport.listener.end("lost")
             handle_response(transport, conn, kind, fields)
 
