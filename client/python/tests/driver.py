@@ -5,9 +5,13 @@ The driver protocol is documented in internal/test/clients/doc.go.
 
 from __future__ import annotations
 
+import _socket
 import asyncio
 import json
+import logging
+import os
 import sys
+import time
 from typing import Any, cast
 
 import lockd
@@ -32,7 +36,8 @@ ORIGIN = ("program", "account", "trace_id")
 
 
 def write(request: Line, **fields: object) -> None:
-    print(json.dumps({"id": request["id"], **fields}, default=bytes.decode), flush=True)
+    # Hooks write from other threads, so each line is a single write.
+    os.write(1, json.dumps({"id": request["id"], **fields}, default=bytes.decode).encode() + b"\n")
 
 
 def write_response(request: Line, task: asyncio.Task[Line | None]) -> None:
@@ -43,7 +48,8 @@ def write_response(request: Line, task: asyncio.Task[Line | None]) -> None:
     except lockd.Error as error:
         by_class = next((ERRORS[base] for base in type(error).__mro__ if base in ERRORS), "other")
         error_name = CODES.get(getattr(error, "code", 0)) or by_class
-        write(request, error=error_name, message=str(error), **describe_break(error.__cause__))
+        holder = getattr(error, "holder", None)
+        write(request, error=error_name, message=str(error), identity=holder, **describe_break(error.__cause__))
 
 
 def pick(source: object, *names: str) -> Line:
@@ -65,6 +71,63 @@ def describe_liveness(liveness: lockd.Liveness | None) -> Line:
         "disconnected_ms": liveness.disconnected_for * 1000,
         "expires_in_ms": liveness.expires_in * 1000,
     }
+
+
+class Hooks(logging.Handler):
+    """Application code that blocks forever after the "block" request."""
+
+    def __init__(self, connect: Line) -> None:
+        super().__init__()
+        self.connect, self.kind, self.armed = connect, connect.get("block"), False
+        if self.kind == "logger":
+            logging.getLogger().addHandler(self)
+            logging.getLogger().setLevel(logging.DEBUG)
+        elif self.kind == "exporter":
+            self.install_exporter()
+        elif self.kind == "resolver":
+            self.install_resolver()
+
+    def enter(self) -> None:
+        if self.armed:
+            write(self.connect, event="blocked", name=self.kind)
+        while self.armed:
+            time.sleep(3600)
+
+    def emit(self, record: logging.LogRecord) -> None:
+        self.enter()
+
+    def install_exporter(self) -> None:
+        from opentelemetry import trace
+        from opentelemetry.sdk.trace import TracerProvider, export
+
+        exporter = export.SpanExporter()
+        vars(exporter)["export"] = lambda _: self.enter()
+        provider = TracerProvider(shutdown_on_exit=False)
+        provider.add_span_processor(export.SimpleSpanProcessor(exporter))
+        trace.set_tracer_provider(provider)
+
+    def install_resolver(self) -> None:
+        original = _socket.getaddrinfo
+
+        def resolve(host: str, port: int, family: int = 0, type: int = 0, proto: int = 0, flags: int = 0) -> object:
+            if not flags & _socket.AI_NUMERICHOST:
+                self.enter()
+                host = "127.0.0.1"
+            return original(host, port, family, type, proto, flags | _socket.AI_NUMERICHOST)
+
+        vars(_socket)["getaddrinfo"] = resolve
+
+    def add_callbacks(self, lock: lockd.AsyncLock) -> None:
+        def callback(name: str) -> Any:
+            async def block(_: object) -> None:
+                write(self.connect, event="blocked", name=name)
+                await asyncio.Event().wait()
+
+            return block
+
+        if self.kind == "callbacks":
+            lock.on_lost(callback("on_lost"))
+            lock.on_breaking(callback("on_breaking"))
 
 
 class Driver:
@@ -109,6 +172,7 @@ class Driver:
         self.locks[request["id"]] = lock
         if isinstance(lock, lockd.AsyncLeasedLock):
             self.refs[request["id"]] = lock.ref
+        self.hooks.add_callbacks(lock)
         lock.on_lost(
             lambda lost: write(
                 request, event="lost", error=ERRORS[type(lost)], message=str(lost), **describe_break(lost)
@@ -116,7 +180,13 @@ class Driver:
         )
         return pick(lock, "token", "floor", "previous", "slot", "ref")
 
-    async def connect(self, request: Line) -> None:
+    async def connect(self, request: Line) -> Line:
+        try:
+            self.hooks = Hooks(request)
+        except ImportError as error:
+            if os.environ.get("CI") == "true":
+                raise
+            return {"error": "unsupported", "message": f"this scenario requires opentelemetry-sdk: {error}"}
         self.client = lockd.AsyncClient(
             request["endpoints"],
             ttl=request["ttl_ms"] / 1000,
@@ -126,6 +196,12 @@ class Driver:
             timeout=120,
             **{key: request[key] for key in FILE_SETTINGS if key in request},
         )
+        return {}
+
+    async def block(self, request: Line) -> None:
+        self.hooks.armed = True
+        for name in ("on_lost", "on_breaking") if self.hooks.kind == "callbacks" else (self.hooks.kind,):
+            write(request, event="item", name=name)
 
     async def close(self, _: Line) -> None:
         await self.client.aclose()
@@ -178,7 +254,7 @@ class Driver:
             await lease.renew(ttl)
         else:
             self.locks[target] = await self.client.renew_lease(self.refs[target], ttl)
-        return describe_break(self.locks[target].breaking)
+        return pick(self.locks[target], "floor") | describe_break(self.locks[target].breaking)
 
     async def take(self, request: Line) -> Line:
         return self.track(request, await self.client.take_lease(self.refs[request["of"]], request["ttl_ms"] / 1000))
@@ -201,6 +277,9 @@ class Driver:
             await lock.release()
         else:
             await self.client.release_lease(self.refs[request["of"]], after=after)
+
+    async def dispose(self, request: Line) -> None:
+        await self.locks[request["of"]].__aexit__(None, None, None)
 
     async def cancel(self, request: Line) -> None:
         self.tasks[request["of"]].cancel()

@@ -65,7 +65,13 @@ class Adapter:
 
 class Lock(Adapter):
     def on_lost(self, callback: Callable[[lockd.Lost], object]) -> None:
-        self.target.on_lost(callback)
+        self.target.on_lost(blocking_callback(callback))
+
+    def on_breaking(self, callback: Callable[[lockd.Broken], object]) -> None:
+        self.target.on_breaking(blocking_callback(callback))
+
+    async def __aexit__(self, *error: object) -> None:
+        await call(self.target.__exit__, *error)
 
 
 class Lease(Lock):
@@ -105,7 +111,7 @@ class PendingLock(Adapter):
         return await call(self.lock.target.__enter__)
 
     async def __aexit__(self, *error: object) -> None:
-        await call(self.lock.target.__exit__, *error)
+        await self.lock.__aexit__(*error)
 
 
 class Client(Adapter):
@@ -128,9 +134,19 @@ def blocking_options(options: dict[str, Any]) -> dict[str, Any]:
     if parent := options.get("parent"):
         options["parent"] = parent.target
     if prepare := options.get("prepare"):
-        loop = asyncio.get_running_loop()
-        options["prepare"] = lambda: asyncio.run_coroutine_threadsafe(prepare(), loop).result()
+        options["prepare"] = blocking_callback(prepare)
     return options
+
+
+def blocking_callback(callback: Callable[..., object]) -> Callable[..., None]:
+    """Return a function that calls callback and waits for its coroutine, if it has one."""
+    loop = asyncio.get_running_loop()
+
+    def run(*args: object) -> None:
+        if asyncio.iscoroutine(result := callback(*args)):
+            asyncio.run_coroutine_threadsafe(result, loop).result()
+
+    return run
 
 
 vars(lockd).update(AsyncClient=Client, AsyncLeasedLock=Lease)

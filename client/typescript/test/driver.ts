@@ -2,6 +2,7 @@
 // internal/test/clients/doc.go.
 
 import assert from "node:assert/strict";
+import dns from "node:dns";
 import { createInterface } from "node:readline";
 import {
   Client,
@@ -30,6 +31,7 @@ interface Request {
   after?: string;
   after_ms?: number;
   at_least_ms?: number;
+  block?: string;
   by?: string;
   ca_file?: string;
   cert_file?: string;
@@ -64,9 +66,39 @@ const leases = new Map<number, Lease>();
 const finishers = new Map<number, () => void>();
 const refs = new Map<number, string>();
 
+/** The connect request, which selects the hooks that block after the "block" request. */
+let connection: Request;
+let armed = false;
+
 function write(line: object): void {
   console.log(JSON.stringify(line));
 }
+
+/** Returns a promise that never settles if the named hook is to block. */
+async function enter(kind: string, name = kind): Promise<void> {
+  if (!armed || connection.block !== kind) return;
+  write({ id: connection.id, event: "blocked", name });
+  await new Promise(() => {});
+}
+
+const installers: Record<string, () => unknown> = {
+  logger: () => process.on("warning", () => enter("logger")),
+  async exporter() {
+    const { trace } = await import("@opentelemetry/api");
+    const { BasicTracerProvider, SimpleSpanProcessor } = await import("@opentelemetry/sdk-trace-base");
+    const processor = new SimpleSpanProcessor({
+      export: (_, done) => enter("exporter").then(() => done({ code: 0 })),
+      shutdown: async () => {},
+    });
+    trace.setGlobalTracerProvider(new BasicTracerProvider({ spanProcessors: [processor] }));
+  },
+  resolver() {
+    const original = dns.lookup;
+    const lookup = (_: string, ...rest: unknown[]) =>
+      enter("resolver").then(() => Reflect.apply(original, dns, ["127.0.0.1", ...rest]));
+    Object.assign(dns, { lookup });
+  },
+};
 
 function find<T>(map: Map<number, T>, id: number): T {
   return map.get(id) ?? assert.fail(`request ${id} did not create a hold`);
@@ -81,7 +113,8 @@ function options(r: Request, signal: AbortSignal): LockOptions {
   const parent = r.parent ? find(locks, r.parent) : undefined;
   const prepare = r.prepare ? () => runUntilFinished(r.id, { event: "nominated" }) : undefined;
   const [wait, atLeast] = [r.wait_ms, r.at_least_ms];
-  return { shared, slots, count, priority, value, reentrant, parent, prepare, wait, atLeast, signal };
+  const onQueued = () => enter("callbacks", "onQueued");
+  return { shared, slots, count, priority, value, reentrant, parent, prepare, onQueued, wait, atLeast, signal };
 }
 
 /** Writes an event and then waits for the "finish" request. */
@@ -95,19 +128,25 @@ async function findWaiter({ name, waiter }: Request): Promise<Waiter | undefined
   return (await client.get(name))?.waiters[waiter] ?? assert.fail(`${name} has no waiter ${waiter}`);
 }
 
-function trackLock(id: number, lock: Lock): object {
-  locks.set(id, lock);
-  lock.signal.addEventListener("abort", () => {
-    const { reason } = lock.signal;
+function reportLoss(id: number, { signal }: Hold): void {
+  signal.addEventListener("abort", () => enter("callbacks", "abort"));
+  signal.addEventListener("abort", () => {
+    const { reason } = signal;
     if (reason instanceof LockLostError) write({ id, event: "lost", error: reason.code, ...describeBreak(reason) });
   });
+}
+
+function trackLock(id: number, lock: Lock): object {
+  locks.set(id, lock);
+  reportLoss(id, lock);
   return { token: lock.token, floor: lock.floor, previous: lock.previous.how, slot: lock.slot };
 }
 
 function trackLease(id: number, lease: Lease): object {
   leases.set(id, lease);
   refs.set(id, lease.ref);
-  return { token: lease.token, ref: lease.ref };
+  reportLoss(id, lease);
+  return { token: lease.token, floor: lease.floor, ref: lease.ref };
 }
 
 function describe(leader: Holder | undefined): object {
@@ -136,7 +175,10 @@ function describeHolder({ token, identity, program, account, traceId, breaking, 
 }
 
 const operations: Record<string, (request: Request, signal: AbortSignal) => unknown> = {
-  connect({ endpoints, ttl_ms, identity, program, credential, ca_file, cert_file, key_file, credential_file }) {
+  async connect(request) {
+    connection = request;
+    await installers[request.block ?? ""]?.();
+    const { endpoints, ttl_ms, identity, program, credential, ca_file, cert_file, key_file, credential_file } = request;
     const files = { caFile: ca_file, certFile: cert_file, keyFile: key_file, credentialFile: credential_file };
     client = new Client({
       ...files,
@@ -145,8 +187,16 @@ const operations: Record<string, (request: Request, signal: AbortSignal) => unkn
       identity,
       program,
       credential,
-      onSession: (state) => console.error("session", state),
+      onSession(state) {
+        console.error("session", state);
+        return enter("callbacks", "onSession");
+      },
     });
+  },
+  block({ id }) {
+    armed = true;
+    const names = connection.block === "callbacks" ? ["onSession", "onQueued", "onStart", "abort"] : [connection.block];
+    for (const name of names) write({ id, event: "item", name });
   },
   close: () => client.close(),
   lock: async (r, signal) => trackLock(r.id, await client.lock(r.names ?? r.name, options(r, signal))),
@@ -175,7 +225,8 @@ const operations: Record<string, (request: Request, signal: AbortSignal) => unkn
     const ttl = `${ttl_ms}ms`;
     if (leases.has(of)) await find(leases, of).renew({ ttl });
     else trackLease(of, await client.renewLease(find(refs, of), { ttl }));
-    return describeBreak(find(leases, of).pendingBreak);
+    const { floor, pendingBreak } = find(leases, of);
+    return { floor, ...describeBreak(pendingBreak) };
   },
   take: async (r) => trackLease(r.id, await client.takeLease(find(refs, r.of), { ttl: `${r.ttl_ms}ms` })),
   held: (r) => ({ held: findHold(r.of)?.held, valid: Boolean(findHold(r.of)?.remaining) }),
@@ -183,6 +234,7 @@ const operations: Record<string, (request: Request, signal: AbortSignal) => unkn
     (locks.get(of) ?? leases.get(of))?.setValue?.(value) ?? client.setLeaseValue(find(refs, of), value),
   release: ({ of, after_ms: after }) =>
     leases.get(of)?.release({ after }) ?? findHold(of)?.release() ?? client.releaseLease(find(refs, of), { after }),
+  dispose: (r) => find(leases, r.of)[Symbol.asyncDispose](),
   cancel: (r) => calls.get(r.of)?.abort(),
   check: async (r) => ({ validity: (await client.checkToken(r.name, r.token)).validity }),
   leader: async (r) => describe(await client.leader(r.name)),
@@ -200,7 +252,8 @@ const operations: Record<string, (request: Request, signal: AbortSignal) => unkn
     for await (const leader of client.observe(name, { signal })) write({ id, event: "leader", ...describe(leader) });
   },
   async watch({ id, name, prefix, current, after }, signal) {
-    for await (const event of client.watch(name, { prefix, current, after, signal })) {
+    const onStart = () => enter("callbacks", "onStart");
+    for await (const event of client.watch(name, { prefix, current, after, onStart, signal })) {
       const details = "value" in event && { value: event.value.toString(), trace_id: event.traceId };
       write({ ...event, ...details, id, event: "change", by_account: "by" in event ? event.byAccount : "" });
     }
@@ -216,7 +269,13 @@ async function handleRequest(request: Request): Promise<void> {
     write(Object.assign({ id }, await operation(request, call.signal)));
   } catch (error) {
     if (error instanceof LockdError)
-      write({ id, error: error.code, message: error.message, ...describeBreak(error.cause) });
+      write({
+        id,
+        error: error.code,
+        message: error.message,
+        identity: Reflect.get(error, "holder"),
+        ...describeBreak(error.cause),
+      });
     else if (error === call.signal.reason) write({ id, error: "cancelled" });
     else throw error;
   } finally {

@@ -28,7 +28,10 @@
 //	connect    endpoints, ttl_ms, identity?,  Creates the client, which may connect lazily.
 //	           program?, credential?,         This is always the first request.
 //	           ca_file?, cert_file?,
-//	           key_file?, credential_file?
+//	           key_file?, credential_file?,   block installs hooks; see "Blocked application code".
+//	           block?
+//	block                                     Makes the hooks block from now on. Responds after an
+//	                                          item event (name) for each hook.
 //	close                                     Closes the client.
 //	lock       names, shared?, slots?,        token, floor, previous, slot
 //	           count?, priority?, value?,     slot is zero-based and checked only with slots.
@@ -45,18 +48,20 @@
 //	hand_over  of, name, waiter?, wait_ms     Hands the lock over; wait_ms limits the preparation.
 //	break      name, token, by?, reason?,     Breaks a hold.
 //	           grace_ms?, now?
-//	lease      name or names, ttl_ms, and     token, ref (ID.TOKEN.NAME, with a hexadecimal ID)
+//	lease      name or names, ttl_ms, and     token, floor, ref (ID.TOKEN.NAME; ID is hexadecimal)
 //	           the options of lock            The lease is not renewed automatically.
 //	adopt      ref                            Creates a handle for renew, take, set_value and
 //	                                          release.
-//	renew      of, ttl_ms                     Renews a lease. BREAK, if the lease is being broken or
-//	                                          the request failed because it was broken.
-//	take       of, ttl_ms                     token, ref
+//	renew      of, ttl_ms                     Renews a lease. floor, and BREAK if the lease is being
+//	                                          broken or the request failed because it was broken.
+//	take       of, ttl_ms                     token, floor, ref
 //	                                          Takes over a lease under this request's ID.
 //	held       of                             held, valid (true if any validity remains)
 //	set_value  of, value                      Sets the value of a lock, campaign or lease.
 //	release    of, after_ms?                  Releases a lock, campaign or lease. after_ms delays
 //	                                          the release of a lease.
+//	dispose    of                             Ends the block that owns a lease, such as a with
+//	                                          statement. Does nothing if the language has none.
 //	cancel     of                             Cancels a lock, campaign, lease, watch or observe
 //	                                          request. Does nothing if the request has finished.
 //	check      name, token                    validity (valid, stale or free)
@@ -81,7 +86,8 @@
 //
 // The "error" field is one of not-acquired (the lock was not granted within wait_ms), cancelled,
 // wrong-kind, invalid, not-held (also used for a lease that has ended), already-held, unsupported,
-// lost, broken, unauthenticated, forbidden or closed. Other errors may use any other string.
+// lost, broken, unauthenticated, forbidden or closed. Other errors may use any other string. With
+// not-acquired, "identity" is the holder that the error names.
 //
 // # Events
 //
@@ -95,10 +101,9 @@
 //
 // The driver writes the following events:
 //
-//   - lost, when the client signals that a lock or leadership was lost. The driver must not poll
-//     for the loss. The error is "broken" if an operator broke the hold, and "lost" otherwise. A
-//     break also has BREAK. The driver may also write this event for a lease, or after a release or
-//     close.
+//   - lost, when the client signals that a lock, leadership or lease was lost. The driver must not
+//     poll for the loss. The error is "broken" if an operator broke the hold, and "lost" otherwise.
+//     A break also has BREAK. The driver may also write this event after a release or close.
 //   - entered, when the function of a with request starts, or when a lead request is elected.
 //   - yielding, when the client signals a leader to stop for a candidate with a higher priority.
 //     The leader's work continues until the finish request.
@@ -110,4 +115,18 @@
 //     granted, ended, waiting, gave-up, value, breaking, slots, resync or current. A current event
 //     marks the end of the state that follows a resync. The revision is any string that the same
 //     driver accepts in the "after" field.
+//
+// # Blocked application code
+//
+// The "block" field of connect selects the hooks that the driver installs:
+//
+//   - logger: a handler for the client's log messages or warnings, at every level.
+//   - callbacks: every callback that the client offers, for every later request. A callback for the
+//     loss of a hold is registered before the one that writes the lost event.
+//   - exporter: a trace exporter that is called for each span as it ends.
+//   - resolver: a replacement for name resolution, which maps localhost to 127.0.0.1 by itself.
+//
+// After the block request, a hook writes a blocked event with its name and the ID of the connect
+// request, and never returns. Code that runs in an event loop blocks by awaiting. If a client cannot
+// meet the scenario, connect fails as unsupported, and the suite skips with that message.
 package clients

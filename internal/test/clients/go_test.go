@@ -38,6 +38,7 @@ func TestGo(t *testing.T) {
 
 type goDriver struct {
 	client    *client.Client
+	hooks     blockingHooks
 	holds     sync.Map // maps a request ID to a *client.Lock or a *client.Lease
 	finishers sync.Map // maps a request ID to the function that the finish operation calls
 }
@@ -51,17 +52,17 @@ func (d *goDriver) run() {
 		}
 		switch r.Op {
 		case "connect":
+			config := client.Config{
+				Endpoints:  r.Endpoints,
+				TTL:        ttl(r),
+				Identity:   r.Identity,
+				Program:    r.Program,
+				Credential: []byte(r.Credential),
+				CAFile:     r.CAFile, CertFile: r.CertFile, KeyFile: r.KeyFile, CredentialFile: r.CredentialFile,
+			}
+			d.hooks.install(r, &config)
 			var err error
-			d.client, err = client.New(
-				client.Config{
-					Endpoints:  r.Endpoints,
-					TTL:        ttl(r),
-					Identity:   r.Identity,
-					Program:    r.Program,
-					Credential: []byte(r.Credential),
-					CAFile:     r.CAFile, CertFile: r.CertFile, KeyFile: r.KeyFile, CredentialFile: r.CredentialFile,
-				},
-			)
+			d.client, err = client.New(config)
 			write(r, clients.Response{}, err)
 		case "cancel":
 			cancels[r.TargetID]()
@@ -77,11 +78,11 @@ func (d *goDriver) run() {
 	}
 }
 
-// parentContext returns a context with the values of the request's parent lock, if it has one.
+// parentContext returns the context of the request's parent lock, if it has one.
 func (d *goDriver) parentContext(r clients.Request) context.Context {
 	hold, _ := d.holds.Load(r.Parent)
 	if parent, ok := hold.(*client.Lock); ok {
-		return context.WithoutCancel(parent.Context())
+		return parent.Context()
 	}
 	return context.Background()
 }
@@ -90,6 +91,9 @@ func write(r clients.Request, resp clients.Response, err error) {
 	resp.ID = r.ID
 	if err != nil {
 		resp.Error, resp.Message = apitypes.LookupError(err).Code, err.Error()
+	}
+	if e, ok := errors.AsType[*client.Error](err); ok {
+		resp.Identity = e.Holder
 	}
 	if broken, ok := errors.AsType[*client.BrokenError](err); ok {
 		resp.Operator = operator(broken)
@@ -100,6 +104,8 @@ func write(r clients.Request, resp clients.Response, err error) {
 		resp.Error = "cancelled"
 	} else if errors.Is(err, client.ErrAlreadyHeld) {
 		resp.Error = "already-held"
+	} else if errors.Is(err, client.ErrSessionExpired) { // the error may also match ErrUnavailable
+		resp.Error = "lost"
 	}
 	if err := json.NewEncoder(os.Stdout).Encode(resp); err != nil {
 		panic(err)
@@ -134,6 +140,10 @@ func (d *goDriver) options(r clients.Request) []client.Option {
 	if r.AtLeastMillis > 0 {
 		opts = append(opts, client.AtLeast(millis(r.AtLeastMillis)))
 	}
+	if d.hooks.hasCallbacks() {
+		opts = append(opts, client.OnQueued(func(client.QueueInfo) { d.hooks.enter("OnQueued") }),
+			client.OnBreak(func(*client.BrokenError) { d.hooks.enter("OnBreak") }))
+	}
 	if r.Prepare {
 		opts = append(opts, client.Prepare(func(context.Context) {
 			d.awaitFinish(r, clients.Response{Event: "nominated"})
@@ -144,6 +154,9 @@ func (d *goDriver) options(r clients.Request) []client.Option {
 
 func (d *goDriver) handle(ctx context.Context, r clients.Request) (zero clients.Response, _ error) {
 	switch r.Op {
+	case "block":
+		d.hooks.arm(r, d.client)
+		return zero, nil
 	case "close":
 		return zero, d.client.Close(ctx)
 	case "lock":
@@ -257,7 +270,8 @@ func (d *goDriver) lead(ctx context.Context, r clients.Request) error {
 		}
 		return client.ErrStop
 	}
-	return d.client.RunElection(ctx, r.Name, client.Callbacks{Lead: lead},
+	lost := func(error) { d.hooks.enterCallback("Lost") }
+	return d.client.RunElection(ctx, r.Name, client.Callbacks{Lead: lead, Lost: lost},
 		client.Priority(r.Priority), client.YieldAfter(millis(r.YieldAfterMillis)))
 }
 
@@ -314,7 +328,9 @@ func (d *goDriver) handleHoldOp(ctx context.Context, r clients.Request) (zero cl
 			return clients.Response{Held: l.Err() == nil, Valid: l.ValidUntil().After(time.Now())}, nil
 		case "renew":
 			err := l.Renew(ctx, ttl(r))
-			return clients.Response{Operator: operator(l.Broken())}, err
+			return clients.Response{Floor: l.Floor(), Operator: operator(l.Broken())}, err
+		case "dispose":
+			return zero, nil
 		case "set_value":
 			return zero, l.SetValue(ctx, []byte(r.Value))
 		case "take":
@@ -332,11 +348,7 @@ func (d *goDriver) handleHoldOp(ctx context.Context, r clients.Request) (zero cl
 
 func (d *goDriver) trackLock(r clients.Request, l *client.Lock) clients.Response {
 	d.holds.Store(r.ID, l)
-	context.AfterFunc(l.Context(), func() {
-		if cause := context.Cause(l.Context()); errors.Is(cause, client.ErrLockLost) {
-			write(r, clients.Response{Event: "lost"}, cause)
-		}
-	})
+	d.reportLoss(l.Context(), r)
 	return clients.Response{Token: l.Token(), Floor: l.Floor(), Previous: l.Previous().How.String(), Slot: l.Slot()}
 }
 
@@ -345,7 +357,18 @@ func (d *goDriver) trackLease(r clients.Request, l *client.Lease, err error) (cl
 		return clients.Response{}, err
 	}
 	d.holds.Store(r.ID, l)
-	return clients.Response{Token: l.Token(), Ref: l.Ref().String()}, nil
+	d.reportLoss(l.Context(), r)
+	return clients.Response{Token: l.Token(), Floor: l.Floor(), Ref: l.Ref().String()}, nil
+}
+
+// reportLoss writes a lost event when the context of a hold is canceled by a loss.
+func (d *goDriver) reportLoss(hold context.Context, r clients.Request) {
+	context.AfterFunc(hold, func() { d.hooks.enterCallback("AfterFunc") })
+	context.AfterFunc(hold, func() {
+		if cause := context.Cause(hold); errors.Is(cause, client.ErrLockLost) {
+			write(r, clients.Response{Event: "lost"}, cause)
+		}
+	})
 }
 
 func (d *goDriver) watch(ctx context.Context, r clients.Request) error {

@@ -126,3 +126,20 @@ func leaseValue(fx *fixture) {
 	owner.callWantError(Request{Op: "set_value", TargetID: grant.ID, Value: "three"}, "not-held")
 	checkEqual(fx, "held after the cluster reported the end", owner.held(grant), false)
 }
+
+// leaseFloorByReference checks that a shared lease keeps its floor in a client that has only its
+// reference. A resource would reject the first reader if it used the second one's token instead.
+func leaseFloorByReference(fx *fixture) {
+	owner := fx.connect(longTTL)
+	request := lease("a", longTTL)
+	request.Shared = true
+	first, second := owner.call(request), owner.call(request)
+	checkEqual(fx, "floor of the second reader", second.Floor, first.Token)
+	for _, d := range []*driver{owner, fx.connect(longTTL)} {
+		adoptedLease := d.call(Request{Op: "adopt", Ref: second.Ref})
+		renewed := d.call(Request{Op: "renew", TargetID: adoptedLease.ID, TTLMillis: longTTL.Milliseconds()})
+		checkEqual(fx, "floor after a renewal by reference", renewed.Floor, second.Floor)
+	}
+	taken := owner.call(Request{Op: "take", TargetID: second.ID, TTLMillis: longTTL.Milliseconds()})
+	checkEqual(fx, "floor after a takeover", taken.Floor, second.Floor)
+}

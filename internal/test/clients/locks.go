@@ -4,6 +4,7 @@ package clients
 
 import (
 	"strconv"
+	"strings"
 
 	client "github.com/lockd/lockd/client/go"
 )
@@ -178,4 +179,19 @@ func election(fx *fixture) {
 	d.release(second)
 	checkEqual(fx, "observed token after the leader resigned", d.next(observer, "leader").Token, 0)
 	d.cancel(observer)
+}
+
+// errorNamesHolder covers a request that does not wait and one whose wait times out.
+func errorNamesHolder(fx *fixture) {
+	d := fx.connect(longTTL)
+	fx.lockAsOther("a")
+	for _, r := range []Request{lock("a"), lease("a", longTTL)} {
+		for _, wait := range []int{0, 20} {
+			r.WaitMillis = &wait
+			resp := d.next(d.send(r), "")
+			checkEqual(fx, "error", resp.Error, "not-acquired")
+			checkEqual(fx, "holder", resp.Identity, "other client")
+			checkEqual(fx, "the holder is in "+resp.Message, strings.Contains(resp.Message, `held by "other client"`), true)
+		}
+	}
 }

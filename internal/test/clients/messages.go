@@ -26,6 +26,7 @@ type Request struct {
 	Current    bool     `json:"current,omitempty"`
 	After      string   `json:"after,omitempty"`
 	Liveness   bool     `json:"liveness,omitempty"`
+	Block      string   `json:"block,omitempty"`
 
 	AtLeastMillis    int64 `json:"at_least_ms,omitempty"`
 	AfterMillis      int64 `json:"after_ms,omitempty"`

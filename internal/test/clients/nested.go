@@ -67,3 +67,24 @@ func endedAncestorIsNotReentered(fx *fixture) {
 	d.release(first)
 	checkEqual(fx, "holders after the release", fx.info("broken").Held, 0)
 }
+
+// waitEndsWithParent checks that a nested request leaves the queue when its parent is broken, and
+// that it does not queue again when its parent is lost with the session.
+func waitEndsWithParent(fx *fixture) {
+	d := fx.connect(reportedTTL)
+	fx.lockAsOther("child")
+	for _, child := range []Request{lock("child"), lease("child", longTTL)} {
+		parent := d.call(lock("parent"))
+		waiter := d.send(withParent(parent, child))
+		fx.awaitLock("child", 1, 1)
+		fx.must(fx.otherClient.Break(fx.stepContext(), "parent", parent.Token, client.BreakOptions{Now: true}))
+		d.wantError(waiter, "broken")
+		fx.awaitLock("child", 1, 0)
+	}
+
+	waiter := d.send(withParent(d.call(lock("parent")), lock("child")))
+	fx.awaitLock("child", 1, 1)
+	d.proxy.setFilter(skipAnHour)
+	d.wantError(waiter, "lost")
+	fx.awaitLock("child", 1, 0)
+}

@@ -4,6 +4,7 @@ package clients
 
 import (
 	"context"
+	"crypto/tls"
 	"net"
 	"slices"
 	"sync"
@@ -20,6 +21,7 @@ type filter func(*proxyConn, wire.Message) wire.Message
 type proxy struct {
 	endpoints []string // one listener address per node
 	wg        sync.WaitGroup
+	tls       atomic.Pointer[tls.Config] // nil if clients connect without TLS
 
 	mu     sync.Mutex // guards the fields below
 	nodes  []string
@@ -54,6 +56,9 @@ func (p *proxy) accept(ctx context.Context, l net.Listener, node int) {
 		conn, err := l.Accept()
 		if err != nil {
 			return
+		}
+		if config := p.tls.Load(); config != nil {
+			conn = tls.Server(conn, config)
 		}
 		p.wg.Go(func() { p.serve(ctx, conn, node) })
 	}

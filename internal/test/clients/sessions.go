@@ -41,21 +41,27 @@ func lossIsSignaled(fx *fixture) {
 	hold := d.call(lock("a"))
 	d.proxy.setFilter(dropAll)
 	fx.lockAsOther("a")
+	d.wantLossSignaled(hold)
+
+	d.proxy.reset(passAll)
+	d.call(lock("b"))
+	checkEqual(fx, "the lost lock is held in the next session", d.held(hold), false)
+}
+
+// wantLossSignaled checks that the client has signaled the loss of a hold, without querying it.
+func (d *driver) wantLossSignaled(hold Response) {
+	d.fixture.Helper()
 	// The event is due, but the driver may not have been scheduled on a busy machine. No-op
 	// requests ensure that it has run.
 	const maxRoundTrips = 30
 	for i := 0; d.find(hold.ID, "lost") < 0; i++ {
 		if i == maxRoundTrips {
-			fx.Fatal("no lost event after another client acquired the lock")
+			d.fixture.Fatalf("request %d: no lost event after another client acquired the lock", hold.ID)
 		}
 		time.Sleep(pollInterval)
 		d.call(Request{Op: "cancel", TargetID: hold.ID})
 	}
-	checkEqual(fx, "cause", d.next(hold.ID, "lost").Error, "lost")
-
-	d.proxy.reset(passAll)
-	d.call(lock("b"))
-	checkEqual(fx, "the lost lock is held in the next session", d.held(hold), false)
+	checkEqual(d.fixture, "cause", d.next(hold.ID, "lost").Error, "lost")
 }
 
 // delayedKeepAliveResponse delays the last keepalive response. A client that measures validity from
@@ -91,14 +97,17 @@ func stoppedProcess(fx *fixture) {
 func pausedClock(fx *fixture) {
 	d := fx.connect(shortTTL)
 	hold := d.call(lock("a"))
-	d.proxy.setFilter(func(_ *proxyConn, m wire.Message) wire.Message {
-		if resp, ok := m.(*wire.KeepAliveResponse); ok {
-			resp.Clock += time.Hour
-		}
-		return m
-	})
+	d.proxy.setFilter(skipAnHour)
 	checkEqual(fx, "cause", d.next(hold.ID, "lost").Error, "lost")
 	checkEqual(fx, "held", d.held(hold), false)
+}
+
+// skipAnHour advances the cluster time in keepalive responses, which ends the client's session.
+func skipAnHour(_ *proxyConn, m wire.Message) wire.Message {
+	if resp, ok := m.(*wire.KeepAliveResponse); ok {
+		resp.Clock += time.Hour
+	}
+	return m
 }
 
 // replacedCluster starts a different cluster at the same address, as a restore does.

@@ -122,4 +122,15 @@ func delayedReleaseOnOldNode(fx *fixture) {
 	checkEqual(fx, "the lease has its original deadline", fx.holder("a").Left > longTTL, true)
 	d.release(grant)
 	checkEqual(fx, "holders after a release without a delay", fx.info("a").Held, 0)
+
+	for _, name := range []string{"directly", "by reference"} {
+		grant := d.call(lease(name, time.Hour))
+		target := grant
+		if name == "by reference" {
+			target = d.call(Request{Op: "adopt", Ref: grant.Ref})
+		}
+		d.callWantError(releaseAfter(target, longTTL), "unsupported")
+		d.call(Request{Op: "dispose", TargetID: grant.ID})
+		checkEqual(fx, name+": holders after the end of the lease's block", fx.info(name).Held, 1)
+	}
 }
