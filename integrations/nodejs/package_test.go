@@ -18,7 +18,9 @@ import (
 )
 
 // A project contains the lockd package and the files in testdata.
-type project struct{ dir, endpoint string }
+type project struct{ dir, endpoint, binary string }
+
+func TestMain(m *testing.M) { testcluster.Main(m) }
 
 // run runs a program in the project and returns its output. The program must exit by itself, which
 // an open socket or timer prevents.
@@ -27,7 +29,8 @@ func (p project) run(t *testing.T, program string, args ...string) string {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, program, args...)
-	cmd.Dir, cmd.Env = p.dir, []string{"PATH=" + os.Getenv("PATH"), "LOCKD_ENDPOINTS=" + p.endpoint}
+	cmd.Dir = p.dir
+	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "LOCKD_ENDPOINTS=" + p.endpoint, "LOCKD_BINARY=" + p.binary}
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		t.Fatalf("%s %v: %v\n%s", program, args, err, out)
@@ -45,10 +48,12 @@ func (p project) runSilently(t *testing.T, program string, args ...string) {
 
 func TestPackage(t *testing.T) {
 	cluster := testcluster.Start(t, 1, func(_ int, c *lockd.Config) { c.Memory, c.DataDir = true, "" })
-	p := project{nodeproject.New(t, "@types/node", "@opentelemetry/api"), cluster.Endpoints()[0]}
+	dir := nodeproject.New(t, "@types/node", "@opentelemetry/api", "vitest")
+	p := project{dir, cluster.Endpoints()[0], testcluster.Binary(t)}
 	check.OK(t, os.CopyFS(p.dir, os.DirFS("testdata")))
 	for name, test := range map[string]func(*testing.T, project){
-		"node": testNode, "jest": testJest, "esbuild": testBundles, "tsc": testTypes,
+		"node": testNode, "jest": testJest, "vitest": testVitest, "esbuild": testBundles, "tsc": testTypes,
+		"example": testExample,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -76,6 +81,44 @@ func testJest(t *testing.T, p project) {
 		if strings.Contains(out, "open handle") || strings.Contains(out, "did not exit") {
 			t.Errorf("jest %v:\n%s", flags, out)
 		}
+	}
+}
+
+func testVitest(t *testing.T, p project) {
+	// Vitest itself loads a package that is linked from outside node_modules, as npm install links
+	// a checkout.
+	linked := p
+	linked.dir = t.TempDir()
+	checkout, modules := t.TempDir(), filepath.Join(linked.dir, "node_modules")
+	check.OK(t, os.CopyFS(linked.dir, os.DirFS("testdata")))
+	check.OK(t, os.CopyFS(checkout, os.DirFS(filepath.Join(p.dir, "node_modules", "lockd"))))
+	check.OK(t, os.Mkdir(modules, 0o700))
+	check.OK(t, os.Symlink(checkout, filepath.Join(modules, "lockd")))
+	check.OK(t, os.Symlink(nodeproject.Find(t, "../node_modules/vitest"), filepath.Join(modules, "vitest")))
+
+	vitest := nodeproject.Find(t, "../node_modules/.bin/vitest")
+	out := p.run(t, vitest, "run") + linked.run(t, vitest, "run", "--project=default")
+	if strings.Contains(out, "timed out") || strings.Contains(out, "Timeout terminating") {
+		t.Errorf("vitest did not exit by itself:\n%s", out)
+	}
+}
+
+// testExample runs examples/testing as TypeScript files in a CommonJS project.
+func testExample(t *testing.T, p project) {
+	const maxLines = 15
+	if lines := strings.Count(check.Read(t, "../../examples/testing/job.test.ts"), "\n"); lines > maxLines {
+		t.Errorf("the example test has %d lines, want at most %d", lines, maxLines)
+	}
+	// A directory of its own keeps the test from Jest.
+	example := p
+	example.dir = t.TempDir()
+	check.OK(t, os.CopyFS(example.dir, os.DirFS("../../examples/testing")))
+	check.OK(t, os.WriteFile(filepath.Join(example.dir, "package.json"), []byte(`{"type": "commonjs"}`), 0o600))
+	check.OK(t, os.Symlink(filepath.Join(p.dir, "node_modules"), filepath.Join(example.dir, "node_modules")))
+	tsc := nodeproject.Find(t, "../../node_modules/typescript/lib/tsc.js")
+	example.runSilently(t, "node", tsc, "--strict", "--module", "nodenext", "--types", "node", "job.test.ts")
+	if out := example.run(t, "node", "--test", "--test-reporter=tap", "job.test.js"); !strings.Contains(out, "# pass 1") {
+		t.Errorf("the example did not run:\n%s", out)
 	}
 }
 

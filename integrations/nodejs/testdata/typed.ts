@@ -1,5 +1,6 @@
 import { Client, type Lock } from "lockd";
 import { Gate, Holders } from "lockd/guard";
+import type { TestNode } from "lockd/testing";
 
 async function main(): Promise<void> {
   await using client = new Client();
@@ -8,6 +9,8 @@ async function main(): Promise<void> {
   await new Holders(client, "typed").admit(lock.token);
   // @ts-expect-error: The line compiles only if the declarations were not found.
   lock.token satisfies string;
+  // @ts-expect-error: As above.
+  1 satisfies TestNode["endpoint"];
 }
 
 void main();
