@@ -16,7 +16,7 @@ import (
 func TestMain(m *testing.M) { testcluster.Main(m) }
 
 // BenchmarkTestNode measures a test that uses lockd/testing, including its setup and teardown. The
-// tests run back to back, so each waits for most of the start of its node.
+// tests run back to back, which leaves the spare node the least time to start.
 func BenchmarkTestNode(b *testing.B) {
 	program := filepath.Join(build(b), "testing-benchmark.js")
 	binary := testcluster.Binary(b)

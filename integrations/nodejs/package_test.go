@@ -117,7 +117,8 @@ func testExample(t *testing.T, p project) {
 	check.OK(t, os.Symlink(filepath.Join(p.dir, "node_modules"), filepath.Join(example.dir, "node_modules")))
 	tsc := nodeproject.Find(t, "../../node_modules/typescript/lib/tsc.js")
 	example.runSilently(t, "node", tsc, "--strict", "--module", "nodenext", "--types", "node", "job.test.ts")
-	if out := example.run(t, "node", "--test", "--test-reporter=tap", "job.test.js"); !strings.Contains(out, "# pass 1") {
+	out := example.run(t, "node", "--test", "--test-reporter=tap", "job.test.js")
+	if !strings.Contains(out, "# pass 1") {
 		t.Errorf("the example did not run:\n%s", out)
 	}
 }

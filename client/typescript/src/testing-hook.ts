@@ -47,9 +47,11 @@ export class ContextSelector {
     this.#endpoints = endpoints;
     this.#usesDefault = DEFAULT_ADDRESS.test(endpoints) || endpoints === splitAddresses(env("LOCKD_ENDPOINTS")).join();
     const router = globals[ROUTER];
-    const isRouted = router && (this.#usesDefault || router.find(endpoints));
+    const route = router?.find(endpoints);
+    const isRouted = router && (this.#usesDefault || route);
     // A routed client never connects with its own context, so its certificates need not exist.
     this.own = new Context(resolveConfig(isRouted ? forTestNode(options, "unused.invalid") : options));
+    if (route) this.#contextFor(route);
   }
 
   get current(): Context {
@@ -58,6 +60,10 @@ export class ContextSelector {
     const route = router.find(this.#endpoints) ?? (this.#usesDefault ? router.defaultRoute() : undefined);
     if (route === undefined) return this.#test ?? this.own;
     if (typeof route === "string") throw new LockdError("invalid", route);
+    return this.#contextFor(route);
+  }
+
+  #contextFor(route: Route): TestContext {
     if (!this.#test || !route.contexts.has(this.#test)) {
       this.#test = new TestContext(resolveConfig(forTestNode(this.#options, route.endpoint)));
       route.contexts.add(this.#test);

@@ -43,7 +43,7 @@ function setVariable(t: TestContext, name: string, value: string): void {
 /** Selects a shell script as the executable, and returns the script's path. */
 function useScript(t: TestContext, script: string): string {
   const directory = mkdtempSync(join(tmpdir(), "lockd-testing-"));
-  t.after(() => rmSync(directory, { recursive: true }));
+  t.after(() => rmSync(directory, { recursive: true, maxRetries: 3 })); // A spare may be starting.
   const path = join(directory, "lockd");
   writeFileSync(path, `#!/bin/sh\n${script}\n`, { mode: 0o700 });
   setVariable(t, "LOCKD_BINARY", path);
@@ -68,7 +68,7 @@ test("after a test, its holds end, the environment is restored and default clien
   const node = await startNode();
   const pinned = new Client(node.endpoint);
   const lock = await early.lock("a");
-  assert.equal(process.env.LOCKD_CACERT, undefined);
+  assert.deepEqual([process.env.LOCKD_CACERT, process.env.LOCKD_HTTP], [undefined, node.endpoint]);
   await node.stop();
   await node[Symbol.asyncDispose]();
   assert.equal(lock.signal.reason.code, "closed");
@@ -97,7 +97,7 @@ test("a subprocess reaches the node while the test is blocked", async (t) => {
 
 test("with two nodes, only explicit endpoints work", async (t) => {
   const [a, b] = await Promise.all([startNode(t), startNode(t)]);
-  const pinned = new Client(a.endpoint);
+  const [pinned, unused] = [new Client(a.endpoint), new Client(a.endpoint)];
   const [lockA, lockB] = await Promise.all([pinned.lock("x"), b.client.lock("x")]);
   await a.lose("x");
   assert.deepEqual([lockA.held, lockB.held], [false, true]);
@@ -106,7 +106,7 @@ test("with two nodes, only explicit endpoints work", async (t) => {
   await a.stop();
   assert.equal((await early.leader("x"))?.token, lockB.token);
   assert.equal(process.env.LOCKD_ENDPOINTS, b.endpoint);
-  await assert.rejects(pinned.get("x"), { code: "closed" });
+  for (const client of [pinned, unused]) await assert.rejects(client.get("x"), { code: "closed" });
 });
 
 test("hold acquires a lock as another client", async (t) => {
@@ -307,9 +307,9 @@ describe("the lockd process", () => {
   test("fails the test if it crashes", async (t) => {
     const script = useScript(t, `echo $$ >> "$0.pids"; exec ${binary} "$@"`);
     const node = await startNode();
-    const pid = Number.parseInt(readFileSync(`${script}.pids`, "utf8"), 10);
-    process.kill(pid, "SIGKILL");
-    while (isRunning(pid)) await setImmediate();
+    const pids = readFileSync(`${script}.pids`, "utf8").trim().split("\n").map(Number); // includes the spare
+    for (const pid of pids) process.kill(pid, "SIGKILL");
+    while (pids.some(isRunning)) await setImmediate();
     await assert.rejects(node.stop(), /the test node failed: .* exited with SIGKILL/);
   });
 
@@ -319,7 +319,8 @@ describe("the lockd process", () => {
       const script = useScript(t, `exec ${binary} "$@" 3<> "$0.fifo"`);
       execFileSync("mkfifo", [`${script}.fifo`]);
       const reader = once(spawn("cat", [`${script}.fifo`], { stdio: "ignore", timeout: 120_000 }), "exit");
-      const source = `const { startNode } = await import("lockd/testing"); await startNode(); await startNode(); ${ending}`;
+      const source = `const { startNode } = await import("lockd/testing");
+        await startNode(); await startNode(); ${ending}`;
       const exited = once(spawn(process.execPath, program(source), { stdio: "inherit" }), "exit");
       assert.deepEqual(await exited, ending ? [null, "SIGKILL"] : [0, null]);
       assert.deepEqual(await reader, [0, null]);

@@ -14,7 +14,7 @@ import { type Routes, router } from "./router.js";
 
 /** The identity of the client that holds and breaks locks for the test. */
 const IDENTITY = "lockd/testing";
-/** Shorter than the default test timeout of Jest and Vitest, whose error would not name the cause. */
+/** Shorter than the default timeout of Jest and Vitest, whose error would not name the cause. */
 const DEFAULT_LOSE_TIMEOUT = 4000;
 const MAX_TTL = 600_000;
 const POLL_INTERVAL = 5;

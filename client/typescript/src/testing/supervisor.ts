@@ -152,21 +152,18 @@ function readyPort(line: string): number | undefined {
 /** A node that starts while the current test runs, so that the next test need not wait for it. */
 let spare: DevNode | undefined;
 
+/** Returns the spare node if it runs the same executable, and otherwise starts a node. */
 function takeNode(launch: Launch): DevNode {
-  const node = spare;
-  spare = undefined;
   const key = ({ binary, cwd, env }: Launch) => JSON.stringify([binary, cwd, env.PATH]);
-  if (node && !node.hasExited && key(node.launch) === key(launch)) return node;
-  node?.stop();
+  if (spare && !spare.hasExited && key(spare.launch) === key(launch)) return spare;
+  spare?.stop();
   return new DevNode(launch);
 }
 
 parentPort?.on("message", ({ launch, port }: StartRequest) => {
   const node = takeNode(launch);
+  spare = new DevNode(launch);
   port.on("message", (command: Command) => (command === "stop" ? node.stop() : node.proxy.dropConnections()));
   void node.exited.then((event) => port.postMessage(event));
-  void node.ready.then((event) => {
-    port.postMessage(event);
-    spare ??= new DevNode(launch);
-  });
+  void node.ready.then((event) => port.postMessage(event));
 });
