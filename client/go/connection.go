@@ -339,6 +339,9 @@ func (d *driver) fromWire(sc *sessionConn, m wire.Message) clientcore.Message {
 			MayPostpone: m.MayPostpone,
 		}
 	case *wire.WaitOver:
+		if isLease := m.Outcome.Deadline != 0; isLease {
+			sc.markQueued(m)
+		}
 		code, body := translateOutcome(&m.Outcome, sc.link.endpoint)
 		return clientcore.Response{
 			Ref: m.Session, Seq: m.Seq, Code: code, Token: m.Outcome.Token, ClusterTime: m.Clock, Body: body,
@@ -396,6 +399,16 @@ func (d *driver) resolveFailure(request clientcore.Message, code clientcore.Code
 		d.abandon(now, call)
 	})
 	return clientcore.Retry
+}
+
+// markQueued records that the request whose wait m ends was queued, in case m has overtaken the
+// response that reports this. The lease is then renewed, which subscribes to its revocation.
+func (sc *sessionConn) markQueued(m *wire.WaitOver) {
+	for _, request := range sc.pending {
+		if r, ok := request.(clientcore.Request); ok && r.Op.Lease && r.Ref == m.Session && r.Seq == m.Seq {
+			requestCall(r).wasQueued = true
+		}
+	}
 }
 
 // notifyQueued passes the queue position of a request to its caller.

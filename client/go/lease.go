@@ -214,6 +214,7 @@ func (c *Client) newGrantedLease(ctx context.Context, ref LeaseRef, ttl time.Dur
 	l := c.newLease(ctx, ref, Previous(r.outcome.PreviousHold), r.outcome.Floor)
 	l.slot, l.numWaiters = int(r.outcome.Slot)-1, int(r.outcome.WaitersBehind)
 	l.waitTrace = r.waitTrace
+	c.leases.applyEarlyRevocation(l)
 	if !r.wasQueued {
 		l.extend(r.firstSent, ttl)
 		return l, nil

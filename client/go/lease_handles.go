@@ -16,7 +16,14 @@ type leaseHandles struct {
 	mu        sync.Mutex // guards the fields below
 	byToken   map[uint64]map[weak.Pointer[Lease]]struct{}
 	releasing map[leaseKey]int // number of release and takeover requests in flight
+
+	// ended holds the latest revocations that ended a lease, oldest first. A revocation can arrive
+	// between the grant of a lease and the creation of its handle.
+	ended []*wire.Revoked
 }
+
+// maxEndedLeases limits leaseHandles.ended.
+const maxEndedLeases = 64
 
 // leaseKey identifies a lease under any of its names.
 type leaseKey struct {
@@ -53,6 +60,19 @@ func (h *leaseHandles) add(l *Lease) {
 	}
 	if releasing || slices.ContainsFunc(h.withToken(token), takeoverPending) {
 		l.end(ErrReleased)
+	}
+}
+
+// applyEarlyRevocation ends the handle of a new lease if its revocation has already arrived.
+func (h *leaseHandles) applyEarlyRevocation(l *Lease) {
+	var early *wire.Revoked
+	h.mu.Lock()
+	if i := slices.IndexFunc(h.ended, func(m *wire.Revoked) bool { return m.Token == l.ref.Token }); i >= 0 {
+		early = h.ended[i]
+	}
+	h.mu.Unlock()
+	if early != nil {
+		l.applyRevocation(early)
 	}
 }
 
@@ -112,18 +132,30 @@ func (h *leaseHandles) handleRevoked(m *wire.Revoked) {
 	if m.Session != (wire.Ref{}) {
 		return // the hold belongs to a session
 	}
-	for _, l := range h.withToken(m.Token) {
-		switch {
-		case m.Pending:
-			l.notifyBreak(newBrokenError(m), m.Grace)
-		case m.EndReason == EndExpired:
-			l.end(errLeaseExpired)
-		case m.EndReason == EndBroken:
-			l.recordBreak(*newBrokenError(m))
-			l.end(revocationCause(m))
-		default:
-			l.end(revocationCause(m))
+	if !m.Pending {
+		h.mu.Lock()
+		if len(h.ended) == maxEndedLeases {
+			h.ended = h.ended[1:]
 		}
+		h.ended = append(h.ended, m)
+		h.mu.Unlock()
+	}
+	for _, l := range h.withToken(m.Token) {
+		l.applyRevocation(m)
+	}
+}
+
+func (l *Lease) applyRevocation(m *wire.Revoked) {
+	switch {
+	case m.Pending:
+		l.notifyBreak(newBrokenError(m), m.Grace)
+	case m.EndReason == EndExpired:
+		l.end(errLeaseExpired)
+	case m.EndReason == EndBroken:
+		l.recordBreak(*newBrokenError(m))
+		l.end(revocationCause(m))
+	default:
+		l.end(revocationCause(m))
 	}
 }
 
