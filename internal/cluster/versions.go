@@ -18,6 +18,9 @@ import (
 const (
 	minUpgradeBackoff = 100 * time.Millisecond
 	maxUpgradeBackoff = 5 * time.Second
+
+	// A sole member polls no other node, and often becomes the leader just after its first attempt.
+	minSoleUpgradeBackoff = 500 * time.Microsecond
 )
 
 // upgrader raises the cluster version (see locktable.Upgrade) as soon as every member supports the
@@ -73,7 +76,11 @@ func (n *Node) RaiseVersion(ctx context.Context) error {
 	u := &n.upgrader
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	for backoff := minUpgradeBackoff; ; backoff = min(2*backoff, maxUpgradeBackoff) {
+	backoff := minUpgradeBackoff
+	if s, _, err := n.Raft.Status(ctx); err == nil && len(s.Config.Peers()) == 1 {
+		backoff = minSoleUpgradeBackoff
+	}
+	for ; ; backoff = min(2*backoff, maxUpgradeBackoff) {
 		select {
 		case <-ctx.Done():
 			return nil
