@@ -78,7 +78,11 @@ func parseStale(w http.ResponseWriter, r *http.Request) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	return httpinput.Flag(values, "stale")
+	stale, invalid := httpinput.Flag(values, "stale")
+	if invalid != nil { // 0.2.0 ignores the query string
+		httpinput.Warn(w, "stale was ignored, because it is neither true nor false")
+	}
+	return stale, nil
 }
 
 // snapshotWriter writes a response of unknown length. Every write extends the deadline, so a

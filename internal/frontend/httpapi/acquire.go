@@ -11,6 +11,7 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/frontend/httpinput"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/security/impersonate"
 )
 
@@ -51,23 +52,23 @@ func (req *request) readAcquireParams() (*acquireParams, error) {
 			"the name, so check the name in the response or use POST "+Prefix+"locks?name=NAME")
 	}
 	params := &acquireParams{}
-	if err := req.decode(params); err != nil {
-		return nil, err
-	}
-	if len(params.Names) > 0 {
-		if params.Name != "" || req.hasPathParam {
-			return nil, invalidRequest("names cannot be combined with a single name; send it to POST %slocks", Prefix)
+	err := req.decode(params, func() error {
+		if len(params.Names) > 0 {
+			if params.Name != "" || req.hasPathParam {
+				return invalidRequest("names cannot be combined with a single name; send it to POST %slocks", Prefix)
+			}
+			params.Name = params.Names[0]
 		}
-		params.Name = params.Names[0]
-	}
-	if err := req.resolveName("name", params.Name); err != nil {
+		return cmp.Or(req.resolveName("name", params.Name), params.validate())
+	})
+	if err != nil {
 		return nil, err
 	}
 	if len(params.Names) == 0 {
 		params.Names = []string{req.name}
 	}
 	params.ttl = req.resolveTTL(params.TTL)
-	return params, params.validate()
+	return params, nil
 }
 
 // validate checks the fields that findLease compares with an existing lease, and the fields that
@@ -88,6 +89,8 @@ func (params *acquireParams) validate() error {
 		return invalidRequest("count %d is not between 0 and slots (%d)", params.SlotCount, params.Slots)
 	case params.Slots < 0:
 		return invalidRequest("slots %d is negative", params.Slots)
+	case params.Priority < 0 || params.Priority > locktypes.MaxPriority:
+		return invalidRequest("priority %d is not between 0 and %d", params.Priority, locktypes.MaxPriority)
 	case len(params.Identity) > maxIdentityLen:
 		return invalidRequest("identity is too long: %d bytes (maximum %d)", len(params.Identity), maxIdentityLen)
 	case len(params.Program) > maxProgramLen:
@@ -266,19 +269,19 @@ func (a *API) breakHold(req *request) (*response, error) {
 		Grace  *duration `json:"grace"`
 		Now    bool      `json:"now"`
 	}
-	if err := req.decode(&params); err != nil {
-		return nil, err
-	}
-	if err := req.resolveName("name", params.Name); err != nil {
+	err := req.decode(&params, func() error {
+		if params.Token == 0 {
+			return invalidRequest("missing token: specify the fencing token of the hold to break")
+		}
+		return req.resolveName("name", params.Name)
+	})
+	if err != nil {
 		return nil, err
 	}
 	if params.Grace == nil {
 		params.Grace = new(duration(defaultGrace))
 	} else if params.Now && *params.Grace != 0 {
 		httpinput.Warn(req.w, "grace was ignored because now is true")
-	}
-	if params.Token == 0 {
-		return nil, invalidRequest("missing token: specify the fencing token of the hold to break")
 	}
 	ctx, cancel := req.timeoutContext()
 	defer cancel()

@@ -19,11 +19,8 @@ func (req *request) leaseURL(ref client.LeaseRef) string {
 	return Prefix + "leases/" + url.PathEscape(ref.String())
 }
 
-// lease returns the lease that the request refers to, in its path or in the parameter "lease".
-func (req *request) lease(param string) (*client.Lease, error) {
-	if err := req.resolveName("lease", param); err != nil {
-		return nil, err
-	}
+// lease returns the lease that req.name refers to.
+func (req *request) lease() (*client.Lease, error) {
 	ref, err := client.ParseLeaseRef(req.name)
 	// Do not return err itself, because its message may contain the secret lease ID.
 	if err != nil {
@@ -38,13 +35,16 @@ func (a *API) renew(req *request) (*response, error) {
 		TTL   *leaseTTL `json:"ttl"`
 		Value *string   `json:"value"`
 	}
-	if err := req.decode(&params); err != nil {
+	err := req.decode(&params, func() error {
+		if params.Value != nil {
+			return invalidRequest("a renewal cannot set value; use the method PATCH")
+		}
+		return req.resolveName("lease", params.Lease)
+	})
+	if err != nil {
 		return nil, err
 	}
-	if params.Value != nil {
-		return nil, invalidRequest("a renewal cannot set value; use the method PATCH")
-	}
-	l, err := req.lease(params.Lease)
+	l, err := req.lease()
 	if err != nil {
 		return nil, err
 	}
@@ -68,13 +68,13 @@ func (a *API) setValue(req *request) (*response, error) {
 		Lease string  `json:"lease"`
 		Value *string `json:"value"`
 	}
-	if err := req.decode(&params); err != nil {
+	if err := req.decode(&params, func() error { return req.resolveName("lease", params.Lease) }); err != nil {
 		return nil, err
 	}
 	if params.Value == nil {
 		return nil, invalidRequest("missing value; to renew a lease, use the method PUT")
 	}
-	l, err := req.lease(params.Lease)
+	l, err := req.lease()
 	if err != nil {
 		return nil, err
 	}
@@ -90,14 +90,14 @@ func (a *API) release(req *request) (*response, error) {
 		Lease string   `json:"lease"`
 		After duration `json:"after"`
 	}
-	if err := req.decode(&params); err != nil {
+	if err := req.decode(&params, func() error { return req.resolveName("lease", params.Lease) }); err != nil {
 		return nil, err
 	}
 	if params.After != 0 && req.hasPathParam {
 		return nil, invalidRequest("send a delayed release as DELETE /v1/leases with the parameters lease and after; " +
 			"on this path, an older node would ignore after")
 	}
-	l, err := req.lease(params.Lease)
+	l, err := req.lease()
 	if err != nil {
 		return nil, err
 	}

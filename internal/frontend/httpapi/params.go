@@ -19,9 +19,10 @@ import (
 
 const defaultTTL = time.Minute
 
-// decode stores the parameters of the request in the struct that dst points to.
-func (req *request) decode(dst any) error {
-	return httpinput.Decode(req.w, req.httpReq, req.strictness, dst)
+// decode stores the parameters of the request in the struct that dst points to, and validates them.
+// See [httpinput.DecodeValid].
+func (req *request) decode(dst any, validate func() error) error {
+	return httpinput.DecodeValid(req.w, req.httpReq, req.strictness, dst, validate)
 }
 
 // resolveName sets req.name to the value of a parameter that is an alternative to the path

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/frontend/httpinput"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 	"github.com/lockd/lockd/internal/security/access"
 )
@@ -34,7 +35,7 @@ func (a *API) checkTokens(req *request) (*response, error) {
 			Token uint64 `json:"token"`
 		} `json:"tokens"`
 	}
-	if err := req.decode(&params); err != nil {
+	if err := httpinput.Decode(req.w, req.httpReq, req.strictness, &params); err != nil {
 		return nil, err
 	}
 	if len(params.Tokens) == 0 {

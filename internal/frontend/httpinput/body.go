@@ -9,6 +9,7 @@ import (
 	"io"
 	"mime"
 	"net/http"
+	"slices"
 	"strings"
 	"unicode/utf16"
 	"unicode/utf8"
@@ -18,6 +19,9 @@ import (
 const MaxBodySize = 256 << 10
 
 const formType = "application/x-www-form-urlencoded"
+
+// compressions lists the common values of Content-Encoding.
+var compressions = []string{"gzip", "deflate", "br", "zstd"}
 
 // readBody returns the parameters in the body of a request.
 func readBody(w http.ResponseWriter, r *http.Request, strictness Strictness) ([]param, error) {
@@ -36,6 +40,13 @@ func readBody(w http.ResponseWriter, r *http.Request, strictness Strictness) ([]
 	}
 	if err := checkMediaType(r.Header, mediaType); err != nil {
 		return nil, err
+	}
+	if coding := r.Header.Get("Content-Encoding"); slices.Contains(compressions, coding) {
+		if !json.Valid(body) {
+			message := "Content-Encoding " + coding + " is not supported; send the body uncompressed"
+			return nil, &Error{http.StatusUnsupportedMediaType, message}
+		}
+		Warn(w, "header Content-Encoding was ignored, because the body is not compressed")
 	}
 	if !utf8.Valid(body) {
 		if strictness == Strict {
@@ -65,12 +76,10 @@ func isJSONType(mediaType string) bool {
 	return strings.HasSuffix(mediaType, "/json") || strings.HasSuffix(mediaType, "+json")
 }
 
-// checkMediaType returns an error if the body has an unsupported type or encoding.
+// checkMediaType returns an error if the body has an unsupported type.
 func checkMediaType(header http.Header, mediaType string) error {
 	var message string
-	switch coding := header.Get("Content-Encoding"); {
-	case coding == "gzip" || coding == "deflate" || coding == "br" || coding == "zstd":
-		message = "Content-Encoding " + coding + " is not supported; send the body uncompressed"
+	switch {
 	case mediaType == "application/json":
 		return nil
 	// A page of another site can submit a form or plain text without a CORS preflight.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"reflect"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -19,13 +20,50 @@ import (
 // a slice of those or of structs. A TextUnmarshaler that is also a json.Unmarshaler receives JSON
 // values unchanged. All errors are of type *[Error].
 func Decode(w http.ResponseWriter, r *http.Request, strictness Strictness, dst any) error {
+	return DecodeValid(w, r, strictness, dst, func() error { return nil })
+}
+
+// DecodeValid is like [Decode], but then calls validate and returns its error. If the parameters
+// are valid only without those in the lenient parts of the request, these are ignored as in 0.2.0.
+// It may therefore call validate twice.
+func DecodeValid(w http.ResponseWriter, r *http.Request, strictness Strictness, dst any, validate func() error) error {
 	v := reflect.ValueOf(dst).Elem()
 	names, fields := fieldsOf(v)
 	params, err := read(w, r, strictness, names)
 	if err != nil {
 		return err
 	}
-	return setFields(fields, params)
+	initial := reflect.New(v.Type()).Elem()
+	initial.Set(v)
+	apply := func(params []param) error {
+		v.Set(initial)
+		if err := setFields(fields, params); err != nil {
+			return err
+		}
+		return validate()
+	}
+	if err = apply(params); err == nil {
+		return nil
+	}
+	required, optional := splitOptional(params, strictness)
+	if len(optional) == 0 || apply(required) != nil {
+		return err
+	}
+	Warn(w, "ignored "+strings.Join(optional, ", ")+": "+escapeMessage(err.Error()))
+	return nil
+}
+
+// splitOptional returns the parameters that must take effect, and the names of the others.
+func splitOptional(params []param, strictness Strictness) (required []param, optional []string) {
+	for _, p := range params {
+		overrides := func(other param) bool { return other.name == p.name && other.isStrict(strictness) }
+		if p.isStrict(strictness) || (isCritical(p.name) && !slices.ContainsFunc(params, overrides)) {
+			required = append(required, p)
+		} else if name := p.kind() + " " + escapeName(p.name); !slices.Contains(optional, name) {
+			optional = append(optional, name)
+		}
+	}
+	return required, optional
 }
 
 // fieldsOf returns the parameter names of a struct in declaration order, and the field of each.
@@ -65,7 +103,7 @@ func setFields(fields map[string]reflect.Value, params []param) error {
 func (p param) store(v reflect.Value) error {
 	unmarshaler, isText := reflect.TypeAssert[encoding.TextUnmarshaler](v.Addr())
 	switch {
-	case isText:
+	case isText, p.encodingErr != nil:
 	case v.Kind() == reflect.Pointer:
 		v.Set(reflect.New(v.Type().Elem()))
 		return p.store(v.Elem())

@@ -119,7 +119,6 @@ func TestDecodeRejectsInputByName(t *testing.T) {
 		{query: "dry_run"}:                                  `"dry_run" (allowed: ttl, wait`,
 		{query: "at_least=1m"}:                              `"at_least" (allowed: ttl, wait`,
 		{query: "ttl=1;wait=2"}:                             "invalid URL encoding of ttl",
-		{query: "a=1;wait=2"}:                               "invalid URL encoding of wait",
 		{query: "tll=5%"}:                                   "did you mean ttl?",
 		{query: "dc=eu"}:                                    `"dc" (allowed: ttl, wait`,
 		{body: "names=50%"}:                                 "invalid URL encoding of names",
@@ -143,7 +142,7 @@ func TestDecodeRejectsInputByName(t *testing.T) {
 		{body: `'{ttl:10m}'`}:                               "check the shell's quoting",
 		{body: "ttl=1", headers: asJSON}:                    "expected a JSON object",
 		{body: strings.Repeat(" ", 1<<20)}:                  "exceeds 262144 bytes",
-		{body: "{}", headers: "Content-Encoding: gzip"}:     "uncompressed",
+		{body: "\x1f", headers: "Content-Encoding: gzip"}:   "uncompressed",
 		{body: "{}", headers: "Content-Type: text/xml"}:     "Content-Type must be",
 		{body: "ttl=1", headers: asForm + "|Origin: null"}:  "from a browser",
 		{body: "{}", headers: "Sec-Fetch-Site: cross-site"}: "from a browser",
@@ -152,8 +151,50 @@ func TestDecodeRejectsInputByName(t *testing.T) {
 		{headers: "X-TTL: 1"}:                               "send ttl in the query string",
 		{headers: "Lockd-Id: 1"}:                            "send id in the query string",
 	} {
-		if _, _, err := in.decode(httpinput.StrictBody); err == nil || !strings.Contains(err.Error(), want) {
+		if _, _, err := in.decode(httpinput.Strict); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%.60q: got error %v, want %q", in, err, want)
+		}
+	}
+}
+
+// TestLenientQueryIsRejectedOnlyIfUnsafe checks the query string and the headers of a write, which
+// 0.2.0 ignores.
+func TestLenientQueryIsRejectedOnlyIfUnsafe(t *testing.T) {
+	const ttl = `{"ttl":"1m"}`
+	for _, test := range []struct {
+		in          input
+		want        params
+		wantWarning string // empty if the request must fail
+	}{
+		{in: input{query: "tll=1"}},
+		{in: input{query: "ttl=5%"}},
+		{in: input{query: "ttl=1&ttl=2"}},
+		{in: input{query: "locks=a"}},
+		{in: input{query: "dry_run"}},
+		{in: input{query: "at_least=1m"}},
+		{in: input{headers: "Lockd-TTL: 1"}},
+		{in: input{query: "slots=x", body: `{"shared":"x"}`}},
+
+		{input{query: "tll=1", body: ttl}, params{TTL: "1m"}, "'tll' was ignored; did you mean ttl?"},
+		{input{query: "ttl=2m", body: ttl}, params{TTL: "1m"}, "query parameter 'ttl': parameter ttl is repeated"},
+		{input{query: "timeout=5&shared"}, params{Shared: true}, "did you mean ttl or wait?"},
+		{input{query: "mode=read&reentrant"}, params{}, "did you mean shared?"},
+		{input{query: "shared&slots=%22%FF&ttl=1m"}, params{TTL: "1m"}, "query parameter 'slots': invalid slots"},
+		{input{query: "a=1;wait=2"}, params{}, "invalid URL encoding of wait"},
+		{input{query: "id=50%"}, params{}, "invalid URL encoding of id"},
+		{input{headers: "X-TTL: 1"}, params{}, "send ttl in the query string"},
+		{input{headers: "Lockd-Wait: 1"}, params{}, "send wait in the query string"},
+		{input{body: ttl, headers: "Lockd-TTL: 1"}, params{TTL: "1m"}, "send ttl in the query string"},
+		{input{body: ttl, headers: "Content-Encoding: gzip"}, params{TTL: "1m"}, "not compressed"},
+	} {
+		got, warnings, err := test.in.decode(httpinput.StrictBody)
+		switch {
+		case test.wantWarning == "" && err == nil:
+			t.Errorf("%q: got %+v, want an error", test.in, got)
+		case test.wantWarning == "":
+		case err != nil || !cmp.Equal(got, test.want) || !strings.Contains(warnings, test.wantWarning):
+			t.Errorf("%q: got %+v, error %v, warnings %q; want %+v and %q",
+				test.in, got, err, warnings, test.want, test.wantWarning)
 		}
 	}
 }
@@ -211,6 +252,7 @@ func TestWarningsFitInProxyBuffer(t *testing.T) {
 
 func FuzzDecode(f *testing.F) {
 	f.Add("ttl=1&x", `{"tokens":[{"name":"a"}],"names":"b"}`)
+	f.Add("slots=%22%FF", "")
 	f.Add("%", "\xff\xfe{\x00}\x00")
 	f.Fuzz(func(t *testing.T, query, body string) {
 		_, warnings, err := input{query: query, body: body}.decode(httpinput.Lenient)

@@ -10,9 +10,9 @@ import (
 	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
-// Strictness selects the parts of a request in which every unknown parameter is an error. A part
-// that a released version ignored must stay lenient, because working programs may send unrelated
-// data in it.
+// Strictness selects the parts of a request in which every unknown or invalid parameter is an
+// error. A part that a released version ignored must stay lenient, because working programs may
+// send unrelated data in it.
 type Strictness uint8
 
 // Values of [Strictness].
@@ -47,14 +47,27 @@ type param struct {
 	encodingErr error // why the value in a query string or form could not be decoded
 }
 
+// isStrict reports whether p is in a strict part of the request.
+func (p param) isStrict(strictness Strictness) bool {
+	if p.inBody || p.json != nil {
+		return strictness&StrictBody != 0
+	}
+	return strictness&StrictQuery != 0
+}
+
+// kind returns the term for p in messages.
+func (p param) kind() string {
+	if p.inBody || p.json != nil {
+		return "field"
+	}
+	return "query parameter"
+}
+
 // read returns the parameters of a request that are among names, with their names normalized. It
 // checks all other input as described in the package documentation.
 func read(w http.ResponseWriter, r *http.Request, strictness Strictness, names []string) ([]param, error) {
 	isWrite := r.Method != http.MethodGet && r.Method != http.MethodHead
 	e := endpoint{names: names, strictness: strictness, isWrite: isWrite}
-	if err := e.checkHeaders(w, r.Header); err != nil {
-		return nil, err
-	}
 	// A script that appends "?ttl=1m" to a URL with a query would otherwise change a lock name.
 	if strictness == Strict && strings.Contains(r.URL.RawQuery, "?") {
 		return nil, badRequest("the URL has a second question mark; separate parameters with &, or encode it as %%3F")
@@ -66,7 +79,11 @@ func read(w http.ResponseWriter, r *http.Request, strictness Strictness, names [
 		}
 		Warn(w, "the request body is invalid and was ignored")
 	}
-	params, err := e.filter(w, append(parseForm(r.URL.RawQuery), body...))
+	params := append(parseForm(r.URL.RawQuery), body...)
+	if err := e.checkHeaders(w, r.Header, params); err != nil {
+		return nil, err
+	}
+	params, err = e.filter(w, params)
 	if strictness == StrictBody {
 		params = dropDuplicateKeys(w, params)
 	}
@@ -123,13 +140,19 @@ func Values(w http.ResponseWriter, r *http.Request, strictness Strictness, names
 	values := url.Values{}
 	for _, p := range params {
 		text, err := p.scalar()
-		if err != nil {
+		isConflict := values.Has(p.name) && !isList[p.name] && values.Get(p.name) != text
+		switch {
+		case err != nil && p.isStrict(strictness):
 			return nil, err
-		}
-		if values.Has(p.name) && !isList[p.name] && values.Get(p.name) != text {
+		case err != nil:
+			Warn(w, "ignored "+p.kind()+" "+escapeName(p.name)+": "+escapeMessage(err.Error()))
+		case isConflict && strictness == Strict:
 			return nil, conflictError(p.name)
+		case isConflict:
+			Warn(w, "parameter "+escapeName(p.name)+" is repeated; the first value was used")
+		default:
+			values.Add(p.name, text)
 		}
-		values.Add(p.name, text)
 	}
 	return values, nil
 }
@@ -141,6 +164,8 @@ func conflictError(name string) error {
 // scalar returns the value as text. A JSON object or array is an error.
 func (p param) scalar() (text string, err error) {
 	switch {
+	case p.encodingErr != nil:
+		return "", badRequest("invalid URL encoding of %s: %v", p.name, p.encodingErr)
 	case p.json == nil:
 		return p.text, nil
 	case p.json[0] == '"':

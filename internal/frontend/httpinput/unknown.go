@@ -1,6 +1,7 @@
 package httpinput
 
 import (
+	"cmp"
 	"maps"
 	"net/http"
 	"net/url"
@@ -12,7 +13,8 @@ import (
 // Limits of warnings. By default, nginx rejects a response whose header exceeds 4 KiB.
 const (
 	maxWarnings     = 8
-	maxReportedName = 40 // bytes of an unknown name
+	maxReportedName = 40  // bytes of an unknown name
+	maxReportedText = 160 // bytes of an error message
 )
 
 // synonyms maps a parameter to the names and words that other lock services use for it, in the form
@@ -40,8 +42,19 @@ var synonyms = map[string]string{
 // Options that would change the effect of a request if they were supported.
 var (
 	unsupportedInWrites  = []string{"dryrun", "method", "cluster", "namespace", "ns", "dc", "cas"}
-	unsupportedInAcquire = []string{"atleast", "lockdelay", "reentrant", "release", "unlock", "renew", "autorenew"}
+	unsupportedInAcquire = []string{"atleast", "lockdelay", "release", "unlock", "renew", "autorenew"}
 )
+
+// isCritical reports whether a caller would rely on a lock that it does not hold if the parameter
+// were ignored.
+func isCritical(name string) bool { return name == "ttl" || name == "after" || name == "names" }
+
+// replacesCritical reports whether an unknown name can stand only for a critical parameter that
+// the request lacks. similar lists the parameters that the name resembles.
+func replacesCritical(similar []string, params []param) bool {
+	isMissing := !slices.ContainsFunc(params, func(p param) bool { return slices.Contains(similar, Fold(p.name)) })
+	return len(similar) == 1 && isCritical(similar[0]) && isMissing
+}
 
 // extJSCacheBuster is a query parameter that Ext JS adds to requests. It does not stand for dc.
 const extJSCacheBuster = "_dc"
@@ -59,25 +72,20 @@ func (e endpoint) filter(w http.ResponseWriter, params []param) (known []param, 
 	for _, p := range params {
 		folded := Fold(p.name)
 		if i := slices.IndexFunc(e.names, func(name string) bool { return Fold(name) == folded }); i >= 0 {
-			if p.encodingErr != nil {
-				return nil, badRequest("invalid URL encoding of %s: %v", e.names[i], p.encodingErr)
-			}
 			if p.name = e.names[i]; string(p.json) != "null" {
 				known = append(known, p)
 			}
 			continue
 		}
-		kind, strict := "query parameter", StrictQuery
-		if p.inBody || p.json != nil {
-			kind, strict = "field", StrictBody
+		similar, advice := e.similarNames(p.name), ""
+		if len(similar) > 0 {
+			advice = "; did you mean " + strings.Join(similar, " or ") + "?"
 		}
-		if similar := e.similarNames(p.name); len(similar) > 0 {
-			return nil, badRequest("unknown %s %.40q; did you mean %s?", kind, p.name, strings.Join(similar, " or "))
+		isUnsafe := replacesCritical(similar, params) || (e.isUnsupported(folded) && p.name != extJSCacheBuster)
+		if p.isStrict(e.strictness) || isUnsafe {
+			return nil, badRequest("unknown %s %.40q%s", p.kind(), p.name, cmp.Or(advice, " ("+e.describe()+")"))
 		}
-		if e.strictness&strict != 0 || e.isUnsupported(folded) && p.name != extJSCacheBuster {
-			return nil, badRequest("unknown %s %.40q (%s)", kind, p.name, e.describe())
-		}
-		Warn(w, "unknown "+kind+" "+escapeName(p.name)+" was ignored")
+		Warn(w, "unknown "+p.kind()+" "+escapeName(p.name)+" was ignored"+advice)
 	}
 	return known, nil
 }
@@ -116,9 +124,9 @@ func (e endpoint) similarNames(unknown string) (similar []string) {
 	return similar
 }
 
-// checkHeaders rejects headers that appear to set a parameter, and warns about other headers that
-// the caller expects to have an effect.
-func (e endpoint) checkHeaders(w http.ResponseWriter, header http.Header) error {
+// checkHeaders reports the headers that the caller expects to have an effect. params contains the
+// parameters of the request.
+func (e endpoint) checkHeaders(w http.ResponseWriter, header http.Header, params []param) error {
 	for _, key := range slices.Sorted(maps.Keys(header)) {
 		name := strings.TrimPrefix(strings.ReplaceAll(strings.ToLower(key), "_", "-"), "x-")
 		option, hasPrefix := strings.CutPrefix(name, "lockd-")
@@ -127,11 +135,16 @@ func (e endpoint) checkHeaders(w http.ResponseWriter, header http.Header) error 
 			// This is not an error, because the header may be meant for a proxy.
 			Warn(w, "header "+escapeName(key)+" was ignored; send a credential as Authorization: Bearer CREDENTIAL")
 		case hasPrefix || name == "ttl":
-			if similar := e.similarNames(option); len(similar) > 0 {
-				return badRequest("unknown header %.40s; send %s in the query string or the body", key,
-					strings.Join(similar, " or "))
+			similar, advice := e.similarNames(option), ""
+			if len(similar) > 0 {
+				advice = "; send " + strings.Join(similar, " or ") + " in the query string or the body"
 			}
-			Warn(w, "unknown header "+escapeName(key)+" was ignored")
+			// Caches and proxies have TTL headers of their own.
+			isUnsafe := hasPrefix && replacesCritical(similar, params)
+			if isUnsafe || (e.strictness == Strict && len(similar) > 0) {
+				return badRequest("unknown header %.40s%s", key, advice)
+			}
+			Warn(w, "unknown header "+escapeName(key)+" was ignored"+advice)
 		case name == "idempotency-key" && slices.Contains(e.names, "id"):
 			Warn(w, "header "+key+" was ignored; use the parameter id")
 		}
@@ -159,6 +172,20 @@ func Warn(w http.ResponseWriter, text string) {
 // escapeName makes a name from a request safe for [Warn].
 func escapeName(name string) string {
 	return "'" + url.QueryEscape(name[:min(len(name), maxReportedName)]) + "'"
+}
+
+// escapeMessage makes an error message, which may quote the request, safe for [Warn].
+func escapeMessage(text string) string {
+	return strings.Map(func(r rune) rune {
+		switch {
+		case r == '"':
+			return '\''
+		case r < ' ' || r > '~' || r == '\\':
+			return '?'
+		default:
+			return r
+		}
+	}, text[:min(len(text), maxReportedText)])
 }
 
 // Fold returns a name in lowercase and without separators, so that held_by, heldBy, --held-by and
