@@ -46,8 +46,9 @@ func TestInputIsNotIgnored(t *testing.T) {
 		{"LOCKD_URL=http://localhost:7403", "show", exit.Usage, "missing NAME"},
 		{"LOCKD_ADDR=127.0.0.9:1 LOCKD_ENDPOINTS=NODE", "ls", 0, "warning: unknown environment variable LOCKD_ADDR"},
 		{"LOCKD_CA_FILE=ca.pem", "-e NODE ls", exit.Usage, "did you mean LOCKD_CACERT?"},
-		{"LOCKD_TTL=5", "-e NODE lock a -c true", exit.Usage, "LOCKD_TTL; use the flag --ttl"},
-		{"LOCKD_TTL=5 LOCKD_SESSION=1", "-e NODE lock a -c true", 0, "warning: unknown environment variable LOCKD_TTL"},
+		{"LOCKD_CA_FILE=ca.pem", "-e NODE --tls=false ls", 0, "did you mean LOCKD_CACERT?"},
+		{"LOCKD_SSL=1 LOCKD_SESSION=1", "-e NODE lock a -c true", 0, "did you mean LOCKD_TLS?"},
+		{"LOCKD_TOKENFLOOR=9", "snapshot restore missing --data-dir missing", exit.Usage, "LOCKD_TOKENFLOOR"},
 		{"LOCKD_PREFIX=a", "-v -e NODE history a", 0, "warning: unknown environment variable LOCKD_PREFIX"},
 		{"LOCKD_BIN=x", "-v version", 0, "warning: unknown environment variable LOCKD_BIN\n"},
 		{"LOCKD_TIMEOUT=soon", "-e NODE ls", exit.Usage, `invalid duration "soon" for LOCKD_TIMEOUT`},
@@ -62,8 +63,6 @@ func TestInputIsNotIgnored(t *testing.T) {
 		{"", "-e NODE,ssl://NODE ls", exit.Usage, "without ssl://"},
 		{"", "-e https://NODE --tls=no ls", exit.Usage, "requires TLS, but --tls is false"},
 		{"", "-e https://NODE --timeout 100ms ls", exit.Unavailable, "TLS"},
-		{"", "-e NODE --key k.pem ls", exit.Usage, "--key requires --cert"},
-		{"", "-e NODE --server-name n1 ls", exit.Usage, "--server-name requires --tls"},
 		{"LOCKD_KEY=KEYFILE", "-e NODE ls", 0, "warning: LOCKD_KEY has no effect without --cert"},
 		{"LOCKD_SERVER_NAME=n1", "-v -e NODE ls", 0, "warning: LOCKD_SERVER_NAME has no effect without --tls"},
 		{"", "-v -e NODE --cacert= ls", 0, "warning: --cacert is empty"},
@@ -73,6 +72,27 @@ func TestInputIsNotIgnored(t *testing.T) {
 		{"", "-e NODE why a --shared --slots 2", 0, "warning: --shared has no effect with --slots"},
 		{"", "-e NODE why a --slots -1", 0, "warning: --slots has no effect"},
 		{"", "-v keyring generate -o json", 0, "warning: --output has no effect on this command"},
+	})
+}
+
+// TestInputOfReleasedScriptsWarns checks input with which 0.2.0 has the intended result. Standard
+// error is not a terminal.
+func TestInputOfReleasedScriptsWarns(t *testing.T) {
+	t.Parallel()
+	const unknown = "warning: unknown environment variable "
+	runInputTests(t, strings.NewReplacer("NODE", clitest.StartServer(t)), []inputTest{
+		{"LOCKD_TTL=2h", "-e NODE lock a -c true", 0, unknown + "LOCKD_TTL; use the flag --ttl"},
+		{"LOCKD_WAIT=10", "-e NODE lease acquire b", 0, unknown + "LOCKD_WAIT; use the flag --wait"},
+		{"LOCKD_SHARED=1 LOCKD_SLOTS=2", "-e NODE lock a -c true", 0, unknown + "LOCKD_SLOTS"},
+		{"LOCKD_CREDENTIAL=x", "-e NODE ls", 0, unknown + "LOCKD_CREDENTIAL; did you mean LOCKD_CREDENTIAL_FILE?"},
+		{"LOCKD_KEY_FILE=x", "-e NODE ls", 0, unknown + "LOCKD_KEY_FILE"},
+		{"LOCKD_CONF=x", "serve --dev --check-config", 0, unknown + "LOCKD_CONF"},
+		{"LOCKD_IDENTITY=a\x01", "-e NODE lock a -c true", 0, "warning: invalid LOCKD_IDENTITY"},
+		{"LOCKD_IDENTITY=a\x01", "-e NODE ls", 0, "warning: invalid LOCKD_IDENTITY"},
+		{"", "-e NODE --key k.pem ls", 0, "warning: --key has no effect without --cert"},
+		{"", "-e NODE --server-name n1 ls", 0, "warning: --server-name has no effect without --tls"},
+		{"", "-e NODE lock a --take -1 -c true", 0, "warning: --take has no effect"},
+		{"", "serve --dev --check-config --advertise-client a;b:1", 0, `advertise_client: invalid address "a;b:1"`},
 	})
 }
 
@@ -89,6 +109,8 @@ func TestHarmlessInputIsQuiet(t *testing.T) {
 		{"", "-e NODE --cacert= --cert= --key= --server-name n1 lock a -c true", 0, ""},
 		{"", "-e NODE lock a -c true --ttl 5 --ttl 6", 0, ""},
 		{"", "-e NODE --timeout 5s version", 0, ""},
+		{"LOCKD_BINARY=x", "-v version", 0, ""},
+		{"LOCKD_BINARY=x", "serve --dev --check-config", 0, ""},
 	})
 }
 

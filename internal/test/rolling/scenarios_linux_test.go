@@ -29,6 +29,9 @@ var scenarios = []scenario{
 	{name: "break", run: breakScenario, minVersion: "0.2.0"},
 	{name: "watch", run: watchScenario, minVersion: "0.2.0"},
 	{name: "scripts", run: scriptsScenario, minVersion: "0.2.0"},
+	{name: "unused-input", run: unusedInputScenario, minVersion: "0.2.0", knownBugs: map[string]string{
+		"0.3.0": "input that 0.2.0 ignores was rejected",
+	}},
 	{name: "access", run: accessScenario, minVersion: "0.2.0"},
 	{name: "lease-updates", run: leaseUpdatesScenario, minVersion: "0.3.0"},
 	{name: "gateway", run: gatewayScenario, minVersion: "0.3.0"},
@@ -58,6 +61,18 @@ func usageScenario(s *shell) {
 	s.run("lockd version -o json", "version", "go", "commit", "formats")
 }
 
+// unusedInputScenario covers input that has no effect, such as a script's own variables.
+func unusedInputScenario(s *shell) {
+	s.serveInMemory()
+	s.run(`env LOCKD_TTL=2h LOCKD_WAIT=10 LOCKD_SHARED=1 lockd lock a -c 'echo $LOCKD_TTL $LOCKD_TTL_MS'`)
+	s.run(`env -u LOCKD_ENDPOINTS LOCKD_ENDPOINT=$NODE lockd -e $NODE lock a -- echo ran`)
+	s.run(`env LOCKD_IDENTITY="$(printf 'a\tb')" lockd lock a -c 'echo "$LOCKD_IDENTITY"'`)
+	s.run("env LOCKD_CREDENTIAL=example lockd ls")
+	s.run("env 'LOCKD_ENDPOINTS=a;b' lockd health")
+	s.run("lockd --server-name lockd.example --key missing.key lock a --take -1 -- echo ran")
+	s.recordExitCodes("env LOCKD_CONF=x lockd serve --dev --check-config --advertise-client 'a;b:1'")
+}
+
 // lockScenario covers "lockd lock" and the commands that inspect locks and sessions.
 func lockScenario(s *shell) {
 	s.serveInMemory()
@@ -72,6 +87,7 @@ func lockScenario(s *shell) {
 	s.run("lockd check-token job $TOKEN -o json")
 	s.run("lockd check-token job $((TOKEN - 1)) -o json")
 	s.run("lockd session list -o json")
+	s.run(`sh -c 'lockd ls | tail -n +2 | tr -s " " | cut -d " " -f 1-5'`)
 	s.recordExitCodes(
 		"lockd session show $SESSION", "lockd session show 0123456789abcdef0123456789abcdef",
 		"lockd show job", "lockd ls", "lockd session list", "lockd status",

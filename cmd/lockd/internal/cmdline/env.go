@@ -31,6 +31,9 @@ func (v UnknownVariable) String() string { return "unknown environment variable 
 var outputVariable = regexp.MustCompile(
 	`^LOCKD_(LOCK|TOKENS?|SESSION|TTL_MS|PREVIOUS(_TOKEN)?|SLOT|EVENT(_\w+)?|KEEPER)=`)
 
+// binaryVariable selects the binary that the clients' test helpers run.
+const binaryVariable = "LOCKD_BINARY"
+
 // serviceLink matches the variables that Kubernetes and Docker set for a service whose name starts
 // with "lockd".
 var serviceLink = regexp.MustCompile(
@@ -71,7 +74,7 @@ func UnknownVariables(environ []string, app *cli.App, flags []cli.Flag) (unknown
 			continue
 		}
 		if known == nil {
-			known = variableNames(app.Flags, app.Commands)
+			known = append(variableNames(app.Flags, app.Commands), binaryVariable)
 		}
 		if slices.Contains(known, variablePrefix+word) && name == variablePrefix+word {
 			continue

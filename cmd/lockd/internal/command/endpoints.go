@@ -22,8 +22,8 @@ func (c *Context) Endpoints() []string {
 func (c *Context) checkEndpoints() error {
 	source, items := c.FlagSource("endpoints"), c.Flags.StringSlice("endpoints")
 	endpoints, isTLS, err := cmdline.ParseEndpoints(items)
-	isUnused := c.IsOnCommandLine("http") ||
-		c.IsOneOf("health") && c.HasNodeSettings() && !c.IsOnCommandLine("endpoints")
+	hasOtherAddress := c.Flags.IsSet("http") || (c.IsOneOf("health") && c.HasNodeSettings())
+	isUnused := c.IsOnCommandLine("http") || (hasOtherAddress && !c.IsOnCommandLine("endpoints"))
 	hasScheme := strings.Contains(strings.Join(items, ","), "://") // an invalid URL may ask for TLS
 	switch {
 	case err != nil && (isUnused || len(endpoints) > 0 && !hasScheme):

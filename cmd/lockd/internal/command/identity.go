@@ -1,6 +1,8 @@
 package command
 
 import (
+	"fmt"
+	"os"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -24,19 +26,38 @@ func IdentityFlag() cli.Flag {
 }
 
 // identity returns the value of --identity. It returns "" if the flag is not set or the command
-// does not have it.
+// does not have it, or if the value is from an invalid variable.
 func (c *Context) identity() (string, error) {
-	identity, source := c.Flags.String("identity"), IdentityVariable
-	if c.IsOnCommandLine("identity") {
-		source = "--identity"
+	identity := c.Flags.String("identity")
+	err := checkIdentity("--identity", identity)
+	switch {
+	case err == nil:
+		return identity, nil
+	case c.IsOnCommandLine("identity"):
+		return "", c.UsageErrorf("%v", err)
+	default:
+		return "", nil // dropInvalidIdentity has reported it
 	}
+}
+
+// dropInvalidIdentity removes an invalid LOCKD_IDENTITY, which the client would reject. Release
+// 0.2.0 ignores the variable, so a script may use it for another purpose.
+func (c *Context) dropInvalidIdentity() {
+	if err := checkIdentity(IdentityVariable, os.Getenv(IdentityVariable)); err != nil {
+		c.Warnf("%v; the variable is ignored", err)
+		_ = os.Unsetenv(IdentityVariable) // cannot fail for a valid name
+	}
+}
+
+// checkIdentity validates an identity. source names its flag or variable.
+func checkIdentity(source, identity string) error {
 	switch {
 	case len(identity) > maxIdentityLen:
-		return "", c.UsageErrorf("%s is too long (%d bytes, maximum %d)", source, len(identity), maxIdentityLen)
+		return fmt.Errorf("%s is too long (%d bytes, maximum %d)", source, len(identity), maxIdentityLen)
 	case !utf8.ValidString(identity):
-		return "", c.UsageErrorf("invalid %s %q: not valid UTF-8", source, identity)
+		return fmt.Errorf("invalid %s %q: not valid UTF-8", source, identity)
 	case strings.ContainsFunc(identity, unicode.IsControl):
-		return "", c.UsageErrorf("invalid %s %q: contains a control character", source, identity)
+		return fmt.Errorf("invalid %s %q: contains a control character", source, identity)
 	}
-	return identity, nil
+	return nil
 }

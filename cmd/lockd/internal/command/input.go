@@ -16,9 +16,10 @@ import (
 	"github.com/lockd/lockd/internal/platform/textfile"
 )
 
-// This file finds input that a command would otherwise ignore. Input that could select another
-// cluster, lock or level of security than intended is an error. The rest produces a warning, which
-// is limited to terminals if the input is usual in correct scripts.
+// This file finds input that a command would otherwise ignore. Earlier releases accept such input,
+// so it is an error only if the command would use the wrong cluster or data, or would lack TLS or
+// access control. The rest produces a warning, which is limited to terminals if the input cannot
+// have been meant to change the result.
 
 // KeeperVariable is set in the background process of "lockd lock --for".
 const KeeperVariable = "LOCKD_KEEPER"
@@ -35,6 +36,9 @@ var offlineCommands = []string{
 
 // textCommands lists the commands whose output has no JSON form.
 var textCommands = []string{"serve", "gateway", "man", "completion", "keyring generate", "access credential"}
+
+// tlsFlags lists the global flags that enable TLS.
+var tlsFlags = []string{"tls", "cacert", "cert"}
 
 // serveEquivalents maps a global flag to the node settings that it is mistaken for.
 var serveEquivalents = map[string][]string{
@@ -120,6 +124,7 @@ func (c *Context) checkInput(settings *config.Config) error {
 		c.Warnf("this node does not use TLS, because tls_cert is not set")
 	}
 	if !c.IsOneOf(offlineCommands...) {
+		c.dropInvalidIdentity()
 		if err := c.checkConnectionFlags(); err != nil {
 			return err
 		}
@@ -204,7 +209,6 @@ func (c *Context) checkConnectionFlags() error {
 		c.Flags.String("cacert"), c.Flags.String("cert"), c.Flags.String("key")) {
 		c.Warnf("%s", warning)
 	}
-	tlsFlags := []string{"tls", "cacert", "cert"}
 	if slices.ContainsFunc(tlsFlags, c.IsEnabled) {
 		return nil
 	}
@@ -212,9 +216,8 @@ func (c *Context) checkConnectionFlags() error {
 	for _, option := range [][2]string{{"key", "--cert"}, {"server-name", "--tls or --cacert"}} {
 		switch name, required := option[0], option[1]; {
 		case !c.IsEnabled(name):
-		case c.IsOnCommandLine(name) && !slices.ContainsFunc(tlsFlags, c.Flags.IsSet):
-			return c.UsageErrorf("--%s requires %s; without it, the connection is not encrypted", name, required)
-		case name == "key" && textfile.IsRegular(c.Flags.String(name)):
+		case c.IsOnCommandLine(name) && !slices.ContainsFunc(tlsFlags, c.Flags.IsSet),
+			name == "key" && textfile.IsRegular(c.Flags.String(name)):
 			c.Warnf(noEffect, c.FlagSource(name), required)
 		default: // TLS was disabled explicitly, or the variable belongs to a script
 			c.warnHarmlessf(noEffect, c.FlagSource(name), required)
@@ -223,8 +226,9 @@ func (c *Context) checkConnectionFlags() error {
 	return nil
 }
 
-// isCritical reports whether a flag selects the cluster, the kind of hold or the level of security.
-func (c *Context) isCritical(settings *config.Config, name string) bool {
+// isSignificant reports whether a flag selects the cluster, the kind of hold or the level of
+// security.
+func (c *Context) isSignificant(settings *config.Config, name string) bool {
 	switch {
 	case name == "", c.IsOneOf("health"): // a failed health check would restart a working node
 		return false
@@ -245,6 +249,21 @@ func (c *Context) isCritical(settings *config.Config, name string) bool {
 	}
 }
 
+// isUnsafeToIgnore reports whether the command must not run if a significant flag was intended but
+// is missing.
+func (c *Context) isUnsafeToIgnore(name string) bool {
+	switch {
+	case c.IsOneOf("serve"):
+		return true
+	case slices.Contains(tlsFlags, name):
+		return !slices.ContainsFunc(tlsFlags, c.Flags.IsSet)
+	case c.IsOneOf("gateway"):
+		return true
+	default:
+		return slices.Contains([]string{"endpoints", "http", "data-dir", "token-floor"}, name)
+	}
+}
+
 // alternativeFlags maps a flag to another flag that makes the same choice.
 var alternativeFlags = map[string]string{
 	"endpoints": "http", "http": "endpoints", "wait": "try", "try": "wait", "data-dir": "dev", "tls": "cacert",
@@ -257,11 +276,11 @@ func (c *Context) checkEnvironment(settings *config.Config) error {
 		value, alternative := os.Getenv(v.Name), alternativeFlags[v.Flag]
 		switch {
 		// Scripts have variables of their own, such as LOCKD_BIN, and pass some of them as flags.
-		case !c.isCritical(settings, v.Flag), c.isDefault(v.Flag, value),
+		case !c.isSignificant(settings, v.Flag), c.isDefault(v.Flag, value),
 			c.IsOnCommandLine(v.Flag), c.IsOnCommandLine(alternative),
 			c.Flags.IsSet(v.Flag) && strings.Contains(os.Getenv(cmdline.Variable(v.Flag)), value):
 			c.warnHarmlessf("%s", v)
-		case c.isSet(settings, v.Flag), c.isSet(settings, alternative),
+		case !c.isUnsafeToIgnore(v.Flag), c.isSet(settings, v.Flag), c.isSet(settings, alternative),
 			// A nested command inherits the variables that were meant for the outer one.
 			os.Getenv(SessionVariable) != "" && c.IsOneOf("lock", "elect", "lease"):
 			c.Warnf("%s", v)

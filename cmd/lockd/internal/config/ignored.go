@@ -25,7 +25,7 @@ func (c *Config) IsUnsafeToIgnore(name string) bool {
 	case "tls-cert", "tls-key", "tls-ca", "tls-client-ca", "access-file", "no-loopback-trust":
 		return true
 	case "config", "data-dir", "token-floor": // the node would start without its state
-		return c.isNewNode()
+		return !c.Dev && c.isNewNode()
 	case "initial-cluster", "join", "bootstrap-expect": // the node would create a second cluster
 		return c.isNewNode() && len(c.InitialCluster) == 0 && !c.discoversPeers()
 	case "gossip-key-file": // an existing node has its keys in the data directory

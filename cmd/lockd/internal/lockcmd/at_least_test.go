@@ -62,7 +62,7 @@ func TestMinimumHoldEndsAsRelease(t *testing.T) {
 }
 
 func TestInvalidTakeIsRejected(t *testing.T) {
-	for _, args := range []string{"--take 2", "--slots 2 --take 3", "--slots 2 --take -1"} {
+	for _, args := range []string{"--take 2", "--slots 2 --take 3"} {
 		_, stderr, code := clitest.RunInProcess(t, commands, append([]string{"lock", "a"}, strings.Fields(args)...)...)
 		if code != exit.Usage || !strings.Contains(stderr, "--take") || !strings.Contains(stderr, "--slots") {
 			t.Errorf("%s: got exit code %d (want %d), stderr: %s", args, code, exit.Usage, stderr)

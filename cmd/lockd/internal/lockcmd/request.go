@@ -99,15 +99,15 @@ func (c *runner) validateLockFlags(req *lockRequest) error {
 		return c.UnexpectedArg(req.names[1], ": use --all for several locks")
 	case len(req.names) > 1 && !req.multiLock:
 		return c.UnexpectedArg(req.names[1], ": put the command after --, or use --all for several locks")
-	case f.Bool("shared") && f.Int("take") != 0:
+	case f.Bool("shared") && f.Int("take") > 0:
 		return c.UsageErrorf("--shared and --take are mutually exclusive")
 	case f.Bool("shared") && f.IsSet("slots"):
 		return c.UsageErrorf("--shared and --slots are mutually exclusive")
 	case f.IsSet("slots") && f.Int("slots") < 1:
 		return c.UsageErrorf("invalid --slots %d: must be at least 1", f.Int("slots"))
-	case f.Int("take") != 0 && !f.IsSet("slots"):
+	case f.Int("take") > 0 && !f.IsSet("slots"):
 		return c.UsageErrorf("--take requires --slots")
-	case f.Int("take") < 0 || f.Int("take") > f.Int("slots"):
+	case f.Int("take") > f.Int("slots"):
 		return c.UsageErrorf("invalid --take %d: must be between 1 and --slots %d", f.Int("take"), f.Int("slots"))
 	case f.Bool("try") && f.IsSet("wait"):
 		return c.UsageErrorf("--try and --wait are mutually exclusive")
@@ -119,6 +119,8 @@ func (c *runner) validateLockFlags(req *lockRequest) error {
 	case req.stopTime < 0 || req.stopTime > req.minTimeToExpiry()/2:
 		return c.UsageErrorf("invalid --stop-time %v: must be at most half of --ttl or --grace (%v)",
 			req.stopTime, req.minTimeToExpiry())
+	case f.Int("take") < 0:
+		c.Warnf("--take has no effect, because it is negative")
 	}
 	return nil
 }
