@@ -10,13 +10,15 @@
 //
 // The package is configured by the standard environment variables:
 //
-//   - OTEL_TRACES_EXPORTER, OTEL_METRICS_EXPORTER and OTEL_LOGS_EXPORTER: otlp, console or none.
-//     Metrics also support prometheus, which listens on a separate port.
+//   - OTEL_TRACES_EXPORTER, OTEL_METRICS_EXPORTER and OTEL_LOGS_EXPORTER: none, or a list of otlp
+//     and console. Metrics also support prometheus, which listens on a separate port.
 //   - OTEL_EXPORTER_OTLP_*: endpoint, protocol, headers, certificate and timeout.
 //   - OTEL_TRACES_SAMPLER and OTEL_TRACES_SAMPLER_ARG.
 //   - OTEL_SERVICE_NAME and OTEL_RESOURCE_ATTRIBUTES.
 //   - OTEL_BSP_* and OTEL_METRIC_EXPORT_INTERVAL.
 //   - OTEL_SDK_DISABLED=true, which disables all exporters.
+//
+// Keywords are case-insensitive. An empty or invalid value counts as unset.
 //
 // The defaults are chosen to minimize overhead and differ from the SDK's. The exporter is none,
 // except that an OTLP endpoint selects otlp for traces. The sampler is parentbased_traceidratio,

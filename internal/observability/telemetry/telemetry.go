@@ -6,9 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
-	"os"
 	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -29,8 +27,6 @@ const ShutdownTimeout = 3 * time.Second
 // defaultCommandFlushTimeout limits how long an unresponsive collector delays the exit of a CLI
 // command. It allows for the TCP and TLS handshakes and one request at a round-trip time of 150 ms.
 const defaultCommandFlushTimeout = 500 * time.Millisecond
-
-const sdkDisabledVariable = "OTEL_SDK_DISABLED"
 
 // Options configures Setup.
 type Options struct {
@@ -56,8 +52,8 @@ type Telemetry struct {
 	// process should report it once and continue.
 	Err error
 	// ErrIsMinor reports that Err concerns only settings that are commonly intended for other
-	// programs: an OTEL_SDK_DISABLED such as 0 or 1, or trace settings without
-	// OTEL_TRACES_EXPORTER.
+	// programs: an OTEL_SDK_DISABLED such as 0 or 1, or settings of a signal for which no
+	// exporter is named.
 	ErrIsMinor bool
 
 	shutdownFuncs []func(context.Context) error
@@ -70,7 +66,8 @@ type Telemetry struct {
 // yet and never fails; see Telemetry.Err.
 //
 // Setup also replaces the SDK's process-wide error handler, in order to log errors such as a failed
-// export of metrics.
+// export of metrics. It changes OTEL_ variables while it runs, so it must not run concurrently with
+// another Setup or with the start of a child process.
 func Setup(ctx context.Context, o Options) *Telemetry {
 	t := &Telemetry{
 		TracerProvider: nooptrace.NewTracerProvider(),
@@ -78,14 +75,9 @@ func Setup(ctx context.Context, o Options) *Telemetry {
 		Logger:         slog.New(LogHandler(o.logHandler())),
 		flushTimeout:   ShutdownTimeout,
 	}
-	if o.Command {
-		t.flushTimeout = commandFlushTimeout()
-	}
 	registry := newRegistry()
 	t.Metrics = newMetricsHandler(registry)
-	disabled, err := sdkDisabled()
-	_, notBoolean := strconv.ParseBool(strings.TrimSpace(os.Getenv(sdkDisabledVariable)))
-	t.addError(err, notBoolean == nil)
+	disabled := t.isSDKDisabled()
 	if disabled && o.Command {
 		return t
 	}
@@ -96,28 +88,27 @@ func Setup(ctx context.Context, o Options) *Telemetry {
 		return t
 	}
 	t.addError(err, false)
+	restoreEnv := t.normalizeEnv(o)
+	defer restoreEnv()
 	// Call this before setLogs, so that export errors are logged only locally.
 	t.handleSDKErrors(o)
-	if !o.Command {
-		t.addError(t.setLogs(ctx, res, o), false)
+	if o.Command {
+		t.flushTimeout = commandFlushTimeout()
+	} else {
+		t.setLogs(ctx, res, o)
 	}
-	t.addError(t.setTraces(ctx, res, o), os.Getenv(tracesExporter) == "")
-	pushReader, err := newPushReader(ctx, o)
-	t.addError(err, false)
-	t.addError(t.setMetrics(res, registry, pushReader), false)
+	t.setTraces(ctx, res, o)
+	t.addError(t.setMetrics(res, registry, t.newPushReaders(ctx, o)), false)
 	return t
 }
 
-// addError appends err to t.Err. It skips duplicates, because one invalid setting can affect
-// traces, metrics and logs alike.
+// addError appends err to t.Err, unless it is nil.
 func (t *Telemetry) addError(err error, isMinor bool) {
 	if err == nil {
 		return
 	}
 	t.ErrIsMinor = isMinor && (t.Err == nil || t.ErrIsMinor)
-	if t.Err == nil || !strings.Contains(t.Err.Error(), err.Error()) {
-		t.Err = errors.Join(t.Err, err)
-	}
+	t.Err = errors.Join(t.Err, err)
 }
 
 // Shutdown flushes queued data and stops the exporters. It gives up after at most ShutdownTimeout
@@ -166,24 +157,11 @@ func (o *Options) resource(ctx context.Context) (*resource.Resource, error) {
 	return res, err
 }
 
-// sdkDisabled parses OTEL_SDK_DISABLED. As the specification requires in its section on Boolean
-// variables, only the case-insensitive string "true" is true, and an invalid value is reported.
-func sdkDisabled() (bool, error) {
-	switch value := strings.TrimSpace(os.Getenv(sdkDisabledVariable)); strings.ToLower(value) {
-	case "true":
-		return true, nil
-	case "false", "":
-		return false, nil
-	default:
-		return false, fmt.Errorf("invalid OTEL_SDK_DISABLED %q (use true or false); assuming false", value)
-	}
-}
-
 // commandFlushTimeout returns the time for which a CLI command waits for the collector at exit.
 func commandFlushTimeout() time.Duration {
 	_, value := otlpSetting("TRACES", "TIMEOUT")
 	millis, err := strconv.ParseInt(value, 10, 64)
-	if err != nil || millis <= 0 { // the exporter reports an invalid value
+	if err != nil { // unset
 		return defaultCommandFlushTimeout
 	}
 	return time.Duration(min(millis, ShutdownTimeout.Milliseconds())) * time.Millisecond

@@ -12,11 +12,14 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"testing/slogtest"
 	"time"
 
+	"github.com/google/go-cmp/cmp"
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/metric"
 	"go.opentelemetry.io/otel/trace"
@@ -71,7 +74,7 @@ func TestOTLPExport(t *testing.T) {
 				endpoint = "http://" + receiver.GRPC
 			}
 			setEnv(t, map[string]string{
-				"OTEL_TRACES_EXPORTER": "otlp", "OTEL_METRICS_EXPORTER": "otlp", "OTEL_LOGS_EXPORTER": "otlp",
+				"OTEL_TRACES_EXPORTER": "otlp", "OTEL_METRICS_EXPORTER": "otlp", "OTEL_LOGS_EXPORTER": "OTLP,",
 				"OTEL_EXPORTER_OTLP_PROTOCOL": protocol, "OTEL_EXPORTER_OTLP_ENDPOINT": endpoint,
 				"OTEL_TRACES_SAMPLER": "always_on", "OTEL_RESOURCE_ATTRIBUTES": "deployment.environment.name=test",
 			})
@@ -183,9 +186,23 @@ func TestEndpointEnablesTraces(t *testing.T) {
 		{"OTEL_EXPORTER_OTLP_ENDPOINT=$HTTP OTEL_TRACES_EXPORTER=none", 0, ""},
 		{"OTEL_EXPORTER_OTLP_ENDPOINT=$HTTP OTEL_SDK_DISABLED=tRUe", 0, ""},
 		{"OTEL_EXPORTER_OTLP_ENDPOINT=$HTTP OTEL_SDK_DISABLED=FALSE", 1, ""},
-		{"OTEL_EXPORTER_OTLP_ENDPOINT=$HTTP OTEL_SDK_DISABLED=1", 1, "invalid OTEL_SDK_DISABLED"},
+		{"OTEL_EXPORTER_OTLP_ENDPOINT=$HTTP OTEL_SDK_DISABLED=1", 0, "assuming true"},
+		{"OTEL_EXPORTER_OTLP_ENDPOINT=$HTTP OTEL_SDK_DISABLED=yes", 1, "assuming false"},
 		{"OTEL_EXPORTER_OTLP_ENDPOINT=$HTTP OTEL_SDK_DISABLED=0", 1, "invalid OTEL_SDK_DISABLED"},
-		{"OTEL_EXPORTER_OTLP_ENDPOINT=$HTTP OTEL_EXPORTER_OTLP_PROTOCOL=x", 0, "invalid OTEL_EXPORTER_OTLP_PROTOCOL"},
+		{"OTEL_EXPORTER_OTLP_ENDPOINT=$HTTP OTEL_EXPORTER_OTLP_PROTOCOL=x", 1, "invalid OTEL_EXPORTER_OTLP_PROTOCOL"},
+		{"OTEL_EXPORTER_OTLP_ENDPOINT=http://$GRPC OTEL_EXPORTER_OTLP_PROTOCOL=gRPC", 1, ""},
+		{
+			"OTEL_EXPORTER_OTLP_ENDPOINT=http://$GRPC OTEL_EXPORTER_OTLP_PROTOCOL=grpc " +
+				"OTEL_EXPORTER_OTLP_TRACES_PROTOCOL=x", 1, "invalid OTEL_EXPORTER_OTLP_TRACES_PROTOCOL",
+		},
+		{"OTEL_EXPORTER_OTLP_ENDPOINT=$HTTP OTEL_TRACES_EXPORTER=NONE", 0, ""},
+		{"OTEL_EXPORTER_OTLP_ENDPOINT=$HTTP OTEL_TRACES_EXPORTER=OTLP,otlp,", 1, ""},
+		{"OTEL_EXPORTER_OTLP_ENDPOINT=$HTTP OTEL_TRACES_EXPORTER=zipkin", 1, "invalid OTEL_TRACES_EXPORTER"},
+		{"OTEL_EXPORTER_OTLP_ENDPOINT=$HTTP OTEL_TRACES_EXPORTER=zipkin,otlp", 1, "invalid OTEL_TRACES_EXPORTER"},
+		{"OTEL_EXPORTER_OTLP_ENDPOINT=$HTTP OTEL_TRACES_EXPORTER=otlp,none", 0, "invalid OTEL_TRACES_EXPORTER"},
+		{"OTEL_EXPORTER_OTLP_ENDPOINT=$HTTP OTEL_TRACES_SAMPLER=Always_Off", 0, ""},
+		{"OTEL_EXPORTER_OTLP_ENDPOINT=$HTTP OTEL_BSP_MAX_QUEUE_SIZE=-1", 1, "invalid OTEL_BSP_MAX_QUEUE_SIZE"},
+		{"OTEL_EXPORTER_OTLP_ENDPOINT=$HTTP OTEL_EXPORTER_OTLP_TIMEOUT=0", 1, ""},
 		{"OTEL_EXPORTER_OTLP_ENDPOINT=$GRPC", 0, "invalid OTEL_EXPORTER_OTLP_ENDPOINT"},
 	} {
 		for _, command := range []bool{false, true} {
@@ -214,6 +231,58 @@ func TestEndpointEnablesTraces(t *testing.T) {
 					test, command, len(receiver.Spans()), len(receiver.Metrics()), got.Err)
 			}
 		}
+	}
+}
+
+// TestExporterListsAndJSON sends spans and metrics to two exporters, with keywords in mixed case.
+func TestExporterListsAndJSON(t *testing.T) {
+	var mu sync.Mutex
+	encodings := map[string]string{}
+	collector := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		mu.Lock()
+		defer mu.Unlock()
+		encodings[r.URL.Path] = r.Header.Get("Content-Type") + " " + r.Header.Get("Content-Encoding")
+	}))
+	defer collector.Close()
+	setEnv(t, map[string]string{
+		"OTEL_TRACES_EXPORTER": "otlp,console", "OTEL_METRICS_EXPORTER": " Console , OTLP",
+		"OTEL_EXPORTER_OTLP_TIMEOUT": "0", "OTEL_EXPORTER_OTLP_ENDPOINT": collector.URL,
+		"OTEL_EXPORTER_OTLP_TRACES_ENDPOINT": " ", "OTEL_EXPORTER_OTLP_PROTOCOL": "HTTP/JSON",
+		"OTEL_EXPORTER_OTLP_COMPRESSION": "GZip", "OTEL_TRACES_SAMPLER": "ALWAYS_ON",
+	})
+	environ := os.Environ()
+	stderr, err := os.Create(filepath.Join(t.TempDir(), "stderr"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func(original *os.File) { os.Stderr = original }(os.Stderr)
+	os.Stderr = stderr
+	got := telemetry.Setup(t.Context(), telemetry.Options{Service: "lockd", Command: true})
+	if diff := cmp.Diff(environ, os.Environ()); diff != "" {
+		t.Errorf("Setup changed the environment of child processes:\n%s", diff)
+	}
+	if want := "metrics are sent as http/protobuf"; !strings.Contains(fmt.Sprint(got.Err), want) {
+		t.Errorf("got error %v, want %q", got.Err, want)
+	}
+	_, span := got.TracerProvider.Tracer("test").Start(t.Context(), "test-span")
+	span.End()
+	count, err := got.MeterProvider.Meter("test").Int64Counter("test-count")
+	if err != nil {
+		t.Fatal(err)
+	}
+	count.Add(t.Context(), 1)
+	if err := errors.Join(got.Shutdown(t.Context()), stderr.Close()); err != nil {
+		t.Fatal(err)
+	}
+	mu.Lock()
+	defer mu.Unlock()
+	want := map[string]string{"/v1/traces": "application/json gzip", "/v1/metrics": "application/x-protobuf gzip"}
+	if diff := cmp.Diff(want, encodings); diff != "" {
+		t.Errorf("requests differ:\n%s", diff)
+	}
+	console, err := os.ReadFile(stderr.Name())
+	if err != nil || !bytes.Contains(console, []byte("test-span")) || !bytes.Contains(console, []byte("test-count")) {
+		t.Errorf("got console output %q and error %v, want the span and the counter", console, err)
 	}
 }
 
@@ -261,17 +330,19 @@ func TestDefaultSampler(t *testing.T) {
 // metrics still work.
 func TestInvalidEnvironmentIsReported(t *testing.T) {
 	for _, test := range []struct{ variable, value, want string }{
-		{"OTEL_TRACES_EXPORTER", "zipkin", `OTEL_TRACES_EXPORTER="zipkin": unknown exporter`},
-		{"OTEL_METRICS_EXPORTER", "statsd", `OTEL_METRICS_EXPORTER="statsd": unknown exporter`},
-		{"OTEL_LOGS_EXPORTER", "syslog", `OTEL_LOGS_EXPORTER="syslog": unknown exporter`},
+		{"OTEL_TRACES_EXPORTER", "zipkin", `invalid OTEL_TRACES_EXPORTER "zipkin" (use none, or one or more of otlp`},
+		{"OTEL_METRICS_EXPORTER", "statsd", `invalid OTEL_METRICS_EXPORTER "statsd"`},
+		{"OTEL_LOGS_EXPORTER", "syslog", `invalid OTEL_LOGS_EXPORTER "syslog"`},
 		{"OTEL_SDK_DISABLED", "yes", `invalid OTEL_SDK_DISABLED "yes" (use true or false)`},
 		{"OTEL_TRACES_SAMPLER", "often", `invalid OTEL_TRACES_SAMPLER "often" (use one of always_on`},
 		{"OTEL_TRACES_SAMPLER_ARG", "1.5", `invalid OTEL_TRACES_SAMPLER_ARG "1.5" (use a number from 0 to 1)`},
 		{"OTEL_RESOURCE_ATTRIBUTES", "nothing", `OTEL_RESOURCE_ATTRIBUTES: `},
-		{
-			"OTEL_EXPORTER_OTLP_PROTOCOL", "http/json",
-			`invalid OTEL_EXPORTER_OTLP_PROTOCOL "http/json" (use grpc or http/protobuf)`,
-		},
+		{"OTEL_EXPORTER_OTLP_PROTOCOL", "udp", `invalid OTEL_EXPORTER_OTLP_PROTOCOL "udp" (use one of grpc`},
+		{"OTEL_EXPORTER_OTLP_COMPRESSION", "zstd", `invalid OTEL_EXPORTER_OTLP_COMPRESSION "zstd"`},
+		{"OTEL_EXPORTER_OTLP_INSECURE", "1", `invalid OTEL_EXPORTER_OTLP_INSECURE "1" (use true or false)`},
+		{"OTEL_EXPORTER_OTLP_TIMEOUT", "10s", `invalid OTEL_EXPORTER_OTLP_TIMEOUT "10s" (use a number of milli`},
+		{"OTEL_METRIC_EXPORT_INTERVAL", "-1", `invalid OTEL_METRIC_EXPORT_INTERVAL "-1"`},
+		{"OTEL_METRICS_EXEMPLAR_FILTER", "all", `invalid OTEL_METRICS_EXEMPLAR_FILTER "all"`},
 		{"OTEL_EXPORTER_OTLP_METRICS_PROTOCOL", "x", `invalid OTEL_EXPORTER_OTLP_METRICS_PROTOCOL "x"`},
 	} {
 		t.Run(test.variable, func(t *testing.T) {

@@ -7,9 +7,7 @@ import (
 	"os"
 	"slices"
 	"strconv"
-	"strings"
 
-	"go.opentelemetry.io/contrib/exporters/autoexport"
 	"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracegrpc"
 	"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracehttp"
 	"go.opentelemetry.io/otel/exporters/stdout/stdouttrace"
@@ -25,21 +23,19 @@ const (
 )
 
 // setTraces creates a tracer provider if an exporter or an OTLP endpoint is configured.
-func (t *Telemetry) setTraces(ctx context.Context, res *resource.Resource, o Options) error {
-	exporter, err := newSpanExporter(ctx, o)
-	if err != nil || exporter == nil || autoexport.IsNoneSpanExporter(exporter) {
-		return err
+func (t *Telemetry) setTraces(ctx context.Context, res *resource.Resource, o Options) {
+	spanExporters := t.newSpanExporters(ctx, o)
+	if len(spanExporters) == 0 {
+		return
 	}
-	ratio := serviceSampleRatio
-	if o.Command {
-		ratio = commandSampleRatio
+	options := []sdktrace.TracerProviderOption{sdktrace.WithResource(res)}
+	if os.Getenv(samplerVariable) == "" { // otherwise, the SDK creates the sampler
+		options = append(options, sdktrace.WithSampler(defaultSampler(o)))
 	}
-	sampler, err := defaultSampler(ratio)
 	stopped, stop := context.WithCancel(context.WithoutCancel(ctx))
-	exporter = &stoppableExporter{SpanExporter: exporter, stopped: stopped, handleError: t.handleError}
-	options := []sdktrace.TracerProviderOption{sdktrace.WithResource(res), sdktrace.WithBatcher(exporter)}
-	if sampler != nil {
-		options = append(options, sdktrace.WithSampler(sampler))
+	for _, exporter := range spanExporters {
+		exporter = &stoppableExporter{SpanExporter: exporter, stopped: stopped, handleError: t.handleError}
+		options = append(options, sdktrace.WithBatcher(exporter))
 	}
 	provider := sdktrace.NewTracerProvider(options...)
 	t.TracerProvider = provider
@@ -47,7 +43,6 @@ func (t *Telemetry) setTraces(ctx context.Context, res *resource.Resource, o Opt
 		defer stop()
 		return provider.Shutdown(ctx)
 	})
-	return err
 }
 
 // A stoppableExporter ties a span exporter to one Telemetry. Without it, the SDK would continue to
@@ -75,34 +70,46 @@ func (e *stoppableExporter) ExportSpans(ctx context.Context, spans []sdktrace.Re
 
 func (e *stoppableExporter) isStopped() bool { return e.stopped.Err() != nil }
 
-// newSpanExporter creates the exporter that the environment selects, or returns nil if it selects
-// none. An OTLP endpoint selects the OTLP exporter unless another exporter is named.
-func newSpanExporter(ctx context.Context, o Options) (sdktrace.SpanExporter, error) {
-	switch os.Getenv(tracesExporter) {
-	case "":
-		variable, endpoint := otlpSetting("TRACES", "ENDPOINT")
-		if endpoint == "" {
-			return noExporter[sdktrace.SpanExporter](ctx)
-		}
+// newSpanExporters creates the exporters that the environment selects, and reports failures in
+// t.Err. An OTLP endpoint selects the OTLP exporter unless other exporters are named.
+func (t *Telemetry) newSpanExporters(ctx context.Context, o Options) (created []sdktrace.SpanExporter) {
+	names, isImplicit := exporters(tracesExporter), os.Getenv(tracesExporter) == ""
+	if variable, endpoint := otlpSetting("TRACES", "ENDPOINT"); isImplicit && endpoint != "" {
 		// The SDK would replace a malformed endpoint with its default.
 		if u, err := url.Parse(endpoint); err != nil || !slices.Contains([]string{"http", "https", "unix"}, u.Scheme) {
-			return nil, fmt.Errorf("invalid %s %q (use a URL such as http://127.0.0.1:4318)", variable, endpoint)
+			t.addError(fmt.Errorf("invalid %s %q (use a URL such as http://127.0.0.1:4318)", variable, endpoint), true)
+			return nil
 		}
-		return newOTLPSpanExporter(ctx, o)
-	case "otlp":
-		return newOTLPSpanExporter(ctx, o)
+		names = []string{"otlp"}
 	}
-	return newExporter(ctx, o, tracesExporter,
-		func(ctx context.Context) (sdktrace.SpanExporter, error) { return autoexport.NewSpanExporter(ctx) },
-		func() (sdktrace.SpanExporter, error) { return stdouttrace.New(stdouttrace.WithWriter(os.Stderr)) })
+	// An exporter that waits for a collector can use up the time for the shutdown, so it comes last.
+	slices.Sort(names)
+	for _, name := range names {
+		exporter, err := newSpanExporter(ctx, name, o)
+		if err != nil {
+			t.addError(fmt.Errorf("create the exporter %s of %s: %w", name, tracesExporter, err), isImplicit)
+			continue
+		}
+		created = append(created, exporter)
+	}
+	return created
+}
+
+// newSpanExporter creates the exporter otlp or console.
+func newSpanExporter(ctx context.Context, name string, o Options) (sdktrace.SpanExporter, error) {
+	switch {
+	case name == "otlp":
+		return newOTLPSpanExporter(ctx, o)
+	case o.Command:
+		return stdouttrace.New(stdouttrace.WithWriter(os.Stderr))
+	default:
+		return stdouttrace.New(stdouttrace.WithWriter(os.Stdout))
+	}
 }
 
 // newOTLPSpanExporter creates an OTLP exporter. The exporter of a CLI command does not retry,
 // because the first retry comes after several seconds and would only delay the exit.
 func newOTLPSpanExporter(ctx context.Context, o Options) (sdktrace.SpanExporter, error) {
-	if err := checkProtocol(tracesExporter); err != nil {
-		return nil, err
-	}
 	var grpcOptions []otlptracegrpc.Option
 	var httpOptions []otlptracehttp.Option
 	if o.Command {
@@ -115,37 +122,14 @@ func newOTLPSpanExporter(ctx context.Context, o Options) (sdktrace.SpanExporter,
 	return otlptracehttp.New(ctx, httpOptions...)
 }
 
-// defaultSampler returns this package's sampler, or nil if the environment selects a valid sampler,
-// which the SDK then creates itself. If a setting is invalid, it returns this package's sampler and
-// an error, because the SDK would fall back to sampling every trace.
-func defaultSampler(defaultRatio float64) (sdktrace.Sampler, error) {
-	const name, argument = "OTEL_TRACES_SAMPLER", "OTEL_TRACES_SAMPLER_ARG"
-	ratioSampler := func(ratio float64) sdktrace.Sampler {
-		return sdktrace.ParentBased(sdktrace.TraceIDRatioBased(ratio))
+// defaultSampler returns the sampler for an environment that selects none.
+func defaultSampler(o Options) sdktrace.Sampler {
+	ratio := serviceSampleRatio
+	if o.Command {
+		ratio = commandSampleRatio
 	}
-	kind := strings.ToLower(strings.TrimSpace(os.Getenv(name)))
-	valid := []string{
-		"always_on",
-		"always_off",
-		"traceidratio",
-		"parentbased_always_on",
-		"parentbased_always_off",
-		"parentbased_traceidratio",
+	if configured, err := strconv.ParseFloat(os.Getenv(samplerArgVariable), 64); err == nil {
+		ratio = configured
 	}
-	if kind != "" && !slices.Contains(valid, kind) {
-		return ratioSampler(defaultRatio), fmt.Errorf("invalid %s %q (use one of %s)",
-			name, kind, strings.Join(valid, ", "))
-	}
-	ratio := defaultRatio
-	if value := strings.TrimSpace(os.Getenv(argument)); value != "" &&
-		(kind == "" || strings.HasSuffix(kind, "traceidratio")) {
-		var err error
-		if ratio, err = strconv.ParseFloat(value, 64); err != nil || !(ratio >= 0 && ratio <= 1) {
-			return ratioSampler(defaultRatio), fmt.Errorf("invalid %s %q (use a number from 0 to 1)", argument, value)
-		}
-	}
-	if kind != "" {
-		return nil, nil //nolint:nilnil // the SDK reads the sampler from the environment
-	}
-	return ratioSampler(ratio), nil
+	return sdktrace.ParentBased(sdktrace.TraceIDRatioBased(ratio))
 }

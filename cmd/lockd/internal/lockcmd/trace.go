@@ -36,7 +36,7 @@ func (c *runner) startTracing(ctx context.Context, req *lockRequest) context.Con
 		if t.ErrIsMinor {
 			report = c.Noticef
 		}
-		report("ignoring invalid telemetry configuration: %v", t.Err)
+		report("warning: telemetry configuration: %v", t.Err)
 	}
 	inherited := os.Getenv(traceParentVariable)
 	parent := propagation.TraceContext{}.Extract(ctx,

@@ -175,7 +175,7 @@ func TestLockPassesTraceContext(t *testing.T) {
 		{"OTEL_TRACES_SAMPLER=always_off", `00-\w{32}-\w{16}-00\|`, false},
 		{"OTEL_TRACES_SAMPLER_ARG=0", `00-\w{32}-\w{16}-00\|`, false},
 		{"OTEL_TRACES_EXPORTER=none", `\|`, false},
-		{"OTEL_SDK_DISABLED=1", `00-\w{32}-\w{16}-01\|`, true},
+		{"OTEL_SDK_DISABLED=1", `\|`, false},
 	} {
 		p := clitest.NewProcess(t, endpoint, "lock", "a", "-c", `echo "$TRACEPARENT|$TRACESTATE"`)
 		receiver := withCollector(t, p, strings.Fields(test.env)...)

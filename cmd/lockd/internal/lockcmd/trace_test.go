@@ -16,7 +16,7 @@ func TestLockToleratesTelemetrySettings(t *testing.T) {
 	t.Parallel()
 	endpoint := clitest.StartServer(t)
 	for _, test := range []struct{ variable, wantText string }{
-		{"OTEL_TRACES_EXPORTER=zipkin", `telemetry configuration: OTEL_TRACES_EXPORTER="zipkin"`},
+		{"OTEL_TRACES_EXPORTER=zipkin", `telemetry configuration: invalid OTEL_TRACES_EXPORTER "zipkin"`},
 		{"OTEL_SDK_DISABLED=yes", `telemetry configuration: invalid OTEL_SDK_DISABLED "yes"`},
 		{"OTEL_LOGS_EXPORTER=anything", ""},
 		{"OTEL_METRICS_EXPORTER=prometheus", ""},
@@ -40,12 +40,12 @@ func TestTracingProblemsDoNotReachScripts(t *testing.T) {
 	endpoint := clitest.StartServer(t)
 	collector := "OTEL_EXPORTER_OTLP_ENDPOINT=http://" + clitest.ClosedAddress(t)
 	for env, want := range map[string]string{
-		"OTEL_SDK_DISABLED=0":                                `invalid OTEL_SDK_DISABLED "0"`,
-		"OTEL_SDK_DISABLED=1":                                `invalid OTEL_SDK_DISABLED "1"`,
-		"OTEL_EXPORTER_OTLP_ENDPOINT=127.0.0.1:4317":         "invalid OTEL_EXPORTER_OTLP_ENDPOINT",
-		collector + " OTEL_EXPORTER_OTLP_PROTOCOL=http/json": "invalid OTEL_EXPORTER_OTLP_PROTOCOL",
-		collector + " OTEL_TRACES_SAMPLER=xray":              "invalid OTEL_TRACES_SAMPLER",
-		collector + " TRACEPARENT=junk":                      `invalid TRACEPARENT "junk"`,
+		"OTEL_SDK_DISABLED=0":                          `invalid OTEL_SDK_DISABLED "0"`,
+		"OTEL_SDK_DISABLED=1":                          `invalid OTEL_SDK_DISABLED "1"`,
+		"OTEL_EXPORTER_OTLP_ENDPOINT=127.0.0.1:4317":   "invalid OTEL_EXPORTER_OTLP_ENDPOINT",
+		collector + " OTEL_EXPORTER_OTLP_PROTOCOL=udp": "invalid OTEL_EXPORTER_OTLP_PROTOCOL",
+		collector + " OTEL_TRACES_SAMPLER=xray":        "invalid OTEL_TRACES_SAMPLER",
+		collector + " TRACEPARENT=junk":                `invalid TRACEPARENT "junk"`,
 	} {
 		for flag, want := range map[string]string{"--verbose": want, "--verbose=false": ""} {
 			p := clitest.NewProcess(t, endpoint, "lock", "a", flag, "--",
