@@ -50,10 +50,10 @@ var (
 func isCritical(name string) bool { return name == "ttl" || name == "after" || name == "names" }
 
 // replacesCritical reports whether an unknown name can stand only for a critical parameter that
-// the request lacks. similar lists the parameters that the name resembles.
-func replacesCritical(similar []string, params []param) bool {
+// a write lacks. similar lists the parameters that the name resembles.
+func (e endpoint) replacesCritical(similar []string, params []param) bool {
 	isMissing := !slices.ContainsFunc(params, func(p param) bool { return slices.Contains(similar, Fold(p.name)) })
-	return len(similar) == 1 && isCritical(similar[0]) && isMissing
+	return e.isWrite && len(similar) == 1 && isCritical(similar[0]) && isMissing
 }
 
 // extJSCacheBuster is a query parameter that Ext JS adds to requests. It does not stand for dc.
@@ -81,7 +81,7 @@ func (e endpoint) filter(w http.ResponseWriter, params []param) (known []param, 
 		if len(similar) > 0 {
 			advice = "; did you mean " + strings.Join(similar, " or ") + "?"
 		}
-		isUnsafe := replacesCritical(similar, params) || (e.isUnsupported(folded) && p.name != extJSCacheBuster)
+		isUnsafe := e.replacesCritical(similar, params) || (e.isUnsupported(folded) && p.name != extJSCacheBuster)
 		if p.isStrict(e.strictness) || isUnsafe {
 			return nil, badRequest("unknown %s %.40q%s", p.kind(), p.name, cmp.Or(advice, " ("+e.describe()+")"))
 		}
@@ -140,7 +140,7 @@ func (e endpoint) checkHeaders(w http.ResponseWriter, header http.Header, params
 				advice = "; send " + strings.Join(similar, " or ") + " in the query string or the body"
 			}
 			// Caches and proxies have TTL headers of their own.
-			isUnsafe := hasPrefix && replacesCritical(similar, params)
+			isUnsafe := hasPrefix && e.replacesCritical(similar, params)
 			if isUnsafe || (e.strictness == Strict && len(similar) > 0) {
 				return badRequest("unknown header %.40s%s", key, advice)
 			}
