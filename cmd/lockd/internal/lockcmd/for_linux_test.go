@@ -42,7 +42,7 @@ func TestLockForScript(t *testing.T) {
 	}
 	secondScript, _ := startScript("exit 9", "--try")
 	if code := secondScript.ExitCode(); code != exit.NotAcquired ||
-		!strings.Contains(secondScript.ErrBuf.String(), "held by another client") {
+		!strings.Contains(secondScript.ErrBuf.String(), `held by "`) {
 		t.Errorf("second script: got exit code %d (want %d), stderr: %s",
 			code, exit.NotAcquired, secondScript.ErrBuf.String())
 	}

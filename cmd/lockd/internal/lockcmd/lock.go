@@ -65,7 +65,7 @@ running.
 
 Examples:
 lockd lock jobs/nightly -- ./nightly.sh --full
-lockd lock jobs/nightly --try -E 0 -- ./nightly.sh      # skip if held
+lockd lock cache --try -E 0 -- ./refresh.sh             # skip if held
 lockd lock jobs/mail --at-least 50s -n -- ./mail.sh     # one run per minute
 lockd lock gpu --slots 4 --wait 10m -- ./train.sh       # semaphore
 lockd lock config --shared -c 'cat config | ./check'
@@ -297,7 +297,7 @@ func (c *runner) acquire(
 		return err
 	}
 	if timedOut || errors.Is(err, client.ErrNotAcquired) {
-		return c.notAcquired(req)
+		return c.notAcquired(req, err)
 	}
 	return err
 }
@@ -330,14 +330,19 @@ func (req *lockRequest) withWaitTimeout(ctx context.Context) (context.Context, c
 	return context.WithTimeoutCause(ctx, req.maxWait+responseMargin, client.ErrNotAcquired)
 }
 
-func (c *runner) notAcquired(req *lockRequest) error {
+// notAcquired returns the error for a request that failed with cause because of a conflict.
+func (c *runner) notAcquired(req *lockRequest, cause error) error {
 	if c.Quiet {
 		return &exit.Error{Code: req.conflictExitCode} // no message, because cron emails any output
 	}
-	reason := "held by another client"
+	var reasons []string
 	if req.maxWait > 0 {
-		reason = fmt.Sprintf("timed out after %v", req.maxWait)
+		reasons = append(reasons, fmt.Sprintf("timed out after %v", req.maxWait))
 	}
+	if e, ok := errors.AsType[*client.Error](cause); ok && e.Holder != "" {
+		reasons = append(reasons, fmt.Sprintf("held by %q", e.Holder))
+	}
+	reason := cmp.Or(strings.Join(reasons, ", "), "held by another client")
 	return &exit.Error{
 		Code: req.conflictExitCode, Err: heldError(apitypes.QuoteList(req.names) + " not acquired: " + reason),
 		Hint: "list the holders with: lockd show " + textvalue.ShellQuote(req.names[0]),

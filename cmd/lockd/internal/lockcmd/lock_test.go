@@ -134,9 +134,9 @@ func TestLockExitCodes(t *testing.T) {
 func TestLockErrorMessages(t *testing.T) {
 	t.Parallel()
 	endpoint := clitest.StartServer(t)
-	clitest.MustLock(t, clitest.NewClient(t, endpoint), "taken")
+	clitest.Run(t, endpoint, "lease", "acquire", "taken", "--ttl", "1h", "--identity", "web 1")
 	_, stderr, _ := clitest.Run(t, endpoint, "lock", "taken", "--try", "--", "true")
-	want := "lockd: \"taken\" not acquired: held by another client\n       list the holders with: lockd show taken\n"
+	want := "lockd: \"taken\" not acquired: held by \"web 1\"\n       list the holders with: lockd show taken\n"
 	if stderr != want {
 		t.Errorf("got stderr %q, want %q", stderr, want)
 	}

@@ -66,7 +66,7 @@ func optionSpecs() map[string]optionSpec {
 		"for":      {check: func(h *holdObservation) bool { return h.stdout == fmt.Sprintln(h.holder.Token) }},
 
 		"try": {
-			args: "--try", scenario: func(c *pairCase) { c.checkContended("held by another client") },
+			args: "--try", scenario: func(c *pairCase) { c.checkContended(`held by "`) },
 		},
 		"wait": {
 			args: "--wait 1h", scenario: func(c *pairCase) { c.checkContended("timed out after 10ms") },

@@ -30,7 +30,7 @@ func TestTryNamesQueuedRequestThatBlocksFreeLock(t *testing.T) {
 	for args, want := range map[string]string{
 		"free":             queued,
 		"--all other free": queued,
-		"--all free held":  "not acquired: held by another client",
+		"--all free held":  `not acquired: held by "`,
 	} {
 		_, stderr, code := clitest.Run(t, endpoint, strings.Fields("lock --try "+args+" -- true")...)
 		if code != exit.NotAcquired || !strings.Contains(stderr, want) {
