@@ -1,0 +1,148 @@
+package lockdtest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/protocol/locktypes"
+	"github.com/lockd/lockd/internal/protocol/wire"
+)
+
+// maxBubbleWait replaces maxWait while Lose waits in a bubble, where the code under test may sleep
+// until its next scheduled run.
+const maxBubbleWait = time.Hour + maxWait
+
+// Hold acquires the named lock as another client, whose identity is "lockdtest". The lock is held
+// until the caller unlocks it or the test ends. Hold fails the test if the lock is not granted
+// within 10 seconds.
+//
+// The options are those of [client.Client.Lock]. For example, Hold("db", client.Slots(3)) takes one
+// slot of a semaphore, and Hold on the name of an election makes the other client the leader.
+func (n *Node) Hold(name string, opts ...client.Option) *client.Lock {
+	n.t.Helper()
+	opts = append([]client.Option{client.MaxWait(maxWait)}, opts...)
+	l, err := n.other.Lock(context.WithoutCancel(n.t.Context()), name, opts...)
+	if err != nil {
+		n.t.Fatalf("lockdtest: Hold: %v", err)
+	}
+	return l
+}
+
+// Lose waits until the code under test holds the named lock, election or lease, and then ends that
+// hold immediately, as [client.Client.Break] does with the option Now. The holder's error matches
+// [client.ErrLockLost] and [client.ErrBroken]. If the code under test has several holds of a shared
+// lock or a semaphore, Lose ends them all. It never ends a hold of [Node.Hold].
+//
+// The job must block while it holds the lock, because Lose can miss a hold that ends by itself.
+// Either Lose or the job runs in a new goroutine, or the job calls Lose through a stub. Lose fails
+// the test and closes the client of [Start] if the lock is not held within 10 seconds, within an
+// hour in a synctest bubble, or before the test ends.
+//
+// When Lose returns, the holder's context is canceled and its Err method reports the loss. There
+// are three exceptions:
+//   - A client that uses [Node.Endpoint] has been sent the loss, but may not have read it yet.
+//   - A disconnected client receives the loss after [Node.Reconnect], unless its deadline passes
+//     first.
+//   - A lease that has not been renewed since its client lost the connection ends at its next
+//     renewal.
+func (n *Node) Lose(name string) {
+	n.t.Helper()
+	n.losing.Add(1)
+	defer n.losing.Done()
+	if err := n.lose(name); err != nil {
+		// Fatalf stops only this goroutine, so a job in the test's goroutine would never return.
+		defer n.closeClient(n.app)
+		n.t.Fatalf("lockdtest: Lose(%q): %v", name, err)
+	}
+}
+
+func (n *Node) lose(name string) error {
+	if err := locktypes.ValidateName(name); err != nil {
+		return fmt.Errorf("invalid name: %w", err)
+	}
+	timeout := maxWait
+	if n.inBubble {
+		timeout = maxBubbleWait
+	}
+	deadline := time.NewTimer(timeout)
+	defer deadline.Stop()
+	for {
+		granted := n.network.nextGrant()
+		if lost, err := n.breakHolds(name); lost || err != nil {
+			return err
+		}
+		select {
+		case <-granted:
+		case <-n.ended:
+			return errors.New("the test ended before the code under test held the lock")
+		case <-deadline.C:
+			return fmt.Errorf("the code under test did not hold the lock within %v%s", timeout, n.describeLocks())
+		}
+	}
+}
+
+// breakHolds ends the holds of a lock that the code under test has received, and waits until their
+// loss is delivered. It reports whether there were any.
+func (n *Node) breakHolds(name string) (lost bool, err error) {
+	ctx, cancel := n.withTimeout(maxWait)
+	defer cancel()
+	n.settle()
+	info, err := n.other.Get(ctx, name, client.Limit(wire.MaxEntries))
+	if err != nil && !errors.Is(err, client.ErrNotFound) {
+		return false, err
+	}
+	// In reverse order of their grants, so that the loss of an outer hold does not make the code
+	// under test release an inner one.
+	for _, h := range slices.Backward(info.Holders) {
+		isActive := h.Ended == client.EndUnknown && h.Retained == client.EndUnknown
+		if !isActive || !n.network.wasGranted(h.Token) {
+			continue
+		}
+		err := n.other.Break(ctx, name, h.Token, client.BreakOptions{Now: true, Reason: "Node.Lose"})
+		if errors.Is(err, client.ErrNotHeld) {
+			continue // released in the meantime
+		}
+		if err != nil {
+			return false, err
+		}
+		isLease := h.Session == client.SessionID{}
+		if !n.network.awaitLoss(ctx, h.Token, isLease) {
+			return false, fmt.Errorf("the holder %q did not receive the loss within %v", h.Identity, maxWait)
+		}
+		lost = true
+	}
+	if lost {
+		n.settle()
+	}
+	return lost, nil
+}
+
+// settle lets all other goroutines of a bubble run until they block. It sleeps instead of calling
+// synctest.Wait, which panics if another goroutine is calling it too.
+func (n *Node) settle() {
+	if n.inBubble {
+		time.Sleep(time.Nanosecond)
+	}
+}
+
+// describeLocks lists the first locks that are in use, which reveals a misspelled name.
+func (n *Node) describeLocks() string {
+	const maxListed = 10
+	ctx, cancel := n.withTimeout(maxWait)
+	defer cancel()
+	var locks []string
+	for l, err := range n.other.List(ctx, "") {
+		if err != nil || len(locks) == maxListed {
+			break
+		}
+		locks = append(locks, l.Name)
+	}
+	if len(locks) == 0 {
+		return " (no lock is in use)"
+	}
+	return fmt.Sprintf(" (locks in use: %q)", locks)
+}
