@@ -13,7 +13,8 @@ import (
 	"go.opentelemetry.io/otel/trace"
 )
 
-// Config configures a [Client]. Only Endpoints is required.
+// Config configures a [Client]. Only Endpoints is required. [ConfigFromEnv] returns a Config for
+// the environment variables.
 type Config struct {
 	// Endpoints lists the client addresses (host:port) of one or more nodes. The client discovers
 	// the remaining nodes automatically.

@@ -18,6 +18,9 @@
 //		return run(ctx, l.Token()) // ctx is canceled on a signal or if the lock is lost
 //	})
 //
+// [ConfigFromEnv] reads the endpoints and the TLS settings from the environment. Package
+// [github.com/lockd/lockd/client/go/lockdtest] runs a node inside a test.
+//
 // # Holding a lock
 //
 // A lock is guaranteed to be held until its validity deadline, [Lock.ValidUntil]. The client

@@ -1,6 +1,6 @@
 // Mutex runs a task under a lock, so that only one process runs it at a time.
 //
-//	go run ./examples/mutex -endpoints 127.0.0.1:7400
+//	LOCKD_ENDPOINTS=127.0.0.1:7400 go run ./examples/mutex
 package main
 
 import (
@@ -10,31 +10,28 @@ import (
 	"io"
 	"os"
 	"os/signal"
-	"strings"
 	"syscall"
 
 	"github.com/lockd/lockd/client/go"
 )
 
 func main() {
-	endpoints := flag.String("endpoints", "127.0.0.1:7400", "comma-separated client addresses of the cluster")
-	flag.Parse()
+	flag.Parse() // rejects all flags
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	if err := run(ctx, strings.Split(*endpoints, ","), os.Stdout, settleOrders); err != nil {
+	if err := run(ctx, os.Stdout, settleOrders); err != nil {
 		fmt.Fprintln(os.Stderr, "mutex:", err)
 		os.Exit(1)
 	}
 }
 
 // run waits for the lock until ctx is canceled, and calls work while it holds the lock.
-func run(
-	ctx context.Context,
-	endpoints []string,
-	out io.Writer,
-	work func(ctx context.Context, token uint64) error,
-) error {
-	c, err := client.New(client.Config{Endpoints: endpoints})
+func run(ctx context.Context, out io.Writer, work func(ctx context.Context, token uint64) error) error {
+	cfg, err := client.ConfigFromEnv()
+	if err != nil {
+		return err
+	}
+	c, err := client.New(cfg)
 	if err != nil {
 		return err
 	}

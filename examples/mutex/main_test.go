@@ -13,7 +13,7 @@ import (
 // TestMutex runs eight clients concurrently, and checks that they never overlap and that each gets
 // a distinct token.
 func TestMutex(t *testing.T) {
-	cluster := testcluster.Start(t, 3)
+	testcluster.Start(t, 3).Setenv()
 	var (
 		mu     sync.Mutex
 		active int
@@ -41,7 +41,7 @@ func TestMutex(t *testing.T) {
 	var wg sync.WaitGroup
 	for range 8 {
 		wg.Go(func() {
-			if err := run(t.Context(), cluster.Endpoints(), io.Discard, work); err != nil {
+			if err := run(t.Context(), io.Discard, work); err != nil {
 				t.Error(err)
 			}
 		})

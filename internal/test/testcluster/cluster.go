@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -252,6 +253,15 @@ func (c *Cluster) Endpoints() []string {
 		endpoints = append(endpoints, c.Addresses(i).Client)
 	}
 	return endpoints
+}
+
+// Setenv makes client.ConfigFromEnv select this cluster, without TLS or a credential, until the
+// test ends.
+func (c *Cluster) Setenv() {
+	c.t.Setenv("LOCKD_ENDPOINTS", strings.Join(c.Endpoints(), ","))
+	for _, name := range []string{"TLS", "CACERT", "CERT", "KEY", "CREDENTIAL_FILE"} {
+		c.t.Setenv("LOCKD_"+name, "")
+	}
 }
 
 // Server returns the server of node i, or nil if the node is down.
