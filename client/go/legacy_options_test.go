@@ -32,16 +32,16 @@ func (c *legacyConn) Read(b []byte) (int, error) {
 	}
 	r, isReply := m.(*wire.Reply)
 	if isReply {
-		r.Outcome.Slot = 0
+		r.Outcome.Slot, r.Outcome.Holder = 0, ""
 	}
 	frame, err := wire.Append(nil, m)
 	if err != nil {
 		return 0, err
 	}
-	if isReply { // the outcome is the last field, and its slot and cycle take one byte each
-		const arrayOf7, arrayOf9 = 0x97, 0x99
-		frame[bytes.LastIndex(frame, []byte{arrayOf9, byte(r.Outcome.Code)})] = arrayOf7
-		frame = frame[:len(frame)-2]
+	if isReply { // the outcome is the last field, and its slot, cycle and holder take one byte each
+		const arrayOf7, arrayOf10 = 0x97, 0x9a
+		frame[bytes.LastIndex(frame, []byte{arrayOf10, byte(r.Outcome.Code)})] = arrayOf7
+		frame = frame[:len(frame)-3]
 		binary.BigEndian.PutUint32(frame, uint32(len(frame)-4))
 	}
 	c.unread.Write(frame)

@@ -24,14 +24,14 @@ func simulateOldNode(_ *proxyConn, m wire.Message) wire.Message {
 	return m
 }
 
-// withShortOutcome encodes m, whose last field is outcome, without the outcome's slot and cycle.
+// withShortOutcome encodes m, whose last field is outcome, without the outcome's optional fields.
 func withShortOutcome(m wire.Message, outcome *wire.Outcome) wire.Message {
 	const (
 		arrayOfSeven = 0x97
 		lengthSize   = 4
-		removedSize  = 2 // a zero and a nil
+		removedSize  = 3 // a zero, a nil and an empty string
 	)
-	outcome.Slot, outcome.Cycle = 0, nil
+	outcome.Slot, outcome.Cycle, outcome.Holder = 0, nil, ""
 	frame := encode(m)
 	// The code is the first field of the outcome, so changing it locates the array header.
 	outcome.Code++
