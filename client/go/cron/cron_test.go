@@ -259,3 +259,41 @@ func TestInvalidArguments(t *testing.T) {
 		}
 	}
 }
+
+// A blockedLog blocks each write until it is closed.
+type blockedLog chan struct{}
+
+func (b blockedLog) Write(line []byte) (int, error) {
+	<-b
+	return len(line), nil
+}
+
+// TestBlockedLogger blocks the report of a lost lock, which must affect only the call that logs it.
+func TestBlockedLogger(t *testing.T) {
+	withReplicas(t, func(t *testing.T, a, _ *replica) {
+		ctx, log := t.Context(), make(blockedLog)
+		defer close(log)
+		logger := func() cron.Option { return cron.Logger(slog.New(slog.NewTextHandler(log, nil))) }
+		var err error
+		a.locker, err = cron.NewLocker[cron.Lock](a.client, "jobs/", 0, logger())
+		wantError(t, "NewLocker", err, nil)
+		a.elector, err = cron.NewElector(a.client, "scheduler", 0, logger())
+		wantError(t, "NewElector", err, nil)
+		run := a.lock(ctx, t, nil)
+		a.isLeader(t, nil)
+		a.partition()
+		advance(time.Minute)
+		a.heal()
+		advance(time.Minute)
+		returned := make(chan error, 2)
+		go func() { returned <- run.Unlock(ctx) }()
+		go func() { returned <- a.elector.IsLeader(ctx) }()
+		advance(time.Minute)
+		if len(returned) > 0 {
+			t.Fatalf("a call returned %v without logging the loss", <-returned)
+		}
+		a.lock(ctx, t, nil)
+		a.isLeader(t, nil)
+		wantError(t, "Close", a.elector.Close(ctx), nil)
+	})
+}

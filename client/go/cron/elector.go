@@ -52,7 +52,7 @@ func NewElector(c *client.Client, name string, atLeast time.Duration, opts ...Op
 // has started a run within the minimum hold time, and [client.ErrUnavailable] if the cluster did
 // not respond in time.
 func (e *Elector) IsLeader(ctx context.Context) error {
-	return e.admit(ctx, e.name, func(ctx context.Context) error {
+	err := e.admit(ctx, e.name, func(ctx context.Context) error {
 		leadership, err := e.elect(ctx)
 		if err != nil {
 			return err
@@ -64,10 +64,19 @@ func (e *Elector) IsLeader(ctx context.Context) error {
 		}
 		return leadership.Err()
 	})
+	e.logAdmitError(ctx, e.name, err)
+	return err
 }
 
 // elect returns the leadership, acquiring it if necessary.
 func (e *Elector) elect(ctx context.Context) (*client.Lock, error) {
+	// A logger can block, so errors are logged after the semaphore is released.
+	releaseErrs := make(map[*client.Lock]error)
+	defer func() {
+		for l, err := range releaseErrs {
+			e.logReleaseError(ctx, l, err)
+		}
+	}()
 	select {
 	case e.electing <- struct{}{}:
 		defer func() { <-e.electing }()
@@ -81,7 +90,8 @@ func (e *Elector) elect(ctx context.Context) (*client.Lock, error) {
 		if l.Err() == nil {
 			return l, nil
 		}
-		_ = e.release(ctx, e.leadership.Swap(nil)) // logs the loss
+		e.leadership.Store(nil)
+		releaseErrs[l] = release(ctx, l)
 	}
 	l, err := e.client.TryLock(ctx, e.name)
 	if err != nil {
@@ -89,7 +99,7 @@ func (e *Elector) elect(ctx context.Context) (*client.Lock, error) {
 	}
 	// An exclusive request succeeds only after the holds of all recent runs have ended.
 	if err := e.touchRuns(ctx); err != nil {
-		_ = e.release(ctx, l) // logs its own error
+		releaseErrs[l] = release(ctx, l)
 		return nil, err
 	}
 	e.leadership.Store(l)

@@ -67,8 +67,10 @@ func (l *Locker[L]) Lock(ctx context.Context, job string) (L, error) {
 	name := l.prefix + job
 	r := &run{job: ctx.Done()}
 	r.unlock = func(ctx context.Context) error {
-		defer l.remove(name, r)
-		return l.release(ctx, r.lock)
+		err := release(ctx, r.lock)
+		l.remove(name, r)
+		l.logReleaseError(ctx, r.lock, err)
+		return err
 	}
 	err := l.admit(ctx, name, func(ctx context.Context) (err error) {
 		var opts []client.Option
@@ -95,6 +97,7 @@ func (l *Locker[L]) Lock(ctx context.Context, job string) (L, error) {
 	default:
 		l.remove(name, r)
 	}
+	l.logAdmitError(ctx, name, err)
 	return lock, err
 }
 

@@ -13,8 +13,7 @@ import (
 // if the job has no lock.
 var ErrNoLock = errors.New("the job has no lock")
 
-// admit calls acquire to decide whether a run may start. It enforces the timeout, and logs any
-// error that does not indicate an ordinary skip or a scheduler shutdown.
+// admit calls acquire to decide whether a run may start. It enforces the timeout.
 //
 // The context of acquire carries none of the job's values. A lock's context inherits those values,
 // and jobContext relies on it to carry only the hold.
@@ -32,25 +31,33 @@ func (s *settings) admit(job context.Context, name string, acquire func(context.
 	if err == nil && time.Since(start) > s.timeout {
 		err = late
 	}
-	if err != nil && !errors.Is(err, client.ErrNotAcquired) && job.Err() == nil {
-		s.log.ErrorContext(job, "lockd: scheduled job did not start", "lock", name, "error", err)
-	}
 	return err
 }
 
+// logAdmitError logs an error that does not indicate an ordinary skip or a scheduler shutdown. A
+// logger can block, so callers first release their locks.
+func (s *settings) logAdmitError(job context.Context, name string, err error) {
+	if err != nil && !errors.Is(err, client.ErrNotAcquired) && job.Err() == nil {
+		s.log.ErrorContext(job, "lockd: scheduled job did not start", "lock", name, "error", err)
+	}
+}
+
 // release unlocks l, even if ctx is canceled. Older versions of gocron pass a canceled context
-// during shutdown. The error is also logged, because gocron discards it.
-func (s *settings) release(ctx context.Context, l *client.Lock) error {
+// during shutdown.
+func release(ctx context.Context, l *client.Lock) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), client.DefaultRequestTimeout)
 	defer cancel()
-	err := l.Unlock(ctx)
+	return l.Unlock(ctx)
+}
+
+// logReleaseError logs the result of release, because gocron discards it.
+func (s *settings) logReleaseError(ctx context.Context, l *client.Lock, err error) {
 	switch {
 	case errors.Is(err, client.ErrLockLost):
 		s.log.ErrorContext(ctx, "lockd: scheduler lost its lock", "lock", l.Name(), "error", err)
 	case err != nil:
 		s.log.WarnContext(ctx, "lockd: releasing a lock in the background", "lock", l.Name(), "error", err)
 	}
-	return err
 }
 
 // A jobContext is a job's context that is also canceled when a lock ends.
