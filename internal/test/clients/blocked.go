@@ -23,6 +23,7 @@ type blockedHolder struct {
 	connectID int
 	holds     map[string]Response // by lock name
 	hooks     []Response          // the hooks that the client must enter
+	entered   map[string]bool     // by hook name
 }
 
 // startBlockedHolder connects d and acquires a lock, a leadership and a lease.
@@ -33,7 +34,7 @@ func (d *driver) startBlockedHolder(connect Request) *blockedHolder {
 		d.fixture.Skip(resp.Message)
 	}
 	checkEqual(d.fixture, "error of connect: "+resp.Message, resp.Error, "")
-	return &blockedHolder{driver: d, connectID: resp.ID, holds: map[string]Response{
+	return &blockedHolder{driver: d, connectID: resp.ID, entered: map[string]bool{}, holds: map[string]Response{
 		"lock":     d.call(lock("lock")),
 		"election": d.call(Request{Op: "campaign", Name: "election", Value: "v"}),
 		"lease":    d.call(lease("lease", time.Duration(connect.TTLMillis)*time.Millisecond)),
@@ -59,10 +60,15 @@ func (h *blockedHolder) wantLosses() {
 		h.fixture.lockAsOther(name)
 		h.wantLossSignaled(hold)
 	}
-	entered := make(map[string]bool)
+	h.awaitHooks("")
+}
+
+// awaitHooks waits until the client has entered every hook whose name contains text.
+func (h *blockedHolder) awaitHooks(text string) {
+	h.fixture.Helper()
 	for _, hook := range h.hooks {
-		for !entered[hook.Name] {
-			entered[h.next(h.connectID, "blocked").Name] = true
+		for strings.Contains(hook.Name, text) && !h.entered[hook.Name] {
+			h.entered[h.next(h.connectID, "blocked").Name] = true
 		}
 	}
 }
@@ -86,6 +92,7 @@ func blockedCallbacks(fx *fixture) {
 	fx.awaitLock("handover", 1, 1)
 	fx.must(blocker.Nominate(fx.stepContext(), client.Waiter{}))
 	h.next(waiter, "nominated")
+	h.awaitHooks("Queued") // the client may read the holders first, which needs a connection
 	h.proxy.reset(disconnect)
 	h.wantLosses()
 }

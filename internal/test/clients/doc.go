@@ -127,6 +127,6 @@
 //   - resolver: a replacement for name resolution, which maps localhost to 127.0.0.1 by itself.
 //
 // After the block request, a hook writes a blocked event with its name and the ID of the connect
-// request, and never returns. Code that runs in an event loop blocks by awaiting. If a client cannot
-// meet the scenario, connect fails as unsupported, and the suite skips with that message.
+// request, and never returns. Code that runs in an event loop blocks by awaiting. If a client
+// cannot meet the scenario, connect fails as unsupported, and the suite skips with that message.
 package clients

@@ -191,7 +191,8 @@ func errorNamesHolder(fx *fixture) {
 			resp := d.next(d.send(r), "")
 			checkEqual(fx, "error", resp.Error, "not-acquired")
 			checkEqual(fx, "holder", resp.Identity, "other client")
-			checkEqual(fx, "the holder is in "+resp.Message, strings.Contains(resp.Message, `held by "other client"`), true)
+			named := strings.Contains(resp.Message, `held by "other client"`)
+			checkEqual(fx, "the holder is in "+resp.Message, named, true)
 		}
 	}
 }

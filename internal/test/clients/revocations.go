@@ -143,9 +143,17 @@ func withLockReportsLoss(fx *fixture) {
 		fx.Fatalf("error after a break: got %q, want lost, broken or not-held", got)
 	}
 	d.proxy.setFilter(passAll)
-	if got := run("c", func(uint64) { d.call(Request{Op: "close"}) }); got != "lost" && got != "closed" {
+	// The response to close may wait for the function.
+	var closing int
+	witness := d.call(lock("witness"))
+	got = run("c", func(uint64) {
+		closing = d.send(Request{Op: "close"})
+		fx.await("close to end the holds", func() bool { return !d.held(witness) })
+	})
+	if got != "lost" && got != "closed" {
 		fx.Fatalf("error after close: got %q, want lost or closed", got)
 	}
+	d.wantSuccess(closing)
 }
 
 // breakOtherHold runs the client under test as the operator.
