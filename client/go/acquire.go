@@ -24,7 +24,8 @@ import (
 //
 // Lock returns [ErrNotAcquired] if [MaxWait] elapses. Other common errors are [ErrAlreadyHeld],
 // [ErrWrongKind], [ErrInvalid] and [ErrClosed]. If ctx is canceled, the error wraps its cause, and
-// also [ErrUnavailable] if no node was reachable.
+// also [ErrUnavailable] if no node was reachable. Lock returns [ErrLockLost] if the hold ends while
+// [OnQueued] or a trace exporter delays the return.
 func (c *Client) Lock(ctx context.Context, name string, opts ...Option) (*Lock, error) {
 	return c.acquireLock(ctx, opLock, []string{name}, wire.Forever, opts)
 }
@@ -172,6 +173,8 @@ func (c *Client) acquireWithOwner(ctx context.Context, req *acquireRequest, owne
 	}
 	call := newCall(req.op, msg.Names[0])
 	call.callerCtx, call.acquire, call.hooks = callerCtx, msg, req.hooks
+	call.externalLeaseID = isLease && hasExternalLeaseID(ctx)
+	call.metered = c.telemetry.hold.Enabled(ctx)
 	op := clientcore.Op{Kind: clientcore.OpAcquire, Body: call, Lease: isLease, Retained: req.hasMinHold && !isLease}
 	switch msg.Wait {
 	case 0:
@@ -183,8 +186,20 @@ func (c *Client) acquireWithOwner(ctx context.Context, req *acquireRequest, owne
 	stopObserving := c.observeQueue(ctx, req, call, span)
 	r := req.session.do(ctx, call, op)
 	r.waitTrace = msg.Trace
+	hasHooks := req.onQueued != nil || msg.Trace != nil || call.metered
+	leaseWasValid := hasHooks && isLease && c.clock.now() < r.firstSent+leaseValidity(msg.LeaseTTL)
 	stopObserving()
 	c.telemetry.endWait(ctx, span, req, c.clock.monotonic()-start, r)
+	// The application's callback, exporter or meter may have outlasted the grant.
+	switch {
+	case leaseWasValid && c.clock.now() >= r.firstSent+leaseValidity(msg.LeaseTTL):
+		r.wasQueued = true // a renewal determines whether the lease still exists
+	case hasHooks && r.lock != nil:
+		if err := r.lock.lossCause(); err != nil {
+			r.lock.unlock() // a broken hold is waiting for its release
+			return &result{err: &Error{Op: req.op, Name: call.name, Known: true, Err: err}}
+		}
+	}
 	return r
 }
 
@@ -234,6 +249,7 @@ func (c *Client) observeQueue(
 // WithLock returns the errors of fn and [Lock.Unlock], combined with [errors.Join]. If the hold
 // ended while fn was running, the error matches [ErrLockLost], unless fn called Unlock itself. If
 // the hold ended because the client or session was closed, the error also matches [ErrClosed].
+// WithLock does not call fn if the hold has already ended.
 func (c *Client) WithLock(
 	ctx context.Context,
 	name string,
@@ -248,7 +264,7 @@ func (c *Client) WithLock(
 }
 
 // runLocked calls fn with a context that is canceled when ctx is canceled or l ends. It releases l
-// when fn returns or panics.
+// when fn returns or panics. It does not call fn if l has already ended.
 func (c *Client) runLocked(ctx context.Context, l *Lock, fn func(context.Context) error) (err error) {
 	inner, cancel := context.WithCancelCause(l.Context())
 	stop := context.AfterFunc(ctx, func() { cancel(context.Cause(ctx)) })
@@ -265,5 +281,9 @@ func (c *Client) runLocked(ctx context.Context, l *Lock, fn func(context.Context
 			err = errors.Join(err, unlockErr)
 		}
 	}()
+	defer l.endWork()
+	if !l.beginWork() {
+		return nil // the deferred function returns the cause
+	}
 	return fn(&holdContext{Context: inner, err: func() error { return firstError(l.Err(), ctx.Err()) }})
 }

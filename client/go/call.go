@@ -40,6 +40,10 @@ type pendingCall struct {
 	callerCtx context.Context // the caller's context; acquire only
 	hooks     *holdHooks      // acquire only
 
+	// The caller computes these fields, because a step must not call into a context or a meter.
+	externalLeaseID bool // see hasExternalLeaseID
+	metered         bool // the duration of the hold is to be recorded
+
 	id       clientcore.CallID // 0 until the call is started
 	sent     bool              // the request was sent at least once
 	finished bool              // result is set

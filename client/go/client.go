@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"maps"
 	"os"
 	"slices"
@@ -20,21 +19,21 @@ import (
 type Client struct {
 	cfg             Config
 	clock           clock
-	log             *slog.Logger
+	log             *queuedLogger
 	dir             *directory
 	pool            connPool
 	leases          leaseHandles
 	unclaimedLeases unclaimedLeases
 	telemetry       *telemetry
 	host            string
+	tasks           *taskGroup // all background goroutines
 
 	ctx    context.Context // canceled by Close
 	cancel context.CancelCauseFunc
 
-	mu             sync.Mutex     // guards the fields below
-	closed         bool           // no new sessions can be opened
-	stopped        bool           // no new goroutines can be started
-	goroutines     sync.WaitGroup // background goroutines; incremented under mu
+	mu             sync.Mutex // guards the fields below
+	closed         bool       // no new sessions can be opened
+	stopped        bool       // no new goroutines can be started
 	defaultSession *Session
 	sessions       map[*Session]struct{}
 
@@ -57,14 +56,14 @@ func New(cfg Config) (*Client, error) {
 	cfg.TTL = cmp.Or(cfg.TTL, DefaultTTL)
 	cfg.RequestTimeout = cmp.Or(cfg.RequestTimeout, DefaultRequestTimeout)
 	if cfg.Identity == "" {
-		if cfg.Identity, err = resolveIdentity(host); err != nil {
-			return nil, err
-		}
+		cfg.Identity = resolveIdentity(host, cfg.Logger)
 	}
 	if cfg.Program == "" {
 		cfg.Program = executableName()
 	}
-	instruments, err := newTelemetry(&cfg)
+	tasks := new(taskGroup)
+	log := newQueuedLogger(cfg.Logger, tasks)
+	instruments, err := newTelemetry(&cfg, log.newQueue(tasks, "spans and metrics", maxQueuedHoldRecords))
 	if err != nil {
 		return nil, fmt.Errorf("client: %w", err)
 	}
@@ -75,8 +74,9 @@ func New(cfg Config) (*Client, error) {
 	c := &Client{
 		cfg:       cfg,
 		clock:     newClock(cfg.Suspended),
-		log:       cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)),
-		dir:       newDirectory(&cfg, creds),
+		log:       log,
+		tasks:     tasks,
+		dir:       newDirectory(&cfg, creds, tasks, log),
 		telemetry: instruments,
 		host:      host,
 		sessions:  make(map[*Session]struct{}),
@@ -92,8 +92,11 @@ func New(cfg Config) (*Client, error) {
 // connections. Leases that were returned to a caller are not released.
 //
 // Close waits until the cluster confirms the releases or ctx is canceled, and returns an error if
-// they were not confirmed. In both cases, all of the client's goroutines have exited when it
-// returns.
+// they were not confirmed. See [Session.Close] for functions that are still running under a lock.
+//
+// Close also waits for the client's goroutines to exit, and thus for its calls to application code,
+// such as a callback, a logger or an exporter. If one is still blocked 250 ms after ctx is
+// canceled, Close returns an error.
 func (c *Client) Close(ctx context.Context) error {
 	c.mu.Lock()
 	c.closed = true
@@ -114,10 +117,13 @@ func (c *Client) Close(ctx context.Context) error {
 	c.stopped = true
 	c.mu.Unlock()
 	c.cancel(ErrClosed)
-	c.goroutines.Wait()
-	c.dir.attempts.Wait()
+	if !c.tasks.wait(ctx) {
+		errs = append(errs, &Error{Op: "close client", Known: true, Err: wrapBoth(context.Cause(ctx), errBlocked)})
+	}
 	return errors.Join(errors.Join(errs...), cleanupErr)
 }
+
+var errBlocked = errors.New("a callback, logger, exporter, dial function or file read has not returned")
 
 // waitForCleanups waits until the background releases of abandoned leases have finished.
 func (c *Client) waitForCleanups(ctx context.Context) error {
@@ -146,7 +152,7 @@ func (c *Client) spawn(f func(ctx context.Context)) bool {
 	if c.stopped {
 		return false
 	}
-	c.goroutines.Go(func() { f(c.ctx) })
+	c.tasks.start(func() { f(c.ctx) })
 	return true
 }
 

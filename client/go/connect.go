@@ -209,7 +209,7 @@ func (s *nodeSearch) startAttempt(ctx context.Context, cand *candidate) {
 			return false
 		}
 	}
-	s.dir.attempts.Go(func() {
+	s.dir.tasks.start(func() {
 		l, err := s.dir.open(ctx, cand.address, true, func() { report(attemptUpdate{candidate: cand, dialed: true}) })
 		if !report(attemptUpdate{candidate: cand, link: l, err: err}) && l != nil {
 			l.close()

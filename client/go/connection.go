@@ -108,8 +108,9 @@ func (d *driver) maintainConn(ctx context.Context, sc *sessionConn) {
 			return
 		}
 		d.c.dir.recordResult(endpoint, err)
-		d.c.log.LogAttrs(ctx, slog.LevelInfo, "connection lost", slog.String("endpoint", endpoint),
-			slog.Any("error", err))
+		d.c.log.post(func(log *slog.Logger) {
+			log.InfoContext(ctx, "connection lost", "endpoint", endpoint, "error", err)
+		})
 		if time.Since(start) >= stableConnAge {
 			attempt = 0
 		}

@@ -3,6 +3,7 @@ package client
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -13,6 +14,12 @@ import (
 
 	"github.com/lockd/lockd/internal/platform/textfile"
 )
+
+// reloadTimeout is how long a connection attempt waits for the credential files. A file server may
+// be unreachable in the same outage as a node.
+const reloadTimeout = 100 * time.Millisecond
+
+var errSlowFiles = fmt.Errorf("read certificate and credential files: %w", timeoutError(reloadTimeout))
 
 // credentials are the settings with which a connection is authenticated.
 type credentials struct {
@@ -58,12 +65,24 @@ func reloadablePath(file string) string {
 }
 
 // reload reads the files again. The credentials are usable even if the error is not nil: a file may
-// be in the middle of an update, so the previous content replaces anything that is invalid.
-func (s *credentialStore) reload() (credentials, error) {
-	creds := *s.current.Load()
-	err := creds.load(s.files)
-	s.current.Store(&creds)
-	return creds, err
+// be in the middle of an update, so the previous content replaces anything that is invalid. The
+// result of a read that exceeds reloadTimeout is used by later connections.
+func (s *credentialStore) reload(ctx context.Context, tasks *taskGroup) (credentials, error) {
+	if s.files == (credentialFiles{}) {
+		return *s.current.Load(), nil
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, reloadTimeout, errSlowFiles)
+	defer cancel()
+	loadErr, err := callInterruptibly(ctx, tasks, "credential files", func() (loadErr, _ error) {
+		creds := *s.current.Load()
+		loadErr = creds.load(s.files)
+		s.current.Store(&creds)
+		return loadErr, nil
+	}, func(error) {})
+	if err != nil {
+		return *s.current.Load(), errSlowFiles
+	}
+	return *s.current.Load(), loadErr
 }
 
 // load updates c from each valid file, and returns the errors of the others.

@@ -27,9 +27,10 @@ type directory struct {
 	dial          func(ctx context.Context, address string) (net.Conn, error)
 	creds         *credentialStore
 	onUnreachable func(elapsed time.Duration, err error)
+	outageReports *callQueue // calls of onUnreachable
 	prefer        Preference
-	seed          maphash.Seed              // determines this client's ranking of the nodes
-	attempts      sync.WaitGroup            // goroutines that are connecting
+	seed          maphash.Seed // determines this client's ranking of the nodes
+	tasks         *taskGroup
 	received      atomic.Bool               // a message has arrived since the last failed search
 	diskStall     atomic.Pointer[diskStall] // latest report; nil if there was none
 
@@ -49,11 +50,12 @@ type directory struct {
 	confirmedNodes []wire.Node
 }
 
-func newDirectory(cfg *Config, creds *credentialStore) *directory {
+func newDirectory(cfg *Config, creds *credentialStore, tasks *taskGroup, log *queuedLogger) *directory {
 	d := &directory{
 		endpoints: slices.Clone(cfg.Endpoints), dial: cfg.Dial, creds: creds, onUnreachable: unreachableHandler(cfg),
 		prefer: cfg.Prefer, seed: maphash.MakeSeed(), failedAt: make(map[string]time.Time),
-		links: make(map[*link]struct{}),
+		links: make(map[*link]struct{}), tasks: tasks,
+		outageReports: log.newQueue(tasks, "outage reports", maxQueuedReports),
 	}
 	if d.dial == nil {
 		d.dial = func(ctx context.Context, address string) (net.Conn, error) {

@@ -64,6 +64,7 @@ type driver struct {
 	connectErr       error             // why the last attempt to connect or open the session failed
 	rejection        *Error            // why the cluster rejected the session
 	closeTrace       wire.TraceContext // span of the Session.Close call
+	holdsEnded       bool              // Session.Close was called; it may still be waiting for work under the holds
 	closing          bool
 	closed           bool       // the core has shut down
 	deferredSteps    []stepFunc // run before the current step ends
@@ -212,7 +213,8 @@ func (d *driver) shutdown() {
 	for _, call := range d.openWaiters {
 		call.fail(asError(reason))
 	}
-	d.closeHolds()
+	d.endHolds()
+	clear(d.holds)
 	d.s.end(reason)
 	d.c.mu.Lock()
 	delete(d.c.sessions, d.s)
@@ -265,6 +267,10 @@ func (d *driver) applyEffect(now time.Duration, e clientcore.Effect) {
 // startCall submits a call to the core. It is also used to resubmit a call in a new session
 // instance.
 func (d *driver) startCall(now time.Duration, call *pendingCall, op clientcore.Op) {
+	if d.holdsEnded && call.acquire != nil {
+		d.rejectCall(call, nil)
+		return
+	}
 	id, err := d.core.Do(now, op)
 	if err != nil {
 		d.rejectCall(call, err)
@@ -354,17 +360,11 @@ func (d *driver) handleLost(e clientcore.Lost) {
 	// a different cause.
 	d.instance.until.Store(min(d.instance.until.Load(), int64(d.c.clock.now())))
 	d.c.telemetry.recordLost(d.s.ctx, len(e.Holds))
-	d.c.log.LogAttrs(
-		d.s.ctx,
-		slog.LevelWarn,
-		"session lost; its locks are no longer held, but leases and keys remain",
-		slog.String(
-			"session",
-			publicID(e.Ref).String(),
-		),
-		slog.String("cause", e.Cause.String()),
-		slog.Int("holds", len(e.Holds)),
-	)
+	holds := len(e.Holds)
+	d.c.log.post(func(log *slog.Logger) {
+		log.WarnContext(d.s.ctx, "session lost; its locks are no longer held, but leases and keys remain",
+			"session", publicID(e.Ref).String(), "cause", e.Cause.String(), "holds", holds)
+	})
 	d.emit(SessionLost, ErrSessionExpired)
 	old := d.instance
 	d.instance = d.s.newInstance()
@@ -398,7 +398,7 @@ func (d *driver) handleAcquired(now time.Duration, e clientcore.Acquired) {
 	if call.acquire.LeaseTTL > 0 {
 		ref := LeaseRef{Name: call.name, ID: LeaseID(call.acquire.Lease), Token: out.Token}
 		switch {
-		case hasExternalLeaseID(call.callerCtx):
+		case call.externalLeaseID:
 		case call.finished:
 			d.c.releaseInBackground(ref, wire.Ref{}, call.acquire.LeaseTTL)
 		default:
@@ -470,7 +470,7 @@ func (d *driver) handleFinished(now time.Duration, e clientcore.Finished) {
 // would outlive the session. If the caller is still waiting, the lease is recorded so that the
 // caller can look it up. Otherwise it is released.
 func (d *driver) failLeaseCall(call *pendingCall) {
-	if hasExternalLeaseID(call.callerCtx) {
+	if call.externalLeaseID {
 		call.fail(&Error{Err: ErrSessionExpired})
 		return
 	}
@@ -507,14 +507,16 @@ func (d *driver) close(now time.Duration) {
 		return
 	}
 	d.closing = true
-	d.s.unusable.Store(true)
-	d.closeHolds()
+	d.endHolds()
+	clear(d.holds)
 	d.instance.cancel(ErrReleased)
 	d.core.Close(now)
 }
 
-// closeHolds ends the session's validity and every lock in it.
-func (d *driver) closeHolds() {
+// endHolds ends the session's validity and every lock in it, without releasing them.
+func (d *driver) endHolds() {
+	d.holdsEnded = true
+	d.s.unusable.Store(true)
 	now := time.Now()
 	d.s.closedAt.CompareAndSwap(nil, &now)
 	for _, l := range d.holds {
@@ -523,7 +525,6 @@ func (d *driver) closeHolds() {
 	for l := range d.leasedLocks {
 		l.close()
 	}
-	clear(d.holds)
 }
 
 // handleConnectError records why the session could not connect or open. If rejection is not nil and

@@ -140,15 +140,16 @@ func isFatalCampaignError(e *Error) bool {
 // lead runs the callbacks for one leadership and returns the result of Lead.
 func (c *Client) lead(ctx context.Context, l *Leadership, cb Callbacks) error {
 	var lossErr, leadErr error
+	hasLed := false
 	// An unconfirmed release is not reported to the callbacks.
 	_ = c.runLocked(ctx, l.Lock, func(ctx context.Context) error {
 		ctx, stop := l.cancelOnYield(ctx)
 		defer stop()
-		leadErr = cb.Lead(ctx, l)
+		hasLed, leadErr = true, cb.Lead(ctx, l)
 		lossErr = l.lossCause()
 		return nil
 	})
-	if cb.Lost != nil {
+	if hasLed && cb.Lost != nil {
 		switch {
 		case errors.Is(lossErr, ErrLockLost):
 			cb.Lost(lossErr)

@@ -1,9 +1,11 @@
 package client
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/hex"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -23,21 +25,28 @@ const (
 	maxProgramLen  = 256
 )
 
-// resolveIdentity returns the identity of a client whose Config.Identity is empty.
-func resolveIdentity(host string) (string, error) {
+// resolveIdentity returns the identity of a client whose Config.Identity is empty. An invalid
+// variable causes only a warning, because version 0.2.0 ignores it.
+func resolveIdentity(host string, logger *slog.Logger) string {
 	identity := os.Getenv(identityVariable)
-	switch {
-	case identity == "":
-		return fmt.Sprintf("%s:%d%s", host, os.Getpid(), identitySuffix()), nil
-	case len(identity) > maxIdentityLen:
-		return "", fmt.Errorf("client: %s is too long (%d bytes, maximum %d)",
-			identityVariable, len(identity), maxIdentityLen)
-	case !utf8.ValidString(identity):
-		return "", fmt.Errorf("client: %s %q is not valid UTF-8", identityVariable, identity)
-	case strings.ContainsFunc(identity, unicode.IsControl):
-		return "", fmt.Errorf("client: %s %q contains a control character", identityVariable, identity)
+	if err := checkIdentityVariable(identity); err != nil {
+		//nolint:forbidigo // a program without a logger would otherwise get no warning
+		cmp.Or(logger, slog.Default()).Warn("ignoring an invalid environment variable", "error", err)
+		identity = ""
 	}
-	return identity, nil
+	return cmp.Or(identity, fmt.Sprintf("%s:%d%s", host, os.Getpid(), identitySuffix()))
+}
+
+func checkIdentityVariable(identity string) error {
+	switch {
+	case len(identity) > maxIdentityLen:
+		return fmt.Errorf("%s is too long (%d bytes, maximum %d)", identityVariable, len(identity), maxIdentityLen)
+	case !utf8.ValidString(identity):
+		return fmt.Errorf("%s %q is not valid UTF-8", identityVariable, identity)
+	case strings.ContainsFunc(identity, unicode.IsControl):
+		return fmt.Errorf("%s %q contains a control character", identityVariable, identity)
+	}
+	return nil
 }
 
 // identitySuffix returns the suffix of the default identity, which is the same for all clients of a

@@ -4,6 +4,7 @@ package client_test
 
 import (
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -41,18 +42,27 @@ func TestIdentityPrecedence(t *testing.T) {
 	}
 }
 
-func TestInvalidIdentityOrProgram(t *testing.T) {
-	for _, test := range []struct{ variable, program, want string }{
-		{strings.Repeat("x", 1025), "", "LOCKD_IDENTITY is too long (1025 bytes, maximum 1024)"},
-		{"a\x1b[2J", "", `LOCKD_IDENTITY "a\x1b[2J" contains a control character`},
-		{"a\xff", "", `LOCKD_IDENTITY "a\xff" is not valid UTF-8`},
-		{"", strings.Repeat("x", 257), "Config.Program is too long (257 bytes, maximum 256)"},
+func TestInvalidIdentityVariableCausesWarning(t *testing.T) {
+	for variable, want := range map[string]string{
+		strings.Repeat("x", 1025): "LOCKD_IDENTITY is too long (1025 bytes, maximum 1024)",
+		"a\x1b[2J":                "contains a control character",
+		"a\xff":                   "is not valid UTF-8",
 	} {
-		t.Setenv("LOCKD_IDENTITY", test.variable)
-		_, err := client.New(client.Config{Endpoints: []string{"127.0.0.1:1"}, Program: test.program})
-		if err == nil || !strings.Contains(err.Error(), test.want) {
-			t.Errorf("New: got %v, want %s", err, test.want)
+		t.Setenv("LOCKD_IDENTITY", variable)
+		var log strings.Builder
+		config := client.Config{Endpoints: []string{"n1:7400"}, Logger: slog.New(slog.NewTextHandler(&log, nil))}
+		must(t, mustGet[*client.Client](t)(client.New(config)).Close(t.Context()))
+		if !strings.Contains(log.String(), want) {
+			t.Errorf("got log %q, want %s", &log, want)
 		}
+	}
+}
+
+func TestInvalidProgram(t *testing.T) {
+	const want = "Config.Program is too long (257 bytes, maximum 256)"
+	_, err := client.New(client.Config{Endpoints: []string{"n1:7400"}, Program: strings.Repeat("x", 257)})
+	if err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("New: got %v, want %s", err, want)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/lockd/lockd/internal/protocol/locktypes"
@@ -62,7 +63,7 @@ type Lease struct {
 	c          *Client
 	ref        LeaseRef
 	names      []string
-	floor      uint64
+	floor      atomic.Uint64 // 0 if unknown
 	previous   Previous
 	slot       int
 	numWaiters int               // queue length after the grant
@@ -236,7 +237,8 @@ func (c *Client) Lease(ref LeaseRef) *Lease {
 }
 
 func (c *Client) newLease(parent context.Context, ref LeaseRef, previous Previous, floor uint64) *Lease {
-	l := &Lease{c: c, ref: ref, names: []string{ref.Name}, floor: floor, previous: previous, slot: -1}
+	l := &Lease{c: c, ref: ref, names: []string{ref.Name}, previous: previous, slot: -1}
+	l.floor.Store(floor)
 	ctx, cancel := context.WithCancelCause(holdInfo{token: ref.Token}.attach(parent))
 	l.ctx, l.cancel = &holdContext{Context: ctx, err: l.Err}, cancel
 	c.leases.add(l)
@@ -253,8 +255,9 @@ func (l *Lease) Names() []string { return slices.Clone(l.names) }
 // Token returns the fencing token. See [Lock.Token].
 func (l *Lease) Token() uint64 { return l.ref.Token }
 
-// Floor is like [Lock.Floor]. It returns 0 for a handle created by [Client.Lease].
-func (l *Lease) Floor() uint64 { return l.floor }
+// Floor is like [Lock.Floor]. For a handle created by [Client.Lease], it returns 0 until the first
+// successful [Lease.Renew].
+func (l *Lease) Floor() uint64 { return l.floor.Load() }
 
 // Previous describes how the preceding hold of the lock ended.
 func (l *Lease) Previous() Previous { return l.previous }
@@ -441,16 +444,35 @@ func (l *Lease) Renew(ctx context.Context, ttl time.Duration) error {
 			}
 		},
 	})
+	var out *wire.Outcome
 	if err == nil {
-		_, err = l.parseOutcome(m, opRenew)
+		out, err = l.parseOutcome(m, opRenew)
 	}
 	switch {
 	case err == nil:
 		l.extend(sent, ttl)
+		return l.learnFloor(ctx, out.Floor)
 	case errors.Is(err, ErrNotHeld):
 		l.markLost()
 	}
 	return err
+}
+
+// learnFloor sets the floor of a handle that was created from a reference. The argument is the
+// floor in the response to a renewal, which nodes up to version 0.3.0 omit.
+func (l *Lease) learnFloor(ctx context.Context, floor uint64) error {
+	if l.Floor() != 0 {
+		return nil
+	}
+	if floor == 0 {
+		check, err := l.c.CheckToken(ctx, l.ref.Name, l.ref.Token)
+		if err != nil {
+			return err
+		}
+		floor = min(check.Floor, l.ref.Token) // a short lease may already have a successor
+	}
+	l.floor.CompareAndSwap(0, floor)
+	return nil
 }
 
 // SetValue is like [Lock.SetValue]. It does not renew the lease, and it returns [ErrNotHeld] if the

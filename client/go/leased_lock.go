@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"go.opentelemetry.io/otel/trace"
+
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
@@ -40,6 +42,7 @@ func (c *Client) lockWithLease(ctx context.Context, req *acquireRequest) (*Lock,
 	s, minHold := req.session, req.msg.MinHold
 	ttl, initialTTL := s.cfg.TTL, max(minHold, s.cfg.TTL)
 	req.msg.MinHold, req.msg.Reentrant = 0, false
+	span, metered := trace.SpanContextFromContext(ctx), c.telemetry.hold.Enabled(ctx)
 	lease, err := c.requestLease(ctx, req, initialTTL)
 	if err != nil {
 		return nil, err
@@ -52,9 +55,10 @@ func (c *Client) lockWithLease(ctx context.Context, req *acquireRequest) (*Lock,
 		return nil, abandon(err)
 	}
 	l := &Lock{
-		session: s, names: req.msg.Names, mode: req.msg.Mode, token: lease.Token(), floor: lease.floor,
+		session: s, names: req.msg.Names, mode: req.msg.Mode, token: lease.Token(), floor: lease.Floor(),
 		previous: lease.previous, slot: lease.slot, priority: req.priority, numWaiters: lease.numWaiters,
 		grantedAt: time.Now(), callerCtx: ctx, hooks: req.hooks, waitTrace: lease.waitTrace,
+		metered: metered,
 	}
 	ll := &leasedLock{
 		lock: l, lease: lease, ttl: ttl, minHoldEnd: c.clock.now() + minHold, stopped: make(chan struct{}),
@@ -64,9 +68,10 @@ func (c *Client) lockWithLease(ctx context.Context, req *acquireRequest) (*Lock,
 	lease.onBreak = ll.handleBreak
 	lease.mu.Unlock()
 
+	renew := func(ctx context.Context) { ll.renewLoop(trace.ContextWithSpanContext(ctx, span)) }
 	started := false
 	s.driver.step(func(d *driver, _ time.Duration) {
-		if started = !d.closing && c.spawn(func(context.Context) { ll.renewLoop() }); started {
+		if started = !d.holdsEnded && c.spawn(renew); started {
 			d.leasedLocks[l] = struct{}{}
 			// Remove the lease from unclaimedLeases in the same driver step. Otherwise Client.Close
 			// could release the lease before the minimum hold time has elapsed.
@@ -104,9 +109,12 @@ func (l *Lease) shortenValidity(ctx context.Context, initialTTL, ttl time.Durati
 
 // renewLoop renews the lease until it ends, and then ends the lock. A renewal also detects a break
 // whose notification was lost.
-func (ll *leasedLock) renewLoop() {
+func (ll *leasedLock) renewLoop(ctx context.Context) {
 	defer close(ll.stopped)
-	ctx := ll.lease.Context()
+	// Requests do not use the lease's context, whose values come from application code.
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	context.AfterFunc(ll.lease.Context(), cancel)
 	period := ll.ttl / renewalsPerTTL
 	// age is the time since the last confirmed request was sent.
 	age := ll.lease.c.clock.now() - (ll.lease.deadline() - leaseValidity(ll.ttl))

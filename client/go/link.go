@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"sync/atomic"
 	"time"
 
 	"github.com/lockd/lockd/internal/platform/socket"
@@ -30,6 +31,8 @@ type link struct {
 	reader   *wire.Reader
 	out      *sendQueue
 	rtt      time.Duration // estimated round-trip time
+
+	closed atomic.Bool
 
 	leader uint64 // leader most recently reported on this link
 }
@@ -80,10 +83,21 @@ func (l *link) read(handle func(wire.Message)) error {
 	}
 }
 
-// close closes the connection immediately. It bypasses TLS, whose Close can block on the network.
+// close closes the connection without blocking. It bypasses TLS, whose Close uses the network.
 func (l *link) close() {
-	_ = l.raw.Close() // the link is unusable either way
 	l.dir.removeLink(l)
+	if l.closed.Swap(true) {
+		return
+	}
+	if _, isSocket := l.raw.(*net.TCPConn); isSocket {
+		closeConn(l.raw)
+		return
+	}
+	l.dir.tasks.start(func() { closeConn(l.raw) }) // the connection of a dial function can block too
+}
+
+func closeConn(conn net.Conn) {
+	_ = conn.Close() // the connection is unusable either way
 }
 
 // sessionlessKey is the context key that marks connections without a session. A node that is at its
@@ -111,10 +125,13 @@ func (d *directory) open(ctx context.Context, endpoint string, mayReplace bool, 
 	defer cancel()
 	l := &link{dir: d, endpoint: endpoint, raw: raw, conn: raw, out: newSendQueue()}
 	stop := context.AfterFunc(ctx, l.close)
-	creds, reloadErr := d.creds.reload()
+	creds, reloadErr := d.creds.reload(ctx, d.tasks)
 	err = l.handshake(ctx, creds, mayReplace)
 	if !stop() || err != nil {
 		l.close()
+		if errors.Is(reloadErr, errSlowFiles) && errors.Is(err, ErrUnauthenticated) {
+			err = errors.New(err.Error()) // not permanent, because the file may contain a new credential
+		}
 		err = fmt.Errorf("connect to %s: %w", endpoint, firstError(context.Cause(ctx), err))
 		if cause := firstError(reloadErr, creds.checkExpiry()); cause != nil {
 			err = fmt.Errorf("%w (%w)", err, cause)
@@ -135,7 +152,8 @@ func (d *directory) open(ctx context.Context, endpoint string, mayReplace bool, 
 func (d *directory) dialWithTimeout(ctx context.Context, endpoint string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, dialTimeout, timeoutError(dialTimeout))
 	defer cancel()
-	raw, err := d.dial(ctx, endpoint)
+	dial := func() (net.Conn, error) { return d.dial(ctx, endpoint) }
+	raw, err := callInterruptibly(ctx, d.tasks, endpoint, dial, closeConn)
 	if err != nil {
 		return nil, firstError(context.Cause(ctx), err)
 	}
@@ -158,7 +176,10 @@ func firstError(errs ...error) error {
 func (l *link) handshake(ctx context.Context, creds credentials, mayReplace bool) error {
 	d := l.dir
 	if creds.tls != nil {
-		tlsConn, err := handshakeTLS(ctx, l.raw, creds.tls, l.endpoint)
+		// The handshake calls the functions in the application's TLS configuration. If it is
+		// abandoned, the caller closes the connection.
+		handshake := func() (net.Conn, error) { return handshakeTLS(ctx, l.raw, creds.tls, l.endpoint) }
+		tlsConn, err := callInterruptibly(ctx, d.tasks, l.endpoint, handshake, func(net.Conn) {})
 		if err != nil {
 			return err
 		}

@@ -36,6 +36,7 @@ type Lock struct {
 	callerCtx  context.Context // context of the acquire call, used for its values
 	hooks      *holdHooks
 	waitTrace  wire.TraceContext // span of the acquire request; nil if it was not traced
+	metered    bool              // the duration of the hold is to be recorded
 
 	interrupted  atomic.Bool                 // cause is set; readable without mu
 	pendingBreak atomic.Pointer[breakNotice] // nil unless a break is pending
@@ -49,7 +50,8 @@ type Lock struct {
 	until      time.Duration // final validity deadline, in client time
 	ctx        *holdContext  // created by the first call to Context
 	cancel     context.CancelCauseFunc
-	unlockCall *pendingCall // created by the first call to Unlock
+	unlockCall *pendingCall  // created by the first call to Unlock
+	workDone   chan struct{} // nil until beginWork is called; closed by endWork
 }
 
 // Previous describes the previous hold of a lock: the one that ended most recently before the
@@ -80,6 +82,7 @@ func newLock(s *Session, call *pendingCall, out *wire.Outcome) *Lock {
 		callerCtx:  call.callerCtx,
 		hooks:      call.hooks,
 		waitTrace:  call.acquire.Trace,
+		metered:    call.metered,
 	}
 }
 
@@ -225,33 +228,44 @@ func (l *Lock) close() {
 	l.end(ErrReleased)
 }
 
-// end ends the hold locally. It freezes ValidUntil and cancels the context. ValidUntil and Err
-// change atomically, so a caller that reads the final deadline also sees the cause.
+// end ends the hold locally. It never blocks.
 func (l *Lock) end(cause error) {
+	if l.endUnrecorded(cause) {
+		l.session.c.telemetry.queueHold(l, cause)
+	}
+}
+
+// endUnrecorded freezes ValidUntil and cancels the context. ValidUntil and Err change atomically,
+// so a caller that reads the final deadline also sees the cause. If the result is true, this is the
+// first cause, and the caller must record the hold.
+func (l *Lock) endUnrecorded(cause error) (first bool) {
 	until := min(l.deadline(), l.session.c.clock.now())
 	l.mu.Lock()
 	if !l.holdEnded {
 		l.holdEnded, l.until = true, until
 	}
-	l.setCauseAndUnlockMutex(cause)
+	first = l.setCauseAndUnlockMutex(cause)
 	if l.leased != nil {
 		l.leased.lease.end(cause)
 	}
+	return first
 }
 
 // interrupt cancels the context and makes Err return cause, without ending the hold. Only the first
 // cause is kept.
 func (l *Lock) interrupt(cause error) {
 	l.mu.Lock()
-	l.setCauseAndUnlockMutex(cause)
+	if l.setCauseAndUnlockMutex(cause) {
+		l.session.c.telemetry.queueHold(l, cause)
+	}
 }
 
 // setCauseAndUnlockMutex implements interrupt. The caller must hold l.mu, which this method unlocks
-// before it cancels the context.
-func (l *Lock) setCauseAndUnlockMutex(cause error) {
+// before it cancels the context. It reports whether this is the first cause.
+func (l *Lock) setCauseAndUnlockMutex(cause error) bool {
 	if l.cause != nil {
 		l.mu.Unlock()
-		return
+		return false
 	}
 	l.cause = cause
 	l.interrupted.Store(true)
@@ -260,7 +274,7 @@ func (l *Lock) setCauseAndUnlockMutex(cause error) {
 	if cancel != nil {
 		cancel(cause)
 	}
-	l.session.c.telemetry.recordHold(l, cause)
+	return true
 }
 
 // ValidUntil returns the validity deadline: the time until which the lock is guaranteed to be held
@@ -339,7 +353,10 @@ func (l *Lock) unlock() *pendingCall {
 		return call
 	}
 	err := l.Err()
-	l.end(ErrReleased)
+	if l.endUnrecorded(ErrReleased) && l.isRecorded() {
+		// The exporter runs after the release is sent, so that it cannot keep the lock unavailable.
+		defer l.session.c.telemetry.recordHold(l, ErrReleased, time.Now())
+	}
 	switch {
 	case errors.Is(err, ErrReleased): // released by closing the session
 		call.finish(result{})

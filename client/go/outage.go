@@ -45,7 +45,7 @@ func (d *directory) markReceived() {
 // reports the outage if a report is due.
 func (d *directory) reportUnreachable(start time.Time, err error) {
 	if elapsed, due := d.extendOutage(start); due {
-		d.onUnreachable(elapsed, err)
+		d.outageReports.post(func() { d.onUnreachable(elapsed, err) })
 	}
 }
 

@@ -203,7 +203,7 @@ func (c *Client) startSessionLocked(cfg SessionConfig, trace wire.TraceContext) 
 		return s
 	}
 	c.sessions[s] = struct{}{}
-	c.goroutines.Go(s.driver.run)
+	c.tasks.start(s.driver.run)
 	return s
 }
 
@@ -275,13 +275,17 @@ func (s *Session) confirmedUntil() time.Time {
 
 // Close closes the session and releases its locks. It blocks until the cluster confirms the
 // request. If ctx is canceled first, Close returns an error and the session expires after its TTL.
+//
+// Close first cancels the contexts of the locks. It releases the locks once the functions that
+// [Client.WithLock] and [Client.RunElection] run in the session have returned, or after one TTL. If
+// such a function calls Close itself, it should pass its own context, which exempts it.
 func (s *Session) Close(ctx context.Context) error {
 	alreadyDone := ctx.Err() != nil
-	trace := encodeTrace(ctx)
-	s.driver.step(func(d *driver, now time.Duration) {
-		d.closeTrace = trace
-		d.close(now)
-	})
+	if !s.closeAfterWork(ctx) {
+		s.stop(ErrReleased)
+		<-s.ended
+		return &Error{Op: opClose, Known: true, Err: wrapBoth(context.Cause(ctx), errStillWorking)}
+	}
 	ctx, cancel := s.c.releaseContext(ctx, alreadyDone)
 	defer cancel()
 	select {
@@ -291,7 +295,7 @@ func (s *Session) Close(ctx context.Context) error {
 	}
 	s.stop(ErrReleased)
 	<-s.ended
-	return &Error{Op: "close session", Err: context.Cause(ctx)}
+	return &Error{Op: opClose, Err: context.Cause(ctx)}
 }
 
 // endReason returns the reason the session has ended.

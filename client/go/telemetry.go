@@ -31,6 +31,7 @@ type telemetry struct {
 	wait   metric.Float64Histogram
 	hold   metric.Float64Histogram
 	losses metric.Int64Counter
+	queue  *callQueue // records the holds that end outside of Unlock
 
 	acquired, notAcquired, failed []metric.RecordOption
 	waitSpanOpts                  []trace.SpanStartOption
@@ -41,7 +42,7 @@ var durationBuckets = metric.WithExplicitBucketBoundaries(
 	.0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10, 60, 600, 3600,
 )
 
-func newTelemetry(cfg *Config) (*telemetry, error) {
+func newTelemetry(cfg *Config, queue *callQueue) (*telemetry, error) {
 	tracers, meters := cfg.TracerProvider, cfg.MeterProvider
 	if tracers == nil {
 		tracers = otel.GetTracerProvider()
@@ -50,7 +51,7 @@ func newTelemetry(cfg *Config) (*telemetry, error) {
 		meters = otel.GetMeterProvider()
 	}
 	m := meters.Meter(instrumentationScope)
-	t := &telemetry{tracer: tracers.Tracer(instrumentationScope)}
+	t := &telemetry{tracer: tracers.Tracer(instrumentationScope), queue: queue}
 	var errs [3]error
 	t.wait, errs[0] = m.Float64Histogram("lockd.client.lock.wait.duration", metric.WithUnit("s"), durationBuckets,
 		metric.WithDescription("Time from a lock request until it is granted or fails."))
@@ -127,18 +128,29 @@ func linkToHolders(span trace.Span, ahead int, holders []Holder) {
 	}
 }
 
-// recordHold records a hold that has ended. Its span is created retroactively, so that no span
+// isRecorded reports whether the end of l produces a span or a metric. If tracing is enabled, even
+// an unsampled wait span has an ID.
+func (l *Lock) isRecorded() bool { return l.metered || l.waitTrace != nil }
+
+// queueHold records a hold that has just ended, without blocking.
+func (t *telemetry) queueHold(l *Lock, cause error) {
+	if l.isRecorded() {
+		now := time.Now()
+		t.queue.post(func() { t.recordHold(l, cause, now) })
+	}
+}
+
+// recordHold records a hold that ended at now. Its span is created retroactively, so that no span
 // stays open for hours. The span's parent is the caller's span, or the wait span if the caller has
 // none.
-func (t *telemetry) recordHold(l *Lock, cause error) {
+func (t *telemetry) recordHold(l *Lock, cause error, now time.Time) {
 	ctx := l.callerCtx
-	if t.hold.Enabled(ctx) {
-		t.hold.Record(ctx, time.Since(l.grantedAt).Seconds())
+	if l.metered {
+		t.hold.Record(ctx, now.Sub(l.grantedAt).Seconds())
 	}
-	if l.waitTrace == nil { // tracing is disabled; otherwise even an unsampled span has an ID
+	if l.waitTrace == nil {
 		return
 	}
-	now := time.Now()
 	if !trace.SpanContextFromContext(ctx).IsValid() {
 		ctx = trace.ContextWithSpanContext(ctx, decodeTrace(l.waitTrace).WithRemote(false))
 	}
@@ -158,7 +170,7 @@ func (t *telemetry) recordHold(l *Lock, cause error) {
 
 func (t *telemetry) recordLost(ctx context.Context, n int) {
 	if n > 0 {
-		t.losses.Add(ctx, int64(n))
+		t.queue.post(func() { t.losses.Add(ctx, int64(n)) })
 	}
 }
 

@@ -245,8 +245,9 @@ func (w *watcher) run(ctx context.Context) error {
 			excluded[l.welcome.Node] = e
 			continue
 		case !fromNode:
-			w.c.log.LogAttrs(ctx, slog.LevelInfo, "watch connection lost; reconnecting",
-				slog.String("endpoint", l.endpoint), slog.Any("error", err))
+			w.c.log.post(func(log *slog.Logger) {
+				log.InfoContext(ctx, "watch connection lost; reconnecting", "endpoint", l.endpoint, "error", err)
+			})
 			w.c.dir.recordResult(l.endpoint, err)
 		}
 		backoff(ctx, attempt, retryBackoff, maxRetryBackoff)

@@ -34,8 +34,8 @@ type Gate struct {
 // Admit checks whether a request with the given token may access resource, and raises the
 // resource's floor if so. It returns an error that wraps [ErrStale] if the token is too old.
 //
-// The floor argument is the result of Lock.Floor. It is 0 for a lease that another process
-// acquired. Admit then uses the token as the floor, which is correct only for exclusive holds.
+// The floor argument is the result of Lock.Floor. If it is 0, Admit uses the token as the floor,
+// which is correct only for exclusive holds.
 //
 // An admitted operation must finish before an operation with a higher floor starts. Use [Gate.Do]
 // or the resource's own mutex to ensure that.
