@@ -26,12 +26,18 @@ export class Scope extends AbortController implements Disposable {
     this.#listeners = parents.map((parent) => onAbort(parent, () => this.abort(parent?.reason)));
   }
 
+  override abort(reason?: unknown): void {
+    stopTimer(this.#timer); // An abandoned generator never disposes of its scope.
+    super.abort(reason);
+  }
+
   /**
-   * Runs the callback after a delay, unless the scope is disposed first. A new call replaces the
-   * previous timer.
+   * Runs the callback after a delay, unless the scope is aborted or disposed first. A new call
+   * replaces the previous timer.
    */
   after(delay: number, callback: () => void): void {
     stopTimer(this.#timer);
+    if (this.signal.aborted) return;
     this.#timer =
       delay > MAX_TIMER_DELAY
         ? startTimer(() => this.after(delay - MAX_TIMER_DELAY, callback), MAX_TIMER_DELAY)

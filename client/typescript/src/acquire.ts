@@ -135,12 +135,17 @@ export class Acquisition {
     try {
       const hold = await abortable(granted, scope.signal);
       if (hold instanceof BaseHold) hold.setAncestors(this.#ancestors);
+      // A very short lease may have expired on arrival. The caller receives it nevertheless.
+      const mustBeHeld = hold instanceof SessionLock || hold.held;
       this.#span?.granted(hold);
+      // Span processors and other application code have run since the grant, for any length of time.
+      if (this.#options.parent?.signal?.aborted || scope.signal.aborted) throw scope.signal.reason;
+      if (mustBeHeld && !hold.held && hasCode(hold.signal.reason, "lost")) throw hold.signal.reason;
       return hold;
     } catch (error) {
+      void context.background(granted.then((hold) => hold.release().finally(this.#endMinHold), ignore));
       this.#failed.abort(error);
       this.#span?.failed(error);
-      void context.background(granted.then((hold) => hold.release().finally(this.#endMinHold), ignore));
       throw error;
     }
   }

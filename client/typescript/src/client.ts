@@ -16,7 +16,7 @@ import {
   setLeaseValue,
   takeLease,
 } from "./lease.js";
-import type { Lock } from "./lock.js";
+import { type Lock, SessionLock } from "./lock.js";
 import type { LeaseOptions, LockOptions } from "./lock-options.js";
 import { isOptions, typeName } from "./options.js";
 import { SharedOptions } from "./shared-options.js";
@@ -113,6 +113,7 @@ export class Client implements AsyncDisposable {
       throw invalid("work type", typeName(work), `a function, as in ${signatures.WITH_LOCK.usage}`);
     await using lock = await this.lock(names, this.#options.check(signatures.WITH_LOCK, options, extra));
     lock.signal.throwIfAborted();
+    if (lock instanceof SessionLock) lock.startWork();
     const result = await work(lock);
     if (hasCode(lock.signal.reason, "released")) return result;
     lock.signal.throwIfAborted();
@@ -148,8 +149,9 @@ export class Client implements AsyncDisposable {
 
   /** Releases the lease identified by `ref`, like `Lease.release`. */
   async releaseLease(ref: string, options?: ReleaseOptions): Promise<void> {
-    const { delay, signal } = readReleaseOptions(options);
-    await this.#context.finish(releaseLease(this.#context, parseRef(ref), delay), signal);
+    const parsed = parseRef(ref);
+    const { delay, signal } = readReleaseOptions(this.#context, parsed, options);
+    await this.#context.finish(releaseLease(this.#context, parsed, delay), signal);
   }
 
   /** Replaces the value of the lease identified by `ref`. It does not renew the lease. */
@@ -258,7 +260,9 @@ export class Client implements AsyncDisposable {
 
   /**
    * Aborts all pending calls and releases all locks except leases. It waits at most one TTL for the
-   * cluster to respond, and never rejects.
+   * cluster to respond, and never rejects. If the function of `withLock` or the body of a campaign
+   * is still running, its signal aborts and the release follows when it has finished. The call
+   * waits at most one second for that.
    */
   close(): Promise<void> {
     this.#closed ??= this.#contexts.close();

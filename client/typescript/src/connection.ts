@@ -19,8 +19,8 @@ export class Connection {
   readonly #socket: net.Socket;
   readonly #messages: AsyncGenerator<Message, void>;
 
-  constructor(endpoint: string, secure: tls.ConnectionOptions | undefined) {
-    const address = parseEndpoint(endpoint);
+  constructor(endpoint: string, secure: tls.ConnectionOptions | undefined, lookup?: net.LookupFunction) {
+    const address = { ...parseEndpoint(endpoint), ...(lookup && { lookup }) };
     const servername = secure?.servername ?? (net.isIP(address.host) ? undefined : address.host);
     const socket = secure ? tls.connect({ ...secure, ...address, servername }) : net.connect(address);
     socket.setNoDelay();
@@ -76,6 +76,11 @@ export class Connection {
 
   get closed(): boolean {
     return this.#socket.destroyed;
+  }
+
+  /** Lets the process exit while the connection is open. */
+  unref(): void {
+    this.#socket.unref();
   }
 
   close(): void {

@@ -6,9 +6,13 @@ import { Dialer } from "./dialer.js";
 import { LockdError } from "./errors.js";
 import { LeaseRegistry } from "./lease-registry.js";
 import { encode, type Value } from "./msgpack.js";
+import { RunningWork } from "./running-work.js";
 import { Session } from "./session.js";
 import { Telemetry } from "./telemetry.js";
 import { type Response, Transport } from "./transport.js";
+
+/** How long `close` waits for running work, in milliseconds. The caller may be that work. */
+const WORK_TIMEOUT = 1000;
 
 export interface CallOptions {
   /** Aborts the call, which then rejects with the reason of the signal. */
@@ -23,6 +27,7 @@ export class Context {
   readonly clock: Clock = new Clock();
   readonly telemetry: Telemetry = new Telemetry();
   readonly leases: LeaseRegistry = new LeaseRegistry();
+  readonly work: RunningWork = new RunningWork();
   readonly dialer: Dialer;
   readonly transport: Transport;
   readonly #closing = new Scope();
@@ -33,7 +38,7 @@ export class Context {
 
   constructor(config: Config) {
     this.config = config;
-    this.dialer = new Dialer(config);
+    this.dialer = new Dialer(config, this.closing);
     this.transport = new Transport(this.dialer, this.clock, config.responseTimeout);
   }
 
@@ -120,6 +125,15 @@ export class Context {
 
   async close(): Promise<void> {
     this.#closing.abort(new LockdError("closed", "the client is closed"));
+    const disconnected = this.#disconnect();
+    if (!this.work.idle) await sleep(WORK_TIMEOUT, undefined, this.work.finished());
+    if (this.work.idle) return await disconnected;
+    // If the work never finishes, the process can exit and the locks expire.
+    for (const connection of this.transport.connections) connection.unref();
+  }
+
+  async #disconnect(): Promise<void> {
+    await this.work.finished();
     // After one TTL, the cluster releases the locks anyway.
     await sleep(Math.min(this.config.timeout, this.config.ttl), undefined, this.#drain());
     this.transport.close(this.closing.reason);

@@ -70,7 +70,7 @@ export class Credentials {
     if (requireTLS && options.tls === false)
       throw new LockdError("invalid", "the scheme of an endpoint requires TLS, but tls is false");
     this.#credentialFile = resolveCredentialFile(options);
-    this.#credential = toCredential(this.#credentialFile?.read() ?? options.credential ?? "");
+    this.#credential = toCredential(this.#credentialFile?.text() ?? options.credential ?? "");
     this.#files = resolveTLSFiles(options);
     const enabled = options.tls ?? (tlsFromEnv() || requireTLS);
     if (!enabled && !this.#files.ca && !this.#files.cert) return;
@@ -79,8 +79,14 @@ export class Credentials {
     this.#tls = this.#loadTLS();
   }
 
+  /** Reads the files again for the next `reload`. It never rejects, but may never finish. */
+  async readFiles(): Promise<void> {
+    const { ca, cert, key } = this.#files;
+    for (const file of [this.#credentialFile, ca, cert, key]) await file?.reread();
+  }
+
   /**
-   * Rereads the files. If a file is missing or invalid, as it may be during a renewal, the previous
+   * Applies the contents that were last read. If a file is missing or invalid, as it may be during a renewal, the previous
    * contents remain in use. Unchanged contents yield the same `tls` and `credential` objects.
    */
   reload(): CredentialState {
@@ -89,7 +95,7 @@ export class Credentials {
         this.#tls &&= this.#loadTLS();
       }),
       describeFailure(() => {
-        const credential = this.#credentialFile && toCredential(this.#credentialFile.read());
+        const credential = this.#credentialFile && toCredential(this.#credentialFile.text());
         if (credential && !credential.equals(this.#credential)) this.#credential = credential;
       }),
     ];
@@ -110,7 +116,7 @@ export class Credentials {
 
   #loadTLS(): LoadedTLS {
     const files = this.#files;
-    const [ca, cert, key] = [files.ca, files.cert, files.key].map((file) => file && repairPEM(file.read()));
+    const [ca, cert, key] = [files.ca, files.cert, files.key].map((file) => file && repairPEM(file.text()));
     const source = [ca, cert, key].join("\0");
     if (source === this.#tls?.source) return this.#tls;
     const options = { ...this.#options, ...(ca && { ca }), ...(cert && { cert, key }) };

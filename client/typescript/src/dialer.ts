@@ -1,10 +1,17 @@
-import { backoff, onAbort, Scope, sleep } from "./abort.js";
+import { performance } from "node:perf_hooks";
+import { abortable, backoff, onAbort, Scope, sleep } from "./abort.js";
 import type { Config } from "./config.js";
 import { Connection } from "./connection.js";
 import type { CredentialState } from "./credentials.js";
 import { type ErrorCode, hasCode, LockdError, messageOf } from "./errors.js";
+import { Resolver } from "./resolver.js";
 import { OutageWarnings, warn } from "./warnings.js";
 import { type Fields, NO_ID } from "./wire.js";
+
+/** The maximum time, in milliseconds, for which a slow file or DNS lookup delays a reconnection. */
+const MAX_PATIENCE = 250;
+/** The time, in milliseconds, after which a pending read of the files causes a warning. */
+const SLOW_READ = 10_000;
 
 /** Tracks the addresses of a cluster's nodes and opens connections to them. */
 export class Dialer {
@@ -14,6 +21,7 @@ export class Dialer {
    */
   everConnected = false;
   readonly #config: Config;
+  readonly #closing: AbortSignal | undefined;
   #cluster = NO_ID;
   #incarnation = NO_ID;
   /**
@@ -30,9 +38,18 @@ export class Dialer {
   readonly #outage = new OutageWarnings();
   /** The problems that the last reload of the credentials found. */
   #problems: string[] = [];
+  /** Set while the files are being read. It resolves when the read has finished or is overdue. */
+  #reading: Promise<void> | undefined;
+  #readStart = Infinity;
+  readonly #patience: number;
+  readonly #resolver: Resolver;
 
-  constructor(config: Config) {
+  /** `closing` aborts when the client starts closing. */
+  constructor(config: Config, closing?: AbortSignal) {
+    this.#closing = closing;
     this.#config = config;
+    this.#patience = Math.min(config.responseTimeout / 4, MAX_PATIENCE);
+    this.#resolver = new Resolver(this.#patience);
     this.#endpoints = new Set(shuffled(config.endpoints));
   }
 
@@ -131,7 +148,7 @@ export class Dialer {
         // Attempts on unresponsive nodes overlap, so there may always be a pending attempt.
         if (this.endpoints.every((endpoint) => failed.has(endpoint))) {
           failed.clear();
-          this.#handleRejections();
+          this.#handleRejections(await abortable(this.#readCredentials(), race.signal));
         }
       }
     } catch (error) {
@@ -144,10 +161,11 @@ export class Dialer {
 
   async #connect(endpoint: string, signal: AbortSignal): Promise<Connection | undefined> {
     this.#moveToEnd(endpoint);
-    const used = this.#reloadCredentials();
+    const used = await this.#readCredentials();
+    if (signal.aborted) return undefined;
     let connection: Connection | undefined;
     try {
-      connection = new Connection(endpoint, used.tls);
+      connection = new Connection(endpoint, used.tls, this.#resolver.wrap(used.tls?.lookup));
       using _ = onAbort(signal, () => connection?.close());
       const [cluster, incarnation] = this.#hadLeader ? [this.#cluster, this.#incarnation] : [NO_ID, NO_ID];
       this.#handleWelcome(connection, await connection.handshake(cluster, incarnation, used.credential));
@@ -162,16 +180,37 @@ export class Dialer {
     }
   }
 
-  /** Rereads the credentials, and warns about each problem when it first appears. */
+  /** Rereads the credentials. If that is slow, it returns the previous ones. */
+  async #readCredentials(): Promise<CredentialState> {
+    this.#reading ??= this.#startReading();
+    await this.#reading;
+    return this.#reloadCredentials();
+  }
+
+  #startReading(): Promise<void> {
+    const read = this.#config.credentials.readFiles().then(() => {
+      this.#reading = undefined;
+      this.#readStart = Infinity;
+      this.#reloadCredentials();
+    });
+    this.#readStart = performance.now();
+    return sleep(this.#patience, undefined, read);
+  }
+
+  /** Applies the last read of the files, and warns about each problem when it first appears. */
   #reloadCredentials(): CredentialState {
     const state = this.#config.credentials.reload();
-    for (const problem of state.problems) if (!this.#problems.includes(problem)) warn("LOCKD_CREDENTIALS", problem);
+    if (performance.now() - this.#readStart > SLOW_READ)
+      state.problems.push("reading the certificate and credential files does not finish (they are not renewed)");
+    // A read can finish after the client was closed and its files were deleted.
+    const added = this.#closing?.aborted ? [] : state.problems.filter((problem) => !this.#problems.includes(problem));
+    for (const problem of added) warn("LOCKD_CREDENTIALS", problem);
     this.#problems = state.problems;
     return state;
   }
 
   /** Throws if retrying cannot succeed. Called after all nodes have failed. */
-  #handleRejections(): void {
+  #handleRejections(current: CredentialState): void {
     const errors = [...this.#failures.values()].map(({ error }) => error);
     if (errors.some((error) => hasCode(error, "wrong-cluster"))) {
       // The cluster was restored or replaced: start again from the configured endpoints.
@@ -183,17 +222,18 @@ export class Dialer {
       .filter((error) => error instanceof LockdError)
       .filter(({ code }) => code !== "unavailable");
     const [cause] = rejections;
-    if (cause && (!this.everConnected || rejections.length === errors.length) && !this.#awaitsRenewal()) {
+    if (cause && (!this.everConnected || rejections.length === errors.length) && !this.#awaitsRenewal(current)) {
       throw new LockdError(cause.code, this.lastErrors.join("; "), { cause });
     }
   }
 
   /**
    * Reports whether a renewal of the files may end the rejections: the files have changed since an
-   * attempt, or a client that used to work has an expired certificate or an unreadable file.
+   * attempt or are still being read, or a client that used to work has an expired certificate or an
+   * unreadable file.
    */
-  #awaitsRenewal(): boolean {
-    const { tls, credential } = this.#reloadCredentials();
+  #awaitsRenewal({ tls, credential }: CredentialState): boolean {
+    if (this.#reading && performance.now() - this.#readStart <= SLOW_READ) return true;
     return [...this.#failures.values()].some(
       ({ used }) => used.tls !== tls || used.credential !== credential || (used.renewable && this.everConnected),
     );

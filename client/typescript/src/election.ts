@@ -2,7 +2,7 @@ import { backoff, ignore, onAbort, sleep } from "./abort.js";
 import { Acquisition } from "./acquire.js";
 import type { Context } from "./context.js";
 import type { Duration } from "./duration.js";
-import { YieldedError } from "./errors.js";
+import { hasCode, YieldedError } from "./errors.js";
 import type { Lock, SessionLock } from "./lock.js";
 import type { LockOptions } from "./lock-options.js";
 import { checkDuration, invalid } from "./validate.js";
@@ -27,17 +27,35 @@ export type CampaignOptions<D extends Duration = number> = Pick<
   yieldAfter?: Duration | undefined;
 };
 
-export async function* campaign(
+export function campaign(
   context: Context,
   name: string,
   options: CampaignOptions<Duration> & LockOptions<Duration>,
+): AsyncGenerator<Lock, void> {
+  // A loop reports when its body has finished. A caller of `next` may never resume the generator,
+  // so its leaderships are released on close like any other lock.
+  let inLoop = false;
+  const generator = leaderships(context, name, options, () => inLoop);
+  generator[Symbol.asyncIterator] = () => {
+    inLoop = true;
+    return generator;
+  };
+  return generator;
+}
+
+async function* leaderships(
+  context: Context,
+  name: string,
+  options: CampaignOptions<Duration> & LockOptions<Duration>,
+  inLoop: () => boolean,
 ): AsyncGenerator<Lock, void> {
   const { signal, priority = 0, yieldAfter } = options;
   if (yieldAfter !== undefined && (options.shared || options.slots))
     throw invalid("yieldAfter", yieldAfter, "a campaign without shared or slots");
   for (let attempt = 0; ; attempt++) {
     {
-      await using lock = await new Acquisition(context, name, options).lock();
+      await using lock = await elect(context, name, options);
+      if (inLoop()) lock.startWork();
       using _ = onAbort(signal, () => lock.interrupt(signal?.reason));
       if (yieldAfter !== undefined)
         yieldToHigherPriority(context, lock, priority, checkDuration("yieldAfter", yieldAfter)).catch(ignore);
@@ -46,6 +64,18 @@ export async function* campaign(
       if (context.clock.now() - startTime >= STABLE_LEADERSHIP) attempt = 0;
     }
     await sleep(backoff(attempt), signal);
+  }
+}
+
+/** Acquires the lock, and tries again if it is lost before the acquisition returns. */
+async function elect(context: Context, name: string, options: LockOptions<Duration>): Promise<SessionLock> {
+  for (let attempt = 0; ; attempt++) {
+    try {
+      return await new Acquisition(context, name, options).lock();
+    } catch (error) {
+      if (!hasCode(error, "lost") || options.parent?.held === false) throw error;
+    }
+    await sleep(backoff(attempt), options.signal);
   }
 }
 

@@ -29,10 +29,13 @@ export type ErrorCode =
 export class LockdError extends Error {
   override name = "LockdError";
   readonly code: ErrorCode;
+  /** For `not-acquired`, the identity of a holder of the lock. It is absent if it is unknown. */
+  declare readonly holder?: string;
 
-  constructor(code: ErrorCode, message: string, options?: ErrorOptions) {
+  constructor(code: ErrorCode, message: string, options?: ErrorOptions & { holder?: string }) {
     super(message, options);
     this.code = code;
+    if (options?.holder) this.holder = options.holder;
   }
 }
 
@@ -110,9 +113,9 @@ const WIRE_ERRORS: Record<number, [ErrorCode, string]> = {
 };
 
 /** Returns the error for a protocol error code. A non-empty `text` replaces the default message. */
-export function wireError(wireCode: number, text = ""): LockdError {
+export function wireError(wireCode: number, text = "", holder = ""): LockdError {
   const [code, defaultMessage] = WIRE_ERRORS[wireCode] ?? ["refused", `the cluster responded with code ${wireCode}`];
-  return new (wireCode === Code.Embargo ? EmbargoError : LockdError)(code, text || defaultMessage);
+  return new (wireCode === Code.Embargo ? EmbargoError : LockdError)(code, text || defaultMessage, { holder });
 }
 
 export function hasCode(error: unknown, ...codes: ErrorCode[]): boolean {

@@ -1,9 +1,10 @@
 import { ignore, Scope } from "./abort.js";
 import type { CallOptions, Context } from "./context.js";
-import { hasCode, LockdError, messageOf } from "./errors.js";
-import { checkOptions, type Signature, signal, warnOnce } from "./options.js";
+import { hasCode, type LockdError, messageOf } from "./errors.js";
+import { checkOptions, type Signature } from "./options.js";
 import { startTimer, stopTimer } from "./real-time.js";
 import type { EndReason, Grant } from "./views.js";
+import { warnOnce } from "./warnings.js";
 
 export type Names = readonly [string, ...string[]];
 
@@ -17,7 +18,8 @@ export interface Hold extends AsyncDisposable {
   /**
    * The lowest fencing token that a resource should still accept. For an exclusive lock, it equals
    * `token`. A resource should remember the highest floor that it has received and reject lower
-   * tokens. If the hold covers several names, this is the highest of their floors.
+   * tokens. If the hold covers several names, this is the highest of their floors. It is 1, which
+   * rejects no token, if `renewLease` could not read the lock.
    */
   readonly floor: number;
   /** Describes the previous hold of the lock. */
@@ -50,12 +52,6 @@ export interface Hold extends AsyncDisposable {
 /** The maximum of `BaseHold.pollInterval`. It is the safety margin of the shortest session TTL. */
 export const MAX_POLL_INTERVAL = 100;
 
-const RELEASE: Signature = {
-  call: "release",
-  rules: { signal },
-  hints: [{ keys: /^after$/, advice: "only a lease has after; acquire a lock with atLeast" }],
-};
-
 export abstract class BaseHold implements Hold {
   readonly name: string;
   readonly names: Names;
@@ -69,7 +65,7 @@ export abstract class BaseHold implements Hold {
   readonly #controller = new Scope();
   #ancestors: readonly BaseHold[] = [];
   #endReason: LockdError | undefined;
-  #released: Promise<void> | undefined;
+  #notified = false;
   #timer: NodeJS.Timeout | undefined;
 
   constructor(context: Context, names: Names, grant: Grant) {
@@ -81,13 +77,16 @@ export abstract class BaseHold implements Hold {
     this.previous = grant.previous;
     this.behind = grant.behind;
     this.slot = grant.slot;
-    checkBeforeReads(this.#controller.signal, () => this.check());
+    checkBeforeReads(this.#controller.signal, () => {
+      this.check();
+      this.#notify();
+    });
   }
 
   /** Ends the hold if its deadline has expired. */
   protected abstract check(): void;
   protected abstract get validUntil(): number;
-  protected abstract sendRelease(): Promise<void>;
+  abstract release(options?: CallOptions): Promise<void>;
 
   /**
    * How often a lease or a revoked lock checks its deadline, in milliseconds. It must poll the clock
@@ -125,26 +124,15 @@ export abstract class BaseHold implements Hold {
     return this.held ? Math.max(this.validUntil - this.#context.clock.now(), 0) : 0;
   }
 
-  async release(options?: CallOptions): Promise<void> {
-    await this.releaseOnce(() => this.sendRelease(), releaseSignal(RELEASE, options));
-  }
-
-  /** Ends the hold locally, and waits for the result of the first `send` that it was given. */
-  protected async releaseOnce(send: () => Promise<void>, signal: AbortSignal | undefined): Promise<void> {
-    if (this.held) this.end(new LockdError("released", `${this.name} was released`));
-    this.#released ??= send();
+  /** Waits for a release request, and rejects if the hold was lost before it. */
+  protected async awaitRelease(sent: Promise<void>, signal: AbortSignal | undefined): Promise<void> {
     const lost = hasCode(this.#endReason, "lost", "broken");
     try {
-      await this.#context.finish(this.#released, signal);
+      await this.#context.finish(sent, signal);
     } catch (error) {
       if (!lost) throw error;
     }
     if (lost) throw this.#endReason;
-  }
-
-  /** Makes the next release send a new request. */
-  protected forgetRelease(): void {
-    this.#released = undefined;
   }
 
   /** Releases the hold and ignores errors, which would mask an error thrown by the block. */
@@ -163,11 +151,21 @@ export abstract class BaseHold implements Hold {
 
   /** Ends the hold locally. Only the first call has an effect. */
   end(reason: LockdError): void {
-    if (this.#endReason) return;
-    this.#endReason = reason;
+    this.markEnded(reason);
+    this.#notify();
+  }
+
+  /** Is like `end`, but runs no application code. The caller must then call `end`. */
+  markEnded(reason: LockdError): void {
+    this.#endReason ??= reason;
     stopTimer(this.#timer);
-    this.onEnd?.(reason);
-    this.#controller.abort(reason);
+  }
+
+  #notify(): void {
+    if (!this.#endReason || this.#notified) return;
+    this.#notified = true;
+    this.#controller.abort(this.#endReason);
+    this.onEnd?.(this.#endReason);
   }
 
   protected onEnd?(reason: LockdError): void;
@@ -197,7 +195,7 @@ export function releaseSignal(signature: Signature, options: CallOptions | undef
  * Makes the signal call `check` whenever it is read. After a suspend or a blocked event loop,
  * application code can run before any timer fires.
  */
-function checkBeforeReads(signal: AbortSignal, check: () => void): void {
+export function checkBeforeReads(signal: AbortSignal, check: () => void): void {
   const checked = (property: string): unknown => {
     check();
     return Reflect.get(AbortSignal.prototype, property, signal);

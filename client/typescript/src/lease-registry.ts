@@ -1,8 +1,18 @@
-import { LockdError } from "./errors.js";
+import { type LockBrokenError, LockdError } from "./errors.js";
+import type { Grant } from "./views.js";
 
-interface Entry {
-  token: number;
+/** A handle of a lease. A lease can have several handles, which every operation keeps in sync. */
+export interface Entry extends Grant {
+  readonly names: readonly [string, ...string[]];
+  hasId(id: Buffer): boolean;
+  markEnded(reason: LockdError): void;
   end(reason: LockdError): void;
+  /** Records a successful renewal that was sent at the given time. */
+  handleRenewal(sent: number, ttl: number, broken: LockBrokenError | undefined): void;
+  /** Records a release request. After a failure, a `delayed` one can be replaced by another. */
+  handleRelease(result: Promise<void>, delayed: boolean): void;
+  /** Prevents the end of an `await using` block from releasing the lease. */
+  keepOnDispose(): void;
 }
 
 /**
@@ -32,8 +42,20 @@ export class LeaseRegistry {
     this.#collected.register(lease, [lease.token, ref]);
   }
 
+  /** Returns the handles of a lease, oldest first. */
+  handles(token: number, id: Buffer): Entry[] {
+    return this.#withToken(token).filter((lease) => lease.hasId(id));
+  }
+
+  /** Ends all handles before it runs the listeners of any of them. */
   end(token: number, reason: LockdError): void {
-    for (const ref of this.#byToken.get(token) ?? []) ref.deref()?.end(reason);
+    const leases = this.#withToken(token);
+    for (const lease of leases) lease.markEnded(reason);
+    for (const lease of leases) lease.end(reason);
+  }
+
+  #withToken(token: number): Entry[] {
+    return [...(this.#byToken.get(token) ?? [])].flatMap((ref) => ref.deref() ?? []);
   }
 
   /** Sends a release or takeover. The local lease ends first, because the response may be lost. */

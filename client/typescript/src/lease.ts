@@ -1,16 +1,18 @@
 import { randomBytes } from "node:crypto";
-import { abortable, backoff, ignore, sleep } from "./abort.js";
+import { abortable, backoff, deferred, ignore, sleep } from "./abort.js";
 import { safetyMargin, validityPeriod } from "./clock.js";
 import type { CallOptions, Context } from "./context.js";
 import type { Duration } from "./duration.js";
 import { hasCode, type LockBrokenError, LockdError, LockLostError } from "./errors.js";
 import { BaseHold, type Hold, MAX_POLL_INTERVAL, type Names, releaseSignal } from "./hold.js";
+import { leaseQuery, lookUpLease, type Ref, UNKNOWN_FLOOR } from "./lease-lookup.js";
+import type { Entry } from "./lease-registry.js";
 import { checkOptions } from "./options.js";
 import { RELEASE_LEASE, RENEW, SET_VALUE } from "./signatures.js";
 import type { Response } from "./transport.js";
 import { checkBytes, checkDuration, checkLeaseTTL, checkName, DAY } from "./validate.js";
-import { checkOutcome, type Grant, getRequest, readBreak, readGrant, readLeaseTokens } from "./views.js";
-import { Code, NO_ID, nanoseconds, Type } from "./wire.js";
+import { checkOutcome, type Grant, readBreak, readGrant, readLeaseTokens } from "./views.js";
+import { Code, nanoseconds, Type } from "./wire.js";
 
 /** The options of the release of a lease. */
 export interface ReleaseOptions extends CallOptions {
@@ -51,9 +53,6 @@ export interface Lease extends Hold {
   setValue?(value: string | Uint8Array, options?: CallOptions): Promise<void>;
 }
 
-/** The fields that identify a lease in a request. */
-type Ref = [name: string, id: Buffer, token: number];
-
 export function parseRef(text: string): Ref {
   // Trailing spaces are part of the name, but a trailing line break is not.
   const [, id, token, name] = /^\s*([\da-f]{32})\.(\d+)\.(.+?)[\r\n]*$/is.exec(text) ?? [];
@@ -65,20 +64,30 @@ export function parseRef(text: string): Ref {
 }
 
 /** Returns the delay in milliseconds and the signal. Only an invalid `after` causes an error. */
-export function readReleaseOptions(options?: ReleaseOptions): { delay: number; signal: AbortSignal | undefined } {
-  const delay = checkDuration("after", options?.after ?? 0, 0, 30 * DAY);
-  return { delay, signal: releaseSignal(RELEASE_LEASE, options) };
+export function readReleaseOptions(
+  context: Context,
+  [, id, token]: Ref,
+  options: ReleaseOptions | undefined,
+): { delay: number; signal: AbortSignal | undefined } {
+  try {
+    const delay = checkDuration("after", options?.after ?? 0, 0, 30 * DAY);
+    return { delay, signal: releaseSignal(RELEASE_LEASE, options) };
+  } catch (error) {
+    for (const lease of context.leases.handles(token, id)) lease.keepOnDispose();
+    throw error;
+  }
 }
 
 /** Implements Lease, and tracks the validity deadline on the local clock. */
-export class LeaseImpl extends BaseHold implements Lease {
+export class LeaseImpl extends BaseHold implements Lease, Entry {
   pendingBreak: LockBrokenError | undefined;
   readonly #ref: Ref;
   readonly #ttl: number;
   #validUntil: number;
   /** The safety margin that was subtracted from `#validUntil`. */
   #margin: number;
-  #delayFailed = false;
+  #keepOnDispose = false;
+  #released: Promise<void> | undefined;
 
   /** `sent` must be no later than the time at which the cluster started the TTL. */
   constructor(context: Context, names: Names, grant: Grant, id: Buffer, ttl: number, sent: number) {
@@ -106,26 +115,44 @@ export class LeaseImpl extends BaseHold implements Lease {
     const { ttl: duration, signal } = checkOptions(RENEW, options, extra);
     const ttl = duration === undefined ? this.#ttl : checkLeaseTTL(duration);
     this.throwIfEnded();
-    const { sent, broken } = await sendRenewal(this.context, this.#ref, ttl, signal);
-    this.pendingBreak ??= broken;
+    await sendRenewal(this.context, this.#ref, ttl, signal);
     this.throwIfEnded();
-    const validUntil = sent + validityPeriod(ttl);
-    if (validUntil > this.#validUntil) [this.#validUntil, this.#margin] = [validUntil, safetyMargin(ttl)];
   }
 
   override async release(options?: ReleaseOptions): Promise<void> {
-    try {
-      const { delay, signal } = readReleaseOptions(options);
-      await this.releaseOnce(() => this.sendRelease(delay), signal);
-    } catch (error) {
-      this.#delayFailed ||= hasCode(error, "invalid");
-      throw error;
-    }
+    const { delay, signal } = readReleaseOptions(this.context, this.#ref, options);
+    await this.awaitRelease(this.#released ?? releaseLease(this.context, this.#ref, delay), signal);
   }
 
   /** Releases the lease, unless that would turn a failed delayed release into an immediate one. */
   override async [Symbol.asyncDispose](): Promise<void> {
-    if (!this.#delayFailed) await super[Symbol.asyncDispose]();
+    if (this.#released || !this.#keepOnDispose) await super[Symbol.asyncDispose]();
+  }
+
+  hasId(id: Buffer): boolean {
+    const [, own] = this.#ref;
+    return own.equals(id);
+  }
+
+  handleRenewal(sent: number, ttl: number, broken: LockBrokenError | undefined): void {
+    this.pendingBreak ??= broken;
+    const validUntil = sent + validityPeriod(ttl);
+    if (this.held && validUntil > this.#validUntil) [this.#validUntil, this.#margin] = [validUntil, safetyMargin(ttl)];
+  }
+
+  handleRelease(result: Promise<void>, delayed: boolean): void {
+    this.#released ??= result;
+    if (delayed) {
+      this.keepOnDispose();
+      result.catch(() => {
+        if (this.#released === result) this.#released = undefined;
+      });
+    }
+    if (this.#expired) this.markEnded(this.#expiredError());
+  }
+
+  keepOnDispose(): void {
+    this.#keepOnDispose = true;
   }
 
   async setValue(value: string | Uint8Array, options?: CallOptions, ...extra: never[]): Promise<void> {
@@ -143,20 +170,15 @@ export class LeaseImpl extends BaseHold implements Lease {
   }
 
   protected override check(): void {
-    if (this.context.clock.now() >= this.#validUntil)
-      this.end(new LockLostError(`the lease of ${this.name} has expired`));
+    if (this.#expired) this.end(this.#expiredError());
   }
 
-  protected override async sendRelease(delay = 0): Promise<void> {
-    try {
-      await releaseLease(this.context, this.#ref, delay);
-    } catch (error) {
-      if (delay) {
-        this.#delayFailed = true;
-        this.forgetRelease();
-      }
-      throw error;
-    }
+  get #expired(): boolean {
+    return this.context.clock.now() >= this.#validUntil;
+  }
+
+  #expiredError(): LockLostError {
+    return new LockLostError(`the lease of ${this.name} has expired`);
   }
 }
 
@@ -166,14 +188,16 @@ async function sendRenewal(
   ttl: number,
   signal?: AbortSignal,
 ): Promise<{ grant: Grant; sent: number; broken: LockBrokenError | undefined }> {
-  const [name, , token] = ref;
+  const [name, id, token] = ref;
   const request = [...ref, nanoseconds(ttl)];
   const send = () => context.request(Type.RenewLease, request, signal);
   const response = await context.leases.trackRenewal(token, send);
   const broken = response.revoked && readBreak(response.revoked);
   if (response.fields.struct(3).number(0) === Code.Gone)
     context.leases.end(token, new LockLostError(`the lease of ${name} has ended`, broken && { cause: broken }));
-  return { grant: { ...readLeaseGrant(response, name), token }, sent: response.sent, broken };
+  const grant = { ...readLeaseGrant(response, name), token };
+  for (const lease of context.leases.handles(token, id)) lease.handleRenewal(response.sent, ttl, broken);
+  return { grant, sent: response.sent, broken };
 }
 
 /** Throws if the outcome is an error. If the lease was broken, the error's cause has the details. */
@@ -188,9 +212,14 @@ function readLeaseGrant({ fields, revoked }: Response, name: string): Grant {
 }
 
 export async function renewLease(context: Context, ref: Ref, ttl: number, signal?: AbortSignal): Promise<Lease> {
-  const { grant, sent, broken } = await sendRenewal(context, ref, ttl, signal);
-  const [name, id] = ref;
-  const lease = new LeaseImpl(context, [name], grant, id, ttl, sent);
+  const [name, id, token] = ref;
+  const [handle] = context.leases.handles(token, id);
+  // The query must not delay the renewal. A release that overlaps either of them fails the call.
+  const [{ grant, sent, broken }, known] = await context.leases.trackRenewal(token, () =>
+    Promise.all([sendRenewal(context, ref, ttl, signal), handle ?? lookUpLease(context, ref, signal)]),
+  );
+  const unknown = { ...grant, floor: grant.floor || UNKNOWN_FLOOR };
+  const lease = new LeaseImpl(context, known?.names ?? [name], known ?? unknown, id, ttl, sent);
   lease.pendingBreak = broken;
   return lease;
 }
@@ -229,6 +258,9 @@ export async function takeLease(context: Context, ref: Ref, ttl: number, signal:
   const [name, oldId, token] = ref;
   const pendingIds = context.leases.pendingTakeoverIds;
   const key = oldId.toString("hex");
+  // The names are read first, because a failure after the takeover would lose the new lease.
+  const [handle] = context.leases.handles(token, oldId);
+  const known = handle ?? (await lookUpLease(context, ref, signal));
   const earlierId = pendingIds.get(key);
   pendingIds.delete(key); // Concurrent calls must not receive the same grant.
   const id = earlierId ?? randomBytes(16);
@@ -240,7 +272,10 @@ export async function takeLease(context: Context, ref: Ref, ttl: number, signal:
     if ((signal.aborted || earlierId) && !pendingIds.has(key)) pendingIds.set(key, id);
     throw error;
   });
-  return await newLease(context, [name], readLeaseGrant(response, name), id, ttl, firstSent);
+  const grant = readLeaseGrant(response, name);
+  // An earlier call has already replaced the lease that was looked up.
+  const current = known ?? (await lookUpLease(context, [name, id, grant.token], signal).catch(() => undefined));
+  return await newLease(context, current?.names ?? [name], grant, id, ttl, firstSent);
 }
 
 async function sendTakeover(
@@ -281,7 +316,16 @@ export async function setLeaseValue(
  * Releases a lease, retrying until the cluster responds or the client is closed. The lock stays
  * unavailable for `delay` milliseconds.
  */
-export async function releaseLease(context: Context, ref: Ref, delay = 0): Promise<void> {
+export function releaseLease(context: Context, ref: Ref, delay = 0): Promise<void> {
+  const [, id, token] = ref;
+  // The handles must have the result before they end, because a listener may release them again.
+  const result = deferred();
+  for (const lease of context.leases.handles(token, id)) lease.handleRelease(result.promise, delay > 0);
+  sendRelease(context, ref, delay).then(result.resolve, result.reject);
+  return result.promise;
+}
+
+async function sendRelease(context: Context, ref: Ref, delay: number): Promise<void> {
   const [name, , token] = ref;
   let attempts = 0;
   const fields = () => {
@@ -305,9 +349,7 @@ export async function releaseLease(context: Context, ref: Ref, delay = 0): Promi
 
 /** Releases a lease that may have been granted just as the requesting session ended. */
 export async function releaseOrphan(context: Context, name: string, id: Buffer): Promise<void> {
-  // The last field selects the lease. Older nodes ignore it and return other holders too.
-  const query = [...getRequest(name), 0, 0, [NO_ID, 0], id];
-  const response = await context.transport.request({ type: Type.Get, fields: () => query });
+  const response = await context.transport.request({ type: Type.Get, fields: () => leaseQuery(name, id) });
   const [token] = readLeaseTokens(response.fields, () => id);
   if (token) await releaseLease(context, [name, id, token]).catch(ignore);
 }

@@ -2,12 +2,12 @@ import { deferred, ignore, sleep } from "./abort.js";
 import type { CallOptions, Context } from "./context.js";
 import type { Duration } from "./duration.js";
 import { LockdError } from "./errors.js";
-import { BaseHold, type Hold, type Names } from "./hold.js";
+import { BaseHold, checkBeforeReads, type Hold, type Names, releaseSignal } from "./hold.js";
 import type { Value } from "./msgpack.js";
 import { checkOptions } from "./options.js";
 import type { Revocation } from "./revocations.js";
 import type { HoldListener, Session } from "./session.js";
-import { HAND_OVER, NOMINATE, SET_VALUE } from "./signatures.js";
+import { HAND_OVER, NOMINATE, RELEASE, SET_VALUE } from "./signatures.js";
 import { checkBytes, checkDuration } from "./validate.js";
 import { checkOutcome, type Grant, type Mode, parseWaiterId, type Waiter } from "./views.js";
 import { Code, type Fields, NO_ID, Type } from "./wire.js";
@@ -57,6 +57,8 @@ export class SessionLock extends BaseHold implements Lock, HoldListener {
   readonly #breaking = new AbortController();
   readonly #endSpan: (reason: unknown) => void;
   #revocation: Revocation | undefined;
+  #released: Promise<void> | undefined;
+  #work: Disposable | undefined;
   /** Callbacks that wake the pending `handOver` calls. */
   #onSuccessorReady: Set<() => void> | undefined;
 
@@ -64,6 +66,7 @@ export class SessionLock extends BaseHold implements Lock, HoldListener {
     super(context, names, grant);
     this.#session = session;
     this.#owner = owner;
+    checkBeforeReads(this.#breaking.signal, () => this.#reportBreak());
     this.#endSpan = context.telemetry.startHold(names, grant.token);
     session.addHold(this);
   }
@@ -75,6 +78,22 @@ export class SessionLock extends BaseHold implements Lock, HoldListener {
   /** Returns the owner of this lock if it belongs to the session. */
   ownerIn(session: Session): Owner | undefined {
     return session === this.#session ? this.#owner : undefined;
+  }
+
+  override async release(options?: CallOptions): Promise<void> {
+    const signal = releaseSignal(RELEASE, options);
+    if (this.held) this.end(new LockdError("released", `${this.name} was released`));
+    this.#work?.[Symbol.dispose]();
+    this.#released ??= this.#sendRelease();
+    await this.awaitRelease(this.#released, signal);
+  }
+
+  /**
+   * Declares that application code is using the lock. Until `release` is called, closing the client
+   * ends the hold but does not release it.
+   */
+  startWork(): void {
+    if (this.held) this.#work = this.context.work.track();
   }
 
   async setValue(value: string | Uint8Array, options?: CallOptions, ...extra: never[]): Promise<void> {
@@ -120,11 +139,18 @@ export class SessionLock extends BaseHold implements Lock, HoldListener {
     for (const wake of this.#onSuccessorReady ?? []) wake();
   }
 
+  markRevoked(revocation: Revocation): void {
+    if (revocation.until < (this.#revocation?.until ?? Infinity)) this.#revocation = revocation;
+  }
+
   revoke(revocation: Revocation): void {
-    if (this.#revocation && this.#revocation.until <= revocation.until) return;
-    this.#revocation = revocation;
-    this.#breaking.abort(revocation.error);
-    this.watchDeadline();
+    this.markRevoked(revocation);
+    this.watchDeadline(); // Without a grace period, the hold ends before `breaking` runs listeners.
+    this.#reportBreak();
+  }
+
+  #reportBreak(): void {
+    if (this.#revocation) this.#breaking.abort(this.#revocation.error);
   }
 
   protected override get validUntil(): number {
@@ -138,11 +164,12 @@ export class SessionLock extends BaseHold implements Lock, HoldListener {
 
   protected override onEnd(reason: LockdError): void {
     this.#session.removeHold(this);
+    if (reason.code !== "closed") this.#work?.[Symbol.dispose]();
     this.#endSpan(reason);
     this.handleSuccessorReady();
   }
 
-  protected override async sendRelease(): Promise<void> {
+  async #sendRelease(): Promise<void> {
     try {
       checkOutcome(await this.#command(Type.Release), this.name);
     } catch (error) {

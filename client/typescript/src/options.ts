@@ -6,10 +6,7 @@ import type { Duration } from "./duration.js";
 import { LockdError } from "./errors.js";
 import { closestName, normalizeName } from "./spelling.js";
 import { checkDuration, invalid } from "./validate.js";
-import { warn } from "./warnings.js";
-
-const MAX_WARNINGS = 100;
-const warned = new Set<string>();
+import { warnOnce } from "./warnings.js";
 
 /** Validates the value of an option, which is not undefined, and returns the value to use. */
 export type Rule = (label: string, value: unknown) => unknown;
@@ -62,7 +59,7 @@ export function checkOptions<T extends object>(
     const value = options[key];
     if (value !== undefined) checked[key] = rule(key, value);
   }
-  ignored.forEach(warnOnce);
+  for (const warning of ignored) warnOnce(warning);
   return checked as T;
 }
 
@@ -105,13 +102,6 @@ function checkUnknown(signature: Signature, options: Values, key: string): strin
   if (!advice || value === null || superseded || hint?.unless?.(options, value, key)) return `${unknown} is ignored`;
   if (hint?.harmless) return `${unknown} is ignored (${advice})`;
   throw new LockdError("invalid", `${unknown} (${advice})`);
-}
-
-/** Warns about ignored input, unless the same warning was already emitted. */
-export function warnOnce(message: string): void {
-  if (warned.has(message) || warned.size >= MAX_WARNINGS) return;
-  warned.add(message);
-  warn("LOCKD_IGNORED_OPTION", message);
 }
 
 /** Returns a name such as "Number" or "Promise". Unlike instanceof, it works across realms. */

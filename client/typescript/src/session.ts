@@ -7,6 +7,7 @@ import type { Connection } from "./connection.js";
 import { type LockdError, LockLostError } from "./errors.js";
 import { callLater, startTimer, stopTimer } from "./real-time.js";
 import { type Revocation, Revocations } from "./revocations.js";
+import type { RunningWork } from "./running-work.js";
 import type { Listener, Response, Transport } from "./transport.js";
 import { checkOutcome, readBreak } from "./views.js";
 import { Code, type Fields, type Message, nanoseconds, Type } from "./wire.js";
@@ -35,6 +36,7 @@ export interface SessionContext {
   readonly clock: Clock;
   readonly transport: Transport;
   readonly closing: AbortSignal;
+  readonly work: RunningWork;
   metadata(): Buffer;
   background<T>(work: Promise<T>): Promise<T>;
 }
@@ -43,6 +45,8 @@ export interface SessionContext {
 export interface HoldListener {
   name: string;
   token: number;
+  /** Records a revocation without running application code. `revoke` must follow. */
+  markRevoked(revocation: Revocation): void;
   revoke(revocation: Revocation): void;
   handleSuccessorReady(): void;
   end(reason: LockdError): void;
@@ -115,8 +119,8 @@ export class Session implements Listener, CommandSession {
 
   markLost(reason: string): void {
     if (this.signal.aborted) return;
+    this.#end(new LockLostError(`session lost: ${reason}`), Promise.resolve());
     this.#report("lost");
-    this.#end(new LockLostError(`session lost: ${reason}`));
   }
 
   addHold(hold: HoldListener): void {
@@ -238,18 +242,21 @@ export class Session implements Listener, CommandSession {
     const revocation = { until, error: readBreak(message) };
     this.#revocations.add(token, revocation);
     this.#revocations.trim(this.#holds, this.commands.pending);
-    for (const hold of this.#holds) if (hold.token === token) hold.revoke(revocation);
+    const revoked = [...this.#holds].filter((hold) => hold.token === token);
+    for (const hold of revoked) hold.markRevoked(revocation);
+    for (const hold of revoked) hold.revoke(revocation);
   }
 
-  readonly #close = (): void => this.#end(this.#context.closing.reason);
+  readonly #close = (): void => this.#end(this.#context.closing.reason, this.#context.work.finished());
 
-  #end(reason: LockdError): void {
+  /** Ends all holds now, and releases them in the cluster once `releasable` has resolved. */
+  #end(reason: LockdError, releasable: Promise<unknown>): void {
     const { transport, closing } = this.#context;
     stopTimer(this.#timer);
     closing.removeEventListener("abort", this.#close);
     transport.listener = undefined;
     // Close releases the locks, so it is deferred until the holders have been notified below.
-    const close = Promise.resolve().then(() => transport.request({ type: Type.Close, fields: () => [this.ref] }));
+    const close = releasable.then(() => transport.request({ type: Type.Close, fields: () => [this.ref] }));
     this.closed = this.#context.background(close).catch(ignore);
     this.#ended.abort(reason);
     for (const hold of this.#holds) hold.end(reason);

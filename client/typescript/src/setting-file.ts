@@ -1,8 +1,18 @@
-import { readFileSync, statSync } from "node:fs";
+import { constants, open, readFileSync, statSync } from "node:fs";
+import fs from "node:fs/promises";
+import { Socket } from "node:net";
 import { resolve } from "node:path";
+import { promisify } from "node:util";
+import { ignore } from "./abort.js";
 import { env } from "./environment.js";
 import { LockdError, messageOf } from "./errors.js";
 import { invalid } from "./validate.js";
+
+/**
+ * The last read that was started. A read that hangs occupies one of the four threads that Node.js
+ * uses for files and DNS, so all clients together read only one file at a time.
+ */
+let lastRead: Promise<unknown> = Promise.resolve();
 
 /** A text file that an option or an environment variable names. */
 export class SettingFile {
@@ -10,8 +20,10 @@ export class SettingFile {
   readonly setting: string;
   /** The absolute path, which stays valid if the working directory changes. */
   readonly path: string;
-  /** The contents of a pipe or device, which can be read only once. */
-  #streamed: string | undefined;
+  /** The result of the last read. */
+  #contents: string | LockdError | undefined;
+  /** False if the path was a pipe or device at first, which can be read only once. */
+  #regular = true;
 
   static fromOption(name: string, path: string | undefined): SettingFile | undefined {
     if (path === undefined || path === null || path === "") return undefined;
@@ -31,24 +43,53 @@ export class SettingFile {
     this.path = resolve(path);
   }
 
-  /** Returns the current contents, or throws if the file is unreadable or empty. */
-  read(): string {
-    if (this.#streamed) return this.#streamed;
-    let text: string;
+  /**
+   * Returns the contents as of the last read, or throws if the file was unreadable or empty. Only
+   * the first call, which the constructor of the client makes, reads the file.
+   */
+  text(): string {
+    this.#contents ??= this.#readFirst();
+    if (this.#contents instanceof LockdError) throw this.#contents;
+    if (!this.#contents) throw invalid(this.setting, this.path, "a non-empty file");
+    return this.#contents;
+  }
+
+  /** Reads the file again without blocking the event loop. It never rejects. */
+  async reread(): Promise<void> {
+    if (!this.#regular) return;
+    const read = lastRead.then(() => readOrOpen(this.path));
+    lastRead = read.catch(ignore);
     try {
-      const regular = statSync(this.path).isFile();
-      text = decode(readFileSync(this.path)).trim(); // trim also removes a byte order mark
-      if (!regular) this.#streamed = text;
+      const source = await read;
+      this.#contents = decode(source instanceof Socket ? Buffer.concat(await source.toArray()) : source);
     } catch (cause) {
-      throw new LockdError("invalid", `read ${this.setting}: ${messageOf(cause)}`, { cause });
+      this.#contents = this.#error(cause);
     }
-    if (!text) throw invalid(this.setting, this.path, "a non-empty file");
-    return text;
+  }
+
+  #readFirst(): string | LockdError {
+    try {
+      this.#regular = statSync(this.path).isFile();
+      return decode(readFileSync(this.path));
+    } catch (cause) {
+      return this.#error(cause);
+    }
+  }
+
+  #error(cause: unknown): LockdError {
+    return new LockdError("invalid", `read ${this.setting}: ${messageOf(cause)}`, { cause });
   }
 }
 
-/** Decodes UTF-8, or the UTF-16 that Windows PowerShell writes. The byte order mark is kept. */
+/** Reads a file. For a pipe, it returns a stream, because a thread would wait for the writer. */
+async function readOrOpen(path: string): Promise<Buffer | Socket> {
+  if (!(await fs.stat(path)).isFIFO()) return await fs.readFile(path);
+  const fd = await promisify(open)(path, constants.O_RDONLY | constants.O_NONBLOCK);
+  return new Socket({ fd, writable: false }).unref();
+}
+
+/** Decodes UTF-8, or the UTF-16 that Windows PowerShell writes. Trimming removes a byte order mark. */
 function decode(bytes: Buffer): string {
   if (bytes[0] === 0xfe && bytes[1] === 0xff) bytes.swap16();
-  return bytes.toString(bytes[0] === 0xff && bytes[1] === 0xfe ? "utf16le" : "utf8");
+  return bytes.toString(bytes[0] === 0xff && bytes[1] === 0xfe ? "utf16le" : "utf8").trim();
 }

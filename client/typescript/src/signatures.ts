@@ -149,6 +149,12 @@ export const RENEW: Signature = {
   hints: [LEASE_TTL, ...HOLD_HINTS],
 };
 
+export const RELEASE: Signature = {
+  call: "release",
+  rules: { signal },
+  hints: [{ keys: /^after$/, advice: "only a lease has after; acquire a lock with atLeast" }],
+};
+
 export const RELEASE_LEASE: Signature = {
   call: "release",
   rules: { signal, after: unchecked },

@@ -3,7 +3,9 @@ import { performance } from "node:perf_hooks";
 import type * as otel from "@opentelemetry/api";
 import { ignore } from "./abort.js";
 import { hasCode, LockLostError, messageOf } from "./errors.js";
+import { callLater } from "./real-time.js";
 import type { Grant, HolderTrace, Mode } from "./views.js";
+import { warnOnce } from "./warnings.js";
 
 const SCOPE = "lockd";
 const SECONDS = {
@@ -35,12 +37,37 @@ export class Telemetry {
     | undefined;
 
   currentTrace(): Buffer | undefined {
-    return this.#encode(this.#api?.trace.getActiveSpan());
+    return isolated(() => this.#encode(this.#api?.trace.getActiveSpan()));
   }
 
   startWait(names: readonly string[], mode: Mode): WaitSpan | undefined {
     const api = this.#api;
-    if (!api) return undefined;
+    const span = api && isolated(() => this.#startWait(api, names, mode));
+    if (!span) return undefined;
+    let ended = false;
+    const end = (record: () => void): void => {
+      if (!ended) isolated(record);
+      ended = true;
+    };
+    return {
+      trace: span.trace,
+      queued: (ahead, readHolders) => callLater(() => isolated(() => span.queued(ahead, readHolders))),
+      granted: (grant) => end(() => span.granted(grant)),
+      failed: (error) => end(() => span.failed(error)),
+    };
+  }
+
+  /**
+   * Returns the function to call when the hold ends. It ends the span later, so that span processors
+   * run after all holds of a session have ended.
+   */
+  startHold(names: readonly string[], token: number): (reason: unknown) => void {
+    const api = this.#api;
+    const end = api && isolated(() => this.#startHold(api, names, token));
+    return end ? (reason) => callLater(() => isolated(() => end(reason))) : ignore;
+  }
+
+  #startWait(api: typeof otel, names: readonly string[], mode: Mode): WaitSpan {
     const startTime = performance.now();
     const attributes = { "lockd.lock.name": [...names], "lockd.lock.mode": mode };
     const span = api.trace.getTracer(SCOPE).startSpan("lockd.lock.wait", { kind: api.SpanKind.CLIENT, attributes });
@@ -69,10 +96,7 @@ export class Telemetry {
     };
   }
 
-  /** Returns the function to call when the hold ends. */
-  startHold(names: readonly string[], token: number): (reason: unknown) => void {
-    const api = this.#api;
-    if (!api) return ignore;
+  #startHold(api: typeof otel, names: readonly string[], token: number): (reason: unknown) => void {
     const startTime = performance.now();
     const attributes = { "lockd.lock.name": [...names], "lockd.token": token };
     const span = api.trace.getTracer(SCOPE).startSpan("lockd.lock.hold", { attributes });
@@ -107,6 +131,16 @@ export class Telemetry {
     const context = span?.spanContext();
     if (!context || !this.#api?.isSpanContextValid(context)) return undefined;
     return Buffer.concat([Buffer.from(context.traceId + context.spanId, "hex"), Uint8Array.of(context.traceFlags)]);
+  }
+}
+
+/** Calls into the application's telemetry, whose exceptions must not affect a lock. */
+function isolated<T>(record: () => T): T | undefined {
+  try {
+    return record();
+  } catch (error) {
+    warnOnce(`record telemetry: ${messageOf(error)}`, "LOCKD_TELEMETRY_FAILED");
+    return undefined;
   }
 }
 

@@ -145,7 +145,16 @@ export function checkOutcome(outcome: Fields, ...names: string[]): Fields {
   const cycle = outcome
     .structs(8)
     .map((step) => `${readClientInfo(step.bytes(3)).identity} waits for ${step.string(2)}`);
-  throw wireError(code, [names.join(", "), wireError(code).message, cycle.join(", ")].filter(Boolean).join(": "));
+  const holder = outcome.string(9);
+  const detail = holder ? `held by ${quote(holder)}` : cycle.join(", ");
+  throw wireError(code, [names.join(", "), wireError(code).message, detail].filter(Boolean).join(": "), holder);
+}
+
+/** Quotes text from another client. JSON alone leaves some control characters unescaped. */
+function quote(text: string): string {
+  return JSON.stringify(text).replace(/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu, (character) => {
+    return `\\u{${character.codePointAt(0)?.toString(16)}}`;
+  });
 }
 
 /** Returns the error for a Revoked message. */
@@ -282,6 +291,25 @@ export function readHolderTraces(reply: Fields): HolderTrace[] {
 /** Returns the one-way hash that a node with access rules sends instead of a lease ID. */
 export function fingerprint(id: Buffer): Buffer {
   return Buffer.concat([Buffer.from("publ"), createHash("sha256").update(id).digest()], id.length);
+}
+
+/** Returns the properties that the grant of a hold had, as far as a Get still shows them. */
+export function readLease(reply: Fields, token: number): (Grant & { names: string[] }) | undefined {
+  const holder = activeHolders(reply).find((each) => each.number(0) === token);
+  if (!holder) return undefined;
+  const lock = reply.struct(5);
+  const exclusive = readMode(holder.number(3)) === "exclusive";
+  // Unless the hold is exclusive, other holds may have ended since its grant.
+  const previous = exclusive ? lock.struct(6) : new Fields([]);
+  const slot = holder.struct(12).number(0);
+  return {
+    names: holder.strings(6),
+    token,
+    floor: exclusive ? token : lock.number(4),
+    behind: lock.number(3),
+    previous: { how: readEndReason(previous.number(0)), token: previous.number(1) },
+    slot: slot > 0 ? slot - 1 : undefined,
+  };
 }
 
 /** Returns the tokens of the leases that have the ID that `idOf` returns for their token. */

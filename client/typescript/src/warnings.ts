@@ -8,6 +8,16 @@ export function warn(code: string, message: string): void {
   process.emitWarning(message.replace(/\p{Cc}+/gu, " "), { type: "LockdWarning", code });
 }
 
+const MAX_WARNINGS = 100;
+const warned = new Set<string>();
+
+/** Emits a warning, unless the same one was already emitted. */
+export function warnOnce(message: string, code = "LOCKD_IGNORED_OPTION"): void {
+  if (warned.has(message) || warned.size >= MAX_WARNINGS) return;
+  warned.add(message);
+  warn(code, message);
+}
+
 /** The times, in milliseconds after the start of an outage, of the first two warnings. */
 const FIRST_WARNING = 2000;
 const SECOND_WARNING = 15_000;

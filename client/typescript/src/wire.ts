@@ -96,6 +96,11 @@ export class Fields {
     return typeof value === "string" ? value : mismatch("a string");
   }
 
+  strings(position: number): string[] {
+    const list = this.struct(position);
+    return list.#values.map((_, i) => list.string(i));
+  }
+
   bytes(position: number): Buffer {
     const value = this.#values[position] ?? Buffer.alloc(0);
     return Buffer.isBuffer(value) ? value : mismatch("bytes");

@@ -94,6 +94,15 @@ test("withLock returns the result, releases after an error, and reports a loss",
   );
 });
 
+test("a lock that is not acquired names its holder as text", async (t) => {
+  await using holder = new Client({ ttl: 120_000, identity: 'web"\x1b\x9b' });
+  await holder.lock(t.name);
+  for (const wait of [0, 1]) {
+    const expected = { code: "not-acquired", holder: 'web"\x1b\x9b', message: /held by "web\\"\\u001b\\u\{9b\}"$/ };
+    await assert.rejects(holder.lock(t.name, { wait }), expected);
+  }
+});
+
 test("a signal aborts only the wait, and its listener is removed", async (t) => {
   await using client = connect();
   const stop = new AbortController();

@@ -144,17 +144,20 @@ test("a rejected credential fails the call, unless the file has changed", async 
   assert.equal(await client.get("a"), undefined);
 });
 
-test("a relative path survives a change of directory, and a pipe is read once", (t) => {
+test("a relative path survives a change of directory, and a pipe is read once", async (t) => {
   const { directory, install } = setUp(t);
   const start = process.cwd();
   process.chdir(directory);
   const credentials = new Credentials({ credentialFile: "secret" });
   process.chdir(start);
   install("renewed");
+  await credentials.readFiles();
   assert.equal(credentials.reload().credential.toString(), "renewed secret");
 
-  const program = `import(${JSON.stringify(new URL("../src/credentials.js", import.meta.url))}).then((m) => {
-    const { credential, problems } = new m.Credentials({ credentialFile: "/dev/stdin" }).reload();
+  const program = `import(${JSON.stringify(new URL("../src/credentials.js", import.meta.url))}).then(async (m) => {
+    const credentials = new m.Credentials({ credentialFile: "/dev/stdin" });
+    await credentials.readFiles();
+    const { credential, problems } = credentials.reload();
     console.log(String(credential), problems.length);
   })`;
   const output = execFileSync("sh", ["-c", 'echo piped | "$0" -e "$1"', process.execPath, program]);

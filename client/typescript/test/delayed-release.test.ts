@@ -48,6 +48,28 @@ test("the end of a block does not release on an old node", async (t) => {
   assert(!(await isFree(t.name)));
 });
 
+test("the end of a block does not release after a failed delayed release by reference", async (t) => {
+  simulateOldNode(t);
+  await using client = new Client({ ttl: TTL });
+  for (const [after, code] of Object.entries({ "10m": "unsupported", "31d": "invalid" })) {
+    const lease = await client.lease(`${t.name}/${after}`, { ttl: "1h" });
+    const second = await client.renewLease(lease.ref, { ttl: "1h" });
+    await assert.rejects(client.releaseLease(lease.ref, { after }), { code });
+    for (const handle of [lease, second]) await handle[Symbol.asyncDispose]();
+    assert(!(await isFree(lease.name)));
+    await lease.release();
+    assert(await isFree(lease.name));
+  }
+});
+
+test("a listener that releases the lease does not discard the delay", async (t) => {
+  await using client = new Client({ ttl: TTL });
+  const lease = await client.lease(t.name, { ttl: "1h" });
+  lease.signal.addEventListener("abort", () => void lease.release());
+  await lease.release({ after: "10m" });
+  assert(!(await isFree(t.name)));
+});
+
 test("a delay of zero works on an old node", async (t) => {
   simulateOldNode(t);
   await releaseInBlock(t.name, { after: 0 });

@@ -1,0 +1,29 @@
+import { deferred } from "./abort.js";
+
+/**
+ * Tracks the application code that runs under a lock of the client, such as the function passed to
+ * `withLock`. Closing the client must not release the lock before that code has finished.
+ */
+export class RunningWork {
+  readonly #running = new Set<Promise<void>>();
+
+  get idle(): boolean {
+    return this.#running.size === 0;
+  }
+
+  /** Registers work until the result is disposed. */
+  track(): Disposable {
+    const { promise, resolve } = deferred();
+    const finish = (): void => {
+      this.#running.delete(promise);
+      resolve();
+    };
+    this.#running.add(promise);
+    return { [Symbol.dispose]: finish };
+  }
+
+  /** Resolves when the work that is running now has finished. */
+  finished(): Promise<unknown> {
+    return Promise.all(this.#running);
+  }
+}

@@ -1,0 +1,152 @@
+// Tests that application code cannot delay or outlast the end of a hold. typescript_test.go starts
+// the node.
+
+import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { once } from "node:events";
+import type { LookupFunction } from "node:net";
+import { type TestContext, test } from "node:test";
+import { promisify } from "node:util";
+import { trace } from "@opentelemetry/api";
+import { BasicTracerProvider, type SpanProcessor } from "@opentelemetry/sdk-trace-base";
+import { deferred } from "../src/abort.js";
+import { Client } from "../src/client.js";
+import { Clock } from "../src/clock.js";
+import { Resolver } from "../src/resolver.js";
+
+const TTL = 600_000;
+
+function processSpans(t: TestContext, hooks: Partial<SpanProcessor>): void {
+  const processor = { onStart() {}, onEnd() {}, forceFlush: async () => {}, shutdown: async () => {}, ...hooks };
+  trace.setGlobalTracerProvider(new BasicTracerProvider({ spanProcessors: [processor] }));
+  t.after(() => trace.disable());
+}
+
+/** Returns a function that has the effect of blocking the event loop for a duration. */
+function blocker(t: TestContext): (duration?: number) => void {
+  const { now } = Clock.prototype;
+  let blocked = 0;
+  t.mock.method(Clock.prototype, "now", function (this: Clock) {
+    return now.call(this) + blocked;
+  });
+  return (duration = TTL) => {
+    blocked += duration;
+  };
+}
+
+test("all holds end before a span processor or onSession runs", async (t) => {
+  const block = blocker(t);
+  const events: string[] = [];
+  processSpans(t, { onEnd: () => events.push("span") });
+  await using client = new Client({ ttl: TTL, onSession: (state) => events.push(state) });
+  const locks = [await client.lock(`${t.name}/a`), await client.lock(`${t.name}/b`)];
+  for (const lock of locks) lock.signal.addEventListener("abort", () => events.push("abort"));
+  events.length = 0;
+  block();
+  assert.equal(locks[0]?.held, false);
+  await client.close();
+  assert.deepEqual(events, ["abort", "abort", "span", "span", "lost"]);
+});
+
+test("a span processor that throws affects no lock", async (t) => {
+  const warn = t.mock.method(process, "emitWarning", () => {});
+  await using client = new Client({ ttl: TTL });
+  for (const hook of ["onStart", "onEnd"]) {
+    trace.disable();
+    processSpans(t, { [hook]: () => assert.fail("exporter failed") });
+    const signal = await client.withLock(t.name, (lock) => lock.signal, { wait: 0 });
+    assert(signal.aborted);
+  }
+  assert.equal(warn.mock.callCount(), 1);
+});
+
+test("a hold that is lost while a span processor blocks is not returned", async (t) => {
+  const block = blocker(t);
+  let blocks = true;
+  processSpans(t, { onEnd: ({ name }) => blocks && name === "lockd.lock.wait" && block() });
+  await using client = new Client({ ttl: TTL });
+  await assert.rejects(client.lock(t.name), { code: "lost" });
+  await assert.rejects(client.lease(`${t.name}/lease`, { ttl: TTL }), { code: "lost" });
+  await using candidate = new Client({
+    ttl: TTL,
+    onSession(state) {
+      if (state === "lost") blocks = false;
+    },
+  });
+  assert((await candidate.campaign(t.name).next()).value?.held);
+});
+
+test("a lock is not returned if its parent expired during the request", async (t) => {
+  const block = blocker(t);
+  await using client = new Client({ ttl: TTL });
+  const parent = await client.lease(`${t.name}/parent`, { ttl: TTL / 10 });
+  processSpans(t, { onEnd: () => block(TTL / 10) });
+  await assert.rejects(client.lock(t.name, { parent }), { code: "lost", message: /lease/ });
+});
+
+test("a break without a grace period ends all levels before the listeners of breaking run", async (t) => {
+  await using client = new Client({ ttl: TTL });
+  const outer = await client.lock(t.name);
+  const inner = await client.lock(t.name, { parent: outer, reentrant: true });
+  const events: unknown[] = [];
+  outer.signal.addEventListener("abort", () => events.push(inner.held));
+  outer.breaking.addEventListener("abort", () => events.push("breaking"));
+  await Promise.all([once(outer.breaking, "abort"), client.breakLock(t.name, outer.token)]);
+  assert.deepEqual(events, [false, "breaking"]);
+});
+
+const runners: Record<string, (client: Client, name: string, work: () => Promise<void>) => Promise<unknown>> = {
+  withLock: (client, name, work) => client.withLock(name, work),
+  async campaign(client, name, work) {
+    for await (const _ of client.campaign(name)) await work();
+  },
+};
+
+for (const [name, run] of Object.entries(runners)) {
+  test(`close keeps the lock until the work of ${name} has finished`, async (t) => {
+    await using other = new Client({ ttl: TTL });
+    const client = new Client({ ttl: TTL });
+    const running = run(client, t.name, async () => {
+      await client.close();
+      assert.equal(await other.tryLock(t.name), undefined);
+    });
+    await assert.rejects(running, { code: "closed" });
+    await other.lock(t.name, { wait: TTL / 10 });
+  });
+}
+
+test("a closed client with an abandoned watch and endless work lets the process exit", async (t) => {
+  const program = `const client = new (require("lockd").Client)({ ttl: ${TTL}, timeout: ${TTL} });
+    client.watch("a", { current: true }).next().then(() => client.withLock(process.argv[1], async () => {
+      await client.close();
+      console.log("closed");
+      await new Promise(() => {});
+    }));`;
+  const options = { cwd: new URL(".", import.meta.url), timeout: 60_000 };
+  assert.equal((await promisify(execFile)(process.execPath, ["-e", program, t.name], options)).stdout, "closed\n");
+});
+
+test("a lookup that hangs or fails is shared, and yields the previous address", async (t) => {
+  const lookup = t.mock.fn<LookupFunction>();
+  const wrapped = new Resolver(1).wrap(lookup);
+  const resolve = (): Promise<unknown> => {
+    const result = deferred<unknown>();
+    wrapped("node", {}, (error, address) => result.resolve(error?.code ?? address));
+    return result.promise;
+  };
+  const respond = (code: string | null, address = ""): void =>
+    lookup.mock.calls.at(-1)?.arguments[2](code ? Object.assign(new Error(code), { code }) : null, address);
+  const first = resolve();
+  respond(null, "127.0.0.1");
+  assert.deepEqual([await first, await resolve(), await resolve()], Array(3).fill("127.0.0.1"));
+  assert.equal(lookup.mock.callCount(), 2);
+  for (const [code, address, expected] of [
+    ["EAI_AGAIN", "", "127.0.0.1"],
+    [null, "127.0.0.2", "127.0.0.2"],
+    ["ENOTFOUND", "", "ENOTFOUND"],
+  ] as const) {
+    const pending = resolve();
+    respond(code, address);
+    assert.equal(await pending, expected);
+  }
+});

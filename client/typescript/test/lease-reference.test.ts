@@ -1,0 +1,71 @@
+// Tests that a lease behaves the same by handle and by reference. typescript_test.go starts the
+// node.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Client } from "../src/client.js";
+import { Context } from "../src/context.js";
+import { wireError } from "../src/errors.js";
+import { Gate } from "../src/guard.js";
+import type { Lease } from "../src/lease.js";
+import { Type } from "../src/wire.js";
+
+const TTL = 600_000;
+const HOUR = 3_600_000;
+
+function properties({ names, token, floor, slot, previous }: Lease): object {
+  return { names, token, floor, slot, previous };
+}
+
+test("a renewal and a takeover by reference keep the properties of the lease", async (t) => {
+  await using client = new Client({ ttl: TTL });
+  await using other = new Client({ ttl: TTL });
+  const name = (suffix: string) => `${t.name}/${suffix}`;
+  const [a, b, c, d, slots] = [name("a"), name("b"), name("c"), name("d"), name("slots")];
+  await client.lease(slots, { ttl: TTL, slots: 3 });
+  for (const each of [c, d]) await client.lease(each, { ttl: TTL, shared: true });
+  const earlier = await client.lock([a, b]);
+  const leases = [
+    await client.lease([a, b], { ttl: TTL, onQueued: () => earlier.release() }),
+    await client.lease([c, d], { ttl: TTL, shared: true }),
+    await client.lease(slots, { ttl: TTL, slots: 3 }),
+  ];
+  assert.equal(leases[0]?.previous.how, "released");
+  for (const lease of leases) {
+    for (const each of [client, other])
+      assert.deepEqual(properties(await each.renewLease(lease.ref, { ttl: TTL })), properties(lease));
+    await using third = new Client({ ttl: TTL });
+    const { names, slot } = await third.takeLease(lease.ref, { ttl: TTL });
+    assert.deepEqual([names, slot], [lease.names, lease.slot]);
+  }
+});
+
+test("a lease whose lock cannot be read raises no floor", async (t) => {
+  await using client = new Client({ ttl: TTL });
+  await using other = new Client({ ttl: TTL });
+  const first = await client.lease(t.name, { ttl: TTL, shared: true });
+  const second = await client.lease(t.name, { ttl: TTL, shared: true });
+  const { request } = Context.prototype;
+  t.mock.method(Context.prototype, "request", function (this: Context, ...args: Parameters<Context["request"]>) {
+    return args[0] === Type.Get ? Promise.reject(wireError(106)) : request.apply(this, args);
+  });
+  const gate = new Gate();
+  gate.admit(t.name, await other.renewLease(second.ref, { ttl: TTL }));
+  assert.doesNotThrow(() => gate.admit(t.name, first));
+});
+
+test("a renewal and a release apply to every handle", async (t) => {
+  await using client = new Client({ ttl: TTL });
+  const first = await client.lease(t.name, { ttl: TTL });
+  const second = await client.renewLease(first.ref, { ttl: HOUR });
+  assert(first.remaining > TTL);
+  await first.renew({ ttl: 3 * HOUR });
+  assert(second.remaining > HOUR);
+  let heldInListener: boolean | undefined;
+  first.signal.addEventListener("abort", () => {
+    heldInListener = second.held;
+  });
+  await client.releaseLease(first.ref);
+  assert.equal(heldInListener, false);
+  await second.release();
+});
