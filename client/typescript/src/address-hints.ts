@@ -10,18 +10,21 @@ const ADDRESS_KEYS =
   /^(lockd|server|node|seed|root|base|startup|cluster)?(endpoint|host|hostname|addr|address|addresse|url|uri|server|node|seed|sentinel|cluster|target|ip|connection|connectionstring|dsn)s?$|^(lockd|socket)$/;
 const WEB_PORT = /^(80|443|300\d|4000|5000|8000|8080|8443)$/;
 const OTHER_SERVICE = /^(postgres|mysql|mongodb|redis|amqp|sqlite|file)[\w+]*:/i;
+const ROUTE = /^\/(?!.*\.sock)/;
 
 export const ADDRESS_HINTS: Hint[] = [
-  { keys: ADDRESS_KEYS, advice, option: "endpoints", unless: isHarmlessAddress },
+  { keys: ADDRESS_KEYS, advice, option: "endpoints", unsafe: true, unless: isHarmlessAddress },
   {
     keys: /^(config|options|settings)$/,
     advice,
     option: "endpoints",
+    unsafe: true,
     unless: (_, nested) => isOptions(nested) && !Object.keys(nested).some((key) => ADDRESS_KEYS.test(key)),
   },
   {
     keys: /^(lockd)?port$/,
     advice,
+    unsafe: true,
     unless: (options, port) =>
       options.host === "0.0.0.0" ||
       isWebServer({ port }) ||
@@ -37,7 +40,12 @@ function isHarmlessAddress(options: Values, value: unknown): boolean {
   return splitAddresses(value).every((text) => {
     const address = normalize(text, options.port);
     const [, host, port] = /^(.*):(\d+)$/.exec(address) ?? [];
-    return OTHER_SERVICE.test(text) || isWebServer({ host, port }) || endpointsInUse(options).includes(address);
+    return (
+      OTHER_SERVICE.test(text) ||
+      ROUTE.test(text) ||
+      isWebServer({ host, port }) ||
+      endpointsInUse(options).includes(address)
+    );
   });
 }
 
@@ -47,7 +55,13 @@ function isWebServer({ host = "localhost", port }: Values): boolean {
   return host === "0.0.0.0" || (isLocal && (WEB_PORT.test(String(port)) || String(port) === env("PORT")));
 }
 
-function endpointsInUse({ endpoints }: Values): string[] {
+/** Reports whether two lists of addresses have a node in common. */
+export function shareEndpoint(a: unknown, b: unknown): boolean {
+  const known = splitAddresses(a).map((each) => normalize(each));
+  return splitAddresses(b).some((each) => known.includes(normalize(each)));
+}
+
+export function endpointsInUse({ endpoints }: Values): string[] {
   return splitAddresses(endpoints ?? env("LOCKD_ENDPOINTS") ?? DEFAULT_ENDPOINT).map((each) => normalize(each));
 }
 

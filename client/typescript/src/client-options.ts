@@ -4,6 +4,7 @@
 import { ADDRESS_HINTS } from "./address-hints.js";
 import { type ClientOptions, splitAddresses } from "./config.js";
 import type { Duration } from "./duration.js";
+import { env } from "./environment.js";
 import { LockdError } from "./errors.js";
 import {
   boolean,
@@ -12,6 +13,7 @@ import {
   duration,
   type Hint,
   isOptions,
+  lenient,
   nullable,
   type Rule,
   type Signature,
@@ -34,14 +36,20 @@ const TLS_OPTIONS =
 const TLS: Signature = {
   call: "new Client: tls",
   rules: Object.fromEntries(TLS_OPTIONS.map((name) => [name, unchecked])),
+  unsafeTypos: ["ca", "cert", "key", "pfx", "crl", "secureContext", "checkServerIdentity", "minVersion"],
   hints: [
     {
       keys: /(file|path)$/,
       advice: "use caFile, certFile and keyFile next to tls",
+      unsafe: true,
       unless: ({ ca, cert, pfx, secureContext }, _, key) =>
         Boolean(secureContext ?? (/^ca/i.test(key) ? ca : (cert ?? pfx))),
     },
-    { keys: /cert|^(private|client)key$|^root|^context$/, advice: "use ca, cert and key, or secureContext" },
+    {
+      keys: /cert|^(private|client)key$|^root|^context$/,
+      advice: "use ca, cert and key, or secureContext",
+      unsafe: true,
+    },
     {
       keys: /^enabled?$/,
       advice: "use tls: true or tls: false",
@@ -56,10 +64,11 @@ const tls: Rule = (label, value) => {
     checkOptions(TLS, value);
     return value;
   }
-  // The value may be a private key, and an empty variable must not disable TLS.
-  if (typeof value === "object" || (typeof value === "string" && !/^\s*\w{1,5}\s*$/.test(value)))
+  // The value may be a certificate, which would not be used, or a private key.
+  if (typeof value === "object" || (typeof value === "string" && !/^\s*[\w-]*\s*$/.test(value)))
     throw invalid(`${label} type`, typeName(value), "true, false or options such as { ca, cert, key }");
-  return boolean(label, value);
+  // An empty variable must not disable TLS.
+  return lenient(boolean, () => true)(label, String(value).trim() || "?");
 };
 
 // Node.js would resolve a port number as an IPv4 address.
@@ -76,14 +85,15 @@ function isPlainAddress(value: unknown): boolean {
 const CREDENTIAL_KEYS = /^(lockd)?(auth|authtoken|token|accesstoken|secret|apikey|user|username|pass|password)(file)?$/;
 const TLS_KEYS = /^(lockd|use|enable)?(tls|ssl)|^(secure|ca|cacert|cert|pfx|rejectunauthorized)(file|path)?$/;
 
-export const NAMESPACE_HINTS: Hint[] = [
-  { keys: /^keyprefix$/, advice: "put the prefix in the lock name" },
-  { keys: /^((lock|name)?prefix|namespace)$/, advice: "put the prefix in the lock name", harmless: true },
-];
+export const NAMESPACE: Hint = {
+  keys: /^((key|lock|name)?prefix|namespace)$/,
+  advice: "put the prefix in the lock name",
+};
 
 /** Reports whether a misplaced TLS option agrees with `tls`, or the program has disabled TLS. */
-function agreesWithTLS({ tls }: Values, value: unknown): boolean {
+function agreesWithTLS({ tls, caFile }: Values, value: unknown): boolean {
   if (value === false || tls === false) return true;
+  if (tls === undefined && (caFile ?? env("LOCKD_CACERT"))) return true;
   return value === true ? Boolean(tls) : isOptions(tls) && Object.values(tls).includes(value);
 }
 
@@ -93,10 +103,10 @@ const CLIENT: Signature = {
   rules: {
     endpoints: nullable(endpoints),
     ttl: nullable(unchecked),
-    grace: (label, value) => (value === null || value === false || value === "" ? 0 : duration(label, value)),
+    grace: (label, value) => (value ? duration(label, value) : 0),
     timeout: nullable(unchecked),
     identity: unchecked,
-    program: unchecked,
+    program: lenient(text),
     tls: nullable(tls),
     caFile: text,
     certFile: text,
@@ -105,20 +115,24 @@ const CLIENT: Signature = {
     credentialFile: text,
     onSession: callback,
   } satisfies Record<keyof ClientOptions, Rule>,
+  unsafeTypos: ["endpoints", "tls", "caFile", "certFile", "keyFile"],
+  // Any first argument may be an address. A later one is unsafe if it looks like one or has settings.
+  unsafeArgument: (value, afterOptions) =>
+    afterOptions
+      ? typeof value === "string" || (isOptions(value) && ("endpoints" in value || "tls" in value))
+      : value !== false,
   hints: [
     ...ADDRESS_HINTS,
-    ...NAMESPACE_HINTS,
-    { keys: TLS_KEYS, advice: "use tls, or caFile, certFile and keyFile", unless: agreesWithTLS },
+    NAMESPACE,
+    { keys: TLS_KEYS, advice: "use tls, or caFile, certFile and keyFile", unsafe: true, unless: agreesWithTLS },
     // A cluster that requires a credential rejects the client.
-    { keys: CREDENTIAL_KEYS, advice: "use credential or credentialFile", harmless: true },
+    { keys: CREDENTIAL_KEYS, advice: "use credential or credentialFile" },
     {
       keys: /^(client|connection|holder|owner)(name|id)$|^(owner|holder|identifier)$/,
       advice: "use identity",
-      harmless: true,
     },
     { keys: /^(session|lock|default)(ttl|duration)|^sessiontimeout/, advice: "use ttl", option: "ttl" },
-    { keys: /^(connect|connection|dial|command|request|socket)timeout/, advice: "use timeout", harmless: true },
-    // SharedOptions checks the other options of a request when a call omits them.
+    { keys: /^(connect|connection|dial|command|request|socket)timeout/, advice: "use timeout" },
     { keys: /^(atleast|yieldafter)$/, advice: "pass it to each call instead" },
   ],
 };

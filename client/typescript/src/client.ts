@@ -5,7 +5,7 @@ import type { ClientOptions } from "./config.js";
 import type { CallOptions, Context } from "./context.js";
 import type { Duration } from "./duration.js";
 import { type CampaignOptions, campaign, leaders } from "./election.js";
-import { hasCode, LockLostError } from "./errors.js";
+import { hasCode, LockdError, LockLostError } from "./errors.js";
 import {
   type Lease,
   parseRef,
@@ -87,7 +87,7 @@ export class Client implements AsyncDisposable {
     options?: LockOptions<Duration>,
     ...extra: never[]
   ): Promise<Lock | undefined> {
-    const checked = this.#options.check(signatures.TRY_LOCK, options, extra);
+    const checked = this.#options.checkRequest(signatures.TRY_LOCK, options, extra);
     try {
       return await this.lock(names, { ...checked, wait: checked.wait ?? 0 });
     } catch (error) {
@@ -107,11 +107,17 @@ export class Client implements AsyncDisposable {
     ...extra: never[]
   ): Promise<T> {
     // Other libraries take the function last.
-    if (typeof options === "function" && typeof work !== "function")
+    if (typeof options === "function" && typeof work !== "function") {
+      if (typeof work === "number")
+        throw new LockdError(
+          "invalid",
+          `withLock: expected an options object, got Number (use ${signatures.WITH_LOCK.usage})`,
+        );
       return await this.withLock(names, options, work, ...extra);
+    }
     if (typeof work !== "function")
       throw invalid("work type", typeName(work), `a function, as in ${signatures.WITH_LOCK.usage}`);
-    await using lock = await this.lock(names, this.#options.check(signatures.WITH_LOCK, options, extra));
+    await using lock = await this.lock(names, this.#options.checkRequest(signatures.WITH_LOCK, options, extra));
     lock.signal.throwIfAborted();
     if (lock instanceof SessionLock) lock.startWork();
     const result = await work(lock);

@@ -5,6 +5,7 @@ import { env } from "./environment.js";
 import { LockdError, messageOf } from "./errors.js";
 import { SettingFile } from "./setting-file.js";
 import { checkBytes, invalid } from "./validate.js";
+import { warnOnce } from "./warnings.js";
 
 const MAX_CREDENTIAL = 8192;
 
@@ -120,7 +121,7 @@ export class Credentials {
     const source = [ca, cert, key].join("\0");
     if (source === this.#tls?.source) return this.#tls;
     const options = { ...this.#options, ...(ca && { ca }), ...(cert && { cert, key }) };
-    const authorities = ca ? loading([files.ca], () => parseCertificates(ca)) : [];
+    const authorities = ca ? loading([files.ca], () => this.#parseAuthorities(ca)) : [];
     const chain = cert ? loading([files.cert], () => parseCertificates(cert)) : inlineChain(options);
     loading([files.cert, files.key], () => {
       if (key && chain[0] && !matchesKey(chain[0], key, options.passphrase))
@@ -128,6 +129,17 @@ export class Credentials {
       options.secureContext ??= createSecureContext(options);
     });
     return { source, options, authorities, chain };
+  }
+
+  /** Parses the CAs. The first load has no previous contents, so it uses what precedes any damage. */
+  #parseAuthorities(pem: string): X509Certificate[] {
+    try {
+      return parseCertificates(pem);
+    } catch (error) {
+      if (this.#tls || !pem.includes("-----END CERTIFICATE-----")) throw error;
+      warnOnce(`${this.#files.ca?.setting} ${this.#files.ca?.path}: ${messageOf(error)}`, "LOCKD_CREDENTIALS");
+      return [];
+    }
   }
 }
 

@@ -1,5 +1,6 @@
 import { LockdError } from "./errors.js";
 import { closestName, normalizeName } from "./spelling.js";
+import { warnOnce } from "./warnings.js";
 
 const PREFIX = "LOCKD_";
 
@@ -22,9 +23,10 @@ export function env(name: string): string | undefined {
 }
 
 /**
- * Throws if a variable probably stands for one that the client reads, unless `isHarmless` returns
- * true or the correct variable is also set. Other LOCKD_* variables belong to the CLI, a node or
- * the application, so they cause no warning.
+ * Reports a variable that probably stands for one that the client reads, unless `isHarmless` returns
+ * true or the correct variable is also set. It throws if the client would otherwise use another
+ * cluster or omit TLS. Other LOCKD_* variables belong to the CLI, a node or the application, so
+ * they cause no warning.
  */
 export function checkVariables(isHarmless: (intended: Variable, value: string) => boolean): void {
   const known = Object.keys(ALIASES) as Variable[];
@@ -35,6 +37,11 @@ export function checkVariables(isHarmless: (intended: Variable, value: string) =
       known.find((each) => ALIASES[each].test(normalizeName(key))) ?? (closestName(key, known) as Variable | undefined);
     if (!intended || env(PREFIX + intended) || isHarmless(intended, value)) continue;
     const unknown = `unknown environment variable ${JSON.stringify(name)}`;
-    throw new LockdError("invalid", `${unknown} (did you mean ${PREFIX}${intended}?)`);
+    const advice = `(did you mean ${PREFIX}${intended}?)`;
+    // A cluster that requires a credential or a client certificate rejects the client.
+    const usesTLS = env("LOCKD_CACERT") !== undefined || /^(1|t|true|y|yes|on)$/i.test(env("LOCKD_TLS") ?? "");
+    const isSafe = intended === "CREDENTIAL_FILE" || (usesTLS && (intended === "CERT" || intended === "KEY"));
+    if (!isSafe) throw new LockdError("invalid", `${unknown} ${advice}`);
+    warnOnce(`${unknown} is ignored ${advice}`);
   }
 }

@@ -8,7 +8,7 @@ import { BaseHold, type Hold, MAX_POLL_INTERVAL, type Names, releaseSignal } fro
 import { leaseQuery, lookUpLease, type Ref, UNKNOWN_FLOOR } from "./lease-lookup.js";
 import type { Entry } from "./lease-registry.js";
 import { checkOptions } from "./options.js";
-import { RELEASE_LEASE, RENEW, SET_VALUE } from "./signatures.js";
+import { RELEASE_LEASE, renewSignature, SET_VALUE } from "./signatures.js";
 import type { Response } from "./transport.js";
 import { checkBytes, checkDuration, checkLeaseTTL, checkName, DAY } from "./validate.js";
 import { checkOutcome, type Grant, readBreak, readGrant, readLeaseTokens } from "./views.js";
@@ -112,7 +112,7 @@ export class LeaseImpl extends BaseHold implements Lease, Entry {
   }
 
   async renew(options?: CallOptions & { ttl?: Duration | undefined }, ...extra: never[]): Promise<void> {
-    const { ttl: duration, signal } = checkOptions(RENEW, options, extra);
+    const { ttl: duration, signal } = checkOptions(renewSignature(this.#ttl), options, extra);
     const ttl = duration === undefined ? this.#ttl : checkLeaseTTL(duration);
     this.throwIfEnded();
     await sendRenewal(this.context, this.#ref, ttl, signal);

@@ -1,5 +1,8 @@
 // Checks options objects at run time. TypeScript does not check callers in plain JavaScript, nor
 // the extra keys of an object that is not a literal.
+//
+// Version 0.2.0 ignored unknown input, so such input causes a warning. It is an error only if it is
+// unsafe to ignore: the call would use another cluster, omit TLS, or exclude less than was asked.
 
 import { inspect } from "node:util";
 import type { Duration } from "./duration.js";
@@ -19,8 +22,8 @@ export interface Hint {
   advice: string;
   /** The option that the keys stand for. If it is also set, they only cause a warning. */
   option?: string;
-  /** Turns the error into a warning. The keys cannot affect the lock, cluster, wait or security. */
-  harmless?: boolean;
+  /** Turns the warning into an error. */
+  unsafe?: boolean;
   /** Reports whether the call has the intended effect even though the key is ignored. */
   unless?(options: Values, value: unknown, key: string): boolean;
 }
@@ -34,13 +37,17 @@ export interface Signature {
   hints?: readonly Hint[];
   /** Settings that are already in effect. A call may repeat them with the same values. */
   inEffect?: Values;
-  /** Rejects all unknown keys. Otherwise, a key that resembles no option only causes a warning. */
+  /** The options whose misspellings are errors. */
+  unsafeTypos?: readonly string[];
+  /** Reports whether it is an error to pass the value instead of the options, or after them. */
+  unsafeArgument?(value: unknown, afterOptions: boolean): boolean;
+  /** Rejects all unknown keys and arguments. */
   strict?: boolean;
 }
 
 /**
  * Returns a copy of the options with normalized values and without unknown keys. `extra` contains
- * the arguments after the options, which are an error.
+ * the arguments after the options.
  */
 export function checkOptions<T extends object>(
   signature: Signature,
@@ -63,28 +70,32 @@ export function checkOptions<T extends object>(
   return checked as T;
 }
 
-function toValues({ call, usage, rules, strict }: Signature, input: unknown, extra: readonly unknown[]): Values {
+function toValues(signature: Signature, input: unknown, extra: readonly unknown[]): Values {
+  const { call, usage, rules, strict, unsafeArgument } = signature;
   // Array methods pass an index and the array, as in names.map(client.get, client).
   if (typeof input === "number" && Array.isArray(extra[0])) return {};
-  if (input === false && !strict && extra.length === 0) {
-    warnOnce(`${call}: expected an options object, so false is ignored`); // as in `condition && { ... }`
-    return {};
-  }
-  const advice = usage ? `use ${usage}` : `the last argument is { ${Object.keys(rules).join(", ")} }`;
-  const surplus = extra.find((argument) => argument !== undefined);
-  if (input !== undefined && !isOptions(input) && !(isSignal(input) && "signal" in rules))
-    throw new LockdError("invalid", `${call}: expected an options object, got ${typeName(input)} (${advice})`);
-  if (surplus !== undefined)
-    throw new LockdError("invalid", `${call}: unexpected ${typeName(surplus)} after the options (${advice})`);
-  return isSignal(input) ? { signal: input } : ((input ?? {}) as Values);
+  const ignoreArgument = (value: unknown, afterOptions: boolean, problem: string): void => {
+    const advice = usage ? `use ${usage}` : `the last argument is { ${Object.keys(rules).join(", ")} }`;
+    const message = `${call}: ${problem} (${advice})`;
+    // A function would never be called.
+    if (strict || typeof value === "function" || unsafeArgument?.(value, afterOptions))
+      throw new LockdError("invalid", message);
+    warnOnce(message);
+  };
+  const values = isSignal(input) && "signal" in rules ? { signal: input } : input;
+  if (values !== undefined && !isOptions(values))
+    ignoreArgument(input, false, `expected an options object, got ${typeName(input)}`);
+  for (const surplus of extra)
+    if (surplus !== undefined) ignoreArgument(surplus, true, `unexpected ${typeName(surplus)} after the options`);
+  return isOptions(values) ? values : {};
 }
 
 /**
- * Throws if the key probably stands for an option, and otherwise returns the warning, if one is
- * needed. Neither contains the value, which may be a secret.
+ * Throws if the key is unsafe to ignore, and otherwise returns the warning, if one is needed.
+ * Neither contains the value, which may be a secret.
  */
 function checkUnknown(signature: Signature, options: Values, key: string): string | undefined {
-  const { call, rules, hints = [], inEffect, strict } = signature;
+  const { call, rules, hints = [], inEffect, unsafeTypos, strict } = signature;
   const [names, value] = [Object.keys(rules), options[key]];
   const unknown = `${call}: unknown option ${inspect(key, { maxStringLength: 80 })}`;
   const name = closestName(key, names);
@@ -100,8 +111,8 @@ function checkUnknown(signature: Signature, options: Values, key: string): strin
   const option = name ?? hint?.option;
   const superseded = option !== undefined && options[option] !== undefined && options[option] !== null;
   if (!advice || value === null || superseded || hint?.unless?.(options, value, key)) return `${unknown} is ignored`;
-  if (hint?.harmless) return `${unknown} is ignored (${advice})`;
-  throw new LockdError("invalid", `${unknown} (${advice})`);
+  if (hint?.unsafe || (name && unsafeTypos?.includes(name))) throw new LockdError("invalid", `${unknown} (${advice})`);
+  return `${unknown} is ignored (${advice})`;
 }
 
 /** Returns a name such as "Number" or "Promise". Unlike instanceof, it works across realms. */
@@ -125,6 +136,19 @@ export function nullable(rule: Rule): Rule {
   return (label, value) => (value === null ? undefined : rule(label, value));
 }
 
+/** Makes a rule warn about an invalid value, and use the result of `fallback` instead. */
+export function lenient(rule: Rule, fallback: (value: unknown) => unknown = () => undefined): Rule {
+  return (label, value) => {
+    try {
+      return rule(label, value);
+    } catch {
+      const used = fallback(value);
+      warnOnce(`invalid ${label} of type ${typeName(value)} is ${used === undefined ? "ignored" : `read as ${used}`}`);
+      return used;
+    }
+  };
+}
+
 /** Also accepts the numbers and text that come from environment variables and files. */
 export const boolean: Rule = nullable((label, value) => {
   const word = typeof value === "object" ? "?" : String(value).trim();
@@ -132,6 +156,9 @@ export const boolean: Rule = nullable((label, value) => {
   if (/^(0|f|false|n|no|off|)$/i.test(word)) return false;
   throw invalid(label, value, "true or false");
 });
+
+/** Is like `boolean`, but reads any other value as JavaScript does in a condition. */
+export const truthy: Rule = lenient(boolean, Boolean);
 
 export const duration: Rule = (label, value) => checkDuration(label, value as Duration);
 export const text: Rule = ofType("a string", (value) => typeof value === "string");

@@ -1,18 +1,21 @@
-// The options of each public method, and the mistakes that it rejects. The hints cover the names
+// The options of each public method, and the mistakes that it reports. The hints cover the names
 // that other lock libraries use and lockd's own names in the wrong place. Methods that were added
 // in version 0.3.0 or later are strict.
 
-import { NAMESPACE_HINTS } from "./client-options.js";
+import { NAMESPACE } from "./client-options.js";
+import { parseDuration } from "./duration.js";
 import type { LockOptions } from "./lock-options.js";
 import {
   boolean,
   callback,
   duration,
   type Hint,
+  lenient,
   type Rule,
   type Signature,
   signal,
   text,
+  truthy,
   typeName,
   unchecked,
 } from "./options.js";
@@ -28,9 +31,7 @@ const TIMEOUT: Hint = {
   advice: "use signal: AbortSignal.timeout(milliseconds)",
   option: "signal",
 };
-const STREAM_HINTS = [ABORT, TIMEOUT, SETTING];
-/** The client's timeout limits every call that does not wait for a lock or an event. */
-const HOLD_HINTS = [ABORT, { ...TIMEOUT, harmless: true }];
+const HOLD_HINTS = [ABORT, TIMEOUT];
 const CALL_HINTS = [...HOLD_HINTS, SETTING];
 const DURATION_KEYS = /^(lock|lease|session|max)?(ttl|duration|expir|lifetime)|^(ex|px|lease|leasetime|for)$/;
 
@@ -46,7 +47,7 @@ const WAIT: Hint = {
 const ACQUIRE_HINTS: Hint[] = [
   ABORT,
   SETTING,
-  ...NAMESPACE_HINTS,
+  NAMESPACE,
   WAIT,
   {
     keys: /^(lock)?(mode|type|kind)$/,
@@ -69,13 +70,24 @@ const ACQUIRE_HINTS: Hint[] = [
     advice: "use slots",
     option: "slots",
   },
-  { keys: /^(weight|units)$/, advice: "use count", option: "count", unless: ({ slots }) => !slots },
-  { keys: /^(minhold|mintime|lockatleast|atleast)/, advice: "use atLeast" },
+  {
+    keys: /^(weight|units|counts)$/,
+    advice: "use count",
+    option: "count",
+    unsafe: true,
+    unless: ({ slots }) => !slots,
+  },
+  { keys: /^(minhold|mintime|lockatleast|atleast)/, advice: "use atLeast", unsafe: true },
   { keys: /^(recursive|domainreentrant|under|names)$/, advice: "pass the enclosing lock as parent" },
   { keys: /^delay$/, advice: "use lockDelay", option: "lockDelay" },
   { keys: /^grace$/, advice: "set it in new Client" },
-  { keys: /^(identity|program)$/, advice: "set it in new Client", harmless: true },
-  { keys: /^on(lock)?(lost|loss|compromised|expired)$/, advice: "listen to the signal of the lock" },
+  { keys: /^(identity|program)$/, advice: "set it in new Client" },
+  {
+    keys: /^on(lock)?(lost|loss|compromised|expired)$/,
+    advice: "listen to the signal of the lock",
+    unsafe: true,
+    unless: (_, listener) => typeof listener !== "function",
+  },
   { keys: /^yield/, advice: "only campaign has yieldAfter" },
 ];
 
@@ -90,23 +102,38 @@ const parent: Rule = (label, value) => {
   throw invalid(`${label} type`, typeName(value), "a lock or a lease");
 };
 
+/** A value that is true in a condition but may mean the opposite must not select shared mode. */
+const shared: Rule = (label, value) => {
+  const isAmbiguous =
+    /Promise|Function/.test(typeName(value)) ||
+    (typeof value === "string" && /excl|write|no|never|null|undef|disabl/i.test(value));
+  return (isAmbiguous ? boolean : truthy)(label, value);
+};
+
 const ACQUIRE_RULES: Record<keyof LockOptions, Rule> = {
   signal,
   wait: unchecked,
-  shared: boolean,
+  shared,
   slots: unchecked,
   count: unchecked,
   priority: unchecked,
   value: unchecked,
   lockDelay: unchecked,
   atLeast: unchecked,
-  parent,
-  reentrant: boolean,
-  onQueued: callback,
-  prepare: callback,
+  parent: lenient(parent),
+  reentrant: truthy,
+  onQueued: lenient(callback),
+  prepare: lenient(callback),
+};
+
+const ACQUIRE: Pick<Signature, "unsafeTypos" | "unsafeArgument"> = {
+  unsafeTypos: ["atLeast", "lockDelay"],
+  // Further names would not be locked.
+  unsafeArgument: (value) => typeof value === "string" || Array.isArray(value),
 };
 
 export const LOCK: Signature = {
+  ...ACQUIRE,
   call: "lock",
   usage: 'lock(name, { wait: "5s" }), lock([a, b]) or withLock(name, work)',
   rules: ACQUIRE_RULES,
@@ -125,6 +152,7 @@ export const TRY_LOCK: Signature = {
 export const WITH_LOCK: Signature = { ...LOCK, call: "withLock", usage: 'withLock(name, work, { wait: "5s" })' };
 
 export const CAMPAIGN: Signature = {
+  ...ACQUIRE,
   call: "campaign",
   usage: "for await (const leadership of campaign(name, { value }))",
   rules: { ...ACQUIRE_RULES, yieldAfter: duration },
@@ -132,22 +160,36 @@ export const CAMPAIGN: Signature = {
 };
 
 export const LEASE: Signature = {
+  ...ACQUIRE,
   call: "lease",
   usage: 'lease(name, { ttl: "10m" })',
   rules: { ...ACQUIRE_RULES, ttl: unchecked },
   hints: [
     LEASE_TTL,
-    { keys: /^(auto)?(keepalive|renew|extend|refresh)/, advice: "call renew, or use a lock" },
+    {
+      keys: /^(auto)?(keepalive|renew|extend|refresh)/,
+      advice: "call renew, or use a lock",
+      unsafe: true,
+      unless: (_, enabled) => enabled !== true,
+    },
     ...ACQUIRE_HINTS,
   ],
 };
 
-export const RENEW: Signature = {
+const RENEW: Signature = {
   call: "renew",
   usage: 'renew({ ttl: "10m" })',
   rules: { signal, ttl: unchecked },
   hints: [LEASE_TTL, ...HOLD_HINTS],
 };
+
+/** Returns the signature of `renew`, in which an ignored TTL is unsafe if it exceeds the default. */
+export function renewSignature(defaultTTL: number): Signature {
+  const exceeds = (ttl: unknown) =>
+    (typeof ttl === "string" ? parseDuration(ttl) : typeof ttl === "number" ? ttl : 0) > defaultTTL;
+  const hint = { ...LEASE_TTL, unsafe: true, unless: (_: unknown, ttl: unknown) => !exceeds(ttl) };
+  return { ...RENEW, hints: [hint, ...HOLD_HINTS], unsafeArgument: exceeds };
+}
 
 export const RELEASE: Signature = {
   call: "release",
@@ -171,7 +213,7 @@ export const TAKE_LEASE: Signature = { ...RENEW_LEASE, call: "takeLease", usage:
 
 export const GET: Signature = {
   call: "get",
-  rules: { signal, liveness: boolean },
+  rules: { signal, liveness: lenient(boolean) },
   hints: [{ keys: /^(with)?(prefix|recursive)$/, advice: "use list(prefix)" }, ...CALL_HINTS],
 };
 
@@ -191,7 +233,7 @@ export const LIST: Signature = {
 export const WATCH: Signature = {
   call: "watch",
   usage: "for await (const event of watch(name, { prefix: true }))",
-  rules: { signal, prefix: boolean, current: boolean, after: unchecked, onStart: callback },
+  rules: { signal, prefix: truthy, current: truthy, after: unchecked, onStart: callback },
   hints: [
     { keys: /prefix|^(recursive|pattern|glob)$/, advice: "use prefix: true" },
     {
@@ -201,7 +243,7 @@ export const WATCH: Signature = {
     },
     { keys: /^(initial|snapshot|existing)/, advice: "use current: true" },
     { keys: /^(on(event|change|data|put)|callback)$/, advice: "iterate with for await" },
-    ...STREAM_HINTS,
+    ...CALL_HINTS,
   ],
 };
 
@@ -209,7 +251,7 @@ export const OBSERVE: Signature = {
   call: "observe",
   usage: "for await (const leader of observe(name))",
   rules: { signal },
-  hints: [{ keys: /^(prefix|after|onchange|callback)$/, advice: "use watch" }, ...STREAM_HINTS],
+  hints: [{ keys: /^(prefix|after|onchange|callback)$/, advice: "use watch" }, ...CALL_HINTS],
 };
 
 export const CHECK_TOKEN: Signature = { call: "checkToken", rules: { signal }, hints: CALL_HINTS };

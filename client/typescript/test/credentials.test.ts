@@ -6,10 +6,12 @@ import { execFileSync } from "node:child_process";
 import { generateKeyPairSync, X509Certificate } from "node:crypto";
 import { on, once } from "node:events";
 import { copyFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import fs from "node:fs/promises";
 import { type AddressInfo, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
+import { deferred } from "../src/abort.js";
 import { Client } from "../src/client.js";
 import { type ClientOptions, resolveConfig } from "../src/config.js";
 import { Connection } from "../src/connection.js";
@@ -144,6 +146,33 @@ test("a rejected credential fails the call, unless the file has changed", async 
   assert.equal(await client.get("a"), undefined);
 });
 
+test("a read that hangs delays no connection and is not repeated", async (t) => {
+  const { options } = setUp(t);
+  const clients = Array.from({ length: 5 }, () => new Client(options));
+  const hung = deferred<never>();
+  const stat = t.mock.method(fs, "stat", () => hung.promise);
+  t.after(() => hung.reject(new Error("the test has ended")));
+  for (const client of clients) {
+    await client.get("a");
+    await client.close();
+  }
+  assert.equal(stat.mock.callCount(), 1);
+});
+
+test("a file that becomes a pipe does not keep the process alive", (t) => {
+  const { options } = setUp(t);
+  const program = `const options = ${JSON.stringify(options)};
+    const client = new (require("lockd").Client)(options);
+    fs.rmSync(options.certFile);
+    child_process.execFileSync("mkfifo", [options.certFile]);
+    client.get("a").then(() => client.close()).then(() => console.log("done"));`;
+  const output = execFileSync(process.execPath, ["-e", program], {
+    cwd: new URL(".", import.meta.url),
+    timeout: 60_000,
+  });
+  assert.equal(output.toString(), "done\n");
+});
+
 test("a relative path survives a change of directory, and a pipe is read once", async (t) => {
   const { directory, install } = setUp(t);
   const start = process.cwd();
@@ -164,10 +193,11 @@ test("a relative path survives a change of directory, and a pipe is read once", 
   assert.equal(output.toString(), "piped 0\n");
 });
 
-test("a CA bundle works after pasting, concatenation or conversion to UTF-16", async (t) => {
+test("a CA bundle works after truncation, pasting, concatenation or conversion to UTF-16", async (t) => {
   const { files, options } = setUp(t);
   const [other = "", ca = ""] = ["renewed.crt", "ca.crt"].map((name) => readFileSync(issued(name), "utf8"));
   for (const bundle of [
+    `${ca}\n${other.slice(0, 200)}`,
     other.trim() + ca,
     `${other}\ufeff${ca}`,
     other + ca.replace(/^/gm, "  "),
@@ -201,13 +231,17 @@ test("a misspelled variable is an error unless it would have no effect", (t) => 
     LOCKD_ENDPOINT: "LOCKD_ENDPOINTS",
     LOCKD_ADDR: "LOCKD_ENDPOINTS",
     LOCKD_CA_CERT: "LOCKD_CACERT",
-    LOCKD_CREDENTIAL: "LOCKD_CREDENTIAL_FILE",
   }))
     assert.throws(() => resolveWith(name), { message: new RegExp(`"${name}" .did you mean ${intended}\\?`) });
   for (const key of "TOKEN TTL HTTP PORT SERVICE_HOST SERVER_NAME TLS_CERT TLS_KEY TLS_CA EVENT LOCK".split(" "))
     resolveWith(`LOCKD_${key}`);
   resolveWith("LOCKD_URL", { endpoints });
   assert.equal(emit.mock.callCount(), 0);
+});
+
+test("a misplaced TLS option is an error if the client would not use TLS", () => {
+  for (const options of [{ ssl: true }, { ca_file: "ca.pem" }, { cert: "a", key: "b" }])
+    assert.throws(() => new Client(options as object), { code: "invalid" });
 });
 
 test("invalid and conflicting options are rejected by name", (t) => {

@@ -63,7 +63,7 @@ test("the constructor accepts an address", async (t) => {
   assert.equal((await client.leader(t.name))?.identity, "second argument");
 });
 
-test("the constructor rejects settings that it would ignore", () => {
+test("the constructor rejects settings that are unsafe to ignore", () => {
   const cases: [RegExp, ...unknown[]][] = [
     [/got Number.*new Client\("host:port"\)/, 7400, "127.0.0.9"],
     [/got Number/, "127.0.0.9", 7400],
@@ -82,24 +82,15 @@ test("the constructor rejects settings that it would ignore", () => {
       { [key]: ADDRESS },
     ]),
     [/'port'/, "127.0.0.9", { port: 7500 }],
-    [/did you mean ttl/, { TTL: 5000 }],
-    [/did you mean ttl/, { ttl_seconds: 5 }],
-    [/did you mean caFile/, { ca_file: "ca.pem" }],
-    [/did you mean credential/, { credentials: SECRET }],
-    [/use tls/, { ssl: true }],
-    [/use tls/, { cert: SECRET, key: SECRET }],
-    [/lock name/, { keyPrefix: "app:" }],
+    [/did you mean caFile/, { tls: true, ca_file: "ca.pem" }],
+    [/use tls/, { tls: true, ssl: { ca: SECRET } }],
+    [/use tls/, { tls: true, cert: SECRET, key: SECRET }],
     [/'host'/, { host: process.env.LOCKD_ENDPOINTS?.split(":")[0], port: 1 }],
     [/'url'/, { url: `tls://${process.env.LOCKD_ENDPOINTS}` }],
     [/'host'/, { host: "127.0.0.9", port: 443 }],
     [/'config'/, { config: { endpoints: ADDRESS } }],
     [/use tls/, { tls: true, ca: SECRET }],
-    [/each call/, { atLeast: 300 }],
-    [/invalid grace NaN/, { grace: NaN }],
     [/invalid ttl '5000'.*unit/, { ttl: "5000" }],
-    [/invalid tls/, { tls: "" }],
-    [/invalid tls/, { tls: SECRET }],
-    [/did you mean servername/, { tls: { serverName: "lockd" } }],
     [/next to tls/, { tls: { caFile: "ca.pem" } }],
     [/invalid onSession/, { onSession: true }],
   ];
@@ -107,63 +98,37 @@ test("the constructor rejects settings that it would ignore", () => {
     assert.throws(() => Reflect.construct(Client, args), isInvalid(message, args), inspect(args));
 });
 
-test("calls reject arguments that they would ignore, before any effect", async (t) => {
+test("calls reject arguments that are unsafe to ignore, before any effect", async (t) => {
   await using client = new Client({ ttl: TTL, timeout: 60_000 });
   const lease = await client.lease("options/lease", { ttl: TTL });
   const lock = await client.lock("options/lock");
   const { name } = t;
   const work = t.mock.fn();
   const lockOptions: [RegExp, unknown][] = [
-    [/got Number/, 300],
     [/got String/, "other name"],
-    [/got Boolean/, true],
     [/got Array/, ["other name"]],
-    [/'timeout' \(use wait/, { timeout: 300 }],
-    [/use wait/, { retryCount: 3 }],
-    [/use wait/, { acquire_timeout: 1 }],
-    [/did you mean wait/, { waitMs: 300 }],
-    [/did you mean wait/, { wiat: 300 }],
-    [/did you mean shared/, Object.create({ share: true })],
     [/did you mean atLeast/, { at_least: 300 }],
-    [/use shared/, { mode: "read" }],
-    [/use shared/, { exclusive: false }],
-    [/use slots/, { permits: 3 }],
     [/use count/, { slots: 3, weight: 2 }],
-    [/ttl/, { duration: 5000 }],
-    [/use signal/, { abortSignal: AbortSignal.abort() }],
     [/new Client/, { endpoints: ADDRESS }],
-    [/as parent/, lock],
-    [/invalid shared 'maybe'/, { shared: "maybe" }],
-    [/invalid shared NaN/, { shared: NaN }],
+    [/invalid shared 'exclusive'/, { shared: "exclusive" }],
+    [/did you mean lockDelay/, { lock_delay: 300 }],
+    [/listen to the signal/, { onLost: work }],
     [/invalid wait NaN/, { wait: NaN }],
     [/invalid slots NaN/, { slots: NaN }],
-    [/invalid parent type 'Promise'/, { parent: Promise.resolve(lock) }],
     [/invalid signal type 'AbortController'/, { signal: new AbortController() }],
-    [/invalid onQueued/, { onQueued: "log" }],
     [/invalid value type/, { value: Uint16Array.of(256) }],
   ];
   const cases: [RegExp, object, string, ...unknown[]][] = [
     [/withLock\(name, work\)/, client, "lock", name, work],
     [/unexpected Function/, client, "lock", name, {}, work],
-    [/use client.lease/, client, "lock", name, { ttl: 5000 }],
-    [/only campaign/, client, "lock", name, { yieldAfter: 5000 }],
     [/invalid work/, client, "withLock", name],
     [/got Number/, client, "withLock", name, 5000, work],
     [/invalid ttl undefined/, client, "lease", name],
     [/invalid atLeast/, client, "lease", name, { ttl: TTL, atLeast: TTL }],
     [/call renew/, client, "lease", name, { ttl: TTL, autoKeepAlive: true }],
-    [/got Number/, client, "renewLease", lease.ref, TTL],
-    [/use ttl/, client, "takeLease", lease.ref, { expiresIn: TTL }],
-    [/got Number/, lease, "renew", TTL],
-    [/use ttl/, lease, "renew", { duration: TTL }],
-    [/use wait/, client, "lock", name, { blocking: false }],
-    [/use wait/, client, "tryLock", name, { blocking: true }],
-    [/AbortSignal.timeout/, client, "watch", name, { timeout: 1 }],
-    [/did you mean liveness/, client, "leader", name, { liveliness: true }],
+    [/got Number/, lease, "renew", 2 * TTL],
+    [/use ttl/, lease, "renew", { duration: 2 * TTL }],
     [/new Client/, client, "checkToken", name, 1, { endpoints: ADDRESS }],
-    [/only selects by prefix/, client, "list", "", { limit: 1 }],
-    [/use prefix: true/, client, "watch", name, { recursive: true }],
-    [/use after/, client, "watch", name, { startRevision: 1 }],
     [/for await/, client, "observe", name, work],
     [/the options are/, client, "breakLock", lock.name, lock.token, { label: "" }],
     [/either grace or now/, client, "breakLock", lock.name, lock.token, { grace: "1s", now: true }],
@@ -178,20 +143,6 @@ test("calls reject arguments that they would ignore, before any effect", async (
   assert.equal(await client.get(name), undefined);
   assert.equal(work.mock.callCount(), 0);
   assert(lock.held && lease.held);
-});
-
-test("a request that relies on a lock option of the constructor is rejected", async (t) => {
-  recordWarnings(t);
-  for (const options of [{ wait: 300 }, { acquireTimeout: 300 }, { shared: true }, { slots: 2 }]) {
-    await using client = new Client(options as object);
-    const message = new RegExp(`'${Object.keys(options)}' is not a default`);
-    await assert.rejects(client.lock(t.name), { code: "invalid", message });
-    await assert.rejects(
-      client.withLock(t.name, () => {}),
-      { code: "invalid", message },
-    );
-    await assert.rejects(client.lease(t.name, { ttl: TTL }), { code: "invalid", message });
-  }
 });
 
 test("unambiguous arguments are honored", async (t) => {

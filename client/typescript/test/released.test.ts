@@ -99,6 +99,86 @@ test("calls accept keys that cannot change the result", async (t) => {
   assert(await client.get(t.name, { timeout: 1 } as object));
 });
 
+/** Runs a call twice, and checks that it emits a matching warning exactly once. */
+async function assertWarnsOnce(warnings: unknown[], pattern: RegExp, call: () => unknown): Promise<void> {
+  warnings.length = 0;
+  await call();
+  await call();
+  assert.equal(warnings.filter((each) => pattern.test(String(each))).length, 1, inspect([pattern, warnings]));
+}
+
+test("settings that are safe to ignore cause one warning", async (t) => {
+  const warnings = recordWarnings(t);
+  const cases: [RegExp, object][] = [
+    [/did you mean ttl/, { TTL: 5000 }],
+    [/did you mean credential/, { credentials: "secret" }],
+    [/lock name/, { keyPrefix: "app:" }],
+    [/each call/, { atLeast: 300 }],
+    [/'lockTimeout'/, { lockTimeout: 300 }],
+    [/'slots'/, { slots: 2, grace: NaN }],
+    [/'uri'/, { uri: "/api" }],
+    [/invalid program/, { program: {} }],
+  ];
+  for (const [pattern, options] of cases) {
+    await assertWarnsOnce(warnings, pattern, async () => {
+      await using client = new Client(options);
+      await client.withLock(t.name, () => {});
+    });
+  }
+  await assertWarnsOnce(warnings, /invalid tls .* read as true/, () => new Client({ tls: "" } as object).close());
+  process.env.LOCKD_CREDENTIAL = "secret";
+  t.after(() => delete process.env.LOCKD_CREDENTIAL);
+  await assertWarnsOnce(warnings, /"LOCKD_CREDENTIAL" is ignored/, () => new Client().close());
+});
+
+test("arguments that are safe to ignore cause one warning", async (t) => {
+  const warnings = recordWarnings(t);
+  await using client = new Client({ ttl: TTL });
+  const lease = await client.lease(`${t.name}/lease`, { ttl: TTL });
+  const cases: [RegExp, unknown, string?][] = [
+    [/got Number/, 300],
+    [/use wait/, { retryCount: 3 }],
+    [/did you mean wait/, { waitMs: 300 }],
+    [/use shared/, { mode: "read" }],
+    [/use slots/, { permits: 3 }],
+    [/use client.lease/, { ttl: 60_000, wait: 1000 }],
+    [/use signal/, { abortSignal: AbortSignal.abort() }],
+    [/'endpoints'/, { endpoints: [endpoints] }],
+    [/invalid parent/, { parent: "jobs" }],
+    [/invalid onQueued/, { onQueued: false }],
+    [/invalid timeout/, { timeout: "soon" }],
+    [/invalid shared .* read as true/, { shared: "read" }, "shared"],
+  ];
+  for (const [pattern, options, mode = "exclusive"] of cases) {
+    await assertWarnsOnce(warnings, pattern, async () => {
+      await using _ = await client.lock(t.name, options as object);
+      assert.equal((await client.get(t.name))?.holders[0]?.mode, mode);
+    });
+  }
+  await assertWarnsOnce(warnings, /by prefix/, () => client.list(t.name, { prefix: true } as object).next());
+  await assertWarnsOnce(warnings, /^renew: .* got Number/, () => lease.renew(TTL as never));
+});
+
+test("timeout limits the wait, unless it is the timeout of the client", async (t) => {
+  const warnings = recordWarnings(t);
+  const settings = { ttl: TTL, timeout: TTL };
+  await using client = new Client(settings);
+  await client.lock(t.name);
+  const options = { timeout: 1, ttl: TTL };
+  const timedOut = { code: "not-acquired", message: /timed out/ };
+  await assertWarnsOnce(warnings, /read as wait/, () =>
+    assert.rejects(client.lock(t.name, options as object), timedOut),
+  );
+  await assert.rejects(
+    client.withLock(t.name, () => {}, options as object),
+    timedOut,
+  );
+  await assert.rejects(client.lease(t.name, options), timedOut);
+  const onQueued = t.mock.fn();
+  assert.equal(await client.tryLock(t.name, { ...settings, onQueued }), undefined);
+  assert.equal(onQueued.mock.callCount(), 0);
+});
+
 test("a variable that the program passes as an option causes no warning", async (t) => {
   const warnings = recordWarnings(t);
   process.env.LOCKD_ADDR = endpoints;
