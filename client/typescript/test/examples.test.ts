@@ -1,7 +1,9 @@
 import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
-import { readFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
@@ -74,23 +76,45 @@ test("watch", async () => {
   assert.equal(await watch.line(), "jobs/a released; 0 jobs running");
 });
 
-/** Returns the arguments with which Node.js runs the first block of the README that matches. */
-function readmeProgram(block: RegExp): string[] {
-  const entry = import.meta.resolve("lockd");
-  const program = block.exec(readFileSync(new URL("../README.md", entry), "utf8"))?.[1];
-  assert(program, "the README has no such program");
-  return ["--input-type=module", "--eval", program.replace('"lockd"', JSON.stringify(entry))];
-}
+test("the programs in the READMEs work as .ts files in a CommonJS project", async (t) => {
+  const root = fileURLToPath(new URL(".", import.meta.resolve("lockd/package.json")));
+  const read = (file: string) => readFileSync(join(root, file), "utf8");
+  const blocks = read("client/typescript/README.md").matchAll(/```ts\n(async function main[^`]*)```/g);
+  const [first, election] = Array.from(blocks, (match) => match[1]);
+  // A test in examples/quickstart compares that program with the root README.
+  const programs = { first, election, quickstart: read("examples/quickstart/main.ts") };
 
-test("the first example in the README runs as printed", async () => {
-  const { stdout } = await promisify(execFile)(process.execPath, readmeProgram(/```[jt]s\n([^`]*)```/));
-  assert.match(stdout, /^working with token \d+\n$/);
-});
+  // These are the files that npm init and tsc --init create.
+  const project = mkdtempSync(join(tmpdir(), "lockd-"));
+  t.after(() => rmSync(project, { recursive: true }));
+  const compilerOptions = {
+    module: "nodenext",
+    target: "esnext",
+    types: [],
+    strict: true,
+    verbatimModuleSyntax: true,
+    moduleDetection: "force",
+    skipLibCheck: true,
+  };
+  writeFileSync(join(project, "package.json"), JSON.stringify({ type: "commonjs" }));
+  writeFileSync(join(project, "tsconfig.json"), JSON.stringify({ compilerOptions }));
+  mkdirSync(join(project, "node_modules"));
+  symlinkSync(root, join(project, "node_modules/lockd"));
+  for (const [name, program] of Object.entries(programs)) {
+    // The programs have no annotations, so the .cjs file is the result of type stripping.
+    for (const file of [`${name}.ts`, `${name}.cjs`]) writeFileSync(join(project, file), program ?? assert.fail(name));
+  }
+  const node = async (...args: string[]) =>
+    (await promisify(execFile)(process.execPath, args, { cwd: project })).stdout;
+  await node(join(root, "node_modules/typescript/lib/tsc.js"));
 
-test("the election in the README resigns on SIGTERM", async () => {
   await using client = new Client({ ttl: 120_000 });
-  await using leader = startNode(...readmeProgram(/```js\n(import [^`]*SIGTERM[^`]*)```/));
-  assert.match(await leader.line(), /^working with token/);
-  assert.equal(await leader.stop(), 0);
-  assert.equal(await client.leader("scheduler"), undefined);
+  for (const extension of ["js", "cjs"]) {
+    assert.match(await node(`first.${extension}`), /^working with token \d+\n$/);
+    assert.match(await node(`quickstart.${extension}`), /^token \d+\n$/);
+    await using leader = startNode(join(project, `election.${extension}`));
+    assert.match(await leader.line(), /^working with token/);
+    assert.equal(await leader.stop(), 0);
+    assert.equal(await client.leader("scheduler"), undefined);
+  }
 });
