@@ -28,7 +28,7 @@ def text(what: str, value: object, max_size: int | None = None) -> str:
         raise invalid(f"{what} is not valid UTF-8") from None
     if max_size is not None and size > max_size:
         raise invalid(f"{what} is longer than {max_size} bytes (got {size})")
-    return value
+    return str.__str__(value)  # the methods of a subclass must not run in the engine's thread
 
 
 def lock_name(name: object) -> str:

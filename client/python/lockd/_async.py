@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import builtins
 import contextlib
+import contextvars
 import sys
 import weakref
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Generator, Iterable
@@ -12,15 +13,16 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from ._base import BaseClient
 from ._base_lock import BaseLease, BaseLock
-from ._callbacks import check_callback, prepare_in_current_loop, run_in_current_loop
+from ._callbacks import Foreign, check_callback, prepare_in_current_loop, run_in_current_loop
 from ._durations import Duration, nanoseconds
 from ._grant import Grant
 from ._listing import Pages
 from ._options import LockOptions, campaign_options, read_lease_ttl
 from ._tasks import current_task
+from ._threads import Future
 from ._views import Event, Holder, LockInfo, Summary, TokenCheck, Waiter, find_leader
 from ._watch import Feed
-from ._worker import Job, Worker, call_when_done, wait_for_future
+from ._worker import Job, Worker, call_when_done, flush_telemetry_async, wait_for_future
 from .errors import Broken, Error, Lost
 
 if TYPE_CHECKING:
@@ -52,7 +54,8 @@ class AsyncLock(BaseLock):
         self._body_task = current_task()
         if sys.version_info >= (3, 11):
             self._cancel_count_at_entry = self._body_task.cancelling()
-        self.on_lost(self._interrupt)
+        self._start_block()
+        call_when_done(self._end_future(), Foreign(self._interrupt))
         return self
 
     async def __aexit__(self, exc_type: object, exc: BaseException | None, traceback: object) -> None:
@@ -61,14 +64,27 @@ class AsyncLock(BaseLock):
         if sys.version_info >= (3, 11) and task and self._interrupted:
             cancelled_by_loss = task.uncancel() <= self._cancel_count_at_entry
         with self._handle_release_errors(exc):
-            if not self._delay_failed:
+            if not self._skip_release():
                 await self.release()
         if cancelled_by_loss and isinstance(exc, asyncio.CancelledError):
             self.check()
 
-    def _interrupt(self, _: Lost) -> None:
-        if self._body_task:
+    def _interrupt(self) -> None:
+        if self._body_task and not self._interrupted and self.lost:
             self._interrupted = self._body_task.cancel()
+
+    def _call_when_done(self, future: Future[T], action: Callable[[], object]) -> None:
+        """Run an application's callback, after a loss has canceled the body of the with block."""
+        context = contextvars.copy_context()
+
+        def run() -> None:
+            self._interrupt()
+            if self._interrupted and self._body_task:
+                asyncio.get_running_loop().call_soon(action, context=context)
+            else:
+                context.run(action)
+
+        call_when_done(future, Foreign(run))
 
     async def release(self) -> None:
         """Release the lock, like Lock.release. The release continues if the caller is canceled."""
@@ -111,7 +127,7 @@ class AsyncLock(BaseLock):
         if lost := self.lost:
             asyncio.get_running_loop().call_soon(run_in_current_loop, callback, lost)
         else:
-            call_when_done(self._end_future(), lambda: self.lost and run_in_current_loop(callback, self.lost))
+            self._call_when_done(self._end_future(), lambda: self.lost and run_in_current_loop(callback, self.lost))
 
     def on_breaking(self, callback: Callable[[Broken], object]) -> None:
         """Run callback in the current event loop when an operator breaks the lock.
@@ -119,7 +135,8 @@ class AsyncLock(BaseLock):
         The callback runs at the start of the grace period, so the holder can finish its work.
         """
         if check_callback("callback", callback) and not self._grant.inherited:
-            call_when_done(self._grant.breaking, lambda: run_in_current_loop(callback, self._grant.breaking.result()))
+            breaking = self._grant.breaking
+            self._call_when_done(breaking, lambda: run_in_current_loop(callback, breaking.result()))
 
 
 class AsyncLeasedLock(AsyncLock, BaseLease):
@@ -206,15 +223,14 @@ class AsyncClient(BaseClient):
     async def __aenter__(self) -> Self:
         return self
 
-    async def __aexit__(self, *_: object) -> None:
+    async def __aexit__(self, exc_type: object = None, exc: object = None, traceback: object = None) -> None:
+        self._worker.prepare_close(exc)
         await self.aclose()
 
     async def aclose(self) -> None:
-        """Release all locks except leases, and stop all pending requests and watches.
-
-        Waits up to the client's timeout for the cluster to respond.
-        """
+        """Release all locks except leases, and stop all requests and watches. See Client.close."""
         await wait_for_future(self._worker.close())
+        await flush_telemetry_async()
 
     def lock(self, *names: str, **options: Unpack[LockOptions]) -> PendingLock[AsyncLock]:
         """Acquire all the named locks atomically, with a single fencing token.
@@ -236,11 +252,11 @@ class AsyncClient(BaseClient):
 
     def renew_lease(self, ref: str, ttl: Duration) -> PendingLock[AsyncLeasedLock]:
         """Renew the lease identified by ref and return it."""
-        return PendingLock(self._wait_for_lease(self._renew_lease(ref, ttl)))
+        return PendingLock(self._wait_for_lease(lambda: self._renew_lease(ref, ttl)))
 
     def take_lease(self, ref: str, ttl: Duration) -> PendingLock[AsyncLeasedLock]:
         """Take over the lease identified by ref. The new lease has a new token and reference."""
-        return PendingLock(self._wait_for_lease(self._take_lease(ref, ttl)))
+        return PendingLock(self._wait_for_lease(lambda: self._take_lease(ref, ttl)))
 
     async def release_lease(self, ref: str, *, after: Duration | None = None) -> None:
         """Release the lease identified by ref. See Client.release_lease."""
@@ -277,6 +293,7 @@ class AsyncClient(BaseClient):
             try:
                 if min_term is not None:
                     lock._yield_after(min_term, options.get("priority", 0))
+                lock._start_block()
                 yield lock
             finally:
                 with contextlib.suppress(Error):
@@ -341,8 +358,8 @@ class AsyncClient(BaseClient):
             grant = await job.async_result()
         return lock_class(self._worker, grant)
 
-    async def _wait_for_lease(self, job: Job[Grant]) -> AsyncLeasedLock:
-        return AsyncLeasedLock(self._worker, await job.async_result())
+    async def _wait_for_lease(self, new_job: Callable[[], Job[Grant]]) -> AsyncLeasedLock:
+        return AsyncLeasedLock(self._worker, await new_job().async_result())
 
 
 # Deprecated alias.

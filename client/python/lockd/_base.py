@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import os
 import ssl
 from collections.abc import Callable, Iterable, Iterator
 
 from . import _arguments, _config, _telemetry, wire
 from ._durations import Duration, nanoseconds
-from ._engine import LeaseRef
+from ._engine import Engine, LeaseRef
 from ._grant import Grant
 from ._identity import default_identity, fit_text, read_identity, read_program
 from ._options import LockOptions, build_request
@@ -18,7 +19,7 @@ from ._security import FilePath, Security
 from ._views import Event, Holder, LockInfo, TokenCheck
 from ._watch import Cursor, Feed, LeaderTracker
 from ._worker import Job, Worker
-from .errors import Broken, invalid, wrong_type
+from .errors import Broken, Rejected, invalid, wrong_type
 
 _MAX_OPERATOR_SIZE, _MAX_REASON_SIZE = 256, 1024
 _MAX_BREAK_GRACE = 24 * 3600 * wire.SECOND
@@ -111,19 +112,20 @@ class BaseClient:
             yield Job(self._worker, lambda engine: engine.acquire(request), self._worker.engine.discard)
 
     def _renew_lease(self, ref: str, ttl: Duration) -> Job[Grant]:
-        return Job.with_timeout(
-            self._worker, lambda engine: engine.renew_lease(LeaseRef.parse(ref), lease_nanoseconds(ttl))
-        )
+        lease, duration = LeaseRef.parse(ref), lease_nanoseconds(ttl)
+        return Job.with_timeout(self._worker, lambda engine: engine.renew_lease(lease, duration))
 
     def _take_lease(self, ref: str, ttl: Duration) -> Job[Grant]:
-        undo = self._worker.engine.discard
-        return Job.with_timeout(
-            self._worker, lambda engine: engine.take_lease(LeaseRef.parse(ref), lease_nanoseconds(ttl)), undo
-        )
+        lease, duration, undo = LeaseRef.parse(ref), lease_nanoseconds(ttl), self._worker.engine.discard
+        return Job.with_timeout(self._worker, lambda engine: engine.take_lease(lease, duration), undo)
 
     def _release_lease(self, ref: str, after: Duration | None) -> Job[None]:
-        delay = delay_nanoseconds(after)
-        return Job.with_timeout(self._worker, lambda engine: engine.release_lease(LeaseRef.parse(ref), delay))
+        lease = LeaseRef.parse(ref)
+        try:
+            delay = delay_nanoseconds(after)
+        except Rejected as error:
+            return Job(self._worker, functools.partial(_reject_delay, lease, error))
+        return Job.with_timeout(self._worker, lambda engine: engine.release_lease(lease, delay))
 
     def _set_lease_value(self, ref: str, value: str | bytes) -> Job[None]:
         lease, data = LeaseRef.parse(ref), _arguments.lock_value(value)
@@ -173,6 +175,11 @@ class BaseClient:
 
     def _observe(self, name: str) -> Feed[Holder | None]:
         return Feed(self._worker, Cursor(_arguments.lock_name(name), current=True), LeaderTracker())
+
+
+async def _reject_delay(lease: LeaseRef, error: Rejected, engine: Engine) -> None:
+    engine.record_delay_request(lease)
+    raise error
 
 
 def _read_endpoints(endpoints: object) -> str | list[str] | None:

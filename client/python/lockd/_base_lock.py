@@ -6,13 +6,13 @@ import contextlib
 import threading
 from collections.abc import Iterator
 
-from . import _arguments, _handover, _telemetry, wire
+from . import _arguments, _handover, _telemetry, _watchdog, wire
 from ._durations import Duration
 from ._engine import LeaseRef
 from ._grant import Grant
 from ._log import log
 from ._request import delay_nanoseconds, lease_nanoseconds
-from ._threads import Future, stop_if_exiting
+from ._threads import Caller, Future, stop_if_exiting
 from ._views import END_REASONS, EndReason, Waiter, enum_name
 from ._worker import Job, Worker
 from .errors import Broken, Closed, Error, Lost, NotHeld, Rejected, Unavailable, invalid, wrong_type
@@ -30,8 +30,6 @@ class BaseLock:
         self._record_hold = _telemetry.start_hold(grant)
         # Acquired by the first call to release(), and unlocked only if a delayed release fails.
         self._release_once = threading.Lock()
-        # After a delayed release has failed, the end of a with block must not release the lease.
-        self._delay_failed = False
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {', '.join(self.names)} token={self.token} held={not self._grant.error()}>"
@@ -126,9 +124,27 @@ class BaseLock:
         grant = self._grant
         if ttl := grant.unwatched_ttl:
             grant.unwatched_ttl = 0
+            _watchdog.watch(grant.deadline.remaining, grant.ended, grant.expire)
             with contextlib.suppress(Closed):  # closing the client also ends the lease
                 self._worker.call_soon(lambda: grant.deadline.watch(ttl, grant.ended, grant.expire))
         return grant.ended
+
+    def _start_block(self) -> None:
+        """Record that the caller works under the lock until it calls release."""
+        self._grant.user = Caller()
+
+    def _skip_release(self) -> bool:
+        """Return whether the end of a with block must keep the lease. Raises an unreported loss."""
+        if not self._grant.delay_requested:
+            return False
+        self._record_end()
+        if not self._release_once.locked() and (lost := self.lost):
+            raise lost
+        return True
+
+    def _record_end(self) -> None:
+        record, self._record_hold = self._record_hold, lambda: None
+        record()
 
     def _set_value(self, value: str | bytes) -> Job[None]:
         self.check()
@@ -145,10 +161,10 @@ class BaseLock:
         return Job(self._worker, lambda engine: _handover.wait_for_successor(engine, self._grant, to, seconds))
 
     def _yield_after(self, min_term: int, priority: int) -> None:
-        engine = self._worker.engine
+        engine, grant = self._worker.engine, self._grant
         with contextlib.suppress(Closed):  # closing the client also ends the hold
             self._worker.call_soon(
-                lambda: engine.calls.start(_handover.yield_to_higher_priority(engine, self._grant, priority, min_term))
+                lambda: engine.calls.start(_handover.yield_to_higher_priority(engine, grant, priority, min_term))
             )
 
     def _check_handover(self, to: Waiter | None) -> None:
@@ -162,34 +178,37 @@ class BaseLock:
 
     def _renew(self, ttl: Duration) -> Job[None]:
         self.check()
-        return Job.with_timeout(self._worker, lambda engine: engine.extend(self._grant, lease_nanoseconds(ttl)))
+        duration = lease_nanoseconds(ttl)
+        return Job.with_timeout(self._worker, lambda engine: engine.extend(self._grant, duration))
 
     @contextlib.contextmanager
     def _release_job(self, after: Duration | None = None) -> Iterator[Job[None] | None]:
         """End the hold locally and yield the release job, or None if there is nothing to send."""
+        self._grant.user = None
         try:
             delay = delay_nanoseconds(after)
         except Rejected:
-            self._delay_failed = True
+            self._grant.delay_requested = True
             raise
         if self._grant.inherited or not self._release_once.acquire(blocking=False):
             yield None
             return
         # Send the release even if release_lease() or take_lease() has already ended this hold
         # locally. The cluster may have rejected that request, so the lease may still exist.
-        ended_by_ref = isinstance(self._grant.error(), NotHeld) and not self._delay_failed
+        ended_before = isinstance(self._grant.error(), NotHeld)
+        ended_by_ref = ended_before and not self._grant.delay_requested
+        self._grant.delay_requested |= delay > 0
         self._grant.end_by_release()
+        self._record_end()
         try:
             yield Job.with_timeout(self._worker, lambda engine: engine.release(self._grant, delay))
         except Error as error:
             if delay and isinstance(error, Rejected) and not isinstance(error, NotHeld):
-                self._delay_failed = True
                 self._release_once.release()
                 raise
-            if not self.lost and not ended_by_ref:
+            already_gone = ended_before and isinstance(error, NotHeld)
+            if not (self.lost or ended_by_ref or already_gone):
                 raise
-        finally:
-            self._record_hold()
         if lost := self.lost:
             raise lost
 

@@ -8,16 +8,17 @@ import weakref
 from collections.abc import Callable, Generator, Iterable, Iterator
 from typing import TYPE_CHECKING, Generic, TypeVar
 
-from . import _threads
+from . import _green, _threads
 from ._arguments import timeout_seconds
 from ._base import BaseClient
 from ._base_lock import BaseLease, BaseLock
-from ._callbacks import check_callback, prepare_in_thread, run_in_thread
+from ._callbacks import Foreign, check_callback, prepare_in_thread, run_in_thread
 from ._durations import Duration, nanoseconds
 from ._listing import Pages
 from ._options import LockOptions, campaign_options, read_lease_ttl
 from ._views import Event, Holder, LockInfo, Summary, TokenCheck, Waiter, find_leader
 from ._watch import Feed
+from ._worker import flush_telemetry
 from .errors import Broken, Error, Lost
 
 if TYPE_CHECKING:
@@ -36,11 +37,12 @@ class Lock(BaseLock):
         if error := self._grant.error():
             self.__exit__(None, error, None)
             raise error
+        self._start_block()
         return self
 
     def __exit__(self, exc_type: object, exc: BaseException | None, traceback: object) -> None:
         with self._handle_release_errors(exc):
-            if not self._delay_failed:
+            if not self._skip_release():
                 self.release()
 
     def release(self) -> None:
@@ -71,8 +73,8 @@ class Lock(BaseLock):
 
     def wait_ended(self, timeout: Duration | None = None) -> bool:
         """Wait until the lock is lost or released. Return False if the timeout expires first."""
-        seconds = None if timeout is None else timeout_seconds(timeout)
         if self.held:
+            seconds = None if timeout is None else timeout_seconds(timeout)
             _threads.wait(self._end_future(), timeout=seconds)
         return not self.held
 
@@ -86,7 +88,8 @@ class Lock(BaseLock):
                 run_in_thread(callback, lost)
 
         if self.held:
-            self._end_future().add_done_callback(on_end)
+            self._end_future().add_done_callback(Foreign(on_end))
+            self._keep_hub_running()
         else:
             on_end(None)
 
@@ -96,7 +99,14 @@ class Lock(BaseLock):
         The callback runs at the start of the grace period, so the holder can finish its work.
         """
         if check_callback("callback", callback) and not self._grant.inherited:
-            self._grant.breaking.add_done_callback(lambda breaking: run_in_thread(callback, breaking.result()))
+            self._grant.breaking.add_done_callback(Foreign(lambda done: run_in_thread(callback, done.result())))
+            self._keep_hub_running()
+
+    def _keep_hub_running(self) -> None:
+        """Let greenlets wait for a callback until the hold ends. gevent would raise LoopExit."""
+        if mailbox := _green.open_main_mailbox():
+            mailbox.add_user()
+            self._end_future().add_done_callback(lambda _: mailbox.remove_user())
 
 
 class LeasedLock(Lock, BaseLease):
@@ -160,15 +170,19 @@ class Client(BaseClient):
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(self, *_: object) -> None:
+    def __exit__(self, exc_type: object = None, exc: object = None, traceback: object = None) -> None:
+        self._worker.prepare_close(exc)
         self.close()
 
     def close(self) -> None:
         """Release all locks except leases, and stop all pending requests and watches.
 
-        Waits up to the client's timeout for the cluster to respond.
+        A with block in another thread loses its lock, which is released when the block ends. After
+        2 seconds, that lock is left to expire. The call then waits up to the client's timeout for
+        the cluster to respond.
         """
         self._worker.close().result()
+        flush_telemetry()
 
     def lock(self, *names: str, **options: Unpack[LockOptions]) -> Lock:
         """Acquire all the named locks atomically, with a single fencing token.
@@ -254,6 +268,7 @@ class Client(BaseClient):
             try:
                 if min_term is not None:
                     lock._yield_after(min_term, options.get("priority", 0))
+                lock._start_block()
                 yield lock
             finally:
                 with contextlib.suppress(Error):

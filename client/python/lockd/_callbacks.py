@@ -4,23 +4,66 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import contextvars
 import inspect
+import threading
 from collections.abc import Callable, Iterator
+from typing import Any
 
-from ._log import log
+from . import _green, _outbox, _threads
+from ._log import log, warn_once
 from ._request import NominationHandler, ready_at_once
-from ._threads import start_callback
 from .errors import wrong_type
 
 # The event loop references tasks only weakly.
 _tasks: set[asyncio.Future[object]] = set()
 
 
-def check_callback(what: str, callback: Callable[..., object] | None) -> bool:
+class Foreign:
+    """A function that refers to objects of the application.
+
+    If a thread of lockd drops the last reference, the finalizers of those objects run elsewhere.
+    """
+
+    def __init__(self, function: Callable[..., object]) -> None:
+        self._box = [function]
+
+    def __call__(self, *arguments: Any) -> None:
+        self._box[0](*arguments)
+
+    def __del__(self) -> None:
+        if _threads.is_own_thread():
+            _outbox.standby.submit(self._box.clear)
+
+
+def start_callback(callback: Callable[..., object], *arguments: object) -> None:
+    """Run an application's callback in a new thread, which is a greenlet if threads are patched.
+
+    No callback starts once the locks are being released at exit, because that is not a loss.
+    """
+
+    def run() -> None:
+        callback(*arguments)
+
+    def start_green_thread() -> None:
+        threading.Thread(target=run, name="lockd callback", daemon=True).start()
+
+    if _threads.is_exiting() or _green.spawn_in_application(start_green_thread):
+        return
+    try:
+        _threads.start_native_thread("lockd callback", run)
+    except RuntimeError:
+        _outbox.standby.submit(run)
+
+
+def check_callback(what: str, callback: object) -> bool:
     """Raise InvalidType unless callback is a function or None, and return whether it is set."""
-    if callback is not None and not callable(callback):
-        raise wrong_type(f"{what} must be a function, not {type(callback).__name__}")
-    return callback is not None
+    if callback is None or callable(callback):
+        return callback is not None
+    if what == "callback" and not callback:  # version 0.2.0 accepted on_lost(enabled and stop)
+        warn_once(f"ignoring a callback of type {type(callback).__name__} (pass a function or None)")
+        return False
+    raise wrong_type(f"{what} must be a function, not {type(callback).__name__}")
 
 
 def run_in_thread(callback: Callable[..., object], *arguments: object) -> None:
@@ -57,11 +100,7 @@ def prepare_in_thread(prepare: Callable[[], object] | None) -> NominationHandler
             prepare()
             ready()
 
-    def handle_nomination(ready: Callable[[], None]) -> None:
-        with _log_failure():  # the thread may fail to start
-            start_callback(run, ready)
-
-    return handle_nomination
+    return Foreign(lambda ready: start_callback(run, ready))
 
 
 @contextlib.contextmanager
@@ -71,7 +110,7 @@ def prepare_in_current_loop(prepare: Callable[[], object] | None) -> Iterator[No
         yield ready_at_once
         return
     check_callback("prepare", prepare)
-    loop, failed = asyncio.get_running_loop(), False
+    loop, context, failed = asyncio.get_running_loop(), contextvars.copy_context(), False
     started: list[asyncio.Future[object] | None] = []
 
     async def run(ready: Callable[[], None]) -> None:
@@ -86,10 +125,10 @@ def prepare_in_current_loop(prepare: Callable[[], object] | None) -> Iterator[No
 
     def handle_nomination(ready: Callable[[], None]) -> None:
         with contextlib.suppress(RuntimeError):  # the loop is closed
-            loop.call_soon_threadsafe(start, ready)
+            loop.call_soon_threadsafe(start, ready, context=context)
 
     try:
-        yield handle_nomination
+        yield Foreign(handle_nomination)
     except BaseException:
         failed = True
         for task in filter(None, started):

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 
 from . import wire
 from ._identity import default_identity, default_program, host_name
+from ._log import warn_once
 from ._security import Security, getenv
 from .errors import invalid
 
@@ -71,6 +72,11 @@ def read_endpoints(value: str | Iterable[str] | None) -> list[str]:
     endpoints = (value if isinstance(value, str) else ",".join(value)).replace(",", " ").split()
     if not endpoints:
         raise invalid("no endpoints: specify the client address of at least one node")
+    # Version 0.2.0 took USER@HOST for an unknown host name, and connected to the other endpoints.
+    usable = [endpoint for endpoint in endpoints if not re.fullmatch(r"[^:/]*@[^:/]*(:[0-9]+)?", endpoint)]
+    if usable and usable != endpoints:
+        warn_once("ignoring an endpoint with a user name (expected HOST:PORT)")
+        endpoints = usable
     for endpoint in endpoints:
         parse_endpoint(endpoint)
     return endpoints

@@ -7,12 +7,12 @@ import itertools
 import os
 import random
 import ssl
-import time
 
-from . import wire
+from . import _clock, wire
 from ._config import Config, parse_endpoint
 from ._log import RepeatedWarning
 from ._log import log as log
+from ._lookup import Lookup, Resolver
 from ._loop import open_socket
 from ._messages import DiskStalled, Goodbye, Node, Nodes, Welcome, decode, decode_list
 from .errors import Rejected, error_for_code
@@ -43,7 +43,8 @@ class Connection:
         dialer.connections.add(self)
 
     def send(self, kind: int, fields: Fields) -> None:
-        if self in self._dialer.connections and not self._writer.is_closing():
+        # asyncio would log writes to a closed connection, and a log handler can block.
+        if self in self._dialer.connections and not self._writer.is_closing() and not self._reader.at_eof():
             body = wire.pack(fields)
             self._writer.write(wire.HEADER.pack(len(body) + 1, kind) + body)
 
@@ -88,6 +89,9 @@ class Dialer:
         self.connections: set[Connection] = set()
         self.last_error = ""  # cause of the most recent connection failure
         self._config = config
+        security, patience = config.security, config.response_timeout / 2
+        self._resolver = Resolver(patience)
+        self._files = Lookup("reading the certificate and credential files", security.load, patience, security.current)
         self._discovered_addresses: list[str] = []
         self._cluster = [wire.NO_ID, wire.NO_ID]  # cluster ID and incarnation
         self._failed_at: dict[str, int] = {}
@@ -172,7 +176,7 @@ class Dialer:
         """
         attempts: dict[str, asyncio.Task[Connection | None]] = {}
         errors: dict[str, Exception] = {}
-        rounds, warn_at = itertools.count(), time.monotonic() + _WARNING_DELAY
+        rounds, warn_at = itertools.count(), _clock.monotonic() + _WARNING_DELAY
         try:
             while True:
                 for address in self.addresses():
@@ -181,7 +185,7 @@ class Dialer:
                         if conn := await _wait_for_attempt(attempts, self._config.response_timeout):
                             return conn
                 self._handle_rejections(errors)
-                if time.monotonic() >= warn_at:
+                if _clock.monotonic() >= warn_at:
                     self._unreachable_warning.log(self.last_error or f"no response from {', '.join(self.addresses())}")
                 delay = min(backoff(next(rounds)), self._config.response_timeout)
                 if conn := await _wait_for_attempt(attempts, delay):
@@ -200,8 +204,8 @@ class Dialer:
         if any(error.code == wire.WRONG_CLUSTER for error in rejections):
             self._cluster, self._discovered_addresses = [wire.NO_ID, wire.NO_ID], []
             errors.clear()
-        elif self._config.security.is_settling():
-            errors.clear()  # the file that was just loaded may have been incomplete
+        elif self._files.pending or self._config.security.is_settling():
+            errors.clear()  # a file may have been outdated or incomplete
         elif rejections:
             raise rejections[0]
 
@@ -224,12 +228,13 @@ class Dialer:
 
     async def _dial(self, address: str) -> Connection:
         host, port = parse_endpoint(address)
-        tls, credential = self._config.security.load()
-        server_name = (self._config.security.server_name or host) if tls else None
+        security = self._config.security
+        tls, credential = await self._files.get() if security.has_files else security.current
+        server_name = (security.server_name or host) if tls else None
 
         async def open_streams() -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
             return await asyncio.open_connection(
-                sock=await open_socket(host, port), ssl=tls, server_hostname=server_name
+                sock=await open_socket(host, port, self._resolver.resolve), ssl=tls, server_hostname=server_name
             )
 
         conn = Connection(self, address, *await asyncio.wait_for(open_streams(), _CONNECT_TIMEOUT))

@@ -10,12 +10,13 @@ from fractions import Fraction
 from numbers import Real
 from typing import Union
 
+from ._clock import SECOND as SECOND
+from ._log import warn_once
 from .errors import invalid, wrong_type
 
 Duration = Union[float, timedelta, str]
 """A number of seconds, a timedelta, or text such as "500ms", "1h30m" or "1d"."""
 
-SECOND = 10**9
 FOREVER = 2**63 - 1
 
 _UNITS = {
@@ -31,6 +32,7 @@ _UNITS = {
     }.items()
     for spelling in spellings.split()
 }
+_TRUE_IS_A_SECOND = ("ttl", "grace", "delay", "timeout")  # as in version 0.2.0
 _NUMBER = r"[0-9]{1,19}(?:\.[0-9]{0,19})?|\.[0-9]{1,19}"
 _TERM = re.compile(rf"({_NUMBER}) *([^0-9. ]+) *")
 _EXPECTED = 'expected seconds, a timedelta, or text such as "500ms", "5s", "1h30m" or "1d"'
@@ -43,6 +45,9 @@ def nanoseconds(what: str, seconds: Duration) -> int:
         duration = _parse(what, value)
     elif isinstance(value, timedelta):
         duration = value // timedelta(microseconds=1) * 1000
+    elif value is True and what in _TRUE_IS_A_SECOND:
+        warn_once(f"treating {what}=True as 1 second ({_EXPECTED})")
+        duration = SECOND
     elif isinstance(value, (Real, Decimal)) and seconds is not True:  # False is an unambiguous 0
         duration = _scale(value)
     else:

@@ -10,7 +10,7 @@ import os
 import re
 from typing import NamedTuple
 
-from . import _arguments, _messages, _telemetry, wire
+from . import _arguments, _clock, _messages, _outbox, _telemetry, wire
 from ._config import Config
 from ._connection import Dialer
 from ._grant import Grant, check_outcome, safety_margin, validity_period
@@ -18,7 +18,8 @@ from ._leases import LeaseRegistry
 from ._messages import Outcome, Reply, decode, decode_list
 from ._request import Request
 from ._session_state import SessionState, lease_grant
-from ._tasks import Tasks, time_limit
+from ._tasks import Tasks, time_limit, while_held
+from ._threads import Caller
 from ._transport import Call, Transport
 from ._views import VALIDITIES, Holder, LockInfo, TokenCheck, enum_name, read_lock_info
 from .errors import (
@@ -40,6 +41,9 @@ CLOSED_MESSAGE = "the client is closed"
 _LEASE_GONE_MESSAGE = "the lease no longer exists"
 _DELAY_UNSUPPORTED_MESSAGE = "after requires cluster version 6 (upgrade all nodes); the lease was not released"
 _MAX_LINKED_HOLDERS = 10
+_UNKNOWN_FLOOR = 1  # fences off no holder, whereas a guard would replace 0 with the token
+# The seconds that close waits for the with blocks of other threads and tasks, and between checks.
+_MAX_BLOCK_WAIT, _BLOCK_POLL_INTERVAL = 2, 0.002
 
 
 class LeaseRef(NamedTuple):
@@ -68,7 +72,6 @@ class LeaseRef(NamedTuple):
 class Renewal(NamedTuple):
     """The result of a successful lease renewal."""
 
-    outcome: Outcome
     sent: int  # time from which the new TTL is measured
     broken: Broken | None  # the pending break, if an operator is breaking the lease
 
@@ -116,18 +119,65 @@ class Engine:
                 self._session = await SessionState.open(self.config, self.transport, self.background)
             return session
 
-    async def close(self) -> None:
+    async def close(self, closer: Caller | None, leave_locks: bool) -> None:
+        """End all holds and requests. The locks that may still be in use are left to expire."""
         self._leases.end_all(Lost(CLOSED_MESSAGE))
         self.calls.cancel()
         if session := self.current_session:
-            session.end(CLOSED_MESSAGE)
+            for grant in session.grants:
+                grant.end(Lost(CLOSED_MESSAGE))
+            in_use = set(session.grants) if leave_locks else await self._wait_for_blocks(session, closer)
+            if in_use:
+                for grant in session.grants - in_use:
+                    self.background.start(self._release(grant))
+                await self.join()
+            session.end(CLOSED_MESSAGE, leave_locks=bool(in_use))
+        await self.join()
+
+    async def join(self) -> None:
+        """Wait up to the client's timeout for all tasks."""
         with contextlib.suppress(Unavailable), self.timeout_scope():
             await self.calls.join()
             await self.background.join()
 
+    async def _wait_for_blocks(self, session: SessionState, closer: Caller | None) -> set[Grant]:
+        """Wait for the with blocks of other callers, and return the holds that they still use."""
+        end = _clock.monotonic() + min(self.config.timeout, _MAX_BLOCK_WAIT)
+        while True:
+            users = ((grant, grant.user) for grant in session.grants)
+            busy = [grant for grant, user in users if user and user != closer and user.is_alive()]
+            if not busy or _clock.monotonic() >= end:
+                return {held for grant in busy for held in (grant, *grant.ancestors)}
+            await asyncio.sleep(_BLOCK_POLL_INTERVAL)
+
     # Locks.
 
     async def acquire(self, request: Request) -> Grant:
+        """Acquire a lock, and record the result in the caller's wait span."""
+        if not (wait := _telemetry.current_wait()):
+            return await self._acquire_under_parent(request)
+        await _outbox.spans.flush_async()  # the request carries the ID of the span
+        try:
+            grant = await self._acquire_under_parent(request)
+        except Error as error:
+            wait.end(error)
+            raise
+        wait.end(grant)
+        return grant
+
+    async def _acquire_under_parent(self, request: Request) -> Grant:
+        """Acquire a lock, unless the hold of the request's parent ends first."""
+        if not request.ancestors:
+            return await self._acquire(request)
+        parent = request.ancestors[0]
+        with while_held(parent):
+            grant = await self._acquire(request)
+        if error := parent.error():
+            self.discard(grant)
+            raise error
+        return grant
+
+    async def _acquire(self, request: Request) -> Grant:
         """Acquire a lock. If the session is lost while waiting, retry in a new session."""
         with self.timeout_scope(request.wait):
             while True:
@@ -143,7 +193,6 @@ class Engine:
                     await self.background.run(session.send_close())
                 else:
                     grant.ancestors = request.ancestors
-                    _telemetry.record_grant(grant)
                     return grant
 
     async def _reenter(self, session: SessionState, request: Request) -> Grant | None:
@@ -179,9 +228,9 @@ class Engine:
             metadata=self.config.metadata(trace) if trace or request.lease_ttl else None,
         )
         wire.check_sendable(request.fields())
-        queued = asyncio.Event()
+        queued, wait = asyncio.Event(), _telemetry.current_wait()
         link_task = (
-            self.calls.start(self._link_to_holders(request.names[0], queued)) if _telemetry.is_recording() else None
+            self.calls.start(self._link_to_holders(wait, request.names[0], queued)) if wait and wait.recording else None
         )
         try:
             grant = await session.acquire(request, queued.set, timeout)
@@ -190,10 +239,10 @@ class Engine:
                 link_task.cancel()
         return await self._init_lease(grant, request.lease_ttl) if request.lease_ttl else grant
 
-    async def _link_to_holders(self, name: str, queued: asyncio.Event) -> None:
+    async def _link_to_holders(self, wait: _telemetry.Wait, name: str, queued: asyncio.Event) -> None:
         await queued.wait()
         if lock := await self.get(name, _MAX_LINKED_HOLDERS):
-            _telemetry.link_to_holders(decode_list(_messages.Holder, lock.holders))
+            wait.link_to_holders(decode_list(_messages.Holder, lock.holders))
 
     async def release(self, grant: Grant, delay: int = 0) -> None:
         await self.background.run(self._release(grant, delay))
@@ -247,26 +296,51 @@ class Engine:
     # Leases.
 
     async def renew_lease(self, ref: LeaseRef, ttl: int) -> Grant:
+        names, outcome = await self._describe_lease(ref)
         renewal = await self.renew(ref, ttl)
-        grant = lease_grant((ref.name,), renewal.outcome._replace(token=ref.token), ref.id, renewal.sent, ttl)
+        grant = lease_grant(names, outcome, ref.id, renewal.sent, ttl)
         grant.report_lease_break(renewal.broken)
         return self._register_lease(grant, ttl)
+
+    async def _describe_lease(self, ref: LeaseRef) -> tuple[tuple[str, ...], Outcome]:
+        """Return the names and the outcome of a lease's grant, which other responses omit."""
+        if known := self._leases.find(ref.id, ref.token):
+            return known.names, known.outcome
+        names: tuple[str, ...] = (ref.name,)
+        outcome = Outcome(wire.GRANTED, ref.token, _UNKNOWN_FLOOR, 0, 0, 0, _messages.HoldEnd(0, 0))
+        with contextlib.suppress(Rejected):  # access rules may hide the lock
+            lock = await self.get(ref.name, wire.MAX_ENTRIES, lease=ref.id)
+            holders = decode_list(_messages.Holder, lock.holders if lock else None)
+            holder = next((holder for holder in holders if holder.token == ref.token), None)
+            if not lock or not holder:
+                return names, outcome
+            names = tuple(dict.fromkeys((ref.name, *(holder.names or ()))))
+            outcome = outcome._replace(floor=lock.floor or _UNKNOWN_FLOOR, slot=min(holder.slots or [0]))
+            if holder.mode == wire.EXCLUSIVE:
+                # No other hold can have ended since the grant. Several names have several reasons.
+                previous = lock.previous_hold if len(names) == 1 else outcome.previous_hold
+                outcome = outcome._replace(floor=ref.token, previous_hold=previous)
+            elif len(names) > 1:
+                checks = await self.check(*((name, ref.token) for name in names))
+                outcome = outcome._replace(floor=max(outcome.floor, *(check.floor for check in checks)))
+        return names, outcome
 
     async def renew(self, ref: LeaseRef, ttl: int) -> Renewal:
         call = _new_call(wire.RENEW_LEASE, [*ref, ttl])
         call.lease_token = ref.token
         try:
             with self._leases.renewing(ref.name, ref.id):
-                outcome = _check_lease_outcome(ref.name, await self.transport.command(call), call.broken)
-                return Renewal(outcome, call.attempt_sent, call.broken)
+                _check_lease_outcome(ref.name, await self.transport.command(call), call.broken)
         except NotHeld:
             self._leases.end(ref.id, call.broken or Lost(_LEASE_GONE_MESSAGE))
             raise
+        for grant in self._leases.handles(ref.id):
+            grant.deadline.extend(call.attempt_sent + validity_period(ttl), ttl)
+            grant.report_lease_break(call.broken)
+        return Renewal(call.attempt_sent, call.broken)
 
     async def extend(self, grant: Grant, ttl: int) -> None:
-        renewal = await self.renew(LeaseRef.from_grant(grant), ttl)
-        grant.deadline.extend(renewal.sent + validity_period(ttl), ttl)
-        grant.report_lease_break(renewal.broken)
+        await self.renew(LeaseRef.from_grant(grant), ttl)
         if error := grant.error():
             raise error
 
@@ -279,14 +353,21 @@ class Engine:
         call.lease_token = ref.token
         try:
             with self._leases.ending(ref.id):
+                names, _ = await self._describe_lease(ref)
                 outcome = _check_lease_outcome(ref.name, await self.transport.command(call), call.broken)
         except asyncio.CancelledError:
             self._takeover_ids[ref] = new_id
             raise
         sent = -ttl if earlier_id else call.first_sent
-        return await self._init_lease(lease_grant((ref.name,), outcome, new_id, sent, ttl), ttl)
+        return await self._init_lease(lease_grant(names, outcome, new_id, sent, ttl), ttl)
+
+    def record_delay_request(self, ref: LeaseRef) -> None:
+        for grant in self._leases.handles(ref.id):
+            grant.delay_requested = True
 
     async def release_lease(self, ref: LeaseRef, delay: int = 0) -> None:
+        if delay:
+            self.record_delay_request(ref)
         call = _new_call(wire.RELEASE_LEASE_AFTER, [*ref, delay]) if delay else _new_call(wire.RELEASE_LEASE, [*ref])
 
         async def release() -> Reply:
@@ -339,8 +420,10 @@ class Engine:
                 valid += itertools.compress(batch, await self.check(*((name, token) for token in batch)))
         return valid
 
-    async def get(self, name: str, limit: int, liveness: bool = False) -> _messages.Lock | None:
-        reply = decode(_messages.LockReply, await self.read(wire.GET, _get_query(name, limit, liveness, False)))
+    async def get(
+        self, name: str, limit: int, liveness: bool = False, lease: bytes = wire.NO_ID
+    ) -> _messages.Lock | None:
+        reply = decode(_messages.LockReply, await self.read(wire.GET, _get_query(name, limit, liveness, False, lease)))
         return decode(_messages.Lock, reply.lock) if reply.found else None
 
     async def lock_info(self, name: str, limit: int, liveness: bool = False, stale: bool = False) -> LockInfo | None:
@@ -351,8 +434,8 @@ class Engine:
         return [holder for holder in info.holders if not holder.ended] if info else []
 
 
-def _get_query(name: str, limit: int, liveness: bool, stale: bool) -> Fields:
-    return [stale, name, limit, 0, 0, [wire.NO_ID, 0], wire.NO_ID, bool(liveness)]
+def _get_query(name: str, limit: int, liveness: bool, stale: bool, lease: bytes = wire.NO_ID) -> Fields:
+    return [stale, name, limit, 0, 0, [wire.NO_ID, 0], lease, bool(liveness)]
 
 
 def _check_lease_outcome(name: str, reply: Reply, broken: Broken | None) -> Outcome:

@@ -7,10 +7,10 @@ import sys
 import threading
 from collections.abc import Callable
 
-from ._threads import Caller
+from ._threads import get_ident
 
-# The argument is the thread that ran the program, which is no longer in a critical section.
-Action = Callable[[Caller], None]
+# The argument is the ID of the main thread, which is no longer in a critical section.
+Action = Callable[[int], None]
 
 
 class _LastHandler:
@@ -27,11 +27,11 @@ class _LastHandler:
         if sys.implementation.name == "cpython":
             self._called = True
         else:
-            self._action(Caller())
+            self._action(get_ident())
 
     def __del__(self) -> None:
         if self._called:
-            self._action(Caller())
+            self._action(get_ident())
 
 
 def at_interpreter_exit(action: Action) -> None:
@@ -51,7 +51,7 @@ def at_multiprocessing_exit(action: Action) -> None:
 
 def _after_threads(action: Action) -> None:
     """Run action after the non-daemon threads, which multiprocessing joins after its finalizers."""
-    main, main_thread = Caller(), threading.current_thread()
+    main, main_thread = get_ident(), threading.current_thread()
 
     def running() -> list[threading.Thread]:
         ignored = (main_thread, threading.current_thread())

@@ -6,12 +6,13 @@ import asyncio
 import contextlib
 import copy
 import os
+import weakref
 from collections.abc import Callable
 from concurrent.futures import InvalidStateError
 
-from . import wire
+from . import _watchdog, wire
 from ._messages import Outcome, Reply
-from ._threads import Future, new_mutex
+from ._threads import Caller, Future
 from .errors import Broken, Error, Lost, NotAcquired, describe, error_for_code
 
 
@@ -53,19 +54,22 @@ class Deadline:
     def __init__(self, until: int, error: Lost) -> None:
         self.until, self.error = until, error
         self._renewed_ttl = 0  # TTL of the lease renewal that set the deadline, if any
-        # The mutex prevents an extension after another thread has observed the expiry.
-        self._mutex = new_mutex()
+        self._expired = False  # once any thread has observed the expiry, an extension has no effect
 
     def remaining(self) -> int:
-        with self._mutex:
-            return max(self.until - wire.now(), 0)
+        # A mutex would not do, because a finalizer of the application can block its holder.
+        now = wire.now()
+        remaining = self.until - now
+        if remaining <= 0:
+            self._expired = True
+        return 0 if self._expired else remaining
 
     def extend(self, until: int, renewed_ttl: int = 0) -> bool:
-        with self._mutex:
-            extended = wire.now() < self.until < until
-            if extended:
-                self.until, self._renewed_ttl = until, renewed_ttl
-            return extended
+        """Move the deadline, unless it has expired. Only the worker thread may call it."""
+        extended = self.remaining() > 0 and self.until < until
+        if extended:
+            self.until, self._renewed_ttl = until, renewed_ttl
+        return extended
 
     def watch(self, ttl: int, ended: Future[Error], on_expired: Callable[[], None]) -> None:
         """Call on_expired when the deadline expires, unless the ended future completes first.
@@ -98,6 +102,11 @@ class Grant:
         self.successor_ready_at = 0  # log index at which a nominee last reported that it is ready
         self.on_successor_ready: Callable[[], None] = lambda: None
         self.ancestors: tuple[Grant, ...] = ()  # the enclosing holds, innermost first
+        self.user: Caller | None = None  # set while a with block or a campaign's loop body runs
+        # Set if the application has requested a delayed release of the lease. Even if that has
+        # failed, the end of a with block must not release the lease.
+        self.delay_requested = False
+        self.handles: weakref.WeakSet[Grant] | None = None  # this client's grants for the lease
         self.unwatched_ttl = 0  # TTL of a lease whose expiry timer has not started
         self._pid = os.getpid()
 
@@ -142,6 +151,7 @@ class Grant:
         if self.grace and self.grace.until <= grace.until:
             return
         self.grace = grace
-        grace.watch(ttl, self.ended, self.expire)
         if isinstance(grace.error, Broken) and not self.breaking.done():
             self.breaking.set_result(grace.error)
+        grace.watch(ttl, self.ended, self.expire)
+        _watchdog.watch(grace.remaining, self.ended, self.expire)

@@ -11,10 +11,12 @@ import _socket
 import collections
 import contextlib
 import functools
+import gc
 import importlib
 import os
 import socket
 import sys
+import weakref
 from collections.abc import Callable
 from typing import Any, NamedTuple, cast
 
@@ -82,7 +84,8 @@ class Mailbox:
     """Runs actions from any thread in the hub of the thread that created the mailbox.
 
     A greenlet reads the mailbox while it has users. That greenlet also keeps gevent from raising
-    LoopExit when only the engine's thread can wake the application.
+    LoopExit when only the engine's thread can wake the application. It keeps gevent.wait() from
+    returning too, so an idle client must not be a user.
     """
 
     def __init__(self, library: Library) -> None:
@@ -91,12 +94,21 @@ class Mailbox:
         self._actions: collections.deque[Callable[[], object]] = collections.deque()
         self._reader, self._writer = native_socketpair()
         self._reading = False
+        self._watcher: Any = None
         self._pid = os.getpid()
 
     def __del__(self) -> None:
         with contextlib.suppress(AttributeError):  # the constructor failed
             self._reader.close()
             self._writer.close()
+
+    def listen(self) -> None:
+        """Run actions even without users, whenever the hub runs. Call it in the hub's thread."""
+        if not hasattr(self.hub, "loop"):
+            self.add_user()  # eventlet has no call that waits for all greenlets
+        elif not self._watcher:
+            self._watcher = self.hub.loop.async_(ref=False)
+            self._watcher.start(self._run_actions)
 
     def add_user(self) -> None:
         """Keep the mailbox working until remove_user is called. Call it in the hub's thread."""
@@ -119,6 +131,8 @@ class Mailbox:
             self._actions.append(action)
             with contextlib.suppress(OSError):  # a full socket is already readable
                 self._writer.send(b"\0")
+            if self._watcher and not self.hub.dead:
+                self._watcher.send()
 
     def detach(self) -> None:
         """Stop reading in a forked child, where a read would consume the parent's wake-ups."""
@@ -128,15 +142,19 @@ class Mailbox:
         at_eof.close()
 
     def _read(self) -> None:
+        _process.readers.add(current_greenlet())
         try:
             while self.users and self._pid == os.getpid():
                 self.library.wait_readable(self._reader.fileno())
                 with contextlib.suppress(BlockingIOError):
                     self._reader.recv(4096)
-                while self._actions and self._pid == os.getpid():
-                    self._actions.popleft()()
+                self._run_actions()
         finally:
             self._reading = False
+
+    def _run_actions(self) -> None:
+        while self._actions and self._pid == os.getpid():
+            self._actions.popleft()()
 
 
 class _Process:
@@ -145,6 +163,7 @@ class _Process:
     def __init__(self) -> None:
         self.main_thread: int = original("_thread", "get_ident")()
         self.main_mailbox: Mailbox | None = None
+        self.readers: weakref.WeakSet[Any] = weakref.WeakSet()  # the greenlets of the mailboxes
         self.local = native_local()  # mailbox is the Mailbox of the current thread
 
     def reset(self) -> None:
@@ -195,27 +214,40 @@ def _is_main_thread() -> bool:
 
 
 def open_main_mailbox() -> Mailbox | None:
-    """Enable run_in_application until remove_user is called on the result.
+    """Enable spawn_in_application for all threads.
 
     It returns None unless threads are green and the caller is on the main thread.
     """
     if not threads_are_green() or not _is_main_thread():
         return None
-    mailbox = _process.main_mailbox = _mailbox(_gevent() if _patched_by_gevent("_thread") else _eventlet())
-    mailbox.add_user()
+    mailbox = _mailbox(_gevent() if _patched_by_gevent("_thread") else _eventlet())
+    if mailbox is not _process.main_mailbox:
+        mailbox.listen()
+        _process.main_mailbox = mailbox
     return mailbox
 
 
-def run_in_application(action: Callable[[], object]) -> bool:
-    """Run action in a greenlet of the main thread, or return False if threads are not green.
+def spawn_in_application(action: Callable[[], object]) -> bool:
+    """Run action in a new greenlet of the main thread, or return False if threads are not green.
 
     Application code must not run on a native thread, because its locks and sockets are patched.
     """
-    mailbox = _process.main_mailbox
-    if mailbox and mailbox.users and not _is_main_thread():
-        mailbox.post(lambda: mailbox.library.spawn(action))
-    elif threads_are_green() and _is_main_thread():
-        action()
+    if own := open_main_mailbox():
+        own.library.spawn(action)
+    elif main := _process.main_mailbox:
+        main.post(lambda: main.library.spawn(action))
     else:
         return False
     return True
+
+
+def other_greenlets_alive() -> bool:
+    """Return whether a greenlet of the application, other than the caller, has unfinished work."""
+    if not (greenlet := _attribute("greenlet", "greenlet")):
+        return False
+    get_hub = _attribute("gevent._hub_local", "get_hub_if_exists")
+    eventlet_hub = getattr(_attribute("eventlet.hubs", "_threadlocal"), "hub", None)
+    ignored = [current_greenlet(), get_hub and get_hub(), eventlet_hub and eventlet_hub.greenlet, *_process.readers]
+    # No library lists all greenlets. isinstance would evaluate the lazy proxies of the application.
+    found = (item for item in gc.get_objects() if issubclass(type(item), greenlet))
+    return any(item and item.parent is not None and item not in ignored for item in found)

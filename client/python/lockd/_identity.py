@@ -8,7 +8,8 @@ import socket
 import sys
 
 from . import _arguments
-from .errors import invalid
+from ._log import warn_once
+from .errors import Invalid
 
 _IDENTITY_VARIABLE = "LOCKD_IDENTITY"
 _MAX_IDENTITY_SIZE, _MAX_HOST_SIZE, _MAX_PROGRAM_SIZE = 1024, 256, 256
@@ -22,10 +23,25 @@ def read_identity(value: str | None) -> str | None:
     """Return the validated argument or LOCKD_IDENTITY, or None if both are empty."""
     if value:
         return _arguments.text("identity", value, _MAX_IDENTITY_SIZE)
-    value = _arguments.text(_IDENTITY_VARIABLE, os.environ.get(_IDENTITY_VARIABLE, ""), _MAX_IDENTITY_SIZE)
+    # Version 0.2.0 did not read the variable, so an invalid value must not stop a program.
+    try:
+        value = _arguments.text(_IDENTITY_VARIABLE, os.environ.get(_IDENTITY_VARIABLE, ""), _MAX_IDENTITY_SIZE)
+    except Invalid as error:
+        warn_once(f"using the default identity, because {error.text}")
+        return None
     if re.search(r"[\x00-\x1f\x7f-\x9f]", value):
-        raise invalid(f"{_IDENTITY_VARIABLE} {value!r} contains a control character")
+        warn_once(f"using the default identity, because {_IDENTITY_VARIABLE} {value!r} contains a control character")
+        return None
     return value or None
+
+
+def read_session_identity(value: object) -> str | None:
+    """Like read_identity, for Session, which accepted any type and length in version 0.2.0."""
+    text = bytes(value).decode(errors="replace") if isinstance(value, (bytes, bytearray, memoryview)) else value
+    identity = fit_text(str(text), _MAX_IDENTITY_SIZE) if value or isinstance(value, int) else ""
+    if value and identity != value and not isinstance(value, int):
+        warn_once(f"converting identity to a str of at most {_MAX_IDENTITY_SIZE} bytes")
+    return read_identity(identity)
 
 
 def read_program(value: str | None) -> str | None:

@@ -19,15 +19,26 @@ class LeaseRegistry:
 
     def __init__(self) -> None:
         self._grants: weakref.WeakSet[Grant] = weakref.WeakSet()
+        # Each set lives as long as one of its grants does.
+        self._by_lease: weakref.WeakValueDictionary[bytes, weakref.WeakSet[Grant]] = weakref.WeakValueDictionary()
         self._ending: list[bytes] = []  # the lease ID of each pending release or takeover
         # Pending renewals that do not overlap a release or takeover.
         self._renewing: dict[object, bytes] = {}
 
     def add(self, grant: Grant) -> None:
         self._grants.add(grant)
+        grant.handles = self._by_lease.setdefault(grant.lease, weakref.WeakSet())
+        grant.handles.add(grant)
+
+    def handles(self, lease: bytes) -> list[Grant]:
+        """Return the grants that refer to a lease."""
+        return list(self._by_lease.get(lease, ()))
+
+    def find(self, lease: bytes, token: int) -> Grant | None:
+        return next((grant for grant in self.handles(lease) if grant.token == token), None)
 
     def end(self, lease: bytes, error: Error) -> None:
-        for grant in [grant for grant in self._grants if grant.lease == lease]:
+        for grant in self.handles(lease):
             grant.end(error)
 
     def end_token(self, token: int, error: Error) -> None:
@@ -44,7 +55,7 @@ class LeaseRegistry:
 
         The lease ends locally before the request is sent, because the response may be lost.
         """
-        for grant in [grant for grant in self._grants if grant.lease == lease]:
+        for grant in self.handles(lease):
             grant.end_by_release()
         self._renewing = {key: other for key, other in self._renewing.items() if other != lease}
         self._ending.append(lease)

@@ -5,17 +5,18 @@ from __future__ import annotations
 import _socket
 import asyncio
 import contextlib
+import encodings.idna  # noqa: F401  # ssl would otherwise read this file in the engine's thread
 import math
 import os
 import select
 import selectors
 import socket
 import sys
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import Any, TypeVar
 
-from . import _green
-from ._threads import Future, is_exiting, start_native_thread
+from . import _clock, _green
+from ._threads import Future, is_exiting
 
 T = TypeVar("T")
 
@@ -51,10 +52,14 @@ class Loop(asyncio.SelectorEventLoop):
     def __init__(self) -> None:
         new_poll = _green.original("select", "poll")
         super().__init__(_PollSelector(new_poll) if new_poll else selectors.SelectSelector())
+        self.set_debug(False)  # debug mode calls the application's log handlers
         # All event loops share this lock, and a patched lock can deadlock between native threads.
         mixins = vars(sys.modules.get("asyncio.mixins", asyncio))
         if "_global_lock" in mixins and _green.threads_are_green():
             mixins["_global_lock"] = _green.original("_thread", "allocate_lock")()
+
+    def time(self) -> float:
+        return _clock.monotonic()
 
     def _make_self_pipe(self) -> None:
         """Replace asyncio's method, whose sockets would belong to the hub of the caller."""
@@ -64,10 +69,22 @@ class Loop(asyncio.SelectorEventLoop):
         private._add_reader(self._ssock.fileno(), private._read_from_self)
 
 
-async def open_socket(host: str, port: int) -> socket.socket:
-    """Connect an unpatched socket to the first address of host that accepts the connection."""
+def numeric_address(host: str, port: int) -> Any:
+    """Return an IP address in the format of socket.getaddrinfo, or raise OSError for a name."""
+    family = socket.AF_INET6 if ":" in host else socket.AF_INET
+    _socket.inet_pton(family, host)
+    return [(family, socket.SOCK_STREAM, socket.IPPROTO_TCP, "", (host, port))]
+
+
+async def open_socket(
+    host: str, port: int, resolve: Callable[[str, int], Awaitable[Any]] | None = None
+) -> socket.socket:
+    """Connect an unpatched socket to the first address of host that accepts the connection.
+
+    Without resolve, host must be an IP address.
+    """
     failure = OSError(f"no address for {host}")
-    for family, kind, protocol, _, address in await _resolve(host, port):
+    for family, kind, protocol, _, address in await resolve(host, port) if resolve else numeric_address(host, port):
         try:
             with contextlib.ExitStack() as cleanup:
                 sock: socket.socket = cleanup.enter_context(_green.original("socket", "socket")(family, kind, protocol))
@@ -95,31 +112,11 @@ async def _connect(sock: socket.socket, address: Any) -> None:
             raise OSError(code, os.strerror(code)) from None
 
 
-async def _resolve(host: str, port: int) -> Any:
-    """Resolve a name without the default executor, which stops when the main thread exits."""
-    getaddrinfo = _green.original("socket", "getaddrinfo")
-    with contextlib.suppress(socket.gaierror):
-        return _socket.getaddrinfo(host, port, 0, socket.SOCK_STREAM, 0, socket.AI_NUMERICHOST)
-    future: Future[Any] = Future()
-
-    def resolve() -> None:
-        try:
-            future.set_result(getaddrinfo(host, port, type=socket.SOCK_STREAM))
-        except Exception as error:
-            future.set_exception(error)
-
-    try:
-        start_native_thread("lockd resolver", resolve)
-    except RuntimeError:  # some Python versions cannot start threads during shutdown
-        resolve()
-    await wait_for_future(future)
-    return future.result()
-
-
-def call_when_done(future: Future[T], action: Callable[[], object]) -> None:
+def call_when_done(future: Future[T], action: Callable[[], object]) -> Callable[[object], None]:
     """Run action in the caller's event loop when the future completes.
 
-    The application's loops are not notified once the locks are being released at exit.
+    The result is the callback that was added to the future. The application's loops are not
+    notified once the locks are being released at exit.
     """
     loop = asyncio.get_running_loop()
 
@@ -129,10 +126,22 @@ def call_when_done(future: Future[T], action: Callable[[], object]) -> None:
                 loop.call_soon_threadsafe(action)
 
     future.add_done_callback(done)
+    return done
 
 
-async def wait_for_future(future: Future[T]) -> None:
-    """Wait for the future. The caller is always suspended, so it can always be canceled."""
+async def wait_for_future(future: Future[T], timeout: float | None = None) -> bool:
+    """Wait up to timeout seconds for the future, and return whether it is complete.
+
+    The caller is always suspended, so it can always be canceled.
+    """
     done = asyncio.Event()
-    call_when_done(future, done.set)
-    await done.wait()
+    callback = call_when_done(future, done.set)
+    timer = None if timeout is None else asyncio.get_running_loop().call_later(timeout, done.set)
+    try:
+        await done.wait()
+    finally:
+        if timer:
+            timer.cancel()
+        if not future.done():
+            future.remove_done_callback(callback)
+    return future.done()

@@ -9,6 +9,7 @@ from typing import TypedDict
 from . import _arguments, wire
 from ._base_lock import BaseLock
 from ._durations import Duration
+from ._grant import Grant
 from ._log import warn_once
 from ._request import (
     NominationHandler,
@@ -52,7 +53,7 @@ class LockOptions(TypedDict, total=False):
     value: str | bytes
     """Value that other clients can read from the lock."""
     parent: BaseLock | None
-    """Enclosing lock. The request raises Deadlock if it would have to wait for the parent."""
+    """Enclosing lock. The wait ends when its hold does. A request that needs it raises Deadlock."""
     reentrant: bool
     """Re-enter the lock if the parent or one of its ancestors holds it. Requires parent."""
     at_least: Duration | None
@@ -65,7 +66,7 @@ def build_request(
     names: tuple[str, ...], options: LockOptions, lease_ttl: int = 0, on_nominated: NominationHandler = ready_at_once
 ) -> Request:
     """Validate the arguments and return the request. The cluster checks its own limits."""
-    _check_names(names)
+    names = _read_names(names)
     _check_option_names(options)
     shared = _arguments.lenient_flag("shared", options.get("shared"), "to limit the number of holders, use slots")
     reentrant = _arguments.flag("reentrant", options.get("reentrant"))
@@ -82,9 +83,11 @@ def build_request(
         raise invalid("at_least does not apply to a lease")
     if parent and not isinstance(parent, BaseLock):
         raise wrong_type(f"parent must be a held lock or None, not {type(parent).__name__}")
+    ancestors: tuple[Grant, ...] = ()
     if parent:
         parent.check()
-    ancestors = (parent._grant, *parent._grant.ancestors) if parent else ()
+        parent._end_future()  # the wait must end when a lease expires
+        ancestors = parent._grant, *(grant for grant in parent._grant.ancestors if not grant.error())
     return Request(
         names=names,
         mode=wire.SLOT if slots else wire.SHARED if shared else wire.EXCLUSIVE,
@@ -98,7 +101,7 @@ def build_request(
         count=count,
         parent=parent.token if parent else 0,
         min_hold=min_hold,
-        ancestors=tuple(grant for grant in ancestors if not grant.error()),
+        ancestors=ancestors,
         on_nominated=on_nominated,
     )
 
@@ -121,7 +124,7 @@ def read_lease_ttl(ttl: Duration | None) -> int:
     return lease_nanoseconds(ttl)
 
 
-def _check_names(names: tuple[str, ...]) -> None:
+def _read_names(names: tuple[str, ...]) -> tuple[str, ...]:
     if len(names) > _MAX_NAMES:
         raise invalid(f"too many names: the maximum is {_MAX_NAMES} (got {len(names)})")
     for name in names:
@@ -130,7 +133,7 @@ def _check_names(names: tuple[str, ...]) -> None:
                 f"lock names must be separate str arguments, not {type(name).__name__}: "
                 "pass a list as *names, and options by keyword"
             )
-        _arguments.lock_name(name)
+    return tuple(map(_arguments.lock_name, names))
 
 
 def _check_option_names(options: LockOptions) -> None:

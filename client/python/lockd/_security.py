@@ -10,17 +10,17 @@ import os
 import re
 import ssl
 import stat
-import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Generic, NamedTuple, TypeVar, Union, cast
+from typing import Generic, NamedTuple, Optional, TypeVar, Union, cast
 
-from . import _arguments
-from ._log import log
+from . import _arguments, _clock
+from ._log import log, warn_once
 from .errors import Invalid, invalid, wrong_type
 
 T = TypeVar("T")
 FilePath = Union[str, "os.PathLike[str]"]
+Secrets = tuple[Optional[ssl.SSLContext], Optional[bytes]]  # the TLS context and the credential
 
 _MAX_CREDENTIAL_SIZE = 8192
 # For this many seconds after a file changes, it may be incomplete or ahead of the nodes.
@@ -79,12 +79,12 @@ class _Reloading(Generic[T]):
         self._contents = [file.snapshot() for file in files]
         self.value = load(False)
         # A pipe, such as a shell's process substitution, can be read only once.
-        self._files = [] if None in self._contents else files
+        self.files = [] if None in self._contents else files
 
     def refresh(self) -> bool:
         """Reload the value if necessary, and return whether it was replaced."""
-        contents = [file.snapshot() for file in self._files]
-        if not self._files or contents == self._contents:
+        contents = [file.snapshot() for file in self.files]
+        if not self.files or contents == self._contents:
             self._error = ""
             return False
         try:
@@ -94,7 +94,7 @@ class _Reloading(Generic[T]):
                 log.warning("cannot reload %s; using the previous contents", error.text)
             self._error = error.text
             return False
-        self._contents, self._error, self.changed_at = contents, "", time.monotonic()
+        self._contents, self._error, self.changed_at = contents, "", _clock.monotonic()
         return True
 
 
@@ -125,22 +125,30 @@ class Security:
     ) -> None:
         if tls_required and tls is False:
             raise invalid("tls=False cannot be combined with a tls:// or https:// endpoint")
-        self.server_name = _arguments.text("server_name", server_name or "") or getenv("LOCKD_SERVER_NAME")
         self._certificate: _File | None = None
         self._tls = self._read_tls(True if tls_required and not tls else tls, ca_file, cert_file, key_file)
+        self.server_name = _read_server_name(server_name, uses_tls=self._tls.value.context is not None)
         self._credential = _read_credential(credential, credential_file)
 
-    def load(self) -> tuple[ssl.SSLContext | None, bytes | None]:
-        """Reread the files, and return the TLS context and the credential for a new connection."""
+    @property
+    def has_files(self) -> bool:
+        return bool(self._tls.files or self._credential.files)
+
+    @property
+    def current(self) -> Secrets:
+        return self._tls.value.context, self._credential.value
+
+    def load(self) -> Secrets:
+        """Reread the files, which can block, and return the settings for a new connection."""
         if self._tls.refresh():
             log.info("reloaded the TLS certificates")
         if self._credential.refresh():
             log.info("reloaded the credential")
-        return self._tls.value.context, self._credential.value
+        return self.current
 
     def is_settling(self) -> bool:
         """Return whether a file changed so recently that a rejection may be temporary."""
-        return time.monotonic() - max(self._tls.changed_at, self._credential.changed_at) < _SETTLING_TIME
+        return _clock.monotonic() - max(self._tls.changed_at, self._credential.changed_at) < _SETTLING_TIME
 
     def certificate_problem(self) -> str:
         """Describe why the client certificate is not valid now, or return an empty string."""
@@ -164,16 +172,24 @@ class Security:
             return _Reloading([], functools.partial(_fixed_tls, context))
         ca = _File.find("ca_file", ca_file, "LOCKD_CACERT")
         certificate = self._certificate = _File.find("cert_file", cert_file, "LOCKD_CERT")
-        key = _File.find("key_file", key_file, "LOCKD_KEY")
-        if key and not certificate:
-            if key_file:
-                raise invalid("key_file requires cert_file")
+        if key_file and not certificate:
+            raise invalid("key_file requires cert_file")
+        if getenv("LOCKD_KEY") and not certificate:
             log.warning("ignoring LOCKD_KEY, because LOCKD_CERT is not set")
-            key = None
+        key = _File.find("key_file", key_file, "LOCKD_KEY") if certificate else None
         if not (enabled or ca or certificate or _is_true("LOCKD_TLS")):
             return _Reloading([], functools.partial(_fixed_tls, None))
         files = [file for file in (ca, certificate, key) if file]
         return _Reloading(files, functools.partial(_load_tls, ca, certificate, key))
+
+
+def _read_server_name(value: object, uses_tls: bool) -> str | None:
+    if isinstance(value, (bytes, bytearray)):
+        value = value.decode(errors="replace")
+    elif value and not isinstance(value, str) and not uses_tls:
+        warn_once(f"ignoring server_name, which must be a str, not {type(value).__name__}")
+        value = None
+    return _arguments.text("server_name", value or "") or getenv("LOCKD_SERVER_NAME")
 
 
 def _read_tls_flag(tls: object) -> bool:
@@ -183,6 +199,9 @@ def _read_tls_flag(tls: object) -> bool:
             return True
         if not isinstance(tls, str) or os.path.isfile(tls):
             raise wrong_type("tls must be True, False or an ssl.SSLContext (for a CA certificate, use ca_file)")
+        if tls.strip().lower() in _arguments.FALSE_TEXT:  # version 0.2.0 enabled TLS, which is safe
+            warn_once(f"treating tls={tls!r} as True (to disable TLS, pass False)")
+            return True
     return _arguments.lenient_flag("tls", tls, "for a CA certificate, use ca_file")
 
 
@@ -211,7 +230,7 @@ def _load_tls(ca: _File | None, certificate: _File | None, key: _File | None, re
     if not certificate:
         return _TLS(context)
     try:
-        # Without a password, OpenSSL prompts for one, which would stop the keepalives.
+        # Without a password, OpenSSL prompts for one, and the reload would never finish.
         with _pem_path(certificate) as cert_path, _pem_path(key) as key_path:
             context.load_cert_chain(cert_path or "", key_path, "" if reload else None)
     except OSError as error:
@@ -250,7 +269,7 @@ def _pem_path(file: _File | None) -> Iterator[str | None]:
 
 
 def _read_credential(value: str | bytes | None, path: FilePath | None) -> _Reloading[bytes | None]:
-    if not isinstance(value, (str, bytes, bytearray, type(None))):
+    if not isinstance(value, (str, bytes, bytearray, memoryview, type(None))):
         raise wrong_type(f"credential must be a str or bytes, not {type(value).__name__}")
     if value is not None and path:
         raise invalid("credential and credential_file are mutually exclusive")

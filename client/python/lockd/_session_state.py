@@ -9,7 +9,7 @@ import random
 from collections.abc import Callable
 from typing import Union
 
-from . import wire
+from . import _watchdog, wire
 from ._config import Config
 from ._connection import Connection
 from ._grant import Deadline, Grant, check_outcome, safety_margin, validity_period
@@ -90,16 +90,16 @@ class SessionState:
         self._timer = self._loop.call_later((first_keepalive - wire.now()) / wire.SECOND, self._on_keepalive_timer)
         transport.listener = self
         self.deadline.watch(config.effective_ttl, self.ended, self._expire)
+        _watchdog.watch(self.deadline.remaining, self.ended, self._expire_grants)
 
     def is_alive(self) -> bool:
         self._expire()
         return not self.ended.done()
 
-    def end(self, reason: str) -> None:
-        """End all holds and pending commands, then send Close to the cluster."""
+    def end(self, reason: str, *, leave_locks: bool = False) -> None:
+        """End all holds and pending commands, then send Close unless leave_locks is true."""
         if self.ended.done():
             return
-        log.info("session ended: %s", reason)
         self._transport.listener = None
         self._timer.cancel()
         self._window.close()
@@ -107,8 +107,10 @@ class SessionState:
             grant.end(Lost(reason))
         for call in self._calls.values():
             call.finish(Lost(reason))
-        self._background.start(self.send_close())
+        if not leave_locks:
+            self._background.start(self.send_close())
         self.ended.set_result(Lost(reason))
+        log.info("session ended: %s", reason)
 
     async def send_close(self) -> None:
         with contextlib.suppress(Unavailable), time_limit(self._config.ttl / wire.SECOND, Unavailable):
@@ -117,6 +119,11 @@ class SessionState:
     def _expire(self) -> None:
         if not self.deadline.remaining():
             self.end(str(self.deadline.error))
+
+    def _expire_grants(self) -> None:
+        """End the holds if the session has expired. Any thread may call it."""
+        for grant in self.grants.copy():
+            grant.expire()
 
     def _require_alive(self) -> None:
         if not self.is_alive():

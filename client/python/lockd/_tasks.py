@@ -7,6 +7,8 @@ import contextlib
 from collections.abc import Callable, Coroutine, Iterator
 from typing import Any, TypeVar
 
+from ._grant import Grant
+from ._loop import call_when_done
 from .errors import Error
 
 T = TypeVar("T")
@@ -51,6 +53,27 @@ def current_task() -> asyncio.Task[Any]:
     task = asyncio.current_task()
     assert task is not None
     return task
+
+
+@contextlib.contextmanager
+def while_held(grant: Grant) -> Iterator[None]:
+    """Cancel the with block when a hold ends, and raise the error that ended the hold."""
+    task, active, interrupted = current_task(), True, False
+
+    def interrupt() -> None:
+        nonlocal interrupted
+        interrupted = active and task.cancel()
+
+    callback = call_when_done(grant.ended, interrupt)
+    try:
+        yield
+    except asyncio.CancelledError:
+        if interrupted and (error := grant.error()):
+            raise error from None
+        raise
+    finally:
+        active = False
+        grant.ended.remove_done_callback(callback)
 
 
 @contextlib.contextmanager

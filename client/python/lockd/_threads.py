@@ -7,26 +7,29 @@ concurrent.futures, whose monkey-patched locks work only within one native threa
 from __future__ import annotations
 
 import _thread
+import asyncio
 import collections
 import contextlib
 import math
 import os
 import sys
 import threading
-import time
 import weakref
 from collections.abc import Callable, Iterator
 from concurrent.futures import InvalidStateError
 from typing import Any, Generic, TypeVar, cast
 
-from . import _green
+from . import _clock, _green
 
 T = TypeVar("T")
 
 # An unbounded wait can miss Ctrl-C, and a greenlet would not notice a fork.
 _MAX_SLEEP = 1.0
 
+get_ident: Callable[[], int] = _green.original("_thread", "get_ident")
 _local = _green.native_local()  # marker is an object that lives as long as the thread
+# The markers of the threads that lockd has started for its own work, keyed by thread ID.
+_own_threads: weakref.WeakValueDictionary[int, _Marker] = weakref.WeakValueDictionary()
 # Maps a process ID to the thread or greenlet that is releasing the locks at exit.
 _exiting: dict[int, Caller] = {}
 
@@ -34,6 +37,11 @@ _exiting: dict[int, Caller] = {}
 def new_mutex() -> contextlib.AbstractContextManager[object]:
     """Return a reentrant native lock. Its holder must not wait or switch greenlets."""
     return cast("contextlib.AbstractContextManager[object]", vars(_thread)["RLock"]())
+
+
+def new_lock() -> threading.Lock:
+    """Return a native lock, which any thread can release."""
+    return cast("threading.Lock", _green.original("_thread", "allocate_lock")())
 
 
 class Future(Generic[T]):
@@ -106,12 +114,12 @@ def wait(*futures: Future[Any], timeout: float | None = None) -> bool:
         return any(future.done() for future in futures)
 
     if not done() and not sys.is_finalizing():
-        pid, end = os.getpid(), time.monotonic() + (math.inf if timeout is None else timeout)
+        pid, end = os.getpid(), _clock.monotonic() + (math.inf if timeout is None else timeout)
         with _sleeper() as (sleep, wake):
             try:
                 for future in futures:
                     future.add_done_callback(wake)
-                while not done() and os.getpid() == pid and (remaining := end - time.monotonic()) > 0:
+                while not done() and os.getpid() == pid and (remaining := end - _clock.monotonic()) > 0:
                     sleep(timeout=min(remaining, _MAX_SLEEP))
             finally:
                 for future in futures:
@@ -132,7 +140,7 @@ def _sleeper() -> Iterator[tuple[Callable[..., object], Callable[[object], None]
         finally:
             mailbox.remove_user()
         return
-    lock = _green.original("_thread", "allocate_lock")()
+    lock = new_lock()
     lock.acquire()
 
     def wake(_: object) -> None:
@@ -149,25 +157,41 @@ class _Thread(threading.Thread):
             cast(Any, super())._delete()
 
 
-def start_native_thread(name: str, action: Callable[[], object]) -> None:
-    """Run action in a new daemon thread of the operating system."""
-    if _green.threads_are_green():
-        _green.original("_thread", "start_new_thread")(action, ())
-    else:
-        _Thread(target=action, name=name, daemon=True).start()
+def start_native_thread(name: str, action: Callable[[], object]) -> int:
+    """Run action in a new daemon thread of the operating system, and return the thread's ID.
 
-
-def start_callback(callback: Callable[..., object], *arguments: object) -> None:
-    """Run an application's callback in a new thread, which is a greenlet if threads are patched.
-
-    No callback starts once the locks are being released at exit, because that is not a loss.
+    Raises RuntimeError if the process cannot start a thread.
     """
+    if _green.threads_are_green():
+        return int(_green.original("_thread", "start_new_thread")(action, ()))
+    thread = _Thread(target=action, name=name, daemon=True)
+    thread.start()
+    return thread.ident or 0
 
-    def start() -> None:
-        threading.Thread(target=callback, args=arguments, name="lockd callback", daemon=True).start()
 
-    if not is_exiting() and not _green.run_in_application(start):
-        start_native_thread("lockd callback", lambda: callback(*arguments))
+def start_own_thread(name: str, action: Callable[[], object]) -> None:
+    """Like start_native_thread, for a thread that never runs a critical section."""
+    marker = _Marker()
+
+    def run() -> None:
+        _local.marker = _own_threads[get_ident()] = marker
+        action()
+
+    _own_threads[start_native_thread(name, run)] = marker  # the thread may not have run yet
+
+
+def is_own_thread() -> bool:
+    return get_ident() in _own_threads
+
+
+def others_alive(main_thread: int) -> bool:
+    """Return whether the application has a thread or greenlet besides the caller and main_thread.
+
+    The threading module omits threads that were started with _thread or by native code.
+    """
+    # Only the second dictionary has the threads without a Python frame. It requires Python 3.10.
+    threads = {*sys._current_frames(), *getattr(sys, "_current_exceptions", dict)()} - {get_ident(), main_thread}
+    return any(thread not in _own_threads for thread in threads) or _green.other_greenlets_alive()
 
 
 class _Marker:
@@ -177,11 +201,14 @@ class _Marker:
 
 
 class Caller:
-    """Identifies the thread or greenlet that created it, without keeping that alive."""
+    """Identifies the task, greenlet or thread that created it, without keeping that alive."""
 
     def __init__(self) -> None:
-        if (marker := _green.current_greenlet()) is None and (marker := getattr(_local, "marker", None)) is None:
-            marker = _local.marker = _Marker()
+        marker: Any = asyncio.current_task() if in_event_loop() else None
+        if marker is None:
+            marker = _green.current_greenlet()
+        if marker is None:
+            marker = vars(_local).setdefault("marker", _Marker())
         self._marker = weakref.ref(marker)
 
     def __eq__(self, other: object) -> bool:
@@ -191,19 +218,12 @@ class Caller:
         return id(self._marker)
 
     def is_alive(self) -> bool:
-        return (marker := self._marker()) is not None and not marker.dead
+        marker = self._marker()
+        return marker is not None and not (marker.done() if asyncio.isfuture(marker) else marker.dead)
 
 
-def running_threads() -> list[threading.Thread]:
-    """Return the native threads. Greenlets are omitted, because none resumes during the exit."""
-    return [] if _green.threads_are_green() else threading.enumerate()
-
-
-def daemon_threads() -> set[threading.Thread]:
-    """Return the running daemon threads of the application."""
-    # A dummy thread stands for a thread of an extension module, and stays listed after its end.
-    ignored = (_Thread, vars(threading)["_DummyThread"])
-    return {thread for thread in running_threads() if thread.daemon and not isinstance(thread, ignored)}
+def in_event_loop() -> bool:
+    return asyncio._get_running_loop() is not None
 
 
 def begin_exit() -> None:
@@ -222,6 +242,10 @@ def stop_if_exiting() -> None:
     critical section nor report the closed client as a failure.
     """
     if is_exiting() and not sys.is_finalizing() and _exiting[os.getpid()] != Caller():
-        lock = _green.original("_thread", "allocate_lock")()
+        lock = new_lock()
         while True:
             lock.acquire()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_own_threads.clear)

@@ -7,15 +7,16 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import contextvars
+import functools
+import math
 import os
 import sys
-import threading
-import time
 import weakref
 from collections.abc import Awaitable, Callable
-from typing import Any, Generic, NamedTuple, TypeVar
+from typing import Any, Generic, TypeVar
 
-from . import _exit, _green, _threads
+from . import _clock, _exit, _green, _log, _outbox, _service, _telemetry, _threads, wire
 from ._config import Config
 from ._engine import CLOSED_MESSAGE, Engine
 from ._grant import Grant
@@ -39,21 +40,6 @@ _inherited: list[_Runner] = []
 _exit_registered: set[int] = set()  # IDs of the processes that have called at_multiprocessing_exit
 
 
-class Recipient(NamedTuple):
-    """The thread or greenlet that requested a lock, and the threads that existed at that time."""
-
-    caller: Caller
-    threads: list[threading.Thread]
-
-    @classmethod
-    def current(cls) -> Recipient:
-        return cls(Caller(), _threads.running_threads())
-
-    def may_be_working(self, main: Caller, daemons: set[threading.Thread]) -> bool:
-        """Return whether the caller is still alive, or may have passed work to a new thread."""
-        return (self.caller != main and self.caller.is_alive()) or not daemons.issubset(self.threads)
-
-
 class Worker:
     """Runs an Engine in an event loop on a dedicated thread.
 
@@ -64,13 +50,18 @@ class Worker:
     def __init__(self, config: Config) -> None:
         runner = _Runner(config)
         self.engine, self._runner = runner.engine, runner
-        self.call_soon, self.close, self.record_recipient = runner.call_soon, runner.close, runner.record_recipient
+        self.call_soon, self.close = runner.call_soon, runner.close
         finalizer: Any = weakref.finalize(self, runner.close_when_idle)
         finalizer.atexit = False
 
     @property
     def inherited(self) -> bool:
         return self._runner.inherited
+
+    def prepare_close(self, cause: object) -> None:
+        """Make close follow the rule for the exit, if cause is an exception that ends a program."""
+        if isinstance(cause, (SystemExit, KeyboardInterrupt)) and _others_may_be_working(_threads.get_ident()):
+            self._runner.leave_locks = True
 
 
 class _Runner:
@@ -80,31 +71,31 @@ class _Runner:
         self.engine = Engine(config)
         self._pid = os.getpid()
         self._stopped: Future[None] = Future()
-        # Only the worker thread accesses this dictionary.
-        self._recipients: weakref.WeakKeyDictionary[Grant, Recipient] = weakref.WeakKeyDictionary()
+        self.leave_locks = False  # whether close leaves all locks to expire
         self._exit_tasks = Tasks()
         self._mutex = _threads.new_mutex()  # guards the attributes below
         self._loop: Loop | None = None
-        self._mailbox: _green.Mailbox | None = None  # carries callbacks and log records to the hub
         self._closed = False
+        self._closer: Caller | None = None
 
     @property
     def inherited(self) -> bool:
         return self._pid != os.getpid()
 
     def call_soon(self, action: Callable[[], object]) -> None:
-        """Schedule action on the worker thread, with the caller's context variables.
+        """Schedule action on the worker thread, with the caller's trace context.
 
         The first call starts the thread.
         """
         if self.inherited:
             raise Closed(_FORKED_MESSAGE)
+        _green.open_main_mailbox()
+        context = _telemetry.engine_context()
         with self._mutex:
             if self._closed or sys.is_finalizing():
                 raise Closed(CLOSED_MESSAGE)
             self._loop = self._loop or self._start()
-            self._mailbox = self._mailbox or _green.open_main_mailbox()
-            self._loop.call_soon_threadsafe(action)
+            self._loop.call_soon_threadsafe(action, context=context)
 
     def close(self) -> Future[None]:
         """Start shutting down, and return a future that completes when the thread has stopped."""
@@ -113,14 +104,11 @@ class _Runner:
         with self._mutex:
             closed, self._closed = self._closed, True
             if not closed and self._loop:
-                self._loop.call_soon_threadsafe(self._loop.stop)
+                self._closer = Caller()
+                self._loop.call_soon_threadsafe(self._loop.stop, context=contextvars.Context())
             elif not closed:
                 self._stopped.set_result(None)
         return self._stopped
-
-    def record_recipient(self, grant: Grant, recipient: Recipient) -> None:
-        """Record the code that receives a grant. Call it in the worker thread."""
-        self._recipients[grant] = recipient
 
     def close_when_idle(self) -> None:
         """Shut down once no lock is held. Programs may drop a lock and rely on it until exit."""
@@ -134,30 +122,21 @@ class _Runner:
         # The garbage collector can call this method in any thread, so it must not take a mutex.
         if self._loop and not self.inherited:
             with contextlib.suppress(RuntimeError):  # the loop is closed
-                self._loop.call_soon_threadsafe(check)
+                self._loop.call_soon_threadsafe(check, context=contextvars.Context())
 
-    def release_at_exit(self, main: Caller) -> Future[None]:
-        """Release the locks that are no longer in use, and return a future for the completion.
-
-        A lock is left to expire if a daemon thread or greenlet may be inside its critical section.
-        """
+    def release_at_exit(self, in_use: Callable[[], bool]) -> Future[None]:
+        """Release the locks unless they may be in use, and return a future for the completion."""
         released: Future[None] = Future()
-        daemons = _threads.daemon_threads()
+        leave_locks = bool(self._grants()) and in_use()
 
         async def release() -> None:
-            held, in_use = self._grants(), set[Grant]()
-            for grant in held:
-                if (recipient := self._recipients.get(grant)) and recipient.may_be_working(main, daemons):
-                    in_use.update((grant, *grant.ancestors))
-            unused = [grant for grant in held if grant not in in_use]
-            for grant in unused:
-                grant.end_by_release()  # a destructor that releases the lock must not see a loss
-            if not in_use:
+            if not leave_locks:
+                for grant in self._grants():
+                    grant.end_by_release()  # a destructor that releases the lock must not see a loss
                 self.close()
                 return
+            log.info("leaving the locks to expire, because other threads or greenlets may be using them")
             self.engine.calls.cancel()
-            for grant in unused:
-                self.engine.background.start(self.engine.release(grant))
             await self.engine.calls.join()
             await self.engine.background.join()
             finish(None)
@@ -180,20 +159,22 @@ class _Runner:
         if self._pid not in _exit_registered:
             _exit_registered.add(self._pid)
             _exit.at_multiprocessing_exit(_release_all)
-        loop = Loop()
+        loop = contextvars.Context().run(Loop)  # the loop would keep the caller's variables
+        loop.set_exception_handler(_log_loop_error)
         _running.add(self)
         try:
-            _threads.start_native_thread("lockd", lambda: self._run(loop))
+            _threads.start_own_thread("lockd", lambda: self._run(loop))
         except RuntimeError:
             _running.discard(self)
             loop.close()
             raise
+        _service.add_client(self)
         return loop
 
     def _run(self, loop: asyncio.AbstractEventLoop) -> None:
         try:
             loop.run_forever()
-            loop.run_until_complete(self.engine.close())
+            loop.run_until_complete(self.engine.close(self._closer, self.leave_locks))
             while tasks := asyncio.all_tasks(loop):
                 for task in tasks:
                     task.cancel()
@@ -205,9 +186,8 @@ class _Runner:
             loop.close()
         finally:
             _running.discard(self)
+            _service.remove_client(self)
             self._stopped.set_result(None)
-            if self._mailbox:
-                self._mailbox.remove_user()
 
 
 class Job(Generic[T]):
@@ -222,7 +202,6 @@ class Job(Generic[T]):
     ) -> None:
         self._worker, self._work, self._undo = worker, work, undo
         self._future: Future[T] = Future()
-        self._recipient = Recipient.current() if undo else None  # only acquisitions have an undo
         self._task: asyncio.Task[None] | None = None
 
     @classmethod
@@ -243,6 +222,7 @@ class Job(Generic[T]):
             self._worker.call_soon(self._start)
             if not _threads.wait(self._future):
                 raise Closed(_FORKED_MESSAGE if self._worker.inherited else CLOSED_MESSAGE)
+            flush_telemetry(self._finish())
             return self._future.result()
         except BaseException:
             self._abandon()
@@ -253,11 +233,20 @@ class Job(Generic[T]):
         try:
             self._worker.call_soon(self._start)
             await wait_for_future(self._future)
+            await flush_telemetry_async(self._finish())
             _threads.stop_if_exiting()
             return self._future.result()
         except BaseException:
             self._abandon()
             raise
+
+    def _finish(self) -> float:
+        """Return a limit in seconds for the wait for log handlers and exporters."""
+        del self._work  # the worker thread must not drop the last reference to the caller's objects
+        result = None if self._future.exception() else self._future.result()
+        if isinstance(result, Grant):
+            return result.deadline.remaining() / wire.SECOND / 20
+        return math.inf
 
     def _start(self) -> None:
         self._task = self._worker.engine.calls.start(self._run())
@@ -269,8 +258,6 @@ class Job(Generic[T]):
         except Exception as error:
             self._future.set_exception(error)
             return
-        if self._recipient and isinstance(result, Grant):
-            self._worker.record_recipient(result, self._recipient)
         self._future.set_result(result)
 
     def _on_done(self, _: object) -> None:
@@ -294,15 +281,36 @@ class Job(Generic[T]):
             self._undo(self._future.result())
 
 
-def _release_all(main: Caller) -> None:
+def flush_telemetry(limit: float = math.inf) -> None:
+    """Wait briefly for pending log records and spans, so that they precede the caller's return."""
+    _outbox.logs.flush(limit)
+    _outbox.spans.flush(limit)
+
+
+async def flush_telemetry_async(limit: float = math.inf) -> None:
+    await _outbox.logs.flush_async(limit)
+    await _outbox.spans.flush_async(limit)
+
+
+def _log_loop_error(_: object, details: dict[str, Any]) -> None:
+    log.error("internal error: %s", details["message"], error=details.get("exception"))
+
+
+def _others_may_be_working(main_thread: int) -> bool:
+    """Return whether a critical section may be running. Any thread can work under any lock."""
+    return _threads.others_alive(main_thread) or _outbox.standby.busy
+
+
+def _release_all(main_thread: int) -> None:
     """Release the locks of all clients concurrently, because the process is exiting."""
     _threads.begin_exit()
-    start = time.monotonic()
-    for runner, released in [(runner, runner.release_at_exit(main)) for runner in list(_running)]:
+    start, in_use = _clock.monotonic(), functools.cache(lambda: _others_may_be_working(main_thread))
+    for runner, released in [(runner, runner.release_at_exit(in_use)) for runner in list(_running)]:
         config = runner.engine.config
-        if not _threads.wait(released, timeout=start + min(config.timeout, _EXIT_TIMEOUT) - time.monotonic()):
+        if not _threads.wait(released, timeout=start + min(config.timeout, _EXIT_TIMEOUT) - _clock.monotonic()):
             endpoints = ", ".join(config.endpoints)
             log.warning("exiting without a response from %s; any locks stay held until their TTL expires", endpoints)
+    _log.flush_at_exit()
 
 
 def _after_fork() -> None:

@@ -13,12 +13,12 @@ from ._config import Config, read_endpoints, requires_tls
 from ._durations import Duration
 from ._engine import Engine, LeaseRef
 from ._grant import Grant, validity_period
-from ._identity import read_identity, read_program
+from ._identity import read_program, read_session_identity
 from ._log import warn_once
 from ._request import Request, lease_nanoseconds, wait_nanoseconds
 from ._security import FilePath, Security, tls_variable
 from ._views import VALIDITIES
-from ._worker import Job, Recipient, Worker
+from ._worker import Job, Worker
 from .errors import Closed, Lost, NotHeld, Rejected
 from .holds import Hold, Lease
 from .wire import SECOND, nanoseconds
@@ -68,7 +68,7 @@ class Session:
             endpoints=addresses,
             ttl=nanoseconds("ttl", ttl),
             grace=nanoseconds("grace", grace),
-            identity=read_identity(str(identity) if isinstance(identity, int) else identity),
+            identity=read_session_identity(identity),
             program=read_program(program),
             timeout=nanoseconds("ttl", ttl) / SECOND,
             security=Security(
@@ -105,7 +105,8 @@ class Session:
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(self, *_: object) -> None:
+    def __exit__(self, exc_type: object = None, exc: object = None, traceback: object = None) -> None:
+        self._worker.prepare_close(exc)
         self.close()
 
     @property
@@ -151,11 +152,10 @@ class Session:
             names, mode, limit, wait_nanoseconds(wait), owner or 0, reentrant, nanoseconds("delay", delay), value=value
         )
 
-        recipient, seconds = Recipient.current(), _timeout_seconds(timeout)
+        seconds = _timeout_seconds(timeout)
 
         async def acquire(engine: Engine) -> Hold:
             grant = await engine.acquire_in_session(self._state, request, seconds)
-            self._worker.record_recipient(grant, recipient)
             hold, levels = self._holds.setdefault(grant.token, (Hold(names, grant.outcome), []))
             levels.append(grant)
             grant.breaking.add_done_callback(lambda _: setattr(hold, "revoked", wire.BROKEN))

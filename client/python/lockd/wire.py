@@ -7,6 +7,7 @@ from typing import Any
 
 import msgpack
 
+from ._clock import now as now
 from ._durations import FOREVER as FOREVER
 from ._durations import SECOND as SECOND
 from ._durations import nanoseconds as nanoseconds
@@ -43,13 +44,6 @@ MAX_ENTRIES = 1000  # holders or waiters returned by one Get
 MAX_TOKENS = 1000  # tokens in one CheckTokens
 NO_ID = bytes(16)
 HEADER = struct.Struct(">IB")
-
-
-def now() -> int:
-    """Return a monotonic time in nanoseconds that includes time spent suspended."""
-    if sys.platform == "win32":
-        return time.monotonic_ns()
-    return time.clock_gettime_ns(getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
 
 
 def clock_resolution() -> int:

@@ -37,8 +37,9 @@ class ArgumentsTest(ClientTest):
                 self.assertEqual(wire.nanoseconds("wait", value), seconds * wire.SECOND, value)
 
     def test_invalid_durations(self) -> None:
-        for value in True, None, [5], b"5s", "", "s", "soon", "5 x", "1h30", "1M", "-5s", "1e3", "nan", "1" * 10**6:
+        for value in None, [5], b"5s", "", "s", "soon", "5 x", "1h30", "1M", "-5s", "1e3", "nan", "1" * 10**6:
             self.check_error(TypeError, "invalid delay", wire.nanoseconds, "delay", value)
+        self.check_error(TypeError, "invalid at_least", wire.nanoseconds, "at_least", True)
         for number in -1, -1e-12, math.nan, math.inf, 10**400, timedelta(-1), timedelta.max, "999999d":
             self.check_error(ValueError, "invalid delay", wire.nanoseconds, "delay", number)
 
@@ -62,7 +63,7 @@ class ArgumentsTest(ClientTest):
 
     def test_wrong_options(self) -> None:
         wrong: list[tuple[str, Any]] = [
-            *(("delay", True), ("shared", "false"), ("shared", " No"), ("slots", True), ("count", 1.5)),
+            *(("delay", None), ("shared", "false"), ("shared", " No"), ("slots", True), ("count", 1.5)),
             *(("priority", "high"), ("priority", math.nan), ("value", 7), ("parent", "outer"), ("reentrant", "no")),
             *(("prepare", "warm"), ("prepare", asyncio.sleep)),
         ]
@@ -98,16 +99,17 @@ class ArgumentsTest(ClientTest):
         self.check_error(TypeError, "ref", client.release_lease, lock)
         self.check_error(TypeError, "now", client.break_lock, self.name, lock.token, now="false")
         self.check_error(TypeError, "value", lock.set_value, {})
-        self.check_error(TypeError, "timeout", lock.wait_ended, True)
+        self.check_error(TypeError, "timeout", lock.wait_ended, [1])
         self.check_error(TypeError, "callback", lock.on_breaking, "stop")
 
     def test_wrong_settings(self) -> None:
         wrong: list[tuple[str, Any]] = [
-            *(("endpoints", 7400), ("endpoints", ("host", 7400)), ("endpoints", b"host"), ("ttl", True)),
-            *(("timeout", None), ("tls", "false"), ("tls", __file__), ("credential", 7), ("server_name", ["a"])),
+            *(("endpoints", 7400), ("endpoints", ("host", 7400)), ("endpoints", b"host"), ("ttl", None)),
+            *(("timeout", None), ("tls", __file__), ("credential", 7)),
         ]
         for setting, value in wrong:
             self.check_error(TypeError, setting, lockd.Client, **{setting: value})
+        self.check_error(TypeError, "server_name", lockd.Client, server_name=["a"], tls=True)
         self.check_error(ValueError, "timeout", lockd.Client, timeout=math.nan)
 
     def test_async_callback_is_awaited(self) -> None:

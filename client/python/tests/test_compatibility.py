@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
 import pickle
 import queue
 import tempfile
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
@@ -29,6 +31,49 @@ class CompatibilityTest(ClientTest):
             with self.assertLogs("lockd", "WARNING") as logs:
                 self.assertEqual([self.mode(shared=value) for _ in range(2)], ["shared"] * 2)
             self.assertEqual([f"shared={value!r}" in line for line in logs.output], [True])
+
+    @contextlib.contextmanager
+    def assert_warns(self, text: str) -> Iterator[None]:
+        with self.assertLogs("lockd", "WARNING") as logs:
+            yield
+        self.assertEqual([text in line for line in logs.output], [True], logs.output)
+
+    def identity(self, **settings: Any) -> str:
+        with lockd.Client(timeout=TIMEOUT, **settings) as client, client.lock(self.name):
+            return client.holders(self.name)[0].identity
+
+    def test_true_is_one_second(self) -> None:
+        with self.assert_warns("ttl=True"):
+            self.assertEqual(lockd.Client(ttl=True)._config.ttl, 10**9)
+        with self.assert_warns("delay=True"):
+            self.assertEqual(self.mode(delay=True), "exclusive")
+        with self.assert_warns("timeout=True"):
+            self.assertEqual(lockd.Client(timeout=True)._config.timeout, 1)
+
+    def test_settings_without_an_effect_are_ignored(self) -> None:
+        default, lock = self.identity(), self.client.lock(self.name + "/callback")
+        with self.assert_warns("server_name"):
+            self.assertEqual(self.identity(server_name=7, credential=memoryview(b"")), default)
+        with self.assert_warns("user name"):
+            self.assertEqual(self.identity(endpoints=["me@127.0.0.1", NODE]), default)
+        for name, value in ("LOCKD_IDENTITY", "a\n"), ("LOCKD_IDENTITY", "a" * 1025), ("LOCKD_KEY", "-----BEGIN"):
+            with self.subTest(name), mock.patch.dict(os.environ, {name: value}), self.assert_warns(name):
+                self.assertEqual(self.identity(), default)
+        disabled: Any = False
+        with self.assert_warns("callback"):
+            lock.on_lost(disabled)
+
+    def test_tls_as_text_enables_tls(self) -> None:
+        settings: Any = {"tls": "false", "server_name": b"lockd"}
+        with self.assert_warns("tls='false'"):
+            security = lockd.Client(**settings)._config.security
+        self.assertEqual((bool(security.load()[0]), security.server_name), (True, "lockd"))
+
+    def test_session_converts_an_identity(self) -> None:
+        identity: Any = b"x" * 2000
+        with self.assert_warns("identity"), lockd.Session([NODE], TIMEOUT, identity=identity) as session:
+            session.acquire(self.name)
+            self.assertEqual(self.client.holders(self.name)[0].identity, "x" * 1024)
 
     def test_wait_true_has_no_limit(self) -> None:
         with ThreadPoolExecutor() as pool:

@@ -1,5 +1,6 @@
 """Tests for the end of a process, and for clients that are garbage collected."""
 
+import asyncio
 import gc
 import os
 import subprocess
@@ -7,7 +8,9 @@ import sys
 import tempfile
 import textwrap
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from unittest import mock
 
 import lockd
 from tests.support import NODE, TIMEOUT, ClientTest, count_waiters, wait_until
@@ -21,6 +24,54 @@ import lockd
 client = lockd.Client(ttl=600, timeout=60)
 lockd._worker._EXIT_TIMEOUT = 60  # the machine may be busy
 """
+WORK = """
+import _thread, concurrent.futures, signal
+started = threading.Event()
+def work():
+    started.set()
+    time.sleep(600)
+def interrupt_the_exit():
+    started.wait()
+    sys.stderr = None  # Python reports the interruption
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit())
+    def interrupt():
+        os.kill(os.getpid(), signal.SIGTERM)
+    threading._register_atexit(interrupt)
+"""
+# Programs that exit while a thread may be working under their lock.
+THREADS = {
+    "own": """
+        threading.Thread(target=lambda: (client.lock(name), work()), daemon=True).start()
+        started.wait()
+    """,
+    "older": """
+        threading.Thread(target=work, daemon=True).start()
+        client.lock(name)
+    """,
+    "low-level": """
+        lockd.Session([os.environ["LOCKD_ENDPOINTS"]], ttl=600).acquire(name)
+        _thread.start_new_thread(work, ())
+        started.wait()
+    """,
+    "interrupted": """
+        client.lock(name)
+        threading.Thread(target=work).start()
+        interrupt_the_exit()
+    """,
+    "pool": """
+        pool = concurrent.futures.ThreadPoolExecutor(1)
+        pool.submit(int).result()
+        client.lock(name)
+        pool.submit(work)
+        interrupt_the_exit()
+    """,
+    "with": """
+        with client:
+            client.lock(name)
+            threading.Thread(target=work, daemon=True).start()
+            sys.exit()
+    """,
+}
 
 
 class ProgramTest(ClientTest):
@@ -79,36 +130,33 @@ class ExitTest(ProgramTest):
         self.assertEqual(output, "thread True True\nlate True True\nearly True True\n")
         self.assertEqual(self.held(), [False])
 
-    def test_lock_of_a_live_daemon_thread_is_kept(self) -> None:
-        self.client.lock(self.name + "/busy")
+    def test_locks_are_kept_while_any_thread_is_alive(self) -> None:
+        prefix = self.name
+        for kind, source in THREADS.items():
+            with self.subTest(kind):
+                self.name = f"{prefix}/{kind}"
+                output = self.run_program(WORK + textwrap.dedent(source))
+                self.assertEqual((output, self.held()), ("", [True]))
+
+    def test_finished_threads_do_not_keep_a_lock(self) -> None:
         output = self.run_program("""
-            parents, entered = queue.Queue(), threading.Event()
-            def work():
-                with client.lock(name + "/daemon", parent=parents.get()):
-                    entered.set()
-                    time.sleep(600)
-            threading.Thread(target=work, daemon=True).start()
-            threading.Thread(target=client.lock, args=[name + "/busy"], daemon=True).start()
-            client.lock(name + "/main")
-            parents.put(client.lock(name + "/parent"))
-            finished = threading.Thread(target=client.lock, args=[name + "/finished"], daemon=True)
+            from concurrent.futures import ThreadPoolExecutor
+            finished = threading.Thread(target=client.lock, args=[name], daemon=True)
             finished.start()
             finished.join()
-            entered.wait()
+            ThreadPoolExecutor().submit(client.lock, name + "/pool").result()
+        """)
+        self.assertEqual((output, self.held("", "/pool")), ("", [False, False]))
+
+    def test_waits_are_canceled_although_locks_are_kept(self) -> None:
+        self.client.lock(self.name + "/busy")
+        output = self.run_program("""
+            client.lock(name)
+            threading.Thread(target=client.lock, args=[name + "/busy"], daemon=True).start()
             while not client.get(name + "/busy").waiters:
                 time.sleep(0.005)
         """)
-        self.assertEqual(self.held("/daemon", "/parent", "/main", "/finished"), [True, True, False, False])
-        self.assertEqual((output, count_waiters(self.name + "/busy")), ("", 0))
-
-    def test_lock_is_kept_for_a_daemon_thread_that_started_under_it(self) -> None:
-        output = self.run_program("""
-            client.lock(name + "/before")
-            lockd.Session([os.environ["LOCKD_ENDPOINTS"]], ttl=600).acquire(name + "/session")
-            threading.Thread(target=time.sleep, args=[600], daemon=True).start()
-            client.lock(name + "/after")
-        """)
-        self.assertEqual((output, self.held("/before", "/session", "/after")), ("", [True, True, False]))
+        self.assertEqual((output, self.held(), count_waiters(self.name + "/busy")), ("", [True], 0))
 
     def test_lock_is_kept_for_a_leader_that_has_not_finished_yielding(self) -> None:
         output = self.run_program("""
@@ -126,26 +174,46 @@ class ExitTest(ProgramTest):
         """)
         self.assertEqual((output, self.held()), ("", [True]))
 
-    def test_daemon_threads_do_not_observe_the_release(self) -> None:
+    def test_daemon_threads_do_not_observe_the_exit(self) -> None:
+        self.client.lock(self.name)
         output = self.run_program("""
-            def poll(is_held):
-                while is_held():
-                    time.sleep(0)
-            acquired = threading.Event()
-            for wait in (
-                lambda: lock.wait_ended(),
-                lambda: client.lock(name),
-                lambda: poll(lambda: lock.held),
-                lambda: poll(lambda: lock.valid_for),
-                lambda: poll(lambda: not lock.check()),
-            ):
-                threading.Thread(target=lambda f=wait: (acquired.wait(), f(), os._exit(9)), daemon=True).start()
-            lock = client.lock(name)
-            acquired.set()
+            def wait():
+                try:
+                    client.lock(name)
+                finally:
+                    os._exit(9)
+            threading.Thread(target=wait, daemon=True).start()
             while not client.get(name).waiters:
                 time.sleep(0.005)
         """)
-        self.assertEqual((output, self.held()), ("", [False]))
+        self.assertEqual((output, count_waiters(self.name)), ("", 0))
+
+    def test_pending_log_records_are_written(self) -> None:
+        output = self.run_program("""
+            import logging
+            exiting = threading.Event()
+            atexit.register(exiting.set)
+            logging.basicConfig(format="%(message)s")
+            logging.getLogger("lockd").addFilter(lambda _: exiting.wait())
+            lockd._log._EXIT_TIMEOUT = 60
+            client.lock(name, shared=2)
+        """)
+        self.assertIn("treating shared=2", output)
+
+    def test_blocked_log_handler_does_not_prevent_the_exit(self) -> None:
+        self.run_program("""
+            import logging
+            class Handler(logging.Handler):
+                def emit(self, record):
+                    entered.set()
+                    time.sleep(600)
+            entered = threading.Event()
+            logging.getLogger().addHandler(Handler())
+            lockd._log._EXIT_TIMEOUT = 0.01
+            client.lock(name, shared=2)
+            entered.wait()
+        """)
+        self.assertEqual(self.held(), [False])
 
     def test_destructor_can_use_the_client(self) -> None:
         output = self.run_program("""
@@ -199,6 +267,54 @@ class ExitTest(ProgramTest):
                 assert client.check_token(name, lock.token)
         """)
         self.assertEqual(output.count("True\n"), 3, output)
+
+
+class CloseTest(ClientTest):
+    def test_lock_is_released_after_the_block_of_another_task(self) -> None:
+        async def run() -> None:
+            client, entered, held = lockd.AsyncClient(ttl=600, timeout=TIMEOUT), asyncio.Event(), list[bool]()
+
+            async def work() -> None:
+                async with client.lock(self.name) as lock:
+                    try:
+                        entered.set()
+                        await asyncio.Event().wait()
+                    finally:
+                        held.extend(bool(self.other.check_token(self.name, lock.token)) for _ in range(10))
+
+            task = asyncio.create_task(work())
+            await entered.wait()
+            await client.aclose()
+            self.assertEqual((held, self.other.holders(self.name)), ([True] * 10, []))
+            with self.assertRaises(lockd.Lost):
+                await task
+
+        with mock.patch("lockd._engine._MAX_BLOCK_WAIT", TIMEOUT):
+            asyncio.run(run())
+
+    def test_lock_of_an_unfinished_block_is_left_to_expire(self) -> None:
+        entered, closed = threading.Barrier(3), threading.Event()
+        parent = self.client.lock(self.name + "/parent")
+        self.client.lock(self.name + "/idle")
+
+        def work() -> None:
+            with self.client.lock(self.name + "/block", parent=parent):
+                entered.wait()
+                closed.wait()
+
+        def lead() -> None:
+            for _ in self.client.campaign(self.name + "/leader"):
+                entered.wait()
+                closed.wait()
+
+        with ThreadPoolExecutor() as pool, mock.patch("lockd._engine._MAX_BLOCK_WAIT", 0):
+            worker, _ = pool.submit(work), pool.submit(lead)
+            entered.wait()
+            self.client.close()
+            closed.set()
+        self.assertIsInstance(worker.exception(), lockd.Lost)
+        names = [lock.name.removeprefix(self.name) for lock in self.other.list(self.name)]
+        self.assertEqual(names, ["/block", "/leader", "/parent"])
 
 
 class GarbageTest(ClientTest):

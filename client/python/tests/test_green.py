@@ -8,24 +8,33 @@ PATCHES = {
 }
 PROGRAM = """
 def work():
-    with client.lock(name + "/greenlet"):
-        entered.append(True)
-        while True:
-            green.sleep(0)
-            if not main.held:
-                os._exit(9)
+    while True:
+        green.sleep(0.005)
 
-entered, main = [], client.lock(name + "/main")
 green.spawn(work)
-while not entered:
-    green.sleep(0.005)
+client.lock(name)
+"""
+IDLE_PROGRAM = """
+green.spawn(client.lock, name + "/finished")
+client.lock(name).on_lost(print)
+while not client.holders(name + "/finished"):
+    pass
+"""
+WAIT_PROGRAM = """
+green.spawn(lockd.run_once(name, at_least=600)(lambda: lockd.current_lock().on_lost(print)))
+client.lock(name + "/held")
+print(green.wait(timeout=60))
 """
 
 
 class GreenExitTest(test_exit.ProgramTest):
-    def test_lock_of_a_live_greenlet_is_kept(self) -> None:
+    def test_locks_are_kept_only_while_a_greenlet_is_alive(self) -> None:
         for library, patch in PATCHES.items():
-            with self.subTest(library):
-                self.name += library
-                self.assertEqual(self.run_program(PROGRAM, before_import=patch), "")
-                self.assertEqual(self.held("/greenlet", "/main"), [True, False])
+            for program, held in (PROGRAM, True), (IDLE_PROGRAM, False):
+                with self.subTest(library, held=held):
+                    self.name += "/next"
+                    self.assertEqual(self.run_program(program, before_import=patch), "")
+                    self.assertEqual(self.held(), [held])
+
+    def test_open_client_does_not_keep_gevent_waiting(self) -> None:
+        self.assertEqual(self.run_program(WAIT_PROGRAM, before_import=PATCHES["gevent"]), "True\n")

@@ -68,7 +68,7 @@ class IdentityTest(ClientTest):
     def test_invalid_arguments(self) -> None:
         self.assertRaisesRegex(lockd.Invalid, "identity must be a str", lockd.Client, identity=7)
         self.assertRaisesRegex(lockd.Invalid, "program .* UTF-8", lockd.Client, program="\udcff")
-        self.assertRaisesRegex(lockd.Invalid, "1024 bytes", lockd.Session, [NODE], identity="x" * 1025)
+        self.assertRaisesRegex(lockd.Invalid, "1024 bytes", lockd.Client, identity="x" * 1025)
 
     def test_program_never_contains_code_or_arguments(self) -> None:
         interpreter = os.path.basename(sys.executable)

@@ -9,7 +9,6 @@ import socket
 import subprocess
 import tempfile
 import textwrap
-import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -17,7 +16,7 @@ from typing import Any
 from unittest import mock
 
 import lockd
-from lockd import _connection, _log
+from lockd import _clock, _connection, _log
 from lockd._security import Security
 from tests.support import NODE, TIMEOUT, wait_until
 
@@ -165,6 +164,6 @@ class WarningTest(unittest.TestCase):
         warning = _log.RepeatedWarning("%d")
         with self.assertLogs("lockd") as logs:
             for second in range(140):
-                with mock.patch.object(time, "monotonic", return_value=second):
+                with mock.patch.object(_clock, "monotonic", return_value=second):
                     warning.log(second)
         self.assertEqual([record.getMessage() for record in logs.records], ["0", "15", "75", "135"])

@@ -103,7 +103,7 @@ class SessionTest(unittest.TestCase):
 
     def test_close_in_a_signal_handler_returns(self) -> None:
         session = lockd.Session([NODE], ttl=1)
-        with session._state.deadline._mutex:  # simulate a signal that interrupts valid()
+        with session._worker._runner._mutex:  # simulate a signal that interrupts a request
             session.close()
         wait_until(lambda: session.lost)
         self.assertRaises(lockd.Lost, session.get, self.name)

@@ -42,6 +42,21 @@ class ShortLeaseTest(ClientTest):
             asyncio.run(run())
         self.assert_unavailable()
 
+    def test_end_of_block_does_not_release_after_a_failed_delay_by_reference(self) -> None:
+        for after in "10m", "soon":
+            with self.subTest(after), mock.patch.object(wire, "RELEASE_LEASE_AFTER", 0x3F):
+                with self.assertRaises(lockd.Rejected), self.client.lease(self.name, ttl="1h", wait=0) as lease:
+                    self.client.release_lease(lease.ref, after=after)
+                self.assert_unavailable()
+                lease.release()
+                self.assertIsNone(self.other.get(self.name))
+
+    def test_release_after_a_delayed_release_by_reference_does_nothing(self) -> None:
+        with self.client.lease(self.name, ttl="1h") as lease:
+            self.client.release_lease(lease.ref, after="10m")
+            lease.release()
+        self.assert_unavailable()
+
     def test_zero_delay_works_on_an_old_node(self) -> None:
         with mock.patch.object(wire, "RELEASE_LEASE_AFTER", 0x3F):
             self.client.lease(self.name, ttl="1h").release(after=0)

@@ -1,5 +1,7 @@
+import asyncio
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager
+from unittest import mock
 
 from opentelemetry import metrics, trace
 from opentelemetry.sdk.metrics import MeterProvider
@@ -7,7 +9,9 @@ from opentelemetry.sdk.metrics.export import InMemoryMetricReader
 from opentelemetry.sdk.trace import Span, SpanProcessor, TracerProvider
 
 import lockd
-from tests.support import ClientTest, break_hold, wait_until
+from lockd import _outbox, _telemetry
+from tests import test_isolation
+from tests.support import TIMEOUT, ClientTest, break_hold, wait_until
 
 
 class Recorder(SpanProcessor):
@@ -18,13 +22,33 @@ class Recorder(SpanProcessor):
         self.spans.append(span)
 
 
-class TelemetryTest(ClientTest):
-    def test_spans_and_metrics(self) -> None:
-        recorder, reader, provider = Recorder(), InMemoryMetricReader(), TracerProvider()
-        provider.add_span_processor(recorder)
-        trace.set_tracer_provider(provider)
-        metrics.set_meter_provider(MeterProvider([reader]))
+recorder, reader, provider = Recorder(), InMemoryMetricReader(), TracerProvider()
+provider.add_span_processor(recorder)
+trace.set_tracer_provider(provider)
+metrics.set_meter_provider(MeterProvider([reader]))
 
+
+class BlockedTelemetryTest(test_isolation.BlockedTest):
+    def test_body_is_canceled(self) -> None:
+        async def run() -> None:
+            async with lockd.AsyncClient(timeout=TIMEOUT) as client, client.lock(self.name) as lock:
+                await (await client.lock(self.name + "/inner")).release()
+                await client.break_lock(self.name, lock.token)
+                await asyncio.Event().wait()
+
+        for target, method in (recorder, "on_start"), (recorder, "on_end"), (_telemetry._wait_histogram, "record"):
+            with self.subTest(method), mock.patch.object(target, method, self.block):
+                self.resume.clear()
+                self.assertRaises(lockd.Broken, asyncio.run, run())
+                self.blocked.get(timeout=TIMEOUT)
+                self.resume.set()
+                wait_until(lambda: not _outbox.spans._items)
+
+
+class TelemetryTest(ClientTest):
+    @mock.patch.object(_outbox, "MAX_WAIT", TIMEOUT)  # the machine may be busy
+    def test_spans_and_metrics(self) -> None:
+        recorder.spans.clear()
         with trace.get_tracer("test").start_as_current_span("job"):
             lock = self.client.lock(self.name)
         holder = self.other.holders(self.name)[0]

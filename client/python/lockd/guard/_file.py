@@ -9,6 +9,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from .._clock import monotonic
 from .._durations import SECOND, Duration, nanoseconds
 from ..errors import Error, Unavailable
 from ._token import check_fence, check_token, parse_token
@@ -36,7 +37,7 @@ def fenced_file(path: str | os.PathLike[str], token: int | str, *, timeout: Dura
     if sys.platform == "win32":
         raise NotImplementedError("fenced_file requires flock, which Windows lacks")
     path, token, pid = os.fspath(path), check_token(token), os.getpid()
-    deadline = math.inf if timeout is None else time.monotonic() + nanoseconds("timeout", timeout) / SECOND
+    deadline = math.inf if timeout is None else monotonic() + nanoseconds("timeout", timeout) / SECOND
     descriptor = os.open(path, os.O_RDWR | os.O_CREAT, 0o666)
     try:
         _lock(descriptor, path, deadline)
@@ -56,7 +57,7 @@ def _lock(descriptor: int, path: str, deadline: float) -> None:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
             return
         except BlockingIOError:
-            if time.monotonic() >= deadline:
+            if monotonic() >= deadline:
                 raise Unavailable(f"lock {path!r}: timed out") from None
         time.sleep(_RETRY_INTERVAL)
 

@@ -8,7 +8,7 @@ from http import HTTPStatus
 from typing import Any, Protocol
 
 from ..errors import Error
-from ._token import StaleToken, check_hold, parse_token
+from ._token import StaleToken, check_hold, check_token, parse_token
 
 TOKEN_HEADER = "Lockd-Token"
 FLOOR_HEADER = "Lockd-Floor"
@@ -30,7 +30,8 @@ class _Hold(Protocol):
 
 def headers(hold: _Hold) -> dict[str, str]:
     """Return the headers that identify a lock or lease in an outgoing request."""
-    token, floor = check_hold(hold.token, hold.floor)
+    # The receiver would replace an unknown floor of 0 with the token, and reject other readers.
+    token, floor = check_hold(hold.token, hold.floor or min(check_token(hold.token), 1))
     return {TOKEN_HEADER: str(token), FLOOR_HEADER: str(floor)}
 
 
