@@ -423,7 +423,8 @@ func (l *Lease) checkExpiry() {
 }
 
 // Renew extends the lease so that it expires ttl from now. It never shortens the lease. It returns
-// [ErrNotHeld] if the lease no longer exists.
+// [ErrNotHeld] if the lease no longer exists. The first renewal of a handle created by
+// [Client.Lease] also reads its floor.
 //
 // If an operator is breaking the lease and ttl exceeds the rest of the grace period, Renew returns
 // [ErrBroken]. The error usually wraps a [BrokenError]. See also [Lease.Broken].
@@ -444,34 +445,30 @@ func (l *Lease) Renew(ctx context.Context, ttl time.Duration) error {
 			}
 		},
 	})
-	var out *wire.Outcome
 	if err == nil {
-		out, err = l.parseOutcome(m, opRenew)
+		_, err = l.parseOutcome(m, opRenew)
 	}
 	switch {
 	case err == nil:
 		l.extend(sent, ttl)
-		return l.learnFloor(ctx, out.Floor)
+		return l.learnFloor(ctx)
 	case errors.Is(err, ErrNotHeld):
 		l.markLost()
 	}
 	return err
 }
 
-// learnFloor sets the floor of a handle that was created from a reference. The argument is the
-// floor in the response to a renewal, which nodes up to version 0.3.0 omit.
-func (l *Lease) learnFloor(ctx context.Context, floor uint64) error {
+// learnFloor reads the floor for a handle that was created from a reference. The response to a
+// renewal does not contain it.
+func (l *Lease) learnFloor(ctx context.Context) error {
 	if l.Floor() != 0 {
 		return nil
 	}
-	if floor == 0 {
-		check, err := l.c.CheckToken(ctx, l.ref.Name, l.ref.Token)
-		if err != nil {
-			return err
-		}
-		floor = min(check.Floor, l.ref.Token) // a short lease may already have a successor
+	check, err := l.c.CheckToken(ctx, l.ref.Name, l.ref.Token)
+	if err != nil {
+		return err
 	}
-	l.floor.CompareAndSwap(0, floor)
+	l.floor.CompareAndSwap(0, min(check.Floor, l.ref.Token)) // a short lease may have a successor
 	return nil
 }
 

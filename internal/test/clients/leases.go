@@ -135,14 +135,7 @@ func leaseFloorByReference(fx *fixture) {
 	request.Shared = true
 	first, second := owner.call(request), owner.call(request)
 	checkEqual(fx, "floor of the second reader", second.Floor, first.Token)
-	onOldNode := fx.connect(longTTL)
-	onOldNode.proxy.setFilter(func(_ *proxyConn, m wire.Message) wire.Message {
-		if reply, ok := m.(*wire.Reply); ok {
-			reply.Outcome.Floor = 0 // version 0.3.0 omits the floor from the response to a renewal
-		}
-		return m
-	})
-	for _, d := range []*driver{owner, fx.connect(longTTL), onOldNode} {
+	for _, d := range []*driver{owner, fx.connect(longTTL)} {
 		adoptedLease := d.call(Request{Op: "adopt", Ref: second.Ref})
 		renewed := d.call(Request{Op: "renew", TargetID: adoptedLease.ID, TTLMillis: longTTL.Milliseconds()})
 		checkEqual(fx, "floor after a renewal by reference", renewed.Floor, second.Floor)
