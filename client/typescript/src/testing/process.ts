@@ -100,5 +100,7 @@ export class NodeProcess {
 
 function currentLaunch(): Launch {
   const inherited = Object.entries(process.env).filter(([name]) => !/^(LOCKD|OTEL)_/.test(name));
-  return { binary: env("LOCKD_BINARY") ?? "lockd", cwd: process.cwd(), env: Object.fromEntries(inherited) };
+  // These settings of the Go runtime reduce the processor time that each start takes.
+  const variables = { ...Object.fromEntries(inherited), GOMAXPROCS: "1", GOGC: "400" };
+  return { binary: env("LOCKD_BINARY") ?? "lockd", cwd: process.cwd(), env: variables };
 }
