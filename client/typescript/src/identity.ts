@@ -5,7 +5,8 @@ import { readlinkSync } from "node:fs";
 import { hostname } from "node:os";
 import { basename, isAbsolute } from "node:path";
 import { getEnvironmentData, isMainThread, setEnvironmentData } from "node:worker_threads";
-import { checkBytes, invalid } from "./validate.js";
+import { checkBytes } from "./validate.js";
+import { warnOnce } from "./warnings.js";
 
 const IDENTITY_VARIABLE = "LOCKD_IDENTITY";
 const MAX_IDENTITY = 1024;
@@ -32,11 +33,18 @@ setEnvironmentData(DEFAULTS_KEY, defaults);
 export function resolveIdentity(option: string | undefined): string {
   const identity = checkBytes("identity", option ?? "", MAX_IDENTITY).toString();
   if (identity) return identity;
-  const variable = checkBytes(IDENTITY_VARIABLE, process.env[IDENTITY_VARIABLE] ?? "", MAX_IDENTITY).toString();
+  return identityFromEnv() || `${hostname()}:${process.pid}${defaults.suffix}`;
+}
+
+/** Returns LOCKD_IDENTITY. An invalid value is no error, because version 0.2.0 ignored the variable. */
+function identityFromEnv(): string | undefined {
+  const value = process.env[IDENTITY_VARIABLE] ?? "";
   // Node.js replaces invalid UTF-8 in the environment with U+FFFD.
-  if (/[\p{Cc}\ufffd]/u.test(variable))
-    throw invalid(IDENTITY_VARIABLE, variable, "UTF-8 text without control characters");
-  return variable || `${hostname()}:${process.pid}${defaults.suffix}`;
+  if (Buffer.byteLength(value) <= MAX_IDENTITY && !/[\p{Cc}\ufffd]/u.test(value)) return value;
+  warnOnce(
+    `${IDENTITY_VARIABLE} is ignored: expected at most ${MAX_IDENTITY} bytes of UTF-8 without control characters`,
+  );
+  return undefined;
 }
 
 /** Returns the option or, if it is empty, the name of the main script. */
