@@ -211,6 +211,9 @@ func (c *runner) acquireAndRun(
 	if l != nil {
 		defer c.unlock(ctx, req, l)
 	}
+	if errors.Is(err, client.ErrLockLost) { // the hold ended while a message about the wait blocked
+		return &exit.Error{Code: exit.LockLost, LockLost: true, Err: err}
+	}
 	if err != nil {
 		// If a signal arrived together with the grant, l is not nil and the deferred call releases
 		// it.

@@ -42,12 +42,13 @@ type Supervisor struct {
 	OnTerminate func()
 
 	child         *child
-	killAt        time.Time // when the guardian sends SIGKILL
-	killAtIsFinal bool      // killAt is final and is no longer extended
-	stopDeadline  time.Time // deadline of a stop request, zero if there is none
-	stopCause     error     // why the command was stopped; nil if it was not
-	result        *Result   // nil while the command is running
-	killDenied    bool      // a descendant runs as another user and cannot be killed
+	messages      chan<- func() // pending calls of Logf
+	killAt        time.Time     // when the guardian sends SIGKILL
+	killAtIsFinal bool          // killAt is final and is no longer extended
+	stopDeadline  time.Time     // deadline of a stop request, zero if there is none
+	stopCause     error         // why the command was stopped; nil if it was not
+	result        *Result       // nil while the command is running
+	killDenied    bool          // a descendant runs as another user and cannot be killed
 
 	terminating      bool                    // SIGTERM or SIGINT has arrived
 	receivedAt       map[os.Signal]time.Time // when each signal was last received
@@ -85,9 +86,13 @@ type Result struct {
 	LossErr error // non-nil if the lock was lost or about to be lost
 }
 
-// Run starts a command and supervises it until it exits.
+// Run starts a command and supervises it until it exits. It does not start the command if the lock
+// is already lost, for example because a message about the grant has blocked.
 func (s *Supervisor) Run(path string, argv, env []string) (Result, error) {
 	s.killAt = s.killTime(s.Hold.ValidUntil())
+	if err := s.Hold.Err(); err != nil {
+		return Result{Code: exit.LockLost, LossErr: err}, nil //nolint:nilerr // a loss is a result
+	}
 	c, err := startChild(proctree.Command{
 		Path: path, Args: argv, Env: env, WaitForDescendants: s.WaitForDescendants, Deadline: s.killAt,
 	})
@@ -103,6 +108,7 @@ func (s *Supervisor) Terminating() bool { return s.terminating }
 // watch supervises a running command until it has ended.
 func (s *Supervisor) watch(c *child) Result {
 	s.child = c
+	defer s.startMessages()()
 	defer c.close()
 	s.receivedAt = map[os.Signal]time.Time{}
 	s.forwardTimer, s.relayTimer = time.NewTimer(0), time.NewTimer(0)
@@ -197,7 +203,7 @@ func (s *Supervisor) stop(cause error, detail string) {
 	}
 	s.stopCause = cause
 	if s.result == nil {
-		s.Logf("%v; stopping the command%s", cause, detail)
+		s.logf("%v; stopping the command%s", cause, detail)
 	}
 	s.child.Stop()
 }
@@ -258,7 +264,7 @@ func (s *Supervisor) handleEvent(e proctree.Event) (done bool) {
 		}
 	case proctree.KillDenied:
 		s.killDenied = true
-		s.Logf("process %d (%s) belongs to another user; lockd cannot stop it if the lock is lost", e.PID, e.Name)
+		s.logf("process %d (%s) belongs to another user; lockd cannot stop it if the lock is lost", e.PID, e.Name)
 	case proctree.DeadlineReached:
 		// If this process or the guardian has stalled, the kill is the first sign of the problem.
 		if s.stopCause == nil && !s.finished() {
@@ -280,7 +286,7 @@ func (s *Supervisor) handleExit(e proctree.Event) {
 	}
 	if s.stopCause != nil && e.Code == exit.SignalBase+int(syscall.SIGKILL) &&
 		!time.Now().Add(coalesceWindow).Before(s.killAt) {
-		s.Logf("the command did not exit in time and was killed")
+		s.logf("the command did not exit in time and was killed")
 	}
 	if e.Remaining == 0 || s.stopCause != nil {
 		return
@@ -290,10 +296,10 @@ func (s *Supervisor) handleExit(e proctree.Event) {
 		survivors += fmt.Sprintf(" and %d more", e.Remaining-1)
 	}
 	if s.WaitForDescendants {
-		s.Logf("the command exited; holding the lock until these processes exit: %s", survivors)
+		s.logf("the command exited; holding the lock until these processes exit: %s", survivors)
 		return
 	}
-	s.Logf("still running without the lock: %s; use --until-last to keep holding it", survivors)
+	s.logf("still running without the lock: %s; use --until-last to keep holding it", survivors)
 	s.child.Detach()
 }
 

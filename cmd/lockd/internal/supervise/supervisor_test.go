@@ -55,13 +55,21 @@ type runningScript struct {
 // startScript starts a script and waits until it writes "ready" to file descriptor 3.
 func startScript(t *testing.T, h Hold, stopTime time.Duration, script string) *runningScript {
 	t.Helper()
+	return startLoggedScript(t, h, stopTime, script, func(string, ...any) {})
+}
+
+// startLoggedScript is like startScript, but passes the supervisor's messages to logf.
+func startLoggedScript(
+	t *testing.T, h Hold, stopTime time.Duration, script string, logf func(string, ...any),
+) *runningScript {
+	t.Helper()
 	name, lines := pipetest.Listen(t)
 	s := &runningScript{lines: lines, result: make(chan Result, 1)}
 	s.Supervisor = &Supervisor{
 		Hold:     h,
 		Signals:  &Signals{make(chan os.Signal, signalBuffer)},
 		StopTime: stopTime,
-		Logf:     func(string, ...any) {},
+		Logf:     logf,
 	}
 	env := append(os.Environ(), "PIPE="+name)
 	go func() {
@@ -116,6 +124,30 @@ func TestLockLossSendsSIGTERMImmediately(t *testing.T) {
 	}
 	if res := s.wait(t); res.Code != 3 || !errors.Is(res.LossErr, errSimulatedLoss) {
 		t.Errorf("got %+v, want code 3 and a lost lock", res)
+	}
+}
+
+func TestBlockedOutputDoesNotDelaySIGTERM(t *testing.T) {
+	t.Parallel()
+	h, blocked := newHold(t, time.Hour), make(chan struct{})
+	s := startLoggedScript(t, h, 10*time.Minute, `trap 'exit 3' TERM; `+loopForever, func(string, ...any) {
+		close(blocked)
+		<-t.Context().Done()
+	})
+	h.simulateLoss(errSimulatedLoss)
+	<-blocked
+	if res := s.wait(t); res.Code != 3 {
+		t.Errorf("got %+v, want the code of the SIGTERM handler", res)
+	}
+}
+
+func TestCommandDoesNotStartAfterLoss(t *testing.T) {
+	t.Parallel()
+	h := newHold(t, time.Hour)
+	h.simulateLoss(errSimulatedLoss)
+	res, err := (&Supervisor{Hold: h}).Run("/nonexistent", []string{"command"}, nil)
+	if err != nil || !errors.Is(res.LossErr, errSimulatedLoss) {
+		t.Errorf("got %+v and error %v, want a lost lock without an attempt to start the command", res, err)
 	}
 }
 
