@@ -1,6 +1,6 @@
 #!/bin/sh
 # Checks the formatting, lint rules, types and import graph of the Python client, its tests and the
-# examples. Requires ruff and mypy on the PATH, and opentelemetry-sdk in mypy's environment:
+# examples. Requires ruff and mypy on the PATH, and the test packages in mypy's environment:
 #
 #	pip install './client/python[dev]'
 set -eu
@@ -17,4 +17,4 @@ set -- client/python/lockd client/python/tests client/python/*.py examples/*/*.p
 python3 -B client/python/check_imports.py client/python/lockd
 ruff format --config $config --no-cache --diff --quiet "$@"
 ruff check --config $config --no-cache --quiet "$@"
-MYPYPATH=client/python mypy --config-file $config --cache-dir .cache/mypy "$@"
+MYPYPATH=client/python:examples/testing mypy --config-file $config --cache-dir .cache/mypy "$@"

@@ -29,14 +29,15 @@ import (
 // The tests run from embedded sources so that the test cache tracks them and planted bugs apply to
 // them.
 //
-//go:embed README.md *.py lockd/*.py lockd/guard/*.py tests/*.py
+//go:embed README.md pyproject.toml *.py lockd/*.py lockd/guard/*.py lockd/testing/*.py tests/*.py
 var sources embed.FS
 
 // Modules that the tests import, in addition to the standard library.
 const (
-	baseModules  = "msgpack"
-	greenModules = "msgpack, gevent, eventlet, django"
-	otelModules  = "msgpack, opentelemetry.sdk"
+	baseModules   = "msgpack"
+	greenModules  = "msgpack, gevent, eventlet, django"
+	otelModules   = "msgpack, opentelemetry.sdk"
+	pytestModules = "msgpack, pip, setuptools, pytest, pytest_asyncio, xdist, freezegun, time_machine"
 )
 
 // packageDir is a temporary copy of this directory, which copySources creates.
@@ -49,7 +50,7 @@ func TestMain(m *testing.M) {
 	}
 	defer func() { _ = os.RemoveAll(root) }()
 	packageDir = filepath.Join(root, "client", "python")
-	m.Run()
+	testcluster.Main(m)
 }
 
 // copySources fills packageDir and puts the examples beside it. TestMain cannot do that, because
@@ -64,13 +65,14 @@ var copySources = sync.OnceValue(func() error {
 
 // interpreters maps each list of modules to the result of prepareInterpreter.
 var interpreters = map[string]func() string{
-	baseModules:  sync.OnceValue(func() string { return prepareInterpreter(baseModules) }),
-	greenModules: sync.OnceValue(func() string { return prepareInterpreter(greenModules) }),
-	otelModules:  sync.OnceValue(func() string { return prepareInterpreter(otelModules) }),
+	baseModules:   sync.OnceValue(func() string { return prepareInterpreter(baseModules) }),
+	greenModules:  sync.OnceValue(func() string { return prepareInterpreter(greenModules) }),
+	otelModules:   sync.OnceValue(func() string { return prepareInterpreter(otelModules) }),
+	pytestModules: sync.OnceValue(func() string { return prepareInterpreter(pytestModules) }),
 }
 
 // findPython returns the first python3 on the PATH that can import the given modules.
-func findPython(t *testing.T, modules string) string {
+func findPython(t testing.TB, modules string) string {
 	t.Helper()
 	if err := copySources(); err != nil {
 		t.Fatal(err)
