@@ -7,8 +7,8 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// TestForwardedResultsFitInFrames checks that results with the largest deadlock cycles or holders are
-// split across frames, and that a full batch of ordinary results fits in one.
+// TestForwardedResultsFitInFrames checks that results with the largest deadlock cycles or holders
+// are split across frames, and that a full batch of ordinary results fits in one.
 func TestForwardedResultsFitInFrames(t *testing.T) {
 	step := wire.DeadlockStep{Name: strings.Repeat("n", 512), Metadata: make([]byte, wire.MaxMetadata)}
 	cycle := make([]wire.DeadlockStep, 64)
