@@ -17,7 +17,8 @@
 //
 // To test TTLs, timeouts and schedules without waiting, call Start inside a [testing/synctest]
 // bubble. The node and its clients then use the bubble's clock. [Start] and [Node.Lose] advance
-// that clock slightly.
+// that clock slightly. An hour of fake time costs about a second of CPU time, because the node's
+// timers keep running.
 //
 // # Code that creates its own client
 //

@@ -16,6 +16,9 @@ import (
 // until its next scheduled run.
 const maxBubbleWait = time.Hour + maxWait
 
+// settleTime is how long the code under test holds a lock, at least, before Lose ends the hold.
+const settleTime = 5 * time.Millisecond
+
 // Hold acquires the named lock as another client, whose identity is "lockdtest". The lock is held
 // until the caller unlocks it or the test ends. Hold fails the test if the lock is not granted
 // within 10 seconds.
@@ -41,6 +44,10 @@ func (n *Node) Hold(name string, opts ...client.Option) *client.Lock {
 // Either Lose or the job runs in a new goroutine, or the job calls Lose through a stub. Lose fails
 // the test and closes the client of [Start] if the lock is not held within 10 seconds, within an
 // hour in a synctest bubble, or before the test ends.
+//
+// In a bubble, the job runs until it blocks before it loses the lock. In real time it gets 5 ms, so
+// on a busy machine it can lose the lock before its work starts. To rule that out, call Lose after
+// a signal from the job.
 //
 // When Lose returns, the holder's context is canceled and its Err method reports the loss. There
 // are three exceptions:
@@ -90,18 +97,20 @@ func (n *Node) lose(name string) error {
 func (n *Node) breakHolds(name string) (lost bool, err error) {
 	ctx, cancel := n.withTimeout(maxWait)
 	defer cancel()
-	n.settle()
 	info, err := n.other.Get(ctx, name, client.Limit(wire.MaxEntries))
 	if err != nil && !errors.Is(err, client.ErrNotFound) {
 		return false, err
 	}
+	holders := slices.DeleteFunc(info.Holders, func(h client.Holder) bool {
+		return h.Ended != client.EndUnknown || h.Retained != client.EndUnknown || !n.network.wasGranted(h.Token)
+	})
+	if len(holders) == 0 {
+		return false, nil
+	}
+	n.settle()
 	// In reverse order of their grants, so that the loss of an outer hold does not make the code
 	// under test release an inner one.
-	for _, h := range slices.Backward(info.Holders) {
-		isActive := h.Ended == client.EndUnknown && h.Retained == client.EndUnknown
-		if !isActive || !n.network.wasGranted(h.Token) {
-			continue
-		}
+	for _, h := range slices.Backward(holders) {
 		err := n.other.Break(ctx, name, h.Token, client.BreakOptions{Now: true, Reason: "Node.Lose"})
 		if errors.Is(err, client.ErrNotHeld) {
 			continue // released in the meantime
@@ -115,17 +124,20 @@ func (n *Node) breakHolds(name string) (lost bool, err error) {
 		}
 		lost = true
 	}
-	if lost {
+	if lost && n.inBubble {
 		n.settle()
 	}
 	return lost, nil
 }
 
-// settle lets all other goroutines of a bubble run until they block. It sleeps instead of calling
-// synctest.Wait, which panics if another goroutine is calling it too.
+// settle gives the code under test time to react to a message, such as by starting its work after a
+// grant. In a bubble, any sleep lasts until all other goroutines are blocked. Unlike synctest.Wait,
+// it is allowed in several goroutines at once.
 func (n *Node) settle() {
 	if n.inBubble {
 		time.Sleep(time.Nanosecond)
+	} else {
+		time.Sleep(settleTime)
 	}
 }
 

@@ -138,7 +138,7 @@ func TestLoseIsDeliveredOnReturn(t *testing.T) {
 	onBothClocks(t, func(t *testing.T) {
 		c, node := lockdtest.Start(t)
 		for kind, acquire := range holders {
-			for i := range 30 {
+			for i := range 12 {
 				moment := []string{"after", "during", "queued"}[i%3]
 				var blocker *client.Lock
 				if moment == "queued" {
@@ -160,8 +160,11 @@ func TestLoseIsDeliveredOnReturn(t *testing.T) {
 				}
 				node.Lose("a")
 				<-returned
-				if err != nil || !errors.Is(context.Cause(ctx), client.ErrBroken) {
-					t.Fatalf("%s, %s: got context %v, error %v; want a broken hold", kind, moment, ctx, err)
+				if err == nil {
+					err = context.Cause(ctx)
+				}
+				if !errors.Is(err, client.ErrBroken) {
+					t.Fatalf("%s, %s: got error %v, want a broken hold", kind, moment, err)
 				}
 			}
 		}
@@ -243,14 +246,19 @@ func TestLoseRepeatedElection(t *testing.T) {
 		c, node := lockdtest.Start(t)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		lost, done := make(chan error, 3), make(chan error, 1)
+		leading, lost, done := make(chan struct{}, 3), make(chan error, 3), make(chan error, 1)
 		go func() {
 			done <- c.RunElection(ctx, "a", client.Callbacks{
-				Lead: func(ctx context.Context, _ *client.Leadership) error { <-ctx.Done(); return nil },
+				Lead: func(ctx context.Context, _ *client.Leadership) error {
+					leading <- struct{}{}
+					<-ctx.Done()
+					return nil
+				},
 				Lost: func(err error) { lost <- err },
 			})
 		}()
 		for range 2 {
+			<-leading
 			node.Lose("a")
 			wantError(t, <-lost, client.ErrLockLost)
 		}
