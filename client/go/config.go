@@ -40,6 +40,7 @@ type Config struct {
 	//
 	// The default is the environment variable LOCKD_IDENTITY, or "hostname:pid" if that is empty.
 	// Containers often share both, so in a container a random suffix follows, as in "web:1-3fa9c2".
+	// An invalid variable is ignored with a warning.
 	Identity string
 
 	// Program is the program name that is shown next to the identity. The maximum length is 256
@@ -55,7 +56,7 @@ type Config struct {
 	// together. Any of them enables TLS, and replaces the corresponding setting in TLS.
 	//
 	// The client reads the files again for every new connection, so certificates can be renewed
-	// without a restart. If that fails, it uses the previous content.
+	// without a restart. If that fails or takes more than 100 ms, it uses the previous content.
 	CAFile, CertFile, KeyFile string
 
 	// Credential authenticates the client to the cluster.
@@ -73,13 +74,15 @@ type Config struct {
 	// the call's context is canceled. If zero, [DefaultRequestTimeout] is used.
 	RequestTimeout time.Duration
 
-	// Logger receives messages about lost connections and sessions. If nil, they are discarded.
+	// Logger receives messages about lost connections and sessions. If nil, they are discarded. The
+	// client logs in order on a background goroutine. It queues up to 1,024 messages, drops any
+	// more, and reports their number in a warning.
 	Logger *slog.Logger
 
 	// OnUnreachable is called while the client cannot connect to any node: after 2 seconds, after
 	// 15 seconds, and then once per minute. It receives the duration of the outage and the error of
-	// each address, and must not block. If nil, the client logs a warning to Logger, or to
-	// [slog.Default] if Logger is also nil.
+	// each address. Calls are queued like the messages of Logger. If nil, the client logs a warning
+	// to Logger, or to [slog.Default] if Logger is also nil.
 	OnUnreachable func(elapsed time.Duration, err error)
 
 	// TracerProvider and MeterProvider receive the client's spans and metrics. If nil, the global
@@ -90,7 +93,7 @@ type Config struct {
 	// Suspended, if not nil, returns the total time that the host has spent in system sleep. The
 	// monotonic clock does not count that time, so the client adds it when it checks whether a lock
 	// has expired. Only the difference between two results matters. Most programs leave Suspended
-	// nil.
+	// nil. The function is part of the client's clock, so it must not block.
 	//
 	// By default, the client measures system sleep on Linux and macOS by comparing two system
 	// clocks. On other platforms, it detects system sleep no later than the next response from the

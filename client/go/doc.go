@@ -79,5 +79,11 @@
 //
 // Clients, sessions, locks and leases are safe for concurrent use by multiple goroutines. Every
 // blocking call returns when its context is canceled, even if the network is unresponsive.
-// [Client.Close] stops all of the client's goroutines before it returns.
+//
+// The application's code cannot delay keepalives, failover or the end of a hold, even if it blocks.
+// This covers the logger, callbacks, Config.Dial, TLS callbacks, credential files, the tracer and
+// the meter, but not Config.Suspended. [OnQueued] and a synchronous span processor or meter run in
+// the application's own Lock or Unlock call, and delay only that call. If the hold ends meanwhile,
+// Lock returns [ErrLockLost]. [Client.Close] stops the client's goroutines before it returns,
+// except those that are blocked in the application's code.
 package client
