@@ -138,7 +138,7 @@ export class Acquisition {
       // A very short lease may have expired on arrival. The caller receives it nevertheless.
       const mustBeHeld = hold instanceof SessionLock || hold.held;
       this.#span?.granted(hold);
-      // Span processors and other application code have run since the grant, for any length of time.
+      // Application code, such as a span processor, may have blocked since the grant.
       if (this.#options.parent?.signal?.aborted || scope.signal.aborted) throw scope.signal.reason;
       if (mustBeHeld && !hold.held && hasCode(hold.signal.reason, "lost")) throw hold.signal.reason;
       return hold;

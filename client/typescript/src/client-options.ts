@@ -116,7 +116,7 @@ const CLIENT: Signature = {
     onSession: callback,
   } satisfies Record<keyof ClientOptions, Rule>,
   unsafeTypos: ["endpoints", "tls", "caFile", "certFile", "keyFile"],
-  // Any first argument may be an address. A later one is unsafe if it looks like one or has settings.
+  // Any first argument may be an address. A later one may be an address or contain settings.
   unsafeArgument: (value, afterOptions) =>
     afterOptions
       ? typeof value === "string" || (isOptions(value) && ("endpoints" in value || "tls" in value))

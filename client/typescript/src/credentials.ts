@@ -87,8 +87,9 @@ export class Credentials {
   }
 
   /**
-   * Applies the contents that were last read. If a file is missing or invalid, as it may be during a renewal, the previous
-   * contents remain in use. Unchanged contents yield the same `tls` and `credential` objects.
+   * Applies the contents that were last read. If a file is missing or invalid, as it may be during
+   * a renewal, the previous contents remain in use. Unchanged contents yield the same `tls` and
+   * `credential` objects.
    */
   reload(): CredentialState {
     const failures = [
@@ -131,7 +132,7 @@ export class Credentials {
     return { source, options, authorities, chain };
   }
 
-  /** Parses the CAs. The first load has no previous contents, so it uses what precedes any damage. */
+  /** Parses the CAs. Without previous contents, a bundle is used up to its first damaged block. */
   #parseAuthorities(pem: string): X509Certificate[] {
     try {
       return parseCertificates(pem);

@@ -23,10 +23,10 @@ export function env(name: string): string | undefined {
 }
 
 /**
- * Reports a variable that probably stands for one that the client reads, unless `isHarmless` returns
- * true or the correct variable is also set. It throws if the client would otherwise use another
- * cluster or omit TLS. Other LOCKD_* variables belong to the CLI, a node or the application, so
- * they cause no warning.
+ * Reports a variable that probably stands for one that the client reads, unless `isHarmless`
+ * returns true or the correct variable is also set. It throws if the client would otherwise use
+ * another cluster or omit TLS. Other LOCKD_* variables belong to the CLI, a node or the
+ * application, so they cause no warning.
  */
 export function checkVariables(isHarmless: (intended: Variable, value: string) => boolean): void {
   const known = Object.keys(ALIASES) as Variable[];

@@ -36,7 +36,7 @@ export function resolveIdentity(option: string | undefined): string {
   return identityFromEnv() || `${hostname()}:${process.pid}${defaults.suffix}`;
 }
 
-/** Returns LOCKD_IDENTITY. An invalid value is no error, because version 0.2.0 ignored the variable. */
+/** Returns LOCKD_IDENTITY. An invalid value only warns, because version 0.2.0 ignored it. */
 function identityFromEnv(): string | undefined {
   const value = process.env[IDENTITY_VARIABLE] ?? "";
   // Node.js replaces invalid UTF-8 in the environment with U+FFFD.

@@ -88,7 +88,7 @@ async function readOrOpen(path: string): Promise<Buffer | Socket> {
   return new Socket({ fd, writable: false }).unref();
 }
 
-/** Decodes UTF-8, or the UTF-16 that Windows PowerShell writes. Trimming removes a byte order mark. */
+/** Decodes UTF-8, or the UTF-16 that Windows PowerShell writes. It trims a byte order mark. */
 function decode(bytes: Buffer): string {
   if (bytes[0] === 0xfe && bytes[1] === 0xff) bytes.swap16();
   return bytes.toString(bytes[0] === 0xff && bytes[1] === 0xfe ? "utf16le" : "utf8").trim();

@@ -183,7 +183,7 @@ const RENEW: Signature = {
   hints: [LEASE_TTL, ...HOLD_HINTS],
 };
 
-/** Returns the signature of `renew`, in which an ignored TTL is unsafe if it exceeds the default. */
+/** Returns the signature of `renew`. An ignored TTL is unsafe if it exceeds the default. */
 export function renewSignature(defaultTTL: number): Signature {
   const exceeds = (ttl: unknown) =>
     (typeof ttl === "string" ? parseDuration(ttl) : typeof ttl === "number" ? ttl : 0) > defaultTTL;

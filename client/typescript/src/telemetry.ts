@@ -58,8 +58,8 @@ export class Telemetry {
   }
 
   /**
-   * Returns the function to call when the hold ends. It ends the span later, so that span processors
-   * run after all holds of a session have ended.
+   * Returns the function to call when the hold ends. It ends the span later, so that span
+   * processors run after all holds of a session have ended.
    */
   startHold(names: readonly string[], token: number): (reason: unknown) => void {
     const api = this.#api;
