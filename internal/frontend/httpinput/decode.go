@@ -55,9 +55,12 @@ func DecodeValid(w http.ResponseWriter, r *http.Request, strictness Strictness, 
 
 // splitOptional returns the parameters that must take effect, and the names of the others.
 func splitOptional(params []param, strictness Strictness) (required []param, optional []string) {
+	hasStrictValue := map[string]bool{}
 	for _, p := range params {
-		overrides := func(other param) bool { return other.name == p.name && other.isStrict(strictness) }
-		if p.isStrict(strictness) || (isCritical(p.name) && !slices.ContainsFunc(params, overrides)) {
+		hasStrictValue[p.name] = hasStrictValue[p.name] || p.isStrict(strictness)
+	}
+	for _, p := range params {
+		if p.isStrict(strictness) || (isCritical(p.name) && !hasStrictValue[p.name]) {
 			required = append(required, p)
 		} else if name := p.kind() + " " + escapeName(p.name); !slices.Contains(optional, name) {
 			optional = append(optional, name)

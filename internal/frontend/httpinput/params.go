@@ -80,7 +80,11 @@ func read(w http.ResponseWriter, r *http.Request, strictness Strictness, names [
 		Warn(w, "the request body is invalid and was ignored")
 	}
 	params := append(parseForm(r.URL.RawQuery), body...)
-	if err := e.checkHeaders(w, r.Header, params); err != nil {
+	e.isGiven = map[string]bool{}
+	for _, p := range params {
+		e.isGiven[Fold(p.name)] = true
+	}
+	if err := e.checkHeaders(w, r.Header); err != nil {
 		return nil, err
 	}
 	params, err = e.filter(w, params)

@@ -51,9 +51,8 @@ func isCritical(name string) bool { return name == "ttl" || name == "after" || n
 
 // replacesCritical reports whether an unknown name can stand only for a critical parameter that
 // a write lacks. similar lists the parameters that the name resembles.
-func (e endpoint) replacesCritical(similar []string, params []param) bool {
-	isMissing := !slices.ContainsFunc(params, func(p param) bool { return slices.Contains(similar, Fold(p.name)) })
-	return e.isWrite && len(similar) == 1 && isCritical(similar[0]) && isMissing
+func (e endpoint) replacesCritical(similar []string) bool {
+	return e.isWrite && len(similar) == 1 && isCritical(similar[0]) && !e.isGiven[similar[0]]
 }
 
 // extJSCacheBuster is a query parameter that Ext JS adds to requests. It does not stand for dc.
@@ -64,6 +63,7 @@ type endpoint struct {
 	names      []string // its parameters
 	strictness Strictness
 	isWrite    bool
+	isGiven    map[string]bool // the folded names of the parameters in the request
 }
 
 // filter returns the known parameters that are not null, with their names normalized. It rejects
@@ -81,7 +81,7 @@ func (e endpoint) filter(w http.ResponseWriter, params []param) (known []param, 
 		if len(similar) > 0 {
 			advice = "; did you mean " + strings.Join(similar, " or ") + "?"
 		}
-		isUnsafe := e.replacesCritical(similar, params) || (e.isUnsupported(folded) && p.name != extJSCacheBuster)
+		isUnsafe := e.replacesCritical(similar) || (e.isUnsupported(folded) && p.name != extJSCacheBuster)
 		if p.isStrict(e.strictness) || isUnsafe {
 			return nil, badRequest("unknown %s %.40q%s", p.kind(), p.name, cmp.Or(advice, " ("+e.describe()+")"))
 		}
@@ -124,9 +124,8 @@ func (e endpoint) similarNames(unknown string) (similar []string) {
 	return similar
 }
 
-// checkHeaders reports the headers that the caller expects to have an effect. params contains the
-// parameters of the request.
-func (e endpoint) checkHeaders(w http.ResponseWriter, header http.Header, params []param) error {
+// checkHeaders reports the headers that the caller expects to have an effect.
+func (e endpoint) checkHeaders(w http.ResponseWriter, header http.Header) error {
 	for _, key := range slices.Sorted(maps.Keys(header)) {
 		name := strings.TrimPrefix(strings.ReplaceAll(strings.ToLower(key), "_", "-"), "x-")
 		option, hasPrefix := strings.CutPrefix(name, "lockd-")
@@ -140,7 +139,7 @@ func (e endpoint) checkHeaders(w http.ResponseWriter, header http.Header, params
 				advice = "; send " + strings.Join(similar, " or ") + " in the query string or the body"
 			}
 			// Caches and proxies have TTL headers of their own.
-			isUnsafe := hasPrefix && e.replacesCritical(similar, params)
+			isUnsafe := hasPrefix && e.replacesCritical(similar)
 			if isUnsafe || (e.strictness == Strict && len(similar) > 0) {
 				return badRequest("unknown header %.40s%s", key, advice)
 			}

@@ -82,7 +82,7 @@ func (t *Telemetry) newSpanExporters(ctx context.Context, o Options) (created []
 		}
 		names = []string{"otlp"}
 	}
-	// An exporter that waits for a collector can use up the time for the shutdown, so it comes last.
+	// The OTLP exporter can use up the time for the shutdown, so it comes last.
 	slices.Sort(names)
 	for _, name := range names {
 		exporter, err := newSpanExporter(ctx, name, o)
