@@ -43,7 +43,6 @@ func TestPytestFixture(t *testing.T) {
 	// runPytest runs one test file in its directory, after the Python statement setup.
 	runPytest := func(t *testing.T, setup, file string, args ...string) {
 		t.Helper()
-		t.Parallel()
 		main := setup + "; import pytest, sys; sys.exit(pytest.main())"
 		cmd := exec.CommandContext(t.Context(), program, append([]string{
 			"-Bc", main, "-Werror", "-pno:cacheprovider", file,
@@ -64,6 +63,7 @@ func TestPytestFixture(t *testing.T) {
 	}
 
 	t.Run("xdist", func(t *testing.T) {
+		t.Parallel()
 		text, err := sources.ReadFile("tests/test_testing_pytest.py")
 		if err != nil {
 			t.Fatal(err)
@@ -71,10 +71,12 @@ func TestPytestFixture(t *testing.T) {
 		runPytest(t, "import lockd", writeTest(t, text), "-n2")
 	})
 	t.Run("unused", func(t *testing.T) {
+		t.Parallel()
 		runPytest(t, "pass", writeTest(t, []byte("import sys\n"+
 			"def test(): assert 'pytest_lockd' in sys.modules and 'lockd' not in sys.modules\n")))
 	})
 	t.Run("example", func(t *testing.T) {
+		t.Parallel()
 		file := filepath.Join(packageDir, "../../examples/testing/test_job.py")
 		text, err := os.ReadFile(file)
 		if lines := strings.Count(string(text), "\n"); err != nil || lines > maxExampleLines {
