@@ -17,7 +17,11 @@ import (
 
 func TestScenarios(t *testing.T) {
 	t.Parallel()
-	clients.Run(t, findPython(t, baseModules), "-B", filepath.Join(packageDir, "driver.py"))
+	program := findPython(t, baseModules)
+	if withOTel := interpreters[otelModules](); withOTel != "" {
+		program = withOTel // one scenario needs an exporter
+	}
+	clients.Run(t, program, "-B", filepath.Join(packageDir, "driver.py"))
 }
 
 // TestPython runs the Python unit tests, which cover behavior outside the shared scenarios.

@@ -159,6 +159,16 @@ class GreenTest(unittest.TestCase):
             wait_until(lambda: logs.records)
         self.assertEqual(logs.records[0].threadName == "lockd", not THREADS_ARE_GREEN)
 
+    def test_blocked_log_handler_does_not_delay_a_callback(self) -> None:
+        lock, lost, resume = self.client.lock(self.name), list[lockd.Lost](), threading.Event()
+        lock.on_lost(lost.append)
+        with self.assertLogs("lockd", logging.INFO) as logs:
+            logging.getLogger("lockd").handlers[0].addFilter(lambda _: resume.wait())
+            self.client.close()
+            wait_until(lambda: lost)
+            resume.set()
+            wait_until(lambda: logs.records)
+
     def test_watch(self) -> None:
         with self.other.watch(self.name) as events:
             reader = green.spawn(lambda: [next(events).kind for _ in range(2)])

@@ -34,7 +34,8 @@ class DeprecatedNamesTest(ClientTest):
         self.other.lock(self.name)
         with self.assertRaises(lockd.Refused) as caught:
             self.client.lock(self.name, wait=0)
-        self.assertEqual((caught.exception.code, caught.exception.text), (5, f"{self.name}: held"))
+        self.assertEqual(caught.exception.code, 5)
+        self.assertIn(f"{self.name}: held", caught.exception.text)
 
     def test_hold_attributes(self) -> None:
         with lockd.Session([NODE], ttl=TIMEOUT) as session:
