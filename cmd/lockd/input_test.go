@@ -41,6 +41,7 @@ func TestInputIsNotIgnored(t *testing.T) {
 		// The rows without an address have invalid arguments, so that they never dial the
 		// default.
 		{"LOCKD_ENDPOINT=NODE", "show", exit.Usage, "LOCKD_ENDPOINT; did you mean LOCKD_ENDPOINTS?"},
+		{"LOCKD_ADDR=NODE", "show", exit.Usage, "lockd: unknown environment variable LOCKD_ADDR"}, // not a warning
 		{"LOCKD_HOST=NODE", "ls a b", exit.Usage, "LOCKD_HOST; did you mean LOCKD_ENDPOINTS?"},
 		{"lockd_endpoints=NODE", "show", exit.Usage, "lockd_endpoints; did you mean LOCKD_ENDPOINTS?"},
 		{"LOCKD_URL=http://localhost:7403", "show", exit.Usage, "missing NAME"},
