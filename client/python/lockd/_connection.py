@@ -43,8 +43,7 @@ class Connection:
         dialer.connections.add(self)
 
     def send(self, kind: int, fields: Fields) -> None:
-        # asyncio would log writes to a closed connection, and a log handler can block.
-        if self in self._dialer.connections and not self._writer.is_closing() and not self._reader.at_eof():
+        if self in self._dialer.connections and not self._writer.is_closing():
             body = wire.pack(fields)
             self._writer.write(wire.HEADER.pack(len(body) + 1, kind) + body)
 

@@ -10,7 +10,7 @@ import time
 
 from . import _clock, _outbox, _threads
 
-_logger = logging.getLogger("lockd")
+_logger, _asyncio_logger = logging.getLogger("lockd"), logging.getLogger("asyncio")
 _FIRST_INTERVAL, _LATER_INTERVAL = 15, 60  # seconds between repeated warnings
 _EXIT_TIMEOUT = 1  # maximum number of seconds that the exit waits for pending records
 
@@ -54,6 +54,18 @@ class _Log:
 
 
 log = _Log()
+
+
+def _filter_asyncio(record: logging.LogRecord) -> bool:
+    """Keep asyncio from calling the application's handlers on behalf of a client's event loop."""
+    if _threads.is_own_thread() and _threads.in_event_loop():
+        _outbox.logs.submit(lambda: _asyncio_logger.handle(record))
+        return False
+    # The thread that creates the loop logs the class of its selector.
+    return not (record.funcName == "__init__" and record.args == ("_PollSelector",))
+
+
+_asyncio_logger.addFilter(_filter_asyncio)
 
 
 def flush_at_exit() -> None:

@@ -77,6 +77,17 @@ class IsolationTest(BlockedTest):
         self.assertIn("dropped 7 log records", logs.output[1])
         self.assertEqual(logs.records[0].funcName, "test_log_queue_is_bounded")
 
+    def test_log_filter_of_asyncio(self) -> None:
+        logger = logging.getLogger("asyncio")
+        with self.assertLogs(logger, logging.DEBUG) as logs:
+            logger.handlers[0].addFilter(self.block)
+            lock = self.client.lock(self.name)
+            self.client._worker.call_soon(lambda: logger.warning("socket.send() raised exception."))
+            self.blocked.get(timeout=TIMEOUT)
+            self.assert_loss_is_signaled(lock)
+            self.resume.set()
+            wait_until(lambda: logs.records)
+
     def test_lock_of_the_logging_module(self) -> None:
         lock, logger = self.client.lock(self.name), logging.getLogger("lockd")
         self.other.holders(self.name)

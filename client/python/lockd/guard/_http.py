@@ -31,7 +31,7 @@ class _Hold(Protocol):
 def headers(hold: _Hold) -> dict[str, str]:
     """Return the headers that identify a lock or lease in an outgoing request."""
     # The receiver would replace an unknown floor of 0 with the token, and reject other readers.
-    token, floor = check_hold(hold.token, hold.floor or min(check_token(hold.token), 1))
+    token, floor = check_hold(hold.token, check_token(hold.floor, "floor") or min(check_token(hold.token), 1))
     return {TOKEN_HEADER: str(token), FLOOR_HEADER: str(floor)}
 
 
