@@ -17,6 +17,7 @@ from lockd._config import Config
 from lockd._connection import Connection, Dialer
 from lockd._engine import Engine
 from lockd._grant import Deadline
+from lockd._log import log
 from lockd._orphans import release_orphans
 from lockd._request import Request
 from lockd._revocations import SPARE_CAPACITY, Revocations
@@ -103,6 +104,16 @@ class FaultsTest(ClientTest):
             now.return_value += 2 * wire.SECOND
             with self.assertRaisesRegex(lockd.Unavailable, "no response from"):
                 Job(self.client._worker, time_out).result()
+
+    def test_log_handlers_do_not_run_in_the_thread_of_the_client(self) -> None:
+        async def write(_: Engine) -> int:
+            log.warning("warning")
+            return threading.get_ident()
+
+        with self.assertLogs("lockd") as logs:
+            engine_thread = Job(self.client._worker, write).result()
+            wait_until(lambda: logs.records)
+        self.assertNotEqual(logs.records[0].thread, engine_thread)
 
     def test_names_resolve_after_the_main_thread_has_ended(self) -> None:
         output = subprocess.check_output([sys.executable, "-B", "-c", AFTER_MAIN, NODE, str(TIMEOUT)], text=True)
