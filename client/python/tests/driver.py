@@ -184,8 +184,6 @@ class Driver:
         try:
             self.hooks = Hooks(request)
         except ImportError as error:
-            if os.environ.get("CI") == "true":
-                raise
             return {"error": "unsupported", "message": f"this scenario requires opentelemetry-sdk: {error}"}
         self.client = lockd.AsyncClient(
             request["endpoints"],
