@@ -297,3 +297,18 @@ func TestBlockedLogger(t *testing.T) {
 		wantError(t, "Close", a.elector.Close(ctx), nil)
 	})
 }
+
+// TestElectorClosesDuringElection checks that Close does not wait for an election, and that the
+// election does not leave a leader behind.
+func TestElectorClosesDuringElection(t *testing.T) {
+	withReplicas(t, func(t *testing.T, a, b *replica) {
+		a.partition()
+		elected := make(chan error, 1)
+		go func() { elected <- a.elector.IsLeader(t.Context()) }()
+		synctest.Wait()
+		wantError(t, "Close", a.elector.Close(t.Context()), nil)
+		a.heal()
+		wantError(t, "IsLeader", <-elected, client.ErrClosed)
+		b.isLeader(t, nil)
+	})
+}

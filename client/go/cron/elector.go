@@ -23,10 +23,8 @@ type Elector struct {
 	settings
 	name string
 
-	// electing is a semaphore that serializes elections and Close. It guards closed and writes to
-	// leadership.
-	electing   chan struct{}
-	closed     bool
+	electing   chan struct{} // semaphore that serializes elections
+	closed     atomic.Bool
 	leadership atomic.Pointer[client.Lock] // nil on a follower
 }
 
@@ -83,8 +81,8 @@ func (e *Elector) elect(ctx context.Context) (*client.Lock, error) {
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
-	if e.closed {
-		return nil, fmt.Errorf("cron: elector %q: %w", e.name, client.ErrClosed)
+	if e.closed.Load() {
+		return nil, e.closedError()
 	}
 	if l := e.leadership.Load(); l != nil {
 		if l.Err() == nil {
@@ -103,7 +101,16 @@ func (e *Elector) elect(ctx context.Context) (*client.Lock, error) {
 		return nil, err
 	}
 	e.leadership.Store(l)
+	if e.closed.Load() { // Close may have run before the store
+		e.leadership.Store(nil)
+		releaseErrs[l] = release(ctx, l)
+		return nil, e.closedError()
+	}
 	return l, nil
+}
+
+func (e *Elector) closedError() error {
+	return fmt.Errorf("cron: elector %q: %w", e.name, client.ErrClosed)
 }
 
 // touchRuns acquires and immediately releases the lock that records recent runs.
@@ -127,10 +134,8 @@ func (e *Elector) Context(ctx context.Context) (context.Context, context.CancelF
 // Close resigns, and makes later calls to IsLeader fail with [client.ErrClosed]. It does not wait
 // for running jobs, so shut down the scheduler first. Closing the client also resigns.
 func (e *Elector) Close(ctx context.Context) error {
-	e.electing <- struct{}{} // the timeout bounds an election in progress
-	e.closed = true
+	e.closed.Store(true)
 	l := e.leadership.Swap(nil)
-	<-e.electing
 	if l == nil {
 		return nil
 	}
