@@ -273,7 +273,7 @@ async function handleRequest(request: Request): Promise<void> {
         id,
         error: error.code,
         message: error.message,
-        identity: Reflect.get(error, "holder"),
+        identity: error.holder,
         ...describeBreak(error.cause),
       });
     else if (error === call.signal.reason) write({ id, error: "cancelled" });
