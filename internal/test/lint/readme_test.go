@@ -5,21 +5,37 @@ import (
 	"os"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
 )
+
+// TestTestingPageQuotesExamples checks that the page shows the tests in examples/testing.
+func TestTestingPageQuotesExamples(t *testing.T) {
+	const page = "docs/testing-your-application.md"
+	for _, file := range []string{"job_test.go", "test_job.py", "job.test.ts"} {
+		if !strings.Contains(readFromRoot(t, page), readFromRoot(t, "examples/testing/"+file)) {
+			t.Errorf("%s does not contain examples/testing/%s", page, file)
+		}
+	}
+}
+
+func readFromRoot(t *testing.T, file string) string {
+	t.Helper()
+	text, err := os.ReadFile("../../../" + file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
 
 // TestReadmeFiguresMatchBenchmarks checks that each row of the README's performance table repeats
 // the figures of one row in the page that it links to.
 func TestReadmeFiguresMatchBenchmarks(t *testing.T) {
 	rows := func(file string) (rows [][3]string) {
-		text, err := os.ReadFile("../../../" + file)
-		if err != nil {
-			t.Fatal(err)
-		}
 		// A row has a label, followed by cells that start with the figures of lockd and a
 		// reference. The reference is etcd, unless the cell names another one.
 		pattern := regexp.MustCompile(`(?m)^\|[^|]+\| ([0-9][0-9.,]*)[^|]*\| (?:([^|:]+): )?([0-9][0-9.,]*)`)
-		for _, match := range pattern.FindAllStringSubmatch(string(text), -1) {
+		for _, match := range pattern.FindAllStringSubmatch(readFromRoot(t, file), -1) {
 			rows = append(rows, [3]string{match[1], cmp.Or(match[2], "etcd"), match[3]})
 		}
 		return rows
