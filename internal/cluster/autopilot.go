@@ -223,7 +223,8 @@ func trackDuration(start *time.Time, now time.Time, condition bool) time.Duratio
 // apply makes the configuration change that advice recommends. advice.In is the ID of the learner
 // to promote, and advice.Out is the ID of the member to demote or remove.
 func (a *autopilot) apply(ctx context.Context, s raft.Status, advice membership.Advice) error {
-	if advice.Why != a.lastAdvice && advice.Why != "" {
+	isDevNode := a.n.InMemory && len(s.Config.Peers()) == 1
+	if advice.Why != a.lastAdvice && advice.Why != "" && !isDevNode {
 		a.n.Logger.Info("autopilot", slog.String("action", advice.Action.String()), slog.String("why", advice.Why))
 	}
 	a.lastAdvice = advice.Why
