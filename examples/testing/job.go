@@ -7,15 +7,17 @@ import (
 	"github.com/lockd/lockd/client/go"
 )
 
-// Run sends a report every second, until ctx is canceled or the lock is lost.
-func Run(ctx context.Context, c *client.Client) error {
-	return c.WithLock(ctx, "jobs/report", func(ctx context.Context, _ *client.Lock) error {
-		for {
+// Settle settles orders until none is left or the lock is lost. It returns how many are left.
+func Settle(ctx context.Context, c *client.Client, orders int) (int, error) {
+	err := c.WithLock(ctx, "orders", func(ctx context.Context, _ *client.Lock) error {
+		for ; orders > 0; orders-- {
 			select {
-			case <-time.After(time.Second): // send the report here
+			case <-time.After(100 * time.Millisecond): // settle one order here
 			case <-ctx.Done():
 				return context.Cause(ctx)
 			}
 		}
+		return nil
 	})
+	return orders, err
 }

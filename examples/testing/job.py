@@ -1,4 +1,4 @@
-"""A job that works until it loses its lock. To test it, run pytest in this directory."""
+"""A job that stops when it loses its lock. To test it, run pytest in this directory."""
 
 import time
 
@@ -7,9 +7,10 @@ import lockd
 client = lockd.Client()
 
 
-def settle_orders() -> None:
-    with client.lock("orders/settle") as lock:
-        for order in range(300):
-            lock.check()  # raises Lost, so no order is settled without the lock
-            print("settling order", order, "with token", lock.token)
+def settle(orders: list[int]) -> None:
+    """Settles and removes the orders. Raises Lost if the lock is lost first."""
+    with client.lock("orders") as lock:
+        while orders:
+            lock.check()
+            print("settling order", orders.pop(), "with token", lock.token)
             time.sleep(0.1)

@@ -3,9 +3,12 @@ import { Client } from "lockd";
 
 const client = new Client();
 
-/** Processes orders until the lock is lost. */
-export async function processOrders(): Promise<void> {
+/** Settles and removes the orders. Rejects if the lock is lost first. */
+export async function settle(orders: number[]): Promise<void> {
   await client.withLock("orders", async ({ signal }) => {
-    while (!signal.aborted) await setTimeout(10); // one short step of the work
+    while (orders.length > 0) {
+      await setTimeout(100, undefined, { signal }); // settle one order here
+      orders.pop();
+    }
   });
 }

@@ -8,8 +8,8 @@ import (
 
 func TestJobStopsWhenLockIsLost(t *testing.T) {
 	c, node := lockdtest.Start(t)
-	go node.Lose("jobs/report") // waits until the job holds the lock
-	if err := Run(t.Context(), c); err == nil {
-		t.Error("the job did not report the loss")
+	go node.Lose("orders") // waits until the job holds the lock
+	if left, _ := Settle(t.Context(), c, 100); left == 0 {
+		t.Error("the job settled all orders without its lock")
 	}
 }

@@ -1,14 +1,14 @@
 from concurrent.futures import ThreadPoolExecutor
 
-import pytest
-from job import settle_orders
+from job import settle
 
-import lockd
+from lockd import Lost
 from lockd.testing import Node
 
 
 def test_job_stops_when_its_lock_is_lost(lockd_node: Node) -> None:
-    job = ThreadPoolExecutor().submit(settle_orders)
-    lockd_node.lose("orders/settle")
-    with pytest.raises(lockd.Lost):
-        job.result(timeout=5)
+    orders = list(range(100))
+    job = ThreadPoolExecutor().submit(settle, orders)
+    lockd_node.lose("orders")  # waits until the job holds the lock
+    assert isinstance(job.exception(), Lost)
+    assert orders, "the job settled all orders without its lock"
