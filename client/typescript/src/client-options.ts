@@ -64,11 +64,12 @@ const tls: Rule = (label, value) => {
     checkOptions(TLS, value);
     return value;
   }
-  // The value may be a certificate, which would not be used, or a private key.
-  if (typeof value === "object" || (typeof value === "string" && !/^\s*[\w-]*\s*$/.test(value)))
-    throw invalid(`${label} type`, typeName(value), "true, false or options such as { ca, cert, key }");
   // An empty variable must not disable TLS.
-  return lenient(boolean, () => true)(label, String(value).trim() || "?");
+  if (value === "" || Number.isNaN(value)) return lenient(boolean, () => true)(label, "?");
+  // The value may be a certificate, which would not be used, or a private key.
+  if (typeof value === "object" || (typeof value === "string" && !/^\s*\w{1,5}\s*$/.test(value)))
+    throw invalid(`${label} type`, typeName(value), "true, false or options such as { ca, cert, key }");
+  return boolean(label, value);
 };
 
 // Node.js would resolve a port number as an IPv4 address.

@@ -91,6 +91,8 @@ test("the constructor rejects settings that are unsafe to ignore", () => {
     [/'config'/, { config: { endpoints: ADDRESS } }],
     [/use tls/, { tls: true, ca: SECRET }],
     [/invalid ttl '5000'.*unit/, { ttl: "5000" }],
+    [/invalid tls/, { tls: SECRET }],
+    [/invalid tls/, { tls: "none" }],
     [/next to tls/, { tls: { caFile: "ca.pem" } }],
     [/invalid onSession/, { onSession: true }],
   ];
