@@ -2,8 +2,14 @@
 # Usage: tools/released-clients.sh [VERSION...]
 #
 # Runs the Python and TypeScript tests of each release, with that release's examples and nodes,
-# against the current clients. internal/test/releases/testdata/VERSION.patch first adapts the tests
-# that depend on a private name or on the wording of a message. It must change nothing else.
+# against the current clients. internal/test/releases/testdata/VERSION.patch first adapts the tests,
+# and its leading text gives the reason for each change. It may change only what depends on:
+#
+#   1. the wording of a message,
+#   2. a private name, or
+#   3. a fault that has been corrected, or the rejection of input that another release accepts.
+#
+# Any other failure is an incompatibility, which must be fixed in the client.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 current=(client/python/lockd client/typescript/src client/typescript/build.mjs
@@ -11,25 +17,25 @@ current=(client/python/lockd client/typescript/src client/typescript/build.mjs
 tmp=$(mktemp -d)
 trap 'rm -rf "$tmp"' EXIT
 # With CI=true, a test that lacks a program fails instead of being skipped.
-export CI=true GOFLAGS="$(go env GOFLAGS) -trimpath"
+GOFLAGS="$(go env GOFLAGS) -trimpath"
+export CI=true LOCKD_TEST_GEVENT=1 GOFLAGS
 status=0 tested=0
 
 while read -r version commit _; do
 	[[ $# == 0 || " $* " == *" $version "* ]] || continue
-	if ! git cat-file -e "$commit:client/typescript" 2>/dev/null; then
-		echo "skipping $version, which has no such clients"
-		continue
-	fi
 	echo "testing the current clients with the tests of $version"
 	old=$tmp/$version
 	mkdir "$old"
 	git archive "$commit" | tar -x -C "$old"
-	(cd "$old" && rm -rf "${current[@]}")
+	packages=(./client/python)
+	[[ ! -d $old/client/typescript ]] || packages+=(./client/typescript)
+	# The tests of 0.1.0 would run install.sh, which installs system packages.
+	(cd "$old" && rm -rf "${current[@]}" client/python/install.sh)
 	tar -c "${current[@]}" | tar -x -C "$old"
 	ln -s "$PWD/node_modules" "$old/node_modules"
 	edits=$PWD/internal/test/releases/testdata/$version.patch
-	[[ ! -f $edits ]] || git -C "$old" apply "$edits"
-	go test -C "$old" -count=1 -parallel=4 ./client/python ./client/typescript </dev/null || status=1
+	[[ ! -f $edits ]] || git -C "$old" apply --unidiff-zero "$edits"
+	go test -C "$old" -count=1 -parallel=4 -timeout=30m "${packages[@]}" </dev/null || status=1
 	tested=$((tested + 1))
 done < <(grep -v '^#' internal/test/releases/releases.txt)
 ((tested > 0)) || { echo "no such release: $*"; exit 1; }
