@@ -3,9 +3,9 @@
 //
 //	func TestJobStopsWhenLockIsLost(t *testing.T) {
 //		c, node := lockdtest.Start(t)
-//		go node.Lose("jobs/report") // waits until the job holds the lock
-//		if err := runJob(t.Context(), c); !errors.Is(err, client.ErrLockLost) {
-//			t.Errorf("got %v, want ErrLockLost", err)
+//		go node.Lose("orders") // waits until the job holds the lock
+//		if left, _ := Settle(t.Context(), c, 100); left == 0 {
+//			t.Error("the job settled all orders without its lock")
 //		}
 //	}
 //
@@ -25,4 +25,7 @@
 // [Node.Config] returns a configuration for [client.New]. [Node.Endpoint] returns an address for
 // subprocesses and for code that calls [client.ConfigFromEnv]. All of these clients count as the
 // code under test.
+//
+// Start does not change the environment. Unless the test sets LOCKD_ENDPOINTS to [Node.Endpoint],
+// ConfigFromEnv still reaches the developer's own node.
 package lockdtest

@@ -40,6 +40,10 @@ func (n *Node) Hold(name string, opts ...client.Option) *client.Lock {
 // [client.ErrLockLost] and [client.ErrBroken]. If the code under test has several holds of a shared
 // lock or a semaphore, Lose ends them all. It never ends a hold of [Node.Hold].
 //
+// A minimum hold that a finished job has left ([client.AtLeast], package cron) counts as a hold.
+// Lose ends it without waiting for the next run, so that the test can run the job again. A cron
+// Elector keeps its minimum hold on the name of the election followed by "/runs".
+//
 // The job must block while it holds the lock, because Lose can miss a hold that ends by itself.
 // Either Lose or the job runs in a new goroutine, or the job calls Lose through a stub. Lose fails
 // the test and closes the client of [Start] if the lock is not held within 10 seconds, within an
@@ -97,17 +101,19 @@ func (n *Node) lose(name string) error {
 func (n *Node) breakHolds(name string) (lost bool, err error) {
 	ctx, cancel := n.withTimeout(maxWait)
 	defer cancel()
-	info, err := n.other.Get(ctx, name, client.Limit(wire.MaxEntries))
-	if err != nil && !errors.Is(err, client.ErrNotFound) {
+	holders, err := n.holdsUnderTest(ctx, name)
+	if len(holders) == 0 {
 		return false, err
 	}
-	holders := slices.DeleteFunc(info.Holders, func(h client.Holder) bool {
-		return h.Ended != client.EndUnknown || h.Retained != client.EndUnknown || !n.network.wasGranted(h.Token)
-	})
-	if len(holders) == 0 {
-		return false, nil
-	}
 	n.settle()
+	// A job that has finished meanwhile may have left a minimum hold, whose loss nobody receives.
+	current, err := n.holdsUnderTest(ctx, name)
+	if err != nil {
+		return false, err
+	}
+	holders = slices.DeleteFunc(current, func(h client.Holder) bool {
+		return !slices.ContainsFunc(holders, func(settled client.Holder) bool { return settled.Token == h.Token })
+	})
 	// In reverse order of their grants, so that the loss of an outer hold does not make the code
 	// under test release an inner one.
 	for _, h := range slices.Backward(holders) {
@@ -119,7 +125,7 @@ func (n *Node) breakHolds(name string) (lost bool, err error) {
 			return false, err
 		}
 		isLease := h.Session == client.SessionID{}
-		if !n.network.awaitLoss(ctx, h.Token, isLease) {
+		if h.Retained == client.EndUnknown && !n.network.awaitLoss(ctx, h.Token, isLease) {
 			return false, fmt.Errorf("the holder %q did not receive the loss within %v", h.Identity, maxWait)
 		}
 		lost = true
@@ -128,6 +134,17 @@ func (n *Node) breakHolds(name string) (lost bool, err error) {
 		n.settle()
 	}
 	return lost, nil
+}
+
+// holdsUnderTest returns the holds and minimum holds that the code under test has received.
+func (n *Node) holdsUnderTest(ctx context.Context, name string) ([]client.Holder, error) {
+	info, err := n.other.Get(ctx, name, client.Limit(wire.MaxEntries))
+	if err != nil && !errors.Is(err, client.ErrNotFound) {
+		return nil, err
+	}
+	return slices.DeleteFunc(info.Holders, func(h client.Holder) bool {
+		return h.Ended != client.EndUnknown || !n.network.wasGranted(h.Token)
+	}), nil
 }
 
 // settle gives the code under test time to react to a message, such as by starting its work after a

@@ -144,12 +144,17 @@ func TestLoseIsDeliveredOnReturn(t *testing.T) {
 				if moment == "queued" {
 					blocker = node.Hold("a")
 				}
-				var ctx context.Context
-				var err error
+				var cause func() error
 				returned := make(chan struct{})
 				go func() {
 					defer close(returned)
-					ctx, err = acquire(t.Context(), c)
+					ctx, err := acquire(t.Context(), c)
+					cause = func() error {
+						if err != nil {
+							return err
+						}
+						return context.Cause(ctx)
+					}
 				}()
 				switch moment {
 				case "after":
@@ -160,10 +165,7 @@ func TestLoseIsDeliveredOnReturn(t *testing.T) {
 				}
 				node.Lose("a")
 				<-returned
-				if err == nil {
-					err = context.Cause(ctx)
-				}
-				if !errors.Is(err, client.ErrBroken) {
+				if err := cause(); !errors.Is(err, client.ErrBroken) {
 					t.Fatalf("%s, %s: got error %v, want a broken hold", kind, moment, err)
 				}
 			}
@@ -288,6 +290,32 @@ func TestLoseCronJobs(t *testing.T) {
 			wantError(t, ctx.Err(), context.Canceled)
 			wantError(t, context.Cause(ctx), client.ErrLockLost)
 			cancel()
+		}
+	})
+}
+
+func TestLoseEndsMinimumHold(t *testing.T) {
+	onBothClocks(t, func(t *testing.T) {
+		c, node := lockdtest.Start(t)
+		locker, err := cron.NewLocker[cron.Lock](c, "jobs/", time.Hour)
+		wantError(t, err, nil)
+		for range 2 {
+			run, err := locker.Lock(t.Context(), "report")
+			if err != nil {
+				t.Fatal(err)
+			}
+			wantError(t, run.Unlock(t.Context()), nil)
+			_, err = locker.Lock(t.Context(), "report")
+			wantError(t, err, client.ErrNotAcquired)
+			node.Lose("jobs/report")
+		}
+
+		shared := []client.Option{client.Shared(), client.AtLeast(time.Hour)}
+		other := node.Hold("a", shared...)
+		wantError(t, errors.Join(other.Unlock(t.Context()), mustLock(t, c, "a", shared...).Unlock(t.Context())), nil)
+		node.Lose("a")
+		if info, err := c.Get(t.Context(), "a"); len(info.Holders) != 1 || info.Holders[0].Token != other.Token() {
+			t.Errorf("got holders %+v and error %v, want only the minimum hold of Hold", info.Holders, err)
 		}
 	})
 }
