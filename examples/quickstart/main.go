@@ -3,9 +3,7 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"log"
-	"os"
 	"os/signal"
 	"syscall"
 
@@ -13,25 +11,27 @@ import (
 )
 
 func main() {
-	if err := run("127.0.0.1:7400"); err != nil {
+	if err := run(); err != nil {
 		log.Fatal(err)
 	}
 }
 
-func run(endpoint string) error {
+func run() error {
 	// Cancel the context on SIGINT or SIGTERM, so that the lock is released on shutdown.
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-
-	c, err := client.New(client.Config{Endpoints: []string{endpoint}})
+	cfg, err := client.ConfigFromEnv() // LOCKD_ENDPOINTS, or 127.0.0.1:7400
+	if err != nil {
+		return err
+	}
+	c, err := client.New(cfg)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
-
 	return c.WithLock(ctx, "jobs/nightly", func(ctx context.Context, l *client.Lock) error {
 		// Do the work here. ctx is canceled as soon as the lock may be lost.
-		fmt.Println("token", l.Token())
+		log.Println("token", l.Token())
 		return context.Cause(ctx)
 	})
 }

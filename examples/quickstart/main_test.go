@@ -11,7 +11,8 @@ import (
 
 func TestRun(t *testing.T) {
 	cluster := testcluster.Start(t, 1)
-	if err := run(cluster.Endpoints()[0]); err != nil {
+	t.Setenv("LOCKD_ENDPOINTS", cluster.Endpoints()[0])
+	if err := run(); err != nil {
 		t.Fatal(err)
 	}
 }
