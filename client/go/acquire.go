@@ -281,7 +281,7 @@ func (c *Client) runLocked(ctx context.Context, l *Lock, fn func(context.Context
 			err = errors.Join(err, unlockErr)
 		}
 	}()
-	defer l.endWork()
+	defer l.work.End()
 	if !l.beginWork() {
 		return nil // the deferred function returns the cause
 	}

@@ -2,10 +2,14 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
+
+	"github.com/lockd/lockd/client/go/internal/work"
 )
 
 // This file isolates the client from application code, which can block forever: loggers, callbacks,
@@ -28,47 +32,35 @@ const (
 
 	// exitTimeout is how long Close waits for goroutines to exit after its context has ended.
 	exitTimeout = 250 * time.Millisecond
+
+	// maxExitWait limits the wait for goroutines even if the context of Close never ends.
+	maxExitWait = 5 * time.Second
+
+	// maxLossReportDelay is how long after the loss of a session Unlock waits for the logger.
+	maxLossReportDelay = 100 * time.Millisecond
 )
 
-// A taskGroup tracks goroutines. Unlike with a sync.WaitGroup, a wait can be canceled, and
-// goroutines can start at any time. The zero value is ready to use.
+// A taskGroup tracks goroutines. The zero value is ready to use.
 type taskGroup struct {
-	mu        sync.Mutex // guards the fields below
-	running   int
-	idle      chan struct{}  // closed when running drops to zero; nil unless wait is blocked
+	running work.Counter
+
+	mu        sync.Mutex     // guards abandoned
 	abandoned map[string]int // number of abandoned calls, by the key passed to callInterruptibly
 }
 
 // start runs f in a new goroutine.
 func (g *taskGroup) start(f func()) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.running++
+	g.running.Begin()
 	go func() {
-		defer g.finish()
+		defer g.running.End()
 		f()
 	}()
-}
-
-func (g *taskGroup) finish() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.running--
-	if g.running == 0 && g.idle != nil {
-		close(g.idle)
-		g.idle = nil
-	}
 }
 
 // wait blocks until no goroutine is running, or until exitTimeout after the end of ctx. It reports
 // whether the goroutines have exited.
 func (g *taskGroup) wait(ctx context.Context) bool {
-	g.mu.Lock()
-	if g.running > 0 && g.idle == nil {
-		g.idle = make(chan struct{})
-	}
-	idle := g.idle
-	g.mu.Unlock()
+	idle := g.running.Pending()
 	if idle == nil {
 		return true
 	}
@@ -185,6 +177,14 @@ func (q *callQueue) next() (f func()) {
 type queuedLogger struct {
 	logger *slog.Logger // nil to discard messages
 	queue  *callQueue
+
+	lastLoss atomic.Pointer[lossReport] // nil until a session is lost
+}
+
+// A lossReport tracks the log message about a lost session.
+type lossReport struct {
+	written  chan struct{}
+	deadline time.Time // end of all waits for the message
 }
 
 func newQueuedLogger(logger *slog.Logger, tasks *taskGroup) *queuedLogger {
@@ -206,5 +206,41 @@ func (l *queuedLogger) newQueue(tasks *taskGroup, content string, limit int) *ca
 func (l *queuedLogger) post(write func(*slog.Logger)) {
 	if l.logger != nil {
 		l.queue.post(func() { write(l.logger) })
+	}
+}
+
+// postLoss is like post for the message that awaitLossReport waits for.
+func (l *queuedLogger) postLoss(write func(*slog.Logger)) {
+	if l.logger == nil {
+		return
+	}
+	report := &lossReport{written: make(chan struct{}), deadline: time.Now().Add(maxLossReportDelay)}
+	l.lastLoss.Store(report)
+	l.post(func(log *slog.Logger) {
+		defer close(report.written)
+		write(log)
+	})
+}
+
+// awaitLossReport gives the logger a moment to write why the session was lost, because a program
+// often exits next. Only the application's own goroutine may call it.
+func (s *Session) awaitLossReport(ctx context.Context) {
+	// Lock.Err can see that the deadline has passed before the driver's timer fires.
+	s.driver.step(func(d *driver, now time.Duration) {
+		d.checkSuspend(now)
+		d.core.Wake(now)
+	})
+	report := s.c.log.lastLoss.Load()
+	if report == nil {
+		return
+	}
+	canceled := ctx.Done()
+	if errors.Is(context.Cause(ctx), ErrLockLost) {
+		canceled = nil // the caller passed the context of the lost lock
+	}
+	select {
+	case <-report.written:
+	case <-time.After(time.Until(report.deadline)):
+	case <-canceled:
 	}
 }

@@ -165,7 +165,7 @@ func TestBlockedHook(t *testing.T) {
 				env.partition("a")
 				for name, hold := range holds {
 					mustLock(t, other, name)
-					wantCanceled(t, hold)
+					wantCanceled(hold, t)
 				}
 				time.Sleep(time.Minute)
 				env.heal("a")
@@ -189,7 +189,7 @@ func TestBlockedHook(t *testing.T) {
 }
 
 // wantCanceled does not call Err, which would end an overdue hold.
-func wantCanceled(t *testing.T, hold context.Context) {
+func wantCanceled(hold context.Context, t *testing.T) {
 	t.Helper()
 	select {
 	case <-hold.Done():
@@ -252,7 +252,7 @@ func TestBlockedContextDoesNotDelayLoss(t *testing.T) {
 	withCluster(t, 1, func(t *testing.T, env *testEnv) {
 		b := newBlocker()
 		defer b.release(t)
-		c := env.newClientWithoutMinHold("a", newBlocker().asExporter)
+		c := env.newClientWithoutMinHold(newBlocker().asExporter)
 		ctx := blockingContext{t.Context(), b}
 		leased := mustGet[*client.Lock](t)(c.Lock(ctx, "leased", client.AtLeast(time.Second))).Context()
 		plain := mustGet[*client.Lock](t)(c.Lock(ctx, "plain")).Context()
@@ -261,8 +261,8 @@ func TestBlockedContextDoesNotDelayLoss(t *testing.T) {
 		must(t, errors.Join(leased.Err(), plain.Err()))
 		env.partition("a")
 		mustGet[*client.Lock](t)(env.newClient("b").LockAll(t.Context(), []string{"leased", "plain"}))
-		wantCanceled(t, leased)
-		wantCanceled(t, plain)
+		wantCanceled(leased, t)
+		wantCanceled(plain, t)
 	})
 }
 

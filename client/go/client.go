@@ -28,8 +28,11 @@ type Client struct {
 	host            string
 	tasks           *taskGroup // all background goroutines
 
-	ctx    context.Context // canceled by Close
+	ctx    context.Context // canceled by Close once the releases have finished
 	cancel context.CancelCauseFunc
+
+	callsCtx    context.Context // canceled as soon as Close is called
+	cancelCalls context.CancelCauseFunc
 
 	mu             sync.Mutex // guards the fields below
 	closed         bool       // no new sessions can be opened
@@ -85,18 +88,20 @@ func New(cfg Config) (*Client, error) {
 	c.pool.c = c
 	//nolint:forbidigo // a Client outlives every call; Close ends it
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
+	c.callsCtx, c.cancelCalls = context.WithCancelCause(c.ctx)
 	return c, nil
 }
 
 // Close closes all of the client's sessions, which releases their locks, and then closes its
-// connections. Leases that were returned to a caller are not released.
+// connections. Leases that were returned to a caller are not released. All pending and later calls
+// fail with [ErrClosed], except that releases continue until the sessions are closed.
 //
 // Close waits until the cluster confirms the releases or ctx is canceled, and returns an error if
 // they were not confirmed. See [Session.Close] for functions that are still running under a lock.
 //
 // Close also waits for the client's goroutines to exit, and thus for its calls to application code,
-// such as a callback, a logger or an exporter. If one is still blocked 250 ms after ctx is
-// canceled, Close returns an error.
+// such as a callback, a logger or an exporter. If one is still blocked after 5 seconds, or 250 ms
+// after ctx is canceled, Close returns an error.
 func (c *Client) Close(ctx context.Context) error {
 	c.mu.Lock()
 	c.closed = true
@@ -105,6 +110,7 @@ func (c *Client) Close(ctx context.Context) error {
 		sessions = append(sessions, s)
 	}
 	c.mu.Unlock()
+	c.cancelCalls(ErrClosed)
 	errs := make([]error, len(sessions))
 	var wg sync.WaitGroup
 	for i, s := range sessions {
@@ -117,10 +123,17 @@ func (c *Client) Close(ctx context.Context) error {
 	c.stopped = true
 	c.mu.Unlock()
 	c.cancel(ErrClosed)
+	return errors.Join(errors.Join(errs...), cleanupErr, c.waitForTasks(ctx))
+}
+
+// waitForTasks waits until the client's goroutines have exited.
+func (c *Client) waitForTasks(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, maxExitWait-exitTimeout)
+	defer cancel()
 	if !c.tasks.wait(ctx) {
-		errs = append(errs, &Error{Op: "close client", Known: true, Err: wrapBoth(context.Cause(ctx), errBlocked)})
+		return &Error{Op: "close client", Known: true, Err: wrapBoth(context.Cause(ctx), errBlocked)}
 	}
-	return errors.Join(errors.Join(errs...), cleanupErr)
+	return nil
 }
 
 var errBlocked = errors.New("a callback, logger, exporter, dial function or file read has not returned")
@@ -156,10 +169,25 @@ func (c *Client) spawn(f func(ctx context.Context)) bool {
 	return true
 }
 
-// cancelOnClose returns a copy of ctx that is also canceled when the client is closed.
+type cleanupKey struct{}
+
+// asCleanup marks the requests made with ctx as part of a release, so they continue during Close.
+func asCleanup(ctx context.Context) context.Context {
+	return context.WithValue(ctx, cleanupKey{}, true)
+}
+
+// cancelOnClose returns a copy of ctx that is also canceled when Close is called, because a
+// function that Close waits for may be blocked in the call. See asCleanup for the exception.
 func (c *Client) cancelOnClose(ctx context.Context) (context.Context, context.CancelFunc) {
+	closed := c.callsCtx
+	if ctx.Value(cleanupKey{}) != nil {
+		closed = c.ctx
+	}
 	ctx, cancel := context.WithCancelCause(ctx)
-	stop := context.AfterFunc(c.ctx, func() { cancel(ErrClosed) })
+	if closed.Err() != nil {
+		cancel(ErrClosed) // AfterFunc would race with the request
+	}
+	stop := context.AfterFunc(closed, func() { cancel(ErrClosed) })
 	return ctx, func() {
 		stop()
 		cancel(context.Canceled)

@@ -267,7 +267,7 @@ func (d *driver) applyEffect(now time.Duration, e clientcore.Effect) {
 // startCall submits a call to the core. It is also used to resubmit a call in a new session
 // instance.
 func (d *driver) startCall(now time.Duration, call *pendingCall, op clientcore.Op) {
-	if d.holdsEnded && call.acquire != nil {
+	if d.holdsEnded {
 		d.rejectCall(call, nil)
 		return
 	}
@@ -350,6 +350,12 @@ func (d *driver) handleLost(e clientcore.Lost) {
 	if e.Cause == clientcore.LossUnknown {
 		cause = ErrSessionEnded
 	}
+	// The logger gets a head start, because a program may exit as soon as a hold ends.
+	holds := len(e.Holds)
+	d.c.log.postLoss(func(log *slog.Logger) {
+		log.WarnContext(d.s.ctx, "session lost; its locks are no longer held, but leases and keys remain",
+			"session", publicID(e.Ref).String(), "cause", e.Cause.String(), "holds", holds)
+	})
 	for _, id := range e.Holds {
 		if l := d.holds[id]; l != nil {
 			d.removeHold(l)
@@ -360,11 +366,6 @@ func (d *driver) handleLost(e clientcore.Lost) {
 	// a different cause.
 	d.instance.until.Store(min(d.instance.until.Load(), int64(d.c.clock.now())))
 	d.c.telemetry.recordLost(d.s.ctx, len(e.Holds))
-	holds := len(e.Holds)
-	d.c.log.post(func(log *slog.Logger) {
-		log.WarnContext(d.s.ctx, "session lost; its locks are no longer held, but leases and keys remain",
-			"session", publicID(e.Ref).String(), "cause", e.Cause.String(), "holds", holds)
-	})
 	d.emit(SessionLost, ErrSessionExpired)
 	old := d.instance
 	d.instance = d.s.newInstance()
@@ -516,7 +517,7 @@ func (d *driver) close(now time.Duration) {
 // endHolds ends the session's validity and every lock in it, without releasing them.
 func (d *driver) endHolds() {
 	d.holdsEnded = true
-	d.s.unusable.Store(true)
+	d.s.markClosing()
 	now := time.Now()
 	d.s.closedAt.CompareAndSwap(nil, &now)
 	for _, l := range d.holds {

@@ -126,7 +126,9 @@ func (c *Client) RunElection(ctx context.Context, name string, cb Callbacks, opt
 		if time.Since(start) >= stableLeadershipAge {
 			attempt = 0
 		}
-		backoff(ctx, attempt, campaignBackoff, maxCampaignBackoff)
+		pause, cancel := c.cancelOnClose(ctx)
+		backoff(pause, attempt, campaignBackoff, maxCampaignBackoff)
+		cancel()
 	}
 }
 

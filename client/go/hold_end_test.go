@@ -48,7 +48,7 @@ func TestValidUntilStopsWhenTheHoldEnds(t *testing.T) {
 		} {
 			for kind, c := range map[string]*client.Client{
 				"session": env.newClient("a"),
-				"lease":   env.newClientWithoutMinHold("a"),
+				"lease":   env.newClientWithoutMinHold(),
 			} {
 				l := mustLock(t, c, kind+" "+name, client.AtLeast(time.Hour))
 				must(t, end(l))

@@ -83,9 +83,6 @@ type Lease struct {
 	timer       *time.Timer // cancels ctx on expiry; nil unless contextUsed
 	ended       bool
 
-	// takeoverPending is set while a takeover with an unknown outcome may still take effect.
-	takeoverPending bool
-
 	// maxUntil is an upper limit for until, or 0 if there is none.
 	maxUntil time.Duration
 
@@ -230,8 +227,14 @@ func (c *Client) newGrantedLease(ctx context.Context, ref LeaseRef, ttl time.Dur
 }
 
 // Lease returns a handle to an existing lease, such as one acquired by another process or before a
-// restart. It does not contact the cluster. The validity deadline is unknown until the first
-// successful [Lease.Renew].
+// restart. It does not contact the cluster.
+//
+// The handle has no validity deadline until the first successful [Lease.Renew]. Until then,
+// [Lease.Err] returns nil and [Lease.Context] is not canceled, even if the lease has expired and
+// the lock has another holder. Renew the lease before you work under it.
+//
+// The handle has already ended if this client has sent a release or takeover of the lease that can
+// still take effect. A renewal does not revive it, because that request could arrive afterward.
 func (c *Client) Lease(ref LeaseRef) *Lease {
 	return c.newLease(c.ctx, ref, Previous{}, 0)
 }
@@ -269,6 +272,10 @@ func (l *Lease) Slot() int { return l.slot }
 // Context returns a context that is canceled when the lease expires, is revoked or is released. The
 // cause matches [ErrLockLost] or [ErrReleased]. The context carries the values of the context that
 // was used to acquire the lease.
+//
+// For a handle created by [Client.Lease], this holds only after the first successful [Lease.Renew].
+// Before that, the context can outlive the lease. If another client releases the lease or takes it
+// over and the notification is lost, the context ends at the next renewal or the validity deadline.
 func (l *Lease) Context() context.Context {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -530,7 +537,7 @@ func (l *Lease) ReleaseAfter(ctx context.Context, d time.Duration) error {
 	defer cancel()
 	req := newReleaseRPC(l.ref, d)
 	req.timeout = timeout
-	m, err := l.c.invoke(ctx, req)
+	m, err := l.c.giveUpLease(asCleanup(ctx), l.ref, req)
 	if err != nil {
 		if ctx.Err() != nil {
 			l.c.startCleanup(backgroundReleaseTimeout, func(ctx context.Context) { l.c.sendRelease(ctx, l.ref, d) })
@@ -546,7 +553,7 @@ func (l *Lease) ReleaseAfter(ctx context.Context, d time.Duration) error {
 // sendRelease releases a lease on a best-effort basis. If that fails, the lease expires.
 func (c *Client) sendRelease(ctx context.Context, ref LeaseRef, after time.Duration) {
 	defer c.leases.beginRelease(ref)()
-	_, _ = c.invoke(ctx, newReleaseRPC(ref, after))
+	_, _ = c.giveUpLease(ctx, ref, newReleaseRPC(ref, after))
 }
 
 func newReleaseRPC(ref LeaseRef, after time.Duration) *rpc {
@@ -588,7 +595,7 @@ func (l *Lease) TakeOver(ctx context.Context, ttl time.Duration) (*Lease, error)
 	id, isRetry := l.takeoverID(ctx)
 	trace := encodeTrace(ctx)
 	metadata := l.c.callerMetadata(ctx, l.c.cfg.Identity, trace)
-	m, err := l.c.invoke(ctx, &rpc{
+	m, err := l.c.giveUpLease(ctx, l.ref, &rpc{
 		op: opTakeOver, name: l.ref.Name, mutates: true, timeout: timeout,
 		onSend: func(now time.Duration) {
 			if firstSent < 0 {
@@ -608,14 +615,12 @@ func (l *Lease) TakeOver(ctx context.Context, ttl time.Duration) (*Lease, error)
 			}
 		},
 	})
-	l.mu.Lock()
-	if l.takeoverPending = err != nil && (l.takeoverPending || !asError(err).Known); err == nil {
-		l.takeoverLeaseID = LeaseID{}
-	}
-	l.mu.Unlock()
 	if err != nil {
 		return nil, err
 	}
+	l.mu.Lock()
+	l.takeoverLeaseID = LeaseID{}
+	l.mu.Unlock()
 	out, err := l.parseOutcome(m, opTakeOver)
 	if err != nil {
 		return nil, err

@@ -1,6 +1,8 @@
 package client
 
 import (
+	"context"
+	"errors"
 	"runtime"
 	"slices"
 	"sync"
@@ -17,6 +19,10 @@ type leaseHandles struct {
 	byToken   map[uint64]map[weak.Pointer[Lease]]struct{}
 	releasing map[leaseKey]int // number of release and takeover requests in flight
 
+	// unresolved holds the leases whose release or takeover was not answered, and can take effect
+	// at any time. The value is the lock name in that request.
+	unresolved map[leaseKey]string
+
 	// ended holds the latest revocations that ended a lease, oldest first. A revocation can arrive
 	// between the grant of a lease and the creation of its handle.
 	ended []*wire.Revoked
@@ -24,6 +30,10 @@ type leaseHandles struct {
 
 // maxEndedLeases limits leaseHandles.ended.
 const maxEndedLeases = 64
+
+// maxUnresolvedLeases limits leaseHandles.unresolved, which outages could otherwise grow forever in
+// a node's HTTP API. Beyond it, arbitrary entries are dropped.
+const maxUnresolvedLeases = 1 << 16
 
 // leaseKey identifies a lease under any of its names.
 type leaseKey struct {
@@ -52,13 +62,9 @@ func (h *leaseHandles) add(l *Lease) {
 	}
 	h.byToken[token][p] = struct{}{}
 	releasing := h.releasing[l.ref.key()] > 0
+	_, unresolved := h.unresolved[l.ref.key()]
 	h.mu.Unlock()
-	takeoverPending := func(other *Lease) bool {
-		other.mu.Lock()
-		defer other.mu.Unlock()
-		return other.takeoverPending && other.ref.ID == l.ref.ID
-	}
-	if releasing || slices.ContainsFunc(h.withToken(token), takeoverPending) {
+	if releasing || unresolved {
 		l.end(ErrReleased)
 	}
 }
@@ -124,6 +130,36 @@ func (h *leaseHandles) beginRelease(ref LeaseRef) (done func()) {
 			delete(h.releasing, key)
 		}
 	}
+}
+
+// giveUpLease sends a release or takeover, and records whether an attempt can still take effect.
+// Call it between beginRelease and its done function.
+func (c *Client) giveUpLease(ctx context.Context, ref LeaseRef, req *rpc) (wire.Message, error) {
+	m, err := c.invoke(ctx, req)
+	reply, answered := m.(*wire.Reply)
+	h, key := &c.leases, ref.key()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	switch {
+	case answered && (reply.Outcome.Code == wire.OK || reply.Outcome.Code == wire.Granted):
+		delete(h.unresolved, key)
+	case answered && errors.Is(codeError(reply.Outcome.Code, ""), ErrNotHeld):
+		if h.unresolved[key] == ref.Name { // a wrong name has the same result
+			delete(h.unresolved, key)
+		}
+	case req.outcomeUnknown:
+		if h.unresolved == nil {
+			h.unresolved = make(map[leaseKey]string)
+		}
+		for other := range h.unresolved {
+			if len(h.unresolved) < maxUnresolvedLeases {
+				break
+			}
+			delete(h.unresolved, other)
+		}
+		h.unresolved[key] = ref.Name
+	}
+	return m, err
 }
 
 // handleRevoked applies a revocation to the handles of a lease. Nodes send lease revocations on a

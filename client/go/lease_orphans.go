@@ -151,7 +151,7 @@ func (c *Client) startCleanup(timeout time.Duration, f func(context.Context)) <-
 	}
 	started := c.spawn(func(ctx context.Context) {
 		defer finish()
-		ctx, cancel := context.WithTimeout(ctx, timeout)
+		ctx, cancel := context.WithTimeout(asCleanup(ctx), timeout)
 		defer cancel()
 		f(ctx)
 	})

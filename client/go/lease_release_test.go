@@ -5,6 +5,7 @@ package client_test
 import (
 	"context"
 	"errors"
+	"runtime"
 	"testing"
 	"time"
 
@@ -106,4 +107,46 @@ func TestShortLease(t *testing.T) {
 			t.Errorf("lock was granted %v after the validity deadline, want at least 100ms", margin)
 		}
 	})
+}
+
+// TestDelayedRequestOutlivesItsHandle holds back a request that gives up a lease, so that it can
+// still take effect after a later renewal.
+func TestDelayedRequestOutlivesItsHandle(t *testing.T) {
+	for name, end := range map[string]func(context.Context, *client.Lease) error{
+		"release":   func(ctx context.Context, l *client.Lease) error { return l.Release(ctx) },
+		"take over": func(ctx context.Context, l *client.Lease) error { return errOf(l.TakeOver(ctx, time.Second)) },
+	} {
+		withCluster(t, 1, func(t *testing.T, env *testEnv) {
+			c, p := env.newProxiedClient("a")
+			ref := mustGet[*client.Lease](t)(c.AcquireLease(t.Context(), "x", time.Hour)).Ref()
+			p.withMutex(func() {
+				p.onRequest = func(m wire.Message) (toNode, toClient []wire.Message) {
+					if m.Type() == wire.TypeReleaseLease || m.Type() == wire.TypeTakeLease {
+						return nil, nil
+					}
+					return []wire.Message{m}, nil
+				}
+			})
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			if err := end(ctx, c.Lease(ref)); !errors.Is(err, context.DeadlineExceeded) {
+				t.Fatalf("%s: got error %v, want DeadlineExceeded", name, err)
+			}
+			for _, wait := range []time.Duration{0, 2 * time.Minute} { // the background release gives up
+				time.Sleep(wait)
+				runtime.GC()
+				l := c.Lease(ref)
+				atCreation := l.Err()
+				must(t, l.Renew(t.Context(), time.Hour))
+				if atCreation == nil || l.Err() == nil || l.ValidUntil().After(time.Now()) {
+					t.Errorf("%s: a new handle is valid after %v", name, wait)
+				}
+			}
+			p.withMutex(func() { p.onRequest = nil })
+			must(t, c.Lease(ref).Release(t.Context()))
+			if l := c.Lease(ref); l.Err() != nil {
+				t.Errorf("%s: the client remembers a request that can no longer take effect", name)
+			}
+		})
+	}
 }

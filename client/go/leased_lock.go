@@ -153,7 +153,7 @@ func (ll *leasedLock) endCause() error {
 // have ended locally.
 func (ll *leasedLock) unlock(call *pendingCall) {
 	started := ll.lease.c.spawn(func(ctx context.Context) {
-		ctx, cancel := context.WithTimeout(ctx, backgroundReleaseTimeout)
+		ctx, cancel := context.WithTimeout(asCleanup(ctx), backgroundReleaseTimeout)
 		defer cancel()
 		<-ll.stopped
 		call.finish(result{err: ll.releaseAfterMinHold(ctx)})

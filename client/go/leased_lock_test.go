@@ -15,10 +15,10 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// newClientWithoutMinHold returns a client whose nodes reject a minimum hold time and a delayed
-// release, as older nodes do.
-func (env *testEnv) newClientWithoutMinHold(host string, configure ...func(*client.Config)) *client.Client {
-	c, p := env.newProxiedClient(host, configure...)
+// newClientWithoutMinHold returns a client on host "a" whose nodes reject a minimum hold time and a
+// delayed release, as older nodes do.
+func (env *testEnv) newClientWithoutMinHold(configure ...func(*client.Config)) *client.Client {
+	c, p := env.newProxiedClient("a", configure...)
 	p.rejectMinHold()
 	return c
 }
@@ -47,7 +47,7 @@ func withAndWithoutMinHold(t *testing.T, nodes int, f func(t *testing.T, env *te
 	})
 	t.Run("lease", func(t *testing.T) {
 		withCluster(t, nodes,
-			func(t *testing.T, env *testEnv) { f(t, env, env.newClientWithoutMinHold("a", shortTTL)) })
+			func(t *testing.T, env *testEnv) { f(t, env, env.newClientWithoutMinHold(shortTTL)) })
 	})
 }
 

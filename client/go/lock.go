@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lockd/lockd/client/go/internal/work"
 	"github.com/lockd/lockd/internal/clientcore"
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
@@ -40,6 +41,7 @@ type Lock struct {
 
 	interrupted  atomic.Bool                 // cause is set; readable without mu
 	pendingBreak atomic.Pointer[breakNotice] // nil unless a break is pending
+	work         work.Counter                // functions and jobs that Close waits for
 
 	mu     sync.Mutex // guards the fields below
 	cause  error      // returned by Err
@@ -50,8 +52,7 @@ type Lock struct {
 	until      time.Duration // final validity deadline, in client time
 	ctx        *holdContext  // created by the first call to Context
 	cancel     context.CancelCauseFunc
-	unlockCall *pendingCall  // created by the first call to Unlock
-	workDone   chan struct{} // nil until beginWork is called; closed by endWork
+	unlockCall *pendingCall // created by the first call to Unlock
 }
 
 // Previous describes the previous hold of a lock: the one that ended most recently before the
@@ -93,7 +94,7 @@ type holdInfo struct {
 	parent context.Context // the context that the hold was requested with
 }
 
-type holdKey struct{}
+type holdKey = work.HoldKey
 
 // attach returns a context that carries h and the values of ctx, but is not canceled with ctx.
 func (h holdInfo) attach(ctx context.Context) context.Context {
@@ -342,6 +343,9 @@ func (l *Lock) Unlock(ctx context.Context) error {
 	defer cancel()
 	if !call.wait(ctx) {
 		return &Error{Op: opUnlock, Name: l.Name(), Err: context.Cause(ctx)}
+	}
+	if errors.Is(call.result.err, ErrSessionExpired) {
+		l.session.awaitLossReport(ctx)
 	}
 	return alsoMatch(call.result.err, ErrNotHeld, ErrLockLost)
 }

@@ -67,6 +67,7 @@ func (c *Client) lockAtLeast(ctx context.Context, req *acquireRequest) (*Lock, e
 		if r.cleanupDone != nil {
 			select {
 			case <-r.cleanupDone:
+			case <-req.session.closing:
 			case <-ctx.Done():
 			}
 		}

@@ -252,11 +252,11 @@ type rpc struct {
 // invoke sends req and retries it, possibly on other nodes, until it gets a response, is rejected
 // permanently, or ctx is canceled.
 func (c *Client) invoke(ctx context.Context, req *rpc) (wire.Message, error) {
+	ctx, cancel := c.cancelOnClose(ctx)
+	defer cancel()
 	if err := context.Cause(ctx); err != nil {
 		return nil, (&Error{Known: true, Err: err}).withOp(req.op, req.name)
 	}
-	ctx, cancel := c.cancelOnClose(ctx)
-	defer cancel()
 	for {
 		m, wait := c.attempt(ctx, req)
 		if m != nil {

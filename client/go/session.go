@@ -67,6 +67,7 @@ type Session struct {
 	c         *Client
 	cfg       SessionConfig
 	driver    *driver
+	closing   chan struct{}   // closed when the session starts to close, or has ended
 	ended     chan struct{}   // closed when the driver has stopped
 	ctx       context.Context // parent context of the driver's goroutines
 	stop      context.CancelCauseFunc
@@ -188,7 +189,8 @@ func (c *Client) withDefaults(cfg SessionConfig) SessionConfig {
 // session has already ended. The caller must hold c.mu.
 func (c *Client) startSessionLocked(cfg SessionConfig, trace wire.TraceContext) *Session {
 	s := &Session{
-		c: c, cfg: cfg, ended: make(chan struct{}), listeners: make(map[*listener]struct{}),
+		c: c, cfg: cfg, closing: make(chan struct{}), ended: make(chan struct{}),
+		listeners: make(map[*listener]struct{}),
 	}
 	s.ctx, s.stop = context.WithCancelCause(c.ctx)
 	s.instance = s.newInstance()
@@ -207,9 +209,17 @@ func (c *Client) startSessionLocked(cfg SessionConfig, trace wire.TraceContext) 
 	return s
 }
 
+// markClosing ends the waits that are not calls. Once the driver runs, only its steps may call it.
+func (s *Session) markClosing() {
+	s.unusable.Store(true)
+	if !isClosed(s.closing) {
+		close(s.closing)
+	}
+}
+
 // end marks the session as permanently ended and records the reason.
 func (s *Session) end(reason error) {
-	s.unusable.Store(true)
+	s.markClosing()
 	s.mu.Lock()
 	s.endErr = reason
 	s.instance.cancel(reason)
@@ -276,9 +286,10 @@ func (s *Session) confirmedUntil() time.Time {
 // Close closes the session and releases its locks. It blocks until the cluster confirms the
 // request. If ctx is canceled first, Close returns an error and the session expires after its TTL.
 //
-// Close first cancels the contexts of the locks. It releases the locks once the functions that
-// [Client.WithLock] and [Client.RunElection] run in the session have returned, or after one TTL. If
-// such a function calls Close itself, it should pass its own context, which exempts it.
+// Close first cancels the contexts of the locks, and fails the session's pending requests with
+// [ErrClosed]. It releases the locks once the functions of [Client.WithLock] and
+// [Client.RunElection] and the jobs of package cron have returned, or after one TTL. If such a
+// function calls Close itself, it should pass its own context, which exempts it.
 func (s *Session) Close(ctx context.Context) error {
 	alreadyDone := ctx.Err() != nil
 	if !s.closeAfterWork(ctx) {

@@ -44,7 +44,7 @@ func (s *Session) Events() iter.Seq[SessionEvent] {
 			}
 			select {
 			case <-l.wake:
-			case <-s.ended:
+			case <-s.closing:
 				for e, ok := l.next(); ok && yield(e); e, ok = l.next() {
 				}
 				return

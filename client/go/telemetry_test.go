@@ -101,7 +101,7 @@ func TestLeasedLockSpansShareTrace(t *testing.T) {
 	withCluster(t, 1, func(t *testing.T, env *testEnv) {
 		recorder := tracetest.NewSpanRecorder()
 		provider := sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(recorder))
-		c := env.newClientWithoutMinHold("a", func(c *client.Config) { c.TracerProvider = provider })
+		c := env.newClientWithoutMinHold(func(c *client.Config) { c.TracerProvider = provider })
 		l := mustGet[*client.Lock](t)(c.Lock(t.Context(), "a", client.AtLeast(time.Minute)))
 		must(t, l.Unlock(t.Context()))
 		spans := recorder.Ended()

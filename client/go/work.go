@@ -3,73 +3,98 @@ package client
 import (
 	"context"
 	"errors"
+	"maps"
+	"slices"
 	"time"
+
+	"github.com/lockd/lockd/client/go/internal/work"
 )
 
 const opClose = "close session"
 
 var errStillWorking = errors.New("a function is still running under a lock, so the locks are left to expire")
 
+// Work is used by work.FromContext.
+func (h holdInfo) Work() *work.Counter {
+	if h.lock == nil {
+		return nil
+	}
+	return &h.lock.work
+}
+
 // beginWork records that a function of WithLock or RunElection starts under l, and that closing the
-// session must wait for endWork. It returns false if the hold has ended.
+// session must wait for l.work.End. It returns false if the hold has ended.
 func (l *Lock) beginWork() bool {
-	l.mu.Lock()
-	l.workDone = make(chan struct{})
-	l.mu.Unlock()
-	// Close ends the hold before it reads workDone, so either it waits or the work does not start.
+	l.work.Begin()
 	return l.Err() == nil
 }
 
-// endWork must be called after every call to beginWork.
-func (l *Lock) endWork() { close(l.workDone) }
-
-// pendingWork returns a channel that is closed when the function that runs under l has returned, or
-// nil if none is running.
-func (l *Lock) pendingWork() <-chan struct{} {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.workDone == nil || isClosed(l.workDone) {
-		return nil
-	}
-	return l.workDone
-}
-
-// closeAfterWork ends the holds of s, waits for the functions that run under them, and then starts
-// to close the session in the cluster. The wait lasts at most one TTL, which is as long as a
-// function has after any other loss. If ctx ends first, closeAfterWork returns false, and the
-// locks are not released.
+// closeAfterWork ends the holds and calls of s, waits for the functions that run under the holds,
+// and then starts to close the session in the cluster. The wait lasts at most one TTL, which is as
+// long as a function has after any other loss. If ctx ends first, closeAfterWork returns false, and
+// the locks are not released.
 func (s *Session) closeAfterWork(ctx context.Context) bool {
 	callers := make(map[*Lock]bool) // a function that passes its own context cannot be waited for
 	for h, ok := ctx.Value(holdKey{}).(holdInfo); ok; h, ok = h.parent.Value(holdKey{}).(holdInfo) {
 		callers[h.lock] = true
 	}
 	trace, alreadyDone := encodeTrace(ctx), ctx.Err() != nil
-	timeout, timedOut := time.After(s.cfg.TTL), false
-	for {
-		var work <-chan struct{}
-		s.driver.step(func(d *driver, now time.Duration) {
-			d.endHolds()
-			d.instance.cancel(ErrReleased)
-			for _, l := range d.holds {
-				if work = l.pendingWork(); work != nil && !callers[l] && !timedOut {
-					return
-				}
+	closeSession := func(d *driver, now time.Duration) {
+		d.closeTrace = trace
+		d.close(now)
+	}
+	var running []<-chan struct{}
+	s.driver.step(func(d *driver, now time.Duration) {
+		d.endHolds()
+		d.instance.cancel(ErrReleased)
+		for _, l := range slices.AppendSeq(slices.Collect(maps.Values(d.holds)), maps.Keys(d.leasedLocks)) {
+			if done := l.work.Pending(); done != nil && !callers[l] {
+				running = append(running, done)
 			}
-			work, d.closeTrace = nil, trace
-			d.close(now)
-		})
-		if work == nil {
-			return true
 		}
-		waitCtx, cancel := s.c.releaseContext(ctx, alreadyDone)
+		if len(running) == 0 {
+			closeSession(d, now)
+		} else {
+			d.failCalls(now)
+		}
+	})
+	if len(running) == 0 {
+		return true
+	}
+	if !s.awaitWork(ctx, alreadyDone, running) {
+		return false
+	}
+	s.driver.step(closeSession)
+	return true
+}
+
+// awaitWork waits until all channels are closed or one TTL has passed. It returns false if ctx ends
+// first.
+func (s *Session) awaitWork(ctx context.Context, alreadyDone bool, running []<-chan struct{}) bool {
+	ctx, cancel := s.c.releaseContext(ctx, alreadyDone)
+	defer cancel()
+	timeout := time.After(s.cfg.TTL)
+	for _, done := range running {
 		select {
-		case <-work:
+		case <-done:
 		case <-timeout:
-			timedOut = true
-		case <-waitCtx.Done():
-			cancel()
+			return true
+		case <-ctx.Done():
 			return false
 		}
-		cancel()
+	}
+	return true
+}
+
+// failCalls fails all pending calls except releases, and cancels them in the cluster. The session
+// stays open while Close waits, so a queued request could otherwise be granted, and a function that
+// is blocked in a call would not return.
+func (d *driver) failCalls(now time.Duration) {
+	for _, call := range d.sortedCalls() {
+		if call.op != opUnlock {
+			// Only keys outlive the session, because the client releases a late grant.
+			call.fail(&Error{Known: !call.sent || call.op != opUpdateKeys, Err: ErrClosed})
+			d.abandon(now, call)
+		}
 	}
 }

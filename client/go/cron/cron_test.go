@@ -8,6 +8,7 @@ import (
 	"errors"
 	"log/slog"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -310,5 +311,67 @@ func TestElectorClosesDuringElection(t *testing.T) {
 		a.heal()
 		wantError(t, "IsLeader", <-elected, client.ErrClosed)
 		b.isLeader(t, nil)
+	})
+}
+
+// TestCloseWaitsForJob closes the client or the elector while a job is slow to stop.
+func TestCloseWaitsForJob(t *testing.T) {
+	for _, test := range []struct {
+		name, lock   string
+		closeElector bool
+		timeout      time.Duration
+		want         error
+	}{
+		{"locker", "jobs/report", false, time.Minute, nil},
+		{"client of an elector", "scheduler", false, time.Minute, nil},
+		{"elector", "scheduler", true, time.Minute, nil},
+		{"elector with a timeout", "scheduler", true, time.Second, context.DeadlineExceeded},
+	} {
+		withReplicas(t, func(t *testing.T, a, b *replica) {
+			jobContext, end := a.elector.Context, func() {}
+			if test.lock == "scheduler" {
+				a.isLeader(t, nil)
+			} else {
+				run := a.lock(t.Context(), t, nil)
+				jobContext, end = a.locker.Context, func() { _ = run.Unlock(t.Context()) }
+				time.Sleep(atLeast)
+			}
+			job, cancelJob := jobContext(t.Context())
+			var stopped atomic.Bool
+			go func() {
+				<-job.Done()
+				time.Sleep(5 * time.Second)
+				stopped.Store(true)
+				cancelJob()
+				end()
+			}()
+			closeIt, closed := a.client.Close, make(chan error, 1)
+			if test.closeElector {
+				closeIt = a.elector.Close
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), test.timeout)
+			defer cancel()
+			go func() { closed <- closeIt(ctx) }()
+			_, err := b.client.Lock(t.Context(), test.lock, client.MaxWait(6*time.Second))
+			wantError(t, test.name+": next holder", err, nil)
+			if !stopped.Load() {
+				t.Errorf("%s: the lock was released while the job was running", test.name)
+			}
+			wantError(t, test.name+": Close", <-closed, test.want)
+			wantError(t, test.name+": job", context.Cause(job), client.ErrReleased)
+			time.Sleep(time.Minute)
+		})
+	}
+}
+
+func TestJobClosesItsElector(t *testing.T) {
+	withReplicas(t, func(t *testing.T, a, b *replica) {
+		a.isLeader(t, nil)
+		job, cancel := a.elector.Context(t.Context())
+		defer cancel()
+		wantError(t, "Close", a.elector.Close(job), nil)
+		wantError(t, "job", context.Cause(job), client.ErrReleased)
+		_, err := b.client.TryLock(t.Context(), "scheduler")
+		wantError(t, "next holder", err, nil)
 	})
 }

@@ -3,10 +3,12 @@ package cron
 import (
 	"context"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/client/go/internal/work"
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 )
 
@@ -18,7 +20,7 @@ const runsSuffix = "/runs"
 // concurrent use.
 //
 // The first replica with a job to run becomes the leader. It remains the leader until it is closed
-// or loses its lock. An Elector has no background goroutine.
+// or loses its lock.
 type Elector struct {
 	settings
 	name string
@@ -26,6 +28,9 @@ type Elector struct {
 	electing   chan struct{} // semaphore that serializes elections
 	closed     atomic.Bool
 	leadership atomic.Pointer[client.Lock] // nil on a follower
+
+	jobs     context.Context // canceled when Close asks the running jobs to stop
+	stopJobs context.CancelFunc
 }
 
 // NewElector returns an Elector that uses c. It uses two locks: name and name + "/runs".
@@ -42,7 +47,9 @@ func NewElector(c *client.Client, name string, atLeast time.Duration, opts ...Op
 	if limit := locktypes.MaxNameLen - len(runsSuffix); name == "" || len(name) > limit {
 		return nil, fmt.Errorf("cron: %w election name of %d bytes: want 1 to %d", client.ErrInvalid, len(name), limit)
 	}
-	return &Elector{settings: s, name: name, electing: make(chan struct{}, 1)}, nil
+	e := &Elector{settings: s, name: name, electing: make(chan struct{}, 1)}
+	e.jobs, e.stopJobs = context.WithCancel(context.Background()) //nolint:forbidigo // Close ends it
+	return e, nil
 }
 
 // IsLeader returns nil if this replica may start a run. If there is no leader, it first tries to
@@ -124,20 +131,62 @@ func (e *Elector) touchRuns(ctx context.Context, opts ...client.Option) error {
 
 // Context returns a copy of ctx that is also canceled when the leadership ends. If the leadership
 // was lost, the cause matches [client.ErrLockLost]. [client.TokenFrom] returns the fencing token
-// from the new context. The caller must call the cancel function when the job ends.
+// from the new context. The caller must call the cancel function when the job ends, because
+// closing the Elector or its client waits for that call.
 //
 // If this replica is not the leader, the returned context is canceled with [ErrNoLock].
 func (e *Elector) Context(ctx context.Context) (context.Context, context.CancelFunc) {
-	return newJobContext(ctx, e.leadership.Load())
+	l := e.leadership.Load()
+	if l == nil {
+		return newJobContext(ctx, nil)
+	}
+	running := work.FromContext(l.Context())
+	running.Begin()
+	ctx, stop := context.WithCancelCause(ctx)
+	if e.closed.Load() { // Close may not have seen this job
+		stop(client.ErrReleased)
+	}
+	forget := context.AfterFunc(e.jobs, func() { stop(client.ErrReleased) })
+	ctx, cancel := newJobContext(ctx, l)
+	return ctx, sync.OnceFunc(func() {
+		forget()
+		cancel()
+		stop(context.Canceled)
+		running.End()
+	})
 }
 
-// Close resigns, and makes later calls to IsLeader fail with [client.ErrClosed]. It does not wait
-// for running jobs, so shut down the scheduler first. Closing the client also resigns.
+// Close resigns, and makes later calls to IsLeader fail with [client.ErrClosed]. Closing the
+// client also resigns.
+//
+// Close first cancels the contexts from [Elector.Context]. It resigns when their jobs have ended,
+// or at the current validity deadline of the leadership. If ctx is canceled first, Close returns an
+// error and continues in the background. A job that calls Close should pass its own context, which
+// makes Close resign immediately.
 func (e *Elector) Close(ctx context.Context) error {
 	e.closed.Store(true)
 	l := e.leadership.Swap(nil)
 	if l == nil {
 		return nil
 	}
-	return l.Unlock(ctx)
+	running := work.FromContext(l.Context())
+	jobsEnded := running.Pending()
+	if jobsEnded == nil || work.FromContext(ctx) == running {
+		return l.Unlock(ctx)
+	}
+	e.stopJobs()
+	resigned := make(chan error, 1)
+	go func() {
+		select {
+		case <-jobsEnded:
+		case <-time.After(time.Until(l.ValidUntil())):
+		}
+		resigned <- release(ctx, l)
+	}()
+	select {
+	case err := <-resigned:
+		return err
+	case <-ctx.Done():
+		return fmt.Errorf("cron: close elector %q: %w", e.name, context.Cause(ctx))
+	}
 }

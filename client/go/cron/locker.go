@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/client/go/internal/work"
 )
 
 // Lock has the same method set as gocron.Lock.
@@ -61,12 +62,16 @@ func NewLocker[L Lock](c *client.Client, prefix string, atLeast time.Duration, o
 // holder. The error matches [client.ErrNotAcquired] if the job is running or has run within the
 // minimum hold time, and [client.ErrUnavailable] if the cluster did not respond in time.
 //
+// Closing the client waits for the call to Unlock, for at most one TTL.
+//
 // Set the name with gocron.WithName. gocron's default is the name of the task's function, which
 // changes when the code is moved, and is the same for all jobs that share a function.
 func (l *Locker[L]) Lock(ctx context.Context, job string) (L, error) {
 	name := l.prefix + job
 	r := &run{job: ctx.Done()}
+	endWork := sync.OnceFunc(func() { work.FromContext(r.lock.Context()).End() })
 	r.unlock = func(ctx context.Context) error {
+		endWork()
 		err := release(ctx, r.lock)
 		l.remove(name, r)
 		l.logReleaseError(ctx, r.lock, err)
@@ -83,10 +88,14 @@ func (l *Locker[L]) Lock(ctx context.Context, job string) (L, error) {
 			return fmt.Errorf("cron: acquire %q: %w by an earlier run in this process", name, client.ErrNotAcquired)
 		}
 		lock, err := l.client.TryLock(ctx, name, opts...)
+		if err != nil {
+			return err
+		}
+		work.FromContext(lock.Context()).Begin()
 		l.mu.Lock()
-		defer l.mu.Unlock()
 		r.lock = lock
-		return err
+		l.mu.Unlock()
+		return holdError(lock)
 	})
 	var lock L
 	switch {

@@ -42,6 +42,15 @@ func (s *settings) logAdmitError(job context.Context, name string, err error) {
 	}
 }
 
+// holdError returns nil if l is still held. Before a run starts, only Close can have released it.
+func holdError(l *client.Lock) error {
+	err := l.Err()
+	if errors.Is(err, client.ErrReleased) {
+		return fmt.Errorf("cron: acquire %q: %w", l.Name(), client.ErrClosed)
+	}
+	return err
+}
+
 // release unlocks l, even if ctx is canceled. Older versions of gocron pass a canceled context
 // during shutdown.
 func release(ctx context.Context, l *client.Lock) error {
@@ -74,6 +83,9 @@ func newJobContext(ctx context.Context, l *client.Lock) (context.Context, contex
 	if l == nil {
 		cancel(ErrNoLock)
 		return ctx, func() {}
+	}
+	if err := l.Err(); err != nil {
+		cancel(err) // AfterFunc would leave Done open for a moment
 	}
 	stop := context.AfterFunc(l.Context(), func() { cancel(l.Err()) })
 	return &jobContext{Context: ctx, cancel: cancel, lock: l, hold: context.WithoutCancel(l.Context())}, func() {
