@@ -84,7 +84,7 @@ function forTestNode(options: ClientOptions<Duration>, endpoint: string): Client
 /** A context whose holds and calls a test can end before their deadlines. */
 export class TestContext extends Context {
   readonly #holds = new Map<BaseHold, Session>();
-  /** The scope of each call, and the time for which the call may wait for a lock. */
+  /** The scope of each call, and the time until which the call may wait for a lock. */
   readonly #calls = new Map<Scope, number>();
 
   override async withSession<T>(attempt: Attempt<T>, signal: AbortSignal): Promise<T> {
@@ -97,8 +97,13 @@ export class TestContext extends Context {
 
   override scope(signal: AbortSignal | undefined, wait = 0): Scope {
     const scope = super.scope(signal, wait);
-    this.#calls.set(scope, wait);
+    this.#calls.set(scope, this.clock.now() + wait);
     return scope;
+  }
+
+  /** The names that this context has held. */
+  get heldNames(): string[] {
+    return [...this.#holds.keys()].flatMap(({ names }) => names);
   }
 
   /** Reports whether this context has acquired the token and still holds it. */
@@ -121,12 +126,14 @@ export class TestContext extends Context {
       if (hold.token === token && hold instanceof SessionLock) session.markLost("not confirmed by the cluster in time");
   }
 
-  /** Ends every call that would eventually time out in an outage, including `close`. */
+  /** Ends the calls that only their timeout keeps pending in an outage, including `close`. */
   timeOut(): void {
     if (this.closing.aborted) this.transport.close(this.closing.reason);
-    for (const [scope, wait] of this.#calls)
-      if (wait !== Infinity || !this.dialer.everConnected) scope.abort(this.transport.unavailable());
-    this.#calls.clear();
+    for (const [scope, waitsUntil] of [...this.#calls]) {
+      if (this.dialer.everConnected && this.clock.now() < waitsUntil) continue;
+      this.#calls.delete(scope);
+      scope.abort(this.transport.unavailable());
+    }
   }
 
   /** Closes the context without waiting for the node. */

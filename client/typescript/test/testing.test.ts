@@ -175,6 +175,13 @@ describe("lose", () => {
     }
   });
 
+  test("ends the minimum hold of a finished job", async (t) => {
+    const node = await startNode(t);
+    assert.deepEqual([await hourly(), await hourly()], ["ran", undefined]);
+    await node.lose("hourly");
+    assert.equal(await hourly(), "ran");
+  });
+
   test("ends the lock of a subprocess", async (t) => {
     const node = await startNode(t);
     const source = `const c = new Client(); const { signal } = await c.lock("a");
@@ -193,8 +200,9 @@ describe("lose", () => {
     await node.hold("a");
     await fails("a", /node.hold holds it/);
     await fails("b", /the locks in use are \["a"\]/);
-    await hourly();
-    await fails("hourly", /already ended/);
+    await early.withLock("c", () => {});
+    await fails("b", /it has held \["c"\]/);
+    await fails("c", /already ended/);
   });
 });
 
@@ -211,11 +219,11 @@ describe("disconnect", () => {
     await assert.rejects(new Client(PATIENT).lock("b"), { code: "unavailable" });
     await assert.rejects(hourly(), { code: "unavailable" });
     assert.throws(() => run('await new Client({ timeout: 100 }).get("a"); process.exit()'), /unavailable/);
-    const unlimited = client.lock("c");
-    await assert.rejects(client.lock("d", { wait: "1h" }), { code: "unavailable" });
+    const waits = [client.lock("c"), client.lock("d", { wait: "1h" })];
+    await assert.rejects(client.lock("e", { wait: 1 }), { code: "unavailable" });
     await node.hold("b");
     node.reconnect();
-    assert((await unlimited).held);
+    assert((await Promise.all(waits)).every(({ held }) => held));
     assert.equal((await client.leader("a"))?.token, lock.token);
   });
 

@@ -38,7 +38,8 @@ export interface LoseOptions {
 export interface DisconnectOptions {
   /**
    * The duration of the outage after which calls in this process fail with `unavailable`, instead
-   * of waiting for their own timeout. Infinity disables this. Default: 100 milliseconds.
+   * of waiting for their own timeout. A client that has connected before still honors `wait`.
+   * Infinity disables this. Default: 100 milliseconds.
    */
   failAfter?: Duration | undefined;
 }
@@ -57,7 +58,8 @@ export interface TestNode extends AsyncDisposable {
   /**
    * Waits until the code under test holds the lock, lease or leadership, ends that hold and frees
    * the lock. When the call resolves, the signal of a holder in this process has aborted with a
-   * LockLostError. Its code is `broken`, or `lost` while the node is disconnected.
+   * LockLostError. Its code is `broken`, or `lost` while the node is disconnected. It also ends the
+   * minimum hold (`atLeast`) that a finished job has left, so that the job can run again.
    */
   lose(name: string, options?: LoseOptions): Promise<void>;
   /**
@@ -150,14 +152,15 @@ class RunningNode implements TestNode {
     const firstSeen = new Map<number, number>();
     // A loss that overtook the grant would keep the job from starting. The wait is limited because
     // the holder can also be a worker thread, or a lease that was taken over.
-    const isGrantPending = ({ pid, token }: Holder): boolean => {
-      if (pid !== process.pid || [...this.#routes.proxied.contexts].some((each) => each.holds(token))) return false;
+    const isGrantPending = ({ pid, token, retained }: Holder): boolean => {
+      if (retained || pid !== process.pid) return false;
+      if ([...this.#routes.proxied.contexts].some((each) => each.holds(token))) return false;
       firstSeen.set(token, firstSeen.get(token) ?? performance.now());
       return performance.now() - (firstSeen.get(token) ?? 0) < GRANT_DELAY;
     };
     for (;;) {
       const all = (await this.#other.get(name))?.holders ?? [];
-      const holders = all.filter(({ identity, retained }) => identity !== IDENTITY && !retained);
+      const holders = all.filter(({ identity }) => identity !== IDENTITY);
       if (holders.length > 0 && holders.filter(isGrantPending).length === 0) return holders;
       if (holders.length === 0 && performance.now() - start >= timeout) throw await this.#notHeld(name, timeout, all);
       await sleep(POLL_INTERVAL, undefined);
@@ -168,7 +171,10 @@ class RunningNode implements TestNode {
     const names: string[] = [];
     for await (const lock of this.#other.list()) names.push(lock.name);
     let hint = names.length > 0 ? `the locks in use are ${JSON.stringify(names.slice(0, 10))}` : "no lock is in use";
-    if (holder) hint = holder.retained ? "its hold has already ended" : "node.hold holds it";
+    const held = [...new Set([...this.#routes.proxied.contexts].flatMap(({ heldNames }) => heldNames))];
+    if (held.includes(name)) hint = "its hold has already ended";
+    else if (held.length > 0) hint = `it has held ${JSON.stringify(held.slice(0, 10))}; ${hint}`;
+    if (holder) hint = "node.hold holds it";
     const message = `lose: the code under test did not hold ${JSON.stringify(name)} within ${timeout} ms (${hint})`;
     return new LockdError("not-held", message);
   }
