@@ -41,11 +41,12 @@ export async function breakLock(context: Context, name: string, token: number, o
     if (now) context.leases.end(token, new LockBrokenError(name, by, reason));
   };
   using scope = context.scope(options.signal);
-  const request = { type: Type.Break, trace: context.telemetry.currentTrace(), fields };
-  const response = await context.transport.request(request, scope.signal).catch((error: unknown) => {
-    if (attempts > 0 && (scope.signal.aborted || attempts > 1)) endOwnLease(); // It may have succeeded.
-    throw error;
-  });
+  const onInDoubt = () => {
+    if (now) context.leases.markInDoubt(token);
+    endOwnLease();
+  };
+  const request = { type: Type.Break, trace: context.telemetry.currentTrace(), fields, onInDoubt };
+  const response = await context.transport.request(request, scope.signal);
   const outcome = response.fields.struct(3);
   if (outcome.number(0) !== Code.Gone) checkOutcome(outcome, name);
   // After a retry, an earlier attempt has probably ended the hold.

@@ -16,13 +16,13 @@ import {
   setLeaseValue,
   takeLease,
 } from "./lease.js";
-import { type Lock, SessionLock } from "./lock.js";
+import type { Lock } from "./lock.js";
 import type { LeaseOptions, LockOptions } from "./lock-options.js";
 import { isOptions, typeName } from "./options.js";
 import { SharedOptions } from "./shared-options.js";
 import * as signatures from "./signatures.js";
 import { ContextSelector } from "./testing-hook.js";
-import { checkInteger, checkLeaseTTL, checkName, checkPrefix, invalid } from "./validate.js";
+import { checkInteger, checkLeaseTTL, checkName, checkPrefix, invalid, rejectGenerator } from "./validate.js";
 import {
   getRequest,
   getRequestWithLiveness,
@@ -55,7 +55,6 @@ export interface GetOptions extends CallOptions {
 export class Client implements AsyncDisposable {
   readonly #contexts: ContextSelector;
   readonly #options: SharedOptions;
-  #closed: Promise<void> | undefined;
 
   constructor(endpoints: string | readonly string[] | undefined, options?: ClientOptions<Duration>);
   constructor(options?: ClientOptions<Duration>);
@@ -117,9 +116,11 @@ export class Client implements AsyncDisposable {
     }
     if (typeof work !== "function")
       throw invalid("work type", typeName(work), `a function, as in ${signatures.WITH_LOCK.usage}`);
+    rejectGenerator("work", work);
+    const context = this.#context;
     await using lock = await this.lock(names, this.#options.checkRequest(signatures.WITH_LOCK, options, extra));
     lock.signal.throwIfAborted();
-    if (lock instanceof SessionLock) lock.startWork();
+    using _ = context.work.track();
     const result = await work(lock);
     if (hasCode(lock.signal.reason, "released")) return result;
     lock.signal.throwIfAborted();
@@ -268,11 +269,10 @@ export class Client implements AsyncDisposable {
    * Aborts all pending calls and releases all locks except leases. It waits at most one TTL for the
    * cluster to respond, and never rejects. If the function of `withLock` or the body of a campaign
    * is still running, its signal aborts and the release follows when it has finished. The call
-   * waits at most one second for that.
+   * waits at most one second for that, so call it again after slower work.
    */
   close(): Promise<void> {
-    this.#closed ??= this.#contexts.close();
-    return this.#closed;
+    return this.#contexts.close();
   }
 
   [Symbol.asyncDispose](): Promise<void> {

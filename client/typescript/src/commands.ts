@@ -9,6 +9,7 @@ import { Code, type Fields, Type } from "./wire.js";
 export interface CommandSession {
   readonly ref: readonly [id: Buffer, index: number];
   readonly signal: AbortSignal;
+  readonly abandoned: AbortSignal;
   throwIfEnded(outcome: Fields): void;
   markLost(reason: string): void;
 }
@@ -36,7 +37,7 @@ interface Wait {
 
 /**
  * Runs each command of a session exactly once. When the session ends, pending commands reject with
- * its abort reason.
+ * its abort reason. Releases and cancellations are sent until the session is abandoned.
  */
 export class Commands {
   readonly #session: CommandSession;
@@ -56,7 +57,8 @@ export class Commands {
 
   /** Runs a command other than Acquire and returns its outcome. */
   async run(type: number, fields: Value[], trace?: Buffer): Promise<Fields> {
-    return await this.#runWithSeq(await this.#window.next(this.#session.signal), { type, trace, fields: () => fields });
+    const seq = await this.#window.next(this.#session.abandoned);
+    return await this.#runWithSeq(seq, { type, trace, fields: () => fields });
   }
 
   /**
@@ -115,13 +117,13 @@ export class Commands {
   }
 
   async #cancel(target: number, name: string): Promise<void> {
-    const seq = await this.#window.nextForCancel(target, this.#session.signal);
+    const seq = await this.#window.nextForCancel(target, this.#session.abandoned);
     await this.#runWithSeq(seq, { type: Type.Cancel, fields: () => [target, name] });
   }
 
   async #runWithSeq(seq: number, request: Request): Promise<Fields> {
     try {
-      const outcome = await this.#send(seq, request, this.#session.signal);
+      const outcome = await this.#send(seq, request, this.#session.abandoned);
       this.#session.throwIfEnded(outcome);
       return outcome;
     } catch (error) {

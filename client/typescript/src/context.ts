@@ -34,6 +34,7 @@ export class Context {
   readonly #background = new Set<Promise<unknown>>();
   #session: Session | undefined;
   #opening: Promise<void> | undefined;
+  #disconnected: Promise<void> | undefined;
   #lastOwner = 0;
 
   constructor(config: Config) {
@@ -123,19 +124,21 @@ export class Context {
     return await abortable(this.background(work), scope.signal);
   }
 
+  /** Closes the client. Every call waits for the release, unless work is still running. */
   async close(): Promise<void> {
     this.#closing.abort(new LockdError("closed", "the client is closed"));
-    const disconnected = this.#disconnect();
-    if (!this.work.idle) await sleep(WORK_TIMEOUT, undefined, this.work.finished());
-    if (this.work.idle) return await disconnected;
-    // If the work never finishes, the process can exit and the locks expire.
-    for (const connection of this.transport.connections) connection.unref();
+    this.#disconnected ??= this.#disconnect();
+    await sleep(WORK_TIMEOUT, undefined, this.work.finished());
+    if (this.work.idle) await this.#disconnected;
   }
 
   async #disconnect(): Promise<void> {
-    await this.work.finished();
     // After one TTL, the cluster releases the locks anyway.
-    await sleep(Math.min(this.config.timeout, this.config.ttl), undefined, this.#drain());
+    const timeout = Math.min(this.config.timeout, this.config.ttl);
+    // If the work never finishes, the process can exit and the locks expire.
+    this.transport.linger(timeout);
+    await this.work.finished();
+    await sleep(timeout, undefined, this.#drain());
     this.transport.close(this.closing.reason);
   }
 

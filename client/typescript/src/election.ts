@@ -55,7 +55,8 @@ async function* leaderships(
   for (let attempt = 0; ; attempt++) {
     {
       await using lock = await elect(context, name, options);
-      if (inLoop()) lock.startWork();
+      context.closing.throwIfAborted();
+      using _work = inLoop() ? context.work.track() : undefined;
       using _ = onAbort(signal, () => lock.interrupt(signal?.reason));
       if (yieldAfter !== undefined)
         yieldToHigherPriority(context, lock, priority, checkDuration("yieldAfter", yieldAfter)).catch(ignore);

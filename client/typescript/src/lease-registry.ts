@@ -15,6 +15,14 @@ export interface Entry extends Grant {
   keepOnDispose(): void;
 }
 
+export interface Renewal extends Disposable {
+  /**
+   * Throws not-held if a release or takeover overlaps the renewal. No `await` may separate this
+   * check from the creation of a handle.
+   */
+  throwIfEnded(): void;
+}
+
 /**
  * Tracks the leases of a client by token. It uses weak references, because a program may drop a
  * lease without releasing it, for example if another process will release it.
@@ -28,7 +36,9 @@ export class LeaseRegistry {
   readonly #byToken = new Map<number, Set<WeakRef<Entry>>>();
   /** The token of each pending release or takeover. */
   readonly #ending = new Set<{ token: number }>();
-  /** The pending renewals that do not overlap a release or takeover. */
+  /** The tokens of the leases that an unanswered request may end at any time. */
+  readonly #inDoubt = new Set<number>();
+  /** The pending renewals of leases that have not ended locally since the renewal started. */
   readonly #renewing = new Set<{ token: number }>();
   readonly #collected = new FinalizationRegistry<[number, WeakRef<Entry>]>(([token, ref]) => {
     const refs = this.#byToken.get(token);
@@ -49,6 +59,7 @@ export class LeaseRegistry {
 
   /** Ends all handles before it runs the listeners of any of them. */
   end(token: number, reason: LockdError): void {
+    for (const renewal of this.#renewing) if (renewal.token === token) this.#renewing.delete(renewal);
     const leases = this.#withToken(token);
     for (const lease of leases) lease.markEnded(reason);
     for (const lease of leases) lease.end(reason);
@@ -62,7 +73,6 @@ export class LeaseRegistry {
   async trackEnd<T>(token: number, reason: LockdError, send: () => Promise<T>): Promise<T> {
     const request = { token };
     this.#ending.add(request);
-    for (const renewal of this.#renewing) if (renewal.token === token) this.#renewing.delete(renewal);
     this.end(token, reason);
     try {
       return await send();
@@ -71,16 +81,23 @@ export class LeaseRegistry {
     }
   }
 
-  /** Sends a renewal, and rejects with not-held if a release or takeover overlaps it. */
-  async trackRenewal<T>(token: number, send: () => Promise<T>): Promise<T> {
+  /** Prevents all further renewals, because a request that ends the lease may still arrive. */
+  markInDoubt(token: number): void {
+    this.#inDoubt.add(token);
+  }
+
+  /** Tracks a renewal until the result is disposed. */
+  startRenewal(token: number): Renewal {
+    if (this.#inDoubt.has(token))
+      throw new LockdError("not-held", "an earlier request to release, take over or break the lease may take effect");
     const renewal = { token };
     if (![...this.#ending].some((request) => request.token === token)) this.#renewing.add(renewal);
-    try {
-      const result = await send();
-      if (this.#renewing.has(renewal)) return result;
-      throw new LockdError("not-held", "the lease was released or taken over during the renewal");
-    } finally {
-      this.#renewing.delete(renewal);
-    }
+    return {
+      throwIfEnded: () => {
+        if (!this.#renewing.has(renewal))
+          throw new LockdError("not-held", "the lease was released or taken over during the renewal");
+      },
+      [Symbol.dispose]: () => void this.#renewing.delete(renewal),
+    };
   }
 }

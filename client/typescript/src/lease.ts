@@ -8,7 +8,7 @@ import { BaseHold, type Hold, MAX_POLL_INTERVAL, type Names, releaseSignal } fro
 import { leaseQuery, lookUpLease, type Ref, UNKNOWN_FLOOR } from "./lease-lookup.js";
 import type { Entry } from "./lease-registry.js";
 import { checkOptions } from "./options.js";
-import { RELEASE_LEASE, renewSignature, SET_VALUE } from "./signatures.js";
+import { RELEASE_DELAY, RELEASE_LEASE, renewSignature, SET_VALUE } from "./signatures.js";
 import type { Response } from "./transport.js";
 import { checkBytes, checkDuration, checkLeaseTTL, checkName, DAY } from "./validate.js";
 import { checkOutcome, type Grant, readBreak, readGrant, readLeaseTokens } from "./views.js";
@@ -63,13 +63,14 @@ export function parseRef(text: string): Ref {
   return [checkName(name), Buffer.from(id, "hex"), Number(token)];
 }
 
-/** Returns the delay in milliseconds and the signal. Only an invalid `after` causes an error. */
+/** Returns the delay and the signal. Only an invalid or misnamed `after` is an error. */
 export function readReleaseOptions(
   context: Context,
   [, id, token]: Ref,
   options: ReleaseOptions | undefined,
 ): { delay: number; signal: AbortSignal | undefined } {
   try {
+    if (typeof options !== "function") checkOptions(RELEASE_DELAY, options);
     const delay = checkDuration("after", options?.after ?? 0, 0, 30 * DAY);
     return { delay, signal: releaseSignal(RELEASE_LEASE, options) };
   } catch (error) {
@@ -190,12 +191,13 @@ async function sendRenewal(
 ): Promise<{ grant: Grant; sent: number; broken: LockBrokenError | undefined }> {
   const [name, id, token] = ref;
   const request = [...ref, nanoseconds(ttl)];
-  const send = () => context.request(Type.RenewLease, request, signal);
-  const response = await context.leases.trackRenewal(token, send);
+  using renewal = context.leases.startRenewal(token);
+  const response = await context.request(Type.RenewLease, request, signal);
   const broken = response.revoked && readBreak(response.revoked);
   if (response.fields.struct(3).number(0) === Code.Gone)
     context.leases.end(token, new LockLostError(`the lease of ${name} has ended`, broken && { cause: broken }));
   const grant = { ...readLeaseGrant(response, name), token };
+  renewal.throwIfEnded();
   for (const lease of context.leases.handles(token, id)) lease.handleRenewal(response.sent, ttl, broken);
   return { grant, sent: response.sent, broken };
 }
@@ -215,9 +217,12 @@ export async function renewLease(context: Context, ref: Ref, ttl: number, signal
   const [name, id, token] = ref;
   const [handle] = context.leases.handles(token, id);
   // The query must not delay the renewal. A release that overlaps either of them fails the call.
-  const [{ grant, sent, broken }, known] = await context.leases.trackRenewal(token, () =>
-    Promise.all([sendRenewal(context, ref, ttl, signal), handle ?? lookUpLease(context, ref, signal)]),
-  );
+  using renewal = context.leases.startRenewal(token);
+  const [{ grant, sent, broken }, known] = await Promise.all([
+    sendRenewal(context, ref, ttl, signal),
+    handle ?? lookUpLease(context, ref, signal),
+  ]);
+  renewal.throwIfEnded();
   const unknown = { ...grant, floor: grant.floor || UNKNOWN_FLOOR };
   const lease = new LeaseImpl(context, known?.names ?? [name], known ?? unknown, id, ttl, sent);
   lease.pendingBreak = broken;
@@ -287,8 +292,11 @@ async function sendTakeover(
 ): Promise<Response> {
   const trace = context.telemetry.currentTrace();
   const fields = [...ref, id, nanoseconds(ttl), context.metadata(trace)];
+  const [, , token] = ref;
+  const onInDoubt = () => context.leases.markInDoubt(token);
+  const request = { type: Type.TakeLease, trace, fields: () => fields, onInDoubt };
   for (let attempt = 0; ; attempt++) {
-    const response = await context.transport.request({ type: Type.TakeLease, trace, fields: () => fields }, signal);
+    const response = await context.transport.request(request, signal);
     if (response.fields.struct(3).number(0) !== Code.Embargo) return response;
     await sleep(backoff(attempt), signal);
   }
@@ -334,7 +342,8 @@ async function sendRelease(context: Context, ref: Ref, delay: number): Promise<v
   };
   const trace = context.telemetry.currentTrace();
   const type = delay ? Type.ReleaseLeaseAfter : Type.ReleaseLease;
-  const send = () => context.transport.request({ type, trace, fields });
+  const onInDoubt = () => context.leases.markInDoubt(token);
+  const send = () => context.transport.request({ type, trace, fields, onInDoubt });
   try {
     const response = await context.leases.trackEnd(token, new LockdError("released", `${name} was released`), send);
     const outcome = response.fields.struct(3);

@@ -58,7 +58,6 @@ export class SessionLock extends BaseHold implements Lock, HoldListener {
   readonly #endSpan: (reason: unknown) => void;
   #revocation: Revocation | undefined;
   #released: Promise<void> | undefined;
-  #work: Disposable | undefined;
   /** Callbacks that wake the pending `handOver` calls. */
   #onSuccessorReady: Set<() => void> | undefined;
 
@@ -83,17 +82,8 @@ export class SessionLock extends BaseHold implements Lock, HoldListener {
   override async release(options?: CallOptions): Promise<void> {
     const signal = releaseSignal(RELEASE, options);
     if (this.held) this.end(new LockdError("released", `${this.name} was released`));
-    this.#work?.[Symbol.dispose]();
     this.#released ??= this.#sendRelease();
     await this.awaitRelease(this.#released, signal);
-  }
-
-  /**
-   * Declares that application code is using the lock. Until `release` is called, closing the client
-   * ends the hold but does not release it.
-   */
-  startWork(): void {
-    if (this.held) this.#work = this.context.work.track();
   }
 
   async setValue(value: string | Uint8Array, options?: CallOptions, ...extra: never[]): Promise<void> {
@@ -164,7 +154,6 @@ export class SessionLock extends BaseHold implements Lock, HoldListener {
 
   protected override onEnd(reason: LockdError): void {
     this.#session.removeHold(this);
-    if (reason.code !== "closed") this.#work?.[Symbol.dispose]();
     this.#endSpan(reason);
     this.handleSuccessorReady();
   }

@@ -22,8 +22,10 @@ export interface Hint {
   advice: string;
   /** The option that the keys stand for. If it is also set, they only cause a warning. */
   option?: string;
-  /** Turns the warning into an error. */
+  /** Turns the warning into an error, also for misspellings of `option`. */
   unsafe?: boolean;
+  /** Limits the hint to some calls. In other calls, a later hint can match. */
+  when?(options: Values, value: unknown): boolean;
   /** Reports whether the call has the intended effect even though the key is ignored. */
   unless?(options: Values, value: unknown, key: string): boolean;
 }
@@ -99,7 +101,9 @@ function checkUnknown(signature: Signature, options: Values, key: string): strin
   const [names, value] = [Object.keys(rules), options[key]];
   const unknown = `${call}: unknown option ${inspect(key, { maxStringLength: 80 })}`;
   const name = closestName(key, names);
-  const hint = hints.find(({ keys }) => keys.test(normalizeName(key)));
+  const matches = ({ keys, unsafe, option }: Hint) =>
+    keys.test(normalizeName(key)) || (unsafe && name && name === option);
+  const hint = hints.find((each) => matches(each) && each.when?.(options, value) !== false);
   const advice = name ? `did you mean ${name}?` : hint?.advice;
   if (strict) throw new LockdError("invalid", `${unknown} (${advice ?? `the options are ${names.join(", ")}`})`);
   if (value === inEffect?.[key]) {

@@ -1,5 +1,4 @@
 import { AsyncLocalStorage } from "node:async_hooks";
-import { isGeneratorFunction } from "node:util/types";
 import { Scope } from "./abort.js";
 import { Client } from "./client.js";
 import { Clock } from "./clock.js";
@@ -7,7 +6,7 @@ import type { Duration } from "./duration.js";
 import { EmbargoError, hasCode, LockdError } from "./errors.js";
 import type { Lock } from "./lock.js";
 import { checkOptions, type Signature, typeName, unchecked } from "./options.js";
-import { checkDuration, checkName, invalid } from "./validate.js";
+import { checkDuration, checkName, invalid, rejectGenerator } from "./validate.js";
 
 /** Long enough for the cluster to elect a new leader. */
 const MAX_DEFAULT_TIMEOUT = 10_000;
@@ -163,7 +162,7 @@ function resolveSettings(options: RunOnceOptions): Settings {
 
 function checkJob(job: unknown): Job {
   if (typeof job !== "function") throw invalid("job", job, "a function");
-  if (isGeneratorFunction(job)) throw invalid("job", job, "no generator, whose body would run after the release");
+  rejectGenerator("job", job);
   return job as Job;
 }
 

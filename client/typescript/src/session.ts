@@ -66,6 +66,7 @@ export class Session implements Listener, CommandSession {
   readonly #context: SessionContext;
   readonly #incarnation: Buffer;
   readonly #ended = new Scope();
+  readonly #abandoned = new Scope();
   readonly #timer: NodeJS.Timeout;
   readonly #holds = new Set<HoldListener>();
   readonly #revocations = new Revocations();
@@ -107,6 +108,11 @@ export class Session implements Listener, CommandSession {
     return this.#ended.signal;
   }
 
+  /** Aborts when the session is left to its Close request. Running work can delay that. */
+  get abandoned(): AbortSignal {
+    return this.#abandoned.signal;
+  }
+
   get validUntil(): number {
     return this.#confirmed.sent + validityPeriod(this.#context.config.effectiveTTL);
   }
@@ -119,7 +125,7 @@ export class Session implements Listener, CommandSession {
 
   markLost(reason: string): void {
     if (this.signal.aborted) return;
-    this.#end(new LockLostError(`session lost: ${reason}`), Promise.resolve());
+    this.#end(new LockLostError(`session lost: ${reason}`));
     this.#report("lost");
   }
 
@@ -247,17 +253,24 @@ export class Session implements Listener, CommandSession {
     for (const hold of revoked) hold.revoke(revocation);
   }
 
-  readonly #close = (): void => this.#end(this.#context.closing.reason, this.#context.work.finished());
+  readonly #close = (): void => {
+    const { closing, work } = this.#context;
+    this.#end(closing.reason, work.idle ? undefined : work.finished());
+  };
 
-  /** Ends all holds now, and releases them in the cluster once `releasable` has resolved. */
-  #end(reason: LockdError, releasable: Promise<unknown>): void {
+  /** Ends all holds now, and releases them in the cluster once `work` has finished. */
+  #end(reason: LockdError, work?: Promise<unknown>): void {
     const { transport, closing } = this.#context;
     stopTimer(this.#timer);
     closing.removeEventListener("abort", this.#close);
     transport.listener = undefined;
     // Close releases the locks, so it is deferred until the holders have been notified below.
-    const close = releasable.then(() => transport.request({ type: Type.Close, fields: () => [this.ref] }));
+    const close = Promise.resolve(work).then(() => {
+      this.#abandoned.abort(reason);
+      return transport.request({ type: Type.Close, fields: () => [this.ref] });
+    });
     this.closed = this.#context.background(close).catch(ignore);
+    if (!work) this.#abandoned.abort(reason);
     this.#ended.abort(reason);
     for (const hold of this.#holds) hold.end(reason);
   }

@@ -44,11 +44,35 @@ const WAIT: Hint = {
   unless: (_, value, key) => value === Infinity || value === /^block/i.test(key),
 };
 
+function isNumeric(value: unknown): boolean {
+  return ["number", "string", "bigint"].includes(typeof value);
+}
+
+/** Reports whether the value is a duration that is longer than the limit. */
+function exceeds(value: unknown, limit: number): boolean {
+  return (typeof value === "string" ? parseDuration(value) : typeof value === "number" ? value : 0) > limit;
+}
+
 const ACQUIRE_HINTS: Hint[] = [
   ABORT,
   SETTING,
   NAMESPACE,
   WAIT,
+  {
+    keys: /^((slot|permit|unit|token)s?)?counts?$|^(n|num|numberof)(slots|permits)?$|^(weight|units|permits?|tokens|cost|amount|quantity)$/,
+    advice: "use count",
+    option: "count",
+    unsafe: true,
+    when: ({ slots }, count) => Boolean(slots) && isNumeric(count) && Number(count) > 1,
+  },
+  {
+    keys: /^(lock)?(mode|type|kind)$|^(is)?(exclusive|write|writer)$/,
+    advice: "omit shared and slots for an exclusive lock",
+    unsafe: true,
+    when: ({ shared, slots }, mode) =>
+      Boolean(shared || slots) &&
+      (mode === true || (typeof mode === "string" && /^(w|x|write|exclusive)$/i.test(mode))),
+  },
   {
     keys: /^(lock)?(mode|type|kind)$/,
     advice: "use shared or slots",
@@ -71,19 +95,23 @@ const ACQUIRE_HINTS: Hint[] = [
     option: "slots",
   },
   {
-    keys: /^(weight|units|counts)$/,
-    advice: "use count",
-    option: "count",
+    keys: /^(min(imum)?(hold|time|duration|ttl)|(lock|hold)?atleast|holdfor)/,
+    advice: "use atLeast",
+    option: "atLeast",
     unsafe: true,
-    unless: ({ slots }) => !slots,
   },
-  { keys: /^(minhold|mintime|lockatleast|atleast)/, advice: "use atLeast", unsafe: true },
   { keys: /^(recursive|domainreentrant|under|names)$/, advice: "pass the enclosing lock as parent" },
-  { keys: /^delay$/, advice: "use lockDelay", option: "lockDelay" },
+  {
+    keys: /^delay$/,
+    advice: "use lockDelay",
+    option: "lockDelay",
+    unsafe: true,
+    when: (_, delay) => exceeds(delay, 0),
+  },
   { keys: /^grace$/, advice: "set it in new Client" },
   { keys: /^(identity|program)$/, advice: "set it in new Client" },
   {
-    keys: /^on(lock)?(lost|loss|compromised|expired)$/,
+    keys: /^on(lock)?(lost|loss|compromised|expired|break|breaking|broken)$/,
     advice: "listen to the signal of the lock",
     unsafe: true,
     unless: (_, listener) => typeof listener !== "function",
@@ -185,10 +213,9 @@ const RENEW: Signature = {
 
 /** Returns the signature of `renew`. An ignored TTL is unsafe if it exceeds the default. */
 export function renewSignature(defaultTTL: number): Signature {
-  const exceeds = (ttl: unknown) =>
-    (typeof ttl === "string" ? parseDuration(ttl) : typeof ttl === "number" ? ttl : 0) > defaultTTL;
-  const hint = { ...LEASE_TTL, unsafe: true, unless: (_: unknown, ttl: unknown) => !exceeds(ttl) };
-  return { ...RENEW, hints: [hint, ...HOLD_HINTS], unsafeArgument: exceeds };
+  const isLonger = (ttl: unknown) => exceeds(ttl, defaultTTL);
+  const hint = { ...LEASE_TTL, unsafe: true, unless: (_: unknown, ttl: unknown) => !isLonger(ttl) };
+  return { ...RENEW, hints: [hint, ...HOLD_HINTS], unsafeArgument: isLonger };
 }
 
 export const RELEASE: Signature = {
@@ -200,8 +227,21 @@ export const RELEASE: Signature = {
 export const RELEASE_LEASE: Signature = {
   call: "release",
   rules: { signal, after: unchecked },
-  hints: [{ keys: /^(delay|atleast|keep)/, advice: "use after" }],
+  hints: [
+    {
+      keys: /^((lock|release)?delay|releaseafter|atleast|keep)/,
+      advice: "use after",
+      option: "after",
+      unsafe: true,
+      when: (_, delay) => exceeds(delay, 0),
+    },
+  ],
+  // A number may be the exit code that a listener receives.
+  unsafeArgument: (value) => typeof value === "string" && exceeds(value, 0),
 };
+
+/** Rejects only the mistakes that would turn a delayed release into an immediate one. */
+export const RELEASE_DELAY: Signature = { ...RELEASE_LEASE, rules: { signal: unchecked, after: unchecked } };
 
 export const RENEW_LEASE: Signature = {
   ...RENEW,

@@ -24,6 +24,8 @@ export interface Request {
    * pending and is resent on each new connection.
    */
   isQueued?(response: Fields): boolean;
+  /** Called if the request ends while one of its attempts may still take effect. */
+  onInDoubt?(): void;
 }
 
 export interface Response {
@@ -46,6 +48,8 @@ export interface Listener {
 interface Call {
   request: Request;
   result: Deferred<Response>;
+  /** The number of attempts without a definite response. */
+  inDoubt: number;
   firstSent?: number;
   revoked?: Fields;
 }
@@ -72,6 +76,8 @@ export class Transport {
   readonly #states = new Map<Connection, ConnectionState>();
   readonly #closed = new Scope();
   #dialing: Scope | undefined;
+  /** Set by `linger`. The timer runs while requests are pending. */
+  #lingering: { timeout: number; timer?: NodeJS.Timeout | undefined } | undefined;
   #lastId = 0;
   #lastFailure = "";
   /** A node's latest report of a stalled disk, and the time until which it explains a timeout. */
@@ -95,8 +101,9 @@ export class Transport {
   async request(request: Request, signal: AbortSignal = this.#closed.signal): Promise<Response> {
     this.#closed.signal.throwIfAborted();
     signal.throwIfAborted();
-    const call: Call = { request, result: deferred() };
+    const call: Call = { request, result: deferred(), inDoubt: 0 };
     this.#calls.add(call);
+    this.#updateLingering();
     try {
       for (const state of this.#states.values()) this.#send(state, call, 0);
       if (this.#states.size === 0) void this.#dial();
@@ -104,7 +111,35 @@ export class Transport {
     } finally {
       this.#calls.delete(call);
       for (const state of this.#states.values()) cancelRetry(state, call);
+      if (call.inDoubt > 0) request.onInDoubt?.();
+      this.#updateLingering();
     }
+  }
+
+  /**
+   * Makes the transport keep the process alive only while requests are pending, and for at most
+   * `timeout` milliseconds at a time. The connections stay open, because a disconnect would start
+   * the grace period of the session.
+   */
+  linger(timeout: number): void {
+    this.#lingering = { timeout };
+    this.#updateLingering();
+  }
+
+  #updateLingering(): void {
+    const lingering = this.#lingering;
+    if (!lingering) return;
+    if (this.#calls.size > 0) {
+      lingering.timer ??= startTimer(() => {
+        lingering.timer = undefined;
+        this.#rejectAll(this.unavailable());
+      }, lingering.timeout);
+      return;
+    }
+    stopTimer(lingering.timer);
+    lingering.timer = undefined;
+    this.#stopDialing();
+    for (const connection of this.connections) connection.unref();
   }
 
   /**
@@ -124,9 +159,13 @@ export class Transport {
   confirm(connection: Connection): void {
     this.#unconfirmedConnections = 0;
     this.#lastFailure = "";
+    this.#stopDialing();
+    for (const other of this.connections) if (other !== connection) this.#drop(other);
+  }
+
+  #stopDialing(): void {
     this.#dialing?.abort();
     this.#dialing = undefined;
-    for (const other of this.connections) if (other !== connection) this.#drop(other);
   }
 
   /** Returns the error for a call that timed out. */
@@ -207,9 +246,10 @@ export class Transport {
     state.inFlight.delete(id);
     if (!pending || !this.#calls.has(pending.call)) return;
     const { call, sent, attempt } = pending;
+    const definite = type !== Type.Failure || fields.boolean(2);
+    if (definite) call.inDoubt--;
     if (type === Type.Failure) {
       const error = wireError(fields.number(1), fields.string(4));
-      const definite = fields.boolean(2);
       if (definite && error.code !== "unavailable") {
         call.result.reject(error);
       } else {
@@ -238,6 +278,7 @@ export class Transport {
     const id = ++this.#lastId;
     const sent = this.#clock.now();
     call.firstSent ??= sent;
+    call.inDoubt++;
     state.inFlight.set(id, { call, sent, attempt });
     state.connection.send(type, [id, trace ?? null, ...fields()]);
     this.#retry(state, call, attempt + 1, this.#responseTimeout);

@@ -1,4 +1,5 @@
 import { inspect } from "node:util";
+import { isGeneratorFunction } from "node:util/types";
 import { type Duration, parseDuration } from "./duration.js";
 import { LockdError } from "./errors.js";
 
@@ -63,4 +64,9 @@ export function checkBytes(label: string, value: string | Uint8Array, max: numbe
   const bytes = Buffer.from(value);
   if (bytes.length > max) throw invalid(`${label} length`, bytes.length, `at most ${max} bytes`);
   return bytes;
+}
+
+/** Throws if a function that must run under a lock is a generator. */
+export function rejectGenerator(label: string, work: unknown): void {
+  if (isGeneratorFunction(work)) throw invalid(label, work, "no generator, whose body would run after the release");
 }

@@ -2,11 +2,9 @@
 // the node.
 
 import assert from "node:assert/strict";
-import { execFile } from "node:child_process";
 import { once } from "node:events";
 import type { LookupFunction } from "node:net";
 import { type TestContext, test } from "node:test";
-import { promisify } from "node:util";
 import { trace } from "@opentelemetry/api";
 import { BasicTracerProvider, type SpanProcessor } from "@opentelemetry/sdk-trace-base";
 import { deferred } from "../src/abort.js";
@@ -93,37 +91,6 @@ test("a break without a grace period ends all levels before the listeners of bre
   outer.breaking.addEventListener("abort", () => events.push("breaking"));
   await Promise.all([once(outer.breaking, "abort"), client.breakLock(t.name, outer.token)]);
   assert.deepEqual(events, [false, "breaking"]);
-});
-
-const runners: Record<string, (client: Client, name: string, work: () => Promise<void>) => Promise<unknown>> = {
-  withLock: (client, name, work) => client.withLock(name, work),
-  async campaign(client, name, work) {
-    for await (const _ of client.campaign(name)) await work();
-  },
-};
-
-for (const [name, run] of Object.entries(runners)) {
-  test(`close keeps the lock until the work of ${name} has finished`, async (t) => {
-    await using other = new Client({ ttl: TTL });
-    const client = new Client({ ttl: TTL });
-    const running = run(client, t.name, async () => {
-      await client.close();
-      assert.equal(await other.tryLock(t.name), undefined);
-    });
-    await assert.rejects(running, { code: "closed" });
-    await other.lock(t.name, { wait: TTL / 10 });
-  });
-}
-
-test("a closed client with an abandoned watch and endless work lets the process exit", async (t) => {
-  const program = `const client = new (require("lockd").Client)({ ttl: ${TTL}, timeout: ${TTL} });
-    client.watch("a", { current: true }).next().then(() => client.withLock(process.argv[1], async () => {
-      await client.close();
-      console.log("closed");
-      await new Promise(() => {});
-    }));`;
-  const options = { cwd: new URL(".", import.meta.url), timeout: 60_000 };
-  assert.equal((await promisify(execFile)(process.execPath, ["-e", program, t.name], options)).stdout, "closed\n");
 });
 
 test("a lookup that hangs or fails is shared, and yields the previous address", async (t) => {

@@ -3,11 +3,14 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { deferred, ignore } from "../src/abort.js";
 import { Client } from "../src/client.js";
+import { Connection } from "../src/connection.js";
 import { Context } from "../src/context.js";
 import { wireError } from "../src/errors.js";
 import { Gate } from "../src/guard.js";
 import type { Lease } from "../src/lease.js";
+import type { Value } from "../src/msgpack.js";
 import { Type } from "../src/wire.js";
 
 const TTL = 600_000;
@@ -68,4 +71,62 @@ test("a renewal and a release apply to every handle", async (t) => {
   await client.releaseLease(first.ref);
   assert.equal(heldInListener, false);
   await second.release();
+});
+
+const endings: Record<string, [type: number, (client: Client, lease: Lease, signal: AbortSignal) => Promise<unknown>]> =
+  {
+    takeover: [Type.TakeLease, (client, { ref }, signal) => client.takeLease(ref, { ttl: TTL, signal })],
+    release: [Type.ReleaseLease, (client, { ref }, signal) => client.releaseLease(ref, { signal })],
+    break: [Type.Break, (client, { name, token }, signal) => client.breakLock(name, token, { now: true, signal })],
+  };
+
+for (const [name, [delayed, end]] of Object.entries(endings)) {
+  test(`a lease is not renewed after a ${name} that may still arrive`, async (t) => {
+    await using client = new Client({ ttl: TTL });
+    const lease = await client.lease(t.name, { ttl: TTL });
+    const stop = new AbortController();
+    const { send } = Connection.prototype;
+    const mock = t.mock.method(
+      Connection.prototype,
+      "send",
+      function (this: Connection, type: number, fields: Value[]) {
+        if (type === delayed) stop.abort();
+        else send.call(this, type, fields);
+      },
+    );
+    await assert.rejects(end(client, lease, stop.signal), { name: "AbortError" });
+    await assert.rejects(client.renewLease(lease.ref, { ttl: TTL }), { code: "not-held" });
+    assert(!lease.held);
+    mock.mock.restore();
+  });
+}
+
+test("a lease can be renewed after the cluster has rejected its release", async (t) => {
+  await using client = new Client({ ttl: TTL });
+  const { ref } = await client.lease(t.name, { ttl: TTL });
+  const { send } = Connection.prototype;
+  const unknownRequest = 0x3f;
+  t.mock.method(Connection.prototype, "send", function (this: Connection, type: number, fields: Value[]) {
+    send.call(this, type === Type.ReleaseLeaseAfter ? unknownRequest : type, fields);
+  });
+  await assert.rejects(client.releaseLease(ref, { after: TTL }), { code: "unsupported" });
+  assert((await client.renewLease(ref, { ttl: TTL })).held);
+});
+
+test("a release at any point after the response to a renewal ends the new handle", async (t) => {
+  await using client = new Client({ ttl: TTL });
+  let responded = deferred();
+  const { request } = Context.prototype;
+  t.mock.method(Context.prototype, "request", async function (this: Context, ...args: Parameters<Context["request"]>) {
+    return await request.apply(this, args).finally(responded.resolve);
+  });
+  for (let microtasks = 0; microtasks < 20; microtasks++) {
+    const lease = await client.lease(t.name, { ttl: TTL });
+    responded = deferred();
+    const renewed = client.renewLease(lease.ref, { ttl: TTL }).catch(ignore);
+    await responded.promise;
+    for (let i = 0; i < microtasks; i++) await undefined;
+    await lease.release();
+    assert(!(await renewed)?.held, `${microtasks} microtasks`);
+  }
 });

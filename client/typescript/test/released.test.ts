@@ -91,6 +91,9 @@ test("calls accept keys that cannot change the result", async (t) => {
     false, // as in isReader && { shared: true }
     { wait: 0, waitMs: 0, timeout: 1, retries: 3 },
     { slots: 2, concurrency: 2 },
+    { slots: 2, slotCount: 1, errorCount: 3, account: 2 },
+    { slots: 2, count: 2, permits: 2 },
+    { Count: 2, delay: 0, mode: "write" },
     { signal: t.signal, controller: {} },
     { blocking: true, readonly: false, identity: "job" },
   ];
