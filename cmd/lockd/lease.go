@@ -20,6 +20,11 @@ lease prints a reference, which is a string that identifies the lease. Any
 client with the reference can renew the lease, set its value, release it or take
 it over.
 
+acquire, renew and take print the time until which the lease is guaranteed. It
+counts from the request, and allows about 1% of --ttl for clock drift. If that
+time has passed when the command ends, the exit code is 76. With a --ttl below
+1s, the command only prints a warning.
+
 Examples:
 ref=$(lockd lease acquire backups/db --ttl 2h) || exit
 trap 'lockd lease release "$ref"' EXIT
@@ -84,18 +89,38 @@ new=$(lockd lease take "$ref" --ttl 2h) || exit`,
 	}
 }
 
-func runLeaseRenew(ctx context.Context, c *cmdContext) error {
+// extendLease calls extend with the lease in the REFERENCE argument and --ttl, and prints the lease
+// that it returns.
+func (c *cmdContext) extendLease(
+	ctx context.Context,
+	extend func(context.Context, *client.Lease, time.Duration) (*client.Lease, error),
+) error {
 	ttl := c.Flags.Duration("ttl")
-	return c.withLease(ctx, func(ctx context.Context, cl *client.Client, ref client.LeaseRef) error {
-		l := cl.Lease(ref)
-		if err := l.Renew(ctx, ttl); err != nil {
+	var validUntil time.Time
+	err := c.withLease(ctx, func(ctx context.Context, cl *client.Client, ref client.LeaseRef) error {
+		l, err := extend(ctx, cl.Lease(ref), ttl)
+		if err != nil {
 			return err
+		}
+		validUntil = l.ValidUntil()
+		return lockcmd.PrintLease(c.Context, l, ttl)
+	})
+	if err != nil {
+		return err
+	}
+	return lockcmd.CheckLeaseValidity(c.Context, validUntil, ttl)
+}
+
+func runLeaseRenew(ctx context.Context, c *cmdContext) error {
+	return c.extendLease(ctx, func(ctx context.Context, l *client.Lease, ttl time.Duration) (*client.Lease, error) {
+		if err := l.Renew(ctx, ttl); err != nil {
+			return nil, err
 		}
 		if b := l.Broken(); b != nil {
 			c.Warn(fmt.Sprintf("the lease on %q is being broken %s; release it within %s",
-				ref.Name, describeBreak(b), apitypes.ApproxDuration(max(time.Until(b.Until), 0))))
+				l.Ref().Name, describeBreak(b), apitypes.ApproxDuration(max(time.Until(b.Until), 0))))
 		}
-		return lockcmd.PrintLease(c.Context, l, ttl)
+		return l, nil
 	})
 }
 
@@ -124,13 +149,8 @@ func runLeaseRelease(ctx context.Context, c *cmdContext) error {
 }
 
 func runLeaseTake(ctx context.Context, c *cmdContext) error {
-	ttl := c.Flags.Duration("ttl")
-	return c.withLease(ctx, func(ctx context.Context, cl *client.Client, ref client.LeaseRef) error {
-		l, err := cl.Lease(ref).TakeOver(ctx, ttl)
-		if err != nil {
-			return err
-		}
-		return lockcmd.PrintLease(c.Context, l, ttl)
+	return c.extendLease(ctx, func(ctx context.Context, l *client.Lease, ttl time.Duration) (*client.Lease, error) {
+		return l.TakeOver(ctx, ttl)
 	})
 }
 

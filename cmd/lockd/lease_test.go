@@ -70,17 +70,56 @@ func TestLeaseReleaseAfter(t *testing.T) {
 	runLease(0, "expired", "acquire", "short")
 }
 
-// TestLeasePrintsExpiry checks that the printed expiry is the current time plus the TTL. The
-// client's validity deadline is slightly earlier, and must not be printed as the expiry.
-func TestLeasePrintsExpiry(t *testing.T) {
+// TestLeasePrintsValidity checks that the printed time is the validity deadline, which is 1% of the
+// TTL and one second before the expiry.
+func TestLeasePrintsValidity(t *testing.T) {
 	t.Parallel()
-	const minuteLayout = "2006-01-02 15:04"
-	earliest := time.Now().Add(48 * time.Hour).Format(minuteLayout)
-	_, stderr, code := clitest.Run(t, clitest.StartServer(t), "lease", "acquire", "--ttl", "48h", "--", "-name")
-	if latest := time.Now().Add(48 * time.Hour).Format(minuteLayout); code != 0 ||
+	const minuteLayout, validity = "2006-01-02 15:04", 99*time.Hour - time.Second
+	endpoint := clitest.StartServer(t)
+	earliest := time.Now().Add(validity).Format(minuteLayout)
+	_, stderr, code := clitest.Run(t, endpoint, "lease", "acquire", "--ttl", "100h", "--", "-name")
+	if latest := time.Now().Add(validity).Format(minuteLayout); code != 0 ||
 		!strings.Contains(stderr, earliest) && !strings.Contains(stderr, latest) {
-		t.Errorf("got exit code %d, stderr: %s; want 0 and expiry %s", code, stderr, latest)
+		t.Errorf("got exit code %d, stderr: %s; want 0 and the time %s", code, stderr, latest)
 	}
+}
+
+// TestLeaseExpiresBeforeExit checks the exit code of a command that outlasts its lease.
+func TestLeaseExpiresBeforeExit(t *testing.T) {
+	t.Parallel()
+	endpoint := clitest.StartServer(t)
+	for _, test := range []struct {
+		subcommand, ttl string
+		want            int
+	}{
+		{"acquire", "1s", exit.LockLost},
+		{"renew", "1s", exit.LockLost},
+		{"take", "1s", exit.LockLost},
+		{"acquire", "1ms", 0},
+	} {
+		name := test.subcommand + test.ttl
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			arg := name
+			if test.subcommand != "acquire" {
+				arg, _, _ = clitest.Run(t, endpoint, "lease", "acquire", name)
+			}
+			var stderr clitest.SyncBuffer
+			args := []string{"-e", endpoint, "lease", test.subcommand, arg, "--ttl", test.ttl}
+			code := newProgram(nil, slowWriter{}, &stderr).Run(t.Context(), args)
+			if code != test.want || !strings.Contains(stderr.String(), "may have expired") {
+				t.Errorf("got exit code %d, stderr: %s; want %d and the expiry", code, stderr.String(), test.want)
+			}
+		})
+	}
+}
+
+// slowWriter discards its input after one second.
+type slowWriter struct{}
+
+func (slowWriter) Write(b []byte) (int, error) {
+	time.Sleep(time.Second)
+	return len(b), nil
 }
 
 func TestDurationFlagsAcceptDays(t *testing.T) {

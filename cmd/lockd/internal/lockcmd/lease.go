@@ -2,6 +2,7 @@ package lockcmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -10,6 +11,7 @@ import (
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/command"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/supervise"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
@@ -86,9 +88,23 @@ func PrintLease(c *command.Context, l *client.Lease, ttl time.Duration) error {
 		})
 	}
 	c.Infof("leased %s until %s, token %d%s", apitypes.QuoteList(l.Names()),
-		time.Now().Add(ttl).Format(time.DateTime), ref.Token, previousHoldWarning(l.Previous()))
+		l.ValidUntil().Format(time.DateTime), ref.Token, previousHoldWarning(l.Previous()))
 	_, err := fmt.Fprintln(c.Stdout, ref)
 	return err
+}
+
+// CheckLeaseValidity returns an error if a lease's validity deadline has passed. Call it last,
+// because a script relies on the lease only once lockd has exited.
+func CheckLeaseValidity(c *command.Context, validUntil time.Time, ttl time.Duration) error {
+	if time.Now().Before(validUntil) {
+		return nil
+	}
+	message := fmt.Sprintf("the lease may have expired already, because the command took too long for --ttl %v", ttl)
+	if ttl < time.Second { // such a lease can be shorter than a normal round trip
+		c.Infof("warning: %s", message)
+		return nil
+	}
+	return &exit.Error{Code: exit.LockLost, LockLost: true, Err: errors.New(message), Hint: "retry with a longer --ttl"}
 }
 
 func runLeaseAcquire(ctx context.Context, c *runner) error {
@@ -97,7 +113,8 @@ func runLeaseAcquire(ctx context.Context, c *runner) error {
 		return err
 	}
 	ttl := c.Flags.Duration("ttl")
-	return c.withSession(ctx, req,
+	var validUntil time.Time
+	err = c.withSession(ctx, req,
 		func(ctx context.Context, cl *client.Client, s *client.Session, sigs *supervise.Signals) error {
 			acquire := cl.AcquireLeaseAll
 			if req.tryOnly {
@@ -111,10 +128,15 @@ func runLeaseAcquire(ctx context.Context, c *runner) error {
 			if l == nil {
 				return err
 			}
+			validUntil = l.ValidUntil()
 			// Print the lease even if a signal has arrived, because it cannot be released without
 			// its reference.
 			return PrintLease(c.Context, l, ttl)
 		})
+	if err != nil {
+		return err
+	}
+	return CheckLeaseValidity(c.Context, validUntil, ttl)
 }
 
 // parseLeaseRequest parses the command line of "lockd lease acquire".
