@@ -3,107 +3,176 @@
 package proctree
 
 import (
-	"os"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
 )
 
-// Attached is an existing process that the caller did not start, together with its descendants. On
-// Linux it also includes orphans that have a given environment variable. There is no guardian, so
-// the processes keep running if the caller is killed.
+// Attached is an existing process that the caller did not start. On Linux it includes the
+// descendants that can be traced to that process; see family. There is no guardian, so the
+// processes keep running if the caller is killed.
 type Attached struct {
-	// Events receives an Exited event when the process exits, and is closed when all its
-	// descendants have exited too.
+	// Events receives an Exited event when the process exits. It is closed when the descendants
+	// that inherited the environment variable have exited too or, after Stop, Kill or AwaitAll,
+	// when all descendants have.
 	Events <-chan Event
 
-	pid       atomic.Int64 // 0 after exit, because the PID may be reused
-	envEntry  string
+	pid       int
 	killTimer *time.Timer
+	awaitAll  atomic.Bool
+	killing   atomic.Bool
+
+	mu     sync.Mutex // guards family
+	family *family
 }
 
-// pollInterval is how often Watch checks for remaining processes. Polling is necessary because the
-// kernel reports an exit only to the parent of the process.
-const pollInterval = 200 * time.Millisecond
+// census is the result of a scan of a family.
+type census struct {
+	members, heirs []process
+	// incomplete is true if a process was in the middle of an exec, which hides its environment.
+	incomplete bool
+}
 
-// Watch tracks the process pid and its descendants. Orphaned descendants are recognized by
-// envEntry, an environment variable in the form NAME=value. The caller must close exited when the
-// process exits.
+const (
+	// pollInterval is how often Watch checks for new and remaining processes. Polling is necessary
+	// because the kernel reports neither forks nor exits to an unrelated process.
+	pollInterval = 200 * time.Millisecond
+	// rescanDelay is the time between the scans that confirm that no process remains.
+	rescanDelay = 5 * time.Millisecond
+	// maxRescans limits those scans, because a busy host may always have a process in an exec.
+	maxRescans = 50
+)
+
+// Watch tracks the process pid and its descendants. envEntry is an environment variable in the form
+// NAME=value, which the process may export after Watch has returned. The caller must close exited
+// when the process exits.
 func Watch(pid int, envEntry string, exited <-chan struct{}) *Attached {
 	events := make(chan Event)
-	a := &Attached{Events: events, envEntry: envEntry}
-	a.pid.Store(int64(pid))
+	a := &Attached{Events: events, pid: pid, family: newFamily(pid, envEntry)}
 	a.killTimer = time.AfterFunc(time.Hour, a.Kill)
 	a.killTimer.Stop()
 	go func() {
 		defer close(events)
 		defer a.killTimer.Stop()
-		<-exited
-		a.pid.Store(0)
-		remaining := a.processes()
+		a.pollUntil(exited)
+		remaining := a.remaining()
+		if len(remaining) > 0 {
+			// A subshell may be about to run a program without the environment variable.
+			time.Sleep(exitReportDelay)
+			remaining = a.remaining()
+		}
 		e := Event{Kind: Exited, Remaining: len(remaining)}
 		if len(remaining) > 0 {
 			e.PID, e.Name = remaining[0].pid, remaining[0].name
 		}
 		events <- e
-		for ; len(remaining) > 0; remaining = a.processes() {
+		for ; len(remaining) > 0; remaining = a.remaining() {
+			if a.killing.Load() {
+				a.Kill()
+			}
 			time.Sleep(pollInterval)
 		}
 	}()
 	return a
 }
 
-// processes returns the tracked processes that are running, excluding the calling process.
-func (a *Attached) processes() []process {
-	tracked := findByEnv(a.envEntry)
-	if pid := int(a.pid.Load()); pid != 0 {
-		if p, ok := readProcess(pid); ok {
-			tracked = append(tracked, p)
+// pollUntil records the descendants while their parents are alive, until exited is closed.
+func (a *Attached) pollUntil(exited <-chan struct{}) {
+	ticker := time.NewTicker(pollInterval)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-exited:
+			return
+		case <-ticker.C:
+			a.scan(false)
 		}
-		tracked = append(tracked, descendantsOf(pid)...)
 	}
-	seen := map[int]bool{os.Getpid(): true}
-	return slices.DeleteFunc(tracked, func(p process) bool {
-		duplicate := seen[p.pid]
-		seen[p.pid] = true
-		return duplicate
-	})
 }
 
-// Signal sends s to the process or, if it has exited, to all its remaining descendants.
-func (a *Attached) Signal(s syscall.Signal) {
-	pid := int(a.pid.Load())
-	for _, p := range a.processes() {
-		if pid == 0 || p.pid == pid {
-			_ = p.signal(s) // it may have exited
+func (a *Attached) scan(full bool) census {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.family.scan(full)
+}
+
+// remaining returns the processes that keep Events open. A scan is not atomic, so an empty result
+// must be confirmed by a second scan.
+func (a *Attached) remaining() []process {
+	for i := range maxRescans {
+		c := a.scan(i > 0)
+		switch {
+		case a.awaitAll.Load() && len(c.members) > 0:
+			return c.members
+		case len(c.heirs) > 0:
+			return c.heirs
+		case i > 0 && !c.incomplete:
+			return nil
+		case i == 0 && len(c.members) > 0:
+			// The signal that ended the process may not have caused a call of AwaitAll yet.
+			time.Sleep(exitReportDelay)
+		default:
+			time.Sleep(rescanDelay)
 		}
+	}
+	return nil
+}
+
+// AwaitAll keeps Events open until all descendants have exited, whatever their environment.
+func (a *Attached) AwaitAll() { a.awaitAll.Store(true) }
+
+// Signal sends s to the process or, if it has exited, to the descendants that inherited the
+// environment variable.
+func (a *Attached) Signal(s syscall.Signal) {
+	c := a.scan(true)
+	targets := c.heirs
+	if i := slices.IndexFunc(c.members, func(p process) bool { return p.pid == a.pid }); i >= 0 {
+		targets = c.members[i : i+1]
+	}
+	for _, p := range targets {
+		_ = p.signal(s) // it may have exited
 	}
 }
 
 // Stop sends SIGTERM to all processes, and resumes those that are suspended.
 func (a *Attached) Stop() {
-	for _, p := range a.processes() {
+	a.AwaitAll()
+	for _, p := range a.scan(true).members {
 		_ = p.signal(syscall.SIGTERM)
 		_ = p.signal(syscall.SIGCONT)
 	}
 }
 
-// Kill kills all processes. It suspends them first, so that they cannot start new ones.
+// Kill kills all processes.
 func (a *Attached) Kill() {
-	stopped := map[int]bool{}
+	a.AwaitAll()
+	a.killing.Store(true)
+	for _, p := range a.suspend() {
+		_ = p.signal(syscall.SIGKILL)
+	}
+}
+
+// suspend suspends and returns all processes. Otherwise a process could start a child after the
+// scan, and that child would be an unknown orphan once its parent has been killed.
+func (a *Attached) suspend() []process {
+	var suspended []process
+	seen := map[int]bool{}
 	for foundNew := true; foundNew; {
 		foundNew = false
-		for _, p := range a.processes() {
-			if !stopped[p.pid] {
-				stopped[p.pid], foundNew = true, true
-				_ = p.signal(syscall.SIGSTOP)
+		for _, p := range a.scan(true).members {
+			if seen[p.pid] {
+				continue
+			}
+			seen[p.pid] = true
+			// A process of another user cannot be suspended, and may start children forever.
+			if p.signal(syscall.SIGSTOP) == nil {
+				suspended, foundNew = append(suspended, p), true
 			}
 		}
 	}
-	for _, p := range a.processes() {
-		_ = p.signal(syscall.SIGKILL)
-	}
+	return suspended
 }
 
 // KillIn calls Kill after d. It replaces the deadline of any earlier call.

@@ -41,7 +41,7 @@ const (
 	// DeadlineReached means that the guardian is killing the tree because its deadline has passed.
 	DeadlineReached EventKind = "deadline"
 	// Exited means that the command exited. Its descendants may run until the event channel is
-	// closed.
+	// closed. If they are killed because the guardian has died, a second Exited event follows.
 	Exited EventKind = "ended"
 )
 

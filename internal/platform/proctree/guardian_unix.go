@@ -95,8 +95,7 @@ type request struct {
 }
 
 // runGuardian runs the command in args to completion. params holds the connection's descriptor, the
-// terminal's descriptor and the command's path. The result is the guardian's exit code, which the
-// supervisor ignores.
+// terminal's descriptor and the command's path. The result is the guardian's exit code.
 func runGuardian(params, args []string) int {
 	connFD, _ := strconv.Atoi(params[0]) // startGuardian formatted both numbers
 	terminal, _ := strconv.Atoi(params[1])

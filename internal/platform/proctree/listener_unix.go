@@ -22,7 +22,7 @@ const listenerName = "(listener)"
 // runListener joins a process group and writes one byte per signal to the guardian. It returns the
 // listener's exit code when the guardian closes the connection.
 func runListener(connFD, group string) int {
-	fd, _ := strconv.Atoi(connFD) // startListener formatted both numbers
+	fd, _ := strconv.Atoi(connFD) // forkListener formatted both numbers
 	pgid, _ := strconv.Atoi(group)
 	guardian := os.NewFile(uintptr(fd), "guardian")
 	setProcessName("lock-listener")
@@ -45,32 +45,45 @@ func runListener(connFD, group string) int {
 // startListener starts a listener for the command's process group. If that fails, the terminal's
 // signals still reach the command, but they are not reported.
 func (g *guardian) startListener() {
+	attr := &syscall.SysProcAttr{}
+	killOnParentExit(attr)
+	pid, conn, err := forkListener(g.commandPID, attr)
+	if err != nil {
+		return
+	}
+	g.listenerPID = pid
+	go readSignals(conn, func(s syscall.Signal) { g.groupSignals <- s })
+}
+
+// forkListener starts a listener for a process group, and returns the connection to it.
+func forkListener(group int, attr *syscall.SysProcAttr) (pid int, conn *os.File, err error) {
 	binary, err := executablePath()
 	if err != nil {
-		return
+		return 0, nil, err
 	}
-	local, remote, err := socketPair()
+	conn, remote, err := socketPair()
 	if err != nil {
-		return
+		return 0, nil, err
 	}
-	attr := &syscall.ProcAttr{Env: os.Environ(), Sys: &syscall.SysProcAttr{}}
-	killOnParentExit(attr.Sys)
-	args := []string{listenerName, strconv.Itoa(remote), strconv.Itoa(g.commandPID)}
-	g.listenerPID, err = syscall.ForkExec(binary, args, attr)
+	args := []string{listenerName, strconv.Itoa(remote), strconv.Itoa(group)}
+	pid, err = syscall.ForkExec(binary, args, &syscall.ProcAttr{Env: os.Environ(), Sys: attr})
 	_ = syscall.Close(remote)
 	if err != nil {
-		_ = local.Close()
-		return
+		_ = conn.Close()
+		return 0, nil, err
 	}
-	go func() {
-		defer func() { _ = local.Close() }()
-		for number := make([]byte, 1); ; {
-			if _, err := local.Read(number); err != nil {
-				return
-			}
-			g.groupSignals <- syscall.Signal(number[0])
+	return pid, conn, nil
+}
+
+// readSignals calls report for each signal that a listener receives, until the listener exits.
+func readSignals(conn *os.File, report func(syscall.Signal)) {
+	defer func() { _ = conn.Close() }()
+	for number := make([]byte, 1); ; {
+		if _, err := conn.Read(number); err != nil {
+			return
 		}
-	}()
+		report(syscall.Signal(number[0]))
+	}
 }
 
 // replaceListener kills the listener after the command has exited, so that it does not count as a

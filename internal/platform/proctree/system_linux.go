@@ -3,6 +3,7 @@ package proctree
 import (
 	"errors"
 	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"syscall"
@@ -55,10 +56,18 @@ type process struct {
 	running                     bool   // runnable or in uninterruptible sleep
 	pageFaults                  string // page fault count, which changes on every fork
 	ignoredSignals              uint64 // bit n-1 is set if signal n is ignored
+
+	// image identifies the result of one exec, by the addresses that the kernel chose at random for
+	// it. A forked child has its parent's image. It is empty if the addresses are hidden or fixed.
+	image   string
+	forked  bool // has not called exec since it was forked
+	loading bool // has no addresses, because it is in an exec or belongs to another user
+	// mainThreadExited is true if only other threads are running, as after pthread_exit(3).
+	mainThreadExited bool
 }
 
-// readProcess parses /proc/PID/stat; see proc_pid_stat(5). It returns false for a missing or zombie
-// process.
+// readProcess parses /proc/PID/stat; see proc_pid_stat(5). It returns false if the process is
+// missing or all its threads have exited.
 func readProcess(pid int) (p process, ok bool) {
 	stat, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
 	if err != nil {
@@ -70,8 +79,14 @@ func readProcess(pid int) (p process, ok bool) {
 		return p, false
 	}
 	const parent, group, session, faults, startTime, ignored = 1, 2, 3, 7, 19, 30
+	const threads = 17
 	fields := strings.Fields(rest[end+1:])
-	if len(fields) <= ignored || fields[0] == "Z" {
+	if len(fields) <= ignored {
+		return p, false
+	}
+	// The state is that of the main thread, which counts as a thread until the process is reaped.
+	isZombie := fields[0] == "Z"
+	if isZombie && (fields[threads] == "1" || fields[threads] == "0") {
 		return p, false
 	}
 	p = process{pid: pid, name: rest[:end], startTime: fields[startTime], pageFaults: fields[faults]}
@@ -80,7 +95,50 @@ func readProcess(pid int) (p process, ok bool) {
 	p.group, _ = strconv.Atoi(fields[group])
 	p.session, _ = strconv.Atoi(fields[session])
 	p.ignoredSignals, _ = strconv.ParseUint(fields[ignored], 10, 64)
+	p.mainThreadExited = isZombie
+	p.parseImage(fields)
 	return p, true
+}
+
+// parseImage sets image, forked and loading from the fields of /proc/PID/stat that follow the name.
+func (p *process) parseImage(fields []string) {
+	const flagsField, codeStart, stackStart, heapStart, environmentEnd = 6, 23, 25, 44, 48
+	const forkNoExec, kernelThread, randomize = 0x40, 0x200000, 0x400000 // PF_* in linux/sched.h
+	flags, _ := strconv.ParseUint(fields[flagsField], 10, 64)
+	p.forked = flags&forkNoExec != 0
+	if len(fields) <= environmentEnd || flags&kernelThread != 0 || p.mainThreadExited {
+		return
+	}
+	p.loading = fields[environmentEnd] == "0" || fields[codeStart] == "0"
+	if flags&randomize != 0 && !p.loading {
+		p.image = fields[codeStart] + " " + fields[stackStart] + " " + fields[heapStart]
+	}
+}
+
+// environment returns the memory that held the process's environment at its last exec.
+func (p process) environment() (entries string, readable bool) {
+	paths := []string{p.path("environ")}
+	if p.mainThreadExited {
+		paths, _ = filepath.Glob(p.path("task/*/environ"))
+	}
+	for _, path := range paths {
+		if text, err := os.ReadFile(path); err == nil {
+			entries, readable = entries+string(text), true
+		}
+	}
+	return entries, readable
+}
+
+// listPIDs returns the PIDs of all processes.
+func listPIDs() []int {
+	entries, _ := os.ReadDir("/proc")
+	var pids []int
+	for _, entry := range entries {
+		if pid, err := strconv.Atoi(entry.Name()); err == nil {
+			pids = append(pids, pid)
+		}
+	}
+	return pids
 }
 
 // descendants returns the descendants of this process, parents before children.
@@ -88,16 +146,8 @@ func descendants() []process { return descendantsOf(os.Getpid()) }
 
 // descendantsOf returns the descendants of a process, parents before children.
 func descendantsOf(pid int) []process {
-	entries, err := os.ReadDir("/proc")
-	if err != nil {
-		return nil
-	}
 	children := map[int][]process{}
-	for _, entry := range entries {
-		pid, err := strconv.Atoi(entry.Name())
-		if err != nil {
-			continue
-		}
+	for _, pid := range listPIDs() {
 		if p, ok := readProcess(pid); ok {
 			children[p.parent] = append(children[p.parent], p)
 		}
@@ -105,30 +155,6 @@ func descendantsOf(pid int) []process {
 	found := children[pid]
 	for i := 0; i < len(found); i++ {
 		found = append(found, children[found[i].pid]...)
-	}
-	return found
-}
-
-// findByEnv returns the current user's processes whose initial environment contains envEntry, in
-// the form NAME=value.
-func findByEnv(envEntry string) []process {
-	entries, err := os.ReadDir("/proc")
-	if err != nil {
-		return nil
-	}
-	var found []process
-	for _, entry := range entries {
-		pid, err := strconv.Atoi(entry.Name())
-		if err != nil {
-			continue
-		}
-		environment, err := os.ReadFile("/proc/" + entry.Name() + "/environ")
-		if err != nil || !strings.Contains("\x00"+string(environment), "\x00"+envEntry+"\x00") {
-			continue
-		}
-		if p, ok := readProcess(pid); ok {
-			found = append(found, p)
-		}
 	}
 	return found
 }

@@ -53,10 +53,6 @@ func (g *guardian) handleNoChildren() (done bool) {
 // killOrphans kills the process group of a command whose guardian has died.
 func killOrphans(group int) { _ = syscall.Kill(-group, syscall.SIGKILL) }
 
-// descendantsOf and findByEnv return nil, because processes cannot be listed on this system.
-func descendantsOf(int) []process { return nil }
-func findByEnv(string) []process  { return nil }
-
 // systemClock always returns 0, because package syscall has no monotonic clock on this system. A
 // deadline is therefore relative to the time at which the guardian receives it.
 func systemClock() time.Duration { return 0 }

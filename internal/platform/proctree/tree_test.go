@@ -199,6 +199,24 @@ func TestGuardianKilled(t *testing.T) {
 	}
 }
 
+// TestGuardianKilledAfterCommand checks that the supervisor kills the descendants that have outlived
+// the command, and reports that.
+func TestGuardianKilledAfterCommand(t *testing.T) {
+	tree, lines := startScript(t, `echo $PPID >&3; sh -c '`+ignoreSignalsScript+`' &`)
+	guardian, err := strconv.Atoi(receive(t, lines))
+	if err != nil {
+		t.Fatal(err)
+	}
+	receive(t, tree.Events)
+	if err := syscall.Kill(guardian, syscall.SIGKILL); err != nil {
+		t.Fatal(err)
+	}
+	if e := receive(t, tree.Events); e.Code != 128+9 {
+		t.Fatalf("got event %+v, want an exit by SIGKILL", e)
+	}
+	waitForExit(t, lines)
+}
+
 // TestKillIn checks that a later call replaces the deadline.
 func TestKillIn(t *testing.T) {
 	tree, lines := startScript(t, ignoreSignalsScript)

@@ -133,11 +133,10 @@ func (t *Tree) readEvents(r *bufio.Reader, events chan<- Event) {
 		exited = exited || e.Kind == Exited
 		events <- e
 	}
-	_, _ = t.guardian.Wait()
-	// If the guardian exited without reporting the command's exit, it was killed, and the kernel
-	// has killed the command too. This process has adopted the command's descendants and must kill
-	// them.
-	if !exited {
+	state, err := t.guardian.Wait()
+	// If the guardian was killed, the kernel has killed the command too, unless it had already
+	// exited. This process has adopted the command's descendants and must kill them.
+	if !exited || (err == nil && !state.Success()) {
 		killOrphans(t.PID)
 		events <- Event{Kind: Exited, Code: signalExitBase + int(syscall.SIGKILL)}
 	}

@@ -2,10 +2,13 @@ package lockcmd
 
 import (
 	"os"
+	"regexp"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
 
+	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/pipetest"
@@ -58,6 +61,54 @@ func TestLockForScript(t *testing.T) {
 	}
 	if _, stderr, code := clitest.Run(t, endpoint, "lock", "a", "--", "true"); code != 0 {
 		t.Errorf("after the child exited: got exit code %d (want 0), stderr: %s", code, stderr)
+	}
+}
+
+// TestLockForScriptOutlastsStopOfJob checks that the lock stays held while the script handles a
+// SIGTERM that was sent to every process of the job.
+func TestLockForScriptOutlastsStopOfJob(t *testing.T) {
+	t.Parallel()
+	endpoint := clitest.StartServer(t)
+	p := clitest.NewProcess(t, endpoint, "lock", "outer", "--stop-time", "1m", "--ttl", "5m", "--", "sh", "-c",
+		acquireLockPrefix+`trap 'sleep 2; `+clitest.EnvRunMain+`=1 "$0" lock a -n -- true; echo $? >&3; exit' TERM; `+
+			clitest.LoopForever, os.Args[0])
+	lines := p.WithPipe()
+	p.Start()
+	clitest.ExpectLine(t, lines, "ready")
+	clitest.BreakHolder(t, clitest.NewClient(t, endpoint), "outer", client.BreakOptions{Now: true})
+	clitest.ExpectLine(t, lines, strconv.Itoa(exit.NotAcquired))
+}
+
+// TestLockForScriptReleasedBySignal checks that SIGTERM to the keeper alone releases the lock and
+// lets the script continue.
+func TestLockForScriptReleasedBySignal(t *testing.T) {
+	t.Parallel()
+	endpoint := clitest.StartServer(t)
+	p := clitest.NewProcess(t, endpoint)
+	p.Path, p.Args = "/bin/sh", []string{
+		"sh", "-c", acquireLockPrefix + `trap 'exit 7' USR1; ` + clitest.LoopForever, os.Args[0],
+	}
+	lines := p.WithPipe()
+	p.Start()
+	clitest.ExpectLine(t, lines, "ready")
+	info, err := clitest.NewClient(t, endpoint).Get(t.Context(), "a")
+	if err != nil || len(info.Holders) != 1 {
+		t.Fatalf("Get() = %+v, %v; want one holder", info, err)
+	}
+	match := regexp.MustCompile(`:(\d+)`).FindStringSubmatch(info.Holders[0].Identity)
+	if match == nil {
+		t.Fatalf("identity %q has no PID", info.Holders[0].Identity)
+	}
+	keeper, _ := strconv.Atoi(match[1])
+	if err := syscall.Kill(keeper, syscall.SIGTERM); err != nil {
+		t.Fatal(err)
+	}
+	if _, stderr, code := clitest.Run(t, endpoint, "lock", "a", "--", "true"); code != 0 {
+		t.Errorf("after the signal: got exit code %d (want 0), stderr: %s", code, stderr)
+	}
+	p.Signal(syscall.SIGUSR1)
+	if code := p.ExitCode(); code != 7 {
+		t.Errorf("script: got exit code %d, want 7", code)
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/command"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/supervise"
+	"github.com/lockd/lockd/internal/platform/proctree"
 )
 
 // A keeper is a background lockd process that holds a lock on behalf of the process whose PID was
@@ -110,14 +111,21 @@ func (c *runner) startKeeper() error {
 	return &exit.Error{Code: code}
 }
 
-// holdForProcess prints the token and holds the lock. It returns when a signal arrives, or when the
-// --for process and all processes with the token in their environment have exited.
+// holdForProcess prints the token and holds the lock. It returns when a signal releases the lock,
+// or when the --for process and all processes that inherited the token have exited.
 func (c *runner) holdForProcess(
 	req *lockRequest,
 	l *client.Lock,
 	sigs *supervise.Signals,
 	stopRequests supervise.StopRequests,
 ) error {
+	witness, err := proctree.StartWitness()
+	if err != nil {
+		return fmt.Errorf("start background process: %w", err)
+	}
+	defer witness.Close()
+	// Start tracking first, because the script continues as soon as it has the token.
+	attached := proctree.Watch(req.pid, fmt.Sprintf("LOCKD_TOKEN=%d", l.Token()), req.targetExited)
 	if _, err := fmt.Fprintln(c.Stdout, l.Token()); err != nil {
 		return err
 	}
@@ -130,10 +138,9 @@ func (c *runner) holdForProcess(
 		Signals:            sigs,
 		StopTime:           req.stopTime,
 		WaitForDescendants: true,
-		ReleaseOnSignal:    true,
 		Logf:               c.Infof,
 	}
-	s.Attach(req.pid, fmt.Sprintf("LOCKD_TOKEN=%d", l.Token()), req.targetExited)
+	s.Attach(attached, witness)
 	return nil
 }
 

@@ -31,6 +31,10 @@ The operator sets a deadline for the command to exit, and lockd sends SIGKILL
 shortly before the deadline. Only "lockd break --now" frees the lock while the
 command may still be running.
 
+lockd cannot stop processes of another user, or processes that another service
+starts for the command. It also cannot stop the command's descendants if lockd
+and its helper process, lock-guardian, are both killed or suspended.
+
 lockd forwards the signals that it receives to the command's process group. A
 second SIGINT (Ctrl-C) kills the command. If lockd itself is killed, the command
 is killed too.
@@ -54,7 +58,13 @@ SIGINT or SIGTERM.
 To hold a lock for the rest of a shell script, use --for $$. lockd prints the
 token and returns, and a background process holds the lock until the script
 exits. If the script exports the token as LOCKD_TOKEN, the lock stays held until
-the script's child processes have exited too.
+the processes that inherit it have exited too. To release the lock earlier, send
+SIGTERM to the background process alone; "lockd show" lists its PID.
+
+--for is less reliable than running the script as the command. lockd can miss a
+process that outlives its parent, unless the process keeps LOCKD_TOKEN in its
+environment. If the background process is killed or suspended, the script keeps
+running without the lock. Only on Linux does --for cover descendants.
 
 If OTEL_EXPORTER_OTLP_ENDPOINT is set, lockd exports one trace with the wait and
 the hold. The command can add its own spans through TRACEPARENT and TRACESTATE.

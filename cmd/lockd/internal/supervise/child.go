@@ -19,6 +19,11 @@ type child struct {
 	relay  func(syscall.Signal) // see proctree.Tree.Relay; nil for an attached process
 	pid    int
 	ttyFD  int // file descriptor of the terminal, or -1
+
+	// interrupt handles a signal such as SIGTERM instead of forwarding it. released receives a value
+	// if that signal is a request to release the lock. Both are nil except for an attached process.
+	interrupt func()
+	released  <-chan struct{}
 }
 
 // processSet controls a set of processes. It is implemented by *proctree.Tree and, for processes

@@ -135,10 +135,24 @@ func pollExit(pid int) (<-chan struct{}, error) {
 	return exited, nil
 }
 
-// Attach supervises a process that lockd did not start, together with all processes whose
-// environment contains the given NAME=value entry. The exited channel must be the result of
-// NotifyExit for pid. Attach returns when supervision ends.
-func (s *Supervisor) Attach(pid int, envEntry string, exited <-chan struct{}) {
-	attached := proctree.Watch(pid, envEntry, exited)
-	s.watch(&child{processSet: attached, events: attached.Events, ttyFD: -1})
+// Attach supervises processes that lockd did not start, and returns when supervision ends.
+//
+// A signal such as SIGTERM ends supervision at once if it was sent to this process alone. If the
+// sender is stopping the whole job, the processes have received the signal too, and they need the
+// lock until the last of them has exited.
+func (s *Supervisor) Attach(attached *proctree.Attached, witness *proctree.Witness) {
+	released := make(chan struct{}, 1)
+	interrupt := func() {
+		attached.AwaitAll()
+		go func() {
+			if !witness.SignaledAlone() {
+				return
+			}
+			select {
+			case released <- struct{}{}:
+			default:
+			}
+		}()
+	}
+	s.watch(&child{processSet: attached, events: attached.Events, ttyFD: -1, interrupt: interrupt, released: released})
 }

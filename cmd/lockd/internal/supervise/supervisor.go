@@ -36,7 +36,6 @@ type Supervisor struct {
 	Signals            *Signals
 	StopTime           time.Duration // time that the command has to exit after SIGTERM
 	WaitForDescendants bool          // keep the lock until all descendants have exited
-	ReleaseOnSignal    bool          // signals release the lock and are not forwarded
 	Logf               func(format string, args ...any)
 	// OnTerminate, if not nil, is called before the first SIGTERM or SIGINT is forwarded.
 	OnTerminate func()
@@ -124,11 +123,14 @@ func (s *Supervisor) watch(c *child) Result {
 				return Result{Code: s.result.Code, LossErr: s.stopCause}
 			}
 		case sig := <-s.Signals.C:
-			if s.ReleaseOnSignal && interruptsWait(sig) {
-				s.detach()
-				return Result{}
+			if c.interrupt != nil && interruptsWait(sig) {
+				c.interrupt()
+			} else {
+				s.scheduleForward(sig)
 			}
-			s.scheduleForward(sig)
+		case <-c.released:
+			s.detach()
+			return Result{}
 		case <-s.forwardTimer.C:
 			s.forward()
 		case <-s.relayTimer.C:
