@@ -46,3 +46,17 @@ func TestIdentityAndProgram(t *testing.T) {
 		args = []string{"take", strings.TrimSpace(ref)}
 	}
 }
+
+// TestInvalidIdentityIsInherited checks that a command inherits a variable that lockd ignores.
+func TestInvalidIdentityIsInherited(t *testing.T) {
+	t.Parallel()
+	endpoint := clitest.StartServer(t)
+	for _, args := range [][]string{{"lock", "x"}, {"watch", "x", "--current"}} {
+		p := clitest.NewProcess(t, endpoint, append(args, "--", "sh", "-c", `echo "got $LOCKD_IDENTITY." >&2`)...)
+		p.Env = append(p.Env, "LOCKD_IDENTITY=a\tb")
+		got := p.Start().WaitForLog(`got (.*)\.`)
+		if stderr := p.ErrBuf.String(); got != "a\tb" || strings.Count(stderr, "LOCKD_IDENTITY") != 1 {
+			t.Errorf("%s: got stderr %q, want the variable's value and one warning", args[0], stderr)
+		}
+	}
+}

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"os/exec"
 	"strings"
 	"syscall"
@@ -233,7 +232,7 @@ func (c *cmdContext) runEventCommand(ctx context.Context, e client.Event, path s
 		vars = append(vars, "LOCKD_EVENT_"+v[0]+"="+v[1])
 	}
 	cmd := exec.CommandContext(ctx, path)
-	cmd.Args, cmd.Env, cmd.Stdout, cmd.Stderr = argv, lockcmd.MergeEnv(os.Environ(), vars), c.Stdout, c.Stderr
+	cmd.Args, cmd.Env, cmd.Stdout, cmd.Stderr = argv, lockcmd.MergeEnv(c.Environ(), vars), c.Stdout, c.Stderr
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	cmd.WaitDelay = command.CloseTimeout
 	err := cmd.Run()

@@ -33,6 +33,7 @@ type Context struct {
 	DeferredWarnings *[]string
 
 	warnEmptyCredential sync.Once
+	droppedEnv          []string // see Environ
 }
 
 // Path returns the names of the running command and its parents, outermost first.

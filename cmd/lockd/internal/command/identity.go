@@ -40,14 +40,20 @@ func (c *Context) identity() (string, error) {
 	}
 }
 
-// dropInvalidIdentity removes an invalid LOCKD_IDENTITY, which the client would reject. Release
-// 0.2.0 ignores the variable, so a script may use it for another purpose.
+// dropInvalidIdentity removes an invalid LOCKD_IDENTITY, so that the client does not repeat the
+// warning.
 func (c *Context) dropInvalidIdentity() {
-	if err := checkIdentity(IdentityVariable, os.Getenv(IdentityVariable)); err != nil {
+	identity := os.Getenv(IdentityVariable)
+	if err := checkIdentity(IdentityVariable, identity); err != nil {
 		c.Warnf("%v; the variable is ignored", err)
+		c.droppedEnv = []string{IdentityVariable + "=" + identity}
 		_ = os.Unsetenv(IdentityVariable) // cannot fail for a valid name
 	}
 }
+
+// Environ returns the environment for a user's command. It includes an invalid LOCKD_IDENTITY,
+// because release 0.2.0 ignores the variable and a script may use it for another purpose.
+func (c *Context) Environ() []string { return append(os.Environ(), c.droppedEnv...) }
 
 // checkIdentity validates an identity. source names its flag or variable.
 func checkIdentity(source, identity string) error {

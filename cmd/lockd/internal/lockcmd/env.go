@@ -3,7 +3,6 @@ package lockcmd
 import (
 	"context"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 
@@ -35,7 +34,7 @@ func (c *runner) commandEnv(ctx context.Context, req *lockRequest, l *client.Loc
 	if parent := traceParent(ctx); parent != "" {
 		vars = append(vars, traceParentVariable+"="+parent)
 	}
-	return MergeEnv(os.Environ(), vars)
+	return MergeEnv(c.Environ(), vars)
 }
 
 // MergeEnv returns the inherited variables followed by the overrides. An override replaces an
