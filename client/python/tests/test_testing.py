@@ -172,6 +172,19 @@ class NodeTest(IsolatedTest):
         self.assertRaises(lockd.Broken, job.result)
         self.assertEqual(self.node.hold("job").previous, "broken")
 
+    def test_lose_ends_the_minimum_hold_of_a_finished_job(self) -> None:
+        job = lockd.run_once("job", at_least=HOUR)(lambda: "ran")
+        self.assertEqual((job(), job()), ("ran", None))
+        self.node.lose("job", timeout=0)
+        self.assertEqual(job(), "ran")
+
+    def test_outage_names_its_cause(self) -> None:
+        self.node.disconnect()
+        with self.assertLogs("lockd") as logs, mock.patch("lockd._connection._WARNING_DELAY", 0):
+            while not logs.output:
+                self.assertRaises(lockd.Unavailable, self.client.get, "job")
+        self.assertIn("the test called disconnect()", logs.output[0])
+
     def test_lose_in_a_subprocess(self) -> None:
         child = self.start_python("import lockd; l = lockd.Client().lock('job'); l.wait_ended(); print(l.lost)")
         self.node.lose("job", timeout=TIMEOUT)
@@ -179,7 +192,7 @@ class NodeTest(IsolatedTest):
 
     def test_lose_fails_without_a_holder(self) -> None:
         self.node.hold("held")
-        lockd.run_once("finished", at_least=HOUR)(lambda: 0)()
+        self.node.hold("finished", at_least=HOUR).release()
         for name in ("free", "held", "finished"):
             with self.assertRaisesRegex(AssertionError, f"'{name}': the code under test did not hold it within 0 s$"):
                 self.node.lose(name, timeout=0)

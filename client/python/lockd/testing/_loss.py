@@ -45,7 +45,7 @@ async def _find_holds(operator: Engine, redirect: Redirect, name: str) -> list[i
     """Return the tokens of the code under test, or none if a grant is still in transit."""
     with operator.timeout_scope():
         holders = await operator.holders(name, liveness=True)
-    holders = [holder for holder in holders if holder.identity != OPERATOR and not holder.retained]
+    holders = [holder for holder in holders if holder.identity != OPERATOR]
     received = set[int]().union(*await _call_each(redirect, _session_tokens))
     if any(_is_local_session(holder) and holder.token not in received for holder in holders):
         return []
@@ -54,7 +54,7 @@ async def _find_holds(operator: Engine, redirect: Redirect, name: str) -> list[i
 
 def _is_local_session(holder: Holder) -> bool:
     is_lease = holder.liveness is not None and holder.liveness.state == "lease"
-    return holder.pid == os.getpid() and not is_lease
+    return holder.pid == os.getpid() and not is_lease and not holder.retained
 
 
 def _session_tokens(engine: Engine) -> set[int]:

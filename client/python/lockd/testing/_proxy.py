@@ -7,12 +7,14 @@ import contextlib
 import socket
 from typing import Any, cast
 
-from .. import _green
+from .. import _green, wire
 from .._config import parse_endpoint
 from .._loop import open_socket
 from .._tasks import Tasks
 
 _BUFFER_SIZE = 1 << 16
+# A retryable rejection. It names the cause, whereas a bare close suggests wrong TLS settings.
+_GOODBYE = wire.pack([wire.FAILOVER_CODES[0], "the test called disconnect()"])
 
 
 class Proxy:
@@ -49,7 +51,8 @@ class Proxy:
             self._clients.add(client)
             self._tasks.start(self._forward(client)).add_done_callback(lambda _: self._remove(client))
         else:
-            client.close()
+            with client, contextlib.suppress(OSError):
+                client.send(wire.HEADER.pack(len(_GOODBYE) + 1, wire.GOODBYE) + _GOODBYE)
 
     async def _forward(self, client: socket.socket) -> None:
         with contextlib.suppress(OSError), await open_socket(*self._address) as node:
