@@ -161,20 +161,15 @@ class Session:
             grant.breaking.add_done_callback(lambda _: setattr(hold, "revoked", wire.BROKEN))
             return hold
 
-        return self._run(acquire)
+        def undo(hold: Hold) -> None:
+            engine = self._worker.engine
+            engine.background.start(self._release(engine, hold))
+
+        return self._run(acquire, undo)
 
     def release(self, hold: Hold) -> None:
         """Release a hold, or one level of a re-entered hold."""
-
-        async def release(engine: Engine) -> None:
-            if hold.token in self._holds:
-                _, levels = self._holds[hold.token]
-                self._state.grants.remove(levels.pop())
-                if not levels:
-                    del self._holds[hold.token]
-            await engine.command(self._state, wire.RELEASE, hold.names[0], hold.token)
-
-        self._run(release)
+        self._run(lambda engine: self._release(engine, hold))
 
     def set_value(self, hold: Hold, value: bytes) -> None:
         """Replace the value that other clients can read from the lock."""
@@ -191,7 +186,7 @@ class Session:
         async def acquire(engine: Engine) -> Lease:
             return self._track_lease(await engine.acquire_in_session(self._state, request, seconds))
 
-        return self._run(acquire)
+        return self._run(acquire, self._discard_lease)
 
     def renew(self, lease: Lease, ttl: Duration) -> None:
         """Extend the lease to ttl from now."""
@@ -228,7 +223,7 @@ class Session:
             self._invalidate(lease)
             return self._track_lease(await engine.take_lease(_ref(lease), ttl_ns))
 
-        taken = self._run(take)
+        taken = self._run(take, self._discard_lease)
         taken.names = lease.names
         return taken
 
@@ -254,6 +249,18 @@ class Session:
             # that the worker needs.
             _threads.wait(self._worker.close(), timeout=self._worker.engine.config.timeout)
 
+    async def _release(self, engine: Engine, hold: Hold) -> None:
+        if hold.token in self._holds:
+            _, levels = self._holds[hold.token]
+            self._state.grants.remove(levels.pop())
+            if not levels:
+                del self._holds[hold.token]
+        await engine.command(self._state, wire.RELEASE, hold.names[0], hold.token)
+
+    def _discard_lease(self, lease: Lease) -> None:
+        engine = self._worker.engine
+        engine.background.start(engine.release_lease(_ref(lease)))
+
     def _track_lease(self, grant: Grant) -> Lease:
         lease = Lease(grant.names, grant.outcome, grant.lease)
         lease.until = grant.deadline.until
@@ -266,11 +273,11 @@ class Session:
             if copy.id == lease.id:
                 copy.until = 0
 
-    def _run(self, work: Callable[[Engine], Awaitable[T]]) -> T:
+    def _run(self, work: Callable[[Engine], Awaitable[T]], undo: Callable[[T], None] | None = None) -> T:
         if self.lost:
             raise Lost(self.lost)
         try:
-            return Job(self._worker, work).result()
+            return Job(self._worker, work, undo).result()
         except Closed as error:
             raise Lost(self.lost or str(error)) from None
 

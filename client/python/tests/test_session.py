@@ -3,11 +3,12 @@
 import contextlib
 import pickle
 import unittest
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
 
 import lockd
-from tests.support import NODE, break_hold, count_waiters, simulate_suspend, wait_until
+from tests.support import NODE, TIMEOUT, break_hold, count_waiters, simulate_suspend, wait_until
 
 
 class SessionTest(unittest.TestCase):
@@ -51,6 +52,18 @@ class SessionTest(unittest.TestCase):
         self.assertEqual((self.second.get(self.name) or {})["holders"][0][10], b"v")
         self.first.release(hold)
         self.assertIsNone(self.second.get(self.name))
+
+    def test_grant_for_an_interrupted_caller_is_released(self) -> None:
+        lease = self.second.lease(self.name + "/take", ttl=600)
+        calls: dict[str, Callable[[], object]] = {
+            "/lock": lambda: self.first.acquire(self.name + "/lock"),
+            "/lease": lambda: self.first.lease(self.name + "/lease", ttl=600),
+            "/take": lambda: self.first.take(lease, ttl=600),
+        }
+        for suffix, call in calls.items():
+            with mock.patch("lockd._worker.flush_telemetry", side_effect=KeyboardInterrupt):
+                self.assertRaises(KeyboardInterrupt, call)
+            self.second.acquire(self.name + suffix, wait=TIMEOUT)
 
     def test_leases(self) -> None:
         lease = self.first.lease(self.name, ttl=100)
