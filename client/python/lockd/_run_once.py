@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import asyncio
+import concurrent.futures
 import contextlib
 import contextvars
 import functools
 import inspect
 import re
 import string
-from collections.abc import Awaitable, Callable, Coroutine, Iterator
+import threading
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar, overload
 
@@ -18,7 +21,7 @@ from ._blocking import Client, Lock
 from ._durations import Duration
 from ._engine import Engine
 from ._grant import Grant
-from ._log import log
+from ._log import log, warn_once
 from ._options import build_request
 from ._request import min_hold_nanoseconds
 from ._worker import Job
@@ -34,6 +37,13 @@ T = TypeVar("T")
 _MAX_DEFAULT_TIMEOUT = 10 * wire.SECOND  # long enough for the cluster to elect a new leader
 _EMBARGO = 16  # the outcome code of a restored cluster that does not grant locks yet
 _ADDRESS = re.compile(r" at 0x[0-9a-fA-F]+>")  # the end of an object's default repr
+_LAZY_TYPES = (
+    Awaitable,
+    Iterator,
+    AsyncIterator,
+    contextlib.AbstractContextManager,
+    contextlib.AbstractAsyncContextManager,
+)
 
 _current: contextvars.ContextVar[Lock | AsyncLock] = contextvars.ContextVar("lockd.current_lock")
 
@@ -179,7 +189,7 @@ def _wrap_async(
             return None
         async with AsyncLock(attempt.client._worker, attempt.grant) as lock:
             with _set_current(lock):
-                return await job(*args, **kwargs)
+                return _warn_if_unfinished(await job(*args, **kwargs))
 
     return wrapper
 
@@ -212,6 +222,22 @@ def _check_result(result: T) -> T:
         raise wrong_type(
             f"the job returned an object of type {type(result).__name__}, whose body would run after the release: "
             "put run_once directly above def or async def"
+        )
+    return _warn_if_unfinished(result)
+
+
+def _warn_if_unfinished(result: T) -> T:
+    """Warn about a result that may stand for work that continues after the release."""
+    if isinstance(result, (asyncio.Future, concurrent.futures.Future)):
+        unfinished = not result.done()
+    elif isinstance(result, threading.Thread):
+        unfinished = result.is_alive()
+    else:
+        unfinished = issubclass(type(result), _LAZY_TYPES)
+    if unfinished:
+        warn_once(
+            f"a run_once job returned an object of type {type(result).__name__}: "
+            "any work that it does from now on is not protected by the lock (finish the work in the job)"
         )
     return result
 

@@ -9,6 +9,7 @@ import inspect
 import os
 import socket
 from collections.abc import AsyncIterator, Callable, Iterator
+from concurrent.futures import Future
 from typing import Any
 from unittest import mock
 
@@ -94,6 +95,25 @@ class RunOnceTest(ClientTest):
 
         self.assertEqual(self.once(with_session)(), "session")
         self.assertEqual(inspect.getfullargspec(self.once(with_session)).args, [])
+
+    def test_result_with_unfinished_work_is_reported(self) -> None:
+        async def start_task() -> object:
+            return asyncio.create_task(asyncio.sleep(TIMEOUT))
+
+        async def stream() -> object:
+            return (number for number in range(3))
+
+        jobs: dict[str, Callable[[], object]] = {
+            "Task": lambda: asyncio.run(self.once(start_task, 0)()),
+            "generator": lambda: asyncio.run(self.once(stream, 0)()),
+            "Future": self.once(functools.partial(Future), 0),
+            "nullcontext": self.once(functools.partial(contextlib.nullcontext, 1), 0),
+        }
+        for kind, job in jobs.items():
+            with self.subTest(kind), self.assertLogs("lockd") as logs:
+                job()
+                wait_until(lambda: logs.output)
+                self.assertIn(f"type {kind}: any work", logs.output[0])
 
     def test_loss_is_raised(self) -> None:
         def job() -> None:
