@@ -5,21 +5,20 @@ from __future__ import annotations
 import asyncio
 import builtins
 import contextlib
-import contextvars
-import sys
 import weakref
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Generator, Iterable
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
+from . import wire
 from ._base import BaseClient
-from ._base_lock import BaseLease, BaseLock
+from ._base_lock import BaseLease, BaseLock, LostBeforeRelease
+from ._body import Body, callback_context
 from ._callbacks import Foreign, check_callback, prepare_in_current_loop, run_in_current_loop
 from ._durations import Duration, nanoseconds
 from ._grant import Grant
 from ._listing import Pages
 from ._options import LockOptions, campaign_options, read_lease_ttl
-from ._tasks import current_task
-from ._threads import Future
+from ._threads import Caller, Future
 from ._views import Event, Holder, LockInfo, Summary, TokenCheck, Waiter, find_leader
 from ._watch import Feed
 from ._worker import Job, Worker, call_when_done, flush_telemetry_async, wait_for_future
@@ -35,51 +34,45 @@ L = TypeVar("L", bound="AsyncLock")
 class AsyncLock(BaseLock):
     """A held lock that can be used as an asynchronous context manager.
 
-    If the lock is lost inside an async with block, the body is canceled and the block raises Lost.
+    If the lock is lost inside an async with block, or released by code outside the block, the task
+    that entered the block is canceled and the block raises Lost.
     """
 
     def __init__(self, worker: Worker, grant: Grant) -> None:
         super().__init__(worker, grant)
-        self._body_task: asyncio.Task[Any] | None = None
-        self._interrupted = False
-        self._cancel_count_at_entry = 0
+        self._body: Body | None = None
         self._ended: asyncio.Event | None = None
 
     async def __aenter__(self) -> Self:
-        if self._body_task:
+        if self._body:
             raise RuntimeError("the lock is already in use by an async with block")
         if error := self._grant.error():
             await self.__aexit__(None, error, None)
             raise error
-        self._body_task = current_task()
-        if sys.version_info >= (3, 11):
-            self._cancel_count_at_entry = self._body_task.cancelling()
-        self._start_block()
+        self._body, self._grant.block = Body(self._grant), Caller()
         call_when_done(self._end_future(), Foreign(self._interrupt))
         return self
 
     async def __aexit__(self, exc_type: object, exc: BaseException | None, traceback: object) -> None:
-        task, self._body_task = self._body_task, None
-        cancelled_by_loss = self._interrupted
-        if sys.version_info >= (3, 11) and task and self._interrupted:
-            cancelled_by_loss = task.uncancel() <= self._cancel_count_at_entry
+        body, self._body = self._body, None
+        cancelled_by_loss = body and body.finish()
         with self._handle_release_errors(exc):
             if not self._skip_release():
                 await self.release()
         if cancelled_by_loss and isinstance(exc, asyncio.CancelledError):
-            self.check()
+            raise self.lost or LostBeforeRelease(wire.NOT_HELD, f"{self.names[0]}: released outside its block")
 
     def _interrupt(self) -> None:
-        if self._body_task and not self._interrupted and self.lost:
-            self._interrupted = self._body_task.cancel()
+        if self._body:
+            self._body.cancel_if_ended()
 
     def _call_when_done(self, future: Future[T], action: Callable[[], object]) -> None:
         """Run an application's callback, after a loss has canceled the body of the with block."""
-        context = contextvars.copy_context()
+        context = callback_context()
 
         def run() -> None:
             self._interrupt()
-            if self._interrupted and self._body_task:
+            if self._body and self._body.canceled:
                 asyncio.get_running_loop().call_soon(action, context=context)
             else:
                 context.run(action)
@@ -125,7 +118,7 @@ class AsyncLock(BaseLock):
         if not check_callback("callback", callback):
             return
         if lost := self.lost:
-            asyncio.get_running_loop().call_soon(run_in_current_loop, callback, lost)
+            asyncio.get_running_loop().call_soon(run_in_current_loop, callback, lost, context=callback_context())
         else:
             self._call_when_done(self._end_future(), lambda: self.lost and run_in_current_loop(callback, self.lost))
 
@@ -289,15 +282,19 @@ class AsyncClient(BaseClient):
         options = campaign_options(value, priority, prepare)
         min_term = None if yield_after is None else nanoseconds("yield_after", yield_after)
         while True:
-            lock = await self.lock(name, **options)
+            lock, resign = await self.lock(name, **options), True
             try:
                 if min_term is not None:
                     lock._yield_after(min_term, options.get("priority", 0))
-                lock._start_block()
+                lock._grant.campaigner = Caller()
                 yield lock
+            except GeneratorExit:
+                resign = not lock._grant.block  # a running with block resigns at its own end
+                raise
             finally:
-                with contextlib.suppress(Error):
-                    await lock.release()
+                if resign:
+                    with contextlib.suppress(Error):
+                        await lock.release()
 
     async def leader(self, name: str, *, liveness: bool = False) -> Holder | None:
         """Return the leader of an election, or None if there is no leader.

@@ -9,6 +9,7 @@ import ssl
 from collections.abc import Callable, Iterable, Iterator
 
 from . import _arguments, _config, _telemetry, wire
+from ._body import announce_release
 from ._durations import Duration, nanoseconds
 from ._engine import Engine, LeaseRef
 from ._grant import Grant
@@ -117,6 +118,7 @@ class BaseClient:
 
     def _take_lease(self, ref: str, ttl: Duration) -> Job[Grant]:
         lease, duration, undo = LeaseRef.parse(ref), lease_nanoseconds(ttl), self._worker.engine.discard
+        announce_release(lease.id)
         return Job.with_timeout(self._worker, lambda engine: engine.take_lease(lease, duration), undo)
 
     def _release_lease(self, ref: str, after: Duration | None) -> Job[None]:
@@ -125,6 +127,7 @@ class BaseClient:
             delay = delay_nanoseconds(after)
         except Rejected as error:
             return Job(self._worker, functools.partial(_reject_delay, lease, error))
+        announce_release(lease.id)
         return Job.with_timeout(self._worker, lambda engine: engine.release_lease(lease, delay))
 
     def _set_lease_value(self, ref: str, value: str | bytes) -> Job[None]:

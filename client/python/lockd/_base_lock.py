@@ -7,19 +7,20 @@ import threading
 from collections.abc import Iterator
 
 from . import _arguments, _handover, _telemetry, _watchdog, wire
+from ._body import announce_release
 from ._durations import Duration
 from ._engine import LeaseRef
 from ._grant import Grant
 from ._log import log
 from ._request import delay_nanoseconds, lease_nanoseconds
-from ._threads import Caller, Future, stop_if_exiting
+from ._threads import Future, stop_if_released
 from ._views import END_REASONS, EndReason, Waiter, enum_name
 from ._worker import Job, Worker
 from .errors import Broken, Closed, Error, Lost, NotHeld, Rejected, Unavailable, invalid, wrong_type
 
 
-class _LostBeforeRelease(Lost, NotHeld):
-    """Raised when the response to a release shows that the lock had already been lost."""
+class LostBeforeRelease(Lost, NotHeld):
+    """Raised by a with block whose hold has ended early, although no loss was signaled."""
 
 
 class BaseLock:
@@ -85,7 +86,7 @@ class BaseLock:
     def valid_for(self) -> float:
         """The number of seconds for which the lock stays valid without further confirmation."""
         if not (remaining := self._grant.remaining()):
-            stop_if_exiting()
+            stop_if_released()
         return remaining / wire.SECOND
 
     @property
@@ -110,9 +111,9 @@ class BaseLock:
             raise error
 
     def _error(self) -> Error | None:
-        """Return the error that ended the hold. A daemon thread never sees the release at exit."""
+        """Return the error that ended the hold. No other thread sees the release at exit."""
         if error := self._grant.error():
-            stop_if_exiting()
+            stop_if_released()
         return error
 
     def _end_future(self) -> Future[Error]:
@@ -128,10 +129,6 @@ class BaseLock:
             with contextlib.suppress(Closed):  # closing the client also ends the lease
                 self._worker.call_soon(lambda: grant.deadline.watch(ttl, grant.ended, grant.expire))
         return grant.ended
-
-    def _start_block(self) -> None:
-        """Record that the caller works under the lock until it calls release."""
-        self._grant.user = Caller()
 
     def _skip_release(self) -> bool:
         """Return whether the end of a with block must keep the lease. Raises an unreported loss."""
@@ -184,7 +181,7 @@ class BaseLock:
     @contextlib.contextmanager
     def _release_job(self, after: Duration | None = None) -> Iterator[Job[None] | None]:
         """End the hold locally and yield the release job, or None if there is nothing to send."""
-        self._grant.user = None
+        self._grant.block = self._grant.campaigner = None
         try:
             delay = delay_nanoseconds(after)
         except Rejected:
@@ -198,6 +195,7 @@ class BaseLock:
         ended_before = isinstance(self._grant.error(), NotHeld)
         ended_by_ref = ended_before and not self._grant.delay_requested
         self._grant.delay_requested |= delay > 0
+        announce_release(self._grant if self._grant.lease == wire.NO_ID else self._grant.lease)
         self._grant.end_by_release()
         self._record_end()
         try:
@@ -226,7 +224,7 @@ class BaseLock:
             if exc is not None:
                 return
             if isinstance(error, NotHeld) and self._grant.lease == wire.NO_ID:
-                raise _LostBeforeRelease(error.code, f"{self.names[0]}: the hold ended before its release") from error
+                raise LostBeforeRelease(error.code, f"{self.names[0]}: the hold ended before its release") from error
             raise
 
 

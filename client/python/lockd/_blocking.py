@@ -37,7 +37,7 @@ class Lock(BaseLock):
         if error := self._grant.error():
             self.__exit__(None, error, None)
             raise error
-        self._start_block()
+        self._grant.block = _threads.Caller()
         return self
 
     def __exit__(self, exc_type: object, exc: BaseException | None, traceback: object) -> None:
@@ -251,7 +251,8 @@ class Client(BaseClient):
     ) -> Generator[Lock, None, None]:
         """Run for election, and yield a lock each time this client becomes the leader.
 
-        The client resigns at the end of each loop iteration.
+        The client resigns at the end of each loop iteration. It also resigns when the generator is
+        closed or garbage collected, unless a with block is using the lock.
 
         Args:
             name: The name of the election.
@@ -264,15 +265,19 @@ class Client(BaseClient):
         options = campaign_options(value, priority, prepare)
         min_term = None if yield_after is None else nanoseconds("yield_after", yield_after)
         while True:
-            lock = self.lock(name, **options)
+            lock, resign = self.lock(name, **options), True
             try:
                 if min_term is not None:
                     lock._yield_after(min_term, options.get("priority", 0))
-                lock._start_block()
+                lock._grant.campaigner = _threads.Caller()
                 yield lock
+            except GeneratorExit:
+                resign = not lock._grant.block  # a running with block resigns at its own end
+                raise
             finally:
-                with contextlib.suppress(Error):
-                    lock.release()
+                if resign:
+                    with contextlib.suppress(Error):
+                        lock.release()
 
     def leader(self, name: str, *, liveness: bool = False) -> Holder | None:
         """Return the leader of an election, or None if there is no leader.

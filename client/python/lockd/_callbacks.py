@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import contextvars
 import inspect
 import threading
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from . import _green, _outbox, _threads
+from . import _outbox, _threads
+from ._body import callback_context
 from ._log import log, warn_once
 from ._request import NominationHandler, ready_at_once
 from .errors import wrong_type
@@ -48,7 +48,7 @@ def start_callback(callback: Callable[..., object], *arguments: object) -> None:
     def start_green_thread() -> None:
         threading.Thread(target=run, name="lockd callback", daemon=True).start()
 
-    if _threads.is_exiting() or _green.spawn_in_application(start_green_thread):
+    if _threads.is_releasing() or _threads.spawn_in_application(start_green_thread):
         return
     try:
         _threads.start_native_thread("lockd callback", run)
@@ -110,7 +110,7 @@ def prepare_in_current_loop(prepare: Callable[[], object] | None) -> Iterator[No
         yield ready_at_once
         return
     check_callback("prepare", prepare)
-    loop, context, failed = asyncio.get_running_loop(), contextvars.copy_context(), False
+    loop, context, failed = asyncio.get_running_loop(), callback_context(), False
     started: list[asyncio.Future[object] | None] = []
 
     async def run(ready: Callable[[], None]) -> None:

@@ -144,8 +144,7 @@ class Engine:
         """Wait for the with blocks of other callers, and return the holds that they still use."""
         end = _clock.monotonic() + min(self.config.timeout, _MAX_BLOCK_WAIT)
         while True:
-            users = ((grant, grant.user) for grant in session.grants)
-            busy = [grant for grant, user in users if user and user != closer and user.is_alive()]
+            busy = [grant for grant in session.grants if grant.is_used_by_another(closer)]
             if not busy or _clock.monotonic() >= end:
                 return {held for grant in busy for held in (grant, *grant.ancestors)}
             await asyncio.sleep(_BLOCK_POLL_INTERVAL)
@@ -352,12 +351,13 @@ class Engine:
         call = _new_call(wire.TAKE_LEASE, [*ref, new_id, ttl, self.config.metadata(_telemetry.trace_context())])
         call.lease_token = ref.token
         try:
-            with self._leases.ending(ref.id):
+            with self._leases.ending(ref.id, call):
                 names, _ = await self._describe_lease(ref)
-                outcome = _check_lease_outcome(ref.name, await self.transport.command(call), call.broken)
+                reply = await self.transport.command(call)
         except asyncio.CancelledError:
             self._takeover_ids[ref] = new_id
             raise
+        outcome = _check_lease_outcome(ref.name, reply, call.broken)
         sent = -ttl if earlier_id else call.first_sent
         return await self._init_lease(lease_grant(names, outcome, new_id, sent, ttl), ttl)
 
@@ -371,7 +371,7 @@ class Engine:
         call = _new_call(wire.RELEASE_LEASE_AFTER, [*ref, delay]) if delay else _new_call(wire.RELEASE_LEASE, [*ref])
 
         async def release() -> Reply:
-            with self._leases.ending(ref.id):
+            with self._leases.ending(ref.id, call):
                 return await self.transport.command(call)
 
         try:

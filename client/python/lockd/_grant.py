@@ -102,7 +102,8 @@ class Grant:
         self.successor_ready_at = 0  # log index at which a nominee last reported that it is ready
         self.on_successor_ready: Callable[[], None] = lambda: None
         self.ancestors: tuple[Grant, ...] = ()  # the enclosing holds, innermost first
-        self.user: Caller | None = None  # set while a with block or a campaign's loop body runs
+        self.block: Caller | None = None  # the caller that entered a running with block
+        self.campaigner: Caller | None = None  # the caller to which a campaign has yielded the lock
         # Set if the application has requested a delayed release of the lease. Even if that has
         # failed, the end of a with block must not release the lease.
         self.delay_requested = False
@@ -124,6 +125,13 @@ class Grant:
             return Lost("the hold belongs to the parent of this forked process")
         self.expire()
         return copy.copy(self.ended.result()) if self.ended.done() else None
+
+    def is_used_by_another(self, caller: Caller | None) -> bool:
+        """Return whether anyone but caller may be working under the hold."""
+        if block := self.block:  # a block can outlive the task or thread that entered it
+            return block != caller
+        campaigner = self.campaigner
+        return campaigner is not None and campaigner != caller and campaigner.is_alive()
 
     def remaining(self) -> int:
         return 0 if self.error() else min(self.deadline.remaining(), (self.grace or self.deadline).remaining())

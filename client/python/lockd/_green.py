@@ -142,7 +142,7 @@ class Mailbox:
         at_eof.close()
 
     def _read(self) -> None:
-        _process.readers.add(current_greenlet())
+        mark_own_greenlet()
         try:
             while self.users and self._pid == os.getpid():
                 self.library.wait_readable(self._reader.fileno())
@@ -163,7 +163,7 @@ class _Process:
     def __init__(self) -> None:
         self.main_thread: int = original("_thread", "get_ident")()
         self.main_mailbox: Mailbox | None = None
-        self.readers: weakref.WeakSet[Any] = weakref.WeakSet()  # the greenlets of the mailboxes
+        self.own: weakref.WeakSet[Any] = weakref.WeakSet()  # the greenlets that do the client's work
         self.local = native_local()  # mailbox is the Mailbox of the current thread
 
     def reset(self) -> None:
@@ -241,13 +241,18 @@ def spawn_in_application(action: Callable[[], object]) -> bool:
     return True
 
 
+def mark_own_greenlet() -> None:
+    """Record that the running greenlet works for the client, and not under a lock."""
+    _process.own.add(current_greenlet())
+
+
 def other_greenlets_alive() -> bool:
     """Return whether a greenlet of the application, other than the caller, has unfinished work."""
     if not (greenlet := _attribute("greenlet", "greenlet")):
         return False
     get_hub = _attribute("gevent._hub_local", "get_hub_if_exists")
     eventlet_hub = getattr(_attribute("eventlet.hubs", "_threadlocal"), "hub", None)
-    ignored = [current_greenlet(), get_hub and get_hub(), eventlet_hub and eventlet_hub.greenlet, *_process.readers]
+    ignored = [current_greenlet(), get_hub and get_hub(), eventlet_hub and eventlet_hub.greenlet, *_process.own]
     # No library lists all greenlets. isinstance would evaluate the lazy proxies of the application.
     found = (item for item in gc.get_objects() if issubclass(type(item), greenlet))
     return any(item and item.parent is not None and item not in ignored for item in found)

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 
 from . import wire
 from ._grant import Grant
+from ._transport import Call
 from .errors import Error, error_for_code
 
 
@@ -22,6 +23,8 @@ class LeaseRegistry:
         # Each set lives as long as one of its grants does.
         self._by_lease: weakref.WeakValueDictionary[bytes, weakref.WeakSet[Grant]] = weakref.WeakValueDictionary()
         self._ending: list[bytes] = []  # the lease ID of each pending release or takeover
+        # The leases that an unanswered release or takeover can still end at any time.
+        self._in_doubt: set[bytes] = set()
         # Pending renewals that do not overlap a release or takeover.
         self._renewing: dict[object, bytes] = {}
 
@@ -50,7 +53,7 @@ class LeaseRegistry:
             grant.end(error)
 
     @contextlib.contextmanager
-    def ending(self, lease: bytes) -> Iterator[None]:
+    def ending(self, lease: bytes, call: Call | None = None) -> Iterator[None]:
         """Wrap a release or takeover request.
 
         The lease ends locally before the request is sent, because the response may be lost.
@@ -61,12 +64,18 @@ class LeaseRegistry:
         self._ending.append(lease)
         try:
             yield
+        except BaseException:
+            if call and call.attempts:
+                self._in_doubt.add(lease)
+            raise
         finally:
             self._ending.remove(lease)
 
     @contextlib.contextmanager
     def renewing(self, name: str, lease: bytes) -> Iterator[None]:
         """Wrap a renewal. Raises NotHeld if a release or takeover overlaps it."""
+        if lease in self._in_doubt:
+            raise error_for_code(wire.GONE, f"{name}: an unanswered release or takeover may still end the lease")
         key = object()
         if lease not in self._ending:
             self._renewing[key] = lease

@@ -16,7 +16,7 @@ from collections.abc import Awaitable, Callable
 from typing import Any, TypeVar
 
 from . import _clock, _green
-from ._threads import Future, is_exiting
+from ._threads import Future, is_releasing
 
 T = TypeVar("T")
 
@@ -121,7 +121,7 @@ def call_when_done(future: Future[T], action: Callable[[], object]) -> Callable[
     loop = asyncio.get_running_loop()
 
     def done(_: object) -> None:
-        if isinstance(loop, Loop) or not is_exiting():
+        if isinstance(loop, Loop) or not is_releasing():
             with contextlib.suppress(RuntimeError):  # the loop is closed
                 loop.call_soon_threadsafe(action)
 

@@ -38,6 +38,7 @@ class Outbox(Service):
         super().reset()
         self._items: collections.deque[_Item] = collections.deque()  # includes the running item
         self._overdue: Future[None] | None = None
+        self._overdue_at_exit: Future[None] | None = None
         self.busy = False  # whether an action is running
         self.dropped = 0
 
@@ -61,14 +62,15 @@ class Outbox(Service):
             self._overdue = last
 
     def flush_at_exit(self, timeout: float) -> bool:
-        """Wait up to timeout seconds for the queued actions, and return whether they are done."""
-        self._overdue = None
-        greenlets_stopped = _threads.is_exiting() and _green.threads_are_green()
-        if self._running.locked() and not greenlets_stopped:
-            if last := self._last_to_await():
-                _threads.wait(last, timeout=timeout)
-        elif not self.busy:
-            self.work()
+        """Wait up to timeout seconds for the queued actions, and return whether they are done.
+
+        The caller never runs them itself, because it could not give up on one that blocks.
+        """
+        self._overdue = self._overdue_at_exit
+        if last := self._last_to_await():
+            self.wake()
+            if not _threads.wait(last, timeout=timeout):
+                self._overdue = self._overdue_at_exit = last
         return not self._items
 
     def work(self) -> None:
@@ -99,13 +101,14 @@ class Outbox(Service):
         def run() -> None:
             try:
                 if os.getpid() == pid:
+                    _green.mark_own_greenlet()
                     self._idle.acquire(False)
                     self.work()
             finally:
                 if os.getpid() == pid:
                     self._stop()
 
-        return _green.spawn_in_application(run)
+        return _threads.spawn_in_application(run)
 
 
 logs = Outbox("lockd")

@@ -6,6 +6,7 @@ them. The engine's thread receives only a trace context, and none of the caller'
 
 from __future__ import annotations
 
+import atexit
 import contextlib
 import contextvars
 import functools
@@ -41,6 +42,8 @@ else:
     _lost_counter = _meter.create_counter(
         "lockd.client.lock.lost", description="Number of holds that ended without a release."
     )
+
+_EXIT_TIMEOUT = 2  # maximum number of seconds that the exit waits for pending spans
 
 
 class _Origin:
@@ -122,6 +125,16 @@ def _is_enabled() -> bool:
     )
 
 
+def flush_at_exit() -> None:
+    _outbox.spans.flush_at_exit(_EXIT_TIMEOUT)
+
+
+@functools.cache
+def _register_flush() -> None:
+    """Flush before the providers shut down. They exist by now, so their handlers run later."""
+    atexit.register(flush_at_exit)
+
+
 def engine_context() -> contextvars.Context:
     """Return the context in which the engine works for the caller."""
     result = contextvars.Context()
@@ -146,6 +159,7 @@ def trace_wait(request: Request) -> Iterator[None]:
     if not _is_enabled():
         yield
         return
+    _register_flush()
     wait = Wait(request)
     token = _origin.set(wait)
     try:
@@ -166,6 +180,7 @@ def start_hold(grant: Grant) -> Callable[[], None]:
     """
     if not _is_enabled():
         return lambda: None
+    _register_flush()
     start_time, start, parent = time.time_ns(), _clock.monotonic(), context.get_current()
 
     def record(duration: float, end_time: int, error: Error | None) -> None:

@@ -25,13 +25,15 @@ T = TypeVar("T")
 
 # An unbounded wait can miss Ctrl-C, and a greenlet would not notice a fork.
 _MAX_SLEEP = 1.0
+_UNTIL_EXIT = 86400  # seconds; unlike a bare future, a timer keeps its task from being collected
 
 get_ident: Callable[[], int] = _green.original("_thread", "get_ident")
 _local = _green.native_local()  # marker is an object that lives as long as the thread
 # The markers of the threads that lockd has started for its own work, keyed by thread ID.
 _own_threads: weakref.WeakValueDictionary[int, _Marker] = weakref.WeakValueDictionary()
-# Maps a process ID to the thread or greenlet that is releasing the locks at exit.
+# Maps a process ID to the thread or greenlet that is stopping the clients at exit.
 _exiting: dict[int, Caller] = {}
+_releasing: set[int] = set()  # IDs of the exiting processes that do not leave their locks to expire
 
 
 def new_mutex() -> contextlib.AbstractContextManager[object]:
@@ -124,7 +126,7 @@ def wait(*futures: Future[Any], timeout: float | None = None) -> bool:
             finally:
                 for future in futures:
                     future.remove_done_callback(wake)
-    stop_if_exiting()
+    stop_if_released()
     return done()
 
 
@@ -212,7 +214,7 @@ class Caller:
         self._marker = weakref.ref(marker)
 
     def __eq__(self, other: object) -> bool:
-        return isinstance(other, Caller) and self._marker() is other._marker()
+        return isinstance(other, Caller) and self._marker() is other._marker() is not None
 
     def __hash__(self) -> int:
         return id(self._marker)
@@ -226,25 +228,53 @@ def in_event_loop() -> bool:
     return asyncio._get_running_loop() is not None
 
 
-def begin_exit() -> None:
-    """Record that the caller is about to release the process's locks."""
+def begin_exit(release: bool) -> None:
+    """Record that the caller is about to cancel all requests, and maybe release all locks."""
     _exiting[os.getpid()] = Caller()
+    if release:
+        _releasing.add(os.getpid())
 
 
 def is_exiting() -> bool:
     return bool(_exiting) and os.getpid() in _exiting
 
 
+def is_releasing() -> bool:
+    """Return whether the exit releases the locks. Otherwise, losses must still be signaled."""
+    return bool(_releasing) and os.getpid() in _releasing
+
+
+def _must_stop() -> bool:
+    return is_exiting() and not sys.is_finalizing() and _exiting[os.getpid()] != Caller()
+
+
 def stop_if_exiting() -> None:
-    """Block a daemon thread forever once the locks are being released at exit.
+    """Block a daemon thread forever once the requests are being canceled at exit.
 
     The interpreter is about to stop the thread anyway. Until then, the thread must neither enter a
-    critical section nor report the closed client as a failure.
+    critical section nor report the canceled request as a failure.
     """
-    if is_exiting() and not sys.is_finalizing() and _exiting[os.getpid()] != Caller():
+    if _must_stop():
         lock = new_lock()
         while True:
             lock.acquire()
+
+
+async def stop_task_if_exiting() -> None:
+    """Like stop_if_exiting, but let the event loop continue, because it signals losses."""
+    if _must_stop():
+        await asyncio.sleep(_UNTIL_EXIT)
+
+
+def stop_if_released() -> None:
+    """Stop a thread that has entered Python after the exit found none and released the locks."""
+    if is_releasing():
+        stop_if_exiting()
+
+
+def spawn_in_application(action: Callable[[], object]) -> bool:
+    """Like _green.spawn_in_application, but return False at exit, when no greenlet resumes."""
+    return not is_exiting() and _green.spawn_in_application(action)
 
 
 if hasattr(os, "register_at_fork"):

@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import contextvars
-import functools
 import math
 import os
 import sys
@@ -124,20 +123,25 @@ class _Runner:
             with contextlib.suppress(RuntimeError):  # the loop is closed
                 self._loop.call_soon_threadsafe(check, context=contextvars.Context())
 
-    def release_at_exit(self, in_use: Callable[[], bool]) -> Future[None]:
-        """Release the locks unless they may be in use, and return a future for the completion."""
+    def release_at_exit(self, in_use: bool) -> Future[None]:
+        """Release the locks unless they may be in use, and return a future for the completion.
+
+        Locks and leases that may be in use keep working, and report a loss, until the process ends.
+        """
         released: Future[None] = Future()
-        leave_locks = bool(self._grants()) and in_use()
 
         async def release() -> None:
-            if not leave_locks:
+            if not in_use:
                 for grant in self._grants():
                     grant.end_by_release()  # a destructor that releases the lock must not see a loss
                 self.close()
                 return
-            log.info("leaving the locks to expire, because other threads or greenlets may be using them")
             self.engine.calls.cancel()
             await self.engine.calls.join()
+            if self._grants():
+                log.info("leaving the locks to expire, because other threads or greenlets may be using them")
+            elif session := self.engine.current_session:
+                session.end(CLOSED_MESSAGE)
             await self.engine.background.join()
             finish(None)
 
@@ -223,18 +227,19 @@ class Job(Generic[T]):
             if not _threads.wait(self._future):
                 raise Closed(_FORKED_MESSAGE if self._worker.inherited else CLOSED_MESSAGE)
             flush_telemetry(self._finish())
+            _threads.stop_if_exiting()
             return self._future.result()
         except BaseException:
             self._abandon()
             raise
 
     async def async_result(self) -> T:
-        _threads.stop_if_exiting()
+        await _threads.stop_task_if_exiting()
         try:
             self._worker.call_soon(self._start)
             await wait_for_future(self._future)
             await flush_telemetry_async(self._finish())
-            _threads.stop_if_exiting()
+            await _threads.stop_task_if_exiting()
             return self._future.result()
         except BaseException:
             self._abandon()
@@ -303,13 +308,15 @@ def _others_may_be_working(main_thread: int) -> bool:
 
 def _release_all(main_thread: int) -> None:
     """Release the locks of all clients concurrently, because the process is exiting."""
-    _threads.begin_exit()
-    start, in_use = _clock.monotonic(), functools.cache(lambda: _others_may_be_working(main_thread))
+    in_use = bool(_running) and _others_may_be_working(main_thread)
+    _threads.begin_exit(release=bool(_running) and not in_use)
+    start = _clock.monotonic()
     for runner, released in [(runner, runner.release_at_exit(in_use)) for runner in list(_running)]:
         config = runner.engine.config
         if not _threads.wait(released, timeout=start + min(config.timeout, _EXIT_TIMEOUT) - _clock.monotonic()):
             endpoints = ", ".join(config.endpoints)
             log.warning("exiting without a response from %s; any locks stay held until their TTL expires", endpoints)
+    _telemetry.flush_at_exit()
     _log.flush_at_exit()
 
 

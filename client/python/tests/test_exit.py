@@ -188,6 +188,36 @@ class ExitTest(ProgramTest):
         """)
         self.assertEqual((output, count_waiters(self.name)), ("", 0))
 
+    def test_loss_during_the_exit_is_signaled(self) -> None:
+        output = self.run_program("""
+            import asyncio
+            ready, seen, leases = threading.Barrier(3), queue.SimpleQueue(), lockd.AsyncClient(ttl=600)
+            async def work():
+                async with leases.lease(name + "/lease", ttl=600):
+                    waiter = asyncio.create_task(leases.lock(name))
+                    while not (await leases.get(name)).waiters:
+                        pass
+                    ready.wait()
+                    try:
+                        await asyncio.sleep(600)
+                    finally:
+                        seen.put("body")
+            def monitor():
+                ready.wait()
+                seen.put(lock.wait_ended() and "wait")
+            def lose():
+                now = lockd.wire.now
+                lockd.wire.now = lambda: now() + 600 * lockd.wire.SECOND
+                print(sorted(seen.get(timeout=60) for _ in range(3)))
+            lock = client.lock(name)
+            lock.on_lost(lambda _: seen.put("callback"))
+            threading.Thread(target=asyncio.run, args=[work()], daemon=True).start()
+            threading.Thread(target=monitor, daemon=True).start()
+            ready.wait()
+            lockd._log.flush_at_exit = lose  # the last step of the exit
+        """)
+        self.assertEqual(output, "['body', 'callback', 'wait']\n")
+
     def test_pending_log_records_are_written(self) -> None:
         output = self.run_program("""
             import logging

@@ -25,6 +25,16 @@ green.spawn(lockd.run_once(name, at_least=600)(lambda: lockd.current_lock().on_l
 client.lock(name + "/held")
 print(green.wait(timeout=60))
 """
+BLOCKED_LOG_PROGRAM = """
+import logging
+class Handler(logging.Handler):
+    def emit(self, record):
+        if sys.argv[2] in record.getMessage():
+            time.sleep(600)
+logging.basicConfig(level=logging.INFO, handlers=[Handler()])
+lockd._log._EXIT_TIMEOUT = 0.01
+client.lock(name, shared=2)
+"""
 
 
 class GreenExitTest(test_exit.ProgramTest):
@@ -35,6 +45,14 @@ class GreenExitTest(test_exit.ProgramTest):
                     self.name += "/next"
                     self.assertEqual(self.run_program(program, before_import=patch), "")
                     self.assertEqual(self.held(), [held])
+
+    def test_blocked_log_handler_neither_prevents_the_exit_nor_keeps_a_lock(self) -> None:
+        for library, patch in PATCHES.items():
+            for record in "treating shared=2", "session ended":  # before and during the exit
+                with self.subTest(library, record=record):
+                    self.name += "/next"
+                    self.assertEqual(self.run_program(BLOCKED_LOG_PROGRAM, record, before_import=patch), "")
+                    self.assertEqual(self.held(), [False])
 
     def test_open_client_does_not_keep_gevent_waiting(self) -> None:
         self.assertEqual(self.run_program(WAIT_PROGRAM, before_import=PATCHES["gevent"]), "True\n")

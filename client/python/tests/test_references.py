@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import asyncio
 from types import SimpleNamespace
 from unittest import mock
 
 import lockd
-from lockd import guard
+from lockd import guard, wire
+from lockd._connection import Connection
 from lockd._engine import Engine
-from tests.support import ClientTest
+from tests.support import TIMEOUT, ClientTest, wait_until
 
 
 def describe(lease: lockd.LeasedLock) -> tuple[object, ...]:
@@ -43,6 +45,23 @@ class ReferenceTest(ClientTest):
         lease.renew("2h")
         self.assertGreater(renewed.valid_for, 3600)
         self.assertIsInstance(renewed.breaking, lockd.Broken)
+
+    def test_no_renewal_succeeds_while_an_unanswered_takeover_can_arrive(self) -> None:
+        async def run() -> None:
+            async with lockd.AsyncClient(timeout=TIMEOUT) as client:
+                lease = await client.lease(self.name, ttl=600)
+                with mock.patch.object(Connection, "send") as send:
+                    takeover = asyncio.create_task(client.take_lease(lease.ref, 1))
+                    await asyncio.sleep(0)
+                    wait_until(lambda: any(call.args[0] == wire.TAKE_LEASE for call in send.call_args_list))
+                    takeover.cancel()
+                    await asyncio.wait([takeover])
+                    wait_until(lambda: client._worker.engine._takeover_ids)
+                with self.assertRaises(lockd.NotHeld):
+                    await client.renew_lease(lease.ref, 600)
+                self.assertTrue((await client.take_lease(lease.ref, 600)).held)
+
+        asyncio.run(run())
 
     def test_unknown_floor_fences_off_no_reader(self) -> None:
         first, second = (self.client.lease(self.name, ttl=600, shared=True) for _ in range(2))

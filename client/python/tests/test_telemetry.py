@@ -10,7 +10,7 @@ from opentelemetry.sdk.trace import Span, SpanProcessor, TracerProvider
 
 import lockd
 from lockd import _outbox, _telemetry
-from tests import test_isolation
+from tests import test_exit, test_isolation
 from tests.support import TIMEOUT, ClientTest, break_hold, wait_until
 
 
@@ -82,3 +82,25 @@ class TelemetryTest(ClientTest):
         with in_trace(0xB):
             self.client.take_lease(lease.ref, 600)
         self.assertEqual(self.other.holders(self.name)[0].trace_id, f"{0xB:032x}")
+
+
+class ExitTest(test_exit.ProgramTest):
+    def test_pending_spans_are_exported_before_the_provider_shuts_down(self) -> None:
+        output = self.run_program("""
+            from opentelemetry import trace
+            from opentelemetry.sdk.trace import SpanProcessor, TracerProvider
+            class Processor(SpanProcessor):
+                def on_end(self, span):
+                    exiting.wait()
+                    time.sleep(0.05)
+                    print(span.name)
+                def shutdown(self):
+                    print("shutdown")
+            provider, exiting = TracerProvider(), threading.Event()
+            provider.add_span_processor(Processor())
+            trace.set_tracer_provider(provider)
+            lockd._telemetry._EXIT_TIMEOUT = 60
+            client.lock(name).release()
+            atexit.register(exiting.set)
+        """)
+        self.assertEqual(output.split(), ["lockd.lock.wait", "lockd.lock.hold", "shutdown"])

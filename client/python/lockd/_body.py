@@ -1,0 +1,80 @@
+"""Cancels the body of an async with block when its hold ends."""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+import sys
+import weakref
+from typing import Any
+
+from ._grant import Grant
+from ._log import warn_once
+from ._tasks import current_task
+from .errors import Lost
+
+# The bodies that the current code belongs to. The tasks that a body starts inherit them, because
+# asyncio.wait_for, gather and shield make their calls in a new task.
+_enclosing: contextvars.ContextVar[tuple[Body, ...]] = contextvars.ContextVar("lockd.bodies", default=())
+# How many running bodies have canceled each task. It stands in for Task.cancelling before 3.11.
+_cancellations: weakref.WeakKeyDictionary[asyncio.Task[Any], int] = weakref.WeakKeyDictionary()
+
+
+class Body:
+    """The running body of an async with block."""
+
+    def __init__(self, grant: Grant) -> None:
+        self.grant = grant
+        self.canceled = False
+        self.released_by_itself = False
+        self._task: asyncio.Task[Any] | None = current_task()
+        self._cancellations_at_entry = _count_cancellations(self._task)
+        self._task.add_done_callback(self._warn)
+        _enclosing.set((*(body for body in _enclosing.get() if body._task), self))
+
+    def cancel_if_ended(self) -> None:
+        """Cancel the task once, if the hold has ended other than by the body's own release."""
+        error = self.grant.error()
+        expected = not error or (self.released_by_itself and not isinstance(error, Lost))
+        if self._task and not self.canceled and not expected and self._task.cancel():
+            self.canceled = True
+            _cancellations[self._task] = _cancellations.get(self._task, 0) + 1
+
+    def finish(self) -> bool:
+        """End the body, and return whether only its hold's end has canceled the task."""
+        task, self._task = self._task, None
+        assert task
+        task.remove_done_callback(self._warn)
+        _enclosing.set(tuple(body for body in _enclosing.get() if body._task))
+        if not self.canceled:
+            return False
+        _cancellations[task] -= 1
+        if sys.version_info >= (3, 11):
+            task.uncancel()
+        return _count_cancellations(task) <= self._cancellations_at_entry
+
+    def _warn(self, _: object) -> None:
+        warn_once(
+            f"{self.grant.names[0]!r}: the task that entered the async with block has ended, so a loss cannot cancel "
+            "the work (enter the block in the task that does the work, or use on_lost)"
+        )
+
+
+def announce_release(hold: Grant | bytes) -> None:
+    """Record that the caller ends a grant, or the lease with an ID. That spares its own body."""
+    for body in _enclosing.get():
+        if hold in (body.grant, body.grant.lease) and not body.grant.error():
+            body.released_by_itself = True
+
+
+def callback_context() -> contextvars.Context:
+    """Return a copy of the current context for a callback, which is not part of any body."""
+    context = contextvars.copy_context()
+    context.run(_enclosing.set, ())
+    return context
+
+
+def _count_cancellations(task: asyncio.Task[Any]) -> int:
+    if sys.version_info >= (3, 11):
+        return task.cancelling()
+    return _cancellations.get(task, 0)

@@ -1,0 +1,145 @@
+"""Tests that no with block keeps working unnoticed under a lock that has ended."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import gc
+import unittest
+from collections.abc import Awaitable, Callable
+from unittest import mock
+
+import lockd
+from tests.support import TIMEOUT, break_hold, wait_until
+
+Action = Callable[[lockd.AsyncLeasedLock], Awaitable[object]]
+
+
+class BlockTest(unittest.IsolatedAsyncioTestCase):
+    async def asyncSetUp(self) -> None:
+        asyncio.get_running_loop().set_debug(False)
+        self.name = self.id()
+        self.client, self.other = lockd.AsyncClient(ttl=600, timeout=TIMEOUT), lockd.Client(timeout=TIMEOUT)
+        self.addAsyncCleanup(self.client.aclose)
+        self.addCleanup(self.other.close)
+        self.endings: dict[str, Action] = {
+            "release": lambda lease: lease.release(),
+            "delay": lambda lease: lease.release(after=1),
+            "release_lease": lambda lease: self.client.release_lease(lease.ref),
+            "take_lease": lambda lease: self.client.take_lease(lease.ref, 600),
+        }
+
+    async def start_block(self, lock: lockd.AsyncLock) -> asyncio.Task[None]:
+        """Return a task that waits inside the lock's block."""
+
+        async def work() -> None:
+            async with lock:
+                await asyncio.sleep(TIMEOUT)
+
+        task = asyncio.create_task(work())
+        await asyncio.sleep(0)
+        return task
+
+    async def assert_lost(self, task: asyncio.Task[None]) -> None:
+        with self.assertRaises(lockd.Lost):
+            await task
+
+    async def test_end_by_another_task_cancels_the_body(self) -> None:
+        self.endings["thread"] = lambda lease: asyncio.to_thread(asyncio.run, lease.release())
+        self.endings["break"] = lambda lease: self.client.break_lock(lease.names[0], lease.token, now=True)
+        for kind, end in self.endings.items():
+            with self.subTest(kind):
+                lease = await self.client.lease(f"{self.name}/{kind}", ttl=600)
+                task = await self.start_block(lease)
+                await end(lease)
+                await self.assert_lost(task)
+
+    async def test_handover_by_another_task_cancels_the_body(self) -> None:
+        lock = await self.client.lock(self.name)
+        task, successor = await self.start_block(lock), asyncio.create_task(self.client.lock(self.name))
+        while not ((info := await self.client.get(self.name)) and info.waiters):
+            pass
+        await lock.hand_over()
+        await successor
+        await self.assert_lost(task)
+
+    async def test_release_by_a_callback_cancels_the_body(self) -> None:
+        releases: list[asyncio.Task[None]] = []
+        with self.assertRaises(lockd.Lost):
+            async with self.client.lock(self.name) as lock:
+                lock.on_breaking(lambda _: releases.append(asyncio.create_task(lock.release())))
+                break_hold(self.name, lock.token, grace=3600)
+                await asyncio.sleep(TIMEOUT)
+        await releases[0]
+
+    async def test_body_continues_after_its_own_release(self) -> None:
+        for kind, end in self.endings.items():
+            for in_task in False, True:
+                async with self.client.lease(f"{self.name}/{kind}/{in_task}", ttl=600) as lease:
+                    await (asyncio.gather(end(lease)) if in_task else end(lease))
+                    await self.client.get(self.name)
+                    self.assertFalse(lease.held)
+
+    async def test_inner_block_keeps_the_cancellation_of_the_outer_one(self) -> None:
+        finished = False
+        with self.assertRaises(lockd.Lost):
+            async with self.client.lock(self.name) as outer:
+                with contextlib.suppress(lockd.Lost):
+                    async with self.client.lock(self.name + "/inner") as inner:
+                        for lock in inner, outer:
+                            break_hold(lock.names[0], lock.token, grace=0)
+                        wait_until(lambda: inner.lost and outer.lost)
+                        self.client._worker.close().result()  # the worker has notified the loop
+                        await asyncio.sleep(TIMEOUT)
+                finished = True
+        self.assertFalse(finished)
+
+    async def test_block_keeps_the_leadership_of_a_collected_campaign(self) -> None:
+        async with await self.client.campaign(self.name).__anext__() as leadership:
+            gc.collect()
+            for _ in range(3):
+                self.assertTrue(await self.client.check_token(self.name, leadership.token))
+        campaign = self.other.campaign(self.name)
+        with next(campaign) as blocking:
+            del campaign
+            gc.collect()
+            self.assertTrue(blocking.held)
+        self.assertIsNone(self.other.leader(self.name))
+
+    async def test_block_that_outlives_its_task_is_reported_and_survives_close(self) -> None:
+        with self.assertRaises(lockd.Lost), mock.patch("lockd._engine._MAX_BLOCK_WAIT", 0):
+            async with contextlib.AsyncExitStack() as stack:
+                with self.assertLogs("lockd") as logs:
+                    await asyncio.gather(stack.enter_async_context(self.client.lock(self.name)))
+                    await self.client.aclose()
+                    self.assertTrue(self.other.holders(self.name))
+                    wait_until(lambda: any("cannot cancel" in line for line in logs.output))
+
+    async def test_close_fails_requests_while_it_waits_for_a_broken_block(self) -> None:
+        busy, finish = self.other.lock(self.name + "/busy"), asyncio.Event()
+        lock = await self.client.lock(self.name)
+
+        async def work() -> None:
+            async with lock:
+                try:
+                    await asyncio.sleep(TIMEOUT)
+                finally:
+                    await finish.wait()
+
+        task = asyncio.create_task(work())
+        pending = self.client.lock(*busy.names), self.client.lease(*busy.names, ttl=600)
+        requests = asyncio.gather(*pending, return_exceptions=True)
+        while not ((info := await self.client.get(*busy.names)) and len(info.waiters) == len(pending)):
+            pass
+        break_hold(self.name, lock.token, grace=0)
+        await lock.wait_ended()
+        with mock.patch("lockd._engine._MAX_BLOCK_WAIT", TIMEOUT):
+            closing = asyncio.create_task(self.client.aclose())
+            self.assertEqual([type(error) for error in await requests], [lockd.Closed] * 2)
+            busy.release()
+            wait_until(lambda: not self.other.get(*busy.names))
+            self.assertTrue(self.other.holders(self.name) and not closing.done())
+            finish.set()
+            await closing
+        await self.assert_lost(task)
+        self.assertEqual(self.other.holders(self.name), [])
