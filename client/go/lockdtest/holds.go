@@ -62,8 +62,8 @@ func (n *Node) Hold(name string, opts ...client.Option) *client.Lock {
 //     renewal.
 func (n *Node) Lose(name string) {
 	n.t.Helper()
-	n.losing.Add(1)
-	defer n.losing.Done()
+	n.losing.Begin()
+	defer n.losing.End()
 	if err := n.lose(name); err != nil {
 		// Fatalf stops only this goroutine, so a job in the test's goroutine would never return.
 		defer n.closeClient(n.app)

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"sync"
 	"testing"
 	"time"
 
@@ -14,6 +13,7 @@ import (
 	tracenoop "go.opentelemetry.io/otel/trace/noop"
 
 	"github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/client/go/internal/work"
 	"github.com/lockd/lockd/lockd"
 	"github.com/lockd/lockd/lockd/locktable"
 )
@@ -42,8 +42,8 @@ type Node struct {
 	app      *client.Client // returned by Start
 	other    *client.Client // acts for Hold and Lose, and is never disconnected
 
-	ended  chan struct{}  // closed when the node's cleanup starts
-	losing sync.WaitGroup // calls of Lose in progress
+	ended  chan struct{} // closed when the node's cleanup starts
+	losing work.Counter  // calls of Lose in progress, which can start concurrently with the cleanup
 }
 
 // Start starts a node without any locks, and returns a client for the code under test. The cluster
@@ -78,7 +78,9 @@ func Start(t testing.TB) (*client.Client, *Node) {
 	n.app = n.newClient(n.Config())
 	t.Cleanup(func() {
 		close(n.ended)
-		n.losing.Wait()
+		if done := n.losing.Pending(); done != nil {
+			<-done
+		}
 	})
 	return n.app, n
 }
