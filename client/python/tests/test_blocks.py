@@ -34,7 +34,9 @@ class BlockTest(unittest.IsolatedAsyncioTestCase):
 
         async def work() -> None:
             async with lock:
-                await asyncio.sleep(TIMEOUT)
+                await lock.wait_ended()
+                await asyncio.sleep(0)
+                self.fail("the body was not canceled")
 
         task = asyncio.create_task(work())
         await asyncio.sleep(0)
@@ -69,7 +71,8 @@ class BlockTest(unittest.IsolatedAsyncioTestCase):
             async with self.client.lock(self.name) as lock:
                 lock.on_breaking(lambda _: releases.append(asyncio.create_task(lock.release())))
                 break_hold(self.name, lock.token, grace=3600)
-                await asyncio.sleep(TIMEOUT)
+                await lock.wait_ended()
+                await asyncio.sleep(0)
         await releases[0]
 
     async def test_body_continues_after_its_own_release(self) -> None:
