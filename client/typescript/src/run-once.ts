@@ -1,7 +1,8 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import { Scope } from "./abort.js";
-import { Client } from "./client.js";
+import type { Client } from "./client.js";
 import { Clock } from "./clock.js";
+import { borrowDefaultClient } from "./default-client.js";
 import type { Duration } from "./duration.js";
 import { EmbargoError, hasCode, LockdError } from "./errors.js";
 import type { Lock } from "./lock.js";
@@ -56,9 +57,6 @@ interface Settings {
 
 const running = new AsyncLocalStorage<Lock>();
 
-/** The default client and the number of calls that are using it. */
-let shared: { client: Client; users: number } | undefined;
-
 /**
  * Wraps a job so that it runs on only one of the replicas that call it. The wrapper passes on `this`
  * and its arguments. `name` is the name of the lock, or a function that computes the name from
@@ -106,12 +104,12 @@ export function currentLock(): Lock {
 }
 
 async function run(name: string, { atLeast, timeout, client }: Settings, job: () => unknown): Promise<unknown> {
-  using borrowed = client ? { client, [Symbol.dispose]() {} } : borrowDefaultClient();
   using scope = new Scope();
   const late = () => new LockdError("unavailable", `${name}: the cluster did not respond within ${timeout} ms`);
   scope.after(timeout, () => scope.abort(late()));
   const clock = new Clock();
   const start = clock.now();
+  using borrowed = client ? { client, [Symbol.dispose]() {} } : await borrowDefaultClient(scope.signal);
   let started = false;
   const work = (lock: Lock) => {
     // If the event loop was blocked, the response can arrive before the overdue timer fires.
@@ -126,21 +124,6 @@ async function run(name: string, { atLeast, timeout, client }: Settings, job: ()
     if (error instanceof EmbargoError) throw new LockdError("unavailable", error.message, { cause: error });
     return undefined;
   }
-}
-
-/** Returns the default client. Its last user closes it, so that the process can exit. */
-function borrowDefaultClient(): { client: Client } & Disposable {
-  shared ??= { client: new Client(), users: 0 };
-  const current = shared;
-  current.users++;
-  return {
-    client: current.client,
-    [Symbol.dispose]() {
-      if (--current.users > 0) return;
-      shared = undefined;
-      void current.client.close();
-    },
-  };
 }
 
 function resolveSettings(options: RunOnceOptions): Settings {

@@ -14,6 +14,9 @@ import { invalid } from "./validate.js";
  */
 let lastRead: Promise<unknown> = Promise.resolve();
 
+/** The files that `SettingFile.fromEnv` returns during a call of `EnvFiles.use`. */
+let provided: readonly SettingFile[] = [];
+
 /** A text file that an option or an environment variable names. */
 export class SettingFile {
   /** The name of the option or variable. */
@@ -23,7 +26,7 @@ export class SettingFile {
   /** The result of the last read. */
   #contents: string | LockdError | undefined;
   /** False if the path was a pipe or device at first, which can be read only once. */
-  #regular = true;
+  #regular: boolean | undefined;
 
   static fromOption(name: string, path: string | undefined): SettingFile | undefined {
     if (path === undefined || path === null || path === "") return undefined;
@@ -35,7 +38,7 @@ export class SettingFile {
   }
 
   static fromEnv(name: string): SettingFile | undefined {
-    return SettingFile.fromOption(name, env(name));
+    return provided.find(({ setting }) => setting === name) ?? SettingFile.fromOption(name, env(name));
   }
 
   private constructor(setting: string, path: string) {
@@ -45,10 +48,11 @@ export class SettingFile {
 
   /**
    * Returns the contents as of the last read, or throws if the file was unreadable or empty. Only
-   * the first call, which the constructor of the client makes, reads the file.
+   * the first call, which the constructor of the client makes, reads the file, and never for a file
+   * that belongs to `EnvFiles`.
    */
   text(): string {
-    this.#contents ??= this.#readFirst();
+    if (!provided.includes(this)) this.#contents ??= this.#readFirst();
     if (this.#contents instanceof LockdError) throw this.#contents;
     if (!this.#contents) throw invalid(this.setting, this.path, "a non-empty file");
     return this.#contents;
@@ -56,8 +60,12 @@ export class SettingFile {
 
   /** Reads the file again without blocking the event loop. It never rejects. */
   async reread(): Promise<void> {
-    if (!this.#regular) return;
-    const read = lastRead.then(() => readOrOpen(this.path));
+    if (this.#regular === false) return;
+    const read = lastRead.then(async () => {
+      const stats = await fs.stat(this.path);
+      this.#regular ??= stats.isFile();
+      return await (stats.isFIFO() ? openPipe(this.path) : fs.readFile(this.path));
+    });
     lastRead = read.catch(ignore);
     try {
       const source = await read;
@@ -81,9 +89,40 @@ export class SettingFile {
   }
 }
 
-/** Reads a file. For a pipe, it returns a stream, because a thread would wait for the writer. */
-async function readOrOpen(path: string): Promise<Buffer | Socket> {
-  if (!(await fs.stat(path)).isFIFO()) return await fs.readFile(path);
+const FILE_VARIABLES = ["LOCKD_CREDENTIAL_FILE", "LOCKD_CACERT", "LOCKD_CERT", "LOCKD_KEY"];
+
+/** The files that the environment names, for clients that are created without blocking. */
+export class EnvFiles {
+  readonly #values = FILE_VARIABLES.map(env);
+  readonly #files = FILE_VARIABLES.flatMap((name) => SettingFile.fromEnv(name) ?? []);
+  #reading: Promise<unknown> | undefined;
+
+  /** Whether the variables still name these files. */
+  get current(): boolean {
+    return FILE_VARIABLES.every((name, i) => env(name) === this.#values[i]);
+  }
+
+  /** Reads the files, or joins the read that is in progress. It may never finish. */
+  async read(): Promise<void> {
+    this.#reading ??= Promise.all(this.#files.map((file) => file.reread())).finally(() => {
+      this.#reading = undefined;
+    });
+    await this.#reading;
+  }
+
+  /** Makes the client that `create` constructs use these files. An unread file counts as empty. */
+  use<T>(create: () => T): T {
+    provided = this.#files;
+    try {
+      return create();
+    } finally {
+      provided = [];
+    }
+  }
+}
+
+/** Opens a pipe as a stream, because a thread would wait for the writer. */
+async function openPipe(path: string): Promise<Socket> {
   const fd = await promisify(open)(path, constants.O_RDONLY | constants.O_NONBLOCK);
   return new Socket({ fd, writable: false }).unref();
 }

@@ -31,7 +31,7 @@ export interface WaitSpan {
  * application has installed `@opentelemetry/api`.
  */
 export class Telemetry {
-  readonly #api = loadAPI();
+  readonly #api = sharedAPI();
   #instruments:
     | { provider: otel.MeterProvider; wait: otel.Histogram; hold: otel.Histogram; lost: otel.Counter }
     | undefined;
@@ -154,6 +154,14 @@ function linkHolders(span: otel.Span, holders: HolderTrace[]): void {
     };
     span.addLink({ context, attributes: { "lockd.link": "blocked_by", "lockd.token": token } });
   }
+}
+
+let loaded: { api: typeof otel | undefined } | undefined;
+
+/** Loads the API only for the first client, because the search blocks the event loop. */
+function sharedAPI(): typeof otel | undefined {
+  loaded ??= { api: loadAPI() };
+  return loaded.api;
 }
 
 /**

@@ -3,9 +3,15 @@
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { once } from "node:events";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import fs from "node:fs/promises";
+import Module from "node:module";
 import { type AddressInfo, createServer } from "node:net";
-import { test } from "node:test";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { type TestContext, test } from "node:test";
 import { promisify } from "node:util";
+import { deferred } from "../src/abort.js";
 import { Client } from "../src/client.js";
 import { Clock } from "../src/clock.js";
 import { wireError } from "../src/errors.js";
@@ -111,6 +117,61 @@ test("the default client lets the process exit", async () => {
     timeout: 120_000,
   });
   assert.equal(stdout, "ran\n");
+});
+
+/** Points LOCKD_CREDENTIAL_FILE at a file that does not exist yet. */
+function useCredentialFile(t: TestContext): string {
+  const directory = mkdtempSync(join(tmpdir(), "lockd-"));
+  process.env.LOCKD_CREDENTIAL_FILE = join(directory, "secret");
+  t.after(() => {
+    delete process.env.LOCKD_CREDENTIAL_FILE;
+    rmSync(directory, { recursive: true });
+  });
+  return process.env.LOCKD_CREDENTIAL_FILE;
+}
+
+test("the default client never reads a file synchronously, and keeps its files between runs", async (t) => {
+  const path = useCredentialFile(t);
+  const job = runOnce("once/files", { atLeast: 0, timeout: "2m" }, token);
+  await assert.rejects(job(), { code: "invalid", message: /LOCKD_CREDENTIAL_FILE: ENOENT/ });
+  writeFileSync(path, "secret");
+
+  // A synchronous read would bypass the stall, and the job would run.
+  const stat = fs.stat;
+  let stall = deferred();
+  t.mock.method(fs, "stat", (path: string) => stall.promise.then(() => stat(path)));
+  t.after(() => stall.resolve());
+  await assert.rejects(runOnce("once/files", { atLeast: "200ms" }, token)(), {
+    code: "unavailable",
+    message: /credential files/,
+  });
+  stall.resolve();
+  assert(await job());
+
+  stall = deferred();
+  rmSync(path);
+  assert(await runOnce("once/kept", HOUR, token)());
+});
+
+test("only the first client searches for modules", async (t) => {
+  await new Client().close();
+  const load = t.mock.method(Module.prototype, "require");
+  assert(await runOnce("once/modules", HOUR, token)());
+  assert.deepEqual(
+    load.mock.calls.map((call) => call.arguments[0]),
+    [],
+  );
+});
+
+test("the default client reads a pipe once", async () => {
+  const entry = JSON.stringify(new URL("../src/run-once.js", import.meta.url));
+  const program = `import { runOnce } from ${entry};
+    const job = runOnce((i) => "once/pipe/" + i, { atLeast: 0, timeout: "2m" }, () => console.log("ran"));
+    await Promise.all([job(1), job(2)]);
+    await job(3);`;
+  const script = 'echo secret | LOCKD_CREDENTIAL_FILE=/dev/stdin "$0" --input-type=module --eval "$1"';
+  const { stdout } = await promisify(execFile)("sh", ["-c", script, process.execPath, program], { timeout: 120_000 });
+  assert.equal(stdout, "ran\nran\nran\n");
 });
 
 test("invalid arguments are rejected when the job is wrapped", () => {
