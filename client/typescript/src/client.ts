@@ -155,9 +155,9 @@ export class Client implements AsyncDisposable {
   }
 
   /** Releases the lease identified by `ref`, like `Lease.release`. */
-  async releaseLease(ref: string, options?: ReleaseOptions): Promise<void> {
+  async releaseLease(ref: string, options?: ReleaseOptions, ...extra: never[]): Promise<void> {
     const parsed = parseRef(ref);
-    const { delay, signal } = readReleaseOptions(this.#context, parsed, options);
+    const { delay, signal } = readReleaseOptions(this.#context, parsed, options, extra);
     await this.#context.finish(releaseLease(this.#context, parsed, delay), signal);
   }
 
@@ -269,7 +269,8 @@ export class Client implements AsyncDisposable {
    * Aborts all pending calls and releases all locks except leases. It waits at most one TTL for the
    * cluster to respond, and never rejects. If the function of `withLock` or the body of a campaign
    * is still running, its signal aborts and the release follows when it has finished. The call
-   * waits at most one second for that, so call it again after slower work.
+   * waits at most one second for that, so call it again after slower work. Keepalives stop, so the
+   * locks expire within one TTL even if the work continues.
    */
   close(): Promise<void> {
     return this.#contexts.close();

@@ -1,7 +1,7 @@
 import { ignore, Scope } from "./abort.js";
 import type { CallOptions, Context } from "./context.js";
 import { hasCode, type LockdError, messageOf } from "./errors.js";
-import { checkOptions, type Signature } from "./options.js";
+import { checkOptions, isOptions, type Signature, unchecked } from "./options.js";
 import { startTimer, stopTimer } from "./real-time.js";
 import type { EndReason, Grant } from "./views.js";
 import { warnOnce } from "./warnings.js";
@@ -176,6 +176,14 @@ export abstract class BaseHold implements Hold {
     if (this.held)
       this.#timer = startTimer(() => this.watchDeadline(), Math.min(this.remaining, this.pollInterval)).unref();
   }
+}
+
+/** Throws for the mistakes that would turn a delayed release into an immediate one. */
+export function checkReleaseDelay(signature: Signature, options: object | undefined, extra: readonly unknown[]): void {
+  // A listener receives an exit code and a signal, and the callback of `map` an index and an array.
+  const isCallback = typeof options === "number" && extra.length > 0 && !isOptions(extra[0]);
+  if (isCallback || typeof options === "function") return;
+  checkOptions({ ...signature, rules: { ...signature.rules, signal: unchecked } }, options, extra.filter(isOptions));
 }
 
 /**

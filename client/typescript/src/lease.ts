@@ -4,11 +4,11 @@ import { safetyMargin, validityPeriod } from "./clock.js";
 import type { CallOptions, Context } from "./context.js";
 import type { Duration } from "./duration.js";
 import { hasCode, type LockBrokenError, LockdError, LockLostError } from "./errors.js";
-import { BaseHold, type Hold, MAX_POLL_INTERVAL, type Names, releaseSignal } from "./hold.js";
+import { BaseHold, checkReleaseDelay, type Hold, MAX_POLL_INTERVAL, type Names, releaseSignal } from "./hold.js";
 import { leaseQuery, lookUpLease, type Ref, UNKNOWN_FLOOR } from "./lease-lookup.js";
 import type { Entry } from "./lease-registry.js";
 import { checkOptions } from "./options.js";
-import { RELEASE_DELAY, RELEASE_LEASE, renewSignature, SET_VALUE } from "./signatures.js";
+import { RELEASE_LEASE, renewSignature, SET_VALUE } from "./signatures.js";
 import type { Response } from "./transport.js";
 import { checkBytes, checkDuration, checkLeaseTTL, checkName, DAY } from "./validate.js";
 import { checkOutcome, type Grant, readBreak, readGrant, readLeaseTokens } from "./views.js";
@@ -63,14 +63,15 @@ export function parseRef(text: string): Ref {
   return [checkName(name), Buffer.from(id, "hex"), Number(token)];
 }
 
-/** Returns the delay and the signal. Only an invalid or misnamed `after` is an error. */
+/** Returns the delay and the signal. Only a mistake in `after` is an error. */
 export function readReleaseOptions(
   context: Context,
   [, id, token]: Ref,
   options: ReleaseOptions | undefined,
+  extra: readonly unknown[],
 ): { delay: number; signal: AbortSignal | undefined } {
   try {
-    if (typeof options !== "function") checkOptions(RELEASE_DELAY, options);
+    checkReleaseDelay(RELEASE_LEASE, options, extra);
     const delay = checkDuration("after", options?.after ?? 0, 0, 30 * DAY);
     return { delay, signal: releaseSignal(RELEASE_LEASE, options) };
   } catch (error) {
@@ -120,8 +121,8 @@ export class LeaseImpl extends BaseHold implements Lease, Entry {
     this.throwIfEnded();
   }
 
-  override async release(options?: ReleaseOptions): Promise<void> {
-    const { delay, signal } = readReleaseOptions(this.context, this.#ref, options);
+  override async release(options?: ReleaseOptions, ...extra: never[]): Promise<void> {
+    const { delay, signal } = readReleaseOptions(this.context, this.#ref, options, extra);
     await this.awaitRelease(this.#released ?? releaseLease(this.context, this.#ref, delay), signal);
   }
 

@@ -2,7 +2,7 @@ import { deferred, ignore, sleep } from "./abort.js";
 import type { CallOptions, Context } from "./context.js";
 import type { Duration } from "./duration.js";
 import { LockdError } from "./errors.js";
-import { BaseHold, checkBeforeReads, type Hold, type Names, releaseSignal } from "./hold.js";
+import { BaseHold, checkBeforeReads, checkReleaseDelay, type Hold, type Names, releaseSignal } from "./hold.js";
 import type { Value } from "./msgpack.js";
 import { checkOptions } from "./options.js";
 import type { Revocation } from "./revocations.js";
@@ -79,7 +79,8 @@ export class SessionLock extends BaseHold implements Lock, HoldListener {
     return session === this.#session ? this.#owner : undefined;
   }
 
-  override async release(options?: CallOptions): Promise<void> {
+  override async release(options?: CallOptions, ...extra: never[]): Promise<void> {
+    checkReleaseDelay(RELEASE, options, extra);
     const signal = releaseSignal(RELEASE, options);
     if (this.held) this.end(new LockdError("released", `${this.name} was released`));
     this.#released ??= this.#sendRelease();

@@ -10,6 +10,7 @@ import {
   callback,
   duration,
   type Hint,
+  isOptions,
   lenient,
   type Rule,
   type Signature,
@@ -134,7 +135,7 @@ const parent: Rule = (label, value) => {
 const shared: Rule = (label, value) => {
   const isAmbiguous =
     /Promise|Function/.test(typeName(value)) ||
-    (typeof value === "string" && /excl|write|no|never|null|undef|disabl/i.test(value));
+    (typeof value === "string" && !/^\s*(r|ro|s|sh|shared?|read(er|[-_ ]?(only|lock))?|enabled?)\s*$/i.test(value));
   return (isAmbiguous ? boolean : truthy)(label, value);
 };
 
@@ -218,10 +219,26 @@ export function renewSignature(defaultTTL: number): Signature {
   return { ...RENEW, hints: [hint, ...HOLD_HINTS], unsafeArgument: isLonger };
 }
 
+/** Reports whether the value asks for a delay, even if it lacks a unit. */
+function isDelay(value: unknown): boolean {
+  return exceeds(value, 0) || (isNumeric(value) && Number(value) > 0);
+}
+
+const hasDelay = (value: unknown): boolean => isDelay(isOptions(value) ? value.after : value);
+
 export const RELEASE: Signature = {
   call: "release",
   rules: { signal },
-  hints: [{ keys: /^after$/, advice: "only a lease has after; acquire a lock with atLeast" }],
+  // atLeast and lockDelay are not listed, because they may be the options of the request.
+  hints: [
+    {
+      keys: /^(release)?(after|delay)/,
+      advice: "only a lease has after; acquire a lock with atLeast",
+      unsafe: true,
+      when: (_, delay) => isDelay(delay),
+    },
+  ],
+  unsafeArgument: hasDelay,
 };
 
 export const RELEASE_LEASE: Signature = {
@@ -233,15 +250,11 @@ export const RELEASE_LEASE: Signature = {
       advice: "use after",
       option: "after",
       unsafe: true,
-      when: (_, delay) => exceeds(delay, 0),
+      when: (_, delay) => isDelay(delay),
     },
   ],
-  // A number may be the exit code that a listener receives.
-  unsafeArgument: (value) => typeof value === "string" && exceeds(value, 0),
+  unsafeArgument: hasDelay,
 };
-
-/** Rejects only the mistakes that would turn a delayed release into an immediate one. */
-export const RELEASE_DELAY: Signature = { ...RELEASE_LEASE, rules: { signal: unchecked, after: unchecked } };
 
 export const RENEW_LEASE: Signature = {
   ...RENEW,

@@ -120,7 +120,7 @@ test("calls reject arguments that are unsafe to ignore, before any effect", asyn
     [/omit shared and slots/, { slots: 3, exclusive: true }],
     [/listen to/, { onBreak: work }],
     [/new Client/, { endpoints: ADDRESS }],
-    [/invalid shared 'exclusive'/, { shared: "exclusive" }],
+    ...["exclusive", "w", "rw", "x", "read-write"].map((shared): [RegExp, object] => [/invalid shared/, { shared }]),
     [/did you mean lockDelay/, { lock_delay: 300 }],
     [/listen to the signal/, { onLost: work }],
     [/invalid wait NaN/, { wait: NaN }],
@@ -138,6 +138,12 @@ test("calls reject arguments that are unsafe to ignore, before any effect", asyn
     [/did you mean after/, lease, "release", { afterMs: TTL }],
     [/use after/, client, "releaseLease", lease.ref, { delay: "1m" }],
     [/got String/, lease, "release", "1m"],
+    [/got Number/, lease, "release", 30_000],
+    [/got Number/, client, "releaseLease", lease.ref, 30, { signal: t.signal }],
+    [/unexpected Object/, lease, "release", t.signal, { after: "1m" }],
+    [/only a lease/, lock, "release", { after: "1m" }],
+    [/only a lease/, lock, "release", { delay: "60" }],
+    [/got Number/, lock, "release", 30_000],
     [/got Number/, client, "withLock", name, 5000, work],
     [/invalid ttl undefined/, client, "lease", name],
     [/invalid atLeast/, client, "lease", name, { ttl: TTL, atLeast: TTL }],
@@ -180,6 +186,20 @@ test("unambiguous arguments are honored", async (t) => {
     async () => (await client.leader(t.name))?.value,
   );
   assert.equal(String(value), "x");
+});
+
+test("a release accepts an exit code, an index and the options of the request", async (t) => {
+  recordWarnings(t);
+  await using client = new Client({ ttl: TTL });
+  for (const args of [[1, null], [0], [{ after: 0 }]]) {
+    await call(await client.lock(t.name, { wait: 0 }), "release", ...args);
+    await call(await client.lease(t.name, { wait: 0, ttl: TTL }), "release", ...args);
+  }
+  const { ref } = await client.lease(t.name, { wait: 0, ttl: TTL });
+  await call(client, "releaseLease", ref, 1, ["", ref]);
+  const options = { wait: 0, lockDelay: 300 };
+  await call(await client.lock(t.name, options), "release", options);
+  assert.equal(await client.get(t.name), undefined);
 });
 
 test("harmless input causes one warning", async (t) => {
