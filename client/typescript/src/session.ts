@@ -1,5 +1,5 @@
 import { randomBytes } from "node:crypto";
-import { ignore, Scope } from "./abort.js";
+import { ignore, Scope, sleep } from "./abort.js";
 import { type Clock, safetyMargin, validityPeriod } from "./clock.js";
 import { type CommandSession, Commands } from "./commands.js";
 import type { Config, SessionState } from "./config.js";
@@ -123,9 +123,22 @@ export class Session implements Listener, CommandSession {
     return !this.signal.aborted;
   }
 
+  /**
+   * Gives up a session that may still be open in the cluster. Close would release its locks at
+   * once, so it is delayed by the safety margin, in which the holders stop their work.
+   */
   markLost(reason: string): void {
+    this.#lose(reason, this.#holds.size > 0 ? safetyMargin(this.#context.config.effectiveTTL) : 0);
+  }
+
+  /** Is like `markLost` for a session whose locks the cluster no longer protects. */
+  markEnded(reason: string): void {
+    this.#lose(reason, 0);
+  }
+
+  #lose(reason: string, delay: number): void {
     if (this.signal.aborted) return;
-    this.#end(new LockLostError(`session lost: ${reason}`));
+    this.#end(new LockLostError(`session lost: ${reason}`), undefined, delay);
     this.#report("lost");
   }
 
@@ -140,7 +153,7 @@ export class Session implements Listener, CommandSession {
   }
 
   handleConnect(connection: Connection): void {
-    if (!connection.incarnation.equals(this.#incarnation)) this.markLost("the cluster was restored or replaced");
+    if (!connection.incarnation.equals(this.#incarnation)) this.markEnded("the cluster was restored or replaced");
     if (this.check()) this.#sendKeepAlive(connection);
   }
 
@@ -170,13 +183,13 @@ export class Session implements Listener, CommandSession {
         this.#handleRevoked(fields);
         break;
       case Type.SessionEnded:
-        this.markLost("ended by the cluster");
+        this.markEnded("ended by the cluster");
     }
   }
 
   /** Throws if the session has ended, either locally or according to the outcome. */
   throwIfEnded(outcome: Fields): void {
-    if (outcome.number(0) === Code.SessionUnknown) this.markLost("ended by the cluster");
+    if (outcome.number(0) === Code.SessionUnknown) this.markEnded("ended by the cluster");
     this.signal.throwIfAborted();
   }
 
@@ -226,7 +239,7 @@ export class Session implements Listener, CommandSession {
     const number = response.number(1);
     const status = response.number(2);
     const sent = this.#keepAlives.get(number);
-    if (status === ENDED) this.markLost("ended by the cluster");
+    if (status === ENDED) this.markEnded("ended by the cluster");
     if (status !== RENEWED || sent === undefined) return;
     this.#confirmed = { sent, clusterTime: response.milliseconds(4) };
     for (const older of this.#keepAlives.keys()) if (older <= number) this.#keepAlives.delete(older);
@@ -258,16 +271,17 @@ export class Session implements Listener, CommandSession {
     this.#end(closing.reason, work.idle ? undefined : work.finished());
   };
 
-  /** Ends all holds now, and releases them in the cluster once `work` has finished. */
-  #end(reason: LockdError, work?: Promise<unknown>): void {
+  /** Ends all holds now, and releases them in the cluster after `work` and then `delay`. */
+  #end(reason: LockdError, work?: Promise<unknown>, delay = 0): void {
     const { transport, closing } = this.#context;
     stopTimer(this.#timer);
     closing.removeEventListener("abort", this.#close);
     transport.listener = undefined;
     // Close releases the locks, so it is deferred until the holders have been notified below.
-    const close = Promise.resolve(work).then(() => {
+    const close = Promise.resolve(work).then(async () => {
       this.#abandoned.abort(reason);
-      return transport.request({ type: Type.Close, fields: () => [this.ref] });
+      if (delay > 0) await sleep(delay, undefined);
+      return await transport.request({ type: Type.Close, fields: () => [this.ref] });
     });
     this.closed = this.#context.background(close).catch(ignore);
     if (!work) this.#abandoned.abort(reason);

@@ -123,7 +123,8 @@ export class TestContext extends Context {
   expire(name: string, token: number): void {
     this.leases.end(token, new LockLostError(`the lease of ${name} has expired`));
     for (const [hold, session] of this.#holds)
-      if (hold.token === token && hold instanceof SessionLock) session.markLost("not confirmed by the cluster in time");
+      if (hold.token === token && hold instanceof SessionLock)
+        session.markEnded("not confirmed by the cluster in time");
   }
 
   /** Ends the calls that only their timeout keeps pending in an outage, including `close`. */

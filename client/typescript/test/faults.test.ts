@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
 import { type TestContext, test } from "node:test";
+import { setTimeout } from "node:timers/promises";
 import { type Deferred, deferred } from "../src/abort.js";
 import { Acquisition } from "../src/acquire.js";
 import { Client } from "../src/client.js";
@@ -13,7 +14,7 @@ import { Context } from "../src/context.js";
 import { Dialer } from "../src/dialer.js";
 import { LockBrokenError, LockdError } from "../src/errors.js";
 import { Revocations, SPARE_REVOCATIONS } from "../src/revocations.js";
-import { Fields, NO_ID, Type } from "../src/wire.js";
+import { Code, Fields, NO_ID, Type } from "../src/wire.js";
 
 const TTL = 600_000;
 const TIMEOUT = 60_000;
@@ -130,6 +131,31 @@ test("withLock does not run the function if the lock is already lost", async (t)
   await assert.rejects(client.withLock(t.name, work), { code: "lost" });
   assert.equal(work.mock.callCount(), 0);
 });
+
+for (const cause of ["deadline", "deadline without holds", "cluster"]) {
+  test(`Close leaves the safety margin only to the holders of a session that the client gave up: ${cause}`, async (t) => {
+    const context = newContext(t);
+    const lock = await new Acquisition(context, t.name, {}).lock();
+    const session = await context.session(context.closing);
+    if (cause === "deadline without holds") await lock.release();
+    const request = t.mock.method(context.transport, "request");
+    const sentClose = () => request.mock.calls.some((call) => call.arguments[0].type === Type.Close);
+    // This timer starts before that of the margin and is shorter, so it always fires first.
+    const stopped = setTimeout(cause === "deadline" ? 900 : 0);
+    if (cause === "cluster") {
+      assert.throws(() => session.throwIfEnded(new Fields([Code.SessionUnknown])), { code: "lost" });
+    } else {
+      const deadline = session.validUntil;
+      t.mock.method(context.clock, "now", () => deadline);
+    }
+    assert(!session.check() && lock.signal.aborted);
+    await stopped;
+    assert.equal(sentClose(), cause !== "deadline");
+    await session.closed;
+    await using other = new Client({ ttl: TTL });
+    assert(await other.tryLock(t.name));
+  });
+}
 
 test("the grace period is sent to the cluster and shortens the validity", async (t) => {
   const send = t.mock.method(Connection.prototype, "send");
