@@ -131,7 +131,7 @@ class Engine:
                 for grant in session.grants - in_use:
                     self.background.start(self._release(grant))
                 await self.join()
-            session.end(CLOSED_MESSAGE, leave_locks=bool(in_use))
+            session.end(CLOSED_MESSAGE, leave_locks=bool(in_use), at_once=True)
         await self.join()
 
     async def join(self) -> None:

@@ -109,6 +109,7 @@ class Grant:
         self.delay_requested = False
         self.handles: weakref.WeakSet[Grant] | None = None  # this client's grants for the lease
         self.unwatched_ttl = 0  # TTL of a lease whose expiry timer has not started
+        self._expiry: Lost | None = None  # a loss that error has returned before ended completed
         self._pid = os.getpid()
 
     @property
@@ -123,8 +124,11 @@ class Grant:
         """Check the deadlines, and return the error that ended the hold or None if it is held."""
         if self.inherited:
             return Lost("the hold belongs to the parent of this forked process")
-        self.expire()
-        return copy.copy(self.ended.result()) if self.ended.done() else None
+        if not self.ended.done() and not self._expiry and (expiry := self._find_expiry()):
+            # The caller must not run the callbacks of ended, because Ctrl-C could interrupt them.
+            self._expiry = expiry
+            _watchdog.watch(lambda: 0, self.ended, self.expire)
+        return copy.copy(self.ended.result() if self.ended.done() else self._expiry)
 
     def is_used_by_another(self, caller: Caller | None) -> bool:
         """Return whether anyone but caller may be working under the hold."""
@@ -136,18 +140,23 @@ class Grant:
     def remaining(self) -> int:
         return 0 if self.error() else min(self.deadline.remaining(), (self.grace or self.deadline).remaining())
 
-    def expire(self) -> None:
+    def _find_expiry(self) -> Lost | None:
         for deadline in (self.grace, self.deadline):
             if deadline and not deadline.remaining():
-                self.end(deadline.error)
+                return deadline.error
+        return None
+
+    def expire(self) -> None:
+        if error := self._expiry or self._find_expiry():
+            self.end(error)
 
     def end(self, error: Error) -> None:
         with contextlib.suppress(InvalidStateError):  # keep the first error
-            self.ended.set_result(error)
+            self.ended.set_result(self._expiry or error)
 
     def end_by_release(self) -> None:
-        self.expire()
-        self.end(error_for_code(wire.NOT_HELD, f"{self.names[0]}: released"))
+        if not self.error():
+            self.end(error_for_code(wire.NOT_HELD, f"{self.names[0]}: released"))
 
     def report_lease_break(self, error: Broken | None) -> None:
         """Record a pending break, if any. It does not shorten the lease."""

@@ -74,6 +74,7 @@ class Outbox(Service):
         return not self._items
 
     def work(self) -> None:
+        _threads.allow_waiting()
         items = self._items
         while items and items is self._items:  # a forked child has a new queue
             action, context, done = items[0]

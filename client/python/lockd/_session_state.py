@@ -83,6 +83,7 @@ class SessionState:
         self._last_min_hold_token = 0  # the highest token received for a minimum hold
         # The send time and cluster time of the last confirmed request, which set the deadline.
         self._confirmed_sent, self._confirmed_cluster_time = sent, cluster_time
+        self._close_at = 0.0  # the loop time before which Close must not be sent
         self._keepalive_number = 0
         self._pending_keepalives: dict[int, int] = {}  # send time of each unconfirmed KeepAlive
         self._loop = asyncio.get_running_loop()
@@ -96,10 +97,15 @@ class SessionState:
         self._expire()
         return not self.ended.done()
 
-    def end(self, reason: str, *, leave_locks: bool = False) -> None:
-        """End all holds and pending commands, then send Close unless leave_locks is true."""
+    def end(self, reason: str, *, leave_locks: bool = False, at_once: bool = False) -> None:
+        """End all holds and pending commands, then send Close unless leave_locks is true.
+
+        Close frees the locks, so unless at_once is true, their holders first get a margin to stop.
+        """
         if self.ended.done():
             return
+        if self.grants and not at_once:
+            self._close_at = self._loop.time() + safety_margin(self._config.effective_ttl) / wire.SECOND
         self._transport.listener = None
         self._timer.cancel()
         self._window.close()
@@ -112,7 +118,12 @@ class SessionState:
         self.ended.set_result(Lost(reason))
         log.info("session ended: %s", reason)
 
+    async def _wait_for_holders(self) -> None:
+        if (delay := self._close_at - self._loop.time()) > 0:
+            await asyncio.sleep(delay)
+
     async def send_close(self) -> None:
+        await self._wait_for_holders()
         with contextlib.suppress(Unavailable), time_limit(self._config.ttl / wire.SECOND, Unavailable):
             await self._transport.request(Call(wire.CLOSE, lambda: [self.ref]))
 
@@ -212,7 +223,7 @@ class SessionState:
         finally:
             del self._calls[seq]
         if reply.outcome.code == wire.SESSION_UNKNOWN:
-            self.end(_ENDED_MESSAGE)
+            self.end(_ENDED_MESSAGE, at_once=True)
         self._require_alive()
         return reply
 
@@ -223,6 +234,7 @@ class SessionState:
             return reply.outcome.code
         except Lost:
             if request.lease_ttl or request.min_hold:
+                await self._wait_for_holders()  # release_orphans sends Close
                 await release_orphans(self._transport, self.ref, request, self._last_min_hold_token)
             raise
         finally:
@@ -286,10 +298,10 @@ class SessionState:
 
     def _handle_event(self, conn: Connection, event: _Event) -> None:
         if isinstance(event, SessionEnded):
-            self.end(_ENDED_MESSAGE)
+            self.end(_ENDED_MESSAGE, at_once=True)
         elif isinstance(event, KeepAliveResponse):
             if event.result == wire.ENDED:
-                self.end(_ENDED_MESSAGE)
+                self.end(_ENDED_MESSAGE, at_once=True)
             elif event.result == wire.RENEWED and event.number in self._pending_keepalives:
                 self._confirm(conn, event.number, event.clock)
         elif isinstance(event, WaitOver):

@@ -109,13 +109,13 @@ def wait(*futures: Future[Any], timeout: float | None = None) -> bool:
     """Wait up to timeout seconds for any of the futures, and return whether one is complete.
 
     Other greenlets run in the meantime. The wait also ends in a forked child and during interpreter
-    finalization, because the engine's thread does not run there.
+    finalization, because the engine's thread does not run there, and if must_not_wait is true.
     """
 
     def done() -> bool:
         return any(future.done() for future in futures)
 
-    if not done() and not sys.is_finalizing():
+    if not done() and not sys.is_finalizing() and not must_not_wait():
         pid, end = os.getpid(), _clock.monotonic() + (math.inf if timeout is None else timeout)
         with _sleeper() as (sleep, wake):
             try:
@@ -184,6 +184,19 @@ def start_own_thread(name: str, action: Callable[[], object]) -> None:
 
 def is_own_thread() -> bool:
     return get_ident() in _own_threads
+
+
+def allow_waiting() -> None:
+    """Declare that the current thread runs application code, and that no request depends on it."""
+    _local.may_wait = True
+
+
+def must_not_wait() -> bool:
+    """Return whether this is a thread of lockd on which only a finalizer can call the client.
+
+    Such a call could wait for its own thread.
+    """
+    return is_own_thread() and not hasattr(_local, "may_wait")
 
 
 def others_alive(main_thread: int) -> bool:

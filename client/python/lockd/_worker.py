@@ -25,7 +25,7 @@ from ._loop import call_when_done as call_when_done
 from ._loop import wait_for_future as wait_for_future
 from ._tasks import Tasks
 from ._threads import Caller, Future
-from .errors import Closed
+from .errors import Closed, Unavailable
 
 T = TypeVar("T")
 
@@ -225,6 +225,8 @@ class Job(Generic[T]):
         try:
             self._worker.call_soon(self._start)
             if not _threads.wait(self._future):
+                if _threads.must_not_wait():  # as after a timeout, a release continues
+                    raise Unavailable("a finalizer cannot wait for a response on a thread of lockd")
                 raise Closed(_FORKED_MESSAGE if self._worker.inherited else CLOSED_MESSAGE)
             flush_telemetry(self._finish())
             _threads.stop_if_exiting()
