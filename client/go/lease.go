@@ -175,6 +175,7 @@ func (c *Client) requestLease(ctx context.Context, req *acquireRequest, ttl time
 			err = c.unclaimedLeases.fail(id, req.op, name, err)
 		}
 	}()
+	defer c.leases.expectGrant()()
 	req.msg.Lease, req.msg.LeaseTTL = wire.ID(id), ttl
 	start, maxWait := time.Now(), req.msg.Wait
 	for {
@@ -589,6 +590,7 @@ func (l *Lease) TakeOver(ctx context.Context, ttl time.Duration) (*Lease, error)
 	}
 	timeout := l.attemptTimeout(ttl)
 	defer l.c.leases.beginRelease(l.ref)()
+	defer l.c.leases.expectGrant()()
 	ctx, cancel := l.c.releaseContext(ctx, false)
 	defer cancel()
 	firstSent := time.Duration(-1)

@@ -23,9 +23,10 @@ type leaseHandles struct {
 	// at any time. The value is the lock name in that request.
 	unresolved map[leaseKey]string
 
-	// ended holds the latest revocations that ended a lease, oldest first. A revocation can arrive
-	// between the grant of a lease and the creation of its handle.
-	ended []*wire.Revoked
+	// ended holds the latest revocations that ended a lease while a grant was expected, oldest
+	// first. A revocation can arrive between the grant of a lease and the creation of its handle.
+	ended          []*wire.Revoked
+	expectedGrants int
 }
 
 // maxEndedLeases limits leaseHandles.ended.
@@ -66,6 +67,20 @@ func (h *leaseHandles) add(l *Lease) {
 	h.mu.Unlock()
 	if releasing || unresolved {
 		l.end(ErrReleased)
+	}
+}
+
+// expectGrant keeps revocations for applyEarlyRevocation until done is called.
+func (h *leaseHandles) expectGrant() (done func()) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.expectedGrants++
+	return func() {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		if h.expectedGrants--; h.expectedGrants == 0 {
+			h.ended = nil
+		}
 	}
 }
 
@@ -168,14 +183,14 @@ func (h *leaseHandles) handleRevoked(m *wire.Revoked) {
 	if m.Session != (wire.Ref{}) {
 		return // the hold belongs to a session
 	}
-	if !m.Pending {
-		h.mu.Lock()
+	h.mu.Lock()
+	if !m.Pending && h.expectedGrants > 0 {
 		if len(h.ended) == maxEndedLeases {
 			h.ended = h.ended[1:]
 		}
 		h.ended = append(h.ended, m)
-		h.mu.Unlock()
 	}
+	h.mu.Unlock()
 	for _, l := range h.withToken(m.Token) {
 		l.applyRevocation(m)
 	}
