@@ -232,7 +232,8 @@ func (c *Core) sendCloses() {
 		if c.now >= old.expiresAt {
 			continue
 		}
-		if best := c.conns.preferredConn(); best != noConn && (!old.retry.started || c.now >= old.retry.retryAt) {
+		isDue := c.now >= old.notBefore && (!old.retry.started || c.now >= old.retry.retryAt)
+		if best := c.conns.preferredConn(); best != noConn && isDue {
 			old.retry = retryState{started: true, retryAt: c.now + c.retryInterval()}
 			c.emit(Send{Conn: best, Message: CloseRequest{Ref: old.ref}})
 		}

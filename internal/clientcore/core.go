@@ -127,6 +127,7 @@ type retryState struct {
 // closingSession is a session that the client has given up. Closing it frees its locks before its
 // TTL expires.
 type closingSession struct {
+	notBefore time.Duration // time of the first CloseRequest
 	ref       Ref
 	retry     retryState
 	expiresAt time.Duration // stop retrying at this time, one TTL after the session was given up
@@ -215,6 +216,9 @@ func (c *Core) Deadline() (time.Duration, bool) {
 	}
 	for i := range c.closingSessions {
 		consider(c.closingSessions[i].expiresAt)
+		if c.closingSessions[i].notBefore > c.now {
+			consider(c.closingSessions[i].notBefore)
+		}
 		if c.closingSessions[i].retry.started && c.conns.anyUp() {
 			consider(c.closingSessions[i].retry.retryAt)
 		}
@@ -242,7 +246,10 @@ func (c *Core) Suspended(now, missed time.Duration) {
 func (c *Core) Close(now time.Duration) {
 	c.advance(now)
 	if c.phase < stopping {
-		c.scheduleClose()
+		c.scheduleClose(0)
+		for i := range c.closingSessions {
+			c.closingSessions[i].notBefore = 0
+		}
 		c.calls.closeAll(c)
 		c.phase = stopping
 	}
@@ -301,23 +308,30 @@ func (c *Core) updateJeopardy() {
 // callers to stop using their locks, and closes the old session so that the cluster frees those
 // locks.
 func (c *Core) loseSession(cause LossCause) {
-	c.emit(Lost{Ref: c.ref, Cause: cause, Holds: c.calls.holds()})
+	holds := c.calls.holds()
+	c.emit(Lost{Ref: c.ref, Cause: cause, Holds: holds})
 	c.calls.reset(c)
-	if cause != LossUnknown {
-		c.scheduleClose()
+	switch {
+	case cause == LossUnknown:
+	case len(holds) > 0:
+		// Requests may still reach the cluster. The callers need the margin to stop their work.
+		c.scheduleClose(c.validity.margin)
+	default:
+		c.scheduleClose(0)
 	}
 	c.newSession()
 }
 
-// scheduleClose adds the current session to the list of sessions to close.
-func (c *Core) scheduleClose() {
+// scheduleClose adds the current session to the list of sessions to close after delay.
+func (c *Core) scheduleClose(delay time.Duration) {
 	if c.phase != open {
 		return
 	}
 	if len(c.closingSessions) == maxClosingSessions {
 		c.closingSessions = c.closingSessions[1:]
 	}
-	c.closingSessions = append(c.closingSessions, closingSession{ref: c.ref, expiresAt: c.now + c.cfg.TTL})
+	c.closingSessions = append(c.closingSessions,
+		closingSession{ref: c.ref, notBefore: c.now + delay, expiresAt: c.now + c.cfg.TTL})
 }
 
 // retryInterval returns how long to wait for a response before retrying a request.
