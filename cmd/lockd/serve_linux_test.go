@@ -37,7 +37,7 @@ func TestServeSetsTimerSlack(t *testing.T) {
 func TestServeDevExitsOnHangup(t *testing.T) {
 	p, master, screen := clitest.StartOnTerminal(t, "",
 		`exec "$0" serve --dev --listen-client 127.0.0.1:0 --listen-raft 127.0.0.1:0 --listen-http off`)
-	clitest.WaitForLine(t, screen, "msg=serving")
+	clitest.WaitForLine(t, screen, "msg=ready")
 	if err := master.Close(); err != nil {
 		t.Fatal(err)
 	}

@@ -3,6 +3,7 @@ package clitest
 import (
 	"bufio"
 	"bytes"
+	"errors"
 	"os"
 	"os/exec"
 	"strconv"
@@ -23,11 +24,18 @@ func OpenPTY(t *testing.T) (master, slave *os.File) {
 		t.Skipf("cannot open a pseudoterminal: %v", err)
 	}
 	t.Cleanup(func() { _ = master.Close() })
-	if err := unix.IoctlSetPointerInt(int(master.Fd()), unix.TIOCSPTLCK, 0); err != nil {
+	// Fd would make the file blocking, and Close would then have no effect until a read returns.
+	conn, err := master.SyscallConn()
+	if err != nil {
 		t.Fatal(err)
 	}
-	number, err := unix.IoctlGetInt(int(master.Fd()), unix.TIOCGPTN)
-	if err != nil {
+	var number int
+	var unlockErr, numberErr error
+	err = conn.Control(func(fd uintptr) {
+		unlockErr = unix.IoctlSetPointerInt(int(fd), unix.TIOCSPTLCK, 0)
+		number, numberErr = unix.IoctlGetInt(int(fd), unix.TIOCGPTN)
+	})
+	if err := errors.Join(err, unlockErr, numberErr); err != nil {
 		t.Fatal(err)
 	}
 	slave, err = os.OpenFile("/dev/pts/"+strconv.Itoa(number), os.O_RDWR|syscall.O_NOCTTY, 0)
