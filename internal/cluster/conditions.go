@@ -28,7 +28,7 @@ const (
 	// A round trip that takes longer than nearRTT is repeated, up to maxPings in total, so that a
 	// scheduling delay is not mistaken for distance.
 	nearRTT  = 2 * time.Millisecond
-	maxPings = 3
+	maxPings = 8
 )
 
 // conditions holds what a node has observed about itself.
