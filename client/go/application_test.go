@@ -248,6 +248,32 @@ func (c blockingSessionCache) Get(string) (*tls.ClientSessionState, bool) {
 	return nil, false
 }
 
+// A blockingError is a cause of cancellation whose Error method blocks.
+type blockingError struct{ *blocker }
+
+func (e blockingError) Error() string {
+	e.block()
+	return "canceled by the application"
+}
+
+func TestBlockedCallsHoldNoMutex(t *testing.T) {
+	withCluster(t, 1, func(t *testing.T, env *testEnv) {
+		b := newBlocker()
+		defer b.release(t)
+		c := env.newClient("a")
+		l := mustLock(t, c, "x")
+		env.Stop(0)
+		b.armed.Store(true)
+		go func() { _, _ = c.NewSession(blockingContext{t.Context(), b}, client.SessionConfig{}) }()
+		ctx, cancel := context.WithTimeoutCause(t.Context(), time.Second, blockingError{b})
+		defer cancel()
+		go func() { _, _ = c.Lock(ctx, "y") }()
+		time.Sleep(time.Minute)
+		wantCanceled(l.Context(), t)
+		env.Run(0)
+	})
+}
+
 func TestBlockedContextDoesNotDelayLoss(t *testing.T) {
 	withCluster(t, 1, func(t *testing.T, env *testEnv) {
 		b := newBlocker()

@@ -23,15 +23,18 @@ func (d *directory) withDiskStall(cause, err error) error {
 	if stall == nil || time.Since(stall.receivedAt) >= diskStallMemory {
 		return err
 	}
-	return &diskStallError{fmt.Sprintf("%v: %v: %s", cause, ErrDiskStalled, stall.text), err}
+	return &diskStallError{cause: cause, text: stall.text, err: err}
 }
 
 type diskStallError struct {
-	text string
-	err  error
+	cause error
+	text  string
+	err   error
 }
 
-func (e *diskStallError) Error() string { return e.text }
+func (e *diskStallError) Error() string {
+	return fmt.Sprintf("%v: %v: %s", e.cause, ErrDiskStalled, e.text)
+}
 
 // Unwrap returns ErrDiskStalled and the error that it has replaced.
 func (e *diskStallError) Unwrap() []error { return []error{ErrDiskStalled, e.err} }

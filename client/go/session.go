@@ -162,8 +162,9 @@ func (c *Client) NewSession(ctx context.Context, cfg SessionConfig) (*Session, e
 	if err := cfg.validate("SessionConfig"); err != nil {
 		return nil, &Error{Op: opOpen, Known: true, Err: fmt.Errorf("%w: %w", ErrInvalid, err)}
 	}
+	trace := encodeTrace(ctx) // calls into ctx, so it must precede the mutex
 	c.mu.Lock()
-	s := c.startSessionLocked(cfg, encodeTrace(ctx))
+	s := c.startSessionLocked(cfg, trace)
 	c.mu.Unlock()
 	call := newCall(opOpen, "")
 	if !s.driver.step(func(d *driver, _ time.Duration) { d.awaitOpen(call) }) {
@@ -289,7 +290,8 @@ func (s *Session) confirmedUntil() time.Time {
 // Close first cancels the contexts of the locks, and fails the session's pending requests with
 // [ErrClosed]. It releases the locks once the functions of [Client.WithLock] and
 // [Client.RunElection] and the jobs of package cron have returned, or after one TTL. If such a
-// function calls Close itself, it should pass its own context, which exempts it.
+// function calls Close itself, it should pass its own context. That exempts all work under its
+// lock, which for a cron Elector includes the other jobs.
 func (s *Session) Close(ctx context.Context) error {
 	alreadyDone := ctx.Err() != nil
 	if !s.closeAfterWork(ctx) {
