@@ -180,8 +180,8 @@ export abstract class BaseHold implements Hold {
 
 /** Throws for the mistakes that would turn a delayed release into an immediate one. */
 export function checkReleaseDelay(signature: Signature, options: object | undefined, extra: readonly unknown[]): void {
-  // A listener receives an exit code and a signal, and the callback of `map` an index and an array.
-  const isCallback = typeof options === "number" && extra.length > 0 && !isOptions(extra[0]);
+  // A listener receives an exit code, and a callback of `then` or `map` a result or an index.
+  const isCallback = typeof options === "number" && !isOptions(extra[0]);
   if (isCallback || typeof options === "function") return;
   checkOptions({ ...signature, rules: { ...signature.rules, signal: unchecked } }, options, extra.filter(isOptions));
 }

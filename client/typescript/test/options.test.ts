@@ -138,12 +138,10 @@ test("calls reject arguments that are unsafe to ignore, before any effect", asyn
     [/did you mean after/, lease, "release", { afterMs: TTL }],
     [/use after/, client, "releaseLease", lease.ref, { delay: "1m" }],
     [/got String/, lease, "release", "1m"],
-    [/got Number/, lease, "release", 30_000],
     [/got Number/, client, "releaseLease", lease.ref, 30, { signal: t.signal }],
     [/unexpected Object/, lease, "release", t.signal, { after: "1m" }],
     [/only a lease/, lock, "release", { after: "1m" }],
     [/only a lease/, lock, "release", { delay: "60" }],
-    [/got Number/, lock, "release", 30_000],
     [/got Number/, client, "withLock", name, 5000, work],
     [/invalid ttl undefined/, client, "lease", name],
     [/invalid atLeast/, client, "lease", name, { ttl: TTL, atLeast: TTL }],
@@ -191,7 +189,7 @@ test("unambiguous arguments are honored", async (t) => {
 test("a release accepts an exit code, an index and the options of the request", async (t) => {
   recordWarnings(t);
   await using client = new Client({ ttl: TTL });
-  for (const args of [[1, null], [0], [{ after: 0 }]]) {
+  for (const args of [[1], [1, null], [0], [{ after: 0 }]]) {
     await call(await client.lock(t.name, { wait: 0 }), "release", ...args);
     await call(await client.lease(t.name, { wait: 0, ttl: TTL }), "release", ...args);
   }
