@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/lockd/lockd/client/go"
@@ -29,7 +30,9 @@ func startSlowWork(t *testing.T, c *client.Client, opts ...client.Option) (*clie
 			return nil
 		}, opts...)
 	}()
-	return <-started, stopped
+	l := <-started
+	synctest.Wait()
+	return l, stopped
 }
 
 // TestCloseFailsPendingCalls blocks a call, and frees the lock "x" while Close waits for a
@@ -182,16 +185,17 @@ func TestCloseWithoutDeadlineAbandonsBlockedHook(t *testing.T) {
 	})
 }
 
-// A slowHandler takes a millisecond for each record.
+// A slowHandler calls delay for each record.
 type slowHandler struct {
 	slog.Handler
+	delay  func()
 	warned *atomic.Bool
 }
 
 func (slowHandler) Enabled(_ context.Context, level slog.Level) bool { return level == slog.LevelWarn }
 
 func (h slowHandler) Handle(_ context.Context, r slog.Record) error {
-	time.Sleep(time.Millisecond)
+	h.delay()
 	if strings.HasPrefix(r.Message, "session lost") {
 		h.warned.Store(true)
 	}
@@ -201,7 +205,8 @@ func (h slowHandler) Handle(_ context.Context, r slog.Record) error {
 func TestLossIsLoggedBeforeWithLockReturns(t *testing.T) {
 	withCluster(t, 1, func(t *testing.T, env *testEnv) {
 		var warned atomic.Bool
-		c := env.newClient("a", func(c *client.Config) { c.Logger = slog.New(slowHandler{warned: &warned}) })
+		handler := slowHandler{delay: func() { time.Sleep(time.Millisecond) }, warned: &warned}
+		c := env.newClient("a", func(c *client.Config) { c.Logger = slog.New(handler) })
 		err := c.WithLock(t.Context(), "x", func(ctx context.Context, _ *client.Lock) error {
 			env.partition("a")
 			<-ctx.Done()

@@ -106,7 +106,11 @@ func TestLeaseExpiresBeforeExit(t *testing.T) {
 			}
 			var stderr clitest.SyncBuffer
 			args := []string{"-e", endpoint, "lease", test.subcommand, arg, "--ttl", test.ttl}
-			code := newProgram(nil, slowWriter{}, &stderr).Run(t.Context(), args)
+			stdout := slowWriter(func() { // returns once a later lease with the same TTL has expired
+				clitest.Run(t, endpoint, "lease", "acquire", name+"/later", "--ttl", test.ttl)
+				clitest.Run(t, endpoint, "lock", name+"/later", "--", "true")
+			})
+			code := newProgram(nil, stdout, &stderr).Run(t.Context(), args)
 			if code != test.want || !strings.Contains(stderr.String(), "may have expired") {
 				t.Errorf("got exit code %d, stderr: %s; want %d and the expiry", code, stderr.String(), test.want)
 			}
@@ -114,11 +118,11 @@ func TestLeaseExpiresBeforeExit(t *testing.T) {
 	}
 }
 
-// slowWriter discards its input after one second.
-type slowWriter struct{}
+// A slowWriter discards its input after the function has returned.
+type slowWriter func()
 
-func (slowWriter) Write(b []byte) (int, error) {
-	time.Sleep(time.Second)
+func (wait slowWriter) Write(b []byte) (int, error) {
+	wait()
 	return len(b), nil
 }
 

@@ -23,12 +23,13 @@ func init() { //nolint:gochecknoinits // only initialization is certain to run o
 	}
 	runtime.GOMAXPROCS(2)
 	go func() {
-		for stat := []byte{}; !strings.Contains(string(stat), ") Z "); time.Sleep(time.Millisecond) {
-			stat, _ = os.ReadFile("/proc/self/stat")
+		time.AfterFunc(2*testTimeout, func() { os.Exit(0) }) // in case the test fails to kill it
+		for range time.Tick(time.Millisecond) {
+			if stat, _ := os.ReadFile("/proc/self/stat"); strings.Contains(string(stat), ") Z ") {
+				break
+			}
 		}
 		_, _ = syscall.Write(3, []byte("ready\n"))
-		time.Sleep(2 * testTimeout)
-		os.Exit(0)
 	}()
 	_, _, _ = syscall.Syscall(syscall.SYS_EXIT, 0, 0, 0)
 }
