@@ -23,6 +23,7 @@ type Attached struct {
 	killTimer *time.Timer
 	awaitAll  atomic.Bool
 	killing   atomic.Bool
+	known     atomic.Pointer[[]process] // the members in the last scan
 
 	mu     sync.Mutex // guards family
 	family *family
@@ -51,6 +52,7 @@ const (
 func Watch(pid int, envEntry string, exited <-chan struct{}) *Attached {
 	events := make(chan Event)
 	a := &Attached{Events: events, pid: pid, family: newFamily(pid, envEntry)}
+	a.scan(false) // sets known
 	a.killTimer = time.AfterFunc(time.Hour, a.Kill)
 	a.killTimer.Stop()
 	go func() {
@@ -95,7 +97,9 @@ func (a *Attached) pollUntil(exited <-chan struct{}) {
 func (a *Attached) scan(full bool) census {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.family.scan(full)
+	c := a.family.scan(full)
+	a.known.Store(&c.members)
+	return c
 }
 
 // remaining returns the processes that keep Events open. A scan is not atomic, so an empty result
@@ -157,6 +161,10 @@ func (a *Attached) Kill() {
 // suspend suspends and returns all processes. Otherwise a process could start a child after the
 // scan, and that child would be an unknown orphan once its parent has been killed.
 func (a *Attached) suspend() []process {
+	// Do not wait for a scan, which any stalled process on the host can block.
+	for _, p := range *a.known.Load() {
+		_ = p.signal(syscall.SIGSTOP)
+	}
 	var suspended []process
 	seen := map[int]bool{}
 	for foundNew := true; foundNew; {
