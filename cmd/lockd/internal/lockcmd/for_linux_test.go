@@ -7,6 +7,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
@@ -132,5 +133,72 @@ func TestLockForScriptLost(t *testing.T) {
 	if code != 0 || stdout != "dead\n" {
 		t.Errorf("worker state seen by the next holder = %q (exit code %d, stderr: %s), want dead",
 			stdout, code, stderr)
+	}
+}
+
+// TestLockForScriptWithLogger checks that the lock is released if the keeper's standard error is a
+// pipe to a child of the script, which exits only when every writer has closed the pipe.
+func TestLockForScriptWithLogger(t *testing.T) {
+	t.Parallel()
+	const logger = `mkfifo "$PIPE.log"; (trap '' TERM; exec cat "$PIPE.log") & exec 2>"$PIPE.log"; `
+	for scenario, ending := range map[string]string{
+		"normal exit": `echo ready >&3`,
+		"stopped":     clitest.LoopForever,
+	} {
+		t.Run(scenario, func(t *testing.T) {
+			t.Parallel()
+			endpoint, c := clitest.StartServerAndClient(t)
+			p := clitest.NewProcess(t, endpoint)
+			p.Path, p.Args = "/bin/sh", []string{
+				"sh", "-c", logger + acquireLockPrefix + ending, os.Args[0], "--ttl", "5m",
+			}
+			lines := p.WithPipe()
+			p.Start()
+			clitest.ExpectLine(t, lines, "ready")
+			if scenario == "stopped" {
+				clitest.BreakHolder(t, c, "a", client.BreakOptions{Grace: 3 * clitest.Timeout / 2})
+			}
+			clitest.WaitFor(t, "the lock to be released",
+				func() bool { _, holders := clitest.LockCounts(t, c, "a"); return holders == 0 })
+		})
+	}
+}
+
+// TestLostLockIsNotPrinted checks that lockd prints no token if the lock was lost while a message
+// about the grant was blocked.
+func TestLostLockIsNotPrinted(t *testing.T) {
+	t.Parallel()
+	for scenario, flags := range map[string]string{"for": "--for $$", "no command": ""} {
+		t.Run(scenario, func(t *testing.T) {
+			t.Parallel()
+			endpoint, c := clitest.StartServerAndClient(t)
+			fifo := pipetest.Mkfifo(t)
+			fd, err := syscall.Open(fifo, syscall.O_RDWR|syscall.O_NONBLOCK|syscall.O_CLOEXEC, 0)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer func() { _ = syscall.Close(fd) }()
+			buffer := make([]byte, 1<<20)
+			for err == nil { // fill the pipe
+				_, err = syscall.Write(fd, buffer)
+			}
+			p := clitest.NewProcess(t, endpoint)
+			p.Path, p.Args = "/bin/sh", []string{
+				"sh", "-c", `"$0" --verbose lock a --ttl "$1" ` + flags + ` 2>"$2"; exit`,
+				os.Args[0], clitest.ShortTTL, fifo,
+			}
+			p.Start()
+			isHeld := func() bool { _, holders := clitest.LockCounts(t, c, "a"); return holders > 0 }
+			clitest.WaitFor(t, "the grant", isHeld)
+			// A graceful break ends the hold for its holder before it frees the lock.
+			clitest.BreakHolder(t, c, "a", client.BreakOptions{Grace: time.Second})
+			clitest.WaitFor(t, "the end of the hold", func() bool { return !isHeld() })
+			if _, err := syscall.Read(fd, buffer); err != nil {
+				t.Fatal(err)
+			}
+			if code := p.ExitCode(); code != exit.LockLost || p.OutBuf.String() != "" {
+				t.Errorf("got exit code %d and output %q, want %d and none", code, p.OutBuf.String(), exit.LockLost)
+			}
+		})
 	}
 }

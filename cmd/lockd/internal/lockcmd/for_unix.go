@@ -126,6 +126,9 @@ func (c *runner) holdForProcess(
 	defer witness.Close()
 	// Start tracking first, because the script continues as soon as it has the token.
 	attached := proctree.Watch(req.pid, fmt.Sprintf("LOCKD_TOKEN=%d", l.Token()), req.targetExited)
+	if err := l.Err(); err != nil { // for example, a message about the grant has blocked
+		return lostError(l, err)
+	}
 	if _, err := fmt.Fprintln(c.Stdout, l.Token()); err != nil {
 		return err
 	}
@@ -140,6 +143,11 @@ func (c *runner) holdForProcess(
 		WaitForDescendants: true,
 		Logf:               c.Infof,
 	}
+	if isPipe(os.Stderr) {
+		// The reader may be a child of the script, as after "exec 2> >(logger)". The keeper may wait
+		// for that child, which exits only when every writer has closed the pipe.
+		s.CloseLog = func() { _ = closeOutput(os.Stderr) }
+	}
 	s.Attach(attached, witness)
 	return nil
 }
@@ -147,26 +155,30 @@ func (c *runner) holdForProcess(
 // detachOutput closes standard output, which lets "$(lockd ...)" complete. If closeStderr is set,
 // it also closes standard error.
 func (c *runner) detachOutput(closeStderr bool) error {
-	files := []*os.File{os.Stdout}
-	if closeStderr {
-		files = append(files, os.Stderr)
-		c.Stderr = io.Discard
+	if err := closeOutput(os.Stdout); err != nil || !closeStderr {
+		return err
 	}
-	for _, f := range files {
-		if err := f.Close(); err != nil {
-			return err
-		}
-		// Open the null device to fill the descriptor that was just closed, so that output is never
-		// written to an unrelated file.
-		if _, err := os.OpenFile(os.DevNull, os.O_WRONLY, 0); err != nil {
-			return err
-		}
+	c.Stderr = io.Discard
+	return closeOutput(os.Stderr)
+}
+
+// closeOutput closes f. It opens the null device to fill the descriptor, so that output is never
+// written to an unrelated file.
+func closeOutput(f *os.File) error {
+	if err := f.Close(); err != nil {
+		return err
 	}
-	return nil
+	_, err := os.OpenFile(os.DevNull, os.O_WRONLY, 0)
+	return err
+}
+
+func isPipe(f *os.File) bool {
+	info, err := f.Stat()
+	return err == nil && info.Mode()&os.ModeNamedPipe != 0
 }
 
 func isSamePipe(a, b *os.File) bool {
 	infoA, errA := a.Stat()
 	infoB, errB := b.Stat()
-	return errA == nil && errB == nil && infoA.Mode()&os.ModeNamedPipe != 0 && os.SameFile(infoA, infoB)
+	return errA == nil && errB == nil && isPipe(a) && os.SameFile(infoA, infoB)
 }

@@ -61,10 +61,10 @@ exits. If the script exports the token as LOCKD_TOKEN, the lock stays held until
 the processes that inherit it have exited too. To release the lock earlier, send
 SIGTERM to the background process alone; "lockd show" lists its PID.
 
---for is less reliable than running the script as the command. lockd can miss a
-process that outlives its parent, unless the process keeps LOCKD_TOKEN in its
-environment. If the background process is killed or suspended, the script keeps
-running without the lock. Only on Linux does --for cover descendants.
+--for is best effort for any process that outlives its parent; for a guarantee,
+run the script as the command. If the background process is killed or suspended,
+the script keeps running without the lock. Only on Linux does --for cover
+descendants.
 
 If OTEL_EXPORTER_OTLP_ENDPOINT is set, lockd exports one trace with the wait and
 the hold. The command can add its own spans through TRACEPARENT and TRACESTATE.
@@ -370,6 +370,9 @@ func (c *runner) holdUntilStopped(
 	l *client.Lock,
 	stopRequests supervise.StopRequests,
 ) error {
+	if err := l.Err(); err != nil { // for example, a message about the grant has blocked
+		return lostError(l, err)
+	}
 	if err := c.printGrant(l); err != nil {
 		return err
 	}
@@ -386,6 +389,11 @@ func (c *runner) holdUntilStopped(
 	if cause == nil || supervise.SignalCause(waitCtx) != nil {
 		return nil //nolint:nilerr // a signal is the normal way to end
 	}
+	return lostError(l, cause)
+}
+
+// lostError returns the error for a lock that was lost while no command was running.
+func lostError(l *client.Lock, cause error) error {
 	return &exit.Error{
 		Code:     exit.LockLost,
 		LockLost: true,

@@ -31,8 +31,13 @@ func (s *Supervisor) startMessages() (flush func()) {
 
 // logf is like Logf, but never blocks.
 func (s *Supervisor) logf(format string, args ...any) {
+	s.enqueue(func() { s.Logf(format, args...) })
+}
+
+// enqueue calls f after the queued messages. It never blocks.
+func (s *Supervisor) enqueue(f func()) {
 	select {
-	case s.messages <- func() { s.Logf(format, args...) }:
+	case s.messages <- f:
 	default:
 	}
 }

@@ -39,6 +39,9 @@ type Supervisor struct {
 	Logf               func(format string, args ...any)
 	// OnTerminate, if not nil, is called before the first SIGTERM or SIGINT is forwarded.
 	OnTerminate func()
+	// CloseLog, if not nil, is called if the command exits before its descendants, after the
+	// messages about its exit have been logged.
+	CloseLog func()
 
 	child         *child
 	messages      chan<- func() // pending calls of Logf
@@ -274,6 +277,9 @@ func (s *Supervisor) handleEvent(e proctree.Event) (done bool) {
 		}
 	case proctree.Exited:
 		s.handleExit(e)
+		if s.CloseLog != nil && e.Remaining > 0 {
+			s.enqueue(s.CloseLog)
+		}
 	}
 	return s.result != nil && s.stopCause != nil && s.killDenied
 }
