@@ -43,8 +43,8 @@ func TestKillWithoutMainThread(t *testing.T) {
 	}
 }
 
-// watchScript starts a script that runs before, is then watched, and runs after. $TOKEN is the value
-// that the script can export as MARK. A read from descriptor 4 blocks until the test ends.
+// watchScript starts a script that runs before, is then watched, and runs after. $TOKEN is the
+// value that the script can export as MARK. A read from descriptor 4 blocks until the test ends.
 func watchScript(t *testing.T, before, after string) (*proctree.Attached, <-chan string) {
 	t.Helper()
 	name, lines := newPipe(t)

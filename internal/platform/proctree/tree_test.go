@@ -199,8 +199,8 @@ func TestGuardianKilled(t *testing.T) {
 	}
 }
 
-// TestGuardianKilledAfterCommand checks that the supervisor kills the descendants that have outlived
-// the command, and reports that.
+// TestGuardianKilledAfterCommand checks that the supervisor kills the descendants that have
+// outlived the command, and reports that.
 func TestGuardianKilledAfterCommand(t *testing.T) {
 	tree, lines := startScript(t, `echo $PPID >&3; sh -c '`+ignoreSignalsScript+`' &`)
 	guardian, err := strconv.Atoi(receive(t, lines))

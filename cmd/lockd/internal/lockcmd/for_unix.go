@@ -144,8 +144,8 @@ func (c *runner) holdForProcess(
 		Logf:               c.Infof,
 	}
 	if isPipe(os.Stderr) {
-		// The reader may be a child of the script, as after "exec 2> >(logger)". The keeper may wait
-		// for that child, which exits only when every writer has closed the pipe.
+		// The reader may be a child of the script, as after "exec 2> >(logger)". The keeper may
+		// wait for that child, which exits only when every writer has closed the pipe.
 		s.CloseLog = func() { _ = closeOutput(os.Stderr) }
 	}
 	s.Attach(attached, witness)

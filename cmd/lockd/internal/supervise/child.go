@@ -20,8 +20,8 @@ type child struct {
 	pid    int
 	ttyFD  int // file descriptor of the terminal, or -1
 
-	// interrupt handles a signal such as SIGTERM instead of forwarding it. released receives a value
-	// if that signal is a request to release the lock. Both are nil except for an attached process.
+	// interrupt handles a signal such as SIGTERM instead of forwarding it. released receives a
+	// value if that signal requests a release. Both are nil except for an attached process.
 	interrupt func()
 	released  <-chan struct{}
 }
