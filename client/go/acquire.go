@@ -175,7 +175,10 @@ func (c *Client) acquireWithOwner(ctx context.Context, req *acquireRequest, owne
 	call.callerCtx, call.acquire, call.hooks = callerCtx, msg, req.hooks
 	call.externalLeaseID = isLease && hasExternalLeaseID(ctx)
 	call.metered = c.telemetry.hold.Enabled(ctx)
-	op := clientcore.Op{Kind: clientcore.OpAcquire, Body: call, Lease: isLease, Retained: req.hasMinHold && !isLease}
+	op := clientcore.Op{
+		Kind: clientcore.OpAcquire, Body: call, Lease: isLease, Retained: req.hasMinHold && !isLease,
+		HasLockDelay: msg.Delay > 0,
+	}
 	switch msg.Wait {
 	case 0:
 		op.Kind = clientcore.OpTry

@@ -234,3 +234,45 @@ func TestCloseReleasesOrphanedLease(t *testing.T) {
 		must(t, errOf(other.TryLock(t.Context(), "x")))
 	})
 }
+
+// TestLostSessionKeepsItsLockDelay drops only the keepalive responses, so that a Close would arrive.
+// The lease request makes the client wait for the end of the session, with or without the permission
+// to read it.
+func TestLostSessionKeepsItsLockDelay(t *testing.T) {
+	const lockDelay = 50 * time.Second
+	for _, mayReadSessions := range []bool{true, false} {
+		withCluster(t, 1, func(t *testing.T, env *testEnv) {
+			c, p := env.newProxiedClient("a")
+			other := env.newClient("b")
+			l := mustGet[*client.Lock](t)(c.Lock(t.Context(), "x", client.LockDelay(lockDelay)))
+			blocker := mustLock(t, other, "lease")
+			leased := make(chan error)
+			go func() {
+				_, err := c.AcquireLease(t.Context(), "lease", time.Minute)
+				leased <- err
+			}()
+			p.withMutex(func() {
+				p.onRequest = func(m wire.Message) (toNode, toClient []wire.Message) {
+					if get, ok := m.(*wire.GetSession); ok && !mayReadSessions {
+						return nil, []wire.Message{&wire.Failure{ID: get.ID, Code: wire.Forbidden, NoEffect: true}}
+					}
+					return []wire.Message{m}, nil
+				}
+				p.onResponse = func(m wire.Message) []wire.Message {
+					if m.Type() == wire.TypeKeepAliveResponse && l.Err() == nil {
+						return nil
+					}
+					return []wire.Message{m}
+				}
+			})
+			<-l.Context().Done()
+			lostAt := time.Now()
+			next := mustLock(t, other, "x")
+			if how := next.Previous().How; how != client.EndExpired || time.Since(lostAt) < lockDelay {
+				t.Errorf("the lock was granted %v after the loss and had ended as %v", time.Since(lostAt), how)
+			}
+			must(t, blocker.Unlock(t.Context()))
+			must(t, <-leased)
+		})
+	}
+}

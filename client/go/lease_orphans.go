@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"math"
 	"sync"
 	"time"
 
@@ -47,20 +48,31 @@ func (id LeaseID) matches(reported LeaseID) bool {
 func (c *Client) awaitSessionEnd(ctx context.Context, sessionRef wire.Ref, name string) error {
 	for attempt := 0; ; attempt++ {
 		_, err := c.SessionInfo(ctx, publicID(sessionRef))
+		if errors.Is(err, ErrForbidden) { // reading sessions requires permission to see all locks
+			err = c.probeSession(ctx, sessionRef, name)
+		}
 		switch {
 		case errors.Is(err, ErrNotFound):
 			return nil
-		case errors.Is(err, ErrForbidden):
-			// Reading sessions requires permission to see all locks. Closing a session requires
-			// only its private ID, and any reply means that the session has ended.
-			request := func(id uint64) wire.Message { return &wire.Close{ID: id, Session: sessionRef} }
-			_, err = c.invoke(ctx, &rpc{op: opLease, name: name, mutates: true, freesResources: true, request: request})
-			return err
 		case err != nil:
 			return err
 		}
 		backoff(ctx, attempt, retryBackoff, maxRetryBackoff)
 	}
+}
+
+// probeSession returns ErrNotFound if a session has ended. It sends a command that is far beyond
+// the session's request window, and therefore has no effect. A Close would free the session's
+// locks before their holders have had time to stop.
+func (c *Client) probeSession(ctx context.Context, sessionRef wire.Ref, name string) error {
+	request := func(id uint64) wire.Message {
+		return &wire.Release{ID: id, Request: wire.Request{Session: sessionRef, Seq: math.MaxInt64}, Name: name, Token: 1}
+	}
+	m, err := c.invoke(ctx, &rpc{op: opLease, name: name, freesResources: true, request: request})
+	if reply, ok := m.(*wire.Reply); ok && reply.Outcome.Code == wire.SessionUnknown {
+		return ErrNotFound
+	}
+	return err
 }
 
 // An unclaimedLease is a lease that may have been granted but has not been returned to a caller.

@@ -169,4 +169,7 @@ type Op struct {
 	// minimum hold time. Unlike a lease, the grant is tracked by the core. The request is not
 	// retried in the next session.
 	Retained bool
+
+	// HasLockDelay means that the grant has a lock-delay, which applies only after an expiry.
+	HasLockDelay bool
 }
