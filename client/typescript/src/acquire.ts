@@ -154,6 +154,7 @@ export class Acquisition {
     const { owner, noWait, leaseId = NO_ID, leaseTTL = 0 } = request;
     const { mode, slots, count, priority, value, lockDelay, minHold } = this.#params;
     const { reentrant, parent } = this.#options;
+    if (lockDelay > 0 && !leaseTTL) session.lockDelayName = this.#names[0];
     const trace = this.#span?.trace;
     // A hold without metadata inherits the metadata of its session.
     const metadata = trace || leaseTTL ? this.#context.metadata(trace) : null;

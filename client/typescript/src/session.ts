@@ -1,5 +1,5 @@
 import { randomBytes } from "node:crypto";
-import { ignore, Scope, sleep } from "./abort.js";
+import { backoff, ignore, Scope, sleep } from "./abort.js";
 import { type Clock, safetyMargin, validityPeriod } from "./clock.js";
 import { type CommandSession, Commands } from "./commands.js";
 import type { Config, SessionState } from "./config.js";
@@ -59,10 +59,12 @@ export interface HoldListener {
 export class Session implements Listener, CommandSession {
   readonly ref: readonly [id: Buffer, index: number];
   readonly commands: Commands;
-  /** Set when the session ends. Resolves when the Close request completes or fails. */
+  /** Set when the session ends. Resolves when it has ended in the cluster, or a request fails. */
   closed: Promise<unknown> | undefined;
   /** The highest token of a lock with a minimum hold time that a caller has received. */
   lastMinHoldToken = 0;
+  /** The name in the latest request with a lock-delay, if there was one. */
+  lockDelayName: string | undefined;
   readonly #context: SessionContext;
   readonly #incarnation: Buffer;
   readonly #ended = new Scope();
@@ -77,6 +79,8 @@ export class Session implements Listener, CommandSession {
   /** The send time of the last confirmed request, and the cluster time in its response. */
   #confirmed: { sent: number; clusterTime: number };
   #inJeopardy = false;
+  /** Whether a hold was revoked. Its work may still be stopping after it has left the session. */
+  #hadRevocation = false;
 
   static async open(context: SessionContext): Promise<Session> {
     const { config, transport, closing } = context;
@@ -125,10 +129,13 @@ export class Session implements Listener, CommandSession {
 
   /**
    * Gives up a session that may still be open in the cluster. Close would release its locks at
-   * once, so it is delayed by the safety margin, in which the holders stop their work.
+   * once, so it is delayed by the safety margin, in which the holders stop their work. It would also
+   * skip a lock-delay, so such a session is left to expire.
    */
   markLost(reason: string): void {
-    this.#lose(reason, this.#holds.size > 0 ? safetyMargin(this.#context.config.effectiveTTL) : 0);
+    const mayHaveWork = this.#holds.size > 0 || this.#hadRevocation;
+    const delay = this.lockDelayName === undefined ? safetyMargin(this.#context.config.effectiveTTL) : Infinity;
+    this.#lose(reason, mayHaveWork ? delay : 0);
   }
 
   /** Is like `markLost` for a session whose locks the cluster no longer protects. */
@@ -262,6 +269,7 @@ export class Session implements Listener, CommandSession {
     this.#revocations.add(token, revocation);
     this.#revocations.trim(this.#holds, this.commands.pending);
     const revoked = [...this.#holds].filter((hold) => hold.token === token);
+    this.#hadRevocation = true;
     for (const hold of revoked) hold.markRevoked(revocation);
     for (const hold of revoked) hold.revoke(revocation);
   }
@@ -271,7 +279,7 @@ export class Session implements Listener, CommandSession {
     this.#end(closing.reason, work.idle ? undefined : work.finished());
   };
 
-  /** Ends all holds now, and releases them in the cluster after `work` and then `delay`. */
+  /** Ends all holds now, and releases them after `work` and then `delay`, if that is finite. */
   #end(reason: LockdError, work?: Promise<unknown>, delay = 0): void {
     const { transport, closing } = this.#context;
     stopTimer(this.#timer);
@@ -280,13 +288,25 @@ export class Session implements Listener, CommandSession {
     // Close releases the locks, so it is deferred until the holders have been notified below.
     const close = Promise.resolve(work).then(async () => {
       this.#abandoned.abort(reason);
+      if (delay === Infinity) return await this.#awaitExpiry();
       if (delay > 0) await sleep(delay, undefined);
-      return await transport.request({ type: Type.Close, fields: () => [this.ref] });
+      await transport.request({ type: Type.Close, fields: () => [this.ref] });
     });
     this.closed = this.#context.background(close).catch(ignore);
     if (!work) this.#abandoned.abort(reason);
     this.#ended.abort(reason);
     for (const hold of this.#holds) hold.end(reason);
+  }
+
+  /** Polls with a command that is far beyond the request window, and therefore has no effect. */
+  async #awaitExpiry(): Promise<void> {
+    const { transport, closing } = this.#context;
+    const fields = () => [[this.ref, Number.MAX_SAFE_INTEGER, 0, []], this.lockDelayName ?? "", 1];
+    for (let attempt = 0; ; attempt++) {
+      const response = await transport.request({ type: Type.Release, fields }, closing);
+      if (response.fields.struct(3).number(0) === Code.SessionUnknown) return;
+      await sleep(backoff(attempt), closing);
+    }
   }
 
   #report(state: SessionState): void {

@@ -157,6 +157,34 @@ for (const cause of ["deadline", "deadline without holds", "cluster"]) {
   });
 }
 
+test("a hold that a break has ended still gets the safety margin", async (t) => {
+  const context = newContext(t);
+  const lock = await new Acquisition(context, t.name, {}).lock();
+  const session = await context.session(context.closing);
+  await using operator = new Client({ ttl: TTL });
+  await operator.breakLock(t.name, lock.token, { grace: TTL });
+  while (!lock.breaking.aborted) await setTimeout(1);
+  const request = t.mock.method(context.transport, "request");
+  const stopped = setTimeout(900); // starts before the margin and is shorter
+  const deadline = session.validUntil;
+  t.mock.method(context.clock, "now", () => deadline);
+  assert(!lock.held && !session.check());
+  await stopped;
+  assert(!request.mock.calls.some((call) => call.arguments[0].type === Type.Close));
+});
+
+test("a lost session with a lock-delay is left to expire", async (t) => {
+  const context = new Context(resolveConfig({ ttl: 2000 }));
+  t.after(() => context.close());
+  await new Acquisition(context, t.name, { lockDelay: "1m" }).lock();
+  const session = await context.session(context.closing);
+  session.markLost("no responses");
+  await session.closed;
+  await using other = new Client({ ttl: TTL });
+  assert.equal(await other.tryLock(t.name), undefined);
+  assert.equal(await other.leader(t.name), undefined);
+});
+
 test("the grace period is sent to the cluster and shortens the validity", async (t) => {
   const send = t.mock.method(Connection.prototype, "send");
   await using lock = await new Acquisition(newContext(t, TIMEOUT), t.name, {}).lock();
