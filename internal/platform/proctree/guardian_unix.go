@@ -301,8 +301,9 @@ func (g *guardian) signal(p process, s syscall.Signal) {
 	}
 	g.deniedPIDs[p.pid] = true
 	if g.supervisorExited {
-		fmt.Fprintf(os.Stderr, "lockd: supervisor was killed; cannot kill process %d (%s): it runs as another user\n",
-			p.pid, p.name)
+		// A full pipe must not delay the signals for the other processes.
+		const format = "lockd: supervisor was killed; cannot kill process %d (%s): it runs as another user\n"
+		go fmt.Fprintf(os.Stderr, format, p.pid, p.name)
 		return
 	}
 	g.sendEvent(Event{Kind: KillDenied, PID: p.pid, Name: p.name})
