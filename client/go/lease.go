@@ -431,8 +431,8 @@ func (l *Lease) checkExpiry() {
 }
 
 // Renew extends the lease so that it expires ttl from now. It never shortens the lease. It returns
-// [ErrNotHeld] if the lease no longer exists. The first renewal of a handle created by
-// [Client.Lease] also reads its floor.
+// [ErrNotHeld] if the lease no longer exists, or if this client's release or takeover of it was
+// not answered. The first renewal of a handle created by [Client.Lease] also reads its floor.
 //
 // If an operator is breaking the lease and ttl exceeds the rest of the grace period, Renew returns
 // [ErrBroken]. The error usually wraps a [BrokenError]. See also [Lease.Broken].
@@ -457,6 +457,8 @@ func (l *Lease) Renew(ctx context.Context, ttl time.Duration) error {
 		_, err = l.parseOutcome(m, opRenew)
 	}
 	switch {
+	case err == nil && l.c.leases.isUnresolved(l.ref):
+		return &Error{Op: opRenew, Name: l.ref.Name, Known: true, Err: errUnresolvedLease}
 	case err == nil:
 		l.extend(sent, ttl)
 		return l.learnFloor(ctx)

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"fmt"
 	"runtime"
 	"slices"
 	"sync"
@@ -62,12 +63,20 @@ func (h *leaseHandles) add(l *Lease) {
 		h.byToken[token] = make(map[weak.Pointer[Lease]]struct{})
 	}
 	h.byToken[token][p] = struct{}{}
-	releasing := h.releasing[l.ref.key()] > 0
-	_, unresolved := h.unresolved[l.ref.key()]
 	h.mu.Unlock()
-	if releasing || unresolved {
+	if h.isUnresolved(l.ref) {
 		l.end(ErrReleased)
 	}
+}
+
+var errUnresolvedLease = fmt.Errorf("%w: an unanswered release or takeover can still take effect", ErrNotHeld)
+
+// isUnresolved reports whether an unanswered request can still end the lease.
+func (h *leaseHandles) isUnresolved(ref LeaseRef) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	_, ok := h.unresolved[ref.key()]
+	return ok || h.releasing[ref.key()] > 0
 }
 
 // expectGrant keeps revocations for applyEarlyRevocation until done is called.

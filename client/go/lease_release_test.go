@@ -137,7 +137,9 @@ func TestDelayedRequestOutlivesItsHandle(t *testing.T) {
 				runtime.GC()
 				l := c.Lease(ref)
 				atCreation := l.Err()
-				must(t, l.Renew(t.Context(), time.Hour))
+				if err := l.Renew(t.Context(), time.Hour); !errors.Is(err, client.ErrNotHeld) {
+					t.Errorf("%s: Renew returned %v after %v, want ErrNotHeld", name, err, wait)
+				}
 				if atCreation == nil || l.Err() == nil || l.ValidUntil().After(time.Now()) {
 					t.Errorf("%s: a new handle is valid after %v", name, wait)
 				}

@@ -25,6 +25,9 @@ counts from the request, and allows about 1% of --ttl for clock drift. If that
 time has passed when the command ends, the exit code is 76. With a --ttl below
 1s, the command only prints a warning.
 
+A release or take that fails without a response can still take effect later.
+Stop working under that reference, even if a renewal succeeds.
+
 Examples:
 ref=$(lockd lease acquire backups/db --ttl 2h) || exit
 trap 'lockd lease release "$ref"' EXIT
