@@ -46,10 +46,11 @@ class AsyncLock(BaseLock):
     async def __aenter__(self) -> Self:
         if self._body:
             raise RuntimeError("the lock is already in use by an async with block")
+        self._grant.block = Caller()  # close ends the grant, and then reads this
         if error := self._grant.error():
             await self.__aexit__(None, error, None)
             raise error
-        self._body, self._grant.block = Body(self._grant), Caller()
+        self._body = Body(self._grant)
         call_when_done(self._end_future(), Foreign(self._interrupt))
         return self
 
@@ -287,7 +288,8 @@ class AsyncClient(BaseClient):
                 if min_term is not None:
                     lock._yield_after(min_term, options.get("priority", 0))
                 lock._grant.campaigner = Caller()
-                yield lock
+                if lock.held:  # close ends the grant, and then reads campaigner
+                    yield lock
             except GeneratorExit:
                 resign = not lock._grant.block  # a running with block resigns at its own end
                 raise

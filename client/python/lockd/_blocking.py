@@ -34,10 +34,10 @@ class Lock(BaseLock):
     """
 
     def __enter__(self) -> Self:
+        self._grant.block = _threads.Caller()  # close ends the grant, and then reads this
         if error := self._grant.error():
             self.__exit__(None, error, None)
             raise error
-        self._grant.block = _threads.Caller()
         return self
 
     def __exit__(self, exc_type: object, exc: BaseException | None, traceback: object) -> None:
@@ -270,7 +270,8 @@ class Client(BaseClient):
                 if min_term is not None:
                     lock._yield_after(min_term, options.get("priority", 0))
                 lock._grant.campaigner = _threads.Caller()
-                yield lock
+                if lock.held:  # close ends the grant, and then reads campaigner
+                    yield lock
             except GeneratorExit:
                 resign = not lock._grant.block  # a running with block resigns at its own end
                 raise

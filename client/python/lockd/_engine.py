@@ -119,19 +119,23 @@ class Engine:
                 self._session = await SessionState.open(self.config, self.transport, self.background)
             return session
 
-    async def close(self, closer: Caller | None, leave_locks: bool) -> None:
-        """End all holds and requests. The locks that may still be in use are left to expire."""
+    async def close(self, closer: Caller | None, leave_locks: bool, requested: bool) -> None:
+        """End all holds and requests. The locks that may still be in use are left to expire.
+
+        Unless the application requested the close, so are those with a lock-delay.
+        """
         self._leases.end_all(Lost(CLOSED_MESSAGE))
         self.calls.cancel()
         if session := self.current_session:
             for grant in session.grants:
                 grant.end(Lost(CLOSED_MESSAGE))
             in_use = set(session.grants) if leave_locks else await self._wait_for_blocks(session, closer)
+            in_use |= {grant for grant in session.grants if grant.has_lock_delay and not requested}
             if in_use:
                 for grant in session.grants - in_use:
                     self.background.start(self._release(grant))
                 await self.join()
-            session.end(CLOSED_MESSAGE, leave_locks=bool(in_use), at_once=True)
+            session.end(CLOSED_MESSAGE, leave_locks=bool(in_use), at_once=True, lost=False)
         await self.join()
 
     async def join(self) -> None:
@@ -186,8 +190,8 @@ class Engine:
                 except Lost:
                     if request.parent:
                         raise
-                    # Close the old session first. Otherwise a non-blocking retry could conflict
-                    # with a grant to the old session. The close runs in a separate task, so that
+                    # Close the old session first, if allowed. Otherwise a non-blocking retry
+                    # could conflict with a grant to it. The close runs in a separate task, so that
                     # its timeout cannot swallow a cancellation of this task.
                     await self.background.run(session.send_close())
                 else:
@@ -260,7 +264,7 @@ class Engine:
         grant.end_by_release()
         if grant.lease != wire.NO_ID:
             await self.release_lease(LeaseRef.from_grant(grant), delay)
-        elif (session := self.current_session) and grant in session.grants:
+        elif (session := self.current_session) and session.is_alive() and grant in session.grants:
             session.grants.remove(grant)
             with contextlib.suppress(Lost):  # ending the session also releases the lock
                 check_outcome(grant.names[0], await session.command(wire.RELEASE, [grant.names[0], grant.token]))

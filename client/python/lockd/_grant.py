@@ -98,6 +98,7 @@ class Grant:
         self.grace: Deadline | None = None  # end of the grace period, if an operator broke the hold
         self.lease_break: Broken | None = None  # a pending break that a renewal reported
         self.mode = wire.EXCLUSIVE
+        self.has_lock_delay = False
         self.retained_lease: bytes | None = None  # the lease that a release leaves for a minimum hold
         self.successor_ready_at = 0  # log index at which a nominee last reported that it is ready
         self.on_successor_ready: Callable[[], None] = lambda: None

@@ -253,6 +253,11 @@ def other_greenlets_alive() -> bool:
     get_hub = _attribute("gevent._hub_local", "get_hub_if_exists")
     eventlet_hub = getattr(_attribute("eventlet.hubs", "_threadlocal"), "hub", None)
     ignored = [current_greenlet(), get_hub and get_hub(), eventlet_hub and eventlet_hub.greenlet, *_process.own]
+    objects, module = gc.get_objects(), sys.modules.get("greenlet")
+    # gc.freeze hides greenlets, but only if it also hid their module. The count alone does not show
+    # that, because some versions of Python freeze objects at startup.
+    if gc.get_freeze_count() and not any(item is module for item in objects):
+        return True
     # No library lists all greenlets. isinstance would evaluate the lazy proxies of the application.
-    found = (item for item in gc.get_objects() if issubclass(type(item), greenlet))
+    found = (item for item in objects if issubclass(type(item), greenlet))
     return any(item and item.parent is not None and item not in ignored for item in found)

@@ -19,10 +19,10 @@ async def release_orphans(transport: Transport, session: Ref, request: Request, 
     """Release a lease or minimum hold that a lost session may have been granted for the request.
 
     Minimum holds with tokens up to last_received are kept, because a caller may have received them
-    and started its work. The session is closed first, so nothing can be granted after the lookup.
+    and started its work. First close the session or cancel the request, so that nothing can be
+    granted after the lookup.
     """
     name = request.names[0]
-    await transport.request(Call(wire.CLOSE, lambda: [session]))
     # The last field selects the lease. Older nodes ignore it and return other holders too.
     query = [False, name, wire.MAX_ENTRIES, 0, 0, [wire.NO_ID, 0], request.lease]
     reply = decode(LockReply, await transport.request(Call(wire.GET, lambda: query)))

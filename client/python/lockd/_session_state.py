@@ -83,7 +83,7 @@ class SessionState:
         self._last_min_hold_token = 0  # the highest token received for a minimum hold
         # The send time and cluster time of the last confirmed request, which set the deadline.
         self._confirmed_sent, self._confirmed_cluster_time = sent, cluster_time
-        self._close_at = 0.0  # the loop time before which Close must not be sent
+        self._close_at: float | None = None  # the loop time from which Close may be sent, if ever
         self._keepalive_number = 0
         self._pending_keepalives: dict[int, int] = {}  # send time of each unconfirmed KeepAlive
         self._loop = asyncio.get_running_loop()
@@ -97,15 +97,19 @@ class SessionState:
         self._expire()
         return not self.ended.done()
 
-    def end(self, reason: str, *, leave_locks: bool = False, at_once: bool = False) -> None:
-        """End all holds and pending commands, then send Close unless leave_locks is true.
+    def end(self, reason: str, *, leave_locks: bool = False, at_once: bool = False, lost: bool = True) -> None:
+        """End all holds and pending commands, and decide whether and when Close may be sent.
 
         Close frees the locks, so unless at_once is true, their holders first get a margin to stop.
+        It also skips lock-delays, so a lost session that has one is left to expire.
         """
         if self.ended.done():
             return
-        if self.grants and not at_once:
-            self._close_at = self._loop.time() + safety_margin(self._config.effective_ttl) / wire.SECOND
+        lost = lost or not self.deadline.remaining()
+        if not leave_locks and not (lost and any(grant.has_lock_delay for grant in self.grants)):
+            self._close_at = self._loop.time()
+            if self.grants and not at_once:
+                self._close_at += safety_margin(self._config.effective_ttl) / wire.SECOND
         self._transport.listener = None
         self._timer.cancel()
         self._window.close()
@@ -113,19 +117,23 @@ class SessionState:
             grant.end(Lost(reason))
         for call in self._calls.values():
             call.finish(Lost(reason))
-        if not leave_locks:
-            self._background.start(self.send_close())
+        self._background.start(self.send_close())
         self.ended.set_result(Lost(reason))
         log.info("session ended: %s", reason)
 
-    async def _wait_for_holders(self) -> None:
+    async def _close_if_allowed(self) -> bool:
+        """Send Close if and when end allows it, and return whether it did. Only this sends it."""
+        if self._close_at is None:
+            return False
         if (delay := self._close_at - self._loop.time()) > 0:
             await asyncio.sleep(delay)
+        await self._transport.request(Call(wire.CLOSE, lambda: [self.ref]))
+        return True
 
     async def send_close(self) -> None:
-        await self._wait_for_holders()
+        """Like _close_if_allowed, but give up after the TTL."""
         with contextlib.suppress(Unavailable), time_limit(self._config.ttl / wire.SECOND, Unavailable):
-            await self._transport.request(Call(wire.CLOSE, lambda: [self.ref]))
+            await self._close_if_allowed()
 
     def _expire(self) -> None:
         if not self.deadline.remaining():
@@ -200,7 +208,10 @@ class SessionState:
         if request.lease_ttl:
             return lease_grant(request.names, outcome, request.lease, sent, request.lease_ttl)
         grant = Grant(request.names, outcome, self.deadline, request.owner, wire.NO_ID)
-        grant.mode = request.mode
+        grant.mode, grant.has_lock_delay = request.mode, request.delay > 0
+        if outcome.code == wire.REENTERED:  # it can outlast the grant that set the lock-delay
+            same_hold = (other for other in (*request.ancestors, *self.grants) if other.token == grant.token)
+            grant.has_lock_delay |= any(other.has_lock_delay for other in same_hold)
         if request.min_hold:
             self._last_min_hold_token = max(self._last_min_hold_token, grant.token)
             if outcome.code == wire.GRANTED:  # a re-entry shares the minimum hold of its ancestor
@@ -234,11 +245,21 @@ class SessionState:
             return reply.outcome.code
         except Lost:
             if request.lease_ttl or request.min_hold:
-                await self._wait_for_holders()  # release_orphans sends Close
+                if not await self._close_if_allowed():
+                    await self._cancel_after_end(seq, request)
                 await release_orphans(self._transport, self.ref, request, self._last_min_hold_token)
             raise
         finally:
             self._window.acknowledge(seq, wait_ended=True)
+
+    async def _cancel_after_end(self, seq: int, request: Request) -> None:
+        """Cancel an Acquire of a session that is left to expire, so that it cannot be granted."""
+        cancel_seq = await self._window.next_seq(seq)
+        try:
+            header = [self.ref, cancel_seq, self._window.acked, []]
+            await self._transport.request(Call(wire.CANCEL, lambda: [header, seq, request.names[0]]))
+        finally:
+            self._window.acknowledge(cancel_seq)
 
     # KeepAlives.
 

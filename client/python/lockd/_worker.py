@@ -59,7 +59,10 @@ class Worker:
 
     def prepare_close(self, cause: object) -> None:
         """Make close follow the rule for the exit, if cause is an exception that ends a program."""
-        if isinstance(cause, (SystemExit, KeyboardInterrupt)) and _others_may_be_working(_threads.get_ident()):
+        if not isinstance(cause, (SystemExit, KeyboardInterrupt)):
+            return
+        # If the caller is a greenlet, the main greenlet of its thread is alive too.
+        if _green.current_greenlet() is not None or _others_may_be_working(_threads.get_ident()):
             self._runner.leave_locks = True
 
 
@@ -76,6 +79,7 @@ class _Runner:
         self._loop: Loop | None = None
         self._closed = False
         self._closer: Caller | None = None
+        self._close_requested = False  # whether the application closed the client
 
     @property
     def inherited(self) -> bool:
@@ -96,14 +100,14 @@ class _Runner:
             self._loop = self._loop or self._start()
             self._loop.call_soon_threadsafe(action, context=context)
 
-    def close(self) -> Future[None]:
+    def close(self, *, requested: bool = True) -> Future[None]:
         """Start shutting down, and return a future that completes when the thread has stopped."""
         if self.inherited or sys.is_finalizing():  # the thread is gone and may have left the mutex locked
             return self._stopped
         with self._mutex:
             closed, self._closed = self._closed, True
             if not closed and self._loop:
-                self._closer = Caller()
+                self._closer, self._close_requested = Caller(), requested
                 self._loop.call_soon_threadsafe(self._loop.stop, context=contextvars.Context())
             elif not closed:
                 self._stopped.set_result(None)
@@ -116,7 +120,7 @@ class _Runner:
             if any(not grant.error() for grant in self._grants()):
                 asyncio.get_running_loop().call_later(_IDLE_CHECK_INTERVAL, check)
             else:
-                self.close()
+                self.close(requested=False)
 
         # The garbage collector can call this method in any thread, so it must not take a mutex.
         if self._loop and not self.inherited:
@@ -134,7 +138,7 @@ class _Runner:
             if not in_use:
                 for grant in self._grants():
                     grant.end_by_release()  # a destructor that releases the lock must not see a loss
-                self.close()
+                self.close(requested=False)
                 return
             self.engine.calls.cancel()
             await self.engine.calls.join()
@@ -178,7 +182,7 @@ class _Runner:
     def _run(self, loop: asyncio.AbstractEventLoop) -> None:
         try:
             loop.run_forever()
-            loop.run_until_complete(self.engine.close(self._closer, self.leave_locks))
+            loop.run_until_complete(self.engine.close(self._closer, self.leave_locks, self._close_requested))
             while tasks := asyncio.all_tasks(loop):
                 for task in tasks:
                     task.cancel()

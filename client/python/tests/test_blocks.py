@@ -10,6 +10,7 @@ from collections.abc import Awaitable, Callable
 from unittest import mock
 
 import lockd
+from lockd._threads import Caller
 from tests.support import TIMEOUT, break_hold, wait_until
 
 Action = Callable[[lockd.AsyncLeasedLock], Awaitable[object]]
@@ -117,6 +118,36 @@ class BlockTest(unittest.IsolatedAsyncioTestCase):
                     await self.client.aclose()
                     self.assertTrue(self.other.holders(self.name))
                     wait_until(lambda: any("cannot cancel" in line for line in logs.output))
+
+    async def test_close_during_the_entry_prevents_the_work(self) -> None:
+        async def block() -> None:
+            with blocking.lock(self.name):
+                self.fail("entered")
+
+        async def async_block() -> None:
+            async with client.lock(self.name):
+                self.fail("entered")
+
+        async def campaign() -> None:
+            next(blocking.campaign(self.name))
+
+        async def async_campaign() -> None:
+            await client.campaign(self.name).__anext__()
+
+        def close_and_identify() -> Caller:
+            blocking.close()
+            client._worker.close().result()
+            return Caller()
+
+        for enter in block, async_block, campaign, async_campaign:
+            blocking, client = lockd.Client(timeout=TIMEOUT), lockd.AsyncClient(timeout=TIMEOUT)
+            with (
+                self.subTest(enter.__name__),
+                mock.patch("lockd._threads.Caller", close_and_identify),
+                mock.patch("lockd._async.Caller", close_and_identify),
+                self.assertRaises((lockd.Lost, lockd.Closed)),
+            ):
+                await enter()
 
     async def test_close_fails_requests_while_it_waits_for_a_broken_block(self) -> None:
         busy, finish = self.other.lock(self.name + "/busy"), asyncio.Event()

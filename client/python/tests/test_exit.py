@@ -103,6 +103,10 @@ class ExitTest(ProgramTest):
                 self.run_program(f"client.lock(name).on_lost(lambda _: os._exit(9))\n{ending}", status=status)
                 self.assertEqual(self.held(), [False])
 
+    def test_lock_with_a_delay_is_left_to_expire(self) -> None:
+        self.run_program('client.lock(name, delay=60); client.lock(name + "/plain")')
+        self.assertEqual(self.held("", "/plain"), [True, False])
+
     def test_every_kind_of_client_releases_locks_but_not_leases(self) -> None:
         output = self.run_program("""
             import asyncio

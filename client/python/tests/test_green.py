@@ -20,6 +20,19 @@ client.lock(name).on_lost(print)
 while not client.holders(name + "/finished"):
     pass
 """
+FROZEN_PROGRAM = PROGRAM + "import gc; gc.freeze()"
+MAIN_GREENLET_PROGRAM = """
+def leave():
+    try:
+        with client:
+            sys.exit()
+    except SystemExit:
+        os._exit(0)
+
+client.lock(name)
+green.spawn(leave)
+green.sleep(600)
+"""
 WAIT_PROGRAM = """
 green.spawn(lockd.run_once(name, at_least=600)(lambda: lockd.current_lock().on_lost(print)))
 client.lock(name + "/held")
@@ -45,6 +58,13 @@ class GreenExitTest(test_exit.ProgramTest):
                     self.name += "/next"
                     self.assertEqual(self.run_program(program, before_import=patch), "")
                     self.assertEqual(self.held(), [held])
+
+    def test_frozen_and_main_greenlets_keep_the_locks(self) -> None:
+        for program in FROZEN_PROGRAM, MAIN_GREENLET_PROGRAM:
+            with self.subTest(program):
+                self.name += "/next"
+                self.assertEqual(self.run_program(program, before_import=PATCHES["gevent"]), "")
+                self.assertEqual(self.held(), [True])
 
     def test_blocked_log_handler_neither_prevents_the_exit_nor_keeps_a_lock(self) -> None:
         for library, patch in PATCHES.items():

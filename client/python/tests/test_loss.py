@@ -65,6 +65,73 @@ class MarginTest(ClientTest):
         self.assertTrue(self.other.lock(self.name, wait=TIMEOUT).held)
 
 
+class LockDelayTest(ClientTest):
+    def assert_kept(self, token: int) -> None:
+        for _ in range(3):
+            self.other.lock(self.name + "/barrier").release()
+        self.assertTrue(self.other.check_token(self.name, token))
+
+    def test_lost_session_is_not_closed(self) -> None:
+        actions: dict[str, Callable[[lockd.Client, lockd.Lock], object]] = {
+            "request": lambda client, _: client.lock(self.name + "/next"),
+            "release": lambda _, lock: self.assertRaises(lockd.Lost, lock.release),
+            "close": lambda client, _: client.close(),
+        }
+        for kind, action in actions.items():
+            with self.subTest(kind), mock.patch("lockd._session_state.safety_margin", lambda _: 0):
+                self.name += "/" + kind
+                with lockd.Client(ttl=600, timeout=TIMEOUT) as client:
+                    lock = client.lock(self.name, delay=60)
+                    lock._grant.deadline.until = 0
+                    action(client, lock)
+                self.assert_kept(lock.token)
+
+    def test_reentry_keeps_the_delay_of_its_released_parent(self) -> None:
+        with self.client.lock(self.name, delay=60) as parent:
+            lock = self.client.lock(self.name, parent=parent, reentrant=True)
+        lock._grant.deadline.until = 0
+        self.client.close()
+        self.assert_kept(lock.token)
+
+    def test_waiters_move_to_a_new_session_and_leave_no_lease(self) -> None:
+        lock, busy = self.client.lock(self.name, delay=60), self.other.lock(self.name + "/busy")
+        lease = ThreadPoolExecutor().submit(self.client.lease, *busy.names, ttl=600)
+        wait_until(lambda: count_waiters(*busy.names))
+        info = self.other.get(*busy.names)
+        assert info
+        old = info.waiters[0].session_index
+        lock._grant.deadline.until = 0
+        wait_until(lambda: (now := self.other.get(*busy.names)) and any(w.session_index != old for w in now.waiters))
+        self.assertEqual(count_waiters(*busy.names), 1)
+        busy.release()
+        self.assertTrue(lease.result(TIMEOUT).held)
+        self.assert_kept(lock.token)
+
+    def test_idle_client_keeps_a_hold_that_has_ended_locally(self) -> None:
+        lock, runner = self.client.lock(self.name, delay=60), self.client._worker._runner
+        lock._grant.end(lockd.Lost("ended"))
+        runner.close_when_idle()
+        runner._stopped.result()
+        self.assert_kept(lock.token)
+
+    def test_close_releases_a_valid_hold(self) -> None:
+        self.client.lock(self.name, delay=60)
+        self.client.close()
+        self.assertIsNone(self.other.get(self.name))
+
+    def test_orphan_cleanup_does_not_release_the_locks_that_close_leaves(self) -> None:
+        lock, busy = self.client.lock(self.name), self.other.lock(self.name + "/busy").names[0]
+        ThreadPoolExecutor().submit(self.client.lease, busy, ttl=600)
+        wait_until(lambda: count_waiters(busy))
+        session = self.client._worker.engine.current_session
+        assert session
+        self.client._worker.call_soon(lambda: session.end("closed", leave_locks=True, at_once=True))
+        session.ended.result()
+        self.client.close()
+        self.assertEqual(count_waiters(busy), 0)
+        self.assert_kept(lock.token)
+
+
 class SignalTest(ClientTest):
     def test_interrupted_check_cannot_drop_a_callback(self) -> None:
         def interrupt(_: object) -> None:
