@@ -15,10 +15,10 @@ green.spawn(work)
 client.lock(name)
 """
 IDLE_PROGRAM = """
-green.spawn(client.lock, name + "/finished")
+finished = green.spawn(client.lock, name + "/finished")
 client.lock(name).on_lost(print)
-while not client.holders(name + "/finished"):
-    pass
+while not finished.dead:
+    green.sleep(0.005)
 """
 FROZEN_PROGRAM = PROGRAM + "import gc; gc.freeze()"
 MAIN_GREENLET_PROGRAM = """
