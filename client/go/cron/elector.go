@@ -29,8 +29,8 @@ type Elector struct {
 	closed     atomic.Bool
 	leadership atomic.Pointer[client.Lock] // nil on a follower
 
-	jobs     context.Context // canceled when Close asks the running jobs to stop
-	stopJobs context.CancelFunc
+	jobs     context.Context     // canceled when Close asks the running jobs to stop
+	stopJobs *context.CancelFunc // a pointer, so that the type is comparable
 }
 
 // NewElector returns an Elector that uses c. It uses two locks: name and name + "/runs".
@@ -48,7 +48,8 @@ func NewElector(c *client.Client, name string, atLeast time.Duration, opts ...Op
 		return nil, fmt.Errorf("cron: %w election name of %d bytes: want 1 to %d", client.ErrInvalid, len(name), limit)
 	}
 	e := &Elector{settings: s, name: name, electing: make(chan struct{}, 1)}
-	e.jobs, e.stopJobs = context.WithCancel(context.Background()) //nolint:forbidigo // Close ends it
+	e.stopJobs = new(context.CancelFunc)
+	e.jobs, *e.stopJobs = context.WithCancel(context.Background()) //nolint:forbidigo // Close ends it
 	return e, nil
 }
 
@@ -174,7 +175,7 @@ func (e *Elector) Close(ctx context.Context) error {
 	if jobsEnded == nil || work.FromContext(ctx) == running {
 		return l.Unlock(ctx)
 	}
-	e.stopJobs()
+	(*e.stopJobs)()
 	resigned := make(chan error, 1)
 	go func() {
 		select {
