@@ -41,7 +41,6 @@ class AsyncLock(BaseLock):
     def __init__(self, worker: Worker, grant: Grant) -> None:
         super().__init__(worker, grant)
         self._body: Body | None = None
-        self._ended: asyncio.Event | None = None
 
     async def __aenter__(self) -> Self:
         if self._body:
@@ -104,12 +103,8 @@ class AsyncLock(BaseLock):
 
     async def wait_ended(self) -> None:
         """Wait until the lock is lost or released."""
-        if not self.held:
-            return
-        if not self._ended:
-            self._ended = asyncio.Event()
-            call_when_done(self._end_future(), self._ended.set)
-        await self._ended.wait()
+        if self.held:
+            await wait_for_future(self._end_future())
 
     def on_lost(self, callback: Callable[[Lost], object]) -> None:
         """Run callback in the current event loop when the lock is lost.

@@ -11,7 +11,11 @@ from .wire import SECOND, now
 
 
 class Hold:
-    """One or more locks held by a Session."""
+    """One or more locks held by a Session.
+
+    The hold is valid while Session.valid() is positive and revoked is None. An operator's break
+    sets revoked and does not end the session.
+    """
 
     def __init__(self, names: Sequence[str], outcome: Sequence[Any]) -> None:
         granted = decode(Outcome, outcome)

@@ -124,7 +124,10 @@ class Session:
         return None if self._state.deadline.remaining() else str(self._state.deadline.error)
 
     def valid(self) -> float:
-        """Return the remaining validity in seconds, or 0 if the session is lost."""
+        """Return the remaining validity in seconds, or 0 if the session is lost.
+
+        A break ends one hold and not the session, so also check Hold.revoked.
+        """
         return 0 if self.lost else self._state.deadline.remaining() / SECOND
 
     def jeopardy(self) -> bool:

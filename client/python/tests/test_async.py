@@ -22,6 +22,16 @@ class AsyncTest(unittest.IsolatedAsyncioTestCase):
         self.assertFalse(finished)
         self.assertEqual(await self.client.holders(self.name), [])
 
+    async def test_wait_ended_works_in_several_loops(self) -> None:
+        lock = await self.client.lock(self.name)
+        here = asyncio.ensure_future(lock.wait_ended())
+        with self.assertRaises(asyncio.TimeoutError):
+            await asyncio.wait_for(lock.wait_ended(), 0.01)
+        with self.assertRaises(asyncio.TimeoutError):
+            await asyncio.to_thread(lambda: asyncio.run(asyncio.wait_for(lock.wait_ended(), 0.01)))
+        await lock.release()
+        await here
+
     async def test_blocked_loop_detects_loss(self) -> None:
         with self.assertRaises(lockd.Lost):
             async with self.client.lock(self.name) as lock:
