@@ -299,12 +299,12 @@ func failureError(f *wire.Failure, endpoint string) *Error {
 
 // wrapBoth returns an error that wraps both errors and has the text "first: second".
 // Unlike fmt.Errorf, it does not call their methods, which may be the application's code.
-func wrapBoth(first, second error) error { return &errorPair{first, second} }
+func wrapBoth(first, second error) error { return &pairError{first, second} }
 
-type errorPair struct{ first, second error }
+type pairError struct{ first, second error }
 
-func (e *errorPair) Error() string   { return fmt.Sprintf("%v: %v", e.first, e.second) }
-func (e *errorPair) Unwrap() []error { return []error{e.first, e.second} }
+func (e *pairError) Error() string   { return fmt.Sprintf("%v: %v", e.first, e.second) }
+func (e *pairError) Unwrap() []error { return []error{e.first, e.second} }
 
 // withOp returns a copy of e with Op and Name set.
 func (e *Error) withOp(op, name string) *Error {

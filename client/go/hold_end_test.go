@@ -235,9 +235,9 @@ func TestCloseReleasesOrphanedLease(t *testing.T) {
 	})
 }
 
-// TestLostSessionKeepsItsLockDelay drops only the keepalive responses, so that a Close would arrive.
-// The lease request makes the client wait for the end of the session, with or without the permission
-// to read it.
+// TestLostSessionKeepsItsLockDelay drops only keepalive responses, so that a Close would arrive.
+// The lease request makes the client wait for the end of the session, with or without the
+// permission to read it.
 func TestLostSessionKeepsItsLockDelay(t *testing.T) {
 	const lockDelay = 50 * time.Second
 	for _, mayReadSessions := range []bool{true, false} {

@@ -65,9 +65,8 @@ func (c *Client) awaitSessionEnd(ctx context.Context, sessionRef wire.Ref, name 
 // the session's request window, and therefore has no effect. A Close would free the session's
 // locks before their holders have had time to stop.
 func (c *Client) probeSession(ctx context.Context, sessionRef wire.Ref, name string) error {
-	request := func(id uint64) wire.Message {
-		return &wire.Release{ID: id, Request: wire.Request{Session: sessionRef, Seq: math.MaxInt64}, Name: name, Token: 1}
-	}
+	header := wire.Request{Session: sessionRef, Seq: math.MaxInt64}
+	request := func(id uint64) wire.Message { return &wire.Release{ID: id, Request: header, Name: name, Token: 1} }
 	m, err := c.invoke(ctx, &rpc{op: opLease, name: name, freesResources: true, request: request})
 	if reply, ok := m.(*wire.Reply); ok && reply.Outcome.Code == wire.SessionUnknown {
 		return ErrNotFound

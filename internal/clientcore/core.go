@@ -3,8 +3,8 @@ package clientcore
 import (
 	"encoding/binary"
 	"errors"
-	"slices"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/lockd/lockd/session"
