@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/signal"
 	"strconv"
+	"sync"
 	"syscall"
 	"time"
 )
@@ -50,6 +51,11 @@ type guardian struct {
 	// commandRunning is true until the command has been reaped.
 	commandRunning bool
 
+	// childExits receives SIGCHLD. It is separate from signals, which can be full.
+	childExits chan os.Signal
+	// events holds the events that wait for a supervisor that is not reading.
+	events chan Event
+
 	// listenerPID is 0 if there is no listener process. See listenerName.
 	listenerPID int
 	// groupSignals receives the signals that the listener reports.
@@ -86,6 +92,8 @@ const (
 	duplicateWindow = 500 * time.Millisecond
 	// maxKillBackoff is the longest interval between attempts to kill the tree.
 	maxKillBackoff = time.Second
+	// maxQueuedEvents limits the repeatable events in guardian.events.
+	maxQueuedEvents = 256
 )
 
 // request is a message from the supervisor to the guardian.
@@ -103,6 +111,8 @@ func runGuardian(params, args []string) int {
 	g := &guardian{
 		supervisor:       os.NewFile(uintptr(connFD), "supervisor"),
 		signals:          make(chan os.Signal, signalBuffer),
+		childExits:       make(chan os.Signal, 1),
+		events:           make(chan Event, maxQueuedEvents+2), // and Exited and DeadlineReached
 		groupSignals:     make(chan syscall.Signal, signalBuffer),
 		receivedAt:       map[syscall.Signal]time.Time{},
 		sentAt:           map[syscall.Signal]time.Time{},
@@ -115,7 +125,7 @@ func runGuardian(params, args []string) int {
 	g.exitTimer.Stop()
 	g.killTimer.Stop()
 	becomeGuardian()
-	signal.Notify(g.signals, syscall.SIGCHLD)
+	signal.Notify(g.childExits, syscall.SIGCHLD)
 	notifyForwarded(g.signals)
 	var errno syscall.Errno
 	var err error
@@ -131,7 +141,11 @@ func runGuardian(params, args []string) int {
 	if terminal != noTerminal {
 		g.startListener()
 	}
+	var writer sync.WaitGroup
+	writer.Go(g.writeEvents)
 	g.run()
+	close(g.events)
+	writer.Wait()
 	return 0
 }
 
@@ -195,9 +209,12 @@ func (g *guardian) run() {
 				g.handleRequest(req)
 			}
 		case s := <-g.signals:
-			if number, _ := s.(syscall.Signal); number != syscall.SIGCHLD {
-				g.reportSignal(number, g.inCommandGroup)
-			} else if g.reap() {
+			g.receiveSignal(s)
+		case <-g.childExits:
+			for range len(g.signals) { // the command may have sent them before it exited
+				g.receiveSignal(<-g.signals)
+			}
+			if g.reap() {
 				return
 			}
 		case s := <-g.groupSignals:
@@ -214,6 +231,11 @@ func (g *guardian) run() {
 			}
 		}
 	}
+}
+
+func (g *guardian) receiveSignal(s os.Signal) {
+	number, _ := s.(syscall.Signal)
+	g.reportSignal(number, g.inCommandGroup)
 }
 
 // readRequests sends the supervisor's requests to a channel, and closes the channel when the
@@ -393,8 +415,18 @@ func (g *guardian) reportExit(remaining []process) {
 	g.exitEvent = nil
 }
 
-// sendEvent sends an event to the supervisor. It ignores errors, because the supervisor may have
-// been killed.
+// sendEvent queues an event for the supervisor. It never blocks, because the deadline must take
+// effect while the supervisor is suspended. A full queue drops the events that can repeat.
 func (g *guardian) sendEvent(e Event) {
-	fmt.Fprintf(g.supervisor, eventFormat, e.Kind, e.Code, e.Signal, e.Remaining, e.PID, e.Name)
+	if e.Kind == Exited || e.Kind == DeadlineReached || len(g.events) < maxQueuedEvents {
+		g.events <- e
+	}
+}
+
+// writeEvents sends the queued events. It ignores errors, because the supervisor may have been
+// killed.
+func (g *guardian) writeEvents() {
+	for e := range g.events {
+		fmt.Fprintf(g.supervisor, eventFormat, e.Kind, e.Code, e.Signal, e.Remaining, e.PID, e.Name)
+	}
 }

@@ -434,3 +434,20 @@ func TestWatch(t *testing.T) {
 		receive(t, attached.Events)
 	}
 }
+
+// TestDeadlineWithUnreadEvents floods the guardian with signals while no event is read.
+func TestDeadlineWithUnreadEvents(t *testing.T) {
+	t.Parallel()
+	tree, lines := startScript(t, `echo ready >&3; while :; do kill -USR1 $PPID; done`)
+	receive(t, lines)
+	tree.KillIn(2 * time.Second)
+	defer tree.Kill()
+	waitForExit(t, lines)
+	var last proctree.Event
+	for e := range tree.Events {
+		last = e
+	}
+	if last.Kind != proctree.Exited {
+		t.Errorf("the last event is %+v, want the command's exit", last)
+	}
+}
