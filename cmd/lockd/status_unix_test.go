@@ -22,7 +22,10 @@ func TestStatusThreeNodes(t *testing.T) {
 	}
 	holder := clitest.NewClient(t, c.Endpoints()[1])
 	clitest.MustLock(t, holder, "jobs/a")
-	stdout, stderr, code = runAgainst(t, endpoints, "status", "n2")
+	clitest.WaitFor(t, "n2 to apply the grant", func() bool { // status shows a node's local state
+		stdout, stderr, code = runAgainst(t, endpoints, "status", "n2")
+		return code != 0 || strings.Contains(stdout, "locks jobs/…")
+	})
 	if code != 0 || stderr != "" || strings.Contains(stdout, "n1") || !strings.Contains(stdout, "\nstate ") ||
 		!strings.Contains(stdout, "\nkeepalives ") ||
 		!strings.Contains(stdout, holder.Session().ID().String()+"  the-test") ||
