@@ -291,7 +291,7 @@ func (s *Session) confirmedUntil() time.Time {
 // [ErrClosed]. It releases the locks once the functions of [Client.WithLock] and
 // [Client.RunElection] and the jobs of package cron have returned, or after one TTL. If such a
 // function calls Close itself, it should pass its own context. That exempts all work under its
-// lock, which for a cron Elector includes the other jobs.
+// lock and the enclosing locks, which for a cron Elector includes the other jobs.
 func (s *Session) Close(ctx context.Context) error {
 	alreadyDone := ctx.Err() != nil
 	if !s.closeAfterWork(ctx) {
