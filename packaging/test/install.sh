@@ -231,9 +231,9 @@ test_npm() {
 	echo '{}' >package.json
 	npm install --no-audit --no-fund --prefer-offline "$@"
 	rm -rf source
-	code_block client/typescript/README.md js >main.mjs
+	code_block client/typescript/README.md ts >main.mts
 	code_block README.md ts >typed.mts
-	"$tools/.bin/tsc" --strict --target es2022 --module nodenext --types node --typeRoots "$tools/@types" typed.mts
+	"$tools/.bin/tsc" --strict --target es2022 --module nodenext --types node --typeRoots "$tools/@types" {main,typed}.mts
 	# The same program, with its imports converted, checks the CommonJS entry point.
 	sed -E 's/^import (.*) from (".*");$/const \1 = require(\2);/; 1i (async () => {' main.mjs >main.cjs
 	echo '})();' >>main.cjs
