@@ -231,12 +231,10 @@ test_npm() {
 	echo '{}' >package.json
 	npm install --no-audit --no-fund --prefer-offline "$@"
 	rm -rf source
-	code_block client/typescript/README.md ts >main.mts
+	code_block client/typescript/README.md ts | tee main.cts >main.mts # both module systems
 	code_block README.md ts >typed.mts
-	"$tools/.bin/tsc" --strict --target es2022 --module nodenext --types node --typeRoots "$tools/@types" {main,typed}.mts
-	# The same program, with its imports converted, checks the CommonJS entry point.
-	sed -E 's/^import (.*) from (".*");$/const \1 = require(\2);/; 1i (async () => {' main.mjs >main.cjs
-	echo '})();' >>main.cjs
+	"$tools/.bin/tsc" --strict --target es2022 --module nodenext --types node --typeRoots "$tools/@types" \
+		main.{mts,cts} typed.mts
 	isolated job.sh 'node '{main.mjs,typed.mjs,main.cjs}
 }
 step_npm_git() { test_npm "git+file://$remote"; }
