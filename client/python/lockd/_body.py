@@ -16,7 +16,7 @@ from .errors import Lost
 # The bodies that the current code belongs to. The tasks that a body starts inherit them, because
 # asyncio.wait_for, gather and shield make their calls in a new task.
 _enclosing: contextvars.ContextVar[tuple[Body, ...]] = contextvars.ContextVar("lockd.bodies", default=())
-# How many running bodies have canceled each task. It stands in for Task.cancelling before 3.11.
+# How many running bodies have canceled each task. It replaces Task.cancelling before 3.11.
 _cancellations: weakref.WeakKeyDictionary[asyncio.Task[Any], int] = weakref.WeakKeyDictionary()
 
 

@@ -88,9 +88,9 @@ class Dialer:
         self.connections: set[Connection] = set()
         self.last_error = ""  # cause of the most recent connection failure
         self._config = config
-        security, patience = config.security, config.response_timeout / 2
-        self._resolver = Resolver(patience)
-        self._files = Lookup("reading the certificate and credential files", security.load, patience, security.current)
+        security, max_wait = config.security, config.response_timeout / 2
+        self._resolver = Resolver(max_wait)
+        self._files = Lookup("reading the certificate and credential files", security.load, max_wait, security.current)
         self._discovered_addresses: list[str] = []
         self._cluster = [wire.NO_ID, wire.NO_ID]  # cluster ID and incarnation
         self._failed_at: dict[str, int] = {}

@@ -22,8 +22,8 @@ _MAX_THREADS = 4  # for each Lookup
 class Lookup(Generic[T]):
     """Calls a blocking function, and falls back to its previous result if the call is slow."""
 
-    def __init__(self, what: str, call: Callable[[], T], patience: float, previous: T | None = None) -> None:
-        self._call, self._patience, self._previous = call, patience, previous
+    def __init__(self, what: str, call: Callable[[], T], max_wait: float, previous: T | None = None) -> None:
+        self._call, self._max_wait, self._previous = call, max_wait, previous
         self._pending: list[Future[T]] = []  # oldest first
         self._started_at = 0.0  # of the newest call
         self._warning = RepeatedWarning("%s has not finished; using the previous result")
@@ -43,7 +43,7 @@ class Lookup(Generic[T]):
             return self._previous
         if self._previous is None:
             await wait_for_future(future)
-        elif not await wait_for_future(future, self._started_at + self._patience - _clock.monotonic()):
+        elif not await wait_for_future(future, self._started_at + self._max_wait - _clock.monotonic()):
             self._warning.log(self._what)
             return self._previous
         return future.result()
@@ -71,8 +71,8 @@ class Lookup(Generic[T]):
 class Resolver:
     """Resolves names without asyncio's default executor, which the application can exhaust."""
 
-    def __init__(self, patience: float) -> None:
-        self._patience = patience
+    def __init__(self, max_wait: float) -> None:
+        self._max_wait = max_wait
         self._lookups: dict[tuple[str, int], Lookup[Any]] = {}
 
     async def resolve(self, host: str, port: int) -> Any:
@@ -81,7 +81,7 @@ class Resolver:
             return numeric_address(host, port)
         if (host, port) not in self._lookups:
             call = functools.partial(_getaddrinfo, host, port)
-            self._lookups[host, port] = Lookup(f"resolving {host}", call, self._patience)
+            self._lookups[host, port] = Lookup(f"resolving {host}", call, self._max_wait)
         return await self._lookups[host, port].get()
 
 
