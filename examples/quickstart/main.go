@@ -3,6 +3,7 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"log"
 	"os/signal"
 	"syscall"
@@ -31,7 +32,7 @@ func run() error {
 	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
 	return c.WithLock(ctx, "jobs/nightly", func(ctx context.Context, l *client.Lock) error {
 		// Do the work here. ctx is canceled as soon as the lock may be lost.
-		log.Println("token", l.Token())
+		fmt.Println("token", l.Token())
 		return context.Cause(ctx)
 	})
 }
