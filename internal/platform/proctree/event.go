@@ -1,10 +1,14 @@
 package proctree
 
 import (
+	"errors"
 	"os"
 	"syscall"
 	"time"
 )
+
+// ErrDeadline is returned by Start if Command.Deadline passes before the command has started.
+var ErrDeadline = errors.New("deadline passed before the start")
 
 // Command describes a program to run. It inherits the standard streams of the calling process.
 type Command struct {
@@ -20,8 +24,8 @@ type Command struct {
 	WaitForDescendants bool
 
 	// Deadline is the time at which the tree is killed, unless Tree.KillIn changes it. The zero
-	// value means no deadline. It applies even if the calling process is suspended before Start
-	// returns.
+	// value means no deadline. It applies before Start returns, even if the calling process is
+	// suspended or, on Linux, the exec stalls.
 	Deadline time.Time
 }
 

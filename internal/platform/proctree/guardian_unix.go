@@ -4,7 +4,6 @@ package proctree
 
 import (
 	"bufio"
-	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -42,6 +41,7 @@ func init() { //nolint:gochecknoinits // see above
 type guardian struct {
 	supervisor       *os.File // connection to the supervisor
 	supervisorExited bool
+	requests         chan request // closed when the supervisor exits
 	signals          chan os.Signal
 
 	// commandPID is the PID and the process group ID of the command.
@@ -70,6 +70,7 @@ type guardian struct {
 	sentAt           map[syscall.Signal]time.Time
 	signalsToForward chan syscall.Signal // signals that are ready to be forwarded
 
+	deadline    time.Time   // when the tree is to be killed
 	exitEvent   *Event      // the command's exit, until it is reported
 	exitTimer   *time.Timer // reports the exit even if descendants remain
 	stopping    bool        // the tree has been sent SIGTERM or SIGKILL
@@ -110,6 +111,7 @@ func runGuardian(params, args []string) int {
 	syscall.CloseOnExec(connFD)
 	g := &guardian{
 		supervisor:       os.NewFile(uintptr(connFD), "supervisor"),
+		requests:         make(chan request),
 		signals:          make(chan os.Signal, signalBuffer),
 		childExits:       make(chan os.Signal, 1),
 		events:           make(chan Event, maxQueuedEvents+2), // and Exited and DeadlineReached
@@ -127,16 +129,12 @@ func runGuardian(params, args []string) int {
 	becomeGuardian()
 	signal.Notify(g.childExits, syscall.SIGCHLD)
 	notifyForwarded(g.signals)
-	var errno syscall.Errno
-	var err error
-	if g.commandPID, err = startCommand(params[2], args, terminal); err != nil && !errors.As(err, &errno) {
-		errno = syscall.EINVAL
-	}
+	go readRequests(g.supervisor, g.requests)
+	errno := g.startCommand(params[2], args, terminal)
 	fmt.Fprintf(g.supervisor, startedFormat, g.commandPID, errno)
-	if err != nil {
+	if !g.commandRunning {
 		return 1
 	}
-	g.commandRunning = true
 	markProcess(g.commandPID)
 	if terminal != noTerminal {
 		g.startListener()
@@ -162,41 +160,10 @@ func notifyForwarded(c chan<- os.Signal) {
 	}
 }
 
-// startCommand starts the command as the leader of a new process group. Like execvp(3), it runs a
-// text file that the kernel cannot execute as a shell script.
-func startCommand(path string, args []string, terminal int) (int, error) {
-	attr := &syscall.ProcAttr{
-		Env: os.Environ(), Files: []uintptr{0, 1, 2},
-		Sys: &syscall.SysProcAttr{Setpgid: true, Foreground: terminal != noTerminal, Ctty: max(terminal, 0)},
-	}
-	killOnParentExit(attr.Sys)
-	pid, err := syscall.ForkExec(path, args, attr)
-	if errors.Is(err, syscall.ENOEXEC) && isText(path) {
-		const shell = "/bin/sh"
-		return syscall.ForkExec(shell, append([]string{shell, path}, args[1:]...), attr)
-	}
-	return pid, err
-}
-
-// isText reports whether the first 512 bytes of a file contain no NUL byte.
-func isText(path string) bool {
-	f, err := os.Open(path)
-	if err != nil {
-		return false
-	}
-	defer func() { _ = f.Close() }()
-	head := make([]byte, 512)
-	n, err := io.ReadFull(f, head)
-	return (err == nil || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)) &&
-		!bytes.Contains(head[:n], []byte{0})
-}
-
 // run is the guardian's event loop. It returns when the whole tree has exited or the supervisor
 // detaches from it.
 func (g *guardian) run() {
-	requests := make(chan request)
-	go readRequests(g.supervisor, requests)
-	for {
+	for requests := g.requests; ; {
 		select {
 		case req, ok := <-requests:
 			switch {
@@ -269,7 +236,8 @@ func (g *guardian) handleRequest(req request) {
 		g.killAll()
 	case opKillIn:
 		if !g.killing {
-			g.killTimer.Reset(time.Duration(req.arg)*time.Millisecond - systemClock())
+			g.deadline = time.Now().Add(time.Duration(req.arg)*time.Millisecond - systemClock())
+			g.killTimer.Reset(time.Until(g.deadline))
 		}
 		if p, ok := readProcess(g.commandPID); ok && g.commandRunning {
 			// Send signal 0, which only checks permissions. If the command cannot be killed, the

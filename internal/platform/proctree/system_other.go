@@ -36,7 +36,7 @@ func (g *guardian) descendants() []process {
 		return []process{{pid: g.commandPID, group: g.commandPID}}
 	}
 	g.leaveGroup()
-	if syscall.Kill(-g.commandPID, 0) != nil {
+	if g.commandPID == 0 || syscall.Kill(-g.commandPID, 0) != nil {
 		return nil
 	}
 	return []process{{pid: -g.commandPID, group: g.commandPID}}

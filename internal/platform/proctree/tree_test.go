@@ -30,6 +30,9 @@ const testTimeout = 30 * time.Second
 // script's code. SIGTERM makes it kill the tree.
 const scriptEnv = "PROCTREE_SCRIPT"
 
+// shellEnv names an environment variable that replaces the shell of that supervisor.
+const shellEnv = "PROCTREE_SHELL"
+
 func TestMain(m *testing.M) {
 	text := os.Getenv(scriptEnv)
 	if text == "" {
@@ -37,7 +40,11 @@ func TestMain(m *testing.M) {
 	}
 	stop := make(chan os.Signal, 1)
 	signal.Notify(stop, syscall.SIGTERM)
-	tree, err := proctree.Start(proctree.Command{Path: "/bin/sh", Args: []string{"sh", "-c", text}, Env: os.Environ()})
+	shell, ok := os.LookupEnv(shellEnv)
+	if !ok {
+		shell = "/bin/sh"
+	}
+	tree, err := proctree.Start(proctree.Command{Path: shell, Args: []string{"sh", "-c", text}, Env: os.Environ()})
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
@@ -224,11 +231,6 @@ func TestKillIn(t *testing.T) {
 	tree.KillIn(time.Hour)
 	tree.KillIn(time.Millisecond)
 	waitForExit(t, lines)
-	expectKillAtDeadline(t, tree)
-}
-
-func expectKillAtDeadline(t *testing.T, tree *proctree.Tree) {
-	t.Helper()
 	if e := receive(t, tree.Events); e.Kind != proctree.DeadlineReached {
 		t.Fatalf("got event %+v, want the deadline", e)
 	}
@@ -237,19 +239,13 @@ func expectKillAtDeadline(t *testing.T, tree *proctree.Tree) {
 	}
 }
 
-// TestDeadline checks that Command.Deadline applies without any request after Start, because the
-// supervisor may be suspended before it can send one.
+// TestDeadline checks that no command starts after Command.Deadline, because the supervisor may be
+// suspended just before it starts the guardian.
 func TestDeadline(t *testing.T) {
-	tree, err := proctree.Start(proctree.Command{
-		Path:     "/bin/sh",
-		Args:     []string{"sh", "-c", "sleep 10"},
-		Env:      os.Environ(),
-		Deadline: time.Now(),
-	})
-	if err != nil {
-		t.Fatal(err)
+	_, err := proctree.Start(proctree.Command{Path: "/bin/sh", Args: []string{"sh", "-c", ":"}, Deadline: time.Now()})
+	if !errors.Is(err, proctree.ErrDeadline) {
+		t.Errorf("got error %v, want ErrDeadline", err)
 	}
-	expectKillAtDeadline(t, tree)
 }
 
 // TestStop checks that Stop sends SIGTERM to descendants in every session, and kills the remaining

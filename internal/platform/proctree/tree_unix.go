@@ -4,6 +4,7 @@ package proctree
 
 import (
 	"bufio"
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -43,7 +44,7 @@ const (
 )
 
 // Start starts a command under a guardian. If the command cannot be executed, the error is a
-// syscall.Errno.
+// syscall.Errno or ErrDeadline.
 func Start(c Command) (*Tree, error) {
 	t, err := startGuardian(c)
 	if err != nil {
@@ -54,6 +55,9 @@ func Start(c Command) (*Tree, error) {
 	if _, err := fmt.Fscanf(r, startedFormat, &t.PID, &errno); err != nil || errno != 0 {
 		_ = t.conn.Close()
 		state, _ := t.guardian.Wait()
+		if errno == errnoDeadline {
+			return nil, ErrDeadline
+		}
 		if errno != 0 {
 			return nil, errno
 		}
@@ -75,10 +79,8 @@ func startGuardian(c Command) (*Tree, error) {
 		return nil, err
 	}
 	t := &Tree{conn: local}
-	if !c.Deadline.IsZero() {
-		t.KillIn(time.Until(c.Deadline))
-	}
-	adoptOrphans() // in case the guardian is killed
+	t.KillIn(time.Until(cmp.Or(c.Deadline, time.Now().Add(noDeadline)))) // the guardian waits for this
+	adoptOrphans()                                                       // in case the guardian is killed
 	attr := &os.ProcAttr{
 		Env:   c.Env,
 		Files: []*os.File{os.Stdin, os.Stdout, os.Stderr},
@@ -192,6 +194,7 @@ func (t *Tree) KillIn(d time.Duration) {
 func (t *Tree) Detach() { t.sendRequest(opDetach, 0) }
 
 const (
+	noDeadline   = 100 * 365 * 24 * time.Hour
 	writeTimeout = time.Second
 	// resumeInterval is how often keepGuardianRunning sends SIGCONT. It must be shorter than the
 	// safety margin by which a command is killed before its lock expires.

@@ -13,7 +13,7 @@ import (
 func startChild(cmd proctree.Command) (*child, error) {
 	tree, err := proctree.Start(cmd)
 	if err != nil {
-		return nil, startError(cmd.Args[0], err)
+		return nil, err
 	}
 	return &child{processSet: tree, events: tree.Events, relay: tree.Relay, pid: tree.PID, ttyFD: -1}, nil
 }

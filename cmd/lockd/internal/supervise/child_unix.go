@@ -28,7 +28,7 @@ func startChild(cmd proctree.Command) (*child, error) {
 	}
 	tree, err := proctree.Start(cmd)
 	if err != nil {
-		return nil, startError(cmd.Args[0], err)
+		return nil, err
 	}
 	if ttyFD >= 0 {
 		// This process is now in the background. Ignore SIGTTOU, which would stop it when it uses

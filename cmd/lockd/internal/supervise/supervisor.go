@@ -65,6 +65,9 @@ type Supervisor struct {
 // errUnconfirmed is the reason for stopping a command whose lock is about to expire.
 var errUnconfirmed = errors.New("the cluster did not confirm the lock in time")
 
+// errSlowStart means that the exec of a command, or lockd itself, has stalled for most of the TTL.
+var errSlowStart = errors.New("the command did not start in time")
+
 const (
 	// killMargin is how long before the validity deadline a command is killed. It allows for
 	// scheduling delays on a busy host.
@@ -98,8 +101,11 @@ func (s *Supervisor) Run(path string, argv, env []string) (Result, error) {
 	c, err := startChild(proctree.Command{
 		Path: path, Args: argv, Env: env, WaitForDescendants: s.WaitForDescendants, Deadline: s.killAt,
 	})
+	if errors.Is(err, proctree.ErrDeadline) {
+		return Result{Code: exit.LockLost, LossErr: cmp.Or(s.Hold.Err(), errSlowStart)}, nil
+	}
 	if err != nil {
-		return Result{}, err
+		return Result{}, startError(argv[0], err)
 	}
 	return s.watch(c), nil
 }
