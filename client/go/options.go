@@ -30,7 +30,7 @@ func MaxWait(d time.Duration) Option { return func(req *acquireRequest) { req.ms
 
 // Reentrant lets a call re-enter a lock that is still held, if the call's context derives from that
 // lock's [Lock.Context]. Each entry must be unlocked separately. Calls with other contexts wait as
-// usual.
+// usual. A re-entry keeps the hold's [Value], and extends its [LockDelay] from cluster version 7.
 func Reentrant() Option { return func(req *acquireRequest) { req.msg.Reentrant = true } }
 
 // LockDelay keeps the lock unavailable for d if the hold is lost because its session expired. This

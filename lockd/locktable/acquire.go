@@ -193,9 +193,7 @@ func (t *Table) checkAcquire(c *clientSession, a *Acquire) (Reply, bool) {
 		n, h, w := l.sessionRecords(c, a.Owner)
 		if a.Mode != Slot && h != nil {
 			if a.Reentrant && h.mode == a.Mode && len(h.extras().otherLocks) == 0 {
-				h.levels++
-				h.extra = t.withMinHold(h.extra, c, a.MinHold)
-				t.touch(h)
+				t.reenter(h, c, a)
 				return Reply{Code: Reentered, Token: h.token, Floor: l.floor()}, true
 			}
 			return Reply{Code: AlreadyHeld, Token: h.token}, true
@@ -214,6 +212,19 @@ func (t *Table) checkAcquire(c *clientSession, a *Acquire) (Reply, bool) {
 		return Reply{Code: HoldQuota}, true
 	}
 	return Reply{}, false
+}
+
+// reenter adds a level to a hold, and extends its minimum hold time and lock-delay.
+func (t *Table) reenter(h *hold, c *clientSession, a *Acquire) {
+	h.levels++
+	h.extra = t.withMinHold(h.extra, c, a.MinHold)
+	if t.version >= VersionKeyGuard && a.Delay > h.extras().delay {
+		if h.extra == nil {
+			h.extra = &holdExtra{}
+		}
+		h.extra.delay = a.Delay
+	}
+	t.touch(h)
 }
 
 // inUse reports whether the lock has a fixed number of slots, a blocking hold or an active waiter.

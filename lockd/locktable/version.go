@@ -31,7 +31,7 @@ const (
 	// leases.
 	VersionKeys = 6
 	// VersionKeyGuard adds UpdateKeys.Guard and RaiseTokens, and restricts the renewal of restored
-	// keys and leases.
+	// keys and leases. It also applies the lock-delay of a re-entry.
 	VersionKeyGuard = 7
 	// MaxVersion is the newest cluster version that this build supports.
 	MaxVersion = 7

@@ -252,7 +252,7 @@ func (h *history) acquire(t *rapid.T, req locktable.Request) *locktable.Acquire 
 	}
 	switch randomInt(t, "option", 9) {
 	case 0, 5:
-		a.Reentrant = true
+		a.Reentrant, a.Delay = true, time.Duration(randomInt(t, "re-entry delay", 3))*time.Second
 		if last := len(h.commands); last > 0 && randomInt(t, "repeat last", 2) == 0 {
 			// Repeat the previous request, possibly from the same session.
 			if prev, ok := h.commands[last-1].(*locktable.Acquire); ok {

@@ -191,6 +191,9 @@ func (m *Model) immediateReply(s *sessionState, a *locktable.Acquire) (locktable
 			if a.Reentrant && h.mode == a.Mode && len(h.names) == 1 {
 				h.reentryDepth++
 				m.extendMinHold(h, a.MinHold)
+				if m.version >= locktable.VersionKeyGuard {
+					h.lockDelay = max(h.lockDelay, a.Delay)
+				}
 				return locktable.Reply{Code: locktable.Reentered, Token: h.token, Floor: l.floor}, true
 			}
 			return locktable.Reply{Code: locktable.AlreadyHeld, Token: h.token}, true
