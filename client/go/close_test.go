@@ -217,3 +217,24 @@ func TestLossIsLoggedBeforeWithLockReturns(t *testing.T) {
 		}
 	})
 }
+
+// TestCloseKeepsLockDelay closes the client under a function that outlasts the wait of one TTL.
+func TestCloseKeepsLockDelay(t *testing.T) {
+	withCluster(t, 1, func(t *testing.T, env *testEnv) {
+		c, started := env.newClient("a"), make(chan struct{})
+		go func() {
+			_ = c.WithLock(t.Context(), "x", func(context.Context, *client.Lock) error {
+				close(started)
+				<-t.Context().Done()
+				return nil
+			}, client.LockDelay(time.Minute))
+		}()
+		<-started
+		if err := c.Close(t.Context()); err == nil {
+			t.Error("Close reported that the lock was released")
+		}
+		if how := mustLock(t, env.newClient("b"), "x").Previous().How; how != client.EndExpired {
+			t.Errorf("the hold ended as %v, which skips its lock-delay", how)
+		}
+	})
+}

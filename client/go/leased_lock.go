@@ -58,7 +58,7 @@ func (c *Client) lockWithLease(ctx context.Context, req *acquireRequest) (*Lock,
 		session: s, names: req.msg.Names, mode: req.msg.Mode, token: lease.Token(), floor: lease.Floor(),
 		previous: lease.previous, slot: lease.slot, priority: req.priority, numWaiters: lease.numWaiters,
 		grantedAt: time.Now(), callerCtx: ctx, hooks: req.hooks, waitTrace: lease.waitTrace,
-		metered: metered,
+		metered: metered, hasDelay: req.msg.Delay > 0,
 	}
 	ll := &leasedLock{
 		lock: l, lease: lease, ttl: ttl, minHoldEnd: c.clock.now() + minHold, stopped: make(chan struct{}),

@@ -38,6 +38,7 @@ type Lock struct {
 	hooks      *holdHooks
 	waitTrace  wire.TraceContext // span of the acquire request; nil if it was not traced
 	metered    bool              // the duration of the hold is to be recorded
+	hasDelay   bool              // the request had a lock-delay
 
 	interrupted  atomic.Bool                 // cause is set; readable without mu
 	pendingBreak atomic.Pointer[breakNotice] // nil unless a break is pending
@@ -84,6 +85,7 @@ func newLock(s *Session, call *pendingCall, out *wire.Outcome) *Lock {
 		hooks:      call.hooks,
 		waitTrace:  call.acquire.Trace,
 		metered:    call.metered,
+		hasDelay:   call.acquire.Delay > 0,
 	}
 }
 

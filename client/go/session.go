@@ -289,15 +289,16 @@ func (s *Session) confirmedUntil() time.Time {
 //
 // Close first cancels the contexts of the locks, and fails the session's pending requests with
 // [ErrClosed]. It releases the locks once the functions of [Client.WithLock] and
-// [Client.RunElection] and the jobs of package cron have returned, or after one TTL. If such a
-// function calls Close itself, it should pass its own context. That exempts all work under its
-// lock and the enclosing locks, which for a cron Elector includes the other jobs.
+// [Client.RunElection] and the jobs of package cron have returned, or after one TTL. In the latter
+// case, a session with a [LockDelay] is left to expire. If such a function calls Close itself, it
+// should pass its own context. That exempts all work under its lock and the enclosing locks, which
+// for a cron Elector includes the other jobs.
 func (s *Session) Close(ctx context.Context) error {
 	alreadyDone := ctx.Err() != nil
-	if !s.closeAfterWork(ctx) {
+	if err := s.closeAfterWork(ctx); err != nil {
 		s.stop(ErrReleased)
 		<-s.ended
-		return &Error{Op: opClose, Known: true, Err: wrapBoth(context.Cause(ctx), errStillWorking)}
+		return &Error{Op: opClose, Known: true, Err: err}
 	}
 	ctx, cancel := s.c.releaseContext(ctx, alreadyDone)
 	defer cancel()

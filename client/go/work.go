@@ -31,9 +31,8 @@ func (l *Lock) beginWork() bool {
 
 // closeAfterWork ends the holds and calls of s, waits for the functions that run under the holds,
 // and then starts to close the session in the cluster. The wait lasts at most one TTL, which is as
-// long as a function has after any other loss. If ctx ends first, closeAfterWork returns false, and
-// the locks are not released.
-func (s *Session) closeAfterWork(ctx context.Context) bool {
+// long as a function has after any other loss. After an error, the locks are not released.
+func (s *Session) closeAfterWork(ctx context.Context) error {
 	callers := make(map[*Lock]bool) // a function that passes its own context cannot be waited for
 	for h, ok := ctx.Value(holdKey{}).(holdInfo); ok; h, ok = h.parent.Value(holdKey{}).(holdInfo) {
 		callers[h.lock] = true
@@ -44,6 +43,7 @@ func (s *Session) closeAfterWork(ctx context.Context) bool {
 		d.close(now)
 	}
 	var running []<-chan struct{}
+	var hasDelay bool
 	s.driver.step(func(d *driver, now time.Duration) {
 		d.endHolds()
 		d.instance.cancel(ErrReleased)
@@ -51,6 +51,7 @@ func (s *Session) closeAfterWork(ctx context.Context) bool {
 			if done := l.work.Pending(); done != nil && !callers[l] {
 				running = append(running, done)
 			}
+			hasDelay = hasDelay || l.hasDelay
 		}
 		if len(running) == 0 {
 			closeSession(d, now)
@@ -59,18 +60,18 @@ func (s *Session) closeAfterWork(ctx context.Context) bool {
 		}
 	})
 	if len(running) == 0 {
-		return true
+		return nil
 	}
-	if !s.awaitWork(ctx, alreadyDone, running) {
-		return false
+	if err := s.awaitWork(ctx, alreadyDone, running, hasDelay); err != nil {
+		return err
 	}
 	s.driver.step(closeSession)
-	return true
+	return nil
 }
 
-// awaitWork waits until all channels are closed or one TTL has passed. It returns false if ctx ends
-// first.
-func (s *Session) awaitWork(ctx context.Context, alreadyDone bool, running []<-chan struct{}) bool {
+// awaitWork waits until all channels are closed or one TTL has passed. It fails if ctx ends first, or
+// if the time passes and a release would skip a lock-delay.
+func (s *Session) awaitWork(ctx context.Context, alreadyDone bool, running []<-chan struct{}, hasDelay bool) error {
 	ctx, cancel := s.c.releaseContext(ctx, alreadyDone)
 	defer cancel()
 	timeout := time.After(s.cfg.TTL)
@@ -78,12 +79,15 @@ func (s *Session) awaitWork(ctx context.Context, alreadyDone bool, running []<-c
 		select {
 		case <-done:
 		case <-timeout:
-			return true
+			if hasDelay {
+				return errStillWorking
+			}
+			return nil
 		case <-ctx.Done():
-			return false
+			return wrapBoth(context.Cause(ctx), errStillWorking)
 		}
 	}
-	return true
+	return nil
 }
 
 // failCalls fails all pending calls except releases, and cancels them in the cluster. The session

@@ -106,7 +106,7 @@ func (n *Node) breakHolds(name string) (lost bool, err error) {
 		return false, err
 	}
 	n.settle()
-	// A job that has finished meanwhile may have left a minimum hold, whose loss nobody receives.
+	// Read the holds again, because a job that has finished since may have left only a minimum hold.
 	current, err := n.holdsUnderTest(ctx, name)
 	if err != nil {
 		return false, err
