@@ -45,7 +45,7 @@ class AsyncLock(BaseLock):
     async def __aenter__(self) -> Self:
         if self._body:
             raise RuntimeError("the lock is already in use by an async with block")
-        self._grant.block = Caller()  # close ends the grant, and then reads this
+        self._grant.blocks.append(Caller())  # close ends the grant, and then reads this
         if error := self._grant.error():
             await self.__aexit__(None, error, None)
             raise error
@@ -286,7 +286,7 @@ class AsyncClient(BaseClient):
                 if lock.held:  # close ends the grant, and then reads campaigner
                     yield lock
             except GeneratorExit:
-                resign = not lock._grant.block  # a running with block resigns at its own end
+                resign = not lock._grant.blocks  # a running with block resigns at its own end
                 raise
             finally:
                 if resign:

@@ -181,7 +181,8 @@ class BaseLock:
     @contextlib.contextmanager
     def _release_job(self, after: Duration | None = None) -> Iterator[Job[None] | None]:
         """End the hold locally and yield the release job, or None if there is nothing to send."""
-        self._grant.block = self._grant.campaigner = None
+        self._grant.blocks.clear()
+        self._grant.campaigner = None
         try:
             delay = delay_nanoseconds(after)
         except Rejected:

@@ -30,11 +30,16 @@ T = TypeVar("T")
 class Lock(BaseLock):
     """A held lock that can be used as a context manager.
 
-    Leaving a with block releases the lock, and raises Lost if the lock was lost in the meantime.
+    Leaving a with block releases the lock, unless another block is using it, and raises Lost if the
+    lock was lost in the meantime.
     """
 
+    _last_block_ended = False
+
     def __enter__(self) -> Self:
-        self._grant.block = _threads.Caller()  # close ends the grant, and then reads this
+        self._grant.blocks.append(_threads.Caller())  # close ends the grant, and then reads this
+        if self._last_block_ended and not self._grant.delay_requested:
+            self._grant.end_by_release()  # the other thread may not have done that yet
         if error := self._grant.error():
             self.__exit__(None, error, None)
             raise error
@@ -42,8 +47,21 @@ class Lock(BaseLock):
 
     def __exit__(self, exc_type: object, exc: BaseException | None, traceback: object) -> None:
         with self._handle_release_errors(exc):
-            if not self._skip_release():
+            if not self._leave_block():
+                if lost := self.lost:
+                    raise lost
+            elif not self._skip_release():
                 self.release()
+
+    def _leave_block(self) -> bool:
+        """Remove the caller's with block, and return whether it was the last one."""
+        blocks = self._grant.blocks
+        with contextlib.suppress(IndexError, ValueError):  # a release has removed all blocks
+            blocks.remove(caller if len(blocks) > 1 and (caller := _threads.Caller()) in blocks else blocks[0])
+        if blocks:
+            return False
+        self._last_block_ended = True
+        return not blocks  # a block that starts now either is in the list or sees the flag
 
     def release(self) -> None:
         """Release the lock. Raises Lost if it was already lost. Later calls do nothing."""
@@ -273,7 +291,7 @@ class Client(BaseClient):
                 if lock.held:  # close ends the grant, and then reads campaigner
                     yield lock
             except GeneratorExit:
-                resign = not lock._grant.block  # a running with block resigns at its own end
+                resign = not lock._grant.blocks  # a running with block resigns at its own end
                 raise
             finally:
                 if resign:

@@ -103,7 +103,7 @@ class Grant:
         self.successor_ready_at = 0  # log index at which a nominee last reported that it is ready
         self.on_successor_ready: Callable[[], None] = lambda: None
         self.ancestors: tuple[Grant, ...] = ()  # the enclosing holds, innermost first
-        self.block: Caller | None = None  # the caller that entered a running with block
+        self.blocks: list[Caller] = []  # the callers that entered the running with blocks
         self.campaigner: Caller | None = None  # the caller to which a campaign has yielded the lock
         # Set if the application has requested a delayed release of the lease. Even if that has
         # failed, the end of a with block must not release the lease.
@@ -133,8 +133,8 @@ class Grant:
 
     def is_used_by_another(self, caller: Caller | None) -> bool:
         """Return whether anyone but caller may be working under the hold."""
-        if block := self.block:  # a block can outlive the task or thread that entered it
-            return block != caller
+        if blocks := self.blocks.copy():  # a block can outlive the task or thread that entered it
+            return any(block != caller for block in blocks)
         campaigner = self.campaigner
         return campaigner is not None and campaigner != caller and campaigner.is_alive()
 

@@ -110,6 +110,31 @@ class BlockTest(unittest.IsolatedAsyncioTestCase):
             self.assertTrue(blocking.held)
         self.assertIsNone(self.other.leader(self.name))
 
+    async def test_last_block_releases_the_lock(self) -> None:
+        with self.other.lock(self.name) as lock:
+            with lock:
+                pass
+            self.assertTrue(lock.held and self.other.holders(self.name))
+        self.assertEqual(self.other.holders(self.name), [])
+
+    async def test_every_block_raises_the_loss(self) -> None:
+        with self.assertRaises(lockd.Lost), self.other.lock(self.name) as lock, self.assertRaises(lockd.Lost), lock:
+            break_hold(self.name, lock.token, grace=0)
+            lock.wait_ended(TIMEOUT)
+
+    async def test_block_does_not_start_while_the_last_one_ends(self) -> None:
+        lock = self.other.lock(self.name)
+
+        def enter() -> bool:
+            patch.stop()
+            with self.assertRaises(lockd.NotHeld), lock:
+                pass
+            return False
+
+        patch = mock.patch.object(lock, "_skip_release", enter)
+        with lock:
+            patch.start()
+
     async def test_block_that_outlives_its_task_is_reported_and_survives_close(self) -> None:
         with self.assertRaises(lockd.Lost), mock.patch("lockd._engine._MAX_BLOCK_WAIT", 0):
             async with contextlib.AsyncExitStack() as stack:
