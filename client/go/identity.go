@@ -9,10 +9,9 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
-	"strings"
 	"sync"
-	"unicode"
-	"unicode/utf8"
+
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
 // identityVariable is the environment variable that provides the default for Config.Identity.
@@ -20,7 +19,7 @@ const identityVariable = "LOCKD_IDENTITY"
 
 // Maximum lengths of the metadata fields, in bytes.
 const (
-	maxIdentityLen = 1024
+	maxIdentityLen = textvalue.MaxIdentityLen
 	maxHostLen     = 256
 	maxProgramLen  = 256
 )
@@ -29,24 +28,12 @@ const (
 // variable causes only a warning, because version 0.2.0 ignores it.
 func resolveIdentity(host string, logger *slog.Logger) string {
 	identity := os.Getenv(identityVariable)
-	if err := checkIdentityVariable(identity); err != nil {
+	if err := textvalue.CheckIdentity(identityVariable, identity); err != nil {
 		//nolint:forbidigo // a program without a logger would otherwise get no warning
 		cmp.Or(logger, slog.Default()).Warn("ignoring an invalid environment variable", "error", err)
 		identity = ""
 	}
 	return cmp.Or(identity, fmt.Sprintf("%s:%d%s", host, os.Getpid(), identitySuffix()))
-}
-
-func checkIdentityVariable(identity string) error {
-	switch {
-	case len(identity) > maxIdentityLen:
-		return fmt.Errorf("%s is too long (%d bytes, maximum %d)", identityVariable, len(identity), maxIdentityLen)
-	case !utf8.ValidString(identity):
-		return fmt.Errorf("%s %q is not valid UTF-8", identityVariable, identity)
-	case strings.ContainsFunc(identity, unicode.IsControl):
-		return fmt.Errorf("%s %q contains a control character", identityVariable, identity)
-	}
-	return nil
 }
 
 // identitySuffix returns the suffix of the default identity, which is the same for all clients of a

@@ -46,7 +46,7 @@ func TestInvalidIdentityVariableCausesWarning(t *testing.T) {
 	for variable, want := range map[string]string{
 		strings.Repeat("x", 1025): "LOCKD_IDENTITY is too long (1025 bytes, maximum 1024)",
 		"a\x1b[2J":                "contains a control character",
-		"a\xff":                   "is not valid UTF-8",
+		"a\xff":                   "not valid UTF-8",
 	} {
 		t.Setenv("LOCKD_IDENTITY", variable)
 		var log strings.Builder

@@ -1,20 +1,15 @@
 package command
 
 import (
-	"fmt"
 	"os"
-	"strings"
-	"unicode"
-	"unicode/utf8"
 
 	"github.com/urfave/cli/v2"
+
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
 // IdentityVariable is the environment variable of --identity.
 const IdentityVariable = "LOCKD_IDENTITY"
-
-// maxIdentityLen is the maximum length of an identity in bytes, as defined by the protocol.
-const maxIdentityLen = 1024
 
 // IdentityFlag returns the --identity flag of the commands that hold or wait for a lock.
 func IdentityFlag() cli.Flag {
@@ -29,7 +24,7 @@ func IdentityFlag() cli.Flag {
 // does not have it, or if the value is from an invalid variable.
 func (c *Context) identity() (string, error) {
 	identity := c.Flags.String("identity")
-	err := checkIdentity("--identity", identity)
+	err := textvalue.CheckIdentity("--identity", identity)
 	switch {
 	case err == nil:
 		return identity, nil
@@ -44,7 +39,7 @@ func (c *Context) identity() (string, error) {
 // warning.
 func (c *Context) dropInvalidIdentity() {
 	identity := os.Getenv(IdentityVariable)
-	if err := checkIdentity(IdentityVariable, identity); err != nil {
+	if err := textvalue.CheckIdentity(IdentityVariable, identity); err != nil {
 		c.Warnf("%v; the variable is ignored", err)
 		c.droppedEnv = []string{IdentityVariable + "=" + identity}
 		_ = os.Unsetenv(IdentityVariable) // cannot fail for a valid name
@@ -54,16 +49,3 @@ func (c *Context) dropInvalidIdentity() {
 // Environ returns the environment for a user's command. It includes an invalid LOCKD_IDENTITY,
 // because release 0.2.0 ignores the variable and a script may use it for another purpose.
 func (c *Context) Environ() []string { return append(os.Environ(), c.droppedEnv...) }
-
-// checkIdentity validates an identity. source names its flag or variable.
-func checkIdentity(source, identity string) error {
-	switch {
-	case len(identity) > maxIdentityLen:
-		return fmt.Errorf("%s is too long (%d bytes, maximum %d)", source, len(identity), maxIdentityLen)
-	case !utf8.ValidString(identity):
-		return fmt.Errorf("invalid %s %q: not valid UTF-8", source, identity)
-	case strings.ContainsFunc(identity, unicode.IsControl):
-		return fmt.Errorf("invalid %s %q: contains a control character", source, identity)
-	}
-	return nil
-}
