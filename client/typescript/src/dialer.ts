@@ -9,7 +9,7 @@ import { OutageWarnings, warn } from "./warnings.js";
 import { type Fields, NO_ID } from "./wire.js";
 
 /** The maximum time, in milliseconds, for which a slow file or DNS lookup delays a reconnection. */
-const MAX_PATIENCE = 250;
+const MAX_LOOKUP_WAIT = 250;
 /** The time, in milliseconds, after which a pending read of the files causes a warning. */
 const SLOW_READ = 10_000;
 
@@ -41,15 +41,15 @@ export class Dialer {
   /** Set while the files are being read. It resolves when the read has finished or is overdue. */
   #reading: Promise<void> | undefined;
   #readStart = Infinity;
-  readonly #patience: number;
+  readonly #maxLookupWait: number;
   readonly #resolver: Resolver;
 
   /** `closing` aborts when the client starts closing. */
   constructor(config: Config, closing?: AbortSignal) {
     this.#closing = closing;
     this.#config = config;
-    this.#patience = Math.min(config.responseTimeout / 4, MAX_PATIENCE);
-    this.#resolver = new Resolver(this.#patience);
+    this.#maxLookupWait = Math.min(config.responseTimeout / 4, MAX_LOOKUP_WAIT);
+    this.#resolver = new Resolver(this.#maxLookupWait);
     this.#endpoints = new Set(shuffled(config.endpoints));
   }
 
@@ -194,7 +194,7 @@ export class Dialer {
       this.#reloadCredentials();
     });
     this.#readStart = performance.now();
-    return sleep(this.#patience, undefined, read);
+    return sleep(this.#maxLookupWait, undefined, read);
   }
 
   /** Applies the last read of the files, and warns about each problem when it first appears. */

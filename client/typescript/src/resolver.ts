@@ -15,13 +15,13 @@ type Result = [error: NodeJS.ErrnoException | null, address: string | LookupAddr
  * A lookup occupies a thread of Node.js and cannot be canceled, so connection attempts share it.
  */
 export class Resolver {
-  readonly #patience: number;
+  readonly #maxWait: number;
   readonly #previous = new Map<string, Result>();
   readonly #pending = new Map<string, { start: number; result: Promise<Result> }>();
 
-  /** `patience` is how long to wait for a lookup if there are previous addresses. */
-  constructor(patience: number) {
-    this.#patience = patience;
+  /** `maxWait` is how long to wait for a lookup if there are previous addresses. */
+  constructor(maxWait: number) {
+    this.#maxWait = maxWait;
   }
 
   /** Returns the `lookup` option of a socket. */
@@ -42,7 +42,7 @@ export class Resolver {
       this.#pending.set(key, pending);
     }
     if (!this.#previous.has(key)) return await pending.result;
-    await sleep(this.#patience, undefined, pending.result);
+    await sleep(this.#maxWait, undefined, pending.result);
     return this.#previous.get(key) ?? (await pending.result);
   }
 
