@@ -74,7 +74,7 @@ class SessionState:
         self.ended: Future[Error] = Future()
         self.grants: set[Grant] = set()
         self._config, self._transport, self._background = config, transport, background
-        self._incarnation = next((conn.incarnation for conn in transport.connections), None)
+        self._incarnation = next((conn.incarnation for conn in transport.connections), wire.NO_ID)
         self._window = RequestWindow()
         self._calls: dict[int, Call] = {}  # keyed by sequence number
         # Each pending Acquire and the log index of its last nomination, keyed by sequence number.
@@ -264,7 +264,7 @@ class SessionState:
     # KeepAlives.
 
     def handle_connect(self, conn: Connection) -> None:
-        if self._incarnation not in (None, conn.incarnation):
+        if len({self._incarnation, conn.incarnation} - {wire.NO_ID}) > 1:  # a new node may not have one yet
             self.end("the cluster was restored or replaced")
         elif self.is_alive():
             self._send_keepalive(conn)

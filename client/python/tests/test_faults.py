@@ -87,6 +87,17 @@ class FaultsTest(ClientTest):
             with self.assertRaises(Rejected):
                 welcome(cluster, b"j" * 16, 1)
 
+    def test_session_survives_a_node_without_an_incarnation(self) -> None:
+        async def connect(engine: Engine, incarnation: bytes) -> None:
+            assert engine.current_session
+            engine.current_session.handle_connect(mock.Mock(incarnation=incarnation))
+
+        lock = self.client.lock(self.name)
+        Job(self.client._worker, lambda engine: connect(engine, wire.NO_ID)).result()
+        self.assertTrue(lock.held)
+        Job(self.client._worker, lambda engine: connect(engine, b"j" * 16)).result()
+        self.assertFalse(lock.held)
+
     def test_timeout_names_a_recent_disk_stall(self) -> None:
         async def report_stall(engine: Engine) -> None:
             reader, body = asyncio.StreamReader(), wire.pack(["writes on n2 are too slow"])
