@@ -140,7 +140,7 @@ export class Acquisition {
       this.#span?.granted(hold);
       // Application code, such as a span processor, may have blocked since the grant.
       if (this.#options.parent?.signal?.aborted || scope.signal.aborted) throw scope.signal.reason;
-      if (mustBeHeld && !hold.held && hasCode(hold.signal.reason, "lost")) throw hold.signal.reason;
+      if (mustBeHeld && !hold.held && hasCode(hold.signal.reason, "lost", "broken")) throw hold.signal.reason;
       return hold;
     } catch (error) {
       void context.background(granted.then((hold) => hold.release().finally(this.#endMinHold), ignore));

@@ -61,6 +61,8 @@ export class Credentials {
   readonly #files: TLSFiles;
   readonly #credentialFile: SettingFile | undefined;
   #tls: LoadedTLS | undefined;
+  /** The last contents that failed to load. Parsing them for every connection would be slow. */
+  #rejected: { source: string; error: unknown } | undefined;
   #credential: Buffer;
 
   /**
@@ -121,6 +123,17 @@ export class Credentials {
     const [ca, cert, key] = [files.ca, files.cert, files.key].map((file) => file && repairPEM(file.text()));
     const source = [ca, cert, key].join("\0");
     if (source === this.#tls?.source) return this.#tls;
+    if (source === this.#rejected?.source) throw this.#rejected.error;
+    try {
+      return { source, ...this.#parseTLS(ca, cert, key) };
+    } catch (error) {
+      this.#rejected = { source, error };
+      throw error;
+    }
+  }
+
+  #parseTLS(ca: string | undefined, cert: string | undefined, key: string | undefined): Omit<LoadedTLS, "source"> {
+    const files = this.#files;
     const options = { ...this.#options, ...(ca && { ca }), ...(cert && { cert, key }) };
     const authorities = ca ? loading([files.ca], () => this.#parseAuthorities(ca)) : [];
     const chain = cert ? loading([files.cert], () => parseCertificates(cert)) : inlineChain(options);
@@ -129,7 +142,7 @@ export class Credentials {
         throw new Error("the private key does not match the certificate");
       options.secureContext ??= createSecureContext(options);
     });
-    return { source, options, authorities, chain };
+    return { options, authorities, chain };
   }
 
   /** Parses the CAs. Without previous contents, a bundle is used up to its first damaged block. */

@@ -74,7 +74,7 @@ async function elect(context: Context, name: string, options: LockOptions<Durati
     try {
       return await new Acquisition(context, name, options).lock();
     } catch (error) {
-      if (!hasCode(error, "lost") || options.parent?.held === false) throw error;
+      if (!hasCode(error, "lost", "broken") || options.parent?.held === false) throw error;
     }
     await sleep(backoff(attempt), options.signal);
   }

@@ -52,7 +52,14 @@ export interface Hold extends AsyncDisposable {
 /** The maximum of `BaseHold.pollInterval`. It is the safety margin of the shortest session TTL. */
 export const MAX_POLL_INTERVAL = 100;
 
+/** Limits the recursion through listeners that read another hold, and thereby run its listeners. */
+const MAX_NOTIFY_DEPTH = 8;
+
 export abstract class BaseHold implements Hold {
+  static #notifyDepth = 0;
+  /** The ended holds whose listeners run when the outermost listeners have returned. */
+  static readonly #postponed = new Set<BaseHold>();
+
   readonly name: string;
   readonly names: Names;
   readonly token: number;
@@ -80,6 +87,7 @@ export abstract class BaseHold implements Hold {
     checkBeforeReads(this.#controller.signal, () => {
       this.check();
       this.#notify();
+      return this.#endReason;
     });
   }
 
@@ -163,9 +171,20 @@ export abstract class BaseHold implements Hold {
 
   #notify(): void {
     if (!this.#endReason || this.#notified) return;
+    if (BaseHold.#notifyDepth === MAX_NOTIFY_DEPTH) {
+      BaseHold.#postponed.add(this);
+      return;
+    }
     this.#notified = true;
-    this.#controller.abort(this.#endReason);
-    this.onEnd?.(this.#endReason);
+    BaseHold.#postponed.delete(this);
+    const isOutermost = ++BaseHold.#notifyDepth === 1;
+    try {
+      this.#controller.abort(this.#endReason);
+      this.onEnd?.(this.#endReason);
+      if (isOutermost) for (const hold of BaseHold.#postponed) hold.#notify();
+    } finally {
+      BaseHold.#notifyDepth--;
+    }
   }
 
   protected onEnd?(reason: LockdError): void;
@@ -201,16 +220,19 @@ export function releaseSignal(signature: Signature, options: CallOptions | undef
 
 /**
  * Makes the signal call `check` whenever it is read. After a suspend or a blocked event loop,
- * application code can run before any timer fires.
+ * application code can run before any timer fires. `check` returns the reason of an abort that is
+ * due, if there is one.
  */
-export function checkBeforeReads(signal: AbortSignal, check: () => void): void {
-  const checked = (property: string): unknown => {
-    check();
-    return Reflect.get(AbortSignal.prototype, property, signal);
+export function checkBeforeReads(signal: AbortSignal, check: () => LockdError | undefined): void {
+  const reason = (): unknown => {
+    const due = check();
+    return Reflect.get(AbortSignal.prototype, "aborted", signal)
+      ? Reflect.get(AbortSignal.prototype, "reason", signal)
+      : due;
   };
   Object.defineProperties(signal, {
-    aborted: { get: () => checked("aborted") },
-    reason: { get: () => checked("reason") },
+    aborted: { get: () => reason() !== undefined },
+    reason: { get: reason },
     throwIfAborted: {
       value: () => {
         if (signal.aborted) throw signal.reason;

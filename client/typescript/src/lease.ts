@@ -88,6 +88,7 @@ export class LeaseImpl extends BaseHold implements Lease, Entry {
   #validUntil: number;
   /** The safety margin that was subtracted from `#validUntil`. */
   #margin: number;
+  #expiry: LockLostError | undefined;
   #keepOnDispose = false;
   #released: Promise<void> | undefined;
 
@@ -180,7 +181,8 @@ export class LeaseImpl extends BaseHold implements Lease, Entry {
   }
 
   #expiredError(): LockLostError {
-    return new LockLostError(`the lease of ${this.name} has expired`);
+    this.#expiry ??= new LockLostError(`the lease of ${this.name} has expired`);
+    return this.#expiry;
   }
 }
 

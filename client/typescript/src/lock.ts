@@ -140,8 +140,9 @@ export class SessionLock extends BaseHold implements Lock, HoldListener {
     this.#reportBreak();
   }
 
-  #reportBreak(): void {
+  #reportBreak(): LockdError | undefined {
     if (this.#revocation) this.#breaking.abort(this.#revocation.error);
+    return this.#revocation?.error;
   }
 
   protected override get validUntil(): number {

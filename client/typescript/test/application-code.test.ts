@@ -46,6 +46,24 @@ test("all holds end before a span processor or onSession runs", async (t) => {
   assert.deepEqual(events, ["abort", "abort", "span", "span", "lost"]);
 });
 
+test("every listener runs if listeners read the other holds", async (t) => {
+  const block = blocker(t);
+  await using client = new Client({ ttl: TTL });
+  const locks = await Promise.all(Array.from({ length: 100 }, (_, i) => client.lock(`${t.name}/${i}`)));
+  let [depth, maxDepth, correct] = [0, 0, 0];
+  for (const { signal } of locks) {
+    signal.addEventListener("abort", () => {
+      maxDepth = Math.max(maxDepth, ++depth);
+      if (locks.every((lock) => !lock.held && lock.signal.aborted && lock.signal.reason.code === "lost")) correct++;
+      depth--;
+    });
+  }
+  block();
+  assert.equal(locks[0]?.held, false);
+  assert.equal(correct, locks.length);
+  assert(maxDepth < locks.length / 2, "the depth of the stack grows with the number of holds");
+});
+
 test("a span processor that throws affects no lock", async (t) => {
   const warn = t.mock.method(process, "emitWarning", () => {});
   await using client = new Client({ ttl: TTL });

@@ -131,6 +131,16 @@ test("the previous contents are used while a file is missing or half replaced", 
   }
 });
 
+test("contents that failed to load are not parsed again", async (t) => {
+  const { files, options } = setUp(t);
+  const credentials = new Credentials(options);
+  copyFileSync(issued("renewed.crt"), files.certFile);
+  await credentials.readFiles();
+  const check = t.mock.method(X509Certificate.prototype, "checkPrivateKey");
+  for (let i = 0; i < 2; i++) assert.match(credentials.reload().problems.join(), /does not match/);
+  assert.equal(check.mock.callCount(), 1);
+});
+
 test("a rejected credential fails the call, unless the file has changed", async (t) => {
   const { files, options } = setUp(t);
   const { handshake } = Connection.prototype;

@@ -12,6 +12,7 @@ import { resolveConfig } from "../src/config.js";
 import { Connection } from "../src/connection.js";
 import { Context } from "../src/context.js";
 import { Dialer } from "../src/dialer.js";
+import { campaign } from "../src/election.js";
 import { LockBrokenError, LockdError } from "../src/errors.js";
 import { Revocations, SPARE_REVOCATIONS } from "../src/revocations.js";
 import { Code, Fields, NO_ID, Type } from "../src/wire.js";
@@ -107,6 +108,26 @@ test("a cluster is kept when its incarnation arrives late and when it loses its 
   second.close();
   assert.equal(second.endpoint, own);
   assert.equal(first.closed, false);
+});
+
+test("a session survives a connection to a node that has no incarnation yet", async (t) => {
+  const context = newContext(t);
+  const session = await context.session(context.closing);
+  const connect = (incarnation: Buffer) => session.handleConnect({ incarnation, send() {} } as unknown as Connection);
+  connect(NO_ID);
+  assert(session.check());
+  connect(Buffer.alloc(16, 3));
+  assert(!session.check());
+});
+
+test("a lock that is broken before its grant arrives is not returned", async (t) => {
+  const context = newContext(t);
+  const session = await context.session(context.closing);
+  const error = new LockBrokenError(t.name, "oncall", "stuck");
+  t.mock.method(Revocations.prototype, "find", () => ({ until: 0, error }), { times: 1 });
+  await assert.rejects(new Acquisition(context, t.name, {}).lock(), error);
+  t.mock.method(Revocations.prototype, "find", () => ({ until: 0, error }), { times: 1 });
+  assert((await campaign(context, t.name, {}).next()).value?.held && session.check());
 });
 
 test("an aborted takeover can be retried", async (t) => {
