@@ -66,7 +66,7 @@ type Supervisor struct {
 var errUnconfirmed = errors.New("the cluster did not confirm the lock in time")
 
 // errSlowStart means that the exec of a command, or lockd itself, has stalled for most of the TTL.
-var errSlowStart = errors.New("the command did not start in time")
+var errSlowStart = errors.New("the command took too long to start")
 
 const (
 	// killMargin is how long before the validity deadline a command is killed. It allows for
