@@ -27,7 +27,8 @@ LOCKD_PREVIOUS is the reason why the previous leader's hold ended, as described
 in "lockd help lock".
 
 Without a command, lockd prints the token each time it is elected, and runs
-until it receives SIGINT or SIGTERM.
+until it receives SIGINT or SIGTERM. It reports a loss late, and not with -q, so
+only a command is protected.
 
 Examples:
 lockd elect scheduler --value "$(hostname):8080" -- ./scheduler

@@ -1,6 +1,7 @@
 package lockcmd
 
 import (
+	"fmt"
 	"os"
 	"regexp"
 	"strconv"
@@ -164,6 +165,60 @@ func TestLockForScriptWithLogger(t *testing.T) {
 	}
 }
 
+// fullPipe returns a named pipe that blocks its writers until drain is called.
+func fullPipe(t *testing.T) (path string, drain func()) {
+	t.Helper()
+	path = pipetest.Mkfifo(t)
+	fd, err := syscall.Open(path, syscall.O_RDWR|syscall.O_NONBLOCK|syscall.O_CLOEXEC, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = syscall.Close(fd) })
+	buffer := make([]byte, 1<<20)
+	for err == nil {
+		_, err = syscall.Write(fd, buffer)
+	}
+	return path, func() {
+		if _, err := syscall.Read(fd, buffer); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// TestLockForScriptInterruptedAfterGrant signals lockd between the grant and the output of the
+// token. The keeper then releases the lock, so the script must not receive the token.
+func TestLockForScriptInterruptedAfterGrant(t *testing.T) {
+	t.Parallel()
+	endpoint, c := clitest.StartServerAndClient(t)
+	fifo, drain := fullPipe(t)
+	p := clitest.NewProcess(t, endpoint)
+	p.Path, p.Args = "/bin/sh", []string{
+		"sh", "-c", `exec "$0" --verbose lock a --ttl 5m --for $PPID 2>"$1"`, os.Args[0], fifo,
+	}
+	p.Start()
+	var keeper int
+	clitest.WaitFor(t, "the grant", func() bool {
+		info, _ := c.Get(t.Context(), "a")
+		if len(info.Holders) > 0 {
+			keeper = info.Holders[0].PID
+		}
+		return keeper != 0
+	})
+	// A suspended keeper shows the forwarded signal as pending.
+	status := func() string { text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", keeper)); return string(text) }
+	_ = syscall.Kill(keeper, syscall.SIGSTOP)
+	defer func() { _ = syscall.Kill(keeper, syscall.SIGCONT) }()
+	clitest.WaitFor(t, "the suspension", func() bool { return strings.Contains(status(), "State:\tT") })
+	p.Signal(syscall.SIGTERM)
+	clitest.WaitFor(t, "the signal", func() bool { return strings.Contains(status(), "ShdPnd:\t0000000000004000") })
+	drain()
+	_ = syscall.Kill(keeper, syscall.SIGCONT)
+	if code := p.ExitCode(); code == 0 || p.OutBuf.String() != "" {
+		t.Errorf("got exit code %d and output %q, want a failure and none", code, p.OutBuf.String())
+	}
+	clitest.WaitFor(t, "the release", func() bool { _, holders := clitest.LockCounts(t, c, "a"); return holders == 0 })
+}
+
 // TestLostLockIsNotPrinted checks that lockd prints no token if the lock was lost while a message
 // about the grant was blocked.
 func TestLostLockIsNotPrinted(t *testing.T) {
@@ -172,16 +227,7 @@ func TestLostLockIsNotPrinted(t *testing.T) {
 		t.Run(scenario, func(t *testing.T) {
 			t.Parallel()
 			endpoint, c := clitest.StartServerAndClient(t)
-			fifo := pipetest.Mkfifo(t)
-			fd, err := syscall.Open(fifo, syscall.O_RDWR|syscall.O_NONBLOCK|syscall.O_CLOEXEC, 0)
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer func() { _ = syscall.Close(fd) }()
-			buffer := make([]byte, 1<<20)
-			for err == nil { // fill the pipe
-				_, err = syscall.Write(fd, buffer)
-			}
+			fifo, drain := fullPipe(t)
 			p := clitest.NewProcess(t, endpoint)
 			p.Path, p.Args = "/bin/sh", []string{
 				"sh", "-c", `"$0" --verbose lock a --ttl "$1" ` + flags + ` 2>"$2"; exit`,
@@ -193,9 +239,7 @@ func TestLostLockIsNotPrinted(t *testing.T) {
 			// A graceful break ends the hold for its holder before it frees the lock.
 			clitest.BreakHolder(t, c, "a", client.BreakOptions{Grace: time.Second})
 			clitest.WaitFor(t, "the end of the hold", func() bool { return !isHeld() })
-			if _, err := syscall.Read(fd, buffer); err != nil {
-				t.Fatal(err)
-			}
+			drain()
 			if code := p.ExitCode(); code != exit.LockLost || p.OutBuf.String() != "" {
 				t.Errorf("got exit code %d and output %q, want %d and none", code, p.OutBuf.String(), exit.LockLost)
 			}

@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"sync"
 	"syscall"
 
 	client "github.com/lockd/lockd/client/go"
@@ -35,7 +36,7 @@ var errProcessExited = errors.New("the process given with --for has exited")
 func lockForProcess(ctx context.Context, c *runner, req *lockRequest) error {
 	mode := os.Getenv(command.KeeperVariable)
 	if mode == "" {
-		return c.startKeeper()
+		return c.startKeeper(ctx)
 	}
 	if err := os.Unsetenv(command.KeeperVariable); err != nil {
 		return err
@@ -58,7 +59,7 @@ func lockForProcess(ctx context.Context, c *runner, req *lockRequest) error {
 }
 
 // startKeeper starts a keeper and waits until it has acquired the lock or exited.
-func (c *runner) startKeeper() error {
+func (c *runner) startKeeper(ctx context.Context) error {
 	executable, err := os.Executable()
 	if err != nil {
 		return err
@@ -82,20 +83,7 @@ func (c *runner) startKeeper() error {
 	if err := keeper.Start(); err != nil {
 		return fmt.Errorf("start background process: %w", err)
 	}
-	done := make(chan struct{})
-	go func() {
-		for {
-			select {
-			case s := <-sigs.C:
-				// The signal makes the keeper exit, and this process then exits too.
-				_ = keeper.Process.Signal(s)
-			case <-done:
-				return
-			}
-		}
-	}()
-	token, err := io.ReadAll(stdout)
-	close(done)
+	token, err := readToken(ctx, keeper.Process, stdout, sigs)
 	if err != nil {
 		return err
 	}
@@ -109,6 +97,29 @@ func (c *runner) startKeeper() error {
 		code = exit.SignalBase + int(status.Signal())
 	}
 	return &exit.Error{Code: code}
+}
+
+// readToken reads the output of a keeper, which is empty if it has failed. A signal is forwarded to
+// make the keeper exit. The keeper then releases any lock that it has, so its token is discarded.
+func readToken(ctx context.Context, keeper *os.Process, stdout io.Reader, sigs *supervise.Signals) ([]byte, error) {
+	waitCtx, stopWaiting := sigs.Context(ctx)
+	var token []byte
+	var err error
+	var reader sync.WaitGroup
+	reader.Go(func() {
+		defer stopWaiting()
+		token, err = io.ReadAll(stdout)
+	})
+	<-waitCtx.Done()
+	sigErr := supervise.SignalCause(waitCtx)
+	if sigErr != nil {
+		_ = keeper.Signal(sigErr.Signal)
+	}
+	reader.Wait()
+	if sigErr != nil && len(token) > 0 {
+		return nil, sigErr
+	}
+	return token, err
 }
 
 // holdForProcess prints the token and holds the lock. It returns when a signal releases the lock,

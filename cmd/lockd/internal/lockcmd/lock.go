@@ -53,14 +53,15 @@ Other clients see the holder's --identity and the command's base name, but never
 its arguments.
 
 Without a command, lockd prints the token and holds the lock until it receives
-SIGINT or SIGTERM.
+SIGINT or SIGTERM. It can report a loss after the lock has a new holder, so use
+a command or --for to protect work.
 
 To hold a lock for the rest of a shell script, use --for $$. lockd prints the
 token and returns, and a background process holds the lock until the script
 exits. If the script exports the token as LOCKD_TOKEN, the lock stays held until
 the processes that inherit it have exited too. To release the lock earlier, send
-SIGTERM to the background process alone, whose PID "lockd show" lists. The
-release follows after half a second.
+SIGTERM, SIGINT, SIGHUP or SIGQUIT to the background process alone, whose PID
+"lockd show" lists. The release follows after half a second.
 
 --for is best effort for any process that outlives its parent; for a guarantee,
 run the script as the command. If the background process is killed or suspended,
