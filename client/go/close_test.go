@@ -238,3 +238,24 @@ func TestCloseKeepsLockDelay(t *testing.T) {
 		}
 	})
 }
+
+// TestCloseAfterLossLeavesTimeToStop closes the client while a function reacts to the loss of its
+// session, which the cluster still keeps open.
+func TestCloseAfterLossLeavesTimeToStop(t *testing.T) {
+	withCluster(t, 1, func(t *testing.T, env *testEnv) {
+		var suspended atomic.Int64
+		c := env.newClient("a", func(c *client.Config) {
+			c.Suspended = func() time.Duration { return time.Duration(suspended.Load()) }
+		})
+		_ = c.WithLock(t.Context(), "x", func(ctx context.Context, _ *client.Lock) error {
+			suspended.Store(int64(time.Minute))
+			<-ctx.Done()
+			go func() { _ = c.Close(t.Context()) }()
+			time.Sleep(500 * time.Millisecond) // half of the margin
+			if _, err := env.newClient("b").TryLock(t.Context(), "x"); !errors.Is(err, client.ErrNotAcquired) {
+				t.Errorf("TryLock returned %v while the function was stopping, want ErrNotAcquired", err)
+			}
+			return nil
+		})
+	})
+}

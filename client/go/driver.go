@@ -64,6 +64,7 @@ type driver struct {
 	connectErr       error             // why the last attempt to connect or open the session failed
 	rejection        *Error            // why the cluster rejected the session
 	closeTrace       wire.TraceContext // span of the Session.Close call
+	stopping         []*Lock           // lost locks under which a function was still running
 	holdsEnded       bool              // Session.Close was called; it may still be waiting for work under the holds
 	closing          bool
 	closed           bool       // the core has shut down
@@ -360,8 +361,10 @@ func (d *driver) handleLost(e clientcore.Lost) {
 		if l := d.holds[id]; l != nil {
 			d.removeHold(l)
 			l.end(cause)
+			d.stopping = append(d.stopping, l)
 		}
 	}
+	d.stopping = slices.DeleteFunc(d.stopping, func(l *Lock) bool { return l.work.Pending() == nil })
 	// Lower the deadline only after ending the holds. Otherwise Lock.Err could end them first with
 	// a different cause.
 	d.instance.until.Store(min(d.instance.until.Load(), int64(d.c.clock.now())))

@@ -276,7 +276,7 @@ func (l *Lease) Slot() int { return l.slot }
 //
 // For a handle created by [Client.Lease], this holds only after the first successful [Lease.Renew].
 // Before that, the context can outlive the lease. If another client releases the lease or takes it
-// over and the notification is lost, the context ends at the next renewal or the validity deadline.
+// over, the context may end only at the next renewal or the validity deadline.
 func (l *Lease) Context() context.Context {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -265,9 +265,9 @@ func (s *Session) ID() SessionID {
 // can be lost after a shorter outage; see [Session].
 func (s *Session) Context() context.Context { return s.currentInstance().ctx }
 
-// ValidUntil returns the time until which the session's locks are guaranteed to be held, or the
-// zero time while the session is not open. After Close, the result is no later than the time at
-// which Close was called.
+// ValidUntil returns the time until which the session is guaranteed to last, or the zero time while
+// it is not open. After Close, the result is no later than the time at which Close was called. A
+// break can end a lock earlier; see [Lock.ValidUntil].
 func (s *Session) ValidUntil() time.Time {
 	until := s.confirmedUntil()
 	if closed := s.closedAt.Load(); closed != nil && closed.Before(until) {

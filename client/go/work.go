@@ -47,7 +47,8 @@ func (s *Session) closeAfterWork(ctx context.Context) error {
 	s.driver.step(func(d *driver, now time.Duration) {
 		d.endHolds()
 		d.instance.cancel(ErrReleased)
-		for _, l := range slices.AppendSeq(slices.Collect(maps.Values(d.holds)), maps.Keys(d.leasedLocks)) {
+		locks := slices.AppendSeq(slices.Clone(d.stopping), maps.Values(d.holds))
+		for _, l := range slices.AppendSeq(locks, maps.Keys(d.leasedLocks)) {
 			if done := l.work.Pending(); done != nil && !callers[l] {
 				running = append(running, done)
 			}
