@@ -9,7 +9,7 @@ import weakref
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Generator, Iterable
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
-from . import wire
+from . import _nesting, wire
 from ._base import BaseClient
 from ._base_lock import BaseLease, BaseLock, LostBeforeRelease
 from ._body import Body, callback_context
@@ -50,6 +50,7 @@ class AsyncLock(BaseLock):
             await self.__aexit__(None, error, None)
             raise error
         self._body = Body(self._grant)
+        _nesting.enter(self._grant)
         call_when_done(self._end_future(), Foreign(self._interrupt))
         return self
 
@@ -57,7 +58,7 @@ class AsyncLock(BaseLock):
         body, self._body = self._body, None
         cancelled_by_loss = body and body.finish()
         with self._handle_release_errors(exc):
-            if not self._skip_release():
+            if not self._skip_release() and not (exc is not None and self._release_if_outer_is_lost()):
                 await self.release()
         if cancelled_by_loss and isinstance(exc, asyncio.CancelledError):
             raise self.lost or LostBeforeRelease(wire.NOT_HELD, f"{self.names[0]}: released outside its block")
@@ -214,7 +215,10 @@ class AsyncClient(BaseClient):
 
     async def __aexit__(self, exc_type: object = None, exc: object = None, traceback: object = None) -> None:
         self._worker.prepare_close(exc)
-        await self.aclose()
+        if exc is not None and _nesting.is_under_lost_hold():
+            self._worker.close()
+        else:
+            await self.aclose()
 
     async def aclose(self) -> None:
         """Release all locks except leases, and stop all requests and watches. See Client.close."""
@@ -284,6 +288,7 @@ class AsyncClient(BaseClient):
                     lock._yield_after(min_term, options.get("priority", 0))
                 lock._grant.campaigner = Caller()
                 if lock.held:  # close ends the grant, and then reads campaigner
+                    _nesting.enter(lock._grant)
                     yield lock
             except GeneratorExit:
                 resign = not lock._grant.blocks  # a running with block resigns at its own end
@@ -291,7 +296,8 @@ class AsyncClient(BaseClient):
             finally:
                 if resign:
                     with contextlib.suppress(Error):
-                        await lock.release()
+                        if not lock._release_if_outer_is_lost():
+                            await lock.release()
 
     async def leader(self, name: str, *, liveness: bool = False) -> Holder | None:
         """Return the leader of an election, or None if there is no leader.

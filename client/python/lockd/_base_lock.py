@@ -6,7 +6,7 @@ import contextlib
 import threading
 from collections.abc import Iterator
 
-from . import _arguments, _handover, _telemetry, _watchdog, wire
+from . import _arguments, _handover, _nesting, _telemetry, _watchdog, wire
 from ._body import announce_release
 from ._durations import Duration
 from ._engine import LeaseRef
@@ -137,6 +137,15 @@ class BaseLock:
         self._record_end()
         if not self._release_once.locked() and (lost := self.lost):
             raise lost
+        return True
+
+    def _release_if_outer_is_lost(self) -> bool:
+        """Release without waiting if an enclosing hold is lost, and return whether one is."""
+        if not _nesting.is_under_lost_hold(besides=self._grant):
+            return False
+        with self._release_job() as job:
+            if job:
+                job.detach()
         return True
 
     def _record_end(self) -> None:

@@ -8,7 +8,7 @@ import weakref
 from collections.abc import Callable, Generator, Iterable, Iterator
 from typing import TYPE_CHECKING, Generic, TypeVar
 
-from . import _green, _threads
+from . import _green, _nesting, _threads
 from ._arguments import timeout_seconds
 from ._base import BaseClient
 from ._base_lock import BaseLease, BaseLock
@@ -43,6 +43,7 @@ class Lock(BaseLock):
         if error := self._grant.error():
             self.__exit__(None, error, None)
             raise error
+        _nesting.enter(self._grant)
         return self
 
     def __exit__(self, exc_type: object, exc: BaseException | None, traceback: object) -> None:
@@ -50,7 +51,7 @@ class Lock(BaseLock):
             if not self._leave_block():
                 if lost := self.lost:
                     raise lost
-            elif not self._skip_release():
+            elif not self._skip_release() and not (exc is not None and self._release_if_outer_is_lost()):
                 self.release()
 
     def _leave_block(self) -> bool:
@@ -190,7 +191,10 @@ class Client(BaseClient):
 
     def __exit__(self, exc_type: object = None, exc: object = None, traceback: object = None) -> None:
         self._worker.prepare_close(exc)
-        self.close()
+        if exc is not None and _nesting.is_under_lost_hold():
+            self._worker.close()
+        else:
+            self.close()
 
     def close(self) -> None:
         """Release all locks except leases, and stop all pending requests and watches.
@@ -289,6 +293,7 @@ class Client(BaseClient):
                     lock._yield_after(min_term, options.get("priority", 0))
                 lock._grant.campaigner = _threads.Caller()
                 if lock.held:  # close ends the grant, and then reads campaigner
+                    _nesting.enter(lock._grant)
                     yield lock
             except GeneratorExit:
                 resign = not lock._grant.blocks  # a running with block resigns at its own end
@@ -296,7 +301,8 @@ class Client(BaseClient):
             finally:
                 if resign:
                     with contextlib.suppress(Error):
-                        lock.release()
+                        if not lock._release_if_outer_is_lost():
+                            lock.release()
 
     def leader(self, name: str, *, liveness: bool = False) -> Holder | None:
         """Return the leader of an election, or None if there is no leader.

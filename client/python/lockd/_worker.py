@@ -251,6 +251,11 @@ class Job(Generic[T]):
             self._abandon()
             raise
 
+    def detach(self) -> None:
+        """Start a release, and let it continue in the background."""
+        self._worker.call_soon(self._start)
+        self._abandon()
+
     def _finish(self) -> float:
         """Return a limit in seconds for the wait for log handlers and exporters."""
         del self._work  # the worker thread must not drop the last reference to the caller's objects

@@ -5,8 +5,9 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import gc
+import threading
 import unittest
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
 from unittest import mock
 
 import lockd
@@ -134,6 +135,39 @@ class BlockTest(unittest.IsolatedAsyncioTestCase):
         patch = mock.patch.object(lock, "_skip_release", enter)
         with lock:
             patch.start()
+
+    @contextlib.contextmanager
+    def stalled(self, client: lockd.Client | lockd.AsyncClient) -> Iterator[None]:
+        """Stall the client's thread, and fail if the body waits for it."""
+        resume = threading.Event()
+        resumed: list[bool] = []
+        client._worker.call_soon(lambda: resumed.append(resume.wait(TIMEOUT / 2)))
+        try:
+            yield
+        finally:
+            resume.set()
+            self.assertNotIn(False, resumed)
+
+    async def test_inner_blocks_do_not_delay_a_loss(self) -> None:
+        for outer in self.other.lock(self.name), next(campaign := self.other.campaign(self.name + "/campaign")):
+            inner = lockd.Client(timeout=TIMEOUT)
+            lease = inner.lease(self.name + "/inner", ttl=600)
+            block = outer if outer.names == (self.name,) else contextlib.nullcontext()
+            with self.assertRaises(lockd.Lost), block, self.stalled(inner), inner, lease:
+                break_hold(outer.names[0], outer.token, grace=0)
+                outer.wait_ended(TIMEOUT)
+                outer.check()
+            wait_until(lambda: not self.other.holders(self.name + "/inner"))
+        campaign.close()
+
+    async def test_inner_async_blocks_do_not_delay_a_cancellation(self) -> None:
+        inner = lockd.AsyncClient(timeout=TIMEOUT)
+        lease = await inner.lease(self.name + "/inner", ttl=600)
+        with self.assertRaises(lockd.Lost), self.stalled(inner):
+            async with self.client.lock(self.name) as outer, inner, lease:
+                break_hold(self.name, outer.token, grace=0)
+                await asyncio.sleep(TIMEOUT)
+        wait_until(lambda: not self.other.holders(self.name + "/inner"))
 
     async def test_block_that_outlives_its_task_is_reported_and_survives_close(self) -> None:
         with self.assertRaises(lockd.Lost), mock.patch("lockd._engine._MAX_BLOCK_WAIT", 0):
