@@ -103,6 +103,10 @@ export class Session implements Listener, CommandSession {
     // Timers do not advance during a suspend, so the session polls the clock.
     this.#timer = startTimer(() => this.#tick(), safetyMargin(config.effectiveTTL) / 4);
     context.closing.addEventListener("abort", this.#close);
+    // This is the first listener, because failing thousands of waits takes long.
+    this.signal.addEventListener("abort", () => {
+      for (const hold of this.#holds) hold.end(this.signal.reason);
+    });
     transport.listener = this;
     this.#report("open");
   }
@@ -298,7 +302,6 @@ export class Session implements Listener, CommandSession {
     this.closed = this.#context.background(close).catch(ignore);
     if (!work) this.#abandoned.abort(reason);
     this.#ended.abort(reason);
-    for (const hold of this.#holds) hold.end(reason);
   }
 
   /** Polls with a command that is far beyond the request window, and therefore has no effect. */

@@ -130,6 +130,17 @@ test("a lock that is broken before its grant arrives is not returned", async (t)
   assert((await campaign(context, t.name, {}).next()).value?.held && session.check());
 });
 
+test("the holds of a lost session end before its pending calls", async (t) => {
+  const context = newContext(t);
+  const lock = await new Acquisition(context, t.name, {}).lock();
+  const session = await context.session(context.closing);
+  const events: string[] = [];
+  session.signal.addEventListener("abort", () => events.push("call"));
+  lock.signal.addEventListener("abort", () => events.push("hold"));
+  session.markEnded("by the test");
+  assert.deepEqual(events, ["hold", "call"]);
+});
+
 test("an aborted takeover can be retried", async (t) => {
   await using client = new Client({ ttl: TTL });
   const old = await client.lease(t.name, { ttl: TTL });
