@@ -142,6 +142,7 @@ func runGuardian(params, args []string) int {
 	var writer sync.WaitGroup
 	writer.Go(g.writeEvents)
 	g.run()
+	g.events <- Event{Kind: guardianFinished}
 	close(g.events)
 	writer.Wait()
 	return 0

@@ -35,18 +35,62 @@ func stalledProgram(t *testing.T) (path string, fd uintptr) {
 	return path, f.Fd()
 }
 
-func TestDeadlineDuringStalledExec(t *testing.T) {
-	t.Parallel()
-	path, _ := stalledProgram(t)
+// awaitExec waits until a process opens a stalled program, or until the deadline, if there is one.
+func awaitExec(t *testing.T, fd uintptr, deadline <-chan time.Time) {
+	t.Helper()
+	for tick, timeout := time.Tick(time.Millisecond), time.After(testTimeout); ; {
+		if kind, _ := unix.FcntlInt(fd, unix.F_GETLEASE, 0); kind != unix.F_WRLCK {
+			return
+		}
+		select {
+		case <-tick:
+		case <-deadline:
+			return
+		case <-timeout:
+			t.Fatal("the command was not started")
+		}
+	}
+}
+
+// startStalled starts a stalled program, sends s to its guardian and returns the result of Start.
+func startStalled(t *testing.T, limit time.Duration, s syscall.Signal) error {
+	t.Helper()
+	path, fd := stalledProgram(t)
 	result := make(chan error, 1)
 	go func() {
 		_, err := proctree.Start(proctree.Command{
-			Path: path, Args: []string{path}, Env: []string{"GOMAXPROCS=1"}, Deadline: time.Now().Add(time.Second),
+			Path: path, Args: []string{path}, Env: []string{"GOMAXPROCS=1"}, Deadline: time.Now().Add(limit),
 		})
 		result <- err
 	}()
-	if err := receive(t, result); !errors.Is(err, proctree.ErrDeadline) {
-		t.Errorf("got error %v, want ErrDeadline", err)
+	awaitExec(t, fd, time.After(limit))
+	proctree.SignalGuardians(s)
+	return receive(t, result)
+}
+
+func TestDeadlineDuringStalledExec(t *testing.T) {
+	for name, s := range map[string]syscall.Signal{"running": 0, "suspended": syscall.SIGSTOP} {
+		t.Run(name, func(t *testing.T) {
+			if err := startStalled(t, 500*time.Millisecond, s); !errors.Is(err, proctree.ErrDeadline) {
+				t.Errorf("got error %v, want ErrDeadline", err)
+			}
+		})
+	}
+}
+
+// TestGuardianKilledDuringStart uses a child of the test in place of an adopted process, which a
+// command can start before the guardian has reported its start.
+func TestGuardianKilledDuringStart(t *testing.T) {
+	orphan := exec.Command("sleep", "600")
+	if err := orphan.Start(); err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = orphan.Process.Kill() }()
+	if err := startStalled(t, time.Hour, syscall.SIGKILL); err == nil {
+		t.Error("Start succeeded")
+	}
+	if orphan.Process.Signal(syscall.Signal(0)) == nil {
+		t.Error("the adopted process is still running")
 	}
 }
 
@@ -64,17 +108,7 @@ func TestSupervisorKilledDuringStalledExec(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = w.Close()
-	// The lease reads as a read lease once a process waits to open the file.
-	for tick, timeout := time.Tick(time.Millisecond), time.After(testTimeout); ; {
-		if kind, _ := unix.FcntlInt(fd, unix.F_GETLEASE, 0); kind != unix.F_WRLCK {
-			break
-		}
-		select {
-		case <-tick:
-		case <-timeout:
-			t.Fatal("the command was not started")
-		}
-	}
+	awaitExec(t, fd, nil)
 	_ = supervisor.Process.Signal(syscall.SIGKILL)
 	_ = supervisor.Wait()
 	_ = output.SetReadDeadline(time.Now().Add(testTimeout))

@@ -50,8 +50,12 @@ func (g *guardian) handleNoChildren() (done bool) {
 	return g.killing || len(remaining) == 0
 }
 
-// killOrphans kills the process group of a command whose guardian has died.
-func killOrphans(group int) { _ = syscall.Kill(-group, syscall.SIGKILL) }
+// killOrphans kills the process group of a command whose guardian has died, if it is known.
+func killOrphans(group int) {
+	if group != 0 {
+		_ = syscall.Kill(-group, syscall.SIGKILL)
+	}
+}
 
 // systemClock always returns 0, because package syscall has no monotonic clock on this system. A
 // deadline is therefore relative to the time at which the guardian receives it.

@@ -35,6 +35,9 @@ const (
 	// or a systemClock time in milliseconds.
 	requestFormat = "%s %d\n"
 
+	// guardianFinished is the last event of a guardian that exits normally.
+	guardianFinished EventKind = "finished"
+
 	opSignal = "signal"
 	opRelay  = "relay"
 	opStop   = "stop"
@@ -50,6 +53,9 @@ func Start(c Command) (*Tree, error) {
 	if err != nil {
 		return nil, fmt.Errorf("start guardian: %w", err)
 	}
+	if !c.Deadline.IsZero() { // a suspended guardian would neither respond nor kill the command
+		defer time.AfterFunc(time.Until(c.Deadline), t.keepGuardianRunning).Stop()
+	}
 	r := bufio.NewReader(t.conn)
 	var errno syscall.Errno
 	if _, err := fmt.Fscanf(r, startedFormat, &t.PID, &errno); err != nil || errno != 0 {
@@ -61,6 +67,7 @@ func Start(c Command) (*Tree, error) {
 		if errno != 0 {
 			return nil, errno
 		}
+		killOrphans(t.PID) // the command may have started
 		return nil, fmt.Errorf("start guardian: process exited: %v", state)
 	}
 	events := make(chan Event)
@@ -125,20 +132,23 @@ func socketPair() (local *os.File, remote int, err error) {
 // readEvents forwards the guardian's events until the guardian exits.
 func (t *Tree) readEvents(r *bufio.Reader, events chan<- Event) {
 	defer close(events)
-	var exited bool
+	var exited, finished bool
 	for {
 		var e Event
 		if _, err := fmt.Fscanf(r, eventFormat, &e.Kind, &e.Code, &e.Signal, &e.Remaining,
 			&e.PID, &e.Name); err != nil {
 			break
 		}
+		if finished = e.Kind == guardianFinished; finished {
+			break
+		}
 		exited = exited || e.Kind == Exited
 		events <- e
 	}
-	state, err := t.guardian.Wait()
+	_, _ = t.guardian.Wait() // the status is unavailable if SIGCHLD is ignored
 	// If the guardian was killed, the kernel has killed the command too, unless it had already
 	// exited. This process has adopted the command's descendants and must kill them.
-	if !exited || (err == nil && !state.Success()) {
+	if !exited || !finished {
 		killOrphans(t.PID)
 		events <- Event{Kind: Exited, Code: signalExitBase + int(syscall.SIGKILL)}
 	}
@@ -157,23 +167,25 @@ func (t *Tree) Relay(s syscall.Signal) { t.sendRequest(opRelay, int(s)) }
 // Stop sends SIGTERM to every process in the tree, and resumes those that are suspended.
 func (t *Tree) Stop() {
 	t.sendRequest(opStop, 0)
-	t.keepRunningOnce.Do(t.keepGuardianRunning)
+	t.keepGuardianRunning()
 }
 
 // Kill kills every process in the tree.
 func (t *Tree) Kill() {
 	t.sendRequest(opKill, 0)
-	t.keepRunningOnce.Do(t.keepGuardianRunning)
+	t.keepGuardianRunning()
 }
 
 // keepGuardianRunning repeatedly sends SIGCONT to the guardian until it exits. The command can
 // suspend its process group at any time, and the guardian may be a member of that group.
 func (t *Tree) keepGuardianRunning() {
-	go func() {
-		for t.guardian.Signal(syscall.SIGCONT) == nil {
-			time.Sleep(resumeInterval)
-		}
-	}()
+	t.keepRunningOnce.Do(func() {
+		go func() {
+			for t.guardian.Signal(syscall.SIGCONT) == nil {
+				time.Sleep(resumeInterval)
+			}
+		}()
+	})
 }
 
 // KillIn makes the guardian kill the tree after d, even if the calling process hangs or is
