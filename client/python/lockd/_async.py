@@ -45,20 +45,21 @@ class AsyncLock(BaseLock):
     async def __aenter__(self) -> Self:
         if self._body:
             raise RuntimeError("the lock is already in use by an async with block")
+        _nesting.enter(self._grant)
         self._grant.blocks.append(Caller())  # close ends the grant, and then reads this
         if error := self._grant.error():
             await self.__aexit__(None, error, None)
             raise error
         self._body = Body(self._grant)
-        _nesting.enter(self._grant)
         call_when_done(self._end_future(), Foreign(self._interrupt))
         return self
 
     async def __aexit__(self, exc_type: object, exc: BaseException | None, traceback: object) -> None:
         body, self._body = self._body, None
         cancelled_by_loss = body and body.finish()
+        _nesting.leave(self._grant)
         with self._handle_release_errors(exc):
-            if not self._skip_release() and not (exc is not None and self._release_if_outer_is_lost()):
+            if not self._skip_release() and not (exc is not None and self._release_if_outer_ended()):
                 await self.release()
         if cancelled_by_loss and isinstance(exc, asyncio.CancelledError):
             raise self.lost or LostBeforeRelease(wire.NOT_HELD, f"{self.names[0]}: released outside its block")
@@ -214,10 +215,7 @@ class AsyncClient(BaseClient):
         return self
 
     async def __aexit__(self, exc_type: object = None, exc: object = None, traceback: object = None) -> None:
-        self._worker.prepare_close(exc)
-        if exc is not None and _nesting.is_under_lost_hold():
-            self._worker.close()
-        else:
+        if self._worker.prepare_close(exc):
             await self.aclose()
 
     async def aclose(self) -> None:
@@ -283,20 +281,21 @@ class AsyncClient(BaseClient):
         min_term = None if yield_after is None else nanoseconds("yield_after", yield_after)
         while True:
             lock, resign = await self.lock(name, **options), True
+            _nesting.enter(lock._grant)
             try:
                 if min_term is not None:
                     lock._yield_after(min_term, options.get("priority", 0))
                 lock._grant.campaigner = Caller()
                 if lock.held:  # close ends the grant, and then reads campaigner
-                    _nesting.enter(lock._grant)
                     yield lock
             except GeneratorExit:
                 resign = not lock._grant.blocks  # a running with block resigns at its own end
                 raise
             finally:
+                _nesting.leave(lock._grant)
                 if resign:
                     with contextlib.suppress(Error):
-                        if not lock._release_if_outer_is_lost():
+                        if not lock._release_if_outer_ended():
                             await lock.release()
 
     async def leader(self, name: str, *, liveness: bool = False) -> Holder | None:

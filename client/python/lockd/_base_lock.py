@@ -139,9 +139,9 @@ class BaseLock:
             raise lost
         return True
 
-    def _release_if_outer_is_lost(self) -> bool:
-        """Release without waiting if an enclosing hold is lost, and return whether one is."""
-        if not _nesting.is_under_lost_hold(besides=self._grant):
+    def _release_if_outer_ended(self) -> bool:
+        """Release without waiting if an enclosing hold has ended, and return whether one has."""
+        if not _nesting.is_under_ended_hold(besides=self._grant):
             return False
         with self._release_job() as job:
             if job:

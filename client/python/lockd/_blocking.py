@@ -37,21 +37,22 @@ class Lock(BaseLock):
     _last_block_ended = False
 
     def __enter__(self) -> Self:
+        _nesting.enter(self._grant)
         self._grant.blocks.append(_threads.Caller())  # close ends the grant, and then reads this
         if self._last_block_ended and not self._grant.delay_requested:
             self._grant.end_by_release()  # the other thread may not have done that yet
         if error := self._grant.error():
             self.__exit__(None, error, None)
             raise error
-        _nesting.enter(self._grant)
         return self
 
     def __exit__(self, exc_type: object, exc: BaseException | None, traceback: object) -> None:
+        _nesting.leave(self._grant)
         with self._handle_release_errors(exc):
             if not self._leave_block():
                 if lost := self.lost:
                     raise lost
-            elif not self._skip_release() and not (exc is not None and self._release_if_outer_is_lost()):
+            elif not self._skip_release() and not (exc is not None and self._release_if_outer_ended()):
                 self.release()
 
     def _leave_block(self) -> bool:
@@ -190,10 +191,7 @@ class Client(BaseClient):
         return self
 
     def __exit__(self, exc_type: object = None, exc: object = None, traceback: object = None) -> None:
-        self._worker.prepare_close(exc)
-        if exc is not None and _nesting.is_under_lost_hold():
-            self._worker.close()
-        else:
+        if self._worker.prepare_close(exc):
             self.close()
 
     def close(self) -> None:
@@ -288,20 +286,21 @@ class Client(BaseClient):
         min_term = None if yield_after is None else nanoseconds("yield_after", yield_after)
         while True:
             lock, resign = self.lock(name, **options), True
+            _nesting.enter(lock._grant)
             try:
                 if min_term is not None:
                     lock._yield_after(min_term, options.get("priority", 0))
                 lock._grant.campaigner = _threads.Caller()
                 if lock.held:  # close ends the grant, and then reads campaigner
-                    _nesting.enter(lock._grant)
                     yield lock
             except GeneratorExit:
                 resign = not lock._grant.blocks  # a running with block resigns at its own end
                 raise
             finally:
+                _nesting.leave(lock._grant)
                 if resign:
                     with contextlib.suppress(Error):
-                        if not lock._release_if_outer_is_lost():
+                        if not lock._release_if_outer_ended():
                             lock.release()
 
     def leader(self, name: str, *, liveness: bool = False) -> Holder | None:

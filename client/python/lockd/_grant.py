@@ -104,6 +104,7 @@ class Grant:
         self.on_successor_ready: Callable[[], None] = lambda: None
         self.ancestors: tuple[Grant, ...] = ()  # the enclosing holds, innermost first
         self.blocks: list[Caller] = []  # the callers that entered the running with blocks
+        self.entries = 0  # the running with blocks and campaign iterations, even after a release
         self.campaigner: Caller | None = None  # the caller to which a campaign has yielded the lock
         # Set if the application has requested a delayed release of the lease. Even if that has
         # failed, the end of a with block must not release the lease.

@@ -15,7 +15,7 @@ import weakref
 from collections.abc import Awaitable, Callable
 from typing import Any, Generic, TypeVar
 
-from . import _clock, _exit, _green, _log, _outbox, _service, _telemetry, _threads, wire
+from . import _clock, _exit, _green, _log, _nesting, _outbox, _service, _telemetry, _threads, wire
 from ._config import Config
 from ._engine import CLOSED_MESSAGE, Engine
 from ._grant import Grant
@@ -57,13 +57,21 @@ class Worker:
     def inherited(self) -> bool:
         return self._runner.inherited
 
-    def prepare_close(self, cause: object) -> None:
-        """Make close follow the rule for the exit, if cause is an exception that ends a program."""
-        if not isinstance(cause, (SystemExit, KeyboardInterrupt)):
-            return
+    def prepare_close(self, cause: object) -> bool:
+        """Handle the end of a client's with block, and return whether the caller must close it.
+
+        If cause is an exception that ends a program, close follows the rule for the exit. If an
+        exception is leaving an ended hold, the client closes in the background.
+        """
         # If the caller is a greenlet, the main greenlet of its thread is alive too.
-        if _green.current_greenlet() is not None or _others_may_be_working(_threads.get_ident()):
+        if isinstance(cause, (SystemExit, KeyboardInterrupt)) and (
+            _green.current_greenlet() is not None or _others_may_be_working(_threads.get_ident())
+        ):
             self._runner.leave_locks = True
+        if cause is None or not _nesting.is_under_ended_hold():
+            return True
+        self.close()
+        return False
 
 
 class _Runner:

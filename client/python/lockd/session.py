@@ -106,8 +106,8 @@ class Session:
         return self
 
     def __exit__(self, exc_type: object = None, exc: object = None, traceback: object = None) -> None:
-        self._worker.prepare_close(exc)
-        self.close()
+        if self._worker.prepare_close(exc):
+            self.close()
 
     @property
     def address(self) -> str | None:

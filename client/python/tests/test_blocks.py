@@ -12,7 +12,7 @@ from unittest import mock
 
 import lockd
 from lockd._threads import Caller
-from tests.support import TIMEOUT, break_hold, wait_until
+from tests.support import NODE, TIMEOUT, break_hold, wait_until
 
 Action = Callable[[lockd.AsyncLeasedLock], Awaitable[object]]
 
@@ -137,7 +137,7 @@ class BlockTest(unittest.IsolatedAsyncioTestCase):
             patch.start()
 
     @contextlib.contextmanager
-    def stalled(self, client: lockd.Client | lockd.AsyncClient) -> Iterator[None]:
+    def stalled(self, client: lockd.Client | lockd.AsyncClient | lockd.Session) -> Iterator[None]:
         """Stall the client's thread, and fail if the body waits for it."""
         resume = threading.Event()
         resumed: list[bool] = []
@@ -159,6 +159,13 @@ class BlockTest(unittest.IsolatedAsyncioTestCase):
                 outer.check()
             wait_until(lambda: not self.other.holders(self.name + "/inner"))
         campaign.close()
+
+    async def test_inner_session_does_not_delay_the_end_of_a_released_lock(self) -> None:
+        with self.assertRaises(lockd.NotHeld), self.other.lock(self.name) as outer:
+            inner = lockd.Session([NODE], ttl=600)
+            with self.stalled(inner), inner:
+                outer.release()  # as a callback or another thread can
+                outer.check()
 
     async def test_inner_async_blocks_do_not_delay_a_cancellation(self) -> None:
         inner = lockd.AsyncClient(timeout=TIMEOUT)
