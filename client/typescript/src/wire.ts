@@ -1,6 +1,7 @@
 // Frames, message types and codes, as client/messages.md defines them.
 
 import { decode, encode, type Value } from "./msgpack.js";
+import { TimeSlice } from "./time-slice.js";
 
 export const Type = {
   Hello: 0x01,
@@ -133,6 +134,7 @@ export function frame(type: number, fields: readonly Value[]): Buffer {
 /** Splits a byte stream into messages. It reads from the stream only on demand. */
 export async function* readMessages(stream: AsyncIterable<Buffer>): AsyncGenerator<Message, void> {
   let buffer: Buffer = Buffer.alloc(0);
+  const slice = new TimeSlice();
   for await (const chunk of stream) {
     buffer = Buffer.concat([buffer, chunk]);
     while (buffer.length >= 4) {
@@ -140,6 +142,8 @@ export async function* readMessages(stream: AsyncIterable<Buffer>): AsyncGenerat
       if (length < 2 || length > MAX_FRAME)
         throw new Error("invalid frame: the address is not a lockd client port, or it requires TLS");
       if (buffer.length < 4 + length) break;
+      const pause = slice.check();
+      if (pause) await pause;
       yield { type: buffer.readUInt8(4), fields: new Fields(decode(buffer.subarray(5, 4 + length))) };
       buffer = buffer.subarray(4 + length);
     }

@@ -49,7 +49,7 @@ test("all holds end before a span processor or onSession runs", async (t) => {
 test("every listener runs if listeners read the other holds", async (t) => {
   const block = blocker(t);
   await using client = new Client({ ttl: TTL });
-  const locks = await Promise.all(Array.from({ length: 100 }, (_, i) => client.lock(`${t.name}/${i}`)));
+  const locks = await Promise.all(Array.from({ length: 100 }, (_, i) => client.lease(`${t.name}/${i}`, { ttl: TTL })));
   let [depth, maxDepth, correct] = [0, 0, 0];
   for (const { signal } of locks) {
     signal.addEventListener("abort", () => {

@@ -2,11 +2,12 @@ import assert from "node:assert/strict";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { performance } from "node:perf_hooks";
 import { Readable } from "node:stream";
 import { test } from "node:test";
 import { resolveConfig } from "../src/config.js";
 import { decode, encode } from "../src/msgpack.js";
-import { FOREVER, readMessages } from "../src/wire.js";
+import { FOREVER, frame, readMessages } from "../src/wire.js";
 
 // The tests run in client/typescript.
 const examples = readFileSync("../messages.md", "utf8").matchAll(/^```\r?\n([\da-f]{8} +length.*?)^```/gms);
@@ -76,4 +77,15 @@ test("LOCKD_CREDENTIAL_FILE may be UTF-8 or UTF-16, and the option overrides it"
   }
   writeFileSync(file, "\n");
   assert.throws(() => resolveConfig({}), /non-empty file/);
+});
+
+test("timers run while buffered messages are read", async (t) => {
+  let [now, fired] = [0, false];
+  t.mock.method(performance, "now", () => now);
+  async function* backlog() {
+    yield Buffer.concat(Array.from({ length: 1000 }, () => frame(1, [])));
+  }
+  setTimeout(() => (fired = true), 1);
+  for await (const _ of readMessages(backlog())) now++; // each message takes a millisecond
+  assert(fired);
 });
