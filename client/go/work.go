@@ -70,8 +70,8 @@ func (s *Session) closeAfterWork(ctx context.Context) error {
 	return nil
 }
 
-// awaitWork waits until all channels are closed or one TTL has passed. It fails if ctx ends first, or
-// if the time passes and a release would skip a lock-delay.
+// awaitWork waits until all channels are closed or one TTL has passed. It fails if ctx ends first,
+// or if the time passes and a release would skip a lock-delay.
 func (s *Session) awaitWork(ctx context.Context, alreadyDone bool, running []<-chan struct{}, hasDelay bool) error {
 	ctx, cancel := s.c.releaseContext(ctx, alreadyDone)
 	defer cancel()

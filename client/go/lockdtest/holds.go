@@ -106,7 +106,7 @@ func (n *Node) breakHolds(name string) (lost bool, err error) {
 		return false, err
 	}
 	n.settle()
-	// Read the holds again, because a job that has finished since may have left only a minimum hold.
+	// Read the holds again, because a job may have finished and left only a minimum hold.
 	current, err := n.holdsUnderTest(ctx, name)
 	if err != nil {
 		return false, err

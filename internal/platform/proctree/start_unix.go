@@ -13,12 +13,12 @@ import (
 	"time"
 )
 
-// errnoDeadline represents ErrDeadline on the connection to the supervisor.
-const errnoDeadline = syscall.ECANCELED
+// errLate represents ErrDeadline on the connection to the supervisor.
+const errLate = syscall.ECANCELED
 
 // startCommand starts the command as the leader of a new process group. Like execvp(3), it runs a
-// text file that the kernel cannot execute as a shell script. If the result is errnoDeadline, there
-// may be a process to reap.
+// text file that the kernel cannot execute as a shell script. If the result is errLate, there may
+// be a process to reap.
 func (g *guardian) startCommand(path string, args []string, terminal int) syscall.Errno {
 	g.handleRequest(<-g.requests) // the deadline
 	attr := &syscall.ProcAttr{
@@ -43,10 +43,10 @@ func (g *guardian) startCommand(path string, args []string, terminal int) syscal
 // the meantime.
 func (g *guardian) forkExec(path string, args []string, attr *syscall.ProcAttr) error {
 	if g.killing || !time.Now().Before(g.deadline) {
-		return errnoDeadline
+		return errLate
 	}
-	// The runtime cannot preempt a thread that waits for an exec. The other goroutine therefore needs
-	// its own processor, and a garbage collection would block it.
+	// The runtime cannot preempt a thread that waits for an exec. The other goroutine therefore
+	// needs its own processor, and a garbage collection would block it.
 	runtime.GOMAXPROCS(2)
 	defer debug.SetGCPercent(debug.SetGCPercent(-1))
 	returned := make(chan struct{})
@@ -67,7 +67,7 @@ func (g *guardian) forkExec(path string, args []string, attr *syscall.ProcAttr) 
 	g.commandPID, g.commandRunning = pid, err == nil
 	if g.killing {
 		g.killAll()
-		return errnoDeadline
+		return errLate
 	}
 	return err
 }

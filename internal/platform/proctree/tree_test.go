@@ -209,13 +209,14 @@ func TestGuardianKilled(t *testing.T) {
 // TestGuardianKilledAfterCommand checks that the supervisor kills the descendants that have
 // outlived the command, and reports that.
 func TestGuardianKilledAfterCommand(t *testing.T) {
-	t.Run("with its exit status", testGuardianKilledAfterCommand)
+	killGuardianAfterCommand(t)
 	signal.Ignore(syscall.SIGCHLD) // as lockd does if it is PID 1
 	defer signal.Notify(make(chan os.Signal, 1), syscall.SIGCHLD)
-	t.Run("without its exit status", testGuardianKilledAfterCommand)
+	killGuardianAfterCommand(t)
 }
 
-func testGuardianKilledAfterCommand(t *testing.T) {
+func killGuardianAfterCommand(t *testing.T) {
+	t.Helper()
 	tree, lines := startScript(t, `echo $PPID >&3; sh -c '`+ignoreSignalsScript+`' &`)
 	guardian, err := strconv.Atoi(receive(t, lines))
 	if err != nil {

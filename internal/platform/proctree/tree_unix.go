@@ -61,7 +61,7 @@ func Start(c Command) (*Tree, error) {
 	if _, err := fmt.Fscanf(r, startedFormat, &t.PID, &errno); err != nil || errno != 0 {
 		_ = t.conn.Close()
 		state, _ := t.guardian.Wait()
-		if errno == errnoDeadline {
+		if errno == errLate {
 			return nil, ErrDeadline
 		}
 		if errno != 0 {
