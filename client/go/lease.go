@@ -620,11 +620,11 @@ func (l *Lease) TakeOver(ctx context.Context, ttl time.Duration) (*Lease, error)
 		},
 	})
 	if err != nil {
+		l.mu.Lock()
+		l.takeoverLeaseID = cmp.Or(l.takeoverLeaseID, id)
+		l.mu.Unlock()
 		return nil, err
 	}
-	l.mu.Lock()
-	l.takeoverLeaseID = LeaseID{}
-	l.mu.Unlock()
 	out, err := l.parseOutcome(m, opTakeOver)
 	if err != nil {
 		return nil, err
@@ -639,14 +639,15 @@ func (l *Lease) TakeOver(ctx context.Context, ttl time.Duration) (*Lease, error)
 }
 
 // takeoverID returns the ID for the lease that replaces l, and reports whether an earlier call
-// already used that ID.
+// already used that ID. Concurrent calls get different IDs, so that only one of them succeeds.
 func (l *Lease) takeoverID(ctx context.Context) (id LeaseID, isRetry bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if isRetry = l.takeoverLeaseID != (LeaseID{}); !isRetry {
-		l.takeoverLeaseID = newLeaseID(ctx)
+	id, l.takeoverLeaseID = l.takeoverLeaseID, LeaseID{}
+	if id != (LeaseID{}) {
+		return id, true
 	}
-	return l.takeoverLeaseID, isRetry
+	return newLeaseID(ctx), false
 }
 
 // parseOutcome returns the outcome in a successful reply, or an error for any other response.

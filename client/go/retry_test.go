@@ -5,6 +5,7 @@ package client_test
 import (
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/lockd/lockd/client/go"
@@ -179,5 +180,35 @@ func TestSessionLostDuringUnlock(t *testing.T) {
 		}
 		env.heal("a")
 		must(t, mustLock(t, b, "a").Err())
+	})
+}
+
+// TestConcurrentTakeOversHaveOneWinner delays a takeover until another one, with a shorter TTL, has
+// succeeded.
+func TestConcurrentTakeOversHaveOneWinner(t *testing.T) {
+	withCluster(t, 1, func(t *testing.T, env *testEnv) {
+		c, p := env.newProxiedClient("a")
+		old := mustGet[*client.Lease](t)(c.AcquireLease(t.Context(), "x", time.Hour))
+		var delayed []wire.Message
+		p.withMutex(func() {
+			p.onRequest = func(m wire.Message) (toNode, toClient []wire.Message) {
+				take, ok := m.(*wire.TakeLease)
+				if !ok {
+					return []wire.Message{m}, nil
+				}
+				if take.TTL == time.Hour {
+					delayed = append(delayed, m)
+					return nil, nil
+				}
+				return append([]wire.Message{m}, delayed...), nil
+			}
+		})
+		first := make(chan error)
+		go func() { _, err := old.TakeOver(t.Context(), time.Hour); first <- err }()
+		synctest.Wait()
+		mustGet[*client.Lease](t)(old.TakeOver(t.Context(), 2*time.Second))
+		if err := <-first; !errors.Is(err, client.ErrNotHeld) {
+			t.Errorf("the delayed takeover returned %v, want ErrNotHeld", err)
+		}
 	})
 }
