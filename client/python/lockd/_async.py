@@ -13,7 +13,7 @@ from . import _nesting, wire
 from ._base import BaseClient
 from ._base_lock import BaseLease, BaseLock, LostBeforeRelease
 from ._body import Body, callback_context
-from ._callbacks import Foreign, check_callback, prepare_in_current_loop, run_in_current_loop
+from ._callbacks import Foreign, check_callback, prepare_in_current_loop, run_in_current_loop, with_error_parameter
 from ._durations import Duration, nanoseconds
 from ._grant import Grant
 from ._listing import Pages
@@ -108,26 +108,27 @@ class AsyncLock(BaseLock):
         if self.held:
             await wait_for_future(self._end_future())
 
-    def on_lost(self, callback: Callable[[Lost], object]) -> None:
+    def on_lost(self, callback: Callable[[Lost], object] | Callable[[], object]) -> None:
         """Run callback in the current event loop when the lock is lost.
 
         If the lock is already lost, the callback is scheduled immediately. It may be asynchronous.
         """
         if not check_callback("callback", callback):
             return
+        notify = with_error_parameter(callback)
         if lost := self.lost:
-            asyncio.get_running_loop().call_soon(run_in_current_loop, callback, lost, context=callback_context())
+            asyncio.get_running_loop().call_soon(run_in_current_loop, notify, lost, context=callback_context())
         else:
-            self._call_when_done(self._end_future(), lambda: self.lost and run_in_current_loop(callback, self.lost))
+            self._call_when_done(self._end_future(), lambda: self.lost and run_in_current_loop(notify, self.lost))
 
-    def on_breaking(self, callback: Callable[[Broken], object]) -> None:
+    def on_breaking(self, callback: Callable[[Broken], object] | Callable[[], object]) -> None:
         """Run callback in the current event loop when an operator breaks the lock.
 
         The callback runs at the start of the grace period, so the holder can finish its work.
         """
         if check_callback("callback", callback) and not self._grant.inherited:
-            breaking = self._grant.breaking
-            self._call_when_done(breaking, lambda: run_in_current_loop(callback, breaking.result()))
+            breaking, notify = self._grant.breaking, with_error_parameter(callback)
+            self._call_when_done(breaking, lambda: run_in_current_loop(notify, breaking.result()))
 
 
 class AsyncLeasedLock(AsyncLock, BaseLease):

@@ -12,7 +12,7 @@ from . import _green, _nesting, _threads
 from ._arguments import timeout_seconds
 from ._base import BaseClient
 from ._base_lock import BaseLease, BaseLock
-from ._callbacks import Foreign, check_callback, prepare_in_thread, run_in_thread
+from ._callbacks import Foreign, check_callback, prepare_in_thread, run_in_thread, with_error_parameter
 from ._durations import Duration, nanoseconds
 from ._listing import Pages
 from ._options import LockOptions, campaign_options, read_lease_ttl
@@ -98,14 +98,15 @@ class Lock(BaseLock):
             _threads.wait(self._end_future(), timeout=seconds)
         return not self.held
 
-    def on_lost(self, callback: Callable[[Lost], object]) -> None:
+    def on_lost(self, callback: Callable[[Lost], object] | Callable[[], object]) -> None:
         """Run callback in a new thread when the lock is lost, or immediately if it already is."""
         if not check_callback("callback", callback):
             return
+        notify = with_error_parameter(callback)
 
         def on_end(_: object) -> None:
             if lost := self.lost:
-                run_in_thread(callback, lost)
+                run_in_thread(notify, lost)
 
         if self.held:
             self._end_future().add_done_callback(Foreign(on_end))
@@ -113,13 +114,14 @@ class Lock(BaseLock):
         else:
             on_end(None)
 
-    def on_breaking(self, callback: Callable[[Broken], object]) -> None:
+    def on_breaking(self, callback: Callable[[Broken], object] | Callable[[], object]) -> None:
         """Run callback in a new thread when an operator breaks the lock.
 
         The callback runs at the start of the grace period, so the holder can finish its work.
         """
         if check_callback("callback", callback) and not self._grant.inherited:
-            self._grant.breaking.add_done_callback(Foreign(lambda done: run_in_thread(callback, done.result())))
+            notify = with_error_parameter(callback)
+            self._grant.breaking.add_done_callback(Foreign(lambda done: run_in_thread(notify, done.result())))
             self._keep_hub_running()
 
     def _keep_hub_running(self) -> None:

@@ -66,6 +66,17 @@ def check_callback(what: str, callback: object) -> bool:
     raise wrong_type(f"{what} must be a function, not {type(callback).__name__}")
 
 
+def with_error_parameter(callback: Callable[..., object]) -> Callable[[Any], object]:
+    """Return a function that passes its argument to callback only if that accepts one."""
+    try:
+        inspect.signature(callback, follow_wrapped=False).bind(None)
+    except TypeError:  # such as Event.set and Popen.terminate
+        return lambda _: callback()
+    except ValueError:  # the signature is unknown
+        pass
+    return callback
+
+
 def run_in_thread(callback: Callable[..., object], *arguments: object) -> None:
     """Call a function in a new thread. If it is asynchronous, it gets its own event loop there."""
 

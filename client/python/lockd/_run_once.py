@@ -251,6 +251,12 @@ def _check_name(name: object) -> str:
     return name
 
 
+def _contains_set(value: object) -> bool:
+    if isinstance(value, dict):
+        value = list(value.items())
+    return any(map(_contains_set, value)) if isinstance(value, (list, tuple)) else isinstance(value, (set, frozenset))
+
+
 def _compile_name(template: str, signature: inspect.Signature) -> Callable[..., str]:
     """Return a function that fills in the template with the arguments of a call."""
     if not template:
@@ -270,8 +276,8 @@ def _compile_name(template: str, signature: inspect.Signature) -> Callable[..., 
         bound = signature.bind(*args, **kwargs)
         bound.apply_defaults()
         for field in fields:
-            if isinstance(formatter.get_field(field, (), bound.arguments)[0], (set, frozenset)):
-                raise invalid(f"invalid name {template!r}: the order of the set {{{field}}} differs between processes")
+            if _contains_set(formatter.get_field(field, (), bound.arguments)[0]):
+                raise invalid(f"invalid name {template!r}: the order of a set in {{{field}}} differs between processes")
         return template.format_map(bound.arguments)
 
     return fill

@@ -174,9 +174,10 @@ def start_native_thread(name: str, action: Callable[[], object]) -> int:
 def start_own_thread(name: str, action: Callable[[], object]) -> None:
     """Like start_native_thread, for a thread that never runs a critical section."""
     marker = _Marker()
+    box = [marker]  # a traceback can keep the variables of run after the thread's ID is reused
 
     def run() -> None:
-        _local.marker = _own_threads[get_ident()] = marker
+        _local.marker = _own_threads[get_ident()] = box.pop()
         action()
 
     _own_threads[start_native_thread(name, run)] = marker  # the thread may not have run yet

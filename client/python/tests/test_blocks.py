@@ -118,6 +118,15 @@ class BlockTest(unittest.IsolatedAsyncioTestCase):
             self.assertTrue(lock.held and self.other.holders(self.name))
         self.assertEqual(self.other.holders(self.name), [])
 
+    async def test_callbacks_need_no_parameter(self) -> None:
+        blocking, lock = self.other.lock(self.name + "/blocking"), await self.client.lock(self.name)
+        events = [threading.Event() for _ in range(4)]
+        for register, event in zip((blocking.on_lost, blocking.on_breaking, lock.on_lost, lock.on_breaking), events):
+            register(event.set)
+        for each in blocking, lock:
+            break_hold(each.names[0], each.token, grace=0)
+        await asyncio.to_thread(wait_until, lambda: all(event.is_set() for event in events))
+
     async def test_every_block_raises_the_loss(self) -> None:
         with self.assertRaises(lockd.Lost), self.other.lock(self.name) as lock, self.assertRaises(lockd.Lost), lock:
             break_hold(self.name, lock.token, grace=0)

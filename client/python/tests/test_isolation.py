@@ -18,7 +18,7 @@ from typing import Any
 from unittest import mock
 
 import lockd
-from lockd import _lookup, _outbox, _security
+from lockd import _lookup, _outbox, _security, _threads
 from lockd._log import log
 from tests.support import NODE, TIMEOUT, ClientTest, simulate_suspend, wait_until
 
@@ -54,6 +54,18 @@ class BlockedTest(ClientTest):
 
 
 class IsolationTest(BlockedTest):
+    def test_traceback_does_not_keep_the_id_of_an_ended_thread(self) -> None:
+        errors: list[tuple[int, Exception]] = []
+
+        def fail() -> None:
+            try:
+                raise OSError
+            except OSError as error:
+                errors.append((_threads.get_ident(), error))
+
+        _threads.start_own_thread("test", fail)
+        wait_until(lambda: bool(errors) and errors[0][0] not in _threads._own_threads)
+
     @contextlib.contextmanager
     def blocked_logger(self) -> Iterator[Any]:
         with self.assertLogs("lockd", logging.INFO) as logs:

@@ -76,6 +76,7 @@ class RunOnceTest(ClientTest):
             self.fail("the job ran")
 
         cases: list[tuple[str | Callable[..., str], object]] = [
+            ("{value}", {"tenants": [{"a", "b"}]}),
             ("sync/{value}", object()),
             ("sync/{value}", [job]),
             ("sync/{value[0]}", [{"a", "b"}]),
