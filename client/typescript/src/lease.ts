@@ -55,7 +55,7 @@ export interface Lease extends Hold {
 
 export function parseRef(text: string): Ref {
   // Trailing spaces are part of the name, but a trailing line break is not.
-  const [, id, token, name] = /^\s*([\da-f]{32})\.(\d+)\.(.+?)[\r\n]*$/is.exec(text) ?? [];
+  const [, id, token, name] = /^\s*([\da-f]{32})\.(\d+)\.(.*[^\r\n])[\r\n]*$/is.exec(text) ?? [];
   if (!id || !name || !Number.isSafeInteger(Number(token))) {
     // The error omits the text, which may contain a secret.
     throw new LockdError("invalid", "invalid lease reference: expected ID.TOKEN.NAME");

@@ -96,7 +96,10 @@ export function runOnce(name: unknown, options: RunOnceOptions, ...rest: unknown
   };
 }
 
-/** Returns the lock of the `runOnce` job that is running. It throws outside such a job. */
+/**
+ * Returns the lock of the `runOnce` job that is running. It throws outside such a job. Call it at
+ * the start of the job, because a listener or a shared queue can run in the context of another job.
+ */
 export function currentLock(): Lock {
   const lock = running.getStore();
   if (!lock) throw new LockdError("invalid", "currentLock must be called from a job that is wrapped with runOnce");

@@ -6,6 +6,7 @@ import { performance } from "node:perf_hooks";
 import { Readable } from "node:stream";
 import { test } from "node:test";
 import { resolveConfig } from "../src/config.js";
+import { parseRef } from "../src/lease.js";
 import { decode, encode } from "../src/msgpack.js";
 import { FOREVER, frame, readMessages } from "../src/wire.js";
 
@@ -88,4 +89,10 @@ test("timers run while buffered messages are read", async (t) => {
   setTimeout(() => (fired = true), 1);
   for await (const _ of readMessages(backlog())) now++; // each message takes a millisecond
   assert(fired);
+});
+
+test("a reference may end with line breaks, but not contain them", () => {
+  const ref = `${"0".repeat(32)}.7.a `;
+  assert.equal(parseRef(`${ref}\r\n`)[0], "a ");
+  assert.throws(() => parseRef(`${ref}${"\n".repeat(10_000_000)}b`), { code: "invalid" });
 });
