@@ -30,9 +30,8 @@ Stop working under that reference, even if a renewal succeeds.
 
 Examples:
 ref=$(lockd lease acquire backups/db --ttl 2h) || exit
-trap 'lockd lease release "$ref"' EXIT
-trap 'exit 1' HUP INT TERM    # runs the EXIT trap after the current step
-lockd lease renew "$ref" --ttl 2h || exit`
+./dump && lockd lease renew "$ref" --ttl 2h && ./upload
+lockd lease release "$ref"    # an EXIT trap could run during a step`
 
 const leaseReleaseHelp = `The reference becomes invalid immediately. With --after, the command does not
 wait for the lock to become available.
