@@ -51,7 +51,7 @@ export interface LockOptions<D extends Duration = number> extends CallOptions {
 }
 
 export interface LeaseOptions<D extends Duration = number> extends Omit<LockOptions<D>, "reentrant" | "atLeast"> {
-  /** The duration of the lease, from 1 second to 30 days. */
+  /** The duration of the lease, from 1 ms to 30 days. */
   ttl: D;
 }
 
