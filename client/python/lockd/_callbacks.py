@@ -68,20 +68,39 @@ def check_callback(what: str, callback: object) -> bool:
 
 def with_error_parameter(callback: Callable[..., object]) -> Callable[[Any], object]:
     """Return a function that passes its argument to callback only if that accepts one."""
-    try:
-        inspect.signature(callback, follow_wrapped=False).bind(None)
-    except TypeError:  # such as Event.set and Popen.terminate
-        return lambda _: callback()
-    except ValueError:  # the signature is unknown
-        pass
-    return callback
+
+    def accepts(*arguments: object, follow_wrapped: bool) -> bool:
+        try:
+            inspect.signature(callback, follow_wrapped=follow_wrapped).bind(*arguments)
+        except TypeError:
+            return False
+        except ValueError:  # the signature is unknown
+            pass
+        return True
+
+    def try_both(error: object) -> object:
+        try:
+            return callback(error)
+        except TypeError:
+            return callback()
+
+    for follow_wrapped in False, True:  # a decorator may accept anything and pass it on
+        if not accepts(follow_wrapped=follow_wrapped):
+            return callback
+        if not accepts(None, follow_wrapped=follow_wrapped):
+            return lambda _: callback()
+    return try_both if inspect.isbuiltin(callback) else callback  # a built-in may have no signature
 
 
 def run_in_thread(callback: Callable[..., object], *arguments: object) -> None:
     """Call a function in a new thread. If it is asynchronous, it gets its own event loop there."""
 
     def run() -> None:
-        if inspect.iscoroutine(result := callback(*arguments)):
+        if not inspect.iscoroutine(result := callback(*arguments)):
+            return
+        if _threads.in_event_loop():  # another greenlet of this thread is running one
+            _threads.start_native_thread("lockd callback", lambda: asyncio.run(result))
+        else:
             asyncio.run(result)
 
     start_callback(run)

@@ -169,6 +169,21 @@ class GreenTest(unittest.TestCase):
             resume.set()
             wait_until(lambda: logs.records)
 
+    def test_async_callbacks_run_concurrently(self) -> None:
+        started: list[None] = []
+        finished: list[None] = []
+
+        async def stop() -> None:
+            started.append(None)
+            while len(started) < 2:  # noqa: ASYNC110 - each callback has its own loop
+                await asyncio.sleep(0.001)
+            finished.append(None)
+
+        for suffix in "ab":
+            self.client.lock(self.name + suffix).on_lost(stop)
+        self.client.close()
+        wait_until(lambda: len(finished) == 2)
+
     def test_watch(self) -> None:
         with self.other.watch(self.name) as events:
             reader = green.spawn(lambda: [next(events).kind for _ in range(2)])

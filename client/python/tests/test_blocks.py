@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import gc
 import threading
 import unittest
@@ -123,9 +124,15 @@ class BlockTest(unittest.IsolatedAsyncioTestCase):
         events = [threading.Event() for _ in range(4)]
         for register, event in zip((blocking.on_lost, blocking.on_breaking, lock.on_lost, lock.on_breaking), events):
             register(event.set)
+        decorated, mutex = threading.Event(), threading.Lock()
+        mutex.acquire()
+        blocking.on_lost(functools.cache(decorated.set))
+        blocking.on_lost(mutex.release)  # has no signature before Python 3.13
         for each in blocking, lock:
             break_hold(each.names[0], each.token, grace=0)
-        await asyncio.to_thread(wait_until, lambda: all(event.is_set() for event in events))
+        await asyncio.to_thread(
+            wait_until, lambda: all(e.is_set() for e in [*events, decorated]) and not mutex.locked()
+        )
 
     async def test_every_block_raises_the_loss(self) -> None:
         with self.assertRaises(lockd.Lost), self.other.lock(self.name) as lock, self.assertRaises(lockd.Lost), lock:
