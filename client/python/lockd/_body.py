@@ -51,6 +51,8 @@ class Body:
         _cancellations[task] -= 1
         if sys.version_info >= (3, 11):
             task.uncancel()
+        elif any(body.canceled for body in _enclosing.get()):
+            return False  # a parent task forwards its cancellation, which is not counted here
         return _count_cancellations(task) <= self._cancellations_at_entry
 
     def _warn(self, _: object) -> None:

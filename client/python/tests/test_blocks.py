@@ -100,6 +100,20 @@ class BlockTest(unittest.IsolatedAsyncioTestCase):
                 finished = True
         self.assertFalse(finished)
 
+    async def test_block_in_a_child_task_keeps_the_cancellation_of_the_outer_one(self) -> None:
+        async def child() -> None:
+            async with self.client.lock(self.name + "/inner"):
+                with mock.patch("lockd._engine._MAX_BLOCK_WAIT", 0):
+                    self.client._worker.close().result()  # the worker has notified the loop
+                await asyncio.sleep(TIMEOUT)
+
+        # The rule for Python 3.10 works in all versions.
+        with mock.patch("lockd._body.sys", version_info=(3, 10)), self.assertRaises(lockd.Lost):
+            async with self.client.lock(self.name):
+                with contextlib.suppress(lockd.Lost):
+                    await asyncio.create_task(child())
+                self.fail("the outer body continued")
+
     async def test_block_keeps_the_leadership_of_a_collected_campaign(self) -> None:
         async with await self.client.campaign(self.name).__anext__() as leadership:
             gc.collect()
