@@ -26,7 +26,7 @@ def is_under_ended_hold(besides: Grant | None = None) -> bool:
     The end of an inner block must then not wait for the cluster, because the code that stops the
     outer work runs only afterward.
     """
-    return any(grant.error() for grant in _enclosing(besides))
+    return any(grant.error() and not grant.inherited for grant in _enclosing(besides))
 
 
 def _enclosing(besides: Grant | None) -> list[Grant]:

@@ -12,6 +12,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from unittest import mock
 
 import lockd
+from lockd import _nesting
 from lockd._threads import Caller
 from tests.support import NODE, TIMEOUT, break_hold, wait_until
 
@@ -196,6 +197,11 @@ class BlockTest(unittest.IsolatedAsyncioTestCase):
             with self.stalled(inner), inner:
                 outer.release()  # as a callback or another thread can
                 outer.check()
+
+    async def test_block_of_the_parent_process_encloses_nothing(self) -> None:
+        with self.other.lock(self.name) as lock, mock.patch.object(lock._grant, "_pid", 0):
+            self.assertFalse(lock.held)
+            self.assertFalse(_nesting.is_under_ended_hold())
 
     async def test_inner_async_blocks_do_not_delay_a_cancellation(self) -> None:
         inner = lockd.AsyncClient(timeout=TIMEOUT)

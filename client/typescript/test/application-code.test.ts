@@ -46,15 +46,16 @@ test("all holds end before a span processor or onSession runs", async (t) => {
   assert.deepEqual(events, ["abort", "abort", "span", "span", "lost"]);
 });
 
-test("every listener runs if listeners read the other holds", async (t) => {
+test("every listener runs if each one reads the next hold", async (t) => {
   const block = blocker(t);
   await using client = new Client({ ttl: TTL });
   const locks = await Promise.all(Array.from({ length: 100 }, (_, i) => client.lease(`${t.name}/${i}`, { ttl: TTL })));
   let [depth, maxDepth, correct] = [0, 0, 0];
-  for (const { signal } of locks) {
+  for (const [i, { signal }] of locks.entries()) {
     signal.addEventListener("abort", () => {
       maxDepth = Math.max(maxDepth, ++depth);
-      if (locks.every((lock) => !lock.held && lock.signal.aborted && lock.signal.reason.code === "lost")) correct++;
+      const next = locks[i + 1];
+      if (!next || (!next.held && next.signal.aborted && next.signal.reason.code === "lost")) correct++;
       depth--;
     });
   }

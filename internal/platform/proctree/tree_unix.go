@@ -86,8 +86,9 @@ func startGuardian(c Command) (*Tree, error) {
 		return nil, err
 	}
 	t := &Tree{conn: local}
-	t.KillIn(time.Until(cmp.Or(c.Deadline, time.Now().Add(noDeadline)))) // the guardian waits for this
-	adoptOrphans()                                                       // in case the guardian is killed
+	// The guardian starts the command only after this request.
+	t.KillIn(time.Until(cmp.Or(c.Deadline, time.Now().Add(noDeadline))))
+	adoptOrphans() // in case the guardian is killed
 	attr := &os.ProcAttr{
 		Env:   c.Env,
 		Files: []*os.File{os.Stdin, os.Stdout, os.Stderr},
