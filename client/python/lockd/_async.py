@@ -195,6 +195,7 @@ class AsyncWatch(Generic[T]):
         return self
 
     async def __anext__(self) -> T:
+        await asyncio.sleep(0)  # a backlog must not delay the cancellation after a loss
         while not self._feed.closed:
             if self._feed.items:
                 return self._feed.items.popleft()
@@ -323,6 +324,7 @@ class AsyncClient(BaseClient):
         async def read() -> AsyncIterator[Summary]:
             while pages.more:
                 for lock in await pages.fetch().async_result():
+                    await asyncio.sleep(0)  # as in AsyncWatch
                     yield lock
 
         return read()

@@ -69,15 +69,6 @@ def check_callback(what: str, callback: object) -> bool:
 def with_error_parameter(callback: Callable[..., object]) -> Callable[[Any], object]:
     """Return a function that passes its argument to callback only if that accepts one."""
 
-    def accepts(*arguments: object, follow_wrapped: bool) -> bool:
-        try:
-            inspect.signature(callback, follow_wrapped=follow_wrapped).bind(*arguments)
-        except TypeError:
-            return False
-        except ValueError:  # the signature is unknown
-            pass
-        return True
-
     def try_both(error: object) -> object:
         try:
             return callback(error)
@@ -85,11 +76,23 @@ def with_error_parameter(callback: Callable[..., object]) -> Callable[[Any], obj
             return callback()
 
     for follow_wrapped in False, True:  # a decorator may accept anything and pass it on
-        if not accepts(follow_wrapped=follow_wrapped):
-            return callback
-        if not accepts(None, follow_wrapped=follow_wrapped):
+        try:
+            signature = inspect.signature(callback, follow_wrapped=follow_wrapped)
+        except (TypeError, ValueError):  # many built-in functions have no signature
+            return try_both
+        if not _accepts(signature):
+            break
+        if not _accepts(signature, None):
             return lambda _: callback()
-    return try_both if inspect.isbuiltin(callback) else callback  # a built-in may have no signature
+    return callback
+
+
+def _accepts(signature: inspect.Signature, *arguments: object) -> bool:
+    try:
+        signature.bind(*arguments)
+    except TypeError:
+        return False
+    return True
 
 
 def run_in_thread(callback: Callable[..., object], *arguments: object) -> None:

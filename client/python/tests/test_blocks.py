@@ -139,15 +139,23 @@ class BlockTest(unittest.IsolatedAsyncioTestCase):
         events = [threading.Event() for _ in range(4)]
         for register, event in zip((blocking.on_lost, blocking.on_breaking, lock.on_lost, lock.on_breaking), events):
             register(event.set)
-        decorated, mutex = threading.Event(), threading.Lock()
-        mutex.acquire()
+        decorated, state = threading.Event(), dict[str, bool]()
         blocking.on_lost(functools.cache(decorated.set))
-        blocking.on_lost(mutex.release)  # has no signature before Python 3.13
+        blocking.on_lost(functools.partial(state.update, stopped=True))  # has no signature
         for each in blocking, lock:
             break_hold(each.names[0], each.token, grace=0)
-        await asyncio.to_thread(
-            wait_until, lambda: all(e.is_set() for e in [*events, decorated]) and not mutex.locked()
-        )
+        await asyncio.to_thread(wait_until, lambda: all(e.is_set() for e in [*events, decorated]) and bool(state))
+
+    async def test_iterators_let_the_loop_run_between_buffered_items(self) -> None:
+        self.other.lock(*(f"{self.name}/{i}" for i in range(20)))
+        async with self.client.watch(self.name, prefix=True, current=True) as events:
+            for items in events, self.client.list(self.name):
+                await items.__anext__()
+                for _ in range(10):
+                    ran = asyncio.Event()
+                    asyncio.get_running_loop().call_soon(ran.set)
+                    await items.__anext__()
+                    self.assertTrue(ran.is_set())
 
     async def test_every_block_raises_the_loss(self) -> None:
         with self.assertRaises(lockd.Lost), self.other.lock(self.name) as lock, self.assertRaises(lockd.Lost), lock:
