@@ -23,15 +23,22 @@ func dropRevocations(_ *proxyConn, m wire.Message) wire.Message {
 // revoked count distinct tokens on it. It then injects additional revocations with higher tokens,
 // whose number is given by extra, and finally delivers the replies. It drops later revocations,
 // because a repeated one would hide that the client has forgotten the first.
+//
+// Other connections are not filtered from then on. A client that fails over before it has read all
+// replies has released some holds, so the node never revokes count tokens on its next connection.
 func delayReplies(count, extra int) filter {
 	var mu sync.Mutex
 	replies := map[*proxyConn][]byte{}
 	revoked := map[*proxyConn]map[uint64]bool{}
+	var delivered bool
 	return func(c *proxyConn, m wire.Message) wire.Message {
 		mu.Lock()
 		defer mu.Unlock()
 		if len(revoked[c]) == count {
 			return dropRevocations(c, m)
+		}
+		if delivered {
+			return m
 		}
 		if m.Type() == wire.TypeReply {
 			replies[c] = append(replies[c], encode(m)...)
@@ -47,6 +54,7 @@ func delayReplies(count, extra int) filter {
 		if revoked[c][revocation.Token] = true; len(revoked[c]) < count {
 			return m
 		}
+		delivered = true
 		batch := encode(m)
 		for range extra {
 			revocation.Token++
