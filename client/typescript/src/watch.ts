@@ -3,6 +3,7 @@ import type { Connection } from "./connection.js";
 import type { CallOptions, Context } from "./context.js";
 import { hasCode, LockdError, wireError } from "./errors.js";
 import { callLater, wallClock } from "./real-time.js";
+import { TimeSlice } from "./time-slice.js";
 import { checkName, checkPrefix, invalid } from "./validate.js";
 import {
   type EndReason,
@@ -140,7 +141,9 @@ export class Watcher {
       index,
       offset || MAX_OFFSET,
     ]);
+    const slice = new TimeSlice(); // The application handles hundreds of events for each chunk.
     for (;;) {
+      await slice.check();
       signal.throwIfAborted();
       const event = this.#receive(await connection.read(READ_TIMEOUT), connection);
       if (event) yield event;

@@ -136,14 +136,15 @@ export async function* readMessages(stream: AsyncIterable<Buffer>): AsyncGenerat
   let buffer: Buffer = Buffer.alloc(0);
   const slice = new TimeSlice();
   for await (const chunk of stream) {
+    // No timer runs within a chunk, because a failover would discard replies that have arrived.
+    const pause = slice.check();
+    if (pause) await pause;
     buffer = Buffer.concat([buffer, chunk]);
     while (buffer.length >= 4) {
       const length = buffer.readUInt32BE();
       if (length < 2 || length > MAX_FRAME)
         throw new Error("invalid frame: the address is not a lockd client port, or it requires TLS");
       if (buffer.length < 4 + length) break;
-      const pause = slice.check();
-      if (pause) await pause;
       yield { type: buffer.readUInt8(4), fields: new Fields(decode(buffer.subarray(5, 4 + length))) };
       buffer = buffer.subarray(4 + length);
     }

@@ -4,6 +4,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import type { LookupFunction } from "node:net";
+import { performance } from "node:perf_hooks";
 import { type TestContext, test } from "node:test";
 import { trace } from "@opentelemetry/api";
 import { BasicTracerProvider, type SpanProcessor } from "@opentelemetry/sdk-trace-base";
@@ -63,6 +64,20 @@ test("every listener runs if each one reads the next hold", async (t) => {
   assert.equal(locks[0]?.held, false);
   assert.equal(correct, locks.length);
   assert(maxDepth < locks.length / 2, "the depth of the stack grows with the number of holds");
+});
+
+test("timers run between the buffered events of a watch", async (t) => {
+  await using client = new Client({ ttl: TTL });
+  await client.lock(Array.from({ length: 20 }, (_, i) => `${t.name}/${i}`));
+  let [now, events, timers] = [performance.now(), 0, 0];
+  t.mock.method(performance, "now", () => now);
+  for await (const { kind } of client.watch(t.name, { prefix: true, current: true })) {
+    if (kind === "current") break;
+    events++;
+    setTimeout(() => timers++, 1);
+    now += 10; // the duration of the application's step
+  }
+  assert(timers > events / 2, `${timers} timers ran during ${events} events`);
 });
 
 test("a span processor that throws affects no lock", async (t) => {

@@ -84,7 +84,7 @@ test("timers run while buffered messages are read", async (t) => {
   let [now, fired] = [0, false];
   t.mock.method(performance, "now", () => now);
   async function* backlog() {
-    yield Buffer.concat(Array.from({ length: 1000 }, () => frame(1, [])));
+    for (let i = 0; i < 1000; i++) yield frame(1, []);
   }
   setTimeout(() => (fired = true), 1);
   for await (const _ of readMessages(backlog())) now++; // each message takes a millisecond
