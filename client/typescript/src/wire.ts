@@ -131,20 +131,30 @@ export function frame(type: number, fields: readonly Value[]): Buffer {
   return bytes;
 }
 
+/**
+ * The number of bytes that are read without letting timers run. A timer can start a failover, which
+ * discards the replies that have already arrived.
+ */
+const BATCH_SIZE = 16 * 1024;
+
 /** Splits a byte stream into messages. It reads from the stream only on demand. */
 export async function* readMessages(stream: AsyncIterable<Buffer>): AsyncGenerator<Message, void> {
   let buffer: Buffer = Buffer.alloc(0);
   const slice = new TimeSlice();
   for await (const chunk of stream) {
-    // No timer runs within a chunk, because a failover would discard replies that have arrived.
-    const pause = slice.check();
-    if (pause) await pause;
+    let batch = 0; // The number of bytes that may still be read without a pause.
     buffer = Buffer.concat([buffer, chunk]);
     while (buffer.length >= 4) {
       const length = buffer.readUInt32BE();
       if (length < 2 || length > MAX_FRAME)
         throw new Error("invalid frame: the address is not a lockd client port, or it requires TLS");
       if (buffer.length < 4 + length) break;
+      batch -= length;
+      if (batch < 0) {
+        batch = BATCH_SIZE - length;
+        const pause = slice.check();
+        if (pause) await pause;
+      }
       yield { type: buffer.readUInt8(4), fields: new Fields(decode(buffer.subarray(5, 4 + length))) };
       buffer = buffer.subarray(4 + length);
     }

@@ -80,15 +80,22 @@ test("LOCKD_CREDENTIAL_FILE may be UTF-8 or UTF-16, and the option overrides it"
   assert.throws(() => resolveConfig({}), /non-empty file/);
 });
 
-test("timers run while buffered messages are read", async (t) => {
-  let [now, fired] = [0, false];
+test("timers run while buffered messages are read, but not within a small batch", async (t) => {
+  let now = 0;
   t.mock.method(performance, "now", () => now);
-  async function* backlog() {
-    for (let i = 0; i < 1000; i++) yield frame(1, []);
+  const repeat = (size: number) => Array.from({ length: 100 }, () => frame(1, [Buffer.alloc(size)]));
+  async function timerRuns(chunks: Buffer[]): Promise<boolean> {
+    let fired = false;
+    setTimeout(() => (fired = true), 1);
+    async function* backlog() {
+      yield* chunks;
+    }
+    for await (const _ of readMessages(backlog())) now++; // each message takes a millisecond
+    return fired;
   }
-  setTimeout(() => (fired = true), 1);
-  for await (const _ of readMessages(backlog())) now++; // each message takes a millisecond
-  assert(fired);
+  assert(await timerRuns(repeat(10)));
+  assert(await timerRuns([Buffer.concat(repeat(1000))]));
+  assert(!(await timerRuns([Buffer.concat(repeat(10))])));
 });
 
 test("a reference may end with line breaks, but not contain them", () => {
