@@ -185,9 +185,12 @@ describe("lose", () => {
   test("ends the lock of a subprocess", async (t) => {
     const node = await startNode(t);
     const source = `const c = new Client(); const { signal } = await c.lock("a");
-      if (!signal.aborted) await new Promise((resolve) => signal.addEventListener("abort", resolve));
+      console.log("held");
+      await new Promise((resolve) => signal.addEventListener("abort", resolve));
       await c.close();`;
-    const exited = once(spawn(process.execPath, program(source), { stdio: "inherit" }), "exit");
+    const child = spawn(process.execPath, program(source), { stdio: ["ignore", "pipe", "inherit"] });
+    const exited = once(child, "exit");
+    await Promise.race([once(child.stdout, "data"), exited]); // An earlier loss would make lock reject.
     await node.lose("a", { timeout: "2m" });
     assert.deepEqual(await exited, [0, null]);
   });
