@@ -240,19 +240,3 @@ func compareMembers(a, b Member) int {
 	}
 	return strings.Compare(a.Peer.name(), b.Peer.name())
 }
-
-// SetSelf applies change to this node's metadata, which Run then broadcasts. Changes to Peer,
-// Primary and Keys are ignored.
-func (g *Gossip) SetSelf(change func(*Meta)) error {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	next := g.self
-	change(&next)
-	next.Peer, next.Primary, next.Keys = g.self.Peer, g.self.Primary, g.self.Keys
-	if err := next.Validate(); err != nil {
-		return err
-	}
-	g.self, g.metaDirty = next, true
-	g.wakeEventLoop()
-	return nil
-}

@@ -102,10 +102,14 @@ type Gossip struct {
 	wake        chan struct{}   // signals Run that events are pending
 	keyCommands chan keyCommand // key commands for Run to apply
 
+	// broadcastSem guards broadcaster and serializes broadcasts, so that stale metadata cannot
+	// overwrite a newer version. It is a channel because its holder waits for a timer.
+	broadcastSem chan struct{}
+	broadcaster  *memberlist.Memberlist // nil before Run and once the node leaves
+
 	mu              sync.Mutex             // guards the fields below
 	list            *memberlist.Memberlist // nil before Run
 	self            Meta
-	metaDirty       bool      // self has changed and must be broadcast
 	logLines        []logLine // pending memberlist log messages
 	droppedLines    int       // number of messages dropped because logLines was full
 	seedsTried      bool      // see SeedsTried
@@ -162,6 +166,7 @@ func New(o Options) (*Gossip, error) {
 		leavingMembers:  map[string]struct{}{},
 		wake:            make(chan struct{}, 1),
 		keyCommands:     make(chan keyCommand, 16),
+		broadcastSem:    make(chan struct{}, 1),
 		membersChanged:  make(chan struct{}),
 		mismatches:      map[string]Rejection{},
 	}
@@ -195,7 +200,7 @@ func (o *Options) advertiseAddr() (netip.AddrPort, error) {
 // to start.
 func (g *Gossip) Run(ctx context.Context) error {
 	t := newTransport(ctx, &g.opts, g.address)
-	list, err := memberlist.Create(g.memberlistConfig(t))
+	list, err := g.startBroadcasts(t)
 	if err != nil {
 		return errors.Join(fmt.Errorf("start gossip: %w", err), t.Shutdown())
 	}
@@ -205,8 +210,9 @@ func (g *Gossip) Run(ctx context.Context) error {
 	rejoinCtx, stop := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	wg.Go(func() { g.rejoinLoop(rejoinCtx, list) })
-	g.eventLoop(ctx, list)
+	g.eventLoop(ctx)
 	stop()
+	g.stopBroadcasts()
 	g.sendLeave(list)
 	// Leave waits for several retransmissions, although one is usually enough. A timeout is
 	// therefore logged only at debug level.
@@ -248,33 +254,26 @@ const (
 	maxGossipVersion = 1
 )
 
-// eventLoop delivers events and applies key commands until ctx is done. It is the only goroutine
-// that broadcasts metadata; with concurrent broadcasts, stale metadata could overwrite a newer
-// version.
-func (g *Gossip) eventLoop(ctx context.Context, list *memberlist.Memberlist) {
+// eventLoop delivers events and applies key commands until ctx is done.
+func (g *Gossip) eventLoop(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case cmd := <-g.keyCommands:
-			g.applyKeyCommand(list, cmd)
+			g.applyKeyCommand(cmd)
 		case <-g.wake:
-			g.flushEvents(ctx, list)
+			g.flushEvents(ctx)
 		}
 	}
 }
 
-func (g *Gossip) flushEvents(ctx context.Context, list *memberlist.Memberlist) {
+func (g *Gossip) flushEvents(ctx context.Context) {
 	g.mu.Lock()
-	metaDirty := g.metaDirty
-	g.metaDirty = false
 	changed, suspects, rejections := g.changePending, g.suspects, g.rejections
 	logLines, droppedLines := g.logLines, g.droppedLines
 	g.changePending, g.suspects, g.rejections, g.logLines, g.droppedLines = false, nil, nil, nil, 0
 	g.mu.Unlock()
-	if metaDirty {
-		broadcastMeta(list)
-	}
 	for _, l := range logLines {
 		g.opts.Logger.Log(ctx, l.level, "gossip", slog.String("said", l.text))
 	}

@@ -170,6 +170,30 @@ func runCluster(t *testing.T, f func(t *testing.T, c *testCluster)) {
 	})
 }
 
+// TestJoinSeesLatestMetadata changes the metadata of a node whose event handler is blocked.
+func TestJoinSeesLatestMetadata(t *testing.T) {
+	runCluster(t, func(t *testing.T, c *testCluster) {
+		unblock := make(chan struct{})
+		n1 := c.start(1, func(o *membership.Options) { o.Events.Changed = func() { <-unblock } })
+		synctest.Wait()
+		if err := n1.SetSelf(func(m *membership.Meta) { m.Zone = "east" }); err != nil {
+			t.Error(err)
+		}
+		n2 := c.start(2)
+		checkViewAfter(t, time.Second, "n1 alive, n2 alive", n2)
+		if got := n2.Members()[0].Zone; got != "east" {
+			t.Errorf("n2 sees n1 in zone %q, want east", got)
+		}
+		close(unblock)
+		n1.leave()
+		n2.leave()
+		time.Sleep(time.Minute)
+		if err := n1.SetSelf(func(m *membership.Meta) { m.Zone = "west" }); err != nil {
+			t.Errorf("SetSelf after Run has returned: %v", err)
+		}
+	})
+}
+
 func TestMembersFindEachOther(t *testing.T) {
 	runCluster(t, func(t *testing.T, c *testCluster) {
 		n1, n2, n3 := c.start(1), c.start(2), c.start(3)

@@ -2,7 +2,6 @@ package membership
 
 import (
 	"log/slog"
-	"time"
 
 	"github.com/hashicorp/memberlist"
 )
@@ -12,15 +11,6 @@ const (
 	messageLeave      = 'B'
 	messageKeyCommand = 'K'
 )
-
-// broadcastTimeout is how long to wait for a metadata broadcast. The broadcast continues in the
-// background after the timeout.
-const broadcastTimeout = time.Millisecond
-
-// broadcastMeta broadcasts this node's current metadata.
-func broadcastMeta(list *memberlist.Memberlist) {
-	_ = list.UpdateNode(broadcastTimeout) // the only possible error is the timeout
-}
 
 // sendLeave notifies every member that this node is leaving. The extra message is needed because
 // memberlist reports a graceful leave and a failure through the same callback. A member that misses

@@ -57,7 +57,7 @@ func decodeKeyCommand(b []byte) (cmd keyCommand, err error) {
 
 // applyKeyCommand applies a local or remote command to the keyring and broadcasts the resulting
 // metadata, which serves as the confirmation.
-func (g *Gossip) applyKeyCommand(list *memberlist.Memberlist, cmd keyCommand) {
+func (g *Gossip) applyKeyCommand(cmd keyCommand) {
 	var err error
 	switch cmd.op {
 	case opInstall:
@@ -70,7 +70,7 @@ func (g *Gossip) applyKeyCommand(list *memberlist.Memberlist, cmd keyCommand) {
 	g.mu.Lock()
 	g.syncKeyMeta()
 	g.mu.Unlock()
-	broadcastMeta(list)
+	g.broadcastMeta()
 	if cmd.result != nil {
 		cmd.result <- err
 	} else if err != nil {
