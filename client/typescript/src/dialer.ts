@@ -82,10 +82,8 @@ export class Dialer {
   /** Records a Welcome. Throws if the client may not switch to the cluster that sent it. */
   #handleWelcome(connection: Connection, welcome: Fields): void {
     const leader = welcome.number(7) !== 0;
-    // A new node may not have the incarnation yet.
-    const incarnations = [this.#incarnation, connection.incarnation].filter((id) => !id.equals(NO_ID));
-    if (welcome.bytes(1).equals(this.#cluster) && incarnations.every((id) => id.equals(incarnations[0] ?? id))) {
-      this.#incarnation = incarnations[0] ?? NO_ID;
+    if (welcome.bytes(1).equals(this.#cluster) && !connection.conflictsWith(this.#incarnation)) {
+      if (this.#incarnation.equals(NO_ID)) this.#incarnation = connection.incarnation;
     } else {
       if (!this.#cluster.equals(NO_ID) && (this.#hadLeader || !leader)) {
         throw new LockdError("wrong-cluster", "the node belongs to another cluster");

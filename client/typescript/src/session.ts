@@ -10,7 +10,7 @@ import { type Revocation, Revocations } from "./revocations.js";
 import type { RunningWork } from "./running-work.js";
 import type { Listener, Response, Transport } from "./transport.js";
 import { checkOutcome, readBreak } from "./views.js";
-import { Code, type Fields, type Message, NO_ID, nanoseconds, Type } from "./wire.js";
+import { Code, type Fields, type Message, nanoseconds, Type } from "./wire.js";
 
 const RENEWED = 1;
 const ENDED = 3;
@@ -164,10 +164,7 @@ export class Session implements Listener, CommandSession {
   }
 
   handleConnect(connection: Connection): void {
-    // A new node may not have the incarnation yet.
-    const known = !connection.incarnation.equals(NO_ID) && !this.#incarnation.equals(NO_ID);
-    if (known && !connection.incarnation.equals(this.#incarnation))
-      this.markEnded("the cluster was restored or replaced");
+    if (connection.conflictsWith(this.#incarnation)) this.markEnded("the cluster was restored or replaced");
     if (this.check()) this.#sendKeepAlive(connection);
   }
 
