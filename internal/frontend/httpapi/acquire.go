@@ -12,15 +12,15 @@ import (
 	"github.com/lockd/lockd/internal/frontend/httpinput"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 	"github.com/lockd/lockd/internal/protocol/locktypes"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 	"github.com/lockd/lockd/internal/security/impersonate"
 )
 
 const (
-	defaultGrace   = 30 * time.Second
-	maxIdentityLen = 1024
-	maxHostLen     = 256
-	maxProgramLen  = 256
-	maxNames       = 64 // the protocol's limit
+	defaultGrace  = 30 * time.Second
+	maxHostLen    = 256
+	maxProgramLen = 256
+	maxNames      = 64 // the protocol's limit
 )
 
 // acquireParams holds the parameters of an acquire request.
@@ -91,8 +91,9 @@ func (params *acquireParams) validate() error {
 		return invalidRequest("slots %d is negative", params.Slots)
 	case params.Priority < 0 || params.Priority > locktypes.MaxPriority:
 		return invalidRequest("priority %d is not between 0 and %d", params.Priority, locktypes.MaxPriority)
-	case len(params.Identity) > maxIdentityLen:
-		return invalidRequest("identity is too long: %d bytes (maximum %d)", len(params.Identity), maxIdentityLen)
+	case len(params.Identity) > textvalue.MaxIdentityLen:
+		return invalidRequest("identity is too long: %d bytes (maximum %d)",
+			len(params.Identity), textvalue.MaxIdentityLen)
 	case len(params.Program) > maxProgramLen:
 		return invalidRequest("program is too long: %d bytes (maximum %d)", len(params.Program), maxProgramLen)
 	}
