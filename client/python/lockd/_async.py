@@ -217,7 +217,7 @@ class AsyncClient(BaseClient):
         return self
 
     async def __aexit__(self, exc_type: object = None, exc: object = None, traceback: object = None) -> None:
-        if self._worker.prepare_close(exc):
+        if self._worker.handle_exit(exc):
             await self.aclose()
 
     async def aclose(self) -> None:

@@ -57,7 +57,7 @@ class Worker:
     def inherited(self) -> bool:
         return self._runner.inherited
 
-    def prepare_close(self, cause: object) -> bool:
+    def handle_exit(self, cause: object) -> bool:
         """Handle the end of a client's with block, and return whether the caller must close it.
 
         If cause is an exception that ends a program, close follows the rule for the exit. If an

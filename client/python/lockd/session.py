@@ -106,7 +106,7 @@ class Session:
         return self
 
     def __exit__(self, exc_type: object = None, exc: object = None, traceback: object = None) -> None:
-        if self._worker.prepare_close(exc):
+        if self._worker.handle_exit(exc):
             self.close()
 
     @property
