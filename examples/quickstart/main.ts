@@ -1,10 +1,9 @@
 // The TypeScript example in the README. It needs a local node: lockd serve --dev.
 
 async function main() {
-  const { Client } = await import("lockd"); // works in CommonJS and in ES modules
+  const { Client } = await import("lockd"); // for CommonJS and ES modules
 
-  // Abort on SIGINT or SIGTERM, so that the lock is released on shutdown.
-  const stop = new AbortController();
+  const stop = new AbortController(); // aborts on shutdown
   for (const name of ["SIGINT", "SIGTERM"]) process.once(name, () => stop.abort());
 
   const client = new Client();
@@ -12,6 +11,8 @@ async function main() {
     const lock = await client.lock("jobs/nightly", { signal: stop.signal });
     // Do the work here. Stop when lock.signal or stop.signal aborts.
     console.log("token", lock.token);
+  } catch (error) {
+    if (!stop.signal.aborted) throw error;
   } finally {
     await client.close(); // releases the lock
   }
