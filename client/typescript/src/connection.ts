@@ -52,11 +52,6 @@ export class Connection {
     }
   }
 
-  /** Reports whether the node has another incarnation. NO_ID, which a new node may send, matches any. */
-  conflictsWith(incarnation: Buffer): boolean {
-    return !incarnation.equals(NO_ID) && !this.incarnation.equals(NO_ID) && !this.incarnation.equals(incarnation);
-  }
-
   send(type: number, fields: readonly Value[]): void {
     const socket = this.#socket;
     if (!socket.writable) return;

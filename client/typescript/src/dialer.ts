@@ -6,7 +6,7 @@ import type { CredentialState } from "./credentials.js";
 import { type ErrorCode, hasCode, LockdError, messageOf } from "./errors.js";
 import { Resolver } from "./resolver.js";
 import { OutageWarnings, warn } from "./warnings.js";
-import { type Fields, NO_ID } from "./wire.js";
+import { type Fields, incarnationsDiffer, NO_ID } from "./wire.js";
 
 /** The maximum time, in milliseconds, for which a slow file or DNS lookup delays a reconnection. */
 const MAX_LOOKUP_WAIT = 250;
@@ -82,7 +82,7 @@ export class Dialer {
   /** Records a Welcome. Throws if the client may not switch to the cluster that sent it. */
   #handleWelcome(connection: Connection, welcome: Fields): void {
     const leader = welcome.number(7) !== 0;
-    if (welcome.bytes(1).equals(this.#cluster) && !connection.conflictsWith(this.#incarnation)) {
+    if (welcome.bytes(1).equals(this.#cluster) && !incarnationsDiffer(connection.incarnation, this.#incarnation)) {
       if (this.#incarnation.equals(NO_ID)) this.#incarnation = connection.incarnation;
     } else {
       if (!this.#cluster.equals(NO_ID) && (this.#hadLeader || !leader)) {

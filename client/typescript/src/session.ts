@@ -10,7 +10,7 @@ import { type Revocation, Revocations } from "./revocations.js";
 import type { RunningWork } from "./running-work.js";
 import type { Listener, Response, Transport } from "./transport.js";
 import { checkOutcome, readBreak } from "./views.js";
-import { Code, type Fields, type Message, nanoseconds, Type } from "./wire.js";
+import { Code, type Fields, incarnationsDiffer, type Message, nanoseconds, Type } from "./wire.js";
 
 const RENEWED = 1;
 const ENDED = 3;
@@ -164,7 +164,8 @@ export class Session implements Listener, CommandSession {
   }
 
   handleConnect(connection: Connection): void {
-    if (connection.conflictsWith(this.#incarnation)) this.markEnded("the cluster was restored or replaced");
+    if (incarnationsDiffer(connection.incarnation, this.#incarnation))
+      this.markEnded("the cluster was restored or replaced");
     if (this.check()) this.#sendKeepAlive(connection);
   }
 

@@ -59,6 +59,11 @@ export const FOREVER: bigint = 2n ** 63n - 1n;
 
 const MAX_FRAME = 1 << 20;
 
+/** Reports whether two cluster incarnations differ. NO_ID, which a new node may send, matches any. */
+export function incarnationsDiffer(a: Buffer, b: Buffer): boolean {
+  return !a.equals(NO_ID) && !b.equals(NO_ID) && !a.equals(b);
+}
+
 export function nanoseconds(milliseconds: number): number {
   return Math.ceil(milliseconds * 1e6);
 }
