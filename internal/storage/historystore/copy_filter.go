@@ -52,13 +52,14 @@ func (g *gapFilter) apply(t tier, frames []frame, near []span) (missing []frame)
 				g.quietHolds = append(g.quietHolds, maphash.Comparable(g.seed, r.key()))
 			}
 		}
+		isDistinct := true
 		for _, s := range summaries {
-			g.subtractListed(s, period, records)
+			isDistinct = isDistinct && g.subtractLocal(s, period, records)
 		}
 		records = slices.DeleteFunc(records, func(r *Record) bool {
 			return !slices.ContainsFunc(near, r.end().overlaps) || g.local.has(r)
 		})
-		missing = append(missing, g.newFrames(period, records, summaries)...)
+		missing = append(missing, g.newFrames(period, records, summaries, isDistinct)...)
 	}
 	return missing
 }
@@ -70,25 +71,38 @@ func (g *gapFilter) acceptsUnchanged(period span) bool {
 		slices.ContainsFunc(g.gaps, func(gap span) bool { return gap.hull(period) == gap })
 }
 
-// subtractListed removes the records that the store lists individually from a summary. Nodes differ
+// subtractLocal removes the records that the store lists individually from a summary. Nodes differ
 // in which records they list if one of them started within the minute. The summary's frame has the
 // given period and records.
-func (g *gapFilter) subtractListed(summary *Record, period span, records []*Record) {
-	counted := summary.endsWithin(period)
-	for _, r := range g.local.listed[summaryKey{summary.Kind, summary.Name}] {
-		if summary.Count == 0 || !counted.contains(r.Ended.UnixNano()) {
+//
+// It reports whether the rest is distinct from the store's records. That is unknown if the store
+// has a record near the summary, because two nodes assign different times to an event.
+func (g *gapFilter) subtractLocal(summary *Record, period span, records []*Record) (isDistinct bool) {
+	counted, kind := summary.endsWithin(period), summaryKey{summary.Kind, summary.Name}
+	near := counted.widen(maxEntryDelay)
+	if slices.ContainsFunc(g.local.summarized[kind], near.overlaps) {
+		return false
+	}
+	for _, r := range g.local.listed[kind] {
+		if summary.Count == 0 || !near.overlaps(r.end()) {
 			continue
 		}
 		key := r.key()
 		_, isQuiet := slices.BinarySearch(g.quietHolds, maphash.Comparable(g.seed, key))
-		if !isQuiet && !slices.ContainsFunc(records, func(other *Record) bool { return other.key() == key }) {
-			summary.Count, summary.Total = summary.Count-1, max(summary.Total-r.Ended.Sub(r.Began), 0)
+		if isQuiet || slices.ContainsFunc(records, func(other *Record) bool { return other.key() == key }) {
+			continue
 		}
+		if !counted.contains(r.Ended.UnixNano()) {
+			return false
+		}
+		summary.Count, summary.Total = summary.Count-1, max(summary.Total-r.Ended.Sub(r.Began), 0)
 	}
+	return true
 }
 
-// newFrames distributes the contents of a frame over one frame for each gap in its period.
-func (g *gapFilter) newFrames(period span, records, summaries []*Record) []frame {
+// newFrames distributes the contents of a frame over one frame for each gap in its period. It
+// omits the summaries unless they are distinct from the store's records.
+func (g *gapFilter) newFrames(period span, records, summaries []*Record, isDistinct bool) []frame {
 	var summarized span
 	for _, s := range summaries {
 		summarized = summarized.hull(s.endsWithin(period))
@@ -96,7 +110,7 @@ func (g *gapFilter) newFrames(period span, records, summaries []*Record) []frame
 	covered := intersect(union([]span{period}), g.gaps)
 	// A summary cannot be split. Unless it lies within a gap, it counts records that the store has.
 	withSummaries := slices.IndexFunc(covered, func(gap span) bool { return gap.hull(summarized) == gap })
-	if withSummaries < 0 {
+	if withSummaries < 0 || !isDistinct {
 		covered, summaries = subtract(covered, union([]span{summarized})), nil
 	}
 	frames := make([]frame, max(len(covered), 1))

@@ -173,6 +173,51 @@ func TestCopyOmitsASummaryThatTheStorePartlyHas(t *testing.T) {
 	})
 }
 
+// TestCopyCountsARecordOnce ends a hold in the first entry after a gap. The source counts it in a
+// summary that ends within the gap, by the source's clock.
+func TestCopyCountsARecordOnce(t *testing.T) {
+	for name, seen := range map[string]int{"listed": 1, "summarized": historystore.MaxPerMinute} {
+		for _, skew := range []time.Duration{0, 2 * time.Millisecond} {
+			t.Run(fmt.Sprint(name, ", skew ", skew), func(t *testing.T) {
+				inBubble(t, func(t *testing.T, n *node) { copyAfterGap(t, n, seen, skew) })
+			})
+		}
+	}
+}
+
+// copyAfterGap checks the copy of a node that has seen the given number of holds before its gap.
+func copyAfterGap(t *testing.T, n *node, seen int, skew time.Duration) {
+	t.Helper()
+	holdMany := func(count int) {
+		for range count {
+			n.hold("hot", time.Millisecond, locktable.Released)
+		}
+		n.sleep(10 * time.Second)
+	}
+	behind := n.join()
+	holdMany(seen)
+	behind.isOffline = true
+	n.sleep(10 * time.Second)
+	missed := time.Now().Add(time.Millisecond)
+	holdMany(historystore.MaxPerMinute)
+	last := n.acquire("hot")
+	n.sleep(time.Millisecond)
+	behind.store.SkipTo(n.position)
+	behind.isOffline = false
+	n.end(last, locktable.Released)
+	n.sleep(time.Millisecond)
+	behind.copyFrom(skewedSource{n.store, skew})
+	got := behind.query(all)
+	count := uint64(len(got.Holds))
+	for _, s := range got.HoldSummaries {
+		count += s.Count
+	}
+	if count != n.token {
+		t.Errorf("got %d holds, want %d", count, n.token)
+	}
+	behind.wantCovered(all, missed, true)
+}
+
 // skewedSource reports a clock that is ahead of the true time.
 type skewedSource struct {
 	historystore.Source

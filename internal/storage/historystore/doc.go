@@ -43,8 +43,9 @@
 // [Store.CopyFrom] fills the gaps in the coverage from another node. It downloads the segments that
 // overlap a gap, and stores the missing records and periods as new segments. Nodes assign slightly
 // different times to an event, so the copy includes a margin around each gap, and a query combines
-// the records of the same hold or wait. A summary that crosses the edge of a gap cannot be split.
-// Its period, of up to five seconds, remains a gap in the busy tier.
+// the records of the same hold or wait. A summary that crosses the edge of a gap cannot be split,
+// and one within the margin may count a record that the store has. The period of such a summary, of
+// up to five seconds, remains a gap in the busy tier.
 //
 // # Time
 //
