@@ -29,8 +29,9 @@ _UNTIL_EXIT = 86400  # seconds; unlike a bare future, a timer keeps its task fro
 
 get_ident: Callable[[], int] = _green.original("_thread", "get_ident")
 _local = _green.native_local()  # marker is an object that lives as long as the thread
-# The markers of the threads that lockd has started for its own work, keyed by thread ID.
-_own_threads: weakref.WeakValueDictionary[int, _Marker] = weakref.WeakValueDictionary()
+# Maps the marker of each thread that lockd has started for its own work to the thread's ID, once it
+# is known. An ID cannot be the key, because it can be reused before start_own_thread returns.
+_own_threads: dict[weakref.ref[_Marker], set[int]] = {}
 # Maps a process ID to the thread or greenlet that is stopping the clients at exit.
 _exiting: dict[int, Caller] = {}
 _releasing: set[int] = set()  # IDs of the exiting processes that do not leave their locks to expire
@@ -173,18 +174,23 @@ def start_native_thread(name: str, action: Callable[[], object]) -> int:
 
 def start_own_thread(name: str, action: Callable[[], object]) -> None:
     """Like start_native_thread, for a thread that never runs a critical section."""
-    marker = _Marker()
-    box = [marker]  # a traceback can keep the variables of run after the thread's ID is reused
+    box = [_Marker()]  # only the thread keeps its marker, because a traceback can outlive it
+    ids = _own_threads[weakref.ref(box[0], _own_threads.pop)] = set[int]()
 
     def run() -> None:
-        _local.marker = _own_threads[get_ident()] = box.pop()
+        _local.marker = box.pop()
+        ids.add(get_ident())
         action()
 
-    _own_threads[start_native_thread(name, run)] = marker  # the thread may not have run yet
+    ids.add(start_native_thread(name, run))  # the thread may not have run yet
 
 
 def is_own_thread() -> bool:
-    return get_ident() in _own_threads
+    return hasattr(_local, "marker") and weakref.ref(_local.marker) in _own_threads
+
+
+def _own_thread_ids() -> set[int]:
+    return set[int]().union(*_own_threads.copy().values())
 
 
 def allow_waiting() -> None:
@@ -207,7 +213,7 @@ def others_alive(main_thread: int) -> bool:
     """
     # Only the second dictionary has the threads without a Python frame. It requires Python 3.10.
     threads = {*sys._current_frames(), *getattr(sys, "_current_exceptions", dict)()} - {get_ident(), main_thread}
-    return any(thread not in _own_threads for thread in threads) or _green.other_greenlets_alive()
+    return bool(threads - _own_thread_ids()) or _green.other_greenlets_alive()
 
 
 class _Marker:

@@ -64,7 +64,18 @@ class IsolationTest(BlockedTest):
                 errors.append((_threads.get_ident(), error))
 
         _threads.start_own_thread("test", fail)
-        wait_until(lambda: bool(errors) and errors[0][0] not in _threads._own_threads)
+        wait_until(lambda: bool(errors) and errors[0][0] not in _threads._own_thread_ids())
+
+    def test_thread_id_is_reused_before_its_starter_resumes(self) -> None:
+        self.client.lock(self.name)
+        ids, own = queue.Queue[int](), queue.Queue[bool]()
+        self.client._worker.call_soon(lambda: ids.put(_threads.get_ident()))
+        reused = ids.get(timeout=TIMEOUT)
+        with mock.patch.object(_threads, "start_native_thread", lambda *_: reused):
+            _threads.start_own_thread("ended", lambda: None)
+        self.client._worker.call_soon(lambda: own.put(_threads.is_own_thread()))
+        self.assertTrue(own.get(timeout=TIMEOUT))
+        self.assertIn(reused, _threads._own_thread_ids())
 
     @contextlib.contextmanager
     def blocked_logger(self) -> Iterator[Any]:
