@@ -51,6 +51,9 @@ async function nextWarning(pattern: RegExp): Promise<string> {
   assert.fail("unreachable");
 }
 
+/** Matches an outage warning, except one that is due before a slow handshake has failed. */
+const REJECTED = /^cannot connect(?!.*no response from)/;
+
 /** Returns a function that closes all connections, as a restart of the node does. */
 function trackConnections(t: TestContext): () => void {
   const handshake = t.mock.method(Connection.prototype, "handshake");
@@ -76,7 +79,7 @@ for (const source of ["options", "variables"]) {
     install("expired");
     disconnect();
     const election = client.campaign(`${t.name}/election`).next();
-    const warning = await Promise.race([nextWarning(/^cannot connect/), election.then(String)]);
+    const warning = await Promise.race([nextWarning(REJECTED), election.then(String)]);
     assert(warning.includes(`client certificate ${files.certFile} ${expiry()}`), warning);
     install("renewed");
     assert((await election).value?.held);
@@ -105,7 +108,7 @@ test("a call that times out during an expiry has the code of the rejection", asy
   (await context.dialer.dial(context.closing)).close();
   install("expired");
   context.dialer.dial(context.closing).catch(() => {});
-  await nextWarning(/^cannot connect/);
+  await nextWarning(REJECTED);
   const { code, message } = context.transport.unavailable();
   assert.equal(code, "tls");
   assert(message.includes(expiry()), message);
