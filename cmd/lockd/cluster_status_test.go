@@ -34,12 +34,15 @@ func TestClusterStatus(t *testing.T) {
 	t.Parallel()
 	c := clitest.StartCluster(t, 3)
 	http := c.Addresses(0).HTTP
-	clitest.WaitFor(t, "all nodes to be healthy and to have copied the history", func() bool {
-		s, code := runClusterStatusJSON(t, http)
-		isCopying := slices.ContainsFunc(s.Findings, func(f doctor.Finding) bool { return f.Check == "history" })
-		return code == 0 && s.FailureTolerance != nil && *s.FailureTolerance == 1 && !isCopying
+	// A new node copies the history, and one that waited for a CPU measures a long round trip.
+	isTemporary := func(f doctor.Finding) bool { return f.Check == "history" || f.Check == "distance" }
+	var s clusterView
+	clitest.WaitFor(t, "all nodes to be healthy and to have no temporary finding", func() bool {
+		var code int
+		s, code = runClusterStatusJSON(t, http)
+		return code == 0 && s.FailureTolerance != nil && *s.FailureTolerance == 1 &&
+			!slices.ContainsFunc(s.Findings, isTemporary)
 	})
-	s, _ := runClusterStatusJSON(t, http)
 	if len(s.Nodes) != 3 || s.Leader == "" || s.Term == 0 || len(s.Cluster) != 32 ||
 		s.RespondingNode != "n1" || len(s.Findings) != 0 {
 		t.Errorf("healthy cluster: unexpected status %+v", s)
