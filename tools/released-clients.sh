@@ -6,8 +6,9 @@
 # and its leading text gives the reason for each change. It may change only what depends on:
 #
 #   1. the wording of a message,
-#   2. a private name, or
-#   3. a fault that has been corrected, or the rejection of input that another release accepts.
+#   2. a private name,
+#   3. a fault that has been corrected, or the rejection of input that another release accepts, or
+#   4. a race in the test itself.
 #
 # Any other failure is an incompatibility, which must be fixed in the client.
 set -euo pipefail

@@ -123,8 +123,11 @@ class GreenTest(unittest.TestCase):
         self.assertTrue(self.other.lock(self.name, wait=TIMEOUT).held)
 
     def test_kill_releases_a_grant_that_was_not_yet_delivered(self) -> None:
+        (waiting := _threads.new_lock()).acquire()
+        self.client._worker.call_soon(waiting.acquire)  # otherwise the grant can precede the wait
         waiter = green.spawn(lambda: self.client.lock(self.name))
         green.sleep(0)
+        waiting.release()
         # The hub does not run during this loop, so the waiter cannot receive its grant.
         while not ((session := self.client._worker.engine.current_session) and session.grants):
             pass
