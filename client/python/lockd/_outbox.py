@@ -81,7 +81,9 @@ class Outbox(Service):
             self.busy = True
             try:
                 context.run(action)
-            except (Exception, SystemExit):
+            except BaseException as error:
+                if not isinstance(error, (Exception, SystemExit)) and not _threads.is_own_thread():
+                    raise  # the hub handles Ctrl-C and a killed greenlet
                 sys.excepthook(*sys.exc_info())
             finally:
                 self.busy = False

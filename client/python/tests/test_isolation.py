@@ -177,10 +177,15 @@ class IsolationTest(BlockedTest):
 
     def test_no_thread_can_be_started(self) -> None:
         lock = self.client.lock(self.name)
+        lock.on_lost(mock.Mock(side_effect=asyncio.CancelledError))  # it is not an Exception
         self.other.holders(self.name)
-        with mock.patch.object(threading.Thread, "start", side_effect=RuntimeError("can't start new thread")):
+        with (
+            mock.patch.object(threading.Thread, "start", side_effect=RuntimeError("can't start new thread")),
+            mock.patch("sys.excepthook") as report,
+        ):
             self.assert_reconnects(self.client, lock)
             self.assert_loss_is_signaled(lock)
+        self.assertIs(report.call_args.args[0], asyncio.CancelledError)
 
     def test_finalizer_of_a_callback(self) -> None:
         lock, held = self.client.lock(self.name), self.client.lock(self.name + "/other")
