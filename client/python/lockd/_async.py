@@ -287,8 +287,8 @@ class AsyncClient(BaseClient):
             try:
                 if min_term is not None:
                     lock._yield_after(min_term, options.get("priority", 0))
-                lock._grant.campaigner = Caller()
-                if lock.held:  # close ends the grant, and then reads campaigner
+                lock._grant.user = Caller()
+                if lock.held:  # close ends the grant, and then reads user
                     yield lock
             except GeneratorExit:
                 resign = not lock._grant.blocks  # a running with block resigns at its own end

@@ -13,7 +13,7 @@ from ._engine import LeaseRef
 from ._grant import Grant
 from ._log import log
 from ._request import delay_nanoseconds, lease_nanoseconds
-from ._threads import Future, stop_if_released
+from ._threads import Caller, Future, is_own_thread, stop_if_released
 from ._views import END_REASONS, EndReason, Waiter, enum_name
 from ._worker import Job, Worker
 from .errors import Broken, Closed, Error, Lost, NotHeld, Rejected, Unavailable, invalid, wrong_type
@@ -28,6 +28,8 @@ class BaseLock:
 
     def __init__(self, worker: Worker, grant: Grant) -> None:
         self._worker, self._grant = worker, grant
+        if is_own_thread():  # a log handler or span processor, which the exit would overlook
+            grant.user = Caller()
         self._record_hold = _telemetry.start_hold(grant)
         # Acquired by the first call to release(), and unlocked only if a delayed release fails.
         self._release_once = threading.Lock()
@@ -191,7 +193,7 @@ class BaseLock:
     def _release_job(self, after: Duration | None = None) -> Iterator[Job[None] | None]:
         """End the hold locally and yield the release job, or None if there is nothing to send."""
         self._grant.blocks.clear()
-        self._grant.campaigner = None
+        self._grant.user = None
         try:
             delay = delay_nanoseconds(after)
         except Rejected:

@@ -292,8 +292,8 @@ class Client(BaseClient):
             try:
                 if min_term is not None:
                     lock._yield_after(min_term, options.get("priority", 0))
-                lock._grant.campaigner = _threads.Caller()
-                if lock.held:  # close ends the grant, and then reads campaigner
+                lock._grant.user = _threads.Caller()
+                if lock.held:  # close ends the grant, and then reads user
                     yield lock
             except GeneratorExit:
                 resign = not lock._grant.blocks  # a running with block resigns at its own end

@@ -105,7 +105,8 @@ class Grant:
         self.ancestors: tuple[Grant, ...] = ()  # the enclosing holds, innermost first
         self.blocks: list[Caller] = []  # the callers that entered the running with blocks
         self.entries = 0  # the running with blocks and campaign iterations, even after a release
-        self.campaigner: Caller | None = None  # the caller to which a campaign has yielded the lock
+        # Who may work under the hold without a with block: a campaign's loop, or a log handler.
+        self.user: Caller | None = None
         # Set if the application has requested a delayed release of the lease. Even if that has
         # failed, the end of a with block must not release the lease.
         self.delay_requested = False
@@ -136,8 +137,8 @@ class Grant:
         """Return whether anyone but caller may be working under the hold."""
         if blocks := self.blocks.copy():  # a block can outlive the task or thread that entered it
             return any(block != caller for block in blocks)
-        campaigner = self.campaigner
-        return campaigner is not None and campaigner != caller and campaigner.is_alive()
+        user = self.user
+        return user is not None and user != caller and user.is_alive()
 
     def remaining(self) -> int:
         return 0 if self.error() else min(self.deadline.remaining(), (self.grace or self.deadline).remaining())

@@ -65,6 +65,12 @@ THREADS = {
         pool.submit(work)
         interrupt_the_exit()
     """,
+    "log handler": """
+        import logging
+        logging.getLogger("lockd").addFilter(lambda _: client.lock(name) and work())
+        lockd._log.log.warning("call the filter")
+        started.wait()
+    """,
     "with": """
         with client:
             client.lock(name)
