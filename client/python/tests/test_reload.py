@@ -17,6 +17,7 @@ from unittest import mock
 
 import lockd
 from lockd import _clock, _connection, _log
+from lockd._lookup import Lookup
 from lockd._security import Security
 from tests.support import NODE, TIMEOUT, wait_until
 
@@ -35,6 +36,10 @@ class ReloadTest(unittest.TestCase):
         self.cert.symlink_to("data/tls.crt")
         self.key.symlink_to("data/tls.key")
         self.install("first")
+        # A client uses the previous contents if a read is slow.
+        patch = mock.patch("lockd._connection.Lookup", lambda what, call, _, old: Lookup(what, call, TIMEOUT, old))
+        patch.start()
+        self.addCleanup(patch.stop)
 
     def install(self, version: str) -> None:
         (self.dir / "new").symlink_to(CERTS / version)

@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { generateKeyPairSync, X509Certificate } from "node:crypto";
 import { on, once } from "node:events";
-import { copyFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { copyFileSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import fs from "node:fs/promises";
 import { type AddressInfo, createServer } from "node:net";
 import { tmpdir } from "node:os";
@@ -28,6 +28,11 @@ for (const name of Object.keys(process.env)) if (name.startsWith("LOCKD_")) dele
 // The clock runs ten times faster, which shortens the delay of the first warning.
 const now = performance.now.bind(performance);
 performance.now = () => 10 * now();
+// Reads finish before any timer, because a client uses the previous contents if a read is slow.
+Object.assign(fs, {
+  stat: async (path: string) => statSync(path),
+  readFile: async (path: string) => readFileSync(path),
+});
 
 /** Copies a certificate pair and the CA into a new directory. */
 function setUp(t: TestContext, pair = "valid") {
