@@ -9,7 +9,7 @@ import weakref
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Generator, Iterable
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
-from . import _nesting, wire
+from . import wire
 from ._base import BaseClient
 from ._base_lock import BaseLease, BaseLock, LostBeforeRelease
 from ._body import Body, callback_context
@@ -18,7 +18,7 @@ from ._durations import Duration, nanoseconds
 from ._grant import Grant
 from ._listing import Pages
 from ._options import LockOptions, campaign_options, read_lease_ttl
-from ._threads import Caller, Future
+from ._threads import Future
 from ._views import Event, Holder, LockInfo, Summary, TokenCheck, Waiter, find_leader
 from ._watch import Feed
 from ._worker import Job, Worker, call_when_done, flush_telemetry_async, wait_for_future
@@ -45,9 +45,7 @@ class AsyncLock(BaseLock):
     async def __aenter__(self) -> Self:
         if self._body:
             raise RuntimeError("the lock is already in use by an async with block")
-        _nesting.enter(self._grant)
-        self._grant.blocks.append(Caller())  # close ends the grant, and then reads this
-        if error := self._grant.error():
+        if error := self._begin_block():
             await self.__aexit__(None, error, None)
             raise error
         self._body = Body(self._grant)
@@ -57,9 +55,8 @@ class AsyncLock(BaseLock):
     async def __aexit__(self, exc_type: object, exc: BaseException | None, traceback: object) -> None:
         body, self._body = self._body, None
         cancelled_by_loss = body and body.finish()
-        _nesting.leave(self._grant)
         with self._handle_release_errors(exc):
-            if not self._skip_release() and not (exc is not None and self._release_if_outer_ended()):
+            if self._end_block(exc):
                 await self.release()
         if cancelled_by_loss and isinstance(exc, asyncio.CancelledError):
             raise self.lost or LostBeforeRelease(wire.NOT_HELD, f"{self.names[0]}: released outside its block")
@@ -282,23 +279,17 @@ class AsyncClient(BaseClient):
         options = campaign_options(value, priority, prepare)
         min_term = None if yield_after is None else nanoseconds("yield_after", yield_after)
         while True:
-            lock, resign = await self.lock(name, **options), True
-            _nesting.enter(lock._grant)
+            lock, abandoned = await self.lock(name, **options), False
             try:
-                if min_term is not None:
-                    lock._yield_after(min_term, options.get("priority", 0))
-                lock._grant.user = Caller()
-                if lock.held:  # close ends the grant, and then reads user
+                if lock._begin_iteration(min_term, options.get("priority", 0)):
                     yield lock
             except GeneratorExit:
-                resign = not lock._grant.blocks  # a running with block resigns at its own end
+                abandoned = True
                 raise
             finally:
-                _nesting.leave(lock._grant)
-                if resign:
-                    with contextlib.suppress(Error):
-                        if not lock._release_if_outer_ended():
-                            await lock.release()
+                with contextlib.suppress(Error):
+                    if lock._end_iteration(abandoned):
+                        await lock.release()
 
     async def leader(self, name: str, *, liveness: bool = False) -> Holder | None:
         """Return the leader of an election, or None if there is no leader.

@@ -33,6 +33,7 @@ class BaseLock:
         self._record_hold = _telemetry.start_hold(grant)
         # Acquired by the first call to release(), and unlocked only if a delayed release fails.
         self._release_once = threading.Lock()
+        self._last_block_ended = False
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {', '.join(self.names)} token={self.token} held={not self._grant.error()}>"
@@ -132,6 +133,59 @@ class BaseLock:
                 self._worker.call_soon(lambda: grant.deadline.watch(ttl, grant.ended, grant.expire))
         return grant.ended
 
+    def _begin_block(self) -> Error | None:
+        """Register a with block, and return the error that keeps its body from running, if any."""
+        _nesting.enter(self._grant)
+        self._grant.blocks.append(Caller())  # close ends the grant, and then reads this
+        if self._last_block_ended and not self._grant.delay_requested:
+            self._grant.end_by_release()  # the other thread may not have done that yet
+        return self._grant.error()
+
+    def _end_block(self, exc: BaseException | None) -> bool:
+        """Unregister a with block, and return whether the caller must release the lock.
+
+        If the hold has ended, its last user releases it, because the others need time to stop.
+        """
+        _nesting.leave(self._grant)
+        if self._remove_block() and not (self._grant.error() and self._grant.is_used_by_another(Caller())):
+            return not self._skip_release() and not (exc is not None and self._release_if_outer_ended())
+        if lost := self.lost:
+            raise lost
+        return False
+
+    def _remove_block(self) -> bool:
+        """Remove the caller's with block, and return whether it was the last one."""
+        blocks = self._grant.blocks
+        with contextlib.suppress(IndexError, ValueError):  # a release has removed all blocks
+            blocks.remove(caller if len(blocks) > 1 and (caller := Caller()) in blocks else blocks[0])
+        if blocks:
+            return False
+        self._last_block_ended = True
+        return not blocks  # a block that starts now either is in the list or sees the flag
+
+    def _begin_iteration(self, min_term: int | None, priority: int) -> bool:
+        """Register an iteration of a campaign loop, and return whether its body may run."""
+        _nesting.enter(self._grant)
+        if min_term is not None:
+            self._yield_after(min_term, priority)
+        self._grant.user = Caller()  # close ends the grant, and then reads this
+        return self.held
+
+    def _end_iteration(self, abandoned: bool) -> bool:
+        """Unregister an iteration, and return whether the caller must release the lock.
+
+        The with block of another caller sees the hold end, and then releases it. If the campaign
+        was abandoned, any with block continues to lead.
+        """
+        grant = self._grant
+        _nesting.leave(grant)
+        grant.user = None
+        if abandoned and grant.blocks:
+            return False
+        announce_release(grant)
+        grant.end_by_release()  # a block that starts now either is in the list or sees the end
+        return not grant.is_used_by_another(Caller()) and not self._release_if_outer_ended()
+
     def _skip_release(self) -> bool:
         """Return whether the end of a with block must keep the lease. Raises an unreported loss."""
         if not self._grant.delay_requested:
@@ -192,8 +246,7 @@ class BaseLock:
     @contextlib.contextmanager
     def _release_job(self, after: Duration | None = None) -> Iterator[Job[None] | None]:
         """End the hold locally and yield the release job, or None if there is nothing to send."""
-        self._grant.blocks.clear()
-        self._grant.user = None
+        self._grant.relinquish()
         try:
             delay = delay_nanoseconds(after)
         except Rejected:

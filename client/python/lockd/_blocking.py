@@ -8,7 +8,7 @@ import weakref
 from collections.abc import Callable, Generator, Iterable, Iterator
 from typing import TYPE_CHECKING, Generic, TypeVar
 
-from . import _green, _nesting, _threads
+from . import _green, _threads
 from ._arguments import timeout_seconds
 from ._base import BaseClient
 from ._base_lock import BaseLease, BaseLock
@@ -34,36 +34,16 @@ class Lock(BaseLock):
     lock was lost in the meantime.
     """
 
-    _last_block_ended = False
-
     def __enter__(self) -> Self:
-        _nesting.enter(self._grant)
-        self._grant.blocks.append(_threads.Caller())  # close ends the grant, and then reads this
-        if self._last_block_ended and not self._grant.delay_requested:
-            self._grant.end_by_release()  # the other thread may not have done that yet
-        if error := self._grant.error():
+        if error := self._begin_block():
             self.__exit__(None, error, None)
             raise error
         return self
 
     def __exit__(self, exc_type: object, exc: BaseException | None, traceback: object) -> None:
-        _nesting.leave(self._grant)
         with self._handle_release_errors(exc):
-            if not self._leave_block():
-                if lost := self.lost:
-                    raise lost
-            elif not self._skip_release() and not (exc is not None and self._release_if_outer_ended()):
+            if self._end_block(exc):
                 self.release()
-
-    def _leave_block(self) -> bool:
-        """Remove the caller's with block, and return whether it was the last one."""
-        blocks = self._grant.blocks
-        with contextlib.suppress(IndexError, ValueError):  # a release has removed all blocks
-            blocks.remove(caller if len(blocks) > 1 and (caller := _threads.Caller()) in blocks else blocks[0])
-        if blocks:
-            return False
-        self._last_block_ended = True
-        return not blocks  # a block that starts now either is in the list or sees the flag
 
     def release(self) -> None:
         """Release the lock. Raises Lost if it was already lost. Later calls do nothing."""
@@ -273,8 +253,9 @@ class Client(BaseClient):
     ) -> Generator[Lock, None, None]:
         """Run for election, and yield a lock each time this client becomes the leader.
 
-        The client resigns at the end of each loop iteration. It also resigns when the generator is
-        closed or garbage collected, unless a with block is using the lock.
+        The client resigns at the end of each loop iteration. If another thread is in a with block,
+        the lock is released when that ends. The client also resigns when the generator is closed or
+        garbage collected, unless a with block is using the lock.
 
         Args:
             name: The name of the election.
@@ -287,23 +268,17 @@ class Client(BaseClient):
         options = campaign_options(value, priority, prepare)
         min_term = None if yield_after is None else nanoseconds("yield_after", yield_after)
         while True:
-            lock, resign = self.lock(name, **options), True
-            _nesting.enter(lock._grant)
+            lock, abandoned = self.lock(name, **options), False
             try:
-                if min_term is not None:
-                    lock._yield_after(min_term, options.get("priority", 0))
-                lock._grant.user = _threads.Caller()
-                if lock.held:  # close ends the grant, and then reads user
+                if lock._begin_iteration(min_term, options.get("priority", 0)):
                     yield lock
             except GeneratorExit:
-                resign = not lock._grant.blocks  # a running with block resigns at its own end
+                abandoned = True
                 raise
             finally:
-                _nesting.leave(lock._grant)
-                if resign:
-                    with contextlib.suppress(Error):
-                        if not lock._release_if_outer_ended():
-                            lock.release()
+                with contextlib.suppress(Error):
+                    if lock._end_iteration(abandoned):
+                        lock.release()
 
     def leader(self, name: str, *, liveness: bool = False) -> Holder | None:
         """Return the leader of an election, or None if there is no leader.

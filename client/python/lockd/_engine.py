@@ -122,14 +122,16 @@ class Engine:
     async def close(self, closer: Caller | None, leave_locks: bool, requested: bool) -> None:
         """End all holds and requests. The locks that may still be in use are left to expire.
 
-        Unless the application requested the close, so are those with a lock-delay.
+        With leave_locks, that is every lock that the application does not release in time. Unless
+        the application requested the close, it includes those with a lock-delay.
         """
         self._leases.end_all(Lost(CLOSED_MESSAGE))
         self.calls.cancel()
         if session := self.current_session:
             for grant in session.grants:
                 grant.end(Lost(CLOSED_MESSAGE))
-            in_use = set(session.grants) if leave_locks else await self._wait_for_blocks(session, closer)
+            in_use = await self._wait_for_blocks(session, None if leave_locks else closer)
+            in_use |= {grant for grant in session.grants if leave_locks and not grant.relinquished}
             in_use |= {grant for grant in session.grants if grant.has_lock_delay and not requested}
             if in_use:
                 for grant in session.grants - in_use:

@@ -107,6 +107,7 @@ class Grant:
         self.entries = 0  # the running with blocks and campaign iterations, even after a release
         # Who may work under the hold without a with block: a campaign's loop, or a log handler.
         self.user: Caller | None = None
+        self.relinquished = False
         # Set if the application has requested a delayed release of the lease. Even if that has
         # failed, the end of a with block must not release the lease.
         self.delay_requested = False
@@ -135,10 +136,17 @@ class Grant:
 
     def is_used_by_another(self, caller: Caller | None) -> bool:
         """Return whether anyone but caller may be working under the hold."""
-        if blocks := self.blocks.copy():  # a block can outlive the task or thread that entered it
-            return any(block != caller for block in blocks)
         user = self.user
-        return user is not None and user != caller and user.is_alive()
+        if user is not None and user != caller and user.is_alive():
+            return True
+        # A block can outlive the task or thread that entered it.
+        return any(block != caller for block in self.blocks.copy())
+
+    def relinquish(self) -> None:
+        """Record that the application has finished its work under the hold."""
+        self.relinquished = True
+        self.blocks.clear()
+        self.user = None
 
     def remaining(self) -> int:
         return 0 if self.error() else min(self.deadline.remaining(), (self.grace or self.deadline).remaining())

@@ -173,7 +173,7 @@ def start_native_thread(name: str, action: Callable[[], object]) -> int:
 
 
 def start_own_thread(name: str, action: Callable[[], object]) -> None:
-    """Like start_native_thread, for a thread that never runs a critical section."""
+    """Like start_native_thread, for a thread that does not keep the exit from releasing locks."""
     box = [_Marker()]  # only the thread keeps its marker, because a traceback can outlive it
     ids = _own_threads[weakref.ref(box[0], _own_threads.pop)] = set[int]()
 

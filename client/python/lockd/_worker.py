@@ -60,13 +60,13 @@ class Worker:
     def handle_exit(self, cause: object) -> bool:
         """Handle the end of a client's with block, and return whether the caller must close it.
 
-        If cause is an exception that ends a program, close follows the rule for the exit. If an
-        exception is leaving an ended hold, the client closes in the background.
+        If cause is an interruption, close follows the rule for the exit. That includes a
+        cancellation, which is how asyncio.run delivers Ctrl-C and SystemExit. If an exception is
+        leaving an ended hold, the client closes in the background.
         """
+        interrupted = isinstance(cause, BaseException) and not isinstance(cause, (Exception, GeneratorExit))
         # If the caller is a greenlet, the main greenlet of its thread is alive too.
-        if isinstance(cause, (SystemExit, KeyboardInterrupt)) and (
-            _green.current_greenlet() is not None or _others_may_be_working(_threads.get_ident())
-        ):
+        if interrupted and (_green.current_greenlet() is not None or _others_may_be_working(_threads.get_ident())):
             self._runner.leave_locks = True
         if cause is None or not _nesting.is_under_ended_hold():
             return True
@@ -81,7 +81,7 @@ class _Runner:
         self.engine = Engine(config)
         self._pid = os.getpid()
         self._stopped: Future[None] = Future()
-        self.leave_locks = False  # whether close leaves all locks to expire
+        self.leave_locks = False  # whether close leaves the unreleased locks to expire
         self._exit_tasks = Tasks()
         self._mutex = _threads.new_mutex()  # guards the attributes below
         self._loop: Loop | None = None

@@ -14,7 +14,7 @@ from unittest import mock
 import lockd
 from lockd import _nesting
 from lockd._threads import Caller
-from tests.support import NODE, TIMEOUT, break_hold, wait_until
+from tests.support import NODE, TIMEOUT, break_hold, count_waiters, wait_until
 
 Action = Callable[[lockd.AsyncLeasedLock], Awaitable[object]]
 
@@ -126,6 +126,77 @@ class BlockTest(unittest.IsolatedAsyncioTestCase):
             gc.collect()
             self.assertTrue(blocking.held)
         self.assertIsNone(self.other.leader(self.name))
+
+    async def test_iteration_leaves_the_release_to_another_tasks_block(self) -> None:
+        async def work(lock: lockd.AsyncLock, finish: asyncio.Event) -> None:
+            async with lock:
+                try:
+                    await asyncio.sleep(TIMEOUT)
+                finally:
+                    await finish.wait()
+
+        campaign, finish = self.client.campaign(self.name), asyncio.Event()
+        leadership = await campaign.__anext__()
+        task = asyncio.create_task(work(leadership, finish))
+        election = asyncio.ensure_future(campaign.__anext__())
+        while not election.done() and not await asyncio.to_thread(count_waiters, self.name):
+            pass
+        self.assertEqual((leadership.held, self.other.valid_tokens(self.name, [leadership.token])), (False, [mock.ANY]))
+        finish.set()
+        await self.assert_lost(task)
+        self.assertTrue((await election).held)
+
+    async def test_iteration_resigns_under_a_block_of_its_own_task(self) -> None:
+        campaign = self.client.campaign(self.name)
+        async with await campaign.__anext__() as first:
+            self.assertGreater((await campaign.__anext__()).token, first.token)
+
+    async def test_block_leaves_the_release_of_a_lost_lock_to_another_threads_loop(self) -> None:
+        def work(lock: lockd.Lock) -> None:
+            with self.assertRaises(lockd.Broken), lock:
+                break_hold(self.name, lock.token, grace=0)
+                lock.wait_ended(TIMEOUT)
+
+        for leadership in self.other.campaign(self.name):
+            await asyncio.to_thread(work, leadership)
+            self.assertTrue(self.other.holders(self.name))
+            break
+        self.assertEqual(self.other.holders(self.name), [])
+
+    async def test_block_resigns_for_the_loop_of_another_thread(self) -> None:
+        campaign = self.other.campaign(self.name)
+        leadership = next(campaign)
+        await asyncio.to_thread(lambda: leadership.__enter__().__exit__(None, None, None))
+        self.assertEqual(self.other.holders(self.name), [])
+
+    async def test_close_in_a_block_keeps_the_lock_of_another_threads_loop(self) -> None:
+        campaign = self.other.campaign(self.name)
+        leadership = await asyncio.to_thread(next, campaign)
+        with self.assertRaises(lockd.Lost), leadership, mock.patch("lockd._engine._MAX_BLOCK_WAIT", 0):
+            self.other.close()
+        self.assertTrue(await self.client.holders(self.name))
+
+    async def test_canceled_client_block_releases_only_what_no_thread_can_use(self) -> None:
+        async def work(client: lockd.AsyncClient) -> None:
+            async with client.lock(self.name + "/block"):
+                entered.set()
+                await asyncio.sleep(TIMEOUT)
+
+        async def main() -> None:
+            async with lockd.AsyncClient(ttl=600, timeout=TIMEOUT) as client:
+                await client.lock(self.name + "/bare")
+                tasks.append(asyncio.create_task(work(client)))
+                await entered.wait()
+                async for _ in client.campaign(self.name + "/leader"):
+                    asyncio.get_running_loop().call_soon(tasks[0].cancel)  # as asyncio.run does at Ctrl-C
+                    await asyncio.to_thread(finish.wait, TIMEOUT)
+
+        entered, finish, tasks = asyncio.Event(), threading.Event(), [asyncio.create_task(main())]
+        self.addCleanup(finish.set)
+        with mock.patch("lockd._engine._MAX_BLOCK_WAIT", TIMEOUT), self.assertRaises(asyncio.CancelledError):
+            await tasks[0]
+        await self.assert_lost(tasks[1])
+        self.assertEqual([lock.name for lock in self.other.list(self.name)], [self.name + "/bare"])
 
     async def test_last_block_releases_the_lock(self) -> None:
         with self.other.lock(self.name) as lock:
@@ -253,8 +324,7 @@ class BlockTest(unittest.IsolatedAsyncioTestCase):
             blocking, client = lockd.Client(timeout=TIMEOUT), lockd.AsyncClient(timeout=TIMEOUT)
             with (
                 self.subTest(enter.__name__),
-                mock.patch("lockd._threads.Caller", close_and_identify),
-                mock.patch("lockd._async.Caller", close_and_identify),
+                mock.patch("lockd._base_lock.Caller", close_and_identify),
                 self.assertRaises((lockd.Lost, lockd.Closed)),
             ):
                 await enter()

@@ -77,6 +77,16 @@ THREADS = {
             threading.Thread(target=work, daemon=True).start()
             sys.exit()
     """,
+    "asyncio": """
+        import asyncio
+        async def main():
+            with client:
+                client.lock(name)
+                threading.Thread(target=work, daemon=True).start()
+                asyncio.get_running_loop().call_soon(sys.exit)
+                await asyncio.sleep(600)
+        asyncio.run(main())
+    """,
 }
 
 
