@@ -31,7 +31,7 @@ T = TypeVar("T")
 
 _FORKED_MESSAGE = "the object belongs to the parent of this forked process"
 _EXIT_TIMEOUT = 2  # maximum number of seconds by which releasing the locks delays the exit
-_IDLE_CHECK_INTERVAL = 1  # seconds
+_IDLE_CHECK_INTERVAL = 1  # seconds; at least the largest safety margin
 
 _running: set[_Runner] = set()
 # Runners inherited through a fork. They stay referenced so that their finalizers never run.
@@ -60,13 +60,13 @@ class Worker:
     def handle_exit(self, cause: object) -> bool:
         """Handle the end of a client's with block, and return whether the caller must close it.
 
-        If cause is an interruption, close follows the rule for the exit. That includes a
-        cancellation, which is how asyncio.run delivers Ctrl-C and SystemExit. If an exception is
-        leaving an ended hold, the client closes in the background.
+        If cause is an interruption, close follows the rule for the exit. If an exception is leaving
+        an ended hold, the client closes in the background.
         """
-        interrupted = isinstance(cause, BaseException) and not isinstance(cause, (Exception, GeneratorExit))
         # If the caller is a greenlet, the main greenlet of its thread is alive too.
-        if interrupted and (_green.current_greenlet() is not None or _others_may_be_working(_threads.get_ident())):
+        if _is_interruption(cause) and (
+            _green.current_greenlet() is not None or _others_may_be_working(_threads.get_ident())
+        ):
             self._runner.leave_locks = True
         if cause is None or not _nesting.is_under_ended_hold():
             return True
@@ -125,8 +125,11 @@ class _Runner:
         """Shut down once no lock is held. Programs may drop a lock and rely on it until exit."""
 
         def check() -> None:
-            if any(not grant.error() for grant in self._grants()):
-                asyncio.get_running_loop().call_later(_IDLE_CHECK_INTERVAL, check)
+            loop, grants = asyncio.get_running_loop(), self._grants()
+            if any(not grant.error() for grant in grants):
+                loop.call_later(_IDLE_CHECK_INTERVAL, check)
+            elif grants:  # the work under a lost lock needs time to stop
+                loop.call_later(_IDLE_CHECK_INTERVAL, lambda: self.close(requested=False))
             else:
                 self.close(requested=False)
 
@@ -318,6 +321,18 @@ async def flush_telemetry_async(limit: float = math.inf) -> None:
 
 def _log_loop_error(_: object, details: dict[str, Any]) -> None:
     log.error("internal error: %s", details["message"], error=details.get("exception"))
+
+
+def _is_interruption(error: object) -> bool:
+    """Return whether error is, or has replaced, an exception such as SystemExit.
+
+    A cancellation counts too, because asyncio.run delivers Ctrl-C and SystemExit that way.
+    """
+    seen: set[int] = set()
+    while isinstance(error, (Exception, GeneratorExit)) and id(error) not in seen:
+        seen.add(id(error))
+        error = error.__context__
+    return error is not None and id(error) not in seen
 
 
 def _others_may_be_working(main_thread: int) -> bool:

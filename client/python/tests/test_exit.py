@@ -77,6 +77,18 @@ THREADS = {
             threading.Thread(target=work, daemon=True).start()
             sys.exit()
     """,
+    "replaced": """
+        try:
+            with client:
+                client.lock(name)
+                threading.Thread(target=work, daemon=True).start()
+                try:
+                    sys.exit()
+                finally:
+                    raise KeyError
+        except KeyError:
+            pass
+    """,
     "asyncio": """
         import asyncio
         async def main():
@@ -387,7 +399,7 @@ class GarbageTest(ClientTest):
         kept = lockd.Client(ttl=600).lock(self.name)
         dropped = lockd.Client(ttl=600).lock(self.name + "/dropped")
         token, runner = dropped.token, dropped._worker._runner
-        self.addCleanup(runner.close)
+        self.addCleanup(lambda: runner.close().result())
         del dropped
         gc.collect()
         checked = threading.Event()
@@ -397,3 +409,17 @@ class GarbageTest(ClientTest):
         self.assertTrue(self.client.check_token(self.name + "/dropped", token))
         self.assertTrue(kept.held and next(events).token == kept.token)
         kept.release()
+
+    def test_dropped_client_does_not_release_a_lock_at_its_loss(self) -> None:
+        lock = lockd.Client(ttl=600).lock(self.name)
+        runner = lock._worker._runner
+        self.addCleanup(lambda: runner.close().result())
+        self.other.break_lock(self.name, lock.token)
+        self.assertTrue(lock.wait_ended(TIMEOUT))
+        with mock.patch("lockd._worker._IDLE_CHECK_INTERVAL", 600):
+            del lock
+            gc.collect()
+            checked = threading.Event()
+            runner.call_soon(checked.set)
+            self.assertTrue(checked.wait(TIMEOUT))
+        self.assertFalse(runner._closed)
