@@ -136,7 +136,7 @@ class BaseLock:
     def _begin_block(self) -> Error | None:
         """Register a with block, and return the error that keeps its body from running, if any."""
         _nesting.enter(self._grant)
-        self._grant.blocks.append(Caller())  # close ends the grant, and then reads this
+        self._grant.blocks[object()] = Caller()  # close ends the grant, and then reads this
         if self._last_block_ended and not self._grant.delay_requested:
             self._grant.end_by_release()  # the other thread may not have done that yet
         return self._grant.error()
@@ -156,12 +156,14 @@ class BaseLock:
     def _remove_block(self) -> bool:
         """Remove the caller's with block, and return whether it was the last one."""
         blocks = self._grant.blocks
-        with contextlib.suppress(IndexError, ValueError):  # a release has removed all blocks
-            blocks.remove(caller if len(blocks) > 1 and (caller := Caller()) in blocks else blocks[0])
+        while running := blocks.copy():  # a release removes all blocks
+            own = (key for key, caller in running.items() if len(running) > 1 and caller == Caller())
+            if blocks.pop(next(own, next(iter(running))), None):
+                break
         if blocks:
             return False
         self._last_block_ended = True
-        return not blocks  # a block that starts now either is in the list or sees the flag
+        return not blocks  # a block that starts now is either registered or sees the flag
 
     def _begin_iteration(self, min_term: int | None, priority: int) -> bool:
         """Register an iteration of a campaign loop, and return whether its body may run."""
@@ -183,7 +185,7 @@ class BaseLock:
         if abandoned and grant.blocks:
             return False
         announce_release(grant)
-        grant.end_by_release()  # a block that starts now either is in the list or sees the end
+        grant.end_by_release()  # a block that starts now is either registered or sees the end
         return not grant.is_used_by_another(Caller()) and not self._release_if_outer_ended()
 
     def _skip_release(self) -> bool:

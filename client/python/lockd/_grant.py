@@ -103,7 +103,8 @@ class Grant:
         self.successor_ready_at = 0  # log index at which a nominee last reported that it is ready
         self.on_successor_ready: Callable[[], None] = lambda: None
         self.ancestors: tuple[Grant, ...] = ()  # the enclosing holds, innermost first
-        self.blocks: list[Caller] = []  # the callers that entered the running with blocks
+        # The callers that entered the running with blocks. Unique keys make a removal atomic.
+        self.blocks: dict[object, Caller] = {}
         self.entries = 0  # the running with blocks and campaign iterations, even after a release
         # Who may work under the hold without a with block: a campaign's loop, or a log handler.
         self.user: Caller | None = None
@@ -140,7 +141,7 @@ class Grant:
         if user is not None and user != caller and user.is_alive():
             return True
         # A block can outlive the task or thread that entered it.
-        return any(block != caller for block in self.blocks.copy())
+        return any(block != caller for block in self.blocks.copy().values())
 
     def relinquish(self) -> None:
         """Record that the application has finished its work under the hold."""

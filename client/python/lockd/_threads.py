@@ -86,8 +86,9 @@ class Future(Generic[T]):
             self._run_callbacks()
 
     def remove_done_callback(self, callback: Callable[[Future[T]], object]) -> None:
-        with contextlib.suppress(ValueError, IndexError):  # the callbacks have started
-            self._callbacks.remove(callback)
+        if not self._outcome:  # a failing deque.remove can replace KeyboardInterrupt with its error
+            with contextlib.suppress(ValueError, IndexError):  # the callbacks have started
+                self._callbacks.remove(callback)
 
     def _complete(self, outcome: tuple[Any, BaseException | None]) -> None:
         if self._outcome.setdefault(None, outcome) is not outcome:

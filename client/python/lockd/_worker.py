@@ -328,6 +328,9 @@ def _is_interruption(error: object) -> bool:
 
     A cancellation counts too, because asyncio.run delivers Ctrl-C and SystemExit that way.
     """
+    task = asyncio.current_task() if error is not None and _threads.in_event_loop() else None
+    if sys.version_info >= (3, 11) and task and task.cancelling():
+        return True  # the error of a TaskGroup does not refer to the cancellation
     seen: set[int] = set()
     while isinstance(error, (Exception, GeneratorExit)) and id(error) not in seen:
         seen.add(id(error))

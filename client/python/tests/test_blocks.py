@@ -6,9 +6,12 @@ import asyncio
 import contextlib
 import functools
 import gc
+import itertools
+import sys
 import threading
 import unittest
 from collections.abc import Awaitable, Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
 import lockd
@@ -204,6 +207,55 @@ class BlockTest(unittest.IsolatedAsyncioTestCase):
                 pass
             self.assertTrue(lock.held and self.other.holders(self.name))
         self.assertEqual(self.other.holders(self.name), [])
+
+    async def test_blocks_that_end_at_once_release_the_lock(self) -> None:
+        lock, equal = self.other.lock(self.name), Caller.__eq__
+
+        def leave_first(caller: Caller, other: object) -> bool:
+            """Let the other thread's block end during the nth comparison."""
+            if threading.current_thread() is threading.main_thread() and next(comparisons) == n:
+                thread.submit(lock.__exit__, None, None, None).result()
+            return equal(caller, other)
+
+        with ThreadPoolExecutor(1) as thread:
+            for n in range(4):
+                comparisons = itertools.count()
+                thread.submit(lock.__enter__).result()
+                with mock.patch.object(Caller, "__eq__", leave_first), lock:
+                    pass
+                if next(comparisons) <= n:
+                    thread.submit(lock.__exit__, None, None, None).result()
+                lock = self.other.lock(self.name, wait=0)
+
+    async def test_close_after_a_block_keeps_the_lock_of_another_threads_block(self) -> None:
+        lock = await asyncio.to_thread(self.other.lock(self.name).__enter__)
+        with lock:
+            pass
+        with mock.patch("lockd._engine._MAX_BLOCK_WAIT", 0):
+            self.other.close()
+        self.assertTrue(await self.client.holders(self.name))
+
+    async def test_exception_group_does_not_hide_a_cancellation_from_a_client_block(self) -> None:
+        if sys.version_info < (3, 11):
+            self.skipTest("TaskGroup requires Python 3.11")
+
+        async def child(parent: asyncio.Task[None]) -> None:
+            parent.cancel()
+            try:
+                await asyncio.to_thread(finish.wait, TIMEOUT)
+            finally:
+                raise KeyError
+
+        async def main() -> None:
+            async with lockd.AsyncClient(ttl=600, timeout=TIMEOUT) as client, asyncio.TaskGroup() as group:
+                await client.lock(self.name)
+                group.create_task(child(task))
+
+        finish, task = threading.Event(), asyncio.create_task(main())
+        self.addCleanup(finish.set)
+        with self.assertRaisesRegex(Exception, "TaskGroup"):
+            await task
+        self.assertTrue(self.other.holders(self.name))
 
     async def test_callbacks_need_no_parameter(self) -> None:
         blocking, lock = self.other.lock(self.name + "/blocking"), await self.client.lock(self.name)

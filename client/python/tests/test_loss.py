@@ -133,6 +133,13 @@ class LockDelayTest(ClientTest):
 
 
 class SignalTest(ClientTest):
+    def test_end_of_a_wait_does_not_swallow_an_interruption(self) -> None:
+        future, callback = lockd._threads.Future[None](), mock.Mock(__repr__=mock.Mock())
+        future.add_done_callback(callback)
+        future.set_result(None)
+        future.remove_done_callback(callback)
+        self.assertEqual(vars(type(callback))["__repr__"].call_count, 0)  # Ctrl-C is lost in there
+
     def test_interrupted_check_cannot_drop_a_callback(self) -> None:
         def interrupt(_: object) -> None:
             if threading.current_thread() is threading.main_thread():
