@@ -20,7 +20,7 @@ from .errors import Broken, Closed, Error, Lost, NotHeld, Rejected, Unavailable,
 
 
 class LostBeforeRelease(Lost, NotHeld):
-    """Raised by a with block whose hold has ended early, although no loss was signaled."""
+    """Raised by a with block whose hold has been given up before the block's end."""
 
 
 class BaseLock:
@@ -33,7 +33,7 @@ class BaseLock:
         self._record_hold = _telemetry.start_hold(grant)
         # Acquired by the first call to release(), and unlocked only if a delayed release fails.
         self._release_once = threading.Lock()
-        self._last_block_ended = False
+        self._rejects_blocks = False  # set when the last block or an iteration ends
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {', '.join(self.names)} token={self.token} held={not self._grant.error()}>"
@@ -137,8 +137,8 @@ class BaseLock:
         """Register a with block, and return the error that keeps its body from running, if any."""
         _nesting.enter(self._grant)
         self._grant.blocks[object()] = Caller()  # close ends the grant, and then reads this
-        if self._last_block_ended and not self._grant.delay_requested:
-            self._grant.end_by_release()  # the other thread may not have done that yet
+        if self._rejects_blocks and not self._grant.delay_requested:  # the release may be imminent
+            return self._grant.error() or self._grant.released_error()
         return self._grant.error()
 
     def _end_block(self, exc: BaseException | None) -> bool:
@@ -162,7 +162,7 @@ class BaseLock:
                 break
         if blocks:
             return False
-        self._last_block_ended = True
+        self._rejects_blocks = True
         return not blocks  # a block that starts now is either registered or sees the flag
 
     def _begin_iteration(self, min_term: int | None, priority: int) -> bool:
@@ -176,17 +176,20 @@ class BaseLock:
     def _end_iteration(self, abandoned: bool) -> bool:
         """Unregister an iteration, and return whether the caller must release the lock.
 
-        The with block of another caller sees the hold end, and then releases it. If the campaign
-        was abandoned, any with block continues to lead.
+        The with block of another caller loses the lock, and releases it at its own end. If the
+        campaign was abandoned, any with block continues to lead.
         """
         grant = self._grant
         _nesting.leave(grant)
         grant.user = None
         if abandoned and grant.blocks:
             return False
-        announce_release(grant)
-        grant.end_by_release()  # a block that starts now is either registered or sees the end
-        return not grant.is_used_by_another(Caller()) and not self._release_if_outer_ended()
+        self._rejects_blocks = True  # a block that starts now is either registered or sees the flag
+        if not grant.is_used_by_another(Caller()):
+            return not self._release_if_outer_ended()
+        if not grant.error():
+            grant.end(LostBeforeRelease(wire.NOT_HELD, f"{self.names[0]}: the campaign's iteration has ended"))
+        return False
 
     def _skip_release(self) -> bool:
         """Return whether the end of a with block must keep the lease. Raises an unreported loss."""

@@ -253,9 +253,9 @@ class Client(BaseClient):
     ) -> Generator[Lock, None, None]:
         """Run for election, and yield a lock each time this client becomes the leader.
 
-        The client resigns at the end of each loop iteration. If another thread is in a with block,
-        the lock is released when that ends. The client also resigns when the generator is closed or
-        garbage collected, unless a with block is using the lock.
+        The client resigns at the end of each loop iteration. A with block in another thread then
+        loses the lock, which is released when the block ends. The client also resigns when the
+        generator is closed or garbage collected, unless a with block is using the lock.
 
         Args:
             name: The name of the election.

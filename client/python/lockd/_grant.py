@@ -168,7 +168,10 @@ class Grant:
 
     def end_by_release(self) -> None:
         if not self.error():
-            self.end(error_for_code(wire.NOT_HELD, f"{self.names[0]}: released"))
+            self.end(self.released_error())
+
+    def released_error(self) -> Error:
+        return error_for_code(wire.NOT_HELD, f"{self.names[0]}: released")
 
     def report_lease_break(self, error: Broken | None) -> None:
         """Record a pending break, if any. It does not shorten the lease."""

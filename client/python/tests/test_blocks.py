@@ -149,6 +149,23 @@ class BlockTest(unittest.IsolatedAsyncioTestCase):
         await self.assert_lost(task)
         self.assertTrue((await election).held)
 
+    async def test_iteration_signals_a_loss_to_another_threads_block(self) -> None:
+        entered, lost = threading.Event(), threading.Event()
+
+        def work(lock: lockd.Lock) -> None:
+            with self.assertRaises(lockd.Lost), lock:
+                lock.on_lost(lost.set)
+                entered.set()
+                self.assertTrue(lock.wait_ended(TIMEOUT) and lock.lost and lost.wait(TIMEOUT))
+                self.assertTrue(self.other.check_token(self.name, lock.token))
+
+        campaign = self.other.campaign(self.name)
+        with ThreadPoolExecutor() as pool:
+            worker = pool.submit(work, next(campaign))
+            entered.wait(TIMEOUT)
+            next(campaign)
+        worker.result()
+
     async def test_iteration_resigns_under_a_block_of_its_own_task(self) -> None:
         campaign = self.client.campaign(self.name)
         async with await campaign.__anext__() as first:
