@@ -17,6 +17,7 @@ import threading
 import weakref
 from collections.abc import Callable, Iterator
 from concurrent.futures import InvalidStateError
+from types import FrameType
 from typing import Any, Generic, TypeVar, cast
 
 from . import _clock, _green
@@ -227,7 +228,7 @@ class Caller:
     """Identifies the task, greenlet or thread that created it, without keeping that alive."""
 
     def __init__(self) -> None:
-        marker: Any = asyncio.current_task() if in_event_loop() else None
+        marker: Any = calling_task()
         if marker is None:
             marker = _green.current_greenlet()
         if marker is None:
@@ -247,6 +248,20 @@ class Caller:
 
 def in_event_loop() -> bool:
     return asyncio._get_running_loop() is not None
+
+
+def calling_task() -> asyncio.Task[Any] | None:
+    """Return the task that the caller belongs to, if any.
+
+    The thread's current task is not enough, because other greenlets run while a task waits.
+    """
+    task = asyncio.current_task() if in_event_loop() else None
+    if not task or not (root := getattr(task.get_coro(), "cr_frame", None)):
+        return task
+    frame: FrameType | None = sys._getframe(1)
+    while frame and frame is not root:
+        frame = frame.f_back
+    return task if frame else None
 
 
 def begin_exit(release: bool) -> None:

@@ -328,7 +328,7 @@ def _is_interruption(error: object) -> bool:
 
     A cancellation counts too, because asyncio.run delivers Ctrl-C and SystemExit that way.
     """
-    task = asyncio.current_task() if error is not None and _threads.in_event_loop() else None
+    task = None if error is None else _threads.calling_task()
     if sys.version_info >= (3, 11) and task and task.cancelling():
         return True  # the error of a TaskGroup does not refer to the cancellation
     seen: set[int] = set()

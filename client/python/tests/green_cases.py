@@ -38,6 +38,7 @@ import time
 import unittest
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from unittest import mock
 
 import lockd
 from lockd import _threads
@@ -212,6 +213,16 @@ class GreenTest(unittest.TestCase):
             client.lock(self.name) as lock,
         ):
             self.assertTrue(client.check_token(self.name, lock.token))
+
+    def test_close_in_a_task_waits_for_the_block_of_a_greenlet(self) -> None:
+        async def close() -> None:
+            join(green.spawn(lock.__enter__))  # runs while the task is the thread's current one
+            self.client.close()
+
+        lock = self.client.lock(self.name)
+        with mock.patch("lockd._engine._MAX_BLOCK_WAIT", 0):
+            asyncio.run(close())
+        self.assertTrue(self.other.holders(self.name))
 
     def test_unreachable_node(self) -> None:
         with socket.socket() as unused:
