@@ -264,14 +264,16 @@ class BlockTest(unittest.IsolatedAsyncioTestCase):
                 raise KeyError
 
         async def main() -> None:
-            async with lockd.AsyncClient(ttl=600, timeout=TIMEOUT) as client, asyncio.TaskGroup() as group:
-                await client.lock(self.name)
+            async with self.client, asyncio.TaskGroup() as group:
+                await self.client.lock(self.name)
                 group.create_task(child(task))
 
         finish, task = threading.Event(), asyncio.create_task(main())
         self.addCleanup(finish.set)
-        with self.assertRaisesRegex(Exception, "TaskGroup"):
+        # Since Python 3.13, the group cancels the task again, which interrupts the wait for close.
+        with self.assertRaises(asyncio.CancelledError if sys.version_info >= (3, 13) else Exception):
             await task
+        await self.client.aclose()
         self.assertTrue(self.other.holders(self.name))
 
     async def test_callbacks_need_no_parameter(self) -> None:
