@@ -18,6 +18,7 @@ from ._durations import Duration, nanoseconds
 from ._grant import Grant
 from ._listing import Pages
 from ._options import LockOptions, campaign_options, read_lease_ttl
+from ._tasks import YieldOnError
 from ._threads import Future
 from ._views import Event, Holder, LockInfo, Summary, TokenCheck, Waiter, find_leader
 from ._watch import Feed
@@ -82,22 +83,25 @@ class AsyncLock(BaseLock):
         """Release the lock, like Lock.release. The release continues if the caller is canceled."""
         with self._release_job() as job:
             if job:
-                await job.async_result()
+                await job.cleanup_result()
 
     async def set_value(self, value: str | bytes) -> None:
         """Replace the value that other clients can read from the lock."""
-        await self._set_value(value).async_result()
+        async with YieldOnError():
+            await self._set_value(value).async_result()
 
     async def nominate(self, to: Waiter | None = None) -> None:
         """Select the waiter that receives the lock when it is released, like Lock.nominate."""
-        await self._nominate(to).async_result()
+        async with YieldOnError():
+            await self._nominate(to).async_result()
 
     async def hand_over(self, to: Waiter | None = None, *, timeout: Duration = 10) -> None:
         """Nominate a waiter, wait up to timeout until it has prepared, and release the lock.
 
         If the nomination fails or the caller is canceled while waiting, the lock is not released.
         """
-        await self._wait_for_successor(to, timeout).async_result()
+        async with YieldOnError():
+            await self._wait_for_successor(to, timeout).async_result()
         await self.release()
 
     async def wait_ended(self) -> None:
@@ -136,13 +140,14 @@ class AsyncLeasedLock(AsyncLock, BaseLease):
 
         Raises Lost or NotHeld if the lease has ended.
         """
-        await self._renew(ttl).async_result()
+        async with YieldOnError():
+            await self._renew(ttl).async_result()
 
     async def release(self, *, after: Duration | None = None) -> None:
         """Release the lease, optionally with a delay. See LeasedLock.release."""
         with self._release_job(after) as job:
             if job:
-                await job.async_result()
+                await job.cleanup_result()
 
 
 class PendingLock(Coroutine[Any, Any, L]):
@@ -344,11 +349,12 @@ class AsyncClient(BaseClient):
     async def _acquire(
         self, lock_class: type[L], names: tuple[str, ...], options: LockOptions, lease_ttl: int = 0
     ) -> L:
-        with (
-            prepare_in_current_loop(options.get("prepare")) as on_nominated,
-            self._acquire_job(names, options, on_nominated, lease_ttl) as job,
-        ):
-            grant = await job.async_result()
+        async with YieldOnError():
+            with (
+                prepare_in_current_loop(options.get("prepare")) as on_nominated,
+                self._acquire_job(names, options, on_nominated, lease_ttl) as job,
+            ):
+                grant = await job.async_result()
         return lock_class(self._worker, grant)
 
     async def _wait_for_lease(self, new_job: Callable[[], Job[Grant]]) -> AsyncLeasedLock:

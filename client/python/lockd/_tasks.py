@@ -49,6 +49,20 @@ class Tasks:
                 task.result()
 
 
+class YieldOnError:
+    """Lets the event loop run before an Error leaves the async with block.
+
+    A task whose calls all fail at once could otherwise never be canceled for the loss of its lock.
+    """
+
+    async def __aenter__(self) -> None:
+        pass
+
+    async def __aexit__(self, exc_type: object, exc: object, traceback: object) -> None:
+        if isinstance(exc, Error):
+            await asyncio.sleep(0)
+
+
 def current_task() -> asyncio.Task[Any]:
     task = asyncio.current_task()
     assert task is not None

@@ -23,7 +23,7 @@ from ._log import log
 from ._loop import Loop
 from ._loop import call_when_done as call_when_done
 from ._loop import wait_for_future as wait_for_future
-from ._tasks import Tasks
+from ._tasks import Tasks, YieldOnError
 from ._threads import Caller, Future
 from .errors import Closed, Unavailable
 
@@ -251,6 +251,11 @@ class Job(Generic[T]):
             raise
 
     async def async_result(self) -> T:
+        async with YieldOnError():
+            return await self.cleanup_result()
+
+    async def cleanup_result(self) -> T:
+        """Like async_result, but fail without suspending, which a collected coroutine cannot do."""
         await _threads.stop_task_if_exiting()
         try:
             self._worker.call_soon(self._start)

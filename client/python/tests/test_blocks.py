@@ -299,6 +299,25 @@ class BlockTest(unittest.IsolatedAsyncioTestCase):
                     await items.__anext__()
                     self.assertTrue(ran.is_set())
 
+    async def test_calls_that_fail_at_once_let_the_loop_run(self) -> None:
+        lock, lease = await self.client.lock(self.name), await self.client.lease(self.name + "/lease", ttl=600)
+        await self.client.aclose()
+        calls: dict[str, Callable[[], Awaitable[object]]] = {
+            "set_value": lambda: lock.set_value("v"),
+            "nominate": lock.nominate,
+            "hand_over": lock.hand_over,
+            "renew": lambda: lease.renew(600),
+            "get": lambda: self.client.get(self.name),
+            "lock": lambda: self.client.lock(self.name, parent=lock),
+        }
+        for kind, call in calls.items():
+            with self.subTest(kind):
+                ran = asyncio.Event()
+                asyncio.get_running_loop().call_soon(ran.set)
+                with self.assertRaises(lockd.Error):
+                    await call()
+                self.assertTrue(ran.is_set())
+
     async def test_every_block_raises_the_loss(self) -> None:
         with self.assertRaises(lockd.Lost), self.other.lock(self.name) as lock, self.assertRaises(lockd.Lost), lock:
             break_hold(self.name, lock.token, grace=0)
