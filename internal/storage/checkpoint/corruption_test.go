@@ -367,7 +367,7 @@ func TestTimeoutExcludesSuspension(t *testing.T) {
 // TestCommitTimeout checks that a slow commit times out and makes the store unusable, because the
 // contents of the disk are then unknown.
 func TestCommitTimeout(t *testing.T) {
-	o := options(t.TempDir())
+	o := options(t.TempDir()).WithStalledCommits(t.Context().Done())
 	o.Timeout = time.Nanosecond
 	d, err := checkpoint.Open(o)
 	if err != nil {

@@ -49,6 +49,8 @@ type Options struct {
 	Reserve uint64
 
 	trace func(step string)
+	// commit commits a change set. If nil, badger.Txn.Commit is used.
+	commit func(*badger.Txn) error
 	// compactBytes is the amount of obsolete data that triggers a compaction. If zero,
 	// VolumeLimits.MaxGarbage is used.
 	compactBytes int
@@ -100,6 +102,9 @@ func Open(o Options) (_ *Disk, err error) {
 	}
 	if o.Timeout == 0 {
 		o.Timeout = DefaultTimeout
+	}
+	if o.commit == nil {
+		o.commit = (*badger.Txn).Commit
 	}
 	limits := LimitsFor(o.Dir)
 	if o.Reserve == 0 {
@@ -229,7 +234,8 @@ func (d *Disk) Flush(s ChangeSet) error {
 		return d.fail(err)
 	}
 	// Do not discard txn after a timeout. Commit may still be using it, and discards it when done.
-	if err := runWhileDiskWorks(d.opt.Timeout, "commit", txn.Commit, d.probeDisk); err != nil {
+	commit := func() error { return d.opt.commit(txn) }
+	if err := runWhileDiskWorks(d.opt.Timeout, "commit", commit, d.probeDisk); err != nil {
 		return d.fail(fmt.Errorf("checkpoint: write change set at index %d: %w", s.Index, err))
 	}
 	s.Installed = false

@@ -28,6 +28,15 @@ func (o Options) WithTrace(trace func(step string)) Options {
 	return o
 }
 
+// WithStalledCommits returns a copy of o whose commits do not return until resume is closed.
+func (o Options) WithStalledCommits(resume <-chan struct{}) Options {
+	o.commit = func(txn *badger.Txn) error {
+		defer func() { <-resume }()
+		return txn.Commit()
+	}
+	return o
+}
+
 // SetTimeout changes the timeout of an open store, so that Close can succeed after a forced
 // timeout.
 func (d *Disk) SetTimeout(timeout time.Duration) { d.opt.Timeout = timeout }
