@@ -46,7 +46,7 @@ func (n *node) leases(ctx context.Context, name string, id session.ID) ([]httpap
 	for _, l := range tableLeases {
 		leases = append(leases, httpapi.Lease{
 			Token: l.Token, Names: l.Names, Mode: l.Mode, Limit: int(l.Limit), AnyLimit: l.AnyLimit, SlotCount: l.Count,
-			Slots: l.Slots, PreviousEndReason: l.Last.How,
+			Slots: l.Slots, PreviousEndReason: l.Last.How, PreviousResult: l.LastResult,
 		})
 	}
 	return leases, err

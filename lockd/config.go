@@ -229,6 +229,10 @@ type Config struct {
 	// Names that match no prefix have the class "other".
 	LockClasses []string
 
+	// JobPrefixes lists the name prefixes of the locks that are monitored as jobs. The metrics
+	// report the last outcome and the last success of each such lock. Set it on every node.
+	JobPrefixes []string
+
 	// MaxClusterVersion prevents the cluster version from being raised above this value, so that
 	// the nodes can be rolled back to an earlier version of lockd. It has no effect if the cluster
 	// version is already higher. If it is zero, the cluster version is raised as soon as every
@@ -340,6 +344,7 @@ func (c *Config) Validate() error {
 		cfg.checkMembers(),
 		cfg.checkHistory(),
 		metrics.CheckClasses(cfg.LockClasses),
+		metrics.CheckPrefixes("JobPrefixes", cfg.JobPrefixes),
 	}
 	errs = append(errs, checkAddress("ListenClient", cfg.ListenClient),
 		checkAddress("ListenRaft", cfg.ListenRaft), cfg.checkMembership())

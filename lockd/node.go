@@ -385,6 +385,7 @@ func (n *node) createComponents(result *bootstrap.Result) (err error) {
 		Raft:                &n.raft,
 		LocalLeader:         n.leader,
 		History:             n.history,
+		JobPrefixes:         n.config.JobPrefixes,
 		Nodes:               n.directory.Nodes,
 		CheckGrowth:         n.checkGrowth,
 		CheckNode:           n.checkNode,

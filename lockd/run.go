@@ -145,6 +145,7 @@ func (n *node) registerGauges() (stop func() error, err error) {
 		Name:     n.directory.Name,
 		Gossip:   n.gossip,
 		History:  n.history,
+		IsJob:    n.clients.IsJob,
 		MaxState: n.budget.Limit(),
 		Conflict: n.monitor.Conflict,
 	}

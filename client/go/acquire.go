@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/lockd/lockd/internal/clientcore"
@@ -166,10 +167,11 @@ func (c *Client) acquireWithOwner(ctx context.Context, req *acquireRequest, owne
 		msg.Parent = token
 	}
 	isLease := msg.LeaseTTL > 0
-	// Leases and traced requests carry their own metadata. Other holds inherit the session's
-	// metadata.
-	if len(msg.Trace) > 0 || isLease {
-		msg.Metadata = c.callerMetadata(ctx, req.session.cfg.Identity, msg.Trace)
+	// Leases, candidates and traced requests carry their own metadata. Other holds inherit the
+	// session's metadata.
+	if isCandidate := req.op == opCampaign; len(msg.Trace) > 0 || isLease || isCandidate {
+		msg.Metadata = c.callerMetadata(ctx,
+			wire.Metadata{Identity: req.session.cfg.Identity, Trace: msg.Trace, Candidate: isCandidate})
 	}
 	call := newCall(req.op, msg.Names[0])
 	call.callerCtx, call.acquire, call.hooks = callerCtx, msg, req.hooks
@@ -191,8 +193,11 @@ func (c *Client) acquireWithOwner(ctx context.Context, req *acquireRequest, owne
 	r.waitTrace = msg.Trace
 	hasHooks := req.onQueued != nil || msg.Trace != nil || call.metered
 	leaseWasValid := hasHooks && isLease && c.clock.now() < r.firstSent+leaseValidity(msg.LeaseTTL)
-	stopObserving()
+	linkToBlockers(span, call.blockedBy, stopObserving())
 	c.telemetry.endWait(ctx, span, req, c.clock.monotonic()-start, r)
+	if r.lock != nil {
+		c.telemetry.startHold(r.lock)
+	}
 	// The application's callback, exporter or meter may have outlasted the grant.
 	switch {
 	case leaseWasValid && c.clock.now() >= r.firstSent+leaseValidity(msg.LeaseTTL):
@@ -207,19 +212,20 @@ func (c *Client) acquireWithOwner(ctx context.Context, req *acquireRequest, owne
 }
 
 // observeQueue reports the request's queue position and the current holders to the OnQueued
-// callback and the trace span, if either is in use. The returned function stops the reporting
-// goroutine and waits for it to exit.
+// callback, if that or the trace span is in use. The returned function stops the reporting
+// goroutine, waits for it to exit, and returns those holders.
 func (c *Client) observeQueue(
 	ctx context.Context,
 	req *acquireRequest,
 	call *pendingCall,
 	span trace.Span,
-) (stop func()) {
+) (stop func() []Holder) {
 	if req.msg.Wait == 0 || req.onQueued == nil && !span.IsRecording() {
-		return func() {}
+		return func() []Holder { return nil }
 	}
 	call.queued = make(chan uint64, 1)
 	ctx, cancel := context.WithCancel(ctx)
+	var holders []Holder
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		var ahead uint64
@@ -228,26 +234,28 @@ func (c *Client) observeQueue(
 		case <-ctx.Done():
 			return
 		}
+		span.SetAttributes(attribute.Int64("lockd.queue.ahead", int64(ahead)))
 		// Use a linearizable read, because a stale read could miss the hold that blocks this
 		// request.
 		info, err := c.Get(ctx, req.msg.Names[0], Limit(10))
 		if err != nil {
 			info = LockInfo{} // report the position without the holders
 		}
-		linkToHolders(span, int(ahead), info.Holders)
+		holders = slices.Clone(info.Holders)
 		if req.onQueued != nil && ctx.Err() == nil {
 			req.onQueued(QueueInfo{Ahead: int(ahead), Holders: info.Holders})
 		}
 	})
-	return func() {
+	return func() []Holder {
 		cancel()
 		wg.Wait()
+		return holders
 	}
 }
 
 // WithLock acquires the named lock, calls fn, and releases the lock when fn returns or panics. The
 // context passed to fn is canceled when ctx is canceled or the lock is no longer guaranteed to be
-// held.
+// held. The release reports [ResultOf] the error of fn. A panic counts as a failure.
 //
 // WithLock returns the errors of fn and [Lock.Unlock], combined with [errors.Join]. If the hold
 // ended while fn was running, the error matches [ErrLockLost], unless fn called Unlock itself. If
@@ -271,10 +279,11 @@ func (c *Client) WithLock(
 func (c *Client) runLocked(ctx context.Context, l *Lock, fn func(context.Context) error) (err error) {
 	inner, cancel := context.WithCancelCause(l.Context())
 	stop := context.AfterFunc(ctx, func() { cancel(context.Cause(ctx)) })
+	var lossErr error
+	result := Result{Outcome: OutcomeFailed} // unless fn returns
 	defer func() {
 		stop()
 		cancel(ErrReleased)
-		lossErr := l.lossCause()
 		unlockCtx, cancelUnlock := context.WithTimeout(context.WithoutCancel(ctx), c.cfg.RequestTimeout)
 		defer cancelUnlock()
 		unlockErr := l.Unlock(unlockCtx)
@@ -284,9 +293,11 @@ func (c *Client) runLocked(ctx context.Context, l *Lock, fn func(context.Context
 			err = errors.Join(err, unlockErr)
 		}
 	}()
-	defer l.work.End()
+	defer func() { lossErr = l.endWork(result) }()
 	if !l.beginWork() {
 		return nil // the deferred function returns the cause
 	}
-	return fn(&holdContext{Context: inner, err: func() error { return firstError(l.Err(), ctx.Err()) }})
+	err = fn(&holdContext{Context: inner, err: func() error { return firstError(l.Err(), ctx.Err()) }})
+	result = ResultOf(err)
+	return err
 }

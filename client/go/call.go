@@ -38,7 +38,9 @@ type pendingCall struct {
 	buildRequest func(id uint64, r wire.Request) wire.Message
 
 	callerCtx context.Context // the caller's context; acquire only
-	hooks     *holdHooks      // acquire only
+	// releaseOptions are sent with the release of the hold that an acquire call has produced.
+	releaseOptions []wire.Option
+	hooks          *holdHooks // acquire only
 
 	// The caller computes these fields, because a step must not call into a context or a meter.
 	externalLeaseID bool // see hasExternalLeaseID
@@ -61,6 +63,10 @@ type pendingCall struct {
 	outstandingAttempts int           // attempts sent and not known to have failed
 
 	nominationIndex uint64 // log index of the latest nomination as successor
+
+	// blockedBy lists the holds for which a traced request has waited. It is final once the call
+	// has finished.
+	blockedBy []wire.Blocker
 }
 
 // A result is the outcome of a pendingCall.
@@ -97,6 +103,13 @@ func (c *pendingCall) finish(r result) {
 	if !c.finished {
 		c.finished, c.result = true, r
 		close(c.done)
+	}
+}
+
+// noteBlockers stores the blockers in the body of the call's last response, if it has any.
+func (c *pendingCall) noteBlockers(body any) {
+	if out, ok := body.(*wire.Outcome); ok && !c.finished {
+		c.blockedBy = out.BlockedBy
 	}
 }
 

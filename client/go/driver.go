@@ -89,7 +89,7 @@ func newDriver(s *Session) (*driver, error) {
 		core:           core,
 		stopped:        err != nil,
 		instance:       s.instance,
-		metadata:       s.c.metadata(s.cfg.Identity, nil),
+		metadata:       s.c.metadata(wire.Metadata{Identity: s.cfg.Identity}),
 		calls:          make(map[clientcore.CallID]*pendingCall),
 		holds:          make(map[clientcore.CallID]*Lock),
 		successorReady: make(map[uint64]chan struct{}),
@@ -394,6 +394,7 @@ func (d *driver) handleAcquired(now time.Duration, e clientcore.Acquired) {
 	if !ok {
 		panic(fmt.Sprintf("client: %q was granted without an outcome", call.name))
 	}
+	call.noteBlockers(out)
 	// A node that runs an older version of lockd ignores SlotCount and grants a single slot.
 	countIgnored := call.acquire.SlotCount > 1 && out.Slot == 0
 	if countIgnored {
@@ -444,6 +445,7 @@ func (d *driver) handleFinished(now time.Duration, e clientcore.Finished) {
 		d.failLeaseCall(call)
 	}
 	delete(d.calls, e.Call)
+	call.noteBlockers(e.Body)
 	switch {
 	case e.Code == clientcore.Done && call.op == opUpdateKeys:
 		out, _ := e.Body.(*wire.Outcome)
@@ -496,6 +498,7 @@ func (d *driver) release(now time.Duration, call *pendingCall, l *Lock) {
 		return
 	}
 	d.removeHold(l)
+	l.acquireCall.releaseOptions = optionList(l.releaseOptions())
 	id, err := d.core.Release(now, l.callID)
 	if err != nil { // the core has already detected the loss of the session
 		call.fail(&Error{Known: true, Err: ErrSessionExpired})

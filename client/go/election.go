@@ -75,7 +75,7 @@ func (c *Client) Leader(ctx context.Context, name string, opts ...ReadOption) (L
 		return Leader{}, err
 	}
 	for _, h := range info.Holders {
-		if h.Mode == ModeExclusive && h.Ended == EndUnknown {
+		if h.Mode == ModeExclusive && h.Ended == EndUnknown && h.Retained == EndUnknown {
 			return Leader{
 				Identity: h.Identity, Host: h.Host, Session: h.Session, Token: h.Token, Value: h.Value, Since: h.Since,
 			}, nil
@@ -149,7 +149,10 @@ func (c *Client) lead(ctx context.Context, l *Leadership, cb Callbacks) error {
 		defer stop()
 		hasLed, leadErr = true, cb.Lead(ctx, l)
 		lossErr = l.lossCause()
-		return nil
+		if errors.Is(leadErr, ErrStop) {
+			return nil
+		}
+		return leadErr
 	})
 	if hasLed && cb.Lost != nil {
 		switch {

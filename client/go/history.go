@@ -30,6 +30,14 @@ type HistoryQuery struct {
 	// [EndBroken] also selects holds that ended for another reason while a break was pending.
 	Ended []EndReason
 
+	// Outcomes selects only the holds with one of these outcomes, if it is not empty.
+	// [OutcomeSucceeded] also selects all summaries, which may count holds without an outcome.
+	Outcomes []Outcome
+
+	// Latest selects the last run of each lock: of the matching holds whose holder has stopped,
+	// only the last. Holds that are still running are listed too.
+	Latest bool
+
 	// Limit is the maximum number of holds, and separately of summaries and of failed waits. The
 	// newest are returned. Zero means [MaxHistoryLimit].
 	Limit int
@@ -79,7 +87,7 @@ type History struct {
 	Summaries []HistorySummary
 
 	// FailedWaits lists the requests that left the queue without a grant, in the order in which
-	// they left. It is empty if the query selects end reasons.
+	// they left. It is empty if the query sets Ended, Outcomes or Latest.
 	FailedWaits []FailedWait
 
 	// WaitSummaries counts the failed waits that were not recorded individually, oldest first.
@@ -101,9 +109,27 @@ type HoldRecord struct {
 	Ended time.Time
 	How   EndReason // reason the hold ended
 
-	Name   string // lock name
-	Origin Origin
-	Waited time.Duration // time in the queue before the grant; 0 if unknown
+	Name      string // lock name
+	Origin    Origin
+	Waited    time.Duration // time in the queue before the grant; 0 if unknown
+	WaitKnown bool          // a node has observed the grant, so a Waited of 0 means that there was no wait
+
+	// Result is the holder's report on its work. Its Outcome is [OutcomeInterrupted] if the hold
+	// was lost without a report.
+	Result Result
+	// Liveness is [LivenessDisconnected] or [LivenessUnresponsive] if the holder's session expired
+	// in that state, and otherwise [LivenessUnknown].
+	Liveness LivenessState
+
+	// Retained reports that the holder has stopped, and that the hold then remained for its minimum
+	// hold time or because of a delayed release. Such a hold has no Session.
+	Retained bool
+	// Worked is the time from the grant until the holder stopped if Retained is set. It is 0 for
+	// other holds, and below cluster version 7.
+	Worked time.Duration
+	// FreeAt is the time at which a retained hold will end. It is zero if the hold has ended or is
+	// not retained.
+	FreeAt time.Time
 
 	// Break is the operator's request to break the hold, or the zero value if there was none. It is
 	// also set if the holder released the lock within the grace period.
@@ -132,6 +158,11 @@ type HistorySummary struct {
 	Count   int           // number of holds or waits
 	Total   time.Duration // total duration
 	Longest time.Duration // longest duration
+
+	// Waited and LongestWait are the total and the longest time in the queue before the grant of
+	// a hold. Unless WaitKnown is set, they omit some of the holds.
+	Waited, LongestWait time.Duration
+	WaitKnown           bool
 }
 
 // A FailedWait is a request that left the queue without a grant.
@@ -176,6 +207,11 @@ func (q *HistoryQuery) validate() error {
 	case q.Limit < 0 || q.Limit > MaxHistoryLimit:
 		return fmt.Errorf("limit %d is not between 0 and %d", q.Limit, MaxHistoryLimit)
 	}
+	for _, outcome := range q.Outcomes {
+		if outcome > OutcomeInterrupted {
+			return fmt.Errorf("unknown outcome %d", outcome)
+		}
+	}
 	for _, reason := range q.Ended {
 		if reason == EndUnknown || reason > EndForgotten {
 			return fmt.Errorf("unknown end reason %d", reason)
@@ -202,6 +238,10 @@ func (q *historyQuery) encode(now time.Time) *wire.History {
 	for _, reason := range slices.Compact(slices.Sorted(slices.Values(q.Ended))) {
 		req.EndReasons = append(req.EndReasons, uint16(reason))
 	}
+	for _, outcome := range slices.Compact(slices.Sorted(slices.Values(q.Outcomes))) {
+		req.Outcomes = append(req.Outcomes, uint16(outcome))
+	}
+	req.Latest = q.Latest
 	return req
 }
 

@@ -28,6 +28,9 @@ func mergeHistory(q *historyQuery, responses []historyResponse, now time.Time) H
 	var uncountedHolds, uncountedWaits []Period
 	h.Summaries, uncountedHolds = mergeSummaries(parts, false, h.Holds)
 	h.WaitSummaries, uncountedWaits = mergeSummaries(parts, true, nil)
+	if q.Latest {
+		h.keepLatest()
+	}
 	for _, p := range parts {
 		h.Coverage = unionPeriods(h.Coverage, p.coverage)
 		if p.cutoff.After(h.Cutoff) {
@@ -100,6 +103,30 @@ func (q *historyQuery) matches(hold *HoldRecord) bool {
 		(len(q.Ended) == 0 || slices.Contains(q.Ended, hold.How))
 }
 
+// selects reports whether q selects holds with the given outcome.
+func (q *historyQuery) selects(outcome Outcome) bool {
+	return len(q.Outcomes) == 0 || slices.Contains(q.Outcomes, outcome)
+}
+
+// keepLatest keeps the running holds and the last run of each lock. That run is a summary if no
+// node lists it individually.
+func (h *History) keepLatest() {
+	last := make(map[string]HoldRecord)
+	isRunning := func(r HoldRecord) bool { return r.Ended.IsZero() && !r.Retained }
+	for _, r := range h.Holds {
+		// A hold that is still retained is newer than those that have ended.
+		other, ok := last[r.Name]
+		if !isRunning(r) && (!ok || r.Ended.IsZero() || (!other.Ended.IsZero() && !r.Ended.Before(other.Ended))) {
+			last[r.Name] = r
+		}
+	}
+	h.Holds = slices.DeleteFunc(h.Holds, func(r HoldRecord) bool { return !isRunning(r) && r.Token != last[r.Name].Token })
+	h.Summaries = slices.DeleteFunc(h.Summaries, func(s HistorySummary) bool {
+		r, ok := last[s.Name]
+		return ok && (r.Ended.IsZero() || !s.To.After(r.Ended.Add(maxHistorySkew)))
+	})
+}
+
 // keepNewest sorts records by time and returns the last limit of them. If it omits any, it advances
 // cutoff to the time of the newest omitted record.
 func keepNewest[T any](records []T, limit int, cutoff *time.Time, timeOf func(T) time.Time) []T {
@@ -157,15 +184,24 @@ func (r *historyResponse) decode(q *historyQuery, now time.Time) historyPart {
 	}
 	for i := range r.reply.Holds {
 		hold := r.decodeHold(&r.reply.Holds[i])
-		if hold.Name = cmp.Or(hold.Name, q.Name); r.reply.Filtered || q.matches(&hold) {
+		if hold.Name = cmp.Or(hold.Name, q.Name); (r.reply.Filtered || q.matches(&hold)) &&
+			q.selects(hold.Result.Outcome) {
 			p.holds[pastHoldKey{hold.Name, hold.Token}] = hold
 		}
 	}
-	for i, s := range slices.Concat(r.reply.Summaries, r.reply.WaitSummaries) {
-		key := summaryKey{s.Name, s.Minute, i >= len(r.reply.Summaries)}
-		p.summaries[key] = HistorySummary{r.periodOf(s.Period), s.Name, int(s.Count), s.Total, s.Longest}
+	summaries, waitSummaries, failedWaits := r.reply.Summaries, r.reply.WaitSummaries, r.reply.FailedWaits
+	if !q.selects(OutcomeSucceeded) {
+		summaries = nil
 	}
-	for _, w := range r.reply.FailedWaits {
+	if len(q.Outcomes) > 0 || q.Latest {
+		waitSummaries, failedWaits = nil, nil
+	}
+	for i, s := range slices.Concat(summaries, waitSummaries) {
+		p.summaries[summaryKey{s.Name, s.Minute, i >= len(summaries)}] = HistorySummary{
+			r.periodOf(s.Period), s.Name, int(s.Count), s.Total, s.Longest, s.Waited, s.LongestWait, s.WaitKnown,
+		}
+	}
+	for _, w := range failedWaits {
 		p.waits[failedWaitKey{w.Name, w.Session.Index, w.Seq}] = FailedWait{
 			Person: decodePerson(w.Metadata), Name: w.Name, Session: SessionID(w.Session.Public()), Mode: w.Mode,
 			Origin: decodeOrigin(w.Metadata, w.Account), Outcome: w.Code.String(),
@@ -179,7 +215,11 @@ func (r *historyResponse) decodeHold(w *wire.HoldRecord) HoldRecord {
 	hold := HoldRecord{
 		Person: decodePerson(w.Metadata), Token: w.Token, Session: SessionID(w.Session.Public()), Mode: w.Mode,
 		Began: r.timeOf(w.StartedAgo), How: w.EndReason, Name: w.Name, Origin: decodeOrigin(w.Metadata, w.Account),
-		Waited: w.Waited, BeganEstimated: w.StartEstimated,
+		Waited: w.Waited, WaitKnown: w.WaitKnown || w.Waited > 0, BeganEstimated: w.StartEstimated,
+		Result: w.Result.After(w.EndReason), Liveness: w.Liveness, Retained: w.Retained, Worked: w.Worked,
+	}
+	if w.FreeIn > 0 {
+		hold.FreeAt = r.timeOf(-w.FreeIn)
 	}
 	if w.EndReason != EndUnknown {
 		hold.Ended = r.timeOf(w.EndedAgo)
@@ -229,11 +269,13 @@ func (p *historyPart) knowsEnded(key pastHoldKey, lagging *historyPart) bool {
 func combineHolds(a, b HoldRecord) HoldRecord {
 	if b.How != EndUnknown && (a.How == EndUnknown || (a.How == EndForgotten && b.How != EndForgotten)) {
 		a, b = b, a
+	} else if a.How == b.How && b.Retained && !a.Retained {
+		a, b = b, a
 	}
 	if a.BeganEstimated && (!b.BeganEstimated || b.Began.Before(a.Began)) { // an estimate is an upper bound
 		a.Began, a.BeganEstimated = b.Began, b.BeganEstimated
 	}
-	a.Waited = max(a.Waited, b.Waited)
+	a.Waited, a.WaitKnown = max(a.Waited, b.Waited), a.WaitKnown || b.WaitKnown
 	a.Origin.Account = cmp.Or(a.Origin.Account, b.Origin.Account)
 	if a.FirstBreak == (BreakRecord{}) && b.FirstBreak != (BreakRecord{}) && b.How == a.How {
 		a.Break = b.Break // a may not have seen the last break yet

@@ -70,6 +70,7 @@ func (p *historyPart) unlistedSummaries(ofWaits bool, listed []HoldRecord) map[s
 		for j := range list {
 			if s := &list[j].HistorySummary; p.counts(s, hold) {
 				s.Count, s.Total = s.Count-1, max(s.Total-hold.Ended.Sub(hold.Began), 0)
+				s.Waited = max(s.Waited-hold.Waited, 0)
 				break
 			}
 		}
@@ -80,7 +81,7 @@ func (p *historyPart) unlistedSummaries(ofWaits bool, listed []HoldRecord) map[s
 // counts reports whether the summary s of p includes a hold of its lock. That is the case if the
 // hold was released during s, and the node recorded that time completely but did not list the hold.
 func (p *historyPart) counts(s *HistorySummary, hold *HoldRecord) bool {
-	if s.Count == 0 || hold.How != EndReleased || !hold.Ended.After(p.cutoff) ||
+	if s.Count == 0 || hold.How != EndReleased || hold.Result.Outcome.Unfinished() || !hold.Ended.After(p.cutoff) ||
 		hold.Ended.Before(s.From.Add(-maxHistorySkew)) || hold.Ended.After(s.To.Add(maxHistorySkew)) {
 		return false
 	}

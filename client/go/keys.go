@@ -128,7 +128,7 @@ func (c *Client) UpdateKeysGuarded(
 		return 0, &Error{Code: uint16(wire.Invalid), Op: opUpdateKeys, Known: true, Err: err}
 	}
 	m := wire.UpdateKeys{Trace: encodeTrace(ctx), Keys: make([]wire.KeyUpdate, len(updates)), Guard: guard}
-	m.Metadata = c.callerMetadata(ctx, c.cfg.Identity, m.Trace)
+	m.Metadata = c.callerMetadata(ctx, wire.Metadata{Identity: c.cfg.Identity, Trace: m.Trace})
 	for i, u := range updates {
 		m.Keys[i] = wire.KeyUpdate(u)
 		m.Keys[i].Value = slices.Clone(u.Value)

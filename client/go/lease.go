@@ -60,16 +60,17 @@ func ParseLeaseRef(s string) (LeaseRef, error) {
 // The client does not renew a lease automatically; call [Lease.Renew] before it expires. A Lease is
 // safe for concurrent use.
 type Lease struct {
-	c          *Client
-	ref        LeaseRef
-	names      []string
-	floor      atomic.Uint64 // 0 if unknown
-	previous   Previous
-	slot       int
-	numWaiters int               // queue length after the grant
-	waitTrace  wire.TraceContext // span of the acquire request; nil if it was not traced
-	ctx        *holdContext
-	cancel     context.CancelCauseFunc
+	c              *Client
+	ref            LeaseRef
+	names          []string
+	floor          atomic.Uint64 // 0 if unknown
+	previous       Previous
+	previousResult Result
+	slot           int
+	numWaiters     int               // queue length after the grant
+	waitTrace      wire.TraceContext // span of the acquire request; nil if it was not traced
+	ctx            *holdContext
+	cancel         context.CancelCauseFunc
 
 	mu    sync.Mutex    // guards the fields below
 	until time.Duration // validity deadline in client time; 0 if unknown
@@ -93,6 +94,8 @@ type Lease struct {
 
 	// takeoverLeaseID is the new lease ID of an unconfirmed takeover, or zero if there is none.
 	takeoverLeaseID LeaseID
+
+	result Result // reported by the release
 }
 
 // Lease operation names for Error.Op.
@@ -212,7 +215,7 @@ func (c *Client) requestLease(ctx context.Context, req *acquireRequest, ttl time
 func (c *Client) newGrantedLease(ctx context.Context, ref LeaseRef, ttl time.Duration, r result) (*Lease, error) {
 	l := c.newLease(ctx, ref, Previous(r.outcome.PreviousHold), r.outcome.Floor)
 	l.slot, l.numWaiters = int(r.outcome.Slot)-1, int(r.outcome.WaitersBehind)
-	l.waitTrace = r.waitTrace
+	l.waitTrace, l.previousResult = r.waitTrace, r.outcome.PreviousResult
 	c.leases.applyEarlyRevocation(l)
 	if !r.wasQueued {
 		l.extend(r.firstSent, ttl)
@@ -538,12 +541,16 @@ func (l *Lease) ReleaseAfter(ctx context.Context, d time.Duration) error {
 	defer l.c.leases.beginRelease(l.ref)()
 	ctx, cancel := l.c.releaseContext(ctx, alreadyDone)
 	defer cancel()
-	req := newReleaseRPC(l.ref, d)
+	l.mu.Lock()
+	options := optionList(locktypes.Options{Result: l.result})
+	l.mu.Unlock()
+	req := newReleaseRPC(l.ref, d, options...)
 	req.timeout = timeout
 	m, err := l.c.giveUpLease(asCleanup(ctx), l.ref, req)
 	if err != nil {
 		if ctx.Err() != nil {
-			l.c.startCleanup(backgroundReleaseTimeout, func(ctx context.Context) { l.c.sendRelease(ctx, l.ref, d) })
+			l.c.startCleanup(backgroundReleaseTimeout,
+				func(ctx context.Context) { l.c.sendRelease(ctx, l.ref, d, options...) })
 		}
 		return err
 	}
@@ -554,19 +561,21 @@ func (l *Lease) ReleaseAfter(ctx context.Context, d time.Duration) error {
 }
 
 // sendRelease releases a lease on a best-effort basis. If that fails, the lease expires.
-func (c *Client) sendRelease(ctx context.Context, ref LeaseRef, after time.Duration) {
+func (c *Client) sendRelease(ctx context.Context, ref LeaseRef, after time.Duration, options ...wire.Option) {
 	defer c.leases.beginRelease(ref)()
-	_, _ = c.giveUpLease(ctx, ref, newReleaseRPC(ref, after))
+	_, _ = c.giveUpLease(ctx, ref, newReleaseRPC(ref, after, options...))
 }
 
-func newReleaseRPC(ref LeaseRef, after time.Duration) *rpc {
+func newReleaseRPC(ref LeaseRef, after time.Duration, options ...wire.Option) *rpc {
 	return &rpc{
 		op:             opRelease,
 		name:           ref.Name,
 		mutates:        true,
 		freesResources: true,
 		request: func(id uint64) wire.Message {
-			return &wire.ReleaseLease{ID: id, Name: ref.Name, Lease: wire.ID(ref.ID), Token: ref.Token, After: after}
+			return &wire.ReleaseLease{
+				ID: id, Name: ref.Name, Lease: wire.ID(ref.ID), Token: ref.Token, After: after, Options: options,
+			}
 		},
 	}
 }
@@ -582,6 +591,11 @@ func newReleaseRPC(ref LeaseRef, after time.Duration) *rpc {
 // lease may expire sooner. If the cluster rejects the request, call [Client.Lease] to get a new
 // handle to the old lease.
 func (l *Lease) TakeOver(ctx context.Context, ttl time.Duration) (*Lease, error) {
+	return l.takeOver(ctx, ttl, false)
+}
+
+// takeOver implements TakeOver. See wire.Metadata for isFinished.
+func (l *Lease) takeOver(ctx context.Context, ttl time.Duration, isFinished bool) (*Lease, error) {
 	if err := context.Cause(ctx); err != nil {
 		return nil, &Error{Op: opTakeOver, Name: l.ref.Name, Known: true, Err: err}
 	}
@@ -598,7 +612,7 @@ func (l *Lease) TakeOver(ctx context.Context, ttl time.Duration) (*Lease, error)
 	firstSent := time.Duration(-1)
 	id, isRetry := l.takeoverID(ctx)
 	trace := encodeTrace(ctx)
-	metadata := l.c.callerMetadata(ctx, l.c.cfg.Identity, trace)
+	metadata := l.c.callerMetadata(ctx, wire.Metadata{Identity: l.c.cfg.Identity, Trace: trace, Finished: isFinished})
 	m, err := l.c.giveUpLease(ctx, l.ref, &rpc{
 		op: opTakeOver, name: l.ref.Name, mutates: true, timeout: timeout,
 		onSend: func(now time.Duration) {

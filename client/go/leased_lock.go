@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"go.opentelemetry.io/otel/trace"
@@ -60,6 +61,10 @@ func (c *Client) lockWithLease(ctx context.Context, req *acquireRequest) (*Lock,
 		grantedAt: time.Now(), callerCtx: ctx, hooks: req.hooks, waitTrace: lease.waitTrace,
 		metered: metered, hasDelay: req.msg.Delay > 0,
 	}
+	if l.previous.How == EndExpired && c.hadFinished(ctx, req.msg.Names[0], l.previous.Token) {
+		l.previous = Previous{}
+	}
+	c.telemetry.startHold(l)
 	ll := &leasedLock{
 		lock: l, lease: lease, ttl: ttl, minHoldEnd: c.clock.now() + minHold, stopped: make(chan struct{}),
 	}
@@ -82,6 +87,19 @@ func (c *Client) lockWithLease(ctx context.Context, req *acquireRequest) (*Lock,
 		return nil, abandon(&Error{Op: req.op, Name: l.Name(), Known: true, Err: ErrClosed})
 	}
 	return l, nil
+}
+
+// hadFinished reports whether an expired lease only enforced the minimum hold time of finished
+// work. It returns false if the node no longer has a record of the lease.
+func (c *Client) hadFinished(ctx context.Context, name string, token uint64) bool {
+	m, _ := c.invoke(ctx, &rpc{op: opHistory, name: name, request: func(id uint64) wire.Message {
+		return &wire.History{ID: id, Name: name, Query: true, EndReasons: []uint16{uint16(EndExpired)}, Limit: 1}
+	}})
+	reply, ok := m.(*wire.HistoryReply)
+	return ok && slices.ContainsFunc(reply.Holds, func(h wire.HoldRecord) bool {
+		metadata, _ := wire.DecodeMetadata(h.Metadata)
+		return h.Token == token && metadata.Finished
+	})
 }
 
 // shortenValidity makes a new lease expire locally ttl after its request was sent, like a lock in a
@@ -167,17 +185,19 @@ func (ll *leasedLock) unlock(call *pendingCall) {
 // immediately if that time has passed or the hold is being broken.
 func (ll *leasedLock) releaseAfterMinHold(ctx context.Context) error {
 	remaining := ll.minHoldEnd - ll.lease.c.clock.now()
+	isFinished := !ll.lock.releaseOptions().Result.Outcome.Unfinished()
 	switch {
 	case remaining <= 0 || ll.lock.pendingBreak.Load() != nil:
 		return ll.lease.Release(ctx)
-	case remaining >= ll.ttl:
+	case remaining >= ll.ttl && !isFinished:
 		return nil // the initial TTL still ends the lease on time
 	}
 	if err := ll.lease.ReleaseAfter(ctx, remaining); !errors.Is(err, ErrUnsupported) {
 		return err
 	}
-	// Below cluster version 6, only a takeover can shorten a lease.
-	_, err := ll.lease.TakeOver(ctx, max(remaining, locktypes.MinLeaseTTL))
+	// Below cluster version 6, only a takeover can shorten a lease. Its metadata lets the next
+	// holder distinguish the expiry from a crash.
+	_, err := ll.lease.takeOver(ctx, max(remaining, locktypes.MinLeaseTTL), isFinished)
 	if errors.Is(err, ErrBroken) {
 		return ll.lease.Release(ctx)
 	}

@@ -38,6 +38,11 @@ type Summary struct {
 	Origin   Origin
 	Liveness Liveness // set only by [WithLiveness]
 
+	// Retained and Result are set if Holder has stopped, and its hold remains only for its minimum
+	// hold time. See [Holder].
+	Retained EndReason
+	Result   Result
+
 	// GroupSize is 0 for a single lock. With [GroupBy], it is the number of matching locks in a
 	// group. Name is then their common prefix, and Held and Waiting are totals.
 	GroupSize int
@@ -56,6 +61,7 @@ func newSummary(l *wire.Summary, filtered bool) Summary {
 	if s.HasHolder {
 		s.Holder, s.Origin = decodePerson(l.Metadata), decodeOrigin(l.Metadata, l.Account)
 		s.Breaking, s.Liveness = l.Breaking, Liveness(l.Liveness)
+		s.Retained, s.Result = l.Retained, l.Result.After(l.Retained)
 	}
 	if l.Session != (wire.Ref{}) {
 		s.Session = SessionID(l.Session.Public())

@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"go.opentelemetry.io/otel/trace"
+
 	"github.com/lockd/lockd/client/go/internal/work"
 	"github.com/lockd/lockd/internal/clientcore"
 	"github.com/lockd/lockd/internal/protocol/locktypes"
@@ -18,31 +20,35 @@ import (
 // it is unlocked, its session is lost, or an operator ends it with [Client.Break]. A Lock is safe
 // for concurrent use by multiple goroutines.
 type Lock struct {
-	session  *Session
-	instance *sessionInstance // nil if leased is set
-	leased   *leasedLock      // nil unless the lock is implemented with a lease
-	callID   clientcore.CallID
-	seq      uint64 // sequence number of the acquire request
+	session     *Session
+	instance    *sessionInstance // nil if leased is set
+	leased      *leasedLock      // nil unless the lock is implemented with a lease
+	callID      clientcore.CallID
+	acquireCall *pendingCall // used only by the driver; nil if leased is set
+	seq         uint64       // sequence number of the acquire request
 
-	names      []string
-	mode       locktypes.Mode
-	token      uint64
-	floor      uint64
-	previous   Previous
-	slot       int
-	priority   int
-	numWaiters int // queue length after the grant
-	grantedAt  time.Time
-	owner      uint64          // distinguishes callers within the session
-	callerCtx  context.Context // context of the acquire call, used for its values
-	hooks      *holdHooks
-	waitTrace  wire.TraceContext // span of the acquire request; nil if it was not traced
-	metered    bool              // the duration of the hold is to be recorded
-	hasDelay   bool              // the request had a lock-delay
+	names          []string
+	mode           locktypes.Mode
+	token          uint64
+	floor          uint64
+	previous       Previous
+	previousResult Result
+	slot           int
+	priority       int
+	numWaiters     int // queue length after the grant
+	grantedAt      time.Time
+	owner          uint64          // distinguishes callers within the session
+	callerCtx      context.Context // context of the acquire call, used for its values
+	hooks          *holdHooks
+	waitTrace      wire.TraceContext // span of the acquire request; nil if it was not traced
+	metered        bool              // the duration of the hold is to be recorded
+	hasDelay       bool              // the request had a lock-delay
 
 	interrupted  atomic.Bool                 // cause is set; readable without mu
 	pendingBreak atomic.Pointer[breakNotice] // nil unless a break is pending
 	work         work.Counter                // functions and jobs that Close waits for
+	span         atomic.Pointer[holdSpan]    // nil until startSpan has run, or if the hold is not traced
+	startSpan    sync.Once
 
 	mu     sync.Mutex // guards the fields below
 	cause  error      // returned by Err
@@ -54,6 +60,8 @@ type Lock struct {
 	ctx        *holdContext  // created by the first call to Context
 	cancel     context.CancelCauseFunc
 	unlockCall *pendingCall // created by the first call to Unlock
+	result     Result       // reported by the release
+	forfeited  bool         // the release ends the hold as expired
 }
 
 // Previous describes the previous hold of a lock: the one that ended most recently before the
@@ -67,25 +75,27 @@ type Previous struct {
 // newLock returns the Lock for a granted call.
 func newLock(s *Session, call *pendingCall, out *wire.Outcome) *Lock {
 	return &Lock{
-		session:    s,
-		instance:   call.instance,
-		callID:     call.id,
-		seq:        call.seq,
-		names:      call.acquire.Names,
-		token:      out.Token,
-		floor:      out.Floor,
-		previous:   Previous(out.PreviousHold),
-		slot:       int(out.Slot) - 1,
-		priority:   int(call.acquire.Priority),
-		numWaiters: int(out.WaitersBehind),
-		grantedAt:  time.Now(),
-		mode:       call.acquire.Mode,
-		owner:      call.acquire.Owner,
-		callerCtx:  call.callerCtx,
-		hooks:      call.hooks,
-		waitTrace:  call.acquire.Trace,
-		metered:    call.metered,
-		hasDelay:   call.acquire.Delay > 0,
+		session:        s,
+		instance:       call.instance,
+		callID:         call.id,
+		acquireCall:    call,
+		seq:            call.seq,
+		names:          call.acquire.Names,
+		token:          out.Token,
+		floor:          out.Floor,
+		previous:       Previous(out.PreviousHold),
+		previousResult: out.PreviousResult,
+		slot:           int(out.Slot) - 1,
+		priority:       int(call.acquire.Priority),
+		numWaiters:     int(out.WaitersBehind),
+		grantedAt:      time.Now(),
+		mode:           call.acquire.Mode,
+		owner:          call.acquire.Owner,
+		callerCtx:      call.callerCtx,
+		hooks:          call.hooks,
+		waitTrace:      call.acquire.Trace,
+		metered:        call.metered,
+		hasDelay:       call.acquire.Delay > 0,
 	}
 }
 
@@ -153,12 +163,17 @@ func (l *Lock) Floor() uint64 { return l.floor }
 // to be held. The cause is [ErrReleased] or matches [ErrLockLost].
 //
 // The context carries the values of the context that was used to acquire the lock, but not its
-// deadline or cancellation. Lock requests made with it are nested under this lock.
+// deadline or cancellation. Its span is that of the hold. Lock requests made with it are nested
+// under this lock.
 func (l *Lock) Context() context.Context {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.ctx == nil {
-		ctx, cancel := context.WithCancelCause(holdInfo{token: l.token, lock: l}.attach(l.callerCtx))
+		ctx := holdInfo{token: l.token, lock: l}.attach(l.callerCtx)
+		if span := l.span.Load(); span != nil {
+			ctx = trace.ContextWithSpan(ctx, span.Span)
+		}
+		ctx, cancel := context.WithCancelCause(ctx)
 		l.ctx, l.cancel = &holdContext{Context: ctx, err: l.Err}, cancel
 		if l.cause != nil {
 			cancel(l.cause)
@@ -329,8 +344,8 @@ func (l *Lock) Behind() int { return l.numWaiters }
 // Session returns the session that owns the lock.
 func (l *Lock) Session() *Session { return l.session }
 
-// Unlock releases the lock. The hold ends locally as soon as Unlock is called, regardless of the
-// result. It is safe to call Unlock more than once.
+// Unlock releases the lock, and reports the result that [Lock.SetResult] has set. The hold ends
+// locally as soon as Unlock is called, even if it fails. It is safe to call Unlock more than once.
 //
 // Unlock blocks until the cluster confirms the release. If ctx is canceled first, it returns an
 // error and the release continues in the background.

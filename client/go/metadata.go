@@ -11,21 +11,19 @@ import (
 	"github.com/lockd/lockd/internal/security/impersonate"
 )
 
-// metadata returns the encoded identity, host, PID and program of this client.
-func (c *Client) metadata(identity string, trace wire.TraceContext) []byte {
-	return encodeMetadata(&wire.Metadata{
-		Identity: identity, Host: c.host, PID: uint64(os.Getpid()), Trace: trace, Program: c.cfg.Program,
-	})
+// metadata adds the host, PID and program of this client to m, and returns its encoding.
+func (c *Client) metadata(m wire.Metadata) []byte {
+	m.Host, m.PID, m.Program = c.host, uint64(os.Getpid()), c.cfg.Program
+	return encodeMetadata(&m)
 }
 
 // callerMetadata is like metadata, but describes the impersonated caller if ctx carries one.
-func (c *Client) callerMetadata(ctx context.Context, identity string, trace wire.TraceContext) []byte {
+func (c *Client) callerMetadata(ctx context.Context, m wire.Metadata) []byte {
 	if caller, ok := impersonate.FromContext(ctx); ok {
-		return encodeMetadata(&wire.Metadata{
-			Identity: caller.Identity, Host: caller.Host, Trace: trace, Program: caller.Program,
-		})
+		m.Identity, m.Host, m.Program = caller.Identity, caller.Host, caller.Program
+		return encodeMetadata(&m)
 	}
-	return c.metadata(identity, trace)
+	return c.metadata(m)
 }
 
 func encodeMetadata(m *wire.Metadata) []byte {

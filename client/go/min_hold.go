@@ -21,7 +21,7 @@ import (
 //
 // Below cluster version 5, the client implements AtLeast with a lease that it renews. Re-entering
 // or handing over such a lock fails with [ErrUnsupported], and an Unlock before d has elapsed is
-// recorded as an expiry.
+// recorded as an expiry. The next request with AtLeast reports no previous hold in that case.
 //
 // AtLeast cannot be used with [Client.AcquireLease] or [Client.TryLease].
 func AtLeast(d time.Duration) Option {

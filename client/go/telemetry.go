@@ -71,8 +71,8 @@ func newTelemetry(cfg *Config, queue *callQueue) (*telemetry, error) {
 func (t *telemetry) startWait(ctx context.Context, req *acquireRequest) (context.Context, trace.Span) {
 	ctx, span := t.tracer.Start(ctx, "lockd.lock.wait", t.waitSpanOpts...)
 	if span.IsRecording() {
-		span.SetAttributes(attribute.StringSlice("lockd.lock.name", req.msg.Names),
-			attribute.String("lockd.lock.mode", req.msg.Mode.String()))
+		span.SetAttributes(append(nameAttributes(req.msg.Names),
+			attribute.String("lockd.lock.mode", req.msg.Mode.String()))...)
 	}
 	return ctx, span
 }
@@ -109,23 +109,69 @@ func (t *telemetry) endWait(
 	}
 }
 
-// linkToHolders links the span of a queued request to the spans of the holders that block it.
-func linkToHolders(span trace.Span, ahead int, holders []Holder) {
+// linkToBlockers links the span of a queued request to the holds for which it waited. The node
+// lists them with the final outcome. Without that list, for example after a cancellation, the links
+// point to the requests of the holders at the start of the wait.
+func linkToBlockers(span trace.Span, blockers []wire.Blocker, holders []Holder) {
 	if !span.IsRecording() {
 		return
 	}
-	span.SetAttributes(attribute.Int("lockd.queue.ahead", ahead))
-	for i := range holders {
-		m, err := wire.DecodeMetadata(holders[i].Metadata)
-		if err != nil {
-			continue // other clients may use a different metadata format
-		}
-		if holderSpan := decodeTrace(m.Trace); holderSpan.IsValid() {
-			span.AddLink(trace.Link{SpanContext: holderSpan, Attributes: []attribute.KeyValue{
-				attribute.String("lockd.link", "blocked_by"), attribute.Int64("lockd.token", int64(holders[i].Token)),
-			}})
+	if len(blockers) == 0 {
+		for i := range holders {
+			h := &holders[i]
+			blockers = append(blockers, wire.Blocker{Token: h.Token, Trace: wire.MetadataTrace(h.Metadata)})
 		}
 	}
+	for _, b := range blockers {
+		link := trace.Link{SpanContext: decodeTrace(b.Trace), Attributes: []attribute.KeyValue{
+			attribute.String("lockd.link", "blocked_by"), attribute.Int64("lockd.token", int64(b.Token)),
+		}}
+		if b.Blocked > 0 {
+			link.Attributes = append(link.Attributes, attribute.Float64("lockd.blocked_seconds", b.Blocked.Seconds()))
+		}
+		if link.SpanContext.IsValid() {
+			span.AddLink(link)
+		}
+	}
+}
+
+// nameAttributes returns the attributes that identify the locks of a request.
+func nameAttributes(names []string) []attribute.KeyValue {
+	attrs := []attribute.KeyValue{attribute.String("lockd.lock.name", names[0])}
+	if len(names) > 1 {
+		attrs = append(attrs, attribute.StringSlice("lockd.lock.names", names))
+	}
+	return attrs
+}
+
+// A holdSpan is the span that lasts from a grant until the end of the hold.
+type holdSpan struct {
+	trace.Span
+	encoded wire.TraceContext // nil unless the span is recorded
+}
+
+// startHold starts the span of l unless it has started, and returns it. It returns nil if the hold
+// is not traced. The span's parent is the caller's span, or the wait span if the caller has none.
+func (t *telemetry) startHold(l *Lock) *holdSpan {
+	if l.waitTrace == nil {
+		return nil
+	}
+	l.startSpan.Do(func() {
+		ctx := l.callerCtx
+		if !trace.SpanContextFromContext(ctx).IsValid() {
+			ctx = trace.ContextWithSpanContext(ctx, decodeTrace(l.waitTrace).WithRemote(false))
+		}
+		ctx, span := t.tracer.Start(ctx, "lockd.lock.hold", trace.WithTimestamp(l.grantedAt))
+		started := &holdSpan{Span: span}
+		if span.IsRecording() {
+			started.encoded = encodeTrace(ctx)
+			span.SetAttributes(append(nameAttributes(l.names), attribute.String("lockd.lock.mode", l.mode.String()),
+				attribute.Int64("lockd.token", int64(l.token)),
+				attribute.String("lockd.session.id", l.session.ID().String()))...)
+		}
+		l.span.Store(started)
+	})
+	return l.span.Load()
 }
 
 // isRecorded reports whether the end of l produces a span or a metric. If tracing is enabled, even
@@ -140,30 +186,27 @@ func (t *telemetry) queueHold(l *Lock, cause error) {
 	}
 }
 
-// recordHold records a hold that ended at now. Its span is created retroactively, so that no span
-// stays open for hours. The span's parent is the caller's span, or the wait span if the caller has
-// none.
+// recordHold records a hold that ended at now.
 func (t *telemetry) recordHold(l *Lock, cause error, now time.Time) {
-	ctx := l.callerCtx
 	if l.metered {
-		t.hold.Record(ctx, now.Sub(l.grantedAt).Seconds())
+		t.hold.Record(l.callerCtx, now.Sub(l.grantedAt).Seconds())
 	}
-	if l.waitTrace == nil {
+	span := t.startHold(l)
+	if span == nil {
 		return
 	}
-	if !trace.SpanContextFromContext(ctx).IsValid() {
-		ctx = trace.ContextWithSpanContext(ctx, decodeTrace(l.waitTrace).WithRemote(false))
-	}
-	_, span := t.tracer.Start(ctx, "lockd.lock.hold", trace.WithTimestamp(l.grantedAt))
-	if !span.IsRecording() {
-		return
-	}
-	span.SetAttributes(attribute.StringSlice("lockd.lock.name", l.names),
-		attribute.Int64("lockd.token", int64(l.token)))
-	if !errors.Is(cause, ErrReleased) {
+	outcome := l.releaseOptions().Result.Outcome
+	switch b := l.pendingBreak.Load(); {
+	case !errors.Is(cause, ErrReleased):
+		outcome = OutcomeInterrupted
 		span.SetStatus(codes.Error, cause.Error())
-	} else if b := l.pendingBreak.Load(); b != nil { // released within the grace period of a break
+	case b != nil: // released within the grace period of a break
 		span.SetStatus(codes.Error, b.cause.Error())
+	case outcome.Unfinished():
+		span.SetStatus(codes.Error, outcome.String())
+	}
+	if outcome != OutcomeUnknown {
+		span.SetAttributes(attribute.String("lockd.outcome", outcome.String()))
 	}
 	span.End(trace.WithTimestamp(now))
 }

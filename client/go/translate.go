@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/clientcore"
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
@@ -15,7 +16,9 @@ func (d *driver) toWire(msg clientcore.Message, id uint64) wire.Message {
 			ID: id, Trace: d.instance.openTrace, Session: msg.ID, TTL: msg.TTL, Grace: msg.Grace, Metadata: d.metadata,
 		}
 	case clientcore.CloseRequest:
-		return &wire.Close{ID: id, Trace: d.closeTrace, Session: msg.Ref}
+		return &wire.Close{
+			ID: id, Trace: d.closeTrace, Session: msg.Ref, Options: optionList(locktypes.Options{Lost: msg.Lost}),
+		}
 	case clientcore.KeepAlive:
 		return &wire.KeepAlive{Session: msg.Ref, Number: msg.Number, Urgent: msg.Urgent}
 	case clientcore.Request:
@@ -41,6 +44,7 @@ func (d *driver) requestToWire(r clientcore.Request, id uint64) wire.Message {
 			Request: header,
 			Name:    call.name,
 			Token:   r.Op.Token,
+			Options: call.releaseOptions,
 		}
 		return &d.releaseMsg
 	case clientcore.OpCancel:

@@ -75,6 +75,10 @@ type Origin struct {
 
 	// TraceID is the hexadecimal ID of the trace in which the client made the request.
 	TraceID string
+
+	// Candidate reports whether the request campaigns in an election. It is false for clients
+	// before version 0.4.0.
+	Candidate bool
 }
 
 // Holder describes one hold of a lock.
@@ -104,6 +108,11 @@ type Holder struct {
 	// [EndUnknown] otherwise. Such a hold is listed as a lease that no client renews. See
 	// [AtLeast].
 	Retained EndReason
+
+	// Result is the outcome of the work under a retained hold, and Worked is the duration of that
+	// work. Both are zero for other holds, and below cluster version 7.
+	Result Result
+	Worked time.Duration
 
 	Value    []byte
 	Metadata []byte       // encoded form of Person, as sent by the holder
@@ -155,18 +164,19 @@ type Waiter struct {
 
 // LockInfo is the state of a lock, as returned by [Client.Get].
 type LockInfo struct {
-	Name    string
-	Slots   int           // size of the semaphore; 0 for a read-write lock
-	Fixed   bool          // an operator overrode Slots with SetSlots
-	Held    int           // number of holds that block other requests
-	Waiting int           // number of queued requests
-	Floor   uint64        // lowest token that a resource should accept; see [Lock.Floor]
-	Newest  uint64        // token of the latest grant
-	Last    Previous      // most recently ended hold
-	Holders []Holder      // sorted by token; truncated to the Limit option
-	Waiters []Waiter      // in queue order; truncated to the Limit option
-	Index   uint64        // log index at which the state was read
-	Age     time.Duration // for a stale read, the maximum age of the state
+	Name       string
+	Slots      int           // size of the semaphore; 0 for a read-write lock
+	Fixed      bool          // an operator overrode Slots with SetSlots
+	Held       int           // number of holds that block other requests
+	Waiting    int           // number of queued requests
+	Floor      uint64        // lowest token that a resource should accept; see [Lock.Floor]
+	Newest     uint64        // token of the latest grant
+	Last       Previous      // most recently ended hold
+	LastResult Result        // result of the work under that hold, without its message
+	Holders    []Holder      // sorted by token; truncated to the Limit option
+	Waiters    []Waiter      // in queue order; truncated to the Limit option
+	Index      uint64        // log index at which the state was read
+	Age        time.Duration // for a stale read, the maximum age of the state
 }
 
 // Node describes a member of the cluster.
@@ -239,7 +249,7 @@ func decodeOrigin(metadata []byte, account string) Origin {
 	if err != nil {
 		return Origin{Account: account}
 	}
-	origin := Origin{Program: m.Program, Account: account}
+	origin := Origin{Program: m.Program, Account: account, Candidate: m.Candidate}
 	if span := decodeTrace(m.Trace); span.HasTraceID() {
 		origin.TraceID = span.TraceID().String()
 	}
@@ -249,16 +259,17 @@ func decodeOrigin(metadata []byte, account string) Origin {
 func newLockInfo(r *wire.LockReply) LockInfo {
 	l := &r.Lock
 	info := LockInfo{
-		Name:    l.Name,
-		Slots:   int(l.Limit),
-		Fixed:   l.LimitOverridden,
-		Held:    int(l.HolderCount),
-		Waiting: int(l.WaiterCount),
-		Floor:   l.Floor,
-		Newest:  l.NewestToken,
-		Last:    Previous(l.PreviousHold),
-		Index:   r.Index,
-		Age:     r.Age,
+		Name:       l.Name,
+		Slots:      int(l.Limit),
+		Fixed:      l.LimitOverridden,
+		Held:       int(l.HolderCount),
+		Waiting:    int(l.WaiterCount),
+		Floor:      l.Floor,
+		Newest:     l.NewestToken,
+		Last:       Previous(l.PreviousHold),
+		LastResult: l.PreviousResult.After(l.PreviousHold.How),
+		Index:      r.Index,
+		Age:        r.Age,
 	}
 	for _, h := range l.Holders {
 		holder := Holder{
@@ -273,6 +284,8 @@ func newLockInfo(r *wire.LockReply) LockInfo {
 			Lease:    LeaseID(h.Lease),
 			Ended:    h.EndReason,
 			Retained: h.Retained,
+			Result:   h.Result.After(h.Retained),
+			Worked:   h.Worked,
 			Value:    h.Value,
 			Metadata: h.Metadata,
 			Origin:   decodeOrigin(h.Metadata, h.Account),

@@ -29,6 +29,19 @@ func (l *Lock) beginWork() bool {
 	return l.Err() == nil
 }
 
+// endWork records that the function has returned with the given result. It returns an error if the
+// hold ended before that.
+func (l *Lock) endWork(r Result) (lossErr error) {
+	defer l.work.End()
+	lossErr = l.lossCause()
+	l.setWorkResult(r, lossErr != nil)
+	if errors.Is(lossErr, ErrClosed) && l.leased == nil {
+		// The end of the session would free the lock without the result.
+		l.sendRelease(newCall(opUnlock, l.Name()))
+	}
+	return lossErr
+}
+
 // closeAfterWork ends the holds and calls of s, waits for the functions that run under the holds,
 // and then starts to close the session in the cluster. The wait lasts at most one TTL, which is as
 // long as a function has after any other loss. After an error, the locks are not released.

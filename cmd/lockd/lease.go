@@ -31,13 +31,18 @@ Stop working under that reference, even if a renewal succeeds.
 Examples:
 ref=$(lockd lease acquire backups/db --ttl 2h) || exit
 ./dump && lockd lease renew "$ref" --ttl 2h && ./upload
-lockd lease release "$ref"    # an EXIT trap could run during a step`
+lockd lease release "$ref" --exit-code $?    # an EXIT trap could run mid-step`
 
 const leaseReleaseHelp = `The reference becomes invalid immediately. With --after, the command does not
 wait for the lock to become available.
 
+--outcome, --exit-code and --message record how the work ended, for the next
+holder and for "lockd history". Without --outcome, the exit code 0 means
+"succeeded" and any other code "failed".
+
 Examples:
 lockd lease release "$ref"
+lockd lease release "$ref" --outcome failed --message 'disk full'
 lockd lease release "$ref" --after 30s`
 
 func (p *program) leaseCommand() *cli.Command {
@@ -62,11 +67,16 @@ func (p *program) leaseCommand() *cli.Command {
 			},
 			{
 				Name: "release", Usage: "Release a lease",
-				UsageText: "lockd lease release REFERENCE [--after DURATION]",
-				Flags: []cli.Flag{&cli.DurationFlag{
-					Name:  "after",
-					Usage: "Keep the lock unavailable for `DURATION`, at most until the lease would expire",
-				}},
+				UsageText: "lockd lease release REFERENCE [flags]",
+				Flags: []cli.Flag{
+					&cli.DurationFlag{
+						Name:  "after",
+						Usage: "Keep the lock unavailable for `DURATION`, at most until the lease would expire",
+					},
+					&cli.StringFlag{Name: "outcome", Usage: "Record the `OUTCOME`: succeeded, failed or interrupted"},
+					&cli.IntFlag{Name: "exit-code", Usage: "Record the exit `CODE` of the work", DefaultText: "none"},
+					&cli.StringFlag{Name: "message", Usage: "Record up to 256 bytes of `TEXT` with the outcome"},
+				},
 				Description: leaseReleaseHelp, Action: p.action(runLeaseRelease), ArgsUsage: cmdline.SplitArgument,
 			},
 			{
@@ -137,8 +147,20 @@ func runLeaseSetValue(ctx context.Context, c *cmdContext) error {
 
 func runLeaseRelease(ctx context.Context, c *cmdContext) error {
 	after := c.Flags.Duration("after")
+	var exitCode *int64
+	if c.Flags.IsSet("exit-code") {
+		exitCode = new(int64(c.Flags.Int("exit-code")))
+	}
+	result, err := apitypes.ParseResult(c.Flags.String("outcome"), exitCode, c.Flags.String("message"))
+	if err != nil {
+		return c.UsageErrorf("%v", err)
+	}
 	return c.withLease(ctx, func(ctx context.Context, cl *client.Client, ref client.LeaseRef) error {
-		if err := cl.Lease(ref).ReleaseAfter(ctx, after); err != nil {
+		l := cl.Lease(ref)
+		if result != (client.Result{}) {
+			_ = l.SetResult(result) // ParseResult has checked the outcome
+		}
+		if err := l.ReleaseAfter(ctx, after); err != nil {
 			return err
 		}
 		delay := ""

@@ -235,7 +235,7 @@ func (c *Core) sendCloses() {
 		isDue := c.now >= old.notBefore && (!old.retry.started || c.now >= old.retry.retryAt)
 		if best := c.conns.preferredConn(); best != noConn && isDue {
 			old.retry = retryState{started: true, retryAt: c.now + c.retryInterval()}
-			c.emit(Send{Conn: best, Message: CloseRequest{Ref: old.ref}})
+			c.emit(Send{Conn: best, Message: CloseRequest{Ref: old.ref, Lost: old.lost}})
 		}
 		kept = append(kept, old)
 	}

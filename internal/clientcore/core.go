@@ -131,6 +131,7 @@ type closingSession struct {
 	notBefore time.Duration // time of the first CloseRequest
 	ref       Ref
 	retry     retryState
+	lost      bool          // see CloseRequest.Lost
 	expiresAt time.Duration // stop retrying at this time, one TTL after the session was given up
 }
 
@@ -247,7 +248,7 @@ func (c *Core) Suspended(now, missed time.Duration) {
 func (c *Core) Close(now time.Duration) {
 	c.advance(now)
 	if c.phase < stopping {
-		c.scheduleClose(0)
+		c.scheduleClose(0, false)
 		for i := range c.closingSessions {
 			c.closingSessions[i].notBefore = 0
 		}
@@ -318,15 +319,15 @@ func (c *Core) loseSession(cause LossCause) {
 	case hasLockDelay: // closing the session would skip the delay
 	case len(holds) > 0:
 		// Requests may still reach the cluster. The callers need the margin to stop their work.
-		c.scheduleClose(c.validity.margin)
+		c.scheduleClose(c.validity.margin, true)
 	default:
-		c.scheduleClose(0)
+		c.scheduleClose(0, false)
 	}
 	c.newSession()
 }
 
 // scheduleClose adds the current session to the list of sessions to close after delay.
-func (c *Core) scheduleClose(delay time.Duration) {
+func (c *Core) scheduleClose(delay time.Duration, lost bool) {
 	if c.phase != open {
 		return
 	}
@@ -334,7 +335,7 @@ func (c *Core) scheduleClose(delay time.Duration) {
 		c.closingSessions = c.closingSessions[1:]
 	}
 	c.closingSessions = append(c.closingSessions,
-		closingSession{ref: c.ref, notBefore: c.now + delay, expiresAt: c.now + c.cfg.TTL})
+		closingSession{ref: c.ref, lost: lost, notBefore: c.now + delay, expiresAt: c.now + c.cfg.TTL})
 }
 
 // retryInterval returns how long to wait for a response before retrying a request.

@@ -84,7 +84,11 @@ type Revoked struct {
 }
 
 // CloseRequest ends a session and releases all of its holds.
-type CloseRequest struct{ Ref Ref }
+type CloseRequest struct {
+	Ref Ref
+	// Lost means that the session was given up while it had holds, so their work was interrupted.
+	Lost bool
+}
 
 // CloseResponse confirms that the session has ended, now or earlier.
 type CloseResponse struct{ Ref Ref }

@@ -118,6 +118,9 @@ func (t *Table) acquire(a *Acquire) Reply {
 	if !t.assignAccount(c, a.For) {
 		return t.saveReply(c, a.Seq, Reply{Code: HoldQuota})
 	}
+	if a.Options != nil {
+		t.markJobs(a)
+	}
 	t.findLocks(a.Names)
 	if reply, done := t.checkAcquire(c, a); done {
 		return t.saveReply(c, a.Seq, reply)

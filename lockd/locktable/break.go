@@ -208,7 +208,7 @@ func (t *Table) breakHold(cmd *Break) Reply {
 	for l := range h.locks {
 		t.addEffect(Effect{Kind: Breaking, Session: h.sessionRef(), Name: l.name, Token: h.token})
 	}
-	t.emitHoldEvent(BreakStarted, h, NotEnded, t.now)
+	t.emitHoldEvent(BreakStarted, h, NotEnded, t.now, nil)
 	return Reply{Code: OK, Token: cmd.Token}
 }
 

@@ -38,7 +38,7 @@ type Changes struct {
 }
 
 // row is the in-memory form of a record. It is a *holdings, *hold, *waiter, *expandedState,
-// *tombstone or *revocation.
+// *tombstone, *revocation or *run.
 type row interface {
 	state() *rowState
 	exists() bool
@@ -216,6 +216,7 @@ const (
 	keyTombstone byte = 'e' // lock name
 
 	keyRevocation byte = 'r' // index of the entry that ended the hold
+	keyRun        byte = 'o' // lock name
 )
 
 func appendKey64(b []byte, kind byte, v uint64) []byte {
@@ -257,6 +258,11 @@ func (t *Table) All() Changes {
 	}
 	for m := range t.tombstones.order.all {
 		add(m)
+	}
+	for i := range t.runs.order {
+		for r := range t.runs.order[i].all {
+			add(r)
+		}
 	}
 	slices.SortFunc(all.Records, func(a, b Record) int { return bytes.Compare(a.Key, b.Key) })
 	return all

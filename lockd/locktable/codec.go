@@ -31,13 +31,21 @@ var ErrCommand = errors.New("malformed command")
 // Encode returns the encoding of cmd for the Raft log.
 func Encode(cmd Command) []byte {
 	b := make([]byte, bodyOffset, 192)
-	b[0], b[1] = CommandVersion, byte(cmd.kind())
+	b[0] = CommandVersion
 	head := cmd.header()
 	SetStamp(b, head.Stamp)
-	if a := head.For; a != nil {
-		b[1] = byte(kindWithAccount)
-		b = append(appendAccount(b, a), byte(cmd.kind()))
+	kindAt := 1 // each prefix ends with the kind of what follows it
+	if head.For != nil {
+		b[kindAt] = byte(kindWithAccount)
+		b = append(appendAccount(b, head.For), 0)
+		kindAt = len(b) - 1
 	}
+	if head.Options != nil {
+		b[kindAt] = byte(kindWithOptions)
+		b = append(appendOptions(b, head.Options), 0)
+		kindAt = len(b) - 1
+	}
+	b[kindAt] = byte(cmd.kind())
 	return cmd.appendTo(b)
 }
 
@@ -61,6 +69,7 @@ type decoder struct {
 	cancel  *Cancel
 	tick    Tick
 	keys    *UpdateKeys // always guarded
+	options *Options
 	account Account
 	reader  reader
 }
@@ -89,6 +98,12 @@ func (d *decoder) decode(data []byte, intern func([]byte) string) (Command, erro
 	if k == kindWithAccount {
 		r.account(&d.account)
 		head.For, k = &d.account, kind(r.Byte())
+	}
+	if k == kindWithOptions {
+		if err := readOptions(&r.Cursor, lazy(&d.options)); err != nil {
+			return nil, fmt.Errorf("%w: %w", ErrCommand, err)
+		}
+		head.Options, k = d.options, kind(r.Byte())
 	}
 	if int(k) >= len(commandTypes) || commandTypes[k].decodeTarget == nil {
 		return nil, fmt.Errorf("%w: unknown kind %d", ErrCommand, k)

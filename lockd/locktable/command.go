@@ -27,6 +27,8 @@ type Header struct {
 	Stamp time.Duration
 	// For is the account that a client's command is attributed to, or nil if there is none.
 	For *Account
+	// Options is nil if the command has no options.
+	Options *Options
 }
 
 func (h *Header) header() *Header { return h }

@@ -45,6 +45,7 @@ var commandTypes = [...]commandType{
 	kindDelayedRelease: {VersionKeys, func(*decoder) decodable { return delayedRelease{new(ReleaseLease)} }},
 	kindGuardedKeys:    {VersionKeyGuard, func(d *decoder) decodable { return guardedKeys{lazy(&d.keys)} }},
 	kindRaiseTokens:    {VersionKeyGuard, newCommand[RaiseTokens]},
+	kindWithOptions:    {}, // a prefix, not a command
 }
 
 // newCommand allocates a command of type T.
@@ -68,6 +69,9 @@ func RequiredVersion(cmd Command) uint64 {
 	version := commandTypes[cmd.kind()].version
 	if isShortTTL(requestedLeaseTTL(cmd)) {
 		version = max(version, VersionKeys)
+	}
+	if cmd.header().Options != nil {
+		version = max(version, VersionOptions)
 	}
 	if cmd.header().For != nil {
 		return max(version, VersionAccounts)

@@ -40,7 +40,7 @@ type Event struct {
 	Owner    uint64
 	Mode     Mode
 	Since    time.Duration // cluster time at which the hold or wait started
-	Waited   time.Duration // time spent in the queue; set for HoldStarted
+	Waited   time.Duration // time spent in the queue; the table sets it for HoldStarted
 	Token    uint64        // token of the hold; 0 for a waiter
 	Seq      uint64        // sequence number of the queued Acquire; 0 for a hold
 	How      EndReason     // end reason; set for HoldEnded
@@ -50,10 +50,12 @@ type Event struct {
 	Slots    uint32     // new number of slots; set for SlotsSet
 	Broken   *BreakMark // break of the hold, even if it ended for another reason; nil if there is none
 	Account  string     // authenticated identity of the holder or waiter; empty if it has none
+	Retained bool       // the hold remained only for its minimum hold time or a delayed release
+	WorkEnd  *WorkEnd   // details of the end, for HoldEnded; nil if there are none
 }
 
 // emitHoldEvent emits an event for each lock of a hold.
-func (t *Table) emitHoldEvent(kind EventKind, h *hold, reason EndReason, at time.Duration) {
+func (t *Table) emitHoldEvent(kind EventKind, h *hold, reason EndReason, at time.Duration, workEnd *WorkEnd) {
 	x := h.extras()
 	e := Event{
 		Kind:     kind,
@@ -67,6 +69,8 @@ func (t *Table) emitHoldEvent(kind EventKind, h *hold, reason EndReason, at time
 		Metadata: x.metadata,
 		Broken:   h.details().breakMark,
 		Account:  h.accountName(),
+		Retained: h.isRetained(),
+		WorkEnd:  workEnd,
 	}
 	if h.session != nil {
 		e.Session, e.Metadata = h.session.Ref(), effectiveMetadata(x.metadata, h.session)

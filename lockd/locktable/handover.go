@@ -145,7 +145,7 @@ func (t *Table) successorOf(h *hold) *waiter {
 // handOver ends a hold and grants its locks to the nominated successor, ahead of all other waiters.
 // If the successor's request cannot be granted immediately, handOver changes nothing and returns
 // false. The normal queue order then applies.
-func (t *Table) handOver(h *hold) bool {
+func (t *Table) handOver(h *hold, workEnd *WorkEnd) bool {
 	w := t.successorOf(h)
 	if w == nil {
 		return false
@@ -162,7 +162,7 @@ func (t *Table) handOver(h *hold) bool {
 	if !overlaps || t.leaseIDInUse(w.locks, w.extras().leaseID) {
 		return false
 	}
-	t.endHold(h, HandedOver, t.clock)
+	t.endHoldWith(h, HandedOver, t.clock, workEnd)
 	t.grantWaiter(w)
 	t.processFreed()
 	return true

@@ -99,10 +99,10 @@ func (t *Table) grant(c *clientSession, owner uint64, mode Mode, locks []*lock, 
 		if mode != Exclusive || l.soleHold != nil {
 			t.ensureExpanded(l)
 		}
+	}
+	t.setPrevious(&r, locks)
+	for _, l := range locks {
 		if s := l.expanded; s != nil {
-			if last := t.lastHoldEnd(s); moreSevere(last.How, r.Previous.How) {
-				r.Previous = last
-			}
 			if mode == Exclusive {
 				s.floor = h.token
 			}
@@ -117,7 +117,7 @@ func (t *Table) grant(c *clientSession, owner uint64, mode Mode, locks []*lock, 
 	}
 	r.Floor = t.floorOf(h, locks[0])
 	t.touch(h)
-	t.emitHoldEvent(HoldStarted, h, NotEnded, t.now)
+	t.emitHoldEvent(HoldStarted, h, NotEnded, t.now, nil)
 	t.notifyChanged(h)
 	return r
 }
@@ -190,19 +190,38 @@ func (t *Table) queueLen(l *lock) (n int) {
 // endHold retains the hold as a lease; see retain. A hold that ended abnormally keeps its locks, in
 // the same mode, until its lock-delay has passed.
 func (t *Table) endHold(h *hold, reason EndReason, endTime time.Duration) {
+	t.endHoldWith(h, reason, endTime, h.workEnd())
+}
+
+// endHoldWith is like endHold, with the given details of the end. They may be nil.
+func (t *Table) endHoldWith(h *hold, reason EndReason, endTime time.Duration, workEnd *WorkEnd) {
 	if t.mustRetain(h, reason, endTime) {
-		t.retain(h, reason)
+		t.retain(h, reason, endTime, workEnd)
 		return
 	}
+	if h.extras().endReason == NotEnded {
+		t.recordRun(h, h.finalReason(reason), workEnd)
+	}
+	t.freeHold(h, reason, endTime, workEnd)
+}
+
+// finalReason returns the reason to report for a hold that ends for the given reason.
+func (h *hold) finalReason(reason EndReason) EndReason {
+	if h.details().breakMark != nil && !isAbnormal(reason) {
+		return Broken // The holder released the lock in response to a break.
+	}
+	return reason
+}
+
+// freeHold reports the end of a hold, and removes the hold or starts its lock-delay.
+func (t *Table) freeHold(h *hold, reason EndReason, endTime time.Duration, workEnd *WorkEnd) {
 	x := h.extras()
 	t.cancelDeadline(&x.deadline)
 	inLockDelay := x.endReason != NotEnded
 	delayEnd, needsDelay := addSaturating(endTime, x.delay), x.delay > 0 && isAbnormal(reason)
-	if h.details().breakMark != nil && !isAbnormal(reason) {
-		reason = Broken // The holder released the lock in response to a break.
-	}
+	reason = h.finalReason(reason)
 	if !inLockDelay {
-		t.emitHoldEvent(HoldEnded, h, reason, endTime)
+		t.emitHoldEvent(HoldEnded, h, reason, endTime, workEnd)
 	}
 	if h.session == nil && !inLockDelay {
 		t.notifyRevoked(h, reason)

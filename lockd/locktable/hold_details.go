@@ -23,6 +23,9 @@ type holdDetails struct {
 	// retainedReason is the end reason of a hold that is retained for its minimum hold time or
 	// after a delayed release. It is NotEnded for other holds.
 	retainedReason EndReason
+	// workEnd describes how the work under a retained hold ended. It is nil for other holds, and
+	// below cluster version 7.
+	workEnd *WorkEnd
 }
 
 var emptyHoldDetails holdDetails
@@ -74,7 +77,7 @@ func (t *Table) clearHolderState(h *hold) {
 	t.children.remove(d.parent, vertex{hold: h})
 	delete(t.brokenHolds, h.token)
 	d.parent, d.breakMark, d.successor, d.successorSeq = 0, nil, 0, 0
-	d.minHoldEnd, d.retainedReason = 0, NotEnded
+	d.minHoldEnd, d.retainedReason, d.workEnd = 0, NotEnded, nil
 }
 
 // newHoldDetails returns the details for a new hold, or nil if it needs none.

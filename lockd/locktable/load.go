@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/session"
 )
 
@@ -97,6 +98,9 @@ func (l *Loader) read(r Record) (row, error) {
 	case keySession:
 		return l.readSession(key, r.Value)
 	case keyHold:
+		if len(r.Value) > 0 && r.Value[0] == holdWithWorkEnd {
+			return l.readHoldWithWorkEnd(key, session.NewCursor(r.Value[1:]))
+		}
 		return l.readHold(key, c)
 	case keyWait:
 		return l.readWaiter(key, c)
@@ -104,6 +108,8 @@ func (l *Loader) read(r Record) (row, error) {
 		return l.readLock(string(key), c)
 	case keyRevocation:
 		return l.readRevocation(key, c)
+	case keyRun:
+		return l.readRun(string(key), c)
 	case keyTombstone:
 		return l.readTombstone(string(key), c)
 	}
@@ -132,6 +138,10 @@ func (l *Loader) readSession(key, value []byte) (row, error) {
 	if err := parseKey(key, &index); err != nil {
 		return nil, err
 	}
+	var liveness locktypes.LivenessState
+	if len(value) > 1 && value[0] == sessionWithLiveness {
+		liveness, value = locktypes.LivenessState(value[1]), value[2:]
+	}
 	name := ""
 	if len(value) > 0 && value[0] == sessionWithAccount {
 		c := session.NewCursor(value[1:])
@@ -150,10 +160,10 @@ func (l *Loader) readSession(key, value []byte) (row, error) {
 			l.table.addUsage(s.Held.account, 1, 0, 0)
 		}
 	}
-	if EndReason(s.End().How) > Forgotten {
+	if EndReason(s.End().How) > Forgotten || liveness > locktypes.Disconnected {
 		return nil, session.ErrRange
 	}
-	s.Held.session = s
+	s.Held.session, s.Held.liveness = s, liveness
 	return &s.Held, nil
 }
 
@@ -169,7 +179,7 @@ func readNames(c *session.Cursor) []string {
 	return names
 }
 
-func (l *Loader) readHold(key []byte, c session.Cursor) (row, error) {
+func (l *Loader) readHold(key []byte, c session.Cursor) (*hold, error) {
 	h := &hold{}
 	if err := parseKey(key, &h.token); err != nil {
 		return nil, err
@@ -503,6 +513,7 @@ func (l *Loader) finish() error {
 		}
 		t.deferredLocks.push(s.deferredKey, s)
 	}
+	t.runs.buildOrder()
 	sortedTombstones := make([]*tombstone, 0, len(t.tombstones.byName))
 	for _, m := range t.tombstones.byName {
 		sortedTombstones = append(sortedTombstones, m)

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/session"
 )
 
@@ -74,11 +75,12 @@ type holdings struct {
 	firstHold, lastHold     *hold
 	firstWaiter, lastWaiter *waiter
 	holds, waiters          int
-	queued                  int                // number of waiters without an outcome
-	leases                  int                // number of current leases that the session acquired
-	bySeq                   map[uint64]*waiter // includes finished waiters until they are acknowledged
-	revocations             []*revocation      // oldest first
-	account                 *account           // nil if the session has no account
+	queued                  int                     // number of waiters without an outcome
+	leases                  int                     // number of current leases that the session acquired
+	bySeq                   map[uint64]*waiter      // includes finished waiters until they are acknowledged
+	revocations             []*revocation           // oldest first
+	account                 *account                // nil if the session has no account
+	liveness                locktypes.LivenessState // the leader's last view of an expired session
 	removed                 bool
 	row                     rowState
 }

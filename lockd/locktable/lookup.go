@@ -31,10 +31,11 @@ func (t *Table) NewestHolder(name string) uint64 {
 // Lease describes a valid lease and the request that acquired it.
 type Lease struct {
 	Holder
-	Count    int     // number of slots held in each lock; 1 in the other modes
-	Limit    uint32  // number of slots of the lock; 0 for a read-write lock
-	AnyLimit bool    // SetSlots has set Limit, so requests may specify any number of slots
-	Last     HoldEnd // how the most recently ended hold on the lock ended
+	Count      int     // number of slots held in each lock; 1 in the other modes
+	Limit      uint32  // number of slots of the lock; 0 for a read-write lock
+	AnyLimit   bool    // SetSlots has set Limit, so requests may specify any number of slots
+	Last       HoldEnd // how the most recently ended hold on the lock ended
+	LastResult Result  // result of the work under that hold
 }
 
 // LeasesByID returns the valid leases on a lock with this ID, oldest first. Unlike [Table.Lock],
@@ -47,9 +48,10 @@ func (t *Table) LeasesByID(name string, id session.ID) []Lease {
 	var leases []Lease
 	add := func(h *hold, last HoldEnd) {
 		if h.extras().leaseID == id && t.isValid(h) {
+			last, result := t.withResult(l, last)
 			leases = append(leases, Lease{
 				Holder: t.appendHolder(nil, l, h)[0], Count: h.slotCount(), Limit: l.limit,
-				AnyLimit: l.fixed || l.fixedUntilIdle, Last: last,
+				AnyLimit: l.fixed || l.fixedUntilIdle, Last: last, LastResult: result,
 			})
 		}
 	}

@@ -57,7 +57,7 @@ func (t *Table) mustRetain(h *hold, reason EndReason, endTime time.Duration) boo
 // retain converts a session hold into a lease that expires when its minimum hold time has passed.
 // The lease counts against the quotas of the session and its account, like any lease that the
 // session acquired.
-func (t *Table) retain(h *hold, reason EndReason) {
+func (t *Table) retain(h *hold, reason EndReason, endTime time.Duration, workEnd *WorkEnd) {
 	c, x, minHoldEnd := h.session, h.extra, h.retainUntil()
 	for l := range h.locks {
 		if l.expanded != nil {
@@ -83,12 +83,13 @@ func (t *Table) retain(h *hold, reason EndReason) {
 	}
 	t.leaseIDs.add(h, 1)
 	t.setHoldDeadline(h, minHoldEnd)
+	t.keepWorkEnd(h, reason, endTime, workEnd)
 	t.touch(h)
 }
 
 // retainLease takes a lease away from its holder and keeps its locks until the cluster time until.
 // The lease gets a new ID, so that a late renewal or release cannot change it.
-func (t *Table) retainLease(h *hold, until time.Duration) {
+func (t *Table) retainLease(h *hold, until time.Duration, workEnd *WorkEnd) {
 	x := h.extra
 	t.notifyRevoked(h, Released)
 	t.clearHolderState(h)
@@ -98,6 +99,7 @@ func (t *Table) retainLease(h *hold, until time.Duration) {
 	t.leaseIDs.add(h, 1)
 	x.delay, x.ttl, x.expiresAt = 0, until-h.since, until
 	t.deadlines.move(x.deadline, until)
+	t.keepWorkEnd(h, Released, t.clock, workEnd)
 	t.touch(h)
 }
 

@@ -29,7 +29,8 @@ func IsRenewal(data []byte) bool {
 	return decodeKind(data, kindRenewLease) != nil
 }
 
-// decodeKind returns the command in data, or nil if it is malformed or of another kind.
+// decodeKind returns the command in data, or nil if it is malformed or of another kind. It does
+// not skip Options, which none of the wanted kinds accepts.
 func decodeKind(data []byte, want kind) Command {
 	if len(data) < bodyOffset {
 		return nil

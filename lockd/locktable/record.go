@@ -21,7 +21,14 @@ func (h *holdings) appendKey(b []byte) []byte {
 // by a complete record of the original format.
 const sessionWithAccount = 2
 
+// sessionWithLiveness is the version of an expired session's record that consists of its liveness
+// followed by a complete record of one of the other versions.
+const sessionWithLiveness = 3
+
 func (h *holdings) appendValue(b []byte) []byte {
+	if h.liveness != 0 {
+		b = append(b, sessionWithLiveness, byte(h.liveness))
+	}
 	if h.account != nil {
 		b = session.AppendBytes(append(b, sessionWithAccount), h.account.Name)
 	}
@@ -48,6 +55,10 @@ const holdAsKey = 7
 // holdWithRevision is like holdAsKey, but the complete record is preceded by a keyRevision.
 const holdWithRevision = 8
 
+// holdWithWorkEnd is the version of a retained hold's record that consists of a WorkEnd followed by
+// a complete record of one of the other versions.
+const holdWithWorkEnd = 9
+
 func (h *hold) appendValue(b []byte) []byte {
 	x := h.extras()
 	version := byte(recordVersion)
@@ -66,6 +77,9 @@ func (h *hold) appendValue(b []byte) []byte {
 	}
 	if s.breakMark != nil && s.breakMark.Account != "" {
 		version = holdWithOperator
+	}
+	if s.workEnd != nil {
+		b = s.workEnd.appendTo(append(b, holdWithWorkEnd))
 	}
 	if r := x.revision; r != nil {
 		b = session.AppendDuration(binary.AppendUvarint(append(b, holdWithRevision), r.id), r.minExpiry)
@@ -251,7 +265,7 @@ func (t *tombstone) appendValue(b []byte) []byte {
 // appendOutcome appends the part of a reply that is stored for retries, at most session.MaxResult
 // bytes. Queue lengths are not stored, because they are read from the current state.
 func appendOutcome(b []byte, r *Reply) []byte {
-	b = append(b, byte(r.Code), byte(r.Previous.How))
+	b = appendEnd(append(b, byte(r.Code)), r.Previous.How, &r.PreviousResult)
 	b = binary.AppendUvarint(b, r.Index)
 	b = binary.AppendUvarint(b, r.Token)
 	b = binary.AppendUvarint(b, r.Floor)
@@ -260,7 +274,8 @@ func appendOutcome(b []byte, r *Reply) []byte {
 }
 
 func readOutcome(c *session.Cursor) (r Reply) {
-	r.Code, r.Previous.How = Code(c.Byte()), EndReason(c.Byte())
+	r.Code = Code(c.Byte())
+	r.Previous.How, r.PreviousResult = readEnd(c)
 	r.Index, r.Token, r.Floor = c.Uint64(), c.Uint64(), c.Uint64()
 	r.Deadline, r.Previous.Token = c.Duration(), c.Uint64()
 	return r

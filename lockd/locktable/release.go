@@ -39,21 +39,22 @@ func (t *Table) release(cmd *Release) Reply {
 	if h == nil {
 		return t.saveReply(c, cmd.Seq, Reply{Code: NotHeld})
 	}
-	if h.levels > 1 || !t.handOver(h) {
-		t.releaseLevel(h)
+	reason, workEnd := releaseWorkEnd(cmd.Options)
+	if h.levels > 1 || reason != Released || !t.handOver(h, workEnd) {
+		t.releaseLevel(h, reason, workEnd)
 	}
 	return t.saveReply(c, cmd.Seq, Reply{Code: OK, Token: cmd.Token})
 }
 
 // releaseLevel decrements the reentrancy count of a hold, and ends the hold if that was its last
 // level.
-func (t *Table) releaseLevel(h *hold) {
+func (t *Table) releaseLevel(h *hold, reason EndReason, workEnd *WorkEnd) {
 	if h.levels > 1 {
 		h.levels--
 		t.touch(h)
 		return
 	}
-	t.endHold(h, Released, t.clock)
+	t.endHoldWith(h, reason, t.clock, workEnd)
 	t.processFreed()
 }
 
@@ -128,7 +129,7 @@ func (t *Table) undoGrant(c *clientSession, name string, token uint64) {
 	h := l.holder(token)
 	if h != nil && t.isValid(h) && (h.session == c || h.session == nil) {
 		h.clearMinHold()
-		t.endHold(h, Released, t.clock)
+		t.freeHold(h, Released, t.clock, nil) // No work was done, so the last run stays on record.
 		t.processFreed()
 	}
 }
@@ -137,7 +138,7 @@ func (t *Table) undoGrant(c *clientSession, name string, token uint64) {
 // stored result with Cancelled, so that another Cancel does not release a second level.
 func (t *Table) undoReentry(c *clientSession, cmd *Cancel, token uint64) Reply {
 	if h := t.findSessionHold(c, cmd.Name, token); h != nil {
-		t.releaseLevel(h)
+		t.releaseLevel(h, Released, nil)
 	}
 	reply := Reply{Code: Cancelled, Index: t.index, Token: token}
 	c.Replace(cmd.Target, encodeResult(&reply, 0))
@@ -168,7 +169,7 @@ func (t *Table) setHoldValue(h *hold, value []byte) {
 	h.extra.value = slices.Clone(value)
 	t.touch(h)
 	t.addDirtyBytes(len(value))
-	t.emitHoldEvent(ValueSet, h, NotEnded, t.now)
+	t.emitHoldEvent(ValueSet, h, NotEnded, t.now, nil)
 	t.notifyChanged(h)
 }
 
@@ -217,11 +218,12 @@ func (t *Table) releaseLease(cmd *ReleaseLease) Reply {
 	if h == nil {
 		return Reply{Code: Gone}
 	}
+	reason, workEnd := releaseWorkEnd(cmd.Options)
 	if cmd.After > 0 && h.details().breakMark == nil {
-		t.retainLease(h, min(addSaturating(t.clock, cmd.After), h.extra.expiresAt))
+		t.retainLease(h, min(addSaturating(t.clock, cmd.After), h.extra.expiresAt), workEnd)
 		return Reply{Code: OK, Token: cmd.Token, Deadline: h.extra.expiresAt}
 	}
-	t.endHold(h, Released, t.clock)
+	t.endHoldWith(h, reason, t.clock, workEnd)
 	t.processFreed()
 	return Reply{Code: OK, Token: cmd.Token}
 }
@@ -266,7 +268,8 @@ func (t *Table) takeLease(cmd *TakeLease) Reply {
 // detachLease ends a lease without freeing its locks. The caller must grant them to a new lease.
 func (t *Table) detachLease(h *hold) {
 	t.cancelDeadline(&h.extra.deadline)
-	t.emitHoldEvent(HoldEnded, h, HandedOver, t.clock) // before unindexLease clears the account
+	t.emitHoldEvent(HoldEnded, h, HandedOver, t.clock, nil) // before unindexLease clears the account
+	t.recordRun(h, HandedOver, nil)
 	t.unindexLease(h)
 	t.notifyRevoked(h, HandedOver)
 	t.recordHoldTime(h, t.clock, HandedOver)

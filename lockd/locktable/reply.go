@@ -120,6 +120,9 @@ type Reply struct {
 	// names it has the most severe end reason. For example, Expired takes precedence over Closed,
 	// and Closed over Released.
 	Previous HoldEnd
+	// PreviousResult is the result of the work under the previous hold, without its message. For
+	// several names it has the most severe outcome. It is zero below cluster version 7.
+	PreviousResult Result
 }
 
 // EffectKind identifies the type of an [Effect].

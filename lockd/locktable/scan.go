@@ -24,6 +24,7 @@ type ActiveHold struct {
 	Until    time.Duration
 	TTL      time.Duration
 	Retained EndReason
+	WorkEnd  *WorkEnd
 	Metadata []byte
 	Account  string
 	Breaking bool // a break is pending
@@ -70,7 +71,7 @@ func (s ScannedLock) ActiveHolds(yield func(ActiveHold) bool) {
 		x, details := h.extras(), h.details()
 		v := ActiveHold{
 			Token: h.token, Session: h.sessionRef(), Since: h.since, Until: x.expiresAt, TTL: x.ttl,
-			Retained: details.retainedReason, Metadata: x.metadata, Account: h.accountName(),
+			Retained: details.retainedReason, WorkEnd: details.workEnd, Metadata: x.metadata, Account: h.accountName(),
 			Breaking: details.breakMark != nil, IsKey: x.isKey,
 		}
 		if h.session != nil {

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/session"
 )
 
@@ -28,7 +29,11 @@ func (t *Table) closeSession(cmd *Close) Reply {
 	if c == nil {
 		return Reply{Code: SessionUnknown}
 	}
-	t.endSession(c, Closed)
+	reason := Closed
+	if cmd.options().Lost {
+		reason = Expired
+	}
+	t.endSession(c, reason)
 	t.collectEnded()
 	return Reply{Code: OK}
 }
@@ -38,8 +43,11 @@ func (t *Table) expire(cmd *Expire) Reply {
 	if cmd.Waiters {
 		reason = Closed
 	}
-	for _, ref := range cmd.Lives { // the sessions to end
+	for i, ref := range cmd.Lives { // the sessions to end
 		if c := t.sessions.Find(ref); c != nil && (!cmd.Waiters || c.Held.onlyWaits()) {
+			if states := cmd.options().Liveness; len(states) > 0 {
+				c.Held.liveness = locktypes.LivenessState(states[i])
+			}
 			t.endSession(c, reason)
 		}
 	}

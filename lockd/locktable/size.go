@@ -41,6 +41,9 @@ func (h *holdings) size() (encoded, memory int) {
 	if h.account != nil {
 		encoded += 2 + len(h.account.Name)
 	}
+	if h.liveness != 0 {
+		encoded += 2
+	}
 	if h.removed {
 		return encoded, 0
 	}
@@ -74,7 +77,7 @@ func (h *hold) size() (encoded, memory int) {
 	}
 	if s := h.details(); !s.isZero() {
 		// A slot number uses up to 5 bytes encoded, and 4 bytes plus overhead in memory.
-		payload := 5 * len(s.slots)
+		payload := 5*len(s.slots) + s.workEnd.size()
 		if s.breakMark != nil {
 			payload += 64 + len(s.breakMark.By) + len(s.breakMark.Reason) + len(s.breakMark.Account)
 		}

@@ -25,6 +25,7 @@ type Table struct {
 	deadlines       deadlineHeap
 	deferredLocks   orderedList[expandedState] // locks with deferred grants, by deferredKey
 	tombstones      tombstones
+	runs            runs
 	brokenHolds     map[uint64]*hold        // session holds that await an EndBroken, by token
 	revocations     orderedList[revocation] // by entry index
 	// takeovers maps the token of a lease that was taken over to the lease that replaced it.
@@ -74,8 +75,8 @@ func (t *Table) Cost() Cost { return t.cost }
 // fewer records than the phase's budget, so each phase leaves capacity for the later ones.
 //
 // The margin between grantBudget and MaxEntryRecords is enough for the command itself and the
-// largest unit of work. That unit is ending a hold with MaxNames names and adding a tombstone for
-// each name.
+// largest unit of work. That unit is ending a hold with MaxNames names and adding a tombstone and a
+// run record for each name.
 const (
 	deadlineBudget = MaxEntryRecords * 4 / 10
 	cleanupBudget  = MaxEntryRecords * 5 / 10
@@ -98,6 +99,7 @@ func NewTable() *Table {
 		accounts:    make(map[string]*account),
 		keysByOwner: make(map[keyOwner]int),
 		tombstones:  tombstones{byName: make(map[string]*tombstone)},
+		runs:        runs{byName: make(map[string]*run)},
 	}
 	t.intern = t.internName
 	return t
@@ -157,6 +159,7 @@ func (t *Table) Apply(index, term uint64, data []byte) (Applied, error) {
 	}
 	t.fireDeadlines()
 	t.pruneRevocations()
+	t.pruneRuns()
 	reply := t.execute(cmd)
 	if reply.Index == 0 {
 		reply.Index = index
@@ -204,7 +207,7 @@ func termOf(cmd Command) uint64 {
 // commands before they reach the log, but the table cannot rely on that.
 func (t *Table) accepts(cmd Command) bool {
 	a := cmd.header().For
-	return RequiredVersion(cmd) <= t.version && (a == nil || a.Name != "") && cmd.validate(t.version) == nil
+	return RequiredVersion(cmd) <= t.version && (a == nil || a.Name != "") && validate(cmd, t.version) == nil
 }
 
 // execute applies cmd if it is valid.

@@ -18,7 +18,14 @@ import (
 // and replies [Invalid] if one fails. It can also reply Invalid for reasons that depend on the
 // state, such as a reused sequence number. Validate does not check the cluster version (see
 // [RequiredVersion]), the command's [Account], or the limits of the encoding (see [Decode]).
-func Validate(cmd Command) error { return cmd.validate(MaxVersion) }
+func Validate(cmd Command) error { return validate(cmd, MaxVersion) }
+
+func validate(cmd Command, version uint64) error {
+	if err := cmd.validate(version); err != nil {
+		return err
+	}
+	return validateOptions(cmd)
+}
 
 // randomIDHint is the remedy for a session or lease ID that is zero or already in use.
 const randomIDHint = "generate 16 random bytes"

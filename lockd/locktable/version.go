@@ -33,6 +33,8 @@ const (
 	// VersionKeyGuard adds UpdateKeys.Guard and RaiseTokens, and restricts the renewal of restored
 	// keys and leases. It also applies the lock-delay of a re-entry.
 	VersionKeyGuard = 7
+	// VersionOptions adds Options, and with them the outcomes of holds.
+	VersionOptions = 7
 	// MaxVersion is the newest cluster version that this build supports.
 	MaxVersion = 7
 )

@@ -44,6 +44,9 @@ type Holder struct {
 	// Retained is the end reason if the hold remains only for its minimum hold time or because of a
 	// delayed release, and NotEnded otherwise.
 	Retained EndReason
+	// WorkEnd describes how the work under a retained hold ended. It is nil for other holds, and
+	// below cluster version 7.
+	WorkEnd *WorkEnd
 	// Ended is the end reason if only the lock-delay of the hold remains, and NotEnded otherwise.
 	Ended EndReason
 	Value []byte
@@ -97,6 +100,8 @@ type View struct {
 	Floor   uint64   // lowest token that a fenced resource should accept
 	Newest  uint64   // token of the last grant
 	Last    HoldEnd  // how the most recently ended hold ended
+	// LastResult is the result of the work under that hold, without its message.
+	LastResult Result
 }
 
 // Index returns the index and the term of the last applied entry.
@@ -206,7 +211,8 @@ func (t *Table) Len() (locks, live, ended int) {
 // their records are removed, and an ended hold counts until its lock-delay has passed.
 func (t *Table) Totals() (holds, waits int) { return t.holds, t.waiters }
 
-// CheckToken reports whether a fencing token is valid for the named lock.
+// CheckToken reports whether a fencing token is valid for the named lock. The token of a retained
+// hold is not, because its holder has stopped.
 func (t *Table) CheckToken(name string, token uint64) Check {
 	l := t.locks[name]
 	if l == nil {
@@ -218,9 +224,9 @@ func (t *Table) CheckToken(name string, token uint64) Check {
 	} else {
 		check.Newest = l.soleHold.token
 	}
-	if h := l.holder(token); h != nil && t.isValid(h) {
+	if h := l.holder(token); h != nil && t.isValid(h) && !h.isRetained() {
 		check.Validity = Valid
-	} else if t.newestHolder(l) != 0 {
+	} else if newest := t.newestHolder(l); newest != 0 && (t.countHolders(l) > 1 || !l.holder(newest).isRetained()) {
 		check.Validity = StaleToken
 	}
 	return check
@@ -261,6 +267,7 @@ func (t *Table) Lock(name string, limit int) (v View, ok bool) {
 			}
 		}
 	}
+	v.Last, v.LastResult = t.withResult(l, v.Last)
 	return v, true
 }
 
@@ -279,6 +286,7 @@ func (t *Table) appendHolder(list []Holder, l *lock, h *hold) []Holder {
 		Until:    x.expiresAt,
 		TTL:      x.ttl,
 		Retained: h.details().retainedReason,
+		WorkEnd:  h.details().workEnd,
 		Ended:    x.endReason,
 		Value:    x.value,
 		Metadata: x.metadata,

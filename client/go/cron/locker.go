@@ -2,6 +2,7 @@ package cron
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"reflect"
 	"sync"
@@ -141,6 +142,24 @@ func (l *Locker[L]) Context(ctx context.Context) (context.Context, context.Cance
 		l.log.ErrorContext(ctx, "lockd: Locker.Context requires the context that gocron passed to the running task")
 	}
 	return newJobContext(ctx, lock)
+}
+
+// Task adapts a job to gocron.NewTask. The job receives the context of [Locker.Context], and the
+// release reports [client.ResultOf] its error. gocron does not pass that error to the Locker, so
+// the runs of other tasks have no outcome.
+func (l *Locker[L]) Task(job func(context.Context) error) func(context.Context) error {
+	return func(ctx context.Context) error {
+		lock := l.find(ctx.Done())
+		ctx, cancel := l.Context(ctx)
+		defer cancel()
+		if lock == nil {
+			return context.Cause(ctx)
+		}
+		_ = lock.SetResult(client.Result{Outcome: client.OutcomeFailed}) // unless the job returns
+		err := job(ctx)
+		_ = lock.SetResult(client.ResultOf(errors.Join(err, lock.Err()))) // the outcome is valid
+		return err
+	}
 }
 
 // find returns the lock of the job, or nil unless exactly one run belongs to the job.

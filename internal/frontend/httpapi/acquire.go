@@ -124,7 +124,8 @@ type leaseResponse struct {
 	URL   string `json:"url"`   // path for renewing and releasing the lease
 	leaseValidity
 	PreviousEndReason string `json:"previous,omitempty"` // end reason of the previous hold
-	Slot              *int   `json:"slot,omitempty"`     // slot number, starting at 0
+	apitypes.PreviousResult
+	Slot *int `json:"slot,omitempty"` // slot number, starting at 0
 
 	Names []string `json:"names,omitempty"` // all locks of a lease that has several
 }
@@ -194,6 +195,7 @@ func (req *request) defaultIdentity() string {
 type grant struct {
 	*client.Lease
 	previousEndReason client.EndReason
+	previousResult    client.Result
 	slot              int // -1 if the lock has no slots
 }
 
@@ -207,7 +209,7 @@ func (req *request) acquireNew(ctx context.Context, params *acquireParams, extra
 	if err != nil {
 		return nil, err
 	}
-	return &grant{Lease: l, previousEndReason: l.Previous().How, slot: l.Slot()}, nil
+	return &grant{Lease: l, previousEndReason: l.Previous().How, previousResult: l.PreviousResult(), slot: l.Slot()}, nil
 }
 
 // grantResponse returns the response for a granted lease. A lease without an ID is released if the
@@ -215,11 +217,12 @@ func (req *request) acquireNew(ctx context.Context, params *acquireParams, extra
 func (req *request) grantResponse(g *grant, params *acquireParams) *response {
 	ref := g.Ref()
 	body := leaseResponse{
-		Name:          ref.Name,
-		Token:         ref.Token,
-		Lease:         ref.String(),
-		URL:           req.leaseURL(ref),
-		leaseValidity: req.validity(g.Lease),
+		Name:           ref.Name,
+		Token:          ref.Token,
+		Lease:          ref.String(),
+		URL:            req.leaseURL(ref),
+		leaseValidity:  req.validity(g.Lease),
+		PreviousResult: apitypes.NewPreviousResult(g.previousResult),
 	}
 	if g.previousEndReason != client.EndUnknown {
 		body.PreviousEndReason = g.previousEndReason.String()

@@ -31,7 +31,7 @@ func (a *API) getHistory(req *request) (*response, error) {
 }
 
 func parseHistoryQuery(req *request) (client.HistoryQuery, error) {
-	allowed := []string{"since", "until", "ended...", "limit", "name"}
+	allowed := []string{"since", "until", "ended...", "outcome...", "latest", "limit", "name"}
 	if req.name == "" {
 		allowed = append(allowed, "prefix")
 	}
@@ -46,6 +46,7 @@ func parseHistoryQuery(req *request) (client.HistoryQuery, error) {
 		Name: req.name, Prefix: p.Get("prefix"), Limit: p.limit(0),
 		Since: p.pastTime("since", req.arrivedAt), Until: p.pastTime("until", req.arrivedAt),
 	}
+	q.Latest = p.boolean("latest")
 	if q.Since.After(req.arrivedAt) {
 		return q, invalidRequest("invalid since %q: the time is in the future", p.Get("since"))
 	}
@@ -53,6 +54,12 @@ func parseHistoryQuery(req *request) (client.HistoryQuery, error) {
 		var err error
 		if q.Ended, err = apitypes.ParseEndReasons(list); err != nil {
 			return q, invalidRequest("invalid ended: %v", err)
+		}
+	}
+	if list := strings.Join(p.Values["outcome"], ","); list != "" {
+		var err error
+		if q.Outcomes, err = apitypes.ParseOutcomes(list); err != nil {
+			return q, invalidRequest("invalid outcome: %v", err)
 		}
 	}
 	return q, p.err

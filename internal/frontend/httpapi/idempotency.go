@@ -40,6 +40,7 @@ type Lease struct {
 	SlotCount         int              // number of slots held; 1 in the other modes
 	Slots             []uint32         // zero-based numbers of the slots held
 	PreviousEndReason client.EndReason // end reason of the lock's most recently ended hold
+	PreviousResult    client.Result    // result of the work under that hold
 }
 
 // acquireIdempotent acquires a lease whose ID is the caller's idempotency key. Duplicates of the
@@ -164,8 +165,7 @@ func (a *API) findLease(ctx context.Context, req *request, params *acquireParams
 				Hint:   "generate a new id for each request",
 			}
 		}
-		previous, err := a.previousEndReason(ctx, params, &found)
-		if err != nil {
+		if err := a.mergePrevious(ctx, params, &found); err != nil {
 			return nil, err
 		}
 		l := req.client.Lease(client.LeaseRef{Name: req.name, ID: params.id, Token: found.Token})
@@ -174,7 +174,8 @@ func (a *API) findLease(ctx context.Context, req *request, params *acquireParams
 		} else if err != nil {
 			return nil, err
 		}
-		g := &grant{Lease: l, previousEndReason: previous, slot: -1}
+		g := &grant{Lease: l, slot: -1}
+		g.previousEndReason, g.previousResult = found.PreviousEndReason, found.PreviousResult.After(found.PreviousEndReason)
 		if len(found.Slots) > 0 {
 			g.slot = int(slices.Min(found.Slots))
 		}
@@ -189,25 +190,27 @@ var endSeverity = []client.EndReason{
 	client.EndExpired, client.EndForgotten,
 }
 
-// previousEndReason returns the most severe end reason among the previous holds of a lease's locks,
+// mergePrevious sets the previous end reason and result of l to the most severe among its locks,
 // like the response to the original request.
-func (a *API) previousEndReason(ctx context.Context, params *acquireParams, l *Lease) (client.EndReason, error) {
-	reason := l.PreviousEndReason
+func (a *API) mergePrevious(ctx context.Context, params *acquireParams, l *Lease) error {
 	if len(l.Names) == 1 {
-		return reason, nil
+		return nil
 	}
 	for _, name := range l.Names {
 		leases, err := a.opts.Leases(ctx, name, session.ID(params.id))
 		if err != nil {
-			return reason, fmt.Errorf("%w: %w", client.ErrUnavailable, err)
+			return fmt.Errorf("%w: %w", client.ErrUnavailable, err)
 		}
 		for _, other := range leases {
-			if slices.Index(endSeverity, other.PreviousEndReason) > slices.Index(endSeverity, reason) {
-				reason = other.PreviousEndReason
+			if slices.Index(endSeverity, other.PreviousEndReason) > slices.Index(endSeverity, l.PreviousEndReason) {
+				l.PreviousEndReason = other.PreviousEndReason
+			}
+			if other.PreviousResult.Outcome.MoreSevere(l.PreviousResult.Outcome) {
+				l.PreviousResult = other.PreviousResult
 			}
 		}
 	}
-	return reason, nil
+	return nil
 }
 
 // differsFrom describes how a lease differs from the request. It returns "" if they match.

@@ -87,8 +87,11 @@ func (a *API) setValue(req *request) (*response, error) {
 // because that version would ignore the parameter and free the lock immediately.
 func (a *API) release(req *request) (*response, error) {
 	var params struct {
-		Lease string   `json:"lease"`
-		After duration `json:"after"`
+		Lease    string   `json:"lease"`
+		After    duration `json:"after"`
+		Outcome  string   `json:"outcome"`
+		ExitCode *int64   `json:"exit_code"`
+		Message  string   `json:"message"`
 	}
 	if err := req.decode(&params, func() error { return req.resolveName("lease", params.Lease) }); err != nil {
 		return nil, err
@@ -100,6 +103,13 @@ func (a *API) release(req *request) (*response, error) {
 	l, err := req.lease()
 	if err != nil {
 		return nil, err
+	}
+	result, err := apitypes.ParseResult(params.Outcome, params.ExitCode, params.Message)
+	if err == nil && result != (client.Result{}) {
+		err = l.SetResult(result)
+	}
+	if err != nil {
+		return nil, invalidRequest("%v; the lease was not released", err)
 	}
 	ctx, cancel := req.timeoutContext()
 	defer cancel()

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -283,11 +284,11 @@ func (c *client) handleCommand(ctx context.Context, t wire.Type, info commandInf
 	}
 	cmd := &command{origin: c, info: info, kind: t, arrivedAt: time.Now(), identity: quotaName}
 	c.setAccount(tableCmd)
-	versionErr := c.server.checkVersion(tableCmd)
+	unsupported := cmp.Or(c.server.checkVersion(tableCmd), c.server.setOptions(tableCmd, info.options, cmd.arrivedAt))
 	cmd.proposal.Data = locktable.Encode(tableCmd)
 	c.server.startCommandSpan(ctx, cmd)
 	if res = c.server.admitCommand(cmd); res == nil {
-		res = versionErr
+		res = unsupported
 	}
 	if err := locktable.Validate(tableCmd); res == nil && err != nil {
 		res = rejection(wire.Invalid, 0, err.Error())

@@ -12,12 +12,13 @@ type commandInfo struct {
 	trace wire.TraceContext // parent span of the command
 	// topic is the topic to which the connection is subscribed before the command is sent.
 	topic        topic
-	sessionIndex uint64       // log index that opened the session; 0 if it is not known yet
-	name         string       // first lock name in the request
-	token        uint64       // token of the hold that the request refers to
-	reason       string       // operator's reason for a Break
-	audit        *AuditRecord // audit record without the outcome; nil if auditing is off
-	growsState   bool         // the command can grow the state, so a full node rejects it
+	sessionIndex uint64        // log index that opened the session; 0 if it is not known yet
+	name         string        // first lock name in the request
+	token        uint64        // token of the hold that the request refers to
+	reason       string        // operator's reason for a Break
+	options      []wire.Option // option list of the request
+	audit        *AuditRecord  // audit record without the outcome; nil if auditing is off
+	growsState   bool          // the command can grow the state, so a full node rejects it
 }
 
 func sessionCommandInfo(id uint64, trace wire.TraceContext, r *wire.Request, name string) commandInfo {
@@ -34,8 +35,8 @@ func toTableRequest(r *wire.Request) locktable.Request {
 func toWireOutcome(r locktable.Reply) wire.Outcome {
 	return wire.Outcome{
 		Code: wire.Code(r.Code), Token: r.Token, Floor: r.Floor, Deadline: r.Deadline,
-		WaitersAhead: uint64(max(r.Ahead, 0)), WaitersBehind: uint64(max(r.Behind,
-			0)), PreviousHold: r.Previous, Slot: r.Slot,
+		WaitersAhead: uint64(max(r.Ahead, 0)), WaitersBehind: uint64(max(r.Behind, 0)),
+		PreviousHold: r.Previous, PreviousResult: r.PreviousResult, Slot: r.Slot,
 	}
 }
 
@@ -55,6 +56,9 @@ func toWireHolder(h locktable.Holder) wire.Holder {
 		Token: h.Token, Session: h.Session.PublicRef(), Owner: h.Owner, Mode: h.Mode, GrantedAt: h.Since,
 		Levels: uint64(max(h.Levels, 0)), Names: h.Names, Lease: h.Lease, ExpiresAt: h.Until, EndReason: h.Ended,
 		Value: h.Value, Metadata: h.Metadata, Account: h.Account,
+	}
+	if e := h.WorkEnd; e != nil {
+		holder.Result, holder.Worked = e.Result, max(e.At-h.Since, 1)
 	}
 	for _, n := range h.Slots[:min(len(h.Slots), maxSlots)] {
 		holder.Slots = append(holder.Slots, n+1)

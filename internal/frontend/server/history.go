@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/replication/history"
 	"github.com/lockd/lockd/internal/replication/replica"
@@ -86,7 +87,7 @@ func (lh *lockHistory) holds(t *locktable.Table, req *wire.History) *wire.Histor
 	endedHolds, completeSince := lh.log.Holds(req.Name)
 	r.Window = max(now.Sub(lh.log.TimeOf(completeSince)), 0)
 	for _, h := range endedHolds {
-		r.Holds = append(r.Holds, wire.HoldRecord{
+		hold := wire.HoldRecord{
 			Token:      h.Token,
 			Session:    h.Session.PublicRef(),
 			Mode:       h.Mode,
@@ -94,22 +95,43 @@ func (lh *lockHistory) holds(t *locktable.Table, req *wire.History) *wire.Histor
 			EndedAgo:   lh.ageLocked(now, h.EndedAt),
 			EndReason:  h.EndReason,
 			Metadata:   h.Metadata,
-		})
+		}
+		setWorkEnd(&hold, h.Since, h.Retained, h.WorkEnd)
+		r.Holds = append(r.Holds, hold)
 	}
-	budget := sizeBudget(maxResponseBytes - history.MaxHolds*(structOverhead+wire.MaxMetadata))
+	budget := sizeBudget(maxResponseBytes - history.MaxHolds*(structOverhead+wire.MaxMetadata+locktypes.MaxMessageLen))
 	v, _ := t.Lock(req.Name, wire.MaxEntries-history.MaxHolds)
 	for _, h := range v.Holders {
-		if h.Ended == locktable.NotEnded && budget.reserve(len(h.Metadata)) {
-			r.Holds = append(r.Holds, wire.HoldRecord{
-				Token:      h.Token,
-				Session:    h.Session.PublicRef(),
-				Mode:       h.Mode,
-				StartedAgo: lh.ageLocked(now, h.Since),
-				Metadata:   h.Metadata,
-			})
+		if h.Ended == locktable.NotEnded && budget.reserve(len(h.Metadata), len(h.WorkEnd.OrZero().Result.Message)) {
+			r.Holds = append(r.Holds, currentHold(&h, lh.ageLocked(now, h.Since), t.Clock()))
 		}
 	}
 	return r
+}
+
+// currentHold returns the record of a hold that has not ended at the cluster time clock.
+func currentHold(h *locktable.Holder, age, clock time.Duration) wire.HoldRecord {
+	hold := wire.HoldRecord{
+		Token: h.Token, Session: h.Session.PublicRef(), Mode: h.Mode, StartedAgo: age, Metadata: h.Metadata,
+	}
+	setWorkEnd(&hold, h.Since, h.Retained != locktable.NotEnded, h.WorkEnd)
+	if hold.Retained {
+		hold.Result, hold.FreeIn = hold.Result.After(h.Retained), max(h.Until-clock, 1)
+	}
+	return hold
+}
+
+// setWorkEnd adds the details of how the work ended to the record of a hold that started at the
+// cluster time since.
+func setWorkEnd(hold *wire.HoldRecord, since time.Duration, isRetained bool, e *locktable.WorkEnd) {
+	hold.Retained = isRetained
+	if e == nil {
+		return
+	}
+	hold.Result, hold.Liveness = e.Result, e.Liveness
+	if isRetained {
+		hold.Worked = max(e.At-since, 1)
+	}
 }
 
 // top returns the locks with the highest total wait time.

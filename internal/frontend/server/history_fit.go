@@ -49,7 +49,7 @@ func holdList(req *wire.History) historyList[wire.HoldRecord] {
 			return h.EndedAgo
 		},
 		size: func(h *wire.HoldRecord) int {
-			n := len(h.Name) + len(h.Metadata) + len(h.Account)
+			n := len(h.Name) + len(h.Metadata) + len(h.Account) + len(h.Result.Message)
 			for _, b := range h.Breaks {
 				n += len(b.Operator) + len(b.Account) + len(b.Reason)
 			}

@@ -5,10 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/storage/historystore"
 	"github.com/lockd/lockd/lockd/locktable"
@@ -120,6 +122,7 @@ func (q *historySearch) storeQuery() historystore.Query {
 	if q.req.UntilAgo > 0 {
 		sq.Until = q.now.Add(-q.req.UntilAgo)
 	}
+	sq.Outcomes, sq.Latest = q.outcomes(), q.req.Latest
 	for _, reason := range q.req.EndReasons {
 		if reason <= uint16(locktable.Forgotten) {
 			sq.EndReasons = append(sq.EndReasons, locktable.EndReason(reason))
@@ -128,6 +131,14 @@ func (q *historySearch) storeQuery() historystore.Query {
 		}
 	}
 	return sq
+}
+
+// outcomes returns the requested outcomes. One from a later version matches no hold.
+func (q *historySearch) outcomes() (outcomes []locktypes.Outcome) {
+	for _, outcome := range q.req.Outcomes {
+		outcomes = append(outcomes, locktypes.Outcome(min(outcome, math.MaxUint8)))
+	}
+	return outcomes
 }
 
 // addRecords adds the store's result to reply, and removes the current holds that have since ended.
@@ -143,7 +154,8 @@ func (q *historySearch) addRecords(reply *wire.HistoryReply, records *historysto
 		hold := wire.HoldRecord{
 			Token: r.Token, Session: r.Session, Mode: r.Mode, StartedAgo: q.ago(r.Began), EndedAgo: q.ago(r.Ended),
 			EndReason: r.EndReason, Metadata: r.Metadata, Name: r.Name, Account: r.Account, Waited: r.Waited,
-			StartEstimated: r.BeganEstimated, Breaks: q.breaks(r.FirstBreak, r.Break),
+			StartEstimated: r.BeganEstimated, Breaks: q.breaks(r.FirstBreak, r.Break), WaitKnown: r.WaitKnown,
+			Result: r.Result, Liveness: r.Liveness, Retained: r.Retained, Worked: r.Worked,
 		}
 		reply.Holds = append(reply.Holds, hold)
 	}
@@ -175,6 +187,7 @@ func (q *historySearch) summaries(records []historystore.Record) (summaries []wi
 		summaries = append(summaries, wire.HistorySummary{
 			Name: r.Name, Minute: r.Minute, Period: q.period(r.Began, r.Ended),
 			Count: r.Count, Total: r.Total, Longest: r.Longest,
+			WaitKnown: r.WaitKnown, Waited: r.Waited, LongestWait: r.LongestWait,
 		})
 	}
 	return summaries
@@ -222,17 +235,19 @@ func (s *Server) appendCurrentHolds(
 	if v.Held > 1 {
 		v, _ = t.Lock(name, v.Held)
 	}
+	clock := s.clockInView(t)
 	for i := range v.Holders {
 		h := &v.Holders[i]
 		began, exact := s.wallTime(t, h.Since)
 		if h.Ended != locktable.NotEnded || q.ago(began) < q.req.UntilAgo {
 			continue
 		}
-		hold := wire.HoldRecord{
-			Token: h.Token, Session: h.Session.PublicRef(), Mode: h.Mode, StartedAgo: q.ago(began),
-			Metadata: h.Metadata, Name: name, Account: h.Account, StartEstimated: !exact,
-			Waited: s.opts.History.Waited(h.Token),
+		hold := currentHold(h, q.ago(began), clock)
+		if len(q.req.Outcomes) > 0 && (!hold.Retained || !slices.Contains(q.outcomes(), hold.Result.Outcome)) {
+			continue
 		}
+		hold.Name, hold.Account, hold.StartEstimated = name, h.Account, !exact
+		hold.Waited, hold.WaitKnown = s.opts.History.Waited(h.Token)
 		if b := h.Broken; b != nil {
 			at, _ := s.wallTime(t, b.At)
 			last := &historystore.Break{By: b.By, Account: b.Account, Reason: b.Reason, At: at}

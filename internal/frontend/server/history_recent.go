@@ -24,12 +24,16 @@ func (lh *lockHistory) queryStore(ctx context.Context, q historystore.Query) (hi
 	var listed []historystore.Record
 	for i := range result.HoldSummaries {
 		summary := &result.HoldSummaries[i]
-		holds := lh.summarizedHolds(recent, summary.Minute, &q, &result)
+		if q.Latest {
+			recent = lh.lastHold(summary.Name)
+		}
+		holds := lh.summarizedHolds(recent, summary, &q, &result)
 		if len(holds) == 0 || uint64(len(holds)) > summary.Count {
 			continue
 		}
 		for _, h := range holds {
 			summary.Count, summary.Total = summary.Count-1, max(summary.Total-h.Ended.Sub(h.Began), 0)
+			summary.Waited = max(summary.Waited-h.Waited, 0)
 		}
 		if !holds[len(holds)-1].Ended.Before(summary.Ended) { // the remaining holds ended earlier
 			summary.Ended = holds[0].Ended
@@ -42,15 +46,25 @@ func (lh *lockHistory) queryStore(ctx context.Context, q historystore.Query) (hi
 	return result, nil
 }
 
-// summarizedHolds returns the recent holds that result counts in the summary of a minute.
+// lastHold returns a list with the hold of a lock that ended last, if the memory has it.
+func (lh *lockHistory) lastHold(name string) []history.Hold {
+	lh.mu.Lock()
+	defer lh.mu.Unlock()
+	holds, _ := lh.log.Holds(name)
+	return holds[max(len(holds)-1, 0):]
+}
+
+// summarizedHolds returns the recent holds that result counts in a summary.
 func (lh *lockHistory) summarizedHolds(
 	recent []history.Hold,
-	minute uint64,
+	summary *historystore.Record,
 	q *historystore.Query,
 	result *historystore.Result,
 ) (holds []historystore.Record) {
 	for _, h := range recent {
-		if uint64(h.EndedAt/time.Minute) != minute || h.EndReason != locktable.Released ||
+		end := h.WorkEnd.OrZero()
+		if uint64(h.EndedAt/time.Minute) != summary.Minute || h.EndReason != locktable.Released ||
+			!q.MatchesOutcome(end.Result.Outcome) ||
 			slices.ContainsFunc(result.Holds, func(r historystore.Record) bool { return r.Token == h.Token }) {
 			continue
 		}
@@ -61,10 +75,13 @@ func (lh *lockHistory) summarizedHolds(
 		isInLimit := !result.Truncated[historystore.Hold] || ended.After(result.Holds[0].Ended)
 		// The memory also has holds that the store has dropped, and that no summary counts.
 		if isInPeriod && isInLimit && result.Covers(ended) {
-			holds = append(holds, historystore.Record{
-				Name: q.Name, Began: began, Ended: ended, BeganEstimated: !isExact, EndReason: h.EndReason,
+			hold := historystore.Record{
+				Name: summary.Name, Began: began, Ended: ended, BeganEstimated: !isExact, EndReason: h.EndReason,
 				Session: h.Session.PublicRef(), Mode: h.Mode, Metadata: h.Metadata, Account: h.Account, Token: h.Token,
-			})
+				Waited: max(h.Waited, 0), WaitKnown: h.Waited != historystore.UnknownWait,
+			}
+			lh.store.SetWorkEnd(&hold, h.Since, h.Retained, h.WorkEnd)
+			holds = append(holds, hold)
 		}
 	}
 	return holds

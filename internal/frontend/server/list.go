@@ -118,7 +118,7 @@ func (l *lister) addEntry(lock locktable.ScannedLock, hold locktable.ActiveHold)
 	if group == "" {
 		s = l.summarize(lock, hold)
 	}
-	if !l.budget.reserve(len(s.Name), len(s.Metadata), len(s.Account)) {
+	if !l.budget.reserve(len(s.Name), len(s.Metadata), len(s.Account), len(s.Result.Message)) {
 		if l.reply.Next == group {
 			l.reply.Next = l.reply.Locks[len(l.reply.Locks)-1].Name // do not skip the group
 		}
@@ -151,6 +151,7 @@ func (l *lister) summarize(lock locktable.ScannedLock, hold locktable.ActiveHold
 	if hold.Token != 0 && (l.req.WithHolder || l.req.FilterByHolder) {
 		s.Token, s.Session, s.HeldFor = hold.Token, hold.Session.PublicRef(), l.age(hold.Since)
 		s.Metadata, s.Account, s.Breaking = hold.Metadata, hold.Account, hold.Breaking
+		s.Retained, s.Result = hold.Retained, hold.WorkEnd.OrZero().Result
 		if l.req.WithLiveness {
 			lease := locktable.Holder{Until: hold.Until, TTL: hold.TTL, Retained: hold.Retained}
 			lease.IsKey = hold.IsKey

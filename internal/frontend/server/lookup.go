@@ -11,7 +11,7 @@ import (
 // Sizes for estimating whether a response fits in a frame.
 const (
 	maxResponseBytes = wire.MaxFrameSize - 8<<10 // maximum size of the entries in a response
-	structOverhead   = 200                       // maximum encoded size of a struct, excluding its strings
+	structOverhead   = 240                       // maximum encoded size of a struct, excluding its strings
 	stringOverhead   = 5                         // maximum size of a string header
 	slotNumberSize   = 5                         // maximum encoded size of a slot number
 )
@@ -58,7 +58,8 @@ func getLock(t *locktable.Table, req *wire.Get, clock time.Duration) (lock wire.
 	}
 	lock = wire.Lock{
 		Name: v.Name, Limit: v.Limit, HolderCount: uint64(max(v.Held, 0)), WaiterCount: uint64(max(v.Queue, 0)),
-		Floor: v.Floor, NewestToken: v.Newest, PreviousHold: v.Last, LimitOverridden: v.Fixed,
+		Floor: v.Floor, NewestToken: v.Newest, PreviousHold: v.Last, PreviousResult: v.LastResult,
+		LimitOverridden: v.Fixed,
 	}
 	if req.Lease != (wire.ID{}) {
 		v.Holders = nil
@@ -76,7 +77,8 @@ func getLock(t *locktable.Table, req *wire.Get, clock time.Duration) (lock wire.
 			holder.Liveness = leaseLiveness(h, clock)
 		}
 		if !budget.reserve(namesSize(h.Names), len(h.Value), len(h.Metadata), len(holder.BrokenBy),
-			len(holder.Reason), len(holder.Account), len(holder.OperatorAccount), slotNumberSize*len(holder.Slots)) {
+			len(holder.Reason), len(holder.Account), len(holder.OperatorAccount), len(holder.Result.Message),
+			slotNumberSize*len(holder.Slots)) {
 			return lock, true
 		}
 		lock.Holders = append(lock.Holders, holder)

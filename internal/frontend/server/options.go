@@ -108,6 +108,9 @@ type Options struct {
 
 	Limits Limits
 	Logger *slog.Logger
+	// JobPrefixes lists the name prefixes of the locks that are monitored as jobs.
+	JobPrefixes []string
+
 	Tracer trace.Tracer // nil disables tracing
 	Events Events
 }

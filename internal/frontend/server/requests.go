@@ -91,7 +91,7 @@ var requestTypes = [256]requestType{
 		urgent:     true,
 		command: newCommandType(neverGrows, func(m *wire.Close) (commandInfo, *locktable.Close) {
 			info := commandInfo{id: m.ID, trace: m.Trace, topic: topic{session: m.Session.ID}}
-			info.sessionIndex = m.Session.Index
+			info.sessionIndex, info.options = m.Session.Index, m.Options
 			return info, &locktable.Close{Session: m.Session}
 		}),
 		audit: adapt(func(m *wire.Close) AuditOptions { return AuditOptions{Session: m.Session.Index} }),
@@ -102,6 +102,7 @@ var requestTypes = [256]requestType{
 		names:      adapt(func(m *wire.Acquire) []string { return m.Names }),
 		command: newCommandType(alwaysGrows, func(m *wire.Acquire) (commandInfo, *locktable.Acquire) {
 			info := sessionCommandInfo(m.ID, m.Trace, &m.Request, "")
+			info.options = m.Options
 			if len(m.Names) > 0 {
 				info.name = m.Names[0]
 			}
@@ -120,7 +121,7 @@ var requestTypes = [256]requestType{
 		urgent:     true,
 		command: newCommandType(neverGrows, func(m *wire.Release) (commandInfo, *locktable.Release) {
 			info := sessionCommandInfo(m.ID, m.Trace, &m.Request, m.Name)
-			info.token = m.Token
+			info.token, info.options = m.Token, m.Options
 			return info, &locktable.Release{Request: toTableRequest(&m.Request), Name: m.Name, Token: m.Token}
 		}),
 		audit: adapt(func(m *wire.Release) AuditOptions { return AuditOptions{Session: m.Request.Session.Index} }),
@@ -170,8 +171,9 @@ var requestTypes = [256]requestType{
 		// Allow releasing an abandoned lease on a node that is at its connection limit.
 		allowReadOnly: true,
 		command: newCommandType(neverGrows, func(m *wire.ReleaseLease) (commandInfo, *locktable.ReleaseLease) {
-			return commandInfo{id: m.ID, trace: m.Trace, topic: topic{token: m.Token}, name: m.Name, token: m.Token},
-				&locktable.ReleaseLease{Name: m.Name, ID: m.Lease, Token: m.Token, After: m.After}
+			info := commandInfo{id: m.ID, trace: m.Trace, topic: topic{token: m.Token}, name: m.Name, token: m.Token}
+			info.options = m.Options
+			return info, &locktable.ReleaseLease{Name: m.Name, ID: m.Lease, Token: m.Token, After: m.After}
 		}),
 		audit: adapt(func(m *wire.ReleaseLease) AuditOptions {
 			return AuditOptions{Lease: true, After: m.After.Milliseconds()}

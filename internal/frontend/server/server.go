@@ -24,6 +24,7 @@ type Server struct {
 	clientLimits  conn.Limits
 	nodeLimits    conn.Limits // for connections between nodes
 	subscriptions *subscriptions
+	blockers      blockers
 	watches       *watch.Hub
 	commands      *fairqueue.Queue[*command]
 	forwarder     forwarder
@@ -212,9 +213,11 @@ func signal(c chan struct{}) {
 // Applied publishes the effects and events of a log entry to subscribers and watchers. It must be
 // called for every entry, in log order. It does not block.
 func (s *Server) Applied(a replica.Applied) {
+	s.blockers.record(a)
 	if len(a.Effects) > 0 {
-		s.subscriptions.publish(a)
+		s.subscriptions.publish(a, &s.blockers)
 	}
+	s.blockers.forget(a)
 	s.noteTable(a.Table)
 	if a.Account != "" {
 		s.quotas.RecordApplied(a.Account)
@@ -242,6 +245,7 @@ func (s *Server) SnapshotInstalled() {
 	var index uint64
 	s.opts.State.View(func(t *locktable.Table) { index, _ = t.Index() })
 	s.history.reset()
+	s.blockers = blockers{}
 	s.skipHistory()
 	s.watches.Reset(index)
 	s.appliedIndex.Store(index)

@@ -186,7 +186,7 @@ func (s *subscriptions) sessions(c *client) (ids []wire.ID) {
 
 // publish sends the effects of an entry to their subscribers. Entries must be published in log
 // order.
-func (s *subscriptions) publish(applied replica.Applied) {
+func (s *subscriptions) publish(applied replica.Applied, blockers *blockers) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.revocations.record(applied)
@@ -203,7 +203,7 @@ func (s *subscriptions) publish(applied replica.Applied) {
 		}
 		// Releasing a lease produces no event, because the holder requested it.
 		if e.Kind != locktable.Revoked || e.How != locktable.Released {
-			event := effectEvent(applied, e)
+			event := effectEvent(applied, e, blockers)
 			subs.forEach(func(c *client) {
 				if t.token == 0 && event.Type() == wire.TypeRevoked {
 					c.recordBreak(e.Token)
@@ -281,11 +281,12 @@ func effectTopic(e *locktable.Effect) (t topic, ok bool) {
 }
 
 // effectEvent returns the message for an effect that has a topic.
-func effectEvent(applied replica.Applied, e *locktable.Effect) wire.Message {
+func effectEvent(applied replica.Applied, e *locktable.Effect, blockers *blockers) wire.Message {
 	ref, index, clock := e.Session, uint64(applied.Index), applied.Table.Clock()
 	switch e.Kind {
 	case locktable.WaitEnded:
 		outcome := toWireOutcome(e.Reply)
+		outcome.BlockedBy = blockers.of(applied.Table, e)
 		if namesHolder(e.Reply.Code) {
 			outcome.Holder = holderAgainstWait(applied, e)
 		}

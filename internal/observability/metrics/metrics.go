@@ -99,17 +99,27 @@ func New(provider metric.MeterProvider, classes []string) (*Metrics, error) {
 
 // CheckClasses validates lockd.Config.LockClasses.
 func CheckClasses(classes []string) error {
-	if len(classes) > maxClasses {
-		return fmt.Errorf("LockClasses has %d prefixes; the maximum is %d", len(classes), maxClasses)
-	}
-	for i, c := range classes {
-		switch {
-		case c == "" || c == otherClass:
+	for _, c := range classes {
+		if c == "" || c == otherClass {
 			return fmt.Errorf("LockClasses: %q is reserved for unmatched names and cannot be a prefix", c)
-		case len(c) > locktable.MaxNameLen:
-			return fmt.Errorf("LockClasses: a prefix has %d bytes; the maximum is %d", len(c), locktable.MaxNameLen)
-		case slices.Contains(classes[:i], c):
-			return fmt.Errorf("LockClasses lists %q twice", c)
+		}
+	}
+	return CheckPrefixes("LockClasses", classes)
+}
+
+// CheckPrefixes validates the list of lock name prefixes in the given field of lockd.Config.
+func CheckPrefixes(field string, prefixes []string) error {
+	if len(prefixes) > maxClasses {
+		return fmt.Errorf("%s has %d prefixes; the maximum is %d", field, len(prefixes), maxClasses)
+	}
+	for i, prefix := range prefixes {
+		switch {
+		case prefix == "":
+			return fmt.Errorf("%s: a prefix must not be empty", field)
+		case len(prefix) > locktable.MaxNameLen:
+			return fmt.Errorf("%s: a prefix has %d bytes; the maximum is %d", field, len(prefix), locktable.MaxNameLen)
+		case slices.Contains(prefixes[:i], prefix):
+			return fmt.Errorf("%s lists %q twice", field, prefix)
 		}
 	}
 	return nil

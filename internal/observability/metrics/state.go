@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"go.opentelemetry.io/otel/attribute"
@@ -29,6 +30,7 @@ type Sources struct {
 	MaxState uint64                 // state budget in bytes
 	Gossip   *membership.Gossip     // nil if gossip is disabled
 	History  *historystore.Store    // nil if the durable history is turned off
+	IsJob    func(name string) bool // selects the jobs to export; nil selects none
 	// Relays returns the number of Raft messages sent via a relay, and the number sent directly
 	// because the member did not respond via a relay.
 	Relays func() (relayed, missed uint64)
@@ -61,6 +63,7 @@ type gauges struct {
 	relayed, missed                                         metric.Int64ObservableCounter
 	gossip                                                  gossipInstruments
 	history                                                 historyInstruments
+	jobs                                                    jobInstruments
 }
 
 // Observe exports the state of a node until stop is called.
@@ -99,6 +102,7 @@ func (m *Metrics) Observe(sources Sources) (stop func() error, err error) {
 	gauge(&g.quota, "lockd.identity.limit", "", "Quota of an identity, if it has one.")
 	g.elections.create(b)
 	g.history.create(b)
+	g.jobs.create(b)
 	g.relayed = b.counter("lockd.raft.relayed", "{message}", "Raft messages that this node sent via a relay.")
 	g.missed = b.counter("lockd.raft.relay.missed", "{message}",
 		"Raft messages sent directly because the member did not respond via a relay.")
@@ -181,7 +185,9 @@ func (g *gauges) observeTable(observer metric.Observer, sources Sources) {
 	if removed {
 		return // the table is stale
 	}
+	var jobs []locktable.Job
 	sources.Table(func(t *locktable.Table) {
+		jobs = slices.Collect(t.Jobs())
 		locks, live, endedSessions := t.Len()
 		holds, waits := t.Totals()
 		observer.ObserveInt64(g.size, int64(t.Size()))
@@ -192,6 +198,9 @@ func (g *gauges) observeTable(observer metric.Observer, sources Sources) {
 		observer.ObserveInt64(g.endedSessions, int64(endedSessions))
 		observer.ObserveFloat64(g.embargo, t.EmbargoLeft().Seconds())
 	})
+	if sources.IsJob != nil {
+		g.jobs.observe(observer, slices.DeleteFunc(jobs, func(job locktable.Job) bool { return !sources.IsJob(job.Name) }))
+	}
 }
 
 func (g *gauges) observeIdentities(observer metric.Observer, identities []server.IdentityUsage) {

@@ -1,6 +1,10 @@
 package apitypes
 
-import client "github.com/lockd/lockd/client/go"
+import (
+	"time"
+
+	client "github.com/lockd/lockd/client/go"
+)
 
 // History is the JSON form of [client.History].
 type History struct {
@@ -48,6 +52,18 @@ type PastHold struct {
 	StartEstimated bool       `json:"began_estimated,omitempty"` // the grant may have been earlier
 	Break          *PastBreak `json:"break,omitempty"`
 	FirstBreak     *PastBreak `json:"first_break,omitempty"` // set if Break replaced an earlier request
+
+	WaitUnknown bool `json:"waited_unknown,omitempty"` // no node observed the grant
+	Result
+	// HolderState is "disconnected" or "unresponsive" if the holder's session expired in that state.
+	HolderState string `json:"holder_state,omitempty"`
+	// Retained is true if the holder has stopped, and the hold then remained for its minimum hold
+	// time or because of a delayed release.
+	Retained bool `json:"retained,omitempty"`
+	// Worked is the duration of the work, without the time for which the hold was retained. It is
+	// nil if the work has not ended or its duration is unknown.
+	Worked       *int64 `json:"worked_ms,omitempty"`
+	FreeAtMillis int64  `json:"free_at_ms,omitempty"` // Unix time at which a retained hold will end
 }
 
 // PastBreak is the JSON form of [client.BreakRecord].
@@ -62,9 +78,12 @@ type PastBreak struct {
 type HoldSummary struct {
 	Name string `json:"name"`
 	Period
-	Count   int   `json:"count"`
-	Held    int64 `json:"held_ms"`
-	Longest int64 `json:"longest_ms"`
+	Count       int   `json:"count"`
+	Held        int64 `json:"held_ms"`
+	Longest     int64 `json:"longest_ms"`
+	Waited      int64 `json:"waited_ms"` // total time in the queue before the grants
+	LongestWait int64 `json:"longest_wait_ms"`
+	WaitUnknown bool  `json:"waited_unknown,omitempty"` // the two figures omit some holds
 }
 
 // WaitSummary is the JSON form of a [client.HistorySummary] of failed waits.
@@ -112,6 +131,7 @@ func NewHistory(h client.History) History {
 		out.Summaries = append(out.Summaries, HoldSummary{
 			Name: s.Name, Period: newPeriod(s.Period), Count: s.Count,
 			Held: Milliseconds(s.Total), Longest: Milliseconds(s.Longest),
+			Waited: Milliseconds(s.Waited), LongestWait: Milliseconds(s.LongestWait), WaitUnknown: !s.WaitKnown,
 		})
 	}
 	for _, s := range h.WaitSummaries {
@@ -143,11 +163,31 @@ func newPastHold(r *client.HoldRecord) PastHold {
 		Token:      r.Token, StartedAt: FormatTime(r.Began), Name: r.Name, Origin: Origin(r.Origin),
 		Lease: r.Session == client.SessionID{}, Waited: Milliseconds(r.Waited), StartedMillis: r.Began.UnixMilli(),
 		StartEstimated: r.BeganEstimated, Break: newPastBreak(r.Break), FirstBreak: newPastBreak(r.FirstBreak),
+		WaitUnknown: !r.WaitKnown, Result: NewResult(r.Result), Retained: r.Retained,
+	}
+	hold.Lease = hold.Lease && !r.Retained
+	if r.Liveness != client.LivenessUnknown {
+		hold.HolderState = r.Liveness.String()
+	}
+	if worked, ok := WorkTime(r); ok {
+		hold.Worked = new(Milliseconds(worked))
+	}
+	if !r.FreeAt.IsZero() {
+		hold.FreeAtMillis = r.FreeAt.UnixMilli()
 	}
 	if !r.Ended.IsZero() {
 		hold.EndedAt, hold.EndedMillis, hold.EndReason = FormatTime(r.Ended), r.Ended.UnixMilli(), r.How.String()
 	}
 	return hold
+}
+
+// WorkTime returns the duration of the work under a hold, without its minimum hold time. It returns
+// false if the work has not ended or its duration is unknown.
+func WorkTime(r *client.HoldRecord) (time.Duration, bool) {
+	if r.Retained {
+		return r.Worked, r.Worked > 0
+	}
+	return r.Ended.Sub(r.Began), !r.Ended.IsZero()
 }
 
 // newPastBreak returns nil for the zero value.

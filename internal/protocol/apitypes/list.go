@@ -33,6 +33,9 @@ type ListedHolder struct {
 	Breaking bool   `json:"breaking,omitempty"`
 	Origin
 	Liveness Liveness `json:"liveness"`
+	// Retained and Result have the same meaning as in [Holder].
+	Retained string `json:"retained,omitempty"`
+	Result
 }
 
 // NewListedLock is like [NewSummary], but includes the holder.
@@ -44,6 +47,10 @@ func NewListedLock(s client.Summary) ListedLock {
 	l.Holder = &ListedHolder{
 		Identity: s.Holder.Identity, Host: s.Holder.Host, PID: s.Holder.PID, HeldFor: Milliseconds(s.HeldFor),
 		Breaking: s.Breaking, Origin: Origin(s.Origin), Liveness: NewLiveness(s.Liveness),
+	}
+	if s.Retained != client.EndUnknown {
+		l.Holder.Retained, l.Holder.Result = s.Retained.String(), NewResult(s.Result)
+		l.Holder.Liveness.Text = DescribeRetained(s.Retained, s.Result, s.Liveness.ExpiresIn)
 	}
 	if s.Session != (client.SessionID{}) {
 		l.Holder.Session = s.Session.String()

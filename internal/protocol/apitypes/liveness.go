@@ -2,6 +2,7 @@ package apitypes
 
 import (
 	"strings"
+	"time"
 
 	client "github.com/lockd/lockd/client/go"
 )
@@ -60,7 +61,7 @@ func DescribeHolderLiveness(h client.Holder) string {
 	case h.Ended != client.EndUnknown:
 		return h.Ended.String() + ", lock-delay ends in " + ApproxDuration(h.Left)
 	case h.Retained != client.EndUnknown:
-		return h.Retained.String() + ", minimum hold time ends in " + ApproxDuration(h.Left)
+		return DescribeRetained(h.Retained, h.Result, h.Left)
 	case NeverExpires(h):
 		return noun + ", granted " + ApproxDuration(h.Since) + " ago, no expiry"
 	case NeverRenewed(h):
@@ -71,6 +72,22 @@ func DescribeHolderLiveness(h client.Holder) string {
 			ApproxDuration(h.Liveness.ExpiresIn)
 	}
 	return DescribeLiveness(h.Liveness)
+}
+
+// DescribeRetained returns a phrase for a hold whose holder has stopped for the given reason, such
+// as "finished (failed, exit code 3), free in 40s". The time left may be 0 if it is unknown.
+func DescribeRetained(reason client.EndReason, r client.Result, left time.Duration) string {
+	text := "finished"
+	if reason == client.EndExpired || reason == client.EndForgotten {
+		text = reason.String()
+	}
+	if r.Outcome != client.OutcomeUnknown {
+		text += " (" + DescribeResult(r) + ")"
+	}
+	if left > 0 {
+		text += ", free in " + ApproxDuration(left)
+	}
+	return text
 }
 
 // NeverRenewed reports whether h is a lease that has not been renewed since it was granted.

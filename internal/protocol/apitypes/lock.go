@@ -11,12 +11,13 @@ import (
 // Lock describes a lock in full, including its holders and waiters.
 type Lock struct {
 	Summary
-	FloorToken        uint64   `json:"floor_token"`
-	PreviousEndReason string   `json:"previous"`
-	Index             uint64   `json:"index"`
-	Age               int64    `json:"age_ms"`
-	Holders           []Holder `json:"holders"`
-	Waiters           []Waiter `json:"waiters"`
+	FloorToken        uint64 `json:"floor_token"`
+	PreviousEndReason string `json:"previous"`
+	PreviousResult
+	Index   uint64   `json:"index"`
+	Age     int64    `json:"age_ms"`
+	Holders []Holder `json:"holders"`
+	Waiters []Waiter `json:"waiters"`
 }
 
 // ClientInfo identifies the client that holds or waits for a lock, and the mode of its request.
@@ -43,6 +44,8 @@ type Holder struct {
 	// Retained is the end reason of a hold that remains only for its minimum hold time or because
 	// of a delayed release.
 	Retained    string        `json:"retained,omitempty"`
+	Result                    // of the work under a retained hold
+	Worked      int64         `json:"worked_ms,omitempty"` // duration of that work
 	SlotNumbers []int         `json:"slot_numbers,omitempty"`
 	Break       *PendingBreak `json:"break,omitempty"`
 	// IsKey is true for the key of a Redis or Kubernetes client. Its LeaseID is a placeholder.
@@ -119,6 +122,7 @@ func NewLock(info client.LockInfo) Lock {
 		}),
 		FloorToken:        info.Floor,
 		PreviousEndReason: info.Last.How.String(),
+		PreviousResult:    NewPreviousResult(info.LastResult),
 		Index:             info.Index,
 		Age:               Milliseconds(info.Age),
 		Holders:           []Holder{},
@@ -158,7 +162,7 @@ func newHolder(h client.Holder) Holder {
 	}
 	holder.Liveness.Text = DescribeHolderLiveness(h)
 	if h.Retained != client.EndUnknown {
-		holder.Retained = h.Retained.String()
+		holder.Retained, holder.Result, holder.Worked = h.Retained.String(), NewResult(h.Result), Milliseconds(h.Worked)
 	}
 	return holder
 }

@@ -19,7 +19,10 @@ func TestHolderFields(t *testing.T) {
 		"Metadata": "it is the raw encoding of the client's identity and trace context",
 	}
 	synctest.Test(t, func(t *testing.T) { // the time until a break's deadline must not change
-		samples := []client.Holder{{}, {IsKey: true, KeyDeadline: client.NoExpiry}}
+		samples := []client.Holder{
+			{}, {IsKey: true, KeyDeadline: client.NoExpiry},
+			{Retained: client.EndReleased, Result: client.Result{Outcome: client.OutcomeFailed, HasExitCode: true}},
+		}
 		fields.Check(t, samples, omitted, func(h client.Holder) string {
 			return encodeLock(t, client.LockInfo{Holders: []client.Holder{h}})
 		})

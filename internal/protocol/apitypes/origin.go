@@ -2,7 +2,8 @@ package apitypes
 
 // Origin is the JSON form of [client.Origin].
 type Origin struct {
-	Program string `json:"program,omitempty"`
-	Account string `json:"account,omitempty"`
-	TraceID string `json:"trace_id,omitempty"`
+	Program   string `json:"program,omitempty"`
+	Account   string `json:"account,omitempty"`
+	TraceID   string `json:"trace_id,omitempty"`
+	Candidate bool   `json:"candidate,omitempty"` // the request campaigns in an election
 }

@@ -13,6 +13,9 @@ const Forever = locktypes.Forever
 // MaxWindow is the maximum difference between Request.Seq and Request.Acked.
 const MaxWindow = session.MaxWindow
 
+// Option is one element of a request's option list.
+type Option = locktypes.Option
+
 // Request identifies a command within its session. It makes the command idempotent, so that it can
 // be retried on any node.
 type Request struct {
@@ -56,6 +59,8 @@ type Acquire struct {
 
 	// MinHold is the minimum hold time, or 0. If it is nonzero, the frame type must be 0x1d.
 	MinHold time.Duration `optional:"true"`
+	// Options is the list of options. If one of them is not droppable, the frame type must be 0x2d.
+	Options []Option `wire:"32" optional:"true"`
 }
 
 // Type returns [TypeAcquire].
@@ -69,6 +74,8 @@ type Release struct {
 	Request Request      // session and sequence number
 	Name    string       `wire:"512"` // any lock name of the hold
 	Token   uint64       // fencing token of the hold
+
+	Options []Option `wire:"32" optional:"true"` // options, such as the outcome of the work
 }
 
 // Type returns [TypeRelease].
@@ -126,7 +133,8 @@ type ReleaseLease struct {
 	Token uint64       // fencing token of the lease
 	// After is how long the locks stay unavailable, or 0. If it is nonzero, the frame type must be
 	// 0x1f.
-	After time.Duration `optional:"true"`
+	After   time.Duration `optional:"true"`
+	Options []Option      `wire:"32" optional:"true"` // options, such as the outcome of the work
 }
 
 // Type returns [TypeReleaseLease].

@@ -61,7 +61,7 @@ func TestGoldenBytes(t *testing.T) {
 // TestDelayedReleaseHasItsOwnFrameType checks that a ReleaseLease with a delay is encoded with a
 // frame type that older nodes reject.
 func TestDelayedReleaseHasItsOwnFrameType(t *testing.T) {
-	const frame = "0000001e1f9607c0a161c4100000000000000000000000000000000009ce3b9aca00"
+	const frame = "0000001f1f9707c0a161c4100000000000000000000000000000000009ce3b9aca00c0"
 	want := &wire.ReleaseLease{ID: 7, Name: "a", Token: 9, After: time.Second}
 	raw := encodeFrame(t, want)
 	if got := hex.EncodeToString(raw); got != frame {
@@ -93,8 +93,8 @@ func TestMinHoldHasItsOwnFrameType(t *testing.T) {
 	}
 }
 
-const minHoldFrame = "000000441ddc001207c09492c41000000000000000000000000000000000000000c091a16101000000c200" +
-	"c4100000000000000000000000000000000000c0c0000000ce3b9aca00"
+const minHoldFrame = "000000451ddc001307c09492c41000000000000000000000000000000000000000c091a16101000000c200" +
+	"c4100000000000000000000000000000000000c0c0000000ce3b9aca00c0"
 
 // TestEveryTypeHasExample checks that examples returns exactly one message of each type.
 func TestEveryTypeHasExample(t *testing.T) {

@@ -27,6 +27,11 @@ type History struct {
 	EndReasons []uint16 `wire:"16" optional:"true"`
 	// Limit is the maximum number of entries in each list of the response. 0 means 1000.
 	Limit uint64 `optional:"true"`
+	// Outcomes selects only holds with one of these outcomes, if it is not empty. Older nodes
+	// ignore this field and the next.
+	Outcomes []uint16 `wire:"16" optional:"true"`
+	// Latest is true to select, of the matching holds that have ended, only the last of each lock.
+	Latest bool `optional:"true"`
 }
 
 // Type returns [TypeHistory].
@@ -85,6 +90,21 @@ type HoldRecord struct {
 	// Breaks contains the first and the last request to break the hold, in that order. It has one
 	// entry if the node knows of only one request.
 	Breaks []BreakRecord `wire:"2" optional:"true"`
+
+	// WaitKnown is true if the node observed the grant, so that a waited of 0 means no wait.
+	WaitKnown bool             `optional:"true"`
+	Result    locktypes.Result `optional:"true"` // the holder's report on its work
+	// Liveness is 2 (unresponsive) or 3 (disconnected) if the holder's session expired in that
+	// state, and otherwise 0.
+	Liveness locktypes.LivenessState `optional:"true"`
+	// Retained is true if the holder stopped, and the hold then remained for its minimum hold time
+	// or because of a delayed release.
+	Retained bool `optional:"true"`
+	// Worked is the time from the grant until the hold was retained, or 0 if it was not retained or
+	// that time is unknown.
+	Worked time.Duration `optional:"true"`
+	// FreeIn is the time until a current hold that is retained ends, and otherwise 0.
+	FreeIn time.Duration `optional:"true"`
 }
 
 // BreakRecord describes an operator's request to break a hold.
@@ -109,6 +129,11 @@ type HistorySummary struct {
 	Count   uint64        // number of holds or waits
 	Total   time.Duration // total duration
 	Longest time.Duration // longest duration
+
+	// WaitKnown is true if the following fields include the queue time of every hold.
+	WaitKnown   bool          `optional:"true"`
+	Waited      time.Duration `optional:"true"` // total time in the queue before the grants
+	LongestWait time.Duration `optional:"true"` // longest time in the queue before a grant
 }
 
 // FailedWait describes a request that left the queue without a grant.

@@ -64,6 +64,10 @@ type Summary struct {
 
 	GroupSize uint64 `optional:"true"` // number of locks in the group; 0 for a single lock
 	Partial   bool   `optional:"true"` // true if the node stopped counting the group at its limit
+
+	// Retained is the end reason of that hold if it remains only for its minimum hold time, or 0.
+	Retained locktypes.EndReason `optional:"true"`
+	Result   locktypes.Result    `optional:"true"` // the holder's report, if the hold is retained
 }
 
 // ListReply is the response to List.

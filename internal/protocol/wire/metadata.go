@@ -20,6 +20,11 @@ type Metadata struct {
 
 	// Program is the name of the client's program, without its directory or arguments.
 	Program string `wire:"256" optional:"true"`
+	// Candidate is true for a request that campaigns in an election. Its wait is not contention.
+	Candidate bool `optional:"true"`
+	// Finished is true for a lease that only keeps the lock of finished work unavailable. Below
+	// cluster version 5, such a lease replaces a minimum hold time.
+	Finished bool `optional:"true"`
 }
 
 var metadataSchema = schemaFor[Metadata]()
@@ -45,4 +50,40 @@ func DecodeMetadata(b []byte) (m Metadata, err error) {
 	}
 	metadataSchema.decode(&cursor{body: b}, unsafe.Pointer(&m))
 	return m, nil
+}
+
+// Positions of fields in the encoding of Metadata.
+const (
+	traceField     = 3
+	candidateField = 5
+)
+
+// seekMetadata returns a cursor at a field of encoded metadata, or false if it has no such field.
+func seekMetadata(b []byte, field uint64) (cursor, bool) {
+	c := cursor{body: b}
+	n, ok := c.readLength(arrayFormats)
+	ok = ok && n > field
+	for range field {
+		ok = ok && c.skip(0) == ""
+	}
+	return c, ok
+}
+
+// MetadataTrace returns the field Trace of encoded metadata, or nil. Unlike [DecodeMetadata], it
+// does not allocate, and its result aliases b.
+func MetadataTrace(b []byte) TraceContext {
+	c, ok := seekMetadata(b, traceField)
+	n, _ := c.readLength(binFormats)
+	trace, _ := c.readBytes(n)
+	if !ok || len(trace) != traceContextLen {
+		return nil
+	}
+	return trace
+}
+
+// IsCandidate returns the field Candidate of encoded metadata, without allocating.
+func IsCandidate(b []byte) bool {
+	c, ok := seekMetadata(b, candidateField)
+	value, _ := c.readByte()
+	return ok && value == formatTrue
 }

@@ -149,6 +149,11 @@ type Holder struct {
 	IsKey bool `optional:"true"`
 	// Restored is true if the hold is a key from before a restore.
 	Restored bool `optional:"true"`
+	// Result is the holder's report on its work, if the hold is retained.
+	Result locktypes.Result `optional:"true"`
+	// Worked is the time from the grant until the hold was retained, or 0 if it is not retained or
+	// that time is unknown.
+	Worked time.Duration `optional:"true"`
 }
 
 // Waiter describes a queued request in a query response.
@@ -182,6 +187,7 @@ type Lock struct {
 	Holders         []Holder          `wire:"1000"`     // first holders, in token order
 	Waiters         []Waiter          `wire:"1000"`     // first waiters, in queue order
 	LimitOverridden bool              `optional:"true"` // true if SetSlots set the limit
+	PreviousResult  locktypes.Result  `optional:"true"` // result of the work under the last hold
 }
 
 // LockReply is the response to Get. Holders and waiters that do not fit in a frame are omitted, but

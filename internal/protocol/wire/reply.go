@@ -33,6 +33,24 @@ type Outcome struct {
 	// Holder is the identity of a conflicting holder if the code is Held or TimedOut. It is
 	// advisory, and empty if the node found none.
 	Holder string `wire:"1024" optional:"true"`
+	// PreviousResult is the result of the work under the hold before this grant. For several locks,
+	// it is the result with the most severe outcome.
+	PreviousResult locktypes.Result `optional:"true"`
+	// BlockedBy is the list of traced holds for which the request waited, or the longest of them.
+	// It is set only in WaitOver, and only if the request's metadata has a sampled trace context.
+	BlockedBy []Blocker `wire:"128" optional:"true"`
+}
+
+// MaxBlockers is the maximum length of Outcome.BlockedBy.
+const MaxBlockers = 128
+
+// Blocker describes a hold for which a request waited.
+type Blocker struct {
+	Token uint64 // fencing token of the hold
+	// Trace is the trace context of the hold's span if its release reported one, and otherwise that
+	// of the request for the hold.
+	Trace   TraceContext
+	Blocked time.Duration // part of the wait during which the hold existed
 }
 
 // DeadlockStep is one waiter in a deadlock cycle. The owner in the next step either holds the

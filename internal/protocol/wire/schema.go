@@ -116,7 +116,7 @@ func newSchema(t reflect.Type, tag string) *schema {
 
 func (s *schema) initSlice(t reflect.Type, tag string) {
 	if t == traceContextType {
-		s.kind, s.min, s.max, s.allowEmpty = kindBytes, 25, 25, true
+		s.kind, s.min, s.max, s.allowEmpty = kindBytes, traceContextLen, traceContextLen, true
 		return
 	}
 	outerTag, elemTag, _ := strings.Cut(tag, ",")

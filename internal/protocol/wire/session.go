@@ -3,6 +3,7 @@ package wire
 import (
 	"time"
 
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/session"
 )
 
@@ -15,6 +16,13 @@ type Ref = session.Ref
 // TraceContext is a W3C trace context: a 16-byte trace ID, an 8-byte span ID and a flags byte. It
 // is nil for an untraced request.
 type TraceContext []byte
+
+const traceContextLen = locktypes.TraceContextLen
+
+// IsSampled reports whether t is a trace context with the flag "sampled".
+func (t TraceContext) IsSampled() bool {
+	return len(t) == traceContextLen && t[traceContextLen-1]&1 != 0
+}
 
 // Open opens a session. If a live session already has the same ID, the response carries the log
 // index of that session, and the session is not renewed.
@@ -37,6 +45,8 @@ type Close struct {
 	ID      uint64       // request ID
 	Trace   TraceContext // trace context of the caller
 	Session Ref          // session ref
+
+	Options []Option `wire:"32" optional:"true"` // options; only "lost" applies
 }
 
 // Type returns [TypeClose].

@@ -3,6 +3,7 @@ package wire
 import (
 	"fmt"
 	"reflect"
+	"slices"
 
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 )
@@ -101,10 +102,17 @@ const typeDelayedRelease Type = 0x1f
 // typeGuardedKeys is the frame type of an [UpdateKeys] with a guard, for the same reason.
 const typeGuardedKeys Type = 0x2b
 
+// typeAcquireOptions is the frame type of an [Acquire] with an option that must not be dropped.
+// Nodes that know this type reject unknown options, so later options need no type of their own.
+const typeAcquireOptions Type = 0x2d
+
 // frameType returns the type byte of the frame that carries m.
 func frameType(m Message) Type {
 	switch m := m.(type) {
 	case *Acquire:
+		if slices.ContainsFunc(m.Options, func(o Option) bool { return !o.Droppable }) {
+			return typeAcquireOptions
+		}
 		if m.MinHold != 0 {
 			return typeAcquireMinHold
 		}
@@ -122,7 +130,7 @@ func frameType(m Message) Type {
 
 // messageType returns the type of the message in a frame of type t.
 func messageType(t Type) Type {
-	if t == typeAcquireMinHold {
+	if t == typeAcquireMinHold || t == typeAcquireOptions {
 		return TypeAcquire
 	}
 	if t == typeDelayedRelease {

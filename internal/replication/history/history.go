@@ -4,6 +4,7 @@ import (
 	"iter"
 	"time"
 
+	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
@@ -11,6 +12,7 @@ import (
 type Table interface {
 	Clock() time.Duration
 	Queued(name string) int
+	Lock(name string, limit int) (locktable.View, bool)
 	Queues() iter.Seq2[string, int]
 	Totals() (holds, waits int)
 }
@@ -23,6 +25,7 @@ type Log struct {
 	holds     holdStore
 	waits     waitStore
 	allLocks  minuteRing
+	standbys  standbys
 }
 
 // Started reports whether Apply has been called.
@@ -53,7 +56,14 @@ func (l *Log) Apply(now time.Time, t Table, events []locktable.Event) {
 		l.start(clock, t)
 	}
 	for i := range events {
-		switch e := &events[i]; e.Kind {
+		e := &events[i]
+		if e.Kind != locktable.HoldEnded && l.standbys.includes(e) {
+			if l.waits.byName[e.Name] != nil {
+				l.setWaiting(e.Name, clock, 0, t)
+			}
+			continue
+		}
+		switch e.Kind {
 		case locktable.HoldEnded:
 			l.holds.add(e)
 			if entry := l.waits.get(e.Name); entry != nil {
@@ -62,21 +72,24 @@ func (l *Log) Apply(now time.Time, t Table, events []locktable.Event) {
 			}
 		case locktable.HoldStarted:
 			if l.contended(e) {
-				stats := l.setWaiting(e.Name, clock, t.Queued(e.Name))
-				stats.current().Granted++
+				isCounted := l.waits.byName[e.Name] == nil // by the backfill of new statistics
+				stats := l.setWaiting(e.Name, clock, t.Queued(e.Name), t)
+				if !isCounted {
+					stats.addGrant(clock)
+				}
 				stats.addWait(e.Waited)
 			}
 		case locktable.WaitStarted:
-			l.setWaiting(e.Name, clock, t.Queued(e.Name))
+			l.setWaiting(e.Name, clock, t.Queued(e.Name), t)
 		case locktable.WaitFailed:
-			l.setWaiting(e.Name, clock, t.Queued(e.Name)).addWait(e.At - e.Since)
+			l.setWaiting(e.Name, clock, t.Queued(e.Name), t).addWait(e.At - e.Since)
 		default: // other events change neither holders nor waiters
 		}
 	}
 }
 
 // setWaiting records the current number of waiters of a lock, and returns the lock's statistics.
-func (l *Log) setWaiting(name string, now time.Duration, waiting int) *lockStats {
+func (l *Log) setWaiting(name string, now time.Duration, waiting int, t Table) *lockStats {
 	var stats *lockStats
 	if e := l.waits.get(name); e != nil {
 		stats = &e.value
@@ -84,6 +97,10 @@ func (l *Log) setWaiting(name string, now time.Duration, waiting int) *lockStats
 	} else {
 		stats = l.waits.add(name, now)
 		l.backfill(stats, name)
+		v, _ := t.Lock(name, MaxHolds)
+		for i := range v.Holders {
+			stats.addGrant(v.Holders[i].Since)
+		}
 	}
 	stats.waiters = waiting
 	return stats
@@ -95,6 +112,7 @@ func (l *Log) backfill(stats *lockStats, name string) {
 	holds, stats.completeSince = l.holds.list(name)
 	for h := range holds {
 		stats.addHold(h.Since, h.EndedAt)
+		stats.addGrant(h.Since)
 	}
 }
 
@@ -104,10 +122,14 @@ func (l *Log) start(clock time.Duration, t Table) {
 	l.holds.completeSince = clock
 	l.waits.init()
 	l.allLocks.updatedAt = clock
-	l.allLocks.holders, l.allLocks.waiters = t.Totals()
 	for name, waiting := range t.Queues() {
-		l.setWaiting(name, clock, waiting)
+		if v, _ := t.Lock(name, 1); len(v.Waiters) > 0 && wire.IsCandidate(v.Waiters[0].Metadata) {
+			l.standbys.set(name, waiting)
+		} else {
+			l.setWaiting(name, clock, waiting, t)
+		}
 	}
+	l.countAll(t)
 }
 
 // Holds returns the most recently ended holds of a lock, oldest first, and the cluster time from

@@ -51,6 +51,8 @@ func (m *model) Queues() iter.Seq2[string, int] {
 	}
 }
 
+func (m *model) Lock(string, int) (locktable.View, bool) { return locktable.View{}, false }
+
 func (m *model) Totals() (holds, waits int) {
 	for _, w := range m.waiting {
 		waits += len(w)

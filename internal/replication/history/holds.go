@@ -12,11 +12,11 @@ import (
 const MaxHolds = 20
 
 // Memory accounting for the recorded holds, in bytes: the total limit, the overhead per lock, and
-// the size of a hold without its metadata.
+// the size of a hold without the data that it references.
 const (
 	maxHoldBytes      = 10 << 20
 	lockOverheadBytes = 160
-	holdBytes         = 112
+	holdBytes         = 128
 )
 
 // Hold is a hold that has ended.
@@ -26,8 +26,20 @@ type Hold struct {
 	Since, EndedAt time.Duration // start and end, in cluster time
 	Mode           locktable.Mode
 	EndReason      locktable.EndReason
+	Retained       bool          // see locktable.Event
+	Waited         time.Duration // Event.Waited of the end
+	WorkEnd        *locktable.WorkEnd
 	Metadata       []byte
 	Account        string
+}
+
+// extraBytes returns the memory usage of the data that h references.
+func (h *Hold) extraBytes() int {
+	const workEndBytes = 112
+	if h.WorkEnd == nil {
+		return len(h.Metadata)
+	}
+	return len(h.Metadata) + workEndBytes + len(h.WorkEnd.Result.Message)
 }
 
 // holdStore keeps the most recent holds of each lock.
@@ -66,7 +78,7 @@ func (h *holdStore) add(e *locktable.Event) {
 	if ring.count == MaxHolds {
 		elem = ring.last.next
 		ring.completeSince = max(ring.completeSince, elem.EndedAt)
-		h.bytes -= len(elem.Metadata)
+		h.bytes -= elem.extraBytes()
 	} else {
 		elem = h.allocElem()
 		if ring.last == nil {
@@ -87,8 +99,11 @@ func (h *holdStore) add(e *locktable.Event) {
 		EndReason: e.How,
 		Metadata:  e.Metadata,
 		Account:   e.Account,
+		Retained:  e.Retained,
+		Waited:    e.Waited,
+		WorkEnd:   e.WorkEnd,
 	}
-	for h.bytes += len(e.Metadata); h.bytes > maxHoldBytes; {
+	for h.bytes += elem.extraBytes(); h.bytes > maxHoldBytes; {
 		h.evict(h.oldest())
 	}
 }
@@ -110,7 +125,7 @@ func (h *holdStore) evict(e *entry[holdRing]) {
 	h.completeSince = max(h.completeSince, e.value.last.EndedAt)
 	first := e.value.last.next
 	for elem := first; ; elem = elem.next {
-		h.bytes -= len(elem.Metadata)
+		h.bytes -= elem.extraBytes()
 		elem.Hold = Hold{}
 		if elem == e.value.last {
 			break

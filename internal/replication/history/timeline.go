@@ -13,7 +13,7 @@ const maxMinutes = 61
 type Minute struct {
 	Waited, Held time.Duration // total wait time and total hold time
 	Longest      time.Duration // longest wait that ended in this minute
-	Granted      int           // grants, counted only once the lock has had a waiter
+	Granted      int           // number of grants
 }
 
 // minuteRing holds the statistics of the most recent minutes of cluster time.
@@ -57,6 +57,13 @@ func (m *minuteRing) addHold(from, to time.Duration) {
 	}
 }
 
+// addGrant counts a grant at the given time, if its minute is still retained.
+func (m *minuteRing) addGrant(at time.Duration) {
+	if at >= oldestMinute(m.updatedAt) {
+		m.bucket(at).Granted++
+	}
+}
+
 // addWait records the duration of a wait that has ended.
 func (m *minuteRing) addWait(wait time.Duration) {
 	m.current().Longest = max(m.current().Longest, wait)
@@ -83,16 +90,23 @@ func (l *Log) Count(t Table, events []locktable.Event) {
 		return
 	}
 	l.allLocks.advance(t.Clock())
-	l.allLocks.holders, l.allLocks.waiters = t.Totals()
 	for i := range events {
-		switch e := &events[i]; e.Kind {
-		case locktable.HoldStarted:
+		switch e := &events[i]; {
+		case e.Kind == locktable.HoldEnded:
+		case l.standbys.includes(e):
+			l.standbys.set(e.Name, t.Queued(e.Name))
+		case e.Kind == locktable.HoldStarted:
 			l.allLocks.addWait(e.Waited)
-		case locktable.WaitFailed:
+		case e.Kind == locktable.WaitFailed:
 			l.allLocks.addWait(e.At - e.Since)
-		default:
 		}
 	}
+	l.countAll(t)
+}
+
+func (l *Log) countAll(t Table) {
+	holders, waiters := t.Totals()
+	l.allLocks.holders, l.allLocks.waiters = holders, max(waiters-l.standbys.total, 0)
 }
 
 // Timeline returns per-minute statistics for the last hour, from the oldest minute to the current

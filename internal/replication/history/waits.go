@@ -20,7 +20,7 @@ type Waits struct {
 	Name    string
 	Waited  time.Duration // total time of all waiters, including current ones
 	Longest time.Duration // longest wait that has ended
-	Granted int           // number of grants since the lock first had a waiter
+	Granted int           // number of grants, with at most MaxHolds from before the first wait
 }
 
 // waitStore keeps statistics for the locks with the highest wait times.

@@ -61,6 +61,7 @@ type Leader struct {
 	keyChanges      keyChanges
 	leaderID        raft.PeerID
 	lastApplied     raft.Position // last entry applied on this node
+	version         uint64        // cluster version as of the last entry that was applied as the leader
 }
 
 // New returns a Leader. The Leader records input immediately, but acts on it only after Run is
@@ -118,6 +119,7 @@ func (l *Leader) Applied(a replica.Applied) {
 	if l.core == nil {
 		return
 	}
+	l.version = a.Table.Version()
 	l.tokens.enabled = l.opts.WallClock != nil && a.Table.Version() >= locktable.VersionKeyGuard
 	l.core.Applied(l.now(), a)
 	if !l.core.Serving() && a.Term == l.core.term || l.core.NeedsIteration(a.Table) {

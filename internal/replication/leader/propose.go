@@ -196,11 +196,12 @@ func (l *leadership) expire(ctx context.Context) {
 	for {
 		l.mu.Lock()
 		refs := l.core.NextExpireBatch()
+		cmd := l.expireCommandLocked(refs)
 		l.mu.Unlock()
 		if len(refs) == 0 {
 			return
 		}
-		err := l.propose(ctx, &locktable.Expire{Term: uint64(l.core.term), Lives: refs})
+		err := l.propose(ctx, cmd)
 		l.mu.Lock()
 		l.core.ExpireDone(refs)
 		l.mu.Unlock()
@@ -211,6 +212,19 @@ func (l *leadership) expire(ctx context.Context) {
 			l.opts.Logger.Warn("failed to end expired sessions; will retry", "sessions", len(refs), "error", err)
 		}
 	}
+}
+
+// expireCommandLocked returns the command that ends expired sessions. If the cluster version allows
+// it, the command records whether each client was disconnected or unresponsive.
+func (l *leadership) expireCommandLocked(refs []session.Ref) *locktable.Expire {
+	cmd := &locktable.Expire{Term: uint64(l.core.term), Lives: refs}
+	if l.version >= locktable.VersionOptions {
+		cmd.Options = &locktable.Options{}
+		for _, ref := range refs {
+			cmd.Options.Liveness = append(cmd.Options.Liveness, byte(l.core.keeper.Liveness(ref).State))
+		}
+	}
+	return cmd
 }
 
 // expireWaiters ends disconnected sessions that wait for a lock and hold none. It does not retry

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
@@ -24,6 +25,8 @@ type recordList struct {
 	records   []*Record
 	byKey     map[recordKey]*Record // index of records
 	truncated bool
+	// latest keeps one record per lock. Its key is the name alone.
+	latest bool
 	// cutoff is the end time before which records cannot be part of the result.
 	cutoff int64
 }
@@ -36,19 +39,22 @@ func newCollector(q *Query, oldest int64) *collector {
 		c.period.to = unixNano(q.Until)
 	}
 	for kind := range c.lists {
-		c.lists[kind] = recordList{byKey: make(map[recordKey]*Record), cutoff: math.MinInt64}
+		c.lists[kind] = recordList{byKey: make(map[recordKey]*Record), cutoff: math.MinInt64, latest: q.Latest}
 	}
 	return c
 }
 
 // wants reports whether records of a kind within the given extent can be part of the result.
 func (c *collector) wants(kind Kind, extent span) bool {
-	isWait := kind == FailedWait || kind == WaitSummary
-	return extent.to >= c.lists[kind].cutoff && extent.overlaps(c.period) && (!isWait || len(c.query.EndReasons) == 0)
+	return extent.to >= c.lists[kind].cutoff && extent.overlaps(c.period) && c.query.selectsKind(kind)
 }
 
 // needs reports whether a segment must be read.
 func (c *collector) needs(index *segmentIndex) bool {
+	if !index.hasUnfinished && !c.query.MatchesOutcome(locktypes.Succeeded) &&
+		!c.query.MatchesOutcome(locktypes.NoOutcome) {
+		return false
+	}
 	for kind, extent := range index.extents {
 		if !extent.isZero() && c.wants(Kind(kind), extent) {
 			return true
@@ -64,6 +70,7 @@ func (c *collector) matches(r *rawRecord) bool {
 		c.wants(r.kind, span{from: r.began, to: r.ended}) &&
 		(len(q.EndReasons) == 0 || slices.Contains(q.EndReasons, r.endReason) ||
 			r.flags&flagBreak != 0 && slices.Contains(q.EndReasons, locktable.Broken)) &&
+		(r.kind != Hold || q.MatchesOutcome(r.outcome())) &&
 		(r.endReason != locktable.Forgotten || !c.superseded[r.token()]) &&
 		(q.Visible == nil || q.Visible(string(r.name)))
 }
@@ -92,11 +99,16 @@ func (c *collector) addFrames(frames []frame) (coverage []span) {
 // add adds a record. It combines the parts of a summary, and the versions of a hold or wait that
 // different nodes have recorded.
 func (l *recordList) add(r *Record, limit int) {
-	key := r.key()
+	key := l.keyOf(r)
 	if other := l.byKey[key]; other != nil {
-		if r.Kind.isSummary() {
+		switch {
+		case other.key() != r.key():
+			if compareEnds(r, other) > 0 {
+				*other = *r
+			}
+		case r.Kind.isSummary():
 			other.merge(r)
-		} else {
+		default:
 			other.combine(r)
 		}
 		return
@@ -107,18 +119,27 @@ func (l *recordList) add(r *Record, limit int) {
 	}
 }
 
+func (l *recordList) keyOf(r *Record) recordKey {
+	if l.latest {
+		return recordKey{name: r.Name}
+	}
+	return r.key()
+}
+
+func compareEnds(a, b *Record) int {
+	return cmp.Or(a.Ended.Compare(b.Ended), cmp.Compare(a.Token, b.Token), cmp.Compare(a.Name, b.Name),
+		cmp.Compare(a.Session.Index, b.Session.Index), cmp.Compare(a.Seq, b.Seq))
+}
+
 // trim sorts the records and keeps the newest.
 func (l *recordList) trim(limit int) {
-	slices.SortFunc(l.records, func(a, b *Record) int {
-		return cmp.Or(a.Ended.Compare(b.Ended), cmp.Compare(a.Token, b.Token), cmp.Compare(a.Name, b.Name),
-			cmp.Compare(a.Session.Index, b.Session.Index), cmp.Compare(a.Seq, b.Seq))
-	})
+	slices.SortFunc(l.records, compareEnds)
 	excess := len(l.records) - limit
 	if excess <= 0 {
 		return
 	}
 	for _, r := range l.records[:excess] {
-		delete(l.byKey, r.key())
+		delete(l.byKey, l.keyOf(r))
 	}
 	l.records, l.truncated = slices.Delete(l.records, 0, excess), true
 	oldest := l.records[0]

@@ -168,7 +168,8 @@ func (r *Record) summaryKey() (summaryKey, bool) {
 	if r.Kind == FailedWait {
 		return summaryKey{WaitSummary, r.Name}, true
 	}
-	isRoutine := r.EndReason == locktable.Released && r.Break == nil && r.Ended.Sub(r.Began) < LongHold
+	isRoutine := r.EndReason == locktable.Released && r.Break == nil && r.Ended.Sub(r.Began) < LongHold &&
+		!r.Result.Outcome.Unfinished()
 	return summaryKey{HoldSummary, r.Name}, isRoutine
 }
 

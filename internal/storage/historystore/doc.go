@@ -18,7 +18,7 @@
 // Records are divided among three tiers, each with its own queue and files:
 //
 //   - notable: holds that expired, were broken or forgotten, or lasted at least [LongHold]
-//   - quiet: the first few other holds per hour of each family of similar names
+//   - quiet: the first few other holds and failures per hour of each family of similar names
 //   - busy: all other holds, failed waits and summaries
 //
 // A full store deletes the oldest segment of the largest tier. A flood in one tier therefore
@@ -27,8 +27,9 @@
 // # Summaries
 //
 // In each minute of cluster time, the first [MaxPerMinute] short, released holds of a lock are
-// recorded individually, and the rest are summarized. The same rule applies to failed waits. Nodes
-// that recorded the whole minute produce the same records.
+// recorded individually, and the rest are summarized. The same rule applies to failed waits. A hold
+// that failed, was interrupted or followed a long wait is never summarized. Nodes that recorded the
+// whole minute produce the same records.
 //
 // # Coverage
 //

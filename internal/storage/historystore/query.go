@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
@@ -32,11 +33,33 @@ type Query struct {
 	// EndReasons, if not empty, selects holds and their summaries by end reason, and excludes
 	// waits. Broken also selects holds that ended for another reason while a break was pending.
 	EndReasons []locktable.EndReason
+	// Outcomes, if not empty, selects holds by outcome, and excludes waits. Succeeded also selects
+	// all summaries of holds, although these may count holds without an outcome.
+	Outcomes []locktypes.Outcome
+	// Latest selects only the last matching hold and the last summary of each lock, and no waits.
+	Latest bool
 	// Visible, if not nil, reports whether the caller may see a lock. It is called on another
 	// goroutine, possibly after a canceled query has returned.
 	Visible func(name string) bool
 	// Limit is the maximum length of each list in the result. The records that ended last are kept.
 	Limit int
+}
+
+// MatchesOutcome reports whether q selects holds with the given outcome.
+func (q *Query) MatchesOutcome(outcome locktypes.Outcome) bool {
+	return len(q.Outcomes) == 0 || slices.Contains(q.Outcomes, outcome)
+}
+
+// selectsKind reports whether q can select records of a kind.
+func (q *Query) selectsKind(kind Kind) bool {
+	switch kind {
+	case Hold:
+		return true
+	case HoldSummary:
+		return q.MatchesOutcome(locktypes.Succeeded)
+	default:
+		return len(q.EndReasons) == 0 && len(q.Outcomes) == 0 && !q.Latest
+	}
 }
 
 // Result is the result of a [Query]. Each list of records is ordered by Ended, oldest first.

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"time"
 
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/session"
 )
@@ -35,6 +36,10 @@ type Record struct {
 	// Began.
 	BeganEstimated bool
 	EndReason      locktable.EndReason // set for Hold and HoldSummary
+	// Waited is the queue time before the grant of a hold, or the total for a HoldSummary. If
+	// WaitKnown is false, it omits the grants that the node did not observe.
+	Waited    time.Duration
+	WaitKnown bool
 
 	// The following fields are set for Hold and FailedWait.
 
@@ -43,18 +48,25 @@ type Record struct {
 	Metadata []byte
 	Account  string         // authenticated identity; empty if there is none
 	Token    uint64         // fencing token; 0 for a wait
-	Waited   time.Duration  // queue time before the grant; 0 if there was none or it is unknown
 	Break    *Break         // nil unless an operator broke the hold
 	Seq      uint64         // sequence number of a wait; with Session, it identifies the wait
 	Outcome  locktable.Code // reason why a wait failed
 	// FirstBreak is the first request to break the hold if Break replaced it, and nil otherwise.
 	FirstBreak *Break
 
+	// The following fields are set for Hold.
+
+	Result   locktable.Result
+	Liveness locktypes.LivenessState // of a holder whose session expired
+	Retained bool                    // the hold outlasted its holder; see locktable.Event
+	Worked   time.Duration           // time from the grant until the hold was retained; 0 if unknown
+
 	// The following fields are set for summaries.
 
 	Minute         uint64 // minute of cluster time; with Name, it identifies the summary on all nodes
 	Count          uint64
 	Total, Longest time.Duration
+	LongestWait    time.Duration // longest queue time before a grant
 }
 
 // Break describes an operator's request to end a hold.
@@ -84,6 +96,14 @@ func (r *Record) combine(other *Record) {
 		r.Began, r.BeganEstimated = other.Began, other.BeganEstimated
 	}
 	r.Waited, r.FirstBreak = max(r.Waited, other.Waited), cmp.Or(r.FirstBreak, other.FirstBreak)
+	r.WaitKnown = r.WaitKnown || other.WaitKnown
+	if !r.hasWorkEnd() { // the record may be from an older node
+		r.Result, r.Liveness, r.Retained, r.Worked = other.Result, other.Liveness, other.Retained, other.Worked
+	}
+}
+
+func (r *Record) hasWorkEnd() bool {
+	return r.Result != (locktable.Result{}) || r.Liveness != locktypes.LivenessUnknown || r.Retained
 }
 
 // shift moves the times of r by offset.
@@ -104,23 +124,37 @@ func (r *Record) merge(part *Record) {
 	if part.Ended.After(r.Ended) {
 		r.Ended = part.Ended
 	}
+	r.WaitKnown = part.WaitKnown && (r.WaitKnown || r.Count == 0)
 	r.Count += part.Count
+	r.Waited += part.Waited
+	r.LongestWait = max(r.LongestWait, part.LongestWait)
 	r.Total += part.Total
 	r.Longest = max(r.Longest, part.Longest)
 }
 
-// Flags of an encoded record.
+// Flags of an encoded record. The two highest bits contain the outcome. Release 0.3.0 ignores the
+// flags after flagFirstBreak, and the end of a body.
 const (
 	flagEstimated = 1 << iota
 	flagSession
 	flagBreak
 	flagFirstBreak
+	flagWaitKnown
+	flagWorkEnd // the body ends with the details of how the work ended
+
+	outcomeShift = 6
 )
 
 // appendRecord appends the encoding of r. The fields that queries filter on come first, and the
 // others follow in a length-prefixed body, so that a scan can skip them.
 func appendRecord(b []byte, r *Record) []byte {
-	var flags byte
+	flags := byte(r.Result.Outcome) << outcomeShift
+	if r.WaitKnown {
+		flags |= flagWaitKnown
+	}
+	if r.hasWorkEnd() {
+		flags |= flagWorkEnd
+	}
 	if r.BeganEstimated {
 		flags |= flagEstimated
 	}
@@ -143,7 +177,8 @@ func appendRecord(b []byte, r *Record) []byte {
 
 func appendBody(b []byte, r *Record, flags byte) []byte {
 	if r.Kind.isSummary() {
-		return appendUvarints(b, r.Minute, r.Count, uint64(r.Total), uint64(r.Longest))
+		return appendUvarints(b, r.Minute, r.Count, uint64(r.Total), uint64(r.Longest),
+			uint64(r.Waited), uint64(r.LongestWait))
 	}
 	b = append(b, byte(r.Mode))
 	b = appendUvarints(b, r.Token, uint64(r.Waited), r.Seq, uint64(r.Outcome))
@@ -157,7 +192,32 @@ func appendBody(b []byte, r *Record, flags byte) []byte {
 	if flags&flagFirstBreak != 0 {
 		b = appendBreak(b, r.FirstBreak)
 	}
+	if flags&flagWorkEnd != 0 {
+		b = appendWorkEnd(b, r)
+	}
 	return b
+}
+
+// appendWorkEnd appends the exit code and Worked plus one, so that 0 means that they are absent.
+func appendWorkEnd(b []byte, r *Record) []byte {
+	var exitCode, worked uint64
+	if r.Result.HasExitCode {
+		exitCode = uint64(r.Result.ExitCode) + 1
+	}
+	if r.Retained {
+		worked = uint64(r.Worked) + 1
+	}
+	return appendBytes(appendUvarints(b, exitCode, worked, uint64(r.Liveness)), r.Result.Message)
+}
+
+func decodeWorkEnd(d *decoder, r *Record) {
+	if exitCode := d.uvarint(); exitCode > 0 {
+		r.Result.HasExitCode, r.Result.ExitCode = true, uint32(exitCode-1)
+	}
+	if worked := d.duration(); worked > 0 {
+		r.Retained, r.Worked = true, worked-1
+	}
+	r.Liveness, r.Result.Message = locktypes.LivenessState(d.uvarint()), string(d.bytes())
 }
 
 func appendBreak(b []byte, request *Break) []byte {
@@ -194,6 +254,11 @@ func (d *decoder) next(r *rawRecord) bool {
 	return !d.failed
 }
 
+// outcome returns the outcome of a hold. It is Interrupted for a lost hold without a report.
+func (raw *rawRecord) outcome() locktypes.Outcome {
+	return locktable.Result{Outcome: locktypes.Outcome(raw.flags >> outcomeShift)}.After(raw.endReason).Outcome
+}
+
 // token returns the token of a hold, without decoding the rest of the body.
 func (raw *rawRecord) token() uint64 {
 	d := decoder{data: raw.body}
@@ -210,10 +275,15 @@ func (raw *rawRecord) decode() (*Record, bool) {
 		Ended:          time.Unix(0, raw.ended),
 		BeganEstimated: raw.flags&flagEstimated != 0,
 		EndReason:      raw.endReason,
+		WaitKnown:      raw.flags&flagWaitKnown != 0,
+		Result:         locktable.Result{Outcome: locktypes.Outcome(raw.flags >> outcomeShift)},
 	}
 	d := decoder{data: raw.body}
 	if r.Kind.isSummary() {
 		r.Minute, r.Count, r.Total, r.Longest = d.uvarint(), d.uvarint(), d.duration(), d.duration()
+		if len(d.data) > 0 { // release 0.3.0 did not record waits
+			r.Waited, r.LongestWait = d.duration(), d.duration()
+		}
 		return r, !d.failed
 	}
 	r.Mode = locktable.Mode(d.fixed(1)[0])
@@ -227,6 +297,9 @@ func (raw *rawRecord) decode() (*Record, bool) {
 	}
 	if raw.flags&flagFirstBreak != 0 {
 		r.FirstBreak = decodeBreak(&d)
+	}
+	if raw.flags&flagWorkEnd != 0 {
+		decodeWorkEnd(&d, r)
 	}
 	return r, !d.failed
 }

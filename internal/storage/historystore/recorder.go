@@ -1,6 +1,7 @@
 package historystore
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/lockd/lockd/lockd/locktable"
@@ -9,6 +10,9 @@ import (
 
 // maxWaitedHolds is the number of current holds whose queue time is remembered.
 const maxWaitedHolds = 1 << 16
+
+// UnknownWait is the Waited of a HoldEnded event if the store did not observe the grant.
+const UnknownWait time.Duration = -1
 
 // maxFirstBreaks is the number of current holds whose first break is remembered. Each requires at
 // most 1.5 KiB.
@@ -26,6 +30,9 @@ type recorder struct {
 	quiet       quietFilter
 	samples     samples
 	waited      map[uint64]time.Duration // queue time of current holds, by token
+	// observedFrom is the token from which waited has every current hold that was queued, or 0 if
+	// the recorder has not observed a grant yet.
+	observedFrom uint64
 	// firstBreaks has the first break of current holds, by token. The lock table keeps only the
 	// last.
 	firstBreaks map[uint64]*locktable.BreakMark
@@ -62,6 +69,7 @@ func (r *recorder) moveTo(incarnation [16]byte, index uint64) (skipped bool) {
 	if index != r.index {
 		// Some of these holds may have ended.
 		clear(r.waited)
+		r.observedFrom = 0
 		clear(r.firstBreaks)
 	}
 	skipped = true
@@ -102,14 +110,15 @@ func (r *recorder) apply(p Position, events []locktable.Event, now, notBefore in
 	for i := range events {
 		switch e := &events[i]; e.Kind {
 		case locktable.HoldStarted:
-			if e.Waited > 0 && len(r.waited) < maxWaitedHolds {
-				r.waited[e.Token] = e.Waited
-			}
+			r.noteGrant(e)
 		case locktable.BreakStarted:
 			if r.firstBreaks[e.Token] == nil && len(r.firstBreaks) < maxFirstBreaks {
 				r.firstBreaks[e.Token] = e.Broken
 			}
 		case locktable.HoldEnded, locktable.WaitFailed:
+			if e.Kind == locktable.HoldEnded {
+				e.Waited = r.waitOf(e.Token)
+			}
 			r.add(p, e)
 			// The events of a hold with several names are adjacent.
 			if i+1 == len(events) || events[i+1].Token != e.Token {
@@ -131,6 +140,51 @@ func (r *recorder) apply(p Position, events []locktable.Event, now, notBefore in
 		if len(q.open.payload) >= frameBytes {
 			r.seal(t)
 		}
+	}
+}
+
+// noteGrant remembers the queue time of a hold until it ends.
+func (r *recorder) noteGrant(e *locktable.Event) {
+	r.observedFrom = cmp.Or(r.observedFrom, e.Token)
+	switch {
+	case e.Waited == 0:
+	case len(r.waited) < maxWaitedHolds:
+		r.waited[e.Token] = r.elapsed(e.At-e.Waited, e.At)
+	default:
+		r.observedFrom = e.Token + 1
+	}
+}
+
+// waitOf returns the queue time of a current hold, or UnknownWait.
+func (r *recorder) waitOf(token uint64) time.Duration {
+	waited, ok := r.waited[token]
+	if !ok && (r.observedFrom == 0 || token < r.observedFrom) {
+		return UnknownWait
+	}
+	return waited
+}
+
+// elapsed returns the time between two cluster times. It includes the pauses of cluster time during
+// leader changes, if they are known.
+func (r *recorder) elapsed(from, to time.Duration) time.Duration {
+	start, isStartExact := r.clock.timeOf(from)
+	end, isEndExact := r.clock.timeOf(to)
+	if isStartExact && isEndExact {
+		return max(to-from, time.Duration(end-start))
+	}
+	return to - from
+}
+
+// setWorkEnd adds the details of how the work ended to the record of a hold that started at the
+// cluster time since.
+func (r *recorder) setWorkEnd(rec *Record, since time.Duration, isRetained bool, e *locktable.WorkEnd) {
+	rec.Retained = isRetained
+	if e == nil {
+		return
+	}
+	rec.Result, rec.Liveness = e.Result, e.Liveness
+	if isRetained {
+		rec.Worked = max(r.elapsed(since, e.At), 1)
 	}
 }
 
@@ -163,6 +217,8 @@ func (r *recorder) add(p Position, e *locktable.Event) {
 	t, summaries := busy, &r.waits
 	if e.Kind == locktable.HoldEnded {
 		rec.Kind, summaries = Hold, &r.holds
+		rec.Waited, rec.WaitKnown = max(e.Waited, 0), e.Waited != UnknownWait
+		r.setWorkEnd(&rec, e.Since, e.Retained, e.WorkEnd)
 		held := e.At - e.Since
 		if exact { // cluster time understates a hold that spans a change of leader
 			held = max(held, time.Duration(ended-began))
@@ -188,12 +244,11 @@ func (r *recorder) add(p Position, e *locktable.Event) {
 		if r.isReplayed(p, busy) {
 			return
 		}
-		mayAbsorb := (rec.Kind == FailedWait || e.How == locktable.Released) && !r.queues[busy].isFull()
-		if mayAbsorb && summaries.absorb(&rec, p.Clock) {
+		if rec.maySummarize() && !r.queues[busy].isFull() && summaries.absorb(&rec, p.Clock) {
 			r.recorded++
 			return
 		}
-		if rec.Kind == Hold && r.quiet.admit(e.Name, rec.Ended) {
+		if rec.Kind == Hold && r.quiet.admit(e.Name, rec.Result.Outcome.Unfinished(), rec.Ended) {
 			t = quiet
 		}
 	}
@@ -208,7 +263,7 @@ func (r *recorder) enqueue(p Position, t tier, rec *Record, e *locktable.Event) 
 		return
 	}
 	rec.Session, rec.Mode, rec.Metadata, rec.Account = r.publicRef(e.Session), e.Mode, e.Metadata, e.Account
-	rec.Token, rec.Waited, rec.Seq, rec.Outcome = e.Token, r.waited[e.Token], e.Seq, e.Code
+	rec.Token, rec.Seq, rec.Outcome = e.Token, e.Seq, e.Code
 	if e.Broken != nil {
 		rec.Break, rec.FirstBreak = r.newBreak(e.Broken), r.firstBreak(e.Token, e.Broken)
 	}

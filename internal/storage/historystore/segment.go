@@ -80,10 +80,11 @@ type segmentIndex struct {
 	coverage []span
 	// extents holds the earliest start and the latest end of the records of each kind. An element
 	// is zero if there are no such records.
-	extents      [numKinds]span
-	ends         span // from the earliest to the latest end of a record
-	tokens       span // from the lowest to the highest token of a hold
-	hasForgotten bool // a hold ended as locktable.Forgotten
+	extents       [numKinds]span
+	ends          span // from the earliest to the latest end of a record
+	tokens        span // from the lowest to the highest token of a hold
+	hasForgotten  bool // a hold ended as locktable.Forgotten
+	hasUnfinished bool // a hold failed or was interrupted
 }
 
 // extent returns the smallest period that includes the coverage and the end of every record.
@@ -111,6 +112,7 @@ func (x *segmentIndex) with(frames []frame) *segmentIndex {
 				token := int64(r.token())
 				next.tokens = next.tokens.hull(span{from: token, to: token})
 				next.hasForgotten = next.hasForgotten || r.endReason == locktable.Forgotten
+				next.hasUnfinished = next.hasUnfinished || r.outcome().Unfinished()
 			}
 		}
 		next.coverage = append(next.coverage, f.span)

@@ -156,7 +156,8 @@ func (s *Store) SkipTo(p Position) {
 
 // Apply records the events of the entry at p. It must be called for every entry, in log order. If
 // isLeader is true, this node proposed the entry as the leader. The current time now may be zero if
-// there are no events. Apply does not block, and does not retain events.
+// there are no events. Apply does not block, and does not retain events. It sets Waited in each
+// HoldEnded event, to [UnknownWait] if necessary.
 func (s *Store) Apply(p Position, events []locktable.Event, now time.Time, isLeader bool) {
 	if s.apply(p, events, now, isLeader) {
 		select {
@@ -179,6 +180,11 @@ func (s *Store) apply(p Position, events []locktable.Event, now time.Time, isLea
 	}
 	if s.isLoading {
 		s.deferApplyLocked(p, slices.Clone(events), now.UnixNano(), notBefore)
+		for i := range events {
+			if events[i].Kind == locktable.HoldEnded {
+				events[i].Waited = UnknownWait
+			}
+		}
 		return false
 	}
 	queuedBytes := func() int { return s.recorder.queues[notable].sealedBytes + s.recorder.queues[busy].sealedBytes }
@@ -256,12 +262,21 @@ func (s *Store) TimeOf(cluster time.Duration) (time.Time, bool) {
 	return time.Unix(0, at), exact
 }
 
-// Waited returns the queue time of the current hold with the given token, or 0 if it is unknown. It
-// performs no I/O.
-func (s *Store) Waited(token uint64) time.Duration {
+// Waited returns the queue time of the current hold with the given token, and whether it is known.
+// It performs no I/O.
+func (s *Store) Waited(token uint64) (waited time.Duration, known bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.recorder.waited[token]
+	waited = s.recorder.waitOf(token)
+	return max(waited, 0), waited != UnknownWait
+}
+
+// SetWorkEnd adds the details of how the work ended to the record of a hold that started at the
+// cluster time since. It performs no I/O.
+func (s *Store) SetWorkEnd(r *Record, since time.Duration, isRetained bool, e *locktable.WorkEnd) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.recorder.setWorkEnd(r, since, isRetained, e)
 }
 
 // FirstBreak returns the first break of the current hold with the given token. It returns nil if

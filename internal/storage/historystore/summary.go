@@ -1,6 +1,10 @@
 package historystore
 
-import "time"
+import (
+	"time"
+
+	"github.com/lockd/lockd/lockd/locktable"
+)
 
 // MaxPerMinute is the number of short, released holds of a lock that are recorded individually in
 // each minute of cluster time. The same limit applies separately to failed waits.
@@ -21,6 +25,12 @@ type summarizer struct {
 type lockCount struct {
 	individual int32
 	open       int32 // index in summarizer.open, if the record there is for this lock and minute
+}
+
+// maySummarize reports whether a short hold or a failed wait is routine.
+func (r *Record) maySummarize() bool {
+	return r.Kind == FailedWait ||
+		(r.EndReason == locktable.Released && !r.Result.Outcome.Unfinished() && r.Waited < LongHold)
 }
 
 // absorb adds r to a summary and returns true, unless r must be recorded individually. The cluster
@@ -45,6 +55,7 @@ func (s *summarizer) absorb(r *Record, clock time.Duration) bool {
 	d := r.Ended.Sub(r.Began)
 	s.open[count.open].merge(&Record{
 		Began: r.Began, Ended: r.Ended, BeganEstimated: r.BeganEstimated, Count: 1, Total: d, Longest: d,
+		WaitKnown: r.WaitKnown, Waited: r.Waited, LongestWait: r.Waited,
 	})
 	return true
 }

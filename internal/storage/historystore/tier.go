@@ -18,7 +18,7 @@ const (
 	numTiers
 )
 
-// LongHold is the duration from which a hold is never summarized.
+// LongHold is the duration of a hold, or of the wait for it, from which it is never summarized.
 const LongHold = 10 * time.Second
 
 // isNotable reports whether all holds with this end reason are in the notable tier.
@@ -42,13 +42,17 @@ type quietFilter struct {
 	folders  [1 << 12]uint16
 }
 
-// admit reports whether a hold that ended at the given time belongs in the quiet tier.
-func (f *quietFilter) admit(name string, ended time.Time) bool {
+// admit reports whether a hold that ended at the given time belongs in the quiet tier. Failures
+// are counted separately, so that the successes of a job do not displace them.
+func (f *quietFilter) admit(name string, isFailure bool, ended time.Time) bool {
 	if hour := ended.Unix() / 3600; hour != f.hour {
 		*f = quietFilter{seed: maphash.MakeSeed(), hour: hour}
 	}
 	var scratch [128]byte
 	family := appendFamily(scratch[:0], name)
+	if isFailure {
+		family = append(family, 0) // a name cannot contain this byte
+	}
 	inFamily := &f.families[maphash.Bytes(f.seed, family)%uint64(len(f.families))]
 	if *inFamily == maxQuietPerFamily {
 		return false

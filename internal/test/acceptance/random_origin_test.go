@@ -18,9 +18,10 @@ type operator struct {
 
 // httpOrigin is the JSON form of client.Origin.
 type httpOrigin struct {
-	Program string `json:"program"`
-	Account string `json:"account"`
-	TraceID string `json:"trace_id"`
+	Program   string `json:"program"`
+	Account   string `json:"account"`
+	TraceID   string `json:"trace_id"`
+	Candidate bool   `json:"candidate"`
 }
 
 // programOf returns the program that a holder with this identity reports.

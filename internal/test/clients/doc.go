@@ -33,14 +33,15 @@
 //	block                                     Makes the hooks block from now on. Responds after an
 //	                                          item event (name) for each hook.
 //	close                                     Closes the client.
-//	lock       names, shared?, slots?,        token, floor, previous, slot
+//	lock       names, shared?, slots?,        token, floor, PREVIOUS, slot
 //	           count?, priority?, value?,     slot is zero-based and checked only with slots.
 //	           parent?, reentrant?,           parent is the request ID of the enclosing lock.
 //	           wait_ms?, at_least_ms?,        wait_ms 0 does not wait; the default is no limit.
 //	           prepare?                       prepare registers a handover callback.
 //	with       name                           Runs a function under the with-lock helper.
-//	finish     of                             Makes the function of a with, lead or lock request
+//	finish     of, fail?                      Makes the function of a with, lead or lock request
 //	                                          return. It follows that function's last event.
+//	                                          With fail, the function of a with request fails.
 //	campaign   name, value, priority?         token
 //	lead       name, priority?,               Runs one term of the election loop with yielding
 //	           yield_after_ms                 enabled. Responds after it has resigned.
@@ -48,7 +49,7 @@
 //	hand_over  of, name, waiter?, wait_ms     Hands the lock over; wait_ms limits the preparation.
 //	break      name, token, by?, reason?,     Breaks a hold.
 //	           grace_ms?, now?
-//	lease      name or names, ttl_ms, and     token, floor, ref (ID.TOKEN.NAME; ID is hexadecimal)
+//	lease      name or names, ttl_ms, and     token, floor, PREVIOUS, ref (ID.TOKEN.NAME, ID in hex)
 //	           the options of lock            The lease is not renewed automatically.
 //	adopt      ref                            Creates a handle for renew, take, set_value and
 //	                                          release.
@@ -58,8 +59,8 @@
 //	                                          Takes over a lease under this request's ID.
 //	held       of                             held, valid (true if any validity remains)
 //	set_value  of, value                      Sets the value of a lock, campaign or lease.
-//	release    of, after_ms?                  Releases a lock, campaign or lease. after_ms delays
-//	                                          the release of a lease.
+//	release    of, after_ms?, outcome?,       Releases a lock, campaign or lease. after_ms delays
+//	           exit_code?, message?           the release of a lease.
 //	dispose    of                             Ends the block that owns a lease, such as a with
 //	                                          statement. Does nothing if the language has none.
 //	cancel     of                             Cancels a lock, campaign, lease, watch or observe
@@ -76,7 +77,8 @@
 //	           after? (a revision)
 //
 // ORIGIN stands for the fields program, account and trace_id. BREAK stands for by, by_account (the
-// operator's authenticated identity) and reason.
+// operator's authenticated identity) and reason. PREVIOUS stands for previous, previous_outcome
+// (unknown, succeeded, failed or interrupted) and previous_exit_code, which may be absent.
 //
 // Lock requests from one driver compete with each other like requests from different clients. The
 // exception is a reentrant request for a lock that its parent, or an earlier ancestor, holds.

@@ -119,6 +119,31 @@ func operator(b *client.BrokenError) clients.Operator {
 	return clients.Operator{By: b.By, ByAccount: b.Account, Reason: b.Reason}
 }
 
+func origin(o client.Origin) clients.Origin {
+	return clients.Origin{Program: o.Program, Account: o.Account, TraceID: o.TraceID}
+}
+
+// withPrevious adds the description of the previous hold to the response to a grant.
+func withPrevious(resp clients.Response, p client.Previous, r client.Result) clients.Response {
+	resp.Previous, resp.PreviousOutcome = p.How.String(), r.Outcome.String()
+	resp.PreviousExitCode = apitypes.NewResult(r).ExitCode
+	return resp
+}
+
+// setResult passes the result in a release request to a lock or lease.
+func setResult(r clients.Request, hold any) error {
+	l, ok := hold.(interface{ SetResult(client.Result) error })
+	if !ok || r.Outcome == "" {
+		return nil
+	}
+	result := client.Result{Message: r.Text}
+	result.Outcome, _ = apitypes.ParseOutcome(r.Outcome) // the client rejects an unknown outcome
+	if r.ExitCode != nil {
+		result.HasExitCode, result.ExitCode = true, *r.ExitCode
+	}
+	return l.SetResult(result)
+}
+
 func millis(n int64) time.Duration { return time.Duration(n) * time.Millisecond }
 
 func ttl(r clients.Request) time.Duration { return millis(r.TTLMillis) }
@@ -208,8 +233,8 @@ func (d *goDriver) handle(ctx context.Context, r clients.Request) (zero clients.
 		return zero, d.lead(ctx, r)
 	case "finish":
 		finish, _ := d.finishers.Load(r.TargetID)
-		if finish, ok := finish.(func()); ok {
-			finish()
+		if finish, ok := finish.(func(fail bool)); ok {
+			finish(r.Fail)
 			return zero, nil
 		}
 	case "break":
@@ -234,7 +259,7 @@ func (d *goDriver) holder(ctx context.Context, r clients.Request) (clients.Respo
 	}
 	h := info.Holders[0]
 	resp := clients.Response{
-		Token: h.Token, Identity: h.Identity, Origin: clients.Origin(h.Origin), Operator: operator(h.Broken),
+		Token: h.Token, Identity: h.Identity, Origin: origin(h.Origin), Operator: operator(h.Broken),
 	}
 	if r.Liveness {
 		resp.Liveness = clients.Liveness{
@@ -249,17 +274,19 @@ func (d *goDriver) holder(ctx context.Context, r clients.Request) (clients.Respo
 
 func (d *goDriver) withLock(ctx context.Context, r clients.Request) error {
 	return d.client.WithLock(ctx, r.Name, func(_ context.Context, l *client.Lock) error {
-		d.awaitFinish(r, clients.Response{Event: "entered", Token: l.Token()})
+		if d.awaitFinish(r, clients.Response{Event: "entered", Token: l.Token()}) {
+			return errors.New("the work failed")
+		}
 		return nil
 	})
 }
 
 // awaitFinish writes an event for r and then blocks until the finish operation for r.
-func (d *goDriver) awaitFinish(r clients.Request, event clients.Response) {
-	finished := make(chan struct{})
-	d.finishers.Store(r.ID, func() { close(finished) })
+func (d *goDriver) awaitFinish(r clients.Request, event clients.Response) (fail bool) {
+	finished := make(chan bool, 1)
+	d.finishers.Store(r.ID, func(fail bool) { finished <- fail })
 	write(r, event, nil)
-	<-finished
+	return <-finished
 }
 
 func (d *goDriver) lead(ctx context.Context, r clients.Request) error {
@@ -310,6 +337,9 @@ func (d *goDriver) handOver(ctx context.Context, r clients.Request, l *client.Lo
 
 func (d *goDriver) handleHoldOp(ctx context.Context, r clients.Request) (zero clients.Response, _ error) {
 	hold, _ := d.holds.Load(r.TargetID)
+	if err := setResult(r, hold); err != nil {
+		return zero, err
+	}
 	switch l := hold.(type) {
 	case *client.Lock:
 		switch r.Op {
@@ -349,7 +379,8 @@ func (d *goDriver) handleHoldOp(ctx context.Context, r clients.Request) (zero cl
 func (d *goDriver) trackLock(r clients.Request, l *client.Lock) clients.Response {
 	d.holds.Store(r.ID, l)
 	d.reportLoss(l.Context(), r)
-	return clients.Response{Token: l.Token(), Floor: l.Floor(), Previous: l.Previous().How.String(), Slot: l.Slot()}
+	resp := clients.Response{Token: l.Token(), Floor: l.Floor(), Slot: l.Slot()}
+	return withPrevious(resp, l.Previous(), l.PreviousResult())
 }
 
 func (d *goDriver) trackLease(r clients.Request, l *client.Lease, err error) (clients.Response, error) {
@@ -358,7 +389,8 @@ func (d *goDriver) trackLease(r clients.Request, l *client.Lease, err error) (cl
 	}
 	d.holds.Store(r.ID, l)
 	d.reportLoss(l.Context(), r)
-	return clients.Response{Token: l.Token(), Floor: l.Floor(), Ref: l.Ref().String()}, nil
+	resp := clients.Response{Token: l.Token(), Floor: l.Floor(), Ref: l.Ref().String()}
+	return withPrevious(resp, l.Previous(), l.PreviousResult()), nil
 }
 
 // reportLoss writes a lost event when the context of a hold is canceled by a loss.
@@ -398,7 +430,7 @@ func (d *goDriver) watch(ctx context.Context, r clients.Request) error {
 			EndReason: e.How.String(),
 			Value:     string(e.Value),
 			Revision:  e.Revision.String(),
-			Origin:    clients.Origin(e.Origin),
+			Origin:    origin(e.Origin),
 			Operator:  clients.Operator{By: e.By, ByAccount: e.ByAccount, Reason: e.Reason},
 		}, nil)
 	}

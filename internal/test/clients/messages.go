@@ -39,6 +39,11 @@ type Request struct {
 	GraceMillis int64  `json:"grace_ms,omitempty"`
 	Now         bool   `json:"now,omitempty"`
 
+	Fail     bool    `json:"fail,omitempty"`
+	Outcome  string  `json:"outcome,omitempty"`
+	ExitCode *uint32 `json:"exit_code,omitempty"`
+	Text     string  `json:"message,omitempty"`
+
 	CAFile         string `json:"ca_file,omitempty"`
 	CertFile       string `json:"cert_file,omitempty"`
 	KeyFile        string `json:"key_file,omitempty"`
@@ -69,6 +74,9 @@ type Response struct {
 	Priority  int    `json:"priority,omitempty"`
 	Holders   int    `json:"holders,omitempty"`
 	Waiting   int    `json:"waiting,omitempty"`
+
+	PreviousOutcome  string  `json:"previous_outcome,omitempty"`
+	PreviousExitCode *uint32 `json:"previous_exit_code,omitempty"`
 
 	Origin
 	Operator

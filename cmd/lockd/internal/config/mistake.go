@@ -25,6 +25,7 @@ var (
 // mistakesBySetting lists the mistakes that are specific to a setting.
 var mistakesBySetting = map[string][]textvalue.Pattern{
 	"lock-classes":      {wildcard, spacedList, listSyntax},
+	"job-prefixes":      {wildcard, spacedList, listSyntax},
 	"preferred-leaders": {wildcard, spacedList, listSyntax},
 	"min-free":          {tinySize},
 	"max-state":         {tinySize},

@@ -103,6 +103,7 @@ func (c *Config) ServerConfig() (lockd.Config, error) {
 		GossipProfile:     membership.Profile(c.GossipProfile),
 		Pprof:             c.Pprof,
 		LockClasses:       c.LockClasses,
+		JobPrefixes:       c.JobPrefixes,
 		MinFree:           cmp.Or(uint64(c.MinFree), 1), // lockd.Config treats 0 as the default
 		TokenFloor:        c.TokenFloor,
 		NoWait:            c.NoWait,

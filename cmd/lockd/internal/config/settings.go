@@ -46,6 +46,7 @@ type Values struct {
 	Audit               string
 	Pprof               bool
 	LockClasses         []string
+	JobPrefixes         []string
 
 	HistoryRetention Retention
 	HistoryMaxSize   Size
@@ -328,6 +329,11 @@ func operationSettings() []Setting {
 			Name: "lock-classes", Category: categoryObservability,
 			Usage: "Record separate histograms for the locks whose names start with each `PREFIX`,...",
 			field: func(s *Values) any { return &s.LockClasses },
+		},
+		{
+			Name: "job-prefixes", Category: categoryObservability,
+			Usage: "Export the last outcome and last success of each lock whose name starts with a `PREFIX`,...",
+			field: func(s *Values) any { return &s.JobPrefixes },
 		},
 
 		{

@@ -23,8 +23,8 @@ does. It then campaigns again, unless --once is set or lockd has received
 SIGTERM or SIGINT.
 
 LOCKD_TOKEN contains the leader's fencing token; send it with every write.
-LOCKD_PREVIOUS is the reason why the previous leader's hold ended, as described
-in "lockd help lock".
+LOCKD_PREVIOUS and LOCKD_PREVIOUS_OUTCOME describe how the previous leader's
+hold and work ended; see "lockd help lock".
 
 Without a command, lockd prints the token each time it is elected, and runs
 until it receives SIGINT or SIGTERM. It reports a loss late, and not with -q, so

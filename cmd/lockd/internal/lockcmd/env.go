@@ -20,10 +20,8 @@ func (c *runner) commandEnv(ctx context.Context, req *lockRequest, l *client.Loc
 		command.SessionVariable + "=" + l.Session().ID().String(),
 		"LOCKD_ENDPOINTS=" + strings.Join(c.Endpoints(), ","),
 		fmt.Sprintf("LOCKD_TTL_MS=%d", req.ttl.Milliseconds()),
-		// Always set, so that a nested command never inherits the values of an outer lock.
-		"LOCKD_PREVIOUS=" + l.Previous().How.String(),
-		fmt.Sprintf("LOCKD_PREVIOUS_TOKEN=%d", l.Previous().Token),
 	}
+	vars = append(vars, previousHoldEnv(l)...)
 	if l.Slot() >= 0 {
 		vars = append(vars, fmt.Sprintf("LOCKD_SLOT=%d", l.Slot()))
 	}

@@ -159,7 +159,10 @@ func (c *runner) holdForProcess(
 		// wait for that child, which exits only when every writer has closed the pipe.
 		s.CloseLog = func() { _ = closeOutput(os.Stderr) }
 	}
-	s.Attach(attached, witness)
+	// The exit code of the script is unknown, so only an interruption is reported.
+	if cause := s.Attach(attached, witness).LossErr; cause != nil {
+		c.report(l, client.Result{Outcome: client.OutcomeInterrupted}, cause)
+	}
 	return nil
 }
 

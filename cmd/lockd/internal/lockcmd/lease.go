@@ -55,14 +55,15 @@ func LeaseTTLFlag() cli.Flag {
 
 // leaseView is the JSON output of the lease commands.
 type leaseView struct {
-	Reference         string   `json:"reference"`
-	Name              string   `json:"name"`
-	Lease             string   `json:"lease"`
-	Token             uint64   `json:"token"`
-	TTL               int64    `json:"ttl_ms"`
-	ValidUntil        string   `json:"valid_until"`
-	PreviousEndReason string   `json:"previous,omitempty"`
-	Names             []string `json:"names,omitempty"` // set only if several locks were acquired
+	Reference         string `json:"reference"`
+	Name              string `json:"name"`
+	Lease             string `json:"lease"`
+	Token             uint64 `json:"token"`
+	TTL               int64  `json:"ttl_ms"`
+	ValidUntil        string `json:"valid_until"`
+	PreviousEndReason string `json:"previous,omitempty"`
+	apitypes.PreviousResult
+	Names []string `json:"names,omitempty"` // set only if several locks were acquired
 }
 
 // PrintLease prints the reference to standard output and the details to standard error.
@@ -84,11 +85,12 @@ func PrintLease(c *command.Context, l *client.Lease, ttl time.Duration) error {
 			apitypes.Milliseconds(ttl),
 			apitypes.FormatTime(l.ValidUntil()),
 			previousEndReason,
+			apitypes.NewPreviousResult(l.PreviousResult()),
 			names,
 		})
 	}
 	c.Infof("leased %s until %s, token %d%s", apitypes.QuoteList(l.Names()),
-		l.ValidUntil().Format(time.DateTime), ref.Token, previousHoldWarning(l.Previous()))
+		l.ValidUntil().Format(time.DateTime), ref.Token, previousHoldWarning(l))
 	_, err := fmt.Fprintln(c.Stdout, ref)
 	return err
 }

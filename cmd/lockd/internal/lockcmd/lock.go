@@ -44,10 +44,15 @@ Send the token with every write to the resource that the lock protects. With
 --slots, LOCKD_SLOT is the slot number, starting at 0. lockd also sets
 LOCKD_LOCK, LOCKD_SESSION, LOCKD_ENDPOINTS, LOCKD_TTL_MS and TRACEPARENT.
 
-LOCKD_PREVIOUS is the reason why the previous hold ended, and
-LOCKD_PREVIOUS_TOKEN is its token. After "broken", "expired" or "forgotten" (in
-a restore), check for unfinished work. The other values are "released",
-"closed", "handed on" and "unknown", which is usual for a lock that was idle.
+The release records the command's exit code and its outcome: "succeeded" for
+exit code 0, "interrupted" if lockd or a signal stopped it, and otherwise
+"failed". "lockd history" lists them.
+
+LOCKD_PREVIOUS_OUTCOME is the outcome of the previous hold, or "unknown". After
+"failed" or "interrupted", check for unfinished work. LOCKD_PREVIOUS_TOKEN and
+LOCKD_PREVIOUS_EXIT_CODE are its token and exit code. LOCKD_PREVIOUS is the
+reason why it ended: "released", "closed", "handed on", "broken", "expired",
+"forgotten" (in a restore) or "unknown".
 
 Other clients see the holder's --identity and the command's base name, but never
 its arguments.
@@ -231,7 +236,7 @@ func (c *runner) acquireAndRun(
 		// it.
 		return err
 	}
-	c.Verbosef("acquired %s, token %d%s", apitypes.QuoteList(req.names), l.Token(), previousHoldWarning(l.Previous()))
+	c.Verbosef("acquired %s, token %d%s", apitypes.QuoteList(req.names), l.Token(), previousHoldWarning(l))
 	c.reportPreviousBreak(req.names, l.Previous())
 	if req.yieldAfter > 0 {
 		defer stopRequests.OnYield(ctx, l, req.yieldAfter, req.stopTime)()
@@ -408,7 +413,11 @@ func (c *runner) unlock(ctx context.Context, req *lockRequest, l *client.Lock) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), command.CloseTimeout)
 	defer cancel()
 	lost := l.Err() != nil
-	err := l.Unlock(ctx)
+	release := l.Unlock
+	if c.forfeits {
+		release, c.forfeits = l.Forfeit, false
+	}
+	err := release(ctx)
 	c.ReleaseTimedOut = ctx.Err() != nil
 	if err != nil && !lost && !errors.Is(err, client.ErrLockLost) {
 		c.Infof("the cluster did not confirm the release; %s stays locked until the session expires",
@@ -424,7 +433,8 @@ type grantView struct {
 	ValidUntil        string   `json:"valid_until"`
 	QueuedBehind      int      `json:"behind"` // requests still queued at the grant
 	PreviousEndReason string   `json:"previous"`
-	Slot              *int     `json:"slot,omitempty"`
+	apitypes.PreviousResult
+	Slot *int `json:"slot,omitempty"`
 }
 
 func (c *runner) printGrant(l *client.Lock) error {
@@ -435,6 +445,7 @@ func (c *runner) printGrant(l *client.Lock) error {
 		ValidUntil:        apitypes.FormatTime(l.ValidUntil()),
 		QueuedBehind:      l.Behind(),
 		PreviousEndReason: l.Previous().How.String(),
+		PreviousResult:    apitypes.NewPreviousResult(l.PreviousResult()),
 	}
 	if c.Flags.IsSet("slots") {
 		if n := l.Slot(); n >= 0 {
@@ -448,15 +459,6 @@ func (c *runner) printGrant(l *client.Lock) error {
 		g.Token, g.Session, strings.Join(g.Names, "\n         "))
 	c.Infof("lock acquired; press Ctrl-C or send SIGTERM to release it")
 	return err
-}
-
-// previousHoldWarning returns a message suffix if the previous hold expired or was broken, and ""
-// otherwise.
-func previousHoldWarning(p client.Previous) string {
-	if p.How == client.EndExpired || p.How == client.EndBroken {
-		return fmt.Sprintf("; the previous hold (token %d, %s) may have left work unfinished", p.Token, p.How)
-	}
-	return ""
 }
 
 // superviseCommand runs the command under the lock and returns its exit code as an *exit.Error.
@@ -484,9 +486,11 @@ func (c *runner) superviseCommand(
 	c.terminating = s.Terminating()
 	if err != nil {
 		code, _ := exit.Status(err)
+		c.report(l, commandResult(supervise.Result{Code: code}, false), nil)
 		endSpan(code, err)
 		return err
 	}
+	c.report(l, commandResult(result, c.terminating), result.LossErr)
 	endSpan(result.Code, cmp.Or[error](result.LossErr, &exit.Error{Code: result.Code}))
 	switch {
 	case result.LossErr == nil:

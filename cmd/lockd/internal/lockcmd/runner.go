@@ -14,6 +14,8 @@ type runner struct {
 
 	// terminating is true if SIGTERM or SIGINT arrived while a child command was running.
 	terminating bool
+	// forfeits is true if the current hold must end as expired; see report.
+	forfeits bool
 	// startWaitReport starts a wait report: a goroutine that prints why a lock request is still
 	// queued. It is set by withSession.
 	startWaitReport func() (stop func())

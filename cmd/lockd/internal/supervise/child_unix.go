@@ -140,7 +140,7 @@ func pollExit(pid int) (<-chan struct{}, error) {
 // A signal such as SIGTERM ends supervision at once if it was sent to this process alone. If the
 // sender is stopping the whole job, the processes have received the signal too, and they need the
 // lock until the last of them has exited.
-func (s *Supervisor) Attach(attached *proctree.Attached, witness *proctree.Witness) {
+func (s *Supervisor) Attach(attached *proctree.Attached, witness *proctree.Witness) Result {
 	released := make(chan struct{}, 1)
 	interrupt := func() {
 		attached.AwaitAll()
@@ -154,5 +154,5 @@ func (s *Supervisor) Attach(attached *proctree.Attached, witness *proctree.Witne
 			}
 		}()
 	}
-	s.watch(&child{processSet: attached, events: attached.Events, ttyFD: -1, interrupt: interrupt, released: released})
+	return s.watch(&child{processSet: attached, events: attached.Events, ttyFD: -1, interrupt: interrupt, released: released})
 }

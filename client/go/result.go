@@ -1,0 +1,151 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/lockd/lockd/internal/protocol/locktypes"
+	"github.com/lockd/lockd/internal/protocol/wire"
+)
+
+// An Outcome is how the work under a hold ended.
+type Outcome = locktypes.Outcome
+
+// Outcomes.
+const (
+	OutcomeUnknown     = locktypes.NoOutcome   // the holder reported none, or no record remains
+	OutcomeSucceeded   = locktypes.Succeeded   // the work was completed
+	OutcomeFailed      = locktypes.Failed      // the work ended with an error
+	OutcomeInterrupted = locktypes.Interrupted // the work was stopped, or its holder lost the lock
+)
+
+// A Result is a holder's report on its work: an Outcome, an ExitCode if HasExitCode is set, and an
+// optional Message. The history records all of them. The next holder receives all but the message.
+//
+// Below cluster version 7, a release drops its result.
+type Result = locktypes.Result
+
+// MaxMessageLen is the length in bytes to which Result.Message is truncated.
+const MaxMessageLen = locktypes.MaxMessageLen
+
+const opSetResult = "set result of"
+
+// ResultOf returns the result of work that returned err. The work was interrupted if err matches
+// [context.Canceled], [ErrLockLost] or [ErrYielded], and failed after any other error. An error
+// with an ExitCode method, such as that of package os/exec, supplies the exit code. The result
+// never contains the text of err.
+func ResultOf(err error) Result {
+	if err == nil {
+		return Result{Outcome: OutcomeSucceeded}
+	}
+	r := Result{Outcome: OutcomeFailed}
+	if errors.Is(err, context.Canceled) || errors.Is(err, ErrLockLost) || errors.Is(err, ErrYielded) {
+		r.Outcome = OutcomeInterrupted
+	}
+	type exitError interface {
+		error
+		ExitCode() int
+	}
+	if e, ok := errors.AsType[exitError](err); ok && e.ExitCode() >= 0 && int64(e.ExitCode()) <= math.MaxUint32 {
+		r.ExitCode, r.HasExitCode = uint32(e.ExitCode()), true
+	}
+	return r
+}
+
+// fitResult returns r in the form that the cluster accepts.
+func fitResult(name string, r Result) (Result, error) {
+	if r.Outcome == OutcomeUnknown || r.Outcome > OutcomeInterrupted {
+		err := fmt.Errorf("%w: the outcome must be succeeded, failed or interrupted", ErrInvalid)
+		return r, &Error{Code: uint16(wire.Invalid), Op: opSetResult, Name: name, Known: true, Err: err}
+	}
+	r.HasExitCode, r.Message = r.HasExitCode || r.ExitCode != 0, locktypes.FitText(r.Message, MaxMessageLen)
+	return r, nil
+}
+
+// SetResult sets the result that [Lock.Unlock] reports. It does not contact the cluster. Under
+// [Client.WithLock], it takes precedence over the function's error, unless the lock is lost. If a
+// lock was re-entered, only the last Unlock reports a result.
+//
+// SetResult returns [ErrInvalid] if r has no outcome.
+func (l *Lock) SetResult(r Result) error {
+	r, err := fitResult(l.Name(), r)
+	if err != nil {
+		return err
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.result = r
+	return nil
+}
+
+// setWorkResult sets the result of a function that ran under l, unless the function has set one.
+// The work counts as interrupted if the hold ended before the function returned.
+func (l *Lock) setWorkResult(r Result, isLost bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.result.Outcome == OutcomeUnknown {
+		l.result = r
+	}
+	if isLost {
+		l.result.Outcome = OutcomeInterrupted
+	}
+}
+
+// Forfeit is like [Lock.Unlock], but the hold ends as [EndExpired] and its lock-delay applies. Call
+// it after stopping unfinished work because [Lock.ValidUntil] was near. Below cluster version 7, it
+// is the same as Unlock.
+func (l *Lock) Forfeit(ctx context.Context) error {
+	l.mu.Lock()
+	l.forfeited = true
+	l.mu.Unlock()
+	return l.Unlock(ctx)
+}
+
+// releaseOptions returns the options for the release of l.
+func (l *Lock) releaseOptions() locktypes.Options {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	o := locktypes.Options{Result: l.result, Lost: l.forfeited}
+	if span := l.span.Load(); span != nil {
+		o.HoldSpan = span.encoded
+	}
+	return o
+}
+
+// succeededOptions is the most common option list. It must not be modified.
+var succeededOptions = slices.Collect((&locktypes.Options{Result: Result{Outcome: OutcomeSucceeded}}).All)
+
+// optionList returns o in the form of the protocol.
+func optionList(o locktypes.Options) (list []wire.Option) {
+	if o.Result == (Result{Outcome: OutcomeSucceeded}) && !o.Lost && o.HoldSpan == nil {
+		return succeededOptions
+	}
+	for option := range o.All {
+		list = append(list, option)
+	}
+	return list
+}
+
+// PreviousResult returns the result of the work under the preceding hold; see [Lock.Previous]. If
+// its Outcome is [OutcomeFailed] or [OutcomeInterrupted], that work may be incomplete. A hold that
+// was lost before its holder reported a result counts as interrupted.
+func (l *Lock) PreviousResult() Result { return l.previousResult.After(l.previous.How) }
+
+// PreviousResult is like [Lock.PreviousResult].
+func (l *Lease) PreviousResult() Result { return l.previousResult.After(l.previous.How) }
+
+// SetResult sets the result that [Lease.Release] and [Lease.ReleaseAfter] report through this
+// handle. See [Lock.SetResult].
+func (l *Lease) SetResult(r Result) error {
+	r, err := fitResult(l.ref.Name, r)
+	if err != nil {
+		return err
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.result = r
+	return nil
+}

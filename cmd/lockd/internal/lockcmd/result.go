@@ -1,0 +1,72 @@
+package lockcmd
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/supervise"
+)
+
+// stoppedCodes are the exit codes of a command that was ended by SIGHUP, SIGINT, SIGQUIT, SIGKILL
+// or SIGTERM.
+var stoppedCodes = []int{129, 130, 131, 137, 143}
+
+// commandResult returns the result of a supervised command. After a signal that lockd has only
+// forwarded, the exit code 0 still means success, as it does for the caller of lockd.
+func commandResult(r supervise.Result, wasSignaled bool) client.Result {
+	result := client.Result{Outcome: client.OutcomeFailed, HasExitCode: true, ExitCode: uint32(r.Code)}
+	switch {
+	case r.LossErr != nil:
+		result.Outcome = client.OutcomeInterrupted
+	case r.Code == 0:
+		result.Outcome = client.OutcomeSucceeded
+	case wasSignaled || slices.Contains(stoppedCodes, r.Code):
+		result.Outcome = client.OutcomeInterrupted
+	}
+	return result
+}
+
+// report sets the result that the release of l reports. A command that lockd has stopped for any
+// reason but a break or a yield was about to lose its lock, so the hold must end as expired.
+func (c *runner) report(l *client.Lock, result client.Result, stopCause error) {
+	_ = l.SetResult(result) // the outcome is valid
+	c.forfeits = stopCause != nil && !errors.Is(stopCause, client.ErrBroken) && !errors.Is(stopCause, client.ErrYielded)
+}
+
+// previousHold is the part of a grant that describes the hold before it.
+type previousHold interface {
+	Previous() client.Previous
+	PreviousResult() client.Result
+}
+
+// previousHoldWarning returns a message suffix if the work under the previous hold did not succeed,
+// and "" otherwise.
+func previousHoldWarning(grant previousHold) string {
+	p, outcome := grant.Previous(), grant.PreviousResult().Outcome
+	if !outcome.Unfinished() {
+		return ""
+	}
+	cause := outcome.String()
+	if p.How == client.EndExpired || p.How == client.EndBroken {
+		cause = p.How.String()
+	}
+	return fmt.Sprintf("; the previous hold (token %d, %s) may have left work unfinished", p.Token, cause)
+}
+
+// previousHoldEnv returns the variables that describe the previous hold. All of them are always
+// set, so that a nested command never inherits the values of an outer lock.
+func previousHoldEnv(grant previousHold) []string {
+	p, result := grant.Previous(), grant.PreviousResult()
+	exitCode := ""
+	if result.HasExitCode {
+		exitCode = fmt.Sprint(result.ExitCode)
+	}
+	return []string{
+		"LOCKD_PREVIOUS=" + p.How.String(),
+		fmt.Sprintf("LOCKD_PREVIOUS_TOKEN=%d", p.Token),
+		"LOCKD_PREVIOUS_OUTCOME=" + result.Outcome.String(),
+		"LOCKD_PREVIOUS_EXIT_CODE=" + exitCode,
+	}
+}

@@ -1,0 +1,34 @@
+package metrics
+
+import (
+	"go.opentelemetry.io/otel/attribute"
+	"go.opentelemetry.io/otel/metric"
+
+	"github.com/lockd/lockd/lockd/locktable"
+)
+
+// jobInstruments reports the last run of each monitored lock. The lock table bounds their number.
+type jobInstruments struct {
+	lastSuccess metric.Float64ObservableGauge
+	lastOutcome metric.Int64ObservableGauge
+}
+
+func (j *jobInstruments) create(b *observableBuilder) {
+	j.lastSuccess = b.seconds("lockd.job.last_success.timestamp",
+		"Unix time of a job's last success, or 0 if it has had none (--job-prefixes). Same on every node.")
+	j.lastOutcome = b.gauge("lockd.job.last_outcome", "",
+		"1 for the outcome of a job's last run (--job-prefixes). Same on every node.")
+}
+
+func (j *jobInstruments) observe(observer metric.Observer, jobs []locktable.Job) {
+	for _, job := range jobs {
+		name := attribute.String("lockd.lock.name", job.Name)
+		var lastSuccess float64
+		if !job.LastSuccess.IsZero() {
+			lastSuccess = float64(job.LastSuccess.UnixMilli()) / 1000
+		}
+		observer.ObserveFloat64(j.lastSuccess, lastSuccess, metric.WithAttributes(name))
+		observer.ObserveInt64(j.lastOutcome, 1,
+			metric.WithAttributes(name, attribute.String("lockd.outcome", job.Outcome.String())))
+	}
+}

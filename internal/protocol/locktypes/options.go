@@ -1,0 +1,131 @@
+package locktypes
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"unicode/utf8"
+)
+
+// OptionTag identifies an option. Tags are stored in the log, so a number must never be reused.
+type OptionTag uint16
+
+// Tags that a client may send.
+const (
+	TagOutcome  OptionTag = 1
+	TagExitCode OptionTag = 2
+	TagMessage  OptionTag = 3
+	TagLost     OptionTag = 4
+	TagHoldSpan OptionTag = 5
+)
+
+// Tags that only nodes add to a command.
+const (
+	FirstNodeTag OptionTag = 100
+	TagJobs      OptionTag = 100
+	TagTime      OptionTag = 101
+	TagLiveness  OptionTag = 102
+)
+
+// Limits of an option list.
+const (
+	MaxOptions    = 32   // number of options
+	MaxOptionData = 4096 // length of Option.Data in bytes
+)
+
+// TraceContextLen is the size of a trace ID, a span ID and the trace flags.
+const TraceContextLen = 25
+
+// Option is one element of a request's option list.
+type Option struct {
+	Tag    OptionTag // identifies the option
+	Number uint64    // value of a numeric option
+	Data   []byte    `wire:"4096"` // value of any other option
+	// Droppable is true if a node or cluster that does not support the option should execute the
+	// request without it. Otherwise the request is rejected as unsupported.
+	Droppable bool
+}
+
+// Options is the decoded form of an option list. The protocol and the log carry the same list, so a
+// new option needs only a tag, a field, and a case in All and Set.
+type Options struct {
+	// Result is the holder's report on its work. It applies to a release.
+	Result Result
+	// Lost ends a hold or a session as expired, because its client could not confirm it in time.
+	Lost bool
+	// HoldSpan is the trace context of the span that covers the hold. It applies to a release.
+	HoldSpan []byte
+
+	// Jobs has bit i set if the lock with index i in an Acquire is a monitored job.
+	Jobs uint64
+	// UnixMilli is the wall-clock time at which a node received a release.
+	UnixMilli uint64
+	// Liveness has one LivenessState for each session in an Expire.
+	Liveness []byte
+}
+
+// ErrUnknownOption is wrapped by the error of [Options.Set] for an unknown tag.
+var ErrUnknownOption = errors.New("unknown option")
+
+// All iterates over the options that are set, in the order of their tags.
+func (o *Options) All(yield func(Option) bool) {
+	var lost uint64
+	if o.Lost {
+		lost = 1
+	}
+	emit := func(tag OptionTag, number uint64, data []byte) bool {
+		isSet := number != 0 || len(data) > 0 || (tag == TagExitCode && o.Result.HasExitCode)
+		return !isSet || yield(Option{Tag: tag, Number: number, Data: data, Droppable: true})
+	}
+	_ = emit(TagOutcome, uint64(o.Result.Outcome), nil) &&
+		emit(TagExitCode, uint64(o.Result.ExitCode), nil) &&
+		emit(TagMessage, 0, []byte(o.Result.Message)) &&
+		emit(TagLost, lost, nil) &&
+		emit(TagHoldSpan, 0, o.HoldSpan) &&
+		emit(TagJobs, o.Jobs, nil) &&
+		emit(TagTime, o.UnixMilli, nil) &&
+		emit(TagLiveness, 0, o.Liveness)
+}
+
+// Set stores one option in o, or returns an error if its tag or value is invalid. It retains
+// option.Data.
+func (o *Options) Set(option Option) error {
+	number, data := option.Number, option.Data
+	switch option.Tag {
+	case TagOutcome:
+		if number > uint64(Interrupted) {
+			return fmt.Errorf("outcome: %d is not 1 (succeeded), 2 (failed) or 3 (interrupted)", number)
+		}
+		o.Result.Outcome = Outcome(number)
+	case TagExitCode:
+		if number > math.MaxUint32 {
+			return fmt.Errorf("exit code: %d exceeds the maximum of %d", number, uint32(math.MaxUint32))
+		}
+		o.Result.ExitCode, o.Result.HasExitCode = uint32(number), true
+	case TagMessage:
+		if len(data) > MaxMessageLen || !utf8.Valid(data) {
+			return fmt.Errorf("message: must be at most %d bytes of UTF-8", MaxMessageLen)
+		}
+		o.Result.Message = string(data)
+	case TagLost:
+		o.Lost = number != 0
+	case TagHoldSpan:
+		if len(data) != TraceContextLen {
+			return fmt.Errorf("hold span: has %d bytes instead of %d", len(data), TraceContextLen)
+		}
+		o.HoldSpan = data
+	case TagJobs:
+		o.Jobs = number
+	case TagTime:
+		o.UnixMilli = number
+	case TagLiveness:
+		if slices.ContainsFunc(data, func(state byte) bool { return LivenessState(state) > Disconnected }) {
+			return errors.New("liveness: unknown state")
+		}
+		o.Liveness = data
+	default:
+		return fmt.Errorf("%w %d", ErrUnknownOption, option.Tag)
+	}
+	return nil
+}

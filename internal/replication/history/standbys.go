@@ -1,0 +1,31 @@
+package history
+
+import (
+	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/lockd/locktable"
+)
+
+// standbys counts the waiters of elections. They wait by design, so they are not contention.
+type standbys struct {
+	byName map[string]int
+	total  int
+}
+
+// set records the number of waiters of an election.
+func (s *standbys) set(name string, waiting int) {
+	s.total += waiting - s.byName[name]
+	if waiting == 0 {
+		delete(s.byName, name)
+		return
+	}
+	if s.byName == nil {
+		s.byName = make(map[string]int)
+	}
+	s.byName[name] = waiting
+}
+
+// includes reports whether the grant or wait event e concerns an election.
+func (s *standbys) includes(e *locktable.Event) bool {
+	hasWaited := e.Kind == locktable.WaitStarted || e.Kind == locktable.WaitFailed || e.Waited > 0
+	return s.byName[e.Name] > 0 || (hasWaited && wire.IsCandidate(e.Metadata))
+}

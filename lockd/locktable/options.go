@@ -1,0 +1,92 @@
+package locktable
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math"
+
+	"github.com/lockd/lockd/internal/protocol/locktypes"
+	"github.com/lockd/lockd/session"
+)
+
+// Options contains the optional parts of a command. They require cluster version 7, and are encoded
+// as a tagged list, so that a new option needs no new kind of command. A new tag needs a new
+// cluster version, because an unknown tag makes the command malformed.
+type Options = locktypes.Options
+
+// kindWithOptions marks a command that has Options. It takes the place of the kind, and is followed
+// by the option list, the actual kind and the body of the command.
+const kindWithOptions kind = 28
+
+var noOptions Options
+
+// options returns the options of the command, or their zero values. The result must not be
+// modified.
+func (h *Header) options() *Options {
+	if h.Options == nil {
+		return &noOptions
+	}
+	return h.Options
+}
+
+// SetOptions sets the options of cmd.
+func SetOptions(cmd Command, o *Options) { cmd.header().Options = o }
+
+// appendOptions appends an option list, which ends with the tag 0.
+func appendOptions(b []byte, o *Options) []byte {
+	for option := range o.All {
+		b = binary.AppendUvarint(b, uint64(option.Tag))
+		b = session.AppendBytes(binary.AppendUvarint(b, option.Number), option.Data)
+	}
+	return append(b, 0)
+}
+
+// readOptions decodes an option list into o, whose byte slices then alias the input.
+func readOptions(c *session.Cursor, o *Options) error {
+	*o = Options{}
+	for {
+		tag := locktypes.OptionTag(c.Uint(math.MaxUint16))
+		if tag == 0 {
+			return nil
+		}
+		option := locktypes.Option{Tag: tag, Number: c.Uint64(), Data: c.Bytes(locktypes.MaxOptionData)}
+		if err := o.Set(option); err != nil {
+			return err
+		}
+	}
+}
+
+// validateOptions checks that the options of cmd apply to its kind and fit together.
+func validateOptions(cmd Command) error {
+	o := cmd.header().Options
+	if o == nil {
+		return nil
+	}
+	for option := range o.All {
+		if !appliesTo(option.Tag, cmd) {
+			return fmt.Errorf("options: option %d does not apply to this request", option.Tag)
+		}
+	}
+	if o.Result.Outcome == locktypes.NoOutcome && o.Result != (Result{}) {
+		return errors.New("options: an exit code or a message requires an outcome")
+	}
+	return nil
+}
+
+func appliesTo(tag locktypes.OptionTag, cmd Command) bool {
+	describesHold := tag != locktypes.TagJobs && tag != locktypes.TagLiveness
+	switch c := cmd.(type) {
+	case *Acquire:
+		return tag == locktypes.TagJobs
+	case *Release:
+		return describesHold
+	case *ReleaseLease:
+		return describesHold && (tag != locktypes.TagLost || c.After == 0)
+	case *Close:
+		return tag == locktypes.TagLost
+	case *Expire:
+		return tag == locktypes.TagLiveness && len(c.Options.Liveness) == len(c.Lives)
+	}
+	return false
+}

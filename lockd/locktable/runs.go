@@ -1,0 +1,221 @@
+package locktable
+
+import (
+	"cmp"
+	"encoding/binary"
+	"iter"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/lockd/lockd/internal/protocol/locktypes"
+	"github.com/lockd/lockd/session"
+)
+
+// This file keeps the outcome of the last hold of each lock, which requires cluster version 7. The
+// record is independent of the lock, which exists only while it is held or awaited.
+
+// Limits on the number of run records. Each outcome has its own limit, so that a flood of successes
+// cannot evict a failure. Beyond a limit, the record that was updated longest ago is evicted.
+const (
+	MaxJobs           = 1000 // locks that are monitored as jobs
+	MaxRunsPerOutcome = 8192 // other locks
+)
+
+// run records how the last hold of a lock ended. It exists if that hold had an outcome, or if the
+// lock is a job.
+type run struct {
+	name   string
+	key    uint64 // orders the records by their last update
+	end    HoldEnd
+	result Result // without the message
+	// succeededAt is the Unix time of the last success of a job in milliseconds, or 0.
+	succeededAt uint64
+	isJob       bool
+	removed     bool
+	row         rowState
+}
+
+type runs struct {
+	byName map[string]*run
+	// order has the records of each outcome, by key. The jobs take the place of NoOutcome.
+	order [locktypes.Interrupted + 1]orderedList[run]
+}
+
+func (s *runs) listOf(r *run) *orderedList[run] {
+	if r.isJob {
+		return &s.order[locktypes.NoOutcome]
+	}
+	return &s.order[r.result.Outcome]
+}
+
+// updateRun calls update with the record of a lock, which it creates if necessary.
+func (t *Table) updateRun(name string, update func(*run)) {
+	r := t.runs.byName[name]
+	if r == nil {
+		r = &run{name: name}
+		t.runs.byName[name] = r
+	} else {
+		t.runs.listOf(r).remove(r.key)
+	}
+	update(r)
+	r.key = t.nextOrdinal()
+	t.runs.listOf(r).push(r.key, r)
+	t.touch(r)
+}
+
+func (t *Table) removeRun(r *run) {
+	r.removed = true
+	delete(t.runs.byName, r.name)
+	t.runs.listOf(r).remove(r.key)
+	t.touch(r)
+}
+
+// pruneRuns evicts the records beyond the limits, as far as the entry's budget allows.
+func (t *Table) pruneRuns() {
+	limit := MaxJobs
+	for i := range t.runs.order {
+		for list := &t.runs.order[i]; list.len() > limit && t.hasBudget(deadlineBudget); {
+			t.removeRun(list.first())
+		}
+		limit = MaxRunsPerOutcome
+	}
+}
+
+// markJobs starts to monitor the locks that [Options.Jobs] selects.
+func (t *Table) markJobs(a *Acquire) {
+	for i, name := range a.Names {
+		if a.options().Jobs&(1<<i) == 0 {
+			continue
+		}
+		if r := t.runs.byName[name]; r == nil || !r.isJob {
+			t.updateRun(name, func(r *run) { r.isJob = true })
+		}
+	}
+}
+
+// recordRun records the end of a hold for each of its locks. The details may be nil.
+func (t *Table) recordRun(h *hold, reason EndReason, details *WorkEnd) {
+	e := details.OrZero()
+	e.Result.Message = ""
+	for l := range h.locks {
+		r := t.runs.byName[l.name]
+		if e.Result.Outcome == locktypes.NoOutcome && (r == nil || !r.isJob) {
+			if r != nil {
+				t.removeRun(r)
+			}
+			continue
+		}
+		t.updateRun(l.name, func(r *run) {
+			r.end, r.result = HoldEnd{How: reason, Token: h.token}, e.Result.After(reason)
+			if r.result.Outcome == locktypes.Succeeded {
+				r.succeededAt = max(r.succeededAt, e.UnixMilli)
+			}
+		})
+	}
+}
+
+// previousOf returns how the most recent hold of a lock ended, and the result of its work.
+func (t *Table) previousOf(l *lock) (end HoldEnd, result Result) {
+	if l.expanded != nil {
+		end = t.lastHoldEnd(l.expanded)
+	}
+	return t.withResult(l, end)
+}
+
+// withResult completes the last end of a lock with its run record.
+func (t *Table) withResult(l *lock, end HoldEnd) (_ HoldEnd, result Result) {
+	if t.version < VersionOptions {
+		return end, result
+	}
+	r := t.runs.byName[l.name]
+	if r != nil && r.result.Outcome != locktypes.NoOutcome && (!isAbnormal(end.How) || end.Token == r.end.Token) {
+		return r.end, r.result
+	}
+	return end, result.After(end.How)
+}
+
+// setPrevious sets the fields of a grant that describe the previous hold. For several locks, it
+// selects the most severe result and, separately, the most severe end. Among normal ends, it
+// prefers that of the most severe result, so that the token identifies the unfinished work.
+func (t *Table) setPrevious(r *Reply, locks []*lock) {
+	r.Previous, r.PreviousResult = t.previousOf(locks[0])
+	for _, l := range locks[1:] {
+		end, result := t.previousOf(l)
+		isWorse := result.Outcome.MoreSevere(r.PreviousResult.Outcome)
+		replacesEnd := moreSevere(end.How, r.Previous.How)
+		if !isAbnormal(end.How) && !isAbnormal(r.Previous.How) {
+			replacesEnd = (isWorse && result.Outcome.Unfinished()) ||
+				(replacesEnd && !r.PreviousResult.Outcome.Unfinished())
+		}
+		if replacesEnd {
+			r.Previous = end
+		}
+		if isWorse {
+			r.PreviousResult = result
+		}
+	}
+}
+
+// Job describes a monitored lock; see [Options].
+type Job struct {
+	Name string
+	// Outcome is the outcome of the last hold that ended.
+	Outcome locktypes.Outcome
+	// LastSuccess is the wall-clock time of the last successful release, or the zero time.
+	LastSuccess time.Time
+}
+
+// Jobs iterates over the monitored locks of which at least one hold has ended.
+func (t *Table) Jobs() iter.Seq[Job] {
+	return func(yield func(Job) bool) {
+		for r := range t.runs.order[locktypes.NoOutcome].all {
+			job := Job{Name: r.name, Outcome: r.result.Outcome}
+			if r.succeededAt != 0 {
+				job.LastSuccess = time.UnixMilli(int64(r.succeededAt))
+			}
+			if r.end.How != NotEnded && !yield(job) {
+				return
+			}
+		}
+	}
+}
+
+func (r *run) state() *rowState          { return &r.row }
+func (r *run) exists() bool              { return !r.removed }
+func (r *run) appendKey(b []byte) []byte { return append(append(b, keyRun), r.name...) }
+
+// size reports no memory usage. No request frees a run record, so the records would otherwise keep
+// a small state budget exhausted forever. Their number is bounded instead.
+func (r *run) size() (encoded, memory int) { return 48 + len(r.name), 0 }
+
+func (r *run) appendValue(b []byte) []byte {
+	b = appendEnd(append(b, recordVersion), r.end.How, &r.result)
+	b = binary.AppendUvarint(binary.AppendUvarint(b, r.end.Token), r.key)
+	return binary.AppendUvarint(session.AppendBool(b, r.isJob), r.succeededAt)
+}
+
+func (l *Loader) readRun(name string, c session.Cursor) (row, error) {
+	if err := readRecordVersion(&c); err != nil {
+		return nil, err
+	}
+	r := &run{name: name}
+	r.end.How, r.result = readEnd(&c)
+	r.end.Token, r.key, r.isJob, r.succeededAt = c.Uint64(), c.Uint64(), c.Bool(), c.Uint64()
+	if err := c.Close(); err != nil {
+		return nil, err
+	}
+	isEmpty := !r.isJob && r.result.Outcome == locktypes.NoOutcome
+	if isEmpty || r.end.How > Forgotten || l.table.runs.byName[name] != nil {
+		return nil, session.ErrRange
+	}
+	l.table.runs.byName[name] = r
+	return r, nil
+}
+
+// buildOrder orders the records after loading.
+func (s *runs) buildOrder() {
+	for _, r := range slices.SortedFunc(maps.Values(s.byName), func(a, b *run) int { return cmp.Compare(a.key, b.key) }) {
+		s.listOf(r).push(r.key, r)
+	}
+}
