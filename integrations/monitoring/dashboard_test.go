@@ -94,7 +94,11 @@ func (m metric) panel() panel {
 		"histogram": p99Panel,
 		"gauge":     gaugePanel,
 	}[m.kind]
-	p := newPanel(m.name, m.name, append([]string{"instance"}, m.labels...)...)
+	labels := append([]string{"instance"}, m.labels...)
+	if strings.HasPrefix(m.name, "lockd_job_") { // a line per job and node would be unreadable
+		labels = m.labels
+	}
+	p := newPanel(m.name, m.name, labels...)
 	p.description = m.description
 	if strings.HasSuffix(m.name, "_timestamp_seconds") {
 		p.title, p.query = "Age of "+p.title, "time() - "+p.query
@@ -107,6 +111,8 @@ func (m metric) row() string {
 	switch strings.Split(m.name, "_")[1] {
 	case "lock", "locks", "holds", "waiters", "session", "sessions":
 		return "Locks and sessions"
+	case "job":
+		return "Jobs"
 	case "raft", "leader", "cluster":
 		return "Raft"
 	case "checkpoint", "disk", "state":

@@ -203,6 +203,24 @@ groups:
           summary: The last scheduled backup is more than 26 hours old.
           description: Run `journalctl -u lockd-backup`, or read the log of the CronJob.
 
+      # These two need --job-prefixes. A node that is cut off from the leader has outdated values.
+      - alert: LockdJobFailed
+        expr: max by (job, lockd_lock_name) (lockd_job_last_outcome{lockd_outcome=~"failed|interrupted"} and on (job, instance) lockd_raft_has_leader == 1)
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: The last run of a job failed or was interrupted.
+          description: Run `lockd history NAME` for the host and the exit code.
+
+      # 26 hours suits daily jobs. For other schedules, copy the rule with a matcher on lockd_lock_name.
+      - alert: LockdJobNotSucceeding
+        expr: time() - max by (job, lockd_lock_name) (lockd_job_last_success_timestamp_seconds) > 26 * 3600
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: A job has not succeeded for more than 26 hours.
+          description: Run `lockd history NAME` to see whether it fails, hangs or is no longer started.
+
       - alert: LockdGatewayDown
         expr: up{job=~".*lockd[-_]gateway.*"} == 0
         for: 5m

@@ -272,3 +272,28 @@ tests:
     promql_expr_test:
       - {eval_time: 1575m, expr: &firing 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdBackupTooOld", alertstate="firing"})'}
       - {eval_time: 1576m, expr: *firing, exp_samples: [{labels: '{job="lockd"}', value: 1}]}
+
+  - name: a job fails and later succeeds, which a node without a leader misses
+    interval: 1m
+    input_series:
+      - {series: 'lockd_raft_has_leader{job="lockd", instance="a"}', values: 1x20}
+      - {series: 'lockd_raft_has_leader{job="lockd", instance="b"}', values: 1x4 0x15}
+      - {series: 'lockd_job_last_outcome{job="lockd", instance="a", lockd_lock_name="x", lockd_outcome="failed"}', values: 1x9 stale}
+      - {series: 'lockd_job_last_outcome{job="lockd", instance="b", lockd_lock_name="x", lockd_outcome="failed"}', values: 1x20}
+      - {series: 'lockd_job_last_outcome{job="lockd", instance="a", lockd_lock_name="x", lockd_outcome="succeeded"}', values: _x10 1x10}
+      - {series: 'lockd_job_last_outcome{job="lockd", instance="a", lockd_lock_name="y", lockd_outcome="interrupted"}', values: _x12 1x8}
+    promql_expr_test:
+      - {eval_time: 0m, expr: &firing 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdJobFailed", alertstate="firing"})', exp_samples: []}
+      - {eval_time: 1m, expr: *firing, exp_samples: [{labels: '{job="lockd", lockd_lock_name="x"}', value: 1}]}
+      - {eval_time: 11m, expr: *firing, exp_samples: []}
+      - {eval_time: 13m, expr: *firing, exp_samples: [{labels: '{job="lockd", lockd_lock_name="y"}', value: 1}]}
+
+  - name: one job stops running, and another keeps succeeding
+    interval: 1m
+    input_series:
+      - {series: 'lockd_job_last_success_timestamp_seconds{job="lockd", instance="a", lockd_lock_name="stopped"}', values: 60x1600}
+      - {series: 'lockd_job_last_success_timestamp_seconds{job="lockd", instance="a", lockd_lock_name="healthy"}', values: 0+60x1600}
+      - {series: 'lockd_job_last_success_timestamp_seconds{job="lockd", instance="b", lockd_lock_name="healthy"}', values: 0x1600}
+    promql_expr_test:
+      - {eval_time: 1576m, expr: &firing 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdJobNotSucceeding", alertstate="firing"})', exp_samples: []}
+      - {eval_time: 1577m, expr: *firing, exp_samples: [{labels: '{job="lockd", lockd_lock_name="stopped"}', value: 1}]}
