@@ -15,6 +15,7 @@ import (
 
 	"go.opentelemetry.io/otel/metric"
 	"go.opentelemetry.io/otel/metric/noop"
+	sdkmetric "go.opentelemetry.io/otel/sdk/metric"
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 
 	"github.com/lockd/lockd/client/go"
@@ -278,7 +279,10 @@ func TestBlockedContextDoesNotDelayLoss(t *testing.T) {
 	withCluster(t, 1, func(t *testing.T, env *testEnv) {
 		b := newBlocker()
 		defer b.release(t)
-		c := env.newClientWithoutMinHold(newBlocker().asExporter)
+		c := env.newClientWithoutMinHold(newBlocker().asExporter, func(cfg *client.Config) {
+			// The meter reads the context at the end of a hold.
+			cfg.MeterProvider = sdkmetric.NewMeterProvider(sdkmetric.WithReader(sdkmetric.NewManualReader()))
+		})
 		ctx := blockingContext{t.Context(), b}
 		leased := mustGet[*client.Lock](t)(c.Lock(ctx, "leased", client.AtLeast(time.Second))).Context()
 		plain := mustGet[*client.Lock](t)(c.Lock(ctx, "plain")).Context()

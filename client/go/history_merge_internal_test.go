@@ -120,7 +120,8 @@ func TestMergeCombinesPartialRecords(t *testing.T) {
 	}
 	want := []HoldRecord{{
 		Name: "x", Token: 1, Began: mergeNow.Add(-time.Hour), Ended: mergeNow.Add(-time.Minute), How: EndBroken,
-		Waited: time.Second, Break: BreakRecord{By: "ann", At: mergeNow.Add(-2 * time.Minute)},
+		Waited: time.Second, WaitKnown: true, Result: Result{Outcome: OutcomeInterrupted},
+		Break: BreakRecord{By: "ann", At: mergeNow.Add(-2 * time.Minute)},
 	}}
 	for _, order := range [][]wire.HoldRecord{{active, broken}, {broken, active}} {
 		var replies []wire.HistoryReply

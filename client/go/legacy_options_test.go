@@ -32,16 +32,16 @@ func (c *legacyConn) Read(b []byte) (int, error) {
 	}
 	r, isReply := m.(*wire.Reply)
 	if isReply {
-		r.Outcome.Slot, r.Outcome.Holder = 0, ""
+		r.Outcome.Slot, r.Outcome.Holder, r.Outcome.PreviousResult = 0, "", client.Result{}
 	}
 	frame, err := wire.Append(nil, m)
 	if err != nil {
 		return 0, err
 	}
-	if isReply { // the outcome is the last field, and its slot, cycle and holder take one byte each
-		const arrayOf7, arrayOf10 = 0x97, 0x9a
-		frame[bytes.LastIndex(frame, []byte{arrayOf10, byte(r.Outcome.Code)})] = arrayOf7
-		frame = frame[:len(frame)-3]
+	if isReply { // the outcome is the last field
+		const arrayOf7, arrayOf12, optionalBytes = 0x97, 0x9c, 9
+		frame[bytes.LastIndex(frame, []byte{arrayOf12, byte(r.Outcome.Code)})] = arrayOf7
+		frame = frame[:len(frame)-optionalBytes]
 		binary.BigEndian.PutUint32(frame, uint32(len(frame)-4))
 	}
 	c.unread.Write(frame)

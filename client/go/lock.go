@@ -24,7 +24,7 @@ type Lock struct {
 	instance    *sessionInstance // nil if leased is set
 	leased      *leasedLock      // nil unless the lock is implemented with a lease
 	callID      clientcore.CallID
-	acquireCall *pendingCall // used only by the driver; nil if leased is set
+	acquireCall *pendingCall // nil if leased is set
 	seq         uint64       // sequence number of the acquire request
 
 	names          []string
@@ -163,14 +163,14 @@ func (l *Lock) Floor() uint64 { return l.floor }
 // to be held. The cause is [ErrReleased] or matches [ErrLockLost].
 //
 // The context carries the values of the context that was used to acquire the lock, but not its
-// deadline or cancellation. Its span is that of the hold. Lock requests made with it are nested
-// under this lock.
+// deadline or cancellation. Lock requests made with it are nested under this lock. Its span is that
+// of the hold, except for a leader that campaigned without a span.
 func (l *Lock) Context() context.Context {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.ctx == nil {
 		ctx := holdInfo{token: l.token, lock: l}.attach(l.callerCtx)
-		if span := l.span.Load(); span != nil {
+		if span := l.span.Load(); span != nil && span.isParent {
 			ctx = trace.ContextWithSpan(ctx, span.Span)
 		}
 		ctx, cancel := context.WithCancelCause(ctx)

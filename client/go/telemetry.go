@@ -148,6 +148,9 @@ func nameAttributes(names []string) []attribute.KeyValue {
 type holdSpan struct {
 	trace.Span
 	encoded wire.TraceContext // nil unless the span is recorded
+	// isParent reports whether the work under the lock joins the trace. A leader's work does not,
+	// unless the caller has started that trace, because it can last for days.
+	isParent bool
 }
 
 // startHold starts the span of l unless it has started, and returns it. It returns nil if the hold
@@ -158,11 +161,13 @@ func (t *telemetry) startHold(l *Lock) *holdSpan {
 	}
 	l.startSpan.Do(func() {
 		ctx := l.callerCtx
-		if !trace.SpanContextFromContext(ctx).IsValid() {
+		hasCallerSpan := trace.SpanContextFromContext(ctx).IsValid()
+		if !hasCallerSpan {
 			ctx = trace.ContextWithSpanContext(ctx, decodeTrace(l.waitTrace).WithRemote(false))
 		}
 		ctx, span := t.tracer.Start(ctx, "lockd.lock.hold", trace.WithTimestamp(l.grantedAt))
-		started := &holdSpan{Span: span}
+		isLeader := l.acquireCall != nil && l.acquireCall.op == opCampaign
+		started := &holdSpan{Span: span, isParent: hasCallerSpan || !isLeader}
 		if span.IsRecording() {
 			started.encoded = encodeTrace(ctx)
 			span.SetAttributes(append(nameAttributes(l.names), attribute.String("lockd.lock.mode", l.mode.String()),

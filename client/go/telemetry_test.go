@@ -3,7 +3,10 @@
 package client_test
 
 import (
+	"context"
+	"math"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -64,23 +67,23 @@ func TestSpans(t *testing.T) {
 			t.Errorf("got attributes %v and %v, want the token in both", waits[0].Attributes(), holds[0].Attributes())
 		}
 		links := waits[1].Links()
-		if len(links) != 1 || links[0].SpanContext.SpanID() != waits[0].SpanContext().SpanID() ||
+		if len(links) != 1 || links[0].SpanContext.SpanID() != holds[0].SpanContext().SpanID() ||
 			links[0].SpanContext.TraceID() != parent.SpanContext().TraceID() ||
 			!slices.Contains(links[0].Attributes, attribute.String("lockd.link", "blocked_by")) {
-			t.Errorf("got links %+v, want one blocked_by link to the holder's wait span", links)
+			t.Errorf("got links %+v, want one blocked_by link to the holder's hold span", links)
 		}
 	})
 }
 
 // TestSpansShareTraceWithoutCallerSpan checks that the hold span is a child of the wait span if the
-// caller has no span. The lock's context must not join that trace, because a leader that holds a
+// caller has no span. A leader's context must not join that trace, because a leader that holds a
 // lock for days would add all of its work to it.
 func TestSpansShareTraceWithoutCallerSpan(t *testing.T) {
 	withCluster(t, 1, func(t *testing.T, env *testEnv) {
 		recorder := tracetest.NewSpanRecorder()
 		provider := sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(recorder))
 		c := env.newClient("a", func(c *client.Config) { c.TracerProvider = provider })
-		l := mustGet[*client.Lock](t)(c.Lock(t.Context(), "a"))
+		l := mustGet[*client.Leadership](t)(c.Campaign(t.Context(), "a", nil))
 		if trace.SpanContextFromContext(l.Context()).IsValid() {
 			t.Error("the lock's context has a span")
 		}
@@ -91,6 +94,50 @@ func TestSpansShareTraceWithoutCallerSpan(t *testing.T) {
 		}
 		if wait, hold := spans[0], spans[1]; !hold.Parent().Equal(wait.SpanContext()) {
 			t.Errorf("%s has parent %v, want %s (%v)", hold.Name(), hold.Parent(), wait.Name(), wait.SpanContext())
+		}
+	})
+}
+
+// TestLongWaitLinksToEveryHold queues a request behind more holds than the history keeps in memory.
+// A second request times out during the last of them.
+func TestLongWaitLinksToEveryHold(t *testing.T) {
+	withCluster(t, 3, func(t *testing.T, env *testEnv) {
+		const holds = 30
+		recorder := tracetest.NewSpanRecorder()
+		provider := sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(recorder))
+		c := env.newClient("a", func(c *client.Config) { c.TracerProvider = provider })
+		var workSpans []trace.SpanID
+		var wg sync.WaitGroup
+		for range holds {
+			wg.Go(func() {
+				_ = c.WithLock(t.Context(), "a", func(ctx context.Context, _ *client.Lock) error {
+					time.Sleep(time.Second)
+					workSpans = append(workSpans, trace.SpanContextFromContext(ctx).SpanID())
+					return nil
+				})
+			})
+		}
+		time.Sleep(500 * time.Millisecond)
+		ctx, parent := provider.Tracer("test").Start(t.Context(), "job")
+		wg.Go(func() { _, _ = c.Lock(ctx, "a", client.MaxWait((holds-1)*time.Second)) })
+		mustGet[*client.Lock](t)(c.Lock(ctx, "a"))
+		wg.Wait()
+		waits := slices.DeleteFunc(recorder.Ended(), func(s sdktrace.ReadOnlySpan) bool {
+			return !s.Parent().Equal(parent.SpanContext())
+		})
+		if len(waits) != 2 || len(waits[0].Links()) != holds {
+			t.Fatalf("got %d waits, want 2, of which the first has %d links", len(waits), holds)
+		}
+		var linked []trace.SpanID
+		var blocked float64
+		for _, link := range waits[1].Links() {
+			attrs := attribute.NewSet(link.Attributes...)
+			seconds, _ := attrs.Value("lockd.blocked_seconds")
+			linked, blocked = append(linked, link.SpanContext.SpanID()), blocked+seconds.AsFloat64()
+		}
+		waited := waits[1].EndTime().Sub(waits[1].StartTime()).Seconds()
+		if !slices.Equal(linked, workSpans) || math.Abs(blocked-waited) > 0.1 {
+			t.Errorf("got links %v for %.2f of %.2f seconds, want %v", linked, blocked, waited, workSpans)
 		}
 	})
 }

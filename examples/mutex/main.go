@@ -39,8 +39,8 @@ func run(ctx context.Context, out io.Writer, work func(ctx context.Context, toke
 
 	return c.WithLock(ctx, "orders/settle", func(ctx context.Context, l *client.Lock) error {
 		fmt.Fprintf(out, "holding %s with token %d\n", l.Name(), l.Token())
-		if reason := l.Previous().How; reason == client.EndExpired {
-			fmt.Fprintln(out, "the previous holder expired; its work may be incomplete")
+		if l.PreviousResult().Outcome.Unfinished() {
+			fmt.Fprintln(out, "the previous holder did not finish; its work may be incomplete")
 		}
 		return work(ctx, l.Token()) // ctx is canceled as soon as the lock may be lost
 	})

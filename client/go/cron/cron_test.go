@@ -152,6 +152,19 @@ func TestLockerCancelsJobOnLoss(t *testing.T) {
 	})
 }
 
+func TestTaskReportsOutcome(t *testing.T) {
+	withReplicas(t, func(t *testing.T, a, _ *replica) {
+		job, errJob := t.Context(), errors.New("a secret")
+		l := a.lock(job, t, nil)
+		wantError(t, "task", a.locker.Task(func(context.Context) error { return errJob })(job), errJob)
+		wantError(t, "Unlock", l.Unlock(job), nil)
+		h, err := a.client.QueryHistory(job, client.HistoryQuery{})
+		if err != nil || len(h.Holds) != 1 || h.Holds[0].Result != (client.Result{Outcome: client.OutcomeFailed}) {
+			t.Errorf("got %+v and error %v, want one failed run", h.Holds, err)
+		}
+	})
+}
+
 func TestLockerContextIdentifiesJob(t *testing.T) {
 	withReplicas(t, func(t *testing.T, a, _ *replica) {
 		type key struct{}

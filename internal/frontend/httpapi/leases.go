@@ -6,6 +6,7 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/frontend/httpinput"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
@@ -105,11 +106,13 @@ func (a *API) release(req *request) (*response, error) {
 		return nil, err
 	}
 	result, err := apitypes.ParseResult(params.Outcome, params.ExitCode, params.Message)
-	if err == nil && result != (client.Result{}) {
-		err = l.SetResult(result)
-	}
-	if err != nil {
+	switch {
+	case err != nil && req.hasPathParam: // earlier releases accept any parameter on this route
+		httpinput.Warn(req.w, err.Error()+"; the lease is released without an outcome")
+	case err != nil:
 		return nil, invalidRequest("%v; the lease was not released", err)
+	case result != (client.Result{}):
+		_ = l.SetResult(result) // ParseResult has checked the outcome
 	}
 	ctx, cancel := req.timeoutContext()
 	defer cancel()

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockd/lockd/internal/protocol/apitypes"
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 )
 
@@ -112,6 +113,31 @@ func TestDelayedRelease(t *testing.T) {
 	if err != nil || len(info.Holders) != 1 || info.Holders[0].Left > 10*time.Minute {
 		t.Errorf("got %+v, %v; want a lock that is unavailable for at most 10m", info, err)
 	}
+}
+
+func TestReleaseWithOutcome(t *testing.T) {
+	t.Parallel()
+	n := startNode(t)
+	_, l := n.acquire("a", `{}`)
+	n.checkStatus(http.StatusNoContent, "DELETE", l.URL+"?outcome=done", "") // as in earlier releases
+	_, l = n.acquire("a", `{}`)
+	for _, query := range []string{"outcome=done", "exit_code=-1", "exit_code=three", "message=why"} {
+		n.checkStatus(http.StatusBadRequest, "DELETE", "/v1/leases?lease="+l.Lease+"&"+query, "")
+	}
+	n.checkStatus(http.StatusNoContent, "DELETE", l.URL+"?exit_code=3&message=disk+full", "")
+	for _, attempt := range []string{"first request", "retry"} {
+		var next apitypes.PreviousResult
+		n.doJSON("POST", "/v1/locks/a", `{`+idField+`}`, &next)
+		if next.PreviousOutcome != "failed" || next.PreviousExitCode == nil || *next.PreviousExitCode != 3 {
+			t.Errorf("%s: got %+v, want a failure with exit code 3", attempt, next)
+		}
+	}
+	var h apitypes.History
+	n.doJSON("GET", "/v1/history?outcome=failed,interrupted&latest", "", &h)
+	if len(h.Holds) != 1 || h.Holds[0].Outcome != "failed" || h.Holds[0].Message != "disk full" {
+		t.Errorf("got %+v, want the failed hold", h.Holds)
+	}
+	n.checkStatus(http.StatusBadRequest, "GET", "/v1/history?outcome=expired", "")
 }
 
 func TestShortLease(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 // Sizes for estimating whether a response fits in a frame.
 const (
 	maxResponseBytes = wire.MaxFrameSize - 8<<10 // maximum size of the entries in a response
-	structOverhead   = 240                       // maximum encoded size of a struct, excluding its strings
+	structOverhead   = 200                       // maximum encoded size of a struct, excluding its strings
 	stringOverhead   = 5                         // maximum size of a string header
 	slotNumberSize   = 5                         // maximum encoded size of a slot number
 )

@@ -90,7 +90,7 @@ func (m *model) step(rng *rand.Rand, name string, metadata []byte) []locktable.E
 		if len(m.waiting[name]) > 0 {
 			next.Waited = m.clock - dequeue()
 		}
-		if _, contended := m.waiting[name]; contended { // grants are counted from the first wait
+		if _, contended := m.waiting[name]; contended {
 			m.grants[name] = append(m.grants[name], m.clock)
 		}
 		return []locktable.Event{e, next}
@@ -140,7 +140,14 @@ func TestLogMatchesModel(t *testing.T) {
 		}
 		for i := range steps {
 			name := fmt.Sprint(min(rng.IntN(names), rng.IntN(names)))
+			_, wasContended := m.waiting[name]
 			events := m.step(rng, name, metadata)
+			if _, isContended := m.waiting[name]; isContended && !wasContended {
+				earlier, _ := l.Holds(name)
+				for _, h := range earlier {
+					m.grants[name] = append(m.grants[name], h.Since)
+				}
+			}
 			if l.ShouldApply(events) {
 				l.Apply(time.Unix(0, int64(m.clock)), m, events)
 			}

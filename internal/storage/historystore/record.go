@@ -177,8 +177,11 @@ func appendRecord(b []byte, r *Record) []byte {
 
 func appendBody(b []byte, r *Record, flags byte) []byte {
 	if r.Kind.isSummary() {
-		return appendUvarints(b, r.Minute, r.Count, uint64(r.Total), uint64(r.Longest),
-			uint64(r.Waited), uint64(r.LongestWait))
+		b = appendUvarints(b, r.Minute, r.Count, uint64(r.Total), uint64(r.Longest))
+		if r.Waited > 0 {
+			b = appendUvarints(b, uint64(r.Waited), uint64(r.LongestWait))
+		}
+		return b
 	}
 	b = append(b, byte(r.Mode))
 	b = appendUvarints(b, r.Token, uint64(r.Waited), r.Seq, uint64(r.Outcome))
@@ -281,7 +284,7 @@ func (raw *rawRecord) decode() (*Record, bool) {
 	d := decoder{data: raw.body}
 	if r.Kind.isSummary() {
 		r.Minute, r.Count, r.Total, r.Longest = d.uvarint(), d.uvarint(), d.duration(), d.duration()
-		if len(d.data) > 0 { // release 0.3.0 did not record waits
+		if len(d.data) > 0 {
 			r.Waited, r.LongestWait = d.duration(), d.duration()
 		}
 		return r, !d.failed

@@ -11,6 +11,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/storage/historystore"
 	"github.com/lockd/lockd/lockd/locktable"
 )
@@ -34,7 +35,7 @@ func TestRecordsSurviveRestart(t *testing.T) {
 		want := []historystore.Record{{
 			Kind: historystore.Hold, Name: "a", Began: start, Ended: time.Now(), EndReason: locktable.Broken,
 			Session: testSession.PublicRef(), Mode: locktable.Shared, Metadata: []byte("host"), Account: "ci",
-			Token: 9, Waited: time.Second,
+			Token: 9, Waited: time.Second, WaitKnown: true,
 			Break: &historystore.Break{By: "ann", Account: "ops", Reason: "stuck", At: start.Add(time.Second)},
 		}, {
 			Kind: historystore.FailedWait, Name: "a", Began: start, Ended: time.Now(),
@@ -136,7 +137,7 @@ func TestBusyLockIsSummarized(t *testing.T) {
 		want := []historystore.Record{{
 			Kind: historystore.HoldSummary, Name: "hot", EndReason: locktable.Released, Count: summarized,
 			Began: got.Holds[0].Began.Add(2 * time.Second), Ended: got.Holds[0].Began.Add(20 * time.Second),
-			Total: 18 * time.Second, Longest: 200 * time.Millisecond,
+			Total: 18 * time.Second, Longest: 200 * time.Millisecond, WaitKnown: true,
 		}}
 		if diff := cmp.Diff(want, got.HoldSummaries); diff != "" {
 			t.Errorf("summaries (-want +got):\n%s", diff)
@@ -390,5 +391,42 @@ func TestRestoreKeepsEarlierRecords(t *testing.T) {
 		n.wantHolds(all, "old", "new")
 		n.wantHolds(historystore.Query{Since: down}, "new")
 		n.wantCovered(all, down.Add(-time.Second), false)
+	})
+}
+
+// TestResultsAndWaitsAreNeverLost checks a busy lock, and a hold that spans a restart.
+func TestResultsAndWaitsAreNeverLost(t *testing.T) {
+	inBubble(t, func(t *testing.T, n *node) {
+		old := n.acquire("old")
+		n.stop()
+		n.open()
+		n.sleep(2 * historystore.ConfirmInterval)
+		n.end(old, locktable.Released)
+		failure := locktable.Result{Outcome: locktypes.Failed, HasExitCode: true, Message: "disk full"}
+		for i := range 50 {
+			n.token++
+			e := locktable.Event{
+				Kind: locktable.HoldStarted, Name: "hot", At: n.clock(), Since: n.clock(), Token: n.token,
+				Waited: time.Millisecond,
+			}
+			n.commit(e)
+			if i >= 30 {
+				e.WorkEnd = &locktable.WorkEnd{Result: failure}
+			}
+			n.end(e, locktable.Released)
+		}
+		n.stop()
+		n.open()
+		failed := n.query(historystore.Query{Outcomes: []locktypes.Outcome{locktypes.Failed}})
+		if len(failed.Holds) != 20 || failed.Holds[19].Result != failure || len(failed.HoldSummaries) != 0 {
+			t.Errorf("got %+v, want 20 failures", failed)
+		}
+		got := n.query(all)
+		if s := got.HoldSummaries; len(s) != 1 || !s[0].WaitKnown || s[0].Waited != 20*time.Millisecond {
+			t.Errorf("got the summaries %+v, want one with 20 waits of 1ms", s)
+		}
+		if h := got.Holds[0]; h.Name != "old" || h.WaitKnown {
+			t.Errorf("got %+v, want the old hold with an unknown wait", h)
+		}
 	})
 }

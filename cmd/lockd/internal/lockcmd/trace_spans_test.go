@@ -53,7 +53,7 @@ func TestTraceIsExportedOnEveryExit(t *testing.T) {
 		},
 		{
 			name: "failure", args: "lock a", script: "exit 3", code: 3, message: "exit code 3",
-			children: map[string]string{"lockd.lock.wait": unset, "lockd.lock.hold": unset, "lockd.command": failed},
+			children: map[string]string{"lockd.lock.wait": unset, "lockd.lock.hold": failed, "lockd.command": failed},
 		},
 		{
 			name: "timeout", args: "lock a --wait 50ms", script: "true", held: true,
@@ -70,7 +70,7 @@ func TestTraceIsExportedOnEveryExit(t *testing.T) {
 		{
 			name: "signal while running", args: "lock a", script: clitest.LoopForever, act: terminate,
 			code: 143, message: "exit code 143",
-			children: map[string]string{"lockd.lock.wait": unset, "lockd.lock.hold": unset, "lockd.command": failed},
+			children: map[string]string{"lockd.lock.wait": unset, "lockd.lock.hold": failed, "lockd.command": failed},
 		},
 		{
 			name: "broken", args: "lock a", script: clitest.LoopForever, code: exit.LockLost, message: "maintenance",
@@ -130,7 +130,11 @@ func TestTraceIsExportedOnEveryExit(t *testing.T) {
 					spans, slices.Collect(maps.Keys(test.children)))
 			}
 			for name, want := range test.children {
-				if got := clitest.FindSpan(t, spans, name, root.ID); want != "" && got.Status != want {
+				parent := root
+				if name == "lockd.command" {
+					parent = clitest.FindSpan(t, spans, "lockd.lock.hold", root.ID)
+				}
+				if got := clitest.FindSpan(t, spans, name, parent.ID); want != "" && got.Status != want {
 					t.Errorf("%s has status %s %q, want %s", name, got.Status, got.StatusMessage, want)
 				}
 			}

@@ -1,0 +1,89 @@
+//go:build unix
+
+package lockcmd
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
+	"github.com/lockd/lockd/internal/test/docgen"
+	"github.com/lockd/lockd/lockd"
+)
+
+// TestCleanupFollowsUnfinishedRuns ends a run in every way, and then runs the recipe in cron.md.
+func TestCleanupFollowsUnfinishedRuns(t *testing.T) {
+	clitest.SkipIfShort(t)
+	t.Parallel()
+	blocks := docgen.Blocks(t, clitest.DocPath(t, "cron.md"), "sh")
+	recipe := blocks[slices.IndexFunc(blocks, func(b string) bool { return strings.Contains(b, "LOCKD_PREVIOUS") })]
+	const exitsCleanly = "trap 'exit 0' TERM; " + clitest.LoopForever
+	type scene struct {
+		*clitest.Process
+		t      *testing.T
+		client *client.Client
+		proxy  *clitest.Proxy
+	}
+	terminate := func(s scene) { s.Signal(syscall.SIGTERM) }
+	for _, test := range []struct {
+		name, flags, script string
+		act                 func(scene) // called once the command runs
+		want                string      // end reason, outcome and exit code, and whether the recipe ran
+	}{
+		{name: "success", script: "true", want: "released succeeded 0"},
+		{name: "minimum hold", flags: "--at-least 1s", script: "true", want: "released succeeded 0"},
+		{name: "failure", script: "exit 3", want: "released failed 3 cleanup"},
+		{name: "killed command", script: "kill -KILL $$", want: "released interrupted 137 cleanup"},
+		{name: "signal", script: clitest.LoopForever, act: terminate, want: "released interrupted 143 cleanup"},
+		{name: "handled signal", script: exitsCleanly, act: terminate, want: "released succeeded 0"},
+		{
+			name: "break", script: exitsCleanly, want: "broken interrupted 0 cleanup",
+			act: func(s scene) { clitest.BreakHolder(s.t, s.client, "a", client.BreakOptions{Grace: clitest.Timeout}) },
+		},
+		{
+			name: "killed lockd", flags: "--ttl " + clitest.ShortTTL, script: clitest.LoopForever,
+			act: func(s scene) { s.Signal(syscall.SIGKILL) }, want: "expired interrupted cleanup",
+		},
+		{
+			name: "stopped before the loss", flags: "--ttl 8s --stop-time 4s", script: exitsCleanly,
+			want: "expired interrupted 0 cleanup",
+			act: func(s scene) {
+				s.proxy.Partition()
+				s.WaitForLog("did not confirm the lock")
+				s.proxy.Heal()
+			},
+		},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			t.Parallel()
+			proxy := clitest.NewProxy(t)
+			endpoint := clitest.StartServer(t,
+				func(_ int, c *lockd.Config) { c.AdvertiseClient = proxy.Addr().String() })
+			proxy.Start(t, endpoint)
+			args := append(strings.Fields("lock a "+test.flags), "-c", clitest.OpenPipe+test.script)
+			p := clitest.NewProcess(t, proxy.Addr().String(), args...)
+			lines := p.WithPipe()
+			p.Start()
+			if test.act != nil {
+				clitest.ExpectLine(t, lines, "ready")
+				test.act(scene{p, t, clitest.NewClient(t, endpoint), proxy})
+			}
+			p.ExitCode()
+			dir := t.TempDir()
+			err := os.WriteFile(filepath.Join(dir, "remove-partial-output.sh"), []byte("#!/bin/sh\necho cleanup"), 0o700)
+			if err != nil {
+				t.Fatal(err)
+			}
+			stdout, stderr, _ := clitest.Run(t, endpoint, "lock", "a", "-c",
+				"cd '"+dir+"'; echo $LOCKD_PREVIOUS $LOCKD_PREVIOUS_OUTCOME $LOCKD_PREVIOUS_EXIT_CODE; "+recipe)
+			if got := strings.Join(strings.Fields(stdout), " "); got != test.want {
+				t.Errorf("got %q, want %q; stderr: %s", got, test.want, stderr)
+			}
+		})
+	}
+}
