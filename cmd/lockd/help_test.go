@@ -109,7 +109,7 @@ func parseExamples(app *cli.App, script string) (n int, err error) {
 			continue
 		}
 		n++
-		parsed, parseErr := cmdline.Parse(app, strings.Fields(strings.ReplaceAll(m[1], "$$", "1")))
+		parsed, parseErr := cmdline.Parse(app, strings.Fields(shellNumbers.Replace(m[1])))
 		if parseErr == nil {
 			parseErr = parsed.UnknownFlag
 		}
@@ -119,6 +119,9 @@ func parseExamples(app *cli.App, script string) (n int, err error) {
 	}
 	return n, err
 }
+
+// shellNumbers replaces the shell parameters that expand to a number.
+var shellNumbers = strings.NewReplacer("$$", "1", "$?", "1")
 
 var lockdCommandPattern = regexp.MustCompile(`(?:^|[\s(])lockd +([^#)&|;<>]*)`)
 

@@ -65,8 +65,11 @@ func TestTracingRecipeOnMonitoringPage(t *testing.T) {
 
 	spans := receiver.Spans()
 	root := clitest.FindSpan(t, spans, "lockd.lock", "")
-	nested := clitest.FindSpan(t, spans, "lockd.lock", clitest.FindSpan(t, spans, "lockd.command", root.ID).ID)
-	want := fmt.Sprintf("00-%s-%s-01\n", root.TraceID, clitest.FindSpan(t, spans, "lockd.command", nested.ID).ID)
+	commandOf := func(lock otlptest.Span) otlptest.Span {
+		return clitest.FindSpan(t, spans, "lockd.command", clitest.FindSpan(t, spans, "lockd.lock.hold", lock.ID).ID)
+	}
+	nested := clitest.FindSpan(t, spans, "lockd.lock", commandOf(root).ID)
+	want := fmt.Sprintf("00-%s-%s-01\n", root.TraceID, commandOf(nested).ID)
 	if got := job.OutBuf.String(); got != want {
 		t.Errorf("got TRACEPARENT %q, want %q", got, want)
 	}
