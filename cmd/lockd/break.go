@@ -41,7 +41,8 @@ A lease is never shortened, because its holder relies on it without contacting
 the cluster. It cannot be renewed past the grace period, and ends when its
 holder releases it or it expires. The same applies to the key of a Redis or
 Kubernetes client. A key without an expiry is freed only by its client or by
---now, so the command fails if such a key still exists after --grace.
+--now, so the command fails if such a key still exists after --grace. The
+minimum hold of a finished job (--at-least) ends immediately.
 
 The holder, watchers and the history see the reason and the operator's
 --identity. With access rules, they also see the authenticated identity.
@@ -119,6 +120,11 @@ func runBreak(ctx context.Context, c *cmdContext) error {
 			}
 		} else if err != nil {
 			return err
+		}
+		if h.Retained != client.EndUnknown { // the cluster ends such a hold without a grace period
+			c.Infof("%s has already %s; ended the minimum hold of %q %s early", h.Identity,
+				apitypes.DescribeRetained(h.Retained, h.Result, 0), name, apitypes.ApproxDuration(h.Left))
+			return nil
 		}
 		if opts.Now {
 			c.Infof("revoked %q from %s, which may still be using it; only resources that reject token %d are safe",

@@ -78,11 +78,11 @@ func TestFormatEventShowsOriginAndOperator(t *testing.T) {
 		Kind: client.EventGranted, Name: "x", Person: client.Person{Identity: "job"}, Token: 7,
 		Mode: client.ModeExclusive, Origin: client.Origin{Program: "sh", Account: "team"},
 	}
-	if got, want := formatEvent(e), "x  granted to job, token 7; program sh; account team"; got != want {
+	if got, want := formatEvent(e, nil), "x  granted to job, token 7; program sh; account team"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 	e.Kind, e.How, e.By, e.ByAccount, e.Reason = client.EventEnded, client.EndBroken, "ann", "ops", "stuck"
-	if got, want := formatEvent(e), "; by ann (authenticated as ops): stuck"; !strings.HasSuffix(got, want) {
+	if got, want := formatEvent(e, nil), "; by ann (authenticated as ops): stuck"; !strings.HasSuffix(got, want) {
 		t.Errorf("got %q, want the suffix %q", got, want)
 	}
 }

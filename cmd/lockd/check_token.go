@@ -19,9 +19,9 @@ func (p *program) checkTokenCommand() *cli.Command {
 		Usage:     "Check whether a fencing token is still valid",
 		UsageText: "lockd check-token NAME TOKEN",
 		Description: `Prints "valid", "stale" (another client holds the lock) or "free" (the lock is
-not held). Exits with 0 if the token is valid, and with 1 otherwise. The lock
-can be lost right after the check, so the resource must still check the token of
-each write.
+not held, or only for the minimum hold time of a finished job). Exits with 0 if
+the token is valid, and with 1 otherwise. The lock can be lost right after the
+check, so the resource must still check the token of each write.
 
 Examples:
 lockd check-token jobs/nightly "$LOCKD_TOKEN" || exit`,
@@ -49,6 +49,11 @@ func runCheckToken(ctx context.Context, c *cmdContext) error {
 			_, err = fmt.Fprintln(c.Stdout, check.Validity)
 		}
 		if err == nil && check.Validity != client.TokenValid {
+			for _, h := range lookUpLock(ctx, cl, args[0], client.Limit(maxListed)).Holders {
+				if h.Token == token && h.Retained != client.EndUnknown {
+					c.Infof("%s; a token is not valid during the rest of the minimum hold", describeFinished(h))
+				}
+			}
 			return &exit.Error{Code: exit.Failure}
 		}
 		return err

@@ -20,22 +20,30 @@ func (p *program) historyCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "history",
 		Category:  groupInspect,
-		Usage:     "Show past holds, expiries and breaks",
+		Usage:     "Show how jobs and holds ended, and who waited for whom",
 		UsageText: "lockd history [NAME] [flags]",
-		Description: `Shows the holds of a lock: the holder, the start and end time, and the end
-reason. Without NAME, shows the locks that match the filters. Each node keeps
-seven days of history by default. The command queries all nodes and reports
-the periods for which the result is complete. Add -v for the details of every
-hold.
+		Description: `Shows the holds of a lock: the holder, the start and end time, the end reason,
+the outcome and duration of the work, and the wait. The result ends with the
+longest wait and the client that caused it. Without NAME, shows the locks that
+match the filters. Each node keeps seven days of history by default. The command
+queries all nodes and reports the periods for which the result is complete. Add
+-v for the details of every hold.
 
-A TIME is local: 02:00, 'yesterday 22:00', 2026-01-31, '2026-01-31 02:00',
-noon, RFC 3339, or a time before now such as 12h or 7d. Append UTC for that time
-zone. A time without a date is the most recent one, except that --until is the
-first such time after --since.
+The outcome is succeeded, failed (the work ended with an error) or interrupted
+(the work was killed, or lost its lock). --latest prints one line per lock, with
+the job that has not run for the longest time first.
+
+A TIME is local: 02:00, 02:00:30, 2am, noon, midnight, today, 'yesterday 22:00',
+2026-01-31, '2026-01-31 02:00', RFC 3339, or a time before now such as 12h or
+7d. Append UTC for that time zone. A time without a date is the most recent one,
+except that --until is the first such time after --since.
 
 With --at, exits with 1 if no hold is recorded at that time.
 
 Examples:
+lockd history --latest                               # last run of each job
+lockd history --since 12h --outcome failed,interrupted
+lockd history --since 12h                            # who waited for whom?
 lockd history jobs/nightly
 lockd history jobs/nightly --at 02:00                # last night
 lockd history jobs/nightly --at '2026-01-31 02:00'
@@ -51,6 +59,11 @@ lockd history --prefix jobs/ --since 7d --ended broken`,
 				Usage: "Show only holds that ended for these `REASONS`: " +
 					"released, closed, expired, broken, handed-on, forgotten",
 			},
+			&cli.StringSliceFlag{
+				Name: "outcome", Usage: "Show only holds with these `OUTCOMES`: failed, interrupted, succeeded",
+			},
+			&cli.BoolFlag{Name: "failed", Hidden: true}, // a likely guess, which gets a pointer to --outcome
+			&cli.BoolFlag{Name: "latest", Usage: "Show only the last run of each lock"},
 			&cli.IntFlag{Name: "limit", Value: client.MaxHistoryLimit, Usage: "Show only the newest `N` holds"},
 		},
 		Action: p.action(runHistory),
@@ -68,7 +81,10 @@ func runHistory(ctx context.Context, c *cmdContext) error {
 		if err != nil {
 			return err
 		}
-		if err := c.printHistory(&q, &h); err != nil || !c.Flags.IsSet("at") {
+		if err := c.printHistory(&q, &h); err != nil {
+			return err
+		}
+		if err := c.printLongestWait(ctx, cl, &q, &h); err != nil || !c.Flags.IsSet("at") {
 			return err
 		}
 		if err := checkHeld(&q, &h, now); err != nil {
@@ -80,13 +96,20 @@ func runHistory(ctx context.Context, c *cmdContext) error {
 
 // hasHistoryFilters reports whether any filter other than --at is set.
 func (c *cmdContext) hasHistoryFilters() bool {
-	return slices.ContainsFunc([]string{"since", "until", "prefix", "ended", "limit"}, c.Flags.IsSet)
+	filters := []string{"since", "until", "prefix", "ended", "outcome", "latest", "limit"}
+	return slices.ContainsFunc(filters, c.Flags.IsSet)
 }
 
 // historyQuery converts the command line to a query.
 func (c *cmdContext) historyQuery(now time.Time) (q client.HistoryQuery, err error) {
-	q.Prefix, q.Limit = c.Flags.String("prefix"), c.Flags.Int("limit")
-	if c.Flags.Args().Present() || !c.hasHistoryFilters() && !c.Flags.IsSet("at") {
+	q.Prefix, q.Limit, q.Latest = c.Flags.String("prefix"), c.Flags.Int("limit"), c.Flags.Bool("latest")
+	if c.Flags.IsSet("failed") {
+		return q, c.UsageErrorf("unknown flag --failed; use --outcome failed, or --outcome failed,interrupted")
+	}
+	if !c.Flags.Args().Present() && !c.hasHistoryFilters() && !c.Flags.IsSet("at") {
+		return q, c.UsageErrorf("missing NAME; for all locks, use --latest or a filter such as --since 12h")
+	}
+	if c.Flags.Args().Present() {
 		args, err := c.Args("NAME")
 		if err != nil {
 			return q, err
@@ -104,8 +127,19 @@ func (c *cmdContext) historyQuery(now time.Time) (q client.HistoryQuery, err err
 		return q, c.UsageErrorf("invalid --limit %d (use 1 to %d)", q.Limit, client.MaxHistoryLimit)
 	}
 	if c.Flags.IsSet("ended") {
-		if q.Ended, err = apitypes.ParseEndReasons(strings.Join(c.Flags.StringSlice("ended"), ",")); err != nil {
+		reasons := c.Flags.StringSlice("ended")
+		for _, reason := range reasons {
+			if outcome, err := apitypes.ParseOutcome(reason); err == nil {
+				return q, c.UsageErrorf("--ended: %s is not an end reason; use --outcome %[1]s", outcome)
+			}
+		}
+		if q.Ended, err = apitypes.ParseEndReasons(strings.Join(reasons, ",")); err != nil {
 			return q, c.UsageErrorf("--ended: %v", err)
+		}
+	}
+	if c.Flags.IsSet("outcome") {
+		if q.Outcomes, err = apitypes.ParseOutcomes(strings.Join(c.Flags.StringSlice("outcome"), ",")); err != nil {
+			return q, c.UsageErrorf("--outcome: %v", err)
 		}
 	}
 	q.Since, q.Until, err = c.historyPeriod(now)
@@ -167,6 +201,8 @@ func checkHeld(q *client.HistoryQuery, h *client.History, now time.Time) error {
 			subject, at, formatPeriods(h.LaterGaps[:1]))
 	case len(q.Ended) > 0:
 		return fmt.Errorf("no hold of %s at %s matches --ended", subject, at)
+	case len(q.Outcomes) > 0:
+		return fmt.Errorf("no hold of %s at %s matches --outcome", subject, at)
 	case q.Name == "":
 		return fmt.Errorf("no lock%s was held at %s", describePrefix(q.Prefix), at)
 	}
@@ -197,6 +233,9 @@ func describeNoMatch(q *client.HistoryQuery) string {
 	}
 	if len(q.Ended) > 0 {
 		text += " with the given --ended"
+	}
+	if len(q.Outcomes) > 0 {
+		text += " with the given --outcome"
 	}
 	return text
 }

@@ -129,6 +129,7 @@ func TestHistoryTable(t *testing.T) {
 	hold := client.HoldRecord{
 		Person: client.Person{Identity: strings.Repeat(hostile, 9)}, Name: strings.Repeat(hostile, 9), Token: 1 << 52,
 		Began: began, Ended: began.Add(2 * time.Hour), How: client.EndReleased,
+		Result: client.Result{Outcome: client.OutcomeFailed, Message: hostile},
 		Origin: client.Origin{Program: hostile, Account: "batch", TraceID: strings.Repeat("f", 32)},
 		Break: client.BreakRecord{
 			By: hostile, Account: "oncall", Reason: "stuck" + hostile, At: began.Add(time.Minute),
@@ -137,8 +138,9 @@ func TestHistoryTable(t *testing.T) {
 	for _, withNames := range []bool{false, true} {
 		for _, width := range []int{0, 80} {
 			var b strings.Builder
-			rows := []historyRow{newHoldRow(&hold, false, withNames)}
-			if err := writeHistoryTable(&b, width, rows, withNames); err != nil {
+			layout := historyLayout{withNames: withNames}
+			rows := []historyRow{newHoldRow(&hold, hostile, layout)}
+			if err := writeHistoryTable(&b, width, rows, layout); err != nil {
 				t.Fatal(err)
 			}
 			got := b.String()
@@ -167,6 +169,9 @@ func TestHistoryRejectsInvalidFlags(t *testing.T) {
 		"--since 2999-01-01":      "is in the future",
 		"--since 12":              `invalid time "12"`,
 		"--ended expired,lost":    `unknown end reason "lost"`,
+		"--ended expired,failed":  "use --outcome failed",
+		"--failed":                "use --outcome failed",
+		"--outcome killed":        "use succeeded, failed or interrupted",
 		"--limit 0":               "invalid --limit 0 (use 1 to 1000)",
 	} {
 		_, stderr, code := runAgainst(t, "127.0.0.1:1", strings.Fields("history "+args)...)
@@ -209,7 +214,7 @@ func TestPipedHistoryEndsWithCompleteSince(t *testing.T) {
 }
 
 func TestHistoryMarksEstimatedStartOfCurrentHold(t *testing.T) {
-	row := newHoldRow(&client.HoldRecord{Began: time.Now(), BeganEstimated: true}, false, false)
+	row := newHoldRow(&client.HoldRecord{Began: time.Now(), BeganEstimated: true}, "", historyLayout{})
 	if got := strings.Join(row.details, "\n"); !strings.Contains(got, "the grant was not recorded") {
 		t.Errorf("got details %q, want a note about the estimated start", got)
 	}
@@ -219,7 +224,7 @@ func TestHistoryMarksEstimatedStartOfCurrentHold(t *testing.T) {
 // current one is stated.
 func TestHistoryClaimsNoDurationForForgottenHold(t *testing.T) {
 	hold := client.HoldRecord{Began: time.Now().Add(-time.Hour), Ended: time.Now(), How: client.EndForgotten}
-	details := strings.Join(newHoldRow(&hold, false, false).details, "; ")
+	details := strings.Join(newHoldRow(&hold, "", historyLayout{}).details, "; ")
 	if !strings.Contains(details, "ended earlier") || strings.Contains(details, "held") {
 		t.Errorf("got details %q, want no duration and a note that the hold may have ended earlier", details)
 	}
@@ -260,6 +265,7 @@ func TestHistoryExplainsEmptyResult(t *testing.T) {
 	for args, want := range map[string]string{
 		"x":                     `no holds match for "x"`,
 		"--ended revoked":       "no holds match for any lock with the given --ended",
+		"--outcome failed":      "no holds match for any lock with the given --outcome",
 		"x --since 2020-01-01":  `no holds match for "x" since 2020-01-01 00:00:00`,
 		"x --until 2020-01-01":  `no holds match for "x" until 2020-01-01 23:59:59`,
 		"mine/":                 "use --prefix mine/\n",

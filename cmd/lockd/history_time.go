@@ -92,6 +92,13 @@ func earlier(a, b time.Time) time.Time {
 	return a
 }
 
+func later(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
+	}
+	return a
+}
+
 func formatLocalTime(t time.Time) string { return t.Format(time.DateTime) }
 
 // formatEndTime formats end, and omits the date if it is the same as that of start.

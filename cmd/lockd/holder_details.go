@@ -72,6 +72,15 @@ func formatHolderDetails(h client.Holder, width int) string {
 	b := detailBlock{width: width}
 	fmt.Fprintf(&b.text, "holder %s (token %d)\n", output.Sanitize(output.OrDash(h.Identity)), h.Token)
 	b.add("liveness", apitypes.DescribeHolderLiveness(h))
+	if h.Result.Message != "" {
+		b.add("message", strconv.Quote(h.Result.Message))
+	}
+	if h.Worked > 0 {
+		b.add("worked", apitypes.ApproxDuration(h.Worked))
+	}
+	if h.Origin.Candidate && h.Ended == client.EndUnknown && h.Retained == client.EndUnknown {
+		b.add("election", "leader")
+	}
 	if h.Broken != nil {
 		b.add("break", formatPendingBreak(h.Broken))
 	}
@@ -90,6 +99,9 @@ func formatWaiterDetails(w client.Waiter, position, width int) string {
 	b := detailBlock{width: width}
 	fmt.Fprintf(&b.text, "waiter %s (#%d)\n", output.Sanitize(output.OrDash(w.Identity)), position)
 	b.add("liveness", apitypes.DescribeLiveness(w.Liveness))
+	if w.Origin.Candidate {
+		b.add("election", "standby")
+	}
 	b.addClient(w.Person, w.Origin, w.Session)
 	if w.Mode == client.ModeSlot && w.Count > 0 {
 		b.add("requests", output.Plural(w.Count, "slot", "slots"))

@@ -81,7 +81,7 @@ func TestKubernetesRecordIsOmittedFromText(t *testing.T) {
 	got := formatEvent(client.Event{
 		Kind: client.EventValueSet, Name: "ns/a", Token: 7, Mode: h.Mode, Person: h.Person, Origin: h.Origin,
 		Value: h.Value,
-	})
+	}, nil)
 	if want := "ns/a  renewed by web1 on 10.0.0.7, token 7"; got != want {
 		t.Errorf("watch prints %q, want %q", got, want)
 	}

@@ -48,7 +48,11 @@ func runLeader(ctx context.Context, c *cmdContext) error {
 	return c.Query(ctx, func(ctx context.Context, cl *client.Client) error {
 		l, err := cl.Leader(ctx, args[0], c.readOptions()...)
 		if errors.Is(err, client.ErrNoLeader) {
-			return &exit.Error{Code: exit.Failure, Err: fmt.Errorf("election %q has no leader", args[0])}
+			err = fmt.Errorf("election %q has no leader", args[0])
+			if info := lookUpLock(ctx, cl, args[0], c.readOptions()...); apitypes.IsOnlyRetained(info) {
+				err = fmt.Errorf("%w: %s", err, describeFinished(info.Holders[0]))
+			}
+			return &exit.Error{Code: exit.Failure, Err: err}
 		}
 		if err != nil {
 			return err

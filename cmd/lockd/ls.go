@@ -69,13 +69,16 @@ func (p *program) lsCommand() *cli.Command {
 			staleFlag(),
 		},
 		Description: `Lists the locks that have holders or waiters, and that you may see. PREFIX is
-the start of a name, not a pattern.
+the start of a name, not a pattern. For jobs that are not running now, use
+"lockd history --latest".
 
 HOLDER, AGE and STATUS describe the oldest holder. STATUS is connected,
 unresponsive, disconnected, lease or unknown, followed by ",breaking" while a
 break is pending. The key of a Redis or Kubernetes client is listed as a lease,
-with ",no-expiry" if it lasts until it is deleted. A terminal narrower than 120
-columns omits KIND and TOKEN, and shows a semaphore's HELD as holders/slots.
+with ",no-expiry" if it lasts until it is deleted. A finished job in its minimum
+hold time has a status such as "finished,failed,free-in-4m". A terminal narrower
+than 120 columns omits KIND, TOKEN and "finished,", and shows a semaphore's HELD
+as holders/slots.
 
 --host, --holder and --older-than filter by holder: a lock is listed only if one
 of its holders matches all the filters that you set. If several holders of a
@@ -151,7 +154,7 @@ func (c *cmdContext) newLockList(filteredByHolder bool) (l *output.List, add fun
 	case filteredByHolder:
 		l = c.NewList("name", "holder", "host", "AGE", "WAITING", "STATUS")
 		add = func(s client.Summary) error {
-			age, status, _ := holderCells(s)
+			age, status, _ := c.holderCells(s)
 			return l.Add(apitypes.NewHeldSummary(s),
 				s.Name, s.Holder.Identity, s.Holder.Host, age, strconv.Itoa(s.Waiting), status)
 		}
@@ -162,13 +165,13 @@ func (c *cmdContext) newLockList(filteredByHolder bool) (l *output.List, add fun
 			if s.Slots > 0 {
 				held += "/" + strconv.Itoa(s.Slots)
 			}
-			age, status, holder := holderCells(s)
+			age, status, holder := c.holderCells(s)
 			return l.Add(apitypes.NewListedLock(s), s.Name, held, strconv.Itoa(s.Waiting), age, status, holder)
 		}
 	default:
 		l = c.NewList("name", "KIND", "HELD", "WAITING", "TOKEN", "AGE", "STATUS", "holder")
 		add = func(s client.Summary) error {
-			age, status, holder := holderCells(s)
+			age, status, holder := c.holderCells(s)
 			return l.Add(apitypes.NewListedLock(s), s.Name, formatKind(s.Slots), strconv.Itoa(s.Held),
 				strconv.Itoa(s.Waiting), strconv.FormatUint(s.Newest, 10), age, status, holder)
 		}
@@ -178,18 +181,37 @@ func (c *cmdContext) newLockList(filteredByHolder bool) (l *output.List, add fun
 }
 
 // holderCells returns the table cells that describe the holder of a listed lock.
-func holderCells(s client.Summary) (age, status, holder string) {
+func (c *cmdContext) holderCells(s client.Summary) (age, status, holder string) {
 	if !s.HasHolder {
 		return "-", "-", "-"
 	}
 	status = s.Liveness.State.String()
-	if apitypes.LivenessNeverExpires(s.Liveness) {
+	if s.Retained != client.EndUnknown {
+		status = c.retainedStatus(s)
+	} else if apitypes.LivenessNeverExpires(s.Liveness) {
 		status += ",no-expiry"
 	}
 	if s.Breaking {
 		status += ",breaking"
 	}
 	return apitypes.ApproxDuration(s.HeldFor), status, output.OrDash(s.Holder.Identity)
+}
+
+// retainedStatus returns the STATUS of a hold that remains only for its minimum hold time. Like
+// every status, it is one word, so that scripts can split a row at spaces.
+func (c *cmdContext) retainedStatus(s client.Summary) string {
+	status := apitypes.DescribeRetained(s.Retained, client.Result{}, 0)
+	switch {
+	case s.Result.Outcome == client.OutcomeUnknown:
+	case c.isNarrowTerminal():
+		status = s.Result.Outcome.String()
+	default:
+		status += "," + s.Result.Outcome.String()
+	}
+	if left := s.Liveness.ExpiresIn; left > 0 {
+		status += ",free-in-" + apitypes.ApproxDuration(left)
+	}
+	return status
 }
 
 // printListHint explains an empty listing if the prefix or the search text is probably mistaken.

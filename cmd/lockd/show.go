@@ -26,7 +26,8 @@ func (p *program) showCommand() *cli.Command {
 		Usage:     "Show the holders and waiters of a lock",
 		UsageText: "lockd show NAME [flags]",
 		Description: `Prints a table of the holders and a table of the waiters, followed by the
-liveness, program, account, session and trace ID of each.
+liveness, program, account, session and trace ID of each. Reports if the
+previous run failed or was interrupted.
 
 Examples:
 lockd show jobs/nightly
@@ -41,7 +42,10 @@ lockd show jobs/nightly -o json`,
 				options := append(c.readOptions(), client.Limit(maxListed), client.WithLiveness())
 				info, err := cl.Get(ctx, args[0], options...)
 				if errors.Is(err, client.ErrNotFound) {
-					return &exit.Error{Code: exit.Failure, Err: fmt.Errorf("%q has no holders or waiters", args[0])}
+					return &exit.Error{
+						Code: exit.Failure, Err: fmt.Errorf("%q has no holders or waiters", args[0]),
+						Hint: lookUpPreviousHold(ctx, cl, args[0]),
+					}
 				}
 				if err != nil {
 					return err
@@ -86,7 +90,7 @@ func (c *cmdContext) printLock(info client.LockInfo) error {
 	for n, w := range info.Waiters {
 		details.WriteString("\n" + formatWaiterDetails(w, n+1, width))
 	}
-	_, err := fmt.Fprint(c.Stdout, details.String())
+	_, err := fmt.Fprint(c.Stdout, details.String(), paragraph(describeUnfinishedRun(info)))
 	return err
 }
 
@@ -124,7 +128,7 @@ func formatHoldEnd(h client.Holder) string {
 	case h.Ended != client.EndUnknown:
 		return fmt.Sprintf("%s; lock-delay for %s", h.Ended, apitypes.ApproxDuration(h.Left))
 	case h.Retained != client.EndUnknown:
-		return "minimum hold, in " + apitypes.ApproxDuration(h.Left)
+		return apitypes.DescribeRetained(h.Retained, client.Result{}, h.Left)
 	case apitypes.NeverExpires(h):
 		return key + ", no expiry"
 	case h.IsKey:

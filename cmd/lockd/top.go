@@ -28,7 +28,8 @@ func (p *program) topCommand() *cli.Command {
 		Description: `Ranks locks by total wait time over the last five minutes, so a stuck lock rises
 to the top. The columns are the total wait time, the current number of waiters,
 the number of grants, the longest wait, and the holder. A node's statistics
-reset when it restarts.
+reset when it restarts. The standbys of an election do not count. To see which
+client caused a wait, use "lockd history".
 
 On a terminal, the display refreshes until you press q or Ctrl-C.
 
@@ -54,7 +55,7 @@ func runTop(ctx context.Context, c *cmdContext) error {
 			return c.PrintJSON(apitypes.NewTop(t))
 		}
 		if c.Flags.Bool("once") || !terminal.IsTerminal(c.Stdout) {
-			_, err := fmt.Fprint(c.Stdout, formatTop(t, terminal.Width(c.Stdout)))
+			_, err := fmt.Fprint(c.Stdout, formatTop(t, c.describeTopHolders(ctx, cl, t), terminal.Width(c.Stdout)))
 			return err
 		}
 		return c.followTop(ctx, cl)
@@ -82,7 +83,7 @@ func (c *cmdContext) followTop(ctx context.Context, cl *client.Client) error {
 	for ctx.Err() == nil {
 		width, rows := terminal.Size(c.Stdout)
 		t, err := c.queryTop(ctx, cl, min(rows, maxTopRows))
-		text := formatTop(t, width)
+		text := formatTop(t, c.describeTopHolders(ctx, cl, t), width)
 		if err != nil { // possibly temporary, so show it and retry
 			text = strings.Join(output.Wrap(output.Sanitize(err.Error()), max(width, 1)), "\n")
 		}
@@ -111,8 +112,32 @@ func waitForQuit(ctx context.Context, keys *terminal.Keyboard, wait time.Duratio
 	return false
 }
 
+// describeTopHolders describes the holder of each lock. The report does not mark the holds of
+// finished jobs, so it reads the locks from the node's local state.
+func (c *cmdContext) describeTopHolders(ctx context.Context, cl *client.Client, t client.Top) []string {
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	holders := make([]string, len(t.Locks))
+	for i, l := range t.Locks {
+		if l.Held == 0 {
+			continue
+		}
+		holders[i] = apitypes.DescribeHolders([]client.Holder{{Person: l.Holder, Since: l.HeldFor}}, l.Held)
+		info := lookUpLock(ctx, cl, l.Name, client.Stale(), client.Limit(1))
+		if !apitypes.IsOnlyRetained(info) {
+			continue
+		}
+		h := info.Holders[0]
+		holders[i] = apitypes.DescribeHolderLiveness(h)
+		if c.isNarrowTerminal() && h.Result.Outcome != client.OutcomeUnknown {
+			holders[i] = fmt.Sprintf("%s, free in %s", h.Result.Outcome, apitypes.ApproxDuration(h.Left))
+		}
+	}
+	return holders
+}
+
 // formatTop formats the report as a table of at most width columns.
-func formatTop(t client.Top, width int) string {
+func formatTop(t client.Top, holders []string, width int) string {
 	window := apitypes.ApproxDuration(t.Window.Round(time.Second))
 	if len(t.Locks) == 0 {
 		return "no lock contention in the last " + window + "\n"
@@ -120,18 +145,14 @@ func formatTop(t client.Top, width int) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "lock contention in the last %s\n\n", window)
 	tbl := output.Table{Header: []string{"name", "WAITED", "WAITING", "GRANTED", "LONGEST", "holder"}}
-	for _, l := range t.Locks {
-		holder := "-"
-		if l.Held > 0 {
-			holder = apitypes.DescribeHolders([]client.Holder{{Person: l.Holder, Since: l.HeldFor}}, l.Held)
-		}
+	for i, l := range t.Locks {
 		tbl.Rows = append(tbl.Rows, []string{
 			l.Name,
 			apitypes.ApproxDuration(l.Waited),
 			strconv.Itoa(l.Waiting),
 			strconv.Itoa(l.Granted),
 			apitypes.ApproxDuration(l.Longest),
-			holder,
+			output.OrDash(holders[i]),
 		})
 	}
 	_ = tbl.Write(&b, width) // writes to a strings.Builder cannot fail

@@ -40,7 +40,8 @@ holder or waiter. For a break, _BY and _BY_ACCOUNT name the operator.
 
 LOCKD_EVENT_HOW is the reason why a hold ended: "released", "closed" (its
 session was closed), "expired", "broken" or "handed on" (the lock was
-transferred directly to a successor, for example by "lockd lease take").
+transferred directly to a successor, for example by "lockd lease take"). The
+hold of a job with --at-least ends only after its minimum hold time.
 
 Nodes keep the last 100,000 events. A watch that falls further behind receives
 the current state instead of the events that it missed. The state starts with a
@@ -100,21 +101,25 @@ func runWatch(ctx context.Context, c *cmdContext) error {
 		}
 		options = append(options, client.After(r))
 	}
-	handle := c.printEvent
+	var path string
 	if len(argv) > 0 {
-		path, err := supervise.LookPath(argv[0])
-		if err != nil {
+		var err error
+		if path, err = supervise.LookPath(argv[0]); err != nil {
 			return err
 		}
-		handle = func(e client.Event) error { return c.runEventCommand(ctx, e, path, argv) }
 	}
 	return c.WithClient(ctx, func(ctx context.Context, cl *client.Client) error {
 		if err := c.checkReachable(ctx, cl); err != nil {
 			return err
 		}
+		finder := retainedFinder{client: cl, start: time.Now()}
 		for e, err := range cl.Watch(ctx, name, options...) {
-			if err == nil {
-				err = handle(e)
+			switch {
+			case err != nil:
+			case len(argv) > 0:
+				err = c.runEventCommand(ctx, e, path, argv)
+			default:
+				err = c.printEvent(ctx, e, &finder)
 			}
 			if err != nil {
 				return err
@@ -133,7 +138,7 @@ func (c *cmdContext) checkReachable(ctx context.Context, cl *client.Client) erro
 	return err
 }
 
-func (c *cmdContext) printEvent(e client.Event) error {
+func (c *cmdContext) printEvent(ctx context.Context, e client.Event, finder *retainedFinder) error {
 	if c.JSON {
 		line, err := json.Marshal(apitypes.NewEvent(e))
 		if err == nil {
@@ -141,7 +146,7 @@ func (c *cmdContext) printEvent(e client.Event) error {
 		}
 		return err
 	}
-	text := formatEvent(e)
+	text := formatEvent(e, finder.find(ctx, e))
 	if text == "" {
 		return nil
 	}
@@ -154,7 +159,8 @@ func (c *cmdContext) printEvent(e client.Event) error {
 }
 
 // formatEvent returns a one-line description of e, or "" if the event is not shown in text output.
-func formatEvent(e client.Event) string {
+// If e concerns the hold of a finished job, retained is its record, and otherwise nil.
+func formatEvent(e client.Event, retained *client.HoldRecord) string {
 	name := cmp.Or(formatClient(e.Person, e.Origin), "unknown client")
 	elapsed := apitypes.ApproxDuration(max(e.At.Sub(e.Since), 0))
 	hold := fmt.Sprintf("%s, token %d", name, e.Token)
@@ -167,6 +173,10 @@ func formatEvent(e client.Event) string {
 		return ""
 	case e.Kind == client.EventResync:
 		return e.Reason + "; current state:"
+	case retained != nil && e.Kind == client.EventGranted:
+		text += fmt.Sprintf("finished: %s, %s", hold, strings.Join(workFacts(retained), ", "))
+	case retained != nil:
+		text += fmt.Sprintf("%s: %s, %s", e.How, hold, strings.Join(workFacts(retained), ", "))
 	case e.Kind == client.EventGranted && e.Current: // an existing hold, not a new grant
 		text += "held by " + hold
 	case e.Kind == client.EventGranted:

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -20,14 +19,8 @@ import (
 	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
-const (
-	// maxExplainedHolders is the maximum number of holders that "lockd why" describes.
-	maxExplainedHolders = 3
-	// maxLostHoldAge is how far back "lockd why" searches for the previous hold of a free lock.
-	maxLostHoldAge = 24 * time.Hour
-	// lostHoldTimeout is the maximum duration of that search.
-	lostHoldTimeout = 500 * time.Millisecond
-)
+// maxExplainedHolders is the maximum number of holders that "lockd why" describes.
+const maxExplainedHolders = 3
 
 func (p *program) whyCommand() *cli.Command {
 	return &cli.Command{
@@ -42,8 +35,9 @@ enough recent history, the command also estimates the wait.
 
 For up to three holders, it shows whether the holder is connected, when its hold
 expires, any pending break, and the next step. Holders that appear to be stuck
-come first. For a free lock, it reports if the previous hold expired or was
-broken in the last 24 hours, and lists Redis keys that add a prefix to NAME.
+come first. It reports if the previous run failed or was interrupted. For a free
+lock, it also reports an expiry or break, looks back 24 hours, and lists Redis
+keys that add a prefix to NAME.
 
 Examples:
 lockd why jobs/nightly
@@ -96,27 +90,13 @@ func runWhy(ctx context.Context, c *cmdContext) error {
 		if err := c.printPrefixedKeys(ctx, cl, args[0]); err != nil {
 			return err
 		}
-		return c.printLostHold(ctx, cl, args[0])
+		return c.printPreviousHold(ctx, cl, args[0])
 	})
 }
 
-// printLostHold refers to the history if the previous hold of a free lock expired or was broken. It
-// prints nothing if the history is not available quickly.
-func (c *cmdContext) printLostHold(ctx context.Context, cl *client.Client, name string) error {
-	ctx, cancel := context.WithTimeout(ctx, lostHoldTimeout)
-	defer cancel()
-	h, _ := cl.QueryHistory(ctx, client.HistoryQuery{Name: name, Since: time.Now().Add(-maxLostHoldAge), Limit: 1})
-	if len(h.Holds) == 0 {
-		return nil
-	}
-	last := slices.MaxFunc(h.Holds, func(a, b client.HoldRecord) int { return a.Ended.Compare(b.Ended) })
-	outcome := map[client.EndReason]string{client.EndExpired: "expired", client.EndBroken: "was broken"}[last.How]
-	isLater := func(s client.HistorySummary) bool { return s.To.After(last.Ended) }
-	if outcome == "" || slices.ContainsFunc(h.Summaries, isLater) {
-		return nil
-	}
-	_, err := fmt.Fprintf(c.Stdout, "\nThe previous hold %s. For details, run:\n  %s\n",
-		outcome, output.Sanitize(formatCommand("history", name)))
+// printPreviousHold refers to the history if the previous hold of a free lock did not end well.
+func (c *cmdContext) printPreviousHold(ctx context.Context, cl *client.Client, name string) error {
+	_, err := fmt.Fprint(c.Stdout, paragraph(lookUpPreviousHold(ctx, cl, name)))
 	return err
 }
 
@@ -146,7 +126,8 @@ func (c *cmdContext) printExplanation(e client.Explanation) error {
 		text = wrapText(text, width)
 	}
 	text += "\n"
-	if e.Holds > 0 {
+	isElection := len(e.Lock.Holders) == 1 && classifyHolder(e, e.Lock.Holders[0]) == holderLeader
+	if e.Holds > 0 && !isElection {
 		text += "expected wait: " + output.FormatEstimate(e) + "\n"
 	}
 	switch {
@@ -154,6 +135,9 @@ func (c *cmdContext) printExplanation(e client.Explanation) error {
 		text += "\n" + formatWaiterDetails(e.Lock.Waiters[0], 1, width)
 	case e.Obstacle != client.ObstacleNone && e.Obstacle != client.ObstacleRestore && len(e.Lock.Holders) > 0:
 		text += formatBlockers(e, width)
+	}
+	if e.Obstacle != client.ObstacleNone || e.Lock.Held > 0 { // see printPreviousHold for a free lock
+		text += paragraph(describeUnfinishedRun(e.Lock))
 	}
 	if _, err := fmt.Fprint(c.Stdout, text); err != nil {
 		return err
@@ -174,8 +158,10 @@ func formatBlockers(e client.Explanation, width int) string {
 	var b strings.Builder
 	for _, h := range holders {
 		details := detailBlock{width: width}
-		details.add("held for", apitypes.ApproxDuration(h.Since))
-		details.add("history", formatTypicalHold(e, h))
+		if h.Retained == client.EndUnknown {
+			details.add("held for", apitypes.ApproxDuration(h.Since))
+			details.add("history", formatTypicalHold(e, h))
+		}
 		advice, command := advise(e, h)
 		fmt.Fprintf(&b, "\n%s%s\n%s\n", formatHolderDetails(h, width), details.text.String(), wrapText(advice, width))
 		if command != "" {

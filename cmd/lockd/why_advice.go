@@ -31,6 +31,7 @@ const (
 	holderUnknown
 	holderActiveLease
 	holderHealthy
+	holderLeader   // the connected leader of an election
 	holderRetained // remains only for its minimum hold time
 	holderEnded    // remains only for its lock-delay
 )
@@ -57,6 +58,8 @@ func classifyHolder(e client.Explanation, h client.Holder) holderCondition {
 		return holderOverdue
 	case l.State == client.LivenessLease:
 		return holderActiveLease
+	case h.Origin.Candidate:
+		return holderLeader
 	}
 	return holderHealthy
 }
@@ -115,10 +118,13 @@ func advise(e client.Explanation, h client.Holder) (advice, command string) {
 		return "The holder is a lease that its owner is renewing. Wait, or contact the owner.", ""
 	case holderHealthy:
 		return describeAlive(h) + ". Wait, or contact the person who runs it.", ""
+	case holderLeader:
+		return describeAlive(h) + ", and leads an election. No action is needed: the other candidates are " +
+			"standbys, which wait until the leader stops.", ""
 	case holderRetained:
-		return "The holder has finished, but requested a minimum hold time (--at-least) or a delayed release " +
-				"(--after). Wait until that time has passed, or free the lock now:",
-			breakCommand("--reason 'job has finished'")
+		return "The job is no longer running. It requested a minimum hold time (--at-least) or a delayed release " +
+			"(--after), so that it does not run again too soon. No action is needed: the hold ends in " +
+			apitypes.ApproxDuration(h.Left) + ".", ""
 	case holderEnded:
 	}
 	return "The hold has ended. No action is needed: the lock is available after the lock-delay.", ""
@@ -134,9 +140,9 @@ func describeAlive(h client.Holder) string {
 }
 
 // formatTypicalHold compares a hold with the recent holds of the lock. It returns "" if none are
-// recorded.
+// recorded, or for the leader of an election.
 func formatTypicalHold(e client.Explanation, h client.Holder) string {
-	if e.TypicalHold <= 0 {
+	if e.TypicalHold <= 0 || h.Origin.Candidate {
 		return ""
 	}
 	text := fmt.Sprintf("usually held for %s (median of %d)",

@@ -35,7 +35,7 @@ func (c *cmdContext) printAvailableSemaphore(ctx context.Context, cl *client.Cli
 	if err != nil {
 		return err
 	}
-	return c.printLostHold(ctx, cl, name)
+	return c.printPreviousHold(ctx, cl, name)
 }
 
 // printPrefixedKeys refers to the Redis keys that the user may have meant by the name of a free

@@ -79,6 +79,7 @@ func TestWhyDistinguishesIncidents(t *testing.T) {
 			{"renewed lease", func(h *client.Holder) { lease(h, 5*s, 25*s) }},
 			{"minimum hold", func(h *client.Holder) {
 				lease(h, 0, time.Hour)
+				h.Result, h.Worked = failedRun, time.Minute
 				h.Retained, h.Since, h.Liveness.State = client.EndReleased, time.Hour, client.LivenessUnknown
 			}},
 			{"lock-delay", func(h *client.Holder) {
@@ -141,10 +142,11 @@ func TestShowHolderFields(t *testing.T) {
 		"Levels":   "reentrancy is internal to the holder",
 		"Metadata": "it is the raw encoding of the client's identity and trace context",
 	}
-	disconnected, lease := sampleHolder(), sampleHolder()
+	disconnected, lease, retained := sampleHolder(), sampleHolder(), sampleHolder()
+	retained.Retained, retained.Result = client.EndReleased, failedRun
 	disconnected.Liveness.State, lease.Lease = client.LivenessDisconnected, client.LeaseID{1}
 	synctest.Test(t, func(t *testing.T) {
-		samples := []client.Holder{disconnected, lease, sampleKey("redis", time.Hour, 0)}
+		samples := []client.Holder{disconnected, lease, retained, sampleKey("redis", time.Hour, 0)}
 		fields.Check(t, samples, omitted, func(h client.Holder) string {
 			info := client.LockInfo{Holders: []client.Holder{h}}
 			return mustCapture(t, false, func(c *cmdContext) error { return c.printLock(info) })
@@ -174,12 +176,13 @@ func TestClientTextIsInertInWhyAndShow(t *testing.T) {
 	origin := client.Origin{Program: text, Account: text, TraceID: text}
 	hung := client.Holder{
 		Person: person, Origin: origin, Names: []string{text, text}, Value: []byte(text), Since: time.Hour,
-		Liveness: client.Liveness{State: client.LivenessConnected},
+		Liveness: client.Liveness{State: client.LivenessConnected}, Result: client.Result{Message: text},
 	}
 	breaking := hung
 	breaking.Broken = &client.BrokenError{By: text, Account: text, Reason: text}
 	held := explanationWith(hung, breaking)
 	held.Lock.Name, held.Elsewhere, held.Lock.Waiting = text, []string{text}, 1
+	held.Lock.Last.Token, held.Lock.LastResult = 1, failedRun
 	held.Lock.Waiters = []client.Waiter{{Person: person, Origin: origin, Names: hung.Names, Value: hung.Value}}
 	queued := held
 	queued.Obstacle = client.ObstacleQueue
@@ -218,7 +221,7 @@ func TestWhyReportsLiveness(t *testing.T) {
 	for name, want := range map[string]string{
 		"held":     "liveness  connected, last keepalive",
 		"leased":   "ago, never renewed, expires in",
-		"retained": "minimum hold time ends in",
+		"retained": "finished (succeeded), free in",
 	} {
 		for _, args := range [][]string{{"why", name}, {"why", name, "--stale"}, {"show", name}} {
 			if stdout, stderr, _ := runAgainst(t, endpoint, args...); !strings.Contains(stdout, want) {
@@ -251,13 +254,13 @@ func TestWhyWithoutLeader(t *testing.T) {
 }
 
 func TestWhySuggestsBreakWithReason(t *testing.T) {
-	hung, lease, retained := sampleHolder(), sampleHolder(), sampleHolder()
-	hung.Since, retained.Retained = time.Hour, client.EndReleased
+	hung, lease := sampleHolder(), sampleHolder()
+	hung.Since = time.Hour
 	lease.Lease = client.LeaseID{1}
 	lease.Liveness = client.Liveness{State: client.LivenessLease, KeepAliveAge: time.Hour}
 	breaking := lease
 	breaking.Broken = &client.BrokenError{}
-	for _, h := range []client.Holder{hung, lease, retained, breaking} {
+	for _, h := range []client.Holder{hung, lease, breaking} {
 		if advice, command := advise(explanationWith(h), h); !strings.Contains(command, " --reason '") {
 			t.Errorf("%s\ngot %q, want a command with a reason", advice, command)
 		}
@@ -305,10 +308,12 @@ func TestWhyMentionsLostHoldOfFreeLock(t *testing.T) {
 		return err == nil && e.Obstacle == client.ObstacleNone
 	})
 	for name, want := range map[string]string{
-		"broken":  "\nThe previous hold was broken. For details, run:\n  lockd history broken\n",
-		"expired": "\nThe previous hold expired. For details, run:\n  lockd history expired\n",
-		"reused":  "",
-		"unused":  "",
+		"broken": "\nThe previous hold was broken, so its run was interrupted. " +
+			"For details, run:\n  lockd history broken\n",
+		"expired": "\nThe previous hold expired, so its run was interrupted. " +
+			"For details, run:\n  lockd history expired\n",
+		"reused": "",
+		"unused": "",
 	} {
 		stdout, stderr, code := runAgainst(t, endpoint, "why", name)
 		if want = `"` + name + `" is free: a request would be granted now` + "\n" + want; code != 0 || stdout != want {

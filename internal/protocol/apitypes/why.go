@@ -38,8 +38,9 @@ const (
 )
 
 // UnusuallyLong reports whether an active hold has lasted much longer than the lock's typical hold.
+// The leader of an election is expected to hold its lock indefinitely.
 func UnusuallyLong(e client.Explanation, h client.Holder) bool {
-	return h.Ended == client.EndUnknown && h.Retained == client.EndUnknown &&
+	return h.Ended == client.EndUnknown && h.Retained == client.EndUnknown && !h.Origin.Candidate &&
 		e.TypicalHold > 0 && e.TypicalHoldSamples >= minTypicalHoldSamples &&
 		h.Since >= max(unusualHoldFactor*e.TypicalHold, minUnusualHold)
 }
@@ -95,9 +96,11 @@ func ExplainObstacle(e client.Explanation, queueText string) string {
 			text = fmt.Sprintf("all %d slots of %s are held by %s", e.Lock.Slots, name,
 				DescribeHolders(e.Lock.Holders, e.Lock.Held))
 		}
-		if e.Left > 0 {
+		switch {
+		case IsOnlyRetained(e.Lock): // the description of the holder includes the time left
+		case e.Left > 0:
 			text += ", for at most another " + ApproxDuration(e.Left)
-		} else if slices.ContainsFunc(e.Lock.Holders, NeverExpires) {
+		case slices.ContainsFunc(e.Lock.Holders, NeverExpires):
 			text += ", with no expiry"
 		}
 		return text + queueText
@@ -126,14 +129,24 @@ func describeKind(slots int) string {
 	return "a plain lock"
 }
 
+// IsOnlyRetained reports whether a lock has a single hold, whose holder has stopped.
+func IsOnlyRetained(l client.LockInfo) bool {
+	return l.Held == 1 && len(l.Holders) == 1 && l.Holders[0].Retained != client.EndUnknown
+}
+
 // DescribeHolders names the first holder and counts the rest. The total may exceed len(holders).
 func DescribeHolders(holders []client.Holder, total int) string {
 	if len(holders) == 0 {
 		return "other clients"
 	}
-	text := fmt.Sprintf("%s for %s", cmp.Or(holders[0].Identity, UnnamedClient), ApproxDuration(holders[0].Since))
+	h := holders[0]
+	state, and := " for "+ApproxDuration(h.Since), " and"
+	if h.Retained != client.EndUnknown {
+		state, and = ", which has "+DescribeRetained(h.Retained, h.Result, h.Left), ", and"
+	}
+	text := cmp.Or(h.Identity, UnnamedClient) + state
 	if more := total - 1; more > 0 {
-		text += fmt.Sprintf(" and %d more", more)
+		text += fmt.Sprintf("%s %d more", and, more)
 	}
 	return text
 }

@@ -16,6 +16,9 @@ func IsSilent(h client.Holder) bool {
 // FormatEstimate describes the expected wait and the number of past holds (Holds) on which the
 // estimate is based.
 func FormatEstimate(w client.Explanation) string {
+	if apitypes.IsOnlyRetained(w.Lock) && w.Expected < w.Lock.Holders[0].Left {
+		return "at least " + apitypes.ApproxDuration(w.Lock.Holders[0].Left) + ", until the minimum hold ends"
+	}
 	if w.Expected == 0 {
 		return fmt.Sprintf("unknown; the current hold is longer than any of the last %d", w.Holds)
 	}

@@ -1,0 +1,101 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/output"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
+)
+
+// This file looks up how a job ended, for the commands whose own query does not report that. Each
+// lookup only adds an explanation, so it has no result if it fails or is slow.
+
+const (
+	// lookupTimeout is the maximum duration of a lookup.
+	lookupTimeout = 500 * time.Millisecond
+	// maxPreviousHoldAge is how far back the search for the previous hold of a free lock goes.
+	maxPreviousHoldAge = 24 * time.Hour
+)
+
+// lookUpLock returns the state of a lock, or the zero value.
+func lookUpLock(ctx context.Context, cl *client.Client, name string, options ...client.ReadOption) client.LockInfo {
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	info, _ := cl.Get(ctx, name, options...)
+	return info
+}
+
+// lookUpHistory returns the result of q, or the zero value.
+func lookUpHistory(ctx context.Context, cl *client.Client, q client.HistoryQuery) client.History {
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	h, _ := cl.QueryHistory(ctx, q)
+	return h
+}
+
+// describeFinished returns a sentence about a hold that remains only for its minimum hold time.
+func describeFinished(h client.Holder) string {
+	return cmp.Or(h.Identity, apitypes.UnnamedClient) + " has " + apitypes.DescribeHolderLiveness(h)
+}
+
+// lookUpPreviousHold is like describePreviousHold, for a lock that is not in use. Only the history
+// has the previous hold of such a lock.
+func lookUpPreviousHold(ctx context.Context, cl *client.Client, name string) string {
+	h := lookUpHistory(ctx, cl, client.HistoryQuery{Name: name, Since: time.Now().Add(-maxPreviousHoldAge), Limit: 1})
+	if len(h.Holds) == 0 {
+		return ""
+	}
+	last := slices.MaxFunc(h.Holds, func(a, b client.HoldRecord) int { return a.Ended.Compare(b.Ended) })
+	if slices.ContainsFunc(h.Summaries, func(s client.HistorySummary) bool { return s.To.After(last.Ended) }) {
+		return ""
+	}
+	return describePreviousHold(name, last.How, last.Result)
+}
+
+// describePreviousHold refers to the history if a hold was lost or its work did not succeed.
+// Otherwise it returns "".
+func describePreviousHold(name string, how client.EndReason, r client.Result) string {
+	var text string
+	switch {
+	case r.Outcome == client.OutcomeFailed:
+		text = "The previous run failed"
+	case how == client.EndExpired:
+		text = "The previous hold expired"
+	case how == client.EndBroken:
+		text = "The previous hold was broken"
+	case r.Outcome == client.OutcomeInterrupted:
+		text = "The previous run was interrupted"
+	default:
+		return ""
+	}
+	if r.Outcome == client.OutcomeInterrupted && (how == client.EndExpired || how == client.EndBroken) {
+		text += ", so its run was interrupted"
+	}
+	if r.Outcome.Unfinished() && r.HasExitCode {
+		text += fmt.Sprintf(" (exit code %d)", r.ExitCode)
+	}
+	return text + ". For details, run:\n  " + output.Sanitize(formatCommand("history", name))
+}
+
+// describeUnfinishedRun is like describePreviousHold, for a lock that is in use. It returns "" if
+// the last run is still listed as a holder, because that holder's details include its outcome.
+func describeUnfinishedRun(l client.LockInfo) string {
+	isListed := slices.ContainsFunc(l.Holders, func(h client.Holder) bool { return h.Token == l.Last.Token })
+	if isListed || !l.LastResult.Outcome.Unfinished() {
+		return ""
+	}
+	return describePreviousHold(l.Name, l.Last.How, l.LastResult)
+}
+
+// paragraph returns text as lines that follow an empty line, or "" if text is empty.
+func paragraph(text string) string {
+	if text == "" {
+		return ""
+	}
+	return "\n" + text + "\n"
+}
