@@ -62,7 +62,6 @@ lockd history --prefix jobs/ --since 7d --ended broken`,
 			&cli.StringSliceFlag{
 				Name: "outcome", Usage: "Show only holds with these `OUTCOMES`: failed, interrupted, succeeded",
 			},
-			&cli.BoolFlag{Name: "failed", Hidden: true}, // a likely guess, which gets a pointer to --outcome
 			&cli.BoolFlag{Name: "latest", Usage: "Show only the last run of each lock"},
 			&cli.IntFlag{Name: "limit", Value: client.MaxHistoryLimit, Usage: "Show only the newest `N` holds"},
 		},
@@ -103,9 +102,6 @@ func (c *cmdContext) hasHistoryFilters() bool {
 // historyQuery converts the command line to a query.
 func (c *cmdContext) historyQuery(now time.Time) (q client.HistoryQuery, err error) {
 	q.Prefix, q.Limit, q.Latest = c.Flags.String("prefix"), c.Flags.Int("limit"), c.Flags.Bool("latest")
-	if c.Flags.IsSet("failed") {
-		return q, c.UsageErrorf("unknown flag --failed; use --outcome failed, or --outcome failed,interrupted")
-	}
 	if !c.Flags.Args().Present() && !c.hasHistoryFilters() && !c.Flags.IsSet("at") {
 		return q, c.UsageErrorf("missing NAME; for all locks, use --latest or a filter such as --since 12h")
 	}

@@ -55,7 +55,7 @@ type PastHold struct {
 
 	WaitUnknown bool `json:"waited_unknown,omitempty"` // no node observed the grant
 	Result
-	// HolderState is "disconnected" or "unresponsive" if the holder's session expired in that state.
+	// HolderState is "disconnected" or "unresponsive" if the session expired in that state.
 	HolderState string `json:"holder_state,omitempty"`
 	// Retained is true if the holder has stopped, and the hold then remained for its minimum hold
 	// time or because of a delayed release.
@@ -165,7 +165,6 @@ func newPastHold(r *client.HoldRecord) PastHold {
 		StartEstimated: r.BeganEstimated, Break: newPastBreak(r.Break), FirstBreak: newPastBreak(r.FirstBreak),
 		WaitUnknown: !r.WaitKnown, Result: NewResult(r.Result), Retained: r.Retained,
 	}
-	hold.Lease = hold.Lease && !r.Retained
 	if r.Liveness != client.LivenessUnknown {
 		hold.HolderState = r.Liveness.String()
 	}

@@ -1,6 +1,7 @@
 package rolling
 
 import (
+	"cmp"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -38,7 +39,7 @@ type scenario struct {
 // A correction is an intentional difference between the CLI of a released version and the current
 // CLI. It rewrites one recorded result of that version to the value that is expected now.
 type correction struct {
-	version string
+	version string // empty for all versions
 	// stepPattern is a regular expression that selects the steps to correct. If it is empty, it
 	// selects every step.
 	stepPattern string
@@ -47,6 +48,8 @@ type correction struct {
 	valuePattern string
 	replacement  string
 	reason       string
+	// byServer is true if the difference comes from the current server instead of the current CLI.
+	byServer bool
 }
 
 // zeroID is the text form of an all-zero 16-byte ID.
@@ -101,17 +104,28 @@ var corrections = []correction{
 		valuePattern: `gossip\.key`, replacement: `gossip.key\nbackup.env\nbootstrap.json`,
 		reason: "the archive also has the settings of the backup timer and the bootstrap file",
 	},
+	{
+		stepPattern: `^lockd top --once -o json$`, field: "json0.locks[0].granted", byServer: true,
+		valuePattern: "^0$", replacement: "1", reason: "top did not count the grant before the first wait",
+	},
 }
 
-// applyCorrections returns a copy of a version's transcript with that version's corrections
-// applied.
-func applyCorrections(t *testing.T, version string, results transcript) transcript {
+// applyCorrections returns a copy of a version's transcript with the corrections that apply to a
+// pairing.
+func applyCorrections(t *testing.T, version string, p pairing, results transcript) transcript {
 	t.Helper()
 	results = slices.Clone(results)
 	for _, c := range corrections {
+		source := p.cli
+		if c.byServer {
+			source = p.server
+		}
+		if source != currentBuild(t) || cmp.Or(c.version, version) != version {
+			continue
+		}
 		step, pattern := regexp.MustCompile(c.stepPattern), regexp.MustCompile(c.valuePattern)
 		for i, r := range results {
-			if c.version == version && r.field == c.field && step.MatchString(r.step) && pattern.MatchString(r.value) {
+			if r.field == c.field && step.MatchString(r.step) && pattern.MatchString(r.value) {
 				results[i].value = pattern.ReplaceAllLiteralString(r.value, c.replacement)
 				t.Logf("%s: expecting %s to be %s, because %s", r.step, r.field, results[i].value, c.reason)
 			}
@@ -214,9 +228,8 @@ func (sc scenario) compare(t *testing.T, releasedBinaries []binary) map[string]t
 	for _, oldBinary := range releasedBinaries {
 		baseline := transcripts[pairing{oldBinary, oldBinary}]
 		baselines[oldBinary.Version] = baseline
-		want := map[binary]transcript{oldBinary: baseline, current: applyCorrections(t, oldBinary.Version, baseline)}
 		for _, p := range []pairing{{current, current}, {oldBinary, current}, {current, oldBinary}} {
-			if diffs := transcripts[p].differences(want[p.cli]); len(diffs) > 0 {
+			if diffs := transcripts[p].differences(applyCorrections(t, oldBinary.Version, p, baseline)); len(diffs) > 0 {
 				t.Errorf("results of %v differ from those of version %s:\n%s",
 					p, oldBinary.Version, strings.Join(diffs, "\n"))
 			}

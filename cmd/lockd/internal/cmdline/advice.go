@@ -40,6 +40,7 @@ var foreignWords = []struct {
 	{"lock", "-x --exclusive", "locks are exclusive by default, so omit this flag"},
 	{"lock", "-s", "to acquire a shared lock, use --shared"},
 	{"lock", "--nb --nonblock --nonblocking", "to fail if the lock is not available, use --try"},
+	{"history", "--failed --failures", "to list unfinished runs, use --outcome failed,interrupted"},
 }
 
 // explainUnknown returns a message suffix for an unknown command or flag. The suffix is advice if

@@ -108,6 +108,9 @@ func formatWaitStatus(e client.Explanation, width int) string {
 		return prefix + formatObstacle(e, "")
 	}
 	h := e.Lock.Holders[0]
+	if h.Retained != client.EndUnknown {
+		return prefix + apitypes.DescribeRetained(h.Retained, h.Result, h.Left)
+	}
 	prefix += "held by "
 	suffix := " for " + apitypes.ApproxDuration(h.Since)
 	if output.IsSilent(h) {
