@@ -13,7 +13,7 @@ import { callLater } from "./real-time.js";
 import type { Session } from "./session.js";
 import type { WaitSpan } from "./telemetry.js";
 import { checkLeaseTTL, invalid } from "./validate.js";
-import { checkOutcome, type Grant, getRequest, MODES, readGrant, readHolderTraces } from "./views.js";
+import { checkOutcome, type Grant, getRequest, MODES, readBlockers, readGrant, readHolderTraces } from "./views.js";
 import { warn } from "./warnings.js";
 import { Code, type Fields, FOREVER, NO_ID, nanoseconds, Type } from "./wire.js";
 
@@ -29,6 +29,7 @@ export class Acquisition {
   readonly #params: LockParams;
   readonly #startTime: number;
   readonly #ancestors: BaseHold[];
+  readonly #isCandidate: boolean;
   #span: WaitSpan | undefined;
   #queued = false;
   /** Aborts when the request fails. */
@@ -36,10 +37,16 @@ export class Acquisition {
   /** Ends the minimum hold of a grant that arrived as the call was aborted. */
   #endMinHold: (() => Promise<void>) | undefined;
 
-  constructor(context: Context, names: string | readonly string[], options: LockOptions<Duration>) {
+  constructor(
+    context: Context,
+    names: string | readonly string[],
+    options: LockOptions<Duration>,
+    { isCandidate = false }: { isCandidate?: boolean } = {},
+  ) {
     this.#context = context;
     this.#names = checkNames(names);
     this.#options = options;
+    this.#isCandidate = isCandidate;
     this.#params = resolveLockParams(options);
     this.#startTime = context.clock.now();
     this.#ancestors = options.parent instanceof BaseHold ? options.parent.activeAncestry() : [];
@@ -68,7 +75,14 @@ export class Acquisition {
       session.lastMinHoldToken = Math.max(session.lastMinHoldToken, grant.token);
       if (!reentry) this.#endMinHold = () => releaseRetained(this.#context, session, this.#names[0], grant.token);
     }
-    return new SessionLock(this.#context, this.#names, grant, session, { id: owner, mode: this.#params.mode });
+    return new SessionLock(
+      this.#context,
+      this.#names,
+      grant,
+      session,
+      { id: owner, mode: this.#params.mode },
+      this.#span,
+    );
   }
 
   lease(duration: Duration): Promise<Lease> {
@@ -157,7 +171,7 @@ export class Acquisition {
     if (lockDelay > 0 && !leaseTTL) session.lockDelayName = this.#names[0];
     const trace = this.#span?.trace;
     // A hold without metadata inherits the metadata of its session.
-    const metadata = trace || leaseTTL ? this.#context.metadata(trace) : null;
+    const metadata = trace || leaseTTL || this.#isCandidate ? this.#context.metadata(trace, this.#isCandidate) : null;
     const fields = (): Value[] => [
       this.#names,
       MODES.indexOf(mode) + 1,
@@ -183,6 +197,7 @@ export class Acquisition {
       { type, name: this.#names[0], trace, fields, onQueued, prepare: () => this.#prepare(), unsupportedOptionError },
       signal,
     );
+    this.#span?.answered(session, readBlockers(outcome));
     return readGrant(checkOutcome(outcome, ...this.#names));
   }
 

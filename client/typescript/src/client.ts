@@ -16,7 +16,7 @@ import {
   setLeaseValue,
   takeLease,
 } from "./lease.js";
-import type { Lock } from "./lock.js";
+import { type Lock, SessionLock } from "./lock.js";
 import type { LeaseOptions, LockOptions } from "./lock-options.js";
 import { isOptions, typeName } from "./options.js";
 import { SharedOptions } from "./shared-options.js";
@@ -97,7 +97,8 @@ export class Client implements AsyncDisposable {
 
   /**
    * Runs `work` while holding a lock, and then releases the lock. It rejects if the lock was lost
-   * or the client was closed while `work` ran.
+   * or the client was closed while `work` ran. The release reports whether `work` succeeded, failed
+   * or was interrupted.
    */
   async withLock<T>(
     names: string | readonly string[],
@@ -118,10 +119,11 @@ export class Client implements AsyncDisposable {
       throw invalid("work type", typeName(work), `a function, as in ${signatures.WITH_LOCK.usage}`);
     rejectGenerator("work", work);
     const context = this.#context;
-    await using lock = await this.lock(names, this.#options.checkRequest(signatures.WITH_LOCK, options, extra));
+    const checked = this.#options.checkRequest(signatures.WITH_LOCK, options, extra);
+    await using lock = await this.lock(names, checked);
     lock.signal.throwIfAborted();
     using _ = context.work.track();
-    const result = await work(lock);
+    const result = await (lock instanceof SessionLock ? lock.run(work, checked.signal) : work(lock)); // or a mock
     if (hasCode(lock.signal.reason, "released")) return result;
     lock.signal.throwIfAborted();
     // A not-held error means that the lock was revoked and the notification has not arrived yet.
@@ -157,8 +159,8 @@ export class Client implements AsyncDisposable {
   /** Releases the lease identified by `ref`, like `Lease.release`. */
   async releaseLease(ref: string, options?: ReleaseOptions, ...extra: never[]): Promise<void> {
     const parsed = parseRef(ref);
-    const { delay, signal } = readReleaseOptions(this.#context, parsed, options, extra);
-    await this.#context.finish(releaseLease(this.#context, parsed, delay), signal);
+    const { delay, result, signal } = readReleaseOptions(this.#context, parsed, options, extra);
+    await this.#context.finish(releaseLease(this.#context, parsed, delay, result), signal);
   }
 
   /** Replaces the value of the lease identified by `ref`. It does not renew the lease. */
@@ -193,7 +195,7 @@ export class Client implements AsyncDisposable {
   /** Returns the leader of an election, or undefined if there is no leader. */
   async leader(name: string, options?: GetOptions, ...extra: never[]): Promise<Holder | undefined> {
     const info = await this.get(name, this.#options.check(signatures.LEADER, options, extra));
-    return info?.holders.find(({ mode }) => mode === "exclusive");
+    return info?.holders.find(({ mode, retained }) => mode === "exclusive" && !retained);
   }
 
   /**
@@ -202,7 +204,7 @@ export class Client implements AsyncDisposable {
    */
   observe(name: string, options?: CallOptions, ...extra: never[]): AsyncGenerator<Holder | undefined, void> {
     const { signal } = this.#options.check(signatures.OBSERVE, options, extra);
-    return leaders(this.watch(name, { signal, current: true }));
+    return leaders(this.watch(name, { signal, current: true }), () => this.get(name, { signal }));
   }
 
   /**

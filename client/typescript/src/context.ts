@@ -84,8 +84,8 @@ export class Context {
     return ++this.#lastOwner;
   }
 
-  metadata(trace?: Buffer): Buffer {
-    return encode([this.config.identity, hostname(), process.pid, trace ?? null, this.config.program]);
+  metadata(trace?: Buffer, isCandidate = false): Buffer {
+    return encode([this.config.identity, hostname(), process.pid, trace ?? null, this.config.program, isCandidate]);
   }
 
   /**

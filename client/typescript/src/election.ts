@@ -5,8 +5,9 @@ import type { Duration } from "./duration.js";
 import { hasCode, YieldedError } from "./errors.js";
 import type { Lock, SessionLock } from "./lock.js";
 import type { LockOptions } from "./lock-options.js";
+import type { Result } from "./result.js";
 import { checkDuration, invalid } from "./validate.js";
-import { type Holder, omitEmpty, readLockInfo } from "./views.js";
+import { type Holder, type LockInfo, omitEmpty, readLockInfo } from "./views.js";
 import type { WatchEvent } from "./watch.js";
 import { Type } from "./wire.js";
 
@@ -61,7 +62,14 @@ async function* leaderships(
       if (yieldAfter !== undefined)
         yieldToHigherPriority(context, lock, priority, checkDuration("yieldAfter", yieldAfter)).catch(ignore);
       const startTime = context.clock.now();
-      yield lock;
+      let result: Result | undefined;
+      try {
+        yield lock;
+        result = { outcome: "succeeded" };
+      } finally {
+        // A generator cannot distinguish an exception in the loop body from `break` or `return`.
+        lock.endWork(result ?? (lock.signal.aborted ? { outcome: "interrupted" } : undefined));
+      }
       if (context.clock.now() - startTime >= STABLE_LEADERSHIP) attempt = 0;
     }
     await sleep(backoff(attempt), signal);
@@ -72,7 +80,7 @@ async function* leaderships(
 async function elect(context: Context, name: string, options: LockOptions<Duration>): Promise<SessionLock> {
   for (let attempt = 0; ; attempt++) {
     try {
-      return await new Acquisition(context, name, options).lock();
+      return await new Acquisition(context, name, options, { isCandidate: true }).lock();
     } catch (error) {
       if (!hasCode(error, "lost", "broken") || options.parent?.held === false) throw error;
     }
@@ -107,8 +115,22 @@ async function yieldToHigherPriority(
   }
 }
 
+/** Reports whether a hold is retained, which events do not show. It returns false in an outage. */
+async function isRetained({ token }: Holder, get: () => Promise<LockInfo | undefined>): Promise<boolean> {
+  try {
+    const info = await get();
+    return Boolean(info?.holders.find((holder) => holder.token === token)?.retained);
+  } catch (error) {
+    if (!hasCode(error, "unavailable", "tls")) throw error;
+    return false;
+  }
+}
+
 /** Converts the events of a lock, starting with its current state, into leader changes. */
-export async function* leaders(events: AsyncIterable<WatchEvent>): AsyncGenerator<Holder | undefined, void> {
+export async function* leaders(
+  events: AsyncIterable<WatchEvent>,
+  get: () => Promise<LockInfo | undefined>,
+): AsyncGenerator<Holder | undefined, void> {
   let leader: Holder | undefined;
   let reported: string | undefined;
   let complete = false;
@@ -118,6 +140,7 @@ export async function* leaders(events: AsyncIterable<WatchEvent>): AsyncGenerato
       complete = false;
     } else if (event.kind === "current") {
       complete = true;
+      if (leader && (await isRetained(leader, get))) leader = undefined;
     } else if ((event.kind === "granted" || event.kind === "value") && event.mode === "exclusive") {
       const { identity, host, pid, program, account, traceId, mode, since, value, token } = event;
       leader = { identity, host, pid, ...omitEmpty({ program, account, traceId }), mode, since, value, token };

@@ -3,6 +3,7 @@ import type { CallOptions, Context } from "./context.js";
 import { hasCode, type LockdError, messageOf } from "./errors.js";
 import { checkOptions, isOptions, type Signature, unchecked } from "./options.js";
 import { startTimer, stopTimer } from "./real-time.js";
+import { checkResult, type Result, type ResultOptions, SET_RESULT } from "./result.js";
 import type { EndReason, Grant } from "./views.js";
 import { warnOnce } from "./warnings.js";
 
@@ -29,6 +30,11 @@ export interface Hold extends AsyncDisposable {
     /** The fencing token of the previous hold. */
     readonly token: number;
   };
+  /**
+   * The outcome and exit code of the work under the previous hold, or undefined if they are unknown.
+   * A hold that was lost before its holder reported a result counts as `interrupted`.
+   */
+  readonly previousResult?: Result | undefined;
   /** The number of requests that were still queued behind this one when the lock was granted. */
   readonly behind: number;
   /** The zero-based slot number, or undefined if the lock has no slots. */
@@ -44,9 +50,16 @@ export interface Hold extends AsyncDisposable {
   readonly remaining: number;
   /**
    * Releases the hold. It is idempotent, and rejects if the hold was already lost. If the call is
-   * aborted, the release continues in the background.
+   * aborted, the release continues in the background. It reports the result in the options, or else
+   * that of `setResult`. If the result is invalid, the call rejects and releases nothing.
    */
-  release(options?: CallOptions): Promise<void>;
+  release(options?: CallOptions & ResultOptions): Promise<void>;
+  /**
+   * Sets the result that the release reports, without contacting the cluster. In `withLock`,
+   * `runOnce` and a campaign, it replaces the result of the work unless the lock is lost. Every hold
+   * that a client returns has this method. It is optional so that existing mocks remain valid.
+   */
+  setResult?(result: Result): void;
 }
 
 /** The maximum of `BaseHold.pollInterval`. It is the safety margin of the shortest session TTL. */
@@ -65,6 +78,7 @@ export abstract class BaseHold implements Hold {
   readonly token: number;
   readonly floor: number;
   readonly previous: Grant["previous"];
+  readonly previousResult: Result | undefined;
   /** The number of waiters that remained in the queue at the time of the grant. */
   readonly behind: number;
   readonly slot: number | undefined;
@@ -72,6 +86,7 @@ export abstract class BaseHold implements Hold {
   readonly #controller = new Scope();
   #ancestors: readonly BaseHold[] = [];
   #endReason: LockdError | undefined;
+  #result: Result | undefined;
   #notified = false;
   #timer: NodeJS.Timeout | undefined;
 
@@ -82,6 +97,7 @@ export abstract class BaseHold implements Hold {
     this.token = grant.token;
     this.floor = grant.floor;
     this.previous = grant.previous;
+    this.previousResult = grant.previousResult;
     this.behind = grant.behind;
     this.slot = grant.slot;
     checkBeforeReads(this.#controller.signal, () => {
@@ -94,7 +110,7 @@ export abstract class BaseHold implements Hold {
   /** Ends the hold if its deadline has expired. */
   protected abstract check(): void;
   protected abstract get validUntil(): number;
-  abstract release(options?: CallOptions): Promise<void>;
+  abstract release(options?: CallOptions & ResultOptions): Promise<void>;
 
   /**
    * How often a lease or a revoked lock checks its deadline, in milliseconds. It must poll the clock
@@ -130,6 +146,24 @@ export abstract class BaseHold implements Hold {
 
   get remaining(): number {
     return this.held ? Math.max(this.validUntil - this.#context.clock.now(), 0) : 0;
+  }
+
+  setResult(result: Result, ...extra: never[]): void {
+    this.#result = checkResult(checkOptions(SET_RESULT, result, extra));
+  }
+
+  /** The result that the release reports. */
+  protected get result(): Result | undefined {
+    return this.#result;
+  }
+
+  /**
+   * Records the result of the work that ran under the hold, unless the work has set one. The work
+   * counts as interrupted if the hold was lost or the client was closed first.
+   */
+  endWork(result: Result | undefined): void {
+    this.#result ??= result;
+    if (!this.held && !hasCode(this.#endReason, "released")) this.#result = { ...this.#result, outcome: "interrupted" };
   }
 
   /** Waits for a release request, and rejects if the hold was lost before it. */

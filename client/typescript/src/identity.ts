@@ -5,7 +5,7 @@ import { readlinkSync } from "node:fs";
 import { hostname } from "node:os";
 import { basename, isAbsolute } from "node:path";
 import { getEnvironmentData, isMainThread, setEnvironmentData } from "node:worker_threads";
-import { checkBytes } from "./validate.js";
+import { checkBytes, truncate } from "./validate.js";
 import { warnOnce } from "./warnings.js";
 
 const IDENTITY_VARIABLE = "LOCKD_IDENTITY";
@@ -50,9 +50,7 @@ function identityFromEnv(): string | undefined {
 /** Returns the option or, if it is empty, the name of the main script. */
 export function resolveProgram(option: string | undefined): string {
   const program = checkBytes("program", option ?? "", MAX_PROGRAM).toString();
-  if (program) return program;
-  const buffer = Buffer.alloc(MAX_PROGRAM);
-  return buffer.toString("utf8", 0, buffer.write(defaults.program)); // write omits partial characters
+  return program || truncate(defaults.program, MAX_PROGRAM);
 }
 
 /**

@@ -7,7 +7,9 @@ import { hasCode, type LockBrokenError, LockdError, LockLostError } from "./erro
 import { BaseHold, checkReleaseDelay, type Hold, MAX_POLL_INTERVAL, type Names, releaseSignal } from "./hold.js";
 import { leaseQuery, lookUpLease, type Ref, UNKNOWN_FLOOR } from "./lease-lookup.js";
 import type { Entry } from "./lease-registry.js";
+import { releaseOptionList } from "./option-list.js";
 import { checkOptions } from "./options.js";
+import { type Result, type ResultOptions, resultInOptions } from "./result.js";
 import { RELEASE_LEASE, renewSignature, SET_VALUE } from "./signatures.js";
 import type { Response } from "./transport.js";
 import { checkBytes, checkDuration, checkLeaseTTL, checkName, DAY } from "./validate.js";
@@ -15,7 +17,7 @@ import { checkOutcome, type Grant, readBreak, readGrant, readLeaseTokens } from 
 import { Code, nanoseconds, Type } from "./wire.js";
 
 /** The options of the release of a lease. */
-export interface ReleaseOptions extends CallOptions {
+export interface ReleaseOptions extends CallOptions, ResultOptions {
   /**
    * Keeps the lock unavailable for this long, and at most until the lease would have expired. The
    * lease itself ends immediately.
@@ -63,19 +65,20 @@ export function parseRef(text: string): Ref {
   return [checkName(name), Buffer.from(id, "hex"), Number(token)];
 }
 
-/** Returns the delay and the signal. Only a mistake in `after` is an error. */
+/** Validates the options of a release. Only a mistake in `after` or in the result is an error. */
 export function readReleaseOptions(
   context: Context,
   [, id, token]: Ref,
   options: ReleaseOptions | undefined,
   extra: readonly unknown[],
-): { delay: number; signal: AbortSignal | undefined } {
+): { delay: number; result: Result | undefined; signal: AbortSignal | undefined } {
+  let delay: number | undefined;
   try {
     checkReleaseDelay(RELEASE_LEASE, options, extra);
-    const delay = checkDuration("after", options?.after ?? 0, 0, 30 * DAY);
-    return { delay, signal: releaseSignal(RELEASE_LEASE, options) };
+    delay = checkDuration("after", options?.after ?? 0, 0, 30 * DAY);
+    return { delay, result: resultInOptions(options), signal: releaseSignal(RELEASE_LEASE, options) };
   } catch (error) {
-    for (const lease of context.leases.handles(token, id)) lease.keepOnDispose();
+    if (delay !== 0) for (const lease of context.leases.handles(token, id)) lease.keepOnDispose();
     throw error;
   }
 }
@@ -123,8 +126,9 @@ export class LeaseImpl extends BaseHold implements Lease, Entry {
   }
 
   override async release(options?: ReleaseOptions, ...extra: never[]): Promise<void> {
-    const { delay, signal } = readReleaseOptions(this.context, this.#ref, options, extra);
-    await this.awaitRelease(this.#released ?? releaseLease(this.context, this.#ref, delay), signal);
+    const { delay, result, signal } = readReleaseOptions(this.context, this.#ref, options, extra);
+    if (result) this.setResult(result);
+    await this.awaitRelease(this.#released ?? releaseLease(this.context, this.#ref, delay, this.result), signal);
   }
 
   /** Releases the lease, unless that would turn a failed delayed release into an immediate one. */
@@ -327,21 +331,21 @@ export async function setLeaseValue(
  * Releases a lease, retrying until the cluster responds or the client is closed. The lock stays
  * unavailable for `delay` milliseconds.
  */
-export function releaseLease(context: Context, ref: Ref, delay = 0): Promise<void> {
+export function releaseLease(context: Context, ref: Ref, delay = 0, result?: Result): Promise<void> {
   const [, id, token] = ref;
-  // The handles must have the result before they end, because a listener may release them again.
-  const result = deferred();
-  for (const lease of context.leases.handles(token, id)) lease.handleRelease(result.promise, delay > 0);
-  sendRelease(context, ref, delay).then(result.resolve, result.reject);
-  return result.promise;
+  // The handles must have the promise before they end, because a listener may release them again.
+  const released = deferred();
+  for (const lease of context.leases.handles(token, id)) lease.handleRelease(released.promise, delay > 0);
+  sendRelease(context, ref, delay, result).then(released.resolve, released.reject);
+  return released.promise;
 }
 
-async function sendRelease(context: Context, ref: Ref, delay: number): Promise<void> {
+async function sendRelease(context: Context, ref: Ref, delay: number, result: Result | undefined): Promise<void> {
   const [name, , token] = ref;
   let attempts = 0;
   const fields = () => {
     attempts++;
-    return delay ? [...ref, nanoseconds(delay)] : ref;
+    return [...ref, nanoseconds(delay), releaseOptionList(result)];
   };
   const trace = context.telemetry.currentTrace();
   const type = delay ? Type.ReleaseLeaseAfter : Type.ReleaseLease;

@@ -4,10 +4,14 @@ import type { Duration } from "./duration.js";
 import { LockdError } from "./errors.js";
 import { BaseHold, checkBeforeReads, checkReleaseDelay, type Hold, type Names, releaseSignal } from "./hold.js";
 import type { Value } from "./msgpack.js";
+import { releaseOptionList } from "./option-list.js";
 import { checkOptions } from "./options.js";
+import { callLater } from "./real-time.js";
+import { type Result, type ResultOptions, resultInOptions, resultOfError } from "./result.js";
 import type { Revocation } from "./revocations.js";
 import type { HoldListener, Session } from "./session.js";
 import { HAND_OVER, NOMINATE, RELEASE, SET_VALUE } from "./signatures.js";
+import type { HoldSpan, WaitSpan } from "./telemetry.js";
 import { checkBytes, checkDuration } from "./validate.js";
 import { checkOutcome, type Grant, type Mode, parseWaiterId, type Waiter } from "./views.js";
 import { Code, type Fields, NO_ID, Type } from "./wire.js";
@@ -55,18 +59,18 @@ export class SessionLock extends BaseHold implements Lock, HoldListener {
   readonly #session: Session;
   readonly #owner: Owner;
   readonly #breaking = new AbortController();
-  readonly #endSpan: (reason: unknown) => void;
+  readonly #span: HoldSpan | undefined;
   #revocation: Revocation | undefined;
   #released: Promise<void> | undefined;
   /** Callbacks that wake the pending `handOver` calls. */
   #onSuccessorReady: Set<() => void> | undefined;
 
-  constructor(context: Context, names: Names, grant: Grant, session: Session, owner: Owner) {
+  constructor(context: Context, names: Names, grant: Grant, session: Session, owner: Owner, wait?: WaitSpan) {
     super(context, names, grant);
     this.#session = session;
     this.#owner = owner;
     checkBeforeReads(this.#breaking.signal, () => this.#reportBreak());
-    this.#endSpan = context.telemetry.startHold(names, grant.token);
+    this.#span = wait?.startHold(grant.token, session);
     session.addHold(this);
   }
 
@@ -79,11 +83,25 @@ export class SessionLock extends BaseHold implements Lock, HoldListener {
     return session === this.#session ? this.#owner : undefined;
   }
 
-  override async release(options?: CallOptions, ...extra: never[]): Promise<void> {
+  /** Runs a function in the span of the hold, and records its result. `signal` may abort it. */
+  async run<T>(work: (lock: Lock) => T | Promise<T>, signal: AbortSignal | undefined): Promise<T> {
+    try {
+      const value = await (this.#span ? this.#span.run(() => work(this)) : work(this));
+      this.endWork({ outcome: "succeeded" });
+      return value;
+    } catch (error) {
+      this.endWork(resultOfError(error, [this.signal, signal]));
+      throw error;
+    }
+  }
+
+  override async release(options?: CallOptions & ResultOptions, ...extra: never[]): Promise<void> {
     checkReleaseDelay(RELEASE, options, extra);
+    const result = resultInOptions(options);
     const signal = releaseSignal(RELEASE, options);
+    if (result) this.setResult(result);
     if (this.held) this.end(new LockdError("released", `${this.name} was released`));
-    this.#released ??= this.#sendRelease();
+    this.#released ??= this.#sendRelease(this.result);
     await this.awaitRelease(this.#released, signal);
   }
 
@@ -156,15 +174,20 @@ export class SessionLock extends BaseHold implements Lock, HoldListener {
 
   protected override onEnd(reason: LockdError): void {
     this.#session.removeHold(this);
-    this.#endSpan(reason);
+    this.#span?.stop(reason, this.#revocation?.error);
+    // Span processors run after all holds of a session have ended, and must not delay a release.
+    if (reason.code !== "released") callLater(() => this.#span?.end(this.result));
     this.handleSuccessorReady();
   }
 
-  async #sendRelease(): Promise<void> {
+  async #sendRelease(result: Result | undefined): Promise<void> {
+    using _ = result && this.#session.reports.track();
     try {
-      checkOutcome(await this.#command(Type.Release), this.name);
+      checkOutcome(await this.#command(Type.Release, [releaseOptionList(result, this.#span?.trace)]), this.name);
     } catch (error) {
       if (this.#session.check()) throw error; // Otherwise the lock ends with the session.
+    } finally {
+      this.#span?.end(result);
     }
   }
 

@@ -116,7 +116,10 @@ async function run(name: string, { atLeast, timeout, client }: Settings, job: ()
   let started = false;
   const work = (lock: Lock) => {
     // If the event loop was blocked, the response can arrive before the overdue timer fires.
-    if (clock.now() - start > timeout) throw late();
+    if (clock.now() - start > timeout) {
+      lock.setResult?.({ outcome: "interrupted" });
+      throw late();
+    }
     started = true;
     return running.run(lock, job);
   };

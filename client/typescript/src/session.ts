@@ -1,13 +1,14 @@
-import { randomBytes } from "node:crypto";
+import { createHash, randomBytes } from "node:crypto";
 import { backoff, ignore, Scope, sleep } from "./abort.js";
 import { type Clock, safetyMargin, validityPeriod } from "./clock.js";
 import { type CommandSession, Commands } from "./commands.js";
 import type { Config, SessionState } from "./config.js";
 import type { Connection } from "./connection.js";
 import { type LockdError, LockLostError } from "./errors.js";
+import { LOST } from "./option-list.js";
 import { callLater, startTimer, stopTimer } from "./real-time.js";
 import { type Revocation, Revocations } from "./revocations.js";
-import type { RunningWork } from "./running-work.js";
+import { RunningWork } from "./running-work.js";
 import type { Listener, Response, Transport } from "./transport.js";
 import { checkOutcome, readBreak } from "./views.js";
 import { Code, type Fields, incarnationsDiffer, type Message, nanoseconds, Type } from "./wire.js";
@@ -59,6 +60,8 @@ export interface HoldListener {
 export class Session implements Listener, CommandSession {
   readonly ref: readonly [id: Buffer, index: number];
   readonly commands: Commands;
+  /** The pending releases that carry a result. */
+  readonly reports: RunningWork = new RunningWork();
   /** Set when the session ends. Resolves when it has ended in the cluster, or a request fails. */
   closed: Promise<unknown> | undefined;
   /** The highest token of a lock with a minimum hold time that a caller has received. */
@@ -119,6 +122,13 @@ export class Session implements Listener, CommandSession {
   /** Aborts when the session is left to its Close request. Running work can delay that. */
   get abandoned(): AbortSignal {
     return this.#abandoned.signal;
+  }
+
+  /** The hexadecimal ID under which other clients see the session. The real ID is a secret. */
+  get publicId(): string {
+    const [id, index] = this.ref;
+    const hash = createHash("sha256").update(id).digest("hex");
+    return Buffer.from("publ").toString("hex") + index.toString(16).padStart(16, "0") + hash.slice(0, 8);
   }
 
   get validUntil(): number {
@@ -281,10 +291,15 @@ export class Session implements Listener, CommandSession {
 
   readonly #close = (): void => {
     const { closing, work } = this.#context;
-    this.#end(closing.reason, work.idle ? undefined : work.finished());
+    // Close could overtake a release, and would then end the hold without its result.
+    const isIdle = work.idle && this.reports.idle;
+    this.#end(closing.reason, isIdle ? undefined : work.finished().then(() => this.reports.finished()));
   };
 
-  /** Ends all holds now, and releases them after `work` and then `delay`, if that is finite. */
+  /**
+   * Ends all holds now, and releases them after `work` and then `delay`, if that is finite. A delay
+   * means that the holds were lost, so they end as expired.
+   */
   #end(reason: LockdError, work?: Promise<unknown>, delay = 0): void {
     const { transport, closing } = this.#context;
     stopTimer(this.#timer);
@@ -295,7 +310,7 @@ export class Session implements Listener, CommandSession {
       this.#abandoned.abort(reason);
       if (delay === Infinity) return await this.#awaitExpiry();
       if (delay > 0) await sleep(delay, undefined);
-      await transport.request({ type: Type.Close, fields: () => [this.ref] });
+      await transport.request({ type: Type.Close, fields: () => [this.ref, delay > 0 ? LOST : null] });
     });
     this.closed = this.#context.background(close).catch(ignore);
     if (!work) this.#abandoned.abort(reason);

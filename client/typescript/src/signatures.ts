@@ -20,6 +20,7 @@ import {
   typeName,
   unchecked,
 } from "./options.js";
+import { RESULT_RULES } from "./result.js";
 import { invalid } from "./validate.js";
 
 const ABORT: Hint = { keys: /^(abort|cancel)|^(controller|ctx)$/, advice: "use signal", option: "signal" };
@@ -228,7 +229,7 @@ const hasDelay = (value: unknown): boolean => isDelay(isOptions(value) ? value.a
 
 export const RELEASE: Signature = {
   call: "release",
-  rules: { signal },
+  rules: { signal, ...RESULT_RULES },
   // atLeast and lockDelay are not listed, because they may be the options of the request.
   hints: [
     {
@@ -243,7 +244,7 @@ export const RELEASE: Signature = {
 
 export const RELEASE_LEASE: Signature = {
   call: "release",
-  rules: { signal, after: unchecked },
+  rules: { signal, after: unchecked, ...RESULT_RULES },
   hints: [
     {
       keys: /^((lock|release)?delay|releaseafter|atleast|keep)/,

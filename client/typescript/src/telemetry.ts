@@ -2,9 +2,10 @@ import { createRequire } from "node:module";
 import { performance } from "node:perf_hooks";
 import type * as otel from "@opentelemetry/api";
 import { ignore } from "./abort.js";
-import { hasCode, LockLostError, messageOf } from "./errors.js";
+import { hasCode, type LockdError, LockLostError, messageOf } from "./errors.js";
 import { callLater } from "./real-time.js";
-import type { Grant, HolderTrace, Mode } from "./views.js";
+import type { Result } from "./result.js";
+import type { Blocker, Grant, Mode } from "./views.js";
 import { warnOnce } from "./warnings.js";
 
 const SCOPE = "lockd";
@@ -17,13 +18,21 @@ const SECONDS = {
   },
 };
 
-export interface WaitSpan {
-  /** The trace context in wire format. */
-  trace: Buffer | undefined;
-  /** Links the span to the holders' spans. It calls `readHolders` only if the span is recording. */
-  queued(ahead: number, readHolders: () => Promise<HolderTrace[]>): void;
-  granted(grant: Grant): void;
-  failed(error: unknown): void;
+interface TracedSession {
+  readonly publicId: string;
+}
+
+interface Instruments {
+  provider: otel.MeterProvider;
+  wait: otel.Histogram;
+  hold: otel.Histogram;
+  lost: otel.Counter;
+}
+
+/** The functions that spans need from the telemetry of their client. */
+interface Recorder {
+  api: typeof otel;
+  metrics(): Instruments;
 }
 
 /**
@@ -32,88 +41,23 @@ export interface WaitSpan {
  */
 export class Telemetry {
   readonly #api = sharedAPI();
-  #instruments:
-    | { provider: otel.MeterProvider; wait: otel.Histogram; hold: otel.Histogram; lost: otel.Counter }
-    | undefined;
+  #instruments: Instruments | undefined;
 
   currentTrace(): Buffer | undefined {
-    return isolated(() => this.#encode(this.#api?.trace.getActiveSpan()));
+    const api = this.#api;
+    return api && isolated(() => encodeTrace(api, api.trace.getActiveSpan()));
   }
 
   startWait(names: readonly string[], mode: Mode): WaitSpan | undefined {
     const api = this.#api;
-    const span = api && isolated(() => this.#startWait(api, names, mode));
-    if (!span) return undefined;
-    let ended = false;
-    const end = (record: () => void): void => {
-      if (!ended) isolated(record);
-      ended = true;
-    };
-    return {
-      trace: span.trace,
-      queued: (ahead, readHolders) => callLater(() => isolated(() => span.queued(ahead, readHolders))),
-      granted: (grant) => end(() => span.granted(grant)),
-      failed: (error) => end(() => span.failed(error)),
-    };
-  }
-
-  /**
-   * Returns the function to call when the hold ends. It ends the span later, so that span
-   * processors run after all holds of a session have ended.
-   */
-  startHold(names: readonly string[], token: number): (reason: unknown) => void {
-    const api = this.#api;
-    const end = api && isolated(() => this.#startHold(api, names, token));
-    return end ? (reason) => callLater(() => isolated(() => end(reason))) : ignore;
-  }
-
-  #startWait(api: typeof otel, names: readonly string[], mode: Mode): WaitSpan {
-    const startTime = performance.now();
-    const attributes = { "lockd.lock.name": [...names], "lockd.lock.mode": mode };
-    const span = api.trace.getTracer(SCOPE).startSpan("lockd.lock.wait", { kind: api.SpanKind.CLIENT, attributes });
-    const end = (outcome: string): void => {
-      this.#metrics(api).wait.record((performance.now() - startTime) / 1000, { "lockd.outcome": outcome });
-      span.end();
-    };
-    return {
-      trace: this.#encode(span),
-      queued(ahead, readHolders) {
-        if (!span.isRecording()) return;
-        span.setAttribute("lockd.queue.ahead", ahead);
-        readHolders()
-          .then((holders) => linkHolders(span, holders))
-          .catch(ignore);
-      },
-      granted({ token, previous }) {
-        span.setAttributes({ "lockd.token": token, "lockd.previous": previous.how });
-        end("acquired");
-      },
-      failed(error) {
-        const contended = hasCode(error, "not-acquired");
-        if (!contended) span.setStatus({ code: api.SpanStatusCode.ERROR, message: messageOf(error) });
-        end(contended ? "not_acquired" : "error");
-      },
-    };
-  }
-
-  #startHold(api: typeof otel, names: readonly string[], token: number): (reason: unknown) => void {
-    const startTime = performance.now();
-    const attributes = { "lockd.lock.name": [...names], "lockd.token": token };
-    const span = api.trace.getTracer(SCOPE).startSpan("lockd.lock.hold", { attributes });
-    return (reason) => {
-      const { hold, lost } = this.#metrics(api);
-      hold.record((performance.now() - startTime) / 1000);
-      if (hasCode(reason, "lost")) lost.add(1);
-      if (reason instanceof LockLostError) span.setStatus({ code: api.SpanStatusCode.ERROR, message: reason.message });
-      span.end();
-    };
+    return api && isolated(() => new WaitSpan({ api, metrics: () => this.#metrics(api) }, names, mode));
   }
 
   /**
    * Returns the instruments of the current provider, which may be registered after the client is
    * created.
    */
-  #metrics(api: typeof otel) {
+  #metrics(api: typeof otel): Instruments {
     const provider = api.metrics.getMeterProvider();
     if (this.#instruments?.provider !== provider) {
       const meter = provider.getMeter(SCOPE);
@@ -126,12 +70,144 @@ export class Telemetry {
     }
     return this.#instruments;
   }
+}
 
-  #encode(span: otel.Span | undefined): Buffer | undefined {
-    const context = span?.spanContext();
-    if (!context || !this.#api?.isSpanContextValid(context)) return undefined;
-    return Buffer.concat([Buffer.from(context.traceId + context.spanId, "hex"), Uint8Array.of(context.traceFlags)]);
+/** The span of a request for a lock or lease. Its methods never throw. */
+export class WaitSpan {
+  /** The trace context in wire format. */
+  readonly trace: Buffer | undefined;
+  readonly #recorder: Recorder;
+  readonly #startTime = performance.now();
+  readonly #attributes: otel.Attributes;
+  readonly #span: otel.Span;
+  #session: TracedSession | undefined;
+  #blockers: Blocker[] = [];
+  /** The holders at the start of the wait. They replace the blockers if the node lists none. */
+  #holders: Blocker[] = [];
+  #ended = false;
+
+  constructor(recorder: Recorder, names: readonly string[], mode: Mode) {
+    const { api } = recorder;
+    this.#recorder = recorder;
+    this.#attributes = { "lockd.lock.name": names[0], "lockd.lock.mode": mode };
+    if (names.length > 1) this.#attributes["lockd.lock.names"] = [...names];
+    const options = { kind: api.SpanKind.CLIENT, attributes: { ...this.#attributes } };
+    this.#span = api.trace.getTracer(SCOPE).startSpan("lockd.lock.wait", options);
+    this.trace = encodeTrace(api, this.#span);
   }
+
+  /** Records the queue position. It calls `readHolders` only if the span is recording. */
+  queued(ahead: number, readHolders: () => Promise<Blocker[]>): void {
+    const record = async (): Promise<void> => {
+      if (!this.#span.isRecording()) return;
+      this.#span.setAttribute("lockd.queue.ahead", ahead);
+      this.#holders = await readHolders();
+    };
+    callLater(() => record().catch(ignore));
+  }
+
+  /** Records the final response to the request. */
+  answered(session: TracedSession, blockers: Blocker[]): void {
+    this.#session = session;
+    this.#blockers = blockers;
+  }
+
+  granted({ token, previous }: Grant): void {
+    this.#end("acquired", (span) => {
+      span.setAttributes({ ...grantAttributes(token, this.#session), "lockd.previous": previous.how });
+    });
+  }
+
+  failed(error: unknown): void {
+    const code = this.#recorder.api.SpanStatusCode.ERROR;
+    if (hasCode(error, "not-acquired")) this.#end("not_acquired", ignore);
+    else this.#end("error", (span) => span.setStatus({ code, message: messageOf(error) }));
+  }
+
+  /** Starts the span of the granted hold. Its parent is the caller's span, or else the wait span. */
+  startHold(token: number, session: TracedSession): HoldSpan | undefined {
+    const { trace, context } = this.#recorder.api;
+    return isolated(() => {
+      const caller = trace.getActiveSpan()?.spanContext();
+      const hasCaller = caller && trace.isSpanContextValid(caller);
+      const parent = hasCaller ? context.active() : trace.setSpan(context.active(), this.#span);
+      const span = trace.getTracer(SCOPE).startSpan("lockd.lock.hold", { attributes: this.#attributes }, parent);
+      if (span.isRecording()) span.setAttributes(grantAttributes(token, session));
+      return new HoldSpan(this.#recorder, span);
+    });
+  }
+
+  #end(outcome: string, describe: (span: otel.Span) => void): void {
+    if (this.#ended) return;
+    this.#ended = true;
+    const span = this.#span;
+    isolated(() => {
+      const attributes = { "lockd.outcome": outcome };
+      this.#recorder.metrics().wait.record((performance.now() - this.#startTime) / 1000, attributes);
+      if (span.isRecording()) {
+        describe(span);
+        span.setAttributes(attributes);
+        for (const blocker of this.#blockers.length > 0 ? this.#blockers : this.#holders) linkBlocker(span, blocker);
+      }
+      span.end();
+    });
+  }
+}
+
+/** The span that lasts from a grant until the end of the hold. */
+export class HoldSpan {
+  /** The trace context in wire format, or undefined if the span is not recorded. */
+  readonly trace: Buffer | undefined;
+  readonly #recorder: Recorder;
+  readonly #startTime = performance.now();
+  readonly #span: otel.Span;
+  /** Set between `stop` and `end`. */
+  #stopped: { time: number; reason: LockdError; pendingBreak: LockdError | undefined } | undefined;
+
+  constructor(recorder: Recorder, span: otel.Span) {
+    this.#recorder = recorder;
+    this.#span = span;
+    this.trace = span.isRecording() ? encodeTrace(recorder.api, span) : undefined;
+  }
+
+  /** Runs a function with this span as the active span. */
+  run<T>(work: () => T): T {
+    const { trace, context } = this.#recorder.api;
+    return context.with(trace.setSpan(context.active(), this.#span), work);
+  }
+
+  /** Notes the end of the hold without running application code. `end` must follow. */
+  stop(reason: LockdError, pendingBreak: LockdError | undefined): void {
+    this.#stopped = { time: performance.now(), reason, pendingBreak };
+  }
+
+  /** Records the hold and runs the span processors. Only the first call has an effect. */
+  end(result: Result | undefined): void {
+    if (!this.#stopped) return;
+    const { time, reason, pendingBreak } = this.#stopped;
+    this.#stopped = undefined;
+    const loss = reason instanceof LockLostError ? reason : undefined;
+    const outcome = loss ? "interrupted" : result?.outcome;
+    const message = (loss ?? pendingBreak)?.message ?? (outcome === "succeeded" ? undefined : outcome);
+    isolated(() => {
+      const { hold, lost } = this.#recorder.metrics();
+      hold.record((time - this.#startTime) / 1000);
+      if (hasCode(reason, "lost")) lost.add(1);
+      if (outcome) this.#span.setAttribute("lockd.outcome", outcome);
+      if (message) this.#span.setStatus({ code: this.#recorder.api.SpanStatusCode.ERROR, message });
+      this.#span.end(time);
+    });
+  }
+}
+
+function grantAttributes(token: number, session: TracedSession | undefined): otel.Attributes {
+  return { "lockd.token": token, "lockd.session.id": session?.publicId };
+}
+
+function encodeTrace(api: typeof otel, span: otel.Span | undefined): Buffer | undefined {
+  const context = span?.spanContext();
+  if (!context || !api.isSpanContextValid(context)) return undefined;
+  return Buffer.concat([Buffer.from(context.traceId + context.spanId, "hex"), Uint8Array.of(context.traceFlags)]);
 }
 
 /** Calls into the application's telemetry, whose exceptions must not affect a lock. */
@@ -144,16 +220,17 @@ function isolated<T>(record: () => T): T | undefined {
   }
 }
 
-function linkHolders(span: otel.Span, holders: HolderTrace[]): void {
-  for (const { token, trace } of holders) {
-    if (!trace || !span.isRecording()) continue;
-    const context = {
-      traceId: trace.toString("hex", 0, 16),
-      spanId: trace.toString("hex", 16, 24),
-      traceFlags: trace.readUInt8(24),
-    };
-    span.addLink({ context, attributes: { "lockd.link": "blocked_by", "lockd.token": token } });
-  }
+function linkBlocker(span: otel.Span, { token, trace, blocked }: Blocker): void {
+  if (!trace) return;
+  const context = {
+    traceId: trace.toString("hex", 0, 16),
+    spanId: trace.toString("hex", 16, 24),
+    traceFlags: trace.readUInt8(24),
+    isRemote: true,
+  };
+  const attributes: otel.Attributes = { "lockd.link": "blocked_by", "lockd.token": token };
+  if (blocked) attributes["lockd.blocked_seconds"] = blocked / 1000;
+  span.addLink({ context, attributes });
 }
 
 let loaded: { api: typeof otel | undefined } | undefined;

@@ -66,6 +66,12 @@ export function checkBytes(label: string, value: string | Uint8Array, max: numbe
   return bytes;
 }
 
+/** Truncates text to at most `max` bytes of UTF-8, at a character boundary. */
+export function truncate(text: string, max: number): string {
+  const buffer = Buffer.alloc(max);
+  return buffer.toString("utf8", 0, buffer.write(text)); // write omits partial characters
+}
+
 /** Throws if a function that must run under a lock is a generator. */
 export function rejectGenerator(label: string, work: unknown): void {
   if (isGeneratorFunction(work)) throw invalid(label, work, "no generator, whose body would run after the release");

@@ -4,11 +4,13 @@ import { createHash } from "node:crypto";
 import { LockBrokenError, wireError } from "./errors.js";
 import { decode, type Value } from "./msgpack.js";
 import { wallClock } from "./real-time.js";
+import { OUTCOMES, type Result } from "./result.js";
 import { invalid } from "./validate.js";
 import { Code, Fields, NO_ID } from "./wire.js";
 
 export const MODES = ["exclusive", "shared", "slot"] as const;
 const END_REASONS = ["unknown", "released", "closed", "expired", "broken", "handed on", "forgotten"] as const;
+const LOSS_REASONS: readonly EndReason[] = ["expired", "broken", "forgotten"];
 const VALIDITIES = ["valid", "stale", "free"] as const;
 const LIVENESS_STATES = ["unknown", "connected", "unresponsive", "disconnected", "lease"] as const;
 /** The size of a trace context: a trace ID, a span ID and one byte of flags. */
@@ -27,6 +29,7 @@ export interface Grant {
   floor: number;
   /** The end reason (`how`) and fencing token of the lock's previous hold. */
   previous: { how: EndReason; token: number };
+  previousResult?: Result | undefined;
   /** The number of waiters that remained in the queue at the time of the grant. */
   behind: number;
   slot: number | undefined;
@@ -96,10 +99,12 @@ export interface Holder extends Waiter {
   /** Set by `get` and `leader` while an operator is breaking the hold. */
   breaking?: PendingBreak;
   /**
-   * Set by `get` and `leader` if the hold has ended, and only its minimum hold time keeps the lock
-   * unavailable. It is the reason the hold ended.
+   * Set by `get` if the hold has ended, and only its minimum hold time or a delayed release keeps
+   * the lock unavailable. It is the reason the hold ended.
    */
   retained?: EndReason;
+  /** The result of the work under a retained hold. It is absent if it is unknown. */
+  result?: Result;
 }
 
 export interface LockSummary {
@@ -162,14 +167,28 @@ export function readBreak(revoked: Fields): LockBrokenError {
   return new LockBrokenError(revoked.string(1), revoked.string(8), revoked.string(9), revoked.string(10));
 }
 
+/** Decodes a result. A hold that was lost before its holder reported one counts as interrupted. */
+function readResult(result: Fields, how: EndReason): Result | undefined {
+  const outcome = OUTCOMES[result.number(0) - 1];
+  if (!outcome) return LOSS_REASONS.includes(how) ? { outcome: "interrupted" } : undefined;
+  const exitCode = result.boolean(1) && { exitCode: result.number(2) };
+  return { outcome, ...exitCode, ...omitEmpty({ message: result.string(3) }) };
+}
+
+/** Decodes the previous hold from an outcome or a lock, which have it at the same positions. */
+function readPrevious(fields: Fields): Pick<Grant, "previous" | "previousResult"> {
+  const end = fields.struct(6);
+  const how = readEndReason(end.number(0));
+  return { previous: { how, token: end.number(1) }, previousResult: readResult(fields.struct(10), how) };
+}
+
 export function readGrant(outcome: Fields): Grant {
-  const previous = outcome.struct(6);
   const slot = outcome.number(7);
   return {
     token: outcome.number(1),
     floor: outcome.number(2),
     behind: outcome.number(5),
-    previous: { how: readEndReason(previous.number(0)), token: previous.number(1) },
+    ...readPrevious(outcome),
     slot: slot > 0 ? slot - 1 : undefined,
   };
 }
@@ -181,14 +200,16 @@ export function readGrant(outcome: Fields): Grant {
 function readMetadata(metadata: Buffer): { client: ClientInfo; trace?: Buffer | undefined } {
   try {
     const fields = new Fields(decode(metadata));
-    const context = fields.bytes(3);
-    const trace =
-      context.length === TRACE_SIZE && context.subarray(0, TRACE_ID_SIZE).some(Boolean) ? context : undefined;
+    const trace = readTrace(fields.bytes(3));
     const origin = omitEmpty({ program: fields.string(4), traceId: trace?.toString("hex", 0, TRACE_ID_SIZE) });
     return { client: { identity: fields.string(0), host: fields.string(1), pid: fields.number(2), ...origin }, trace };
   } catch {
     return { client: { identity: "", host: "", pid: 0 } };
   }
+}
+
+function readTrace(context: Buffer): Buffer | undefined {
+  return context.length === TRACE_SIZE && context.subarray(0, TRACE_ID_SIZE).some(Boolean) ? context : undefined;
 }
 
 export function readClientInfo(metadata: Buffer, account = ""): ClientInfo {
@@ -216,6 +237,12 @@ function readPendingBreak(holder: Fields, epoch: number): PendingBreak {
     reason: holder.string(14),
     until: new Date(epoch + holder.milliseconds(15)),
   };
+}
+
+function readRetained(holder: Fields): Pick<Holder, "retained" | "result"> {
+  const retained = readEndReason(holder.number(19));
+  const result = readResult(holder.struct(22), retained);
+  return { retained, ...(result && { result }) };
 }
 
 export function readSummary(lock: Fields): LockSummary {
@@ -253,7 +280,7 @@ export function readLockInfo(reply: Fields, withLiveness: boolean): LockInfo | u
       ...read(holder, holder.bytes(10), readClientInfo(holder.bytes(11), holder.string(16)), holder.struct(18)),
       token: holder.number(0),
       ...(holder.number(15) !== 0 && { breaking: readPendingBreak(holder, epoch) }),
-      ...(holder.number(19) !== 0 && { retained: readEndReason(holder.number(19)) }),
+      ...(holder.number(19) !== 0 && readRetained(holder)),
     })),
     waiters: lock.structs(8).map((fields) => {
       const waiter = read(
@@ -276,12 +303,24 @@ export function parseWaiterId(waiter: Waiter | undefined): [session: number, seq
   return [Number(session), Number(seq)];
 }
 
-export interface HolderTrace {
+/** A hold for which a request waited. */
+export interface Blocker {
   token: number;
   trace: Buffer | undefined;
+  /** The part of the wait during which the hold existed, in milliseconds. */
+  blocked?: number;
 }
 
-export function readHolderTraces(reply: Fields): HolderTrace[] {
+/** Returns the blockers in the outcome of a wait. Older nodes list none. */
+export function readBlockers(outcome: Fields): Blocker[] {
+  return outcome.structs(11).map((blocker) => ({
+    token: blocker.number(0),
+    trace: readTrace(blocker.bytes(1)),
+    blocked: blocker.milliseconds(2),
+  }));
+}
+
+export function readHolderTraces(reply: Fields): Blocker[] {
   return activeHolders(reply).map((holder) => ({
     token: holder.number(0),
     trace: readMetadata(holder.bytes(11)).trace,
@@ -299,15 +338,14 @@ export function readLease(reply: Fields, token: number): (Grant & { names: strin
   if (!holder) return undefined;
   const lock = reply.struct(5);
   const exclusive = readMode(holder.number(3)) === "exclusive";
-  // Unless the hold is exclusive, other holds may have ended since its grant.
-  const previous = exclusive ? lock.struct(6) : new Fields([]);
   const slot = holder.struct(12).number(0);
   return {
     names: holder.strings(6),
     token,
     floor: exclusive ? token : lock.number(4),
     behind: lock.number(3),
-    previous: { how: readEndReason(previous.number(0)), token: previous.number(1) },
+    // Unless the hold is exclusive, other holds may have ended since its grant.
+    ...readPrevious(exclusive ? lock : new Fields([])),
     slot: slot > 0 ? slot - 1 : undefined,
   };
 }

@@ -8,8 +8,7 @@ import { type AddressInfo, createServer } from "node:net";
 import os from "node:os";
 import { type TestContext, test } from "node:test";
 import { inspect } from "node:util";
-import { createNoopMeter, type Link, trace } from "@opentelemetry/api";
-import { BasicTracerProvider, InMemorySpanExporter, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-base";
+import { createNoopMeter } from "@opentelemetry/api";
 import { Client, type Hold, LockLostError, type LockOptions, type SessionState } from "lockd";
 import { deferred } from "../src/abort.js";
 
@@ -236,29 +235,6 @@ test("the error for an unreachable node includes its address", async () => {
   await using client = new Client({ endpoints, tls: false, timeout: 100 });
   const calls = [client.lock("a"), client.get("a"), client.watch("a").next()];
   await Promise.all(calls.map((call) => assert.rejects(call, { code: "unavailable", message: new RegExp(endpoints) })));
-});
-
-test("the span of a wait links to the holder", async (t) => {
-  const exporter = new InMemorySpanExporter();
-  const processor = new SimpleSpanProcessor(exporter);
-  const linked = deferred<Link>();
-  processor.onStart = (span) => t.mock.method(span, "addLink", linked.resolve);
-  trace.setGlobalTracerProvider(new BasicTracerProvider({ spanProcessors: [processor] }));
-  t.after(() => trace.disable());
-  await using client = connect();
-  const first = await client.lock(t.name);
-  const waiting = client.lock(t.name);
-  const link = await linked.promise;
-  const traceIds = [(await client.leader(t.name))?.traceId, (await client.get(t.name))?.waiters[0]?.traceId];
-  await first.release();
-  const second = await waiting;
-  const spans = exporter.getFinishedSpans();
-  assert.deepEqual(traceIds, [spans[0]?.spanContext().traceId, spans[2]?.spanContext().traceId]);
-  assert.equal(link.context.spanId, spans[0]?.spanContext().spanId);
-  assert.deepEqual(
-    spans.map(({ name, attributes }) => `${name} ${attributes["lockd.token"]}`),
-    [`lockd.lock.wait ${first.token}`, `lockd.lock.hold ${first.token}`, `lockd.lock.wait ${second.token}`],
-  );
 });
 
 test("metrics count waits, holds and losses", async (t) => {

@@ -14,6 +14,7 @@ import {
   LockdError,
   LockLostError,
   type LockOptions,
+  type Outcome,
   type Waiter,
 } from "lockd";
 
@@ -39,11 +40,15 @@ interface Request {
   credential?: string;
   credential_file?: string;
   current?: boolean;
+  exit_code?: number;
+  fail?: boolean;
   grace_ms?: number;
   identity?: string;
   key_file?: string;
   liveness?: boolean;
+  message?: string;
   now?: boolean;
+  outcome?: Outcome;
   parent?: number;
   prefix?: boolean;
   prepare?: boolean;
@@ -58,12 +63,14 @@ interface Request {
   yield_after_ms?: number;
 }
 
+const WORK_FAILED = new Error("the work failed");
+
 let client: Client;
 const calls = new Map<number, AbortController>();
 const locks = new Map<number, Lock>();
 const leases = new Map<number, Lease>();
 /** Callbacks that end the functions of "with", "lead" and "lock" requests. */
-const finishers = new Map<number, () => void>();
+const finishers = new Map<number, (fail?: boolean) => void>();
 const refs = new Map<number, string>();
 
 /** The connect request, which selects the hooks that block after the "block" request. */
@@ -120,7 +127,7 @@ function options(r: Request, signal: AbortSignal): LockOptions {
 /** Writes an event and then waits for the "finish" request. */
 function runUntilFinished(id: number, event: object): Promise<void> {
   write({ id, ...event });
-  return new Promise((resolve) => finishers.set(id, resolve));
+  return new Promise((resolve, reject) => finishers.set(id, (fail) => (fail ? reject(WORK_FAILED) : resolve())));
 }
 
 async function findWaiter({ name, waiter }: Request): Promise<Waiter | undefined> {
@@ -139,14 +146,19 @@ function reportLoss(id: number, { signal }: Hold): void {
 function trackLock(id: number, lock: Lock): object {
   locks.set(id, lock);
   reportLoss(id, lock);
-  return { token: lock.token, floor: lock.floor, previous: lock.previous.how, slot: lock.slot };
+  return { token: lock.token, floor: lock.floor, slot: lock.slot, ...describePrevious(lock) };
 }
 
 function trackLease(id: number, lease: Lease): object {
   leases.set(id, lease);
   refs.set(id, lease.ref);
   reportLoss(id, lease);
-  return { token: lease.token, floor: lease.floor, ref: lease.ref };
+  return { token: lease.token, floor: lease.floor, ref: lease.ref, ...describePrevious(lease) };
+}
+
+function describePrevious({ previous, previousResult }: Hold): object {
+  const { outcome = "unknown", exitCode } = previousResult ?? {};
+  return { previous: previous.how, previous_outcome: outcome, previous_exit_code: exitCode };
 }
 
 function describe(leader: Holder | undefined): object {
@@ -201,7 +213,7 @@ const operations: Record<string, (request: Request, signal: AbortSignal) => unkn
   close: () => client.close(),
   lock: async (r, signal) => trackLock(r.id, await client.lock(r.names ?? r.name, options(r, signal))),
   with: ({ id, name }) => client.withLock(name, ({ token }) => runUntilFinished(id, { event: "entered", token })),
-  finish: (r) => find(finishers, r.of)(),
+  finish: (r) => find(finishers, r.of)(r.fail),
   async campaign({ id, name, value, priority }, signal) {
     const leadership = await client.campaign(name, { value, priority, signal }).next();
     return trackLock(id, leadership.value ?? assert.fail("the campaign has ended"));
@@ -232,8 +244,13 @@ const operations: Record<string, (request: Request, signal: AbortSignal) => unkn
   held: (r) => ({ held: findHold(r.of)?.held, valid: Boolean(findHold(r.of)?.remaining) }),
   set_value: ({ of, value }) =>
     (locks.get(of) ?? leases.get(of))?.setValue?.(value) ?? client.setLeaseValue(find(refs, of), value),
-  release: ({ of, after_ms: after }) =>
-    leases.get(of)?.release({ after }) ?? findHold(of)?.release() ?? client.releaseLease(find(refs, of), { after }),
+  release({ of, after_ms: after, outcome, exit_code: exitCode, message }) {
+    const result = { outcome, exitCode, message };
+    const options = { ...result, after };
+    return (
+      leases.get(of)?.release(options) ?? findHold(of)?.release(result) ?? client.releaseLease(find(refs, of), options)
+    );
+  },
   dispose: (r) => find(leases, r.of)[Symbol.asyncDispose](),
   cancel: (r) => calls.get(r.of)?.abort(),
   check: async (r) => ({ validity: (await client.checkToken(r.name, r.token)).validity }),
@@ -277,6 +294,7 @@ async function handleRequest(request: Request): Promise<void> {
         ...describeBreak(error.cause),
       });
     else if (error === call.signal.reason) write({ id, error: "cancelled" });
+    else if (error === WORK_FAILED) write({ id, error: "failed" });
     else throw error;
   } finally {
     calls.delete(id);

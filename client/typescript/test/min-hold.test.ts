@@ -34,7 +34,7 @@ test("the lock stays unavailable after a release and after the client closes", a
   await client.close();
   for (const how of ["released", "closed"]) {
     assert.equal(await other.tryLock(`${t.name}/${how}`), undefined);
-    assert.equal((await other.leader(`${t.name}/${how}`))?.retained, how);
+    assert.equal((await other.get(`${t.name}/${how}`))?.holders[0]?.retained, how);
   }
 });
 

@@ -210,7 +210,7 @@ test("harmless input causes one warning", async (t) => {
   assert.deepEqual(warnings, [
     "new Client: unknown option 'trace' is ignored",
     "lock: unknown option 'trace' is ignored",
-    "release: expected an options object, got String (the last argument is { signal })",
+    "release: expected an options object, got String (the last argument is { signal, outcome, exitCode, message })",
     "get: unknown option 'wait' is ignored",
   ]);
 });

@@ -1,0 +1,24 @@
+// The option list of Release, ReleaseLease and Close. See "Options" in client/README.md.
+
+import type { Value } from "./msgpack.js";
+import { OUTCOMES, type Result } from "./result.js";
+
+const Tag = { Outcome: 1, ExitCode: 2, Message: 3, Lost: 4, HoldSpan: 5 } as const;
+
+/** The options of a Close that ends the session as expired. */
+export const LOST: readonly Value[] = [option(Tag.Lost, 1)];
+
+/** Returns the options of a release. `holdSpan` is a trace context. */
+export function releaseOptionList(result: Result | undefined, holdSpan?: Buffer): Value[] {
+  const list: Value[] = [];
+  if (result) list.push(option(Tag.Outcome, OUTCOMES.indexOf(result.outcome) + 1));
+  if (result?.exitCode !== undefined) list.push(option(Tag.ExitCode, result.exitCode));
+  if (result?.message) list.push(option(Tag.Message, 0, Buffer.from(result.message)));
+  if (holdSpan) list.push(option(Tag.HoldSpan, 0, holdSpan));
+  return list;
+}
+
+/** Returns a droppable option, so that an older cluster still frees the lock. */
+function option(tag: number, number: number, data: Buffer | null = null): Value {
+  return [tag, number, data, true];
+}
