@@ -4,18 +4,22 @@
 //   LOCKD_ENDPOINTS=127.0.0.1:7400 node client/typescript/build/examples/mutex/main.js
 
 import { setTimeout } from "node:timers/promises";
-import { Client } from "lockd";
+import { Client, type Lock } from "lockd";
 
 // Without a handler, a signal would end the process without releasing the lock.
 const stop = new AbortController();
 for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => stop.abort());
 
 await using client = new Client();
-await using lock = await client.lock("orders/settle", { signal: stop.signal });
-console.log(`holding ${lock.name} with token ${lock.token}`);
-const previousEndReason = lock.previous.how;
-if (previousEndReason === "expired") console.log("the previous holder expired; its work may be incomplete");
-await settle(lock.token, AbortSignal.any([lock.signal, stop.signal]));
+// The release reports whether the work succeeded, failed or was interrupted.
+await client.withLock("orders/settle", work, { signal: stop.signal });
+
+async function work(lock: Lock): Promise<void> {
+  console.log(`holding ${lock.name} with token ${lock.token}`);
+  const outcome = lock.previousResult?.outcome;
+  if (outcome === "failed" || outcome === "interrupted") console.log("the previous holder's work may be incomplete");
+  await settle(lock.token, AbortSignal.any([lock.signal, stop.signal]));
+}
 
 /** Placeholder for real work, which should stop on abort and send the token with every write. */
 async function settle(token: number, signal: AbortSignal): Promise<void> {
