@@ -62,9 +62,10 @@ func (t *Table) grantWaiter(w *waiter) {
 	x = t.withMinHold(x, w.session, w.extras().minHold)
 	t.removeFromQueues(w)
 	r := t.grant(w.session, w.owner, w.mode, locks, x)
-	// The last len(locks) events are the HoldStarted events of this grant.
+	// The last len(locks) events are the HoldStarted events of this grant. Cluster time can pause,
+	// so the minimum distinguishes the grant from an immediate one.
 	for i := range locks {
-		t.events[len(t.events)-1-i].Waited = t.now - w.since
+		t.events[len(t.events)-1-i].Waited = max(t.now-w.since, 1)
 	}
 	t.finishWaiter(w, r)
 }

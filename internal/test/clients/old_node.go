@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
@@ -29,9 +30,10 @@ func withShortOutcome(m wire.Message, outcome *wire.Outcome) wire.Message {
 	const (
 		arrayOfSeven = 0x97
 		lengthSize   = 4
-		removedSize  = 3 // a zero, a nil and an empty string
+		removedSize  = 9 // the optional fields, if they are all zero
 	)
 	outcome.Slot, outcome.Cycle, outcome.Holder = 0, nil, ""
+	outcome.PreviousResult, outcome.BlockedBy = locktypes.Result{}, nil
 	frame := encode(m)
 	// The code is the first field of the outcome, so changing it locates the array header.
 	outcome.Code++
