@@ -147,6 +147,7 @@ class BaseLock:
         If the hold has ended, its last user releases it, because the others need time to stop.
         """
         _nesting.leave(self._grant)
+        self._grant.relinquished = True  # close reads this as soon as it finds no user
         if self._remove_block() and not (self._grant.error() and self._grant.is_used_by_another(Caller())):
             return not self._skip_release() and not (exc is not None and self._release_if_outer_ended())
         if lost := self.lost:
@@ -181,6 +182,7 @@ class BaseLock:
         """
         grant = self._grant
         _nesting.leave(grant)
+        grant.relinquished = True  # close reads this as soon as it finds no user
         grant.user = None
         if abandoned and grant.blocks:
             return False

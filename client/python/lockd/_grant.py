@@ -108,7 +108,7 @@ class Grant:
         self.entries = 0  # the running with blocks and campaign iterations, even after a release
         # Who may work under the hold without a with block: a campaign's loop, or a log handler.
         self.user: Caller | None = None
-        self.relinquished = False  # whether the application has requested the release
+        self.relinquished = False  # whether the hold may be released once it has no user
         # Set if the application has requested a delayed release of the lease. Even if that has
         # failed, the end of a with block must not release the lease.
         self.delay_requested = False

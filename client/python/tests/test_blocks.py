@@ -218,6 +218,23 @@ class BlockTest(unittest.IsolatedAsyncioTestCase):
         await self.assert_lost(tasks[1])
         self.assertEqual([lock.name for lock in self.other.list(self.name)], [self.name + "/bare"])
 
+    async def test_interrupted_close_releases_the_lock_of_a_block_that_is_ending(self) -> None:
+        def close(**_: object) -> bool:
+            """Close the client after the block has been unregistered, and before its release."""
+            client._worker._runner.leave_locks = True
+            client.close()
+            return False
+
+        for kind in "block", "iteration":
+            client, name = lockd.Client(ttl=600, timeout=TIMEOUT), f"{self.name}/{kind}"
+            with self.subTest(kind), mock.patch.object(_nesting, "is_under_ended_hold", close):
+                if kind == "block":
+                    with self.assertRaises(KeyError), client.lock(name):
+                        raise KeyError
+                else:
+                    next(client.campaign(name))
+                self.assertEqual(self.other.holders(name), [])
+
     async def test_last_block_releases_the_lock(self) -> None:
         with self.other.lock(self.name) as lock:
             with lock:
