@@ -83,17 +83,17 @@ class AsyncLock(BaseLock):
         """Release the lock, like Lock.release. The release continues if the caller is canceled."""
         with self._release_job() as job:
             if job:
-                await job.cleanup_result()
+                await job.raw_result()
 
     async def set_value(self, value: str | bytes) -> None:
         """Replace the value that other clients can read from the lock."""
         async with YieldOnError():
-            await self._set_value(value).async_result()
+            await self._set_value(value).raw_result()
 
     async def nominate(self, to: Waiter | None = None) -> None:
         """Select the waiter that receives the lock when it is released, like Lock.nominate."""
         async with YieldOnError():
-            await self._nominate(to).async_result()
+            await self._nominate(to).raw_result()
 
     async def hand_over(self, to: Waiter | None = None, *, timeout: Duration = 10) -> None:
         """Nominate a waiter, wait up to timeout until it has prepared, and release the lock.
@@ -101,7 +101,7 @@ class AsyncLock(BaseLock):
         If the nomination fails or the caller is canceled while waiting, the lock is not released.
         """
         async with YieldOnError():
-            await self._wait_for_successor(to, timeout).async_result()
+            await self._wait_for_successor(to, timeout).raw_result()
         await self.release()
 
     async def wait_ended(self) -> None:
@@ -141,13 +141,13 @@ class AsyncLeasedLock(AsyncLock, BaseLease):
         Raises Lost or NotHeld if the lease has ended.
         """
         async with YieldOnError():
-            await self._renew(ttl).async_result()
+            await self._renew(ttl).raw_result()
 
     async def release(self, *, after: Duration | None = None) -> None:
         """Release the lease, optionally with a delay. See LeasedLock.release."""
         with self._release_job(after) as job:
             if job:
-                await job.cleanup_result()
+                await job.raw_result()
 
 
 class PendingLock(Coroutine[Any, Any, L]):
@@ -354,7 +354,7 @@ class AsyncClient(BaseClient):
                 prepare_in_current_loop(options.get("prepare")) as on_nominated,
                 self._acquire_job(names, options, on_nominated, lease_ttl) as job,
             ):
-                grant = await job.async_result()
+                grant = await job.raw_result()
         return lock_class(self._worker, grant)
 
     async def _wait_for_lease(self, new_job: Callable[[], Job[Grant]]) -> AsyncLeasedLock:

@@ -142,6 +142,5 @@ async def wait_for_future(future: Future[T], timeout: float | None = None) -> bo
     finally:
         if timer:
             timer.cancel()
-        if not future.done():
-            future.remove_done_callback(callback)
+        future.remove_done_callback(callback)
     return future.done()

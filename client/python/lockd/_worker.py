@@ -252,10 +252,13 @@ class Job(Generic[T]):
 
     async def async_result(self) -> T:
         async with YieldOnError():
-            return await self.cleanup_result()
+            return await self.raw_result()
 
-    async def cleanup_result(self) -> T:
-        """Like async_result, but fail without suspending, which a collected coroutine cannot do."""
+    async def raw_result(self) -> T:
+        """Like async_result, but fail without suspending.
+
+        A collected coroutine cannot suspend, and other callers have their own YieldOnError.
+        """
         await _threads.stop_task_if_exiting()
         try:
             self._worker.call_soon(self._start)
