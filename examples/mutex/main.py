@@ -12,8 +12,8 @@ import lockd
 def main() -> None:
     with lockd.Client() as client, client.lock("orders/settle") as lock:
         print(f"holding orders/settle with token {lock.token}")
-        if lock.previous == "expired":
-            print("the previous holder expired; its work may be incomplete")
+        if lock.previous_result.outcome in ("failed", "interrupted"):
+            print("the previous holder did not finish; its work may be incomplete")
         for order in (1, 2, 3):
             lock.check()  # raises lockd.Lost before another client can acquire the lock
             print(f"settling order {order} with token {lock.token}")

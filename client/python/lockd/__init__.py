@@ -12,6 +12,7 @@ from ._async import Acquiring, AsyncClient, AsyncLeasedLock, AsyncLock, AsyncWat
 from ._blocking import Client, LeasedLock, Lock, Watch
 from ._durations import Duration
 from ._options import LockOptions
+from ._result import Outcome, Result
 from ._run_once import current_lock, run_once
 from ._views import EndReason, Event, Holder, Liveness, LockInfo, Summary, TokenCheck, Waiter
 from .errors import (
@@ -77,9 +78,11 @@ __all__ = [
     "Lost",
     "NotAcquired",
     "NotHeld",
+    "Outcome",
     "PendingLock",
     "Refused",
     "Rejected",
+    "Result",
     "Session",
     "Summary",
     "TokenCheck",

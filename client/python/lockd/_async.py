@@ -17,7 +17,9 @@ from ._callbacks import Foreign, check_callback, prepare_in_current_loop, run_in
 from ._durations import Duration, nanoseconds
 from ._grant import Grant
 from ._listing import Pages
+from ._nesting import campaigning
 from ._options import LockOptions, campaign_options, read_lease_ttl
+from ._result import Outcome
 from ._tasks import YieldOnError
 from ._threads import Future
 from ._views import Event, Holder, LockInfo, Summary, TokenCheck, Waiter, find_leader
@@ -62,6 +64,12 @@ class AsyncLock(BaseLock):
         if cancelled_by_loss and isinstance(exc, asyncio.CancelledError):
             raise self.lost or LostBeforeRelease(wire.NOT_HELD, f"{self.names[0]}: released outside its block")
 
+    async def _resign(self, exc: BaseException | None) -> None:
+        """End an iteration of a campaign loop."""
+        with contextlib.suppress(Error):
+            if self._end_iteration(exc):
+                await self.release()
+
     def _interrupt(self) -> None:
         if self._body:
             self._body.cancel_if_ended()
@@ -79,9 +87,9 @@ class AsyncLock(BaseLock):
 
         call_when_done(future, Foreign(run))
 
-    async def release(self) -> None:
+    async def release(self, *, outcome: Outcome | None = None, exit_code: int | None = None, message: str = "") -> None:
         """Release the lock, like Lock.release. The release continues if the caller is canceled."""
-        with self._release_job() as job:
+        with self._release_job(outcome, exit_code, message) as job:
             if job:
                 await job.raw_result()
 
@@ -143,9 +151,16 @@ class AsyncLeasedLock(AsyncLock, BaseLease):
         async with YieldOnError():
             await self._renew(ttl).raw_result()
 
-    async def release(self, *, after: Duration | None = None) -> None:
+    async def release(
+        self,
+        *,
+        after: Duration | None = None,
+        outcome: Outcome | None = None,
+        exit_code: int | None = None,
+        message: str = "",
+    ) -> None:
         """Release the lease, optionally with a delay. See LeasedLock.release."""
-        with self._release_job(after) as job:
+        with self._release_job(outcome, exit_code, message, after) as job:
             if job:
                 await job.raw_result()
 
@@ -253,9 +268,17 @@ class AsyncClient(BaseClient):
         """Take over the lease identified by ref. The new lease has a new token and reference."""
         return PendingLock(self._wait_for_lease(lambda: self._take_lease(ref, ttl)))
 
-    async def release_lease(self, ref: str, *, after: Duration | None = None) -> None:
+    async def release_lease(
+        self,
+        ref: str,
+        *,
+        after: Duration | None = None,
+        outcome: Outcome | None = None,
+        exit_code: int | None = None,
+        message: str = "",
+    ) -> None:
         """Release the lease identified by ref. See Client.release_lease."""
-        await self._release_lease(ref, after).async_result()
+        await self._release_lease(ref, after, outcome, exit_code, message).async_result()
 
     async def set_lease_value(self, ref: str, value: str | bytes) -> None:
         """Replace the value of the lease identified by ref. Raises NotHeld if it has ended."""
@@ -284,17 +307,15 @@ class AsyncClient(BaseClient):
         options = campaign_options(value, priority, prepare)
         min_term = None if yield_after is None else nanoseconds("yield_after", yield_after)
         while True:
-            lock, abandoned = await self.lock(name, **options), False
+            with campaigning():
+                lock = await self.lock(name, **options)
             try:
                 if lock._begin_iteration(min_term, options.get("priority", 0)):
                     yield lock
-            except GeneratorExit:
-                abandoned = True
+            except BaseException as error:
+                await lock._resign(error)
                 raise
-            finally:
-                with contextlib.suppress(Error):
-                    if lock._end_iteration(abandoned):
-                        await lock.release()
+            await lock._resign(None)
 
     async def leader(self, name: str, *, liveness: bool = False) -> Holder | None:
         """Return the leader of an election, or None if there is no leader.

@@ -16,6 +16,7 @@ from ._grant import Grant
 from ._identity import default_identity, fit_text, read_identity, read_program
 from ._options import LockOptions, build_request
 from ._request import NominationHandler, delay_nanoseconds, lease_nanoseconds
+from ._result import Outcome, Report, build_optional_result
 from ._security import FilePath, Security
 from ._views import Event, Holder, LockInfo, TokenCheck
 from ._watch import Cursor, Feed, LeaderTracker
@@ -121,14 +122,19 @@ class BaseClient:
         announce_release(lease.id)
         return Job.with_timeout(self._worker, lambda engine: engine.take_lease(lease, duration), undo)
 
-    def _release_lease(self, ref: str, after: Duration | None) -> Job[None]:
-        lease = LeaseRef.parse(ref)
+    def _release_lease(
+        self, ref: str, after: Duration | None, outcome: Outcome | None, exit_code: int | None, message: str
+    ) -> Job[None]:
+        lease, delay = LeaseRef.parse(ref), None
         try:
             delay = delay_nanoseconds(after)
+            report = Report(build_optional_result(outcome, exit_code, message))
         except Rejected as error:
+            if delay == 0:
+                raise
             return Job(self._worker, functools.partial(_reject_delay, lease, error))
         announce_release(lease.id)
-        return Job.with_timeout(self._worker, lambda engine: engine.release_lease(lease, delay))
+        return Job.with_timeout(self._worker, lambda engine: engine.release_lease(lease, delay, report))
 
     def _set_lease_value(self, ref: str, value: str | bytes) -> Job[None]:
         lease, data = LeaseRef.parse(ref), _arguments.lock_value(value)

@@ -13,6 +13,7 @@ from ._engine import LeaseRef
 from ._grant import Grant
 from ._log import log
 from ._request import delay_nanoseconds, lease_nanoseconds
+from ._result import Outcome, Result, build_optional_result, build_result, read_result, result_of
 from ._threads import Caller, Future, is_own_thread, stop_if_released
 from ._views import END_REASONS, EndReason, Waiter, enum_name
 from ._worker import Job, Worker
@@ -30,7 +31,6 @@ class BaseLock:
         self._worker, self._grant = worker, grant
         if is_own_thread():  # a log handler or span processor, which the exit would overlook
             grant.user = Caller()
-        self._record_hold = _telemetry.start_hold(grant)
         # Acquired by the first call to release(), and unlocked only if a delayed release fails.
         self._release_once = threading.Lock()
         self._rejects_blocks = False  # set when the last block or an iteration ends
@@ -65,11 +65,16 @@ class BaseLock:
 
     @property
     def previous(self) -> EndReason:
-        """The reason the previous hold ended.
-
-        After "expired", "broken" or "forgotten", the previous holder's work may be incomplete.
-        """
+        """The reason the previous hold ended."""
         return enum_name(END_REASONS, self._grant.outcome.previous.how)
+
+    @property
+    def previous_result(self) -> Result:
+        """The outcome and exit code of the work under the previous hold.
+
+        After "failed" or "interrupted", that work may be incomplete.
+        """
+        return read_result(self._grant.outcome.previous_result, self._grant.outcome.previous.how)
 
     @property
     def slot(self) -> int | None:
@@ -113,6 +118,18 @@ class BaseLock:
         if error := self._error():
             raise error
 
+    def set_result(self, outcome: Outcome, *, exit_code: int | None = None, message: str = "") -> None:
+        """Set the result that the release reports. The call does not contact the cluster.
+
+        The result takes precedence over that of a with block, unless the lock is lost.
+
+        Args:
+            outcome: "succeeded", "failed" or "interrupted".
+            exit_code: The exit code of the work, from 0 to 2**32 - 1.
+            message: Text for the history. It is truncated to 256 bytes.
+        """
+        self._grant.report.explicit = build_result(outcome, exit_code, message)
+
     def _error(self) -> Error | None:
         """Return the error that ended the hold. No other thread sees the release at exit."""
         if error := self._grant.error():
@@ -136,6 +153,7 @@ class BaseLock:
     def _begin_block(self) -> Error | None:
         """Register a with block, and return the error that keeps its body from running, if any."""
         _nesting.enter(self._grant)
+        _telemetry.enter_hold(self._grant)
         self._grant.blocks[object()] = Caller()  # close ends the grant, and then reads this
         if self._rejects_blocks and not self._grant.delay_requested:  # the release may be imminent
             return self._grant.error() or self._grant.released_error()
@@ -147,6 +165,10 @@ class BaseLock:
         If the hold has ended, its last user releases it, because the others need time to stop.
         """
         _nesting.leave(self._grant)
+        _telemetry.leave_hold(self._grant)
+        # A block that was rejected has done no work.
+        result = None if self._rejects_blocks and isinstance(exc, NotHeld) else result_of(exc)
+        self._grant.report.end_work(result, lost=self.lost is not None)
         self._grant.relinquished = True  # close reads this as soon as it finds no user
         if self._remove_block() and not (self._grant.error() and self._grant.is_used_by_another(Caller())):
             return not self._skip_release() and not (exc is not None and self._release_if_outer_ended())
@@ -174,14 +196,16 @@ class BaseLock:
         self._grant.user = Caller()  # close ends the grant, and then reads this
         return self.held
 
-    def _end_iteration(self, abandoned: bool) -> bool:
+    def _end_iteration(self, exc: BaseException | None) -> bool:
         """Unregister an iteration, and return whether the caller must release the lock.
 
         The with block of another caller loses the lock, and releases it at its own end. If the
         campaign was abandoned, any with block continues to lead.
         """
-        grant = self._grant
+        grant, abandoned = self._grant, isinstance(exc, GeneratorExit)
         _nesting.leave(grant)
+        # A generator receives GeneratorExit both after a break statement and after an exception.
+        grant.report.end_work(None if abandoned else result_of(exc), lost=self.lost is not None)
         grant.relinquished = True  # close reads this as soon as it finds no user
         grant.user = None
         if abandoned and grant.blocks:
@@ -197,7 +221,7 @@ class BaseLock:
         """Return whether the end of a with block must keep the lease. Raises an unreported loss."""
         if not self._grant.delay_requested:
             return False
-        self._record_end()
+        self._grant.record_end()
         if not self._release_once.locked() and (lost := self.lost):
             raise lost
         return True
@@ -210,10 +234,6 @@ class BaseLock:
             if job:
                 job.detach()
         return True
-
-    def _record_end(self) -> None:
-        record, self._record_hold = self._record_hold, lambda: None
-        record()
 
     def _set_value(self, value: str | bytes) -> Job[None]:
         self.check()
@@ -251,8 +271,20 @@ class BaseLock:
         return Job.with_timeout(self._worker, lambda engine: engine.extend(self._grant, duration))
 
     @contextlib.contextmanager
-    def _release_job(self, after: Duration | None = None) -> Iterator[Job[None] | None]:
+    def _release_job(
+        self,
+        outcome: Outcome | None = None,
+        exit_code: int | None = None,
+        message: str = "",
+        after: Duration | None = None,
+    ) -> Iterator[Job[None] | None]:
         """End the hold locally and yield the release job, or None if there is nothing to send."""
+        try:
+            if result := build_optional_result(outcome, exit_code, message):
+                self._grant.report.explicit = result
+        except Rejected:
+            self._grant.delay_requested |= bool(after)
+            raise
         self._grant.relinquish()
         try:
             delay = delay_nanoseconds(after)
@@ -269,7 +301,7 @@ class BaseLock:
         self._grant.delay_requested |= delay > 0
         announce_release(self._grant if self._grant.lease == wire.NO_ID else self._grant.lease)
         self._grant.end_by_release()
-        self._record_end()
+        self._grant.record_end()
         try:
             yield Job.with_timeout(self._worker, lambda engine: engine.release(self._grant, delay))
         except Error as error:

@@ -15,7 +15,9 @@ from ._base_lock import BaseLease, BaseLock
 from ._callbacks import Foreign, check_callback, prepare_in_thread, run_in_thread, with_error_parameter
 from ._durations import Duration, nanoseconds
 from ._listing import Pages
+from ._nesting import campaigning
 from ._options import LockOptions, campaign_options, read_lease_ttl
+from ._result import Outcome
 from ._views import Event, Holder, LockInfo, Summary, TokenCheck, Waiter, find_leader
 from ._watch import Feed
 from ._worker import flush_telemetry
@@ -31,7 +33,7 @@ class Lock(BaseLock):
     """A held lock that can be used as a context manager.
 
     Leaving a with block releases the lock, unless another block is using it, and raises Lost if the
-    lock was lost in the meantime.
+    lock was lost in the meantime. The release reports whether the block raised an exception.
     """
 
     def __enter__(self) -> Self:
@@ -45,9 +47,12 @@ class Lock(BaseLock):
             if self._end_block(exc):
                 self.release()
 
-    def release(self) -> None:
-        """Release the lock. Raises Lost if it was already lost. Later calls do nothing."""
-        with self._release_job() as job:
+    def release(self, *, outcome: Outcome | None = None, exit_code: int | None = None, message: str = "") -> None:
+        """Release the lock. Raises Lost if it was already lost. Later calls do nothing.
+
+        The arguments report how the work ended, like those of set_result.
+        """
+        with self._release_job(outcome, exit_code, message) as job:
             if job:
                 job.result()
 
@@ -104,6 +109,12 @@ class Lock(BaseLock):
             self._grant.breaking.add_done_callback(Foreign(lambda done: run_in_thread(notify, done.result())))
             self._keep_hub_running()
 
+    def _resign(self, exc: BaseException | None) -> None:
+        """End an iteration of a campaign loop."""
+        with contextlib.suppress(Error):
+            if self._end_iteration(exc):
+                self.release()
+
     def _keep_hub_running(self) -> None:
         """Let greenlets wait for a callback until the hold ends. gevent would raise LoopExit."""
         if mailbox := _green.open_main_mailbox():
@@ -121,7 +132,14 @@ class LeasedLock(Lock, BaseLease):
         """
         self._renew(ttl).result()
 
-    def release(self, *, after: Duration | None = None) -> None:
+    def release(
+        self,
+        *,
+        after: Duration | None = None,
+        outcome: Outcome | None = None,
+        exit_code: int | None = None,
+        message: str = "",
+    ) -> None:
         """Release the lease, like Lock.release.
 
         With after, the lease ends immediately, but the lock stays unavailable for that time, and at
@@ -129,7 +147,7 @@ class LeasedLock(Lock, BaseLease):
         Unsupported. The lock then stays unavailable until the lease expires or release is called
         without after; the end of a with block does not release it.
         """
-        with self._release_job(after) as job:
+        with self._release_job(outcome, exit_code, message, after) as job:
             if job:
                 job.result()
 
@@ -212,12 +230,20 @@ class Client(BaseClient):
         """Take over the lease identified by ref. The new lease has a new token and reference."""
         return LeasedLock(self._worker, self._take_lease(ref, ttl).result())
 
-    def release_lease(self, ref: str, *, after: Duration | None = None) -> None:
+    def release_lease(
+        self,
+        ref: str,
+        *,
+        after: Duration | None = None,
+        outcome: Outcome | None = None,
+        exit_code: int | None = None,
+        message: str = "",
+    ) -> None:
         """Release the lease identified by ref, like LeasedLock.release.
 
         Raises NotHeld if the lease has ended.
         """
-        self._release_lease(ref, after).result()
+        self._release_lease(ref, after, outcome, exit_code, message).result()
 
     def set_lease_value(self, ref: str, value: str | bytes) -> None:
         """Replace the value of the lease identified by ref. Raises NotHeld if it has ended."""
@@ -255,7 +281,8 @@ class Client(BaseClient):
 
         The client resigns at the end of each loop iteration. A with block in another thread then
         loses the lock, which is released when the block ends. The client also resigns when the
-        generator is closed or garbage collected, unless a with block is using the lock.
+        generator is closed or garbage collected, unless a with block is using the lock. Only
+        such a block reports the outcome of an iteration that an exception or break statement ends.
 
         Args:
             name: The name of the election.
@@ -268,17 +295,15 @@ class Client(BaseClient):
         options = campaign_options(value, priority, prepare)
         min_term = None if yield_after is None else nanoseconds("yield_after", yield_after)
         while True:
-            lock, abandoned = self.lock(name, **options), False
+            with campaigning():
+                lock = self.lock(name, **options)
             try:
                 if lock._begin_iteration(min_term, options.get("priority", 0)):
                     yield lock
-            except GeneratorExit:
-                abandoned = True
+            except BaseException as error:
+                lock._resign(error)
                 raise
-            finally:
-                with contextlib.suppress(Error):
-                    if lock._end_iteration(abandoned):
-                        lock.release()
+            lock._resign(None)
 
     def leader(self, name: str, *, liveness: bool = False) -> Holder | None:
         """Return the leader of an election, or None if there is no leader.

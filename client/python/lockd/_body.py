@@ -10,6 +10,7 @@ from typing import Any
 
 from ._grant import Grant
 from ._log import warn_once
+from ._nesting import is_campaigning
 from ._tasks import current_task
 from .errors import Lost
 
@@ -70,9 +71,10 @@ def announce_release(hold: Grant | bytes) -> None:
 
 
 def callback_context() -> contextvars.Context:
-    """Return a copy of the current context for a callback, which is not part of any body."""
+    """Return a copy of the current context for a callback, outside of any body or campaign."""
     context = contextvars.copy_context()
     context.run(_enclosing.set, ())
+    context.run(is_campaigning.set, False)
     return context
 
 

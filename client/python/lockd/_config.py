@@ -44,9 +44,9 @@ class Config:
         """The number of seconds to wait for a node to respond before trying another node."""
         return min(max(self.effective_ttl / wire.SECOND / 5, 0.2), 1)
 
-    def metadata(self, trace: bytes | None = None) -> bytes:
+    def metadata(self, trace: bytes | None = None, candidate: bool = False) -> bytes:
         identity, program = self.identity or default_identity(), self.program or default_program()
-        return wire.pack([identity, host_name(), os.getpid(), trace, program])
+        return wire.pack([identity, host_name(), os.getpid(), trace, program, candidate])
 
 
 def parse_endpoint(endpoint: str) -> tuple[str, int]:

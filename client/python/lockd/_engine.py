@@ -13,10 +13,11 @@ from typing import NamedTuple
 from . import _arguments, _clock, _messages, _outbox, _telemetry, wire
 from ._config import Config
 from ._connection import Dialer
-from ._grant import Grant, check_outcome, safety_margin, validity_period
+from ._grant import CLOSED_MESSAGE, Grant, check_outcome, safety_margin, validity_period
 from ._leases import LeaseRegistry
 from ._messages import Outcome, Reply, decode, decode_list
 from ._request import Request
+from ._result import Report
 from ._session_state import SessionState, lease_grant
 from ._tasks import Tasks, time_limit, while_held
 from ._threads import Caller
@@ -37,7 +38,6 @@ from .errors import (
 )
 from .wire import Fields
 
-CLOSED_MESSAGE = "the client is closed"
 _LEASE_GONE_MESSAGE = "the lease no longer exists"
 _DELAY_UNSUPPORTED_MESSAGE = "after requires cluster version 6 (upgrade all nodes); the lease was not released"
 _MAX_LINKED_HOLDERS = 10
@@ -127,22 +127,29 @@ class Engine:
         """
         self._leases.end_all(Lost(CLOSED_MESSAGE))
         self.calls.cancel()
+        waited = 0  # for the releases; they share one timeout with Close
         if session := self.current_session:
             for grant in session.grants:
                 grant.end(Lost(CLOSED_MESSAGE))
             in_use = await self._wait_for_blocks(session, None if leave_locks else closer)
             in_use |= {grant for grant in session.grants if leave_locks and not grant.relinquished}
             in_use |= {grant for grant in session.grants if grant.has_lock_delay and not requested}
-            if in_use:
-                for grant in session.grants - in_use:
+            for grant in session.grants - in_use:
+                if grant.blocks or grant.user:  # the closer's own work
+                    grant.report.end_work(None, lost=True)
+            # Close is not sent if it would free a lock in use, and it cannot report a result.
+            if releases := [grant for grant in session.grants - in_use if in_use or grant.report.result]:
+                for grant in releases:
                     self.background.start(self._release(grant))
+                start = wire.now()
                 await self.join()
+                waited = wire.now() - start
             session.end(CLOSED_MESSAGE, leave_locks=bool(in_use), at_once=True, lost=False)
-        await self.join()
+        await self.join(waited)
 
-    async def join(self) -> None:
-        """Wait up to the client's timeout for all tasks."""
-        with contextlib.suppress(Unavailable), self.timeout_scope():
+    async def join(self, waited: int = 0) -> None:
+        """Wait for all tasks, up to the client's timeout minus the nanoseconds already waited."""
+        with contextlib.suppress(Unavailable), self.timeout_scope(-waited):
             await self.calls.join()
             await self.background.join()
 
@@ -226,28 +233,36 @@ class Engine:
         if not request.names:
             raise invalid("at least one lock name is required")
         trace = _telemetry.trace_context()
+        has_metadata = trace or request.lease_ttl or request.candidate  # or else the session's applies
         request = dataclasses.replace(
             request,
             owner=request.owner or next(self._owner_ids),
             lease=os.urandom(16) if request.lease_ttl else wire.NO_ID,
-            metadata=self.config.metadata(trace) if trace or request.lease_ttl else None,
+            metadata=self.config.metadata(trace, request.candidate) if has_metadata else None,
         )
         wire.check_sendable(request.fields())
         queued, wait = asyncio.Event(), _telemetry.current_wait()
-        link_task = (
-            self.calls.start(self._link_to_holders(wait, request.names[0], queued)) if wait and wait.recording else None
+        lookup = (
+            self.calls.start(self._find_holders(wait, request.names[0], queued)) if wait and wait.recording else None
         )
+
+        def on_outcome(outcome: Outcome) -> None:
+            if wait:
+                wait.note_outcome(session.public_id, outcome)
+            if outcome.code == wire.QUEUED:
+                queued.set()
+
         try:
-            grant = await session.acquire(request, queued.set, timeout)
+            grant = await session.acquire(request, on_outcome, timeout)
         finally:
-            if link_task:
-                link_task.cancel()
+            if lookup:
+                lookup.cancel()
         return await self._init_lease(grant, request.lease_ttl) if request.lease_ttl else grant
 
-    async def _link_to_holders(self, wait: _telemetry.Wait, name: str, queued: asyncio.Event) -> None:
+    async def _find_holders(self, wait: _telemetry.Wait, name: str, queued: asyncio.Event) -> None:
         await queued.wait()
         if lock := await self.get(name, _MAX_LINKED_HOLDERS):
-            wait.link_to_holders(decode_list(_messages.Holder, lock.holders))
+            wait.holders = decode_list(_messages.Holder, lock.holders)
 
     async def release(self, grant: Grant, delay: int = 0) -> None:
         await self.background.run(self._release(grant, delay))
@@ -265,11 +280,12 @@ class Engine:
     async def _release(self, grant: Grant, delay: int = 0) -> None:
         grant.end_by_release()
         if grant.lease != wire.NO_ID:
-            await self.release_lease(LeaseRef.from_grant(grant), delay)
+            await self.release_lease(LeaseRef.from_grant(grant), delay, grant.report)
         elif (session := self.current_session) and session.is_alive() and grant in session.grants:
             session.grants.remove(grant)
+            fields = wire.with_options([grant.names[0], grant.token], grant.report.options())
             with contextlib.suppress(Lost):  # ending the session also releases the lock
-                check_outcome(grant.names[0], await session.command(wire.RELEASE, [grant.names[0], grant.token]))
+                check_outcome(grant.names[0], await session.command(wire.RELEASE, fields))
 
     async def set_value(self, ref: LeaseRef, value: bytes) -> None:
         """Set the value of a lease, or of a session hold if the lease ID is zero."""
@@ -322,9 +338,10 @@ class Engine:
             names = tuple(dict.fromkeys((ref.name, *(holder.names or ()))))
             outcome = outcome._replace(floor=lock.floor or _UNKNOWN_FLOOR, slot=min(holder.slots or [0]))
             if holder.mode == wire.EXCLUSIVE:
+                outcome = outcome._replace(floor=ref.token)
                 # No other hold can have ended since the grant. Several names have several reasons.
-                previous = lock.previous_hold if len(names) == 1 else outcome.previous_hold
-                outcome = outcome._replace(floor=ref.token, previous_hold=previous)
+                if len(names) == 1:
+                    outcome = outcome._replace(previous_hold=lock.previous_hold, previous_result=lock.previous_result)
             elif len(names) > 1:
                 checks = await self.check(*((name, ref.token) for name in names))
                 outcome = outcome._replace(floor=max(outcome.floor, *(check.floor for check in checks)))
@@ -371,10 +388,12 @@ class Engine:
         for grant in self._leases.handles(ref.id):
             grant.delay_requested = True
 
-    async def release_lease(self, ref: LeaseRef, delay: int = 0) -> None:
+    async def release_lease(self, ref: LeaseRef, delay: int = 0, report: Report | None = None) -> None:
         if delay:
             self.record_delay_request(ref)
-        call = _new_call(wire.RELEASE_LEASE_AFTER, [*ref, delay]) if delay else _new_call(wire.RELEASE_LEASE, [*ref])
+        options = report.options() if report else []
+        fields = wire.with_options([*ref, delay] if delay or options else [*ref], options)
+        call = _new_call(wire.RELEASE_LEASE_AFTER if delay else wire.RELEASE_LEASE, fields)
 
         async def release() -> Reply:
             with self._leases.ending(ref.id, call):

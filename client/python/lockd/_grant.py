@@ -9,11 +9,15 @@ import os
 import weakref
 from collections.abc import Callable
 from concurrent.futures import InvalidStateError
+from typing import Any
 
 from . import _watchdog, wire
 from ._messages import Outcome, Reply
+from ._result import Report
 from ._threads import Caller, Future
 from .errors import Broken, Error, Lost, NotAcquired, describe, error_for_code
+
+CLOSED_MESSAGE = "the client is closed"
 
 
 def safety_margin(ttl: int) -> int:
@@ -112,6 +116,9 @@ class Grant:
         # Set if the application has requested a delayed release of the lease. Even if that has
         # failed, the end of a with block must not release the lease.
         self.delay_requested = False
+        self.report = Report()
+        self.span: Any = None  # the OpenTelemetry span of the hold, once it has started
+        self.record_end: Callable[[], None] = lambda: None  # ends the span and records the metrics
         self.handles: weakref.WeakSet[Grant] | None = None  # this client's grants for the lease
         self.unwatched_ttl = 0  # TTL of a lease whose expiry timer has not started
         self._expiry: Lost | None = None  # a loss that error has returned before ended completed

@@ -88,6 +88,19 @@ class HoldEnd(NamedTuple):
     token: int
 
 
+class Result(NamedTuple):
+    outcome: int = 0
+    has_exit_code: bool = False
+    exit_code: int = 0
+    message: str = ""
+
+
+class Blocker(NamedTuple):
+    token: int
+    trace: bytes | None
+    blocked: int
+
+
 class Outcome(NamedTuple):
     code: int
     token: int
@@ -99,6 +112,8 @@ class Outcome(NamedTuple):
     slot: int | None = None  # None if the node also ignores count and priority
     cycle: list[Fields] | None = None
     holder: str = ""
+    previous_result: Sequence[Any] = ()
+    blocked_by: list[Fields] | None = None
 
     @property
     def previous(self) -> HoldEnd:
@@ -157,6 +172,8 @@ class Lock(NamedTuple):
     previous_hold: Fields
     holders: list[Fields] | None
     waiters: list[Fields] | None
+    limit_overridden: bool = False
+    previous_result: Sequence[Any] = ()
 
 
 class Liveness(NamedTuple):
@@ -187,6 +204,9 @@ class Holder(NamedTuple):
     operator_account: str = ""
     liveness: Sequence[int] = ()
     retained: int = 0
+    is_key: bool = False
+    restored: bool = False
+    result: Sequence[Any] = ()
 
 
 class Waiter(NamedTuple):

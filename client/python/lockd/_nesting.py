@@ -2,11 +2,26 @@
 
 from __future__ import annotations
 
+import contextlib
 import contextvars
+from collections.abc import Iterator
 
 from ._grant import Grant
 
 _entered: contextvars.ContextVar[tuple[Grant, ...]] = contextvars.ContextVar("lockd.entered", default=())
+# This is not an option of lock(), because the method of a subclass might not accept it.
+is_campaigning = contextvars.ContextVar("lockd.is_campaigning", default=False)
+
+
+@contextlib.contextmanager
+def campaigning() -> Iterator[None]:
+    """Mark the lock request in the with block as that of a candidate."""
+    token = is_campaigning.set(True)
+    try:
+        yield
+    finally:
+        with contextlib.suppress(ValueError):  # the garbage collector has closed the coroutine
+            is_campaigning.reset(token)
 
 
 def enter(grant: Grant) -> None:

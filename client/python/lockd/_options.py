@@ -6,7 +6,7 @@ import difflib
 from collections.abc import Callable
 from typing import TypedDict
 
-from . import _arguments, wire
+from . import _arguments, _nesting, wire
 from ._base_lock import BaseLock
 from ._durations import Duration
 from ._grant import Grant
@@ -101,6 +101,7 @@ def build_request(
         count=count,
         parent=parent.token if parent else 0,
         min_hold=min_hold,
+        candidate=_nesting.is_campaigning.get(),
         ancestors=ancestors,
         on_nominated=on_nominated,
     )

@@ -71,6 +71,7 @@ class Request:
     count: int = 0
     parent: int = 0
     min_hold: int = 0
+    candidate: bool = False  # whether the request campaigns in an election
     # The parent and its enclosing holds, innermost first.
     ancestors: tuple[Grant, ...] = ()
     on_nominated: NominationHandler = ready_at_once

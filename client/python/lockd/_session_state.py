@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import hashlib
 import os
 import random
 from collections.abc import Callable
@@ -68,6 +69,8 @@ class SessionState:
         self, config: Config, transport: Transport, background: Tasks, ref: Ref, sent: int, cluster_time: int
     ) -> None:
         self.ref = ref
+        # The ID that identifies the session in reads. See "Private IDs" in client/README.md.
+        self.public_id = b"publ" + ref.log_index.to_bytes(8, "big") + hashlib.sha256(ref.id).digest()[:4]
         self.deadline = Deadline(
             sent + validity_period(config.effective_ttl), Lost("the cluster did not confirm the session in time")
         )
@@ -84,6 +87,7 @@ class SessionState:
         # The send time and cluster time of the last confirmed request, which set the deadline.
         self._confirmed_sent, self._confirmed_cluster_time = sent, cluster_time
         self._close_at: float | None = None  # the loop time from which Close may be sent, if ever
+        self._close_options: list[Fields] = []
         self._keepalive_number = 0
         self._pending_keepalives: dict[int, int] = {}  # send time of each unconfirmed KeepAlive
         self._loop = asyncio.get_running_loop()
@@ -110,6 +114,8 @@ class SessionState:
             self._close_at = self._loop.time()
             if self.grants and not at_once:
                 self._close_at += safety_margin(self._config.effective_ttl) / wire.SECOND
+        if lost and self.grants:
+            self._close_options = [wire.option(wire.OPTION_LOST, 1)]
         self._transport.listener = None
         self._timer.cancel()
         self._window.close()
@@ -127,7 +133,7 @@ class SessionState:
             return False
         if (delay := self._close_at - self._loop.time()) > 0:
             await asyncio.sleep(delay)
-        await self._transport.request(Call(wire.CLOSE, lambda: [self.ref]))
+        await self._transport.request(Call(wire.CLOSE, lambda: wire.with_options([self.ref], self._close_options)))
         return True
 
     async def send_close(self) -> None:
@@ -162,10 +168,11 @@ class SessionState:
         finally:
             self._window.acknowledge(seq)
 
-    async def acquire(self, request: Request, on_queued: Callable[[], None], timeout: float | None) -> Grant:
+    async def acquire(self, request: Request, on_outcome: Callable[[Outcome], None], timeout: float | None) -> Grant:
         """Send an Acquire and wait for the grant.
 
         On any error the request is canceled, which also releases the lock if it was granted.
+        on_outcome is called when the request is queued, and with its final outcome.
         """
         seq = await self._window.next_seq()
 
@@ -175,13 +182,14 @@ class SessionState:
                 return
             self._window.acknowledge(seq)
             self._schedule_keepalive_within(_WAITING_KEEPALIVE_INTERVAL)
-            on_queued()
+            on_outcome(outcome)
 
         call = Call(wire.ACQUIRE_MIN_HOLD if request.min_hold else wire.ACQUIRE, request.fields, handle_queued)
         self._acquires[seq] = request, 0
         try:
             with time_limit(timeout, Unavailable):
                 reply = await self._send_command(seq, call)
+            on_outcome(reply.outcome)
             if unsupported := request.unsupported_option_error(reply.outcome):
                 raise unsupported
         except asyncio.CancelledError:

@@ -11,12 +11,15 @@ import contextlib
 import contextvars
 import functools
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
+from typing import Any, cast
 
-from . import _clock, _outbox
-from ._grant import Grant
-from ._messages import Holder
+from . import _clock, _outbox, _threads, wire
+from ._grant import CLOSED_MESSAGE, Grant
+from ._messages import Blocker, Holder, Outcome, decode_list
 from ._request import Request
+from ._result import Result
+from ._threads import Future
 from ._views import END_REASONS, MODES, enum_name, read_metadata
 from .errors import Error, Lost, NotAcquired, Yielded
 
@@ -39,11 +42,10 @@ else:
 
     _wait_histogram = _histogram("lockd.client.lock.wait.duration", "Time spent waiting for a lock.")
     _hold_histogram = _histogram("lockd.client.lock.hold.duration", "Time for which a lock was held.")
-    _lost_counter = _meter.create_counter(
-        "lockd.client.lock.lost", description="Number of holds that ended without a release."
-    )
+    _lost_counter = _meter.create_counter("lockd.client.lock.lost", description="Number of holds that were lost.")
 
 _EXIT_TIMEOUT = 2  # maximum number of seconds that the exit waits for pending spans
+_BLOCK_KEY = "lockd.block"  # the grant of the innermost with block, and the context outside it
 
 
 class _Origin:
@@ -59,53 +61,78 @@ class Wait(_Origin):
     def __init__(self, request: Request) -> None:
         super().__init__()
         self.recording = False
-        self._span: trace.Span = trace.INVALID_SPAN
+        self.span: trace.Span = trace.INVALID_SPAN
+        # The attributes that the span shares with that of the hold.
+        self.attributes = {**_name_attributes(request.names), "lockd.lock.mode": enum_name(MODES, request.mode)}
+        self.holders: list[Holder] = []  # at the time when the request was queued
+        self._blockers: list[Blocker] = []
+        self._ahead: int | None = None
         self._started_at, self._ended = _clock.monotonic(), False
-        start = functools.partial(self._start, request.names, request.mode, context.get_current(), time.time_ns())
-        _outbox.spans.submit(start)
+        _outbox.spans.submit(
+            functools.partial(self._start, self.attributes.copy(), context.get_current(), time.time_ns())
+        )
 
-    def link_to_holders(self, holders: list[Holder]) -> None:
-        """Link the span to the spans in which the holders acquired the lock."""
-        _outbox.spans.submit(lambda: self._link(holders))
+    def note_outcome(self, session_id: bytes, outcome: Outcome) -> None:
+        """Store the details of a response to the request."""
+        if outcome.code == wire.QUEUED:
+            self._ahead = outcome.waiters_ahead
+        elif outcome.code in (wire.GRANTED, wire.REENTERED):
+            self.attributes["lockd.session.id"] = session_id.hex()
+        self._blockers += decode_list(Blocker, outcome.blocked_by)
 
     def end(self, result: Grant | BaseException | None) -> None:
         """End the span. Later calls do nothing."""
         if self._ended:
             return
         self._ended, duration, end_time = True, _clock.monotonic() - self._started_at, time.time_ns()
-        granted = result.outcome if isinstance(result, Grant) else None
-        outcome = "acquired" if granted else "not_acquired" if isinstance(result, NotAcquired) else "error"
-        failure = str(result) if outcome == "error" and isinstance(result, Error) else None
+        outcome = "not_acquired" if isinstance(result, NotAcquired) else "error"
+        attributes = self.attributes.copy()
+        if isinstance(result, Grant):
+            outcome, previous = "acquired", enum_name(END_REASONS, result.outcome.previous.how)
+            attributes |= {"lockd.token": result.token, "lockd.previous": previous}
+        if self._ahead is not None:
+            attributes["lockd.queue.ahead"] = self._ahead
+        failure = str(result) if isinstance(result, Error) else type(result).__name__
 
         def record() -> None:
-            if granted:
-                previous = enum_name(END_REASONS, granted.previous.how)
-                self._span.set_attributes({"lockd.token": granted.token, "lockd.previous": previous})
-            if failure:
-                self._span.set_status(trace.Status(trace.StatusCode.ERROR, failure))
-            with trace.use_span(self._span):
+            self.span.set_attributes({**attributes, "lockd.outcome": outcome})
+            self._link_to_blockers()
+            if outcome == "error":
+                self.span.set_status(trace.Status(trace.StatusCode.ERROR, failure))
+            with trace.use_span(self.span):
                 _wait_histogram.record(duration, {"lockd.outcome": outcome})
-            self._span.end(end_time)
+            self.span.end(end_time)
 
         _outbox.spans.submit(record)
 
-    def _start(self, names: tuple[str, ...], mode: int, parent: context.Context, start_time: int) -> None:
-        self._span = _tracer.start_span(
-            "lockd.lock.wait",
-            parent,
-            kind=trace.SpanKind.CLIENT,
-            attributes={"lockd.lock.name": names, "lockd.lock.mode": enum_name(MODES, mode)},
-            start_time=start_time,
+    def _start(self, attributes: dict[str, Any], parent: context.Context, start_time: int) -> None:
+        self.span = _tracer.start_span(
+            "lockd.lock.wait", parent, kind=trace.SpanKind.CLIENT, attributes=attributes, start_time=start_time
         )
-        self.trace, self.recording = _encode(self._span) or self.trace, self._span.is_recording()
+        self.trace, self.recording = _encode(self.span) or self.trace, self.span.is_recording()
 
-    def _link(self, holders: list[Holder]) -> None:
-        for holder in holders:
-            holder_trace = read_metadata(holder.metadata).trace
-            if holder_trace and self._span.is_recording() and hasattr(self._span, "add_link"):
-                ids = int.from_bytes(holder_trace[:16], "big"), int.from_bytes(holder_trace[16:24], "big")
-                link = trace.SpanContext(*ids, is_remote=True, trace_flags=trace.TraceFlags(holder_trace[24]))
-                self._span.add_link(link, {"lockd.link": "blocked_by", "lockd.token": holder.token})
+    def _link_to_blockers(self) -> None:
+        """Link the span to the holds for which the request waited.
+
+        The node lists them with the final outcome. Without that list, for example after a
+        cancellation, the links point to the requests of the holders at the start of the wait.
+        """
+        if not self.recording or not hasattr(self.span, "add_link"):
+            return
+        holders = (Blocker(holder.token, read_metadata(holder.metadata).trace, 0) for holder in self.holders)
+        for blocker in self._blockers or holders:
+            attributes: dict[str, Any] = {"lockd.link": "blocked_by", "lockd.token": blocker.token}
+            if blocker.blocked:
+                attributes["lockd.blocked_seconds"] = blocker.blocked / wire.SECOND
+            if blocker.trace and (ids := _decode(blocker.trace)).is_valid:
+                self.span.add_link(ids, attributes)
+
+
+def _name_attributes(names: tuple[str, ...]) -> dict[str, Any]:
+    attributes: dict[str, Any] = {"lockd.lock.name": names[0]} if names else {}
+    if len(names) > 1:
+        attributes["lockd.lock.names"] = names
+    return attributes
 
 
 _origin: contextvars.ContextVar[_Origin | None] = contextvars.ContextVar("lockd.origin", default=None)
@@ -115,6 +142,11 @@ def _encode(span: trace.Span) -> bytes | None:
     if not (ids := span.get_span_context()).is_valid:
         return None
     return ids.trace_id.to_bytes(16, "big") + ids.span_id.to_bytes(8, "big") + bytes([ids.trace_flags])
+
+
+def _decode(data: bytes) -> trace.SpanContext:
+    trace_id, span_id, flags = (int.from_bytes(part, "big") for part in (data[:16], data[16:24], data[24:25]))
+    return trace.SpanContext(trace_id, span_id, is_remote=True, trace_flags=trace.TraceFlags(flags))
 
 
 def _is_enabled() -> bool:
@@ -173,25 +205,75 @@ def trace_wait(request: Request) -> Iterator[None]:
             _origin.reset(token)
 
 
-def start_hold(grant: Grant) -> Callable[[], None]:
-    """Return a function that records the hold when it is released.
-
-    The span is created retroactively, so it does not stay open during a long hold.
-    """
+def start_hold(grant: Grant) -> None:
+    """Start the span of a hold. Its parent is the caller's span, or else the span of the wait."""
     if not _is_enabled():
-        return lambda: None
+        return
     _register_flush()
-    start_time, start, parent = time.time_ns(), _clock.monotonic(), context.get_current()
+    start_time, started_at, wait = time.time_ns(), _clock.monotonic(), current_wait()
+    attributes = {**(wait.attributes if wait else _name_attributes(grant.names)), "lockd.token": grant.token}
+    unrecorded = _threads.new_lock()
 
-    def record(duration: float, end_time: int, error: Error | None) -> None:
-        _hold_histogram.record(duration)
-        span = _tracer.start_span("lockd.lock.hold", parent, start_time=start_time)
-        span.set_attributes({"lockd.lock.name": grant.names, "lockd.token": grant.token})
-        if isinstance(error, Lost) and not isinstance(error, Yielded):
+    def start(parent: context.Context) -> None:
+        if wait and not _encode(trace.get_current_span(parent)):
+            parent = trace.set_span_in_context(wait.span, parent)
+        span = _tracer.start_span("lockd.lock.hold", parent, attributes=attributes, start_time=start_time)
+        grant.span = span if _encode(span) else None
+        grant.report.hold_span = _encode(span) if span.is_recording() else None
+
+    def record_end() -> None:
+        if unrecorded.acquire(blocking=False):
+            end = _clock.monotonic() - started_at, time.time_ns()
+            _outbox.spans.submit(functools.partial(_end_hold, grant, grant.error(), grant.report.result, *end))
+
+    def on_end(ended: Future[Error]) -> None:
+        # A leader that yields keeps its hold. At exit, the providers have already shut down.
+        if not isinstance(ended.result(), Yielded) and not _threads.is_exiting():
+            record_end()
+
+    _outbox.spans.submit(functools.partial(start, context.get_current()))
+    grant.record_end = record_end
+    if grant.lease == wire.NO_ID:  # a lease outlives its client, so only a release ends its span
+        grant.ended.add_done_callback(on_end)
+
+
+def _end_hold(grant: Grant, error: Error | None, result: Result | None, duration: float, end_time: int) -> None:
+    span: trace.Span = grant.span or trace.INVALID_SPAN
+    outcome, failure = result.outcome if result else None, None
+    if isinstance(error, Lost) and not isinstance(error, Yielded):
+        outcome, failure = "interrupted", str(error)
+        if failure != CLOSED_MESSAGE:
             _lost_counter.add(1)
-            span.set_status(trace.Status(trace.StatusCode.ERROR, str(error)))
-        span.end(end_time)
+    elif grant.breaking.done():  # released within the grace period
+        failure = str(grant.breaking.result())
+    elif outcome != "succeeded":
+        failure = outcome
+    if outcome:
+        span.set_attribute("lockd.outcome", outcome)
+    if failure:
+        span.set_status(trace.Status(trace.StatusCode.ERROR, failure))
+    with trace.use_span(span):
+        _hold_histogram.record(duration)
+    span.end(end_time)
 
-    return lambda: _outbox.spans.submit(
-        functools.partial(record, _clock.monotonic() - start, time.time_ns(), grant.error())
-    )
+
+def enter_hold(grant: Grant) -> None:
+    """Make the span of a hold the current one, unless a blocked processor has delayed its start."""
+    if grant.span:
+        outer = context.get_current()
+        context.attach(context.set_value(_BLOCK_KEY, (grant, outer), trace.set_span_in_context(grant.span)))
+
+
+def leave_hold(grant: Grant) -> None:
+    """Undo enter_hold.
+
+    context.detach would not do, because blocks can end in any order, and in another context.
+    """
+    leaving: Grant | None = grant
+    while grant.span and (block := context.get_value(_BLOCK_KEY)):
+        entered, outer = cast("tuple[Grant, context.Context]", block)
+        has_ended = entered is leaving or entered.entries <= 0
+        if not has_ended or trace.get_current_span() is not entered.span:
+            return
+        context.attach(outer)
+        leaving = None

@@ -9,6 +9,7 @@ from typing import Literal, NamedTuple, TypeVar
 
 from . import _messages, wire
 from ._messages import decode, decode_list
+from ._result import Result, read_result
 from .errors import Broken
 from .wire import Fields
 
@@ -90,6 +91,7 @@ class _HolderDetails(Origin):
     expires_in: float | None = None  # seconds until a lease, lock-delay or minimum hold ends
     ended: EndReason | None = None  # set if only its lock-delay remains; only get() lists such holds
     retained: EndReason | None = None  # set if only its minimum hold time remains
+    result: Result | None = None  # result of the work under a retained hold
 
 
 class _EventDetails(Origin):
@@ -115,7 +117,7 @@ class Holder(_HolderDetails):
     """The holder of a lock, or the leader of an election.
 
     It also has the attributes program, account, trace_id, breaking, liveness, names, held_for,
-    expires_in, ended and retained.
+    expires_in, ended, retained and result.
     """
 
     token: int
@@ -243,7 +245,7 @@ def read_lock_info(fields: Fields, liveness: bool) -> LockInfo | None:
 
 
 def find_leader(holders: list[Holder]) -> Holder | None:
-    return next((holder for holder in holders if holder.mode == "exclusive"), None)
+    return next((holder for holder in holders if holder.mode == "exclusive" and not holder.retained), None)
 
 
 def _read_holder(holder: _messages.Holder, clock: int, liveness: bool) -> Holder:
@@ -260,6 +262,7 @@ def _read_holder(holder: _messages.Holder, clock: int, liveness: bool) -> Holder
         expires_in=_seconds_between(clock, holder.expires_at) if holder.expires_at else None,
         ended=enum_name(END_REASONS, holder.end_reason) if holder.end_reason else None,
         retained=enum_name(END_REASONS, holder.retained) if holder.retained else None,
+        result=read_result(holder.result, holder.retained) if holder.retained else None,
     )
 
 

@@ -13,10 +13,10 @@ from . import _telemetry, wire
 from ._connection import CONNECTION_ERRORS, Connection, Dialer, backoff
 from ._engine import Engine
 from ._log import log
-from ._messages import Changed, Failure, Resync, decode, decode_reply
+from ._messages import Changed, Failure, Ref, Resync, decode, decode_reply
 from ._views import END_REASONS, KINDS, MODES, Event, Holder, enum_name, read_metadata, with_details
 from ._worker import Job, Worker
-from .errors import Closed, Rejected, describe, error_for_code, invalid
+from .errors import Closed, Error, Rejected, describe, error_for_code, invalid
 from .wire import Fields
 
 T = TypeVar("T")
@@ -207,9 +207,20 @@ class Feed(Generic[T]):
                 raise error_for_code(failure.code, failure.text)
             if kind == wire.REPLY:
                 self._started, self._failures = True, 0
-            if event := self._cursor.read(conn.incarnation, kind, fields):
+            event = self._cursor.read(conn.incarnation, kind, fields)
+            if event and not (isinstance(self._convert, LeaderTracker) and await self._is_retained(event, fields)):
                 self.items.extend(self._convert(event))
             self._updated.set()
             while len(self.items) >= _MAX_BUFFERED:
                 self._read_requested.clear()
                 await self._read_requested.wait()
+
+    async def _is_retained(self, event: Event, fields: Fields) -> bool:
+        """Return whether the event describes a retained hold. Events show one as a lease."""
+        if not event.current or event.kind != "granted" or decode(Ref, decode(Changed, fields).session).log_index:
+            return False
+        engine = self._worker.engine
+        with contextlib.suppress(Error), engine.timeout_scope():
+            holders = await engine.holders(event.name, liveness=False)
+            return any(holder.token == event.token and holder.retained for holder in holders)
+        return False

@@ -17,8 +17,8 @@ from typing import Any, Generic, TypeVar
 
 from . import _clock, _exit, _green, _log, _nesting, _outbox, _service, _telemetry, _threads, wire
 from ._config import Config
-from ._engine import CLOSED_MESSAGE, Engine
-from ._grant import Grant
+from ._engine import Engine
+from ._grant import CLOSED_MESSAGE, Grant
 from ._log import log
 from ._loop import Loop
 from ._loop import call_when_done as call_when_done
@@ -276,10 +276,11 @@ class Job(Generic[T]):
         self._abandon()
 
     def _finish(self) -> float:
-        """Return a limit in seconds for the wait for log handlers and exporters."""
+        """Start the span of a grant. Return a limit in seconds for the wait for telemetry."""
         del self._work  # the worker thread must not drop the last reference to the caller's objects
         result = None if self._future.exception() else self._future.result()
         if isinstance(result, Grant):
+            _telemetry.start_hold(result)
             return result.deadline.remaining() / wire.SECOND / 20
         return math.inf
 

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from ._messages import Outcome, decode
+from ._result import read_result
 from .errors import Lost as Lost
 from .wire import SECOND, now
 
@@ -25,6 +26,7 @@ class Hold:
         self.behind = granted.waiters_behind  # number of requests still waiting at the time of the grant
         self.previous_end_reason = granted.previous.how
         self.previous_token = granted.previous.token
+        self.previous_result = read_result(granted.previous_result, granted.previous.how)
         self.revoked: int | None = None  # the end reason, if the hold was revoked
 
         # Deprecated aliases.

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
 import ssl
 import weakref
 from collections.abc import Awaitable, Callable, Iterable
@@ -98,9 +97,8 @@ class Session:
         close = self._worker.close  # a reference to self would prevent garbage collection
         self._state.ended.add_done_callback(lambda _: close())
         self.index: int = self._state.ref.log_index
-        # The public session ID, which identifies this session's holds in the result of get(). See
-        # client/README.md.
-        self.id = b"publ" + self.index.to_bytes(8, "big") + hashlib.sha256(self._state.ref.id).digest()[:4]
+        # The public session ID, which identifies this session's holds in the result of get().
+        self.id = self._state.public_id
 
     def __enter__(self) -> Self:
         return self

@@ -29,7 +29,8 @@ REPLY, FAILURE = 0x80, 0x81
 EXCLUSIVE, SHARED, SLOT = 1, 2, 3
 RENEWED, ENDED = 1, 3  # KeepAlive results
 VALID, STALE, FREE = 1, 2, 3  # CheckTokens results
-RELEASED, CLOSED, EXPIRED, BROKEN, HANDED_OVER = 1, 2, 3, 4, 5  # end reasons
+RELEASED, CLOSED, EXPIRED, BROKEN, HANDED_OVER, FORGOTTEN = 1, 2, 3, 4, 5, 6  # end reasons
+OPTION_OUTCOME, OPTION_EXIT_CODE, OPTION_MESSAGE, OPTION_LOST, OPTION_HOLD_SPAN = 1, 2, 3, 4, 5
 OK, GRANTED, REENTERED, QUEUED, CANCELLED, NOT_HELD, GONE, SESSION_UNKNOWN = 1, 2, 3, 4, 7, 8, 9, 12
 HELD, ALREADY_HELD = 5, 10
 UNSUPPORTED, WRONG_CLUSTER, UNAUTHENTICATED = 101, 104, 105
@@ -49,6 +50,16 @@ HEADER = struct.Struct(">IB")
 def clock_resolution() -> int:
     """Return by how many nanoseconds the result of now() can lag. It is up to 16 ms on Windows."""
     return int(time.get_clock_info("monotonic").resolution * SECOND) if sys.platform == "win32" else 0
+
+
+def option(tag: int, number: int = 0, data: "bytes | None" = None) -> Fields:
+    """Return an element of an option list. It is droppable, so that any cluster frees the lock."""
+    return [tag, number, data, True]
+
+
+def with_options(fields: Fields, options: list[Fields]) -> Fields:
+    """Return the fields of a request, followed by its option list unless that is empty."""
+    return [*fields, options] if options else fields
 
 
 def pack(fields: Fields) -> bytes:

@@ -35,6 +35,10 @@ FILE_SETTINGS = ("ca_file", "cert_file", "key_file", "credential_file")
 ORIGIN = ("program", "account", "trace_id")
 
 
+class WorkFailed(Exception):
+    """Raised by a function whose finish request has the field "fail"."""
+
+
 def write(request: Line, **fields: object) -> None:
     # Hooks write from other threads, so each line is a single write.
     os.write(1, json.dumps({"id": request["id"], **fields}, default=bytes.decode).encode() + b"\n")
@@ -45,6 +49,8 @@ def write_response(request: Line, task: asyncio.Task[Line | None]) -> None:
         write(request, **task.result() or {})
     except asyncio.CancelledError:
         write(request, error="cancelled")
+    except WorkFailed:
+        write(request, error="failed")
     except lockd.Error as error:
         by_class = next((ERRORS[base] for base in type(error).__mro__ if base in ERRORS), "other")
         error_name = CODES.get(getattr(error, "code", 0)) or by_class
@@ -137,8 +143,8 @@ class Driver:
         self.tasks: dict[int, asyncio.Task[Line | None]] = {}
         self.locks: dict[int, lockd.AsyncLock] = {}
         self.refs: dict[int, str] = {}
-        # Events that end the functions of "with", "lead" and "lock" requests.
-        self.finished: dict[int, asyncio.Event] = {}
+        # Receive the finish requests for the functions of "with", "lead" and "lock" requests.
+        self.finished: dict[int, asyncio.Queue[Line]] = {}
         self.campaigns: list[object] = []  # referenced here because a collected campaign resigns
 
     def options(self, request: Line) -> lockd.LockOptions:
@@ -155,9 +161,10 @@ class Driver:
         return cast(lockd.LockOptions, options)
 
     async def run_until_finished(self, request: Line, **event: object) -> None:
-        finished = self.finished[request["id"]] = asyncio.Event()
+        finished = self.finished[request["id"]] = asyncio.Queue()
         write(request, **event)
-        await finished.wait()
+        if (await finished.get()).get("fail"):
+            raise WorkFailed("text that must not be sent")
 
     async def find_waiter(self, request: Line) -> lockd.Waiter | None:
         info = await self.client.get(request["name"]) if request.get("waiter") else None
@@ -178,7 +185,10 @@ class Driver:
                 request, event="lost", error=ERRORS[type(lost)], message=str(lost), **describe_break(lost)
             )
         )
-        return pick(lock, "token", "floor", "previous", "slot", "ref")
+        return pick(lock, "token", "floor", "previous", "slot", "ref") | {
+            "previous_outcome": lock.previous_result.outcome,
+            "previous_exit_code": lock.previous_result.exit_code,
+        }
 
     async def connect(self, request: Line) -> Line:
         try:
@@ -212,7 +222,7 @@ class Driver:
             await self.run_until_finished(request, event="entered", token=lock.token)
 
     async def finish(self, request: Line) -> None:
-        self.finished[request["of"]].set()
+        self.finished[request["of"]].put_nowait(request)
 
     async def campaign(self, request: Line) -> Line:
         leaderships = self.client.campaign(request["name"], request["value"], priority=request.get("priority", 0))
@@ -269,12 +279,13 @@ class Driver:
 
     async def release(self, request: Line) -> None:
         lock, after = self.locks.get(request["of"]), request.get("after_ms", 0) / 1000
+        result = {key: request[key] for key in ("outcome", "exit_code", "message") if key in request}
         if isinstance(lock, lockd.AsyncLeasedLock):
-            await lock.release(after=after)
+            await lock.release(after=after, **result)
         elif lock:
-            await lock.release()
+            await lock.release(**result)
         else:
-            await self.client.release_lease(self.refs[request["of"]], after=after)
+            await self.client.release_lease(self.refs[request["of"]], after=after, **result)
 
     async def dispose(self, request: Line) -> None:
         await self.locks[request["of"]].__aexit__(None, None, None)

@@ -118,6 +118,18 @@ class GreenTest(unittest.TestCase):
             waiter.kill()
             wait_until(lambda: not count_waiters(self.name))
 
+    def test_kill_interrupts_a_block(self) -> None:
+        def work() -> None:
+            with self.client.lock(self.name) as lock:
+                entered.append(lock)
+                lock.wait_ended()
+
+        entered: list[lockd.Lock] = []
+        greenlet = green.spawn(work)
+        wait_until(lambda: entered)
+        greenlet.kill()
+        self.assertEqual(self.other.lock(self.name).previous_result.outcome, "interrupted")
+
     def test_timeout_cancels_the_wait(self) -> None:
         with self.other.lock(self.name), self.assertRaises(green.Timeout), green.Timeout(0.05):
             self.client.lock(self.name)

@@ -11,7 +11,7 @@ from opentelemetry.sdk.trace import Span, SpanProcessor, TracerProvider
 import lockd
 from lockd import _outbox, _telemetry
 from tests import test_exit, test_isolation
-from tests.support import TIMEOUT, ClientTest, break_hold, wait_until
+from tests.support import TIMEOUT, ClientTest, break_hold, count_waiters, wait_until
 
 
 class Recorder(SpanProcessor):
@@ -26,6 +26,7 @@ recorder, reader, provider = Recorder(), InMemoryMetricReader(), TracerProvider(
 provider.add_span_processor(recorder)
 trace.set_tracer_provider(provider)
 metrics.set_meter_provider(MeterProvider([reader]))
+tracer = trace.get_tracer("test")
 
 
 class BlockedTelemetryTest(test_isolation.BlockedTest):
@@ -45,31 +46,113 @@ class BlockedTelemetryTest(test_isolation.BlockedTest):
                 wait_until(lambda: not _outbox.spans._items)
 
 
+def find_span(name: str, token: int) -> Span:
+    spans = (span for span in recorder.spans if span.name == "lockd.lock." + name)
+    return next(span for span in spans if (span.attributes or {}).get("lockd.token") == token)
+
+
 class TelemetryTest(ClientTest):
-    @mock.patch.object(_outbox, "MAX_WAIT", TIMEOUT)  # the machine may be busy
-    def test_spans_and_metrics(self) -> None:
+    def setUp(self) -> None:
+        super().setUp()
+        patch = mock.patch.object(_outbox, "MAX_WAIT", TIMEOUT)  # the machine may be busy
+        patch.start()
+        self.addCleanup(patch.stop)
+        _outbox.spans.flush()
         recorder.spans.clear()
-        with trace.get_tracer("test").start_as_current_span("job"):
+
+    def test_spans_and_metrics(self) -> None:
+        with tracer.start_as_current_span("job") as job:
             lock = self.client.lock(self.name)
         holder = self.other.holders(self.name)[0]
-        waiter = ThreadPoolExecutor().submit(self.other.lock, self.name)
-        wait_until(lambda: recorder.spans[-1].links)
         break_hold(self.name, lock.token, grace=0)
         lock.wait_ended()
         self.assertRaises(lockd.Broken, lock.release)
-        waiter.result()
 
-        job, wait, blocked, hold = recorder.spans
-        self.assertEqual((wait.name, wait.parent, wait.status.is_ok), ("lockd.lock.wait", job.context, True))
-        self.assertEqual((hold.name, hold.parent, hold.status.is_ok), ("lockd.lock.hold", job.context, False))
-        self.assertEqual((wait.attributes or {})["lockd.token"], lock.token)
-        self.assertEqual(blocked.links[0].context.span_id, wait.context.span_id)
-        self.assertEqual(holder.trace_id, trace.format_trace_id(job.context.trace_id))
+        wait, hold, parent = find_span("wait", lock.token), find_span("hold", lock.token), job.get_span_context()
+        self.assertEqual((wait.parent, wait.status.is_ok), (parent, True))
+        self.assertEqual((hold.parent, hold.status.is_ok), (parent, False))
+        session = self.client._worker.engine.current_session
+        assert session
+        common = {
+            "lockd.lock.name": self.name,
+            "lockd.lock.mode": "exclusive",
+            "lockd.token": lock.token,
+            "lockd.session.id": session.public_id.hex(),
+        }
+        self.assertEqual(wait.attributes, {**common, "lockd.outcome": "acquired", "lockd.previous": "unknown"})
+        self.assertEqual(hold.attributes, {**common, "lockd.outcome": "interrupted"})
+        self.assertEqual(holder.trace_id, trace.format_trace_id(parent.trace_id))
         self.assertTrue(all(span.end_time for span in recorder.spans))
         data = reader.get_metrics_data()
         assert data
         names = {m.name for s in data.resource_metrics[0].scope_metrics if s.scope.name == "lockd" for m in s.metrics}
         self.assertEqual(names, {f"lockd.client.lock.{name}" for name in ("wait.duration", "hold.duration", "lost")})
+
+    def test_work_is_a_child_of_the_hold(self) -> None:
+        names = self.name, self.name + "/second"
+        with self.assertRaises(KeyError), self.client.lock(*names) as lock:
+            tracer.start_span("work").end()
+            raise KeyError("secret")
+        self.assertIs(trace.get_current_span(), trace.INVALID_SPAN)
+        wait, hold, work = recorder.spans
+        self.assertEqual((hold.parent, work.parent), (wait.context, hold.context))
+        want = {"lockd.lock.name": self.name, "lockd.lock.names": names, "lockd.token": lock.token}
+        self.assertLessEqual({**want, "lockd.outcome": "failed"}.items(), (hold.attributes or {}).items())
+        self.assertEqual(hold.status.description, "failed")
+
+    def test_async_job_and_taken_lease_are_children_of_their_holds(self) -> None:
+        @lockd.run_once(self.name, at_least=600, client=self.client)
+        async def job() -> None:
+            self.assertIs(trace.get_current_span(), find_span("hold", lockd.current_lock().token))
+
+        asyncio.run(job())
+        self.assertEqual((recorder.spans[-1].attributes or {})["lockd.outcome"], "succeeded")
+        with self.client.take_lease(self.other.lease(self.name + "/lease", ttl=600).ref, 600) as lease:
+            self.assertIs(trace.get_current_span(), find_span("hold", lease.token))
+
+    def test_blocks_can_end_in_any_order_and_in_another_thread(self) -> None:
+        with tracer.start_as_current_span("job") as job, mock.patch("opentelemetry.context.logger") as logger:
+            first, second, third = (self.client.lock(f"{self.name}/{i}").__enter__() for i in range(3))
+            first.__exit__(None, None, None)
+            self.assertIs(trace.get_current_span(), find_span("hold", third.token))
+            ThreadPoolExecutor().submit(third.__exit__, None, None, None).result()
+            second.__exit__(None, None, None)
+            self.assertIs(trace.get_current_span(), job)
+        self.assertEqual(logger.mock_calls, [])
+
+    def test_close_ends_the_span_of_a_lock_but_not_of_a_lease(self) -> None:
+        lock, lease = self.client.lock(self.name), self.client.lease(self.name + "/lease", ttl=600)
+        self.client.close()
+        self.assertEqual([find_span("hold", held.token).is_recording() for held in (lock, lease)], [False, True])
+
+    def test_wait_links_to_every_hold_that_blocked_it(self) -> None:
+        def lease() -> int:
+            with self.client.lease(self.name, ttl=600) as held:
+                return held.token
+
+        first, pool = self.client.lock(self.name), ThreadPoolExecutor()
+        second = pool.submit(lease)
+        wait_until(lambda: count_waiters(self.name) == 1)
+        third = pool.submit(self.other.lock, self.name)
+        wait_until(lambda: count_waiters(self.name) == 2)
+        first.release()
+        wait = find_span("wait", third.result(TIMEOUT).token)
+        holds = [find_span("hold", token).context.span_id for token in (first.token, second.result(TIMEOUT))]
+        self.assertEqual([link.context.span_id for link in wait.links], holds)
+        self.assertEqual(set(wait.links[0].attributes or {}), {"lockd.link", "lockd.token", "lockd.blocked_seconds"})
+        self.assertEqual((wait.attributes or {})["lockd.queue.ahead"], 1)
+
+    def test_canceled_wait_links_to_the_request_of_the_holder(self) -> None:
+        lock = self.client.lock(self.name)
+        with mock.patch.object(_telemetry.Wait, "note_outcome", autospec=True) as note:
+            waiter = ThreadPoolExecutor().submit(self.other.lock, self.name)
+            wait_until(lambda: note.called and note.call_args.args[0].holders)
+        self.other.close()
+        self.assertRaises(lockd.Closed, waiter.result, TIMEOUT)
+        _outbox.spans.flush()
+        wait = recorder.spans[-1]
+        self.assertEqual([link.context.span_id for link in wait.links], [find_span("wait", lock.token).context.span_id])
+        self.assertEqual((wait.attributes or {})["lockd.outcome"], "error")
 
     def test_trace_id_reaches_leases_and_leaders(self) -> None:
         def in_trace(trace_id: int) -> AbstractContextManager[object]:
