@@ -132,6 +132,12 @@ func TestHistorySeparatesWorkFromMinimumHold(t *testing.T) {
 			time.Sleep(2 * time.Second)
 			return exitError(3)
 		}, client.AtLeast(time.Minute))
+		for leader, err := range c.Observe(t.Context(), "x") {
+			if leader.Token != 0 || err != nil {
+				t.Errorf("got the leader %+v and error %v, want neither", leader, err)
+			}
+			break
+		}
 		for _, hasEnded := range []bool{false, true} {
 			q := client.HistoryQuery{Outcomes: []client.Outcome{client.OutcomeFailed}}
 			holds := mustGet[client.History](t)(c.QueryHistory(t.Context(), q)).Holds

@@ -408,6 +408,9 @@ func (c *Client) Observe(ctx context.Context, name string) iter.Seq2[Leader, err
 				leader, syncing = Leader{}, true
 			case e.Kind == EventCurrent:
 				syncing = false
+				if c.isRetained(ctx, name, leader) {
+					leader = Leader{}
+				}
 			case e.Mode != ModeExclusive:
 			case e.Kind == EventGranted, e.Kind == EventValueSet:
 				leader = Leader{
@@ -430,4 +433,14 @@ func (c *Client) Observe(ctx context.Context, name string) iter.Seq2[Leader, err
 			}
 		}
 	}
+}
+
+// isRetained reports whether the hold of an apparent leader remains only for its minimum hold time.
+// Events show such a hold as a lease. It returns false if the cluster does not respond.
+func (c *Client) isRetained(ctx context.Context, name string, leader Leader) bool {
+	if leader.Token == 0 || leader.Session != (SessionID{}) {
+		return false
+	}
+	info, _ := c.Get(ctx, name)
+	return len(info.Holders) > 0 && info.Holders[0].Token == leader.Token && info.Holders[0].Retained != EndUnknown
 }

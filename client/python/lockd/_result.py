@@ -6,8 +6,10 @@ import asyncio
 import concurrent.futures
 import dataclasses
 import reprlib
+import signal
 import subprocess
 import sys
+import traceback
 from collections.abc import Sequence
 from typing import Any, Literal
 
@@ -98,10 +100,17 @@ def result_of(error: BaseException | None) -> Result:
         return Result("interrupted")
     if isinstance(error, SystemExit):
         code = 0 if error.code is None else error.code if isinstance(error.code, int) else 1
-        return Result("failed" if code else "succeeded", _fit_exit_code(code))
+        outcome: Outcome = "failed" if code else "succeeded"
+        return Result("interrupted" if _is_from_signal_handler(error) else outcome, _fit_exit_code(code))
     if isinstance(error, subprocess.CalledProcessError):
         return Result("failed", _fit_exit_code(error.returncode))  # negative after a signal
     return Result("failed")
+
+
+def _is_from_signal_handler(error: BaseException) -> bool:
+    """Return whether a signal handler raised error, which means that it has stopped the work."""
+    handlers = [getattr(signal.getsignal(number), "__code__", None) for number in signal.Signals]
+    return any(frame.f_code in handlers for frame, _ in traceback.walk_tb(error.__traceback__))
 
 
 def _fit_exit_code(code: object) -> int | None:

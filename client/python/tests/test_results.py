@@ -5,7 +5,9 @@ from __future__ import annotations
 import asyncio
 import concurrent.futures
 import contextlib
+import signal
 import subprocess
+import sys
 import threading
 from collections.abc import Generator
 from typing import Any
@@ -45,6 +47,12 @@ class ResultTest(ClientTest):
                 with self.assertRaises(type(error)), self.client.lock(f"{self.name}/{i}", at_least=600):
                     raise error
                 self.assertEqual(self.other.holders(f"{self.name}/{i}")[0].result, want)
+
+    def test_exit_from_a_signal_handler_is_an_interruption(self) -> None:
+        self.addCleanup(signal.signal, signal.SIGUSR1, signal.signal(signal.SIGUSR1, lambda *_: sys.exit()))
+        with self.assertRaises(SystemExit), self.client.lock(self.name):
+            signal.raise_signal(signal.SIGUSR1)
+        self.assertEqual(self.previous(), Result("interrupted", 0))
 
     def test_set_result_takes_precedence(self) -> None:
         with self.assertRaises(KeyError), self.client.lock(self.name, at_least=600) as lock:
