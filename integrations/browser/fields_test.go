@@ -77,6 +77,7 @@ func TestEveryFieldIsShown(t *testing.T) {
 		})
 		loads++
 		page.navigate(fmt.Sprint("/lock/", loads), fmt.Sprint(loads))
+		eval[bool](page, `document.querySelectorAll('.toggle').forEach((e) => e.click()), true`)
 		return eval[string](page, fmt.Sprintf(`[...document.querySelectorAll('#%s ~ table tbody, #%[1]s ~ table a')]
 			.map((e) => e.href ?? e.innerText).join()`, section))
 	}
@@ -87,24 +88,34 @@ func TestEveryFieldIsShown(t *testing.T) {
 		{"holders", "holders", reflect.TypeFor[apitypes.Holder]()},
 		{"waiters", "queue", reflect.TypeFor[apitypes.Waiter]()},
 	} {
+		baselines := map[string]string{} // by active field
 		for _, path := range jsonFields(kind.goType) {
 			// These fields exclude each other and replace other fields.
+			var active string
+			switch path {
+			case "key", "ended", "retained", "no_expiry":
+				active = path
+			case "outcome", "exit_code", "message", "worked_ms":
+				active = "retained"
+			}
 			activate := func(lock object) {
-				if path == "key" { // only a lease can be a key
+				if active == "key" { // only a lease can be a key
 					first(lock["holders"])["liveness"] = object{"state": "lease", "keepalive_age_ms": 0}
 				}
 				maps.DeleteFunc(first(lock["holders"]), func(name string, _ any) bool {
-					return name != path && (name == "ended" || name == "retained" || name == "no_expiry")
+					return name != active && (name == "ended" || name == "retained" || name == "no_expiry")
 				})
 			}
-			unchanged := render(kind.section, activate)
+			if baselines[active] == "" {
+				baselines[active] = render(kind.section, activate)
+			}
 			changed := render(kind.section, func(lock object) {
 				activate(lock)
 				if !changeField(first(lock[kind.key]), path) {
 					t.Errorf("%s: field %s is missing from openapi.json", kind.key, path)
 				}
 			})
-			if isShown, reason := changed != unchanged, omittedFields[path]; isShown == (reason != "") {
+			if isShown, reason := changed != baselines[active], omittedFields[path]; isShown == (reason != "") {
 				t.Errorf("%s: field %s: shown is %t, and the reason in omittedFields is %q",
 					kind.key, path, isShown, reason)
 			}
@@ -155,74 +166,14 @@ func TestClientTextIsInert(t *testing.T) {
 		page.waitForText("main:not([aria-busy]) "+views[route], rendered)
 		page.waitForText("#user", rendered)
 		check(route)
+		eval[bool](page, `document.querySelectorAll('.toggle').forEach((e) => e.click()), true`)
+		check(route)
 		if strings.HasPrefix(route, "/lock/") {
 			page.click("td button")
 			page.waitForText("dialog", rendered)
 			check("break dialog")
 		}
 	}
-}
-
-// TestTimeline checks the position of each kind of bar in a period of 100 minutes.
-func TestTimeline(t *testing.T) {
-	t.Parallel()
-	api := startMockAPI(t, "sample")
-	start := time.Now().Add(-48 * time.Hour).Truncate(time.Hour).UTC()
-	at := func(minute int) time.Time { return start.Add(time.Duration(minute) * time.Minute) }
-	api.edit("/v1/locks/{name}", func(lock object) { lock["holders"], lock["waiters"] = []any{}, []any{} })
-	api.edit("/v1/locks/{name}/history", func(history object) {
-		history["coverage"] = []object{{"from": at(0), "to": at(60)}, {"from": at(70), "to": at(100)}}
-		maps.Copy(first(history["holds"]), object{
-			"waited_ms": 5 * 60_000, "began_ms": at(10).UnixMilli(), "ended_ms": at(30).UnixMilli(), "how": "expired",
-		})
-		maps.Copy(first(history["failed_waits"]), object{
-			"began_ms": at(15).UnixMilli(), "ended_ms": at(17).UnixMilli(),
-		})
-		maps.Copy(first(history["summaries"]), object{"from": at(80), "to": at(95)})
-		maps.Copy(first(history["wait_summaries"]), object{"from": at(85), "to": at(90)})
-	})
-	page := openTab(t, api.address, 1280)
-	page.navigate("/lock/a?since="+at(0).Format(time.RFC3339)+"&until="+at(100).Format(time.RFC3339), "a")
-	page.waitFor(`document.querySelector('.timeline')`)
-	got := eval[string](page, `[...document.querySelectorAll('.timeline rect')].map((e) =>
-		['class', 'x', 'width'].map((name) => e.getAttribute(name)).join(' ')).sort().join(', ')`)
-	const want = "failed 15% 2%, failed 85% 5%, gap 60% 10%, lost 10% 20%, summary 80% 15%, wait 5% 5%"
-	if got != want {
-		t.Errorf("got bars %q, want %q", got, want)
-	}
-
-	page.click(".period a[href$='since=7d']")
-	page.waitForText(".period a[aria-current]", "7d")
-	page.waitFor(`document.activeElement.textContent === '7d'`)
-}
-
-// TestTimelineFitsActivity checks the axis for a single hold of 30 seconds, at the width of a
-// phone.
-func TestTimelineFitsActivity(t *testing.T) {
-	t.Parallel()
-	api := startMockAPI(t, "sample")
-	began := time.Now().Add(-3 * time.Hour).Truncate(time.Hour).Add(10 * time.Second).UnixMilli()
-	api.edit("/v1/locks/{name}", func(lock object) { lock["holders"], lock["waiters"] = []any{}, []any{} })
-	api.edit("/v1/locks/{name}/history", func(history object) {
-		history["failed_waits"], history["summaries"], history["wait_summaries"] = []any{}, []any{}, []any{}
-		maps.Copy(first(history["holds"]), object{
-			"waited_ms": 0, "began_ms": began, "ended_ms": began + 30_000, "how": "released",
-		})
-	})
-	api.edit("/v1/timeline", func(timeline object) { first(timeline["minutes"])["held_ms"] = 1 })
-	page := openTab(t, api.address, 390)
-	page.navigate("/lock/a", "a")
-	page.waitFor(`document.querySelector('.timeline rect.hold')?.getAttribute('width') === '75%'`)
-	page.waitForText(".period a[aria-current]", "auto")
-	page.waitForText(".chart.holding figcaption", "less than 1% of the recorded time")
-	labels := eval[[]string](page, `[...document.querySelectorAll('.tick text')]
-		.filter((e) => getComputedStyle(e).display !== 'none').map((e) => e.textContent.slice(-2))`)
-	if want := []string{"10", "20", "30", "40"}; !slices.Equal(labels, want) {
-		t.Errorf("got labels for the seconds %q, want %q", labels, want)
-	}
-	page.click("#history ~ table a.time")
-	page.waitFor(`document.getElementById('since').value.endsWith(':05') &&
-		document.getElementById('until').value.endsWith(':45')`)
 }
 
 // TestHistoryIsNotPolled checks that reloading an unchanged lock does not reload its history.

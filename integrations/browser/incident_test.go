@@ -141,7 +141,7 @@ func TestKilledHolder(t *testing.T) {
 	holdWithFaults(t, c, "jobs/nightly", time.Minute).kill()
 	page.waitForText("h1", "Cluster is healthy, but 1 holder needs attention")
 	page.navigate("/locks", "Locks")
-	page.waitForText("[data-key='lock jobs/nightly'] [data-label='Liveness']", "disconnected")
+	page.waitForText("[data-key='lock jobs/nightly'] [data-label='Status']", "Holder is disconnected")
 	page.navigate("/", "Overview")
 	page.followFinding("Holder is disconnected")
 	page.waitForText("[data-key=findings]", "does not free the lock sooner")
@@ -187,6 +187,8 @@ func TestUnusuallyLongHold(t *testing.T) {
 	page.followFinding("Held far longer than usual")
 	page.waitForText("[data-key=findings]", "The holder is alive")
 	page.waitForText("#holders ~ table", "without another")
+	page.navigate("/locks", "Locks")
+	page.waitForList("[data-key='lock deploy'] [data-label='Status']", "Held far longer than usual")
 }
 
 func TestKeyWithoutExpiry(t *testing.T) {
@@ -203,7 +205,7 @@ func TestKeyWithoutExpiry(t *testing.T) {
 	page.followFinding("Key has no expiry")
 	page.waitForText("#holders ~ table .badge", "Redis key")
 	page.waitForText("#holders ~ table", "when its client deletes it")
-	page.click("#holders ~ table button")
+	page.click("#holders ~ table td button")
 	page.waitForText("dialog", "Its Redis key has no expiry")
 	choices := eval[string](page, `[...document.querySelectorAll('#grace option')].map((o) => o.value).join()`)
 	if choices != "now" {
@@ -251,7 +253,7 @@ func TestBreakBeforeRollingRestart(t *testing.T) {
 	page.waitForText(".empty", "No active lock")
 	page.click(".note a[href^='#/history']")
 	page.waitForText("#holds ~ table", "by alice: “stuck on NFS”")
-	page.waitFor(`document.querySelectorAll('#holds ~ table tbody tr').length === 1`)
+	page.waitFor(`document.querySelectorAll('#holds ~ table tbody th').length === 1`)
 	page.click("#holds ~ table th a")
 	page.waitForText("#history ~ table", "by alice: “stuck on NFS”")
 	page.waitForText("#coverage", "Complete for")
@@ -271,6 +273,7 @@ func TestHistoryFilters(t *testing.T) {
 	}
 	page := openTab(t, c.Addresses(0).HTTP, 1280)
 	page.waitForText("#lost ~ table", "jobs/expired")
+	page.waitForText("#jobs ~ .empty", "None recorded") // an expired lease is not a failed job
 	page.navigate("/history", "History")
 	page.waitForText("#holds", "4 holds")
 	page.waitForText("#coverage", "The history of this period starts at")
@@ -326,7 +329,7 @@ func TestLockList(t *testing.T) {
 	page.waitForText("[data-key='group jobs/']", "2 holds on 2 locks")
 	page.waitForText("[data-key='group jobs/'] .waiter-count", "1")
 	page.waitForText("[data-key='lock deploy'] [data-label='Held by']", "holder")
-	page.waitForText("[data-key='lock deploy'] [data-label='Liveness']", "connected")
+	page.waitForText("[data-key='lock deploy'] [data-label='Status']", "connected")
 	page.navigate("/locks?in=shards/", "Locks in shards/")
 	page.waitForText("[data-key='lock shards/eu/27'] th", "eu/27")
 	page.navigate("/locks?find=Nightly", "Search: Nightly")
@@ -340,6 +343,7 @@ func TestEndedSession(t *testing.T) {
 	mustLock(t, holder, "a")
 	page := openTab(t, c.Addresses(0).HTTP, 1280)
 	page.navigate("/sessions", "Sessions")
+	page.waitForList("[data-label=Holds] a[href^='#/lock/']", "a")
 	page.click("tbody th a")
 	page.waitForText(".facts", "holder")
 	if err := holder.Close(t.Context()); err != nil {

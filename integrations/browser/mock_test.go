@@ -2,6 +2,7 @@ package browser_test
 
 import (
 	"encoding/json"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -52,6 +53,9 @@ type mockAPI struct {
 // sampleNumber is the value of all numbers. It equals three days in milliseconds, so a formatted
 // duration does not change during a test.
 const sampleNumber = 3 * 24 * 3600 * 1000
+
+// testStart is the time to which the records of a mock are relative.
+var testStart = time.Now()
 
 func startMockAPI(t *testing.T, text string) *mockAPI {
 	t.Helper()
@@ -127,6 +131,44 @@ func (m *mockAPI) sample(s *schema) any {
 		fields[name] = m.sample(property)
 	}
 	return fields
+}
+
+// pastHold returns a successful hold that began and ended the given numbers of minutes ago. The
+// fields replace its defaults.
+func pastHold(name string, began, ended int, fields object) object {
+	minutesAgo := func(n int) int64 { return testStart.Add(-time.Duration(n) * time.Minute).UnixMilli() }
+	hold := object{
+		"name": name, "identity": "worker", "host": "", "pid": 0, "mode": "exclusive", "token": 10_000 - began,
+		"began_ms": minutesAgo(began), "ended_ms": minutesAgo(ended), "waited_ms": 0,
+		"how": "released", "outcome": "succeeded",
+	}
+	maps.Copy(hold, fields)
+	return hold
+}
+
+// startHistoryAPI starts a mock on which all locks are free, and every history query returns the
+// given holds and summaries.
+func startHistoryAPI(t *testing.T, holds []object, summaries ...object) *mockAPI {
+	t.Helper()
+	m := startMockAPI(t, "sample")
+	m.edit("/v1/locks", func(page object) {
+		clear(page)
+		page["locks"] = []any{}
+	})
+	m.edit("/v1/top", func(top object) { top["locks"] = []any{} })
+	m.edit("/v1/locks/{name}", func(lock object) {
+		maps.Copy(lock, object{"name": "a", "held": 0, "waiting": 0, "holders": []any{}, "waiters": []any{}})
+	})
+	for _, pattern := range []string{"/v1/history", "/v1/locks/{name}/history"} {
+		m.edit(pattern, func(history object) {
+			clear(history)
+			maps.Copy(history, object{
+				"holds": holds, "summaries": append([]object{}, summaries...), "failed_waits": []any{},
+				"silent": []any{}, "coverage": []object{{"from": testStart.AddDate(0, -1, 0), "to": time.Now()}},
+			})
+		})
+	}
+	return m
 }
 
 // first returns the first element of an array of objects.

@@ -192,6 +192,14 @@ func (page *tab) waitForText(selector, text string) {
 	page.waitFor(fmt.Sprintf(`document.querySelector(%q)?.textContent.includes(%s)`, selector, jsString(text)))
 }
 
+// waitForList blocks until the texts of all elements that match selector, joined with commas, equal
+// want.
+func (page *tab) waitForList(selector, want string) {
+	page.t.Helper()
+	page.waitFor(fmt.Sprintf(`[...document.querySelectorAll(%q)].map((e) => e.textContent.trim()).join(', ') === %s`,
+		selector, jsString(want)))
+}
+
 // navigate changes the route and waits until the document has the given title.
 func (page *tab) navigate(route, title string) {
 	page.t.Helper()

@@ -10,6 +10,6 @@ func TestVersionsWithoutGossip(t *testing.T) {
 	t.Parallel()
 	c := testcluster.Start(t, 3)
 	page := openTab(t, c.Addresses(0).HTTP, 1280)
-	page.waitFor(`[...document.querySelectorAll('#nodes ~ table td:last-child')]
+	page.waitFor(`[...document.querySelectorAll('#nodes ~ table [data-label=Version]')]
 		.filter((e) => e.textContent !== '–').length === 3`)
 }

@@ -182,7 +182,7 @@ func TestManyLocks(t *testing.T) {
 	page.press("many/0019")
 	page.waitForText("h1", "many/0019")
 	page.waitForText("tbody", "many/001999")
-	if rows := eval[int](page, `document.querySelectorAll('tbody tr').length`); rows != 100 {
+	if rows := eval[int](page, `document.querySelectorAll('tbody th').length`); rows != 100 {
 		t.Errorf("got %d rows, want 100", rows)
 	}
 	// The overview requests 500 locks, and the list requests 100. Each lock includes its holder.

@@ -30,6 +30,8 @@ func TestContrast(t *testing.T) {
 		{"waiting", "surface", 4.5},
 		{"danger", "background", 4.5},
 		{"danger", "surface", 4.5},
+		{"interrupted", "background", 4.5},
+		{"interrupted", "surface", 4.5},
 		{"on-accent", "accent", 4.5},
 		{"on-accent", "danger", 4.5},
 		{"border", "background", 3},

@@ -12,6 +12,14 @@ export interface Origin {
   /** The authenticated identity. */
   account?: string;
   trace_id?: string;
+  /** True if the request campaigns in an election. */
+  candidate?: boolean;
+}
+
+export interface Result {
+  outcome?: string;
+  exit_code?: number;
+  message?: string;
 }
 
 export interface Liveness {
@@ -41,7 +49,9 @@ export interface Summary {
   newest_token: number;
 }
 
-export interface ListedHolder extends ClientInfo, Origin {
+export interface ListedHolder extends ClientInfo, Origin, Result {
+  /** As in Holder. */
+  retained?: string;
   held_ms: number;
   breaking?: boolean;
   liveness?: Liveness;
@@ -71,12 +81,13 @@ interface LockRequest extends ClientInfo, Origin {
   liveness?: Liveness;
 }
 
-export interface Holder extends LockRequest {
+export interface Holder extends LockRequest, Result {
   token: number;
   held_ms: number;
   ended?: string;
   /** End reason of a hold that remains only for its minimum hold time or a delayed release. */
   retained?: string;
+  worked_ms?: number;
   lease?: string;
   /** True if a gateway holds the lock for a Redis or Kubernetes client. */
   key?: boolean;
@@ -109,7 +120,7 @@ export interface Lock extends Summary {
   why: Why;
 }
 
-export interface PastHold extends ClientInfo, Origin {
+export interface PastHold extends ClientInfo, Origin, Result {
   name: string;
   mode: string;
   token: number;
@@ -119,12 +130,19 @@ export interface PastHold extends ClientInfo, Origin {
   began_estimated?: boolean;
   ended_ms?: number;
   how?: string;
+  waited_unknown?: boolean;
+  holder_state?: string;
+  /** True if the hold remained after its holder had stopped. */
+  retained?: boolean;
+  worked_ms?: number;
+  free_at_ms?: number;
   break?: Break & { at: string };
   first_break?: Break & { at: string };
 }
 
 export interface FailedWait extends ClientInfo, Origin {
   name: string;
+  mode: string;
   began_ms: number;
   ended_ms: number;
   outcome: string;
@@ -138,6 +156,18 @@ export interface RecordSummary {
   longest_ms: number;
 }
 
+export interface HoldSummary extends RecordSummary {
+  held_ms: number;
+  waited_ms: number;
+  longest_wait_ms: number;
+  /** True if the two wait figures omit some holds. */
+  waited_unknown?: boolean;
+}
+
+export interface WaitSummary extends RecordSummary {
+  waited_ms: number;
+}
+
 export interface History {
   silent: string[];
   outdated?: string[];
@@ -146,8 +176,8 @@ export interface History {
   truncated: boolean;
   cutoff?: string;
   later_gaps?: { from: string; to: string }[];
-  summaries: (RecordSummary & { held_ms: number })[];
-  wait_summaries?: (RecordSummary & { waited_ms: number })[];
+  summaries: HoldSummary[];
+  wait_summaries?: WaitSummary[];
   failed_waits: FailedWait[];
 }
 

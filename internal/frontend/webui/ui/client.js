@@ -16,19 +16,27 @@ const livenessSeverity = { connected: 'healthy', unresponsive: 'critical', disco
 export const sessionURL = (id) => `#/session/${encodeURIComponent(id)}`;
 
 /**
- * Renders a client's identity, followed by its host and PID unless the identity includes them. The
- * identity links to the client's session, if it has one.
+ * Reports whether an identity is HOST:PID, which has a random suffix in a container.
  * @param {ClientInfo} client
  */
-export function clientLabel({ identity, host, pid, session }) {
+export const hasDefaultIdentity = ({ identity, host, pid }) => identity.startsWith(`${host}:${pid}`);
+
+/**
+ * Renders a client's identity, followed by its host and PID unless the identity includes them. A
+ * default identity is followed by the program. The identity links to the session, if there is one.
+ * @param {ClientInfo & import('../types').Origin} client
+ * @param {boolean} [isBrief] Omits the host and PID.
+ */
+export function clientLabel(client, isBrief = false) {
+	const { identity, host, pid, session, program } = client;
 	const name = userText(identity || 'unnamed client');
-	const isRedundant = !host || identity.includes(pid ? `${host}:${pid}` : host);
+	const isRedundant = isBrief || !host || identity.includes(pid ? `${host}:${pid}` : host);
 	return h(
 		'span',
 		{ class: 'client' },
 		session ? h('a', { href: sessionURL(session) }, name) : name,
-		!isRedundant &&
-			h('small', {}, ' on ', userText(host), pid > 0 && [', ', h('span', { class: 'nowrap' }, `pid ${pid}`)]),
+		!isRedundant && h('small', {}, ' on ', userText(host), pid > 0 && `, pid\u00a0${pid}`),
+		hasDefaultIdentity(client) && program && h('small', {}, ' ', userText(program)),
 	);
 }
 
@@ -54,6 +62,9 @@ export const originDetails = ({ program, account, trace_id: traceID }) => [
  */
 export const neverExpires = (liveness) => liveness?.state === 'lease' && !liveness.expires_in_ms;
 
+/** @param {Liveness | undefined} liveness */
+export const isFailing = (liveness) => liveness?.state === 'disconnected' || liveness?.state === 'unresponsive';
+
 /**
  * Returns the name of a hold that has no session.
  * @param {{ key?: boolean, program?: string }} holder
@@ -70,7 +81,8 @@ export function leaseNoun({ key, program }) {
  */
 export function livenessBadge(liveness, noun = neverExpires(liveness) ? 'no expiry' : 'lease') {
 	const state = liveness?.state ?? 'unknown';
-	return h('span', { class: `badge ${livenessSeverity[state] ?? 'neutral'}` }, userText(state === 'lease' ? noun : state));
+	const text = state === 'lease' ? noun : state;
+	return h('span', { class: `badge ${livenessSeverity[state] ?? 'neutral'}` }, userText(text));
 }
 
 /**
@@ -92,16 +104,6 @@ export function describeContact(liveness, heldMs = Infinity) {
 		.filter(Boolean)
 		.join(', ');
 }
-
-/**
- * @param {Liveness | undefined} liveness
- * @param {number} [heldMs] See describeContact.
- * @param {string} [noun] See livenessBadge.
- */
-export const renderLiveness = (liveness, heldMs, noun) => [
-	livenessBadge(liveness, noun),
-	h('small', { class: 'detail' }, describeContact(liveness, heldMs)),
-];
 
 /**
  * Renders who requested a break, and why.

@@ -1,8 +1,9 @@
 // The cluster health summary and the node table.
 
-import { section, table } from './components.js';
+import { section } from './components.js';
 import { h, userText } from './dom.js';
 import { formatBytes, formatDuration, formatNumber, pluralize } from './format.js';
+import { sortKey, table } from './table.js';
 
 /**
  * @typedef {import('../types').Cluster} Cluster
@@ -83,9 +84,10 @@ function describeQuorum({ voters, healthy_voters: healthy, margin }) {
 
 /**
  * @param {Cluster} cluster
- * @param {string} attention A phrase about the holders that need attention, or ''.
+ * @param {string} attention A phrase about the holders and jobs that need attention, or ''.
+ * @param {number} standbys Number of waiters that are standbys of an election.
  */
-export function renderHealth(cluster, attention) {
+export function renderHealth(cluster, attention, standbys) {
 	const { status, health } = cluster;
 	const issues = findIssues(cluster);
 	const severity = issues.some((issue) => issue.critical) ? 'critical' : issues.length ? 'warning' : 'healthy';
@@ -100,7 +102,8 @@ export function renderHealth(cluster, attention) {
 	const counts = {
 		Locks: status.locks,
 		Holds: status.holds,
-		'Waiting now': status.waiters,
+		'Waiting now': status.waiters && Math.max(status.waiters - standbys, 0),
+		Standbys: standbys || undefined,
 		Sessions: status.sessions,
 	};
 	const stats = Object.entries(counts).flatMap(([name, n]) =>
@@ -159,8 +162,8 @@ export function renderNodes(cluster) {
 		{ title: 'Node' },
 		{ title: 'Role' },
 		{ title: 'State' },
-		{ title: 'Lag', numeric: true },
-		{ title: 'Version' },
+		{ title: 'Lag', numeric: true, wideOnly: true },
+		{ title: 'Version', wideOnly: true },
 	];
 	const rows = mergeNodes(cluster).map((node) => ({
 		key: node.name,
@@ -168,7 +171,7 @@ export function renderNodes(cluster) {
 			userText(node.name),
 			node.role,
 			h('span', { class: !node.healthy && 'critical' }, node.state),
-			node.lag === undefined ? '–' : node.lag ? pluralize(node.lag, 'entry', 'entries') : '0',
+			node.lag === undefined ? '–' : sortKey(node.lag, node.lag ? pluralize(node.lag, 'entry', 'entries') : '0'),
 			userText(node.build || '–'),
 		],
 	}));

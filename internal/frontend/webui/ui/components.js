@@ -1,50 +1,12 @@
 // Components that are shared between views.
 
+import { serverNow } from './api.js';
 import { h, userText } from './dom.js';
-import { formatNumber } from './format.js';
+import { elapsedTime, formatDuration, formatNumber, formatTime, pluralize } from './format.js';
+import { periodAround } from './period.js';
+import { sortKey } from './table.js';
 
 /** @typedef {import('./dom.js').Child} Child */
-
-/**
- * @typedef {object} Column
- * @property {string} title
- * @property {boolean} [numeric] Aligns the column to the right.
- * @property {boolean} [wideOnly] Hides the column on narrow screens.
- * @property {boolean} [hideTitle] Exposes the title to screen readers only.
- */
-
-/**
- * Renders a table. The first cell of each row is the row's header. If a column is false, it is
- * omitted together with its cells.
- * @param {string} label Accessible name of the table.
- * @param {(Column | false)[]} columns
- * @param {{ key: string, cells: (Child | Child[])[] }[]} rows
- * @param {'stacked'} [layout] On narrow screens, shows each row as a list of labeled values.
- */
-export function table(label, columns, rows, layout) {
-	const headerIndex = columns.findIndex(Boolean);
-	/** @param {number} i */
-	const classFor = (i) => {
-		const column = columns[i] || { title: '' };
-		return [column.numeric && 'numeric', column.wideOnly && 'wide-only'].filter(Boolean).join(' ') || null;
-	};
-	/** @type {(column: Column | false, i: number) => Child} */
-	const renderHeader = (column, i) => {
-		if (!column) return false;
-		const title = column.hideTitle ? h('span', { class: 'sr-only' }, column.title) : column.title;
-		return h('th', { scope: 'col', class: classFor(i) }, title);
-	};
-	/** @type {(cell: Child | Child[], i: number) => Child} */
-	const renderCell = (cell, i) => {
-		const column = columns[i];
-		if (!column) return false;
-		if (i === headerIndex) return h('th', { scope: 'row', class: classFor(i) }, cell);
-		return h('td', { class: classFor(i), 'data-label': layout && !column.hideTitle && column.title }, cell);
-	};
-	const head = h('tr', {}, columns.map(renderHeader));
-	const body = rows.map(({ key, cells }) => h('tr', { 'data-key': key }, cells.map(renderCell)));
-	return h('table', { class: layout, 'aria-label': label }, h('thead', {}, head), h('tbody', {}, body));
-}
 
 /**
  * Returns the URL of a view. Empty parameters are omitted.
@@ -122,8 +84,41 @@ export const filterBar = (title, links) =>
  */
 export const field = (label, props) => h('div', {}, h('label', { for: props.id }, label), h('input', props));
 
-/** @param {number} count */
-export const waiterCount = (count) => (count ? h('span', { class: 'waiter-count' }, formatNumber(count)) : '');
+/**
+ * Renders the length of a queue. The standbys of an election are not contention.
+ * @param {number} count Number of waiters, without the standbys.
+ * @param {number} [standbys]
+ */
+export const waiterCount = (count, standbys = 0) =>
+	sortKey(
+		count,
+		count > 0 && h('span', { class: 'waiter-count' }, formatNumber(count)),
+		standbys > 0 && h('small', { class: 'muted' }, count > 0 && ' and ', pluralize(standbys, 'standby')),
+	);
+
+/** @param {number} ms */
+export const duration = (ms) => sortKey(ms, formatDuration(ms));
+
+/** @param {number} time In Unix milliseconds. */
+export const timeAgo = (time) => [elapsedTime(serverNow() - time), ' ago'];
+
+/**
+ * Renders a placeholder for a value.
+ * @param {string} text
+ */
+export const missing = (text) => h('span', { class: 'muted' }, text);
+
+/**
+ * Renders a start time that links to the lock's timeline around an interval.
+ * @param {string} name
+ * @param {number} start
+ * @param {number} [to]
+ * @param {number} [from] Start of the interval, if it is earlier.
+ */
+export function timelineLink(name, start, to = serverNow(), from = start) {
+	const href = lockURL(name, periodAround({ from, to }));
+	return h('a', { class: 'time', href, 'data-sort': start }, formatTime(new Date(start), true));
+}
 
 /** @param {...Child} children */
 export const note = (...children) => h('p', { class: 'note' }, children);

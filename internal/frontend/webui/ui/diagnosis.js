@@ -1,6 +1,6 @@
 // Rules that identify holders that need attention, with advice for each case.
 
-import { describeBreak, describeContact, neverExpires } from './client.js';
+import { describeBreak, describeContact, isFailing, neverExpires } from './client.js';
 import { formatDuration, formatTime, pluralize } from './format.js';
 
 /**
@@ -19,11 +19,12 @@ const minBlockingLease = 5 * 60_000;
 /**
  * Returns the findings for one holder.
  * @param {Holder} holder
- * @param {number} waiting Number of waiters.
+ * @param {number} waiting Number of waiters, without standbys.
  * @param {import('../types').Why} [why] Pass it only for the oldest active holder.
  * @returns {Finding[]}
  */
 export function diagnoseHolder(holder, waiting, why) {
+	if (holder.ended || holder.retained) return [];
 	const { state, expires_in_ms: remaining = 0 } = holder.liveness ?? {};
 	const contact = [describeContact(holder.liveness, holder.held_ms)];
 	/** @type {Finding[]} */
@@ -86,7 +87,8 @@ export function diagnoseHolder(holder, waiting, why) {
 				'If the client has finished, break the hold now.',
 		});
 	}
-	if (why?.unusually_long) {
+	// The leader of an election holds its lock for as long as it can.
+	if (why?.unusually_long && !holder.candidate) {
 		const samples = pluralize(why.typical_hold_samples ?? 0, 'hold');
 		const typical = `${formatDuration(why.typical_hold_ms ?? 0)}, based on ${samples}`;
 		findings.push({
@@ -131,7 +133,19 @@ export function diagnoseLock(lock) {
 	const active = lock.holders
 		.filter((holder) => !holder.ended && !holder.retained)
 		.sort((a, b) => b.held_ms - a.held_ms);
+	const waiting = lock.waiting - countStandbys(lock);
 	return active.flatMap((holder, i) =>
-		diagnoseHolder(holder, lock.waiting, i === 0 ? lock.why : undefined).map((finding) => ({ ...finding, holder })),
+		diagnoseHolder(holder, waiting, i === 0 ? lock.why : undefined).map((finding) => ({ ...finding, holder })),
 	);
+}
+
+/**
+ * Returns the number of waiters that are standbys of a healthy election. A list of locks has no
+ * waiters, so all of them count as standbys if the holder is a candidate.
+ * @param {Partial<import('../types').Lock> & { waiting: number, holder?: Holder }} lock
+ */
+export function countStandbys({ waiting, holder, holders = [], waiters = [] }) {
+	const leader = holder ?? holders[0];
+	if (!leader?.candidate || leader.ended || isFailing(leader.liveness)) return 0;
+	return waiting - waiters.filter((waiter) => !waiter.candidate).length;
 }

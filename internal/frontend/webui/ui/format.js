@@ -40,7 +40,7 @@ function formatWholeSeconds(ms) {
  * @param {number} ms
  */
 export const elapsedTime = (ms) =>
-	h('span', { class: 'time', 'data-since': Math.round(Date.now() - ms) }, formatWholeSeconds(ms));
+	h('span', { class: 'time', 'data-since': Math.round(Date.now() - ms), 'data-sort': ms }, formatWholeSeconds(ms));
 
 /** Updates all elements that were created by elapsedTime. */
 export function updateElapsedTimes() {

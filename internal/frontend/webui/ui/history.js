@@ -1,10 +1,20 @@
 // The history across locks, including locks that are no longer in use.
 
+import { blockerFinder } from './blockers.js';
 import { emptyState, field, filterBar, historyURL, lockLink, note, renderOrError, section } from './components.js';
 import { h } from './dom.js';
 import { formatTime, pluralize } from './format.js';
-import { checkPeriod, readPeriod, renderPeriodPicker } from './period.js';
-import { loadRecords, newestFirst, renderCoverage, renderHolds, renderOtherRecords } from './records.js';
+import { newestFirst, renderHolds } from './holds.js';
+import { loadIntervals, renderLastRuns } from './last-runs.js';
+import { renderPeriodPicker } from './period-picker.js';
+import { checkPeriod, readPeriod } from './period.js';
+import { describeLimits, loadRecords, renderCoverage, renderOtherRecords } from './records.js';
+import { lastRuns } from './schedule.js';
+
+/**
+ * @typedef {import('./records.js').Records} Records
+ * @typedef {(changes: Record<string, string>) => string} URLBuilder
+ */
 
 const pageSize = 200;
 // The API selects locks by prefix. A search by substring examines this many holds per page.
@@ -12,6 +22,13 @@ const searchPageSize = 1000;
 // A history query reads the disk of every node, so the view is reloaded rarely.
 const reloadInterval = 60_000;
 
+const outcomeFilters = [
+	['', 'any'],
+	['failed,interrupted', 'failed or interrupted'],
+	['failed', 'failed'],
+	['interrupted', 'interrupted'],
+	['succeeded', 'succeeded'],
+];
 const endFilters = [
 	['', 'any'],
 	['expired,broken', 'expired or broken'],
@@ -27,13 +44,37 @@ const endFilters = [
  */
 export function historyView(params) {
 	const period = readPeriod(params);
-	const [lock, prefix, contains, ended] = ['lock', 'prefix', 'contains', 'ended'].map((key) => params.get(key) ?? '');
-	/** @param {Record<string, string>} changes */
-	const urlWith = (changes) => historyURL({ lock, prefix, contains, ended, ...period, ...changes });
+	const keys = ['lock', 'prefix', 'contains', 'ended', 'outcome', 'latest'];
+	const filters = Object.fromEntries(keys.map((key) => [key, params.get(key) ?? '']));
+	const { lock, prefix, contains, ended, outcome, latest } = filters;
+	/** @type {URLBuilder} */
+	const urlWith = (changes) => historyURL({ ...filters, ...period, ...changes });
+	const scope = { prefix: (!lock && prefix) || undefined };
 	const query = {
-		prefix: (!lock && prefix) || undefined,
+		...scope,
 		ended: ended || undefined,
-		limit: contains ? searchPageSize : pageSize,
+		outcome: outcome || undefined,
+		latest: latest || undefined,
+		limit: contains || latest ? searchPageSize : pageSize,
+	};
+	const isFiltered = Boolean(ended || outcome);
+	/** @type {Map<string, number> | undefined} */
+	const intervals = isFiltered || period.until ? undefined : new Map();
+	/** @param {AbortSignal} signal */
+	const loadResults = async (signal) => {
+		const loaded = await loadRecords(lock, period, query, signal);
+		const records = selectNames(loaded, contains);
+		const older =
+			records.cutoff &&
+			note(
+				`Only the newest records are ${contains ? 'searched' : 'shown'}. `,
+				h('a', { href: urlWith({ until: records.cutoff }), rel: 'next' }, 'Older records'),
+			);
+		if (latest) return renderLatest(records, older, intervals, signal);
+		// A filter also removes the holds that blocked the listed ones.
+		const needsBlockers = isFiltered && records.holds.some((hold) => hold.waited_ms > 0);
+		const unfiltered = needsBlockers ? await loadRecords(lock, period, scope, signal) : records;
+		return renderAll(records, older, blockerFinder(unfiltered));
 	};
 	/** @param {SubmitEvent} e */
 	const onsubmit = (e) => {
@@ -66,12 +107,23 @@ export function historyView(params) {
 		async load(signal) {
 			const results = checkPeriod(period)
 				? [] // the period picker shows the error
-				: await renderOrError(loadRecords(lock, period, query, signal), (records) =>
-						renderResults(records, contains, urlWith),
-					);
+				: await renderOrError(loadResults(signal), (children) => children);
 			return [
 				h('h1', { tabindex: -1 }, 'History'),
 				renderNameFilter(),
+				filterBar('Show', [
+					['all holds', urlWith({ latest: '' }), !latest],
+					// A job that stopped days ago has no run in the default period.
+					[
+						'last run of each lock',
+						urlWith({ latest: 'true', since: period.since === '24h' ? '7d' : period.since }),
+						Boolean(latest),
+					],
+				]),
+				filterBar(
+					'Outcome',
+					outcomeFilters.map(([value, label]) => [label, urlWith({ outcome: value }), value === outcome]),
+				),
 				filterBar(
 					'Ended',
 					endFilters.map(([value, label]) => [label, urlWith({ ended: value }), value === ended]),
@@ -84,32 +136,61 @@ export function historyView(params) {
 }
 
 /**
- * @param {import('./records.js').Records} records
- * @param {string} contains Substring of the lock names to show, in any case.
- * @param {(changes: Record<string, string>) => string} urlWith
+ * Returns the records of the locks whose names contain a text, in any case.
+ * @param {Records} records
+ * @param {string} text
+ * @returns {Records}
  */
-function renderResults(records, contains, urlWith) {
+function selectNames(records, text) {
 	/** @param {{ name: string }} record */
-	const matches = ({ name }) => name.toLowerCase().includes(contains.toLowerCase());
-	const holds = newestFirst(records.holds.filter(matches));
-	const others = {
+	const matches = ({ name }) => name.toLowerCase().includes(text.toLowerCase());
+	return {
+		...records,
+		holds: records.holds.filter(matches),
 		failed_waits: records.failed_waits.filter(matches),
 		summaries: records.summaries.filter(matches),
 		wait_summaries: records.wait_summaries?.filter(matches),
 	};
-	const count = `${pluralize(holds.length, 'hold')} as of ${formatTime(new Date(), true)}`;
+}
+
+const renderEmpty = () => emptyState('No recorded holds match these filters.');
+
+/** @param {string} count */
+const renderCount = (count) => h('small', { role: 'status' }, `${count} as of ${formatTime(new Date(), true)}`);
+
+/**
+ * @param {Records} records
+ * @param {import('./dom.js').Child} older Link to the next page.
+ * @param {import('./holds.js').BlockerFinder} findBlockers
+ */
+const renderAll = (records, older, findBlockers) => [
+	section(
+		'holds',
+		['Holds ', renderCount(pluralize(records.holds.length, 'hold'))],
+		renderCoverage(records),
+		older,
+		records.holds.length > 0 ? renderHolds(newestFirst(records.holds), true, findBlockers) : renderEmpty(),
+	),
+	...renderOtherRecords(records, true, searchPageSize, findBlockers),
+];
+
+/**
+ * Renders the last run of each lock, starting with the lock that has been idle for longest.
+ * @param {Records} records
+ * @param {import('./dom.js').Child} older Link to the next page.
+ * @param {Map<string, number> | undefined} intervals See renderLastRuns.
+ * @param {AbortSignal} signal
+ */
+async function renderLatest(records, older, intervals, signal) {
+	const runs = lastRuns(records).sort((a, b) => +Boolean(a.running) - +Boolean(b.running) || a.end - b.end);
+	if (intervals) await loadIntervals(intervals, runs, signal);
 	return [
 		section(
-			'holds',
-			['Holds ', h('small', { role: 'status' }, count)],
-			renderCoverage(records),
-			records.cutoff &&
-				note(
-					`Only the newest records are ${contains ? 'searched' : 'shown'}. `,
-					h('a', { href: urlWith({ until: records.cutoff }), rel: 'next' }, 'Older records'),
-				),
-			holds.length > 0 ? renderHolds(holds, true) : emptyState('No recorded holds match these filters.'),
+			'last-runs',
+			['Last runs ', renderCount(pluralize(runs.length, 'lock'))],
+			note('The lock that has been idle for longest comes first. ', describeLimits(records)),
+			older,
+			runs.length > 0 ? renderLastRuns(runs, intervals, records.interval.to) : renderEmpty(),
 		),
-		...renderOtherRecords(others, true, searchPageSize),
 	];
 }

@@ -1,28 +1,34 @@
 // The detail view of a lock: its holders, queue and history.
 
-import { getJSON, getMe, lockRequest } from './api.js';
+import { getJSON, getMe, lockRequest, serverNow } from './api.js';
 import { backgroundLoader } from './background.js';
+import { blockerFinder } from './blockers.js';
 import { showBreakDialog } from './break-dialog.js';
 import { renderCharts } from './chart.js';
-import { clientLabel, detail, leaseNoun, originDetails, renderLiveness } from './client.js';
+import { clientLabel, describeContact, detail, leaseNoun, livenessBadge, originDetails } from './client.js';
 import {
 	breadcrumbs,
+	duration,
 	emptyState,
 	historyURL,
 	lockLinks,
 	lockURL,
+	missing,
 	note,
 	renderOrError,
 	section,
-	table,
 	viewURL,
 } from './components.js';
-import { describePendingBreak, diagnoseLock } from './diagnosis.js';
+import { countStandbys, describePendingBreak, diagnoseLock } from './diagnosis.js';
 import { escapeInvisible, h, userText } from './dom.js';
-import { elapsedTime, formatDuration, formatNumber, pluralize } from './format.js';
-import { checkPeriod, readPeriod, renderPeriodPicker } from './period.js';
-import { allRecords, loadRecords, newestFirst, renderCoverage, renderHolds, renderOtherRecords } from './records.js';
+import { elapsedTime, formatDuration, formatNumber, formatTime, pluralize } from './format.js';
+import { newestFirst, renderHolds } from './holds.js';
+import { describeResult, isLoss, isRunning, renderFinished } from './outcome.js';
+import { renderPeriodPicker } from './period-picker.js';
+import { checkPeriod, readPeriod } from './period.js';
+import { allRecords, loadRecords, renderCoverage, renderOtherRecords } from './records.js';
 import { readState } from './stale.js';
+import { table } from './table.js';
 import { renderTimeline } from './timeline.js';
 
 /**
@@ -70,7 +76,7 @@ export function lockView(name, params) {
 			const { rules, may: permissions = [] } = await getMe();
 			const canBreak =
 				!rules || permissions.some(({ verb, prefix }) => verb === 'break' && name.startsWith(prefix));
-			const states = lock.holders.map((holder) => [holder.ended, Boolean(holder.break)]);
+			const states = lock.holders.map((holder) => [holder.ended, holder.retained, Boolean(holder.break)]);
 			newestToken = Math.max(newestToken, lock.newest_token);
 			const periodError = checkPeriod(period); // shown by the period picker
 			const records = periodError
@@ -91,8 +97,8 @@ export function lockView(name, params) {
 			const findings = diagnoseLock(lock).slice(0, maxFindings);
 			const identities = lock.holders.map((holder) => escapeInvisible(holder.identity)).join(', ');
 			const screenReaderStatus = [
-				lock.held ? `held by ${identities}` : 'free',
-				`${formatNumber(lock.waiting)} waiting`,
+				lock.held ? `${isFinished(lock) ? 'finished' : 'held'} by ${identities}` : 'free',
+				describeQueue(lock),
 				...findings.map((finding) => finding.title),
 			].join(', ');
 			return [
@@ -156,14 +162,44 @@ function describeState(lock) {
 	const { obstacle, text } = lock.why;
 	if (obstacle === 'none') return `${describeAvailability(lock)}. A request would be granted immediately.`;
 	if (obstacle !== 'held' || !first) return [userText(text), '.'];
+	if (isFinished(lock)) return describeFinished(lock);
+	const verb = first.candidate ? 'Led' : 'Held';
 	return [
-		lock.slots ? `All ${formatNumber(lock.slots)} slots are held by ` : 'Held by ',
+		lock.slots ? `All ${formatNumber(lock.slots)} slots are held by ` : `${verb} by `,
 		clientLabel(first),
 		' for ',
 		elapsedTime(first.held_ms),
 		lock.held > 1 && ` and ${formatNumber(lock.held - 1)} more`,
-		lock.waiting ? `, with ${pluralize(lock.waiting, 'waiter')}.` : ', with no waiters.',
+		`, with ${describeQueue(lock)}.`,
 	];
+}
+
+/**
+ * Reports whether a lock is held only for the minimum hold time or a delayed release.
+ * @param {Lock} lock
+ */
+const isFinished = (lock) => lock.held === lock.holders.length && lock.holders.every((holder) => holder.retained);
+
+/** @param {Lock} lock */
+function describeFinished(lock) {
+	const [first] = lock.holders;
+	const left = Math.max(...lock.holders.map((holder) => holder.left_ms ?? 0));
+	const freeAt = formatTime(new Date(serverNow() + left), true);
+	return [
+		'The run of ',
+		clientLabel(first),
+		isLoss(first.retained) ? ' has lost the lock' : ' has finished',
+		first.outcome && userText(` (${describeResult(first)})`),
+		`. The lock becomes free in ${formatDuration(left)}, at ${freeAt}.`,
+	];
+}
+
+/** @param {Lock} lock */
+function describeQueue(lock) {
+	const standbys = countStandbys(lock);
+	const waiters = lock.waiting - standbys;
+	const parts = [waiters && pluralize(waiters, 'waiter'), standbys && pluralize(standbys, 'standby')];
+	return parts.filter(Boolean).join(' and ') || 'no waiters';
 }
 
 /** @param {Lock} lock */
@@ -179,7 +215,8 @@ function renderWaitEstimate(lock) {
 	const text = estimate
 		? `Estimated wait for a new request: ${formatDuration(estimate)}, based on ${sample}.`
 		: `No wait estimate is available, because the current hold has lasted longer than each of ${sample}.`;
-	return obstacle !== 'none' && holds > 0 && h('p', { class: 'note' }, text);
+	const isPredictable = obstacle !== 'none' && !isFinished(lock) && !lock.holders[0]?.candidate;
+	return isPredictable && holds > 0 && h('p', { class: 'note' }, text);
 }
 
 /**
@@ -189,56 +226,55 @@ function renderWaitEstimate(lock) {
 function renderHolders(lock, canBreak) {
 	const columns = [
 		{ title: 'Client' },
-		{ title: 'Liveness' },
-		{ title: 'Hold' },
-		{ title: 'Held for', numeric: true },
-		{ title: 'Ends' },
-		canBreak && { title: 'Break', numeric: true, hideTitle: true },
+		{ title: 'Status' },
+		{ title: 'Mode', wideOnly: true },
+		{ title: 'Held for', numeric: true, wideOnly: true },
+		{ title: 'Ends', wideOnly: true },
+		canBreak && { title: 'Break', numeric: true, isAction: true },
 	];
 	const rows = lock.holders.map((holder) => ({
 		key: String(holder.token),
 		cells: [
-			describeClient(holder),
-			renderLiveness(holder.liveness, holder.held_ms, leaseNoun(holder)),
-			[
-				userText(holder.mode),
-				detail('Token', String(holder.token)),
-				detail('Slots', holder.slot_numbers?.join(', ')),
-				otherLocks(holder, lock),
-			],
+			clientLabel(holder),
+			holder.retained ? renderFinished(holder) : livenessBadge(holder.liveness, leaseNoun(holder)),
+			[userText(holder.mode), holder.candidate && missing(' leader')],
 			elapsedTime(holder.held_ms),
-			[userText(describeEnd(holder)), holder.break && detail('Break', describePendingBreak(holder.break))],
-			!holder.ended && breakButton(lock, holder),
+			userText(describeEnd(holder)),
+			!holder.ended && !holder.retained && breakButton(lock, holder),
+		],
+		details: [
+			detail('Message', holder.message),
+			detail('Work', holder.worked_ms && formatDuration(holder.worked_ms)),
+			detail('End reason', holder.retained),
+			detail('Liveness', !holder.retained && describeContact(holder.liveness, holder.held_ms)),
+			holder.break && detail('Break', describePendingBreak(holder.break)),
+			detail('Token', String(holder.token)),
+			detail('Slots', holder.slot_numbers?.join(', ')),
+			...requestDetails(holder, lock),
 		],
 	}));
 	return section(
 		'holders',
 		lock.held > 1 ? `${formatNumber(lock.held)} holders` : 'Holder',
-		table('Holders', columns, rows, 'stacked'),
+		table('Holders', columns, rows),
 		lock.held > lock.holders.length && note(`Showing the first ${formatNumber(lock.holders.length)}.`),
 	);
 }
 
 /**
- * Renders a client and its value. The value of a Kubernetes Lease is the gateway's record of it,
- * which is too long for a table.
- * @param {(Holder | Waiter) & { key?: boolean }} client
- */
-const describeClient = (client) => [
-	clientLabel(client),
-	...originDetails(client),
-	!(client.key && client.program === 'kubernetes') && detail('Value', client.value),
-	detail('Value in base64', client.value_base64),
-];
-
-/**
- * Renders the other locks of a request for several locks.
- * @param {Holder | Waiter} request
+ * Returns the details that holders and waiters have in common. The value of a Kubernetes Lease is
+ * the gateway's record of it, which is too long for a table.
+ * @param {(Holder | Waiter) & { key?: boolean }} request
  * @param {Lock} lock
  */
-function otherLocks(request, lock) {
-	const names = request.names.filter((name) => name && name !== lock.name);
-	return names.length > 0 && detail('Together with', lockLinks(names));
+function requestDetails(request, lock) {
+	const otherNames = request.names.filter((name) => name && name !== lock.name);
+	return [
+		otherNames.length > 0 && detail('Together with', lockLinks(otherNames)),
+		...originDetails(request),
+		!(request.key && request.program === 'kubernetes') && detail('Value', request.value),
+		detail('Value in base64', request.value_base64),
+	];
 }
 
 /**
@@ -255,7 +291,7 @@ function breakButton(lock, holder) {
 function describeEnd(holder) {
 	const remaining = formatDuration(holder.left_ms ?? 0);
 	if (holder.ended) return `${holder.ended}; lock-delay ends in ${remaining}`;
-	if (holder.retained) return `${holder.retained}; minimum hold ends in ${remaining}`;
+	if (holder.retained) return `in ${remaining}, after the minimum hold`;
 	if (!holder.lease) return 'with its session';
 	if (holder.no_expiry) return 'when its client deletes it';
 	if (holder.restored) return `in ${remaining}; a restored key cannot be renewed`;
@@ -266,33 +302,34 @@ function describeEnd(holder) {
 function renderQueue(lock) {
 	const columns = [
 		{ title: 'Client' },
-		{ title: 'Position', numeric: true },
-		{ title: 'Priority', numeric: true },
-		{ title: 'Liveness' },
-		{ title: 'Request' },
+		{ title: 'Position', numeric: true, wideOnly: true },
+		{ title: 'Priority', numeric: true, wideOnly: true },
+		{ title: 'Status' },
+		{ title: 'Mode', wideOnly: true },
 		{ title: 'Waiting for', numeric: true },
-		{ title: 'Timeout', numeric: true },
+		{ title: 'Timeout', numeric: true, wideOnly: true },
 	];
 	const rows = lock.waiters.map((waiter, i) => ({
-		key: `${waiter.session} ${i}`,
+		key: `${waiter.session} ${waiter.identity}`,
 		cells: [
-			describeClient(waiter),
+			clientLabel(waiter),
 			i + 1,
 			waiter.priority ?? 0,
-			renderLiveness(waiter.liveness),
-			[
-				userText(waiter.mode),
-				Boolean(lock.slots) && detail('Slots', waiter.slot_count),
-				otherLocks(waiter, lock),
-			],
+			livenessBadge(waiter.liveness),
+			[userText(waiter.mode), waiter.candidate && missing(' standby')],
 			elapsedTime(waiter.waited_ms),
-			waiter.left_ms ? `in ${formatDuration(waiter.left_ms)}` : 'none',
+			waiter.left_ms ? ['in ', duration(waiter.left_ms)] : missing('none'),
+		],
+		details: [
+			detail('Liveness', describeContact(waiter.liveness)),
+			Boolean(lock.slots) && detail('Slots', waiter.slot_count),
+			...requestDetails(waiter, lock),
 		],
 	}));
 	return section(
 		'queue',
-		['Queue ', h('small', {}, pluralize(lock.waiting, 'request'))],
-		table('Waiters in queue order', columns, rows, 'stacked'),
+		['Queue ', h('small', {}, describeQueue(lock))],
+		table('Waiters', columns, rows),
 		lock.waiting > lock.waiters.length && note(`Showing the first ${formatNumber(lock.waiters.length)}.`),
 	);
 }
@@ -304,9 +341,10 @@ function renderQueue(lock) {
  * @param {boolean} isAutomatic Whether the user has not chosen a period.
  */
 function renderHistory(records, lock, period, isAutomatic) {
-	const holds = newestFirst(records.holds.filter((hold) => hold.how));
-	/** @type {(label: string, ended: string) => Element} */
-	const link = (label, ended) => h('a', { href: historyURL({ lock: lock.name, ended, ...period }) }, label);
+	const holds = newestFirst(records.holds.filter((hold) => !isRunning(hold)));
+	const findBlockers = blockerFinder(records);
+	/** @type {(label: string, outcome: string) => Element} */
+	const link = (label, outcome) => h('a', { href: historyURL({ lock: lock.name, outcome, ...period }) }, label);
 	return [
 		renderTimeline(records, lock, period, isAutomatic, (selected) => lockURL(lock.name, selected)),
 		renderCoverage(records),
@@ -316,16 +354,16 @@ function renderHistory(records, lock, period, isAutomatic) {
 				h('a', { href: lockURL(lock.name, { ...period, until: records.cutoff }) }, 'Older records'),
 			),
 		holds.length > 0
-			? renderHolds(holds.slice(0, maxHistoryRows), false)
+			? renderHolds(holds.slice(0, maxHistoryRows), false, findBlockers)
 			: emptyState('No completed holds were recorded in this period.'),
 		holds.length > maxHistoryRows &&
 			note(
 				`Showing the newest ${maxHistoryRows}. View `,
 				link('all holds', ''),
 				' or only the ',
-				link('expired and broken holds', 'expired,broken'),
+				link('failed and interrupted ones', 'failed,interrupted'),
 				'.',
 			),
-		...renderOtherRecords(records, false, maxHistoryRows),
+		...renderOtherRecords(records, false, maxHistoryRows, findBlockers),
 	];
 }

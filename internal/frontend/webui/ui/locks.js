@@ -1,22 +1,12 @@
 // The paginated list of locks, either as a tree of name prefixes or as search results.
 
-import { ApiError, getMe } from './api.js';
-import { clientLabel, detail, livenessBadge } from './client.js';
-import {
-	breadcrumbs,
-	emptyState,
-	filterBar,
-	historyURL,
-	lockLink,
-	lockURL,
-	note,
-	table,
-	treeURL,
-	viewURL,
-	waiterCount,
-} from './components.js';
+import { ApiError, getJSON, getMe } from './api.js';
+import { findingBadge, findProblems } from './attention.js';
+import { backgroundLoader } from './background.js';
+import { breadcrumbs, emptyState, filterBar, historyURL, lockURL, note, viewURL } from './components.js';
 import { escapeInvisible, h, userText } from './dom.js';
-import { elapsedTime, formatNumber, pluralize } from './format.js';
+import { findJobProblems, renderJobProblem } from './jobs.js';
+import { renderLockTable } from './lock-table.js';
 import { readState } from './stale.js';
 
 /** @typedef {import('../types').Locks} Locks */
@@ -24,6 +14,8 @@ import { readState } from './stale.js';
 const pageSize = 100;
 // Folders hide the liveness of holders, so up to this many locks are listed without them.
 const maxFlatLocks = 30;
+// The checks of the overview are repeated after this many milliseconds.
+const problemsMaxAge = 5_000;
 
 // The id of a search mode appears in the page's URL, and param is the query parameter of the API.
 const searchModes = [
@@ -64,6 +56,10 @@ export function lockListView(params) {
 		held_for: minAge || undefined,
 		...(search && { [mode.param]: search }),
 	};
+	const loadProblems = backgroundLoader(
+		(signal) => findProblems(getJSON('top', { limit: 10 }, signal), signal),
+		problemsMaxAge,
+	);
 	const renderHistoryLinks = () =>
 		note(
 			'Locks that are no longer in use: ',
@@ -86,7 +82,12 @@ export function lockListView(params) {
 		title: search ? `Search: ${escapeInvisible(search)}` : prefix ? `Locks in ${escapeInvisible(prefix)}` : 'Locks',
 		watch: { prefix },
 		minInterval: 2000, // a list that changes constantly is hard to read
-		async load(signal) {
+		async load(signal, viewSignal) {
+			// The list needs fewer permissions than these checks, so it ignores their errors.
+			const checks = Promise.all([
+				loadProblems(viewSignal).catch(() => undefined),
+				findJobProblems('locks', viewSignal).catch(() => undefined),
+			]);
 			/** @type {Locks} */
 			let page = await readState('locks', query, signal).catch((e) =>
 				prefix || !isTree ? Promise.reject(e) : listAllowedPrefixes(e),
@@ -96,6 +97,14 @@ export function lockListView(params) {
 				const flat = await readState('locks', { limit: maxFlatLocks, prefix: query.prefix }, signal);
 				if (!flat.next) page = flat;
 			}
+			const [holders, jobs] = await checks;
+			const findings = holders?.problems ?? [];
+			const failing = jobs?.problems.filter((job) => !job.isResolved) ?? [];
+			const flags = [
+				...findings.map((p) => ({ name: p.lock.name, title: p.title, badge: [findingBadge(p)] })),
+				...failing.map((job) => ({ name: job.name, badge: renderJobProblem(job) })),
+			];
+			if (isTree) page = withFreeLocks(page, failing, prefix, after);
 			const isEmpty = !page.locks.length && !page.groups?.length;
 			return [
 				h('h1', { tabindex: -1 }, search ? ['Locks: ', userText(search)] : 'Locks'),
@@ -117,7 +126,7 @@ export function lockListView(params) {
 								age === minAge,
 							]),
 						),
-				isEmpty ? renderEmpty() : renderLockTable(page, search ? '' : prefix),
+				isEmpty ? renderEmpty() : renderLockTable(page, search ? '' : prefix, flags, holders?.standbys),
 				(!search || mode.id === 'name' || mode.id === 'prefix') && renderHistoryLinks(),
 				(after || page.next) &&
 					h(
@@ -156,68 +165,18 @@ async function listAllowedPrefixes(error) {
 }
 
 /**
+ * Adds the locks that belong on a page but are missing from it because they are free.
  * @param {Locks} page
- * @param {string} prefix Common prefix to omit from the names.
+ * @param {{ name: string }[]} wanted
+ * @param {string} prefix
+ * @param {string} after Start of the page.
+ * @returns {Locks}
  */
-function renderLockTable(page, prefix) {
-	const columns = [
-		{ title: 'Name' },
-		{ title: 'Held by' },
-		{ title: 'Liveness' },
-		{ title: 'Held for', numeric: true },
-		{ title: 'Waiting', numeric: true },
-	];
-	const groupRows = (page.groups ?? []).map((name) => ({
-		key: `group ${name}`,
-		cells: [
-			h('a', { href: treeURL(name), class: 'name group' }, userText(name.slice(prefix.length))),
-			...groupCells(page.group_totals?.[name]),
-		],
-	}));
-	const lockRows = page.locks.map(({ holder, ...lock }) => ({
-		key: `lock ${lock.name}`,
-		cells: [
-			lockLink(lock.name, prefix),
-			[
-				holder && clientLabel(holder),
-				detail('Program', holder?.program),
-				describeOccupancy(lock, Boolean(holder)),
-			],
-			holder
-				? [
-						livenessBadge(holder.liveness),
-						holder.breaking && h('span', { class: 'badge warning' }, 'break pending'),
-					]
-				: '',
-			holder ? elapsedTime(holder.held_ms) : '',
-			waiterCount(lock.waiting),
-		],
-	}));
-	return table('Locks', columns, [...groupRows, ...lockRows], 'stacked');
-}
-
-/**
- * Returns the cells of a folder's row after its name.
- * @param {import('../types').GroupTotals | undefined} totals
- */
-function groupCells(totals) {
-	if (!totals) return ['', '', '', ''];
-	const { locks, held, waiting, oldest_held_ms: oldest, partial } = totals;
-	const bound = partial ? 'at least ' : '';
-	return [
-		h('span', { class: 'muted' }, `${bound}${pluralize(held, 'hold')} on ${pluralize(locks, 'lock')}`),
-		'',
-		held ? [h('small', { class: 'muted' }, partial ? 'oldest counted ' : 'oldest '), elapsedTime(oldest)] : '',
-		partial ? [bound, waiterCount(waiting) || '0'] : waiterCount(waiting),
-	];
-}
-
-/**
- * @param {import('../types').Summary} lock
- * @param {boolean} hasActiveHolder
- */
-function describeOccupancy({ slots, held }, hasActiveHolder) {
-	if (!hasActiveHolder) return held ? 'in lock-delay' : 'free';
-	if (slots) return h('small', { class: 'detail' }, `${pluralize(held, 'holder')}, ${pluralize(slots, 'slot')}`);
-	return held > 1 && h('small', { class: 'detail' }, `and ${formatNumber(held - 1)} more`);
+function withFreeLocks(page, wanted, prefix, after) {
+	const free = [...new Set(wanted.map(({ name }) => name))]
+		.filter((name) => name.startsWith(prefix) && name > after && (!page.next || name <= page.next))
+		.filter((name) => !page.locks.some((lock) => lock.name === name))
+		.filter((name) => !page.groups?.some((group) => name.startsWith(group)))
+		.map((name) => ({ name, held: 0, waiting: 0, newest_token: 0 }));
+	return { ...page, locks: [...page.locks, ...free].sort((a, b) => (a.name < b.name ? -1 : 1)) };
 }

@@ -10,6 +10,7 @@ import { overviewView } from './overview.js';
 import { refreshLoop } from './refresh.js';
 import { sessionView } from './session.js';
 import { sessionsView } from './sessions.js';
+import { restoreTables } from './table.js';
 
 /** @param {string} id */
 const byId = (id) => /** @type {HTMLElement} */ (document.getElementById(id));
@@ -62,8 +63,10 @@ async function renderRoute() {
 	 * @param {string} title
 	 */
 	const render = (children, title) => {
-		const nodes = children.filter((child) => child instanceof Node);
-		if (title === currentTitle || (view?.updatesInPlace && title === document.title)) patchChildren(main, nodes);
+		const content = h('div', {}, children);
+		restoreTables(content);
+		const nodes = [...content.children];
+		if (title === currentTitle || (view?.updatesInPlace && title === document.title)) updateView(nodes);
 		else replaceView(nodes, title);
 		main.removeAttribute('aria-busy');
 		currentTitle = title;
@@ -97,6 +100,17 @@ async function renderRoute() {
 		showContext();
 	};
 	await refreshLoop(view, signal, onLoad, onError);
+}
+
+/**
+ * Updates the content of the page in place.
+ * @param {Node[]} nodes
+ */
+function updateView(nodes) {
+	const focused = document.activeElement;
+	patchChildren(main, nodes);
+	// A row that moves within its table loses the focus.
+	if (focused instanceof HTMLElement && focused !== document.activeElement) focused.focus({ preventScroll: true });
 }
 
 /**

@@ -1,15 +1,19 @@
-// The overview: cluster health, holders that need attention, and recent activity.
+// The overview: cluster health, jobs and holders that need attention, and recent activity.
 
 import { getJSON } from './api.js';
-import { findProblems, renderProblems, summarizeProblems } from './attention.js';
+import { findProblems, renderProblems } from './attention.js';
 import { backgroundLoader } from './background.js';
 import { renderCharts } from './chart.js';
 import { clientLabel } from './client.js';
 import { renderHealth, renderNodes } from './cluster.js';
-import { emptyState, historyURL, lockLink, note, renderOrError, section, table, waiterCount } from './components.js';
+import { duration, emptyState, historyURL, lockLink, note, renderOrError, section, waiterCount } from './components.js';
 import { h } from './dom.js';
-import { elapsedTime, formatDuration, formatNumber } from './format.js';
-import { loadRecords, newestFirst, renderHolds } from './records.js';
+import { formatDuration, formatNumber, pluralize } from './format.js';
+import { newestFirst, renderHolds } from './holds.js';
+import { findJobProblems, renderJobProblems } from './jobs.js';
+import { loadRecords } from './records.js';
+import { sortKey, table } from './table.js';
+import { renderLongestWaits } from './waits.js';
 
 /** @typedef {import('../types').Top} Top */
 
@@ -31,15 +35,15 @@ export function overviewView() {
 			const cluster = getJSON('cluster', {}, signal);
 			/** @type {Promise<Top | undefined>} */
 			const top = loadTop(viewSignal);
-			const contended = top.then(
-				(result) => result?.locks.filter((lock) => lock.waiting).map((lock) => lock.name) ?? [],
-				() => [], // the contention section reports the error
-			);
-			const problems = findProblems(contended, signal);
-			const summary = problems.then(summarizeProblems, () => ''); // the attention section reports the error
+			const problems = findProblems(top, signal);
+			const jobs = findJobProblems('overview', viewSignal);
+			// The sections of the holders and of the jobs report their errors.
+			const summary = Promise.all([cluster, problems.catch(() => undefined), jobs.catch(() => undefined)]);
 			const sections = await Promise.all([
-				renderOrError(Promise.all([cluster, summary]), (results) => renderHealth(...results)),
+				renderOrError(summary, (results) => renderSummary(...results)),
 				renderOrError(problems, renderProblems, true),
+				renderOrError(jobs, (result) => result && renderJobProblems(result), true),
+				summary.then(([, , result]) => result?.recent && renderLongestWaits(result.recent), () => undefined),
 				renderOrError(loadLostHolds(viewSignal), (records) => records && renderLostHolds(records), true),
 				renderOrError(getJSON('timeline', {}, signal), (timeline) => renderCharts(timeline, false)),
 				renderOrError(top, (result) => result && renderContention(result), true),
@@ -48,6 +52,23 @@ export function overviewView() {
 			return sections.flat();
 		},
 	};
+}
+
+/**
+ * @param {import('../types').Cluster} cluster
+ * @param {Awaited<ReturnType<typeof findProblems>> | undefined} holders
+ * @param {Awaited<ReturnType<typeof findJobProblems>>} jobs
+ */
+function renderSummary(cluster, holders, jobs) {
+	const holderCount = new Set(holders?.problems.map((problem) => problem.holder)).size;
+	const jobCount = new Set(jobs?.problems.filter((job) => !job.isResolved).map((job) => job.name)).size;
+	const subjects = [
+		holderCount && `${holders?.isPartial ? 'at least ' : ''}${pluralize(holderCount, 'holder')}`,
+		jobCount && pluralize(jobCount, 'job'),
+	].filter(Boolean);
+	const verb = holderCount + jobCount === 1 ? 'needs' : 'need';
+	const standbys = [...(holders?.standbys.values() ?? [])].reduce((sum, count) => sum + count, 0);
+	return renderHealth(cluster, subjects.length > 0 ? `${subjects.join(' and ')} ${verb} attention` : '', standbys);
 }
 
 /** @param {import('./records.js').Records} records */
@@ -77,15 +98,14 @@ function renderContention(top) {
 		key: lock.name,
 		cells: [
 			lockLink(lock.name),
-			formatDuration(lock.waited_ms),
-			waiterCount(lock.waiting) || '–',
-			formatDuration(lock.longest_ms),
-			formatNumber(lock.granted),
+			duration(lock.waited_ms),
+			waiterCount(lock.waiting),
+			duration(lock.longest_ms),
+			sortKey(lock.granted, formatNumber(lock.granted)),
 			lock.held
 				? [
 						clientLabel(lock),
-						' for ',
-						elapsedTime(lock.held_ms),
+						` for ${formatDuration(lock.held_ms)}`,
 						lock.held > 1 && `, and ${formatNumber(lock.held - 1)} more`,
 					]
 				: '–',

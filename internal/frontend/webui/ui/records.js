@@ -1,15 +1,16 @@
-// Loading and rendering of history records: holds, summaries, failed waits and coverage.
+// Loading and rendering of history records: summaries, failed waits and coverage.
 
-import { getJSON, lockRequest, serverNow } from './api.js';
-import { clientLabel, describeBreak, detail, originDetails } from './client.js';
-import { lockLink, lockURL, note, section, table } from './components.js';
+import { getJSON, lockRequest } from './api.js';
+import { blockerDetails, failedWait, renderMainBlocker } from './blockers.js';
+import { clientLabel, originDetails } from './client.js';
+import { duration, lockLink, missing, note, section, timelineLink } from './components.js';
 import { h, userText } from './dom.js';
-import { formatDuration, formatInterval, formatNumber, formatTime, pluralize } from './format.js';
-import { periodAround, resolvePeriod } from './period.js';
+import { formatInterval, formatNumber, formatTime, pluralize } from './format.js';
+import { resolvePeriod, toInterval } from './period.js';
+import { sortKey, table } from './table.js';
 
 /**
  * @typedef {import('../types').History} History
- * @typedef {import('../types').PastHold} PastHold
  * @typedef {import('./period.js').Interval} Interval
  * @typedef {History & { interval: Interval, gaps: Interval[], beforeStart?: Interval }} Records
  *   beforeStart is the part of the interval before the history starts. It is not among the gaps.
@@ -19,15 +20,12 @@ import { periodAround, resolvePeriod } from './period.js';
 const minGap = 3_000;
 const maxListedPeriods = 5;
 
-/** @type {Record<string, string | undefined>} */
-export const endSeverity = { expired: 'critical', broken: 'critical', forgotten: 'critical' };
-
 /**
  * Loads the history of one lock, or of the locks that match query.prefix if name is empty.
  * @param {string} name
  * @param {import('./period.js').Period} period
  * @param {import('./api.js').Query} query
- * @param {AbortSignal} signal
+ * @param {AbortSignal} [signal]
  * @returns {Promise<Records>}
  */
 export async function loadRecords(name, period, query, signal) {
@@ -64,9 +62,6 @@ function precedesHistory(gap, history) {
 	return history.coverage.some(({ from }) => Date.parse(from) === gap.to) && ends.every((end) => end >= gap.to);
 }
 
-/** @param {{ from: string, to: string }} period */
-export const toInterval = ({ from, to }) => ({ from: Date.parse(from), to: Date.parse(to) });
-
 /**
  * Returns the parts of an interval that are not covered.
  * @param {Interval} interval
@@ -90,88 +85,41 @@ function listIntervals(intervals) {
 	return omitted > 0 ? `${text}, and ${formatNumber(omitted)} earlier` : text;
 }
 
+/** @param {History} history */
+export const hasUnknownWaits = ({ holds, summaries }) =>
+	[...holds, ...summaries].some((record) => record.waited_unknown);
+
 /**
- * Renders the periods for which the records are complete.
+ * Returns a sentence about the periods that may lack records, or '' if there are none.
+ * @param {Records} records
+ * @param {number} [since] Earlier periods are ignored.
+ */
+export function describeLimits({ gaps }, since = 0) {
+	const relevant = gaps.filter(({ to }) => to > since).map(({ from, to }) => ({ from: Math.max(from, since), to }));
+	return relevant.length > 0 ? `Records may be missing for ${listIntervals(relevant)}. ` : '';
+}
+
+/**
+ * Renders the periods that the records cover. They are called complete only if they list every hold
+ * and its wait.
  * @param {Records} records
  */
-export const renderCoverage = ({ coverage, gaps, beforeStart, silent, outdated, later_gaps: laterGaps }) =>
-	h(
+export function renderCoverage(records) {
+	const { coverage, beforeStart, silent, outdated, later_gaps: laterGaps } = records;
+	const isSummarized = records.summaries.length > 0 || Boolean(records.wait_summaries?.length);
+	const claim = isSummarized || hasUnknownWaits(records) ? 'Recorded' : 'Complete';
+	return h(
 		'p',
 		{ id: 'coverage', class: 'note' },
 		beforeStart && `The history of this period starts at ${formatTime(new Date(beforeStart.to), true)}. `,
-		coverage.length > 0 && `Complete for ${listIntervals(coverage.map(toInterval))}. `,
-		gaps.length > 0 && `Records may be missing for ${listIntervals(gaps)}. `,
+		coverage.length > 0 && `${claim} for ${listIntervals(coverage.map(toInterval))}. `,
+		isSummarized && 'Some short holds or failed waits are only counted in summaries. ',
+		hasUnknownWaits(records) && 'Some waits are unknown. ',
+		describeLimits(records),
 		laterGaps && `Holds that ended during ${listIntervals(laterGaps.map(toInterval))} may be missing too. `,
 		silent.length > 0 && ['No response from ', userText(silent.join(', ')), '. '],
 		outdated && ['Too old to keep a durable history: ', userText(outdated.join(', ')), '.'],
 	);
-
-/**
- * Renders a start time that links to the lock's timeline around an interval.
- * @param {string} name
- * @param {number} from
- * @param {number} [to]
- */
-const timelineLink = (name, from, to = serverNow()) =>
-	h('a', { class: 'time', href: lockURL(name, periodAround({ from, to })) }, formatTime(new Date(from), true));
-
-/** @param {PastHold} hold */
-function renderEnd({ how, ended_ms: ended, break: last, first_break: first }) {
-	/**
-	 * @param {string} label
-	 * @param {PastHold['break']} request
-	 */
-	const renderBreak = (label, request) =>
-		request &&
-		detail(label, [`requested at ${formatTime(new Date(request.at), true)} `, ...describeBreak(request)]);
-	return [
-		h('span', { class: `badge ${endSeverity[how ?? ''] ?? 'neutral'}` }, userText(how ?? 'still held')),
-		ended !== undefined && ` at ${formatTime(new Date(ended), true)}`,
-		how === 'forgotten' && ' or earlier',
-		renderBreak('First break', first),
-		renderBreak('Break', last),
-	];
-}
-
-/**
- * Sorts holds by their end, newest first. Active holds come before all others.
- * @param {PastHold[]} holds
- */
-export const newestFirst = (holds) =>
-	holds.toSorted((a, b) => (b.ended_ms ?? Infinity) - (a.ended_ms ?? Infinity) || b.token - a.token);
-
-/**
- * @param {PastHold[]} holds
- * @param {boolean} showLock
- */
-export function renderHolds(holds, showLock) {
-	const columns = [
-		showLock && { title: 'Lock' },
-		{ title: 'Client' },
-		{ title: 'Started' },
-		{ title: 'Waited', numeric: true },
-		{ title: 'Held for', numeric: true },
-		{ title: 'End' },
-	];
-	const rows = holds.map((hold) => ({
-		key: `${hold.token} ${hold.name}`,
-		cells: [
-			lockLink(hold.name),
-			[
-				clientLabel(hold),
-				...originDetails(hold),
-				detail(
-					hold.lease ? 'Lease token' : 'Token',
-					`${hold.token}${hold.mode === 'exclusive' ? '' : `, ${hold.mode}`}`,
-				),
-			],
-			[timelineLink(hold.name, hold.began_ms, hold.ended_ms), hold.began_estimated && ' or earlier'],
-			hold.waited_ms ? formatDuration(hold.waited_ms) : '',
-			hold.how === 'forgotten' ? 'unknown' : formatDuration((hold.ended_ms ?? serverNow()) - hold.began_ms),
-			renderEnd(hold),
-		],
-	}));
-	return table('Holds, newest first', columns, rows, 'stacked');
 }
 
 /**
@@ -179,71 +127,101 @@ export function renderHolds(holds, showLock) {
  * @param {Pick<History, 'failed_waits' | 'summaries' | 'wait_summaries'>} history
  * @param {boolean} showLock
  * @param {number} maxRows
+ * @param {import('./holds.js').BlockerFinder} findBlockers
  */
-export function renderOtherRecords(history, showLock, maxRows) {
-	const waits = history.failed_waits;
-	const summaries = [
-		...history.summaries.map((s) => ({ ...s, noun: 'hold', total: s.held_ms })),
-		...(history.wait_summaries ?? []).map((s) => ({ ...s, noun: 'failed wait', total: s.waited_ms })),
-	];
-	const lockColumn = showLock && { title: 'Lock' };
+export function renderOtherRecords(history, showLock, maxRows, findBlockers) {
+	const waits = history.failed_waits.toSorted((a, b) => b.ended_ms - a.ended_ms);
+	const summaries = [...history.summaries, ...(history.wait_summaries ?? [])];
+	summaries.sort((a, b) => Date.parse(b.to) - Date.parse(a.to));
 	/** @param {unknown[]} all */
 	const limitNote = (all) => all.length > maxRows && note(`Showing the newest ${maxRows} of ${all.length}.`);
-	const waitColumns = [
-		lockColumn,
-		{ title: 'Client' },
-		{ title: 'Started' },
-		{ title: 'Waited', numeric: true },
-		{ title: 'Outcome' },
-	];
-	const waitRows = waits
-		.toSorted((a, b) => b.ended_ms - a.ended_ms)
-		.slice(0, maxRows)
-		.map((wait, i) => ({
-			key: String(i),
-			cells: [
-				lockLink(wait.name),
-				[clientLabel(wait), ...originDetails(wait)],
-				timelineLink(wait.name, wait.began_ms, wait.ended_ms),
-				formatDuration(wait.ended_ms - wait.began_ms),
-				userText(wait.outcome),
-			],
-		}));
-	const summaryColumns = [
-		lockColumn,
-		{ title: 'Period' },
-		{ title: 'Count', numeric: true },
-		{ title: 'Total time', numeric: true },
-		{ title: 'Longest', numeric: true },
-	];
-	const summaryRows = summaries
-		.toSorted((a, b) => Date.parse(b.to) - Date.parse(a.to))
-		.slice(0, maxRows)
-		.map((summary, i) => ({
-			key: String(i),
-			cells: [
-				lockLink(summary.name),
-				formatInterval(toInterval(summary)),
-				pluralize(summary.count, summary.noun),
-				formatDuration(summary.total),
-				formatDuration(summary.longest_ms),
-			],
-		}));
 	return [
 		waits.length > 0 &&
 			section(
 				'failed-waits',
 				'Failed waits',
-				table('Failed waits', waitColumns, waitRows, 'stacked'),
+				renderFailedWaits(waits.slice(0, maxRows), showLock, findBlockers),
 				limitNote(waits),
 			),
 		summaries.length > 0 &&
 			section(
 				'summaries',
 				'Summaries',
-				note('On a busy lock, failed waits and short, normally released holds may only be counted.'),
-				table('Summaries', summaryColumns, summaryRows, 'stacked'),
+				note('On a busy lock, failed waits and short holds without a failure may only be counted.'),
+				renderSummaries(summaries.slice(0, maxRows), showLock),
 				limitNote(summaries),
 			),
 	];
+}
+
+/**
+ * @param {History['failed_waits']} waits
+ * @param {boolean} showLock
+ * @param {import('./holds.js').BlockerFinder} findBlockers
+ */
+function renderFailedWaits(waits, showLock, findBlockers) {
+	const columns = [
+		showLock && { title: 'Lock' },
+		{ title: 'Client', wideOnly: showLock },
+		{ title: 'Outcome' },
+		{ title: 'Started', numeric: true, wideOnly: true },
+		{ title: 'Waited', numeric: true },
+		{ title: 'Blocked by', wideOnly: true },
+	];
+	const rows = waits.map((wait) => {
+		const blockers = findBlockers(failedWait(wait));
+		return {
+			// The times vary by a few milliseconds between queries, so they cannot identify a row.
+			key: `${wait.session} ${wait.identity} ${wait.name}`,
+			cells: [
+				lockLink(wait.name),
+				clientLabel(wait),
+				[userText(wait.outcome), wait.candidate && missing(' on standby')],
+				timelineLink(wait.name, wait.began_ms, wait.ended_ms),
+				duration(wait.ended_ms - wait.began_ms),
+				!wait.candidate && renderMainBlocker(blockers),
+			],
+			details: [...originDetails(wait), ...(wait.candidate ? [] : blockerDetails(blockers))],
+		};
+	});
+	return table('Failed waits', columns, rows);
+}
+
+/**
+ * @param {(import('../types').HoldSummary | import('../types').WaitSummary)[]} summaries
+ * @param {boolean} showLock
+ */
+function renderSummaries(summaries, showLock) {
+	const columns = [
+		showLock && { title: 'Lock' },
+		{ title: 'Period', wideOnly: showLock },
+		{ title: 'Count', numeric: true },
+		{ title: 'Total hold', numeric: true, wideOnly: true },
+		{ title: 'Longest hold', numeric: true, wideOnly: true },
+		{ title: 'Total wait', numeric: true, wideOnly: true },
+		{ title: 'Longest wait', numeric: true, wideOnly: true },
+	];
+	const rows = summaries.map((summary) => {
+		const { name, count, waited_ms: waited, longest_ms: longest } = summary;
+		const period = toInterval(summary);
+		const holds = 'held_ms' in summary ? summary : undefined;
+		/** @param {number} ms */
+		const renderWait = (ms) => {
+			if (!holds?.waited_unknown) return ms ? duration(ms) : missing('none');
+			return ms ? ['at least ', duration(ms)] : missing('unknown');
+		};
+		return {
+			key: `${Boolean(holds)} ${Math.round(period.from / 10_000)} ${name}`,
+			cells: [
+				lockLink(name),
+				sortKey(period.from, formatInterval(period)),
+				sortKey(count, pluralize(count, holds ? 'hold' : 'failed wait')),
+				holds && duration(holds.held_ms),
+				holds && duration(longest),
+				renderWait(waited),
+				renderWait(holds ? holds.longest_wait_ms : longest),
+			],
+		};
+	});
+	return table('Summaries', columns, rows);
 }

@@ -1,10 +1,11 @@
 // The detail view of a session: its client, liveness, holds and waits.
 
-import { clientLabel, originDetails, renderLiveness } from './client.js';
-import { emptyState, historyURL, lockLinks, note, section, table } from './components.js';
+import { clientLabel, describeContact, livenessBadge, originDetails } from './client.js';
+import { emptyState, historyURL, lockLinks, note, section } from './components.js';
 import { escapeInvisible, h, userText } from './dom.js';
 import { elapsedTime, formatDuration } from './format.js';
 import { readState } from './stale.js';
+import { table } from './table.js';
 
 /**
  * @typedef {import('../types').SessionDetail} SessionDetail
@@ -42,10 +43,11 @@ const renderEnded = () =>
 
 /** @param {SessionDetail} session */
 function renderSession(session) {
+	const contact = h('small', { class: 'detail' }, describeContact(session.liveness));
 	/** @type {[string, Child | Child[]][]} */
 	const facts = [
 		['Client', [clientLabel(session), ...originDetails(session)]],
-		['Liveness', renderLiveness(session.liveness)],
+		['Liveness', [livenessBadge(session.liveness), contact]],
 		['TTL', formatDuration(session.ttl_ms)],
 		['Disconnect grace', session.grace_ms && formatDuration(session.grace_ms)],
 	];
@@ -53,15 +55,15 @@ function renderSession(session) {
 		{ title: 'Lock' },
 		{ title: 'Mode' },
 		{ title: 'Held for', numeric: true },
-		{ title: 'Token', numeric: true },
+		{ title: 'Token', numeric: true, wideOnly: true },
 	];
 	const holds = session.holds.map((hold) => ({
 		key: String(hold.token),
 		cells: [lockLinks(hold.names), userText(hold.mode), elapsedTime(hold.held_ms), String(hold.token)],
 	}));
 	const waitColumns = [{ title: 'Lock' }, { title: 'Mode' }, { title: 'Waiting for', numeric: true }];
-	const waits = session.waits.map((wait, i) => ({
-		key: String(i),
+	const waits = session.waits.map((wait) => ({
+		key: wait.names.join(),
 		cells: [lockLinks(wait.names), userText(wait.mode), elapsedTime(wait.waited_ms)],
 	}));
 	return [
@@ -70,8 +72,8 @@ function renderSession(session) {
 			{ class: 'facts' },
 			facts.flatMap(([name, value]) => (value ? [h('dt', {}, name), h('dd', {}, value)] : [])),
 		),
-		section('holds', 'Holds', holds.length ? table('Holds', holdColumns, holds, 'stacked') : emptyState('None.')),
-		section('waits', 'Waits', waits.length ? table('Waits', waitColumns, waits, 'stacked') : emptyState('None.')),
+		section('holds', 'Holds', holds.length ? table('Holds', holdColumns, holds) : emptyState('None.')),
+		section('waits', 'Waits', waits.length ? table('Waits', waitColumns, waits) : emptyState('None.')),
 		session.more && note('The session has more holds or waits than this page shows.'),
 	];
 }

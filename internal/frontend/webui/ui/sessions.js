@@ -1,13 +1,22 @@
 // The list of client sessions, grouped by host.
 
-import { originDetails, renderLiveness, sessionURL } from './client.js';
-import { emptyState, table } from './components.js';
+import { describeContact, detail, isFailing, livenessBadge, originDetails, sessionURL } from './client.js';
+import { duration, emptyState, lockLinks, missing } from './components.js';
 import { escapeInvisible, h, userText } from './dom.js';
-import { formatDuration, pluralize } from './format.js';
+import { pluralize } from './format.js';
 import { readState } from './stale.js';
+import { table } from './table.js';
+
+/**
+ * @typedef {import('../types').Session} Session
+ * @typedef {import('../types').SessionDetail} SessionDetail
+ */
 
 const pageSize = 1000;
 const maxExpandedHosts = 5; // with more hosts than this, all groups start collapsed
+// The locks of each session take a request, so they are loaded for at most this many sessions.
+const maxInspectedSessions = 50;
+const maxListedLocks = 10; // per session
 
 /**
  * @param {URLSearchParams} params
@@ -24,6 +33,7 @@ export const sessionsView = (params) => ({
 			([hostA, a], [hostB, b]) =>
 				countFailing(b) - countFailing(a) || b.length - a.length || (hostA < hostB ? -1 : 1),
 		);
+		const details = await loadDetails(hosts, signal);
 		return [
 			h('h1', { tabindex: -1 }, 'Sessions'),
 			h(
@@ -32,7 +42,7 @@ export const sessionsView = (params) => ({
 				"A session owns a client's locks. It expires if no keepalive arrives within its TTL.",
 			),
 			hosts.length === 0 && emptyState('No active sessions. Try: ', h('code', {}, 'lockd lock demo -- sleep 60')),
-			...hosts.map(([host, sessions]) => renderHost(host, sessions, hosts.length <= maxExpandedHosts)),
+			...hosts.map(([host, sessions]) => renderHost(host, sessions, details, hosts.length <= maxExpandedHosts)),
 			(after || page.next) &&
 				h(
 					'nav',
@@ -49,34 +59,70 @@ export const sessionsView = (params) => ({
 	},
 });
 
-/** @param {import('../types').Session[]} sessions */
-const countFailing = (sessions) =>
-	sessions.filter((s) => s.liveness?.state === 'disconnected' || s.liveness?.state === 'unresponsive').length;
+/** @param {Session[]} sessions */
+const countFailing = (sessions) => sessions.filter((s) => isFailing(s.liveness)).length;
+
+/**
+ * Returns the holds and waits of the first sessions, by ID. Expanded hosts have priority, and then
+ * failing sessions.
+ * @param {[string, Session[]][]} hosts
+ * @param {AbortSignal} signal
+ * @returns {Promise<Map<string, SessionDetail | undefined>>}
+ */
+async function loadDetails(hosts, signal) {
+	const expanded = new Set([...document.querySelectorAll('.host[open]')].map((e) => e.getAttribute('data-key')));
+	/** @param {Session} s */
+	const priority = (s) => 2 * Number(expanded.has(s.host)) + Number(isFailing(s.liveness));
+	const sessions = hosts.flatMap(([, list]) => list).sort((a, b) => priority(b) - priority(a));
+	const ids = sessions.slice(0, maxInspectedSessions).map((s) => s.id);
+	// A session can end after it was listed. Its row then links to its page.
+	const details = await Promise.all(
+		ids.map((id) => readState(`sessions/${encodeURIComponent(id)}`, {}, signal).catch(() => undefined)),
+	);
+	return new Map(ids.map((id, i) => [id, details[i]]));
+}
+
+/**
+ * @param {{ names: string[] }[] | undefined} requests
+ * @param {boolean} [hasMore]
+ */
+function renderLocks(requests = [], hasMore = false) {
+	const names = requests.flatMap((request) => request.names).filter(Boolean);
+	const isCut = names.length > maxListedLocks || (hasMore && names.length > 0);
+	return [...lockLinks(names.slice(0, maxListedLocks)), isCut && missing(' and more')];
+}
 
 /**
  * @param {string} host
- * @param {import('../types').Session[]} sessions
+ * @param {Session[]} sessions
+ * @param {Map<string, SessionDetail | undefined>} details
  * @param {boolean} expanded
  */
-function renderHost(host, sessions, expanded) {
+function renderHost(host, sessions, details, expanded) {
 	const locksURL = `#/locks?${new URLSearchParams({ find: host, by: 'host' })}`;
 	const columns = [
 		{ title: 'Client' },
 		{ title: 'Liveness' },
-		{ title: 'PID', numeric: true },
-		{ title: 'TTL', numeric: true },
-		{ title: 'Session', wideOnly: true },
+		{ title: 'Holds' },
+		{ title: 'Waits for', wideOnly: true },
+		{ title: 'PID', numeric: true, wideOnly: true },
+		{ title: 'TTL', numeric: true, wideOnly: true },
 	];
-	const rows = sessions.map((s) => ({
-		key: s.id,
-		cells: [
-			[h('a', { href: sessionURL(s.id) }, userText(s.identity || 'unnamed client')), ...originDetails(s)],
-			renderLiveness(s.liveness),
-			s.pid || '',
-			formatDuration(s.ttl_ms),
-			h('code', {}, userText(s.id)),
-		],
-	}));
+	const rows = sessions.map((s) => {
+		const locks = details.get(s.id);
+		return {
+			key: s.id,
+			cells: [
+				h('a', { href: sessionURL(s.id) }, userText(s.identity || 'unnamed client')),
+				livenessBadge(s.liveness),
+				locks ? renderLocks(locks.holds, locks.more) : h('a', { href: sessionURL(s.id) }, 'not loaded'),
+				renderLocks(locks?.waits, locks?.more),
+				s.pid || '',
+				duration(s.ttl_ms),
+			],
+			details: [detail('Liveness', describeContact(s.liveness)), ...originDetails(s), detail('Session', s.id)],
+		};
+	});
 	const failing = countFailing(sessions);
 	return h(
 		'details',
@@ -90,6 +136,6 @@ function renderHost(host, sessions, expanded) {
 			failing > 0 && [' ', h('span', { class: 'badge critical' }, `${failing} disconnected or unresponsive`)],
 		),
 		host && h('p', { class: 'note' }, h('a', { href: locksURL }, 'Locks held on this host')),
-		table(`Sessions on ${escapeInvisible(host)}`, columns, rows, 'stacked'),
+		table(`Sessions on ${escapeInvisible(host)}`, columns, rows),
 	);
 }

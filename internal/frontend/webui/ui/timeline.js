@@ -1,33 +1,27 @@
-// A timeline of the holds and waits of one lock. The tables on the same page list the same data.
+// A timeline of one lock, with a lane for each client. The tables below it list the same data.
 
-import { serverNow } from './api.js';
-import { escapeInvisible, h, svg } from './dom.js';
+import { escapeInvisible, h, svg, userText } from './dom.js';
 import { formatClock, formatDate, formatDuration, formatInterval, pluralize } from './format.js';
+import { assignLanes, collectRuns, legend } from './lanes.js';
 import { periodAround, resolvePeriod } from './period.js';
-import { endSeverity, toInterval } from './records.js';
 
 /**
  * @typedef {import('./period.js').Interval} Interval
- * @typedef {Interval & { kind: keyof typeof legend, label: string, isExclusive?: boolean }} Bar
+ * @typedef {import('./lanes.js').Bar} Bar
  */
 
-// The keys are also class names.
-const legend = {
-	hold: 'hold',
-	lost: 'expired or broken',
-	summary: 'summarized holds',
-	wait: 'wait',
-	failed: 'failed wait',
-	gap: 'records may be missing',
-	unrecorded: 'before the history starts',
-};
+// Sizes in pixels. Waits are thinner than holds, so that they differ in more than their color.
+const rowHeight = 22;
+const holdHeight = 16;
+const waitHeight = 6;
+const axisHeight = 22;
 
-// Sizes in pixels.
-const laneHeight = 18;
-const titleHeight = 22;
-const axisHeight = 24;
+/** @type {Bar['kind'][]} */
+const waitKinds = ['wait', 'standby', 'abandoned'];
+// A symbol follows these bars, because they may be too short to notice.
+/** @type {Record<string, string | undefined>} */
+const symbols = { failed: '✕', interrupted: '!' };
 
-const maxLanes = 8; // further concurrent bars overlap in the last lane
 const minBarWidth = 0.5; // in percent, so that short holds stay visible
 const maxTicks = 7;
 const maxNarrowLabels = 4; // with more ticks, a narrow screen labels every other one
@@ -44,7 +38,8 @@ const tickSteps = [1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200
  */
 export function renderTimeline(records, lock, period, fitsActivity, urlFor) {
 	const whole = resolvePeriod(period);
-	const bars = collectBars(records, lock).filter((bar) => bar.to >= whole.from && bar.from <= whole.to);
+	const runs = collectRuns(records, lock).filter((run) => run.to >= whole.from && run.from <= whole.to);
+	const bars = runs.flatMap((run) => run.bars);
 	const activity = {
 		from: bars.reduce((time, bar) => Math.min(time, bar.from), whole.to),
 		to: bars.reduce((time, bar) => Math.max(time, bar.to), whole.from),
@@ -54,50 +49,62 @@ export function renderTimeline(records, lock, period, fitsActivity, urlFor) {
 	const length = axis.to - axis.from;
 	/** @param {number} time */
 	const percent = (time) => Math.min(Math.max((100 * (time - axis.from)) / length, 0), 100);
-	/** @type {(bar: Bar, y: number, height: number) => SVGElement} */
-	const renderBar = (bar, y, height) => {
+	/** @type {(bar: Bar, client: string, y: number, height: number | string) => SVGElement[]} */
+	const renderBar = (bar, client, y, height) => {
 		const x = Math.min(percent(bar.from), 100 - minBarWidth);
 		const width = Math.max(percent(bar.to) - x, minBarWidth);
-		const title = `${escapeInvisible(bar.label)}, ${formatInterval(bar)} (${formatDuration(bar.to - bar.from)})`;
-		return svg('rect', { class: bar.kind, x: `${x}%`, width: `${width}%`, y, height }, svg('title', {}, title));
+		const text = `${client}${bar.label}, ${formatInterval(bar)} (${formatDuration(bar.to - bar.from)})`;
+		const title = svg('title', {}, escapeInvisible(text));
+		const rect = svg('rect', { class: bar.kind, x: `${x}%`, width: `${width}%`, y, height }, title);
+		const symbol = symbols[bar.kind];
+		return symbol ? [rect, svg('text', { class: bar.kind, x: `${x + width}%`, dx: 2, y: y + 13 }, symbol)] : [rect];
 	};
-	const waits = bars.filter(({ kind }) => kind === 'wait' || kind === 'failed');
-	const holds = bars.filter(({ kind }) => kind !== 'wait' && kind !== 'failed');
-	const shapes = [];
-	let height = 0;
-	for (const [title, group] of Object.entries({ Holds: holds, Waits: waits })) {
-		const lanes = assignLanes(group);
-		const top = height + titleHeight;
-		shapes.push(svg('text', { x: 4, y: top - 6 }, title));
-		// Lost holds are rendered last, so that adjacent bars cannot hide them.
-		for (const { bar, lane } of lanes.toSorted((a, b) => +(a.bar.kind === 'lost') - +(b.bar.kind === 'lost'))) {
-			shapes.push(renderBar(bar, top + lane * laneHeight, laneHeight - 3));
-		}
-		height = top + laneHeight * lanes.reduce((count, { lane }) => Math.max(count, lane + 1), 1) + 4;
-	}
+	/** @param {import('./lanes.js').Lane} lane */
+	const renderLane = ({ label, remark, rows }) => {
+		const placed = rows.flatMap((row, i) =>
+			row.flatMap((run) => run.bars.map((bar) => ({ bar, client: run.client, i }))),
+		);
+		const shapes = placed
+			.filter(({ bar }) => bar.to >= axis.from && bar.from <= axis.to)
+			.sort((a, b) => layerOf(a.bar) - layerOf(b.bar))
+			.flatMap(({ bar, client, i }) => {
+				const height = waitKinds.includes(bar.kind) ? waitHeight : holdHeight;
+				const y = i * rowHeight + (rowHeight - height) / 2;
+				return renderBar(bar, client ? `${client.identity}: ` : '', y, height);
+			});
+		const name = escapeInvisible(remark ? `${label} ${remark}` : label);
+		const kinds = Map.groupBy(placed, ({ bar }) => legend[bar.kind]);
+		const description = [...kinds].map(([kind, list]) => `${kind}: ${list.length}`).join(', ');
+		return h(
+			'div',
+			{ class: 'lane' },
+			h('div', { class: 'cell', title: name }, userText(label), remark && h('small', {}, ' ', userText(remark))),
+			svg('svg', { height: rows.length * rowHeight, role: 'img', 'aria-label': description }, shapes),
+		);
+	};
 	/** @type {(kind: Bar['kind'], interval?: Interval) => Bar[]} */
 	const shade = (kind, interval) =>
 		interval && interval.to > axis.from && interval.from < axis.to
 			? [{ ...interval, kind, label: legend[kind] }]
 			: [];
 	const shaded = [...shade('unrecorded', records.beforeStart), ...records.gaps.flatMap((gap) => shade('gap', gap))];
-	const gaps = shaded.map((bar) => renderBar(bar, 0, height));
+	const gaps = shaded.flatMap((bar) => renderBar(bar, '', 0, '100%'));
 	const kinds = new Set([...bars, ...shaded].map((bar) => String(bar.kind)));
 	const ticks = findTicks(axis)
 		.filter(({ time }) => percent(time) > 8 && percent(time) < 92)
 		.map(({ time, label }, i, all) => {
 			const x = `${percent(time)}%`;
 			const isWideOnly = all.length > maxNarrowLabels && i % 2 === 1;
-			const text = svg('text', { class: isWideOnly && 'wide-only', x, y: height + 18 }, label);
-			return svg('g', { class: 'tick' }, svg('line', { x1: x, x2: x, y1: 0, y2: height + 4 }), text);
+			const text = svg('text', { class: isWideOnly && 'wide-only', x, y: axisHeight - 6 }, label);
+			return svg('g', { class: 'tick' }, svg('line', { x1: x, x2: x, y1: axisHeight, y2: '100%' }), text);
 		});
 	const canZoom = bars.length > 0 && length > 60_000 && activity.to - activity.from < length / 2;
-	const counts = `${pluralize(holds.length, 'hold')}, ${pluralize(waits.length, 'wait')}`;
-	const label = `Timeline for ${formatInterval(axis)}: ${counts}`;
+	const lanes = assignLanes(runs);
+	const backdrop = svg('svg', { class: 'backdrop', 'aria-hidden': 'true' }, gaps, ticks);
 	return h(
 		'figure',
-		{ class: 'timeline' },
-		svg('svg', { height: height + axisHeight, role: 'img', 'aria-label': label }, gaps, ticks, shapes),
+		{ class: 'timeline', 'aria-label': `Timeline for ${formatInterval(axis)}: ${pluralize(lanes.length, 'lane')}` },
+		h('div', { class: 'lanes' }, backdrop, lanes.map(renderLane)),
 		h(
 			'figcaption',
 			{},
@@ -109,57 +116,13 @@ export function renderTimeline(records, lock, period, fitsActivity, urlFor) {
 }
 
 /**
- * @param {import('./records.js').Records} records
- * @param {import('../types').Lock} lock
+ * Returns the drawing order of a bar. Short bars are widened, so a later bar could hide the work
+ * before it, and especially a failure.
+ * @param {Bar} bar
  */
-function collectBars(records, lock) {
-	const now = serverNow();
-	const active = lock.holders.filter((holder) => !holder.ended);
-	const activeTokens = new Set(active.map((holder) => holder.token));
-	/** @type {Bar[]} */
-	const bars = [];
-	/** @type {(kind: Bar['kind'], from: number, to: number, label: string, mode?: string) => void} */
-	const add = (kind, from, to, label, mode) =>
-		bars.push({ kind, from, to, label, isExclusive: mode === 'exclusive' });
-	const starts = new Map(records.holds.map((hold) => [hold.token, hold.began_ms]));
-	for (const hold of records.holds) {
-		const { identity, token, mode, began_ms: began, ended_ms: ended, waited_ms: waited, how = '' } = hold;
-		if (waited) add('wait', began - waited, began, `${identity} waited`);
-		if (ended === undefined || activeTokens.has(token)) continue;
-		add(endSeverity[how] ? 'lost' : 'hold', began, ended, `${identity}: ${how}`, mode);
-	}
-	for (const { identity, token, mode, held_ms: held } of active) {
-		add('hold', starts.get(token) ?? now - held, now, `${identity}: still held`, mode);
-	}
-	for (const summary of records.summaries) {
-		const { from, to } = toInterval(summary);
-		add('summary', from, to, pluralize(summary.count, 'short hold'));
-	}
-	for (const summary of records.wait_summaries ?? []) {
-		const { from, to } = toInterval(summary);
-		add('failed', from, to, pluralize(summary.count, 'failed wait'));
-	}
-	for (const wait of records.failed_waits)
-		add('failed', wait.began_ms, wait.ended_ms, `${wait.identity}: ${wait.outcome}`);
-	for (const waiter of lock.waiters) add('wait', now - waiter.waited_ms, now, `${waiter.identity}: still waiting`);
-	return bars;
-}
-
-/**
- * Places each bar in the first lane in which it overlaps no other bar. Exclusive holds always share
- * a lane, because they can appear to overlap if their times come from different nodes.
- * @param {Bar[]} bars
- */
-function assignLanes(bars) {
-	const laneEnds = Array(maxLanes).fill(-Infinity);
-	return bars
-		.toSorted((a, b) => a.from - b.from)
-		.map((bar) => {
-			const free = bar.isExclusive ? 0 : laneEnds.findIndex((end) => end <= bar.from);
-			const lane = free < 0 ? maxLanes - 1 : free;
-			laneEnds[lane] = Math.max(laneEnds[lane], bar.to);
-			return { bar, lane };
-		});
+function layerOf({ kind }) {
+	if (symbols[kind]) return 2;
+	return kind === 'hold' || kind === 'succeeded' ? 1 : 0;
 }
 
 /**

@@ -1,0 +1,146 @@
+package browser_test
+
+import (
+	"testing"
+	"time"
+
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/test/testcluster"
+)
+
+// finish releases a lock with a result.
+func finish(t *testing.T, held *client.Lock, result client.Result) {
+	t.Helper()
+	if err := held.SetResult(result); err != nil {
+		t.Fatal(err)
+	}
+	mustUnlock(t, held)
+}
+
+// TestFailedJobs follows failed and killed jobs through the overview, the list and the history.
+func TestFailedJobs(t *testing.T) {
+	t.Parallel()
+	c := testcluster.Start(t, 1)
+	c.WaitUpgraded()
+	worker := connect(t, c.Endpoints(), "worker")
+	failure := client.Result{Outcome: client.OutcomeFailed, ExitCode: 3, Message: "disk full"}
+	finish(t, mustLock(t, worker, "recovered"), failure)
+	finish(t, mustLock(t, worker, "failed"), failure)
+	holdWithFaults(t, c, "killed", 5*time.Second).kill()
+	mustUnlock(t, mustLock(t, worker, "killed")) // waits until the session has expired
+	finish(t, mustLock(t, worker, "recovered"), client.Result{Outcome: client.OutcomeSucceeded})
+	leader, err := worker.Campaign(t.Context(), "election", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	finish(t, leader.Lock, client.Result{Outcome: client.OutcomeInterrupted})
+
+	page := openTab(t, c.Addresses(0).HTTP, 1280)
+	page.waitForText("h1", "2 jobs need attention")
+	page.waitForList("#jobs ~ table tbody th", "killed, failed, recovered")
+	page.waitForText("[data-key='failed killed']", "interrupted expired, holder disconnected")
+	page.waitForText("[data-key='failed failed']", "failed, exit code 3 “disk full”")
+	page.waitForText("[data-key='failed failed']", "has not succeeded")
+	page.waitForText("[data-key='failed recovered']", "succeeded at")
+	page.waitForList("#longest-waits ~ table [data-label='Blocked by']", "victim")
+
+	page.navigate("/locks", "Locks")
+	page.waitForList("tbody th", "failed, killed")
+	page.waitForText("[data-key='lock failed']", "failed, exit code 3")
+
+	page.navigate("/history", "History")
+	page.waitForList("#holds ~ table [data-label='Blocked by'] .client", "victim")
+	page.click(".filters a[href*='outcome=failed&']")
+	page.waitForList("#holds ~ table tbody th", "failed, recovered")
+	page.navigate("/history?latest=true", "History")
+	page.waitForList("#last-runs ~ table tbody th", "failed, killed, recovered, election")
+	page.waitForList("#last-runs ~ table .badge", "failed, exit code 3, released, succeeded, leader stopped")
+}
+
+// TestOverdueJob checks that a job is overdue by its own schedule, not by the age of its last run.
+func TestOverdueJob(t *testing.T) {
+	t.Parallel()
+	var holds []object
+	for name, starts := range map[string][]int{
+		"stopped": {75, 70, 65, 60}, "daily": {4000, 2560, 1120}, "manual": {900, 890, 500, 300},
+	} {
+		for _, start := range starts {
+			holds = append(holds, pastHold(name, start, start-1, nil))
+		}
+	}
+	api := startHistoryAPI(t, holds)
+	page := openTab(t, api.address, 1280)
+	page.waitForList("#jobs ~ table tbody th", "stopped")
+	page.waitForText("#jobs ~ table", "overdue usually runs every 5m")
+
+	api = startHistoryAPI(t, []object{pastHold("a", 9, 9, nil), pastHold("a", 8, 8, nil), pastHold("a", 7, 7, nil)})
+	page = openTab(t, api.address, 1280)
+	page.click("#jobs ~ .note a[href*=latest]")
+	page.waitForList("#last-runs ~ table .badge", "overdue, succeeded")
+	page.waitForList("[data-label='Usual interval']", "1m")
+}
+
+func TestFinishedJobIsNotStuck(t *testing.T) {
+	t.Parallel()
+	c := testcluster.Start(t, 1)
+	c.WaitUpgraded()
+	held, err := connect(t, c.Endpoints(), "worker").Lock(t.Context(), "mail", client.AtLeast(time.Hour))
+	if err != nil {
+		t.Fatal(err)
+	}
+	finish(t, held, client.Result{Outcome: client.OutcomeSucceeded})
+	enqueue(t, c, "mail")
+	page := openTab(t, c.Addresses(0).HTTP, 1280)
+	page.waitForText("#attention ~ .empty", "None found")
+	page.navigate("/locks", "Locks")
+	page.waitForText("[data-key='lock mail']", "finished: succeeded free in 59m")
+	page.navigate("/lock/mail", "mail")
+	page.waitForText(".lead", "has finished (succeeded). The lock becomes free in 59m")
+	page.waitForList("[data-key=findings], #holders ~ table td button", "")
+	page.waitForText("#history ~ table", "succeeded free at")
+}
+
+func TestStandbysAreNotContention(t *testing.T) {
+	t.Parallel()
+	c := testcluster.Start(t, 1)
+	c.WaitUpgraded()
+	if _, err := connect(t, c.Endpoints(), "leader").Campaign(t.Context(), "election", nil); err != nil {
+		t.Fatal(err)
+	}
+	standby := connect(t, c.Endpoints(), "standby")
+	go func() { _, _ = standby.Campaign(t.Context(), "election", nil) }() // blocks until the test ends
+	page := openTab(t, c.Addresses(0).HTTP, 1280)
+	page.waitForList(".stats div", "Locks1, Holds1, Waiting now0, Standbys1, Sessions2")
+	page.waitForText("#contended ~ .empty", "No requests have had to wait")
+	page.navigate("/locks", "Locks")
+	page.waitForList("[data-label=Waiting]", "1 standby")
+	page.navigate("/sessions", "Sessions")
+	page.waitForList("[data-label='Waits for'] a", "election")
+
+	enqueue(t, c, "election")
+	page.navigate("/lock/election", "election")
+	page.waitForText(".lead", "with 1 waiter and 1 standby")
+	page.waitForText("rect.standby", "standby: on standby")
+	page.navigate("/locks", "Locks")
+	page.waitForList("[data-label=Waiting]", "1 and 1 standby")
+}
+
+// TestMissingFiguresAreMarked checks unknown waits, and a wait that no listed hold explains.
+func TestMissingFiguresAreMarked(t *testing.T) {
+	t.Parallel()
+	summary := object{
+		"name": "a", "from": testStart.Add(-29 * time.Minute), "to": testStart.Add(-20 * time.Minute), "count": 99,
+		"held_ms": 1000, "longest_ms": 100, "waited_ms": 0, "longest_wait_ms": 0, "waited_unknown": true,
+	}
+	api := startHistoryAPI(t, []object{
+		pastHold("a", 30, 29, object{"waited_unknown": true}),
+		pastHold("a", 20, 19, object{"waited_ms": 10 * 60_000}),
+	}, summary)
+	page := openTab(t, api.address, 1280)
+	page.navigate("/history", "History")
+	page.waitForList("[data-label=Waited]", "10m, unknown")
+	page.waitForList("[data-label='Blocked by']", "summarized holds, ")
+	page.waitForList("[data-label='Total wait'], [data-label='Longest wait']", "unknown, unknown")
+	page.waitForText("#coverage", "Some waits are unknown")
+	page.waitFor(`!document.getElementById('coverage').textContent.includes('Complete')`)
+}
