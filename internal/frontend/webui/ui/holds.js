@@ -93,7 +93,7 @@ export function holdDetails(hold) {
 		breakDetail('First break', hold.first_break),
 		breakDetail('Break', hold.break),
 		...originDetails(hold),
-		detail(hold.lease ? 'Lease token' : 'Token', String(hold.token)),
+		detail(hold.lease && !hold.retained ? 'Lease token' : 'Token', String(hold.token)),
 		detail('Mode', hold.mode !== 'exclusive' && hold.mode),
 	];
 }

@@ -82,7 +82,7 @@ export async function findJobProblems(view, viewSignal) {
  */
 function isFailedJob(hold) {
 	if (hold.outcome !== 'interrupted') return hold.outcome === 'failed';
-	return !isStoppedLeader(hold) && !(hold.lease && isLoss(hold.how));
+	return !isStoppedLeader(hold) && !(hold.lease && !hold.retained && isLoss(hold.how));
 }
 
 /**
