@@ -1,6 +1,7 @@
 package locktable
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -202,7 +203,7 @@ func (t *Table) endHoldWith(h *hold, reason EndReason, endTime time.Duration, wo
 	if h.extras().endReason == NotEnded {
 		t.recordRun(h, h.finalReason(reason), workEnd)
 	}
-	t.freeHold(h, reason, endTime, workEnd)
+	t.freeHold(h, reason, endTime, workEnd, HoldEnd{How: h.finalReason(reason), Token: h.token})
 }
 
 // finalReason returns the reason to report for a hold that ends for the given reason.
@@ -213,8 +214,9 @@ func (h *hold) finalReason(reason EndReason) EndReason {
 	return reason
 }
 
-// freeHold reports the end of a hold, and removes the hold or starts its lock-delay.
-func (t *Table) freeHold(h *hold, reason EndReason, endTime time.Duration, workEnd *WorkEnd) {
+// freeHold reports the end of a hold, and removes the hold or starts its lock-delay. See
+// removeHold for end.
+func (t *Table) freeHold(h *hold, reason EndReason, endTime time.Duration, workEnd *WorkEnd, end HoldEnd) {
 	x := h.extras()
 	t.cancelDeadline(&x.deadline)
 	inLockDelay := x.endReason != NotEnded
@@ -229,7 +231,7 @@ func (t *Table) freeHold(h *hold, reason EndReason, endTime time.Duration, workE
 	if !inLockDelay && needsDelay && t.now < delayEnd {
 		t.startLockDelay(h, reason, delayEnd)
 	} else {
-		t.removeHold(h, HoldEnd{How: reason, Token: h.token})
+		t.removeHold(h, end)
 	}
 	if !inLockDelay {
 		t.recordHoldTime(h, endTime, reason)
@@ -273,7 +275,8 @@ func (t *Table) unindexLease(h *hold) {
 	}
 }
 
-// removeHold removes a hold from its locks and its session.
+// removeHold removes a hold from its locks and its session. Unless end is zero, it becomes the last
+// end of those locks.
 func (t *Table) removeHold(h *hold, end HoldEnd) {
 	if h.extra != nil {
 		t.unindexLease(h)
@@ -285,7 +288,7 @@ func (t *Table) removeHold(h *hold, end HoldEnd) {
 	for l := range h.locks {
 		if s := l.expanded; s != nil {
 			t.markForScan(l)
-			s.lastEnd = end
+			s.lastEnd = cmp.Or(end, s.lastEnd)
 			t.touch(s)
 		}
 		l.remove(h)

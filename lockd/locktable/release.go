@@ -129,7 +129,11 @@ func (t *Table) undoGrant(c *clientSession, name string, token uint64) {
 	h := l.holder(token)
 	if h != nil && t.isValid(h) && (h.session == c || h.session == nil) {
 		h.clearMinHold()
-		t.freeHold(h, Released, t.clock, nil) // No work was done, so the last run stays on record.
+		var end HoldEnd // No work was done, so the next grant reports the same previous hold.
+		if t.version < VersionOptions {
+			end = HoldEnd{How: h.finalReason(Released), Token: h.token}
+		}
+		t.freeHold(h, Released, t.clock, nil, end)
 		t.processFreed()
 	}
 }
