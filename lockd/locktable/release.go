@@ -223,6 +223,9 @@ func (t *Table) releaseLease(cmd *ReleaseLease) Reply {
 		return Reply{Code: Gone}
 	}
 	reason, workEnd := releaseWorkEnd(cmd.Options)
+	if kept := h.details().workEnd; kept != nil {
+		workEnd = kept // An operator frees a retained hold, whose work has already ended.
+	}
 	if cmd.After > 0 && h.details().breakMark == nil {
 		t.retainLease(h, min(addSaturating(t.clock, cmd.After), h.extra.expiresAt), workEnd)
 		return Reply{Code: OK, Token: cmd.Token, Deadline: h.extra.expiresAt}

@@ -1,6 +1,7 @@
 package locktable
 
 import (
+	"cmp"
 	"encoding/binary"
 	"slices"
 	"time"
@@ -61,7 +62,7 @@ func (t *Table) keepWorkEnd(h *hold, reason EndReason, at time.Duration, e *Work
 		return
 	}
 	kept := e.OrZero()
-	kept.At = at
+	kept.At = cmp.Or(kept.At, at)
 	h.extra.details.workEnd = &kept
 	t.addDirtyBytes(kept.size())
 	t.recordRun(h, reason, e)
