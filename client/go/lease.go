@@ -200,6 +200,9 @@ func (c *Client) requestLease(ctx context.Context, req *acquireRequest, ttl time
 		}
 		ref := LeaseRef{Name: name, ID: id}
 		out, err := c.findOrphanedLease(ctx, r.lostSession, &ref)
+		if ref.Token != 0 {
+			err = c.readPrevious(ctx, req.msg.Names, &out)
+		}
 		if err != nil {
 			c.releaseInBackground(ref, r.lostSession, ttl)
 			return nil, err

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
@@ -36,6 +37,21 @@ func (c *Client) findOrphanedLease(
 		}
 	}
 	return out, nil
+}
+
+// readPrevious sets the previous hold of a lease whose grant was lost. Among the holds that ended
+// last on its locks, it selects the one with the most severe result.
+func (c *Client) readPrevious(ctx context.Context, names []string, out *wire.Outcome) error {
+	for i, name := range names {
+		info, err := c.Get(ctx, name, Limit(1))
+		if err != nil && !errors.Is(err, ErrNotFound) {
+			return err
+		}
+		if i == 0 || info.LastResult.Outcome.MoreSevere(out.PreviousResult.Outcome) {
+			out.PreviousHold, out.PreviousResult = locktypes.HoldEnd(info.Last), info.LastResult
+		}
+	}
+	return nil
 }
 
 // matches reports whether reported, a lease ID returned by a read, refers to id. A node with access
