@@ -139,13 +139,14 @@ func (g *generator) addFrame(c *simClient, out bool, at int64, m wire.Message) {
 
 func outcomeOf(r locktable.Reply) wire.Outcome {
 	return wire.Outcome{
-		Code:          wire.Code(r.Code),
-		Token:         r.Token,
-		Floor:         r.Floor,
-		Deadline:      r.Deadline,
-		WaitersAhead:  uint64(r.Ahead),
-		WaitersBehind: uint64(r.Behind),
-		PreviousHold:  locktypes.HoldEnd{How: r.Previous.How, Token: r.Previous.Token},
+		Code:           wire.Code(r.Code),
+		Token:          r.Token,
+		Floor:          r.Floor,
+		Deadline:       r.Deadline,
+		WaitersAhead:   uint64(r.Ahead),
+		WaitersBehind:  uint64(r.Behind),
+		PreviousHold:   locktypes.HoldEnd{How: r.Previous.How, Token: r.Previous.Token},
+		PreviousResult: r.PreviousResult,
 	}
 }
 

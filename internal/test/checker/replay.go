@@ -309,7 +309,8 @@ func matchesModel(resp response, replies []locktable.Reply) bool {
 		}
 		same := r.Index == resp.index && uint16(r.Code) == uint16(o.Code) && r.Token == o.Token &&
 			r.Floor == o.Floor && r.Deadline == o.Deadline &&
-			uint8(r.Previous.How) == uint8(o.PreviousHold.How) && r.Previous.Token == o.PreviousHold.Token
+			uint8(r.Previous.How) == uint8(o.PreviousHold.How) && r.Previous.Token == o.PreviousHold.Token &&
+			r.PreviousResult == o.PreviousResult
 		if same && uint64(r.Ahead) == o.WaitersAhead && (uint64(r.Behind) == o.WaitersBehind || o.WaitersBehind == 0) {
 			return true
 		}

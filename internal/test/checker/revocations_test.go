@@ -61,7 +61,11 @@ func TestHistoriesWithMinimumHoldTimesPass(t *testing.T) {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
 		for _, o := range g.ops {
-			if o.Kind == Release && !o.Lease && g.table.CheckToken(o.Keys[0], o.Token).Validity == locktable.Valid {
+			if o.Kind != Release || o.Lease {
+				continue
+			}
+			v, _ := g.table.Lock(o.Keys[0], 100)
+			if slices.ContainsFunc(v.Holders, func(h locktable.Holder) bool { return h.Token == o.Token }) {
 				retained++
 			}
 		}

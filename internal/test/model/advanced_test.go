@@ -174,6 +174,7 @@ type scenario = func(s appliedEntry) bool
 var allScenarios = func() map[string]scenario {
 	all := maps.Clone(lockScenarios)
 	maps.Copy(all, keyScenarios)
+	maps.Copy(all, outcomeScenarios)
 	return all
 }()
 

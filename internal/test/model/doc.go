@@ -7,5 +7,6 @@
 // of a real cluster.
 //
 // The model does not limit the work done per log entry. Comparisons are therefore valid only if no
-// entry changes more records than the lock table allows per entry.
+// entry changes more records than the lock table allows per entry. Nor does it evict the last run
+// of a lock, so a comparison must stay below locktable.MaxJobs and locktable.MaxRunsPerOutcome.
 package model

@@ -19,9 +19,9 @@ import (
 
 // TestHistories applies random commands to both the lock table and the model, and compares the
 // reply, the effects and the state after every entry. LOCKD_HISTORIES sets the number of random
-// histories (default 2,000).
+// histories (default 2,500).
 func TestHistories(t *testing.T) {
-	if err := flag.Set("rapid.checks", cmp.Or(os.Getenv("LOCKD_HISTORIES"), "2000")); err != nil {
+	if err := flag.Set("rapid.checks", cmp.Or(os.Getenv("LOCKD_HISTORIES"), "2500")); err != nil {
 		t.Fatal(err)
 	}
 	// In short mode rapid runs only a fifth of the checks, which may not cover every outcome.
@@ -73,6 +73,7 @@ type history struct {
 	counts      map[string]int // occurrences of each result code, effect and scenario
 	// usesKeys enables keys, short leases and delayed releases, which require cluster version 6.
 	usesKeys bool
+	usesRuns bool                      // most commands come from runCommand
 	before   map[string]locktable.View // the locks before the latest entry
 }
 
@@ -88,12 +89,13 @@ func newHistory(t *rapid.T) *history {
 	const newest = locktable.MaxVersion
 	versions := []uint64{
 		1, 1, locktable.VersionAccounts, locktable.VersionMinHold, locktable.VersionKeys,
-		newest, newest, newest, newest,
+		newest, newest, newest, newest, newest, newest,
 	}
 	if v := pick(t, "version", versions); v > 1 {
 		h.apply(t, &locktable.Upgrade{Term: h.term, Version: v})
 	}
 	h.usesKeys = randomInt(t, "keys", 2) == 1
+	h.usesRuns = h.model.Version() >= locktable.VersionOptions && randomInt(t, "runs", 3) == 2
 	for range 3 {
 		h.apply(t, h.open(t))
 	}
@@ -133,11 +135,15 @@ func (h *history) step(t *rapid.T) {
 		cmd = pick(t, "duplicate", h.commands) // a delayed duplicate
 	} else {
 		h.maybeSetAccount(t, cmd)
+		h.maybeSetOptions(t, cmd)
 	}
 	h.apply(t, cmd)
 }
 
 func (h *history) randomCommand(t *rapid.T) locktable.Command {
+	if h.usesRuns && randomInt(t, "run command", 3) > 0 {
+		return h.runCommand(t)
+	}
 	if h.useVersion6(t, "key command", 2) {
 		return h.keyCommand(t)
 	}
@@ -436,6 +442,10 @@ func (h *history) compareState(t *rapid.T, desc entry) {
 		if !slices.Equal(got, want) {
 			t.Fatalf("%v: revocations differ (-model +table):\n%s", desc, diff(want, got))
 		}
+	}
+	jobs := slices.SortedFunc(h.table.Jobs(), func(a, b locktable.Job) int { return cmp.Compare(a.Name, b.Name) })
+	if want := h.model.Jobs(); !slices.Equal(jobs, want) {
+		t.Fatalf("%v: jobs differ (-model +table):\n%s", desc, diff(want, jobs))
 	}
 	if got, want := h.table.Names(""), h.model.Names(); !slices.Equal(got, want) {
 		t.Fatalf("%v: got names %v, want %v", desc, got, want)

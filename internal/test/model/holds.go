@@ -39,9 +39,6 @@ func (m *Model) grant(h *hold, leaseTTL time.Duration) locktable.Reply {
 		l := m.locks[name]
 		m.assignSlots(h, l)
 		l.holders = append(l.holders, h)
-		if slices.Index(endSeverity, l.lastEnd.How) > slices.Index(endSeverity, r.Previous.How) {
-			r.Previous = l.lastEnd
-		}
 		m.initFloor(l)
 		if m.version > 1 {
 			l.floor = l.holders[0].token
@@ -50,6 +47,7 @@ func (m *Model) grant(h *hold, leaseTTL time.Duration) locktable.Reply {
 		}
 		r.Behind = max(r.Behind, m.queueLen(l))
 	}
+	r.Previous, r.PreviousResult = m.previous(h.names)
 	r.Floor, r.Slot = m.floor(h, h.names[0]), h.slot()
 	m.emitChanged(h.names)
 	return r
@@ -119,6 +117,7 @@ func (m *Model) newestToken(l *lock) uint64 {
 // a holder until its lock-delay has passed.
 func (m *Model) endHold(h *hold, reason locktable.EndReason, at time.Duration) {
 	if m.retainForMinHold(h, reason, at) {
+		m.recordRun(h, reason)
 		return
 	}
 	if h.pendingBreak != nil && !isAbnormal(reason) {
@@ -128,8 +127,13 @@ func (m *Model) endHold(h *hold, reason locktable.EndReason, at time.Duration) {
 	if h.session == nil && !inLockDelay {
 		m.emitRevoked(h, reason)
 	}
+	if !inLockDelay && !h.isUndone {
+		m.recordRun(h, reason)
+	}
 	for _, name := range h.names {
-		m.locks[name].lastEnd = locktable.HoldEnd{How: reason, Token: h.token}
+		if !h.isUndone {
+			m.locks[name].lastEnd = locktable.HoldEnd{How: reason, Token: h.token}
+		}
 	}
 	if h.session != nil {
 		delete(h.session.holds, h.token)

@@ -74,11 +74,13 @@ func (m *Model) releaseLease(cmd *locktable.ReleaseLease) locktable.Reply {
 	if h == nil {
 		return locktable.Reply{Code: locktable.Gone}
 	}
+	h.report(cmd.Options)
 	if cmd.After == 0 || h.pendingBreak != nil {
-		m.releaseHold(h)
+		m.releaseHold(h, unlessLost(locktable.Released, cmd.Options))
 		return locktable.Reply{Code: locktable.OK, Token: cmd.Token}
 	}
 	m.emitRevoked(h, locktable.Released)
+	m.recordRun(h, locktable.Released)
 	h.lease, h.originalEndReason, h.lockDelay = retainedLeaseID(h.lease, h.token), locktable.Released, 0
 	m.scheduleHoldEnd(h, min(h.endTime, addSaturating(m.clock, cmd.After)))
 	return locktable.Reply{Code: locktable.OK, Token: cmd.Token, Deadline: h.endTime}
@@ -88,6 +90,8 @@ func (m *Model) releaseLease(cmd *locktable.ReleaseLease) locktable.Reply {
 func (m *Model) detachLease(h *hold) {
 	m.emitRevoked(h, locktable.HandedOver)
 	m.removeHold(h)
+	h.result = locktable.Result{} // the work continues under the new lease
+	m.recordRun(h, locktable.HandedOver)
 	for _, name := range h.names {
 		m.locks[name].lastEnd = locktable.HoldEnd{How: locktable.HandedOver, Token: h.token}
 	}

@@ -25,7 +25,9 @@ type Model struct {
 	// deletedLockEnds maps the name of a deleted lock to the way in which its last hold ended, if
 	// that end was abnormal (see isAbnormal).
 	deletedLockEnds map[string]locktable.HoldEnd
-	deadlines       []deadline // in firing order
+	deadlines       []deadline      // in firing order
+	lastRuns        map[string]run  // by lock name
+	jobs            map[string]bool // names of the monitored locks
 
 	requestKey string // identifies the request being executed
 	// freedLocks lists the locks that have lost a hold or waiter, and whose queues must be scanned
@@ -99,6 +101,9 @@ type hold struct {
 	// originalEndReason is set if this lease exists only to enforce the minimum hold time of a
 	// session hold, or the delay of a release. It is the reason why the original hold ended.
 	originalEndReason locktable.EndReason
+	result            locktable.Result // the holder's report, without its message
+	releasedAt        uint64           // Unix time of that report in milliseconds, or 0
+	isUndone          bool             // a Cancel ends the hold, which then does not count as the previous hold
 
 	revision uint64        // of a key
 	keyTTL   time.Duration // last TTL of a key, without the margin
@@ -135,6 +140,8 @@ func New() *Model {
 		locks:           map[string]*lock{},
 		holds:           map[uint64]*hold{},
 		deletedLockEnds: map[string]locktable.HoldEnd{},
+		lastRuns:        map[string]run{},
+		jobs:            map[string]bool{},
 	}
 }
 
@@ -163,7 +170,7 @@ func (m *Model) Apply(
 		return locktable.Reply{Code: locktable.Ignored, Index: index}, nil
 	}
 	m.clock = max(m.clock, stamp)
-	if c, ok := cmd.(*locktable.RaiseTokens); ok && m.canRaise(c) {
+	if c, ok := cmd.(*locktable.RaiseTokens); ok && m.canRaise(c) && m.acceptsOptions(c) {
 		m.lastToken = max(m.lastToken, c.Seed)
 	}
 	m.fireDue()
@@ -175,7 +182,7 @@ func (m *Model) Apply(
 	if m.version < locktable.VersionKeys && needsVersion6(cmd) {
 		supported = false
 	}
-	if supported &&
+	if supported && m.acceptsOptions(cmd) &&
 		(m.version >= locktable.VersionAccounts || locktable.RequiredVersion(cmd) < locktable.VersionAccounts) {
 		reply = m.execute(cmd)
 	}
@@ -198,7 +205,7 @@ func (m *Model) execute(cmd locktable.Command) locktable.Reply {
 		if s == nil {
 			return locktable.Reply{Code: locktable.SessionUnknown}
 		}
-		m.endSession(s, locktable.Closed)
+		m.endSession(s, unlessLost(locktable.Closed, c.Options))
 		m.cleanUpSessions()
 	case *locktable.Expire:
 		for _, ref := range c.Lives {

@@ -99,6 +99,7 @@ func (m *Model) acquire(a *locktable.Acquire) locktable.Reply {
 	if !m.assignAccount(s, a.For) {
 		return m.storeReply(s, a.Seq, locktable.Reply{Code: locktable.HoldQuota})
 	}
+	m.markJobs(a)
 	for _, name := range a.Names {
 		m.cleanUp(name)
 	}
@@ -269,21 +270,27 @@ func (m *Model) release(cmd *locktable.Release) locktable.Reply {
 	if h == nil {
 		return m.storeReply(s, cmd.Seq, locktable.Reply{Code: locktable.NotHeld})
 	}
-	if h.reentryDepth > 1 || !m.handOver(h) {
-		m.releaseLevel(h)
+	if h.reentryDepth == 1 {
+		h.report(cmd.Options)
+	}
+	reason := unlessLost(locktable.Released, cmd.Options)
+	if h.reentryDepth > 1 || reason != locktable.Released || !m.handOver(h) {
+		m.releaseLevel(h, reason)
 	}
 	return m.storeReply(s, cmd.Seq, locktable.Reply{Code: locktable.OK, Token: cmd.Token})
 }
 
 // releaseLevel undoes one reentrant acquire of h, and releases the hold if no acquire remains.
-func (m *Model) releaseLevel(h *hold) {
-	if h.reentryDepth--; h.reentryDepth == 0 {
-		m.releaseHold(h)
+func (m *Model) releaseLevel(h *hold, reason locktable.EndReason) {
+	if h.reentryDepth > 1 {
+		h.reentryDepth--
+		return
 	}
+	m.releaseHold(h, reason)
 }
 
-func (m *Model) releaseHold(h *hold) {
-	m.endHold(h, locktable.Released, m.clock)
+func (m *Model) releaseHold(h *hold, reason locktable.EndReason) {
+	m.endHold(h, reason, m.clock)
 	m.grantFreedLocks()
 }
 
@@ -316,12 +323,12 @@ func (m *Model) cancel(cmd *locktable.Cancel) locktable.Reply {
 	case locktable.Granted:
 		m.cleanUp(cmd.Name)
 		if h := m.findHold(cmd.Name, reply.Token); h != nil && m.isValid(h) && (h.session == s || h.session == nil) {
-			h.minHoldEnd = 0
-			m.releaseHold(h)
+			h.minHoldEnd, h.isUndone = 0, m.version >= locktable.VersionOptions
+			m.releaseHold(h, locktable.Released)
 		}
 	case locktable.Reentered:
 		if h := m.findSessionHold(s, cmd.Name, reply.Token); h != nil {
-			m.releaseLevel(h)
+			m.releaseLevel(h, locktable.Released)
 		}
 		reply = m.storeCanceled(s, cmd.Target, reply.Token)
 	}

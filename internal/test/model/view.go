@@ -129,14 +129,15 @@ func (m *Model) Revocations(id session.ID) []locktable.Revocation {
 	})
 }
 
-// CheckToken returns the validity of a token for the named lock.
+// CheckToken returns the validity of a token for the named lock. The token of a retained hold is
+// not valid, and a lock that has no other holder is free.
 func (m *Model) CheckToken(name string, token uint64) locktable.Validity {
-	switch h := m.findHold(name, token); {
-	case h != nil && m.isValid(h):
+	if h := m.findHold(name, token); h != nil && m.isValid(h) && !m.Retained(token) {
 		return locktable.Valid
-	case m.locks[name] != nil && m.newestToken(m.locks[name]) != 0:
-		return locktable.StaleToken
-	default:
+	}
+	l := m.locks[name]
+	if l == nil || m.newestToken(l) == 0 || (len(l.holders) == 1 && m.Retained(l.holders[0].token)) {
 		return locktable.Free
 	}
+	return locktable.StaleToken
 }

@@ -222,7 +222,7 @@ func (o *oracle) checkMutualExclusion(name string, token uint64, mode locktable.
 }
 
 // checkClientHolds checks that every hold, lease and key that a client relies on is valid in the
-// lock table.
+// lock table. After a delayed release, a client relies only on the lease being retained.
 func (o *oracle) checkClientHolds() {
 	checkValid := func(p *clientProcess, token uint64, j *job) {
 		if j.incarnation != o.incarnations {
@@ -242,7 +242,7 @@ func (o *oracle) checkClientHolds() {
 			}
 		}
 		for _, l := range p.leases {
-			if o.reliesOnLease(p, l) {
+			if o.reliesOnLease(p, l) && (!l.isReleased || !o.model.Retained(l.token)) {
 				checkValid(p, l.token, &l.job)
 			}
 		}

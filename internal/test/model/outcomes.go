@@ -1,0 +1,144 @@
+package model
+
+import (
+	"maps"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/lockd/lockd/internal/protocol/locktypes"
+	"github.com/lockd/lockd/lockd/locktable"
+)
+
+// run describes how a hold and its work ended.
+type run struct {
+	end         locktable.HoldEnd
+	result      locktable.Result // without the message
+	lastSuccess uint64           // Unix time in milliseconds of the latest success on record, or 0
+}
+
+// outcomeSeverity lists the outcomes from least to most severe.
+var outcomeSeverity = []locktypes.Outcome{
+	locktypes.Succeeded, locktypes.NoOutcome, locktypes.Failed, locktypes.Interrupted,
+}
+
+// acceptsOptions reports whether the options of cmd fit its kind and the cluster version.
+func (m *Model) acceptsOptions(cmd locktable.Command) bool {
+	// Command has no accessor for its header.
+	o, _ := reflect.TypeAssert[*locktable.Options](reflect.ValueOf(cmd).Elem().FieldByName("Options"))
+	if o == nil {
+		return true
+	}
+	hasReport := o.Result != locktable.Result{} || len(o.HoldSpan) > 0 || o.UnixMilli != 0
+	hasJobs, hasLiveness := o.Jobs != 0, len(o.Liveness) > 0
+	if m.version < locktable.VersionOptions || (o.Result.Outcome == 0 && o.Result != locktable.Result{}) {
+		return false
+	}
+	switch c := cmd.(type) {
+	case *locktable.Acquire:
+		return !hasReport && !o.Lost && !hasLiveness
+	case *locktable.Release:
+		return !hasJobs && !hasLiveness
+	case *locktable.ReleaseLease:
+		return !hasJobs && !hasLiveness && (!o.Lost || c.After == 0)
+	case *locktable.Close:
+		return !hasReport && !hasJobs && !hasLiveness
+	case *locktable.Expire:
+		return !hasReport && !o.Lost && !hasJobs && (!hasLiveness || len(o.Liveness) == len(c.Lives))
+	}
+	return !hasReport && !o.Lost && !hasJobs && !hasLiveness
+}
+
+// unlessLost returns reason, or Expired if the options report that the client gave up.
+func unlessLost(reason locktable.EndReason, o *locktable.Options) locktable.EndReason {
+	if o != nil && o.Lost {
+		return locktable.Expired
+	}
+	return reason
+}
+
+// report stores the options of the release that ends the work under h. The work under a retained
+// hold has already ended.
+func (h *hold) report(o *locktable.Options) {
+	if o != nil && h.originalEndReason == locktable.NotEnded {
+		h.result, h.releasedAt = o.Result, o.UnixMilli
+		h.result.Message = ""
+	}
+}
+
+// markJobs starts to monitor the locks that a selects as jobs.
+func (m *Model) markJobs(a *locktable.Acquire) {
+	for i, name := range a.Names {
+		if a.Options != nil && a.Options.Jobs>>i&1 == 1 {
+			m.jobs[name] = true
+		}
+	}
+}
+
+// recordRun makes h the last run of its locks. A lost hold without a report is on record only for
+// a job. For other locks, the abnormal end implies the outcome.
+func (m *Model) recordRun(h *hold, reason locktable.EndReason) {
+	if m.version < locktable.VersionOptions {
+		return
+	}
+	r := run{end: locktable.HoldEnd{How: reason, Token: h.token}, result: h.result}
+	if r.result.Outcome == locktypes.NoOutcome && isAbnormal(reason) {
+		r.result.Outcome = locktypes.Interrupted
+	}
+	for _, name := range h.names {
+		r.lastSuccess = m.lastRuns[name].lastSuccess
+		if r.result.Outcome == locktypes.Succeeded {
+			r.lastSuccess = max(r.lastSuccess, h.releasedAt)
+		}
+		m.lastRuns[name] = r
+		if !m.jobs[name] && h.result.Outcome == locktypes.NoOutcome {
+			delete(m.lastRuns, name)
+		}
+	}
+}
+
+// lastRun returns the previous hold for a grant of l. The record of a run does not hide the
+// abnormal end of another hold, which is possible if the holds overlapped.
+func (m *Model) lastRun(l *lock) run {
+	r, wasLost := m.lastRuns[l.name], isAbnormal(l.lastEnd.How)
+	switch {
+	case r.result.Outcome != locktypes.NoOutcome && (!wasLost || l.lastEnd.Token == r.end.Token):
+		return r
+	case wasLost && m.version >= locktable.VersionOptions:
+		return run{end: l.lastEnd, result: locktable.Result{Outcome: locktypes.Interrupted}}
+	}
+	return run{end: l.lastEnd}
+}
+
+// previous returns the most severe end and the most severe result among the last runs of the named
+// locks. If all ends are normal but some work is unfinished, the end is that of the result.
+func (m *Model) previous(names []string) (locktable.HoldEnd, locktable.Result) {
+	var runs []run
+	for _, name := range names {
+		runs = append(runs, m.lastRun(m.locks[name]))
+	}
+	byEnd := slices.MaxFunc(runs, func(a, b run) int {
+		return slices.Index(endSeverity, a.end.How) - slices.Index(endSeverity, b.end.How)
+	})
+	byResult := slices.MaxFunc(runs, func(a, b run) int {
+		return slices.Index(outcomeSeverity, a.result.Outcome) - slices.Index(outcomeSeverity, b.result.Outcome)
+	})
+	if !isAbnormal(byEnd.end.How) && byResult.result.Outcome >= locktypes.Failed {
+		return byResult.end, byResult.result
+	}
+	return byEnd.end, byResult.result
+}
+
+// Jobs returns the monitored locks that have a run on record, ordered by name.
+func (m *Model) Jobs() (jobs []locktable.Job) {
+	for _, name := range slices.Sorted(maps.Keys(m.jobs)) {
+		if r, ok := m.lastRuns[name]; ok {
+			job := locktable.Job{Name: name, Outcome: r.result.Outcome}
+			if r.lastSuccess != 0 {
+				job.LastSuccess = time.UnixMilli(int64(r.lastSuccess))
+			}
+			jobs = append(jobs, job)
+		}
+	}
+	return jobs
+}
