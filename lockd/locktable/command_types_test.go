@@ -35,7 +35,7 @@ func TestEveryCommandIsRegistered(t *testing.T) {
 	}
 	for name, k := range kinds {
 		switch {
-		case k == kindWithAccount:
+		case k == kindWithAccount, k == kindWithOptions:
 		case int(k) >= len(commandTypes) || commandTypes[k].decodeTarget == nil:
 			t.Errorf("%s has no row in commandTypes", name)
 		case commandTypes[k].version < VersionFirst || commandTypes[k].version > MaxVersion:

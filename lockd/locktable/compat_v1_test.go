@@ -74,6 +74,7 @@ type history struct {
 	bursts      bool
 
 	liveSessions  []session.Ref // live sessions
+	usesOptions   bool          // commands get options from cluster version 7 on
 	lastEnded     session.Ref   // most recently ended session
 	seqs          map[session.Ref]uint64
 	acquires      map[requestID]*locktable.Acquire
@@ -114,6 +115,9 @@ func (h *history) randomSeconds(n int) time.Duration {
 
 // apply applies a command and adds its results to the checksum.
 func (h *history) apply(cmd locktable.Command) locktable.Applied {
+	if h.usesOptions && h.table.Version() >= locktable.VersionOptions {
+		setRandomOptions(h.rng, cmd)
+	}
 	h.t.Helper()
 	if h.table.Version() >= locktable.VersionAccounts {
 		setRandomAccount(h.rng, cmd, 1000)

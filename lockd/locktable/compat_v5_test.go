@@ -10,12 +10,13 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// TestVersions2To5AreUnchanged applies random histories at cluster versions 2 to 5, and checks the
+// TestVersions2To6AreUnchanged applies random histories at cluster versions 2 to 6, and checks the
 // reply, the effects and the state hash of every entry. The expected results come from a build
-// without keys. The histories include leases below one second, which that build rejected.
+// without options and, below version 6, without keys. The histories include leases below one
+// second, which the build without keys rejected.
 //
 // The golden checksums must never change, and neither must the commands that the test generates.
-func TestVersions2To5AreUnchanged(t *testing.T) {
+func TestVersions2To6AreUnchanged(t *testing.T) {
 	datadriven.RunTest(t, "testdata/golden/versions.txt", func(t *testing.T, d *datadriven.TestData) string {
 		var version, seeds, entries uint64
 		d.ScanArgs(t, "version", &version)
@@ -32,6 +33,11 @@ func TestVersions2To5AreUnchanged(t *testing.T) {
 					h.apply(h.shortLeaseCommand())
 				case 1, 2, 3:
 					h.apply(h.v3Command())
+				case 4:
+					if version >= locktable.VersionKeys {
+						h.apply(h.v6Command())
+					}
+					h.step()
 				default:
 					h.step()
 				}

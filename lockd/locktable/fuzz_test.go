@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/session"
 )
@@ -49,7 +50,7 @@ func FuzzDecode(f *testing.F) {
 	for _, data := range goldenBytes(f, "commands.txt") {
 		f.Add(data)
 	}
-	for _, data := range version6Seeds() {
+	for _, data := range commandSeeds() {
 		f.Add(data)
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
@@ -80,8 +81,8 @@ func FuzzApply(f *testing.F) {
 	for _, data := range goldenBytes(f, "commands.txt") {
 		f.Add(data, data)
 	}
-	for _, first := range version6Seeds() {
-		for _, second := range version6Seeds() {
+	for _, first := range commandSeeds() {
+		for _, second := range commandSeeds() {
 			f.Add(first, second)
 		}
 	}
@@ -120,8 +121,8 @@ func newFuzzFixture(t *testing.T) *fixture {
 	return fx
 }
 
-// version6Seeds returns commands that change the lease and the key of newFuzzFixture.
-func version6Seeds() (seeds [][]byte) {
+// commandSeeds returns commands that change the holds and the session of newFuzzFixture.
+func commandSeeds() (seeds [][]byte) {
 	const leaseToken, keyToken = 2, 3
 	ref := session.Ref{ID: session.ID([]byte("0000000000000001")), Index: 2}
 	for i, u := range []locktable.KeyUpdate{
@@ -135,8 +136,17 @@ func version6Seeds() (seeds [][]byte) {
 			Keys:    []locktable.KeyUpdate{u, {Name: "new", Action: locktable.KeyPut, TTL: time.Second}},
 		}))
 	}
-	id := session.ID{'L'}
+	id, report := session.ID{'L'}, locktable.Header{Options: largestReport()}
 	return append(seeds,
+		locktable.Encode(&locktable.Release{
+			Header: report, Request: locktable.Request{Session: ref, Seq: 30}, Name: "a", Token: 1,
+		}),
+		locktable.Encode(&locktable.ReleaseLease{
+			Header: report, Name: "l", ID: id, Token: leaseToken, After: time.Hour,
+		}),
+		locktable.Encode(&locktable.Close{
+			Header: locktable.Header{Options: &locktable.Options{Lost: true}}, Session: ref,
+		}),
 		locktable.Encode(&locktable.UpdateKeys{
 			Request: locktable.Request{Session: ref, Seq: 20}, Guard: locktable.KeyGuard{Term: 1, Revision: 1},
 			Keys: []locktable.KeyUpdate{{Name: "key", InUse: true, Token: keyToken, Action: locktable.KeyConfirm}},
@@ -146,10 +156,10 @@ func version6Seeds() (seeds [][]byte) {
 		locktable.Encode(&locktable.ReleaseLease{Name: "l", ID: id, Token: leaseToken, After: time.Millisecond}))
 }
 
-// TestVersion6SeedsSucceed checks that the seeds match the table, so that fuzzing starts from
+// TestCommandSeedsSucceed checks that the seeds match the table, so that fuzzing starts from
 // commands that have an effect.
-func TestVersion6SeedsSucceed(t *testing.T) {
-	for i, data := range version6Seeds() {
+func TestCommandSeedsSucceed(t *testing.T) {
+	for i, data := range commandSeeds() {
 		fx := newFuzzFixture(t)
 		if applied, err := fx.table.Apply(fx.index+1, 1, data); err != nil || applied.Reply.Code != locktable.OK {
 			t.Errorf("seed %d: got %v and error %v, want OK", i, applied.Reply.Code, err)
@@ -237,8 +247,12 @@ func sampleState(t testing.TB) locktable.Changes {
 			MinHold: time.Hour,
 		})
 	}
-	fx.apply(&locktable.Release{Request: fx.request(u), Name: "retained", Token: fx.table.Counter() - 1})
-	fx.apply(&locktable.Break{Header: operator, Name: "revoked", Token: fx.table.Counter(), Now: true})
+	report := locktable.Header{Options: largestReport()}
+	report.Options.Result.Message = "text"
+	retained := fx.table.NewestHolder("retained")
+	fx.apply(&locktable.Release{Header: report, Request: fx.request(u), Name: "retained", Token: retained})
+	fx.run(u, "job", true, locktypes.Succeeded)
+	fx.apply(&locktable.Break{Header: operator, Name: "revoked", Token: fx.table.NewestHolder("revoked"), Now: true})
 	fx.apply(&locktable.UpdateKeys{Header: operator, Request: fx.request(u), Keys: []locktable.KeyUpdate{
 		{Name: "key", Action: locktable.KeyPut, TTL: time.Hour, Value: []byte("v")},
 		{Name: "unlimited key", Action: locktable.KeyPut, TTL: locktable.Forever},
@@ -254,7 +268,8 @@ func sampleState(t testing.TB) locktable.Changes {
 	})
 	fx.acquire(d, locktable.Exclusive, 0, "tombstone")
 	fx.clock = time.Second
-	fx.apply(&locktable.Expire{Term: 1, Lives: []session.Ref{d}})
+	liveness := locktable.Header{Options: &locktable.Options{Liveness: []byte{byte(locktypes.Disconnected)}}}
+	fx.apply(&locktable.Expire{Header: liveness, Term: 1, Lives: []session.Ref{d}})
 	return fx.table.All()
 }
 

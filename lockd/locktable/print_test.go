@@ -34,6 +34,12 @@ func formatReply(r locktable.Reply) string {
 	if r.Previous.How != locktable.NotEnded {
 		out += fmt.Sprintf(" previous=%s(%d)", r.Previous.How, r.Previous.Token)
 	}
+	if r.PreviousResult.Outcome != 0 {
+		out += " outcome=" + r.PreviousResult.Outcome.String()
+	}
+	if r.PreviousResult.HasExitCode {
+		out += fmt.Sprintf(" exit=%d", r.PreviousResult.ExitCode)
+	}
 	return out + fmt.Sprintf(" @%d", r.Index)
 }
 

@@ -90,7 +90,7 @@ func (h *history) v6Command() locktable.Command {
 	})
 }
 
-// keyCoverage counts the kinds of holds of cluster version 6 that rebuilt tables have contained.
+// keyCoverage counts the kinds of holds of recent cluster versions in rebuilt tables.
 type keyCoverage map[string]int
 
 func (c keyCoverage) add(table *locktable.Table) {
@@ -113,6 +113,8 @@ func holdKinds(h locktable.Holder, waiters int) map[string]bool {
 		"key with an account":    h.IsKey && h.Account != "",
 		"broken key":             h.IsKey && h.Broken != nil,
 		"short lease":            !h.IsKey && h.Retained == locktable.NotEnded && h.TTL > 0 && h.TTL < time.Second,
+		"retained exit code":     h.WorkEnd.OrZero().Result.HasExitCode,
+		"retained liveness":      h.WorkEnd.OrZero().Liveness != 0,
 	}
 }
 

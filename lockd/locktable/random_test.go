@@ -54,6 +54,10 @@ func (gen *commandGen) request() locktable.Request {
 	if gen.intN(8) > 0 {
 		ref = gen.sessions[max(0, len(gen.sessions)-1-gen.intN(6))]
 	}
+	return gen.requestFor(ref)
+}
+
+func (gen *commandGen) requestFor(ref session.Ref) locktable.Request {
 	if gen.intN(5) > 0 {
 		gen.seqs[ref]++
 	}
@@ -154,6 +158,10 @@ func (gen *commandGen) command() locktable.Command {
 	case k < 50:
 		return gen.acquire()
 	case k < 70:
+		if v, _ := gen.table().Lock(name, 1); gen.upgraded && len(v.Holders) > 0 && gen.intN(3) == 0 {
+			req := gen.requestFor(v.Holders[0].Session)
+			return &locktable.Release{Request: req, Name: name, Token: v.Holders[0].Token}
+		}
 		return &locktable.Release{Request: gen.request(), Name: name, Token: gen.token()}
 	case k < 80:
 		req := gen.request()
@@ -198,6 +206,7 @@ func (gen *commandGen) next() []byte {
 	cmd := gen.command()
 	if gen.upgraded {
 		setRandomAccount(gen.rng, cmd, 40)
+		setRandomOptions(gen.rng, cmd)
 	}
 	data := locktable.Encode(cmd)
 	locktable.SetStamp(data, gen.clock)
@@ -265,6 +274,9 @@ func TestRebuiltTableMatchesOriginal(t *testing.T) {
 				t.Fatalf("seed %d, entry %d: accounts are %v, but %v after rebuilding",
 					seed, index, wantUsage, gotUsage)
 			}
+			if got, want := slices.Collect(rebuilt.Jobs()), slices.Collect(live.Jobs()); !slices.Equal(got, want) {
+				t.Fatalf("seed %d, entry %d: jobs are %v, but %v after rebuilding", seed, index, want, got)
+			}
 			holds, waits := live.Totals()
 			if h, w := rebuilt.Totals(); h != holds || w != waits {
 				t.Fatalf("seed %d, entry %d: %d holds and %d waits, but %d and %d after rebuilding",
@@ -284,7 +296,7 @@ func TestRebuiltTableDefersSameWork(t *testing.T) {
 	for seed := range uint64(6) {
 		rebuilt, store := locktable.NewTable(), newMemStore()
 		h := newHistory(t, seed)
-		h.numNames, h.numSessions, h.bursts = 12, 200, true
+		h.numNames, h.numSessions, h.bursts, h.usesOptions = 12, 200, true, true
 		h.onEntry = func(data []byte, want locktable.Applied) {
 			got, err := rebuilt.Apply(h.index, h.term, data)
 			if err != nil {
@@ -416,8 +428,8 @@ func checkLocks(t *testing.T, table *locktable.Table) {
 				t.Fatalf("lock %s has conflicting holders: %+v", name, v.Holders)
 			}
 			got := table.CheckToken(name, h.Token).Validity == locktable.Valid
-			if got != (h.Ended == locktable.NotEnded) {
-				t.Fatalf("token %d of %s: valid = %t, but the end reason is %s", h.Token, name, got, h.Ended)
+			if got != (h.Ended == locktable.NotEnded && h.Retained == locktable.NotEnded) {
+				t.Fatalf("token %d of %s: valid = %t, but the hold is %+v", h.Token, name, got, h)
 			}
 		}
 		// From version 3 on, SetSlots can lower the limit below the number of holders.

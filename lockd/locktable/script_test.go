@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/cockroachdb/datadriven"
 
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/session"
 )
@@ -45,7 +47,8 @@ import (
 //	ready T 3 target=2
 //
 // Any of them accepts for=NAME:SESSIONS:HOLDS:WAITS, which sets the account and its quotas. A quota
-// of 0 means unlimited.
+// of 0 means unlimited. The options are outcome=failed, exit=3, message=text, lost, span=TEXT,
+// jobs=MASK, unix=MILLISECONDS and liveness=N.
 //
 // The other lines control the test or print state:
 //
@@ -58,6 +61,7 @@ import (
 //	check X token=1            print the result of CheckToken
 //	explain X [options]        print the result of Explain for an acquire
 //	accounts                   print the sessions, holds and waits of each account
+//	jobs                       print the monitored locks
 //	revocations S              print the revocations of a session
 //	records                    print the number of records
 //	version                    print the cluster version
@@ -180,6 +184,12 @@ func (env *scriptEnv) runLine(line string) string {
 	case "revocations":
 		for r := range env.table.Revocations(idFromName(a.words[1])) {
 			line += fmt.Sprintf("\n    %s token=%d at=%s @%d", r.Name, r.Token, r.At, r.Index)
+		}
+		return line
+	case "jobs":
+		for job := range env.table.Jobs() {
+			line += fmt.Sprintf("\n    %s %s, last success %d",
+				job.Name, job.Outcome, max(job.LastSuccess.UnixMilli(), 0))
 		}
 		return line
 	case "records":
@@ -305,7 +315,32 @@ func (env *scriptEnv) command(a args) locktable.Command {
 		account.Waits = uint32(env.number(limits[3]))
 		locktable.SetAccount(cmd, account)
 	}
+	if o := env.options(a); !reflect.ValueOf(o).IsZero() {
+		locktable.SetOptions(cmd, &o)
+	}
 	return cmd
+}
+
+func (env *scriptEnv) options(a args) locktable.Options {
+	o := locktable.Options{
+		Result: locktable.Result{
+			HasExitCode: a.pairs["exit"] != "", ExitCode: uint32(env.number(a.pairs["exit"])),
+			Message: a.pairs["message"],
+		},
+		Lost: a.has("lost"), Jobs: env.number(a.pairs["jobs"]), UnixMilli: env.number(a.pairs["unix"]),
+	}
+	for outcome := locktypes.Succeeded; outcome <= locktypes.Interrupted; outcome++ {
+		if outcome.String() == a.pairs["outcome"] {
+			o.Result.Outcome = outcome
+		}
+	}
+	if span := a.pairs["span"]; span != "" {
+		o.HoldSpan = []byte(span)
+	}
+	if state := a.pairs["liveness"]; state != "" {
+		o.Liveness = []byte{byte(env.number(state))}
+	}
+	return o
 }
 
 func (env *scriptEnv) parseCommand(a args) locktable.Command {
