@@ -33,6 +33,7 @@ type operation func(a *actor, ctx context.Context)
 func acquisitions() []choice[operation] {
 	return []choice[operation]{
 		{"lock", 6, (*actor).lock},
+		{"with lock", 2, (*actor).withLock},
 		{"lease", 3, (*actor).lease},
 		{"at least", 1, (*actor).lockAtLeast},
 		{"election", 1, (*actor).elect},
@@ -126,15 +127,17 @@ func (a *actor) pickName(verb access.Verb) string {
 
 // request describes an acquisition, independently of the API that sends it.
 type request struct {
-	names     []string
-	mode      client.Mode
-	slotLimit int // Slots of a semaphore.
-	slotCount int // Slots requested; 0 requests one slot.
-	priority  int
-	value     string
-	isTry     bool
-	isLease   bool
-	minHold   time.Duration
+	names       []string
+	mode        client.Mode
+	slotLimit   int // Slots of a semaphore.
+	slotCount   int // Slots requested; 0 requests one slot.
+	priority    int
+	value       string
+	isTry       bool
+	isLease     bool
+	isCandidate bool
+	isOffered   bool // Another actor has acquired the lease.
+	minHold     time.Duration
 	// prevToken is the highest token before the request. The granted token must be higher.
 	prevToken uint64
 }
@@ -237,6 +240,7 @@ type goHold interface {
 	validity
 	Token() uint64
 	Context() context.Context
+	PreviousResult() client.Result
 }
 
 // registerClaim registers a hold of the Go client with the oracle.
@@ -244,6 +248,9 @@ func (a *actor) registerClaim(req request, hold goHold, slot int) *claim {
 	c := &claim{
 		request: req, hold: hold, done: hold.Context().Done(), host: a.host, token: hold.Token(), slot: slot,
 		ttl: a.ttl, parent: a.parent,
+	}
+	if !req.isOffered {
+		c.previous = new(hold.PreviousResult())
 	}
 	if req.isLease {
 		c.ttl = maxLeaseTTL

@@ -52,6 +52,8 @@ type claim struct {
 	slot   int           // Lowest slot number of the first name, or -1.
 	ttl    time.Duration // Maximum validity after break --now.
 	parent *claim        // The hold under whose context it was requested.
+	// previous is the result of the previous hold, or nil if the client did not receive the grant.
+	previous *client.Result
 
 	// The fields below are guarded by oracle.mu.
 	// endedAt is the time at which checkAll first found the hold invalid.
@@ -155,7 +157,10 @@ func (o *oracle) checkGrant(c *claim) {
 		o.w.fail("wrong grant", c.names[0], "%v is not in the log", c)
 	case g.mode != c.mode || !slices.Equal(sorted(g.names), sorted(c.names)):
 		o.w.fail("wrong grant", c.names[0], "%v is a %v hold of %v in the log", c, g.mode, g.names)
+	case g.isCandidate != c.isCandidate && c.root() == c:
+		o.w.fail("origin", c.names[0], "%v has candidate %t in the log", c, g.isCandidate)
 	default:
+		o.checkPrevious(c, g)
 		o.w.countIf(len(c.names) > 1, "several names")
 		o.w.countIf(c.slotCount > 1, "several slots")
 	}

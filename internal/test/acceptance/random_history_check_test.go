@@ -39,8 +39,9 @@ type historyCheck struct {
 
 // unlisted counts the records of one lock that a summary may include.
 type unlisted struct {
-	required int // Records in the coverage that are not listed individually.
-	total    int // All records in the log.
+	required int           // Records in the coverage that are not listed individually.
+	total    int           // All records in the log.
+	waited   time.Duration // Time in the queue before the required holds.
 }
 
 func (o *oracle) checkHistory(c historyCheck) {
@@ -58,14 +59,16 @@ func (o *oracle) checkHistory(c historyCheck) {
 	o.w.countIf(len(h.Coverage) > 1, "history with a gap")
 	o.w.countIf(len(h.Holds) > 0 && c.isHTTP, "HTTP history")
 	o.w.countIf(len(h.Holds) > 0 && len(c.query.Ended) > 0, "history by end reason")
+	o.w.countIf(len(h.Holds) > 0 && len(c.query.Outcomes) > 0, "history by outcome")
 	c.checkSummaries("holds", h.Summaries, c.checkHolds())
 	c.checkSummaries("waits", h.WaitSummaries, c.checkFailedWaits())
 }
 
 func (c *historyCheck) fail(kind, name, format string, args ...any) {
 	q := c.query
-	c.w.fail(kind, name, "history of %q for %s (HTTP %t, ended %v, limit %d, since %t, until %t) took %v, "+
-		"covers %s and lacks the nodes %v: %s", q.Name+q.Prefix, c.role.name, c.isHTTP, q.Ended, q.Limit,
+	c.w.fail(kind, name, "history of %q for %s (HTTP %t, ended %v, outcomes %v, latest %t, limit %d, "+
+		"since %t, until %t) took %v, covers %s and lacks the nodes %v: %s",
+		q.Name+q.Prefix, c.role.name, c.isHTTP, q.Ended, q.Outcomes, q.Latest, q.Limit,
 		!q.Since.IsZero(), !q.Until.IsZero(), c.duration, c.w.formatPeriods(c.result.Coverage...), c.result.Silent,
 		fmt.Sprintf(format, args...))
 }
@@ -91,6 +94,10 @@ func (c *historyCheck) selectsEnd(reason client.EndReason, broken bool) bool {
 		broken && reason != client.EndUnknown && slices.Contains(ended, client.EndBroken)
 }
 
+func (c *historyCheck) selectsOutcome(outcome client.Outcome) bool {
+	return len(c.query.Outcomes) == 0 || slices.Contains(c.query.Outcomes, outcome)
+}
+
 func (c *historyCheck) isCovered(m moment) bool {
 	return covers(c.result.Coverage, c.clock.bounds(m, c.duration))
 }
@@ -110,7 +117,10 @@ func (c *historyCheck) checkHolds() map[string]unlisted {
 		listed[key] = r.How
 		c.checkHold(r, g)
 		c.checkHoldTimes(r, g)
+		c.checkWait(r, g)
+		c.checkWork(r, g)
 	}
+	lastRuns := c.checkLatest()
 	counts := map[string]unlisted{}
 	for _, g := range c.grants {
 		for _, name := range g.names {
@@ -118,12 +128,15 @@ func (c *historyCheck) checkHolds() map[string]unlisted {
 				continue
 			}
 			n, isCovered := counts[name], c.isCovered(g.end)
-			isMissing := isCovered && listed[client.NamedToken{Name: name, Token: g.token}] == client.EndUnknown
+			isMissing := isCovered && listed[client.NamedToken{Name: name, Token: g.token}] == client.EndUnknown &&
+				c.selectsOutcome(g.finalResult().Outcome) && !c.isSuperseded(g, name, lastRuns[name])
 			c.w.countIf(isCovered, "hold in the coverage")
 			switch {
-			case g.endReason == client.EndReleased && !g.broken:
+			case g.endReason == client.EndReleased && !g.broken && !g.result.Outcome.Unfinished() &&
+				c.selectsOutcome(client.OutcomeSucceeded):
 				if n.total++; isMissing {
 					n.required++
+					n.waited += g.queueTime()
 				}
 				counts[name] = n
 			case isMissing:
@@ -142,7 +155,7 @@ func (c *historyCheck) checkHold(r *client.HoldRecord, g *grant) {
 	hasEnded, hasBreak, session := r.How != client.EndUnknown, r.Break != (client.BreakRecord{}), sessionText(r.Session)
 	if r.Identity != g.host || r.Mode != g.mode || session != "" && session != g.session ||
 		hasEnded && (r.How != g.endReason || hasBreak != g.broken) ||
-		r.Waited != 0 && (r.Waited-g.waited).Abs() > roundingSlack {
+		r.Origin.Candidate != g.isCandidate {
 		c.fail("wrong hold", r.Name, "it has %+v, but the log has %+v", *r, *g)
 	}
 	if !c.selectsEnd(r.How, hasBreak) {
@@ -192,7 +205,7 @@ func (c *historyCheck) checkFailedWaits() map[string]unlisted {
 	}
 	counts, logged, covered := map[string]unlisted{}, map[waitKind]int{}, map[waitKind]int{}
 	for _, w := range c.failedWaits {
-		if len(c.query.Ended) > 0 || !c.selects(w.name) {
+		if len(c.query.Ended)+len(c.query.Outcomes) > 0 || c.query.Latest || !c.selects(w.name) {
 			continue
 		}
 		n := counts[w.name]
@@ -216,10 +229,12 @@ func (c *historyCheck) checkFailedWaits() map[string]unlisted {
 // checkSummaries checks that the summaries of each lock count all its unlisted records, and only
 // records that are in the log.
 func (c *historyCheck) checkSummaries(kind string, summaries []client.HistorySummary, counts map[string]unlisted) {
-	summarized := map[string]int{}
+	summarized, waited, isWaitUnknown := map[string]int{}, map[string]time.Duration{}, map[string]bool{}
 	for _, s := range summaries {
 		c.checkName(s.Name)
 		c.w.count("summary of " + kind)
+		waited[s.Name] += s.Waited
+		isWaitUnknown[s.Name] = isWaitUnknown[s.Name] || !s.WaitKnown
 		if summarized[s.Name] += s.Count; summarized[s.Name] > counts[s.Name].total-individualPerMinute {
 			c.fail("invented summary", s.Name, "it summarizes %d %s of %s, but the log has only %d",
 				summarized[s.Name], kind, s.Name, counts[s.Name].total)
@@ -230,5 +245,10 @@ func (c *historyCheck) checkSummaries(kind string, summaries []client.HistorySum
 			c.fail("missing "+kind, name, "%d %s of %s in the coverage are not listed, but only %d are summarized",
 				n.required, kind, name, summarized[name])
 		}
+		if !isWaitUnknown[name] && waited[name]+roundingSlack < n.waited {
+			c.fail("history wait", name, "the summaries of %s waited %v, want at least %v",
+				name, waited[name], n.waited)
+		}
+		c.w.countIf(!isWaitUnknown[name] && n.waited > 0, "summary with waits")
 	}
 }

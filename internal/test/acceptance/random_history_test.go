@@ -24,6 +24,11 @@ func (a *actor) queryHistory(ctx context.Context) {
 			q.Ended = append(q.Ended, oneOf(a.rand, client.EndExpired, client.EndClosed, client.EndHandedOver))
 		}
 	}
+	for a.rand.IntN(4) == 0 {
+		q.Outcomes = append(q.Outcomes,
+			oneOf(a.rand, client.OutcomeSucceeded, client.OutcomeFailed, client.OutcomeInterrupted))
+	}
+	q.Latest = a.rand.IntN(5) == 0
 	if a.rand.IntN(4) == 0 {
 		q.Limit = 1 + a.rand.IntN(10)
 	}
@@ -87,6 +92,12 @@ func (a *actor) httpHistory(ctx context.Context, q client.HistoryQuery) (h clien
 	if len(reasons) > 0 {
 		query.Set("ended", strings.Join(reasons, ","))
 	}
+	for _, outcome := range q.Outcomes {
+		query.Add("outcome", outcome.String())
+	}
+	if q.Latest {
+		query.Set("latest", "true")
+	}
 	var body httpHistory
 	err = a.exchange(ctx, http.MethodGet, path+"?"+query.Encode(), nil, &body)
 	return body.decode(), err
@@ -98,9 +109,16 @@ type httpHistory struct {
 	Coverage         []client.Period
 	Truncated        bool
 	Holds            []httpRecord
-	Summaries        []client.HistorySummary
+	Summaries        []httpSummary
 	FailedWaits      []httpRecord            `json:"failed_waits"`
 	WaitSummaries    []client.HistorySummary `json:"wait_summaries"`
+}
+
+// httpSummary is the JSON form of a summary of holds.
+type httpSummary struct {
+	client.HistorySummary
+	WaitedMS    int64 `json:"waited_ms"`
+	WaitUnknown bool  `json:"waited_unknown"`
 }
 
 // httpRecord is the JSON form of a hold or a failed wait in a history.
@@ -109,22 +127,41 @@ type httpRecord struct {
 	Name, Identity, Mode, How, Outcome string
 	Token                              uint64
 	Break                              client.BreakRecord
-	WaitedMS                           int64 `json:"waited_ms"`
-	BeganMS                            int64 `json:"began_ms"`
-	EndedMS                            int64 `json:"ended_ms"`
-	BeganEstimated                     bool  `json:"began_estimated"`
+	WaitedMS                           int64   `json:"waited_ms"`
+	BeganMS                            int64   `json:"began_ms"`
+	EndedMS                            int64   `json:"ended_ms"`
+	BeganEstimated                     bool    `json:"began_estimated"`
+	WaitUnknown                        bool    `json:"waited_unknown"`
+	ExitCode                           *uint32 `json:"exit_code"`
+	Message                            string
+	HolderState                        string `json:"holder_state"`
+	Retained                           bool
+	WorkedMS                           int64 `json:"worked_ms"`
 }
 
 func (b *httpHistory) decode() client.History {
 	h := client.History{
 		Silent: b.Silent, Outdated: b.Outdated, Coverage: b.Coverage, Truncated: b.Truncated,
-		Summaries: b.Summaries, WaitSummaries: b.WaitSummaries,
+		WaitSummaries: b.WaitSummaries,
+	}
+	for _, s := range b.Summaries {
+		s.Waited, s.WaitKnown = time.Duration(s.WaitedMS)*time.Millisecond, !s.WaitUnknown
+		h.Summaries = append(h.Summaries, s.HistorySummary)
 	}
 	for _, r := range b.Holds {
 		hold := client.HoldRecord{
 			Person: client.Person{Identity: r.Identity}, Name: r.Name, Token: r.Token, Mode: r.mode(),
 			Origin: client.Origin(r.httpOrigin), Began: time.UnixMilli(r.BeganMS), BeganEstimated: r.BeganEstimated,
 			Waited: time.Duration(r.WaitedMS) * time.Millisecond, Break: r.Break,
+			WaitKnown: !r.WaitUnknown, Result: decodeResult(r.Outcome, r.ExitCode, r.Message), Retained: r.Retained,
+		}
+		if r.Retained {
+			hold.Worked = time.Duration(r.WorkedMS) * time.Millisecond
+		}
+		for state := client.LivenessConnected; state <= client.LivenessDisconnected; state++ {
+			if state.String() == r.HolderState {
+				hold.Liveness = state
+			}
 		}
 		for reason := client.EndReleased; reason <= client.EndForgotten; reason++ {
 			if reason.String() == r.How {
@@ -155,12 +192,12 @@ func (r *httpRecord) mode() (mode client.Mode) {
 // all nodes at the same time or replace one after the other, which must not change the history.
 func (w *workload) checkFinalHistory(ctx context.Context, workload client.Period) {
 	a := w.newAdmin("final history")
-	fetch := func(useHTTP bool, ended ...client.EndReason) (h client.History) {
+	fetchQuery := func(useHTTP bool, q client.HistoryQuery) (h client.History) {
 		w.eventually(ctx, "history unavailable", func() string {
 			ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 			defer cancel()
 			var err error
-			h, err = a.checkHistory(ctx, client.HistoryQuery{Ended: ended}, useHTTP)
+			h, err = a.checkHistory(ctx, q, useHTTP)
 			if err != nil || len(h.Silent) > 0 {
 				return fmt.Sprintf("the healed cluster has the silent nodes %v and the error %v", h.Silent, err)
 			}
@@ -168,11 +205,22 @@ func (w *workload) checkFinalHistory(ctx context.Context, workload client.Period
 		})
 		return h
 	}
+	fetch := func(useHTTP bool, ended ...client.EndReason) client.History {
+		return fetchQuery(useHTTP, client.HistoryQuery{Ended: ended})
+	}
+	fetchQuery(a.rand.IntN(3) == 0, client.HistoryQuery{Latest: true})
 	before := fetch(a.rand.IntN(3) == 0)
 	// Without node faults, the only outage is the last one, so two nodes have recorded everything.
 	if w.seed.weight("node faults") == 0 && !before.Truncated && !covers(before.Coverage, workload) {
 		w.fail("history coverage", "", "the coverage is %s, want at least %s",
 			w.formatPeriods(before.Coverage...), w.formatPeriods(workload))
+	}
+	for _, r := range before.Holds {
+		// A node that missed a grant may be the only one that has not summarized the hold.
+		maySummarize := r.How == client.EndReleased && !r.Result.Outcome.Unfinished()
+		if w.seed.weight("node faults") == 0 && !r.WaitKnown && !maySummarize {
+			w.fail("history wait", r.Name, "the wait of token %d of %s is unknown", r.Token, r.Name)
+		}
 	}
 	event := oneOf(a.rand, "restart", "restart", "replacement", "", "", "", "", "")
 	if event == "" || before.Truncated {
@@ -185,6 +233,7 @@ func (w *workload) checkFinalHistory(ctx context.Context, workload client.Period
 	} else {
 		w.replaceAllNodes(ctx)
 	}
+	w.checkJobMetrics(ctx, "job metrics after a full "+event)
 	after := fetch(false)
 	w.countIf(len(before.Holds) > 0, "history after a full "+event)
 	for _, r := range before.Holds {
@@ -192,6 +241,7 @@ func (w *workload) checkFinalHistory(ctx context.Context, workload client.Period
 		// A node that started within a minute lists holds that the others have summarized.
 		isCounted := func(s client.HistorySummary) bool {
 			return event == "replacement" && r.How == client.EndReleased && s.Name == r.Name &&
+				!r.Result.Outcome.Unfinished() &&
 				r.Ended.After(s.From.Add(-checkInterval)) && r.Ended.Before(s.To.Add(checkInterval))
 		}
 		if !slices.ContainsFunc(after.Holds, isSame) && !slices.ContainsFunc(after.Summaries, isCounted) {

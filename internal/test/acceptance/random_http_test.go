@@ -10,6 +10,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"strings"
 	"sync"
 	"time"
 
@@ -102,10 +103,12 @@ func (h *httpHold) setDeadline(deadline time.Time) {
 
 // httpGrant is the response to an acquisition or a renewal.
 type httpGrant struct {
-	Token   uint64
-	URL     string
-	Slot    *int
-	ValidMS int64 `json:"valid_ms"`
+	Token            uint64
+	URL              string
+	Slot             *int
+	ValidMS          int64   `json:"valid_ms"`
+	PreviousOutcome  string  `json:"previous_outcome"`
+	PreviousExitCode *uint32 `json:"previous_exit_code"`
 
 	sentAt time.Time
 	hold   *httpHold
@@ -173,6 +176,7 @@ func (a *actor) post(ctx context.Context, req httpRequest) (*httpGrant, *claim) 
 	if g.Slot != nil && len(req.names) == 1 { // The slot number applies to only one of the names.
 		c.slot = *g.Slot
 	}
+	c.previous = new(decodeResult(g.PreviousOutcome, g.PreviousExitCode, ""))
 	a.oracle.register(c)
 	return g, c
 }
@@ -216,12 +220,16 @@ func (a *actor) httpLease(ctx context.Context) {
 			a.holdClaim(ctx, c)
 		}
 	}
+	result := a.newResult()
 	for _, g := range grants {
+		a.oracle.expectReport(g.Token, g.hold, report{result: result})
 		g.hold.setDeadline(time.Now())
 	}
 	for _, g := range grants {
 		a.release(ctx, req.request, func(ctx context.Context) error {
-			return a.exchange(ctx, http.MethodDelete, g.URL, nil, nil)
+			err := a.exchange(ctx, http.MethodDelete, withResult(g.URL, result), nil, nil)
+			a.countIf(err == nil && result.Message != "", "HTTP result")
+			return err
 		})
 	}
 }
@@ -312,4 +320,19 @@ func (a *actor) httpRead(ctx context.Context) {
 		a.requirePermission(a.role, access.See, "HTTP "+path, entry.Names...)
 		a.checkHTTPEntry(start, name, entry)
 	}
+}
+
+// withResult adds the parameters that report r to the URL of a lease.
+func withResult(leaseURL string, r client.Result) string {
+	if r.Outcome == client.OutcomeUnknown {
+		return leaseURL
+	}
+	query := url.Values{"outcome": {r.Outcome.String()}, "message": {r.Message}}
+	if r.HasExitCode {
+		query.Set("exit_code", fmt.Sprint(r.ExitCode))
+	}
+	if strings.Contains(leaseURL, "?") {
+		return leaseURL + "&" + query.Encode()
+	}
+	return leaseURL + "?" + query.Encode()
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/security/access"
 )
@@ -95,8 +96,10 @@ func (a *actor) useLease(ctx context.Context, req request, l *client.Lease) {
 		a.oracle.unregister(c)
 		a.offer(leaseOffer{req, l.Ref()})
 	case a.chance("delayed release"):
+		a.oracle.expectReport(c.token, l, report{result: a.setResult(c, handle)})
 		a.releaseAfter(ctx, req, l, handle)
 	case a.rand.IntN(8) > 0: // Otherwise the lease expires.
+		a.oracle.expectReport(c.token, l, report{result: a.setResult(c, handle)})
 		a.release(ctx, req, func(ctx context.Context) error {
 			err := handle.Release(ctx)
 			a.countIf(err == nil && byReference, "lease released by reference")
@@ -218,7 +221,7 @@ func (a *actor) takeOffer(ctx context.Context) {
 	if o.names == nil {
 		return
 	}
-	o.ref.Name, o.prevToken = oneOf(a.rand, o.names...), 0
+	o.ref.Name, o.prevToken, o.isOffered = oneOf(a.rand, o.names...), 0, true
 	l := a.client.Lease(o.ref)
 	switch a.rand.IntN(4) {
 	case 0:
@@ -245,10 +248,18 @@ func (a *actor) leaseMultipleNames(ctx context.Context) {
 		if err != nil {
 			return err
 		}
+		// The option has no effect, but an old cluster rejects it because it is not droppable.
+		var options []wire.Option
+		if a.rand.IntN(4) == 0 {
+			options = []wire.Option{{Tag: locktypes.TagLost}}
+		}
 		token, err = a.rawAcquire(ctx, &wire.Acquire{
 			ID: 2, Names: req.names, Mode: req.mode, Limit: uint32(req.slotLimit), SlotCount: uint32(req.slotCount),
-			Lease: id, LeaseTTL: a.leaseTTL(), Metadata: metadata,
+			Lease: id, LeaseTTL: a.leaseTTL(), Metadata: metadata, Options: options,
 		})
+		if err == nil && options != nil && a.useOldVersion {
+			a.fail("option ignored", req.names[0], "token %d was granted despite an unsupported option", token)
+		}
 		return err
 	})
 	if err == nil {

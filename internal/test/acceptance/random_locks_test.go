@@ -40,14 +40,15 @@ func (a *actor) lock(ctx context.Context) {
 		return err
 	})
 	if acquired {
-		a.useLock(ctx, req, l)
-		a.release(ctx, req, l.Unlock)
+		a.unlock(ctx, req, l, a.useLock(ctx, req, l))
 	}
 }
 
-// useLock exercises the operations of a held lock, which may include handing it over.
-func (a *actor) useLock(ctx context.Context, req request, l *client.Lock) {
+// useLock exercises the operations of a held lock, which may include handing it over. It returns
+// the result that it has set.
+func (a *actor) useLock(ctx context.Context, req request, l *client.Lock) client.Result {
 	c := a.registerClaim(req, l, l.Slot())
+	result := a.setResult(c, l)
 	if a.chance("set value") {
 		_ = a.do(ctx, "set value", access.Hold, req.names, func(ctx context.Context) error {
 			return l.SetValue(ctx, fmt.Append(nil, "v", a.rand.IntN(100)))
@@ -56,7 +57,7 @@ func (a *actor) useLock(ctx context.Context, req request, l *client.Lock) {
 	a.runChildren(l.Context(), c)
 	a.holdClaim(ctx, c)
 	if req.mode != client.ModeExclusive || c.root() != c || a.oracle.waiterCount(l.Name()) == 0 || a.rand.IntN(3) == 0 {
-		return
+		return result
 	}
 	_ = a.do(ctx, "hand over", access.Hold, req.names, func(ctx context.Context) error {
 		var successor client.Waiter // The zero Waiter selects the first in the queue.
@@ -65,6 +66,7 @@ func (a *actor) useLock(ctx context.Context, req request, l *client.Lock) {
 		}
 		return l.HandOver(ctx, successor, randomDuration(a.rand, 200*time.Millisecond))
 	})
+	return result
 }
 
 // release ends a hold. The client must finish the release in the background if the call times out.
@@ -105,6 +107,7 @@ func (a *actor) lockAtLeast(ctx context.Context) {
 		c := a.registerClaim(req, l, -1)
 		a.runChildren(l.Context(), c)
 		a.holdClaim(ctx, c)
+		a.oracle.expectReport(c.token, l, report{result: a.setResult(c, l)})
 		a.release(ctx, req, l.Unlock)
 	}
 }
@@ -115,9 +118,10 @@ func (a *actor) elect(ctx context.Context) {
 	if req.mode != client.ModeExclusive {
 		return
 	}
+	req.isCandidate = true
 	lead := func(_ context.Context, l *client.Leadership) error {
 		a.count("elected")
-		a.useLock(ctx, req, l.Lock)
+		a.expectFunctionResult(l.Lock, a.useLock(ctx, req, l.Lock), client.Result{Outcome: client.OutcomeSucceeded})
 		return client.ErrStop
 	}
 	a.acquire(ctx, req, func(campaign context.Context, options ...client.Option) error {
@@ -127,7 +131,8 @@ func (a *actor) elect(ctx context.Context) {
 		}
 		l, err := a.client.Campaign(campaign, req.names[0], []byte(req.value), options...)
 		if err == nil {
-			_ = lead(ctx, l)
+			a.count("elected")
+			a.oracle.expectReport(l.Token(), l, report{result: a.useLock(ctx, req, l.Lock)})
 			a.release(ctx, req, l.Resign)
 		}
 		return err

@@ -42,6 +42,11 @@ type oracle struct {
 	forecasts       []expiryForecast
 	delayedReleases []delayedRelease
 
+	queuedAt    map[requestID]moment
+	lastResults map[string]client.Result // Result of the last run of each lock, if it is unambiguous.
+	jobs        map[string]jobState
+	isJob       map[string]bool // The lock must be exported as a job.
+
 	highestTokens    map[string]uint64 // Like highestToken, for each lock.
 	writes           map[keyValue]*keyWrite
 	observedAt       map[string]time.Time // Start of the latest gateway request that returned a lock's state.
@@ -56,15 +61,16 @@ type logEvent struct {
 
 // grant is a hold according to the log.
 type grant struct {
-	token      uint64
-	host       string
-	names      []string
-	mode       client.Mode
-	lease      client.LeaseID // Zero for a session lock.
-	limits     map[string]int // Slots of each name at the time of the grant.
-	session    string         // Public ID; empty for a lease.
-	waited     time.Duration  // Time in the queue.
-	start, end moment
+	work
+	token       uint64
+	host        string
+	names       []string
+	mode        client.Mode
+	lease       client.LeaseID // Zero for a session lock.
+	limits      map[string]int // Slots of each name at the time of the grant.
+	session     string         // Public ID; empty for a lease.
+	isCandidate bool           // The holder campaigned in an election.
+	start, end  moment
 	// endedAt is zero while the lock is held.
 	endedAt   time.Time
 	endReason client.EndReason
@@ -81,6 +87,9 @@ type grant struct {
 	// mayEndSooner is true if a request may have shortened the key or lease.
 	mayEndSooner bool
 	isRetained   bool // The lease was released with a delay.
+	// endedRetained is true if the hold outlasted its holder until it ended.
+	endedRetained bool
+	liveness      client.LivenessState // State of the holder when its session expired.
 
 	operators        []operator // Sources of all breaks that were applied.
 	finalBreakReason string     // Reason of the break that was in effect when the hold ended.
@@ -94,6 +103,8 @@ func newOracle(w *workload) *oracle {
 		w: w, hashes: map[uint64][16]byte{}, grants: map[uint64]*grant{}, maxSlots: map[string]int{},
 		sessions: map[string]*loggedSession{}, highestTokens: map[string]uint64{}, writes: map[keyValue]*keyWrite{},
 		observedAt: map[string]time.Time{}, resourceVersions: map[keyValue]string{},
+		queuedAt: map[requestID]moment{}, lastResults: map[string]client.Result{}, jobs: map[string]jobState{},
+		isJob: map[string]bool{},
 	}
 }
 
@@ -148,9 +159,11 @@ func (o *oracle) apply(e lockd.Entry) error {
 	o.latest = moment{e.Index, o.table.Clock(), time.Now()}
 	o.recordSessions(e.Index, command)
 	o.recordCommand(command, result.Reply)
+	o.recordRequest(command, result.Reply)
 	for i := range result.Events {
 		o.recordEvent(&result.Events[i], client.Revision{Index: e.Index, Place: uint64(i + 1)})
 	}
+	o.recordReplies(command, &result)
 	return nil
 }
 
@@ -232,6 +245,7 @@ func (o *oracle) recordEvent(e *locktable.Event, rev client.Revision) {
 		o.recordGrant(e, host, at)
 	case locktable.HoldEnded:
 		o.recordEnd(e, at)
+		o.recordRunEnd(o.grants[e.Token], e.Name)
 	case locktable.WaitStarted:
 		o.w.requirePermission(roleOf(host), access.Hold, "a wait", e.Name)
 		o.recordWait(e)
@@ -251,17 +265,18 @@ func (o *oracle) recordGrant(e *locktable.Event, host string, at moment) {
 	g := o.grants[e.Token]
 	if g == nil {
 		g = &grant{
-			token:   e.Token,
-			host:    host,
-			mode:    e.Mode,
-			limits:  map[string]int{},
-			session: sessionText(publicID(e.Session)),
-			waited:  e.Waited,
-			start:   at,
+			token:       e.Token,
+			host:        host,
+			mode:        e.Mode,
+			limits:      map[string]int{},
+			session:     sessionText(publicID(e.Session)),
+			isCandidate: wire.IsCandidate(e.Metadata),
+			start:       at,
 		}
 		o.grants[e.Token] = g
 	}
 	g.names = append(slices.Clip(g.names), e.Name)
+	o.recordRunStart(g, e.Name)
 	view, _ := o.table.Lock(e.Name, 100)
 	if i := slices.IndexFunc(view.Holders, func(h locktable.Holder) bool { return h.Token == e.Token }); i >= 0 {
 		h := view.Holders[i]
@@ -290,6 +305,7 @@ func (o *oracle) recordEnd(e *locktable.Event, at moment) {
 		return
 	}
 	g.end, g.endedAt, g.endReason = at, time.Now(), e.How
+	g.endedRetained, g.liveness = e.Retained, e.WorkEnd.OrZero().Liveness
 	if e.Broken != nil {
 		g.finalBreakReason = e.Broken.Reason
 	}

@@ -44,7 +44,8 @@ func (w *workload) accountOf(host string) string {
 
 // checkOrigin checks the program and the account that a response reports for a host.
 func (w *workload) checkOrigin(subject, name, host string, got client.Origin) {
-	if want := (client.Origin{Program: programOf(host), Account: w.accountOf(host)}); got != want {
+	want := client.Origin{Program: programOf(host), Account: w.accountOf(host), Candidate: got.Candidate}
+	if got != want {
 		w.fail("origin", name, "%s of %s on %q has the origin %+v, want %+v", subject, name, host, got, want)
 	}
 	w.countIf(got.Account != "", "account of "+subject)

@@ -149,6 +149,11 @@ func (a *actor) checkTokens(ctx context.Context, name string) error {
 	if err == nil {
 		window.check("ValidTokens", name, valid)
 	}
+	for _, token := range valid {
+		if at := a.oracle.grantOf(token).releasedAt; at.index != 0 && at.appliedAt.Before(window.start) {
+			a.fail("stale read", name, "token %d of %s is valid after its release", token, name)
+		}
+	}
 	return err
 }
 

@@ -149,6 +149,12 @@ func busySituations() []string {
 		"account of a listed holder", "account of a watch event", "account of a past hold", "account of a failed wait",
 		"operator account of a holder", "operator account of a watch event", "operator account of a break error",
 		"operator account of a past hold",
+		"WithLock", "hold forfeited", "result of a lease", "HTTP result", "previous outcome: unknown",
+		"previous outcome: succeeded", "previous outcome: failed", "previous outcome: interrupted",
+		"recorded wait", "summary with waits", "recorded work time", "recorded exit code",
+		"expired holder: disconnected", "expired holder: unresponsive", "history by outcome",
+		"history of the latest runs",
+		"job metrics", "job metrics after a full restart", "job metrics after a full replacement",
 	}
 	for i := range 256 {
 		kind := wire.Type(i)

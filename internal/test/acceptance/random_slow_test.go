@@ -234,6 +234,7 @@ func (o *oracle) restore(r lockd.Restored) error {
 		g.restoredAt = time.Now()
 	}
 	clear(o.hashes)
+	clear(o.lastResults)
 	clear(o.lastApplied[:])
 	entries := o.entries
 	o.table, o.entries = locktable.NewTable(), nil

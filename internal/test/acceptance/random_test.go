@@ -13,6 +13,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	sdkmetric "go.opentelemetry.io/otel/sdk/metric"
+
 	"github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/test/fakenet"
 	"github.com/lockd/lockd/internal/test/seeds"
@@ -76,6 +78,7 @@ type workload struct {
 	names          []string
 	hosts          []*appHost
 	oracle         *oracle
+	metrics        [nodeCount]sdkmetric.Reader
 
 	// gatewayNet connects Redis and Kubernetes clients to the gateways. It has no latency and no
 	// faults, because the guarantees start at the gateway's end of a connection.
@@ -143,6 +146,7 @@ func (w *workload) startCluster(t *testing.T, r *rand.Rand, rules string) {
 			c.MaxClusterVersion = locktable.VersionAccounts
 		}
 	}}
+	options = append(options, w.monitorJobs)
 	if w.hasAccessRules {
 		options = append(options, testcluster.BubbleAccess(t, rules))
 	}
@@ -185,6 +189,7 @@ func (w *workload) runBusy(t *testing.T) {
 	w.oracle.checkDelayedReleases()
 	w.checkHealthyClient(ctx)
 	w.oracle.checkForecasts()
+	w.checkJobMetrics(ctx, "job metrics")
 	w.checkFinalHistory(ctx, client.Period{From: end.Add(-workloadTime), To: end})
 }
 
