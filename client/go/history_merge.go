@@ -120,7 +120,8 @@ func (h *History) keepLatest() {
 			last[r.Name] = r
 		}
 	}
-	h.Holds = slices.DeleteFunc(h.Holds, func(r HoldRecord) bool { return !isRunning(r) && r.Token != last[r.Name].Token })
+	h.Holds = slices.DeleteFunc(h.Holds,
+		func(r HoldRecord) bool { return !isRunning(r) && r.Token != last[r.Name].Token })
 	h.Summaries = slices.DeleteFunc(h.Summaries, func(s HistorySummary) bool {
 		r, ok := last[s.Name]
 		return ok && (r.Ended.IsZero() || !s.To.After(r.Ended.Add(maxHistorySkew)))

@@ -68,8 +68,8 @@ type Lock struct {
 // current grant. If it ended with [EndExpired] or [EndBroken], its holder may have left the
 // protected resource in an inconsistent state.
 type Previous struct {
-	How   EndReason // reason the hold ended; EndUnknown if no previous hold is known
-	Token uint64    // fencing token of the hold
+	How   EndReason // reason the hold ended; EndUnknown if that is not on record
+	Token uint64    // fencing token of the hold; set for unfinished work even if How is not
 }
 
 // newLock returns the Lock for a granted call.

@@ -26,7 +26,7 @@ const (
 // optional Message. The history records all of them. The next holder receives all but the message.
 //
 // Below cluster version 7, a release drops its result.
-type Result = locktypes.Result
+type Result = locktypes.WorkResult
 
 // MaxMessageLen is the length in bytes to which Result.Message is truncated.
 const MaxMessageLen = locktypes.MaxMessageLen

@@ -27,7 +27,7 @@ const (
 type run struct {
 	name   string
 	key    uint64 // orders the records by their last update
-	end    HoldEnd
+	token  uint64 // token of the hold; 0 if none has ended yet
 	result Result // without the message
 	// succeededAt is the Unix time of the last success of a job in milliseconds, or 0.
 	succeededAt uint64
@@ -107,7 +107,7 @@ func (t *Table) recordRun(h *hold, reason EndReason, details *WorkEnd) {
 			continue
 		}
 		t.updateRun(l.name, func(r *run) {
-			r.end, r.result = HoldEnd{How: reason, Token: h.token}, e.Result.After(reason)
+			r.token, r.result = h.token, e.Result.After(reason)
 			if r.result.Outcome == locktypes.Succeeded {
 				r.succeededAt = max(r.succeededAt, e.UnixMilli)
 			}
@@ -123,37 +123,38 @@ func (t *Table) previousOf(l *lock) (end HoldEnd, result Result) {
 	return t.withResult(l, end)
 }
 
-// withResult completes the last end of a lock with its run record.
-func (t *Table) withResult(l *lock, end HoldEnd) (_ HoldEnd, result Result) {
+// withResult completes the last end of a lock with its run record. The end reason stays as it is
+// without that record, but the token of unfinished work is added so that it can be cleaned up.
+func (t *Table) withResult(l *lock, end HoldEnd) (HoldEnd, Result) {
 	if t.version < VersionOptions {
-		return end, result
+		return end, Result{}
 	}
 	r := t.runs.byName[l.name]
-	if r != nil && r.result.Outcome != locktypes.NoOutcome && (!isAbnormal(end.How) || end.Token == r.end.Token) {
-		return r.end, r.result
+	if r == nil || r.result.Outcome == locktypes.NoOutcome || (isAbnormal(end.How) && end.Token != r.token) {
+		return end, Result{}.After(end.How)
 	}
-	return end, result.After(end.How)
+	if r.result.Outcome.Unfinished() {
+		end.Token = r.token
+	}
+	return end, r.result
 }
 
 // setPrevious sets the fields of a grant that describe the previous hold. For several locks, it
-// selects the most severe result and, separately, the most severe end. Among normal ends, it
-// prefers that of the most severe result, so that the token identifies the unfinished work.
+// selects the most severe end and, separately, the most severe result. Unless that end is abnormal,
+// the token is that of the unfinished work, if there is any.
 func (t *Table) setPrevious(r *Reply, locks []*lock) {
-	r.Previous, r.PreviousResult = t.previousOf(locks[0])
-	for _, l := range locks[1:] {
+	var resultToken uint64
+	for i, l := range locks {
 		end, result := t.previousOf(l)
-		isWorse := result.Outcome.MoreSevere(r.PreviousResult.Outcome)
-		replacesEnd := moreSevere(end.How, r.Previous.How)
-		if !isAbnormal(end.How) && !isAbnormal(r.Previous.How) {
-			replacesEnd = (isWorse && result.Outcome.Unfinished()) ||
-				(replacesEnd && !r.PreviousResult.Outcome.Unfinished())
-		}
-		if replacesEnd {
+		if moreSevere(end.How, r.Previous.How) {
 			r.Previous = end
 		}
-		if isWorse {
-			r.PreviousResult = result
+		if i == 0 || result.Outcome.MoreSevere(r.PreviousResult.Outcome) {
+			r.PreviousResult, resultToken = result, end.Token
 		}
+	}
+	if r.PreviousResult.Outcome.Unfinished() && !isAbnormal(r.Previous.How) {
+		r.Previous.Token = resultToken
 	}
 }
 
@@ -174,7 +175,7 @@ func (t *Table) Jobs() iter.Seq[Job] {
 			if r.succeededAt != 0 {
 				job.LastSuccess = time.UnixMilli(int64(r.succeededAt))
 			}
-			if r.end.How != NotEnded && !yield(job) {
+			if r.token != 0 && !yield(job) {
 				return
 			}
 		}
@@ -190,8 +191,8 @@ func (r *run) appendKey(b []byte) []byte { return append(append(b, keyRun), r.na
 func (r *run) size() (encoded, memory int) { return 48 + len(r.name), 0 }
 
 func (r *run) appendValue(b []byte) []byte {
-	b = appendEnd(append(b, recordVersion), r.end.How, &r.result)
-	b = binary.AppendUvarint(binary.AppendUvarint(b, r.end.Token), r.key)
+	b = appendEnd(append(b, recordVersion), NotEnded, &r.result)
+	b = binary.AppendUvarint(binary.AppendUvarint(b, r.token), r.key)
 	return binary.AppendUvarint(session.AppendBool(b, r.isJob), r.succeededAt)
 }
 
@@ -200,13 +201,13 @@ func (l *Loader) readRun(name string, c session.Cursor) (row, error) {
 		return nil, err
 	}
 	r := &run{name: name}
-	r.end.How, r.result = readEnd(&c)
-	r.end.Token, r.key, r.isJob, r.succeededAt = c.Uint64(), c.Uint64(), c.Bool(), c.Uint64()
+	_, r.result = readEnd(&c)
+	r.token, r.key, r.isJob, r.succeededAt = c.Uint64(), c.Uint64(), c.Bool(), c.Uint64()
 	if err := c.Close(); err != nil {
 		return nil, err
 	}
 	isEmpty := !r.isJob && r.result.Outcome == locktypes.NoOutcome
-	if isEmpty || r.end.How > Forgotten || l.table.runs.byName[name] != nil {
+	if isEmpty || l.table.runs.byName[name] != nil {
 		return nil, session.ErrRange
 	}
 	l.table.runs.byName[name] = r
@@ -215,7 +216,8 @@ func (l *Loader) readRun(name string, c session.Cursor) (row, error) {
 
 // buildOrder orders the records after loading.
 func (s *runs) buildOrder() {
-	for _, r := range slices.SortedFunc(maps.Values(s.byName), func(a, b *run) int { return cmp.Compare(a.key, b.key) }) {
+	byKey := func(a, b *run) int { return cmp.Compare(a.key, b.key) }
+	for _, r := range slices.SortedFunc(maps.Values(s.byName), byKey) {
 		s.listOf(r).push(r.key, r)
 	}
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // Result is a holder's report on the work under a hold.
-type Result = locktypes.Result
+type Result = locktypes.WorkResult
 
 // WorkEnd contains the details of how a holder's work ended. They require cluster version 7.
 type WorkEnd struct {

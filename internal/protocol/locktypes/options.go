@@ -51,7 +51,7 @@ type Option struct {
 // new option needs only a tag, a field, and a case in All and Set.
 type Options struct {
 	// Result is the holder's report on its work. It applies to a release.
-	Result Result
+	Result WorkResult
 	// Lost ends a hold or a session as expired, because its client could not confirm it in time.
 	Lost bool
 	// HoldSpan is the trace context of the span that covers the hold. It applies to a release.

@@ -25,11 +25,11 @@ func (o Outcome) MoreSevere(other Outcome) bool {
 	return o != other && (other == Succeeded || (o != Succeeded && o > other))
 }
 
-// MaxMessageLen is the maximum length of Result.Message in bytes.
+// MaxMessageLen is the maximum length of WorkResult.Message in bytes.
 const MaxMessageLen = 256
 
-// Result is a holder's report on the work under a hold.
-type Result struct {
+// WorkResult is a holder's report on the work under a hold.
+type WorkResult struct {
 	Outcome     Outcome // 0: unknown, 1: succeeded, 2: failed, 3: interrupted
 	HasExitCode bool    // true if the holder reported an exit code
 	ExitCode    uint32  // exit code of the work
@@ -38,7 +38,7 @@ type Result struct {
 
 // After returns the result of a hold that ended for the given reason. A hold that was lost before
 // its holder reported an outcome counts as interrupted.
-func (r Result) After(reason EndReason) Result {
+func (r WorkResult) After(reason EndReason) WorkResult {
 	if r.Outcome == NoOutcome && (reason == Expired || reason == Broken || reason == Forgotten) {
 		r.Outcome = Interrupted
 	}

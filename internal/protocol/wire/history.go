@@ -92,8 +92,8 @@ type HoldRecord struct {
 	Breaks []BreakRecord `wire:"2" optional:"true"`
 
 	// WaitKnown is true if the node observed the grant, so that a waited of 0 means no wait.
-	WaitKnown bool             `optional:"true"`
-	Result    locktypes.Result `optional:"true"` // the holder's report on its work
+	WaitKnown bool                 `optional:"true"`
+	Result    locktypes.WorkResult `optional:"true"` // the holder's report on its work
 	// Liveness is 2 (unresponsive) or 3 (disconnected) if the holder's session expired in that
 	// state, and otherwise 0.
 	Liveness locktypes.LivenessState `optional:"true"`

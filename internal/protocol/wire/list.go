@@ -66,8 +66,8 @@ type Summary struct {
 	Partial   bool   `optional:"true"` // true if the node stopped counting the group at its limit
 
 	// Retained is the end reason of that hold if it remains only for its minimum hold time, or 0.
-	Retained locktypes.EndReason `optional:"true"`
-	Result   locktypes.Result    `optional:"true"` // the holder's report, if the hold is retained
+	Retained locktypes.EndReason  `optional:"true"`
+	Result   locktypes.WorkResult `optional:"true"` // the holder's report, if the hold is retained
 }
 
 // ListReply is the response to List.

@@ -150,7 +150,7 @@ type Holder struct {
 	// Restored is true if the hold is a key from before a restore.
 	Restored bool `optional:"true"`
 	// Result is the holder's report on its work, if the hold is retained.
-	Result locktypes.Result `optional:"true"`
+	Result locktypes.WorkResult `optional:"true"`
 	// Worked is the time from the grant until the hold was retained, or 0 if it is not retained or
 	// that time is unknown.
 	Worked time.Duration `optional:"true"`
@@ -177,17 +177,17 @@ type Waiter struct {
 
 // Lock describes a lock in a query response.
 type Lock struct {
-	Name            string            `wire:"512"` // lock name
-	Limit           uint32            // number of slots; 0 for a read-write lock
-	HolderCount     uint64            // number of holds that occupy the lock
-	WaiterCount     uint64            // number of waiters
-	Floor           uint64            // lowest token among the holders as of the last grant
-	NewestToken     uint64            // newest fencing token
-	PreviousHold    locktypes.HoldEnd // end reason and token of the last hold
-	Holders         []Holder          `wire:"1000"`     // first holders, in token order
-	Waiters         []Waiter          `wire:"1000"`     // first waiters, in queue order
-	LimitOverridden bool              `optional:"true"` // true if SetSlots set the limit
-	PreviousResult  locktypes.Result  `optional:"true"` // result of the work under the last hold
+	Name            string               `wire:"512"` // lock name
+	Limit           uint32               // number of slots; 0 for a read-write lock
+	HolderCount     uint64               // number of holds that occupy the lock
+	WaiterCount     uint64               // number of waiters
+	Floor           uint64               // lowest token among the holders as of the last grant
+	NewestToken     uint64               // newest fencing token
+	PreviousHold    locktypes.HoldEnd    // end reason and token of the last hold
+	Holders         []Holder             `wire:"1000"`     // first holders, in token order
+	Waiters         []Waiter             `wire:"1000"`     // first waiters, in queue order
+	LimitOverridden bool                 `optional:"true"` // true if SetSlots set the limit
+	PreviousResult  locktypes.WorkResult `optional:"true"` // result of the work under the last hold
 }
 
 // LockReply is the response to Get. Holders and waiters that do not fit in a frame are omitted, but

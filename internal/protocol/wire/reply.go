@@ -35,7 +35,7 @@ type Outcome struct {
 	Holder string `wire:"1024" optional:"true"`
 	// PreviousResult is the result of the work under the hold before this grant. For several locks,
 	// it is the result with the most severe outcome.
-	PreviousResult locktypes.Result `optional:"true"`
+	PreviousResult locktypes.WorkResult `optional:"true"`
 	// BlockedBy is the list of traced holds for which the request waited, or the longest of them.
 	// It is set only in WaitOver, and only if the request's metadata has a sampled trace context.
 	BlockedBy []Blocker `wire:"128" optional:"true"`

@@ -33,7 +33,7 @@ func withShortOutcome(m wire.Message, outcome *wire.Outcome) wire.Message {
 		removedSize  = 9 // the optional fields, if they are all zero
 	)
 	outcome.Slot, outcome.Cycle, outcome.Holder = 0, nil, ""
-	outcome.PreviousResult, outcome.BlockedBy = locktypes.Result{}, nil
+	outcome.PreviousResult, outcome.BlockedBy = locktypes.WorkResult{}, nil
 	frame := encode(m)
 	// The code is the first field of the outcome, so changing it locates the array header.
 	outcome.Code++

@@ -103,6 +103,10 @@ func (m *Model) lastRun(l *lock) run {
 	r, wasLost := m.lastRuns[l.name], isAbnormal(l.lastEnd.How)
 	switch {
 	case r.result.Outcome != locktypes.NoOutcome && (!wasLost || l.lastEnd.Token == r.end.Token):
+		if r.result.Outcome == locktypes.Succeeded {
+			r.end = l.lastEnd
+		}
+		r.end.How = l.lastEnd.How
 		return r
 	case wasLost && m.version >= locktable.VersionOptions:
 		return run{end: l.lastEnd, result: locktable.Result{Outcome: locktypes.Interrupted}}
@@ -111,7 +115,7 @@ func (m *Model) lastRun(l *lock) run {
 }
 
 // previous returns the most severe end and the most severe result among the last runs of the named
-// locks. If all ends are normal but some work is unfinished, the end is that of the result.
+// locks. If all ends are normal but some work is unfinished, the token is that of the result.
 func (m *Model) previous(names []string) (locktable.HoldEnd, locktable.Result) {
 	var runs []run
 	for _, name := range names {
@@ -124,7 +128,7 @@ func (m *Model) previous(names []string) (locktable.HoldEnd, locktable.Result) {
 		return slices.Index(outcomeSeverity, a.result.Outcome) - slices.Index(outcomeSeverity, b.result.Outcome)
 	})
 	if !isAbnormal(byEnd.end.How) && byResult.result.Outcome >= locktypes.Failed {
-		return byResult.end, byResult.result
+		byEnd.end.Token = byResult.end.Token
 	}
 	return byEnd.end, byResult.result
 }

@@ -96,7 +96,7 @@ var outcomeScenarios = map[string]scenario{
 	"grant after a retained hold reports an exit code": func(s appliedEntry) bool {
 		a, ok := s.cmd.(*locktable.Acquire)
 		isPrevious := func(h locktable.Holder) bool { return h.Token == s.reply.Previous.Token }
-		return ok && s.reply.PreviousResult.HasExitCode && s.reply.Previous.How == locktable.Released &&
+		return ok && s.reply.PreviousResult.HasExitCode &&
 			slices.ContainsFunc(s.h.before[a.Names[0]].Holders, isPrevious)
 	},
 	"successor receives an exit code":  withPreviousExitCode(locktable.HandedOver),

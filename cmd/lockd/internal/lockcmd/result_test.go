@@ -35,12 +35,11 @@ func TestCleanupFollowsUnfinishedRuns(t *testing.T) {
 		act                 func(scene) // called once the command runs
 		want                string      // end reason, outcome and exit code, and whether the recipe ran
 	}{
-		{name: "success", script: "true", want: "released succeeded 0"},
-		{name: "minimum hold", flags: "--at-least 1s", script: "true", want: "released succeeded 0"},
-		{name: "failure", script: "exit 3", want: "released failed 3 cleanup"},
-		{name: "killed command", script: "kill -KILL $$", want: "released interrupted 137 cleanup"},
-		{name: "signal", script: clitest.LoopForever, act: terminate, want: "released interrupted 143 cleanup"},
-		{name: "handled signal", script: exitsCleanly, act: terminate, want: "released succeeded 0"},
+		{name: "success", script: "true", want: "unknown succeeded 0"},
+		{name: "failure", script: "exit 3", want: "unknown failed 3 cleanup"},
+		{name: "killed command", script: "kill -KILL $$", want: "unknown interrupted 137 cleanup"},
+		{name: "signal", script: clitest.LoopForever, act: terminate, want: "unknown interrupted 143 cleanup"},
+		{name: "handled signal", script: exitsCleanly, act: terminate, want: "unknown succeeded 0"},
 		{
 			name: "break", script: exitsCleanly, want: "broken interrupted 0 cleanup",
 			act: func(s scene) { clitest.BreakHolder(s.t, s.client, "a", client.BreakOptions{Grace: clitest.Timeout}) },
@@ -75,8 +74,8 @@ func TestCleanupFollowsUnfinishedRuns(t *testing.T) {
 			}
 			p.ExitCode()
 			dir := t.TempDir()
-			err := os.WriteFile(filepath.Join(dir, "remove-partial-output.sh"), []byte("#!/bin/sh\necho cleanup"), 0o700)
-			if err != nil {
+			script := []byte("#!/bin/sh\n[ $1 -gt 0 ] && echo cleanup")
+			if err := os.WriteFile(filepath.Join(dir, "remove-partial-output.sh"), script, 0o700); err != nil {
 				t.Fatal(err)
 			}
 			stdout, stderr, _ := clitest.Run(t, endpoint, "lock", "a", "-c",
