@@ -22,13 +22,18 @@ const (
 	MaxRunsPerOutcome = 8192 // other locks
 )
 
+// minSuccessAge is how long a success is kept before a newer one can evict it. A flood of names
+// would otherwise add two writes to the checkpoint for each release.
+const minSuccessAge = time.Minute
+
 // run records how the last hold of a lock ended. It exists if that hold had an outcome, or if the
 // lock is a job.
 type run struct {
 	name   string
-	key    uint64 // orders the records by their last update
-	token  uint64 // token of the hold; 0 if none has ended yet
-	result Result // without the message
+	key    uint64        // orders the records by their last update
+	at     time.Duration // cluster time of that update
+	token  uint64        // token of the hold; 0 if none has ended yet
+	result Result        // without the message
 	// succeededAt is the Unix time of the last success of a job in milliseconds, or 0.
 	succeededAt uint64
 	isJob       bool
@@ -59,7 +64,7 @@ func (t *Table) updateRun(name string, update func(*run)) {
 		t.runs.listOf(r).remove(r.key)
 	}
 	update(r)
-	r.key = t.nextOrdinal()
+	r.key, r.at = t.nextOrdinal(), t.clock
 	t.runs.listOf(r).push(r.key, r)
 	t.touch(r)
 }
@@ -106,6 +111,9 @@ func (t *Table) recordRun(h *hold, reason EndReason, details *WorkEnd) {
 			}
 			continue
 		}
+		if r == nil && e.Result.Outcome == locktypes.Succeeded && !t.hasRoomForSuccess() {
+			continue
+		}
 		t.updateRun(l.name, func(r *run) {
 			r.token, r.result = h.token, e.Result.After(reason)
 			if r.result.Outcome == locktypes.Succeeded {
@@ -113,6 +121,11 @@ func (t *Table) recordRun(h *hold, reason EndReason, details *WorkEnd) {
 			}
 		})
 	}
+}
+
+func (t *Table) hasRoomForSuccess() bool {
+	list := &t.runs.order[locktypes.Succeeded]
+	return list.len() < MaxRunsPerOutcome || t.clock-list.first().at >= minSuccessAge
 }
 
 // previousOf returns how the most recent hold of a lock ended, and the result of its work.
@@ -188,12 +201,13 @@ func (r *run) appendKey(b []byte) []byte { return append(append(b, keyRun), r.na
 
 // size reports no memory usage. No request frees a run record, so the records would otherwise keep
 // a small state budget exhausted forever. Their number is bounded instead.
-func (r *run) size() (encoded, memory int) { return 48 + len(r.name), 0 }
+func (r *run) size() (encoded, memory int) { return 56 + len(r.name), 0 }
 
 func (r *run) appendValue(b []byte) []byte {
 	b = appendEnd(append(b, recordVersion), NotEnded, &r.result)
 	b = binary.AppendUvarint(binary.AppendUvarint(b, r.token), r.key)
-	return binary.AppendUvarint(session.AppendBool(b, r.isJob), r.succeededAt)
+	b = binary.AppendUvarint(session.AppendBool(b, r.isJob), r.succeededAt)
+	return session.AppendDuration(b, r.at)
 }
 
 func (l *Loader) readRun(name string, c session.Cursor) (row, error) {
@@ -203,6 +217,7 @@ func (l *Loader) readRun(name string, c session.Cursor) (row, error) {
 	r := &run{name: name}
 	_, r.result = readEnd(&c)
 	r.token, r.key, r.isJob, r.succeededAt = c.Uint64(), c.Uint64(), c.Bool(), c.Uint64()
+	r.at = c.Duration()
 	if err := c.Close(); err != nil {
 		return nil, err
 	}

@@ -34,12 +34,18 @@ func TestFloodOfSuccessesEvictsOnlyTheOldestSuccesses(t *testing.T) {
 	fx.run(s, "failed", false, locktypes.Failed)
 	fx.run(s, "interrupted", false, locktypes.Interrupted)
 	fx.run(s, "job", true, locktypes.Succeeded)
-	for _, name := range numberedNames("flood/", 0, locktable.MaxRunsPerOutcome+1) {
+	for _, name := range numberedNames("flood/", 0, locktable.MaxRunsPerOutcome) {
 		fx.run(s, name, false, locktypes.Succeeded)
 	}
+	fx.run(s, "too soon", false, locktypes.Succeeded)
+	if got := fx.run(s, "too soon", false, locktypes.Failed); got != locktypes.NoOutcome {
+		t.Errorf("previous outcome of a success during the flood = %v, want none", got)
+	}
+	fx.clock += time.Minute
+	fx.run(s, "later", false, locktypes.Succeeded)
 	for name, want := range map[string]locktypes.Outcome{
 		"failed": locktypes.Failed, "interrupted": locktypes.Interrupted, "job": locktypes.Succeeded,
-		"flood/1": locktypes.Succeeded,
+		"flood/1": locktypes.Succeeded, "later": locktypes.Succeeded,
 	} {
 		if got := fx.run(s, name, false, want); got != want {
 			t.Errorf("previous outcome of %s = %v, want %v", name, got, want)
