@@ -209,7 +209,7 @@ func (req *request) acquireNew(ctx context.Context, params *acquireParams, extra
 	if err != nil {
 		return nil, err
 	}
-	return &grant{Lease: l, previousEndReason: l.Previous().How, previousResult: l.PreviousResult(), slot: l.Slot()}, nil
+	return &grant{l, l.Previous().How, l.PreviousResult(), l.Slot()}, nil
 }
 
 // grantResponse returns the response for a granted lease. A lease without an ID is released if the

@@ -174,8 +174,8 @@ func (a *API) findLease(ctx context.Context, req *request, params *acquireParams
 		} else if err != nil {
 			return nil, err
 		}
-		g := &grant{Lease: l, slot: -1}
-		g.previousEndReason, g.previousResult = found.PreviousEndReason, found.PreviousResult.After(found.PreviousEndReason)
+		g := &grant{Lease: l, previousEndReason: found.PreviousEndReason, slot: -1}
+		g.previousResult = found.PreviousResult.After(found.PreviousEndReason)
 		if len(found.Slots) > 0 {
 			g.slot = int(slices.Min(found.Slots))
 		}

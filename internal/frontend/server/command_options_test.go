@@ -43,7 +43,8 @@ func TestBadOptionsLoseNoHold(t *testing.T) {
 			{release(failed, wire.Option{Tag: locktypes.TagMessage, Data: []byte{0xff}}), wire.Invalid, "UTF-8"},
 		} {
 			c.send(test.request)
-			if f := expect[*wire.Failure](c); f.Code != test.code || !f.NoEffect || !strings.Contains(f.Text, test.text) {
+			f := expect[*wire.Failure](c)
+			if f.Code != test.code || !f.NoEffect || !strings.Contains(f.Text, test.text) {
 				t.Errorf("%+v: got %+v, want %v with %q", test.request, f, test.code, test.text)
 			}
 		}

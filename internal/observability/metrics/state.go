@@ -199,7 +199,8 @@ func (g *gauges) observeTable(observer metric.Observer, sources Sources) {
 		observer.ObserveFloat64(g.embargo, t.EmbargoLeft().Seconds())
 	})
 	if sources.IsJob != nil {
-		g.jobs.observe(observer, slices.DeleteFunc(jobs, func(job locktable.Job) bool { return !sources.IsJob(job.Name) }))
+		jobs = slices.DeleteFunc(jobs, func(job locktable.Job) bool { return !sources.IsJob(job.Name) })
+		g.jobs.observe(observer, jobs)
 	}
 }
 

@@ -20,7 +20,8 @@ func TestHolderFields(t *testing.T) {
 	}
 	synctest.Test(t, func(t *testing.T) { // the time until a break's deadline must not change
 		samples := []client.Holder{
-			{}, {IsKey: true, KeyDeadline: client.NoExpiry},
+			{},
+			{IsKey: true, KeyDeadline: client.NoExpiry},
 			{Retained: client.EndReleased, Result: client.Result{Outcome: client.OutcomeFailed, HasExitCode: true}},
 		}
 		fields.Check(t, samples, omitted, func(h client.Holder) string {

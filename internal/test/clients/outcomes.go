@@ -10,11 +10,11 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// record returns the history's record of a hold, once its work has ended.
-func (fx *fixture) record(name string, token uint64) (record client.HoldRecord) {
+// record returns the history's record of a hold of the lock "a", once its work has ended.
+func (fx *fixture) record(token uint64) (record client.HoldRecord) {
 	fx.Helper()
 	fx.await("the record of the hold", func() bool {
-		h, err := fx.otherClient.History(fx.stepContext(), name)
+		h, err := fx.otherClient.History(fx.stepContext(), "a")
 		fx.must(err)
 		for _, record = range h.Holds {
 			if record.Token == token {
@@ -33,11 +33,11 @@ func wrapperReportsOutcome(fx *fixture) {
 		token := d.next(id, "entered").Token
 		d.call(Request{Op: "finish", TargetID: id, Fail: want == client.OutcomeFailed})
 		checkEqual(fx, "the wrapper failed", d.next(id, "").Error != "", want == client.OutcomeFailed)
-		checkEqual(fx, "result, without the error's text", fx.record("a", token).Result, client.Result{Outcome: want})
+		checkEqual(fx, "result, without the error's text", fx.record(token).Result, client.Result{Outcome: want})
 		next := d.call(lock("a"))
 		checkEqual(fx, "previous outcome", next.PreviousOutcome, want.String())
 		d.release(next)
-		checkEqual(fx, "result of a plain release", fx.record("a", next.Token).Result, client.Result{})
+		checkEqual(fx, "result of a plain release", fx.record(next.Token).Result, client.Result{})
 	}
 	checkEqual(fx, "previous outcome after a plain release", d.call(lock("a")).PreviousOutcome, "unknown")
 }
@@ -53,13 +53,13 @@ func explicitOutcome(fx *fixture) {
 		d.callWantError(Request{Op: "release", TargetID: hold.ID, Outcome: "done"}, "invalid")
 		checkEqual(fx, "held after an invalid outcome", d.held(hold), true)
 		d.call(Request{Op: "release", TargetID: hold.ID, Outcome: "failed", ExitCode: new(uint32(3)), Text: message})
-		checkEqual(fx, "result", fx.record("a", hold.Token).Result, want)
+		checkEqual(fx, "result", fx.record(hold.Token).Result, want)
 
 		next := d.call(request)
 		checkEqual(fx, "previous outcome", next.PreviousOutcome, "failed")
 		checkEqual(fx, "previous exit code is 3", next.PreviousExitCode != nil && *next.PreviousExitCode == 3, true)
 		d.call(Request{Op: "release", TargetID: next.ID, Outcome: "succeeded", ExitCode: new(uint32(0))})
-		checkEqual(fx, "result with exit code 0", fx.record("a", next.Token).Result,
+		checkEqual(fx, "result with exit code 0", fx.record(next.Token).Result,
 			client.Result{Outcome: client.OutcomeSucceeded, HasExitCode: true})
 	}
 }
@@ -93,9 +93,9 @@ func waitsAreRecorded(fx *fixture) {
 		fx.unlockAsOther(blocker)
 		hold := d.wantSuccess(id)
 		d.release(hold)
-		waiter := fx.record("a", hold.Token)
+		waiter := fx.record(hold.Token)
 		checkEqual(fx, "the wait is recorded", waiter.WaitKnown && waiter.Waited > 0, true)
-		other := fx.record("a", blocker.Token())
+		other := fx.record(blocker.Token())
 		checkEqual(fx, "an immediate grant has no wait", other.WaitKnown && other.Waited == 0, true)
 	}
 }

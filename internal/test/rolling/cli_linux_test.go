@@ -229,7 +229,8 @@ func (sc scenario) compare(t *testing.T, releasedBinaries []binary) map[string]t
 		baseline := transcripts[pairing{oldBinary, oldBinary}]
 		baselines[oldBinary.Version] = baseline
 		for _, p := range []pairing{{current, current}, {oldBinary, current}, {current, oldBinary}} {
-			if diffs := transcripts[p].differences(applyCorrections(t, oldBinary.Version, p, baseline)); len(diffs) > 0 {
+			want := applyCorrections(t, oldBinary.Version, p, baseline)
+			if diffs := transcripts[p].differences(want); len(diffs) > 0 {
 				t.Errorf("results of %v differ from those of version %s:\n%s",
 					p, oldBinary.Version, strings.Join(diffs, "\n"))
 			}

@@ -154,5 +154,7 @@ func (s *Supervisor) Attach(attached *proctree.Attached, witness *proctree.Witne
 			}
 		}()
 	}
-	return s.watch(&child{processSet: attached, events: attached.Events, ttyFD: -1, interrupt: interrupt, released: released})
+	return s.watch(&child{
+		processSet: attached, events: attached.Events, ttyFD: -1, interrupt: interrupt, released: released,
+	})
 }
