@@ -79,6 +79,10 @@ func TestLockForScriptOutlastsStopOfJob(t *testing.T) {
 	clitest.ExpectLine(t, lines, "ready")
 	clitest.BreakHolder(t, clitest.NewClient(t, endpoint), "outer", client.BreakOptions{Now: true})
 	clitest.ExpectLine(t, lines, strconv.Itoa(exit.NotAcquired))
+	stdout, stderr, _ := clitest.Run(t, endpoint, "lock", "a", "-c", "echo $LOCKD_PREVIOUS_OUTCOME")
+	if stdout != "interrupted\n" {
+		t.Errorf("previous outcome = %q, want interrupted; stderr: %s", stdout, stderr)
+	}
 }
 
 // TestLockForScriptReleasedBySignal checks that SIGTERM to the keeper alone releases the lock and

@@ -160,8 +160,8 @@ func (c *runner) holdForProcess(
 		s.CloseLog = func() { _ = closeOutput(os.Stderr) }
 	}
 	// The exit code of the script is unknown, so only an interruption is reported.
-	if cause := s.Attach(attached, witness).LossErr; cause != nil {
-		c.report(l, client.Result{Outcome: client.OutcomeInterrupted}, cause)
+	if r := s.Attach(attached, witness); r.LossErr != nil || r.Signaled {
+		c.report(l, client.Result{Outcome: client.OutcomeInterrupted}, r.LossErr)
 	}
 	return nil
 }

@@ -490,7 +490,7 @@ func (c *runner) superviseCommand(
 		endSpan(code, err)
 		return err
 	}
-	c.report(l, commandResult(result, c.terminating), result.LossErr)
+	c.report(l, commandResult(result, s.WaitForDescendants), result.LossErr)
 	endSpan(result.Code, cmp.Or[error](result.LossErr, &exit.Error{Code: result.Code}))
 	switch {
 	case result.LossErr == nil:

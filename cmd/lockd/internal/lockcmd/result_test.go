@@ -41,6 +41,14 @@ func TestCleanupFollowsUnfinishedRuns(t *testing.T) {
 		{name: "signal", script: clitest.LoopForever, act: terminate, want: "unknown interrupted 143 cleanup"},
 		{name: "handled signal", script: exitsCleanly, act: terminate, want: "unknown succeeded 0"},
 		{
+			name: "stopped descendant", flags: "--until-last", script: "(" + clitest.LoopForever + ") &",
+			act: func(s scene) {
+				s.WaitForLog("holding the lock until")
+				terminate(s)
+			},
+			want: "unknown interrupted 0 cleanup",
+		},
+		{
 			name: "break", script: exitsCleanly, want: "broken interrupted 0 cleanup",
 			act: func(s scene) { clitest.BreakHolder(s.t, s.client, "a", client.BreakOptions{Grace: clitest.Timeout}) },
 		},

@@ -89,6 +89,8 @@ const (
 type Result struct {
 	Code    int   // exit code, or 128+n for signal n
 	LossErr error // non-nil if the lock was lost or about to be lost
+	// Signaled reports whether a signal asked the command, or the job of a script, to terminate.
+	Signaled bool
 }
 
 // Run starts a command and supervises it until it exits. It does not start the command if the lock
@@ -129,10 +131,13 @@ func (s *Supervisor) watch(c *child) Result {
 		select {
 		case e, ok := <-s.child.events:
 			if !ok || s.handleEvent(e) {
-				return Result{Code: s.result.Code, LossErr: s.stopCause}
+				// A signal to the whole job can end its processes before it is received here.
+				isSignaled := s.terminating || (c.interrupt != nil && s.hasPendingTermination())
+				return Result{Code: s.result.Code, LossErr: s.stopCause, Signaled: isSignaled}
 			}
 		case sig := <-s.Signals.C:
 			if c.interrupt != nil && interruptsWait(sig) {
+				s.terminating = true
 				c.interrupt()
 			} else {
 				s.scheduleForward(sig)
@@ -152,6 +157,16 @@ func (s *Supervisor) watch(c *child) Result {
 		case <-timer.C:
 		}
 		timer.Reset(s.enforceDeadline())
+	}
+}
+
+// hasPendingTermination reports whether a terminating signal has arrived but was not handled.
+func (s *Supervisor) hasPendingTermination() bool {
+	select {
+	case sig := <-s.Signals.C:
+		return interruptsWait(sig)
+	default:
+		return false
 	}
 }
 
