@@ -29,7 +29,7 @@ func mergeHistory(q *historyQuery, responses []historyResponse, now time.Time) H
 	h.Summaries, uncountedHolds = mergeSummaries(parts, false, h.Holds)
 	h.WaitSummaries, uncountedWaits = mergeSummaries(parts, true, nil)
 	if q.Latest {
-		h.keepLatest()
+		h.keepLatest(parts)
 	}
 	for _, p := range parts {
 		h.Coverage = unionPeriods(h.Coverage, p.coverage)
@@ -110,7 +110,7 @@ func (q *historyQuery) selects(outcome Outcome) bool {
 
 // keepLatest keeps the running holds and the last run of each lock. That run is a summary if no
 // node lists it individually.
-func (h *History) keepLatest() {
+func (h *History) keepLatest(parts []historyPart) {
 	last := make(map[string]HoldRecord)
 	isRunning := func(r HoldRecord) bool { return r.Ended.IsZero() && !r.Retained }
 	for _, r := range h.Holds {
@@ -124,8 +124,24 @@ func (h *History) keepLatest() {
 		func(r HoldRecord) bool { return !isRunning(r) && r.Token != last[r.Name].Token })
 	h.Summaries = slices.DeleteFunc(h.Summaries, func(s HistorySummary) bool {
 		r, ok := last[s.Name]
-		return ok && (r.Ended.IsZero() || !s.To.After(r.Ended.Add(maxHistorySkew)))
+		if !ok || r.Ended.IsZero() {
+			return ok
+		}
+		// The times of different nodes are not exactly comparable, but those of one node are.
+		return !s.To.After(r.Ended.Add(maxHistorySkew)) &&
+			!slices.ContainsFunc(parts, func(p historyPart) bool { return p.summarizesAfter(&r) })
 	})
+}
+
+// summarizesAfter reports whether p lists a hold, and has a summary of its lock that ends later.
+func (p *historyPart) summarizesAfter(hold *HoldRecord) bool {
+	own, isListed := p.holds[pastHoldKey{hold.Name, hold.Token}]
+	for key, s := range p.summaries {
+		if isListed && key.name == hold.Name && s.To.After(own.Ended) {
+			return true
+		}
+	}
+	return false
 }
 
 // keepNewest sorts records by time and returns the last limit of them. If it omits any, it advances
@@ -218,6 +234,9 @@ func (r *historyResponse) decodeHold(w *wire.HoldRecord) HoldRecord {
 		Began: r.timeOf(w.StartedAgo), How: w.EndReason, Name: w.Name, Origin: decodeOrigin(w.Metadata, w.Account),
 		Waited: w.Waited, WaitKnown: w.WaitKnown || w.Waited > 0, BeganEstimated: w.StartEstimated,
 		Result: w.Result.After(w.EndReason), Liveness: w.Liveness, Retained: w.Retained, Worked: w.Worked,
+	}
+	if m, _ := wire.DecodeMetadata(w.Metadata); m.Finished { // it expires by design
+		hold.Result, hold.Retained = Result{}, true
 	}
 	if w.FreeIn > 0 {
 		hold.FreeAt = r.timeOf(-w.FreeIn)

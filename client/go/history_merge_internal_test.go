@@ -112,6 +112,22 @@ func TestMergeKeepsFirstAndLastBreak(t *testing.T) {
 	}
 }
 
+func TestLatestKeepsSummaryThatFollowsFailure(t *testing.T) {
+	failure := wire.HoldRecord{
+		Name: "x", Token: 1, StartedAgo: time.Minute, EndedAgo: time.Minute, EndReason: EndReleased,
+		Result: Result{Outcome: OutcomeFailed},
+	}
+	for after, want := range map[time.Duration]int{time.Millisecond: 1, -time.Millisecond: 0} {
+		summary := wire.HistorySummary{Name: "x", Count: 5, Period: wire.Period{ToAgo: time.Minute - after}}
+		h := mergeReplies(HistoryQuery{Name: "x", Latest: true}, wire.HistoryReply{
+			Filtered: true, Holds: []wire.HoldRecord{failure}, Summaries: []wire.HistorySummary{summary},
+		})
+		if len(h.Summaries) != want {
+			t.Errorf("summary ends %v after the failure: got %d summaries, want %d", after, len(h.Summaries), want)
+		}
+	}
+}
+
 func TestMergeCombinesPartialRecords(t *testing.T) {
 	active := wire.HoldRecord{Token: 1, StartedAgo: time.Hour, Waited: time.Second}
 	broken := wire.HoldRecord{

@@ -122,6 +122,10 @@ func TestFinishedMinimumHoldIsNotInterrupted(t *testing.T) {
 			}
 			time.Sleep(2 * time.Minute)
 		}
+		q := client.HistoryQuery{Outcomes: []client.Outcome{client.OutcomeInterrupted}}
+		if holds := mustGet[client.History](t)(c.QueryHistory(t.Context(), q)).Holds; len(holds) != 1 {
+			t.Errorf("got the interrupted holds %+v, want only the failed run", holds)
+		}
 	}, func(_ int, c *lockd.Config) { c.MaxClusterVersion = 4 })
 }
 
