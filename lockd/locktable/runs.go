@@ -81,7 +81,11 @@ func (t *Table) pruneRuns() {
 	limit := MaxJobs
 	for i := range t.runs.order {
 		for list := &t.runs.order[i]; list.len() > limit && t.hasBudget(deadlineBudget); {
-			t.removeRun(list.first())
+			if r := list.first(); r.isJob && r.result.Outcome.Unfinished() {
+				t.updateRun(r.name, func(r *run) { r.isJob = false }) // The next holder must still clean up.
+			} else {
+				t.removeRun(r)
+			}
 		}
 		limit = MaxRunsPerOutcome
 	}

@@ -56,6 +56,18 @@ func TestFloodOfSuccessesEvictsOnlyTheOldestSuccesses(t *testing.T) {
 	}
 }
 
+func TestEvictedJobKeepsItsFailure(t *testing.T) {
+	fx := newFixture(t)
+	s := fx.open()
+	fx.run(s, "failed", true, locktypes.Failed)
+	for _, name := range numberedNames("job/", 0, locktable.MaxJobs+1) {
+		fx.run(s, name, true, locktypes.Succeeded)
+	}
+	if got := fx.run(s, "failed", false, locktypes.Succeeded); got != locktypes.Failed {
+		t.Errorf("previous outcome = %v, want failed", got)
+	}
+}
+
 func TestJobThatRanLongestAgoIsEvicted(t *testing.T) {
 	fx := newFixture(t)
 	s, names := fx.open(), numberedNames("job/", 0, locktable.MaxJobs)
