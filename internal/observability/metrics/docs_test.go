@@ -88,7 +88,7 @@ func recordAll(t *testing.T, m *Metrics) {
 	t.Cleanup(func() { _ = stop() })
 }
 
-// tableWithJobs returns a table in which each of the given jobs has run once.
+// tableWithJobs returns a table in which each of the given jobs has been interrupted.
 func tableWithJobs(t *testing.T, names ...string) *locktable.Table {
 	t.Helper()
 	table, index := locktable.NewTable(), uint64(0)
@@ -110,7 +110,7 @@ func tableWithJobs(t *testing.T, names ...string) *locktable.Table {
 			Names:   []string{name}, Mode: locktable.Exclusive,
 		})
 	}
-	apply(&locktable.Close{Session: ref})
+	apply(&locktable.Expire{Term: 1, Lives: []session.Ref{ref}})
 	return table
 }
 

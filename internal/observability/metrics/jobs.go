@@ -15,7 +15,7 @@ type jobInstruments struct {
 
 func (j *jobInstruments) create(b *observableBuilder) {
 	j.lastSuccess = b.seconds("lockd.job.last_success.timestamp",
-		"Unix time of a job's last success, or 0 if it has had none (--job-prefixes). Same on every node.")
+		"Unix time of a job's last success, or 0 if it has only failed (--job-prefixes). Same on every node.")
 	j.lastOutcome = b.gauge("lockd.job.last_outcome", "",
 		"1 for the outcome of a job's last run (--job-prefixes). Same on every node.")
 }
@@ -23,11 +23,13 @@ func (j *jobInstruments) create(b *observableBuilder) {
 func (j *jobInstruments) observe(observer metric.Observer, jobs []locktable.Job) {
 	for _, job := range jobs {
 		name := attribute.String("lockd.lock.name", job.Name)
-		var lastSuccess float64
+		// A lock whose holders report no outcomes must not look like a job that never succeeds.
 		if !job.LastSuccess.IsZero() {
-			lastSuccess = float64(job.LastSuccess.UnixMilli()) / 1000
+			seconds := float64(job.LastSuccess.UnixMilli()) / 1000
+			observer.ObserveFloat64(j.lastSuccess, seconds, metric.WithAttributes(name))
+		} else if job.Outcome.Unfinished() {
+			observer.ObserveFloat64(j.lastSuccess, 0, metric.WithAttributes(name))
 		}
-		observer.ObserveFloat64(j.lastSuccess, lastSuccess, metric.WithAttributes(name))
 		observer.ObserveInt64(j.lastOutcome, 1,
 			metric.WithAttributes(name, attribute.String("lockd.outcome", job.Outcome.String())))
 	}
