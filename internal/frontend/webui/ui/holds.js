@@ -13,11 +13,10 @@ import { table } from './table.js';
  */
 
 /**
- * Sorts holds by their end, newest first. Active holds come before all others.
+ * Sorts holds by their start, newest first.
  * @param {PastHold[]} holds
  */
-export const newestFirst = (holds) =>
-	holds.toSorted((a, b) => (b.ended_ms ?? Infinity) - (a.ended_ms ?? Infinity) || b.token - a.token);
+export const newestFirst = (holds) => holds.toSorted((a, b) => b.began_ms - a.began_ms || b.token - a.token);
 
 /**
  * @param {PastHold[]} holds

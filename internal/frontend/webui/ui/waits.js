@@ -36,7 +36,7 @@ export function renderLongestWaits(records) {
 		{ title: 'Waited', numeric: true },
 		{ title: 'Blocked by' },
 		{ title: 'Waiter', wideOnly: true },
-		{ title: 'Started', numeric: true, wideOnly: true },
+		{ title: 'Queued at', numeric: true, wideOnly: true },
 	];
 	const rows = longest.slice(0, maxRows).map(({ name, ms, from, to, entry }) => {
 		const blockers = entry && findBlockers(entry.wait);
