@@ -39,7 +39,8 @@ type scenario struct {
 // A correction is an intentional difference between the CLI of a released version and the current
 // CLI. It rewrites one recorded result of that version to the value that is expected now.
 type correction struct {
-	version string // empty for all versions
+	version  string // empty for all versions
+	scenario string // empty for all scenarios
 	// stepPattern is a regular expression that selects the steps to correct. If it is empty, it
 	// selects every step.
 	stepPattern string
@@ -48,8 +49,8 @@ type correction struct {
 	valuePattern string
 	replacement  string
 	reason       string
-	// byServer is true if the difference comes from the current server instead of the current CLI.
-	byServer bool
+	// By default, a correction applies to the current CLI with any server.
+	needsCurrentServer, anyCLI bool
 }
 
 // zeroID is the text form of an all-zero 16-byte ID.
@@ -105,22 +106,30 @@ var corrections = []correction{
 		reason: "the archive also has the settings of the backup timer and the bootstrap file",
 	},
 	{
-		stepPattern: `^lockd top --once -o json$`, field: "json0.locks[0].granted", byServer: true,
+		stepPattern: `^lockd top --once -o json$`, field: "json0.locks[0].granted",
+		needsCurrentServer: true, anyCLI: true,
 		valuePattern: "^0$", replacement: "1", reason: "top did not count the grant before the first wait",
+	},
+	{
+		scenario: "signals", stepPattern: `^lockd lock job -c "\$HOLD"$`, needsCurrentServer: true,
+		field: "$LOCKD_PREVIOUS_TOKEN", valuePattern: "^0$", replacement: anyIdentifier,
+		reason: "the token of an interrupted run was not recorded",
+	},
+	{
+		scenario: "elect", stepPattern: `^lockd elect scheduler --value one:80 `, needsCurrentServer: true,
+		field: "$LOCKD_PREVIOUS_TOKEN", valuePattern: "^0$", replacement: anyIdentifier,
+		reason: "the token of a failed run was not recorded",
 	},
 }
 
 // applyCorrections returns a copy of a version's transcript with the corrections that apply to a
 // pairing.
-func applyCorrections(t *testing.T, version string, p pairing, results transcript) transcript {
+func (sc scenario) applyCorrections(t *testing.T, version string, p pairing, results transcript) transcript {
 	t.Helper()
 	results = slices.Clone(results)
 	for _, c := range corrections {
-		source := p.cli
-		if c.byServer {
-			source = p.server
-		}
-		if source != currentBuild(t) || cmp.Or(c.version, version) != version {
+		if cmp.Or(c.version, version) != version || cmp.Or(c.scenario, sc.name) != sc.name ||
+			(p.cli != currentBuild(t) && !c.anyCLI) || (p.server != currentBuild(t) && c.needsCurrentServer) {
 			continue
 		}
 		step, pattern := regexp.MustCompile(c.stepPattern), regexp.MustCompile(c.valuePattern)
@@ -229,7 +238,7 @@ func (sc scenario) compare(t *testing.T, releasedBinaries []binary) map[string]t
 		baseline := transcripts[pairing{oldBinary, oldBinary}]
 		baselines[oldBinary.Version] = baseline
 		for _, p := range []pairing{{current, current}, {oldBinary, current}, {current, oldBinary}} {
-			want := applyCorrections(t, oldBinary.Version, p, baseline)
+			want := sc.applyCorrections(t, oldBinary.Version, p, baseline)
 			if diffs := transcripts[p].differences(want); len(diffs) > 0 {
 				t.Errorf("results of %v differ from those of version %s:\n%s",
 					p, oldBinary.Version, strings.Join(diffs, "\n"))
