@@ -288,6 +288,9 @@ func (n *node) awaitReady(ctx context.Context) {
 	}
 	// Wait for the role update, so that /ready succeeds by the time that the callback runs.
 	_ = n.role.WaitTimeout(ctx, n.config.ElectionTimeout, func(s raft.SoftState) bool { return !s.Leader.IsZero() })
+	if n.isSoleVoter(ctx) {
+		n.cluster.AwaitUpgrade(ctx) // A test's first release must not lose its outcome.
+	}
 	if n.config.Ready != nil {
 		n.config.Ready(n.listenAddresses())
 	}

@@ -1,6 +1,7 @@
 package lockd_test
 
 import (
+	"cmp"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -32,6 +33,21 @@ func (sim *simCluster) awaitVersion(version uint64, nodes ...*testcluster.Node) 
 		sim.t.Errorf("timed out: %s has version %d, held back by %q", n.Config.Name, s.ClusterVersion, s.HeldBackBy)
 	}
 	sim.t.FailNow()
+}
+
+// TestSingleNodeIsReadyAtItsNewestVersion checks that the first release on a new node keeps its
+// outcome, which an older cluster version would drop.
+func TestSingleNodeIsReadyAtItsNewestVersion(t *testing.T) {
+	for _, limit := range []uint64{0, locktable.VersionBreak} {
+		withSimCluster(t, func(t *testing.T, sim *simCluster) {
+			n := sim.add(bootstrapExpect(1), func(c *lockd.Config) { c.MaxClusterVersion = limit })
+			n.Start()
+			n.WaitReady()
+			if got, want := sim.status(n).ClusterVersion, cmp.Or(limit, locktable.MaxVersion); got != want {
+				t.Errorf("cluster version = %d, want %d", got, want)
+			}
+		})
+	}
 }
 
 // TestClusterVersionIsRaisedWhenAllSupportIt pins one of three nodes to the first cluster version,

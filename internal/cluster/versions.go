@@ -70,6 +70,20 @@ func (u *upgrader) describeBlockers(ignoredReason error) (blockers []string) {
 	return blockers
 }
 
+// AwaitUpgrade waits until the cluster has its newest version or a member blocks the next one, but
+// no longer than maxUpgradeBackoff.
+func (n *Node) AwaitUpgrade(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, maxUpgradeBackoff)
+	defer cancel()
+	for n.NodeInfo().ClusterVersion < locktable.MaxVersion && len(n.UpgradeBlockers()) == 0 {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(minSoleUpgradeBackoff):
+		}
+	}
+}
+
 // RaiseVersion raises the cluster version whenever all members support a newer one, until ctx is
 // done.
 func (n *Node) RaiseVersion(ctx context.Context) error {
