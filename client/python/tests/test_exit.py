@@ -1,6 +1,7 @@
 """Tests for the end of a process, and for clients that are garbage collected."""
 
 import asyncio
+import contextlib
 import gc
 import os
 import subprocess
@@ -381,18 +382,22 @@ class CloseTest(ClientTest):
 
 class GarbageTest(ClientTest):
     def test_dropped_clients_close_their_threads_and_sockets(self) -> None:
-        def resources() -> tuple[int, int]:
+        def resources() -> set[object]:
             gc.collect()
-            return threading.active_count(), len(os.listdir("/dev/fd"))
+            found: set[object] = set(threading.enumerate())
+            for fd in map(int, os.listdir("/dev/fd")):
+                with contextlib.suppress(OSError):  # the descriptor has been closed since
+                    found.add((fd, os.fstat(fd).st_ino))
+            return found
 
-        before = resources()
+        before = resources()  # it can include threads of the previous test that are about to end
         for _ in range(3):
             with lockd.Client(timeout=TIMEOUT).lock(self.name) as lock:
                 lock.on_lost(print)
             next(lockd.Client(timeout=TIMEOUT).watch(self.name, current=True))
             lockd.Session([NODE], ttl=TIMEOUT)
         del lock
-        wait_until(lambda: resources() == before)
+        wait_until(lambda: resources() <= before)
 
     def test_locks_and_watches_outlive_their_client(self) -> None:
         events = lockd.Client(timeout=TIMEOUT).watch(self.name).__enter__()
