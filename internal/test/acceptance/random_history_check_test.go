@@ -129,7 +129,7 @@ func (c *historyCheck) checkHolds() map[string]unlisted {
 			}
 			n, isCovered := counts[name], c.isCovered(g.end)
 			isMissing := isCovered && listed[client.NamedToken{Name: name, Token: g.token}] == client.EndUnknown &&
-				c.selectsOutcome(g.finalResult().Outcome) && !c.isSuperseded(g, name, lastRuns[name])
+				c.selectsOutcome(g.recordedResult().Outcome) && !c.isSuperseded(g, name, lastRuns[name])
 			c.w.countIf(isCovered, "hold in the coverage")
 			switch {
 			case g.endReason == client.EndReleased && !g.broken && !g.result.Outcome.Unfinished() &&

@@ -37,13 +37,21 @@ func (c *historyCheck) checkWait(r *client.HoldRecord, g *grant) {
 	}
 }
 
+// recordedResult returns the result that the history must report for a hold that has ended.
+func (g *grant) recordedResult() client.Result {
+	if g.isFinished {
+		return client.Result{}
+	}
+	return g.finalResult()
+}
+
 // checkWork checks the result, the work time and the holder's liveness.
 func (c *historyCheck) checkWork(r *client.HoldRecord, g *grant) {
 	hasEnded, wasReleased := r.How != client.EndUnknown, g.releasedAt.index != 0
 	var want client.Result
 	switch {
 	case hasEnded:
-		want = g.finalResult()
+		want = g.recordedResult()
 	case r.Retained && wasReleased:
 		want = g.result
 		if g.isLost && want.Outcome == client.OutcomeUnknown {

@@ -87,6 +87,8 @@ type grant struct {
 	// mayEndSooner is true if a request may have shortened the key or lease.
 	mayEndSooner bool
 	isRetained   bool // The lease was released with a delay.
+	// isFinished is true for a lease that emulates the rest of a minimum hold after finished work.
+	isFinished bool
 	// endedRetained is true if the hold outlasted its holder until it ended.
 	endedRetained bool
 	liveness      client.LivenessState // State of the holder when its session expired.
@@ -264,13 +266,15 @@ func (o *oracle) recordEvent(e *locktable.Event, rev client.Revision) {
 func (o *oracle) recordGrant(e *locktable.Event, host string, at moment) {
 	g := o.grants[e.Token]
 	if g == nil {
+		metadata, _ := wire.DecodeMetadata(e.Metadata)
 		g = &grant{
 			token:       e.Token,
 			host:        host,
 			mode:        e.Mode,
 			limits:      map[string]int{},
 			session:     sessionText(publicID(e.Session)),
-			isCandidate: wire.IsCandidate(e.Metadata),
+			isCandidate: metadata.Candidate,
+			isFinished:  metadata.Finished,
 			start:       at,
 		}
 		o.grants[e.Token] = g
@@ -305,7 +309,7 @@ func (o *oracle) recordEnd(e *locktable.Event, at moment) {
 		return
 	}
 	g.end, g.endedAt, g.endReason = at, time.Now(), e.How
-	g.endedRetained, g.liveness = e.Retained, e.WorkEnd.OrZero().Liveness
+	g.endedRetained, g.liveness = e.Retained || g.isFinished, e.WorkEnd.OrZero().Liveness
 	if e.Broken != nil {
 		g.finalBreakReason = e.Broken.Reason
 	}

@@ -269,6 +269,10 @@ func (o *oracle) recordRunStart(g *grant, name string) {
 
 // recordRunEnd makes a hold that has ended the last run of one of its names.
 func (o *oracle) recordRunEnd(g *grant, name string) {
+	if g.endedAt.Before(g.restoredAt) { // It has ended again, but g describes its end before the restore.
+		delete(o.lastResults, name)
+		return
+	}
 	if g.isUndone {
 		return
 	}
