@@ -192,6 +192,9 @@ func TestOldDataDirectories(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+			if want.History != nil && release.ClusterVersion < locktable.VersionOptions {
+				want.History.addDerivedFields()
+			}
 			dir := filepath.Join(t.TempDir(), "data")
 			unpack(t, archive, dir)
 			checkSnapshot(t, dir, release.ClusterVersion)
@@ -348,9 +351,12 @@ func checkStoredState(t *testing.T, dir string, want storedState, version uint64
 	}
 	for _, l := range want.Locks {
 		for _, h := range l.Holders {
-			if check, err := c.CheckToken(t.Context(), l.Name, h.Token); err != nil ||
-				check.Validity != client.TokenValid {
-				t.Errorf("token %d of %s: got %+v, %v; want valid", h.Token, l.Name, check, err)
+			validity := client.TokenValid
+			if h.Retained != client.EndUnknown {
+				validity = client.TokenFree
+			}
+			if check, err := c.CheckToken(t.Context(), l.Name, h.Token); err != nil || check.Validity != validity {
+				t.Errorf("token %d of %s: got %+v, %v; want %v", h.Token, l.Name, check, err, validity)
 			}
 		}
 	}

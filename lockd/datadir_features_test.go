@@ -31,6 +31,18 @@ type historyRecords struct {
 	WaitSummaries []client.HistorySummary
 }
 
+// addDerivedFields sets the fields that a release without outcomes did not report, and that now
+// follow from its records.
+func (h *historyRecords) addDerivedFields() {
+	for i := range h.Holds {
+		r := &h.Holds[i]
+		r.WaitKnown = r.Waited > 0
+		if r.How == client.EndExpired || r.How == client.EndBroken {
+			r.Result.Outcome = client.OutcomeInterrupted
+		}
+	}
+}
+
 // approximateEpoch tolerates the latency of the query, which the client adds to every time when it
 // converts the ages in the response.
 func approximateEpoch() cmp.Option {

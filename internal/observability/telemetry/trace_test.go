@@ -36,6 +36,7 @@ func TestAcquireIsTracedAcrossNodes(t *testing.T) {
 	cluster := testcluster.Start(t, 3, func(_ int, c *lockd.Config) {
 		c.Memory, c.DataDir, c.TracerProvider = true, "", process("lockd", c.Name)
 	})
+	cluster.WaitUpgraded()
 	leader, followers := roles(t, cluster)
 	a := newWorker(t, "worker-a", process("worker-a", ""), cluster.Addresses(followers[0]).Client)
 	b := newWorker(t, "worker-b", process("worker-b", ""), cluster.Addresses(followers[1]).Client)
@@ -179,7 +180,7 @@ func (s traces) check(t *testing.T, first, second trace.SpanContext, leader, fol
 		t.Fatalf("got wait links %+v, want one link to the holder's trace", wait.Links)
 	}
 	holder := s.find(t, func(c otlptest.Span) bool { return c.ID == wait.Links[0].ID })
-	if holder.Name != "lockd.lock.wait" || holder.Resource["service.name"] != "worker-a" ||
+	if holder.Name != "lockd.lock.hold" || holder.Resource["service.name"] != "worker-a" ||
 		holder.Attributes["lockd.token"] != wait.Links[0].Attributes["lockd.token"] {
 		t.Errorf("got linked span %+v, want the wait of worker-a", holder)
 	}

@@ -25,6 +25,7 @@ var featureScenarios = map[string]string{
 	"Leases of several names":       "lease of several names",
 	"Leases shorter than a second":  "short lease",
 	"Delayed release of a lease":    "delayed release",
+	"Outcome of the work":           "explicit outcome",
 	"Values of locks and leases":    "lease value",
 	"Elections":                     "election",
 	"Priorities":                    "election priorities",
