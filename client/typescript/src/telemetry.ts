@@ -22,6 +22,34 @@ interface TracedSession {
   readonly publicId: string;
 }
 
+// No export may mention an OpenTelemetry type, because applications compile without that package.
+
+/** The span of a request for a lock or lease. Its methods never throw. */
+export interface WaitSpan {
+  /** The trace context in wire format. */
+  readonly trace: Buffer | undefined;
+  /** Records the queue position. It calls `readHolders` only if the span is recording. */
+  queued(ahead: number, readHolders: () => Promise<Blocker[]>): void;
+  /** Records the final response to the request. */
+  answered(session: TracedSession, blockers: Blocker[]): void;
+  granted(grant: Grant): void;
+  failed(error: unknown): void;
+  /** Starts the span of the granted hold. Its parent is the caller's span, or else the wait span. */
+  startHold(token: number, session: TracedSession): HoldSpan | undefined;
+}
+
+/** The span that lasts from a grant until the end of the hold. */
+export interface HoldSpan {
+  /** The trace context in wire format, or undefined if the span is not recorded. */
+  readonly trace: Buffer | undefined;
+  /** Runs a function with this span as the active span. */
+  run<T>(work: () => T): T;
+  /** Notes the end of the hold without running application code. `end` must follow. */
+  stop(reason: LockdError, pendingBreak: LockdError | undefined): void;
+  /** Records the hold and runs the span processors. Only the first call has an effect. */
+  end(result: Result | undefined): void;
+}
+
 interface Instruments {
   provider: otel.MeterProvider;
   wait: otel.Histogram;
@@ -50,7 +78,7 @@ export class Telemetry {
 
   startWait(names: readonly string[], mode: Mode): WaitSpan | undefined {
     const api = this.#api;
-    return api && isolated(() => new WaitSpan({ api, metrics: () => this.#metrics(api) }, names, mode));
+    return api && isolated(() => new RecordedWait({ api, metrics: () => this.#metrics(api) }, names, mode));
   }
 
   /**
@@ -72,9 +100,7 @@ export class Telemetry {
   }
 }
 
-/** The span of a request for a lock or lease. Its methods never throw. */
-export class WaitSpan {
-  /** The trace context in wire format. */
+class RecordedWait implements WaitSpan {
   readonly trace: Buffer | undefined;
   readonly #recorder: Recorder;
   readonly #startTime = performance.now();
@@ -96,7 +122,6 @@ export class WaitSpan {
     this.trace = encodeTrace(api, this.#span);
   }
 
-  /** Records the queue position. It calls `readHolders` only if the span is recording. */
   queued(ahead: number, readHolders: () => Promise<Blocker[]>): void {
     const record = async (): Promise<void> => {
       if (!this.#span.isRecording()) return;
@@ -106,7 +131,6 @@ export class WaitSpan {
     callLater(() => record().catch(ignore));
   }
 
-  /** Records the final response to the request. */
   answered(session: TracedSession, blockers: Blocker[]): void {
     this.#session = session;
     this.#blockers = blockers;
@@ -124,7 +148,6 @@ export class WaitSpan {
     else this.#end("error", (span) => span.setStatus({ code, message: messageOf(error) }));
   }
 
-  /** Starts the span of the granted hold. Its parent is the caller's span, or else the wait span. */
   startHold(token: number, session: TracedSession): HoldSpan | undefined {
     const { trace, context } = this.#recorder.api;
     return isolated(() => {
@@ -133,7 +156,7 @@ export class WaitSpan {
       const parent = hasCaller ? context.active() : trace.setSpan(context.active(), this.#span);
       const span = trace.getTracer(SCOPE).startSpan("lockd.lock.hold", { attributes: this.#attributes }, parent);
       if (span.isRecording()) span.setAttributes(grantAttributes(token, session));
-      return new HoldSpan(this.#recorder, span);
+      return new RecordedHold(this.#recorder, span);
     });
   }
 
@@ -154,9 +177,7 @@ export class WaitSpan {
   }
 }
 
-/** The span that lasts from a grant until the end of the hold. */
-export class HoldSpan {
-  /** The trace context in wire format, or undefined if the span is not recorded. */
+class RecordedHold implements HoldSpan {
   readonly trace: Buffer | undefined;
   readonly #recorder: Recorder;
   readonly #startTime = performance.now();
@@ -170,18 +191,15 @@ export class HoldSpan {
     this.trace = span.isRecording() ? encodeTrace(recorder.api, span) : undefined;
   }
 
-  /** Runs a function with this span as the active span. */
   run<T>(work: () => T): T {
     const { trace, context } = this.#recorder.api;
     return context.with(trace.setSpan(context.active(), this.#span), work);
   }
 
-  /** Notes the end of the hold without running application code. `end` must follow. */
   stop(reason: LockdError, pendingBreak: LockdError | undefined): void {
     this.#stopped = { time: performance.now(), reason, pendingBreak };
   }
 
-  /** Records the hold and runs the span processors. Only the first call has an effect. */
   end(result: Result | undefined): void {
     if (!this.#stopped) return;
     const { time, reason, pendingBreak } = this.#stopped;
