@@ -122,9 +122,11 @@ func TestFinishedMinimumHoldIsNotInterrupted(t *testing.T) {
 			}
 			time.Sleep(2 * time.Minute)
 		}
-		q := client.HistoryQuery{Outcomes: []client.Outcome{client.OutcomeInterrupted}}
-		if holds := mustGet[client.History](t)(c.QueryHistory(t.Context(), q)).Holds; len(holds) != 1 {
-			t.Errorf("got the interrupted holds %+v, want only the failed run", holds)
+		for _, latest := range []bool{false, true} {
+			q := client.HistoryQuery{Outcomes: []client.Outcome{client.OutcomeInterrupted}, Latest: latest}
+			if holds := mustGet[client.History](t)(c.QueryHistory(t.Context(), q)).Holds; len(holds) != 1 {
+				t.Errorf("Latest %t: got the interrupted holds %+v, want only the failed run", latest, holds)
+			}
 		}
 	}, func(_ int, c *lockd.Config) { c.MaxClusterVersion = 4 })
 }

@@ -123,6 +123,12 @@ func (q *historySearch) storeQuery() historystore.Query {
 		sq.Until = q.now.Add(-q.req.UntilAgo)
 	}
 	sq.Outcomes, sq.Latest = q.outcomes(), q.req.Latest
+	if len(sq.Outcomes) > 0 {
+		sq.Exclude = func(r *historystore.Record) bool { // A finished lease expires without an outcome.
+			m, _ := wire.DecodeMetadata(r.Metadata)
+			return m.Finished
+		}
+	}
 	for _, reason := range q.req.EndReasons {
 		if reason <= uint16(locktable.Forgotten) {
 			sq.EndReasons = append(sq.EndReasons, locktable.EndReason(reason))

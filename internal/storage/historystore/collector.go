@@ -84,7 +84,7 @@ func (c *collector) addFrames(frames []frame) (coverage []span) {
 		for isValid && d.next(&raw) {
 			if c.matches(&raw) {
 				var r *Record
-				if r, isValid = raw.decode(); isValid {
+				if r, isValid = raw.decode(); isValid && (c.query.Exclude == nil || !c.query.Exclude(r)) {
 					c.lists[r.Kind].add(r, c.limit)
 				}
 			}

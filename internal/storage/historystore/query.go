@@ -41,6 +41,9 @@ type Query struct {
 	// Visible, if not nil, reports whether the caller may see a lock. It is called on another
 	// goroutine, possibly after a canceled query has returned.
 	Visible func(name string) bool
+	// Exclude, if not nil, reports whether to omit a record that matches the other fields. It is
+	// called like Visible.
+	Exclude func(*Record) bool
 	// Limit is the maximum length of each list in the result. The records that ended last are kept.
 	Limit int
 }

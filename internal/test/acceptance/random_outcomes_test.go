@@ -24,7 +24,6 @@ type work struct {
 	// releasedAt is the time of the release that ended the work. It is zero if there was none.
 	releasedAt moment
 	receivedAt time.Time // Time at which a node received that release, if it has an outcome.
-	isUndone   bool      // A Cancel ended the hold.
 	// allowed lists the reports that the holder may have sent. If mustReport is false, the client
 	// library may also have released the hold without one.
 	allowed    []report
@@ -183,8 +182,8 @@ func (o *oracle) recordRequest(command locktable.Command, reply locktable.Reply)
 			g.isReentered = true
 		}
 	case *locktable.Cancel:
-		if reply.Code == locktable.Granted && g != nil && g.endedAt.IsZero() {
-			g.isUndone = true
+		if reply.Code == locktable.Granted { // The same entry may have made the grant.
+			o.undoneToken = reply.Token
 		}
 	case *locktable.Release:
 		o.recordRelease(g, c.Options)
@@ -273,7 +272,7 @@ func (o *oracle) recordRunEnd(g *grant, name string) {
 		delete(o.lastResults, name)
 		return
 	}
-	if g.isUndone {
+	if g.token == o.undoneToken {
 		return
 	}
 	r := g.finalResult()
