@@ -16,9 +16,10 @@ func (g *grant) queueTime() time.Duration {
 }
 
 // checkDuration checks a duration that the history reports. Cluster time stops while there is no
-// leader, so it is only a lower bound.
-func (c *historyCheck) checkDuration(kind string, r *client.HoldRecord, got time.Duration, from, to moment) {
-	shortest, longest := to.clock-from.clock, c.clock.bounds(to, 0).To.Sub(c.clock.bounds(from, 0).From)
+// leader, so it is only a lower bound. The upper bound uses the lag of cluster time at measured.
+func (c *historyCheck) checkDuration(kind string, r *client.HoldRecord, got time.Duration, from, to, measured moment) {
+	end := c.clock.bounds(measured, 0).To.Add(to.clock - measured.clock)
+	shortest, longest := to.clock-from.clock, end.Sub(c.clock.bounds(from, 0).From)
 	if got+roundingSlack < shortest || got > max(longest, shortest+roundingSlack) {
 		c.fail("history "+kind, r.Name, "the %s of token %d of %s took %v, want %v to %v",
 			kind, r.Token, r.Name, got, shortest, longest)
@@ -30,7 +31,7 @@ func (c *historyCheck) checkDuration(kind string, r *client.HoldRecord, got time
 func (c *historyCheck) checkWait(r *client.HoldRecord, g *grant) {
 	if g.queuedAt.index != 0 && r.WaitKnown {
 		c.w.count("recorded wait")
-		c.checkDuration("wait", r, r.Waited, g.queuedAt, g.start)
+		c.checkDuration("wait", r, r.Waited, g.queuedAt, g.start, g.start)
 	} else if r.Waited != 0 {
 		c.fail("history wait", r.Name, "token %d of %s waited %v (known %t), but the log has %v",
 			r.Token, r.Name, r.Waited, r.WaitKnown, g.queueTime())
@@ -68,7 +69,12 @@ func (c *historyCheck) checkWork(r *client.HoldRecord, g *grant) {
 	}
 	if r.Retained && wasReleased && !c.w.useOldVersion {
 		c.w.count("recorded work time")
-		c.checkDuration("work", r, r.Worked, g.start, g.releasedAt)
+		// The release has no event, so a node may measure the lag of cluster time only at the end.
+		measured := g.releasedAt
+		if hasEnded {
+			measured = g.end
+		}
+		c.checkDuration("work", r, r.Worked, g.startedAt, g.releasedAt, measured)
 	}
 	c.w.countIf(r.Result.HasExitCode, "recorded exit code")
 	c.w.countIf(r.Liveness != client.LivenessUnknown, "expired holder: "+r.Liveness.String())

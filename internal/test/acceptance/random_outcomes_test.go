@@ -21,6 +21,9 @@ type report struct {
 // work describes the work under a grant according to the log.
 type work struct {
 	report
+	// startedAt is the time of the entry with the grant. The grant itself can have the earlier time
+	// of the expiry that freed the lock.
+	startedAt moment
 	// releasedAt is the time of the release that ended the work. It is zero if there was none.
 	releasedAt moment
 	receivedAt time.Time // Time at which a node received that release, if it has an outcome.
@@ -272,7 +275,11 @@ func (o *oracle) recordRunEnd(g *grant, name string) {
 		delete(o.lastResults, name)
 		return
 	}
-	if g.token == o.undoneToken {
+	// The entry of a Cancel can end the hold by a deadline first. A break is then ambiguous.
+	if g.token == o.undoneToken && g.endReason != client.EndExpired {
+		if g.broken {
+			delete(o.lastResults, name)
+		}
 		return
 	}
 	r := g.finalResult()
