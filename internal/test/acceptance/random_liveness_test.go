@@ -120,9 +120,13 @@ func (w *workload) checkHealthyClient(ctx context.Context) {
 }
 
 // checkSilentClient stalls the connections of the actor, which holds name. It checks that the actor
-// is no longer reported as connected shortly before its session expires.
+// is no longer reported as connected shortly before its session expires. The session then expires,
+// with or without a connection, so that the final history has both kinds of expired holder.
 func (a *actor) checkSilentClient(ctx context.Context, name string) {
 	a.trace("fault: stalled connections at %s", a.host)
+	if a.seed.newRand("silent client").IntN(2) == 0 {
+		a.cluster.Net.Reset(a.host)
+	}
 	a.eachNode(func(node string) { a.cluster.Net.Cut(node, a.host) })
 	defer a.eachNode(func(node string) { a.cluster.Net.Heal(node, a.host) })
 	pause(ctx, a.ttl*3/4)
@@ -132,6 +136,7 @@ func (a *actor) checkSilentClient(ctx context.Context, name string) {
 	if len(info.Holders) > 0 && info.Holders[0].Liveness.State == client.LivenessConnected {
 		a.fail("liveness", name, "the silent holder of %s has the liveness %+v", name, info.Holders[0].Liveness)
 	}
+	pause(ctx, a.ttl)
 }
 
 // describeUnconnected describes a read that does not report the only holder of name as connected.
