@@ -13,7 +13,8 @@ import (
 )
 
 // A BrokenError reports that an operator forcibly ended (broke) a hold; see [Client.Break]. It
-// matches [ErrBroken] and [ErrLockLost].
+// matches [ErrBroken] and [ErrLockLost]. Below cluster version 5, its fields can be empty for a
+// lock with [AtLeast].
 type BrokenError struct {
 	// By is the self-reported name of the operator who broke the hold.
 	By string
