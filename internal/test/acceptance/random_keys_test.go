@@ -52,11 +52,18 @@ func (a *actor) useKeys(ctx context.Context) {
 			return
 		}
 	}
-	if a.rand.IntN(2) == 0 {
+	if a.rand.IntN(4) > 0 {
 		// Keys are too short-lived for other actors to pick them often by chance.
 		other := a.fork()
 		other.appHost, other.preferredName = oneOf(a.rand, a.hosts...), u.keyNames[0]
-		oneOf(a.rand, other.deleteForeignHold, other.breakHold)(ctx)
+		other.deleteForeignHold(ctx)
+		if a.rand.IntN(3) > 0 {
+			other.breakHold(ctx)
+			name := other.preferredName
+			_ = other.do(ctx, "get", access.See, []string{name}, func(ctx context.Context) error {
+				return other.get(ctx, name)
+			})
+		}
 	}
 	for range a.rand.IntN(4) {
 		pause(ctx, randomDuration(a.rand, min(u.ttl, 300*time.Millisecond)))

@@ -56,24 +56,24 @@ func (q listing) matchesName(name string) bool {
 	return strings.HasPrefix(name, q.prefix) && strings.Contains(name, strings.ToLower(q.search))
 }
 
-// list searches for locks and checks the result.
+// list searches for locks with the Go client and the HTTP API, and checks the results.
 func (a *actor) list(ctx context.Context) {
 	q := listing{prefix: a.pickPrefix(), search: oneOf(a.rand, "", "", "x", "/X", "SEM")}
 	if a.rand.IntN(4) == 0 {
 		q.heldBy = oneOf(a.rand, a.hosts...).host
 	}
-	action, fetch := "listing", a.fetchListing
-	if a.rand.IntN(3) == 0 {
-		action, fetch = "HTTP listing", a.fetchHTTPListing
+	listWith := func(action string, fetch func(context.Context, listing) ([]listedLock, error)) {
+		a.doPrefixQuery(ctx, action, q.prefix, func(ctx context.Context) error {
+			start := time.Now()
+			locks, err := fetch(ctx, q)
+			if err == nil {
+				a.checkListing(q, start, locks)
+			}
+			return err
+		})
 	}
-	a.doPrefixQuery(ctx, action, q.prefix, func(ctx context.Context) error {
-		start := time.Now()
-		locks, err := fetch(ctx, q)
-		if err == nil {
-			a.checkListing(q, start, locks)
-		}
-		return err
-	})
+	listWith("listing", a.fetchListing)
+	listWith("HTTP listing", a.fetchHTTPListing)
 }
 
 func (a *actor) fetchListing(ctx context.Context, q listing) (locks []listedLock, err error) {

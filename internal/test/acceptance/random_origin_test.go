@@ -67,8 +67,8 @@ func (o *oracle) checkBreakError(c *claim, err error) {
 		return
 	}
 	op := operator{broken.By, broken.Account, broken.Reason}
-	// An emulated minimum hold can learn of a break from a rejected renewal. The protocol allows the
-	// details to be missing then, as they are on a node that lags behind.
+	// An emulated minimum hold can learn of a break from a rejected renewal. The protocol allows
+	// the details to be missing then, as they are on a node that lags behind.
 	if o.w.useOldVersion && c.minHold > 0 && op == (operator{}) && o.grants[c.token].broken {
 		return
 	}
