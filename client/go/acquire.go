@@ -174,7 +174,7 @@ func (c *Client) acquireWithOwner(ctx context.Context, req *acquireRequest, owne
 			wire.Metadata{Identity: req.session.cfg.Identity, Trace: msg.Trace, Candidate: isCandidate})
 	}
 	call := newCall(req.op, msg.Names[0])
-	call.callerCtx, call.acquire, call.hooks = callerCtx, msg, req.hooks
+	call.callerCtx, call.acquire, call.hooks, call.reentersToken = callerCtx, msg, req.hooks, req.reentersToken
 	call.externalLeaseID = isLease && hasExternalLeaseID(ctx)
 	call.metered = c.telemetry.hold.Enabled(ctx)
 	op := clientcore.Op{

@@ -41,6 +41,7 @@ type pendingCall struct {
 	// releaseOptions are sent with the release of the hold that an acquire call has produced.
 	releaseOptions []wire.Option
 	hooks          *holdHooks // acquire only
+	reentersToken  uint64     // see acquireRequest
 
 	// The caller computes these fields, because a step must not call into a context or a meter.
 	externalLeaseID bool // see hasExternalLeaseID

@@ -204,6 +204,10 @@ func (d *driver) recordAttempt(now time.Duration, r clientcore.Request) {
 	if call.instance != d.instance {
 		call.instance, call.seq, call.firstSent = d.instance, r.Seq, now+d.suspended
 		call.wasQueued, call.outstandingAttempts = false, 0
+		// A re-entry can extend the enclosing hold even if it gets no response.
+		if call.reentersToken != 0 && call.acquire.MinHold > 0 {
+			call.instance.lastMinHoldToken = max(call.instance.lastMinHoldToken, call.reentersToken)
+		}
 	}
 	call.outstandingAttempts++
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
 // TestLockAtLeast checks that the lock stays unavailable for the minimum hold time, even if the
@@ -59,6 +60,27 @@ func TestLockAtLeast(t *testing.T) {
 		checkDelay("holder exited", timeUntilFree(start), 50*time.Second)
 		if _, err := b.TryLockAtLeast(ctx, "a", 0); !errors.Is(err, client.ErrInvalid) {
 			t.Errorf("TryLockAtLeast with a zero duration: got %v, want ErrInvalid", err)
+		}
+	})
+}
+
+// TestLostReentryKeepsEnclosingHold loses the session while a re-entry with a minimum hold time is
+// unanswered. The cleanup of that request must not release the enclosing hold, because work may
+// still be running under it during the lock-delay.
+func TestLostReentryKeepsEnclosingHold(t *testing.T) {
+	withCluster(t, 1, func(t *testing.T, env *testEnv) {
+		c, p := env.newProxiedClient("a")
+		outer := mustLock(t, c, "x", client.LockDelay(time.Minute))
+		p.drop(wire.TypeReply)
+		go func() { _, _ = c.Lock(outer.Context(), "x", client.Reentrant(), client.AtLeast(time.Hour)) }()
+		time.Sleep(time.Second)
+		env.partition("a")
+		time.Sleep(2 * client.DefaultTTL)
+		p.withMutex(func() { p.onResponse = nil })
+		env.heal("a")
+		time.Sleep(client.DefaultTTL)
+		if _, err := env.newClient("b").TryLock(t.Context(), "x"); !errors.Is(err, client.ErrNotAcquired) {
+			t.Errorf("TryLock during the lock-delay: got %v, want ErrNotAcquired", err)
 		}
 	})
 }

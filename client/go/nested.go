@@ -56,6 +56,7 @@ func (c *Client) reenter(ctx context.Context, req *acquireRequest, ancestor *Loc
 	}
 	try := *req
 	try.msg.Wait = 0 // re-entry never waits
+	try.reentersToken = ancestor.token
 	r = c.acquireWithOwner(ctx, &try, ancestor.owner)
 	if r.err == nil && r.outcome.Code == wire.Reentered && r.lock.token != ancestor.token {
 		// The enclosing hold has ended. Another nested request then acquired a new hold with the

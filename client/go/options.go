@@ -168,6 +168,8 @@ type acquireRequest struct {
 	session    *Session
 	onQueued   func(QueueInfo)
 	hooks      *holdHooks
+
+	reentersToken uint64 // token of the enclosing hold if the request is a re-entry
 }
 
 // holdHooks configures how a hold or a queued request reacts to breaks, handovers and

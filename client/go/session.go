@@ -93,8 +93,8 @@ type sessionInstance struct {
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 
-	// lastMinHoldToken is the highest token received for a request with a minimum hold time. It is
-	// guarded by the driver's mutex.
+	// lastMinHoldToken is the highest token received for a hold that may have a minimum hold time.
+	// It is guarded by the driver's mutex.
 	lastMinHoldToken uint64
 
 	// openTrace is the span of the NewSession call. It is nil for an instance that the session

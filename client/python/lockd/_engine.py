@@ -219,6 +219,8 @@ class Engine:
             return None
         if not request.reentrant or request.mode != ancestor.mode or len(ancestor.names) > 1:
             raise error_for_code(wire.ALREADY_HELD, f"{', '.join(request.names)}: already held")
+        if request.min_hold:  # it can apply to the ancestor even if the request gets no response
+            session.keep_min_hold(ancestor)
         # The ancestor's hold can end while the request is in flight.
         with contextlib.suppress(NotAcquired, Deadlock):
             grant = await self.acquire_in_session(session, dataclasses.replace(request, owner=ancestor.owner, wait=0))

@@ -212,6 +212,10 @@ class SessionState:
         self._window.acknowledge(seq, wait_ended=request.wait != 0)
         return self._accept_grant(request, check_outcome(", ".join(request.names), reply), call.first_sent)
 
+    def keep_min_hold(self, grant: Grant) -> None:
+        """Record that a caller has received the grant, so that no cleanup ends its minimum hold."""
+        self._last_min_hold_token = max(self._last_min_hold_token, grant.token)
+
     def _accept_grant(self, request: Request, outcome: Outcome, sent: int) -> Grant:
         if request.lease_ttl:
             return lease_grant(request.names, outcome, request.lease, sent, request.lease_ttl)
@@ -221,7 +225,7 @@ class SessionState:
             same_hold = (other for other in (*request.ancestors, *self.grants) if other.token == grant.token)
             grant.has_lock_delay |= any(other.has_lock_delay for other in same_hold)
         if request.min_hold:
-            self._last_min_hold_token = max(self._last_min_hold_token, grant.token)
+            self.keep_min_hold(grant)
             if outcome.code == wire.GRANTED:  # a re-entry shares the minimum hold of its ancestor
                 grant.retained_lease = retained_lease(self.ref, grant.token)
         if grace := self._revocations.find(grant.token, self.grants):

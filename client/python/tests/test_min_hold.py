@@ -22,7 +22,7 @@ class MinHoldTest(ClientTest):
 
         def intercept(transport: Transport, conn: Connection, kind: int, fields: wire.Fields) -> None:
             outcome = decode_reply(fields).outcome if kind == wire.REPLY else None
-            if not lost and outcome and outcome.code == wire.GRANTED and transport.listener:
+            if not lost and outcome and outcome.code in (wire.GRANTED, wire.REENTERED) and transport.listener:
                 lost.append(outcome.token)
                 transport.listener.end("lost")
             handle_response(transport, conn, kind, fields)
@@ -45,6 +45,13 @@ class MinHoldTest(ClientTest):
         with self.lose_first_grant():
             self.assertEqual(self.client.lock(self.name, slots=3, at_least=600, wait=0).slot, 2)
         self.assertRaises(lockd.NotAcquired, self.other.lock, self.name, slots=3, wait=0)
+
+    def test_cleanup_of_a_reentry_keeps_the_enclosing_hold(self) -> None:
+        outer = self.client.lock(self.name)
+        with self.lose_first_grant(), self.assertRaises(lockd.Error):
+            self.client.lock(self.name, parent=outer, reentrant=True, at_least=600, wait=0)
+        self.client.close()
+        self.assertRaises(lockd.NotAcquired, self.other.lock, self.name, wait=0)
 
     def test_grant_for_an_interrupted_caller_is_not_retained(self) -> None:
         grant, worker = self.client.lock(self.name, at_least=600)._grant, self.client._worker

@@ -121,6 +121,8 @@ export class Acquisition {
     const { hold, owner } = ancestor;
     if (!this.#options.reentrant || owner.mode !== this.#params.mode || hold.names.length > 1)
       throw this.#alreadyHeldError();
+    // The minimum hold time can apply to the ancestor even if the request gets no response.
+    if (this.#params.minHold) session.lastMinHoldToken = Math.max(session.lastMinHoldToken, hold.token);
     // The ancestor's hold can end while the request is in flight.
     try {
       const grant = await this.#sendAcquire(session, { owner: owner.id, noWait: true }, signal);

@@ -47,6 +47,17 @@ test("a grant that is lost with its session is released, but a received grant is
   assert.deepEqual(tokens, [received.token, retried?.token]);
 });
 
+test("the cleanup of a lost re-entry does not release the enclosing hold", async (t) => {
+  await using client = new Client({ ttl: TTL });
+  await using other = new Client({ ttl: TTL });
+  const parent = await client.lock(t.name);
+  loseNextGrant(t);
+  await assert.rejects(client.tryLock(t.name, { atLeast, parent, reentrant: true }), { code: "lost" });
+  await client.close(); // waits for the cleanup
+  const tokens = (await other.get(t.name))?.holders.map(({ token }) => token);
+  assert.deepEqual(tokens, [parent.token]);
+});
+
 test("a grant that arrives as the call is aborted leaves the lock free", async (t) => {
   await using client = new Client({ ttl: TTL });
   await using other = new Client({ ttl: TTL });
