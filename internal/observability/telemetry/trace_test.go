@@ -182,7 +182,7 @@ func (s traces) check(t *testing.T, first, second trace.SpanContext, leader, fol
 	holder := s.find(t, func(c otlptest.Span) bool { return c.ID == wait.Links[0].ID })
 	if holder.Name != "lockd.lock.hold" || holder.Resource["service.name"] != "worker-a" ||
 		holder.Attributes["lockd.token"] != wait.Links[0].Attributes["lockd.token"] {
-		t.Errorf("got linked span %+v, want the wait of worker-a", holder)
+		t.Errorf("got linked span %+v, want the hold of worker-a", holder)
 	}
 	for _, span := range s {
 		if span.Parent != "" && !slices.ContainsFunc(s,
