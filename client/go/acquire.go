@@ -124,6 +124,8 @@ func (req *acquireRequest) validate(c *Client) error {
 		return fmt.Errorf("%w: LockDelay %v is negative", ErrInvalid, req.msg.Delay)
 	case req.hasMinHold && req.op == opLease:
 		return fmt.Errorf("%w: AtLeast does not apply to a lease", ErrInvalid)
+	case req.inBackground && req.op == opLease:
+		return fmt.Errorf("%w: BackgroundRelease does not apply to a lease", ErrInvalid)
 	case req.hasMinHold && (req.msg.MinHold <= 0 || req.msg.MinHold > locktypes.MinHoldLimit):
 		return fmt.Errorf("%w: AtLeast(%v) must be positive and at most %v",
 			ErrInvalid, req.msg.MinHold, locktypes.MinHoldLimit)
@@ -177,19 +179,10 @@ func (c *Client) acquireWithOwner(ctx context.Context, req *acquireRequest, owne
 	call.callerCtx, call.acquire, call.hooks, call.reentersToken = callerCtx, msg, req.hooks, req.reentersToken
 	call.externalLeaseID = isLease && hasExternalLeaseID(ctx)
 	call.metered = c.telemetry.hold.Enabled(ctx)
-	op := clientcore.Op{
-		Kind: clientcore.OpAcquire, Body: call, Lease: isLease, Retained: req.hasMinHold && !isLease,
-		HasLockDelay: msg.Delay > 0,
-	}
-	switch msg.Wait {
-	case 0:
-		op.Kind = clientcore.OpTry
-	case wire.Forever:
-	default:
-		op.Wait = msg.Wait
-	}
+	call.inBackground = req.inBackground && req.reentersToken == 0
 	stopObserving := c.observeQueue(ctx, req, call, span)
-	r := req.session.do(ctx, call, op)
+	call = c.acquireInOrder(ctx, req, call)
+	r := &call.result
 	r.waitTrace = msg.Trace
 	hasHooks := req.onQueued != nil || msg.Trace != nil || call.metered
 	leaseWasValid := hasHooks && isLease && c.clock.now() < r.firstSent+leaseValidity(msg.LeaseTTL)
@@ -209,6 +202,23 @@ func (c *Client) acquireWithOwner(ctx context.Context, req *acquireRequest, owne
 		}
 	}
 	return r
+}
+
+// coreOp returns the operation that performs req as the given call.
+func (req *acquireRequest) coreOp(call *pendingCall) clientcore.Op {
+	msg, isLease := &req.msg, req.msg.LeaseTTL > 0
+	op := clientcore.Op{
+		Kind: clientcore.OpAcquire, Body: call, Lease: isLease, Retained: req.hasMinHold && !isLease,
+		HasLockDelay: msg.Delay > 0,
+	}
+	switch msg.Wait {
+	case 0:
+		op.Kind = clientcore.OpTry
+	case wire.Forever:
+	default:
+		op.Wait = msg.Wait
+	}
+	return op
 }
 
 // observeQueue reports the request's queue position and the current holders to the OnQueued

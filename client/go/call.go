@@ -47,6 +47,8 @@ type pendingCall struct {
 	externalLeaseID bool // see hasExternalLeaseID
 	metered         bool // the duration of the hold is to be recorded
 
+	inBackground bool // the call is a release that nobody waits for, or acquires a hold with such a release
+
 	id       clientcore.CallID // 0 until the call is started
 	sent     bool              // the request was sent at least once
 	finished bool              // result is set
@@ -99,6 +101,14 @@ func newCall(op, name string) *pendingCall {
 	return &pendingCall{op: op, name: name, done: make(chan struct{})}
 }
 
+// repeat returns a new call for the same caller as the acquire call c.
+func (c *pendingCall) repeat(msg *wire.Acquire) *pendingCall {
+	next := newCall(c.op, c.name)
+	next.acquire, next.queued, next.callerCtx, next.hooks = msg, c.queued, c.callerCtx, c.hooks
+	next.metered, next.inBackground = c.metered, c.inBackground
+	return next
+}
+
 // finish delivers the result to the caller. Only the first call has an effect.
 func (c *pendingCall) finish(r result) {
 	if !c.finished {
@@ -132,9 +142,14 @@ func (c *pendingCall) wait(ctx context.Context) bool {
 	}
 }
 
-// do starts a call and waits for its result; see await.
+// do starts a call after the pending background releases, and waits for its result; see await.
 func (s *Session) do(ctx context.Context, call *pendingCall, op clientcore.Op) *result {
-	if err := context.Cause(ctx); err != nil {
+	return s.doAfter(ctx, s.c.releases.mark(), call, op)
+}
+
+// doAfter is like do, but waits only for the background releases up to mark.
+func (s *Session) doAfter(ctx context.Context, mark uint64, call *pendingCall, op clientcore.Op) *result {
+	if err := firstError(context.Cause(ctx), s.c.awaitReleases(ctx, mark)); err != nil {
 		call.fail(&Error{Known: true, Err: err})
 		return &call.result
 	}

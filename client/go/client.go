@@ -24,6 +24,7 @@ type Client struct {
 	pool            connPool
 	leases          leaseHandles
 	unclaimedLeases unclaimedLeases
+	releases        releaseQueue
 	telemetry       *telemetry
 	host            string
 	tasks           *taskGroup // all background goroutines

@@ -470,6 +470,7 @@ func (d *driver) handleFinished(now time.Duration, e clientcore.Finished) {
 		}
 		call.fail(err)
 	}
+	d.logFailedRelease(call)
 }
 
 // failLeaseCall fails a lease request whose session was lost. The lease may have been granted and
@@ -489,23 +490,6 @@ func (d *driver) failLeaseCall(call *pendingCall) {
 	call.finish(
 		result{lostSession: call.instance.ref, err: (&Error{Err: ErrSessionExpired}).withOp(call.op, call.name)},
 	)
-}
-
-// release sends the release of l and finishes the call when the cluster confirms it.
-func (d *driver) release(now time.Duration, call *pendingCall, l *Lock) {
-	if d.holds[l.callID] != l {
-		call.fail(&Error{Known: true, Err: ErrLockLost})
-		return
-	}
-	d.removeHold(l)
-	l.acquireCall.releaseOptions = optionList(l.releaseOptions())
-	id, err := d.core.Release(now, l.callID)
-	if err != nil { // the core has already detected the loss of the session
-		call.fail(&Error{Known: true, Err: ErrSessionExpired})
-		return
-	}
-	call.id = id
-	d.calls[id] = call
 }
 
 // close starts closing the session and ends all of its holds.

@@ -43,12 +43,14 @@ type Lock struct {
 	waitTrace      wire.TraceContext // span of the acquire request; nil if it was not traced
 	metered        bool              // the duration of the hold is to be recorded
 	hasDelay       bool              // the request had a lock-delay
+	inBackground   bool              // Unlock does not wait for the cluster
 
 	interrupted  atomic.Bool                 // cause is set; readable without mu
 	pendingBreak atomic.Pointer[breakNotice] // nil unless a break is pending
 	work         work.Counter                // functions and jobs that Close waits for
 	span         atomic.Pointer[holdSpan]    // nil until startSpan has run, or if the hold is not traced
 	startSpan    sync.Once
+	startRelease sync.Once
 
 	mu     sync.Mutex // guards the fields below
 	cause  error      // returned by Err
@@ -96,6 +98,7 @@ func newLock(s *Session, call *pendingCall, out *wire.Outcome) *Lock {
 		waitTrace:      call.acquire.Trace,
 		metered:        call.metered,
 		hasDelay:       call.acquire.Delay > 0,
+		inBackground:   call.inBackground,
 	}
 }
 
@@ -343,80 +346,6 @@ func (l *Lock) Behind() int { return l.numWaiters }
 
 // Session returns the session that owns the lock.
 func (l *Lock) Session() *Session { return l.session }
-
-// Unlock releases the lock, and reports the result that [Lock.SetResult] has set. The hold ends
-// locally as soon as Unlock is called, even if it fails. It is safe to call Unlock more than once.
-//
-// Unlock blocks until the cluster confirms the release. If ctx is canceled first, it returns an
-// error and the release continues in the background.
-//
-// An error that matches [ErrLockLost] means that the hold had already ended. If the Known field of
-// that [Error] is false, the session was lost before the release was confirmed, and the lock may
-// stay unavailable until the session expires.
-func (l *Lock) Unlock(ctx context.Context) error {
-	alreadyDone := ctx.Err() != nil
-	call := l.unlock()
-	ctx, cancel := l.session.c.releaseContext(ctx, alreadyDone)
-	defer cancel()
-	if !call.wait(ctx) {
-		return &Error{Op: opUnlock, Name: l.Name(), Err: context.Cause(ctx)}
-	}
-	if errors.Is(call.result.err, ErrSessionExpired) {
-		l.session.awaitLossReport(ctx)
-	}
-	return alsoMatch(call.result.err, ErrNotHeld, ErrLockLost)
-}
-
-// unlock starts the release on its first call, and returns the call that tracks it.
-func (l *Lock) unlock() *pendingCall {
-	call, created := l.getOrCreateUnlockCall()
-	if !created {
-		return call
-	}
-	err := l.Err()
-	if l.endUnrecorded(ErrReleased) && l.isRecorded() {
-		// The exporter runs after the release is sent, so that it cannot keep the lock unavailable.
-		defer l.session.c.telemetry.recordHold(l, ErrReleased, time.Now())
-	}
-	switch {
-	case errors.Is(err, ErrReleased): // released by closing the session
-		call.finish(result{})
-	case err != nil:
-		call.fail(&Error{Known: true, Err: err})
-		if errors.Is(err, ErrBroken) { // free the lock before the grace period ends
-			l.sendRelease(newCall(opUnlock, l.Name()))
-		}
-	default:
-		l.sendRelease(call)
-	}
-	return call
-}
-
-// sendRelease releases a hold that has ended locally, and reports the result to call.
-func (l *Lock) sendRelease(call *pendingCall) {
-	if l.leased != nil {
-		l.leased.unlock(call)
-		return
-	}
-	now, ok := l.session.driver.beginStep()
-	if !ok {
-		call.finish(result{}) // closing the session released the lock
-		return
-	}
-	l.session.driver.release(now, call, l)
-	l.session.driver.endStep(now)
-}
-
-// getOrCreateUnlockCall returns the pendingCall that tracks the release of the hold, and reports
-// whether it had to be created.
-func (l *Lock) getOrCreateUnlockCall() (call *pendingCall, created bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.unlockCall == nil {
-		l.unlockCall, created = newCall(opUnlock, l.Name()), true
-	}
-	return l.unlockCall, created
-}
 
 // SetValue replaces the value attached to the hold. Other clients can read it with [Client.Get].
 // The maximum size is 64 KiB.

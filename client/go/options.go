@@ -38,6 +38,16 @@ func Reentrant() Option { return func(req *acquireRequest) { req.msg.Reentrant =
 // one minute.
 func LockDelay(d time.Duration) Option { return func(req *acquireRequest) { req.msg.Delay = d } }
 
+// BackgroundRelease makes [Lock.Unlock] return without waiting for the cluster, which saves a round
+// trip. The hold still ends at once for the caller, but another process can find the lock held
+// until the release arrives. A release that fails is logged as a warning.
+//
+// The client's later calls, except lease renewals, behave as if the release had taken effect first.
+// [Client.Close] waits for it, so call Close before the program exits.
+//
+// The release of a re-entry still blocks. The option cannot be used with a lease.
+func BackgroundRelease() Option { return func(req *acquireRequest) { req.inBackground = true } }
+
 // Value attaches v to the hold. Other clients can read it with [Client.Get]. The maximum size is 64
 // KiB.
 func Value(v []byte) Option { return func(req *acquireRequest) { req.msg.Value = v } }
@@ -169,6 +179,7 @@ type acquireRequest struct {
 	onQueued   func(QueueInfo)
 	hooks      *holdHooks
 
+	inBackground  bool   // the BackgroundRelease option was used
 	reentersToken uint64 // token of the enclosing hold if the request is a re-entry
 }
 

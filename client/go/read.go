@@ -181,6 +181,9 @@ func (c *Client) invokeNode(
 	defer cancel()
 	ctx, cancelTimeout := context.WithTimeoutCause(ctx, c.cfg.RequestTimeout, errTimeout)
 	defer cancelTimeout()
+	if err := c.awaitReleases(ctx, c.releases.mark()); err != nil {
+		return nil, (&Error{Known: true, Err: err}).withOp(op, endpoint)
+	}
 	l, err := c.dir.open(withSessionless(ctx), endpoint, false, nil)
 	if err != nil {
 		return nil, asUnavailable(err).withOp(op, endpoint)

@@ -254,7 +254,11 @@ type rpc struct {
 func (c *Client) invoke(ctx context.Context, req *rpc) (wire.Message, error) {
 	ctx, cancel := c.cancelOnClose(ctx)
 	defer cancel()
-	if err := context.Cause(ctx); err != nil {
+	err := context.Cause(ctx)
+	if err == nil && req.op != opRenew { // a delayed renewal could lose its lease
+		err = c.awaitReleases(ctx, c.releases.mark())
+	}
+	if err != nil {
 		return nil, (&Error{Known: true, Err: err}).withOp(req.op, req.name)
 	}
 	for {

@@ -216,6 +216,9 @@ func (c *Client) Watch(ctx context.Context, name string, opts ...WatchOption) it
 // run watches until ctx is canceled, yield returns false, or the cluster rejects the watch
 // permanently.
 func (w *watcher) run(ctx context.Context) error {
+	if err := w.c.awaitReleases(ctx, w.c.releases.mark()); err != nil {
+		return (&Error{Known: true, Err: err}).withOp(opWatch, w.request.Name)
+	}
 	excluded := make(map[uint64]error) // nodes that rejected the watch, with their errors
 	for attempt := 0; ; attempt++ {
 		l, err := w.c.dir.connectToFollower(ctx, excluded, w.c.cfg.RequestTimeout)

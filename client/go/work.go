@@ -42,9 +42,9 @@ func (l *Lock) endWork(r Result) (lossErr error) {
 	return lossErr
 }
 
-// closeAfterWork ends the holds and calls of s, waits for the functions that run under the holds,
-// and then starts to close the session in the cluster. The wait lasts at most one TTL, which is as
-// long as a function has after any other loss. After an error, the locks are not released.
+// closeAfterWork ends the holds and calls of s, waits for the functions that run under the holds
+// and for background releases, and then starts to close the session in the cluster. Functions get
+// at most one TTL, as after any other loss. After an error, the locks are not released.
 func (s *Session) closeAfterWork(ctx context.Context) error {
 	callers := make(map[*Lock]bool) // a function that passes its own context cannot be waited for
 	for h, ok := ctx.Value(holdKey{}).(holdInfo); ok; h, ok = h.parent.Value(holdKey{}).(holdInfo) {
@@ -56,7 +56,7 @@ func (s *Session) closeAfterWork(ctx context.Context) error {
 		d.close(now)
 	}
 	var running []<-chan struct{}
-	var hasDelay bool
+	var hasDelay, closed bool
 	s.driver.step(func(d *driver, now time.Duration) {
 		d.endHolds()
 		d.instance.cancel(ErrReleased)
@@ -67,27 +67,29 @@ func (s *Session) closeAfterWork(ctx context.Context) error {
 			}
 			hasDelay = hasDelay || l.hasDelay
 		}
-		if len(running) == 0 {
+		if closed = len(running) == 0 && s.c.releases.mark() == 0; closed {
 			closeSession(d, now)
 		} else {
 			d.failCalls(now)
 		}
 	})
-	if len(running) == 0 {
+	if closed {
 		return nil
 	}
-	if err := s.awaitWork(ctx, alreadyDone, running, hasDelay); err != nil {
+	ctx, cancel := s.c.releaseContext(ctx, alreadyDone)
+	defer cancel()
+	if err := s.awaitWork(ctx, running, hasDelay); err != nil {
 		return err
 	}
+	// A Close that overtook a release would discard its result. If ctx ends, the caller reports it.
+	_ = s.c.releases.wait(ctx, s.c.releases.mark())
 	s.driver.step(closeSession)
 	return nil
 }
 
 // awaitWork waits until all channels are closed or one TTL has passed. It fails if ctx ends first,
 // or if the time passes and a release would skip a lock-delay.
-func (s *Session) awaitWork(ctx context.Context, alreadyDone bool, running []<-chan struct{}, hasDelay bool) error {
-	ctx, cancel := s.c.releaseContext(ctx, alreadyDone)
-	defer cancel()
+func (s *Session) awaitWork(ctx context.Context, running []<-chan struct{}, hasDelay bool) error {
 	timeout := time.After(s.cfg.TTL)
 	for _, done := range running {
 		select {

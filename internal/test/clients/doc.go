@@ -29,7 +29,7 @@
 //	           program?, credential?,         This is always the first request.
 //	           ca_file?, cert_file?,
 //	           key_file?, credential_file?,   block installs hooks; see "Blocked application code".
-//	           block?
+//	           block?, prefer?                prefer is leader or learners.
 //	block                                     Makes the hooks block from now on. Responds after an
 //	                                          item event (name) for each hook.
 //	close                                     Closes the client.
@@ -37,8 +37,9 @@
 //	           count?, priority?, value?,     slot is zero-based and checked only with slots.
 //	           parent?, reentrant?,           parent is the request ID of the enclosing lock.
 //	           wait_ms?, at_least_ms?,        wait_ms 0 does not wait; the default is no limit.
-//	           prepare?                       prepare registers a handover callback.
-//	with       name                           Runs a function under the with-lock helper.
+//	           prepare?, background?          prepare registers a handover callback. background
+//	                                          selects the release that does not block.
+//	with       name, background?              Runs a function under the with-lock helper.
 //	finish     of, fail?                      Makes the function of a with, lead or lock request
 //	                                          return. It follows that function's last event.
 //	                                          With fail, the function of a with request fails.

@@ -135,13 +135,26 @@ func (d *driver) next(id int, event string) Response {
 			if !ok {
 				d.fixture.Fatal("driver exited unexpectedly")
 			}
-			d.transcript = append(d.transcript, "← "+line)
-			var resp Response
-			d.fixture.must(json.Unmarshal([]byte(line), &resp))
-			d.unread = append(d.unread, resp)
+			d.receive(line)
 		case <-timeout:
 			d.fixture.Fatalf("timed out after %v waiting for a line with id %d and event %q", stepTimeout, id, event)
 		}
+	}
+}
+
+func (d *driver) receive(line string) {
+	d.fixture.Helper()
+	d.transcript = append(d.transcript, "← "+line)
+	var resp Response
+	d.fixture.must(json.Unmarshal([]byte(line), &resp))
+	d.unread = append(d.unread, resp)
+}
+
+// drain receives the lines that the driver has written so far.
+func (d *driver) drain() {
+	d.fixture.Helper()
+	for len(d.lines) > 0 {
+		d.receive(<-d.lines)
 	}
 }
 

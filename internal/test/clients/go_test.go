@@ -54,6 +54,7 @@ func (d *goDriver) run() {
 		case "connect":
 			config := client.Config{
 				Endpoints:  r.Endpoints,
+				Prefer:     client.Preference(r.Prefer),
 				TTL:        ttl(r),
 				Identity:   r.Identity,
 				Program:    r.Program,
@@ -152,6 +153,9 @@ func (d *goDriver) options(r clients.Request) []client.Option {
 	opts := []client.Option{client.Value([]byte(r.Value)), client.Priority(r.Priority)}
 	if r.Shared {
 		opts = append(opts, client.Shared())
+	}
+	if r.Background {
+		opts = append(opts, client.BackgroundRelease())
 	}
 	if r.Reentrant {
 		opts = append(opts, client.Reentrant())
@@ -273,12 +277,16 @@ func (d *goDriver) holder(ctx context.Context, r clients.Request) (clients.Respo
 }
 
 func (d *goDriver) withLock(ctx context.Context, r clients.Request) error {
+	var opts []client.Option
+	if r.Background {
+		opts = append(opts, client.BackgroundRelease())
+	}
 	return d.client.WithLock(ctx, r.Name, func(_ context.Context, l *client.Lock) error {
 		if d.awaitFinish(r, clients.Response{Event: "entered", Token: l.Token()}) {
 			return errors.New("the work failed")
 		}
 		return nil
-	})
+	}, opts...)
 }
 
 // awaitFinish writes an event for r and then blocks until the finish operation for r.

@@ -27,6 +27,8 @@ type Request struct {
 	After      string   `json:"after,omitempty"`
 	Liveness   bool     `json:"liveness,omitempty"`
 	Block      string   `json:"block,omitempty"`
+	Prefer     string   `json:"prefer,omitempty"`
+	Background bool     `json:"background,omitempty"`
 
 	AtLeastMillis    int64 `json:"at_least_ms,omitempty"`
 	AfterMillis      int64 `json:"after_ms,omitempty"`

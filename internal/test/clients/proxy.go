@@ -31,6 +31,7 @@ type proxy struct {
 
 // A proxyConn is one client connection through the proxy.
 type proxyConn struct {
+	node       int // index of the node that it leads to
 	cancel     context.CancelFunc
 	blackholed atomic.Bool
 }
@@ -68,7 +69,7 @@ func (p *proxy) serve(ctx context.Context, toClient net.Conn, node int) {
 	defer func() { _ = toClient.Close() }()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	c := &proxyConn{cancel: cancel}
+	c := &proxyConn{node: node, cancel: cancel}
 	p.mu.Lock()
 	p.conns = append(p.conns, c)
 	address := p.nodes[node]
