@@ -157,12 +157,12 @@ func validateName(name string) error {
 }
 
 // acquireWithOwner sends the request with the given owner ID and waits for its outcome. The owner
-// ID distinguishes callers within a session. The driver keeps and modifies req.msg, so the caller
+// ID distinguishes callers within a session. The driver keeps and modifies req, so the caller
 // must not use it again.
 func (c *Client) acquireWithOwner(ctx context.Context, req *acquireRequest, owner uint64) *result {
-	callerCtx := ctx
-	ctx, span := c.telemetry.startWait(ctx, req)
+	req.callerCtx = ctx
 	start := c.clock.monotonic()
+	ctx, span := c.telemetry.startWait(ctx, req, start)
 	msg := &req.msg
 	msg.Owner, msg.Trace = owner, encodeTrace(ctx)
 	if token, held := TokenFrom(ctx); held {
@@ -175,16 +175,13 @@ func (c *Client) acquireWithOwner(ctx context.Context, req *acquireRequest, owne
 		msg.Metadata = c.callerMetadata(ctx,
 			wire.Metadata{Identity: req.session.cfg.Identity, Trace: msg.Trace, Candidate: isCandidate})
 	}
-	call := newCall(req.op, msg.Names[0])
-	call.callerCtx, call.acquire, call.hooks, call.reentersToken = callerCtx, msg, req.hooks, req.reentersToken
-	call.externalLeaseID = isLease && hasExternalLeaseID(ctx)
-	call.metered = c.telemetry.hold.Enabled(ctx)
-	call.inBackground = req.inBackground && req.reentersToken == 0
+	req.externalLeaseID, req.metered = isLease && hasExternalLeaseID(ctx), c.telemetry.hold.Enabled(ctx)
+	call := newAcquireCall(req)
 	stopObserving := c.observeQueue(ctx, req, call, span)
-	call = c.acquireInOrder(ctx, req, call)
+	call = c.acquireInOrder(ctx, call)
 	r := &call.result
 	r.waitTrace = msg.Trace
-	hasHooks := req.onQueued != nil || msg.Trace != nil || call.metered
+	hasHooks := req.onQueued != nil || msg.Trace != nil || req.metered
 	leaseWasValid := hasHooks && isLease && c.clock.now() < r.firstSent+leaseValidity(msg.LeaseTTL)
 	linkToBlockers(span, call.blockedBy, stopObserving())
 	c.telemetry.endWait(ctx, span, req, c.clock.monotonic()-start, r)

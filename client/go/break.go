@@ -164,10 +164,10 @@ func (l *Lock) startBreak(cause *BrokenError, until time.Duration) {
 	c := l.session.c
 	cause.Until = c.clock.toTime(until)
 	duplicate := l.pendingBreak.Swap(&breakNotice{cause: cause, until: until}) != nil
-	if l.hooks.orDefault().stopOnBreak {
+	if l.req.hooks.orDefault().stopOnBreak {
 		l.interrupt(cause)
 	}
-	if f := l.hooks.orDefault().onBreak; f != nil && !duplicate {
+	if f := l.req.hooks.orDefault().onBreak; f != nil && !duplicate {
 		c.spawn(func(context.Context) { f(cause) })
 	}
 }

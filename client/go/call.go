@@ -20,50 +20,39 @@ const (
 )
 
 // A pendingCall tracks one session operation until its result is delivered. Once the call is
-// started, all fields except the channels are guarded by the driver's mutex.
+// started, all fields except done and queued are guarded by the driver's mutex.
 type pendingCall struct {
 	op, name string
-	done     chan struct{} // closed when result is set
+	done     completion // complete when result is set
 	result   result
 
 	// queued receives the number of waiters ahead when the request is queued. It has a buffer of
 	// one, or is nil if the position is not needed.
 	queued chan uint64
 
-	// acquire is the request message, or nil if the call does not acquire a hold. The session
-	// header is filled in for each attempt.
-	acquire *wire.Acquire
+	// acquire is the request, or nil if the call does not acquire a hold. The session header of its
+	// message is filled in for each attempt.
+	acquire *acquireRequest
 
 	// buildRequest returns the message for calls other than acquire, release and cancel.
 	buildRequest func(id uint64, r wire.Request) wire.Message
 
-	callerCtx context.Context // the caller's context; acquire only
 	// releaseOptions are sent with the release of the hold that an acquire call has produced.
 	releaseOptions []wire.Option
-	hooks          *holdHooks // acquire only
-	reentersToken  uint64     // see acquireRequest
 
-	// The caller computes these fields, because a step must not call into a context or a meter.
-	externalLeaseID bool // see hasExternalLeaseID
-	metered         bool // the duration of the hold is to be recorded
+	id            clientcore.CallID // 0 until the call is started
+	priorAttempts uint64            // driver.connectAttempts when the call was started
+	lastErr       *Error            // most recent error from a node
+	sent          bool              // the request was sent at least once
+	finished      bool              // result is set
 
-	inBackground bool // the call is a release that nobody waits for, or acquires a hold with such a release
-
-	id       clientcore.CallID // 0 until the call is started
-	sent     bool              // the request was sent at least once
-	finished bool              // result is set
-	lastErr  *Error            // most recent error from a node
-
-	priorAttempts uint64 // driver.connectAttempts when the call was started
-
-	// instance is the session instance in which the call was last sent. The fields below describe
-	// the attempts in that instance.
-	instance *sessionInstance
-
+	// The following fields describe the attempts in instance, which is the session instance in
+	// which the call was last sent.
+	wasQueued           bool  // a node has reported that the request is queued
+	outstandingAttempts int32 // attempts sent and not known to have failed
+	instance            *sessionInstance
 	seq                 uint64
 	firstSent           time.Duration // client time of the first attempt
-	wasQueued           bool          // a node has reported that the request is queued
-	outstandingAttempts int           // attempts sent and not known to have failed
 
 	nominationIndex uint64 // log index of the latest nomination as successor
 
@@ -75,7 +64,7 @@ type pendingCall struct {
 // A result is the outcome of a pendingCall.
 type result struct {
 	lock    *Lock         // nil for a lease
-	outcome *wire.Outcome // set for a grant or an update of keys
+	outcome *wire.Outcome // set for a lease or an update of keys
 
 	// firstSent is the client time at which a lease request was first sent.
 	firstSent time.Duration
@@ -97,23 +86,25 @@ type result struct {
 	cleanupDone <-chan struct{}
 }
 
-func newCall(op, name string) *pendingCall {
-	return &pendingCall{op: op, name: name, done: make(chan struct{})}
+// grant returns the token and the previous hold of a granted lock or lease.
+func (r *result) grant() (token uint64, previous Previous) {
+	if r.lock != nil {
+		return r.lock.token, r.lock.previous
+	}
+	return r.outcome.Token, Previous(r.outcome.PreviousHold)
 }
 
-// repeat returns a new call for the same caller as the acquire call c.
-func (c *pendingCall) repeat(msg *wire.Acquire) *pendingCall {
-	next := newCall(c.op, c.name)
-	next.acquire, next.queued, next.callerCtx, next.hooks = msg, c.queued, c.callerCtx, c.hooks
-	next.metered, next.inBackground = c.metered, c.inBackground
-	return next
+func newCall(op, name string) *pendingCall { return &pendingCall{op: op, name: name} }
+
+func newAcquireCall(req *acquireRequest) *pendingCall {
+	return &pendingCall{op: req.op, name: req.msg.Names[0], acquire: req}
 }
 
 // finish delivers the result to the caller. Only the first call has an effect.
 func (c *pendingCall) finish(r result) {
 	if !c.finished {
 		c.finished, c.result = true, r
-		close(c.done)
+		c.done.complete()
 	}
 }
 
@@ -126,21 +117,6 @@ func (c *pendingCall) noteBlockers(body any) {
 
 // fail finishes the call with an error.
 func (c *pendingCall) fail(e *Error) { c.finish(result{err: e.withOp(c.op, c.name)}) }
-
-// wait blocks until the call finishes or ctx is canceled, and reports whether the call finished.
-func (c *pendingCall) wait(ctx context.Context) bool {
-	canceled := ctx.Done()
-	if canceled == nil {
-		<-c.done
-		return true
-	}
-	select {
-	case <-c.done:
-		return true
-	case <-canceled:
-		return isClosed(c.done)
-	}
-}
 
 // do starts a call after the pending background releases, and waits for its result; see await.
 func (s *Session) do(ctx context.Context, call *pendingCall, op clientcore.Op) *result {
@@ -166,10 +142,10 @@ func (s *Session) doAfter(ctx context.Context, mark uint64, call *pendingCall, o
 // await waits for the result of a call. If ctx is canceled first, it cancels the call. A result
 // that arrives before the cancellation takes effect is still returned.
 func (s *Session) await(ctx context.Context, call *pendingCall) *result {
-	if !call.wait(ctx) {
+	if !s.c.waiters.wait(ctx, &call.done) {
 		cause := context.Cause(ctx)
 		s.driver.step(func(d *driver, now time.Duration) { d.cancelCall(now, call, cause) })
-		<-call.done // a driver that has stopped has already finished the call
+		s.c.waiters.waitUntil(nil, &call.done) // a driver that has stopped has already finished the call
 	}
 	return &call.result
 }

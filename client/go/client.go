@@ -25,6 +25,7 @@ type Client struct {
 	leases          leaseHandles
 	unclaimedLeases unclaimedLeases
 	releases        releaseQueue
+	waiters         waiterPool
 	telemetry       *telemetry
 	host            string
 	tasks           *taskGroup // all background goroutines

@@ -451,7 +451,10 @@ func TestInvalidArguments(t *testing.T) {
 				return errOf(c.Lock(ctx, "a", client.InSession(other.Session())))
 			},
 			"short lease TTL": func() error { return errOf(c.AcquireLease(ctx, "a", time.Microsecond)) },
-			"zero lease TTL":  func() error { return errOf(c.TryLease(ctx, "a", 0)) },
+			"lease with a background release": func() error {
+				return errOf(c.TryLease(ctx, "a", time.Minute, client.BackgroundRelease()))
+			},
+			"zero lease TTL": func() error { return errOf(c.TryLease(ctx, "a", 0)) },
 			"short session TTL": func() error {
 				return errOf(c.NewSession(ctx, client.SessionConfig{TTL: time.Millisecond}))
 			},

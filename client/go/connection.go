@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"math"
 	"math/rand/v2"
 	"sync/atomic"
 	"time"
@@ -47,7 +46,7 @@ type sessionConn struct {
 	cancel        context.CancelFunc
 	link          *link // nil while disconnected
 	lastRequestID uint64
-	pending       map[uint64]clientcore.Message
+	pending       map[uint64]attempt
 	migrateAt     time.Duration // when to look for a preferred node; 0 means never
 	nextLink      *link         // replaces link once no request is in flight
 }
@@ -147,7 +146,7 @@ func (d *driver) handleConnect(now time.Duration, sc *sessionConn, l *link) {
 	if d.conns[sc.id] != sc {
 		return
 	}
-	sc.link, sc.pending, sc.lastRequestID, sc.migrateAt = l, make(map[uint64]clientcore.Message), 0, 0
+	sc.link, sc.pending, sc.lastRequestID, sc.migrateAt = l, make(map[uint64]attempt), 0, 0
 	d.scheduleLearnerProbe(now, sc)
 	d.core.Connected(now, sc.id)
 	d.core.Receive(now, sc.id, clientcore.LeaderStatus{IsLeader: l.welcome.Leader == l.welcome.Node})
@@ -161,65 +160,6 @@ func (d *driver) handleDisconnect(now time.Duration, sc *sessionConn, l *link) {
 	d.core.Disconnected(now, sc.id)
 }
 
-// send queues a message from the core on the given connection. The queue is flushed at the end of
-// the step.
-func (d *driver) send(now time.Duration, connID clientcore.ConnID, msg clientcore.Message) {
-	sc := d.conns[connID]
-	if sc == nil || sc.link == nil {
-		return
-	}
-	sc.lastRequestID++
-	id := sc.lastRequestID
-	if r, ok := msg.(clientcore.Request); ok {
-		d.recordAttempt(now, r)
-	}
-	err := sc.link.out.put(d.toWire(msg, id))
-	// If other requests are in flight, more are likely to follow and can share the write. Requests
-	// that wait in a lock's queue do not count.
-	d.flushes[connID] = pendingFlush{queue: sc.link.out, batch: len(sc.pending) > 0}
-	if err != nil {
-		if formatErr, ok := errors.AsType[*wire.FormatError](err); ok {
-			d.rejectUnencodable(connID, msg, formatErr)
-			return
-		}
-		sc.link.close() // the reader reports the disconnect
-		return
-	}
-	if _, ok := msg.(clientcore.KeepAlive); !ok {
-		sc.pending[id] = msg
-	}
-	if len(sc.pending) > maxPendingRequests {
-		sc.link.close() // the reader reports the disconnect
-	}
-}
-
-// recordAttempt counts an attempt of a call and records when the call was first sent in the current
-// session instance.
-func (d *driver) recordAttempt(now time.Duration, r clientcore.Request) {
-	if r.Op.Kind == clientcore.OpRelease || r.Op.Kind == clientcore.OpCancel {
-		return
-	}
-	call := requestCall(r)
-	call.sent = true
-	if call.instance != d.instance {
-		call.instance, call.seq, call.firstSent = d.instance, r.Seq, now+d.suspended
-		call.wasQueued, call.outstandingAttempts = false, 0
-		// A re-entry can extend the enclosing hold even if it gets no response.
-		if call.reentersToken != 0 && call.acquire.MinHold > 0 {
-			call.instance.lastMinHoldToken = max(call.instance.lastMinHoldToken, call.reentersToken)
-		}
-	}
-	call.outstandingAttempts++
-}
-
-// rejectUnencodable fails a request that cannot be encoded.
-func (d *driver) rejectUnencodable(connID clientcore.ConnID, msg clientcore.Message, err *wire.FormatError) {
-	e := &Error{Code: uint16(wire.Invalid), Known: true, Err: wrapBoth(ErrInvalid, err)}
-	d.deferredSteps = append(d.deferredSteps, func(d *driver, now time.Duration) {
-		d.respond(now, connID, msg, clientcore.Rejected, e, &wire.Reply{}, 0)
-	})
-}
-
 // receive handles a message from a node.
 func (d *driver) receive(now time.Duration, sc *sessionConn, l *link, m wire.Message) {
 	if d.conns[sc.id] != sc || sc.link != l {
@@ -231,6 +171,9 @@ func (d *driver) receive(now time.Duration, sc *sessionConn, l *link, m wire.Mes
 	switch m := m.(type) {
 	case *wire.Reply:
 		d.handleReply(now, sc, m)
+		if !d.core.HasWithheld() {
+			l.reader.Reuse(m) // the next read follows the end of this step
+		}
 	case *wire.Failure:
 		d.handleFailure(now, sc, m)
 	case *wire.Nodes:
@@ -301,131 +244,5 @@ func (d *driver) scheduleLeaderMigration(now time.Duration, sc *sessionConn, n *
 	sc.link.leader, sc.migrateAt = n.Leader, 0
 	if onlyConn := d.conns[1-sc.id] == nil; onlyConn && len(d.c.dir.betterNodes(sc.link.welcome.Node)) > 0 {
 		sc.migrateAt = now + migrationDelay()
-	}
-}
-
-func (d *driver) handleReply(now time.Duration, sc *sessionConn, m *wire.Reply) {
-	request := sc.pending[m.ID]
-	delete(sc.pending, m.ID)
-	code, body := translateOutcome(&m.Outcome, sc.link.endpoint)
-	if m.Outcome.Code == wire.Queued {
-		notifyQueued(request, m.Outcome.WaitersAhead)
-	}
-	d.respond(now, sc.id, request, code, body, m, 0)
-}
-
-func (d *driver) handleFailure(now time.Duration, sc *sessionConn, m *wire.Failure) {
-	request := sc.pending[m.ID]
-	delete(sc.pending, m.ID)
-	code, err := translateFailure(request, m, sc.link.endpoint)
-	recordLastError(request, err)
-	code = d.resolveFailure(request, code, err)
-	if _, ok := request.(clientcore.OpenRequest); ok {
-		d.connectErr = err // reported to callers that time out before the session opens
-		if err.isClusterFull() {
-			d.deferredSteps = append(d.deferredSteps,
-				func(d *driver, now time.Duration) { d.handleConnectError(now, math.MaxUint64, err, err) })
-		}
-	}
-	d.respond(now, sc.id, request, code, err, &wire.Reply{}, m.RetryAfter)
-}
-
-// fromWire converts an event or a keepalive response for the core. It returns nil if the core does
-// not need the message.
-func (d *driver) fromWire(sc *sessionConn, m wire.Message) clientcore.Message {
-	switch m := m.(type) {
-	case *wire.KeepAliveResponse:
-		return clientcore.KeepAliveResponse{
-			Ref:         m.Session,
-			Number:      m.Number,
-			Code:        keepAliveCodes[m.Result],
-			ClusterTime: m.Clock,
-			Cycle:       m.Cycle,
-			MayPostpone: m.MayPostpone,
-		}
-	case *wire.WaitOver:
-		if isLease := m.Outcome.Deadline != 0; isLease {
-			sc.markQueued(m)
-		}
-		code, body := translateOutcome(&m.Outcome, sc.link.endpoint)
-		return clientcore.Response{
-			Ref: m.Session, Seq: m.Seq, Code: code, Token: m.Outcome.Token, ClusterTime: m.Clock, Body: body,
-		}
-	case *wire.Revoked:
-		d.c.leases.handleRevoked(m)
-		return clientcore.Revoked{
-			Ref:         m.Session,
-			Token:       m.Token,
-			Pending:     m.Pending,
-			Grace:       m.Grace,
-			ClusterTime: m.Clock,
-			Body:        m,
-		}
-	case *wire.Nominated:
-		d.handleNominated(m)
-	case *wire.SuccessorReady:
-		d.handleSuccessorReady(m)
-	case *wire.SessionEnded:
-		return clientcore.Response{Ref: m.Session, Code: clientcore.SessionUnknown, ClusterTime: m.Clock}
-	case *wire.NoQuorum:
-		return clientcore.NoQuorum{}
-	}
-	return nil
-}
-
-// resolveFailure returns the code to pass to the core for a failure response. A failure applies to
-// only one attempt, and another attempt of the same request may still take effect.
-//
-// If an acquire is rejected while another attempt is outstanding, the call fails immediately with
-// an unknown outcome and is canceled in the cluster. There is one exception: a request that is
-// already queued keeps waiting if its retry is rejected because the cluster is full.
-func (d *driver) resolveFailure(request clientcore.Message, code clientcore.Code, e *Error) clientcore.Code {
-	r, ok := request.(clientcore.Request)
-	if !ok || r.Op.Kind == clientcore.OpRelease || r.Op.Kind == clientcore.OpCancel ||
-		publicID(r.Ref) != d.instance.id {
-		return code
-	}
-	call := requestCall(r)
-	if e.Known { // this attempt had no effect
-		call.outstandingAttempts--
-	}
-	switch keepWaiting := call.wasQueued && e.isClusterFull(); {
-	case code != clientcore.Rejected || call.outstandingAttempts == 0:
-		return code
-	case keepWaiting:
-		return clientcore.Retry
-	}
-	e.Known = false
-	if r.Op.Kind == clientcore.OpOther {
-		return code // there is no grant to cancel
-	}
-	d.deferredSteps = append(d.deferredSteps, func(d *driver, now time.Duration) {
-		call.fail(e)
-		d.abandon(now, call)
-	})
-	return clientcore.Retry
-}
-
-// markQueued records that the request whose wait m ends was queued, in case m has overtaken the
-// response that reports this. The lease is then renewed, which subscribes to its revocation.
-func (sc *sessionConn) markQueued(m *wire.WaitOver) {
-	for _, request := range sc.pending {
-		if r, ok := request.(clientcore.Request); ok && r.Op.Lease && r.Ref == m.Session && r.Seq == m.Seq {
-			requestCall(r).wasQueued = true
-		}
-	}
-}
-
-// notifyQueued passes the queue position of a request to its caller.
-func notifyQueued(request clientcore.Message, ahead uint64) {
-	r, ok := request.(clientcore.Request)
-	if !ok {
-		return
-	}
-	call := requestCall(r)
-	call.wasQueued, call.lastErr = true, nil
-	select {
-	case call.queued <- ahead:
-	default:
 	}
 }

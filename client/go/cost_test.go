@@ -39,7 +39,7 @@ func serveGrants(conn net.Conn) {
 // TestLockAllocations limits the allocations of a lock and unlock. The count includes the
 // allocations of serveGrants.
 func TestLockAllocations(t *testing.T) {
-	const maxAllocations = 28
+	const maxAllocations = 16
 	synctest.Test(t, func(t *testing.T) {
 		var nodes sync.WaitGroup
 		defer nodes.Wait()

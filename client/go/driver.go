@@ -40,6 +40,7 @@ type driver struct {
 
 	calls       map[clientcore.CallID]*pendingCall
 	holds       map[clientcore.CallID]*Lock
+	releases    map[clientcore.CallID]*release
 	leasedLocks map[*Lock]struct{} // locks that are backed by a lease
 
 	// successorReady has a channel for each pending HandOver, keyed by token. The channel has a
@@ -92,6 +93,7 @@ func newDriver(s *Session) (*driver, error) {
 		metadata:       s.c.metadata(wire.Metadata{Identity: s.cfg.Identity}),
 		calls:          make(map[clientcore.CallID]*pendingCall),
 		holds:          make(map[clientcore.CallID]*Lock),
+		releases:       make(map[clientcore.CallID]*release),
 		successorReady: make(map[uint64]chan struct{}),
 		leasedLocks:    make(map[*Lock]struct{}),
 		timer:          time.NewTimer(time.Hour),
@@ -214,6 +216,9 @@ func (d *driver) shutdown() {
 	for _, call := range d.openWaiters {
 		call.fail(asError(reason))
 	}
+	for _, r := range d.releases {
+		r.fail(asError(reason))
+	}
 	d.endHolds()
 	clear(d.holds)
 	d.s.end(reason)
@@ -235,7 +240,9 @@ func (d *driver) sortedCalls() []*pendingCall {
 func (d *driver) applyEffect(now time.Duration, e clientcore.Effect) {
 	switch e := e.(type) {
 	case clientcore.Send:
-		d.send(now, e.Conn, e.Message)
+		d.send(e.Conn, e.Message)
+	case *clientcore.SendRequest:
+		d.sendRequest(now, e.Conn, &e.Request)
 	case clientcore.Dial:
 		d.openConn(e.Conn)
 	case clientcore.HangUp:
@@ -251,7 +258,11 @@ func (d *driver) applyEffect(now time.Duration, e clientcore.Effect) {
 	case clientcore.Acquired:
 		d.handleAcquired(now, e)
 	case clientcore.Finished:
-		d.handleFinished(now, e)
+		if r := d.releases[e.Call]; r != nil {
+			d.handleReleased(r, e)
+		} else {
+			d.handleFinished(now, e)
+		}
 	case clientcore.Breaking:
 		if l := d.holds[e.Call]; l != nil {
 			l.startBreak(newBrokenError(e.Body), e.Until+d.suspended)
@@ -394,44 +405,44 @@ func (d *driver) handleAcquired(now time.Duration, e clientcore.Acquired) {
 	if !ok {
 		panic(fmt.Sprintf("client: %q was granted without an outcome", call.name))
 	}
-	call.noteBlockers(out)
+	call.noteBlockers(out) // out is valid only during this step
 	// A node that runs an older version of lockd ignores SlotCount and grants a single slot.
-	countIgnored := call.acquire.SlotCount > 1 && out.Slot == 0
+	countIgnored := call.acquire.msg.SlotCount > 1 && out.Slot == 0
 	if countIgnored {
 		call.fail(&Error{Code: uint16(wire.Unsupported), Known: true, Err: ErrUnsupported})
 	}
-	if call.acquire.LeaseTTL > 0 {
-		ref := LeaseRef{Name: call.name, ID: LeaseID(call.acquire.Lease), Token: out.Token}
+	if call.acquire.msg.LeaseTTL > 0 {
+		ref := LeaseRef{Name: call.name, ID: LeaseID(call.acquire.msg.Lease), Token: out.Token}
 		switch {
-		case call.externalLeaseID:
+		case call.acquire.externalLeaseID:
 		case call.finished:
-			d.c.releaseInBackground(ref, wire.Ref{}, call.acquire.LeaseTTL)
+			d.c.releaseInBackground(ref, wire.Ref{}, call.acquire.msg.LeaseTTL)
 		default:
-			d.c.unclaimedLeases.add(unclaimedLease{ref: ref, ttl: call.acquire.LeaseTTL})
+			d.c.unclaimedLeases.add(unclaimedLease{ref: ref, ttl: call.acquire.msg.LeaseTTL})
 		}
-		call.finish(result{outcome: out, firstSent: call.firstSent, wasQueued: call.wasQueued})
+		call.finish(result{outcome: new(*out), firstSent: call.firstSent, wasQueued: call.wasQueued})
 		return
 	}
 	if countIgnored {
 		_, _ = d.core.Release(now, e.Call) // cannot fail for a new grant
 		return
 	}
-	if call.acquire.MinHold > 0 {
+	if call.acquire.msg.MinHold > 0 {
 		call.instance.lastMinHoldToken = max(call.instance.lastMinHoldToken, out.Token)
 	}
 	l := newLock(d.s, call, out)
 	d.holds[e.Call] = l
 	if e.Revoked { // the caller must not see the lock before the revocation is applied
 		d.deferredSteps = append(d.deferredSteps, func(*driver, time.Duration) {
-			call.finish(result{lock: l, outcome: out})
+			call.finish(result{lock: l})
 		})
 		return
 	}
-	call.finish(result{lock: l, outcome: out})
+	call.finish(result{lock: l})
 }
 
 // removeHold stops tracking l.
-func (d *driver) removeHold(l *Lock) { delete(d.holds, l.callID) }
+func (d *driver) removeHold(l *Lock) { delete(d.holds, l.acquireCall.id) }
 
 // handleFinished delivers the result of a call that did not produce a grant. A TryLock whose
 // session was lost is retried in the next session instance, which is safe because any grant to the
@@ -441,7 +452,7 @@ func (d *driver) handleFinished(now time.Duration, e clientcore.Finished) {
 	if call == nil {
 		return
 	}
-	if e.Code == clientcore.SessionLost && call.sent && call.acquire != nil && call.acquire.LeaseTTL > 0 {
+	if e.Code == clientcore.SessionLost && call.sent && call.acquire != nil && call.acquire.msg.LeaseTTL > 0 {
 		d.failLeaseCall(call)
 	}
 	delete(d.calls, e.Call)
@@ -449,19 +460,16 @@ func (d *driver) handleFinished(now time.Duration, e clientcore.Finished) {
 	switch {
 	case e.Code == clientcore.Done && call.op == opUpdateKeys:
 		out, _ := e.Body.(*wire.Outcome)
-		call.finish(result{outcome: out})
-	case e.Code == clientcore.Done, e.Code == clientcore.SessionLost && call.op == opUnlock && d.closing:
-		call.finish(result{}) // closing the session also completes an unlock
-	case e.Code == clientcore.SessionLost && call.op == opUnlock:
-		// The lock may stay unavailable until the session expires in the cluster.
-		call.fail(&Error{Err: ErrSessionExpired})
+		call.finish(result{outcome: new(*out)})
+	case e.Code == clientcore.Done:
+		call.finish(result{})
 	case e.Code == clientcore.SessionLost && call.op == opUpdateKeys && call.sent && d.closing:
 		call.fail(&Error{Err: ErrClosed}) // a key outlives the session
-	case e.Code == clientcore.SessionLost && call.acquire != nil && call.acquire.MinHold > 0:
+	case e.Code == clientcore.SessionLost && call.acquire != nil && call.acquire.msg.MinHold > 0:
 		d.failMinHoldCall(call)
 	case e.Code == clientcore.SessionLost && (d.closing || d.rejection != nil):
 		d.rejectCall(call, nil)
-	case e.Code == clientcore.SessionLost && !call.finished && call.acquire != nil && call.acquire.LeaseTTL == 0:
+	case e.Code == clientcore.SessionLost && !call.finished && call.acquire != nil && call.acquire.msg.LeaseTTL == 0:
 		d.startCall(now, call, clientcore.Op{Kind: clientcore.OpTry, Body: call})
 	default:
 		err := callError(e.Code, e.Body)
@@ -470,23 +478,22 @@ func (d *driver) handleFinished(now time.Duration, e clientcore.Finished) {
 		}
 		call.fail(err)
 	}
-	d.logFailedRelease(call)
 }
 
 // failLeaseCall fails a lease request whose session was lost. The lease may have been granted and
 // would outlive the session. If the caller is still waiting, the lease is recorded so that the
 // caller can look it up. Otherwise it is released.
 func (d *driver) failLeaseCall(call *pendingCall) {
-	if call.externalLeaseID {
+	if call.acquire.externalLeaseID {
 		call.fail(&Error{Err: ErrSessionExpired})
 		return
 	}
-	ref := LeaseRef{Name: call.name, ID: LeaseID(call.acquire.Lease)}
+	ref := LeaseRef{Name: call.name, ID: LeaseID(call.acquire.msg.Lease)}
 	if call.finished || d.closing {
-		d.c.releaseInBackground(ref, call.instance.ref, call.acquire.LeaseTTL)
+		d.c.releaseInBackground(ref, call.instance.ref, call.acquire.msg.LeaseTTL)
 		return
 	}
-	d.c.unclaimedLeases.add(unclaimedLease{ref: ref, sessionRef: call.instance.ref, ttl: call.acquire.LeaseTTL})
+	d.c.unclaimedLeases.add(unclaimedLease{ref: ref, sessionRef: call.instance.ref, ttl: call.acquire.msg.LeaseTTL})
 	call.finish(
 		result{lostSession: call.instance.ref, err: (&Error{Err: ErrSessionExpired}).withOp(call.op, call.name)},
 	)
@@ -536,21 +543,4 @@ func (d *driver) handleConnectError(now time.Duration, attempt uint64, err error
 		call.fail(rejection)
 	}
 	d.openWaiters = nil
-}
-
-// recordLastError stores a node's error in the pending call that sent msg.
-func recordLastError(msg clientcore.Message, e *Error) {
-	if r, ok := msg.(clientcore.Request); ok {
-		requestCall(r).lastErr = e
-	}
-}
-
-// requestCall returns the call that r belongs to. For a release or a cancellation, it returns the
-// original acquire call.
-func requestCall(r clientcore.Request) *pendingCall {
-	call, ok := r.Op.Body.(*pendingCall)
-	if !ok {
-		panic(fmt.Sprintf("client: request %d has no call", r.Seq))
-	}
-	return call
 }

@@ -35,7 +35,7 @@ func (l *Lock) Nominate(ctx context.Context, to Waiter) error {
 	}
 	// The cluster searches only the queue of the name in the request.
 	var err error
-	for _, name := range l.names {
+	for _, name := range l.req.msg.Names {
 		if err = l.nominate(ctx, name, to); err == nil || asError(err).Code != uint16(wire.Gone) {
 			break
 		}
@@ -93,10 +93,10 @@ func (d *driver) handleNominated(m *wire.Nominated) {
 		}
 		call.nominationIndex = m.Index
 		d.c.spawn(func(ctx context.Context) {
-			if f := call.hooks.orDefault().prepare; f != nil {
+			if f := call.acquire.hooks.orDefault().prepare; f != nil {
 				ctx, cancel := context.WithCancel(ctx)
 				defer cancel()
-				stop := context.AfterFunc(call.callerCtx, cancel)
+				stop := context.AfterFunc(call.acquire.callerCtx, cancel)
 				defer stop()
 				f(ctx)
 			}

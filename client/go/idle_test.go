@@ -82,3 +82,33 @@ func TestListenerSeesNoJeopardyAfterLostKeepAlive(t *testing.T) {
 		<-s.confirmed
 	})
 }
+
+// TestWithheldGrantsKeepTheirOutcomes lets two grants overtake the confirmation that they wait for.
+func TestWithheldGrantsKeepTheirOutcomes(t *testing.T) {
+	withCluster(t, 1, func(t *testing.T, env *testEnv) {
+		s := newIdleSession(t, env)
+		time.Sleep(5 * time.Second)
+		var delayed []wire.Message
+		replies := 0
+		s.proxy.withMutex(func() {
+			s.proxy.onResponse = func(m wire.Message) []wire.Message {
+				if m.Type() == wire.TypeKeepAliveResponse {
+					delayed = append(delayed, m)
+					return nil
+				}
+				if replies++; replies < 2 {
+					return []wire.Message{m}
+				}
+				s.proxy.onResponse = nil
+				return append([]wire.Message{m}, delayed...)
+			}
+		})
+		first := make(chan *client.Lock)
+		go func() { first <- mustLock(t, s.client, "a", client.InSession(s.Session)) }()
+		time.Sleep(50 * time.Millisecond)
+		second := mustLock(t, s.client, "b", client.InSession(s.Session))
+		if a, b := (<-first).Token(), second.Token(); a >= b {
+			t.Errorf("got tokens %d and %d, want them to increase", a, b)
+		}
+	})
+}

@@ -55,11 +55,10 @@ func (c *Client) lockWithLease(ctx context.Context, req *acquireRequest) (*Lock,
 	if err := lease.shortenValidity(ctx, initialTTL, ttl); err != nil {
 		return nil, abandon(err)
 	}
+	req.callerCtx, req.metered, req.msg.Trace, req.inBackground = ctx, metered, lease.waitTrace, false
 	l := &Lock{
-		session: s, names: req.msg.Names, mode: req.msg.Mode, token: lease.Token(), floor: lease.Floor(),
-		previous: lease.previous, slot: lease.slot, priority: req.priority, numWaiters: lease.numWaiters,
-		grantedAt: time.Now(), callerCtx: ctx, hooks: req.hooks, waitTrace: lease.waitTrace,
-		metered: metered, hasDelay: req.msg.Delay > 0,
+		session: s, req: req, token: lease.Token(), floor: lease.Floor(), previous: lease.previous,
+		slot: lease.slot, numWaiters: lease.numWaiters, grantedAt: time.Now(),
 	}
 	if l.previous.How == EndExpired && c.hadFinished(ctx, req.msg.Names[0], l.previous.Token) {
 		l.previous = Previous{}
@@ -167,17 +166,17 @@ func (ll *leasedLock) endCause() error {
 	return err
 }
 
-// unlock releases the lease in the background and reports the result to call. The lock must already
+// unlock releases the lease in the background and reports the result to r. The lock must already
 // have ended locally.
-func (ll *leasedLock) unlock(call *pendingCall) {
+func (ll *leasedLock) unlock(r *release) {
 	started := ll.lease.c.spawn(func(ctx context.Context) {
 		ctx, cancel := context.WithTimeout(asCleanup(ctx), backgroundReleaseTimeout)
 		defer cancel()
 		<-ll.stopped
-		call.finish(result{err: ll.releaseAfterMinHold(ctx)})
+		r.finish(ll.releaseAfterMinHold(ctx))
 	})
 	if !started {
-		call.finish(result{})
+		r.finish(nil)
 	}
 }
 

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/lockd/lockd/internal/clientcore"
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
@@ -24,9 +23,9 @@ func (d *driver) rejectIgnoredOptions(now time.Duration, sc *sessionConn, m wire
 	}
 	var option string
 	switch {
-	case call.acquire.SlotCount > 1:
+	case call.acquire.msg.SlotCount > 1:
 		option = "SlotCount"
-	case call.acquire.Priority > 0:
+	case call.acquire.msg.Priority > 0:
 		option = "Priority"
 	default:
 		return
@@ -43,9 +42,7 @@ func (d *driver) rejectIgnoredOptions(now time.Duration, sc *sessionConn, m wire
 func (d *driver) callForResponse(sc *sessionConn, m wire.Message) (*pendingCall, wire.Code) {
 	switch m := m.(type) {
 	case *wire.Reply:
-		if r, ok := sc.pending[m.ID].(clientcore.Request); ok {
-			return requestCall(r), m.Outcome.Code
-		}
+		return sc.pending[m.ID].call, m.Outcome.Code
 	case *wire.WaitOver:
 		for _, call := range d.calls {
 			if call.seq == m.Seq && call.instance == d.instance && publicID(m.Session) == d.instance.id {

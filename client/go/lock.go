@@ -21,29 +21,19 @@ import (
 // for concurrent use by multiple goroutines.
 type Lock struct {
 	session     *Session
+	req         *acquireRequest
 	instance    *sessionInstance // nil if leased is set
 	leased      *leasedLock      // nil unless the lock is implemented with a lease
-	callID      clientcore.CallID
-	acquireCall *pendingCall // nil if leased is set
-	seq         uint64       // sequence number of the acquire request
+	acquireCall *pendingCall     // nil if leased is set
 
-	names          []string
-	mode           locktypes.Mode
 	token          uint64
 	floor          uint64
 	previous       Previous
 	previousResult Result
 	slot           int
-	priority       int
 	numWaiters     int // queue length after the grant
 	grantedAt      time.Time
-	owner          uint64          // distinguishes callers within the session
-	callerCtx      context.Context // context of the acquire call, used for its values
-	hooks          *holdHooks
-	waitTrace      wire.TraceContext // span of the acquire request; nil if it was not traced
-	metered        bool              // the duration of the hold is to be recorded
-	hasDelay       bool              // the request had a lock-delay
-	inBackground   bool              // Unlock does not wait for the cluster
+	isReentry      bool
 
 	interrupted  atomic.Bool                 // cause is set; readable without mu
 	pendingBreak atomic.Pointer[breakNotice] // nil unless a break is pending
@@ -51,19 +41,20 @@ type Lock struct {
 	span         atomic.Pointer[holdSpan]    // nil until startSpan has run, or if the hold is not traced
 	startSpan    sync.Once
 	startRelease sync.Once
+	release      release // started by the first call to Unlock
 
 	mu     sync.Mutex // guards the fields below
 	cause  error      // returned by Err
 	closed bool       // the hold ended because its session was closed
 	// holdEnded is set when the hold ends. With StopOnBreak, cause is set earlier, at the start of
 	// the grace period.
-	holdEnded  bool
-	until      time.Duration // final validity deadline, in client time
-	ctx        *holdContext  // created by the first call to Context
-	cancel     context.CancelCauseFunc
-	unlockCall *pendingCall // created by the first call to Unlock
-	result     Result       // reported by the release
-	forfeited  bool         // the release ends the hold as expired
+	holdEnded bool
+	unlocked  bool          // Unlock was called
+	forfeited bool          // the release ends the hold as expired
+	until     time.Duration // final validity deadline, in client time
+	ctx       *holdContext  // created by the first call to Context
+	cancel    context.CancelCauseFunc
+	result    Result // reported by the release
 }
 
 // Previous describes the previous hold of a lock: the one that ended most recently before the
@@ -78,27 +69,17 @@ type Previous struct {
 func newLock(s *Session, call *pendingCall, out *wire.Outcome) *Lock {
 	return &Lock{
 		session:        s,
+		req:            call.acquire,
 		instance:       call.instance,
-		callID:         call.id,
 		acquireCall:    call,
-		seq:            call.seq,
-		names:          call.acquire.Names,
 		token:          out.Token,
 		floor:          out.Floor,
 		previous:       Previous(out.PreviousHold),
 		previousResult: out.PreviousResult,
 		slot:           int(out.Slot) - 1,
-		priority:       int(call.acquire.Priority),
 		numWaiters:     int(out.WaitersBehind),
 		grantedAt:      time.Now(),
-		mode:           call.acquire.Mode,
-		owner:          call.acquire.Owner,
-		callerCtx:      call.callerCtx,
-		hooks:          call.hooks,
-		waitTrace:      call.acquire.Trace,
-		metered:        call.metered,
-		hasDelay:       call.acquire.Delay > 0,
-		inBackground:   call.inBackground,
+		isReentry:      out.Code == wire.Reentered,
 	}
 }
 
@@ -142,10 +123,10 @@ func (c *holdContext) Err() error {
 }
 
 // Name returns the name of the lock. For [Client.LockAll], it returns the first name.
-func (l *Lock) Name() string { return l.names[0] }
+func (l *Lock) Name() string { return l.req.msg.Names[0] }
 
 // Names returns the names of all locks in the hold.
-func (l *Lock) Names() []string { return slices.Clone(l.names) }
+func (l *Lock) Names() []string { return slices.Clone(l.req.msg.Names) }
 
 // Token returns the fencing token. Tokens increase monotonically with every grant in the cluster.
 func (l *Lock) Token() uint64 { return l.token }
@@ -172,7 +153,7 @@ func (l *Lock) Context() context.Context {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.ctx == nil {
-		ctx := holdInfo{token: l.token, lock: l}.attach(l.callerCtx)
+		ctx := holdInfo{token: l.token, lock: l}.attach(l.req.callerCtx)
 		if span := l.span.Load(); span != nil && span.isParent {
 			ctx = trace.ContextWithSpan(ctx, span.Span)
 		}
@@ -235,7 +216,7 @@ func (l *Lock) lossCause() error {
 	case l.closed:
 		return wrapBoth(ErrLockLost, ErrClosed)
 	// Unlock was not called, so the lock's lease was released through another Lease handle.
-	case l.unlockCall == nil:
+	case !l.unlocked:
 		return wrapBoth(ErrLockLost, ErrReleased)
 	}
 	return nil

@@ -46,7 +46,7 @@ func hasExternalLeaseID(ctx context.Context) bool {
 // abandon cancels a call in the cluster after its caller has already received a result. It does
 // nothing if the core has finished the call.
 func (d *driver) abandon(now time.Duration, call *pendingCall) {
-	if call.externalLeaseID {
+	if call.acquire != nil && call.acquire.externalLeaseID {
 		// Do not send a cancellation. If it arrived after the grant, it would release a lease that
 		// other requests may be using. The call has a dedicated session, so close that session to
 		// end the wait.

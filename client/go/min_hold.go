@@ -93,7 +93,7 @@ func (d *driver) failMinHoldCall(call *pendingCall) {
 	var cleanupDone <-chan struct{}
 	if call.sent {
 		sessionRef, lastReceived := call.instance.ref, call.instance.lastMinHoldToken
-		cleanupDone = d.c.startCleanup(call.acquire.MinHold,
+		cleanupDone = d.c.startCleanup(call.acquire.msg.MinHold,
 			func(ctx context.Context) { d.c.releaseRetained(ctx, sessionRef, call.name, lastReceived) })
 	}
 	if d.closing || d.rejection != nil {

@@ -20,10 +20,10 @@ func ancestorHolding(ctx context.Context, req *acquireRequest) *Lock {
 	requested := func(name string) bool { return slices.Contains(req.msg.Names, name) }
 	for h, ok := ctx.Value(holdKey{}).(holdInfo); ok; h, ok = h.parent.Value(holdKey{}).(holdInfo) {
 		l := h.lock
-		if l == nil || l.session != req.session || l.mode == ModeSlot {
+		if l == nil || l.session != req.session || l.req.msg.Mode == ModeSlot {
 			continue
 		}
-		if slices.ContainsFunc(l.names, requested) && l.isHeld() {
+		if slices.ContainsFunc(l.req.msg.Names, requested) && l.isHeld() {
 			return l
 		}
 	}
@@ -32,7 +32,7 @@ func ancestorHolding(ctx context.Context, req *acquireRequest) *Lock {
 
 // acquire re-enters the lock if an enclosing lock holds it, and otherwise requests it with a new
 // owner ID. Only a re-entry reuses an owner ID, so requests with the same parent exclude each
-// other. Like acquireWithOwner, it takes ownership of req.msg.
+// other. Like acquireWithOwner, it takes ownership of req.
 func (c *Client) acquire(ctx context.Context, req *acquireRequest) *result {
 	if ancestor := ancestorHolding(ctx, req); ancestor != nil {
 		if r, ok := c.reenter(ctx, req, ancestor); ok {
@@ -49,7 +49,7 @@ func (c *Client) reenter(ctx context.Context, req *acquireRequest, ancestor *Loc
 		return &result{err: &Error{Code: uint16(code), Op: req.op, Name: req.msg.Names[0], Known: true, Err: err}}, true
 	}
 	switch {
-	case !req.msg.Reentrant, req.msg.Mode != ancestor.mode, len(ancestor.names) > 1:
+	case !req.msg.Reentrant, req.msg.Mode != ancestor.req.msg.Mode, len(ancestor.req.msg.Names) > 1:
 		return reject(wire.AlreadyHeld, ErrAlreadyHeld)
 	case ancestor.leased != nil:
 		return reject(wire.Unsupported, fmt.Errorf("re-enter: %w", errNeedsVersion5))
@@ -57,8 +57,9 @@ func (c *Client) reenter(ctx context.Context, req *acquireRequest, ancestor *Loc
 	try := *req
 	try.msg.Wait = 0 // re-entry never waits
 	try.reentersToken = ancestor.token
-	r = c.acquireWithOwner(ctx, &try, ancestor.owner)
-	if r.err == nil && r.outcome.Code == wire.Reentered && r.lock.token != ancestor.token {
+	try.inBackground = false // the releases of one hold must not overtake each other
+	r = c.acquireWithOwner(ctx, &try, ancestor.req.msg.Owner)
+	if r.err == nil && r.lock.isReentry && r.lock.token != ancestor.token {
 		// The enclosing hold has ended. Another nested request then acquired a new hold with the
 		// same owner ID, and this request re-entered that hold by mistake.
 		r.lock.unlock()

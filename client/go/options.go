@@ -167,20 +167,26 @@ type QueueInfo struct {
 	Holders []Holder
 }
 
-// An acquireRequest is a lock or lease request with its options applied.
+// An acquireRequest is a lock or lease request with its options applied. Once it is sent, only the
+// driver may modify it, and only the ID, the header and the wait timeout of its message.
 type acquireRequest struct {
-	op         string
-	msg        wire.Acquire
-	slotLimit  int  // copied to msg after validation
-	slotCount  int  // copied to msg after validation
-	priority   int  // copied to msg after validation
-	hasMinHold bool // the AtLeast option was used
-	session    *Session
-	onQueued   func(QueueInfo)
-	hooks      *holdHooks
+	op        string
+	msg       wire.Acquire
+	slotLimit int // copied to msg after validation
+	slotCount int // copied to msg after validation
+	priority  int // copied to msg after validation
+	session   *Session
+	onQueued  func(QueueInfo)
+	hooks     *holdHooks
 
-	inBackground  bool   // the BackgroundRelease option was used
-	reentersToken uint64 // token of the enclosing hold if the request is a re-entry
+	callerCtx     context.Context // context of the acquire call, used for its values
+	reentersToken uint64          // token of the enclosing hold if the request is a re-entry
+	hasMinHold    bool            // the AtLeast option was used
+	inBackground  bool            // Unlock does not wait for the cluster
+
+	// The caller computes these fields, because a step must not call into a context or a meter.
+	externalLeaseID bool // see hasExternalLeaseID
+	metered         bool // the duration of the hold is to be recorded
 }
 
 // holdHooks configures how a hold or a queued request reacts to breaks, handovers and

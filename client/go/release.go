@@ -5,7 +5,23 @@ import (
 	"errors"
 	"log/slog"
 	"time"
+
+	"github.com/lockd/lockd/internal/clientcore"
 )
+
+// A release tracks the release of a Lock until its result is known.
+type release struct {
+	lock *Lock
+	done completion
+	err  error // set before done is complete
+}
+
+func (r *release) finish(err error) {
+	r.err = err
+	r.done.complete()
+}
+
+func (r *release) fail(e *Error) { r.finish(e.withOp(opUnlock, r.lock.Name())) }
 
 // Unlock releases the lock, and reports the result that [Lock.SetResult] has set. The hold ends
 // locally as soon as Unlock is called, even if it fails. It is safe to call Unlock more than once.
@@ -17,99 +33,110 @@ import (
 // that [Error] is false, the session was lost before the release was confirmed, and the lock may
 // stay unavailable until the session expires.
 func (l *Lock) Unlock(ctx context.Context) error {
-	c, alreadyDone := l.session.c, ctx.Err() != nil
-	var earlier uint64
-	if !l.inBackground {
-		earlier = c.releases.mark()
-	}
-	call := l.unlock()
-	if l.inBackground && !isClosed(call.done) {
-		return nil
+	c, r := l.session.c, &l.release
+	alreadyDone, earlier := ctx.Err() != nil, c.releases.mark()
+	l.unlock()
+	if l.req.inBackground {
+		if !r.done.isDone.Load() {
+			return nil
+		}
+		earlier = 0
 	}
 	ctx, cancel := c.releaseContext(ctx, alreadyDone)
 	defer cancel()
-	if !call.wait(ctx) {
+	if !c.waiters.wait(ctx, &r.done) {
 		return &Error{Op: opUnlock, Name: l.Name(), Err: context.Cause(ctx)}
 	}
-	if errors.Is(call.result.err, ErrSessionExpired) {
+	if errors.Is(r.err, ErrSessionExpired) {
 		l.session.awaitLossReport(ctx)
 	}
-	_ = c.releases.wait(ctx, earlier) // this release has its result even if ctx ends
-	return alsoMatch(call.result.err, ErrNotHeld, ErrLockLost)
+	c.waitForReleases(ctx, earlier) // this release has its result even if ctx ends
+	return alsoMatch(r.err, ErrNotHeld, ErrLockLost)
 }
 
-// unlock starts the release on its first call, and returns the call that tracks it.
-func (l *Lock) unlock() *pendingCall {
+// unlock ends the hold and starts l.release, unless it has done so before.
+func (l *Lock) unlock() {
 	var record bool
-	l.startRelease.Do(func() { record = l.release() })
+	l.startRelease.Do(func() { record = l.endAndRelease() })
 	if record && l.isRecorded() {
 		// The exporter runs after the release is sent, so that it cannot keep the lock unavailable.
 		l.session.c.telemetry.recordHold(l, ErrReleased, time.Now())
 	}
-	return l.unlockCall
 }
 
-// release ends the hold and starts l.unlockCall. If the result is true, the hold had not ended
-// before, and the caller must record it.
-func (l *Lock) release() (first bool) {
-	call := newCall(opUnlock, l.Name())
+// endAndRelease implements unlock. If the result is true, the hold had not ended before, and the
+// caller must record it.
+func (l *Lock) endAndRelease() (first bool) {
+	r := &l.release
+	r.lock = l
 	l.mu.Lock()
-	l.unlockCall = call
+	l.unlocked = true
 	l.mu.Unlock()
 	err := l.Err()
 	first = l.endUnrecorded(ErrReleased)
 	switch {
 	case errors.Is(err, ErrReleased): // released by closing the session
-		call.finish(result{})
+		r.finish(nil)
 	case err != nil:
-		call.fail(&Error{Known: true, Err: err})
+		r.fail(&Error{Known: true, Err: err})
 		if errors.Is(err, ErrBroken) { // free the lock before the grace period ends
-			l.sendRelease(newCall(opUnlock, l.Name()))
+			l.sendRelease(&release{lock: l})
 		}
 	default:
-		if call.inBackground = l.inBackground; call.inBackground {
-			l.session.c.releases.add(call.done)
+		if l.req.inBackground {
+			l.session.c.releases.add(&r.done)
 		}
-		l.sendRelease(call)
+		l.sendRelease(r)
 	}
 	return first
 }
 
-// sendRelease releases a hold that has ended locally, and reports the result to call.
-func (l *Lock) sendRelease(call *pendingCall) {
+// sendRelease releases a hold that has ended locally, and reports the result to r.
+func (l *Lock) sendRelease(r *release) {
 	if l.leased != nil {
-		l.leased.unlock(call)
+		l.leased.unlock(r)
 		return
 	}
 	now, ok := l.session.driver.beginStep()
 	if !ok {
-		call.finish(result{}) // closing the session released the lock
+		r.finish(nil) // closing the session released the lock
 		return
 	}
-	l.session.driver.release(now, call, l)
+	l.session.driver.startRelease(now, r)
 	l.session.driver.endStep(now)
 }
 
-// logFailedRelease reports the error of a finished call if it is a release that nobody waits for.
-func (d *driver) logFailedRelease(call *pendingCall) {
-	if err := call.result.err; err != nil && call.op == opUnlock && call.inBackground {
-		d.c.log.post(func(log *slog.Logger) { log.WarnContext(d.s.ctx, "background release failed", "error", err) })
-	}
-}
-
-// release sends the release of l and finishes the call when the cluster confirms it.
-func (d *driver) release(now time.Duration, call *pendingCall, l *Lock) {
-	if d.holds[l.callID] != l {
-		call.fail(&Error{Known: true, Err: ErrLockLost})
+// startRelease submits r to the core.
+func (d *driver) startRelease(now time.Duration, r *release) {
+	l := r.lock
+	if d.holds[l.acquireCall.id] != l {
+		r.fail(&Error{Known: true, Err: ErrLockLost})
 		return
 	}
 	d.removeHold(l)
 	l.acquireCall.releaseOptions = optionList(l.releaseOptions())
-	id, err := d.core.Release(now, l.callID)
+	id, err := d.core.Release(now, l.acquireCall.id)
 	if err != nil { // the core has already detected the loss of the session
-		call.fail(&Error{Known: true, Err: ErrSessionExpired})
+		r.fail(&Error{Known: true, Err: ErrSessionExpired})
 		return
 	}
-	call.id = id
-	d.calls[id] = call
+	d.releases[id] = r
+}
+
+// handleReleased delivers the result of a release.
+func (d *driver) handleReleased(r *release, e clientcore.Finished) {
+	delete(d.releases, e.Call)
+	switch {
+	case e.Code == clientcore.Done, e.Code == clientcore.SessionLost && d.closing:
+		r.finish(nil) // closing the session also completes a release
+		return
+	case e.Code == clientcore.SessionLost:
+		// The lock may stay unavailable until the session expires in the cluster.
+		r.fail(&Error{Err: ErrSessionExpired})
+	default:
+		r.fail(callError(e.Code, e.Body))
+	}
+	if r.lock.req.inBackground {
+		d.c.log.post(func(log *slog.Logger) { log.WarnContext(d.s.ctx, "background release failed", "error", r.err) })
+	}
 }

@@ -15,12 +15,12 @@ type releaseQueue struct {
 	last     atomic.Uint64 // number of the latest release
 	finished atomic.Uint64 // all releases up to this number have finished
 
-	mu      sync.Mutex        // guards pending, and changes to the numbers
-	pending []<-chan struct{} // the releases after finished; each channel is closed when its release ends
+	mu      sync.Mutex    // guards pending, and changes to the numbers
+	pending []*completion // the releases after finished
 }
 
-// add records a release that ends when done is closed.
-func (q *releaseQueue) add(done <-chan struct{}) {
+// add records a release that ends when done is complete.
+func (q *releaseQueue) add(done *completion) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.trimLocked()
@@ -29,7 +29,7 @@ func (q *releaseQueue) add(done <-chan struct{}) {
 }
 
 func (q *releaseQueue) trimLocked() {
-	for len(q.pending) > 0 && isClosed(q.pending[0]) {
+	for len(q.pending) > 0 && q.pending[0].isDone.Load() {
 		q.pending[0], q.pending = nil, q.pending[1:]
 		q.finished.Add(1)
 	}
@@ -43,9 +43,9 @@ func (q *releaseQueue) mark() uint64 {
 	return 0
 }
 
-// blocker returns the channel of a pending release up to mark, or nil if there is none. It prefers
-// the last one, after which the others have usually finished too.
-func (q *releaseQueue) blocker(mark uint64) <-chan struct{} {
+// blocker returns a pending release up to mark, or nil if there is none. It prefers the last one,
+// after which the others have usually finished too.
+func (q *releaseQueue) blocker(mark uint64) *completion {
 	if mark <= q.finished.Load() {
 		return nil
 	}
@@ -56,35 +56,35 @@ func (q *releaseQueue) blocker(mark uint64) <-chan struct{} {
 	if mark <= finished {
 		return nil
 	}
-	if last := q.pending[mark-finished-1]; !isClosed(last) {
+	if last := q.pending[mark-finished-1]; !last.isDone.Load() {
 		return last
 	}
 	return q.pending[0]
 }
 
-// wait blocks until all releases up to mark have finished. It returns the cause of ctx if that is
-// canceled first.
-func (q *releaseQueue) wait(ctx context.Context, mark uint64) error {
-	for done := q.blocker(mark); done != nil; done = q.blocker(mark) {
-		select {
-		case <-done:
-		case <-ctx.Done():
-			return context.Cause(ctx)
+// waitForReleases blocks until the background releases up to mark have finished or ctx is canceled,
+// and reports whether they have finished.
+func (c *Client) waitForReleases(ctx context.Context, mark uint64) bool {
+	for done := c.releases.blocker(mark); done != nil; done = c.releases.blocker(mark) {
+		if !c.waiters.wait(ctx, done) {
+			return false
 		}
 	}
-	return nil
+	return true
 }
 
-// awaitReleases blocks until the background releases up to mark have finished, ctx is canceled or
-// the client is closed.
+// awaitReleases is like waitForReleases for a request, which also ends when the client is closed.
 func (c *Client) awaitReleases(ctx context.Context, mark uint64) error {
 	if c.releases.blocker(mark) == nil {
 		return nil
 	}
 	ctx, cancel := c.cancelOnClose(ctx)
 	defer cancel()
-	err := c.releases.wait(ctx, mark)
-	if err != nil && !errors.Is(err, ErrClosed) {
+	if c.waitForReleases(ctx, mark) {
+		return nil
+	}
+	err := context.Cause(ctx)
+	if !errors.Is(err, ErrClosed) {
 		return c.dir.withDiskStall(err, wrapBoth(err, errReleasePending))
 	}
 	return err
@@ -100,13 +100,14 @@ func (req *acquireRequest) mayOvertake() bool {
 
 // acquireInOrder is like Session.do for an acquire call, but saves the round trip of the pending
 // releases if it can. It returns the call that has the result.
-func (c *Client) acquireInOrder(ctx context.Context, req *acquireRequest, call *pendingCall) *pendingCall {
+func (c *Client) acquireInOrder(ctx context.Context, call *pendingCall) *pendingCall {
+	req := call.acquire
 	s, op, mark := req.session, req.coreOp(call), c.releases.mark()
 	if mark == 0 || !req.mayOvertake() {
 		s.doAfter(ctx, mark, call, op)
 		return call
 	}
-	msg := req.msg // the driver modifies the original
+	original := *req // the driver modifies req
 	r := s.doAfter(ctx, 0, call, op)
 	if r.err != nil && !isRejection(r.err) {
 		return call
@@ -122,8 +123,8 @@ func (c *Client) acquireInOrder(ctx context.Context, req *acquireRequest, call *
 			err = lossErr
 		}
 	}
-	msg.Owner = s.lastOwner.Add(1)
-	next := call.repeat(&msg)
+	next := newAcquireCall(new(original))
+	next.acquire.msg.Owner, next.queued = s.lastOwner.Add(1), call.queued
 	if err != nil {
 		next.fail(&Error{Known: r.lock == nil, Err: err})
 		return next

@@ -3,6 +3,8 @@ package client
 import (
 	"context"
 	"errors"
+	"reflect"
+	"sync/atomic"
 	"time"
 
 	"go.opentelemetry.io/otel"
@@ -10,6 +12,7 @@ import (
 	"go.opentelemetry.io/otel/codes"
 	"go.opentelemetry.io/otel/metric"
 	"go.opentelemetry.io/otel/trace"
+	"go.opentelemetry.io/otel/trace/noop"
 
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
@@ -33,9 +36,20 @@ type telemetry struct {
 	losses metric.Int64Counter
 	queue  *callQueue // records the holds that end outside of Unlock
 
+	// global is the global provider, or nil if the tracer has another one. After it has produced
+	// an empty span, no root spans are started until it is replaced or untracedUntil has passed.
+	global        trace.TracerProvider
+	untracedUntil atomic.Int64 // monotonic time
+
 	acquired, notAcquired, failed []metric.RecordOption
 	waitSpanOpts                  []trace.SpanStartOption
 }
+
+// untracedPeriod is how long the client assumes that tracing stays off. Automatic instrumentation
+// can turn it on without replacing the provider.
+const untracedPeriod = time.Second
+
+var noSpan trace.Span = noop.Span{}
 
 // durationBuckets are the histogram bucket boundaries, in seconds.
 var durationBuckets = metric.WithExplicitBucketBoundaries(
@@ -52,6 +66,9 @@ func newTelemetry(cfg *Config, queue *callQueue) (*telemetry, error) {
 	}
 	m := meters.Meter(instrumentationScope)
 	t := &telemetry{tracer: tracers.Tracer(instrumentationScope), queue: queue}
+	if cfg.TracerProvider == nil && reflect.ValueOf(tracers).Comparable() {
+		t.global = tracers
+	}
 	var errs [3]error
 	t.wait, errs[0] = m.Float64Histogram("lockd.client.lock.wait.duration", metric.WithUnit("s"), durationBuckets,
 		metric.WithDescription("Time from a lock request until it is granted or fails."))
@@ -67,12 +84,21 @@ func newTelemetry(cfg *Config, queue *callQueue) (*telemetry, error) {
 	return t, errors.Join(errs[:]...)
 }
 
-// startWait starts the span for an acquire request.
-func (t *telemetry) startWait(ctx context.Context, req *acquireRequest) (context.Context, trace.Span) {
+// startWait starts the span for an acquire request. Its now argument is the monotonic time.
+func (t *telemetry) startWait(
+	ctx context.Context, req *acquireRequest, now time.Duration,
+) (context.Context, trace.Span) {
+	if int64(now) < t.untracedUntil.Load() && otel.GetTracerProvider() == t.global &&
+		!trace.SpanContextFromContext(ctx).IsValid() {
+		return ctx, noSpan
+	}
 	ctx, span := t.tracer.Start(ctx, "lockd.lock.wait", t.waitSpanOpts...)
-	if span.IsRecording() {
+	switch {
+	case span.IsRecording():
 		span.SetAttributes(append(nameAttributes(req.msg.Names),
 			attribute.String("lockd.lock.mode", req.msg.Mode.String()))...)
+	case t.global != nil && !span.SpanContext().IsValid():
+		t.untracedUntil.Store(int64(now + untracedPeriod))
 	}
 	return ctx, span
 }
@@ -101,10 +127,11 @@ func (t *telemetry) endWait(
 	}
 	span.SetAttributes(attribute.String("lockd.outcome", outcome))
 	if r.err == nil {
+		token, previous := r.grant()
 		span.SetAttributes(
-			attribute.Int64("lockd.token", int64(r.outcome.Token)),
+			attribute.Int64("lockd.token", int64(token)),
 			attribute.String("lockd.session.id", req.session.ID().String()),
-			attribute.String("lockd.previous", r.outcome.PreviousHold.How.String()),
+			attribute.String("lockd.previous", previous.How.String()),
 		)
 	}
 }
@@ -156,21 +183,22 @@ type holdSpan struct {
 // startHold starts the span of l unless it has started, and returns it. It returns nil if the hold
 // is not traced. The span's parent is the caller's span, or the wait span if the caller has none.
 func (t *telemetry) startHold(l *Lock) *holdSpan {
-	if l.waitTrace == nil {
+	if l.req.msg.Trace == nil {
 		return nil
 	}
 	l.startSpan.Do(func() {
-		ctx := l.callerCtx
+		ctx := l.req.callerCtx
 		hasCallerSpan := trace.SpanContextFromContext(ctx).IsValid()
 		if !hasCallerSpan {
-			ctx = trace.ContextWithSpanContext(ctx, decodeTrace(l.waitTrace).WithRemote(false))
+			ctx = trace.ContextWithSpanContext(ctx, decodeTrace(l.req.msg.Trace).WithRemote(false))
 		}
 		ctx, span := t.tracer.Start(ctx, "lockd.lock.hold", trace.WithTimestamp(l.grantedAt))
-		isLeader := l.acquireCall != nil && l.acquireCall.op == opCampaign
+		isLeader := l.req.op == opCampaign
 		started := &holdSpan{Span: span, isParent: hasCallerSpan || !isLeader}
 		if span.IsRecording() {
 			started.encoded = encodeTrace(ctx)
-			span.SetAttributes(append(nameAttributes(l.names), attribute.String("lockd.lock.mode", l.mode.String()),
+			span.SetAttributes(append(nameAttributes(l.req.msg.Names),
+				attribute.String("lockd.lock.mode", l.req.msg.Mode.String()),
 				attribute.Int64("lockd.token", int64(l.token)),
 				attribute.String("lockd.session.id", l.session.ID().String()))...)
 		}
@@ -181,7 +209,7 @@ func (t *telemetry) startHold(l *Lock) *holdSpan {
 
 // isRecorded reports whether the end of l produces a span or a metric. If tracing is enabled, even
 // an unsampled wait span has an ID.
-func (l *Lock) isRecorded() bool { return l.metered || l.waitTrace != nil }
+func (l *Lock) isRecorded() bool { return l.req.metered || l.req.msg.Trace != nil }
 
 // queueHold records a hold that has just ended, without blocking.
 func (t *telemetry) queueHold(l *Lock, cause error) {
@@ -193,8 +221,8 @@ func (t *telemetry) queueHold(l *Lock, cause error) {
 
 // recordHold records a hold that ended at now.
 func (t *telemetry) recordHold(l *Lock, cause error, now time.Time) {
-	if l.metered {
-		t.hold.Record(l.callerCtx, now.Sub(l.grantedAt).Seconds())
+	if l.req.metered {
+		t.hold.Record(l.req.callerCtx, now.Sub(l.grantedAt).Seconds())
 	}
 	span := t.startHold(l)
 	if span == nil {

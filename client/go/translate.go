@@ -21,8 +21,6 @@ func (d *driver) toWire(msg clientcore.Message, id uint64) wire.Message {
 		}
 	case clientcore.KeepAlive:
 		return &wire.KeepAlive{Session: msg.Ref, Number: msg.Number, Urgent: msg.Urgent}
-	case clientcore.Request:
-		return d.requestToWire(msg, id)
 	default:
 		return nil // the core sends no other message types
 	}
@@ -30,17 +28,17 @@ func (d *driver) toWire(msg clientcore.Message, id uint64) wire.Message {
 
 // requestToWire returns the wire message for a session request. The message may be reused, so it
 // must be encoded before the next call.
-func (d *driver) requestToWire(r clientcore.Request, id uint64) wire.Message {
-	call := requestCall(r)
+func (d *driver) requestToWire(call *pendingCall, r *clientcore.Request, id uint64) wire.Message {
 	header := wire.Request{Session: r.Ref, Seq: r.Seq, Acked: r.Acked, AckedWaits: r.Seen}
 	switch r.Op.Kind {
 	case clientcore.OpAcquire, clientcore.OpTry:
-		call.acquire.ID, call.acquire.Request, call.acquire.Wait = id, header, wireWait(r.Op)
-		return call.acquire
+		m := &call.acquire.msg
+		m.ID, m.Request, m.Wait = id, header, wireWait(r.Op)
+		return m
 	case clientcore.OpRelease:
 		d.releaseMsg = wire.Release{
 			ID:      id,
-			Trace:   call.acquire.Trace,
+			Trace:   call.acquire.msg.Trace,
 			Request: header,
 			Name:    call.name,
 			Token:   r.Op.Token,
@@ -48,7 +46,8 @@ func (d *driver) requestToWire(r clientcore.Request, id uint64) wire.Message {
 		}
 		return &d.releaseMsg
 	case clientcore.OpCancel:
-		return &wire.Cancel{ID: id, Trace: call.acquire.Trace, Request: header, Target: r.Op.Target, Name: call.name}
+		trace := call.acquire.msg.Trace
+		return &wire.Cancel{ID: id, Trace: trace, Request: header, Target: r.Op.Target, Name: call.name}
 	default:
 		return call.buildRequest(id, header)
 	}
@@ -103,12 +102,9 @@ func translateOutcome(out *wire.Outcome, endpoint string) (clientcore.Code, any)
 //
 // If the cluster is full, requests that add state fail instead of being retried, so that the caller
 // sees the problem. Requests to open a session are still retried.
-func translateFailure(request clientcore.Message, f *wire.Failure, endpoint string) (clientcore.Code, *Error) {
+func translateFailure(request attempt, f *wire.Failure, endpoint string) (clientcore.Code, *Error) {
 	e := failureError(f, endpoint)
-	r, ok := request.(clientcore.Request)
-	addsState := ok &&
-		(r.Op.Kind == clientcore.OpAcquire || r.Op.Kind == clientcore.OpTry || r.Op.Kind == clientcore.OpOther)
-	if e.isPermanent() || addsState && e.isClusterFull() {
+	if addsState := request.isOriginal(); e.isPermanent() || addsState && e.isClusterFull() {
 		return clientcore.Rejected, e
 	}
 	return clientcore.Retry, e
@@ -119,17 +115,17 @@ var keepAliveCodes = map[wire.KeepAliveResult]clientcore.Code{
 	wire.Renewed: clientcore.Done, wire.NotRenewed: clientcore.Retry, wire.Ended: clientcore.SessionUnknown,
 }
 
-// respond passes the response to request to the core. It does nothing if request is nil.
+// respond passes the response to a to the core. It does nothing if a is zero.
 func (d *driver) respond(
 	now time.Duration,
 	connID clientcore.ConnID,
-	request clientcore.Message,
+	a attempt,
 	code clientcore.Code,
 	body any,
 	r *wire.Reply,
 	wait time.Duration,
 ) {
-	switch request := request.(type) {
+	switch request := a.message.(type) {
 	case clientcore.OpenRequest:
 		response := clientcore.OpenResponse{
 			ID:          request.ID,
@@ -148,10 +144,11 @@ func (d *driver) respond(
 		if code == clientcore.Done || code == clientcore.SessionUnknown { // otherwise the core retries
 			d.core.Receive(now, connID, clientcore.CloseResponse{Ref: request.Ref})
 		}
-	case clientcore.Request:
+	}
+	if a.call != nil {
 		d.core.Receive(now, connID, clientcore.Response{
-			Ref:         request.Ref,
-			Seq:         request.Seq,
+			Ref:         a.ref,
+			Seq:         a.seq,
 			Code:        code,
 			Token:       r.Outcome.Token,
 			ClusterTime: r.Clock,

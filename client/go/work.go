@@ -37,7 +37,7 @@ func (l *Lock) endWork(r Result) (lossErr error) {
 	l.setWorkResult(r, lossErr != nil)
 	if errors.Is(lossErr, ErrClosed) && l.leased == nil {
 		// The end of the session would free the lock without the result.
-		l.sendRelease(newCall(opUnlock, l.Name()))
+		l.sendRelease(&release{lock: l})
 	}
 	return lossErr
 }
@@ -65,7 +65,7 @@ func (s *Session) closeAfterWork(ctx context.Context) error {
 			if done := l.work.Pending(); done != nil && !callers[l] {
 				running = append(running, done)
 			}
-			hasDelay = hasDelay || l.hasDelay
+			hasDelay = hasDelay || l.req.msg.Delay > 0
 		}
 		if closed = len(running) == 0 && s.c.releases.mark() == 0; closed {
 			closeSession(d, now)
@@ -82,7 +82,7 @@ func (s *Session) closeAfterWork(ctx context.Context) error {
 		return err
 	}
 	// A Close that overtook a release would discard its result. If ctx ends, the caller reports it.
-	_ = s.c.releases.wait(ctx, s.c.releases.mark())
+	s.c.waitForReleases(ctx, s.c.releases.mark())
 	s.driver.step(closeSession)
 	return nil
 }
@@ -106,15 +106,13 @@ func (s *Session) awaitWork(ctx context.Context, running []<-chan struct{}, hasD
 	return nil
 }
 
-// failCalls fails all pending calls except releases, and cancels them in the cluster. The session
+// failCalls fails all pending calls, but not releases, and cancels them in the cluster. The session
 // stays open while Close waits, so a queued request could otherwise be granted, and a function that
 // is blocked in a call would not return.
 func (d *driver) failCalls(now time.Duration) {
 	for _, call := range d.sortedCalls() {
-		if call.op != opUnlock {
-			// Only keys outlive the session, because the client releases a late grant.
-			call.fail(&Error{Known: !call.sent || call.op != opUpdateKeys, Err: ErrClosed})
-			d.abandon(now, call)
-		}
+		// Only keys outlive the session, because the client releases a late grant.
+		call.fail(&Error{Known: !call.sent || call.op != opUpdateKeys, Err: ErrClosed})
+		d.abandon(now, call)
 	}
 }

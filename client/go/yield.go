@@ -42,7 +42,7 @@ func (l *Lock) Yield(ctx context.Context, after time.Duration) error {
 			return errors.Join(l.Err(), ctx.Err())
 		}
 		info, err := l.session.c.Get(ctx, l.Name(), Stale(), Limit(1))
-		if err != nil || len(info.Waiters) == 0 || info.Waiters[0].Priority <= l.priority {
+		if err != nil || len(info.Waiters) == 0 || info.Waiters[0].Priority <= l.req.priority {
 			continue
 		}
 		if l.Nominate(ctx, info.Waiters[0]) == nil {
@@ -54,7 +54,7 @@ func (l *Lock) Yield(ctx context.Context, after time.Duration) error {
 // cancelOnYield returns a context that is canceled with ErrYielded when the leader should yield.
 // The stop function ends the polling goroutine and waits for it to exit.
 func (l *Leadership) cancelOnYield(ctx context.Context) (inner context.Context, stop func()) {
-	after := cmp.Or(l.hooks.orDefault().yieldAfter, defaultYieldAfter)
+	after := cmp.Or(l.req.hooks.orDefault().yieldAfter, defaultYieldAfter)
 	if after < 0 {
 		return ctx, func() {}
 	}

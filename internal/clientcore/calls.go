@@ -20,27 +20,31 @@ const (
 type call struct {
 	id        CallID
 	op        Op
-	state     callState
 	createdAt time.Duration
+	state     callState
 
 	// The remaining fields apply to the current session only.
-	seq                 uint64
-	conn                ConnID // connection last used, or noConn if it has closed
-	retryAt             time.Duration
-	tries               uint
-	token               uint64        // fencing token, once held
-	breakDeadline       time.Duration // when a broken hold ends; 0 if it is not broken
-	breakDeadlinePassed bool          // breakDeadline has passed
-	breakBody           any           // body of the revocation, passed to the caller
+	conn       ConnID // connection last used, or noConn if it has closed
+	isInFlight bool   // the call is in callTable.inFlight
+	abandoned  bool   // the caller has abandoned the call
+	tries      uint32
+	seq        uint64
+	retryAt    time.Duration
+	token      uint64        // fencing token, once held
+	broken     *pendingBreak // nil unless the hold is being broken
 	// seenAcquires is the request's Seen list: the sequence numbers of the earlier acquires whose
 	// outcome it acknowledges.
 	seenAcquires []uint64
 
-	isInFlight bool // the call is in callTable.inFlight
+	target *call // for a cancellation, the call to cancel
+	cancel *call // the cancellation that was sent for this call
+}
 
-	abandoned bool  // the caller has abandoned the call
-	target    *call // for a cancellation, the call to cancel
-	cancel    *call // the cancellation that was sent for this call
+// pendingBreak is the state of a hold that an operator is breaking.
+type pendingBreak struct {
+	deadline time.Duration // when the hold ends
+	hasEnded bool          // deadline has passed
+	body     any           // body of the revocation, passed to the caller
 }
 
 func (c *call) isAcquire() bool { return c.op.Kind == OpAcquire || c.op.Kind == OpTry }
@@ -239,6 +243,6 @@ func (t *callTable) handleFinalResponse(core *Core, c *call, resp Response) {
 }
 
 // backoff returns the delay before retrying a request that has received tries Retry responses.
-func backoff(tries uint) time.Duration {
+func backoff(tries uint32) time.Duration {
 	return 25 * time.Millisecond << min(tries, 5)
 }

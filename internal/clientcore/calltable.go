@@ -128,8 +128,7 @@ func (t *callTable) send(core *Core, c *call, conn ConnID) {
 	if op.Kind == OpAcquire && op.Wait > 0 {
 		op.Wait = max(c.createdAt+op.Wait-core.now, 1)
 	}
-	request := Request{Ref: core.ref, Seq: c.seq, Acked: t.acked, Seen: c.seenAcquires, Op: op}
-	core.emit(Send{Conn: conn, Message: request})
+	core.emitRequest(conn, Request{Ref: core.ref, Seq: c.seq, Acked: t.acked, Seen: c.seenAcquires, Op: op})
 }
 
 func (t *callTable) scheduleRetry(at time.Duration) {

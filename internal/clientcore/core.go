@@ -114,7 +114,13 @@ type Core struct {
 	conns connPair
 	calls callTable
 
-	out, spare []Effect
+	out, spare output
+}
+
+// output collects the effects between two calls to Output.
+type output struct {
+	effects  []Effect
+	requests []SendRequest // storage for the effects of that type
 }
 
 // retryState tracks a message that is retried until a response arrives.
@@ -122,7 +128,7 @@ type retryState struct {
 	started   bool
 	firstSent time.Duration
 	retryAt   time.Duration
-	tries     uint // number of Retry responses
+	tries     uint32 // number of Retry responses
 }
 
 // closingSession is a session that the client has given up. Closing it frees its locks before its
@@ -166,12 +172,16 @@ func (c *Core) newSession() {
 // Output returns the effects produced since the last call. The driver must execute them in order.
 // The slice is valid only until the next call to Output.
 func (c *Core) Output() []Effect {
-	out := c.out
-	c.out, c.spare = c.spare[:0], out
-	return out
+	c.out, c.spare = output{effects: c.spare.effects[:0], requests: c.spare.requests[:0]}, c.out
+	return c.spare.effects
 }
 
-func (c *Core) emit(e Effect) { c.out = append(c.out, e) }
+func (c *Core) emit(e Effect) { c.out.effects = append(c.out.effects, e) }
+
+func (c *Core) emitRequest(conn ConnID, r Request) {
+	c.out.requests = append(c.out.requests, SendRequest{Conn: conn, Request: r})
+	c.emit(&c.out.requests[len(c.out.requests)-1])
+}
 
 // ValidUntil returns the validity deadline of all holds, on the driver's clock. It returns false if
 // no session is open.
@@ -206,7 +216,7 @@ func (c *Core) Deadline() (time.Duration, bool) {
 			consider(c.validity.jeopardyAt())
 		}
 		for _, hold := range c.calls.brokenHolds {
-			consider(hold.breakDeadline)
+			consider(hold.broken.deadline)
 		}
 		if c.calls.hasRetry && c.conns.anyUp() {
 			consider(c.calls.retryAt)

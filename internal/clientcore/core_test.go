@@ -122,6 +122,8 @@ func (c *checker) check() {
 			c.lost[e.Ref] = true
 		case clientcore.Send:
 			c.checkMessage(e.Message)
+		case *clientcore.SendRequest:
+			c.checkMessage(e.Request)
 		}
 	}
 	until, ok := c.core.ValidUntil()
@@ -341,10 +343,8 @@ func TestWaitOutcomesAreAcknowledgedOnce(t *testing.T) {
 	for granted < rounds*perRound {
 		var sent []clientcore.Request
 		for _, e := range core.Output() {
-			if s, ok := e.(clientcore.Send); ok {
-				if r, ok := s.Message.(clientcore.Request); ok {
-					sent = append(sent, r)
-				}
+			if s, ok := e.(*clientcore.SendRequest); ok {
+				sent = append(sent, s.Request)
 			}
 		}
 		if len(sent) == 0 {

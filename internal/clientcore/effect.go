@@ -19,11 +19,18 @@ type CallID uint64
 type Effect interface{ effect() }
 
 type (
-	// Send requests that a message be sent on a connection. If the connection is down, the message
-	// is dropped.
+	// Send requests that a message other than a Request be sent on a connection. If the connection
+	// is down, the message is dropped.
 	Send struct {
 		Conn    ConnID
 		Message Message
+	}
+
+	// SendRequest is like Send for a Request. The effect is a pointer to storage that the core
+	// reuses, so it is valid only as long as the result of Output.
+	SendRequest struct {
+		Conn    ConnID
+		Request Request
 	}
 
 	// Dial requests a connection to a node that the other connection is not using. The driver tries
@@ -91,18 +98,19 @@ type (
 	Closed struct{ Reason any }
 )
 
-func (Send) effect()     {}
-func (Dial) effect()     {}
-func (HangUp) effect()   {}
-func (Opened) effect()   {}
-func (Jeopardy) effect() {}
-func (Safe) effect()     {}
-func (Lost) effect()     {}
-func (Acquired) effect() {}
-func (Finished) effect() {}
-func (Breaking) effect() {}
-func (Ended) effect()    {}
-func (Closed) effect()   {}
+func (Send) effect()         {}
+func (*SendRequest) effect() {}
+func (Dial) effect()         {}
+func (HangUp) effect()       {}
+func (Opened) effect()       {}
+func (Jeopardy) effect()     {}
+func (Safe) effect()         {}
+func (Lost) effect()         {}
+func (Acquired) effect()     {}
+func (Finished) effect()     {}
+func (Breaking) effect()     {}
+func (Ended) effect()        {}
+func (Closed) effect()       {}
 
 // LossCause is the reason that a session was lost.
 type LossCause uint8

@@ -77,6 +77,10 @@ func (c *Core) withholdGrant(resp Response) bool {
 	return true
 }
 
+// HasWithheld reports whether the core has stored a Response, including its Body, to process it
+// later. Otherwise, it passes a Body on in the next Output or drops it.
+func (c *Core) HasWithheld() bool { return len(c.postponed.withheld) > 0 }
+
 // deliverWithheld processes the withheld grants once the session has caught up.
 func (c *Core) deliverWithheld() {
 	if c.isBehind() {

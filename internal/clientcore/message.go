@@ -160,14 +160,11 @@ const (
 
 // Op is the operation of a request.
 type Op struct {
-	Kind   OpKind
-	Wait   time.Duration // for OpAcquire, the remaining timeout; 0 means none
-	Token  uint64        // for OpRelease, the hold's fencing token
-	Target uint64        // for OpRelease and OpCancel, the sequence number of the acquire
+	Kind OpKind
+
 	// Lease means that the grant of an OpAcquire or OpTry outlives the session. The core does not
 	// track such a grant.
 	Lease bool
-	Body  any // the caller's payload, passed through unchanged
 
 	// Retained means that the grant of an OpAcquire can outlive the session because it has a
 	// minimum hold time. Unlike a lease, the grant is tracked by the core. The request is not
@@ -176,4 +173,9 @@ type Op struct {
 
 	// HasLockDelay means that the grant has a lock-delay, which applies only after an expiry.
 	HasLockDelay bool
+
+	Wait   time.Duration // for OpAcquire, the remaining timeout; 0 means none
+	Token  uint64        // for OpRelease, the hold's fencing token
+	Target uint64        // for OpRelease and OpCancel, the sequence number of the acquire
+	Body   any           // the caller's payload, passed through unchanged
 }

@@ -135,10 +135,8 @@ func TestCompletedCallsAreNotRetained(t *testing.T) {
 	f.Wake(maxRetryInterval)
 	var retried []uint64
 	for _, e := range f.Output() {
-		if send, ok := e.(Send); ok {
-			if r, ok := send.Message.(Request); ok {
-				retried = append(retried, r.Seq)
-			}
+		if send, ok := e.(*SendRequest); ok {
+			retried = append(retried, send.Request.Seq)
 		}
 	}
 	if !slices.Equal(retried, []uint64{unanswered}) {

@@ -98,10 +98,11 @@ func (t *callTable) revoke(core *Core, c *call, r *revocation) {
 		// effect reports that the hold no longer needs a release.
 		core.emit(Ended{Call: c.id, Token: c.token, Body: r.Body})
 	default:
-		if c.breakDeadline == 0 {
+		if c.broken == nil {
+			c.broken = new(pendingBreak)
 			t.brokenHolds = append(t.brokenHolds, c)
 		}
-		c.breakDeadline, c.breakBody = r.until, r.Body
+		c.broken.deadline, c.broken.body = r.until, r.Body
 		core.emit(Breaking{Call: c.id, Token: c.token, Until: r.until - core.suspendOffset, Body: r.Body})
 	}
 }
@@ -109,10 +110,10 @@ func (t *callTable) revoke(core *Core, c *call, r *revocation) {
 // endBroken ends the holds whose grace period has expired. They can still be released.
 func (t *callTable) endBroken(core *Core) {
 	t.brokenHolds = slices.DeleteFunc(t.brokenHolds, func(c *call) bool {
-		if c.state == held && core.now >= c.breakDeadline {
-			c.breakDeadlinePassed = true
-			core.emit(Ended{Call: c.id, Token: c.token, NeedsRelease: true, Body: c.breakBody})
+		if c.state == held && core.now >= c.broken.deadline {
+			c.broken.hasEnded = true
+			core.emit(Ended{Call: c.id, Token: c.token, NeedsRelease: true, Body: c.broken.body})
 		}
-		return c.state != held || c.breakDeadlinePassed
+		return c.state != held || c.broken.hasEnded
 	})
 }

@@ -312,6 +312,8 @@ func (s *script) formatEffect(e clientcore.Effect) string {
 	switch e := e.(type) {
 	case clientcore.Send:
 		return fmt.Sprintf("send on %d: %s", e.Conn, s.formatMessage(e.Message))
+	case *clientcore.SendRequest:
+		return s.formatEffect(clientcore.Send{Conn: e.Conn, Message: e.Request})
 	case clientcore.Dial:
 		return fmt.Sprint("dial ", e.Conn)
 	case clientcore.HangUp:

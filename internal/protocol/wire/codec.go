@@ -49,7 +49,10 @@ func Append(b []byte, m Message) ([]byte, error) {
 //
 // The message does not alias body. Decode allocates at most 32 times len(body) plus a constant, and
 // is safe for concurrent use.
-func Decode(t Type, body []byte) (Message, error) {
+func Decode(t Type, body []byte) (Message, error) { return decode(t, body, nil) }
+
+// decode is like Decode, but decodes into m unless it is nil. m must be a zero message of type t.
+func decode(t Type, body []byte, m Message) (Message, error) {
 	e := registry[messageType(t)]
 	if e == nil {
 		u := &Unknown{Kind: t}
@@ -69,7 +72,9 @@ func Decode(t Type, body []byte) (Message, error) {
 	if err := e.schema.validate(body, e.name); err != nil {
 		return nil, err
 	}
-	m := e.newMessage()
+	if m == nil {
+		m = e.newMessage()
+	}
 	e.schema.decode(&cursor{body: body}, reflect.ValueOf(m).UnsafePointer())
 	return m, nil
 }

@@ -28,10 +28,11 @@ type Reader struct {
 	limit      int
 	readAhead  int // see SetReadAhead
 	buf        []byte
-	start, end int   // buf[start:end] is the unconsumed data
-	needed     int   // see Needed
-	err        error // sticky framing error
-	legacy     bool  // see LegacyOutcome
+	start, end int    // buf[start:end] is the unconsumed data
+	needed     int    // see Needed
+	err        error  // sticky framing error
+	legacy     bool   // see LegacyOutcome
+	spare      *Reply // see Reuse
 }
 
 // NewReader returns a Reader that accepts frames of up to limit bytes, counting the type byte and
@@ -46,6 +47,10 @@ func (r *Reader) SetLimit(limit int) { r.limit = min(limit, MaxFrameSize) }
 // SetReadAhead lets the buffer grow to size bytes while reads keep filling it, so that a busy
 // stream needs fewer reads. By default, the buffer grows only to fit a single frame.
 func (r *Reader) SetReadAhead(size int) { r.readAhead = size }
+
+// Reuse lets a later Read overwrite and return m instead of allocating a reply. Slices and strings
+// that were taken from m stay valid.
+func (r *Reader) Reuse(m *Reply) { r.spare = m }
 
 // Buffered returns the number of bytes that have been received but not consumed.
 func (r *Reader) Buffered() int { return r.end - r.start }
@@ -84,7 +89,12 @@ func (r *Reader) Read() (Message, error) {
 		return nil, err
 	}
 	frame := r.buf[r.start : r.start+size]
-	m, err := Decode(Type(frame[4]), frame[headerSize:])
+	var into Message
+	if r.spare != nil && Type(frame[4]) == TypeReply {
+		*r.spare = Reply{}
+		into, r.spare = r.spare, nil
+	}
+	m, err := decode(Type(frame[4]), frame[headerSize:], into)
 	if err != nil {
 		id, _ := RequestID(frame[headerSize:])
 		err = &BodyError{Type: Type(frame[4]), ID: id, Err: err}

@@ -36,7 +36,7 @@ func preferredNode(fx *fixture) {
 	leader := fx.cluster.MustLeader()
 	follower := (leader + 1) % len(fx.cluster.Endpoints())
 	fx.lockThrough(follower, "", leader) // succeeds without the leader's address
-	// A client stays where it is if a handshake is slow, so a busy machine can need several clients.
+	// A client stays where it is if a handshake is slow, so this can take several clients.
 	fx.await("a client to move to the leader", func() bool {
 		return fx.lockThrough((fx.cluster.MustLeader()+1)%len(fx.cluster.Endpoints()), "")
 	})

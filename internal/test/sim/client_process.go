@@ -257,6 +257,8 @@ func (p *clientProcess) handleEffect(e clientcore.Effect) {
 	switch e := e.(type) {
 	case clientcore.Send:
 		p.send(e.Conn, e.Message)
+	case *clientcore.SendRequest:
+		p.send(e.Conn, e.Request)
 	case clientcore.Dial:
 		p.slotEnabled[e.Conn] = true
 		p.dial(e.Conn)
