@@ -48,7 +48,9 @@ def lock_value(value: object) -> bytes:
 def integer(what: str, value: object, low: int, high: int) -> int:
     """Return a whole number in a range. It may be given as text, such as an HTTP header."""
     number: int | None = None
-    if isinstance(value, str) and re.fullmatch(r"\s*[0-9]{1,20}\s*", value):
+    if type(value) is int:
+        number = value
+    elif isinstance(value, str) and re.fullmatch(r"\s*[0-9]{1,20}\s*", value):
         number = int(value)
     elif not isinstance(value, bool) and isinstance(value, Real) and value % 1 == 0:
         number = int(cast(float, value))

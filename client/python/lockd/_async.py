@@ -9,22 +9,24 @@ import weakref
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Generator, Iterable
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
-from . import wire
+from . import _telemetry, wire
 from ._base import BaseClient
 from ._base_lock import BaseLease, BaseLock, LostBeforeRelease
 from ._body import Body, callback_context
 from ._callbacks import Foreign, check_callback, prepare_in_current_loop, run_in_current_loop, with_error_parameter
 from ._durations import Duration, nanoseconds
 from ._grant import Grant
+from ._job import Job, flush_telemetry_async
 from ._listing import Pages
+from ._loop import call_when_done, wait_for_future
 from ._nesting import campaigning
-from ._options import LockOptions, campaign_options, read_lease_ttl
+from ._options import LockOptions, build_request, campaign_options, read_lease_ttl
 from ._result import Outcome
 from ._tasks import YieldOnError
 from ._threads import Future
 from ._views import Event, Holder, LockInfo, Summary, TokenCheck, Waiter, find_leader
 from ._watch import Feed
-from ._worker import Job, Worker, call_when_done, flush_telemetry_async, wait_for_future
+from ._worker import Worker
 from .errors import Broken, Error, Lost
 
 if TYPE_CHECKING:
@@ -44,6 +46,7 @@ class AsyncLock(BaseLock):
     def __init__(self, worker: Worker, grant: Grant) -> None:
         super().__init__(worker, grant)
         self._body: Body | None = None
+        self._on_end: Callable[[object], None] | None = None  # interrupts the body
 
     async def __aenter__(self) -> Self:
         if self._body:
@@ -52,15 +55,20 @@ class AsyncLock(BaseLock):
             await self.__aexit__(None, error, None)
             raise error
         self._body = Body(self._grant)
-        call_when_done(self._end_future(), Foreign(self._interrupt))
+        self._on_end = call_when_done(self._end_future(), Foreign(self._interrupt))
         return self
 
     async def __aexit__(self, exc_type: object, exc: BaseException | None, traceback: object) -> None:
         body, self._body = self._body, None
         cancelled_by_loss = body and body.finish()
-        with self._handle_release_errors(exc):
+        if self._on_end:
+            self._grant.ended.remove_done_callback(self._on_end)
+            self._on_end = None
+        try:
             if self._end_block(exc):
                 await self.release()
+        except Error as error:
+            self._handle_release_error(error, exc)
         if cancelled_by_loss and isinstance(exc, asyncio.CancelledError):
             raise self.lost or LostBeforeRelease(wire.NOT_HELD, f"{self.names[0]}: released outside its block")
 
@@ -371,12 +379,12 @@ class AsyncClient(BaseClient):
         self, lock_class: type[L], names: tuple[str, ...], options: LockOptions, lease_ttl: int = 0
     ) -> L:
         async with YieldOnError():
-            with (
-                prepare_in_current_loop(options.get("prepare")) as on_nominated,
-                self._acquire_job(names, options, on_nominated, lease_ttl) as job,
-            ):
-                grant = await job.raw_result()
-        return lock_class(self._worker, grant)
+            with prepare_in_current_loop(options.get("prepare")) as on_nominated:
+                request = build_request(names, options, lease_ttl, on_nominated)
+                job = self._acquire_job(request)
+                with _telemetry.trace_wait(request):
+                    grant = await job.raw_result()
+        return lock_class(job.worker, grant)
 
     async def _wait_for_lease(self, new_job: Callable[[], Job[Grant]]) -> AsyncLeasedLock:
         return AsyncLeasedLock(self._worker, await new_job().async_result())

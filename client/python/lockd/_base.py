@@ -2,25 +2,24 @@
 
 from __future__ import annotations
 
-import contextlib
 import functools
 import os
 import ssl
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
 
-from . import _arguments, _config, _telemetry, wire
+from . import _arguments, _config, wire
 from ._body import announce_release
 from ._durations import Duration, nanoseconds
 from ._engine import Engine, LeaseRef
 from ._grant import Grant
 from ._identity import default_identity, fit_text, read_identity, read_program
-from ._options import LockOptions, build_request
-from ._request import NominationHandler, delay_nanoseconds, lease_nanoseconds
+from ._job import Job
+from ._request import Request, delay_nanoseconds, lease_nanoseconds
 from ._result import Outcome, Report, build_optional_result
 from ._security import FilePath, Security
 from ._views import Event, Holder, LockInfo, TokenCheck
 from ._watch import Cursor, Feed, LeaderTracker
-from ._worker import Job, Worker
+from ._worker import Worker
 from .errors import Broken, Rejected, invalid, wrong_type
 
 _MAX_OPERATOR_SIZE, _MAX_REASON_SIZE = 256, 1024
@@ -105,13 +104,9 @@ class BaseClient:
             return worker
         return self._workers.get(os.getpid()) or self._workers.setdefault(os.getpid(), Worker(self._config))
 
-    @contextlib.contextmanager
-    def _acquire_job(
-        self, names: tuple[str, ...], options: LockOptions, on_nominated: NominationHandler, lease_ttl: int = 0
-    ) -> Iterator[Job[Grant]]:
-        request = build_request(names, options, lease_ttl, on_nominated)
-        with _telemetry.trace_wait(request):
-            yield Job(self._worker, lambda engine: engine.acquire(request), self._worker.engine.discard)
+    def _acquire_job(self, request: Request) -> Job[Grant]:
+        worker = self._worker
+        return Job(worker, lambda engine: engine.acquire(request), worker.engine.discard)
 
     def _renew_lease(self, ref: str, ttl: Duration) -> Job[Grant]:
         lease, duration = LeaseRef.parse(ref), lease_nanoseconds(ttl)

@@ -3,20 +3,21 @@
 from __future__ import annotations
 
 import contextlib
+import copy
 import threading
-from collections.abc import Iterator
 
 from . import _arguments, _handover, _nesting, _telemetry, _watchdog, wire
 from ._body import announce_release
 from ._durations import Duration
 from ._engine import LeaseRef
 from ._grant import Grant
+from ._job import Job, ReleaseJob
 from ._log import log
 from ._request import delay_nanoseconds, lease_nanoseconds
 from ._result import Outcome, Result, build_optional_result, build_result, read_result, result_of
 from ._threads import Caller, Future, is_own_thread, stop_if_released
 from ._views import END_REASONS, EndReason, Waiter, enum_name
-from ._worker import Job, Worker
+from ._worker import Worker
 from .errors import Broken, Closed, Error, Lost, NotHeld, Rejected, Unavailable, invalid, wrong_type
 
 
@@ -100,8 +101,8 @@ class BaseLock:
     @property
     def lost(self) -> Lost | None:
         """The error that describes the loss, or None if the lock is held or was released."""
-        error = self._grant.error()
-        return error if isinstance(error, Lost) else None
+        error = self._grant.shared_error()
+        return copy.copy(error) if isinstance(error, Lost) else None
 
     @property
     def breaking(self) -> Broken | None:
@@ -270,15 +271,14 @@ class BaseLock:
         duration = lease_nanoseconds(ttl)
         return Job.with_timeout(self._worker, lambda engine: engine.extend(self._grant, duration))
 
-    @contextlib.contextmanager
     def _release_job(
         self,
         outcome: Outcome | None = None,
         exit_code: int | None = None,
         message: str = "",
         after: Duration | None = None,
-    ) -> Iterator[Job[None] | None]:
-        """End the hold locally and yield the release job, or None if there is nothing to send."""
+    ) -> contextlib.AbstractContextManager[Job[None] | None]:
+        """End the hold locally. The block receives the job, or None if there is nothing to send."""
         try:
             if result := build_optional_result(outcome, exit_code, message):
                 self._grant.report.explicit = result
@@ -292,44 +292,51 @@ class BaseLock:
             self._grant.delay_requested = True
             raise
         if self._grant.inherited or not self._release_once.acquire(blocking=False):
-            yield None
-            return
-        # Send the release even if release_lease() or take_lease() has already ended this hold
-        # locally. The cluster may have rejected that request, so the lease may still exist.
-        ended_before = isinstance(self._grant.error(), NotHeld)
-        ended_by_ref = ended_before and not self._grant.delay_requested
-        self._grant.delay_requested |= delay > 0
-        announce_release(self._grant if self._grant.lease == wire.NO_ID else self._grant.lease)
-        self._grant.end_by_release()
-        self._grant.record_end()
-        try:
-            yield Job.with_timeout(self._worker, lambda engine: engine.release(self._grant, delay))
-        except Error as error:
-            if delay and isinstance(error, Rejected) and not isinstance(error, NotHeld):
-                self._release_once.release()
-                raise
-            already_gone = ended_before and isinstance(error, NotHeld)
-            if not (self.lost or ended_by_ref or already_gone):
-                raise
-        if lost := self.lost:
-            raise lost
+            return contextlib.nullcontext()
+        return _Release(self, delay)
 
-    @contextlib.contextmanager
-    def _handle_release_errors(self, exc: BaseException | None) -> Iterator[None]:
-        """Handle errors from the release at the end of a with block.
+    def _handle_release_error(self, error: Error, exc: BaseException | None) -> None:
+        """Log, raise or ignore an error from the release at the end of a with block.
 
         An exception raised by the block takes precedence over a release error.
         """
-        try:
-            yield
-        except Unavailable as error:
+        if isinstance(error, Unavailable):
             log.warning("releasing %s in the background: %s", self.names[0], error)
-        except Error as error:
-            if exc is not None:
-                return
+        elif exc is None:
             if isinstance(error, NotHeld) and self._grant.lease == wire.NO_ID:
                 raise LostBeforeRelease(error.code, f"{self.names[0]}: the hold ended before its release") from error
-            raise
+            raise error
+
+
+class _Release:
+    """Ends a hold locally, provides the job that releases it, and interprets the job's error."""
+
+    def __init__(self, lock: BaseLock, delay: int) -> None:
+        self._lock, self._delay = lock, delay
+
+    def __enter__(self) -> Job[None]:
+        worker, grant, delay = self._lock._worker, self._lock._grant, self._delay
+        # Send the release even if release_lease() or take_lease() has already ended this hold
+        # locally. The cluster may have rejected that request, so the lease may still exist.
+        self._ended_before = grant.ended.done() and isinstance(grant.shared_error(), NotHeld)
+        self._ended_by_ref = self._ended_before and not grant.delay_requested
+        grant.delay_requested |= delay > 0
+        announce_release(grant if grant.lease == wire.NO_ID else grant.lease)
+        grant.end_by_release()
+        grant.record_end()
+        if grant.lease == wire.NO_ID:
+            return ReleaseJob(worker, lambda engine: engine.send_release(grant))
+        return Job.with_timeout(worker, lambda engine: engine.release(grant, delay))
+
+    def __exit__(self, exc_type: object, error: BaseException | None, traceback: object) -> bool:
+        if error is not None and not isinstance(error, Error):
+            return False
+        if self._delay and isinstance(error, Rejected) and not isinstance(error, NotHeld):
+            self._lock._release_once.release()
+            return False
+        if lost := self._lock.lost:
+            raise lost
+        return self._ended_by_ref or (self._ended_before and isinstance(error, NotHeld))
 
 
 class BaseLease(BaseLock):

@@ -8,25 +8,26 @@ import weakref
 from collections.abc import Callable, Generator, Iterable, Iterator
 from typing import TYPE_CHECKING, Generic, TypeVar
 
-from . import _green, _threads
+from . import _green, _telemetry, _threads
 from ._arguments import timeout_seconds
 from ._base import BaseClient
 from ._base_lock import BaseLease, BaseLock
 from ._callbacks import Foreign, check_callback, prepare_in_thread, run_in_thread, with_error_parameter
 from ._durations import Duration, nanoseconds
+from ._job import flush_telemetry
 from ._listing import Pages
 from ._nesting import campaigning
-from ._options import LockOptions, campaign_options, read_lease_ttl
+from ._options import LockOptions, build_request, campaign_options, read_lease_ttl
 from ._result import Outcome
 from ._views import Event, Holder, LockInfo, Summary, TokenCheck, Waiter, find_leader
 from ._watch import Feed
-from ._worker import flush_telemetry
 from .errors import Broken, Error, Lost
 
 if TYPE_CHECKING:
     from typing_extensions import Self, Unpack
 
 T = TypeVar("T")
+L = TypeVar("L", bound="Lock")
 
 
 class Lock(BaseLock):
@@ -43,9 +44,11 @@ class Lock(BaseLock):
         return self
 
     def __exit__(self, exc_type: object, exc: BaseException | None, traceback: object) -> None:
-        with self._handle_release_errors(exc):
+        try:
             if self._end_block(exc):
                 self.release()
+        except Error as error:
+            self._handle_release_error(error, exc)
 
     def release(self, *, outcome: Outcome | None = None, exit_code: int | None = None, message: str = "") -> None:
         """Release the lock. Raises Lost if it was already lost. Later calls do nothing.
@@ -209,18 +212,14 @@ class Client(BaseClient):
 
         None of the locks is held while the request waits.
         """
-        with self._acquire_job(names, options, prepare_in_thread(options.get("prepare"))) as job:
-            grant = job.result()
-        return Lock(self._worker, grant)
+        return self._acquire(Lock, names, options)
 
     def lease(self, *names: str, ttl: Duration, **options: Unpack[LockOptions]) -> LeasedLock:
         """Acquire a lease, which lasts for ttl even if this process exits.
 
         The options are the same as for lock().
         """
-        with self._acquire_job(names, options, prepare_in_thread(options.get("prepare")), read_lease_ttl(ttl)) as job:
-            grant = job.result()
-        return LeasedLock(self._worker, grant)
+        return self._acquire(LeasedLock, names, options, read_lease_ttl(ttl))
 
     def renew_lease(self, ref: str, ttl: Duration) -> LeasedLock:
         """Renew the lease identified by ref and return it."""
@@ -370,3 +369,10 @@ class Client(BaseClient):
         The iterator yields None when the election has no leader.
         """
         return Watch(self._observe(name))
+
+    def _acquire(self, lock_class: type[L], names: tuple[str, ...], options: LockOptions, lease_ttl: int = 0) -> L:
+        request = build_request(names, options, lease_ttl, prepare_in_thread(options.get("prepare")))
+        job = self._acquire_job(request)
+        with _telemetry.trace_wait(request):
+            grant = job.result()
+        return lock_class(job.worker, grant)

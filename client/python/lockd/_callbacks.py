@@ -136,12 +136,15 @@ def prepare_in_thread(prepare: Callable[[], object] | None) -> NominationHandler
     return Foreign(lambda ready: start_callback(run, ready))
 
 
-@contextlib.contextmanager
-def prepare_in_current_loop(prepare: Callable[[], object] | None) -> Iterator[NominationHandler]:
+def prepare_in_current_loop(
+    prepare: Callable[[], object] | None,
+) -> contextlib.AbstractContextManager[NominationHandler]:
     """Yield a handler that calls prepare in a task. An exception in the block cancels the task."""
-    if prepare is None:
-        yield ready_at_once
-        return
+    return contextlib.nullcontext(ready_at_once) if prepare is None else _prepare_in_task(prepare)
+
+
+@contextlib.contextmanager
+def _prepare_in_task(prepare: Callable[[], object]) -> Iterator[NominationHandler]:
     check_callback("prepare", prepare)
     loop, context, failed = asyncio.get_running_loop(), callback_context(), False
     started: list[asyncio.Future[object] | None] = []

@@ -6,10 +6,17 @@ changes the monotonic clocks of clock_gettime.
 
 from __future__ import annotations
 
+import functools
 import sys
 import time
+from collections.abc import Callable
 
 SECOND = 10**9
+
+now: Callable[[], int]
+"""Returns a monotonic time in nanoseconds that includes time spent suspended."""
+monotonic: Callable[[], float]
+"""Returns the time in seconds for timers. It may omit time spent suspended."""
 
 if sys.platform == "win32":
 
@@ -17,17 +24,10 @@ if sys.platform == "win32":
         read = getattr(sys.modules.get("freezegun.api"), "real_monotonic_ns", time.monotonic_ns)
         return int(read())
 
-    now = _ticks
+    def _seconds() -> float:
+        return _ticks() / SECOND
+
+    now, monotonic = _ticks, _seconds
 else:
-
-    def _ticks() -> int:
-        return time.clock_gettime_ns(time.CLOCK_MONOTONIC)
-
-    def now() -> int:
-        """Return a monotonic time in nanoseconds that includes time spent suspended."""
-        return time.clock_gettime_ns(getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
-
-
-def monotonic() -> float:
-    """Return the time in seconds for timers. It may omit time spent suspended."""
-    return _ticks() / SECOND
+    now = functools.partial(time.clock_gettime_ns, getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
+    monotonic = functools.partial(time.clock_gettime, time.CLOCK_MONOTONIC)

@@ -1,270 +1,138 @@
-"""Connections to nodes, and node discovery."""
+"""A connection to a node, which sends and receives frames."""
 
 from __future__ import annotations
 
 import asyncio
-import itertools
-import os
-import random
-import ssl
+from collections.abc import Callable
+from typing import Any, Protocol, cast
 
-from . import _clock, wire
-from ._config import Config, parse_endpoint
-from ._log import RepeatedWarning
-from ._log import log as log
-from ._lookup import Lookup, Resolver
-from ._loop import open_socket
-from ._messages import DiskStalled, Goodbye, Node, Nodes, Welcome, decode, decode_list
+from . import wire
+from ._messages import DiskStalled, Goodbye, Nodes, decode
 from .errors import Rejected, error_for_code
 from .wire import Fields
 
 # Errors caused by a broken connection or a malformed message.
 CONNECTION_ERRORS = (OSError, ValueError, LookupError, TypeError)
-_CONNECT_TIMEOUT, _HANDSHAKE_TIMEOUT = 5, 30
-_WARNING_DELAY = 2  # seconds without a connection
+_READ_SIZE = 1 << 15
+_HEADER_SIZE = wire.HEADER.size
 
 
-def backoff(failures: int) -> float:
-    """Return the retry delay in seconds, using exponential backoff with jitter."""
-    return 0.025 * (1 << min(failures, 5)) * random.uniform(0.75, 1)
+class Owner(Protocol):
+    """The part of a Dialer that its connections use."""
+
+    connections: set[Connection]
+
+    def update(self, conn: Connection, leader: int, nodes: list[Fields] | None) -> None: ...
+
+    def record_disk_stall(self, text: str) -> None: ...
 
 
-class Connection:
-    """A connection to a node."""
+class Connection(asyncio.BufferedProtocol):
+    """A connection to a node. Its user either calls read for each message, or subscribes."""
 
-    def __init__(
-        self, dialer: Dialer, address: str, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
-    ) -> None:
+    def __init__(self, owner: Owner, address: str) -> None:
         self.address = address
         self.handshake_done = False
         self.incarnation = wire.NO_ID
-        self.socket = writer.get_extra_info("socket")
-        self._dialer, self._reader, self._writer = dialer, reader, writer
-        dialer.connections.add(self)
+        self.socket: Any = None
+        self._owner, self._pack = owner, wire.new_packer()
+        self._chunk, self._received = memoryview(bytearray(_READ_SIZE)), bytearray()
+        self._changed = asyncio.Event()
+        self._error: Exception | None = None  # the reason why nothing more can be received
+        self._on_message: Callable[[Connection, int, Fields], None] | None = None
+
+    @property
+    def is_open(self) -> bool:
+        return not self._transport.is_closing()
 
     def send(self, kind: int, fields: Fields) -> None:
-        if self in self._dialer.connections and not self._writer.is_closing():
-            body = wire.pack(fields)
-            self._writer.write(wire.HEADER.pack(len(body) + 1, kind) + body)
+        if not self._transport.is_closing():
+            body = self._pack(fields)
+            self._transport.write(wire.HEADER.pack(len(body) + 1, kind) + body)
 
-    async def read(self, timeout: float | None = None) -> tuple[int, Fields]:
+    async def read(self, timeout: float) -> tuple[int, Fields]:
         """Return the type and fields of the next message.
 
         Raises Rejected if the node sends Goodbye. Closes the connection if no message arrives
         within timeout seconds.
         """
-        timer = asyncio.get_running_loop().call_later(timeout, self.close) if timeout else None
+        timer = asyncio.get_running_loop().call_later(timeout, self.close)
         try:
-            length, kind = wire.HEADER.unpack(await self._reader.readexactly(wire.HEADER.size))
-            if not 2 <= length <= wire.MAX_FRAME_SIZE:
-                raise ConnectionError("invalid frame: the address is not a lockd client port, or it requires TLS")
-            fields = wire.unpack(await self._reader.readexactly(length - 1))
-        except asyncio.IncompleteReadError:
-            hint = " during the handshake (check the port, TLS settings and client certificate)"
-            raise ConnectionError("connection closed" + (hint if self.incarnation == wire.NO_ID else "")) from None
+            while not (message := self._take_message()):
+                if self._error:
+                    raise self._error
+                self._transport.resume_reading()
+                self._changed.clear()
+                await self._changed.wait()
         finally:
-            if timer:
-                timer.cancel()
+            timer.cancel()
+        return message
+
+    def subscribe(
+        self, on_message: Callable[[Connection, int, Fields], None], on_error: Callable[[Connection, Exception], None]
+    ) -> None:
+        """Pass the messages to on_message, and then the error that read would raise to on_error."""
+        self._on_message, self._on_error = on_message, on_error
+        self._transport.resume_reading()
+        asyncio.get_running_loop().call_soon(self._deliver)
+
+    def close(self) -> None:
+        if self in self._owner.connections:
+            self._owner.connections.remove(self)
+            self._transport.abort()
+
+    # The event loop calls the next four methods.
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport, self.socket = cast(asyncio.Transport, transport), transport.get_extra_info("socket")
+        self._owner.connections.add(self)
+
+    def get_buffer(self, sizehint: int) -> memoryview:
+        return self._chunk
+
+    def buffer_updated(self, nbytes: int) -> None:
+        self._received += self._chunk[:nbytes]
+        self._deliver()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        hint = " during the handshake (check the port, TLS settings and client certificate)"
+        self._error = exc or ConnectionError("connection closed" + (hint if self.incarnation == wire.NO_ID else ""))
+        self._deliver()
+
+    def _deliver(self) -> None:
+        if not self._on_message:
+            self._changed.set()
+            if len(self._received) >= _READ_SIZE and not self._error:
+                self._transport.pause_reading()  # until read needs more
+            return
+        try:
+            while self._received and (message := self._take_message()):
+                self._on_message(self, *message)
+            if self._error:
+                raise self._error
+        except (*CONNECTION_ERRORS, Rejected) as error:
+            self._on_message = None
+            self._on_error(self, error)
+
+    def _take_message(self) -> tuple[int, Fields] | None:
+        """Remove and return the first message, if it has arrived completely."""
+        received = self._received
+        if len(received) < _HEADER_SIZE:
+            return None
+        length, kind = wire.HEADER.unpack_from(received)
+        if not 2 <= length <= wire.MAX_FRAME_SIZE:
+            raise ConnectionError("invalid frame: the address is not a lockd client port, or it requires TLS")
+        end = _HEADER_SIZE + length - 1
+        if len(received) < end:
+            return None
+        fields = wire.unpack(received[_HEADER_SIZE:end])
+        del received[:end]
         if kind == wire.GOODBYE:
             goodbye = decode(Goodbye, fields)
             raise error_for_code(goodbye.code, goodbye.text)
         if kind == wire.NODES:
             members = decode(Nodes, fields)
-            self._dialer.update(self, members.leader, members.nodes)
+            self._owner.update(self, members.leader, members.nodes)
         if kind == wire.DISK_STALLED:
-            self._dialer.record_disk_stall(decode(DiskStalled, fields).text)
+            self._owner.record_disk_stall(decode(DiskStalled, fields).text)
         return kind, fields
-
-    def close(self) -> None:
-        if self in self._dialer.connections:
-            self._dialer.connections.remove(self)
-            self._writer.transport.abort()
-
-
-class Dialer:
-    """Tracks the addresses of a cluster's nodes and opens connections to them."""
-
-    def __init__(self, config: Config) -> None:
-        self.connections: set[Connection] = set()
-        self.last_error = ""  # cause of the most recent connection failure
-        self._config = config
-        security, max_wait = config.security, config.response_timeout / 2
-        self._resolver = Resolver(max_wait)
-        self._files = Lookup("reading the certificate and credential files", security.load, max_wait, security.current)
-        self._discovered_addresses: list[str] = []
-        self._cluster = [wire.NO_ID, wire.NO_ID]  # cluster ID and incarnation
-        self._failed_at: dict[str, int] = {}
-        self._disk_stall, self._disk_stall_until = "", 0
-        # Whether the current cluster has ever reported a leader. Until it has, the client may
-        # switch to another cluster, because the node that it reached first may be left over from
-        # before a restore.
-        self._had_leader = False
-        self._unreachable_warning = RepeatedWarning("cannot reach any lockd node, retrying: %s")
-        self._certificate_warning = RepeatedWarning("cannot connect to lockd, retrying: %s")
-
-    def record_disk_stall(self, text: str) -> None:
-        """Record a node's report that requests are waiting for a disk."""
-        self._disk_stall, self._disk_stall_until = text, wire.now() + 2 * wire.SECOND
-
-    @property
-    def disk_stall(self) -> str:
-        """A description of a recently reported disk stall, or an empty string."""
-        return f"cluster disk is stalled: {self._disk_stall}" if wire.now() < self._disk_stall_until else ""
-
-    def update(self, conn: Connection, leader: int, nodes: list[Fields] | None) -> None:
-        """Record the leader and members that a node reported on conn.
-
-        The report is ignored if the client has since switched to another cluster.
-        """
-        if conn in self.connections:
-            # A member list without a leader may be outdated, for example if it comes from a
-            # removed node. In that case, keep the addresses that are already known.
-            known_addresses = self._discovered_addresses if self._had_leader and not leader else []
-            reported = (node.address for node in decode_list(Node, nodes) if node.address)
-            self._discovered_addresses = list({*known_addresses, *reported})
-            self._had_leader = self._had_leader or leader != 0
-
-    def _handle_welcome(self, conn: Connection, fields: Fields) -> None:
-        """Record a Welcome message.
-
-        Raises Rejected if the node belongs to another cluster and the client may not switch to it.
-        """
-        welcome = decode(Welcome, fields)
-        cluster, incarnation, leader = welcome.cluster, welcome.incarnation, welcome.leader
-        known_cluster, known_incarnation = self._cluster
-        # A new node may not have received the incarnation yet.
-        incarnations = {incarnation, known_incarnation} - {wire.NO_ID}
-        if cluster != known_cluster or len(incarnations) > 1:
-            if known_cluster != wire.NO_ID and (self._had_leader or not leader):
-                raise error_for_code(wire.WRONG_CLUSTER, "the node belongs to another cluster")
-            for old in [old for old in self.connections if old.handshake_done]:
-                old.close()  # a session must never use two clusters
-            self._cluster, self._had_leader = [cluster, incarnation], False
-        elif incarnation != wire.NO_ID:
-            self._cluster = [cluster, incarnation]
-        conn.handshake_done, conn.incarnation, self.last_error = True, incarnation, ""
-        self._unreachable_warning.reset()
-        self._certificate_warning.reset()
-        self.update(conn, leader, welcome.nodes)
-        if not self._had_leader:
-            self.deprioritize(conn.address)
-
-    def deprioritize(self, address: str) -> None:
-        """Move an address to the end of the dialing order."""
-        self._failed_at[address] = wire.now()
-
-    def addresses(self) -> list[str]:
-        """Return all addresses in dialing order, with recently failed addresses last."""
-        configured = self._config.endpoints
-        return sorted(
-            {*configured, *self._discovered_addresses},
-            key=lambda a: (self._failed_at.get(a, 0), a not in configured, random.random()),
-        )
-
-    def detach(self) -> None:
-        """Close the sockets in a forked child, so that nodes can detect the parent's exit."""
-        with open(os.devnull, "rb") as null:
-            for conn in self.connections:
-                if conn.socket and conn.socket.fileno() >= 0:
-                    os.dup2(null.fileno(), conn.socket.fileno(), inheritable=False)
-
-    async def connect(self) -> Connection:
-        """Dial the nodes until one completes the handshake, or raise Rejected.
-
-        A slow attempt continues concurrently with attempts on other nodes.
-        """
-        attempts: dict[str, asyncio.Task[Connection | None]] = {}
-        errors: dict[str, Exception] = {}
-        rounds, warn_at = itertools.count(), _clock.monotonic() + _WARNING_DELAY
-        try:
-            while True:
-                for address in self.addresses():
-                    if address not in attempts:
-                        attempts[address] = asyncio.create_task(self._try_dial(address, errors))
-                        if conn := await _wait_for_attempt(attempts, self._config.response_timeout):
-                            return conn
-                self._handle_rejections(errors)
-                if _clock.monotonic() >= warn_at:
-                    self._unreachable_warning.log(self.last_error or f"no response from {', '.join(self.addresses())}")
-                delay = min(backoff(next(rounds)), self._config.response_timeout)
-                if conn := await _wait_for_attempt(attempts, delay):
-                    return conn
-        finally:
-            for attempt in attempts.values():
-                attempt.cancel()
-                attempt.add_done_callback(_close_unused)
-
-    def _handle_rejections(self, errors: dict[str, Exception]) -> None:
-        """Handle non-retryable rejections once every address has failed."""
-        if any(address not in errors for address in self.addresses()):
-            return
-        rejections = [e for e in errors.values() if isinstance(e, Rejected) and e.code not in wire.RETRYABLE_CODES]
-        # The cluster was restored or recreated, so restart from the configured endpoints.
-        if any(error.code == wire.WRONG_CLUSTER for error in rejections):
-            self._cluster, self._discovered_addresses = [wire.NO_ID, wire.NO_ID], []
-            errors.clear()
-        elif self._files.pending or self._config.security.is_settling():
-            errors.clear()  # a file may have been outdated or incomplete
-        elif rejections:
-            raise rejections[0]
-
-    async def _try_dial(self, address: str, errors: dict[str, Exception]) -> Connection | None:
-        try:
-            return await self._dial(address)
-        except ssl.SSLCertVerificationError as error:
-            errors[address] = error_for_code(
-                wire.UNAUTHENTICATED, f"verify certificate of {address}: {error.verify_message}"
-            )
-        except (*CONNECTION_ERRORS, Rejected, asyncio.TimeoutError) as error:
-            errors[address] = error
-        self.deprioritize(address)
-        self.last_error = f"{address}: {str(errors[address]) or type(errors[address]).__name__}"
-        # A node reports a bad certificate with a TLS alert, which a connection reset can overtake.
-        if problem := self._config.security.certificate_problem():
-            self.last_error = f"{problem} ({self.last_error})"
-            self._certificate_warning.log(self.last_error)
-        return None
-
-    async def _dial(self, address: str) -> Connection:
-        host, port = parse_endpoint(address)
-        security = self._config.security
-        tls, credential = await self._files.get() if security.has_files else security.current
-        server_name = (security.server_name or host) if tls else None
-
-        async def open_streams() -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-            return await asyncio.open_connection(
-                sock=await open_socket(host, port, self._resolver.resolve), ssl=tls, server_hostname=server_name
-            )
-
-        conn = Connection(self, address, *await asyncio.wait_for(open_streams(), _CONNECT_TIMEOUT))
-        cluster = self._cluster if self._had_leader else [wire.NO_ID, wire.NO_ID]
-        try:
-            conn.send(wire.HELLO, ["lockd", 1, 1, 1, *cluster, "lockd-python/1", credential, 0, 0, 0])
-            kind, welcome = await conn.read(_HANDSHAKE_TIMEOUT)
-            if kind != wire.WELCOME:
-                raise ConnectionError(f"unexpected message type 0x{kind:02x}, expected Welcome")
-            self._handle_welcome(conn, welcome)
-        except BaseException:
-            conn.close()
-            raise
-        return conn
-
-
-async def _wait_for_attempt(attempts: dict[str, asyncio.Task[Connection | None]], timeout: float) -> Connection | None:
-    """Wait up to timeout seconds for an attempt to finish, and return its connection, if any.
-
-    Finished attempts are removed from attempts.
-    """
-    if attempts:
-        await asyncio.wait(attempts.values(), timeout=timeout, return_when=asyncio.FIRST_COMPLETED)
-    else:
-        await asyncio.sleep(timeout)
-    for address in list(attempts):
-        if attempts[address].done() and (conn := attempts.pop(address).result()):
-            return conn
-    return None
-
-
-def _close_unused(attempt: asyncio.Task[Connection | None]) -> None:
-    if not attempt.cancelled() and (conn := attempt.result()):
-        conn.close()

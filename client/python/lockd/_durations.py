@@ -8,7 +8,7 @@ from datetime import timedelta
 from decimal import Decimal
 from fractions import Fraction
 from numbers import Real
-from typing import Union
+from typing import Union, cast
 
 from ._clock import SECOND as SECOND
 from ._log import warn_once
@@ -41,7 +41,9 @@ _EXPECTED = 'expected seconds, a timedelta, or text such as "500ms", "5s", "1h30
 def nanoseconds(what: str, seconds: Duration) -> int:
     """Convert a duration to nanoseconds. The what argument names the value in error messages."""
     value: object = seconds
-    if isinstance(value, str):
+    if type(value) in (int, float):  # the test for a Real is slow
+        duration = _scale(cast(Real, value))
+    elif isinstance(value, str):
         duration = _parse(what, value)
     elif isinstance(value, timedelta):
         duration = value // timedelta(microseconds=1) * 1000

@@ -8,18 +8,19 @@ import dataclasses
 import itertools
 import os
 import re
-from typing import NamedTuple
+from collections.abc import Coroutine
+from typing import Any, NamedTuple
 
 from . import _arguments, _clock, _messages, _outbox, _telemetry, wire
 from ._config import Config
-from ._connection import Dialer
+from ._dialer import Dialer
 from ._grant import CLOSED_MESSAGE, Grant, check_outcome, safety_margin, validity_period
 from ._leases import LeaseRegistry
 from ._messages import Outcome, Reply, decode, decode_list
 from ._request import Request
 from ._result import Report
 from ._session_state import SessionState, lease_grant
-from ._tasks import Tasks, time_limit, while_held
+from ._tasks import NO_LIMIT, Tasks, TimeLimit, while_held
 from ._threads import Caller
 from ._transport import Call, Transport
 from ._views import VALIDITIES, Holder, LockInfo, TokenCheck, enum_name, read_lock_info
@@ -101,14 +102,15 @@ class Engine:
 
     def timeout_scope(self, wait: int = 0) -> contextlib.AbstractContextManager[None]:
         """Return a context manager that raises Unavailable after wait plus the client's timeout."""
+        if wait == wire.FOREVER:
+            return NO_LIMIT
         seconds = wait / wire.SECOND + self.config.timeout
+        return TimeLimit(seconds, lambda: self.timeout_error(seconds))
 
-        def error() -> Error:
-            endpoints = ", ".join(self.config.endpoints)
-            cause = self.dialer.last_error or self.transport.last_error or f"no response from {endpoints}"
-            return Unavailable(f"lockd did not respond within {seconds:g} s: {self.dialer.disk_stall or cause}")
-
-        return time_limit(None if wait == wire.FOREVER else seconds, error)
+    def timeout_error(self, seconds: float) -> Error:
+        endpoints = ", ".join(self.config.endpoints)
+        cause = self.dialer.last_error or self.transport.last_error or f"no response from {endpoints}"
+        return Unavailable(f"lockd did not respond within {seconds:g} s: {self.dialer.disk_stall or cause}")
 
     async def ensure_session(self) -> SessionState:
         """Return the current session, opening one if necessary."""
@@ -140,7 +142,7 @@ class Engine:
             # Close is not sent if it would free a lock in use, and it cannot report a result.
             if releases := [grant for grant in session.grants - in_use if in_use or grant.report.result]:
                 for grant in releases:
-                    self.background.start(self._release(grant))
+                    self.background.start(self.send_release(grant))
                 start = wire.now()
                 await self.join()
                 waited = wire.now() - start
@@ -164,13 +166,17 @@ class Engine:
 
     # Locks.
 
-    async def acquire(self, request: Request) -> Grant:
+    def acquire(self, request: Request) -> Coroutine[Any, Any, Grant]:
+        """Acquire a lock."""
+        if wait := _telemetry.current_wait():
+            return self._acquire_in_span(request, wait)
+        return self._acquire_under_parent(request) if request.ancestors else self._acquire(request)
+
+    async def _acquire_in_span(self, request: Request, wait: _telemetry.Wait) -> Grant:
         """Acquire a lock, and record the result in the caller's wait span."""
-        if not (wait := _telemetry.current_wait()):
-            return await self._acquire_under_parent(request)
         await _outbox.spans.flush_async()  # the request carries the ID of the span
         try:
-            grant = await self._acquire_under_parent(request)
+            grant = await (self._acquire_under_parent(request) if request.ancestors else self._acquire(request))
         except Error as error:
             wait.end(error)
             raise
@@ -179,8 +185,6 @@ class Engine:
 
     async def _acquire_under_parent(self, request: Request) -> Grant:
         """Acquire a lock, unless the hold of the request's parent ends first."""
-        if not request.ancestors:
-            return await self._acquire(request)
         parent = request.ancestors[0]
         with while_held(parent):
             grant = await self._acquire(request)
@@ -193,9 +197,12 @@ class Engine:
         """Acquire a lock. If the session is lost while waiting, retry in a new session."""
         with self.timeout_scope(request.wait):
             while True:
-                session = await self.ensure_session()
+                session = self.current_session
+                if not session or not session.is_alive():
+                    session = await self.ensure_session()
                 try:
-                    grant = await self._reenter(session, request) or await self.acquire_in_session(session, request)
+                    grant = await self._reenter(session, request) if request.ancestors else None
+                    grant = grant or await self.acquire_in_session(session, request)
                 except Lost:
                     if request.parent:
                         raise
@@ -230,19 +237,26 @@ class Engine:
                 await self.release(grant)  # another nested request may share this new hold
         return None
 
-    async def acquire_in_session(self, session: SessionState, request: Request, timeout: float | None = None) -> Grant:
+    def acquire_in_session(
+        self, session: SessionState, request: Request, timeout: float | None = None
+    ) -> Coroutine[Any, Any, Grant]:
         """Acquire a lock in the given session. The optional timeout is in seconds."""
         if not request.names:
             raise invalid("at least one lock name is required")
+        request.owner = request.owner or next(self._owner_ids)
+        if request.lease_ttl or request.candidate or _telemetry.is_traced():
+            return self._acquire_with_details(session, request, timeout)
+        return session.acquire(request, timeout)
+
+    async def _acquire_with_details(self, session: SessionState, request: Request, timeout: float | None) -> Grant:
+        """Acquire a lock that has its own metadata, or whose wait is recorded."""
         trace = _telemetry.trace_context()
         has_metadata = trace or request.lease_ttl or request.candidate  # or else the session's applies
         request = dataclasses.replace(
             request,
-            owner=request.owner or next(self._owner_ids),
             lease=os.urandom(16) if request.lease_ttl else wire.NO_ID,
             metadata=self.config.metadata(trace, request.candidate) if has_metadata else None,
         )
-        wire.check_sendable(request.fields())
         queued, wait = asyncio.Event(), _telemetry.current_wait()
         lookup = (
             self.calls.start(self._find_holders(wait, request.names[0], queued)) if wait and wait.recording else None
@@ -255,7 +269,7 @@ class Engine:
                 queued.set()
 
         try:
-            grant = await session.acquire(request, on_outcome, timeout)
+            grant = await session.acquire(request, timeout, on_outcome)
         finally:
             if lookup:
                 lookup.cancel()
@@ -267,27 +281,30 @@ class Engine:
             wait.holders = decode_list(_messages.Holder, lock.holders)
 
     async def release(self, grant: Grant, delay: int = 0) -> None:
-        await self.background.run(self._release(grant, delay))
+        await self.background.run(self.send_release(grant, delay))
 
     def discard(self, grant: Grant) -> None:
         """Release a grant whose caller is no longer waiting for it, and end its minimum hold."""
 
         async def release() -> None:
-            await self._release(grant)
+            await self.send_release(grant)
             if grant.retained_lease:
                 await self.release_lease(LeaseRef(grant.names[0], grant.retained_lease, grant.token))
 
         self.background.start(release())
 
-    async def _release(self, grant: Grant, delay: int = 0) -> None:
+    async def send_release(self, grant: Grant, delay: int = 0) -> None:
+        """Release a grant. Run it as a background task, because it must not be canceled."""
         grant.end_by_release()
         if grant.lease != wire.NO_ID:
             await self.release_lease(LeaseRef.from_grant(grant), delay, grant.report)
         elif (session := self.current_session) and session.is_alive() and grant in session.grants:
             session.grants.remove(grant)
             fields = wire.with_options([grant.names[0], grant.token], grant.report.options())
-            with contextlib.suppress(Lost):  # ending the session also releases the lock
+            try:
                 check_outcome(grant.names[0], await session.command(wire.RELEASE, fields))
+            except Lost:  # ending the session also releases the lock
+                pass
 
     async def set_value(self, ref: LeaseRef, value: bytes) -> None:
         """Set the value of a lease, or of a session hold if the lease ID is zero."""
@@ -314,6 +331,7 @@ class Engine:
             self._leases.end_token(token, details)
 
     async def command(self, session: SessionState, kind: int, name: str, *fields: object) -> None:
+        wire.check_sendable([name, *fields])
         check_outcome(name, await self.background.run(session.command(kind, [name, *fields])))
 
     # Leases.
@@ -432,7 +450,8 @@ class Engine:
     # Reads.
 
     async def read(self, kind: int, fields: Fields) -> Fields:
-        return await self.transport.request(_new_call(kind, fields))
+        response: Fields = await self.transport.request(_new_call(kind, fields))
+        return response
 
     async def check(self, *tokens: tuple[str, int]) -> list[TokenCheck]:
         reply = decode(_messages.TokensReply, await self.read(wire.CHECK_TOKENS, [tokens]))

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import copy
 import os
 import weakref
@@ -15,7 +14,7 @@ from . import _watchdog, wire
 from ._messages import Outcome, Reply
 from ._result import Report
 from ._threads import Caller, Future
-from .errors import Broken, Error, Lost, NotAcquired, describe, error_for_code
+from .errors import Broken, Error, Lost, NotAcquired, NotHeld, describe, error_for_code
 
 CLOSED_MESSAGE = "the client is closed"
 
@@ -91,37 +90,42 @@ class Deadline:
             on_expired()
 
 
+def _do_nothing() -> None:
+    pass
+
+
 class Grant:
     """The client-side state of a hold. Each re-entry has its own Grant."""
+
+    grace: Deadline | None = None  # end of the grace period, if an operator broke the hold
+    lease_break: Broken | None = None  # a pending break that a renewal reported
+    mode = wire.EXCLUSIVE
+    has_lock_delay = False
+    retained_lease: bytes | None = None  # the lease that a release leaves for a minimum hold
+    successor_ready_at = 0  # log index at which a nominee last reported that it is ready
+    ancestors: tuple[Grant, ...] = ()  # the enclosing holds, innermost first
+    entries = 0  # the running with blocks and campaign iterations, even after a release
+    # Who may work under the hold without a with block: a campaign's loop, or a log handler.
+    user: Caller | None = None
+    relinquished = False  # whether the hold may be released once it has no user
+    # Set if the application has requested a delayed release of the lease. Even if that has failed,
+    # the end of a with block must not release the lease.
+    delay_requested = False
+    span: Any = None  # the OpenTelemetry span of the hold, once it has started
+    handles: weakref.WeakSet[Grant] | None = None  # this client's grants for the lease
+    unwatched_ttl = 0  # TTL of a lease whose expiry timer has not started
+    _expiry: Lost | None = None  # a loss that error has returned before ended completed
 
     def __init__(self, names: tuple[str, ...], outcome: Outcome, deadline: Deadline, owner: int, lease: bytes) -> None:
         self.names, self.outcome, self.deadline, self.owner, self.lease = names, outcome, deadline, owner, lease
         self.token = outcome.token
         self.ended: Future[Error] = Future()  # result is Lost, or NotHeld after a release
         self.breaking: Future[Broken] = Future()
-        self.grace: Deadline | None = None  # end of the grace period, if an operator broke the hold
-        self.lease_break: Broken | None = None  # a pending break that a renewal reported
-        self.mode = wire.EXCLUSIVE
-        self.has_lock_delay = False
-        self.retained_lease: bytes | None = None  # the lease that a release leaves for a minimum hold
-        self.successor_ready_at = 0  # log index at which a nominee last reported that it is ready
-        self.on_successor_ready: Callable[[], None] = lambda: None
-        self.ancestors: tuple[Grant, ...] = ()  # the enclosing holds, innermost first
+        self.on_successor_ready: Callable[[], None] = _do_nothing
         # The callers that entered the running with blocks. Unique keys make a removal atomic.
         self.blocks: dict[object, Caller] = {}
-        self.entries = 0  # the running with blocks and campaign iterations, even after a release
-        # Who may work under the hold without a with block: a campaign's loop, or a log handler.
-        self.user: Caller | None = None
-        self.relinquished = False  # whether the hold may be released once it has no user
-        # Set if the application has requested a delayed release of the lease. Even if that has
-        # failed, the end of a with block must not release the lease.
-        self.delay_requested = False
         self.report = Report()
-        self.span: Any = None  # the OpenTelemetry span of the hold, once it has started
-        self.record_end: Callable[[], None] = lambda: None  # ends the span and records the metrics
-        self.handles: weakref.WeakSet[Grant] | None = None  # this client's grants for the lease
-        self.unwatched_ttl = 0  # TTL of a lease whose expiry timer has not started
-        self._expiry: Lost | None = None  # a loss that error has returned before ended completed
+        self.record_end: Callable[[], None] = _do_nothing  # ends the span and records the metrics
         self._pid = os.getpid()
 
     @property
@@ -134,13 +138,20 @@ class Grant:
 
     def error(self) -> Error | None:
         """Check the deadlines, and return the error that ended the hold or None if it is held."""
-        if self.inherited:
+        error = self.shared_error()
+        return error and copy.copy(error)
+
+    def shared_error(self) -> Error | None:
+        """Like error, but faster. The result must not be raised or passed to the application."""
+        if self._pid != os.getpid():
             return Lost("the hold belongs to the parent of this forked process")
-        if not self.ended.done() and not self._expiry and (expiry := self._find_expiry()):
+        if self.ended.done():
+            return self.ended.result()
+        if not self._expiry and (self.grace or not self.deadline.remaining()) and (expiry := self._find_expiry()):
             # The caller must not run the callbacks of ended, because Ctrl-C could interrupt them.
             self._expiry = expiry
             _watchdog.watch(lambda: 0, self.ended, self.expire)
-        return copy.copy(self.ended.result() if self.ended.done() else self._expiry)
+        return self.ended.result() if self.ended.done() else self._expiry
 
     def is_used_by_another(self, caller: Caller | None) -> bool:
         """Return whether anyone but caller may be working under the hold."""
@@ -170,15 +181,17 @@ class Grant:
             self.end(error)
 
     def end(self, error: Error) -> None:
-        with contextlib.suppress(InvalidStateError):  # keep the first error
+        try:
             self.ended.set_result(self._expiry or error)
+        except InvalidStateError:  # keep the first error
+            pass
 
     def end_by_release(self) -> None:
-        if not self.error():
+        if not self.shared_error():
             self.end(self.released_error())
 
     def released_error(self) -> Error:
-        return error_for_code(wire.NOT_HELD, f"{self.names[0]}: released")
+        return NotHeld(wire.NOT_HELD, f"{self.names[0]}: released")
 
     def report_lease_break(self, error: Broken | None) -> None:
         """Record a pending break, if any. It does not shorten the lease."""

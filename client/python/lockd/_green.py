@@ -192,7 +192,7 @@ def _mailbox(library: Library) -> Mailbox:
 
 def current_greenlet() -> Any:
     """Return the running greenlet, or None if the caller runs directly on a thread."""
-    getcurrent = _attribute("greenlet", "getcurrent")
+    getcurrent = "greenlet" in sys.modules and _attribute("greenlet", "getcurrent")
     return current if getcurrent and (current := getcurrent()).parent is not None else None
 
 
@@ -218,7 +218,7 @@ def open_main_mailbox() -> Mailbox | None:
 
     It returns None unless threads are green and the caller is on the main thread.
     """
-    if not threads_are_green() or not _is_main_thread():
+    if "greenlet" not in sys.modules or not threads_are_green() or not _is_main_thread():
         return None
     mailbox = _mailbox(_gevent() if _patched_by_gevent("_thread") else _eventlet())
     if mailbox is not _process.main_mailbox:

@@ -9,7 +9,7 @@ from . import wire
 from ._engine import Engine
 from ._grant import Grant, check_outcome
 from ._session_state import SessionState
-from ._tasks import time_limit
+from ._tasks import TimeLimit
 from ._views import Waiter
 from .errors import Error, Lost, NotHeld, Unavailable, Yielded
 
@@ -23,6 +23,7 @@ async def nominate(engine: Engine, grant: Grant, to: Waiter | None) -> int:
     if to:  # the cluster looks for the waiter only in the queue of this name
         name = next((held for held in grant.names if held in to.names), name)
     session = _session_of(engine, grant)
+    wire.check_sendable([*successor])
     with engine.timeout_scope():
         reply = await engine.background.run(session.command(wire.NOMINATE, [name, grant.token, *successor]))
     if reply.outcome.code == wire.GONE:
@@ -36,7 +37,7 @@ async def wait_for_successor(engine: Engine, grant: Grant, to: Waiter | None, ti
     changed = _event_set_at_end(grant)
     grant.on_successor_ready = changed.set
     nominated_at = await nominate(engine, grant, to)
-    with contextlib.suppress(Unavailable), time_limit(timeout, Unavailable):
+    with contextlib.suppress(Unavailable), TimeLimit(timeout, Unavailable):
         # A Ready command before the nomination came from an earlier nominee.
         while grant.successor_ready_at < nominated_at and not grant.error():
             changed.clear()
@@ -50,7 +51,7 @@ async def yield_to_higher_priority(engine: Engine, grant: Grant, priority: int, 
     """
     ended, delay = _event_set_at_end(grant), after / wire.SECOND
     while True:
-        with contextlib.suppress(Unavailable), time_limit(delay, Unavailable):
+        with contextlib.suppress(Unavailable), TimeLimit(delay, Unavailable):
             await ended.wait()
         if grant.error():
             return

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from . import _arguments, _messages, wire
 from ._engine import Engine
+from ._job import Job
 from ._views import Summary
-from ._worker import Job, Worker
+from ._worker import Worker
 
 
 class Pages:

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import _socket
 import asyncio
+import collections
 import contextlib
+import contextvars
 import encodings.idna  # noqa: F401  # ssl would otherwise read this file in the engine's thread
 import math
 import os
@@ -13,12 +15,16 @@ import selectors
 import socket
 import sys
 from collections.abc import Awaitable, Callable
-from typing import Any, TypeVar
+from typing import Any, TypeVar, cast
 
 from . import _clock, _green
 from ._threads import Future, is_releasing
+from ._timers import Timers
 
 T = TypeVar("T")
+
+_CALLBACKS_PER_POLL = range(256)  # more would delay the timers and sockets
+_MAX_POLL = 3600  # seconds
 
 
 class _PollSelector(selectors.SelectSelector):
@@ -28,30 +34,52 @@ class _PollSelector(selectors.SelectSelector):
     parent's registrations.
     """
 
-    def __init__(self, new_poll: Callable[[], select.poll]) -> None:
+    def __init__(self, poll: select.poll) -> None:
         super().__init__()
-        self._new_poll = new_poll
+        self.poll = poll
+        self.keys: dict[int, selectors.SelectorKey] = {}
+
+    def register(self, fileobj: Any, events: int, data: Any = None) -> selectors.SelectorKey:
+        key = super().register(fileobj, events, data)
+        reading, writing = events & selectors.EVENT_READ, events & selectors.EVENT_WRITE
+        self.poll.register(key.fd, (reading and select.POLLIN) | (writing and select.POLLOUT))
+        self.keys[key.fd] = key
+        return key
+
+    def unregister(self, fileobj: Any) -> selectors.SelectorKey:
+        key = super().unregister(fileobj)
+        self.poll.unregister(key.fd)
+        del self.keys[key.fd]
+        return key
+
+    def modify(self, fileobj: Any, events: int, data: Any = None) -> selectors.SelectorKey:
+        self.unregister(fileobj)
+        return self.register(fileobj, events, data)
 
     def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
-        poll, keys = self._new_poll(), self.get_map()
-        for key in keys.values():
-            reading, writing = key.events & selectors.EVENT_READ, key.events & selectors.EVENT_WRITE
-            poll.register(key.fd, (reading and select.POLLIN) | (writing and select.POLLOUT))
         ready = []
-        for fd, flags in poll.poll(None if timeout is None else math.ceil(max(timeout, 0) * 1000)):
+        for fd, flags in self.poll.poll(None if timeout is None else math.ceil(max(timeout, 0) * 1000)):
             # An error or hangup wakes both the reader and the writer.
             reading, writing = flags & ~select.POLLOUT, flags & ~select.POLLIN
             events = (reading and selectors.EVENT_READ) | (writing and selectors.EVENT_WRITE)
-            ready.append((keys[fd], events & keys[fd].events))
+            ready.append((self.keys[fd], events & self.keys[fd].events))
         return ready
 
 
 class Loop(asyncio.SelectorEventLoop):
-    """An event loop for a native thread."""
+    """An event loop for a native thread, with shortcuts for the steps that every request takes."""
+
+    # These attributes belong to asyncio.
+    _ready: collections.deque[Any]
+    _scheduled: list[asyncio.TimerHandle]
+    _stopping: bool
 
     def __init__(self) -> None:
+        self.timers = Timers()
+        self._inbox: collections.deque[tuple[Callable[[], object], contextvars.Context]] = collections.deque()
         new_poll = _green.original("select", "poll")
-        super().__init__(_PollSelector(new_poll) if new_poll else selectors.SelectSelector())
+        self._poller = _PollSelector(new_poll()) if new_poll else None
+        super().__init__(self._poller or selectors.SelectSelector())
         self.set_debug(False)  # debug mode calls the application's log handlers
         # All event loops share this lock, and a patched lock can deadlock between native threads.
         mixins = vars(sys.modules.get("asyncio.mixins", asyncio))
@@ -61,12 +89,66 @@ class Loop(asyncio.SelectorEventLoop):
     def time(self) -> float:
         return _clock.monotonic()
 
+    def post(self, action: Callable[[], object], context: contextvars.Context) -> None:
+        """Run action in the loop's thread, after the actions that were posted earlier."""
+        self._inbox.append((action, context))
+        try:
+            self._csock.send(b"\0")
+        except OSError:  # a full socket is already readable
+            pass
+
+    def _read_inbox(self) -> None:
+        try:
+            self._ssock.recv(4096)
+        except BlockingIOError:
+            pass
+        for _ in range(len(self._inbox)):  # a later action has its own wakeup
+            action, context = self._inbox.popleft()
+            try:
+                context.run(action)
+            except Exception as error:
+                self.call_exception_handler({"message": "a posted action failed", "exception": error})
+
     def _make_self_pipe(self) -> None:
         """Replace asyncio's method, whose sockets would belong to the hub of the caller."""
         self._ssock, self._csock = _green.native_socketpair()
         private: Any = self
         private._internal_fds += 1
-        private._add_reader(self._ssock.fileno(), private._read_from_self)
+        private._add_reader(self._ssock.fileno(), self._read_inbox)
+
+    def _run_once(self) -> None:
+        """Run the callbacks and read the sockets, until asyncio's slower method is needed.
+
+        That method would poll the sockets between any two steps of a task.
+        """
+        while self._poller and self._run_callbacks() and self._poll_readers(self._poller):
+            pass
+        cast(Any, super())._run_once()
+
+    def _run_callbacks(self) -> bool:
+        """Run the callbacks that are ready, and return whether the loop may now sleep."""
+        ready = self._ready
+        for _ in _CALLBACKS_PER_POLL:
+            if not ready:
+                return not self._stopping
+            handle = ready.popleft()
+            if not handle._cancelled:
+                handle._run()
+        return False
+
+    def _poll_readers(self, poller: _PollSelector) -> bool:
+        """Wait for data and schedule its readers. Return False if there is any other event."""
+        timeout = self._scheduled[0].when() - _clock.monotonic() if self._scheduled else _MAX_POLL
+        if timeout <= 0:
+            return False
+        events = poller.poll.poll(1000 * (timeout if timeout < _MAX_POLL else _MAX_POLL))
+        for _, flags in events:
+            if flags != select.POLLIN:
+                return False
+        for fd, _ in events:
+            reader, _writer = poller.keys[fd].data
+            self._ready.append(reader)
+        return True
 
 
 def numeric_address(host: str, port: int) -> Any:
@@ -121,9 +203,11 @@ def call_when_done(future: Future[T], action: Callable[[], object]) -> Callable[
     loop = asyncio.get_running_loop()
 
     def done(_: object) -> None:
-        if isinstance(loop, Loop) or not is_releasing():
-            with contextlib.suppress(RuntimeError):  # the loop is closed
+        if not is_releasing() or isinstance(loop, Loop):
+            try:
                 loop.call_soon_threadsafe(action)
+            except RuntimeError:  # the loop is closed
+                pass
 
     future.add_done_callback(done)
     return done
@@ -134,11 +218,17 @@ async def wait_for_future(future: Future[T], timeout: float | None = None) -> bo
 
     The caller is always suspended, so it can always be canceled.
     """
-    done = asyncio.Event()
-    callback = call_when_done(future, done.set)
-    timer = None if timeout is None else asyncio.get_running_loop().call_later(timeout, done.set)
+    loop = asyncio.get_running_loop()
+    woken = loop.create_future()
+
+    def wake() -> None:
+        if not woken.done():
+            woken.set_result(None)
+
+    callback = call_when_done(future, wake)
+    timer = None if timeout is None else loop.call_later(timeout, wake)
     try:
-        await done.wait()
+        await woken
     finally:
         if timer:
             timer.cancel()

@@ -120,6 +120,9 @@ class Outcome(NamedTuple):
         return decode(HoldEnd, self.previous_hold)
 
 
+_OUTCOME_SIZE = len(Outcome._fields)
+
+
 class Reply(NamedTuple):
     id: int
     log_index: int
@@ -128,8 +131,11 @@ class Reply(NamedTuple):
 
 
 def decode_reply(fields: Fields) -> Reply:
-    request_id, log_index, clock, outcome, *_ = fields
-    return Reply(request_id, log_index, clock, decode(Outcome, outcome))
+    """Like decode, but faster if the outcome has all its fields."""
+    request_id, log_index, clock, outcome = fields[:4]
+    if len(outcome) < _OUTCOME_SIZE:
+        return Reply(request_id, log_index, clock, decode(Outcome, outcome))
+    return tuple.__new__(Reply, (request_id, log_index, clock, tuple.__new__(Outcome, outcome[:_OUTCOME_SIZE])))
 
 
 class Failure(NamedTuple):

@@ -22,6 +22,7 @@ from ._request import (
 from .errors import invalid, wrong_type
 
 _MAX_NAMES, _MAX_PRIORITY, _MAX_SLOTS, _MAX_COUNT = 64, 100, 1 << 20, 1000
+_BASIC_OPTIONS = {"wait"}  # most requests have no others, and skip their validation
 
 # Advice for the options of other lock libraries.
 _ADVICE = {
@@ -67,6 +68,10 @@ def build_request(
 ) -> Request:
     """Validate the arguments and return the request. The cluster checks its own limits."""
     names = _read_names(names)
+    candidate = _nesting.is_campaigning.get()
+    if options.keys() <= _BASIC_OPTIONS:
+        wait = wait_nanoseconds(options.get("wait"))
+        return Request(names, wait=wait, lease_ttl=lease_ttl, candidate=candidate, on_nominated=on_nominated)
     _check_option_names(options)
     shared = _arguments.lenient_flag("shared", options.get("shared"), "to limit the number of holders, use slots")
     reentrant = _arguments.flag("reentrant", options.get("reentrant"))
@@ -101,7 +106,7 @@ def build_request(
         count=count,
         parent=parent.token if parent else 0,
         min_hold=min_hold,
-        candidate=_nesting.is_campaigning.get(),
+        candidate=candidate,
         ancestors=ancestors,
         on_nominated=on_nominated,
     )
@@ -138,7 +143,7 @@ def _read_names(names: tuple[str, ...]) -> tuple[str, ...]:
 
 
 def _check_option_names(options: LockOptions) -> None:
-    valid = list(LockOptions.__annotations__)
+    valid = LockOptions.__annotations__.keys()
     if unknown := min(options.keys() - valid, default=None):
         similar = difflib.get_close_matches(unknown.lower(), valid, n=1, cutoff=0.75)
         advice = _ADVICE.get(unknown) or (f"use {similar[0]}" if similar else "")

@@ -52,7 +52,7 @@ def _limited_nanoseconds(what: str, value: Duration) -> int:
     return duration
 
 
-@dataclass(frozen=True)
+@dataclass
 class Request:
     """The fields of an Acquire request. Durations are in nanoseconds."""
 
@@ -81,10 +81,10 @@ class Request:
         """Return the wire fields, with the wait reduced by the time that has already elapsed."""
         wait = self.wait if self.wait in (0, wire.FOREVER) else max(self.created_at + self.wait - wire.now(), 1)
         return [
-            *(self.names, self.mode, self.limit, wait, self.owner, self.reentrant, self.delay),
-            *(self.lease, self.lease_ttl, self.value, self.metadata, self.priority, self.count, self.parent),
+            self.names, self.mode, self.limit, wait, self.owner, self.reentrant, self.delay,
+            self.lease, self.lease_ttl, self.value, self.metadata, self.priority, self.count, self.parent,
             self.min_hold,
-        ]
+        ]  # fmt: skip
 
     def unsupported_option_error(self, outcome: Outcome) -> Rejected | None:
         """Return an error if a node granted or queued the request but ignored an option.

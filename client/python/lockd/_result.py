@@ -21,6 +21,7 @@ from .wire import Fields
 Outcome = Literal["unknown", "succeeded", "failed", "interrupted"]
 OUTCOMES: tuple[Outcome, ...] = ("unknown", "succeeded", "failed", "interrupted")  # in order of severity
 
+_BY_SEVERITY = OUTCOMES[::-1]
 _MAX_EXIT_CODE, _MAX_MESSAGE_SIZE = 2**32 - 1, 256
 _INTERRUPTIONS = KeyboardInterrupt, GeneratorExit, asyncio.CancelledError, concurrent.futures.CancelledError, Lost
 
@@ -39,6 +40,9 @@ class Result:
     outcome: Outcome = "unknown"
     exit_code: int | None = None
     message: str = ""
+
+
+_SUCCEEDED = Result("succeeded")
 
 
 class Report:
@@ -60,7 +64,7 @@ class Report:
     @property
     def result(self) -> Result | None:
         """The explicit result, or else the most severe one. A loss overrides its outcome."""
-        result = self.explicit or next(filter(None, map(self._inferred.get, reversed(OUTCOMES))), None)
+        result = self.explicit or next(filter(None, map(self._inferred.get, _BY_SEVERITY)), None)
         return dataclasses.replace(result or Result(), outcome="interrupted") if self._lost else result
 
     def options(self) -> list[Fields]:
@@ -95,7 +99,7 @@ def build_optional_result(outcome: Outcome | None, exit_code: int | None, messag
 def result_of(error: BaseException | None) -> Result:
     """Return the result of work that raised error. It omits the text, which may contain secrets."""
     if error is None:
-        return Result("succeeded")
+        return _SUCCEEDED
     if isinstance(error, (*_INTERRUPTIONS, getattr(sys.modules.get("greenlet"), "GreenletExit", ()))):
         return Result("interrupted")
     if isinstance(error, SystemExit):

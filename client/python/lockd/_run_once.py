@@ -21,10 +21,10 @@ from ._blocking import Client, Lock
 from ._durations import Duration
 from ._engine import Engine
 from ._grant import Grant
+from ._job import Job
 from ._log import log, warn_once
 from ._options import build_request
 from ._request import min_hold_nanoseconds
-from ._worker import Job
 from .errors import NotAcquired, Unavailable, invalid, wrong_type
 
 if TYPE_CHECKING:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import hashlib
 import os
 import random
@@ -31,7 +32,7 @@ from ._messages import (
 from ._orphans import release_orphans, retained_lease
 from ._request import Request
 from ._revocations import Revocations
-from ._tasks import Tasks, time_limit
+from ._tasks import Tasks, TimeLimit
 from ._threads import Future
 from ._transport import Call, Transport
 from ._window import RequestWindow
@@ -78,6 +79,7 @@ class SessionState:
         self.grants: set[Grant] = set()
         self._config, self._transport, self._background = config, transport, background
         self._incarnation = next((conn.incarnation for conn in transport.connections), wire.NO_ID)
+        self._margin = safety_margin(config.effective_ttl)
         self._window = RequestWindow()
         self._calls: dict[int, Call] = {}  # keyed by sequence number
         # Each pending Acquire and the log index of its last nomination, keyed by sequence number.
@@ -98,7 +100,8 @@ class SessionState:
         _watchdog.watch(self.deadline.remaining, self.ended, self._expire_grants)
 
     def is_alive(self) -> bool:
-        self._expire()
+        if not self.deadline.remaining():
+            self._expire()
         return not self.ended.done()
 
     def end(self, reason: str, *, leave_locks: bool = False, at_once: bool = False, lost: bool = True) -> None:
@@ -138,21 +141,16 @@ class SessionState:
 
     async def send_close(self) -> None:
         """Like _close_if_allowed, but give up after the TTL."""
-        with contextlib.suppress(Unavailable), time_limit(self._config.ttl / wire.SECOND, Unavailable):
+        with contextlib.suppress(Unavailable), TimeLimit(self._config.ttl / wire.SECOND, Unavailable):
             await self._close_if_allowed()
 
     def _expire(self) -> None:
-        if not self.deadline.remaining():
-            self.end(str(self.deadline.error))
+        self.end(str(self.deadline.error))
 
     def _expire_grants(self) -> None:
         """End the holds if the session has expired. Any thread may call it."""
         for grant in self.grants.copy():
             grant.expire()
-
-    def _require_alive(self) -> None:
-        if not self.is_alive():
-            raise Lost(str(self.ended.result()))
 
     # Commands.
 
@@ -160,35 +158,32 @@ class SessionState:
         """Send a command other than Acquire and return its Reply.
 
         Run this as a background task, so that cancellation cannot abandon a sequence number.
+        The caller must ensure that the fields are sendable.
         """
-        wire.check_sendable(fields)
-        seq = await self._window.next_seq(cancel_target)
+        seq = self._window.try_next_seq() or await self._window.next_seq(cancel_target)
         try:
-            return await self._send_command(seq, Call(kind, lambda: fields))
+            return await self._send_command(seq, Call(kind, fields.copy))
         finally:
             self._window.acknowledge(seq)
 
-    async def acquire(self, request: Request, on_outcome: Callable[[Outcome], None], timeout: float | None) -> Grant:
+    async def acquire(
+        self, request: Request, timeout: float | None = None, on_outcome: Callable[[Outcome], None] = lambda _: None
+    ) -> Grant:
         """Send an Acquire and wait for the grant.
 
         On any error the request is canceled, which also releases the lock if it was granted.
         on_outcome is called when the request is queued, and with its final outcome.
         """
-        seq = await self._window.next_seq()
-
-        def handle_queued(outcome: Outcome) -> None:
-            if error := request.unsupported_option_error(outcome):
-                call.finish(error)
-                return
-            self._window.acknowledge(seq)
-            self._schedule_keepalive_within(_WAITING_KEEPALIVE_INTERVAL)
-            on_outcome(outcome)
-
-        call = Call(wire.ACQUIRE_MIN_HOLD if request.min_hold else wire.ACQUIRE, request.fields, handle_queued)
+        seq = self._window.try_next_seq() or await self._window.next_seq()
+        on_queued = functools.partial(self._handle_queued, seq, request, on_outcome)
+        call = Call(wire.ACQUIRE_MIN_HOLD if request.min_hold else wire.ACQUIRE, request.fields, on_queued)
         self._acquires[seq] = request, 0
         try:
-            with time_limit(timeout, Unavailable):
+            if timeout is None:
                 reply = await self._send_command(seq, call)
+            else:
+                with TimeLimit(timeout, Unavailable):
+                    reply = await self._send_command(seq, call)
             on_outcome(reply.outcome)
             if unsupported := request.unsupported_option_error(reply.outcome):
                 raise unsupported
@@ -212,6 +207,16 @@ class SessionState:
         self._window.acknowledge(seq, wait_ended=request.wait != 0)
         return self._accept_grant(request, check_outcome(", ".join(request.names), reply), call.first_sent)
 
+    def _handle_queued(
+        self, seq: int, request: Request, on_outcome: Callable[[Outcome], None], outcome: Outcome
+    ) -> None:
+        if error := request.unsupported_option_error(outcome):
+            self._calls[seq].finish(error)
+            return
+        self._window.acknowledge(seq)
+        self._schedule_keepalive_within(_WAITING_KEEPALIVE_INTERVAL)
+        on_outcome(outcome)
+
     def keep_min_hold(self, grant: Grant) -> None:
         """Record that a caller has received the grant, so that no cleanup ends its minimum hold."""
         self._last_min_hold_token = max(self._last_min_hold_token, grant.token)
@@ -234,12 +239,13 @@ class SessionState:
         return grant
 
     async def _send_command(self, seq: int, call: Call) -> Reply:
-        self._require_alive()
+        if not self.is_alive():
+            raise Lost(str(self.ended.result()))
         command_fields, seen = call.fields, self._window.take_seen()
         call.fields = lambda: [[self.ref, seq, self._window.acked, seen], *command_fields()]
         self._calls[seq] = call
         try:
-            reply = await self._transport.command(call)
+            reply: Reply = await self._transport.request(call)
         except (Rejected, asyncio.CancelledError):
             self._window.seen += seen  # the cluster may not have received this list
             raise
@@ -247,7 +253,8 @@ class SessionState:
             del self._calls[seq]
         if reply.outcome.code == wire.SESSION_UNKNOWN:
             self.end(_ENDED_MESSAGE, at_once=True)
-        self._require_alive()
+        if not self.is_alive():
+            raise Lost(str(self.ended.result()))
         return reply
 
     async def _cancel(self, seq: int, request: Request) -> int:
@@ -321,11 +328,9 @@ class SessionState:
     # Messages.
 
     def handle_message(self, conn: Connection, kind: int, fields: Fields) -> None:
-        if kind == wire.REPLY:
-            self._check_clock(decode_reply(fields).clock)
-        elif kind in _EVENTS:
+        if kind in _EVENTS:
             event = decode(_EVENTS[kind], fields)
-            self._check_clock(event.clock)
+            self.check_clock(event.clock)
             if not self.ended.done() and decode(Ref, event.session) == self.ref:
                 self._handle_event(conn, event)
 
@@ -339,7 +344,7 @@ class SessionState:
                 self._confirm(conn, event.number, event.clock)
         elif isinstance(event, WaitOver):
             if call := self._calls.get(event.seq):
-                call.finish([event.seq, event.log_index, event.clock, event.outcome])  # as a Reply
+                call.finish(decode_reply([event.seq, event.log_index, event.clock, event.outcome]))
         elif isinstance(event, Nominated):
             self._handle_nomination(event.seq, event.log_index)
         elif isinstance(event, SuccessorReady):
@@ -367,8 +372,8 @@ class SessionState:
                 grant.successor_ready_at = max(grant.successor_ready_at, index)
                 grant.on_successor_ready()
 
-    def _check_clock(self, cluster_time: int) -> None:
-        if self.is_alive() and self._clock_was_paused(cluster_time):
+    def check_clock(self, cluster_time: int) -> None:
+        if self._clock_was_paused(cluster_time) and self.is_alive():
             self.end("the local clock was paused")
 
     def _clock_was_paused(self, cluster_time: int) -> bool:
@@ -378,7 +383,7 @@ class SessionState:
         """
         elapsed = wire.now() - self._confirmed_sent
         drift = cluster_time - self._confirmed_cluster_time - elapsed
-        return self._confirmed_cluster_time > 0 and drift > safety_margin(self._config.effective_ttl) + elapsed // 100
+        return self._confirmed_cluster_time > 0 and drift > self._margin + elapsed // 100
 
     def _revoke(self, revoked: Revoked) -> None:
         # A node sends a revocation before it confirms a later KeepAlive, so the last confirmed

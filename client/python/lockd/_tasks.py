@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable, Coroutine, Iterator
-from typing import Any, TypeVar
+from typing import Any, TypeVar, cast
 
 from ._grant import Grant
-from ._loop import call_when_done
+from ._loop import Loop, call_when_done
 from .errors import Error
 
 T = TypeVar("T")
@@ -18,11 +18,14 @@ class Tasks:
     """A set of tasks that keep running even if no caller awaits them."""
 
     def __init__(self) -> None:
-        self._running: set[asyncio.Task[Any]] = set()
+        self._running: dict[asyncio.Task[Any], Callable[[asyncio.Task[Any]], None]] = {}
 
-    def start(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
-        task = asyncio.create_task(work)
-        self._running.add(task)
+    def start(
+        self, work: Coroutine[Any, Any, T], on_done: Callable[[asyncio.Task[T]], None] | None = None
+    ) -> asyncio.Task[T]:
+        """Start a task. If on_done is set, it must retrieve the task's exception."""
+        task = asyncio.Task(work, loop=asyncio.get_running_loop())
+        self._running[task] = on_done or report_bug
         task.add_done_callback(self._on_done)
         return task
 
@@ -38,15 +41,17 @@ class Tasks:
 
     async def join(self) -> None:
         while self._running:
-            await asyncio.wait(self._running)
+            await asyncio.wait(list(self._running))
 
     def _on_done(self, task: asyncio.Task[Any]) -> None:
-        self._running.remove(task)
-        if not task.cancelled():
-            # Ignore lockd errors, which are expected. Any exception that is not a lockd Error
-            # indicates a bug, so let it propagate to the event loop, which logs it.
-            with contextlib.suppress(Error):
-                task.result()
+        self._running.pop(task)(task)
+
+
+def report_bug(task: asyncio.Task[Any]) -> None:
+    """Pass an exception to the event loop, which logs it. Errors of lockd are expected."""
+    if not task.cancelled():
+        with contextlib.suppress(Error):
+            task.result()
 
 
 class YieldOnError:
@@ -90,26 +95,28 @@ def while_held(grant: Grant) -> Iterator[None]:
         grant.ended.remove_done_callback(callback)
 
 
-@contextlib.contextmanager
-def time_limit(seconds: float | None, error: Callable[[], Error]) -> Iterator[None]:
-    """Cancel the with block after a timeout, and raise the exception that error() returns.
+class TimeLimit:
+    """Cancels a with block after a timeout, and raises the exception that error() returns.
 
     If the block finishes just as the timeout expires, its result is kept. asyncio.wait_for could
     discard the result in that case.
     """
-    task, timed_out = current_task(), False
 
-    def interrupt() -> None:
-        nonlocal timed_out
-        timed_out = task.cancel()
+    def __init__(self, seconds: float, error: Callable[[], Error]) -> None:
+        self._seconds, self._error, self._timed_out = seconds, error, False
 
-    timer = None if seconds is None else asyncio.get_running_loop().call_later(seconds, interrupt)
-    try:
-        yield
-    except asyncio.CancelledError:
-        if timed_out:
-            raise error() from None
-        raise
-    finally:
-        if timer:
-            timer.cancel()
+    def __enter__(self) -> None:
+        self._task = current_task()
+        self._timers = cast(Loop, self._task.get_loop()).timers
+        self._timers.start(self._seconds, self._interrupt)
+
+    def __exit__(self, exc_type: object, exc: object, traceback: object) -> None:
+        self._timers.cancel(self._interrupt)
+        if self._timed_out and isinstance(exc, asyncio.CancelledError):
+            raise self._error() from None
+
+    def _interrupt(self) -> None:
+        self._timed_out = self._task.cancel()
+
+
+NO_LIMIT = contextlib.nullcontext()

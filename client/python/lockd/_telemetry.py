@@ -45,21 +45,22 @@ else:
     _lost_counter = _meter.create_counter("lockd.client.lock.lost", description="Number of holds that were lost.")
 
 _EXIT_TIMEOUT = 2  # maximum number of seconds that the exit waits for pending spans
+_NOT_TRACED = contextlib.nullcontext()
 _BLOCK_KEY = "lockd.block"  # the grant of the innermost with block, and the context outside it
 
 
 class _Origin:
     """The application's call on whose behalf the engine works."""
 
-    def __init__(self) -> None:
-        self.trace = _encode(trace.get_current_span()) if _INSTALLED else None
+    def __init__(self, trace: bytes | None) -> None:
+        self.trace = trace
 
 
 class Wait(_Origin):
     """The span and the metric of one request for a lock. Its methods never block."""
 
     def __init__(self, request: Request) -> None:
-        super().__init__()
+        super().__init__(_encode(trace.get_current_span()))
         self.recording = False
         self.span: trace.Span = trace.INVALID_SPAN
         # The attributes that the span shares with that of the hold.
@@ -170,8 +171,18 @@ def _register_flush() -> None:
 def engine_context() -> contextvars.Context:
     """Return the context in which the engine works for the caller."""
     result = contextvars.Context()
-    result.run(_origin.set, _origin.get() or _Origin())
+    if not _INSTALLED:
+        return result
+    if origin := _origin.get():
+        result.run(_origin.set, origin)
+    elif span := _encode(trace.get_current_span()):
+        result.run(_origin.set, _Origin(span))
     return result
+
+
+def is_traced() -> bool:
+    """Return whether the caller has a span or records its wait. Only the engine may call it."""
+    return _origin.get() is not None
 
 
 def trace_context() -> bytes | None:
@@ -185,12 +196,13 @@ def current_wait() -> Wait | None:
     return origin if isinstance(origin, Wait) else None
 
 
-@contextlib.contextmanager
-def trace_wait(request: Request) -> Iterator[None]:
+def trace_wait(request: Request) -> contextlib.AbstractContextManager[None]:
     """Trace the job that the block runs. The engine ends the span, unless the job is abandoned."""
-    if not _is_enabled():
-        yield
-        return
+    return _trace_wait(request) if _INSTALLED and _is_enabled() else _NOT_TRACED
+
+
+@contextlib.contextmanager
+def _trace_wait(request: Request) -> Iterator[None]:
     _register_flush()
     wait = Wait(request)
     token = _origin.set(wait)
@@ -207,7 +219,8 @@ def trace_wait(request: Request) -> Iterator[None]:
 
 def start_hold(grant: Grant) -> None:
     """Start the span of a hold. Its parent is the caller's span, or else the span of the wait."""
-    if not _is_enabled():
+    # A session hold follows a call of trace_wait, which has already checked the providers.
+    if (grant.lease == wire.NO_ID and not _origin.get()) or not _is_enabled():
         return
     _register_flush()
     start_time, started_at, wait = time.time_ns(), _clock.monotonic(), current_wait()

@@ -8,14 +8,13 @@ from __future__ import annotations
 
 import _thread
 import asyncio
-import collections
 import contextlib
 import math
 import os
 import sys
 import threading
 import weakref
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from concurrent.futures import InvalidStateError
 from types import FrameType
 from typing import Any, Generic, TypeVar, cast
@@ -29,6 +28,8 @@ _MAX_SLEEP = 1.0
 _UNTIL_EXIT = 86400  # seconds; unlike a bare future, a timer keeps its task from being collected
 
 get_ident: Callable[[], int] = _green.original("_thread", "get_ident")
+# Returns a native lock, which any thread can release.
+new_lock: Callable[[], threading.Lock] = _green.original("_thread", "allocate_lock")
 _local = _green.native_local()  # marker is an object that lives as long as the thread
 # Maps the marker of each thread that lockd has started for its own work to the thread's ID, once it
 # is known. An ID cannot be the key, because it can be reused before start_own_thread returns.
@@ -43,20 +44,17 @@ def new_mutex() -> contextlib.AbstractContextManager[object]:
     return cast("contextlib.AbstractContextManager[object]", vars(_thread)["RLock"]())
 
 
-def new_lock() -> threading.Lock:
-    """Return a native lock, which any thread can release."""
-    return cast("threading.Lock", _green.original("_thread", "allocate_lock")())
-
-
 class Future(Generic[T]):
     """A result that any thread can set or wait for, like a concurrent.futures.Future.
 
     It uses atomic operations instead of a lock, so signal handlers and forked children can use it.
     """
 
+    __slots__ = ("_callbacks", "_outcome")
+
     def __init__(self) -> None:
         self._outcome: dict[None, tuple[Any, BaseException | None]] = {}
-        self._callbacks: collections.deque[Callable[[Future[T]], object]] = collections.deque()
+        self._callbacks: list[Callable[[Future[T]], object]] = []
 
     def done(self) -> bool:
         return bool(self._outcome)
@@ -65,10 +63,11 @@ class Future(Generic[T]):
         """Wait for the future, and return its result or raise its exception."""
         if not self._outcome and not wait(self):
             return cast(T, None)  # the thread that would complete the future no longer runs
+        result: T
         result, error = self._outcome[None]
         if error:
             raise error
-        return cast(T, result)
+        return result
 
     def exception(self) -> BaseException | None:
         """Return the exception of a completed future, or None."""
@@ -87,20 +86,21 @@ class Future(Generic[T]):
             self._run_callbacks()
 
     def remove_done_callback(self, callback: Callable[[Future[T]], object]) -> None:
-        if not self._outcome:  # a failing deque.remove can replace KeyboardInterrupt with its error
-            with contextlib.suppress(ValueError, IndexError):  # the callbacks have started
+        if not self._outcome:  # a failing list.remove can replace KeyboardInterrupt with its error
+            with contextlib.suppress(ValueError):  # the callbacks have started
                 self._callbacks.remove(callback)
 
     def _complete(self, outcome: tuple[Any, BaseException | None]) -> None:
         if self._outcome.setdefault(None, outcome) is not outcome:
             raise InvalidStateError("the future is already complete")
-        self._run_callbacks()
+        if self._callbacks:
+            self._run_callbacks()
 
     def _run_callbacks(self) -> None:
-        while True:
+        while self._callbacks:
             try:
-                callback = self._callbacks.popleft()
-            except IndexError:
+                callback = self._callbacks.pop(0)
+            except IndexError:  # another thread has taken the last one
                 return
             try:
                 callback(self)
@@ -108,51 +108,40 @@ class Future(Generic[T]):
                 sys.excepthook(*sys.exc_info())
 
 
-def wait(*futures: Future[Any], timeout: float | None = None) -> bool:
-    """Wait up to timeout seconds for any of the futures, and return whether one is complete.
+def wait(future: Future[Any], timeout: float | None = None) -> bool:
+    """Wait up to timeout seconds for the future, and return whether it is complete.
 
     Other greenlets run in the meantime. The wait also ends in a forked child and during interpreter
     finalization, because the engine's thread does not run there, and if must_not_wait is true.
     """
-
-    def done() -> bool:
-        return any(future.done() for future in futures)
-
-    if not done() and not sys.is_finalizing() and not must_not_wait():
-        pid, end = os.getpid(), _clock.monotonic() + (math.inf if timeout is None else timeout)
-        with _sleeper() as (sleep, wake):
+    if not future._outcome and not sys.is_finalizing() and not must_not_wait():
+        # At exit, the application's greenlets must not resume.
+        if "greenlet" in sys.modules and not is_exiting() and (mailbox := _green.current_mailbox()):
+            semaphore = mailbox.library.semaphore(0)
+            mailbox.add_user()
             try:
-                for future in futures:
-                    future.add_done_callback(wake)
-                while not done() and os.getpid() == pid and (remaining := end - _clock.monotonic()) > 0:
-                    sleep(timeout=min(remaining, _MAX_SLEEP))
+                _sleep_until_done(future, timeout, semaphore.acquire, lambda _: mailbox.post(semaphore.release))
             finally:
-                for future in futures:
-                    future.remove_done_callback(wake)
-    stop_if_released()
-    return done()
+                mailbox.remove_user()
+        else:
+            lock = new_lock()
+            lock.acquire()
+            _sleep_until_done(future, timeout, lock.acquire, lambda _: lock.release())
+    if _releasing:
+        stop_if_released()
+    return bool(future._outcome)
 
 
-@contextlib.contextmanager
-def _sleeper() -> Iterator[tuple[Callable[..., object], Callable[[object], None]]]:
-    """Yield a function that sleeps, and a function with which any thread can end the sleep."""
-    # At exit, the application's greenlets must not resume.
-    if not is_exiting() and (mailbox := _green.current_mailbox()):
-        semaphore = mailbox.library.semaphore(0)
-        mailbox.add_user()
-        try:
-            yield semaphore.acquire, lambda _: mailbox.post(semaphore.release)
-        finally:
-            mailbox.remove_user()
-        return
-    lock = new_lock()
-    lock.acquire()
-
-    def wake(_: object) -> None:
-        with contextlib.suppress(RuntimeError):  # another future has already released the lock
-            lock.release()
-
-    yield lock.acquire, wake
+def _sleep_until_done(
+    future: Future[Any], timeout: float | None, sleep: Callable[[bool, float], object], wake: Callable[[object], None]
+) -> None:
+    pid, end = os.getpid(), math.inf if timeout is None else _clock.monotonic() + timeout
+    try:
+        future.add_done_callback(wake)
+        while not future._outcome and os.getpid() == pid and (remaining := end - _clock.monotonic()) > 0:
+            sleep(True, remaining if remaining < _MAX_SLEEP else _MAX_SLEEP)
+    finally:
+        future.remove_done_callback(wake)
 
 
 class _Thread(threading.Thread):
@@ -232,7 +221,7 @@ class Caller:
         if marker is None:
             marker = _green.current_greenlet()
         if marker is None:
-            marker = vars(_local).setdefault("marker", _Marker())
+            marker = getattr(_local, "marker", None) or vars(_local).setdefault("marker", _Marker())
         self._marker = weakref.ref(marker)
 
     def __eq__(self, other: object) -> bool:
@@ -290,7 +279,7 @@ def stop_if_exiting() -> None:
     The interpreter is about to stop the thread anyway. Until then, the thread must neither enter a
     critical section nor report the canceled request as a failure.
     """
-    if _must_stop():
+    if _exiting and _must_stop():
         lock = new_lock()
         while True:
             lock.acquire()
@@ -298,7 +287,7 @@ def stop_if_exiting() -> None:
 
 async def stop_task_if_exiting() -> None:
     """Like stop_if_exiting, but let the event loop continue, because it signals losses."""
-    if _must_stop():
+    if _exiting and _must_stop():
         await asyncio.sleep(_UNTIL_EXIT)
 
 

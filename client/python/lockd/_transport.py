@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 import asyncio
+import functools
 import itertools
 from collections.abc import Callable
-from typing import Protocol
+from typing import Any, Protocol
 
 from . import _telemetry, wire
 from ._config import Config
-from ._connection import CONNECTION_ERRORS, Connection, Dialer, backoff
+from ._connection import Connection
+from ._dialer import Dialer, backoff
 from ._log import log
 from ._messages import Failure, Outcome, Ref, Reply, Response, Revoked, decode, decode_reply
 from ._tasks import Tasks
+from ._timers import Timers
 from .errors import Broken, Error, Rejected, error_for_code
 from .wire import Fields
 
@@ -24,7 +27,10 @@ class Listener(Protocol):
         """Handle a new connection, before pending requests are sent on it."""
 
     def handle_message(self, conn: Connection, kind: int, fields: Fields) -> None:
-        """Handle a message from a node."""
+        """Handle a message from a node, other than a Reply."""
+
+    def check_clock(self, cluster_time: int) -> None:
+        """Handle the cluster time of a Reply, before its request completes."""
 
     def end(self, reason: str) -> None:
         """End the session because the cluster rejected the connection."""
@@ -37,6 +43,13 @@ class Call:
     called for each attempt.
     """
 
+    first_sent = 0
+    attempt_sent = 0  # send time of the attempt that received the response
+    attempts = 0  # number of attempts that may take effect
+    failures = 0
+    lease_token = 0  # token of the lease that the request renews or takes over
+    broken: Broken | None = None  # a break of that lease
+
     def __init__(
         self,
         kind: int,
@@ -45,16 +58,10 @@ class Call:
     ) -> None:
         self.kind, self.fields, self.on_queued = kind, fields, on_queued
         self.trace = _telemetry.trace_context()
-        self.response: asyncio.Future[Fields | Error] = asyncio.get_running_loop().create_future()
-        self.first_sent = 0
-        self.attempt_sent = 0  # send time of the attempt that received the response
-        self.attempts = 0  # number of attempts that may take effect
-        self.failures = 0
-        self.lease_token = 0  # token of the lease that the request renews or takes over
-        self.broken: Broken | None = None  # a break of that lease
-        self.retry_timers: dict[Connection, asyncio.TimerHandle] = {}
+        self.response: asyncio.Future[Reply | Fields | Error] = asyncio.Future(loop=asyncio.get_running_loop())
+        self.retries: dict[Connection, Callable[[], None]] = {}  # the functions of its timers
 
-    def finish(self, response: Fields | Error) -> None:
+    def finish(self, response: Reply | Fields | Error) -> None:
         if not self.response.done():
             self.response.set_result(response)
 
@@ -74,15 +81,15 @@ class Transport:
         self._response_timeout, self._dialer = config.response_timeout, dialer
         self._calls: dict[Call, None] = {}  # used as an ordered set
         self._ids = itertools.count(1)
-        self._tasks = Tasks()
+        self._tasks, self._timers = Tasks(), Timers()
         self._connecting: asyncio.Task[None] | None = None
         # Number of connections opened since the last call to confirm().
         self._unconfirmed_connections = 0
         # Failover is delayed until this time, so the newest connection has time to respond.
         self._next_failover = 0.0
 
-    async def request(self, call: Call) -> Fields:
-        """Send the request, retrying as needed, and return the fields of the response.
+    async def request(self, call: Call) -> Any:
+        """Send the request, retrying as needed, and return a Reply or another response's fields.
 
         Raises Rejected if the request fails with an error that is not retryable.
         """
@@ -95,8 +102,8 @@ class Transport:
             response = await call.response
         finally:
             del self._calls[call]
-            for timer in call.retry_timers.values():
-                timer.cancel()
+            while call.retries:
+                self._timers.cancel(call.retries.popitem()[1])
             if not self._calls and not self.listener:
                 self._stop_connecting()
         if isinstance(response, Error):
@@ -105,7 +112,8 @@ class Transport:
 
     async def command(self, call: Call) -> Reply:
         """Like request, for a request whose response is a Reply."""
-        return decode_reply(await self.request(call))
+        reply: Reply = await self.request(call)
+        return reply
 
     def start_failover(self) -> None:
         """Connect to another node, unless a connection attempt is already in progress."""
@@ -152,7 +160,7 @@ class Transport:
         self._next_failover = (
             asyncio.get_running_loop().time() + self._response_timeout * min(self._unconfirmed_connections, 8) / 2
         )
-        self._tasks.start(self._read_loop(conn))
+        conn.subscribe(self._handle_message, self._handle_disconnect)
         if self.listener:
             self.listener.handle_connect(conn)
         for call in self._calls:
@@ -175,35 +183,41 @@ class Transport:
         self._schedule_retry(call, conn, self._response_timeout)
 
     def _schedule_retry(self, call: Call, conn: Connection, seconds: float | None, *, failover: bool = True) -> None:
-        def retry() -> None:
-            if failover and not call.response.done():
-                self.start_failover()
-            self._send(call, conn)
-
-        if timer := call.retry_timers.pop(conn, None):
-            timer.cancel()
+        if conn in call.retries:
+            self._timers.cancel(call.retries.pop(conn))
         if seconds is not None:
-            call.retry_timers[conn] = asyncio.get_running_loop().call_later(seconds, retry)
+            retry = call.retries[conn] = functools.partial(self._retry, call, conn, failover)
+            self._timers.start(seconds, retry)
 
-    async def _read_loop(self, conn: Connection) -> None:
-        try:
-            while True:
-                kind, fields = await conn.read()
-                if conn not in self.connections:
-                    return
-                if self.listener:
-                    self.listener.handle_message(conn, kind, fields)
-                if kind == wire.REVOKED:
-                    self._handle_lease_break(decode(Revoked, fields))
-                if kind >= wire.REPLY:
-                    self._handle_response(conn, kind, fields)
-        except (*CONNECTION_ERRORS, Rejected) as error:
-            if conn in self.connections:
-                log.info("connection to %s closed: %s", conn.address, error)
-                self._dialer.deprioritize(conn.address)
-                self._drop(conn)
-                if self._calls or self.listener:
-                    self.start_failover()
+    def _retry(self, call: Call, conn: Connection, failover: bool) -> None:
+        if failover and not call.response.done():
+            self.start_failover()
+        self._send(call, conn)
+
+    def _handle_message(self, conn: Connection, kind: int, fields: Fields) -> None:
+        if conn not in self.connections:
+            return
+        if kind == wire.REPLY:
+            reply = decode_reply(fields)
+            if self.listener:
+                self.listener.check_clock(reply.clock)
+            self._handle_response(conn, reply.id, reply)
+            return
+        if self.listener:
+            self.listener.handle_message(conn, kind, fields)
+        if kind == wire.REVOKED:
+            self._handle_lease_break(decode(Revoked, fields))
+        elif kind > wire.REPLY:
+            response = decode(Failure, fields) if kind == wire.FAILURE else fields
+            self._handle_response(conn, decode(Response, fields).id, response)
+
+    def _handle_disconnect(self, conn: Connection, error: Exception) -> None:
+        if conn in self.connections:
+            log.info("connection to %s closed: %s", conn.address, error)
+            self._dialer.deprioritize(conn.address)
+            self._drop(conn)
+            if self._calls or self.listener:
+                self.start_failover()
 
     def _handle_lease_break(self, revoked: Revoked) -> None:
         """Record a break that a node reports before it responds to a renewal or takeover."""
@@ -213,28 +227,27 @@ class Transport:
             if call.lease_token == revoked.token:
                 call.broken = Broken(revoked.operator, revoked.reason, revoked.operator_account)
 
-    def _handle_response(self, conn: Connection, kind: int, fields: Fields) -> None:
-        attempt = self.connections[conn].pop(decode(Response, fields).id, None)
+    def _handle_response(self, conn: Connection, request_id: int, response: Reply | Failure | Fields) -> None:
+        attempt = self.connections[conn].pop(request_id, None)
         if not attempt:
             return
         call, sent = attempt
         if call.response.done():
             return
-        if kind == wire.FAILURE:
-            self._handle_failure(call, conn, decode(Failure, fields))
+        if isinstance(response, Failure):
+            self._handle_failure(call, conn, response)
             return
         self.last_error = ""
         # With an open session, only a KeepAlive response confirms a connection, because a lagging
         # node can forward commands even though it cannot renew the session.
         if not self.listener:
             self.confirm(conn)
-        outcome = decode_reply(fields).outcome if kind == wire.REPLY else None
-        if outcome and outcome.code == wire.QUEUED:
+        if isinstance(response, Reply) and response.outcome.code == wire.QUEUED:
             self._schedule_retry(call, conn, None)
-            call.on_queued(outcome)
+            call.on_queued(response.outcome)
         else:
             call.attempt_sent = sent
-            call.finish(fields)
+            call.finish(response)
 
     def _handle_failure(self, call: Call, conn: Connection, failure: Failure) -> None:
         if failure.no_effect:

@@ -10,12 +10,14 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Generic, NamedTuple, TypeVar
 
 from . import _telemetry, wire
-from ._connection import CONNECTION_ERRORS, Connection, Dialer, backoff
+from ._connection import CONNECTION_ERRORS, Connection
+from ._dialer import Dialer, backoff
 from ._engine import Engine
+from ._job import Job
 from ._log import log
 from ._messages import Changed, Failure, Ref, Resync, decode, decode_reply
 from ._views import END_REASONS, KINDS, MODES, Event, Holder, enum_name, read_metadata, with_details
-from ._worker import Job, Worker
+from ._worker import Worker
 from .errors import Closed, Error, Rejected, describe, error_for_code, invalid
 from .wire import Fields
 

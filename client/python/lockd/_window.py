@@ -18,6 +18,13 @@ class RequestWindow:
         self._queue_lock, self._advanced = asyncio.Lock(), asyncio.Event()
         self._closed = False
 
+    def try_next_seq(self) -> int:
+        """Return the next sequence number, or 0 if the caller must use next_seq and wait."""
+        if self._seq >= self.acked + wire.WINDOW // 2 or self._queue_lock.locked():
+            return 0
+        self._seq += 1
+        return self._seq
+
     async def next_seq(self, cancel_target: int = 0) -> int:
         """Return the next sequence number, waiting until the window has capacity.
 
@@ -43,12 +50,14 @@ class RequestWindow:
         """Record that the result of a command has been received."""
         if wait_ended:
             self.seen.append(seq)
-        if seq > self.acked:
+        if seq == self.acked + 1:
+            self.acked = seq
+            self._advanced.set()
+        elif seq > self.acked:
             self._completed.add(seq)
         while self.acked + 1 in self._completed:
             self.acked += 1
             self._completed.remove(self.acked)
-            self._advanced.set()
 
     def close(self) -> None:
         """Wake all tasks that are waiting in next_seq()."""

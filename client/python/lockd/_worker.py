@@ -8,28 +8,23 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import contextvars
-import math
 import os
 import sys
 import weakref
-from collections.abc import Awaitable, Callable
-from typing import Any, Generic, TypeVar
+from collections.abc import Callable
+from typing import Any
 
-from . import _clock, _exit, _green, _log, _nesting, _outbox, _service, _telemetry, _threads, wire
+from . import _clock, _exit, _green, _log, _nesting, _outbox, _service, _telemetry, _threads
 from ._config import Config
 from ._engine import Engine
 from ._grant import CLOSED_MESSAGE, Grant
 from ._log import log
 from ._loop import Loop
-from ._loop import call_when_done as call_when_done
-from ._loop import wait_for_future as wait_for_future
-from ._tasks import Tasks, YieldOnError
+from ._tasks import Tasks
 from ._threads import Caller, Future
-from .errors import Closed, Unavailable
+from .errors import Closed
 
-T = TypeVar("T")
-
-_FORKED_MESSAGE = "the object belongs to the parent of this forked process"
+FORKED_MESSAGE = "the object belongs to the parent of this forked process"
 _EXIT_TIMEOUT = 2  # maximum number of seconds by which releasing the locks delays the exit
 _IDLE_CHECK_INTERVAL = 1  # seconds; at least the largest safety margin
 
@@ -98,15 +93,15 @@ class _Runner:
 
         The first call starts the thread.
         """
-        if self.inherited:
-            raise Closed(_FORKED_MESSAGE)
+        if self._pid != os.getpid():
+            raise Closed(FORKED_MESSAGE)
         _green.open_main_mailbox()
         context = _telemetry.engine_context()
         with self._mutex:
             if self._closed or sys.is_finalizing():
                 raise Closed(CLOSED_MESSAGE)
             self._loop = self._loop or self._start()
-            self._loop.call_soon_threadsafe(action, context=context)
+            self._loop.post(action, context)
 
     def close(self, *, requested: bool = True) -> Future[None]:
         """Start shutting down, and return a future that completes when the thread has stopped."""
@@ -116,7 +111,7 @@ class _Runner:
             closed, self._closed = self._closed, True
             if not closed and self._loop:
                 self._closer, self._close_requested = Caller(), requested
-                self._loop.call_soon_threadsafe(self._loop.stop, context=contextvars.Context())
+                self._loop.post(self._loop.stop, contextvars.Context())
             elif not closed:
                 self._stopped.set_result(None)
         return self._stopped
@@ -207,125 +202,6 @@ class _Runner:
             _running.discard(self)
             _service.remove_client(self)
             self._stopped.set_result(None)
-
-
-class Job(Generic[T]):
-    """An Engine operation that one caller waits for with result() or async_result().
-
-    The job is canceled if the caller is interrupted. If the operation has already succeeded by
-    then, its result is passed to undo.
-    """
-
-    def __init__(
-        self, worker: Worker, work: Callable[[Engine], Awaitable[T]], undo: Callable[[T], None] | None = None
-    ) -> None:
-        self._worker, self._work, self._undo = worker, work, undo
-        self._future: Future[T] = Future()
-        self._task: asyncio.Task[None] | None = None
-
-    @classmethod
-    def with_timeout(
-        cls, worker: Worker, work: Callable[[Engine], Awaitable[T]], undo: Callable[[T], None] | None = None
-    ) -> Job[T]:
-        """Return a job that raises Unavailable after the client's timeout."""
-
-        async def run_with_timeout(engine: Engine) -> T:
-            with engine.timeout_scope():
-                return await work(engine)
-
-        return cls(worker, run_with_timeout, undo)
-
-    def result(self) -> T:
-        _threads.stop_if_exiting()
-        try:
-            self._worker.call_soon(self._start)
-            if not _threads.wait(self._future):
-                if _threads.must_not_wait():  # as after a timeout, a release continues
-                    raise Unavailable("a finalizer cannot wait for a response on a thread of lockd")
-                raise Closed(_FORKED_MESSAGE if self._worker.inherited else CLOSED_MESSAGE)
-            flush_telemetry(self._finish())
-            _threads.stop_if_exiting()
-            return self._future.result()
-        except BaseException:
-            self._abandon()
-            raise
-
-    async def async_result(self) -> T:
-        async with YieldOnError():
-            return await self.raw_result()
-
-    async def raw_result(self) -> T:
-        """Like async_result, but fail without suspending.
-
-        A collected coroutine cannot suspend, and other callers have their own YieldOnError.
-        """
-        await _threads.stop_task_if_exiting()
-        try:
-            self._worker.call_soon(self._start)
-            await wait_for_future(self._future)
-            await flush_telemetry_async(self._finish())
-            await _threads.stop_task_if_exiting()
-            return self._future.result()
-        except BaseException:
-            self._abandon()
-            raise
-
-    def detach(self) -> None:
-        """Start a release, and let it continue in the background."""
-        self._worker.call_soon(self._start)
-        self._abandon()
-
-    def _finish(self) -> float:
-        """Start the span of a grant. Return a limit in seconds for the wait for telemetry."""
-        del self._work  # the worker thread must not drop the last reference to the caller's objects
-        result = None if self._future.exception() else self._future.result()
-        if isinstance(result, Grant):
-            _telemetry.start_hold(result)
-            return result.deadline.remaining() / wire.SECOND / 20
-        return math.inf
-
-    def _start(self) -> None:
-        self._task = self._worker.engine.calls.start(self._run())
-        self._task.add_done_callback(self._on_done)
-
-    async def _run(self) -> None:
-        try:
-            result = await self._work(self._worker.engine)
-        except Exception as error:
-            self._future.set_exception(error)
-            return
-        self._future.set_result(result)
-
-    def _on_done(self, _: object) -> None:
-        if not self._future.done():
-            self._future.set_exception(Closed(CLOSED_MESSAGE))
-
-    def _abandon(self) -> None:
-        with contextlib.suppress(Closed):
-            # Defer the cancellation by one loop iteration so that the task starts first. A release
-            # that is canceled before it starts would not continue in the background.
-            self._worker.call_soon(lambda: asyncio.get_running_loop().call_soon(self._cancel))
-
-    def _cancel(self) -> None:
-        if (
-            self._task
-            and not self._task.cancel()
-            and self._undo
-            and self._future.done()
-            and not self._future.exception()
-        ):
-            self._undo(self._future.result())
-
-
-def flush_telemetry(limit: float = math.inf) -> None:
-    """Wait briefly for pending log records and spans, so that they precede the caller's return."""
-    _outbox.logs.flush(limit)
-    _outbox.spans.flush(limit)
-
-
-async def flush_telemetry_async(limit: float = math.inf) -> None:
-    await _outbox.logs.flush_async(limit)
-    await _outbox.spans.flush_async(limit)
 
 
 def _log_loop_error(_: object, details: dict[str, Any]) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import ssl
 import weakref
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from . import _threads, wire
@@ -13,11 +13,12 @@ from ._durations import Duration
 from ._engine import Engine, LeaseRef
 from ._grant import Grant, validity_period
 from ._identity import read_program, read_session_identity
+from ._job import Job, Work
 from ._log import warn_once
 from ._request import Request, lease_nanoseconds, wait_nanoseconds
 from ._security import FilePath, Security, tls_variable
 from ._views import VALIDITIES
-from ._worker import Job, Worker
+from ._worker import Worker
 from .errors import Closed, Lost, NotHeld, Rejected
 from .holds import Hold, Lease
 from .wire import SECOND, nanoseconds
@@ -156,6 +157,7 @@ class Session:
         seconds = _timeout_seconds(timeout)
 
         async def acquire(engine: Engine) -> Hold:
+            wire.check_sendable(request.fields())
             grant = await engine.acquire_in_session(self._state, request, seconds)
             hold, levels = self._holds.setdefault(grant.token, (Hold(names, grant.outcome), []))
             levels.append(grant)
@@ -185,6 +187,7 @@ class Session:
         seconds = _timeout_seconds(timeout)
 
         async def acquire(engine: Engine) -> Lease:
+            wire.check_sendable(request.fields())
             return self._track_lease(await engine.acquire_in_session(self._state, request, seconds))
 
         return self._run(acquire, self._discard_lease)
@@ -274,7 +277,7 @@ class Session:
             if copy.id == lease.id:
                 copy.until = 0
 
-    def _run(self, work: Callable[[Engine], Awaitable[T]], undo: Callable[[T], None] | None = None) -> T:
+    def _run(self, work: Work[T], undo: Callable[[T], None] | None = None) -> T:
         if self.lost:
             raise Lost(self.lost)
         try:

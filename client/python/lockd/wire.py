@@ -3,6 +3,7 @@
 import struct
 import sys
 import time
+from collections.abc import Callable
 from typing import Any
 
 import msgpack
@@ -66,7 +67,13 @@ def pack(fields: Fields) -> bytes:
     return bytes(msgpack.packb(fields, use_bin_type=True))
 
 
-def unpack(body: bytes) -> Fields:
+def new_packer() -> Callable[[Fields], bytes]:
+    """Return a faster equivalent of pack that only one thread may use."""
+    packer: Callable[[Fields], bytes] = msgpack.Packer(use_bin_type=True).pack
+    return packer
+
+
+def unpack(body: "bytes | bytearray") -> Fields:
     fields = msgpack.unpackb(body, raw=False, unicode_errors="replace")
     if not isinstance(fields, list):
         raise ValueError("message body is not an array")

@@ -14,15 +14,16 @@ from unittest import mock
 import lockd
 from lockd import wire
 from lockd._config import Config
-from lockd._connection import Connection, Dialer
+from lockd._connection import Connection
+from lockd._dialer import Dialer
 from lockd._engine import Engine
 from lockd._grant import Deadline
+from lockd._job import Job
 from lockd._log import log
 from lockd._orphans import release_orphans
 from lockd._request import Request
 from lockd._revocations import SPARE_CAPACITY, Revocations
 from lockd._session_state import SessionState
-from lockd._worker import Job
 from lockd.errors import Rejected
 from tests.support import NODE, TIMEOUT, ClientTest, simulate_suspend, wait_until
 
@@ -75,7 +76,8 @@ class FaultsTest(ClientTest):
         dialer = Dialer(Config([NODE], TIMEOUT * wire.SECOND, 0, None, TIMEOUT))
 
         def welcome(cluster: bytes, incarnation: bytes, leader: int) -> None:
-            conn = Connection(dialer, NODE, mock.Mock(), mock.Mock())
+            conn = Connection(dialer, NODE)
+            conn.connection_made(mock.Mock())
             dialer._handle_welcome(conn, [1, cluster, incarnation, 1, 0, 0, [], leader, []])
 
         welcome(b"a" * 16, wire.NO_ID, 1)  # the node has not received the incarnation yet
@@ -100,9 +102,11 @@ class FaultsTest(ClientTest):
 
     def test_timeout_names_a_recent_disk_stall(self) -> None:
         async def report_stall(engine: Engine) -> None:
-            reader, body = asyncio.StreamReader(), wire.pack(["writes on n2 are too slow"])
-            reader.feed_data(wire.HEADER.pack(len(body) + 1, wire.DISK_STALLED) + body)
-            await Connection(engine.dialer, NODE, reader, mock.Mock()).read()
+            conn, body = Connection(engine.dialer, NODE), wire.pack(["writes on n2 are too slow"])
+            frame = wire.HEADER.pack(len(body) + 1, wire.DISK_STALLED) + body
+            conn.get_buffer(-1)[: len(frame)] = frame
+            conn.buffer_updated(len(frame))
+            await conn.read(TIMEOUT)
 
         async def time_out(engine: Engine) -> None:
             with engine.timeout_scope(-TIMEOUT * wire.SECOND):

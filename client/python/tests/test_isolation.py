@@ -125,7 +125,7 @@ class IsolationTest(BlockedTest):
         addresses = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
         with (
             mock.patch.object(socket, "getaddrinfo", return_value=addresses) as resolve,
-            mock.patch("lockd._connection.Dialer.addresses", return_value=[f"node.invalid:{port}"]),
+            mock.patch("lockd._dialer.Dialer.addresses", return_value=[f"node.invalid:{port}"]),
             mock.patch.object(_lookup, "_RETRY_INTERVAL", 0),
             mock.patch.object(_lookup, "_MAX_THREADS", 1),
             self.assertLogs("lockd", logging.WARNING) as logs,

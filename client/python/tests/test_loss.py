@@ -32,7 +32,7 @@ class MarginTest(ClientTest):
     def test_holds_stay_for_a_margin(self) -> None:
         causes: dict[str, Callable[[SessionState], object]] = {
             "deadline": lambda session: setattr(session.deadline, "until", 0),
-            "paused": lambda session: session._check_clock(1 << 62),
+            "paused": lambda session: session.check_clock(1 << 62),
         }
         for kind, lose in causes.items():
             with self.subTest(kind):

@@ -9,7 +9,7 @@ from unittest import mock
 import lockd
 from lockd import wire
 from lockd._connection import Connection
-from lockd._messages import decode_reply
+from lockd._messages import Reply
 from lockd._transport import Transport
 from tests.support import ClientTest, wait_until
 
@@ -20,12 +20,12 @@ class MinHoldTest(ClientTest):
         """End the session when the next grant arrives. The list receives the grant's token."""
         handle_response, lost = Transport._handle_response, list[int]()
 
-        def intercept(transport: Transport, conn: Connection, kind: int, fields: wire.Fields) -> None:
-            outcome = decode_reply(fields).outcome if kind == wire.REPLY else None
+        def intercept(transport: Transport, conn: Connection, request_id: int, response: Reply) -> None:
+            outcome = response.outcome if isinstance(response, Reply) else None
             if not lost and outcome and outcome.code in (wire.GRANTED, wire.REENTERED) and transport.listener:
                 lost.append(outcome.token)
                 transport.listener.end("lost")
-            handle_response(transport, conn, kind, fields)
+            handle_response(transport, conn, request_id, response)
 
         with mock.patch.object(Transport, "_handle_response", intercept):
             yield lost

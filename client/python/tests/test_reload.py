@@ -16,7 +16,7 @@ from typing import Any
 from unittest import mock
 
 import lockd
-from lockd import _clock, _connection, _log
+from lockd import _clock, _dialer, _log
 from lockd._lookup import Lookup
 from lockd._security import Security
 from tests.support import NODE, TIMEOUT, wait_until
@@ -37,7 +37,7 @@ class ReloadTest(unittest.TestCase):
         self.key.symlink_to("data/tls.key")
         self.install("first")
         # A client uses the previous contents if a read is slow.
-        patch = mock.patch("lockd._connection.Lookup", lambda what, call, _, old: Lookup(what, call, TIMEOUT, old))
+        patch = mock.patch("lockd._dialer.Lookup", lambda what, call, _, old: Lookup(what, call, TIMEOUT, old))
         patch.start()
         self.addCleanup(patch.stop)
 
@@ -156,7 +156,7 @@ class WarningTest(unittest.TestCase):
             unused.bind(("127.0.0.1", 0))
             address = f"127.0.0.1:{unused.getsockname()[1]}"
             with (
-                mock.patch.object(_connection, "_WARNING_DELAY", 0),
+                mock.patch.object(_dialer, "_WARNING_DELAY", 0),
                 mock.patch.object(_log, "_FIRST_INTERVAL", TIMEOUT),
                 lockd.Client(address, timeout=0.05) as client,
             ):

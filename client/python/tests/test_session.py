@@ -61,7 +61,7 @@ class SessionTest(unittest.TestCase):
             "/take": lambda: self.first.take(lease, ttl=600),
         }
         for suffix, call in calls.items():
-            with mock.patch("lockd._worker.flush_telemetry", side_effect=KeyboardInterrupt):
+            with mock.patch("lockd._job.flush_telemetry", side_effect=KeyboardInterrupt):
                 self.assertRaises(KeyboardInterrupt, call)
             self.second.acquire(self.name + suffix, wait=TIMEOUT)
 

@@ -180,7 +180,7 @@ class NodeTest(IsolatedTest):
 
     def test_outage_names_its_cause(self) -> None:
         self.node.disconnect()
-        with self.assertLogs("lockd") as logs, mock.patch("lockd._connection._WARNING_DELAY", 0):
+        with self.assertLogs("lockd") as logs, mock.patch("lockd._dialer._WARNING_DELAY", 0):
             while not logs.output:
                 self.assertRaises(lockd.Unavailable, self.client.get, "job")
         self.assertIn("the test called disconnect()", logs.output[0])

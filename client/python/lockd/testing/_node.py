@@ -13,8 +13,8 @@ from .. import _arguments, _threads, _worker
 from .._blocking import Client, Lock
 from .._durations import Duration
 from .._engine import Engine
+from .._job import Job
 from .._options import LockOptions
-from .._worker import Job
 from ..errors import Closed, invalid
 from ._loss import OPERATOR, lose
 from ._process import take_process

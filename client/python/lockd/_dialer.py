@@ -1,0 +1,218 @@
+"""Node discovery, and the opening of connections."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import os
+import random
+import ssl
+
+from . import _clock, wire
+from ._config import Config, parse_endpoint
+from ._connection import CONNECTION_ERRORS, Connection
+from ._log import RepeatedWarning
+from ._lookup import Lookup, Resolver
+from ._loop import open_socket
+from ._messages import Node, Welcome, decode, decode_list
+from .errors import Rejected, error_for_code
+from .wire import Fields
+
+_CONNECT_TIMEOUT, _HANDSHAKE_TIMEOUT = 5, 30
+_WARNING_DELAY = 2  # seconds without a connection
+
+
+def backoff(failures: int) -> float:
+    """Return the retry delay in seconds, using exponential backoff with jitter."""
+    return 0.025 * (1 << min(failures, 5)) * random.uniform(0.75, 1)
+
+
+class Dialer:
+    """Tracks the addresses of a cluster's nodes and opens connections to them."""
+
+    def __init__(self, config: Config) -> None:
+        self.connections: set[Connection] = set()
+        self.last_error = ""  # cause of the most recent connection failure
+        self._config = config
+        security, max_wait = config.security, config.response_timeout / 2
+        self._resolver = Resolver(max_wait)
+        self._files = Lookup("reading the certificate and credential files", security.load, max_wait, security.current)
+        self._discovered_addresses: list[str] = []
+        self._cluster = [wire.NO_ID, wire.NO_ID]  # cluster ID and incarnation
+        self._failed_at: dict[str, int] = {}
+        self._disk_stall, self._disk_stall_until = "", 0
+        # Whether the current cluster has ever reported a leader. Until it has, the client may
+        # switch to another cluster, because the node that it reached first may be left over from
+        # before a restore.
+        self._had_leader = False
+        self._unreachable_warning = RepeatedWarning("cannot reach any lockd node, retrying: %s")
+        self._certificate_warning = RepeatedWarning("cannot connect to lockd, retrying: %s")
+
+    def record_disk_stall(self, text: str) -> None:
+        """Record a node's report that requests are waiting for a disk."""
+        self._disk_stall, self._disk_stall_until = text, wire.now() + 2 * wire.SECOND
+
+    @property
+    def disk_stall(self) -> str:
+        """A description of a recently reported disk stall, or an empty string."""
+        return f"cluster disk is stalled: {self._disk_stall}" if wire.now() < self._disk_stall_until else ""
+
+    def update(self, conn: Connection, leader: int, nodes: list[Fields] | None) -> None:
+        """Record the leader and members that a node reported on conn.
+
+        The report is ignored if the client has since switched to another cluster.
+        """
+        if conn in self.connections:
+            # A member list without a leader may be outdated, for example if it comes from a
+            # removed node. In that case, keep the addresses that are already known.
+            known_addresses = self._discovered_addresses if self._had_leader and not leader else []
+            reported = (node.address for node in decode_list(Node, nodes) if node.address)
+            self._discovered_addresses = list({*known_addresses, *reported})
+            self._had_leader = self._had_leader or leader != 0
+
+    def _handle_welcome(self, conn: Connection, fields: Fields) -> None:
+        """Record a Welcome message.
+
+        Raises Rejected if the node belongs to another cluster and the client may not switch to it.
+        """
+        welcome = decode(Welcome, fields)
+        cluster, incarnation, leader = welcome.cluster, welcome.incarnation, welcome.leader
+        known_cluster, known_incarnation = self._cluster
+        # A new node may not have received the incarnation yet.
+        incarnations = {incarnation, known_incarnation} - {wire.NO_ID}
+        if cluster != known_cluster or len(incarnations) > 1:
+            if known_cluster != wire.NO_ID and (self._had_leader or not leader):
+                raise error_for_code(wire.WRONG_CLUSTER, "the node belongs to another cluster")
+            for old in [old for old in self.connections if old.handshake_done]:
+                old.close()  # a session must never use two clusters
+            self._cluster, self._had_leader = [cluster, incarnation], False
+        elif incarnation != wire.NO_ID:
+            self._cluster = [cluster, incarnation]
+        conn.handshake_done, conn.incarnation, self.last_error = True, incarnation, ""
+        self._unreachable_warning.reset()
+        self._certificate_warning.reset()
+        self.update(conn, leader, welcome.nodes)
+        if not self._had_leader:
+            self.deprioritize(conn.address)
+
+    def deprioritize(self, address: str) -> None:
+        """Move an address to the end of the dialing order."""
+        self._failed_at[address] = wire.now()
+
+    def addresses(self) -> list[str]:
+        """Return all addresses in dialing order, with recently failed addresses last."""
+        configured = self._config.endpoints
+        return sorted(
+            {*configured, *self._discovered_addresses},
+            key=lambda a: (self._failed_at.get(a, 0), a not in configured, random.random()),
+        )
+
+    def detach(self) -> None:
+        """Close the sockets in a forked child, so that nodes can detect the parent's exit."""
+        with open(os.devnull, "rb") as null:
+            for conn in self.connections:
+                if conn.socket and conn.socket.fileno() >= 0:
+                    os.dup2(null.fileno(), conn.socket.fileno(), inheritable=False)
+
+    async def connect(self) -> Connection:
+        """Dial the nodes until one completes the handshake, or raise Rejected.
+
+        A slow attempt continues concurrently with attempts on other nodes.
+        """
+        attempts: dict[str, asyncio.Task[Connection | None]] = {}
+        errors: dict[str, Exception] = {}
+        rounds, warn_at = itertools.count(), _clock.monotonic() + _WARNING_DELAY
+        try:
+            while True:
+                for address in self.addresses():
+                    if address not in attempts:
+                        attempts[address] = asyncio.create_task(self._try_dial(address, errors))
+                        if conn := await _wait_for_attempt(attempts, self._config.response_timeout):
+                            return conn
+                self._handle_rejections(errors)
+                if _clock.monotonic() >= warn_at:
+                    self._unreachable_warning.log(self.last_error or f"no response from {', '.join(self.addresses())}")
+                delay = min(backoff(next(rounds)), self._config.response_timeout)
+                if conn := await _wait_for_attempt(attempts, delay):
+                    return conn
+        finally:
+            for attempt in attempts.values():
+                attempt.cancel()
+                attempt.add_done_callback(_close_unused)
+
+    def _handle_rejections(self, errors: dict[str, Exception]) -> None:
+        """Handle non-retryable rejections once every address has failed."""
+        if any(address not in errors for address in self.addresses()):
+            return
+        rejections = [e for e in errors.values() if isinstance(e, Rejected) and e.code not in wire.RETRYABLE_CODES]
+        # The cluster was restored or recreated, so restart from the configured endpoints.
+        if any(error.code == wire.WRONG_CLUSTER for error in rejections):
+            self._cluster, self._discovered_addresses = [wire.NO_ID, wire.NO_ID], []
+            errors.clear()
+        elif self._files.pending or self._config.security.is_settling():
+            errors.clear()  # a file may have been outdated or incomplete
+        elif rejections:
+            raise rejections[0]
+
+    async def _try_dial(self, address: str, errors: dict[str, Exception]) -> Connection | None:
+        try:
+            return await self._dial(address)
+        except ssl.SSLCertVerificationError as error:
+            errors[address] = error_for_code(
+                wire.UNAUTHENTICATED, f"verify certificate of {address}: {error.verify_message}"
+            )
+        except (*CONNECTION_ERRORS, Rejected, asyncio.TimeoutError) as error:
+            errors[address] = error
+        self.deprioritize(address)
+        self.last_error = f"{address}: {str(errors[address]) or type(errors[address]).__name__}"
+        # A node reports a bad certificate with a TLS alert, which a connection reset can overtake.
+        if problem := self._config.security.certificate_problem():
+            self.last_error = f"{problem} ({self.last_error})"
+            self._certificate_warning.log(self.last_error)
+        return None
+
+    async def _dial(self, address: str) -> Connection:
+        host, port = parse_endpoint(address)
+        security = self._config.security
+        tls, credential = await self._files.get() if security.has_files else security.current
+        server_name = (security.server_name or host) if tls else None
+
+        conn = Connection(self, address)
+
+        async def open_transport() -> None:
+            sock = await open_socket(host, port, self._resolver.resolve)
+            loop = asyncio.get_running_loop()
+            await loop.create_connection(lambda: conn, sock=sock, ssl=tls, server_hostname=server_name)
+
+        try:
+            await asyncio.wait_for(open_transport(), _CONNECT_TIMEOUT)
+            cluster = self._cluster if self._had_leader else [wire.NO_ID, wire.NO_ID]
+            conn.send(wire.HELLO, ["lockd", 1, 1, 1, *cluster, "lockd-python/1", credential, 0, 0, 0])
+            kind, welcome = await conn.read(_HANDSHAKE_TIMEOUT)
+            if kind != wire.WELCOME:
+                raise ConnectionError(f"unexpected message type 0x{kind:02x}, expected Welcome")
+            self._handle_welcome(conn, welcome)
+        except BaseException:
+            conn.close()
+            raise
+        return conn
+
+
+async def _wait_for_attempt(attempts: dict[str, asyncio.Task[Connection | None]], timeout: float) -> Connection | None:
+    """Wait up to timeout seconds for an attempt to finish, and return its connection, if any.
+
+    Finished attempts are removed from attempts.
+    """
+    if attempts:
+        await asyncio.wait(attempts.values(), timeout=timeout, return_when=asyncio.FIRST_COMPLETED)
+    else:
+        await asyncio.sleep(timeout)
+    for address in list(attempts):
+        if attempts[address].done() and (conn := attempts.pop(address).result()):
+            return conn
+    return None
+
+
+def _close_unused(attempt: asyncio.Task[Connection | None]) -> None:
+    if not attempt.cancelled() and (conn := attempt.result()):
+        conn.close()

@@ -1,0 +1,148 @@
+"""Jobs, through which the application's threads and tasks call the engine."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import math
+from collections.abc import Callable, Coroutine
+from typing import Any, Generic, TypeVar, cast
+
+from . import _outbox, _telemetry, _threads, wire
+from ._engine import Engine
+from ._grant import CLOSED_MESSAGE, Grant
+from ._loop import Loop, wait_for_future
+from ._tasks import YieldOnError, report_bug
+from ._threads import Future
+from ._worker import FORKED_MESSAGE, Worker
+from .errors import Closed, Unavailable
+
+T = TypeVar("T")
+Work = Callable[[Engine], Coroutine[Any, Any, T]]
+
+
+class Job(Generic[T]):
+    """An Engine operation that one caller waits for with result() or async_result().
+
+    The job is canceled if the caller is interrupted. If the operation has already succeeded by
+    then, its result is passed to undo.
+    """
+
+    def __init__(self, worker: Worker, work: Work[T], undo: Callable[[T], None] | None = None) -> None:
+        self.worker, self._work, self._undo = worker, work, undo
+        self._future: Future[T] = Future()
+        self._task: asyncio.Task[T] | None = None
+
+    @classmethod
+    def with_timeout(cls, worker: Worker, work: Work[T], undo: Callable[[T], None] | None = None) -> Job[T]:
+        """Return a job that raises Unavailable after the client's timeout."""
+
+        async def run_with_timeout(engine: Engine) -> T:
+            with engine.timeout_scope():
+                return await work(engine)
+
+        return cls(worker, run_with_timeout, undo)
+
+    def result(self) -> T:
+        _threads.stop_if_exiting()
+        try:
+            self.worker.call_soon(self._start)
+            if not _threads.wait(self._future):
+                if _threads.must_not_wait():  # as after a timeout, a release continues
+                    raise Unavailable("a finalizer cannot wait for a response on a thread of lockd")
+                raise Closed(FORKED_MESSAGE if self.worker.inherited else CLOSED_MESSAGE)
+            flush_telemetry(self._finish())
+            _threads.stop_if_exiting()
+            return self._future.result()
+        except BaseException:
+            self._abandon()
+            raise
+
+    async def async_result(self) -> T:
+        async with YieldOnError():
+            return await self.raw_result()
+
+    async def raw_result(self) -> T:
+        """Like async_result, but fail without suspending.
+
+        A collected coroutine cannot suspend, and other callers have their own YieldOnError.
+        """
+        await _threads.stop_task_if_exiting()
+        try:
+            self.worker.call_soon(self._start)
+            await wait_for_future(self._future)
+            await flush_telemetry_async(self._finish())
+            await _threads.stop_task_if_exiting()
+            return self._future.result()
+        except BaseException:
+            self._abandon()
+            raise
+
+    def detach(self) -> None:
+        """Start a release, and let it continue in the background."""
+        self.worker.call_soon(self._start)
+        self._abandon()
+
+    def _finish(self) -> float:
+        """Start the span of a grant. Return a limit in seconds for the wait for telemetry."""
+        del self._work  # the worker thread must not drop the last reference to the caller's objects
+        result = None if self._future.exception() else self._future.result()
+        if isinstance(result, Grant):
+            _telemetry.start_hold(result)
+            return result.deadline.remaining() / wire.SECOND / 20
+        return math.inf
+
+    def _start(self) -> None:
+        engine = self.worker.engine
+        self._task = engine.calls.start(self._work(engine), self._on_done)
+
+    def _on_done(self, task: asyncio.Task[T]) -> None:
+        if task.cancelled():
+            self._future.set_exception(Closed(CLOSED_MESSAGE))
+        elif error := task.exception():
+            self._future.set_exception(error)
+        else:
+            self._future.set_result(task.result())
+
+    def _abandon(self) -> None:
+        with contextlib.suppress(Closed):
+            # Defer the cancellation by one loop iteration so that the task starts first. A release
+            # that is canceled before it starts would not continue in the background.
+            self.worker.call_soon(lambda: asyncio.get_running_loop().call_soon(self._cancel))
+
+    def _cancel(self) -> None:
+        task = self._task
+        if task and not task.cancel() and self._undo and not task.cancelled() and not task.exception():
+            self._undo(task.result())
+
+
+class ReleaseJob(Job[None]):
+    """A job that continues after its caller is interrupted or the client's timeout expires."""
+
+    def _start(self) -> None:
+        engine = self.worker.engine
+        self._timers = cast(Loop, asyncio.get_running_loop()).timers
+        self._timers.start(engine.config.timeout, self._time_out)
+        engine.background.start(self._work(engine), self._on_done)
+
+    def _time_out(self) -> None:
+        engine = self.worker.engine
+        self._future.set_exception(engine.timeout_error(engine.config.timeout))
+
+    def _on_done(self, task: asyncio.Task[None]) -> None:
+        self._timers.cancel(self._time_out)
+        if self._future.done():
+            report_bug(task)
+        else:
+            super()._on_done(task)
+
+
+def flush_telemetry(limit: float = math.inf) -> None:
+    """Wait briefly for pending log records and spans, so that they precede the caller's return."""
+    _outbox.logs.flush(limit)
+    _outbox.spans.flush(limit)
+
+
+async def flush_telemetry_async(limit: float = math.inf) -> None:
+    await _outbox.logs.flush_async(limit)
+    await _outbox.spans.flush_async(limit)
