@@ -13,6 +13,7 @@ import (
 
 	"github.com/lockd/lockd/internal/test/clients"
 	"github.com/lockd/lockd/internal/test/seeds"
+	"github.com/lockd/lockd/internal/test/testcluster"
 )
 
 func TestScenarios(t *testing.T) {
@@ -30,13 +31,20 @@ func TestPython(t *testing.T) {
 	for _, module := range []string{
 		"examples", "exit", "small", "session", "async", "blocking", "short_leases", "faults", "settings", "deprecated",
 		"imports", "identity", "min_hold", "handover", "operator", "arguments", "compatibility", "run_once", "guard",
-		"isolation", "parents", "references", "blocks", "loss", "results",
+		"isolation", "parents", "references", "blocks", "loss", "results", "background",
 	} {
 		t.Run(module, func(t *testing.T) {
 			t.Parallel()
 			runUnitTests(t, findPython(t, baseModules), module, startNode(t, nil))
 		})
 	}
+}
+
+func TestPrefer(t *testing.T) {
+	t.Parallel()
+	cluster := testcluster.Start(t, 3)
+	cluster.WaitUpgraded()
+	runUnitTests(t, findPython(t, baseModules), "prefer", "LOCKD_ENDPOINTS="+cluster.Endpoints()[cluster.MustLeader()])
 }
 
 func TestTelemetry(t *testing.T) {

@@ -14,6 +14,7 @@ from ._engine import Engine, LeaseRef
 from ._grant import Grant
 from ._identity import default_identity, fit_text, read_identity, read_program
 from ._job import Job
+from ._prefer import Preference, read_preference
 from ._request import Request, delay_nanoseconds, lease_nanoseconds
 from ._result import Outcome, Report, build_optional_result
 from ._security import FilePath, Security
@@ -48,6 +49,7 @@ class BaseClient:
         cert_file: FilePath | None = None,
         key_file: FilePath | None = None,
         credential_file: FilePath | None = None,
+        prefer: Preference = "leader",
     ) -> None:
         """Create a client. It connects on the first request.
 
@@ -70,6 +72,8 @@ class BaseClient:
             cert_file: Client certificate. Default: LOCKD_CERT.
             key_file: Private key of the certificate. Default: LOCKD_KEY, or cert_file.
             credential_file: File that contains the credential. Default: LOCKD_CREDENTIAL_FILE.
+            prefer: The node to connect to: the "leader", for the lowest latency, or "learners", to
+                keep the load of many clients off it. Other nodes are used if necessary.
 
         The files are reread for every new connection.
         """
@@ -83,6 +87,7 @@ class BaseClient:
             identity=read_identity(identity),
             program=read_program(program),
             timeout=seconds,
+            prefer=read_preference(prefer),
             security=Security(
                 tls=tls,
                 server_name=server_name,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import copy
+import functools
 import threading
 
 from . import _arguments, _handover, _nesting, _telemetry, _watchdog, wire
@@ -314,7 +315,7 @@ class _Release:
     def __init__(self, lock: BaseLock, delay: int) -> None:
         self._lock, self._delay = lock, delay
 
-    def __enter__(self) -> Job[None]:
+    def __enter__(self) -> Job[None] | None:
         worker, grant, delay = self._lock._worker, self._lock._grant, self._delay
         # Send the release even if release_lease() or take_lease() has already ended this hold
         # locally. The cluster may have rejected that request, so the lease may still exist.
@@ -324,9 +325,20 @@ class _Release:
         announce_release(grant if grant.lease == wire.NO_ID else grant.lease)
         grant.end_by_release()
         grant.record_end()
+        if grant.background_release:
+            self._release_in_background()
+            return None
         if grant.lease == wire.NO_ID:
             return ReleaseJob(worker, lambda engine: engine.send_release(grant))
         return Job.with_timeout(worker, lambda engine: engine.release(grant, delay))
+
+    def _release_in_background(self) -> None:
+        worker = self._lock._worker
+        try:
+            worker.call_soon(functools.partial(worker.engine.release_in_background, self._lock._grant))
+        except Closed:
+            if not self._lock.lost and not self._ended_by_ref:
+                raise
 
     def __exit__(self, exc_type: object, error: BaseException | None, traceback: object) -> bool:
         if error is not None and not isinstance(error, Error):

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from . import wire
 from ._identity import default_identity, default_program, host_name
 from ._log import warn_once
+from ._prefer import Preference
 from ._security import Security, getenv
 from .errors import invalid
 
@@ -29,6 +30,7 @@ class Config:
     timeout: float  # seconds
     security: Security = field(default_factory=lambda: Security(tls=False, credential=b""))
     program: str | None = None  # None selects the default
+    prefer: Preference = "leader"
 
     @property
     def effective_ttl(self) -> int:

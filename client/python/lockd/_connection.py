@@ -34,16 +34,19 @@ class Connection(asyncio.BufferedProtocol):
         self.address = address
         self.handshake_done = False
         self.incarnation = wire.NO_ID
+        self.node = 0  # the node's ID
+        self.had_leader = False  # whether Welcome named a leader
+        self.handshake_time = 0.0  # seconds from the start of the dial until Welcome
         self.socket: Any = None
         self._owner, self._pack = owner, wire.new_packer()
         self._chunk, self._received = memoryview(bytearray(_READ_SIZE)), bytearray()
-        self._changed = asyncio.Event()
+        self._changed, self._paused = asyncio.Event(), False
         self._error: Exception | None = None  # the reason why nothing more can be received
         self._on_message: Callable[[Connection, int, Fields], None] | None = None
 
     @property
     def is_open(self) -> bool:
-        return not self._transport.is_closing()
+        return self in self._owner.connections
 
     def send(self, kind: int, fields: Fields) -> None:
         if not self._transport.is_closing():
@@ -61,7 +64,7 @@ class Connection(asyncio.BufferedProtocol):
             while not (message := self._take_message()):
                 if self._error:
                     raise self._error
-                self._transport.resume_reading()
+                self._resume()
                 self._changed.clear()
                 await self._changed.wait()
         finally:
@@ -73,7 +76,7 @@ class Connection(asyncio.BufferedProtocol):
     ) -> None:
         """Pass the messages to on_message, and then the error that read would raise to on_error."""
         self._on_message, self._on_error = on_message, on_error
-        self._transport.resume_reading()
+        self._resume()
         asyncio.get_running_loop().call_soon(self._deliver)
 
     def close(self) -> None:
@@ -95,6 +98,7 @@ class Connection(asyncio.BufferedProtocol):
         self._deliver()
 
     def connection_lost(self, exc: Exception | None) -> None:
+        self._owner.connections.discard(self)
         hint = " during the handshake (check the port, TLS settings and client certificate)"
         self._error = exc or ConnectionError("connection closed" + (hint if self.incarnation == wire.NO_ID else ""))
         self._deliver()
@@ -102,7 +106,8 @@ class Connection(asyncio.BufferedProtocol):
     def _deliver(self) -> None:
         if not self._on_message:
             self._changed.set()
-            if len(self._received) >= _READ_SIZE and not self._error:
+            if len(self._received) >= _READ_SIZE and not self._error and not self._paused:
+                self._paused = True
                 self._transport.pause_reading()  # until read needs more
             return
         try:
@@ -113,6 +118,11 @@ class Connection(asyncio.BufferedProtocol):
         except (*CONNECTION_ERRORS, Rejected) as error:
             self._on_message = None
             self._on_error(self, error)
+
+    def _resume(self) -> None:
+        if self._paused and not self._error:
+            self._paused = False
+            self._transport.resume_reading()
 
     def _take_message(self) -> tuple[int, Fields] | None:
         """Remove and return the first message, if it has arrived completely."""

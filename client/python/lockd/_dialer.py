@@ -7,6 +7,7 @@ import itertools
 import os
 import random
 import ssl
+from collections.abc import Collection
 
 from . import _clock, wire
 from ._config import Config, parse_endpoint
@@ -15,11 +16,15 @@ from ._log import RepeatedWarning
 from ._lookup import Lookup, Resolver
 from ._loop import open_socket
 from ._messages import Node, Welcome, decode, decode_list
+from ._prefer import Ranking
 from .errors import Rejected, error_for_code
 from .wire import Fields
 
 _CONNECT_TIMEOUT, _HANDSHAKE_TIMEOUT = 5, 30
 _WARNING_DELAY = 2  # seconds without a connection
+_QUICK_HANDSHAKE = 0.25  # seconds; a slower one indicates a busy cluster, which needs no second one
+_PREFERRED_NODE_TIMEOUT = 0.2  # seconds for connecting to a preferred node if another one works
+_FAILURE_PENALTY = 30 * wire.SECOND  # for which a failed address is not preferred
 
 
 def backoff(failures: int) -> float:
@@ -33,6 +38,7 @@ class Dialer:
     def __init__(self, config: Config) -> None:
         self.connections: set[Connection] = set()
         self.last_error = ""  # cause of the most recent connection failure
+        self.ranking = Ranking(config.prefer)
         self._config = config
         security, max_wait = config.security, config.response_timeout / 2
         self._resolver = Resolver(max_wait)
@@ -66,7 +72,8 @@ class Dialer:
             # A member list without a leader may be outdated, for example if it comes from a
             # removed node. In that case, keep the addresses that are already known.
             known_addresses = self._discovered_addresses if self._had_leader and not leader else []
-            reported = (node.address for node in decode_list(Node, nodes) if node.address)
+            self.ranking.leader, self.ranking.nodes = leader, decode_list(Node, nodes)
+            reported = (node.address for node in self.ranking.nodes if node.address)
             self._discovered_addresses = list({*known_addresses, *reported})
             self._had_leader = self._had_leader or leader != 0
 
@@ -89,6 +96,7 @@ class Dialer:
         elif incarnation != wire.NO_ID:
             self._cluster = [cluster, incarnation]
         conn.handshake_done, conn.incarnation, self.last_error = True, incarnation, ""
+        conn.node, conn.had_leader = welcome.node, leader != 0
         self._unreachable_warning.reset()
         self._certificate_warning.reset()
         self.update(conn, leader, welcome.nodes)
@@ -114,7 +122,57 @@ class Dialer:
                 if conn.socket and conn.socket.fileno() >= 0:
                     os.dup2(null.fileno(), conn.socket.fileno(), inheritable=False)
 
-    async def connect(self) -> Connection:
+    async def connect(self, avoid: Collection[int] = (), *, for_watch: bool = False) -> Connection:
+        """Connect to any node, and then to a preferred one if that is quick. May raise Rejected.
+
+        The nodes whose IDs are in avoid are never preferred.
+        """
+        conn = await self._connect_to_any()
+        if conn.handshake_time >= _QUICK_HANDSHAKE:
+            return conn
+        try:
+            better = await self.connect_to_better(conn, avoid, for_watch=for_watch)
+        except BaseException:
+            conn.close()
+            raise
+        if better:
+            conn.close()
+        return better or conn
+
+    async def connect_to_better(
+        self, conn: Connection, avoid: Collection[int] = (), *, for_watch: bool = False
+    ) -> Connection | None:
+        """Return a connection to a node that ranks above that of conn, if one responds quickly."""
+        for node in self.ranking.better_than(conn.node, for_watch):
+            failed_at = self._failed_at.get(node.address)
+            failed_recently = failed_at is not None and wire.now() - failed_at < _FAILURE_PENALTY
+            if node.id in avoid or not node.address or failed_recently:
+                continue
+            if better := await self._probe(node):
+                return better
+            self.deprioritize(node.address)
+        return None
+
+    async def _probe(self, node: Node) -> Connection | None:
+        """Return a connection to the node, or None if the node is slow or has no leader."""
+        attempts = {node.address: asyncio.create_task(self._dial_quietly(node.address))}
+        try:
+            conn = await _wait_for_attempt(attempts, _PREFERRED_NODE_TIMEOUT)
+        finally:
+            _abandon(attempts)
+        # An advertised address can lead to another node, for example through a load balancer.
+        if conn and (conn.node != node.id or not conn.had_leader):
+            conn.close()
+            return None
+        return conn
+
+    async def _dial_quietly(self, address: str) -> Connection | None:
+        try:
+            return await self._dial(address)
+        except (*CONNECTION_ERRORS, Rejected, asyncio.TimeoutError):
+            return None
+
+    async def _connect_to_any(self) -> Connection:
         """Dial the nodes until one completes the handshake, or raise Rejected.
 
         A slow attempt continues concurrently with attempts on other nodes.
@@ -136,9 +194,7 @@ class Dialer:
                 if conn := await _wait_for_attempt(attempts, delay):
                     return conn
         finally:
-            for attempt in attempts.values():
-                attempt.cancel()
-                attempt.add_done_callback(_close_unused)
+            _abandon(attempts)
 
     def _handle_rejections(self, errors: dict[str, Exception]) -> None:
         """Handle non-retryable rejections once every address has failed."""
@@ -177,7 +233,7 @@ class Dialer:
         tls, credential = await self._files.get() if security.has_files else security.current
         server_name = (security.server_name or host) if tls else None
 
-        conn = Connection(self, address)
+        conn, start = Connection(self, address), _clock.monotonic()
 
         async def open_transport() -> None:
             sock = await open_socket(host, port, self._resolver.resolve)
@@ -195,6 +251,7 @@ class Dialer:
         except BaseException:
             conn.close()
             raise
+        conn.handshake_time = _clock.monotonic() - start
         return conn
 
 
@@ -211,6 +268,12 @@ async def _wait_for_attempt(attempts: dict[str, asyncio.Task[Connection | None]]
         if attempts[address].done() and (conn := attempts.pop(address).result()):
             return conn
     return None
+
+
+def _abandon(attempts: dict[str, asyncio.Task[Connection | None]]) -> None:
+    for attempt in attempts.values():
+        attempt.cancel()
+        attempt.add_done_callback(_close_unused)
 
 
 def _close_unused(attempt: asyncio.Task[Connection | None]) -> None:

@@ -11,11 +11,12 @@ import re
 from collections.abc import Coroutine
 from typing import Any, NamedTuple
 
-from . import _arguments, _clock, _messages, _outbox, _telemetry, wire
+from . import _arguments, _clock, _messages, _outbox, _releases, _telemetry, wire
 from ._config import Config
 from ._dialer import Dialer
 from ._grant import CLOSED_MESSAGE, Grant, check_outcome, safety_margin, validity_period
 from ._leases import LeaseRegistry
+from ._log import log
 from ._messages import Outcome, Reply, decode, decode_list
 from ._request import Request
 from ._result import Report
@@ -86,6 +87,7 @@ class Engine:
         self.transport = Transport(config, self.dialer)
         self.calls = Tasks()  # application requests; close() cancels them
         self.background = Tasks()  # commands and cleanup; close() waits for them
+        self.releases = _releases.PendingReleases()
         self._session: SessionState | None = None
         self._open_lock: asyncio.Lock | None = None
         # An owner ID identifies a caller within the session. Generated IDs start above the range
@@ -140,9 +142,10 @@ class Engine:
                 if grant.blocks or grant.user:  # the closer's own work
                     grant.report.end_work(None, lost=True)
             # Close is not sent if it would free a lock in use, and it cannot report a result.
-            if releases := [grant for grant in session.grants - in_use if in_use or grant.report.result]:
-                for grant in releases:
-                    self.background.start(self.send_release(grant))
+            releases = [grant for grant in session.grants - in_use if in_use or grant.report.result]
+            for grant in releases:
+                self.background.start(self.send_release(grant))
+            if releases or self.releases.pending:
                 start = wire.now()
                 await self.join()
                 waited = wire.now() - start
@@ -196,12 +199,19 @@ class Engine:
     async def _acquire(self, request: Request) -> Grant:
         """Acquire a lock. If the session is lost while waiting, retry in a new session."""
         with self.timeout_scope(request.wait):
+            overtakes = _releases.has_earlier()
+            if overtakes and not request.may_overtake():
+                overtakes = False
+                await _releases.wait_for_earlier()
             while True:
                 session = self.current_session
                 if not session or not session.is_alive():
                     session = await self.ensure_session()
                 try:
                     grant = await self._reenter(session, request) if request.ancestors else None
+                    if not grant and overtakes:
+                        overtakes = False
+                        grant = await self._overtake(session, request)
                     grant = grant or await self.acquire_in_session(session, request)
                 except Lost:
                     if request.parent:
@@ -213,6 +223,26 @@ class Engine:
                 else:
                     grant.ancestors = request.ancestors
                     return grant
+
+    async def _overtake(self, session: SessionState, request: Request) -> Grant | None:
+        """Send a request at once, but report its outcome only after the earlier releases.
+
+        The result is None after a rejection, whose cause may be a hold that is being released.
+        """
+        try:
+            grant = await self.acquire_in_session(session, request)
+        except Rejected as error:
+            await _releases.wait_for_earlier()
+            if error.code == wire.TIMED_OUT:
+                raise
+            return None
+        try:
+            await _releases.wait_for_earlier()
+        except asyncio.CancelledError:
+            self.discard(grant)
+            raise
+        session.require_alive()
+        return grant
 
     async def _reenter(self, session: SessionState, request: Request) -> Grant | None:
         """Re-enter the lock if an ancestor holds it. Otherwise, return None.
@@ -298,16 +328,36 @@ class Engine:
         grant.end_by_release()
         if grant.lease != wire.NO_ID:
             await self.release_lease(LeaseRef.from_grant(grant), delay, grant.report)
-        elif (session := self.current_session) and session.is_alive() and grant in session.grants:
+            return
+        try:
+            await self._release_in_session(grant)
+        except Lost:  # ending the session also releases the lock
+            pass
+        finally:
+            if _releases.has_earlier():
+                await _releases.wait_for_earlier()
+
+    def release_in_background(self, grant: Grant) -> None:
+        """Start the release of a session hold. Later calls wait for it."""
+
+        async def release() -> None:
+            try:
+                await self._release_in_session(grant)
+            except Error as error:
+                if not isinstance(grant.shared_error(), Lost):  # or else the caller has raised that
+                    log.warning("the background release of %s failed: %s", grant.names[0], error)
+
+        self.releases.add(self.background.start(release()))
+
+    async def _release_in_session(self, grant: Grant) -> None:
+        if (session := self.current_session) and session.is_alive() and grant in session.grants:
             session.grants.remove(grant)
             fields = wire.with_options([grant.names[0], grant.token], grant.report.options())
-            try:
-                check_outcome(grant.names[0], await session.command(wire.RELEASE, fields))
-            except Lost:  # ending the session also releases the lock
-                pass
+            check_outcome(grant.names[0], await session.command(wire.RELEASE, fields))
 
     async def set_value(self, ref: LeaseRef, value: bytes) -> None:
         """Set the value of a lease, or of a session hold if the lease ID is zero."""
+        await _releases.wait_for_earlier()
         try:
             await self.command(await self.ensure_session(), wire.SET_VALUE, ref.name, ref.token, ref.id, value)
         except NotHeld:
@@ -316,6 +366,7 @@ class Engine:
 
     async def break_hold(self, name: str, token: int, details: Broken, grace: int, now: bool) -> None:
         call = _new_call(wire.BREAK, [name, token, details.by, details.reason, grace, now])
+        await _releases.wait_for_earlier()
         try:
             reply = await self.transport.command(call)
         except (Error, asyncio.CancelledError):
@@ -337,6 +388,7 @@ class Engine:
     # Leases.
 
     async def renew_lease(self, ref: LeaseRef, ttl: int) -> Grant:
+        _releases.ignore_earlier()  # the lease could expire in the meantime
         names, outcome = await self._describe_lease(ref)
         renewal = await self.renew(ref, ttl)
         grant = lease_grant(names, outcome, ref.id, renewal.sent, ttl)
@@ -395,6 +447,7 @@ class Engine:
         call.lease_token = ref.token
         try:
             with self._leases.ending(ref.id, call):
+                await _releases.wait_for_earlier()
                 names, _ = await self._describe_lease(ref)
                 reply = await self.transport.command(call)
         except asyncio.CancelledError:
@@ -417,6 +470,7 @@ class Engine:
 
         async def release() -> Reply:
             with self._leases.ending(ref.id, call):
+                await _releases.wait_for_earlier()
                 return await self.transport.command(call)
 
         try:
@@ -450,6 +504,7 @@ class Engine:
     # Reads.
 
     async def read(self, kind: int, fields: Fields) -> Fields:
+        await _releases.wait_for_earlier()
         response: Fields = await self.transport.request(_new_call(kind, fields))
         return response
 

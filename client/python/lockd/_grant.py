@@ -101,6 +101,7 @@ class Grant:
     lease_break: Broken | None = None  # a pending break that a renewal reported
     mode = wire.EXCLUSIVE
     has_lock_delay = False
+    background_release = False  # whether the application's release returns without waiting
     retained_lease: bytes | None = None  # the lease that a release leaves for a minimum hold
     successor_ready_at = 0  # log index at which a nominee last reported that it is ready
     ancestors: tuple[Grant, ...] = ()  # the enclosing holds, innermost first

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 
-from . import wire
+from . import _releases, wire
 from ._engine import Engine
 from ._grant import Grant, check_outcome
 from ._session_state import SessionState
@@ -25,6 +25,7 @@ async def nominate(engine: Engine, grant: Grant, to: Waiter | None) -> int:
     session = _session_of(engine, grant)
     wire.check_sendable([*successor])
     with engine.timeout_scope():
+        await _releases.wait_for_earlier()
         reply = await engine.background.run(session.command(wire.NOMINATE, [name, grant.token, *successor]))
     if reply.outcome.code == wire.GONE:
         raise NotHeld(wire.GONE, f"{name}: {'the nominee is no longer waiting' if to else 'no waiter to nominate'}")

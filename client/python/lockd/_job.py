@@ -94,6 +94,7 @@ class Job(Generic[T]):
 
     def _start(self) -> None:
         engine = self.worker.engine
+        engine.releases.begin_call()
         self._task = engine.calls.start(self._work(engine), self._on_done)
 
     def _on_done(self, task: asyncio.Task[T]) -> None:
@@ -123,6 +124,7 @@ class ReleaseJob(Job[None]):
         engine = self.worker.engine
         self._timers = cast(Loop, asyncio.get_running_loop()).timers
         self._timers.start(engine.config.timeout, self._time_out)
+        engine.releases.begin_call()
         engine.background.start(self._work(engine), self._on_done)
 
     def _time_out(self) -> None:

@@ -61,6 +61,7 @@ class Node(NamedTuple):
     id: int
     name: str
     address: str
+    voter: bool = True
 
 
 class DiskStalled(NamedTuple):

@@ -9,7 +9,6 @@ from typing import TypedDict
 from . import _arguments, _nesting, wire
 from ._base_lock import BaseLock
 from ._durations import Duration
-from ._grant import Grant
 from ._log import warn_once
 from ._request import (
     NominationHandler,
@@ -22,7 +21,7 @@ from ._request import (
 from .errors import invalid, wrong_type
 
 _MAX_NAMES, _MAX_PRIORITY, _MAX_SLOTS, _MAX_COUNT = 64, 100, 1 << 20, 1000
-_BASIC_OPTIONS = {"wait"}  # most requests have no others, and skip their validation
+_BASIC_OPTIONS = {"wait", "background_release"}  # most requests have no others
 
 # Advice for the options of other lock libraries.
 _ADVICE = {
@@ -61,6 +60,8 @@ class LockOptions(TypedDict, total=False):
     """Minimum time from the grant for which the lock stays unavailable, even after a release."""
     prepare: Callable[[], object] | None
     """Function to call if the holder nominates this request. See Lock.hand_over."""
+    background_release: bool
+    """Return from the release without waiting. Others may find the lock held for a round trip."""
 
 
 def build_request(
@@ -69,9 +70,18 @@ def build_request(
     """Validate the arguments and return the request. The cluster checks its own limits."""
     names = _read_names(names)
     candidate = _nesting.is_campaigning.get()
-    if options.keys() <= _BASIC_OPTIONS:
-        wait = wait_nanoseconds(options.get("wait"))
-        return Request(names, wait=wait, lease_ttl=lease_ttl, candidate=candidate, on_nominated=on_nominated)
+    request = Request(names, lease_ttl=lease_ttl, candidate=candidate, on_nominated=on_nominated)
+    if not options.keys() <= _BASIC_OPTIONS:
+        _apply_other_options(request, options)
+    if options:
+        request.wait = wait_nanoseconds(options.get("wait"))
+        request.background_release = _arguments.flag("background_release", options.get("background_release"))
+    if request.background_release and lease_ttl:
+        raise invalid("background_release does not apply to a lease")
+    return request
+
+
+def _apply_other_options(request: Request, options: LockOptions) -> None:
     _check_option_names(options)
     shared = _arguments.lenient_flag("shared", options.get("shared"), "to limit the number of holders, use slots")
     reentrant = _arguments.flag("reentrant", options.get("reentrant"))
@@ -84,32 +94,20 @@ def build_request(
         raise invalid("shared and slots are mutually exclusive")
     if reentrant and "parent" not in options:
         raise invalid("reentrant requires parent (the enclosing lock, or None)")
-    if min_hold and lease_ttl:
+    if min_hold and request.lease_ttl:
         raise invalid("at_least does not apply to a lease")
     if parent and not isinstance(parent, BaseLock):
         raise wrong_type(f"parent must be a held lock or None, not {type(parent).__name__}")
-    ancestors: tuple[Grant, ...] = ()
     if parent:
         parent.check()
         parent._end_future()  # the wait must end when a lease expires
-        ancestors = parent._grant, *(grant for grant in parent._grant.ancestors if not grant.error())
-    return Request(
-        names=names,
-        mode=wire.SLOT if slots else wire.SHARED if shared else wire.EXCLUSIVE,
-        limit=slots,
-        wait=wait_nanoseconds(options.get("wait")),
-        reentrant=reentrant,
-        delay=wire.nanoseconds("delay", options.get("delay", 0)),
-        lease_ttl=lease_ttl,
-        value=_arguments.lock_value(options.get("value")),
-        priority=_arguments.integer("priority", options.get("priority", 0), 0, _MAX_PRIORITY),
-        count=count,
-        parent=parent.token if parent else 0,
-        min_hold=min_hold,
-        candidate=candidate,
-        ancestors=ancestors,
-        on_nominated=on_nominated,
-    )
+        request.parent = parent.token
+        request.ancestors = parent._grant, *(grant for grant in parent._grant.ancestors if not grant.error())
+    request.mode = wire.SLOT if slots else wire.SHARED if shared else wire.EXCLUSIVE
+    request.limit, request.count, request.reentrant, request.min_hold = slots, count, reentrant, min_hold
+    request.delay = wire.nanoseconds("delay", options.get("delay", 0))
+    request.value = _arguments.lock_value(options.get("value"))
+    request.priority = _arguments.integer("priority", options.get("priority", 0), 0, _MAX_PRIORITY)
 
 
 def campaign_options(value: str | bytes, priority: int, prepare: Callable[[], object] | None) -> LockOptions:

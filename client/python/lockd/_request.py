@@ -72,10 +72,19 @@ class Request:
     parent: int = 0
     min_hold: int = 0
     candidate: bool = False  # whether the request campaigns in an election
+    background_release: bool = False
     # The parent and its enclosing holds, innermost first.
     ancestors: tuple[Grant, ...] = ()
     on_nominated: NominationHandler = ready_at_once
     created_at: int = field(default_factory=wire.now)
+
+    def may_overtake(self) -> bool:
+        """Return whether the request may be sent before earlier releases are confirmed.
+
+        Its grant must not depend on their order, and must leave nothing behind if it is not used.
+        """
+        may_reenter = self.reentrant and any(set(grant.names) & set(self.names) for grant in self.ancestors)
+        return not (self.mode == wire.SLOT or self.lease_ttl or self.min_hold or may_reenter)
 
     def fields(self) -> Fields:
         """Return the wire fields, with the wait reduced by the time that has already elapsed."""

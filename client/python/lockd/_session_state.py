@@ -104,6 +104,11 @@ class SessionState:
             self._expire()
         return not self.ended.done()
 
+    def require_alive(self) -> None:
+        if self.ended.done() or not self.deadline.remaining():
+            self._expire()
+            raise Lost(str(self.ended.result()))
+
     def end(self, reason: str, *, leave_locks: bool = False, at_once: bool = False, lost: bool = True) -> None:
         """End all holds and pending commands, and decide whether and when Close may be sent.
 
@@ -226,6 +231,7 @@ class SessionState:
             return lease_grant(request.names, outcome, request.lease, sent, request.lease_ttl)
         grant = Grant(request.names, outcome, self.deadline, request.owner, wire.NO_ID)
         grant.mode, grant.has_lock_delay = request.mode, request.delay > 0
+        grant.background_release = request.background_release and outcome.code != wire.REENTERED
         if outcome.code == wire.REENTERED:  # it can outlast the grant that set the lock-delay
             same_hold = (other for other in (*request.ancestors, *self.grants) if other.token == grant.token)
             grant.has_lock_delay |= any(other.has_lock_delay for other in same_hold)
@@ -239,8 +245,7 @@ class SessionState:
         return grant
 
     async def _send_command(self, seq: int, call: Call) -> Reply:
-        if not self.is_alive():
-            raise Lost(str(self.ended.result()))
+        self.require_alive()
         command_fields, seen = call.fields, self._window.take_seen()
         call.fields = lambda: [[self.ref, seq, self._window.acked, seen], *command_fields()]
         self._calls[seq] = call
@@ -253,8 +258,7 @@ class SessionState:
             del self._calls[seq]
         if reply.outcome.code == wire.SESSION_UNKNOWN:
             self.end(_ENDED_MESSAGE, at_once=True)
-        if not self.is_alive():
-            raise Lost(str(self.ended.result()))
+        self.require_alive()
         return reply
 
     async def _cancel(self, seq: int, request: Request) -> int:

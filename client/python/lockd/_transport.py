@@ -14,6 +14,7 @@ from ._connection import Connection
 from ._dialer import Dialer, backoff
 from ._log import log
 from ._messages import Failure, Outcome, Ref, Reply, Response, Revoked, decode, decode_reply
+from ._migration import Migration
 from ._tasks import Tasks
 from ._timers import Timers
 from .errors import Broken, Error, Rejected, error_for_code
@@ -70,7 +71,8 @@ class Transport:
     """Sends requests to the cluster and retries them until they complete.
 
     A transport normally has one connection. If that connection becomes unresponsive, the transport
-    opens a second one, sends requests on both, and keeps the one that responds first.
+    opens a second one, sends requests on both, and keeps the one that responds first. It also
+    replaces its connection with one to a preferred node, at a moment when no response is due.
     """
 
     def __init__(self, config: Config, dialer: Dialer) -> None:
@@ -82,6 +84,7 @@ class Transport:
         self._calls: dict[Call, None] = {}  # used as an ordered set
         self._ids = itertools.count(1)
         self._tasks, self._timers = Tasks(), Timers()
+        self._migration = Migration(dialer, self._migrate)
         self._connecting: asyncio.Task[None] | None = None
         # Number of connections opened since the last call to confirm().
         self._unconfirmed_connections = 0
@@ -138,7 +141,7 @@ class Transport:
         if self._unconfirmed_connections and not self.connections:
             await asyncio.sleep(min(backoff(self._unconfirmed_connections - 1), self._response_timeout))
         try:
-            conn = await self._dialer.connect()
+            conn = await self._dialer.connect(avoid={conn.node for conn in self.connections})
         except Rejected as error:
             self._connecting = None
             if not self.connections:
@@ -160,15 +163,34 @@ class Transport:
         self._next_failover = (
             asyncio.get_running_loop().time() + self._response_timeout * min(self._unconfirmed_connections, 8) / 2
         )
+        self._migration.restart(conn)
         conn.subscribe(self._handle_message, self._handle_disconnect)
         if self.listener:
             self.listener.handle_connect(conn)
         for call in self._calls:
             self._send(call, conn)
 
+    def _migrate(self) -> None:
+        """Switch to the connection that the migration has found, unless a response is due.
+
+        A queued request is sent again, and keeps its position.
+        """
+        conn = next(iter(self.connections))
+        failing_over = self._connecting or len(self.connections) > 1
+        if not failing_over and not self.connections[conn] and (better := self._migration.take()):
+            if better.is_open:
+                self._drop(conn)
+                self._add(better)
+            else:
+                better.close()
+                self._migration.restart(conn)
+
     def _drop(self, conn: Connection) -> None:
         conn.close()
         del self.connections[conn]
+        self._migration.stop()
+        for remaining in self.connections:
+            self._migration.restart(remaining)
         for call in self._calls:
             self._schedule_retry(call, conn, None)
 
@@ -202,11 +224,18 @@ class Transport:
             if self.listener:
                 self.listener.check_clock(reply.clock)
             self._handle_response(conn, reply.id, reply)
-            return
+        else:
+            self._handle_other_message(conn, kind, fields)
+        if self._migration.found:
+            self._migrate()
+
+    def _handle_other_message(self, conn: Connection, kind: int, fields: Fields) -> None:
         if self.listener:
             self.listener.handle_message(conn, kind, fields)
         if kind == wire.REVOKED:
             self._handle_lease_break(decode(Revoked, fields))
+        elif kind == wire.NODES:
+            self._migration.handle_nodes(conn)
         elif kind > wire.REPLY:
             response = decode(Failure, fields) if kind == wire.FAILURE else fields
             self._handle_response(conn, decode(Response, fields).id, response)

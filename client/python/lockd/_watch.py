@@ -9,7 +9,7 @@ import re
 from collections.abc import Callable, Iterable, Iterator
 from typing import Generic, NamedTuple, TypeVar
 
-from . import _telemetry, wire
+from . import _releases, _telemetry, wire
 from ._connection import CONNECTION_ERRORS, Connection
 from ._dialer import Dialer, backoff
 from ._engine import Engine
@@ -165,6 +165,8 @@ class Feed(Generic[T]):
             self._worker.call_soon(lambda: self._task and self._task.cancel())
 
     async def _wait_until(self, engine: Engine, condition: Callable[[], bool]) -> None:
+        if not self._task:
+            await _releases.wait_for_earlier()
         while not self.closed and not condition():
             if not self._task:
                 self._updated, self._read_requested = asyncio.Event(), asyncio.Event()
@@ -179,7 +181,7 @@ class Feed(Generic[T]):
     async def _run(self, dialer: Dialer) -> None:
         unsupported_nodes: set[str] = set()
         while True:
-            conn = await dialer.connect()
+            conn = await dialer.connect(for_watch=True)
             try:
                 await self._stream(conn)
             except Rejected as error:

@@ -148,6 +148,7 @@ class _Runner:
                 return
             self.engine.calls.cancel()
             await self.engine.calls.join()
+            await self.engine.releases.join()
             if self._grants():
                 log.info("leaving the locks to expire, because other threads or greenlets may be using them")
             elif session := self.engine.current_session:

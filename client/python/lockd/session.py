@@ -15,6 +15,7 @@ from ._grant import Grant, validity_period
 from ._identity import read_program, read_session_identity
 from ._job import Job, Work
 from ._log import warn_once
+from ._prefer import Preference, read_preference
 from ._request import Request, lease_nanoseconds, wait_nanoseconds
 from ._security import FilePath, Security, tls_variable
 from ._views import VALIDITIES
@@ -52,6 +53,7 @@ class Session:
         cert_file: FilePath | None = None,
         key_file: FilePath | None = None,
         credential_file: FilePath | None = None,
+        prefer: Preference = "leader",
     ) -> None:
         """Open a session. The arguments have the same meaning as those of Client.
 
@@ -71,6 +73,7 @@ class Session:
             identity=read_session_identity(identity),
             program=read_program(program),
             timeout=nanoseconds("ttl", ttl) / SECOND,
+            prefer=read_preference(prefer),
             security=Security(
                 tls=tls,
                 server_name=server_name,

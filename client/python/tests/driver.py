@@ -156,6 +156,8 @@ class Driver:
             options["at_least"] = request["at_least_ms"] / 1000
         if request.get("prepare"):
             options["prepare"] = lambda: self.run_until_finished(request, event="nominated")
+        if request.get("background"):
+            options["background_release"] = True
         if "parent" in request:
             options["parent"] = self.locks[request["parent"]]
         return cast(lockd.LockOptions, options)
@@ -202,6 +204,7 @@ class Driver:
             program=request.get("program"),
             credential=request.get("credential"),
             timeout=120,
+            prefer=request.get("prefer", "leader"),
             **{key: request[key] for key in FILE_SETTINGS if key in request},
         )
         return {}
@@ -218,7 +221,7 @@ class Driver:
         return self.track(request, await self.client.lock(*request["names"], **self.options(request)))
 
     async def with_lock(self, request: Line) -> None:
-        async with self.client.lock(request["name"]) as lock:
+        async with self.client.lock(request["name"], **self.options(request)) as lock:
             await self.run_until_finished(request, event="entered", token=lock.token)
 
     async def finish(self, request: Line) -> None:
