@@ -18,6 +18,7 @@ from ._durations import Duration, nanoseconds
 from ._grant import Grant
 from ._job import Job, flush_telemetry_async
 from ._listing import Pages
+from ._lock_jobs import AcquireJob
 from ._loop import call_when_done, wait_for_future
 from ._nesting import campaigning
 from ._options import LockOptions, build_request, campaign_options, read_lease_ttl
@@ -381,7 +382,7 @@ class AsyncClient(BaseClient):
         async with YieldOnError():
             with prepare_in_current_loop(options.get("prepare")) as on_nominated:
                 request = build_request(names, options, lease_ttl, on_nominated)
-                job = self._acquire_job(request)
+                job = AcquireJob(self._worker, request)
                 with _telemetry.trace_wait(request):
                     grant = await job.raw_result()
         return lock_class(job.worker, grant)

@@ -15,7 +15,7 @@ from ._grant import Grant
 from ._identity import default_identity, fit_text, read_identity, read_program
 from ._job import Job
 from ._prefer import Preference, read_preference
-from ._request import Request, delay_nanoseconds, lease_nanoseconds
+from ._request import delay_nanoseconds, lease_nanoseconds
 from ._result import Outcome, Report, build_optional_result
 from ._security import FilePath, Security
 from ._views import Event, Holder, LockInfo, TokenCheck
@@ -108,10 +108,6 @@ class BaseClient:
         if redirect and (worker := redirect(self)):
             return worker
         return self._workers.get(os.getpid()) or self._workers.setdefault(os.getpid(), Worker(self._config))
-
-    def _acquire_job(self, request: Request) -> Job[Grant]:
-        worker = self._worker
-        return Job(worker, lambda engine: engine.acquire(request), worker.engine.discard)
 
     def _renew_lease(self, ref: str, ttl: Duration) -> Job[Grant]:
         lease, duration = LeaseRef.parse(ref), lease_nanoseconds(ttl)

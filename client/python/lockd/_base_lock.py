@@ -12,7 +12,8 @@ from ._body import announce_release
 from ._durations import Duration
 from ._engine import LeaseRef
 from ._grant import Grant
-from ._job import Job, ReleaseJob
+from ._job import Job
+from ._lock_jobs import ReleaseJob
 from ._log import log
 from ._request import delay_nanoseconds, lease_nanoseconds
 from ._result import Outcome, Result, build_optional_result, build_result, read_result, result_of
@@ -170,7 +171,7 @@ class BaseLock:
         _telemetry.leave_hold(self._grant)
         # A block that was rejected has done no work.
         result = None if self._rejects_blocks and isinstance(exc, NotHeld) else result_of(exc)
-        self._grant.report.end_work(result, lost=self.lost is not None)
+        self._grant.report.end_work(result, lost=isinstance(self._grant.shared_error(), Lost))
         self._grant.relinquished = True  # close reads this as soon as it finds no user
         if self._remove_block() and not (self._grant.error() and self._grant.is_used_by_another(Caller())):
             return not self._skip_release() and not (exc is not None and self._release_if_outer_ended())
@@ -182,8 +183,9 @@ class BaseLock:
         """Remove the caller's with block, and return whether it was the last one."""
         blocks = self._grant.blocks
         while running := blocks.copy():  # a release removes all blocks
-            own = (key for key, caller in running.items() if len(running) > 1 and caller == Caller())
-            if blocks.pop(next(own, next(iter(running))), None):
+            own = [key for key, caller in running.items() if caller == Caller()] if len(running) > 1 else []
+            key, *_ = own or running
+            if blocks.pop(key, None):
                 break
         if blocks:
             return False
@@ -329,7 +331,7 @@ class _Release:
             self._release_in_background()
             return None
         if grant.lease == wire.NO_ID:
-            return ReleaseJob(worker, lambda engine: engine.send_release(grant))
+            return ReleaseJob(worker, grant)
         return Job.with_timeout(worker, lambda engine: engine.release(grant, delay))
 
     def _release_in_background(self) -> None:

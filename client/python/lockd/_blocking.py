@@ -16,6 +16,7 @@ from ._callbacks import Foreign, check_callback, prepare_in_thread, run_in_threa
 from ._durations import Duration, nanoseconds
 from ._job import flush_telemetry
 from ._listing import Pages
+from ._lock_jobs import AcquireJob
 from ._nesting import campaigning
 from ._options import LockOptions, build_request, campaign_options, read_lease_ttl
 from ._result import Outcome
@@ -372,7 +373,7 @@ class Client(BaseClient):
 
     def _acquire(self, lock_class: type[L], names: tuple[str, ...], options: LockOptions, lease_ttl: int = 0) -> L:
         request = build_request(names, options, lease_ttl, prepare_in_thread(options.get("prepare")))
-        job = self._acquire_job(request)
+        job = AcquireJob(self._worker, request)
         with _telemetry.trace_wait(request):
             grant = job.result()
         return lock_class(job.worker, grant)

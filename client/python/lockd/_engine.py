@@ -8,10 +8,11 @@ import dataclasses
 import itertools
 import os
 import re
-from collections.abc import Coroutine
-from typing import Any, NamedTuple
+from collections.abc import Callable
+from typing import NamedTuple
 
 from . import _arguments, _clock, _messages, _outbox, _releases, _telemetry, wire
+from ._commands import Release
 from ._config import Config
 from ._dialer import Dialer
 from ._grant import CLOSED_MESSAGE, Grant, check_outcome, safety_margin, validity_period
@@ -23,6 +24,7 @@ from ._result import Report
 from ._session_state import SessionState, lease_grant
 from ._tasks import NO_LIMIT, Tasks, TimeLimit, while_held
 from ._threads import Caller
+from ._timers import Timers
 from ._transport import Call, Transport
 from ._views import VALIDITIES, Holder, LockInfo, TokenCheck, enum_name, read_lock_info
 from .errors import (
@@ -84,6 +86,7 @@ class Engine:
     def __init__(self, config: Config) -> None:
         self.config = config
         self.dialer = Dialer(config)
+        self.timers = Timers()
         self.transport = Transport(config, self.dialer)
         self.calls = Tasks()  # application requests; close() cancels them
         self.background = Tasks()  # commands and cleanup; close() waits for them
@@ -92,7 +95,7 @@ class Engine:
         self._open_lock: asyncio.Lock | None = None
         # An owner ID identifies a caller within the session. Generated IDs start above the range
         # that callers of Session.acquire() choose from.
-        self._owner_ids = itertools.count(1 << 32)
+        self.owner_ids = itertools.count(1 << 32)
         self._leases = LeaseRegistry()
         # The new lease ID of each takeover that was canceled before its response arrived.
         self._takeover_ids: dict[LeaseRef, bytes] = {}
@@ -101,6 +104,11 @@ class Engine:
     def current_session(self) -> SessionState | None:
         """The open session, or None. An ended session unregisters from the transport."""
         return self._session if self.transport.listener is self._session else None
+
+    def live_session(self) -> SessionState | None:
+        """Like current_session, but first end a session whose deadline has passed."""
+        session = self._session
+        return session if session and session.is_alive() else None
 
     def timeout_scope(self, wait: int = 0) -> contextlib.AbstractContextManager[None]:
         """Return a context manager that raises Unavailable after wait plus the client's timeout."""
@@ -119,7 +127,7 @@ class Engine:
         # The lock is created lazily because Python 3.9 binds it to the current event loop.
         self._open_lock = self._open_lock or asyncio.Lock()
         async with self._open_lock:
-            while not ((session := self.current_session) and session.is_alive()):
+            while not (session := self.live_session()):
                 self._session = await SessionState.open(self.config, self.transport, self.background)
             return session
 
@@ -169,17 +177,13 @@ class Engine:
 
     # Locks.
 
-    def acquire(self, request: Request) -> Coroutine[Any, Any, Grant]:
-        """Acquire a lock."""
-        if wait := _telemetry.current_wait():
-            return self._acquire_in_span(request, wait)
-        return self._acquire_under_parent(request) if request.ancestors else self._acquire(request)
-
-    async def _acquire_in_span(self, request: Request, wait: _telemetry.Wait) -> Grant:
+    async def acquire(self, request: Request) -> Grant:
         """Acquire a lock, and record the result in the caller's wait span."""
+        if not (wait := _telemetry.current_wait()):
+            return await self._acquire_under_parent(request)
         await _outbox.spans.flush_async()  # the request carries the ID of the span
         try:
-            grant = await (self._acquire_under_parent(request) if request.ancestors else self._acquire(request))
+            grant = await self._acquire_under_parent(request)
         except Error as error:
             wait.end(error)
             raise
@@ -188,6 +192,8 @@ class Engine:
 
     async def _acquire_under_parent(self, request: Request) -> Grant:
         """Acquire a lock, unless the hold of the request's parent ends first."""
+        if not request.ancestors:
+            return await self._acquire(request)
         parent = request.ancestors[0]
         with while_held(parent):
             grant = await self._acquire(request)
@@ -204,9 +210,7 @@ class Engine:
                 overtakes = False
                 await _releases.wait_for_earlier()
             while True:
-                session = self.current_session
-                if not session or not session.is_alive():
-                    session = await self.ensure_session()
+                session = self.live_session() or await self.ensure_session()
                 try:
                     grant = await self._reenter(session, request) if request.ancestors else None
                     if not grant and overtakes:
@@ -223,6 +227,13 @@ class Engine:
                 else:
                     grant.ancestors = request.ancestors
                     return grant
+
+    async def acquire_again(self, lost: SessionState, request: Request) -> Grant:
+        """Continue like _acquire with a request whose first attempt was lost with its session."""
+        elapsed = 0 if request.wait == wire.FOREVER else wire.now() - request.created_at
+        with self.timeout_scope(request.wait - elapsed):
+            await self.background.run(lost.send_close())
+            return await self._acquire(request)
 
     async def _overtake(self, session: SessionState, request: Request) -> Grant | None:
         """Send a request at once, but report its outcome only after the earlier releases.
@@ -267,19 +278,13 @@ class Engine:
                 await self.release(grant)  # another nested request may share this new hold
         return None
 
-    def acquire_in_session(
-        self, session: SessionState, request: Request, timeout: float | None = None
-    ) -> Coroutine[Any, Any, Grant]:
+    async def acquire_in_session(self, session: SessionState, request: Request, timeout: float | None = None) -> Grant:
         """Acquire a lock in the given session. The optional timeout is in seconds."""
         if not request.names:
             raise invalid("at least one lock name is required")
-        request.owner = request.owner or next(self._owner_ids)
-        if request.lease_ttl or request.candidate or _telemetry.is_traced():
-            return self._acquire_with_details(session, request, timeout)
-        return session.acquire(request, timeout)
-
-    async def _acquire_with_details(self, session: SessionState, request: Request, timeout: float | None) -> Grant:
-        """Acquire a lock that has its own metadata, or whose wait is recorded."""
+        request.owner = request.owner or next(self.owner_ids)
+        if not (request.lease_ttl or request.candidate or _telemetry.is_traced()):
+            return await session.acquire(request, timeout)
         trace = _telemetry.trace_context()
         has_metadata = trace or request.lease_ttl or request.candidate  # or else the session's applies
         request = dataclasses.replace(
@@ -329,31 +334,31 @@ class Engine:
         if grant.lease != wire.NO_ID:
             await self.release_lease(LeaseRef.from_grant(grant), delay, grant.report)
             return
-        try:
-            await self._release_in_session(grant)
-        except Lost:  # ending the session also releases the lock
-            pass
-        finally:
-            if _releases.has_earlier():
-                await _releases.wait_for_earlier()
+        done: asyncio.Queue[Error | None] = asyncio.Queue()
+        self.start_release(grant, done.put_nowait)
+        error = await done.get()
+        await _releases.wait_for_earlier()
+        if error and not isinstance(error, Lost):  # ending the session also releases the lock
+            raise error
 
     def release_in_background(self, grant: Grant) -> None:
         """Start the release of a session hold. Later calls wait for it."""
+        finish = self.releases.add()
 
-        async def release() -> None:
-            try:
-                await self._release_in_session(grant)
-            except Error as error:
-                if not isinstance(grant.shared_error(), Lost):  # or else the caller has raised that
-                    log.warning("the background release of %s failed: %s", grant.names[0], error)
+        def on_done(error: Error | None) -> None:
+            finish()
+            if error and not isinstance(grant.shared_error(), Lost):  # or else the caller has raised that
+                log.warning("the background release of %s failed: %s", grant.names[0], error)
 
-        self.releases.add(self.background.start(release()))
+        self.start_release(grant, on_done)
 
-    async def _release_in_session(self, grant: Grant) -> None:
-        if (session := self.current_session) and session.is_alive() and grant in session.grants:
+    def start_release(self, grant: Grant, on_done: Callable[[Error | None], None]) -> None:
+        """Release a session hold that has ended locally, and pass the error to on_done."""
+        if (session := self._session) and session.is_alive() and grant in session.grants:
             session.grants.remove(grant)
-            fields = wire.with_options([grant.names[0], grant.token], grant.report.options())
-            check_outcome(grant.names[0], await session.command(wire.RELEASE, fields))
+            Release(session, self.background, grant, on_done).send()
+        else:
+            on_done(None)
 
     async def set_value(self, ref: LeaseRef, value: bytes) -> None:
         """Set the value of a lease, or of a session hold if the lease ID is zero."""

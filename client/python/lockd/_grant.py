@@ -14,9 +14,10 @@ from . import _watchdog, wire
 from ._messages import Outcome, Reply
 from ._result import Report
 from ._threads import Caller, Future
-from .errors import Broken, Error, Lost, NotAcquired, NotHeld, describe, error_for_code
+from .errors import Broken, Error, Lost, NotAcquired, NotHeld, Rejected, describe, error_for_code
 
 CLOSED_MESSAGE = "the client is closed"
+_SUCCESS_CODES = wire.OK, wire.GRANTED, wire.REENTERED
 
 
 def safety_margin(ttl: int) -> int:
@@ -34,15 +35,20 @@ def validity_period(ttl: int) -> int:
 
 def check_outcome(name: str, reply: Reply) -> Outcome:
     """Return the outcome of a Reply, or raise Rejected if the outcome is an error."""
-    outcome = reply.outcome
-    if outcome.code in (wire.OK, wire.GRANTED, wire.REENTERED):
-        return outcome
+    if error := outcome_error(name, reply.outcome):
+        raise error
+    return reply.outcome
+
+
+def outcome_error(name: str, outcome: Outcome) -> Rejected | None:
+    if outcome.code in _SUCCESS_CODES:
+        return None
     if not outcome.holder:
-        raise error_for_code(outcome.code, f"{name}: {describe(outcome.code)}")
+        return error_for_code(outcome.code, f"{name}: {describe(outcome.code)}")
     prefix = "" if outcome.code == wire.HELD else f"{describe(outcome.code)}, "
     error = NotAcquired(outcome.code, f"{name}: {prefix}held by {_quote(outcome.holder)}")
     error.holder = outcome.holder
-    raise error
+    return error
 
 
 def _quote(text: str) -> str:
@@ -146,13 +152,15 @@ class Grant:
         """Like error, but faster. The result must not be raised or passed to the application."""
         if self._pid != os.getpid():
             return Lost("the hold belongs to the parent of this forked process")
-        if self.ended.done():
-            return self.ended.result()
-        if not self._expiry and (self.grace or not self.deadline.remaining()) and (expiry := self._find_expiry()):
+        if not self._expiry and (self.grace or not self.deadline.remaining()) and not self.ended.done():
+            self._note_expiry()
+        return self.ended.result() if self.ended.done() else self._expiry
+
+    def _note_expiry(self) -> None:
+        if expiry := self._find_expiry():
             # The caller must not run the callbacks of ended, because Ctrl-C could interrupt them.
             self._expiry = expiry
             _watchdog.watch(lambda: 0, self.ended, self.expire)
-        return self.ended.result() if self.ended.done() else self._expiry
 
     def is_used_by_another(self, caller: Caller | None) -> bool:
         """Return whether anyone but caller may be working under the hold."""

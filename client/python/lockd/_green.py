@@ -173,9 +173,9 @@ class _Process:
         self.main_thread, self.main_mailbox, self.local.mailbox = original("_thread", "get_ident")(), None, None
 
 
-def native_local() -> Any:
+def native_local(**defaults: object) -> Any:
     """Return a thread-local object that the greenlets of a thread share."""
-    return original("_thread", "_local")()
+    return type("Local", (original("_thread", "_local"),), defaults)()
 
 
 _process = _Process()

@@ -6,13 +6,13 @@ import asyncio
 import contextlib
 import math
 from collections.abc import Callable, Coroutine
-from typing import Any, Generic, TypeVar, cast
+from typing import Any, Generic, TypeVar
 
 from . import _outbox, _telemetry, _threads, wire
 from ._engine import Engine
 from ._grant import CLOSED_MESSAGE, Grant
-from ._loop import Loop, wait_for_future
-from ._tasks import YieldOnError, report_bug
+from ._loop import wait_for_future
+from ._tasks import YieldOnError
 from ._threads import Future
 from ._worker import FORKED_MESSAGE, Worker
 from .errors import Closed, Unavailable
@@ -67,12 +67,16 @@ class Job(Generic[T]):
 
         A collected coroutine cannot suspend, and other callers have their own YieldOnError.
         """
-        await _threads.stop_task_if_exiting()
+        if _threads.is_exiting():
+            await _threads.stop_task_if_exiting()
         try:
             self.worker.call_soon(self._start)
             await wait_for_future(self._future)
-            await flush_telemetry_async(self._finish())
-            await _threads.stop_task_if_exiting()
+            grant = self._finish()
+            if _outbox.has_telemetry():
+                await flush_telemetry_async(grant)
+            if _threads.is_exiting():
+                await _threads.stop_task_if_exiting()
             return self._future.result()
         except BaseException:
             self._abandon()
@@ -83,14 +87,14 @@ class Job(Generic[T]):
         self.worker.call_soon(self._start)
         self._abandon()
 
-    def _finish(self) -> float:
-        """Start the span of a grant. Return a limit in seconds for the wait for telemetry."""
+    def _finish(self) -> Grant | None:
+        """Start the span of the result and return the result, if it is a grant."""
         del self._work  # the worker thread must not drop the last reference to the caller's objects
-        result = None if self._future.exception() else self._future.result()
-        if isinstance(result, Grant):
-            _telemetry.start_hold(result)
-            return result.deadline.remaining() / wire.SECOND / 20
-        return math.inf
+        result, _ = self._future.outcome()
+        if not isinstance(result, Grant):
+            return None
+        _telemetry.start_hold(result)
+        return result
 
     def _start(self) -> None:
         engine = self.worker.engine
@@ -117,34 +121,20 @@ class Job(Generic[T]):
             self._undo(task.result())
 
 
-class ReleaseJob(Job[None]):
-    """A job that continues after its caller is interrupted or the client's timeout expires."""
-
-    def _start(self) -> None:
-        engine = self.worker.engine
-        self._timers = cast(Loop, asyncio.get_running_loop()).timers
-        self._timers.start(engine.config.timeout, self._time_out)
-        engine.releases.begin_call()
-        engine.background.start(self._work(engine), self._on_done)
-
-    def _time_out(self) -> None:
-        engine = self.worker.engine
-        self._future.set_exception(engine.timeout_error(engine.config.timeout))
-
-    def _on_done(self, task: asyncio.Task[None]) -> None:
-        self._timers.cancel(self._time_out)
-        if self._future.done():
-            report_bug(task)
-        else:
-            super()._on_done(task)
-
-
-def flush_telemetry(limit: float = math.inf) -> None:
+def flush_telemetry(grant: Grant | None = None) -> None:
     """Wait briefly for pending log records and spans, so that they precede the caller's return."""
-    _outbox.logs.flush(limit)
-    _outbox.spans.flush(limit)
+    if _outbox.has_telemetry():
+        limit = _flush_limit(grant)
+        _outbox.logs.flush(limit)
+        _outbox.spans.flush(limit)
 
 
-async def flush_telemetry_async(limit: float = math.inf) -> None:
+async def flush_telemetry_async(grant: Grant | None = None) -> None:
+    limit = _flush_limit(grant)
     await _outbox.logs.flush_async(limit)
     await _outbox.spans.flush_async(limit)
+
+
+def _flush_limit(grant: Grant | None) -> float:
+    """Return the seconds of a new grant's validity that telemetry may use up."""
+    return grant.deadline.remaining() / wire.SECOND / 20 if grant else math.inf

@@ -8,6 +8,7 @@ import collections
 import contextlib
 import contextvars
 import encodings.idna  # noqa: F401  # ssl would otherwise read this file in the engine's thread
+import io
 import math
 import os
 import select
@@ -80,6 +81,8 @@ class Loop(asyncio.SelectorEventLoop):
         new_poll = _green.original("select", "poll")
         self._poller = _PollSelector(new_poll()) if new_poll else None
         super().__init__(self._poller or selectors.SelectSelector())
+        self._wakeup_reader, self._wakeup_writer = _open_pipe()
+        self.add_reader(self._wakeup_reader.fileno(), self._read_inbox)
         self.set_debug(False)  # debug mode calls the application's log handlers
         # All event loops share this lock, and a patched lock can deadlock between native threads.
         mixins = vars(sys.modules.get("asyncio.mixins", asyncio))
@@ -89,19 +92,18 @@ class Loop(asyncio.SelectorEventLoop):
     def time(self) -> float:
         return _clock.monotonic()
 
+    def close(self) -> None:
+        super().close()
+        self._wakeup_reader.close()
+        self._wakeup_writer.close()
+
     def post(self, action: Callable[[], object], context: contextvars.Context) -> None:
-        """Run action in the loop's thread, after the actions that were posted earlier."""
+        """Like call_soon_threadsafe, but faster. Raises ValueError if the loop is closed."""
         self._inbox.append((action, context))
-        try:
-            self._csock.send(b"\0")
-        except OSError:  # a full socket is already readable
-            pass
+        self._wakeup_writer.write(b"\0")  # does nothing if the pipe is full
 
     def _read_inbox(self) -> None:
-        try:
-            self._ssock.recv(4096)
-        except BlockingIOError:
-            pass
+        self._wakeup_reader.read(256)
         for _ in range(len(self._inbox)):  # a later action has its own wakeup
             action, context = self._inbox.popleft()
             try:
@@ -114,7 +116,7 @@ class Loop(asyncio.SelectorEventLoop):
         self._ssock, self._csock = _green.native_socketpair()
         private: Any = self
         private._internal_fds += 1
-        private._add_reader(self._ssock.fileno(), self._read_inbox)
+        private._add_reader(self._ssock.fileno(), private._read_from_self)
 
     def _run_once(self) -> None:
         """Run the callbacks and read the sockets, until asyncio's slower method is needed.
@@ -123,6 +125,8 @@ class Loop(asyncio.SelectorEventLoop):
         """
         while self._poller and self._run_callbacks() and self._poll_readers(self._poller):
             pass
+        if self._inbox:  # Ctrl-C can interrupt post before the wakeup
+            self._read_inbox()
         cast(Any, super())._run_once()
 
     def _run_callbacks(self) -> bool:
@@ -149,6 +153,18 @@ class Loop(asyncio.SelectorEventLoop):
             reader, _writer = poller.keys[fd].data
             self._ready.append(reader)
         return True
+
+
+def _open_pipe() -> tuple[io.RawIOBase, io.RawIOBase]:
+    """Return the non-blocking read and write ends of a pipe. Windows can poll only sockets."""
+    if sys.platform == "win32":
+        reader, writer = _green.native_socketpair()
+        with reader, writer:  # the files keep the sockets open
+            return reader.makefile("rb", 0), writer.makefile("wb", 0)
+    read_fd, write_fd = os.pipe()
+    os.set_blocking(read_fd, False)
+    os.set_blocking(write_fd, False)
+    return io.FileIO(read_fd, "r"), io.FileIO(write_fd, "w")
 
 
 def numeric_address(host: str, port: int) -> Any:

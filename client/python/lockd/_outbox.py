@@ -119,3 +119,8 @@ spans = Outbox("lockd telemetry")
 # Runs the callbacks for which no thread could be started, and finalizers. It drops nothing, and
 # receives at most two actions for each callback that the application has registered.
 standby = Outbox("lockd standby", limit=math.inf)
+
+
+def has_telemetry() -> bool:
+    """Return whether any log record or span is queued."""
+    return bool(logs._items or spans._items)

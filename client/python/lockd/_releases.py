@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import collections
 import contextvars
+from collections.abc import Callable
 
 
 class _Release:
@@ -27,11 +28,11 @@ class PendingReleases:
     def pending(self) -> bool:
         return bool(self._queue)
 
-    def add(self, task: asyncio.Task[None]) -> None:
-        """Record a release that is pending until its task ends."""
+    def add(self) -> Callable[[], None]:
+        """Record a release, and return the function to call when it has finished."""
         release = _Release()
         self._queue.append(release)
-        task.add_done_callback(lambda _: self._finish(release))
+        return lambda: self._finish(release)
 
     def begin_call(self) -> None:
         """Make the current context, and its new tasks, follow the releases that are pending now."""

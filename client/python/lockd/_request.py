@@ -78,6 +78,12 @@ class Request:
     on_nominated: NominationHandler = ready_at_once
     created_at: int = field(default_factory=wire.now)
 
+    def is_ordinary(self) -> bool:
+        """Return whether one command does the whole job, with nothing to check or to clean up."""
+        return bool(self.names) and not (
+            self.ancestors or self.lease_ttl or self.min_hold or self.candidate or self.count or self.priority
+        )
+
     def may_overtake(self) -> bool:
         """Return whether the request may be sent before earlier releases are confirmed.
 

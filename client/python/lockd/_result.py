@@ -64,7 +64,9 @@ class Report:
     @property
     def result(self) -> Result | None:
         """The explicit result, or else the most severe one. A loss overrides its outcome."""
-        result = self.explicit or next(filter(None, map(self._inferred.get, _BY_SEVERITY)), None)
+        result = self.explicit
+        for outcome in _BY_SEVERITY:
+            result = result or self._inferred.get(outcome)
         return dataclasses.replace(result or Result(), outcome="interrupted") if self._lost else result
 
     def options(self) -> list[Fields]:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import functools
 import hashlib
 import os
 import random
@@ -12,6 +11,7 @@ from collections.abc import Callable
 from typing import Union
 
 from . import _watchdog, wire
+from ._commands import Acquire, Command
 from ._config import Config
 from ._connection import Connection
 from ._grant import Deadline, Grant, check_outcome, safety_margin, validity_period
@@ -32,11 +32,11 @@ from ._messages import (
 from ._orphans import release_orphans, retained_lease
 from ._request import Request
 from ._revocations import Revocations
-from ._tasks import Tasks, TimeLimit
+from ._tasks import NO_LIMIT, Tasks, TimeLimit
 from ._threads import Future
 from ._transport import Call, Transport
 from ._window import RequestWindow
-from .errors import Broken, Error, Lost, Rejected, Unavailable, Unsupported, error_for_code
+from .errors import Broken, Closed, Error, Lost, Unavailable, Unsupported, error_for_code
 from .wire import Fields
 
 _Event = Union[KeepAliveResponse, WaitOver, Revoked, SessionEnded, Nominated, SuccessorReady]
@@ -53,6 +53,17 @@ _EVENTS: dict[int, type[_Event]] = {
 _WAITING_KEEPALIVE_INTERVAL = 0.5
 _ENDED_MESSAGE = "the cluster ended the session"
 _MIN_HOLD_UNSUPPORTED = "at_least requires cluster version 5 (upgrade all nodes to 0.3.0 or later)"
+
+
+class _Result:
+    """Passes the result of a command to a task, which may have been canceled."""
+
+    def __init__(self) -> None:
+        self.future: asyncio.Future[Reply | Error] = asyncio.get_running_loop().create_future()
+
+    def set(self, response: Reply | Error) -> None:
+        if not self.future.done():
+            self.future.set_result(response)
 
 
 class SessionState:
@@ -77,13 +88,11 @@ class SessionState:
         )
         self.ended: Future[Error] = Future()
         self.grants: set[Grant] = set()
-        self._config, self._transport, self._background = config, transport, background
+        self._config, self.transport, self._background = config, transport, background
         self._incarnation = next((conn.incarnation for conn in transport.connections), wire.NO_ID)
         self._margin = safety_margin(config.effective_ttl)
-        self._window = RequestWindow()
-        self._calls: dict[int, Call] = {}  # keyed by sequence number
-        # Each pending Acquire and the log index of its last nomination, keyed by sequence number.
-        self._acquires: dict[int, tuple[Request, int]] = {}
+        self.window = RequestWindow()
+        self.commands: dict[int, Command] = {}  # keyed by sequence number
         self._revocations = Revocations()
         self._last_min_hold_token = 0  # the highest token received for a minimum hold
         # The send time and cluster time of the last confirmed request, which set the deadline.
@@ -105,8 +114,7 @@ class SessionState:
         return not self.ended.done()
 
     def require_alive(self) -> None:
-        if self.ended.done() or not self.deadline.remaining():
-            self._expire()
+        if not self.is_alive():
             raise Lost(str(self.ended.result()))
 
     def end(self, reason: str, *, leave_locks: bool = False, at_once: bool = False, lost: bool = True) -> None:
@@ -124,13 +132,13 @@ class SessionState:
                 self._close_at += safety_margin(self._config.effective_ttl) / wire.SECOND
         if lost and self.grants:
             self._close_options = [wire.option(wire.OPTION_LOST, 1)]
-        self._transport.listener = None
+        self.transport.listener = None
         self._timer.cancel()
-        self._window.close()
+        self.window.close()
         for grant in self.grants:
             grant.end(Lost(reason))
-        for call in self._calls.values():
-            call.finish(Lost(reason))
+        for command in list(self.commands.values()):
+            command.finish(Lost(reason))
         self._background.start(self.send_close())
         self.ended.set_result(Lost(reason))
         log.info("session ended: %s", reason)
@@ -141,7 +149,7 @@ class SessionState:
             return False
         if (delay := self._close_at - self._loop.time()) > 0:
             await asyncio.sleep(delay)
-        await self._transport.request(Call(wire.CLOSE, lambda: wire.with_options([self.ref], self._close_options)))
+        await self.transport.request(Call(wire.CLOSE, lambda: wire.with_options([self.ref], self._close_options)))
         return True
 
     async def send_close(self) -> None:
@@ -165,11 +173,11 @@ class SessionState:
         Run this as a background task, so that cancellation cannot abandon a sequence number.
         The caller must ensure that the fields are sendable.
         """
-        seq = self._window.try_next_seq() or await self._window.next_seq(cancel_target)
+        seq, result = await self.window.next_seq(cancel_target), _Result()
         try:
-            return await self._send_command(seq, Call(kind, fields.copy))
+            return await self._run(Command(self, seq, kind, fields.copy, result.set), result)
         finally:
-            self._window.acknowledge(seq)
+            self.window.acknowledge(seq)
 
     async def acquire(
         self, request: Request, timeout: float | None = None, on_outcome: Callable[[Outcome], None] = lambda _: None
@@ -179,48 +187,53 @@ class SessionState:
         On any error the request is canceled, which also releases the lock if it was granted.
         on_outcome is called when the request is queued, and with its final outcome.
         """
-        seq = self._window.try_next_seq() or await self._window.next_seq()
-        on_queued = functools.partial(self._handle_queued, seq, request, on_outcome)
-        call = Call(wire.ACQUIRE_MIN_HOLD if request.min_hold else wire.ACQUIRE, request.fields, on_queued)
-        self._acquires[seq] = request, 0
+        seq, result = await self.window.next_seq(), _Result()
+        command = Acquire(self, seq, request, result.set)
+        command.on_queued = on_outcome
         try:
-            if timeout is None:
-                reply = await self._send_command(seq, call)
-            else:
-                with TimeLimit(timeout, Unavailable):
-                    reply = await self._send_command(seq, call)
+            with NO_LIMIT if timeout is None else TimeLimit(timeout, Unavailable):
+                reply = await self._run(command, result)
             on_outcome(reply.outcome)
             if unsupported := request.unsupported_option_error(reply.outcome):
                 raise unsupported
         except asyncio.CancelledError:
-            self._background.start(self._cancel(seq, request))
+            self.abandon(command)
             raise
         except Unavailable:
             code = await self._background.run(self._cancel(seq, request))
             detail = "; the grant was released" if code == wire.GRANTED else ""
             raise error_for_code(code, "wait abandoned" + detail) from None
         except Error as error:
-            if call.attempts:
+            if command.attempts:
                 with contextlib.suppress(Error):
                     await self._background.run(self._cancel(seq, request))
-            self._window.acknowledge(seq)
+            self.window.acknowledge(seq)
             if request.min_hold and isinstance(error, Unsupported):
                 raise Unsupported(error.code, f"{request.names[0]}: {_MIN_HOLD_UNSUPPORTED}") from error
             raise
-        finally:
-            del self._acquires[seq]
-        self._window.acknowledge(seq, wait_ended=request.wait != 0)
-        return self._accept_grant(request, check_outcome(", ".join(request.names), reply), call.first_sent)
+        return self.accept(command, reply)
 
-    def _handle_queued(
-        self, seq: int, request: Request, on_outcome: Callable[[Outcome], None], outcome: Outcome
-    ) -> None:
-        if error := request.unsupported_option_error(outcome):
-            self._calls[seq].finish(error)
-            return
-        self._window.acknowledge(seq)
+    def accept(self, command: Acquire, reply: Reply) -> Grant:
+        """Return the grant of an Acquire's final Reply, or raise Rejected."""
+        request = command.request
+        self.window.acknowledge(command.seq, wait_ended=request.wait != 0)
+        if reply.outcome.code != wire.GRANTED:
+            check_outcome(", ".join(request.names), reply)
+        return self._accept_grant(request, reply.outcome, command.first_sent)
+
+    def abandon(self, command: Acquire) -> None:
+        """Cancel an Acquire in the background, which also releases the lock if it was granted."""
+        self._background.start(self._cancel(command.seq, command.request))
+
+    def handle_queued(self, seq: int) -> None:
+        self.window.acknowledge(seq)
         self._schedule_keepalive_within(_WAITING_KEEPALIVE_INTERVAL)
-        on_outcome(outcome)
+
+    def check_reply(self, reply: Reply) -> Reply | Error:
+        """Return the Reply of a command, or Lost if the session has ended."""
+        if reply.outcome.code == wire.SESSION_UNKNOWN:
+            self.end(_ENDED_MESSAGE, at_once=True)
+        return reply if self.is_alive() else Lost(str(self.ended.result()))
 
     def keep_min_hold(self, grant: Grant) -> None:
         """Record that a caller has received the grant, so that no cleanup ends its minimum hold."""
@@ -244,22 +257,19 @@ class SessionState:
         self.grants.add(grant)
         return grant
 
-    async def _send_command(self, seq: int, call: Call) -> Reply:
+    async def _run(self, command: Command, result: _Result) -> Reply:
+        """Send a command whose on_done function sets result, and wait for its Reply."""
         self.require_alive()
-        command_fields, seen = call.fields, self._window.take_seen()
-        call.fields = lambda: [[self.ref, seq, self._window.acked, seen], *command_fields()]
-        self._calls[seq] = call
+        command.start()
         try:
-            reply: Reply = await self._transport.request(call)
-        except (Rejected, asyncio.CancelledError):
-            self._window.seen += seen  # the cluster may not have received this list
+            response = await result.future
+        except asyncio.CancelledError:
+            command.finish(Closed())
             raise
-        finally:
-            del self._calls[seq]
-        if reply.outcome.code == wire.SESSION_UNKNOWN:
-            self.end(_ENDED_MESSAGE, at_once=True)
+        if isinstance(response, Error):
+            raise response
         self.require_alive()
-        return reply
+        return response
 
     async def _cancel(self, seq: int, request: Request) -> int:
         """Cancel an Acquire and return the outcome code."""
@@ -270,19 +280,19 @@ class SessionState:
             if request.lease_ttl or request.min_hold:
                 if not await self._close_if_allowed():
                     await self._cancel_after_end(seq, request)
-                await release_orphans(self._transport, self.ref, request, self._last_min_hold_token)
+                await release_orphans(self.transport, self.ref, request, self._last_min_hold_token)
             raise
         finally:
-            self._window.acknowledge(seq, wait_ended=True)
+            self.window.acknowledge(seq, wait_ended=True)
 
     async def _cancel_after_end(self, seq: int, request: Request) -> None:
         """Cancel an Acquire of a session that is left to expire, so that it cannot be granted."""
-        cancel_seq = await self._window.next_seq(seq)
+        cancel_seq = await self.window.next_seq(seq)
         try:
-            header = [self.ref, cancel_seq, self._window.acked, []]
-            await self._transport.request(Call(wire.CANCEL, lambda: [header, seq, request.names[0]]))
+            header = [self.ref, cancel_seq, self.window.acked, []]
+            await self.transport.request(Call(wire.CANCEL, lambda: [header, seq, request.names[0]]))
         finally:
-            self._window.acknowledge(cancel_seq)
+            self.window.acknowledge(cancel_seq)
 
     # KeepAlives.
 
@@ -296,12 +306,12 @@ class SessionState:
         if not self.is_alive():
             return
         self._timer = self._loop.call_later(self._config.effective_ttl / 5 / wire.SECOND, self._on_keepalive_timer)
-        if self._calls:
+        if self.commands:
             self._schedule_keepalive_within(_WAITING_KEEPALIVE_INTERVAL)
-        for conn in self._transport.connections:
+        for conn in self.transport.connections:
             self._send_keepalive(conn)
-        if not self._transport.connections:
-            self._transport.start_failover()
+        if not self.transport.connections:
+            self.transport.start_failover()
 
     def _schedule_keepalive_within(self, seconds: float) -> None:
         if self._timer.when() > self._loop.time() + seconds:
@@ -316,18 +326,18 @@ class SessionState:
 
     def _on_keepalive_timeout(self, number: int) -> None:
         if number in self._pending_keepalives and self.is_alive():
-            self._transport.start_failover()
+            self.transport.start_failover()
 
     def _confirm(self, conn: Connection, number: int, cluster_time: int) -> None:
         sent = self._pending_keepalives[number]
         if self.deadline.extend(sent + validity_period(self._config.effective_ttl)):
             self._confirmed_sent, self._confirmed_cluster_time = sent, cluster_time
         self._pending_keepalives = {n: sent_at for n, sent_at in self._pending_keepalives.items() if n > number}
-        if len(self._transport.connections) > 1:
+        if len(self.transport.connections) > 1:
             # Send a KeepAlive now, or the cluster would treat the closing of the other connection
             # as a client disconnect.
             self._schedule_keepalive_within(0)
-        self._transport.confirm(conn)
+        self.transport.confirm(conn)
 
     # Messages.
 
@@ -335,7 +345,7 @@ class SessionState:
         if kind in _EVENTS:
             event = decode(_EVENTS[kind], fields)
             self.check_clock(event.clock)
-            if not self.ended.done() and decode(Ref, event.session) == self.ref:
+            if self.is_alive() and decode(Ref, event.session) == self.ref:
                 self._handle_event(conn, event)
 
     def _handle_event(self, conn: Connection, event: _Event) -> None:
@@ -347,7 +357,7 @@ class SessionState:
             elif event.result == wire.RENEWED and event.number in self._pending_keepalives:
                 self._confirm(conn, event.number, event.clock)
         elif isinstance(event, WaitOver):
-            if call := self._calls.get(event.seq):
+            if call := self.commands.get(event.seq):
                 call.finish(decode_reply([event.seq, event.log_index, event.clock, event.outcome]))
         elif isinstance(event, Nominated):
             self._handle_nomination(event.seq, event.log_index)
@@ -358,17 +368,17 @@ class SessionState:
 
     def _handle_nomination(self, seq: int, index: int) -> None:
         def send_ready() -> None:
-            if seq in self._calls:
+            if seq in self.commands:
                 self._background.start(self.command(wire.READY, [seq]))
 
         def ready() -> None:
             with contextlib.suppress(RuntimeError):  # the loop is closed
                 self._loop.call_soon_threadsafe(send_ready)
 
-        request, last_index = self._acquires.get(seq, (None, 0))
-        if request and index > last_index:  # an event can arrive on several connections
-            self._acquires[seq] = request, index
-            request.on_nominated(ready)
+        command = self.commands.get(seq)
+        if isinstance(command, Acquire) and index > command.nominated_at:  # it can arrive on several connections
+            command.nominated_at = index
+            command.request.on_nominated(ready)
 
     def _handle_successor_ready(self, token: int, index: int) -> None:
         for grant in self.grants:
@@ -377,17 +387,14 @@ class SessionState:
                 grant.on_successor_ready()
 
     def check_clock(self, cluster_time: int) -> None:
-        if self._clock_was_paused(cluster_time) and self.is_alive():
-            self.end("the local clock was paused")
-
-    def _clock_was_paused(self, cluster_time: int) -> bool:
-        """Return whether the local clock was paused, for example by a hypervisor.
+        """End the session if the local clock was paused, for example by a hypervisor.
 
         Cluster time never runs fast, so it can only get ahead if the local clock stopped.
         """
         elapsed = wire.now() - self._confirmed_sent
         drift = cluster_time - self._confirmed_cluster_time - elapsed
-        return self._confirmed_cluster_time > 0 and drift > self._margin + elapsed // 100
+        if drift > self._margin + elapsed // 100 and self._confirmed_cluster_time > 0 and self.is_alive():
+            self.end("the local clock was paused")
 
     def _revoke(self, revoked: Revoked) -> None:
         # A node sends a revocation before it confirms a later KeepAlive, so the last confirmed
@@ -397,7 +404,7 @@ class SessionState:
         until = min(wire.now() + revoked.grace, latest) if revoked.pending else 0
         deadline = Deadline(until, Broken(revoked.operator, revoked.reason, revoked.operator_account))
         self._revocations.add(revoked.token, deadline)
-        self._revocations.trim(self.grants, len(self._calls))
+        self._revocations.trim(self.grants, len(self.commands))
         for grant in self.grants:
             if grant.token == revoked.token:
                 grant.revoke(deadline, self._config.effective_ttl)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable, Coroutine, Iterator
-from typing import Any, TypeVar, cast
+from typing import Any, Protocol, TypeVar, cast
 
 from ._grant import Grant
 from ._loop import Loop, call_when_done
@@ -14,19 +14,29 @@ from .errors import Error
 T = TypeVar("T")
 
 
+class Cancelable(Protocol):
+    def cancel(self) -> object: ...
+
+
 class Tasks:
     """A set of tasks that keep running even if no caller awaits them."""
 
     def __init__(self) -> None:
-        self._running: dict[asyncio.Task[Any], Callable[[asyncio.Task[Any]], None]] = {}
+        self._running: set[Cancelable] = set()
+        self._idle: asyncio.Event | None = None  # exists while join is waiting
 
     def start(
         self, work: Coroutine[Any, Any, T], on_done: Callable[[asyncio.Task[T]], None] | None = None
     ) -> asyncio.Task[T]:
         """Start a task. If on_done is set, it must retrieve the task's exception."""
+
+        def finish(task: asyncio.Task[T]) -> None:
+            self.remove(task)
+            (on_done or report_bug)(task)
+
         task = asyncio.Task(work, loop=asyncio.get_running_loop())
-        self._running[task] = on_done or report_bug
-        task.add_done_callback(self._on_done)
+        self._running.add(task)
+        task.add_done_callback(finish)
         return task
 
     async def run(self, work: Coroutine[Any, Any, T]) -> T:
@@ -35,16 +45,24 @@ class Tasks:
         await asyncio.wait([task])
         return task.result()
 
+    def add(self, work: Cancelable) -> None:
+        """Include work that runs in callbacks, until remove is called."""
+        self._running.add(work)
+
+    def remove(self, work: Cancelable) -> None:
+        self._running.remove(work)
+        if self._idle and not self._running:
+            self._idle.set()
+            self._idle = None
+
     def cancel(self) -> None:
-        for task in self._running:
-            task.cancel()
+        for work in list(self._running):
+            work.cancel()
 
     async def join(self) -> None:
         while self._running:
-            await asyncio.wait(list(self._running))
-
-    def _on_done(self, task: asyncio.Task[Any]) -> None:
-        self._running.pop(task)(task)
+            self._idle = self._idle or asyncio.Event()
+            await self._idle.wait()
 
 
 def report_bug(task: asyncio.Task[Any]) -> None:

@@ -30,7 +30,12 @@ _UNTIL_EXIT = 86400  # seconds; unlike a bare future, a timer keeps its task fro
 get_ident: Callable[[], int] = _green.original("_thread", "get_ident")
 # Returns a native lock, which any thread can release.
 new_lock: Callable[[], threading.Lock] = _green.original("_thread", "allocate_lock")
-_local = _green.native_local()  # marker is an object that lives as long as the thread
+# The state of each native thread. The defaults avoid slow lookups of missing attributes.
+_local = _green.native_local(
+    marker=None,  # an object that lives as long as the thread
+    started_by_lockd=False,
+    may_wait=False,
+)
 # Maps the marker of each thread that lockd has started for its own work to the thread's ID, once it
 # is known. An ID cannot be the key, because it can be reused before start_own_thread returns.
 _own_threads: dict[weakref.ref[_Marker], set[int]] = {}
@@ -68,6 +73,10 @@ class Future(Generic[T]):
         if error:
             raise error
         return result
+
+    def outcome(self) -> tuple[T | None, BaseException | None]:
+        """Return the result and the exception of a completed future."""
+        return self._outcome[None]
 
     def exception(self) -> BaseException | None:
         """Return the exception of a completed future, or None."""
@@ -135,11 +144,15 @@ def wait(future: Future[Any], timeout: float | None = None) -> bool:
 def _sleep_until_done(
     future: Future[Any], timeout: float | None, sleep: Callable[[bool, float], object], wake: Callable[[object], None]
 ) -> None:
-    pid, end = os.getpid(), math.inf if timeout is None else _clock.monotonic() + timeout
+    pid, remaining = os.getpid(), math.inf if timeout is None else timeout
+    end = _clock.monotonic() + remaining
     try:
         future.add_done_callback(wake)
-        while not future._outcome and os.getpid() == pid and (remaining := end - _clock.monotonic()) > 0:
+        while remaining > 0 and not future._outcome:
             sleep(True, remaining if remaining < _MAX_SLEEP else _MAX_SLEEP)
+            if future._outcome or os.getpid() != pid:
+                return
+            remaining = end - _clock.monotonic()
     finally:
         future.remove_done_callback(wake)
 
@@ -169,7 +182,7 @@ def start_own_thread(name: str, action: Callable[[], object]) -> None:
     ids = _own_threads[weakref.ref(box[0], _own_threads.pop)] = set[int]()
 
     def run() -> None:
-        _local.marker = box.pop()
+        _local.marker, _local.started_by_lockd = box.pop(), True
         ids.add(get_ident())
         action()
 
@@ -177,7 +190,7 @@ def start_own_thread(name: str, action: Callable[[], object]) -> None:
 
 
 def is_own_thread() -> bool:
-    return hasattr(_local, "marker") and weakref.ref(_local.marker) in _own_threads
+    return bool(_local.started_by_lockd) and weakref.ref(_local.marker) in _own_threads
 
 
 def _own_thread_ids() -> set[int]:
@@ -194,7 +207,7 @@ def must_not_wait() -> bool:
 
     Such a call could wait for its own thread.
     """
-    return is_own_thread() and not hasattr(_local, "may_wait")
+    return bool(_local.started_by_lockd) and is_own_thread() and not _local.may_wait
 
 
 def others_alive(main_thread: int) -> bool:
@@ -217,11 +230,11 @@ class Caller:
     """Identifies the task, greenlet or thread that created it, without keeping that alive."""
 
     def __init__(self) -> None:
-        marker: Any = calling_task()
-        if marker is None:
+        marker: Any = calling_task() if asyncio._get_running_loop() else None
+        if marker is None and "greenlet" in sys.modules:
             marker = _green.current_greenlet()
         if marker is None:
-            marker = getattr(_local, "marker", None) or vars(_local).setdefault("marker", _Marker())
+            marker = _local.marker or vars(_local).setdefault("marker", _Marker())
         self._marker = weakref.ref(marker)
 
     def __eq__(self, other: object) -> bool:

@@ -44,6 +44,7 @@ class Call:
     called for each attempt.
     """
 
+    done = False
     first_sent = 0
     attempt_sent = 0  # send time of the attempt that received the response
     attempts = 0  # number of attempts that may take effect
@@ -51,20 +52,21 @@ class Call:
     lease_token = 0  # token of the lease that the request renews or takes over
     broken: Broken | None = None  # a break of that lease
 
-    def __init__(
-        self,
-        kind: int,
-        fields: Callable[[], Fields],
-        on_queued: Callable[[Outcome], None] = lambda _: None,
-    ) -> None:
-        self.kind, self.fields, self.on_queued = kind, fields, on_queued
+    def __init__(self, kind: int, fields: Callable[[], Fields]) -> None:
+        self.kind, self.fields = kind, fields
         self.trace = _telemetry.trace_context()
-        self.response: asyncio.Future[Reply | Fields | Error] = asyncio.Future(loop=asyncio.get_running_loop())
         self.retries: dict[Connection, Callable[[], None]] = {}  # the functions of its timers
+        self.on_response: Callable[[Reply | Fields | Error], None] | None = None
+
+    def message(self, request_id: int) -> Fields:
+        return [request_id, self.trace, *self.fields()]
+
+    def handle_queued(self, outcome: Outcome) -> None:
+        """Handle a Reply after which the request continues to wait."""
 
     def finish(self, response: Reply | Fields | Error) -> None:
-        if not self.response.done():
-            self.response.set_result(response)
+        if self.on_response:
+            self.on_response(response)
 
 
 class Transport:
@@ -96,22 +98,40 @@ class Transport:
 
         Raises Rejected if the request fails with an error that is not retryable.
         """
-        self._calls[call] = None
+        future: asyncio.Future[Reply | Fields | Error] = asyncio.get_running_loop().create_future()
+
+        def on_response(response: Reply | Fields | Error) -> None:
+            self.stop(call)
+            if not future.done():
+                future.set_result(response)
+
+        call.on_response = on_response
         try:
-            for conn in self.connections:
-                self._send(call, conn)
-            if not self.connections:
-                self.start_failover()
-            response = await call.response
+            self.start(call)
+            response = await future
         finally:
-            del self._calls[call]
-            while call.retries:
-                self._timers.cancel(call.retries.popitem()[1])
-            if not self._calls and not self.listener:
-                self._stop_connecting()
+            self.stop(call)
         if isinstance(response, Error):
             raise response
         return response
+
+    def start(self, call: Call) -> None:
+        """Send a request, and retry it until stop is called, which its finish method must do."""
+        self._calls[call] = None
+        for conn in self.connections:
+            self._send(call, conn)
+        if not self.connections:
+            self.start_failover()
+
+    def stop(self, call: Call) -> None:
+        if call.done:
+            return
+        call.done, call.on_response = True, None
+        del self._calls[call]
+        while call.retries:
+            self._timers.cancel(call.retries.popitem()[1])
+        if not self.listener and not self._calls:
+            self._stop_connecting()
 
     async def command(self, call: Call) -> Reply:
         """Like request, for a request whose response is a Reply."""
@@ -145,7 +165,7 @@ class Transport:
         except Rejected as error:
             self._connecting = None
             if not self.connections:
-                for call in self._calls:
+                for call in list(self._calls):
                     call.finish(error)
                 if self.listener:
                     log.warning("cannot reconnect to lockd, ending the session: %s", error)
@@ -195,13 +215,11 @@ class Transport:
             self._schedule_retry(call, conn, None)
 
     def _send(self, call: Call, conn: Connection) -> None:
-        if call.response.done():
-            return
         request_id, now = next(self._ids), wire.now()
         call.first_sent = call.first_sent or now
         call.attempts += 1
         self.connections[conn][request_id] = call, now
-        conn.send(call.kind, [request_id, call.trace, *call.fields()])
+        conn.send(call.kind, call.message(request_id))
         self._schedule_retry(call, conn, self._response_timeout)
 
     def _schedule_retry(self, call: Call, conn: Connection, seconds: float | None, *, failover: bool = True) -> None:
@@ -212,7 +230,7 @@ class Transport:
             self._timers.start(seconds, retry)
 
     def _retry(self, call: Call, conn: Connection, failover: bool) -> None:
-        if failover and not call.response.done():
+        if failover:
             self.start_failover()
         self._send(call, conn)
 
@@ -261,7 +279,7 @@ class Transport:
         if not attempt:
             return
         call, sent = attempt
-        if call.response.done():
+        if call.done:
             return
         if isinstance(response, Failure):
             self._handle_failure(call, conn, response)
@@ -273,7 +291,7 @@ class Transport:
             self.confirm(conn)
         if isinstance(response, Reply) and response.outcome.code == wire.QUEUED:
             self._schedule_retry(call, conn, None)
-            call.on_queued(response.outcome)
+            call.handle_queued(response.outcome)
         else:
             call.attempt_sent = sent
             call.finish(response)

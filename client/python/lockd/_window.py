@@ -16,11 +16,12 @@ class RequestWindow:
         self._seq = 0
         self._completed: set[int] = set()  # completed commands above acked
         self._queue_lock, self._advanced = asyncio.Lock(), asyncio.Event()
+        self._waiting = 0  # tasks in next_seq
         self._closed = False
 
     def try_next_seq(self) -> int:
         """Return the next sequence number, or 0 if the caller must use next_seq and wait."""
-        if self._seq >= self.acked + wire.WINDOW // 2 or self._queue_lock.locked():
+        if self._seq >= self.acked + wire.WINDOW // 2 or self._waiting:
             return 0
         self._seq += 1
         return self._seq
@@ -33,10 +34,14 @@ class RequestWindow:
         commands, so that an outstanding command can always be canceled.
         """
         if cancel_target <= self.acked or cancel_target in self._completed:
-            async with self._queue_lock:
-                while self._seq >= self.acked + wire.WINDOW // 2 and not self._closed:
-                    self._advanced.clear()
-                    await self._advanced.wait()
+            self._waiting += 1
+            try:
+                async with self._queue_lock:
+                    while self._seq >= self.acked + wire.WINDOW // 2 and not self._closed:
+                        self._advanced.clear()
+                        await self._advanced.wait()
+            finally:
+                self._waiting -= 1
         self._seq += 1
         return self._seq
 
@@ -52,7 +57,8 @@ class RequestWindow:
             self.seen.append(seq)
         if seq == self.acked + 1:
             self.acked = seq
-            self._advanced.set()
+            if self._waiting:
+                self._advanced.set()
         elif seq > self.acked:
             self._completed.add(seq)
         while self.acked + 1 in self._completed:

@@ -101,7 +101,10 @@ class _Runner:
             if self._closed or sys.is_finalizing():
                 raise Closed(CLOSED_MESSAGE)
             self._loop = self._loop or self._start()
-            self._loop.post(action, context)
+            try:
+                self._loop.post(action, context)
+            except ValueError:  # a signal handler has closed the client in the meantime
+                raise Closed(CLOSED_MESSAGE) from None
 
     def close(self, *, requested: bool = True) -> Future[None]:
         """Start shutting down, and return a future that completes when the thread has stopped."""

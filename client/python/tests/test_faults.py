@@ -24,6 +24,7 @@ from lockd._orphans import release_orphans
 from lockd._request import Request
 from lockd._revocations import SPARE_CAPACITY, Revocations
 from lockd._session_state import SessionState
+from lockd._transport import Transport
 from lockd.errors import Rejected
 from tests.support import NODE, TIMEOUT, ClientTest, simulate_suspend, wait_until
 
@@ -220,3 +221,48 @@ class FaultsTest(ClientTest):
                 self.assertTrue(closing.acquire(timeout=TIMEOUT))
             worker.call_soon(cancel)
         self.assertIsInstance(waiter.exception(TIMEOUT), lockd.Closed)
+
+
+class LockJobTest(ClientTest):
+    """Tests the requests that need no task. They require an open session."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.client.lock(self.name).release()
+
+    def test_grant_for_an_interrupted_caller_is_released(self) -> None:
+        with mock.patch("lockd._job.flush_telemetry", side_effect=KeyboardInterrupt):
+            self.assertRaises(KeyboardInterrupt, self.client.lock, self.name)
+        self.assertTrue(self.other.lock(self.name, wait=TIMEOUT / 6).held)
+
+    def test_request_without_a_response_is_canceled(self) -> None:
+        with (
+            mock.patch.object(Transport, "_handle_response"),
+            mock.patch.dict(vars(self.client._config), timeout=0.05),
+        ):
+            self.assertRaises(lockd.Unavailable, self.client.lock, self.name, wait=0)
+        self.assertTrue(self.other.lock(self.name, wait=TIMEOUT / 6).held)
+
+    def test_release_continues_after_its_timeout(self) -> None:
+        lock = self.client.lock(self.name)
+        with mock.patch.object(Connection, "send"), mock.patch.dict(vars(self.client._config), timeout=0.05):
+            self.assertRaises(lockd.Unavailable, lock.release)
+        self.assertTrue(self.other.lock(self.name, wait=TIMEOUT).held)
+
+    def test_requests_wait_for_a_full_window(self) -> None:
+        async def run() -> None:
+            async with lockd.AsyncClient(timeout=TIMEOUT) as client:
+                await client.lock(self.name)
+                locks = await asyncio.gather(*(client.lock(f"{self.name}/{n}") for n in range(3 * wire.WINDOW // 2)))
+                await asyncio.gather(*(lock.release() for lock in locks))
+                self.assertEqual(list(self.other.list(self.name + "/")), [])
+
+        with mock.patch.object(wire, "WINDOW", 8):
+            asyncio.run(run())
+
+    def test_action_runs_although_its_wakeup_was_interrupted(self) -> None:
+        worker, ran = self.client._worker, threading.Event()
+        with mock.patch.object(worker._runner._loop, "_wakeup_writer") as writer:
+            writer.write.side_effect = KeyboardInterrupt
+            self.assertRaises(KeyboardInterrupt, worker.call_soon, ran.set)
+        self.assertTrue(ran.wait(TIMEOUT))
