@@ -46,7 +46,7 @@ class Connection(asyncio.BufferedProtocol):
 
     @property
     def is_open(self) -> bool:
-        return self in self._owner.connections
+        return self in self._owner.connections and not self._error
 
     def send(self, kind: int, fields: Fields) -> None:
         if not self._transport.is_closing():
@@ -98,7 +98,6 @@ class Connection(asyncio.BufferedProtocol):
         self._deliver()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._owner.connections.discard(self)
         hint = " during the handshake (check the port, TLS settings and client certificate)"
         self._error = exc or ConnectionError("connection closed" + (hint if self.incarnation == wire.NO_ID else ""))
         self._deliver()

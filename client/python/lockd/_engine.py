@@ -87,7 +87,7 @@ class Engine:
         self.config = config
         self.dialer = Dialer(config)
         self.timers = Timers()
-        self.transport = Transport(config, self.dialer)
+        self.transport = Transport(config, self.dialer, self.timers)
         self.calls = Tasks()  # application requests; close() cancels them
         self.background = Tasks()  # commands and cleanup; close() waits for them
         self.releases = _releases.PendingReleases()

@@ -67,6 +67,28 @@ class _PollSelector(selectors.SelectSelector):
         return ready
 
 
+class _Pipe:
+    """A non-blocking pipe. It closes with its last reference, and so never during a write."""
+
+    reader: io.RawIOBase
+    writer: io.RawIOBase
+
+    def __init__(self) -> None:
+        if sys.platform == "win32":  # it can poll only sockets
+            reader, writer = _green.native_socketpair()
+            with reader, writer:  # the files keep the sockets open
+                self.reader, self.writer = reader.makefile("rb", 0), writer.makefile("wb", 0)
+        else:
+            read_fd, write_fd = os.pipe()
+            os.set_blocking(read_fd, False)
+            os.set_blocking(write_fd, False)
+            self.reader, self.writer = io.FileIO(read_fd, "r"), io.FileIO(write_fd, "w")
+
+    def __del__(self) -> None:
+        for end in vars(self).values():
+            end.close()
+
+
 class Loop(asyncio.SelectorEventLoop):
     """An event loop for a native thread, with shortcuts for the steps that every request takes."""
 
@@ -81,8 +103,8 @@ class Loop(asyncio.SelectorEventLoop):
         new_poll = _green.original("select", "poll")
         self._poller = _PollSelector(new_poll()) if new_poll else None
         super().__init__(self._poller or selectors.SelectSelector())
-        self._wakeup_reader, self._wakeup_writer = _open_pipe()
-        self.add_reader(self._wakeup_reader.fileno(), self._read_inbox)
+        self._wakeup: _Pipe | None = _Pipe()
+        self.add_reader(self._wakeup.reader.fileno(), self._read_inbox)
         self.set_debug(False)  # debug mode calls the application's log handlers
         # All event loops share this lock, and a patched lock can deadlock between native threads.
         mixins = vars(sys.modules.get("asyncio.mixins", asyncio))
@@ -94,16 +116,18 @@ class Loop(asyncio.SelectorEventLoop):
 
     def close(self) -> None:
         super().close()
-        self._wakeup_reader.close()
-        self._wakeup_writer.close()
+        self._wakeup = None
 
-    def post(self, action: Callable[[], object], context: contextvars.Context) -> None:
-        """Like call_soon_threadsafe, but faster. Raises ValueError if the loop is closed."""
+    def post(self, action: Callable[[], object], context: contextvars.Context) -> bool:
+        """Like call_soon_threadsafe, but faster. The result is false if the loop is closed."""
         self._inbox.append((action, context))
-        self._wakeup_writer.write(b"\0")  # does nothing if the pipe is full
+        if wakeup := self._wakeup:
+            wakeup.writer.write(b"\0")  # does nothing if the pipe is full
+        return wakeup is not None
 
     def _read_inbox(self) -> None:
-        self._wakeup_reader.read(256)
+        assert self._wakeup
+        self._wakeup.reader.read(256)
         for _ in range(len(self._inbox)):  # a later action has its own wakeup
             action, context = self._inbox.popleft()
             try:
@@ -153,18 +177,6 @@ class Loop(asyncio.SelectorEventLoop):
             reader, _writer = poller.keys[fd].data
             self._ready.append(reader)
         return True
-
-
-def _open_pipe() -> tuple[io.RawIOBase, io.RawIOBase]:
-    """Return the non-blocking read and write ends of a pipe. Windows can poll only sockets."""
-    if sys.platform == "win32":
-        reader, writer = _green.native_socketpair()
-        with reader, writer:  # the files keep the sockets open
-            return reader.makefile("rb", 0), writer.makefile("wb", 0)
-    read_fd, write_fd = os.pipe()
-    os.set_blocking(read_fd, False)
-    os.set_blocking(write_fd, False)
-    return io.FileIO(read_fd, "r"), io.FileIO(write_fd, "w")
 
 
 def numeric_address(host: str, port: int) -> Any:

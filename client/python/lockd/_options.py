@@ -68,9 +68,8 @@ def build_request(
     names: tuple[str, ...], options: LockOptions, lease_ttl: int = 0, on_nominated: NominationHandler = ready_at_once
 ) -> Request:
     """Validate the arguments and return the request. The cluster checks its own limits."""
-    names = _read_names(names)
     candidate = _nesting.is_campaigning.get()
-    request = Request(names, lease_ttl=lease_ttl, candidate=candidate, on_nominated=on_nominated)
+    request = Request(_read_names(names), lease_ttl=lease_ttl, candidate=candidate, on_nominated=on_nominated)
     if not options.keys() <= _BASIC_OPTIONS:
         _apply_other_options(request, options)
     if options:

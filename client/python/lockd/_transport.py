@@ -77,7 +77,7 @@ class Transport:
     replaces its connection with one to a preferred node, at a moment when no response is due.
     """
 
-    def __init__(self, config: Config, dialer: Dialer) -> None:
+    def __init__(self, config: Config, dialer: Dialer, timers: Timers) -> None:
         self.listener: Listener | None = None  # the open session, if any
         # Maps each connection to its in-flight attempts: request ID -> (call, send time).
         self.connections: dict[Connection, dict[int, tuple[Call, int]]] = {}
@@ -85,7 +85,7 @@ class Transport:
         self._response_timeout, self._dialer = config.response_timeout, dialer
         self._calls: dict[Call, None] = {}  # used as an ordered set
         self._ids = itertools.count(1)
-        self._tasks, self._timers = Tasks(), Timers()
+        self._tasks, self._timers = Tasks(), timers
         self._migration = Migration(dialer, self._migrate)
         self._connecting: asyncio.Task[None] | None = None
         # Number of connections opened since the last call to confirm().

@@ -101,10 +101,8 @@ class _Runner:
             if self._closed or sys.is_finalizing():
                 raise Closed(CLOSED_MESSAGE)
             self._loop = self._loop or self._start()
-            try:
-                self._loop.post(action, context)
-            except ValueError:  # a signal handler has closed the client in the meantime
-                raise Closed(CLOSED_MESSAGE) from None
+            if not self._loop.post(action, context):  # a signal handler has closed the client
+                raise Closed(CLOSED_MESSAGE)
 
     def close(self, *, requested: bool = True) -> Future[None]:
         """Start shutting down, and return a future that completes when the thread has stopped."""

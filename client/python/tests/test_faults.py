@@ -77,7 +77,8 @@ class FaultsTest(ClientTest):
         dialer = Dialer(Config([NODE], TIMEOUT * wire.SECOND, 0, None, TIMEOUT))
 
         def welcome(cluster: bytes, incarnation: bytes, leader: int) -> None:
-            conn = Connection(dialer, NODE)
+            with mock.patch("asyncio.Event"):  # before Python 3.10, it would create an event loop
+                conn = Connection(dialer, NODE)
             conn.connection_made(mock.Mock())
             dialer._handle_welcome(conn, [1, cluster, incarnation, 1, 0, 0, [], leader, []])
 
@@ -120,6 +121,16 @@ class FaultsTest(ClientTest):
             now.return_value += 2 * wire.SECOND
             with self.assertRaisesRegex(lockd.Unavailable, "no response from"):
                 Job(self.client._worker, time_out).result()
+
+    def test_watch_resumes_reading_after_a_backlog(self) -> None:
+        values = [bytes([number]) * 50_000 for number in range(12)]
+        with mock.patch("lockd._watch._MAX_BUFFERED", 1), self.client.watch(self.name) as events:
+            lock = self.other.lock(self.name)
+            for value in values:
+                lock.set_value(value)
+            (conn,) = self.client._worker.engine.dialer.connections
+            wait_until(lambda: conn._paused)
+            self.assertEqual([next(events).value for _ in range(1 + len(values))][1:], values)
 
     def test_log_handlers_do_not_run_in_the_thread_of_the_client(self) -> None:
         async def write(_: Engine) -> int:
@@ -262,7 +273,21 @@ class LockJobTest(ClientTest):
 
     def test_action_runs_although_its_wakeup_was_interrupted(self) -> None:
         worker, ran = self.client._worker, threading.Event()
-        with mock.patch.object(worker._runner._loop, "_wakeup_writer") as writer:
+        assert worker._runner._loop
+        with mock.patch.object(worker._runner._loop._wakeup, "writer") as writer:
             writer.write.side_effect = KeyboardInterrupt
             self.assertRaises(KeyboardInterrupt, worker.call_soon, ran.set)
         self.assertTrue(ran.wait(TIMEOUT))
+
+    def test_pipe_stays_open_during_a_late_wakeup(self) -> None:
+        runner = self.client._worker._runner
+        assert runner._loop and runner._loop._wakeup
+        write = runner._loop._wakeup.writer.write
+
+        def write_late(data: bytes) -> None:
+            write(data)
+            wait_until(runner._stopped.done)
+            self.assertEqual(write(data), 1)
+
+        runner._loop._wakeup.writer = mock.Mock(write=write_late, close=runner._loop._wakeup.writer.close)
+        self.client.close()
