@@ -16,6 +16,7 @@ type follower struct {
 	skipHeartbeatCheckUntil time.Duration
 	electionDeferred        bool // electAt has been extended once because this node woke up late
 	reads                   readForwarder
+	reportedMode            NotifyMode // last mode that was sent to the leader
 }
 
 // hintBudget limits the number of hints that a node acts on for one leader. A node that often gets
@@ -143,7 +144,8 @@ func (f *follower) handleHeartbeat(c *Core, m Message, h Heartbeat) {
 	}
 	c.commitTo(h.Commit)
 	if h.Round > 0 {
-		c.replyNow(m, HeartbeatReply{Round: h.Round, Stateless: c.stateLost})
+		f.reportedMode = c.notifyMode
+		c.replyNow(m, HeartbeatReply{Round: h.Round, Stateless: c.stateLost, Notify: c.notifyMode})
 	}
 }
 
@@ -334,6 +336,9 @@ func (f *follower) deadline(c *Core) time.Duration {
 	return d
 }
 
-func (f *follower) flush(c *Core) { f.reads.flush(c, f.leader) }
+func (f *follower) flush(c *Core) {
+	f.reportNotifyMode(c)
+	f.reads.flush(c, f.leader)
+}
 
 func (f *follower) exit(c *Core) { f.reads.failAll(c) }

@@ -25,8 +25,8 @@ type leader struct {
 	// catchUpIndex is the index that a peer must reach to count as caught up. It is the last log
 	// index at the time of the most recent periodic heartbeat.
 	catchUpIndex Index
-	// notifyAt is the time at which to send a commit index that no Append has carried yet. It is
-	// zero if there is no such index.
+	// notifyAt is the time at which to send the commit index to the peers in mode NotifyDelayed. It
+	// is zero if they all have it.
 	notifyAt time.Duration
 	probe    diskProbe
 	reads    readQueue
@@ -108,6 +108,12 @@ func (l *leader) step(c *Core, m Message) {
 	if r, ok := m.Body.(ReadIndex); ok {
 		l.handleRead(c, readRequest{from: m.From, id: r.Read}) // Read is the request number
 		return
+	}
+	if r, ok := m.Body.(HeartbeatReply); ok {
+		p.notifyMode = r.Notify
+		if r.Round == 0 {
+			return // like a ReadIndex, this does not prove that the peer receives messages
+		}
 	}
 	if c.now > p.lastContact+c.opt.heartbeatTimeout() {
 		p.awaitedSince = c.now
@@ -316,30 +322,6 @@ func (l *leader) flush(c *Core) {
 		}
 	}
 	l.notifyCommit(c)
-}
-
-// notifyCommit sends the commit index to peers that have not received it in an Append.
-//
-// A caller often proposes again right after a commit, so the notification waits briefly for an
-// Append that can carry it. Sending the notification immediately would cost two extra messages per
-// commit. Waiting for the next heartbeat would delay followers by half an interval on average.
-func (l *leader) notifyCommit(c *Core) {
-	needsCommit := func(p *progress) bool {
-		return p != l.self && p.state == stateReplicating && p.sentCommit < min(c.commit, p.match)
-	}
-	switch {
-	case !slices.ContainsFunc(l.peers, needsCommit):
-		l.notifyAt = 0
-	case l.notifyAt == 0:
-		l.notifyAt = c.now + commitNotifyDelay
-	case c.now >= l.notifyAt:
-		l.notifyAt = 0
-		for _, p := range l.peers {
-			if needsCommit(p) {
-				l.sendHeartbeat(c, p, 0)
-			}
-		}
-	}
 }
 
 func (l *leader) exit(c *Core) { l.reads.failAll(c) }

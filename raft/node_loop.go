@@ -71,6 +71,9 @@ func (n *Node) iterate(state *loopState) Work {
 	if delay := n.opt.FastPath.ApplyDelay; delay != nil {
 		n.engine.SetApplyDelay(delay())
 	}
+	if mode := n.opt.FastPath.NotifyMode; mode != nil {
+		n.engine.SetNotifyMode(mode())
+	}
 	work := n.engine.NextWork(now)
 	if n.early != nil {
 		n.early.LogSynced(n.engine.Synced())

@@ -89,9 +89,6 @@ const (
 
 	// maxExtensionTimeouts is the longest write for which an election is extended in full.
 	maxExtensionTimeouts = 3
-
-	// commitNotifyDelay is how long a commit notification waits for an Append to carry it.
-	commitNotifyDelay = time.Millisecond
 )
 
 func (o Options) withDefaults() (Options, error) {

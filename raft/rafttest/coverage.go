@@ -43,6 +43,7 @@ const (
 	StatelessLeader    = "leader without state"
 	ReadOnLeader       = "read on a leader"
 	ReadOnFollower     = "read on another node"
+	NotifyModeChanged  = "notify mode changed"
 )
 
 func (c Coverage) hit(key string) { c[key]++ }
@@ -93,6 +94,7 @@ func Expected() []string {
 		StatelessLeader,
 		ReadOnLeader,
 		ReadOnFollower,
+		NotifyModeChanged,
 	}
 	for _, f := range faults {
 		want = append(want, f.name)

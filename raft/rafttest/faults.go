@@ -79,6 +79,9 @@ func (s *Sim) startFaults() {
 			}
 		})
 	}
+	if s.Swarm.NotifyEvery > 0 {
+		s.repeat(s.Swarm.NotifyEvery, "notify mode", s.changeNotifyMode)
+	}
 	if s.Swarm.HintsEvery > 0 {
 		s.repeat(s.Swarm.HintsEvery, "hint", func() {
 			if n, leader := s.randomNode(), w.Leader(); n.Running() && leader != nil && leader != n {
@@ -87,6 +90,17 @@ func (s *Sim) startFaults() {
 			}
 		})
 	}
+}
+
+// changeNotifyMode gives a random node a random mode, which lasts until the node restarts.
+func (s *Sim) changeNotifyMode() {
+	n := s.randomNode()
+	if !n.Running() {
+		return
+	}
+	mode := pick(s.World.rand, raft.NotifyDelayed, raft.NotifyImmediate, raft.NotifyOff)
+	n.call("notify mode", func(e *raft.Engine, _ time.Duration) { e.SetNotifyMode(mode) })
+	s.World.coverage.hit(NotifyModeChanged)
 }
 
 // scheduleReads sends count reads to n, about one per heartbeat interval. This checks for stale

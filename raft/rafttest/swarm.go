@@ -50,6 +50,10 @@ type Swarm struct {
 
 	ApplyDelay time.Duration // see raft.Engine.SetApplyDelay
 	ApplyEarly bool          // see raft.EngineOptions; applies only to a raft.EarlyApplier
+
+	// NotifyEvery is the mean time between changes of a random node's raft.NotifyMode. If it is
+	// zero, all nodes keep the default mode.
+	NotifyEvery time.Duration
 }
 
 // NewSwarm returns the parameters derived from seed.
@@ -120,6 +124,7 @@ func NewSwarm(seed uint64) Swarm {
 	s.Relay = r.IntN(3) == 0
 	s.ApplyDelay = pick[time.Duration](r, 0, 0, 10, 100) * time.Millisecond
 	s.ApplyEarly = r.IntN(2) == 0
+	s.NotifyEvery = pick[time.Duration](r, 0, 0, 20, 500) * time.Millisecond
 	return s
 }
 

@@ -30,6 +30,7 @@ func sampleMessage(body raft.Body) raft.Message {
 		switch v.Kind() {
 		case reflect.Bool:
 			v.SetBool(true)
+		case reflect.Uint8: // see TestNotifyModeEncoding
 		case reflect.Uint64:
 			v.SetUint(next)
 			next += 0x0101
@@ -158,6 +159,26 @@ func TestBoolFieldsUseDistinctBits(t *testing.T) {
 			if diff := cmp.Diff([]raft.Message{m}, got); diff != "" || err != nil {
 				t.Errorf("messages differ (-want +got):\n%s\nerror: %v", diff, err)
 			}
+		}
+	}
+}
+
+// The default mode sets no bit, because releases up to 0.3.0 reject all bits except flag1.
+func TestNotifyModeEncoding(t *testing.T) {
+	const flagsOffset = frameHeaderBytes + 8
+	for mode, flags := range map[raft.NotifyMode]uint8{
+		raft.NotifyDelayed: 0b001, raft.NotifyImmediate: 0b011, raft.NotifyOff: 0b101,
+	} {
+		m := raft.Message{Body: raft.HeartbeatReply{Round: 1, Stateless: true, Notify: mode}}
+		b := mustEncode(t, m)
+		got, err := decodeStream(b, readBufferBytes)
+		if b[flagsOffset] != flags || err != nil || !cmp.Equal(got, []raft.Message{m}) {
+			t.Errorf("mode %d: got flags %03b, decoded as %v, %v; want flags %03b",
+				mode, b[flagsOffset], got, err, flags)
+		}
+		b[flagsOffset] |= notifyBits
+		if _, err := decodeStream(b, readBufferBytes); !errors.Is(err, errFrame) {
+			t.Errorf("unknown mode: got error %v, want errFrame", err)
 		}
 	}
 }
