@@ -307,7 +307,7 @@ func (n *node) join(ctx context.Context) error {
 		Storage:   n.metrics.Storage(result.Log),
 		Transport: n.relays,
 		Machine:   n.state,
-		FastPath:  raft.FastPath{Inline: true, CanApply: n.state.CanApply, ApplyDelay: n.applyDelay},
+		FastPath:  n.fastPath(),
 		Events: raft.Events{
 			Standing: n.onRoleChange, // soft state changes
 			Slow:     n.onSlowWrite,
@@ -388,6 +388,7 @@ func (n *node) createComponents(result *bootstrap.Result) (err error) {
 		JobPrefixes:         n.config.JobPrefixes,
 		Nodes:               n.directory.Nodes,
 		CheckGrowth:         n.checkGrowth,
+		FirstClient:         func() { n.raft.RefreshFastPath() },
 		CheckNode:           n.checkNode,
 		Access:              n.rulesFunc(),
 		Budgets:             n.reportBudgets,
@@ -412,15 +413,6 @@ func (n *node) onApplied(a replica.Applied) {
 	if n.config.Applied != nil {
 		n.config.Applied(newEntry(a))
 	}
-}
-
-// applyDelay lets a follower apply entries in larger batches while it has no clients to notify.
-func (n *node) applyDelay() time.Duration {
-	const delay = 10 * time.Millisecond
-	if n.clients.HasClients() {
-		return 0
-	}
-	return delay
 }
 
 func (n *node) isLeader() bool { return n.role.Current().Role == raft.Leader }

@@ -147,6 +147,10 @@ func (s *Server) Run(ctx context.Context) error {
 // HasClients reports whether any client is connected. It acquires no mutex.
 func (s *Server) HasClients() bool { return s.hasClients.Load() }
 
+// HasSubscribers reports whether any client receives the events of a session, a lease or a watch.
+// It acquires no mutex.
+func (s *Server) HasSubscribers() bool { return s.subscriptions.inUse.Load() || s.watches.Len() > 0 }
+
 // nodeID returns the ID of this node.
 func (s *Server) nodeID() uint64 { return uint64(s.opts.PeerID.Node) }
 

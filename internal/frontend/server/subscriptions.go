@@ -2,6 +2,7 @@ package server
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/lockd/lockd/internal/protocol/wire"
@@ -25,7 +26,8 @@ type topic struct {
 // subscriptions maps topics to the connections that receive their events. A connection subscribes
 // before its command is submitted, so it cannot miss the events of that command.
 type subscriptions struct {
-	maxTopics int // limit per connection
+	maxTopics int         // limit per connection
+	inUse     atomic.Bool // clients is not empty; written with mu held
 
 	mu           sync.Mutex // guards the fields below, and the topics of every client
 	clients      map[topic]subscribers
@@ -114,6 +116,7 @@ func (s *subscriptions) add(c *client, t topic, index uint64) (subscribed, isNew
 		subs.others = append(subs.others, c)
 	}
 	s.clients[t] = subs
+	s.inUse.Store(true)
 	return true, true
 }
 
@@ -142,6 +145,7 @@ func (s *subscriptions) removeSubscriberLocked(c *client, t topic) {
 		s.clients[t] = subs
 	} else {
 		delete(s.clients, t)
+		s.inUse.Store(len(s.clients) > 0)
 	}
 }
 

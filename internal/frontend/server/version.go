@@ -8,6 +8,9 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
+// ClusterVersion returns the cluster version that this node has applied. It acquires no mutex.
+func (s *Server) ClusterVersion() uint64 { return s.version.Load() }
+
 // checkVersion rejects a command that needs a newer cluster version, because older nodes could not
 // apply it. Before it rejects an Acquire, it clears the fields that can be dropped safely (the
 // parent hold, and a slot count of 1) and checks again.
