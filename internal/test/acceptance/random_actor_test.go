@@ -48,6 +48,7 @@ func operations() []choice[operation] {
 		{"keys", 4, (*actor).useKeys},
 		{"delete a foreign hold", 1, (*actor).deleteForeignHold},
 		{"own session", 1, (*actor).useSession},
+		{"repeated lock", 2, (*actor).lockRepeatedly},
 		{"break", 4, (*actor).breakHold},
 		{"set slots", 1, (*actor).setSlots},
 		{"burst", 1, (*actor).burst},
@@ -140,11 +141,16 @@ type request struct {
 	minHold     time.Duration
 	// prevToken is the highest token before the request. The granted token must be higher.
 	prevToken uint64
+
+	inBackground bool                // The request has the BackgroundRelease option.
+	earlier      []backgroundRelease // The client's pending releases before the request.
 }
 
 // newRequest returns a random request for one name.
-func (a *actor) newRequest() request {
-	req := request{names: []string{a.pickName(access.Hold)}, mode: client.ModeExclusive, isTry: a.chance("try")}
+func (a *actor) newRequest() request { return a.newRequestFor(a.pickName(access.Hold)) }
+
+func (a *actor) newRequestFor(name string) request {
+	req := request{names: []string{name}, mode: client.ModeExclusive, isTry: a.chance("try")}
 	switch {
 	case isSemaphore(req.names[0]):
 		req.mode, req.slotLimit = client.ModeSlot, 3
@@ -163,7 +169,7 @@ func (a *actor) newRequest() request {
 	if a.chance("initial value") {
 		req.value = fmt.Sprint("v", a.rand.IntN(100))
 	}
-	req.prevToken = a.oracle.newestToken()
+	req.prevToken, req.earlier = a.oracle.newestToken(), a.pendingReleases()
 	return req
 }
 
@@ -188,6 +194,7 @@ func (a *actor) options(req request) []client.Option {
 	add(req.mode == client.ModeShared, client.Shared())
 	add(req.mode == client.ModeSlot, client.Slots(req.slotLimit))
 	add(req.slotCount > 0, client.SlotCount(req.slotCount))
+	add(req.inBackground, client.BackgroundRelease())
 	add(a.session != nil, client.InSession(a.session))
 	add(a.chance("maximum wait"), client.MaxWait(randomDuration(a.rand, 500*time.Millisecond)))
 	add(a.chance("lock-delay"), client.LockDelay(randomDuration(a.rand, 500*time.Millisecond)))
@@ -251,6 +258,7 @@ func (a *actor) registerClaim(req request, hold goHold, slot int) *claim {
 	}
 	if !req.isOffered {
 		c.previous = new(hold.PreviousResult())
+		a.checkOrder("grant", req.earlier)
 	}
 	if req.isLease {
 		c.ttl = maxLeaseTTL

@@ -6,7 +6,9 @@ import (
 	"errors"
 	"net"
 	"net/http"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -31,12 +33,17 @@ type appHost struct {
 	client  *client.Client
 	http    *http.Client
 	gateway *gateway.Gateway
+
+	config client.Config // Configuration of client.
+	// delayRelease makes later requests of the host overtake its next Release.
+	delayRelease *atomic.Bool
 }
 
 func (w *workload) newHost(t *testing.T, host string, role *role, node int) *appHost {
 	t.Helper()
 	r := w.seed.newRand(host)
 	h := &appHost{host: host, role: role, node: node, ttl: oneOf(r, time.Second, 2*time.Second, 3*time.Second)}
+	h.delayRelease = new(atomic.Bool)
 	if w.isSlow {
 		h.ttl = w.maxKeyTTL
 	}
@@ -50,7 +57,7 @@ func (w *workload) newHost(t *testing.T, host string, role *role, node int) *app
 		if err != nil {
 			return nil, err
 		}
-		return &tappedConn{Conn: conn, recorder: w.recorder}, nil
+		return &tappedConn{Conn: conn, recorder: w.recorder, delayRelease: h.delayRelease}, nil
 	}
 	h.http = &http.Client{Transport: &http.Transport{
 		DisableKeepAlives: true,
@@ -68,7 +75,7 @@ func (w *workload) newHost(t *testing.T, host string, role *role, node int) *app
 		if w.seed.chance(r, "session grace") {
 			c.Grace = time.Second
 		}
-		h.gateway = w.startGateway(t, *c)
+		h.config, h.gateway = *c, w.startGateway(t, *c)
 	})
 	return h
 }
@@ -84,18 +91,40 @@ func (w *workload) credential(r *role) []byte {
 // that drop a response.
 type tappedConn struct {
 	net.Conn
-	recorder *recorder
+	recorder     *recorder
+	delayRelease *atomic.Bool // See appHost.
 
 	mu               sync.Mutex // guards the fields below
 	partialFrame     []byte     // The start of a frame that has not been written completely.
 	awaitingResponse bool       // A request was sent and nothing has been read since.
 }
 
-func (c *tappedConn) Write(b []byte) (int, error) {
-	n, err := c.Conn.Write(b)
+const lengthSize = 4 // Size of a frame's length prefix.
+
+// divertRelease returns the length of a Release at the start of b that it will write later, or 0.
+// A node reorders requests in the same way if it has to retry one, but that is rare.
+func (c *tappedConn) divertRelease(b []byte) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	const lengthSize = 4
+	if len(c.partialFrame) > 0 || len(b) <= lengthSize || wire.Type(b[lengthSize]) != wire.TypeRelease {
+		return 0
+	}
+	size := lengthSize + int(binary.BigEndian.Uint32(b))
+	if size > len(b) || !c.delayRelease.Swap(false) {
+		return 0
+	}
+	c.recorder.count("release delayed")
+	frame := slices.Clone(b[:size])
+	time.AfterFunc(10*hostLatency, func() { _, _ = c.Conn.Write(frame) })
+	return size
+}
+
+func (c *tappedConn) Write(b []byte) (int, error) {
+	diverted := c.divertRelease(b)
+	n, err := c.Conn.Write(b[diverted:])
+	n += diverted
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	for c.partialFrame = append(c.partialFrame, b[:n]...); len(c.partialFrame) > lengthSize; {
 		size := lengthSize + int(binary.BigEndian.Uint32(c.partialFrame))
 		if len(c.partialFrame) < size {

@@ -16,6 +16,7 @@ const maxGrace = 1500 * time.Millisecond
 // lock acquires a session lock, uses it and unlocks it.
 func (a *actor) lock(ctx context.Context) {
 	req := a.newRequest()
+	req.inBackground = a.chance("background release")
 	if a.chance("several names") {
 		a.addNames(&req)
 	}
@@ -74,6 +75,19 @@ func (a *actor) release(ctx context.Context, req request, f func(context.Context
 	_ = a.do(context.WithoutCancel(ctx), "release", "", req.names, f)
 }
 
+// releaseLock is like release for a session lock. It checks the order of background releases.
+func (a *actor) releaseLock(ctx context.Context, req request, l *client.Lock, f func(context.Context) error) {
+	a.release(ctx, req, func(ctx context.Context) error {
+		earlier, finish := a.pendingReleases(), a.trackRelease(req, l)
+		err := f(ctx)
+		finish(err)
+		if err == nil && ctx.Err() == nil && !req.inBackground {
+			a.checkOrder("blocking release", earlier)
+		}
+		return err
+	})
+}
+
 // runChildren sometimes runs concurrent acquisitions under a hold's context, to a depth of two.
 func (a *actor) runChildren(ctx context.Context, parent *claim) {
 	if parent.parent != nil && parent.parent.parent != nil || !a.chance("children") {
@@ -93,6 +107,7 @@ func (a *actor) runChildren(ctx context.Context, parent *claim) {
 
 func (a *actor) lockAtLeast(ctx context.Context) {
 	req := a.newRequest()
+	req.inBackground = a.chance("background release")
 	req.minHold = time.Second + randomDuration(a.rand, 500*time.Millisecond)
 	acquire := a.client.LockAtLeast
 	if req.isTry {
@@ -108,7 +123,7 @@ func (a *actor) lockAtLeast(ctx context.Context) {
 		a.runChildren(l.Context(), c)
 		a.holdClaim(ctx, c)
 		a.oracle.expectReport(c.token, l, report{result: a.setResult(c, l)})
-		a.release(ctx, req, l.Unlock)
+		a.releaseLock(ctx, req, l.Lock, l.Unlock)
 	}
 }
 
@@ -143,18 +158,22 @@ func (a *actor) elect(ctx context.Context) {
 // acquisition to finish.
 func (a *actor) useSession(ctx context.Context) {
 	child := a.fork()
-	err := a.do(ctx, "open session", "", []string{""}, func(ctx context.Context) (err error) {
-		child.session, err = a.client.NewSession(ctx, client.SessionConfig{})
-		return err
-	})
-	if err != nil {
+	if !child.openSession(ctx) {
 		return
 	}
 	var user sync.WaitGroup
 	defer user.Wait()
 	user.Go(func() { choose(a.seed, child.rand, acquisitions()).value(child, ctx) })
 	pause(ctx, randomDuration(a.rand, 300*time.Millisecond))
-	_ = a.do(ctx, "close session", "", []string{""}, child.session.Close)
+	a.closeSession(ctx, child.session, child.session.Close)
+}
+
+// openSession makes the actor use a new session, and reports whether that succeeded.
+func (a *actor) openSession(ctx context.Context) bool {
+	return a.do(ctx, "open session", "", []string{""}, func(ctx context.Context) (err error) {
+		a.session, err = a.client.NewSession(ctx, client.SessionConfig{})
+		return err
+	}) == nil
 }
 
 // breakHold breaks a current hold, sometimes while its holder is unreachable.

@@ -88,7 +88,7 @@ func (a *actor) unlock(ctx context.Context, req request, l *client.Lock, r clien
 		release, want.isLost = l.Forfeit, true
 	}
 	a.oracle.expectReport(l.Token(), l, want)
-	a.release(ctx, req, release)
+	a.releaseLock(ctx, req, l, release)
 }
 
 // exitError is like the error of a command that has failed.
@@ -109,13 +109,18 @@ func (a *actor) withLock(ctx context.Context) {
 		ending{errors.New("secret"), client.Result{Outcome: client.OutcomeFailed}},
 		ending{exitError(7), client.Result{Outcome: client.OutcomeFailed, ExitCode: 7, HasExitCode: true}},
 		ending{context.Canceled, client.Result{Outcome: client.OutcomeInterrupted}})
+	req.inBackground = a.chance("background release")
+	finish := func(error) {}
 	run := func(_ context.Context, l *client.Lock) error {
 		a.count("WithLock")
 		a.expectFunctionResult(l, a.useLock(ctx, req, l), end.result)
+		finish = a.trackRelease(req, l)
 		return end.err
 	}
 	a.acquire(ctx, req, func(ctx context.Context, options ...client.Option) error {
-		return a.client.WithLock(ctx, req.names[0], run, options...)
+		err := a.client.WithLock(ctx, req.names[0], run, options...)
+		finish(err)
+		return err
 	})
 }
 

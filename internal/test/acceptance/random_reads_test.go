@@ -2,6 +2,7 @@ package acceptance
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"slices"
@@ -72,7 +73,13 @@ func (a *actor) read(ctx context.Context) {
 	if op.global {
 		name = ""
 	}
-	_ = a.do(ctx, op.name, access.See, []string{name}, func(ctx context.Context) error { return op.run(a, ctx, name) })
+	earlier := a.pendingReleases()
+	err := a.do(ctx, op.name, access.See, []string{name}, func(ctx context.Context) error {
+		return op.run(a, ctx, name)
+	})
+	if err == nil {
+		a.checkOrder("read", earlier)
+	}
 	if a.rand.IntN(8) == 0 {
 		_ = a.do(ctx, "status", "", []string{""}, func(ctx context.Context) error {
 			_, err := a.client.Status(ctx, oneOf(a.rand, a.cluster.Endpoints()...))
@@ -120,8 +127,11 @@ func (r readWindow) check(action, name string, heldTokens []uint64) {
 }
 
 func (a *actor) get(ctx context.Context, name string) error {
-	window := a.oracle.startRead(name)
+	window, earlier := a.oracle.startRead(name), a.pendingReleases()
 	info, err := a.client.Get(ctx, name, client.Limit(1000), client.WithLiveness())
+	if err == nil || errors.Is(err, client.ErrNotFound) {
+		a.checkOrder("read", earlier)
+	}
 	if err != nil {
 		return err
 	}
@@ -133,6 +143,7 @@ func (a *actor) get(ctx context.Context, name string) error {
 			heldTokens = append(heldTokens, h.Token)
 		}
 	}
+	a.checkNotHeld(earlier, heldTokens)
 	if len(info.Holders) == info.Held {
 		window.check("Get", name, heldTokens)
 	}

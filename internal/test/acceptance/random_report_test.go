@@ -154,6 +154,8 @@ func busySituations() []string {
 		"recorded wait", "summary with waits", "recorded work time", "recorded exit code",
 		"expired holder: disconnected", "expired holder: unresponsive", "history by outcome",
 		"history of the latest runs",
+		"grant after a background release", "read after a background release", "close after a background release",
+		"background release of a slot", "release delayed",
 		"job metrics", "job metrics after a full restart", "job metrics after a full replacement",
 	}
 	for i := range 256 {

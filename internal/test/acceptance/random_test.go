@@ -107,6 +107,8 @@ type workload struct {
 	burstStarted atomic.Bool     // An actor has called burst.
 	fillStarted  atomic.Bool     // An actor has called fillSemaphore.
 	background   sync.WaitGroup  // Goroutines that end client network faults.
+	ownNames     atomic.Int32    // Number of locks that lockRepeatedly has used.
+	releases     releaseTracker
 }
 
 func newBusyWorkload(t *testing.T, s runSeed, rules string, total *coverage) *workload {
