@@ -1,34 +1,86 @@
 import "./realm.js";
-import { setMaxListeners } from "node:events";
 import { startTimer, stopTimer } from "./real-time.js";
 
 /** The maximum delay that setTimeout supports. It fires immediately for longer delays. */
 const MAX_TIMER_DELAY = 2 ** 31 - 1;
 
+/** A signal of the application, or one of the client's own. */
+export type Signal = AbortSignal | Scope;
+
 /** Calls the listener when the signal aborts, or immediately if it has already aborted. */
-export function onAbort(signal: AbortSignal | undefined, listener: () => void): Disposable {
+export function onAbort(signal: Signal | undefined, listener: () => void): Disposable {
+  if (signal instanceof Scope) return signal.listen(listener);
   if (signal?.aborted) listener();
   else signal?.addEventListener("abort", listener, { once: true });
   return { [Symbol.dispose]: () => signal?.removeEventListener("abort", listener) };
 }
 
-/**
- * An AbortController that aborts when any of its parent signals does, until it is disposed. It
- * replaces AbortSignal.any, which leaks memory with long-lived signals on Node.js 20.
- */
-export class Scope extends AbortController implements Disposable {
-  readonly #listeners: Disposable[];
-  #timer: NodeJS.Timeout | undefined;
+/** An element of a circular list, from which it is removed when it is disposed. */
+class Listener implements Disposable {
+  readonly callback: () => void;
+  previous: Listener = this;
+  next: Listener = this;
 
-  constructor(...parents: (AbortSignal | undefined)[]) {
-    super();
-    setMaxListeners(0, this.signal);
-    this.#listeners = parents.map((parent) => onAbort(parent, () => this.abort(parent?.reason)));
+  constructor(callback: () => void) {
+    this.callback = callback;
   }
 
-  override abort(reason?: unknown): void {
+  insertBefore(next: Listener): void {
+    this.previous = next.previous;
+    this.next = next;
+    next.previous.next = this;
+    next.previous = this;
+  }
+
+  [Symbol.dispose](): void {
+    this.previous.next = this.next;
+    this.next.previous = this.previous;
+    this.previous = this.next = this;
+  }
+}
+
+/**
+ * A signal that aborts when one of its parents does, until it is disposed. The client uses it
+ * internally, because creating an AbortSignal costs more than sending a request. The application
+ * never receives a scope, and listeners must not throw.
+ */
+export class Scope implements Disposable {
+  aborted = false;
+  reason: AbortSignal["reason"];
+  /** The head of the list of listeners. */
+  readonly #listeners = new Listener(ignore);
+  readonly #first: Disposable | undefined;
+  readonly #second: Disposable | undefined;
+  #timer: NodeJS.Timeout | undefined;
+
+  constructor(first?: Signal, second?: Signal) {
+    this.#first = first && onAbort(first, () => this.abort(first.reason));
+    this.#second = second && onAbort(second, () => this.abort(second.reason));
+  }
+
+  /** Runs the listeners in the order in which they were added. Only the first call has an effect. */
+  abort(reason: unknown = AbortSignal.abort().reason): void {
+    if (this.aborted) return;
+    this.aborted = true;
+    this.reason = reason;
     stopTimer(this.#timer); // An abandoned generator never disposes of its scope.
-    super.abort(reason);
+    const head = this.#listeners;
+    for (let listener = head.next; listener !== head; listener = head.next) {
+      listener[Symbol.dispose]();
+      listener.callback();
+    }
+  }
+
+  throwIfAborted(): void {
+    if (this.aborted) throw this.reason;
+  }
+
+  /** Calls the callback when the scope aborts, or immediately if it has already aborted. */
+  listen(callback: () => void): Disposable {
+    const listener = new Listener(callback);
+    if (this.aborted) callback();
+    else listener.insertBefore(this.#listeners);
+    return listener;
   }
 
   /**
@@ -37,7 +89,7 @@ export class Scope extends AbortController implements Disposable {
    */
   after(delay: number, callback: () => void): void {
     stopTimer(this.#timer);
-    if (this.signal.aborted) return;
+    if (this.aborted) return;
     this.#timer =
       delay > MAX_TIMER_DELAY
         ? startTimer(() => this.after(delay - MAX_TIMER_DELAY, callback), MAX_TIMER_DELAY)
@@ -46,7 +98,8 @@ export class Scope extends AbortController implements Disposable {
 
   [Symbol.dispose](): void {
     stopTimer(this.#timer);
-    for (const listener of this.#listeners) listener[Symbol.dispose]();
+    this.#first?.[Symbol.dispose]();
+    this.#second?.[Symbol.dispose]();
   }
 }
 
@@ -60,22 +113,32 @@ export interface Deferred<T> {
 export function deferred<T = void>(): Deferred<T> {
   let resolve: (value: T) => void = ignore;
   let reject: (reason: unknown) => void = ignore;
-  const promise = new Promise<T>((...settlers) => {
-    [resolve, reject] = settlers;
+  const promise = new Promise<T>((onValue, onError) => {
+    resolve = onValue;
+    reject = onError;
   });
   return { promise, resolve, reject };
 }
 
 /** Waits for the promise, or rejects when the signal aborts. The underlying work continues. */
-export async function abortable<T>(promise: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
-  const result = deferred<T>();
-  using _ = onAbort(signal, () => result.reject(signal?.reason));
-  promise.then(result.resolve, result.reject);
-  return await result.promise;
+export function abortable<T>(promise: Promise<T>, signal: Signal | undefined): Promise<T> {
+  return new Promise((resolve, reject) => {
+    const listener = onAbort(signal, () => reject(signal?.reason));
+    promise.then(
+      (value) => {
+        listener[Symbol.dispose]();
+        resolve(value);
+      },
+      (error: unknown) => {
+        listener[Symbol.dispose]();
+        reject(error);
+      },
+    );
+  });
 }
 
 /** Sleeps for the delay, or until `wake` settles. It rejects when the signal aborts. */
-export async function sleep(delay: number, signal: AbortSignal | undefined, wake?: Promise<unknown>): Promise<void> {
+export async function sleep(delay: number, signal: Signal | undefined, wake?: Promise<unknown>): Promise<void> {
   const done = deferred<unknown>();
   using timer = new Scope();
   timer.after(delay, () => done.resolve(undefined));

@@ -1,5 +1,5 @@
 import { randomBytes } from "node:crypto";
-import { abortable, ignore, Scope } from "./abort.js";
+import { abortable, ignore, onAbort, type Signal } from "./abort.js";
 import type { Attempt, Context } from "./context.js";
 import type { Duration } from "./duration.js";
 import { hasCode, LockdError, messageOf, wireError } from "./errors.js";
@@ -32,8 +32,8 @@ export class Acquisition {
   readonly #isCandidate: boolean;
   #span: WaitSpan | undefined;
   #queued = false;
-  /** Aborts when the request fails. */
-  readonly #failed = new AbortController();
+  /** Aborts when the request fails. It exists only if there is a `prepare` callback. */
+  readonly #failed: AbortController | undefined;
   /** Ends the minimum hold of a grant that arrived as the call was aborted. */
   #endMinHold: (() => Promise<void>) | undefined;
 
@@ -47,27 +47,31 @@ export class Acquisition {
     this.#names = checkNames(names);
     this.#options = options;
     this.#isCandidate = isCandidate;
+    this.#failed = options.prepare && new AbortController();
     this.#params = resolveLockParams(options);
     this.#startTime = context.clock.now();
     this.#ancestors = options.parent instanceof BaseHold ? options.parent.activeAncestry() : [];
   }
 
   lock(): Promise<SessionLock> {
-    return this.#run(async (session, signal) => {
-      try {
-        return await this.#lockIn(session, signal);
-      } catch (error) {
-        if (!this.#params.minHold) throw error;
-        await session.closed?.then(() => releaseUnclaimed(this.#context, session, this.#names[0])).catch(ignore);
-        if (!hasCode(error, "unsupported")) throw error;
-        const message = `${this.#names[0]}: atLeast requires cluster version 5 (upgrade all nodes)`;
-        throw new LockdError("unsupported", message, { cause: error });
-      }
-    });
+    return this.#run((session, signal) =>
+      this.#params.minHold ? this.#lockWithMinHold(session, signal) : this.#lockIn(session, signal),
+    );
   }
 
-  async #lockIn(session: Session, signal: AbortSignal): Promise<SessionLock> {
-    const reentry = await this.#reenter(session, signal);
+  async #lockWithMinHold(session: Session, signal: Signal): Promise<SessionLock> {
+    try {
+      return await this.#lockIn(session, signal);
+    } catch (error) {
+      await session.closed?.then(() => releaseUnclaimed(this.#context, session, this.#names[0])).catch(ignore);
+      if (!hasCode(error, "unsupported")) throw error;
+      const message = `${this.#names[0]}: atLeast requires cluster version 5 (upgrade all nodes)`;
+      throw new LockdError("unsupported", message, { cause: error });
+    }
+  }
+
+  async #lockIn(session: Session, signal: Signal): Promise<SessionLock> {
+    const reentry = this.#ancestors.length > 0 ? await this.#reenter(session, signal) : undefined;
     const owner = reentry?.owner ?? this.#context.newOwner();
     const grant = reentry?.grant ?? (await this.#sendAcquire(session, { owner }, signal));
     if (!session.check()) throw session.signal.reason;
@@ -115,7 +119,7 @@ export class Acquisition {
   }
 
   /** Re-enters the lock if an ancestor holds it, and otherwise returns undefined. */
-  async #reenter(session: Session, signal: AbortSignal): Promise<{ grant: Grant; owner: number } | undefined> {
+  async #reenter(session: Session, signal: Signal): Promise<{ grant: Grant; owner: number } | undefined> {
     const ancestor = this.#findHoldingAncestor(session);
     if (!ancestor) return undefined;
     const { hold, owner } = ancestor;
@@ -143,30 +147,31 @@ export class Acquisition {
 
   async #run<T extends Hold>(attempt: Attempt<T>): Promise<T> {
     const context = this.#context;
-    using call = context.scope(this.#options.signal, this.#params.wait);
-    using scope = new Scope(call.signal, this.#options.parent?.signal);
-    scope.signal.throwIfAborted();
+    const { signal, parent } = this.#options;
+    using scope = context.scope(signal, this.#params.wait);
+    using _ = parent && onAbort(parent.signal, () => scope.abort(parent.signal.reason));
+    scope.throwIfAborted();
     this.#span = context.telemetry.startWait(this.#names, this.#params.mode);
-    const granted = context.background(context.withSession(attempt, scope.signal));
+    const granted = context.background(context.withSession(attempt, scope));
     try {
-      const hold = await abortable(granted, scope.signal);
+      const hold = await abortable(granted, scope);
       if (hold instanceof BaseHold) hold.setAncestors(this.#ancestors);
       // A very short lease may have expired on arrival. The caller receives it nevertheless.
       const mustBeHeld = hold instanceof SessionLock || hold.held;
       this.#span?.granted(hold);
       // Application code, such as a span processor, may have blocked since the grant.
-      if (this.#options.parent?.signal?.aborted || scope.signal.aborted) throw scope.signal.reason;
+      if (parent?.signal?.aborted || scope.aborted) throw scope.reason;
       if (mustBeHeld && !hold.held && hasCode(hold.signal.reason, "lost", "broken")) throw hold.signal.reason;
       return hold;
     } catch (error) {
       void context.background(granted.then((hold) => hold.release().finally(this.#endMinHold), ignore));
-      this.#failed.abort(error);
+      this.#failed?.abort(error);
       this.#span?.failed(error);
       throw error;
     }
   }
 
-  async #sendAcquire(session: Session, request: Request, signal: AbortSignal): Promise<Grant> {
+  async #sendAcquire(session: Session, request: Request, signal: Signal): Promise<Grant> {
     const { owner, noWait, leaseId = NO_ID, leaseTTL = 0 } = request;
     const { mode, slots, count, priority, value, lockDelay, minHold } = this.#params;
     const { reentrant, parent } = this.#options;
@@ -227,6 +232,7 @@ export class Acquisition {
 
   /** Runs the `prepare` callback. A failure does not affect the request. */
   async #prepare(): Promise<void> {
+    if (!this.#failed) return;
     try {
       await this.#options.prepare?.(this.#failed.signal);
     } catch (error) {

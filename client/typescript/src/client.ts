@@ -121,11 +121,13 @@ export class Client implements AsyncDisposable {
     const context = this.#context;
     const checked = this.#options.checkRequest(signatures.WITH_LOCK, options, extra);
     await using lock = await this.lock(names, checked);
-    lock.signal.throwIfAborted();
+    const early = abortReason(lock);
+    if (early) throw early;
     using _ = context.work.track();
     const result = await (lock instanceof SessionLock ? lock.run(work, checked.signal) : work(lock)); // or a mock
-    if (hasCode(lock.signal.reason, "released")) return result;
-    lock.signal.throwIfAborted();
+    const reason = abortReason(lock);
+    if (hasCode(reason, "released")) return result;
+    if (reason) throw reason;
     // A not-held error means that the lock was revoked and the notification has not arrived yet.
     // All other release errors are ignored.
     await lock.release().catch((error: unknown) => {
@@ -153,7 +155,7 @@ export class Client implements AsyncDisposable {
   async takeLease(ref: string, options: CallOptions & { ttl: Duration }, ...extra: never[]): Promise<Lease> {
     const { ttl, signal } = this.#options.check(signatures.TAKE_LEASE, options, extra);
     using scope = this.#context.scope(signal);
-    return await takeLease(this.#context, parseRef(ref), checkLeaseTTL(ttl), scope.signal);
+    return await takeLease(this.#context, parseRef(ref), checkLeaseTTL(ttl), scope);
   }
 
   /** Releases the lease identified by `ref`, like `Lease.release`. */
@@ -281,4 +283,9 @@ export class Client implements AsyncDisposable {
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }
+}
+
+/** Returns the reason of the lock's signal. It avoids creating the signal, unless the lock is a mock. */
+function abortReason(lock: Lock): unknown {
+  return lock instanceof SessionLock ? lock.endReason() : lock.signal.reason;
 }

@@ -15,17 +15,16 @@ export class Clock {
 
   now(): number {
     // A suspend shifts the wall clock relative to the monotonic clock, which is cheap to detect.
-    const jump = wallClock() - performance.now() - this.#wallOffset;
-    if (Math.abs(jump) > UPTIME_STEP) {
-      this.#wallOffset += jump;
-      // On Linux, the uptime distinguishes a suspend from a clock adjustment. Other systems treat
-      // both as a suspend, which is safe because it can only end a hold early.
-      const suspended =
-        process.platform === "linux"
-          ? os.uptime() * 1000 - performance.now() - this.#bootOffset
-          : this.#suspended + jump;
-      this.#suspended = Math.max(this.#suspended, suspended);
-    }
+    const wall = wallClock();
+    const now = performance.now();
+    const jump = wall - now - this.#wallOffset;
+    if (Math.abs(jump) <= UPTIME_STEP) return now + this.#suspended;
+    this.#wallOffset += jump;
+    // On Linux, the uptime distinguishes a suspend from a clock adjustment. Other systems treat
+    // both as a suspend, which is safe because it can only end a hold early.
+    const suspended =
+      process.platform === "linux" ? os.uptime() * 1000 - performance.now() - this.#bootOffset : this.#suspended + jump;
+    this.#suspended = Math.max(this.#suspended, suspended);
     return performance.now() + this.#suspended;
   }
 }

@@ -1,4 +1,4 @@
-import { deferred, ignore, Scope } from "./abort.js";
+import { deferred, ignore, Scope, type Signal } from "./abort.js";
 import { hasCode, messageOf } from "./errors.js";
 import type { Value } from "./msgpack.js";
 import { RequestWindow } from "./request-window.js";
@@ -8,8 +8,8 @@ import { Code, type Fields, Type } from "./wire.js";
 /** The parts of a session that its commands depend on. */
 export interface CommandSession {
   readonly ref: readonly [id: Buffer, index: number];
-  readonly signal: AbortSignal;
-  readonly abandoned: AbortSignal;
+  readonly signal: Signal;
+  readonly abandoned: Signal;
   throwIfEnded(outcome: Fields): void;
   markLost(reason: string): void;
 }
@@ -57,7 +57,8 @@ export class Commands {
 
   /** Runs a command other than Acquire and returns its outcome. */
   async run(type: number, fields: Value[], trace?: Buffer): Promise<Fields> {
-    const seq = await this.#window.next(this.#session.abandoned);
+    const { abandoned } = this.#session;
+    const seq = this.#window.tryNext(abandoned) ?? (await this.#window.next(abandoned));
     return await this.#runWithSeq(seq, { type, trace, fields: () => fields });
   }
 
@@ -67,12 +68,12 @@ export class Commands {
    */
   async acquire(
     { type, name, trace, fields, onQueued, prepare, unsupportedOptionError }: AcquireCommand,
-    signal: AbortSignal,
+    signal: Signal,
   ): Promise<Fields> {
     using scope = new Scope(this.#session.signal, signal);
-    const seq = await this.#window.next(scope.signal);
-    const waitOver = deferred<Fields>();
-    this.#waits.set(seq, { finish: waitOver.resolve, prepare, nominated: 0 });
+    const seq = this.#window.tryNext(scope) ?? (await this.#window.next(scope));
+    const result = deferred<Fields>();
+    this.#waits.set(seq, { finish: result.resolve, prepare, nominated: 0 });
     const isQueued = (reply: Fields): boolean => {
       const outcome = reply.struct(3);
       if (outcome.number(0) !== Code.Queued || unsupportedOptionError(outcome)) return false;
@@ -81,10 +82,9 @@ export class Commands {
       return true;
     };
     try {
-      const outcome = await Promise.race([
-        this.#send(seq, { type, trace, fields, isQueued }, scope.signal),
-        waitOver.promise,
-      ]);
+      // The outcome arrives in the reply or in a WaitOver event.
+      this.#send(seq, { type, trace, fields, isQueued }, scope).then(result.resolve, result.reject);
+      const outcome = await result.promise;
       this.#session.throwIfEnded(outcome);
       const error = unsupportedOptionError(outcome);
       if (error) throw error;
@@ -92,7 +92,7 @@ export class Commands {
     } catch (error) {
       // Cancel the request unless it is invalid. A rejection applies to one attempt only, so
       // another attempt may have been granted.
-      if (scope.signal.aborted || !hasCode(error, "invalid")) await this.#cancel(seq, name);
+      if (scope.aborted || !hasCode(error, "invalid")) await this.#cancel(seq, name);
       throw error;
     } finally {
       scope.abort(null);
@@ -135,7 +135,7 @@ export class Commands {
     }
   }
 
-  async #send(seq: number, request: Request, signal: AbortSignal): Promise<Fields> {
+  async #send(seq: number, request: Request, signal: Signal): Promise<Fields> {
     let seen = this.#window.takeSeen();
     const fields = () => [[this.#session.ref, seq, Math.min(this.#window.acked, seq - 1), seen], ...request.fields()];
     const isQueued = (reply: Fields): boolean => {
@@ -143,7 +143,8 @@ export class Commands {
       return request.isQueued?.(reply) ?? false;
     };
     try {
-      return (await this.#transport.request({ ...request, fields, isQueued }, signal)).fields.struct(3);
+      const { type, trace } = request;
+      return (await this.#transport.request({ type, trace, fields, isQueued }, signal)).fields.struct(3);
     } finally {
       this.#window.addSeen(...seen);
     }

@@ -3,9 +3,9 @@ import tls from "node:tls";
 import { ignore } from "./abort.js";
 import { parseEndpoint } from "./config.js";
 import { LockdError, messageOf, wireError } from "./errors.js";
-import type { Value } from "./msgpack.js";
+import { Encoder, type Value } from "./msgpack.js";
 import { nextTick, startTimer, stopTimer } from "./real-time.js";
-import { type Fields, frame, type Message, NO_ID, readMessages, Type } from "./wire.js";
+import { appendFrame, type Fields, type Message, NO_ID, readMessages, Type } from "./wire.js";
 
 const CONNECT_TIMEOUT = 5000;
 /** The handshake can be slow on a node that is absorbing the clients of a failed node. */
@@ -18,6 +18,8 @@ export class Connection {
   incarnation: Buffer = NO_ID;
   readonly #socket: net.Socket;
   readonly #messages: AsyncGenerator<Message, void>;
+  /** The frames of the current tick, which share one system call. */
+  #output: Encoder | undefined;
 
   constructor(endpoint: string, secure: tls.ConnectionOptions | undefined, lookup?: net.LookupFunction) {
     const address = { ...parseEndpoint(endpoint), ...(lookup && { lookup }) };
@@ -53,13 +55,17 @@ export class Connection {
   }
 
   send(type: number, fields: readonly Value[]): void {
-    const socket = this.#socket;
-    if (!socket.writable) return;
-    if (!socket.writableCorked) {
-      socket.cork(); // Batch the frames of one tick into a single system call.
-      nextTick(() => socket.uncork());
+    if (!this.#output) {
+      const output = new Encoder();
+      this.#output = output;
+      nextTick(() => this.#flush(output));
     }
-    socket.write(frame(type, fields));
+    appendFrame(this.#output, type, fields);
+  }
+
+  #flush(output: Encoder): void {
+    this.#output = undefined;
+    if (this.#socket.writable) this.#socket.write(output.bytes());
   }
 
   /**

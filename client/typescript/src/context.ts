@@ -1,5 +1,5 @@
 import { hostname } from "node:os";
-import { abortable, ignore, Scope, sleep } from "./abort.js";
+import { abortable, deferred, Scope, type Signal, sleep } from "./abort.js";
 import { Clock } from "./clock.js";
 import type { Config } from "./config.js";
 import { Dialer } from "./dialer.js";
@@ -19,7 +19,7 @@ export interface CallOptions {
   signal?: AbortSignal | undefined;
 }
 
-export type Attempt<T> = (session: Session, signal: AbortSignal) => Promise<T>;
+export type Attempt<T> = (session: Session, signal: Signal) => Promise<T>;
 
 /** The state that a client shares with its locks, leases and watches. */
 export class Context {
@@ -31,7 +31,9 @@ export class Context {
   readonly dialer: Dialer;
   readonly transport: Transport;
   readonly #closing = new Scope();
-  readonly #background = new Set<Promise<unknown>>();
+  /** The number of unfinished promises that were passed to `background`. */
+  #background = 0;
+  #onDrained: (() => void) | undefined;
   #session: Session | undefined;
   #opening: Promise<void> | undefined;
   #disconnected: Promise<void> | undefined;
@@ -44,12 +46,12 @@ export class Context {
   }
 
   /** Aborts when the client starts closing. */
-  get closing(): AbortSignal {
-    return this.#closing.signal;
+  get closing(): Scope {
+    return this.#closing;
   }
 
   /** Returns the current session, opening one if necessary. */
-  async session(signal: AbortSignal): Promise<Session> {
+  async session(signal: Signal): Promise<Session> {
     while (!this.#session?.check()) {
       signal.throwIfAborted();
       this.#opening ??= this.#open();
@@ -59,9 +61,9 @@ export class Context {
   }
 
   /** Runs an attempt in the current session, and again in a new one if the session is lost. */
-  async withSession<T>(attempt: Attempt<T>, signal: AbortSignal): Promise<T> {
+  async withSession<T>(attempt: Attempt<T>, signal: Signal): Promise<T> {
     for (;;) {
-      const session = await this.session(signal);
+      const session = this.#session?.check() ? this.#session : await this.session(signal);
       try {
         return await attempt(session, signal);
       } catch (error) {
@@ -92,7 +94,7 @@ export class Context {
    * Returns a scope that aborts when the signal aborts, the client closes or the timeout expires.
    * If the client has ever connected to a node, `wait` is added to the timeout.
    */
-  scope(signal: AbortSignal | undefined, wait = 0): Scope {
+  scope(signal: Signal | undefined, wait = 0): Scope {
     const scope = new Scope(signal, this.closing);
     const timeOut = () => scope.abort(this.transport.unavailable());
     scope.after(this.config.timeout, () => scope.after(this.dialer.everConnected ? wait : 0, timeOut));
@@ -100,28 +102,29 @@ export class Context {
   }
 
   /** Sends a request that does not require a session. */
-  async request(type: number, fields: Value[], signal?: AbortSignal): Promise<Response> {
+  async request(type: number, fields: Value[], signal?: Signal): Promise<Response> {
     using scope = this.scope(signal);
-    return await this.transport.request(
-      { type, trace: this.telemetry.currentTrace(), fields: () => fields },
-      scope.signal,
-    );
+    return await this.transport.request({ type, trace: this.telemetry.currentTrace(), fields: () => fields }, scope);
   }
 
   /** Registers work that `close` waits for, even if the original caller has stopped waiting. */
   background<T>(work: Promise<T>): Promise<T> {
-    const done: Promise<unknown> = work.catch(ignore).then(() => this.#background.delete(done));
-    this.#background.add(done);
+    this.#background++;
+    work.then(this.#endBackground, this.#endBackground);
     return work;
   }
+
+  readonly #endBackground = (): void => {
+    if (--this.#background === 0) this.#onDrained?.();
+  };
 
   /**
    * Waits for work that cannot be canceled. If the call aborts, the work continues in the
    * background.
    */
-  async finish<T>(work: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
+  async finish<T>(work: Promise<T>, signal: Signal | undefined): Promise<T> {
     using scope = this.scope(signal);
-    return await abortable(this.background(work), scope.signal);
+    return await abortable(this.background(work), scope);
   }
 
   /** Closes the client. Every call waits for the release, unless work is still running. */
@@ -143,6 +146,10 @@ export class Context {
   }
 
   async #drain(): Promise<void> {
-    while (this.#background.size > 0) await Promise.all(this.#background);
+    while (this.#background > 0) {
+      const drained = deferred();
+      this.#onDrained = drained.resolve;
+      await drained.promise;
+    }
   }
 }

@@ -1,5 +1,5 @@
 import { performance } from "node:perf_hooks";
-import { abortable, backoff, onAbort, Scope, sleep } from "./abort.js";
+import { abortable, backoff, onAbort, Scope, type Signal, sleep } from "./abort.js";
 import type { Config } from "./config.js";
 import { Connection } from "./connection.js";
 import type { CredentialState } from "./credentials.js";
@@ -21,7 +21,7 @@ export class Dialer {
    */
   everConnected = false;
   readonly #config: Config;
-  readonly #closing: AbortSignal | undefined;
+  readonly #closing: Signal | undefined;
   #cluster = NO_ID;
   #incarnation = NO_ID;
   /**
@@ -45,7 +45,7 @@ export class Dialer {
   readonly #resolver: Resolver;
 
   /** `closing` aborts when the client starts closing. */
-  constructor(config: Config, closing?: AbortSignal) {
+  constructor(config: Config, closing?: Signal) {
     this.#closing = closing;
     this.#config = config;
     this.#maxLookupWait = Math.min(config.responseTimeout / 4, MAX_LOOKUP_WAIT);
@@ -112,16 +112,16 @@ export class Dialer {
    * Dials the nodes in order, with `avoid` last, until a handshake succeeds or the client is
    * permanently rejected. A slow attempt continues concurrently with attempts on other nodes.
    */
-  async dial(signal: AbortSignal, avoid?: string): Promise<Connection> {
+  async dial(signal: Signal, avoid?: string): Promise<Connection> {
     using race = new Scope(signal);
     const pending = new Set<string>();
     const failed = new Set<string>();
     let winner: Connection | undefined;
     const attempt = async (endpoint: string): Promise<void> => {
       pending.add(endpoint);
-      const connection = await this.#connect(endpoint, race.signal);
+      const connection = await this.#connect(endpoint, race);
       pending.delete(endpoint);
-      if (race.signal.aborted) {
+      if (race.aborted) {
         connection?.close();
       } else if (connection) {
         winner = connection;
@@ -135,29 +135,29 @@ export class Dialer {
     try {
       for (let round = 0; ; round++) {
         for (const endpoint of this.endpoints) {
-          race.signal.throwIfAborted();
-          if (!pending.has(endpoint)) await sleep(this.#config.responseTimeout / 2, race.signal, attempt(endpoint));
+          race.throwIfAborted();
+          if (!pending.has(endpoint)) await sleep(this.#config.responseTimeout / 2, race, attempt(endpoint));
         }
         // A session with waiters but no holds ends after one second without a connection, so the
         // backoff stays well below one second.
-        await sleep(backoff(round) / 2, race.signal);
+        await sleep(backoff(round) / 2, race);
         this.#outage.report(this.lastErrors.join("; ") || `no response from ${this.endpoints.join(", ")}`);
         // Check for rejections once every endpoint has failed, even if attempts are still pending.
         // Attempts on unresponsive nodes overlap, so there may always be a pending attempt.
         if (this.endpoints.every((endpoint) => failed.has(endpoint))) {
           failed.clear();
-          this.#handleRejections(await abortable(this.#readCredentials(), race.signal));
+          this.#handleRejections(await abortable(this.#readCredentials(), race));
         }
       }
     } catch (error) {
       // After a rejection, the outage continues with the next call.
-      if (race.signal.aborted) this.#outage.end();
+      if (race.aborted) this.#outage.end();
       if (winner) return winner;
       throw error;
     }
   }
 
-  async #connect(endpoint: string, signal: AbortSignal): Promise<Connection | undefined> {
+  async #connect(endpoint: string, signal: Signal): Promise<Connection | undefined> {
     this.#moveToEnd(endpoint);
     const used = await this.#readCredentials();
     if (signal.aborted) return undefined;

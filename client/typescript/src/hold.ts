@@ -1,6 +1,7 @@
-import { ignore, Scope } from "./abort.js";
+import { setMaxListeners } from "node:events";
+import { ignore } from "./abort.js";
 import type { CallOptions, Context } from "./context.js";
-import { hasCode, type LockdError, messageOf } from "./errors.js";
+import { hasCode, LockdError, messageOf } from "./errors.js";
 import { checkOptions, isOptions, type Signature, unchecked } from "./options.js";
 import { startTimer, stopTimer } from "./real-time.js";
 import { checkResult, type Result, type ResultOptions, SET_RESULT } from "./result.js";
@@ -68,6 +69,12 @@ export const MAX_POLL_INTERVAL = 100;
 /** Limits the recursion through listeners that read another hold, and thereby run its listeners. */
 const MAX_NOTIFY_DEPTH = 8;
 
+/**
+ * Stands for the end reason of a released hold. The real error is created when the application
+ * reads it, because capturing a stack trace is expensive.
+ */
+export const RELEASED: LockdError = new LockdError("released", "the hold was released");
+
 export abstract class BaseHold implements Hold {
   static #notifyDepth = 0;
   /** The ended holds whose listeners run when the outermost listeners have returned. */
@@ -83,7 +90,8 @@ export abstract class BaseHold implements Hold {
   readonly behind: number;
   readonly slot: number | undefined;
   readonly #context: Context;
-  readonly #controller = new Scope();
+  /** Created when the signal is first used. */
+  #controller: AbortController | undefined;
   #ancestors: readonly BaseHold[] = [];
   #endReason: LockdError | undefined;
   #result: Result | undefined;
@@ -100,11 +108,6 @@ export abstract class BaseHold implements Hold {
     this.previousResult = grant.previousResult;
     this.behind = grant.behind;
     this.slot = grant.slot;
-    checkBeforeReads(this.#controller.signal, () => {
-      this.check();
-      this.#notify();
-      return this.#endReason;
-    });
   }
 
   /** Ends the hold if its deadline has expired. */
@@ -136,7 +139,29 @@ export abstract class BaseHold implements Hold {
   }
 
   get signal(): AbortSignal {
-    return this.#controller.signal;
+    return this.#ensureController().signal;
+  }
+
+  #ensureController(): AbortController {
+    if (this.#controller) return this.#controller;
+    const controller = new AbortController();
+    this.#controller = controller;
+    setMaxListeners(0, controller.signal);
+    if (this.#notified) controller.abort(this.#error());
+    checkBeforeReads(controller.signal, () => this.endReason());
+    return controller;
+  }
+
+  /** Returns the reason that the hold has ended, if it has. Unlike `signal`, it is cheap. */
+  endReason(): LockdError | undefined {
+    this.check();
+    this.#notify();
+    return this.#error();
+  }
+
+  #error(): LockdError | undefined {
+    if (this.#endReason === RELEASED) this.#endReason = new LockdError("released", `${this.name} was released`);
+    return this.#endReason;
   }
 
   get held(): boolean {
@@ -167,14 +192,12 @@ export abstract class BaseHold implements Hold {
   }
 
   /** Waits for a release request, and rejects if the hold was lost before it. */
-  protected async awaitRelease(sent: Promise<void>, signal: AbortSignal | undefined): Promise<void> {
-    const lost = hasCode(this.#endReason, "lost", "broken");
-    try {
-      await this.#context.finish(sent, signal);
-    } catch (error) {
-      if (!lost) throw error;
-    }
-    if (lost) throw this.#endReason;
+  protected awaitRelease(sent: Promise<void>, signal: AbortSignal | undefined): Promise<void> {
+    if (!hasCode(this.#endReason, "lost", "broken")) return this.#context.finish(sent, signal);
+    return this.#context
+      .finish(sent, signal)
+      .catch(ignore)
+      .then(() => Promise.reject(this.#endReason));
   }
 
   /** Releases the hold and ignores errors, which would mask an error thrown by the block. */
@@ -184,11 +207,11 @@ export abstract class BaseHold implements Hold {
 
   /** Aborts `signal` so that the holder stops its work. The hold lasts until it is released. */
   interrupt(reason: unknown): void {
-    this.#controller.abort(reason);
+    this.#ensureController().abort(reason);
   }
 
   protected throwIfEnded(): void {
-    if (!this.held) throw this.#endReason;
+    if (!this.held) throw this.#error();
   }
 
   /** Ends the hold locally. Only the first call has an effect. */
@@ -213,7 +236,7 @@ export abstract class BaseHold implements Hold {
     BaseHold.#postponed.delete(this);
     const isOutermost = ++BaseHold.#notifyDepth === 1;
     try {
-      this.#controller.abort(this.#endReason);
+      this.#controller?.abort(this.#error());
       this.onEnd?.(this.#endReason);
       if (isOutermost) for (const hold of BaseHold.#postponed) hold.#notify();
     } finally {
@@ -233,6 +256,7 @@ export abstract class BaseHold implements Hold {
 
 /** Throws for the mistakes that would turn a delayed release into an immediate one. */
 export function checkReleaseDelay(signature: Signature, options: object | undefined, extra: readonly unknown[]): void {
+  if (options === undefined && extra.length === 0) return;
   // A listener receives an exit code, and a callback of `then` or `map` a result or an index.
   const isCallback = typeof options === "number" && !isOptions(extra[0]);
   if (isCallback || typeof options === "function") return;

@@ -1,6 +1,7 @@
 // A reference contains only the ID, the token and one name of a lease, and the response to a
 // renewal adds nothing. The other properties of a lease come from a query.
 
+import type { Signal } from "./abort.js";
 import type { Context } from "./context.js";
 import { hasCode } from "./errors.js";
 import type { Names } from "./hold.js";
@@ -26,7 +27,7 @@ export function leaseQuery(name: string, id: Buffer): Value[] {
 export async function lookUpLease(
   context: Context,
   [name, id, token]: Ref,
-  signal: AbortSignal | undefined,
+  signal: Signal | undefined,
 ): Promise<(Grant & { names: Names }) | undefined> {
   const query = (type: number, fields: Value[]) =>
     context.request(type, fields, signal).catch((error: unknown) => {

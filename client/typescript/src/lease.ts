@@ -1,5 +1,5 @@
 import { randomBytes } from "node:crypto";
-import { abortable, backoff, deferred, ignore, sleep } from "./abort.js";
+import { abortable, backoff, deferred, ignore, type Signal, sleep } from "./abort.js";
 import { safetyMargin, validityPeriod } from "./clock.js";
 import type { CallOptions, Context } from "./context.js";
 import type { Duration } from "./duration.js";
@@ -265,7 +265,7 @@ export async function newLease(
   }
 }
 
-export async function takeLease(context: Context, ref: Ref, ttl: number, signal: AbortSignal): Promise<Lease> {
+export async function takeLease(context: Context, ref: Ref, ttl: number, signal: Signal): Promise<Lease> {
   signal.throwIfAborted();
   const [name, oldId, token] = ref;
   const pendingIds = context.leases.pendingTakeoverIds;
@@ -290,13 +290,7 @@ export async function takeLease(context: Context, ref: Ref, ttl: number, signal:
   return await newLease(context, current?.names ?? [name], grant, id, ttl, firstSent);
 }
 
-async function sendTakeover(
-  context: Context,
-  ref: Ref,
-  id: Buffer,
-  ttl: number,
-  signal: AbortSignal,
-): Promise<Response> {
+async function sendTakeover(context: Context, ref: Ref, id: Buffer, ttl: number, signal: Signal): Promise<Response> {
   const trace = context.telemetry.currentTrace();
   const fields = [...ref, id, nanoseconds(ttl), context.metadata(trace)];
   const [, , token] = ref;
@@ -319,9 +313,9 @@ export async function setLeaseValue(
   const fields = [name, token, id, checkBytes("value", value)];
   const trace = context.telemetry.currentTrace();
   using scope = context.scope(signal);
-  scope.signal.throwIfAborted();
-  const sent = context.withSession((session) => session.commands.run(Type.SetValue, fields, trace), scope.signal);
-  const outcome = await abortable(sent, scope.signal);
+  scope.throwIfAborted();
+  const sent = context.withSession((session) => session.commands.run(Type.SetValue, fields, trace), scope);
+  const outcome = await abortable(sent, scope);
   if (outcome.number(0) === Code.NotHeld)
     context.leases.end(token, new LockLostError(`the lease of ${name} has ended`));
   checkOutcome(outcome, name);

@@ -61,7 +61,7 @@ export interface LockParams {
   slots: number;
   count: number;
   priority: number;
-  value: Buffer;
+  value: Buffer | null;
   /** Infinity means no limit. */
   wait: number;
   lockDelay: number;
@@ -69,7 +69,7 @@ export interface LockParams {
 }
 
 export function resolveLockParams(options: LockOptions<Duration>): LockParams {
-  const { wait = Infinity, lockDelay = 0, priority = 0, atLeast, shared, slots, count } = options;
+  const { wait = Infinity, lockDelay = 0, priority = 0, atLeast, shared, slots, count, value } = options;
   if (slots && shared) throw invalid("shared", shared, "either shared or slots");
   if (count !== undefined && slots === undefined) throw invalid("count", count, "slots to be set as well");
   return {
@@ -77,7 +77,7 @@ export function resolveLockParams(options: LockOptions<Duration>): LockParams {
     slots: slots === undefined ? 0 : checkInteger("slots", slots, 1, MAX_SLOTS),
     count: count === undefined ? 0 : checkInteger("count", count, 1, slots),
     priority: checkInteger("priority", priority, 0, MAX_PRIORITY),
-    value: checkBytes("value", options.value ?? ""),
+    value: value === undefined || value === null ? null : checkBytes("value", value),
     wait: wait === Infinity ? wait : checkDuration("wait", wait),
     lockDelay: checkDuration("lockDelay", lockDelay),
     minHold: atLeast === undefined ? 0 : checkDuration("atLeast", atLeast, 1, MAX_MIN_HOLD),
@@ -85,6 +85,7 @@ export function resolveLockParams(options: LockOptions<Duration>): LockParams {
 }
 
 export function checkNames(input: string | readonly string[]): Names {
+  if (typeof input === "string") return [checkName(input)];
   const names = [input].flat().map(checkName);
   const [first, ...rest] = names;
   if (!first || names.length > MAX_NAMES || new Set(names).size < names.length) {

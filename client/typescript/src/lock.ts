@@ -2,7 +2,15 @@ import { deferred, ignore, sleep } from "./abort.js";
 import type { CallOptions, Context } from "./context.js";
 import type { Duration } from "./duration.js";
 import { LockdError } from "./errors.js";
-import { BaseHold, checkBeforeReads, checkReleaseDelay, type Hold, type Names, releaseSignal } from "./hold.js";
+import {
+  BaseHold,
+  checkBeforeReads,
+  checkReleaseDelay,
+  type Hold,
+  type Names,
+  RELEASED,
+  releaseSignal,
+} from "./hold.js";
 import type { Value } from "./msgpack.js";
 import { releaseOptionList } from "./option-list.js";
 import { checkOptions } from "./options.js";
@@ -58,8 +66,11 @@ export interface Owner {
 export class SessionLock extends BaseHold implements Lock, HoldListener {
   readonly #session: Session;
   readonly #owner: Owner;
-  readonly #breaking = new AbortController();
   readonly #span: HoldSpan | undefined;
+  /** Created when `breaking` is first read. */
+  #breaking: AbortController | undefined;
+  /** The reason of `breaking`, once it has aborted. */
+  #reportedBreak: LockdError | undefined;
   #revocation: Revocation | undefined;
   #released: Promise<void> | undefined;
   /** Callbacks that wake the pending `handOver` calls. */
@@ -69,12 +80,16 @@ export class SessionLock extends BaseHold implements Lock, HoldListener {
     super(context, names, grant);
     this.#session = session;
     this.#owner = owner;
-    checkBeforeReads(this.#breaking.signal, () => this.#reportBreak());
     this.#span = wait?.startHold(grant.token, session);
     session.addHold(this);
   }
 
   get breaking(): AbortSignal {
+    if (!this.#breaking) {
+      this.#breaking = new AbortController();
+      if (this.#reportedBreak) this.#breaking.abort(this.#reportedBreak);
+      checkBeforeReads(this.#breaking.signal, () => this.#reportBreak());
+    }
     return this.#breaking.signal;
   }
 
@@ -100,7 +115,7 @@ export class SessionLock extends BaseHold implements Lock, HoldListener {
     const result = resultInOptions(options);
     const signal = releaseSignal(RELEASE, options);
     if (result) this.setResult(result);
-    if (this.held) this.end(new LockdError("released", `${this.name} was released`));
+    if (this.held) this.end(RELEASED);
     this.#released ??= this.#sendRelease(this.result);
     await this.awaitRelease(this.#released, signal);
   }
@@ -145,7 +160,7 @@ export class SessionLock extends BaseHold implements Lock, HoldListener {
   }
 
   handleSuccessorReady(): void {
-    for (const wake of this.#onSuccessorReady ?? []) wake();
+    if (this.#onSuccessorReady) for (const wake of this.#onSuccessorReady) wake();
   }
 
   markRevoked(revocation: Revocation): void {
@@ -159,8 +174,9 @@ export class SessionLock extends BaseHold implements Lock, HoldListener {
   }
 
   #reportBreak(): LockdError | undefined {
-    if (this.#revocation) this.#breaking.abort(this.#revocation.error);
-    return this.#revocation?.error;
+    this.#reportedBreak ??= this.#revocation?.error;
+    if (this.#reportedBreak) this.#breaking?.abort(this.#reportedBreak);
+    return this.#reportedBreak;
   }
 
   protected override get validUntil(): number {

@@ -9,77 +9,163 @@ const MAX_DEPTH = 8;
 
 /** Encodes a value. Numbers must be non-negative integers. */
 export function encode(value: Value): Buffer {
-  const parts: Uint8Array[] = [];
-  append(parts, value);
-  return Buffer.concat(parts);
+  const encoder = new Encoder();
+  encoder.value(value);
+  return encoder.bytes();
 }
 
-function append(parts: Uint8Array[], value: Value): void {
-  if (value === null) {
-    parts.push(Uint8Array.of(0xc0));
-  } else if (typeof value === "boolean") {
-    parts.push(Uint8Array.of(value ? 0xc3 : 0xc2));
-  } else if (typeof value === "number" || typeof value === "bigint") {
-    parts.push(value < 128 ? Uint8Array.of(Number(value)) : header(0xcc, value));
-  } else if (typeof value === "string") {
-    const text = Buffer.from(value);
-    parts.push(text.length < 32 ? Uint8Array.of(0xa0 + text.length) : header(0xd9, text.length), text);
-  } else if (isUint8Array(value)) {
-    parts.push(header(0xc4, value.length), value);
-  } else {
-    parts.push(value.length < 16 ? Uint8Array.of(0x90 + value.length) : header(0xdc, value.length, [2, 4]));
-    for (const item of value) append(parts, item);
+/** Appends to a buffer that grows as needed. */
+export class Encoder {
+  /** The number of bytes written. Reducing it discards the last bytes. */
+  length = 0;
+  #buffer = Buffer.allocUnsafe(256);
+
+  /** Returns the bytes written, without copying them. */
+  bytes(): Buffer {
+    return this.#buffer.subarray(0, this.length);
+  }
+
+  value(value: Value): void {
+    if (typeof value === "number") {
+      if (value < 128) this.uint(value, 1);
+      else this.#header(0xcc, value);
+    } else if (Array.isArray(value)) {
+      this.#array(value);
+    } else if (value === null) {
+      this.uint(0xc0, 1);
+    } else if (typeof value === "boolean") {
+      this.uint(value ? 0xc3 : 0xc2, 1);
+    } else if (typeof value === "string") {
+      const length = Buffer.byteLength(value);
+      if (length < 32) this.uint(0xa0 + length, 1);
+      else this.#header(0xd9, length);
+      const offset = this.#extend(length);
+      this.#buffer.write(value, offset);
+    } else if (typeof value === "bigint") {
+      this.uint(0xcf, 1);
+      const offset = this.#extend(8);
+      this.#buffer.writeBigUInt64BE(value, offset);
+    } else if (isUint8Array(value)) {
+      this.#header(0xc4, value.length);
+      const offset = this.#extend(value.length);
+      this.#buffer.set(value, offset);
+    } else {
+      throw new TypeError(`msgpack: cannot encode a value of type ${typeof value}`);
+    }
+  }
+
+  /** Appends a big-endian integer of at most four bytes, without a tag. */
+  uint(n: number, width: number): void {
+    this.setUint(this.#extend(width), n, width);
+  }
+
+  /** Is like `uint`, but overwrites the bytes at an offset. */
+  setUint(offset: number, n: number, width: number): void {
+    for (let i = width - 1, rest = n; i >= 0; i--, rest >>>= 8) this.#buffer[offset + i] = rest;
+  }
+
+  #array(items: readonly Value[]): void {
+    if (items.length < 16) {
+      this.uint(0x90 + items.length, 1);
+    } else {
+      const isShort = items.length < 2 ** 16;
+      this.uint(isShort ? 0xdc : 0xdd, 1);
+      this.uint(items.length, isShort ? 2 : 4);
+    }
+    for (const item of items) this.value(item);
+  }
+
+  /**
+   * Appends a tag followed by n in the smallest integer size that fits. Each type has consecutive
+   * tags for 1, 2, 4 and 8 bytes.
+   */
+  #header(firstTag: number, n: number): void {
+    if (n < 2 ** 32) {
+      const size = n < 2 ** 8 ? 0 : n < 2 ** 16 ? 1 : 2;
+      this.uint(firstTag + size, 1);
+      this.uint(n, 1 << size);
+    } else {
+      this.uint(firstTag + 3, 1);
+      this.uint(Math.floor(n / 2 ** 32), 4);
+      this.uint(n % 2 ** 32, 4);
+    }
+  }
+
+  /** Adds uninitialized bytes and returns their offset. It may replace the buffer. */
+  #extend(count: number): number {
+    const offset = this.length;
+    this.length += count;
+    if (this.length > this.#buffer.length) {
+      const larger = Buffer.allocUnsafe(2 * this.length);
+      larger.set(this.#buffer);
+      this.#buffer = larger;
+    }
+    return offset;
   }
 }
 
 /**
- * Encodes a tag followed by n in the smallest integer size that fits. Each type has consecutive
- * tags, one for each size.
+ * Decodes a range that contains exactly one value, or throws. As the protocol permits, it rounds
+ * numbers above 2^53.
  */
-function header(firstTag: number, n: number | bigint, widths = [1, 2, 4, 8]): Buffer {
-  const width = widths.find((bytes) => n < 256 ** bytes) ?? 8;
-  const buffer = Buffer.allocUnsafe(9);
-  buffer.writeBigUInt64BE(BigInt(n), 1);
-  buffer[8 - width] = firstTag + widths.indexOf(width);
-  return buffer.subarray(8 - width);
+export function decode(buffer: Buffer, start = 0, end: number = buffer.length): Value {
+  const decoder = new Decoder(buffer, start, end);
+  const value = decoder.value(0);
+  if (decoder.offset < end) throw new Error("msgpack: trailing bytes after the value");
+  return value;
 }
 
-/** Decodes exactly one value, or throws. As the protocol permits, it rounds numbers above 2^53. */
-export function decode(buffer: Buffer): Value {
-  let offset = 0;
+class Decoder {
+  offset: number;
+  readonly #buffer: Buffer;
+  readonly #end: number;
 
-  function take(length: number): Buffer {
-    if (length > buffer.length - offset) throw new Error("msgpack: the value is truncated");
-    offset += length;
-    return buffer.subarray(offset - length, offset);
+  constructor(buffer: Buffer, start: number, end: number) {
+    this.offset = start;
+    this.#buffer = buffer;
+    this.#end = end;
   }
 
-  function uint(width: number): number {
-    return width === 8 ? Number(take(8).readBigUInt64BE()) : take(width).readUIntBE(0, width);
-  }
-
-  function array(length: number, depth: number): Value[] {
-    if (depth === MAX_DEPTH) throw new Error("msgpack: arrays are nested too deeply");
-    const items: Value[] = [];
-    while (items.length < length) items.push(next(depth + 1));
-    return items;
-  }
-
-  function next(depth: number): Value {
-    const tag = uint(1);
+  value(depth: number): Value {
+    const tag = this.#buffer[this.#skip(1)] ?? 0;
     if (tag < 0x80) return tag;
-    if (tag >= 0x90 && tag <= 0x9f) return array(tag - 0x90, depth);
-    if (tag >= 0xa0 && tag <= 0xbf) return take(tag - 0xa0).toString();
+    if (tag >= 0x90 && tag <= 0x9f) return this.#array(tag - 0x90, depth);
+    if (tag >= 0xa0 && tag <= 0xbf) return this.#string(tag - 0xa0);
     if (tag === 0xc0) return null;
     if (tag === 0xc2 || tag === 0xc3) return tag === 0xc3;
-    if (tag >= 0xc4 && tag <= 0xc6) return Buffer.from(take(uint(1 << (tag - 0xc4))));
-    if (tag >= 0xcc && tag <= 0xcf) return uint(1 << (tag - 0xcc));
-    if (tag >= 0xd9 && tag <= 0xdb) return take(uint(1 << (tag - 0xd9))).toString();
-    if (tag === 0xdc || tag === 0xdd) return array(uint(2 << (tag - 0xdc)), depth);
+    if (tag >= 0xc4 && tag <= 0xc6) return this.#bytes(this.#uint(1 << (tag - 0xc4)));
+    if (tag >= 0xcc && tag <= 0xce) return this.#uint(1 << (tag - 0xcc));
+    if (tag === 0xcf) return this.#uint(4) * 2 ** 32 + this.#uint(4);
+    if (tag >= 0xd9 && tag <= 0xdb) return this.#string(this.#uint(1 << (tag - 0xd9)));
+    if (tag === 0xdc || tag === 0xdd) return this.#array(this.#uint(2 << (tag - 0xdc)), depth);
     throw new Error(`msgpack: unexpected tag 0x${tag.toString(16)}`);
   }
 
-  const value = next(0);
-  if (offset < buffer.length) throw new Error("msgpack: trailing bytes after the value");
-  return value;
+  #uint(width: number): number {
+    let n = 0;
+    for (let i = this.#skip(width); i < this.offset; i++) n = n * 256 + (this.#buffer[i] ?? 0);
+    return n;
+  }
+
+  #string(length: number): string {
+    return length === 0 ? "" : this.#buffer.toString("utf8", this.#skip(length), this.offset);
+  }
+
+  #bytes(length: number): Buffer {
+    return Buffer.from(this.#buffer.subarray(this.#skip(length), this.offset));
+  }
+
+  #array(length: number, depth: number): Value[] {
+    if (depth === MAX_DEPTH) throw new Error("msgpack: arrays are nested too deeply");
+    const items: Value[] = [];
+    while (items.length < length) items.push(this.value(depth + 1));
+    return items;
+  }
+
+  /** Consumes bytes and returns their offset. */
+  #skip(count: number): number {
+    if (count > this.#end - this.offset) throw new Error("msgpack: the value is truncated");
+    this.offset += count;
+    return this.offset - count;
+  }
 }

@@ -37,8 +37,6 @@ export interface Signature {
   /** A correct call, shown if an argument is in the wrong position. */
   usage?: string;
   hints?: readonly Hint[];
-  /** Settings that are already in effect. A call may repeat them with the same values. */
-  inEffect?: Values;
   /** The options whose misspellings are errors. */
   unsafeTypos?: readonly string[];
   /** Reports whether it is an error to pass the value instead of the options, or after them. */
@@ -49,24 +47,26 @@ export interface Signature {
 
 /**
  * Returns a copy of the options with normalized values and without unknown keys. `extra` contains
- * the arguments after the options.
+ * the arguments after the options. A call may repeat the settings in `inEffect` with the same values.
  */
 export function checkOptions<T extends object>(
   signature: Signature,
   input: T | undefined,
   extra: readonly unknown[] = [],
+  inEffect?: Values,
 ): T {
+  if (input === undefined && extra.length === 0) return {} as T;
   const options = toValues(signature, input, extra);
   const ignored: string[] = [];
   for (const key in options) {
     if (Object.hasOwn(signature.rules, key) || options[key] === undefined) continue;
-    const warning = checkUnknown(signature, options, key);
+    const warning = checkUnknown(signature, options, key, inEffect);
     if (warning) ignored.push(warning);
   }
   const checked: Record<string, unknown> = {};
-  for (const [key, rule] of Object.entries(signature.rules)) {
+  for (const key of Object.keys(signature.rules)) {
     const value = options[key];
-    if (value !== undefined) checked[key] = rule(key, value);
+    if (value !== undefined) checked[key] = signature.rules[key]?.(key, value);
   }
   for (const warning of ignored) warnOnce(warning);
   return checked as T;
@@ -96,8 +96,8 @@ function toValues(signature: Signature, input: unknown, extra: readonly unknown[
  * Throws if the key is unsafe to ignore, and otherwise returns the warning, if one is needed.
  * Neither contains the value, which may be a secret.
  */
-function checkUnknown(signature: Signature, options: Values, key: string): string | undefined {
-  const { call, rules, hints = [], inEffect, unsafeTypos, strict } = signature;
+function checkUnknown(signature: Signature, options: Values, key: string, inEffect?: Values): string | undefined {
+  const { call, rules, hints = [], unsafeTypos, strict } = signature;
   const [names, value] = [Object.keys(rules), options[key]];
   const unknown = `${call}: unknown option ${inspect(key, { maxStringLength: 80 })}`;
   const name = closestName(key, names);
@@ -125,6 +125,7 @@ export function typeName(value: unknown): string {
 }
 
 export function isOptions(value: unknown): value is Values {
+  if (typeof value !== "object") return false;
   return ["Object", "Module", "AbortController"].includes(typeName(value)) && !isSignal(value);
 }
 
@@ -155,6 +156,7 @@ export function lenient(rule: Rule, fallback: (value: unknown) => unknown = () =
 
 /** Also accepts the numbers and text that come from environment variables and files. */
 export const boolean: Rule = nullable((label, value) => {
+  if (typeof value === "boolean") return value;
   const word = typeof value === "object" ? "?" : String(value).trim();
   if (/^(1|t|true|y|yes|on)$/i.test(word)) return true;
   if (/^(0|f|false|n|no|off|)$/i.test(word)) return false;

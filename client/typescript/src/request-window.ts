@@ -1,4 +1,4 @@
-import { deferred, onAbort } from "./abort.js";
+import { deferred, onAbort, type Signal } from "./abort.js";
 
 /**
  * Half of the protocol's request window. The other half is reserved for canceling outstanding
@@ -17,13 +17,19 @@ export class RequestWindow {
   readonly #seen: number[] = [];
   readonly #waiters = new Set<(seq: number) => void>();
 
+  /** Is like `next`, but returns undefined instead of waiting. */
+  tryNext(signal: Signal): number | undefined {
+    signal.throwIfAborted();
+    return this.#last < this.acked + WINDOW ? ++this.#last : undefined;
+  }
+
   /**
    * Returns the next sequence number, waiting until the window has capacity. The caller must
    * eventually acknowledge the number.
    */
-  async next(signal: AbortSignal): Promise<number> {
-    signal.throwIfAborted();
-    if (this.#last < this.acked + WINDOW) return ++this.#last;
+  async next(signal: Signal): Promise<number> {
+    const seq = this.tryNext(signal);
+    if (seq) return seq;
     const result = deferred<number>();
     this.#waiters.add(result.resolve);
     using _ = onAbort(signal, () => {
@@ -37,12 +43,13 @@ export class RequestWindow {
    * Returns the sequence number for a Cancel. It does not wait if the target is outstanding,
    * because the target may be blocking the window.
    */
-  async nextForCancel(target: number, signal: AbortSignal): Promise<number> {
+  async nextForCancel(target: number, signal: Signal): Promise<number> {
     return target <= this.acked || this.#completed.has(target) ? await this.next(signal) : ++this.#last;
   }
 
   acknowledge(seq: number): void {
-    if (seq > this.acked) this.#completed.add(seq);
+    if (seq === this.acked + 1) this.acked++;
+    else if (seq > this.acked) this.#completed.add(seq);
     while (this.#completed.delete(this.acked + 1)) this.acked++;
     for (const wake of this.#waiters) {
       if (this.#last >= this.acked + WINDOW) break;

@@ -107,12 +107,13 @@ export function currentLock(): Lock {
 }
 
 async function run(name: string, { atLeast, timeout, client }: Settings, job: () => unknown): Promise<unknown> {
-  using scope = new Scope();
+  const expired = new AbortController();
+  using timer = new Scope();
   const late = () => new LockdError("unavailable", `${name}: the cluster did not respond within ${timeout} ms`);
-  scope.after(timeout, () => scope.abort(late()));
+  timer.after(timeout, () => expired.abort(late()));
   const clock = new Clock();
   const start = clock.now();
-  using borrowed = client ? { client, [Symbol.dispose]() {} } : await borrowDefaultClient(scope.signal);
+  using borrowed = client ? { client, [Symbol.dispose]() {} } : await borrowDefaultClient(expired.signal);
   let started = false;
   const work = (lock: Lock) => {
     // If the event loop was blocked, the response can arrive before the overdue timer fires.
@@ -124,7 +125,8 @@ async function run(name: string, { atLeast, timeout, client }: Settings, job: ()
     return running.run(lock, job);
   };
   try {
-    return await borrowed.client.withLock(name, work, { wait: 0, atLeast: atLeast || undefined, signal: scope.signal });
+    const options = { wait: 0, atLeast: atLeast || undefined, signal: expired.signal };
+    return await borrowed.client.withLock(name, work, options);
   } catch (error) {
     if (started || !hasCode(error, "not-acquired")) throw error;
     if (error instanceof EmbargoError) throw new LockdError("unavailable", error.message, { cause: error });

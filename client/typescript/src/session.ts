@@ -36,7 +36,7 @@ export interface SessionContext {
   readonly config: Config;
   readonly clock: Clock;
   readonly transport: Transport;
-  readonly closing: AbortSignal;
+  readonly closing: Scope;
   readonly work: RunningWork;
   metadata(): Buffer;
   background<T>(work: Promise<T>): Promise<T>;
@@ -73,6 +73,7 @@ export class Session implements Listener, CommandSession {
   readonly #ended = new Scope();
   readonly #abandoned = new Scope();
   readonly #timer: NodeJS.Timeout;
+  readonly #onClosing: Disposable;
   readonly #holds = new Set<HoldListener>();
   readonly #revocations = new Revocations();
   /** The send time of each unconfirmed keepalive, keyed by its number. */
@@ -105,23 +106,23 @@ export class Session implements Listener, CommandSession {
     this.#lastKeepAlive = opened.firstSent - (Math.random() * config.effectiveTTL) / 10;
     // Timers do not advance during a suspend, so the session polls the clock.
     this.#timer = startTimer(() => this.#tick(), safetyMargin(config.effectiveTTL) / 4);
-    context.closing.addEventListener("abort", this.#close);
     // This is the first listener, because failing thousands of waits takes long.
-    this.signal.addEventListener("abort", () => {
+    this.signal.listen(() => {
       for (const hold of this.#holds) hold.end(this.signal.reason);
     });
     transport.listener = this;
+    this.#onClosing = context.closing.listen(() => this.#close());
     this.#report("open");
   }
 
   /** Aborts when the session ends. */
-  get signal(): AbortSignal {
-    return this.#ended.signal;
+  get signal(): Scope {
+    return this.#ended;
   }
 
   /** Aborts when the session is left to its Close request. Running work can delay that. */
-  get abandoned(): AbortSignal {
-    return this.#abandoned.signal;
+  get abandoned(): Scope {
+    return this.#abandoned;
   }
 
   /** The hexadecimal ID under which other clients see the session. The real ID is a secret. */
@@ -289,21 +290,21 @@ export class Session implements Listener, CommandSession {
     for (const hold of revoked) hold.revoke(revocation);
   }
 
-  readonly #close = (): void => {
+  #close(): void {
     const { closing, work } = this.#context;
     // Close could overtake a release, and would then end the hold without its result.
     const isIdle = work.idle && this.reports.idle;
     this.#end(closing.reason, isIdle ? undefined : work.finished().then(() => this.reports.finished()));
-  };
+  }
 
   /**
    * Ends all holds now, and releases them after `work` and then `delay`, if that is finite. A delay
    * means that the holds were lost, so they end as expired.
    */
   #end(reason: LockdError, work?: Promise<unknown>, delay = 0): void {
-    const { transport, closing } = this.#context;
+    const { transport } = this.#context;
     stopTimer(this.#timer);
-    closing.removeEventListener("abort", this.#close);
+    this.#onClosing[Symbol.dispose]();
     transport.listener = undefined;
     // Close releases the locks, so it is deferred until the holders have been notified below.
     const close = Promise.resolve(work).then(async () => {

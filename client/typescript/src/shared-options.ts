@@ -34,7 +34,7 @@ export class SharedOptions {
     const endpoints = isOptions(options) && options.endpoints;
     if (endpoints && endpoints !== this.#inEffect.endpoints && !shareEndpoint(endpoints, this.#endpoints))
       throw new LockdError("invalid", `${signature.call}: unknown option 'endpoints' (${SETTING.advice})`);
-    return checkOptions({ ...signature, inEffect: this.#inEffect }, options, extra);
+    return checkOptions(signature, options, extra, this.#inEffect);
   }
 
   /** Is like `check` for a call that waits for a lock. It reads `timeout` as `wait`. */

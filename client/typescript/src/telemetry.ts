@@ -78,7 +78,10 @@ export class Telemetry {
 
   startWait(names: readonly string[], mode: Mode): WaitSpan | undefined {
     const api = this.#api;
-    return api && isolated(() => new RecordedWait({ api, metrics: () => this.#metrics(api) }, names, mode));
+    if (!api) return undefined;
+    return isolated(() =>
+      isInUse(api) ? new RecordedWait({ api, metrics: () => this.#metrics(api) }, names, mode) : undefined,
+    );
   }
 
   /**
@@ -216,6 +219,17 @@ class RecordedHold implements HoldSpan {
       this.#span.end(time);
     });
   }
+}
+
+/**
+ * Reports whether there is a provider, or a trace context to propagate. Many applications have the
+ * API only because another package depends on it.
+ */
+function isInUse(api: typeof otel): boolean {
+  const tracers = api.trace.getTracerProvider();
+  if (!(tracers instanceof api.ProxyTracerProvider) || tracers.getDelegateTracer(SCOPE)) return true;
+  if (api.trace.getActiveSpan()) return true;
+  return api.metrics.getMeterProvider().getMeter(SCOPE) !== api.createNoopMeter();
 }
 
 function grantAttributes(token: number, session: TracedSession | undefined): otel.Attributes {

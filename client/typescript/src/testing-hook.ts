@@ -1,7 +1,7 @@
 // The client's side of lockd/testing. A program may create its client before it imports
 // lockd/testing, so a client selects its context on each call.
 
-import type { Scope } from "./abort.js";
+import type { Scope, Signal } from "./abort.js";
 import { type ClientOptions, DEFAULT_ENDPOINT, resolveConfig, splitAddresses } from "./config.js";
 import { type Attempt, Context } from "./context.js";
 import type { Duration } from "./duration.js";
@@ -87,7 +87,7 @@ export class TestContext extends Context {
   /** The scope of each call, and the time until which the call may wait for a lock. */
   readonly #calls = new Map<Scope, number>();
 
-  override async withSession<T>(attempt: Attempt<T>, signal: AbortSignal): Promise<T> {
+  override async withSession<T>(attempt: Attempt<T>, signal: Signal): Promise<T> {
     return await super.withSession(async (session, signal) => {
       const result = await attempt(session, signal);
       if (result instanceof BaseHold) this.#holds.set(result, session);
@@ -95,7 +95,7 @@ export class TestContext extends Context {
     }, signal);
   }
 
-  override scope(signal: AbortSignal | undefined, wait = 0): Scope {
+  override scope(signal: Signal | undefined, wait = 0): Scope {
     const scope = super.scope(signal, wait);
     this.#calls.set(scope, this.clock.now() + wait);
     return scope;

@@ -1,4 +1,4 @@
-import { abortable, backoff, type Deferred, deferred, Scope, sleep } from "./abort.js";
+import { backoff, type Deferred, deferred, onAbort, Scope, type Signal, sleep } from "./abort.js";
 import type { Clock } from "./clock.js";
 import type { Connection } from "./connection.js";
 import type { Dialer } from "./dialer.js";
@@ -50,8 +50,8 @@ interface Call {
   result: Deferred<Response>;
   /** The number of attempts without a definite response. */
   inDoubt: number;
-  firstSent?: number;
-  revoked?: Fields;
+  firstSent: number | undefined;
+  revoked: Fields | undefined;
 }
 
 /** A connection and its in-flight requests. */
@@ -98,17 +98,19 @@ export class Transport {
   }
 
   /** Sends an idempotent request, retrying until it completes or the signal aborts. */
-  async request(request: Request, signal: AbortSignal = this.#closed.signal): Promise<Response> {
-    this.#closed.signal.throwIfAborted();
+  async request(request: Request, signal: Signal = this.#closed): Promise<Response> {
+    this.#closed.throwIfAborted();
     signal.throwIfAborted();
-    const call: Call = { request, result: deferred(), inDoubt: 0 };
+    const call: Call = { request, result: deferred(), inDoubt: 0, firstSent: undefined, revoked: undefined };
     this.#calls.add(call);
     this.#updateLingering();
+    const listener = onAbort(signal, () => call.result.reject(signal.reason));
     try {
       for (const state of this.#states.values()) this.#send(state, call, 0);
       if (this.#states.size === 0) void this.#dial();
-      return await abortable(call.result.promise, signal);
+      return await call.result.promise;
     } finally {
+      listener[Symbol.dispose]();
       this.#calls.delete(call);
       for (const state of this.#states.values()) cancelRetry(state, call);
       if (call.inDoubt > 0) request.onInDoubt?.();
@@ -160,7 +162,7 @@ export class Transport {
     this.#unconfirmedConnections = 0;
     this.#lastFailure = "";
     this.#stopDialing();
-    for (const other of this.connections) if (other !== connection) this.#drop(other);
+    for (const other of this.#states.keys()) if (other !== connection) this.#drop(other);
   }
 
   #stopDialing(): void {
@@ -186,16 +188,16 @@ export class Transport {
 
   async #dial(): Promise<void> {
     if (this.#dialing) return;
-    using scope = new Scope(this.#closed.signal);
+    using scope = new Scope(this.#closed);
     this.#dialing = scope;
     try {
       if (this.#unconfirmedConnections > 1 && this.#states.size === 0)
-        await sleep(backoff(this.#unconfirmedConnections - 2) / 4, scope.signal);
-      const connection = await this.#dialer.dial(scope.signal, this.connections[0]?.endpoint);
-      if (scope.signal.aborted) connection.close();
+        await sleep(backoff(this.#unconfirmedConnections - 2) / 4, scope);
+      const connection = await this.#dialer.dial(scope, this.connections[0]?.endpoint);
+      if (scope.aborted) connection.close();
       else void this.#serve(connection);
     } catch (error) {
-      if (!scope.signal.aborted && this.#states.size === 0) this.#rejectAll(error);
+      if (!scope.aborted && this.#states.size === 0) this.#rejectAll(error);
     } finally {
       if (this.#dialing === scope) this.#dialing = undefined;
     }

@@ -171,8 +171,10 @@ export function readBreak(revoked: Fields): LockBrokenError {
 function readResult(result: Fields, how: EndReason): Result | undefined {
   const outcome = OUTCOMES[result.number(0) - 1];
   if (!outcome) return LOSS_REASONS.includes(how) ? { outcome: "interrupted" } : undefined;
-  const exitCode = result.boolean(1) && { exitCode: result.number(2) };
-  return { outcome, ...exitCode, ...omitEmpty({ message: result.string(3) }) };
+  const decoded: Result = { outcome };
+  if (result.boolean(1)) decoded.exitCode = result.number(2);
+  if (result.string(3)) decoded.message = result.string(3);
+  return decoded;
 }
 
 /** Decodes the previous hold from an outcome or a lock, which have it at the same positions. */
@@ -184,11 +186,13 @@ function readPrevious(fields: Fields): Pick<Grant, "previous" | "previousResult"
 
 export function readGrant(outcome: Fields): Grant {
   const slot = outcome.number(7);
+  const { previous, previousResult } = readPrevious(outcome);
   return {
     token: outcome.number(1),
     floor: outcome.number(2),
     behind: outcome.number(5),
-    ...readPrevious(outcome),
+    previous,
+    previousResult,
     slot: slot > 0 ? slot - 1 : undefined,
   };
 }

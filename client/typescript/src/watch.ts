@@ -1,4 +1,4 @@
-import { backoff, onAbort, sleep } from "./abort.js";
+import { backoff, onAbort, type Signal, sleep } from "./abort.js";
 import type { Connection } from "./connection.js";
 import type { CallOptions, Context } from "./context.js";
 import { hasCode, LockdError, wireError } from "./errors.js";
@@ -110,24 +110,24 @@ export class Watcher {
     const { dialer } = this.#context;
     using scope = this.#context.scope(this.#options.signal, Infinity);
     let connection: Connection | undefined;
-    using _ = onAbort(scope.signal, () => connection?.close());
+    using _ = onAbort(scope, () => connection?.close());
     for (;;) {
-      connection = await dialer.dial(scope.signal, connection?.endpoint);
+      connection = await dialer.dial(scope, connection?.endpoint);
       try {
-        yield* this.#stream(connection, scope.signal);
+        yield* this.#stream(connection, scope);
       } catch (error) {
-        scope.signal.throwIfAborted();
+        scope.throwIfAborted();
         // During a rolling upgrade, another node may already support watches.
         const tryOthers = hasCode(error, "unsupported") && (this.#started || this.#failures < dialer.endpoints.length);
         if (error instanceof LockdError && error.code !== "unavailable" && !tryOthers) throw error;
       } finally {
         connection.close();
       }
-      await sleep(backoff(this.#failures++), scope.signal);
+      await sleep(backoff(this.#failures++), scope);
     }
   }
 
-  async *#stream(connection: Connection, signal: AbortSignal): AsyncGenerator<WatchEvent, void> {
+  async *#stream(connection: Connection, signal: Signal): AsyncGenerator<WatchEvent, void> {
     const { incarnation, index, offset } = this.#revision;
     const trace = this.#context.telemetry.currentTrace() ?? null;
     const prefix = Boolean(this.#options.prefix);

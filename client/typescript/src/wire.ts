@@ -1,6 +1,6 @@
 // Frames, message types and codes, as client/messages.md defines them.
 
-import { decode, encode, type Value } from "./msgpack.js";
+import { decode, type Encoder, type Value } from "./msgpack.js";
 import { TimeSlice } from "./time-slice.js";
 
 export const Type = {
@@ -130,10 +130,18 @@ export interface Message {
   fields: Fields;
 }
 
-export function frame(type: number, fields: readonly Value[]): Buffer {
-  const bytes = Buffer.concat([Uint8Array.of(0, 0, 0, 0, type), encode(fields)]);
-  bytes.writeUInt32BE(bytes.length - 4);
-  return bytes;
+/** Appends a frame. If a field cannot be encoded, it throws and appends nothing. */
+export function appendFrame(output: Encoder, type: number, fields: readonly Value[]): void {
+  const start = output.length;
+  try {
+    output.uint(0, 4);
+    output.uint(type, 1);
+    output.value(fields);
+    output.setUint(start, output.length - start - 4, 4);
+  } catch (error) {
+    output.length = start;
+    throw error;
+  }
 }
 
 /**
@@ -145,23 +153,26 @@ const BATCH_SIZE = 16 * 1024;
 /** Splits a byte stream into messages. It reads from the stream only on demand. */
 export async function* readMessages(stream: AsyncIterable<Buffer>): AsyncGenerator<Message, void> {
   let buffer: Buffer = Buffer.alloc(0);
+  let offset = 0;
   const slice = new TimeSlice();
   for await (const chunk of stream) {
     let batch = 0; // The number of bytes that may still be read without a pause.
-    buffer = Buffer.concat([buffer, chunk]);
-    while (buffer.length >= 4) {
-      const length = buffer.readUInt32BE();
+    buffer = offset < buffer.length ? Buffer.concat([buffer.subarray(offset), chunk]) : chunk;
+    offset = 0;
+    while (buffer.length - offset >= 4) {
+      const length = buffer.readUInt32BE(offset);
       if (length < 2 || length > MAX_FRAME)
         throw new Error("invalid frame: the address is not a lockd client port, or it requires TLS");
-      if (buffer.length < 4 + length) break;
+      const end = offset + 4 + length;
+      if (buffer.length < end) break;
       batch -= length;
       if (batch < 0) {
         batch = BATCH_SIZE - length;
         const pause = slice.check();
         if (pause) await pause;
       }
-      yield { type: buffer.readUInt8(4), fields: new Fields(decode(buffer.subarray(5, 4 + length))) };
-      buffer = buffer.subarray(4 + length);
+      yield { type: buffer.readUInt8(offset + 4), fields: new Fields(decode(buffer, offset + 5, end)) };
+      offset = end;
     }
   }
 }

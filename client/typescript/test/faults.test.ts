@@ -135,7 +135,7 @@ test("the holds of a lost session end before its pending calls", async (t) => {
   const lock = await new Acquisition(context, t.name, {}).lock();
   const session = await context.session(context.closing);
   const events: string[] = [];
-  session.signal.addEventListener("abort", () => events.push("call"));
+  session.signal.listen(() => events.push("call"));
   lock.signal.addEventListener("abort", () => events.push("hold"));
   session.markEnded("by the test");
   assert.deepEqual(events, ["hold", "call"]);

@@ -7,12 +7,18 @@ import { Readable } from "node:stream";
 import { test } from "node:test";
 import { resolveConfig } from "../src/config.js";
 import { parseRef } from "../src/lease.js";
-import { decode, encode } from "../src/msgpack.js";
-import { FOREVER, frame, readMessages } from "../src/wire.js";
+import { decode, Encoder, encode } from "../src/msgpack.js";
+import { appendFrame, FOREVER, readMessages } from "../src/wire.js";
 
 // The tests run in client/typescript.
 const examples = readFileSync("../messages.md", "utf8").matchAll(/^```\r?\n([\da-f]{8} +length.*?)^```/gms);
 const frames = Array.from(examples, ([, lines = ""]) => Buffer.from(lines.replace(/ .*|\s/g, ""), "hex"));
+
+function frame(fields: Buffer[]): Buffer {
+  const output = new Encoder();
+  appendFrame(output, 1, fields);
+  return output.bytes();
+}
 
 test("example frames from the specification can be read one byte at a time", async () => {
   assert(frames.length > 30);
@@ -83,7 +89,7 @@ test("LOCKD_CREDENTIAL_FILE may be UTF-8 or UTF-16, and the option overrides it"
 test("timers run while buffered messages are read, but not within a small batch", async (t) => {
   let now = 0;
   t.mock.method(performance, "now", () => now);
-  const repeat = (size: number) => Array.from({ length: 100 }, () => frame(1, [Buffer.alloc(size)]));
+  const repeat = (size: number) => Array.from({ length: 100 }, () => frame([Buffer.alloc(size)]));
   async function timerRuns(chunks: Buffer[]): Promise<boolean> {
     let fired = false;
     setTimeout(() => (fired = true), 1);
