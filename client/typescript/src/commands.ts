@@ -1,5 +1,6 @@
 import { deferred, ignore, Scope, type Signal } from "./abort.js";
 import { hasCode, messageOf } from "./errors.js";
+import { IdMap } from "./id-map.js";
 import type { Value } from "./msgpack.js";
 import { RequestWindow } from "./request-window.js";
 import type { Request, Transport } from "./transport.js";
@@ -43,7 +44,7 @@ export class Commands {
   readonly #session: CommandSession;
   readonly #transport: Transport;
   readonly #window = new RequestWindow();
-  readonly #waits = new Map<number, Wait>();
+  readonly #waits = new IdMap<Wait>();
 
   constructor(session: CommandSession, transport: Transport) {
     this.#session = session;
@@ -73,7 +74,7 @@ export class Commands {
     using scope = new Scope(this.#session.signal, signal);
     const seq = this.#window.tryNext(scope) ?? (await this.#window.next(scope));
     const result = deferred<Fields>();
-    this.#waits.set(seq, { finish: result.resolve, prepare, nominated: 0 });
+    this.#waits.add(seq, { finish: result.resolve, prepare, nominated: 0 });
     const isQueued = (reply: Fields): boolean => {
       const outcome = reply.struct(3);
       if (outcome.number(0) !== Code.Queued || unsupportedOptionError(outcome)) return false;
@@ -96,7 +97,7 @@ export class Commands {
       throw error;
     } finally {
       scope.abort(null);
-      this.#waits.delete(seq);
+      this.#waits.take(seq);
       this.#window.acknowledge(seq);
       this.#window.addSeen(seq);
     }
@@ -113,7 +114,7 @@ export class Commands {
     wait.nominated = index;
     await wait.prepare();
     // Errors are ignored because the holder's wait has a timeout.
-    if (this.#waits.has(seq)) await this.run(Type.Ready, [seq]).catch(ignore);
+    if (this.#waits.get(seq)) await this.run(Type.Ready, [seq]).catch(ignore);
   }
 
   async #cancel(target: number, name: string): Promise<void> {

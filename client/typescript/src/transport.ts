@@ -3,6 +3,7 @@ import type { Clock } from "./clock.js";
 import type { Connection } from "./connection.js";
 import type { Dialer } from "./dialer.js";
 import { LockdError, wireError } from "./errors.js";
+import { IdMap } from "./id-map.js";
 import type { Value } from "./msgpack.js";
 import { startTimer, stopTimer } from "./real-time.js";
 import { readEndReason } from "./views.js";
@@ -46,19 +47,21 @@ export interface Listener {
 }
 
 interface Call {
+  id: number;
   request: Request;
   result: Deferred<Response>;
   /** The number of attempts without a definite response. */
   inDoubt: number;
   firstSent: number | undefined;
   revoked: Fields | undefined;
+  /** The timer of the next attempt on each connection. */
+  retries: Map<ConnectionState, NodeJS.Timeout>;
 }
 
 /** A connection and its in-flight requests. */
 interface ConnectionState {
   connection: Connection;
-  inFlight: Map<number, { call: Call; sent: number; attempt: number }>;
-  retries: Map<Call, NodeJS.Timeout>;
+  inFlight: IdMap<{ call: Call; sent: number; attempt: number }>;
 }
 
 /**
@@ -72,12 +75,13 @@ export class Transport {
   readonly #dialer: Dialer;
   readonly #clock: Clock;
   readonly #responseTimeout: number;
-  readonly #calls = new Set<Call>();
+  readonly #calls = new IdMap<Call>();
   readonly #states = new Map<Connection, ConnectionState>();
   readonly #closed = new Scope();
   #dialing: Scope | undefined;
   /** Set by `linger`. The timer runs while requests are pending. */
   #lingering: { timeout: number; timer?: NodeJS.Timeout | undefined } | undefined;
+  #lastCallId = 0;
   #lastId = 0;
   #lastFailure = "";
   /** A node's latest report of a stalled disk, and the time until which it explains a timeout. */
@@ -101,8 +105,16 @@ export class Transport {
   async request(request: Request, signal: Signal = this.#closed): Promise<Response> {
     this.#closed.throwIfAborted();
     signal.throwIfAborted();
-    const call: Call = { request, result: deferred(), inDoubt: 0, firstSent: undefined, revoked: undefined };
-    this.#calls.add(call);
+    const call: Call = {
+      id: ++this.#lastCallId,
+      request,
+      result: deferred(),
+      inDoubt: 0,
+      firstSent: undefined,
+      revoked: undefined,
+      retries: new Map(),
+    };
+    this.#calls.add(call.id, call);
     this.#updateLingering();
     const listener = onAbort(signal, () => call.result.reject(signal.reason));
     try {
@@ -111,8 +123,8 @@ export class Transport {
       return await call.result.promise;
     } finally {
       listener[Symbol.dispose]();
-      this.#calls.delete(call);
-      for (const state of this.#states.values()) cancelRetry(state, call);
+      this.#calls.take(call.id);
+      for (const timer of call.retries.values()) stopTimer(timer);
       if (call.inDoubt > 0) request.onInDoubt?.();
       this.#updateLingering();
     }
@@ -204,13 +216,13 @@ export class Transport {
   }
 
   async #serve(connection: Connection): Promise<void> {
-    const state: ConnectionState = { connection, inFlight: new Map(), retries: new Map() };
+    const state: ConnectionState = { connection, inFlight: new IdMap() };
     this.#states.set(connection, state);
     this.#connectedAt = this.#clock.now();
     this.#unconfirmedConnections++;
     try {
       this.listener?.handleConnect(connection);
-      for (const call of this.#calls) this.#send(state, call, 0);
+      for (const call of this.#calls.values()) this.#send(state, call, 0);
       for (;;) {
         const message = await connection.read();
         if (!this.#states.has(connection)) return;
@@ -235,7 +247,7 @@ export class Transport {
   /** Records a break that a node reports before it responds to a renewal or takeover. */
   #handleLeaseBreak(revoked: Fields): void {
     if (!revoked.struct(0).bytes(0).equals(NO_ID) || readEndReason(revoked.number(3)) !== "broken") return;
-    for (const call of this.#calls) {
+    for (const call of this.#calls.values()) {
       const { type, fields } = call.request;
       if ((type === Type.RenewLease || type === Type.TakeLease) && fields()[2] === revoked.number(2))
         call.revoked = revoked;
@@ -243,10 +255,8 @@ export class Transport {
   }
 
   #handleResponse(state: ConnectionState, { type, fields }: Message): void {
-    const id = fields.number(0);
-    const pending = state.inFlight.get(id);
-    state.inFlight.delete(id);
-    if (!pending || !this.#calls.has(pending.call)) return;
+    const pending = state.inFlight.take(fields.number(0));
+    if (!pending || !this.#calls.get(pending.call.id)) return;
     const { call, sent, attempt } = pending;
     const definite = type !== Type.Failure || fields.boolean(2);
     if (definite) call.inDoubt--;
@@ -281,7 +291,7 @@ export class Transport {
     const sent = this.#clock.now();
     call.firstSent ??= sent;
     call.inDoubt++;
-    state.inFlight.set(id, { call, sent, attempt });
+    state.inFlight.add(id, { call, sent, attempt });
     state.connection.send(type, [id, trace ?? null, ...fields()]);
     this.#retry(state, call, attempt + 1, this.#responseTimeout);
   }
@@ -298,21 +308,21 @@ export class Transport {
       // Compare with 90% of the timeout, because timers can fire a little early.
       if (!busy && this.#clock.now() - (call.firstSent ?? 0) >= 0.9 * this.#responseTimeout) this.startFailover();
     }, delay);
-    state.retries.set(call, timer);
+    call.retries.set(state, timer);
   }
 
   #drop(connection: Connection): void {
-    this.#states.get(connection)?.retries.forEach(stopTimer);
+    const state = this.#states.get(connection);
+    if (state) for (const call of this.#calls.values()) cancelRetry(state, call);
     this.#states.delete(connection);
     connection.close();
   }
 
   #rejectAll(reason: unknown): void {
-    for (const call of this.#calls) call.result.reject(reason);
+    for (const call of this.#calls.values()) call.result.reject(reason);
   }
 }
 
 function cancelRetry(state: ConnectionState, call: Call): void {
-  stopTimer(state.retries.get(call));
-  state.retries.delete(call);
+  stopTimer(call.retries.get(state));
 }
