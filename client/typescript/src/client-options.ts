@@ -79,6 +79,11 @@ const endpoints: Rule = (label, value) => {
   return value;
 };
 
+const prefer: Rule = (label, value) => {
+  if (value !== "leader" && value !== "learners") throw invalid(label, value, "leader or learners");
+  return value;
+};
+
 function isPlainAddress(value: unknown): boolean {
   return String(value).includes("[object Object]");
 }
@@ -103,6 +108,7 @@ const CLIENT: Signature = {
   usage: 'new Client("host:port") or new Client({ endpoints, ttl })',
   rules: {
     endpoints: nullable(endpoints),
+    prefer: nullable(prefer),
     ttl: nullable(unchecked),
     grace: (label, value) => (value ? duration(label, value) : 0),
     timeout: nullable(unchecked),

@@ -4,6 +4,7 @@ import type { Duration } from "./duration.js";
 import { checkVariables, env, type Variable } from "./environment.js";
 import { LockdError } from "./errors.js";
 import { resolveIdentity, resolveProgram } from "./identity.js";
+import type { Preference } from "./preference.js";
 import { checkDuration, checkTTL, invalid } from "./validate.js";
 
 export const DEFAULT_ENDPOINT = "127.0.0.1:7400";
@@ -21,6 +22,11 @@ export interface ClientOptions<D extends Duration = number> extends CredentialOp
    * LOCKD_ENDPOINTS, or 127.0.0.1:7400. The prefix tls:// or https:// enables TLS.
    */
   endpoints?: string | readonly string[] | undefined;
+  /**
+   * The kind of node to connect to, if one is reachable. The leader has the lowest latency. Learners
+   * keep the load of many clients off the leader; without them, followers are used. Default: leader.
+   */
+  prefer?: Preference | undefined;
   /** How long the cluster keeps the locks of an unresponsive client. Default: 15,000. */
   ttl?: D | undefined;
   /**
@@ -46,6 +52,7 @@ export interface ClientOptions<D extends Duration = number> extends CredentialOp
 
 export interface Config {
   endpoints: string[];
+  prefer: Preference;
   ttl: number;
   grace: number;
   /** The duration on which validity is based: the grace period if set, and otherwise the TTL. */
@@ -68,6 +75,7 @@ export function resolveConfig(options: ClientOptions<Duration>): Config {
   const { endpoints, secure } = resolveEndpoints(options.endpoints ?? env("LOCKD_ENDPOINTS") ?? DEFAULT_ENDPOINT);
   return {
     endpoints,
+    prefer: options.prefer ?? "leader",
     ttl,
     grace,
     effectiveTTL,

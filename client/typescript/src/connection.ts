@@ -1,4 +1,5 @@
 import net from "node:net";
+import { performance } from "node:perf_hooks";
 import tls from "node:tls";
 import { ignore } from "./abort.js";
 import { parseEndpoint } from "./config.js";
@@ -16,6 +17,12 @@ export class Connection {
   readonly endpoint: string;
   /** The cluster incarnation, which changes on a restore. It is set by the handshake. */
   incarnation: Buffer = NO_ID;
+  /** The ID of the node, and that of its leader or 0. They are set by the handshake. */
+  node = 0;
+  leader = 0;
+  /** The time from the start of connecting until Welcome, in milliseconds. */
+  handshakeTime = 0;
+  readonly #start = performance.now();
   readonly #socket: net.Socket;
   readonly #messages: AsyncGenerator<Message, void>;
   /** The frames of the current tick, which share one system call. */
@@ -41,6 +48,9 @@ export class Connection {
       const { type, fields } = await this.read(WELCOME_TIMEOUT);
       if (type !== Type.Welcome) throw new Error("unexpected handshake response: not a lockd client port");
       this.incarnation = fields.bytes(2);
+      this.handshakeTime = performance.now() - this.#start;
+      this.node = fields.number(3);
+      this.leader = fields.number(7);
       return fields;
     } catch (cause) {
       if (cause instanceof LockdError) throw cause;

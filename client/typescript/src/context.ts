@@ -42,7 +42,7 @@ export class Context {
   constructor(config: Config) {
     this.config = config;
     this.dialer = new Dialer(config, this.closing);
-    this.transport = new Transport(this.dialer, this.clock, config.responseTimeout);
+    this.transport = new Transport(this.dialer, this.clock, config);
   }
 
   /** Aborts when the client starts closing. */

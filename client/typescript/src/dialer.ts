@@ -4,6 +4,7 @@ import type { Config } from "./config.js";
 import { Connection } from "./connection.js";
 import type { CredentialState } from "./credentials.js";
 import { type ErrorCode, hasCode, LockdError, messageOf } from "./errors.js";
+import { NodeRanking } from "./preference.js";
 import { Resolver } from "./resolver.js";
 import { OutageWarnings, warn } from "./warnings.js";
 import { type Fields, incarnationsDiffer, NO_ID } from "./wire.js";
@@ -12,6 +13,8 @@ import { type Fields, incarnationsDiffer, NO_ID } from "./wire.js";
 const MAX_LOOKUP_WAIT = 250;
 /** The time, in milliseconds, after which a pending read of the files causes a warning. */
 const SLOW_READ = 10_000;
+/** How long a client that has a working connection waits for a preferred node, in milliseconds. */
+const PREFERRED_TIMEOUT = 200;
 
 /** Tracks the addresses of a cluster's nodes and opens connections to them. */
 export class Dialer {
@@ -20,6 +23,7 @@ export class Dialer {
    * error.
    */
   everConnected = false;
+  readonly ranking: NodeRanking;
   readonly #config: Config;
   readonly #closing: Signal | undefined;
   #cluster = NO_ID;
@@ -48,6 +52,7 @@ export class Dialer {
   constructor(config: Config, closing?: Signal) {
     this.#closing = closing;
     this.#config = config;
+    this.ranking = new NodeRanking(config.prefer);
     this.#maxLookupWait = Math.min(config.responseTimeout / 4, MAX_LOOKUP_WAIT);
     this.#resolver = new Resolver(this.#maxLookupWait);
     this.#endpoints = new Set(shuffled(config.endpoints));
@@ -71,17 +76,18 @@ export class Dialer {
   }
 
   /** Records the leader and members, unless the client has since switched to another cluster. */
-  update(connection: Connection, leader: boolean, nodes: Fields[]): void {
+  update(connection: Connection, leader: number, nodes: Fields[]): void {
     if (!this.#connections.has(connection)) return;
+    this.ranking.update(leader, nodes);
     // A member list without a leader may be outdated, for example if it comes from a removed node.
     // In that case, keep the addresses that are already known.
     this.#updateEndpoints(nodes, this.#hadLeader && !leader ? this.endpoints : []);
-    this.#hadLeader ||= leader;
+    this.#hadLeader ||= leader !== 0;
   }
 
   /** Records a Welcome. Throws if the client may not switch to the cluster that sent it. */
   #handleWelcome(connection: Connection, welcome: Fields): void {
-    const leader = welcome.number(7) !== 0;
+    const leader = welcome.number(7);
     if (welcome.bytes(1).equals(this.#cluster) && !incarnationsDiffer(connection.incarnation, this.#incarnation)) {
       if (this.#incarnation.equals(NO_ID)) this.#incarnation = connection.incarnation;
     } else {
@@ -106,6 +112,31 @@ export class Dialer {
     ]);
     this.#endpoints = new Set([...this.endpoints.filter((endpoint) => known.has(endpoint)), ...known]);
     for (const endpoint of this.#failures.keys()) if (!known.has(endpoint)) this.#failures.delete(endpoint);
+  }
+
+  /** Is like `dial`, but continues to a preferred node if one responds quickly. */
+  async dialPreferred(signal: Signal, avoid?: string, forWatch = false): Promise<Connection> {
+    const connection = await this.dial(signal, avoid);
+    // After a slow handshake, the cluster is probably busy with the clients of a failed node.
+    if (connection.handshakeTime > PREFERRED_TIMEOUT) return connection;
+    const better = await this.dialBetter(connection, signal, forWatch);
+    if (better) connection.close();
+    return better ?? connection;
+  }
+
+  /** Connects to a node that ranks above the current one, if one responds in time. */
+  async dialBetter(current: Connection, signal: Signal, forWatch = false): Promise<Connection | undefined> {
+    using attempt = new Scope(signal);
+    attempt.after(PREFERRED_TIMEOUT, () => attempt.abort());
+    for (const { id, address } of this.ranking.better(current.node, forWatch)) {
+      if (attempt.aborted) break;
+      const connection = await this.#connect(address, attempt);
+      // A node without a leader is probably partitioned.
+      if (connection?.node === id && connection.leader !== 0) return connection;
+      connection?.close();
+      if (!signal.aborted) this.ranking.penalize(id);
+    }
+    return undefined;
   }
 
   /**

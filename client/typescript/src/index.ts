@@ -15,6 +15,7 @@ export type { Hold } from "./hold.js";
 export type { Lease, ReleaseOptions } from "./lease.js";
 export type { HandOverOptions, Lock } from "./lock.js";
 export type { LeaseOptions, LockOptions } from "./lock-options.js";
+export type { Preference } from "./preference.js";
 export type { Outcome, Result, ResultOptions } from "./result.js";
 export { currentLock, type RunOnceDecorator, type RunOnceOptions, runOnce } from "./run-once.js";
 export type {

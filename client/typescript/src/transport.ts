@@ -1,9 +1,11 @@
 import { backoff, type Deferred, deferred, onAbort, Scope, type Signal, sleep } from "./abort.js";
 import type { Clock } from "./clock.js";
+import type { Config } from "./config.js";
 import type { Connection } from "./connection.js";
 import type { Dialer } from "./dialer.js";
 import { LockdError, wireError } from "./errors.js";
 import { IdMap } from "./id-map.js";
+import { MoveSchedule } from "./move-schedule.js";
 import type { Value } from "./msgpack.js";
 import { startTimer, stopTimer } from "./real-time.js";
 import { readEndReason } from "./views.js";
@@ -14,6 +16,9 @@ const DISK_STALL_MEMORY = 2000;
 
 /** Retries are paused on a connection that has this many requests in flight. */
 const MAX_IN_FLIGHT = 1024;
+
+/** How long a move waits for the responses on the old connection, in milliseconds. */
+const DRAIN_TIMEOUT = 200;
 
 export interface Request {
   type: number;
@@ -62,6 +67,8 @@ interface Call {
 interface ConnectionState {
   connection: Connection;
   inFlight: IdMap<{ call: Call; sent: number; attempt: number }>;
+  /** Set during a move. New requests wait for the next connection, until none is in flight here. */
+  drained?: Deferred<void>;
 }
 
 /**
@@ -78,7 +85,10 @@ export class Transport {
   readonly #calls = new IdMap<Call>();
   readonly #states = new Map<Connection, ConnectionState>();
   readonly #closed = new Scope();
+  readonly #moves: MoveSchedule;
   #dialing: Scope | undefined;
+  /** Set while a move waits for the requests in flight. */
+  #draining: Promise<void> | undefined;
   /** Set by `linger`. The timer runs while requests are pending. */
   #lingering: { timeout: number; timer?: NodeJS.Timeout | undefined } | undefined;
   #lastCallId = 0;
@@ -91,10 +101,11 @@ export class Transport {
   /** The number of connections opened since the last call to `confirm`. */
   #unconfirmedConnections = 0;
 
-  constructor(dialer: Dialer, clock: Clock, responseTimeout: number) {
+  constructor(dialer: Dialer, clock: Clock, config: Config) {
     this.#dialer = dialer;
     this.#clock = clock;
-    this.#responseTimeout = responseTimeout;
+    this.#responseTimeout = config.responseTimeout;
+    this.#moves = new MoveSchedule(config.prefer, () => this.move());
   }
 
   get connections(): Connection[] {
@@ -118,7 +129,7 @@ export class Transport {
     this.#updateLingering();
     const listener = onAbort(signal, () => call.result.reject(signal.reason));
     try {
-      for (const state of this.#states.values()) this.#send(state, call, 0);
+      for (const state of this.#states.values()) if (!state.drained) this.#send(state, call, 0);
       if (this.#states.size === 0) void this.#dial();
       return await call.result.promise;
     } finally {
@@ -137,6 +148,7 @@ export class Transport {
    */
   linger(timeout: number): void {
     this.#lingering = { timeout };
+    this.#moves.stop();
     this.#updateLingering();
   }
 
@@ -161,12 +173,41 @@ export class Transport {
    * partitioned.
    */
   startFailover(): void {
-    const [, second] = this.connections;
+    const [first, second] = this.connections;
     // The timeout grows with each new connection, in case the whole cluster is slow.
     const timeout = this.#responseTimeout * Math.min(this.#unconfirmedConnections || 1, 5);
     if (this.#clock.now() - this.#connectedAt < timeout) return;
+    if (first) this.#dialer.ranking.penalize(first.node);
     if (second) this.#drop(second);
     void this.#dial();
+  }
+
+  /**
+   * Replaces the connection if a better node is reachable, and reports whether it did. The requests
+   * in flight finish first, so that none is repeated.
+   */
+  async move(): Promise<boolean> {
+    const [state] = this.#states.values();
+    const isOnlyConnection = () => this.#states.size === 1 && !this.#dialing && !this.#lingering;
+    if (!state || !isOnlyConnection()) return false;
+    const next = await this.#dialer.dialBetter(state.connection, this.#closed);
+    if (!next) return false;
+    if (state.connection.closed || !isOnlyConnection()) {
+      next.close();
+      return false;
+    }
+    if (state.inFlight.size > 0) {
+      state.drained = deferred();
+      this.#draining = sleep(DRAIN_TIMEOUT, undefined, state.drained.promise);
+      await this.#draining;
+      this.#draining = undefined;
+    }
+    this.#stopDialing();
+    for (const connection of this.connections) this.#drop(connection);
+    if (this.#closed.aborted) next.close();
+    else void this.#serve(next);
+    this.#updateLingering();
+    return true;
   }
 
   /** Records that a connection reaches the leader, and closes all other connections. */
@@ -194,6 +235,7 @@ export class Transport {
 
   close(reason: unknown): void {
     this.#closed.abort(reason);
+    this.#moves.stop();
     this.#rejectAll(reason);
     for (const connection of this.connections) this.#drop(connection);
   }
@@ -205,7 +247,8 @@ export class Transport {
     try {
       if (this.#unconfirmedConnections > 1 && this.#states.size === 0)
         await sleep(backoff(this.#unconfirmedConnections - 2) / 4, scope);
-      const connection = await this.#dialer.dial(scope, this.connections[0]?.endpoint);
+      const [slow] = this.connections;
+      const connection = await (slow ? this.#dialer.dial(scope, slow.endpoint) : this.#dialer.dialPreferred(scope));
       if (scope.aborted) connection.close();
       else void this.#serve(connection);
     } catch (error) {
@@ -220,6 +263,7 @@ export class Transport {
     this.#states.set(connection, state);
     this.#connectedAt = this.#clock.now();
     this.#unconfirmedConnections++;
+    this.#moves.update(connection.node, connection.leader);
     try {
       this.listener?.handleConnect(connection);
       for (const call of this.#calls.values()) this.#send(state, call, 0);
@@ -227,8 +271,11 @@ export class Transport {
         const message = await connection.read();
         if (!this.#states.has(connection)) return;
         this.#receive(state, message);
+        if (state.inFlight.size === 0) state.drained?.resolve();
       }
     } catch {
+      if (this.#states.has(connection)) this.#dialer.ranking.penalize(connection.node);
+      state.drained?.resolve();
       this.#drop(connection);
       if (this.#states.size === 0 && (this.listener || this.#calls.size > 0)) void this.#dial();
     }
@@ -236,8 +283,11 @@ export class Transport {
 
   #receive(state: ConnectionState, message: Message): void {
     this.listener?.handleMessage(state.connection, message);
-    if (message.type === Type.Nodes)
-      this.#dialer.update(state.connection, message.fields.number(0) !== 0, message.fields.structs(1));
+    if (message.type === Type.Nodes) {
+      const leader = message.fields.number(0);
+      this.#dialer.update(state.connection, leader, message.fields.structs(1));
+      this.#moves.update(state.connection.node, leader);
+    }
     if (message.type === Type.DiskStalled)
       this.#diskStall = { text: message.fields.string(0), until: this.#clock.now() + DISK_STALL_MEMORY };
     if (message.type === Type.Revoked) this.#handleLeaseBreak(message.fields);

@@ -111,18 +111,22 @@ export class Watcher {
     using scope = this.#context.scope(this.#options.signal, Infinity);
     let connection: Connection | undefined;
     using _ = onAbort(scope, () => connection?.close());
+    let unsupported = false;
     for (;;) {
-      connection = await dialer.dial(scope, connection?.endpoint);
+      // During a rolling upgrade, any other node may already support watches.
+      const avoid = connection?.endpoint;
+      connection = await (unsupported ? dialer.dial(scope, avoid) : dialer.dialPreferred(scope, avoid, true));
       try {
         yield* this.#stream(connection, scope);
       } catch (error) {
         scope.throwIfAborted();
-        // During a rolling upgrade, another node may already support watches.
-        const tryOthers = hasCode(error, "unsupported") && (this.#started || this.#failures < dialer.endpoints.length);
+        unsupported = hasCode(error, "unsupported");
+        const tryOthers = unsupported && (this.#started || this.#failures < dialer.endpoints.length);
         if (error instanceof LockdError && error.code !== "unavailable" && !tryOthers) throw error;
       } finally {
         connection.close();
       }
+      dialer.ranking.penalize(connection.node);
       await sleep(backoff(this.#failures++), scope);
     }
   }
@@ -156,7 +160,7 @@ export class Watcher {
       case Type.Failure:
         throw wireError(fields.number(1), fields.string(4));
       case Type.Nodes:
-        this.#context.dialer.update(connection, fields.number(0) !== 0, fields.structs(1));
+        this.#context.dialer.update(connection, fields.number(0), fields.structs(1));
         break;
       case Type.Reply:
         if (this.#revision.index === 0 && !this.#needsState)

@@ -15,6 +15,7 @@ import {
   LockLostError,
   type LockOptions,
   type Outcome,
+  type Preference,
   type Waiter,
 } from "lockd";
 
@@ -50,6 +51,7 @@ interface Request {
   now?: boolean;
   outcome?: Outcome;
   parent?: number;
+  prefer?: Preference;
   prefix?: boolean;
   prepare?: boolean;
   priority?: number;
@@ -195,6 +197,7 @@ const operations: Record<string, (request: Request, signal: AbortSignal) => unkn
     client = new Client({
       ...files,
       endpoints,
+      prefer: request.prefer,
       ttl: ttl_ms,
       identity,
       program,

@@ -99,11 +99,11 @@ test("a cluster is kept when its incarnation arrives late and when it loses its 
   t.after(() => first.close());
   incarnation = Buffer.alloc(16, 3);
   const learned = await listen(t);
-  dialer.update(first, true, [new Fields([1, "n1", learned])]);
-  dialer.update(first, false, []);
+  dialer.update(first, 1, [new Fields([1, "n1", learned])]);
+  dialer.update(first, 0, []);
   assert.ok(dialer.endpoints.includes(learned));
-  dialer.update(first, true, []);
-  dialer.update(first, false, []);
+  dialer.update(first, 1, []);
+  dialer.update(first, 0, []);
   const second = await dialer.dial(signal, own);
   second.close();
   assert.equal(second.endpoint, own);
