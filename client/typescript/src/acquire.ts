@@ -30,6 +30,8 @@ export class Acquisition {
   readonly #startTime: number;
   readonly #ancestors: BaseHold[];
   readonly #isCandidate: boolean;
+  /** Resolves when the background releases that preceded this request have finished. */
+  readonly #earlierReleases: Promise<unknown> | undefined;
   #span: WaitSpan | undefined;
   #queued = false;
   /** Aborts when the request fails. It exists only if there is a `prepare` callback. */
@@ -49,6 +51,7 @@ export class Acquisition {
     this.#isCandidate = isCandidate;
     this.#failed = options.prepare && new AbortController();
     this.#params = resolveLockParams(options);
+    this.#earlierReleases = context.releases.pending;
     this.#startTime = context.clock.now();
     this.#ancestors = options.parent instanceof BaseHold ? options.parent.activeAncestry() : [];
   }
@@ -73,7 +76,7 @@ export class Acquisition {
   async #lockIn(session: Session, signal: Signal): Promise<SessionLock> {
     const reentry = this.#ancestors.length > 0 ? await this.#reenter(session, signal) : undefined;
     const owner = reentry?.owner ?? this.#context.newOwner();
-    const grant = reentry?.grant ?? (await this.#sendAcquire(session, { owner }, signal));
+    const grant = reentry?.grant ?? this.#readGrant(session, await this.#sendNewLock(session, owner, signal));
     if (!session.check()) throw session.signal.reason;
     if (this.#params.minHold) {
       session.lastMinHoldToken = Math.max(session.lastMinHoldToken, grant.token);
@@ -85,8 +88,33 @@ export class Acquisition {
       grant,
       session,
       { id: owner, mode: this.#params.mode },
+      !reentry && Boolean(this.#options.backgroundRelease),
       this.#span,
     );
+  }
+
+  /** Sends an Acquire for a lock that is not a re-entry, and returns its outcome. */
+  #sendNewLock(session: Session, owner: number, signal: Signal): Promise<Fields> {
+    const releases = this.#earlierReleases;
+    // To overtake a release, the grant must not depend on the order, and must leave nothing behind.
+    if (releases && this.#params.mode !== "slot" && !this.#params.minHold)
+      return this.#overtake(session, { owner, withhold: releases }, signal);
+    return this.#sendInOrder(session, { owner }, signal);
+  }
+
+  /**
+   * Sends an Acquire without waiting for the earlier releases, which saves a round trip. One of their
+   * holds may cause a rejection, so a rejected request is repeated after them.
+   */
+  async #overtake(session: Session, request: Request, signal: Signal): Promise<Fields> {
+    try {
+      const outcome = await this.#send(session, request, signal);
+      const code = outcome.number(0);
+      if (code === Code.Granted || code === Code.TimedOut) return outcome;
+    } catch (error) {
+      if (signal.aborted || session.signal.aborted) throw error;
+    }
+    return await this.#sendInOrder(session, { owner: request.owner }, signal);
   }
 
   lease(duration: Duration): Promise<Lease> {
@@ -97,7 +125,7 @@ export class Acquisition {
       const id = randomBytes(16);
       const request = { owner: this.#context.newOwner(), leaseId: id, leaseTTL: ttl };
       const sent = this.#context.clock.now();
-      const grant = await this.#sendAcquire(session, request, signal).catch(async (error: unknown) => {
+      const grant = await this.#acquireInOrder(session, request, signal).catch(async (error: unknown) => {
         // If the session has ended, release any lease that was granted to it. Wait until the
         // session is closed first, because the request cannot be granted after that.
         await session.closed?.then(() => releaseOrphan(this.#context, this.#names[0], id));
@@ -129,7 +157,7 @@ export class Acquisition {
     if (this.#params.minHold) session.lastMinHoldToken = Math.max(session.lastMinHoldToken, hold.token);
     // The ancestor's hold can end while the request is in flight.
     try {
-      const grant = await this.#sendAcquire(session, { owner: owner.id, noWait: true }, signal);
+      const grant = await this.#acquireInOrder(session, { owner: owner.id, noWait: true }, signal);
       if (grant.token === hold.token) return { grant, owner: owner.id };
       // The ancestor's hold has ended, and this is a new hold. Release it, because another nested
       // request may also have entered it.
@@ -171,8 +199,17 @@ export class Acquisition {
     }
   }
 
-  async #sendAcquire(session: Session, request: Request, signal: Signal): Promise<Grant> {
-    const { owner, noWait, leaseId = NO_ID, leaseTTL = 0 } = request;
+  async #acquireInOrder(session: Session, request: Request, signal: Signal): Promise<Grant> {
+    return this.#readGrant(session, await this.#sendInOrder(session, request, signal));
+  }
+
+  #sendInOrder(session: Session, request: Request, signal: Signal): Promise<Fields> {
+    if (!this.#earlierReleases) return this.#send(session, request, signal);
+    return abortable(this.#earlierReleases, signal).then(() => this.#send(session, request, signal));
+  }
+
+  #send(session: Session, request: Request, signal: Signal): Promise<Fields> {
+    const { owner, noWait, withhold, leaseId = NO_ID, leaseTTL = 0 } = request;
     const { mode, slots, count, priority, value, lockDelay, minHold } = this.#params;
     const { reentrant, parent } = this.#options;
     if (lockDelay > 0 && !leaseTTL) session.lockDelayName = this.#names[0];
@@ -200,10 +237,15 @@ export class Acquisition {
     const type = minHold ? Type.AcquireWithMinHold : Type.Acquire;
     const onQueued = (ahead: number) => this.#reportQueued(ahead);
     const unsupportedOptionError = (outcome: Fields) => this.#unsupportedOptionError(outcome);
-    const outcome = await session.commands.acquire(
-      { type, name: this.#names[0], trace, fields, onQueued, prepare: () => this.#prepare(), unsupportedOptionError },
+    const prepare = () => this.#prepare();
+    return session.commands.acquire(
+      { type, name: this.#names[0], trace, fields, withhold, onQueued, prepare, unsupportedOptionError },
       signal,
     );
+  }
+
+  /** Throws if the outcome is not a grant. */
+  #readGrant(session: Session, outcome: Fields): Grant {
     this.#span?.answered(session, readBlockers(outcome));
     return readGrant(checkOutcome(outcome, ...this.#names));
   }
@@ -256,6 +298,7 @@ export class Acquisition {
 interface Request {
   owner: number;
   noWait?: boolean;
+  withhold?: Promise<unknown>;
   leaseId?: Buffer;
   leaseTTL?: number;
 }

@@ -108,7 +108,7 @@ const CLIENT: Signature = {
   usage: 'new Client("host:port") or new Client({ endpoints, ttl })',
   rules: {
     endpoints: nullable(endpoints),
-    prefer: nullable(prefer),
+    prefer: lenient(nullable(prefer)),
     ttl: nullable(unchecked),
     grace: (label, value) => (value ? duration(label, value) : 0),
     timeout: nullable(unchecked),

@@ -154,8 +154,11 @@ export class Client implements AsyncDisposable {
    */
   async takeLease(ref: string, options: CallOptions & { ttl: Duration }, ...extra: never[]): Promise<Lease> {
     const { ttl, signal } = this.#options.check(signatures.TAKE_LEASE, options, extra);
-    using scope = this.#context.scope(signal);
-    return await takeLease(this.#context, parseRef(ref), checkLeaseTTL(ttl), scope);
+    const context = this.#context;
+    const parsed = parseRef(ref);
+    const duration = checkLeaseTTL(ttl);
+    using scope = context.scope(signal);
+    return await context.releases.after(scope, () => takeLease(context, parsed, duration, scope));
   }
 
   /** Releases the lease identified by `ref`, like `Lease.release`. */

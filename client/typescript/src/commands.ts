@@ -1,4 +1,4 @@
-import { deferred, ignore, Scope, type Signal } from "./abort.js";
+import { abortable, deferred, ignore, Scope, type Signal } from "./abort.js";
 import { hasCode, messageOf } from "./errors.js";
 import { IdMap } from "./id-map.js";
 import type { Value } from "./msgpack.js";
@@ -21,6 +21,8 @@ export interface AcquireCommand {
   trace: Buffer | undefined;
   /** Returns the fields that follow the command header. Called for each attempt. */
   fields(): Value[];
+  /** Withholds the outcome until the promise resolves. The request can be canceled meanwhile. */
+  withhold: Promise<unknown> | undefined;
   onQueued(ahead: number): void;
   /** Prepares for a handover. It never rejects. */
   prepare(): Promise<void>;
@@ -56,6 +58,11 @@ export class Commands {
     return this.#waits.size;
   }
 
+  /** Whether a new command must wait for earlier ones before it is sent. */
+  get isWindowFull(): boolean {
+    return this.#window.isFull;
+  }
+
   /** Runs a command other than Acquire and returns its outcome. */
   async run(type: number, fields: Value[], trace?: Buffer): Promise<Fields> {
     const { abandoned } = this.#session;
@@ -68,7 +75,7 @@ export class Commands {
    * request, it cancels the request, which releases a grant, and then rejects.
    */
   async acquire(
-    { type, name, trace, fields, onQueued, prepare, unsupportedOptionError }: AcquireCommand,
+    { type, name, trace, fields, withhold, onQueued, prepare, unsupportedOptionError }: AcquireCommand,
     signal: Signal,
   ): Promise<Fields> {
     using scope = new Scope(this.#session.signal, signal);
@@ -89,6 +96,7 @@ export class Commands {
       this.#session.throwIfEnded(outcome);
       const error = unsupportedOptionError(outcome);
       if (error) throw error;
+      if (withhold) await abortable(withhold, scope);
       return outcome;
     } catch (error) {
       // Cancel the request unless it is invalid. A rejection applies to one attempt only, so

@@ -1,7 +1,7 @@
 import net from "node:net";
 import { performance } from "node:perf_hooks";
 import tls from "node:tls";
-import { ignore } from "./abort.js";
+import { type Deferred, deferred, ignore, sleep } from "./abort.js";
 import { parseEndpoint } from "./config.js";
 import { LockdError, messageOf, wireError } from "./errors.js";
 import { Encoder, type Value } from "./msgpack.js";
@@ -11,6 +11,9 @@ import { appendFrame, type Fields, type Message, NO_ID, readMessages, Type } fro
 const CONNECT_TIMEOUT = 5000;
 /** The handshake can be slow on a node that is absorbing the clients of a failed node. */
 const WELCOME_TIMEOUT = 30_000;
+
+/** How long `flushed` waits for a socket whose buffer is full. */
+const FLUSH_TIMEOUT = 100;
 
 /** A connection to a node. */
 export class Connection {
@@ -27,6 +30,7 @@ export class Connection {
   readonly #messages: AsyncGenerator<Message, void>;
   /** The frames of the current tick, which share one system call. */
   #output: Encoder | undefined;
+  #flushed: Deferred<void> | undefined;
 
   constructor(endpoint: string, secure: tls.ConnectionOptions | undefined, lookup?: net.LookupFunction) {
     const address = { ...parseEndpoint(endpoint), ...(lookup && { lookup }) };
@@ -73,9 +77,21 @@ export class Connection {
     appendFrame(this.#output, type, fields);
   }
 
+  /** Resolves when the operating system has accepted the frames of the current tick. */
+  flushed(): Promise<void> | undefined {
+    if (this.#output) this.#flushed ??= deferred();
+    return this.#flushed?.promise;
+  }
+
   #flush(output: Encoder): void {
-    this.#output = undefined;
-    if (this.#socket.writable) this.#socket.write(output.bytes());
+    const socket = this.#socket;
+    const flushed = this.#flushed;
+    this.#output = this.#flushed = undefined;
+    if (socket.writable) socket.write(output.bytes(), flushed && (() => flushed.resolve()));
+    if (!flushed) return;
+    // A TLS socket accepts only one write in each iteration of the event loop.
+    if (socket.writableLength > 0) void sleep(FLUSH_TIMEOUT, undefined, flushed.promise).then(flushed.resolve);
+    else flushed.resolve();
   }
 
   /**

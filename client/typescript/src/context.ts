@@ -1,5 +1,6 @@
 import { hostname } from "node:os";
 import { abortable, deferred, Scope, type Signal, sleep } from "./abort.js";
+import { BackgroundReleases } from "./background-releases.js";
 import { Clock } from "./clock.js";
 import type { Config } from "./config.js";
 import { Dialer } from "./dialer.js";
@@ -10,6 +11,7 @@ import { RunningWork } from "./running-work.js";
 import { Session } from "./session.js";
 import { Telemetry } from "./telemetry.js";
 import { type Response, Transport } from "./transport.js";
+import { Type } from "./wire.js";
 
 /** How long `close` waits for running work, in milliseconds. The caller may be that work. */
 const WORK_TIMEOUT = 1000;
@@ -28,6 +30,7 @@ export class Context {
   readonly telemetry: Telemetry = new Telemetry();
   readonly leases: LeaseRegistry = new LeaseRegistry();
   readonly work: RunningWork = new RunningWork();
+  readonly releases: BackgroundReleases = new BackgroundReleases();
   readonly dialer: Dialer;
   readonly transport: Transport;
   readonly #closing = new Scope();
@@ -104,7 +107,10 @@ export class Context {
   /** Sends a request that does not require a session. */
   async request(type: number, fields: Value[], signal?: Signal): Promise<Response> {
     using scope = this.scope(signal);
-    return await this.transport.request({ type, trace: this.telemetry.currentTrace(), fields: () => fields }, scope);
+    const request = { type, trace: this.telemetry.currentTrace(), fields: () => fields };
+    const send = () => this.transport.request(request, scope);
+    // A delayed renewal could lose its lease.
+    return await (type === Type.RenewLease ? send() : this.releases.after(scope, send));
   }
 
   /** Registers work that `close` waits for, even if the original caller has stopped waiting. */
@@ -125,6 +131,12 @@ export class Context {
   async finish<T>(work: Promise<T>, signal: Signal | undefined): Promise<T> {
     using scope = this.scope(signal);
     return await abortable(this.background(work), scope);
+  }
+
+  /** Is like `finish` for a command that must follow the pending background releases. */
+  async finishInOrder<T>(send: () => Promise<T>, signal: Signal | undefined): Promise<T> {
+    using scope = this.scope(signal);
+    return await this.releases.after(scope, () => abortable(this.background(send()), scope));
   }
 
   /** Closes the client. Every call waits for the release, unless work is still running. */

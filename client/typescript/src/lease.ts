@@ -314,8 +314,8 @@ export async function setLeaseValue(
   const trace = context.telemetry.currentTrace();
   using scope = context.scope(signal);
   scope.throwIfAborted();
-  const sent = context.withSession((session) => session.commands.run(Type.SetValue, fields, trace), scope);
-  const outcome = await abortable(sent, scope);
+  const send = () => context.withSession((session) => session.commands.run(Type.SetValue, fields, trace), scope);
+  const outcome = await abortable(context.releases.after(scope, send), scope);
   if (outcome.number(0) === Code.NotHeld)
     context.leases.end(token, new LockLostError(`the lease of ${name} has ended`));
   checkOutcome(outcome, name);
@@ -344,7 +344,8 @@ async function sendRelease(context: Context, ref: Ref, delay: number, result: Re
   const trace = context.telemetry.currentTrace();
   const type = delay ? Type.ReleaseLeaseAfter : Type.ReleaseLease;
   const onInDoubt = () => context.leases.markInDoubt(token);
-  const send = () => context.transport.request({ type, trace, fields, onInDoubt });
+  const request = { type, trace, fields, onInDoubt };
+  const send = () => context.releases.after(undefined, () => context.transport.request(request));
   try {
     const response = await context.leases.trackEnd(token, new LockdError("released", `${name} was released`), send);
     const outcome = response.fields.struct(3);

@@ -40,6 +40,12 @@ export interface LockOptions<D extends Duration = number> extends CallOptions {
   parent?: Hold | undefined;
   /** Re-enters the lock if `parent` or an ancestor holds it. Each level must be released. */
   reentrant?: boolean | undefined;
+  /**
+   * Makes the release return without waiting for the cluster. Later calls of this client are ordered
+   * after it, but another client can find the lock held for one more round trip. A release that
+   * fails causes a warning. The release of a re-entry always waits.
+   */
+  backgroundRelease?: boolean | undefined;
   /** Called once if the request has to wait, with the number of waiters ahead of it. */
   onQueued?: ((ahead: number) => void) | undefined;
   /**
@@ -50,7 +56,8 @@ export interface LockOptions<D extends Duration = number> extends CallOptions {
   prepare?: ((signal: AbortSignal) => unknown) | undefined;
 }
 
-export interface LeaseOptions<D extends Duration = number> extends Omit<LockOptions<D>, "reentrant" | "atLeast"> {
+export interface LeaseOptions<D extends Duration = number>
+  extends Omit<LockOptions<D>, "reentrant" | "atLeast" | "backgroundRelease"> {
   /** The duration of the lease, from 1 ms to 30 days. */
   ttl: D;
 }

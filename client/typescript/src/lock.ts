@@ -1,7 +1,7 @@
 import { deferred, ignore, sleep } from "./abort.js";
 import type { CallOptions, Context } from "./context.js";
 import type { Duration } from "./duration.js";
-import { LockdError } from "./errors.js";
+import { hasCode, LockdError, messageOf } from "./errors.js";
 import {
   BaseHold,
   checkBeforeReads,
@@ -22,6 +22,7 @@ import { HAND_OVER, NOMINATE, RELEASE, SET_VALUE } from "./signatures.js";
 import type { HoldSpan, WaitSpan } from "./telemetry.js";
 import { checkBytes, checkDuration } from "./validate.js";
 import { checkOutcome, type Grant, type Mode, parseWaiterId, type Waiter } from "./views.js";
+import { warn } from "./warnings.js";
 import { Code, type Fields, NO_ID, Type } from "./wire.js";
 
 const DEFAULT_HANDOVER_TIMEOUT = 10_000;
@@ -72,14 +73,25 @@ export class SessionLock extends BaseHold implements Lock, HoldListener {
   /** The reason of `breaking`, once it has aborted. */
   #reportedBreak: LockdError | undefined;
   #revocation: Revocation | undefined;
+  /** Whether the release returns without waiting for the cluster, unless the hold is lost first. */
+  #inBackground: boolean;
   #released: Promise<void> | undefined;
   /** Callbacks that wake the pending `handOver` calls. */
   #onSuccessorReady: Set<() => void> | undefined;
 
-  constructor(context: Context, names: Names, grant: Grant, session: Session, owner: Owner, wait?: WaitSpan) {
+  constructor(
+    context: Context,
+    names: Names,
+    grant: Grant,
+    session: Session,
+    owner: Owner,
+    inBackground: boolean,
+    wait?: WaitSpan,
+  ) {
     super(context, names, grant);
     this.#session = session;
     this.#owner = owner;
+    this.#inBackground = inBackground;
     this.#span = wait?.startHold(grant.token, session);
     session.addHold(this);
   }
@@ -116,16 +128,37 @@ export class SessionLock extends BaseHold implements Lock, HoldListener {
     const signal = releaseSignal(RELEASE, options);
     if (result) this.setResult(result);
     if (this.held) this.end(RELEASED);
-    this.#released ??= this.#sendRelease(this.result);
-    await this.awaitRelease(this.#released, signal);
+    else if (!this.#released && !hasCode(this.endReason(), "released")) this.#inBackground = false;
+    this.#released ??= this.#inBackground ? this.#releaseInBackground() : this.#releaseInOrder();
+    await (this.#inBackground ? this.#released : this.awaitRelease(this.#released, signal));
+  }
+
+  /** Sends the release at once, but settles only after the earlier background releases. */
+  #releaseInOrder(): Promise<void> {
+    const earlier = this.context.releases.pending;
+    const sent = this.#sendRelease(this.result);
+    return earlier ? sent.finally(() => earlier) : sent;
+  }
+
+  /** Resolves when the request has been written, so that it survives a call of process.exit. */
+  #releaseInBackground(): Promise<void> {
+    const { config, releases, transport } = this.context;
+    const isDelayed = this.#session.commands.isWindowFull;
+    const finished = this.#sendRelease(this.result).catch((error: unknown) => {
+      // Closing the client ends the session before the response arrives.
+      if (!hasCode(error, "closed"))
+        warn("LOCKD_RELEASE_FAILED", `release ${this.name} in the background: ${messageOf(error)}`);
+    });
+    releases.add(finished);
+    return isDelayed ? sleep(config.responseTimeout, undefined, finished) : transport.flushed();
   }
 
   async setValue(value: string | Uint8Array, options?: CallOptions, ...extra: never[]): Promise<void> {
     const { signal } = checkOptions(SET_VALUE, options, extra);
     signal?.throwIfAborted();
     this.throwIfEnded();
-    const sent = this.#command(Type.SetValue, [NO_ID, checkBytes("value", value)]);
-    checkOutcome(await this.context.finish(sent, signal), this.name);
+    const fields = [NO_ID, checkBytes("value", value)];
+    checkOutcome(await this.context.finishInOrder(() => this.#command(Type.SetValue, fields), signal), this.name);
   }
 
   async nominate(to?: Waiter, options?: CallOptions, ...extra: never[]): Promise<void> {
@@ -137,7 +170,7 @@ export class SessionLock extends BaseHold implements Lock, HoldListener {
       throw new LockdError("invalid", `${this.name}: only an exclusive lock can be handed over`);
     // The cluster searches only the queue of the name in the request.
     for (const name of this.names) {
-      const outcome = await this.context.finish(this.#command(Type.Nominate, successor, name), signal);
+      const outcome = await this.context.finishInOrder(() => this.#command(Type.Nominate, successor, name), signal);
       if (outcome.number(0) !== Code.Gone) return void checkOutcome(outcome, name);
     }
     throw new LockdError("not-held", `${this.name}: there is no such waiter`);
@@ -197,11 +230,12 @@ export class SessionLock extends BaseHold implements Lock, HoldListener {
   }
 
   async #sendRelease(result: Result | undefined): Promise<void> {
-    using _ = result && this.#session.reports.track();
+    using _ = result || this.#inBackground ? this.#session.reports.track() : undefined;
     try {
       checkOutcome(await this.#command(Type.Release, [releaseOptionList(result, this.#span?.trace)]), this.name);
     } catch (error) {
-      if (this.#session.check()) throw error; // Otherwise the lock ends with the session.
+      // A caller that waits needs no error if the lock ends with its session.
+      if (this.#session.check() || this.#inBackground) throw error;
     } finally {
       this.#span?.end(result);
     }

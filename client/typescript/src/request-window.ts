@@ -17,10 +17,14 @@ export class RequestWindow {
   readonly #seen: number[] = [];
   readonly #waiters = new Set<(seq: number) => void>();
 
+  get isFull(): boolean {
+    return this.#last >= this.acked + WINDOW;
+  }
+
   /** Is like `next`, but returns undefined instead of waiting. */
   tryNext(signal: Signal): number | undefined {
     signal.throwIfAborted();
-    return this.#last < this.acked + WINDOW ? ++this.#last : undefined;
+    return this.isFull ? undefined : ++this.#last;
   }
 
   /**
@@ -52,7 +56,7 @@ export class RequestWindow {
     else if (seq > this.acked) this.#completed.add(seq);
     while (this.#completed.delete(this.acked + 1)) this.acked++;
     for (const wake of this.#waiters) {
-      if (this.#last >= this.acked + WINDOW) break;
+      if (this.isFull) break;
       this.#waiters.delete(wake);
       wake(++this.#last);
     }

@@ -60,7 +60,7 @@ export interface HoldListener {
 export class Session implements Listener, CommandSession {
   readonly ref: readonly [id: Buffer, index: number];
   readonly commands: Commands;
-  /** The pending releases that carry a result. */
+  /** The pending releases that carry a result or run in the background. */
   readonly reports: RunningWork = new RunningWork();
   /** Set when the session ends. Resolves when it has ended in the cluster, or a request fails. */
   closed: Promise<unknown> | undefined;

@@ -140,7 +140,7 @@ const shared: Rule = (label, value) => {
   return (isAmbiguous ? boolean : truthy)(label, value);
 };
 
-const ACQUIRE_RULES: Record<keyof LockOptions, Rule> = {
+const ACQUIRE_RULES: Record<Exclude<keyof LockOptions, "backgroundRelease">, Rule> = {
   signal,
   wait: unchecked,
   shared,
@@ -166,7 +166,7 @@ export const LOCK: Signature = {
   ...ACQUIRE,
   call: "lock",
   usage: 'lock(name, { wait: "5s" }), lock([a, b]) or withLock(name, work)',
-  rules: ACQUIRE_RULES,
+  rules: { ...ACQUIRE_RULES, backgroundRelease: lenient(boolean) },
   hints: LOCK_HINTS,
 };
 

@@ -141,6 +141,12 @@ export class Transport {
     }
   }
 
+  /** Resolves when the requests made so far have been written to the connections, if there are any. */
+  async flushed(): Promise<void> {
+    if (this.#draining) await this.#draining;
+    await Promise.all(this.connections.map((connection) => connection.flushed()));
+  }
+
   /**
    * Makes the transport keep the process alive only while requests are pending, and for at most
    * `timeout` milliseconds at a time. The connections stay open, because a disconnect would start

@@ -1,4 +1,4 @@
-import { backoff, onAbort, type Signal, sleep } from "./abort.js";
+import { abortable, backoff, onAbort, type Signal, sleep } from "./abort.js";
 import type { Connection } from "./connection.js";
 import type { CallOptions, Context } from "./context.js";
 import { hasCode, LockdError, wireError } from "./errors.js";
@@ -107,10 +107,11 @@ export class Watcher {
   }
 
   async *events(): AsyncGenerator<WatchEvent, void> {
-    const { dialer } = this.#context;
+    const { dialer, releases } = this.#context;
     using scope = this.#context.scope(this.#options.signal, Infinity);
     let connection: Connection | undefined;
     using _ = onAbort(scope, () => connection?.close());
+    if (releases.pending) await abortable(releases.pending, scope);
     let unsupported = false;
     for (;;) {
       // During a rolling upgrade, any other node may already support watches.

@@ -33,6 +33,7 @@ interface Request {
   after?: string;
   after_ms?: number;
   at_least_ms?: number;
+  background?: boolean;
   block?: string;
   by?: string;
   ca_file?: string;
@@ -214,8 +215,10 @@ const operations: Record<string, (request: Request, signal: AbortSignal) => unkn
     for (const name of names) write({ id, event: "item", name });
   },
   close: () => client.close(),
-  lock: async (r, signal) => trackLock(r.id, await client.lock(r.names ?? r.name, options(r, signal))),
-  with: ({ id, name }) => client.withLock(name, ({ token }) => runUntilFinished(id, { event: "entered", token })),
+  lock: async (r, signal) =>
+    trackLock(r.id, await client.lock(r.names ?? r.name, { ...options(r, signal), backgroundRelease: r.background })),
+  with: ({ id, name, background: backgroundRelease }) =>
+    client.withLock(name, ({ token }) => runUntilFinished(id, { event: "entered", token }), { backgroundRelease }),
   finish: (r) => find(finishers, r.of)(r.fail),
   async campaign({ id, name, value, priority }, signal) {
     const leadership = await client.campaign(name, { value, priority, signal }).next();

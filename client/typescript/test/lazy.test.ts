@@ -1,0 +1,33 @@
+// Tests of the objects that the client creates only on demand. typescript_test.go starts the node.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Client } from "../src/client.js";
+
+const TTL = 600_000;
+
+test("a lock whose signals are unused creates no signal", async (t) => {
+  await using client = new Client({ ttl: TTL });
+  await client.withLock(t.name, () => {});
+  const signal = t.mock.getter(AbortController.prototype, "signal");
+  await client.withLock(t.name, () => {});
+  await (await client.lock(t.name)).release();
+  assert.equal(signal.mock.callCount(), 0);
+});
+
+test("signals that are first read after the end of a hold have aborted", async (t) => {
+  await using client = new Client({ ttl: TTL });
+  const released = await client.lock(`${t.name}/released`);
+  const broken = await client.lock(`${t.name}/broken`);
+  const closed = await client.lock(`${t.name}/closed`);
+  await released.release();
+  await client.breakLock(broken.name, broken.token);
+  while (broken.held) await client.get(t.name);
+  await client.close();
+  // The getter of the prototype reads the internal state, which APIs such as fetch may use.
+  const signals = [released.signal, released.breaking, broken.breaking, broken.signal, closed.signal];
+  const codes = signals.map((signal) => Reflect.get(AbortSignal.prototype, "reason", signal)?.code);
+  assert.deepEqual(codes, ["released", undefined, "broken", "broken", "closed"]);
+  assert.equal(released.signal.reason.message, `${released.name} was released`);
+  await assert.rejects(released.setValue("late"), (error) => error === released.signal.reason);
+});
