@@ -150,14 +150,20 @@ export function appendFrame(output: Encoder, type: number, fields: readonly Valu
  * discards the replies that have already arrived.
  */
 const BATCH_SIZE = 16 * 1024;
+/**
+ * The number of bytes that each chunk adds to a batch. Small chunks share a batch because the timer
+ * of a time slice would otherwise wake the process once more for every reply.
+ */
+const CHUNK_COST = 1024;
 
 /** Splits a byte stream into messages. It reads from the stream only on demand. */
 export async function* readMessages(stream: AsyncIterable<Buffer>): AsyncGenerator<Message, void> {
   let buffer: Buffer = Buffer.alloc(0);
   let offset = 0;
+  let batch = 0; // The number of bytes that may still be read without a pause.
   const slice = new TimeSlice();
   for await (const chunk of stream) {
-    let batch = 0; // The number of bytes that may still be read without a pause.
+    batch -= CHUNK_COST;
     buffer = offset < buffer.length ? Buffer.concat([buffer.subarray(offset), chunk]) : chunk;
     offset = 0;
     while (buffer.length - offset >= 4) {
