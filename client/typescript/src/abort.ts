@@ -58,7 +58,7 @@ export class Scope implements Disposable {
     this.#second = second && onAbort(second, () => this.abort(second.reason));
   }
 
-  /** Runs the listeners in the order in which they were added. Only the first call has an effect. */
+  /** Runs the listeners, oldest first. Only the first call has an effect. */
   abort(reason: unknown = AbortSignal.abort().reason): void {
     if (this.aborted) return;
     this.aborted = true;

@@ -103,8 +103,8 @@ export class Acquisition {
   }
 
   /**
-   * Sends an Acquire without waiting for the earlier releases, which saves a round trip. One of their
-   * holds may cause a rejection, so a rejected request is repeated after them.
+   * Sends an Acquire without waiting for the earlier releases, which saves a round trip. One of
+   * their holds may cause a rejection, so a rejected request is repeated after them.
    */
   async #overtake(session: Session, request: Request, signal: Signal): Promise<Fields> {
     try {

@@ -288,7 +288,7 @@ export class Client implements AsyncDisposable {
   }
 }
 
-/** Returns the reason of the lock's signal. It avoids creating the signal, unless the lock is a mock. */
+/** Returns the reason of the lock's signal, without creating it. The lock may be a mock. */
 function abortReason(lock: Lock): unknown {
   return lock instanceof SessionLock ? lock.endReason() : lock.signal.reason;
 }

@@ -23,8 +23,8 @@ export interface ClientOptions<D extends Duration = number> extends CredentialOp
    */
   endpoints?: string | readonly string[] | undefined;
   /**
-   * The kind of node to connect to, if one is reachable. The leader has the lowest latency. Learners
-   * keep the load of many clients off the leader; without them, followers are used. Default: leader.
+   * The kind of node to use if one is reachable. The leader has the lowest latency. Learners, or
+   * else followers, keep the load of many clients off the leader. Default: leader.
    */
   prefer?: Preference | undefined;
   /** How long the cluster keeps the locks of an unresponsive client. Default: 15,000. */

@@ -41,9 +41,9 @@ export interface LockOptions<D extends Duration = number> extends CallOptions {
   /** Re-enters the lock if `parent` or an ancestor holds it. Each level must be released. */
   reentrant?: boolean | undefined;
   /**
-   * Makes the release return without waiting for the cluster. Later calls of this client are ordered
-   * after it, but another client can find the lock held for one more round trip. A release that
-   * fails causes a warning. The release of a re-entry always waits.
+   * Makes the release return without waiting for the cluster. Later calls of this client are
+   * ordered after it, but another client can find the lock held for one more round trip. A release
+   * that fails causes a warning. The release of a re-entry always waits.
    */
   backgroundRelease?: boolean | undefined;
   /** Called once if the request has to wait, with the number of waiters ahead of it. */

@@ -2,8 +2,8 @@ import type { Preference } from "./preference.js";
 import { startTimer, stopTimer } from "./real-time.js";
 
 /**
- * The maximum delay before a client moves, in milliseconds. The actual delay is at least half of it.
- * This spreads out the clients of a node, and avoids moves while leadership is unstable.
+ * The maximum delay before a client moves, in milliseconds. The actual delay is at least half of
+ * it. This spreads out the clients of a node, and avoids moves while leadership is unstable.
  */
 const MAX_MOVE_DELAY = 20_000;
 /** Limits the backoff to about ten minutes. */
@@ -51,8 +51,8 @@ export class MoveSchedule {
 
   async #attempt(): Promise<void> {
     const moved = await this.#move();
-    // No message reports that a learner has recovered, so the client keeps polling. It backs off only
-    // from a learner that accepts connections and then fails.
+    // No message reports that a learner has recovered, so the client keeps polling. It backs off
+    // only from a learner that accepts connections and then fails.
     this.#doublings = this.#prefer === "learners" && !moved ? 0 : this.#doublings + 1;
     this.#schedule();
   }

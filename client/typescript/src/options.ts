@@ -47,7 +47,7 @@ export interface Signature {
 
 /**
  * Returns a copy of the options with normalized values and without unknown keys. `extra` contains
- * the arguments after the options. A call may repeat the settings in `inEffect` with the same values.
+ * the arguments after the options. A call may repeat the settings in `inEffect` unchanged.
  */
 export function checkOptions<T extends object>(
   signature: Signature,

@@ -141,7 +141,7 @@ export class Transport {
     }
   }
 
-  /** Resolves when the requests made so far have been written to the connections, if there are any. */
+  /** Resolves when the requests so far have been written, or at once without a connection. */
   async flushed(): Promise<void> {
     if (this.#draining) await this.#draining;
     await Promise.all(this.connections.map((connection) => connection.flushed()));

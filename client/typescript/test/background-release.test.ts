@@ -14,7 +14,7 @@ import { Type } from "../src/wire.js";
 const TTL = 600_000;
 const BACKGROUND = { backgroundRelease: true };
 
-/** Holds back all releases until `deliver` is called. `sent` lists the types of the other requests. */
+/** Holds back all releases until `deliver` is called. `sent` lists the other request types. */
 function delayReleases(t: TestContext): { sent: number[]; deliver(): void } {
   const { send } = Connection.prototype;
   const sent: number[] = [];
