@@ -210,8 +210,11 @@ test("a lost session with a lock-delay is left to expire", async (t) => {
   t.after(() => context.close());
   await new Acquisition(context, t.name, { lockDelay: "1m" }).lock();
   const session = await context.session(context.closing);
+  const request = t.mock.method(context.transport, "request");
   session.markLost("no responses");
   await session.closed;
+  // A current cluster would keep the lock-delay after Close, but an older one would not.
+  assert(!request.mock.calls.some((call) => call.arguments[0].type === Type.Close));
   await using other = new Client({ ttl: TTL });
   assert.equal(await other.tryLock(t.name), undefined);
   assert.equal(await other.leader(t.name), undefined);
