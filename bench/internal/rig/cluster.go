@@ -1,6 +1,7 @@
 package rig
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,11 +16,20 @@ import (
 type Node struct {
 	Name               string
 	Dir                string   // data directory
-	Client, Peer, HTTP string   // listen addresses
+	Client, Peer, HTTP string   // addresses that clients and other nodes connect to
 	Process            *Process // nil while the node is stopped
 	// Command returns the command that runs the server.
 	Command func(ctx context.Context) *exec.Cmd
+	// ProxiedClient and ProxiedPeer are set if Client and Peer are the addresses of proxies. They
+	// are the addresses that those proxies forward to.
+	ProxiedClient, ProxiedPeer string
 }
+
+// ListenClient returns the address on which the server listens for clients.
+func (n *Node) ListenClient() string { return cmp.Or(n.ProxiedClient, n.Client) }
+
+// ListenPeer returns the address on which the server listens for other nodes.
+func (n *Node) ListenPeer() string { return cmp.Or(n.ProxiedPeer, n.Peer) }
 
 // Cluster is a set of servers that share a temporary directory.
 type Cluster struct {
