@@ -98,6 +98,11 @@ check: $(LINT) api ## Check formatting, lint, types, go.mod files and API compat
 	else \
 		echo 'skipping the JavaScript and TypeScript checks: run npm ci first'; [ "$${CI:-}" != true ]; \
 	fi
+	@if [ -d node_modules ] && [ -d bench/node_modules ]; then \
+		npm run --silent --prefix bench check; \
+	else \
+		echo 'skipping the TypeScript benchmark: run npm ci here and in bench first'; [ "$${CI:-}" != true ]; \
+	fi
 
 api: bin/apidiff ## Compare the exported Go API with the latest release (OLD=releases for all, or OLD=COMMIT)
 	tools/api.sh $(OLD)
@@ -120,7 +125,7 @@ bench-consensus := ./consensus
 bench: ## Compare with other systems (SUITE=locks|growth|failover|consensus BENCHFLAGS=-help)
 	$(GO) run -C bench $(call select,bench,consensus) $(BENCHFLAGS)
 
-bench-locks: ## Measure the performance goals and redraw docs/benchmarks.svg (about 15 minutes; needs redis-server)
+bench-locks: ## Measure the performance goals and redraw docs/benchmarks.svg (about 20 minutes; BENCHFLAGS=-only=REGEXP)
 	$(GO) run -C bench ./locks -goals ../docs/benchmarks.svg $(BENCHFLAGS)
 
 release: bin/nfpm ## Build the release artifacts of HEAD (PLATFORMS=linux/amd64 OUT=bin/release)

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -10,6 +11,8 @@ import (
 
 	"github.com/lockd/lockd/bench/internal/rig"
 )
+
+var errNotInstalled = errors.New("not installed")
 
 // binaries holds the paths of the executables that run one system.
 type binaries struct {
@@ -57,7 +60,7 @@ func (p plan) prepareBinaries(ctx context.Context, s system, dir string) (b bina
 		b.server = self
 	case s.executable != "":
 		if b.server, err = exec.LookPath(s.executable); err != nil {
-			return b, fmt.Errorf("%s is not installed: %w", s.name, err)
+			return b, fmt.Errorf("%s is %w: %w", s.name, errNotInstalled, err)
 		}
 	default:
 		built, err := rig.Build(ctx, dir, rig.Binary{Name: s.name, Package: s.pkg, Module: s.module})

@@ -17,17 +17,20 @@ type cluster struct {
 	binary  string
 	members []*rig.Node // the nodes without the gateway
 	gateway *rig.Node   // nil unless the system has a gateway
+	proxies []*rig.DelayProxy
 }
 
-// startCluster starts a new cluster and waits until all nodes recognize a leader.
+// startCluster starts a new cluster and waits until all nodes recognize a leader. Unless delay is
+// zero, every link has that delay in each direction.
 func startCluster(
 	ctx context.Context,
 	s system,
 	binary, parent string,
 	size int,
+	delay time.Duration,
 	isolate bool,
 ) (_ *cluster, err error) {
-	addresses, err := rig.FreeAddresses(ctx, 3*size+1)
+	addresses, err := rig.FreeAddresses(ctx, 5*size+1)
 	if err != nil {
 		return nil, err
 	}
@@ -42,7 +45,12 @@ func startCluster(
 			return exec.CommandContext(ctx, binary, s.args(c.members, i)...)
 		}
 	}
-	err = c.start(ctx)
+	if delay > 0 {
+		err = c.delayLinks(ctx, delay, addresses[3*size+1:])
+	}
+	if err == nil {
+		err = c.start(ctx)
+	}
 	if err == nil && s.hasGateway {
 		err = c.startGateway(ctx, addresses[3*size])
 	}
@@ -50,6 +58,31 @@ func startCluster(
 		return nil, errors.Join(err, c.Close())
 	}
 	return c, nil
+}
+
+// delayLinks puts a proxy in front of the client port and the peer port of each node. The nodes
+// advertise the addresses of the proxies, and listen on two of the unused addresses each.
+func (c *cluster) delayLinks(ctx context.Context, delay time.Duration, unused []string) error {
+	for i, n := range c.members {
+		n.ProxiedClient, n.ProxiedPeer = unused[2*i], unused[2*i+1]
+		for address, target := range map[string]string{n.Client: n.ProxiedClient, n.Peer: n.ProxiedPeer} {
+			proxy, err := rig.StartDelayProxy(ctx, address, target, delay)
+			if err != nil {
+				return err
+			}
+			c.proxies = append(c.proxies, proxy)
+		}
+	}
+	return nil
+}
+
+// Close stops the nodes and the proxies, and removes the data.
+func (c *cluster) Close() error {
+	err := c.Cluster.Close()
+	for _, proxy := range c.proxies {
+		err = errors.Join(err, proxy.Close())
+	}
+	return err
 }
 
 // start starts the nodes that are not running and waits until all members are ready.

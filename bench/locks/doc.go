@@ -9,7 +9,12 @@
 // nodes. The gateway is a fourth server process, and is included in the servers' resource usage.
 //
 // The system "limit" performs only the writes, syncs and messages of a replicated commit, and
-// supports only the trial pairs1. The system "0.2.0" is that release, built from the git history.
+// supports only the trial pairs1. The system "0.3.0" is that release, built from the git history.
+//
+// The trials python, python-asyncio, typescript1 and typescript64 run the clients of those
+// languages, using the programs in the directory scripts. The trials whose names start with
+// "network" delay every link by 1 ms in each direction. The clients of the system "background" do
+// not wait for their releases, and those of "carried" prefer learners and then followers.
 //
 // A "pair" in the results is one acquire followed by its release.
 //
@@ -18,11 +23,13 @@
 // the same round.
 //
 //	go run ./locks -goals ../docs/benchmarks.svg
+//	go run ./locks -goals /tmp/goals.svg -only 'python|typescript|network|0.3.0'
 //	go run ./locks -quick
 //	go run ./locks -rounds 5 -json result.json
 //	go run ./locks -systems lockd,etcd,redlock -trials pairs1,pairs64
 //	go run ./locks -systems gateway,redlock -trials pairs64,connections -sessions 5000
 //	go run ./locks -systems lockd,nohistory -trials pairs64,queue64,names64
+//	go run ./locks -systems lockd,carried -trials network-queue8
 //	go run ./locks -growth ../docs/growth.svg
 //
 // The flag -goals measures every performance goal in goals.go against its reference system, and

@@ -24,7 +24,7 @@ type outcome struct {
 
 // outcomes returns the outcomes of the goals whose trials were run, even if they failed.
 func (r report) outcomes() (all []outcome) {
-	for _, g := range goals(r.Scale) {
+	for _, g := range selectGoals(r.Scale, r.onlyGoals) {
 		if !slices.ContainsFunc(r.Measurements, func(m measurement) bool { return m.Trial == g.trial }) {
 			continue
 		}
@@ -61,12 +61,11 @@ func (g goal) formatTarget() string {
 // referenceLabel returns the name of the reference for the table and the chart.
 func (g goal) referenceLabel() string {
 	labels := map[string]string{
-		lockd.name:        "idle cluster",
 		machineLimit.name: "machine limit",
 		redlock.name:      "Redlock",
 		lockdRelease.name: "lockd " + lockdRelease.name,
 	}
-	return cmp.Or(labels[g.reference], g.reference)
+	return cmp.Or(g.label, labels[g.reference], g.reference)
 }
 
 // formatResult reports whether the median ratio meets the goal, and how many single rounds do.
@@ -104,6 +103,7 @@ func (r report) printGoals(w io.Writer) {
 			formatRatio(rig.Median(o.ratios)), formatRatio(slices.Min(o.ratios)), formatRatio(slices.Max(o.ratios)),
 			o.formatTarget(), o.formatResult())
 	}
+	r.printRoundTrip(w)
 	// A system that drops sessions or requests does less work, so its figures are not comparable.
 	for _, m := range r.Measurements {
 		if lost := m.Metrics["idle-lost"] + m.Metrics["lost"]; lost > 0 {

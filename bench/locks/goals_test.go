@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -61,13 +62,23 @@ func TestGoalsTable(t *testing.T) {
 			},
 			[]string{
 				"| 150.00 | idle cluster: 1.25 | 120 (120 to 120) | ≤ 10 | no (0/1) |",
-				"| 30 | lockd 0.2.0: 20 | 1.50 (1.50 to 1.50) | - | - |",
+				"| 30 | lockd 0.3.0: 20 | 1.50 (1.50 to 1.50) | - | - |",
 			},
 		},
 		{
 			"keeps the row of a trial that always failed",
 			series("leader", lockd, "leader", 0),
-			[]string{"| - | lockd 0.2.0 | - | ≤ 1 | not measured |"},
+			[]string{"| - | lockd 0.3.0 | - | ≤ 1 | not measured |"},
+		},
+		{
+			"names the library and reports the round-trip time",
+			slices.Concat(
+				series("python", lockd, "python-cpu", 300), series("python", redlock, "python-cpu", 250),
+				series("network", lockd, "round-trip", 2.1, 2.3, 2.2)),
+			[]string{
+				"(µs) | 300 | redis-py: 250 | 1.20 (1.20 to 1.20) | ≤ 1.5 | yes (1/1) |",
+				"a round trip took 2.20 ms (2.10 to 2.30)",
+			},
 		},
 		{
 			"reports lost sessions",
@@ -109,27 +120,52 @@ func TestGoalsChartOmitsUnmeasuredGoals(t *testing.T) {
 	}
 }
 
+// schedule lists the trials of a round, each with its systems in order.
+func schedule(p plan, round int) string {
+	var b strings.Builder
+	for _, trial := range p.trials {
+		var names []string
+		for _, s := range p.systemsFor(trial, round) {
+			names = append(names, s.name)
+		}
+		fmt.Fprintf(&b, "%s: %s; ", trial.name, strings.Join(names, " "))
+	}
+	return b.String()
+}
+
+func TestOnlySelectsGoalsByTrialOrReference(t *testing.T) {
+	p, _, err := parse([]string{"-goals", "unused", "-only", "limit|asyncio"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, want := schedule(p, 0), "pairs1: lockd limit; python-asyncio: lockd redlock; "; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+	r := report{Rounds: 1, Measurements: series("pairs1", lockd, "rate1", 1), onlyGoals: p.onlyGoals}
+	if got := r.outcomes(); len(got) != 1 || got[0].reference != machineLimit.name {
+		t.Errorf("got outcomes %v, want only that of the machine limit", got)
+	}
+}
+
 func TestGoalsRunOnlyTheSystemsThatTheyNeed(t *testing.T) {
 	p, _, err := parse([]string{"-goals", "unused"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	for round, want := range map[int]string{
-		0: "pairs1: lockd etcd limit redlock 0.2.0; pairs64: lockd etcd redlock 0.2.0; shared256: lockd redlock; " +
-			"light: lockd 0.2.0; queue16: lockd etcd; idle: lockd etcd; leader: lockd 0.2.0; memory: lockd etcd; ",
-		3: "pairs1: redlock 0.2.0 lockd etcd limit; pairs64: 0.2.0 lockd etcd redlock; shared256: redlock lockd; " +
-			"light: ; queue16: etcd lockd; idle: ; leader: 0.2.0 lockd; memory: ; ",
+		0: "pairs1: lockd etcd limit redlock 0.3.0; pairs64: lockd etcd redlock 0.3.0; " +
+			"shared256: lockd redlock 0.3.0; light: lockd 0.3.0; queue16: lockd etcd 0.3.0; idle: lockd etcd; " +
+			"leader: lockd 0.3.0; memory: lockd etcd; python: lockd redlock; python-asyncio: lockd redlock; " +
+			"typescript1: lockd redlock; typescript64: lockd redlock; network: lockd etcd redlock; " +
+			"network-go: lockd; network-python: lockd; network-typescript: lockd; ",
+		3: "pairs1: redlock 0.3.0 lockd etcd limit; pairs64: 0.3.0 lockd etcd redlock; " +
+			"shared256: lockd redlock 0.3.0; light: ; queue16: lockd etcd 0.3.0; idle: ; " +
+			"leader: 0.3.0 lockd; memory: ; python: redlock lockd; python-asyncio: redlock lockd; " +
+			"typescript1: redlock lockd; typescript64: redlock lockd; network: lockd etcd redlock; " +
+			"network-go: lockd; network-python: lockd; network-typescript: lockd; ",
 	} {
-		var got strings.Builder
-		for _, trial := range p.trials {
-			var names []string
-			for _, s := range p.systemsFor(trial, round) {
-				names = append(names, s.name)
-			}
-			fmt.Fprintf(&got, "%s: %s; ", trial.name, strings.Join(names, " "))
-		}
-		if got.String() != want {
-			t.Errorf("round %d:\ngot  %s\nwant %s", round, &got, want)
+		if got := schedule(p, round); got != want {
+			t.Errorf("round %d:\ngot  %s\nwant %s", round, got, want)
 		}
 	}
 	if !p.isolate {
@@ -165,6 +201,40 @@ func TestPipeliningTrialsReportTheMetricsOfTheirGoals(t *testing.T) {
 			if _, ok := m.Metrics[g.key]; g.trial == m.Trial && (!ok || len(m.Errors) > 0) {
 				t.Errorf("no result for %s: %v", g.key, m)
 			}
+		}
+	}
+}
+
+func TestLanguageAndNetworkGoalsAreMeasured(t *testing.T) {
+	for _, only := range []string{"^network(-go)?$", "python", "typescript(64|$)"} {
+		t.Run(only, func(t *testing.T) {
+			t.Parallel()
+			p, _, err := parse([]string{"-goals", "unused", "-only", only, "-rounds", "1", "-dir", diskDir(t)})
+			if err != nil {
+				t.Fatal(err)
+			}
+			p.scale = scale{Window: testWindow, MinPairs: 1}
+			r := report{Rounds: 1, onlyGoals: p.onlyGoals}
+			r.Measurements, err = p.run(t.Context(), io.Discard)
+			if errors.Is(err, errNotInstalled) && os.Getenv("CI") != "true" {
+				t.Skip(err)
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+			measured := slices.DeleteFunc(r.outcomes(), func(o outcome) bool { return len(o.ratios) == 0 })
+			if want := len(selectGoals(p.scale, p.onlyGoals)); len(measured) != want {
+				t.Errorf("measured %d of %d goals: %v", len(measured), want, r.Measurements)
+			}
+		})
+	}
+}
+
+func TestMissingInterpreterIsReported(t *testing.T) {
+	t.Setenv("PATH", t.TempDir())
+	for _, l := range []*language{python, typescript} {
+		if _, _, err := l.install(t.Context(), "../..", t.TempDir()); !errors.Is(err, errNotInstalled) {
+			t.Errorf("%s: got error %v, want %v", l.name, err, errNotInstalled)
 		}
 	}
 }

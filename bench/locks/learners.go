@@ -18,7 +18,7 @@ var lockdViaLearners = func() system {
 	s := lockd
 	s.name = "carried"
 	s.description = "cmd/lockd and client/go, with clients that prefer learners"
-	s.connect = connectLockd(client.PreferLearners)
+	s.connect = connectLockd(client.PreferLearners, false)
 	return s
 }()
 

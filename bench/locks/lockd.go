@@ -24,7 +24,7 @@ var lockd = system{
 	args:        lockdArgs,
 	pprof:       func(n *rig.Node) string { return n.HTTP },
 	isLeader:    lockdIsLeader,
-	connect:     connectLockd(client.PreferLeader),
+	connect:     connectLockd(client.PreferLeader, false),
 }
 
 // lockdOtherBuild runs the lockd-earlier binary from PATH, to compare the current build with
@@ -33,6 +33,14 @@ var lockdOtherBuild = func() system {
 	s := lockd
 	s.name, s.description = "earlier", "lockd-earlier with defaults and the current client"
 	s.pkg, s.module, s.executable = "", "", "lockd-earlier"
+	return s
+}()
+
+// lockdInBackground is lockd with clients that do not wait for their releases.
+var lockdInBackground = func() system {
+	s := lockd
+	s.name, s.description = "background", "lockd with clients that release in the background"
+	s.connect = connectLockd(client.PreferLeader, true)
 	return s
 }()
 
@@ -73,9 +81,12 @@ func lockdIsLeader(ctx context.Context, n *rig.Node, size int) (bool, error) {
 	return s.Leader == s.Node, err
 }
 
-type lockdSession struct{ *service.LockdSession }
+type lockdSession struct {
+	*service.LockdSession
+	inBackground bool // releases do not block
+}
 
-func connectLockd(prefer client.Preference) func(context.Context, []string, time.Duration) (session, error) {
+func connectLockd(prefer client.Preference, inBackground bool) connectFunc {
 	return func(ctx context.Context, endpoints []string, ttl time.Duration) (session, error) {
 		config, err := lockdConfig(endpoints, ttl, prefer)
 		if err != nil {
@@ -85,12 +96,16 @@ func connectLockd(prefer client.Preference) func(context.Context, []string, time
 		if err != nil {
 			return nil, err
 		}
-		return &lockdSession{s}, nil
+		return &lockdSession{s, inBackground}, nil
 	}
 }
 
 func (s *lockdSession) lock(ctx context.Context, name string, value []byte) (func(context.Context) error, error) {
-	l, err := s.Client.Lock(ctx, name, s.InSession, client.Value(value))
+	options := []client.Option{s.InSession, client.Value(value)}
+	if s.inBackground {
+		options = append(options, backgroundRelease())
+	}
+	l, err := s.Client.Lock(ctx, name, options...)
 	if err != nil {
 		return nil, err
 	}

@@ -197,6 +197,9 @@ func TestParseRejectsInvalidFlags(t *testing.T) {
 		{"-clients", "lockd=" + t.TempDir() + "/missing"},
 		{"-goals", "unused", "-systems", "lockd"},
 		{"-goals", "unused", "-trials", "holder"},
+		{"-goals", "unused", "-only", "none"},
+		{"-goals", "unused", "-only", "("},
+		{"-only", "python"},
 		{"-window", "10ms"},
 		{"-profile", t.TempDir(), "-profilekind", "none"},
 	} {

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -53,7 +54,7 @@ func compare(ctx context.Context, args []string) error {
 	if files.growth != "" {
 		return runGrowth(ctx, p, files.growth)
 	}
-	r := report{Host: rig.ThisHost(comparedModules...), Rounds: p.rounds, Scale: p.scale}
+	r := report{Host: rig.ThisHost(comparedModules...), Rounds: p.rounds, Scale: p.scale, onlyGoals: p.onlyGoals}
 	if r.Measurements, err = p.run(ctx, os.Stderr); err != nil {
 		return err
 	}
@@ -86,6 +87,7 @@ var (
 	fullScale = scale{
 		Warmup:     time.Second,
 		Window:     5 * time.Second,
+		JITWarmup:  4 * time.Second,
 		GCWait:     3 * time.Second,
 		Recovery:   4 * time.Second,
 		IdleWarmup: 4 * time.Second,
@@ -99,6 +101,7 @@ var (
 	quickScale = scale{
 		Warmup:     500 * time.Millisecond,
 		Window:     2 * time.Second,
+		JITWarmup:  time.Second,
 		GCWait:     time.Second,
 		Recovery:   4 * time.Second,
 		IdleWarmup: 2 * time.Second,
@@ -123,8 +126,9 @@ type outputFiles struct{ json, growth, goals string }
 func parse(args []string) (p plan, out outputFiles, err error) {
 	flags := flag.NewFlagSet("locks", flag.ContinueOnError)
 	systemNames := flags.String("systems", "", "comma-separated systems to compare (default lockd,etcd); "+
-		"also available: limit, redlock, 0.2.0, gateway, nohistory, and earlier, which runs the lockd-earlier binary")
-	trialNames := flags.String("trials", "", "comma-separated trials (default all except memory, queue64 and names64)")
+		"also available: limit, redlock, 0.3.0, gateway, nohistory, background, carried, "+
+		"and earlier, which runs the lockd-earlier binary")
+	trialNames := flags.String("trials", "", "comma-separated trials (default: the basic trials of the Go clients)")
 	quick := flags.Bool("quick", false, "run one small round (about a minute)")
 	big := flags.Bool("big", false, "hold one million locks in the held trial")
 	flags.IntVar(&p.rounds, "rounds", 5, "number of rounds; with -goals, slow trials default to fewer")
@@ -144,7 +148,12 @@ func parse(args []string) (p plan, out outputFiles, err error) {
 	flags.StringVar(&out.growth, "growth", "",
 		"measure scalability instead (up to 15 minutes) and write charts to this SVG file")
 	flags.StringVar(&out.goals, "goals", "",
-		"measure the performance goals (about 15 minutes; implies -apart) and write a chart to this SVG file")
+		"measure the performance goals (about 20 minutes; implies -apart) and write a chart to this SVG file")
+	flags.Func("only", "with -goals, measure only the goals whose trial or reference system matches this `REGEXP`",
+		func(pattern string) (err error) {
+			p.onlyGoals, err = regexp.Compile(pattern)
+			return err
+		})
 	flags.StringVar(&p.profile.Dir, "profile", "", "write profiles of the lockd nodes and clients to this directory")
 	flags.StringVar(&p.profile.Kind, "profilekind", "cpu", "profile type: cpu, allocs, block, mutex or goroutine")
 	if err := flags.Parse(args); err != nil {
@@ -169,6 +178,7 @@ func parse(args []string) (p plan, out outputFiles, err error) {
 	}
 	p.scale.Window = orDefault(*window, p.scale.Window)
 	p.scale.Warmup = orDefault(*warmup, p.scale.Warmup)
+	p.scale.JITWarmup = orDefault(*warmup, p.scale.JITWarmup)
 	p.scale.Sessions = orDefault(*sessions, p.scale.Sessions)
 	p.scale.Locks = orDefault(*locks, p.scale.Locks)
 	if p.rounds < 1 || p.scale.Window < time.Second || *warmup < 0 || p.scale.Sessions < 1 || p.scale.Locks < 1 {
@@ -181,11 +191,13 @@ func parse(args []string) (p plan, out outputFiles, err error) {
 		return p, out, err
 	}
 	switch {
+	case out.goals == "" && p.onlyGoals != nil:
+		return p, out, errors.New("-only requires -goals")
 	case out.goals == "":
 		p.systems, err = parseSystems(*systemNames)
 		return p, out, err
 	case *systemNames != "":
-		return p, out, errors.New("-goals selects the systems itself; use -trials to measure fewer goals")
+		return p, out, errors.New("-goals selects the systems itself; use -only or -trials to measure fewer goals")
 	case *trialNames == "":
 		p.trials = slices.Concat(trials, optionalTrials)
 	}

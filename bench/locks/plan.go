@@ -8,6 +8,7 @@ import (
 	"io"
 	"maps"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -19,6 +20,7 @@ import (
 type plan struct {
 	systems     []system
 	trials      []trial
+	onlyGoals   *regexp.Regexp // see selectGoals
 	rounds      int
 	scale       scale
 	idleTimeout time.Duration // maximum wait for an idle machine before each trial
@@ -28,6 +30,8 @@ type plan struct {
 	isolate     bool // run each process in its own scheduling group
 
 	servers, workers pathsBySystem // prebuilt executables
+
+	scripts map[*language][]string // commands of the workers in other languages; set by run
 }
 
 // measurement is the result of one trial for one system in one round.
@@ -47,6 +51,9 @@ func (p plan) run(ctx context.Context, w io.Writer) (all []measurement, err erro
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(bin)) }()
+	if p.scripts, err = prepareScripts(ctx, p.trials, bin, w); err != nil {
+		return nil, err
+	}
 	prepared := map[string]binaries{}
 	for _, s := range p.systems {
 		fmt.Fprintln(w, "preparing", s.name)
@@ -109,20 +116,24 @@ func (p plan) runTrial(ctx context.Context, round int, t trial, s system, b bina
 	if err := rig.WaitIdle(ctx, p.idleTimeout); err != nil {
 		return nil, err
 	}
-	c, err := startCluster(ctx, s, b.server, p.dir, cmp.Or(t.size, defaultClusterSize), p.isolate)
+	c, err := startCluster(ctx, s, b.server, p.dir, cmp.Or(t.size, defaultClusterSize), t.delay, p.isolate)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
 	j := job{
 		System:     s.name,
-		Executable: b.worker,
+		Command:    []string{b.worker},
+		Round:      round,
 		TTL:        15 * time.Second,
 		Warmup:     p.scale.Warmup,
 		Window:     p.scale.Window,
 		MinPairs:   p.scale.MinPairs,
 		ServerPIDs: c.pids(),
 		Isolate:    p.isolate,
+	}
+	if t.language != nil {
+		j.Command = p.scripts[t.language]
 	}
 	j.Endpoints, j.Pprof = c.addresses()
 	if p.profile.Dir != "" && s.name == systems[0].name {
@@ -142,7 +153,7 @@ func (p plan) runTrial(ctx context.Context, round int, t trial, s system, b bina
 // String formats m for the progress output.
 func (m measurement) String() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "round %d  %-9s %-7s", m.Round, m.Trial, m.System)
+	fmt.Fprintf(&b, "round %d  %-18s %-7s", m.Round, m.Trial, m.System)
 	for _, key := range slices.Sorted(maps.Keys(m.Metrics)) {
 		fmt.Fprintf(&b, "  %s %.4g", key, m.Metrics[key])
 	}

@@ -29,7 +29,7 @@ var redlock = system{
 
 func redisArgs(nodes []*rig.Node, i int) []string {
 	n := nodes[i]
-	host, port, err := net.SplitHostPort(n.Client)
+	host, port, err := net.SplitHostPort(n.ListenClient())
 	if err != nil {
 		panic(err) // the benchmark generated this address
 	}

@@ -15,13 +15,13 @@ import (
 // client are both built from the git history.
 var lockdRelease = func() system {
 	s := lockd
-	s.name, s.description, s.commit = "0.2.0", "cmd/lockd and client/go of release 0.2.0, defaults", "3a4da48"
+	s.name, s.description, s.commit = "0.3.0", "cmd/lockd and client/go of release 0.3.0, defaults", "c3ea632a"
 	return s
 }()
 
 // buildCommit builds the executables that b lacks from the commit of system s, in a subdirectory of
 // parent. The worker is the current source of this command, linked with the commit's client. This
-// package can therefore use only the client API of that commit.
+// package can therefore use newer client API only in files that the build tag oldclient excludes.
 func buildCommit(ctx context.Context, s system, parent string, b binaries) (binaries, error) {
 	if b.server != "" && b.worker != "" {
 		return b, nil
@@ -74,7 +74,8 @@ func buildWorker(ctx context.Context, benchDir, module, moduleDir, out string) e
 	if err := runIn(ctx, benchDir, "go", "mod", "edit", "-replace", module+"="+moduleDir, modFile); err != nil {
 		return err
 	}
-	return runIn(ctx, benchDir, "go", "build", "-trimpath", "-mod=mod", "-modfile", modFile, "-o", out, "./locks")
+	return runIn(ctx, benchDir,
+		"go", "build", "-trimpath", "-tags=oldclient", "-mod=mod", "-modfile", modFile, "-o", out, "./locks")
 }
 
 // runIn runs a command in dir. If the command fails, the error includes its output.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -16,6 +17,8 @@ type report struct {
 	Rounds       int
 	Scale        scale
 	Measurements []measurement
+
+	onlyGoals *regexp.Regexp // see selectGoals
 }
 
 // comparedModules lists the modules whose versions are included in the report.
@@ -29,7 +32,23 @@ type row struct {
 	digits         int
 }
 
+// rows returns the rows of the table. The Python, TypeScript and network trials take theirs from
+// their goals.
 func rows(s scale) []row {
+	all := basicRows(s)
+	for _, g := range slices.Concat(languageGoals(), networkGoals()) {
+		add := func(key, label string) {
+			if key != "" && !slices.ContainsFunc(all, func(r row) bool { return r.key == key }) {
+				all = append(all, row{key, label + ", " + g.unit, g.higherIsBetter, g.digits})
+			}
+		}
+		add(g.key, g.scenario)
+		add(g.referenceKey, "the same, "+g.label)
+	}
+	return all
+}
+
+func basicRows(s scale) []row {
 	return []row{
 		{"rate1", "pairs/s, 1 client", true, 0},
 		{"p50-1", "pair latency p50, 1 client, ms", false, 2},
@@ -57,6 +76,7 @@ func rows(s scale) []row {
 		{"names-cpu64", "server CPU s per 1,000 pairs, distinct names", false, 3},
 		{"hand-overs64", "handovers/s of one lock, 64 waiters", true, 0},
 		{"hand-overs16", "handovers/s of one lock, 16 waiters", true, 0},
+		{"hand-overs8", "handovers/s of one lock, 8 waiters, delayed links", true, 0},
 		{"fairness16", "fairness (max/min grants), 16 waiters", false, 2},
 		{"hand-overs100", "handovers/s of one lock, 100 waiters", true, 0},
 		{"fairness100", "fairness (max/min grants), 100 waiters", false, 2},

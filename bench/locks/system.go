@@ -36,9 +36,11 @@ type system struct {
 	// keepaliveInterval returns the time between a session's keepalives. If it is nil, the window
 	// for idle sessions is used unchanged.
 	keepaliveInterval func(ttl time.Duration) time.Duration
-	// connect opens a session on a new connection.
-	connect func(ctx context.Context, endpoints []string, ttl time.Duration) (session, error)
+	connect           connectFunc
 }
+
+// connectFunc opens a session on a new connection.
+type connectFunc func(ctx context.Context, endpoints []string, ttl time.Duration) (session, error)
 
 // idleWindow rounds window to a whole number of keepalive intervals. Sessions that open together
 // send their keepalives in bursts, so the load in any other window would depend on their phase. A
@@ -69,6 +71,7 @@ var systems = []system{lockd, etcd}
 // optionalSystems are measured only if they are selected by name.
 var optionalSystems = []system{
 	machineLimit, redlock, lockdRelease, lockdViaGateway, lockdOtherBuild, lockdViaLearners, lockdWithoutHistory,
+	lockdInBackground,
 }
 
 // parseSystems returns the systems in a comma-separated list of names, or the default systems if

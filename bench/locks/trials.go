@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 type scale struct {
 	Warmup     time.Duration
 	Window     time.Duration // measurement window under load
+	JITWarmup  time.Duration // Warmup for the throughput of TypeScript clients
 	GCWait     time.Duration `json:"Settle"` // wait after a forced garbage collection
 	IdleWarmup time.Duration // wait for the work caused by connecting idle sessions to finish
 	IdleWindow time.Duration `json:"Idle"` // measurement window for idle sessions
@@ -37,10 +39,12 @@ type metrics map[string]float64
 type trial struct {
 	name        string
 	run         func(ctx context.Context, c *cluster, s scale, j job) (metrics, error)
-	size        int      // number of nodes; 0 means defaultClusterSize
-	onlySystems []string // if set, the only systems that the trial applies to
-	maxRounds   int      // 0 means no limit
-	goalRounds  int      // default of maxRounds when the goals are measured
+	size        int           // number of nodes; 0 means defaultClusterSize
+	delay       time.Duration // delay of every link in each direction
+	language    *language     // language of the clients; nil means Go
+	onlySystems []string      // if set, the only systems that the trial applies to
+	maxRounds   int           // 0 means no limit
+	goalRounds  int           // default of maxRounds when the goals are measured
 }
 
 // trials lists the trials in the order in which each round runs them.
@@ -60,7 +64,8 @@ var trials = []trial{
 }
 
 // optionalTrials run only if they are selected by name or needed for a goal.
-var optionalTrials = append([]trial{{name: "memory", run: memoryTrial, goalRounds: 2}}, historyTrials...)
+var optionalTrials = slices.Concat(
+	[]trial{{name: "memory", run: memoryTrial, goalRounds: 2}}, languageTrials, networkTrials, historyTrials)
 
 func pairsTrial(clients int) func(context.Context, *cluster, scale, job) (metrics, error) {
 	return func(ctx context.Context, _ *cluster, _ scale, j job) (metrics, error) {
@@ -76,7 +81,7 @@ func pairsTrial(clients int) func(context.Context, *cluster, scale, job) (metric
 
 // measurePairs measures clients that acquire and release uncontended locks in a closed loop.
 func measurePairs(ctx context.Context, j job) (metrics, error) {
-	j.Workload = "pairs"
+	j.Workload = cmp.Or(j.Workload, "pairs")
 	st, err := runJob(ctx, j)
 	if err != nil {
 		return nil, err
@@ -84,6 +89,7 @@ func measurePairs(ctx context.Context, j job) (metrics, error) {
 	pairs := total(st.Grants)
 	return metrics{
 		"rate":     pairs / st.Window.Seconds(),
+		"mean":     millis(st.Window) / pairs * float64(j.Clients*max(1, j.Goroutines)),
 		"p50":      millis(st.P50),
 		"p99":      millis(st.P99),
 		"cpu":      st.ServerCPU.Seconds() / pairs * 1000,

@@ -15,14 +15,15 @@ import (
 
 // childEnv is set in the environment of a worker process, which runs the clients. The worker reads
 // a job from standard input and writes its stats to standard output, both as JSON. Closing standard
-// input signals the worker to stop.
+// input signals the worker to stop. The programs in the directory scripts are workers too.
 const childEnv = "LOCKD_BENCH_CLIENTS"
 
 // job describes the workload that a worker process runs.
 type job struct {
 	System     string
-	Executable string `json:"-"` // path of the worker's executable
-	Workload   string // key in workloads
+	Command    []string `json:"-"` // the worker's executable and its arguments
+	Round      int      `json:"-"` // counted from 1
+	Workload   string   // key in workloads
 	Endpoints  []string
 	Pprof      []string // pprof addresses of the nodes
 	ServerPIDs []int    // PIDs of the nodes and the gateway
@@ -92,7 +93,7 @@ type worker struct {
 // startWorker starts a worker process and waits until it is ready. It returns the worker and its
 // initial stats.
 func startWorker(ctx context.Context, j job) (_ *worker, initial stats, err error) {
-	cmd := exec.CommandContext(ctx, j.Executable)
+	cmd := exec.CommandContext(ctx, j.Command[0], j.Command[1:]...)
 	cmd.Env = append(os.Environ(), childEnv+"=1")
 	in, err := cmd.StdinPipe()
 	if err != nil {

@@ -13,7 +13,7 @@ for program in ruff mypy; do
 done
 config=client/python/pyproject.toml
 set -- client/python/lockd client/python/tests client/python/*.py examples/*/*.py integrations/schedulers/testdata/*.py \
-	integrations/fencing/testdata/*.py integrations/redis/testdata/*.py
+	integrations/fencing/testdata/*.py integrations/redis/testdata/*.py bench/locks/scripts/*.py
 python3 -B client/python/check_imports.py client/python/lockd
 ruff format --config $config --no-cache --diff --quiet "$@"
 ruff check --config $config --no-cache --quiet "$@"

@@ -24,8 +24,8 @@ func EtcdArgs(nodes []*rig.Node, i int, flags ...string) []string {
 	n := nodes[i]
 	return append([]string{
 		"--name=" + n.Name, "--data-dir=" + n.Dir,
-		"--listen-client-urls=http://" + n.Client, "--advertise-client-urls=http://" + n.Client,
-		"--listen-peer-urls=http://" + n.Peer, "--initial-advertise-peer-urls=http://" + n.Peer,
+		"--listen-client-urls=http://" + n.ListenClient(), "--advertise-client-urls=http://" + n.Client,
+		"--listen-peer-urls=http://" + n.ListenPeer(), "--initial-advertise-peer-urls=http://" + n.Peer,
 		"--initial-cluster=" + strings.Join(members, ","), "--initial-cluster-token=bench",
 	}, flags...)
 }

@@ -36,8 +36,8 @@ func LockdArgs(nodes []*rig.Node, i int, flags ...string) []string {
 	n := nodes[i]
 	return append([]string{
 		"serve", "--name=" + n.Name, "--data-dir=" + n.Dir,
-		"--listen-client=" + n.Client, "--listen-raft=" + n.Peer, "--listen-http=" + n.HTTP,
-		"--initial-cluster=" + strings.Join(members, ","),
+		"--listen-client=" + n.ListenClient(), "--listen-raft=" + n.ListenPeer(), "--listen-http=" + n.HTTP,
+		"--advertise-client=" + n.Client, "--initial-cluster=" + strings.Join(members, ","),
 	}, flags...)
 }
 
