@@ -20,6 +20,7 @@ var featureScenarios = map[string]string{
 	"Shared locks":                  "shared",
 	"Semaphores":                    "slots",
 	"Reentrant locks":               "ancestors are reentered",
+	"Background release":            "requests follow a background release",
 	"Minimum hold time":             "minimum hold",
 	"Leases":                        "lease",
 	"Leases of several names":       "lease of several names",
