@@ -9,7 +9,7 @@ import (
 
 // fastPath returns the Raft optimizations, which adapt a follower to its clients.
 func (n *node) fastPath() raft.FastPath {
-	return raft.FastPath{Inline: true, CanApply: n.state.CanApply, ApplyDelay: n.applyDelay, NotifyMode: n.notifyMode}
+	return raft.FastPath{Inline: true, CanApply: n.state.CanApply, ApplyDelay: n.applyDelay, WantsCommit: n.wantsCommit}
 }
 
 // applyDelay lets a follower apply entries in larger batches while it has no clients to notify.
@@ -21,15 +21,8 @@ func (n *node) applyDelay() time.Duration {
 	return delay
 }
 
-// notifyMode selects how soon this node receives the commit index while it is a follower.
-func (n *node) notifyMode() raft.NotifyMode {
-	switch {
-	case n.clients.ClusterVersion() < locktable.VersionNotifyMode:
-		return raft.NotifyDelayed // an older leader or relay would close the connection
-	case n.clients.HasSubscribers():
-		return raft.NotifyImmediate
-	case n.clients.HasClients():
-		return raft.NotifyDelayed // keeps stale reads recent
-	}
-	return raft.NotifyOff
+// wantsCommit reports whether this node needs the commit index at once while it is a follower.
+func (n *node) wantsCommit() bool {
+	// An older leader or relay would close the connection.
+	return n.clients.ClusterVersion() >= locktable.VersionWantsCommit && n.clients.HasSubscribers()
 }

@@ -52,51 +52,17 @@ func (f *lagFixture) connect(node int) *rawClient {
 	return c
 }
 
-// sleep advances the fake time and lets the nodes finish their work.
-func (*lagFixture) sleep(d time.Duration) {
-	time.Sleep(d)
-	synctest.Wait()
-}
-
-// commit writes an entry between two heartbeats, long after the previous entry.
-func (f *lagFixture) commit() {
+// checkPrompt commits an entry and checks whether the follower applies it without delay.
+func (f *lagFixture) checkPrompt(situation string, want bool) {
 	f.t.Helper()
-	f.sleep(time.Second)
-	// The follower applies this entry with a heartbeat, or much sooner.
-	f.acquire()
-	for f.followerLags() {
-		f.sleep(time.Millisecond)
-	}
-	f.sleep(20 * time.Millisecond)
-	f.acquire()
-}
-
-func (f *lagFixture) acquire() {
-	f.t.Helper()
+	time.Sleep(time.Second + 7*time.Millisecond) // several heartbeats
 	f.seq++
 	if got := f.app.acquire(f.session, f.seq, fmt.Sprint("lock", f.seq), 0); got.Code != wire.Granted {
 		f.t.Fatalf("acquire: got %v, want a grant", got.Code)
 	}
-}
-
-func (f *lagFixture) followerLags() bool {
 	synctest.Wait()
-	return f.applied[f.follower].Load() < f.applied[f.leader].Load()
-}
-
-// wantMode derives the follower's raft.NotifyMode from the time at which it catches up.
-func (f *lagFixture) wantMode(situation, want string) {
-	f.t.Helper()
-	got := "immediate"
-	if f.followerLags() {
-		got = "delayed"
-	}
-	f.sleep(time.Millisecond)
-	if f.followerLags() {
-		got = "off"
-	}
-	if got != want {
-		f.t.Errorf("%s: the follower's commit notifications are %s, want %s", situation, got, want)
+	if got := f.applied[f.follower].Load() == f.applied[f.leader].Load(); got != want {
+		f.t.Errorf("%s: the follower applied the entry at once = %v, want %v", situation, got, want)
 	}
 }
 
@@ -109,28 +75,22 @@ func TestFollowerRequestsCommitIndexForItsClients(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			f := newLagFixture(t, 0)
-			f.commit()
-			f.wantMode("no client", "off")
+			f.connect(f.follower) // keeps the follower from batching entries
 			c := f.connect(f.follower)
-			f.wantMode("entry from before the first client", "delayed")
+			f.checkPrompt("before the "+name, false)
 			subscribe(c)
-			f.commit()
-			f.wantMode(name, "immediate")
+			f.checkPrompt(name, true)
 			_ = c.conn.Close()
-			f.commit()
-			f.wantMode("closed "+name, "off")
+			f.checkPrompt("closed "+name, false)
 		})
 	}
 }
 
-// Releases up to 0.3.0 close a connection on which they receive another mode.
-func TestOldClusterVersionKeepsDefaultNotifyMode(t *testing.T) {
+// Releases up to 0.3.0 close a connection on which they receive the request.
+func TestOldClusterVersionDelaysCommitIndex(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newLagFixture(t, locktable.VersionKeys)
-		f.commit()
-		f.wantMode("no client", "delayed")
 		f.connect(f.follower).open(1, time.Minute)
-		f.commit()
-		f.wantMode("session", "delayed")
+		f.checkPrompt("session", false)
 	})
 }

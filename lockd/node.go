@@ -388,7 +388,6 @@ func (n *node) createComponents(result *bootstrap.Result) (err error) {
 		JobPrefixes:         n.config.JobPrefixes,
 		Nodes:               n.directory.Nodes,
 		CheckGrowth:         n.checkGrowth,
-		FirstClient:         func() { n.raft.RefreshFastPath() },
 		CheckNode:           n.checkNode,
 		Access:              n.rulesFunc(),
 		Budgets:             n.reportBudgets,

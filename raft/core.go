@@ -33,7 +33,7 @@ type Core struct {
 	configs []Config
 	// stateLost reports that the state machine has lost its state and is waiting for a snapshot.
 	stateLost   bool
-	notifyMode  NotifyMode
+	wantsCommit bool          // see SetWantsCommit
 	lastContact time.Duration // time of the last message from a leader
 	contactTerm Term          // term of that message
 	hints       hintBudget

@@ -35,8 +35,7 @@
 //  3. An entry from the leader's current term is committed once it is durable on a quorum. The
 //     leader's disk counts like any other.
 //  4. Each node applies the entries that are committed and on its own disk. An [EarlyApplier]
-//     does not wait for that disk. The leader returns the results to the callers. [NotifyMode]
-//     determines when a follower receives the commit index.
+//     does not wait for that disk. The leader returns the results to the callers.
 //
 // On a lightly loaded node, switching between these goroutines is a large part of the cost of a
 // proposal. [FastPath] removes most switches, except for the one to the goroutine that writes the

@@ -16,7 +16,6 @@ type follower struct {
 	skipHeartbeatCheckUntil time.Duration
 	electionDeferred        bool // electAt has been extended once because this node woke up late
 	reads                   readForwarder
-	reportedMode            NotifyMode // last mode that was sent to the leader
 }
 
 // hintBudget limits the number of hints that a node acts on for one leader. A node that often gets
@@ -144,8 +143,7 @@ func (f *follower) handleHeartbeat(c *Core, m Message, h Heartbeat) {
 	}
 	c.commitTo(h.Commit)
 	if h.Round > 0 {
-		f.reportedMode = c.notifyMode
-		c.replyNow(m, HeartbeatReply{Round: h.Round, Stateless: c.stateLost, Notify: c.notifyMode})
+		c.replyNow(m, HeartbeatReply{Round: h.Round, Stateless: c.stateLost, WantsCommit: c.wantsCommit})
 	}
 }
 
@@ -336,9 +334,6 @@ func (f *follower) deadline(c *Core) time.Duration {
 	return d
 }
 
-func (f *follower) flush(c *Core) {
-	f.reportNotifyMode(c)
-	f.reads.flush(c, f.leader)
-}
+func (f *follower) flush(c *Core) { f.reads.flush(c, f.leader) }
 
 func (f *follower) exit(c *Core) { f.reads.failAll(c) }

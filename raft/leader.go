@@ -25,8 +25,8 @@ type leader struct {
 	// catchUpIndex is the index that a peer must reach to count as caught up. It is the last log
 	// index at the time of the most recent periodic heartbeat.
 	catchUpIndex Index
-	// notifyAt is the time at which to send the commit index to the peers in mode NotifyDelayed. It
-	// is zero if they all have it.
+	// notifyAt is the time at which to send a commit index that no Append has carried yet. It is
+	// zero if there is no such index.
 	notifyAt time.Duration
 	probe    diskProbe
 	reads    readQueue
@@ -109,12 +109,6 @@ func (l *leader) step(c *Core, m Message) {
 		l.handleRead(c, readRequest{from: m.From, id: r.Read}) // Read is the request number
 		return
 	}
-	if r, ok := m.Body.(HeartbeatReply); ok {
-		p.notifyMode = r.Notify
-		if r.Round == 0 {
-			return // like a ReadIndex, this does not prove that the peer receives messages
-		}
-	}
 	if c.now > p.lastContact+c.opt.heartbeatTimeout() {
 		p.awaitedSince = c.now
 	}
@@ -129,7 +123,7 @@ func (l *leader) step(c *Core, m Message) {
 		if b.Round > p.stateLostRound { // an older reply may predate a snapshot
 			p.updateHasState(!b.Stateless, b.Round)
 		}
-		p.ackedRound = max(p.ackedRound, min(b.Round, l.round))
+		p.ackedRound, p.wantsCommit = max(p.ackedRound, min(b.Round, l.round)), b.WantsCommit
 		l.reads.advance(c, l)
 		l.retryStalled(c, p)
 		l.maybeTransfer(c)

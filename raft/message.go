@@ -65,14 +65,13 @@ type Heartbeat struct {
 
 // HeartbeatReply acknowledges a heartbeat round. It does not acknowledge any entries.
 type HeartbeatReply struct {
-	// Round is the round of the Heartbeat. It is zero in a message that only reports a change of
-	// Notify.
 	Round uint64
 	// Stateless has the same meaning as in AppendReply. It lets a leader that sends no Appends
 	// detect that the peer needs a snapshot.
 	Stateless bool
-	// Notify is the mode in which the sender requests the commit index.
-	Notify NotifyMode
+	// WantsCommit requests the commit index at once. An AppendReply does not carry it, because that
+	// reply waits for the disk, and could arrive after a newer value.
+	WantsCommit bool
 }
 
 // Vote requests a vote (RequestVote). If Pre is set, it is a PreVote, which only checks whether the
@@ -162,7 +161,7 @@ func (m Message) Checksum() uint32 {
 	case Heartbeat:
 		words = append(words, 3, uint64(b.Commit), b.Round)
 	case HeartbeatReply:
-		words = append(words, 4, b.Round, flags(b.Stateless)|uint64(b.Notify)<<1)
+		words = append(words, 4, b.Round, flags(b.Stateless, b.WantsCommit))
 	}
 	bytes := make([]byte, 0, 16*8)
 	for _, w := range words {

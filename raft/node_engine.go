@@ -295,8 +295,8 @@ func (e *Engine) LowDisk(low bool) { e.retention.lowDisk = low }
 // entry, or while the node has no leader. The default is zero.
 func (e *Engine) SetApplyDelay(d time.Duration) { e.applyDelay = d }
 
-// SetNotifyMode sets when this node receives the commit index; see Core.SetNotifyMode.
-func (e *Engine) SetNotifyMode(mode NotifyMode) { e.core.SetNotifyMode(mode) }
+// SetWantsCommit calls [Core.SetWantsCommit].
+func (e *Engine) SetWantsCommit(wants bool) { e.core.SetWantsCommit(wants) }
 
 // fail records the first fatal error.
 func (e *Engine) fail(err error) {

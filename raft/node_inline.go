@@ -22,13 +22,9 @@ type FastPath struct {
 	// ApplyDelay returns the argument for Engine.SetApplyDelay. It should return zero while the
 	// application is waiting for the effects of entries.
 	ApplyDelay func() time.Duration
-	// NotifyMode returns the argument for Engine.SetNotifyMode.
-	NotifyMode func() NotifyMode
+	// WantsCommit returns the argument for Engine.SetWantsCommit.
+	WantsCommit func() bool
 }
-
-// RefreshFastPath makes the node call FastPath.ApplyDelay and FastPath.NotifyMode again. Otherwise,
-// a new result takes effect with the next message or timer. RefreshFastPath does not block.
-func (n *Node) RefreshFastPath() { n.inbox.signal() }
 
 // inlineMode limits the work that a goroutine may do in place of the event loop.
 type inlineMode uint8

@@ -71,8 +71,8 @@ func (n *Node) iterate(state *loopState) Work {
 	if delay := n.opt.FastPath.ApplyDelay; delay != nil {
 		n.engine.SetApplyDelay(delay())
 	}
-	if mode := n.opt.FastPath.NotifyMode; mode != nil {
-		n.engine.SetNotifyMode(mode())
+	if wants := n.opt.FastPath.WantsCommit; wants != nil {
+		n.engine.SetWantsCommit(wants())
 	}
 	work := n.engine.NextWork(now)
 	if n.early != nil {

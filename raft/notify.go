@@ -2,66 +2,32 @@ package raft
 
 import "time"
 
-// NotifyMode selects when the leader sends the commit index to a follower in a message of its own.
-// In every mode, each Append and each heartbeat also carries the commit index. The mode affects
-// only how soon the follower can apply entries.
+// commitNotifyDelay is how long a commit notification waits for an Append to carry it.
+const commitNotifyDelay = time.Millisecond
+
+// SetWantsCommit sets whether this node, as a follower, receives the commit index at once instead
+// of up to 1 ms later. That suits an application that is waiting for the effects of entries, and
+// costs up to one message per commit. A change takes effect with the next heartbeat.
 //
-// Package raft/tcp of release 0.3.0 and earlier rejects messages with a mode other than
-// NotifyDelayed. Use another mode only when no member runs such a release.
-type NotifyMode uint8
+// Package raft/tcp of release 0.3.0 and earlier rejects the request, so wants must be false while a
+// member runs such a release.
+func (c *Core) SetWantsCommit(wants bool) { c.wantsCommit = wants }
 
-const (
-	// NotifyDelayed waits 1 ms for an Append that can carry the commit index, because a caller
-	// often proposes again right after a commit.
-	NotifyDelayed NotifyMode = iota
-	// NotifyImmediate sends the commit index at once, at the cost of up to one message per commit.
-	// It suits a follower whose application is waiting for the effects of entries.
-	NotifyImmediate
-	// NotifyOff sends the commit index only if a read on the follower needs it. The follower can
-	// otherwise lag by one heartbeat interval.
-	NotifyOff
-)
-
-// SetNotifyMode sets the mode that this node requests from its leaders. The default is
-// NotifyDelayed.
-func (c *Core) SetNotifyMode(mode NotifyMode) { c.notifyMode = mode }
-
-// reportNotifyMode sends a changed mode to the leader without waiting for a heartbeat. If the
-// message is lost, the reply to the next heartbeat replaces it.
+// notifyCommit sends the commit index to the peers that have not received it in another message.
 //
-// An AppendReply does not carry the mode. That reply waits for the disk, so an outdated mode could
-// arrive after the current one.
-func (f *follower) reportNotifyMode(c *Core) {
-	if f.reportedMode == c.notifyMode || f.leader.IsZero() {
-		return
-	}
-	f.reportedMode = c.notifyMode
-	report := HeartbeatReply{Stateless: c.stateLost, Notify: c.notifyMode}
-	c.send(Message{To: f.leader, Term: c.hardState.Term, Body: report})
-}
-
-// notifyCommit sends the commit index to the peers that have not received it in another message,
-// according to their modes.
+// A caller often proposes again right after a commit. Unless the peer wants it at once, the
+// notification therefore waits briefly for an Append that can carry it. Waiting for the next
+// heartbeat would delay followers by half an interval on average.
 func (l *leader) notifyCommit(c *Core) {
 	delayPassed := l.notifyAt > 0 && c.now >= l.notifyAt
 	delaying := false
 	for _, p := range l.peers {
-		if p == l.self || p.state != stateReplicating || p.sentCommit >= min(c.commit, p.match) {
-			continue
-		}
-		switch p.notifyMode {
-		case NotifyImmediate:
+		switch {
+		case p == l.self || p.state != stateReplicating || p.sentCommit >= min(c.commit, p.match):
+		case p.wantsCommit || delayPassed:
 			l.sendHeartbeat(c, p, 0)
-		case NotifyOff:
-			if p.sentCommit < p.readIndex {
-				l.sendHeartbeat(c, p, 0)
-			}
-		case NotifyDelayed:
-			if delayPassed {
-				l.sendHeartbeat(c, p, 0)
-			} else {
-				delaying = true
-			}
+		default:
+			delaying = true
 		}
 	}
 	switch {
@@ -71,6 +37,3 @@ func (l *leader) notifyCommit(c *Core) {
 		l.notifyAt = c.now + commitNotifyDelay
 	}
 }
-
-// commitNotifyDelay is the delay of NotifyDelayed.
-const commitNotifyDelay = time.Millisecond

@@ -21,8 +21,7 @@ type progress struct {
 	lastContact  time.Duration
 	ackedRound   uint64 // latest heartbeat round that the peer acknowledged
 	sentCommit   Index  // last commit index sent to the peer
-	readIndex    Index  // index of the peer's latest read
-	notifyMode   NotifyMode
+	wantsCommit  bool   // the peer has requested the commit index at once
 
 	// awaitsReply reports that an Append is unanswered. awaitedSince is the start of that wait.
 	// Each reply to an Append restarts the wait, and so does a gap in the peer's heartbeat replies.

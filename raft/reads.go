@@ -52,9 +52,6 @@ func (l *leader) handleRead(c *Core, r readRequest) {
 		l.reads.awaitingCommit = append(l.reads.awaitingCommit, r)
 	default:
 		r.index = c.commit
-		if p := findProgress(l.peers, r.from); p != nil {
-			p.readIndex = r.index
-		}
 		l.reads.awaitingRound = append(l.reads.awaitingRound, r)
 	}
 }

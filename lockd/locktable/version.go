@@ -35,9 +35,9 @@ const (
 	VersionKeyGuard = 7
 	// VersionOptions adds Options, and with them the outcomes of holds.
 	VersionOptions = 7
-	// VersionNotifyMode does not change the table. It guarantees that every member accepts a
-	// raft.NotifyMode in Raft messages.
-	VersionNotifyMode = 7
+	// VersionWantsCommit does not change the table. It guarantees that every member accepts
+	// raft.HeartbeatReply.WantsCommit.
+	VersionWantsCommit = 7
 	// MaxVersion is the newest cluster version that this build supports.
 	MaxVersion = 7
 )

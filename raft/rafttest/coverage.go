@@ -43,7 +43,7 @@ const (
 	StatelessLeader    = "leader without state"
 	ReadOnLeader       = "read on a leader"
 	ReadOnFollower     = "read on another node"
-	NotifyModeChanged  = "notify mode changed"
+	WantsCommitChanged = "wants commit changed"
 )
 
 func (c Coverage) hit(key string) { c[key]++ }
@@ -94,7 +94,7 @@ func Expected() []string {
 		StatelessLeader,
 		ReadOnLeader,
 		ReadOnFollower,
-		NotifyModeChanged,
+		WantsCommitChanged,
 	}
 	for _, f := range faults {
 		want = append(want, f.name)

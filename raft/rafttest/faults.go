@@ -80,7 +80,7 @@ func (s *Sim) startFaults() {
 		})
 	}
 	if s.Swarm.NotifyEvery > 0 {
-		s.repeat(s.Swarm.NotifyEvery, "notify mode", s.changeNotifyMode)
+		s.repeat(s.Swarm.NotifyEvery, "wants commit", s.changeWantsCommit)
 	}
 	if s.Swarm.HintsEvery > 0 {
 		s.repeat(s.Swarm.HintsEvery, "hint", func() {
@@ -92,15 +92,15 @@ func (s *Sim) startFaults() {
 	}
 }
 
-// changeNotifyMode gives a random node a random mode, which lasts until the node restarts.
-func (s *Sim) changeNotifyMode() {
+// changeWantsCommit sets whether a random node wants the commit index at once, until it restarts.
+func (s *Sim) changeWantsCommit() {
 	n := s.randomNode()
 	if !n.Running() {
 		return
 	}
-	mode := pick(s.World.rand, raft.NotifyDelayed, raft.NotifyImmediate, raft.NotifyOff)
-	n.call("notify mode", func(e *raft.Engine, _ time.Duration) { e.SetNotifyMode(mode) })
-	s.World.coverage.hit(NotifyModeChanged)
+	wants := s.World.rand.IntN(2) == 0
+	n.call("wants commit", func(e *raft.Engine, _ time.Duration) { e.SetWantsCommit(wants) })
+	s.World.coverage.hit(WantsCommitChanged)
 }
 
 // scheduleReads sends count reads to n, about one per heartbeat interval. This checks for stale

@@ -51,8 +51,8 @@ type Swarm struct {
 	ApplyDelay time.Duration // see raft.Engine.SetApplyDelay
 	ApplyEarly bool          // see raft.EngineOptions; applies only to a raft.EarlyApplier
 
-	// NotifyEvery is the mean time between changes of a random node's raft.NotifyMode. If it is
-	// zero, all nodes keep the default mode.
+	// NotifyEvery is the mean time between calls to raft.Engine.SetWantsCommit on a random node. If
+	// it is zero, there are none.
 	NotifyEvery time.Duration
 }
 

@@ -307,23 +307,11 @@ func isReply(m raft.Message) bool {
 	return false
 }
 
-// isOneWay reports whether m is a commit notification or a change of raft.NotifyMode. These
-// messages neither request a reply nor respond to a request.
-func isOneWay(m raft.Message) bool {
-	switch b := m.Body.(type) {
-	case raft.Heartbeat:
-		return b.Round == 0
-	case raft.HeartbeatReply:
-		return b.Round == 0
-	}
-	return false
-}
-
 // observe updates the routing state for a message to this node. Only a reply proves that its sender
 // is reachable, because a member that receives nothing can still send read requests.
 func (r *Router) observe(m raft.Message, relay raft.PeerID) {
-	if isOneWay(m) {
-		return
+	if h, ok := m.Body.(raft.Heartbeat); ok && h.Round == 0 {
+		return // a commit notification often bypasses the relay, and has no reply
 	}
 	if isRequest(m) {
 		r.recordReturnRoute(m.From, relay)

@@ -222,7 +222,7 @@ func TestCorruptMessagesAreDropped(t *testing.T) {
 	for body, modified := range map[raft.Body]raft.Body{
 		raft.AppendReply{OK: true, Match: 7}: raft.AppendReply{OK: true, Match: 71},
 		raft.HeartbeatReply{Round: 7}:        raft.HeartbeatReply{Round: 71},
-		raft.HeartbeatReply{Round: 8}:        raft.HeartbeatReply{Round: 8, Notify: raft.NotifyOff},
+		raft.HeartbeatReply{Round: 8}:        raft.HeartbeatReply{Round: 8, WantsCommit: true},
 	} {
 		b := raft.NewRelayed(raft.Message{From: peerID(2), To: peerID(1), Term: 1, Body: body})
 		for _, corrupt := range []bool{false, true} {
@@ -249,15 +249,9 @@ func TestMessagesAreForwardedOnce(t *testing.T) {
 	}
 }
 
-// TestOnlyRepliesProveReachability checks that a member that sends requests but no replies is
+// TestOnlyRepliesProveReachability checks that a member that sends read requests but no replies is
 // switched to a direct route.
 func TestOnlyRepliesProveReachability(t *testing.T) {
-	checkUnreachable(t, raft.ReadIndex{Read: 1})
-	checkUnreachable(t, raft.HeartbeatReply{Notify: raft.NotifyImmediate})
-}
-
-func checkUnreachable(t *testing.T, request raft.Body) {
-	t.Helper()
 	interval := 60 * time.Millisecond
 	leader := newRouters(9, relay.Options{Heartbeat: interval})[0]
 	leader.Send(0, heartbeats(9, 1))
@@ -272,7 +266,7 @@ func checkUnreachable(t *testing.T, request raft.Body) {
 		for i := 2; i <= 9; i++ {
 			m := raft.Message{From: peerID(i), To: peerID(1), Term: 3, Body: raft.HeartbeatReply{Round: 1}}
 			if m.From == unreachable {
-				m.Body = request
+				m.Body = raft.ReadIndex{Read: 1}
 			}
 			ms = append(ms, m)
 		}
@@ -280,23 +274,7 @@ func checkUnreachable(t *testing.T, request raft.Body) {
 		leader.Send(now, heartbeats(9, 1))
 	}
 	if relayID := leader.Relay(unreachable); !relayID.IsZero() {
-		t.Errorf("%T: unreachable member %v still uses relay %v", request, unreachable, relayID)
-	}
-}
-
-// A notification for a single member is sent directly. The member's replies must still be batched.
-func TestCommitNotificationKeepsReturnRoute(t *testing.T) {
-	net := &network{routers: newRouters(9, relay.Options{})}
-	leader := net.routers[0]
-	net.send(leader.Send(0, heartbeats(9, 1)))
-	for _, notification := range heartbeats(9, 0) {
-		member := notification.To
-		net.send(leader.Send(net.now, []raft.Message{notification}))
-		reply := raft.Message{From: member, To: peerID(1), Term: 3, Body: raft.AppendReply{OK: true}}
-		sent := net.routers[member.Node-1].Send(net.now, []raft.Message{reply})
-		if relayID := leader.Relay(member); relayID != member && sent[0].To != relayID {
-			t.Errorf("%v replied to %v, want its relay %v", member, sent[0].To, relayID)
-		}
+		t.Errorf("unreachable member %v still uses relay %v", unreachable, relayID)
 	}
 }
 
@@ -364,6 +342,22 @@ func TestFailedRelayDoesNotTriggerElection(t *testing.T) {
 					t.Fatalf("seed %d: at %v, node %d has received no message for %v", seed, now, i, gap)
 				}
 			}
+		}
+	}
+}
+
+// A notification for a single member is sent directly. The member's replies must still be batched.
+func TestCommitNotificationKeepsReturnRoute(t *testing.T) {
+	net := &network{routers: newRouters(9, relay.Options{})}
+	leader := net.routers[0]
+	net.send(leader.Send(0, heartbeats(9, 1)))
+	for _, notification := range heartbeats(9, 0) {
+		member := notification.To
+		net.send(leader.Send(net.now, []raft.Message{notification}))
+		reply := raft.Message{From: member, To: peerID(1), Term: 3, Body: raft.AppendReply{OK: true}}
+		sent := net.routers[member.Node-1].Send(net.now, []raft.Message{reply})
+		if relayID := leader.Relay(member); relayID != member && sent[0].To != relayID {
+			t.Errorf("%v replied to %v, want its relay %v", member, sent[0].To, relayID)
 		}
 	}
 }

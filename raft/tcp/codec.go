@@ -21,12 +21,6 @@ const (
 	flag2
 )
 
-// In a HeartbeatReply, the two bits after flag1 hold the raft.NotifyMode.
-const (
-	notifyShift       = 1
-	notifyBits  uint8 = 3 << notifyShift
-)
-
 const (
 	// appendHeaderBytes is the encoded size of an Append, excluding its entries.
 	appendHeaderBytes = 8 + 8 + 8 + 8 + 8 + 4
@@ -80,7 +74,7 @@ func appendMessage(b []byte, m *raft.Message) ([]byte, error) {
 		b = appendFrameHeader(b, frameHeartbeat, 3*8)
 		return appendUint64s(b, uint64(m.Term), uint64(body.Commit), body.Round), nil
 	case raft.HeartbeatReply:
-		flags := flagIf(body.Stateless, flag1) | uint8(body.Notify)<<notifyShift
+		flags := flagIf(body.Stateless, flag1) | flagIf(body.WantsCommit, flag2)
 		b = appendHeaderWithFlags(b, frameHeartbeatReply, 1, m.Term, flags)
 		return appendUint64s(b, body.Round), nil
 	case raft.Vote:
@@ -147,7 +141,8 @@ func decodeMessage(f frame) (raft.Message, error) {
 	case frameHeartbeat:
 		m.Body = raft.Heartbeat{Commit: raft.Index(c.u64()), Round: c.u64()}
 	case frameHeartbeatReply:
-		m.Body = decodeHeartbeatReply(&c)
+		flags := c.flags(flag1 | flag2)
+		m.Body = raft.HeartbeatReply{Stateless: flags&flag1 != 0, WantsCommit: flags&flag2 != 0, Round: c.u64()}
 	case frameVote:
 		flags := c.flags(flag1 | flag2)
 		m.Body = raft.Vote{Pre: flags&flag1 != 0, Transfer: flags&flag2 != 0, Round: c.u64(), Last: c.position()}
@@ -174,15 +169,6 @@ func decodeMessage(f frame) (raft.Message, error) {
 		return raft.Message{}, fmt.Errorf("%w: malformed %T of %d bytes", errFrame, m.Body, len(f.body))
 	}
 	return m, nil
-}
-
-func decodeHeartbeatReply(c *cursor) raft.HeartbeatReply {
-	flags := c.flags(flag1 | notifyBits)
-	mode := raft.NotifyMode(flags >> notifyShift)
-	if mode > raft.NotifyOff {
-		c.invalid = true
-	}
-	return raft.HeartbeatReply{Round: c.u64(), Stateless: flags&flag1 != 0, Notify: mode}
 }
 
 func (c *cursor) position() raft.Position {

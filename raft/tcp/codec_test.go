@@ -30,7 +30,6 @@ func sampleMessage(body raft.Body) raft.Message {
 		switch v.Kind() {
 		case reflect.Bool:
 			v.SetBool(true)
-		case reflect.Uint8: // see TestNotifyModeEncoding
 		case reflect.Uint64:
 			v.SetUint(next)
 			next += 0x0101
@@ -163,26 +162,6 @@ func TestBoolFieldsUseDistinctBits(t *testing.T) {
 	}
 }
 
-// The default mode sets no bit, because releases up to 0.3.0 reject all bits except flag1.
-func TestNotifyModeEncoding(t *testing.T) {
-	const flagsOffset = frameHeaderBytes + 8
-	for mode, flags := range map[raft.NotifyMode]uint8{
-		raft.NotifyDelayed: 0b001, raft.NotifyImmediate: 0b011, raft.NotifyOff: 0b101,
-	} {
-		m := raft.Message{Body: raft.HeartbeatReply{Round: 1, Stateless: true, Notify: mode}}
-		b := mustEncode(t, m)
-		got, err := decodeStream(b, readBufferBytes)
-		if b[flagsOffset] != flags || err != nil || !cmp.Equal(got, []raft.Message{m}) {
-			t.Errorf("mode %d: got flags %03b, decoded as %v, %v; want flags %03b",
-				mode, b[flagsOffset], got, err, flags)
-		}
-		b[flagsOffset] |= notifyBits
-		if _, err := decodeStream(b, readBufferBytes); !errors.Is(err, errFrame) {
-			t.Errorf("unknown mode: got error %v, want errFrame", err)
-		}
-	}
-}
-
 // Install has no wire encoding, because the receiving node creates it locally.
 func TestInstallIsNotEncodable(t *testing.T) {
 	for _, body := range []raft.Body{raft.Install{}, nil} {
@@ -198,7 +177,12 @@ func TestInstallIsNotEncodable(t *testing.T) {
 func TestWireFormat(t *testing.T) {
 	var b strings.Builder
 	for _, body := range wireBodies {
-		fmt.Fprintf(&b, "%T\n%s", body, hex.Dump(mustEncode(t, sampleMessage(body))))
+		m := sampleMessage(body)
+		if r, ok := m.Body.(raft.HeartbeatReply); ok {
+			r.WantsCommit = false // set only when no member runs a release that rejects it
+			m.Body = r
+		}
+		fmt.Fprintf(&b, "%T\n%s", body, hex.Dump(mustEncode(t, m)))
 	}
 	h := hello{
 		kind:    connSnapshot,

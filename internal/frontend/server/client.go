@@ -80,11 +80,8 @@ func (s *Server) serveClient(ctx context.Context, stream *conn.Stream, hello *wi
 	s.mu.Lock()
 	err := stream.Send(s.newWelcomeLocked(hello, clock), true)
 	s.clients[c] = struct{}{} // from now on, the client receives node list updates
-	hadClients := s.hasClients.Swap(true)
+	s.hasClients.Store(true)
 	s.mu.Unlock()
-	if !hadClients && s.opts.FirstClient != nil {
-		s.opts.FirstClient()
-	}
 	defer c.close()
 	for err == nil {
 		var m wire.Message

@@ -97,8 +97,6 @@ type Options struct {
 	// CheckGrowth is called with each encoded command that can grow the state, and returns an error
 	// to reject it. If nil, all such commands are accepted.
 	CheckGrowth func(command []byte) error
-	// FirstClient, if not nil, is called when [Server.HasClients] becomes true. It must not block.
-	FirstClient func()
 
 	// Access returns the current access rules. If nil, access control is off. Call
 	// [Server.AccessChanged] when the rules change.
