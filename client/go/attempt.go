@@ -125,49 +125,6 @@ func (d *driver) handleFailure(now time.Duration, sc *sessionConn, m *wire.Failu
 	d.respond(now, sc.id, request, code, err, &wire.Reply{}, m.RetryAfter)
 }
 
-// fromWire converts an event or a keepalive response for the core. It returns nil if the core does
-// not need the message.
-func (d *driver) fromWire(sc *sessionConn, m wire.Message) clientcore.Message {
-	switch m := m.(type) {
-	case *wire.KeepAliveResponse:
-		return clientcore.KeepAliveResponse{
-			Ref:         m.Session,
-			Number:      m.Number,
-			Code:        keepAliveCodes[m.Result],
-			ClusterTime: m.Clock,
-			Cycle:       m.Cycle,
-			MayPostpone: m.MayPostpone,
-		}
-	case *wire.WaitOver:
-		if isLease := m.Outcome.Deadline != 0; isLease {
-			sc.markQueued(m)
-		}
-		code, body := translateOutcome(&m.Outcome, sc.link.endpoint)
-		return clientcore.Response{
-			Ref: m.Session, Seq: m.Seq, Code: code, Token: m.Outcome.Token, ClusterTime: m.Clock, Body: body,
-		}
-	case *wire.Revoked:
-		d.c.leases.handleRevoked(m)
-		return clientcore.Revoked{
-			Ref:         m.Session,
-			Token:       m.Token,
-			Pending:     m.Pending,
-			Grace:       m.Grace,
-			ClusterTime: m.Clock,
-			Body:        m,
-		}
-	case *wire.Nominated:
-		d.handleNominated(m)
-	case *wire.SuccessorReady:
-		d.handleSuccessorReady(m)
-	case *wire.SessionEnded:
-		return clientcore.Response{Ref: m.Session, Code: clientcore.SessionUnknown, ClusterTime: m.Clock}
-	case *wire.NoQuorum:
-		return clientcore.NoQuorum{}
-	}
-	return nil
-}
-
 // resolveFailure returns the code to pass to the core for a failure response. A failure applies to
 // only one attempt, and another attempt of the same request may still take effect.
 //
@@ -185,7 +142,7 @@ func (d *driver) resolveFailure(request attempt, code clientcore.Code, e *Error)
 	switch keepWaiting := call.wasQueued && e.isClusterFull(); {
 	case code != clientcore.Rejected || call.outstandingAttempts == 0:
 		return code
-	case keepWaiting:
+	case keepWaiting, call.finished && call.acquire != nil: // another attempt may have given the caller its lock
 		return clientcore.Retry
 	}
 	e.Known = false

@@ -125,7 +125,7 @@ func (s *Session) do(ctx context.Context, call *pendingCall, op clientcore.Op) *
 
 // doAfter is like do, but waits only for the background releases up to mark.
 func (s *Session) doAfter(ctx context.Context, mark uint64, call *pendingCall, op clientcore.Op) *result {
-	if err := firstError(context.Cause(ctx), s.c.awaitReleases(ctx, mark)); err != nil {
+	if err := firstError(context.Cause(ctx), s.c.followReleases(ctx, mark)); err != nil {
 		call.fail(&Error{Known: true, Err: err})
 		return &call.result
 	}

@@ -42,8 +42,8 @@ type Client struct {
 	defaultSession *Session
 	sessions       map[*Session]struct{}
 
-	// cleanups contains one channel for each running background release. The channel is closed when
-	// the release finishes.
+	// cleanups contains one channel for each running release of an abandoned grant. The channel is
+	// closed when the release finishes.
 	cleanups map[chan struct{}]struct{}
 }
 
@@ -119,7 +119,7 @@ func (c *Client) Close(ctx context.Context) error {
 		wg.Go(func() { errs[i] = s.Close(ctx) })
 	}
 	wg.Wait()
-	c.unclaimedLeases.close(c.releaseInBackground)
+	c.unclaimedLeases.close(c.releaseAbandoned)
 	cleanupErr := c.waitForCleanups(ctx)
 	c.mu.Lock()
 	c.stopped = true

@@ -416,7 +416,7 @@ func (d *driver) handleAcquired(now time.Duration, e clientcore.Acquired) {
 		switch {
 		case call.acquire.externalLeaseID:
 		case call.finished:
-			d.c.releaseInBackground(ref, wire.Ref{}, call.acquire.msg.LeaseTTL)
+			d.c.releaseAbandoned(ref, wire.Ref{}, call.acquire.msg.LeaseTTL)
 		default:
 			d.c.unclaimedLeases.add(unclaimedLease{ref: ref, ttl: call.acquire.msg.LeaseTTL})
 		}
@@ -490,7 +490,7 @@ func (d *driver) failLeaseCall(call *pendingCall) {
 	}
 	ref := LeaseRef{Name: call.name, ID: LeaseID(call.acquire.msg.Lease)}
 	if call.finished || d.closing {
-		d.c.releaseInBackground(ref, call.instance.ref, call.acquire.msg.LeaseTTL)
+		d.c.releaseAbandoned(ref, call.instance.ref, call.acquire.msg.LeaseTTL)
 		return
 	}
 	d.c.unclaimedLeases.add(unclaimedLease{ref: ref, sessionRef: call.instance.ref, ttl: call.acquire.msg.LeaseTTL})

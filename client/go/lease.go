@@ -191,7 +191,7 @@ func (c *Client) requestLease(ctx context.Context, req *acquireRequest, ttl time
 			return c.newGrantedLease(ctx, LeaseRef{Name: name, ID: id, Token: r.outcome.Token}, ttl, *r)
 		case !errors.Is(r.err, ErrSessionExpired) || ctx.Err() != nil || hasExternalLeaseID(ctx):
 			if r.lostSession != (wire.Ref{}) { // the lease may have been granted in a lost session
-				c.releaseInBackground(LeaseRef{Name: name, ID: id}, r.lostSession, ttl)
+				c.releaseAbandoned(LeaseRef{Name: name, ID: id}, r.lostSession, ttl)
 			}
 			return nil, r.err
 		}
@@ -204,7 +204,7 @@ func (c *Client) requestLease(ctx context.Context, req *acquireRequest, ttl time
 			err = c.readPrevious(ctx, req.msg.Names, &out)
 		}
 		if err != nil {
-			c.releaseInBackground(ref, r.lostSession, ttl)
+			c.releaseAbandoned(ref, r.lostSession, ttl)
 			return nil, err
 		}
 		if ref.Token != 0 {
@@ -226,7 +226,7 @@ func (c *Client) newGrantedLease(ctx context.Context, ref LeaseRef, ttl time.Dur
 	}
 	if err := l.Renew(ctx, ttl); err != nil {
 		if !hasExternalLeaseID(ctx) {
-			c.releaseInBackground(ref, wire.Ref{}, ttl)
+			c.releaseAbandoned(ref, wire.Ref{}, ttl)
 		}
 		return nil, err
 	}

@@ -91,7 +91,7 @@ func (c *Client) probeSession(ctx context.Context, sessionRef wire.Ref, name str
 }
 
 // An unclaimedLease is a lease that may have been granted but has not been returned to a caller.
-// Its fields are the arguments for releaseInBackground.
+// Its fields are the arguments for releaseAbandoned.
 type unclaimedLease struct {
 	ref        LeaseRef
 	sessionRef wire.Ref
@@ -150,9 +150,9 @@ func (u *unclaimedLeases) close(release func(LeaseRef, wire.Ref, time.Duration))
 // unknown.
 const backgroundReleaseTimeout = time.Minute
 
-// releaseInBackground releases an abandoned lease, retrying for up to ttl. A zero token means that
+// releaseAbandoned releases an abandoned lease, retrying for up to ttl. A zero token means that
 // the lease was requested in the given lost session and must be looked up first.
-func (c *Client) releaseInBackground(ref LeaseRef, sessionRef wire.Ref, ttl time.Duration) {
+func (c *Client) releaseAbandoned(ref LeaseRef, sessionRef wire.Ref, ttl time.Duration) {
 	c.startCleanup(ttl, func(ctx context.Context) {
 		if ref.Token == 0 {
 			_, _ = c.findOrphanedLease(ctx, sessionRef, &ref)

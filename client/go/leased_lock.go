@@ -49,7 +49,7 @@ func (c *Client) lockWithLease(ctx context.Context, req *acquireRequest) (*Lock,
 		return nil, err
 	}
 	abandon := func(err error) error {
-		c.releaseInBackground(lease.ref, wire.Ref{}, initialTTL)
+		c.releaseAbandoned(lease.ref, wire.Ref{}, initialTTL)
 		return c.unclaimedLeases.fail(lease.ref.ID, req.op, lease.ref.Name, err)
 	}
 	if err := lease.shortenValidity(ctx, initialTTL, ttl); err != nil {

@@ -35,6 +35,7 @@ type Lock struct {
 	grantedAt      time.Time
 	isReentry      bool
 
+	isReentered  atomic.Bool                 // a request has tried to re-enter the hold
 	interrupted  atomic.Bool                 // cause is set; readable without mu
 	pendingBreak atomic.Pointer[breakNotice] // nil unless a break is pending
 	work         work.Counter                // functions and jobs that Close waits for
@@ -50,6 +51,7 @@ type Lock struct {
 	// the grace period.
 	holdEnded bool
 	unlocked  bool          // Unlock was called
+	unused    bool          // the caller never received the lock
 	forfeited bool          // the release ends the hold as expired
 	until     time.Duration // final validity deadline, in client time
 	ctx       *holdContext  // created by the first call to Context

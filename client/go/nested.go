@@ -57,7 +57,9 @@ func (c *Client) reenter(ctx context.Context, req *acquireRequest, ancestor *Loc
 	try := *req
 	try.msg.Wait = 0 // re-entry never waits
 	try.reentersToken = ancestor.token
-	try.inBackground = false // the releases of one hold must not overtake each other
+	// The releases of one hold must not overtake each other, because only the last has a result.
+	try.inBackground = false
+	ancestor.isReentered.Store(true)
 	r = c.acquireWithOwner(ctx, &try, ancestor.req.msg.Owner)
 	if r.err == nil && r.lock.isReentry && r.lock.token != ancestor.token {
 		// The enclosing hold has ended. Another nested request then acquired a new hold with the

@@ -181,7 +181,7 @@ func (c *Client) invokeNode(
 	defer cancel()
 	ctx, cancelTimeout := context.WithTimeoutCause(ctx, c.cfg.RequestTimeout, errTimeout)
 	defer cancelTimeout()
-	if err := c.awaitReleases(ctx, c.releases.mark()); err != nil {
+	if err := c.followReleases(ctx, c.releases.mark()); err != nil {
 		return nil, (&Error{Known: true, Err: err}).withOp(op, endpoint)
 	}
 	l, err := c.dir.open(withSessionless(ctx), endpoint, false, nil)

@@ -11,9 +11,10 @@ import (
 
 // A release tracks the release of a Lock until its result is known.
 type release struct {
-	lock *Lock
-	done completion
-	err  error // set before done is complete
+	lock         *Lock
+	inBackground bool // nobody waits for the result
+	done         completion
+	err          error // set before done is complete
 }
 
 func (r *release) finish(err error) {
@@ -36,7 +37,7 @@ func (l *Lock) Unlock(ctx context.Context) error {
 	c, r := l.session.c, &l.release
 	alreadyDone, earlier := ctx.Err() != nil, c.releases.mark()
 	l.unlock()
-	if l.req.inBackground {
+	if r.inBackground {
 		if !r.done.isDone.Load() {
 			return nil
 		}
@@ -64,11 +65,20 @@ func (l *Lock) unlock() {
 	}
 }
 
+// discard releases a lock that the caller has not received. The next holder then receives the same
+// previous hold as l.
+func (l *Lock) discard() {
+	l.mu.Lock()
+	l.unused = true
+	l.mu.Unlock()
+	l.unlock()
+}
+
 // endAndRelease implements unlock. If the result is true, the hold had not ended before, and the
 // caller must record it.
 func (l *Lock) endAndRelease() (first bool) {
 	r := &l.release
-	r.lock = l
+	r.lock, r.inBackground = l, l.req.inBackground && !l.isReentered.Load()
 	l.mu.Lock()
 	l.unlocked = true
 	l.mu.Unlock()
@@ -83,7 +93,7 @@ func (l *Lock) endAndRelease() (first bool) {
 			l.sendRelease(&release{lock: l})
 		}
 	default:
-		if l.req.inBackground {
+		if r.inBackground {
 			l.session.c.releases.add(&r.done)
 		}
 		l.sendRelease(r)
@@ -136,7 +146,7 @@ func (d *driver) handleReleased(r *release, e clientcore.Finished) {
 	default:
 		r.fail(callError(e.Code, e.Body))
 	}
-	if r.lock.req.inBackground {
+	if r.inBackground {
 		d.c.log.post(func(log *slog.Logger) { log.WarnContext(d.s.ctx, "background release failed", "error", r.err) })
 	}
 }

@@ -73,8 +73,8 @@ func (c *Client) waitForReleases(ctx context.Context, mark uint64) bool {
 	return true
 }
 
-// awaitReleases is like waitForReleases for a request, which also ends when the client is closed.
-func (c *Client) awaitReleases(ctx context.Context, mark uint64) error {
+// followReleases is like waitForReleases for a request, which also ends when the client is closed.
+func (c *Client) followReleases(ctx context.Context, mark uint64) error {
 	if c.releases.blocker(mark) == nil {
 		return nil
 	}
@@ -92,10 +92,12 @@ func (c *Client) awaitReleases(ctx context.Context, mark uint64) error {
 
 var errReleasePending = wrapBoth(ErrUnavailable, errors.New("an earlier release is not confirmed"))
 
-// mayOvertake reports whether req may be sent before earlier releases are confirmed. Its grant must
-// not depend on whether they took effect first, and must leave nothing behind if it is not used.
+// mayOvertake reports whether req may be sent before earlier releases are confirmed. Neither its
+// grant nor its place in a queue may depend on whether they took effect first.
 func (req *acquireRequest) mayOvertake() bool {
-	return req.msg.Mode != ModeSlot && req.msg.LeaseTTL == 0 && !req.hasMinHold && req.reentersToken == 0
+	m := &req.msg
+	return m.Mode == ModeExclusive && m.Priority == 0 && (m.Wait == 0 || m.Wait == wire.Forever) &&
+		m.LeaseTTL == 0 && !req.hasMinHold && req.reentersToken == 0
 }
 
 // acquireInOrder is like Session.do for an acquire call, but saves the round trip of the pending
@@ -112,13 +114,13 @@ func (c *Client) acquireInOrder(ctx context.Context, call *pendingCall) *pending
 	if r.err != nil && !isRejection(r.err) {
 		return call
 	}
-	err := c.awaitReleases(ctx, mark)
+	err := c.followReleases(ctx, mark)
 	if r.lock != nil {
 		lossErr := r.lock.lossCause()
 		if err == nil && lossErr == nil {
 			return call
 		}
-		r.lock.unlock()
+		r.lock.discard()
 		if err == nil && !errors.Is(lossErr, ErrSessionExpired) {
 			err = lossErr
 		}
@@ -138,5 +140,5 @@ func (c *Client) acquireInOrder(ctx context.Context, call *pendingCall) *pending
 // whose release the request overtook.
 func isRejection(err error) bool {
 	e := asError(err)
-	return e.Known && e.Code != 0 && wire.Code(e.Code) != wire.TimedOut
+	return e.Known && e.Code != 0
 }

@@ -77,11 +77,16 @@ func TestCallsBehindAStuckRelease(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if err := inner.Unlock(ctx); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("Unlock of a re-entry returned %v, want a timeout", err)
+		for _, level := range []*client.Lock{outer, inner} {
+			if err := level.Unlock(ctx); !errors.Is(err, context.DeadlineExceeded) {
+				t.Errorf("Unlock of a re-entered lock returned %v, want a timeout", err)
+			}
 		}
 		if err := c.Close(ctx); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("Close returned %v, want a timeout", err)
+		}
+		if err := errOf(env.newClient("b").TryLock(t.Context(), "x")); !errors.Is(err, client.ErrNotAcquired) {
+			t.Errorf("TryLock returned %v, want ErrNotAcquired because Close must not overtake the release", err)
 		}
 	})
 }

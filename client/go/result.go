@@ -108,7 +108,7 @@ func (l *Lock) Forfeit(ctx context.Context) error {
 func (l *Lock) releaseOptions() locktypes.Options {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	o := locktypes.Options{Result: l.result, Lost: l.forfeited}
+	o := locktypes.Options{Result: l.result, Lost: l.forfeited, Unused: l.unused}
 	if span := l.span.Load(); span != nil {
 		o.HoldSpan = span.encoded
 	}
@@ -120,7 +120,7 @@ var succeededOptions = slices.Collect((&locktypes.Options{Result: Result{Outcome
 
 // optionList returns o in the form of the protocol.
 func optionList(o locktypes.Options) (list []wire.Option) {
-	if o.Result == (Result{Outcome: OutcomeSucceeded}) && !o.Lost && o.HoldSpan == nil {
+	if o.Result == (Result{Outcome: OutcomeSucceeded}) && !o.Lost && !o.Unused && o.HoldSpan == nil {
 		return succeededOptions
 	}
 	for option := range o.All {

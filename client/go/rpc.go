@@ -256,7 +256,7 @@ func (c *Client) invoke(ctx context.Context, req *rpc) (wire.Message, error) {
 	defer cancel()
 	err := context.Cause(ctx)
 	if err == nil && req.op != opRenew { // a delayed renewal could lose its lease
-		err = c.awaitReleases(ctx, c.releases.mark())
+		err = c.followReleases(ctx, c.releases.mark())
 	}
 	if err != nil {
 		return nil, (&Error{Known: true, Err: err}).withOp(req.op, req.name)

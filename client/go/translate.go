@@ -64,6 +64,49 @@ func wireWait(op clientcore.Op) time.Duration {
 	}
 }
 
+// fromWire converts an event or a keepalive response for the core. It returns nil if the core does
+// not need the message.
+func (d *driver) fromWire(sc *sessionConn, m wire.Message) clientcore.Message {
+	switch m := m.(type) {
+	case *wire.KeepAliveResponse:
+		return clientcore.KeepAliveResponse{
+			Ref:         m.Session,
+			Number:      m.Number,
+			Code:        keepAliveCodes[m.Result],
+			ClusterTime: m.Clock,
+			Cycle:       m.Cycle,
+			MayPostpone: m.MayPostpone,
+		}
+	case *wire.WaitOver:
+		if isLease := m.Outcome.Deadline != 0; isLease {
+			sc.markQueued(m)
+		}
+		code, body := translateOutcome(&m.Outcome, sc.link.endpoint)
+		return clientcore.Response{
+			Ref: m.Session, Seq: m.Seq, Code: code, Token: m.Outcome.Token, ClusterTime: m.Clock, Body: body,
+		}
+	case *wire.Revoked:
+		d.c.leases.handleRevoked(m)
+		return clientcore.Revoked{
+			Ref:         m.Session,
+			Token:       m.Token,
+			Pending:     m.Pending,
+			Grace:       m.Grace,
+			ClusterTime: m.Clock,
+			Body:        m,
+		}
+	case *wire.Nominated:
+		d.handleNominated(m)
+	case *wire.SuccessorReady:
+		d.handleSuccessorReady(m)
+	case *wire.SessionEnded:
+		return clientcore.Response{Ref: m.Session, Code: clientcore.SessionUnknown, ClusterTime: m.Clock}
+	case *wire.NoQuorum:
+		return clientcore.NoQuorum{}
+	}
+	return nil
+}
+
 // publicID returns the public ID of a session. The private ID is known only to the client and the
 // cluster.
 func publicID(ref clientcore.Ref) SessionID { return SessionID(ref.Public()) }

@@ -216,7 +216,7 @@ func (c *Client) Watch(ctx context.Context, name string, opts ...WatchOption) it
 // run watches until ctx is canceled, yield returns false, or the cluster rejects the watch
 // permanently.
 func (w *watcher) run(ctx context.Context) error {
-	if err := w.c.awaitReleases(ctx, w.c.releases.mark()); err != nil {
+	if err := w.c.followReleases(ctx, w.c.releases.mark()); err != nil {
 		return (&Error{Known: true, Err: err}).withOp(opWatch, w.request.Name)
 	}
 	excluded := make(map[uint64]error) // nodes that rejected the watch, with their errors

@@ -81,8 +81,10 @@ func (s *Session) closeAfterWork(ctx context.Context) error {
 	if err := s.awaitWork(ctx, running, hasDelay); err != nil {
 		return err
 	}
-	// A Close that overtook a release would discard its result. If ctx ends, the caller reports it.
-	s.c.waitForReleases(ctx, s.c.releases.mark())
+	// A Close that overtook a release would discard its result, and the lock-delay of a forfeit.
+	if !s.c.waitForReleases(ctx, s.c.releases.mark()) {
+		return wrapBoth(context.Cause(ctx), errReleasePending)
+	}
 	s.driver.step(closeSession)
 	return nil
 }

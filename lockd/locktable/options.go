@@ -82,7 +82,7 @@ func appliesTo(tag locktypes.OptionTag, cmd Command) bool {
 	case *Release:
 		return describesHold
 	case *ReleaseLease:
-		return describesHold && (tag != locktypes.TagLost || c.After == 0)
+		return describesHold && tag != locktypes.TagUnused && (tag != locktypes.TagLost || c.After == 0)
 	case *Close:
 		return tag == locktypes.TagLost
 	case *Expire:

@@ -36,7 +36,8 @@ func setRandomOptions(rng *rand.Rand, cmd locktable.Command) {
 			o = largestReport()
 			o.Result.Outcome, o.UnixMilli = locktypes.Outcome(1+rng.IntN(3)), rng.Uint64N(1<<41)
 		}
-		o.Lost = rng.IntN(6) == 0
+		kind := rng.IntN(6)
+		o.Lost, o.Unused = kind == 0, kind == 1
 	case *locktable.Close:
 		o.Lost = true
 	case *locktable.Expire:

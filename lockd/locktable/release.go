@@ -40,7 +40,10 @@ func (t *Table) release(cmd *Release) Reply {
 		return t.saveReply(c, cmd.Seq, Reply{Code: NotHeld})
 	}
 	reason, workEnd := releaseWorkEnd(cmd.Options)
-	if h.levels > 1 || reason != Released || !t.handOver(h, workEnd) {
+	switch {
+	case h.levels == 1 && reason == Released && cmd.options().Unused:
+		t.undoGrant(c, cmd.Name, h.token)
+	case h.levels > 1 || reason != Released || !t.handOver(h, workEnd):
 		t.releaseLevel(h, reason, workEnd)
 	}
 	return t.saveReply(c, cmd.Seq, Reply{Code: OK, Token: cmd.Token})
@@ -118,9 +121,9 @@ func (t *Table) nameMismatch(c *clientSession, name string, token uint64) bool {
 	return h != nil && h.token == token && !containsName(name, h.locks)
 }
 
-// undoGrant ends the hold that a canceled request created, but never a newer hold. If the hold is a
-// lease, its ID is not checked. The token is sufficient, because no other client has received the
-// grant.
+// undoGrant ends the hold of a canceled request or an unused grant, but never a newer hold. If the
+// hold is a lease, its ID is not checked. The token is sufficient, because no other client has
+// received the grant.
 func (t *Table) undoGrant(c *clientSession, name string, token uint64) {
 	l := t.findLock(name)
 	if l == nil {

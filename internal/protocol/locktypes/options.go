@@ -18,6 +18,7 @@ const (
 	TagMessage  OptionTag = 3
 	TagLost     OptionTag = 4
 	TagHoldSpan OptionTag = 5
+	TagUnused   OptionTag = 6
 )
 
 // Tags that only nodes add to a command.
@@ -56,6 +57,8 @@ type Options struct {
 	Lost bool
 	// HoldSpan is the trace context of the span that covers the hold. It applies to a release.
 	HoldSpan []byte
+	// Unused makes a Release undo its grant like a Cancel, because no work was done under it.
+	Unused bool
 
 	// Jobs has bit i set if the lock with index i in an Acquire is a monitored job.
 	Jobs uint64
@@ -70,9 +73,11 @@ var ErrUnknownOption = errors.New("unknown option")
 
 // All iterates over the options that are set, in the order of their tags.
 func (o *Options) All(yield func(Option) bool) {
-	var lost uint64
-	if o.Lost {
-		lost = 1
+	flag := func(isSet bool) uint64 {
+		if isSet {
+			return 1
+		}
+		return 0
 	}
 	emit := func(tag OptionTag, number uint64, data []byte) bool {
 		isSet := number != 0 || len(data) > 0 || (tag == TagExitCode && o.Result.HasExitCode)
@@ -81,8 +86,9 @@ func (o *Options) All(yield func(Option) bool) {
 	_ = emit(TagOutcome, uint64(o.Result.Outcome), nil) &&
 		emit(TagExitCode, uint64(o.Result.ExitCode), nil) &&
 		emit(TagMessage, 0, []byte(o.Result.Message)) &&
-		emit(TagLost, lost, nil) &&
+		emit(TagLost, flag(o.Lost), nil) &&
 		emit(TagHoldSpan, 0, o.HoldSpan) &&
+		emit(TagUnused, flag(o.Unused), nil) &&
 		emit(TagJobs, o.Jobs, nil) &&
 		emit(TagTime, o.UnixMilli, nil) &&
 		emit(TagLiveness, 0, o.Liveness)
@@ -115,6 +121,8 @@ func (o *Options) Set(option Option) error {
 			return fmt.Errorf("hold span: has %d bytes instead of %d", len(data), TraceContextLen)
 		}
 		o.HoldSpan = data
+	case TagUnused:
+		o.Unused = number != 0
 	case TagJobs:
 		o.Jobs = number
 	case TagTime:

@@ -43,7 +43,7 @@ type oracle struct {
 	delayedReleases []delayedRelease
 
 	queuedAt    map[requestID]moment
-	undoneToken uint64                   // Token of the last grant that a Cancel has undone.
+	undoneToken uint64                   // Token of the last grant that its client has undone.
 	lastResults map[string]client.Result // Result of the last run of each lock, if it is unambiguous.
 	jobs        map[string]jobState
 	isJob       map[string]bool // The lock must be exported as a job.

@@ -194,6 +194,12 @@ func (o *oracle) recordRequest(command locktable.Command, reply locktable.Reply)
 			o.undoneToken = reply.Token
 		}
 	case *locktable.Release:
+		if c.Options != nil && c.Options.Unused && g != nil {
+			o.undoneToken = g.token
+			if g.mustReport || len(g.allowed) > 0 {
+				o.w.fail("wrong report", g.names[0], "token %d of %v was used, but released as unused", g.token, g.names)
+			}
+		}
 		o.recordRelease(g, c.Options)
 	case *locktable.ReleaseLease:
 		// A retained hold has another lease ID, and its work has already ended.

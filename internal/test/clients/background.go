@@ -5,6 +5,7 @@ package clients
 import (
 	"sync"
 	"sync/atomic"
+	"time"
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/protocol/wire"
@@ -97,21 +98,33 @@ func requestsFollowBackgroundRelease(fx *fixture) {
 	release := d.releaseStuck(lock("a"))
 	again := d.send(nonBlocking(lock("a")))
 	unrelated := d.send(lock("b"))
-	slot := d.send(Request{Op: "lock", Names: []string{"slots"}, Slots: 2})
-	leased := d.send(lease("c", longTTL))
-	read := d.send(Request{Op: "holder", Name: "b"})
 	released := d.send(Request{Op: "release", TargetID: other.ID})
+	ids := []int{unrelated, released, d.send(Request{Op: "holder", Name: "b"})}
+	// The outcomes of these requests could depend on the order.
+	ordered := []Request{
+		{Op: "lock", Names: []string{"slots"}, Slots: 2},
+		{Op: "lock", Names: []string{"shared"}, Shared: true},
+		{Op: "lock", Names: []string{"priority"}, Priority: 1},
+		{Op: "lock", Names: []string{"timeout"}, WaitMillis: new(int(longTTL.Milliseconds()))},
+		{Op: "lease", Names: []string{"lease"}, TTLMillis: longTTL.Milliseconds()},
+		withMinHold(lock("minimum"), time.Hour),
+	}
+	for _, r := range ordered {
+		ids = append(ids, d.send(r))
+	}
 
 	d.call(Request{Op: "renew", TargetID: renewed.ID, TTLMillis: longTTL.Milliseconds()})
 	fx.awaitLock("b", 1, 0) // an exclusive request and a release are sent at once
 	fx.awaitLock("other", 0, 0)
-	release.wantWaiting(again, unrelated, slot, leased, read, released)
-	checkEqual(fx, "holds that overtook the release", fx.info("slots").Held+fx.info("c").Held, 0)
+	release.wantWaiting(append(ids, again)...)
+	for _, r := range ordered {
+		checkEqual(fx, "holders of "+r.Names[0]+" before the release", fx.info(r.Names[0]).Held, 0)
+	}
 	checkEqual(fx, "a read overtook the release", release.hasSeen(wire.TypeGet), false)
 
 	release.passes.Store(true)
 	checkEqual(fx, "previous outcome", d.wantSuccess(again).PreviousOutcome, "failed")
-	for _, id := range []int{unrelated, slot, leased, read, released} {
+	for _, id := range ids {
 		d.wantSuccess(id)
 	}
 }
@@ -120,13 +133,15 @@ func requestsFollowBackgroundRelease(fx *fixture) {
 func grantsBehindBackgroundRelease(fx *fixture) {
 	d := fx.connect(shortTTL)
 	canary := d.call(lock("canary"))
+	d.call(Request{Op: "release", TargetID: d.call(lock("canceled")).ID, Outcome: "failed"})
 	release := d.releaseStuck(lock("a"))
 	canceled, lost := d.send(lock("canceled")), d.send(lock("lost"))
 	fx.awaitLock("canceled", 1, 0)
 	fx.awaitLock("lost", 1, 0)
 	release.wantWaiting(canceled, lost)
 	d.cancel(canceled)
-	fx.awaitLock("canceled", 0, 0)
+	checkEqual(fx, "outcome before the unused grant",
+		fx.lockAsOther("canceled").PreviousResult().Outcome, client.OutcomeFailed)
 
 	withheld := fx.holder("lost").Token
 	d.proxy.reset(disconnect)
@@ -147,4 +162,18 @@ func closeWaitsForBackgroundRelease(fx *fixture) {
 	record := fx.record(token)
 	checkEqual(fx, "end reason", record.How, client.EndReleased)
 	checkEqual(fx, "outcome", record.Result.Outcome, client.OutcomeFailed)
+}
+
+// reenteredHoldIsReleasedInOrder checks that both releases block, because the last has the result.
+func reenteredHoldIsReleasedInOrder(fx *fixture) {
+	d := fx.connect(longTTL)
+	outer := d.call(inBackground(Request{Op: "lock", Names: []string{"a"}, Reentrant: true}))
+	inner := d.call(inBackground(Request{Op: "lock", Names: []string{"a"}, Reentrant: true, Parent: outer.ID}))
+	for _, level := range []Response{inner, outer} {
+		release := d.stickRelease(outer.Token)
+		id := d.send(Request{Op: "release", TargetID: level.ID})
+		release.wantWaiting(id)
+		release.passes.Store(true)
+		d.wantSuccess(id)
+	}
 }

@@ -2,7 +2,11 @@
 
 package clients
 
-import "github.com/lockd/lockd/internal/protocol/wire"
+import (
+	"sync/atomic"
+
+	"github.com/lockd/lockd/internal/protocol/wire"
+)
 
 func droppedResponses(fx *fixture) { loseLockResponses(fx, dropAll) }
 
@@ -99,4 +103,30 @@ func killedNodes(fx *fixture) {
 	checkEqual(fx, "sequence number of the waiting request", fx.info("a").Waiters[0].Seq, before.Seq)
 	d.release(hold)
 	checkEqual(fx, "the waiter's token", d.wantSuccess(waiter).Token, fx.holder("a").Token)
+}
+
+// lateRejection delivers the grant of a request, and then a rejection of the request's retry.
+func lateRejection(fx *fixture) {
+	d := fx.connect(longTTL)
+	d.call(lock("opens the session"))
+	var grant atomic.Pointer[wire.Reply]
+	d.proxy.setFilter(func(_ *proxyConn, m wire.Message) wire.Message {
+		reply, ok := m.(*wire.Reply)
+		switch {
+		case !ok:
+			return m
+		case grant.CompareAndSwap(nil, reply):
+			return nil
+		}
+		d.proxy.setFilter(passAll)
+		rejection := &wire.Failure{ID: reply.ID, Code: wire.StateFull, NoEffect: true}
+		return rawFrames{m, append(encode(grant.Load()), encode(rejection)...)}
+	})
+	resp := d.next(d.send(lock("a")), "")
+	d.release(d.call(lock("follows any cancellation")))
+	if resp.Error != "" { // the client has stopped waiting for the first attempt
+		fx.awaitLock("a", 0, 0)
+		return
+	}
+	checkEqual(fx, "token", fx.holder("a").Token, resp.Token)
 }

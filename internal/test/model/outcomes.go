@@ -34,6 +34,9 @@ func (m *Model) acceptsOptions(cmd locktable.Command) bool {
 	if m.version < locktable.VersionOptions || (o.Result.Outcome == 0 && o.Result != locktable.Result{}) {
 		return false
 	}
+	if _, isRelease := cmd.(*locktable.Release); o.Unused && !isRelease {
+		return false
+	}
 	switch c := cmd.(type) {
 	case *locktable.Acquire:
 		return !hasReport && !o.Lost && !hasLiveness

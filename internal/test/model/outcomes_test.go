@@ -23,6 +23,7 @@ func (h *history) maybeSetOptions(t *rapid.T, cmd locktable.Command) {
 			{},
 			{Lost: true},
 			{Jobs: 1},
+			{Unused: true},
 			{UnixMilli: 1},
 			{Liveness: []byte{1}},
 			{HoldSpan: make([]byte, locktypes.TraceContextLen)},
@@ -38,6 +39,8 @@ func (h *history) maybeSetOptions(t *rapid.T, cmd locktable.Command) {
 		o.Jobs = uint64(max(randomInt(t, "jobs", 40)-32, 0))
 	case *locktable.Release, *locktable.ReleaseLease:
 		o.Lost, o.UnixMilli = randomInt(t, "lost", 6) == 5, uint64(randomInt(t, "wall clock", 100))
+		_, isRelease := c.(*locktable.Release)
+		o.Unused = isRelease && randomInt(t, "unused", 8) == 7
 		o.Result.Outcome = locktypes.Outcome(randomInt(t, "outcome", 4))
 		if o.Result.Outcome != locktypes.NoOutcome && randomInt(t, "details", 3) > 0 {
 			o.Result.HasExitCode, o.Result.Message = true, "text"

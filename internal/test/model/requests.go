@@ -270,10 +270,14 @@ func (m *Model) release(cmd *locktable.Release) locktable.Reply {
 	if h == nil {
 		return m.storeReply(s, cmd.Seq, locktable.Reply{Code: locktable.NotHeld})
 	}
+	reason := unlessLost(locktable.Released, cmd.Options)
+	if h.reentryDepth == 1 && reason == locktable.Released && cmd.Options != nil && cmd.Options.Unused {
+		m.undoGrant(h)
+		return m.storeReply(s, cmd.Seq, locktable.Reply{Code: locktable.OK, Token: cmd.Token})
+	}
 	if h.reentryDepth == 1 {
 		h.report(cmd.Options)
 	}
-	reason := unlessLost(locktable.Released, cmd.Options)
 	if h.reentryDepth > 1 || reason != locktable.Released || !m.handOver(h) {
 		m.releaseLevel(h, reason)
 	}
@@ -287,6 +291,12 @@ func (m *Model) releaseLevel(h *hold, reason locktable.EndReason) {
 		return
 	}
 	m.releaseHold(h, reason)
+}
+
+// undoGrant releases a hold under which no work was done.
+func (m *Model) undoGrant(h *hold) {
+	h.minHoldEnd, h.isUndone = 0, m.version >= locktable.VersionOptions
+	m.releaseHold(h, locktable.Released)
 }
 
 func (m *Model) releaseHold(h *hold, reason locktable.EndReason) {
@@ -323,8 +333,7 @@ func (m *Model) cancel(cmd *locktable.Cancel) locktable.Reply {
 	case locktable.Granted:
 		m.cleanUp(cmd.Name)
 		if h := m.findHold(cmd.Name, reply.Token); h != nil && m.isValid(h) && (h.session == s || h.session == nil) {
-			h.minHoldEnd, h.isUndone = 0, m.version >= locktable.VersionOptions
-			m.releaseHold(h, locktable.Released)
+			m.undoGrant(h)
 		}
 	case locktable.Reentered:
 		if h := m.findSessionHold(s, cmd.Name, reply.Token); h != nil {
