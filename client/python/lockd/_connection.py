@@ -37,6 +37,7 @@ class Connection(asyncio.BufferedProtocol):
         self.node = 0  # the node's ID
         self.had_leader = False  # whether Welcome named a leader
         self.handshake_time = 0.0  # seconds from the start of the dial until Welcome
+        self.received_at = 0  # time at which data last arrived
         self.socket: Any = None
         self._owner, self._pack = owner, wire.new_packer()
         self._chunk, self._received = memoryview(bytearray(_READ_SIZE)), bytearray()
@@ -94,6 +95,7 @@ class Connection(asyncio.BufferedProtocol):
         return self._chunk
 
     def buffer_updated(self, nbytes: int) -> None:
+        self.received_at = wire.now()
         self._received += self._chunk[:nbytes]
         self._deliver()
 

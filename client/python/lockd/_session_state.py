@@ -300,7 +300,7 @@ class SessionState:
         if len({self._incarnation, conn.incarnation} - {wire.NO_ID}) > 1:  # a new node may not have one yet
             self.end("the cluster was restored or replaced")
         elif self.is_alive():
-            self._send_keepalive(conn)
+            self.send_keepalive(conn)
 
     def _on_keepalive_timer(self) -> None:
         if not self.is_alive():
@@ -309,7 +309,9 @@ class SessionState:
         if self.commands:
             self._schedule_keepalive_within(_WAITING_KEEPALIVE_INTERVAL)
         for conn in self.transport.connections:
-            self._send_keepalive(conn)
+            self.send_keepalive(conn)
+            if self.commands:  # a queued request has no response to watch
+                self.transport.probe.watch_keepalive(conn)
         if not self.transport.connections:
             self.transport.start_failover()
 
@@ -318,7 +320,7 @@ class SessionState:
             self._timer.cancel()
             self._timer = self._loop.call_later(seconds, self._on_keepalive_timer)
 
-    def _send_keepalive(self, conn: Connection) -> None:
+    def send_keepalive(self, conn: Connection) -> None:
         self._keepalive_number += 1
         self._pending_keepalives[self._keepalive_number] = wire.now()
         conn.send(wire.KEEPALIVE, [self.ref, self._keepalive_number, 0])
@@ -337,7 +339,7 @@ class SessionState:
             # Send a KeepAlive now, or the cluster would treat the closing of the other connection
             # as a client disconnect.
             self._schedule_keepalive_within(0)
-        self.transport.confirm(conn)
+        self.transport.confirm(conn, sent)
 
     # Messages.
 

@@ -15,6 +15,7 @@ from ._dialer import Dialer, backoff
 from ._log import log
 from ._messages import Failure, Outcome, Ref, Reply, Response, Revoked, decode, decode_reply
 from ._migration import Migration
+from ._probe import Probe
 from ._tasks import Tasks
 from ._timers import Timers
 from .errors import Broken, Error, Rejected, error_for_code
@@ -29,6 +30,9 @@ class Listener(Protocol):
 
     def handle_message(self, conn: Connection, kind: int, fields: Fields) -> None:
         """Handle a message from a node, other than a Reply."""
+
+    def send_keepalive(self, conn: Connection) -> None:
+        """Send a KeepAlive now."""
 
     def check_clock(self, cluster_time: int) -> None:
         """Handle the cluster time of a Reply, before its request completes."""
@@ -82,6 +86,7 @@ class Transport:
         # Maps each connection to its in-flight attempts: request ID -> (call, send time).
         self.connections: dict[Connection, dict[int, tuple[Call, int]]] = {}
         self.last_error = ""  # text of the most recent Failure message
+        self.probe = Probe(config, self)
         self._response_timeout, self._dialer = config.response_timeout, dialer
         self._calls: dict[Call, None] = {}  # used as an ordered set
         self._ids = itertools.count(1)
@@ -145,8 +150,24 @@ class Transport:
                 self._dialer.deprioritize(conn.address)
             self._connecting = self._tasks.start(self._connect())
 
-    def confirm(self, conn: Connection) -> None:
-        """Mark a connection as healthy and close all others."""
+    def is_on_leader(self, conn: Connection) -> bool:
+        """Return whether conn is the confirmed connection, and leads to a replaceable leader."""
+        ranking = self._dialer.ranking
+        is_confirmed = conn in self.connections and not self._unconfirmed_connections and not self._connecting
+        return is_confirmed and conn.node == ranking.leader and len(ranking.nodes) > 1
+
+    def oldest_attempt(self, conn: Connection) -> int | None:
+        """Return the send time of the oldest attempt whose response is due on conn, if any."""
+        return next((sent for call, sent in self.connections[conn].values() if not call.done), None)
+
+    def send_keepalive(self, conn: Connection) -> None:
+        """Send a KeepAlive if a session is open."""
+        if self.listener:
+            self.listener.send_keepalive(conn)
+
+    def confirm(self, conn: Connection, sent: int) -> None:
+        """Close all connections but conn, which has responded to a message with this send time."""
+        self.probe.record_latency(sent)
         self._unconfirmed_connections, self._next_failover = 0, 0
         self._stop_connecting()
         for other in [other for other in self.connections if other is not conn]:
@@ -221,6 +242,7 @@ class Transport:
         self.connections[conn][request_id] = call, now
         conn.send(call.kind, call.message(request_id))
         self._schedule_retry(call, conn, self._response_timeout)
+        self.probe.watch_requests(conn)
 
     def _schedule_retry(self, call: Call, conn: Connection, seconds: float | None, *, failover: bool = True) -> None:
         if conn in call.retries:
@@ -288,7 +310,7 @@ class Transport:
         # With an open session, only a KeepAlive response confirms a connection, because a lagging
         # node can forward commands even though it cannot renew the session.
         if not self.listener:
-            self.confirm(conn)
+            self.confirm(conn, sent)
         if isinstance(response, Reply) and response.outcome.code == wire.QUEUED:
             self._schedule_retry(call, conn, None)
             call.handle_queued(response.outcome)

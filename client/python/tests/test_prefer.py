@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import asyncio
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
 import lockd
-from lockd import _dialer, _migration
+from lockd import _dialer, _migration, wire
+from lockd._config import Config
 from lockd._messages import Node
 from lockd._prefer import Ranking
+from lockd._probe import Probe
 from tests.support import NODE, TIMEOUT, ClientTest, count_waiters, wait_until
 
 
@@ -80,6 +83,59 @@ class PreferTest(ClientTest):
 
     def test_invalid_preference(self) -> None:
         self.assertRaisesRegex(lockd.Invalid, "learners", lockd.Client, NODE, prefer="learner")
+
+
+class SilentLeaderTest(ClientTest):
+    """Only the probe can end these waits, because the response timeout is too long."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        for patch in (
+            mock.patch.object(Config, "response_timeout", 10 * TIMEOUT),
+            mock.patch.multiple(_dialer, _QUICK_HANDSHAKE=TIMEOUT, _PREFERRED_NODE_TIMEOUT=TIMEOUT),
+        ):
+            patch.start()
+            self.addCleanup(patch.stop)
+
+    def silence_leader(self) -> None:
+        wait_until(lambda: is_on_leader(self.client))
+        (conn,) = self.client._worker.engine.transport.connections
+        mock.patch.object(conn, "buffer_updated").start()
+
+    def test_request_continues_on_another_node(self) -> None:
+        self.client.lock(self.name).release()
+        self.silence_leader()
+        self.assertTrue(self.client.lock(self.name, wait=0).held)
+
+    def test_read_without_a_session_continues_on_another_node(self) -> None:
+        self.client.holders(self.name)
+        self.silence_leader()
+        self.assertEqual(self.client.holders(self.name), [])
+
+    def test_waiter_continues_on_another_node(self) -> None:
+        lock = self.other.lock(self.name)
+        waiter = ThreadPoolExecutor().submit(self.client.lock, self.name)
+        wait_until(lambda: count_waiters(self.name) == 1)
+        wait_until(lambda: not any(self.client._worker.engine.transport.connections.copy().values()))
+        self.silence_leader()
+        lock.release()
+        self.assertTrue(waiter.result(TIMEOUT).held)
+
+
+class ProbeTest(unittest.IsolatedAsyncioTestCase):
+    async def test_slow_leader_is_kept_until_it_ignores_a_keepalive(self) -> None:
+        conn, failed_over = mock.Mock(received_at=0), asyncio.Event()
+        transport = mock.Mock(oldest_attempt=lambda _: 0, start_failover=failed_over.set)
+        transport.is_on_leader = lambda _: not failed_over.is_set()
+
+        def respond_twice(_: object) -> None:
+            if transport.send_keepalive.call_count <= 2:
+                asyncio.get_running_loop().call_soon(setattr, conn, "received_at", wire.now())
+
+        transport.send_keepalive.side_effect = respond_twice
+        Probe(Config([NODE], wire.SECOND // 10, 0, None, TIMEOUT), transport).watch_requests(conn)
+        await asyncio.wait_for(failed_over.wait(), TIMEOUT)
+        self.assertEqual(transport.send_keepalive.call_count, 3)
 
 
 class RankingTest(unittest.TestCase):
