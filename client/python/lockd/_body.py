@@ -31,7 +31,7 @@ class Body:
         self._task: asyncio.Task[Any] | None = current_task()
         self._cancellations_at_entry = _count_cancellations(self._task)
         self._task.add_done_callback(self._warn)
-        _enclosing.set((*(body for body in _enclosing.get() if body._task), self))
+        _enclosing.set((*_running_bodies(), self))
 
     def cancel_if_ended(self) -> None:
         """Cancel the task once, if the hold has ended other than by the body's own release."""
@@ -46,7 +46,7 @@ class Body:
         task, self._task = self._task, None
         assert task
         task.remove_done_callback(self._warn)
-        _enclosing.set(tuple(body for body in _enclosing.get() if body._task))
+        _enclosing.set(tuple(_running_bodies()))
         if not self.canceled:
             return False
         _cancellations[task] -= 1
@@ -76,6 +76,10 @@ def callback_context() -> contextvars.Context:
     context.run(_enclosing.set, ())
     context.run(is_campaigning.set, False)
     return context
+
+
+def _running_bodies() -> list[Body]:
+    return [body for body in _enclosing.get() if body._task]
 
 
 def _count_cancellations(task: asyncio.Task[Any]) -> int:

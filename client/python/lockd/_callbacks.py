@@ -17,6 +17,7 @@ from .errors import wrong_type
 
 # The event loop references tasks only weakly.
 _tasks: set[asyncio.Future[object]] = set()
+_NOTHING_TO_PREPARE = contextlib.nullcontext(ready_at_once)
 
 
 class Foreign:
@@ -140,7 +141,7 @@ def prepare_in_current_loop(
     prepare: Callable[[], object] | None,
 ) -> contextlib.AbstractContextManager[NominationHandler]:
     """Yield a handler that calls prepare in a task. An exception in the block cancels the task."""
-    return contextlib.nullcontext(ready_at_once) if prepare is None else _prepare_in_task(prepare)
+    return _NOTHING_TO_PREPARE if prepare is None else _prepare_in_task(prepare)
 
 
 @contextlib.contextmanager

@@ -96,8 +96,10 @@ class Future(Generic[T]):
 
     def remove_done_callback(self, callback: Callable[[Future[T]], object]) -> None:
         if not self._outcome:  # a failing list.remove can replace KeyboardInterrupt with its error
-            with contextlib.suppress(ValueError):  # the callbacks have started
+            try:
                 self._callbacks.remove(callback)
+            except ValueError:  # the callbacks have started
+                pass
 
     def _complete(self, outcome: tuple[Any, BaseException | None]) -> None:
         if self._outcome.setdefault(None, outcome) is not outcome:
@@ -258,7 +260,7 @@ def calling_task() -> asyncio.Task[Any] | None:
     The thread's current task is not enough, because other greenlets run while a task waits.
     """
     task = asyncio.current_task() if in_event_loop() else None
-    if not task or not (root := getattr(task.get_coro(), "cr_frame", None)):
+    if not task or "greenlet" not in sys.modules or not (root := getattr(task.get_coro(), "cr_frame", None)):
         return task
     frame: FrameType | None = sys._getframe(1)
     while frame and frame is not root:
