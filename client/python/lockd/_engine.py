@@ -242,14 +242,13 @@ class Engine:
         """
         try:
             grant = await self.acquire_in_session(session, request)
-        except Rejected as error:
+        except Rejected:
             await _releases.wait_for_earlier()
-            if error.code == wire.TIMED_OUT:
-                raise
-            return None
+            return None  # the caller repeats the request
         try:
             await _releases.wait_for_earlier()
         except asyncio.CancelledError:
+            grant.report.unused = True
             self.discard(grant)
             raise
         session.require_alive()
@@ -269,6 +268,7 @@ class Engine:
             raise error_for_code(wire.ALREADY_HELD, f"{', '.join(request.names)}: already held")
         if request.min_hold:  # it can apply to the ancestor even if the request gets no response
             session.keep_min_hold(ancestor)
+        ancestor.background_release = False  # the releases of one hold must not overtake each other
         # The ancestor's hold can end while the request is in flight.
         with contextlib.suppress(NotAcquired, Deadlock):
             grant = await self.acquire_in_session(session, dataclasses.replace(request, owner=ancestor.owner, wait=0))

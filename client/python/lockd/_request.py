@@ -87,10 +87,11 @@ class Request:
     def may_overtake(self) -> bool:
         """Return whether the request may be sent before earlier releases are confirmed.
 
-        Its grant must not depend on their order, and must leave nothing behind if it is not used.
+        Neither its grant nor its position in a queue may depend on their order.
         """
         may_reenter = self.reentrant and any(set(grant.names) & set(self.names) for grant in self.ancestors)
-        return not (self.mode == wire.SLOT or self.lease_ttl or self.min_hold or may_reenter)
+        is_plain = self.mode == wire.EXCLUSIVE and self.wait in (0, wire.FOREVER) and not self.priority
+        return is_plain and not (self.lease_ttl or self.min_hold or may_reenter)
 
     def fields(self) -> Fields:
         """Return the wire fields, with the wait reduced by the time that has already elapsed."""

@@ -51,6 +51,7 @@ class Report:
     def __init__(self, explicit: Result | None = None) -> None:
         self.explicit = explicit  # set by the application
         self.hold_span: bytes | None = None  # trace context of the hold's span, if that is recorded
+        self.unused = False  # whether the application never received the grant
         self._inferred: dict[Outcome, Result] = {}  # the first result of a block with each outcome
         self._lost = False
 
@@ -80,6 +81,8 @@ class Report:
                 options.append(wire.option(wire.OPTION_MESSAGE, data=result.message.encode()))
         if self.hold_span:
             options.append(wire.option(wire.OPTION_HOLD_SPAN, data=self.hold_span))
+        if self.unused:
+            options.append(wire.option(wire.OPTION_UNUSED, 1))
         return options
 
 

@@ -160,6 +160,8 @@ class Driver:
             options["background_release"] = True
         if "parent" in request:
             options["parent"] = self.locks[request["parent"]]
+        elif request.get("reentrant"):
+            options["parent"] = None
         return cast(lockd.LockOptions, options)
 
     async def run_until_finished(self, request: Line, **event: object) -> None:
