@@ -180,6 +180,10 @@ export class Session implements Listener, CommandSession {
     if (this.check()) this.#sendKeepAlive(connection);
   }
 
+  sendProbe(connection: Connection): void {
+    if (this.#keepAlives.size === 0) this.#sendKeepAlive(connection);
+  }
+
   handleMessage(connection: Connection, { type, fields }: Message): void {
     if (type === Type.Reply) this.#checkClusterTime(fields.milliseconds(2));
     const position = CLUSTER_TIME_FIELD[type];
@@ -256,6 +260,7 @@ export class Session implements Listener, CommandSession {
   #sendKeepAlive(connection: Connection): void {
     this.#keepAlives.set(++this.#keepAliveSeq, this.#context.clock.now());
     connection.send(Type.KeepAlive, [this.ref, this.#keepAliveSeq, 0]);
+    this.#context.transport.expectResponse(connection);
   }
 
   #handleKeepAliveResponse(connection: Connection, response: Fields): void {
@@ -266,9 +271,9 @@ export class Session implements Listener, CommandSession {
     if (status !== RENEWED || sent === undefined) return;
     this.#confirmed = { sent, clusterTime: response.milliseconds(4) };
     for (const older of this.#keepAlives.keys()) if (older <= number) this.#keepAlives.delete(older);
-    const { transport } = this.#context;
+    const { clock, transport } = this.#context;
     const hadMultiple = transport.connections.length > 1;
-    transport.confirm(connection);
+    transport.confirm(connection, clock.now() - sent);
     // Send a keepalive now, or the cluster would treat the closing of the other connection as a
     // client disconnect.
     if (hadMultiple) this.#sendKeepAlive(connection);

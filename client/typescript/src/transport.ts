@@ -7,6 +7,7 @@ import { LockdError, wireError } from "./errors.js";
 import { IdMap } from "./id-map.js";
 import { MoveSchedule } from "./move-schedule.js";
 import type { Value } from "./msgpack.js";
+import { Probe } from "./probe.js";
 import { startTimer, stopTimer } from "./real-time.js";
 import { readEndReason } from "./views.js";
 import { Code, type Fields, type Message, NO_ID, Type } from "./wire.js";
@@ -49,6 +50,8 @@ export interface Response {
 export interface Listener {
   handleConnect(connection: Connection): void;
   handleMessage(connection: Connection, message: Message): void;
+  /** Sends a keepalive, unless one is already outstanding. */
+  sendProbe(connection: Connection): void;
 }
 
 interface Call {
@@ -67,6 +70,7 @@ interface Call {
 interface ConnectionState {
   connection: Connection;
   inFlight: IdMap<{ call: Call; sent: number; attempt: number }>;
+  probe: Probe;
   /** Set during a move. New requests wait for the next connection, until none is in flight here. */
   drained?: Deferred<void>;
 }
@@ -189,6 +193,22 @@ export class Transport {
   }
 
   /**
+   * Starts a failover from a leader that has responded before and is now silent. Any other node is
+   * probably slow because the leader has failed, so it gets the full response timeout.
+   */
+  #leaveSilentLeader({ node }: Connection): void {
+    const { ranking } = this.#dialer;
+    if (this.#calls.size === 0 || this.#unconfirmedConnections > 0 || node !== ranking.leader) return;
+    ranking.penalize(node);
+    void this.#dial();
+  }
+
+  /** Records that a keepalive was sent, which reveals a silent node to a queued request. */
+  expectResponse(connection: Connection): void {
+    if (this.#calls.size > 0) this.#states.get(connection)?.probe.expectResponse();
+  }
+
+  /**
    * Replaces the connection if a better node is reachable, and reports whether it did. The requests
    * in flight finish first, so that none is repeated.
    */
@@ -217,7 +237,8 @@ export class Transport {
   }
 
   /** Records that a connection reaches the leader, and closes all other connections. */
-  confirm(connection: Connection): void {
+  confirm(connection: Connection, latency: number): void {
+    this.#states.get(connection)?.probe.recordLatency(latency);
     this.#unconfirmedConnections = 0;
     this.#lastFailure = "";
     this.#stopDialing();
@@ -265,7 +286,11 @@ export class Transport {
   }
 
   async #serve(connection: Connection): Promise<void> {
-    const state: ConnectionState = { connection, inFlight: new IdMap() };
+    const probe = new Probe(this.#responseTimeout, {
+      sendProbe: () => this.listener?.sendProbe(connection),
+      failOver: () => this.#leaveSilentLeader(connection),
+    });
+    const state: ConnectionState = { connection, inFlight: new IdMap(), probe };
     this.#states.set(connection, state);
     this.#connectedAt = this.#clock.now();
     this.#unconfirmedConnections++;
@@ -277,6 +302,7 @@ export class Transport {
         const message = await connection.read();
         if (!this.#states.has(connection)) return;
         this.#receive(state, message);
+        probe.recordMessage(state.inFlight.size > 0);
         if (state.inFlight.size === 0) state.drained?.resolve();
       }
     } catch {
@@ -330,7 +356,7 @@ export class Transport {
     cancelRetry(state, call);
     // With an open session, only a keepalive response confirms a connection, because a lagging node
     // can forward responses even though it cannot renew the session.
-    if (!this.listener) this.confirm(state.connection);
+    if (!this.listener) this.confirm(state.connection, this.#clock.now() - sent);
     if (call.request.isQueued?.(fields)) return;
     call.result.resolve({
       revoked: call.revoked,
@@ -349,6 +375,7 @@ export class Transport {
     call.inDoubt++;
     state.inFlight.add(id, { call, sent, attempt });
     state.connection.send(type, [id, trace ?? null, ...fields()]);
+    state.probe.expectResponse();
     this.#retry(state, call, attempt + 1, this.#responseTimeout);
   }
 
@@ -370,6 +397,7 @@ export class Transport {
   #drop(connection: Connection): void {
     const state = this.#states.get(connection);
     if (state) for (const call of this.#calls.values()) cancelRetry(state, call);
+    state?.probe.stop();
     this.#states.delete(connection);
     connection.close();
   }
