@@ -58,11 +58,6 @@ export class Commands {
     return this.#waits.size;
   }
 
-  /** Whether a new command must wait for earlier ones before it is sent. */
-  get isWindowFull(): boolean {
-    return this.#window.isFull;
-  }
-
   /** Runs a command other than Acquire and returns its outcome. */
   async run(type: number, fields: Value[], trace?: Buffer): Promise<Fields> {
     const { abandoned } = this.#session;

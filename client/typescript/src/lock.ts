@@ -140,17 +140,19 @@ export class SessionLock extends BaseHold implements Lock, HoldListener {
     return earlier ? sent.finally(() => earlier) : sent;
   }
 
-  /** Resolves when the request has been written, so that it survives a call of process.exit. */
+  /**
+   * Resolves when the request has been written, so that it survives a call of process.exit. It does
+   * not wait for a connection or for room in the request window.
+   */
   #releaseInBackground(): Promise<void> {
-    const { config, releases, transport } = this.context;
-    const isDelayed = this.#session.commands.isWindowFull;
+    const { releases, transport } = this.context;
     const finished = this.#sendRelease(this.result).catch((error: unknown) => {
       // Closing the client ends the session before the response arrives.
       if (!hasCode(error, "closed"))
         warn("LOCKD_RELEASE_FAILED", `release ${this.name} in the background: ${messageOf(error)}`);
     });
     releases.add(finished);
-    return isDelayed ? sleep(config.responseTimeout, undefined, finished) : transport.flushed();
+    return transport.flushed();
   }
 
   async setValue(value: string | Uint8Array, options?: CallOptions, ...extra: never[]): Promise<void> {

@@ -4,7 +4,7 @@ import { deferred, onAbort, type Signal } from "./abort.js";
  * Half of the protocol's request window. The other half is reserved for canceling outstanding
  * commands.
  */
-const WINDOW = 512;
+export const WINDOW = 512;
 /** The maximum number of finished waits that one command reports to the cluster. */
 const MAX_SEEN = 64;
 
@@ -17,14 +17,14 @@ export class RequestWindow {
   readonly #seen: number[] = [];
   readonly #waiters = new Set<(seq: number) => void>();
 
-  get isFull(): boolean {
+  get #isFull(): boolean {
     return this.#last >= this.acked + WINDOW;
   }
 
   /** Is like `next`, but returns undefined instead of waiting. */
   tryNext(signal: Signal): number | undefined {
     signal.throwIfAborted();
-    return this.isFull ? undefined : ++this.#last;
+    return this.#isFull ? undefined : ++this.#last;
   }
 
   /**
@@ -56,7 +56,7 @@ export class RequestWindow {
     else if (seq > this.acked) this.#completed.add(seq);
     while (this.#completed.delete(this.acked + 1)) this.acked++;
     for (const wake of this.#waiters) {
-      if (this.isFull) break;
+      if (this.#isFull) break;
       this.#waiters.delete(wake);
       wake(++this.#last);
     }

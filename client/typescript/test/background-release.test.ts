@@ -9,6 +9,7 @@ import { deferred } from "../src/abort.js";
 import { Client } from "../src/client.js";
 import { Connection } from "../src/connection.js";
 import type { Value } from "../src/msgpack.js";
+import { WINDOW } from "../src/request-window.js";
 import { Type } from "../src/wire.js";
 
 const TTL = 600_000;
@@ -27,23 +28,36 @@ function delayReleases(t: TestContext): { sent: number[]; deliver(): void } {
   return { sent, deliver: delivered.resolve };
 }
 
-for (const [count, releases] of [
-  [2, "for (const lock of locks) await lock.release();"],
-  [600, "await Promise.all(locks.map((lock) => lock.release()));"], // more than the request window
-] as const) {
-  test(`${count} releases survive process.exit`, async (t) => {
+for (const releases of [
+  "for (const lock of locks) await lock.release();",
+  "await Promise.all(locks.map((lock) => lock.release()));",
+]) {
+  test(`releases survive process.exit: ${releases}`, async (t) => {
+    const names = Array.from({ length: WINDOW }, (_, i) => `${t.name}/${i}`);
     const program = `
       const { Client } = await import(${JSON.stringify(new URL("../src/client.js", import.meta.url))});
       const client = new Client({ ttl: ${TTL} });
-      const names = Array.from({ length: ${count} }, (_, i) => ${JSON.stringify(t.name)} + i);
+      const names = Array.from({ length: ${WINDOW} }, (_, i) => ${JSON.stringify(t.name)} + "/" + i);
       const locks = await Promise.all(names.map((name) => client.lock(name, { backgroundRelease: true })));
       ${releases}
       process.exit();`;
     await promisify(execFile)(process.execPath, ["--input-type=module", "--eval", program]);
     await using other = new Client({ ttl: TTL });
-    await assert.doesNotReject(other.lock([`${t.name}0`, `${t.name}${count - 1}`], { wait: "20s" }));
+    await assert.doesNotReject(Promise.all(names.map((name) => other.lock(name, { wait: "20s" }))));
   });
 }
+
+test("a release does not wait for a full request window, and is sent when there is room", async (t) => {
+  await using client = new Client({ ttl: TTL });
+  const names = Array.from({ length: WINDOW + 100 }, (_, i) => `${t.name}/${i}`);
+  const locks = await Promise.all(names.map((name) => client.lock(name, BACKGROUND)));
+  const { deliver } = delayReleases(t);
+  const released = Promise.all(locks.map((lock) => lock.release())).then(() => "released");
+  const first = await Promise.race([released, setImmediate("waiting")]);
+  deliver();
+  assert.equal(first, "released");
+  assert((await client.list(t.name).next()).done);
+});
 
 test("the end of a block does not wait for the release", async (t) => {
   await using client = new Client({ ttl: TTL });
