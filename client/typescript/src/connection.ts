@@ -1,12 +1,12 @@
 import net from "node:net";
 import { performance } from "node:perf_hooks";
 import tls from "node:tls";
-import { type Deferred, deferred, ignore, sleep } from "./abort.js";
+import { type Deferred, deferred, sleep } from "./abort.js";
 import { parseEndpoint } from "./config.js";
 import { LockdError, messageOf, wireError } from "./errors.js";
 import { Encoder, type Value } from "./msgpack.js";
 import { nextTick, startTimer, stopTimer } from "./real-time.js";
-import { appendFrame, type Fields, type Message, NO_ID, readMessages, Type } from "./wire.js";
+import { appendFrame, type Fields, type Message, MessageReader, NO_ID, Type } from "./wire.js";
 
 const CONNECT_TIMEOUT = 5000;
 /** The handshake can be slow on a node that is absorbing the clients of a failed node. */
@@ -14,6 +14,9 @@ const WELCOME_TIMEOUT = 30_000;
 
 /** How long `flushed` waits for a socket whose buffer is full. */
 const FLUSH_TIMEOUT = 100;
+
+/** All sockets read into this buffer, which bypasses their streams. Each read is copied at once. */
+const READ_BUFFER = Buffer.alloc(64 * 1024);
 
 /** A connection to a node. */
 export class Connection {
@@ -27,22 +30,27 @@ export class Connection {
   handshakeTime = 0;
   readonly #start = performance.now();
   readonly #socket: net.Socket;
-  readonly #messages: AsyncGenerator<Message, void>;
+  readonly #reader = new MessageReader(() => this.#socket.resume());
   /** The frames of the current tick, which share one system call. */
   #output: Encoder | undefined;
   #flushed: Deferred<void> | undefined;
 
   constructor(endpoint: string, secure: tls.ConnectionOptions | undefined, lookup?: net.LookupFunction) {
-    const address = { ...parseEndpoint(endpoint), ...(lookup && { lookup }) };
+    const onread: net.OnReadOpts = {
+      buffer: READ_BUFFER,
+      callback: (length) => this.#reader.push(Buffer.from(READ_BUFFER.subarray(0, length))),
+    };
+    const address = { ...parseEndpoint(endpoint), ...(lookup && { lookup }), onread };
     const servername = secure?.servername ?? (net.isIP(address.host) ? undefined : address.host);
     const socket = secure ? tls.connect({ ...secure, ...address, servername }) : net.connect(address);
     socket.setNoDelay();
     const timer = startTimer(() => socket.destroy(new Error("connect timed out")), CONNECT_TIMEOUT).unref();
     for (const event of ["connect", "close"]) socket.once(event, () => stopTimer(timer));
-    socket.on("error", ignore); // read() reports the error.
+    socket.on("error", (error) => this.#reader.end(error));
+    for (const event of ["end", "close"])
+      socket.once(event, () => this.#reader.end(new Error("the node closed the connection")));
     this.endpoint = endpoint;
     this.#socket = socket;
-    this.#messages = readMessages(socket);
   }
 
   /** Sends Hello and returns Welcome. */
@@ -100,10 +108,13 @@ export class Connection {
    */
   async read(timeout?: number): Promise<Message> {
     const timer = timeout ? startTimer(() => this.#socket.destroy(new Error("read timed out")), timeout) : undefined;
-    const { value } = await this.#messages.next().finally(() => stopTimer(timer));
-    if (!value) throw new Error("the node closed the connection");
-    if (value.type === Type.Goodbye) throw wireError(value.fields.number(0), value.fields.string(1));
-    return value;
+    try {
+      const message = await this.#reader.read();
+      if (message.type === Type.Goodbye) throw wireError(message.fields.number(0), message.fields.string(1));
+      return message;
+    } finally {
+      stopTimer(timer);
+    }
   }
 
   get closed(): boolean {

@@ -1,5 +1,6 @@
 // Frames, message types and codes, as client/messages.md defines them.
 
+import { type Deferred, deferred } from "./abort.js";
 import { decode, type Encoder, type Value } from "./msgpack.js";
 import { TimeSlice } from "./time-slice.js";
 
@@ -156,30 +157,68 @@ const BATCH_SIZE = 16 * 1024;
  */
 const CHUNK_COST = 1024;
 
-/** Splits a byte stream into messages. It reads from the stream only on demand. */
-export async function* readMessages(stream: AsyncIterable<Buffer>): AsyncGenerator<Message, void> {
-  let buffer: Buffer = Buffer.alloc(0);
-  let offset = 0;
-  let batch = 0; // The number of bytes that may still be read without a pause.
-  const slice = new TimeSlice();
-  for await (const chunk of stream) {
-    batch -= CHUNK_COST;
-    buffer = offset < buffer.length ? Buffer.concat([buffer.subarray(offset), chunk]) : chunk;
-    offset = 0;
-    while (buffer.length - offset >= 4) {
-      const length = buffer.readUInt32BE(offset);
-      if (length < 2 || length > MAX_FRAME)
-        throw new Error("invalid frame: the address is not a lockd client port, or it requires TLS");
-      const end = offset + 4 + length;
-      if (buffer.length < end) break;
-      batch -= length;
-      if (batch < 0) {
-        batch = BATCH_SIZE - length;
-        const pause = slice.check();
-        if (pause) await pause;
-      }
-      yield { type: buffer.readUInt8(offset + 4), fields: new Fields(decode(buffer, offset + 5, end)) };
-      offset = end;
+/** Splits a byte stream into messages. It costs less than the asynchronous iterator of a socket. */
+export class MessageReader {
+  readonly #resume: () => void;
+  readonly #slice = new TimeSlice();
+  #buffer: Buffer = Buffer.alloc(0);
+  #offset = 0;
+  /** The number of bytes that may still be read without a pause. */
+  #batch = 0;
+  /** Set while `read` waits for the stream. */
+  #arrival: Deferred<void> | undefined;
+  #error: Error | undefined;
+
+  /** `resume` is called whenever the reader needs more bytes. */
+  constructor(resume: () => void) {
+    this.#resume = resume;
+  }
+
+  /** Adds a chunk, and returns whether a `read` was waiting. If not, the stream should pause. */
+  push(chunk: Buffer): boolean {
+    const hasRest = this.#offset < this.#buffer.length;
+    this.#buffer = hasRest ? Buffer.concat([this.#buffer.subarray(this.#offset), chunk]) : chunk;
+    this.#offset = 0;
+    this.#batch -= CHUNK_COST;
+    this.#arrival?.resolve();
+    return this.#arrival !== undefined;
+  }
+
+  /** Makes `read` reject after the remaining messages. Only the first call has an effect. */
+  end(error: Error): void {
+    this.#error ??= error;
+    this.#arrival?.resolve();
+  }
+
+  /** Returns the next message. Calls must not overlap. */
+  async read(): Promise<Message> {
+    let length = this.#frameLength();
+    while (length === undefined) {
+      if (this.#error) throw this.#error;
+      this.#arrival = deferred();
+      this.#resume();
+      await this.#arrival.promise;
+      this.#arrival = undefined;
+      length = this.#frameLength();
     }
+    this.#batch -= length;
+    if (this.#batch < 0) {
+      this.#batch = BATCH_SIZE - length;
+      const pause = this.#slice.check();
+      if (pause) await pause;
+    }
+    const start = this.#offset + 4;
+    this.#offset = start + length;
+    return { type: this.#buffer.readUInt8(start), fields: new Fields(decode(this.#buffer, start + 1, this.#offset)) };
+  }
+
+  /** Returns the length of the next frame, or undefined if it has not arrived completely. */
+  #frameLength(): number | undefined {
+    const available = this.#buffer.length - this.#offset - 4;
+    if (available < 0) return undefined;
+    const length = this.#buffer.readUInt32BE(this.#offset);
+    if (length < 2 || length > MAX_FRAME)
+      throw new Error("invalid frame: the address is not a lockd client port, or it requires TLS");
+    return length <= available ? length : undefined;
   }
 }

@@ -3,12 +3,11 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { performance } from "node:perf_hooks";
-import { Readable } from "node:stream";
 import { test } from "node:test";
 import { resolveConfig } from "../src/config.js";
 import { parseRef } from "../src/lease.js";
 import { decode, Encoder, encode } from "../src/msgpack.js";
-import { appendFrame, FOREVER, readMessages } from "../src/wire.js";
+import { appendFrame, FOREVER, MessageReader } from "../src/wire.js";
 
 // The tests run in client/typescript.
 const examples = readFileSync("../messages.md", "utf8").matchAll(/^```\r?\n([\da-f]{8} +length.*?)^```/gms);
@@ -20,13 +19,35 @@ function frame(fields: Buffer[]): Buffer {
   return output.bytes();
 }
 
+/** Returns a reader that receives the next chunk whenever it needs one. */
+function readerOf(chunks: Buffer[]): MessageReader {
+  const remaining = chunks.values();
+  const reader = new MessageReader(() => {
+    const { value } = remaining.next();
+    if (value) reader.push(value);
+    else reader.end(new Error("end of the stream"));
+  });
+  return reader;
+}
+
+test("a reader without demand pauses its stream, and returns its messages before the error", async () => {
+  const reader = new MessageReader(() => {});
+  const first = reader.read();
+  assert(reader.push(frame([])));
+  await first;
+  assert(!reader.push(frame([Buffer.from("last")])));
+  reader.end(new Error("reset"));
+  reader.end(new Error("closed"));
+  assert.equal((await reader.read()).fields.bytes(0).toString(), "last");
+  await assert.rejects(reader.read(), /reset/);
+});
+
 test("example frames from the specification can be read one byte at a time", async () => {
   assert(frames.length > 30);
+  const reader = readerOf(Array.from(Buffer.concat(frames), (byte) => Buffer.of(byte)));
   const types: number[] = [];
-  for await (const { type } of readMessages(
-    Readable.from(Array.from(Buffer.concat(frames), (byte) => Buffer.of(byte))),
-  ))
-    types.push(type);
+  for (const _ of frames) types.push((await reader.read()).type);
+  await assert.rejects(reader.read(), /end of the stream/);
   assert.deepEqual(
     types,
     frames.map((frame) => frame[4]),
@@ -52,7 +73,7 @@ test("values round-trip at each width boundary", () => {
 test("malformed input is rejected", async () => {
   for (const hex of ["ddffffffff", "c6ffffffff", "0000", "c1", `${"91".repeat(9)}00`])
     assert.throws(() => decode(Buffer.from(hex, "hex")), /msgpack/);
-  await assert.rejects(readMessages(Readable.from(Buffer.from("HTTP/1.1 400"))).next(), /not a lockd client port/);
+  await assert.rejects(readerOf([Buffer.from("HTTP/1.1 400")]).read(), /not a lockd client port/);
 });
 
 test("settings are normalized and validated", () => {
@@ -93,10 +114,11 @@ test("timers run while buffered messages are read, but not within a small batch"
   async function timerRuns(chunks: Buffer[]): Promise<boolean> {
     let fired = false;
     setTimeout(() => (fired = true), 1);
-    async function* backlog() {
-      yield* chunks;
+    const reader = readerOf(chunks);
+    for (let i = 0; i < 100; i++) {
+      await reader.read();
+      now++; // each message takes a millisecond
     }
-    for await (const _ of readMessages(backlog())) now++; // each message takes a millisecond
     return fired;
   }
   assert(await timerRuns(repeat(10)));
