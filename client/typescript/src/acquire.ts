@@ -96,9 +96,10 @@ export class Acquisition {
   /** Sends an Acquire for a lock that is not a re-entry, and returns its outcome. */
   #sendNewLock(session: Session, owner: number, signal: Signal): Promise<Fields> {
     const releases = this.#earlierReleases;
-    // To overtake a release, the grant must not depend on the order, and must leave nothing behind.
-    if (releases && this.#params.mode !== "slot" && !this.#params.minHold)
-      return this.#overtake(session, { owner, withhold: releases }, signal);
+    const { mode, wait, priority, minHold } = this.#params;
+    // To overtake a release, neither the grant nor the queue position may depend on the order.
+    const mayOvertake = mode === "exclusive" && (wait === 0 || wait === Infinity) && !priority && !minHold;
+    if (releases && mayOvertake) return this.#overtake(session, { owner, withhold: releases }, signal);
     return this.#sendInOrder(session, { owner }, signal);
   }
 
@@ -109,8 +110,7 @@ export class Acquisition {
   async #overtake(session: Session, request: Request, signal: Signal): Promise<Fields> {
     try {
       const outcome = await this.#send(session, request, signal);
-      const code = outcome.number(0);
-      if (code === Code.Granted || code === Code.TimedOut) return outcome;
+      if (outcome.number(0) === Code.Granted) return outcome;
     } catch (error) {
       if (signal.aborted || session.signal.aborted) throw error;
     }
@@ -155,6 +155,7 @@ export class Acquisition {
       throw this.#alreadyHeldError();
     // The minimum hold time can apply to the ancestor even if the request gets no response.
     if (this.#params.minHold) session.lastMinHoldToken = Math.max(session.lastMinHoldToken, hold.token);
+    if (hold instanceof SessionLock) hold.markReentered();
     // The ancestor's hold can end while the request is in flight.
     try {
       const grant = await this.#acquireInOrder(session, { owner: owner.id, noWait: true }, signal);

@@ -43,7 +43,7 @@ export interface LockOptions<D extends Duration = number> extends CallOptions {
   /**
    * Makes the release return without waiting for the cluster. Later calls of this client are
    * ordered after it, but another client can find the lock held for one more round trip. A release
-   * that fails causes a warning. The release of a re-entry always waits.
+   * that fails causes a warning. Every release of a re-entered hold waits.
    */
   backgroundRelease?: boolean | undefined;
   /** Called once if the request has to wait, with the number of waiters ahead of it. */

@@ -110,6 +110,11 @@ export class SessionLock extends BaseHold implements Lock, HoldListener {
     return session === this.#session ? this.#owner : undefined;
   }
 
+  /** Makes the release block, because the releases of one hold must not overtake each other. */
+  markReentered(): void {
+    this.#inBackground = false;
+  }
+
   /** Runs a function in the span of the hold, and records its result. `signal` may abort it. */
   async run<T>(work: (lock: Lock) => T | Promise<T>, signal: AbortSignal | undefined): Promise<T> {
     try {

@@ -46,7 +46,6 @@ export const Code = {
   Granted: 2,
   Reentered: 3,
   Queued: 4,
-  TimedOut: 6,
   NotHeld: 8,
   Gone: 9,
   AlreadyHeld: 10,
