@@ -197,7 +197,7 @@ func (o *oracle) recordRequest(command locktable.Command, reply locktable.Reply)
 		if c.Options != nil && c.Options.Unused && g != nil {
 			o.undoneToken = g.token
 			if g.mustReport || len(g.allowed) > 0 {
-				o.w.fail("wrong report", g.names[0], "token %d of %v was used, but released as unused", g.token, g.names)
+				o.w.fail("wrong report", g.names[0], "used token %d of %v was released as unused", g.token, g.names)
 			}
 		}
 		o.recordRelease(g, c.Options)
