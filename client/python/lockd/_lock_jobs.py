@@ -96,22 +96,28 @@ class ReleaseJob(Job[None]):
         Job.__init__(self, worker, lambda engine: _release_in_order(engine, grant))
         self._grant = grant
 
+    def cancel(self) -> None:
+        self._complete(Closed(CLOSED_MESSAGE))
+
     def _start(self) -> None:
         engine = self.worker.engine
         if engine.releases.pending:
             super()._start()
             return
+        engine.calls.add(self)
         engine.timers.start(engine.config.timeout, self._time_out)
-        engine.start_release(self._grant, self._on_released)
+        engine.start_release(self._grant, self._complete)
 
     def _time_out(self) -> None:
         engine = self.worker.engine
-        self._future.set_exception(engine.timeout_error(engine.config.timeout))
+        self._complete(engine.timeout_error(engine.config.timeout))
 
-    def _on_released(self, error: Error | None) -> None:
-        self.worker.engine.timers.cancel(self._time_out)
+    def _complete(self, error: Error | None) -> None:
         if self._future.done():
             return
+        engine = self.worker.engine
+        engine.calls.remove(self)
+        engine.timers.cancel(self._time_out)
         if error and not isinstance(error, Lost):  # ending the session also releases the lock
             self._future.set_exception(error)
         else:

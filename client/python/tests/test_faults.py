@@ -260,6 +260,16 @@ class LockJobTest(ClientTest):
             self.assertRaises(lockd.Unavailable, lock.release)
         self.assertTrue(self.other.lock(self.name, wait=TIMEOUT).held)
 
+    def test_release_that_close_interrupts_does_not_succeed(self) -> None:
+        lock = self.client.lock(self.name)
+        with mock.patch.object(Connection, "send") as send:
+            release = ThreadPoolExecutor().submit(lock.release)
+            wait_until(lambda: any(call.args[0] == wire.RELEASE for call in send.call_args_list))
+            with mock.patch.dict(vars(self.client._config), timeout=0.05):
+                self.client.close()
+        self.assertTrue(self.other.check_token(self.name, lock.token))
+        self.assertIsInstance(release.exception(TIMEOUT), lockd.Closed)
+
     def test_requests_wait_for_a_full_window(self) -> None:
         async def run() -> None:
             async with lockd.AsyncClient(timeout=TIMEOUT) as client:
