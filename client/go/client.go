@@ -140,14 +140,14 @@ func (c *Client) waitForTasks(ctx context.Context) error {
 
 var errBlocked = errors.New("a callback, logger, exporter, dial function or file read has not returned")
 
-// waitForCleanups waits until the background releases of abandoned leases have finished.
+// waitForCleanups waits until the releases of abandoned leases have finished.
 func (c *Client) waitForCleanups(ctx context.Context) error {
 	c.mu.Lock()
 	pending := slices.Collect(maps.Keys(c.cleanups))
 	c.mu.Unlock()
-	// Limit the wait, because a background release keeps retrying for the TTL of its lease, which
+	// Limit the wait, because a cleanup keeps retrying for the TTL of its lease, which
 	// can be 30 days.
-	ctx, cancel := context.WithTimeout(ctx, backgroundReleaseTimeout)
+	ctx, cancel := context.WithTimeout(ctx, cleanupTimeout)
 	defer cancel()
 	for _, done := range pending {
 		select {

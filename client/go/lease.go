@@ -552,7 +552,7 @@ func (l *Lease) ReleaseAfter(ctx context.Context, d time.Duration) error {
 	m, err := l.c.giveUpLease(asCleanup(ctx), l.ref, req)
 	if err != nil {
 		if ctx.Err() != nil {
-			l.c.startCleanup(backgroundReleaseTimeout,
+			l.c.startCleanup(cleanupTimeout,
 				func(ctx context.Context) { l.c.sendRelease(ctx, l.ref, d, options...) })
 		}
 		return err

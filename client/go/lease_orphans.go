@@ -146,9 +146,8 @@ func (u *unclaimedLeases) close(release func(LeaseRef, wire.Ref, time.Duration))
 	u.byID, u.closed = nil, true
 }
 
-// backgroundReleaseTimeout limits the retries of a background release if the lease's TTL is
-// unknown.
-const backgroundReleaseTimeout = time.Minute
+// cleanupTimeout limits the retries of a cleanup if the lease's TTL is unknown.
+const cleanupTimeout = time.Minute
 
 // releaseAbandoned releases an abandoned lease, retrying for up to ttl. A zero token means that
 // the lease was requested in the given lost session and must be looked up first.

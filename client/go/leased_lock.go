@@ -170,7 +170,7 @@ func (ll *leasedLock) endCause() error {
 // have ended locally.
 func (ll *leasedLock) unlock(r *release) {
 	started := ll.lease.c.spawn(func(ctx context.Context) {
-		ctx, cancel := context.WithTimeout(asCleanup(ctx), backgroundReleaseTimeout)
+		ctx, cancel := context.WithTimeout(asCleanup(ctx), cleanupTimeout)
 		defer cancel()
 		<-ll.stopped
 		r.finish(ll.releaseAfterMinHold(ctx))
