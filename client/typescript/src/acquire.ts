@@ -193,11 +193,17 @@ export class Acquisition {
       if (mustBeHeld && !hold.held && hasCode(hold.signal.reason, "lost", "broken")) throw hold.signal.reason;
       return hold;
     } catch (error) {
-      void context.background(granted.then((hold) => hold.release().finally(this.#endMinHold), ignore));
+      void context.background(granted.then((hold) => this.#discard(hold), ignore));
       this.#failed?.abort(error);
       this.#span?.failed(error);
       throw error;
     }
+  }
+
+  /** Releases a hold that the caller has not received. */
+  #discard(hold: Hold): Promise<void> {
+    if (hold instanceof SessionLock) hold.markUnused();
+    return hold.release().finally(this.#endMinHold);
   }
 
   async #acquireInOrder(session: Session, request: Request, signal: Signal): Promise<Grant> {

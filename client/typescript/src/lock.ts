@@ -12,7 +12,7 @@ import {
   releaseSignal,
 } from "./hold.js";
 import type { Value } from "./msgpack.js";
-import { releaseOptionList } from "./option-list.js";
+import { releaseOptionList, UNUSED } from "./option-list.js";
 import { checkOptions } from "./options.js";
 import { callLater } from "./real-time.js";
 import { type Result, type ResultOptions, resultInOptions, resultOfError } from "./result.js";
@@ -75,6 +75,7 @@ export class SessionLock extends BaseHold implements Lock, HoldListener {
   #revocation: Revocation | undefined;
   /** Whether the release returns without waiting for the cluster, unless the hold is lost first. */
   #inBackground: boolean;
+  #isUnused = false;
   #released: Promise<void> | undefined;
   /** Callbacks that wake the pending `handOver` calls. */
   #onSuccessorReady: Set<() => void> | undefined;
@@ -113,6 +114,11 @@ export class SessionLock extends BaseHold implements Lock, HoldListener {
   /** Makes the release block, because the releases of one hold must not overtake each other. */
   markReentered(): void {
     this.#inBackground = false;
+  }
+
+  /** Makes the release undo the grant, because the application never received it. */
+  markUnused(): void {
+    this.#isUnused = true;
   }
 
   /** Runs a function in the span of the hold, and records its result. `signal` may abort it. */
@@ -237,9 +243,10 @@ export class SessionLock extends BaseHold implements Lock, HoldListener {
   }
 
   async #sendRelease(result: Result | undefined): Promise<void> {
-    using _ = result || this.#inBackground ? this.#session.reports.track() : undefined;
+    using _ = this.#isUnused || result || this.#inBackground ? this.#session.reports.track() : undefined;
     try {
-      checkOutcome(await this.#command(Type.Release, [releaseOptionList(result, this.#span?.trace)]), this.name);
+      const options = this.#isUnused ? UNUSED : releaseOptionList(result, this.#span?.trace);
+      checkOutcome(await this.#command(Type.Release, [options]), this.name);
     } catch (error) {
       // A caller that waits needs no error if the lock ends with its session.
       if (this.#session.check() || this.#inBackground) throw error;

@@ -3,10 +3,13 @@
 import type { Value } from "./msgpack.js";
 import { OUTCOMES, type Result } from "./result.js";
 
-const Tag = { Outcome: 1, ExitCode: 2, Message: 3, Lost: 4, HoldSpan: 5 } as const;
+const Tag = { Outcome: 1, ExitCode: 2, Message: 3, Lost: 4, HoldSpan: 5, Unused: 6 } as const;
 
 /** The options of a Close that ends the session as expired. */
 export const LOST: readonly Value[] = [option(Tag.Lost, 1)];
+
+/** The options of a Release that undoes a grant, so that the previous hold stays visible. */
+export const UNUSED: readonly Value[] = [option(Tag.Unused, 1)];
 
 /** Returns the options of a release. `holdSpan` is a trace context. */
 export function releaseOptionList(result: Result | undefined, holdSpan?: Buffer): Value[] {

@@ -13,6 +13,7 @@ import type { Lock } from "../src/lock.js";
 import type { Value } from "../src/msgpack.js";
 import type { Result } from "../src/result.js";
 import { currentLock, runOnce } from "../src/run-once.js";
+import { type HoldListener, Session } from "../src/session.js";
 import { readGrant } from "../src/views.js";
 import { Code, Fields, Type } from "../src/wire.js";
 
@@ -208,3 +209,20 @@ test("in the grant of an old node, only a lost hold counts as interrupted", () =
     ["expired", "broken", "forgotten"].map((how) => [how, INTERRUPTED]),
   );
 });
+
+for (const options of [{}, { backgroundRelease: true }, { atLeast: "1m" }]) {
+  test(`a grant that races with an abort keeps the previous result: ${JSON.stringify(options)}`, async (t) => {
+    await using client = new Client({ ttl: TTL });
+    const first = await client.lock(t.name);
+    await first.release({ outcome: "failed", exitCode: 3 });
+    const stop = new AbortController();
+    const { addHold } = Session.prototype;
+    t.mock.method(Session.prototype, "addHold", function (this: Session, hold: HoldListener) {
+      addHold.call(this, hold);
+      stop.abort();
+    });
+    await assert.rejects(client.lock(t.name, { ...options, signal: stop.signal }), { name: "AbortError" });
+    const next = await client.lock(t.name);
+    assert.deepEqual([next.previous.token, next.previousResult], [first.token, { outcome: "failed", exitCode: 3 }]);
+  });
+}
