@@ -11,7 +11,6 @@ import { RunningWork } from "./running-work.js";
 import { Session } from "./session.js";
 import { Telemetry } from "./telemetry.js";
 import { type Response, Transport } from "./transport.js";
-import { Type } from "./wire.js";
 
 /** How long `close` waits for running work, in milliseconds. The caller may be that work. */
 const WORK_TIMEOUT = 1000;
@@ -104,13 +103,15 @@ export class Context {
     return scope;
   }
 
-  /** Sends a request that does not require a session. */
-  async request(type: number, fields: Value[], signal?: Signal): Promise<Response> {
+  /**
+   * Sends a request that does not require a session. It follows the pending background releases,
+   * unless `atOnce` is set because a delay could lose a lease.
+   */
+  async request(type: number, fields: Value[], signal?: Signal, options?: { atOnce: boolean }): Promise<Response> {
     using scope = this.scope(signal);
     const request = { type, trace: this.telemetry.currentTrace(), fields: () => fields };
     const send = () => this.transport.request(request, scope);
-    // A delayed renewal could lose its lease.
-    return await (type === Type.RenewLease ? send() : this.releases.after(scope, send));
+    return await (options?.atOnce ? send() : this.releases.after(scope, send));
   }
 
   /** Registers work that `close` waits for, even if the original caller has stopped waiting. */

@@ -30,7 +30,7 @@ export async function lookUpLease(
   signal: Signal | undefined,
 ): Promise<(Grant & { names: Names }) | undefined> {
   const query = (type: number, fields: Value[]) =>
-    context.request(type, fields, signal).catch((error: unknown) => {
+    context.request(type, fields, signal, { atOnce: true }).catch((error: unknown) => {
       if (!hasCode(error, "forbidden")) throw error;
       return undefined;
     });

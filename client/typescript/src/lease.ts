@@ -199,7 +199,7 @@ async function sendRenewal(
   const [name, id, token] = ref;
   const request = [...ref, nanoseconds(ttl)];
   using renewal = context.leases.startRenewal(token);
-  const response = await context.request(Type.RenewLease, request, signal);
+  const response = await context.request(Type.RenewLease, request, signal, { atOnce: true });
   const broken = response.revoked && readBreak(response.revoked);
   if (response.fields.struct(3).number(0) === Code.Gone)
     context.leases.end(token, new LockLostError(`the lease of ${name} has ended`, broken && { cause: broken }));

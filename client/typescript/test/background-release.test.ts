@@ -109,6 +109,21 @@ test("every later call waits for the release, and can be aborted meanwhile", asy
   assert.deepEqual(sent.toSorted(), [Type.Close, Type.ReleaseLease]);
 });
 
+test("a renewal by reference does not wait for the release", async (t) => {
+  await using client = new Client({ ttl: TTL });
+  await using other = new Client({ ttl: TTL });
+  const lease = await other.lease(`${t.name}/lease`, { ttl: TTL });
+  const lock = await client.lock(t.name, BACKGROUND);
+  const { sent, deliver } = delayReleases(t);
+  await lock.release();
+  const renewed = client.renewLease(lease.ref, { ttl: TTL });
+  await setImmediate();
+  const early = [...sent];
+  deliver();
+  assert.equal((await renewed).token, lease.token);
+  assert.deepEqual(early, [Type.RenewLease, Type.Get]);
+});
+
 test("a call does not wait for a later release", async (t) => {
   await using client = new Client({ ttl: TTL });
   const first = await client.lock(t.name, BACKGROUND);
