@@ -78,10 +78,7 @@ export class Telemetry {
 
   startWait(names: readonly string[], mode: Mode): WaitSpan | undefined {
     const api = this.#api;
-    if (!api) return undefined;
-    return isolated(() =>
-      isInUse(api) ? new RecordedWait({ api, metrics: () => this.#metrics(api) }, names, mode) : undefined,
-    );
+    return api && isolated(() => new RecordedWait({ api, metrics: () => this.#metrics(api) }, names, mode));
   }
 
   /**
@@ -108,7 +105,7 @@ class RecordedWait implements WaitSpan {
   readonly #recorder: Recorder;
   readonly #startTime = performance.now();
   readonly #attributes: otel.Attributes;
-  readonly #span: otel.Span;
+  readonly #span: otel.Span | undefined;
   #session: TracedSession | undefined;
   #blockers: Blocker[] = [];
   /** The holders at the start of the wait. They replace the blockers if the node lists none. */
@@ -120,6 +117,7 @@ class RecordedWait implements WaitSpan {
     this.#recorder = recorder;
     this.#attributes = { "lockd.lock.name": names[0], "lockd.lock.mode": mode };
     if (names.length > 1) this.#attributes["lockd.lock.names"] = [...names];
+    if (!isTraced(api)) return;
     const options = { kind: api.SpanKind.CLIENT, attributes: { ...this.#attributes } };
     this.#span = api.trace.getTracer(SCOPE).startSpan("lockd.lock.wait", options);
     this.trace = encodeTrace(api, this.#span);
@@ -127,7 +125,7 @@ class RecordedWait implements WaitSpan {
 
   queued(ahead: number, readHolders: () => Promise<Blocker[]>): void {
     const record = async (): Promise<void> => {
-      if (!this.#span.isRecording()) return;
+      if (!this.#span?.isRecording()) return;
       this.#span.setAttribute("lockd.queue.ahead", ahead);
       this.#holders = await readHolders();
     };
@@ -152,11 +150,13 @@ class RecordedWait implements WaitSpan {
   }
 
   startHold(token: number, session: TracedSession): HoldSpan | undefined {
-    const { trace, context } = this.#recorder.api;
+    const { api } = this.#recorder;
+    const { trace, context } = api;
     return isolated(() => {
+      if (!isTraced(api)) return new RecordedHold(this.#recorder, undefined);
       const caller = trace.getActiveSpan()?.spanContext();
       const hasCaller = caller && trace.isSpanContextValid(caller);
-      const parent = hasCaller ? context.active() : trace.setSpan(context.active(), this.#span);
+      const parent = hasCaller || !this.#span ? context.active() : trace.setSpan(context.active(), this.#span);
       const span = trace.getTracer(SCOPE).startSpan("lockd.lock.hold", { attributes: this.#attributes }, parent);
       if (span.isRecording()) span.setAttributes(grantAttributes(token, session));
       return new RecordedHold(this.#recorder, span);
@@ -170,12 +170,12 @@ class RecordedWait implements WaitSpan {
     isolated(() => {
       const attributes = { "lockd.outcome": outcome };
       this.#recorder.metrics().wait.record((performance.now() - this.#startTime) / 1000, attributes);
-      if (span.isRecording()) {
+      if (span?.isRecording()) {
         describe(span);
         span.setAttributes(attributes);
         for (const blocker of this.#blockers.length > 0 ? this.#blockers : this.#holders) linkBlocker(span, blocker);
       }
-      span.end();
+      span?.end();
     });
   }
 }
@@ -184,19 +184,19 @@ class RecordedHold implements HoldSpan {
   readonly trace: Buffer | undefined;
   readonly #recorder: Recorder;
   readonly #startTime = performance.now();
-  readonly #span: otel.Span;
+  readonly #span: otel.Span | undefined;
   /** Set between `stop` and `end`. */
   #stopped: { time: number; reason: LockdError; pendingBreak: LockdError | undefined } | undefined;
 
-  constructor(recorder: Recorder, span: otel.Span) {
+  constructor(recorder: Recorder, span: otel.Span | undefined) {
     this.#recorder = recorder;
     this.#span = span;
-    this.trace = span.isRecording() ? encodeTrace(recorder.api, span) : undefined;
+    this.trace = span?.isRecording() ? encodeTrace(recorder.api, span) : undefined;
   }
 
   run<T>(work: () => T): T {
     const { trace, context } = this.#recorder.api;
-    return context.with(trace.setSpan(context.active(), this.#span), work);
+    return this.#span ? context.with(trace.setSpan(context.active(), this.#span), work) : work();
   }
 
   stop(reason: LockdError, pendingBreak: LockdError | undefined): void {
@@ -214,22 +214,21 @@ class RecordedHold implements HoldSpan {
       const { hold, lost } = this.#recorder.metrics();
       hold.record((time - this.#startTime) / 1000);
       if (hasCode(reason, "lost")) lost.add(1);
-      if (outcome) this.#span.setAttribute("lockd.outcome", outcome);
-      if (message) this.#span.setStatus({ code: this.#recorder.api.SpanStatusCode.ERROR, message });
-      this.#span.end(time);
+      if (outcome) this.#span?.setAttribute("lockd.outcome", outcome);
+      if (message) this.#span?.setStatus({ code: this.#recorder.api.SpanStatusCode.ERROR, message });
+      this.#span?.end(time);
     });
   }
 }
 
 /**
- * Reports whether there is a provider, or a trace context to propagate. Many applications have the
- * API only because another package depends on it.
+ * Reports whether there is a tracer provider, or a trace context to propagate. Many applications
+ * have the API only because another package depends on it.
  */
-function isInUse(api: typeof otel): boolean {
+function isTraced(api: typeof otel): boolean {
   const tracers = api.trace.getTracerProvider();
   if (!(tracers instanceof api.ProxyTracerProvider) || tracers.getDelegateTracer(SCOPE)) return true;
-  if (api.trace.getActiveSpan()) return true;
-  return api.metrics.getMeterProvider().getMeter(SCOPE) !== api.createNoopMeter();
+  return api.trace.getActiveSpan() !== undefined;
 }
 
 function grantAttributes(token: number, session: TracedSession | undefined): otel.Attributes {

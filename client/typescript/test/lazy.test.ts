@@ -2,6 +2,8 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { createNoopMeter, type Meter, metrics, trace } from "@opentelemetry/api";
+import { BasicTracerProvider } from "@opentelemetry/sdk-trace-base";
 import { Client } from "../src/client.js";
 
 const TTL = 600_000;
@@ -30,4 +32,29 @@ test("signals that are first read after the end of a hold have aborted", async (
   assert.deepEqual(codes, ["released", undefined, "broken", "broken", "closed"]);
   assert.equal(released.signal.reason.message, `${released.name} was released`);
   await assert.rejects(released.setValue("late"), (error) => error === released.signal.reason);
+});
+
+test("telemetry that is set up during a wait or hold records the rest of it", async (t) => {
+  await using client = new Client({ ttl: TTL });
+  const first = await client.lock(t.name);
+  const waiting = client.withLock(t.name, () => {});
+  const recorded: string[] = [];
+  const meter: Meter = Object.create(createNoopMeter());
+  meter.createHistogram = (name) => ({ record: () => recorded.push(name) });
+  metrics.setGlobalMeterProvider({ getMeter: () => meter });
+  const provider = new BasicTracerProvider();
+  const startSpan = t.mock.method(provider.getTracer("lockd"), "startSpan");
+  trace.setGlobalTracerProvider(provider);
+  t.after(() => {
+    metrics.disable();
+    trace.disable();
+  });
+  await first.release();
+  await waiting;
+  const [hold, wait] = ["lockd.client.lock.hold.duration", "lockd.client.lock.wait.duration"];
+  assert.deepEqual(recorded.toSorted(), [hold, hold, wait]);
+  assert.deepEqual(
+    startSpan.mock.calls.map((call) => call.arguments[0]),
+    ["lockd.lock.hold"],
+  );
 });
