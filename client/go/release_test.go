@@ -57,6 +57,13 @@ func TestCallsBehindAStuckRelease(t *testing.T) {
 		l := mustLock(t, c, "x", opts...)
 		proxy.dropReleases()
 		must(t, l.Unlock(t.Context()))
+		ctx, cancel := context.WithCancel(t.Context())
+		go func() { _, _ = c.Lock(ctx, "x", client.OnQueued(func(client.QueueInfo) {})) }()
+		time.Sleep(time.Second)
+		if info := mustGet[client.LockInfo](t)(env.newClient("reader").Get(ctx, "x")); info.Waiting > 0 {
+			t.Error("a request with OnQueued is queued behind the client's own released hold")
+		}
+		cancel()
 		for name, call := range map[string]func(context.Context) error{
 			"TryLock":  func(ctx context.Context) error { return errOf(c.TryLock(ctx, "x")) },
 			"AtLeast":  func(ctx context.Context) error { return errOf(c.Lock(ctx, "y", client.AtLeast(time.Hour))) },
@@ -75,7 +82,7 @@ func TestCallsBehindAStuckRelease(t *testing.T) {
 			}
 			cancel()
 		}
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		ctx, cancel = context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		for _, level := range []*client.Lock{outer, inner} {
 			if err := level.Unlock(ctx); !errors.Is(err, context.DeadlineExceeded) {

@@ -248,7 +248,6 @@ class Engine:
         try:
             await _releases.wait_for_earlier()
         except asyncio.CancelledError:
-            grant.report.unused = True
             self.discard(grant)
             raise
         session.require_alive()
@@ -320,6 +319,8 @@ class Engine:
 
     def discard(self, grant: Grant) -> None:
         """Release a grant whose caller is no longer waiting for it, and end its minimum hold."""
+        # A re-entered hold has been used, and a lease has no such option.
+        grant.report.unused = grant.outcome.code == wire.GRANTED and grant.lease == wire.NO_ID
 
         async def release() -> None:
             await self.send_release(grant)

@@ -98,7 +98,8 @@ export class Acquisition {
     const releases = this.#earlierReleases;
     const { mode, wait, priority, minHold } = this.#params;
     // To overtake a release, neither the grant nor the queue position may depend on the order.
-    const mayOvertake = mode === "exclusive" && (wait === 0 || wait === Infinity) && !priority && !minHold;
+    const isPlain = mode === "exclusive" && (wait === 0 || wait === Infinity) && !priority && !minHold;
+    const mayOvertake = isPlain && !this.#options.onQueued;
     if (releases && mayOvertake) return this.#overtake(session, { owner, withhold: releases }, signal);
     return this.#sendInOrder(session, { owner }, signal);
   }

@@ -8,7 +8,7 @@ import { type AddressInfo, createServer } from "node:net";
 import os from "node:os";
 import { type TestContext, test } from "node:test";
 import { inspect } from "node:util";
-import { createNoopMeter, type Meter, metrics } from "@opentelemetry/api";
+import { createNoopMeter } from "@opentelemetry/api";
 import { Client, type Hold, LockLostError, type LockOptions, type SessionState } from "lockd";
 import { deferred } from "../src/abort.js";
 
@@ -239,9 +239,7 @@ test("the error for an unreachable node includes its address", async () => {
 
 test("metrics count waits, holds and losses", async (t) => {
   const recorded: string[] = [];
-  const meter: Meter = Object.create(createNoopMeter());
-  metrics.setGlobalMeterProvider({ getMeter: () => meter });
-  t.after(() => metrics.disable());
+  const meter = createNoopMeter();
   t.mock.method(meter, "createHistogram", (name: string) => ({ record: () => recorded.push(name) }));
   t.mock.method(meter, "createCounter", (name: string) => ({ add: () => recorded.push(name) }));
   await using client = connect();

@@ -123,7 +123,7 @@ function options(r: Request, signal: AbortSignal): LockOptions {
   const parent = r.parent ? find(locks, r.parent) : undefined;
   const prepare = r.prepare ? () => runUntilFinished(r.id, { event: "nominated" }) : undefined;
   const [wait, atLeast] = [r.wait_ms, r.at_least_ms];
-  const onQueued = () => enter("callbacks", "onQueued");
+  const onQueued = connection.block === "callbacks" ? () => enter("callbacks", "onQueued") : undefined;
   return { shared, slots, count, priority, value, reentrant, parent, prepare, onQueued, wait, atLeast, signal };
 }
 
