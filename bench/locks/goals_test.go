@@ -143,7 +143,7 @@ func TestOnlySelectsGoalsByTrialOrReference(t *testing.T) {
 	}
 	r := report{Rounds: 1, Measurements: series("pairs1", lockd, "rate1", 1), onlyGoals: p.onlyGoals}
 	if got := r.outcomes(); len(got) != 1 || got[0].reference != machineLimit.name {
-		t.Errorf("got outcomes %v, want only that of the machine limit", got)
+		t.Errorf("got outcomes %v, want only the machine limit's outcome", got)
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 // A release tracks the release of a Lock until its result is known.
 type release struct {
 	lock         *Lock
-	inBackground bool // nobody waits for the result
+	inBackground bool // Unlock does not wait for the result
 	done         completion
 	err          error // set before done is complete
 }

@@ -36,7 +36,7 @@ class Job(TypedDict):
 
 
 def measure(job: Job) -> Iterator[None]:
-    """Yield once per pair, and print the stats of the warmup and then those of the window."""
+    """Yield once per pair, and print the stats after the warmup and after the window."""
     for duration in job["Warmup"], job["Window"]:
         latencies: list[int] = []
         cpu_before = time.process_time_ns()  # includes all threads

@@ -17,7 +17,7 @@ _MAX_DOUBLINGS = 5
 
 
 class Migration:
-    """Searches for a node that ranks above that of a transport's connection.
+    """Searches for a node that ranks above the node to which a transport is connected.
 
     It polls, because a client is not notified when a node becomes reachable.
     """

@@ -23,7 +23,7 @@ export class Connection {
   readonly endpoint: string;
   /** The cluster incarnation, which changes on a restore. It is set by the handshake. */
   incarnation: Buffer = NO_ID;
-  /** The ID of the node, and that of its leader or 0. They are set by the handshake. */
+  /** The node's ID, and its leader's ID or 0. They are set by the handshake. */
   node = 0;
   leader = 0;
   /** The time from the start of connecting until Welcome, in milliseconds. */
