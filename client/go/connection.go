@@ -63,11 +63,16 @@ func (d *driver) openConn(connID clientcore.ConnID) {
 	d.c.spawn(func(context.Context) { d.maintainConn(ctx, sc) })
 }
 
-func (d *driver) closeConn(connID clientcore.ConnID) {
-	if sc := d.conns[connID]; sc != nil {
-		sc.cancel()
-		d.conns[connID] = nil
+func (d *driver) closeConn(e clientcore.HangUp) {
+	sc := d.conns[e.Conn]
+	if sc == nil {
+		return
 	}
+	if e.Unresponsive && sc.link != nil {
+		d.c.dir.recordResult(sc.link.endpoint, errTimeout)
+	}
+	sc.cancel()
+	d.conns[e.Conn] = nil
 }
 
 // maintainConn connects sc and reconnects it until ctx is canceled. Only this goroutine and the

@@ -246,7 +246,7 @@ func (d *driver) applyEffect(now time.Duration, e clientcore.Effect) {
 	case clientcore.Dial:
 		d.openConn(e.Conn)
 	case clientcore.HangUp:
-		d.closeConn(e.Conn)
+		d.closeConn(e)
 	case clientcore.Opened:
 		d.handleOpened(e.Ref)
 	case clientcore.Jeopardy:

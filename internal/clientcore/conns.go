@@ -95,13 +95,15 @@ func (c *Core) dial(id ConnID) {
 }
 
 // hangUp closes a connection, if it was requested, and moves its calls to the remaining connection.
-func (c *Core) hangUp(id ConnID) {
-	if !c.conns.byID[id].requested {
+func (c *Core) hangUp(id ConnID) { c.closeConn(HangUp{Conn: id}) }
+
+func (c *Core) closeConn(e HangUp) {
+	if !c.conns.byID[e.Conn].requested {
 		return
 	}
-	c.conns.byID[id] = connState{}
-	c.emit(HangUp{Conn: id})
-	c.calls.failOver(c, id)
+	c.conns.byID[e.Conn] = connState{}
+	c.emit(e)
+	c.calls.failOver(c, e.Conn)
 }
 
 // makePrimary makes id the primary connection and closes the other connection.
@@ -113,14 +115,13 @@ func (c *Core) makePrimary(id ConnID) {
 	c.hangUp(1 - id)
 }
 
-// rotateConns reconnects the primary connection and swaps the roles of the two connections. It is
-// called after a whole validity period without a confirmation, because both nodes may be
-// partitioned from the cluster. Because the roles are swapped, the next call to rotateConns
-// reconnects the other connection.
+// rotateConns moves the primary connection to a third node, because both nodes may be partitioned
+// from the cluster. It also swaps the roles of the two connections, so that the next call moves the
+// other one.
 func (c *Core) rotateConns() {
 	if id := c.conns.primary; c.conns.byID[id].up && c.conns.byID[1-id].up {
 		c.conns.primary, c.conns.primarySuspect = 1-id, false
-		c.hangUp(id)
+		c.closeConn(HangUp{Conn: id, Unresponsive: true})
 		c.dial(id)
 	}
 }
@@ -174,11 +175,17 @@ func (c *Core) Disconnected(now time.Duration, id ConnID) {
 // sendKeepAlives sends a keepalive on each connection. If the primary connection is unhealthy, it
 // also dials a second node. It does not dial while no connection is up, because the driver is
 // already trying all nodes.
+//
+// It tries a third node only in jeopardy. Until then, a cluster that is electing a leader is more
+// likely than two failed nodes, and reconnecting would add to its load.
 func (c *Core) sendKeepAlives() {
 	c.scheduleKeepAlive()
 	c.postponed.urgentSent = c.isUrgent()
 	// The idle timeout decays gradually, because a slow cluster tends to stay slow for a while.
 	c.idleTimeout = max(c.idleTimeout*7/8, c.minIdleTimeout())
+	if c.inJeopardy && c.isOverdue(0, c.keepAliveInterval()/2) && c.isOverdue(1, c.keepAliveInterval()/2) {
+		c.rotateConns()
+	}
 	if c.conns.anyUp() && c.primaryUnhealthy() {
 		c.dial(1 - c.conns.primary)
 	}
@@ -194,7 +201,13 @@ func (c *Core) sendKeepAlives() {
 func (c *Core) primaryUnhealthy() bool {
 	p := &c.conns.byID[c.conns.primary]
 	return !p.up || p.noQuorum && c.now >= p.noQuorumAt+c.retryInterval() || c.conns.primarySuspect ||
-		p.oldestKeepAlive != 0 && c.now-p.oldestSentAt >= c.keepAliveInterval()
+		c.isOverdue(c.conns.primary, c.keepAliveInterval())
+}
+
+// isOverdue reports whether a keepalive on a connection has been unconfirmed for at least d.
+func (c *Core) isOverdue(id ConnID, d time.Duration) bool {
+	conn := &c.conns.byID[id]
+	return conn.oldestKeepAlive != 0 && c.now-conn.oldestSentAt >= d
 }
 
 func (c *Core) sendKeepAlive(id ConnID) {

@@ -38,7 +38,11 @@ type (
 	Dial struct{ Conn ConnID }
 
 	// HangUp closes a connection and stops dialing. The driver does not call Disconnected for it.
-	HangUp struct{ Conn ConnID }
+	HangUp struct {
+		Conn ConnID
+		// Unresponsive tells the driver to try this connection's node last when it dials again.
+		Unresponsive bool
+	}
 
 	// Opened reports that a new session is open.
 	Opened struct{ Ref Ref }

@@ -317,6 +317,9 @@ func (s *script) formatEffect(e clientcore.Effect) string {
 	case clientcore.Dial:
 		return fmt.Sprint("dial ", e.Conn)
 	case clientcore.HangUp:
+		if e.Unresponsive {
+			return fmt.Sprint("hang up ", e.Conn, ", unresponsive")
+		}
 		return fmt.Sprint("hang up ", e.Conn)
 	case clientcore.Opened:
 		s.refs = append(s.refs, e.Ref)

@@ -81,6 +81,28 @@ func unresponsiveConnection(fx *fixture) {
 	checkEqual(fx, "the session's other lock is held", d.held(unrelatedHold), true)
 }
 
+// twoIsolatedNodes drops the keepalives that go to the first two nodes that the client uses, as if
+// both were partitioned from a larger cluster. The client must reach the third node in time.
+func twoIsolatedNodes(fx *fixture) {
+	d := fx.connect(3 * shortTTL)
+	hold := d.call(lock("a"))
+	var first, second atomic.Int64 // node indexes plus one
+	var confirmed atomic.Bool
+	d.proxy.setFilter(func(c *proxyConn, m wire.Message) wire.Message {
+		node := int64(c.node) + 1
+		isolate := func(slot *atomic.Int64) bool { return slot.CompareAndSwap(0, node) || slot.Load() == node }
+		switch {
+		case m.Type() == wire.TypeKeepAlive && (isolate(&first) || isolate(&second)):
+			return nil
+		case m.Type() == wire.TypeKeepAliveResponse && second.Load() != 0:
+			confirmed.Store(true)
+		}
+		return m
+	})
+	fx.await("a confirmation from the third node", confirmed.Load)
+	checkEqual(fx, "held", d.held(hold), true)
+}
+
 // killedNodes crashes each node in turn, including the leader and the client's node. It checks that
 // a hold, a queue position and a watch all survive.
 func killedNodes(fx *fixture) {

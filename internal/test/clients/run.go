@@ -29,6 +29,7 @@ var scenarios = []scenario{
 	{"stopped process", 1, stoppedProcess},
 	{"dropped responses", 1, droppedResponses},
 	{"unresponsive connection", 3, unresponsiveConnection},
+	{"two isolated nodes", 3, twoIsolatedNodes},
 	{"killed nodes", 3, killedNodes},
 	{"lease expires", 1, leaseExpires},
 	{"background release of a re-entered hold", 1, reenteredHoldIsReleasedInOrder},

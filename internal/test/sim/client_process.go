@@ -25,6 +25,7 @@ type clientProcess struct {
 	core        *clientcore.Core
 	slotEnabled [2]bool
 	conns       [2]*conn
+	avoided     *endpoint // the node that was given up as unresponsive, until the next connect
 
 	workers []*worker
 	calls   map[clientcore.CallID]*worker
@@ -193,7 +194,7 @@ func (p *clientProcess) onDisconnect(c *conn) {
 }
 
 // dial connects one of the client's two connection slots to a random node, retrying until it
-// succeeds. The two slots never connect to the same node.
+// succeeds.
 func (p *clientProcess) dial(slot clientcore.ConnID) {
 	env, boot := p.env, p.boot
 	env.runAfter(env.randomDuration(time.Millisecond, 50*time.Millisecond), func() {
@@ -201,7 +202,7 @@ func (p *clientProcess) dial(slot clientcore.ConnID) {
 			return
 		}
 		n := env.endpoints[env.rand.IntN(len(env.endpoints))]
-		if other := p.conns[1-slot]; !n.isAccepting() || other != nil && other.server == n {
+		if !p.mayDial(slot, n) {
 			p.dial(slot)
 			return
 		}
@@ -213,13 +214,24 @@ func (p *clientProcess) dial(slot clientcore.ConnID) {
 			c := &conn{env: env, process: p, slot: slot, server: n}
 			n.accept(c)
 			env.tracef("client %d connects slot %d to %v", p.id, slot, n)
-			p.conns[slot] = c
+			p.conns[slot], p.avoided = c, nil
 			if slot == 1 {
 				env.countEvent("second connection")
 			}
 			p.core.Connected(now, slot)
 		})
 	})
+}
+
+// mayDial reports whether slot may connect to n. The two slots never connect to the same node, and
+// the avoided node is the last resort.
+func (p *clientProcess) mayDial(slot clientcore.ConnID, n *endpoint) bool {
+	isFree := func(e *endpoint) bool {
+		other := p.conns[1-slot]
+		return e.isAccepting() && (other == nil || other.server != e)
+	}
+	isBetter := func(e *endpoint) bool { return e != n && isFree(e) }
+	return isFree(n) && (n != p.avoided || !slices.ContainsFunc(p.env.endpoints, isBetter))
 }
 
 // processOutput executes the effects that the client core has produced, checks the validity of the
@@ -267,6 +279,9 @@ func (p *clientProcess) handleEffect(e clientcore.Effect) {
 		if c := p.conns[e.Conn]; c != nil {
 			p.conns[e.Conn] = nil
 			c.sever()
+			if e.Unresponsive {
+				p.avoided = c.server
+			}
 		}
 	case clientcore.Opened:
 		env.tracef("client %d opened session %x@%d", p.id, e.Ref.ID[8:], e.Ref.Index)
