@@ -156,20 +156,21 @@ func (m *Model) grantFreedLocks() {
 }
 
 // grantWaiters scans the queue of l and grants the lock to each eligible waiter. During an embargo,
-// when the cluster must not grant locks, it defers the grants.
+// when the cluster must not grant locks, it defers the grants. A waiter that has ended but is still
+// counted also causes that, which determines the order of the deferred locks.
 func (m *Model) grantWaiters(l *lock) {
 	// Copy l.firstBlocked, because rejecting a waiter changes it.
 	o, firstBlocked := m.holderOccupancy(l), l.firstBlocked
 	for i := 0; i < len(l.queue) && !o.admitsNone(l.limit); {
 		w := l.queue[i]
-		if m.isWaiting(w) && o.admits(w.req, l.limit) && (m.version < 2 || !w.before(firstBlocked)) {
+		if m.isWaiterCounted(w) && o.admits(w.req, l.limit) && (m.version < 2 || !w.before(firstBlocked)) {
 			if m.clock < m.embargoEnd {
 				if !slices.Contains(m.deferredLocks, l) {
 					m.deferredLocks, l.firstBlocked = append(m.deferredLocks, l), w.queuePos
 				}
 				return
 			}
-			if m.otherLocksCanGrant(w, l) {
+			if m.isWaiting(w) && m.otherLocksCanGrant(w, l) {
 				if m.isDuplicateLease(w.req.Names, w.req.LeaseID) {
 					m.failWaiter(w, locktable.AlreadyHeld) // removes w from the queue
 					continue
