@@ -189,7 +189,7 @@ class Dialer:
                             return conn
                 self._handle_rejections(errors)
                 if _clock.monotonic() >= warn_at:
-                    self._unreachable_warning.log(self.last_error or f"no response from {', '.join(self.addresses())}")
+                    self._unreachable_warning.log("; ".join(_describe(a, errors.get(a)) for a in self.addresses()))
                 delay = min(backoff(next(rounds)), self._config.response_timeout)
                 if conn := await _wait_for_attempt(attempts, delay):
                     return conn
@@ -220,7 +220,7 @@ class Dialer:
         except (*CONNECTION_ERRORS, Rejected, asyncio.TimeoutError) as error:
             errors[address] = error
         self.deprioritize(address)
-        self.last_error = f"{address}: {str(errors[address]) or type(errors[address]).__name__}"
+        self.last_error = _describe(address, errors[address])
         # A node reports a bad certificate with a TLS alert, which a connection reset can overtake.
         if problem := self._config.security.certificate_problem():
             self.last_error = f"{problem} ({self.last_error})"
@@ -253,6 +253,10 @@ class Dialer:
             raise
         conn.handshake_time = _clock.monotonic() - start
         return conn
+
+
+def _describe(address: str, error: Exception | None) -> str:
+    return f"{address}: {(str(error) or type(error).__name__) if error else 'no response'}"
 
 
 async def _wait_for_attempt(attempts: dict[str, asyncio.Task[Connection | None]], timeout: float) -> Connection | None:

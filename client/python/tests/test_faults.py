@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import gc
 import queue
+import socket
 import subprocess
 import sys
 import threading
@@ -121,6 +122,20 @@ class FaultsTest(ClientTest):
             now.return_value += 2 * wire.SECOND
             with self.assertRaisesRegex(lockd.Unavailable, "no response from"):
                 Job(self.client._worker, time_out).result()
+
+    def test_outage_warning_names_each_address(self) -> None:
+        with socket.socket() as first, socket.socket() as second:  # they refuse connections
+            for sock in first, second:
+                sock.bind(("127.0.0.1", 0))
+            addresses = [f"127.0.0.1:{sock.getsockname()[1]}" for sock in (first, second)]
+            with (
+                mock.patch("lockd._dialer._WARNING_DELAY", 0),
+                self.assertLogs("lockd", "WARNING") as logs,
+                lockd.Client(addresses, timeout=0.1) as client,
+            ):
+                wait_until(lambda: self.assertRaises(lockd.Unavailable, client.holders, self.name) or logs.output)
+        for address in addresses:
+            self.assertIn(f"{address}: ", logs.output[0])
 
     def test_watch_resumes_reading_after_a_backlog(self) -> None:
         values = [bytes([number]) * 50_000 for number in range(12)]
