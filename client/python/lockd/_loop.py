@@ -97,8 +97,8 @@ class Loop(asyncio.SelectorEventLoop):
     _scheduled: list[asyncio.TimerHandle]
     _stopping: bool
 
-    def __init__(self) -> None:
-        self.timers = Timers()
+    def __init__(self, timers: Timers) -> None:
+        self.timers = timers
         self._inbox: collections.deque[tuple[Callable[[], object], contextvars.Context]] = collections.deque()
         new_poll = _green.original("select", "poll")
         self._poller = _PollSelector(new_poll()) if new_poll else None

@@ -32,7 +32,7 @@ from ._messages import (
 from ._orphans import release_orphans, retained_lease
 from ._request import Request
 from ._revocations import Revocations
-from ._tasks import NO_LIMIT, Tasks, TimeLimit
+from ._tasks import NO_LIMIT, Pending, Tasks, TimeLimit
 from ._threads import Future
 from ._transport import Call, Transport
 from ._window import RequestWindow
@@ -53,17 +53,6 @@ _EVENTS: dict[int, type[_Event]] = {
 _WAITING_KEEPALIVE_INTERVAL = 0.5
 _ENDED_MESSAGE = "the cluster ended the session"
 _MIN_HOLD_UNSUPPORTED = "at_least requires cluster version 5 (upgrade all nodes to 0.3.0 or later)"
-
-
-class _Result:
-    """Passes the result of a command to a task, which may have been canceled."""
-
-    def __init__(self) -> None:
-        self.future: asyncio.Future[Reply | Error] = asyncio.get_running_loop().create_future()
-
-    def set(self, response: Reply | Error) -> None:
-        if not self.future.done():
-            self.future.set_result(response)
 
 
 class SessionState:
@@ -173,7 +162,8 @@ class SessionState:
         Run this as a background task, so that cancellation cannot abandon a sequence number.
         The caller must ensure that the fields are sendable.
         """
-        seq, result = await self.window.next_seq(cancel_target), _Result()
+        seq = await self.window.next_seq(cancel_target)
+        result: Pending[Reply] = Pending()
         try:
             return await self._run(Command(self, seq, kind, fields.copy, result.set), result)
         finally:
@@ -187,7 +177,8 @@ class SessionState:
         On any error the request is canceled, which also releases the lock if it was granted.
         on_outcome is called when the request is queued, and with its final outcome.
         """
-        seq, result = await self.window.next_seq(), _Result()
+        seq = await self.window.next_seq()
+        result: Pending[Reply] = Pending()
         command = Acquire(self, seq, request, result.set)
         command.on_queued = on_outcome
         try:
@@ -257,19 +248,17 @@ class SessionState:
         self.grants.add(grant)
         return grant
 
-    async def _run(self, command: Command, result: _Result) -> Reply:
+    async def _run(self, command: Command, result: Pending[Reply]) -> Reply:
         """Send a command whose on_done function sets result, and wait for its Reply."""
         self.require_alive()
         command.start()
         try:
-            response = await result.future
+            reply = await result.get()
         except asyncio.CancelledError:
             command.finish(Closed())
             raise
-        if isinstance(response, Error):
-            raise response
         self.require_alive()
-        return response
+        return reply
 
     async def _cancel(self, seq: int, request: Request) -> int:
         """Cancel an Acquire and return the outcome code."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable, Coroutine, Iterator
-from typing import Any, Protocol, TypeVar, cast
+from typing import Any, Generic, Protocol, TypeVar, cast
 
 from ._grant import Grant
 from ._loop import Loop, call_when_done
@@ -70,6 +70,23 @@ def report_bug(task: asyncio.Task[Any]) -> None:
     if not task.cancelled():
         with contextlib.suppress(Error):
             task.result()
+
+
+class Pending(Generic[T]):
+    """Passes a result or an Error from a callback to a task, which may have been canceled."""
+
+    def __init__(self) -> None:
+        self._future: asyncio.Future[T | Error] = asyncio.get_running_loop().create_future()
+
+    def set(self, result: T | Error) -> None:
+        if not self._future.done():
+            self._future.set_result(result)
+
+    async def get(self) -> T:
+        result = await self._future
+        if isinstance(result, Error):
+            raise result
+        return result
 
 
 class YieldOnError:

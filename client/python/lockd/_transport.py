@@ -16,7 +16,7 @@ from ._log import log
 from ._messages import Failure, Outcome, Ref, Reply, Response, Revoked, decode, decode_reply
 from ._migration import Migration
 from ._probe import Probe
-from ._tasks import Tasks
+from ._tasks import Pending, Tasks
 from ._timers import Timers
 from .errors import Broken, Error, Rejected, error_for_code
 from .wire import Fields
@@ -103,22 +103,18 @@ class Transport:
 
         Raises Rejected if the request fails with an error that is not retryable.
         """
-        future: asyncio.Future[Reply | Fields | Error] = asyncio.get_running_loop().create_future()
+        result: Pending[Reply | Fields] = Pending()
 
         def on_response(response: Reply | Fields | Error) -> None:
             self.stop(call)
-            if not future.done():
-                future.set_result(response)
+            result.set(response)
 
         call.on_response = on_response
         try:
             self.start(call)
-            response = await future
+            return await result.get()
         finally:
             self.stop(call)
-        if isinstance(response, Error):
-            raise response
-        return response
 
     def start(self, call: Call) -> None:
         """Send a request, and retry it until stop is called, which its finish method must do."""

@@ -175,7 +175,7 @@ class _Runner:
         if self._pid not in _exit_registered:
             _exit_registered.add(self._pid)
             _exit.at_multiprocessing_exit(_release_all)
-        loop = contextvars.Context().run(Loop)  # the loop would keep the caller's variables
+        loop = contextvars.Context().run(Loop, self.engine.timers)  # the loop would keep the caller's variables
         loop.set_exception_handler(_log_loop_error)
         _running.add(self)
         try:
