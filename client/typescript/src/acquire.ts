@@ -1,5 +1,6 @@
 import { randomBytes } from "node:crypto";
 import { abortable, ignore, onAbort, type Signal } from "./abort.js";
+import { afterReleases } from "./background-releases.js";
 import type { Attempt, Context } from "./context.js";
 import type { Duration } from "./duration.js";
 import { hasCode, LockdError, messageOf, wireError } from "./errors.js";
@@ -212,8 +213,7 @@ export class Acquisition {
   }
 
   #sendInOrder(session: Session, request: Request, signal: Signal): Promise<Fields> {
-    if (!this.#earlierReleases) return this.#send(session, request, signal);
-    return abortable(this.#earlierReleases, signal).then(() => this.#send(session, request, signal));
+    return afterReleases(this.#earlierReleases, signal, () => this.#send(session, request, signal));
   }
 
   #send(session: Session, request: Request, signal: Signal): Promise<Fields> {

@@ -20,10 +20,19 @@ export class BackgroundReleases {
 
   /** Starts a request once the pending releases have finished, or at once if there are none. */
   after<T>(signal: Signal | undefined, request: () => Promise<T>): Promise<T> {
-    if (!this.#pending) return request();
-    return abortable(this.#pending, signal).then(() => {
-      signal?.throwIfAborted();
-      return request();
-    });
+    return afterReleases(this.#pending, signal, request);
   }
+}
+
+/** Is like `after` for the releases that were pending at an earlier time. */
+export function afterReleases<T>(
+  releases: Promise<unknown> | undefined,
+  signal: Signal | undefined,
+  request: () => Promise<T>,
+): Promise<T> {
+  if (!releases) return request();
+  return abortable(releases, signal).then(() => {
+    signal?.throwIfAborted();
+    return request();
+  });
 }

@@ -23,6 +23,7 @@ import {
   type Values,
 } from "./options.js";
 import { invalid } from "./validate.js";
+import { warnOnce } from "./warnings.js";
 
 /** The options of tls.connect and tls.createSecureContext. */
 const TLS_OPTIONS =
@@ -80,8 +81,9 @@ const endpoints: Rule = (label, value) => {
 };
 
 const prefer: Rule = (label, value) => {
-  if (value !== "leader" && value !== "learners") throw invalid(label, value, "leader or learners");
-  return value;
+  if (value === "leader" || value === "learners") return value;
+  warnOnce(`invalid ${label} is ignored (use "leader" or "learners")`);
+  return undefined;
 };
 
 function isPlainAddress(value: unknown): boolean {
@@ -108,7 +110,7 @@ const CLIENT: Signature = {
   usage: 'new Client("host:port") or new Client({ endpoints, ttl })',
   rules: {
     endpoints: nullable(endpoints),
-    prefer: lenient(nullable(prefer)),
+    prefer: nullable(prefer),
     ttl: nullable(unchecked),
     grace: (label, value) => (value ? duration(label, value) : 0),
     timeout: nullable(unchecked),

@@ -200,6 +200,13 @@ test("a release accepts an exit code, an index and the options of the request", 
   assert.equal(await client.get(t.name), undefined);
 });
 
+test("a misspelled preference causes a warning that lists the values", async (t) => {
+  const warnings = recordWarnings(t);
+  await using client = new Client({ prefer: "leaders" as "leader" });
+  await client.get(t.name);
+  assert.deepEqual(warnings, ['invalid prefer is ignored (use "leader" or "learners")']);
+});
+
 test("harmless input causes one warning", async (t) => {
   const warnings = recordWarnings(t);
   const shared = { endpoints: process.env.LOCKD_ENDPOINTS, ttl: TTL, trace: true, port: undefined };
