@@ -40,7 +40,7 @@ func LockDelay(d time.Duration) Option { return func(req *acquireRequest) { req.
 
 // BackgroundRelease makes [Lock.Unlock] return without waiting for the cluster, which saves a round
 // trip. The hold still ends at once for the caller, but another process can find the lock held
-// until the release arrives. A release that fails is logged as a warning.
+// until the release arrives. A release that fails is logged as a warning to [Config.Logger].
 //
 // The client's later calls, except lease renewals, behave as if the release had taken effect first.
 // [Client.Close] waits for it, so call Close before the program exits.
