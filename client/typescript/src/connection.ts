@@ -15,6 +15,12 @@ const WELCOME_TIMEOUT = 30_000;
 /** How long `flushed` waits for a socket whose buffer is full. */
 const FLUSH_TIMEOUT = 100;
 
+/**
+ * The number of frames that are written without waiting for the end of the tick. They fill a batch
+ * of the leader, which then works while the client prepares more requests.
+ */
+const MAX_FRAMES_PER_WRITE = 32;
+
 /** All sockets read into this buffer, which bypasses their streams. Each read is copied at once. */
 const READ_BUFFER = Buffer.alloc(64 * 1024);
 
@@ -33,6 +39,7 @@ export class Connection {
   readonly #reader = new MessageReader(() => this.#socket.resume());
   /** The frames of the current tick, which share one system call. */
   #output: Encoder | undefined;
+  #frames = 0;
   #flushed: Deferred<void> | undefined;
 
   constructor(endpoint: string, secure: tls.ConnectionOptions | undefined, lookup?: net.LookupFunction) {
@@ -77,12 +84,15 @@ export class Connection {
   }
 
   send(type: number, fields: readonly Value[]): void {
+    // The new frame stays in the buffer, so that `flushed` covers it.
+    if (this.#frames === MAX_FRAMES_PER_WRITE) this.#flush();
     if (!this.#output) {
-      const output = new Encoder();
-      this.#output = output;
-      nextTick(() => this.#flush(output));
+      this.#output = new Encoder();
+      this.#frames = 0;
+      nextTick(() => this.#flush());
     }
     appendFrame(this.#output, type, fields);
+    this.#frames++;
   }
 
   /** Resolves when the operating system has accepted the frames of the current tick. */
@@ -91,7 +101,9 @@ export class Connection {
     return this.#flushed?.promise;
   }
 
-  #flush(output: Encoder): void {
+  #flush(): void {
+    const output = this.#output;
+    if (!output) return;
     const socket = this.#socket;
     const flushed = this.#flushed;
     this.#output = this.#flushed = undefined;
