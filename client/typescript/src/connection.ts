@@ -37,7 +37,7 @@ export class Connection {
   readonly #start = performance.now();
   readonly #socket: net.Socket;
   readonly #reader = new MessageReader(() => this.#socket.resume());
-  /** The frames of the current tick, which share one system call. */
+  /** The unwritten frames of the current tick, which share one system call. */
   #output: Encoder | undefined;
   #frames = 0;
   #flushed: Deferred<void> | undefined;
@@ -84,8 +84,7 @@ export class Connection {
   }
 
   send(type: number, fields: readonly Value[]): void {
-    // The new frame stays in the buffer, so that `flushed` covers it.
-    if (this.#frames === MAX_FRAMES_PER_WRITE) this.#flush();
+    if (this.#frames >= MAX_FRAMES_PER_WRITE && this.#maySplit()) this.#flush();
     if (!this.#output) {
       this.#output = new Encoder();
       this.#frames = 0;
@@ -99,6 +98,11 @@ export class Connection {
   flushed(): Promise<void> | undefined {
     if (this.#output) this.#flushed ??= deferred();
     return this.#flushed?.promise;
+  }
+
+  /** A caller of `flushed` needs all frames of the tick, and TLS would queue a second write. */
+  #maySplit(): boolean {
+    return !this.#flushed && !(this.#socket instanceof tls.TLSSocket);
   }
 
   #flush(): void {

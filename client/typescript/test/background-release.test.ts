@@ -31,6 +31,8 @@ function delayReleases(t: TestContext): { sent: number[]; deliver(): void } {
 for (const releases of [
   "for (const lock of locks) await lock.release();",
   "await Promise.all(locks.map((lock) => lock.release()));",
+  // The event loop is blocked for longer than a release waits for the socket.
+  "const all = locks.map((l) => l.release()); process.nextTick(block); await Promise.all(all);",
 ]) {
   test(`releases survive process.exit: ${releases}`, async (t) => {
     const names = Array.from({ length: WINDOW }, (_, i) => `${t.name}/${i}`);
@@ -39,6 +41,8 @@ for (const releases of [
       const client = new Client({ ttl: ${TTL} });
       const names = Array.from({ length: ${WINDOW} }, (_, i) => ${JSON.stringify(t.name)} + "/" + i);
       const locks = await Promise.all(names.map((name) => client.lock(name, { backgroundRelease: true })));
+      const block = () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 150);
+      await new Promise((resolve) => setTimeout(resolve));
       ${releases}
       process.exit();`;
     await promisify(execFile)(process.execPath, ["--input-type=module", "--eval", program]);
