@@ -187,9 +187,10 @@ class Dialer:
                         attempts[address] = asyncio.create_task(self._try_dial(address, errors))
                         if conn := await _wait_for_attempt(attempts, self._config.response_timeout):
                             return conn
-                self._handle_rejections(errors)
+                causes = "; ".join(_describe(address, errors.get(address)) for address in self.addresses())
+                self._handle_rejections(errors)  # may clear errors
                 if _clock.monotonic() >= warn_at:
-                    self._unreachable_warning.log("; ".join(_describe(a, errors.get(a)) for a in self.addresses()))
+                    self._unreachable_warning.log(causes)
                 delay = min(backoff(next(rounds)), self._config.response_timeout)
                 if conn := await _wait_for_attempt(attempts, delay):
                     return conn

@@ -130,12 +130,13 @@ class FaultsTest(ClientTest):
             addresses = [f"127.0.0.1:{sock.getsockname()[1]}" for sock in (first, second)]
             with (
                 mock.patch("lockd._dialer._WARNING_DELAY", 0),
+                mock.patch("lockd._security.Security.is_settling", return_value=True),
                 self.assertLogs("lockd", "WARNING") as logs,
                 lockd.Client(addresses, timeout=0.1) as client,
             ):
                 wait_until(lambda: self.assertRaises(lockd.Unavailable, client.holders, self.name) or logs.output)
         for address in addresses:
-            self.assertIn(f"{address}: ", logs.output[0])
+            self.assertIn(f"{address}: [Errno ", logs.output[0])
 
     def test_watch_resumes_reading_after_a_backlog(self) -> None:
         values = [bytes([number]) * 50_000 for number in range(12)]
