@@ -236,8 +236,8 @@ func TestCloseReleasesOrphanedLease(t *testing.T) {
 }
 
 // TestLostSessionKeepsItsLockDelay drops only keepalive responses, so that a Close would arrive.
-// The lease request makes the client wait for the end of the session, with or without the
-// permission to read it.
+// It would lose its options, as below cluster version 7. The lease request makes the client wait
+// for the end of the session, with or without the permission to read it.
 func TestLostSessionKeepsItsLockDelay(t *testing.T) {
 	const lockDelay = 50 * time.Second
 	for _, mayReadSessions := range []bool{true, false} {
@@ -253,6 +253,9 @@ func TestLostSessionKeepsItsLockDelay(t *testing.T) {
 			}()
 			p.withMutex(func() {
 				p.onRequest = func(m wire.Message) (toNode, toClient []wire.Message) {
+					if closing, ok := m.(*wire.Close); ok {
+						closing.Options = nil
+					}
 					if get, ok := m.(*wire.GetSession); ok && !mayReadSessions {
 						return nil, []wire.Message{&wire.Failure{ID: get.ID, Code: wire.Forbidden, NoEffect: true}}
 					}
