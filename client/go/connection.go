@@ -68,7 +68,7 @@ func (d *driver) closeConn(e clientcore.HangUp) {
 	if sc == nil {
 		return
 	}
-	if e.Unresponsive && sc.link != nil {
+	if e.Avoid && sc.link != nil {
 		d.c.dir.recordResult(sc.link.endpoint, errTimeout)
 	}
 	sc.cancel()
@@ -154,7 +154,12 @@ func (d *driver) handleConnect(now time.Duration, sc *sessionConn, l *link) {
 	sc.link, sc.pending, sc.lastRequestID, sc.migrateAt = l, make(map[uint64]attempt), 0, 0
 	d.scheduleLearnerProbe(now, sc)
 	d.core.Connected(now, sc.id)
-	d.core.Receive(now, sc.id, clientcore.LeaderStatus{IsLeader: l.welcome.Leader == l.welcome.Node})
+	d.core.Receive(now, sc.id, leaderStatus(l, l.welcome.Leader))
+}
+
+// leaderStatus returns the status of l's node, which has reported the given leader.
+func leaderStatus(l *link, leader uint64) clientcore.LeaderStatus {
+	return clientcore.LeaderStatus{IsLeader: leader == l.welcome.Node, NoLeader: leader == 0}
 }
 
 func (d *driver) handleDisconnect(now time.Duration, sc *sessionConn, l *link) {
@@ -184,7 +189,7 @@ func (d *driver) receive(now time.Duration, sc *sessionConn, l *link, m wire.Mes
 	case *wire.Nodes:
 		d.c.dir.updateNodes(l, m)
 		d.scheduleLeaderMigration(now, sc, m)
-		d.core.Receive(now, sc.id, clientcore.LeaderStatus{IsLeader: m.Leader == l.welcome.Node})
+		d.core.Receive(now, sc.id, leaderStatus(l, m.Leader))
 	default:
 		if msg := d.fromWire(sc, m); msg != nil {
 			d.core.Receive(now, sc.id, msg)

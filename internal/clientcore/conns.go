@@ -27,6 +27,7 @@ type connState struct {
 	noQuorum   bool          // the node has reported that it cannot reach a quorum
 	noQuorumAt time.Duration // time of that report
 	isFollower bool          // the node has reported that it is not the leader
+	noLeader   bool          // the node has reported that it knows no leader
 	// healthy is set when the cluster responds via this node. A reconnect or role change clears it.
 	healthy         bool
 	expectsResponse bool // this is the primary connection and a response is expected on it
@@ -48,10 +49,15 @@ func (p *connPair) markHealthy(id ConnID) {
 	}
 }
 
-// setLeader records whether the node at the other end of a connection is the leader.
-func (p *connPair) setLeader(id ConnID, isLeader bool) {
-	if id < numConns && p.byID[id].up && p.byID[id].isFollower == isLeader {
-		p.byID[id].isFollower, p.byID[id].healthy = !isLeader, false
+// setLeader records the status that the node at the other end of a connection has reported.
+func (p *connPair) setLeader(id ConnID, status LeaderStatus) {
+	if id >= numConns || !p.byID[id].up {
+		return
+	}
+	conn := &p.byID[id]
+	conn.noLeader = status.NoLeader
+	if conn.isFollower == status.IsLeader {
+		conn.isFollower, conn.healthy = !status.IsLeader, false
 	}
 }
 
@@ -115,13 +121,14 @@ func (c *Core) makePrimary(id ConnID) {
 	c.hangUp(1 - id)
 }
 
-// rotateConns moves the primary connection to a third node, because both nodes may be partitioned
-// from the cluster. It also swaps the roles of the two connections, so that the next call moves the
-// other one.
+// rotateConns reconnects the primary connection and swaps the roles of the two connections. It is
+// called after a whole validity period without a confirmation, because both nodes may be
+// partitioned from the cluster. Because the roles are swapped, the next call to rotateConns
+// reconnects the other connection.
 func (c *Core) rotateConns() {
 	if id := c.conns.primary; c.conns.byID[id].up && c.conns.byID[1-id].up {
 		c.conns.primary, c.conns.primarySuspect = 1-id, false
-		c.closeConn(HangUp{Conn: id, Unresponsive: true})
+		c.hangUp(id)
 		c.dial(id)
 	}
 }
@@ -175,18 +182,15 @@ func (c *Core) Disconnected(now time.Duration, id ConnID) {
 // sendKeepAlives sends a keepalive on each connection. If the primary connection is unhealthy, it
 // also dials a second node. It does not dial while no connection is up, because the driver is
 // already trying all nodes.
-//
-// It tries a third node only in jeopardy. Until then, a cluster that is electing a leader is more
-// likely than two failed nodes, and reconnecting would add to its load.
 func (c *Core) sendKeepAlives() {
 	c.scheduleKeepAlive()
 	c.postponed.urgentSent = c.isUrgent()
 	// The idle timeout decays gradually, because a slow cluster tends to stay slow for a while.
 	c.idleTimeout = max(c.idleTimeout*7/8, c.minIdleTimeout())
-	if c.inJeopardy && c.isOverdue(0, c.keepAliveInterval()/2) && c.isOverdue(1, c.keepAliveInterval()/2) {
-		c.rotateConns()
-	}
 	if c.conns.anyUp() && c.primaryUnhealthy() {
+		if c.secondaryIsolated() {
+			c.closeConn(HangUp{Conn: 1 - c.conns.primary, Avoid: true})
+		}
 		c.dial(1 - c.conns.primary)
 	}
 	for id := range ConnID(numConns) {
@@ -201,13 +205,19 @@ func (c *Core) sendKeepAlives() {
 func (c *Core) primaryUnhealthy() bool {
 	p := &c.conns.byID[c.conns.primary]
 	return !p.up || p.noQuorum && c.now >= p.noQuorumAt+c.retryInterval() || c.conns.primarySuspect ||
-		c.isOverdue(c.conns.primary, c.keepAliveInterval())
+		p.oldestKeepAlive != 0 && c.now-p.oldestSentAt >= c.keepAliveInterval()
 }
 
-// isOverdue reports whether a keepalive on a connection has been unconfirmed for at least d.
-func (c *Core) isOverdue(id ConnID, d time.Duration) bool {
-	conn := &c.conns.byID[id]
-	return conn.oldestKeepAlive != 0 && c.now-conn.oldestSentAt >= d
+// secondaryIsolated reports whether to give up the secondary connection for a third node, because
+// its node may be partitioned from the cluster.
+//
+// A node that has a leader may only be slow, and closing its connection would discard the
+// confirmations that are on their way. Until the session is in jeopardy, an election is the more
+// likely cause, and reconnecting would add to the cluster's load.
+func (c *Core) secondaryIsolated() bool {
+	s := &c.conns.byID[1-c.conns.primary]
+	return c.inJeopardy && c.conns.byID[c.conns.primary].up && s.up && s.noLeader &&
+		s.oldestKeepAlive != 0 && c.now-s.oldestSentAt >= c.keepAliveInterval()/2
 }
 
 func (c *Core) sendKeepAlive(id ConnID) {

@@ -40,8 +40,8 @@ type (
 	// HangUp closes a connection and stops dialing. The driver does not call Disconnected for it.
 	HangUp struct {
 		Conn ConnID
-		// Unresponsive tells the driver to try this connection's node last when it dials again.
-		Unresponsive bool
+		// Avoid tells the driver to try this connection's node last when it dials again.
+		Avoid bool
 	}
 
 	// Opened reports that a new session is open.

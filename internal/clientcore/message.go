@@ -97,8 +97,8 @@ type CloseResponse struct{ Ref Ref }
 // try another node.
 type NoQuorum struct{}
 
-// LeaderStatus reports whether a node is the leader.
-type LeaderStatus struct{ IsLeader bool }
+// LeaderStatus reports whether a node is the leader, and whether it knows no leader.
+type LeaderStatus struct{ IsLeader, NoLeader bool }
 
 func (OpenRequest) message()       {}
 func (OpenResponse) message()      {}

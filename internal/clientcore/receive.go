@@ -36,7 +36,7 @@ func (c *Core) Receive(now time.Duration, id ConnID, msg Message) {
 			c.conns.byID[id].noQuorum, c.conns.byID[id].noQuorumAt = c.conns.byID[id].up, c.now
 		}
 	case LeaderStatus:
-		c.conns.setLeader(id, msg.IsLeader)
+		c.conns.setLeader(id, msg)
 	case OpenRequest, KeepAlive, Request, CloseRequest:
 	}
 	c.step()

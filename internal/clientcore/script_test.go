@@ -280,8 +280,8 @@ func (s *script) parseMessage(verb string, a *arguments) clientcore.Message {
 		return clientcore.CloseResponse{Ref: s.ref(a)}
 	case "no-quorum":
 		return clientcore.NoQuorum{}
-	case "leader", "follower":
-		return clientcore.LeaderStatus{IsLeader: verb == "leader"}
+	case "leader", "follower", "no-leader":
+		return clientcore.LeaderStatus{IsLeader: verb == "leader", NoLeader: verb == "no-leader"}
 	default:
 		a.fail("unknown verb %q", verb)
 		return nil
@@ -317,8 +317,8 @@ func (s *script) formatEffect(e clientcore.Effect) string {
 	case clientcore.Dial:
 		return fmt.Sprint("dial ", e.Conn)
 	case clientcore.HangUp:
-		if e.Unresponsive {
-			return fmt.Sprint("hang up ", e.Conn, ", unresponsive")
+		if e.Avoid {
+			return fmt.Sprint("hang up ", e.Conn, " and avoid its node")
 		}
 		return fmt.Sprint("hang up ", e.Conn)
 	case clientcore.Opened:

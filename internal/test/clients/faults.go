@@ -81,8 +81,8 @@ func unresponsiveConnection(fx *fixture) {
 	checkEqual(fx, "the session's other lock is held", d.held(unrelatedHold), true)
 }
 
-// twoIsolatedNodes drops the keepalives that go to the first two nodes that the client uses, as if
-// both were partitioned from a larger cluster. The client must reach the third node in time.
+// twoIsolatedNodes makes the first two nodes that the client uses appear to be partitioned from a
+// larger cluster. The client must reach the third node in time.
 func twoIsolatedNodes(fx *fixture) {
 	d := fx.connect(3 * shortTTL)
 	hold := d.call(lock("a"))
@@ -91,10 +91,16 @@ func twoIsolatedNodes(fx *fixture) {
 	d.proxy.setFilter(func(c *proxyConn, m wire.Message) wire.Message {
 		node := int64(c.node) + 1
 		isolate := func(slot *atomic.Int64) bool { return slot.CompareAndSwap(0, node) || slot.Load() == node }
-		switch {
-		case m.Type() == wire.TypeKeepAlive && (isolate(&first) || isolate(&second)):
-			return nil
-		case m.Type() == wire.TypeKeepAliveResponse && second.Load() != 0:
+		isIsolated := isolate(&first) || isolate(&second)
+		switch m := m.(type) {
+		case *wire.Welcome:
+			if isIsolated {
+				m.Leader = 0
+			}
+		case *wire.KeepAliveResponse:
+			if isIsolated {
+				return nil
+			}
 			confirmed.Store(true)
 		}
 		return m

@@ -25,7 +25,7 @@ type clientProcess struct {
 	core        *clientcore.Core
 	slotEnabled [2]bool
 	conns       [2]*conn
-	avoided     *endpoint // the node that was given up as unresponsive, until the next connect
+	avoided     *endpoint // the node to dial last, until the next connect
 
 	workers []*worker
 	calls   map[clientcore.CallID]*worker
@@ -212,13 +212,14 @@ func (p *clientProcess) dial(slot clientcore.ConnID) {
 				return
 			}
 			c := &conn{env: env, process: p, slot: slot, server: n}
-			n.accept(c)
+			status := n.accept(c)
 			env.tracef("client %d connects slot %d to %v", p.id, slot, n)
 			p.conns[slot], p.avoided = c, nil
 			if slot == 1 {
 				env.countEvent("second connection")
 			}
 			p.core.Connected(now, slot)
+			p.core.Receive(now, slot, status)
 		})
 	})
 }
@@ -279,7 +280,7 @@ func (p *clientProcess) handleEffect(e clientcore.Effect) {
 		if c := p.conns[e.Conn]; c != nil {
 			p.conns[e.Conn] = nil
 			c.sever()
-			if e.Unresponsive {
+			if e.Avoid {
 				p.avoided = c.server
 			}
 		}

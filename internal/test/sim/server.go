@@ -3,6 +3,7 @@ package sim
 import (
 	"time"
 
+	"github.com/lockd/lockd/internal/clientcore"
 	"github.com/lockd/lockd/internal/replication/leader"
 	"github.com/lockd/lockd/internal/replication/replica"
 	"github.com/lockd/lockd/lockd/locktable"
@@ -122,9 +123,21 @@ func (srv *server) handle(msg any) {
 	}
 }
 
+// leaderStatus returns what the node tells its clients about the leader.
+func (srv *server) leaderStatus() clientcore.LeaderStatus {
+	s := srv.softState
+	return clientcore.LeaderStatus{IsLeader: s.Role == raft.Leader, NoLeader: s.Leader == raft.PeerID{}}
+}
+
 // handleSoftState starts or ends a leadership in response to a change of Raft's state.
 func (srv *server) handleSoftState(s raft.SoftState) {
+	before := srv.leaderStatus()
 	srv.softState = s
+	if status := srv.leaderStatus(); status != before {
+		for _, c := range srv.clients {
+			c.sendToClient(status)
+		}
+	}
 	isLeader := s.Role == raft.Leader
 	if srv.core != nil && (!isLeader || srv.core.Term() != s.Term) {
 		srv.tracef("node %d is no longer the leader of term %d", srv.nodeIndex, srv.core.Term())

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/lockd/lockd/internal/clientcore"
 	"github.com/lockd/lockd/raft"
 	"github.com/lockd/lockd/raft/rafttest"
 	"github.com/lockd/lockd/session"
@@ -114,12 +115,13 @@ func (e *endpoint) isAccepting() bool {
 	return e.sim.isUp(e.nodeIndex) && !e.sim.isSaturated(e.nodeIndex)
 }
 
-// accept registers a new client connection with the node.
-func (e *endpoint) accept(c *conn) {
+// accept registers a new client connection with the node, and returns the node's status.
+func (e *endpoint) accept(c *conn) clientcore.LeaderStatus {
 	n := e.sim.serverAt(e.nodeIndex)
 	client := &clientConn{conn: c}
 	n.clients = append(n.clients, client)
 	n.byConn[c] = client
+	return n.leaderStatus()
 }
 
 // receive passes a client's message to the node. The message is a clientcore.Message, a
