@@ -103,6 +103,30 @@ func (d *directory) connect(ctx context.Context, avoidNode uint64, hedgeAfter ti
 	return nil, err
 }
 
+// connectToThird returns a link to a node other than that of current and the one with ID avoidNode.
+// To limit the load on a cluster without a leader, it asks only the first node that responds within
+// timeout. It returns nil if that node has no leader.
+func (d *directory) connectToThird(ctx context.Context, current *link, avoidNode uint64, timeout time.Duration) *link {
+	for _, address := range d.rankedAddresses(avoidNode) {
+		if address == current.endpoint {
+			continue
+		}
+		l, err := d.tryConnect(ctx, address, timeout)
+		switch {
+		case err != nil:
+		case l.welcome.Node == current.welcome.Node || l.welcome.Node == avoidNode: // a second address
+			l.close()
+		case l.welcome.Leader == 0:
+			l.close()
+			d.recordResult(address, errTimeout) // the next call asks another node
+			return nil
+		default:
+			return l
+		}
+	}
+	return nil
+}
+
 // fail returns the error for a failed search. A failed search that reached a different cluster
 // normally makes the client forget its current cluster. However, if the search skipped a node, that
 // node may be the last one of the current cluster that is still running. In that case, fail runs a

@@ -49,6 +49,7 @@ type sessionConn struct {
 	pending       map[uint64]attempt
 	migrateAt     time.Duration // when to look for a preferred node; 0 means never
 	nextLink      *link         // replaces link once no request is in flight
+	isReplacing   bool          // replaceConn is looking for a node
 }
 
 // connectedNodes contains the ID of the node that each connection is using, or 0 if it is
@@ -63,16 +64,33 @@ func (d *driver) openConn(connID clientcore.ConnID) {
 	d.c.spawn(func(context.Context) { d.maintainConn(ctx, sc) })
 }
 
-func (d *driver) closeConn(e clientcore.HangUp) {
-	sc := d.conns[e.Conn]
-	if sc == nil {
+func (d *driver) closeConn(connID clientcore.ConnID) {
+	if sc := d.conns[connID]; sc != nil {
+		sc.cancel()
+		d.conns[connID] = nil
+	}
+}
+
+// replaceConn starts to look for a third node, and moves sc to it if it has a leader.
+func (d *driver) replaceConn(sc *sessionConn) {
+	if sc == nil || sc.link == nil || sc.isReplacing {
 		return
 	}
-	if e.Avoid && sc.link != nil {
-		d.c.dir.recordResult(sc.link.endpoint, errTimeout)
-	}
-	sc.cancel()
-	d.conns[e.Conn] = nil
+	l := sc.link
+	sc.isReplacing = true
+	d.c.spawn(func(ctx context.Context) {
+		next := d.c.dir.connectToThird(ctx, l, d.nodes[1-sc.id].Load(), d.connectWait(handshakeHedgeDelay))
+		d.step(func(d *driver, _ time.Duration) {
+			sc.isReplacing = false
+			if next != nil && d.conns[sc.id] == sc && sc.link == l {
+				sc.nextLink, next = next, sc.nextLink
+				l.close()
+			}
+		})
+		if next != nil {
+			next.close()
+		}
+	})
 }
 
 // maintainConn connects sc and reconnects it until ctx is canceled. Only this goroutine and the

@@ -246,7 +246,9 @@ func (d *driver) applyEffect(now time.Duration, e clientcore.Effect) {
 	case clientcore.Dial:
 		d.openConn(e.Conn)
 	case clientcore.HangUp:
-		d.closeConn(e)
+		d.closeConn(e.Conn)
+	case clientcore.Replace:
+		d.replaceConn(d.conns[e.Conn])
 	case clientcore.Opened:
 		d.handleOpened(e.Ref)
 	case clientcore.Jeopardy:

@@ -101,15 +101,13 @@ func (c *Core) dial(id ConnID) {
 }
 
 // hangUp closes a connection, if it was requested, and moves its calls to the remaining connection.
-func (c *Core) hangUp(id ConnID) { c.closeConn(HangUp{Conn: id}) }
-
-func (c *Core) closeConn(e HangUp) {
-	if !c.conns.byID[e.Conn].requested {
+func (c *Core) hangUp(id ConnID) {
+	if !c.conns.byID[id].requested {
 		return
 	}
-	c.conns.byID[e.Conn] = connState{}
-	c.emit(e)
-	c.calls.failOver(c, e.Conn)
+	c.conns.byID[id] = connState{}
+	c.emit(HangUp{Conn: id})
+	c.calls.failOver(c, id)
 }
 
 // makePrimary makes id the primary connection and closes the other connection.
@@ -188,10 +186,10 @@ func (c *Core) sendKeepAlives() {
 	// The idle timeout decays gradually, because a slow cluster tends to stay slow for a while.
 	c.idleTimeout = max(c.idleTimeout*7/8, c.minIdleTimeout())
 	if c.conns.anyUp() && c.primaryUnhealthy() {
-		if c.secondaryIsolated() {
-			c.closeConn(HangUp{Conn: 1 - c.conns.primary, Avoid: true})
-		}
 		c.dial(1 - c.conns.primary)
+		if c.secondaryIsolated() {
+			c.emit(Replace{Conn: 1 - c.conns.primary})
+		}
 	}
 	for id := range ConnID(numConns) {
 		if c.conns.byID[id].up {
@@ -208,16 +206,15 @@ func (c *Core) primaryUnhealthy() bool {
 		p.oldestKeepAlive != 0 && c.now-p.oldestSentAt >= c.keepAliveInterval()
 }
 
-// secondaryIsolated reports whether to give up the secondary connection for a third node, because
-// its node may be partitioned from the cluster.
+// secondaryIsolated reports whether to look for a third node, because the node of the secondary
+// connection may be partitioned from the cluster.
 //
 // A node that has a leader may only be slow, and closing its connection would discard the
 // confirmations that are on their way. Until the session is in jeopardy, an election is the more
-// likely cause, and reconnecting would add to the cluster's load.
+// likely cause, and more connections would add to the cluster's load.
 func (c *Core) secondaryIsolated() bool {
 	s := &c.conns.byID[1-c.conns.primary]
-	return c.inJeopardy && c.conns.byID[c.conns.primary].up && s.up && s.noLeader &&
-		s.oldestKeepAlive != 0 && c.now-s.oldestSentAt >= c.keepAliveInterval()/2
+	return c.inJeopardy && s.up && s.noLeader
 }
 
 func (c *Core) sendKeepAlive(id ConnID) {

@@ -38,11 +38,13 @@ type (
 	Dial struct{ Conn ConnID }
 
 	// HangUp closes a connection and stops dialing. The driver does not call Disconnected for it.
-	HangUp struct {
-		Conn ConnID
-		// Avoid tells the driver to try this connection's node last when it dials again.
-		Avoid bool
-	}
+	HangUp struct{ Conn ConnID }
+
+	// Replace asks the driver to move a connection to a node that has a leader and that neither
+	// connection is using. The driver keeps the connection unless it has reached such a node,
+	// because the cluster soon ends a disconnected session that only waits. It reports a move with
+	// Disconnected and Connected.
+	Replace struct{ Conn ConnID }
 
 	// Opened reports that a new session is open.
 	Opened struct{ Ref Ref }
@@ -106,6 +108,7 @@ func (Send) effect()         {}
 func (*SendRequest) effect() {}
 func (Dial) effect()         {}
 func (HangUp) effect()       {}
+func (Replace) effect()      {}
 func (Opened) effect()       {}
 func (Jeopardy) effect()     {}
 func (Safe) effect()         {}

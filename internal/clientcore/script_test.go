@@ -317,10 +317,9 @@ func (s *script) formatEffect(e clientcore.Effect) string {
 	case clientcore.Dial:
 		return fmt.Sprint("dial ", e.Conn)
 	case clientcore.HangUp:
-		if e.Avoid {
-			return fmt.Sprint("hang up ", e.Conn, " and avoid its node")
-		}
 		return fmt.Sprint("hang up ", e.Conn)
+	case clientcore.Replace:
+		return fmt.Sprint("replace ", e.Conn)
 	case clientcore.Opened:
 		s.refs = append(s.refs, e.Ref)
 		return "OPENED " + formatRef(e.Ref)

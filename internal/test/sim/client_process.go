@@ -25,7 +25,6 @@ type clientProcess struct {
 	core        *clientcore.Core
 	slotEnabled [2]bool
 	conns       [2]*conn
-	avoided     *endpoint // the node to dial last, until the next connect
 
 	workers []*worker
 	calls   map[clientcore.CallID]*worker
@@ -194,7 +193,7 @@ func (p *clientProcess) onDisconnect(c *conn) {
 }
 
 // dial connects one of the client's two connection slots to a random node, retrying until it
-// succeeds.
+// succeeds. The two slots never connect to the same node.
 func (p *clientProcess) dial(slot clientcore.ConnID) {
 	env, boot := p.env, p.boot
 	env.runAfter(env.randomDuration(time.Millisecond, 50*time.Millisecond), func() {
@@ -202,7 +201,7 @@ func (p *clientProcess) dial(slot clientcore.ConnID) {
 			return
 		}
 		n := env.endpoints[env.rand.IntN(len(env.endpoints))]
-		if !p.mayDial(slot, n) {
+		if other := p.conns[1-slot]; !n.isAccepting() || other != nil && other.server == n {
 			p.dial(slot)
 			return
 		}
@@ -211,28 +210,43 @@ func (p *clientProcess) dial(slot clientcore.ConnID) {
 				p.dial(slot)
 				return
 			}
-			c := &conn{env: env, process: p, slot: slot, server: n}
-			status := n.accept(c)
-			env.tracef("client %d connects slot %d to %v", p.id, slot, n)
-			p.conns[slot], p.avoided = c, nil
-			if slot == 1 {
-				env.countEvent("second connection")
-			}
-			p.core.Connected(now, slot)
-			p.core.Receive(now, slot, status)
+			p.connect(now, slot, n)
 		})
 	})
 }
 
-// mayDial reports whether slot may connect to n. The two slots never connect to the same node, and
-// the avoided node is the last resort.
-func (p *clientProcess) mayDial(slot clientcore.ConnID, n *endpoint) bool {
-	isFree := func(e *endpoint) bool {
-		other := p.conns[1-slot]
-		return e.isAccepting() && (other == nil || other.server != e)
+// connect establishes a connection to n in the given slot.
+func (p *clientProcess) connect(now time.Duration, slot clientcore.ConnID, n *endpoint) {
+	c := &conn{env: p.env, process: p, slot: slot, server: n}
+	n.accept(c)
+	p.env.tracef("client %d connects slot %d to %v", p.id, slot, n)
+	p.conns[slot] = c
+	if slot == 1 {
+		p.env.countEvent("second connection")
 	}
-	isBetter := func(e *endpoint) bool { return e != n && isFree(e) }
-	return isFree(n) && (n != p.avoided || !slices.ContainsFunc(p.env.endpoints, isBetter))
+	p.core.Connected(now, slot)
+	p.core.Receive(now, slot, n.leaderStatus())
+}
+
+// replace asks a random third node, and moves the connection in slot to it if it has a leader.
+func (p *clientProcess) replace(slot clientcore.ConnID) {
+	env, old := p.env, p.conns[slot]
+	move := func(now time.Duration) {
+		others := slices.DeleteFunc(slices.Clone(env.endpoints), func(n *endpoint) bool {
+			leadsToNode := func(c *conn) bool { return c != nil && c.server == n }
+			return !n.isAccepting() || slices.ContainsFunc(p.conns[:], leadsToNode)
+		})
+		if old == nil || p.conns[slot] != old || len(others) == 0 {
+			return
+		}
+		if n := others[env.rand.IntN(len(others))]; !n.leaderStatus().NoLeader {
+			env.countEvent("third node")
+			old.sever()
+			p.core.Disconnected(now, slot)
+			p.connect(now, slot, n)
+		}
+	}
+	env.runAfter(env.randomDuration(time.Millisecond, 50*time.Millisecond), func() { p.post(move) })
 }
 
 // processOutput executes the effects that the client core has produced, checks the validity of the
@@ -280,10 +294,9 @@ func (p *clientProcess) handleEffect(e clientcore.Effect) {
 		if c := p.conns[e.Conn]; c != nil {
 			p.conns[e.Conn] = nil
 			c.sever()
-			if e.Avoid {
-				p.avoided = c.server
-			}
 		}
+	case clientcore.Replace:
+		p.replace(e.Conn)
 	case clientcore.Opened:
 		env.tracef("client %d opened session %x@%d", p.id, e.Ref.ID[8:], e.Ref.Index)
 	case clientcore.Lost:

@@ -22,6 +22,7 @@ func ExpectedEvents() []string {
 		"client exit",
 		"call abandoned",
 		"second connection",
+		"third node",
 		"jeopardy",
 		"urgent keepalive",
 		"session lost",

@@ -115,13 +115,16 @@ func (e *endpoint) isAccepting() bool {
 	return e.sim.isUp(e.nodeIndex) && !e.sim.isSaturated(e.nodeIndex)
 }
 
-// accept registers a new client connection with the node, and returns the node's status.
-func (e *endpoint) accept(c *conn) clientcore.LeaderStatus {
+func (e *endpoint) leaderStatus() clientcore.LeaderStatus {
+	return e.sim.serverAt(e.nodeIndex).leaderStatus()
+}
+
+// accept registers a new client connection with the node.
+func (e *endpoint) accept(c *conn) {
 	n := e.sim.serverAt(e.nodeIndex)
 	client := &clientConn{conn: c}
 	n.clients = append(n.clients, client)
 	n.byConn[c] = client
-	return n.leaderStatus()
 }
 
 // receive passes a client's message to the node. The message is a clientcore.Message, a
