@@ -310,29 +310,46 @@ func TestAtLeastReleasesLeaseIfRenewalTimesOut(t *testing.T) {
 	})
 }
 
+// A pausingContext blocks the goroutines that use it while it is paused.
+type pausingContext struct {
+	context.Context
+	paused atomic.Bool
+	resume chan struct{}
+}
+
+func (c *pausingContext) Value(key any) any {
+	if c.paused.Load() {
+		<-c.resume
+	}
+	return c.Context.Value(key)
+}
+
 func TestCloseReleasesAnUnconfirmedLease(t *testing.T) {
 	for _, atLeast := range []bool{true, false} {
 		withCluster(t, 1, func(t *testing.T, env *testEnv) {
 			c, p := env.newClientWithSlowLeaseGrant("a")
 			other := env.newClient("b")
 			renewing := p.dropRenewals()
+			ctx := &pausingContext{Context: context.WithoutCancel(t.Context()), resume: make(chan struct{})}
 			result := make(chan error, 1)
 			if atLeast {
 				go func() {
-					_, err := c.LockAtLeast(t.Context(), "x", time.Hour)
+					_, err := c.LockAtLeast(ctx, "x", time.Hour)
 					result <- err
 				}()
 			} else { // a queued lease is renewed before it is returned
 				l := mustLock(t, other, "x")
 				go func() {
-					_, err := c.AcquireLease(t.Context(), "x", time.Hour)
+					_, err := c.AcquireLease(ctx, "x", time.Hour)
 					result <- err
 				}()
 				time.Sleep(2 * client.DefaultTTL)
 				must(t, l.Unlock(t.Context()))
 			}
 			<-renewing
+			ctx.paused.Store(true) // the caller's own cleanup would race with that of Close
 			must(t, c.Close(t.Context()))
+			close(ctx.resume)
 			if err := <-result; !errors.Is(err, client.ErrClosed) {
 				t.Errorf("atLeast=%v: got %v, want ErrClosed", atLeast, err)
 			}
