@@ -87,7 +87,8 @@ var workloads = map[string]workload{
 type worker struct {
 	process *rig.Process
 	in      io.Closer
-	out     *json.Decoder
+	out     io.Closer
+	stats   *json.Decoder // reads from out
 }
 
 // startWorker starts a worker process and waits until it is ready. It returns the worker and its
@@ -99,31 +100,32 @@ func startWorker(ctx context.Context, j job) (_ *worker, initial stats, err erro
 	if err != nil {
 		return nil, initial, err
 	}
-	outRead, outWrite := io.Pipe()
-	cmd.Stdout = outWrite
-	p, err := rig.Launch(cmd, j.Isolate)
+	// StdoutPipe would discard unread output when the worker exits, and with any writer other than a
+	// file, unread output would block Wait.
+	out, outWrite, err := os.Pipe()
 	if err != nil {
 		return nil, initial, err
 	}
-	go func() {
-		<-p.Done()
-		_ = outWrite.Close() // never fails
-	}()
-	w := &worker{p, in, json.NewDecoder(outRead)}
+	cmd.Stdout = outWrite
+	p, err := rig.Launch(cmd, j.Isolate)
+	_ = outWrite.Close() // the worker has its own copy
+	if err != nil {
+		return nil, initial, errors.Join(err, out.Close())
+	}
+	w := &worker{p, in, out, json.NewDecoder(out)}
 	if err := json.NewEncoder(in).Encode(j); err != nil {
 		return nil, initial, errors.Join(err, w.kill())
 	}
 	if initial, err = w.next(); err != nil {
-		return nil, initial, errors.Join(err, w.kill())
+		return nil, initial, err
 	}
 	return w, initial, nil
 }
 
-// next waits for the worker's next stats and returns them.
+// next waits for the worker's next stats and returns them. It kills the worker if that fails.
 func (w *worker) next() (st stats, err error) {
-	if err := w.out.Decode(&st); err != nil {
-		<-w.process.Done()
-		return st, fmt.Errorf("worker: %w", errors.Join(err, w.process.CheckAlive()))
+	if err := w.stats.Decode(&st); err != nil {
+		return st, fmt.Errorf("worker: %w", errors.Join(err, w.kill(), w.process.CheckAlive()))
 	}
 	return st, nil
 }
@@ -136,7 +138,11 @@ func (w *worker) finish() (stats, error) {
 }
 
 // kill terminates the worker immediately.
-func (w *worker) kill() error { return w.process.Kill() }
+func (w *worker) kill() error {
+	err := w.process.Kill()
+	_ = w.out.Close() // fails only if kill was called before
+	return err
+}
 
 // runJob runs a job to completion in a new worker.
 func runJob(ctx context.Context, j job) (stats, error) {
