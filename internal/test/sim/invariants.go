@@ -221,12 +221,16 @@ func (o *oracle) checkMutualExclusion(name string, token uint64, mode locktable.
 	}
 }
 
+// predatesRestore reports whether j was granted before the latest restore. Its client may still
+// rely on the hold, but only the embargo protects it, and not the lock table.
+func (o *oracle) predatesRestore(j *job) bool { return j.incarnation != o.incarnations }
+
 // checkClientHolds checks that every hold, lease and key that a client relies on is valid in the
 // lock table. After a delayed release, a client relies only on the lease being retained.
 func (o *oracle) checkClientHolds() {
 	checkValid := func(p *clientProcess, token uint64, j *job) {
-		if j.incarnation != o.incarnations {
-			return // granted before the latest restore
+		if o.predatesRestore(j) {
+			return
 		}
 		for _, n := range j.names {
 			if o.table.CheckToken(n, token).Validity != locktable.Valid {

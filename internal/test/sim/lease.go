@@ -261,7 +261,7 @@ func (p *clientProcess) checkTokens() {
 			env.fail("client %d: stale token check at index %d, but index %d was applied before the request was sent",
 				p.id, resp.index, call.minIndex)
 		}
-		if slices.Contains(p.holds, hold) && env.oracle.reliesOn(p, hold) &&
+		if slices.Contains(p.holds, hold) && env.oracle.reliesOn(p, hold) && !env.oracle.predatesRestore(&hold.job) &&
 			resp.checks[0].Validity != locktable.Valid {
 			env.fail("client %d holds %s with token %d, but the token check returned %v",
 				p.id, hold.job.names[0], hold.token, resp.checks[0].Validity)
