@@ -15,6 +15,9 @@ const (
 	// dialTimeout is the timeout for dialing one address.
 	dialTimeout = 3 * time.Second
 
+	// maxRedials is how often connectToThird dials again after it has reached a node that is in use.
+	maxRedials = 3
+
 	// dialHedgeDelay is how long a dial may take before another address is tried concurrently.
 	dialHedgeDelay = 250 * time.Millisecond
 
@@ -107,24 +110,41 @@ func (d *directory) connect(ctx context.Context, avoidNode uint64, hedgeAfter ti
 // To limit the load on a cluster without a leader, it asks only the first node that responds within
 // timeout. It returns nil if that node has no leader.
 func (d *directory) connectToThird(ctx context.Context, current *link, avoidNode uint64, timeout time.Duration) *link {
-	for _, address := range d.rankedAddresses(avoidNode) {
-		if address == current.endpoint {
-			continue
-		}
-		l, err := d.tryConnect(ctx, address, timeout)
+	addresses := d.thirdNodeAddresses(current.welcome.Node, avoidNode)
+	for i, maxDials := 0, len(addresses)+maxRedials; i < min(len(addresses), maxDials); i++ {
+		l, err := d.tryConnect(ctx, addresses[i], timeout)
 		switch {
 		case err != nil:
-		case l.welcome.Node == current.welcome.Node || l.welcome.Node == avoidNode: // a second address
+		case l.welcome.Node == current.welcome.Node || l.welcome.Node == avoidNode:
 			l.close()
+			addresses = append(addresses, addresses[i]) // a load balancer may pick another node
 		case l.welcome.Leader == 0:
 			l.close()
-			d.recordResult(address, errTimeout) // the next call asks another node
+			d.recordResult(addresses[i], errTimeout) // the next call asks another node
 			return nil
 		default:
 			return l
 		}
 	}
 	return nil
+}
+
+// thirdNodeAddresses returns the addresses for connectToThird. Voters precede learners, which can
+// all be partitioned from a working cluster.
+func (d *directory) thirdNodeAddresses(currentNode, avoidNode uint64) []string {
+	nodes, _ := d.members()
+	var first, last []string
+	for _, address := range d.rankedAddresses(avoidNode) {
+		i := slices.IndexFunc(nodes, func(n wire.Node) bool { return n.Address == address })
+		switch {
+		case i >= 0 && nodes[i].ID == currentNode:
+		case i >= 0 && !nodes[i].Voter, d.failedRecently(address):
+			last = append(last, address)
+		default:
+			first = append(first, address)
+		}
+	}
+	return append(first, last...)
 }
 
 // fail returns the error for a failed search. A failed search that reached a different cluster

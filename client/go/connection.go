@@ -82,7 +82,8 @@ func (d *driver) replaceConn(sc *sessionConn) {
 		next := d.c.dir.connectToThird(ctx, l, d.nodes[1-sc.id].Load(), d.connectWait(handshakeHedgeDelay))
 		d.step(func(d *driver, _ time.Duration) {
 			sc.isReplacing = false
-			if next != nil && d.conns[sc.id] == sc && sc.link == l {
+			hasRecovered := d.conns[1-sc.id] == nil // the core has kept only one connection
+			if next != nil && !hasRecovered && d.conns[sc.id] == sc && sc.link == l {
 				sc.nextLink, next = next, sc.nextLink
 				l.close()
 			}
@@ -225,19 +226,18 @@ func (d *driver) receive(now time.Duration, sc *sessionConn, l *link, m wire.Mes
 // migrate connects to a preferred node. The new link replaces l once l has no requests in flight.
 func (d *driver) migrate(ctx context.Context, sc *sessionConn, l *link) {
 	next := d.c.dir.connectToBetter(ctx, l.welcome.Node, d.nodes[1-sc.id].Load())
-	linkInUse := false
 	d.step(func(d *driver, now time.Duration) {
-		switch linkInUse = d.conns[sc.id] == sc && sc.link == l; {
-		case !linkInUse:
+		switch {
+		case d.conns[sc.id] != sc || sc.link != l:
 		case next == nil:
 			d.migrations = 0
 			d.scheduleLearnerProbe(now, sc)
 		default:
 			d.migrations++
-			sc.nextLink = next
+			sc.nextLink, next = next, sc.nextLink
 		}
 	})
-	if !linkInUse && next != nil {
+	if next != nil {
 		next.close()
 	}
 }
@@ -254,7 +254,7 @@ func (d *driver) scheduleLearnerProbe(now time.Duration, sc *sessionConn) {
 
 func migrationDelay() time.Duration { return maxMigrationDelay/2 + rand.N(maxMigrationDelay/2) }
 
-// takeNextLink removes and returns the link that migrate prepared for sc, or nil.
+// takeNextLink removes and returns the link that was prepared for sc, or nil.
 func (d *driver) takeNextLink(sc *sessionConn) *link {
 	d.mu.Lock()
 	defer d.mu.Unlock()

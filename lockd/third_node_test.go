@@ -1,0 +1,135 @@
+package lockd_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/lockd"
+)
+
+var errNoRoute = errors.New("no route to host")
+
+// startFiveVoters starts a cluster that tolerates two failures, and returns the followers' indexes.
+func (c *simCluster) startFiveVoters() (followers []int) {
+	c.t.Helper()
+	for range 5 {
+		c.add(bootstrapExpect(5)).Start()
+	}
+	c.awaitMembers("n1 n2 n3 n4 n5", c.Nodes...)
+	leader := c.MustLeader()
+	return slices.Delete([]int{0, 1, 2, 3, 4}, leader, leader+1)
+}
+
+// checkLockSurvives acquires a lock with a new client, calls fault, and checks that the lock is
+// still held after three times the session's TTL.
+func checkLockSurvives(t *testing.T, cfg client.Config, fault func(*client.Lock)) {
+	t.Helper()
+	cfg.TTL = 10 * time.Second
+	cl, err := client.New(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = cl.Close(t.Context()) }() // the lock need not be released
+	l, err := cl.Lock(t.Context(), "held")
+	if err != nil {
+		t.Fatal(err)
+	}
+	fault(l)
+	time.Sleep(3 * cfg.TTL)
+	if err := l.Err(); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestClientFindsVoterWhenAllLearnersArePartitioned(t *testing.T) {
+	withSimCluster(t, func(t *testing.T, c *simCluster) {
+		c.bootstrap()
+		members := "n1 n2 n3"
+		for i := range 5 {
+			c.add(func(c *lockd.Config) { c.NonVoter = true }).Start()
+			members += fmt.Sprintf(" (n%d)", 4+i)
+		}
+		c.awaitMembers(members, c.Nodes...)
+		cfg := client.Config{Endpoints: c.Endpoints(), Dial: c.Net.Host("client").Dial, Prefer: client.PreferLearners}
+		checkLockSurvives(t, cfg, func(*client.Lock) {
+			time.Sleep(rebalanceTime)
+			for learner := range 5 {
+				for voter := range 3 {
+					c.Net.Cut(hostIP(3+learner), hostIP(voter))
+				}
+			}
+		})
+	})
+}
+
+func TestClientFindsThirdNodeBehindLoadBalancer(t *testing.T) {
+	withSimCluster(t, func(t *testing.T, c *simCluster) {
+		followers := c.startFiveVoters()
+		const balancer = "balancer:7400"
+		backends := []int{0, 1, 0, 1, 0, 2} // indexes in followers; the last one repeats
+		var dials atomic.Int64
+		dial := func(ctx context.Context, address string) (net.Conn, error) {
+			if address != balancer {
+				return nil, errNoRoute
+			}
+			backend := backends[min(int(dials.Add(1)), len(backends))-1]
+			return c.Net.Host("client").Dial(ctx, c.Nodes[followers[backend]].Config.ListenClient)
+		}
+		checkLockSurvives(t, client.Config{Endpoints: []string{balancer}, Dial: dial}, func(*client.Lock) {
+			for _, i := range followers[:2] {
+				c.Isolate(hostIP(i))
+			}
+		})
+	})
+}
+
+// TestRecoveredSessionKeepsItsConnection completes the search for a third node only after the second
+// node has confirmed the session.
+func TestRecoveredSessionKeepsItsConnection(t *testing.T) {
+	withSimCluster(t, func(t *testing.T, c *simCluster) {
+		followers := c.startFiveVoters()
+		first, second, third := c.Nodes[followers[0]], c.Nodes[followers[1]], c.Nodes[followers[2]]
+		dialer := &countingDialer{dial: c.Net.Host("client").Dial, open: map[string]int{}}
+		var isPartitioned atomic.Bool
+		searching, recovered := make(chan struct{}), make(chan struct{})
+		dial := func(ctx context.Context, address string) (net.Conn, error) {
+			switch {
+			case address == first.Config.ListenClient:
+			case address == second.Config.ListenClient && isPartitioned.Load():
+			case address == third.Config.ListenClient && dialer.openConns(second)[0] > 0:
+				close(searching)
+				<-recovered
+			default:
+				return nil, errNoRoute
+			}
+			return dialer.Dial(ctx, address)
+		}
+		cfg := client.Config{Endpoints: []string{first.Config.ListenClient}, Dial: dial}
+		checkLockSurvives(t, cfg, func(l *client.Lock) {
+			isPartitioned.Store(true)
+			for _, i := range followers[:2] {
+				c.Isolate(hostIP(i))
+			}
+			<-searching
+			deadline := l.ValidUntil()
+			c.Reconnect(hostIP(followers[1]))
+			for l.Err() == nil && !l.ValidUntil().After(deadline) {
+				time.Sleep(time.Millisecond)
+			}
+			dialer.takeDials()
+			close(recovered)
+			time.Sleep(time.Second)
+			dials, conns := dialer.takeDials(), dialer.openConns(first, second, third)
+			if dials != 1 || !slices.Equal(conns, []int{0, 1, 0}) {
+				t.Errorf("%d dials left %v connections, want one dial and only the second node", dials, conns)
+			}
+		})
+	})
+}
