@@ -45,7 +45,7 @@ func LockDelay(d time.Duration) Option { return func(req *acquireRequest) { req.
 // The client's later calls, except lease renewals, behave as if the release had taken effect first.
 // [Client.Close] waits for it, so call Close before the program exits.
 //
-// A lock that was re-entered still waits. The option cannot be used with a lease.
+// Unlock still waits after an attempt to re-enter the lock. The option cannot be used with a lease.
 func BackgroundRelease() Option { return func(req *acquireRequest) { req.inBackground = true } }
 
 // Value attaches v to the hold. Other clients can read it with [Client.Get]. The maximum size is 64

@@ -207,7 +207,10 @@ func (a *actor) options(req request) []client.Option {
 		pause(ctx, preparation)
 	}))
 	reenterable := len(req.names) == 1 && req.mode != client.ModeSlot && !req.isLease
-	add(reenterable && a.rand.IntN(3) > 0, client.Reentrant())
+	if reenterable && a.rand.IntN(3) > 0 {
+		options = append(options, client.Reentrant())
+		a.releases.startReentry(req, a.parent)
+	}
 	return options
 }
 

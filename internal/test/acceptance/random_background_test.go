@@ -30,6 +30,26 @@ type releaseTracker struct {
 	// closeDeadlines has an entry for each session whose Close has been called. At that deadline,
 	// the client abandons the session's releases.
 	closeDeadlines map[*client.Session]time.Time
+	// reentries has the tokens of the holds that a request may have tried to re-enter. Such a
+	// request makes the release block, even if it never reaches the log.
+	reentries []uint64
+}
+
+// startReentry must be called before a reentrant request is made under parent, which may be nil.
+func (t *releaseTracker) startReentry(req request, parent *claim) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for ; parent != nil; parent = parent.parent {
+		if parent.mode == req.mode && slices.Equal(parent.names, req.names) {
+			t.reentries = append(t.reentries, parent.token)
+		}
+	}
+}
+
+func (t *releaseTracker) mayBeReentered(token uint64) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.Contains(t.reentries, token)
 }
 
 // mayBeAbandoned reports whether the client may have stopped sending r.
@@ -97,10 +117,14 @@ func (a *actor) checkOrder(action string, earlier []backgroundRelease) {
 	}
 }
 
-// checkNotHeld checks the tokens that a linearizable read has reported as held.
-func (a *actor) checkNotHeld(earlier []backgroundRelease, heldTokens []uint64) {
+// checkNotHeld checks the holders that a linearizable read has reported. A released hold may still
+// be listed for its lock-delay or minimum hold time.
+func (a *actor) checkNotHeld(earlier []backgroundRelease, holders []client.Holder) {
 	for _, r := range earlier {
-		if slices.Contains(heldTokens, r.token) && a.isBinding(r) {
+		isActive := func(h client.Holder) bool {
+			return h.Token == r.token && h.Ended == client.EndUnknown && h.Retained == client.EndUnknown
+		}
+		if slices.ContainsFunc(holders, isActive) && a.isBinding(r) {
 			a.fail("release order", r.name, "%s reads its released token %d of %s", a.host, r.token, r.name)
 		}
 	}
@@ -111,7 +135,7 @@ func (a *actor) checkNotHeld(earlier []backgroundRelease, heldTokens []uint64) {
 func (a *actor) trackRelease(req request, l *client.Lock) (finish func(error)) {
 	r := backgroundRelease{a.client, l.Session(), l.Name(), l.Token(), l.ValidUntil()}
 	isEmulated := req.minHold > 0 && a.useOldVersion
-	if !req.inBackground || isEmulated || l.Err() != nil || a.oracle.grantOf(r.token).isReentered {
+	if !req.inBackground || isEmulated || l.Err() != nil || a.releases.mayBeReentered(r.token) {
 		return func(error) {}
 	}
 	return func(err error) {

@@ -238,13 +238,15 @@ func (w *workload) checkFinalHistory(ctx context.Context, workload client.Period
 	w.countIf(len(before.Holds) > 0, "history after a full "+event)
 	for _, r := range before.Holds {
 		isSame := func(other client.HoldRecord) bool { return other.Name == r.Name && other.Token == r.Token }
-		// A node that started within a minute lists holds that the others have summarized.
-		isCounted := func(s client.HistorySummary) bool {
-			return event == "replacement" && r.How == client.EndReleased && s.Name == r.Name &&
-				!r.Result.Outcome.Unfinished() &&
-				r.Ended.After(s.From.Add(-checkInterval)) && r.Ended.Before(s.To.Add(checkInterval))
+		// A node that started within a minute lists holds that the others have summarized. If one of
+		// them lagged, the period of the summary can miss the hold, but its count includes it.
+		maySummarize := event == "replacement" && r.How == client.EndReleased && !r.Result.Outcome.Unfinished()
+		isInPeriod := func(s client.HistorySummary) bool {
+			return s.Name == r.Name && r.Ended.After(s.From.Add(-checkInterval)) && r.Ended.Before(s.To.Add(checkInterval))
 		}
-		if !slices.ContainsFunc(after.Holds, isSame) && !slices.ContainsFunc(after.Summaries, isCounted) {
+		isCounted := slices.ContainsFunc(after.Summaries, isInPeriod) ||
+			countHolds(after, r.Name) >= countHolds(before, r.Name)
+		if !slices.ContainsFunc(after.Holds, isSame) && (!maySummarize || !isCounted) {
 			w.fail("history lost", r.Name, "a %s removed token %d from the history of %s", event, r.Token, r.Name)
 		}
 	}
@@ -309,4 +311,19 @@ func (w *workload) replaceAllNodes(ctx context.Context) {
 			return ""
 		})
 	}
+}
+
+// countHolds returns the number of holds of a lock that h lists or summarizes.
+func countHolds(h client.History, name string) (n int) {
+	for _, r := range h.Holds {
+		if r.Name == name {
+			n++
+		}
+	}
+	for _, s := range h.Summaries {
+		if s.Name == name {
+			n += int(s.Count)
+		}
+	}
+	return n
 }

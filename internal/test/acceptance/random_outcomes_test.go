@@ -311,8 +311,14 @@ func (o *oracle) checkPrevious(c *claim, g *grant) {
 	if c.previous == nil || c.root() != c || o.w.useOldVersion || (c.isLease && c.mode != client.ModeExclusive) {
 		return
 	}
+	// Of equally severe results, the first name's wins, and an HTTP retry may reorder the names.
+	got := *c.previous
+	if c.isLease && len(c.names) > 1 && got.Outcome == g.previous.Outcome &&
+		(slices.Contains(g.lastResults, got) || len(g.lastResults) < len(g.names)) {
+		return
+	}
 	// With several names, an abnormal end can be paired with the missing result of another lock.
-	if got := *c.previous; got != g.previous && got != g.previous.After(g.previousEnd) {
+	if got != g.previous && got != g.previous.After(g.previousEnd) {
 		o.w.fail("previous result", c.names[0], "%v has the previous result %+v, want %+v", c, got, g.previous)
 	}
 }

@@ -143,7 +143,7 @@ func (a *actor) get(ctx context.Context, name string) error {
 			heldTokens = append(heldTokens, h.Token)
 		}
 	}
-	a.checkNotHeld(earlier, heldTokens)
+	a.checkNotHeld(earlier, info.Holders)
 	if len(info.Holders) == info.Held {
 		window.check("Get", name, heldTokens)
 	}
