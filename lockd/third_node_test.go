@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
@@ -17,13 +18,13 @@ import (
 var errNoRoute = errors.New("no route to host")
 
 // startFiveVoters starts a cluster that tolerates two failures, and returns the followers' indexes.
-func (c *simCluster) startFiveVoters() (followers []int) {
-	c.t.Helper()
+func (sim *simCluster) startFiveVoters() (followers []int) {
+	sim.t.Helper()
 	for range 5 {
-		c.add(bootstrapExpect(5)).Start()
+		sim.add(bootstrapExpect(5)).Start()
 	}
-	c.awaitMembers("n1 n2 n3 n4 n5", c.Nodes...)
-	leader := c.MustLeader()
+	sim.awaitMembers("n1 n2 n3 n4 n5", sim.Nodes...)
+	leader := sim.MustLeader()
 	return slices.Delete([]int{0, 1, 2, 3, 4}, leader, leader+1)
 }
 
@@ -43,26 +44,29 @@ func checkLockSurvives(t *testing.T, cfg client.Config, fault func(*client.Lock)
 	}
 	fault(l)
 	time.Sleep(3 * cfg.TTL)
+	synctest.Wait()
 	if err := l.Err(); err != nil {
 		t.Error(err)
 	}
 }
 
 func TestClientFindsVoterWhenAllLearnersArePartitioned(t *testing.T) {
-	withSimCluster(t, func(t *testing.T, c *simCluster) {
-		c.bootstrap()
+	withSimCluster(t, func(t *testing.T, sim *simCluster) {
+		sim.bootstrap()
 		members := "n1 n2 n3"
 		for i := range 5 {
-			c.add(func(c *lockd.Config) { c.NonVoter = true }).Start()
+			sim.add(func(cfg *lockd.Config) { cfg.NonVoter = true }).Start()
 			members += fmt.Sprintf(" (n%d)", 4+i)
 		}
-		c.awaitMembers(members, c.Nodes...)
-		cfg := client.Config{Endpoints: c.Endpoints(), Dial: c.Net.Host("client").Dial, Prefer: client.PreferLearners}
+		sim.awaitMembers(members, sim.Nodes...)
+		cfg := client.Config{
+			Endpoints: sim.Endpoints(), Dial: sim.Net.Host("client").Dial, Prefer: client.PreferLearners,
+		}
 		checkLockSurvives(t, cfg, func(*client.Lock) {
 			time.Sleep(rebalanceTime)
 			for learner := range 5 {
 				for voter := range 3 {
-					c.Net.Cut(hostIP(3+learner), hostIP(voter))
+					sim.Net.Cut(hostIP(3+learner), hostIP(voter))
 				}
 			}
 		})
@@ -70,8 +74,8 @@ func TestClientFindsVoterWhenAllLearnersArePartitioned(t *testing.T) {
 }
 
 func TestClientFindsThirdNodeBehindLoadBalancer(t *testing.T) {
-	withSimCluster(t, func(t *testing.T, c *simCluster) {
-		followers := c.startFiveVoters()
+	withSimCluster(t, func(t *testing.T, sim *simCluster) {
+		followers := sim.startFiveVoters()
 		const balancer = "balancer:7400"
 		backends := []int{0, 1, 0, 1, 0, 2} // indexes in followers; the last one repeats
 		var dials atomic.Int64
@@ -80,23 +84,23 @@ func TestClientFindsThirdNodeBehindLoadBalancer(t *testing.T) {
 				return nil, errNoRoute
 			}
 			backend := backends[min(int(dials.Add(1)), len(backends))-1]
-			return c.Net.Host("client").Dial(ctx, c.Nodes[followers[backend]].Config.ListenClient)
+			return sim.Net.Host("client").Dial(ctx, sim.Nodes[followers[backend]].Config.ListenClient)
 		}
 		checkLockSurvives(t, client.Config{Endpoints: []string{balancer}, Dial: dial}, func(*client.Lock) {
 			for _, i := range followers[:2] {
-				c.Isolate(hostIP(i))
+				sim.Isolate(hostIP(i))
 			}
 		})
 	})
 }
 
-// TestRecoveredSessionKeepsItsConnection completes the search for a third node only after the second
-// node has confirmed the session.
+// TestRecoveredSessionKeepsItsConnection completes the search for a third node only after the
+// second node has confirmed the session.
 func TestRecoveredSessionKeepsItsConnection(t *testing.T) {
-	withSimCluster(t, func(t *testing.T, c *simCluster) {
-		followers := c.startFiveVoters()
-		first, second, third := c.Nodes[followers[0]], c.Nodes[followers[1]], c.Nodes[followers[2]]
-		dialer := &countingDialer{dial: c.Net.Host("client").Dial, open: map[string]int{}}
+	withSimCluster(t, func(t *testing.T, sim *simCluster) {
+		followers := sim.startFiveVoters()
+		first, second, third := sim.Nodes[followers[0]], sim.Nodes[followers[1]], sim.Nodes[followers[2]]
+		dialer := &countingDialer{dial: sim.Net.Host("client").Dial, open: map[string]int{}}
 		var isPartitioned atomic.Bool
 		searching, recovered := make(chan struct{}), make(chan struct{})
 		dial := func(ctx context.Context, address string) (net.Conn, error) {
@@ -115,11 +119,11 @@ func TestRecoveredSessionKeepsItsConnection(t *testing.T) {
 		checkLockSurvives(t, cfg, func(l *client.Lock) {
 			isPartitioned.Store(true)
 			for _, i := range followers[:2] {
-				c.Isolate(hostIP(i))
+				sim.Isolate(hostIP(i))
 			}
 			<-searching
 			deadline := l.ValidUntil()
-			c.Reconnect(hostIP(followers[1]))
+			sim.Reconnect(hostIP(followers[1]))
 			for l.Err() == nil && !l.ValidUntil().After(deadline) {
 				time.Sleep(time.Millisecond)
 			}

@@ -100,8 +100,8 @@ func startWorker(ctx context.Context, j job) (_ *worker, initial stats, err erro
 	if err != nil {
 		return nil, initial, err
 	}
-	// StdoutPipe would discard unread output when the worker exits, and with any writer other than a
-	// file, unread output would block Wait.
+	// StdoutPipe discards unread output when the worker exits. With a writer that is not a file,
+	// unread output blocks Wait.
 	out, outWrite, err := os.Pipe()
 	if err != nil {
 		return nil, initial, err

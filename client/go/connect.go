@@ -15,7 +15,7 @@ const (
 	// dialTimeout is the timeout for dialing one address.
 	dialTimeout = 3 * time.Second
 
-	// maxRedials is how often connectToThird dials again after it has reached a node that is in use.
+	// maxRedials is how often connectToThird dials again after reaching a node that is in use.
 	maxRedials = 3
 
 	// dialHedgeDelay is how long a dial may take before another address is tried concurrently.

@@ -238,11 +238,12 @@ func (w *workload) checkFinalHistory(ctx context.Context, workload client.Period
 	w.countIf(len(before.Holds) > 0, "history after a full "+event)
 	for _, r := range before.Holds {
 		isSame := func(other client.HoldRecord) bool { return other.Name == r.Name && other.Token == r.Token }
-		// A node that started within a minute lists holds that the others have summarized. If one of
-		// them lagged, the period of the summary can miss the hold, but its count includes it.
+		// A node that started within a minute lists holds that the others have summarized. If one
+		// of them lagged, the period of the summary can miss the hold, but its count includes it.
 		maySummarize := event == "replacement" && r.How == client.EndReleased && !r.Result.Outcome.Unfinished()
 		isInPeriod := func(s client.HistorySummary) bool {
-			return s.Name == r.Name && r.Ended.After(s.From.Add(-checkInterval)) && r.Ended.Before(s.To.Add(checkInterval))
+			return s.Name == r.Name &&
+				r.Ended.After(s.From.Add(-checkInterval)) && r.Ended.Before(s.To.Add(checkInterval))
 		}
 		isCounted := slices.ContainsFunc(after.Summaries, isInPeriod) ||
 			countHolds(after, r.Name) >= countHolds(before, r.Name)
@@ -322,7 +323,7 @@ func countHolds(h client.History, name string) (n int) {
 	}
 	for _, s := range h.Summaries {
 		if s.Name == name {
-			n += int(s.Count)
+			n += s.Count
 		}
 	}
 	return n
