@@ -160,7 +160,7 @@ type HistorySummary struct {
 	Longest time.Duration // longest duration
 
 	// Waited and LongestWait are the total and the longest time in the queue before the grant of
-	// a hold. Unless WaitKnown is set, they omit some of the holds.
+	// a hold. Unless WaitKnown is set, they may omit some of the holds.
 	Waited, LongestWait time.Duration
 	WaitKnown           bool
 }

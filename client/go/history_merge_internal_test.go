@@ -247,6 +247,25 @@ func TestMergeSubtractsListedHoldsFromSummary(t *testing.T) {
 	}
 }
 
+// TestMergeDistrustsSubtractedWait uses a listed hold whose wait spans a change of leader, which
+// only the listing node has included in its measurement.
+func TestMergeDistrustsSubtractedWait(t *testing.T) {
+	for waited, wantKnown := range map[time.Duration]bool{0: true, 3 * time.Second: false} {
+		coverage := []wire.Period{agoPeriod(900, 0)}
+		summarizing := wire.HistoryReply{Filtered: true, Coverage: coverage, Summaries: []wire.HistorySummary{{
+			Name: "x", Period: agoPeriod(50, 10), Count: 2, Waited: 4 * time.Second, WaitKnown: true,
+		}}}
+		listing := wire.HistoryReply{Filtered: true, Coverage: coverage, Holds: []wire.HoldRecord{{
+			Token: 1, StartedAgo: 20 * time.Second, EndedAgo: 20 * time.Second, EndReason: EndReleased,
+			Waited: waited, WaitKnown: true,
+		}}}
+		got := mergeReplies(HistoryQuery{Name: "x"}, listing, summarizing).Summaries
+		if len(got) != 1 || got[0].Waited != 4*time.Second-waited || got[0].WaitKnown != wantKnown {
+			t.Errorf("listed wait of %v: got %+v, want the remainder and WaitKnown = %t", waited, got, wantKnown)
+		}
+	}
+}
+
 // TestMergePrefersSummaryWithMostUnlistedHolds uses a node that missed the start of a minute and
 // has lost its memory of recent holds. Its summary is the larger one, but counts only holds that
 // the other node lists.

@@ -70,7 +70,8 @@ func (p *historyPart) unlistedSummaries(ofWaits bool, listed []HoldRecord) map[s
 		for j := range list {
 			if s := &list[j].HistorySummary; p.counts(s, hold) {
 				s.Count, s.Total = s.Count-1, max(s.Total-hold.Ended.Sub(hold.Began), 0)
-				s.Waited = max(s.Waited-hold.Waited, 0)
+				// This node may have measured a shorter wait, so the remainder can be too low.
+				s.Waited, s.WaitKnown = max(s.Waited-hold.Waited, 0), s.WaitKnown && hold.Waited == 0
 				break
 			}
 		}
