@@ -73,6 +73,9 @@ type result struct {
 	// the request waited in the queue.
 	wasQueued bool
 
+	// unnumbered is true if a lease of several slots was granted without a slot number.
+	unnumbered bool
+
 	// lostSession is set if the outcome of a lease request is unknown because its session was lost.
 	lostSession wire.Ref
 

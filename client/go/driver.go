@@ -408,11 +408,9 @@ func (d *driver) handleAcquired(now time.Duration, e clientcore.Acquired) {
 		panic(fmt.Sprintf("client: %q was granted without an outcome", call.name))
 	}
 	call.noteBlockers(out) // out is valid only during this step
-	// A node that runs an older version of lockd ignores SlotCount and grants a single slot.
-	countIgnored := call.acquire.msg.SlotCount > 1 && out.Slot == 0
-	if countIgnored {
-		call.fail(&Error{Code: uint16(wire.Unsupported), Known: true, Err: ErrUnsupported})
-	}
+	// A grant has no slot number if its hold has already ended, or if an older node has ignored
+	// SlotCount and granted a single slot.
+	unnumbered := call.acquire.msg.SlotCount > 1 && out.Slot == 0
 	if call.acquire.msg.LeaseTTL > 0 {
 		ref := LeaseRef{Name: call.name, ID: LeaseID(call.acquire.msg.Lease), Token: out.Token}
 		switch {
@@ -422,10 +420,13 @@ func (d *driver) handleAcquired(now time.Duration, e clientcore.Acquired) {
 		default:
 			d.c.unclaimedLeases.add(unclaimedLease{ref: ref, ttl: call.acquire.msg.LeaseTTL})
 		}
-		call.finish(result{outcome: new(*out), firstSent: call.firstSent, wasQueued: call.wasQueued})
+		call.finish(result{
+			outcome: new(*out), firstSent: call.firstSent, wasQueued: call.wasQueued, unnumbered: unnumbered,
+		})
 		return
 	}
-	if countIgnored {
+	if unnumbered && !e.Revoked {
+		call.fail(&Error{Code: uint16(wire.Unsupported), Known: true, Err: ErrUnsupported})
 		_, _ = d.core.Release(now, e.Call) // cannot fail for a new grant
 		return
 	}

@@ -214,17 +214,22 @@ func (c *Client) requestLease(ctx context.Context, req *acquireRequest, ttl time
 }
 
 // newGrantedLease returns the Lease for a grant. If the request was queued, the time of the grant
-// is unknown, so the lease is renewed to establish its validity deadline.
+// is unknown, so the lease is renewed to establish its validity deadline. A renewal also tells
+// whether a lease lacks its slot number because it has ended or because SlotCount was ignored.
 func (c *Client) newGrantedLease(ctx context.Context, ref LeaseRef, ttl time.Duration, r result) (*Lease, error) {
 	l := c.newLease(ctx, ref, Previous(r.outcome.PreviousHold), r.outcome.Floor)
 	l.slot, l.numWaiters = int(r.outcome.Slot)-1, int(r.outcome.WaitersBehind)
 	l.waitTrace, l.previousResult = r.waitTrace, r.outcome.PreviousResult
 	c.leases.applyEarlyRevocation(l)
-	if !r.wasQueued {
+	if !r.wasQueued && !r.unnumbered {
 		l.extend(r.firstSent, ttl)
 		return l, nil
 	}
-	if err := l.Renew(ctx, ttl); err != nil {
+	err := l.Renew(ctx, ttl)
+	if err == nil && r.unnumbered {
+		err = &Error{Code: uint16(wire.Unsupported), Op: opLease, Name: ref.Name, Known: true, Err: ErrUnsupported}
+	}
+	if err != nil {
 		if !hasExternalLeaseID(ctx) {
 			c.releaseAbandoned(ref, wire.Ref{}, ttl)
 		}

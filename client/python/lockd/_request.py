@@ -108,12 +108,11 @@ class Request:
         The parent option is exempt, because it only enables deadlock detection and does not affect
         the grant.
         """
-        if outcome.code not in (wire.GRANTED, wire.REENTERED, wire.QUEUED):
+        if outcome.slot is not None or outcome.code not in (wire.GRANTED, wire.REENTERED, wire.QUEUED):
             return None
-        old_node = outcome.slot is None
-        if self.count > 1 and (old_node or (outcome.code == wire.GRANTED and not outcome.slot)):
+        if self.count > 1:
             option = "count"
-        elif self.priority and old_node:
+        elif self.priority:
             option = "priority"
         else:
             return None

@@ -244,10 +244,11 @@ export class Acquisition {
     // An older node rejects the separate type, whereas it would ignore the field.
     const type = minHold ? Type.AcquireWithMinHold : Type.Acquire;
     const onQueued = (ahead: number) => this.#reportQueued(ahead);
-    const unsupportedOptionError = (outcome: Fields) => this.#unsupportedOptionError(outcome);
+    const outcomeError = (outcome: Fields) =>
+      this.#unsupportedOptionError(outcome) ?? this.#slotNumberError(session, request, outcome);
     const prepare = () => this.#prepare();
     return session.commands.acquire(
-      { type, name: this.#names[0], trace, fields, withhold, onQueued, prepare, unsupportedOptionError },
+      { type, name: this.#names[0], trace, fields, withhold, onQueued, prepare, outcomeError },
       signal,
     );
   }
@@ -265,12 +266,22 @@ export class Acquisition {
   #unsupportedOptionError(outcome: Fields): LockdError | undefined {
     const { count, priority } = this.#params;
     const granted = outcome.number(0) === Code.Granted || outcome.number(0) === Code.Reentered;
-    if (!granted && outcome.number(0) !== Code.Queued) return undefined;
-    const oldNode = !outcome.has(SLOT_FIELD);
+    if (outcome.has(SLOT_FIELD) || (!granted && outcome.number(0) !== Code.Queued)) return undefined;
     const unsupported = (option: string) =>
       new LockdError("unsupported", `${this.#names[0]}: the node does not support ${option} (upgrade the node)`);
-    if (count > 1 && (oldNode || (granted && outcome.number(SLOT_FIELD) === 0))) return unsupported("count");
-    return priority > 0 && oldNode ? unsupported("priority") : undefined;
+    if (count > 1) return unsupported("count");
+    return priority > 0 ? unsupported("priority") : undefined;
+  }
+
+  /**
+   * Returns an error for a grant of several slots that has no slot number, unless a revocation ends
+   * it. Either the hold has ended, or an older node has granted a single slot to an earlier attempt.
+   */
+  #slotNumberError(session: Session, request: Request, outcome: Fields): LockdError | undefined {
+    if (this.#params.count <= 1 || outcome.number(0) !== Code.Granted) return undefined;
+    const { slot, token } = readGrant(outcome);
+    if (slot !== undefined || (!request.leaseTTL && session.revocationOf(this.#names[0], token))) return undefined;
+    return wireError(Code.NotHeld, `${this.#names[0]}: the hold ended before its grant arrived`);
   }
 
   #remainingWait(): number | bigint {

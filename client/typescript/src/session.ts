@@ -164,8 +164,13 @@ export class Session implements Listener, CommandSession {
     this.#report("lost");
   }
 
+  /** Returns the revocation that has arrived before a grant, if any. */
+  revocationOf(name: string, token: number): Revocation | undefined {
+    return this.#revocations.find(name, token, this.#holds);
+  }
+
   addHold(hold: HoldListener): void {
-    const revocation = this.#revocations.find(hold.name, hold.token, this.#holds);
+    const revocation = this.revocationOf(hold.name, hold.token);
     this.#holds.add(hold);
     if (revocation) hold.revoke(revocation);
   }

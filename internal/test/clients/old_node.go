@@ -74,3 +74,28 @@ func ignoredOptions(fx *fixture) {
 	d.call(withParent(unrelatedHold, lock("b")))
 	checkEqual(fx, "the session's other lock is held", d.held(unrelatedHold), true)
 }
+
+// unnumberedGrant checks that a client does not mistake a single slot for several. It simulates an
+// upgraded node that repeats the grant of a node that has ignored the count.
+func unnumberedGrant(fx *fixture) {
+	d := fx.connect(longTTL)
+	d.call(lock("opens the session"))
+	d.proxy.setFilter(func(_ *proxyConn, m wire.Message) wire.Message {
+		switch m := m.(type) {
+		case *wire.Acquire:
+			m.SlotCount = 0
+		case *wire.Reply:
+			m.Outcome.Slot = 0
+		}
+		return m
+	})
+	for _, r := range []Request{
+		{Op: "lock", Names: []string{"a"}, Slots: 2, Count: 2},
+		{Op: "lease", Name: "a", TTLMillis: longTTL.Milliseconds(), Slots: 2, Count: 2},
+	} {
+		if got := d.next(d.send(r), "").Error; got != "unsupported" && got != "not-held" {
+			fx.Fatalf("%s: got error %q, want unsupported or not-held", r.Op, got)
+		}
+		fx.awaitLock("a", 0, 0)
+	}
+}

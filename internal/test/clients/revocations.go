@@ -129,6 +129,31 @@ func brokenWhileDisconnected(fx *fixture) {
 	checkEqual(fx, "the session's other lock is held", d.held(unrelatedHold), true)
 }
 
+// slotsBrokenBeforeGrant breaks a session hold and a lease of two slots before the client receives
+// their grants. A repeated grant then has no slot number, which must not be mistaken for a node
+// that ignores the count.
+func slotsBrokenBeforeGrant(fx *fixture) {
+	d := fx.connect(longTTL)
+	names := []string{"hold", "lease"}
+	var blockers []*client.Lock
+	for _, name := range names {
+		blockers = append(blockers, fx.lockAsOther(name, client.Slots(2)))
+	}
+	holdRequest := d.send(Request{Op: "lock", Names: []string{"hold"}, Slots: 2, Count: 2})
+	leaseRequest := d.send(Request{Op: "lease", Name: "lease", TTLMillis: longTTL.Milliseconds(), Slots: 2, Count: 2})
+	for _, name := range names {
+		fx.awaitLock(name, 1, 1)
+	}
+	d.proxy.reset(disconnect)
+	for i, name := range names {
+		fx.unlockAsOther(blockers[i])
+		fx.must(fx.otherClient.Break(fx.stepContext(), name, fx.holder(name).Token, client.BreakOptions{Now: true}))
+	}
+	d.proxy.reset(passAll)
+	d.wantRevoked(holdRequest)
+	d.wantExpiredLease(leaseRequest)
+}
+
 // withLockReportsLoss ends a lock while a function runs under the client's with-lock helper, and
 // checks that the helper returns an error.
 func withLockReportsLoss(fx *fixture) {
