@@ -73,15 +73,22 @@ func TestClientFindsVoterWhenAllLearnersArePartitioned(t *testing.T) {
 	})
 }
 
+// TestClientFindsThirdNodeBehindLoadBalancer uses a firewall that drops all packets to the nodes'
+// own addresses. The session would expire before dials to all of them have timed out.
 func TestClientFindsThirdNodeBehindLoadBalancer(t *testing.T) {
 	withSimCluster(t, func(t *testing.T, sim *simCluster) {
 		followers := sim.startFiveVoters()
+		for range 2 {
+			sim.add(func(cfg *lockd.Config) { cfg.NonVoter = true }).Start()
+		}
+		sim.awaitMembers("n1 n2 n3 n4 n5 (n6) (n7)", sim.Nodes...)
 		const balancer = "balancer:7400"
 		backends := []int{0, 1, 0, 1, 0, 2} // indexes in followers; the last one repeats
 		var dials atomic.Int64
 		dial := func(ctx context.Context, address string) (net.Conn, error) {
 			if address != balancer {
-				return nil, errNoRoute
+				<-ctx.Done()
+				return nil, ctx.Err()
 			}
 			backend := backends[min(int(dials.Add(1)), len(backends))-1]
 			return sim.Net.Host("client").Dial(ctx, sim.Nodes[followers[backend]].Config.ListenClient)

@@ -111,13 +111,15 @@ func (d *directory) connect(ctx context.Context, avoidNode uint64, hedgeAfter ti
 // timeout. It returns nil if that node has no leader.
 func (d *directory) connectToThird(ctx context.Context, current *link, avoidNode uint64, timeout time.Duration) *link {
 	addresses := d.thirdNodeAddresses(current.welcome.Node, avoidNode)
-	for i, maxDials := 0, len(addresses)+maxRedials; i < min(len(addresses), maxDials); i++ {
+	for i, redials := 0, 0; i < len(addresses); i++ {
 		l, err := d.tryConnect(ctx, addresses[i], timeout)
 		switch {
 		case err != nil:
 		case l.welcome.Node == current.welcome.Node || l.welcome.Node == avoidNode:
 			l.close()
-			addresses = append(addresses, addresses[i]) // a load balancer may pick another node
+			if redials++; redials <= maxRedials { // a load balancer may pick another node
+				i--
+			}
 		case l.welcome.Leader == 0:
 			l.close()
 			d.recordResult(addresses[i], errTimeout) // the next call asks another node
