@@ -73,8 +73,8 @@ type result struct {
 	// the request waited in the queue.
 	wasQueued bool
 
-	// unnumbered is true if a lease of several slots was granted without a slot number.
-	unnumbered bool
+	// mayLackSlots is true if the lease either has ended or has fewer slots than requested.
+	mayLackSlots bool
 
 	// lostSession is set if the outcome of a lease request is unknown because its session was lost.
 	lostSession wire.Ref

@@ -421,11 +421,11 @@ func (d *driver) handleAcquired(now time.Duration, e clientcore.Acquired) {
 			d.c.unclaimedLeases.add(unclaimedLease{ref: ref, ttl: call.acquire.msg.LeaseTTL})
 		}
 		call.finish(result{
-			outcome: new(*out), firstSent: call.firstSent, wasQueued: call.wasQueued, unnumbered: unnumbered,
+			outcome: new(*out), firstSent: call.firstSent, wasQueued: call.wasQueued, mayLackSlots: unnumbered,
 		})
 		return
 	}
-	if unnumbered && !e.Revoked {
+	if unnumbered && !e.Ended {
 		call.fail(&Error{Code: uint16(wire.Unsupported), Known: true, Err: ErrUnsupported})
 		_, _ = d.core.Release(now, e.Call) // cannot fail for a new grant
 		return

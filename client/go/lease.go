@@ -199,7 +199,7 @@ func (c *Client) requestLease(ctx context.Context, req *acquireRequest, ttl time
 			continue
 		}
 		ref := LeaseRef{Name: name, ID: id}
-		out, err := c.findOrphanedLease(ctx, r.lostSession, &ref)
+		out, slots, err := c.findOrphanedLease(ctx, r.lostSession, &ref)
 		if ref.Token != 0 {
 			err = c.readPrevious(ctx, req.msg.Names, &out)
 		}
@@ -208,25 +208,27 @@ func (c *Client) requestLease(ctx context.Context, req *acquireRequest, ttl time
 			return nil, err
 		}
 		if ref.Token != 0 {
-			return c.newGrantedLease(ctx, ref, ttl, result{outcome: &out, wasQueued: true, waitTrace: r.waitTrace})
+			return c.newGrantedLease(ctx, ref, ttl, result{
+				outcome: &out, wasQueued: true, waitTrace: r.waitTrace, mayLackSlots: max(slots, 1) < req.slotCount,
+			})
 		}
 	}
 }
 
 // newGrantedLease returns the Lease for a grant. If the request was queued, the time of the grant
-// is unknown, so the lease is renewed to establish its validity deadline. A renewal also tells
-// whether a lease lacks its slot number because it has ended or because SlotCount was ignored.
+// is unknown, so the lease is renewed to establish its validity deadline. A renewal also
+// distinguishes a lease that has ended from one whose SlotCount was ignored.
 func (c *Client) newGrantedLease(ctx context.Context, ref LeaseRef, ttl time.Duration, r result) (*Lease, error) {
 	l := c.newLease(ctx, ref, Previous(r.outcome.PreviousHold), r.outcome.Floor)
 	l.slot, l.numWaiters = int(r.outcome.Slot)-1, int(r.outcome.WaitersBehind)
 	l.waitTrace, l.previousResult = r.waitTrace, r.outcome.PreviousResult
 	c.leases.applyEarlyRevocation(l)
-	if !r.wasQueued && !r.unnumbered {
+	if !r.wasQueued && !r.mayLackSlots {
 		l.extend(r.firstSent, ttl)
 		return l, nil
 	}
 	err := l.Renew(ctx, ttl)
-	if err == nil && r.unnumbered {
+	if err == nil && r.mayLackSlots {
 		err = &Error{Code: uint16(wire.Unsupported), Op: opLease, Name: ref.Name, Known: true, Err: ErrUnsupported}
 	}
 	if err != nil {

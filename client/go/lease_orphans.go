@@ -12,31 +12,31 @@ import (
 )
 
 // findOrphanedLease looks up a lease that was requested in a lost session. If the lease exists, it
-// sets the token in ref and returns the floor and slot. It first waits until the cluster has ended
-// the session, because no grant can occur after that.
+// sets the token in ref and returns the floor, the first slot and the number of numbered slots. It
+// first waits until the cluster has ended the session, because no grant can occur after that.
 func (c *Client) findOrphanedLease(
 	ctx context.Context,
 	sessionRef wire.Ref,
 	ref *LeaseRef,
-) (out wire.Outcome, err error) {
+) (out wire.Outcome, slots int, err error) {
 	if err := c.awaitSessionEnd(ctx, sessionRef, ref.Name); err != nil {
-		return out, err
+		return out, 0, err
 	}
 	// Older versions of lockd ignore the lease ID and return all holders, so check each holder
 	// below.
 	info, err := c.Get(ctx, ref.Name, Limit(wire.MaxEntries), func(r *readOptions) { r.lease = ref.ID })
 	if err != nil && !errors.Is(err, ErrNotFound) {
-		return out, err
+		return out, 0, err
 	}
 	for _, h := range info.Holders {
 		if ref.ID.matches(h.Lease) {
 			ref.Token, out.Floor = h.Token, info.Floor
-			if len(h.Slots) > 0 {
+			if slots = len(h.Slots); slots > 0 {
 				out.Slot = uint32(h.Slots[0] + 1)
 			}
 		}
 	}
-	return out, nil
+	return out, slots, nil
 }
 
 // readPrevious sets the previous hold of a lease whose grant was lost. Among the holds that ended
@@ -154,7 +154,7 @@ const cleanupTimeout = time.Minute
 func (c *Client) releaseAbandoned(ref LeaseRef, sessionRef wire.Ref, ttl time.Duration) {
 	c.startCleanup(ttl, func(ctx context.Context) {
 		if ref.Token == 0 {
-			_, _ = c.findOrphanedLease(ctx, sessionRef, &ref)
+			_, _, _ = c.findOrphanedLease(ctx, sessionRef, &ref)
 		}
 		if ref.Token != 0 {
 			c.sendRelease(ctx, ref, 0)

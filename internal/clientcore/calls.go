@@ -213,7 +213,8 @@ func (t *callTable) handleGrant(core *Core, c *call, resp Response) {
 		return
 	}
 	r := t.revocations[c.token]
-	core.emit(Acquired{Call: c.id, Token: resp.Token, Revoked: r != nil, Body: resp.Body})
+	isEnded := r != nil && !r.Pending
+	core.emit(Acquired{Call: c.id, Token: resp.Token, Revoked: r != nil, Ended: isEnded, Body: resp.Body})
 	if r != nil {
 		t.revoke(core, c, r)
 	}

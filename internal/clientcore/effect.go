@@ -70,6 +70,7 @@ type (
 		Call    CallID
 		Token   uint64
 		Revoked bool // a revocation arrived before the grant; Breaking or Ended follows
+		Ended   bool // that revocation is not pending, so the cluster has ended the hold
 		Body    any
 	}
 

@@ -307,7 +307,10 @@ class Engine:
         finally:
             if lookup:
                 lookup.cancel()
-        return await self._init_lease(grant, request.lease_ttl) if request.lease_ttl else grant
+        if not request.lease_ttl:
+            return grant
+        error = request.unsupported("count") if request.is_unnumbered(grant.outcome) else None
+        return await self._init_lease(grant, request.lease_ttl, error)
 
     async def _find_holders(self, wait: _telemetry.Wait, name: str, queued: asyncio.Event) -> None:
         await queued.wait()
@@ -488,15 +491,18 @@ class Engine:
         except Unsupported as error:
             raise Unsupported(wire.UNSUPPORTED, f"{ref.name}: {_DELAY_UNSUPPORTED_MESSAGE}") from error
 
-    async def _init_lease(self, grant: Grant, ttl: int) -> Grant:
+    async def _init_lease(self, grant: Grant, ttl: int, error_if_held: Error | None = None) -> Grant:
         """Register a new lease, renewing it first if the request was slow.
 
-        The validity of a new lease is measured from the time its request was first sent.
+        The validity of a new lease is measured from the time its request was first sent. With
+        error_if_held, the lease is unusable, and the renewal only selects the error.
         """
         try:
-            if grant.deadline.remaining() < validity_period(ttl) - safety_margin(ttl):
+            if error_if_held or grant.deadline.remaining() < validity_period(ttl) - safety_margin(ttl):
                 sent = (await self.renew(LeaseRef.from_grant(grant), ttl)).sent
                 grant = lease_grant(grant.names, grant.outcome, grant.lease, sent, ttl)
+            if error_if_held:
+                raise error_if_held
         except (Error, asyncio.CancelledError):
             self.discard(grant)
             raise

@@ -111,11 +111,17 @@ class Request:
         if outcome.slot is not None or outcome.code not in (wire.GRANTED, wire.REENTERED, wire.QUEUED):
             return None
         if self.count > 1:
-            option = "count"
-        elif self.priority:
-            option = "priority"
-        else:
-            return None
+            return self.unsupported("count")
+        return self.unsupported("priority") if self.priority else None
+
+    def is_unnumbered(self, outcome: Outcome) -> bool:
+        """Return whether a grant of several slots has no slot number.
+
+        Either the hold has ended, or an older node has granted a single slot to an earlier attempt.
+        """
+        return self.count > 1 and outcome.code == wire.GRANTED and not outcome.slot
+
+    def unsupported(self, option: str) -> Rejected:
         return error_for_code(
             wire.UNSUPPORTED, f"{self.names[0]}: the node does not support {option} (upgrade the node)"
         )

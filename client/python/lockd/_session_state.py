@@ -187,7 +187,9 @@ class SessionState:
             on_outcome(reply.outcome)
             if unsupported := request.unsupported_option_error(reply.outcome):
                 raise unsupported
-            self._check_slot_number(request, reply.outcome)
+            # The engine checks a lease, which can end without a revocation.
+            if request.is_unnumbered(reply.outcome) and not request.lease_ttl and not self._has_ended(reply.outcome):
+                raise request.unsupported("count")
         except asyncio.CancelledError:
             self.abandon(command)
             raise
@@ -231,14 +233,10 @@ class SessionState:
         """Record that a caller has received the grant, so that no cleanup ends its minimum hold."""
         self._last_min_hold_token = max(self._last_min_hold_token, grant.token)
 
-    def _check_slot_number(self, request: Request, outcome: Outcome) -> None:
-        """Reject a grant of several slots that has no slot number, unless a revocation ends it.
-
-        Either the hold has ended, or an older node has granted a single slot to an earlier attempt.
-        """
-        is_unnumbered = request.count > 1 and outcome.code == wire.GRANTED and not outcome.slot
-        if is_unnumbered and (request.lease_ttl or not self._revocations.find(outcome.token, self.grants)):
-            raise error_for_code(wire.NOT_HELD, f"{request.names[0]}: the hold ended before its grant arrived")
+    def _has_ended(self, outcome: Outcome) -> bool:
+        """Return whether a revocation has ended a hold before its grant arrived."""
+        grace = self._revocations.find(outcome.token, self.grants)
+        return grace is not None and not grace.remaining()
 
     def _accept_grant(self, request: Request, outcome: Outcome, sent: int) -> Grant:
         if request.lease_ttl:

@@ -133,7 +133,8 @@ export class Acquisition {
         await session.closed?.then(() => releaseOrphan(this.#context, this.#names[0], id));
         throw error;
       });
-      return await newLease(this.#context, this.#names, grant, id, ttl, sent);
+      const errorIfHeld = this.#params.count > 1 && grant.slot === undefined ? this.#unsupported("count") : undefined;
+      return await newLease(this.#context, this.#names, grant, id, ttl, sent, errorIfHeld);
     });
   }
 
@@ -244,11 +245,10 @@ export class Acquisition {
     // An older node rejects the separate type, whereas it would ignore the field.
     const type = minHold ? Type.AcquireWithMinHold : Type.Acquire;
     const onQueued = (ahead: number) => this.#reportQueued(ahead);
-    const outcomeError = (outcome: Fields) =>
-      this.#unsupportedOptionError(outcome) ?? this.#slotNumberError(session, request, outcome);
+    const unsupportedOptionError = (outcome: Fields) => this.#unsupportedOptionError(session, request, outcome);
     const prepare = () => this.#prepare();
     return session.commands.acquire(
-      { type, name: this.#names[0], trace, fields, withhold, onQueued, prepare, outcomeError },
+      { type, name: this.#names[0], trace, fields, withhold, onQueued, prepare, unsupportedOptionError },
       signal,
     );
   }
@@ -263,25 +263,22 @@ export class Acquisition {
    * Returns an error if a node granted or queued the request but ignored an option. `parent` is
    * exempt, because it only enables deadlock detection and does not affect the grant.
    */
-  #unsupportedOptionError(outcome: Fields): LockdError | undefined {
-    const { count, priority } = this.#params;
+  #unsupportedOptionError(session: Session, request: Request, outcome: Fields): LockdError | undefined {
     const granted = outcome.number(0) === Code.Granted || outcome.number(0) === Code.Reentered;
-    if (outcome.has(SLOT_FIELD) || (!granted && outcome.number(0) !== Code.Queued)) return undefined;
-    const unsupported = (option: string) =>
-      new LockdError("unsupported", `${this.#names[0]}: the node does not support ${option} (upgrade the node)`);
-    if (count > 1) return unsupported("count");
-    return priority > 0 ? unsupported("priority") : undefined;
+    if (!granted && outcome.number(0) !== Code.Queued) return undefined;
+    const { count, priority } = this.#params;
+    if (!outcome.has(SLOT_FIELD)) {
+      if (count > 1) return this.#unsupported("count");
+      return priority > 0 ? this.#unsupported("priority") : undefined;
+    }
+    // A grant has no slot number if its hold has ended, or if an older node has granted a single
+    // slot to an earlier attempt. A lease can end without a revocation, so `lease` checks it.
+    if (count <= 1 || !granted || outcome.number(SLOT_FIELD) > 0 || request.leaseTTL) return undefined;
+    return session.hasEnded(this.#names[0], readGrant(outcome).token) ? undefined : this.#unsupported("count");
   }
 
-  /**
-   * Returns an error for a grant of several slots that has no slot number, unless a revocation ends
-   * it. Either the hold has ended, or an older node has granted a single slot to an earlier attempt.
-   */
-  #slotNumberError(session: Session, request: Request, outcome: Fields): LockdError | undefined {
-    if (this.#params.count <= 1 || outcome.number(0) !== Code.Granted) return undefined;
-    const { slot, token } = readGrant(outcome);
-    if (slot !== undefined || (!request.leaseTTL && session.revocationOf(this.#names[0], token))) return undefined;
-    return wireError(Code.NotHeld, `${this.#names[0]}: the hold ended before its grant arrived`);
+  #unsupported(option: string): LockdError {
+    return new LockdError("unsupported", `${this.#names[0]}: the node does not support ${option} (upgrade the node)`);
   }
 
   #remainingWait(): number | bigint {

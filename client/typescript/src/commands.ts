@@ -26,8 +26,8 @@ export interface AcquireCommand {
   onQueued(ahead: number): void;
   /** Prepares for a handover. It never rejects. */
   prepare(): Promise<void>;
-  /** Returns an error if a grant or queue position is unusable, as when the node ignored an option. */
-  outcomeError(outcome: Fields): Error | undefined;
+  /** Returns an error if the outcome shows that the node ignored part of the request. */
+  unsupportedOptionError(outcome: Fields): Error | undefined;
 }
 
 /** An Acquire that has no final outcome yet. */
@@ -66,11 +66,11 @@ export class Commands {
   }
 
   /**
-   * Returns the final outcome of an Acquire. If the signal aborts or the outcome is unusable, it
-   * cancels the request, which releases a grant, and then rejects.
+   * Returns the final outcome of an Acquire. If the signal aborts or the node ignored part of the
+   * request, it cancels the request, which releases a grant, and then rejects.
    */
   async acquire(
-    { type, name, trace, fields, withhold, onQueued, prepare, outcomeError }: AcquireCommand,
+    { type, name, trace, fields, withhold, onQueued, prepare, unsupportedOptionError }: AcquireCommand,
     signal: Signal,
   ): Promise<Fields> {
     using scope = new Scope(this.#session.signal, signal);
@@ -79,7 +79,7 @@ export class Commands {
     this.#waits.add(seq, { finish: result.resolve, prepare, nominated: 0 });
     const isQueued = (reply: Fields): boolean => {
       const outcome = reply.struct(3);
-      if (outcome.number(0) !== Code.Queued || outcomeError(outcome)) return false;
+      if (outcome.number(0) !== Code.Queued || unsupportedOptionError(outcome)) return false;
       this.#window.acknowledge(seq);
       onQueued(outcome.number(4));
       return true;
@@ -89,7 +89,7 @@ export class Commands {
       this.#send(seq, { type, trace, fields, isQueued }, scope).then(result.resolve, result.reject);
       const outcome = await result.promise;
       this.#session.throwIfEnded(outcome);
-      const error = outcomeError(outcome);
+      const error = unsupportedOptionError(outcome);
       if (error) throw error;
       if (withhold) await abortable(withhold, scope);
       return outcome;

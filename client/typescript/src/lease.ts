@@ -238,7 +238,8 @@ export async function renewLease(context: Context, ref: Ref, ttl: number, signal
 
 /**
  * Creates a lease from a grant. If the request was slow, the remaining TTL is unknown, so the lease
- * is renewed first.
+ * is renewed first. With `errorIfHeld`, the lease is unusable, and the renewal
+ * only selects the error.
  */
 export async function newLease(
   context: Context,
@@ -247,9 +248,14 @@ export async function newLease(
   id: Buffer,
   ttl: number,
   firstSent: number,
+  errorIfHeld?: Error,
 ): Promise<Lease> {
   const ref: Ref = [names[0], id, grant.token];
   try {
+    if (errorIfHeld) {
+      await sendRenewal(context, ref, ttl);
+      throw errorIfHeld;
+    }
     const slow = context.clock.now() - firstSent > safetyMargin(ttl);
     return new LeaseImpl(
       context,

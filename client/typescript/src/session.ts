@@ -164,13 +164,13 @@ export class Session implements Listener, CommandSession {
     this.#report("lost");
   }
 
-  /** Returns the revocation that has arrived before a grant, if any. */
-  revocationOf(name: string, token: number): Revocation | undefined {
-    return this.#revocations.find(name, token, this.#holds);
+  /** Reports whether a revocation has ended a hold before its grant arrived. */
+  hasEnded(name: string, token: number): boolean {
+    return (this.#revocations.find(name, token, this.#holds)?.until ?? Infinity) <= this.#context.clock.now();
   }
 
   addHold(hold: HoldListener): void {
-    const revocation = this.revocationOf(hold.name, hold.token);
+    const revocation = this.#revocations.find(hold.name, hold.token, this.#holds);
     this.#holds.add(hold);
     if (revocation) hold.revoke(revocation);
   }

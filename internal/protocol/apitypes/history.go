@@ -83,7 +83,7 @@ type HoldSummary struct {
 	Longest     int64 `json:"longest_ms"`
 	Waited      int64 `json:"waited_ms"` // total time in the queue before the grants
 	LongestWait int64 `json:"longest_wait_ms"`
-	WaitUnknown bool  `json:"waited_unknown,omitempty"` // the two figures omit some holds
+	WaitUnknown bool  `json:"waited_unknown,omitempty"` // the two figures may omit some holds
 }
 
 // WaitSummary is the JSON form of a [client.HistorySummary] of failed waits.

@@ -5,6 +5,8 @@ package clients
 import (
 	"bytes"
 	"encoding/binary"
+	"sync/atomic"
+	"time"
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/protocol/locktypes"
@@ -75,27 +77,59 @@ func ignoredOptions(fx *fixture) {
 	checkEqual(fx, "the session's other lock is held", d.held(unrelatedHold), true)
 }
 
-// unnumberedGrant checks that a client does not mistake a single slot for several. It simulates an
-// upgraded node that repeats the grant of a node that has ignored the count.
+// grantOneSlot is a filter that simulates an upgraded node that repeats the grant of a node that
+// has ignored the count.
+func grantOneSlot(_ *proxyConn, m wire.Message) wire.Message {
+	switch m := m.(type) {
+	case *wire.Acquire:
+		m.SlotCount = 0
+	case *wire.Reply:
+		m.Outcome.Slot = 0
+	}
+	return m
+}
+
+// sendForOneSlot sends a request for the lock "a", and waits until the node has granted one slot.
+// The client receives no response from then on.
+func (d *driver) sendForOneSlot(r Request) int {
+	var isSent atomic.Bool
+	d.proxy.setFilter(func(c *proxyConn, m wire.Message) wire.Message {
+		if m.Type() == wire.TypeAcquire {
+			isSent.Store(true)
+		} else if isSent.Load() {
+			return nil
+		}
+		return grantOneSlot(c, m)
+	})
+	id := d.send(r)
+	d.fixture.awaitLock("a", 1, 0)
+	return id
+}
+
+// unnumberedGrant checks that a client does not mistake a single slot for several, even if the
+// hold is being broken or the lease has outlived its session.
 func unnumberedGrant(fx *fixture) {
+	hold := Request{Op: "lock", Names: []string{"a"}, Slots: 2, Count: 2}
+	lease := Request{Op: "lease", Name: "a", TTLMillis: longTTL.Milliseconds(), Slots: 2, Count: 2}
 	d := fx.connect(longTTL)
 	d.call(lock("opens the session"))
-	d.proxy.setFilter(func(_ *proxyConn, m wire.Message) wire.Message {
-		switch m := m.(type) {
-		case *wire.Acquire:
-			m.SlotCount = 0
-		case *wire.Reply:
-			m.Outcome.Slot = 0
-		}
-		return m
-	})
-	for _, r := range []Request{
-		{Op: "lock", Names: []string{"a"}, Slots: 2, Count: 2},
-		{Op: "lease", Name: "a", TTLMillis: longTTL.Milliseconds(), Slots: 2, Count: 2},
-	} {
-		if got := d.next(d.send(r), "").Error; got != "unsupported" && got != "not-held" {
-			fx.Fatalf("%s: got error %q, want unsupported or not-held", r.Op, got)
-		}
+	d.proxy.setFilter(grantOneSlot)
+	for _, r := range []Request{hold, lease} {
+		d.callWantError(r, "unsupported")
 		fx.awaitLock("a", 0, 0)
 	}
+
+	id := d.sendForOneSlot(hold)
+	fx.must(fx.otherClient.Break(fx.stepContext(), "a", fx.holder("a").Token, client.BreakOptions{Grace: time.Hour}))
+	d.proxy.reset(grantOneSlot)
+	d.wantError(id, "unsupported")
+	fx.awaitLock("a", 0, 0)
+
+	d = fx.connect(shortTTL)
+	d.call(lock("witness"))
+	id = d.sendForOneSlot(lease)
+	fx.awaitLock("witness", 0, 0)
+	d.proxy.reset(grantOneSlot)
+	d.wantError(id, "unsupported")
+	fx.awaitLock("a", 0, 0)
 }
