@@ -9,7 +9,7 @@ import (
 )
 
 // checkExpiry checks that no session expired early. A session must last for its TTL, measured from
-// the send time of its last confirmed keepalive.
+// the send time of its last confirmed keepalive, unless its client gives up and closes it as lost.
 //
 // If o.ExpirySlack is set, checkExpiry also checks that no session expired late. A session must
 // expire within its TTL plus one second. That time is measured from its last keepalive or from the
@@ -39,7 +39,8 @@ func (rp *replayer) checkExpiry(o Options) {
 			}
 			lastSent = ka
 		}
-		if confirmed != nil && e.At < confirmed.sent+int64(ttl/100*99) {
+		_, gaveUp := rp.commands[ended.offset].(*locktable.Close)
+		if confirmed != nil && !gaveUp && e.At < confirmed.sent+int64(ttl/100*99) {
 			text := fmt.Sprintf("session %v with TTL %v expired only %v after a confirmed keepalive was sent", ref, ttl,
 				time.Duration(e.At-confirmed.sent))
 			rp.report.add("expiry", text, sessionRenewal{ref, confirmed}, nodeEntry{"log", e})
