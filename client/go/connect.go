@@ -15,7 +15,7 @@ const (
 	// dialTimeout is the timeout for dialing one address.
 	dialTimeout = 3 * time.Second
 
-	// maxRedials is how often connectToThird dials again after reaching a node that is in use.
+	// maxRedials is how often connectToThird redials an address that leads to a node in use.
 	maxRedials = 3
 
 	// dialHedgeDelay is how long a dial may take before another address is tried concurrently.
@@ -110,22 +110,21 @@ func (d *directory) connect(ctx context.Context, avoidNode uint64, hedgeAfter ti
 // To limit the load on a cluster without a leader, it asks only the first node that responds within
 // timeout. It returns nil if that node has no leader.
 func (d *directory) connectToThird(ctx context.Context, current *link, avoidNode uint64, timeout time.Duration) *link {
-	addresses := d.thirdNodeAddresses(current.welcome.Node, avoidNode)
-	for i, redials := 0, 0; i < len(addresses); i++ {
-		l, err := d.tryConnect(ctx, addresses[i], timeout)
-		switch {
-		case err != nil:
-		case l.welcome.Node == current.welcome.Node || l.welcome.Node == avoidNode:
-			l.close()
-			if redials++; redials <= maxRedials { // a load balancer may pick another node
-				i--
+	for _, address := range d.thirdNodeAddresses(current.welcome.Node, avoidNode) {
+		for range 1 + maxRedials { // a load balancer may pick another node each time
+			l, err := d.tryConnect(ctx, address, timeout)
+			if err != nil {
+				break
 			}
-		case l.welcome.Leader == 0:
+			isInUse := l.welcome.Node == current.welcome.Node || l.welcome.Node == avoidNode
+			if !isInUse && l.welcome.Leader != 0 {
+				return l
+			}
 			l.close()
-			d.recordResult(addresses[i], errTimeout) // the next call asks another node
-			return nil
-		default:
-			return l
+			if !isInUse {
+				d.recordResult(address, errTimeout) // the next call asks another node
+				return nil
+			}
 		}
 	}
 	return nil
