@@ -134,7 +134,7 @@ export class Acquisition {
         throw error;
       });
       const errorIfHeld = this.#params.count > 1 && grant.slot === undefined ? this.#unsupported("count") : undefined;
-      return await newLease(this.#context, this.#names, grant, id, ttl, sent, errorIfHeld);
+      return await newLease(this.#context, this.#names, grant, id, ttl, sent, { errorIfHeld, signal });
     });
   }
 

@@ -194,7 +194,7 @@ async function sendRenewal(
   context: Context,
   ref: Ref,
   ttl: number,
-  signal?: AbortSignal,
+  signal?: Signal,
 ): Promise<{ grant: Grant; sent: number; broken: LockBrokenError | undefined }> {
   const [name, id, token] = ref;
   const request = [...ref, nanoseconds(ttl)];
@@ -248,23 +248,14 @@ export async function newLease(
   id: Buffer,
   ttl: number,
   firstSent: number,
-  errorIfHeld?: Error,
+  { errorIfHeld, signal }: { errorIfHeld?: Error | undefined; signal?: Signal } = {},
 ): Promise<Lease> {
   const ref: Ref = [names[0], id, grant.token];
   try {
-    if (errorIfHeld) {
-      await sendRenewal(context, ref, ttl);
-      throw errorIfHeld;
-    }
     const slow = context.clock.now() - firstSent > safetyMargin(ttl);
-    return new LeaseImpl(
-      context,
-      names,
-      grant,
-      id,
-      ttl,
-      slow ? (await sendRenewal(context, ref, ttl)).sent : firstSent,
-    );
+    const sent = slow || errorIfHeld ? (await sendRenewal(context, ref, ttl, signal)).sent : firstSent;
+    if (errorIfHeld) throw errorIfHeld;
+    return new LeaseImpl(context, names, grant, id, ttl, sent);
   } catch (error) {
     void context.background(releaseLease(context, ref));
     throw error;

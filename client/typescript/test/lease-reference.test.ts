@@ -3,14 +3,17 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { deferred, ignore } from "../src/abort.js";
+import { setTimeout as sleep } from "node:timers/promises";
+import { abortable, deferred, ignore } from "../src/abort.js";
 import { Client } from "../src/client.js";
+import { safetyMargin } from "../src/clock.js";
 import { Connection } from "../src/connection.js";
 import { Context } from "../src/context.js";
 import { wireError } from "../src/errors.js";
 import { Gate } from "../src/guard.js";
 import type { Lease } from "../src/lease.js";
 import type { Value } from "../src/msgpack.js";
+import { Transport } from "../src/transport.js";
 import { Type } from "../src/wire.js";
 
 const TTL = 600_000;
@@ -129,4 +132,22 @@ test("a release at any point after the response to a renewal ends the new handle
     await lease.release();
     assert(!(await renewed)?.held, `${microtasks} microtasks`);
   }
+});
+
+test("an abort during the renewal of a slow grant releases the lease", async (t) => {
+  await using client = new Client({ ttl: TTL, timeout: HOUR });
+  const blocker = await client.lock(t.name);
+  const [caller, released] = [new AbortController(), deferred()];
+  const { request } = Transport.prototype;
+  t.mock.method(Transport.prototype, "request", function (this: Transport, ...args: Parameters<Transport["request"]>) {
+    const [{ type }, signal] = args;
+    if (type === Type.ReleaseLease) released.resolve();
+    if (type !== Type.RenewLease) return request.apply(this, args);
+    caller.abort();
+    return abortable(deferred<never>().promise, signal);
+  });
+  const ttl = 1000;
+  const onQueued = () => void sleep(2 * safetyMargin(ttl)).then(() => blocker.release());
+  await assert.rejects(client.lease(t.name, { ttl, signal: caller.signal, onQueued }), { name: "AbortError" });
+  await released.promise;
 });

@@ -160,7 +160,7 @@ export interface HoldSummary extends RecordSummary {
   held_ms: number;
   waited_ms: number;
   longest_wait_ms: number;
-  /** True if the two wait figures omit some holds. */
+  /** True if the two wait figures may omit some holds. */
   waited_unknown?: boolean;
 }
 

@@ -89,9 +89,9 @@ func grantOneSlot(_ *proxyConn, m wire.Message) wire.Message {
 	return m
 }
 
-// sendForOneSlot sends a request for the lock "a", and waits until the node has granted one slot.
-// The client receives no response from then on.
-func (d *driver) sendForOneSlot(r Request) int {
+// sendUnanswered sends a request for the lock "a" through the filter f, and waits until the node
+// has granted it. The client receives no response from then on.
+func (d *driver) sendUnanswered(r Request, f filter) int {
 	var isSent atomic.Bool
 	d.proxy.setFilter(func(c *proxyConn, m wire.Message) wire.Message {
 		if m.Type() == wire.TypeAcquire {
@@ -99,7 +99,7 @@ func (d *driver) sendForOneSlot(r Request) int {
 		} else if isSent.Load() {
 			return nil
 		}
-		return grantOneSlot(c, m)
+		return f(c, m)
 	})
 	id := d.send(r)
 	d.fixture.awaitLock("a", 1, 0)
@@ -119,17 +119,23 @@ func unnumberedGrant(fx *fixture) {
 		fx.awaitLock("a", 0, 0)
 	}
 
-	id := d.sendForOneSlot(hold)
+	id := d.sendUnanswered(hold, grantOneSlot)
 	fx.must(fx.otherClient.Break(fx.stepContext(), "a", fx.holder("a").Token, client.BreakOptions{Grace: time.Hour}))
 	d.proxy.reset(grantOneSlot)
 	d.wantError(id, "unsupported")
 	fx.awaitLock("a", 0, 0)
 
-	d = fx.connect(shortTTL)
-	d.call(lock("witness"))
-	id = d.sendForOneSlot(lease)
-	fx.awaitLock("witness", 0, 0)
-	d.proxy.reset(grantOneSlot)
+	sendInLostSession := func(f filter) int {
+		d = fx.connect(shortTTL)
+		d.call(lock("witness"))
+		id := d.sendUnanswered(lease, f)
+		fx.awaitLock("witness", 0, 0)
+		d.proxy.reset(f)
+		return id
+	}
+	id = sendInLostSession(grantOneSlot)
 	d.wantError(id, "unsupported")
 	fx.awaitLock("a", 0, 0)
+	id = sendInLostSession(passAll)
+	checkEqual(fx, "a lease with all its slots is held", d.held(d.wantSuccess(id)), true)
 }
