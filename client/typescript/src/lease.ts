@@ -238,8 +238,8 @@ export async function renewLease(context: Context, ref: Ref, ttl: number, signal
 
 /**
  * Creates a lease from a grant. If the request was slow, the remaining TTL is unknown, so the lease
- * is renewed first. With `errorIfHeld`, the lease is unusable, and the renewal
- * only selects the error.
+ * is renewed first. With `errorIfHeld`, the lease is unusable, and the renewal only selects the
+ * error.
  */
 export async function newLease(
   context: Context,
