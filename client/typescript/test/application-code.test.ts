@@ -68,16 +68,16 @@ test("every listener runs if each one reads the next hold", async (t) => {
 
 test("timers run between the buffered events of a watch", async (t) => {
   await using client = new Client({ ttl: TTL });
-  await client.lock(Array.from({ length: 20 }, (_, i) => `${t.name}/${i}`));
-  let [now, events, timers] = [performance.now(), 0, 0];
+  await client.lock(Array.from({ length: 60 }, (_, i) => `${t.name}/${i}`));
+  let [now, pending, maxPending] = [performance.now(), 0, 0];
   t.mock.method(performance, "now", () => now);
   for await (const { kind } of client.watch(t.name, { prefix: true, current: true })) {
     if (kind === "current") break;
-    events++;
-    setTimeout(() => timers++, 1);
+    maxPending = Math.max(maxPending, ++pending);
+    setTimeout(() => pending--, 1);
     now += 10; // the duration of the application's step
   }
-  assert(timers > events / 2, `${timers} timers ran during ${events} events`);
+  assert(maxPending > 0 && maxPending < 10, `${maxPending} events passed before a timer ran`);
 });
 
 test("a span processor that throws affects no lock", async (t) => {
