@@ -320,16 +320,19 @@ class ExitTest(ProgramTest):
                 lock = client.lock(name + "/child", wait=0)
                 if thread:
                     threading.Thread(target=report, args=[lock]).start()
+                if thread == "outlives finalizers":  # the order of older Python versions
+                    multiprocessing.util._exit_function()
             if __name__ == "__main__":
                 lock = client.lock(name)
-                for method, thread in ("fork", False), ("fork", True), ("forkserver", True), ("spawn", True):
+                cases = ("fork", False), ("fork", True), ("forkserver", True), ("spawn", True)
+                for method, thread in *cases, ("fork", "outlives finalizers"):
                     process = multiprocessing.get_context(method).Process(target=child, args=[thread])
                     process.start()
                     process.join()
                     assert process.exitcode == 0 and not client.holders(name + "/child"), method
                 assert client.check_token(name, lock.token)
         """)
-        self.assertEqual(output.count("True\n"), 3, output)
+        self.assertEqual(output.count("True\n"), 4, output)
 
 
 class CloseTest(ClientTest):
