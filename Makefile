@@ -56,7 +56,7 @@ test: ## Run the tests (PACKAGES=./raft/... selects packages, SHUFFLE=on or a se
 # their tests. NO_RACE lists the exceptions, which are simulators or mainly run other programs.
 CONCURRENT := sync|sync/atomic|context|testing/synctest|[^ ]*/testcluster
 NO_RACE    := internal/test/(lint|mutants|typecompat|sim|rolling|endurance)|raft/rafttest
-NO_RACE    := $(NO_RACE)|client/(python|typescript)|examples/[^ ]*
+NO_RACE    := $(NO_RACE)|client/(java|python|typescript)|examples/[^ ]*
 IMPORTS    := {{.ImportPath}} {{join .Imports " "}} {{join .TestImports " "}} {{join .XTestImports " "}}
 racing      = $$($(GO) list -f '$(IMPORTS)' $(PACKAGES) | \
 	grep -E ' ($(CONCURRENT))( |$$)' | cut -d ' ' -f 1 | grep -vE '/($(NO_RACE))$$')

@@ -54,8 +54,9 @@ type Tree struct {
 
 // ignoredPaths lists the paths that Load skips: build output and intentionally invalid samples.
 var ignoredPaths = []string{
-	".git", ".cache", "bin", "data", "node_modules", "client/typescript/build", "client/typescript/dist",
-	"bench/node_modules", "integrations/node_modules", "internal/test/lint/testdata", "internal/test/mutants/testdata",
+	".git", ".cache", "bin", "data", "node_modules", "bench/node_modules", "integrations/node_modules",
+	"client/java/target", "client/typescript/build", "client/typescript/dist",
+	"internal/test/lint/testdata", "internal/test/mutants/testdata",
 }
 
 // Load reads every file below root. A Go file that does not parse is an error.
