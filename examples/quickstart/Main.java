@@ -1,0 +1,13 @@
+// The Java example in the README. It needs a local node: lockd serve --dev.
+
+import io.github.lockd.LockdClient;
+
+public class Main {
+    public static void main(String[] args) throws InterruptedException {
+        try (LockdClient client = LockdClient.create()) {
+            // On SIGTERM, interrupt the task and release the lock.
+            Runtime.getRuntime().addShutdownHook(new Thread(client::close));
+            client.getLock("jobs/nightly").withLock(hold -> System.out.println("token " + hold.token()));
+        }
+    }
+}
