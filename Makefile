@@ -92,6 +92,7 @@ check: $(LINT) api ## Check formatting, lint, types, go.mod files and API compat
 	$(GO) mod verify
 	$(GO) run ./internal/test/mutants -list >/dev/null
 	for os in darwin windows; do GOOS=$$os $(GO) vet ./client/...; done
+	client/java/check.sh
 	client/python/check.sh
 	@if [ -d node_modules ]; then \
 		node_modules/.bin/tsc -p internal/frontend/webui && npm run --silent check; \
@@ -128,7 +129,7 @@ bench: ## Compare with other systems (SUITE=locks|growth|failover|consensus BENC
 bench-locks: ## Measure the performance goals and redraw docs/benchmarks.svg (about 20 minutes; BENCHFLAGS=-only=REGEXP)
 	$(GO) run -C bench ./locks -goals ../docs/benchmarks.svg $(BENCHFLAGS)
 
-release: bin/nfpm ## Build the release artifacts of HEAD (PLATFORMS=linux/amd64 OUT=bin/release)
+release: bin/nfpm ## Build the release artifacts of HEAD (PLATFORMS=linux/amd64,java OUT=bin/release)
 	$(GO) build -C packaging -o ../bin/make-release ./cmd/release
 	bin/make-release -version '$(VERSION)' -platforms '$(PLATFORMS)' -out '$(or $(OUT),bin/release)' $(RELEASEFLAGS)
 
