@@ -17,6 +17,7 @@ import (
 // least once, and must equal the number in every match.
 var copies = []struct{ file, pattern string }{
 	{"CHANGELOG.md", `\A(?s:.*?)\n## (\S+)`},
+	{"client/java/pom.xml", `(?m)^    <version>(.*)</version>`},
 	{"client/python/pyproject.toml", `(?m)^version = "(.*)"`},
 	{"package.json", `(?m)^  "version": "(.*)"`},
 	{"package-lock.json", `"name": "lockd",\s+"version": "(.*)"`},
@@ -26,6 +27,7 @@ var copies = []struct{ file, pattern string }{
 	{"packaging/kubernetes/lockd.yaml", `image: "?lockd:([^"\s]*)`},
 	{"packaging/kubernetes/maintenance.yaml", `image: "?lockd:([^"\s]*)`},
 	{"docs/install.md", `lockd(?:_|:| v)(\d+\.\d+\.\d+[-.\w]*?)(?:[_+\s\x60])`},
+	{"docs/install.md", `lockd-client-(\d\S*)\.(?:jar|pom)`},
 	{"docs/operations.md", `(?m)^n\d .* v(\d\S*)$`},
 	{"docs/upgrade.md", `(?m)^\| (\S+) \|.*\n\n\| Version \| First commit`},
 }

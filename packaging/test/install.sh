@@ -14,12 +14,12 @@ if [[ ${1-} == --short ]]; then
 	short=1
 	shift
 fi
-steps=(npm_git npm_pack go_install go_path go_zip go_git pip_wheel pip_git deb rpm image) # slowest first
-[[ $short ]] || steps+=(pip_path npm_path reproducible)
+steps=(npm_git npm_pack go_install go_path go_zip go_git maven_jar pip_wheel pip_git deb rpm image) # slowest first
+[[ $short ]] || steps+=(maven_git pip_path npm_path reproducible)
 (($# == 0)) || steps=("$@")
 
 ((EUID == 0)) || fail 'this test creates namespaces and mounts file systems: run it as root'
-for program in dpkg git go ip jq mandoc npm rpm skopeo umoci unshare; do
+for program in dpkg git go ip javac jq mandoc mvn npm rpm skopeo umoci unshare; do
 	command -v "$program" >/dev/null || fail "$program is missing: see docs/install.md"
 done
 
@@ -60,9 +60,10 @@ export VERSION
 files=$tmp/build/lockd_${VERSION}_linux_$arch
 PATH=$tmp/archive:$PATH
 
-# release [REPOSITORY] builds a release into the current directory.
+# release [REPOSITORY PLATFORMS] builds a release into the current directory.
 release() {
-	make -C "$checkout" release VERSION= PLATFORMS="linux/$arch" OUT="$PWD" RELEASEFLAGS="-repository ${1-$remote} ${short:+-quick}"
+	make -C "$checkout" release VERSION= PLATFORMS="${2-linux/$arch java}" OUT="$PWD" \
+		RELEASEFLAGS="-repository ${1-$remote} ${short:+-quick}"
 }
 
 # isolated SCRIPT ARGUMENT... runs a script in new network, mount and PID namespaces, which are
@@ -102,7 +103,7 @@ test_package() {
 		clone older
 		sed -i "s/^const Number = .*/const Number = \"$older\"/" "older/$number_file"
 		create_commit older
-		(cd "$tmp" && release "$OLDPWD/older")
+		(cd "$tmp" && release "$OLDPWD/older" "linux/$arch")
 	fi
 	isolated package.sh "$tmp/debian" "$tmp/lockd_${older}_linux_$arch.$1" "$files.$1"
 }
@@ -246,6 +247,34 @@ step_npm_pack() {
 	clone source
 	npm pack --prefer-offline ./source
 	test_npm ./lockd-*.tgz
+}
+
+# maven ARGUMENT... runs Maven with a local repository that belongs to the step.
+maven() { "$remote/client/java/offline-mvn.sh" "$PWD/repository" "$@"; }
+
+# test_maven [ARGUMENT...] builds an application, and runs it on the class path and on the module
+# path. Maven first runs the goals in the arguments.
+test_maven() {
+	local jar=repository/io/github/lockd/lockd-client/$VERSION/lockd-client-$VERSION.jar
+	mkdir -p src/main/java
+	code_block README.md java >src/main/java/Main.java
+	cp "$here/application-pom.xml" pom.xml
+	maven -Dlockd.version="$VERSION" "$@" compile
+	expect "io.github.lockd@$VERSION *" java --module-path "$jar" --describe-module io.github.lockd
+	isolated job.sh "java -cp $jar:target/classes Main" \
+		"java --module-path $jar --add-modules io.github.lockd -cp target/classes Main"
+}
+step_maven_jar() {
+	local base=$tmp/build/lockd-client-$VERSION
+	expect '*io/github/lockd/LockdClient.java*' jar --list --file "$base-sources.jar"
+	[[ $short ]] || expect '*io/github/lockd/LockdClient.html*' jar --list --file "$base-javadoc.jar"
+	test_maven install:install-file -Dfile="$base.jar" -DpomFile="$base.pom"
+}
+step_maven_git() {
+	clone source
+	maven --file source/client/java -DskipTests install
+	rm -rf source
+	test_maven
 }
 
 # run_step NAME runs a step, and prints its output only if it fails. It must run in a subshell that

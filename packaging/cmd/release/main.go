@@ -1,8 +1,9 @@
 // Command release builds the release artifacts from a repository's HEAD commit: archives, SBOMs,
-// packages, container images and checksums. It is run by "make release", and docs/install.md
-// describes the artifacts.
+// packages, container images, the Java client and checksums. It is run by "make release", and
+// docs/install.md describes the artifacts.
 //
-// The build is reproducible: the output depends only on the commit and the Go version.
+// The build is reproducible: the output depends only on the commit and the versions of Go, the JDK
+// and Maven.
 package main
 
 import (
@@ -17,7 +18,10 @@ import (
 )
 
 const allPlatforms = "linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 " +
-	"windows/amd64 windows/arm64 freebsd/amd64 freebsd/arm64"
+	"windows/amd64 windows/arm64 freebsd/amd64 freebsd/arm64 java"
+
+// java is the platform of the Java client, which needs a JDK and Maven to build.
+var java = platform{OS: "java"}
 
 type platform struct {
 	OS   string `json:"os"`

@@ -37,18 +37,40 @@ func makeRelease(ctx context.Context, o options, progress io.Writer) (err error)
 	}
 	fmt.Fprintf(progress, "building lockd %s into %s from commit %.12s (ignoring uncommitted changes)\n",
 		r.source.version, o.out, r.source.commit)
-	host, err := r.source.compile(ctx, platform{runtime.GOOS, runtime.GOARCH}, r.workDir, o.quick)
+	if slices.Contains(o.platforms, java) {
+		fmt.Fprintln(progress, java.OS)
+		if err := r.packJava(ctx); err != nil {
+			return fmt.Errorf("package the Java client: %w", err)
+		}
+	}
+	if err := r.buildBinaries(ctx, progress); err != nil {
+		return err
+	}
+	var list []byte
+	for _, name := range slices.Sorted(maps.Keys(r.checksums)) {
+		list = fmt.Appendf(list, "%x  %s\n", r.checksums[name], name)
+	}
+	return writeFiles(o.out, regularFile("lockd_"+r.source.version+"_checksums.txt", list))
+}
+
+// buildBinaries compiles and packs lockd for every selected platform except java.
+func (r *release) buildBinaries(ctx context.Context, progress io.Writer) error {
+	platforms := slices.DeleteFunc(slices.Clone(r.platforms), func(p platform) bool { return p == java })
+	if len(platforms) == 0 {
+		return nil
+	}
+	host, err := r.source.compile(ctx, platform{runtime.GOOS, runtime.GOARCH}, r.workDir, r.quick)
 	if err != nil {
 		return err
 	}
 	if r.docs, err = generateDocs(ctx, host, r.workDir); err != nil {
 		return err
 	}
-	for _, p := range o.platforms {
+	for _, p := range platforms {
 		fmt.Fprintf(progress, "%s/%s\n", p.OS, p.Arch)
 		b := host
 		if p != host.platform {
-			if b, err = r.source.compile(ctx, p, r.workDir, o.quick); err != nil {
+			if b, err = r.source.compile(ctx, p, r.workDir, r.quick); err != nil {
 				return err
 			}
 		}
@@ -56,11 +78,7 @@ func makeRelease(ctx context.Context, o options, progress io.Writer) (err error)
 			return fmt.Errorf("package %s/%s: %w", p.OS, p.Arch, err)
 		}
 	}
-	var list []byte
-	for _, name := range slices.Sorted(maps.Keys(r.checksums)) {
-		list = fmt.Appendf(list, "%x  %s\n", r.checksums[name], name)
-	}
-	return writeFiles(o.out, regularFile("lockd_"+r.source.version+"_checksums.txt", list))
+	return nil
 }
 
 // artifacts maps each artifact's file extension to a function that writes its contents.
@@ -105,12 +123,17 @@ func (r *release) save(p platform, writers artifacts) error {
 		if err := write(&content); err != nil {
 			return fmt.Errorf("create %s: %w", name, err)
 		}
-		if err := writeFiles(r.out, regularFile(name, content.Bytes())); err != nil {
+		if err := r.writeArtifact(name, content.Bytes()); err != nil {
 			return err
 		}
-		r.checksums[name] = sha256.Sum256(content.Bytes())
 	}
 	return nil
+}
+
+// writeArtifact writes a file to the output directory and records its checksum.
+func (r *release) writeArtifact(name string, data []byte) error {
+	r.checksums[name] = sha256.Sum256(data)
+	return writeFiles(r.out, regularFile(name, data))
 }
 
 // writePackage runs nfpm to package the files. The format is "deb" or "rpm".
