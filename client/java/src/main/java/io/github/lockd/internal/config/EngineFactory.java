@@ -1,14 +1,10 @@
 package io.github.lockd.internal.config;
 
-import static java.nio.charset.StandardCharsets.UTF_8;
-
 import java.util.List;
 import javax.net.ssl.SNIHostName;
-import javax.net.ssl.SNIServerName;
 import javax.net.ssl.SSLContext;
 import javax.net.ssl.SSLEngine;
 import javax.net.ssl.SSLParameters;
-import javax.net.ssl.StandardConstants;
 
 /**
  * Creates engines that verify the name of a node.
@@ -39,21 +35,15 @@ record EngineFactory(SSLContext context, String serverName, boolean hasNodeTrust
         try {
             parameters.setServerNames(Endpoint.isIpAddress(name) ? List.of() : List.of(new SNIHostName(name)));
         } catch (IllegalArgumentException e) {
-            // The JDK rejects names with an underscore, both here and in its verification.
+            // The JDK rejects names with an underscore, both in SNI and in its verification.
             // NodeTrustManager verifies them instead. With any other trust manager, the JDK's
             // verification stays on and fails the handshake.
-            parameters.setServerNames(List.of(new UncheckedHostName(name)));
+            parameters.setServerNames(List.of());
             if (hasNodeTrustManager) {
                 parameters.setEndpointIdentificationAlgorithm("");
             }
         }
         engine.setSSLParameters(parameters);
         return engine;
-    }
-
-    private static final class UncheckedHostName extends SNIServerName {
-        UncheckedHostName(String name) {
-            super(StandardConstants.SNI_HOST_NAME, name.getBytes(UTF_8));
-        }
     }
 }
