@@ -1,6 +1,5 @@
 package io.github.lockd;
 
-import static java.nio.charset.StandardCharsets.UTF_8;
 import static java.util.Objects.requireNonNull;
 
 import io.github.lockd.internal.Client;
@@ -10,6 +9,7 @@ import io.github.lockd.internal.config.Environment;
 import io.github.lockd.internal.config.Identity;
 import io.github.lockd.internal.config.Security;
 import io.github.lockd.internal.config.SecuritySettings;
+import io.github.lockd.internal.util.Arguments;
 import java.net.InetAddress;
 import java.nio.file.Path;
 import java.time.Duration;
@@ -166,7 +166,7 @@ public final class LockdClientBuilder {
      * @throws IllegalArgumentException if the name is too long
      */
     public LockdClientBuilder identity(String identity) {
-        this.identity = checkSize("identity", identity, Identity.MAX_NAME_SIZE);
+        this.identity = Arguments.text("identity", identity, Identity.MAX_NAME_SIZE);
         return this;
     }
 
@@ -179,7 +179,7 @@ public final class LockdClientBuilder {
      * @throws IllegalArgumentException if the name is too long
      */
     public LockdClientBuilder program(String program) {
-        this.program = checkSize("program", program, Identity.MAX_PROGRAM_SIZE);
+        this.program = Arguments.text("program", program, Identity.MAX_PROGRAM_SIZE);
         return this;
     }
 
@@ -358,13 +358,5 @@ public final class LockdClientBuilder {
 
     private static boolean isValidTtl(Duration duration) {
         return duration.compareTo(MIN_TTL) >= 0 && duration.compareTo(MAX_TTL) <= 0;
-    }
-
-    private static String checkSize(String setting, String value, int maxSize) {
-        int size = requireNonNull(value, setting).getBytes(UTF_8).length;
-        if (size > maxSize) {
-            throw new IllegalArgumentException(setting + " is too long (" + size + " bytes, maximum " + maxSize + ")");
-        }
-        return value;
     }
 }
