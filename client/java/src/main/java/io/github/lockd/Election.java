@@ -1,0 +1,49 @@
+package io.github.lockd;
+
+import java.time.Duration;
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+
+/**
+ * A leader election, and the options with which to campaign. An election is an exclusive lock whose
+ * holder is the leader. An {@code Election} is immutable: each option returns a copy.
+ */
+public interface Election {
+    /** Returns a copy that publishes a value, such as an address, while it leads. */
+    Election value(Value value);
+
+    /** Returns a copy that is elected before lower priorities, from 0 (the default) to 100. */
+    Election priority(int priority);
+
+    /**
+     * Returns a copy that yields to a candidate with a higher priority after leading for the given
+     * time. The leadership is then lost, and the candidate is elected once it has been closed.
+     */
+    Election yieldAfter(Duration minTerm);
+
+    /** Returns a copy that prepares for a handover. See {@link NamedLock#prepare}. */
+    Election prepare(Runnable action);
+
+    /**
+     * Runs a task on the calling thread whenever this candidate leads.
+     *
+     * <p>If the leadership is lost, the task is interrupted as in {@link NamedLock#withLock}, and
+     * runs again after the next election that this candidate wins. If the task returns or throws
+     * while it leads, the candidate resigns and the call ends.
+     *
+     * @throws ClientClosedException if the client is closed
+     */
+    <E extends Exception> void lead(HoldTask<E> task) throws InterruptedException, E;
+
+    /** Waits until this candidate is elected for one term. Closing the hold resigns. */
+    Hold campaign() throws InterruptedException;
+
+    /** Starts {@link #campaign} without blocking. See {@link NamedLock#acquireAsync}. */
+    CompletableFuture<Hold> campaignAsync();
+
+    /** Returns the current leader, if there is one. */
+    Optional<Leader> leader() throws InterruptedException;
+
+    /** Returns a stream of the current leader, if there is one, and then of each change. */
+    EventStream<Optional<Leader>> observe() throws InterruptedException;
+}

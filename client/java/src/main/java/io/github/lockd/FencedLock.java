@@ -1,0 +1,47 @@
+package io.github.lockd;
+
+import java.util.concurrent.locks.Lock;
+
+/**
+ * A reentrant {@link Lock} that a thread owns in the whole cluster.
+ *
+ * <p>If the lock is lost, its owner is interrupted. The owner must still call {@link #unlock},
+ * which then throws {@link LockLostException}. So does an attempt to re-enter the lost lock.
+ *
+ * <p>As with the JDK's locks, the lock stays held if its owner terminates without unlocking it.
+ * Conditions are not supported. Even {@link #tryLock()} needs a round trip and respects the queue.
+ */
+public interface FencedLock extends Lock {
+    /**
+     * Returns the hold of the current thread, which has the token and the validity deadline.
+     *
+     * @throws IllegalMonitorStateException if the thread does not own the lock
+     */
+    Hold hold();
+
+    /**
+     * Returns the fencing token of the current thread's hold.
+     *
+     * @throws IllegalMonitorStateException if the thread does not own the lock
+     */
+    default long token() {
+        return hold().token();
+    }
+
+    /** Returns whether the current thread owns the lock and its hold is valid. */
+    boolean isHeldByCurrentThread();
+
+    /** Returns how many calls of {@link #unlock} the current thread owes, even after a loss. */
+    int getHoldCount();
+
+    /**
+     * Undoes one entry, and releases the lock after the last one. If the cluster does not respond,
+     * the release continues in the background.
+     *
+     * @throws LockLostException from the last call, if the lock had been lost. The client's own
+     *     interrupt is cleared.
+     * @throws IllegalMonitorStateException if the thread does not own the lock
+     */
+    @Override
+    void unlock();
+}

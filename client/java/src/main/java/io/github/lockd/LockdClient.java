@@ -1,0 +1,149 @@
+package io.github.lockd;
+
+import java.time.Duration;
+import java.util.List;
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+
+/**
+ * A connection to a lockd cluster, and the session that owns its locks.
+ *
+ * <p>Create one client and share it. The client connects on first use, and its locks and queue
+ * positions survive the failure of a node. If its session is lost, all its locks are lost, and the
+ * next request opens a new session.
+ *
+ * <p>A request that gets no response within the {@linkplain LockdClientBuilder#timeout timeout}
+ * fails with {@link UnavailableException}, and one that the cluster rejects fails with {@link
+ * RejectedException}. The client's threads are daemon threads, and it installs no shutdown hook. If
+ * the JVM exits before {@link #close}, the locks expire after the TTL.
+ */
+public interface LockdClient extends AutoCloseable {
+    /** Returns a client that the {@code LOCKD_*} environment variables configure. */
+    static LockdClient create() {
+        return builder().build();
+    }
+
+    /** Returns a builder whose defaults come from the {@code LOCKD_*} environment variables. */
+    static LockdClientBuilder builder() {
+        return new LockdClientBuilder();
+    }
+
+    /**
+     * Returns an exclusive lock, without acquiring it. Several names are acquired atomically, with
+     * one fencing token.
+     *
+     * @throws IllegalArgumentException if a name is repeated, empty, longer than 512 bytes or has a
+     *     control character, or if there are more than 64 names
+     */
+    NamedLock getLock(String name, String... moreNames);
+
+    /**
+     * Returns a lock that up to {@code slots} holders share, without acquiring it. All users of the
+     * name must pass the same number.
+     */
+    NamedLock getSemaphore(String name, int slots);
+
+    /** Returns the election with the given name, without campaigning. */
+    Election getElection(String name);
+
+    /**
+     * Returns a wrapper for a scheduled job that several replicas start at about the same time.
+     *
+     * @param minHold how long after the start of a run the other replicas skip the job. Choose more
+     *     than twice their clock skew and less than the job's interval. Zero only prevents
+     *     overlapping runs.
+     */
+    RunOnce runOnce(String name, Duration minHold);
+
+    /**
+     * Extends a lease, which another process may have acquired, to at least {@code ttl} from now.
+     *
+     * @throws LockLostException if the lease has ended
+     */
+    Lease renewLease(LeaseRef ref, Duration ttl) throws InterruptedException;
+
+    /**
+     * Transfers a lease to this client, with a new token and a new reference. Stop the previous
+     * holder first, or use fencing.
+     *
+     * @throws LockLostException if the lease has ended
+     */
+    Lease takeLease(LeaseRef ref, Duration ttl) throws InterruptedException;
+
+    /**
+     * Releases a lease, which another process may have acquired.
+     *
+     * @param delay how long the lock stays unavailable, or zero
+     * @param result the result of the work, or {@link WorkResult#unknown}
+     * @throws LockLostException if the lease has ended
+     */
+    void releaseLease(LeaseRef ref, Duration delay, WorkResult result);
+
+    /**
+     * Releases a lease immediately, without a result.
+     *
+     * @throws LockLostException if the lease has ended
+     */
+    default void releaseLease(LeaseRef ref) {
+        releaseLease(ref, Duration.ZERO, WorkResult.unknown());
+    }
+
+    /**
+     * Replaces the value of a lease.
+     *
+     * @throws LockLostException if the lease has ended
+     */
+    void setLeaseValue(LeaseRef ref, Value value) throws InterruptedException;
+
+    /** Returns whether a fencing token belongs to a current holder of a lock. */
+    TokenStatus checkToken(String name, long token) throws InterruptedException;
+
+    /** Starts {@link #checkToken} without blocking. */
+    CompletableFuture<TokenStatus> checkTokenAsync(String name, long token);
+
+    /**
+     * Returns those of the tokens that belong to current holders of a lock. They are checked in
+     * order, and up to 1,000 of them atomically.
+     */
+    List<Long> validTokens(String name, List<Long> tokens) throws InterruptedException;
+
+    /** Returns the holders and waiters of a lock, or an empty result if it is not in use. */
+    Optional<LockInfo> inspect(String name, ReadOption... options) throws InterruptedException;
+
+    /** Starts {@link #inspect} without blocking. */
+    CompletableFuture<Optional<LockInfo>> inspectAsync(String name, ReadOption... options);
+
+    /** Returns all locks in use whose names start with a prefix, in order of name. */
+    default List<LockSummary> list(String prefix, ReadOption... options) throws InterruptedException {
+        return list(prefix, "", Integer.MAX_VALUE, options);
+    }
+
+    /** Returns up to {@code limit} locks whose names start with a prefix and follow {@code after}. */
+    List<LockSummary> list(String prefix, String after, int limit, ReadOption... options)
+            throws InterruptedException;
+
+    /**
+     * Breaks another client's hold. The call does not wait for the lock to become free.
+     *
+     * @return false if no hold has that token
+     */
+    boolean breakLock(String name, long token, BreakOptions options) throws InterruptedException;
+
+    /**
+     * Subscribes to events, and returns once a node has confirmed the subscription. Events arrive
+     * in order and without gaps or duplicates, even after a failover.
+     */
+    EventStream<LockEvent> watch(Watch watch) throws InterruptedException;
+
+    /**
+     * Ends all requests, streams and holds, and closes the session. Leases end only locally.
+     *
+     * <p>Open holds are lost at once, which interrupts their tasks. The cluster frees them when
+     * their tasks have returned. If a task is still running after the timeout, the locks are left
+     * to expire. A hold without a task has a tenth of the TTL, up to one second, to be closed.
+     *
+     * <p>This method is idempotent, works on an interrupted thread and throws no exception.
+     */
+    @Override
+    void close();
+}

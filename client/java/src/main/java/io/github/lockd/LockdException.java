@@ -1,0 +1,16 @@
+package io.github.lockd;
+
+/** The base class of the client's exceptions. */
+public class LockdException extends RuntimeException {
+    private static final long serialVersionUID = 1L;
+
+    /** Creates an exception with a message. */
+    public LockdException(String message) {
+        super(message);
+    }
+
+    /** Creates an exception with a message and a cause. */
+    public LockdException(String message, Throwable cause) {
+        super(message, cause);
+    }
+}

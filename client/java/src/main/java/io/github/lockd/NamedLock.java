@@ -1,0 +1,155 @@
+package io.github.lockd;
+
+import java.time.Duration;
+import java.util.List;
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionStage;
+import java.util.function.Function;
+
+/**
+ * A lock in the cluster, and the options with which to acquire it.
+ *
+ * <p>A {@code NamedLock} is immutable: each option returns a copy. It holds nothing itself, so it
+ * can be stored in a field and shared. Two acquisitions contend like separate processes, even on
+ * one thread. For a reentrant lock, use {@link #asLock}.
+ *
+ * <p>Waiters are served in order of arrival. A request that is interrupted, times out or is
+ * canceled leaves the queue, and the client releases a grant that arrives too late.
+ */
+public interface NamedLock {
+    /** Returns the names of the lock. */
+    List<String> names();
+
+    /** Returns a copy that acquires the lock in shared (read) mode. */
+    NamedLock shared();
+
+    /** Returns a copy of a semaphore that acquires several slots at once. The default is one. */
+    NamedLock slotCount(int count);
+
+    /**
+     * Returns a copy that waits for at most the given time, and then fails with {@link
+     * NotAcquiredException}. Zero does not wait. By default a request waits indefinitely, even
+     * while the cluster is unreachable.
+     *
+     * <p>If the cluster does not respond, the request fails with {@link UnavailableException} one
+     * second after that time, but not before the client's timeout.
+     */
+    NamedLock maxWait(Duration maxWait);
+
+    /** Returns a copy that queues ahead of lower priorities, from 0 (the default) to 100. */
+    NamedLock priority(int priority);
+
+    /** Returns a copy that attaches a value to the hold, which other clients can read. */
+    NamedLock value(Value value);
+
+    /** Returns a copy that keeps the lock unavailable for up to a minute if its hold expires. */
+    NamedLock lockDelay(Duration delay);
+
+    /**
+     * Returns a copy that keeps the lock unavailable for at least the given time from the grant,
+     * even after a release or a crash. The maximum is 30 days.
+     */
+    NamedLock minHold(Duration minHold);
+
+    /**
+     * Returns a copy that is acquired under another hold. The request fails if it would wait for
+     * that hold, directly or through other clients, or if that hold ends first.
+     */
+    NamedLock parent(Hold parent);
+
+    /** Returns a copy that re-enters the lock if its {@link #parent} or an ancestor holds it. */
+    NamedLock reentrant();
+
+    /**
+     * Returns a copy whose release returns without waiting for the cluster, which saves a round
+     * trip. The client's later calls are ordered after the release, but another process can find
+     * the lock held until it arrives.
+     */
+    NamedLock backgroundRelease();
+
+    /**
+     * Returns a copy that runs an action when the holder {@linkplain Hold#handOver hands over} to
+     * this request. The holder waits for the action, which is interrupted if the request fails.
+     */
+    NamedLock prepare(Runnable action);
+
+    /**
+     * Waits for the lock. Nothing interrupts the caller when the lock is lost, so prefer {@link
+     * #withLock}.
+     *
+     * @throws NotAcquiredException if the {@link #maxWait} elapses
+     */
+    Hold acquire() throws InterruptedException;
+
+    /**
+     * Starts {@link #acquire} without blocking.
+     *
+     * <p>Canceling the future, or completing it as {@code orTimeout} does, withdraws the request.
+     * So does canceling a stage that depends on it. Once the lock is granted, the function of a
+     * {@code thenApply}, {@code thenAccept}, {@code thenCompose}, {@code whenComplete} or {@code
+     * handle} stage runs even if that stage is canceled, and must close the hold.
+     */
+    CompletableFuture<Hold> acquireAsync();
+
+    /** Acquires the lock if it is free, and otherwise returns an empty result. */
+    default Optional<Hold> tryAcquire() throws InterruptedException {
+        return tryAcquire(Duration.ZERO);
+    }
+
+    /** Waits for the lock for at most the given time, and otherwise returns an empty result. */
+    default Optional<Hold> tryAcquire(Duration maxWait) throws InterruptedException {
+        try {
+            return Optional.of(maxWait(maxWait).acquire());
+        } catch (NotAcquiredException e) {
+            return Optional.empty();
+        }
+    }
+
+    /**
+     * Acquires the lock, runs a task on the calling thread, and releases the lock.
+     *
+     * <p>The thread is interrupted as soon as the lock may be lost, before another client can
+     * acquire it. A task that does not respond to interrupts must call {@link Hold#check} before
+     * each step. The release records whether the task succeeded, failed or was interrupted.
+     *
+     * @throws LockLostException if the lock was lost while the task ran. An exception of the task
+     *     is attached as suppressed, and the client's own interrupt is cleared.
+     * @throws NotAcquiredException if the {@link #maxWait} elapses
+     */
+    default <E extends Exception> void withLock(HoldTask<E> task) throws InterruptedException, E {
+        callWithLock(task.asFunction());
+    }
+
+    /** Works like {@link #withLock}, and returns the result of the function. */
+    <T, E extends Exception> T callWithLock(HoldFunction<T, E> function) throws InterruptedException, E;
+
+    /**
+     * Acquires the lock, starts asynchronous work, and releases the lock when the work's stage
+     * completes. The work must stop by itself {@linkplain Hold#onLoss when the lock is lost}, and
+     * the future then fails with {@link LockLostException}.
+     *
+     * <p>Canceling the future withdraws the request. Work that has started keeps the lock.
+     */
+    <T> CompletableFuture<T> withLockAsync(Function<? super Hold, ? extends CompletionStage<T>> work);
+
+    /**
+     * Waits for the lock, and holds it as a lease with a TTL from 1 ms to 30 days. A lease cannot
+     * have a minimum hold, re-enter a lock or be released in the background.
+     *
+     * @throws NotAcquiredException if the {@link #maxWait} elapses
+     */
+    Lease lease(Duration ttl) throws InterruptedException;
+
+    /** Starts {@link #lease} without blocking. Cancellation works as in {@link #acquireAsync}. */
+    CompletableFuture<Lease> leaseAsync(Duration ttl);
+
+    /**
+     * Returns a view that is owned by a thread and reentrant. All views of one client with the same
+     * names share their ownership. The methods of the view replace the {@link #maxWait}.
+     */
+    FencedLock asLock();
+
+    /** Returns the exclusive and the shared view of the lock. See {@link #asLock}. */
+    FencedReadWriteLock asReadWriteLock();
+}

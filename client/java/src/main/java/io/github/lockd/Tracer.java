@@ -1,0 +1,34 @@
+package io.github.lockd;
+
+import java.time.Instant;
+import java.util.Optional;
+
+/** Connects the client to a tracing library, such as OpenTelemetry. */
+@FunctionalInterface
+public interface Tracer {
+    /**
+     * Returns the W3C {@code traceparent} of the current span, or null if there is none. The client
+     * calls it on the thread that starts a request, and the nodes' spans join that trace.
+     */
+    String traceParent();
+
+    /**
+     * Receives each wait and hold after it has ended, for a span or a timer. The calls come from
+     * one thread. If 4,096 spans are waiting for it, further ones are dropped.
+     */
+    default void export(Span span) {}
+
+    /**
+     * A finished wait or hold.
+     *
+     * @param name {@code lockd.lock.wait} or {@code lockd.lock.hold}
+     * @param traceParent the result of {@link Tracer#traceParent} when the lock was requested
+     * @param lockName the first name of the lock, for the attribute {@code lockd.lock.name}
+     * @param outcome the value for {@code lockd.outcome}. A wait has {@code acquired}, {@code
+     *     not_acquired} or {@code error}, and a hold has its {@link WorkResult.Outcome} in lowercase.
+     * @param start the start time
+     * @param end the end time
+     */
+    record Span(String name, Optional<String> traceParent, String lockName, String outcome, Instant start,
+            Instant end) {}
+}

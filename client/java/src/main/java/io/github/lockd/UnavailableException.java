@@ -1,0 +1,11 @@
+package io.github.lockd;
+
+/** Thrown if the cluster did not respond in time. A lock request has been withdrawn. */
+public final class UnavailableException extends LockdException {
+    private static final long serialVersionUID = 1L;
+
+    /** Creates an exception with a message. */
+    public UnavailableException(String message) {
+        super(message);
+    }
+}

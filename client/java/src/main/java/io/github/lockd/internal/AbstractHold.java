@@ -1,0 +1,280 @@
+package io.github.lockd.internal;
+
+import io.github.lockd.Break;
+import io.github.lockd.Hold;
+import io.github.lockd.Lease;
+import io.github.lockd.LockLostException;
+import io.github.lockd.LockdException;
+import io.github.lockd.PreviousHold;
+import io.github.lockd.Value;
+import io.github.lockd.WorkResult;
+import io.github.lockd.internal.util.Arguments;
+import io.github.lockd.internal.util.Clock;
+import io.github.lockd.internal.util.Futures;
+import io.github.lockd.internal.util.Log;
+import io.github.lockd.internal.util.Text;
+import io.github.lockd.internal.util.Threads;
+import java.time.Duration;
+import java.util.LinkedHashSet;
+import java.util.List;
+import java.util.Locale;
+import java.util.Objects;
+import java.util.Optional;
+import java.util.OptionalInt;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicReference;
+import java.util.function.Consumer;
+import java.util.function.Function;
+
+/** The part of a hold that does not depend on its kind. Any thread may call its methods. */
+abstract class AbstractHold implements Hold {
+    final Engine engine;
+    /** The hold under which this one was acquired, or null. */
+    final AbstractHold parent;
+    /** Completes with the first cause of the end. It must never reach the application. */
+    final CompletableFuture<End> ended = new CompletableFuture<>();
+
+    private final Grant grant;
+    private final CompletableFuture<Break> breaking = new CompletableFuture<>();
+    private final Set<Consumer<End>> listeners = new LinkedHashSet<>(); // guarded by itself
+    private final AtomicBoolean isClosed = new AtomicBoolean();
+    private final AtomicReference<WorkResult> result = new AtomicReference<>();
+    /** A loss that only the release has revealed, or null. */
+    private volatile End lateLoss;
+
+    AbstractHold(Engine engine, Grant grant, AbstractHold parent) {
+        this.engine = engine;
+        this.grant = grant;
+        this.parent = parent;
+    }
+
+    /** Returns the nanoseconds until the deadline, or 0 if it has passed. */
+    abstract long remaining();
+
+    /** Returns the cause to report once the deadline has passed. */
+    abstract End expiry();
+
+    /** Ends the hold locally, and returns the submitted operation that frees the lock. */
+    abstract Operation<Void> startRelease();
+
+    abstract Operation<Void> newSetValue(Value value);
+
+    /** Frees a lock that the application has not received. */
+    abstract void discard();
+
+    /** Makes sure that the listeners run at the deadline, even if nobody checks the hold. */
+    void watchDeadline() {}
+
+    final String name() {
+        return grant.names().get(0);
+    }
+
+    /** Checks the deadline, and returns the cause of the end, or null if the hold is valid. */
+    final End end() {
+        if (!ended.isDone() && remaining() == 0) {
+            finish(expiry());
+        }
+        return ended.getNow(null);
+    }
+
+    /** Returns the cause if the hold was lost, and otherwise null. */
+    final End loss() {
+        End end = end();
+        return end == null || end.isLoss() ? end : lateLoss;
+    }
+
+    final void recordLateLoss(End cause) {
+        lateLoss = cause;
+    }
+
+    /** Ends the hold, unless it has ended. */
+    final void finish(End cause) {
+        if (!ended.complete(cause)) {
+            return;
+        }
+        List<Consumer<End>> notified;
+        synchronized (listeners) {
+            notified = List.copyOf(listeners);
+            listeners.clear();
+        }
+        notified.forEach(listener -> listener.accept(cause));
+    }
+
+    /** Ends the hold for a release. A deadline that has passed takes precedence. */
+    final void finishByRelease() {
+        end();
+        finish(End.RELEASED);
+    }
+
+    /** Adds a listener for the end. It runs on the thread that ends the hold, and must not block. */
+    final void subscribe(Consumer<End> listener) {
+        synchronized (listeners) {
+            if (!ended.isDone()) {
+                listeners.add(listener);
+                watchDeadline();
+                return;
+            }
+        }
+        listener.accept(ended.join());
+    }
+
+    final void unsubscribe(Consumer<End> listener) {
+        synchronized (listeners) {
+            listeners.remove(listener);
+        }
+    }
+
+    /** Exports a span when the hold ends. */
+    final void trace(Trace trace) {
+        if (engine.telemetry.isTracing()) {
+            long start = Clock.now();
+            subscribe(end -> engine.telemetry.export("lockd.lock.hold", trace, name(),
+                    resultToReport().outcome().name().toLowerCase(Locale.ROOT), start));
+        }
+    }
+
+    final void signalBreak(Break info) {
+        if (info != null) {
+            breaking.complete(info);
+        }
+    }
+
+    /** Makes {@link #close} do nothing. */
+    final void markClosed() {
+        isClosed.set(true);
+    }
+
+    final WorkResult resultToReport() {
+        if (loss() != null) {
+            return WorkResult.of(WorkResult.Outcome.INTERRUPTED);
+        }
+        return Objects.requireNonNullElse(result.get(), WorkResult.unknown());
+    }
+
+    /** Sets the result, unless the application has set one. */
+    final void setDefaultResult(WorkResult.Outcome outcome) {
+        result.compareAndSet(null, WorkResult.of(outcome));
+    }
+
+    @Override
+    public final void setResult(WorkResult workResult) {
+        result.set(Objects.requireNonNull(workResult, "result"));
+    }
+
+    @Override
+    public final List<String> names() {
+        return grant.names();
+    }
+
+    @Override
+    public final long token() {
+        return grant.token();
+    }
+
+    @Override
+    public final long floor() {
+        return grant.floor();
+    }
+
+    @Override
+    public final OptionalInt slot() {
+        return grant.slot() == 0 ? OptionalInt.empty() : OptionalInt.of(grant.slot() - 1);
+    }
+
+    @Override
+    public final PreviousHold previous() {
+        return grant.previous();
+    }
+
+    @Override
+    public final boolean isHeld() {
+        return end() == null;
+    }
+
+    @Override
+    public final Duration validFor() {
+        return Duration.ofNanos(isHeld() ? remaining() : 0);
+    }
+
+    @Override
+    public final void check() {
+        End end = end();
+        if (end != null) {
+            throw end.toException(name());
+        }
+    }
+
+    @Override
+    public final boolean awaitEnd(Duration timeout) throws InterruptedException {
+        watchDeadline();
+        return !isHeld() || Futures.await(ended, Arguments.timeout(timeout)) || !isHeld();
+    }
+
+    @Override
+    public final CompletableFuture<LockLostException> onLoss() {
+        End known = end();
+        if (known != null && known.isLoss()) {
+            return CompletableFuture.completedFuture(known.toException(name()));
+        }
+        CompletableFuture<LockLostException> future = new CompletableFuture<>();
+        subscribe(end -> {
+            if (end.isLoss()) {
+                Threads.spawn(() -> future.complete(end.toException(name())));
+            }
+        });
+        return future;
+    }
+
+    @Override
+    public final Optional<Break> pendingBreak() {
+        return Optional.ofNullable(breaking.getNow(null));
+    }
+
+    @Override
+    public final CompletableFuture<Break> onBreak() {
+        return breaking.thenApplyAsync(Function.identity(), Threads::spawn);
+    }
+
+    @Override
+    public final void setValue(Value value) throws InterruptedException {
+        newSetValue(value).run();
+    }
+
+    @Override
+    public final CompletableFuture<Void> setValueAsync(Value value) {
+        return newSetValue(value).submit().toFuture();
+    }
+
+    @Override
+    public final void release() {
+        markClosed();
+        startRelease().join();
+    }
+
+    @Override
+    public final CompletableFuture<Void> releaseAsync() {
+        markClosed();
+        return startRelease().toFuture();
+    }
+
+    @Override
+    public final void close() {
+        if (isClosed.getAndSet(true)) {
+            return;
+        }
+        try {
+            startRelease().join();
+        } catch (LockdException e) {
+            if (loss() != End.CLOSED || this instanceof Lease) {
+                Log.warn(e.getMessage());
+            }
+        }
+    }
+
+    @Override
+    public final String toString() {
+        return "Hold[name=" + Text.quote(name()) + ", token=" + token() + ", held=" + isHeld() + "]";
+    }
+}

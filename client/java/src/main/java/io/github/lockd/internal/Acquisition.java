@@ -1,0 +1,307 @@
+package io.github.lockd.internal;
+
+import io.github.lockd.Hold;
+import io.github.lockd.LeaseRef;
+import io.github.lockd.NotAcquiredException;
+import io.github.lockd.RejectedException;
+import io.github.lockd.internal.util.Clock;
+import io.github.lockd.internal.util.Ids;
+import io.github.lockd.internal.util.Text;
+import io.github.lockd.internal.wire.Codes;
+import io.github.lockd.internal.wire.Message;
+import io.github.lockd.internal.wire.Request;
+import java.util.UUID;
+import java.util.function.Consumer;
+import java.util.stream.Collectors;
+
+/**
+ * Acquires a lock or a lease. It repeats its request in a new session if the session is lost, and
+ * undoes every grant that does not reach the caller.
+ */
+final class Acquisition<H extends Hold> extends SessionOperation<H> {
+    /** The time for the cluster to report that a wait has timed out. */
+    private static final long RESPONSE_ALLOWANCE = Clock.SECOND;
+
+    private final LockSpec spec;
+    private final Class<H> type;
+    private final Preparation preparation;
+    private final Consumer<End> onParentEnded;
+    /** Whether the background releases that preceded this operation have finished. */
+    private boolean isOrdered;
+    private Runnable whenOrdered;
+    /** Whether the cluster has shown that the ancestor's hold has ended. */
+    private boolean ignoresAncestors;
+
+    // The state of the current request.
+    private Session session;
+    private Commands.Command command;
+    private SessionHold ancestor;
+    private long owner;
+    private UUID leaseId = Ids.NONE;
+    private boolean wasSentEarly;
+    private Message.Outcome grant;
+    private Rpc confirmation;
+
+    Acquisition(Engine engine, LockSpec spec, Class<H> type) {
+        super(engine, "acquire", spec.name(), engine.telemetry.currentTrace());
+        this.spec = spec;
+        this.type = type;
+        preparation = new Preparation(engine.loop, spec.prepare);
+        onParentEnded = end -> engine.loop.execute(() -> abort(end.toException(spec.parent.name())));
+        if (engine.telemetry.isTracing()) {
+            result.whenComplete((hold, error) -> exportSpan(error));
+        }
+    }
+
+    @Override
+    long timeLimit() {
+        if (spec.timeLimit > 0) {
+            return spec.timeLimit;
+        }
+        return Math.max(Clock.add(spec.maxWait, RESPONSE_ALLOWANCE), engine.timeout);
+    }
+
+    @Override
+    void start() {
+        if (spec.parent != null) {
+            spec.parent.subscribe(onParentEnded);
+            result.whenComplete((hold, error) -> spec.parent.unsubscribe(onParentEnded));
+        }
+        engine.backgroundReleases.after(() -> {
+            isOrdered = true;
+            if (whenOrdered != null && isRunning()) {
+                whenOrdered.run();
+            }
+        });
+        if (spec.mayOvertakeReleases()) {
+            joinSession();
+        } else {
+            afterReleases(this::joinSession);
+        }
+    }
+
+    private void afterReleases(Runnable action) {
+        if (isOrdered) {
+            action.run();
+        } else {
+            whenOrdered = action;
+        }
+    }
+
+    private void joinSession() {
+        if (isRunning() && !abortIfParentEnded()) {
+            session = engine.session();
+            session.join(this);
+        }
+    }
+
+    private boolean abortIfParentEnded() {
+        End end = spec.parent == null ? null : spec.parent.end();
+        if (end != null) {
+            abort(end.toException(spec.parent.name()));
+        }
+        return end != null;
+    }
+
+    @Override
+    void onSessionOpen() {
+        ancestor = ignoresAncestors ? null : SessionHold.findAncestor(spec, session);
+        if (ancestor != null && !(spec.isReentrant && ancestor.spec.mode == spec.mode)) {
+            abort(Codes.rejection(subject.get(), Codes.ALREADY_HELD, "the request would wait for its own parent"));
+            return;
+        }
+        if (ancestor != null) {
+            ancestor.markReentered();
+        }
+        owner = ancestor == null ? session.newOwner() : ancestor.owner;
+        leaseId = spec.isLease() ? Ids.newPrivate() : Ids.NONE;
+        wasSentEarly = !isOrdered;
+        boolean hasOwnMetadata = spec.isLease() || spec.isCandidate || trace != Trace.NONE;
+        byte[] metadata = hasOwnMetadata ? engine.metadata(trace, spec.isCandidate) : null;
+        command = session.commands.sendAcquire(
+                () -> spec.request(remainingWait(), owner, ancestor != null, leaseId, metadata), trace, this::onAnswer);
+    }
+
+    private long remainingWait() {
+        if (ancestor != null || spec.maxWait == 0) {
+            return 0;
+        }
+        return spec.maxWait == Clock.FOREVER ? Clock.FOREVER : Math.max(1, createdAt + spec.maxWait - Clock.now());
+    }
+
+    private void onAnswer(Answer answer) {
+        if (answer.isFailure()) {
+            abort(answer.rejection(subject.get()));
+            return;
+        }
+        Message.Outcome outcome = answer.reply().outcome();
+        boolean isGranted = outcome.code() == Codes.GRANTED || outcome.code() == Codes.REENTERED;
+        grant = isGranted ? outcome : null;
+        if (!isGranted && outcome.code() != Codes.QUEUED) {
+            onRefused(outcome);
+        } else if (!outcome.hasSlot() && (spec.slotCount > 1 || spec.priority > 0)) {
+            abort(unsupported());
+        } else if (outcome.code() == Codes.REENTERED && outcome.token() != ancestor.token()) {
+            ignoresAncestors = true; // the hold belongs to a sibling
+            restart();
+        } else if (isGranted && spec.isLease()) {
+            onLeaseGranted();
+        } else if (isGranted) {
+            afterReleases(this::deliverHold);
+        }
+    }
+
+    private void onRefused(Message.Outcome outcome) {
+        int code = outcome.code();
+        if (ancestor != null && (code == Codes.HELD || code == Codes.ALREADY_HELD)) {
+            ignoresAncestors = true;
+            restart();
+        } else if (wasSentEarly) {
+            restart(); // a hold that this client has released may be the cause
+        } else if (code == Codes.HELD || code == Codes.TIMED_OUT || code == Codes.EMBARGO) {
+            abort(notAcquired(code, outcome.holder()));
+        } else {
+            String cycle = outcome.cycle().stream().map(Text::quote).collect(Collectors.joining(" -> "));
+            abort(Codes.rejection(subject.get(), code, cycle));
+        }
+    }
+
+    private void deliverHold() {
+        Session granted = session;
+        granted.checkValidity();
+        if (!granted.isOpen() || abortIfParentEnded()) {
+            return;
+        }
+        if (lacksSlots() && !session.holds.isRevoked(grant.token())) {
+            abort(unsupported());
+            return;
+        }
+        SessionHold hold = new SessionHold(engine, session, spec, grant, owner, trace);
+        session.leave(this);
+        session.holds.add(hold);
+        deliver(hold);
+    }
+
+    private void onLeaseGranted() {
+        session.leave(this); // the lease no longer depends on the session
+        long period = Validity.period(spec.leaseTtl);
+        if (!command.hasWaited() && !lacksSlots() && Clock.now() - command.firstSentAt() < period / 2) {
+            deliverLease(command.firstSentAt());
+            return;
+        }
+        // The time of the grant is unknown, so the validity starts with a renewal.
+        confirmation = Rpc.sendUrgently(engine, Request.renewLease(leaseRef(), spec.leaseTtl), trace, answer -> {
+            if (answer.isGone()) {
+                abort(engine.leases.onGone(leaseRef()).toException(spec.name()));
+            } else if (answer.code() != Codes.OK) {
+                abort(answer.rejection(subject.get()));
+            } else if (lacksSlots()) {
+                abort(unsupported());
+            } else {
+                deliverLease(answer.sentAt());
+            }
+        });
+    }
+
+    private void deliverLease(long validFrom) {
+        LeaseHold lease = new LeaseHold(engine, leaseRef(), Grant.of(spec.names, grant), spec.parent, trace,
+                validFrom + Validity.period(spec.leaseTtl));
+        engine.leases.add(lease);
+        deliver(lease);
+    }
+
+    private void deliver(AbstractHold hold) {
+        End end = hold.end();
+        if (end == null) {
+            succeed(type.cast(hold));
+        } else {
+            hold.discard();
+            fail(end.toException(spec.name()));
+        }
+    }
+
+    /** Returns whether the grant may come from a node that has ignored the slot count. */
+    private boolean lacksSlots() {
+        return spec.slotCount > 1 && grant.slot() == 0;
+    }
+
+    private LeaseRef leaseRef() {
+        return new LeaseRef(spec.name(), leaseId, grant.token());
+    }
+
+    @Override
+    void onNominated(Message.Nominated event) {
+        Commands.Command nominated = command;
+        if (nominated != null && nominated.seq() == event.seq()) {
+            preparation.start(event.index(), () -> {
+                if (isRunning() && command == nominated && grant == null) {
+                    session.commands.send(Request.ready(event.seq()), trace, answer -> {});
+                }
+            });
+        }
+    }
+
+    @Override
+    void onSessionLost(End cause) {
+        restart();
+    }
+
+    private void restart() {
+        undo(() -> afterReleases(this::joinSession));
+    }
+
+    @Override
+    void withdraw() {
+        undo(() -> {});
+    }
+
+    /** Leaves the queue or frees the grant of the current request, and then runs an action. */
+    private void undo(Runnable then) {
+        preparation.cancel();
+        whenOrdered = null;
+        if (confirmation != null) {
+            engine.transport.withdraw(confirmation);
+        }
+        Session last = session;
+        Commands.Command sent = command;
+        Message.Outcome unused = grant;
+        session = null;
+        command = null;
+        grant = null;
+        if (last != null) {
+            last.leave(this);
+        }
+        if (unused != null && spec.isLease()) {
+            Orphans.releaseLease(engine, new LeaseRef(spec.name(), leaseId, unused.token()), then);
+        } else if (unused != null) {
+            Orphans.releaseGrant(engine, last, spec, unused, then);
+        } else if (sent != null) {
+            Orphans.cancel(engine, last, sent, spec, leaseId, then);
+        } else {
+            then.run();
+        }
+    }
+
+    @Override
+    void discard(H hold) {
+        ((AbstractHold) hold).discard();
+    }
+
+    private RejectedException unsupported() {
+        return Codes.rejection(subject.get(), Codes.UNSUPPORTED, "slot counts and priorities need a newer node");
+    }
+
+    private NotAcquiredException notAcquired(int code, String holder) {
+        String cause = holder.isEmpty() ? "the lock is in use" : "held by " + Text.quote(holder);
+        if (code == Codes.EMBARGO) {
+            cause = "the cluster was restored and grants no locks yet";
+        }
+        String waited = code == Codes.TIMED_OUT ? "timed out after " + Text.duration(spec.maxWait) + ": " : "";
+        return new NotAcquiredException(subject.get() + ": " + waited + cause, holder);
+    }
+
+    private void exportSpan(Throwable error) {
+        String outcome = error instanceof NotAcquiredException ? "not_acquired" : "error";
+        engine.telemetry.export("lockd.lock.wait", trace, spec.name(), error == null ? "acquired" : outcome, createdAt);
+    }
+}

@@ -1,0 +1,132 @@
+package io.github.lockd.internal;
+
+import io.github.lockd.Election;
+import io.github.lockd.EventStream;
+import io.github.lockd.Hold;
+import io.github.lockd.HoldFunction;
+import io.github.lockd.HoldTask;
+import io.github.lockd.Leader;
+import io.github.lockd.LockInfo;
+import io.github.lockd.LockLostException;
+import io.github.lockd.LockMode;
+import io.github.lockd.ReadOption;
+import io.github.lockd.Value;
+import io.github.lockd.Watch;
+import io.github.lockd.internal.net.Loop;
+import io.github.lockd.internal.util.Arguments;
+import io.github.lockd.internal.util.Clock;
+import io.github.lockd.internal.util.Log;
+import java.time.Duration;
+import java.util.Optional;
+import java.util.OptionalLong;
+import java.util.concurrent.CompletableFuture;
+
+/** Implements {@link Election}. {@code minTerm} is {@link Clock#FOREVER} if the leader never yields. */
+record ElectionImpl(LockImpl lock, Watches watches, long minTerm) implements Election {
+    /** A leader looks for a better candidate once per minimum term, within these limits. */
+    private static final long MIN_CHECK_INTERVAL = Clock.SECOND;
+    private static final long MAX_CHECK_INTERVAL = 10 * Clock.SECOND;
+
+    @Override
+    public Election value(Value value) {
+        return new ElectionImpl(lock.value(value), watches, minTerm);
+    }
+
+    @Override
+    public Election priority(int priority) {
+        return new ElectionImpl(lock.priority(priority), watches, minTerm);
+    }
+
+    @Override
+    public Election yieldAfter(Duration term) {
+        return new ElectionImpl(lock, watches, Arguments.nanos("minTerm", term, Duration.ZERO, Arguments.MAX_DURATION));
+    }
+
+    @Override
+    public Election prepare(Runnable action) {
+        return new ElectionImpl(lock.prepare(action), watches, minTerm);
+    }
+
+    @Override
+    public <E extends Exception> void lead(HoldTask<E> task) throws InterruptedException, E {
+        HoldFunction<Void, E> function = task.asFunction();
+        while (true) {
+            SessionHold term = null;
+            try {
+                term = campaign();
+                Tasks.call(term, function);
+                return;
+            } catch (LockLostException e) {
+                if (term != null && term.loss() == null) {
+                    throw e; // the task has lost another lock, or another thread has resigned
+                }
+                Log.info(e.getMessage());
+            }
+        }
+    }
+
+    @Override
+    public SessionHold campaign() throws InterruptedException {
+        return (SessionHold) newCampaign().run();
+    }
+
+    @Override
+    public CompletableFuture<Hold> campaignAsync() {
+        return newCampaign().submit().toFuture();
+    }
+
+    private Operation<Hold> newCampaign() {
+        Operation<Hold> campaign = lock.newAcquisition();
+        if (minTerm != Clock.FOREVER) {
+            campaign.result.thenAcceptAsync(term -> checkLater((SessionHold) term, minTerm), lock.engine.loop);
+        }
+        return campaign;
+    }
+
+    private void checkLater(SessionHold term, long delay) {
+        if (!term.isHeld()) {
+            return;
+        }
+        Loop loop = lock.engine.loop;
+        Loop.Timer timer = loop.after(delay, () -> yieldIfOutranked(term).whenCompleteAsync((done, error) ->
+                checkLater(term, Math.min(Math.max(minTerm, MIN_CHECK_INTERVAL), MAX_CHECK_INTERVAL)), loop));
+        if (delay > MAX_CHECK_INTERVAL) {
+            term.released.thenRun(timer::cancel);
+        }
+    }
+
+    /** Ends the term only locally. The cluster keeps the hold until the application releases it. */
+    private CompletableFuture<?> yieldIfOutranked(SessionHold term) {
+        return Exchange.inspect(lock.engine, term.name(), Trace.NONE, 1, ReadOption.STALE).submit().result
+                .thenCompose(info -> {
+                    Optional<LockInfo.Waiter> better = info.flatMap(found -> found.waiters().stream().findFirst())
+                            .filter(first -> first.priority() > lock.spec.priority);
+                    return better.isEmpty() ? CompletableFuture.completedFuture(OptionalLong.empty())
+                            : Update.nominate(term, better, Trace.NONE).submit().result;
+                })
+                .thenAccept(nomination -> nomination.ifPresent(index -> term.finish(End.YIELDED)));
+    }
+
+    @Override
+    public Optional<Leader> leader() throws InterruptedException {
+        return readLeader(lock.engine.telemetry.currentTrace());
+    }
+
+    private Optional<Leader> readLeader(Trace trace) throws InterruptedException {
+        return Exchange.inspect(lock.engine, lock.spec.name(), trace, 1).run()
+                .flatMap(info -> info.holders().stream().findFirst())
+                .filter(holder -> holder.mode() == LockMode.EXCLUSIVE && holder.endReason().isEmpty())
+                .map(holder -> new Leader(holder.token(), holder.value(), holder.origin()));
+    }
+
+    @Override
+    public EventStream<Optional<Leader>> observe() throws InterruptedException {
+        return watches.open(Watch.lock(lock.spec.name()).withCurrentState(),
+                new LeaderTracker(() -> readLeader(Trace.NONE)));
+    }
+
+    @Override
+    public String toString() {
+        return "Election" + lock.names();
+    }
+}

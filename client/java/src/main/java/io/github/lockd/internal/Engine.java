@@ -1,0 +1,203 @@
+package io.github.lockd.internal;
+
+import io.github.lockd.ClientClosedException;
+import io.github.lockd.LockdException;
+import io.github.lockd.RejectedException;
+import io.github.lockd.UnavailableException;
+import io.github.lockd.internal.config.Config;
+import io.github.lockd.internal.net.Loop;
+import io.github.lockd.internal.net.Transport;
+import io.github.lockd.internal.util.Arguments;
+import io.github.lockd.internal.util.Clock;
+import io.github.lockd.internal.util.Futures;
+import io.github.lockd.internal.util.Log;
+import io.github.lockd.internal.util.Text;
+import io.github.lockd.internal.wire.Message;
+import io.github.lockd.internal.wire.Request;
+import java.util.LinkedHashSet;
+import java.util.List;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.function.Supplier;
+
+/** The state that a client's operations share. Unless noted, its members are for the loop only. */
+final class Engine implements Transport.Listener {
+    /** The time for which closing waits for a cluster that the client cannot reach or does not need. */
+    private static final long SHORT_CLOSE_TIMEOUT = Clock.SECOND;
+
+    // Any thread may use these five fields.
+    final Config config;
+    final Loop loop = new Loop();
+    final Telemetry telemetry;
+    /** The request timeout in nanoseconds. */
+    final long timeout;
+    /** The shorter of the TTL and the grace period, in nanoseconds. */
+    final long span;
+
+    final Transport transport;
+    final Leases leases = new Leases();
+    /** The background releases, behind which later requests are ordered. */
+    final Barrier backgroundReleases = new Barrier();
+    /** The releases and cancellations, for which closing waits. */
+    final Barrier cleanups = new Barrier();
+    final Set<Operation<?>> operations = new LinkedHashSet<>();
+
+    private final CompletableFuture<Void> stopped = new CompletableFuture<>();
+    private Session session;
+    private boolean isClosing;
+
+    Engine(Config config) {
+        this.config = config;
+        telemetry = new Telemetry(config);
+        timeout = Arguments.timeout(config.timeout());
+        span = (config.grace().isZero() ? config.ttl() : config.grace()).toNanos();
+        transport = new Transport(loop, config, span, this);
+        loop.start(this::recover);
+    }
+
+    /** Returns the current session, which may still be opening. */
+    Session session() {
+        if (session != null) {
+            session.checkValidity();
+        }
+        if (session == null) {
+            session = new Session(this);
+        }
+        return session;
+    }
+
+    /** Makes the next request open a new session. */
+    void forget(Session ended) {
+        if (session == ended) {
+            session = null;
+        }
+    }
+
+    boolean isClosing() {
+        return isClosing;
+    }
+
+    boolean isStopped() {
+        return stopped.isDone();
+    }
+
+    byte[] metadata(Trace trace, boolean candidate) {
+        return Request.metadata(config.identity(), trace.bytes(), candidate);
+    }
+
+    UnavailableException unavailable(String subject, long waited) {
+        String problem = transport.problem();
+        return new UnavailableException(subject + ": no response from the cluster within " + Text.duration(waited)
+                + (problem.isEmpty() ? "" : ": " + problem));
+    }
+
+    /** Closes the client and waits for the loop to stop. Any thread but the loop may call it. */
+    void close() {
+        Thread closer = Thread.currentThread();
+        loop.execute(() -> startClosing(closer));
+        // The loop's own timers end the wait sooner, unless the loop has failed.
+        Futures.awaitUninterruptibly(stopped, Clock.add(Clock.add(timeout, timeout), 5 * Clock.SECOND));
+        telemetry.flush();
+        Log.flush();
+    }
+
+    private void startClosing(Thread closer) {
+        if (isClosing) {
+            return;
+        }
+        isClosing = true;
+        abortAll(() -> new ClientClosedException("the client is closed"));
+        leases.endAll(End.CLOSED);
+        Session last = session;
+        if (last == null) {
+            finishClosing(null);
+            return;
+        }
+        Loop.Timer giveUp = loop.after(Math.max(timeout, 2 * Validity.margin(span)), () -> {
+            Log.warn("the client was closed while a task was running under a lock; its locks are left to expire");
+            stop();
+        });
+        last.holds.endAll(End.CLOSED, closer, () -> {
+            giveUp.cancel();
+            finishClosing(last);
+        });
+    }
+
+    /** Waits for pending releases, and then closes the session, which may be null. */
+    private void finishClosing(Session last) {
+        boolean freesLocks = !cleanups.isEmpty() || (last != null && !last.holds.isEmpty());
+        loop.after(freesLocks && transport.isConnected() ? timeout : Math.min(timeout, SHORT_CLOSE_TIMEOUT), () -> {
+            if (freesLocks) {
+                Log.warn("the cluster did not confirm that the client has closed; its locks are left to expire");
+            }
+            stop();
+        });
+        cleanups.after(() -> {
+            if (last != null && last.isOpen()) {
+                last.close(() -> cleanups.after(this::stop));
+            } else {
+                stop();
+            }
+        });
+    }
+
+    private void stop() {
+        transport.close();
+        loop.stop();
+        stopped.complete(null);
+        List.copyOf(operations).forEach(operation -> operation.fail(new ClientClosedException("the client is closed")));
+    }
+
+    private void abortAll(Supplier<? extends LockdException> error) {
+        for (Operation<?> operation : List.copyOf(operations)) {
+            if (!operation.isRelease()) {
+                operation.abort(error.get());
+            }
+        }
+    }
+
+    /** Gives up the session, whose state an internal error may have left inconsistent. */
+    private void recover() {
+        abortAll(() -> new UnavailableException("the request was withdrawn after an internal error"));
+        if (session != null) {
+            session.lose(End.expired("the client had an internal error"));
+        }
+        transport.reconnect();
+    }
+
+    @Override
+    public boolean hasSession() {
+        return session != null && session.isOpen();
+    }
+
+    @Override
+    public void keepAlive() {
+        if (hasSession()) {
+            session.keepAlive();
+        }
+    }
+
+    @Override
+    public void onMessage(Message message) {
+        if (message instanceof Message.Revoked revoked && revoked.session().isNone()) {
+            leases.onRevoked(revoked);
+        } else if (hasSession()) {
+            session.onMessage(message);
+        }
+    }
+
+    /** While a session is open, a rejection may come from a credential that is being rotated. */
+    @Override
+    public void onRejected(Supplier<RejectedException> rejection) {
+        if (!hasSession()) {
+            abortAll(rejection);
+        }
+    }
+
+    @Override
+    public void onClusterReplaced() {
+        if (hasSession()) {
+            session.lose(End.expired("the cluster was restored or replaced"));
+        }
+    }
+}

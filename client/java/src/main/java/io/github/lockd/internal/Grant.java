@@ -1,0 +1,12 @@
+package io.github.lockd.internal;
+
+import io.github.lockd.PreviousHold;
+import io.github.lockd.internal.wire.Message;
+import java.util.List;
+
+/** The immutable part of a hold. {@code slot} counts from 1, and is 0 if there is none. */
+record Grant(List<String> names, long token, long floor, int slot, PreviousHold previous) {
+    static Grant of(List<String> names, Message.Outcome outcome) {
+        return new Grant(names, outcome.token(), outcome.floor(), outcome.slot(), outcome.previous());
+    }
+}

@@ -1,0 +1,105 @@
+package io.github.lockd.internal;
+
+import io.github.lockd.internal.util.Threads;
+import java.util.concurrent.locks.ReentrantLock;
+import java.util.function.Consumer;
+
+/** Interrupts a thread when its hold ends, and takes that interrupt back when the thread is done. */
+final class Interrupter implements Consumer<End> {
+    private static final ThreadLocal<Target> TARGET = new ThreadLocal<>();
+
+    private final SessionHold hold;
+    private final Target target;
+    private volatile End cause;
+    // The target's lock guards these fields.
+    private boolean hasFired;
+    private boolean isStopped;
+
+    private Interrupter(SessionHold hold, Target target) {
+        this.hold = hold;
+        this.target = target;
+    }
+
+    /** Registers the current thread as the task of a hold. That thread must call {@link #stop}. */
+    static Interrupter start(SessionHold hold) {
+        if (TARGET.get() == null) {
+            TARGET.set(new Target());
+        }
+        Interrupter interrupter = new Interrupter(hold, TARGET.get());
+        interrupter.target.started++;
+        hold.registerTask(Thread.currentThread());
+        hold.subscribe(interrupter);
+        return interrupter;
+    }
+
+    @Override
+    public void accept(End end) {
+        if (end.isLoss() || Thread.currentThread() != target.thread) {
+            cause = end;
+            Threads.spawn(this::fire); // an interrupt closes channels, which can block
+        }
+    }
+
+    private void fire() {
+        target.lock.lock();
+        try {
+            if (!isStopped) {
+                hasFired = true;
+                target.fired++;
+                target.interrupt();
+            }
+        } finally {
+            target.lock.unlock();
+        }
+    }
+
+    /** Returns the end for which the thread was to be interrupted, or null. */
+    End cause() {
+        return cause;
+    }
+
+    /** Prevents further interrupts for this hold, and returns whether there was one. */
+    boolean stop() {
+        hold.unsubscribe(this);
+        if (--target.started == 0) {
+            TARGET.remove();
+        }
+        target.lock.lock();
+        try {
+            isStopped = true;
+            if (hasFired) {
+                target.retract();
+            }
+            return hasFired;
+        } finally {
+            target.lock.unlock();
+        }
+    }
+
+    /** The interrupts of one thread, which may have several holds. */
+    private static final class Target {
+        final Thread thread = Thread.currentThread();
+        final ReentrantLock lock = new ReentrantLock();
+        /** The number of interrupters that have not stopped. Only the thread uses it. */
+        int started;
+        /** The number of those that have fired. */
+        int fired;
+        /** Whether the interrupt status was clear before an interrupter set it. */
+        boolean ownsStatus;
+
+        void interrupt() {
+            ownsStatus |= !thread.isInterrupted();
+            thread.interrupt();
+        }
+
+        void retract() {
+            fired--;
+            if (fired > 0) {
+                interrupt(); // another hold is lost too, and its work must stop as well
+            } else if (ownsStatus) {
+                ownsStatus = false;
+                Thread.interrupted();
+            }
+        }
+    }
+}

@@ -1,0 +1,169 @@
+package io.github.lockd.internal;
+
+import io.github.lockd.FencedLock;
+import io.github.lockd.FencedReadWriteLock;
+import io.github.lockd.Hold;
+import io.github.lockd.HoldFunction;
+import io.github.lockd.Lease;
+import io.github.lockd.LockMode;
+import io.github.lockd.NamedLock;
+import io.github.lockd.Value;
+import io.github.lockd.internal.util.Arguments;
+import java.time.Duration;
+import java.util.List;
+import java.util.Objects;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionStage;
+import java.util.function.Consumer;
+import java.util.function.Function;
+
+/** Implements {@link NamedLock}. */
+final class LockImpl implements NamedLock {
+    private static final int MAX_PRIORITY = 100;
+    private static final Duration MAX_LOCK_DELAY = Duration.ofMinutes(1);
+
+    final Engine engine;
+    final LockSpec spec;
+
+    private final Ownerships ownerships;
+
+    LockImpl(Engine engine, Ownerships ownerships, LockSpec spec) {
+        this.engine = engine;
+        this.ownerships = ownerships;
+        this.spec = spec;
+    }
+
+    LockImpl with(Consumer<LockSpec> change) {
+        return new LockImpl(engine, ownerships, spec.with(change));
+    }
+
+    Acquisition<Hold> newAcquisition() {
+        return new Acquisition<>(engine, spec, Hold.class);
+    }
+
+    @Override
+    public List<String> names() {
+        return spec.names;
+    }
+
+    @Override
+    public LockImpl shared() {
+        require(spec.mode != LockMode.SLOT, "a semaphore has no shared mode");
+        return with(copy -> copy.mode = LockMode.SHARED);
+    }
+
+    @Override
+    public LockImpl slotCount(int count) {
+        require(spec.mode == LockMode.SLOT, "only a semaphore has slots");
+        return with(copy -> copy.slotCount = Arguments.inRange("slot count", count, 1, spec.slots));
+    }
+
+    @Override
+    public LockImpl maxWait(Duration maxWait) {
+        Duration wait = maxWait.isNegative() ? Duration.ZERO : maxWait; // a deadline may have passed
+        return with(copy -> copy.maxWait = Arguments.nanos("maxWait", wait, Duration.ZERO, Arguments.MAX_DURATION));
+    }
+
+    @Override
+    public LockImpl priority(int priority) {
+        return with(copy -> copy.priority = Arguments.inRange("priority", priority, 0, MAX_PRIORITY));
+    }
+
+    @Override
+    public LockImpl value(Value value) {
+        return with(copy -> copy.value = Objects.requireNonNull(value, "value"));
+    }
+
+    @Override
+    public LockImpl lockDelay(Duration delay) {
+        return with(copy -> copy.lockDelay = Arguments.nanos("lockDelay", delay, Duration.ZERO, MAX_LOCK_DELAY));
+    }
+
+    @Override
+    public LockImpl minHold(Duration minHold) {
+        return with(copy -> copy.minHold = Arguments.nanos("minHold", minHold, Duration.ZERO, Arguments.MAX_DURATION));
+    }
+
+    @Override
+    public LockImpl parent(Hold parent) {
+        require(Objects.requireNonNull(parent, "parent") instanceof AbstractHold, "the parent is not a lockd hold");
+        return with(copy -> copy.parent = (AbstractHold) parent);
+    }
+
+    @Override
+    public LockImpl reentrant() {
+        require(spec.mode != LockMode.SLOT && spec.names.size() == 1, "only a single lock can be re-entered");
+        return with(copy -> copy.isReentrant = true);
+    }
+
+    @Override
+    public LockImpl backgroundRelease() {
+        return with(copy -> copy.releasesInBackground = true);
+    }
+
+    @Override
+    public LockImpl prepare(Runnable action) {
+        return with(copy -> copy.prepare = Objects.requireNonNull(action, "action"));
+    }
+
+    @Override
+    public SessionHold acquire() throws InterruptedException {
+        return (SessionHold) newAcquisition().run();
+    }
+
+    @Override
+    public CompletableFuture<Hold> acquireAsync() {
+        return newAcquisition().submit().toFuture();
+    }
+
+    @Override
+    public <T, E extends Exception> T callWithLock(HoldFunction<T, E> function) throws InterruptedException, E {
+        Objects.requireNonNull(function, "function");
+        return Tasks.call(acquire(), function);
+    }
+
+    @Override
+    public <T> CompletableFuture<T> withLockAsync(Function<? super Hold, ? extends CompletionStage<T>> work) {
+        Objects.requireNonNull(work, "work");
+        return Tasks.callAsync(newAcquisition().submit(), work);
+    }
+
+    @Override
+    public Lease lease(Duration ttl) throws InterruptedException {
+        return newLease(ttl).run();
+    }
+
+    @Override
+    public CompletableFuture<Lease> leaseAsync(Duration ttl) {
+        return newLease(ttl).submit().toFuture();
+    }
+
+    private Acquisition<Lease> newLease(Duration ttl) {
+        require(spec.minHold == 0 && !spec.isReentrant && !spec.releasesInBackground,
+                "a lease cannot have minHold, reentrant or backgroundRelease");
+        return new Acquisition<>(engine, spec.with(copy -> copy.leaseTtl = Arguments.leaseTtl(ttl)), Lease.class);
+    }
+
+    @Override
+    public FencedLock asLock() {
+        return new LockView(this, ownerships);
+    }
+
+    @Override
+    public FencedReadWriteLock asReadWriteLock() {
+        return new ReadWriteView(shared().asLock(), with(copy -> copy.mode = LockMode.EXCLUSIVE).asLock());
+    }
+
+    @Override
+    public String toString() {
+        return "NamedLock" + spec.names;
+    }
+
+    private static void require(boolean condition, String problem) {
+        if (!condition) {
+            throw new IllegalArgumentException(problem);
+        }
+    }
+
+    private record ReadWriteView(FencedLock readLock, FencedLock writeLock) implements FencedReadWriteLock {}
+}

@@ -1,0 +1,99 @@
+package io.github.lockd.internal;
+
+import io.github.lockd.LockMode;
+import io.github.lockd.Value;
+import io.github.lockd.internal.util.Arguments;
+import io.github.lockd.internal.util.Clock;
+import io.github.lockd.internal.util.Text;
+import io.github.lockd.internal.wire.Request;
+import java.util.LinkedHashSet;
+import java.util.List;
+import java.util.Set;
+import java.util.UUID;
+import java.util.function.Consumer;
+
+/** The options of a lock request. An instance is not changed once it has been published. */
+final class LockSpec {
+    private static final int MAX_NAMES = 64;
+
+    final List<String> names;
+    LockMode mode = LockMode.EXCLUSIVE;
+    int slots;
+    int slotCount = 1;
+    int priority;
+    Value value = Value.EMPTY;
+    AbstractHold parent; // may be null
+    Runnable prepare; // may be null
+    boolean isReentrant;
+    boolean isCandidate;
+    boolean releasesInBackground;
+    // Durations are nanoseconds. A lease TTL or a time limit of 0 means none.
+    long maxWait = Clock.FOREVER;
+    long lockDelay;
+    long minHold;
+    long leaseTtl;
+    long timeLimit;
+
+    private LockSpec(List<String> names) {
+        this.names = names;
+    }
+
+    static LockSpec of(String name, String... moreNames) {
+        Arguments.inRange("number of lock names", 1 + moreNames.length, 1, MAX_NAMES);
+        Set<String> names = new LinkedHashSet<>();
+        names.add(Arguments.name(name));
+        for (String another : moreNames) {
+            if (!names.add(Arguments.name(another))) {
+                throw new IllegalArgumentException("invalid lock names: " + Text.quote(another) + " is repeated");
+            }
+        }
+        return new LockSpec(List.copyOf(names));
+    }
+
+    /** Returns a copy with a change. */
+    LockSpec with(Consumer<LockSpec> change) {
+        LockSpec copy = new LockSpec(names);
+        copy.mode = mode;
+        copy.slots = slots;
+        copy.slotCount = slotCount;
+        copy.priority = priority;
+        copy.value = value;
+        copy.parent = parent;
+        copy.prepare = prepare;
+        copy.isReentrant = isReentrant;
+        copy.isCandidate = isCandidate;
+        copy.releasesInBackground = releasesInBackground;
+        copy.maxWait = maxWait;
+        copy.lockDelay = lockDelay;
+        copy.minHold = minHold;
+        copy.leaseTtl = leaseTtl;
+        copy.timeLimit = timeLimit;
+        change.accept(copy);
+        return copy;
+    }
+
+    String name() {
+        return names.get(0);
+    }
+
+    boolean isLease() {
+        return leaseTtl > 0;
+    }
+
+    /** Returns whether a grant would keep the lock after the end of its session. */
+    boolean outlivesSession() {
+        return isLease() || minHold > 0;
+    }
+
+    /** Returns whether an earlier release can change the outcome only from a rejection to a grant. */
+    boolean mayOvertakeReleases() {
+        boolean hasNoTimeout = maxWait == 0 || maxWait == Clock.FOREVER;
+        return mode == LockMode.EXCLUSIVE && hasNoTimeout && priority == 0 && !isReentrant && !outlivesSession();
+    }
+
+    Request request(long wait, long owner, boolean reenters, UUID lease, byte[] metadata) {
+        return Request.acquire(new Request.Acquire(names, mode, slots, wait, owner, reenters, lockDelay, lease,
+                leaseTtl, value, metadata, priority, slotCount > 1 ? slotCount : 0,
+                parent == null ? 0 : parent.token(), minHold));
+    }
+}

@@ -1,0 +1,161 @@
+package io.github.lockd.internal;
+
+import io.github.lockd.ClientClosedException;
+import io.github.lockd.LockdException;
+import io.github.lockd.internal.net.Loop;
+import io.github.lockd.internal.util.Clock;
+import io.github.lockd.internal.util.Futures;
+import io.github.lockd.internal.util.Text;
+import io.github.lockd.internal.util.Threads;
+import java.util.concurrent.CancellationException;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
+import java.util.function.Supplier;
+
+/**
+ * One call of the public API. Its result is decided exactly once, by the loop or by a caller that
+ * gives up. The loser of that race undoes its part, so that no lock is left without an owner.
+ */
+abstract class Operation<T> {
+    final Engine engine;
+    /** Names the operation in messages. */
+    final Supplier<String> subject;
+    /** Completes on the loop, so it must never reach the application. */
+    final CompletableFuture<T> result = new CompletableFuture<>();
+    final long createdAt = Clock.now();
+
+    private Loop.Timer timer;
+    private boolean isRunning;
+
+    Operation(Engine engine, String verb, String name) {
+        this.engine = engine;
+        subject = () -> verb + " " + Text.quote(name);
+    }
+
+    /** Begins the work. It runs on the loop. */
+    abstract void start();
+
+    /** Undoes the work after the operation was aborted. It runs on the loop, at most once. */
+    abstract void withdraw();
+
+    /** Undoes a result that did not reach the application. Any thread may call it. */
+    void discard(T value) {}
+
+    /** Returns whether the operation goes on after its timeout, and while the client is closing. */
+    boolean isRelease() {
+        return false;
+    }
+
+    /** Returns the nanoseconds after which the operation is aborted. */
+    long timeLimit() {
+        return engine.timeout;
+    }
+
+    LockdException timeoutError() {
+        return engine.unavailable(subject.get(), timeLimit());
+    }
+
+    /** Returns the exception that the caller receives for an error. */
+    RuntimeException explain(RuntimeException error) {
+        return error;
+    }
+
+    /** Hands the operation to the loop. */
+    final Operation<T> submit() {
+        engine.loop.execute(this::begin);
+        return this;
+    }
+
+    private void begin() {
+        if (engine.isStopped() || (engine.isClosing() && !isRelease())) {
+            fail(new ClientClosedException(subject.get() + ": the client is closed"));
+            return;
+        }
+        isRunning = true;
+        engine.operations.add(this);
+        if (timeLimit() != Clock.FOREVER) {
+            timer = engine.loop.at(Clock.add(createdAt, timeLimit()), () -> abort(timeoutError()));
+        }
+        start();
+    }
+
+    /** Returns whether the operation has begun and not yet ended on the loop. */
+    final boolean isRunning() {
+        return isRunning;
+    }
+
+    final void succeed(T value) {
+        finish();
+        if (!result.complete(value)) {
+            discard(value);
+        }
+    }
+
+    final void fail(RuntimeException error) {
+        finish();
+        result.completeExceptionally(explain(error));
+    }
+
+    /** Fails the operation and withdraws it, unless it has ended. */
+    final void abort(RuntimeException error) {
+        if (isRunning) {
+            fail(error);
+            withdraw();
+        }
+    }
+
+    private void finish() {
+        isRunning = false;
+        engine.operations.remove(this);
+        if (timer != null) {
+            timer.cancel();
+        }
+    }
+
+    /** Gives up on any thread, and returns false if the result has been decided. */
+    final boolean cancel() {
+        boolean isCanceled = result.cancel(false);
+        if (isCanceled) {
+            engine.loop.execute(() -> abort(new CancellationException()));
+        }
+        return isCanceled;
+    }
+
+    /** Submits the operation and waits. If an interrupt comes too late, it returns the result. */
+    final T run() throws InterruptedException {
+        if (Thread.interrupted()) {
+            throw new InterruptedException();
+        }
+        submit();
+        try {
+            Futures.await(result, Clock.FOREVER);
+        } catch (InterruptedException e) {
+            if (cancel()) {
+                throw e;
+            }
+            Thread.currentThread().interrupt();
+        }
+        return join();
+    }
+
+    /** Waits for a submitted operation, and preserves an interrupt. */
+    final T join() {
+        try {
+            return result.join();
+        } catch (CompletionException e) {
+            // The stack of the loop would not show which call has failed.
+            throw (RuntimeException) e.getCause().fillInStackTrace();
+        }
+    }
+
+    /** Returns the application's future for a submitted operation. It completes on a worker. */
+    final CompletableFuture<T> toFuture() {
+        CompletableFuture<T> future = isRelease() ? new CompletableFuture<>() : new RequestFuture<>(this::cancel);
+        result.whenComplete((value, error) -> Threads.spawn(() -> {
+            if (!Futures.settle(future, value, error) && error == null) {
+                discard(value);
+            }
+        }));
+        return future;
+    }
+}

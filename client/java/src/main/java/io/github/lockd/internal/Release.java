@@ -1,0 +1,89 @@
+package io.github.lockd.internal;
+
+import io.github.lockd.WorkResult;
+import io.github.lockd.internal.util.Futures;
+import io.github.lockd.internal.util.Log;
+import io.github.lockd.internal.wire.Codes;
+import io.github.lockd.internal.wire.Request;
+import java.util.concurrent.CompletableFuture;
+
+/** Frees the lock of a session hold that has ended locally. It goes on after its caller has left. */
+final class Release extends Operation<Void> {
+    private final SessionHold hold;
+    private final boolean isBackground;
+    private final Trace trace;
+
+    Release(SessionHold hold, boolean isBackground) {
+        super(hold.engine, "release", hold.name());
+        this.hold = hold;
+        this.isBackground = isBackground;
+        trace = engine.telemetry.currentTrace();
+    }
+
+    /** Submits the release. A background release has its result at once. */
+    Operation<Void> launch() {
+        submit();
+        if (isBackground) {
+            End loss = hold.loss();
+            Futures.settle(result, null, loss == null ? null : loss.toException(hold.name()));
+        }
+        return this;
+    }
+
+    @Override
+    boolean isRelease() {
+        return true;
+    }
+
+    @Override
+    void start() {
+        Session session = hold.session;
+        session.checkValidity();
+        session.holds.remove(hold);
+        CompletableFuture<Void> ordered = new CompletableFuture<>();
+        engine.backgroundReleases.after(() -> ordered.complete(null));
+        Runnable unblock = isBackground ? engine.backgroundReleases.begin() : () -> {};
+        Runnable cleaned = engine.cleanups.begin();
+        // Only the release that ends a re-entered hold reports a result.
+        WorkResult work = session.holds.of(hold.token()).isEmpty() ? hold.resultToReport() : WorkResult.unknown();
+        session.commands.sendRelease(Request.release(hold.name(), hold.token(), work), trace, false, answer -> {
+            record(answer);
+            ordered.thenRun(this::conclude);
+            unblock.run();
+            cleaned.run();
+        });
+        hold.released.complete(null);
+    }
+
+    private void record(Answer answer) {
+        if (answer.code() == Codes.OK || hold.loss() != null) {
+            return;
+        }
+        if (!answer.isGone()) { // the hold was valid until its release, so the work was safe
+            Log.warn(subject.get() + ": the session was lost before the cluster confirmed the release");
+            return;
+        }
+        hold.recordLateLoss(hold.session.holds.causeOfEnd(hold.token()));
+        if (result.isDone()) {
+            Log.warn(hold.loss().toException(hold.name()).getMessage());
+        }
+    }
+
+    private void conclude() {
+        End loss = hold.loss();
+        if (loss == null) {
+            succeed(null);
+        } else {
+            fail(loss.toException(hold.name()));
+        }
+    }
+
+    @Override
+    RuntimeException explain(RuntimeException error) {
+        End loss = hold.loss();
+        return loss == null ? error : loss.toException(hold.name());
+    }
+
+    @Override
+    void withdraw() {}
+}

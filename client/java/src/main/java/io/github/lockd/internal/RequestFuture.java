@@ -1,0 +1,133 @@
+package io.github.lockd.internal;
+
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionStage;
+import java.util.concurrent.Executor;
+import java.util.function.BiConsumer;
+import java.util.function.BiFunction;
+import java.util.function.Consumer;
+import java.util.function.Function;
+
+/**
+ * A future that withdraws its request if the application completes or cancels it, or any stage that
+ * depends on it.
+ *
+ * <p>A plain future skips the function of a stage that is already canceled, and a hold would then
+ * have no owner. The common stages are therefore returned as copies, so that their function runs
+ * whenever the request has succeeded.
+ */
+final class RequestFuture<T> extends CompletableFuture<T> {
+    private final Runnable withdraw;
+
+    /** Creates a future. {@code withdraw} must do nothing if the request has ended. */
+    RequestFuture(Runnable withdraw) {
+        this.withdraw = withdraw;
+    }
+
+    @Override
+    public <U> CompletableFuture<U> newIncompleteFuture() {
+        return new RequestFuture<>(() -> {
+            if (!cancel(false)) {
+                withdraw.run();
+            }
+        });
+    }
+
+    @Override
+    public boolean complete(T value) {
+        return withdrawIf(super.complete(value));
+    }
+
+    @Override
+    public boolean completeExceptionally(Throwable error) {
+        return withdrawIf(super.completeExceptionally(error));
+    }
+
+    @Override
+    public boolean cancel(boolean mayInterruptIfRunning) {
+        return withdrawIf(super.cancel(mayInterruptIfRunning));
+    }
+
+    private boolean withdrawIf(boolean isCompleted) {
+        if (isCompleted) {
+            withdraw.run();
+        }
+        return isCompleted;
+    }
+
+    @Override
+    public <U> CompletableFuture<U> thenApply(Function<? super T, ? extends U> fn) {
+        return super.<U>thenApply(fn).copy();
+    }
+
+    @Override
+    public <U> CompletableFuture<U> thenApplyAsync(Function<? super T, ? extends U> fn) {
+        return super.<U>thenApplyAsync(fn).copy();
+    }
+
+    @Override
+    public <U> CompletableFuture<U> thenApplyAsync(Function<? super T, ? extends U> fn, Executor executor) {
+        return super.<U>thenApplyAsync(fn, executor).copy();
+    }
+
+    @Override
+    public CompletableFuture<Void> thenAccept(Consumer<? super T> fn) {
+        return super.thenAccept(fn).copy();
+    }
+
+    @Override
+    public CompletableFuture<Void> thenAcceptAsync(Consumer<? super T> fn) {
+        return super.thenAcceptAsync(fn).copy();
+    }
+
+    @Override
+    public CompletableFuture<Void> thenAcceptAsync(Consumer<? super T> fn, Executor executor) {
+        return super.thenAcceptAsync(fn, executor).copy();
+    }
+
+    @Override
+    public <U> CompletableFuture<U> thenCompose(Function<? super T, ? extends CompletionStage<U>> fn) {
+        return super.<U>thenCompose(fn).copy();
+    }
+
+    @Override
+    public <U> CompletableFuture<U> thenComposeAsync(Function<? super T, ? extends CompletionStage<U>> fn) {
+        return super.<U>thenComposeAsync(fn).copy();
+    }
+
+    @Override
+    public <U> CompletableFuture<U> thenComposeAsync(Function<? super T, ? extends CompletionStage<U>> fn,
+            Executor executor) {
+        return super.<U>thenComposeAsync(fn, executor).copy();
+    }
+
+    @Override
+    public CompletableFuture<T> whenComplete(BiConsumer<? super T, ? super Throwable> fn) {
+        return super.whenComplete(fn).copy();
+    }
+
+    @Override
+    public CompletableFuture<T> whenCompleteAsync(BiConsumer<? super T, ? super Throwable> fn) {
+        return super.whenCompleteAsync(fn).copy();
+    }
+
+    @Override
+    public CompletableFuture<T> whenCompleteAsync(BiConsumer<? super T, ? super Throwable> fn, Executor executor) {
+        return super.whenCompleteAsync(fn, executor).copy();
+    }
+
+    @Override
+    public <U> CompletableFuture<U> handle(BiFunction<? super T, Throwable, ? extends U> fn) {
+        return super.<U>handle(fn).copy();
+    }
+
+    @Override
+    public <U> CompletableFuture<U> handleAsync(BiFunction<? super T, Throwable, ? extends U> fn) {
+        return super.<U>handleAsync(fn).copy();
+    }
+
+    @Override
+    public <U> CompletableFuture<U> handleAsync(BiFunction<? super T, Throwable, ? extends U> fn, Executor executor) {
+        return super.<U>handleAsync(fn, executor).copy();
+    }
+}

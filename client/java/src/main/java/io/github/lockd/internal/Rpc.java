@@ -1,0 +1,55 @@
+package io.github.lockd.internal;
+
+import io.github.lockd.internal.net.Call;
+import io.github.lockd.internal.wire.Message;
+import io.github.lockd.internal.wire.Request;
+import java.util.function.Consumer;
+
+/** A request that needs no session. */
+final class Rpc extends Call {
+    private final Request request;
+    private final Trace trace;
+    private final boolean isUrgent;
+    private final Consumer<Answer> callback;
+
+    private Rpc(Request request, Trace trace, boolean isUrgent, Consumer<Answer> callback) {
+        this.request = request;
+        this.trace = trace;
+        this.isUrgent = isUrgent;
+        this.callback = callback;
+    }
+
+    static Rpc send(Engine engine, Request request, Trace trace, Consumer<Answer> callback) {
+        return new Rpc(request, trace, false, callback).sendWith(engine);
+    }
+
+    /** Sends a request on which the validity of holds depends, ahead of any backlog. */
+    static Rpc sendUrgently(Engine engine, Request request, Trace trace, Consumer<Answer> callback) {
+        return new Rpc(request, trace, true, callback).sendWith(engine);
+    }
+
+    private Rpc sendWith(Engine engine) {
+        engine.transport.send(this);
+        return this;
+    }
+
+    @Override
+    protected byte[] frame(long id) {
+        return request.frame(id, trace.bytes());
+    }
+
+    @Override
+    protected void onResponse(Message.Response response, long sentAt) {
+        callback.accept(new Answer(response, sentAt, isRepeated()));
+    }
+
+    @Override
+    protected void onFailure(Message.Failure failure) {
+        callback.accept(new Answer(failure, 0, mayTakeEffect()));
+    }
+
+    @Override
+    protected boolean isUrgent() {
+        return isUrgent;
+    }
+}

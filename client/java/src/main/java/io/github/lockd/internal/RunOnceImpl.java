@@ -1,0 +1,53 @@
+package io.github.lockd.internal;
+
+import io.github.lockd.Hold;
+import io.github.lockd.HoldFunction;
+import io.github.lockd.HoldTask;
+import io.github.lockd.RunOnce;
+import io.github.lockd.internal.util.Arguments;
+import io.github.lockd.internal.util.Log;
+import io.github.lockd.internal.util.Text;
+import java.time.Duration;
+import java.util.Optional;
+import java.util.concurrent.CancellationException;
+
+/** Implements {@link RunOnce}. */
+record RunOnceImpl(LockImpl lock) implements RunOnce {
+    static RunOnce of(LockImpl plain, Duration minHold) {
+        LockImpl lock = plain.minHold(minHold).maxWait(Duration.ZERO);
+        long half = lock.spec.minHold / 2;
+        return new RunOnceImpl(lock.with(copy -> copy.timeLimit = Math.min(half, lock.engine.timeout)));
+    }
+
+    @Override
+    public RunOnce timeout(Duration timeout) {
+        long nanos = Arguments.timeout(timeout);
+        if (nanos == 0 || (lock.spec.minHold > 0 && nanos >= lock.spec.minHold)) {
+            throw new IllegalArgumentException("invalid timeout " + timeout + ": must be positive and below minHold");
+        }
+        return new RunOnceImpl(lock.with(copy -> copy.timeLimit = nanos));
+    }
+
+    @Override
+    public <E extends Exception> boolean run(HoldTask<E> job) throws E {
+        HoldFunction<Void, E> function = job.asFunction();
+        try {
+            Optional<Hold> hold = lock.tryAcquire();
+            if (hold.isEmpty()) {
+                Log.info("skipping " + Text.quote(lock.spec.name()) + ", which is running or has just run");
+                return false;
+            }
+            Tasks.call((SessionHold) hold.get(), function);
+            return true;
+        } catch (InterruptedException e) {
+            Thread.currentThread().interrupt();
+            String message = "the job " + Text.quote(lock.spec.name()) + " was interrupted";
+            throw (CancellationException) new CancellationException(message).initCause(e);
+        }
+    }
+
+    @Override
+    public String toString() {
+        return "RunOnce" + lock.names();
+    }
+}

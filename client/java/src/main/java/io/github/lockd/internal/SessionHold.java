@@ -1,0 +1,175 @@
+package io.github.lockd.internal;
+
+import io.github.lockd.LockInfo;
+import io.github.lockd.LockMode;
+import io.github.lockd.Value;
+import io.github.lockd.internal.net.Loop;
+import io.github.lockd.internal.util.Arguments;
+import io.github.lockd.internal.util.Clock;
+import io.github.lockd.internal.util.Futures;
+import io.github.lockd.internal.wire.Codes;
+import io.github.lockd.internal.wire.Message;
+import java.time.Duration;
+import java.util.Collections;
+import java.util.Optional;
+import java.util.OptionalLong;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicReference;
+
+/** A hold that lasts as long as its session, or one level of a re-entered hold. */
+final class SessionHold extends AbstractHold {
+    final Session session;
+    final LockSpec spec;
+    final long owner;
+    final Message.Outcome outcome;
+    /** Completes on the loop when the application has given the hold back. */
+    final CompletableFuture<Void> released = new CompletableFuture<>();
+
+    private final Validity validity;
+    private final AtomicReference<Operation<Void>> release = new AtomicReference<>();
+    /** The thread or other object that stands for the task that runs under the hold, or null. */
+    private volatile Object task;
+    private volatile boolean isReentered;
+    private volatile End pendingEnd;
+    private volatile long breakDeadline = Clock.FOREVER;
+
+    // These fields belong to the loop.
+    private long successorReadyAt;
+    private Runnable onSuccessorReady = () -> {};
+
+    SessionHold(Engine engine, Session session, LockSpec spec, Message.Outcome outcome, long owner, Trace trace) {
+        super(engine, Grant.of(spec.names, outcome), spec.parent);
+        this.session = session;
+        this.spec = spec;
+        this.owner = owner;
+        this.outcome = outcome;
+        validity = session.validity();
+        isReentered = outcome.code() == Codes.REENTERED;
+        trace(trace);
+    }
+
+    /** Returns the ancestor of a request for which the request would wait, or null. */
+    static SessionHold findAncestor(LockSpec request, Session session) {
+        if (request.mode == LockMode.SLOT) {
+            return null;
+        }
+        for (AbstractHold next = request.parent; next != null; next = next.parent) {
+            if (next instanceof SessionHold hold && hold.session == session && hold.spec.mode != LockMode.SLOT
+                    && hold.isHeld() && !Collections.disjoint(hold.names(), request.names)) {
+                return hold;
+            }
+        }
+        return null;
+    }
+
+    void markReentered() {
+        isReentered = true;
+    }
+
+    /** Records that a task runs under the hold until its release. */
+    void registerTask(Object runner) {
+        task = runner;
+    }
+
+    boolean hasTaskBesides(Thread thread) {
+        return task != null && task != thread;
+    }
+
+    /** Limits the validity to the grace period of a break. It runs on the loop. */
+    void breakAt(long deadline, End cause) {
+        pendingEnd = cause;
+        signalBreak(cause.breakInfo());
+        if (deadline < breakDeadline) {
+            breakDeadline = deadline;
+            Loop.Timer timer = engine.loop.at(deadline, this::end);
+            released.thenRun(timer::cancel);
+        }
+    }
+
+    /** Ends a hold that the cluster no longer has, and returns the cause. It runs on the loop. */
+    End onGone() {
+        finish(session.holds.causeOfEnd(token()));
+        return end();
+    }
+
+    @Override
+    long remaining() {
+        return Math.max(0, Math.min(validity.remaining(), breakDeadline - Clock.now()));
+    }
+
+    @Override
+    End expiry() {
+        return Clock.now() >= breakDeadline ? pendingEnd : End.UNCONFIRMED;
+    }
+
+    @Override
+    Operation<Void> startRelease() {
+        finishByRelease();
+        Release started = new Release(this, spec.releasesInBackground && !isReentered);
+        return release.compareAndSet(null, started) ? started.launch() : release.get();
+    }
+
+    @Override
+    void discard() {
+        finishByRelease();
+        engine.loop.execute(() -> {
+            if (!engine.isStopped()) {
+                session.holds.remove(this);
+                Orphans.releaseGrant(engine, session, spec, outcome, () -> {});
+                released.complete(null);
+            }
+        });
+    }
+
+    @Override
+    Operation<Void> newSetValue(Value value) {
+        return Update.setValue(this, value);
+    }
+
+    @Override
+    public boolean nominate(LockInfo.Waiter successor) throws InterruptedException {
+        return nominate(Optional.of(successor)).isPresent();
+    }
+
+    private OptionalLong nominate(Optional<LockInfo.Waiter> successor) throws InterruptedException {
+        if (spec.mode != LockMode.EXCLUSIVE) {
+            throw new UnsupportedOperationException("only an exclusive hold can nominate a successor");
+        }
+        return Update.nominate(this, successor, engine.telemetry.currentTrace()).run();
+    }
+
+    @Override
+    public boolean handOver(Duration timeout) throws InterruptedException {
+        return handOver(Optional.empty(), Arguments.timeout(timeout));
+    }
+
+    @Override
+    public boolean handOver(LockInfo.Waiter successor, Duration timeout) throws InterruptedException {
+        return handOver(Optional.of(successor), Arguments.timeout(timeout));
+    }
+
+    private boolean handOver(Optional<LockInfo.Waiter> successor, long timeout) throws InterruptedException {
+        OptionalLong nominatedAt = nominate(successor);
+        if (nominatedAt.isEmpty()) {
+            return false;
+        }
+        CompletableFuture<Void> ready = new CompletableFuture<>();
+        engine.loop.execute(() -> {
+            // A Ready before the nomination came from an earlier nominee.
+            onSuccessorReady = () -> {
+                if (successorReadyAt > nominatedAt.getAsLong()) {
+                    ready.complete(null);
+                }
+            };
+            onSuccessorReady.run();
+        });
+        Futures.await(CompletableFuture.anyOf(ready, ended), timeout);
+        release();
+        return true;
+    }
+
+    void onSuccessorReady(long index) {
+        successorReadyAt = Math.max(successorReadyAt, index);
+        onSuccessorReady.run();
+    }
+}

@@ -1,0 +1,116 @@
+package io.github.lockd.internal;
+
+import io.github.lockd.Hold;
+import io.github.lockd.HoldFunction;
+import io.github.lockd.LockLostException;
+import io.github.lockd.LockdException;
+import io.github.lockd.NamedLock;
+import io.github.lockd.WorkResult;
+import io.github.lockd.internal.util.Futures;
+import io.github.lockd.internal.util.Log;
+import io.github.lockd.internal.util.Threads;
+import java.util.Objects;
+import java.util.concurrent.CancellationException;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionStage;
+import java.util.function.Function;
+
+/** Runs the application's work under a hold, and releases the hold with the work's outcome. */
+final class Tasks {
+    private Tasks() {}
+
+    /** Implements {@link NamedLock#callWithLock} for a hold that has been granted. */
+    static <T, E extends Exception> T call(SessionHold hold, HoldFunction<T, E> function)
+            throws InterruptedException, E {
+        Interrupter interrupter = Interrupter.start(hold);
+        T value;
+        try {
+            hold.check();
+            value = function.apply(hold);
+        } catch (Throwable failure) {
+            hold.setDefaultResult(outcomeOf(failure));
+            finish(hold, interrupter, failure);
+            throw failure;
+        }
+        hold.setDefaultResult(WorkResult.Outcome.SUCCEEDED);
+        finish(hold, interrupter, null);
+        return value;
+    }
+
+    /**
+     * Releases the hold of the current thread, and throws if the hold ended before the work did.
+     * {@code failure} is the work's exception, or null.
+     */
+    static void finish(SessionHold hold, Interrupter interrupter, Throwable failure) {
+        boolean wasInterruptedForLoss = interrupter.stop();
+        try {
+            hold.release();
+        } catch (LockdException e) {
+            warnUnlessLost(e);
+        }
+        End end = hold.loss() == null ? interrupter.cause() : hold.loss();
+        if (end == null || failure instanceof Error) {
+            return;
+        }
+        if (failure instanceof InterruptedException && !wasInterruptedForLoss) {
+            Thread.currentThread().interrupt(); // the loss replaces the exception of another interrupt
+        }
+        throw lossOf(hold, end, failure);
+    }
+
+    /** Implements {@link NamedLock#withLockAsync} for a submitted acquisition. */
+    static <T> CompletableFuture<T> callAsync(Operation<Hold> acquisition,
+            Function<? super Hold, ? extends CompletionStage<T>> work) {
+        CompletableFuture<T> future = new RequestFuture<>(acquisition::cancel);
+        acquisition.result.whenComplete((hold, error) -> Threads.spawn(() -> {
+            if (error != null) {
+                future.completeExceptionally(error);
+            } else if (future.isDone()) {
+                acquisition.discard(hold);
+            } else {
+                startAsync((SessionHold) hold, work, future);
+            }
+        }));
+        return future;
+    }
+
+    private static <T> void startAsync(SessionHold hold, Function<? super Hold, ? extends CompletionStage<T>> work,
+            CompletableFuture<T> future) {
+        hold.registerTask(future);
+        CompletionStage<T> stage;
+        try {
+            hold.check();
+            stage = Objects.requireNonNull(work.apply(hold), "the work returned no stage");
+        } catch (RuntimeException | Error e) {
+            stage = CompletableFuture.failedStage(e);
+        }
+        stage.whenComplete((value, error) -> {
+            Throwable failure = Futures.unwrap(error);
+            hold.setDefaultResult(failure == null ? WorkResult.Outcome.SUCCEEDED : outcomeOf(failure));
+            hold.releaseAsync().whenComplete((released, releaseError) -> {
+                warnUnlessLost(releaseError);
+                Futures.settle(future, value, hold.loss() == null ? failure : lossOf(hold, hold.loss(), failure));
+            });
+        });
+    }
+
+    /** The work has finished under a valid hold, so an unconfirmed release does not fail it. */
+    private static void warnUnlessLost(Throwable releaseError) {
+        if (releaseError != null && !(releaseError instanceof LockLostException)) {
+            Log.warn(releaseError.getMessage());
+        }
+    }
+
+    private static LockLostException lossOf(SessionHold hold, End end, Throwable failure) {
+        LockLostException loss = end.toException(hold.name());
+        if (failure != null) {
+            loss.addSuppressed(failure);
+        }
+        return loss;
+    }
+
+    private static WorkResult.Outcome outcomeOf(Throwable failure) {
+        boolean wasStopped = failure instanceof InterruptedException || failure instanceof CancellationException;
+        return wasStopped ? WorkResult.Outcome.INTERRUPTED : WorkResult.Outcome.FAILED;
+    }
+}

@@ -1,0 +1,119 @@
+package io.github.lockd.internal.net;
+
+import io.github.lockd.internal.config.Config;
+import io.github.lockd.internal.config.Endpoint;
+import io.github.lockd.internal.config.Secrets;
+import io.github.lockd.internal.util.Clock;
+import io.github.lockd.internal.wire.MalformedException;
+import io.github.lockd.internal.wire.Message;
+import io.github.lockd.internal.wire.Request;
+import java.io.IOException;
+import java.net.InetAddress;
+import java.net.InetSocketAddress;
+import java.net.UnknownHostException;
+import java.util.ArrayList;
+import java.util.Collections;
+import java.util.List;
+import java.util.Map;
+import java.util.Objects;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.TimeoutException;
+
+/** Makes one attempt to connect to an endpoint. Its methods block, and any thread may call them. */
+final class Connector {
+    private static final long CONNECT_TIMEOUT = 5 * Clock.SECOND;
+    /** The timeout for an address of a host that has further addresses. */
+    private static final long SHORT_CONNECT_TIMEOUT = Clock.SECOND;
+    /** A node that admits the clients of a failed node can take this long. */
+    private static final long WELCOME_TIMEOUT = 30 * Clock.SECOND;
+
+    private final Config config;
+    private final Refreshed<Secrets> secrets;
+    private final Map<String, Refreshed<List<InetAddress>>> hosts = new ConcurrentHashMap<>();
+
+    Connector(Config config) {
+        this.config = config;
+        secrets = new Refreshed<>(config.security().current(), config.security()::load);
+    }
+
+    /** Connects to each address of the endpoint in random order, until a node sends Welcome. */
+    Greeted connect(Endpoint endpoint, Cluster.Id expected, boolean sessionless)
+            throws IOException, InterruptedException {
+        List<InetAddress> addresses = new ArrayList<>(resolve(endpoint));
+        Collections.shuffle(addresses);
+        Secrets current = config.security().hasFiles() ? get(secrets, "read the files") : config.security().current();
+        byte[] hello = Request.helloFrame(expected.cluster(), expected.incarnation(), agent(), current.credential(),
+                sessionless);
+        IOException failure = new UnknownHostException("the host has no address");
+        for (int i = 0; i < addresses.size(); i++) {
+            long timeout = i == addresses.size() - 1 ? CONNECT_TIMEOUT : SHORT_CONNECT_TIMEOUT;
+            try {
+                Connection connection = Connection.open(new InetSocketAddress(addresses.get(i), endpoint.port()), timeout);
+                return greet(connection, endpoint, current, hello);
+            } catch (IOException e) {
+                failure = failure instanceof Refusal ? failure : e;
+            }
+        }
+        throw failure;
+    }
+
+    private static Greeted greet(Connection connection, Endpoint endpoint, Secrets secrets, byte[] hello)
+            throws IOException, InterruptedException {
+        try {
+            if (secrets.usesTls()) {
+                connection.startTls(secrets.newEngine(endpoint));
+            }
+            connection.send(hello);
+            long start = Clock.now();
+            Message response = connection.receive(WELCOME_TIMEOUT);
+            if (response instanceof Message.Welcome welcome) {
+                return new Greeted(connection, welcome, Clock.now() - start);
+            }
+            throw response instanceof Message.Goodbye goodbye
+                    ? new Refusal(goodbye) : new MalformedException("expected Welcome");
+        } catch (IOException | InterruptedException | RuntimeException e) {
+            connection.close();
+            throw e;
+        }
+    }
+
+    private List<InetAddress> resolve(Endpoint endpoint) throws IOException, InterruptedException {
+        if (endpoint.isLiteral()) {
+            return List.of(InetAddress.getByName(endpoint.host()));
+        }
+        Refreshed<List<InetAddress>> addresses = hosts.computeIfAbsent(endpoint.host(),
+                host -> new Refreshed<>(null, () -> List.of(config.resolver().resolve(host))));
+        return get(addresses, "resolve the host name");
+    }
+
+    private static <T> T get(Refreshed<T> value, String action) throws IOException, InterruptedException {
+        try {
+            return value.get(CONNECT_TIMEOUT);
+        } catch (ExecutionException e) {
+            throw new IOException(action + ": " + e.getCause().getMessage(), e.getCause());
+        } catch (TimeoutException e) {
+            throw new IOException(action + ": timed out", e);
+        }
+    }
+
+    private static String agent() {
+        return "lockd-java/" + Objects.toString(Connector.class.getPackage().getImplementationVersion(), "dev");
+    }
+
+    /** Reports that a node responded to Hello with Goodbye. */
+    static final class Refusal extends IOException {
+        private static final long serialVersionUID = 1L;
+
+        private final int code;
+
+        Refusal(Message.Goodbye goodbye) {
+            super(goodbye.text());
+            code = goodbye.code();
+        }
+
+        int code() {
+            return code;
+        }
+    }
+}

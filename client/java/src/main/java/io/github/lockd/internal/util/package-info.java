@@ -1,0 +1,2 @@
+/** Clocks, threads, logging and argument checks. */
+package io.github.lockd.internal.util;

@@ -1,0 +1,164 @@
+package io.github.lockd.internal.wire;
+
+import io.github.lockd.BreakOptions;
+import io.github.lockd.LeaseRef;
+import io.github.lockd.LockMode;
+import io.github.lockd.Value;
+import io.github.lockd.WorkResult;
+import io.github.lockd.internal.config.Identity;
+import io.github.lockd.internal.util.Ids;
+import io.github.lockd.internal.util.Text;
+import java.util.ArrayList;
+import java.util.Arrays;
+import java.util.List;
+import java.util.UUID;
+
+/** A request without its ID, its trace context and, for a session command, its header. */
+public final class Request {
+    /** The maximum number of entries in a request or a response. */
+    public static final int MAX_ENTRIES = 1000;
+
+    private static final int MAX_MESSAGE_SIZE = 256;
+    private static final byte[] NO_DATA = {};
+
+    private final int type;
+    private final Object[] fields;
+
+    private Request(int type, Object... fields) {
+        this.type = type;
+        this.fields = fields;
+    }
+
+    /** Returns the frame of a request that needs no session. {@code trace} may be null. */
+    public byte[] frame(long id, byte[] trace) {
+        return frameAfter(id, trace);
+    }
+
+    /** Returns the frame of a session command. */
+    public byte[] frame(long id, byte[] trace, Header header) {
+        return frameAfter(id, trace, List.of(header.session.fields(), header.seq, header.acked, header.ackedWaits));
+    }
+
+    private byte[] frameAfter(Object... first) {
+        Object[] all = Arrays.copyOf(first, first.length + fields.length);
+        System.arraycopy(fields, 0, all, first.length, fields.length);
+        return Packer.frame(type, all);
+    }
+
+    public static byte[] helloFrame(UUID cluster, UUID incarnation, String agent, byte[] credential,
+            boolean sessionless) {
+        return Packer.frame(0x01, "lockd", 1, 1, 1, cluster, incarnation, agent, credential, 0, 0, 0, sessionless);
+    }
+
+    public static byte[] keepAliveFrame(Ref session, long number) {
+        return Packer.frame(0x04, session.fields(), number, 0, false);
+    }
+
+    public static byte[] metadata(Identity identity, byte[] trace, boolean candidate) {
+        return Packer.pack(identity.name(), identity.host(), identity.pid(), trace, identity.program(), candidate);
+    }
+
+    public static Request open(UUID session, long ttl, long grace, byte[] metadata) {
+        return new Request(0x10, session, ttl, grace, metadata);
+    }
+
+    public static Request close(Ref session, boolean lost) {
+        return new Request(0x11, session.fields(), options(WorkResult.unknown(), lost));
+    }
+
+    public static Request acquire(Acquire a) {
+        return new Request(a.minHold == 0 ? 0x12 : 0x1d, a.names, a.mode.ordinal(), a.slots, a.maxWait, a.owner,
+                a.reentrant, a.lockDelay, a.lease, a.leaseTtl, a.value.bytes(), a.metadata, a.priority, a.slotCount,
+                a.parent, a.minHold, null);
+    }
+
+    public static Request release(String name, long token, WorkResult result) {
+        return new Request(0x13, name, token, options(result, false));
+    }
+
+    /** Returns a Release that undoes a grant that the application never received. */
+    public static Request releaseUnused(String name, long token) {
+        return new Request(0x13, name, token, List.of(option(6, 1, NO_DATA)));
+    }
+
+    public static Request cancel(long target, String name) {
+        return new Request(0x14, target, name);
+    }
+
+    public static Request setValue(String name, long token, UUID lease, Value value) {
+        return new Request(0x15, name, token, lease, value.bytes());
+    }
+
+    public static Request renewLease(LeaseRef ref, long ttl) {
+        return new Request(0x16, ref.name(), ref.id(), ref.token(), ttl);
+    }
+
+    public static Request releaseLease(LeaseRef ref, long delay, WorkResult result, boolean lost) {
+        return new Request(delay == 0 ? 0x17 : 0x1f, ref.name(), ref.id(), ref.token(), delay,
+                options(result, lost && delay == 0));
+    }
+
+    public static Request takeLease(LeaseRef ref, UUID newId, long ttl, byte[] metadata) {
+        return new Request(0x18, ref.name(), ref.id(), ref.token(), newId, ttl, metadata);
+    }
+
+    public static Request breakHold(String name, long token, BreakOptions options) {
+        return new Request(0x19, name, token, options.operator(), options.reason(), options.grace().toNanos(),
+                options.immediate());
+    }
+
+    public static Request nominate(String name, long token, long successor, long waiter) {
+        return new Request(0x1b, name, token, successor, waiter);
+    }
+
+    public static Request ready(long target) {
+        return new Request(0x1c, target);
+    }
+
+    public static Request checkTokens(String name, List<Long> tokens) {
+        return new Request(0x20, tokens.stream().map(token -> List.of(name, token)).toList());
+    }
+
+    /** Returns a Get. If {@code lease} is not zero, newer nodes return only the holder with that ID. */
+    public static Request get(String name, int maxEntries, boolean stale, boolean liveness, UUID lease) {
+        return new Request(0x21, stale, name, maxEntries, 0, 0, new Ref(Ids.NONE, 0).fields(), lease, liveness);
+    }
+
+    public static Request list(String prefix, String after, int limit, boolean stale) {
+        return new Request(0x22, stale, prefix, after, limit);
+    }
+
+    public static Request watch(String name, boolean prefix, boolean initialState, Revision after) {
+        return new Request(0x28, name, prefix, initialState, after.incarnation(), after.index(), after.position());
+    }
+
+    private static List<Object> options(WorkResult result, boolean lost) {
+        List<Object> options = new ArrayList<>();
+        if (result.outcome() != WorkResult.Outcome.UNKNOWN) {
+            options.add(option(1, result.outcome().ordinal(), NO_DATA));
+        }
+        if (result.exitCode().isPresent()) {
+            options.add(option(2, Integer.toUnsignedLong(result.exitCode().getAsInt()), NO_DATA));
+        }
+        if (!result.message().isEmpty()) {
+            options.add(option(3, 0, Text.truncate(result.message(), MAX_MESSAGE_SIZE)));
+        }
+        if (lost) {
+            options.add(option(4, 1, NO_DATA));
+        }
+        return options;
+    }
+
+    /** Returns a droppable option, so that an older cluster still frees the lock. */
+    private static List<Object> option(int tag, long number, byte[] data) {
+        return List.of(tag, number, data, true);
+    }
+
+    /** The part of a session command that makes it idempotent. */
+    public record Header(Ref session, long seq, long acked, List<Long> ackedWaits) {}
+
+    /** The fields of an Acquire. Durations are nanoseconds, and {@code metadata} may be null. */
+    public record Acquire(List<String> names, LockMode mode, int slots, long maxWait, long owner, boolean reentrant,
+            long lockDelay, UUID lease, long leaseTtl, Value value, byte[] metadata, int priority, int slotCount,
+            long parent, long minHold) {}
+}

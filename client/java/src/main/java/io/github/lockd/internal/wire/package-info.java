@@ -1,0 +1,2 @@
+/** The encoding of the client protocol. */
+package io.github.lockd.internal.wire;
