@@ -48,6 +48,11 @@ func startCluster(
 	if delay > 0 {
 		err = c.delayLinks(ctx, delay, addresses[3*size+1:])
 	}
+	if s.configure != nil {
+		for i := range c.members {
+			err = errors.Join(err, s.configure(c.members, i))
+		}
+	}
 	if err == nil {
 		err = c.start(ctx)
 	}

@@ -11,10 +11,13 @@
 // The system "limit" performs only the writes, syncs and messages of a replicated commit, and
 // supports only the trial pairs1. The system "0.3.0" is that release, built from the git history.
 //
-// The trials python, python-asyncio, typescript1 and typescript64 run the clients of those
+// The trials python, python-asyncio, typescript1, typescript64 and java run the clients of those
 // languages, using the programs in the directory scripts. The trials whose names start with
 // "network" delay every link by 1 ms in each direction. The clients of the system "background" do
 // not wait for their releases, and those of "carried" prefer learners and then followers.
+//
+// The system "zookeeper" supports only the trial java, in which its client is Curator. That trial
+// requires a JDK and Debian's libcurator-recipes-java, which also installs the server's jar.
 //
 // A "pair" in the results is one acquire followed by its release.
 //

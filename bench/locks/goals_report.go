@@ -63,6 +63,7 @@ func (g goal) referenceLabel() string {
 	labels := map[string]string{
 		machineLimit.name: "machine limit",
 		redlock.name:      "Redlock",
+		zookeeper.name:    "Curator",
 		lockdRelease.name: "lockd " + lockdRelease.name,
 	}
 	return cmp.Or(g.label, labels[g.reference], g.reference)

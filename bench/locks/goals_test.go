@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -147,6 +148,21 @@ func TestOnlySelectsGoalsByTrialOrReference(t *testing.T) {
 	}
 }
 
+func TestOnlyJavaSelectsTheTwoCuratorGoals(t *testing.T) {
+	r := report{Rounds: 1, onlyGoals: regexp.MustCompile("java"), Measurements: []measurement{
+		{1, "java", lockd.name, metrics{"java1-rate": 600, "java64-rate": 5000}, nil},
+		{1, "java", zookeeper.name, metrics{"java1-rate": 300, "java64-rate": 2000}, nil},
+	}}
+	var got []string
+	for _, o := range r.outcomes() {
+		got = append(got, fmt.Sprintf("%s / %s: %s", o.scenario, o.referenceLabel(), o.formatResult()))
+	}
+	want := []string{"Java, 1 thread / Curator: yes (1/1)", "Java, 64 threads / Curator: no (0/1)"}
+	if !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
 func TestGoalsRunOnlyTheSystemsThatTheyNeed(t *testing.T) {
 	p, _, err := parse([]string{"-goals", "unused"})
 	if err != nil {
@@ -156,12 +172,12 @@ func TestGoalsRunOnlyTheSystemsThatTheyNeed(t *testing.T) {
 		0: "pairs1: lockd etcd limit redlock 0.3.0; pairs64: lockd etcd redlock 0.3.0; " +
 			"shared256: lockd redlock 0.3.0; light: lockd 0.3.0; queue16: lockd etcd 0.3.0; idle: lockd etcd; " +
 			"leader: lockd 0.3.0; memory: lockd etcd; python: lockd redlock; python-asyncio: lockd redlock; " +
-			"typescript1: lockd redlock; typescript64: lockd redlock; network: lockd etcd redlock; " +
-			"network-go: lockd; network-python: lockd; network-typescript: lockd; ",
+			"typescript1: lockd redlock; typescript64: lockd redlock; java: lockd zookeeper; " +
+			"network: lockd etcd redlock; network-go: lockd; network-python: lockd; network-typescript: lockd; ",
 		3: "pairs1: redlock 0.3.0 lockd etcd limit; pairs64: 0.3.0 lockd etcd redlock; " +
 			"shared256: lockd redlock 0.3.0; light: ; queue16: lockd etcd 0.3.0; idle: ; " +
 			"leader: 0.3.0 lockd; memory: ; python: redlock lockd; python-asyncio: redlock lockd; " +
-			"typescript1: redlock lockd; typescript64: redlock lockd; network: lockd etcd redlock; " +
+			"typescript1: redlock lockd; typescript64: redlock lockd; java: ; network: lockd etcd redlock; " +
 			"network-go: lockd; network-python: lockd; network-typescript: lockd; ",
 	} {
 		if got := schedule(p, round); got != want {
@@ -232,7 +248,7 @@ func TestLanguageAndNetworkGoalsAreMeasured(t *testing.T) {
 
 func TestMissingInterpreterIsReported(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
-	for _, l := range []*language{python, typescript} {
+	for _, l := range []*language{python, typescript, java} {
 		if _, _, err := l.install(t.Context(), "../..", t.TempDir()); !errors.Is(err, errNotInstalled) {
 			t.Errorf("%s: got error %v, want %v", l.name, err, errNotInstalled)
 		}

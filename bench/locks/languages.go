@@ -2,16 +2,18 @@ package main
 
 import (
 	"context"
+	"errors"
 	"time"
 )
 
-// languageTrials measure the Python and TypeScript clients. On the system redlock, they measure the
-// usual Redis lock library of the language instead.
+// languageTrials measure the Python, TypeScript and Java clients. On the systems redlock and
+// zookeeper, they measure the language's usual lock library for that system instead.
 var languageTrials = []trial{
 	languageTrial("python", python, "pairs", 1),
 	languageTrial("python-asyncio", python, "asyncio-pairs", 1),
 	languageTrial("typescript1", typescript, "pairs", 1),
 	languageTrial("typescript64", typescript, "pairs", 64),
+	{name: "java", run: javaTrial, language: java, onlySystems: []string{lockd.name, zookeeper.name}, goalRounds: 3},
 }
 
 // languageTrial returns a trial in which the given number of tasks share one client. The keys of
@@ -31,6 +33,33 @@ func languageTrial(name string, l *language, workload string, tasks int) trial {
 	}
 }
 
+// javaTrial measures 64 threads that share one client, and then one thread. Both windows follow the
+// same warmup, because one thread would need minutes to get ZooKeeper's code compiled. The client
+// is given the leader's address, because Curator does not find the leader itself.
+func javaTrial(ctx context.Context, c *cluster, s scale, j job) (_ metrics, err error) {
+	leader, err := c.waitLeader(ctx)
+	if err != nil {
+		return nil, err
+	}
+	j.Endpoints, j.Goroutines, j.Warmup = []string{leader.Client}, 64, s.JVMWarmup
+	j.Window *= 3 // longer windows are steadier, and cost little next to the warmup
+	w, _, err := startWorker(ctx, j)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, w.kill()) }()
+	m := metrics{}
+	for _, name := range []string{"java64", "java1"} {
+		st, err := w.next()
+		if err != nil {
+			return nil, err
+		}
+		pairs := total(st.Grants)
+		m[name+"-rate"], m[name+"-cpu"] = pairs/st.Window.Seconds(), float64(st.ClientCPU.Microseconds())/pairs
+	}
+	return m, nil
+}
+
 func languageGoals() (all []goal) {
 	for _, c := range []struct {
 		scenario, trial, library string
@@ -48,5 +77,7 @@ func languageGoals() (all []goal) {
 			reference: redlock.name, label: c.library, target: c.cpuTarget,
 		})
 	}
-	return all
+	return append(all,
+		rateGoal("Java, 1 thread", "java", "java1-rate", zookeeper, 1.5),
+		rateGoal("Java, 64 threads", "java", "java64-rate", zookeeper, 3))
 }

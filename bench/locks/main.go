@@ -88,6 +88,7 @@ var (
 		Warmup:     time.Second,
 		Window:     5 * time.Second,
 		JITWarmup:  4 * time.Second,
+		JVMWarmup:  50 * time.Second, // on two CPUs, ZooKeeper's rate rises for up to 40 s
 		GCWait:     3 * time.Second,
 		Recovery:   4 * time.Second,
 		IdleWarmup: 4 * time.Second,
@@ -102,6 +103,7 @@ var (
 		Warmup:     500 * time.Millisecond,
 		Window:     2 * time.Second,
 		JITWarmup:  time.Second,
+		JVMWarmup:  5 * time.Second,
 		GCWait:     time.Second,
 		Recovery:   4 * time.Second,
 		IdleWarmup: 2 * time.Second,
@@ -126,7 +128,7 @@ type outputFiles struct{ json, growth, goals string }
 func parse(args []string) (p plan, out outputFiles, err error) {
 	flags := flag.NewFlagSet("locks", flag.ContinueOnError)
 	systemNames := flags.String("systems", "", "comma-separated systems to compare (default lockd,etcd); "+
-		"also available: limit, redlock, 0.3.0, gateway, nohistory, background, carried, "+
+		"also available: limit, redlock, zookeeper, 0.3.0, gateway, nohistory, background, carried, "+
 		"and earlier, which runs the lockd-earlier binary")
 	trialNames := flags.String("trials", "", "comma-separated trials (default: the basic trials of the Go clients)")
 	quick := flags.Bool("quick", false, "run one small round (about a minute)")
@@ -148,7 +150,7 @@ func parse(args []string) (p plan, out outputFiles, err error) {
 	flags.StringVar(&out.growth, "growth", "",
 		"measure scalability instead (up to 15 minutes) and write charts to this SVG file")
 	flags.StringVar(&out.goals, "goals", "",
-		"measure the performance goals (about 20 minutes; implies -apart) and write a chart to this SVG file")
+		"measure the performance goals (about 30 minutes; implies -apart) and write a chart to this SVG file")
 	flags.Func("only", "with -goals, measure only the goals whose trial or reference system matches this `REGEXP`",
 		func(pattern string) (err error) {
 			p.onlyGoals, err = regexp.Compile(pattern)
@@ -177,8 +179,9 @@ func parse(args []string) (p plan, out outputFiles, err error) {
 		p.scale.Locks, p.timeout = million, bigTrialTimeout
 	}
 	p.scale.Window = orDefault(*window, p.scale.Window)
-	p.scale.Warmup = orDefault(*warmup, p.scale.Warmup)
-	p.scale.JITWarmup = orDefault(*warmup, p.scale.JITWarmup)
+	if *warmup != 0 {
+		p.scale.Warmup, p.scale.JITWarmup, p.scale.JVMWarmup = *warmup, *warmup, *warmup
+	}
 	p.scale.Sessions = orDefault(*sessions, p.scale.Sessions)
 	p.scale.Locks = orDefault(*locks, p.scale.Locks)
 	if p.rounds < 1 || p.scale.Window < time.Second || *warmup < 0 || p.scale.Sessions < 1 || p.scale.Locks < 1 {

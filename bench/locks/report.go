@@ -32,8 +32,7 @@ type row struct {
 	digits         int
 }
 
-// rows returns the rows of the table. The Python, TypeScript and network trials take theirs from
-// their goals.
+// rows returns the rows of the table. The language and network trials take theirs from their goals.
 func rows(s scale) []row {
 	all := basicRows(s)
 	for _, g := range slices.Concat(languageGoals(), networkGoals()) {

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 
 	"github.com/lockd/lockd/bench/internal/rig"
 )
@@ -24,6 +25,7 @@ type language struct {
 var (
 	python     = &language{"python", installPython}
 	typescript = &language{"typescript", installTypeScript}
+	java       = &language{"java", installJava}
 )
 
 // scriptsDir is the directory of the workers' source, relative to the root of the repository.
@@ -105,4 +107,41 @@ func installTypeScript(ctx context.Context, root, dir string) (command []string,
 		}
 	}
 	return []string{"node", script + ".js"}, "node " + string(bytes.TrimSpace(version)), nil
+}
+
+// logOnlyErrors is the JVM flag that silences the informational logs of ZooKeeper and Curator.
+const logOnlyErrors = "-Dorg.slf4j.simpleLogger.defaultLogLevel=error"
+
+// debianClassPath returns the class path of the named jars from Debian's packages. Their manifests
+// add their dependencies.
+func debianClassPath(names ...string) string {
+	var jars []string
+	for _, name := range names {
+		jars = append(jars, "/usr/share/java/"+name+".jar")
+	}
+	return strings.Join(jars, ":")
+}
+
+// installJava compiles the worker. The compiler finds the client's source on the class path.
+func installJava(ctx context.Context, root, dir string) (command []string, versions string, err error) {
+	version, err := exec.CommandContext(ctx, "javac", "--version").Output()
+	if err != nil {
+		return nil, "", fmt.Errorf("javac is %w: %w", errNotInstalled, err)
+	}
+	versions = string(bytes.TrimSpace(version))
+	for _, library := range []string{"curator-recipes", "zookeeper"} {
+		jars, _ := filepath.Glob(debianClassPath(library + "-[0-9]*")) // the pattern is valid
+		if jars == nil {
+			return nil, "", fmt.Errorf("%s is %w (on Debian, install libcurator-recipes-java)",
+				debianClassPath(library), errNotInstalled)
+		}
+		versions += ", " + filepath.Base(jars[0])
+	}
+	packages := os.DirFS(filepath.Join(root, "client/java/src/main/java/io"))
+	if err := os.CopyFS(filepath.Join(dir, "io"), packages); err != nil {
+		return nil, "", err
+	}
+	classPath := dir + ":" + debianClassPath("curator-recipes", "jackson-databind", "slf4j-simple")
+	err = runIn(ctx, root, "javac", "-encoding", "UTF-8", "-cp", classPath, "-d", dir, scriptsDir+"/Pairs.java")
+	return []string{"java", "-cp", classPath, logOnlyErrors, "Pairs"}, versions, err
 }

@@ -26,6 +26,8 @@ type system struct {
 	onlyTrial   string // if set, the only trial that the system supports
 	hasGateway  bool   // clients connect to a lockd gateway in front of the nodes
 
+	// configure writes the files that node i needs before its first start. It may be nil.
+	configure func(nodes []*rig.Node, i int) error
 	// args returns the command-line arguments for node i.
 	args func(nodes []*rig.Node, i int) []string
 	// pprof returns a node's pprof address. It is nil if the system does not support pprof.
@@ -71,7 +73,7 @@ var systems = []system{lockd, etcd}
 // optionalSystems are measured only if they are selected by name.
 var optionalSystems = []system{
 	machineLimit, redlock, lockdRelease, lockdViaGateway, lockdOtherBuild, lockdViaLearners, lockdWithoutHistory,
-	lockdInBackground,
+	lockdInBackground, zookeeper,
 }
 
 // parseSystems returns the systems in a comma-separated list of names, or the default systems if

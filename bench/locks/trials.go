@@ -17,6 +17,7 @@ type scale struct {
 	Warmup     time.Duration
 	Window     time.Duration // measurement window under load
 	JITWarmup  time.Duration // Warmup for the throughput of TypeScript clients
+	JVMWarmup  time.Duration // Warmup for Java clients and for ZooKeeper
 	GCWait     time.Duration `json:"Settle"` // wait after a forced garbage collection
 	IdleWarmup time.Duration // wait for the work caused by connecting idle sessions to finish
 	IdleWindow time.Duration `json:"Idle"` // measurement window for idle sessions
