@@ -93,7 +93,10 @@ var buildJar = sync.OnceValues(func() (string, error) {
 	}
 	// The tests run on the class path. check.sh compiles the module, and reports warnings.
 	files = slices.DeleteFunc(files, func(file string) bool { return path.Base(file) == "module-info.java" })
-	flags := []string{"-d", "classes", "-g", "-encoding", "UTF-8", "-proc:none", "-cp", strings.Join(libraries, ":")}
+	flags := []string{
+		"-d", "classes", "-g", "-encoding", "UTF-8", "-proc:none", "-cp", strings.Join(libraries, ":"),
+		"-XDstringConcat=inline", // by default, each JVM generates the code for each concatenation
+	}
 	if err := javac(append(flags, files...)...); err != nil {
 		return "", err
 	}

@@ -3,7 +3,9 @@
 package java_test
 
 import (
+	"bufio"
 	"context"
+	"encoding/json"
 	"encoding/xml"
 	"os"
 	"os/exec"
@@ -26,7 +28,58 @@ import (
 const junitTimeout = 4 * time.Minute
 
 func TestScenarios(t *testing.T) {
-	clients.Run(t, slices.Concat([]string{"java"}, jvmFlags, []string{"-jar", build(t)})...)
+	jar := build(t)
+	archive := filepath.Join(t.TempDir(), "driver.jsa")
+	archiveClasses(t, driverCommand(jar, "-XX:ArchiveClassesAtExit="+archive))
+	clients.Run(t, driverCommand(jar, "-XX:SharedArchiveFile="+archive)...)
+}
+
+// driverCommand returns the command line of the driver, with one additional flag for the JVM.
+func driverCommand(jar, flag string) []string {
+	// By default, the JVM writes its warnings to standard output, between the driver's responses.
+	logging := []string{"-Xlog:disable", "-Xlog:all=warning:stderr"}
+	return slices.Concat([]string{"java"}, jvmFlags, logging, []string{flag, "-jar", jar})
+}
+
+// archiveClasses runs a driver that acquires one lock, and that saves its loaded classes when it
+// exits. The archive saves a third of the startup time of each later driver.
+func archiveClasses(t *testing.T, command []string) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	var stderr strings.Builder
+	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
+	cmd.Stderr = &stderr
+	stdin, err := cmd.StdinPipe()
+	check(t, err)
+	stdout, err := cmd.StdoutPipe()
+	check(t, err)
+	check(t, cmd.Start())
+	requests, responses := json.NewEncoder(stdin), bufio.NewScanner(stdout)
+	for _, request := range []clients.Request{
+		{ID: 1, Op: "connect", Endpoints: startCluster(t, 1), TTLMillis: time.Minute.Milliseconds()},
+		{ID: 2, Op: "lock", Names: []string{"a"}},
+		{ID: 3, Op: "release", TargetID: 2},
+		{ID: 4, Op: "close"},
+	} {
+		// The scenarios check the responses, and Wait reports a driver that has failed.
+		_ = requests.Encode(request)
+		responses.Scan()
+	}
+	_ = stdin.Close()
+	if err := cmd.Wait(); err != nil {
+		t.Fatalf("archive the classes of the driver: %v\n%s", err, &stderr)
+	}
+}
+
+// startCluster starts nodes that store their data in memory, and returns their endpoints.
+func startCluster(t *testing.T, nodes int) []string {
+	t.Helper()
+	cluster := testcluster.Start(t, nodes, func(_ int, c *lockd.Config) {
+		c.Memory, c.DataDir, c.Disk = true, "", &lockd.MemoryDisk{}
+	})
+	cluster.WaitUpgraded()
+	return cluster.Endpoints()
 }
 
 // TestJUnit has a subtest for each test class, such as TestJUnit/HoldTest. The selected classes and
@@ -79,13 +132,9 @@ func junitEnv(t *testing.T) []string {
 		_, _ = os.Stat(file) // only the JVM reads the file, but the test cache must track it
 	}
 	binary := testcluster.Binary(t)
-	cluster := testcluster.Start(t, 3, func(_ int, c *lockd.Config) {
-		c.Memory, c.DataDir, c.Disk = true, "", &lockd.MemoryDisk{}
-	})
-	cluster.WaitUpgraded()
 	unused := testcluster.ReserveLoopback(t) + ":26999"
 	return append(os.Environ(), "LOCKD_BINARY="+binary, "LOCKD_ENDPOINTS="+unused, "LOCKD_HTTP="+unused,
-		"LOCKD_TEST_CLUSTER="+strings.Join(cluster.Endpoints(), ","))
+		"LOCKD_TEST_CLUSTER="+strings.Join(startCluster(t, 3), ","))
 }
 
 // A testCase is the result of a test method in JUnit's XML report.
