@@ -60,6 +60,10 @@
         <module name="EmptyStatement"/>
         <module name="EqualsHashCode"/>
         <module name="InnerAssignment"/>
+        <module name="SuppressionXpathSingleFilter"> <!-- "case A -> x = 1;" is a statement -->
+            <property name="checks" value="InnerAssignment"/>
+            <property name="query" value="//SWITCH_RULE/EXPR/*"/>
+        </module>
         <module name="MissingOverride"/>
         <module name="NoFinalizer"/>
         <module name="SimplifyBooleanExpression"/>
