@@ -18,10 +18,16 @@ public interface Hold extends AutoCloseable {
     /** Returns the names of the lock. */
     List<String> names();
 
-    /** Returns the fencing token. Send it with every write, so that a resource can reject stale ones. */
+    /**
+     * Returns the fencing token. Send it with every write, so that a resource can reject stale
+     * ones.
+     */
     long token();
 
-    /** Returns the lowest token with which the lock is held. It equals the token of an exclusive hold. */
+    /**
+     * Returns the lowest token with which the lock is held. It equals the token of an exclusive
+     * hold.
+     */
     long floor();
 
     /** Returns the lowest granted slot of a semaphore, counted from 0. */
@@ -30,13 +36,17 @@ public interface Hold extends AutoCloseable {
     /** Returns how the previous hold of the lock ended. */
     PreviousHold previous();
 
-    /** Returns whether the hold is valid. It reads the clock, so it is correct even after a pause. */
+    /**
+     * Returns whether the hold is valid. It reads the clock, so it is correct even after a pause.
+     */
     boolean isHeld();
 
     /** Returns the time until the validity deadline, or zero if the hold has ended. */
     Duration validFor();
 
-    /** Returns the validity deadline as a wall-clock time, which may jump. Prefer {@link #validFor}. */
+    /**
+     * Returns the validity deadline as a wall-clock time, which may jump. Prefer {@link #validFor}.
+     */
     default Instant validUntil() {
         Instant now = Instant.now();
         return now.plus(validFor());

@@ -16,7 +16,8 @@ import java.util.regex.Pattern;
  * @param token the fencing token
  */
 public record LeaseRef(String name, UUID id, long token) {
-    private static final Pattern SYNTAX = Pattern.compile("\\s*(\\p{XDigit}{32})\\.(\\d{1,18})\\.([^\\r\\n]+)[\\r\\n]*");
+    private static final Pattern SYNTAX =
+            Pattern.compile("\\s*(\\p{XDigit}{32})\\.(\\d{1,18})\\.([^\\r\\n]+)[\\r\\n]*");
 
     /** Validates the name. */
     public LeaseRef {

@@ -118,7 +118,9 @@ public interface LockdClient extends AutoCloseable {
         return list(prefix, "", Integer.MAX_VALUE, options);
     }
 
-    /** Returns up to {@code limit} locks whose names start with a prefix and follow {@code after}. */
+    /**
+     * Returns up to {@code limit} locks whose names start with a prefix and follow {@code after}.
+     */
     List<LockSummary> list(String prefix, String after, int limit, ReadOption... options)
             throws InterruptedException;
 

@@ -32,8 +32,8 @@ public interface NamedLock {
      * NotAcquiredException}. Zero does not wait. By default a request waits indefinitely, even
      * while the cluster is unreachable.
      *
-     * <p>If the cluster does not respond, the request fails with {@link UnavailableException} one
-     * second after that time, but not before the client's timeout.
+     * <p>If the cluster does not respond, the request fails one second after that time, but not
+     * before the client's timeout. Unless it was queued, the error is {@link UnavailableException}.
      */
     NamedLock maxWait(Duration maxWait);
 

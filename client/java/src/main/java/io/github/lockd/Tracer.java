@@ -25,7 +25,8 @@ public interface Tracer {
      * @param traceParent the result of {@link Tracer#traceParent} when the lock was requested
      * @param lockName the first name of the lock, for the attribute {@code lockd.lock.name}
      * @param outcome the value for {@code lockd.outcome}. A wait has {@code acquired}, {@code
-     *     not_acquired} or {@code error}, and a hold has its {@link WorkResult.Outcome} in lowercase.
+     *     not_acquired} or {@code error}, and a hold has its {@link WorkResult.Outcome} in
+     *     lowercase.
      * @param start the start time
      * @param end the end time
      */

@@ -4,7 +4,9 @@ import io.github.lockd.internal.util.Arguments;
 import io.github.lockd.internal.wire.Revision;
 import java.util.Optional;
 
-/** Selects the events for {@link LockdClient#watch}. It is immutable: each option returns a copy. */
+/**
+ * Selects the events for {@link LockdClient#watch}. It is immutable: each option returns a copy.
+ */
 public final class Watch {
     private final String name;
     private final boolean prefix;

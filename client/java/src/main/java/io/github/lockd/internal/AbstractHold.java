@@ -108,12 +108,14 @@ abstract class AbstractHold implements Hold {
         finish(End.RELEASED);
     }
 
-    /** Adds a listener for the end. It runs on the thread that ends the hold, and must not block. */
+    /**
+     * Adds a listener for the end. It runs on the thread that ends the hold, and must not block.
+     */
     final void subscribe(Consumer<End> listener) {
+        watchDeadline();
         synchronized (listeners) {
             if (!ended.isDone()) {
                 listeners.add(listener);
-                watchDeadline();
                 return;
             }
         }

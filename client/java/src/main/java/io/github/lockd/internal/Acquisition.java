@@ -2,6 +2,7 @@ package io.github.lockd.internal;
 
 import io.github.lockd.Hold;
 import io.github.lockd.LeaseRef;
+import io.github.lockd.LockdException;
 import io.github.lockd.NotAcquiredException;
 import io.github.lockd.RejectedException;
 import io.github.lockd.internal.util.Clock;
@@ -22,7 +23,7 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
     /** The time for the cluster to report that a wait has timed out. */
     private static final long RESPONSE_ALLOWANCE = Clock.SECOND;
 
-    private final LockSpec spec;
+    final LockSpec spec;
     private final Class<H> type;
     private final Preparation preparation;
     private final Consumer<End> onParentEnded;
@@ -59,6 +60,12 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
             return spec.timeLimit;
         }
         return Math.max(Clock.add(spec.maxWait, RESPONSE_ALLOWANCE), engine.timeout);
+    }
+
+    @Override
+    LockdException timeoutError() {
+        boolean isQueued = command != null && command.hasWaited() && grant == null;
+        return isQueued ? notAcquired(Codes.TIMED_OUT, "") : super.timeoutError();
     }
 
     @Override

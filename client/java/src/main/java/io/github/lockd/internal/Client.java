@@ -39,7 +39,8 @@ public final class Client implements LockdClient {
     private static final int MAX_SLOTS = 1 << 20;
     private static final int MAX_OPERATOR_SIZE = 256;
 
-    private final Engine engine;
+    final Engine engine;
+
     private final Watches watches;
     private final Ownerships ownerships = new Ownerships();
 

@@ -16,7 +16,9 @@ import java.util.Set;
 import java.util.function.Consumer;
 import java.util.function.Supplier;
 
-/** Numbers the commands of a session, so that each takes effect at most once, and acknowledges them. */
+/**
+ * Numbers the commands of a session, so that each takes effect at most once, and acknowledges them.
+ */
 final class Commands {
     /** Half of the cluster's window. The other half is reserved for canceling those commands. */
     private static final int WINDOW = 512;
@@ -55,7 +57,8 @@ final class Commands {
 
     /**
      * Sends a command that frees a lock. If the cluster rejects it, only the end of the session can
-     * free that lock. With {@code outlivesSession}, the command is sent even if the session is lost.
+     * free that lock. With {@code outlivesSession}, the command is sent even if the session is
+     * lost.
      */
     void sendRelease(Request request, Trace trace, boolean outlivesSession, Consumer<Answer> callback) {
         submit(newRelease(request, trace, outlivesSession, callback));

@@ -21,7 +21,9 @@ import java.util.Optional;
 import java.util.OptionalLong;
 import java.util.concurrent.CompletableFuture;
 
-/** Implements {@link Election}. {@code minTerm} is {@link Clock#FOREVER} if the leader never yields. */
+/**
+ * Implements {@link Election}. {@code minTerm} is {@link Clock#FOREVER} if the leader never yields.
+ */
 record ElectionImpl(LockImpl lock, Watches watches, long minTerm) implements Election {
     /** A leader looks for a better candidate once per minimum term, within these limits. */
     private static final long MIN_CHECK_INTERVAL = Clock.SECOND;

@@ -22,7 +22,7 @@ import java.util.function.Supplier;
 
 /** The state that a client's operations share. Unless noted, its members are for the loop only. */
 final class Engine implements Transport.Listener {
-    /** The time for which closing waits for a cluster that the client cannot reach or does not need. */
+    /** The time for which closing waits for the cluster if no lock depends on it. */
     private static final long SHORT_CLOSE_TIMEOUT = Clock.SECOND;
 
     // Any thread may use these five fields.
@@ -101,6 +101,12 @@ final class Engine implements Transport.Listener {
         Log.flush();
     }
 
+    /** Closes the client without waiting for tasks or for the cluster. */
+    void abandon() {
+        startClosing(null);
+        stop();
+    }
+
     private void startClosing(Thread closer) {
         if (isClosing) {
             return;
@@ -126,7 +132,7 @@ final class Engine implements Transport.Listener {
     /** Waits for pending releases, and then closes the session, which may be null. */
     private void finishClosing(Session last) {
         boolean freesLocks = !cleanups.isEmpty() || (last != null && !last.holds.isEmpty());
-        loop.after(freesLocks && transport.isConnected() ? timeout : Math.min(timeout, SHORT_CLOSE_TIMEOUT), () -> {
+        loop.after(freesLocks ? timeout : Math.min(timeout, SHORT_CLOSE_TIMEOUT), () -> {
             if (freesLocks) {
                 Log.warn("the cluster did not confirm that the client has closed; its locks are left to expire");
             }

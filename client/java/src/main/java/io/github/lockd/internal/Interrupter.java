@@ -4,7 +4,9 @@ import io.github.lockd.internal.util.Threads;
 import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.Consumer;
 
-/** Interrupts a thread when its hold ends, and takes that interrupt back when the thread is done. */
+/**
+ * Interrupts a thread when its hold ends, and takes that interrupt back when the thread is done.
+ */
 final class Interrupter implements Consumer<End> {
     private static final ThreadLocal<Target> TARGET = new ThreadLocal<>();
 
@@ -36,7 +38,7 @@ final class Interrupter implements Consumer<End> {
     public void accept(End end) {
         if (end.isLoss() || Thread.currentThread() != target.thread) {
             cause = end;
-            Threads.spawn(this::fire); // an interrupt closes channels, which can block
+            Threads.spawnUrgently(this::fire); // an interrupt closes channels, which can block
         }
     }
 

@@ -20,7 +20,6 @@ final class LeaderTracker implements Watcher.Converter<Optional<Leader>> {
 
     @Override
     public Optional<Optional<Leader>> convert(LockEvent event) throws InterruptedException {
-        boolean isExclusive = event.mode() == LockMode.EXCLUSIVE;
         switch (event.kind()) {
             case RESYNC -> {
                 leader = Optional.empty();
@@ -30,9 +29,14 @@ final class LeaderTracker implements Watcher.Converter<Optional<Leader>> {
                 leader = leader.isPresent() && !isActive(leader.get()) ? Optional.empty() : leader;
                 isSyncing = false;
             }
-            case GRANTED, VALUE -> leader = isExclusive
-                    ? Optional.of(new Leader(event.token(), event.value(), event.origin())) : leader;
-            case ENDED -> leader = leader.filter(current -> current.token() != event.token());
+            case GRANTED, VALUE -> {
+                if (event.mode() == LockMode.EXCLUSIVE) {
+                    leader = Optional.of(new Leader(event.token(), event.value(), event.origin()));
+                }
+            }
+            case ENDED -> {
+                leader = leader.filter(current -> current.token() != event.token());
+            }
             default -> {}
         }
         if (isSyncing || reported.equals(Optional.of(leader))) {
@@ -42,7 +46,9 @@ final class LeaderTracker implements Watcher.Converter<Optional<Leader>> {
         return reported;
     }
 
-    /** Returns false for a hold that only its minimum hold time retains, which events do not show. */
+    /**
+     * Returns false for a hold that only its minimum hold time retains, which events do not show.
+     */
     private boolean isActive(Leader holder) throws InterruptedException {
         try {
             return lookup.leader().filter(current -> current.token() == holder.token()).isPresent();

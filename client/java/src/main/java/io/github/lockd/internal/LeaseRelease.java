@@ -21,7 +21,8 @@ final class LeaseRelease extends Operation<Void> {
         this.ref = ref;
         this.caller = caller;
         End loss = caller == null ? null : caller.loss();
-        request = Request.releaseLease(ref, delay, work, loss != null && loss.reason() == LockLostException.Reason.EXPIRED);
+        boolean hasExpired = loss != null && loss.reason() == LockLostException.Reason.EXPIRED;
+        request = Request.releaseLease(ref, delay, work, hasExpired);
         trace = engine.telemetry.currentTrace();
     }
 

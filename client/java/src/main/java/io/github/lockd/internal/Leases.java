@@ -31,7 +31,7 @@ final class Leases {
         return lease != null && lease.ref().id().equals(ref.id()) ? lease : null;
     }
 
-    private LeaseHold find(long token) {
+    LeaseHold find(long token) {
         WeakReference<LeaseHold> reference = objects.get(new Key(token));
         return reference == null ? null : reference.get();
     }
@@ -89,8 +89,8 @@ final class Leases {
     }
 
     /**
-     * Ends a lease locally before its release or takeover is sent, because the response may be lost.
-     * The returned action reports that the request can no longer take effect.
+     * Ends a lease locally before its release or takeover is sent, because the response may be
+     * lost. The returned action reports that the request can no longer take effect.
      */
     Runnable beginEnding(LeaseRef ref) {
         LeaseHold lease = find(ref);

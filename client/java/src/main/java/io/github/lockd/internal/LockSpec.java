@@ -85,7 +85,9 @@ final class LockSpec {
         return isLease() || minHold > 0;
     }
 
-    /** Returns whether an earlier release can change the outcome only from a rejection to a grant. */
+    /**
+     * Returns whether an earlier release can change the outcome only from a rejection to a grant.
+     */
     boolean mayOvertakeReleases() {
         boolean hasNoTimeout = maxWait == 0 || maxWait == Clock.FOREVER;
         return mode == LockMode.EXCLUSIVE && hasNoTimeout && priority == 0 && !isReentrant && !outlivesSession();

@@ -40,8 +40,9 @@ final class LockView implements FencedLock {
 
     @Override
     public boolean tryLock() {
+        LockImpl immediate = lock.maxWait(Duration.ZERO);
         try {
-            return !waitsForItself() && (reenter() || own(lock.maxWait(Duration.ZERO).newAcquisition().submit().join()));
+            return !waitsForItself() && (reenter() || own(immediate.newAcquisition().submit().join()));
         } catch (NotAcquiredException e) {
             return false;
         }

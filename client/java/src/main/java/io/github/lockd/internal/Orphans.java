@@ -11,7 +11,9 @@ import io.github.lockd.internal.wire.Request;
 import java.util.UUID;
 import java.util.function.BiPredicate;
 
-/** Frees locks that were granted, or may have been, to a request whose caller does not receive them. */
+/**
+ * Frees locks that were granted, or may have been, to a request whose caller does not receive them.
+ */
 final class Orphans {
     private Orphans() {}
 

@@ -7,7 +7,9 @@ import io.github.lockd.internal.wire.Codes;
 import io.github.lockd.internal.wire.Request;
 import java.util.concurrent.CompletableFuture;
 
-/** Frees the lock of a session hold that has ended locally. It goes on after its caller has left. */
+/**
+ * Frees the lock of a session hold that has ended locally. It goes on after its caller has left.
+ */
 final class Release extends Operation<Void> {
     private final SessionHold hold;
     private final boolean isBackground;

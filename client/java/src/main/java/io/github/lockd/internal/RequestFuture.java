@@ -18,19 +18,22 @@ import java.util.function.Function;
  */
 final class RequestFuture<T> extends CompletableFuture<T> {
     private final Runnable withdraw;
+    /** The future of the request itself. */
+    private final CompletableFuture<?> root;
 
     /** Creates a future. {@code withdraw} must do nothing if the request has ended. */
     RequestFuture(Runnable withdraw) {
+        this(withdraw, null);
+    }
+
+    private RequestFuture(Runnable withdraw, CompletableFuture<?> root) {
         this.withdraw = withdraw;
+        this.root = root == null ? this : root;
     }
 
     @Override
     public <U> CompletableFuture<U> newIncompleteFuture() {
-        return new RequestFuture<>(() -> {
-            if (!cancel(false)) {
-                withdraw.run();
-            }
-        });
+        return new RequestFuture<>(() -> root.cancel(false), root);
     }
 
     @Override

@@ -133,7 +133,9 @@ final class Session {
         end(End.expired("the cluster has ended the session"), () -> {});
     }
 
-    /** Gives up a session that may still be alive, and closes it once its work has had time to stop. */
+    /**
+     * Gives up a session that may still be alive, and closes it once its work has had time to stop.
+     */
     void lose(End cause) {
         boolean hasLockDelay = holds.hasLockDelay(); // a Close would skip the delay on an older cluster
         end(cause, () -> {

@@ -123,6 +123,8 @@ final class SessionHolds {
         minHoldEnds.merge(hold.token(), now + hold.spec.minHold, Math::max);
     }
 
-    /** A break. {@code deadline} is the local time until which a pending one leaves the hold valid. */
+    /**
+     * A break. {@code deadline} is the local time until which a pending one leaves the hold valid.
+     */
     private record Revocation(End end, boolean isPending, long deadline) {}
 }

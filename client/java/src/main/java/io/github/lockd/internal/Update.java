@@ -52,7 +52,9 @@ final class Update<T> extends SessionOperation<T> {
                 });
     }
 
-    /** Returns an operation whose result is the log index of the nomination, if there is a waiter. */
+    /**
+     * Returns an operation whose result is the log index of the nomination, if there is a waiter.
+     */
     static Update<OptionalLong> nominate(SessionHold hold, Optional<LockInfo.Waiter> successor, Trace trace) {
         // The cluster looks for the waiter only in the queue of this name.
         List<String> awaited = successor.map(LockInfo.Waiter::names).orElse(List.of());

@@ -3,7 +3,9 @@ package io.github.lockd.internal;
 import io.github.lockd.internal.util.Clock;
 import java.util.concurrent.atomic.AtomicLong;
 
-/** A deadline that any thread can check. Once a check has found it expired, it cannot be extended. */
+/**
+ * A deadline that any thread can check. Once a check has found it expired, it cannot be extended.
+ */
 final class Validity {
     private static final long ENDED = 0;
 

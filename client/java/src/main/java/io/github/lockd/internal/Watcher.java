@@ -161,7 +161,9 @@ final class Watcher<T> implements EventStream<T> {
         }
     }
 
-    /** Returns the next message of the watch. Other messages do not show that the node is current. */
+    /**
+     * Returns the next message of the watch. Other messages do not show that the node is current.
+     */
     private static Message receive(Connection connection) throws IOException, InterruptedException {
         long deadline = Clock.now() + SILENCE_TIMEOUT;
         while (true) {

@@ -21,7 +21,7 @@ final class Attempt extends FutureTask<Greeted> {
     /** Starts an attempt. {@code onDone} runs when it ends or is abandoned, and must not block. */
     static Attempt start(Callable<Greeted> connect, Consumer<Attempt> onDone) {
         Attempt attempt = new Attempt(connect, onDone);
-        Threads.spawn(attempt);
+        Threads.spawnUrgently(attempt);
         return attempt;
     }
 

@@ -22,11 +22,16 @@ public final class Cluster {
     private final Runnable onReplaced;
     private final Map<Long, Member> members = new HashMap<>();
     private Id id = ANY;
-    /** Whether the cluster has reported a leader. If not, its nodes may be left over from a restore. */
+    /**
+     * Whether the cluster has reported a leader. If not, its nodes may be left over from a restore.
+     */
     private boolean isPinned;
     private volatile long leader;
 
-    /** Creates a cluster. {@code onReplaced} must not block. It runs when the client leaves a cluster. */
+    /**
+     * Creates a cluster. {@code onReplaced} must not block. It runs when the client leaves a
+     * cluster.
+     */
     Cluster(List<Endpoint> configured, Runnable onReplaced) {
         this.configured = configured;
         this.onReplaced = onReplaced;
@@ -70,7 +75,9 @@ public final class Cluster {
         return endpoints;
     }
 
-    /** Records a Welcome, and returns false if it comes from a cluster that the client must not use. */
+    /**
+     * Records a Welcome, and returns false if it comes from a cluster that the client must not use.
+     */
     synchronized boolean admit(Message.Welcome welcome) {
         if (!id.equals(ANY) && !includes(welcome)) {
             if (isPinned || !welcome.hasLeader()) {

@@ -49,8 +49,8 @@ final class Connector {
         for (int i = 0; i < addresses.size(); i++) {
             long timeout = i == addresses.size() - 1 ? CONNECT_TIMEOUT : SHORT_CONNECT_TIMEOUT;
             try {
-                Connection connection = Connection.open(new InetSocketAddress(addresses.get(i), endpoint.port()), timeout);
-                return greet(connection, endpoint, current, hello);
+                InetSocketAddress address = new InetSocketAddress(addresses.get(i), endpoint.port());
+                return greet(Connection.open(address, timeout), endpoint, current, hello);
             } catch (IOException e) {
                 failure = failure instanceof Refusal ? failure : e;
             }

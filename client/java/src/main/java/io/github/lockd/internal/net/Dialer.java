@@ -18,7 +18,9 @@ import java.util.concurrent.ExecutionException;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
 
-/** Finds a node and connects to it. Its methods block, and several threads may call them at once. */
+/**
+ * Finds a node and connects to it. Its methods block, and several threads may call them at once.
+ */
 public final class Dialer {
     private static final long FIRST_WARNING = 2 * Clock.SECOND;
     private static final long SECOND_WARNING = 15 * Clock.SECOND;

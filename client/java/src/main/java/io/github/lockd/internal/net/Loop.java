@@ -23,7 +23,10 @@ import java.util.concurrent.locks.LockSupport;
  * {@link #execute} may be called from other threads.
  */
 public final class Loop implements Executor {
-    /** The selector's timeout stops during a suspend, so the loop reads the clock at least this often. */
+    /**
+     * The selector's timeout stops during a suspend, so the loop reads the clock at least this
+     * often.
+     */
     private static final long MAX_SLEEP = 250 * Clock.MILLISECOND;
 
     private final Selector selector;
@@ -44,7 +47,9 @@ public final class Loop implements Executor {
         }
     }
 
-    /** Starts the thread. {@code recover} runs after an unexpected error, such as a lack of memory. */
+    /**
+     * Starts the thread. {@code recover} runs after an unexpected error, such as a lack of memory.
+     */
     public void start(Runnable recover) {
         Threads.daemon("lockd-loop", () -> run(recover)).start();
     }
@@ -82,12 +87,17 @@ public final class Loop implements Executor {
         stopping = true;
     }
 
-    /** Runs an action at the end of the current iteration, so that it can batch that iteration's work. */
+    /**
+     * Runs an action at the end of the current iteration, so that it can batch that iteration's
+     * work.
+     */
     void defer(Runnable action) {
         deferred.add(action);
     }
 
-    /** Calls {@code onReady} whenever the channel is ready for the operations of the returned key. */
+    /**
+     * Calls {@code onReady} whenever the channel is ready for the operations of the returned key.
+     */
     SelectionKey register(SocketChannel channel, Runnable onReady) throws ClosedChannelException {
         return channel.register(selector, SelectionKey.OP_READ, onReady);
     }

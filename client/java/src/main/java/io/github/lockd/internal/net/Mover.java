@@ -13,7 +13,9 @@ import java.util.stream.Stream;
 final class Mover {
     static final long PROMPT = 200 * Clock.MILLISECOND;
 
-    /** A move waits for one to two times this delay, so that clients do not all reconnect at once. */
+    /**
+     * A move waits for one to two times this delay, so that clients do not all reconnect at once.
+     */
     private static final long DELAY = 10 * Clock.SECOND;
     private static final int MAX_TARGETS = 3;
 

@@ -26,7 +26,9 @@ final class Refreshed<T> {
         this.loader = loader;
     }
 
-    /** Loads the value. Without a previous one, it waits for at most {@code timeout} nanoseconds. */
+    /**
+     * Loads the value. Without a previous one, it waits for at most {@code timeout} nanoseconds.
+     */
     T get(long timeout) throws ExecutionException, TimeoutException, InterruptedException {
         CompletableFuture<T> load = startOrJoin();
         try {
@@ -43,7 +45,7 @@ final class Refreshed<T> {
         CompletableFuture<T> started = new CompletableFuture<>();
         CompletableFuture<T> load = loading.updateAndGet(last -> last == null || last.isDone() ? started : last);
         if (load == started) {
-            Threads.spawn(() -> {
+            Threads.spawnUrgently(() -> {
                 try {
                     previous = loader.call();
                     started.complete(previous);

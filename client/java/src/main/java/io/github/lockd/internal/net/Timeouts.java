@@ -10,7 +10,9 @@ final class Timeouts {
 
     private final long max;
     private final long initialProbe;
-    /** The wait for a node that is not the leader. It is random, because all clients wait together. */
+    /**
+     * The wait for a node that is not the leader. It is random, because all clients wait together.
+     */
     private final long spread = ThreadLocalRandom.current().nextLong(Clock.SECOND, 3 * Clock.SECOND);
     private long probe;
 

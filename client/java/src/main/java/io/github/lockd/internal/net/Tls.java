@@ -81,7 +81,10 @@ final class Tls {
         return channel.read(received);
     }
 
-    /** Runs the engine's tasks. Those of the handshake, which call application code, run on a worker. */
+    /**
+     * Runs the engine's tasks. Those of the handshake, which call application code, run on a
+     * worker.
+     */
     private SSLEngineResult.HandshakeStatus status() {
         while (engine.getHandshakeStatus() == SSLEngineResult.HandshakeStatus.NEED_TASK) {
             engine.getDelegatedTask().run();

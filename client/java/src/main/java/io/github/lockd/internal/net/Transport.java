@@ -95,11 +95,6 @@ public final class Transport {
         timeouts.onKeepAliveConfirmed(latency);
     }
 
-    /** Returns whether there is a link. */
-    public boolean isConnected() {
-        return links.active() != null;
-    }
-
     /** Returns the likely cause of a timeout, or an empty string. */
     public String problem() {
         if (!isConnected()) {
@@ -184,6 +179,10 @@ public final class Transport {
             hint("the node has no quorum");
             probe(link);
         }
+    }
+
+    private boolean isConnected() {
+        return links.active() != null;
     }
 
     private boolean needsLink() {

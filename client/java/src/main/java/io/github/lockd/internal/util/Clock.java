@@ -65,7 +65,9 @@ public final class Clock {
         return nanoTime.getAsLong() - origin;
     }
 
-    /** Repeats a reading that a pause has stretched, so that the pause does not count as a suspend. */
+    /**
+     * Repeats a reading that a pause has stretched, so that the pause does not count as a suspend.
+     */
     private Calibration measure() {
         for (int reading = 1; ; reading++) {
             long before = monotonic();

@@ -1,6 +1,9 @@
 package io.github.lockd.internal.util;
 
-/** Logs to the {@link System.Logger} {@code io.github.lockd}. A handler that blocks delays no caller. */
+/**
+ * Logs to the {@link System.Logger} {@code io.github.lockd}. A handler that blocks delays no
+ * caller.
+ */
 public final class Log {
     private static final Outbox OUTBOX = new Outbox("lockd-log");
 
@@ -32,12 +35,14 @@ public final class Log {
     }
 
     private static void log(System.Logger.Level level, String message, Throwable cause) {
-        OUTBOX.post(() -> {
-            try {
-                System.getLogger("io.github.lockd").log(level, Text.escape(message), cause);
-            } catch (RuntimeException e) {
-                e.printStackTrace(); // logging the failure would fail again
-            }
-        });
+        OUTBOX.post(() -> write(level, message, cause));
+    }
+
+    private static void write(System.Logger.Level level, String message, Throwable cause) {
+        try {
+            System.getLogger("io.github.lockd").log(level, Text.escape(message), cause);
+        } catch (RuntimeException e) {
+            e.printStackTrace(); // logging the failure would fail again
+        }
     }
 }

@@ -1,7 +1,7 @@
 package io.github.lockd.internal.util;
 
-import java.util.Queue;
-import java.util.concurrent.ConcurrentLinkedQueue;
+import java.util.Deque;
+import java.util.concurrent.ConcurrentLinkedDeque;
 import java.util.concurrent.SynchronousQueue;
 import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
@@ -30,6 +30,12 @@ public final class Threads {
         Backlog.drainOnWorker();
     }
 
+    /** Works like {@link #spawn}, but starts the task ahead of the application's callbacks. */
+    public static void spawnUrgently(Runnable task) {
+        Backlog.TASKS.addFirst(logFailure(task));
+        Backlog.drainOnWorker();
+    }
+
     /** Retries starting a worker for tasks that have none. */
     public static void retrySpawns() {
         if (!Backlog.TASKS.isEmpty()) {
@@ -53,7 +59,7 @@ public final class Threads {
      * next before it runs a task. A burst of short tasks therefore needs few threads.
      */
     private static final class Backlog {
-        static final Queue<Runnable> TASKS = new ConcurrentLinkedQueue<>();
+        static final Deque<Runnable> TASKS = new ConcurrentLinkedDeque<>();
         static final AtomicBoolean WORKER_CALLED = new AtomicBoolean();
 
         static void drainOnWorker() {

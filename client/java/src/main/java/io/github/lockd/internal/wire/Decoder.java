@@ -86,7 +86,8 @@ public final class Decoder {
         long grace = in.number();
         String operator = in.string();
         String why = in.string();
-        return new Message.Revoked(session, token, reason, clock, pending, grace, new Break(operator, in.string(), why));
+        Break info = new Break(operator, in.string(), why);
+        return new Message.Revoked(session, token, reason, clock, pending, grace, info);
     }
 
     private static Message nominated(Fields in) throws MalformedException {

@@ -59,7 +59,9 @@ final class Fields {
         return Duration.ofNanos(number());
     }
 
-    /** Reads an enumeration whose wire values are its ordinals. Others read as its first constant. */
+    /**
+     * Reads an enumeration whose wire values are its ordinals. Others read as its first constant.
+     */
     <E extends Enum<E>> E constant(E[] constants) throws MalformedException {
         int ordinal = smallNumber();
         return constants[ordinal < constants.length ? ordinal : 0];

@@ -6,7 +6,9 @@ import java.util.Arrays;
 import java.util.List;
 import java.util.UUID;
 
-/** Encodes MessagePack values. A {@code Long} is unsigned, and a {@code List} or array is an array. */
+/**
+ * Encodes MessagePack values. A {@code Long} is unsigned, and a {@code List} or array is an array.
+ */
 final class Packer {
     private static final int LENGTH_SIZE = Integer.BYTES;
 
@@ -79,7 +81,9 @@ final class Packer {
         out.put(bytes);
     }
 
-    /** Writes a number in the shortest of three consecutive formats, which have 8, 16 and 32 bits. */
+    /**
+     * Writes a number in the shortest of three consecutive formats, which have 8, 16 and 32 bits.
+     */
     private void writeSized(int format8, long number) {
         if (number >>> 8 == 0) {
             out.put((byte) format8).put((byte) number);

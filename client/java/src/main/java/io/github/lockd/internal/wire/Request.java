@@ -119,7 +119,9 @@ public final class Request {
         return new Request(0x20, tokens.stream().map(token -> List.of(name, token)).toList());
     }
 
-    /** Returns a Get. If {@code lease} is not zero, newer nodes return only the holder with that ID. */
+    /**
+     * Returns a Get. If {@code lease} is not zero, newer nodes return only the holder with that ID.
+     */
     public static Request get(String name, int maxEntries, boolean stale, boolean liveness, UUID lease) {
         return new Request(0x21, stale, name, maxEntries, 0, 0, new Ref(Ids.NONE, 0).fields(), lease, liveness);
     }

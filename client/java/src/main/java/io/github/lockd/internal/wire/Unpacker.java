@@ -3,7 +3,10 @@ package io.github.lockd.internal.wire;
 import java.nio.ByteBuffer;
 import java.nio.charset.StandardCharsets;
 
-/** Decodes MessagePack into {@code Long}, {@code Boolean}, {@code String}, {@code byte[]} and arrays. */
+/**
+ * Decodes MessagePack into {@code Long}, {@code Boolean}, {@code String}, {@code byte[]} and
+ * arrays.
+ */
 final class Unpacker {
     /** Stands for a value of a type that only the fields of a later version can have. */
     private static final Object OTHER = new Object();

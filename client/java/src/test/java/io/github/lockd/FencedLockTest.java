@@ -1,0 +1,107 @@
+package io.github.lockd;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import io.github.lockd.testing.LockdExtension;
+import io.github.lockd.testing.LockdNode;
+import java.time.Duration;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.locks.Lock;
+import java.util.concurrent.locks.ReadWriteLock;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.extension.ExtendWith;
+
+/** Tests the views that implement the JDK's lock interfaces. */
+@ExtendWith(LockdExtension.class)
+class FencedLockTest {
+    @Test
+    void isReentrantAcrossViewsAndOwnedByAThread(LockdNode node, LockdClient client) throws Exception {
+        FencedLock lock = client.getLock("a").asLock();
+        lock.lock();
+        long token = lock.token();
+        assertTrue(client.getLock("a").asLock().tryLock());
+        assertEquals(2, lock.getHoldCount());
+        Fixtures.Background.start(() -> {
+            assertFalse(lock.tryLock() || lock.tryLock(10, TimeUnit.MILLISECONDS) || lock.isHeldByCurrentThread());
+            return assertThrows(IllegalMonitorStateException.class, lock::unlock);
+        }).get();
+        lock.unlock();
+        assertEquals(TokenStatus.VALID, client.checkToken("a", token));
+        lock.unlock();
+        assertTrue(Fixtures.isFree(node, "a"));
+        assertThrows(IllegalMonitorStateException.class, lock::unlock);
+    }
+
+    @Test
+    void lockKeepsWaitingAndPreservesAnInterrupt(LockdNode node, LockdClient client) throws Exception {
+        Hold blocker = node.hold("a");
+        Lock lock = client.getLock("a").asLock();
+        Fixtures.Background<Boolean> waiter = Fixtures.Background.start(() -> {
+            lock.lock();
+            lock.unlock();
+            return Thread.currentThread().isInterrupted();
+        });
+        Fixtures.awaitLock(node, "a", 1, 1);
+        waiter.interrupt();
+        blocker.close();
+        assertTrue(waiter.get());
+        assertTrue(lock.tryLock(Long.MAX_VALUE, TimeUnit.DAYS));
+        lock.unlock();
+    }
+
+    @Test
+    void lossInterruptsTheOwnerAndIsNotMisuse(LockdNode node, LockdClient client) {
+        FencedLock lock = client.getLock("a").asLock();
+        lock.lock();
+        lock.lock();
+        CompletableFuture.runAsync(() -> node.lose("a"));
+        assertThrows(InterruptedException.class, Fixtures::sleepUntilInterrupted);
+        assertFalse(lock.isHeldByCurrentThread());
+        assertThrows(LockLostException.class, lock::lock);
+        lock.unlock();
+        assertThrows(LockLostException.class, lock::unlock);
+        assertEquals(0, lock.getHoldCount());
+        assertTrue(lock.tryLock());
+        lock.unlock();
+    }
+
+    @Test
+    void unlockInAnOutageEndsTheOwnership(LockdNode node) throws Exception {
+        try (LockdClient client = node.clientBuilder().ttl(Fixtures.LONG).timeout(Duration.ofSeconds(1)).build()) {
+            FencedLock lock = client.getLock("a").asLock();
+            lock.lock();
+            node.disconnect();
+            lock.unlock();
+            assertEquals(0, lock.getHoldCount());
+            node.reconnect();
+            Fixtures.awaitLock(node, "a", 0, 0);
+        }
+    }
+
+    @Test
+    void readersShareAndCannotUpgrade(LockdNode node, LockdClient client) throws Exception {
+        ReadWriteLock lock = client.getLock("a").asReadWriteLock();
+        lock.readLock().lock();
+        node.hold("a", NamedLock::shared).close();
+        assertFalse(lock.writeLock().tryLock());
+        assertThrows(IllegalMonitorStateException.class, lock.writeLock()::lock);
+        assertThrows(IllegalMonitorStateException.class, lock.writeLock()::unlock);
+        lock.readLock().unlock();
+        assertTrue(Fixtures.isFree(node, "a"));
+    }
+
+    @Test
+    void downgradeKeepsWritersOut(LockdNode node, LockdClient client) throws Exception {
+        ReadWriteLock lock = client.getLock("a").asReadWriteLock();
+        lock.writeLock().lock();
+        lock.readLock().lock();
+        lock.writeLock().unlock();
+        assertThrows(NotAcquiredException.class, () -> node.hold("a"));
+        lock.readLock().unlock();
+        assertTrue(Fixtures.isFree(node, "a"));
+    }
+}

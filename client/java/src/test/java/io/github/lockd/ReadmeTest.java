@@ -1,0 +1,29 @@
+package io.github.lockd;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.io.IOException;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
+import javax.tools.ToolProvider;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.io.TempDir;
+
+class ReadmeTest {
+    @Test
+    void examplesCompile(@TempDir Path dir) throws IOException {
+        StringBuilder source = new StringBuilder("import io.github.lockd.*; import java.time.*; class Readme {\n");
+        source.append("LockdClient client;\n");
+        Matcher block = Pattern.compile("(?s)```java\n(.*?)```").matcher(Files.readString(Path.of("README.md")));
+        int count = 0;
+        while (block.find()) {
+            source.append("void example" + count++ + "() throws InterruptedException {\n" + block.group(1) + "}\n");
+        }
+        assertTrue(count > 0);
+        Path file = Files.writeString(dir.resolve("Readme.java"), source + "}");
+        assertEquals(0, ToolProvider.getSystemJavaCompiler().run(null, null, null, "-proc:none", file.toString()));
+    }
+}
