@@ -1,6 +1,7 @@
 // Package fencing tests the examples in docs/fencing.md, using the code exactly as it appears on
 // that page. The package contains only tests.
 //
-// The tests require Linux, PostgreSQL, sqlite3, curl, flock, Python with msgpack and Uvicorn, and
-// Node.js with Express. The object storage tests use a mock, and also MinIO if minio is in PATH.
+// The tests require Linux, PostgreSQL, sqlite3, curl, flock, Python with msgpack and Uvicorn,
+// Node.js with Express, and a JDK with Jetty. The object storage tests use a mock, and also MinIO
+// if minio is in PATH.
 package fencing

@@ -26,6 +26,7 @@ func TestMain(m *testing.M) {
 	// fail a request in a parallel test.
 	http.DefaultClient.Transport = new(http.Transport)
 	m.Run()
+	java.Remove()
 }
 
 func startGoService(t *testing.T) string {
@@ -61,6 +62,13 @@ func TestNodeServices(t *testing.T) {
 	project := nodeproject.New(t, "express")
 	for name, text := range map[string]string{"express": "app.all(", "http": "createServer("} {
 		t.Run(name, func(t *testing.T) { testService(t, startService(t, nodeExample(t, project, text))) })
+	}
+}
+
+func TestJavaServices(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"httpserver", "servlet"} {
+		t.Run(name, func(t *testing.T) { testService(t, startService(t, javaExample(t, name))) })
 	}
 }
 
@@ -174,6 +182,7 @@ func TestDelayedRequestIsRejected(t *testing.T) {
 
 	for _, command := range []string{
 		pythonExample(t, "guard.headers"), nodeExample(t, nodeproject.New(t), "headers: headers"),
+		javaExample(t, "holder"),
 	} {
 		before, err := c.Lock(ctx, "accounts/7")
 		check.OK(t, err)
@@ -199,7 +208,9 @@ func TestSemaphoreServices(t *testing.T) {
 	t.Parallel()
 	c, env := startCluster(t)
 	for _, command := range []string{
-		pythonExample(t, "guard.Holders") + " wsgi", nodeExample(t, nodeproject.New(t, "express"), "new Holders"),
+		pythonExample(t, "guard.Holders") + " wsgi",
+		nodeExample(t, nodeproject.New(t, "express"), "app.use(new Holders"),
+		javaExample(t, "semaphore"),
 	} {
 		url := startService(t, command, env)
 		acquire := func() *client.Lock {

@@ -29,5 +29,6 @@ Object.assign(globalThis, {
   url: process.env.URL,
 });
 
-const { app, server = app } = await import(process.argv[2]);
+const { app, client, server = app } = await import(process.argv[2]);
+if (!server) await client?.close();
 const listener = server?.listen(0, "127.0.0.1", () => console.log(`127.0.0.1:${listener.address().port}`));

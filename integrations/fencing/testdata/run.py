@@ -18,6 +18,9 @@ from typing import Any
 from urllib.request import urlopen
 from wsgiref.simple_server import WSGIServer, make_server
 
+import lockd
+from lockd import guard
+
 value = bytearray()
 
 
@@ -52,6 +55,8 @@ def main(example: str, protocol: str = "") -> None:
     names = {
         "accounts": asgi_accounts if protocol == "asgi" else wsgi_accounts,
         "change": change,
+        "client": lockd.Client() if "LOCKD_ENDPOINTS" in os.environ else None,
+        "guard": guard,
         "sign_and_send": urlopen,
         "token": os.environ["LOCKD_TOKEN"],
         "url": os.environ.get("URL"),

@@ -1,0 +1,2 @@
+// Package javaproject compiles Java programs together with the lockd client.
+package javaproject
