@@ -3,6 +3,7 @@
 package schedulers_test
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -37,6 +38,8 @@ func TestDocumentedExamples(t *testing.T) {
 		{"node-cron", "ts", `schedule("`, `schedule("* `, runTypeScript()},
 		{"NestJS", "ts", cronImport, cronDecorator, runTypeScript("--experimentalDecorators")},
 		{"gocron", "go", `"* * * * *", false`, `"* * * * * *", true`, runGo},
+		{"Spring", "java", "@Scheduled", "", runJava("spring")},
+		{"Quartz", "java", "implements Job", "", runJava("quartz")},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
@@ -64,9 +67,32 @@ func runTypeScript(flags ...string) func(*testing.T, string) []string {
 	}
 }
 
+// goProgram has the code that docs/cron.md omits around its Go example.
+const goProgram = `package main
+
+import (
+	"context"
+	"log"
+	"os"
+	"time"
+
+	"github.com/go-co-op/gocron/v2"
+	"github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/client/go/cron"
+)
+
+func main() {
+	c, err := client.New(client.Config{Endpoints: []string{os.Getenv("LOCKD_ENDPOINTS")}})
+	if err != nil {
+		log.Fatal(err)
+	}
+	%s
+	select {}
+}`
+
 func runGo(t *testing.T, source string) []string {
 	program := filepath.Join(t.TempDir(), "example")
-	check.OK(t, os.WriteFile(program+".go", []byte(source), 0o600))
+	check.OK(t, os.WriteFile(program+".go", fmt.Appendf(nil, goProgram, source), 0o600))
 	check.Run(t, "go", "run", "-exec=cp", program+".go", program) // unlike go build, go run caches the link
 	return []string{program}
 }

@@ -25,7 +25,7 @@ const (
 	waitTimeout  = 2 * time.Minute
 )
 
-// An environment is a node, and a working directory for the processes that use it.
+// An environment is a cluster, and a working directory for the processes that use it.
 type environment struct {
 	t       *testing.T
 	dir     string
@@ -35,7 +35,14 @@ type environment struct {
 
 func newEnvironment(t *testing.T) *environment {
 	t.Helper()
-	cluster := testcluster.Start(t, 1, func(_ int, c *lockd.Config) { c.Memory, c.DataDir = true, "" })
+	return newClusterEnvironment(t, 1)
+}
+
+func newClusterEnvironment(t *testing.T, nodes int) *environment {
+	t.Helper()
+	cluster := testcluster.Start(t, nodes, func(_ int, c *lockd.Config) {
+		c.Memory, c.DataDir, c.Disk = true, "", &lockd.MemoryDisk{}
+	})
 	cluster.WaitUpgraded()
 	c, err := client.New(client.Config{Endpoints: cluster.Endpoints()})
 	check.OK(t, err)
@@ -67,7 +74,8 @@ func (env *environment) start(name string, args ...string) *process {
 	inherited := slices.DeleteFunc(os.Environ(), func(variable string) bool {
 		return strings.HasPrefix(variable, "CELERY_") || strings.HasPrefix(variable, "LOCKD_")
 	})
-	cmd.Env = append(inherited, "CELERY_BROKER_URL=memory://", "LOCKD_ENDPOINTS="+env.cluster.Endpoints()[0],
+	endpoints := strings.Join(env.cluster.Endpoints(), ",")
+	cmd.Env = append(inherited, "CELERY_BROKER_URL=memory://", "LOCKD_ENDPOINTS="+endpoints,
 		"LOCKD_IDENTITY="+name, "PYTHONPATH="+must(filepath.Abs("../../client/python")), "TZ=UTC")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	check.OK(env.t, cmd.Start())

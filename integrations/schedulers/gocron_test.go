@@ -27,6 +27,7 @@ func TestMain(m *testing.M) {
 	}
 	packageDir = must(os.MkdirTemp("", "lockd-package-"))
 	testcluster.Main(m)
+	java.Remove()
 	must(0, os.RemoveAll(packageDir))
 }
 

@@ -44,24 +44,33 @@ func TestReplicas(t *testing.T) {
 		"Celery":              python("celery", "celery"),
 		"gocron Locker":       gocron("locker"),
 		"gocron Elector":      gocron("elector"),
+		"Quartz":              func(t *testing.T) []string { return java.Command(t, "Replica") },
 		"node-cron": func(t *testing.T) []string {
 			return []string{"node", compileTypeScript(t, check.Read(t, "testdata/replica.ts"))}
 		},
 	} {
 		wg.Go(func() {
 			t.Run(name, func(t *testing.T) {
-				d := &deployment{environment: newEnvironment(t), replicas: map[string]*process{}}
-				args := command(t)
+				args, nodes := command(t), 1
+				if name == "Quartz" {
+					nodes = 3
+				}
+				d := &deployment{environment: newClusterEnvironment(t, nodes), replicas: map[string]*process{}}
 				check.OK(t, os.WriteFile(filepath.Join(d.dir, "events"), nil, 0o600))
 				for _, replica := range []string{"a", "b", "c"} {
 					d.replicas[replica] = d.start(replica, args...)
 				}
 				// An Elector runs every tick on its leader, so it has no hourly job.
 				if name != "gocron Elector" {
-					d.checkTicksRunOnce()
+					d.checkTickRunsOnce(nil)
+					d.checkTickRunsOnce(nil)
 				}
 				d.checkLongRun()
 				d.checkLossSignal()
+				if nodes > 1 {
+					d.checkTickRunsOnce(d.killReplicaAndLeader)
+					d.checkTickRunsOnce(nil)
+				}
 				d.checkKilledReplica()
 				d.checkOutage()
 				d.checkNoOverlap()
@@ -71,10 +80,11 @@ func TestReplicas(t *testing.T) {
 	wg.Wait()
 }
 
-// A deployment is a set of replicas that share a node and an event file.
+// A deployment is a set of replicas that share a cluster and an event file.
 type deployment struct {
 	*environment
 	replicas map[string]*process // replicas that have not been killed
+	lastTick uint64              // token of the last hourly run that was checked
 }
 
 // An event is a line of the event file. doc.go describes the fields.
@@ -167,24 +177,25 @@ func (d *deployment) breakHold(name string, token uint64) {
 	}
 }
 
-// checkTicksRunOnce treats all calls of the hourly job as one tick, which replicas with different
-// clocks reach at different times. Ending the minimum hold starts the next tick.
-func (d *deployment) checkTicksRunOnce() {
-	var previous uint64
-	for range 2 {
-		isRun := func(e event) bool { return e.job == "hourly" && e.token > previous }
-		run := d.await("an hourly run", isRun)
-		from := len(d.events())
-		d.waitUntil("every replica to skip the hourly job", func() bool {
-			skipped := d.reporters(from, "hourly", "skip")
-			if runs := slices.DeleteFunc(d.events(), func(e event) bool { return !isRun(e) }); len(runs) != 1 {
-				d.t.Fatalf("one tick ran %d times: %v", len(runs), runs)
-			}
-			return len(skipped) == len(d.replicas)
-		})
-		d.breakHold("jobs/hourly", run.token)
-		previous = run.token
+// checkTickRunsOnce treats all calls of the hourly job as one tick, which replicas with different
+// clocks reach at different times. Ending the minimum hold starts the next tick. If fault is not
+// nil, it is called after the start of the run.
+func (d *deployment) checkTickRunsOnce(fault func(run event)) {
+	isRun := func(e event) bool { return e.job == "hourly" && e.token > d.lastTick }
+	run := d.await("an hourly run", isRun)
+	if fault != nil {
+		fault(run)
 	}
+	from := len(d.events())
+	d.waitUntil("every replica to skip the hourly job", func() bool {
+		skipped := d.reporters(from, "hourly", "skip")
+		if runs := slices.DeleteFunc(d.events(), func(e event) bool { return !isRun(e) }); len(runs) != 1 {
+			d.t.Fatalf("one tick ran %d times: %v", len(runs), runs)
+		}
+		return len(skipped) == len(d.replicas)
+	})
+	d.breakHold("jobs/hourly", run.token)
+	d.lastTick = run.token
 }
 
 // checkLongRun waits for a run that keeps its lock for longer than the TTL and the minimum hold
@@ -210,15 +221,34 @@ func (d *deployment) checkLossSignal() {
 	}
 }
 
-func (d *deployment) checkKilledReplica() {
-	run := d.currentRun()
+func (d *deployment) killReplica(run event) {
 	d.replicas[run.replica].kill()
 	delete(d.replicas, run.replica)
+}
+
+// killReplicaAndLeader kills the replica of a run and the lockd leader, and waits for a new leader.
+func (d *deployment) killReplicaAndLeader(run event) {
+	d.killReplica(run)
+	d.cluster.Crash(d.awaitLeader())
+	d.awaitLeader()
+}
+
+func (d *deployment) awaitLeader() (leader int) {
+	d.waitUntil("a leader", func() bool {
+		leader, _ = d.cluster.Leader()
+		return leader >= 0
+	})
+	return leader
+}
+
+func (d *deployment) checkKilledReplica() {
+	run := d.currentRun()
+	d.killReplica(run)
 	d.waitUntil("a complete run on another replica", func() bool { return d.finish(d.currentRun()) == "held" })
 }
 
 func (d *deployment) checkOutage() {
-	d.cluster.Crash(0)
+	d.cluster.CrashAll()
 	from := len(d.events())
 	d.waitUntil("every scheduler to report an error",
 		func() bool { return len(d.reporters(from, "work", "error")) == len(d.replicas) })

@@ -1,0 +1,64 @@
+//go:build unix
+
+package schedulers_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/lockd/lockd/integrations/internal/check"
+	"github.com/lockd/lockd/integrations/internal/javaproject"
+	"github.com/lockd/lockd/internal/test/docgen"
+)
+
+var java = javaproject.Project{
+	Libraries: []string{
+		"quartz2", "slf4j-simple", "commons-logging",
+		"spring3-aop", "spring3-beans", "spring3-context", "spring3-core", "spring3-expression",
+	},
+	Sources: func(t *testing.T) map[string]string {
+		sources := map[string]string{
+			"Replica":  check.Read(t, "testdata/Replica.java"),
+			"Launcher": javaImports + javaLauncher,
+		}
+		for _, block := range docgen.Blocks(t, "../../docs/cron.md", "java") {
+			_, declaration, _ := strings.Cut(block, "class ")
+			class, _, _ := strings.Cut(declaration, " ")
+			sources[class] = javaImports + strings.Replace(block, `"0 * * * * *"`, `"* * * * * *"`, 1)
+		}
+		return sources
+	},
+}
+
+// javaImports has the imports that docs/cron.md omits.
+const javaImports = `import io.github.lockd.*;
+import java.time.Duration;
+import org.quartz.*;
+import org.springframework.context.annotation.*;
+import org.springframework.scheduling.annotation.*;
+import org.springframework.stereotype.Component;
+`
+
+// javaLauncher starts the scheduler of an example. It avoids @EnableScheduling, because Spring 4
+// cannot generate the class of a configuration on JDK 17.
+const javaLauncher = `class Launcher {
+    public static void main(String[] args) throws Exception {
+        if (args[0].equals("spring")) {
+            var context = new AnnotationConfigApplicationContext();
+            context.getBeanFactory().registerSingleton("client", LockdClient.create());
+            context.register(ScheduledAnnotationBeanPostProcessor.class, ReportService.class);
+            context.refresh();
+        } else {
+            System.setProperty("org.quartz.scheduler.skipUpdateCheck", "true");
+            Scheduler scheduler = org.quartz.impl.StdSchedulerFactory.getDefaultScheduler();
+            scheduler.scheduleJob(JobBuilder.newJob(ReportJob.class).build(),
+                    TriggerBuilder.newTrigger().withSchedule(SimpleScheduleBuilder.repeatSecondlyForever()).build());
+            scheduler.start();
+        }
+    }
+}`
+
+// runJava ignores the source of an example, because the project contains all of them.
+func runJava(scheduler string) func(*testing.T, string) []string {
+	return func(t *testing.T, _ string) []string { return java.Command(t, "Launcher", scheduler) }
+}
