@@ -3,6 +3,7 @@ package io.github.lockd;
 import static java.util.Objects.requireNonNull;
 
 import io.github.lockd.internal.Client;
+import io.github.lockd.internal.TestHook;
 import io.github.lockd.internal.config.Config;
 import io.github.lockd.internal.config.EndpointList;
 import io.github.lockd.internal.config.Environment;
@@ -15,7 +16,9 @@ import java.nio.file.Path;
 import java.time.Duration;
 import java.util.Arrays;
 import java.util.Collection;
+import java.util.Map;
 import java.util.function.Consumer;
+import java.util.function.Function;
 import javax.net.ssl.SSLContext;
 
 /**
@@ -340,6 +343,10 @@ public final class LockdClientBuilder {
      *     is invalid
      */
     public LockdClient build() {
+        Function<Config, LockdClient> testNode = TestHook.router.apply(endpoints);
+        if (testNode != null) {
+            return testNode.apply(toConfig(Environment.of(Map.of())));
+        }
         return new Client(toConfig(Environment.system()));
     }
 
