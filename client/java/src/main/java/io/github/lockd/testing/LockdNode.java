@@ -1,13 +1,10 @@
 package io.github.lockd.testing;
 
-import io.github.lockd.BreakOptions;
 import io.github.lockd.Hold;
-import io.github.lockd.LockInfo;
 import io.github.lockd.LockdClient;
 import io.github.lockd.LockdClientBuilder;
 import io.github.lockd.NamedLock;
 import java.time.Duration;
-import java.util.List;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.UnaryOperator;
 
@@ -25,15 +22,27 @@ import java.util.function.UnaryOperator;
  * <p>The node is a process that listens on free ports of 127.0.0.1, keeps its state in memory and
  * cannot outlive the JVM. Any thread may call its methods. If that thread is interrupted, {@code
  * hold} and {@code lose} throw {@link IllegalStateException} and preserve the interrupt.
+ *
+ * <h2>Clients that the application creates</h2>
+ *
+ * <p>A new client without endpoints, such as that of {@link LockdClient#create}, uses the node that
+ * its thread started last, or else the only running node. Its TLS settings, its credential and the
+ * {@code LOCKD_*} variables do not apply, and it is closed with the node. If there is no such node,
+ * creating the client throws {@link IllegalStateException}. That remains so after the last node has
+ * stopped, so that a thread that outlives its test cannot reach a real cluster.
+ *
+ * <p>Clients with other endpoints, clients that already exist and subprocesses are not redirected.
+ * A client in a static field therefore cannot serve several tests.
  */
 public final class LockdNode implements AutoCloseable {
-    private static final String OTHER_IDENTITY = "lockd.testing";
     private static final Duration LOSE_TIMEOUT = Duration.ofSeconds(10);
     /** The maximum, so that a pause in a debugger does not end the holds of the test. */
     private static final Duration OTHER_TTL = Duration.ofMinutes(10);
 
     private final OutageProxy proxy;
     private final NodeProcess process;
+    private final ClientGroup proxied;
+    private final ClientGroup direct;
     private final LockdClient client;
     private final LockdClient other;
     private final AtomicBoolean closed = new AtomicBoolean();
@@ -43,8 +52,11 @@ public final class LockdNode implements AutoCloseable {
         this.process = process;
         int port = process.awaitPort();
         proxy.forwardTo(port);
-        other = clientBuilder().endpoints(OutageProxy.HOST + ":" + port).identity(OTHER_IDENTITY).ttl(OTHER_TTL)
-                .build();
+        String address = OutageProxy.HOST + ":" + port;
+        proxied = new ClientGroup(proxy.endpoint());
+        direct = new ClientGroup(address);
+        Router.add(proxied, direct);
+        other = LockdClient.builder().endpoints(address).identity(Breaker.IDENTITY).ttl(OTHER_TTL).build();
         client = clientBuilder().build();
     }
 
@@ -59,6 +71,7 @@ public final class LockdNode implements AutoCloseable {
     }
 
     static LockdNode start(String binary) {
+        Router.install();
         OutageProxy proxy = new OutageProxy();
         NodeProcess process = null;
         try {
@@ -84,9 +97,12 @@ public final class LockdNode implements AutoCloseable {
         return client;
     }
 
-    /** Returns a builder of clients for the code under test, for example with a short timeout. */
+    /**
+     * Returns a builder of clients for the code under test, for example with a short timeout. They
+     * ignore the {@code LOCKD_*} variables, and are closed with the node.
+     */
     public LockdClientBuilder clientBuilder() {
-        return LockdClient.builder().endpoints(endpoint()).tls(false);
+        return LockdClient.builder().endpoints(endpoint());
     }
 
     /**
@@ -136,25 +152,11 @@ public final class LockdNode implements AutoCloseable {
     /** Works like {@link #lose(String)}, but waits for the given time. */
     public void lose(String name, Duration timeout) {
         checkOpen();
-        long start = System.nanoTime();
         try {
-            do {
-                List<LockInfo.Holder> holders = other.inspect(name).map(LockInfo::holders).orElse(List.of());
-                Thread.sleep(20);
-                boolean found = false;
-                for (LockInfo.Holder holder : holders) {
-                    if (!holder.origin().identity().equals(OTHER_IDENTITY)) {
-                        found |= other.breakLock(name, holder.token(), BreakOptions.immediately("lose()"));
-                    }
-                }
-                if (found) {
-                    return;
-                }
-            } while (System.nanoTime() - start < timeout.toNanos());
+            new Breaker(other, proxied, proxy).lose(name, timeout);
         } catch (InterruptedException e) {
             throw interrupted("lose", e);
         }
-        throw new AssertionError("the code under test did not hold " + name);
     }
 
     /**
@@ -172,12 +174,15 @@ public final class LockdNode implements AutoCloseable {
         proxy.endOutage();
     }
 
-    /** Closes the node's clients and stops the node. It is idempotent. */
+    /**
+     * Closes the node's clients, which interrupts their tasks, and stops the node. It does not wait
+     * for those tasks. It is idempotent.
+     */
     @Override
     public void close() {
         if (closed.compareAndSet(false, true)) {
-            try (process; proxy; other; client) {
-                proxy.endOutage();
+            try (process; proxy; direct; proxied) {
+                Router.remove(proxied);
             }
         }
     }
