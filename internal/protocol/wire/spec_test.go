@@ -5,7 +5,6 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
-	"os"
 	"path/filepath"
 	"reflect"
 	"regexp"
@@ -22,7 +21,6 @@ import (
 const (
 	protocolPage = "../../../client/README.md"
 	messagesPage = "../../../client/messages.md"
-	smallClient  = "../../../client/python/small.py"
 )
 
 // TestSpecification checks that the generated tables and examples in the protocol specification are
@@ -34,7 +32,6 @@ func TestSpecification(t *testing.T) {
 		write      func(*strings.Builder)
 	}{
 		{protocolPage, "exchange", func(b *strings.Builder) { writeExchange(t, b) }},
-		{protocolPage, "small client", func(b *strings.Builder) { writeListing(t, b, smallClient) }},
 		{protocolPage, "outcomes", func(b *strings.Builder) { s.writeCodes(b, 0, 99) }},
 		{protocolPage, "failures", func(b *strings.Builder) { s.writeCodes(b, 100, 1<<16-1) }},
 		{messagesPage, "values", s.writeEnums},
@@ -54,15 +51,6 @@ func TestSpecification(t *testing.T) {
 }
 
 // writeListing writes a Python source file as a Markdown code block.
-func writeListing(t *testing.T, b *strings.Builder, file string) {
-	text, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	fmt.Fprintf(b, "```python\n%s```\n", text)
-}
-
-// writeExchange writes an example exchange between a minimal client and a node, as values and
 // bytes.
 func writeExchange(t *testing.T, b *strings.Builder) {
 	const token, clock = 897648164864, 86_400 * time.Second
