@@ -20,7 +20,8 @@ func TestRun(t *testing.T) {
 // TestReadmeMatchesPrograms checks that the first README code block in each language equals the
 // program in this directory, without its first line.
 func TestReadmeMatchesPrograms(t *testing.T) {
-	for language, file := range map[string]string{"go": "main.go", "python": "main.py", "ts": "main.ts"} {
+	files := map[string]string{"go": "main.go", "python": "main.py", "ts": "main.ts", "java": "Main.java"}
+	for language, file := range files {
 		source, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)

@@ -61,8 +61,14 @@ func TestFeatureTables(t *testing.T) {
 			readFiles(t, "client/typescript/src/*.ts", "client/typescript/src/*/*.ts"),
 			readFiles(t, "client/typescript/test/driver.ts"),
 		},
+		{
+			"Java", `^(public final class %s |    \w[^=(]* %s\()`,
+			readFiles(t, "client/java/src/main/java/io/github/lockd/*.java",
+				"client/java/src/main/java/io/github/lockd/guard/*.java"),
+			readFiles(t, "client/java/src/test/java/io/github/lockd/conformance/Driver.java"),
+		},
 	}
-	const header = "| Feature | Go | Python | TypeScript |\n|---|---|---|---|\n"
+	const header = "| Feature | Go | Python | TypeScript | Java |\n|---|---|---|---|---|\n"
 	tables := strings.Split(readFiles(t, "docs/clients.md"), header)
 	if len(tables) != 3 {
 		t.Fatalf("found %d feature tables, want 2", len(tables)-1)

@@ -55,7 +55,7 @@ func TestIssuingWarnsAboutLikelyMistakes(t *testing.T) {
 	for line, want := range map[string]string{
 		"tls ca --dir a":                      "a replacement needs --cluster-name my_prod",
 		"tls ca --dir b --cluster-name lockd": "",
-		"tls node gw_1":                       "Java clients reject the host name gw_1",
+		"tls node gw_1":                       "Java's SSLContext rejects the host name gw_1",
 		"tls node gw-1":                       "",
 	} {
 		_, stderr, code := clitest.RunInProcess(t, commands, strings.Fields(line)...)

@@ -324,8 +324,8 @@ func (b *certBatch) addNode(node nodeSpec) (*certs.Issued, error) {
 	}
 	for _, host := range issued.Certificate.DNSNames {
 		if strings.Contains(host, "_") && host != certs.NodeName(b.cluster()) {
-			b.Warnf("Java clients reject the host name %s because of its underscore; they must connect to an IP "+
-				"address or another name of the certificate", host)
+			b.Warnf("Java's SSLContext rejects the host name %s because of its underscore; programs that use one "+
+				"must connect to an IP address or another name of the certificate", host)
 		}
 	}
 	return issued, b.addLeaf(node.name, issued)
