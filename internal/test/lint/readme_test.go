@@ -12,8 +12,12 @@ import (
 // TestTestingPageQuotesExamples checks that the page shows the tests in examples/testing.
 func TestTestingPageQuotesExamples(t *testing.T) {
 	const page = "docs/testing-your-application.md"
-	for _, file := range []string{"job_test.go", "test_job.py", "job.test.ts"} {
-		if !strings.Contains(readFromRoot(t, page), readFromRoot(t, "examples/testing/"+file)) {
+	for _, file := range []string{"job_test.go", "test_job.py", "job.test.ts", "JobTest.java"} {
+		example := readFromRoot(t, "examples/testing/"+file)
+		if strings.HasSuffix(file, ".java") {
+			example = example[strings.LastIndex(example, ";\n\n@")+len(";\n\n"):] // omit the imports
+		}
+		if !strings.Contains(readFromRoot(t, page), example) {
 			t.Errorf("%s does not contain examples/testing/%s", page, file)
 		}
 	}
