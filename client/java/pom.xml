@@ -24,7 +24,6 @@
         <project.build.outputTimestamp>2026-01-01T00:00:00Z</project.build.outputTimestamp>
         <junit.version>5.9.2</junit.version>
         <surefire.version>2.22.2</surefire.version>
-        <test.modules>java.logging,java.management,java.net.http,jdk.httpserver</test.modules>
     </properties>
 
     <dependencies>
@@ -63,21 +62,27 @@
                     <compilerArgs>
                         <arg>-Xlint:all</arg>
                         <arg>-Werror</arg>
-                        <!-- JUnit's module name depends on its distributor, so the module
-                             reads JUnit from the class path. -->
-                        <arg>--add-reads=io.github.lockd=ALL-UNNAMED</arg>
                     </compilerArgs>
                     <showWarnings>true</showWarnings>
                 </configuration>
                 <executions>
                     <execution>
+                        <id>default-compile</id>
+                        <configuration>
+                            <!-- JUnit's module name depends on its distributor, so the module
+                                 reads JUnit from the class path. -->
+                            <compilerArgs combine.children="append">
+                                <arg>--add-reads=io.github.lockd=ALL-UNNAMED</arg>
+                            </compilerArgs>
+                        </configuration>
+                    </execution>
+                    <execution>
                         <id>default-testCompile</id>
                         <configuration>
-                            <!-- The tests use more of the JDK than the module requires. -->
-                            <compilerArgs combine.children="append">
-                                <arg>--add-modules=${test.modules}</arg>
-                                <arg>--add-reads=io.github.lockd=${test.modules}</arg>
-                            </compilerArgs>
+                            <!-- The tests use more of the JDK than the module requires. The plugin
+                                 compiles them on the class path only if release is below 9. -->
+                            <release>8</release>
+                            <testRelease>${maven.compiler.release}</testRelease>
                         </configuration>
                     </execution>
                 </executions>
