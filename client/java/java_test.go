@@ -47,6 +47,7 @@ func archiveClasses(t *testing.T, command []string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
+	node := testcluster.Start(t, 1, func(_ int, c *lockd.Config) { c.Memory, c.DataDir = true, "" })
 	var stderr strings.Builder
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
 	cmd.Stderr = &stderr
@@ -57,7 +58,7 @@ func archiveClasses(t *testing.T, command []string) {
 	check(t, cmd.Start())
 	requests, responses := json.NewEncoder(stdin), bufio.NewScanner(stdout)
 	for _, request := range []clients.Request{
-		{ID: 1, Op: "connect", Endpoints: startCluster(t, 1), TTLMillis: time.Minute.Milliseconds()},
+		{ID: 1, Op: "connect", Endpoints: node.Endpoints(), TTLMillis: time.Minute.Milliseconds()},
 		{ID: 2, Op: "lock", Names: []string{"a"}},
 		{ID: 3, Op: "release", TargetID: 2},
 		{ID: 4, Op: "close"},
@@ -70,16 +71,6 @@ func archiveClasses(t *testing.T, command []string) {
 	if err := cmd.Wait(); err != nil {
 		t.Fatalf("archive the classes of the driver: %v\n%s", err, &stderr)
 	}
-}
-
-// startCluster starts nodes that store their data in memory, and returns their endpoints.
-func startCluster(t *testing.T, nodes int) []string {
-	t.Helper()
-	cluster := testcluster.Start(t, nodes, func(_ int, c *lockd.Config) {
-		c.Memory, c.DataDir, c.Disk = true, "", &lockd.MemoryDisk{}
-	})
-	cluster.WaitUpgraded()
-	return cluster.Endpoints()
 }
 
 // TestJUnit has a subtest for each test class, such as TestJUnit/HoldTest. The selected classes and
@@ -124,8 +115,8 @@ func findTestClasses(t *testing.T) (classes []string) {
 	return classes
 }
 
-// junitEnv starts the cluster that the JUnit tests share, and returns their environment. A client
-// that bypasses the nodes of its test finds no cluster.
+// junitEnv returns the environment of the JUnit tests. A client that bypasses the node of its test
+// finds no cluster.
 func junitEnv(t *testing.T) []string {
 	t.Helper()
 	for _, file := range []string{"README.md", "../messages.md"} {
@@ -133,8 +124,7 @@ func junitEnv(t *testing.T) []string {
 	}
 	binary := testcluster.Binary(t)
 	unused := testcluster.ReserveLoopback(t) + ":26999"
-	return append(os.Environ(), "LOCKD_BINARY="+binary, "LOCKD_ENDPOINTS="+unused, "LOCKD_HTTP="+unused,
-		"LOCKD_TEST_CLUSTER="+strings.Join(startCluster(t, 3), ","))
+	return append(os.Environ(), "LOCKD_BINARY="+binary, "LOCKD_ENDPOINTS="+unused, "LOCKD_HTTP="+unused)
 }
 
 // A testCase is the result of a test method in JUnit's XML report.
@@ -158,6 +148,8 @@ func runJUnit(t *testing.T, jar, dir string, env, classes []string) []testCase {
 		"--config=junit.jupiter.execution.parallel.mode.default=concurrent",
 		"--config=junit.jupiter.execution.parallel.config.strategy=fixed",
 		"--config=junit.jupiter.execution.parallel.config.fixed.parallelism=8", // the tests mostly wait
+		// Without a maximum, the pool adds a thread for each test that waits for a future.
+		"--config=junit.jupiter.execution.parallel.config.fixed.max-pool-size=8",
 		"--config=junit.jupiter.execution.timeout.default=1m",
 	})
 	for _, class := range classes {

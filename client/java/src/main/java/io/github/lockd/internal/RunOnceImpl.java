@@ -34,7 +34,7 @@ record RunOnceImpl(LockImpl lock) implements RunOnce {
         try {
             Optional<Hold> hold = lock.tryAcquire();
             if (hold.isEmpty()) {
-                Log.info("skipping " + Text.quote(lock.spec.name()) + ", which is running or has just run");
+                Log.debug("skipping " + Text.quote(lock.spec.name()) + ", which is running or has just run");
                 return false;
             }
             Tasks.call((SessionHold) hold.get(), function);

@@ -4,7 +4,6 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
-import io.github.lockd.internal.util.Log;
 import java.io.File;
 import java.io.IOException;
 import java.net.URISyntaxException;
@@ -63,7 +62,7 @@ class ChildJvmTest {
     static final class Child {
         private Child() {}
 
-        public static void main(String[] args) throws IOException {
+        public static void main(String[] args) throws IOException, InterruptedException {
             Path file = Files.writeString(Path.of("credential"), "secret");
             SecuritySettings settings = new SecuritySettings(null, null, null, null, null, null, null, file);
             Security security = new Security(settings, false, Environment.system());
@@ -75,7 +74,12 @@ class ChildJvmTest {
                 security.load();
             }
             Identity identity = Identity.of("", "", Environment.system());
-            Log.flush();
+            // The thread ends once it is idle. Log.flush would give up on a busy machine.
+            for (Thread thread : Thread.getAllStackTraces().keySet()) {
+                if (thread.getName().equals("lockd-log")) {
+                    thread.join();
+                }
+            }
             System.out.writeBytes((identity + "\n").getBytes("UTF-8"));
         }
     }
