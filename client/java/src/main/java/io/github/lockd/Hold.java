@@ -64,7 +64,7 @@ public interface Hold extends AutoCloseable {
 
     /**
      * Returns a future that completes with the cause when the hold is lost. It does not complete if
-     * the hold is released first.
+     * the hold is released first. Cancel a future that is no longer needed, or the hold keeps it.
      */
     CompletableFuture<LockLostException> onLoss();
 
@@ -73,7 +73,7 @@ public interface Hold extends AutoCloseable {
 
     /**
      * Returns a future that completes when an operator starts to break the hold. The hold stays
-     * valid for the break's grace period, which {@link #validFor} reflects.
+     * valid for the break's grace period, or a lease for its TTL, as {@link #validFor} reports.
      */
     CompletableFuture<Break> onBreak();
 

@@ -64,7 +64,8 @@ public interface LockdClient extends AutoCloseable {
 
     /**
      * Transfers a lease to this client, with a new token and a new reference. Stop the previous
-     * holder first, or use fencing.
+     * holder first, or use fencing. After an interrupt or a timeout, the takeover may still happen,
+     * and the client then releases the lease.
      *
      * @throws LockLostException if the lease has ended
      */
@@ -143,6 +144,7 @@ public interface LockdClient extends AutoCloseable {
      * <p>Open holds are lost at once, which interrupts their tasks. The cluster frees them when
      * their tasks have returned. If a task is still running after the timeout, the locks are left
      * to expire. A hold without a task has a tenth of the TTL, up to one second, to be closed.
+     * If the caller is itself a task, the call returns at once and the closing continues.
      *
      * <p>This method is idempotent, works on an interrupted thread and throws no exception.
      */

@@ -86,9 +86,14 @@ public interface NamedLock {
      * Starts {@link #acquire} without blocking.
      *
      * <p>Canceling the future, or completing it as {@code orTimeout} does, withdraws the request.
-     * So does canceling a stage that depends on it. Once the lock is granted, the function of a
-     * {@code thenApply}, {@code thenAccept}, {@code thenCompose}, {@code whenComplete} or {@code
+     * So does canceling a stage that was created from it. Once the lock is granted, the function of
+     * a {@code thenApply}, {@code thenAccept}, {@code thenCompose}, {@code whenComplete} or {@code
      * handle} stage runs even if that stage is canceled, and must close the hold.
+     *
+     * <p>A future that combines or encloses this one, as with {@code allOf}, {@code thenCombine} or
+     * another future's {@code thenCompose}, does not pass a cancellation on. A stage that only
+     * passes the hold on can drop it. For such pipelines, use {@link #withLockAsync} and {@link
+     * #maxWait}. To acquire several locks, pass their names to {@link LockdClient#getLock}.
      */
     CompletableFuture<Hold> acquireAsync();
 
@@ -114,7 +119,8 @@ public interface NamedLock {
      * each step. The release records whether the task succeeded, failed or was interrupted.
      *
      * @throws LockLostException if the lock was lost while the task ran. An exception of the task
-     *     is attached as suppressed, and the client's own interrupt is cleared.
+     *     is attached as suppressed, and the client's interrupt is cleared, together with any
+     *     that has followed it.
      * @throws NotAcquiredException if the {@link #maxWait} elapses
      */
     default <E extends Exception> void withLock(HoldTask<E> task) throws InterruptedException, E {

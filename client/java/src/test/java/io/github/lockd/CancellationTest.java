@@ -1,17 +1,25 @@
 package io.github.lockd;
 
+import static org.junit.jupiter.api.Assertions.assertDoesNotThrow;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import io.github.lockd.testing.LockdExtension;
 import io.github.lockd.testing.LockdNode;
+import java.io.IOException;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionStage;
+import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
+import java.util.concurrent.locks.LockSupport;
 import java.util.function.Consumer;
 import java.util.function.Supplier;
 import java.util.stream.IntStream;
@@ -75,6 +83,51 @@ class CancellationTest {
         assertTrue(stage.cancel(true));
         function.run();
         assertTrue(client.getLock("a").tryAcquire().isPresent());
+    }
+
+    @Test
+    void requestIsWithdrawnBeforeTheHandlersOfATimeout(LockdNode node, LockdClient client) throws Exception {
+        node.hold("a");
+        CompletableFuture<Optional<Hold>> stage = client.getLock("a").acquireAsync().thenApply(Optional::of);
+        Fixtures.awaitLock(node, "a", 1, 1);
+        CompletableFuture<Throwable> handled = stage.handle((hold, error) -> {
+            assertDoesNotThrow(() -> Fixtures.awaitLock(node, "a", 1, 0));
+            return error;
+        });
+        stage.completeExceptionally(new TimeoutException());
+        assertInstanceOf(TimeoutException.class, handled.get());
+    }
+
+    @Test
+    void interruptedTakeoverLeavesNoLeaseWithoutAnOwner(LockdNode node, LockdClient client) throws Exception {
+        for (int i = 0; i < 30; i++) {
+            LeaseRef ref = client.getLock("a").lease(Fixtures.LONG).ref();
+            Fixtures.Background<Lease> takeover = Fixtures.Background.start(() -> client.takeLease(ref, Fixtures.LONG));
+            LockSupport.parkNanos(20_000L * i);
+            takeover.interrupt();
+            try {
+                takeover.get().close();
+            } catch (ExecutionException interrupted) {
+                try {
+                    node.otherClient().releaseLease(ref);
+                } catch (LockLostException takenOver) {
+                    Fixtures.awaitLock(node, "a", 0, 0);
+                }
+            }
+        }
+        assertTrue(Fixtures.isFree(node, "a"));
+    }
+
+    /** Other JVM languages throw checked exceptions from any function. */
+    @Test
+    void checkedExceptionOfAsynchronousWorkReleasesTheLock(LockdNode node, LockdClient client) throws Exception {
+        Fixtures.failure(IOException.class, client.getLock("a").withLockAsync(hold -> sneak(new IOException())));
+        assertTrue(Fixtures.isFree(node, "a"));
+    }
+
+    @SuppressWarnings("unchecked")
+    private static <E extends Exception> CompletionStage<Void> sneak(Exception exception) throws E {
+        throw (E) exception;
     }
 
     @Test

@@ -13,6 +13,7 @@ import java.nio.file.Path;
 import java.time.Duration;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Future;
+import java.util.concurrent.atomic.AtomicBoolean;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 
@@ -49,6 +50,20 @@ class ShutdownTest {
         LockLostException loss = Fixtures.failure(LockLostException.class, task);
         assertEquals(LockLostException.Reason.CLOSED, loss.reason());
         assertArrayEquals(new Throwable[0], loss.getSuppressed());
+    }
+
+    @Test
+    void closeInsideATaskFreesTheLockAfterTheTask(LockdNode node) throws Exception {
+        LockdClient client = node.clientBuilder().ttl(Fixtures.LONG).timeout(Fixtures.LONG).build();
+        AtomicBoolean wasKept = new AtomicBoolean();
+        assertThrows(LockLostException.class, () -> client.getLock("a").withLock(hold -> {
+            client.close();
+            assertFalse(hold.isHeld());
+            NamedLock rival = node.otherClient().getLock("a").maxWait(Duration.ofMillis(1500));
+            wasKept.set(rival.acquireAsync().handle((next, error) -> next == null).join());
+        }));
+        assertTrue(wasKept.get());
+        Fixtures.awaitLock(node, "a", 0, 0);
     }
 
     @Test

@@ -13,15 +13,12 @@ import io.github.lockd.internal.util.Clock;
 import io.github.lockd.internal.util.Futures;
 import io.github.lockd.internal.util.Log;
 import io.github.lockd.internal.util.Text;
-import io.github.lockd.internal.util.Threads;
 import java.time.Duration;
-import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Locale;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.OptionalInt;
-import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicReference;
@@ -33,12 +30,10 @@ abstract class AbstractHold implements Hold {
     final Engine engine;
     /** The hold under which this one was acquired, or null. */
     final AbstractHold parent;
-    /** Completes with the first cause of the end. It must never reach the application. */
-    final CompletableFuture<End> ended = new CompletableFuture<>();
+    final Signal<End> ended = new Signal<>();
 
     private final Grant grant;
-    private final CompletableFuture<Break> breaking = new CompletableFuture<>();
-    private final Set<Consumer<End>> listeners = new LinkedHashSet<>(); // guarded by itself
+    private final Signal<Break> breaking = new Signal<>();
     private final AtomicBoolean isClosed = new AtomicBoolean();
     private final AtomicReference<WorkResult> result = new AtomicReference<>();
     /** A loss that only the release has revealed, or null. */
@@ -73,10 +68,10 @@ abstract class AbstractHold implements Hold {
 
     /** Checks the deadline, and returns the cause of the end, or null if the hold is valid. */
     final End end() {
-        if (!ended.isDone() && remaining() == 0) {
+        if (ended.value() == null && remaining() == 0) {
             finish(expiry());
         }
-        return ended.getNow(null);
+        return ended.value();
     }
 
     /** Returns the cause if the hold was lost, and otherwise null. */
@@ -91,15 +86,7 @@ abstract class AbstractHold implements Hold {
 
     /** Ends the hold, unless it has ended. */
     final void finish(End cause) {
-        if (!ended.complete(cause)) {
-            return;
-        }
-        List<Consumer<End>> notified;
-        synchronized (listeners) {
-            notified = List.copyOf(listeners);
-            listeners.clear();
-        }
-        notified.forEach(listener -> listener.accept(cause));
+        ended.fire(cause);
     }
 
     /** Ends the hold for a release. A deadline that has passed takes precedence. */
@@ -113,19 +100,7 @@ abstract class AbstractHold implements Hold {
      */
     final void subscribe(Consumer<End> listener) {
         watchDeadline();
-        synchronized (listeners) {
-            if (!ended.isDone()) {
-                listeners.add(listener);
-                return;
-            }
-        }
-        listener.accept(ended.join());
-    }
-
-    final void unsubscribe(Consumer<End> listener) {
-        synchronized (listeners) {
-            listeners.remove(listener);
-        }
+        ended.subscribe(listener);
     }
 
     /** Exports a span when the hold ends. */
@@ -139,7 +114,7 @@ abstract class AbstractHold implements Hold {
 
     final void signalBreak(Break info) {
         if (info != null) {
-            breaking.complete(info);
+            breaking.fire(info);
         }
     }
 
@@ -211,32 +186,24 @@ abstract class AbstractHold implements Hold {
     @Override
     public final boolean awaitEnd(Duration timeout) throws InterruptedException {
         watchDeadline();
-        return !isHeld() || Futures.await(ended, Arguments.timeout(timeout)) || !isHeld();
+        return !isHeld() || Futures.await(ended.future, Arguments.timeout(timeout)) || !isHeld();
     }
 
     @Override
     public final CompletableFuture<LockLostException> onLoss() {
-        End known = end();
-        if (known != null && known.isLoss()) {
-            return CompletableFuture.completedFuture(known.toException(name()));
-        }
-        CompletableFuture<LockLostException> future = new CompletableFuture<>();
-        subscribe(end -> {
-            if (end.isLoss()) {
-                Threads.spawn(() -> future.complete(end.toException(name())));
-            }
-        });
-        return future;
+        end();
+        watchDeadline();
+        return ended.toFuture(End::isLoss, end -> end.toException(name()));
     }
 
     @Override
     public final Optional<Break> pendingBreak() {
-        return Optional.ofNullable(breaking.getNow(null));
+        return Optional.ofNullable(breaking.value());
     }
 
     @Override
     public final CompletableFuture<Break> onBreak() {
-        return breaking.thenApplyAsync(Function.identity(), Threads::spawn);
+        return breaking.toFuture(info -> true, Function.identity());
     }
 
     @Override

@@ -72,7 +72,7 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
     void start() {
         if (spec.parent != null) {
             spec.parent.subscribe(onParentEnded);
-            result.whenComplete((hold, error) -> spec.parent.unsubscribe(onParentEnded));
+            result.whenComplete((hold, error) -> spec.parent.ended.unsubscribe(onParentEnded));
         }
         engine.backgroundReleases.after(() -> {
             isOrdered = true;
@@ -137,7 +137,10 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
     }
 
     private void onAnswer(Answer answer) {
-        if (answer.isFailure()) {
+        if (answer.code() == Codes.DISK_FULL) {
+            restart();
+            return;
+        } else if (answer.isFailure()) {
             abort(answer.rejection(subject.get()));
             return;
         }
@@ -177,6 +180,11 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
         Session granted = session;
         granted.checkValidity();
         if (!granted.isOpen() || abortIfParentEnded()) {
+            return;
+        }
+        // After a pause, the loop reads the grant before it runs the timer.
+        if (spec.timeLimit > 0 && Clock.now() - createdAt > spec.timeLimit) {
+            abort(timeoutError());
             return;
         }
         if (lacksSlots() && !session.holds.isRevoked(grant.token())) {

@@ -32,6 +32,11 @@ final class Barrier {
         }
     }
 
+    /** Runs an action as soon as no work is pending, including work that begins later. */
+    void afterAll(Runnable action) {
+        after(pending.isEmpty() ? action : () -> afterAll(action));
+    }
+
     private void end(long number) {
         pending.remove(number);
         while (!delayed.isEmpty() && (pending.isEmpty() || pending.first() > delayed.element().last)) {

@@ -32,6 +32,8 @@ final class Commands {
     private final Set<Long> unacked = new LinkedHashSet<>();
     /** The commands for which the window has no room. */
     private final Set<Command> blocked = new LinkedHashSet<>();
+    /** The commands that have given up their seq until their next attempt. */
+    private final Set<Command> postponed = new LinkedHashSet<>();
     /** The waits whose outcome the cluster may discard. */
     private final Queue<Long> finishedWaits = new ArrayDeque<>();
     private long nextSeq = 1;
@@ -48,7 +50,7 @@ final class Commands {
         return submit(new Command(() -> request, trace, callback));
     }
 
-    /** Sends an Acquire, whose callback also receives the outcome "queued". */
+    /** Sends an Acquire, whose callback also receives "queued" and may receive "disk full". */
     Command sendAcquire(Supplier<Request> request, Trace trace, Consumer<Answer> callback) {
         Command command = new Command(request, trace, callback);
         command.isAcquire = true;
@@ -116,6 +118,7 @@ final class Commands {
     void onSessionLost() {
         isLost = true;
         List<Command> all = new ArrayList<>(blocked);
+        all.addAll(postponed);
         all.addAll(live.values());
         for (Command command : all) {
             if (!command.outlivesSession && !command.isSettled) {
@@ -132,6 +135,7 @@ final class Commands {
             }
             callback.accept(answer);
         });
+        command.isRelease = true;
         command.outlivesSession = outlivesSession;
         return command;
     }
@@ -162,6 +166,7 @@ final class Commands {
     private void stop(Command command) {
         transport.withdraw(command);
         blocked.remove(command);
+        postponed.remove(command);
         if (live.remove(command.seq) != null && command.isQueued) {
             queuedCount--;
         }
@@ -200,6 +205,23 @@ final class Commands {
         command.callback.accept(answer);
     }
 
+    /** Keeps a command that the cluster postpones from holding back the releases behind it. */
+    private void postpone(Command command, Message.Failure failure) {
+        if (command.isRelease || command.isQueued) {
+            return;
+        }
+        if (!command.mayTakeEffect()) {
+            live.remove(command.seq);
+            postponed.add(command);
+            finishedWaits.addAll(command.ackedWaits);
+            command.ackedWaits = List.of();
+            acknowledge(command);
+            command.seq = 0;
+        } else if (command.isAcquire && failure.code() == Codes.DISK_FULL) {
+            command.callback.accept(new Answer(failure, 0, true)); // only a Cancel frees its seq
+        }
+    }
+
     private void park(Command command) {
         command.hasAnswer = true;
         command.hasWaited = true;
@@ -220,6 +242,7 @@ final class Commands {
         private long seq;
         private List<Long> ackedWaits = List.of();
         private boolean isAcquire;
+        private boolean isRelease;
         private boolean outlivesSession;
         private boolean usesReserve;
         private boolean isQueued;
@@ -251,6 +274,20 @@ final class Commands {
         @Override
         protected void onResponse(Message.Response response, long sentAt) {
             receive(this, new Answer(response, sentAt, isRepeated()));
+        }
+
+        @Override
+        protected void onPostponed(Message.Failure failure) {
+            postpone(this, failure);
+        }
+
+        @Override
+        protected void resume(Transport via) {
+            if (postponed.remove(this)) {
+                submit(this);
+            } else {
+                via.send(this);
+            }
         }
 
         @Override

@@ -18,6 +18,7 @@ import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Future;
 import java.util.function.Supplier;
 
 /** The state that a client's operations share. Unless noted, its members are for the loop only. */
@@ -25,10 +26,11 @@ final class Engine implements Transport.Listener {
     /** The time for which closing waits for the cluster if no lock depends on it. */
     private static final long SHORT_CLOSE_TIMEOUT = Clock.SECOND;
 
-    // Any thread may use these five fields.
+    // Any thread may use these six fields.
     final Config config;
     final Loop loop = new Loop();
     final Telemetry telemetry;
+    final Watchdog watchdog;
     /** The request timeout in nanoseconds. */
     final long timeout;
     /** The shorter of the TTL and the grace period, in nanoseconds. */
@@ -52,6 +54,7 @@ final class Engine implements Transport.Listener {
         timeout = Arguments.timeout(config.timeout());
         span = (config.grace().isZero() ? config.ttl() : config.grace()).toNanos();
         transport = new Transport(loop, config, span, this);
+        watchdog = new Watchdog(Validity.margin(span));
         loop.start(this::recover);
     }
 
@@ -93,21 +96,22 @@ final class Engine implements Transport.Listener {
 
     /** Closes the client and waits for the loop to stop. Any thread but the loop may call it. */
     void close() {
-        Thread closer = Thread.currentThread();
-        loop.execute(() -> startClosing(closer));
+        CompletableFuture<Void> started = CompletableFuture.runAsync(this::startClosing, loop);
+        // A task cannot wait for itself, so the closing then continues in the background.
+        Future<Void> awaited = watchdog.watchesCurrentThread() ? started : stopped;
         // The loop's own timers end the wait sooner, unless the loop has failed.
-        Futures.awaitUninterruptibly(stopped, Clock.add(Clock.add(timeout, timeout), 5 * Clock.SECOND));
+        Futures.awaitUninterruptibly(awaited, Clock.add(Clock.add(timeout, timeout), 5 * Clock.SECOND));
         telemetry.flush();
         Log.flush();
     }
 
     /** Closes the client without waiting for tasks or for the cluster. */
     void abandon() {
-        startClosing(null);
+        startClosing();
         stop();
     }
 
-    private void startClosing(Thread closer) {
+    private void startClosing() {
         if (isClosing) {
             return;
         }
@@ -116,14 +120,14 @@ final class Engine implements Transport.Listener {
         leases.endAll(End.CLOSED);
         Session last = session;
         if (last == null) {
-            finishClosing(null);
+            loop.execute(() -> finishClosing(null)); // after the queued releases of unused leases
             return;
         }
         Loop.Timer giveUp = loop.after(Math.max(timeout, 2 * Validity.margin(span)), () -> {
             Log.warn("the client was closed while a task was running under a lock; its locks are left to expire");
             stop();
         });
-        last.holds.endAll(End.CLOSED, closer, () -> {
+        last.holds.endAll(End.CLOSED, () -> {
             giveUp.cancel();
             finishClosing(last);
         });
@@ -131,6 +135,9 @@ final class Engine implements Transport.Listener {
 
     /** Waits for pending releases, and then closes the session, which may be null. */
     private void finishClosing(Session last) {
+        if (isStopped()) {
+            return;
+        }
         boolean freesLocks = !cleanups.isEmpty() || (last != null && !last.holds.isEmpty());
         loop.after(freesLocks ? timeout : Math.min(timeout, SHORT_CLOSE_TIMEOUT), () -> {
             if (freesLocks) {
@@ -138,9 +145,9 @@ final class Engine implements Transport.Listener {
             }
             stop();
         });
-        cleanups.after(() -> {
+        cleanups.afterAll(() -> {
             if (last != null && last.isOpen()) {
-                last.close(() -> cleanups.after(this::stop));
+                last.close(() -> cleanups.afterAll(this::stop));
             } else {
                 stop();
             }
@@ -150,6 +157,7 @@ final class Engine implements Transport.Listener {
     private void stop() {
         transport.close();
         loop.stop();
+        watchdog.stop();
         stopped.complete(null);
         List.copyOf(operations).forEach(operation -> operation.fail(new ClientClosedException("the client is closed")));
     }

@@ -29,23 +29,39 @@ final class Interrupter implements Consumer<End> {
         }
         Interrupter interrupter = new Interrupter(hold, TARGET.get());
         interrupter.target.started++;
-        hold.registerTask(Thread.currentThread());
+        hold.registerTask();
+        hold.engine.watchdog.add(interrupter);
         hold.subscribe(interrupter);
         return interrupter;
     }
 
     @Override
     public void accept(End end) {
-        if (end.isLoss() || Thread.currentThread() != target.thread) {
+        if (end.isLoss() || !isForCurrentThread()) {
             cause = end;
             Threads.spawnUrgently(this::fire); // an interrupt closes channels, which can block
         }
     }
 
+    boolean isForCurrentThread() {
+        return Thread.currentThread() == target.thread;
+    }
+
+    /** Checks the hold, and interrupts the thread unless a worker is doing so. */
+    void fireIfDue() {
+        if ((cause != null || hold.loss() != null) && target.lock.tryLock()) {
+            fireAndUnlock();
+        }
+    }
+
     private void fire() {
         target.lock.lock();
+        fireAndUnlock();
+    }
+
+    private void fireAndUnlock() {
         try {
-            if (!isStopped) {
+            if (!isStopped && !hasFired) {
                 hasFired = true;
                 target.fired++;
                 target.interrupt();
@@ -62,7 +78,8 @@ final class Interrupter implements Consumer<End> {
 
     /** Prevents further interrupts for this hold, and returns whether there was one. */
     boolean stop() {
-        hold.unsubscribe(this);
+        hold.ended.unsubscribe(this);
+        hold.engine.watchdog.remove(this);
         if (--target.started == 0) {
             TARGET.remove();
         }

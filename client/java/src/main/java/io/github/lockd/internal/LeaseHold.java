@@ -7,7 +7,6 @@ import io.github.lockd.RejectedException;
 import io.github.lockd.Value;
 import io.github.lockd.internal.net.Loop;
 import java.time.Duration;
-import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicBoolean;
 
@@ -52,7 +51,7 @@ final class LeaseHold extends AbstractHold implements Lease {
         if (!isWatched.getAndSet(true)) {
             engine.loop.execute(() -> {
                 checkAtDeadline();
-                ended.thenRunAsync(() -> Optional.ofNullable(timer).ifPresent(Loop.Timer::cancel), engine.loop);
+                ended.subscribe(end -> engine.loop.execute(this::cancelTimer));
             });
         }
     }
@@ -60,6 +59,12 @@ final class LeaseHold extends AbstractHold implements Lease {
     private void checkAtDeadline() {
         if (isHeld()) {
             timer = engine.loop.after(remaining(), this::checkAtDeadline);
+        }
+    }
+
+    private void cancelTimer() {
+        if (timer != null) {
+            timer.cancel();
         }
     }
 

@@ -18,6 +18,7 @@ final class LeaseTakeover extends Operation<Lease> {
     private final UUID newId = Ids.newPrivate();
     private final Trace trace;
     private Runnable answered;
+    private Runnable cleaned = () -> {};
     private Rpc rpc;
 
     LeaseTakeover(Engine engine, LeaseRef ref, Duration ttl) {
@@ -39,11 +40,12 @@ final class LeaseTakeover extends Operation<Lease> {
     }
 
     private void onAnswer(Answer answer) {
-        if (answer.isFailure()) {
-            abort(answer.rejection(subject.get()));
-            return;
+        // An earlier attempt can still take effect after a failure, so the lease stays unusable.
+        if (answer.isFailure() && answer.isRepeated()) {
+            Orphans.findLease(engine, ref.name(), newId, () -> {});
+        } else {
+            answered.run();
         }
-        answered.run();
         if (answer.code() == Codes.GRANTED) {
             succeed(newLease(answer.reply().outcome()));
         } else if (answer.isGone()) {
@@ -51,6 +53,7 @@ final class LeaseTakeover extends Operation<Lease> {
         } else {
             fail(answer.rejection(subject.get()));
         }
+        engine.loop.execute(cleaned); // after the release of a lease that the caller has not received
     }
 
     private Lease newLease(Message.Outcome outcome) {
@@ -65,17 +68,17 @@ final class LeaseTakeover extends Operation<Lease> {
         return lease;
     }
 
-    /** An unanswered attempt can take effect at any time, so the old lease stays unusable. */
+    /** Only the response reveals whether an attempt has taken effect, so the request goes on. */
     @Override
     void withdraw() {
+        if (rpc != null && rpc.mayTakeEffect()) {
+            cleaned = engine.cleanups.begin();
+            return;
+        }
         if (rpc != null) {
             engine.transport.withdraw(rpc);
         }
-        if (rpc != null && rpc.mayTakeEffect()) {
-            Orphans.findLease(engine, ref.name(), newId, () -> {});
-        } else {
-            answered.run();
-        }
+        answered.run();
     }
 
     @Override

@@ -10,6 +10,7 @@ import io.github.lockd.internal.util.Threads;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Supplier;
 
 /**
@@ -24,6 +25,7 @@ abstract class Operation<T> {
     final CompletableFuture<T> result = new CompletableFuture<>();
     final long createdAt = Clock.now();
 
+    private final AtomicBoolean isAbandoned = new AtomicBoolean();
     private Loop.Timer timer;
     private boolean isRunning;
 
@@ -113,12 +115,19 @@ abstract class Operation<T> {
     }
 
     /** Gives up on any thread, and returns false if the result has been decided. */
-    final boolean cancel() {
+    private boolean cancel() {
         boolean isCanceled = result.cancel(false);
         if (isCanceled) {
             engine.loop.execute(() -> abort(new CancellationException()));
         }
         return isCanceled;
+    }
+
+    /** Gives up on any thread, and undoes the result if there is one. It is idempotent. */
+    final void abandon() {
+        if (!isAbandoned.getAndSet(true) && !cancel()) {
+            result.thenAccept(this::discard);
+        }
     }
 
     /** Submits the operation and waits. If an interrupt comes too late, it returns the result. */
@@ -150,12 +159,8 @@ abstract class Operation<T> {
 
     /** Returns the application's future for a submitted operation. It completes on a worker. */
     final CompletableFuture<T> toFuture() {
-        CompletableFuture<T> future = isRelease() ? new CompletableFuture<>() : new RequestFuture<>(this::cancel);
-        result.whenComplete((value, error) -> Threads.spawn(() -> {
-            if (!Futures.settle(future, value, error) && error == null) {
-                discard(value);
-            }
-        }));
+        RequestFuture<T> future = new RequestFuture<>(isRelease() ? () -> {} : this::abandon);
+        result.whenComplete((value, error) -> Threads.spawn(() -> future.deliver(value, error)));
         return future;
     }
 }

@@ -33,7 +33,7 @@ final class Preparation {
             try {
                 action.run();
                 loop.execute(onReady);
-            } catch (RuntimeException e) {
+            } catch (Exception e) {
                 Log.warn("the preparation for a handover failed; the holder waits until its timeout", e);
             }
         }, null);

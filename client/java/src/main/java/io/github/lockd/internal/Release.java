@@ -1,7 +1,6 @@
 package io.github.lockd.internal;
 
 import io.github.lockd.WorkResult;
-import io.github.lockd.internal.util.Futures;
 import io.github.lockd.internal.util.Log;
 import io.github.lockd.internal.wire.Codes;
 import io.github.lockd.internal.wire.Request;
@@ -27,7 +26,11 @@ final class Release extends Operation<Void> {
         submit();
         if (isBackground) {
             End loss = hold.loss();
-            Futures.settle(result, null, loss == null ? null : loss.toException(hold.name()));
+            if (loss == null) {
+                result.complete(null);
+            } else {
+                result.completeExceptionally(loss.toException(hold.name()));
+            }
         }
         return this;
     }

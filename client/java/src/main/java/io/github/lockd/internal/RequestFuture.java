@@ -1,10 +1,13 @@
 package io.github.lockd.internal;
 
+import io.github.lockd.internal.util.Futures;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
 import java.util.concurrent.Executor;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.BiConsumer;
 import java.util.function.BiFunction;
+import java.util.function.BooleanSupplier;
 import java.util.function.Consumer;
 import java.util.function.Function;
 
@@ -17,43 +20,68 @@ import java.util.function.Function;
  * whenever the request has succeeded.
  */
 final class RequestFuture<T> extends CompletableFuture<T> {
-    private final Runnable withdraw;
     /** The future of the request itself. */
-    private final CompletableFuture<?> root;
+    private final RequestFuture<?> root;
+    private final Runnable withdraw;
+    /** Set in the root by whichever comes first, the delivery or a withdrawal. */
+    private final AtomicBoolean isDecided = new AtomicBoolean();
 
-    /** Creates a future. {@code withdraw} must do nothing if the request has ended. */
+    /**
+     * Creates a future. {@code withdraw} must be idempotent, and must undo a result that exists.
+     */
     RequestFuture(Runnable withdraw) {
         this(withdraw, null);
     }
 
-    private RequestFuture(Runnable withdraw, CompletableFuture<?> root) {
+    private RequestFuture(Runnable withdraw, RequestFuture<?> root) {
         this.withdraw = withdraw;
         this.root = root == null ? this : root;
     }
 
+    /** Completes the future with the request's value or error, unless the request was withdrawn. */
+    void deliver(T value, Throwable error) {
+        if (isDecided.getAndSet(true)) {
+            return;
+        }
+        if (error == null) {
+            super.complete(value);
+        } else {
+            super.completeExceptionally(Futures.unwrap(error));
+        }
+    }
+
     @Override
     public <U> CompletableFuture<U> newIncompleteFuture() {
-        return new RequestFuture<>(() -> root.cancel(false), root);
+        return new RequestFuture<>(withdraw, root);
     }
 
     @Override
     public boolean complete(T value) {
-        return withdrawIf(super.complete(value));
+        return giveUp(() -> super.complete(value));
     }
 
     @Override
     public boolean completeExceptionally(Throwable error) {
-        return withdrawIf(super.completeExceptionally(error));
+        return giveUp(() -> super.completeExceptionally(error));
     }
 
     @Override
     public boolean cancel(boolean mayInterruptIfRunning) {
-        return withdrawIf(super.cancel(mayInterruptIfRunning));
+        return giveUp(() -> super.cancel(mayInterruptIfRunning));
     }
 
-    private boolean withdrawIf(boolean isCompleted) {
-        if (isCompleted) {
+    /** Withdraws the request before the completion, which runs the application's handlers. */
+    private boolean giveUp(BooleanSupplier completion) {
+        boolean wasPending = !isDone();
+        boolean precedesDelivery = wasPending && !root.isDecided.getAndSet(true);
+        if (precedesDelivery) {
             withdraw.run();
+        }
+        boolean isCompleted = completion.getAsBoolean();
+        if (precedesDelivery) {
+            root.cancel(false);
+        } else if (wasPending && isCompleted && this == root) {
+            withdraw.run(); // the delivery had started, but has lost
         }
         return isCompleted;
     }

@@ -154,7 +154,7 @@ final class Session {
         if (!holds.isEmpty()) {
             Log.warn("lost the session and its locks: " + cause.detail());
         }
-        holds.endAll(cause, null, afterWorkHasStopped);
+        holds.endAll(cause, afterWorkHasStopped);
         engine.telemetry.report(SessionState.LOST);
         for (SessionOperation<?> member : List.copyOf(members)) {
             if (members.remove(member)) {

@@ -27,8 +27,7 @@ final class SessionHold extends AbstractHold {
 
     private final Validity validity;
     private final AtomicReference<Operation<Void>> release = new AtomicReference<>();
-    /** The thread or other object that stands for the task that runs under the hold, or null. */
-    private volatile Object task;
+    private volatile boolean hasTask;
     private volatile boolean isReentered;
     private volatile End pendingEnd;
     private volatile long breakDeadline = Clock.FOREVER;
@@ -67,12 +66,12 @@ final class SessionHold extends AbstractHold {
     }
 
     /** Records that a task runs under the hold until its release. */
-    void registerTask(Object runner) {
-        task = runner;
+    void registerTask() {
+        hasTask = true;
     }
 
-    boolean hasTaskBesides(Thread thread) {
-        return task != null && task != thread;
+    boolean hasTask() {
+        return hasTask;
     }
 
     /** Limits the validity to the grace period of a break. It runs on the loop. */
@@ -163,7 +162,7 @@ final class SessionHold extends AbstractHold {
             };
             onSuccessorReady.run();
         });
-        Futures.await(CompletableFuture.anyOf(ready, ended), timeout);
+        Futures.await(CompletableFuture.anyOf(ready, ended.future), timeout);
         release();
         return true;
     }

@@ -7,7 +7,6 @@ import java.util.HashMap;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
-import java.util.concurrent.CompletableFuture;
 import java.util.stream.Stream;
 
 /** The holds of a session that the application has not released. */
@@ -94,20 +93,22 @@ final class SessionHolds {
 
     /**
      * Ends all holds, and runs an action once their work has stopped. A task has stopped when it
-     * releases its hold. Other work is assumed to stop within the margin, as is that of {@code
-     * waiting}, a thread that waits for the action. That thread may be null.
+     * releases its hold. Other work is assumed to stop within the margin.
      */
-    void endAll(End cause, Thread waiting, Runnable then) {
-        CompletableFuture<Void> marginElapsed = new CompletableFuture<>();
-        engine.loop.after(Validity.margin(engine.span), () -> marginElapsed.complete(null));
-        List<CompletableFuture<?>> stopped = new ArrayList<>();
+    void endAll(End cause, Runnable then) {
+        Barrier working = new Barrier();
+        List<Runnable> afterMargin = new ArrayList<>();
         for (SessionHold hold : all().toList()) {
             // A task is registered before it checks its hold, so it cannot start unnoticed.
             hold.finish(cause);
-            stopped.add(hold.hasTaskBesides(waiting)
-                    ? hold.released : CompletableFuture.anyOf(hold.released, marginElapsed));
+            Runnable stopped = working.begin();
+            hold.released.thenRun(stopped);
+            if (!hold.hasTask()) {
+                afterMargin.add(stopped);
+            }
         }
-        CompletableFuture.allOf(stopped.toArray(new CompletableFuture<?>[0])).thenRunAsync(then, engine.loop);
+        engine.loop.after(Validity.margin(engine.span), () -> afterMargin.forEach(Runnable::run));
+        working.after(() -> engine.loop.execute(then));
     }
 
     private Stream<SessionHold> all() {

@@ -13,6 +13,7 @@ import java.util.Objects;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Function;
 
 /** Runs the application's work under a hold, and releases the hold with the work's outcome. */
@@ -61,13 +62,16 @@ final class Tasks {
     /** Implements {@link NamedLock#withLockAsync} for a submitted acquisition. */
     static <T> CompletableFuture<T> callAsync(Operation<Hold> acquisition,
             Function<? super Hold, ? extends CompletionStage<T>> work) {
-        CompletableFuture<T> future = new RequestFuture<>(acquisition::cancel);
+        AtomicBoolean isDecided = new AtomicBoolean(); // whether the work starts or is withdrawn
+        RequestFuture<T> future = new RequestFuture<>(() -> {
+            if (!isDecided.getAndSet(true)) {
+                acquisition.abandon();
+            }
+        });
         acquisition.result.whenComplete((hold, error) -> Threads.spawn(() -> {
             if (error != null) {
-                future.completeExceptionally(error);
-            } else if (future.isDone()) {
-                acquisition.discard(hold);
-            } else {
+                future.deliver(null, error);
+            } else if (!isDecided.getAndSet(true)) {
                 startAsync((SessionHold) hold, work, future);
             }
         }));
@@ -75,13 +79,13 @@ final class Tasks {
     }
 
     private static <T> void startAsync(SessionHold hold, Function<? super Hold, ? extends CompletionStage<T>> work,
-            CompletableFuture<T> future) {
-        hold.registerTask(future);
+            RequestFuture<T> future) {
+        hold.registerTask();
         CompletionStage<T> stage;
         try {
             hold.check();
             stage = Objects.requireNonNull(work.apply(hold), "the work returned no stage");
-        } catch (RuntimeException | Error e) {
+        } catch (Throwable e) { // other JVM languages throw checked exceptions here
             stage = CompletableFuture.failedStage(e);
         }
         stage.whenComplete((value, error) -> {
@@ -89,7 +93,7 @@ final class Tasks {
             hold.setDefaultResult(failure == null ? WorkResult.Outcome.SUCCEEDED : outcomeOf(failure));
             hold.releaseAsync().whenComplete((released, releaseError) -> {
                 warnUnlessLost(releaseError);
-                Futures.settle(future, value, hold.loss() == null ? failure : lossOf(hold, hold.loss(), failure));
+                future.deliver(value, hold.loss() == null ? failure : lossOf(hold, hold.loss(), failure));
             });
         });
     }

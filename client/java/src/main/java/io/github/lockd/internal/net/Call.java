@@ -24,6 +24,14 @@ public abstract class Call {
     /** Handles a failure that a retry would not resolve. Another attempt may still take effect. */
     protected abstract void onFailure(Message.Failure failure);
 
+    /** Handles a failure after which the call waits for a retry. */
+    protected void onPostponed(Message.Failure failure) {}
+
+    /** Repeats a postponed call. */
+    protected void resume(Transport transport) {
+        transport.send(this);
+    }
+
     /** Returns whether the call is sent even if many others are in flight. */
     protected boolean isUrgent() {
         return false;
@@ -44,5 +52,5 @@ public abstract class Call {
         return liveAttempts > 1;
     }
 
-    enum State { NEW, WAITING, IN_FLIGHT, PARKED, DONE }
+    enum State { NEW, WAITING, IN_FLIGHT, POSTPONED, PARKED, DONE }
 }

@@ -8,6 +8,7 @@ import io.github.lockd.internal.wire.Codes;
 import io.github.lockd.internal.wire.Message;
 import java.util.ArrayList;
 import java.util.Comparator;
+import java.util.HashSet;
 import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Set;
@@ -28,6 +29,8 @@ public final class Transport {
     private final Timeouts timeouts;
     private final Set<Call> waiting = new LinkedHashSet<>();
     private final Set<Call> inFlight = new LinkedHashSet<>();
+    /** The calls that wait after a failure. They leave room for the calls that can succeed. */
+    private final Set<Call> postponed = new HashSet<>();
     /** Queued lock requests, which are repeated only on a new link. */
     private final Set<Call> parked = new LinkedHashSet<>();
     private long lastId;
@@ -71,6 +74,7 @@ public final class Transport {
         switch (call.state) {
             case WAITING -> waiting.remove(call);
             case IN_FLIGHT -> inFlight.remove(call);
+            case POSTPONED -> postponed.remove(call);
             default -> parked.remove(call);
         }
         call.state = Call.State.DONE;
@@ -186,7 +190,7 @@ public final class Transport {
     }
 
     private boolean needsLink() {
-        return listener.hasSession() || !waiting.isEmpty() || !inFlight.isEmpty();
+        return listener.hasSession() || !waiting.isEmpty() || !inFlight.isEmpty() || !postponed.isEmpty();
     }
 
     private boolean canSend() {
@@ -243,10 +247,21 @@ public final class Transport {
     }
 
     private void retryLater(Link link, Call call, Message.Failure failure) {
-        call.retryAt = Clock.add(Clock.now(), Math.max(failure.retryAfter(), Backoff.delay(call.failures++)));
         hint(failure.text());
         if (failure.code() >= Codes.NO_LEADER) {
             probe(link);
+        }
+        if (inFlight.remove(call)) {
+            call.state = Call.State.POSTPONED;
+            postponed.add(call);
+            loop.after(Math.max(failure.retryAfter(), Backoff.delay(call.failures++)), () -> {
+                if (postponed.remove(call)) {
+                    call.state = Call.State.NEW;
+                    call.resume(this);
+                }
+            });
+            call.onPostponed(failure);
+            pump();
         }
     }
 

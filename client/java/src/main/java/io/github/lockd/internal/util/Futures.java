@@ -1,7 +1,6 @@
 package io.github.lockd.internal.util;
 
 import java.util.concurrent.CancellationException;
-import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Future;
@@ -44,10 +43,5 @@ public final class Futures {
     /** Returns the exception that a {@link CompletionException} wraps, or else the argument. */
     public static Throwable unwrap(Throwable error) {
         return error instanceof CompletionException && error.getCause() != null ? error.getCause() : error;
-    }
-
-    /** Completes a future with the error if it is not null, and otherwise with the value. */
-    public static <T> boolean settle(CompletableFuture<T> future, T value, Throwable error) {
-        return error == null ? future.complete(value) : future.completeExceptionally(unwrap(error));
     }
 }

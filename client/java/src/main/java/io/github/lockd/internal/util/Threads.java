@@ -5,7 +5,7 @@ import java.util.concurrent.ConcurrentLinkedDeque;
 import java.util.concurrent.SynchronousQueue;
 import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
-import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicLong;
 
 /** Creates the client's threads, which are all platform daemon threads. */
 public final class Threads {
@@ -48,7 +48,7 @@ public final class Threads {
         return () -> {
             try {
                 task.run();
-            } catch (RuntimeException e) {
+            } catch (Exception e) {
                 Log.warn("a callback failed", e);
             }
         };
@@ -60,20 +60,25 @@ public final class Threads {
      */
     private static final class Backlog {
         static final Deque<Runnable> TASKS = new ConcurrentLinkedDeque<>();
-        static final AtomicBoolean WORKER_CALLED = new AtomicBoolean();
+        /** A worker can die on its way, so a call counts only for this long. */
+        static final long CALL_TIMEOUT = 100 * Clock.MILLISECOND;
+        /** The time until which a worker is expected. */
+        static final AtomicLong EXPECTED_UNTIL = new AtomicLong();
 
         static void drainOnWorker() {
-            if (WORKER_CALLED.compareAndSet(false, true)) {
+            long now = Clock.now();
+            long expected = EXPECTED_UNTIL.get();
+            if (now > expected && EXPECTED_UNTIL.compareAndSet(expected, now + CALL_TIMEOUT)) {
                 try {
                     WORKERS.execute(Backlog::drain);
                 } catch (OutOfMemoryError e) {
-                    WORKER_CALLED.set(false);
+                    return; // a loop repeats the call
                 }
             }
         }
 
         static void drain() {
-            WORKER_CALLED.set(false);
+            EXPECTED_UNTIL.set(0);
             for (Runnable task = TASKS.poll(); task != null; task = TASKS.poll()) {
                 retrySpawns();
                 task.run();

@@ -1,0 +1,85 @@
+package io.github.lockd.internal;
+
+import io.github.lockd.internal.util.Threads;
+import java.util.LinkedHashSet;
+import java.util.List;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.function.Consumer;
+import java.util.function.Function;
+import java.util.function.Predicate;
+
+/** An event that happens at most once. Any thread may call its methods. */
+final class Signal<T> {
+    /** Completes with the first value. It must never reach the application. */
+    final CompletableFuture<T> future = new CompletableFuture<>();
+
+    private final Set<Consumer<T>> listeners = new LinkedHashSet<>(); // guarded by itself
+
+    /** Returns the value, or null before the event. */
+    T value() {
+        return future.getNow(null);
+    }
+
+    void fire(T value) {
+        if (!future.complete(value)) {
+            return;
+        }
+        List<Consumer<T>> notified;
+        synchronized (listeners) {
+            notified = List.copyOf(listeners);
+            listeners.clear();
+        }
+        notified.forEach(listener -> listener.accept(value));
+    }
+
+    /** Adds a listener. It runs on the thread that fires the signal, and must not block. */
+    void subscribe(Consumer<T> listener) {
+        synchronized (listeners) {
+            if (!future.isDone()) {
+                listeners.add(listener);
+                return;
+            }
+        }
+        listener.accept(value());
+    }
+
+    void unsubscribe(Consumer<T> listener) {
+        synchronized (listeners) {
+            listeners.remove(listener);
+        }
+    }
+
+    /** Returns a future for the application. It stays incomplete if the value does not match. */
+    <U> CompletableFuture<U> toFuture(Predicate<T> filter, Function<T, U> convert) {
+        T known = value();
+        if (known != null && filter.test(known)) {
+            return CompletableFuture.completedFuture(convert.apply(known));
+        }
+        return new Subscription<>(filter, convert).start();
+    }
+
+    /** A listener that is removed if its future is canceled. */
+    private final class Subscription<U> implements Consumer<T> {
+        private final RequestFuture<U> result = new RequestFuture<>(() -> unsubscribe(this));
+        private final Predicate<T> filter;
+        private final Function<T, U> convert;
+
+        Subscription(Predicate<T> filter, Function<T, U> convert) {
+            this.filter = filter;
+            this.convert = convert;
+        }
+
+        CompletableFuture<U> start() {
+            subscribe(this);
+            return result;
+        }
+
+        @Override
+        public void accept(T value) {
+            if (filter.test(value)) {
+                Threads.spawn(() -> result.deliver(convert.apply(value), null));
+            }
+        }
+    }
+}
