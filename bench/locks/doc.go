@@ -16,8 +16,8 @@
 // "network" delay every link by 1 ms in each direction. The clients of the system "background" do
 // not wait for their releases, and those of "carried" prefer learners and then followers.
 //
-// The system "zookeeper" supports only the trial java, in which its client is Curator. That trial
-// requires a JDK and Debian's libcurator-recipes-java, which also installs the server's jar.
+// The systems "zookeeper" and "zookeeper-tuned" support only the trial java, with Curator as the
+// client. It requires a JDK and Debian's libcurator-recipes-java, which includes the server.
 //
 // A "pair" in the results is one acquire followed by its release.
 //

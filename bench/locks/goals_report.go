@@ -61,10 +61,11 @@ func (g goal) formatTarget() string {
 // referenceLabel returns the name of the reference for the table and the chart.
 func (g goal) referenceLabel() string {
 	labels := map[string]string{
-		machineLimit.name: "machine limit",
-		redlock.name:      "Redlock",
-		zookeeper.name:    "Curator",
-		lockdRelease.name: "lockd " + lockdRelease.name,
+		machineLimit.name:   "machine limit",
+		redlock.name:        "Redlock",
+		zookeeper.name:      "Curator",
+		tunedZooKeeper.name: "Curator, tuned",
+		lockdRelease.name:   "lockd " + lockdRelease.name,
 	}
 	return cmp.Or(g.label, labels[g.reference], g.reference)
 }

@@ -148,16 +148,20 @@ func TestOnlySelectsGoalsByTrialOrReference(t *testing.T) {
 	}
 }
 
-func TestOnlyJavaSelectsTheTwoCuratorGoals(t *testing.T) {
+func TestOnlyJavaSelectsTheCuratorGoals(t *testing.T) {
 	r := report{Rounds: 1, onlyGoals: regexp.MustCompile("java"), Measurements: []measurement{
 		{1, "java", lockd.name, metrics{"java1-rate": 600, "java64-rate": 5000}, nil},
 		{1, "java", zookeeper.name, metrics{"java1-rate": 300, "java64-rate": 2000}, nil},
+		{1, "java", tunedZooKeeper.name, metrics{"java1-rate": 500, "java64-rate": 1000}, nil},
 	}}
 	var got []string
 	for _, o := range r.outcomes() {
 		got = append(got, fmt.Sprintf("%s / %s: %s", o.scenario, o.referenceLabel(), o.formatResult()))
 	}
-	want := []string{"Java, 1 thread / Curator: yes (1/1)", "Java, 64 threads / Curator: no (0/1)"}
+	want := []string{
+		"Java, 1 thread / Curator: yes (1/1)", "Java, 64 threads / Curator: no (0/1)",
+		"Java, 1 thread / Curator, tuned: no (0/1)", "Java, 64 threads / Curator, tuned: yes (1/1)",
+	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
@@ -172,7 +176,7 @@ func TestGoalsRunOnlyTheSystemsThatTheyNeed(t *testing.T) {
 		0: "pairs1: lockd etcd limit redlock 0.3.0; pairs64: lockd etcd redlock 0.3.0; " +
 			"shared256: lockd redlock 0.3.0; light: lockd 0.3.0; queue16: lockd etcd 0.3.0; idle: lockd etcd; " +
 			"leader: lockd 0.3.0; memory: lockd etcd; python: lockd redlock; python-asyncio: lockd redlock; " +
-			"typescript1: lockd redlock; typescript64: lockd redlock; java: lockd zookeeper; " +
+			"typescript1: lockd redlock; typescript64: lockd redlock; java: lockd zookeeper zookeeper-tuned; " +
 			"network: lockd etcd redlock; network-go: lockd; network-python: lockd; network-typescript: lockd; ",
 		3: "pairs1: redlock 0.3.0 lockd etcd limit; pairs64: 0.3.0 lockd etcd redlock; " +
 			"shared256: lockd redlock 0.3.0; light: ; queue16: lockd etcd 0.3.0; idle: ; " +

@@ -13,7 +13,10 @@ var languageTrials = []trial{
 	languageTrial("python-asyncio", python, "asyncio-pairs", 1),
 	languageTrial("typescript1", typescript, "pairs", 1),
 	languageTrial("typescript64", typescript, "pairs", 64),
-	{name: "java", run: javaTrial, language: java, onlySystems: []string{lockd.name, zookeeper.name}, goalRounds: 3},
+	{
+		name: "java", run: javaTrial, language: java, goalRounds: 3,
+		onlySystems: []string{lockd.name, zookeeper.name, tunedZooKeeper.name},
+	},
 }
 
 // languageTrial returns a trial in which the given number of tasks share one client. The keys of
@@ -77,7 +80,10 @@ func languageGoals() (all []goal) {
 			reference: redlock.name, label: c.library, target: c.cpuTarget,
 		})
 	}
-	return append(all,
-		rateGoal("Java, 1 thread", "java", "java1-rate", zookeeper, 1.5),
-		rateGoal("Java, 64 threads", "java", "java64-rate", zookeeper, 3))
+	for _, reference := range []system{zookeeper, tunedZooKeeper} {
+		all = append(all,
+			rateGoal("Java, 1 thread", "java", "java1-rate", reference, 1.5),
+			rateGoal("Java, 64 threads", "java", "java64-rate", reference, 3))
+	}
+	return all
 }

@@ -128,7 +128,7 @@ type outputFiles struct{ json, growth, goals string }
 func parse(args []string) (p plan, out outputFiles, err error) {
 	flags := flag.NewFlagSet("locks", flag.ContinueOnError)
 	systemNames := flags.String("systems", "", "comma-separated systems to compare (default lockd,etcd); "+
-		"also available: limit, redlock, zookeeper, 0.3.0, gateway, nohistory, background, carried, "+
+		"also available: limit, redlock, zookeeper, zookeeper-tuned, 0.3.0, gateway, nohistory, background, carried, "+
 		"and earlier, which runs the lockd-earlier binary")
 	trialNames := flags.String("trials", "", "comma-separated trials (default: the basic trials of the Go clients)")
 	quick := flags.Bool("quick", false, "run one small round (about a minute)")
@@ -150,7 +150,7 @@ func parse(args []string) (p plan, out outputFiles, err error) {
 	flags.StringVar(&out.growth, "growth", "",
 		"measure scalability instead (up to 15 minutes) and write charts to this SVG file")
 	flags.StringVar(&out.goals, "goals", "",
-		"measure the performance goals (about 30 minutes; implies -apart) and write a chart to this SVG file")
+		"measure the performance goals (about 35 minutes; implies -apart) and write a chart to this SVG file")
 	flags.Func("only", "with -goals, measure only the goals whose trial or reference system matches this `REGEXP`",
 		func(pattern string) (err error) {
 			p.onlyGoals, err = regexp.Compile(pattern)

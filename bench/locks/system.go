@@ -73,7 +73,7 @@ var systems = []system{lockd, etcd}
 // optionalSystems are measured only if they are selected by name.
 var optionalSystems = []system{
 	machineLimit, redlock, lockdRelease, lockdViaGateway, lockdOtherBuild, lockdViaLearners, lockdWithoutHistory,
-	lockdInBackground, zookeeper,
+	lockdInBackground, zookeeper, tunedZooKeeper,
 }
 
 // parseSystems returns the systems in a comma-separated list of names, or the default systems if

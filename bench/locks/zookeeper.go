@@ -9,20 +9,36 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/lockd/lockd/bench/internal/rig"
 )
 
-// zookeeper runs Debian's ZooKeeper. Its only client is Curator, in the Java worker.
-var zookeeper = system{
-	name:        "zookeeper",
-	description: "ZooKeeper without worker pools, and Curator's InterProcessMutex",
-	executable:  "java",
-	onlyTrial:   "java",
-	configure:   configureZooKeeper,
-	args:        zookeeperArgs,
-	isLeader:    zookeeperIsLeader,
+// These systems run Debian's ZooKeeper. Their only client is Curator, in the Java worker.
+var (
+	zookeeper = newZooKeeper("zookeeper", "default settings")
+	// The default pools are meant for reads from many clients on a dedicated machine. Without
+	// them, a request passes through fewer threads.
+	tunedZooKeeper = newZooKeeper("zookeeper-tuned", "no worker pools",
+		"-Dzookeeper.nio.numWorkerThreads=0", "-Dzookeeper.commitProcessor.numWorkerThreads=0")
+)
+
+func newZooKeeper(name, settings string, jvmFlags ...string) system {
+	return system{
+		name:        name,
+		description: "ZooKeeper with " + settings + ", and Curator's InterProcessMutex",
+		executable:  "java",
+		onlyTrial:   "java",
+		configure:   configureZooKeeper,
+		isLeader:    zookeeperIsLeader,
+		args: func(nodes []*rig.Node, i int) []string {
+			return slices.Concat(jvmFlags, []string{
+				"-cp", debianClassPath("zookeeper", "slf4j-simple"), logOnlyErrors,
+				"org.apache.zookeeper.server.quorum.QuorumPeerMain", filepath.Join(nodes[i].Dir, zookeeperConfigFile),
+			})
+		},
+	}
 }
 
 const zookeeperConfigFile = "zoo.cfg"
@@ -44,16 +60,6 @@ func configureZooKeeper(nodes []*rig.Node, i int) error {
 	return errors.Join(
 		os.WriteFile(filepath.Join(dir, zookeeperConfigFile), config.Bytes(), 0o600),
 		os.WriteFile(filepath.Join(dir, "myid"), fmt.Appendln(nil, i+1), 0o600))
-}
-
-func zookeeperArgs(nodes []*rig.Node, i int) []string {
-	return []string{
-		"-cp", debianClassPath("zookeeper", "slf4j-simple"), logOnlyErrors,
-		// The default pools are meant for reads from many clients on a dedicated machine. Without
-		// them, a request passes through fewer threads, and 64 client threads are twice as fast.
-		"-Dzookeeper.nio.numWorkerThreads=0", "-Dzookeeper.commitProcessor.numWorkerThreads=0",
-		"org.apache.zookeeper.server.quorum.QuorumPeerMain", filepath.Join(nodes[i].Dir, zookeeperConfigFile),
-	}
 }
 
 // zookeeperIsLeader sends srvr, the only administrative command that is enabled by default.

@@ -51,7 +51,7 @@ public final class Pairs {
         List<String> endpoints = new ArrayList<>();
         job.get("Endpoints").forEach(endpoint -> endpoints.add(endpoint.asText()));
         Duration ttl = Duration.ofNanos(job.get("TTL").asLong());
-        Function<String, Pair> client = job.get("System").asText().equals("zookeeper")
+        Function<String, Pair> client = job.get("System").asText().startsWith("zookeeper")
                 ? connectCurator(String.join(",", endpoints), ttl)
                 : connectLockd(String.join(",", endpoints), ttl);
         List<Pair> all = new ArrayList<>();
