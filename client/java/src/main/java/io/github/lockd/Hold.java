@@ -64,7 +64,7 @@ public interface Hold extends AutoCloseable {
 
     /**
      * Returns a future that completes with the cause when the hold is lost. It does not complete if
-     * the hold is released first. Cancel a future that is no longer needed, or the hold keeps it.
+     * the hold is released first. The hold keeps the future until that future is canceled.
      */
     CompletableFuture<LockLostException> onLoss();
 

@@ -144,7 +144,7 @@ public interface LockdClient extends AutoCloseable {
      * <p>Open holds are lost at once, which interrupts their tasks. The cluster frees them when
      * their tasks have returned. If a task is still running after the timeout, the locks are left
      * to expire. A hold without a task has a tenth of the TTL, up to one second, to be closed.
-     * If the caller is itself a task, the call returns at once and the closing continues.
+     * Inside a blocking task, the call returns at once and the closing continues.
      *
      * <p>This method is idempotent, works on an interrupted thread and throws no exception.
      */

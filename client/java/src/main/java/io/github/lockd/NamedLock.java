@@ -58,8 +58,11 @@ public interface NamedLock {
      */
     NamedLock parent(Hold parent);
 
-    /** Returns a copy that re-enters the lock if its {@link #parent} or an ancestor holds it. */
-    NamedLock reentrant();
+    /**
+     * Works like {@link #parent}, but re-enters the lock if that hold or one of its ancestors holds
+     * it, in the same mode and without other names.
+     */
+    NamedLock reentrant(Hold parent);
 
     /**
      * Returns a copy whose release returns without waiting for the cluster, which saves a round
@@ -135,7 +138,8 @@ public interface NamedLock {
      * completes. The work must stop by itself {@linkplain Hold#onLoss when the lock is lost}, and
      * the future then fails with {@link LockLostException}.
      *
-     * <p>Canceling the future withdraws the request. Work that has started keeps the lock.
+     * <p>Canceling the future, or one of its stages, cancels all of them and withdraws the request.
+     * Work that has started keeps the lock.
      */
     <T> CompletableFuture<T> withLockAsync(Function<? super Hold, ? extends CompletionStage<T>> work);
 

@@ -105,6 +105,14 @@ class FeaturesTest {
     }
 
     @Test
+    void holdOfSeveralNamesIsNotReentered(LockdClient client) throws Exception {
+        try (Hold both = client.getLock("a", "b").acquire()) {
+            NamedLock part = client.getLock("a").reentrant(both);
+            assertEquals(ErrorCode.ALREADY_HELD, assertThrows(RejectedException.class, part::acquire).code());
+        }
+    }
+
+    @Test
     void largestValuesRoundTrip(LockdClient client) throws Exception {
         byte[] bytes = new byte[65_536];
         new Random(1).nextBytes(bytes);

@@ -16,6 +16,7 @@ import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.Future;
+import java.util.concurrent.TimeoutException;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 
@@ -58,6 +59,15 @@ class LossTest {
             assertEquals(LockLostException.Reason.EXPIRED, lock.get().reason());
             assertEquals(LockLostException.Reason.EXPIRED, lease.get().reason());
         }
+    }
+
+    @Test
+    void timeoutOfOneStageLeavesTheOtherHandlersOfALoss(LockdNode node, LockdClient client) throws Exception {
+        CompletableFuture<LockLostException> loss = client.getLock("a").acquire().onLoss();
+        Future<LockLostException.Reason> handled = loss.thenApply(LockLostException::reason);
+        loss.thenRun(() -> {}).completeExceptionally(new TimeoutException());
+        node.lose("a");
+        assertEquals(LockLostException.Reason.BROKEN, handled.get());
     }
 
     @Test

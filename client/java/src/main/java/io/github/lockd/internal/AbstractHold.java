@@ -113,7 +113,8 @@ abstract class AbstractHold implements Hold {
     }
 
     final void signalBreak(Break info) {
-        if (info != null) {
+        if (info != null && breaking.value() == null) {
+            Log.warn("an operator is breaking the lock " + Text.quote(name()) + ": " + Text.quote(info.reason()));
             breaking.fire(info);
         }
     }
@@ -225,7 +226,8 @@ abstract class AbstractHold implements Hold {
     @Override
     public final CompletableFuture<Void> releaseAsync() {
         markClosed();
-        return startRelease().toFuture();
+        // A release is never withdrawn, so its stages must not cancel each other.
+        return CompletableFuture.completedFuture(startRelease()).thenCompose(Operation::toFuture);
     }
 
     @Override

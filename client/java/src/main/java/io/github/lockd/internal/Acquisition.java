@@ -113,7 +113,7 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
     @Override
     void onSessionOpen() {
         ancestor = ignoresAncestors ? null : SessionHold.findAncestor(spec, session);
-        if (ancestor != null && !(spec.isReentrant && ancestor.spec.mode == spec.mode)) {
+        if (ancestor != null && !spec.canReenter(ancestor.spec)) {
             abort(Codes.rejection(subject.get(), Codes.ALREADY_HELD, "the request would wait for its own parent"));
             return;
         }

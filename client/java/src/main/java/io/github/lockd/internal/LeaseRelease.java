@@ -45,7 +45,9 @@ final class LeaseRelease extends Operation<Void> {
         Runnable answered = engine.leases.beginEnding(ref);
         Runnable cleaned = engine.cleanups.begin();
         engine.backgroundReleases.after(() -> Rpc.send(engine, request, trace, answer -> {
-            answered.run();
+            if (!answer.isFailure() || !answer.isRepeated()) { // else an attempt can still arrive
+                answered.run();
+            }
             conclude(answer);
             cleaned.run();
         }));

@@ -91,9 +91,9 @@ final class LockImpl implements NamedLock {
     }
 
     @Override
-    public LockImpl reentrant() {
+    public LockImpl reentrant(Hold parent) {
         require(spec.mode != LockMode.SLOT && spec.names.size() == 1, "only a single lock can be re-entered");
-        return with(copy -> copy.isReentrant = true);
+        return parent(parent).with(copy -> copy.isReentrant = true);
     }
 
     @Override

@@ -93,6 +93,10 @@ final class LockSpec {
         return mode == LockMode.EXCLUSIVE && hasNoTimeout && priority == 0 && !isReentrant && !outlivesSession();
     }
 
+    boolean canReenter(LockSpec held) {
+        return isReentrant && mode == held.mode && names.equals(held.names);
+    }
+
     Request request(long wait, long owner, boolean reenters, UUID lease, byte[] metadata) {
         return Request.acquire(new Request.Acquire(names, mode, slots, wait, owner, reenters, lockDelay, lease,
                 leaseTtl, value, metadata, priority, slotCount > 1 ? slotCount : 0,

@@ -92,6 +92,11 @@ final class LockView implements FencedLock {
         return ownership != null && ownership.covers(lock.spec) ? ownership.entries.getOrDefault(mode, 0) : 0;
     }
 
+    @Override
+    public String toString() {
+        return "FencedLock" + lock.names();
+    }
+
     private Ownerships.Ownership owned() {
         if (getHoldCount() == 0) {
             throw new IllegalMonitorStateException("the current thread does not own " + describe());

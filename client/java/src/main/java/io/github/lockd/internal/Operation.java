@@ -159,7 +159,7 @@ abstract class Operation<T> {
 
     /** Returns the application's future for a submitted operation. It completes on a worker. */
     final CompletableFuture<T> toFuture() {
-        RequestFuture<T> future = new RequestFuture<>(isRelease() ? () -> {} : this::abandon);
+        RequestFuture<T> future = new RequestFuture<>(this::abandon);
         result.whenComplete((value, error) -> Threads.spawn(() -> future.deliver(value, error)));
         return future;
     }

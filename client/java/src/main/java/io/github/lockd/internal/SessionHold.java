@@ -11,6 +11,7 @@ import io.github.lockd.internal.wire.Codes;
 import io.github.lockd.internal.wire.Message;
 import java.time.Duration;
 import java.util.Collections;
+import java.util.Objects;
 import java.util.Optional;
 import java.util.OptionalLong;
 import java.util.concurrent.CompletableFuture;
@@ -93,12 +94,18 @@ final class SessionHold extends AbstractHold {
 
     @Override
     long remaining() {
+        if (session.holds.commonEnd() != null) {
+            return 0;
+        }
         return Math.max(0, Math.min(validity.remaining(), breakDeadline - Clock.now()));
     }
 
     @Override
     End expiry() {
-        return Clock.now() >= breakDeadline ? pendingEnd : End.UNCONFIRMED;
+        if (Clock.now() >= breakDeadline) {
+            return pendingEnd;
+        }
+        return Objects.requireNonNullElse(session.holds.commonEnd(), End.UNCONFIRMED);
     }
 
     @Override

@@ -19,9 +19,15 @@ final class SessionHolds {
     /** The end of the minimum hold time of each token that the application has received. */
     private final Map<Long, Long> minHoldEnds = new HashMap<>();
     private int pruneAt;
+    private volatile End commonEnd;
 
     SessionHolds(Engine engine) {
         this.engine = engine;
+    }
+
+    /** Returns the cause that has ended all holds at once, or null. Any thread may call it. */
+    End commonEnd() {
+        return commonEnd;
     }
 
     boolean isEmpty() {
@@ -96,6 +102,7 @@ final class SessionHolds {
      * releases its hold. Other work is assumed to stop within the margin.
      */
     void endAll(End cause, Runnable then) {
+        commonEnd = cause;
         Barrier working = new Barrier();
         List<Runnable> afterMargin = new ArrayList<>();
         for (SessionHold hold : all().toList()) {

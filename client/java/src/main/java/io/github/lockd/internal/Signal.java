@@ -56,30 +56,14 @@ final class Signal<T> {
         if (known != null && filter.test(known)) {
             return CompletableFuture.completedFuture(convert.apply(known));
         }
-        return new Subscription<>(filter, convert).start();
-    }
-
-    /** A listener that is removed if its future is canceled. */
-    private final class Subscription<U> implements Consumer<T> {
-        private final RequestFuture<U> result = new RequestFuture<>(() -> unsubscribe(this));
-        private final Predicate<T> filter;
-        private final Function<T, U> convert;
-
-        Subscription(Predicate<T> filter, Function<T, U> convert) {
-            this.filter = filter;
-            this.convert = convert;
-        }
-
-        CompletableFuture<U> start() {
-            subscribe(this);
-            return result;
-        }
-
-        @Override
-        public void accept(T value) {
+        CompletableFuture<U> result = new CompletableFuture<>();
+        Consumer<T> listener = value -> {
             if (filter.test(value)) {
-                Threads.spawn(() -> result.deliver(convert.apply(value), null));
+                Threads.spawn(() -> result.complete(convert.apply(value)));
             }
-        }
+        };
+        subscribe(listener);
+        result.whenComplete((value, error) -> unsubscribe(listener)); // it may be canceled
+        return result;
     }
 }

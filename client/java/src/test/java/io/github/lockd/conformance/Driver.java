@@ -137,8 +137,10 @@ public final class Driver {
         lock = request.has("shared") ? lock.shared() : lock;
         lock = request.has("count") ? lock.slotCount((int) request.number("count")) : lock;
         lock = request.has("wait_ms") ? lock.maxWait(request.millis("wait_ms")) : lock;
-        lock = request.has("parent") ? lock.parent(holds.get(request.number("parent"))) : lock;
-        lock = request.has("reentrant") ? lock.reentrant() : lock;
+        if (request.has("parent")) {
+            Hold parent = holds.get(request.number("parent"));
+            lock = request.has("reentrant") ? lock.reentrant(parent) : lock.parent(parent);
+        }
         lock = request.has("background") ? lock.backgroundRelease() : lock;
         return request.has("prepare") ? lock.prepare(() -> runUntilFinished(request, "nominated", 0)) : lock;
     }

@@ -33,7 +33,7 @@ class WatchdogTest {
             CompletableFuture<?> loss = hold.onLoss();
             CompletableFuture<?> breaking = hold.onBreak();
             List<WeakReference<?>> references = List.of(new WeakReference<>(loss), new WeakReference<>(breaking));
-            loss.thenRun(() -> {}).cancel(false);
+            loss.cancel(false);
             breaking.cancel(false);
             loss = null;
             breaking = null;

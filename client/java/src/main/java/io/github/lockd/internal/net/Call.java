@@ -37,7 +37,7 @@ public abstract class Call {
         return false;
     }
 
-    /** Returns the time of the first attempt, or 0. */
+    /** Returns the time of the first attempt that can have taken effect. */
     public final long firstSentAt() {
         return firstSentAt;
     }

@@ -7,9 +7,11 @@ import io.github.lockd.internal.util.Clock;
 import io.github.lockd.internal.wire.MalformedException;
 import io.github.lockd.internal.wire.Message;
 import io.github.lockd.internal.wire.Request;
+import java.io.EOFException;
 import java.io.IOException;
 import java.net.InetAddress;
 import java.net.InetSocketAddress;
+import java.net.SocketException;
 import java.net.UnknownHostException;
 import java.util.ArrayList;
 import java.util.Collections;
@@ -74,6 +76,9 @@ final class Connector {
                     ? new Refusal(goodbye) : new MalformedException("expected Welcome");
         } catch (IOException | InterruptedException | RuntimeException e) {
             connection.close();
+            if (!secrets.usesTls() && (e instanceof EOFException || e instanceof SocketException)) {
+                throw new IOException(e.getMessage() + "; if it requires TLS, set caFile or LOCKD_CACERT", e);
+            }
             throw e;
         }
     }

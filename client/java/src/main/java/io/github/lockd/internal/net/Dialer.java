@@ -28,6 +28,8 @@ public final class Dialer {
     /** The time for which a search that has a tolerable node waits for an ideal one. */
     private static final long SHORT_PATIENCE = 200 * Clock.MILLISECOND;
 
+    private static final String NO_RESPONSE = "no response; check that it is a client port, not an HTTP port";
+
     private final Config config;
     private final Cluster cluster;
     private final Connector connector;
@@ -190,7 +192,7 @@ public final class Dialer {
                 return;
             }
             Map<Endpoint, String> causes = new LinkedHashMap<>();
-            running.values().forEach(endpoint -> causes.put(endpoint, "no response"));
+            running.values().forEach(endpoint -> causes.put(endpoint, NO_RESPONSE));
             failures.forEach((endpoint, e) -> causes.put(endpoint, Objects.toString(e.getMessage(), e.toString())));
             if (causes.isEmpty()) {
                 return;

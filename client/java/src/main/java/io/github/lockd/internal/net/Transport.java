@@ -207,7 +207,7 @@ public final class Transport {
         call.state = Call.State.IN_FLIGHT;
         call.retryAt = now + timeouts.response;
         call.liveAttempts++;
-        if (call.firstSentAt == 0) {
+        if (call.liveAttempts == 1) {
             call.firstSentAt = now;
         }
         lastId++;

@@ -2,6 +2,7 @@ package io.github.lockd.internal.util;
 
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
+import java.util.Locale;
 import java.util.Objects;
 import java.util.concurrent.TimeUnit;
 
@@ -65,9 +66,14 @@ public final class Arguments {
     public static long nanos(String label, Duration value, Duration min, Duration max) {
         Objects.requireNonNull(value, label);
         if (value.compareTo(min) < 0 || value.compareTo(max) > 0) {
-            throw outOfRange(label, value, min, max);
+            throw outOfRange(label, format(value), format(min), format(max));
         }
         return value.toNanos();
+    }
+
+    /** Turns {@code PT1M30S} into {@code 1m30s}. */
+    private static String format(Duration duration) {
+        return duration.toString().substring("PT".length()).toLowerCase(Locale.ROOT);
     }
 
     /** Returns the TTL of a lease in nanoseconds. */

@@ -1,0 +1,125 @@
+package io.github.lockd;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertNotEquals;
+
+import io.github.lockd.testing.LockdExtension;
+import io.github.lockd.testing.LockdNode;
+import java.io.DataInputStream;
+import java.io.IOException;
+import java.net.InetAddress;
+import java.net.ServerSocket;
+import java.net.Socket;
+import java.nio.ByteBuffer;
+import java.time.Duration;
+import java.util.HexFormat;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Future;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.function.Predicate;
+import java.util.stream.IntStream;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.extension.ExtendWith;
+
+/** Tests requests that the cluster rejects for now, as it does for a full disk or a quota. */
+@ExtendWith(LockdExtension.class)
+class PostponementTest {
+    private static final int OPEN = 0x10;
+    private static final int ACQUIRE = 0x12;
+    private static final int MORE_THAN_THE_WINDOW = 600;
+
+    private ServerSocket listener;
+    /** Selects the frame types to which the proxy responds with "disk full". */
+    private volatile Predicate<Byte> isRejected = type -> false;
+    private volatile Duration retryAfter = Duration.ZERO;
+
+    @BeforeEach
+    void startProxy(LockdNode node) throws IOException {
+        listener = new ServerSocket(0, 0, InetAddress.getByName("127.0.0.1"));
+        Fixtures.Background.start(() -> {
+            while (true) {
+                Socket client = listener.accept();
+                Fixtures.Background.start(() -> serve(client, node));
+            }
+        });
+    }
+
+    @AfterEach
+    void stopProxy() throws IOException {
+        listener.close();
+    }
+
+    private LockdClientBuilder proxied() {
+        return LockdClient.builder().endpoints("127.0.0.1:" + listener.getLocalPort());
+    }
+
+    @Test
+    void postponedRequestsBlockNoReleaseOrRead() throws Exception {
+        try (LockdClient client = proxied().ttl(Fixtures.LONG).timeout(Duration.ofSeconds(30)).build()) {
+            Hold hold = client.getLock("held").acquire();
+            isRejected = type -> type == ACQUIRE;
+            List<CompletableFuture<Void>> postponed = IntStream.range(0, MORE_THAN_THE_WINDOW)
+                    .mapToObj(i -> client.getLock("lock" + i).acquireAsync().thenAccept(Hold::close)).toList();
+            hold.release();
+            assertEquals(TokenStatus.FREE, client.checkToken("held", hold.token()));
+            isRejected = type -> false;
+            for (Future<Void> request : postponed) {
+                request.get();
+            }
+        }
+    }
+
+    @Test
+    void validityDoesNotCountFromARejectedAttempt() throws Exception {
+        AtomicBoolean isFirst = new AtomicBoolean(true);
+        isRejected = type -> type == OPEN && isFirst.getAndSet(false);
+        retryAfter = Fixtures.SHORT;
+        CompletableFuture<SessionState> firstState = new CompletableFuture<>();
+        try (LockdClient client = proxied().ttl(Fixtures.SHORT).sessionListener(firstState::complete).build()) {
+            client.getLock("a").acquire().close();
+            assertNotEquals(SessionState.LOST, firstState.get());
+        }
+    }
+
+    private Void serve(Socket client, LockdNode node) throws IOException {
+        int port = Integer.parseInt(node.endpoint().split(":")[1]);
+        try (client; Socket server = new Socket("127.0.0.1", port)) {
+            Fixtures.Background.start(() -> {
+                while (true) {
+                    write(client, read(server));
+                }
+            });
+            while (true) {
+                byte[] frame = read(client);
+                if (isRejected.test(frame[0])) {
+                    write(client, diskFull(frame));
+                } else {
+                    write(server, frame);
+                }
+            }
+        }
+    }
+
+    /** Returns a Failure without effect. The request's ID follows its type and its array header. */
+    private byte[] diskFull(byte[] request) {
+        int id = request[0] == ACQUIRE ? 4 : 2;
+        int idSize = request[id] >= 0 ? 1 : 1 + (1 << (request[id] & 3));
+        return ByteBuffer.allocate(idSize + 14).put(HexFormat.of().parseHex("8195")).put(request, id, idSize)
+                .put(HexFormat.of().parseHex("6cc3cf")).putLong(retryAfter.toNanos()).put((byte) 0xa0).array();
+    }
+
+    private static byte[] read(Socket socket) throws IOException {
+        DataInputStream in = new DataInputStream(socket.getInputStream());
+        return in.readNBytes(in.readInt());
+    }
+
+    private static void write(Socket socket, byte[] frame) throws IOException {
+        byte[] bytes = ByteBuffer.allocate(Integer.BYTES + frame.length).putInt(frame.length).put(frame).array();
+        synchronized (socket) {
+            socket.getOutputStream().write(bytes);
+        }
+    }
+}
