@@ -142,6 +142,8 @@ type testCase struct {
 func runJUnit(t *testing.T, jar, dir string, env, classes []string) []testCase {
 	t.Helper()
 	args := slices.Concat(jvmFlags, []string{
+		// On two CPUs, JDK 17 would otherwise run no asynchronous stage on the common pool.
+		"-Djava.util.concurrent.ForkJoinPool.common.parallelism=4",
 		"-ea", "-cp", jar + ":" + strings.Join(libraries, ":"), "org.junit.platform.console.ConsoleLauncher",
 		"--disable-banner", "--disable-ansi-colors", "--details=none", "--reports-dir=" + dir,
 		"--config=junit.jupiter.execution.parallel.enabled=true",

@@ -57,6 +57,7 @@ public interface LockdClient extends AutoCloseable {
 
     /**
      * Extends a lease, which another process may have acquired, to at least {@code ttl} from now.
+     * A client that may not read the lock reports a {@linkplain Hold#floor floor} of 1.
      *
      * @throws LockLostException if the lease has ended
      */

@@ -93,10 +93,11 @@ public interface NamedLock {
      * a {@code thenApply}, {@code thenAccept}, {@code thenCompose}, {@code whenComplete} or {@code
      * handle} stage runs even if that stage is canceled, and must close the hold.
      *
-     * <p>A future that combines or encloses this one, as with {@code allOf}, {@code thenCombine} or
-     * another future's {@code thenCompose}, does not pass a cancellation on. A stage that only
-     * passes the hold on can drop it. For such pipelines, use {@link #withLockAsync} and {@link
-     * #maxWait}. To acquire several locks, pass their names to {@link LockdClient#getLock}.
+     * <p>The lock stays held without an owner if the application drops the future or the hold. That
+     * happens after a {@code get} that times out or is interrupted, if a stage's executor rejects
+     * it, and on canceling a future that combines or encloses this one, as with {@code allOf}. A
+     * canceled stage that only passes the hold on can drop it too. {@link #withLockAsync} releases
+     * the lock in all these cases.
      */
     CompletableFuture<Hold> acquireAsync();
 

@@ -1,5 +1,6 @@
 package io.github.lockd;
 
+import static org.junit.jupiter.api.Assertions.assertDoesNotThrow;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
@@ -9,9 +10,12 @@ import io.github.lockd.testing.LockdExtension;
 import io.github.lockd.testing.LockdNode;
 import java.time.Duration;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.locks.Lock;
 import java.util.concurrent.locks.ReadWriteLock;
+import java.util.stream.IntStream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 
@@ -34,6 +38,33 @@ class FencedLockTest {
         lock.unlock();
         assertTrue(Fixtures.isFree(node, "a"));
         assertThrows(IllegalMonitorStateException.class, lock::unlock);
+    }
+
+    /** A worker of the common pool that waits for a future runs its queued tasks meanwhile. */
+    @Test
+    void blockingCallRunsNoOtherTaskAsTheOwner(LockdClient client) throws Exception {
+        FencedLock lock = client.getLock("a").asLock();
+        AtomicInteger intruders = new AtomicInteger();
+        CountDownLatch unlocked = new CountDownLatch(1);
+        Runnable unrelated = () -> {
+            if (lock.getHoldCount() > 0) {
+                intruders.incrementAndGet();
+            } else {
+                assertDoesNotThrow(() -> unlocked.await()); // keeps other workers from taking all tasks
+            }
+        };
+        CompletableFuture.runAsync(() -> {
+            lock.lock();
+            try {
+                IntStream.range(0, 100).forEach(i -> CompletableFuture.runAsync(unrelated));
+                assertDoesNotThrow(() -> lock.hold().setValue(Value.EMPTY));
+                assertDoesNotThrow(() -> lock.hold().awaitEnd(Duration.ofMillis(1)));
+            } finally {
+                unlocked.countDown();
+                lock.unlock();
+            }
+        }).get();
+        assertEquals(0, intruders.get());
     }
 
     @Test

@@ -10,7 +10,6 @@ import io.github.lockd.Value;
 import io.github.lockd.WorkResult;
 import io.github.lockd.internal.util.Arguments;
 import io.github.lockd.internal.util.Clock;
-import io.github.lockd.internal.util.Futures;
 import io.github.lockd.internal.util.Log;
 import io.github.lockd.internal.util.Text;
 import java.time.Duration;
@@ -187,7 +186,7 @@ abstract class AbstractHold implements Hold {
     @Override
     public final boolean awaitEnd(Duration timeout) throws InterruptedException {
         watchDeadline();
-        return !isHeld() || Futures.await(ended.future, Arguments.timeout(timeout)) || !isHeld();
+        return !isHeld() || ended.await(Arguments.timeout(timeout)) || !isHeld();
     }
 
     @Override

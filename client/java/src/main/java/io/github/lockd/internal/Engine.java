@@ -9,7 +9,7 @@ import io.github.lockd.internal.net.Loop;
 import io.github.lockd.internal.net.Transport;
 import io.github.lockd.internal.util.Arguments;
 import io.github.lockd.internal.util.Clock;
-import io.github.lockd.internal.util.Futures;
+import io.github.lockd.internal.util.Latch;
 import io.github.lockd.internal.util.Log;
 import io.github.lockd.internal.util.Text;
 import io.github.lockd.internal.wire.Message;
@@ -18,7 +18,6 @@ import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.Future;
 import java.util.function.Supplier;
 
 /** The state that a client's operations share. Unless noted, its members are for the loop only. */
@@ -98,9 +97,9 @@ final class Engine implements Transport.Listener {
     void close() {
         CompletableFuture<Void> started = CompletableFuture.runAsync(this::startClosing, loop);
         // A task cannot wait for itself, so the closing then continues in the background.
-        Future<Void> awaited = watchdog.watchesCurrentThread() ? started : stopped;
+        CompletableFuture<Void> awaited = watchdog.watchesCurrentThread() ? started : stopped;
         // The loop's own timers end the wait sooner, unless the loop has failed.
-        Futures.awaitUninterruptibly(awaited, Clock.add(Clock.add(timeout, timeout), 5 * Clock.SECOND));
+        new Latch(awaited).awaitUninterruptibly(Clock.add(Clock.add(timeout, timeout), 5 * Clock.SECOND));
         telemetry.flush();
         Log.flush();
     }
@@ -210,8 +209,10 @@ final class Engine implements Transport.Listener {
 
     @Override
     public void onClusterReplaced() {
+        End cause = End.expired("the cluster was restored or replaced");
+        leases.endAll(cause); // the backup may lack them
         if (hasSession()) {
-            session.lose(End.expired("the cluster was restored or replaced"));
+            session.lose(cause);
         }
     }
 }

@@ -4,6 +4,7 @@ import io.github.lockd.EndReason;
 import io.github.lockd.Lease;
 import io.github.lockd.LeaseRef;
 import io.github.lockd.PreviousHold;
+import io.github.lockd.TokenStatus;
 import io.github.lockd.WorkResult;
 import io.github.lockd.internal.util.Arguments;
 import io.github.lockd.internal.wire.Codes;
@@ -74,9 +75,14 @@ final class LeaseRenewal extends Operation<Lease> {
                 return; // a concurrent renewal has created the object
             }
             // Without read access, a floor of 1 fences off no other reader.
-            long floor = answer.response() instanceof Message.TokensReply reply ? reply.checks().get(0).floor() : 1;
-            Grant grant = new Grant(List.of(ref.name()), ref.token(), Math.max(1, Math.min(floor, ref.token())), 0,
-                    UNKNOWN);
+            Message.Check check = answer.response() instanceof Message.TokensReply reply
+                    ? reply.checks().get(0) : new Message.Check(TokenStatus.VALID, 1);
+            if (check.status() != TokenStatus.VALID) {
+                abort(engine.leases.onGone(ref).toException(ref.name()));
+                return;
+            }
+            long floor = Math.max(1, Math.min(check.floor(), ref.token()));
+            Grant grant = new Grant(List.of(ref.name()), ref.token(), floor, 0, UNKNOWN);
             LeaseHold lease = new LeaseHold(engine, ref, grant, null, trace, deadline);
             engine.leases.add(lease);
             withdraw();

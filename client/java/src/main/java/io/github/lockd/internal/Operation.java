@@ -4,7 +4,7 @@ import io.github.lockd.ClientClosedException;
 import io.github.lockd.LockdException;
 import io.github.lockd.internal.net.Loop;
 import io.github.lockd.internal.util.Clock;
-import io.github.lockd.internal.util.Futures;
+import io.github.lockd.internal.util.Latch;
 import io.github.lockd.internal.util.Text;
 import io.github.lockd.internal.util.Threads;
 import java.util.concurrent.CancellationException;
@@ -137,7 +137,7 @@ abstract class Operation<T> {
         }
         submit();
         try {
-            Futures.await(result, Clock.FOREVER);
+            new Latch(result).await(Clock.FOREVER);
         } catch (InterruptedException e) {
             if (cancel()) {
                 throw e;
@@ -149,6 +149,9 @@ abstract class Operation<T> {
 
     /** Waits for a submitted operation, and preserves an interrupt. */
     final T join() {
+        if (!result.isDone()) {
+            new Latch(result).awaitUninterruptibly(Clock.FOREVER);
+        }
         try {
             return result.join();
         } catch (CompletionException e) {

@@ -1,6 +1,5 @@
 package io.github.lockd.internal;
 
-import io.github.lockd.internal.util.Futures;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
 import java.util.concurrent.Executor;
@@ -46,7 +45,7 @@ final class RequestFuture<T> extends CompletableFuture<T> {
         if (error == null) {
             super.complete(value);
         } else {
-            super.completeExceptionally(Futures.unwrap(error));
+            super.completeExceptionally(error);
         }
     }
 

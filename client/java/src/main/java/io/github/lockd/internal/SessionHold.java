@@ -6,7 +6,7 @@ import io.github.lockd.Value;
 import io.github.lockd.internal.net.Loop;
 import io.github.lockd.internal.util.Arguments;
 import io.github.lockd.internal.util.Clock;
-import io.github.lockd.internal.util.Futures;
+import io.github.lockd.internal.util.Latch;
 import io.github.lockd.internal.wire.Codes;
 import io.github.lockd.internal.wire.Message;
 import java.time.Duration;
@@ -169,7 +169,7 @@ final class SessionHold extends AbstractHold {
             };
             onSuccessorReady.run();
         });
-        Futures.await(CompletableFuture.anyOf(ready, ended.future), timeout);
+        new Latch(CompletableFuture.anyOf(ready, ended.future)).await(timeout);
         release();
         return true;
     }

@@ -1,5 +1,6 @@
 package io.github.lockd.internal;
 
+import io.github.lockd.internal.util.Latch;
 import io.github.lockd.internal.util.Threads;
 import java.util.LinkedHashSet;
 import java.util.List;
@@ -14,11 +15,19 @@ final class Signal<T> {
     /** Completes with the first value. It must never reach the application. */
     final CompletableFuture<T> future = new CompletableFuture<>();
 
+    private final Latch latch = new Latch(future);
     private final Set<Consumer<T>> listeners = new LinkedHashSet<>(); // guarded by itself
 
     /** Returns the value, or null before the event. */
     T value() {
         return future.getNow(null);
+    }
+
+    /**
+     * Waits for at most {@code timeout} nanoseconds, and returns whether the event has happened.
+     */
+    boolean await(long timeout) throws InterruptedException {
+        return latch.await(timeout);
     }
 
     void fire(T value) {

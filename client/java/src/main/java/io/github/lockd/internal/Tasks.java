@@ -6,12 +6,12 @@ import io.github.lockd.LockLostException;
 import io.github.lockd.LockdException;
 import io.github.lockd.NamedLock;
 import io.github.lockd.WorkResult;
-import io.github.lockd.internal.util.Futures;
 import io.github.lockd.internal.util.Log;
 import io.github.lockd.internal.util.Threads;
 import java.util.Objects;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
 import java.util.concurrent.CompletionStage;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Function;
@@ -89,10 +89,10 @@ final class Tasks {
             stage = CompletableFuture.failedStage(e);
         }
         stage.whenComplete((value, error) -> {
-            Throwable failure = Futures.unwrap(error);
+            Throwable failure = unwrap(error);
             hold.setDefaultResult(failure == null ? WorkResult.Outcome.SUCCEEDED : outcomeOf(failure));
             hold.releaseAsync().whenComplete((released, releaseError) -> {
-                warnUnlessLost(releaseError);
+                warnUnlessLost(unwrap(releaseError));
                 future.deliver(value, hold.loss() == null ? failure : lossOf(hold, hold.loss(), failure));
             });
         });
@@ -103,6 +103,10 @@ final class Tasks {
         if (releaseError != null && !(releaseError instanceof LockLostException)) {
             Log.warn(releaseError.getMessage());
         }
+    }
+
+    private static Throwable unwrap(Throwable error) {
+        return error instanceof CompletionException && error.getCause() != null ? error.getCause() : error;
     }
 
     private static LockLostException lossOf(SessionHold hold, End end, Throwable failure) {

@@ -5,6 +5,8 @@ import io.github.lockd.EndReason;
 import io.github.lockd.LockdClient;
 import io.github.lockd.internal.config.Config;
 import io.github.lockd.internal.config.EndpointList;
+import io.github.lockd.internal.util.Clock;
+import io.github.lockd.internal.util.Latch;
 import io.github.lockd.internal.wire.Message;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Function;
@@ -61,6 +63,9 @@ public final class TestHook {
     /** Runs an action on a client's loop, and returns its result. A closed client gives false. */
     private static boolean onLoop(Client client, Predicate<Engine> action) {
         Engine engine = client.engine;
-        return CompletableFuture.supplyAsync(() -> !engine.isStopped() && action.test(engine), engine.loop).join();
+        CompletableFuture<Boolean> result =
+                CompletableFuture.supplyAsync(() -> !engine.isStopped() && action.test(engine), engine.loop);
+        new Latch(result).awaitUninterruptibly(Clock.FOREVER);
+        return result.join();
     }
 }

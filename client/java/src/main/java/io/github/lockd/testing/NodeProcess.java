@@ -2,7 +2,7 @@ package io.github.lockd.testing;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 
-import io.github.lockd.internal.util.Futures;
+import io.github.lockd.internal.util.Latch;
 import io.github.lockd.internal.util.Threads;
 import java.io.BufferedReader;
 import java.io.IOException;
@@ -98,6 +98,7 @@ final class NodeProcess implements AutoCloseable {
     }
 
     private static boolean await(CompletableFuture<?> future) {
-        return Futures.awaitUninterruptibly(future, TimeUnit.SECONDS.toNanos(TIMEOUT_SECONDS));
+        new Latch(future).awaitUninterruptibly(TimeUnit.SECONDS.toNanos(TIMEOUT_SECONDS));
+        return future.isDone();
     }
 }

@@ -36,7 +36,7 @@ public final class Outbox {
         if (executor.getPoolSize() > 0) {
             CompletableFuture<Void> reached = new CompletableFuture<>();
             post(() -> reached.complete(null));
-            Futures.awaitUninterruptibly(reached, FLUSH_TIMEOUT);
+            new Latch(reached).awaitUninterruptibly(FLUSH_TIMEOUT);
         }
     }
 }
