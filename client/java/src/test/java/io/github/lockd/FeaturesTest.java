@@ -18,6 +18,7 @@ import java.util.Optional;
 import java.util.Random;
 import java.util.Set;
 import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.LinkedBlockingQueue;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
@@ -90,6 +91,17 @@ class FeaturesTest {
                 exported.add(span.name() + " " + span.outcome());
             }
             assertEquals(Set.of("lockd.lock.wait acquired", "lockd.lock.hold succeeded"), exported);
+        }
+    }
+
+    @Test
+    void errorOfATracerDoesNotFailARequest(LockdNode node) throws Exception {
+        Tracer broken = () -> {
+            throw new NoClassDefFoundError("thrown by a test");
+        };
+        try (LockdClient client = node.clientBuilder().tracer(broken).build()) {
+            client.getLock("a").withLockAsync(CompletableFuture::completedFuture).get();
+            assertTrue(Fixtures.isFree(node, "a"));
         }
     }
 

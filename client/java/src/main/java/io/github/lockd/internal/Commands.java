@@ -131,7 +131,7 @@ final class Commands {
     private Command newRelease(Request request, Trace trace, boolean outlivesSession, Consumer<Answer> callback) {
         Command command = new Command(() -> request, trace, answer -> {
             if (answer.isFailure() && answer != Answer.SESSION_LOST) {
-                session.lose(End.expired(answer.rejection("the cluster rejected a release").getMessage()));
+                session.abandon(End.expired(answer.rejection("the cluster rejected a release").getMessage()));
             }
             callback.accept(answer);
         });

@@ -14,10 +14,10 @@ import io.github.lockd.internal.util.Log;
 import io.github.lockd.internal.util.Text;
 import io.github.lockd.internal.wire.Message;
 import io.github.lockd.internal.wire.Request;
-import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.Supplier;
 
 /** The state that a client's operations share. Unless noted, its members are for the loop only. */
@@ -25,11 +25,13 @@ final class Engine implements Transport.Listener {
     /** The time for which closing waits for the cluster if no lock depends on it. */
     private static final long SHORT_CLOSE_TIMEOUT = Clock.SECOND;
 
-    // Any thread may use these six fields.
+    // Any thread may use the fields in this group.
     final Config config;
     final Loop loop = new Loop();
     final Telemetry telemetry;
     final Watchdog watchdog;
+    /** The operations that have been submitted and have not ended. */
+    final Set<Operation<?>> operations = ConcurrentHashMap.newKeySet();
     /** The request timeout in nanoseconds. */
     final long timeout;
     /** The shorter of the TTL and the grace period, in nanoseconds. */
@@ -41,7 +43,6 @@ final class Engine implements Transport.Listener {
     final Barrier backgroundReleases = new Barrier();
     /** The releases and cancellations, for which closing waits. */
     final Barrier cleanups = new Barrier();
-    final Set<Operation<?>> operations = new LinkedHashSet<>();
 
     private final CompletableFuture<Void> stopped = new CompletableFuture<>();
     private Session session;
@@ -126,7 +127,7 @@ final class Engine implements Transport.Listener {
             Log.warn("the client was closed while a task was running under a lock; its locks are left to expire");
             stop();
         });
-        last.holds.endAll(End.CLOSED, () -> {
+        last.holds.endAll(End.CLOSED, Validity.margin(span), () -> {
             giveUp.cancel();
             finishClosing(last);
         });
@@ -171,9 +172,9 @@ final class Engine implements Transport.Listener {
 
     /** Gives up the session, whose state an internal error may have left inconsistent. */
     private void recover() {
-        abortAll(() -> new UnavailableException("the request was withdrawn after an internal error"));
+        List.copyOf(operations).forEach(Operation::recover);
         if (session != null) {
-            session.lose(End.expired("the client had an internal error"));
+            session.abandon(End.expired("the client had an internal error"));
         }
         transport.reconnect();
     }

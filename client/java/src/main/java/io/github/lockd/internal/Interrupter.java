@@ -10,6 +10,12 @@ import java.util.function.Consumer;
 final class Interrupter implements Consumer<End> {
     private static final ThreadLocal<Target> TARGET = new ThreadLocal<>();
 
+    /**
+     * Whether the thread has left its task, perhaps with an error that has prevented the release.
+     * It is a field, because a call could overflow the stack again.
+     */
+    volatile boolean hasLeft;
+
     private final SessionHold hold;
     private final Target target;
     private volatile End cause;
@@ -47,11 +53,19 @@ final class Interrupter implements Consumer<End> {
         return Thread.currentThread() == target.thread;
     }
 
-    /** Checks the hold, and interrupts the thread unless a worker is doing so. */
-    void fireIfDue() {
-        if ((cause != null || hold.loss() != null) && target.lock.tryLock()) {
+    /** Does what the notification or the thread has failed to do. The watchdog calls it. */
+    void catchUp() {
+        if (hasLeft) {
+            hold.startRelease(Trace.NONE);
+            unwatch();
+        } else if ((cause != null || hold.loss() != null) && target.lock.tryLock()) {
             fireAndUnlock();
         }
+    }
+
+    /** Reports that the release has started. */
+    void unwatch() {
+        hold.engine.watchdog.remove(this);
     }
 
     private void fire() {
@@ -61,7 +75,7 @@ final class Interrupter implements Consumer<End> {
 
     private void fireAndUnlock() {
         try {
-            if (!isStopped && !hasFired) {
+            if (!isStopped && !hasLeft && !hasFired) {
                 hasFired = true;
                 target.fired++;
                 target.interrupt();
@@ -79,7 +93,6 @@ final class Interrupter implements Consumer<End> {
     /** Prevents further interrupts for this hold, and returns whether there was one. */
     boolean stop() {
         hold.ended.unsubscribe(this);
-        hold.engine.watchdog.remove(this);
         if (--target.started == 0) {
             TARGET.remove();
         }

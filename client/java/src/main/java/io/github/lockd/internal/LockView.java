@@ -66,8 +66,12 @@ final class LockView implements FencedLock {
         Ownerships.Ownership ownership = owned();
         ownership.entries.compute(mode, (key, count) -> count == 1 ? null : count - 1);
         if (ownership.entries.isEmpty()) {
-            ownerships.remove(ownership);
-            Tasks.finish(ownership.hold, ownership.interrupter, null);
+            try {
+                ownerships.remove(ownership);
+                Tasks.finish(ownership.hold, ownership.interrupter, null);
+            } finally {
+                ownership.interrupter.hasLeft = true;
+            }
         }
     }
 

@@ -2,6 +2,7 @@ package io.github.lockd.internal;
 
 import io.github.lockd.ClientClosedException;
 import io.github.lockd.LockdException;
+import io.github.lockd.UnavailableException;
 import io.github.lockd.internal.net.Loop;
 import io.github.lockd.internal.util.Clock;
 import io.github.lockd.internal.util.Latch;
@@ -27,6 +28,7 @@ abstract class Operation<T> {
 
     private final AtomicBoolean isAbandoned = new AtomicBoolean();
     private Loop.Timer timer;
+    private boolean hasBegun;
     private boolean isRunning;
 
     Operation(Engine engine, String verb, String name) {
@@ -62,19 +64,24 @@ abstract class Operation<T> {
         return error;
     }
 
-    /** Hands the operation to the loop. */
+    /** Hands the operation to the loop. It is idempotent. */
     final Operation<T> submit() {
+        engine.operations.add(this);
         engine.loop.execute(this::begin);
         return this;
     }
 
     private void begin() {
+        if (hasBegun || (result.isDone() && !isRelease())) {
+            forgetIfDone();
+            return;
+        }
+        hasBegun = true;
         if (engine.isStopped() || (engine.isClosing() && !isRelease())) {
             fail(new ClientClosedException(subject.get() + ": the client is closed"));
             return;
         }
         isRunning = true;
-        engine.operations.add(this);
         if (timeLimit() != Clock.FOREVER) {
             timer = engine.loop.at(Clock.add(createdAt, timeLimit()), () -> abort(timeoutError()));
         }
@@ -91,11 +98,13 @@ abstract class Operation<T> {
         if (!result.complete(value)) {
             discard(value);
         }
+        forgetIfDone();
     }
 
     final void fail(RuntimeException error) {
         finish();
         result.completeExceptionally(explain(error));
+        forgetIfDone();
     }
 
     /** Fails the operation and withdraws it, unless it has ended. */
@@ -106,9 +115,21 @@ abstract class Operation<T> {
         }
     }
 
+    /** Ends the operation after an internal error, which may have lost any of its steps. */
+    final void recover() {
+        String problem = subject.get() + ": the client had an internal error";
+        abort(new UnavailableException(problem));
+        fail(new UnavailableException(problem));
+    }
+
+    private void forgetIfDone() {
+        if (result.isDone() && !isRunning) {
+            engine.operations.remove(this);
+        }
+    }
+
     private void finish() {
         isRunning = false;
-        engine.operations.remove(this);
         if (timer != null) {
             timer.cancel();
         }

@@ -33,7 +33,7 @@ final class Preparation {
             try {
                 action.run();
                 loop.execute(onReady);
-            } catch (Exception e) {
+            } catch (Throwable e) {
                 Log.warn("the preparation for a handover failed; the holder waits until its timeout", e);
             }
         }, null);

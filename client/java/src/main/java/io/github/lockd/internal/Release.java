@@ -14,11 +14,11 @@ final class Release extends Operation<Void> {
     private final boolean isBackground;
     private final Trace trace;
 
-    Release(SessionHold hold, boolean isBackground) {
+    Release(SessionHold hold, boolean isBackground, Trace trace) {
         super(hold.engine, "release", hold.name());
         this.hold = hold;
         this.isBackground = isBackground;
-        trace = engine.telemetry.currentTrace();
+        this.trace = trace;
     }
 
     /** Submits the release. A background release has its result at once. */

@@ -130,15 +130,26 @@ final class Session {
 
     /** Handles the cluster's report that the session has ended. */
     void onEnded() {
-        end(End.expired("the cluster has ended the session"), () -> {});
+        end(End.expired("the cluster has ended the session"), 0, () -> {});
     }
 
     /**
      * Gives up a session that may still be alive, and closes it once its work has had time to stop.
      */
     void lose(End cause) {
+        lose(cause, Validity.margin(engine.span));
+    }
+
+    /** Gives up a valid session. Work may rely on its deadline, so it is not closed before then. */
+    void abandon(End cause) {
+        if (isOpen()) {
+            lose(cause, validity().remaining() + Validity.margin(engine.span));
+        }
+    }
+
+    private void lose(End cause, long notice) {
         boolean hasLockDelay = holds.hasLockDelay(); // a Close would skip the delay on an older cluster
-        end(cause, () -> {
+        end(cause, notice, () -> {
             if (!hasLockDelay) {
                 Rpc close = Rpc.send(engine, Request.close(ref, true), Trace.NONE, answer -> {});
                 engine.loop.after(engine.config.ttl().toNanos(), () -> engine.transport.withdraw(close));
@@ -146,7 +157,7 @@ final class Session {
         });
     }
 
-    private void end(End cause, Runnable afterWorkHasStopped) {
+    private void end(End cause, long notice, Runnable afterWorkHasStopped) {
         if (!isOpen()) {
             return;
         }
@@ -154,7 +165,7 @@ final class Session {
         if (!holds.isEmpty()) {
             Log.warn("lost the session and its locks: " + cause.detail());
         }
-        holds.endAll(cause, afterWorkHasStopped);
+        holds.endAll(cause, notice, afterWorkHasStopped);
         engine.telemetry.report(SessionState.LOST);
         for (SessionOperation<?> member : List.copyOf(members)) {
             if (members.remove(member)) {

@@ -27,7 +27,7 @@ final class SessionHold extends AbstractHold {
     final CompletableFuture<Void> released = new CompletableFuture<>();
 
     private final Validity validity;
-    private final AtomicReference<Operation<Void>> release = new AtomicReference<>();
+    private final AtomicReference<Release> release = new AtomicReference<>();
     private volatile boolean hasTask;
     private volatile boolean isReentered;
     private volatile End pendingEnd;
@@ -110,9 +110,14 @@ final class SessionHold extends AbstractHold {
 
     @Override
     Operation<Void> startRelease() {
+        return startRelease(engine.telemetry.currentTrace());
+    }
+
+    /** Submits the one release of this hold, again if an earlier call has failed to do so. */
+    Operation<Void> startRelease(Trace trace) {
         finishByRelease();
-        Release started = new Release(this, spec.releasesInBackground && !isReentered);
-        return release.compareAndSet(null, started) ? started.launch() : release.get();
+        release.compareAndSet(null, new Release(this, spec.releasesInBackground && !isReentered, trace));
+        return release.get().launch();
     }
 
     @Override

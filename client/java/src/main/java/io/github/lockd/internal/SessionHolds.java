@@ -99,22 +99,22 @@ final class SessionHolds {
 
     /**
      * Ends all holds, and runs an action once their work has stopped. A task has stopped when it
-     * releases its hold. Other work is assumed to stop within the margin.
+     * releases its hold. Other work is assumed to stop within {@code notice} nanoseconds.
      */
-    void endAll(End cause, Runnable then) {
+    void endAll(End cause, long notice, Runnable then) {
         commonEnd = cause;
         Barrier working = new Barrier();
-        List<Runnable> afterMargin = new ArrayList<>();
+        List<Runnable> afterNotice = new ArrayList<>();
         for (SessionHold hold : all().toList()) {
             // A task is registered before it checks its hold, so it cannot start unnoticed.
             hold.finish(cause);
             Runnable stopped = working.begin();
             hold.released.thenRun(stopped);
             if (!hold.hasTask()) {
-                afterMargin.add(stopped);
+                afterNotice.add(stopped);
             }
         }
-        engine.loop.after(Validity.margin(engine.span), () -> afterMargin.forEach(Runnable::run));
+        engine.loop.after(notice, () -> afterNotice.forEach(Runnable::run));
         working.after(() -> engine.loop.execute(then));
     }
 

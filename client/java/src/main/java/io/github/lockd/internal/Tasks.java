@@ -24,18 +24,22 @@ final class Tasks {
     static <T, E extends Exception> T call(SessionHold hold, HoldFunction<T, E> function)
             throws InterruptedException, E {
         Interrupter interrupter = Interrupter.start(hold);
-        T value;
         try {
-            hold.check();
-            value = function.apply(hold);
-        } catch (Throwable failure) {
-            hold.setDefaultResult(outcomeOf(failure));
-            finish(hold, interrupter, failure);
-            throw failure;
+            T value;
+            try {
+                hold.check();
+                value = function.apply(hold);
+            } catch (Throwable failure) {
+                hold.setDefaultResult(outcomeOf(failure));
+                finish(hold, interrupter, failure);
+                throw failure;
+            }
+            hold.setDefaultResult(WorkResult.Outcome.SUCCEEDED);
+            finish(hold, interrupter, null);
+            return value;
+        } finally {
+            interrupter.hasLeft = true;
         }
-        hold.setDefaultResult(WorkResult.Outcome.SUCCEEDED);
-        finish(hold, interrupter, null);
-        return value;
     }
 
     /**
@@ -49,6 +53,7 @@ final class Tasks {
         } catch (LockdException e) {
             warnUnlessLost(e);
         }
+        interrupter.unwatch();
         End end = hold.loss() == null ? interrupter.cause() : hold.loss();
         if (end == null || failure instanceof Error) {
             return;

@@ -33,7 +33,7 @@ final class Telemetry {
         try {
             String parent = tracer == null ? null : tracer.traceParent();
             return parent == null || parent.isEmpty() ? Trace.NONE : Trace.parse(parent);
-        } catch (RuntimeException e) {
+        } catch (Throwable e) { // a release must go on
             if (!hasWarned.getAndSet(true)) {
                 Log.warn("the tracer failed; sending requests without a trace context", e);
             }

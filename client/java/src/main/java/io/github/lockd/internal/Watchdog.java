@@ -7,9 +7,10 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.locks.LockSupport;
 
 /**
- * Interrupts the tasks whose holds have ended, if the notification has not.
+ * Interrupts the tasks whose holds have ended, and releases the holds of tasks that have
+ * ended, if the usual path has failed.
  *
- * <p>A notification needs memory, a new thread and a loop that is on time. The watchdog has its
+ * <p>That path needs memory, a new thread and a loop that is on time. The watchdog has its
  * thread from the start, and repeats its check until it succeeds.
  */
 final class Watchdog {
@@ -36,7 +37,7 @@ final class Watchdog {
 
     /** Returns whether the current thread runs a task. */
     boolean watchesCurrentThread() {
-        return interrupters.stream().anyMatch(Interrupter::isForCurrentThread);
+        return interrupters.stream().anyMatch(task -> task.isForCurrentThread() && !task.hasLeft);
     }
 
     /** Ends the thread after one more check. */
@@ -53,7 +54,7 @@ final class Watchdog {
             try {
                 boolean isLast = isStopped;
                 for (Interrupter interrupter : interrupters) {
-                    interrupter.fireIfDue();
+                    interrupter.catchUp();
                 }
                 isDone = isLast;
             } catch (RuntimeException | Error e) {

@@ -7,11 +7,18 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import io.github.lockd.Hold;
 import io.github.lockd.LockLostException;
 import io.github.lockd.LockdClient;
+import io.github.lockd.NotAcquiredException;
+import io.github.lockd.UnavailableException;
+import io.github.lockd.internal.util.Threads;
 import io.github.lockd.testing.LockdExtension;
+import io.github.lockd.testing.LockdNode;
 import java.lang.ref.WeakReference;
+import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.Future;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 
@@ -25,6 +32,32 @@ class WatchdogTest {
             new CountDownLatch(1).await();
         }));
         assertInstanceOf(InterruptedException.class, loss.getSuppressed()[0]);
+    }
+
+    /** A task that fills the heap leaves no memory for its release. */
+    @Test
+    void releasesTheHoldOfATaskThatHasLeft(LockdNode node, LockdClient client) throws Exception {
+        SessionHold hold = (SessionHold) client.getLock("a").acquire();
+        CompletableFuture.runAsync(() -> Interrupter.start(hold).hasLeft = true, Threads::spawn).get();
+        assertTrue(node.hold("a", lock -> lock.maxWait(Duration.ofSeconds(30))).token() > hold.token());
+    }
+
+    @Test
+    void internalErrorFreesNoLockBeforeItsDeadline(LockdNode node) throws Exception {
+        try (LockdClient client = node.clientBuilder().ttl(Duration.ofMinutes(10)).build()) {
+            SessionHold hold = (SessionHold) client.getLock("a").acquire();
+            Future<Hold> waiter = client.getLock("a").acquireAsync();
+            hold.engine.loop.execute(() -> {
+                throw new OutOfMemoryError("thrown by a test");
+            });
+            Throwable failure = assertThrows(ExecutionException.class, waiter::get).getCause();
+            assertInstanceOf(UnavailableException.class, failure);
+            hold.onLoss().get();
+            // The wait exceeds the margin.
+            assertThrows(NotAcquiredException.class, () -> node.hold("a", lock -> lock.maxWait(Duration.ofSeconds(2))));
+            hold.close();
+            node.hold("a", lock -> lock.maxWait(Duration.ofSeconds(30)));
+        }
     }
 
     @Test

@@ -1,6 +1,7 @@
 package io.github.lockd;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertNotEquals;
 
 import io.github.lockd.testing.LockdExtension;
@@ -24,17 +25,20 @@ import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 
-/** Tests requests that the cluster rejects for now, as it does for a full disk or a quota. */
+/** Tests late responses, and requests that the cluster postpones for a full disk or a quota. */
 @ExtendWith(LockdExtension.class)
-class PostponementTest {
+class SlowClusterTest {
     private static final int OPEN = 0x10;
     private static final int ACQUIRE = 0x12;
+    private static final int REVOKED = 0x41;
     private static final int MORE_THAN_THE_WINDOW = 600;
 
     private ServerSocket listener;
     /** Selects the frame types to which the proxy responds with "disk full". */
     private volatile Predicate<Byte> isRejected = type -> false;
     private volatile Duration retryAfter = Duration.ZERO;
+    /** The proxy withholds the node's messages until this future completes. */
+    private volatile Future<Void> delivery = CompletableFuture.completedFuture(null);
 
     @BeforeEach
     void startProxy(LockdNode node) throws IOException {
@@ -84,12 +88,32 @@ class PostponementTest {
         }
     }
 
+    @Test
+    void leaseDoesNotCountFromALateGrant(LockdNode node) throws Exception {
+        try (LockdClient client = proxied().ttl(Fixtures.LONG).build();
+                EventStream<LockEvent> events = node.otherClient().watch(Watch.lock("a"))) {
+            client.getLock("opens the session").acquire().close();
+            CompletableFuture<Void> resume = new CompletableFuture<>();
+            delivery = resume;
+            Future<Boolean> isHeld = client.getLock("a").leaseAsync(Duration.ofMillis(500))
+                    .handle((lease, error) -> lease != null && lease.isHeld());
+            assertEquals(LockEvent.Kind.GRANTED, events.take().kind());
+            assertEquals(LockEvent.Kind.ENDED, events.take().kind());
+            resume.complete(null);
+            assertFalse(isHeld.get());
+        }
+    }
+
     private Void serve(Socket client, LockdNode node) throws IOException {
         int port = Integer.parseInt(node.endpoint().split(":")[1]);
         try (client; Socket server = new Socket("127.0.0.1", port)) {
             Fixtures.Background.start(() -> {
                 while (true) {
-                    write(client, read(server));
+                    byte[] frame = read(server);
+                    delivery.get();
+                    if (frame[0] != REVOKED) { // its delivery is best effort
+                        write(client, frame);
+                    }
                 }
             });
             while (true) {
