@@ -101,6 +101,9 @@ public interface Hold extends AutoCloseable {
      * Nominates the first waiter, waits until it has {@linkplain NamedLock#prepare prepared} or the
      * timeout has elapsed, and releases the lock. After an interrupt, the lock is still held.
      *
+     * <p>If a blocking task runs under the hold on another thread, that task is interrupted and
+     * releases the lock when it returns. Stop any other work first.
+     *
      * @return false, without releasing the lock, if there is no waiter
      */
     boolean handOver(Duration timeout) throws InterruptedException;

@@ -34,7 +34,7 @@ public final class LockLostException extends LockdException {
         EXPIRED,
         /** An operator broke the hold. */
         BROKEN,
-        /** The leader yielded to a candidate with a higher priority. */
+        /** The hold made way for a higher priority, or another thread handed it over. */
         YIELDED,
         /** The client was closed. */
         CLOSED,

@@ -16,7 +16,9 @@ import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.Future;
+import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
+import java.util.concurrent.atomic.AtomicReference;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 
@@ -111,6 +113,21 @@ class LossTest {
             Fixtures.sleepUntilInterrupted();
         }));
         assertEquals(LockLostException.Reason.RELEASED, loss.reason());
+    }
+
+    @Test
+    void handOverByAnotherThreadWaitsForTheTask(LockdNode node, LockdClient client) {
+        AtomicReference<TokenStatus> duringCleanup = new AtomicReference<>();
+        LockLostException loss = assertThrows(LockLostException.class, () -> client.getLock("a").withLock(hold -> {
+            Future<Hold> successor = node.otherClient().getLock("a").acquireAsync();
+            Fixtures.awaitLock(node, "a", 1, 1);
+            Fixtures.Background.start(() -> hold.handOver(Fixtures.LONG));
+            assertThrows(InterruptedException.class, Fixtures::sleepUntilInterrupted);
+            assertThrows(TimeoutException.class, () -> successor.get(200, TimeUnit.MILLISECONDS));
+            duringCleanup.set(client.checkToken("a", hold.token()));
+        }));
+        assertEquals(LockLostException.Reason.YIELDED, loss.reason());
+        assertEquals(TokenStatus.VALID, duringCleanup.get());
     }
 
     @Test

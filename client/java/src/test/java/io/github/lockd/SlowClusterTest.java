@@ -104,6 +104,19 @@ class SlowClusterTest {
         }
     }
 
+    @Test
+    void lateTakeoverFails(LockdNode node) throws Exception {
+        try (LockdClient client = proxied().ttl(Fixtures.LONG).timeout(Fixtures.LONG).build()) {
+            LeaseRef ref = client.getLock("a").lease(Fixtures.LONG).ref();
+            CompletableFuture<Void> resume = new CompletableFuture<>();
+            delivery = resume;
+            Future<Lease> takeover = Fixtures.Background.start(() -> client.takeLease(ref, Duration.ofMillis(100)));
+            Fixtures.awaitLock(node, "a", 0, 0);
+            resume.complete(null);
+            Fixtures.failure(LockLostException.class, takeover);
+        }
+    }
+
     private Void serve(Socket client, LockdNode node) throws IOException {
         int port = Integer.parseInt(node.endpoint().split(":")[1]);
         try (client; Socket server = new Socket("127.0.0.1", port)) {

@@ -12,6 +12,7 @@ record End(LockLostException.Reason reason, String detail, Break breakInfo) {
     static final End CLOSED = new End(LockLostException.Reason.CLOSED, "the client was closed", null);
     static final End YIELDED =
             new End(LockLostException.Reason.YIELDED, "a candidate with a higher priority is waiting", null);
+    static final End HANDED_OVER = new End(LockLostException.Reason.YIELDED, "it is being handed over", null);
     static final End UNCONFIRMED = expired("the cluster did not confirm the session in time");
     static final End GONE = expired("the cluster no longer has the hold");
 

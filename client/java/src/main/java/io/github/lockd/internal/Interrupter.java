@@ -35,7 +35,7 @@ final class Interrupter implements Consumer<End> {
         }
         Interrupter interrupter = new Interrupter(hold, TARGET.get());
         interrupter.target.started++;
-        hold.registerTask();
+        hold.registerTask(Thread.currentThread());
         hold.engine.watchdog.add(interrupter);
         hold.subscribe(interrupter);
         return interrupter;

@@ -85,8 +85,9 @@ final class LeaseRenewal extends Operation<Lease> {
             Grant grant = new Grant(List.of(ref.name()), ref.token(), floor, 0, UNKNOWN);
             LeaseHold lease = new LeaseHold(engine, ref, grant, null, trace, deadline);
             engine.leases.add(lease);
-            withdraw();
-            succeed(lease);
+            if (!extend(lease, deadline)) {
+                abort(lease.end().toException(ref.name()));
+            }
         });
     }
 

@@ -47,7 +47,7 @@ final class LeaseTakeover extends Operation<Lease> {
             answered.run();
         }
         if (answer.code() == Codes.GRANTED) {
-            succeed(newLease(answer.reply().outcome()));
+            deliver(newLease(answer.reply().outcome()));
         } else if (answer.isGone()) {
             fail(engine.leases.onGone(ref).toException(ref.name()));
         } else {
@@ -56,7 +56,16 @@ final class LeaseTakeover extends Operation<Lease> {
         engine.loop.execute(cleaned); // after the release of a lease that the caller has not received
     }
 
-    private Lease newLease(Message.Outcome outcome) {
+    private void deliver(LeaseHold lease) {
+        if (lease.isHeld()) {
+            succeed(lease);
+        } else {
+            lease.discard();
+            fail(lease.end().toException(ref.name()));
+        }
+    }
+
+    private LeaseHold newLease(Message.Outcome outcome) {
         LeaseHold previous = engine.leases.find(ref);
         if (previous != null) {
             previous.markClosed();

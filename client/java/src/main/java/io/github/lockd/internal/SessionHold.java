@@ -29,6 +29,7 @@ final class SessionHold extends AbstractHold {
     private final Validity validity;
     private final AtomicReference<Release> release = new AtomicReference<>();
     private volatile boolean hasTask;
+    private volatile Thread taskThread;
     private volatile boolean isReentered;
     private volatile End pendingEnd;
     private volatile long breakDeadline = Clock.FOREVER;
@@ -66,8 +67,9 @@ final class SessionHold extends AbstractHold {
         isReentered = true;
     }
 
-    /** Records that a task runs under the hold until its release. */
-    void registerTask() {
+    /** Records that a task runs under the hold. The thread of asynchronous work is null. */
+    void registerTask(Thread thread) {
+        taskThread = thread;
         hasTask = true;
     }
 
@@ -175,7 +177,14 @@ final class SessionHold extends AbstractHold {
             onSuccessorReady.run();
         });
         new Latch(CompletableFuture.anyOf(ready, ended.future)).await(timeout);
-        release();
+        if (taskThread == null || taskThread == Thread.currentThread()) {
+            release();
+        } else { // the task releases the lock once it has stopped
+            finish(End.HANDED_OVER);
+            CompletableFuture<Void> stopped = new CompletableFuture<>();
+            engine.loop.execute(() -> released.thenRun(() -> stopped.complete(null)));
+            new Latch(stopped).await(engine.timeout);
+        }
         return true;
     }
 

@@ -85,7 +85,7 @@ final class Tasks {
 
     private static <T> void startAsync(SessionHold hold, Function<? super Hold, ? extends CompletionStage<T>> work,
             RequestFuture<T> future) {
-        hold.registerTask();
+        hold.registerTask(null);
         CompletionStage<T> stage;
         try {
             hold.check();

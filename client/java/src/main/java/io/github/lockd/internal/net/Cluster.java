@@ -52,7 +52,8 @@ public final class Cluster {
     }
 
     synchronized boolean includes(Message.Welcome welcome) {
-        return id.equals(Id.of(welcome));
+        boolean isUnknown = id.incarnation.equals(Ids.NONE) || welcome.incarnation().equals(Ids.NONE);
+        return id.cluster.equals(welcome.cluster()) && (isUnknown || id.incarnation.equals(welcome.incarnation()));
     }
 
     synchronized List<Member> members() {
@@ -85,7 +86,9 @@ public final class Cluster {
             }
             leave(id);
         }
-        id = Id.of(welcome);
+        if (id.incarnation.equals(Ids.NONE)) {
+            id = Id.of(welcome);
+        }
         update(welcome.nodes());
         return true;
     }
@@ -116,7 +119,9 @@ public final class Cluster {
         }
     }
 
-    /** The IDs of a cluster. A restore changes both. */
+    /**
+     * The IDs of a cluster. A restore changes both. The incarnation is zero while it is unknown.
+     */
     record Id(UUID cluster, UUID incarnation) {
         static Id of(Message.Welcome welcome) {
             return new Id(welcome.cluster(), welcome.incarnation());
