@@ -137,7 +137,8 @@ public interface NamedLock {
     /**
      * Acquires the lock, starts asynchronous work, and releases the lock when the work's stage
      * completes. The work must stop by itself {@linkplain Hold#onLoss when the lock is lost}, and
-     * the future then fails with {@link LockLostException}.
+     * the future then fails with {@link LockLostException}. Put no timeout on the work's stage,
+     * which would release the lock without stopping the work.
      *
      * <p>Canceling the future, or one of its stages, cancels all of them and withdraws the request.
      * Work that has started keeps the lock.

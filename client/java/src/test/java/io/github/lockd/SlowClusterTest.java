@@ -12,6 +12,7 @@ import java.net.InetAddress;
 import java.net.ServerSocket;
 import java.net.Socket;
 import java.nio.ByteBuffer;
+import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.util.HexFormat;
 import java.util.List;
@@ -37,6 +38,7 @@ class SlowClusterTest {
     /** Selects the frame types to which the proxy responds with "disk full". */
     private volatile Predicate<Byte> isRejected = type -> false;
     private volatile Duration retryAfter = Duration.ZERO;
+    private volatile Duration responseDelay = Duration.ZERO;
     /** The proxy withholds the node's messages until this future completes. */
     private volatile Future<Void> delivery = CompletableFuture.completedFuture(null);
 
@@ -117,13 +119,26 @@ class SlowClusterTest {
         }
     }
 
+    /** With this TTL, a client without a session tries another connection after 200 ms. */
+    @Test
+    void slowResponseArrivesDespiteFailovers() throws Exception {
+        responseDelay = Duration.ofSeconds(1);
+        try (LockdClient client = proxied().ttl(Duration.ofSeconds(1)).timeout(Duration.ofSeconds(15)).build()) {
+            assertEquals(TokenStatus.FREE, client.checkToken("a", 1));
+        }
+    }
+
     private Void serve(Socket client, LockdNode node) throws IOException {
         int port = Integer.parseInt(node.endpoint().split(":")[1]);
         try (client; Socket server = new Socket("127.0.0.1", port)) {
             Fixtures.Background.start(() -> {
                 while (true) {
-                    byte[] frame = read(server);
+                    // The client must not discover an address that bypasses this proxy.
+                    byte[] frame = new String(read(server), StandardCharsets.ISO_8859_1)
+                            .replace(node.endpoint(), "127.0.0.1:" + listener.getLocalPort())
+                            .getBytes(StandardCharsets.ISO_8859_1);
                     delivery.get();
+                    Thread.sleep(frame[0] < 0 ? responseDelay.toMillis() : 0);
                     if (frame[0] != REVOKED) { // its delivery is best effort
                         write(client, frame);
                     }

@@ -5,6 +5,8 @@ import java.util.concurrent.ThreadLocalRandom;
 
 /** Decides how long a node may be silent. It adapts to the latency of the cluster. */
 final class Timeouts {
+    private static final int MAX_DOUBLINGS = 5;
+
     /** The time after which a request is repeated, or another endpoint is tried. */
     final long response;
 
@@ -15,6 +17,8 @@ final class Timeouts {
      */
     private final long spread = ThreadLocalRandom.current().nextLong(Clock.SECOND, 3 * Clock.SECOND);
     private long probe;
+    /** The number of failovers since a node last responded. */
+    private int failovers;
 
     Timeouts(long span) {
         max = span / 5;
@@ -30,7 +34,21 @@ final class Timeouts {
 
     /** Returns the time for which a keepalive may go unconfirmed before another node is tried. */
     long confirmation() {
-        return Math.min(max, Math.max(spread, 2 * probe));
+        return Math.min(max, Math.max(spread, 2 * probe) << failovers);
+    }
+
+    /** Returns the time after which a client without a session tries another node. */
+    long sessionless() {
+        return response << failovers;
+    }
+
+    /** Lengthens the waits, because every node of a slow cluster needs as long. */
+    void onFailover() {
+        failovers = Math.min(failovers + 1, MAX_DOUBLINGS);
+    }
+
+    void onConfirmed() {
+        failovers = 0;
     }
 
     void onFalseAlarm() {

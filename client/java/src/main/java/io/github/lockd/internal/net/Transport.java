@@ -153,6 +153,9 @@ public final class Transport {
         if (isConnected() && !links.active().hasProved) {
             timeouts.reset();
         }
+        if (links.standby() != null) {
+            timeouts.onFailover();
+        }
         if (isConnected()) {
             listener.keepAlive();
         }
@@ -222,7 +225,8 @@ public final class Transport {
     private void receiveResponse(Link link, Message.Response response) {
         Link.Sent sent = link.sent.remove(response.id());
         // A request that the standby link reports as queued could miss its grant on the active one.
-        if (sent == null || link != links.active() || sent.call().state == Call.State.DONE) {
+        boolean isIgnored = link != links.active() && listener.hasSession();
+        if (sent == null || isIgnored || sent.call().state == Call.State.DONE) {
             return;
         }
         Call call = sent.call();
@@ -234,10 +238,10 @@ public final class Transport {
             retryLater(link, call, failure);
             return;
         }
+        withdraw(call);
         if (!listener.hasSession()) {
             confirm(link);
         }
-        withdraw(call);
         if (failure == null) {
             call.onResponse(response, sent.at());
         } else {
@@ -266,8 +270,11 @@ public final class Transport {
     }
 
     private void confirm(Link link) {
-        boolean isOpen = link == links.active() || link == links.standby();
-        if (isOpen && links.confirm(link)) {
+        if (link != links.active() && link != links.standby()) {
+            return;
+        }
+        timeouts.onConfirmed();
+        if (links.confirm(link)) {
             timeouts.onFalseAlarm();
         }
     }
@@ -322,7 +329,7 @@ public final class Transport {
     private boolean isOverdue(Link link, long now) {
         long owedFor = now - link.owesProofSince;
         if (!listener.hasSession()) {
-            return owedFor >= timeouts.response;
+            return owedFor >= timeouts.sessionless();
         }
         // A follower is also silent while the leader has failed, and a failover would not help.
         boolean isLeader = link.hasProved && link.welcome.node() == links.cluster.leader();
