@@ -30,7 +30,7 @@ func TestDocumentedSession(t *testing.T) {
 	check.OK(t, err)
 	nodes, err := cluster.Client(t, gatewaytest.Admin).Nodes(t.Context())
 	check.OK(t, err)
-	for _, step := range strings.Split(docgen.Blocks(t, redisPage, "text")[0], "$ ")[1:] {
+	for _, step := range strings.Split(docgen.Blocks(t, redisPage, "console")[0], "$ ")[1:] {
 		line, want, _ := strings.Cut(strings.TrimSpace(step), "\n")
 		program, rest, _ := strings.Cut(line, " ")
 		path, flags := redisCLI, []string{"--no-raw", "-h", host}
