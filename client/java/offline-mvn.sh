@@ -9,7 +9,7 @@ repository=${1:?usage: offline-mvn.sh REPOSITORY ARGUMENT...}
 debian=/usr/share/maven-repo
 surefire=("$debian"/org/apache/maven/surefire/surefire-junit-platform/[0-9]*)
 if ! command -v mvn >/dev/null || [[ ! -d ${surefire[0]} ]]; then
-	echo "offline-mvn.sh: Debian's Maven packages are missing: see docs/install.md" >&2
+	echo "offline-mvn.sh: Debian's Maven packages are missing: see CONTRIBUTING.md#releases" >&2
 	exit 1
 fi
 [[ -d $repository ]] || cp --recursive --symbolic-link "$debian" "$repository"

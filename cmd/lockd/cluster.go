@@ -38,6 +38,7 @@ lockd cluster remove n3
 lockd cluster transfer n2`
 
 const promoteHelp = `A learner replicates the log but does not vote. This command makes NODE a voter.
+It fails if NODE is unreachable.
 
 If a voter is unreachable, NODE may take its place, and the unreachable voter
 then becomes a learner. This happens if the two nodes have the same name or
@@ -128,6 +129,8 @@ lockd cluster members -o json`,
 				`Makes NODE a learner, which replicates the log but does not vote. To keep it a
 learner, start the node with --non-voter. Otherwise, autopilot (the leader's
 automatic membership management) promotes it again.
+
+If two members have the same name, pass the member's ID as NODE.
 
 Examples:
 lockd cluster demote n4`,

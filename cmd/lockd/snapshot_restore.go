@@ -30,6 +30,9 @@ data directories.
 FILE is a snapshot file, which may be compressed with gzip, or the data
 directory of a stopped node. Use - as FILE to read standard input.
 
+If the node has the alphabetically first name in --initial-cluster, the cluster
+starts only when all other listed nodes run with empty data directories.
+
 A restore ends all sessions and keeps the leases and keys in the snapshot. Every
 new fencing token is higher than all tokens of the old cluster.
 

@@ -2,7 +2,11 @@
 # Builds a release of HEAD for the host platform, installs lockd and its clients with every
 # documented method, and acquires a lock with each installation. The clients run the examples that
 # their READMEs print. Every step starts in an empty directory. The script must run as root on
-# Debian. docs/install.md lists the required programs and explains --short.
+# Debian. CONTRIBUTING.md#releases has the requirements. Nodes start as the unit file or the image
+# specifies, without systemd or a container engine.
+#
+# --short (SHORT=1 in make) skips four steps and the Javadoc, and go_install compiles nothing. deb
+# and rpm then use an overlay of the host instead of a fresh Debian, and upgrade to the same version.
 #
 #   install.sh [--short] [STEP...]
 # shellcheck source-path=SCRIPTDIR
@@ -20,7 +24,7 @@ steps=(npm_git npm_pack go_install go_path go_zip go_git maven_jar pip_wheel pip
 
 ((EUID == 0)) || fail 'this test creates namespaces and mounts file systems: run it as root'
 for program in dpkg git go ip javac jq mandoc mvn npm rpm skopeo umoci unshare; do
-	command -v "$program" >/dev/null || fail "$program is missing: see docs/install.md"
+	command -v "$program" >/dev/null || fail "$program is missing: see CONTRIBUTING.md#releases"
 done
 
 unset "${!LOCKD_@}" "${!OTEL_@}"

@@ -1,6 +1,15 @@
 // Command release builds the release artifacts from a repository's HEAD commit: archives, SBOMs,
-// packages, container images, the Java client and checksums. It is run by "make release", and
-// docs/install.md describes the artifacts.
+// packages, container images, the Java client and checksums. It is run by "make release". If the
+// tag vVERSION exists, it must point to HEAD. The build downloads only Go modules.
+//
+// The Java client's jar, sources, Javadoc and POM are named lockd-client-VERSION*. The artifacts of
+// the other platforms are named lockd_VERSION_OS_ARCH.EXT:
+//
+//   - tar.gz: the binary (without cgo), licenses, man pages, completions and Linux systemd files
+//   - zip: the binary and licenses for Windows
+//   - cdx.json: a CycloneDX SBOM that lists every module in the binary
+//   - deb, rpm: Linux packages, built from packaging/nfpm.yaml
+//   - oci.tar, docker.tar: the Linux image, in the OCI layout and the "docker load" format
 //
 // The build is reproducible: the output depends only on the commit and the versions of Go, the JDK
 // and Maven.
