@@ -31,12 +31,18 @@ queries all nodes and reports the periods for which the result is complete. Add
 
 The outcome is succeeded, failed (the work ended with an error) or interrupted
 (the work was killed, or lost its lock). --latest prints one line per lock, with
-the job that has not run for the longest time first.
+the job that has not run for the longest time first. A job disappears with its
+last record. --outcome succeeded also selects summaries.
 
 A TIME is local: 02:00, 02:00:30, 2am, noon, midnight, today, 'yesterday 22:00',
 2026-01-31, '2026-01-31 02:00', RFC 3339, or a time before now such as 12h or
 7d. Append UTC for that time zone. A time without a date is the most recent one,
-except that --until is the first such time after --since.
+except that --until is the first such time after --since. A time stands for its
+whole day, minute or second.
+
+In a pipe, the details are the last column, and the longest wait goes to
+standard error. With only a NAME, a pipe receives just the holds and one
+"complete since" line, unless you add -v.
 
 With --at, exits with 1 if no hold is recorded at that time.
 

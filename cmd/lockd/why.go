@@ -39,6 +39,9 @@ come first. It reports if the previous run failed or was interrupted. For a free
 lock, it also reports an expiry or break, looks back 24 hours, and lists Redis
 keys that add a prefix to NAME.
 
+A hold is unusually long after one second and three times the median of at least
+three earlier holds. The leader of an election is exempt.
+
 Examples:
 lockd why jobs/nightly
 lockd why config --shared        # for a reader

@@ -223,13 +223,13 @@ func dashboard(metrics, gatewayMetrics metricTable) object {
 }
 
 func TestDashboardIsGenerated(t *testing.T) {
-	text, err := json.MarshalIndent(dashboard(readTable(t, docFile), readTable(t, gatewayDoc)), "", "  ")
+	text, err := json.MarshalIndent(dashboard(readTable(t, "Nodes"), readTable(t, "Gateway")), "", "  ")
 	check.OK(t, err)
 	check.Generated(t, monitoringDir+"dashboard.json", string(text)+"\n")
 }
 
 func TestDashboardQueries(t *testing.T) {
-	metrics, gatewayMetrics := readTable(t, docFile), readTable(t, gatewayDoc)
+	metrics, gatewayMetrics := readTable(t, "Nodes"), readTable(t, "Gateway")
 	panels := slices.Concat(statPanels(), overviewPanels(), gatewayPanels(metrics, gatewayMetrics))
 	for _, m := range metrics {
 		panels = append(panels, m.panel())

@@ -29,7 +29,7 @@ func readRules(t *testing.T) (rules []rule) {
 }
 
 func TestRulesUseDocumentedMetrics(t *testing.T) {
-	metrics := append(readTable(t, docFile), readTable(t, gatewayDoc)...)
+	metrics := append(readTable(t, "Nodes"), readTable(t, "Gateway")...)
 	for _, r := range readRules(t) {
 		if err := metrics.checkQuery(r.Expr); err != nil {
 			t.Errorf("%s: %v", r.Alert, err)
@@ -55,6 +55,6 @@ func TestAlertTableIsGenerated(t *testing.T) {
 		fmt.Fprintf(&b, "| `%s` | %s | %s | %s | %s |\n", r.Alert, r.Labels["severity"], r.For,
 			r.Annotations["summary"], r.Annotations["description"])
 	}
-	docgen.Check(t, docFile, "alerts", b.String())
-	docgen.Check(t, docFile, "prometheus", "```yaml\n"+check.Read(t, monitoringDir+"prometheus.yaml")+"```\n")
+	docgen.Check(t, metricsDoc, "alerts", b.String())
+	docgen.Check(t, monitoringDoc, "prometheus", "```yaml\n"+check.Read(t, monitoringDir+"prometheus.yaml")+"```\n")
 }

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	docFile       = "../../docs/monitoring.md"
-	gatewayDoc    = "../../docs/gateway.md"
+	monitoringDoc = "../../docs/monitoring.md"
+	metricsDoc    = "../../docs/metrics.md"
 	monitoringDir = "../../packaging/monitoring/"
 )
 
@@ -23,11 +23,16 @@ type metric struct {
 
 type metricTable []metric
 
-// readTable returns the metrics that a page documents.
-func readTable(t *testing.T, page string) (metrics metricTable) {
+// readTable returns the metrics that the reference lists under a heading.
+func readTable(t *testing.T, heading string) (metrics metricTable) {
 	t.Helper()
+	_, section, found := strings.Cut(check.Read(t, metricsDoc), "\n## "+heading+"\n")
+	if !found {
+		t.Fatalf("%s has no heading %q", metricsDoc, heading)
+	}
+	section, _, _ = strings.Cut(section, "\n## ")
 	row := regexp.MustCompile("(?m)^\\| `(\\w+)` \\| (counter|gauge|histogram) \\| (.+?) \\| (.+) \\|$")
-	for _, cells := range row.FindAllStringSubmatch(check.Read(t, page), -1) {
+	for _, cells := range row.FindAllStringSubmatch(section, -1) {
 		metrics = append(metrics, metric{
 			name:        cells[1],
 			kind:        cells[2],
@@ -82,7 +87,7 @@ func (metrics metricTable) checkQuery(query string) error {
 }
 
 func TestCheckQueryRejectsUnknownNames(t *testing.T) {
-	metrics := readTable(t, docFile)
+	metrics := readTable(t, "Nodes")
 	for query, want := range map[string]string{
 		`up unless on (job) lokd_locks`:               "unknown metric lokd_locks:",
 		`rate(lockd_locks_count[5m])`:                 "unknown metric lockd_locks_count:",

@@ -138,7 +138,7 @@ func TestGatewayServesUntilSignal(t *testing.T) {
 	}
 }
 
-// checkGatewayMetrics checks that docs/gateway.md lists the gateway's metrics.
+// checkGatewayMetrics checks that docs/metrics.md lists the gateway's metrics.
 func checkGatewayMetrics(t *testing.T, metrics string) {
 	t.Helper()
 	table := "| Name | Type | Labels | Description |\n|---|---|---|---|\n"
@@ -155,7 +155,7 @@ func checkGatewayMetrics(t *testing.T, metrics string) {
 		}
 		table += fmt.Sprintf("| `%s` | %s | %s | %s |\n", m[1], m[3], strings.Join(labels, ", "), m[2])
 	}
-	docgen.Check(t, clitest.DocPath(t, "gateway.md"), "metrics", table)
+	docgen.Check(t, clitest.DocPath(t, "metrics.md"), "gateway", table)
 }
 
 func TestGatewayStartsWithoutCluster(t *testing.T) {
