@@ -35,8 +35,12 @@ const caName = "ca"
 
 const tlsHelp = `Creates a certificate authority (CA) and certificates for mutual TLS (mTLS).
 Except for "check", these commands only read and write local files. Private keys
-are ECDSA P-256, with file mode 0600. To create all files for a new cluster, use
-lockd setup.
+are ECDSA P-256, in unencrypted PKCS #8 files with mode 0600. To create all
+files for a new cluster, use lockd setup.
+
+A certificate is valid from one hour before its creation, to tolerate clock
+skew, and expires no later than its CA. If one of several certificates fails,
+the command writes no files.
 
 Examples:
 lockd tls ca
@@ -45,7 +49,8 @@ lockd tls client billing
 lockd tls renew n1.pem billing.pem`
 
 const tlsCAHelp = `Writes ca.pem and ca.key. An existing CA is never replaced. Nodes and clients
-need only ca.pem. Keep ca.key off the nodes: it can issue any certificate.
+need only ca.pem. Keep ca.key off the nodes: it can issue any node or client
+certificate. It cannot sign intermediate CAs.
 
 Examples:
 lockd tls ca
@@ -63,8 +68,8 @@ lockd tls node n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3
 lockd tls node n4=10.0.0.4,n4.example.com --host locks.example.com`
 
 const tlsClientHelp = `Writes NAME.pem and NAME.key for each client. NAME is the certificate's common
-name; list it under "certificates" in the access file. A client certificate
-cannot be used as a node certificate.
+name; list it under "certificates" in the access file. A client certificate has
+no subject alternative names and cannot be used as a node certificate.
 
 Examples:
 lockd tls client billing oncall
