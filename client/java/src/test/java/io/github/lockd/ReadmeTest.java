@@ -18,12 +18,15 @@ class ReadmeTest {
         StringBuilder source = new StringBuilder("import io.github.lockd.*; import java.time.*; class Readme {\n");
         source.append("LockdClient client;\n");
         Matcher block = Pattern.compile("(?s)```java\n(.*?)```").matcher(Files.readString(Path.of("README.md")));
+        assertTrue(block.find());
+        Path program = Files.writeString(dir.resolve("Main.java"), block.group(1));
         int count = 0;
         while (block.find()) {
             source.append("void example" + count++ + "() throws InterruptedException {\n" + block.group(1) + "}\n");
         }
         assertTrue(count > 0);
         Path file = Files.writeString(dir.resolve("Readme.java"), source + "}");
-        assertEquals(0, ToolProvider.getSystemJavaCompiler().run(null, null, null, "-proc:none", file.toString()));
+        String[] arguments = {"-proc:none", program.toString(), file.toString()};
+        assertEquals(0, ToolProvider.getSystemJavaCompiler().run(null, null, null, arguments));
     }
 }
