@@ -126,8 +126,8 @@ bench-consensus := ./consensus
 bench: ## Compare with other systems (SUITE=locks|growth|failover|consensus BENCHFLAGS=-help)
 	$(GO) run -C bench $(call select,bench,consensus) $(BENCHFLAGS)
 
-bench-locks: ## Measure the performance goals and redraw docs/benchmarks.svg (about 35 minutes; BENCHFLAGS=-only=REGEXP)
-	$(GO) run -C bench ./locks -goals ../docs/benchmarks.svg $(BENCHFLAGS)
+bench-locks: ## Measure the published results and redraw docs/benchmarks.svg (about 30 minutes; BENCHFLAGS=-only=REGEXP)
+	$(GO) run -C bench ./locks -chart ../docs/benchmarks.svg $(BENCHFLAGS)
 
 release: bin/nfpm ## Build the release artifacts of HEAD (PLATFORMS=linux/amd64,java OUT=bin/release)
 	$(GO) build -C packaging -o ../bin/make-release ./cmd/release

@@ -37,15 +37,16 @@ func TestPicture(t *testing.T) {
 
 func TestRatios(t *testing.T) {
 	var svg strings.Builder
-	ratios := chart.Ratios{Title: "Goals", Axis: "ratio", Rows: []chart.Ratio{
-		{Label: "a <b>", Note: "12", Value: 12, Min: 9, Max: 60, Goal: 8, Met: true},
-		{Label: "memory", Note: "0.9", Value: 0.9, Min: 0.9, Max: 0.9, Goal: 0.12},
+	ratios := chart.Ratios{Title: "Ratios", Axis: "ratio", Rows: []chart.Ratio{
+		{Label: "a <b>", Note: "12", Value: 12, Min: 9, Max: 60, HigherIsBetter: true},
+		{Label: "memory", Note: "0.9", Value: 0.9, Min: 0.12, Max: 0.9},
+		{Label: "latency", Note: "3", Value: 3, Min: 2, Max: 4},
 		{Label: "other", Note: "1.5", Value: 1.5, Min: 1, Max: 2},
 	}}
 	if err := ratios.Write(&svg); err != nil {
 		t.Fatal(err)
 	}
-	for _, text := range []string{"Goals", "a &lt;b&gt;", "12: met", "0.9: missed", "1.5", "0.1", "50"} {
+	for _, text := range []string{"Ratios", "a &lt;b&gt;", "12: better", "0.9: better", "3: worse", "1.5", "0.1", "50"} {
 		if !strings.Contains(svg.String(), ">"+text+"<") {
 			t.Errorf("SVG does not contain the text %q", text)
 		}

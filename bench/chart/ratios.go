@@ -19,19 +19,18 @@ type Ratios struct {
 	Rows  []Ratio // from top to bottom
 }
 
-// Ratio is a measured ratio with its range and goal.
+// Ratio is a measured ratio with its range.
 type Ratio struct {
 	Label           string  // text to the left of the row
 	Note            string  // text to the right of the row
 	Value, Min, Max float64 // must be positive
-	Goal            float64 // 0 means none
-	Met             bool    // ignored if Goal is 0
+	HigherIsBetter  bool
 }
 
 // Write renders r as SVG and writes it to w.
 func (r Ratios) Write(w io.Writer) error {
 	const (
-		width, notesWidth = 27 * vg.Centimeter, 48 * vg.Millimeter
+		width, notesWidth = 27 * vg.Centimeter, 32 * vg.Millimeter
 		rowHeight, frame  = 7 * vg.Millimeter, 35 * vg.Millimeter
 		margin            = 1.3 // factor between the outermost values and the ends of the axis
 	)
@@ -39,7 +38,7 @@ func (r Ratios) Write(w io.Writer) error {
 		return fmt.Errorf("chart %q has no rows", r.Title)
 	}
 	p := newPlot()
-	p.Title.Text, p.Title.Padding, p.X.Label.Text = r.Title, gap/2, r.Axis+"; the black bar marks the goal"
+	p.Title.Text, p.Title.Padding, p.X.Label.Text = r.Title, gap/2, r.Axis
 	low, high := 1.0, 1.0
 	var labels plot.ConstantTicks
 	for i, row := range r.Rows {
@@ -48,9 +47,6 @@ func (r Ratios) Write(w io.Writer) error {
 				r.Title, row.Label, row.Value, row.Min, row.Max)
 		}
 		low, high = min(low, row.Min), max(high, row.Max)
-		if row.Goal > 0 {
-			low, high = min(low, row.Goal), max(high, row.Goal)
-		}
 		labels = append(labels, plot.Tick{Value: float64(-i), Label: row.Label})
 	}
 	p.X.Min, p.X.Max, p.X.Scale = low/margin, high*margin, plot.LogScale{}
@@ -84,7 +80,7 @@ type ratioRows []Ratio
 
 // Plot implements plot.Plotter.
 func (rows ratioRows) Plot(c draw.Canvas, p *plot.Plot) {
-	const goalHeight, dotRadius = 4 * vg.Millimeter, 1.2 * vg.Millimeter
+	const dotRadius = 1.2 * vg.Millimeter
 	line := func(c color.Color, width float64) draw.LineStyle {
 		return draw.LineStyle{Color: c, Width: vg.Points(width)}
 	}
@@ -93,9 +89,6 @@ func (rows ratioRows) Plot(c draw.Canvas, p *plot.Plot) {
 	for i, row := range rows {
 		at := y(float64(-i))
 		c.StrokeLine2(line(color.Gray{Y: 0xe4}, 0.5), c.Min.X, at, c.Max.X, at)
-		if row.Goal > 0 {
-			c.StrokeLine2(line(color.Black, 1.5), x(row.Goal), at-goalHeight/2, x(row.Goal), at+goalHeight/2)
-		}
 		tint, status := row.status()
 		c.StrokeLine2(line(tint, 2), x(row.Min), at, x(row.Max), at)
 		c.DrawGlyph(draw.GlyphStyle{Color: tint, Radius: dotRadius, Shape: draw.CircleGlyph{}},
@@ -106,14 +99,14 @@ func (rows ratioRows) Plot(c draw.Canvas, p *plot.Plot) {
 	}
 }
 
-// status returns the row's color and a suffix for its note.
+// status returns the row's color and a suffix for its note. A range that includes 1 is neutral.
 func (r Ratio) status() (tint color.Color, suffix string) {
 	switch {
-	case r.Goal == 0:
+	case r.Min <= 1 && 1 <= r.Max:
 		return color.Gray{Y: 0x60}, ""
-	case r.Met:
-		return color.RGBA{G: 0x66, B: 0xb0, A: 0xff}, ": met"
+	case (r.Value > 1) == r.HigherIsBetter:
+		return color.RGBA{G: 0x66, B: 0xb0, A: 0xff}, ": better"
 	default:
-		return color.RGBA{R: 0xc8, G: 0x50, A: 0xff}, ": missed"
+		return color.RGBA{R: 0xc8, G: 0x50, A: 0xff}, ": worse"
 	}
 }

@@ -46,9 +46,6 @@ func (p pathsBySystem) set(list string) error {
 // nor installed into dir.
 func (p plan) prepareBinaries(ctx context.Context, s system, dir string) (b binaries, err error) {
 	b = binaries{server: p.servers[s.name], worker: p.workers[s.name]}
-	if s.commit != "" {
-		return buildCommit(ctx, s, dir, b)
-	}
 	self, err := os.Executable()
 	if err != nil {
 		return b, err

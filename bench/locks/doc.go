@@ -9,7 +9,7 @@
 // nodes. The gateway is a fourth server process, and is included in the servers' resource usage.
 //
 // The system "limit" performs only the writes, syncs and messages of a replicated commit, and
-// supports only the trial pairs1. The system "0.3.0" is that release, built from the git history.
+// supports only the trial pairs1.
 //
 // The trials python, python-asyncio, typescript1, typescript64 and java run the clients of those
 // languages, using the programs in the directory scripts. The trials whose names start with
@@ -25,8 +25,8 @@
 // back to back, and the order of the systems rotates between rounds. Ratios compare results from
 // the same round.
 //
-//	go run ./locks -goals ../docs/benchmarks.svg
-//	go run ./locks -goals /tmp/goals.svg -only 'python|typescript|network|0.3.0'
+//	go run ./locks -chart ../docs/benchmarks.svg
+//	go run ./locks -chart /tmp/chart.svg -only 'python|typescript|network'
 //	go run ./locks -quick
 //	go run ./locks -rounds 5 -json result.json
 //	go run ./locks -systems lockd,etcd,redlock -trials pairs1,pairs64
@@ -35,8 +35,7 @@
 //	go run ./locks -systems lockd,carried -trials network-queue8
 //	go run ./locks -growth ../docs/growth.svg
 //
-// The flag -goals measures every performance goal in goals.go against its reference system, and
-// prints one table. A missed goal does not affect the exit code, but a failed trial does.
+// The flag -chart measures the comparisons in comparisons.go, prints one table and draws it.
 //
 // The flag -servers names prebuilt servers, which are then not compiled. The system "earlier" is a
 // second build of lockd. To compare two versions of the Go client, build this command from each

@@ -14,7 +14,7 @@ var languageTrials = []trial{
 	languageTrial("typescript1", typescript, "pairs", 1),
 	languageTrial("typescript64", typescript, "pairs", 64),
 	{
-		name: "java", run: javaTrial, language: java, goalRounds: 3,
+		name: "java", run: javaTrial, language: java, chartRounds: 3,
 		onlySystems: []string{lockd.name, zookeeper.name, tunedZooKeeper.name},
 	},
 }
@@ -63,27 +63,24 @@ func javaTrial(ctx context.Context, c *cluster, s scale, j job) (_ metrics, err 
 	return m, nil
 }
 
-func languageGoals() (all []goal) {
-	for _, c := range []struct {
-		scenario, trial, library string
-		rateTarget, cpuTarget    float64
-	}{
-		{"Python, blocking", "python", "redis-py", 0, 1.5},
-		{"Python, asyncio", "python-asyncio", "redis-py", 0, 1.5},
-		{"TypeScript, 1 task", "typescript1", "node-redlock", 1, 0},
-		{"TypeScript, 64 tasks", "typescript64", "node-redlock", 1.5, 0},
+func languageComparisons() (all []comparison) {
+	for _, c := range []struct{ scenario, trial, library string }{
+		{"Python, blocking", "python", "redis-py"},
+		{"Python, asyncio", "python-asyncio", "redis-py"},
+		{"TypeScript, 1 task", "typescript1", "node-redlock"},
+		{"TypeScript, 64 tasks", "typescript64", "node-redlock"},
 	} {
-		rate := rateGoal(c.scenario, c.trial, c.trial+"-rate", redlock, c.rateTarget)
+		rate := compareRate(c.scenario, c.trial, c.trial+"-rate", redlock)
 		rate.label = c.library
-		all = append(all, rate, goal{
-			scenario: c.scenario + ", client CPU per pair", trial: c.trial, key: c.trial + "-cpu", unit: "µs",
-			reference: redlock.name, label: c.library, target: c.cpuTarget,
+		all = append(all, rate, comparison{
+			scenario: c.scenario + ", client CPU", trial: c.trial, key: c.trial + "-cpu", unit: "µs/pair",
+			reference: redlock.name, label: c.library,
 		})
 	}
 	for _, reference := range []system{zookeeper, tunedZooKeeper} {
 		all = append(all,
-			rateGoal("Java, 1 thread", "java", "java1-rate", reference, 1.5),
-			rateGoal("Java, 64 threads", "java", "java64-rate", reference, 3))
+			compareRate("Java, 1 thread", "java", "java1-rate", reference),
+			compareRate("Java, 64 threads", "java", "java64-rate", reference))
 	}
 	return all
 }

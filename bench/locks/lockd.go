@@ -103,7 +103,7 @@ func connectLockd(prefer client.Preference, inBackground bool) connectFunc {
 func (s *lockdSession) lock(ctx context.Context, name string, value []byte) (func(context.Context) error, error) {
 	options := []client.Option{s.InSession, client.Value(value)}
 	if s.inBackground {
-		options = append(options, backgroundRelease())
+		options = append(options, client.BackgroundRelease())
 	}
 	l, err := s.Client.Lock(ctx, name, options...)
 	if err != nil {

@@ -54,12 +54,12 @@ func compare(ctx context.Context, args []string) error {
 	if files.growth != "" {
 		return runGrowth(ctx, p, files.growth)
 	}
-	r := report{Host: rig.ThisHost(comparedModules...), Rounds: p.rounds, Scale: p.scale, onlyGoals: p.onlyGoals}
+	r := report{Host: rig.ThisHost(comparedModules...), Rounds: p.rounds, Scale: p.scale, only: p.only}
 	if r.Measurements, err = p.run(ctx, os.Stderr); err != nil {
 		return err
 	}
-	if files.goals != "" {
-		r.printGoals(os.Stdout)
+	if files.chart != "" {
+		r.printComparisons(os.Stdout)
 	} else {
 		r.print(os.Stdout, p.systems)
 	}
@@ -72,9 +72,9 @@ func compare(ctx context.Context, args []string) error {
 			return err
 		}
 	}
-	if files.goals != "" {
-		if err := r.writeGoalsChart(files.goals); err != nil {
-			return fmt.Errorf("write chart %s: %w", files.goals, err)
+	if files.chart != "" {
+		if err := r.writeRatioChart(files.chart); err != nil {
+			return fmt.Errorf("write chart %s: %w", files.chart, err)
 		}
 	}
 	if slices.ContainsFunc(r.Measurements, func(m measurement) bool { return m.Metrics == nil }) {
@@ -123,17 +123,17 @@ const (
 )
 
 // outputFiles holds the paths of optional output files. An empty path disables that output.
-type outputFiles struct{ json, growth, goals string }
+type outputFiles struct{ json, growth, chart string }
 
 func parse(args []string) (p plan, out outputFiles, err error) {
 	flags := flag.NewFlagSet("locks", flag.ContinueOnError)
 	systemNames := flags.String("systems", "", "comma-separated systems to compare (default lockd,etcd); "+
-		"also available: limit, redlock, zookeeper, zookeeper-tuned, 0.3.0, gateway, nohistory, background, carried, "+
+		"also available: limit, redlock, zookeeper, zookeeper-tuned, gateway, nohistory, background, carried, "+
 		"and earlier, which runs the lockd-earlier binary")
 	trialNames := flags.String("trials", "", "comma-separated trials (default: the basic trials of the Go clients)")
 	quick := flags.Bool("quick", false, "run one small round (about a minute)")
 	big := flags.Bool("big", false, "hold one million locks in the held trial")
-	flags.IntVar(&p.rounds, "rounds", 5, "number of rounds; with -goals, slow trials default to fewer")
+	flags.IntVar(&p.rounds, "rounds", 5, "number of rounds; with -chart, slow trials default to fewer")
 	window := flags.Duration("window", 0, "length of the measurement window")
 	warmup := flags.Duration("warmup", 0, "length of the warmup before each measurement window")
 	sessions := flags.Int("sessions", 0, "number of idle sessions or gateway connections")
@@ -149,11 +149,11 @@ func parse(args []string) (p plan, out outputFiles, err error) {
 	flags.StringVar(&out.json, "json", "", "write all results to this file as JSON")
 	flags.StringVar(&out.growth, "growth", "",
 		"measure scalability instead (up to 15 minutes) and write charts to this SVG file")
-	flags.StringVar(&out.goals, "goals", "",
-		"measure the performance goals (about 35 minutes; implies -apart) and write a chart to this SVG file")
-	flags.Func("only", "with -goals, measure only the goals whose trial or reference system matches this `REGEXP`",
+	flags.StringVar(&out.chart, "chart", "",
+		"measure the published comparisons (about 30 minutes; implies -apart) and write a chart to this SVG file")
+	flags.Func("only", "with -chart, run only the comparisons whose trial or reference matches this `REGEXP`",
 		func(pattern string) (err error) {
-			p.onlyGoals, err = regexp.Compile(pattern)
+			p.only, err = regexp.Compile(pattern)
 			return err
 		})
 	flags.StringVar(&p.profile.Dir, "profile", "", "write profiles of the lockd nodes and clients to this directory")
@@ -169,8 +169,8 @@ func parse(args []string) (p plan, out outputFiles, err error) {
 		return p, out, err
 	}
 	p.scale, p.timeout = fullScale, trialTimeout
-	if out.goals != "" {
-		p.scale, p.isolate = goalsScale, true
+	if out.chart != "" {
+		p.scale, p.isolate = chartScale, true
 	}
 	if *quick {
 		p.scale, p.rounds = quickScale, 1
@@ -194,17 +194,17 @@ func parse(args []string) (p plan, out outputFiles, err error) {
 		return p, out, err
 	}
 	switch {
-	case out.goals == "" && p.onlyGoals != nil:
-		return p, out, errors.New("-only requires -goals")
-	case out.goals == "":
+	case out.chart == "" && p.only != nil:
+		return p, out, errors.New("-only requires -chart")
+	case out.chart == "":
 		p.systems, err = parseSystems(*systemNames)
 		return p, out, err
 	case *systemNames != "":
-		return p, out, errors.New("-goals selects the systems itself; use -only or -trials to measure fewer goals")
+		return p, out, errors.New("-chart selects the systems itself; use -only or -trials for a shorter run")
 	case *trialNames == "":
 		p.trials = slices.Concat(trials, optionalTrials)
 	}
-	err = p.restrictToGoals(hasRounds)
+	err = p.restrictToComparisons(hasRounds)
 	return p, out, err
 }
 

@@ -17,7 +17,7 @@ const linkDelay = time.Millisecond
 // networkTrials measure latency when round trips dominate it.
 var networkTrials = []trial{
 	{name: "network", run: networkTrial, delay: linkDelay, onlySystems: []string{
-		lockd.name, lockdRelease.name, lockdOtherBuild.name, etcd.name, redlock.name,
+		lockd.name, lockdOtherBuild.name, etcd.name, redlock.name,
 	}},
 	roundTripsTrial("network-go", nil),
 	roundTripsTrial("network-python", python),
@@ -98,19 +98,19 @@ func measureDelayedPairs(ctx context.Context, j job, roundTrips int) (metrics, e
 	return m, nil
 }
 
-func networkGoals() []goal {
-	all := []goal{
-		latencyGoal("Network, 1 client, p50", "network", "network", redlock, 0),
-		latencyGoal("Network, 1 client, p50", "network", "network", etcd, 0),
+func networkComparisons() []comparison {
+	all := []comparison{
+		compareLatency("Network, 1 client, p50", "network", "network", redlock),
+		compareLatency("Network, 1 client, p50", "network", "network", etcd),
 	}
 	for _, c := range []struct{ language, trial string }{
 		{"Go", "network-go"}, {"Python", "network-python"}, {"TypeScript", "network-typescript"},
 	} {
 		prefix := "Network, " + c.language
-		follower := latencyGoal(prefix+", given a follower, p50", c.trial, c.trial+"-follower-p50", lockd, 1.05)
+		follower := compareLatency(prefix+", given a follower, p50", c.trial, c.trial+"-follower-p50", lockd)
 		follower.referenceKey, follower.label = c.trial+"-leader-p50", "given the leader"
 		// A median would hide the cost of releases that delay only some of the later pairs.
-		background := latencyGoal(prefix+", background release, mean", c.trial, c.trial+"-background-mean", lockd, 0.6)
+		background := compareLatency(prefix+", background release, mean", c.trial, c.trial+"-background-mean", lockd)
 		background.referenceKey, background.label = c.trial+"-leader-mean", "blocking release"
 		all = append(all, follower, background)
 	}

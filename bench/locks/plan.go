@@ -20,7 +20,7 @@ import (
 type plan struct {
 	systems     []system
 	trials      []trial
-	onlyGoals   *regexp.Regexp // see selectGoals
+	only        *regexp.Regexp // see comparisons
 	rounds      int
 	scale       scale
 	idleTimeout time.Duration // maximum wait for an idle machine before each trial

@@ -18,7 +18,7 @@ type report struct {
 	Scale        scale
 	Measurements []measurement
 
-	onlyGoals *regexp.Regexp // see selectGoals
+	only *regexp.Regexp // see comparisons
 }
 
 // comparedModules lists the modules whose versions are included in the report.
@@ -32,17 +32,18 @@ type row struct {
 	digits         int
 }
 
-// rows returns the rows of the table. The language and network trials take theirs from their goals.
+// rows returns the rows of the table. The language and network trials take theirs from their
+// comparisons.
 func rows(s scale) []row {
 	all := basicRows(s)
-	for _, g := range slices.Concat(languageGoals(), networkGoals()) {
+	for _, c := range slices.Concat(languageComparisons(), networkComparisons()) {
 		add := func(key, label string) {
 			if key != "" && !slices.ContainsFunc(all, func(r row) bool { return r.key == key }) {
-				all = append(all, row{key, label + ", " + g.unit, g.higherIsBetter, g.digits})
+				all = append(all, row{key, label + ", " + c.unit, c.higherIsBetter, c.digits})
 			}
 		}
-		add(g.key, g.scenario)
-		add(g.referenceKey, "the same, "+g.label)
+		add(c.key, c.scenario)
+		add(c.referenceKey, "the same, "+c.label)
 	}
 	return all
 }

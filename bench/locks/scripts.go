@@ -145,3 +145,13 @@ func installJava(ctx context.Context, root, dir string) (command []string, versi
 	err = runIn(ctx, root, "javac", "-encoding", "UTF-8", "-cp", classPath, "-d", dir, scriptsDir+"/Pairs.java")
 	return []string{"java", "-cp", classPath, logOnlyErrors, "Pairs"}, versions, err
 }
+
+// runIn runs a command in dir. If the command fails, the error includes its output.
+func runIn(ctx context.Context, dir, name string, args ...string) error {
+	cmd := exec.CommandContext(ctx, name, args...)
+	cmd.Dir = dir
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("%s: %w: %s", cmd, err, bytes.TrimSpace(out))
+	}
+	return nil
+}

@@ -21,7 +21,6 @@ type system struct {
 	pkg         string // import path of the server's main package
 	module      string // module to build in; empty means the current module
 	executable  string // if set, an executable in PATH to use instead of building
-	commit      string // if set, the git commit to build the server and the client from
 	isBuiltin   bool   // this command contains the server
 	onlyTrial   string // if set, the only trial that the system supports
 	hasGateway  bool   // clients connect to a lockd gateway in front of the nodes
@@ -72,7 +71,7 @@ var systems = []system{lockd, etcd}
 
 // optionalSystems are measured only if they are selected by name.
 var optionalSystems = []system{
-	machineLimit, redlock, lockdRelease, lockdViaGateway, lockdOtherBuild, lockdViaLearners, lockdWithoutHistory,
+	machineLimit, redlock, lockdViaGateway, lockdOtherBuild, lockdViaLearners, lockdWithoutHistory,
 	lockdInBackground, zookeeper, tunedZooKeeper,
 }
 

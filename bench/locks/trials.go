@@ -45,7 +45,7 @@ type trial struct {
 	language    *language     // language of the clients; nil means Go
 	onlySystems []string      // if set, the only systems that the trial applies to
 	maxRounds   int           // 0 means no limit
-	goalRounds  int           // default of maxRounds when the goals are measured
+	chartRounds int           // default of maxRounds with -chart
 }
 
 // trials lists the trials in the order in which each round runs them.
@@ -53,20 +53,19 @@ var trials = []trial{
 	{name: "pairs1", run: pairsTrial(1)},
 	{name: "pairs64", run: pairsTrial(64)},
 	{name: "shared256", run: sharedTrial},
-	{name: "light", run: lightTrial, goalRounds: 3},
+	{name: "light", run: lightTrial, chartRounds: 3},
 	{name: "queue16", run: queueTrial(16)},
 	{name: "queue100", run: queueTrial(100)},
-	{name: "idle", run: idleThenHoldTrial, goalRounds: 2},
+	{name: "idle", run: idleThenHoldTrial, chartRounds: 2},
 	{name: "learners", run: learnersTrial, size: defaultClusterSize + numLearners, onlySystems: []string{lockd.name}},
 	{name: "connections", run: connectionsTrial, onlySystems: []string{lockdViaGateway.name}},
-	{name: "held", run: heldTrial},
+	{name: "held", run: heldTrial, chartRounds: 2},
 	{name: "leader", run: leaderTrial},
 	{name: "holder", run: holderTrial},
 }
 
-// optionalTrials run only if they are selected by name or needed for a goal.
-var optionalTrials = slices.Concat(
-	[]trial{{name: "memory", run: memoryTrial, goalRounds: 2}}, languageTrials, networkTrials, historyTrials)
+// optionalTrials run only if they are selected by name or needed for a comparison.
+var optionalTrials = slices.Concat(languageTrials, networkTrials, historyTrials)
 
 func pairsTrial(clients int) func(context.Context, *cluster, scale, job) (metrics, error) {
 	return func(ctx context.Context, _ *cluster, _ scale, j job) (metrics, error) {
@@ -144,15 +143,6 @@ func idleTrial(ctx context.Context, _ *cluster, s scale, j job) (metrics, error)
 		m["idle-holding"], m["idle-lost"] = percent(*st.Holding), float64(st.Holding.LostSessions)
 	}
 	return m, nil
-}
-
-// memoryTrial measures the memory used per held lock.
-func memoryTrial(ctx context.Context, _ *cluster, s scale, j job) (metrics, error) {
-	holders, st, err := startWorker(ctx, holdJob(s, j))
-	if err != nil {
-		return nil, err
-	}
-	return memoryMetrics(st), holders.kill()
 }
 
 func holdJob(s scale, j job) job {

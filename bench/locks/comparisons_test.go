@@ -25,7 +25,7 @@ func series(trial string, s system, key string, values ...float64) (all []measur
 	return all
 }
 
-func TestGoalsTable(t *testing.T) {
+func TestComparisonsTable(t *testing.T) {
 	for _, c := range []struct {
 		name         string
 		measurements []measurement
@@ -36,7 +36,7 @@ func TestGoalsTable(t *testing.T) {
 			slices.Concat(
 				series("shared256", lockd, "shared-rate", 9000, 70_000, 20_000),
 				series("shared256", redlock, "shared-rate", 1000, 7000, 5000)),
-			[]string{"(pairs/s) | 20,000 | Redlock: 5,000 | 9.00 (4.00 to 10.0) | ≥ 8 | yes (2/3) |"},
+			[]string{"(pairs/s) | 20,000 | Redlock: 5,000 | 9.00 (4.00–10.0) |"},
 		},
 		{
 			"skips a round in which either system failed",
@@ -44,32 +44,26 @@ func TestGoalsTable(t *testing.T) {
 				series("queue16", lockd, "hand-overs16", 0, 9000, 1300),
 				series("queue16", etcd, "hand-overs16", 1, 0, 100)),
 			[]string{
-				"| 1,300 | etcd: 100 | 13.0 (13.0 to 13.0) | ≥ 14 | no (0/1) |",
+				"| 1,300 | etcd: 100 | 13.0 (13.0–13.0) |",
 				"round 2, trial queue16 on etcd failed: no leader",
 			},
 		},
 		{
-			"treats the target of a cost as an inclusive maximum",
+			"compares a variant of lockd",
 			slices.Concat(
-				series("memory", lockd, "bytes", 800, 900, 100),
-				series("memory", etcd, "bytes", 1e3, 1e3, 1e3)),
-			[]string{"100,000 locks (bytes) | 800 | etcd: 1,000 | 0.800 (0.100 to 0.900) | ≤ 0.8 | yes (2/3) |"},
+				series("pairs64", lockd, "rate64", 2000), series("pairs64", lockdViaGateway, "rate64", 800),
+				series("pairs64", redlock, "rate64", 1000)),
+			[]string{"Gateway, 64 clients (pairs/s) | 800 | Redlock: 1,000 | 0.800 (0.800–0.800) |"},
 		},
 		{
 			"compares the light client with its own idle latency",
-			[]measurement{
-				{1, "light", lockd.name, metrics{"light-p50": 150, "light-idle": 1.25, "heavy-rate": 30}, nil},
-				{1, "light", lockdRelease.name, metrics{"light-p50": 1, "light-idle": 1, "heavy-rate": 20}, nil},
-			},
-			[]string{
-				"| 150.00 | idle cluster: 1.25 | 120 (120 to 120) | ≤ 10 | no (0/1) |",
-				"| 30 | lockd 0.3.0: 20 | 1.50 (1.50 to 1.50) | - | - |",
-			},
+			[]measurement{{1, "light", lockd.name, metrics{"light-p50": 180, "light-idle": 1.5}, nil}},
+			[]string{"| 180.0 | idle cluster: 1.5 | 120 (120–120) |"},
 		},
 		{
 			"keeps the row of a trial that always failed",
-			series("leader", lockd, "leader", 0),
-			[]string{"| - | lockd 0.3.0 | - | ≤ 1 | not measured |"},
+			series("held", lockd, "restart", 0),
+			[]string{"| - | etcd | not measured |"},
 		},
 		{
 			"names the library and reports the round-trip time",
@@ -77,7 +71,7 @@ func TestGoalsTable(t *testing.T) {
 				series("python", lockd, "python-cpu", 300), series("python", redlock, "python-cpu", 250),
 				series("network", lockd, "round-trip", 2.1, 2.3, 2.2)),
 			[]string{
-				"(µs) | 300 | redis-py: 250 | 1.20 (1.20 to 1.20) | ≤ 1.5 | yes (1/1) |",
+				"(µs/pair) | 300 | redis-py: 250 | 1.20 (1.20–1.20) |",
 				"a round trip took 2.20 ms (2.10 to 2.30)",
 			},
 		},
@@ -89,32 +83,32 @@ func TestGoalsTable(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var table strings.Builder
-			report{Rounds: 3, Scale: goalsScale, Measurements: c.measurements}.printGoals(&table)
+			report{Rounds: 3, Scale: chartScale, Measurements: c.measurements}.printComparisons(&table)
 			for _, want := range c.want {
 				if !strings.Contains(table.String(), want) {
 					t.Errorf("report does not contain %q:\n%s", want, &table)
 				}
 			}
-			if strings.Contains(table.String(), "64 clients") {
+			if strings.Contains(table.String(), "Java") {
 				t.Errorf("report contains a trial that was not run:\n%s", &table)
 			}
 		})
 	}
 }
 
-func TestGoalsChartOmitsUnmeasuredGoals(t *testing.T) {
+func TestChartOmitsUnmeasuredComparisons(t *testing.T) {
 	r := report{Rounds: 1, Measurements: slices.Concat(
 		series("pairs1", lockd, "rate1", 800), series("pairs1", machineLimit, "rate1", 1000),
 		series("pairs1", redlock, "rate1", 800))}
-	file := filepath.Join(t.TempDir(), "goals.svg")
-	if err := r.writeGoalsChart(file); err != nil {
+	file := filepath.Join(t.TempDir(), "comparisons.svg")
+	if err := r.writeRatioChart(file); err != nil {
 		t.Fatal(err)
 	}
 	svg, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for text, want := range map[string]bool{"0.800, goal ≥ 0.75: met": true, "≥ 1.25: missed": true, "p99": false} {
+	for text, want := range map[string]bool{">0.800: worse<": true, ">1.00<": true, "etcd": false} {
 		if got := strings.Contains(string(svg), text); got != want {
 			t.Errorf("chart contains %q: got %v, want %v", text, got, want)
 		}
@@ -134,64 +128,63 @@ func schedule(p plan, round int) string {
 	return b.String()
 }
 
-func TestOnlySelectsGoalsByTrialOrReference(t *testing.T) {
-	p, _, err := parse([]string{"-goals", "unused", "-only", "limit|asyncio"})
+func TestOnlySelectsComparisonsByTrialOrReference(t *testing.T) {
+	p, _, err := parse([]string{"-chart", "unused", "-only", "limit|asyncio"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	if got, want := schedule(p, 0), "pairs1: lockd limit; python-asyncio: lockd redlock; "; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
-	r := report{Rounds: 1, Measurements: series("pairs1", lockd, "rate1", 1), onlyGoals: p.onlyGoals}
+	r := report{Rounds: 1, Measurements: series("pairs1", lockd, "rate1", 1), only: p.only}
 	if got := r.outcomes(); len(got) != 1 || got[0].reference != machineLimit.name {
 		t.Errorf("got outcomes %v, want only the machine limit's outcome", got)
 	}
 }
 
-func TestOnlyJavaSelectsTheCuratorGoals(t *testing.T) {
-	r := report{Rounds: 1, onlyGoals: regexp.MustCompile("java"), Measurements: []measurement{
+func TestOnlyJavaSelectsTheCuratorComparisons(t *testing.T) {
+	r := report{Rounds: 1, only: regexp.MustCompile("java"), Measurements: []measurement{
 		{1, "java", lockd.name, metrics{"java1-rate": 600, "java64-rate": 5000}, nil},
 		{1, "java", zookeeper.name, metrics{"java1-rate": 300, "java64-rate": 2000}, nil},
 		{1, "java", tunedZooKeeper.name, metrics{"java1-rate": 500, "java64-rate": 1000}, nil},
 	}}
 	var got []string
 	for _, o := range r.outcomes() {
-		got = append(got, fmt.Sprintf("%s / %s: %s", o.scenario, o.referenceLabel(), o.formatResult()))
+		got = append(got, fmt.Sprintf("%s / %s: %v", o.scenario, o.referenceLabel(), o.ratios))
 	}
 	want := []string{
-		"Java, 1 thread / Curator: yes (1/1)", "Java, 64 threads / Curator: no (0/1)",
-		"Java, 1 thread / Curator, tuned: no (0/1)", "Java, 64 threads / Curator, tuned: yes (1/1)",
+		"Java, 1 thread / Curator: [2]", "Java, 64 threads / Curator: [2.5]",
+		"Java, 1 thread / Curator, tuned: [1.2]", "Java, 64 threads / Curator, tuned: [5]",
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
 
-func TestGoalsRunOnlyTheSystemsThatTheyNeed(t *testing.T) {
-	p, _, err := parse([]string{"-goals", "unused"})
+func TestComparisonsRunOnlyTheSystemsThatTheyNeed(t *testing.T) {
+	p, _, err := parse([]string{"-chart", "unused"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	for round, want := range map[int]string{
-		0: "pairs1: lockd etcd limit redlock 0.3.0; pairs64: lockd etcd redlock 0.3.0; " +
-			"shared256: lockd redlock 0.3.0; light: lockd 0.3.0; queue16: lockd etcd 0.3.0; idle: lockd etcd; " +
-			"leader: lockd 0.3.0; memory: lockd etcd; python: lockd redlock; python-asyncio: lockd redlock; " +
-			"typescript1: lockd redlock; typescript64: lockd redlock; java: lockd zookeeper zookeeper-tuned; " +
-			"network: lockd etcd redlock; network-go: lockd; network-python: lockd; network-typescript: lockd; ",
-		3: "pairs1: redlock 0.3.0 lockd etcd limit; pairs64: 0.3.0 lockd etcd redlock; " +
-			"shared256: lockd redlock 0.3.0; light: ; queue16: lockd etcd 0.3.0; idle: ; " +
-			"leader: 0.3.0 lockd; memory: ; python: redlock lockd; python-asyncio: redlock lockd; " +
+		0: "pairs1: lockd etcd limit redlock; pairs64: lockd etcd redlock gateway; shared256: lockd redlock; " +
+			"light: lockd; queue16: lockd etcd; idle: lockd etcd; held: lockd etcd; python: lockd redlock; " +
+			"python-asyncio: lockd redlock; typescript1: lockd redlock; typescript64: lockd redlock; " +
+			"java: lockd zookeeper zookeeper-tuned; network: lockd etcd redlock; network-go: lockd; " +
+			"network-python: lockd; network-typescript: lockd; names64: lockd nohistory; ",
+		3: "pairs1: redlock lockd etcd limit; pairs64: gateway lockd etcd redlock; shared256: redlock lockd; " +
+			"light: ; queue16: etcd lockd; idle: ; held: ; python: redlock lockd; python-asyncio: redlock lockd; " +
 			"typescript1: redlock lockd; typescript64: redlock lockd; java: ; network: lockd etcd redlock; " +
-			"network-go: lockd; network-python: lockd; network-typescript: lockd; ",
+			"network-go: lockd; network-python: lockd; network-typescript: lockd; names64: nohistory lockd; ",
 	} {
 		if got := schedule(p, round); got != want {
 			t.Errorf("round %d:\ngot  %s\nwant %s", round, got, want)
 		}
 	}
 	if !p.isolate {
-		t.Error("-goals does not imply -apart")
+		t.Error("-chart does not imply -apart")
 	}
-	if p, _, err = parse([]string{"-goals", "unused", "-trials", "idle", "-rounds", "5"}); err != nil {
+	if p, _, err = parse([]string{"-chart", "unused", "-trials", "idle", "-rounds", "5"}); err != nil {
 		t.Fatal(err)
 	}
 	if got := p.systemsFor(p.trials[0], 4); len(got) != 2 {
@@ -199,8 +192,8 @@ func TestGoalsRunOnlyTheSystemsThatTheyNeed(t *testing.T) {
 	}
 }
 
-func TestPipeliningTrialsReportTheMetricsOfTheirGoals(t *testing.T) {
-	selected, err := parseTrials("shared256,light,memory")
+func TestPipeliningTrialsReportTheMetricsOfTheirComparisons(t *testing.T) {
+	selected, err := parseTrials("shared256,light,held")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -217,24 +210,24 @@ func TestPipeliningTrialsReportTheMetricsOfTheirGoals(t *testing.T) {
 		t.Fatalf("got %v, %v; want one measurement per trial", all, err)
 	}
 	for _, m := range all {
-		for _, g := range goals(p.scale) {
-			if _, ok := m.Metrics[g.key]; g.trial == m.Trial && (!ok || len(m.Errors) > 0) {
-				t.Errorf("no result for %s: %v", g.key, m)
+		for _, c := range comparisons(p.scale, nil) {
+			if _, ok := m.Metrics[c.key]; c.trial == m.Trial && (!ok || len(m.Errors) > 0) {
+				t.Errorf("no result for %s: %v", c.key, m)
 			}
 		}
 	}
 }
 
-func TestLanguageAndNetworkGoalsAreMeasured(t *testing.T) {
+func TestLanguageAndNetworkComparisonsAreMeasured(t *testing.T) {
 	for _, only := range []string{"^network(-go)?$", "python", "typescript(64|$)"} {
 		t.Run(only, func(t *testing.T) {
 			t.Parallel()
-			p, _, err := parse([]string{"-goals", "unused", "-only", only, "-rounds", "1", "-dir", diskDir(t)})
+			p, _, err := parse([]string{"-chart", "unused", "-only", only, "-rounds", "1", "-dir", diskDir(t)})
 			if err != nil {
 				t.Fatal(err)
 			}
 			p.scale = scale{Window: testWindow, MinPairs: 1}
-			r := report{Rounds: 1, onlyGoals: p.onlyGoals}
+			r := report{Rounds: 1, only: p.only}
 			r.Measurements, err = p.run(t.Context(), io.Discard)
 			if errors.Is(err, errNotInstalled) && os.Getenv("CI") != "true" {
 				t.Skip(err)
@@ -243,8 +236,8 @@ func TestLanguageAndNetworkGoalsAreMeasured(t *testing.T) {
 				t.Fatal(err)
 			}
 			measured := slices.DeleteFunc(r.outcomes(), func(o outcome) bool { return len(o.ratios) == 0 })
-			if want := len(selectGoals(p.scale, p.onlyGoals)); len(measured) != want {
-				t.Errorf("measured %d of %d goals: %v", len(measured), want, r.Measurements)
+			if want := len(comparisons(p.scale, p.only)); len(measured) != want {
+				t.Errorf("measured %d of %d comparisons: %v", len(measured), want, r.Measurements)
 			}
 		})
 	}
@@ -256,14 +249,5 @@ func TestMissingInterpreterIsReported(t *testing.T) {
 		if _, _, err := l.install(t.Context(), "../..", t.TempDir()); !errors.Is(err, errNotInstalled) {
 			t.Errorf("%s: got error %v, want %v", l.name, err, errNotInstalled)
 		}
-	}
-}
-
-func TestMissingCommitSuggestsAFullClone(t *testing.T) {
-	s := lockdRelease
-	s.commit = strings.Repeat("1", 40)
-	_, err := buildCommit(t.Context(), s, t.TempDir(), binaries{})
-	if err == nil || !strings.Contains(err.Error(), "git fetch --unshallow") {
-		t.Errorf("got error %v, want a hint about shallow clones", err)
 	}
 }
