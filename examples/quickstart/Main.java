@@ -1,4 +1,4 @@
-// The Java example in the README. It needs a local node: lockd serve --dev.
+// Acquires one lock. It needs a local node: lockd serve --dev.
 
 import io.github.lockd.LockdClient;
 

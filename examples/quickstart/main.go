@@ -1,4 +1,4 @@
-// Quickstart is the Go example in the README. It needs a local node: lockd serve --dev.
+// Quickstart acquires one lock. It needs a local node: lockd serve --dev.
 package main
 
 import (

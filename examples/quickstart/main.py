@@ -1,4 +1,4 @@
-"""The Python example in the README. It needs a local node: lockd serve --dev."""
+"""Acquire one lock. It needs a local node: lockd serve --dev."""
 
 import signal
 import sys

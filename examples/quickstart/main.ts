@@ -1,4 +1,4 @@
-// The TypeScript example in the README. It needs a local node: lockd serve --dev.
+// Acquires one lock. It needs a local node: lockd serve --dev.
 
 async function main() {
   const { Client } = await import("lockd"); // for CommonJS and ES modules

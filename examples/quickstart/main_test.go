@@ -17,19 +17,21 @@ func TestRun(t *testing.T) {
 	}
 }
 
-// TestReadmeMatchesPrograms checks that the first README code block in each language equals the
-// program in this directory, without its first line.
-func TestReadmeMatchesPrograms(t *testing.T) {
-	files := map[string]string{"go": "main.go", "python": "main.py", "ts": "main.ts", "java": "Main.java"}
-	for language, file := range files {
+// TestReadmesQuotePrograms checks that the marked code blocks are excerpts of the programs in this
+// directory, apart from indentation with tabs.
+func TestReadmesQuotePrograms(t *testing.T) {
+	withoutTabs := strings.NewReplacer("\t", "").Replace
+	for page, file := range map[string]string{
+		"README.md": "main.go", "client/go/README.md": "main.go", "client/java/README.md": "Main.java",
+	} {
 		source, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
 		}
-		_, want, _ := strings.Cut(string(source), "\n")
-		want = strings.TrimLeft(want, "\n")
-		if got := docgen.Blocks(t, "../../README.md", language)[0]; got != want {
-			t.Errorf("the README differs from %s\ngot:\n%s\nwant:\n%s", file, got, want)
+		for _, b := range docgen.Examples(t, "../../"+page) {
+			if !strings.Contains(withoutTabs(string(source)), withoutTabs(b.Text)) {
+				t.Errorf("%s:%d: the block is not part of %s", page, b.Line, file)
+			}
 		}
 	}
 }

@@ -165,7 +165,7 @@ step_go_install() {
 
 new_go_module() {
 	go mod init example.com/app
-	code_block README.md go >main.go
+	code_block client/go/README.md go >main.go
 }
 
 # test_go PATTERN runs the example, which must use a version of lockd that matches PATTERN.
@@ -180,7 +180,7 @@ step_go_path() {
 	mkdir app
 	cd app
 	new_go_module
-	code_block README.md text >>go.mod
+	code_block client/go/README.md text >>go.mod
 	GOSUMDB=off go mod tidy
 	test_go '* => ../lockd'
 }
@@ -214,7 +214,7 @@ test_pip() {
 	/usr/bin/python3 -m venv --without-pip --system-site-packages venv
 	venv/bin/python -m pip install "${pip_flags[@]}" "$1"
 	rm -rf source
-	code_block README.md python >main.py
+	cp "$remote/examples/quickstart/main.py" .
 	code_block client/python/README.md python 1 >blocking.py
 	code_block client/python/README.md python 2 >asynchronous.py
 	isolated job.sh 'venv/bin/python -I '{main,blocking,asynchronous}.py
@@ -237,7 +237,7 @@ test_npm() {
 	npm install --no-audit --no-fund --prefer-offline "$@"
 	rm -rf source
 	code_block client/typescript/README.md ts | tee main.cts >main.mts # both module systems
-	code_block README.md ts >typed.mts
+	cp "$remote/examples/quickstart/main.ts" typed.mts
 	"$tools/.bin/tsc" --strict --target es2022 --module nodenext --types node --typeRoots "$tools/@types" \
 		main.{mts,cts} typed.mts
 	isolated job.sh 'node '{main.mjs,typed.mjs,main.cjs}
@@ -261,7 +261,7 @@ maven() { "$remote/client/java/offline-mvn.sh" "$PWD/repository" "$@"; }
 test_maven() {
 	local jar=repository/io/github/lockd/lockd-client/$VERSION/lockd-client-$VERSION.jar
 	mkdir -p src/main/java
-	code_block README.md java >src/main/java/Main.java
+	code_block client/java/README.md java >src/main/java/Main.java
 	cp "$here/application-pom.xml" pom.xml
 	maven -Dlockd.version="$VERSION" "$@" compile
 	expect "io.github.lockd@$VERSION *" java --module-path "$jar" --describe-module io.github.lockd

@@ -81,7 +81,6 @@ test("the programs in the READMEs work as .ts files in a CommonJS project", asyn
   const read = (file: string) => readFileSync(join(root, file), "utf8");
   const blocks = read("client/typescript/README.md").matchAll(/```ts\n(async function main[^`]*)```/g);
   const [first, election] = Array.from(blocks, (match) => match[1]);
-  // A test in examples/quickstart compares that program with the root README.
   const programs = { first, election, quickstart: read("examples/quickstart/main.ts") };
 
   // These are the files that npm init and tsc --init create.

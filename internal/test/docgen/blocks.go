@@ -3,24 +3,94 @@ package docgen
 import (
 	"os"
 	"regexp"
+	"slices"
+	"strings"
 	"testing"
 )
 
-// Blocks returns the contents of a document's fenced code blocks in the given language, in order.
-// It fails the test if there are none.
+// A Block is a fenced code block in a Markdown document.
+type Block struct {
+	Line, EndLine int // the lines of the two fences, counted from 1
+	Language      string
+	Text          string // without the indentation of the fence
+
+	// Test and Untested come from the comment on the line above the block, which is either
+	// "<!-- test: NAME -->" or "<!-- untested: REASON -->".
+	Test, Untested string
+	// Generated reports whether the block is in a generated section.
+	Generated bool
+}
+
+var (
+	fencePattern = regexp.MustCompile("^( *)```(.*)$")
+	markPattern  = regexp.MustCompile(`^ *<!-- (?:test: (\S+)|untested: (\S.*)) -->$`)
+)
+
+// Parse returns the code blocks of a document, including those in list items.
+func Parse(document string) []Block {
+	var blocks []Block
+	var generated bool
+	lines := strings.Split(document, "\n")
+	for i := 0; i < len(lines); i++ {
+		switch {
+		case strings.HasPrefix(lines[i], "<!-- generated: "):
+			generated = true
+		case lines[i] == "<!-- end -->":
+			generated = false
+		}
+		fence := fencePattern.FindStringSubmatch(lines[i])
+		if fence == nil {
+			continue
+		}
+		indent := fence[1]
+		b := Block{Line: i + 1, Language: fence[2], Generated: generated}
+		if mark := markPattern.FindStringSubmatch(lines[max(0, i-1)]); mark != nil {
+			b.Test, b.Untested = mark[1], mark[2]
+		}
+		var text strings.Builder
+		for i++; i < len(lines) && lines[i] != indent+"```"; i++ {
+			text.WriteString(strings.TrimPrefix(lines[i], indent) + "\n")
+		}
+		b.Text, b.EndLine = text.String(), i+1
+		blocks = append(blocks, b)
+	}
+	return blocks
+}
+
+// Examples returns the blocks of a document that are marked with the name of the running test or of
+// one of its parents, in order. It fails the test if there are none.
+func Examples(t testing.TB, file string) []Block {
+	t.Helper()
+	blocks := slices.DeleteFunc(parseFile(t, file), func(b Block) bool {
+		return !strings.HasPrefix(t.Name()+"/", b.Test+"/")
+	})
+	if len(blocks) == 0 {
+		t.Fatalf("%s has no code block that is marked with %s", file, t.Name())
+	}
+	return blocks
+}
+
+// Blocks returns the contents of a document's code blocks in the given language, in order. It fails
+// the test if there are none.
 func Blocks(t testing.TB, file, language string) []string {
+	t.Helper()
+	var texts []string
+	for _, b := range parseFile(t, file) {
+		if b.Language == language {
+			texts = append(texts, b.Text)
+		}
+	}
+	if len(texts) == 0 {
+		t.Fatalf("%s has no %s code block", file, language)
+	}
+	return texts
+}
+
+func parseFile(t testing.TB, file string) []Block {
 	t.Helper()
 	text, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
-	fenced := regexp.MustCompile("(?ms)^```" + regexp.QuoteMeta(language) + "\n(.*?)^```$")
-	var blocks []string
-	for _, match := range fenced.FindAllStringSubmatch(string(text), -1) {
-		blocks = append(blocks, match[1])
-	}
-	if len(blocks) == 0 {
-		t.Fatalf("%s has no %s code block", file, language)
-	}
-	return blocks
+	return Parse(string(text))
 }

@@ -4,5 +4,5 @@
 // "<!-- end -->". [Check] compares the section with text generated from the code, or updates it if
 // REWRITE=1 is set in the environment.
 //
-// [Blocks] and [Permissions] parse the other parts of a document, so that tests can verify them.
+// [Examples], [Blocks] and [Permissions] parse the other parts, so that tests can verify them.
 package docgen

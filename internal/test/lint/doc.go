@@ -5,6 +5,7 @@
 //   - [Pure]: the deterministic packages use no goroutines, channels, clocks, I/O or map order.
 //   - [CommentWidth], [CoreLength], [PackageDocs]: size limits, and one comment per package.
 //   - [ForbiddenText], [Citations], [Links]: no forbidden text and no broken references.
+//   - [CodeBlocks]: each example in the manual names its test, or the reason why it has none.
 //   - [Sleeps], [Assertions], [Skips]: tests do not sleep in real time, can fail, and give a reason
 //     for each skip.
 //   - [Tables], [Stages]: the tests and CI budgets listed in docs/testing.md exist.

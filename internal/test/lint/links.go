@@ -4,6 +4,8 @@ import (
 	"path"
 	"regexp"
 	"strings"
+
+	"github.com/lockd/lockd/internal/test/docgen"
 )
 
 var (
@@ -19,13 +21,9 @@ func Links(t *Tree) []Finding {
 		if path.Ext(f.Path) != ".md" {
 			continue
 		}
-		inCodeBlock := false
-		for i, line := range strings.Split(string(f.Data), "\n") {
-			if strings.HasPrefix(line, "```") {
-				inCodeBlock = !inCodeBlock
-			}
+		for i, line := range f.proseLines() {
 			for _, m := range linkPattern.FindAllStringSubmatch(line, -1) {
-				if !inCodeBlock && !strings.Contains(m[1], "://") && !t.linkExists(f, m[1]) {
+				if !strings.Contains(m[1], "://") && !t.linkExists(f, m[1]) {
 					findings = append(findings,
 						Finding{File: f.Path, Line: i + 1, Text: "links to " + m[1] + ", which does not exist"})
 				}
@@ -33,6 +31,15 @@ func Links(t *Tree) []Finding {
 		}
 	}
 	return findings
+}
+
+// proseLines returns the lines of a document. The lines of code blocks are empty.
+func (f *File) proseLines() []string {
+	lines := strings.Split(string(f.Data), "\n")
+	for _, b := range docgen.Parse(string(f.Data)) {
+		clear(lines[b.Line : b.EndLine-1])
+	}
+	return lines
 }
 
 // linkExists reports whether link, which is relative to the document doc, points to an existing
@@ -60,7 +67,7 @@ func (t *Tree) hasDir(name string) bool {
 
 // hasHeading reports whether the document has a heading with the given GitHub anchor.
 func (f *File) hasHeading(anchor string) bool {
-	for line := range strings.Lines(string(f.Data)) {
+	for _, line := range f.proseLines() {
 		title := strings.TrimLeft(line, "#")
 		if title == line {
 			continue

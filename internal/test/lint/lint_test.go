@@ -25,6 +25,7 @@ var rules = []struct {
 	{"ForbiddenText", "words", lint.ForbiddenText},
 	{"Citations", "citations", lint.Citations},
 	{"Links", "citations", lint.Links},
+	{"CodeBlocks", "blocks", lint.CodeBlocks},
 	{"Sleeps", "tests", lint.Sleeps},
 	{"Assertions", "tests", lint.Assertions},
 	{"Skips", "tests", lint.Skips},

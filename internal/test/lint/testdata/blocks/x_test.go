@@ -1,0 +1,5 @@
+package x
+
+import "testing"
+
+func TestPage(t *testing.T) { t.Run("first", nil) }
