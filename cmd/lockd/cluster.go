@@ -50,7 +50,7 @@ lockd cluster promote n4`
 const removeHelp = `A removed node can rejoin only as a new node, with an empty data directory.
 
 You do not need this command to replace a node. Start the replacement with the
-same name and an empty data directory, and the leader removes the old node.
+same name, --join and an empty data directory. The leader removes the old node.
 
 If two members have the same name, pass the member's ID as NODE. To find the ID,
 run "lockd cluster members -o json".
@@ -335,8 +335,7 @@ the locks of the old cluster have expired. This command ends the embargo early,
 so that the cluster grants locks immediately.
 
 Run the command only after all clients have stopped relying on the locks and
-leases of the old cluster. The command requires cluster version 5. It has no
-effect if there is no embargo.
+leases of the old cluster. It has no effect if there is no embargo.
 
 Examples:
 lockd cluster end-wait`,
