@@ -117,6 +117,7 @@ fix: $(LINT) ## Format the source and apply automatic lint fixes
 manual: ## Regenerate the generated sections of the docs
 	REWRITE=1 $(GO) test -count=1 -run '(Page|AreDocumented|Specification)$$' -skip TracingRecipe \
 		./cmd/lockd ./lockd ./internal/observability/metrics ./internal/protocol/wire
+	REWRITE=1 $(GO) test -count=1 -run '^TestGatewayServesUntilSignal$$' ./cmd/lockd/internal/gatewaycmd
 	REWRITE=1 $(GO) test -C integrations -count=1 -run 'Generated$$' ./kubernetes ./monitoring
 
 bench-locks     := ./locks

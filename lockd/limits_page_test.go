@@ -74,7 +74,7 @@ func TestLimitsAreDocumented(t *testing.T) {
 				wire.Code(locktable.Invalid),
 			},
 			{
-				"Lease TTL (below 1s from cluster version 6)",
+				"Lease TTL",
 				fmt.Sprintf("%s to %s", formatCell(locktable.MinShortLeaseTTL), formatCell(locktable.MaxLeaseTTL)),
 				wire.Code(locktable.Invalid),
 			},

@@ -155,7 +155,8 @@ var (
 	HTTPWithoutTLS = &Problem{
 		Code:   exit.Unavailable,
 		Format: "the HTTP port %s does not support TLS",
-		Cause:  "The HTTP port does not use TLS if it listens on loopback or if the node has no access rules.",
+		Cause: "The HTTP port uses TLS only if the node has a certificate and access rules. " +
+			"If the port listens on loopback, TLS also requires `--no-loopback-trust`.",
 		Remedy: "use --http HOST:7403 without https://",
 	}
 	HTTPNotListening = &Problem{
@@ -194,7 +195,7 @@ var (
 	HTTPNotReported = &Problem{
 		Code:   exit.Unavailable,
 		Format: "%s does not report its HTTP port, and the default port is unusable",
-		Cause:  "The node runs version 0.2.0 or earlier, and its HTTP port is on loopback or is not 7403.",
+		Cause:  "The node's status has no HTTP address, and its HTTP port is on loopback or is not 7403.",
 		Remedy: "run the command on the host of a node, or specify the port with --http HOST:PORT",
 	}
 	WrongNode = &Problem{

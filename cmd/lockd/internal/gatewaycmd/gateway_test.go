@@ -138,13 +138,17 @@ func TestGatewayServesUntilSignal(t *testing.T) {
 	}
 }
 
-// checkGatewayMetrics checks that docs/metrics.md lists the gateway's metrics.
+// checkGatewayMetrics checks that docs/metrics.md lists the gateway's metrics. To regenerate the
+// table, "make manual" runs the calling test by name.
 func checkGatewayMetrics(t *testing.T, metrics string) {
 	t.Helper()
 	table := "| Name | Type | Labels | Description |\n|---|---|---|---|\n"
 	family := regexp.MustCompile(`(?m)^# HELP (lockd_gateway_\w+) (.*)\n# TYPE \w+ (\w+)\n(.*)`)
 	for _, m := range family.FindAllStringSubmatch(metrics, -1) {
 		var labels []string
+		if m[1] == "lockd_gateway_request_duration_seconds" {
+			labels = []string{"error_type"} // only failed requests have it, and the scrape has none
+		}
 		for _, label := range regexp.MustCompile(`(\w+)="`).FindAllStringSubmatch(m[4], -1) {
 			if label[1] != "le" {
 				labels = append(labels, label[1])
