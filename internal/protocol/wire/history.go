@@ -27,7 +27,7 @@ type History struct {
 	EndReasons []uint16 `wire:"16" optional:"true"`
 	// Limit is the maximum number of entries in each list of the response. 0 means 1000.
 	Limit uint64 `optional:"true"`
-	// Outcomes selects only holds with one of these outcomes, if it is not empty. Older nodes
+	// Outcomes selects only holds with one of these outcomes, if it is not empty. A node may
 	// ignore this field and the next.
 	Outcomes []uint16 `wire:"16" optional:"true"`
 	// Latest is true to select, of the matching holds that have ended, only the last of each lock.
@@ -48,8 +48,8 @@ type HistoryReply struct {
 	// holds in token order. In the response to a query, the order is unspecified.
 	Holds []HoldRecord `wire:"1000"`
 
-	// Filtered is true if the node executed the query. Older nodes, and nodes without a durable
-	// history, ignore the query's fields.
+	// Filtered is true if the node executed the query. A node without a durable history ignores
+	// the query's fields.
 	Filtered bool   `optional:"true"`
 	Node     uint64 `optional:"true"` // ID of the responding node
 	// Coverage is the list of periods that the node recorded without a gap, oldest first. It is
