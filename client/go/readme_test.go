@@ -15,7 +15,7 @@ import (
 	"github.com/lockd/lockd/internal/test/docgen"
 )
 
-// TestReadmeQuotesExamples checks that each code block of the README is an excerpt of an example
+// TestReadmeQuotesExamples checks that each marked block of the README is an excerpt of an example
 // that a test runs. The line "// ..." stands for omitted lines.
 func TestReadmeQuotesExamples(t *testing.T) {
 	files, err := filepath.Glob("../../examples/*/*.go")
@@ -30,11 +30,11 @@ func TestReadmeQuotesExamples(t *testing.T) {
 		}
 		sources = append(sources, strings.ReplaceAll(string(source), "\t", ""))
 	}
-	for _, block := range docgen.Blocks(t, "README.md", "go") {
-		pattern := regexp.QuoteMeta(strings.ReplaceAll(block, "\t", ""))
+	for _, block := range docgen.Examples(t, "README.md") {
+		pattern := regexp.QuoteMeta(strings.ReplaceAll(block.Text, "\t", ""))
 		pattern = strings.ReplaceAll(pattern, regexp.QuoteMeta("// ...\n"), `(.*\n)+`)
 		if !slices.ContainsFunc(sources, regexp.MustCompile("(?m)^"+pattern).MatchString) {
-			t.Errorf("no example contains this block of the README:\n%s", block)
+			t.Errorf("README.md:%d: no example contains this block", block.Line)
 		}
 	}
 }

@@ -12,7 +12,7 @@ async function main() {
     // Do the work here. Stop when lock.signal or stop.signal aborts.
     console.log("token", lock.token);
   } catch (error) {
-    if (!stop.signal.aborted) throw error;
+    if (error !== stop.signal.reason) throw error;
   } finally {
     await client.close(); // releases the lock
   }

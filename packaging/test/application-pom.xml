@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- An application that depends on the Java client. install.sh sets lockd.version. -->
+<!-- An application that depends on the Java client. install.sh adds the dependency. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
     <modelVersion>4.0.0</modelVersion>
 
@@ -13,11 +13,6 @@
     </properties>
 
     <dependencies>
-        <dependency>
-            <groupId>io.github.lockd</groupId>
-            <artifactId>lockd-client</artifactId>
-            <version>${lockd.version}</version>
-        </dependency>
     </dependencies>
 
     <build>

@@ -5,7 +5,7 @@
 # Debian. CONTRIBUTING.md#releases has the requirements. Nodes start as the unit file or the image
 # specifies, without systemd or a container engine.
 #
-# --short (SHORT=1 in make) skips four steps and the Javadoc, and go_install compiles nothing. deb
+# --short (SHORT=1 in make) skips six steps and the Javadoc, and go_install compiles nothing. deb
 # and rpm then use an overlay of the host instead of a fresh Debian, and upgrade to the same version.
 #
 #   install.sh [--short] [STEP...]
@@ -19,7 +19,7 @@ if [[ ${1-} == --short ]]; then
 	shift
 fi
 steps=(npm_git npm_pack go_install go_path go_zip go_git maven_jar pip_wheel pip_git deb rpm image) # slowest first
-[[ $short ]] || steps+=(maven_git pip_path npm_path reproducible)
+[[ $short ]] || steps+=(go_source maven_git pip_path npm_path npm_link reproducible)
 (($# == 0)) || steps=("$@")
 
 ((EUID == 0)) || fail 'this test creates namespaces and mounts file systems: run it as root'
@@ -126,6 +126,13 @@ code_block() {
 		END { exit !found }' "$remote/$1" || fail "$1 has no $2 block number ${3-1}"
 }
 
+# run_block FILE NUMBER runs an sh block in this shell, where functions can replace its programs.
+run_block() {
+	local commands
+	commands=$(code_block "$1" sh "$2")
+	eval "$commands"
+}
+
 clone() { git clone --quiet "$remote" "$1"; }
 
 module=github.com/lockd/lockd
@@ -163,6 +170,18 @@ step_go_install() {
 	fi
 }
 
+step_go_source() {
+	use_go_proxy
+	unset GONOPROXY GIT_CONFIG_COUNT # the documented commands replace these settings
+	clone source
+	(cd source && GOBIN=$OLDPWD/from-checkout run_block docs/install.md 1)
+	PATH=$PWD/from-checkout:$PATH isolated job.sh
+	code_block docs/install.md sh 2 | sed "s|https://git.example.org/lockd|file://$remote|" >from-git.sh
+	GOBIN=$PWD/from-git GIT_CONFIG_GLOBAL=$PWD/gitconfig sh -e from-git.sh
+	expect "lockd v$VERSION+${commit:0:12} *" from-checkout/lockd version
+	expect "lockd v$VERSION+${commit:0:12} *" from-git/lockd version
+}
+
 new_go_module() {
 	go mod init example.com/app
 	code_block client/go/README.md go >main.go
@@ -183,6 +202,8 @@ step_go_path() {
 	code_block client/go/README.md text >>go.mod
 	GOSUMDB=off go mod tidy
 	test_go '* => ../lockd'
+	code_block client/go/README.md sh >run.sh
+	GOSUMDB=off isolated job.sh 'sh -e run.sh'
 }
 
 step_go_git() {
@@ -209,32 +230,37 @@ step_go_zip() {
 
 # Use Debian's setuptools and msgpack packages instead of downloading them from PyPI.
 pip_flags=(--no-index --no-build-isolation --no-cache-dir)
+pip() { venv/bin/python -m pip "$@" "${pip_flags[@]}"; }
 
+# test_pip COMMAND... installs the client with COMMAND, and runs the examples.
 test_pip() {
 	/usr/bin/python3 -m venv --without-pip --system-site-packages venv
-	venv/bin/python -m pip install "${pip_flags[@]}" "$1"
+	"$@"
 	rm -rf source
 	cp "$remote/examples/quickstart/main.py" .
 	code_block client/python/README.md python 1 >blocking.py
 	code_block client/python/README.md python 2 >asynchronous.py
 	isolated job.sh 'venv/bin/python -I '{main,blocking,asynchronous}.py
 }
-step_pip_git() { test_pip "git+file://$remote#subdirectory=client/python"; }
+step_pip_git() { test_pip pip install "git+file://$remote#subdirectory=client/python"; }
 step_pip_path() {
-	clone source
-	test_pip source/client/python
+	clone app/source
+	ln -s app/source lockd
+	cd app
+	test_pip run_block client/python/README.md 1
 }
 step_pip_wheel() {
 	clone source
 	/usr/bin/python3 -m pip wheel "${pip_flags[@]}" --no-deps source/client/python
-	test_pip lockd-*.whl
+	test_pip pip install lockd-*.whl
 }
 
+# test_npm COMMAND... installs the client with COMMAND, and runs the examples.
 test_npm() {
 	local tools=$checkout/node_modules
 	[[ -x $tools/.bin/tsc ]] || fail 'tsc is missing: run npm ci in the checkout'
 	echo '{}' >package.json
-	npm install --no-audit --no-fund --prefer-offline "$@"
+	npm_config_audit=false npm_config_fund=false npm_config_prefer_offline=true "$@"
 	rm -rf source
 	code_block client/typescript/README.md ts | tee main.cts >main.mts # both module systems
 	cp "$remote/examples/quickstart/main.ts" typed.mts
@@ -242,19 +268,25 @@ test_npm() {
 		main.{mts,cts} typed.mts
 	isolated job.sh 'node '{main.mjs,typed.mjs,main.cjs}
 }
-step_npm_git() { test_npm "git+file://$remote"; }
+step_npm_git() { test_npm npm install "git+file://$remote"; }
 step_npm_path() {
 	clone source
-	test_npm --install-links ./source
+	test_npm npm install --install-links ./source
+}
+step_npm_link() {
+	clone lockd
+	mkdir app
+	cd app
+	test_npm run_block client/typescript/README.md 1
 }
 step_npm_pack() {
 	clone source
 	npm pack --prefer-offline ./source
-	test_npm ./lockd-*.tgz
+	test_npm npm install ./lockd-*.tgz
 }
 
-# maven ARGUMENT... runs Maven with a local repository that belongs to the step.
-maven() { "$remote/client/java/offline-mvn.sh" "$PWD/repository" "$@"; }
+# mvn ARGUMENT... runs Maven offline, with a local repository that belongs to the step.
+mvn() { "$remote/client/java/offline-mvn.sh" "$tmp/$step/repository" "$@"; }
 
 # test_maven [ARGUMENT...] builds an application, and runs it on the class path and on the module
 # path. Maven first runs the goals in the arguments.
@@ -262,8 +294,9 @@ test_maven() {
 	local jar=repository/io/github/lockd/lockd-client/$VERSION/lockd-client-$VERSION.jar
 	mkdir -p src/main/java
 	code_block client/java/README.md java >src/main/java/Main.java
-	cp "$here/application-pom.xml" pom.xml
-	maven -Dlockd.version="$VERSION" "$@" compile
+	code_block client/java/README.md xml >dependency.xml
+	sed '/<dependencies>/r dependency.xml' "$here/application-pom.xml" >pom.xml
+	mvn "$@" compile
 	expect "io.github.lockd@$VERSION *" java --module-path "$jar" --describe-module io.github.lockd
 	isolated job.sh "java -cp $jar:target/classes Main" \
 		"java --module-path $jar --add-modules io.github.lockd -cp target/classes Main"
@@ -273,10 +306,13 @@ step_maven_jar() {
 	expect '*io/github/lockd/LockdClient.java*' jar --list --file "$base-sources.jar"
 	[[ $short ]] || expect '*io/github/lockd/LockdClient.html*' jar --list --file "$base-javadoc.jar"
 	test_maven install:install-file -Dfile="$base.jar" -DpomFile="$base.pom"
+	cp "$base.jar" src/main/java/Main.java .
+	code_block client/java/README.md sh 2 >run.sh
+	isolated job.sh 'sh -e run.sh'
 }
 step_maven_git() {
 	clone source
-	maven --file source/client/java -DskipTests install
+	(cd source && run_block client/java/README.md 1)
 	rm -rf source
 	test_maven
 }

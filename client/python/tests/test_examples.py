@@ -12,7 +12,8 @@ from pathlib import Path
 from tests.support import TIMEOUT, ClientTest, break_hold, count_waiters, wait_until
 
 PACKAGE = Path(__file__).parents[1]
-README_PROGRAMS = re.findall(r"```python\n(import .*?)```", (PACKAGE / "README.md").read_text("utf-8"), re.DOTALL)
+README_BLOCKS = re.findall(r"```python\n(.*?)```", (PACKAGE / "README.md").read_text("utf-8"), re.DOTALL)
+README_PROGRAMS = [block for block in README_BLOCKS if block.startswith("import ")]
 
 
 class ExamplesTest(ClientTest):
@@ -85,6 +86,13 @@ class ExamplesTest(ClientTest):
             self.assertRegex(
                 subprocess.check_output([sys.executable, "-Bc", program], cwd=PACKAGE, text=True), r"token \d+"
             )
+
+    def test_readme_watch(self) -> None:
+        (fragment,) = (block for block in README_BLOCKS if block not in README_PROGRAMS)
+        with self.client.lock("jobs/a"):
+            process = self.start_python("-uc", "import lockd\nclient = lockd.Client()\n" + fragment)
+            self.assertEqual(self.read_line(process, ""), "resync")
+            self.assertRegex(self.read_line(process, ""), r"^granted jobs/a \S+$")
 
     def test_readme_programs_release_on_sigterm(self) -> None:
         programs = [program for program in README_PROGRAMS if "SIGTERM" in program]

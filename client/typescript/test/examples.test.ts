@@ -79,8 +79,8 @@ test("watch", async () => {
 test("the programs in the READMEs work as .ts files in a CommonJS project", async (t) => {
   const root = fileURLToPath(new URL(".", import.meta.resolve("lockd/package.json")));
   const read = (file: string) => readFileSync(join(root, file), "utf8");
-  const blocks = read("client/typescript/README.md").matchAll(/```ts\n(async function main[^`]*)```/g);
-  const [first, election] = Array.from(blocks, (match) => match[1]);
+  const blocks = read("client/typescript/README.md").matchAll(/```ts\n(.*?)```/gs);
+  const [first, election, ...fragments] = Array.from(blocks, (match) => match[1]);
   const programs = { first, election, quickstart: read("examples/quickstart/main.ts") };
 
   // These are the files that npm init and tsc --init create.
@@ -103,6 +103,9 @@ test("the programs in the READMEs work as .ts files in a CommonJS project", asyn
     // The programs have no annotations, so the .cjs file is the result of type stripping.
     for (const file of [`${name}.ts`, `${name}.cjs`]) writeFileSync(join(project, file), program ?? assert.fail(name));
   }
+  // The fragments are only type-checked.
+  const functions = fragments.map((fragment) => `async (client: import("lockd").Client) => {\n${fragment}};\n`);
+  writeFileSync(join(project, "fragments.ts"), functions.join(""));
   const node = async (...args: string[]) =>
     (await promisify(execFile)(process.execPath, args, { cwd: project })).stdout;
   await node(join(root, "node_modules/typescript/lib/tsc.js"));

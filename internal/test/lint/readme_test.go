@@ -7,18 +7,24 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/lockd/lockd/internal/test/docgen"
 )
 
 // TestTestingPageQuotesExamples checks that the page shows the tests in examples/testing.
 func TestTestingPageQuotesExamples(t *testing.T) {
 	const page = "docs/testing-your-application.md"
-	for _, file := range []string{"job_test.go", "test_job.py", "job.test.ts", "JobTest.java"} {
+	files := map[string]string{
+		"go": "job_test.go", "python": "test_job.py", "ts": "job.test.ts", "java": "JobTest.java",
+	}
+	for _, b := range docgen.Examples(t, "../../../"+page) {
+		file := files[b.Language]
 		example := readFromRoot(t, "examples/testing/"+file)
 		if strings.HasSuffix(file, ".java") {
 			example = example[strings.LastIndex(example, ";\n\n@")+len(";\n\n"):] // omit the imports
 		}
-		if !strings.Contains(readFromRoot(t, page), example) {
-			t.Errorf("%s does not contain examples/testing/%s", page, file)
+		if b.Text != example {
+			t.Errorf("%s:%d: the block differs from examples/testing/%s", page, b.Line, file)
 		}
 	}
 }
