@@ -44,10 +44,12 @@ func TestTracingRecipeOnMonitoringPage(t *testing.T) {
 	t.Parallel()
 	receiver := otlptest.Start(t)
 	var scripts []string
-	for _, block := range docgen.Blocks(t, clitest.DocPath(t, "monitoring.md"), "sh") {
-		if before, after, ok := strings.Cut(block, "http://127.0.0.1:4318"); ok {
-			scripts = append(scripts, before+receiver.HTTP+after)
+	for _, block := range docgen.Examples(t, clitest.DocPath(t, "monitoring.md")) {
+		before, after, ok := strings.Cut(block.Text, "http://127.0.0.1:4318")
+		if !ok {
+			t.Fatalf("the block at line %d lacks the collector's address", block.Line)
 		}
+		scripts = append(scripts, before+receiver.HTTP+after)
 	}
 	if len(scripts) != 2 {
 		t.Fatalf("got recipe %q, want one block for the node and one for the command", scripts)

@@ -92,25 +92,70 @@ func removeSettingFlags(c *cli.Command) string {
 	return "\nThe command also accepts these [node settings](configuration.md): " + strings.Join(names, ", ") + ".\n"
 }
 
-// commandPattern matches shell blocks and inline lockd commands in a page. It skips the install
-// lines at the start of a block, in which "lockd" is a file name.
-var commandPattern = regexp.MustCompile("(?s)\n *```(?:sh|cron)\n(?:install[^\n]*\n)*(.*?)```|`(lockd [^`\n]*)`")
+var (
+	inlineCommandPattern = regexp.MustCompile("`(lockd [^`\n]*)`")
+	// In the arguments of install, "lockd" is a file name.
+	installPattern = regexp.MustCompile(`(?m)^install .*`)
+	promptPattern  = regexp.MustCompile(`(?m)^\$ `)
+)
+
+// A pageStep is a code block, or one command of a console block with its output.
+type pageStep struct{ text, output string }
+
+func splitSteps(b docgen.Block) []pageStep {
+	if b.Language != "console" {
+		return []pageStep{{text: b.Text}}
+	}
+	var steps []pageStep
+	for _, part := range promptPattern.Split(strings.ReplaceAll(b.Text, "\\\n", ""), -1)[1:] {
+		text, output, _ := strings.Cut(part, "\n")
+		steps = append(steps, pageStep{text + "\n", output})
+	}
+	return steps
+}
+
+// shellExamples returns a page's inline lockd commands and the commands in its code blocks.
+func shellExamples(page string) []string {
+	var scripts []string
+	for _, m := range inlineCommandPattern.FindAllStringSubmatch(page, -1) {
+		scripts = append(scripts, m[1])
+	}
+	for _, b := range docgen.Parse(page) {
+		if slices.Contains([]string{"sh", "bash", "cron", "console"}, b.Language) {
+			for _, step := range splitSteps(b) {
+				scripts = append(scripts, installPattern.ReplaceAllString(step.text, ""))
+			}
+		}
+	}
+	return scripts
+}
+
+// manualPages returns the paths of the pages for users and operators.
+func manualPages(t *testing.T) []string {
+	t.Helper()
+	var pages []string
+	for _, pattern := range []string{
+		"*.md", "../README.md", "../SECURITY.md", "../client/README.md", "../client/*/README.md",
+	} {
+		matches, err := filepath.Glob(clitest.DocPath(t, pattern))
+		if len(matches) == 0 {
+			t.Fatalf("no page matches %s (error: %v)", pattern, err)
+		}
+		pages = append(pages, matches...)
+	}
+	return pages
+}
 
 // TestDocsUseExistingCommands checks that the docs use only existing commands and flags.
 func TestDocsUseExistingCommands(t *testing.T) {
-	pages, err := filepath.Glob(clitest.DocPath(t, "*.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	pages = append(pages, clitest.DocPath(t, "../README.md"))
 	var examples int
-	for _, name := range pages {
+	for _, name := range manualPages(t) {
 		text, err := os.ReadFile(name)
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, m := range commandPattern.FindAllStringSubmatch(string(text), -1) {
-			n, err := parseExamples(newProgram(nil, io.Discard, io.Discard).App(), m[1]+m[2])
+		for _, script := range shellExamples(string(text)) {
+			n, err := parseExamples(newProgram(nil, io.Discard, io.Discard).App(), script)
 			if examples += n; err != nil {
 				t.Errorf("%s: %v", name, err)
 			}

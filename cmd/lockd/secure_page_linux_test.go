@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
@@ -9,12 +8,10 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 
 	client "github.com/lockd/lockd/client/go"
@@ -43,25 +40,12 @@ func TestSecurePageHasEightCommands(t *testing.T) {
 	}
 }
 
-// docCluster is the cluster that the commands in docs/secure-cluster.md create.
-type docCluster struct {
-	dir         string // working directory of the operator
-	machinesDir string // contains one directory per node, named by its IP address
-	network     string // the loopback prefix that replaces "10.0.0."
-}
-
-// TestSecurePage runs every command in docs/secure-cluster.md, and then checks mTLS, gossip
+// TestSecurePage deploys the cluster in docs/secure-cluster.md, and then checks mTLS, gossip
 // encryption, access rules and the audit log.
 func TestSecurePage(t *testing.T) {
 	clitest.SkipIfShort(t)
 	t.Parallel()
-	c := &docCluster{
-		dir: filepath.Join(t.TempDir(), "an admin's files"), machinesDir: t.TempDir(), network: loopbackNet(t) + ".",
-	}
-	out := c.runScript(t, strings.Join(docgen.Blocks(t, clitest.DocPath(t, securePage), "sh"), ""))
-	if !strings.Contains(out, "\nlocked\n") || !strings.Contains(out, "\nbilled\n") {
-		t.Fatalf("a command did not run under its lock:\n%s", out)
-	}
+	c := runScenario(t, "secure-cluster")
 	clitest.WaitFor(t, "lockd cluster status to succeed", func() bool {
 		_, code := c.run(t, "admin", "cluster status")
 		return code == 0
@@ -72,44 +56,6 @@ func TestSecurePage(t *testing.T) {
 	t.Run("gossip key", c.checkGossipKey)
 	t.Run("ACLs", c.checkAccess)
 	t.Run("audit log", c.checkAudit)
-}
-
-// runScript runs a script with the fake commands from testdata/machines.sh. The nodes that the
-// script starts run until the test ends.
-func (c *docCluster) runScript(t *testing.T, script string) string {
-	t.Helper()
-	fakes, errRead := os.ReadFile(filepath.Join("testdata", "machines.sh"))
-	// The script gets a copy, because the test cache tracks only the files that this process reads.
-	unit := clitest.WriteFile(t, "lockd.service", readSystemdFile(t, "lockd.service"))
-	program, errProgram := os.Executable()
-	if err := errors.Join(errRead, errProgram, os.Mkdir(c.dir, 0o700)); err != nil {
-		t.Fatal(err)
-	}
-	ctx, cancel := context.WithTimeout(t.Context(), 2*clitest.Timeout)
-	defer cancel()
-	// Every node inherits the write end of this pipe, so EOF means that all nodes have exited.
-	pipeReader, pipeWriter, err := os.Pipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	sh := exec.CommandContext(ctx, "sh", "-ec", string(fakes)+strings.ReplaceAll(script, "10.0.0.", c.network))
-	sh.Dir, sh.ExtraFiles, sh.SysProcAttr = c.dir, []*os.File{pipeWriter}, &syscall.SysProcAttr{Setpgid: true}
-	sh.Env = append(os.Environ(), "PROGRAM="+program, "UNIT="+unit, "MACHINES="+c.machinesDir)
-	kill := func() error { return syscall.Kill(-sh.Process.Pid, syscall.SIGKILL) }
-	sh.Cancel = kill
-	out, err := sh.CombinedOutput()
-	t.Cleanup(func() {
-		if sh.Process != nil {
-			_ = kill() // fails if no node was started
-		}
-		_ = pipeWriter.Close()
-		_, _ = io.Copy(io.Discard, pipeReader)
-		_ = pipeReader.Close()
-	})
-	if err != nil {
-		t.Fatalf("%v: %s\nlogs:\n%s", err, out, c.readAll(t, "journal"))
-	}
-	return string(out)
 }
 
 // readAll returns the concatenated contents of the named file on every machine.

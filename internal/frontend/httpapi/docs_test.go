@@ -8,13 +8,14 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/lockd/lockd/internal/test/docgen"
 )
 
 // TestDocsCronScript runs the script in docs/http-api.md in four situations: the lock is free, the
@@ -27,14 +28,7 @@ func TestDocsCronScript(t *testing.T) {
 			t.Skip(tool + " is not installed")
 		}
 	}
-	doc, err := os.ReadFile(filepath.Join("..", "..", "..", "docs", "http-api.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	script := regexp.MustCompile("(?s)```sh\n(#!/bin/sh\n.*?)```").FindStringSubmatch(string(doc))
-	if script == nil {
-		t.Fatal("no script found in docs/http-api.md")
-	}
+	script := docgen.Examples(t, "../../../docs/http-api.md")[0].Text
 	n := startNode(t)
 	downServer := httptest.NewServer(
 		http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }),
@@ -112,7 +106,7 @@ func TestDocsCronScript(t *testing.T) {
 			text := strings.NewReplacer(
 				"https://n1:7403 https://n2:7403 https://n3:7403", nodeURLs,
 				"/proc/uptime", filepath.Join(dir, "uptime"), "/etc/lockd/backup.credential", os.DevNull).
-				Replace(script[1])
+				Replace(script)
 			if strings.Contains(text, "//n") || strings.Contains(text, "/proc") || strings.Contains(text, "/etc") {
 				t.Fatalf("the script contains an address or path that the test does not replace: %s", text)
 			}

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/lockd/lockd/internal/test/docgen"
 )
 
 // TestDataDirOwnedByAnotherUser simulates a root-owned volume that the node can write to. OpenDir
@@ -73,13 +75,7 @@ func TestDataDirIsDanglingLink(t *testing.T) {
 }
 
 func TestDocumentedCommandEmptiesDataDirectory(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/backup.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, section, _ := strings.Cut(string(page), "### Empty a data directory")
-	_, command, _ := strings.Cut(section, "```sh\n")
-	command, _, _ = strings.Cut(command, "```")
+	command := docgen.Examples(t, "../../../docs/backup.md")[0].Text
 	dir := t.TempDir()
 	for _, test := range []struct{ files, listed string }{
 		{"log state", `["log" "state"];`},

@@ -1,0 +1,62 @@
+# Maintenance and disaster recovery of a secure cluster.
+deploy ''
+. ./admin.env
+run {{operations: export}}
+await run {{operations: cluster status}}
+run {{operations: status || exit}}
+run {{admin-commands: cluster status}}
+run {{upgrade: snapshot save}}
+await lockd cluster health
+run {{upgrade: cluster health}}
+await run {{upgrade: cluster_version}}
+
+# install_all FILE NAME copies a file to every node. A % stands for the node's name.
+install_all() {
+	for n in n1 n2 n3; do scp "$(echo "$1" | sed s/%/$n/)" "root@$n:/etc/lockd/$2"; done
+}
+
+# Replace the CA. Restarts take the place of the periodic reload.
+restart={{operations: systemctl restart}}
+run {{security: tls ca --dir new}}
+cat new/ca.pem >>ca.pem
+install_all ca.pem ca.pem
+run "$restart"
+install_all new/%.pem node.pem
+install_all new/%.key node.key
+cp new/admin.* .
+run "$restart"
+install_all new/ca.pem ca.pem
+cp new/ca.pem .
+run "$restart"
+run {{security: tls check}}
+
+# Rotate the gossip key, with the real key IDs.
+id='[0-9a-f]{16}'
+key_ids() { lockd keyring list | grep -Eow "$id" | sort -u; }
+await lockd keyring list
+old=$(key_ids)
+run {{security: keyring install}}
+run_with "$id" "$(key_ids | grep -v "$old")" {{security: keyring use}}
+install_all next.key gossip.key
+run_with "$id" "$old" {{security: keyring remove}}
+
+lockd lease acquire saved --ttl 1h
+run {{backup: snapshot save}}
+await lockd cluster health
+run {{operations: cluster remove}}
+
+for n in n1 n2; do ssh root@$n systemctl disable --now lockd; done
+export LOCKD_ENDPOINTS=10.0.0.1
+restore={{backup: snapshot restore}}
+echo lockd >&4
+run {{backup: cluster recover}} <&5
+ssh root@n1 systemctl start lockd
+ssh root@n1 systemctl disable --now lockd
+run "$restore"
+ssh root@n1 'cat >>/etc/lockd/lockd.yaml' <{{sites: zone:}}
+ssh root@n1 systemctl start lockd
+await run {{backup: grants_in_ms}}
+run {{backup: end-wait}}
+lockd lock jobs/first -- true
+prints '1 held' lockd show saved
+await prints frankfurt lockd cluster health -o json

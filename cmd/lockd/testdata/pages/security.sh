@@ -1,0 +1,39 @@
+# TLS, access rules and the audit log on a single node.
+export LOCKD_TIMEOUT=60s # the examples connect while the node is starting
+run {{security: lockd tls ca}}
+grep -x locked "$out"
+
+run {{security: cat > access.yaml}}
+export LOCKD_AUDIT=audit.log
+run {{security: --access-file}}
+grep -x billed "$out"
+kill $!
+wait $!
+lockd access check --access-file {{security: at_most}} billing hold billing/invoices
+grep granted audit.log >record
+matches {{security: "request":"Acquire"}} record
+
+cat >access.yaml <<END
+identities:
+  oncall:
+    credentials: [$(lockd access credential job.credential)]
+    may: [{ break: "" }]
+  backup:
+    credentials: [$(lockd access credential backup.credential)]
+    may: [{ hold: "" }]
+END
+lockd serve --data-dir data --access-file access.yaml --tls-cert n1.pem --tls-key n1.key --no-loopback-trust &
+export LOCKD_CACERT=ca.pem
+echo 'touch started; exec sleep 600' | write_script backup.sh
+lockd --credential-file backup.credential lock jobs/nightly -- ./backup.sh &
+await test -e started
+run {{http-api: /v1/me}}
+grep oncall "$out"
+export LOCKD_CREDENTIAL_FILE=job.credential
+lockd break jobs/nightly --reason 'stuck on NFS'
+await prints 'exit code' lockd history jobs/nightly
+stty cols 80 -onlcr <&5
+lockd history jobs/nightly >&5
+echo END >&5
+sed -n '/^END/q; p' <&4 >"$out"
+matches {{history: HOLDER}} "$out"

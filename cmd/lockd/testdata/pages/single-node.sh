@@ -1,0 +1,55 @@
+# The examples that need only a running node.
+lockd serve --dev --name n1 &
+await lockd health --ready
+for name in alert route; do echo "echo \"\$1\" >>$name.log" | write_script $name.sh; done
+mkfifo gate
+echo 'touch started; read -r _ <gate' | write_script backup.sh
+
+# start_backup FLAG... holds jobs/nightly until a line is written to the gate.
+start_backup() {
+	rm -f started
+	lockd lock jobs/nightly "$@" -- ./backup.sh &
+	await test -e started
+}
+
+start_backup --ttl 5m
+kill -9 $!
+await run {{stuck-lock: lockd why}}
+lockd break jobs/nightly --now
+start_backup
+run {{stuck-lock: lockd break}}
+
+run {{README: lockd lock}}
+grep '^token [0-9]' "$out"
+run {{concepts: lease renew}}
+run {{concepts: --after}}
+run {{limits: lockd status}}
+
+start_backup
+watch={{watch: --current}}
+. "$watch" >events &
+await grep 'held by' events
+lockd lock jobs/nightly -- ./backup.sh &
+await grep waiting events
+echo >gate
+await matches "$watch.want" events
+kill $!
+
+# The watch prints nothing when it starts, so leases expire until it has reported one.
+. {{watch: alert.sh}} &
+until grep -s '. lost the job' alert.log; do lockd lease acquire jobs/nightly --ttl 1s; done
+. {{watch: route.sh}} &
+lockd elect scheduler --value web1 -- sleep 600 &
+await grep -x web1 route.log
+
+# The history does not reach back to last night.
+start_backup
+run_with 02:00 "$(date -u +%FT%T.%NZ)" {{history: --at 02:00}}
+
+curl() { command curl --silent --show-error --fail "$@"; }
+run {{http-api: tee lease.json}}
+matches {{http-api: valid_until}} lease.json
+run {{http-api: -X PUT}}
+run {{http-api: after=}}
+run {{http-api: /v1/history}}
+grep jobs/nightly "$out"
