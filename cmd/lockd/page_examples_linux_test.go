@@ -122,7 +122,7 @@ func (c *docCluster) expandSteps(t *testing.T, scenario string) string {
 	})
 	for page, steps := range remaining {
 		if len(steps) > 0 {
-			t.Fatalf("the scenario omits these steps of %s.md: %q", page, steps)
+			t.Fatalf("the scenario omits these steps of page %s: %q", page, steps)
 		}
 	}
 	return script
