@@ -46,7 +46,8 @@ func TestRatios(t *testing.T) {
 	if err := ratios.Write(&svg); err != nil {
 		t.Fatal(err)
 	}
-	for _, text := range []string{"Ratios", "a &lt;b&gt;", "12: better", "0.9: better", "3: worse", "1.5", "0.1", "50"} {
+	texts := []string{"Ratios", "a &lt;b&gt;", "12: better", "0.9: better", "3: worse", "1.5", "0.1", "50"}
+	for _, text := range texts {
 		if !strings.Contains(svg.String(), ">"+text+"<") {
 			t.Errorf("SVG does not contain the text %q", text)
 		}

@@ -1,4 +1,5 @@
 # The examples that need only a running node.
+run {{configuration: --check-config}}
 lockd serve --dev --name n1 &
 await lockd health --ready
 for name in alert route; do echo "echo \"\$1\" >>$name.log" | write_script $name.sh; done
