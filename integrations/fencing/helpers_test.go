@@ -6,13 +6,15 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/lockd/lockd/integrations/internal/check"
+	"github.com/lockd/lockd/internal/test/docgen"
 )
+
+const page = "../../docs/fencing.md"
 
 func requirePrograms(t *testing.T, programs ...string) {
 	t.Helper()
@@ -34,12 +36,10 @@ func skipOnError(t *testing.T, err error) {
 // match.
 func example(t *testing.T, text string) string {
 	t.Helper()
-	page, err := os.ReadFile("../../docs/fencing.md")
-	check.OK(t, err)
 	var found []string
-	for _, block := range regexp.MustCompile("(?s)```\\w+\n(.*?)```").FindAllStringSubmatch(string(page), -1) {
-		if strings.Contains(block[1], text) {
-			found = append(found, block[1])
+	for _, block := range docgen.Parse(check.Read(t, page)) {
+		if strings.Contains(block.Text, text) {
+			found = append(found, block.Text)
 		}
 	}
 	if len(found) != 1 {
@@ -49,17 +49,10 @@ func example(t *testing.T, text string) string {
 }
 
 func TestGoExamplesMatchTestCode(t *testing.T) {
-	for text, file := range map[string]string{
-		"guard.SetHeader": "http_test.go",
-		"var gate":        "http_test.go",
-		"guard.Object{":   "object_test.go",
-		"guard.WithFile":  "file_test.go",
-	} {
-		source, err := os.ReadFile(file)
-		check.OK(t, err)
-		if !strings.Contains(strings.ReplaceAll(string(source), "\t", ""),
-			strings.ReplaceAll(example(t, text), "\t", "")) {
-			t.Errorf("%s does not contain the documented example for %s", file, text)
+	source := check.Read(t, "http_test.go") + check.Read(t, "object_test.go") + check.Read(t, "file_test.go")
+	for _, block := range docgen.Examples(t, page) {
+		if !strings.Contains(strings.ReplaceAll(source, "\t", ""), strings.ReplaceAll(block.Text, "\t", "")) {
+			t.Errorf("%s:%d: no test contains this example", page, block.Line)
 		}
 	}
 }

@@ -22,6 +22,7 @@ import (
 
 	"github.com/lockd/lockd/integrations/internal/check"
 	"github.com/lockd/lockd/internal/cluster/peers"
+	"github.com/lockd/lockd/internal/test/docgen"
 )
 
 // execShim replaces "kubectl exec", which needs a real kubelet, with the scripts that the simulated
@@ -90,8 +91,10 @@ func (c *cluster) procedureIn(page, heading string) (blocks []string) {
 	c.t.Helper()
 	_, section, _ := strings.Cut(check.Read(c.t, page), "# "+heading+"\n")
 	section, _, _ = strings.Cut(section, "\n##")
-	for _, match := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(section, -1) {
-		blocks = append(blocks, strings.ReplaceAll(match[1], "NAMESPACE", c.namespace))
+	for _, block := range docgen.Parse(section) {
+		if block.Language == "sh" {
+			blocks = append(blocks, strings.ReplaceAll(block.Text, "NAMESPACE", c.namespace))
+		}
 	}
 	if len(blocks) == 0 {
 		c.t.Fatalf("%s has no commands under the heading %q", page, heading)

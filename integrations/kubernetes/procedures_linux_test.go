@@ -107,7 +107,8 @@ func resize(t *testing.T, c *cluster) {
 // growVolumes follows the manual to request larger volumes, which must not restart any pod. It also
 // verifies that the API server accepts every value of the chart.
 func growVolumes(t *testing.T, c *cluster) {
-	c.install("")
+	c.follow(c.procedure("Install with Helm"))
+	c.initCluster()
 	c.monitorQuorum()
 	before := c.object("lockd-2").UID
 	c.follow(c.procedure("Grow the volumes"))

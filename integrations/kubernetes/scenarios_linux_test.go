@@ -22,6 +22,7 @@ func TestScenarios(t *testing.T) {
 	binDir := buildImage(t, "../..", "./cmd/lockd")
 	images := map[string]string{
 		"lockd:" + buildinfo.Number: binDir, "lockd:next": binDir,
+		"registry.example.org/lockd:" + buildinfo.Number: binDir,
 		"scheduler:dev": buildImage(t, ".", "./testdata/scheduler"),
 	}
 	check.Run(t, "cp", binDir+"/lockd", images["scheduler:dev"])

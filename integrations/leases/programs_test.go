@@ -25,19 +25,25 @@ func (e *endpoint) command(t *testing.T, program string, args ...string) *exec.C
 	return cmd
 }
 
-// A controllerManager is a kube-controller-manager process that runs no controllers.
-type controllerManager struct {
+// A process is a program that runs until the test ends.
+type process struct {
 	cmd *exec.Cmd
 	log string
 }
 
-func startControllerManager(t *testing.T, via *endpoint) *controllerManager {
+// startControllerManager starts a kube-controller-manager that runs no controllers.
+func startControllerManager(t *testing.T, via *endpoint) *process {
 	t.Helper()
 	cmd := via.command(t, "kube-controller-manager", "--secure-port=0", "--controllers=-ttl-controller", "-v=4",
 		"--leader-elect-resource-namespace="+namespace, "--leader-elect-lease-duration=8s",
 		"--leader-elect-renew-deadline=6s", "--leader-elect-retry-period=500ms")
-	m := &controllerManager{cmd, filepath.Join(cmd.Dir, "log")}
-	log, err := os.Create(m.log)
+	return startProcess(t, cmd)
+}
+
+func startProcess(t *testing.T, cmd *exec.Cmd) *process {
+	t.Helper()
+	p := &process{cmd, filepath.Join(cmd.Dir, "log")}
+	log, err := os.Create(p.log)
 	check.OK(t, err)
 	cmd.Stdout, cmd.Stderr = log, log
 	check.OK(t, cmd.Start())
@@ -45,19 +51,19 @@ func startControllerManager(t *testing.T, via *endpoint) *controllerManager {
 	t.Cleanup(func() {
 		_ = cmd.Wait() // the end of the test kills the process
 		if t.Failed() {
-			t.Logf("log of kube-controller-manager:\n%s", check.Read(t, m.log))
+			t.Logf("log of %v:\n%s", cmd, check.Read(t, p.log))
 		}
 	})
-	return m
+	return p
 }
 
-func (m *controllerManager) hasLogged(t *testing.T, text string) bool {
-	return strings.Contains(strings.ToLower(check.Read(t, m.log)), text)
+func (p *process) hasLogged(t *testing.T, text string) bool {
+	return strings.Contains(strings.ToLower(check.Read(t, p.log)), text)
 }
 
-func (m *controllerManager) waitForLog(t *testing.T, text string) {
+func (p *process) waitForLog(t *testing.T, text string) {
 	t.Helper()
-	gatewaytest.WaitUntil(t, "the log message "+text, func() bool { return m.hasLogged(t, text) })
+	gatewaytest.WaitUntil(t, "the log message "+text, func() bool { return p.hasLogged(t, text) })
 }
 
 func testControllerManagersFailOver(t *testing.T, c *gatewaytest.Cluster) {

@@ -3,6 +3,7 @@ package proxy_test
 import (
 	"fmt"
 	"net/http"
+	"os"
 	"regexp"
 	"strings"
 	"testing"
@@ -13,20 +14,10 @@ import (
 	"github.com/lockd/lockd/integrations/internal/check"
 	"github.com/lockd/lockd/integrations/internal/nginx"
 	"github.com/lockd/lockd/internal/security/certs"
+	"github.com/lockd/lockd/internal/test/docgen"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 )
-
-// codeBlock returns the first block of a language in docs/reverse-proxy.md.
-func codeBlock(t *testing.T, language string) string {
-	t.Helper()
-	doc := check.Read(t, "../../docs/reverse-proxy.md")
-	match := regexp.MustCompile("(?s)```" + language + "\n(.*?)```").FindStringSubmatch(doc)
-	if match == nil {
-		t.Fatalf("no %s block in docs/reverse-proxy.md", language)
-	}
-	return match[1]
-}
 
 // secureCluster returns an option that configures mTLS and access rules as "lockd setup" does.
 func secureCluster(t *testing.T, p *nginx.Proxy) func(int, *lockd.Config) {
@@ -52,15 +43,33 @@ func secureCluster(t *testing.T, p *nginx.Proxy) func(int, *lockd.Config) {
 	}
 }
 
+// checkCurl sends a curl command to p, and checks that the response names the caller's identity.
+func checkCurl(t *testing.T, p *nginx.Proxy, command string) {
+	t.Helper()
+	check.Command(t, "curl") // skips the test if the program is missing
+	p.WriteFile("job.credential", []byte("team\n"))
+	p.WriteFile(".curlrc", []byte("fail\ncacert locks.pem\nconnect-to \"::"+p.Address+"\"\n"))
+	cmd := check.Command(t, "sh", "-ec", strings.ReplaceAll(command, "locks.example.org", p.Address))
+	cmd.Dir, cmd.Env = p.Dir, []string{"HOME=" + p.Dir, "PATH=" + os.Getenv("PATH")}
+	if output, err := check.Output(cmd); err != nil || !strings.Contains(output, `"team"`) {
+		t.Errorf("%s: got error %v and output %q, want the identity team", command, err, output)
+	}
+}
+
 // TestRecommendedConfiguration runs the configuration in the docs, changing only addresses and
 // directories. It then stops a node.
 func TestRecommendedConfiguration(t *testing.T) {
 	t.Parallel()
+	blocks := docgen.Examples(t, "../../docs/reverse-proxy.md")
+	if len(blocks) != 3 {
+		t.Fatalf("got %d examples, want 3", len(blocks))
+	}
+	nodeConfig, proxyConfig, curlCommand := blocks[0].Text, blocks[1].Text, blocks[2].Text
 	var settings struct {
 		PublicURLs      []string `yaml:"http_public_url"`
 		NoLoopbackTrust bool     `yaml:"no_loopback_trust"`
 	}
-	decoder := yaml.NewDecoder(strings.NewReader(codeBlock(t, "yaml")))
+	decoder := yaml.NewDecoder(strings.NewReader(nodeConfig))
 	decoder.KnownFields(true)
 	check.OK(t, decoder.Decode(&settings))
 	p := nginx.New(t)
@@ -71,11 +80,12 @@ func TestRecommendedConfiguration(t *testing.T) {
 	for i := range 3 {
 		replacements = append(replacements, fmt.Sprintf("10.0.0.%d:7403", i+1), cluster.Addresses(i).HTTP)
 	}
-	config := strings.NewReplacer(replacements...).Replace(codeBlock(t, "nginx"))
+	config := strings.NewReplacer(replacements...).Replace(proxyConfig)
 	if regexp.MustCompile(`(?m)^\s*(server|listen) +([^1{ ]|1[^2])`).MatchString(config) {
 		t.Fatalf("the configuration has an address that the test does not replace:\n%s", config)
 	}
 	p.Start(config)
+	checkCurl(t, p, curlCommand)
 
 	c := newCaller(t, p, "https://"+p.Address+"/lockd", "team")
 	checkAPI(c)

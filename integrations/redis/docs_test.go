@@ -19,7 +19,10 @@ func TestDocumentedMigrationAndFencing(t *testing.T) {
 	python, old := findPython(t, ">= 4"), startRedis(t)
 	gateway := gatewaytest.Start(t, gatewaytest.Options{}).StartGateway(t)
 	args := []string{"-IB", "testdata/examples.py", old, gateway.Redis}
-	check.Run(t, python, append(args, docgen.Blocks(t, redisPage, "python")...)...)
+	for _, block := range docgen.Examples(t, redisPage) {
+		args = append(args, block.Text)
+	}
+	check.Run(t, python, args...)
 }
 
 func TestDocumentedSession(t *testing.T) {
@@ -30,7 +33,7 @@ func TestDocumentedSession(t *testing.T) {
 	check.OK(t, err)
 	nodes, err := cluster.Client(t, gatewaytest.Admin).Nodes(t.Context())
 	check.OK(t, err)
-	for _, step := range strings.Split(docgen.Blocks(t, redisPage, "console")[0], "$ ")[1:] {
+	for _, step := range strings.Split(docgen.Examples(t, redisPage)[0].Text, "$ ")[1:] {
 		line, want, _ := strings.Cut(strings.TrimSpace(step), "\n")
 		program, rest, _ := strings.Cut(line, " ")
 		path, flags := redisCLI, []string{"--no-raw", "-h", host}

@@ -26,9 +26,9 @@ func TestShellRecipesRunShortJobsOnce(t *testing.T) {
 	if packaged == nil {
 		t.Fatal("nfpm.yaml does not install lockd")
 	}
-	for _, language := range []string{"cron", "ini"} {
+	for _, block := range docgen.Examples(t, cronPage) {
 		env := newEnvironment(t)
-		text := strings.Join(docgen.Blocks(t, "../../docs/cron.md", language), "")
+		text := block.Text
 		jobs := scheduledCommand.FindAllStringSubmatch(text, -1)
 		if len(jobs) == 0 || len(jobs) != strings.Count(text, " -- ") {
 			t.Fatalf("recognized %d jobs in:\n%s", len(jobs), text)

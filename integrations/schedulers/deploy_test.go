@@ -6,13 +6,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
 
 	"github.com/lockd/lockd/integrations/internal/check"
-	"github.com/lockd/lockd/internal/test/docgen"
 	"github.com/lockd/lockd/internal/test/testcluster"
 )
 
@@ -26,12 +25,8 @@ type recipe struct {
 // newRecipe finds the example that uses a lock, and writes files to its working directory.
 func newRecipe(t *testing.T, lock string, files map[string]string) *recipe {
 	t.Helper()
-	blocks := docgen.Blocks(t, "../../docs/cron.md", "sh")
-	i := slices.IndexFunc(blocks, func(block string) bool { return strings.Contains(block, "lockd lock "+lock) })
-	if i < 0 {
-		t.Fatalf("no example uses the lock %s", lock)
-	}
-	r := &recipe{environment: newEnvironment(t), script: blocks[i], lock: lock, binDir: t.TempDir()}
+	script := example(t, "lockd lock "+lock)
+	r := &recipe{environment: newEnvironment(t), script: script, lock: lock, binDir: t.TempDir()}
 	check.OK(t, os.Symlink(testcluster.Binary(t), filepath.Join(r.binDir, "lockd")))
 	for name, text := range files {
 		check.OK(t, os.WriteFile(filepath.Join(r.dir, name), []byte(text), 0o600))
@@ -89,6 +84,21 @@ func TestOpenTofuRecipe(t *testing.T) {
 	// terraform_data is built in, so OpenTofu downloads no provider.
 	r := newRecipe(t, "state/prod", map[string]string{"main.tf": `resource "terraform_data" "server" {}`})
 	checkCounts(t, r.runTwice(), map[string]int{"Resources: 1 added": 1, "Resources: 0 added": 1})
+}
+
+func TestRestOfScriptRecipe(t *testing.T) {
+	t.Parallel()
+	r := newRecipe(t, "jobs/nightly", nil)
+	r.script += "printenv LOCKD_TOKEN"
+	output, err := check.Output(r.command())
+	if err != nil || !regexp.MustCompile(`^[1-9]\d*\n$`).MatchString(output) {
+		t.Fatalf("first run: got error %v and output %q, want a token", err, output)
+	}
+	second := r.command()
+	output, err = check.Output(second)
+	if second.ProcessState.ExitCode() != 75 || output != "" {
+		t.Errorf("second run: got error %v and output %q, want exit code 75 and no output", err, output)
+	}
 }
 
 const djangoProject = `from django.conf import settings

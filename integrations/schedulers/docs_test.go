@@ -7,13 +7,24 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
 	"github.com/lockd/lockd/integrations/internal/check"
 	"github.com/lockd/lockd/internal/test/docgen"
 )
+
+const cronPage = "../../docs/cron.md"
+
+// example returns the only code block that is marked with the test's name. It must contain text.
+func example(t *testing.T, text string) string {
+	t.Helper()
+	blocks := docgen.Examples(t, cronPage)
+	if len(blocks) != 1 || !strings.Contains(blocks[0].Text, text) {
+		t.Fatalf("got the examples %+v, want one that contains %q", blocks, text)
+	}
+	return blocks[0].Text
+}
 
 const cronImport = `import { Cron } from "@nestjs/schedule";`
 
@@ -26,29 +37,25 @@ const cronDecorator = `const Cron = (_: string): MethodDecorator => (target, key
 func TestDocumentedExamples(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {
-		name, language string
-		old, new       string // old also identifies the example
-		command        func(t *testing.T, source string) []string
+		name     string
+		old, new string
+		command  func(t *testing.T, source string) []string
 	}{
-		{"APScheduler threads", "python", `job("cron", minute=`, `job("cron", second=`, runPython("apscheduler")},
-		{"APScheduler asyncio", "python", `, "cron", minute=`, `, "cron", second=`, runPython("apscheduler")},
-		{"Celery", "python", "crontab(minute=0)", "1", func(t *testing.T, source string) []string {
+		{"APScheduler threads", `job("cron", minute=`, `job("cron", second=`, runPython("apscheduler")},
+		{"APScheduler asyncio", `, "cron", minute=`, `, "cron", second=`, runPython("apscheduler")},
+		{"Celery", "crontab(minute=0)", "1", func(t *testing.T, source string) []string {
 			return runPython("celery")(t, source+"app.conf.task_always_eager = True\napp.Beat().run()\n")
 		}},
-		{"node-cron", "ts", `schedule("`, `schedule("* `, runTypeScript()},
-		{"NestJS", "ts", cronImport, cronDecorator, runTypeScript("--experimentalDecorators")},
-		{"gocron", "go", `"* * * * *", false`, `"* * * * * *", true`, runGo},
-		{"Spring", "java", "@Scheduled", "", runJava("spring")},
-		{"Quartz", "java", "implements Job", "", runJava("quartz")},
+		{"node-cron", `schedule("`, `schedule("* `, runTypeScript()},
+		{"NestJS", cronImport, cronDecorator, runTypeScript("--experimentalDecorators")},
+		{"gocron", `"* * * * *", false`, `"* * * * * *", true`, runGo},
+		{"Spring", "@Scheduled", "", runJava("spring")},
+		{"Quartz", "implements Job", "", runJava("quartz")},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
-			blocks := docgen.Blocks(t, "../../docs/cron.md", test.language)
-			i := slices.IndexFunc(blocks, func(block string) bool { return strings.Contains(block, test.old) })
-			if i < 0 {
-				t.Fatalf("no example contains %q", test.old)
-			}
-			args := test.command(t, strings.Replace(blocks[i], test.old, test.new, 1)+"\n")
+			source := example(t, test.old)
+			args := test.command(t, strings.Replace(source, test.old, test.new, 1)+"\n")
 			env := newEnvironment(t)
 			p := env.start("example", args...)
 			ran := regexp.MustCompile(`with token [1-9]`)

@@ -21,7 +21,7 @@ var java = javaproject.Project{
 			"Replica":  check.Read(t, "testdata/Replica.java"),
 			"Launcher": javaImports + javaLauncher,
 		}
-		for _, block := range docgen.Blocks(t, "../../docs/cron.md", "java") {
+		for _, block := range docgen.Blocks(t, cronPage, "java") {
 			_, declaration, _ := strings.Cut(block, "class ")
 			class, _, _ := strings.Cut(declaration, " ")
 			sources[class] = javaImports + strings.Replace(block, `"0 * * * * *"`, `"* * * * * *"`, 1)

@@ -50,8 +50,8 @@ func (n *setupNode) callerTLS() *tls.Config {
 	return c
 }
 
-// TestGatewayExamples runs the commands in docs/gateway.md and in the help. It replaces only their
-// addresses.
+// TestGatewayExamples runs the commands in docs/gateway.md, docs/redis.md and the help. It replaces
+// only their addresses.
 func TestGatewayExamples(t *testing.T) {
 	t.Parallel()
 	plain, secure := clitest.StartServer(t), startSetupNode(t, clitest.IdentityYAML("billing", "hold: billing/"))
@@ -59,8 +59,13 @@ func TestGatewayExamples(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, help, _ := strings.Cut(gatewayHelp, "Examples:\n")
-	script := strings.Join(docgen.Blocks(t, clitest.DocPath(t, "gateway.md"), "sh"), "") + help
-	script = regexp.MustCompile(`(--listen-\w+) \S+`).ReplaceAllString(script, "$1 127.0.0.1:0")
+	var examples strings.Builder
+	for _, page := range []string{"gateway.md", "redis.md"} {
+		for _, block := range docgen.Examples(t, clitest.DocPath(t, page)) {
+			examples.WriteString(block.Text)
+		}
+	}
+	script := regexp.MustCompile(`(--listen-\w+) \S+`).ReplaceAllString(examples.String()+help, "$1 127.0.0.1:0")
 	for line := range strings.Lines(strings.ReplaceAll(script, "\\\n", "")) {
 		t.Log(line)
 		endpoint := plain

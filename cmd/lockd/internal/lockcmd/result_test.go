@@ -5,7 +5,6 @@ package lockcmd
 import (
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -20,8 +19,7 @@ import (
 func TestCleanupFollowsUnfinishedRuns(t *testing.T) {
 	clitest.SkipIfShort(t)
 	t.Parallel()
-	blocks := docgen.Blocks(t, clitest.DocPath(t, "cron.md"), "sh")
-	recipe := blocks[slices.IndexFunc(blocks, func(b string) bool { return strings.Contains(b, "LOCKD_PREVIOUS") })]
+	recipe := docgen.Examples(t, clitest.DocPath(t, "cron.md"))[0].Text
 	const exitsCleanly = "trap 'exit 0' TERM; " + clitest.LoopForever
 	type scene struct {
 		*clitest.Process
