@@ -86,6 +86,7 @@ func costComparisons(s scale) []comparison {
 var chartScale = func() scale {
 	s := fullScale
 	s.Warmup, s.Window = 500*time.Millisecond, 2*time.Second
+	s.Sessions = 5000 // on two slow CPUs, etcd loses sessions at 10,000
 	return s
 }()
 
