@@ -31,7 +31,8 @@
 //	go run ./locks -rounds 5 -json result.json
 //	go run ./locks -systems lockd,etcd,redlock -trials pairs1,pairs64
 //	go run ./locks -systems gateway,redlock -trials pairs64,connections -sessions 5000
-//	go run ./locks -systems lockd,nohistory -trials pairs64,queue64,names64
+//	go run ./locks -systems lockd,nohistory -trials pairs64,queue64,names64 -rounds 16
+//	go run ./locks -apart -systems lockd -profile ../bin
 //	go run ./locks -systems lockd,carried -trials network-queue8
 //	go run ./locks -growth ../docs/growth.svg
 //
@@ -47,6 +48,13 @@
 // LOCKD_CACERT and LOCKD_CREDENTIAL_FILE, like the lockd command. To compare two configurations of
 // the same build, select the system "earlier" and make lockd-earlier a script that sets an
 // additional variable and runs lockd.
+//
+// The history may cost 3% of the throughput of 64 clients. Resolving that takes at least 16 rounds.
+// Direct or asynchronous I/O for the log, profile-guided optimization, pooled commands and other
+// batch sizes each gain less than that.
+//
+// The command ../consensus compares lockd's Raft with other libraries. The packages locktable,
+// session, wal, checkpoint, historystore and script have microbenchmarks for go test -bench.
 //
 // The servers are built from cmd/lockd and from etcd's main package at the version in go.mod. On
 // exit, the command stops all its processes and removes their data.
