@@ -120,7 +120,8 @@ var (
 	Unresponsive = &Problem{
 		Code:   exit.Unavailable,
 		Format: "%s accepts connections but does not respond",
-		Cause:  "The node has no cluster yet, as before `lockd cluster init`, or is paused or overloaded.",
+		Cause: "The node has no cluster yet, as before `lockd cluster init`, or is paused or overloaded. " +
+			"With TLS, the address may be an HTTP port.",
 		Remedy: "on that host, run lockd health --ready to see what the node is waiting for, " +
 			"and lockd doctor to check its resources",
 	}
