@@ -105,7 +105,8 @@ func TestHelpExamplesParse(t *testing.T) {
 func parseExamples(app *cli.App, script string) (n int, err error) {
 	for line := range strings.Lines(strings.ReplaceAll(script, "\\\n", " ")) {
 		m := lockdCommandPattern.FindStringSubmatch(line)
-		if m == nil || strings.HasPrefix(line, "helm ") { // "lockd" is a Helm release name here
+		// "lockd" is also the name of a Helm release and of a benchmarked system.
+		if m == nil || strings.HasPrefix(line, "helm ") || strings.HasPrefix(line, "make bench ") {
 			continue
 		}
 		n++
