@@ -143,7 +143,8 @@ func linkToBlockers(span trace.Span, blockers []wire.Blocker, holders []Holder) 
 	if !span.IsRecording() {
 		return
 	}
-	if len(blockers) == 0 {
+	hasShares := len(blockers) > 0 // a share is zero if cluster time did not advance
+	if !hasShares {
 		for i := range holders {
 			h := &holders[i]
 			blockers = append(blockers, wire.Blocker{Token: h.Token, Trace: wire.MetadataTrace(h.Metadata)})
@@ -153,7 +154,7 @@ func linkToBlockers(span trace.Span, blockers []wire.Blocker, holders []Holder) 
 		link := trace.Link{SpanContext: decodeTrace(b.Trace), Attributes: []attribute.KeyValue{
 			attribute.String("lockd.link", "blocked_by"), attribute.Int64("lockd.token", int64(b.Token)),
 		}}
-		if b.Blocked > 0 {
+		if hasShares {
 			link.Attributes = append(link.Attributes, attribute.Float64("lockd.blocked_seconds", b.Blocked.Seconds()))
 		}
 		if link.SpanContext.IsValid() {

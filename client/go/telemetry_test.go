@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.opentelemetry.io/otel/attribute"
@@ -138,6 +139,29 @@ func TestLongWaitLinksToEveryHold(t *testing.T) {
 		waited := waits[1].EndTime().Sub(waits[1].StartTime()).Seconds()
 		if !slices.Equal(linked, workSpans) || math.Abs(blocked-waited) > 0.1 {
 			t.Errorf("got links %v for %.2f of %.2f seconds, want %v", linked, blocked, waited, workSpans)
+		}
+	})
+}
+
+// TestLinkReportsZeroShareOfWait releases a lock in the same instant in which a request is queued.
+func TestLinkReportsZeroShareOfWait(t *testing.T) {
+	withCluster(t, 1, func(t *testing.T, env *testEnv) {
+		recorder := tracetest.NewSpanRecorder()
+		provider := sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(recorder))
+		c := env.newClient("a", func(c *client.Config) { c.TracerProvider = provider })
+		first := mustGet[*client.Lock](t)(c.Lock(t.Context(), "a"))
+		var wg sync.WaitGroup
+		wg.Go(func() { _, _ = c.Lock(t.Context(), "a") })
+		synctest.Wait()
+		must(t, first.Unlock(t.Context()))
+		wg.Wait()
+		var links []sdktrace.Link
+		for _, span := range recorder.Ended() {
+			links = append(links, span.Links()...)
+		}
+		want := attribute.Float64("lockd.blocked_seconds", 0)
+		if len(links) != 1 || !slices.Contains(links[0].Attributes, want) {
+			t.Errorf("got links %v, want one with %v", links, want)
 		}
 	})
 }

@@ -123,7 +123,7 @@ class Wait(_Origin):
         holders = (Blocker(holder.token, read_metadata(holder.metadata).trace, 0) for holder in self.holders)
         for blocker in self._blockers or holders:
             attributes: dict[str, Any] = {"lockd.link": "blocked_by", "lockd.token": blocker.token}
-            if blocker.blocked:
+            if self._blockers:
                 attributes["lockd.blocked_seconds"] = blocker.blocked / wire.SECOND
             if blocker.trace and (ids := _decode(blocker.trace)).is_valid:
                 self.span.add_link(ids, attributes)

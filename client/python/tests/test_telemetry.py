@@ -1,6 +1,7 @@
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager
+from typing import Any
 from unittest import mock
 
 from opentelemetry import metrics, trace
@@ -10,6 +11,7 @@ from opentelemetry.sdk.trace import Span, SpanProcessor, TracerProvider
 
 import lockd
 from lockd import _outbox, _telemetry
+from lockd._messages import decode_list
 from tests import test_exit, test_isolation
 from tests.support import TIMEOUT, ClientTest, break_hold, count_waiters, wait_until
 
@@ -141,6 +143,13 @@ class TelemetryTest(ClientTest):
         self.assertEqual([link.context.span_id for link in wait.links], holds)
         self.assertEqual(set(wait.links[0].attributes or {}), {"lockd.link", "lockd.token", "lockd.blocked_seconds"})
         self.assertEqual((wait.attributes or {})["lockd.queue.ahead"], 1)
+
+    def test_link_reports_a_zero_share_of_the_wait(self) -> None:
+        def decode_without_time(*args: Any) -> list[Any]:
+            return [blocker._replace(blocked=0) for blocker in decode_list(*args)]
+
+        with mock.patch.object(_telemetry, "decode_list", decode_without_time):
+            self.test_wait_links_to_every_hold_that_blocked_it()
 
     def test_canceled_wait_links_to_the_request_of_the_holder(self) -> None:
         lock = self.client.lock(self.name)

@@ -260,7 +260,7 @@ function linkBlocker(span: otel.Span, { token, trace, blocked }: Blocker): void 
     isRemote: true,
   };
   const attributes: otel.Attributes = { "lockd.link": "blocked_by", "lockd.token": token };
-  if (blocked) attributes["lockd.blocked_seconds"] = blocked / 1000;
+  if (blocked !== undefined) attributes["lockd.blocked_seconds"] = blocked / 1000;
   span.addLink({ context, attributes });
 }
 

@@ -12,7 +12,7 @@ import { Commands } from "../src/commands.js";
 import { Context as LockdContext } from "../src/context.js";
 import type { Lock } from "../src/lock.js";
 import { runOnce } from "../src/run-once.js";
-import { Type } from "../src/wire.js";
+import { Fields, Type } from "../src/wire.js";
 
 const TTL = 600_000;
 const WAIT = "lockd.lock.wait";
@@ -136,6 +136,20 @@ test("a wait links to the span of every hold that blocked it", async (t) => {
     [info?.holders[0]?.traceId, info?.waiters[0]?.traceId],
     [first, second].map(({ token }) => find(WAIT, token).spanContext().traceId),
   );
+});
+
+test("a link reports a zero share of the wait", async (t) => {
+  const find = recordSpans(t);
+  await using client = new Client({ ttl: TTL });
+  const holder = await client.lock(t.name);
+  const { granted } = await enqueue(client, t.name);
+  const { structs } = Fields.prototype;
+  t.mock.method(Fields.prototype, "structs", function (this: Fields, position: number) {
+    return structs.call(this, position).map((item) => Object.assign(item, { milliseconds: () => 0 }));
+  });
+  await holder.release();
+  const { links } = find(WAIT, (await granted).token);
+  assert.equal(links[0]?.attributes?.["lockd.blocked_seconds"], 0);
 });
 
 test("a canceled wait links to the requests of the holders at its start", async (t) => {
