@@ -127,7 +127,7 @@ bench-consensus := ./consensus
 bench: ## Compare with other systems (SUITE=locks|growth|failover|consensus BENCHFLAGS=-help)
 	$(GO) run -C bench $(call select,bench,consensus) $(BENCHFLAGS)
 
-bench-locks: ## Measure the published results and redraw docs/benchmarks.svg (about 30 minutes; BENCHFLAGS=-only=REGEXP)
+bench-locks: ## Measure the published results and redraw docs/benchmarks.svg (about 35 minutes; BENCHFLAGS=-only=REGEXP)
 	$(GO) run -C bench ./locks -chart ../docs/benchmarks.svg $(BENCHFLAGS)
 
 release: bin/nfpm ## Build the release artifacts of HEAD (PLATFORMS=linux/amd64,java OUT=bin/release)

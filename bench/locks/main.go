@@ -150,7 +150,7 @@ func parse(args []string) (p plan, out outputFiles, err error) {
 	flags.StringVar(&out.growth, "growth", "",
 		"measure scalability instead (up to 15 minutes) and write charts to this SVG file")
 	flags.StringVar(&out.chart, "chart", "",
-		"measure the published comparisons (about 30 minutes; implies -apart) and write a chart to this SVG file")
+		"measure the published comparisons (about 35 minutes; implies -apart) and write a chart to this SVG file")
 	flags.Func("only", "with -chart, run only the comparisons whose trial or reference matches this `REGEXP`",
 		func(pattern string) (err error) {
 			p.only, err = regexp.Compile(pattern)

@@ -121,7 +121,7 @@ func shellExamples(page string) []string {
 		scripts = append(scripts, m[1])
 	}
 	for _, b := range docgen.Parse(page) {
-		if slices.Contains([]string{"sh", "bash", "cron", "console"}, b.Language) {
+		if slices.Contains([]string{"sh", "cron", "console"}, b.Language) {
 			for _, step := range splitSteps(b) {
 				scripts = append(scripts, installPattern.ReplaceAllString(step.text, ""))
 			}
