@@ -68,11 +68,10 @@ func (r report) printComparisons(w io.Writer) {
 			formatRatio(rig.Median(o.ratios)), formatRatio(slices.Min(o.ratios)), formatRatio(slices.Max(o.ratios)))
 	}
 	r.printRoundTrip(w)
-	// A system that drops sessions or requests does less work, so its figures are not comparable.
+	// A system that drops sessions does less work, so its figures are not comparable.
 	for _, m := range r.Measurements {
-		if lost := m.Metrics["idle-lost"] + m.Metrics["lost"]; lost > 0 {
-			fmt.Fprintf(w, "\nround %d, trial %s on %s lost %v sessions or requests\n",
-				m.Round, m.Trial, m.System, lost)
+		if lost := m.Metrics["idle-lost"]; lost > 0 {
+			fmt.Fprintf(w, "\nround %d, trial %s on %s lost %v sessions\n", m.Round, m.Trial, m.System, lost)
 		}
 	}
 	r.printFailures(w)

@@ -78,7 +78,7 @@ func TestComparisonsTable(t *testing.T) {
 		{
 			"reports lost sessions",
 			series("idle", etcd, "idle-lost", 7),
-			[]string{"round 1, trial idle on etcd lost 7 sessions or requests"},
+			[]string{"round 1, trial idle on etcd lost 7 sessions"},
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -36,7 +36,7 @@
 //	go run ./locks -systems lockd,carried -trials network-queue8
 //	go run ./locks -growth ../docs/growth.svg
 //
-// The flag -chart measures the comparisons in comparisons.go, prints one table and draws it.
+// The flag -chart measures the comparisons in comparisons.go, prints a table and writes a chart.
 //
 // The flag -servers names prebuilt servers, which are then not compiled. The system "earlier" is a
 // second build of lockd. To compare two versions of the Go client, build this command from each
