@@ -114,10 +114,10 @@ fix: $(LINT) ## Format the source and apply automatic lint fixes
 
 # The example trace in docs/monitoring.md differs in every run, so it is regenerated separately:
 # REWRITE=1 go test ./cmd/lockd -run TestTracingRecipe
+# Two packages rewrite docs/metrics.md, hence -p=1.
 manual: ## Regenerate the generated sections of the docs
-	REWRITE=1 $(GO) test -count=1 -run '(Page|AreDocumented|Specification)$$' -skip TracingRecipe \
-		./cmd/lockd ./lockd ./internal/observability/metrics ./internal/protocol/wire
-	REWRITE=1 $(GO) test -count=1 -run '^TestGatewayServesUntilSignal$$' ./cmd/lockd/internal/gatewaycmd
+	REWRITE=1 $(GO) test -count=1 -p=1 -run '(Page|AreDocumented|Specification)$$' -skip TracingRecipe \
+		./cmd/lockd ./cmd/lockd/internal/gatewaycmd ./lockd ./internal/observability/metrics ./internal/protocol/wire
 	REWRITE=1 $(GO) test -C integrations -count=1 -run 'Generated$$' ./kubernetes ./monitoring
 
 bench-locks     := ./locks

@@ -128,7 +128,6 @@ func TestGatewayServesUntilSignal(t *testing.T) {
 	second.expect(second.ErrBuf.String(), "choose another port")
 
 	g.expect(g.get(listenerHTTP, "/metrics"), "service_instance_id=")
-	checkGatewayMetrics(t, g.get(listenerHTTP, "/metrics"))
 	g.Signal(syscall.SIGTERM)
 	if code := g.ExitCode(); code != 0 {
 		t.Errorf("got exit code %d, want 0; log:\n%s", code, g.ErrBuf.String())
@@ -138,17 +137,23 @@ func TestGatewayServesUntilSignal(t *testing.T) {
 	}
 }
 
-// checkGatewayMetrics checks that docs/metrics.md lists the gateway's metrics. To regenerate the
-// table, "make manual" runs the calling test by name.
-func checkGatewayMetrics(t *testing.T, metrics string) {
-	t.Helper()
+func TestGatewayMetricsAreDocumented(t *testing.T) {
+	t.Parallel()
+	endpoint := clitest.StartServer(t, func(_ int, c *lockd.Config) {
+		c.AccessFile = clitest.WriteFile(t, "access.yaml", "identities:\n"+clitest.IdentityYAML("own", "hold: own/"))
+	})
+	g := startGateway(t, endpoint, "--credential-file="+clitest.WriteFile(t, "credential", "own"))
+	g.expect(g.redis("SET other/a me NX"), "-NOPERM") // only a failed request has every label
+	var metrics string
+	clitest.WaitFor(t, "the request in the metrics", func() bool {
+		metrics = g.get(listenerHTTP, "/metrics")
+		return strings.Contains(metrics, `result="denied"`)
+	})
+
 	table := "| Name | Type | Labels | Description |\n|---|---|---|---|\n"
 	family := regexp.MustCompile(`(?m)^# HELP (lockd_gateway_\w+) (.*)\n# TYPE \w+ (\w+)\n(.*)`)
 	for _, m := range family.FindAllStringSubmatch(metrics, -1) {
 		var labels []string
-		if m[1] == "lockd_gateway_request_duration_seconds" {
-			labels = []string{"error_type"} // only failed requests have it, and the scrape has none
-		}
 		for _, label := range regexp.MustCompile(`(\w+)="`).FindAllStringSubmatch(m[4], -1) {
 			if label[1] != "le" {
 				labels = append(labels, label[1])
