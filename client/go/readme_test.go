@@ -6,9 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/lockd/lockd/client/go"
@@ -16,7 +14,7 @@ import (
 )
 
 // TestReadmeQuotesExamples checks that each marked block of the README is an excerpt of an example
-// that a test runs. The line "// ..." stands for omitted lines.
+// that a test runs.
 func TestReadmeQuotesExamples(t *testing.T) {
 	files, err := filepath.Glob("../../examples/*/*.go")
 	if err != nil {
@@ -28,12 +26,10 @@ func TestReadmeQuotesExamples(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		sources = append(sources, strings.ReplaceAll(string(source), "\t", ""))
+		sources = append(sources, string(source))
 	}
 	for _, block := range docgen.Examples(t, "README.md") {
-		pattern := regexp.QuoteMeta(strings.ReplaceAll(block.Text, "\t", ""))
-		pattern = strings.ReplaceAll(pattern, regexp.QuoteMeta("// ...\n"), `(.*\n)+`)
-		if !slices.ContainsFunc(sources, regexp.MustCompile("(?m)^"+pattern).MatchString) {
+		if !slices.ContainsFunc(sources, block.IsExcerptOf) {
 			t.Errorf("README.md:%d: no example contains this block", block.Line)
 		}
 	}

@@ -21,11 +21,7 @@ import (
 func TestPageExamples(t *testing.T) {
 	clitest.SkipIfShort(t)
 	t.Parallel()
-	for _, tool := range []string{"curl", "jq"} {
-		if _, err := exec.LookPath(tool); err != nil {
-			t.Skip(tool + " is not installed")
-		}
-	}
+	clitest.NeedPrograms(t, "curl", "jq")
 	for _, name := range []string{"operations", "enable-tls", "tutorial", "single-node", "security", "rehearsal"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -95,12 +91,12 @@ var stepPattern = regexp.MustCompile(`\{\{(\S+): (.+?)\}\}`)
 // which must contain TEXT. The step's output is in PATH.want. A scenario must use every step.
 func (c *docCluster) expandSteps(t *testing.T, scenario string) string {
 	t.Helper()
-	remaining := make(map[string][]pageStep)
+	remaining := make(map[string][]docgen.Step)
 	for _, file := range manualPages(t) {
 		page := strings.TrimSuffix(filepath.Base(file), ".md")
 		for _, b := range docgen.Parse(readText(t, file)) {
 			if b.Test == t.Name() {
-				remaining[page] = append(remaining[page], splitSteps(b)...)
+				remaining[page] = append(remaining[page], b.Steps()...)
 			}
 		}
 	}
@@ -109,13 +105,13 @@ func (c *docCluster) expandSteps(t *testing.T, scenario string) string {
 		m := stepPattern.FindStringSubmatch(reference)
 		page, text := m[1], m[2]
 		steps := remaining[page]
-		if len(steps) == 0 || !strings.Contains(steps[0].text, text) {
+		if len(steps) == 0 || !strings.Contains(steps[0].Text, text) {
 			t.Fatalf("%s does not match the first of the remaining steps: %q", reference, steps)
 		}
 		remaining[page] = steps[1:]
 		file := filepath.Join(dir, fmt.Sprintf("%s-%d", page, len(steps)))
-		if err := errors.Join(os.WriteFile(file, []byte(c.localize(steps[0].text)), 0o600),
-			os.WriteFile(file+".want", []byte(c.localize(steps[0].output)), 0o600)); err != nil {
+		if err := errors.Join(os.WriteFile(file, []byte(c.localize(steps[0].Text)), 0o600),
+			os.WriteFile(file+".want", []byte(c.localize(steps[0].Output)), 0o600)); err != nil {
 			t.Fatal(err)
 		}
 		return "'" + file + "'"

@@ -96,23 +96,7 @@ var (
 	inlineCommandPattern = regexp.MustCompile("`(lockd [^`\n]*)`")
 	// In the arguments of install, "lockd" is a file name.
 	installPattern = regexp.MustCompile(`(?m)^install .*`)
-	promptPattern  = regexp.MustCompile(`(?m)^\$ `)
 )
-
-// A pageStep is a code block, or one command of a console block with its output.
-type pageStep struct{ text, output string }
-
-func splitSteps(b docgen.Block) []pageStep {
-	if b.Language != "console" {
-		return []pageStep{{text: b.Text}}
-	}
-	var steps []pageStep
-	for _, part := range promptPattern.Split(strings.ReplaceAll(b.Text, "\\\n", ""), -1)[1:] {
-		text, output, _ := strings.Cut(part, "\n")
-		steps = append(steps, pageStep{text + "\n", output})
-	}
-	return steps
-}
 
 // shellExamples returns a page's inline lockd commands and the commands in its code blocks.
 func shellExamples(page string) []string {
@@ -122,8 +106,8 @@ func shellExamples(page string) []string {
 	}
 	for _, b := range docgen.Parse(page) {
 		if slices.Contains([]string{"sh", "cron", "console"}, b.Language) {
-			for _, step := range splitSteps(b) {
-				scripts = append(scripts, installPattern.ReplaceAllString(step.text, ""))
+			for _, step := range b.Steps() {
+				scripts = append(scripts, installPattern.ReplaceAllString(step.Text, ""))
 			}
 		}
 	}

@@ -2,7 +2,6 @@ package main
 
 import (
 	"os"
-	"strings"
 	"testing"
 
 	"github.com/lockd/lockd/internal/test/docgen"
@@ -18,9 +17,8 @@ func TestRun(t *testing.T) {
 }
 
 // TestReadmesQuotePrograms checks that the marked code blocks are excerpts of the programs in this
-// directory, apart from indentation with tabs.
+// directory.
 func TestReadmesQuotePrograms(t *testing.T) {
-	withoutTabs := strings.NewReplacer("\t", "").Replace
 	for page, file := range map[string]string{
 		"README.md": "main.go", "client/go/README.md": "main.go", "client/java/README.md": "Main.java",
 	} {
@@ -29,7 +27,7 @@ func TestReadmesQuotePrograms(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, b := range docgen.Examples(t, "../../"+page) {
-			if !strings.Contains(withoutTabs(string(source)), withoutTabs(b.Text)) {
+			if !b.IsExcerptOf(string(source)) {
 				t.Errorf("%s:%d: the block is not part of %s", page, b.Line, file)
 			}
 		}

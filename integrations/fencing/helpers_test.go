@@ -51,7 +51,7 @@ func example(t *testing.T, text string) string {
 func TestGoExamplesMatchTestCode(t *testing.T) {
 	source := check.Read(t, "http_test.go") + check.Read(t, "object_test.go") + check.Read(t, "file_test.go")
 	for _, block := range docgen.Examples(t, page) {
-		if !strings.Contains(strings.ReplaceAll(source, "\t", ""), strings.ReplaceAll(block.Text, "\t", "")) {
+		if !block.IsExcerptOf(source) {
 			t.Errorf("%s:%d: no test contains this example", page, block.Line)
 		}
 	}

@@ -48,10 +48,11 @@ func runScheduler(t *testing.T, kubeconfig string, lead func(token uint64)) {
 }
 
 func TestGoExamplesMatchScheduler(t *testing.T) {
-	source := strings.ReplaceAll(check.Read(t, "docs_test.go"), "\t", "")
-	adapt := strings.NewReplacer("\t", "", "log.Fatal", "t.Fatal", `"lockd.kubeconfig"`, "kubeconfig")
+	source := check.Read(t, "docs_test.go")
+	adapt := strings.NewReplacer("log.Fatal", "t.Fatal", `"lockd.kubeconfig"`, "kubeconfig")
 	for _, block := range docgen.Examples(t, page) {
-		if !strings.Contains(source, adapt.Replace(block.Text)) {
+		block.Text = adapt.Replace(block.Text)
+		if !block.IsExcerptOf(source) {
 			t.Errorf("%s:%d: runScheduler does not contain this example", page, block.Line)
 		}
 	}
@@ -66,8 +67,8 @@ func TestDocumentedElection(t *testing.T) {
 	check.OK(t, os.Symlink(testcluster.Binary(t), filepath.Join(dir, "lockd")))
 	addresses := strings.NewReplacer("n1,n2,n3", cluster.Endpoints()[0], "127.0.0.1", testcluster.ReserveLoopback(t))
 	var token uint64
-	for _, step := range strings.Split(addresses.Replace(docgen.Examples(t, page)[0].Text), "$ ")[1:] {
-		line, want, _ := strings.Cut(step, "\n")
+	for _, step := range docgen.Examples(t, page)[0].Steps() {
+		line, want := addresses.Replace(strings.TrimSpace(step.Text)), addresses.Replace(step.Output)
 		line, _, inBackground := strings.Cut(line, " &")
 		if file, ok := strings.CutPrefix(line, "./scheduler --election-kubeconfig "); ok {
 			runScheduler(t, filepath.Join(dir, file), func(granted uint64) { token = granted })

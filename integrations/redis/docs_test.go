@@ -33,8 +33,8 @@ func TestDocumentedSession(t *testing.T) {
 	check.OK(t, err)
 	nodes, err := cluster.Client(t, gatewaytest.Admin).Nodes(t.Context())
 	check.OK(t, err)
-	for _, step := range strings.Split(docgen.Examples(t, redisPage)[0].Text, "$ ")[1:] {
-		line, want, _ := strings.Cut(strings.TrimSpace(step), "\n")
+	for _, step := range docgen.Examples(t, redisPage)[0].Steps() {
+		line, want := strings.TrimSpace(step.Text), strings.TrimSpace(step.Output)
 		program, rest, _ := strings.Cut(line, " ")
 		path, flags := redisCLI, []string{"--no-raw", "-h", host}
 		if program == "lockd" {

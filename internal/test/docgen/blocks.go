@@ -22,9 +22,35 @@ type Block struct {
 }
 
 var (
-	fencePattern = regexp.MustCompile("^( *)```(.*)$")
-	markPattern  = regexp.MustCompile(`^ *<!-- (?:test: (\S+)|untested: (\S.*)) -->$`)
+	promptPattern = regexp.MustCompile(`(?m)^\$ `)
+	fencePattern  = regexp.MustCompile("^( *)```(.*)$")
+	markPattern   = regexp.MustCompile(`^ *<!-- (?:test: (\S+)|untested: (\S.*)) -->$`)
 )
+
+// A Step is one command of a console block with its output, or a whole block of another language.
+type Step struct{ Text, Output string }
+
+// Steps splits a console block at its prompts, and joins continued lines. Any other block is a
+// single step.
+func (b Block) Steps() []Step {
+	if b.Language != "console" {
+		return []Step{{Text: b.Text}}
+	}
+	var steps []Step
+	for _, part := range promptPattern.Split(strings.ReplaceAll(b.Text, "\\\n", ""), -1)[1:] {
+		text, output, _ := strings.Cut(part, "\n")
+		steps = append(steps, Step{text + "\n", output})
+	}
+	return steps
+}
+
+// IsExcerptOf reports whether source contains the lines of the block, apart from tabs. The line
+// "// ..." stands for omitted lines.
+func (b Block) IsExcerptOf(source string) bool {
+	pattern := regexp.QuoteMeta(strings.ReplaceAll(b.Text, "\t", ""))
+	pattern = strings.ReplaceAll(pattern, regexp.QuoteMeta("// ...\n"), `(.*\n)+`)
+	return regexp.MustCompile("(?m)^" + pattern).MatchString(strings.ReplaceAll(source, "\t", ""))
+}
 
 // Parse returns the code blocks of a document, including those in list items.
 func Parse(document string) []Block {

@@ -44,3 +44,25 @@ a subtest
 		}
 	})
 }
+
+func TestStepsSplitsAtPrompts(t *testing.T) {
+	b := docgen.Block{Language: "console", Text: "$ echo \\\n'a $ b'\na $ b\n$ true\n"}
+	want := []docgen.Step{{Text: "echo 'a $ b'\n", Output: "a $ b\n"}, {Text: "true\n"}}
+	if diff := cmp.Diff(want, b.Steps()); diff != "" {
+		t.Errorf("steps (-want +got):\n%s", diff)
+	}
+}
+
+func TestIsExcerptOf(t *testing.T) {
+	const source = "\tlock()\n\twork()\n\tdefer unlock()\n"
+	for text, want := range map[string]bool{
+		"lock()\nwork()\n":                 true,
+		"lock()\n// ...\ndefer unlock()\n": true,
+		"lock()\ndefer unlock()\n":         false,
+		"unlock()\n":                       false,
+	} {
+		if got := (docgen.Block{Text: text}).IsExcerptOf(source); got != want {
+			t.Errorf("block %q: got %t, want %t", text, got, want)
+		}
+	}
+}

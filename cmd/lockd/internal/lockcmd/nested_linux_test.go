@@ -3,7 +3,6 @@ package lockcmd
 import (
 	"fmt"
 	"os"
-	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -88,12 +87,7 @@ func TestSelfDeadlockIsReported(t *testing.T) {
 // timeout, that function polls for the child's exit instead of blocking.
 func TestSelfDeadlockIsReportedToPython(t *testing.T) {
 	clitest.SkipIfShort(t)
-	if _, err := exec.LookPath("python3"); err != nil {
-		if os.Getenv("CI") == "true" {
-			t.Fatal(err)
-		}
-		t.Skipf("skipping without Python: %v", err)
-	}
+	clitest.NeedPrograms(t, "python3")
 	t.Parallel()
 	endpoint, _ := clitest.StartServerAndClient(t)
 	var processes []*clitest.Process

@@ -147,9 +147,7 @@ func TestTLSCommandErrorsChangeNoFiles(t *testing.T) {
 // TestTLSCertificatesPassStrictVerification uses the strict checks of OpenSSL, which Python 3.13
 // enables by default.
 func TestTLSCertificatesPassStrictVerification(t *testing.T) {
-	if _, err := exec.LookPath("openssl"); err != nil {
-		t.Skip("openssl is not installed")
-	}
+	clitest.NeedPrograms(t, "openssl")
 	t.Chdir(t.TempDir())
 	clitest.GenerateFiles(t, commands, ".", "setup n1=10.0.0.1")
 	for _, renewed := range []bool{false, true} {
