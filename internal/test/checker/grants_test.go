@@ -5,6 +5,7 @@ import (
 
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/lockd"
+	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/session"
 )
 
@@ -27,5 +28,20 @@ func TestDelayedDuplicateOpen(t *testing.T) {
 			t.Errorf("session open from entry 10 to 20, reopened at %d: got %d violations, want allowed = %t",
 				secondIndex, r.ViolationCount, allowed)
 		}
+	}
+}
+
+// A new leader raises the token counter by millions, which must not count as grants.
+func TestSkippedTokensAreNotGrants(t *testing.T) {
+	g := newUpgradedGenerator(t, 1, 1)
+	c := g.clients[0]
+	g.startClient(c)
+	g.apply(c.idleAt, &locktable.RaiseTokens{Seed: g.table.Counter() + 1000})
+	token := g.apply(g.now, &locktable.Acquire{
+		Request: locktable.Request{Session: c.ref, Seq: 1}, Names: []string{"a"}, Mode: locktable.Exclusive,
+	}).Token
+	rp := replay(g.run(0).appliedLogs[0].Entries, &traffic{}, &report{countByCheck: map[string]int{}})
+	if len(rp.grants) != 1 || rp.grants[token] == nil {
+		t.Errorf("got %d grants, want only that of token %d", len(rp.grants), token)
 	}
 }

@@ -176,6 +176,9 @@ func (rp *replayer) applyEntry(i int) bool {
 			rp.sessionEnds[x.Session] = sessionEnd{i, x.How}
 		}
 	}
+	if raise, ok := cmd.(*locktable.RaiseTokens); ok && reply.Code == locktable.OK {
+		prevCounter = max(prevCounter, raise.Seed) // the skipped tokens were not granted
+	}
 	for token := prevCounter + 1; token <= rp.model.LastToken(); token++ {
 		rp.grants[token] = &grant{index: e.Index, names: rp.model.HoldNames(token)}
 	}
