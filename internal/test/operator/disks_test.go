@@ -23,6 +23,7 @@ type disk struct {
 	members    []lockd.NodeState // The latest configuration that its node reported.
 	// wasMember is true if the disk's node has ever been a member.
 	wasMember bool
+	original  bool // Its node was a voter from the start, instead of joining as a learner.
 	soleVoter bool // Its node is the only voter in its own configuration.
 	// ackedCount is the number of leases in harness.ackedLeases that the disk is known to contain.
 	ackedCount int

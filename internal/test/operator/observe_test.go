@@ -131,6 +131,9 @@ func (h *harness) readStatus(m *machine) {
 	}
 	m.disk.id, m.disk.members = m.status.ID, m.status.Nodes
 	self, member := clusterView{nodes: m.status.Nodes}.find(m.disk.id)
+	if !m.disk.wasMember {
+		m.disk.original = self.Voter
+	}
 	m.disk.wasMember, m.invited = m.disk.wasMember || member, m.invited && !member
 	m.disk.soleVoter = self.Voter && len(votersOf(m.status.Nodes)) == 1
 	if !m.isolated {

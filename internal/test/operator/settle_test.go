@@ -82,6 +82,9 @@ func (h *harness) repair() string {
 		return pendingReason
 	}
 	if voters := len(votersOf(h.view.nodes)); voters != want {
+		if voters < want {
+			h.promoteOriginalMember()
+		}
 		return fmt.Sprintf("the cluster has %d voters, want %d", voters, want)
 	}
 	for _, m := range h.inService() {
@@ -90,6 +93,17 @@ func (h *harness) repair() string {
 		}
 	}
 	return h.historyWarning(h.inService()[0])
+}
+
+// promoteOriginalMember promotes an original member that autopilot has demoted. Without gossip, such
+// a node does not request promotion.
+func (h *harness) promoteOriginalMember() {
+	for _, m := range h.voterCandidates() {
+		if m.disk.original && !m.flags.gossip && !slices.Contains(h.voters(), m) && h.healthProblem(m) == "" {
+			_ = h.command(lockd.CommandPromote, m.disk.id) // The next call of repair checks the result.
+			return
+		}
+	}
 }
 
 // canFindCluster reports whether an empty node must be able to join without a new list. That is the
