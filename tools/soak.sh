@@ -75,7 +75,7 @@ suite_acceptance() { # failures known from other lock services: RUNS=300 SESSION
 suite_mutants() { # every planted bug must fail its test: PART=0/4 for a quarter
 	# The number of seeds that a planted bug needs is counted from the first one.
 	# With CI=true, a test that lacks a program fails. A skipped test would let its bugs survive.
-	env -u LOCKD_SEED RAPID_SEED=1 CI=true "$go" run ./internal/test/mutants -part "${PART:-0/1}"
+	env -u LOCKD_SEED RAPID_SEED=1 CI=true GOGC=400 "$go" run ./internal/test/mutants -part "${PART:-0/1}"
 }
 
 # FUZZTIME should be a count: with a duration, go test fails at random (go.dev/issue/75804).

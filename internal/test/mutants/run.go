@@ -167,7 +167,7 @@ func (r *runner) writeOverlay(dir string, i int, m mutant) (string, error) {
 }
 
 func (r *runner) runTest(ctx context.Context, m mutant, overlay string) (outcome, string) {
-	args := []string{"test", "-count=1", "-vet=off", "-timeout=" + testTimeout.String()}
+	args := []string{"test", "-count=1", "-failfast", "-vet=off", "-timeout=" + testTimeout.String()}
 	cmd := exec.CommandContext(ctx, "go", append(args, m.test[2:]...)...)
 	cmd.Dir = r.root
 	cmd.Env = os.Environ()
