@@ -94,7 +94,8 @@ func (s *shell) normalizeNumber(name string, v json.Number) string {
 		return relativeTime(time.UnixMilli(n))
 	case strings.HasSuffix(name, "_ms") && name != "ttl_ms" && name != "grace_ms":
 		d := time.Duration(n) * time.Millisecond
-		isFutureTime := slices.Contains([]string{"left_ms", "wait_ms", "expected_ms"}, name)
+		isFutureTime := strings.HasSuffix(name, "_in_ms") ||
+			slices.Contains([]string{"left_ms", "wait_ms", "expected_ms"}, name)
 		limit := time.Since(s.startTime)
 		if name == "waited_ms" { // lockd top adds up the waits of all requests
 			limit *= maxWaiters
@@ -165,4 +166,13 @@ func TestUnixTimesAreRecordedRelativeToNow(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestRemainingTimesDoNotDependOnSpeed(t *testing.T) {
+	fast, slow := &shell{startTime: time.Now()}, &shell{startTime: time.Now().Add(-2 * time.Minute)}
+	for _, name := range []string{"left_ms", "expires_in_ms"} {
+		if got, want := slow.normalizeNumber(name, "60000"), fast.normalizeNumber(name, "60000"); got != want {
+			t.Errorf("%s is recorded as %s in a slow run, and as %s in a fast one", name, got, want)
+		}
+	}
 }
