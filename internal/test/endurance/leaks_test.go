@@ -200,6 +200,7 @@ func (lt *leakTest) takeSample() {
 		boundedBytes += counts[eventMetadata] + counts[eventValues] + eventSessionOverhead*counts[eventSessions]
 		boundedBytes += historyLockOverhead * counts[historyLocks]
 		counts[heapSeries] = liveHeap() - boundedBytes
+		counts[historyFiles] -= epochSize * counts[historyEpochs]
 	}
 	lt.series.add(counts)
 	lt.samples++
@@ -223,6 +224,8 @@ const (
 	eventMetadata = "watch.eventDetails.metadata" + bytesSuffix
 	eventValues   = "watch.eventDetails.value" + bytesSuffix
 	historyLocks  = "history.lru[github.com/lockd/lockd/internal/replication/history.holdRing].byName"
+	historyEpochs = "historystore.clockMap.epochs"
+	historyFiles  = "historystore.memoryFile.data" + bytesSuffix
 )
 
 // These constants estimate the bytes per element that a census does not count.
@@ -235,6 +238,9 @@ const (
 
 // eventSize is the size in bytes of an event in a page of the event log.
 const eventSize = 72
+
+// epochSize is the size in bytes of a term's clock offset in the history's clock file.
+const epochSize = 18
 
 // containerLimits lists the containers that grow to a limit and are then trimmed, so that their
 // size oscillates over hours. It maps a census name to the maximum total on all three nodes.
@@ -256,7 +262,7 @@ var containerLimits = map[string]int{
 	"history.wallClock.periods": 3 * 64,
 
 	// The durable history keeps the clock offsets of 1,024 terms, and 20 durations of 8,192 locks.
-	"historystore.clockMap.epochs":    3 * 1024,
+	historyEpochs:                     3 * 1024,
 	"historystore.recorder.samples":   3 * 8192,
 	"historystore.recorder.samples[]": 3 * 8192 * 20,
 
