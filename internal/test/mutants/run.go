@@ -19,7 +19,7 @@ import (
 )
 
 // testTimeout stops a test that hangs. A hang does not count as catching the mutant.
-const testTimeout = 5 * time.Minute
+const testTimeout = 15 * time.Minute
 
 // An outcome is the result of one test run.
 type outcome string
