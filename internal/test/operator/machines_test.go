@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/lockd/lockd/internal/security/certs"
@@ -171,15 +172,19 @@ func crash(node *testcluster.Node) {
 	_ = node.Wait(time.Minute)
 }
 
+// crashAll crashes all nodes at the same instant. A crash takes up to a second, in which a leader
+// that still ran could change the configuration unobserved.
 func (h *harness) crashAll() {
+	var crashes sync.WaitGroup
 	for _, m := range h.machines {
 		m.restartAt = time.Time{}
-		if m.node != nil {
-			crash(m.node)
+		if node := m.node; node != nil {
+			crashes.Go(func() { crash(node) })
 			m.node = nil
 			h.markChanged(m)
 		}
 	}
+	crashes.Wait()
 }
 
 // decommission stops a machine and takes it out of the inventory.
