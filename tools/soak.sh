@@ -4,7 +4,7 @@
 #   soak.sh [SUITE...]    run these suites, or all of them
 #   soak.sh list          describe the suites and their variables
 #
-# Every run uses a new SEED unless one is given. The default sizes keep each suite to a few minutes.
+# Every run uses a new SEED unless one is given. All suites together take hours on two cores.
 set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit 1
 self=tools/soak.sh
