@@ -95,8 +95,8 @@ func (h *harness) repair() string {
 	return h.historyWarning(h.inService()[0])
 }
 
-// promoteOriginalMember promotes an original member that autopilot has demoted. Without gossip, such
-// a node does not request promotion.
+// promoteOriginalMember promotes an original member that autopilot has demoted. Without gossip,
+// such a node does not request promotion.
 func (h *harness) promoteOriginalMember() {
 	for _, m := range h.voterCandidates() {
 		if m.disk.original && !m.flags.gossip && !slices.Contains(h.voters(), m) && h.healthProblem(m) == "" {
