@@ -343,9 +343,10 @@ func TestWithLockSkipsFunctionOfEndedHold(t *testing.T) {
 		c := env.newClient("a", func(c *client.Config) {
 			c.Suspended = func() time.Duration { return time.Duration(suspended.Load()) }
 		})
-		// WithLock calls Done between the grant and the function.
+		// WithLock calls Done while it waits, and again between the grant and the function.
 		ctx := doneHook{t.Context(), func() {
 			if _, err := env.newClient("b").Get(t.Context(), "x"); err == nil {
+				synctest.Wait() // the client retries if the grant arrives after the suspend
 				suspended.Store(int64(time.Hour))
 			}
 		}}
