@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/lockd/lockd/internal/test/prereq"
 )
 
 // series returns one measurement per value. A value of 0 stands for a failed trial.
@@ -229,8 +231,8 @@ func TestLanguageAndNetworkComparisonsAreMeasured(t *testing.T) {
 			p.scale = scale{Window: testWindow, MinPairs: 1}
 			r := report{Rounds: 1, only: p.only}
 			r.Measurements, err = p.run(t.Context(), io.Discard)
-			if errors.Is(err, errNotInstalled) && os.Getenv("CI") != "true" {
-				t.Skip(err)
+			if errors.Is(err, errNotInstalled) {
+				prereq.Missing(t, err.Error())
 			}
 			if err != nil {
 				t.Fatal(err)

@@ -18,6 +18,7 @@ import (
 	"testing"
 
 	"github.com/lockd/lockd/internal/buildinfo"
+	"github.com/lockd/lockd/internal/test/prereq"
 	"github.com/lockd/lockd/internal/test/testcluster"
 )
 
@@ -59,11 +60,7 @@ func TestMain(m *testing.M) {
 func build(t *testing.T) string {
 	t.Helper()
 	if err := findPrerequisites(); err != nil {
-		const missing = "this test requires JDK 17 or later, and Debian's junit5 and libgoogle-gson-java: %v"
-		if os.Getenv("CI") != "true" {
-			t.Skipf(missing, err)
-		}
-		t.Fatalf(missing, err)
+		prereq.Missing(t, "install JDK 17 or later, and Debian's junit5 and libgoogle-gson-java: "+err.Error())
 	}
 	jar, err := buildJar()
 	if err != nil {

@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/security/certs"
+	"github.com/lockd/lockd/internal/test/prereq"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 )
@@ -79,11 +80,7 @@ func findPython(t testing.TB, modules string) string {
 	}
 	program := interpreters[modules]()
 	if program == "" {
-		const missing = "no python3 on the PATH can import %s (see client/python/README.md)"
-		if os.Getenv("CI") != "true" {
-			t.Skipf(missing, modules)
-		}
-		t.Fatalf(missing, modules)
+		prereq.Missing(t, "no python3 on the PATH can import "+modules+" (see client/python/README.md)")
 	}
 	return program
 }

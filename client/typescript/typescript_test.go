@@ -20,6 +20,7 @@ import (
 
 	"github.com/lockd/lockd/internal/security/certs"
 	"github.com/lockd/lockd/internal/test/clients"
+	"github.com/lockd/lockd/internal/test/prereq"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 )
@@ -63,10 +64,7 @@ func build(t testing.TB) string {
 	t.Helper()
 	for _, program := range []string{"node", tsc} {
 		if _, err := exec.LookPath(program); err != nil {
-			if os.Getenv("CI") == "true" {
-				t.Fatal(err)
-			}
-			t.Skipf("this test requires Node.js and npm ci in the repository root: %v", err)
+			prereq.Missing(t, "this test requires Node.js and npm ci in the repository root: "+err.Error())
 		}
 	}
 	modules, err := filepath.Abs("../../node_modules")

@@ -15,13 +15,14 @@ import (
 
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/internal/test/docgen"
+	"github.com/lockd/lockd/internal/test/prereq"
 )
 
 // TestPageExamples runs the examples in the manual against real nodes.
 func TestPageExamples(t *testing.T) {
 	clitest.SkipIfShort(t)
 	t.Parallel()
-	clitest.NeedPrograms(t, "curl", "jq")
+	prereq.Programs(t, "curl", "jq")
 	for _, name := range []string{"operations", "enable-tls", "tutorial", "single-node", "security", "rehearsal"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -12,6 +12,7 @@ import (
 
 	"github.com/lockd/lockd/integrations/internal/check"
 	"github.com/lockd/lockd/internal/test/docgen"
+	"github.com/lockd/lockd/internal/test/prereq"
 )
 
 const page = "../../docs/fencing.md"
@@ -28,7 +29,7 @@ func requirePrograms(t *testing.T, programs ...string) {
 func skipOnError(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
-		check.Missing(t, err.Error())
+		prereq.Missing(t, err.Error())
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	core "k8s.io/api/core/v1"
 
 	"github.com/lockd/lockd/integrations/internal/check"
+	"github.com/lockd/lockd/internal/test/prereq"
 	"github.com/lockd/lockd/internal/test/releases"
 )
 
@@ -177,7 +178,7 @@ func checkOutRelease(t *testing.T, version string, paths ...string) string {
 	all := releases.All(t)
 	commit := all[slices.IndexFunc(all, func(r releases.Release) bool { return r.Version == version })].Commit
 	if check.Command(t, "git", "cat-file", "-e", commit).Run() != nil {
-		check.Missing(t, "commit "+commit+" is not available")
+		prereq.Missing(t, "commit "+commit+" is not available")
 	}
 	dir := t.TempDir()
 	archive := dir + "/source.tar"

@@ -15,6 +15,7 @@ import (
 
 	"github.com/lockd/lockd/integrations/internal/check"
 	"github.com/lockd/lockd/integrations/internal/gatewaytest"
+	"github.com/lockd/lockd/internal/test/prereq"
 	"github.com/lockd/lockd/internal/test/seeds"
 )
 
@@ -53,7 +54,7 @@ func findProgram(t *testing.T, name, requirement string, accept func(path string
 			return path
 		}
 	}
-	check.Missing(t, "the PATH contains no "+name+" "+requirement)
+	prereq.Missing(t, "the PATH contains no "+name+" "+requirement)
 	return ""
 }
 

@@ -16,6 +16,7 @@ import (
 
 	"github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/integrations/internal/check"
+	"github.com/lockd/lockd/internal/test/prereq"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 )
@@ -122,7 +123,7 @@ func pythonCommand(t *testing.T, module string, args ...string) []string {
 			return append([]string{program, "-Bu"}, args...)
 		}
 	}
-	check.Missing(t, "no python3 on the PATH can import msgpack and "+module)
+	prereq.Missing(t, "no python3 on the PATH can import msgpack and "+module)
 	return nil
 }
 
@@ -165,7 +166,7 @@ func compileTypeScript(t *testing.T, source string, flags ...string) string {
 		"@types":    root + "/node_modules/@types",
 	} {
 		if _, err := os.Stat(target); err != nil {
-			check.Missing(t, "run npm ci in the repository root and in integrations: "+err.Error())
+			prereq.Missing(t, "run npm ci in the repository root and in integrations: "+err.Error())
 		}
 		check.OK(t, os.Symlink(target, filepath.Join(modules, name)))
 	}

@@ -10,24 +10,14 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/lockd/lockd/internal/test/docgen"
+	"github.com/lockd/lockd/internal/test/prereq"
 )
-
-// Missing ends a test that lacks a prerequisite. It skips the test, or fails it if CI=true.
-func Missing(t testing.TB, reason string) {
-	t.Helper()
-	if os.Getenv("CI") == "true" {
-		t.Fatal(reason)
-	}
-	t.Skip(reason)
-}
 
 // Command returns a command that runs a program found in PATH. If the program is missing, Command
 // skips the test, or fails it if CI=true.
 func Command(t testing.TB, program string, args ...string) *exec.Cmd {
 	t.Helper()
-	if _, err := exec.LookPath(program); err != nil {
-		Missing(t, err.Error())
-	}
+	prereq.Programs(t, program)
 	return exec.CommandContext(t.Context(), program, args...)
 }
 

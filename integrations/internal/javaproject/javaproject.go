@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/lockd/lockd/integrations/internal/check"
+	"github.com/lockd/lockd/internal/test/prereq"
 )
 
 // clientDir is relative to a package in the integrations directory.
@@ -36,13 +37,13 @@ type Project struct {
 func (p *Project) Command(t *testing.T, class string, args ...string) []string {
 	t.Helper()
 	if _, err := check.Output(check.Command(t, "javac", "--release", "17", "-version")); err != nil {
-		check.Missing(t, "this test requires JDK 17 or later: "+err.Error())
+		prereq.Missing(t, "this test requires JDK 17 or later: "+err.Error())
 	}
 	var jars []string
 	for _, library := range p.Libraries {
 		jar := "/usr/share/java/" + library + ".jar"
 		if _, err := os.Stat(jar); err != nil {
-			check.Missing(t, "install the Debian packages that .ci/install lists: "+err.Error())
+			prereq.Missing(t, "install the Debian packages that .ci/install lists: "+err.Error())
 		}
 		jars = append(jars, jar)
 	}

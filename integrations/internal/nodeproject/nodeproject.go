@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/lockd/lockd/integrations/internal/check"
+	"github.com/lockd/lockd/internal/test/prereq"
 )
 
 // New builds the lockd package, and returns a temporary directory whose node_modules contains it.
@@ -46,6 +47,6 @@ func Find(t testing.TB, paths ...string) string {
 			return path
 		}
 	}
-	check.Missing(t, paths[0]+" not found: run npm ci in the repository root and in integrations")
+	prereq.Missing(t, paths[0]+" not found: run npm ci in the repository root and in integrations")
 	return ""
 }

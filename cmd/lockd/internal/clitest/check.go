@@ -3,8 +3,6 @@ package clitest
 import (
 	"encoding/json"
 	"maps"
-	"os"
-	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -51,19 +49,6 @@ func SkipIfShort(t *testing.T) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("skipping in short mode: each subprocess takes half a second to start with the race detector")
-	}
-}
-
-// NeedPrograms skips the test if a program is not installed. With CI=true, the test fails instead.
-func NeedPrograms(t *testing.T, names ...string) {
-	t.Helper()
-	for _, name := range names {
-		if _, err := exec.LookPath(name); err != nil {
-			if os.Getenv("CI") == "true" {
-				t.Fatal(err)
-			}
-			t.Skip(err)
-		}
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/pipetest"
+	"github.com/lockd/lockd/internal/test/prereq"
 )
 
 // selfDeadlockMessage is part of the error for a request that would deadlock with its enclosing
@@ -87,7 +88,7 @@ func TestSelfDeadlockIsReported(t *testing.T) {
 // timeout, that function polls for the child's exit instead of blocking.
 func TestSelfDeadlockIsReportedToPython(t *testing.T) {
 	clitest.SkipIfShort(t)
-	clitest.NeedPrograms(t, "python3")
+	prereq.Programs(t, "python3")
 	t.Parallel()
 	endpoint, _ := clitest.StartServerAndClient(t)
 	var processes []*clitest.Process

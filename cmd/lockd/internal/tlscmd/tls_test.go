@@ -17,6 +17,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/certfile"
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/internal/test/prereq"
 )
 
 func validDays(f certfile.File) int {
@@ -147,7 +148,7 @@ func TestTLSCommandErrorsChangeNoFiles(t *testing.T) {
 // TestTLSCertificatesPassStrictVerification uses the strict checks of OpenSSL, which Python 3.13
 // enables by default.
 func TestTLSCertificatesPassStrictVerification(t *testing.T) {
-	clitest.NeedPrograms(t, "openssl")
+	prereq.Programs(t, "openssl")
 	t.Chdir(t.TempDir())
 	clitest.GenerateFiles(t, commands, ".", "setup n1=10.0.0.1")
 	for _, renewed := range []bool{false, true} {

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/lockd/lockd/internal/gateway/redis/resp"
+	"github.com/lockd/lockd/internal/test/prereq"
 )
 
 // TestExamplesMatchRedis checks the expected replies against a real Redis server. The wording of
@@ -58,12 +59,7 @@ func (c redisConn) eval(t *testing.T, source string) resp.Value {
 // startRedis starts a server that listens only on a Unix socket, and connects to it.
 func startRedis(t *testing.T) redisConn {
 	t.Helper()
-	if _, err := exec.LookPath("redis-server"); err != nil {
-		if os.Getenv("CI") == "true" {
-			t.Fatal(err)
-		}
-		t.Skip("redis-server is not installed")
-	}
+	prereq.Programs(t, "redis-server")
 	t.Chdir(t.TempDir()) // a relative path stays below the length limit of socket addresses
 	cmd := exec.CommandContext(t.Context(), "redis-server", "--port", "0", "--unixsocket", "redis.sock", "--save", "")
 	cmd.Env = append(os.Environ(), "LC_ALL=C") // the locale determines the order of strings
