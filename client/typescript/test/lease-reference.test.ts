@@ -137,7 +137,7 @@ test("a release at any point after the response to a renewal ends the new handle
 test("an abort during the renewal of a slow grant releases the lease", async (t) => {
   await using client = new Client({ ttl: TTL, timeout: HOUR });
   const blocker = await client.lock(t.name);
-  const [caller, released] = [new AbortController(), deferred()];
+  const [caller, queued, released] = [new AbortController(), deferred(), deferred()];
   const { request } = Transport.prototype;
   t.mock.method(Transport.prototype, "request", function (this: Transport, ...args: Parameters<Transport["request"]>) {
     const [{ type }, signal] = args;
@@ -147,7 +147,8 @@ test("an abort during the renewal of a slow grant releases the lease", async (t)
     return abortable(deferred<never>().promise, signal);
   });
   const ttl = 1000;
-  const onQueued = () => void sleep(2 * safetyMargin(ttl)).then(() => blocker.release());
-  await assert.rejects(client.lease(t.name, { ttl, signal: caller.signal, onQueued }), { name: "AbortError" });
-  await released.promise;
+  const lease = client.lease(t.name, { ttl, signal: caller.signal, onQueued: () => queued.resolve() });
+  await queued.promise;
+  await sleep(2 * safetyMargin(ttl));
+  await Promise.all([blocker.release(), assert.rejects(lease, { name: "AbortError" }), released.promise]);
 });
