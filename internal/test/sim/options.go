@@ -41,6 +41,8 @@ type clientOptions struct {
 	clients, workers, lockCount int
 
 	ttl time.Duration
+	// minGrace is a lower bound for the disconnect grace period, which otherwise is half of ttl.
+	minGrace time.Duration
 	// graceRate is the rate of clients that configure a disconnect grace period.
 	graceRate      int
 	maxDrift       int           // maximum clock drift in parts per million, up to 4,900
@@ -143,12 +145,13 @@ func randomOptions(seed uint64, rng *rand.Rand) options {
 	// If the log retains only one entry, a lagging node needs a snapshot and cannot respond to
 	// keepalives until it has installed the snapshot, so sessions need a longer TTL. If the node
 	// also applies entries one at a time, it falls behind repeatedly, and the TTL must be longer
-	// still.
+	// still. The same applies to a grace period, because it replaces the TTL in the client.
 	if o.raft.KeepEntries == 1 {
-		client.ttl = max(client.ttl, 3*s)
+		client.minGrace = 3 * s
 		if o.raft.MaxApplyBytes == 1 {
-			client.ttl = max(client.ttl, 10*s)
+			client.minGrace = 10 * s
 		}
+		client.ttl = max(client.ttl, client.minGrace)
 	}
 	// Raft normally deposes an isolated leader so quickly that bugs in a stale leader have no
 	// effect. To expose such bugs, some runs use a long election timeout and inject no faults
