@@ -109,7 +109,7 @@ func (d *driver) maintainConn(ctx context.Context, sc *sessionConn) {
 		if err != nil {
 			rejection := permanentRejection(err)
 			d.step(func(d *driver, now time.Duration) { d.handleConnectError(now, search, err, rejection) })
-			backoff(ctx, attempt, dialBackoff, min(d.connectWait(maxDialBackoff), maxDialBackoff))
+			backoff(ctx, attempt, dialBackoff, d.maxBackoff())
 			continue
 		}
 		node.Store(l.welcome.Node)
@@ -137,7 +137,7 @@ func (d *driver) maintainConn(ctx context.Context, sc *sessionConn) {
 		if time.Since(start) >= stableConnAge {
 			attempt = 0
 		}
-		backoff(ctx, attempt, reconnectBackoff, maxDialBackoff)
+		backoff(ctx, attempt, reconnectBackoff, d.maxBackoff())
 	}
 	if l != nil {
 		l.close()
@@ -151,6 +151,11 @@ func (d *driver) connectWait(fallback time.Duration) time.Duration {
 		return min(max(time.Until(until)/4, minConnectWait), maxConnectWait)
 	}
 	return fallback
+}
+
+// maxBackoff returns the longest pause that the session can afford before it connects again.
+func (d *driver) maxBackoff() time.Duration {
+	return min(d.connectWait(maxDialBackoff), maxDialBackoff)
 }
 
 // permanentRejection returns a node's error if every node rejected the connection permanently, and

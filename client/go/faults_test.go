@@ -83,6 +83,19 @@ func TestPartitionedHolder(t *testing.T) {
 	})
 }
 
+// TestReconnectBackoffKeepsSession resets a holder's connections so often that the backoff reaches
+// its maximum, which must not outlast the session.
+func TestReconnectBackoffKeepsSession(t *testing.T) {
+	withCluster(t, 1, func(t *testing.T, env *testEnv) {
+		l := mustLock(t, env.newClient("a", func(c *client.Config) { c.TTL = time.Second }), "x")
+		for range 50 {
+			time.Sleep(2 * time.Second)
+			must(t, l.Err())
+			env.Net.Reset("a")
+		}
+	})
+}
+
 // TestReconnectKeepsQueuePosition repeatedly resets the connections of the first waiter.
 func TestReconnectKeepsQueuePosition(t *testing.T) {
 	withCluster(t, 3, func(t *testing.T, env *testEnv) {
