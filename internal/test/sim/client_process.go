@@ -61,7 +61,7 @@ func (p *clientProcess) start() {
 	binary.BigEndian.PutUint64(cfg.ID[:], p.env.rand.Uint64())
 	cfg.ID[8], cfg.ID[9] = byte(p.id), byte(p.boot)
 	if p.env.chance(p.env.opts.graceRate) {
-		cfg.Grace = max(clientcore.MinTTL, p.env.opts.minGrace, p.env.opts.ttl/2)
+		cfg.Grace = max(clientcore.MinTTL, p.env.opts.ttl/2)
 	}
 	core, err := clientcore.New(cfg)
 	if err != nil {

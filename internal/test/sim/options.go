@@ -41,8 +41,6 @@ type clientOptions struct {
 	clients, workers, lockCount int
 
 	ttl time.Duration
-	// minGrace is a lower bound for the disconnect grace period, which otherwise is half of ttl.
-	minGrace time.Duration
 	// graceRate is the rate of clients that configure a disconnect grace period.
 	graceRate      int
 	maxDrift       int           // maximum clock drift in parts per million, up to 4,900
@@ -145,13 +143,16 @@ func randomOptions(seed uint64, rng *rand.Rand) options {
 	// If the log retains only one entry, a lagging node needs a snapshot and cannot respond to
 	// keepalives until it has installed the snapshot, so sessions need a longer TTL. If the node
 	// also applies entries one at a time, it falls behind repeatedly, and the TTL must be longer
-	// still. The same applies to a grace period, because it replaces the TTL in the client.
+	// still.
 	if o.raft.KeepEntries == 1 {
-		client.minGrace = 3 * s
+		minTTL := 3 * s
 		if o.raft.MaxApplyBytes == 1 {
-			client.minGrace = 10 * s
+			minTTL = 10 * s
 		}
-		client.ttl = max(client.ttl, client.minGrace)
+		if client.graceRate > 0 {
+			minTTL *= 2 // the grace period is half of the TTL, and replaces it in the client
+		}
+		client.ttl = max(client.ttl, minTTL)
 	}
 	// Raft normally deposes an isolated leader so quickly that bugs in a stale leader have no
 	// effect. To expose such bugs, some runs use a long election timeout and inject no faults
