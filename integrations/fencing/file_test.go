@@ -12,6 +12,7 @@ import (
 
 	"github.com/lockd/lockd/client/go/guard"
 	"github.com/lockd/lockd/integrations/internal/check"
+	"github.com/lockd/lockd/internal/test/prereq"
 )
 
 func updateFile(ctx context.Context, token uint64, change func([]byte) []byte) error {
@@ -33,7 +34,7 @@ func updateFile(ctx context.Context, token uint64, change func([]byte) []byte) e
 }
 
 func TestFiles(t *testing.T) {
-	requirePrograms(t, "flock")
+	prereq.Programs(t, "flock")
 	s, script := shell{t: t, dir: t.TempDir()}, example(t, "flock")
 	python := pythonExample(t, "fenced_file")
 	interpreter := pythonCommand(t)

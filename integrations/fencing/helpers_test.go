@@ -12,26 +12,9 @@ import (
 
 	"github.com/lockd/lockd/integrations/internal/check"
 	"github.com/lockd/lockd/internal/test/docgen"
-	"github.com/lockd/lockd/internal/test/prereq"
 )
 
 const page = "../../docs/fencing.md"
-
-func requirePrograms(t *testing.T, programs ...string) {
-	t.Helper()
-	for _, program := range programs {
-		check.Command(t, program)
-	}
-}
-
-// skipOnError skips the test if err, which reports a missing prerequisite, is not nil. In CI, it
-// fails the test instead.
-func skipOnError(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		prereq.Missing(t, err.Error())
-	}
-}
 
 // example returns the code block in docs/fencing.md that contains text. Exactly one block must
 // match.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/lockd/lockd/integrations/internal/check"
 	"github.com/lockd/lockd/integrations/internal/javaproject"
+	"github.com/lockd/lockd/internal/test/prereq"
 )
 
 // pythonCommand returns a shell command for the first python3 in PATH that has the required
@@ -28,7 +29,7 @@ func pythonCommand(t *testing.T) string {
 			return fmt.Sprintf("env PYTHONPATH=%q %q", client, python)
 		}
 	}
-	skipOnError(t, errors.New("no python3 in PATH can import msgpack and uvicorn"))
+	prereq.Missing(t, "no python3 in PATH can import msgpack and uvicorn")
 	return ""
 }
 

@@ -5,7 +5,6 @@ package fencing_test
 import (
 	"context"
 	"crypto/md5"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -20,6 +19,7 @@ import (
 	"github.com/lockd/lockd/client/go/guard"
 	"github.com/lockd/lockd/integrations/internal/check"
 	"github.com/lockd/lockd/integrations/internal/nodeproject"
+	"github.com/lockd/lockd/internal/test/prereq"
 )
 
 // mockBucket implements S3's conditional writes. As in S3, an ETag is the MD5 hash of the content,
@@ -114,7 +114,7 @@ func testObjects(t *testing.T, bucketURL string) {
 		updateObject(t.Context(), bucketURL+"/mixed", nil))
 
 	if check.Run(t, "curl", "-w", "%header{etag}", "file:///dev/null") != "" {
-		skipOnError(t, errors.New("curl is older than 7.84"))
+		prereq.Missing(t, "curl is older than 7.84")
 	}
 	url, create, script := bucketURL+"/both", example(t, "If-None-Match"), example(t, "If-Match")
 	_, err := check.Output(curlShell(t, url).command(0, create))

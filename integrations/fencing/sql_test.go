@@ -15,6 +15,7 @@ import (
 
 	"github.com/lockd/lockd/client/go/guard"
 	"github.com/lockd/lockd/integrations/internal/check"
+	"github.com/lockd/lockd/internal/test/prereq"
 )
 
 type database struct {
@@ -49,7 +50,7 @@ func TestPostgreSQL(t *testing.T) {
 
 func TestSQLite(t *testing.T) {
 	t.Parallel()
-	requirePrograms(t, "sqlite3")
+	prereq.Programs(t, "sqlite3")
 	const program = "sqlite3 -init /dev/null -bail -cmd '.timeout 60000' bank.db"
 	testSQL(t, database{shell{t: t, dir: t.TempDir()}, program, ".parameter set :%s %v", example(t, "sqlite3 "), false})
 }
@@ -197,7 +198,7 @@ func (db database) query(sql string, parameters map[string]any) (string, error) 
 
 // startPostgreSQL starts a server that listens only on a Unix socket in a temporary directory.
 func startPostgreSQL(t *testing.T) shell {
-	requirePrograms(t, "psql", "initdb")
+	prereq.Programs(t, "psql", "initdb")
 	initdb, err := exec.LookPath("initdb")
 	check.OK(t, err)
 	initdb, err = filepath.EvalSymlinks(initdb)

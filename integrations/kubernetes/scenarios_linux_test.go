@@ -8,13 +8,12 @@ import (
 	"github.com/lockd/lockd/integrations/internal/check"
 	"github.com/lockd/lockd/internal/buildinfo"
 	"github.com/lockd/lockd/internal/test/netlab"
+	"github.com/lockd/lockd/internal/test/prereq"
 )
 
 func TestScenarios(t *testing.T) {
 	netlab.RequireRoot(t)
-	for _, program := range []string{"etcd", "kube-apiserver", "kubectl", "helm", "bash", "script", "nsenter"} {
-		check.Command(t, program) // skips the test if the program is missing
-	}
+	prereq.Programs(t, "etcd", "kube-apiserver", "kubectl", "helm", "bash", "script", "nsenter")
 	// Starting a process blocks one of the GOMAXPROCS threads. Add threads so that the simulated
 	// network keeps forwarding packets in the meantime.
 	procs := runtime.GOMAXPROCS(runtime.NumCPU() + 8)

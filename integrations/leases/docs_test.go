@@ -19,6 +19,7 @@ import (
 	"github.com/lockd/lockd/integrations/internal/check"
 	"github.com/lockd/lockd/integrations/internal/gatewaytest"
 	"github.com/lockd/lockd/internal/test/docgen"
+	"github.com/lockd/lockd/internal/test/prereq"
 	"github.com/lockd/lockd/internal/test/testcluster"
 )
 
@@ -61,7 +62,7 @@ func TestGoExamplesMatchScheduler(t *testing.T) {
 // TestDocumentedElection runs the page's shell session, with runScheduler as the reader's program.
 func TestDocumentedElection(t *testing.T) {
 	t.Parallel()
-	check.Command(t, "kubectl") // skips the test if the program is missing
+	prereq.Programs(t, "kubectl")
 	cluster, dir := testcluster.Start(t, 1), t.TempDir()
 	cluster.WaitUpgraded()
 	check.OK(t, os.Symlink(testcluster.Binary(t), filepath.Join(dir, "lockd")))

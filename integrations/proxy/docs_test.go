@@ -15,6 +15,7 @@ import (
 	"github.com/lockd/lockd/integrations/internal/nginx"
 	"github.com/lockd/lockd/internal/security/certs"
 	"github.com/lockd/lockd/internal/test/docgen"
+	"github.com/lockd/lockd/internal/test/prereq"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 )
@@ -46,7 +47,7 @@ func secureCluster(t *testing.T, p *nginx.Proxy) func(int, *lockd.Config) {
 // checkCurl sends a curl command to p, and checks that the response names the caller's identity.
 func checkCurl(t *testing.T, p *nginx.Proxy, command string) {
 	t.Helper()
-	check.Command(t, "curl") // skips the test if the program is missing
+	prereq.Programs(t, "curl")
 	p.WriteFile("job.credential", []byte("team\n"))
 	p.WriteFile(".curlrc", []byte("fail\ncacert locks.pem\nconnect-to \"::"+p.Address+"\"\n"))
 	cmd := check.Command(t, "sh", "-ec", strings.ReplaceAll(command, "locks.example.org", p.Address))

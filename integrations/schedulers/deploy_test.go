@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/lockd/lockd/integrations/internal/check"
+	"github.com/lockd/lockd/internal/test/prereq"
 	"github.com/lockd/lockd/internal/test/testcluster"
 )
 
@@ -80,7 +81,7 @@ func checkCounts(t *testing.T, output string, want map[string]int) {
 
 func TestOpenTofuRecipe(t *testing.T) {
 	t.Parallel()
-	check.Command(t, "tofu") // skips the test if the program is missing
+	prereq.Programs(t, "tofu")
 	// terraform_data is built in, so OpenTofu downloads no provider.
 	r := newRecipe(t, "state/prod", map[string]string{"main.tf": `resource "terraform_data" "server" {}`})
 	checkCounts(t, r.runTwice(), map[string]int{"Resources: 1 added": 1, "Resources: 0 added": 1})
