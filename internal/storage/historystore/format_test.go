@@ -65,6 +65,16 @@ func TestFormatIsStable(t *testing.T) {
 	}
 }
 
+func TestSummaryWaitsSurviveRoundTrip(t *testing.T) {
+	for _, total := range []time.Duration{time.Minute, 0, -1} { // a sum can overflow
+		at := time.Unix(1, 0)
+		want := []Record{{Kind: HoldSummary, Began: at, Ended: at, Waited: total, LongestWait: time.Second}}
+		if diff := cmp.Diff(want, decodeRecords(appendRecord(nil, &want[0]))); diff != "" {
+			t.Errorf("total wait of %v (-want +got):\n%s", total, diff)
+		}
+	}
+}
+
 func decodeRecords(payload []byte) (records []Record) {
 	var raw rawRecord
 	for d := (decoder{data: payload}); d.next(&raw); {

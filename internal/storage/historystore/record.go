@@ -178,7 +178,7 @@ func appendRecord(b []byte, r *Record) []byte {
 func appendBody(b []byte, r *Record, flags byte) []byte {
 	if r.Kind.isSummary() {
 		b = appendUvarints(b, r.Minute, r.Count, uint64(r.Total), uint64(r.Longest))
-		if r.Waited > 0 {
+		if r.Waited != 0 || r.LongestWait != 0 {
 			b = appendUvarints(b, uint64(r.Waited), uint64(r.LongestWait))
 		}
 		return b
