@@ -45,6 +45,8 @@ type conn struct {
 	t      *testing.T
 	socket net.Conn
 	reader *bufio.Reader
+
+	lastSent time.Time // the start of the latest pipeline
 }
 
 // dial connects to address and selects the RESP version.
@@ -68,6 +70,14 @@ func (c *conn) do(args ...string) reply {
 // pipeline sends all commands before it reads their replies.
 func (c *conn) pipeline(commands [][]string) []reply {
 	c.t.Helper()
+	replies, err := c.tryPipeline(commands)
+	check.OK(c.t, err)
+	return replies
+}
+
+// tryPipeline is like pipeline, but returns an error if a reply is missing.
+func (c *conn) tryPipeline(commands [][]string) ([]reply, error) {
+	c.t.Helper()
 	var data []byte
 	for _, args := range commands {
 		data = fmt.Appendf(data, "*%d\r\n", len(args))
@@ -75,16 +85,17 @@ func (c *conn) pipeline(commands [][]string) []reply {
 			data = fmt.Appendf(data, "$%d\r\n%s\r\n", len(arg), arg)
 		}
 	}
-	check.OK(c.t, c.socket.SetDeadline(time.Now().Add(replyTimeout)))
+	c.lastSent = time.Now()
+	check.OK(c.t, c.socket.SetDeadline(c.lastSent.Add(replyTimeout)))
 	_, err := c.socket.Write(data)
 	check.OK(c.t, err)
 	replies := make([]reply, len(commands))
 	for i := range replies {
 		if replies[i], err = readReply(c.reader); err != nil {
-			c.t.Fatalf("read the reply to %q: %v", commands[i], err)
+			return nil, fmt.Errorf("read the reply to %q: %w", commands[i], err)
 		}
 	}
-	return replies
+	return replies, nil
 }
 
 func readReply(reader *bufio.Reader) (reply, error) {

@@ -5,12 +5,14 @@ package redis_test
 import (
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"math"
 	"math/rand/v2"
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -32,12 +34,7 @@ func TestRepliesMatchRedis(t *testing.T) {
 // that TTLs are rounded and that the errors of failed scripts are compared by their code.
 func testRandomCommands(t *testing.T, redis string, gateways []string) {
 	d := &differential{t: t, counts: map[string]int{}}
-	for i, protocol := range []int{2, 3} {
-		d.pairs = append(d.pairs, connPair{
-			protocol: fmt.Sprint("RESP", protocol),
-			redis:    dial(t, redis, protocol), gateway: dial(t, gateways[i], protocol),
-		})
-	}
+	d.connect(redis, gateways)
 
 	// The test continues until every required case has occurred, so that any seed can pass.
 	const maxExtraRounds, maxFailures = 300, 10
@@ -47,7 +44,10 @@ func testRandomCommands(t *testing.T, redis string, gateways []string) {
 		if round == minRounds+maxExtraRounds {
 			t.Fatalf("these cases did not occur in %d rounds: %q", round, d.missingCases())
 		}
-		if err := d.runRound(newGenerator(random, round)); err != nil {
+		if err := d.runRound(newGenerator(random, round)); errors.Is(err, errStalled) {
+			t.Logf("round %d ended early: %v", round, err)
+			d.connect(redis, gateways)
+		} else if err != nil {
 			t.Errorf("round %d: %v", round, err)
 			if failures++; failures == maxFailures {
 				t.FailNow()
@@ -75,6 +75,17 @@ type differential struct {
 	log      []string // the commands of the current round, with the replies of redis-server
 }
 
+// connect replaces the connections with new ones.
+func (d *differential) connect(redis string, gateways []string) {
+	d.pairs = nil
+	for i, protocol := range []int{2, 3} {
+		d.pairs = append(d.pairs, connPair{
+			protocol: fmt.Sprint("RESP", protocol),
+			redis:    dial(d.t, redis, protocol), gateway: dial(d.t, gateways[i], protocol),
+		})
+	}
+}
+
 // runRound returns an error for the first reply that differs.
 func (d *differential) runRound(g *generator) error {
 	const batchesPerRound = 25
@@ -91,7 +102,35 @@ func (d *differential) runRound(g *generator) error {
 			}
 		}
 	}
-	return errors.Join(d.compare(d.pairs[0], g.state()), d.compare(d.pairs[1], g.state()))
+	if err := d.compare(d.pairs[0], g.state()); err != nil {
+		return err
+	}
+	return d.compare(d.pairs[1], g.state())
+}
+
+// errStalled ends a round, because its keys may now differ from those of redis-server.
+var errStalled = errors.New("the gateway gave up on a late command")
+
+// askGateway sends a pipeline to a gateway. Unlike Redis, a gateway fails a late command or closes
+// its connection. askGateway returns errStalled for that only if it has measured such a delay.
+func askGateway(c *conn, requests [][]string) ([]reply, error) {
+	const minDelay = 200 * time.Millisecond // the gateway's limit, less the error of its estimate
+	// A gateway that was not running knows only that a command arrived after the previous ones.
+	earliestArrival := c.lastSent
+	replies, err := c.tryPipeline(requests)
+	delay := time.Since(earliestArrival)
+	if delay < minDelay {
+		return replies, err
+	}
+	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) {
+		return nil, fmt.Errorf("%w after %v: connection closed", errStalled, delay)
+	}
+	for _, r := range replies {
+		if strings.Contains(r.Text, "the command was delayed") || strings.Contains(r.Text, "but too slowly") {
+			return nil, fmt.Errorf("%w after %v: %v", errStalled, delay, r)
+		}
+	}
+	return replies, err
 }
 
 func (d *differential) compare(pair connPair, commands []command) error {
@@ -100,7 +139,11 @@ func (d *differential) compare(pair connPair, commands []command) error {
 	for _, c := range commands {
 		requests = append(requests, c.args)
 	}
-	want, got := pair.redis.pipeline(requests), pair.gateway.pipeline(requests)
+	want := pair.redis.pipeline(requests)
+	got, err := askGateway(pair.gateway, requests)
+	if err != nil {
+		return err
+	}
 	for i, c := range commands {
 		d.log = append(d.log, fmt.Sprintf("%s %q -> %v", pair.protocol, c.args, want[i]))
 		if !cmp.Equal(normalize(want[i], c.codeOnly), normalize(got[i], c.codeOnly)) {
