@@ -1,7 +1,10 @@
 # The deployment that TestSecurePage inspects.
 run {{secure-cluster: lockd setup}}
 grep -x locked "$out"
-run {{secure-cluster: lockd doctor}}
+# The only acceptable problem is that the test machine's disk is slow or a tmpfs.
+run {{secure-cluster: lockd doctor}} ||
+	tr -s '\n' ' ' <"$out" | grep -E '(in-memory file system|too slow for a leader).* lockd: 1 problem'
+grep '^NODE ' "$out"
 run {{secure-cluster: lockd tls client}}
 grep -x billed "$out"
 run {{secure-cluster: lockd tls renew}}
