@@ -79,6 +79,15 @@ func TestUncaughtOutcomes(t *testing.T) {
 	}
 }
 
+func TestLongFailureIsPrintedInFull(t *testing.T) {
+	var out strings.Builder
+	output := "the cause\n" + strings.Repeat("a log line\n", 1000)
+	(&runner{out: &out}).print(mutant{}, result{outcome: baselineFailed, output: output})
+	if !strings.HasSuffix(out.String(), output) {
+		t.Errorf("printed %d bytes, want all %d bytes of the test's output", out.Len(), len(output))
+	}
+}
+
 func TestInvalidMutantsFiles(t *testing.T) {
 	const entryBody = "test: go test .\nold: sum += n\nnew:\n"
 	for _, c := range []struct{ name, mutantsText, want string }{

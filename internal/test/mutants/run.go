@@ -208,17 +208,13 @@ func classify(err error, output string) outcome {
 	}
 }
 
-// print writes the outcome of a mutant. If the test did not run properly, it adds the end of the
+// print writes the outcome of a mutant. If the test did not run properly, it adds the
 // test's output.
 func (r *runner) print(m mutant, res result) {
 	line := fmt.Sprintf("%-10s %6.1fs  %-36s %s", res.outcome, res.elapsed.Seconds(), m.name, m.position)
 	if res.outcome == caught || res.outcome == survived {
 		r.printf("%s\n", line)
 		return
-	}
-	const maxOutput = 2000
-	if len(res.output) > maxOutput {
-		res.output = "…" + res.output[len(res.output)-maxOutput:]
 	}
 	r.printf("%s\n%s\n", line, strings.TrimSpace(res.output))
 }
