@@ -235,7 +235,9 @@ func (c *Core) sendOpen() {
 	} else if c.now >= c.openRetry.firstSent+c.keepAliveInterval() {
 		c.dial(1 - c.conns.primary)
 	}
-	c.openRetry.retryAt = c.now + c.retryInterval()
+	// Each copy adds a log entry, so retries at a fixed rate can keep a slow cluster overloaded.
+	interval := c.retryInterval() << min(c.expiredOpens, maxOpenBackoff)
+	c.openRetry.retryAt = c.now + interval
 	msg := OpenRequest{ID: c.ref.ID, TTL: c.cfg.TTL, Grace: c.cfg.Grace}
 	for id := range ConnID(numConns) {
 		if c.conns.byID[id].up {

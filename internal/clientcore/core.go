@@ -28,6 +28,9 @@ const (
 
 	// maxRetryInterval is the maximum time to wait for a response before retrying a request.
 	maxRetryInterval = time.Second
+
+	// maxOpenBackoff is the number of times that the retry interval of an OpenRequest can double.
+	maxOpenBackoff = 3
 )
 
 // Errors returned by Do, Release and Abandon.
@@ -109,6 +112,7 @@ type Core struct {
 	// idleTimeout is how long the primary connection may be idle before it is probed.
 	idleTimeout     time.Duration
 	openRetry       retryState       // state of the current session's OpenRequest
+	expiredOpens    int              // consecutive sessions that did not open in time
 	closingSessions []closingSession // earlier sessions that must be closed
 
 	conns connPair
@@ -279,6 +283,7 @@ func (c *Core) advance(now time.Duration) {
 	case c.phase == open:
 		c.recordPostponement()
 	case c.phase == opening && c.openRetry.started && c.now >= c.openRetry.firstSent+c.validity.period:
+		c.expiredOpens++
 		c.newSession() // a response would arrive after the validity deadline
 		c.rotateConns()
 	}

@@ -64,7 +64,7 @@ func (c *Core) handleOpenResponse(id ConnID, resp OpenResponse) {
 		if resp.Index == 0 {
 			return
 		}
-		c.phase = open
+		c.phase, c.expiredOpens = open, 0
 		c.conns.markHealthy(id)
 		c.observeLatency(c.now - c.openRetry.firstSent)
 		c.ref.Index = resp.Index
