@@ -236,7 +236,11 @@ func (c *Core) sendOpen() {
 		c.dial(1 - c.conns.primary)
 	}
 	// Each copy adds a log entry, so retries at a fixed rate can keep a slow cluster overloaded.
-	interval := c.retryInterval() << min(c.expiredOpens, maxOpenBackoff)
+	// Backing off must not delay the retry that dials a second node.
+	interval := c.retryInterval()
+	if c.conns.byID[1-c.conns.primary].requested {
+		interval <<= min(c.expiredOpens, maxOpenBackoff)
+	}
 	c.openRetry.retryAt = c.now + interval
 	msg := OpenRequest{ID: c.ref.ID, TTL: c.cfg.TTL, Grace: c.cfg.Grace}
 	for id := range ConnID(numConns) {
