@@ -12,6 +12,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
@@ -218,6 +219,35 @@ func TestLockSignalWhileWaiting(t *testing.T) {
 	}
 	if err := l.Unlock(t.Context()); err != nil {
 		t.Error(err)
+	}
+}
+
+// TestUnconfirmedGrantStartsNoCommand delivers a grant when less than --stop-time of its validity
+// remains, and drops the keepalives that follow.
+func TestUnconfirmedGrantStartsNoCommand(t *testing.T) {
+	clitest.SkipIfShort(t)
+	t.Parallel()
+	proxy := clitest.NewProxy(t)
+	endpoint := clitest.StartServer(t, func(_ int, c *lockd.Config) { c.AdvertiseClient = proxy.Addr().String() })
+	proxy.Start(t, endpoint)
+	c := clitest.NewClient(t, endpoint)
+	holder := clitest.MustLock(t, c, "a")
+	p := clitest.NewProcess(t, proxy.Addr().String(),
+		"lock", "a", "--ttl", "12s", "--stop-time", "6s", "--", "sleep", "600").Start()
+	clitest.WaitFor(t, "the waiter", func() bool { waiters, _ := clitest.LockCounts(t, c, "a"); return waiters > 0 })
+	p.Signal(syscall.SIGSTOP)
+	if err := holder.Unlock(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	clitest.WaitFor(t, "the validity to fall below --stop-time", func() bool {
+		info, err := c.Get(t.Context(), "a", client.WithLiveness())
+		return err == nil && len(info.Holders) == 1 && info.Holders[0].Liveness.KeepAliveAge > 5*time.Second
+	})
+	proxy.Partition()
+	defer proxy.Heal()
+	p.Signal(syscall.SIGCONT)
+	if code := p.ExitCode(); code != exit.LockLost || strings.Contains(p.ErrBuf.String(), "stopping the command") {
+		t.Errorf("got exit code %d, want %d without a command to stop: %s", code, exit.LockLost, p.ErrBuf.String())
 	}
 }
 
