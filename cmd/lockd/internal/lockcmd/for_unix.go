@@ -135,6 +135,20 @@ func (c *runner) holdForProcess(
 		return fmt.Errorf("start background process: %w", err)
 	}
 	defer witness.Close()
+	s := &supervise.Supervisor{
+		Hold:               l,
+		StopRequests:       stopRequests,
+		Signals:            sigs,
+		StopTime:           req.stopTime,
+		WaitForDescendants: true,
+		Logf:               c.Infof,
+	}
+	s.AwaitConfirmation()
+	select {
+	case <-req.targetExited: // without a token, the script has not cleaned up after an earlier hold
+		c.report(l, client.Result{Outcome: client.OutcomeInterrupted}, nil)
+	default:
+	}
 	// Start tracking first, because the script continues as soon as it has the token.
 	attached := proctree.Watch(req.pid, fmt.Sprintf("LOCKD_TOKEN=%d", l.Token()), req.targetExited)
 	if err := l.Err(); err != nil { // for example, a message about the grant has blocked
@@ -145,14 +159,6 @@ func (c *runner) holdForProcess(
 	}
 	if err := c.detachOutput(req.closeStderr); err != nil {
 		return err
-	}
-	s := &supervise.Supervisor{
-		Hold:               l,
-		StopRequests:       stopRequests,
-		Signals:            sigs,
-		StopTime:           req.stopTime,
-		WaitForDescendants: true,
-		Logf:               c.Infof,
 	}
 	if isPipe(os.Stderr) {
 		// The reader may be a child of the script, as after "exec 2> >(logger)". The keeper may

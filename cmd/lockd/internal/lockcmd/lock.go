@@ -238,9 +238,6 @@ func (c *runner) acquireAndRun(
 	}
 	c.Verbosef("acquired %s, token %d%s", apitypes.QuoteList(req.names), l.Token(), previousHoldWarning(l))
 	c.reportPreviousBreak(req.names, l.Previous())
-	if err := supervise.AwaitConfirmation(l, req.stopTime, sigs); err != nil {
-		return err
-	}
 	if req.yieldAfter > 0 {
 		defer stopRequests.OnYield(ctx, l, req.yieldAfter, req.stopTime)()
 	}

@@ -2,24 +2,18 @@ package supervise
 
 import "time"
 
-// AwaitConfirmation waits until h is valid for longer than stopTime. After an outage, a grant can
-// arrive before the cluster confirms a keepalive, and a Supervisor would stop its command at once.
+// AwaitConfirmation waits until the lock is valid for longer than StopTime. After an outage, a
+// grant can arrive before the cluster confirms a keepalive, and a command would be stopped at once.
 //
-// The wait also ends when h is lost, and after stopTime at the latest. If a signal interrupts it,
-// AwaitConfirmation returns an *exit.SignalError.
-func AwaitConfirmation(h Hold, stopTime time.Duration, sigs *Signals) error {
+// It waits for at most StopTime. A loss, a signal or a stop request also ends the wait, and remains
+// to be handled.
+func (s *Supervisor) AwaitConfirmation() {
 	const pollInterval = 10 * time.Millisecond
-	deadline := h.ValidUntil()
-	if time.Until(deadline) > stopTime {
-		return nil
-	}
-	ctx, stopWaiting := sigs.Context(h.Context())
-	for ctx.Err() == nil && time.Now().Before(deadline) && time.Until(h.ValidUntil()) <= stopTime {
+	deadline := s.Hold.ValidUntil()
+	for time.Until(s.Hold.ValidUntil()) <= s.StopTime && time.Now().Before(deadline) {
+		if s.Hold.Err() != nil || len(s.Signals.C) > 0 || len(s.StopRequests) > 0 {
+			return
+		}
 		time.Sleep(pollInterval)
 	}
-	stopWaiting()
-	if sigErr := SignalCause(ctx); sigErr != nil {
-		return sigErr
-	}
-	return nil
 }

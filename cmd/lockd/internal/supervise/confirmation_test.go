@@ -11,11 +11,12 @@ import (
 
 func TestAwaitConfirmation(t *testing.T) {
 	const stopTime = 5 * time.Second
-	for name, event := range map[string]func(*fakeHold, *Signals){
-		"confirmation": func(h *fakeHold, _ *Signals) { h.setValidity(time.Hour) },
-		"loss":         func(h *fakeHold, _ *Signals) { h.simulateLoss(errSimulatedLoss) },
-		"signal":       func(_ *fakeHold, s *Signals) { s.C <- os.Interrupt },
-		"slow cluster": func(h *fakeHold, _ *Signals) {
+	for name, event := range map[string]func(*fakeHold, *Supervisor){
+		"confirmation": func(h *fakeHold, _ *Supervisor) { h.setValidity(time.Hour) },
+		"loss":         func(h *fakeHold, _ *Supervisor) { h.simulateLoss(errSimulatedLoss) },
+		"signal":       func(_ *fakeHold, s *Supervisor) { s.Signals.C <- os.Interrupt },
+		"stop request": func(_ *fakeHold, s *Supervisor) { s.StopRequests <- StopRequest{} },
+		"slow cluster": func(h *fakeHold, _ *Supervisor) {
 			for range 4 {
 				h.setValidity(stopTime)
 				time.Sleep(time.Second)
@@ -24,17 +25,18 @@ func TestAwaitConfirmation(t *testing.T) {
 		},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			h, sigs, done := newHold(t, stopTime), &Signals{make(chan os.Signal, 1)}, make(chan error, 1)
-			go func() { done <- AwaitConfirmation(h, stopTime, sigs) }()
+			h, sigs, done := newHold(t, stopTime), &Signals{make(chan os.Signal, 1)}, make(chan bool, 1)
+			s := &Supervisor{Hold: h, Signals: sigs, StopRequests: NewStopRequests(), StopTime: stopTime}
+			go func() { s.AwaitConfirmation(); done <- true }()
 			if time.Sleep(time.Second); len(done) > 0 {
 				t.Fatalf("%s: the wait ended before the event", name)
 			}
-			event(h, sigs)
+			event(h, s)
 			if time.Sleep(time.Second); len(done) == 0 {
 				t.Fatalf("%s: the wait did not end", name)
 			}
-			if err := <-done; (err != nil) != (name == "signal") {
-				t.Errorf("%s: got error %v, want an error only after a signal", name, err)
+			if name == "signal" && len(sigs.C) == 0 {
+				t.Error("the wait consumed the signal")
 			}
 		})
 	}

@@ -96,6 +96,7 @@ type Result struct {
 // Run starts a command and supervises it until it exits. It does not start the command if the lock
 // is already lost, for example because a message about the grant has blocked.
 func (s *Supervisor) Run(path string, argv, env []string) (Result, error) {
+	s.AwaitConfirmation()
 	s.killAt = s.killTime(s.Hold.ValidUntil())
 	if err := s.Hold.Err(); err != nil {
 		return Result{Code: exit.LockLost, LossErr: err}, nil //nolint:nilerr // a loss is a result
