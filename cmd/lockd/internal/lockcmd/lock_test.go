@@ -236,6 +236,10 @@ func TestUnconfirmedGrantStartsNoCommand(t *testing.T) {
 		"lock", "a", "--ttl", "12s", "--stop-time", "6s", "--", "sleep", "600").Start()
 	clitest.WaitFor(t, "the waiter", func() bool { waiters, _ := clitest.LockCounts(t, c, "a"); return waiters > 0 })
 	p.Signal(syscall.SIGSTOP)
+	clitest.WaitFor(t, "all threads to stop", func() bool {
+		pid, _ := syscall.Wait4(p.Process.Pid, nil, syscall.WUNTRACED|syscall.WNOHANG, nil)
+		return pid > 0
+	})
 	if err := holder.Unlock(t.Context()); err != nil {
 		t.Fatal(err)
 	}
