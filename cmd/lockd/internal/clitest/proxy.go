@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+
+	"github.com/lockd/lockd/lockd"
 )
 
 // A Proxy is a TCP proxy between a client and a node. While it is partitioned, it keeps
@@ -25,6 +27,16 @@ func NewProxy(t *testing.T) *Proxy {
 		t.Fatal(err)
 	}
 	return &Proxy{Listener: l}
+}
+
+// StartProxiedServer starts a node that advertises the address of a running proxy. It returns the
+// proxy and the node's own endpoint.
+func StartProxiedServer(t *testing.T) (*Proxy, string) {
+	t.Helper()
+	p := NewProxy(t)
+	endpoint := StartServer(t, func(_ int, c *lockd.Config) { c.AdvertiseClient = p.Addr().String() })
+	p.Start(t, endpoint)
+	return p, endpoint
 }
 
 // Start forwards connections to target until the test ends.

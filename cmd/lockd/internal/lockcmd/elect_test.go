@@ -15,7 +15,6 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/pipetest"
-	"github.com/lockd/lockd/lockd"
 )
 
 // TestElectCampaignsAgain checks that a leader that loses its lock campaigns again and restarts the
@@ -25,10 +24,7 @@ func TestElectCampaignsAgain(t *testing.T) {
 	for _, onceFlag := range []string{"", "--once"} {
 		t.Run(cmp.Or(onceFlag, "default"), func(t *testing.T) {
 			t.Parallel()
-			proxy := clitest.NewProxy(t)
-			endpoint := clitest.StartServer(t,
-				func(_ int, c *lockd.Config) { c.AdvertiseClient = proxy.Addr().String() })
-			proxy.Start(t, endpoint)
+			proxy, endpoint := clitest.StartProxiedServer(t)
 			name, lines := pipetest.Listen(t)
 			args := append([]string{"elect", "a", "--ttl", clitest.ShortTTL}, strings.Fields(onceFlag)...)
 			p := clitest.NewProcess(t, proxy.Addr().String(),

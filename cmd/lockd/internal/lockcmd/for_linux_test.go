@@ -14,7 +14,6 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/pipetest"
-	"github.com/lockd/lockd/lockd"
 )
 
 // acquireLockPrefix is a script prefix that uses --for to acquire the lock "a" on behalf of the
@@ -122,9 +121,7 @@ func TestLockForScriptReleasedBySignal(t *testing.T) {
 // granted to the next waiter.
 func TestLockForScriptLost(t *testing.T) {
 	t.Parallel()
-	proxy := clitest.NewProxy(t)
-	endpoint := clitest.StartServer(t, func(_ int, c *lockd.Config) { c.AdvertiseClient = proxy.Addr().String() })
-	proxy.Start(t, endpoint)
+	proxy, endpoint := clitest.StartProxiedServer(t)
 	p := clitest.NewProcess(t, proxy.Addr().String())
 	p.Path, p.Args = "/bin/sh", []string{
 		"sh", "-c", acquireLockPrefix + `(` + detachedWorker + `)`, os.Args[0], "--ttl", clitest.ShortTTL,

@@ -18,7 +18,6 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/pipetest"
-	"github.com/lockd/lockd/lockd"
 )
 
 // The TestLock tests check how lockd runs a command, with flock(1), consul lock and etcdctl lock as
@@ -227,9 +226,7 @@ func TestLockSignalWhileWaiting(t *testing.T) {
 func TestUnconfirmedGrantStartsNoCommand(t *testing.T) {
 	clitest.SkipIfShort(t)
 	t.Parallel()
-	proxy := clitest.NewProxy(t)
-	endpoint := clitest.StartServer(t, func(_ int, c *lockd.Config) { c.AdvertiseClient = proxy.Addr().String() })
-	proxy.Start(t, endpoint)
+	proxy, endpoint := clitest.StartProxiedServer(t)
 	c := clitest.NewClient(t, endpoint)
 	holder := clitest.MustLock(t, c, "a")
 	p := clitest.NewProcess(t, proxy.Addr().String(),
@@ -248,7 +245,6 @@ func TestUnconfirmedGrantStartsNoCommand(t *testing.T) {
 		return err == nil && len(info.Holders) == 1 && info.Holders[0].Liveness.KeepAliveAge > 5*time.Second
 	})
 	proxy.Partition()
-	defer proxy.Heal()
 	p.Signal(syscall.SIGCONT)
 	if code := p.ExitCode(); code != exit.LockLost || strings.Contains(p.ErrBuf.String(), "stopping the command") {
 		t.Errorf("got exit code %d, want %d without a command to stop: %s", code, exit.LockLost, p.ErrBuf.String())
@@ -260,9 +256,7 @@ func TestUnconfirmedGrantStartsNoCommand(t *testing.T) {
 // the lock is granted to the next waiter.
 func TestLockLossKillsBeforeNextGrant(t *testing.T) {
 	t.Parallel()
-	proxy := clitest.NewProxy(t)
-	endpoint := clitest.StartServer(t, func(_ int, c *lockd.Config) { c.AdvertiseClient = proxy.Addr().String() })
-	proxy.Start(t, endpoint)
+	proxy, endpoint := clitest.StartProxiedServer(t)
 	p := clitest.NewProcess(t, proxy.Addr().String(), "lock", "a", "--ttl", clitest.ShortTTL, "--", "sh", "-c",
 		clitest.OpenPipe+`trap 'echo TERM >&3' TERM; (trap '' TERM; while :; do sleep 0.05; done) & `+
 			`echo $$ >&3; while :; do sleep 0.05; done`)
@@ -300,10 +294,7 @@ func TestLockKillsCommandAtValidityDeadline(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			proxy := clitest.NewProxy(t)
-			endpoint := clitest.StartServer(t,
-				func(_ int, c *lockd.Config) { c.AdvertiseClient = proxy.Addr().String() })
-			proxy.Start(t, endpoint)
+			proxy, _ := clitest.StartProxiedServer(t)
 			p := clitest.NewProcess(t, proxy.Addr().String(), "lock", "a", "--ttl", clitest.ShortTTL, "--", "sh", "-c",
 				clitest.OpenPipe+script)
 			lines := p.WithPipe()
@@ -502,9 +493,7 @@ func TestLockReleasedWhenCommandExits(t *testing.T) {
 // the command's exit code.
 func TestLockWithUnresponsiveServer(t *testing.T) {
 	t.Parallel()
-	proxy := clitest.NewProxy(t)
-	endpoint := clitest.StartServer(t, func(_ int, c *lockd.Config) { c.AdvertiseClient = proxy.Addr().String() })
-	proxy.Start(t, endpoint)
+	proxy, _ := clitest.StartProxiedServer(t)
 	p := clitest.NewProcess(t, proxy.Addr().String(), "lock", "a", "--ttl", "1m", "--", "sh", "-c",
 		clitest.OpenPipe+`echo ready >&3; read go <"$GO"; exit 9`)
 	lines := p.WithPipe()

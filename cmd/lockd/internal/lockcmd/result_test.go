@@ -12,7 +12,6 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/internal/test/docgen"
-	"github.com/lockd/lockd/lockd"
 )
 
 // TestCleanupFollowsUnfinishedRuns ends a run in every way, and then runs the recipe in cron.md.
@@ -66,10 +65,7 @@ func TestCleanupFollowsUnfinishedRuns(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
-			proxy := clitest.NewProxy(t)
-			endpoint := clitest.StartServer(t,
-				func(_ int, c *lockd.Config) { c.AdvertiseClient = proxy.Addr().String() })
-			proxy.Start(t, endpoint)
+			proxy, endpoint := clitest.StartProxiedServer(t)
 			args := append(strings.Fields("lock a "+test.flags), "-c", clitest.OpenPipe+test.script)
 			p := clitest.NewProcess(t, proxy.Addr().String(), args...)
 			lines := p.WithPipe()

@@ -16,7 +16,6 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/observability/telemetry/otlptest"
-	"github.com/lockd/lockd/lockd"
 )
 
 // withCollector makes p export its spans to a new receiver.
@@ -89,10 +88,7 @@ func TestTraceIsExportedOnEveryExit(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
-			proxy := clitest.NewProxy(t)
-			endpoint := clitest.StartServer(t,
-				func(_ int, c *lockd.Config) { c.AdvertiseClient = proxy.Addr().String() })
-			proxy.Start(t, endpoint)
+			proxy, endpoint := clitest.StartProxiedServer(t)
 			c := clitest.NewClient(t, endpoint)
 			if test.held {
 				clitest.MustLock(t, c, "a")
