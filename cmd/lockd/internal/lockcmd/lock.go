@@ -187,7 +187,7 @@ func commandFlags() []cli.Flag {
 		&cli.DurationFlag{
 			Name: "stop-time",
 			Usage: "If the lock is lost, give the command at most `DURATION` to exit after SIGTERM, " +
-				"then send SIGKILL",
+				"then send SIGKILL. If a new grant has less time left, wait for a keepalive first",
 			DefaultText: "the shortest of 5s, a third of --ttl and a third of --grace",
 		},
 	}

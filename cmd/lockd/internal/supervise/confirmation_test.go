@@ -4,6 +4,7 @@ package supervise
 
 import (
 	"os"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -27,6 +28,7 @@ func TestAwaitConfirmation(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			h, sigs, done := newHold(t, stopTime), &Signals{make(chan os.Signal, 1)}, make(chan bool, 1)
 			s := &Supervisor{Hold: h, Signals: sigs, StopRequests: NewStopRequests(), StopTime: stopTime}
+			sigs.C <- syscall.SIGWINCH // must not end the wait
 			go func() { s.AwaitConfirmation(); done <- true }()
 			if time.Sleep(time.Second); len(done) > 0 {
 				t.Fatalf("%s: the wait ended before the event", name)

@@ -93,8 +93,9 @@ type Result struct {
 	Signaled bool
 }
 
-// Run starts a command and supervises it until it exits. It does not start the command if the lock
-// is already lost, for example because a message about the grant has blocked.
+// Run calls [Supervisor.AwaitConfirmation], starts a command and supervises it until it exits. It
+// does not start the command if the lock is already lost, for example because a message about the
+// grant has blocked.
 func (s *Supervisor) Run(path string, argv, env []string) (Result, error) {
 	s.AwaitConfirmation()
 	s.killAt = s.killTime(s.Hold.ValidUntil())
