@@ -86,6 +86,17 @@ func (c *clockMap) observe(p Position, previous time.Duration, now, notBefore in
 	}
 }
 
+// correctLatest measures the lag on a later snapshot, which is at p and was installed at now. It
+// returns the resulting upper bound on the time of the last entry, or 0 if there is none.
+func (c *clockMap) correctLatest(p Position, now int64) int64 {
+	if len(c.epochs) == 0 {
+		return 0
+	}
+	c.observe(p, p.Clock, now, 0)
+	at, _ := c.timeOf(c.latest)
+	return min(at, now-int64(p.Clock-c.latest)) // observe ignores a snapshot of a later term
+}
+
 // timeOf returns the Unix nanoseconds that correspond to a cluster time. If exact is false, the
 // result is an upper bound, or 0 if there is none.
 func (c *clockMap) timeOf(cluster time.Duration) (unixNano int64, exact bool) {

@@ -39,6 +39,10 @@
 // store receives consecutive log entries and drops no record, even across a restart. It extends to
 // the last entry or the last confirmation, whichever is later.
 //
+// An entry that arrives late can extend a period by up to five seconds too much. If a snapshot
+// follows, the store corrects the frame that is still open. In any case it leaves a gap before the
+// next period.
+//
 // # Copies
 //
 // [Store.CopyFrom] fills the gaps in the coverage from another node. It downloads the segments that

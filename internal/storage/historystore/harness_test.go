@@ -157,6 +157,13 @@ func (n *node) reconnect() {
 	n.sleep(0)
 }
 
+// installSnapshot catches up without the entries that n has missed.
+func (n *node) installSnapshot() {
+	n.applied = len(n.log)
+	n.store.SkipTo(n.position)
+	n.reconnect()
+}
+
 func (n *node) stop() {
 	n.store.Close()
 	n.isOffline = true

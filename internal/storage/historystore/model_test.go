@@ -81,9 +81,7 @@ func injectEvent(n *node, rng *rand.Rand) {
 		n.reconnect()
 	case 3:
 		if n.isOffline {
-			n.applied = len(n.log)
-			n.store.SkipTo(n.position)
-			n.reconnect()
+			n.installSnapshot()
 		}
 	case 4:
 		n.fs.set(func() { n.fs.err = []error{nil, errDisk}[rng.IntN(2)] })

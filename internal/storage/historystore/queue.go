@@ -1,10 +1,14 @@
 package historystore
 
+import "time"
+
 const (
 	// maxQueueBytes is the size of the unwritten frames of a tier at which records are dropped.
 	maxQueueBytes = 8 << 20
 	// frameBytes is the payload size at which a frame is sealed.
 	frameBytes = 64 << 10
+	// minGap is the minimum time between two periods. It is the resolution of times in JSON.
+	minGap = time.Millisecond
 )
 
 // queue holds the unwritten records of one tier.
@@ -14,6 +18,8 @@ type queue struct {
 	open        frame  // frame that receives new records
 	sealedIndex uint64 // index of the last frame that was sealed or loaded
 	sealedAt    int64  // end of the period of that frame
+	// interruptedAt is the end of the last period after which records are missing.
+	interruptedAt int64
 }
 
 func (q *queue) isFull() bool { return q.sealedBytes+len(q.open.payload) >= maxQueueBytes }
@@ -25,8 +31,19 @@ func (q *queue) cover(start, to int64) {
 	case !s.isZero():
 		s.to = max(s.to, to)
 	case !q.isFull():
+		// The previous period can end late. A gap must remain, or no copy would fetch the missing
+		// records. A larger overlap means that the wall clock was set back.
+		if time.Duration(q.interruptedAt-start) <= maxEntryDelay {
+			start = max(start, q.interruptedAt+int64(minGap))
+		}
 		*s = span{from: start, to: start}
 	}
+}
+
+// trim removes the times after end from the period of the open frame.
+func (q *queue) trim(end int64) {
+	s := &q.open.span
+	s.to = max(s.from, min(s.to, end))
 }
 
 // seal queues the open frame for writing. The period of the next frame continues where it ends.

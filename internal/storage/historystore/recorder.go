@@ -23,6 +23,7 @@ const maxFirstBreaks = 1 << 12
 type recorder struct {
 	incarnation [16]byte
 	index       uint64 // last entry seen in this run
+	confirmedAt int64  // the entries after index were committed after this time
 	clock       clockMap
 	queues      [numTiers]queue
 	holds       summarizer
@@ -86,6 +87,13 @@ func (r *recorder) moveTo(incarnation [16]byte, index uint64) (skipped bool) {
 
 // skipTo continues at p without the entries up to it, which were committed before now.
 func (r *recorder) skipTo(p Position, now int64) {
+	if p.Incarnation == r.incarnation && p.Index > r.index {
+		// Entries that arrived late have extended the periods over the skipped entries.
+		end := max(r.clock.correctLatest(p, now), r.confirmedAt)
+		for t := range numTiers {
+			r.queues[t].trim(end)
+		}
+	}
 	r.clock.advance(p, r.moveTo(p.Incarnation, p.Index))
 	r.clock.observe(p, p.Clock, now, 0)
 	r.index = p.Index
@@ -190,6 +198,7 @@ func (r *recorder) setWorkEnd(rec *Record, since time.Duration, isRetained bool,
 
 // confirm records that all entries that were committed before asOf have been applied by now.
 func (r *recorder) confirm(asOf, now int64) {
+	r.confirmedAt = max(r.confirmedAt, asOf)
 	for t := range numTiers {
 		r.queues[t].cover(now, asOf)
 	}
@@ -306,9 +315,9 @@ func (r *recorder) interruptUnlessReplayed(p Position, t tier) {
 
 // interrupt ends the period of a tier, because records are missing after it.
 func (r *recorder) interrupt(t tier) {
-	if f := &r.queues[t].open; !f.span.isZero() {
+	if q := &r.queues[t]; !q.open.span.isZero() {
 		r.seal(t)
-		f.span = span{}
+		q.interruptedAt, q.open.span = q.open.span.to, span{}
 	}
 }
 
