@@ -40,8 +40,9 @@
 // the last entry or the last confirmation, whichever is later.
 //
 // An entry that arrives late can extend a period by up to five seconds too much. If a snapshot
-// follows, the store corrects the frame that is still open. In any case it leaves a gap before the
-// next period.
+// follows, the store shortens the open frame as far as the snapshot's time allows. A sealed frame
+// keeps its excess. The next period starts after a gap, so a copy fetches the individual records of
+// the excess, but not its summaries. It may also fetch a hold that a late summary already counts.
 //
 // # Copies
 //

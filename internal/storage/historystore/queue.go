@@ -31,8 +31,8 @@ func (q *queue) cover(start, to int64) {
 	case !s.isZero():
 		s.to = max(s.to, to)
 	case !q.isFull():
-		// The previous period can end late. A gap must remain, or no copy would fetch the missing
-		// records. A larger overlap means that the wall clock was set back.
+		// The previous period can be too long. A gap must remain, or no copy would fetch the
+		// missing records. A larger overlap means that the wall clock was set back.
 		if time.Duration(q.interruptedAt-start) <= maxEntryDelay {
 			start = max(start, q.interruptedAt+int64(minGap))
 		}
