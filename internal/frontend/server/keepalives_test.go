@@ -171,6 +171,8 @@ func TestKeepAlivesWaitForLeader(t *testing.T) {
 		if a := expect[*wire.KeepAliveResponse](c); a.Number != 2 {
 			t.Errorf("got %+v, want the response to keepalive 2", a)
 		}
+		// The announcement of the leader can follow that response, but it precedes this one.
+		c.call(c.newAcquire(ref, 1, 0, "a"), wire.Granted)
 		c.expectNoMessage(time.Second)
 		if batches := cluster.leaderBatches(); len(batches) != 1 || len(batches[0]) != 1 {
 			t.Errorf("got %+v, want one batch with one keepalive", batches)
