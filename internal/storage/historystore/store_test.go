@@ -264,10 +264,10 @@ func TestMissedEntries(t *testing.T) {
 				n.sleep(time.Minute)
 				n.wantCovered(all, missed, false)
 				if tc.skip {
-					n.applied = len(n.log)
-					n.store.SkipTo(n.position)
+					n.installSnapshot()
+				} else {
+					n.reconnect()
 				}
-				n.reconnect()
 				n.hold("later", time.Second, locktable.Expired)
 				n.wantHolds(all, tc.want...)
 				n.wantCovered(all, missed, len(tc.want) == 2)
@@ -307,10 +307,10 @@ func TestLateEntryDoesNotShiftEarlierTimes(t *testing.T) {
 				began, e := time.Now(), n.acquire("a")
 				n.sleep(catchUpDelay)
 				if source == "snapshot" {
-					n.applied = len(n.log)
-					n.store.SkipTo(n.position)
+					n.installSnapshot()
+				} else {
+					n.reconnect()
 				}
-				n.reconnect()
 				n.isOffline = true
 				n.sleep(time.Second)
 				n.end(e, locktable.Released)
