@@ -138,7 +138,10 @@ class SlowClusterTest {
                             .replace(node.endpoint(), "127.0.0.1:" + listener.getLocalPort())
                             .getBytes(StandardCharsets.ISO_8859_1);
                     delivery.get();
-                    Thread.sleep(frame[0] < 0 ? responseDelay.toMillis() : 0);
+                    // Even a sleep of 0 ms yields the processor, which is slow on a busy machine.
+                    if (frame[0] < 0 && !responseDelay.isZero()) {
+                        Thread.sleep(responseDelay.toMillis());
+                    }
                     if (frame[0] != REVOKED) { // its delivery is best effort
                         write(client, frame);
                     }
