@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"sync"
 	"time"
 
@@ -28,6 +29,7 @@ func runHolders(ctx context.Context, j job, ready func(stats) error, stop <-chan
 		return st, err
 	}
 	<-stop
+	runtime.KeepAlive(sessions) // as in runHold
 	return st, nil
 }
 

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"runtime"
 	"time"
 
 	"github.com/lockd/lockd/bench/internal/rig"
@@ -46,6 +47,7 @@ func runHold(ctx context.Context, j job, ready func(stats) error, stop <-chan st
 		return st, err
 	}
 	<-stop
+	runtime.KeepAlive(sessions) // the garbage collector closes unreachable connections
 	return st, nil
 }
 
