@@ -56,6 +56,15 @@ func (o *oracle) checkLeaseLiveness(readAt time.Time, g grant, l client.Liveness
 	o.addForecast(expiryForecast{token: g.token, readAt: readAt, expiresIn: l.ExpiresIn})
 }
 
+// checkRetainedLiveness is like checkSessionLiveness, but for a hold that has left its session and
+// remains for its minimum hold time. ExpiresIn refers to the hold, which can outlast the session.
+func (o *oracle) checkRetainedLiveness(readAt time.Time, g grant, l client.Liveness) {
+	if l.State != client.LivenessUnknown || l.ExpiresIn <= 0 {
+		o.w.fail("liveness", g.names[0], "the retained hold with token %d has the liveness %+v", g.token, l)
+	}
+	o.addForecast(expiryForecast{token: g.token, readAt: readAt, expiresIn: l.ExpiresIn})
+}
+
 func (o *oracle) addForecast(f expiryForecast) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

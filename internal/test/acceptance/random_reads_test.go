@@ -201,9 +201,12 @@ func (a *actor) checkDetails(start time.Time, info client.LockInfo) {
 		if b := h.Broken; b != nil {
 			a.checkOperator("a holder", g, operator{b.By, b.Account, b.Reason})
 		}
-		if g.session == "" {
+		switch {
+		case g.session == "":
 			a.oracle.checkLeaseLiveness(start, g, h.Liveness)
-		} else {
+		case h.Retained != client.EndUnknown:
+			a.oracle.checkRetainedLiveness(start, g, h.Liveness)
+		default:
 			a.oracle.checkSessionLiveness(start, g.session, h.Liveness)
 		}
 	}
