@@ -19,6 +19,7 @@ func mergeHistory(q *historyQuery, responses []historyResponse, now time.Time) H
 		if parts[i] = r.decode(q, now); anyFiltered && !r.reply.Filtered {
 			parts[i].coverage = nil
 		}
+		parts[i].interior = parts[i].findInterior(q)
 	}
 	// The first part that contains a record determines its times, so prefer the longest coverage.
 	slices.SortStableFunc(parts, func(a, b historyPart) int {
@@ -162,6 +163,7 @@ func keepNewest[T any](records []T, limit int, cutoff *time.Time, timeOf func(T)
 type historyPart struct {
 	index     uint64 // the node's applied index
 	coverage  []Period
+	interior  []Period  // see findInterior
 	cutoff    time.Time // zero unless the response is truncated
 	holds     map[pastHoldKey]HoldRecord
 	summaries map[summaryKey]HistorySummary

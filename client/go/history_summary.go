@@ -8,9 +8,11 @@ import (
 	"time"
 )
 
-// maxHistorySkew is the assumed limit on how much the time of one event differs between the
-// responses of two nodes.
-const maxHistorySkew = 100 * time.Millisecond
+// Limits on how much the time of one event differs between the responses of two nodes.
+const (
+	maxHistorySkew = 100 * time.Millisecond // assumed if both applied the event promptly
+	maxEntryDelay  = 5 * time.Second        // if one of them applied it late
+)
 
 type summaryKey struct {
 	name    string
@@ -67,26 +69,61 @@ func (p *historyPart) unlistedSummaries(ofWaits bool, listed []HoldRecord) map[s
 	}
 	for i := range listed {
 		hold, list := &listed[i], byName[listed[i].Name]
-		for j := range list {
-			if s := &list[j].HistorySummary; p.counts(s, hold) {
-				s.Count, s.Total = s.Count-1, max(s.Total-hold.Ended.Sub(hold.Began), 0)
-				// This node may have measured a shorter wait, so the remainder can be too low.
-				s.Waited, s.WaitKnown = max(s.Waited-hold.Waited, 0), s.WaitKnown && hold.Waited == 0
-				break
-			}
+		if s := nearestSummary(list, hold.Ended); s != nil && p.counts(s, hold) {
+			s.Count, s.Total = s.Count-1, max(s.Total-hold.Ended.Sub(hold.Began), 0)
+			// This node may have measured a shorter wait, so the remainder can be too low.
+			s.Waited, s.WaitKnown = max(s.Waited-hold.Waited, 0), s.WaitKnown && hold.Waited == 0
 		}
 	}
 	return byName
 }
 
+// nearestSummary returns the summary that is closest to t and still counts a hold, or nil.
+func nearestSummary(list []keyedSummary, t time.Time) (nearest *HistorySummary) {
+	for i := range list {
+		if s := &list[i].HistorySummary; s.Count > 0 && (nearest == nil || s.distance(t) < nearest.distance(t)) {
+			nearest = s
+		}
+	}
+	return nearest
+}
+
+// distance returns how far t is outside the period of s.
+func (s *HistorySummary) distance(t time.Time) time.Duration {
+	return max(s.From.Sub(t), t.Sub(s.To), 0)
+}
+
 // counts reports whether the summary s of p includes a hold of its lock. That is the case if the
 // hold was released during s, and the node recorded that time completely but did not list the hold.
 func (p *historyPart) counts(s *HistorySummary, hold *HoldRecord) bool {
-	if s.Count == 0 || hold.How != EndReleased || hold.Result.Outcome.Unfinished() || !hold.Ended.After(p.cutoff) ||
-		hold.Ended.Before(s.From.Add(-maxHistorySkew)) || hold.Ended.After(s.To.Add(maxHistorySkew)) {
+	_, isListed := p.holds[pastHoldKey{hold.Name, hold.Token}]
+	if isListed || hold.How != EndReleased || hold.Result.Outcome.Unfinished() || !hold.Ended.After(p.cutoff) {
 		return false
 	}
-	_, isListed := p.holds[pastHoldKey{hold.Name, hold.Token}]
-	return !isListed && slices.ContainsFunc(p.coverage,
-		func(c Period) bool { return hold.Ended.After(c.From) && hold.Ended.Before(c.To) })
+	containsEnd := func(c Period) bool { return hold.Ended.After(c.From) && hold.Ended.Before(c.To) }
+	distance := s.distance(hold.Ended)
+	if distance <= maxHistorySkew {
+		return slices.ContainsFunc(p.coverage, containsEnd)
+	}
+	return distance <= maxEntryDelay && slices.ContainsFunc(p.interior, containsEnd)
+}
+
+// findInterior returns the periods in which p lists or counts every hold, even if the hold's time
+// comes from another node and one of the two applied it late. Near a gap or a bound of the query,
+// the hold may be on the other side according to this node.
+func (p *historyPart) findInterior(q *historyQuery) (interior []Period) {
+	if q.Latest {
+		return nil
+	}
+	for _, c := range p.coverage {
+		c.From = slices.MaxFunc([]time.Time{c.From, q.Since, p.cutoff}, time.Time.Compare).Add(maxEntryDelay)
+		c.To = c.To.Add(-maxHistorySkew)
+		if until := q.Until.Add(-maxEntryDelay); !q.Until.IsZero() && until.Before(c.To) {
+			c.To = until
+		}
+		if c.From.Before(c.To) {
+			interior = append(interior, c)
+		}
+	}
+	return interior
 }
