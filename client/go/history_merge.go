@@ -19,7 +19,8 @@ func mergeHistory(q *historyQuery, responses []historyResponse, now time.Time) H
 		if parts[i] = r.decode(q, now); anyFiltered && !r.reply.Filtered {
 			parts[i].coverage = nil
 		}
-		parts[i].interior = parts[i].findInterior(q)
+		isAhead := func(other historyResponse) bool { return other.reply.Index > r.reply.Index }
+		parts[i].interior = parts[i].findInterior(q, slices.ContainsFunc(responses, isAhead))
 	}
 	// The first part that contains a record determines its times, so prefer the longest coverage.
 	slices.SortStableFunc(parts, func(a, b historyPart) int {

@@ -110,14 +110,17 @@ func (p *historyPart) counts(s *HistorySummary, hold *HoldRecord) bool {
 
 // findInterior returns the periods in which p lists or counts every hold, even if the hold's time
 // comes from another node and one of the two applied it late. Near a gap or a bound of the query,
-// the hold may be on the other side according to this node.
-func (p *historyPart) findInterior(q *historyQuery) (interior []Period) {
+// the hold may be on the other side according to this node. The same applies near the end of the
+// coverage if another node has applied more entries.
+func (p *historyPart) findInterior(q *historyQuery, isBehind bool) (interior []Period) {
 	if q.Latest {
 		return nil
 	}
-	for _, c := range p.coverage {
+	for i, c := range p.coverage {
 		c.From = slices.MaxFunc([]time.Time{c.From, q.Since, p.cutoff}, time.Time.Compare).Add(maxEntryDelay)
-		c.To = c.To.Add(-maxHistorySkew)
+		if isBehind || i < len(p.coverage)-1 {
+			c.To = c.To.Add(-maxEntryDelay)
+		}
 		if until := q.Until.Add(-maxEntryDelay); !q.Until.IsZero() && until.Before(c.To) {
 			c.To = until
 		}
