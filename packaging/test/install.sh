@@ -23,7 +23,9 @@ steps=(npm_git npm_pack go_install go_path go_zip go_git maven_jar pip_wheel pip
 (($# == 0)) || steps=("$@")
 
 ((EUID == 0)) || fail 'this test creates namespaces and mounts file systems: run it as root'
-for program in dpkg git go ip javac jq mandoc mvn npm rpm skopeo umoci unshare; do
+programs=(dpkg git go ip javac jq mandoc mvn npm rpm skopeo umoci unshare)
+[[ $short ]] || programs+=(debootstrap)
+for program in "${programs[@]}"; do
 	command -v "$program" >/dev/null || fail "$program is missing: see CONTRIBUTING.md#releases"
 done
 
