@@ -56,6 +56,9 @@ type storedState struct {
 	// These fields are empty in data that was written before cluster version 6.
 	Retained map[string]time.Duration // remaining time of each retained hold, rounded to hours
 	History  *historyRecords
+
+	// Jobs is empty in data that was written before cluster version 7.
+	Jobs []locktable.Job
 }
 
 // withAccessRules returns c with access rules, under which the node charges sessions, holds and
@@ -154,7 +157,19 @@ func readState(t *testing.T, server *lockd.Server, c *client.Client, names []str
 	}
 	slices.SortFunc(state.Sessions, func(a, b client.SessionID) int { return bytes.Compare(a[:], b[:]) })
 	state.Accounts = accountUsage(t, c, server.Addresses().Client)
+	state.Jobs = slices.Collect(copyTable(t, server).Jobs())
 	return state
+}
+
+// copyTable returns a copy of the lock table of a node.
+func copyTable(t *testing.T, server *lockd.Server) *locktable.Table {
+	t.Helper()
+	var snapshot bytes.Buffer
+	if err := server.SaveSnapshot(t.Context(), &snapshot); err != nil {
+		t.Fatal(err)
+	}
+	table, _ := loadSnapshot(t, snapshot.Bytes())
+	return table
 }
 
 // accountUsage returns the replicated usage of each identity that has sessions or holds.
@@ -227,6 +242,7 @@ var recordFormats = map[uint64][]string{
 	4: {"s2", "h4"},
 	5: {"h5", "h6", "w3", "r2"},
 	6: {"h7"},
+	7: {"h8", "h9", "o1"},
 }
 
 // checkSnapshot verifies that the snapshot in dir contains the record formats of a cluster version,
@@ -288,8 +304,24 @@ func loadSnapshot(t *testing.T, snapshot []byte) (*locktable.Table, map[string]s
 	return table, records
 }
 
-// releaseStoredHold releases the only hold of a lock and returns the only hold that follows it. It
-// applies the command directly to the lock table, because no client owns the stored session.
+// applyAs applies a command of the session of h directly to the lock table, because no client owns
+// a stored session.
+func applyAs(
+	t *testing.T, table *locktable.Table, h locktable.Holder, command func(locktable.Request) locktable.Command,
+) locktable.Reply {
+	t.Helper()
+	index, term := table.Index()
+	seq := 1000 + index // above every earlier request
+	entry := locktable.Encode(command(locktable.Request{Session: h.Session, Seq: seq, Acked: seq - 1}))
+	locktable.SetStamp(entry, table.Clock())
+	applied, err := table.Apply(index+1, term, entry)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return applied.Reply
+}
+
+// releaseStoredHold releases the only hold of a lock and returns the only hold that follows it.
 func releaseStoredHold(t *testing.T, table *locktable.Table, name string) locktable.Holder {
 	t.Helper()
 	before, _ := table.Lock(name, 2)
@@ -297,14 +329,9 @@ func releaseStoredHold(t *testing.T, table *locktable.Table, name string) lockta
 		t.Fatalf("%s has holders %+v, want one", name, before.Holders)
 	}
 	h := before.Holders[0]
-	index, term := table.Index()
-	seq := 1000 + index // above every earlier request
-	request := locktable.Request{Session: h.Session, Seq: seq, Acked: seq - 1}
-	entry := locktable.Encode(&locktable.Release{Request: request, Name: name, Token: h.Token})
-	locktable.SetStamp(entry, table.Clock())
-	if _, err := table.Apply(index+1, term, entry); err != nil {
-		t.Fatal(err)
-	}
+	applyAs(t, table, h, func(r locktable.Request) locktable.Command {
+		return &locktable.Release{Request: r, Name: name, Token: h.Token}
+	})
 	after, _ := table.Lock(name, 2)
 	if len(after.Holders) != 1 {
 		t.Fatalf("%s has holders %+v after the release, want one", name, after.Holders)
@@ -346,8 +373,12 @@ func checkStoredState(t *testing.T, dir string, want storedState, version uint64
 	}
 	if version >= locktable.VersionKeys {
 		checkHistoryKinds(t, got.History)
-		checkMinHolds(t, server, want.Scenarios)
+		checkMinHolds(t, copyTable(t, server), want.Scenarios)
 		checkKeys(t, c, want.Scenarios)
+	}
+	if version >= locktable.VersionOptions {
+		checkOutcomes(t, copyTable(t, server), got)
+		checkGuardedKeys(t, c, want.Scenarios)
 	}
 	for _, l := range want.Locks {
 		for _, h := range l.Holders {

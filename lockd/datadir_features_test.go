@@ -1,7 +1,6 @@
 package lockd_test
 
 import (
-	"bytes"
 	"slices"
 	"testing"
 	"time"
@@ -10,7 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/lockd"
+	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // This file checks the minimum holds, keys and history that data directories contain from release
@@ -101,13 +100,8 @@ func checkHistoryKinds(t *testing.T, h *historyRecords) {
 
 // checkMinHolds verifies the state that fillMinHolds created. No query returns the minimum hold
 // time of an active hold or a waiter, so it releases them in a copy of the node's lock table.
-func checkMinHolds(t *testing.T, server *lockd.Server, prefixes []string) {
+func checkMinHolds(t *testing.T, table *locktable.Table, prefixes []string) {
 	t.Helper()
-	var snapshot bytes.Buffer
-	if err := server.SaveSnapshot(t.Context(), &snapshot); err != nil {
-		t.Fatal(err)
-	}
-	table, _ := loadSnapshot(t, snapshot.Bytes())
 	for _, prefix := range prefixes {
 		prefix += "min-hold/"
 		releaseStoredHold(t, table, prefix+"held")

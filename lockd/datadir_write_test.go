@@ -50,6 +50,9 @@ func TestWriteDataDirectory(t *testing.T) {
 	w.fillMinHolds("checkpoint/")
 	w.fillKeys("checkpoint/")
 	w.fillHistory("checkpoint/")
+	w.fillOutcomes("checkpoint/")
+	w.fillGuardedKey("checkpoint/")
+	w.expireSession("checkpoint/expired")
 	stop() // a graceful stop writes the checkpoint
 	if err := os.Remove(filepath.Join(dir, "state", "kept.snapshot")); !errors.Is(err, fs.ErrNotExist) {
 		w.must(err)
@@ -61,6 +64,9 @@ func TestWriteDataDirectory(t *testing.T) {
 	w.fillMinHolds("log/")
 	w.fillKeys("log/")
 	w.fillHistory("log/")
+	w.fillOutcomes("log/")
+	w.fillGuardedKey("log/")
+	w.expireSession("log/expired")
 	state := readState(t, server, w.client, w.names)
 	state.Leases, state.Scenarios = w.leases, w.scenarios
 	state.History = readHistory(t, w.client)
@@ -80,6 +86,7 @@ func TestWriteDataDirectory(t *testing.T) {
 type dirWriter struct {
 	t         *testing.T
 	client    *client.Client
+	endpoint  string
 	names     []string
 	leases    []client.LeaseRef
 	scenarios []string
@@ -95,6 +102,7 @@ func (w *dirWriter) must(err error) {
 // start runs a node, waits for the highest cluster version and connects a new client.
 func (w *dirWriter) start(config lockd.Config, identity string) (server *lockd.Server, crash, stop func()) {
 	w.t.Helper()
+	config.JobPrefixes = []string{storedJobs}
 	server, endpoint, crash, stop := runNode(w.t, config)
 	tick := time.NewTicker(50 * time.Millisecond)
 	defer tick.Stop()
@@ -112,7 +120,7 @@ func (w *dirWriter) start(config lockd.Config, identity string) (server *lockd.S
 	c, err := client.New(clientConfig)
 	w.must(err)
 	w.t.Cleanup(func() { _ = c.Close(w.t.Context()) }) // the node is down, so nothing is released
-	w.client = c
+	w.client, w.endpoint = c, endpoint
 	return server, crash, stop
 }
 
