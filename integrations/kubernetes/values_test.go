@@ -157,7 +157,7 @@ func TestChartDisablesFeatures(t *testing.T) {
 
 // An upgrade with --reuse-values uses the old chart's values.yaml with the new templates.
 func TestChartWithDefaultsOfRelease(t *testing.T) {
-	for _, version := range []string{"0.2.0", "0.3.0"} {
+	for _, version := range []string{"0.2.0", "0.3.0", "0.4.0"} {
 		dir := t.TempDir()
 		check.OK(t, os.CopyFS(dir, os.DirFS(chart)))
 		old := check.Read(t, checkOutRelease(t, version, "packaging/helm")+"/packaging/helm/lockd/values.yaml")

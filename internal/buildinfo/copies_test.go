@@ -18,6 +18,8 @@ import (
 var copies = []struct{ file, pattern string }{
 	{"CHANGELOG.md", `\A(?s:.*?)\n## (\S+)`},
 	{"client/java/pom.xml", `(?m)^    <version>(.*)</version>`},
+	{"client/java/README.md", `<version>(.*)</version>`},
+	{"client/java/README.md", `lockd-client-(\d\S*)\.jar`},
 	{"client/python/pyproject.toml", `(?m)^version = "(.*)"`},
 	{"package.json", `(?m)^  "version": "(.*)"`},
 	{"package-lock.json", `"name": "lockd",\s+"version": "(.*)"`},

@@ -96,7 +96,7 @@ spec:
             matchLabels: {app.kubernetes.io/name: lockd, app.kubernetes.io/instance: "lockd"}
       containers:
         - name: lockd
-          image: "lockd:0.4.0"
+          image: "lockd:0.5.0"
           args:
             - serve
           env:
