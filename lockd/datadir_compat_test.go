@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -23,7 +24,9 @@ import (
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/storage/checkpoint"
+	"github.com/lockd/lockd/internal/test/fakenet"
 	"github.com/lockd/lockd/internal/test/releases"
+	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 	"github.com/lockd/lockd/lockd/locktable"
 )
@@ -83,7 +86,6 @@ func oldConfig(dir string) lockd.Config {
 	return lockd.Config{
 		Name: "n1", DataDir: dir, BootstrapExpect: 1, GossipKey: oldGossipKey, MinFree: 32 << 20,
 		ListenClient: "127.0.0.1:0", ListenRaft: "127.0.0.1:0", ListenGossip: "127.0.0.1:0", ListenHTTP: lockd.Off,
-		HistoryRetention: 3650 * 24 * time.Hour, // the maximum, because the stored records age in real time
 	}
 }
 
@@ -198,39 +200,50 @@ func TestOldDataDirectories(t *testing.T) {
 	for _, release := range releases.All(t) {
 		t.Run(release.Version, func(t *testing.T) {
 			t.Parallel()
-			archive := filepath.Join(oldDirs, release.DataDir+".tar.gz")
-			var want storedState
-			b, err := os.ReadFile(strings.TrimSuffix(archive, ".tar.gz") + ".json")
-			if err == nil {
-				err = json.Unmarshal(b, &want)
-			}
-			if err != nil {
-				t.Fatal(err)
-			}
-			if want.History != nil && release.ClusterVersion < locktable.VersionOptions {
-				want.History.addDerivedFields()
-			}
-			dir := filepath.Join(t.TempDir(), "data")
-			unpack(t, archive, dir)
-			checkSnapshot(t, dir, release.ClusterVersion)
-			// Open the directory as the old version wrote it, and then as this build left it.
-			for range 2 {
-				checkStoredState(t, dir, want, release.ClusterVersion)
-			}
-			dir = filepath.Join(t.TempDir(), "data")
-			unpack(t, archive, dir)
-			sstFiles, err := filepath.Glob(filepath.Join(dir, "state", "sm-*", "*.sst"))
-			if err != nil || len(sstFiles) == 0 {
-				t.Fatalf("got checkpoint tables %v, %v; want at least one", sstFiles, err)
-			}
-			for _, path := range sstFiles { // force recovery from the snapshot and the log
-				if err := os.Remove(path); err != nil {
-					t.Fatal(err)
-				}
-			}
-			checkStoredState(t, dir, want, release.ClusterVersion)
+			synctest.Test(t, func(t *testing.T) { checkOldDirectory(t, release) })
 		})
 	}
+}
+
+func checkOldDirectory(t *testing.T, release releases.Release) {
+	archive := filepath.Join(oldDirs, release.DataDir+".tar.gz")
+	var want storedState
+	b, err := os.ReadFile(strings.TrimSuffix(archive, ".tar.gz") + ".json")
+	if err == nil {
+		err = json.Unmarshal(b, &want)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	if want.History != nil && release.ClusterVersion < locktable.VersionOptions {
+		want.History.addDerivedFields()
+	}
+	// The history expires, so the test must not depend on today's date.
+	writtenAt := time.Date(2026, time.December, 27, 0, 0, 0, 0, time.UTC) // the releases without a history
+	if want.History != nil {
+		writtenAt = want.History.Epoch
+	}
+	time.Sleep(time.Until(writtenAt.Add(time.Hour)))
+	synctest.Wait()
+	dir := filepath.Join(t.TempDir(), "data")
+	unpack(t, archive, dir)
+	checkSnapshot(t, dir, release.ClusterVersion)
+	// Open the directory as the old version wrote it, and then as this build left it.
+	for range 2 {
+		checkStoredState(t, dir, want, release.ClusterVersion)
+	}
+	dir = filepath.Join(t.TempDir(), "data")
+	unpack(t, archive, dir)
+	sstFiles, err := filepath.Glob(filepath.Join(dir, "state", "sm-*", "*.sst"))
+	if err != nil || len(sstFiles) == 0 {
+		t.Fatalf("got checkpoint tables %v, %v; want at least one", sstFiles, err)
+	}
+	for _, path := range sstFiles { // force recovery from the snapshot and the log
+		if err := os.Remove(path); err != nil {
+			t.Fatal(err)
+		}
+	}
+	checkStoredState(t, dir, want, release.ClusterVersion)
 }
 
 // recordFormats lists the records that a stored snapshot must contain, by the cluster version that
@@ -339,10 +352,13 @@ func releaseStoredHold(t *testing.T, table *locktable.Table, name string) lockta
 	return after.Holders[0]
 }
 
-// checkStoredState starts a node on dir and compares its state with want.
+// checkStoredState starts a node on dir and compares its state with want. It must run in a synctest
+// bubble.
 func checkStoredState(t *testing.T, dir string, want storedState, version uint64) {
 	t.Helper()
-	config, clientConfig := oldConfig(dir), client.Config{}
+	host := testcluster.HostConfig(fakenet.New(), "127.0.0.1")
+	config, clientConfig := oldConfig(dir), client.Config{Dial: host.Dial}
+	config.Listen, config.ListenPacket, config.Dial = host.Listen, host.ListenPacket, host.Dial
 	if want.Accounts != nil {
 		config, clientConfig.Credential = withAccessRules(t, config), []byte(oldCredential)
 	}

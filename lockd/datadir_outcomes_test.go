@@ -118,13 +118,13 @@ func checkOutcomes(t *testing.T, table *locktable.Table, state storedState) {
 			t.Errorf("job %s has no last success", job.Name)
 		}
 	}
-	for kind, matches := range map[string]func(client.HoldRecord) bool{
-		"an exit code and a message": func(r client.HoldRecord) bool { return r.Result == storedFailure },
-		"a disconnected holder":      func(r client.HoldRecord) bool { return r.Liveness == client.LivenessDisconnected },
-	} {
-		if !slices.ContainsFunc(state.History.Holds, matches) {
-			t.Errorf("the history has no hold with %s", kind)
-		}
+	holds := state.History.Holds
+	if !slices.ContainsFunc(holds, func(r client.HoldRecord) bool { return r.Result == storedFailure }) {
+		t.Error("the history has no hold with an exit code and a message")
+	}
+	isDisconnected := func(r client.HoldRecord) bool { return r.Liveness == client.LivenessDisconnected }
+	if !slices.ContainsFunc(holds, isDisconnected) {
+		t.Error("the history has no hold of a disconnected holder")
 	}
 }
 
@@ -137,8 +137,8 @@ func previousResult(t *testing.T, table *locktable.Table, name string) client.Re
 	}).PreviousResult
 }
 
-// checkGuardedKeys verifies the keys that fillGuardedKey created, and that their guards still reject
-// a command that expects another revision.
+// checkGuardedKeys verifies the keys that fillGuardedKey created, and that their guards still
+// reject a command that expects another revision.
 func checkGuardedKeys(t *testing.T, c *client.Client, prefixes []string) {
 	t.Helper()
 	for _, prefix := range prefixes {
