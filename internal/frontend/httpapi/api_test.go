@@ -1,8 +1,10 @@
 package httpapi_test
 
 import (
+	"context"
 	"encoding/json"
 	"io"
+	"net"
 	"net/http"
 	"strings"
 	"testing"
@@ -15,27 +17,31 @@ import (
 // testNode is a node under test, with a Go client for setting up and inspecting locks.
 type testNode struct {
 	t       testing.TB
-	address string
+	address string // host and port in the URL of a request
+	http    *http.Client
 	client  *client.Client
 }
 
+// startNode starts a single node in a synctest bubble.
 func startNode(t *testing.T, options ...func(int, *lockd.Config)) *testNode {
-	c := testcluster.Start(t, 1, options...)
-	return &testNode{t, c.Addresses(0).HTTP, newClient(t, c.Endpoints())}
+	t.Helper()
+	return connect(t, testcluster.StartBubble(t, 1, append(options, testcluster.BubbleLocalHTTP)...), 0)
 }
 
-func newClient(t *testing.T, endpoints []string) *client.Client {
-	c, err := client.New(client.Config{Endpoints: endpoints, Identity: "go-client"})
-	if err != nil {
-		t.Fatal(err)
+// connect returns node i of a cluster in a synctest bubble. Requests appear to come from the node's
+// own machine.
+func connect(t *testing.T, c *testcluster.Cluster, i int) *testNode {
+	t.Helper()
+	dial := c.Net.Host("client").Dial
+	transport := &http.Transport{
+		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx, c.Addresses(i).HTTP) },
 	}
-	t.Cleanup(func() { _ = c.Close(t.Context()) })
-	return c
+	t.Cleanup(transport.CloseIdleConnections)
+	return &testNode{
+		t: t, address: "127.0.0.1:7403", http: &http.Client{Transport: transport},
+		client: testcluster.NewClient(t, client.Config{Endpoints: c.Endpoints(), Dial: dial, Identity: "go-client"}),
+	}
 }
-
-// httpClient has its own transport, because closing an httptest.Server closes the connections of
-// the default transport, which parallel tests may be using.
-var httpClient = &http.Client{Transport: new(http.Transport)}
 
 // do sends a request. The headers are name-value pairs. The caller must close the response body.
 func (n *testNode) do(method, path, body string, headers ...string) *http.Response {
@@ -50,7 +56,7 @@ func (n *testNode) do(method, path, body string, headers ...string) *http.Respon
 	for i := 0; i < len(headers); i += 2 {
 		r.Header.Set(headers[i], headers[i+1])
 	}
-	resp, err := httpClient.Do(r)
+	resp, err := n.http.Do(r)
 	if err != nil {
 		n.t.Fatal(err)
 	}

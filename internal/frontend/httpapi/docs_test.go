@@ -15,13 +15,17 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/test/docgen"
+	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestDocsCronScript runs the script in docs/http-api.md in four situations: the lock is free, the
 // lock is held elsewhere, the host is suspended during a step, and the script receives SIGTERM. The
 // first node in the script's list drops connections, and the second is overloaded.
 func TestDocsCronScript(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	for _, tool := range []string{"curl", "setsid"} {
 		if _, err := exec.LookPath(tool); err != nil {
@@ -29,7 +33,9 @@ func TestDocsCronScript(t *testing.T) {
 		}
 	}
 	script := docgen.Examples(t, "../../../docs/http-api.md")[0].Text
-	n := startNode(t)
+	c := testcluster.Start(t, 1)
+	n := &testNode{t: t, address: c.Addresses(0).HTTP}
+	n.client = testcluster.NewClient(t, client.Config{Endpoints: c.Endpoints()})
 	downServer := httptest.NewServer(
 		http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }),
 	)

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"unicode"
 
 	client "github.com/lockd/lockd/client/go"
@@ -13,28 +14,31 @@ import (
 )
 
 func TestGetLockReportsHolderDetails(t *testing.T) {
-	const text = "a\x1b[2J\u009b31m\r\n\u202e\x7fz"
-	n := startNode(t)
-	if _, err := n.client.Lock(t.Context(), "gpu", client.Slots(2), client.Value([]byte(text))); err != nil {
-		t.Fatal(err)
-	}
-	for _, path := range []string{"/v1/locks/gpu", "/v1/locks/gpu?stale=true"} {
-		resp := n.do("GET", path, "")
-		body, err := io.ReadAll(resp.Body)
-		_ = resp.Body.Close()
-		var lock apitypes.Lock
-		if err != nil || json.Unmarshal(body, &lock) != nil || len(lock.Holders) != 1 {
-			t.Fatalf("%s: got %s and error %v, want one holder", path, body, err)
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const text = "a\x1b[2J\u009b31m\r\n\u202e\x7fz"
+		n := startNode(t)
+		if _, err := n.client.Lock(t.Context(), "gpu", client.Slots(2), client.Value([]byte(text))); err != nil {
+			t.Fatal(err)
 		}
-		if h := lock.Holders[0]; h.Liveness.State != "connected" || h.Program == "" || h.Text != text {
-			t.Errorf("%s: got %+v, want a connected holder with its program and value", path, h)
+		for _, path := range []string{"/v1/locks/gpu", "/v1/locks/gpu?stale=true"} {
+			resp := n.do("GET", path, "")
+			body, err := io.ReadAll(resp.Body)
+			_ = resp.Body.Close()
+			var lock apitypes.Lock
+			if err != nil || json.Unmarshal(body, &lock) != nil || len(lock.Holders) != 1 {
+				t.Fatalf("%s: got %s and error %v, want one holder", path, body, err)
+			}
+			if h := lock.Holders[0]; h.Liveness.State != "connected" || h.Program == "" || h.Text != text {
+				t.Errorf("%s: got %+v, want a connected holder with its program and value", path, h)
+			}
+			if strings.ContainsFunc(string(body), func(r rune) bool { return r != '\n' && !unicode.IsGraphic(r) }) {
+				t.Errorf("%s: the response contains control characters: %q", path, body)
+			}
 		}
-		if strings.ContainsFunc(string(body), func(r rune) bool { return r != '\n' && !unicode.IsGraphic(r) }) {
-			t.Errorf("%s: the response contains control characters: %q", path, body)
+		resp := n.do("GET", "/v1/locks/gpu?stale=maybe", "")
+		if _ = resp.Body.Close(); resp.StatusCode != http.StatusBadRequest {
+			t.Errorf("stale=maybe: got status %d, want 400", resp.StatusCode)
 		}
-	}
-	resp := n.do("GET", "/v1/locks/gpu?stale=maybe", "")
-	if _ = resp.Body.Close(); resp.StatusCode != http.StatusBadRequest {
-		t.Errorf("stale=maybe: got status %d, want 400", resp.StatusCode)
-	}
+	})
 }

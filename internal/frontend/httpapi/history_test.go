@@ -23,37 +23,39 @@ import (
 
 func TestHistoryParameters(t *testing.T) {
 	t.Parallel()
-	n := startNode(t)
-	for _, name := range []string{"jobs/a", "jobs/b", "other"} {
-		l, err := n.client.Lock(t.Context(), name)
-		if err == nil {
-			err = l.Unlock(t.Context())
+	synctest.Test(t, func(t *testing.T) {
+		n := startNode(t)
+		for _, name := range []string{"jobs/a", "jobs/b", "other"} {
+			l, err := n.client.Lock(t.Context(), name)
+			if err == nil {
+				err = l.Unlock(t.Context())
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
 		}
-		if err != nil {
-			t.Fatal(err)
+		for path, want := range map[string]string{
+			"/v1/history":                                 "[jobs/a jobs/b other] false",
+			"/v1/history?prefix=jobs/&since=7d":           "[jobs/a jobs/b] false",
+			"/v1/history?limit=1":                         "[other] true",
+			"/v1/history?ended=expired,broken":            "[] false",
+			"/v1/history?ended=expired&ended=released":    "[jobs/a jobs/b other] false",
+			"/v1/history?until=1999-01-01T00:00:00+01:00": "[] false",
+			"/v1/locks/jobs%2Fa/history?since=12h":        "[jobs/a] false",
+		} {
+			var h apitypes.History
+			n.doJSON("GET", path, "", &h)
+			if got := fmt.Sprint(holdNames(h), h.Truncated); got != want {
+				t.Errorf("GET %s: got %s, want %s", path, got, want)
+			}
 		}
-	}
-	for path, want := range map[string]string{
-		"/v1/history":                                 "[jobs/a jobs/b other] false",
-		"/v1/history?prefix=jobs/&since=7d":           "[jobs/a jobs/b] false",
-		"/v1/history?limit=1":                         "[other] true",
-		"/v1/history?ended=expired,broken":            "[] false",
-		"/v1/history?ended=expired&ended=released":    "[jobs/a jobs/b other] false",
-		"/v1/history?until=2020-01-01T00:00:00+01:00": "[] false",
-		"/v1/locks/jobs%2Fa/history?since=12h":        "[jobs/a] false",
-	} {
-		var h apitypes.History
-		n.doJSON("GET", path, "", &h)
-		if got := fmt.Sprint(holdNames(h), h.Truncated); got != want {
-			t.Errorf("GET %s: got %s, want %s", path, got, want)
+		for _, path := range []string{
+			"/v1/history?since=12", "/v1/history?since=1h&until=2h", "/v1/history?ended=lost", "/v1/history?limit=1001",
+			"/v1/history?since=2999-01-01T00:00:00Z", "/v1/locks/a/history?prefix=a",
+		} {
+			n.checkStatus(http.StatusBadRequest, "GET", path, "")
 		}
-	}
-	for _, path := range []string{
-		"/v1/history?since=12", "/v1/history?since=1h&until=2h", "/v1/history?ended=lost", "/v1/history?limit=1001",
-		"/v1/history?since=2999-01-01T00:00:00Z", "/v1/locks/a/history?prefix=a",
-	} {
-		n.checkStatus(http.StatusBadRequest, "GET", path, "")
-	}
+	})
 }
 
 func holdNames(h apitypes.History) (names []string) {

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 
 	"github.com/santhosh-tekuri/jsonschema/v6"
 
@@ -114,24 +115,26 @@ func checkAgainstSpec(t testing.TB, requestBody string, resp *http.Response, bod
 
 func TestSpecMatchesRoutes(t *testing.T) {
 	t.Parallel()
-	n := startNode(t)
-	var spec struct {
-		OpenAPI string
-		Paths   map[string]map[string]any
-	}
-	if n.doJSON("GET", "/v1/openapi.json", "", &spec); spec.OpenAPI != "3.1.0" {
-		t.Fatalf("got OpenAPI version %q, want 3.1.0", spec.OpenAPI)
-	}
-	var paths []string
-	for path, methods := range spec.Paths {
-		for method := range methods {
-			paths = append(paths, strings.ToUpper(method)+" "+path)
+	synctest.Test(t, func(t *testing.T) {
+		n := startNode(t)
+		var spec struct {
+			OpenAPI string
+			Paths   map[string]map[string]any
 		}
-	}
-	slices.Sort(paths)
-	routes := httpapi.Routes()
-	slices.Sort(routes)
-	if !slices.Equal(paths, routes) {
-		t.Errorf("documented routes differ from served routes:\ndocumented: %q\nserved: %q", paths, routes)
-	}
+		if n.doJSON("GET", "/v1/openapi.json", "", &spec); spec.OpenAPI != "3.1.0" {
+			t.Fatalf("got OpenAPI version %q, want 3.1.0", spec.OpenAPI)
+		}
+		var paths []string
+		for path, methods := range spec.Paths {
+			for method := range methods {
+				paths = append(paths, strings.ToUpper(method)+" "+path)
+			}
+		}
+		slices.Sort(paths)
+		routes := httpapi.Routes()
+		slices.Sort(routes)
+		if !slices.Equal(paths, routes) {
+			t.Errorf("documented routes differ from served routes:\ndocumented: %q\nserved: %q", paths, routes)
+		}
+	})
 }
