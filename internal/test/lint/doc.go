@@ -10,8 +10,8 @@
 //     for each skip.
 //   - [Tables], [Stages]: the tests and CI budgets listed in docs/testing.md exist.
 //
-// Each rule is a function from a [Tree] to a list of findings. The tests run every rule on the
-// repository, and on an invalid sample in testdata to verify that the rule still detects it.
+// Each rule is a function from a [Tree] to a list of findings. make check runs every rule on the
+// repository. The tests run it on an invalid sample in testdata, which it must detect.
 //
 // A Tree is read-only after it is loaded, so rules can run concurrently.
 package lint

@@ -4,13 +4,17 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/fstest"
 
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/lockd/lockd/internal/test/lint"
+	"github.com/lockd/lockd/internal/test/prereq"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 var rewrite = flag.Bool("rewrite", false, "write the findings for the samples to testdata/*.want")
@@ -33,8 +37,18 @@ var rules = []struct {
 	{"Stages", "stages", lint.Stages},
 }
 
+// TestRepository is part of make check.
 func TestRepository(t *testing.T) {
-	tree := load(t, "../../..")
+	tier.Full(t)
+	prereq.Programs(t, "git")
+	const root = "../../.."
+	if _, err := os.Stat(root + "/.git"); err != nil {
+		prereq.Missing(t, "the rules apply to the files of a git checkout: "+err.Error())
+	}
+	tree, err := lint.LoadRepository(t.Context(), root)
+	if err != nil {
+		t.Fatal(err)
+	}
 	for _, rule := range rules {
 		t.Run(rule.name, func(t *testing.T) {
 			for _, f := range rule.find(tree) {
@@ -57,6 +71,37 @@ func TestRepository(t *testing.T) {
 				t.Error(f)
 			}
 		})
+	}
+}
+
+func TestLoadRepositoryFollowsGit(t *testing.T) {
+	tier.System(t)
+	prereq.Programs(t, "git")
+	root := t.TempDir()
+	files := fstest.MapFS{
+		".gitignore": {Data: []byte(".venv/\n")}, ".venv/pip.py": {}, "tracked.txt": {}, "deleted.txt": {}, "new.txt": {},
+	}
+	if err := os.CopyFS(root, files); err != nil {
+		t.Fatal(err)
+	}
+	for _, args := range [][]string{{"init"}, {"add", "tracked.txt", "deleted.txt"}} {
+		if out, err := exec.Command("git", append([]string{"-C", root}, args...)...).CombinedOutput(); err != nil {
+			t.Fatalf("git %s: %v\n%s", args[0], err, out)
+		}
+	}
+	if err := os.Remove(filepath.Join(root, "deleted.txt")); err != nil {
+		t.Fatal(err)
+	}
+	tree, err := lint.LoadRepository(t.Context(), root)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var got []string
+	for _, f := range tree.Files {
+		got = append(got, f.Path)
+	}
+	if diff := cmp.Diff([]string{".gitignore", "new.txt", "tracked.txt"}, got); diff != "" {
+		t.Errorf("files differ (-want +got):\n%s", diff)
 	}
 }
 

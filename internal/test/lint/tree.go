@@ -2,14 +2,18 @@ package lint
 
 import (
 	"bytes"
+	"context"
+	"errors"
 	"fmt"
 	"go/ast"
 	"go/parser"
 	"go/token"
 	"io/fs"
 	"os"
+	"os/exec"
 	"path"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -52,39 +56,53 @@ type Tree struct {
 	fset  *token.FileSet
 }
 
-// ignoredPaths lists the paths that Load skips: build output and intentionally invalid samples.
-var ignoredPaths = []string{
-	".git", ".cache", "bin", "data", "node_modules", "bench/node_modules", "integrations/node_modules",
-	"client/java/target", "client/typescript/build", "client/typescript/dist",
-	"internal/test/lint/testdata", "internal/test/mutants/testdata",
+// samplePattern matches the paths that LoadRepository skips: intentionally invalid samples.
+var samplePattern = regexp.MustCompile(`^internal/test/(lint|mutants)/testdata/|(^|/)testdata/fuzz/`)
+
+// LoadRepository reads the files of the git checkout at root, including new ones that git does not
+// ignore. A Go file that does not parse is an error.
+func LoadRepository(ctx context.Context, root string) (*Tree, error) {
+	list := exec.CommandContext(ctx, "git", "-C", root, "ls-files", "-z", "--cached", "--others", "--exclude-standard")
+	list.Stderr = os.Stderr
+	out, err := list.Output()
+	if err != nil {
+		return nil, fmt.Errorf("list the files of %s: %w", root, err)
+	}
+	names := strings.FieldsFunc(string(out), func(r rune) bool { return r == 0 })
+	return load(root, slices.DeleteFunc(names, samplePattern.MatchString))
 }
 
 // Load reads every file below root. A Go file that does not parse is an error.
 func Load(root string) (*Tree, error) {
-	t := &Tree{Root: root, fset: token.NewFileSet()}
-	err := filepath.WalkDir(root, func(name string, entry fs.DirEntry, err error) error {
-		if err != nil {
-			return err
-		}
-		rel, err := filepath.Rel(root, name)
-		if err != nil {
-			return fmt.Errorf("load the tree: %w", err)
-		}
-		rel = filepath.ToSlash(rel)
-		if entry.IsDir() {
-			if slices.Contains(ignoredPaths, rel) || strings.HasSuffix(rel, "testdata/fuzz") {
-				return fs.SkipDir
-			}
-			return nil
-		}
-		// .git is a file in a linked worktree.
-		if !entry.Type().IsRegular() || slices.Contains(ignoredPaths, rel) {
-			return nil
-		}
-		return t.read(rel)
+	var names []string
+	err := fs.WalkDir(os.DirFS(root), ".", func(name string, _ fs.DirEntry, err error) error {
+		names = append(names, name)
+		return err
 	})
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("list the files of %s: %w", root, err)
+	}
+	return load(root, names)
+}
+
+// load reads those of the named files that exist and are regular.
+func load(root string, names []string) (*Tree, error) {
+	t := &Tree{Root: root, fset: token.NewFileSet()}
+	slices.Sort(names)
+	for _, name := range slices.Compact(names) {
+		info, err := os.Lstat(filepath.Join(root, filepath.FromSlash(name)))
+		if errors.Is(err, fs.ErrNotExist) { // git lists a deleted file until the deletion is staged
+			continue
+		}
+		if err != nil {
+			return nil, fmt.Errorf("load the tree: %w", err)
+		}
+		if !info.Mode().IsRegular() {
+			continue
+		}
+		if err := t.read(name); err != nil {
+			return nil, err
+		}
 	}
 	return t, nil
 }
