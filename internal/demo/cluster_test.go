@@ -9,9 +9,12 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 func TestFreeAddressesAreFreeAfterARepeatedPort(t *testing.T) {
+	tier.System(t)
 	want, err := freeAddresses(2, randomPort)
 	if err != nil {
 		t.Fatal(err)
@@ -38,6 +41,7 @@ func TestFreeAddressesAreFreeAfterARepeatedPort(t *testing.T) {
 }
 
 func TestWaitReadyReportsANodeThatExits(t *testing.T) {
+	tier.System(t)
 	dir := t.TempDir()
 	binary := filepath.Join(dir, "lockd")
 	const script = "#!/bin/sh\n[ \"$3\" = n2 ] || exec sleep 600\necho address already in use >&2\nexit 1\n"

@@ -58,7 +58,7 @@ func (d *demo) run(ctx context.Context) (err error) {
 	return d.killLeader(ctx, token)
 }
 
-// startCluster starts the nodes, and prints their addresses and some commands to try.
+// startCluster starts the nodes, and prints their addresses.
 func (d *demo) startCluster(ctx context.Context) error {
 	start := time.Now()
 	for _, n := range d.nodes {
@@ -75,12 +75,16 @@ func (d *demo) startCluster(ctx context.Context) error {
 	for _, n := range d.nodes {
 		d.printLine("  %s  client %s  raft %s  http://%s", n.name, n.client, n.raft, n.http)
 	}
+	return nil
+}
+
+// printCommands prints some commands to try with the running cluster.
+func (d *demo) printCommands() {
 	d.printLine("\nTry these commands in another terminal:\n  export LOCKD_ENDPOINTS=%s",
 		strings.Join(d.endpoints(), ","))
 	d.printLine("  %s status", d.binary)
 	d.printLine("  %s lock %s -v -- sh -c 'echo my token: $LOCKD_TOKEN'", d.binary, lockName)
 	d.printLine("  %s show %s", d.binary, lockName)
-	return nil
 }
 
 // startWorker starts a worker. If the worker dies, its lock is released three seconds after its
