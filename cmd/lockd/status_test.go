@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 )
 
@@ -64,21 +63,5 @@ func TestPrintStatus(t *testing.T) {
 		t.Error("printStatus succeeded without a leader, want an error")
 	} else if code, hint := exit.Status(err); code != exit.Unavailable || hint == "" {
 		t.Errorf("got exit code %d and hint %q, want 69 and a hint", code, hint)
-	}
-}
-
-func TestStatusChecksSlowEndpoints(t *testing.T) {
-	t.Parallel()
-	member, other, slow := clitest.StartServer(t), clitest.StartServer(t), clitest.NewProxy(t)
-	p := clitest.NewProcess(t, member+","+slow.Addr().String(), "status", "--timeout", "1m").Start()
-	// The table follows the first attempt to reach the endpoints.
-	clitest.WaitFor(t, "the table", func() bool { return strings.Contains(p.OutBuf.String(), "leader") })
-	slow.Start(t, other)
-	if code := p.ExitCode(); code != exit.Failure || !strings.Contains(p.ErrBuf.String(), "different clusters") {
-		t.Errorf("got exit code %d and %q, want a report of two clusters", code, p.ErrBuf.String())
-	}
-	closed := clitest.ClosedAddress(t)
-	if _, stderr, code := clitest.Run(t, member+","+closed, "status"); code != 0 || !strings.Contains(stderr, closed) {
-		t.Errorf("got exit code %d and %q, want 0 and a warning about %s", code, stderr, closed)
 	}
 }

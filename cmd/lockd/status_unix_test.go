@@ -8,10 +8,12 @@ import (
 
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestStatusThreeNodes checks the status of a cluster before and after one node has crashed.
 func TestStatusThreeNodes(t *testing.T) {
+	tier.System(t)
 	clitest.SkipIfShort(t)
 	t.Parallel()
 	c := clitest.StartCluster(t, 3)
@@ -43,5 +45,22 @@ func TestStatusThreeNodes(t *testing.T) {
 	})
 	if stderr != "lockd: n3 unreachable; 0 more nodes may fail\n" || !strings.Contains(stdout, "unreachable") {
 		t.Errorf("after the crash: unexpected output with exit code %d:\n%s%s", code, stdout, stderr)
+	}
+}
+
+func TestStatusChecksSlowEndpoints(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	member, other, slow := clitest.StartServer(t), clitest.StartServer(t), clitest.NewProxy(t)
+	p := clitest.NewProcess(t, member+","+slow.Addr().String(), "status", "--timeout", "1m").Start()
+	// The table follows the first attempt to reach the endpoints.
+	clitest.WaitFor(t, "the table", func() bool { return strings.Contains(p.OutBuf.String(), "leader") })
+	slow.Start(t, other)
+	if code := p.ExitCode(); code != exit.Failure || !strings.Contains(p.ErrBuf.String(), "different clusters") {
+		t.Errorf("got exit code %d and %q, want a report of two clusters", code, p.ErrBuf.String())
+	}
+	closed := clitest.ClosedAddress(t)
+	if _, stderr, code := clitest.Run(t, member+","+closed, "status"); code != 0 || !strings.Contains(stderr, closed) {
+		t.Errorf("got exit code %d and %q, want 0 and a warning about %s", code, stderr, closed)
 	}
 }

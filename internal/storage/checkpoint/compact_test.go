@@ -7,12 +7,14 @@ import (
 	"testing"
 
 	"github.com/lockd/lockd/internal/storage/checkpoint"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/raft"
 )
 
 // TestBadgerCompactionIsDisabled checks that all tables stay at level 0. Badger's compaction
 // silently loses records if it fails to write a table.
 func TestBadgerCompactionIsDisabled(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	const sets, minTables = 56, 6 // enough tables to trigger Badger's compaction
 	dir := t.TempDir()
@@ -71,6 +73,7 @@ func flushUntilCompacted(d *checkpoint.Disk, dir string, m *model, compactions i
 // TestCompaction checks that compaction preserves the state, including concurrent flushes, and that
 // a snapshot opened earlier remains readable.
 func TestCompaction(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	o := options(t.TempDir()).WithCompaction(compactThreshold)
 	d, err := checkpoint.Open(o)
@@ -110,6 +113,7 @@ func compactOnce(d *checkpoint.Disk) error {
 // TestCrashWhileCompacting kills a process before each step of a compaction. The recovered state
 // must be that of the last acknowledged change set or the next one.
 func TestCrashWhileCompacting(t *testing.T) {
+	tier.System(t)
 	if testing.Short() {
 		t.Skip("skipping in short mode: starts dozens of processes, which is slow with the race detector")
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/lockd/lockd/internal/platform/diskspace"
 	"github.com/lockd/lockd/internal/storage/checkpoint"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/raft"
 )
 
@@ -52,6 +53,7 @@ func crashedDir(t *testing.T) string {
 // corruption or return a state that was once flushed. An older state is acceptable, because Badger
 // truncates its log at a corrupt record and the Raft log contains the remaining entries.
 func TestBitFlipsAreDetected(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	crashDir := crashedDir(t)
 	rng := rand.New(rand.NewPCG(15, 15))
@@ -92,6 +94,7 @@ func TestBitFlipsAreDetected(t *testing.T) {
 // TestInvalidTableFootersAreDetected truncates a Badger table at many lengths and flips each bit of
 // its footer. Badger does not validate footers, so these files could otherwise crash the process.
 func TestInvalidTableFootersAreDetected(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	crashDir := crashedDir(t)
 	files, err := filepath.Glob(filepath.Join(currentDir(t, crashDir), "*.sst"))
@@ -393,6 +396,7 @@ func TestCommitTimeout(t *testing.T) {
 // TestCrashLeftoversAreNotCorruption adds files that Badger leaves behind if it crashes while
 // creating or removing a file. The store must still load.
 func TestCrashLeftoversAreNotCorruption(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	crashDir := crashedDir(t)
 	for name, size := range map[string]int{

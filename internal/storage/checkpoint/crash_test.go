@@ -18,6 +18,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/lockd/lockd/internal/storage/checkpoint"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/raft"
 )
 
@@ -65,7 +66,8 @@ func runScenario(scenario func(*checkpoint.Disk) error) error {
 	}
 	d, err := checkpoint.Open(o.WithTrace(func(string) {
 		if stepsLeft--; stepsLeft == 0 {
-			_ = syscall.Kill(os.Getpid(), syscall.SIGKILL)
+			self, _ := os.FindProcess(os.Getpid())
+			_ = self.Kill()
 			select {}
 		}
 	}))
@@ -193,6 +195,7 @@ func lastReported(out, word string) (n raft.Index) {
 // TestCrashAtEveryStep kills a process before each step of the lifecycle scenario. The recovered
 // state must be the one from before or after the interrupted operation.
 func TestCrashAtEveryStep(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	for step := 1; ; step++ {
 		dir := t.TempDir()
@@ -254,6 +257,7 @@ func rebuild(d *checkpoint.Disk) error {
 // replacing the state. Until the replacement is durable, the corrupt store must be preserved and
 // reported.
 func TestQuarantineSurvivesCrash(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	corruptDir := t.TempDir()
 	d := openDisk(t, corruptDir)
@@ -342,6 +346,7 @@ func flushForever(d *checkpoint.Disk) error {
 // TestKilledWhileFlushing repeatedly kills a flushing process. Every acknowledged change set must
 // survive, and none may be partially applied.
 func TestKilledWhileFlushing(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	dir := t.TempDir()
 	durableIndex := raft.Index(0)

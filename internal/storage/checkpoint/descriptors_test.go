@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/lockd/lockd/internal/storage/checkpoint"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/raft"
 )
 
@@ -110,6 +111,7 @@ func runWithoutDescriptors(d *checkpoint.Disk) error {
 // none left, and that other operations fail cleanly. The store must not report corruption or crash,
 // and must work normally afterward.
 func TestDescriptorExhaustion(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	dir := t.TempDir()
 	out, err := childCommand(t, "starve", dir, 0).CombinedOutput()

@@ -15,6 +15,7 @@ import (
 	"github.com/lockd/lockd/internal/platform/diskspace"
 	"github.com/lockd/lockd/internal/storage/checkpoint"
 	"github.com/lockd/lockd/internal/test/testdisk"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/raft"
 )
 
@@ -54,6 +55,7 @@ func cutPowerAfter(t *testing.T, disk *testdisk.Disk, scenario string, lines int
 
 // TestDiskPowerCutWhileFlushing checks that every acknowledged change set survives a power cut.
 func TestDiskPowerCutWhileFlushing(t *testing.T) {
+	tier.System(t)
 	disk := testdisk.Ext4(t, 128)
 	for round := range 4 {
 		out := cutPowerAfter(t, disk, "flush", 10+60*round)
@@ -70,6 +72,7 @@ func TestDiskPowerCutWhileFlushing(t *testing.T) {
 // TestDiskPowerCutAfterInstall checks that the files and directory entries of a restored state are
 // durable once Commit returns.
 func TestDiskPowerCutAfterInstall(t *testing.T) {
+	tier.System(t)
 	for lines := 3; lines <= 5; lines++ { // cut after "backup", "committing" or "durable"
 		disk := testdisk.Ext4(t, 128)
 		out := cutPowerAfter(t, disk, "lifecycle", lines)
@@ -98,6 +101,7 @@ func TestDiskPowerCutAfterInstall(t *testing.T) {
 // TestDiskFull checks that a full file system causes an error rather than a crash, that
 // acknowledged change sets survive, and that flushing resumes once space is freed.
 func TestDiskFull(t *testing.T) {
+	tier.System(t)
 	disk := testdisk.Ext4(t, 400)
 	ballast := filepath.Join(disk.Dir, "ballast")
 	if err := os.WriteFile(ballast, make([]byte, 150<<20), 0o600); err != nil {
@@ -130,6 +134,7 @@ func TestDiskFull(t *testing.T) {
 // TestDiskFullAtStartup checks that Open on a full file system returns ErrDiskFull without changing
 // the store, and succeeds once space is freed.
 func TestDiskFullAtStartup(t *testing.T) {
+	tier.System(t)
 	disk := testdisk.Ext4(t, 400)
 	o := checkpoint.Options{Dir: filepath.Join(disk.Dir, "state")}
 	d, err := checkpoint.Open(o)
@@ -170,6 +175,7 @@ func TestDiskFullAtStartup(t *testing.T) {
 // TestDiskFillsAfterTheSpaceCheck simulates another process that fills the disk between the check
 // for free space and the commit. A reserve of one byte lets the check pass.
 func TestDiskFillsAfterTheSpaceCheck(t *testing.T) {
+	tier.System(t)
 	disk := testdisk.Ext4(t, 400)
 	o := checkpoint.Options{Dir: filepath.Join(disk.Dir, "state"), Reserve: 1}
 	d, err := checkpoint.Open(o)
@@ -206,6 +212,7 @@ func TestDiskFillsAfterTheSpaceCheck(t *testing.T) {
 // TestDiskFullAtClose checks that Close does not crash the process on a full file system, and that
 // the state survives.
 func TestDiskFullAtClose(t *testing.T) {
+	tier.System(t)
 	disk := testdisk.Tmpfs(t, "160m")
 	dir := filepath.Join(disk.Dir, "state")
 	d := openDisk(t, dir)
@@ -224,6 +231,7 @@ func TestDiskFullAtClose(t *testing.T) {
 // TestDiskFullWhenStoreIsDropped releases the last reader of a replaced store on a full file
 // system. Removing that store must free its space.
 func TestDiskFullWhenStoreIsDropped(t *testing.T) {
+	tier.System(t)
 	disk := testdisk.Tmpfs(t, "160m")
 	dir := filepath.Join(disk.Dir, "state")
 	d := openDisk(t, dir)
@@ -249,6 +257,7 @@ func TestDiskFullWhenStoreIsDropped(t *testing.T) {
 // TestDiskFullDuringCompaction fills the file system after the copy has been opened, and before it
 // receives the changes that were flushed in the meantime.
 func TestDiskFullDuringCompaction(t *testing.T) {
+	tier.System(t)
 	disk := testdisk.Tmpfs(t, "160m")
 	dir := filepath.Join(disk.Dir, "state")
 	d := openDisk(t, dir)

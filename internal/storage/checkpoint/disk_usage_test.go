@@ -8,12 +8,14 @@ import (
 	"testing"
 
 	"github.com/lockd/lockd/internal/storage/checkpoint"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/raft"
 )
 
 // TestOverwritesUseBoundedSpace checks that compaction reclaims the space of overwritten records.
 // The directory of a busy node grows to about 45 MiB and then shrinks, regardless of uptime.
 func TestOverwritesUseBoundedSpace(t *testing.T) {
+	tier.System(t)
 	if testing.Short() {
 		t.Skip("skipping in short mode: writes 200 MiB")
 	}

@@ -14,12 +14,14 @@ import (
 
 	"github.com/lockd/lockd/internal/storage/checkpoint"
 	"github.com/lockd/lockd/internal/test/seeds"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/raft"
 )
 
 // TestDiskMatchesMemory makes the same random calls to a Disk and a Memory. They must return the
 // same kinds of errors and identical snapshots, and their state must match the model.
 func TestDiskMatchesMemory(t *testing.T) {
+	tier.System(t)
 	seeds.Run(t, seeds.Count(t, 4, 4), func(t *testing.T, seed uint64) {
 		p := &storePair{
 			t:        t,

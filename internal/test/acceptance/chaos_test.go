@@ -13,6 +13,7 @@ import (
 	"github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/test/seeds"
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // exclusionChecker verifies mutual exclusion and token order from the clients' point of view.
@@ -152,6 +153,7 @@ func injectChaos(
 // TestChaos runs competing clients while the network and the nodes fail at random. Two clients must
 // never hold a lock at the same time, and every lock must be free at the end.
 func TestChaos(t *testing.T) {
+	tier.System(t)
 	seeds.Run(t, seeds.EnvInt(t, "LOCKD_RUNS", 3), func(t *testing.T, seed uint64) {
 		runInBubble(t, func(t *testing.T, c *testcluster.Cluster) {
 			rng := rand.New(rand.NewPCG(seed, 1))

@@ -6,11 +6,13 @@ import (
 
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/internal/test/testdisk"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestDiskFsyncStallKeepsSessions freezes the leader's disk for ten seconds, which is twice the
 // session TTL. No session may expire.
 func TestDiskFsyncStallKeepsSessions(t *testing.T) {
+	tier.System(t)
 	const ttl = 5 * time.Second
 	var disks []*testdisk.Disk
 	var dirs []string

@@ -103,3 +103,26 @@ func (p *pendingLock) wait(t *testing.T) *client.Lock {
 	}
 	return p.lock
 }
+
+func newClient(t *testing.T, endpoints []string, ttl time.Duration) *client.Client {
+	t.Helper()
+	return testcluster.NewClient(t, client.Config{Endpoints: endpoints, TTL: ttl})
+}
+
+// checkAllHeld verifies that both the client and the cluster still consider every lock held.
+func checkAllHeld(t *testing.T, c *client.Client, held []*client.Lock) {
+	t.Helper()
+	lost := 0
+	for _, l := range held {
+		check, err := c.CheckToken(t.Context(), l.Name(), l.Token())
+		if err != nil {
+			t.Fatal(err)
+		}
+		if l.Err() != nil || check.Validity != client.TokenValid {
+			if lost++; lost <= 5 {
+				t.Errorf("%s: got error %v and a %v token, want a valid hold", l.Name(), l.Err(), check.Validity)
+			}
+		}
+	}
+	t.Logf("%d of %d sessions lost", lost, len(held))
+}

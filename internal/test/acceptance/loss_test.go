@@ -10,12 +10,14 @@ import (
 	"github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/test/seeds"
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestPitfallPartitionedHolderDetectsLoss silently drops all traffic between the holder and the
 // nodes, starting at a random time. The holder must detect the loss of its lock no later than
 // ValidUntil, and before the lock is granted to the next waiter.
 func TestPitfallPartitionedHolderDetectsLoss(t *testing.T) {
+	tier.System(t)
 	n := seeds.EnvInt(t, "LOCKD_RUNS", 300)
 	runInBubble(t, func(t *testing.T, c *testcluster.Cluster) {
 		holder, next := dialFrom(t, c, "holder", 2*time.Second), dialFrom(t, c, "next", 2*time.Second)

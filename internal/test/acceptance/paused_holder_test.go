@@ -1,3 +1,5 @@
+//go:build unix
+
 package acceptance
 
 import (
@@ -19,6 +21,7 @@ import (
 	"github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/client/go/guard"
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // holderEnv is the environment variable that makes the test binary run as a lock holder. Its value
@@ -76,6 +79,7 @@ func put(ctx context.Context, url string, token uint64, body string) (int, error
 // second client acquires the lock and writes to a store. When the first holder resumes, its context
 // must already be canceled. It writes anyway, and the store must reject its stale token.
 func TestPitfallPausedHolderIsFenced(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	cluster := testcluster.Start(t, 3)
 	var gate guard.Gate

@@ -1,3 +1,5 @@
+//go:build unix
+
 package acceptance
 
 import (
@@ -10,6 +12,7 @@ import (
 	"github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/test/seeds"
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // leaderProcess returns the index of the leader's process.
@@ -28,11 +31,6 @@ func leaderProcess(t *testing.T, c *client.Client, p *testcluster.Processes) int
 	}
 	t.Fatalf("no leader among %+v", nodes)
 	return 0
-}
-
-func newClient(t *testing.T, endpoints []string, ttl time.Duration) *client.Client {
-	t.Helper()
-	return testcluster.NewClient(t, client.Config{Endpoints: endpoints, TTL: ttl})
 }
 
 // holdMany opens the given number of sessions and acquires one lock in each.
@@ -61,28 +59,11 @@ func holdMany(t *testing.T, c *client.Client, sessions int, ttl time.Duration) [
 	return held
 }
 
-// checkAllHeld verifies that both the client and the cluster still consider every lock held.
-func checkAllHeld(t *testing.T, c *client.Client, held []*client.Lock) {
-	t.Helper()
-	lost := 0
-	for _, l := range held {
-		check, err := c.CheckToken(t.Context(), l.Name(), l.Token())
-		if err != nil {
-			t.Fatal(err)
-		}
-		if l.Err() != nil || check.Validity != client.TokenValid {
-			if lost++; lost <= 5 {
-				t.Errorf("%s: got error %v and a %v token, want a valid hold", l.Name(), l.Err(), check.Validity)
-			}
-		}
-	}
-	t.Logf("%d of %d sessions lost", lost, len(held))
-}
-
 // TestPitfallPausedLeaderKeepsSessions suspends the leader's process for longer than the TTL of
 // many sessions, which send their keepalives to the other nodes. No session may expire, and the old
 // leader must not serve stale reads when it resumes.
 func TestPitfallPausedLeaderKeepsSessions(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	const ttl = 6 * time.Second
 	sessions := seeds.EnvInt(t, "LOCKD_SESSIONS", 200)

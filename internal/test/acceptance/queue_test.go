@@ -11,6 +11,7 @@ import (
 	"github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/test/seeds"
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestPitfallExpiredWaiterLeavesQueue verifies that a waiter whose session expires is removed from
@@ -70,6 +71,7 @@ func TestPitfallExpiredWaiterLeavesQueue(t *testing.T) {
 // TestPitfallCancelRacesWithGrant cancels a Lock call shortly before or after the lock is granted.
 // The call may succeed or fail, but a failed call must not leave the lock held.
 func TestPitfallCancelRacesWithGrant(t *testing.T) {
+	tier.System(t)
 	n := seeds.EnvInt(t, "LOCKD_RUNS", 500)
 	runInBubble(t, func(t *testing.T, c *testcluster.Cluster) {
 		for i := range 3 { // latency widens the race window

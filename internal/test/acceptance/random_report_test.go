@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/protocol/wire"
-	"github.com/lockd/lockd/internal/test/seeds"
 )
 
 // traceLines is the number of trace lines printed for a failure.
@@ -205,8 +204,9 @@ func (c *coverage) check(t *testing.T, count int, expected []string) {
 	if t.Failed() {
 		return
 	}
-	if includesDefault := seeds.First(t) == 1 && count >= defaultSeeds; !includesDefault && count < coverageSeeds {
-		t.Logf("coverage is checked only for the first %d seeds, or for at least %d", defaultSeeds, coverageSeeds)
+	// A seed does not fix the goroutine schedule, so fewer seeds can miss a rare situation.
+	if count < coverageSeeds {
+		t.Logf("coverage is checked only for at least %d seeds", coverageSeeds)
 		return
 	}
 	for _, situation := range expected {

@@ -12,6 +12,7 @@ import (
 	"github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/test/seeds"
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // restartLoad holds one lock and one lease for a whole test, while three other clients compete for
@@ -109,6 +110,7 @@ func TestRollingRestart(t *testing.T) {
 // TestRestartStorm repeatedly crashes nodes right after they start, usually before they can elect a
 // leader. Afterward, every acknowledged hold must still exist, and tokens must have increased.
 func TestRestartStorm(t *testing.T) {
+	tier.System(t)
 	seeds.Run(t, seeds.EnvInt(t, "LOCKD_RUNS", 5), func(t *testing.T, seed uint64) {
 		runInBubble(t, func(t *testing.T, c *testcluster.Cluster) {
 			start, crashes := time.Now(), 0

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -17,6 +18,7 @@ import (
 // token must be higher than all tokens of the old cluster, including those granted after the
 // backup. Renewing a lease that the backup does not contain must fail with ErrNotHeld.
 func TestPitfallTokensIncreaseAfterRestore(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	old := testcluster.Start(t, 3)
 	holder := newClient(t, old.Endpoints(), 15*time.Second)

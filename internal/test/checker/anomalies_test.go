@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
@@ -31,6 +32,7 @@ type anomaly struct {
 // lock is granted twice, its first holder may already have lost it. A history may also be too long
 // for the linearizability search.
 func TestAnomalies(t *testing.T) {
+	tier.Full(t)
 	for _, a := range anomalies() {
 		t.Run(a.name, func(t *testing.T) {
 			t.Parallel()

@@ -1,6 +1,10 @@
 package checker
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/lockd/lockd/internal/test/tier"
+)
 
 const numOperations = 500 // per generated history
 
@@ -15,6 +19,7 @@ func numHistories(n int) int {
 
 // TestCleanHistories checks that correct histories produce no violations.
 func TestCleanHistories(t *testing.T) {
+	tier.Full(t)
 	var total Result
 	n := numHistories(200)
 	for seed := range uint64(n) {

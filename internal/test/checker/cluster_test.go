@@ -15,12 +15,14 @@ import (
 
 	"github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 )
 
 // TestCluster records and checks a run of three real nodes and real clients, during which leaders
 // crash and clients are partitioned.
 func TestCluster(t *testing.T) {
+	tier.Full(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := startRun(t, 6, func(d time.Duration) { time.Sleep(d) })
 		for round := range 4 {

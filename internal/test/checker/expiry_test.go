@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/session"
 )
@@ -12,6 +13,7 @@ import (
 // A client whose deadline passes just before a keepalive is confirmed closes the session as lost.
 // That is recorded as an expiry, but only the leader has to wait for the TTL.
 func TestClientMayGiveUpBeforeTTL(t *testing.T) {
+	tier.Full(t)
 	ref := session.Ref{ID: session.ID{1}, Index: 1}
 	for cmd, want := range map[locktable.Command]int{&locktable.Close{}: 0, &locktable.Expire{}: 1} {
 		rp := &replayer{

@@ -13,11 +13,13 @@ import (
 
 	"github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 )
 
 // Killing a process in the middle of a write loses only its last line.
 func TestReadTruncatedHistory(t *testing.T) {
+	tier.Full(t)
 	var b bytes.Buffer
 	r := NewRecorder(&b, "one")
 	p := r.Begin(Operation{Kind: Acquire, Keys: []string{"a b", "\n"}, Mode: Exclusive})
@@ -54,6 +56,7 @@ func TestReadTruncatedHistory(t *testing.T) {
 }
 
 func TestReadRejectsMalformedHistory(t *testing.T) {
+	tier.Full(t)
 	for _, text := range []string{
 		"process \"a\"\nbegin 1 2 {\nbegin 3 4 {}\n", // truncated line followed by more records
 		"process \"a\"\nend 1 2 {}\nend 1 2 {}\n",
@@ -72,6 +75,7 @@ func TestReadRejectsMalformedHistory(t *testing.T) {
 
 // The applied log covers three runs of a node, each of which was killed in the middle of a line.
 func TestReadTruncatedAppliedLog(t *testing.T) {
+	tier.Full(t)
 	path := filepath.Join(t.TempDir(), "applied")
 	for run := range uint64(3) {
 		a, err := OpenEntryRecorder(path, "n1")
@@ -127,6 +131,7 @@ func TestReadTruncatedAppliedLog(t *testing.T) {
 // A recordingConn reassembles frames however the stream is fragmented, and never records
 // credentials.
 func TestRecordingConn(t *testing.T) {
+	tier.Full(t)
 	var b bytes.Buffer
 	r := NewRecorder(&b, "one")
 	local, remote := net.Pipe()
@@ -188,12 +193,14 @@ type failingWriter struct{}
 func (failingWriter) Write([]byte) (int, error) { return 0, errors.New("full") }
 
 func TestRecorderReportsWriteError(t *testing.T) {
+	tier.Full(t)
 	if r := NewRecorder(failingWriter{}, "one"); r.Err() == nil {
 		t.Error("Err = nil after a failed write, want an error")
 	}
 }
 
 func TestDoneMapsErrorToOutcome(t *testing.T) {
+	tier.Full(t)
 	for _, c := range []struct {
 		err  error
 		want Outcome
@@ -218,6 +225,7 @@ func TestDoneMapsErrorToOutcome(t *testing.T) {
 
 // Too little activity is a violation, and so is a fault that never took effect.
 func TestMinimumActivity(t *testing.T) {
+	tier.Full(t)
 	s := newGenerator(t, 1, 6, 3).run(numOperations)
 	for name, o := range map[string]Options{
 		"operations": {Minimum: Minimum{Operations: numOperations + 1}},
@@ -242,6 +250,7 @@ func TestMinimumActivity(t *testing.T) {
 
 // A search that times out is a violation.
 func TestSearchTimeout(t *testing.T) {
+	tier.Full(t)
 	s := newGenerator(t, 1, 6, 3).run(numOperations)
 	result, err := Check(s.history, s.appliedLogs, Options{SearchTimeout: time.Nanosecond, Dir: t.TempDir()})
 	if err != nil {
@@ -256,6 +265,7 @@ func TestSearchTimeout(t *testing.T) {
 // Lost updates at an unfenced resource are counted but are not violations. Here a paused holder
 // overwrites the next holder's update.
 func TestUnfencedResource(t *testing.T) {
+	tier.Full(t)
 	write := func(process string, call int64, token, previous, writeSeq uint64) Operation {
 		return Operation{
 			Process:  process,
@@ -282,6 +292,7 @@ func TestUnfencedResource(t *testing.T) {
 
 // A session that expires long after its TTL is a violation only if ExpirySlack is set.
 func TestLateExpiry(t *testing.T) {
+	tier.Full(t)
 	s := newGenerator(t, 3, 6, 3).run(numOperations)
 	planted := false
 	for i := range s.appliedLogs[0].Entries {
@@ -303,6 +314,7 @@ func TestLateExpiry(t *testing.T) {
 
 // A failed search writes an HTML visualization.
 func TestSearchVisualization(t *testing.T) {
+	tier.Full(t)
 	dir := t.TempDir()
 	h := &History{Operations: []Operation{
 		{

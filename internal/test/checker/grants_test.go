@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/session"
@@ -12,6 +13,7 @@ import (
 // A delayed duplicate of an Open may reopen its session ID, but only after the first session has
 // ended.
 func TestDelayedDuplicateOpen(t *testing.T) {
+	tier.Full(t)
 	ref, ok := session.Ref{ID: session.ID{1}, Index: 10}, wire.Outcome{Code: wire.OK}
 	rp := &replayer{
 		log:         []Entry{{Entry: lockd.Entry{Index: 20}}},
@@ -33,6 +35,7 @@ func TestDelayedDuplicateOpen(t *testing.T) {
 
 // A new leader raises the token counter by millions, which must not count as grants.
 func TestSkippedTokensAreNotGrants(t *testing.T) {
+	tier.Full(t)
 	g := newUpgradedGenerator(t, 1, 1)
 	c := g.clients[0]
 	g.startClient(c)

@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"strings"
 	"time"
-
-	"golang.org/x/sys/unix"
 )
 
 // Kind is the type of an operation.
@@ -82,16 +80,6 @@ type Operation struct {
 	// WriteSeq is the 1-based position of an accepted Write among all writes that the resource
 	// accepted.
 	WriteSeq uint64 `json:"order,omitempty"`
-}
-
-// Now returns the CLOCK_MONOTONIC time in nanoseconds. It bypasses the Go runtime's clock, which a
-// test may have skewed.
-func Now() int64 {
-	var t unix.Timespec
-	if err := unix.ClockGettime(unix.CLOCK_MONOTONIC, &t); err != nil {
-		panic(fmt.Sprintf("checker: read CLOCK_MONOTONIC: %v", err)) // always available on Linux
-	}
-	return t.Nano()
 }
 
 // End returns the time at which the operation ended, or the maximum int64 if it did not finish or

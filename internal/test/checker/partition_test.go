@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/session"
@@ -132,6 +133,7 @@ func (p *partitionRun) find(match func(Operation) bool) *Operation {
 }
 
 func TestPartition(t *testing.T) {
+	tier.Full(t)
 	p := newPartitionRun()
 	p.opts.Minimum.HandOvers = 1
 	result := p.check()
@@ -154,6 +156,7 @@ func TestPartition(t *testing.T) {
 // A minority client may receive a grant from the majority in a one-way partition. Just after a
 // partition starts, it may also receive a grant that was decided earlier.
 func TestPartitionAllowedGrants(t *testing.T) {
+	tier.Full(t)
 	p := newPartitionRun()
 	p.opts.Partitions[0].OneWay = true
 	p.addEntry(15_000, 15_010, 15_020)
@@ -171,6 +174,7 @@ func TestPartitionAllowedGrants(t *testing.T) {
 
 // TestPartitionAnomalies plants anomalies in a partition run and checks that each one is detected.
 func TestPartitionAnomalies(t *testing.T) {
+	tier.Full(t)
 	for _, c := range []struct {
 		name, want string
 		plant      func(p *partitionRun)

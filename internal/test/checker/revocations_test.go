@@ -7,6 +7,7 @@ import (
 
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
@@ -28,6 +29,7 @@ func checkRun(t *testing.T, run *recordedRun) *Result {
 }
 
 func TestKeepAliveMustFollowRevocation(t *testing.T) {
+	tier.Full(t)
 	for _, order := range []string{"before", "after", "never"} {
 		g := newUpgradedGenerator(t, 1, 1)
 		c := g.clients[0]
@@ -53,6 +55,7 @@ func TestKeepAliveMustFollowRevocation(t *testing.T) {
 }
 
 func TestHistoriesWithMinimumHoldTimesPass(t *testing.T) {
+	tier.Full(t)
 	retained := 0
 	for seed := range uint64(20) {
 		g := newUpgradedGenerator(t, seed, 6)

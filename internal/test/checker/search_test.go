@@ -1,11 +1,16 @@
 package checker
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/lockd/lockd/internal/test/tier"
+)
 
 // Releasing a lease can succeed after the lease has expired and been granted again, if an earlier
 // attempt received no response. The same history is invalid for a session hold, because session
 // requests take effect exactly once.
 func TestSearchAllowsLateLeaseRelease(t *testing.T) {
+	tier.Full(t)
 	for _, lease := range []bool{true, false} {
 		h := &History{Operations: []Operation{
 			{

@@ -1,3 +1,5 @@
+//go:build unix
+
 package endurance
 
 import (
@@ -8,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // fixture has a field of every kind that a census traverses.
@@ -24,6 +28,7 @@ type fixture struct {
 }
 
 func TestCensusCountsEachContainerOnce(t *testing.T) {
+	tier.Full(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	for range 3 {
@@ -67,6 +72,7 @@ func TestCensusCountsEachContainerOnce(t *testing.T) {
 }
 
 func TestParseGoroutineProfile(t *testing.T) {
+	tier.Full(t)
 	const profile = `goroutine profile: total 6
 3 @ 0x1 0x2
 #	0x1	runtime.gopark+0x1	/go/proc.go:1
@@ -92,6 +98,7 @@ func TestParseGoroutineProfile(t *testing.T) {
 }
 
 func TestSeriesDetectsGrowth(t *testing.T) {
+	tier.Full(t)
 	for name, c := range map[string]struct {
 		series
 		want bool
@@ -113,6 +120,7 @@ func TestSeriesDetectsGrowth(t *testing.T) {
 }
 
 func TestSeriesSetPadsMissingSamples(t *testing.T) {
+	tier.Full(t)
 	set := seriesSet{}
 	set.add(census{"a": 1})
 	set.add(census{"a": 2, "b": 5})

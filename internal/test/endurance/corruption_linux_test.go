@@ -17,6 +17,7 @@ import (
 	"github.com/lockd/lockd/internal/test/seeds"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/internal/test/testdisk"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // A corruption is a way to corrupt a file while its node is stopped. If apply is nil, the file is
@@ -106,6 +107,7 @@ func copyTree(t *testing.T, src, dst string) {
 // the other nodes. No acknowledged grant may be lost. LOCKD_DAMAGES=6 applies every corruption to
 // every kind of file.
 func TestDiskCorruptFiles(t *testing.T) {
+	tier.Full(t)
 	testdisk.RequireRoot(t)
 	home := t.TempDir()
 	cluster, checkAgreement := startRecordingCluster(t, testcluster.Placement{}, testcluster.Placement{},

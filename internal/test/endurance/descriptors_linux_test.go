@@ -14,6 +14,7 @@ import (
 	"github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/test/seeds"
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestRestartsDoNotLeakDescriptors runs nodes with real files and sockets in the test process. It
@@ -21,6 +22,7 @@ import (
 // client and HTTP ports. The numbers of file descriptors, memory mappings and goroutines must
 // return to their values after the first round.
 func TestRestartsDoNotLeakDescriptors(t *testing.T) {
+	tier.Full(t)
 	c := testcluster.Start(t, 3)
 	n := seeds.EnvInt(t, "LOCKD_RESTARTS", 4)
 	round := func() {

@@ -10,6 +10,7 @@ import (
 	"github.com/lockd/lockd/internal/test/faultfs"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/internal/test/testdisk"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 const (
@@ -22,6 +23,7 @@ const (
 // without retrying, while the other nodes keep serving. After a restart, no acknowledged grant may
 // be missing.
 func TestDiskIOErrorStopsNode(t *testing.T) {
+	tier.Full(t)
 	testdisk.RequireRoot(t)
 	for name, fault := range map[string]faultfs.Fault{
 		"log fsync":             {Call: faultfs.Sync, File: logFiles, Error: syscall.EIO},
@@ -107,6 +109,7 @@ func awaitDiskErrorExit(t *testing.T, c *testcluster.Processes, i int) {
 // data and reports success for the next fsync. A node that retried would lose acknowledged writes,
 // so it must exit on the first error.
 func TestDiskTransientFsyncErrorStopsNode(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	disk, backing := testdisk.Thin(t, 700, "400m")
 	cluster, checkAgreement := startRecordingCluster(t, testcluster.Placement{Dir: disk.Dir},
@@ -142,6 +145,7 @@ func restartAndVerify(t *testing.T, cluster *testcluster.Processes, l *grantLog,
 // TestDiskPermanentErrorStopsNode makes all disk operations of one node fail. That node must exit,
 // and the other nodes must keep serving.
 func TestDiskPermanentErrorStopsNode(t *testing.T) {
+	tier.Full(t)
 	t.Parallel()
 	disk := testdisk.Ext4(t, 700)
 	cluster, checkAgreement := startRecordingCluster(t, testcluster.Placement{Dir: disk.Dir},
@@ -162,6 +166,7 @@ func TestDiskPermanentErrorStopsNode(t *testing.T) {
 // TestDiskBitFlipOnReadStopsNode flips a bit whenever a node reads its log. The node must report
 // the corruption and exit, and no acknowledged grant may be lost.
 func TestDiskBitFlipOnReadStopsNode(t *testing.T) {
+	tier.Full(t)
 	testdisk.RequireRoot(t)
 	f := faultfs.Mount(t, t.TempDir())
 	cluster, _ := startRecordingCluster(t, testcluster.Placement{Dir: f.Dir}, testcluster.Placement{},
@@ -188,6 +193,7 @@ func TestDiskBitFlipOnReadStopsNode(t *testing.T) {
 // then to 200 ms per fsync. Sessions with a TTL of three seconds must not expire, and the cluster
 // must keep granting locks.
 func TestDiskSlowLeaderKeepsSessions(t *testing.T) {
+	tier.Full(t)
 	testdisk.RequireRoot(t)
 	var disks []*testdisk.Disk
 	var faultFSs []*faultfs.FS
@@ -249,6 +255,7 @@ func TestDiskSlowLeaderKeepsSessions(t *testing.T) {
 // exit, no acknowledged grant may be lost, and all nodes must catch up once space is available
 // again.
 func TestDiskFullOnEachNode(t *testing.T) {
+	tier.Full(t)
 	var disks []*testdisk.Disk
 	var hosts []testcluster.Placement
 	for range 3 {

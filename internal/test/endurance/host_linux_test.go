@@ -12,6 +12,7 @@ import (
 
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/internal/test/testdisk"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // newCgroup creates a version 1 cgroup with the given limits. It returns the cgroup's directory and
@@ -55,6 +56,7 @@ func newCgroup(
 // TestHostSlowCPU limits one node to 5% of a CPU. That node may fall behind, but it must not block
 // the other nodes.
 func TestHostSlowCPU(t *testing.T) {
+	tier.Full(t)
 	testdisk.RequireRoot(t)
 	dir, slow := newCgroup(t, "cpu", map[string]string{"cpu.cfs_period_us": "100000", "cpu.cfs_quota_us": "5000"})
 	testConstrainedHost(t, testcluster.Placement{Command: slow},
@@ -63,6 +65,7 @@ func TestHostSlowCPU(t *testing.T) {
 
 // TestHostSmallMemory limits one node to 48 MiB of memory, including its page cache.
 func TestHostSmallMemory(t *testing.T) {
+	tier.Full(t)
 	testdisk.RequireRoot(t)
 	dir, small := newCgroup(t, "memory", map[string]string{"memory.limit_in_bytes": "48M"})
 	testConstrainedHost(t, testcluster.Placement{Command: small},
@@ -113,6 +116,7 @@ func testConstrainedHost(t *testing.T, constrained testcluster.Placement, limitH
 // shifted by hours or days in either direction. No stored value may depend on these clocks, so
 // leases with a TTL of one hour must still be held.
 func TestHostUptimeChangesAcrossRestarts(t *testing.T) {
+	tier.Full(t)
 	testdisk.RequireRoot(t)
 	starts := 0
 	command := func(ctx context.Context, name string, args ...string) *exec.Cmd {

@@ -1,3 +1,5 @@
+//go:build unix
+
 package endurance
 
 import (
@@ -5,6 +7,7 @@ import (
 
 	"github.com/lockd/lockd/internal/test/seeds"
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 func TestMain(m *testing.M) { testcluster.Main(m, configureRecording, configureBusy) }
@@ -15,6 +18,7 @@ const numWorkers = 8
 // TestKillAll repeatedly kills all three nodes simultaneously with SIGKILL, under load. Every
 // acknowledged hold and lease must survive, and tokens must keep increasing.
 func TestKillAll(t *testing.T) {
+	tier.System(t)
 	cluster := testcluster.StartProcesses(t, 3)
 	l := newGrantLog()
 	reader := newClient(t, cluster.Endpoints())

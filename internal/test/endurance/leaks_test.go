@@ -1,3 +1,5 @@
+//go:build unix
+
 package endurance
 
 import (
@@ -10,6 +12,7 @@ import (
 
 	"github.com/lockd/lockd/internal/test/seeds"
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -48,6 +51,7 @@ type leakTest struct {
 // periodically stops the load and takes a census of the idle cluster and its clients. The number of
 // goroutines, the heap size and the length of every map, slice and channel must not grow.
 func TestNoLeaksAcrossLeaderChanges(t *testing.T) {
+	tier.Full(t)
 	// A short run takes samples more often, because a few oscillating values can look like growth
 	// by chance.
 	const shortSamples, shortFirstSample = 30, 4

@@ -6,6 +6,7 @@ import (
 	"github.com/lockd/lockd/internal/test/seeds"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/internal/test/testdisk"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestDiskPowerCutOnAllNodes simulates a simultaneous power failure of three real file systems
@@ -15,6 +16,7 @@ import (
 // client, and an fsync that is in flight when ext4 shuts down can report success for a discarded
 // transaction.
 func TestDiskPowerCutOnAllNodes(t *testing.T) {
+	tier.Full(t)
 	var disks []*testdisk.Disk
 	var dirs []string
 	for range 3 {

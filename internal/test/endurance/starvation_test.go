@@ -1,3 +1,5 @@
+//go:build unix
+
 package endurance
 
 import (
@@ -21,6 +23,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 	"github.com/lockd/lockd/membership"
 	"github.com/lockd/lockd/raft"
@@ -74,6 +77,7 @@ const (
 // Stalls are measured by echo requests between the nodes, by timers in the node and client
 // processes, and by the nodes' fsync metrics.
 func TestBusyNodesKeepLeader(t *testing.T) {
+	tier.Full(t)
 	text := os.Getenv("LOCKD_BUSY")
 	if text == "" {
 		t.Skip("twelve CPU-bound goroutines would starve concurrent tests; run make soak SUITE=starvation")
@@ -365,6 +369,7 @@ func classifyIncidents(incidents []incident, stalls []stall) (explained, unexpla
 // TestBusyIncidentClassification checks which stalls explain an incident. A stall may explain a
 // leader change even if it ended shortly before the change was observed.
 func TestBusyIncidentClassification(t *testing.T) {
+	tier.Full(t)
 	timeAt := func(ms int) time.Time { return time.UnixMilli(1e12 + int64(ms)) }
 	leaderChange := incident{
 		description: "leader change",
