@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -17,6 +18,7 @@ func (p *pki) withRules() func(*lockd.Config) {
 }
 
 func TestNodeWithoutRulesIsNotAdmitted(t *testing.T) {
+	tier.System(t)
 	for name, leaderHasRules := range map[string]bool{"leader with rules": true, "leader without rules": false} {
 		t.Run(name, func(t *testing.T) {
 			withSimCluster(t, func(t *testing.T, sim *simCluster) {
@@ -50,6 +52,7 @@ func TestNodeWithoutRulesIsNotAdmitted(t *testing.T) {
 }
 
 func TestMemberKeepsItsRulesUnlessTheyAreRemovedDeliberately(t *testing.T) {
+	tier.System(t)
 	withSimCluster(t, func(t *testing.T, sim *simCluster) {
 		p := newPKI(t)
 		sim.startThree(p.withMode(lockd.TLSRequire), func(c *lockd.Config) {

@@ -20,6 +20,7 @@ import (
 	"github.com/lockd/lockd/internal/security/access"
 	"github.com/lockd/lockd/internal/test/docgen"
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 	"github.com/lockd/lockd/lockd/locktable"
 )
@@ -61,6 +62,7 @@ func TestAllRoutesAreInPermissionTable(t *testing.T) {
 // TestHTTPPortWithRules checks that an HTTP port that is not restricted to loopback uses TLS and
 // serves only probes and administrators, and that admin commands and denials are audited.
 func TestHTTPPortWithRules(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	rules := filepath.Join(t.TempDir(), "access.yaml")
 	hash := func(credential string) string { return access.HashOf([]byte(credential)).String() }
@@ -211,6 +213,7 @@ func TestHTTPPortWithRules(t *testing.T) {
 // TestAccessRulesApplyToDeadlocksAndWaiters checks that a deadlock error hides the locks that the
 // caller may not see, and that a wait is canceled when its permission is revoked.
 func TestAccessRulesApplyToDeadlocksAndWaiters(t *testing.T) {
+	tier.System(t)
 	file := filepath.Join(t.TempDir(), "access.yaml")
 	writeRules := func(prefixesForB string) {
 		t.Helper()
@@ -297,6 +300,7 @@ func TestAccessRulesApplyToDeadlocksAndWaiters(t *testing.T) {
 // TestClientCertificateIdentity checks that a certificate authenticates a client, and that a
 // credential takes precedence over it.
 func TestClientCertificateIdentity(t *testing.T) {
+	tier.System(t)
 	file := filepath.Join(t.TempDir(), "access.yaml")
 	text := fmt.Sprintf(`identities:
   robot: { certificates: lockd test, may: { hold: jobs/ } }
@@ -349,6 +353,7 @@ func TestClientCertificateIdentity(t *testing.T) {
 // to be a node. Such a client would bypass the rules, which do not apply to requests that nodes
 // forward.
 func TestClientCannotImpersonateNode(t *testing.T) {
+	tier.System(t)
 	file := filepath.Join(t.TempDir(), "access.yaml")
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -22,6 +23,7 @@ func (l wildcardListener) Addr() net.Addr {
 // TestAdvertisedClientAddress checks that a node that listens on all interfaces, as in a container,
 // advertises a dialable address.
 func TestAdvertisedClientAddress(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	useWildcard := func(c *lockd.Config) {
 		listen := c.Listen

@@ -6,10 +6,12 @@ import (
 	"testing"
 
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // A load balancer can send the report to a node of another cluster than the download.
 func TestBackupOfAnotherClusterIsNotRecorded(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	url := "http://" + testcluster.Start(t, 1).Addresses(0).HTTP + "/snapshot/stored"
 	body := strings.NewReader(`{"incarnation": "0123456789abcdef0123456789abcdef"}`)

@@ -8,11 +8,13 @@ import (
 	"testing"
 
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 )
 
 // TestCrossOriginRequestsAreRejected checks both the admin endpoints and the API.
 func TestCrossOriginRequestsAreRejected(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	c := testcluster.Start(t, 1)
 	for _, route := range []string{
@@ -46,6 +48,7 @@ func TestCrossOriginRequestsAreRejected(t *testing.T) {
 // TestAPIRequiresCertificateForRemoteRequests checks that the API requires a certificate if the
 // client port does, except for requests from loopback.
 func TestAPIRequiresCertificateForRemoteRequests(t *testing.T) {
+	tier.System(t)
 	certConfig, caPool := newSelfSignedCert(t)
 	certConfig.ClientAuth, certConfig.ClientCAs = tls.RequireAndVerifyClientCert, caPool
 	server, _, _, _ := runNode(t, lockd.Config{
@@ -77,6 +80,7 @@ func TestAPIRequiresCertificateForRemoteRequests(t *testing.T) {
 // TestRemoteAPIIsReadOnlyWithoutRules checks that remote callers can read but not write if the node
 // has no access rules.
 func TestRemoteAPIIsReadOnlyWithoutRules(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	c := testcluster.Start(t, 1)
 	for _, test := range []struct {

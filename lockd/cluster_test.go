@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -166,7 +167,7 @@ func TestInitCreatesClusterAndOthersJoin(t *testing.T) {
 
 func TestRacingStartsFormOneCluster(t *testing.T) {
 	rounds := 20
-	if testing.Short() {
+	if tier.Short() {
 		rounds = 4
 	}
 	for round := range rounds {

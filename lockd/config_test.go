@@ -6,10 +6,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 )
 
 func TestValidateRejectsInvalidConfig(t *testing.T) {
+	tier.System(t)
 	threeMembers := []lockd.Member{{Name: "n1", Raft: "h:1"}, {Name: "n2", Raft: "h:2"}, {Name: "n3", Raft: "h:3"}}
 	for want, c := range map[string]lockd.Config{
 		"DataDir is required":                       {},

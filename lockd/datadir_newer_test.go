@@ -13,6 +13,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/raft"
@@ -66,6 +67,7 @@ func readFiles(t *testing.T, dir string) map[string]string {
 // TestNewerDataDirectoryIsRejected checks that a node rejects a data directory with a newer format
 // and leaves it unchanged.
 func TestNewerDataDirectoryIsRejected(t *testing.T) {
+	tier.System(t)
 	for name, change := range map[string][2]string{
 		"same fields":        {`"format": 1`, `"format": 2`},
 		"new field":          {`"format": 1`, `"format": 2, "more": [1]`},
@@ -100,6 +102,7 @@ func TestNewerDataDirectoryIsRejected(t *testing.T) {
 // TestNewerCommandStopsNode checks that a node stops at a committed command from a newer version.
 // Skipping the command would make its state diverge from that of the nodes that apply it.
 func TestNewerCommandStopsNode(t *testing.T) {
+	tier.System(t)
 	dir := unpackAnyDataDir(t)
 	index := appendCommand(t, dir, []byte{locktable.CommandVersion + 1, 1, 0, 0, 0, 0, 0, 0, 0, 0})
 	for range 2 {

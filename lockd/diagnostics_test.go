@@ -9,11 +9,13 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 )
 
 // TestDiagnose checks the report on the host and on every peer, including a crashed one.
 func TestDiagnose(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	dirs := []string{}
 	c := testcluster.Start(t, 3, func(_ int, c *lockd.Config) { dirs = append(dirs, c.DataDir) })

@@ -11,6 +11,7 @@ import (
 
 	"github.com/lockd/lockd/internal/cluster/bootstrap"
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -35,6 +36,7 @@ func (sim *simCluster) empty(n *testcluster.Node) {
 }
 
 func TestEmptiedDirectoriesCreateAClusterOnlyOnRequest(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	for name, topology := range topologies {
 		t.Run(name, func(t *testing.T) {
@@ -66,6 +68,7 @@ func TestEmptiedDirectoriesCreateAClusterOnlyOnRequest(t *testing.T) {
 
 // The manual's command leaves an empty subdirectory on a new disk.
 func TestEmptiedNewDisksCreateNoCluster(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	for name, topology := range topologies {
 		t.Run(name, func(t *testing.T) {
@@ -86,6 +89,7 @@ func TestEmptiedNewDisksCreateNoCluster(t *testing.T) {
 }
 
 func TestEmptiedDirectoriesJoinTheRestoredFirstMember(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	withThreeNodes(t, onDisk(t, staticCluster(3)), func(_ *testing.T, sim *simCluster) {
 		snapshot := sim.save()
@@ -119,6 +123,7 @@ func (sim *simCluster) restoreAddedNode() *testcluster.Node {
 }
 
 func TestFormerMembersJoinARestoredNodeThatTheyDoNotList(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	for name, topology := range topologies {
 		t.Run(name, func(t *testing.T) {
@@ -141,6 +146,7 @@ func TestFormerMembersJoinARestoredNodeThatTheyDoNotList(t *testing.T) {
 
 // The empty nodes finish their search for a cluster before the restored node has created one.
 func TestFormerMembersWaitForARestoredNodeThatIsStarting(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	for name, topology := range topologies {
 		t.Run(name, func(t *testing.T) {
@@ -294,6 +300,7 @@ func TestFirstNodeOfAGrownClusterCreatesNoOtherCluster(t *testing.T) {
 }
 
 func TestEmptiedNodeCreatesNoClusterFromAListOfItself(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	for name, firstStart := range map[string]int{"same list": 1, "list added later": 0} {
 		t.Run(name, func(t *testing.T) {

@@ -12,12 +12,14 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/observability/telemetry"
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 )
 
 // TestMetricsHaveTraceExemplars checks that the request histogram on /metrics links to the traces
 // of both commands and queries.
 func TestMetricsHaveTraceExemplars(t *testing.T) {
+	tier.System(t)
 	spans := tracetest.NewSpanRecorder()
 	tracer := sdk.NewTracerProvider(sdk.WithSpanProcessor(spans))
 	meter := telemetry.Setup(t.Context(), telemetry.Options{Service: "lockd"})

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -56,6 +57,7 @@ func (sim *simCluster) restore(n *testcluster.Node, snapshot string, initialClus
 }
 
 func TestTwoRestoredNodesCreateNoCluster(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	for name, test := range map[string]struct {
 		topology           func(*lockd.Config)
@@ -109,6 +111,7 @@ func blockRaftPorts(c *lockd.Config) {
 }
 
 func TestRestoredNodeWaitsForARunningCluster(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	for name, option := range map[string]func(*lockd.Config){
 		"reachable":   bootstrapExpect(3),
@@ -194,6 +197,7 @@ func aliasOf(i int) string { return hostIP(i) + ":17402" }
 // If a node starts late, gossip has not identified its port yet, so the other nodes probe that port
 // as a possible Raft port.
 func TestGossipPortBehindNATReportsNoMismatch(t *testing.T) {
+	tier.System(t)
 	for _, delay := range []time.Duration{0, 300 * time.Millisecond, 1100 * time.Millisecond, 3 * time.Second} {
 		t.Run(fmt.Sprint("delay=", delay), func(t *testing.T) {
 			withSimCluster(t, func(t *testing.T, sim *simCluster) {
@@ -216,6 +220,7 @@ func TestGossipPortBehindNATReportsNoMismatch(t *testing.T) {
 }
 
 func TestJoinViaRaftPortAlsoJoinsGossip(t *testing.T) {
+	tier.System(t)
 	withSimCluster(t, func(t *testing.T, sim *simCluster) {
 		withTLS := newPKI(t).withMode("")
 		sim.startThree(withTLS)

@@ -13,6 +13,7 @@ import (
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 	"github.com/lockd/lockd/raft"
 	"github.com/lockd/lockd/raft/wal"
@@ -58,6 +59,7 @@ func acquireRequest(ref wire.Ref, seq uint64, name string) func(id uint64) wire.
 }
 
 func TestFullDiskRejectsOnlyGrowth(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	node := testcluster.Start(t, 1, func(_ int, c *lockd.Config) { c.Name = "" }).Nodes[0]
 	c := connect(t, dialTCP, node.Config.ListenClient)
@@ -154,6 +156,7 @@ func TestOneFullDiskIsTolerated(t *testing.T) {
 }
 
 func TestCorruptLogErrorSuggestsRestore(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	node := testcluster.Start(t, 1).Nodes[0]
 	dir, c := node.Config.DataDir, connect(t, dialTCP, node.Config.ListenClient)
@@ -194,6 +197,7 @@ func corruptLog(t *testing.T, dir string) {
 
 // Two processes with copies of one data directory would be the same voter, so the second must stop.
 func TestClonedDataDirectoryIsRejected(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	c := testcluster.Start(t, 3)
 	config := c.Nodes[0].Config

@@ -13,6 +13,7 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/observability/telemetry"
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -38,6 +39,7 @@ func fetch(t *testing.T, address, path string) []byte {
 // TestHTTPEndpointsReflectLockActivity checks that a holder and a waiter appear in the status,
 // metrics and snapshot of a running node.
 func TestHTTPEndpointsReflectLockActivity(t *testing.T) {
+	tier.System(t)
 	providers := telemetry.Setup(t.Context(), telemetry.Options{Service: "lockd"})
 	t.Cleanup(func() { _ = providers.Shutdown(t.Context()) })
 	cluster := testcluster.Start(t, 1, func(_ int, c *lockd.Config) {

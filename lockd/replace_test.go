@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -79,6 +80,7 @@ func (sim *simCluster) wantExit(n *testcluster.Node, text string) error {
 }
 
 func TestWipedNodesRejoinUnderSameName(t *testing.T) {
+	tier.System(t)
 	for name, topology := range topologies {
 		t.Run(name, func(t *testing.T) {
 			withThreeNodes(t, topology, func(t *testing.T, sim *simCluster) {

@@ -7,11 +7,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 	"github.com/lockd/lockd/raft"
 )
 
 func TestRevertedNodeNeverStartsAgain(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	withThreeNodes(t, onDisk(t, staticCluster(3)), func(t *testing.T, sim *simCluster) {
 		mustExecute(t, sim.Nodes[0].Server, lockd.CommandTransfer, "n1")

@@ -15,6 +15,7 @@ import (
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -62,12 +63,14 @@ func checkLockHandoff(t *testing.T, dial func(context.Context, string) (net.Conn
 }
 
 func TestSingleNodeServes(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	c := testcluster.Start(t, 1)
 	checkLockHandoff(t, dialTCP, c.Endpoints())
 }
 
 func TestThreeNodesServe(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	c := testcluster.Start(t, 3)
 	for i := range 3 {
@@ -350,6 +353,7 @@ func (s idleListener) Close() error {
 func (idleListener) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1} }
 
 func TestDataDirectoryInUseIsRejected(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	c := testcluster.Start(t, 1)
 	if err := runOnLoopback(t, c.Nodes[0].Config); !errors.Is(err, lockd.ErrDataDirInUse) {
@@ -358,6 +362,7 @@ func TestDataDirectoryInUseIsRejected(t *testing.T) {
 }
 
 func TestSnapshotIsSaved(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	c := testcluster.Start(t, 1)
 	var b bytes.Buffer
@@ -404,6 +409,7 @@ func TestUnresponsiveLeaderIsReplaced(t *testing.T) {
 
 // Close may be called before the goroutine that calls Run has started.
 func TestCloseBeforeRun(t *testing.T) {
+	tier.System(t)
 	s, err := lockd.New(lockd.Config{Memory: true})
 	if err != nil {
 		t.Fatal(err)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -51,6 +52,7 @@ func checkLockSurvives(t *testing.T, cfg client.Config, fault func(*client.Lock)
 }
 
 func TestClientFindsVoterWhenAllLearnersArePartitioned(t *testing.T) {
+	tier.System(t)
 	withSimCluster(t, func(t *testing.T, sim *simCluster) {
 		sim.bootstrap()
 		members := "n1 n2 n3"

@@ -21,6 +21,7 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/security/certs"
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -170,6 +171,7 @@ func (sim *simCluster) acceptsHello(n *testcluster.Node, role wire.Role, config 
 }
 
 func TestTLSIsEnabledAndDisabledByRollingRestarts(t *testing.T) {
+	tier.System(t)
 	withSimCluster(t, func(t *testing.T, sim *simCluster) {
 		p := newPKI(t)
 		sim.startThree()
@@ -331,6 +333,7 @@ func wantMismatch(sim *simCluster, n *testcluster.Node, want string) {
 }
 
 func TestBothNodesReportSecurityMismatch(t *testing.T) {
+	tier.System(t)
 	const key = "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA="
 	for _, test := range []struct {
 		name                string

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -55,6 +56,7 @@ func newSelfSignedCert(t *testing.T) (*tls.Config, *x509.CertPool) {
 
 // TestTLSOnEveryPort uses mutual TLS for clients, for forwarding between nodes, and for Raft.
 func TestTLSOnEveryPort(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	certConfig, caPool := newSelfSignedCert(t)
 	mutualTLS := certConfig.Clone()

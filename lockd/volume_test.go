@@ -9,10 +9,12 @@ import (
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 )
 
 func TestFullDiskIsReportedByReadyNode(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	c := testcluster.Start(t, 1, func(_ int, c *lockd.Config) { c.MinFree = hugeMinFree })
 	if disk := statusOf(t, c.Server(0)).Disk; !disk.Full || disk.Mark != hugeMinFree {

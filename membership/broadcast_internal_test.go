@@ -6,11 +6,14 @@ import (
 	"runtime"
 	"testing"
 	"time"
+
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestSetSelfDuringStartup checks that a metadata change is not lost if it races with the start of
 // Run. It repeats the race 100 times.
 func TestSetSelfDuringStartup(t *testing.T) {
+	tier.System(t)
 	for range 100 {
 		raceSetSelfWithRun(t)
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/raft"
 )
 
@@ -70,7 +71,7 @@ func TestElectionFromEveryState(t *testing.T) {
 			t.Parallel()
 			count, maxElections := 0, 0
 			forEachCombination(states, c.nodes, func(number int, chosen []initialState) {
-				if testing.Short() && number%20 != 0 {
+				if tier.Short() && number%20 != 0 {
 					return
 				}
 				for perm := range c.permutations {

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/test/seeds"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/raft"
 	"github.com/lockd/lockd/raft/tcp"
 	"github.com/lockd/lockd/raft/wal"
@@ -185,6 +186,7 @@ func (n *tcpNode) start(t *testing.T, config *raft.Config, snapshots *atomic.Int
 // Set LOCKD_SNAPSHOT_BYTES to test a larger snapshot. The test logs the memory growth of the
 // process, which includes both the sender and the receiver.
 func TestLearnerCatchesUpUnderLoad(t *testing.T) {
+	tier.System(t)
 	size := int64(seeds.EnvInt(t, "LOCKD_SNAPSHOT_BYTES", 48<<20))
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer cancel()

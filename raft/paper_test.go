@@ -9,6 +9,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/raft"
 )
 
@@ -551,6 +552,7 @@ func TestMisaddressedMessagesAreIgnored(t *testing.T) {
 // TestProbingTakesOneStepPerTerm checks how many rejected Appends a leader needs to find the point
 // where two logs diverge. The limit is one for each distinct term in either log, plus one.
 func TestProbingTakesOneStepPerTerm(t *testing.T) {
+	tier.System(t)
 	// makeLog returns a log with counts[i] entries of term i+2.
 	makeLog := func(counts ...int) (list []raft.Term) {
 		for i, n := range counts {

@@ -19,6 +19,7 @@ import (
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 
 	"github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // A blocker is application code that blocks from the time it is armed until it is released. It uses
@@ -215,6 +216,7 @@ func TestBlockedLoggerDoesNotDelayReconnect(t *testing.T) {
 }
 
 func TestBlockedTLSCallback(t *testing.T) {
+	tier.System(t)
 	synctest.Test(t, func(t *testing.T) {
 		b := newBlocker()
 		b.armed.Store(true)

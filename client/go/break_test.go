@@ -12,6 +12,7 @@ import (
 
 	"github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestBreak checks that a broken lock stays valid during the grace period and ends before the next
@@ -354,6 +355,7 @@ func TestSlotCountIgnoredByOlderNode(t *testing.T) {
 // TestElectionByPriority checks that a leader yields to a candidate with a higher priority, but
 // only after the default minimum time.
 func TestElectionByPriority(t *testing.T) {
+	tier.System(t)
 	withCluster(t, 3, func(t *testing.T, env *testEnv) {
 		ctx, stop := context.WithCancel(t.Context())
 		type election struct {

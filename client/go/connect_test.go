@@ -15,6 +15,7 @@ import (
 
 	"github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // slowHandshakes simulates nodes that process handshakes sequentially. Each handshake takes a fixed
@@ -81,6 +82,7 @@ func (dc *delayedConn) Close() error {
 // nodes need several seconds to process the handshakes. Failover must not take much longer than
 // that, no lock may be lost, and few clients may add load by connecting more than once.
 func TestManyClientsFailOver(t *testing.T) {
+	tier.System(t)
 	const numClients = 200
 	for _, test := range []struct {
 		perHandshake time.Duration

@@ -13,6 +13,7 @@ import (
 
 	"github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 func TestInvalidCredentialFiles(t *testing.T) {
@@ -42,6 +43,7 @@ func TestInvalidCredentialFiles(t *testing.T) {
 
 // TestBlockedCertificateFileDoesNotPreventReconnect replaces the certificate with an empty pipe.
 func TestBlockedCertificateFileDoesNotPreventReconnect(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	node := testcluster.StartMTLS(t)
 	c := mustGet[*client.Client](t)(client.New(client.Config{

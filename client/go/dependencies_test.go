@@ -7,11 +7,14 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestDependencies checks that a program that imports the client links neither a node, as package
 // lockdtest does, nor a new module.
 func TestDependencies(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	const format = "{{.ImportPath}} {{with .Module}}{{.Path}}{{end}}"
 	out, err := exec.CommandContext(t.Context(), "go", "list", "-deps", "-f", format, ".", "./cron", "./guard").Output()

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // setVariables replaces all LOCKD_ variables with entries of the form NAME=value, without prefix.
@@ -93,6 +94,7 @@ func TestConfigFromEnvNamesInvalidVariables(t *testing.T) {
 }
 
 func TestConfigFromEnvConnectsWithTLS(t *testing.T) {
+	tier.System(t)
 	node := testcluster.StartMTLS(t)
 	credential := filepath.Join(t.TempDir(), "credential")
 	if err := os.WriteFile(credential, []byte("secret\n"), 0o600); err != nil {

@@ -10,11 +10,13 @@ import (
 
 	"github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestHistory checks that the history survives a restart of two of the three nodes, and that its
 // times are correct although cluster time stopped during the outage.
 func TestHistory(t *testing.T) {
+	tier.System(t)
 	withCluster(t, 3, func(t *testing.T, env *testEnv) {
 		a, b := env.newClient("a"), env.newClient("b")
 		holdFor := func(c *client.Client, d time.Duration) {

@@ -10,11 +10,13 @@ import (
 
 	"github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestLockAtLeast checks that the lock stays unavailable for the minimum hold time, even if the
 // work finishes early or the holder exits, and for as long as longer work takes.
 func TestLockAtLeast(t *testing.T) {
+	tier.System(t)
 	withCluster(t, 3, func(t *testing.T, env *testEnv) {
 		b, ctx := env.newClient("b"), t.Context()
 		// timeUntilFree waits until b can acquire the lock and returns the time elapsed since

@@ -16,6 +16,7 @@ import (
 
 	"github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // faultStats counts the injected faults and the grants.
@@ -136,6 +137,7 @@ func (checker *exclusionChecker) runWorkload(ctx context.Context, c *client.Clie
 // TestUnreliableNodes runs competing clients while messages are randomly dropped, duplicated and
 // rejected. Holds must never overlap, and no lock may be leaked although all sessions stay open.
 func TestUnreliableNodes(t *testing.T) {
+	tier.System(t)
 	runs := uint64(4)
 	if text, ok := os.LookupEnv("LOCKD_RUNS"); ok {
 		var err error

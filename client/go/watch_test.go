@@ -14,6 +14,7 @@ import (
 
 	"github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // startWatch runs a watch until the test ends and sends its events to the returned channel.
@@ -108,6 +109,7 @@ func TestWatch(t *testing.T) {
 // TestWatchEventTimes checks the event times for an old hold on a node that has applied no command
 // since the grant.
 func TestWatchEventTimes(t *testing.T) {
+	tier.System(t)
 	withCluster(t, 3, func(t *testing.T, env *testEnv) {
 		a, b := env.newClient("a"), env.newClient("b")
 		start := time.Now()

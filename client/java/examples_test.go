@@ -20,6 +20,7 @@ import (
 
 	"github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -27,6 +28,7 @@ const exampleTimeout = 2 * time.Minute
 
 // TestExamples runs the Java program beside each Python example, each with its own node.
 func TestExamples(t *testing.T) {
+	tier.System(t)
 	jar := build(t)
 	tests := map[string]func(*exampleTest){
 		"elect":      (*exampleTest).elect,

@@ -21,6 +21,7 @@ import (
 
 	"github.com/lockd/lockd/internal/test/clients"
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -28,6 +29,7 @@ import (
 const junitTimeout = 4 * time.Minute
 
 func TestScenarios(t *testing.T) {
+	tier.System(t)
 	jar := build(t)
 	archive := filepath.Join(t.TempDir(), "driver.jsa")
 	archiveClasses(t, driverCommand(jar, "-XX:ArchiveClassesAtExit="+archive))
@@ -76,6 +78,7 @@ func archiveClasses(t *testing.T, command []string) {
 // TestJUnit has a subtest for each test class, such as TestJUnit/HoldTest. The selected classes and
 // their methods run concurrently in one JVM.
 func TestJUnit(t *testing.T) {
+	tier.System(t)
 	jar := build(t)
 	env := junitEnv(t)
 	var selected []string

@@ -12,10 +12,12 @@ import (
 	"testing"
 
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestTestingExample runs the JUnit test in examples/testing.
 func TestTestingExample(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	jar, dir := build(t), t.TempDir()
 	check(t, os.CopyFS(dir, os.DirFS("../../examples/testing")))

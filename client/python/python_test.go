@@ -14,9 +14,11 @@ import (
 	"github.com/lockd/lockd/internal/test/clients"
 	"github.com/lockd/lockd/internal/test/seeds"
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 func TestScenarios(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	program := findPython(t, baseModules)
 	if withOTel := interpreters[otelModules](); withOTel != "" {
@@ -27,6 +29,7 @@ func TestScenarios(t *testing.T) {
 
 // TestPython runs the Python unit tests, which cover behavior outside the shared scenarios.
 func TestPython(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	for _, module := range []string{
 		"examples", "exit", "small", "session", "async", "blocking", "short_leases", "faults", "settings", "deprecated",
@@ -41,6 +44,7 @@ func TestPython(t *testing.T) {
 }
 
 func TestPrefer(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	cluster := testcluster.Start(t, 3)
 	cluster.WaitUpgraded()
@@ -48,11 +52,13 @@ func TestPrefer(t *testing.T) {
 }
 
 func TestTelemetry(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	runUnitTests(t, findPython(t, otelModules), "telemetry", startNode(t, nil))
 }
 
 func TestTLS(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	// The server only supplies a certificate, which is valid for 127.0.0.1 and example.com.
 	server := httptest.NewTLSServer(nil)
@@ -76,12 +82,14 @@ func TestTLS(t *testing.T) {
 }
 
 func TestReload(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	address, dir := startMTLS(t)
 	runUnitTests(t, findPython(t, baseModules), "reload", "LOCKD_ENDPOINTS="+address, "TEST_CERTS="+dir)
 }
 
 func TestGreenlets(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	program := findPython(t, greenModules)
 	address, dir := startMTLS(t)
@@ -105,6 +113,7 @@ func TestGreenlets(t *testing.T) {
 }
 
 func TestScenariosUnderGevent(t *testing.T) {
+	tier.System(t)
 	if seeds.EnvInt(t, "LOCKD_TEST_GEVENT", 0) == 0 {
 		t.Skip("repeats all scenarios; set LOCKD_TEST_GEVENT=1 or run make soak SUITE=gevent")
 	}

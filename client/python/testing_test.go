@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // maxExampleLines is the maximum length of the example's test file.
@@ -26,12 +27,14 @@ func testingEnv(t testing.TB) []string {
 }
 
 func TestTestingNode(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	runUnitTests(t, findPython(t, baseModules), "testing", testingEnv(t)...)
 }
 
 // TestPytestFixture installs the package, so that pytest finds the fixture by its entry point.
 func TestPytestFixture(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	program, source, site := findPython(t, pytestModules), t.TempDir(), t.TempDir()
 	if err := os.CopyFS(source, sources); err != nil {

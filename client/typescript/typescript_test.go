@@ -22,6 +22,7 @@ import (
 	"github.com/lockd/lockd/internal/test/clients"
 	"github.com/lockd/lockd/internal/test/prereq"
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -34,6 +35,7 @@ const tsc = "../../node_modules/.bin/tsc"
 var sources embed.FS
 
 func TestTypeScript(t *testing.T) {
+	tier.System(t)
 	// The tests need no additional CAs, and loading them can triple the startup time of Node.js.
 	t.Setenv("NODE_EXTRA_CA_CERTS", "")
 	tests := build(t)

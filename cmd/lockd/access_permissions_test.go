@@ -23,6 +23,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/test/docgen"
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 	"github.com/lockd/lockd/membership"
 )
@@ -55,6 +56,7 @@ func TestPermissionTableListsAllCommands(t *testing.T) {
 // TestCommandPermissions checks that each command that contacts a cluster is allowed with its
 // documented permission and denied without it.
 func TestCommandPermissions(t *testing.T) {
+	tier.System(t)
 	clitest.SkipIfShort(t)
 	permissions := docgen.Permissions(t, clitest.DocPath(t, "security.md"), "Commands")
 	delete(permissions, "gateway") // runs until it is stopped; see TestGatewayIdentity

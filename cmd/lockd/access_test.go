@@ -11,11 +11,13 @@ import (
 
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestAccessCommands checks that "access credential" is idempotent, that "access check" evaluates a
 // rules file, and that a node enforces and audits those rules.
 func TestAccessCommands(t *testing.T) {
+	tier.System(t)
 	clitest.SkipIfShort(t)
 	t.Parallel()
 	credential := filepath.Join(t.TempDir(), "team.credential")

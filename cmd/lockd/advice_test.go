@@ -12,6 +12,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/command"
 	"github.com/lockd/lockd/cmd/lockd/internal/diagnose"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestAdviceForWordsOfOtherTools checks that a command or flag of etcdctl, Consul or flock(1) is a
@@ -77,6 +78,7 @@ func TestDevHintOnlyWithoutEndpoints(t *testing.T) {
 }
 
 func TestSessionListAlias(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint, c := clitest.StartServerAndClient(t)
 	clitest.MustLock(t, c, "a")

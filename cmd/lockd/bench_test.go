@@ -8,9 +8,11 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 func TestBench(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint := clitest.StartServer(t)
 	stdout, stderr, code := clitest.Run(t, endpoint, "bench", "--clients", "3", "--time", "200ms", "-o", "json")

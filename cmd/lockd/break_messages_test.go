@@ -13,6 +13,7 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 func TestExplainBreak(t *testing.T) {
@@ -99,6 +100,7 @@ func TestOperatorNameWithoutUserVariables(t *testing.T) {
 // TestBreakOfLease checks the messages for the operator and the holder, and that text from clients
 // is inert in them.
 func TestBreakOfLease(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint, c := clitest.StartServerAndClient(t)
 	l, err := c.AcquireLease(t.Context(), "x", time.Hour)

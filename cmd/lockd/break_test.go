@@ -9,9 +9,11 @@ import (
 
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 func TestBreakRejectsInvalidValues(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint, c := clitest.StartServerAndClient(t)
 	clitest.MustLock(t, c, "a")
@@ -28,6 +30,7 @@ func TestBreakRejectsInvalidValues(t *testing.T) {
 }
 
 func TestHistoryKeepsFirstAndLastBreak(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint, _ := clitest.StartServerAndClient(t)
 	run := func(args string) string {

@@ -9,9 +9,11 @@ import (
 
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/internal/security/impersonate"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 func TestBreakOfHolderWithoutIdentity(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint, c := clitest.StartServerAndClient(t)
 	unnamed := impersonate.NewContext(t.Context(), impersonate.Principal{})

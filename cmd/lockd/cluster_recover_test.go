@@ -10,12 +10,14 @@ import (
 
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 )
 
 // TestClusterRecover checks that the command prints the quorum, changes nothing without
 // confirmation, and leaves a node that serves requests.
 func TestClusterRecover(t *testing.T) {
+	tier.System(t)
 	clitest.SkipIfShort(t)
 	t.Parallel()
 	var dir string

@@ -14,6 +14,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/doctor"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/security/tlsmux"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -30,6 +31,7 @@ func runClusterStatusJSON(t *testing.T, http string) (s clusterView, code int) {
 // TestClusterStatus checks the output for a healthy cluster, after one node has crashed, and after
 // the quorum is lost.
 func TestClusterStatus(t *testing.T) {
+	tier.System(t)
 	clitest.SkipIfShort(t)
 	t.Parallel()
 	c := clitest.StartCluster(t, 3)

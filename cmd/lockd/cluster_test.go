@@ -16,6 +16,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/doctor"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -34,6 +35,7 @@ func enableGossip(t *testing.T, c *lockd.Config, seeds ...string) {
 // TestClusterJoin checks that a node without a cluster suggests "cluster join", and that the
 // command adds the node and is idempotent.
 func TestClusterJoin(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	startNode := func(name string, cfg *lockd.Config) string {
 		enableGossip(t, cfg)
@@ -85,6 +87,7 @@ func TestClusterJoin(t *testing.T) {
 }
 
 func TestClusterInitWaitsForStartingNode(t *testing.T) {
+	tier.System(t)
 	clitest.SkipIfShort(t)
 	t.Parallel()
 	host := testcluster.ReserveLoopback(t)
@@ -105,6 +108,7 @@ func TestClusterInitWaitsForStartingNode(t *testing.T) {
 // the hint. The exception is a response without a code, as versions up to 0.2.0 send it. In that
 // case, the message selects the hint.
 func TestClusterJoinHintDependsOnErrorCode(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	for _, test := range []struct {
 		errorCode lockd.ErrorCode

@@ -12,12 +12,14 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/security/tlsmux"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestHTTPPortWithTLS checks that admin commands send the credential to the HTTP port, unless the
 // user has configured TLS and the port supports only plaintext. It also checks that each
 // misconfiguration produces a specific error.
 func TestHTTPPortWithTLS(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	rejectHandler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("WWW-Authenticate", "Bearer")
@@ -69,6 +71,7 @@ func TestHTTPPortWithTLS(t *testing.T) {
 // TestAdminCommandsUseOptionalTLS uses an HTTP port that accepts both TLS and plaintext. It checks
 // that the credential is sent over TLS if the user has configured TLS.
 func TestAdminCommandsUseOptionalTLS(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	tlsServer := httptest.NewTLSServer(nil)
 	tlsServer.Close()

@@ -7,11 +7,13 @@ import (
 	"testing"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestCompletion checks the completion of commands, local and global flags, shell names and
 // existing lock names.
 func TestCompletion(t *testing.T) {
+	tier.System(t)
 	clitest.SkipIfShort(t)
 	t.Parallel()
 	endpoint := clitest.StartServer(t)

@@ -25,6 +25,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/platform/netaddr"
 	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 	"github.com/lockd/lockd/membership"
 )
@@ -214,6 +215,7 @@ func closedPort(t *testing.T) string {
 }
 
 func TestEndpointsSelectCluster(t *testing.T) {
+	tier.System(t)
 	prod, prodID := startSingleNode(t, "prod")
 	dev, devID := startSingleNode(t, "dev")
 	noHTTP, _ := startSingleNode(t, "hidden", func(_ int, c *lockd.Config) { c.ListenHTTP = lockd.Off })
@@ -295,6 +297,7 @@ func TestEndpointsSelectCluster(t *testing.T) {
 }
 
 func TestHealthWithInheritedEndpoints(t *testing.T) {
+	tier.System(t)
 	local, other := (&mockNode{id: 1}).start(t), (&mockNode{id: 2, incarnation: 1}).start(t)
 	peer, downAddr := (&mockNode{id: 3}).start(t), closedPort(t)
 	for _, test := range []struct {
@@ -323,6 +326,7 @@ func TestHealthWithInheritedEndpoints(t *testing.T) {
 }
 
 func TestDoctorUsesEndpoints(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	prod, prodID := startSingleNode(t, "prod")
 	dev, _ := startSingleNode(t, "dev")
@@ -346,6 +350,7 @@ func TestDoctorUsesEndpoints(t *testing.T) {
 }
 
 func TestEndpointsOfDifferentClusters(t *testing.T) {
+	tier.System(t)
 	nodeA, clusterA := startSingleNode(t, "one")
 	nodeB, clusterB := startSingleNode(t, "two")
 	stale := (&mockNode{id: 1, leaderless: true}).start(t)
@@ -394,6 +399,7 @@ func TestEndpointsOfDifferentClusters(t *testing.T) {
 }
 
 func TestAdminCommandsVerifyDiscoveredHTTPPort(t *testing.T) {
+	tier.System(t)
 	dev, devID := startSingleNode(t, "dev")
 	fixedAddress := func(address string) func(string) string { return func(string) string { return address } }
 	healthy := (&mockNode{id: 1}).start(t)
@@ -485,6 +491,7 @@ func startNodeWithoutCluster(t *testing.T, name, host string) lockd.Addresses {
 }
 
 func TestEndpointsWithoutCluster(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	network := loopbackNet(t)
 	first, second := startNodeWithoutCluster(t, "n1", network+".1"), startNodeWithoutCluster(t, "n2", network+".2")
@@ -548,6 +555,7 @@ func TestClusterStatusReportsOtherClusters(t *testing.T) {
 }
 
 func TestNoPlaintextFallbackIfNodeAdvertisesHTTPS(t *testing.T) {
+	tier.System(t)
 	m := (&mockNode{id: 1, advertiseHTTP: func(http string) string { return "https://" + http }}).start(t)
 	checkInvocations(t, closedPort(t), invocation{
 		args: "-e " + m.client + " keyring use " + membership.NewKey().ID().String(), code: exit.Unavailable,

@@ -12,11 +12,13 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/pipetest"
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestElectSurvivesCertificateExpiry restarts the node after the leader's certificate has expired.
 // The candidate must name the cause, and must be elected again after the certificate is renewed.
 func TestElectSurvivesCertificateExpiry(t *testing.T) {
+	tier.System(t)
 	clitest.SkipIfShort(t)
 	t.Parallel()
 	node := testcluster.StartMTLS(t)

@@ -13,6 +13,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/doctor"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -28,6 +29,7 @@ func parseFindings(t *testing.T, stdout string) *doctor.Report {
 
 // TestDoctorRunningCluster checks the findings for a healthy cluster and after a node has crashed.
 func TestDoctorRunningCluster(t *testing.T) {
+	tier.System(t)
 	clitest.SkipIfShort(t)
 	t.Parallel()
 	var dir string
@@ -75,6 +77,7 @@ func TestDoctorRunningCluster(t *testing.T) {
 
 // TestDoctorPreflight tests the checks that doctor runs if no local node is running.
 func TestDoctorPreflight(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	tcpListener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -10,11 +10,13 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestUnusableEndpoints checks that the error names the specific cause instead of reporting only
 // that no node responded.
 func TestUnusableEndpoints(t *testing.T) {
+	tier.System(t)
 	clitest.SkipIfShort(t)
 	t.Parallel()
 	c := testcluster.Start(t, 1)
@@ -56,6 +58,7 @@ func TestUnusableEndpoints(t *testing.T) {
 // TestNoLeaderErrorNamesUnreachableNodes stops two of three nodes and checks that the error lists
 // exactly those two.
 func TestNoLeaderErrorNamesUnreachableNodes(t *testing.T) {
+	tier.System(t)
 	clitest.SkipIfShort(t)
 	t.Parallel()
 	c := testcluster.Start(t, 3)
@@ -71,6 +74,7 @@ func TestNoLeaderErrorNamesUnreachableNodes(t *testing.T) {
 // TestLostQuorumError stops two of three nodes and passes all three as endpoints. The error must
 // describe the cluster first, and its advice must work.
 func TestLostQuorumError(t *testing.T) {
+	tier.System(t)
 	clitest.SkipIfShort(t)
 	t.Parallel()
 	c := testcluster.Start(t, 3)

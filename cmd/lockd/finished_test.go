@@ -12,6 +12,7 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 var (
@@ -48,6 +49,7 @@ func checkOutput(t *testing.T, endpoint, line string, wantCode int, pattern stri
 }
 
 func TestEveryViewReportsFinishedJob(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint, c := startCurrentServer(t)
 	l := clitest.MustLock(t, c, "job", client.AtLeast(time.Hour))
@@ -85,6 +87,7 @@ func TestEveryViewReportsFinishedJob(t *testing.T) {
 }
 
 func TestShowAndWhyMentionUnfinishedRun(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint, c := startCurrentServer(t)
 	for _, name := range []string{"failed", "rerun", "fixed"} {
@@ -104,6 +107,7 @@ func TestShowAndWhyMentionUnfinishedRun(t *testing.T) {
 }
 
 func TestTopCountsGrantsBeforeFirstWaiter(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint, c := startCurrentServer(t)
 	for range 4 {

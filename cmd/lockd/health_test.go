@@ -11,6 +11,7 @@ import (
 
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -52,6 +53,7 @@ func startWaitingNode(t *testing.T) lockd.Addresses {
 // TestHealth checks that a node is live while it waits for its peers, and ready once it serves
 // requests. The HTTP address can also come from the node's settings.
 func TestHealth(t *testing.T) {
+	tier.System(t)
 	clitest.SkipIfShort(t)
 	t.Parallel()
 	address := clitest.StartCluster(t, 1).Addresses(0).HTTP
@@ -83,6 +85,7 @@ func TestHealth(t *testing.T) {
 // must report the missing CA certificate, rather than conclude that the port belongs to some other
 // program.
 func TestLocalNodeWithTLS(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	node := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, _ = w.Write([]byte(r.URL.Path + r.Header.Get("Authorization")))
@@ -104,6 +107,7 @@ func TestLocalNodeWithTLS(t *testing.T) {
 // TestHealthProbesGateway checks "lockd health" in the environment of a gateway. The Helm chart and
 // the container image use it as the gateway's probe.
 func TestHealthProbesGateway(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint, _ := clitest.StartServerAndClient(t)
 	g := clitest.NewProcess(t, endpoint, "gateway", "--listen-redis", "0", "--listen-http", "0").Start()

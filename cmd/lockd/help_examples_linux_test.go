@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/pipetest"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // runExample starts a shell script that is taken from a help text. The script is the part of
@@ -31,6 +32,7 @@ func runExample(t *testing.T, endpoint, name, marker, suffix string) (*clitest.P
 // TestForFlagExampleHoldsLockForChildren runs the --for example from the help of "lockd lock". It
 // checks that if the script is killed, the lock stays held while the script's child is running.
 func TestForFlagExampleHoldsLockForChildren(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint := clitest.StartServer(t)
 	gate := pipetest.Mkfifo(t)
@@ -46,6 +48,7 @@ func TestForFlagExampleHoldsLockForChildren(t *testing.T) {
 // TestLeaseExampleReleasesOnSIGTERM checks that the example in the help of "lockd lease" releases
 // the lease on SIGTERM instead of letting it expire.
 func TestLeaseExampleReleasesOnSIGTERM(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint := clitest.StartServer(t)
 	p, lines := runExample(t, endpoint, "lease", "ref=$(", clitest.LoopForever)

@@ -8,10 +8,12 @@ import (
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestHintsQuoteLockNames checks that a suggested command can be pasted into a shell.
 func TestHintsQuoteLockNames(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	const name = "a b;c"
 	endpoint, c := clitest.StartServerAndClient(t)

@@ -13,6 +13,7 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // secondOfDay returns a time on the day on which a synctest bubble starts.
@@ -124,6 +125,7 @@ func TestLongestWaitNamesItsCause(t *testing.T) {
 // TestHistoryFindsProblemJobs checks that the history identifies the job that failed, the job that
 // was killed, the job that has stopped running and the client that caused the longest wait.
 func TestHistoryFindsProblemJobs(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint, c := startCurrentServer(t)
 	results := map[string]client.Result{"failed": failedRun, "killed": {Outcome: client.OutcomeInterrupted}}

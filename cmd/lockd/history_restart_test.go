@@ -11,11 +11,13 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestHistorySurvivesRestarts records a break and an expiry, and finds both after a rolling restart
 // and after a restart of all nodes.
 func TestHistorySurvivesRestarts(t *testing.T) {
+	tier.System(t)
 	clitest.SkipIfShort(t)
 	t.Parallel()
 	c := clitest.StartCluster(t, 3)

@@ -12,11 +12,13 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestHistoryAfterRestart checks that the history is collected from all nodes. It queries a node
 // that crashed right after the release.
 func TestHistoryAfterRestart(t *testing.T) {
+	tier.System(t)
 	clitest.SkipIfShort(t)
 	t.Parallel()
 	c := clitest.StartCluster(t, 3)
@@ -52,6 +54,7 @@ func TestHistoryAfterRestart(t *testing.T) {
 // TestParseTime checks that a time without a date refers to its most recent occurrence, and that a
 // time without seconds covers a whole minute.
 func TestParseTime(t *testing.T) {
+	tier.System(t)
 	now := time.Date(2026, 3, 1, 1, 30, 0, 0, time.UTC)
 	for text, want := range map[string]string{
 		"01:30":                         "2026-03-01 01:30:00 1m0s",
@@ -259,6 +262,7 @@ func TestHistoryPeriod(t *testing.T) {
 }
 
 func TestHistoryExplainsEmptyResult(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint, c := clitest.StartServerAndClient(t)
 	clitest.MustLock(t, c, "mine/a")

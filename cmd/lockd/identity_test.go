@@ -10,10 +10,12 @@ import (
 
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestIdentityAndProgram checks what a command sees when it inspects its own hold.
 func TestIdentityAndProgram(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint, c := clitest.StartServerAndClient(t)
 	const script = `echo "$LOCKD_IDENTITY" >&2; ` + clitest.EnvRunMain + `=1 "$LOCKD" show x -o json`
@@ -49,6 +51,7 @@ func TestIdentityAndProgram(t *testing.T) {
 
 // TestInvalidIdentityIsInherited checks that a command inherits a variable that lockd ignores.
 func TestInvalidIdentityIsInherited(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint := clitest.StartServer(t)
 	for _, args := range [][]string{{"lock", "x"}, {"watch", "x", "--current"}} {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // An inputTest is a command line and its expected result.
@@ -35,6 +36,7 @@ func runInputTests(t *testing.T, placeholders *strings.Replacer, tests []inputTe
 }
 
 func TestInputIsNotIgnored(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	placeholders := strings.NewReplacer("NODE", clitest.StartServer(t), "KEYFILE", clitest.WriteFile(t, "k.pem", ""))
 	runInputTests(t, placeholders, []inputTest{
@@ -79,6 +81,7 @@ func TestInputIsNotIgnored(t *testing.T) {
 // TestInputOfReleasedScriptsWarns checks input with which 0.2.0 has the intended result. Standard
 // error is not a terminal.
 func TestInputOfReleasedScriptsWarns(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	const unknown = "warning: unknown environment variable "
 	runInputTests(t, strings.NewReplacer("NODE", clitest.StartServer(t)), []inputTest{
@@ -100,6 +103,7 @@ func TestInputOfReleasedScriptsWarns(t *testing.T) {
 // TestHarmlessInputIsQuiet checks that correct scripts write nothing to standard error, because
 // cron emails any output.
 func TestHarmlessInputIsQuiet(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	runInputTests(t, strings.NewReplacer("NODE", clitest.StartServer(t)), []inputTest{
 		{"LOCKD_BIN=x LOCKD_VERBOSE=0 LOCKD_COMMAND=true", "-e NODE lock a -c true", 0, ""},
@@ -118,6 +122,7 @@ func TestHarmlessInputIsQuiet(t *testing.T) {
 // TestNodeStartsUnlessInputIsUnsafe checks that input which earlier releases ignored does not stop
 // a rolling upgrade.
 func TestNodeStartsUnlessInputIsUnsafe(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	const block = "-----BEGIN CERTIFICATE-----\nAAAA"
 	dir := t.TempDir()

@@ -16,6 +16,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/internal/security/impersonate"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // sampleKey returns a key that was granted an hour ago. If left is 0, the key has no expiry.
@@ -117,6 +118,7 @@ func checkCommand(t *testing.T, endpoint, line string, wantCode int, want string
 }
 
 func TestKeyWithoutExpiry(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint, c := clitest.StartServerAndClient(t)
 	ref := client.LeaseRef{Name: "a", ID: client.LeaseID{15: 1}, Token: putRedisKey(t, c, "a", client.NoExpiry)}
@@ -132,6 +134,7 @@ func TestKeyWithoutExpiry(t *testing.T) {
 }
 
 func TestBreakWaitsForKeyWithExpiry(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint, c := clitest.StartServerAndClient(t)
 	token := putRedisKey(t, c, "a", time.Hour)
@@ -150,6 +153,7 @@ func TestBreakWaitsForKeyWithExpiry(t *testing.T) {
 }
 
 func TestLeaseShowAfterDelayedRelease(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint, c := clitest.StartServerAndClient(t)
 	l, err := c.AcquireLease(t.Context(), "a", time.Hour)
@@ -163,6 +167,7 @@ func TestLeaseShowAfterDelayedRelease(t *testing.T) {
 }
 
 func TestRestoreReportsKeysWithoutExpiry(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	cluster := clitest.StartCluster(t, 1)
 	c := clitest.NewClient(t, cluster.Endpoints()[0])

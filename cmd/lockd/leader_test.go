@@ -9,11 +9,13 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/pipetest"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestElectRunsCommandOnLeader checks that only the leader runs its command, and that the next
 // candidate takes over when that command exits.
 func TestElectRunsCommandOnLeader(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint := clitest.StartServer(t)
 	c := clitest.NewClient(t, endpoint)

@@ -17,9 +17,11 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 func TestUnquotedLeaseReference(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint := clitest.StartServer(t)
 	cl := clitest.NewClient(t, endpoint)
@@ -67,6 +69,7 @@ func executable(t *testing.T) string {
 }
 
 func TestExtraArgumentAfterLeaseReference(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint := clitest.StartServer(t)
 	cl := clitest.NewClient(t, endpoint)
@@ -99,6 +102,7 @@ func TestExtraArgumentAfterLeaseReference(t *testing.T) {
 }
 
 func TestLeaseOfSeveralNames(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint := clitest.StartServer(t)
 	run := func(want int, args ...string) string {

@@ -10,11 +10,13 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestLeaseCommands checks that separate processes can renew, show, take over and release a lease
 // with only its reference.
 func TestLeaseCommands(t *testing.T) {
+	tier.System(t)
 	clitest.SkipIfShort(t)
 	t.Parallel()
 	endpoint := clitest.StartServer(t)
@@ -51,6 +53,7 @@ func TestLeaseCommands(t *testing.T) {
 }
 
 func TestLeaseReleaseAfter(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint := clitest.StartServer(t)
 	runLease := func(code int, want string, args ...string) string {
@@ -73,6 +76,7 @@ func TestLeaseReleaseAfter(t *testing.T) {
 // TestLeasePrintsValidity checks that the printed time is the validity deadline, which is 1% of the
 // TTL and one second before the expiry.
 func TestLeasePrintsValidity(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	const minuteLayout, validity = "2006-01-02 15:04", 99*time.Hour - time.Second
 	endpoint := clitest.StartServer(t)
@@ -86,6 +90,7 @@ func TestLeasePrintsValidity(t *testing.T) {
 
 // TestLeaseExpiresBeforeExit checks the exit code of a command that outlasts its lease.
 func TestLeaseExpiresBeforeExit(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint := clitest.StartServer(t)
 	for _, test := range []struct {
@@ -127,6 +132,7 @@ func (wait slowWriter) Write(b []byte) (int, error) {
 }
 
 func TestDurationFlagsAcceptDays(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint := clitest.StartServer(t)
 	stdout, stderr, code := clitest.Run(t, endpoint, "lease", "acquire", "a", "--ttl", "1d12h", "-o", "json")

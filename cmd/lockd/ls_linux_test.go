@@ -12,6 +12,7 @@ import (
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // runOnTerminal runs lockd with its standard output on a terminal that has 80 columns.
@@ -36,6 +37,7 @@ func runOnTerminal(t *testing.T, endpoint string, args ...string) string {
 // TestListingsFitTerminal checks the tables of "ls" and "session" for long and hostile client text,
 // both on a terminal and in a pipe.
 func TestListingsFitTerminal(t *testing.T) {
+	tier.System(t)
 	clitest.SkipIfShort(t)
 	t.Parallel()
 	endpoint, operator := clitest.StartServerAndClient(t)
@@ -97,6 +99,7 @@ func TestSessionTextIsInert(t *testing.T) {
 }
 
 func TestLsHints(t *testing.T) {
+	tier.System(t)
 	clitest.SkipIfShort(t)
 	t.Parallel()
 	endpoint, c := clitest.StartServerAndClient(t)
@@ -118,6 +121,7 @@ func TestLsHints(t *testing.T) {
 }
 
 func TestLsSuggestsSearchOnTerminal(t *testing.T) {
+	tier.System(t)
 	clitest.SkipIfShort(t)
 	t.Parallel()
 	endpoint, c := clitest.StartServerAndClient(t)

@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 func getText(t *testing.T, url string) string {
@@ -78,6 +79,7 @@ func checkDocumented(t *testing.T, scrape, jobVariable string) {
 // TestExportedMetrics scrapes a real node and gateway. It follows the node through a backup, a
 // failed reload, a restart and a restore.
 func TestExportedMetrics(t *testing.T) {
+	tier.System(t)
 	clitest.SkipIfShort(t)
 	t.Parallel()
 	const lastBackup = "lockd_backup_last_success_timestamp_seconds"

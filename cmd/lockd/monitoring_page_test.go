@@ -18,6 +18,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/internal/observability/telemetry/otlptest"
 	"github.com/lockd/lockd/internal/test/docgen"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // asScript makes p run a shell script in which the command lockd is the test binary.
@@ -40,6 +41,7 @@ func asScript(t *testing.T, p *clitest.Process, script string) *clitest.Process 
 // TestTracingRecipeOnMonitoringPage runs the commands in docs/monitoring.md with only the addresses
 // changed, and compares the resulting trace with the example on that page.
 func TestTracingRecipeOnMonitoringPage(t *testing.T) {
+	tier.System(t)
 	clitest.SkipIfShort(t)
 	t.Parallel()
 	receiver := otlptest.Start(t)

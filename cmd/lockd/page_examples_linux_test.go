@@ -16,10 +16,12 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/internal/test/docgen"
 	"github.com/lockd/lockd/internal/test/prereq"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestPageExamples runs the examples in the manual against real nodes.
 func TestPageExamples(t *testing.T) {
+	tier.System(t)
 	clitest.SkipIfShort(t)
 	t.Parallel()
 	prereq.Programs(t, "curl", "jq")

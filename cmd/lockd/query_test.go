@@ -10,11 +10,13 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestQueryCommands checks the table and JSON output of the read-only commands for a lock with one
 // holder and one waiter.
 func TestQueryCommands(t *testing.T) {
+	tier.System(t)
 	const whyKeys = "ahead elsewhere expected_ms holds left_ms lock name obstacle text " +
 		"typical_hold_ms typical_hold_samples unusually_long"
 	clitest.SkipIfShort(t)

@@ -18,6 +18,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/test/docgen"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/membership"
 )
 
@@ -43,6 +44,7 @@ func TestSecurePageHasEightCommands(t *testing.T) {
 // TestSecurePage deploys the cluster in docs/secure-cluster.md, and then checks mTLS, gossip
 // encryption, access rules and the audit log.
 func TestSecurePage(t *testing.T) {
+	tier.System(t)
 	clitest.SkipIfShort(t)
 	t.Parallel()
 	c := runScenario(t, "secure-cluster")

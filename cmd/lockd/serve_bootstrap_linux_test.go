@@ -18,6 +18,7 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/adminclient"
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 	"github.com/lockd/lockd/membership"
 )
@@ -77,6 +78,7 @@ type nodeFile struct {
 // eventually serve requests. LOCKD_FORMING sets the number of runs, which cycle through the three
 // bootstrap modes.
 func TestBootstrapWithProcesses(t *testing.T) {
+	tier.System(t)
 	if testing.Short() {
 		t.Skip("skipping in short mode: too slow with the race detector")
 	}

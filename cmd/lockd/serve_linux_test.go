@@ -8,11 +8,13 @@ import (
 	"testing"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestServeSetsTimerSlack checks that the timer slack also applies to the threads that the Go
 // runtime starts before main, which include its system monitor.
 func TestServeSetsTimerSlack(t *testing.T) {
+	tier.System(t)
 	if err := setTimerSlack(); err != nil {
 		t.Skipf("cannot set the timer slack: %v", err)
 	}
@@ -35,6 +37,7 @@ func TestServeSetsTimerSlack(t *testing.T) {
 // TestServeDevExitsOnHangup checks that a development node exits when its terminal is closed, so
 // that it does not keep its ports.
 func TestServeDevExitsOnHangup(t *testing.T) {
+	tier.System(t)
 	p, master, screen := clitest.StartOnTerminal(t, "",
 		`exec "$0" serve --dev --listen-client 127.0.0.1:0 --listen-raft 127.0.0.1:0 --listen-http off`)
 	clitest.WaitForLine(t, screen, "msg=ready")

@@ -11,6 +11,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/config"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // forEachSource runs "lockd serve --check-config" with a setting as a flag, as a variable and in
@@ -36,6 +37,7 @@ func forEachSource(t *testing.T, name, value string, check func(t *testing.T, st
 }
 
 func TestEverySettingExplainsUnexpandedVariable(t *testing.T) {
+	tier.System(t)
 	for _, s := range config.Settings() {
 		forEachSource(t, s.Name, "${VALUE}", func(t *testing.T, _, stderr string, _ int) {
 			if !strings.Contains(stderr, `"${VALUE}"`) || !strings.Contains(stderr, "does not expand") {
@@ -111,6 +113,7 @@ func TestErrorsKeepTheUsersValue(t *testing.T) {
 }
 
 func TestOtherCommandsExplainPathsAndAddresses(t *testing.T) {
+	tier.System(t)
 	t.Setenv("HOME", "/no/home")
 	t.Setenv("LOCKD_ENDPOINTS", clitest.ClosedAddress(t))
 	for line, want := range map[string]string{

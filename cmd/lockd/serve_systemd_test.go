@@ -14,6 +14,7 @@ import (
 
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/cmdline"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 func readSystemdFile(t *testing.T, name string) string {
@@ -28,6 +29,7 @@ func readSystemdFile(t *testing.T, name string) string {
 // TestSystemdUnit checks that the packaged files use only existing settings and that systemd
 // accepts the unit.
 func TestSystemdUnit(t *testing.T) {
+	tier.System(t)
 	unit := readSystemdFile(t, "lockd.service")
 	variablePattern := regexp.MustCompile(`(?m)^(?:Environment=|#)(LOCKD_\w+)=(.*)$`)
 	for _, line := range variablePattern.FindAllStringSubmatch(unit+readSystemdFile(t, "lockd.env"), -1) {
@@ -46,6 +48,7 @@ func TestSystemdUnit(t *testing.T) {
 // TestGatewayUnit checks that the gateway's environment file uses only its own variables and that
 // systemd accepts the unit.
 func TestGatewayUnit(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	app := newProgram(nil, io.Discard, io.Discard).App()
 	var known []string

@@ -22,6 +22,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/config"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/service"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // A logRecord is one decoded line of a node's JSON log.
@@ -97,6 +98,7 @@ func reloadErrorOf(t *testing.T, serving map[string]any) string {
 // TestServe checks that a node logs its addresses, notifies the service manager, reloads its
 // settings on SIGHUP and shuts down gracefully.
 func TestServe(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	socket := filepath.Join(t.TempDir(), "notify")
 	manager, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: socket, Net: "unixgram"})
@@ -172,6 +174,7 @@ func equalJSON(v any, want string) bool {
 
 // TestServeDev checks that --dev runs an in-memory node that creates no files.
 func TestServeDev(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	p, log := newServeProcess(t, "--dev")
 	p.Dir = t.TempDir()
@@ -194,6 +197,7 @@ func TestServeDev(t *testing.T) {
 }
 
 func TestServeDevAnnouncesReadyAndStopsAtEOF(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	p, log := newServeProcess(t, "--dev", "--stop-at-eof")
 	stdin, err := p.StdinPipe()
@@ -222,6 +226,7 @@ func TestServeDevAnnouncesReadyAndStopsAtEOF(t *testing.T) {
 // TestServeRejectsDataDirInUse checks that a second node on the same data directory fails with an
 // error that names the directory.
 func TestServeRejectsDataDirInUse(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "data")
 	first, log := newServeProcess(t, "--data-dir", dir)
@@ -236,6 +241,7 @@ func TestServeRejectsDataDirInUse(t *testing.T) {
 
 // TestServeReportsPortInUse checks that the error explains the port conflict.
 func TestServeReportsPortInUse(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	l, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
@@ -297,6 +303,7 @@ func TestRaiseGOMAXPROCS(t *testing.T) {
 // TestServeToleratesTelemetryErrors checks that neither an unknown exporter nor an unreachable
 // collector at shutdown makes the node fail.
 func TestServeToleratesTelemetryErrors(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	p, log := newServeProcess(t, "--data-dir", filepath.Join(t.TempDir(), "data"))
 	p.Env = append(p.Env, "OTEL_TRACES_EXPORTER=zipkin", "OTEL_METRICS_EXPORTER=otlp",

@@ -10,10 +10,12 @@ import (
 
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestServeMutualTLS connects with various TLS flags to a node that requires client certificates.
 func TestServeMutualTLS(t *testing.T) {
+	tier.System(t)
 	clitest.SkipIfShort(t)
 	t.Parallel()
 	cert, key := clitest.SelfSignedCert(t)

@@ -8,11 +8,13 @@ import (
 
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/pipetest"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestSessionVariableIsPublicID checks that LOCKD_SESSION contains the public ID of the session
 // that holds the lock.
 func TestSessionVariableIsPublicID(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint := clitest.StartServer(t)
 	c := clitest.NewClient(t, endpoint)

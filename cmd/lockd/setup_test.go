@@ -15,6 +15,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/diagnose"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -40,6 +41,7 @@ func extractSetup(t *testing.T) string {
 }
 
 func TestRestoreAndRecoverAcceptSetupConfig(t *testing.T) {
+	tier.System(t)
 	t.Chdir(extractSetup(t))
 	node := clitest.StartCluster(t, 1, testcluster.OpenHTTP, func(_ int, c *lockd.Config) {
 		c.DataDir, c.Memory = "", true
@@ -62,6 +64,7 @@ func TestRestoreAndRecoverAcceptSetupConfig(t *testing.T) {
 }
 
 func TestHintNamesUnknownIdentity(t *testing.T) {
+	tier.System(t)
 	t.Chdir(extractSetup(t))
 	clitest.GenerateFiles(t, commands, ".", "tls client stranger")
 	node := clitest.StartCluster(t, 1, testcluster.OpenHTTP, func(_ int, c *lockd.Config) {

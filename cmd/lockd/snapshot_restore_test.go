@@ -9,9 +9,11 @@ import (
 
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 func TestSnapshotRestoreOfGroup(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	node, backups, dataDir := clitest.StartCluster(t, 1).Addresses(0), t.TempDir(), t.TempDir()
 	_, stderr, code := clitest.Run(t, node.Client, "snapshot", "save", "--keep=1", backups, "--http", node.HTTP)

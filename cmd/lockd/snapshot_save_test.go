@@ -14,6 +14,7 @@ import (
 
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -37,6 +38,7 @@ func (c truncatingConn) Write(b []byte) (int, error) {
 }
 
 func TestSnapshotSaveTriesOtherNodes(t *testing.T) {
+	tier.System(t)
 	clitest.SkipIfShort(t)
 	t.Parallel()
 	c := clitest.StartCluster(t, 3, func(i int, c *lockd.Config) {
@@ -67,6 +69,7 @@ func TestSnapshotSaveTriesOtherNodes(t *testing.T) {
 }
 
 func TestSnapshotSaveKeep(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	c := clitest.StartCluster(t, 1)
 	endpoint, dir := c.Addresses(0).Client, filepath.Join(t.TempDir(), "backups")

@@ -12,6 +12,7 @@ import (
 
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/config"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -35,6 +36,7 @@ func runBackupUnit(t *testing.T, envFiles string) {
 }
 
 func TestBackupUnitOnPlainNode(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	// The node treats the command as a remote client, which may not send admin commands.
 	node := clitest.StartCluster(t, 1, func(_ int, c *lockd.Config) { c.NoLoopbackTrust = true })
@@ -45,6 +47,7 @@ func TestBackupUnitOnPlainNode(t *testing.T) {
 }
 
 func TestBackupUnitAfterSetup(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	dir := extractSetup(t)
 	in := func(name string) string { return filepath.Join(dir, name) }

@@ -16,6 +16,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/storage/checkpoint"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -41,6 +42,7 @@ func startLegacyNode(t *testing.T, ready bool, commit uint64, snapshot []byte) s
 }
 
 func TestSnapshotSaveChecksLegacyNode(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	var b bytes.Buffer
 	if err := clitest.StartCluster(t, 1).Server(0).SaveSnapshot(t.Context(), &b); err != nil {
@@ -91,6 +93,7 @@ func TestSnapshotSaveChecksLegacyNode(t *testing.T) {
 // TestSnapshotRoundTrip saves a snapshot of a running node, inspects it, and restores it into a new
 // node, which must keep the leases and issue higher tokens.
 func TestSnapshotRoundTrip(t *testing.T) {
+	tier.System(t)
 	clitest.SkipIfShort(t)
 	t.Parallel()
 	c := clitest.StartCluster(t, 1)

@@ -5,10 +5,12 @@ import (
 	"testing"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestTopOnTerminal checks that top runs until q is pressed and then restores the terminal.
 func TestTopOnTerminal(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint := clitest.StartServer(t)
 	c := clitest.NewClient(t, endpoint)

@@ -11,10 +11,12 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestWatchCommand checks the same events as text, as JSON, and in the environment of a command.
 func TestWatchCommand(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint := clitest.StartServer(t)
 	c := clitest.NewClient(t, endpoint)
@@ -78,6 +80,7 @@ func TestWatchCommand(t *testing.T) {
 }
 
 func TestFollowLeader(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint := clitest.StartServer(t)
 	c := clitest.NewClient(t, endpoint)
@@ -102,6 +105,7 @@ func TestFollowLeader(t *testing.T) {
 // TestWatchErrors checks that watch rejects invalid arguments and does not wait forever for an
 // unresponsive node.
 func TestWatchErrors(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	unresponsiveNode := clitest.NewProxy(t) // listens but never accepts
 	defer func() { _ = unresponsiveNode.Close() }()

@@ -15,6 +15,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 	"github.com/lockd/lockd/internal/test/fields"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // sampleHolder returns a healthy holder that acquired its lock a minute ago.
@@ -207,6 +208,7 @@ func TestClientTextIsInertInWhyAndShow(t *testing.T) {
 
 // TestWhyReportsLiveness runs the commands against a node, to cover the options that they pass.
 func TestWhyReportsLiveness(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint, c := clitest.StartServerAndClient(t)
 	clitest.MustLock(t, c, "held")
@@ -232,6 +234,7 @@ func TestWhyReportsLiveness(t *testing.T) {
 }
 
 func TestWhyWithoutLeader(t *testing.T) {
+	tier.System(t)
 	clitest.SkipIfShort(t)
 	t.Parallel()
 	c := clitest.StartCluster(t, 3)
@@ -291,6 +294,7 @@ func TestWhyNamesClientWithoutIdentity(t *testing.T) {
 }
 
 func TestWhyMentionsLostHoldOfFreeLock(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint, c := clitest.StartServerAndClient(t)
 	for _, name := range []string{"broken", "reused"} {
@@ -323,6 +327,7 @@ func TestWhyMentionsLostHoldOfFreeLock(t *testing.T) {
 }
 
 func TestWhyExplainsFreeLocksThatBlockRedisClients(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	cluster := clitest.StartCluster(t, 1)
 	cluster.WaitUpgraded()

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // lineWriter sends each line that is written to a channel.
@@ -24,6 +25,7 @@ func (l lineWriter) Write(b []byte) (int, error) {
 // TestElect stops the leader of three replicas repeatedly, and checks that each successor has a
 // higher token.
 func TestElect(t *testing.T) {
+	tier.System(t)
 	cluster := testcluster.Start(t, 3)
 	output := make(lineWriter, 100)
 	cancels := map[string]context.CancelFunc{}

@@ -6,11 +6,13 @@ import (
 	"testing"
 
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestFencing checks that the first token becomes stale. run returns an error if the store accepts
 // the late write.
 func TestFencing(t *testing.T) {
+	tier.System(t)
 	cluster := testcluster.Start(t, 3)
 	var out bytes.Buffer
 	if err := run(t.Context(), cluster.Endpoints(), &out); err != nil {

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // lineWriter sends each write to a channel as one line.
@@ -19,6 +20,7 @@ func (l lineWriter) Write(b []byte) (int, error) {
 
 // TestHandOver checks that the newer worker prepares and then takes over from the older one.
 func TestHandOver(t *testing.T) {
+	tier.System(t)
 	cluster := testcluster.Start(t, 1)
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()

@@ -8,11 +8,13 @@ import (
 
 	"github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestLease checks that a lease outlives the client that acquired it, and that it can be taken over
 // only once.
 func TestLease(t *testing.T) {
+	tier.System(t)
 	cluster := testcluster.Start(t, 3)
 	var reference bytes.Buffer
 	if err := run(t.Context(), cluster.Endpoints(), []string{"begin"}, &reference); err != nil {

@@ -8,11 +8,13 @@ import (
 	"testing"
 
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestMutex runs eight clients concurrently, and checks that they never overlap and that each gets
 // a distinct token.
 func TestMutex(t *testing.T) {
+	tier.System(t)
 	testcluster.Start(t, 3).Setenv()
 	var (
 		mu     sync.Mutex

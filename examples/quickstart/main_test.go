@@ -6,9 +6,11 @@ import (
 
 	"github.com/lockd/lockd/internal/test/docgen"
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 func TestRun(t *testing.T) {
+	tier.System(t)
 	cluster := testcluster.Start(t, 1)
 	t.Setenv("LOCKD_ENDPOINTS", cluster.Endpoints()[0])
 	if err := run(); err != nil {

@@ -7,11 +7,13 @@ import (
 	"testing"
 
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestSemaphore runs six clients and checks that exactly three hold a slot concurrently. The first
 // holders block until all three slots are taken.
 func TestSemaphore(t *testing.T) {
+	tier.System(t)
 	cluster := testcluster.Start(t, 3)
 	var (
 		mu                sync.Mutex

@@ -7,6 +7,7 @@ import (
 
 	"github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // lineWriter sends each write to a channel as one line.
@@ -19,6 +20,7 @@ func (l lineWriter) Write(b []byte) (int, error) {
 
 // TestWatch starts with one running job, and checks that a second job's start and end are reported.
 func TestWatch(t *testing.T) {
+	tier.System(t)
 	cluster := testcluster.Start(t, 1)
 	c, err := client.New(client.Config{Endpoints: cluster.Endpoints(), Identity: "w"})
 	if err != nil {

@@ -7,12 +7,14 @@ import (
 
 	"github.com/lockd/lockd/internal/cluster/peers"
 	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/raft"
 	"github.com/lockd/lockd/raft/tcp"
 )
 
 // The new node has passed its probe, and the old member has since been restarted in its place.
 func TestJoinWaitsIfTheOldMemberReturnsToTheAddress(t *testing.T) {
+	tier.System(t)
 	cluster := [16]byte{1}
 	start := func(id raft.NodeID) (*tcp.Transport, raft.Peer) {
 		listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")

@@ -14,6 +14,7 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/gateway"
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // withAccessRules runs f against a cluster with the identities billing and reports. The credential
@@ -69,6 +70,7 @@ func TestAccessRulesApplyToEachCredential(t *testing.T) {
 }
 
 func TestWrongCredentialsDoNotFillThePool(t *testing.T) {
+	tier.System(t)
 	withAccessRules(t, func(t *testing.T, c *testcluster.Cluster) {
 		g := start(t, gateway.Options{Client: clientConfig(c), RequireCredential: true})
 		for i := range 1100 {

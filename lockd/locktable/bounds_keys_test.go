@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/protocol/locktypes"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/session"
 )
@@ -32,6 +33,7 @@ func (fx *fixture) largestKeyUpdate(s session.Ref, action locktable.KeyAction, n
 // An entry stays within the limits if a deadline triggers grants with large values and the command
 // is the largest UpdateKeys of each kind.
 func TestLargestKeyUpdateAfterLargeGrants(t *testing.T) {
+	tier.System(t)
 	longNames := func(letter string) []string {
 		return numberedNames(strings.Repeat(letter, locktable.MaxNameLen-3), 100, locktable.MaxNames)
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/session"
 )
@@ -13,6 +14,7 @@ import (
 // TestCorruptRecordsNeverPanic corrupts each byte of each record in turn, and loads the result with
 // a matching hash. A state that loads may be wrong, but neither loading nor using it may panic.
 func TestCorruptRecordsNeverPanic(t *testing.T) {
+	tier.System(t)
 	state := sampleState(t)
 	numLoaded := 0
 	for i := range len(state.Records) + 1 {

@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestOrderedListMatchesSortedSlice performs random insertions and removals and compares the list
@@ -37,6 +39,7 @@ func TestOrderedListMatchesSortedSlice(t *testing.T) {
 // TestQueueMatchesSortedSlice performs random insertions and removals on short and long queues, and
 // compares each queue with a sorted slice.
 func TestQueueMatchesSortedSlice(t *testing.T) {
+	tier.System(t)
 	for seed := range uint64(60) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		var q queue

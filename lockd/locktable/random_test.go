@@ -11,6 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/session"
 )
@@ -229,6 +230,7 @@ func setRandomAccount(rng *rand.Rand, cmd locktable.Command, maxQuota uint32) {
 // TestRebuiltTableMatchesOriginal applies random commands to two tables, one of which is repeatedly
 // rebuilt from its records. Both must produce the same results for every entry.
 func TestRebuiltTableMatchesOriginal(t *testing.T) {
+	tier.System(t)
 	coverage := keyCoverage{}
 	for seed := range uint64(400) {
 		live, rebuilt := locktable.NewTable(), locktable.NewTable()
@@ -292,6 +294,7 @@ func TestRebuiltTableMatchesOriginal(t *testing.T) {
 // commands, which cause entries to defer work. The amount of deferred work must not depend on when
 // a node restarted.
 func TestRebuiltTableDefersSameWork(t *testing.T) {
+	tier.System(t)
 	numDeferred, numKeysDuringDeferred := 0, 0
 	for seed := range uint64(6) {
 		rebuilt, store := locktable.NewTable(), newMemStore()

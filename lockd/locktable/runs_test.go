@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/protocol/locktypes"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/session"
 )
@@ -118,6 +119,7 @@ func TestReleaseOfRetainedHoldKeepsResult(t *testing.T) {
 // Each name of a hold has its own run record. Entries stay within the limits while such holds
 // expire, are released and evict other records.
 func TestRunsOfLargestHoldsRespectEntryLimits(t *testing.T) {
+	tier.System(t)
 	// The size of the grants determines how far the last one exceeds the budget.
 	for valueLen := locktable.MaxValueLen; valueLen >= 0; valueLen -= 16 << 10 {
 		fx := newFixture(t)

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/session"
 )
@@ -109,6 +110,7 @@ func finishedWaits(effects []locktable.Effect) (finished []locktable.Effect) {
 
 // A release grants exactly one waiter, and its cost does not depend on the length of the queue.
 func TestReleaseGrantsOneOfManyWaiters(t *testing.T) {
+	tier.System(t)
 	const waiters = 100_000
 	fx := newFixture(t)
 	holder := fx.open()
@@ -143,6 +145,7 @@ func TestReleaseGrantsOneOfManyWaiters(t *testing.T) {
 
 // The expiry of a session stays within the entry limits regardless of the number of its holds.
 func TestHugeSessionExpiresIncrementally(t *testing.T) {
+	tier.System(t)
 	const holds = 200_000
 	fx := newFixture(t)
 	bigSession, otherSession := fx.open(), fx.open()

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/session"
 )
@@ -14,6 +15,7 @@ import (
 // TestSizeMatchesHeap fills a Table with each kind of record and compares Size with the growth of
 // the heap.
 func TestSizeMatchesHeap(t *testing.T) {
+	tier.System(t)
 	name := func(i int) string { return fmt.Sprintf("name/%011d", i) }
 	fillLocks := func(mode locktable.Mode, names int) func(*fixture, int) {
 		return func(fx *fixture, n int) {

@@ -15,6 +15,7 @@ import (
 // LOCKD_TRACE events of its run.
 const (
 	defaultSeeds = 60
+	shortSeeds   = 20
 	defaultTrace = 200
 	// minCoverageSeeds is the smallest number of seeds for which TestSim requires full coverage.
 	minCoverageSeeds = 1000
@@ -22,7 +23,7 @@ const (
 
 // TestSim checks the invariants on a random cluster with random faults for each seed.
 func TestSim(t *testing.T) {
-	count, trace := seeds.Count(t, defaultSeeds, defaultSeeds), seeds.EnvInt(t, "LOCKD_TRACE", defaultTrace)
+	count, trace := seeds.Count(t, defaultSeeds, shortSeeds), seeds.EnvInt(t, "LOCKD_TRACE", defaultTrace)
 	var mu sync.Mutex // guards total
 	total := totals{Coverage: rafttest.Coverage{}}
 	seeds.Run(t, count, func(t *testing.T, seed uint64) {

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/raft"
 	"github.com/lockd/lockd/raft/tcp"
 )
@@ -83,6 +84,7 @@ func runChild(parentAddr string) {
 // Killing a peer process produces a hint for each of its two connections, followed by a Refused
 // hint once nothing is listening on its address.
 func TestKilledPeerProducesHints(t *testing.T) {
+	tier.System(t)
 	tr, n, err := newNode(parentID)
 	if err != nil {
 		t.Fatal(err)

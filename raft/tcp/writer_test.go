@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/raft"
 )
 
@@ -31,6 +32,7 @@ func loopback(t *testing.T) (client, server net.Conn) {
 // When the socket fills up in the middle of a frame, the remainder must be written before any later
 // message or control frame.
 func TestPartialWriteKeepsFramesIntact(t *testing.T) {
+	tier.System(t)
 	client, server := loopback(t)
 	ps := &peerSender{t: &Transport{opts: Options{Self: peerA}}, wake: make(chan struct{}, 1)}
 	ps.t.opts.Limits = Limits{LogMessages: 10, LogBytes: 1 << 20, Write: time.Minute}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/lockd/lockd/internal/test/faultfs"
 	"github.com/lockd/lockd/internal/test/testdisk"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/raft"
 	"github.com/lockd/lockd/raft/rafttest"
 	"github.com/lockd/lockd/raft/wal"
@@ -148,6 +149,7 @@ func runWriter(t *testing.T, dir string, seed uint64, writes int, stop func()) a
 // TestDiskPowerCuts cuts the power to a real file system ten times while one log is being written.
 // No acknowledged entry or hard state may be lost, and a write failure must be permanent.
 func TestDiskPowerCuts(t *testing.T) {
+	tier.System(t)
 	disk := testdisk.Ext4(t, 64)
 	total := 0
 	for round := range uint64(10) {
@@ -201,6 +203,7 @@ func checkAcked(t *testing.T, l *wal.Log, acked ackedWrites) {
 // TestDiskFullFileSystem checks that the log survives a full file system: acknowledged writes are
 // intact, rejected writes have no effect, and writing resumes once space is freed.
 func TestDiskFullFileSystem(t *testing.T) {
+	tier.System(t)
 	testdisk.RequireRoot(t)
 	for name, mount := range map[string]func(t *testing.T) string{
 		"tmpfs": func(t *testing.T) string { return testdisk.Tmpfs(t, "4m").Dir },
@@ -253,6 +256,7 @@ func TestDiskFullFileSystem(t *testing.T) {
 // TestDiskWithoutDescriptors makes file creation fail with EMFILE in a real directory. The log must
 // reject writes that need a new segment, keep acknowledged writes, and resume afterward.
 func TestDiskWithoutDescriptors(t *testing.T) {
+	tier.System(t)
 	f := faultfs.Mount(t, t.TempDir())
 	l, err := openOnDisk(f.Dir)
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/raft"
 	"github.com/lockd/lockd/raft/rafttest"
 )
@@ -84,6 +85,7 @@ func (r *runner) reboot(rng *rand.Rand, err error) error {
 // lack of file descriptors or memory, including during recovery. After each fault the log must
 // contain all acknowledged writes, and either all or none of the interrupted write.
 func TestRandomFaults(t *testing.T) {
+	tier.System(t)
 	skipIfShort(t)
 	faults, diskFullErrors, resourceErrors := 0, 0, 0
 	for seed := range uint64(150) {

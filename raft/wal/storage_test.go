@@ -3,6 +3,7 @@ package wal_test
 import (
 	"testing"
 
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/raft"
 	"github.com/lockd/lockd/raft/rafttest"
 	"github.com/lockd/lockd/raft/wal"
@@ -42,6 +43,7 @@ func skipIfShort(t *testing.T) {
 }
 
 func TestStorageConformanceOnDirectory(t *testing.T) {
+	tier.System(t)
 	for _, c := range []struct {
 		name  string
 		bytes int64

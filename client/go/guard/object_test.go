@@ -9,10 +9,12 @@ import (
 	"testing"
 
 	"github.com/lockd/lockd/client/go/guard"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // Races between holders are tested in integrations/fencing, along with the equivalent shell script.
 func TestObjectErrors(t *testing.T) {
+	tier.System(t)
 	const fenced = "lockd-fence 5\r\ndata"
 	for _, test := range []struct {
 		get, put         int
@@ -47,6 +49,7 @@ func TestObjectErrors(t *testing.T) {
 }
 
 func TestObjectTooLarge(t *testing.T) {
+	tier.System(t)
 	store := httptest.NewServer(http.NotFoundHandler())
 	defer store.Close()
 	if err := (guard.Object{URL: store.URL}).Write(t.Context(), 1, make([]byte, 64<<20)); !strings.Contains(
@@ -58,6 +61,7 @@ func TestObjectTooLarge(t *testing.T) {
 }
 
 func TestObjectConnectionErrorOmitsSignature(t *testing.T) {
+	tier.System(t)
 	store := httptest.NewServer(
 		http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }),
 	)

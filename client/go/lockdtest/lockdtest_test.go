@@ -15,6 +15,7 @@ import (
 	"github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/client/go/cron"
 	"github.com/lockd/lockd/client/go/lockdtest"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
@@ -71,6 +72,7 @@ func TestStartsEmptyAtNewestVersion(t *testing.T) {
 }
 
 func TestIgnoresEnvironmentAndWritesNoFiles(t *testing.T) {
+	tier.System(t)
 	dir := t.TempDir()
 	t.Chdir(dir)
 	for _, name := range []string{"TMPDIR", "HOME", "LOCKD_DATA_DIR"} {
@@ -393,6 +395,7 @@ func TestLoseAroundOutage(t *testing.T) {
 }
 
 func TestEndpoint(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	_, node := lockdtest.Start(t)
 	c := newClient(t, client.Config{Endpoints: []string{node.Endpoint()}})

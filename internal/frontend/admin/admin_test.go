@@ -13,6 +13,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // fakeStatus is the status report of the fake node.
@@ -162,6 +164,7 @@ func serveHTTP(t *testing.T, h http.Handler) string {
 
 // TestFailedSnapshotAbortsConnection checks that a client can detect a truncated snapshot.
 func TestFailedSnapshotAbortsConnection(t *testing.T) {
+	tier.System(t)
 	address := serveHTTP(t, newTestHandler(func(o *Options) {
 		o.Save = func(_ context.Context, w io.Writer) error {
 			if _, err := w.Write(make([]byte, 1<<20)); err != nil {
@@ -206,6 +209,7 @@ func TestOneSnapshotAtATime(t *testing.T) {
 // TestConnectionLimit checks that excess connections are closed, and that closing a connection
 // frees its slot.
 func TestConnectionLimit(t *testing.T) {
+	tier.System(t)
 	inner, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -248,6 +252,7 @@ func TestConnectionLimit(t *testing.T) {
 
 // TestServeReturnsWhenCanceled checks that an open client connection does not block shutdown.
 func TestServeReturnsWhenCanceled(t *testing.T) {
+	tier.System(t)
 	address := serveHTTP(t, newTestHandler(nil))
 	r, err := http.Get("http://" + address + "/health")
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // proposalIndex returns the number of commands that the leader received before the first command
@@ -39,6 +40,7 @@ func (cluster *testCluster) commandsAhead(lightClient *testClient, ref wire.Ref)
 // TestConnectionsAreScheduledFairly checks that only a small part of one connection's backlog is
 // proposed before a command from another connection.
 func TestConnectionsAreScheduledFairly(t *testing.T) {
+	tier.System(t)
 	for node := range 2 {
 		t.Run(fmt.Sprintf("node %d", node+1), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockd/lockd/internal/frontend/server"
 	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 func TestWelcome(t *testing.T) {
@@ -204,6 +205,7 @@ func TestRecoverableProtocolErrors(t *testing.T) {
 // TestConnectionsWithoutHelloTimeOut checks that many connections without a Hello do not block
 // other clients, and are closed after the timeout.
 func TestConnectionsWithoutHelloTimeOut(t *testing.T) {
+	tier.System(t)
 	synctest.Test(t, func(t *testing.T) {
 		var connections atomic.Int64
 		cluster := newTestCluster(t, 1, func(o *server.Options) {

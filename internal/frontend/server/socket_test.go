@@ -9,6 +9,7 @@ import (
 	"github.com/lockd/lockd/internal/frontend/server"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/test/frames"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // startTCPNode starts a node on a real TCP listener, whose socket buffers can fill up. It returns a
@@ -36,6 +37,7 @@ func startTCPNode(t *testing.T) (connect func() *testClient) {
 // TestFullSocketsDoNotBlockOtherClients checks that clients with full sockets do not block the
 // shared workers, and that they receive all responses when they read again.
 func TestFullSocketsDoNotBlockOtherClients(t *testing.T) {
+	tier.System(t)
 	connect := startTCPNode(t)
 	const numStalled, numRequests = 2, 250
 	holder := connect()
@@ -74,6 +76,7 @@ func TestFullSocketsDoNotBlockOtherClients(t *testing.T) {
 // TestConnectionReset checks that clients that reset their connection with responses in flight do
 // not affect other clients.
 func TestConnectionReset(t *testing.T) {
+	tier.System(t)
 	connect := startTCPNode(t)
 	c := connect()
 	ref := c.openSession(1)

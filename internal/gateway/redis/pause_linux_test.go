@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/platform/socket"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 func (c slowConn) NetConn() net.Conn { return c.Conn }
@@ -27,6 +28,7 @@ func awaitOldInput(t *testing.T, c net.Conn) {
 }
 
 func TestInputThatWaitsInTheKernelIsDelayed(t *testing.T) {
+	tier.System(t)
 	for _, name := range []string{"accept", "read"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

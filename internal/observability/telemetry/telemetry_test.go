@@ -26,6 +26,7 @@ import (
 
 	"github.com/lockd/lockd/internal/observability/telemetry"
 	"github.com/lockd/lockd/internal/observability/telemetry/otlptest"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // setEnv clears all OTEL_ variables and then sets the given ones for the duration of the test.
@@ -66,6 +67,7 @@ func scrape(t *testing.T, h http.Handler, accept string) string {
 // TestOTLPExport exports a span, a metric and a log record over each protocol. The receiver must
 // get them with the resource attributes from the options and the environment.
 func TestOTLPExport(t *testing.T) {
+	tier.System(t)
 	for _, protocol := range []string{"grpc", "http/protobuf"} {
 		t.Run(strings.ReplaceAll(protocol, "/", "+"), func(t *testing.T) {
 			receiver := otlptest.Start(t)
@@ -144,6 +146,7 @@ func checkSpans(t *testing.T, spans []otlptest.Span, parent, child trace.SpanCon
 }
 
 func TestEnvironmentOverridesServiceName(t *testing.T) {
+	tier.System(t)
 	receiver := otlptest.Start(t)
 	setEnv(t, map[string]string{
 		"OTEL_TRACES_EXPORTER":        "otlp",
@@ -174,6 +177,7 @@ func TestNothingIsExportedByDefault(t *testing.T) {
 // TestEndpointEnablesTraces checks which settings export a span. An endpoint alone must not export
 // metrics or logs, which many trace collectors reject.
 func TestEndpointEnablesTraces(t *testing.T) {
+	tier.System(t)
 	for _, test := range []struct {
 		vars      string
 		wantSpans int
@@ -236,6 +240,7 @@ func TestEndpointEnablesTraces(t *testing.T) {
 
 // TestExporterListsAndJSON sends spans and metrics to two exporters, with keywords in mixed case.
 func TestExporterListsAndJSON(t *testing.T) {
+	tier.System(t)
 	var mu sync.Mutex
 	encodings := map[string]string{}
 	collector := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
@@ -287,6 +292,7 @@ func TestExporterListsAndJSON(t *testing.T) {
 }
 
 func TestDefaultSampler(t *testing.T) {
+	tier.System(t)
 	parent := trace.NewSpanContext(
 		trace.SpanContextConfig{
 			TraceID:    trace.TraceID{1},
@@ -376,6 +382,7 @@ func TestInvalidEnvironmentIsReported(t *testing.T) {
 // TestCommandOpensNoPrometheusPort checks that a CLI command ignores the prometheus exporter, which
 // is intended for its child process.
 func TestCommandOpensNoPrometheusPort(t *testing.T) {
+	tier.System(t)
 	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -421,6 +428,7 @@ func TestPrometheusHandlerWorksByDefault(t *testing.T) {
 }
 
 func TestPrometheusHandlerServesExemplars(t *testing.T) {
+	tier.System(t)
 	receiver := otlptest.Start(t)
 	setEnv(
 		t,
@@ -444,6 +452,7 @@ func TestPrometheusHandlerServesExemplars(t *testing.T) {
 }
 
 func TestDisabledSDKExportsNothingButServesMetrics(t *testing.T) {
+	tier.System(t)
 	receiver := otlptest.Start(t)
 	setEnv(
 		t,
@@ -480,6 +489,7 @@ func TestDisabledSDKExportsNothingButServesMetrics(t *testing.T) {
 // TestUnresponsiveCollectorDoesNotBlock uses a collector that accepts connections but never
 // responds.
 func TestUnresponsiveCollectorDoesNotBlock(t *testing.T) {
+	tier.System(t)
 	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -504,6 +514,7 @@ func TestUnresponsiveCollectorDoesNotBlock(t *testing.T) {
 
 // TestShutdownAbortsExports checks that no export continues after Shutdown has given up.
 func TestShutdownAbortsExports(t *testing.T) {
+	tier.System(t)
 	started, aborted := make(chan struct{}), make(chan struct{})
 	collector := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body) // the server detects a disconnect only after the body

@@ -13,6 +13,7 @@ import (
 	"github.com/lockd/lockd/internal/observability/telemetry"
 	"github.com/lockd/lockd/internal/observability/telemetry/otlptest"
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -21,6 +22,7 @@ import (
 // through a follower and the leader's log to the state machine. It also checks that the trace links
 // to the first worker, which held the lock.
 func TestAcquireIsTracedAcrossNodes(t *testing.T) {
+	tier.System(t)
 	receiver := otlptest.Start(t)
 	setEnv(t, map[string]string{
 		"OTEL_TRACES_EXPORTER":        "otlp",

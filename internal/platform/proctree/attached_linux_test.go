@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/platform/proctree"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // threadEnv names an environment variable that makes the test binary exit its main thread and keep
@@ -35,6 +36,7 @@ func init() { //nolint:gochecknoinits // only initialization is certain to run o
 }
 
 func TestKillWithoutMainThread(t *testing.T) {
+	tier.System(t)
 	tree, lines := startScript(t, threadEnv+`=1 setsid "`+os.Args[0]+`" & sleep 100`)
 	receive(t, lines)
 	tree.Kill()
@@ -85,6 +87,7 @@ func skipWithoutRandomAddresses(t *testing.T) {
 // TestWatchStopsDescendants checks that descendants without the variable in /proc stay tracked
 // after SIGTERM has ended the script.
 func TestWatchStopsDescendants(t *testing.T) {
+	tier.System(t)
 	skipWithoutRandomAddresses(t)
 	const worker = `trap "" TERM; echo ready >&3; read go <&4`
 	for scenario, script := range map[string]string{
@@ -108,6 +111,7 @@ func TestWatchStopsDescendants(t *testing.T) {
 
 // TestWatchAfterNormalExit checks which background processes keep the event channel open.
 func TestWatchAfterNormalExit(t *testing.T) {
+	tier.System(t)
 	skipWithoutRandomAddresses(t)
 	// awaitWorker waits until a worker has started. The worker signals the script, whose PID is $S.
 	const setup, worker, awaitWorker = `export S=$$; trap exit USR1; `, `kill -USR1 $S; read go <&4`, ` & wait`

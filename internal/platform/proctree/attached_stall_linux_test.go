@@ -5,11 +5,14 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestKillDuringStalledScan checks that a known process stops running while a scan is blocked, as
 // it is when it reads the environment of a process that has stalled.
 func TestKillDuringStalledScan(t *testing.T) {
+	tier.System(t)
 	script := exec.CommandContext(t.Context(), "sleep", "100")
 	if err := script.Start(); err != nil {
 		t.Fatal(err)

@@ -5,11 +5,14 @@ import (
 	"os/exec"
 	"syscall"
 	"testing"
+
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestIsCommand checks a guardian before and after it marks its command. The test runs in a child
 // process, because becomeGuardian changes the process permanently.
 func TestIsCommand(t *testing.T) {
+	tier.System(t)
 	const guardianEnv = "PROCTREE_GUARDIAN"
 	if os.Getenv(guardianEnv) == "" {
 		cmd := exec.CommandContext(t.Context(), "/proc/self/exe", "-test.run=^"+t.Name()+"$")

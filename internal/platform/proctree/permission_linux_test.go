@@ -7,11 +7,14 @@ import (
 	"strconv"
 	"syscall"
 	"testing"
+
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestKillDenied checks that the guardian reports a process that it cannot kill because the process
 // has switched to another user.
 func TestKillDenied(t *testing.T) {
+	tier.System(t)
 	setpriv, err := exec.LookPath("setpriv")
 	if os.Getuid() != 0 || err != nil {
 		t.Skip("requires root and setpriv(1) to run processes as two users")

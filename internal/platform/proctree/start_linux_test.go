@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lockd/lockd/internal/platform/proctree"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // stalledProgram returns a script that cannot be executed until the test ends, because the test
@@ -69,6 +70,7 @@ func startStalled(t *testing.T, limit time.Duration, s syscall.Signal) error {
 }
 
 func TestDeadlineDuringStalledExec(t *testing.T) {
+	tier.System(t)
 	for name, s := range map[string]syscall.Signal{"running": 0, "suspended": syscall.SIGSTOP} {
 		t.Run(name, func(t *testing.T) {
 			if err := startStalled(t, 500*time.Millisecond, s); !errors.Is(err, proctree.ErrDeadline) {
@@ -81,6 +83,7 @@ func TestDeadlineDuringStalledExec(t *testing.T) {
 // TestGuardianKilledDuringStart uses a child of the test in place of an adopted process, which a
 // command can start before the guardian has reported its start.
 func TestGuardianKilledDuringStart(t *testing.T) {
+	tier.System(t)
 	orphan := exec.Command("sleep", "600")
 	if err := orphan.Start(); err != nil {
 		t.Fatal(err)
@@ -95,6 +98,7 @@ func TestGuardianKilledDuringStart(t *testing.T) {
 }
 
 func TestSupervisorKilledDuringStalledExec(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	path, fd := stalledProgram(t)
 	output, w, err := os.Pipe()

@@ -21,6 +21,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/lockd/lockd/internal/platform/proctree"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 const testTimeout = 30 * time.Second
@@ -154,6 +155,7 @@ var escapeScripts = map[string]string{
 
 // TestKill checks that Kill terminates every descendant.
 func TestKill(t *testing.T) {
+	tier.System(t)
 	for scenario, script := range escapeScripts {
 		t.Run(scenario, func(t *testing.T) {
 			tree, lines := startScript(t, script)
@@ -168,6 +170,7 @@ func TestKill(t *testing.T) {
 
 // TestSupervisorKilled checks that the guardian kills the tree if the supervisor is killed.
 func TestSupervisorKilled(t *testing.T) {
+	tier.System(t)
 	for scenario, script := range escapeScripts {
 		if scenario == "outlives the command" {
 			continue // the supervisor would exit by itself
@@ -191,6 +194,7 @@ func TestSupervisorKilled(t *testing.T) {
 
 // TestGuardianKilled checks that the supervisor kills the tree if the guardian is killed.
 func TestGuardianKilled(t *testing.T) {
+	tier.System(t)
 	tree, lines := startScript(t, `echo $PPID >&3; setsid sh -c '`+ignoreSignalsScript+`' & sleep 100`)
 	guardian, err := strconv.Atoi(receive(t, lines))
 	if err != nil {
@@ -209,6 +213,7 @@ func TestGuardianKilled(t *testing.T) {
 // TestGuardianKilledAfterCommand checks that the supervisor kills the descendants that have
 // outlived the command, and reports that.
 func TestGuardianKilledAfterCommand(t *testing.T) {
+	tier.System(t)
 	killGuardianAfterCommand(t)
 	signal.Ignore(syscall.SIGCHLD) // as lockd does if it is PID 1
 	defer signal.Notify(make(chan os.Signal, 1), syscall.SIGCHLD)
@@ -234,6 +239,7 @@ func killGuardianAfterCommand(t *testing.T) {
 
 // TestKillIn checks that a later call replaces the deadline.
 func TestKillIn(t *testing.T) {
+	tier.System(t)
 	tree, lines := startScript(t, ignoreSignalsScript)
 	receive(t, lines)
 	tree.KillIn(time.Hour)
@@ -259,6 +265,7 @@ func TestDeadline(t *testing.T) {
 // TestStop checks that Stop sends SIGTERM to descendants in every session, and kills the remaining
 // ones once the command exits.
 func TestStop(t *testing.T) {
+	tier.System(t)
 	tree, lines := startScript(t, `trap 'echo first >&3' TERM; trap 'exit 4' USR1
 		setsid sh -c 'trap "echo second >&3" TERM; echo ready >&3; `+longLoopScript+`' &
 		sh -c '`+ignoreSignalsScript+`' & `+longLoopScript)
@@ -280,6 +287,7 @@ func TestStop(t *testing.T) {
 // TestSignals checks that a signal from the supervisor reaches the whole group without an event,
 // and that an external signal to the guardian is reported.
 func TestSignals(t *testing.T) {
+	tier.System(t)
 	tree, lines := startScript(t, `trap 'echo one >&3' USR1; trap 'exit 6' USR2; echo $PPID >&3
 		sh -c 'trap "echo two >&3" USR1; trap exit USR2; echo ready >&3; `+longLoopScript+`' & `+longLoopScript)
 	guardian, err := strconv.Atoi(receive(t, lines))
@@ -310,6 +318,7 @@ func TestSignals(t *testing.T) {
 // TestRemainingProcesses checks that the exit event reports descendants that are still running, and
 // that they keep running with or without Detach.
 func TestRemainingProcesses(t *testing.T) {
+	tier.System(t)
 	for _, detach := range []bool{false, true} {
 		gate := filepath.Join(t.TempDir(), "gate")
 		if err := syscall.Mkfifo(gate, 0o600); err != nil {
@@ -340,6 +349,7 @@ func TestRemainingProcesses(t *testing.T) {
 // TestInheritedFiles checks that descriptors opened for the command, as by <(...), keep their
 // numbers.
 func TestInheritedFiles(t *testing.T) {
+	tier.System(t)
 	read, write, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
@@ -362,6 +372,7 @@ func TestInheritedFiles(t *testing.T) {
 }
 
 func TestStartErrors(t *testing.T) {
+	tier.System(t)
 	dir := t.TempDir()
 	write := func(name, text string) string {
 		file := filepath.Join(dir, name)
@@ -396,6 +407,7 @@ func TestStartErrors(t *testing.T) {
 // TestWatch checks that an existing process can be killed with its descendants, including orphans,
 // and that the event channel is closed once they have all exited.
 func TestWatch(t *testing.T) {
+	tier.System(t)
 	if runtime.GOOS != "linux" {
 		t.Skip("listing processes requires Linux")
 	}
@@ -441,6 +453,7 @@ func TestWatch(t *testing.T) {
 
 // TestDeadlineWithUnreadEvents floods the guardian with signals while no event is read.
 func TestDeadlineWithUnreadEvents(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	tree, lines := startScript(t, `echo ready >&3; while :; do kill -USR1 $PPID; done`)
 	receive(t, lines)

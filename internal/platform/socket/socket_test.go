@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/platform/socket"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 func must(t *testing.T, err error) {
@@ -37,6 +38,7 @@ func connect(t *testing.T) (client net.Conn, server *net.TCPConn) {
 }
 
 func TestTryWriteDoesNotBlock(t *testing.T) {
+	tier.System(t)
 	client, server := connect(t)
 	w, chunk := socket.NewWriter(client), make([]byte, 100_001)
 	var sent []byte
@@ -55,6 +57,7 @@ func TestTryWriteDoesNotBlock(t *testing.T) {
 }
 
 func TestReaderErrors(t *testing.T) {
+	tier.System(t)
 	client, server := connect(t)
 	r := socket.NewReader(client)
 	checkReadError := func(setupErr, want error) {
@@ -71,6 +74,7 @@ func TestReaderErrors(t *testing.T) {
 }
 
 func TestWrapperIsNotBypassed(t *testing.T) {
+	tier.System(t)
 	_, server := connect(t)
 	wrapped := struct{ *net.TCPConn }{server}
 	if socket.NewWriter(wrapped) != nil || socket.NewReader(wrapped) != io.Reader(wrapped) {
@@ -79,6 +83,7 @@ func TestWrapperIsNotBypassed(t *testing.T) {
 }
 
 func TestPollReportsDataAndClose(t *testing.T) {
+	tier.System(t)
 	client, server := connect(t)
 	expect := func(wantReadable, wantClosed bool) {
 		t.Helper()
@@ -99,6 +104,7 @@ func TestPollReportsDataAndClose(t *testing.T) {
 }
 
 func TestEmptyReadDoesNotWait(t *testing.T) {
+	tier.System(t)
 	client, _ := connect(t)
 	if n, err := socket.NewReader(client).Read(nil); n != 0 || err != nil {
 		t.Errorf("got %d, %v, want 0, nil", n, err)

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // Decoding may allocate maxAllocPerByte bytes per input byte, plus allocOverhead.
@@ -106,6 +107,7 @@ func FuzzMetadata(f *testing.F) {
 // TestWorstCaseAllocation decodes messages with maximum-length lists of minimum-size elements,
 // which allocate the most memory per input byte.
 func TestWorstCaseAllocation(t *testing.T) {
+	tier.System(t)
 	worst, worstType := 0.0, wire.Type(0)
 	for _, example := range examples() {
 		b := largestFrame(t, example)

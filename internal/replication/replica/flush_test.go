@@ -13,6 +13,7 @@ import (
 
 	"github.com/lockd/lockd/internal/replication/replica"
 	"github.com/lockd/lockd/internal/storage/checkpoint"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/raft"
 	"github.com/lockd/lockd/session"
@@ -96,6 +97,7 @@ func (w *workload) batch(n int) raft.Batch {
 // and then block, without blocking readers. Once the disk recovers, all changes must be written in
 // order.
 func TestApplyBlocksWhileBacklogIsFull(t *testing.T) {
+	tier.System(t)
 	synctest.Test(t, func(t *testing.T) {
 		store := newSlowStore()
 		var delayed time.Duration

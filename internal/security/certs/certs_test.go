@@ -28,6 +28,7 @@ import (
 
 	"github.com/lockd/lockd/internal/observability/telemetry"
 	"github.com/lockd/lockd/internal/security/certs"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // testCA signs the certificates of a test.
@@ -189,6 +190,7 @@ func must[T any](v T, err error) func(*testing.T) T {
 // TestCARotation rotates the CA of a running server: first the old CA is trusted, then both, then
 // the new one. Each reload must take effect at the next handshake.
 func TestCARotation(t *testing.T) {
+	tier.System(t)
 	dir := t.TempDir()
 	oldCA, newCA := newTestCA(t, "ca1"), newTestCA(t, "ca2")
 	ca := writeFile(t, filepath.Join(dir, "ca.pem"), oldCA.pem())
@@ -232,6 +234,7 @@ func TestCARotation(t *testing.T) {
 
 // TestHandshakeErrors checks the errors on both ends when a certificate is untrusted or missing.
 func TestHandshakeErrors(t *testing.T) {
+	tier.System(t)
 	dir := t.TempDir()
 	serverCA, otherCA := newTestCA(t, "ours"), newTestCA(t, "theirs")
 	serverCAFile := writeFile(t, filepath.Join(dir, "ours.pem"), serverCA.pem())
@@ -287,6 +290,7 @@ func TestHandshakeErrors(t *testing.T) {
 // TestPeerRequiresNodeName checks that peers are verified by the node name rather than the host
 // name, and that a client certificate from the same CA is rejected.
 func TestPeerRequiresNodeName(t *testing.T) {
+	tier.System(t)
 	dir := t.TempDir()
 	ca := newTestCA(t, "ca")
 	file := writeFile(t, filepath.Join(dir, "ca.pem"), ca.pem())
@@ -328,6 +332,7 @@ func TestPeerRequiresNodeName(t *testing.T) {
 }
 
 func TestClientPortAcceptsNodesFromAnotherCA(t *testing.T) {
+	tier.System(t)
 	dir := t.TempDir()
 	nodeCA, clientCA := newTestCA(t, "nodes"), newTestCA(t, "clients")
 	nodeFile := writeFile(t, filepath.Join(dir, "nodes.pem"), nodeCA.pem())
@@ -361,6 +366,7 @@ func TestClientPortAcceptsNodesFromAnotherCA(t *testing.T) {
 // TestCheckNode checks that nodes are distinguished from clients on a shared port, with and without
 // mandatory client certificates.
 func TestCheckNode(t *testing.T) {
+	tier.System(t)
 	dir := t.TempDir()
 	ca, other := newTestCA(t, "ca"), newTestCA(t, "other")
 	file := writeFile(t, filepath.Join(dir, "ca.pem"), ca.pem())
@@ -432,6 +438,7 @@ func TestCheckNode(t *testing.T) {
 }
 
 func TestTLS12IsRejected(t *testing.T) {
+	tier.System(t)
 	dir := t.TempDir()
 	ca := newTestCA(t, "ca")
 	cert, key := ca.issue(dir, "server", nil)
@@ -447,6 +454,7 @@ func TestTLS12IsRejected(t *testing.T) {
 // TestSessionResumptionIsDisabled checks that sessions are not resumed, which would bypass
 // verification after a CA is removed.
 func TestSessionResumptionIsDisabled(t *testing.T) {
+	tier.System(t)
 	dir := t.TempDir()
 	ca := newTestCA(t, "ca")
 	cert, key := ca.issue(dir, "server", nil)

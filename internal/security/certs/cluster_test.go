@@ -12,6 +12,7 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/security/certs"
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -60,6 +61,7 @@ func (s *tlsCluster) connect(endpoints []string, name string, trusted ...[]byte)
 // TestClusterCARotation rotates the CA while a lock is held, and restarts one node after each step.
 // All peer and client connections use TLS.
 func TestClusterCARotation(t *testing.T) {
+	tier.System(t)
 	s := &tlsCluster{t: t, dir: t.TempDir()}
 	oldCA, newCA := newTestCA(t, "ca1"), newTestCA(t, "ca2")
 	s.ca = writeFile(t, filepath.Join(s.dir, "ca.pem"), oldCA.pem())
@@ -109,6 +111,7 @@ func TestClusterCARotation(t *testing.T) {
 // TestClientCannotClaimNodeRole checks that a client certificate from the node CA does not
 // authorize the node role.
 func TestClientCannotClaimNodeRole(t *testing.T) {
+	tier.System(t)
 	s := &tlsCluster{t: t, dir: t.TempDir()}
 	ca := newTestCA(t, "ca")
 	s.ca = writeFile(t, filepath.Join(s.dir, "ca.pem"), ca.pem())

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/lockd/lockd/internal/test/docgen"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestDataDirOwnedByAnotherUser simulates a root-owned volume that the node can write to. OpenDir
@@ -75,6 +76,7 @@ func TestDataDirIsDanglingLink(t *testing.T) {
 }
 
 func TestDocumentedCommandEmptiesDataDirectory(t *testing.T) {
+	tier.System(t)
 	command := docgen.Examples(t, "../../../docs/backup.md")[0].Text
 	dir := t.TempDir()
 	for _, test := range []struct{ files, listed string }{

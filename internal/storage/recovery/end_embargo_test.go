@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 	"github.com/lockd/lockd/lockd/locktable"
 )
@@ -80,6 +81,7 @@ func (l noWaitLog) Write(line []byte) (int, error) {
 // TestEndWaitViaFollower ends the embargo (the period without grants after a restore) through a
 // follower's HTTP port. It also checks that NoWait has no effect on a node that was not restored.
 func TestEndWaitViaFollower(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	auditRecords, logLines := make(chan lockd.AuditRecord, 2), make(noWaitLog, 1)
 	c := startWithEmbargo(t, 2, func(i int, c *lockd.Config) {
@@ -125,6 +127,7 @@ func TestEndWaitViaFollower(t *testing.T) {
 // TestNoWaitOnRestart checks that restarting with NoWait ends the embargo, and that EndWait is
 // rejected below cluster version 5.
 func TestNoWaitOnRestart(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	var dir string
 	c := startWithEmbargo(t, 1, func(_ int, c *lockd.Config) {

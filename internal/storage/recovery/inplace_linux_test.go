@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lockd/lockd/internal/storage/recovery"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -38,6 +39,7 @@ func withReadOnlyParent(t *testing.T, dir string, f func() error) {
 }
 
 func TestRecoveryLayouts(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	lost := loseCluster(t)
 

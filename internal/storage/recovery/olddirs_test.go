@@ -14,6 +14,7 @@ import (
 
 	"github.com/lockd/lockd/internal/storage/nodestore"
 	"github.com/lockd/lockd/internal/test/barenode"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
@@ -76,6 +77,7 @@ func runWithHighTokens(t *testing.T, o RestoreOptions) (dir string, token uint64
 }
 
 func TestRestoreReadsTokensOfOldDirectories(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	o := newRestoreOptions(t)
 	oldDir, token := runWithHighTokens(t, o)
@@ -103,6 +105,7 @@ func TestRestoreReadsTokensOfOldDirectories(t *testing.T) {
 }
 
 func TestRestoreReportsCorruptOldDirectory(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	o := newRestoreOptions(t)
 	oldDir, token := runWithHighTokens(t, o)
@@ -119,6 +122,7 @@ func TestRestoreReportsCorruptOldDirectory(t *testing.T) {
 }
 
 func TestRestoreFromDirectoryAppliesLog(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	o := newRestoreOptions(t)
 	dir, token := runWithHighTokens(t, o)
@@ -130,6 +134,7 @@ func TestRestoreFromDirectoryAppliesLog(t *testing.T) {
 }
 
 func TestRestoreReplacesOnlyTheSameNode(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	o := newRestoreOptions(t)
 	_, err := Restore(t.Context(), o)
@@ -141,6 +146,7 @@ func TestRestoreReplacesOnlyTheSameNode(t *testing.T) {
 }
 
 func TestSecondRestoreKeepsTheEmbargo(t *testing.T) {
+	tier.System(t)
 	o := newRestoreOptions(t)
 	o.NoWait, o.WaitFor = false, 720*time.Hour
 	_, err := Restore(t.Context(), o)
@@ -154,6 +160,7 @@ func TestSecondRestoreKeepsTheEmbargo(t *testing.T) {
 // TestRestoreCrashes interrupts a restore at each step. The directory must be reported as
 // interrupted, so that no node starts in it, and repeating the restore must succeed.
 func TestRestoreCrashes(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	o := newRestoreOptions(t)
 	errCrashed := errors.New("crashed")
@@ -175,6 +182,7 @@ func TestRestoreCrashes(t *testing.T) {
 }
 
 func TestRestoreOnAnyListedMember(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	o := newRestoreOptions(t)
 	o.InitialCluster = []nodestore.Member{{Name: "n1", Raft: "h:1"}, {Name: "n2", Raft: "h:2"}}
@@ -190,6 +198,7 @@ func TestRestoreOnAnyListedMember(t *testing.T) {
 }
 
 func TestRestoreSnapshotWithPendingEmbargo(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	const month = 720 * time.Hour
 	o := newRestoreOptions(t)

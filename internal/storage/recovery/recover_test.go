@@ -16,6 +16,7 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/storage/recovery"
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -106,6 +107,7 @@ func (l *lostCluster) checkRecovered(t *testing.T, dir string) *testcluster.Clus
 
 // TestRecoverAfterQuorumLoss permanently loses two of three nodes and recovers from the third.
 func TestRecoverAfterQuorumLoss(t *testing.T) {
+	tier.System(t)
 	lost := loseCluster(t, 0, 1)
 	embargoDir := copyDataDir(t, lost.dirs[2])
 	var plan lockd.Recovery
@@ -172,6 +174,7 @@ func TestRecoverAfterQuorumLoss(t *testing.T) {
 // TestRecoverCrashes interrupts a recovery at each step. The old files must be intact until
 // FirstSwapStep, and repeating the recovery must complete it.
 func TestRecoverCrashes(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	lost := loseCluster(t)
 	oldIdentity, err := os.ReadFile(filepath.Join(lost.dirs[2], "node.json"))
@@ -232,6 +235,7 @@ func dirNames(t *testing.T, dir string) string {
 // have been moved into the data directory. The node must not start as a new node, and a second
 // recovery must succeed.
 func TestStartDuringRecovery(t *testing.T) {
+	tier.System(t)
 	lost := loseCluster(t)
 	// lockd 0.2.0 and earlier built the new files next to the data directory.
 	useLegacyLayout := func(dir string) error {
@@ -297,6 +301,7 @@ func TestStartDuringRecovery(t *testing.T) {
 // TestRecoveredNodeRequiresAdvertiseAddress checks that a recovered node rejects wildcard
 // addresses. Other nodes will join it, and it has no member list that provides its address.
 func TestRecoveredNodeRequiresAdvertiseAddress(t *testing.T) {
+	tier.System(t)
 	lost := loseCluster(t)
 	if _, err := lockd.Recover(t.Context(), lockd.RecoverOptions{DataDir: lost.dirs[2], NoWait: true}); err != nil {
 		t.Fatal(err)
@@ -331,6 +336,7 @@ func TestRecoveredNodeRequiresAdvertiseAddress(t *testing.T) {
 // TestRecoverRejectsInvalidDirectories checks that Recover fails, without moving any files, if the
 // directory is not a usable survivor of a lost cluster.
 func TestRecoverRejectsInvalidDirectories(t *testing.T) {
+	tier.System(t)
 	lost := loseCluster(t, 0, 1)
 	checkRejected := func(name string, o lockd.RecoverOptions, wantText string) {
 		t.Helper()

@@ -9,6 +9,7 @@ import (
 	"github.com/lockd/lockd/internal/storage/nodestore"
 	"github.com/lockd/lockd/internal/storage/recovery"
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -16,6 +17,7 @@ import (
 // interrupted before it replaced them. The start must discard the staged files, so that they are
 // not installed if the old files are later moved away.
 func TestStartDiscardsAbandonedStaging(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	dir := t.TempDir()
 	for _, path := range []string{dir, filepath.Join(dir, nodestore.StagingDir)} {

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // featureScenarios maps each feature in the first table of docs/clients.md to a scenario that
@@ -46,6 +48,7 @@ var featureScenarios = map[string]string{
 // client. For the first table, it also checks that the client's driver uses the name and that a
 // scenario covers the feature.
 func TestFeatureTables(t *testing.T) {
+	tier.System(t)
 	languages := []struct{ name, declaration, source, driver string }{
 		{
 			"Go", `^(func (\(.*?\) )?|type |\t(\w+, )*)%s\b`,

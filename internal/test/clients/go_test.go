@@ -15,6 +15,7 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 	"github.com/lockd/lockd/internal/test/clients"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestMain lets the test binary act as its own driver, so the race detector and planted bugs also
@@ -28,6 +29,7 @@ func TestMain(m *testing.M) {
 }
 
 func TestGo(t *testing.T) {
+	tier.System(t)
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)

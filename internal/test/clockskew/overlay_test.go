@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/lockd/lockd/internal/test/clockskew"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 func goroot(t *testing.T) string {
@@ -22,6 +23,7 @@ func goroot(t *testing.T) string {
 
 // TestSkewed runs the tests in skewed_test.go in a binary that has the patched runtime.
 func TestSkewed(t *testing.T) {
+	tier.Full(t)
 	if clockskew.Enabled {
 		t.Skip("already running with the patched runtime")
 	}
@@ -49,6 +51,7 @@ func TestSkewed(t *testing.T) {
 // TestOverlayRejectsChangedRuntime checks that Overlay fails if the text of a patch is missing or
 // occurs twice.
 func TestOverlayRejectsChangedRuntime(t *testing.T) {
+	tier.Full(t)
 	names := []string{"time_nofake.go", "timeasm.go", "time_linux_amd64.s"}
 	root := goroot(t)
 	for _, modified := range names {

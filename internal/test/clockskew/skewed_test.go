@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lockd/lockd/internal/test/clockskew"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // systemTime returns CLOCK_MONOTONIC, which Set does not affect.
@@ -31,6 +32,7 @@ func resetOnCleanup(t *testing.T) {
 }
 
 func TestWallJumps(t *testing.T) {
+	tier.Full(t)
 	resetOnCleanup(t)
 	for _, jump := range []time.Duration{72 * time.Hour, -72 * time.Hour, -1} {
 		systemStart, before := systemTime(t), time.Now()
@@ -49,6 +51,7 @@ func TestWallJumps(t *testing.T) {
 }
 
 func TestMonotonicJumpFiresTimers(t *testing.T) {
+	tier.Full(t)
 	resetOnCleanup(t)
 	systemStart, before := systemTime(t), time.Now()
 	timer := time.NewTimer(time.Hour)
@@ -69,6 +72,7 @@ func TestMonotonicJumpFiresTimers(t *testing.T) {
 }
 
 func TestDrift(t *testing.T) {
+	tier.Full(t)
 	resetOnCleanup(t)
 	for _, percent := range []int64{5, -5} {
 		t.Run(fmt.Sprint(percent), func(t *testing.T) {
@@ -104,6 +108,7 @@ func systemSleep(t *testing.T, d time.Duration) {
 
 // TestClockIsMonotonic changes the drift while another goroutine reads the clock.
 func TestClockIsMonotonic(t *testing.T) {
+	tier.Full(t)
 	resetOnCleanup(t)
 	stop := make(chan struct{})
 	result := make(chan time.Duration)
@@ -132,6 +137,7 @@ func TestClockIsMonotonic(t *testing.T) {
 }
 
 func TestServe(t *testing.T) {
+	tier.Full(t)
 	resetOnCleanup(t)
 	before := time.Now()
 	var acks bytes.Buffer

@@ -16,6 +16,7 @@ import (
 
 	"github.com/lockd/lockd/internal/test/faultfs"
 	"github.com/lockd/lockd/internal/test/testdisk"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 func mount(t *testing.T) (f *faultfs.FS, backingDir string) {
@@ -43,6 +44,7 @@ func must(t *testing.T, err error) {
 }
 
 func TestDiskFUSESyncFails(t *testing.T) {
+	tier.Full(t)
 	f, _ := mount(t)
 	file, other := create(t, f, "a.log"), create(t, f, "b")
 	must(t, file.Sync())
@@ -60,6 +62,7 @@ func TestDiskFUSESyncFails(t *testing.T) {
 }
 
 func TestDiskFUSETornWrite(t *testing.T) {
+	tier.Full(t)
 	f, backingDir := mount(t)
 	file := create(t, f, "a")
 	f.Inject(faultfs.Fault{Call: faultfs.Write, Error: syscall.ENOSPC, Torn: 100})
@@ -76,6 +79,7 @@ func TestDiskFUSETornWrite(t *testing.T) {
 }
 
 func TestDiskFUSEReadFlipsABit(t *testing.T) {
+	tier.Full(t)
 	f, backingDir := mount(t)
 	must(t, os.WriteFile(filepath.Join(backingDir, "a"), []byte("0123456789"), 0o600))
 	f.Inject(faultfs.Fault{Call: faultfs.Read, Flip: 3})
@@ -93,6 +97,7 @@ func TestDiskFUSEReadFlipsABit(t *testing.T) {
 }
 
 func TestDiskFUSERename(t *testing.T) {
+	tier.Full(t)
 	f, _ := mount(t)
 	create(t, f, "a.tmp")
 	f.Inject(faultfs.Fault{Call: faultfs.Rename, File: "a", Error: syscall.EIO})
@@ -105,6 +110,7 @@ func TestDiskFUSERename(t *testing.T) {
 }
 
 func TestDiskFUSEDelay(t *testing.T) {
+	tier.Full(t)
 	f, _ := mount(t)
 	file := create(t, f, "a")
 	f.Inject(faultfs.Fault{Call: faultfs.Sync, Delay: 100 * time.Millisecond})
@@ -155,6 +161,7 @@ func mapAndWrite(path string) error {
 // TestDiskFUSEMapping checks that writeback of a mapping passes through the file system, and does
 // not go directly to the backing file.
 func TestDiskFUSEMapping(t *testing.T) {
+	tier.Full(t)
 	f, backingDir := mount(t)
 	file := create(t, f, "a")
 	must(t, file.Truncate(4096))
@@ -186,6 +193,7 @@ func TestDiskFUSEMapping(t *testing.T) {
 // after the first fails, the result is a short write. os.File then writes the rest and reports no
 // error.
 func TestDiskFUSEShortWrite(t *testing.T) {
+	tier.Full(t)
 	f, backingDir := mount(t)
 	file := create(t, f, "a")
 	fault := f.Inject(faultfs.Fault{Call: faultfs.Write, After: 1, Times: 1, Error: syscall.EIO})

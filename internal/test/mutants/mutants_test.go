@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // copySampleModule copies the sample module to a temporary directory and returns that directory. If
@@ -24,6 +26,7 @@ func copySampleModule(t *testing.T, mutantsText string) string {
 }
 
 func TestOldTextMatchesWrappedSource(t *testing.T) {
+	tier.Full(t)
 	const old = "f(a, T{b}) && c"
 	for source, want := range map[string]bool{
 		"f(a, T{b}) && c":                         true,
@@ -38,6 +41,7 @@ func TestOldTextMatchesWrappedSource(t *testing.T) {
 }
 
 func TestAllCaught(t *testing.T) {
+	tier.Full(t)
 	var out strings.Builder
 	if err := run(t.Context(), []string{"testdata/toy"}, &out); err != nil {
 		t.Fatalf("%v\n%s", err, &out)
@@ -52,6 +56,7 @@ func TestAllCaught(t *testing.T) {
 const entryHeader = "mutant: m\nin: sum.go Sum\n"
 
 func TestUncaughtOutcomes(t *testing.T) {
+	tier.Full(t)
 	const change = "old: sum += n\nnew: sum -= n"
 	for _, c := range []struct {
 		name        string
@@ -80,6 +85,7 @@ func TestUncaughtOutcomes(t *testing.T) {
 }
 
 func TestLongFailureIsPrintedInFull(t *testing.T) {
+	tier.Full(t)
 	var out strings.Builder
 	output := "the cause\n" + strings.Repeat("a log line\n", 1000)
 	(&runner{out: &out}).print(mutant{}, result{outcome: baselineFailed, output: output})
@@ -89,6 +95,7 @@ func TestLongFailureIsPrintedInFull(t *testing.T) {
 }
 
 func TestInvalidMutantsFiles(t *testing.T) {
+	tier.Full(t)
 	const entryBody = "test: go test .\nold: sum += n\nnew:\n"
 	for _, c := range []struct{ name, mutantsText, want string }{
 		{"old text not found", entryHeader + "test: go test .\nold: sum -= n\n", "occurs 0 times in sum.go Sum"},
@@ -122,6 +129,7 @@ func TestInvalidMutantsFiles(t *testing.T) {
 
 // TestPartFlag checks that the parts selected by -part together cover every mutant exactly once.
 func TestPartFlag(t *testing.T) {
+	tier.Full(t)
 	list := func(args ...string) string {
 		t.Helper()
 		var out strings.Builder
@@ -153,6 +161,7 @@ func TestPartFlag(t *testing.T) {
 }
 
 func TestTableFlag(t *testing.T) {
+	tier.Full(t)
 	var out strings.Builder
 	if err := run(t.Context(), []string{"-list", "-table", ".", "testdata/toy"}, &out); err != nil ||
 		strings.Count(out.String(), "\n") != 3 {
@@ -164,6 +173,7 @@ func TestTableFlag(t *testing.T) {
 }
 
 func TestOldTextExcludesFollowingLineBreak(t *testing.T) {
+	tier.Full(t)
 	const old = "if a {"
 	if got := oldTextPattern(old).FindString("if a {\n\treturn\n}"); got != old {
 		t.Errorf("matched %q, want %q", got, old)

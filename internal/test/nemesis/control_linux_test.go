@@ -7,6 +7,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestNemesisControl is a control experiment that verifies that the workload can detect lost
@@ -15,6 +17,7 @@ import (
 // lost; otherwise the scenarios would prove nothing about fencing. With fencing, every late write
 // must be rejected, and no update may be lost.
 func TestNemesisControl(t *testing.T) {
+	tier.Full(t)
 	requireNemesis(t)
 	const lateWrites = 3
 	for _, fenced := range []bool{false, true} {

@@ -12,6 +12,7 @@ import (
 	"github.com/lockd/lockd/internal/test/clockskew"
 	"github.com/lockd/lockd/internal/test/netlab"
 	"github.com/lockd/lockd/internal/test/seeds"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // totals accumulates the statistics of all scenarios.
@@ -52,6 +53,7 @@ func settingsFromEnv(t *testing.T) (length time.Duration, seed uint64) {
 // TestNemesis runs scenarios with consecutive seeds for the duration in LOCKD_NEMESIS. If that is
 // less than scenarioLength, it runs one shortened scenario.
 func TestNemesis(t *testing.T) {
+	tier.Full(t)
 	requireNemesis(t)
 	length, firstSeed := settingsFromEnv(t)
 	total := totals{affectedByKind: map[faultKind]int64{}}
@@ -141,6 +143,7 @@ func runScenario(t *testing.T, p plan, total *totals) {
 // TestNemesisRecheck runs the checker again on the artifacts in LOCKD_NEMESIS_DIR. LOCKD_SEED must
 // be the scenario's seed.
 func TestNemesisRecheck(t *testing.T) {
+	tier.Full(t)
 	dir := os.Getenv("LOCKD_NEMESIS_DIR")
 	if dir == "" {
 		t.Skip("LOCKD_NEMESIS_DIR is not set")

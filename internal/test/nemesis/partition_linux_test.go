@@ -13,6 +13,7 @@ import (
 	"github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/test/checker"
 	"github.com/lockd/lockd/internal/test/netlab"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 const (
@@ -67,6 +68,7 @@ type partitionTest struct {
 // are granted again. The majority must make progress, and the minority must rejoin without
 // intervention.
 func TestHostPartition(t *testing.T) {
+	tier.Full(t)
 	netlab.RequireRoot(t)
 	duration := minPartitionTime
 	if text := os.Getenv("LOCKD_PARTITION"); text != "" {

@@ -3,9 +3,12 @@ package nemesis
 import (
 	"testing"
 	"time"
+
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 func TestPlanIsDeterministic(t *testing.T) {
+	tier.Full(t)
 	different := 0
 	for seed := range uint64(50) {
 		p := newPlan(seed, scenarioLength)
@@ -22,6 +25,7 @@ func TestPlanIsDeterministic(t *testing.T) {
 }
 
 func TestConsecutivePlansCoverAllFaultKinds(t *testing.T) {
+	tier.Full(t)
 	for first := uint64(1); first < 300; first += scenariosPerBlock {
 		counts := map[faultKind]int{}
 		for seed := first; seed < first+scenariosPerBlock; seed++ {
@@ -38,6 +42,7 @@ func TestConsecutivePlansCoverAllFaultKinds(t *testing.T) {
 }
 
 func TestPlanOverlapsOnlyAcrossCategories(t *testing.T) {
+	tier.Full(t)
 	for seed := range uint64(200) {
 		var categoryEnd [numCategories]time.Duration
 		overlaps := 0
@@ -65,6 +70,7 @@ func TestPlanOverlapsOnlyAcrossCategories(t *testing.T) {
 // TestPlanClockViolations checks that clockViolations matches the plan's faults, and that enough
 // scenarios stay within the clock limits that lockd's guarantees assume.
 func TestPlanClockViolations(t *testing.T) {
+	tier.Full(t)
 	withinDrift, leaderUnskewed := 0, 0
 	for seed := uint64(1); seed <= 300; seed++ {
 		p := newPlan(seed, scenarioLength)

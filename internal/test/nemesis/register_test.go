@@ -3,11 +3,14 @@ package nemesis
 import (
 	"net"
 	"testing"
+
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestRegisterRejectsStaleWrite checks that a fenced register rejects a former holder's write, even
 // if the new holder has only read so far.
 func TestRegisterRejectsStaleWrite(t *testing.T) {
+	tier.Full(t)
 	for _, fenced := range []bool{false, true} {
 		server := newRegisterServer(fenced)
 		l, err := net.Listen("tcp", "127.0.0.1:0")

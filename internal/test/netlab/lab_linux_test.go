@@ -22,6 +22,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lockd/lockd/internal/test/netlab"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 const port = 7000
@@ -154,6 +155,7 @@ func eventually(t *testing.T, message string, cond func() bool) {
 }
 
 func TestHostsAreFullyConnected(t *testing.T) {
+	tier.Full(t)
 	lab := netlab.New(t, 4, 1)
 	for to := range 4 {
 		l := listen(t, lab, to)
@@ -173,6 +175,7 @@ func TestHostsAreFullyConnected(t *testing.T) {
 }
 
 func TestLabIsIsolated(t *testing.T) {
+	tier.Full(t)
 	lab := netlab.New(t, 2, 1)
 	listen(t, lab, 1)
 	if _, err := lab.Dial(0)(t.Context(), "192.0.2.1:80"); !errors.Is(err, syscall.ENETUNREACH) {
@@ -194,6 +197,7 @@ func TestLabIsIsolated(t *testing.T) {
 }
 
 func TestLoopbackIsUp(t *testing.T) {
+	tier.Full(t)
 	lab := netlab.New(t, 1, 1)
 	l, err := lab.Listen(0, "127.0.0.1:7000")
 	if err != nil {
@@ -208,6 +212,7 @@ func TestLoopbackIsUp(t *testing.T) {
 }
 
 func TestLabsAreIndependent(t *testing.T) {
+	tier.Full(t)
 	a, b := netlab.New(t, 2, 1), netlab.New(t, 2, 1)
 	listen(t, a, 1)
 	if _, err := b.Dial(0)(t.Context(), hostAddr(b, 1)); !errors.Is(err, syscall.ECONNREFUSED) {
@@ -216,6 +221,7 @@ func TestLabsAreIndependent(t *testing.T) {
 }
 
 func TestCutOneWay(t *testing.T) {
+	tier.Full(t)
 	lab := netlab.New(t, 2, 1)
 	conn0, conn1 := listenUDP(t, lab, 0), listenUDP(t, lab, 1)
 	lab.Set(1, 0, netlab.Link{Cut: true})
@@ -240,6 +246,7 @@ func TestCutOneWay(t *testing.T) {
 }
 
 func TestSplitAndHeal(t *testing.T) {
+	tier.Full(t)
 	lab := netlab.New(t, 5, 1)
 	var sockets []*net.UDPConn
 	for i := range 5 {
@@ -278,6 +285,7 @@ func TestSplitAndHeal(t *testing.T) {
 }
 
 func TestLoss(t *testing.T) {
+	tier.Full(t)
 	lab := netlab.New(t, 2, 1)
 	lab.Set(0, 1, netlab.Link{Loss: 0.3})
 	if received := exchange(t, lab, 1000); len(received) < 600 || len(received) > 800 || !slices.IsSorted(received) {
@@ -289,6 +297,7 @@ func TestLoss(t *testing.T) {
 }
 
 func TestDuplicate(t *testing.T) {
+	tier.Full(t)
 	lab := netlab.New(t, 2, 1)
 	lab.Set(0, 1, netlab.Link{Duplicate: 0.3})
 	received := exchange(t, lab, 1000)
@@ -299,6 +308,7 @@ func TestDuplicate(t *testing.T) {
 }
 
 func TestReorder(t *testing.T) {
+	tier.Full(t)
 	lab := netlab.New(t, 2, 1)
 	lab.Set(0, 1, netlab.Link{Reorder: 0.1})
 	source, target := listenUDP(t, lab, 0), listenUDP(t, lab, 1)
@@ -319,6 +329,7 @@ func TestReorder(t *testing.T) {
 // TestDelayAffectsOneLink checks that a delayed packet does not hold up other links, even those
 // with the same source or destination.
 func TestDelayAffectsOneLink(t *testing.T) {
+	tier.Full(t)
 	lab := netlab.New(t, 3, 1)
 	lab.Set(0, 2, netlab.Link{Delay: 300 * time.Millisecond})
 	slow, fast, target := listenUDP(t, lab, 0), listenUDP(t, lab, 1), listenUDP(t, lab, 2)
@@ -367,6 +378,7 @@ func (c *counterReader) Read(b []byte) (int, error) {
 // TestTransferOverFaultyLink checks that TCP delivers the data intact despite link faults, and that
 // its checksum detects the corruption.
 func TestTransferOverFaultyLink(t *testing.T) {
+	tier.Full(t)
 	lab := netlab.New(t, 2, 1)
 	client, server := connect(t, lab)
 	lab.Set(0, 1, netlab.Link{Corrupt: 0.05, Duplicate: 0.05, Reorder: 0.05, Loss: 0.01})
@@ -400,6 +412,7 @@ func tcpChecksumErrors(t *testing.T, snmp []byte) (n int) {
 }
 
 func TestRate(t *testing.T) {
+	tier.Full(t)
 	lab := netlab.New(t, 2, 1)
 	client, server := connect(t, lab)
 	lab.Set(0, 1, netlab.Link{Rate: 4 << 20})
@@ -417,6 +430,7 @@ func TestRate(t *testing.T) {
 }
 
 func TestReset(t *testing.T) {
+	tier.Full(t)
 	lab := netlab.New(t, 3, 1)
 	client, server := connect(t, lab)
 	l := listen(t, lab, 2)
@@ -446,6 +460,7 @@ func TestReset(t *testing.T) {
 // TestHalfOpen checks that killing a process behind a cut link leaves its peer with a half-open
 // connection.
 func TestHalfOpen(t *testing.T) {
+	tier.Full(t)
 	lab := netlab.New(t, 2, 1)
 	l := listen(t, lab, 0)
 	ctx, kill := context.WithCancel(t.Context())
@@ -510,6 +525,7 @@ func openLabFiles(t *testing.T) []string {
 }
 
 func TestCloseReleasesResources(t *testing.T) {
+	tier.Full(t)
 	netlab.RequireRoot(t)
 	var cmd *exec.Cmd
 	t.Run("lab", func(t *testing.T) {

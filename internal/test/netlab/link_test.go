@@ -7,6 +7,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // newPacket returns an IPv4 packet whose payload starts with the number n.
@@ -56,6 +58,7 @@ func (l *testLink) forwardPackets(n int) {
 }
 
 func TestLinkDeliversImmediately(t *testing.T) {
+	tier.Full(t)
 	l := newTestLink(1, Link{})
 	l.forwardPackets(3)
 	if !slices.Equal(l.delivered, []int{0, 1, 2}) || l.stats.Passed != 3 || l.stats.Bytes != 72 {
@@ -64,6 +67,7 @@ func TestLinkDeliversImmediately(t *testing.T) {
 }
 
 func TestLinkDelays(t *testing.T) {
+	tier.Full(t)
 	l := newTestLink(1, Link{Delay: time.Second})
 	l.forwardPackets(2)
 	l.advance(time.Second - 1)
@@ -77,6 +81,7 @@ func TestLinkDelays(t *testing.T) {
 }
 
 func TestLinkReportsNextDelivery(t *testing.T) {
+	tier.Full(t)
 	l := newTestLink(1, Link{Delay: time.Second})
 	l.forwardPackets(1)
 	select {
@@ -90,6 +95,7 @@ func TestLinkReportsNextDelivery(t *testing.T) {
 }
 
 func TestJitterPreservesOrder(t *testing.T) {
+	tier.Full(t)
 	l := newTestLink(1, Link{Jitter: time.Second})
 	for i := range 100 {
 		l.forward(newPacket(i, 0), l.now)
@@ -104,6 +110,7 @@ func TestJitterPreservesOrder(t *testing.T) {
 }
 
 func TestReorderedPacketsAreDelivered(t *testing.T) {
+	tier.Full(t)
 	l := newTestLink(1, Link{Reorder: 0.1})
 	l.forwardPackets(100)
 	l.advance(maxReorderDelay)
@@ -117,6 +124,7 @@ func TestReorderedPacketsAreDelivered(t *testing.T) {
 }
 
 func TestRateSpacesPackets(t *testing.T) {
+	tier.Full(t)
 	l := newTestLink(1, Link{Rate: 1000})
 	for i := range 4 {
 		l.forward(newPacket(i, 100), l.now) // 100 ms each
@@ -134,6 +142,7 @@ func TestRateSpacesPackets(t *testing.T) {
 }
 
 func TestQueueIsBounded(t *testing.T) {
+	tier.Full(t)
 	l := newTestLink(1, Link{Delay: time.Hour})
 	const size = 8192
 	for i := range maxQueuedBytes/size + 7 {
@@ -149,6 +158,7 @@ func TestQueueIsBounded(t *testing.T) {
 }
 
 func TestCutDropsPacketsInFlight(t *testing.T) {
+	tier.Full(t)
 	l := newTestLink(1, Link{Delay: time.Second})
 	l.forwardPackets(3)
 	l.update(func(c *Link) { c.Cut = true })
@@ -160,6 +170,7 @@ func TestCutDropsPacketsInFlight(t *testing.T) {
 }
 
 func TestHealedLinkBypassesQueue(t *testing.T) {
+	tier.Full(t)
 	l := newTestLink(1, Link{Delay: time.Hour})
 	l.forwardPackets(1)
 	l.update(func(c *Link) { *c = Link{} })
@@ -170,6 +181,7 @@ func TestHealedLinkBypassesQueue(t *testing.T) {
 }
 
 func TestCorruptFlipsOnePayloadBit(t *testing.T) {
+	tier.Full(t)
 	l := newTestLink(1, Link{Corrupt: 1}).link
 	for range 100 {
 		original := newPacket(7, 40)
@@ -193,6 +205,7 @@ func TestCorruptFlipsOnePayloadBit(t *testing.T) {
 
 // TestSameSeedSameFaults checks that the seed determines which packets are affected.
 func TestSameSeedSameFaults(t *testing.T) {
+	tier.Full(t)
 	run := func(seed uint64) *testLink {
 		l := newTestLink(seed, Link{Loss: 0.2, Duplicate: 0.2, Reorder: 0.2, Jitter: time.Second})
 		for i := range 200 {
@@ -213,6 +226,7 @@ func TestSameSeedSameFaults(t *testing.T) {
 
 // TestMalformedPackets checks that malformed packets are ignored and do not cause a panic.
 func TestMalformedPackets(t *testing.T) {
+	tier.Full(t)
 	longHeader, shortHeader := newPacket(1, 24), newPacket(1, 24)
 	longHeader[0], shortHeader[0] = 4<<4|15, 4<<4|1
 	badLength := newPacket(1, 24)

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/lockd/lockd/internal/test/releases"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // A pairing is the CLI binary and the server binary that one run of a scenario uses.
@@ -158,6 +159,7 @@ func restoreSignals() {
 // it checks what a scenario requires in order to finish: locks are granted and queued, commands
 // receive the token of their hold, signals end processes, and JSON output is valid.
 func TestCLIScenarios(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	restoreSignals()
 	current := currentBuild(t)
@@ -186,6 +188,7 @@ func runScenarios(t *testing.T, test func(t *testing.T, i int)) {
 // machine-readable output and the environment variables that child commands receive. It also runs
 // each released CLI against the current server, and the current CLI against each released server.
 func TestReleasedCLI(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	restoreSignals()
 	var releasedBinaries []binary

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 	"github.com/lockd/lockd/membership"
 )
@@ -24,6 +25,7 @@ import (
 //
 // The test is not parallel, because a node that lacks CPU time can be suspected by its peers.
 func TestKeysRotateUnderLoad(t *testing.T) {
+	tier.System(t)
 	n := max(soakRounds(t), 1)
 	f := newFleet(t, 5, true)
 	f.bootstrap()
@@ -74,6 +76,7 @@ func TestKeysRotateUnderLoad(t *testing.T) {
 // Detecting a suspended node takes seconds, so outside the soak suite a node is suspended only
 // during the second step.
 func TestKeysInterruptedRotation(t *testing.T) {
+	tier.System(t)
 	soak := soakRounds(t) > 0
 	if !soak {
 		t.Parallel()

@@ -7,12 +7,14 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestLoadDetectsFailures verifies that the load generator reports the failures that the other
 // tests rely on it to find. It simulates two holders of one lock and a reused token, and kills the
 // only node.
 func TestLoadDetectsFailures(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	f := newFleet(t, 1, false)
 	f.bootstrap()

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 	"github.com/lockd/lockd/lockd/locktable"
 )
@@ -27,6 +28,7 @@ func supportsGossip(t *testing.T, path string) bool {
 // TestMixedVersionUpgrade upgrades a cluster under load, rolls it back and upgrades it again. This
 // covers every combination of old and new leaders, followers and clients.
 func TestMixedVersionUpgrade(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	forEachOldVersion(t, testUpgradeFrom)
 }

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/membership"
 )
 
@@ -150,6 +151,7 @@ func (s *shell) record(step, field, value string) {
 }
 
 func TestUnixTimesAreRecordedRelativeToNow(t *testing.T) {
+	tier.System(t)
 	synctest.Test(t, func(t *testing.T) {
 		normalize := func(name string, age time.Duration) string {
 			s := &shell{startTime: time.Now()}
@@ -169,6 +171,7 @@ func TestUnixTimesAreRecordedRelativeToNow(t *testing.T) {
 }
 
 func TestRemainingTimesDoNotDependOnSpeed(t *testing.T) {
+	tier.System(t)
 	fast, slow := &shell{startTime: time.Now()}, &shell{startTime: time.Now().Add(-2 * time.Minute)}
 	for _, name := range []string{"left_ms", "expires_in_ms"} {
 		if got, want := slow.normalizeNumber(name, "60000"), fast.normalizeNumber(name, "60000"); got != want {

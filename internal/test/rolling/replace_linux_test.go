@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -64,6 +65,7 @@ func forEachReplacement(t *testing.T, test func(t *testing.T, r replacement)) {
 // --initial-cluster. No request may fail, the locks that are held throughout must keep their
 // sessions and tokens, and the surviving nodes must not restart.
 func TestReplaceDeadNode(t *testing.T) {
+	tier.System(t)
 	if soakRounds(t) == 0 {
 		t.Skip("each new node is a learner for ten seconds; run make soak SUITE=rolling")
 	}

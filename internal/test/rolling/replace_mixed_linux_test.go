@@ -8,6 +8,7 @@ import (
 
 	"github.com/lockd/lockd/internal/test/releases"
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
@@ -16,6 +17,7 @@ import (
 // The load runs throughout. Version 0.2.0 is the last version that does not allow --initial-cluster
 // to change once the data directory exists.
 func TestMixedVersionReplacement(t *testing.T) {
+	tier.System(t)
 	versions := oldVersions(t)
 	i := slices.IndexFunc(versions, func(r releases.Release) bool { return r.Version == "0.2.0" })
 	if i < 0 || testing.Short() {
@@ -93,6 +95,7 @@ func withoutFlag(flags []string, name string) []string {
 // --initial-cluster creates the cluster. It runs one of the two versions, and the remaining nodes
 // run the other version.
 func TestMixedBootstrap(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	forEachOldVersion(t, testMixedBootstrap)
 }

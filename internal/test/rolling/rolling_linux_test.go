@@ -11,6 +11,7 @@ import (
 
 	"github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/test/seeds"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // soakRounds returns the number of rounds set by LOCKD_ROLLING. It returns 0 outside the soak
@@ -23,6 +24,7 @@ func soakRounds(t testing.TB) int {
 // TestRestartUnderLoad restarts one node at a time under load, as an upgrade does, first with
 // SIGTERM and then with SIGKILL. No request may fail and no lock may be lost.
 func TestRestartUnderLoad(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	n, nodes := soakRounds(t), 5
 	if n == 0 {
@@ -52,6 +54,7 @@ func TestRestartUnderLoad(t *testing.T) {
 // or by "lockd cluster remove". Clients that were configured with only the original addresses must
 // keep working.
 func TestReplaceAllNodes(t *testing.T) {
+	tier.System(t)
 	n, nodes := soakRounds(t), 5
 	if n == 0 {
 		t.Skip("each new node is a learner for ten seconds; run make soak SUITE=rolling")

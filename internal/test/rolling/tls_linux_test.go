@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // A securityRollout applies the procedures of docs/enable-tls.md to a fleet under load.
@@ -33,6 +34,7 @@ type securityRollout struct {
 // rolling restarts under load, and then disables TLS again. No request may fail, and the locks that
 // are held throughout keep their sessions and tokens.
 func TestRestartEnablesSecurity(t *testing.T) {
+	tier.System(t)
 	if soakRounds(t) == 0 {
 		t.Skip("restarts real processes about 30 times per cluster; run make soak SUITE=rolling")
 	}

@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // A transcript lists the results of a scenario in order.
@@ -103,6 +105,7 @@ func compareTokens(a, b string) int {
 }
 
 func TestTranscriptDifferences(t *testing.T) {
+	tier.System(t)
 	const a, b = "aaaaaaaaaaaaaaaa", "bbbbbbbbbbbbbbbb"
 	const low, high = "100000000000001", "100000000000002"
 	parse := func(values string) (all transcript) {

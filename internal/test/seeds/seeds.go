@@ -8,6 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // EnvInt returns the positive integer in an environment variable, or fallback if the variable is
@@ -31,10 +33,11 @@ func First(t testing.TB) uint64 {
 	return uint64(EnvInt(t, "LOCKD_SEED", 1))
 }
 
-// Count returns the number of seeds. The default is short with the -short flag, and long otherwise.
+// Count returns the number of seeds. The default is short if [tier.Short] is true, and long
+// otherwise.
 func Count(t testing.TB, long, short int) int {
 	t.Helper()
-	if testing.Short() {
+	if tier.Short() {
 		return EnvInt(t, "LOCKD_SEEDS", short)
 	}
 	return EnvInt(t, "LOCKD_SEEDS", long)

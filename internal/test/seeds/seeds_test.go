@@ -8,10 +8,12 @@ import (
 	"testing"
 
 	"github.com/lockd/lockd/internal/test/seeds"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestRun runs itself in a child process, in which the seeds from 7 upward fail.
 func TestRun(t *testing.T) {
+	tier.System(t)
 	const childEnv = "LOCKD_TEST_CHILD"
 	if os.Getenv(childEnv) != "" {
 		seeds.Run(t, seeds.Count(t, 3, 1), func(t *testing.T, seed uint64) {

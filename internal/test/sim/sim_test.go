@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockd/lockd/internal/test/seeds"
 	"github.com/lockd/lockd/internal/test/sim"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/raft/rafttest"
 )
 
@@ -39,7 +40,7 @@ func (t *totals) add(r sim.Result) {
 // TestSimSeeds runs LOCKD_SEEDS seeds, starting at LOCKD_SEED. With LOCKD_TRACE=1 it logs their
 // full traces.
 func TestSimSeeds(t *testing.T) {
-	count := seeds.Count(t, 60, 60)
+	count := seeds.Count(t, 60, 20)
 	var mu sync.Mutex // guards total
 	total := totals{coverage: rafttest.Coverage{}}
 	start := time.Now()
@@ -71,6 +72,7 @@ func TestSimSeeds(t *testing.T) {
 // TestSimSameSeedSameTrace checks that runs are deterministic and that different seeds produce
 // different traces.
 func TestSimSameSeedSameTrace(t *testing.T) {
+	tier.System(t)
 	first := seeds.First(t)
 	hashes := map[uint64]uint64{}
 	for seed := first; seed < first+5; seed++ {

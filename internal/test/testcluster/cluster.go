@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/test/fakenet"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 	"github.com/lockd/lockd/lockd/locktable"
 )
@@ -33,6 +34,7 @@ type Cluster struct {
 // configuration of each node.
 func Start(t testing.TB, n int, options ...func(i int, c *lockd.Config)) *Cluster {
 	t.Helper()
+	tier.NotQuick(t)
 	c := &Cluster{t: t}
 	for range n {
 		var p ports

@@ -21,6 +21,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockd/lockd/internal/test/prereq"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -103,6 +105,7 @@ type Process struct {
 // error is appended to logFile, and so is the standard output unless cmd.Stdout is set.
 func StartProcess(t testing.TB, cmd *exec.Cmd, logFile string) *Process {
 	t.Helper()
+	tier.NotQuick(t)
 	log, err := os.OpenFile(logFile, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		t.Fatal(err)
@@ -282,7 +285,8 @@ func StartAt(t testing.TB, placements []Placement) *Processes {
 
 // ReserveLoopback returns a loopback address for the test's exclusive use, which it claims by
 // listening on a port that nodes do not use. Picking free ports instead would race with other tests
-// on every start and restart. On Linux, all of 127.0.0.0/8 is available without setup.
+// on every start and restart. On Linux, all of 127.0.0.0/8 is available without setup. On a host
+// that has only 127.0.0.1, such as macOS, the test ends as with [prereq.Missing].
 func ReserveLoopback(t testing.TB) string {
 	t.Helper()
 	const maxAttempts = 100
@@ -294,6 +298,9 @@ func ReserveLoopback(t testing.TB) string {
 			t.Cleanup(func() { _ = l.Close() })
 			return host
 		}
+	}
+	if errors.Is(err, syscall.EADDRNOTAVAIL) {
+		prereq.Missing(t, "this test needs all of 127.0.0.0/8 on the loopback interface, as on Linux")
 	}
 	t.Fatal(err)
 	return ""

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/test/testdisk"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // writeBlock writes and syncs one block.
@@ -31,6 +32,7 @@ func create(t *testing.T, d *testdisk.Disk) *os.File {
 }
 
 func TestDiskFillAndFree(t *testing.T) {
+	tier.Full(t)
 	testdisk.RequireRoot(t)
 	for name, d := range map[string]*testdisk.Disk{"ext4": testdisk.Ext4(t, 16), "tmpfs": testdisk.Tmpfs(t, "4m")} {
 		f := create(t, d)
@@ -47,6 +49,7 @@ func TestDiskFillAndFree(t *testing.T) {
 }
 
 func TestDiskSlowAndFast(t *testing.T) {
+	tier.Full(t)
 	d := testdisk.Ext4(t, 16)
 	f := create(t, d)
 	d.Slow(t, 10)
@@ -70,6 +73,7 @@ func TestDiskSlowAndFast(t *testing.T) {
 }
 
 func TestDiskPowerCutLosesUnsyncedData(t *testing.T) {
+	tier.Full(t)
 	d := testdisk.Ext4(t, 16)
 	f := create(t, d)
 	if err := writeBlock(t, f); err != nil {
@@ -94,6 +98,7 @@ func TestDiskPowerCutLosesUnsyncedData(t *testing.T) {
 // TestDiskThinReportsErrorOnce checks that fsync on a thin disk fails once and then succeeds,
 // although the data is lost.
 func TestDiskThinReportsErrorOnce(t *testing.T) {
+	tier.Full(t)
 	d, backing := testdisk.Thin(t, 64, "32m")
 	f := create(t, d)
 	if err := writeBlock(t, f); err != nil {

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"testing/fstest"
+
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // writeModule creates a module whose package api imports the internal package in the given
@@ -24,6 +26,7 @@ func writeModule(t *testing.T, internalDir, internalSource, apiSource string) st
 }
 
 func TestMovedAndRenamedType(t *testing.T) {
+	tier.Full(t)
 	released := writeModule(t, "internal/a",
 		"type Old struct{ N int }; func (*Old) Close() {}",
 		"type Old = impl.Old; func List() []Old { return nil }")

@@ -10,6 +10,7 @@ import (
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/diagnose"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // remoteHost is an IP address that is reserved for documentation (RFC 5737). The tests use it as
@@ -25,6 +26,7 @@ func newTestClient(tlsConfig *tls.Config) *Client {
 }
 
 func TestKeyIsNotSentToAnotherMachineInPlaintext(t *testing.T) {
+	tier.System(t)
 	node := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer node.Close()
 	c := newTestClient(nil)

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // A Process is a subprocess of a test, usually lockd.
@@ -30,6 +31,8 @@ type Process struct {
 
 // Wrap returns an unstarted process that runs cmd.
 func Wrap(t *testing.T, cmd *exec.Cmd) *Process {
+	t.Helper()
+	tier.NotQuick(t)
 	return &Process{Cmd: cmd, Exited: make(chan struct{}), t: t}
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/config"
 	"github.com/lockd/lockd/internal/test/docgen"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -53,6 +54,7 @@ func (n *setupNode) callerTLS() *tls.Config {
 // TestGatewayExamples runs the commands in docs/gateway.md, docs/redis.md and the help. It replaces
 // only their addresses.
 func TestGatewayExamples(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	plain, secure := clitest.StartServer(t), startSetupNode(t, clitest.IdentityYAML("billing", "hold: billing/"))
 	if err := os.WriteFile(secure.path("billing.credential"), []byte("billing"), 0o600); err != nil {
@@ -94,6 +96,7 @@ func TestGatewayExamples(t *testing.T) {
 }
 
 func TestBothProtocolsCheckCertificates(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	n := startSetupNode(t, "  shop: { certificates: [shop], may: [{ hold: shop/ }] }\n")
 	clitest.GenerateFiles(t, commands, n.dir, "tls client shop revoked")

@@ -24,6 +24,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/platform/netaddr"
 	"github.com/lockd/lockd/internal/test/docgen"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -114,6 +115,7 @@ func (g *gatewayProcess) expect(got, want string) {
 const leasePath = "/apis/coordination.k8s.io/v1/namespaces/a/leases/b"
 
 func TestGatewayServesUntilSignal(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint, c := clitest.StartServerAndClient(t)
 	g := startGateway(t, endpoint)
@@ -138,6 +140,7 @@ func TestGatewayServesUntilSignal(t *testing.T) {
 }
 
 func TestGatewayMetricsAreDocumented(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint := clitest.StartServer(t, func(_ int, c *lockd.Config) {
 		c.AccessFile = clitest.WriteFile(t, "access.yaml", "identities:\n"+clitest.IdentityYAML("own", "hold: own/"))
@@ -168,6 +171,7 @@ func TestGatewayMetricsAreDocumented(t *testing.T) {
 }
 
 func TestGatewayStartsWithoutCluster(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	proxy := clitest.NewProxy(t) // does not respond until it is started
 	g := newGatewayProcess(t, proxy.Addr().String())
@@ -202,6 +206,7 @@ func TestGatewayStartsWithoutCluster(t *testing.T) {
 }
 
 func TestGatewayExplainsMissingTLS(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	cert, key := clitest.SelfSignedCert(t)
 	pair, err := certfile.LoadKeyPair(cert, key)
@@ -216,6 +221,7 @@ func TestGatewayExplainsMissingTLS(t *testing.T) {
 }
 
 func TestGatewayIdentity(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	rules := "identities:\n" + clitest.IdentityYAML("own", "hold: own/") +
 		clitest.IdentityYAML("caller", "hold: caller/")
@@ -248,6 +254,7 @@ func TestGatewayIdentity(t *testing.T) {
 }
 
 func TestGatewayTLS(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint, _ := clitest.StartServerAndClient(t)
 	cert, key := clitest.SelfSignedCert(t)
@@ -292,6 +299,7 @@ func TestGatewayTLS(t *testing.T) {
 }
 
 func TestGatewayShutdownDoesNotWaitForCluster(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint, _ := clitest.StartServerAndClient(t)
 	for name, signals := range map[string]int{"--drain-timeout=1ms": 1, "--drain-timeout=1h": 2} {

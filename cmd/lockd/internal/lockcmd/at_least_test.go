@@ -11,11 +11,13 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/pipetest"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestBreakEndsMinimumHold checks that both an immediate and a graceful break stop the command and
 // free the lock, even though the --at-least period has not ended.
 func TestBreakEndsMinimumHold(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint, c := clitest.StartServerAndClient(t)
 	for name, o := range map[string]client.BreakOptions{"now": {Now: true}, "graceful": {Grace: clitest.Timeout}} {
@@ -35,6 +37,7 @@ func TestBreakEndsMinimumHold(t *testing.T) {
 // TestMinimumHoldEndsAsRelease checks that if the command exits normally before the --at-least
 // period ends, the hold is recorded as released, so that no lock-delay follows.
 func TestMinimumHoldEndsAsRelease(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint, c := clitest.StartServerAndClient(t)
 	gate := pipetest.Mkfifo(t)
@@ -73,6 +76,7 @@ func TestInvalidTakeIsRejected(t *testing.T) {
 // TestLockOncePerPeriod checks that with --at-least, a second host on the same schedule cannot
 // acquire the lock even though the job has finished.
 func TestLockOncePerPeriod(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint := clitest.StartServer(t)
 	for _, want := range []int{7, exit.NotAcquired} {

@@ -13,12 +13,14 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/pipetest"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestBreakNowKillsCommandThatIgnoresSIGTERM checks that after "break --now", a command that
 // ignores SIGTERM is killed once --stop-time has passed. This holds even if an earlier break has
 // given the command a long grace period.
 func TestBreakNowKillsCommandThatIgnoresSIGTERM(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint, c := clitest.StartServerAndClient(t)
 	for _, test := range []struct {
@@ -52,6 +54,7 @@ func TestBreakNowKillsCommandThatIgnoresSIGTERM(t *testing.T) {
 // TestBreakAllowsCleanup checks that the command has time to clean up: --stop-time after an
 // immediate break, and the whole grace period after a graceful break.
 func TestBreakAllowsCleanup(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint, c := clitest.StartServerAndClient(t)
 	for stopTime, o := range map[string]client.BreakOptions{"1m": {Now: true}, "1ms": {Grace: time.Hour}} {
@@ -71,6 +74,7 @@ func TestBreakAllowsCleanup(t *testing.T) {
 // TestNextHolderSeesBreak checks a holder that arrives after the victim has released the lock
 // within the grace period, and a nested command that holds another lock.
 func TestNextHolderSeesBreak(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint, c := clitest.StartServerAndClient(t)
 	l := clitest.MustLock(t, c, "x")

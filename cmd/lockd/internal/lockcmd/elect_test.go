@@ -15,11 +15,13 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/pipetest"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestElectCampaignsAgain checks that a leader that loses its lock campaigns again and restarts the
 // command with a higher token. With --once, it exits with exit.LockLost instead.
 func TestElectCampaignsAgain(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	for _, onceFlag := range []string{"", "--once"} {
 		t.Run(cmp.Or(onceFlag, "default"), func(t *testing.T) {
@@ -64,6 +66,7 @@ func TestElectCampaignsAgain(t *testing.T) {
 // TestElectDoesNotCampaignAgainDuringShutdown checks that elect exits if it loses leadership while
 // the command is shutting down.
 func TestElectDoesNotCampaignAgainDuringShutdown(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint, c := clitest.StartServerAndClient(t)
 	for name, test := range map[string]struct {
@@ -99,6 +102,7 @@ func TestElectDoesNotCampaignAgainDuringShutdown(t *testing.T) {
 // TestElectConflictIsNotRetried checks that "elect --try" exits if another client holds the lock.
 // That failure must not be mistaken for lost leadership, even if -E gives it the same exit code.
 func TestElectConflictIsNotRetried(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint := clitest.StartServer(t)
 	clitest.MustLock(t, clitest.NewClient(t, endpoint), "a")

@@ -14,6 +14,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/pipetest"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // acquireLockPrefix is a script prefix that uses --for to acquire the lock "a" on behalf of the
@@ -24,6 +25,7 @@ const acquireLockPrefix = clitest.OpenPipe + `LOCKD_TOKEN=$(` + clitest.EnvRunMa
 // TestLockForScript checks that the lock is held until the script exits or, if the script is
 // killed, until its children have exited.
 func TestLockForScript(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint := clitest.StartServer(t)
 	startScript := func(script string, args ...string) (*clitest.Process, <-chan string) {
@@ -68,6 +70,7 @@ func TestLockForScript(t *testing.T) {
 // TestLockForScriptOutlastsStopOfJob checks that the lock stays held while the script handles a
 // SIGTERM that was sent to every process of the job.
 func TestLockForScriptOutlastsStopOfJob(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint := clitest.StartServer(t)
 	p := clitest.NewProcess(t, endpoint, "lock", "outer", "--stop-time", "1m", "--ttl", "5m", "--", "sh", "-c",
@@ -87,6 +90,7 @@ func TestLockForScriptOutlastsStopOfJob(t *testing.T) {
 // TestLockForScriptReleasedBySignal checks that SIGTERM to the keeper alone releases the lock and
 // lets the script continue.
 func TestLockForScriptReleasedBySignal(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint := clitest.StartServer(t)
 	p := clitest.NewProcess(t, endpoint)
@@ -120,6 +124,7 @@ func TestLockForScriptReleasedBySignal(t *testing.T) {
 // TestLockForScriptLost checks that the script and its descendants are killed before the lock is
 // granted to the next waiter.
 func TestLockForScriptLost(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	proxy, endpoint := clitest.StartProxiedServer(t)
 	p := clitest.NewProcess(t, proxy.Addr().String())
@@ -141,6 +146,7 @@ func TestLockForScriptLost(t *testing.T) {
 // TestLockForScriptWithLogger checks that the lock is released if the keeper's standard error is a
 // pipe to a child of the script, which exits only when every writer has closed the pipe.
 func TestLockForScriptWithLogger(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	const logger = `mkfifo "$PIPE.log"; (trap '' TERM; exec cat "$PIPE.log") & exec 2>"$PIPE.log"; `
 	for scenario, ending := range map[string]string{
@@ -189,6 +195,7 @@ func fullPipe(t *testing.T) (path string, drain func()) {
 // TestLockForScriptInterruptedAfterGrant signals lockd between the grant and the output of the
 // token. The keeper then releases the lock, so the script must not receive the token.
 func TestLockForScriptInterruptedAfterGrant(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint, c := clitest.StartServerAndClient(t)
 	fifo, drain := fullPipe(t)
@@ -223,6 +230,7 @@ func TestLockForScriptInterruptedAfterGrant(t *testing.T) {
 // TestLostLockIsNotPrinted checks that lockd prints no token if the lock was lost while a message
 // about the grant was blocked.
 func TestLostLockIsNotPrinted(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	for scenario, flags := range map[string]string{"for": "--for $$", "no command": ""} {
 		t.Run(scenario, func(t *testing.T) {

@@ -18,6 +18,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/pipetest"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // The TestLock tests check how lockd runs a command, with flock(1), consul lock and etcdctl lock as
@@ -26,6 +27,7 @@ import (
 // TestLockSetsEnvironment checks the variables that the command receives. They replace inherited
 // values, so that the innermost of nested locks takes precedence.
 func TestLockSetsEnvironment(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint := clitest.StartServer(t)
 	p := clitest.NewProcess(t, endpoint, "lock", "jobs/a", "--ttl", "20s", "--", "sh", "-c",
@@ -48,6 +50,7 @@ func TestLockSetsEnvironment(t *testing.T) {
 
 // TestLockUsesNoShell checks that arguments are passed verbatim, and that only -c uses a shell.
 func TestLockUsesNoShell(t *testing.T) {
+	tier.System(t)
 	clitest.SkipIfShort(t)
 	t.Parallel()
 	endpoint := clitest.StartServer(t)
@@ -64,6 +67,7 @@ func TestLockUsesNoShell(t *testing.T) {
 // TestLockInheritsStdin checks that the command inherits standard input, as it does with flock but
 // not with consul or etcdctl.
 func TestLockInheritsStdin(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	p := clitest.NewProcess(t, clitest.StartServer(t), "lock", "a", "--", "tr", "a-z", "A-Z")
 	p.Stdin = strings.NewReader("through the lock\n")
@@ -76,6 +80,7 @@ func TestLockInheritsStdin(t *testing.T) {
 // TestLockExitCodes checks the exit codes, and compares them with flock(1) where it has an
 // equivalent.
 func TestLockExitCodes(t *testing.T) {
+	tier.System(t)
 	clitest.SkipIfShort(t)
 	t.Parallel()
 	endpoint := clitest.StartServer(t)
@@ -132,6 +137,7 @@ func TestLockExitCodes(t *testing.T) {
 
 // TestLockErrorMessages checks that errors state the cause and suggest a next step.
 func TestLockErrorMessages(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint := clitest.StartServer(t)
 	clitest.Run(t, endpoint, "lease", "acquire", "taken", "--ttl", "1h", "--identity", "web 1")
@@ -154,6 +160,7 @@ func TestLockErrorMessages(t *testing.T) {
 // TestLockForwardsSignals checks that signals reach the command and that lockd returns its exit
 // code.
 func TestLockForwardsSignals(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint := clitest.StartServer(t)
 	for _, sig := range []syscall.Signal{
@@ -178,6 +185,7 @@ func TestLockForwardsSignals(t *testing.T) {
 // TestLockSecondInterruptKillsCommand checks that a second SIGINT kills a command that survives the
 // first.
 func TestLockSecondInterruptKillsCommand(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	p := clitest.NewProcess(t, clitest.StartServer(t), "lock", "a", "--", "sh", "-c",
 		clitest.OpenPipe+`trap 'echo first >&3' INT; `+clitest.LoopForever)
@@ -198,6 +206,7 @@ func TestLockSecondInterruptKillsCommand(t *testing.T) {
 // TestLockSignalWhileWaiting checks that a signal cancels the queued request immediately and that
 // the command is not started.
 func TestLockSignalWhileWaiting(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint := clitest.StartServer(t)
 	c := clitest.NewClient(t, endpoint)
@@ -224,6 +233,7 @@ func TestLockSignalWhileWaiting(t *testing.T) {
 // TestUnconfirmedGrantStartsNoCommand delivers a grant when less than --stop-time of its validity
 // remains, and drops the keepalives that follow.
 func TestUnconfirmedGrantStartsNoCommand(t *testing.T) {
+	tier.System(t)
 	clitest.SkipIfShort(t)
 	t.Parallel()
 	proxy, endpoint := clitest.StartProxiedServer(t)
@@ -255,6 +265,7 @@ func TestUnconfirmedGrantStartsNoCommand(t *testing.T) {
 // notified that it has lost the lock. Its command ignores SIGTERM, and must still be killed before
 // the lock is granted to the next waiter.
 func TestLockLossKillsBeforeNextGrant(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	proxy, endpoint := clitest.StartProxiedServer(t)
 	p := clitest.NewProcess(t, proxy.Addr().String(), "lock", "a", "--ttl", clitest.ShortTTL, "--", "sh", "-c",
@@ -287,6 +298,7 @@ func TestLockLossKillsBeforeNextGrant(t *testing.T) {
 // TestLockKillsCommandAtValidityDeadline checks that the whole process group is killed, and that
 // lockd exits with exit.LockLost regardless of how the command handles SIGTERM.
 func TestLockKillsCommandAtValidityDeadline(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	for name, script := range map[string]string{
 		"ignores SIGTERM": `trap '' TERM; sh -c 'while :; do sleep 0.05; done' & ` + clitest.LoopForever,
@@ -312,6 +324,7 @@ func TestLockKillsCommandAtValidityDeadline(t *testing.T) {
 // TestLockHeldUntilCommandExits checks that the lock stays held while the command shuts down after
 // SIGTERM.
 func TestLockHeldUntilCommandExits(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint := clitest.StartServer(t)
 	for _, args := range [][]string{{"lock", "a"}, {"elect", "a"}} {
@@ -344,6 +357,7 @@ func TestLockHeldUntilCommandExits(t *testing.T) {
 // TestLockQueueOrder checks that waiters are granted the lock in order of arrival, and that -v
 // prints the holder and the queue position.
 func TestLockQueueOrder(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint := clitest.StartServer(t)
 	c := clitest.NewClient(t, endpoint)
@@ -384,6 +398,7 @@ func TestLockQueueOrder(t *testing.T) {
 // TestLockSkipsKilledWaiter checks that a killed waiter is removed from the queue immediately. The
 // next waiter must not have to wait ten minutes for the killed waiter's session to expire.
 func TestLockSkipsKilledWaiter(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint, c := clitest.StartServerAndClient(t)
 	l := clitest.MustLock(t, c, "a")
@@ -412,6 +427,7 @@ func TestLockSkipsKilledWaiter(t *testing.T) {
 
 // TestLockModes covers shared locks, semaphores and multi-name locks.
 func TestLockModes(t *testing.T) {
+	tier.System(t)
 	clitest.SkipIfShort(t)
 	t.Parallel()
 	endpoint := clitest.StartServer(t)
@@ -452,6 +468,7 @@ func TestLockModes(t *testing.T) {
 // TestLockWithoutCommand checks that lockd prints the grant and holds the lock until it receives a
 // signal.
 func TestLockWithoutCommand(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint := clitest.StartServer(t)
 	c := clitest.NewClient(t, endpoint)
@@ -474,6 +491,7 @@ func TestLockWithoutCommand(t *testing.T) {
 // TestLockReleasedWhenCommandExits checks that lockd releases the lock and closes its session
 // instead of letting it expire.
 func TestLockReleasedWhenCommandExits(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint := clitest.StartServer(t)
 	c := clitest.NewClient(t, endpoint)
@@ -492,6 +510,7 @@ func TestLockReleasedWhenCommandExits(t *testing.T) {
 // server stops responding. The command exits while the lock is still valid, so lockd must return
 // the command's exit code.
 func TestLockWithUnresponsiveServer(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	proxy, _ := clitest.StartProxiedServer(t)
 	p := clitest.NewProcess(t, proxy.Addr().String(), "lock", "a", "--ttl", "1m", "--", "sh", "-c",
@@ -513,6 +532,7 @@ func TestLockWithUnresponsiveServer(t *testing.T) {
 // TestQuietSuppressesConflictMessage checks that -q prints nothing if the lock is held. Cron sends
 // an email for any output, and it is not an error that the job is already running on another host.
 func TestQuietSuppressesConflictMessage(t *testing.T) {
+	tier.System(t)
 	clitest.SkipIfShort(t)
 	t.Parallel()
 	endpoint := clitest.StartServer(t)
@@ -531,6 +551,7 @@ func TestQuietSuppressesConflictMessage(t *testing.T) {
 // TestCommandInheritsSecuritySettings checks that the command receives lockd's TLS and credential
 // settings, so that it can connect to the same cluster.
 func TestCommandInheritsSecuritySettings(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	p := clitest.NewProcess(t, clitest.StartServer(t), "--tls=false", "--server-name", "n1", "--credential-file",
 		"credential", "lock", "a",
@@ -545,6 +566,7 @@ func TestCommandInheritsSecuritySettings(t *testing.T) {
 // TestNestedLockOnSameName checks that a nested request that conflicts with an enclosing lock fails
 // instead of blocking forever, even if another lock is nested between them.
 func TestNestedLockOnSameName(t *testing.T) {
+	tier.System(t)
 	clitest.SkipIfShort(t)
 	t.Parallel()
 	endpoint := clitest.StartServer(t)
@@ -569,6 +591,7 @@ func TestNestedLockOnSameName(t *testing.T) {
 }
 
 func TestInvalidIdentity(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	for value, want := range map[string]string{
 		strings.Repeat("x", 1025): "--identity is too long (1025 bytes, maximum 1024)",

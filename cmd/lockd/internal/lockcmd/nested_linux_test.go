@@ -10,6 +10,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/pipetest"
 	"github.com/lockd/lockd/internal/test/prereq"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // selfDeadlockMessage is part of the error for a request that would deadlock with its enclosing
@@ -29,6 +30,7 @@ func newNestedScript(t *testing.T, endpoint, script string, args ...string) *cli
 // lock that it runs under. The request must queue without a deadlock error, whatever the command is
 // blocked on in the meantime.
 func TestNestedBackgroundRequestQueues(t *testing.T) {
+	tier.System(t)
 	clitest.SkipIfShort(t)
 	t.Parallel()
 	endpoint := clitest.StartServer(t)
@@ -60,6 +62,7 @@ func TestNestedBackgroundRequestQueues(t *testing.T) {
 
 // TestSelfDeadlockIsReported covers the ways in which a command can wait for a nested lockd.
 func TestSelfDeadlockIsReported(t *testing.T) {
+	tier.System(t)
 	clitest.SkipIfShort(t)
 	t.Parallel()
 	endpoint, _ := clitest.StartServerAndClient(t)
@@ -87,6 +90,7 @@ func TestSelfDeadlockIsReported(t *testing.T) {
 // TestSelfDeadlockIsReportedToPython runs the nested lockd with Python's subprocess.run. With a
 // timeout, that function polls for the child's exit instead of blocking.
 func TestSelfDeadlockIsReportedToPython(t *testing.T) {
+	tier.System(t)
 	clitest.SkipIfShort(t)
 	prereq.Programs(t, "python3")
 	t.Parallel()
@@ -114,6 +118,7 @@ print("inner code", result.returncode)`
 // "a" requests "b" in the background, and then the holder of "b" requests "a". This is not a
 // deadlock, because the holder of "a" does not wait for its request.
 func TestBackgroundRequestIsNotDeadlock(t *testing.T) {
+	tier.System(t)
 	clitest.SkipIfShort(t)
 	t.Parallel()
 	endpoint, c := clitest.StartServerAndClient(t)
@@ -147,6 +152,7 @@ func TestBackgroundRequestIsNotDeadlock(t *testing.T) {
 // would run that trap before the trap for a duplicate SIGTERM. Instead, it sends SIGUSR1 to the
 // parent, and the command exits when that signal comes back.
 func TestSignalToParentOnTerminal(t *testing.T) {
+	tier.System(t)
 	clitest.SkipIfShort(t)
 	t.Parallel()
 	_, _, screen := clitest.StartOnTerminal(t, clitest.StartServer(t), `"$0" lock a -- sh -c '`+awaitListener+`

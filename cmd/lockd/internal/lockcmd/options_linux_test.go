@@ -16,6 +16,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/command"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // optionSpec describes how to set one option of lock or elect and how to observe its effect.
@@ -94,6 +95,7 @@ var optionConflicts = []struct{ a, b, wordA, wordB string }{
 // Each combination either shows the effects of both options or is rejected with an error that names
 // the conflict.
 func TestOptionPairs(t *testing.T) {
+	tier.System(t)
 	clitest.SkipIfShort(t)
 	t.Parallel()
 	node := newPairNode(t)

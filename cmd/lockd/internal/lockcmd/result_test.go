@@ -12,10 +12,12 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/internal/test/docgen"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestCleanupFollowsUnfinishedRuns ends a run in every way, and then runs the recipe in cron.md.
 func TestCleanupFollowsUnfinishedRuns(t *testing.T) {
+	tier.System(t)
 	clitest.SkipIfShort(t)
 	t.Parallel()
 	recipe := docgen.Examples(t, clitest.DocPath(t, "cron.md"))[0].Text

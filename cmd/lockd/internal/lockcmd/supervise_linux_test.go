@@ -12,6 +12,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/pipetest"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // detachedWorker is a script that starts a worker in a new session. The worker ignores termination
@@ -26,6 +27,7 @@ const awaitListener = `until grep -qs "(lock-listener) . $PPID $$ " /proc/[0-9]*
 // TestLockHolderKilledOrStopped checks that if lockd itself is killed or stopped, all processes of
 // its command are dead before the lock is granted again.
 func TestLockHolderKilledOrStopped(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	for _, sig := range []syscall.Signal{syscall.SIGKILL, syscall.SIGSTOP} {
 		t.Run(sig.String(), func(t *testing.T) {
@@ -52,6 +54,7 @@ func TestLockHolderKilledOrStopped(t *testing.T) {
 // three cases: the signal is sent only to lockd, to lockd and its process group, or to every
 // process.
 func TestLockDeliversSignalOnce(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint := clitest.StartServer(t)
 	for name, send := range map[string]func(lockdPID int, pids []int){
@@ -97,6 +100,7 @@ func TestLockDeliversSignalOnce(t *testing.T) {
 // TestLockSecondCtrlC checks that a second Ctrl-C kills a command that ignores the first, unless
 // the command has disabled canonical mode, as an interactive shell does.
 func TestLockSecondCtrlC(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	_, master, screen := clitest.StartOnTerminal(t, clitest.StartServer(t),
 		`"$0" lock a -- sh -c '`+awaitListener+`trap "sleep 0.2; echo continuing" INT
@@ -120,6 +124,7 @@ func TestLockSecondCtrlC(t *testing.T) {
 // TestLockReportsRemainingProcesses checks that lockd lists the processes that outlive the command,
 // and that --until-last holds the lock until they exit.
 func TestLockReportsRemainingProcesses(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint := clitest.StartServer(t)
 	for _, test := range []struct {
@@ -156,6 +161,7 @@ func TestLockReportsRemainingProcesses(t *testing.T) {
 // TestLockAsContainerInit checks that lockd reaps orphaned processes when it runs as PID 1. They
 // would otherwise remain zombies.
 func TestLockAsContainerInit(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	unshare, err := exec.LookPath("unshare")
 	if err != nil || exec.CommandContext(t.Context(), unshare, "--pid", "--fork", "--mount-proc", "true").Run() != nil {

@@ -7,11 +7,13 @@ import (
 	"testing"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestLockCommandOwnsTerminal checks that the command runs in the foreground, where it reads input
 // and receives Ctrl-C, and that the shell regains the terminal afterward.
 func TestLockCommandOwnsTerminal(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	p, master, screen := clitest.StartOnTerminal(t, clitest.StartServer(t), `"$0" lock a -- sh -c '
 		echo prompt; read line; echo "read <$line>"
@@ -34,6 +36,7 @@ func TestLockCommandOwnsTerminal(t *testing.T) {
 // TestLockSuspendAndResume checks that Ctrl-Z stops both the command and lockd, so that the shell
 // continues, and that fg resumes both.
 func TestLockSuspendAndResume(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	_, master, screen := clitest.StartOnTerminal(t, clitest.StartServer(t), `set -m
 		"$0" lock a --ttl 5m -- sh -c 'echo running; read line; echo "read <$line>"; exit 4'
@@ -52,6 +55,7 @@ func TestLockSuspendAndResume(t *testing.T) {
 // TestLockLostWhileSuspended checks that if the lock expires while the command is suspended, the
 // command is killed without being resumed.
 func TestLockLostWhileSuspended(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint := clitest.StartServer(t)
 	_, master, screen := clitest.StartOnTerminal(t, endpoint, `set -m
@@ -72,6 +76,7 @@ func TestLockLostWhileSuspended(t *testing.T) {
 // TestLockCommandReadsDevTTY checks that a command with redirected standard input, such as a pager,
 // can read from the terminal.
 func TestLockCommandReadsDevTTY(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	_, master, screen := clitest.StartOnTerminal(t, clitest.StartServer(t),
 		`echo text | "$0" lock a -- sh -c 'read line; echo "read <$line>"; read key </dev/tty; echo "typed <$key>"'`)
@@ -82,6 +87,7 @@ func TestLockCommandReadsDevTTY(t *testing.T) {
 
 // TestLockProgressOnTerminal checks that the progress line names the holder.
 func TestLockProgressOnTerminal(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	endpoint := clitest.StartServer(t)
 	clitest.MustLock(t, clitest.NewClient(t, endpoint), "taken")

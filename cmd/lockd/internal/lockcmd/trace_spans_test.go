@@ -16,6 +16,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/observability/telemetry/otlptest"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // withCollector makes p export its spans to a new receiver.
@@ -28,6 +29,7 @@ func withCollector(t *testing.T, p *clitest.Process, vars ...string) *otlptest.R
 // TestTraceIsExportedOnEveryExit checks the status of each span for each way in which lockd lock
 // and lockd elect can end.
 func TestTraceIsExportedOnEveryExit(t *testing.T) {
+	tier.System(t)
 	clitest.SkipIfShort(t)
 	t.Parallel()
 	const unset, failed = "UNSET", "ERROR"
@@ -153,6 +155,7 @@ func newestTraceID(t *testing.T, c *client.Client, name string) string {
 
 // TestLockPassesTraceContext checks the TRACEPARENT and TRACESTATE that the command receives.
 func TestLockPassesTraceContext(t *testing.T) {
+	tier.System(t)
 	clitest.SkipIfShort(t)
 	t.Parallel()
 	const (
@@ -195,6 +198,7 @@ func TestLockPassesTraceContext(t *testing.T) {
 // TestLockToleratesDeadCollector checks that a failed export is reported only on request, and that
 // lockd does not retry a refused connection until the flush times out.
 func TestLockToleratesDeadCollector(t *testing.T) {
+	tier.System(t)
 	clitest.SkipIfShort(t)
 	t.Parallel()
 	endpoint := clitest.StartServer(t)

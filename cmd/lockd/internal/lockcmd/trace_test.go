@@ -7,11 +7,13 @@ import (
 	"testing"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestLockToleratesTelemetrySettings checks that OTEL_ variables never prevent the command from
 // running or add to its standard output. They may be intended for the command.
 func TestLockToleratesTelemetrySettings(t *testing.T) {
+	tier.System(t)
 	clitest.SkipIfShort(t)
 	t.Parallel()
 	endpoint := clitest.StartServer(t)
@@ -35,6 +37,7 @@ func TestLockToleratesTelemetrySettings(t *testing.T) {
 // TestTracingProblemsDoNotReachScripts checks settings that version 0.2.0 accepted silently. They
 // are reported only on request, because cron emails any output.
 func TestTracingProblemsDoNotReachScripts(t *testing.T) {
+	tier.System(t)
 	clitest.SkipIfShort(t)
 	t.Parallel()
 	endpoint := clitest.StartServer(t)

@@ -10,11 +10,13 @@ import (
 
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestTryNamesQueuedRequestThatBlocksFreeLock checks that --try does not claim that a lock without
 // a holder is held.
 func TestTryNamesQueuedRequestThatBlocksFreeLock(t *testing.T) {
+	tier.System(t)
 	clitest.SkipIfShort(t)
 	t.Parallel()
 	endpoint, c := clitest.StartServerAndClient(t)

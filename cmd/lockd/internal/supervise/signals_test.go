@@ -12,9 +12,11 @@ import (
 
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/pipetest"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 func TestSignalsReachProcessGroup(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	for _, sig := range []syscall.Signal{
 		syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGQUIT,
@@ -35,6 +37,7 @@ func TestSignalsReachProcessGroup(t *testing.T) {
 }
 
 func TestSecondInterruptKills(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	s := startScript(t, newHold(t, time.Hour), time.Second, `trap 'echo first >&3' INT; `+loopForever)
 	s.Signals.C <- os.Interrupt
@@ -50,6 +53,7 @@ func TestSecondInterruptKills(t *testing.T) {
 // TestIgnoredSignalsStayIgnored re-executes the test binary with SIGHUP ignored, as nohup would,
 // and checks that neither the process nor its command receives the signal.
 func TestIgnoredSignalsStayIgnored(t *testing.T) {
+	tier.System(t)
 	if os.Getenv("TEST_IGNORES_HANGUP") == "" {
 		r, w, err := os.Pipe()
 		if err != nil {
@@ -114,6 +118,7 @@ func TestStoppingContextDoesNotLoseSignal(t *testing.T) {
 
 // The command's parent is the guardian, which must treat a signal as if it had been sent to lockd.
 func TestSignalToTheParentReachesTheCommand(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	for _, name := range []string{"TERM", "INT", "HUP", "USR1"} {
 		script := `trap 'exit 42' ` + name + `; echo ready >&3; kill -` + name + ` $PPID; ` + loopForever

@@ -14,6 +14,7 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/pipetest"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // fakeHold is a Hold whose validity and loss are controlled by the test.
@@ -103,6 +104,7 @@ const loopForever = `echo ready >&3; while :; do sleep 0.05; done`
 var errSimulatedLoss = errors.New("simulated lock loss")
 
 func TestExitCodeIsPreserved(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	for script, want := range map[string]int{
 		"exit 0": 0, "exit 7": 7, "kill -KILL $$": 128 + 9, "kill -TERM $$": 128 + 15,
@@ -115,6 +117,7 @@ func TestExitCodeIsPreserved(t *testing.T) {
 }
 
 func TestLockLossSendsSIGTERMImmediately(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	h := newHold(t, time.Hour)
 	s := startScript(t, h, 10*time.Minute, `trap 'echo cleanup >&3; exit 3' TERM; `+loopForever)
@@ -128,6 +131,7 @@ func TestLockLossSendsSIGTERMImmediately(t *testing.T) {
 }
 
 func TestBlockedOutputDoesNotDelaySIGTERM(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	h, blocked := newHold(t, time.Hour), make(chan struct{})
 	s := startLoggedScript(t, h, 10*time.Minute, `trap 'exit 3' TERM; `+loopForever, func(string, ...any) {
@@ -152,6 +156,7 @@ func TestCommandDoesNotStartAfterLoss(t *testing.T) {
 }
 
 func TestLockLossKillsCommandBeforeValidityDeadline(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	h := newHold(t, 3*time.Second)
 	s := startScript(t, h, time.Second, `trap '' TERM; `+loopForever)
@@ -169,6 +174,7 @@ func TestLockLossKillsCommandBeforeValidityDeadline(t *testing.T) {
 // The guardian kills the command if the supervisor stalls. That counts as a loss even if the
 // cluster confirms the lock before the supervisor continues.
 func TestKillDuringStallIsReportedAsLoss(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	h := newHold(t, 4*time.Second)
 	s := startScript(t, h, time.Second, loopForever)
@@ -184,6 +190,7 @@ func TestKillDuringStallIsReportedAsLoss(t *testing.T) {
 // The validity deadline may already have passed when the loss is detected, for example after a
 // system suspend.
 func TestLockLossAfterValidityDeadlineKillsImmediately(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	h := newHold(t, time.Hour)
 	s := startScript(t, h, 10*time.Minute, `trap '' TERM; `+loopForever)
@@ -197,6 +204,7 @@ func TestLockLossAfterValidityDeadlineKillsImmediately(t *testing.T) {
 // If the cluster stops confirming the lock, the command must receive SIGTERM early enough to have
 // its full StopTime before the validity deadline.
 func TestUnconfirmedLockStopsTheCommand(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	h := newHold(t, time.Hour)
 	h.setValidity(10*time.Minute + 2*time.Second)
@@ -207,6 +215,7 @@ func TestUnconfirmedLockStopsTheCommand(t *testing.T) {
 }
 
 func TestConfirmationExtendsDeadline(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	h := newHold(t, 3*time.Second)
 	s := startScript(t, h, time.Second, `echo ready >&3; sleep 3`)
@@ -217,6 +226,7 @@ func TestConfirmationExtendsDeadline(t *testing.T) {
 }
 
 func TestLockLossKillsBackgroundProcesses(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	h := newHold(t, time.Hour)
 	s := startScript(
@@ -233,6 +243,7 @@ func TestLockLossKillsBackgroundProcesses(t *testing.T) {
 }
 
 func TestSuspendedCommandHandlesSIGTERM(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	h := newHold(t, time.Hour)
 	s := startScript(t, h, 10*time.Minute, `trap 'exit 4' TERM; echo ready >&3; kill -STOP $$; `+loopForever)
@@ -245,6 +256,7 @@ func TestSuspendedCommandHandlesSIGTERM(t *testing.T) {
 // The command must be killed within StopTime of losing the lock, even if the validity deadline is
 // far in the future.
 func TestLockLossKillsCommandWithinStopTime(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	gracefulBreak := &client.BrokenError{Until: time.Now().Add(time.Hour)}
 	for _, cause := range []error{errSimulatedLoss, client.ErrBroken, gracefulBreak} {
@@ -258,6 +270,7 @@ func TestLockLossKillsCommandWithinStopTime(t *testing.T) {
 }
 
 func TestCommandCanCleanUpAfterSessionEnds(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	h := newHold(t, time.Hour)
 	s := startScript(t, h, 10*time.Minute, `trap 'sleep 0.1; exit 3' TERM; `+loopForever)

@@ -11,10 +11,12 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 )
 
 func TestNotify(t *testing.T) {
+	tier.System(t)
 	for _, socket := range []string{
 		filepath.Join(t.TempDir(), "notify"),
 		"@lockd-test-" + filepath.Base(t.TempDir()) + t.Name(),

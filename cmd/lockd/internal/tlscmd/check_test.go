@@ -9,10 +9,12 @@ import (
 
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/config"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 )
 
 func TestCheckFailsUntilCAIsReplaced(t *testing.T) {
+	tier.System(t)
 	t.Chdir(t.TempDir())
 	for _, dir := range []string{"old", "new"} {
 		clitest.GenerateFiles(t, commands, dir, "tls ca --cluster-name prod")

@@ -18,6 +18,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/test/prereq"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 func validDays(f certfile.File) int {
@@ -148,6 +149,7 @@ func TestTLSCommandErrorsChangeNoFiles(t *testing.T) {
 // TestTLSCertificatesPassStrictVerification uses the strict checks of OpenSSL, which Python 3.13
 // enables by default.
 func TestTLSCertificatesPassStrictVerification(t *testing.T) {
+	tier.System(t)
 	prereq.Programs(t, "openssl")
 	t.Chdir(t.TempDir())
 	clitest.GenerateFiles(t, commands, ".", "setup n1=10.0.0.1")

@@ -10,6 +10,7 @@ import (
 	"github.com/lockd/lockd/internal/frontend/server/conn"
 	"github.com/lockd/lockd/internal/platform/socket"
 	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // newTCPStream returns a stream on a loopback connection, and the peer's side.
@@ -56,6 +57,7 @@ func overfill(t *testing.T, s *conn.Stream) int64 {
 // TestOnlyBlockingWritesSetDeadline checks that a response costs no timer, and that the deadline of
 // a blocking write does not remain set, where it would fail a later write.
 func TestOnlyBlockingWritesSetDeadline(t *testing.T) {
+	tier.System(t)
 	s, peer := newTCPStream(t, time.Hour)
 	checkDirectWrite := func(when string) {
 		t.Helper()
@@ -76,6 +78,7 @@ func TestOnlyBlockingWritesSetDeadline(t *testing.T) {
 }
 
 func TestWriteToFullSocketTimesOut(t *testing.T) {
+	tier.System(t)
 	s, _ := newTCPStream(t, time.Millisecond)
 	overfill(t, s)
 	<-s.Done()

@@ -15,6 +15,7 @@ import (
 
 	"github.com/lockd/lockd/internal/gateway/redis/resp"
 	"github.com/lockd/lockd/internal/test/seeds"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // productions names each alternative and optional part of the syntax in section 8 of the Lua 5.1
@@ -40,6 +41,7 @@ const productions = `
 const defaultPrograms = 500
 
 func TestGeneratedProgramsMatchRedis(t *testing.T) {
+	tier.System(t)
 	covered, compared := comparePrograms(t, "program")
 	if t.Failed() || compared < defaultPrograms/2 { // a replay of a few seeds
 		return
@@ -50,7 +52,10 @@ func TestGeneratedProgramsMatchRedis(t *testing.T) {
 	}
 }
 
-func TestGeneratedLibraryCallsMatchRedis(t *testing.T) { comparePrograms(t, "library") }
+func TestGeneratedLibraryCallsMatchRedis(t *testing.T) {
+	tier.System(t)
+	comparePrograms(t, "library")
+}
 
 // comparePrograms runs expansions of a rule on an engine and on Redis. It returns the productions
 // and the number of the programs that both ran to the end.
@@ -96,6 +101,7 @@ func comparePrograms(t *testing.T, rule string) (covered map[string]bool, compar
 // TestGeneratedSyntaxErrorsMatchRedis damages statements, and checks that the engine compiles
 // exactly those that Redis compiles.
 func TestGeneratedSyntaxErrorsMatchRedis(t *testing.T) {
+	tier.System(t)
 	rules := readGrammar(t)
 	e, redis := stoppedEngine(), startRedis(t)
 	insertions := strings.Fields(`; , ( ) [ [[ ]] [= { } . .. ... : :: = " \ \256 -- 1 e x goto break`)

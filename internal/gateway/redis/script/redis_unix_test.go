@@ -14,11 +14,13 @@ import (
 
 	"github.com/lockd/lockd/internal/gateway/redis/resp"
 	"github.com/lockd/lockd/internal/test/prereq"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestExamplesMatchRedis checks the expected replies against a real Redis server. The wording of
 // errors differs between versions of Redis, so only their codes are compared.
 func TestExamplesMatchRedis(t *testing.T) {
+	tier.System(t)
 	examples := readExamples(t)
 	redis := startRedis(t)
 	for _, ex := range examples {
