@@ -3,8 +3,8 @@
 # SEEDS (the number of seeds) and SEED (the first seed) are passed to randomized tests as
 # LOCKD_SEEDS and LOCKD_SEED.
 
-SHELL       := bash
-.SHELLFLAGS := -eu -o pipefail -c
+# The flags are part of SHELL because GNU make 3.81, which macOS has, ignores .SHELLFLAGS.
+SHELL := bash -eu -o pipefail
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
 
@@ -16,7 +16,7 @@ export CGO_ENABLED := 0
 
 GO       ?= go
 LINT     := bin/golangci-lint
-TIMEOUT  ?= 10m
+TIMEOUT  ?= 30m
 
 # MODULES lists the nested modules, whose dependencies must stay out of the main module.
 MODULES := $(patsubst %/go.mod,%,$(filter-out tools/go.mod,$(wildcard */go.mod)))
@@ -28,7 +28,7 @@ seeds = $(if $(or $(SEEDS),$(1)),LOCKD_SEEDS=$(or $(SEEDS),$(1))) $(if $(SEED),L
 # select expands to the variable $(1)-$(SUITE), or to $(1)-$(2) if SUITE is empty.
 select = $(or $($(1)-$(or $(SUITE),$(2))),$(error unknown SUITE "$(SUITE)" for make $(1); see make help))
 
-.PHONY: help build run test race sim soak check api fix manual bench bench-locks release clean
+.PHONY: help build run test test-system test-all race sim soak check api fix manual bench bench-locks release clean
 
 help:
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{ printf "  %-12s %s\n", $$1, $$2 }'
@@ -36,21 +36,35 @@ help:
 build: ## Build bin/lockd
 	$(GO) build -o bin/lockd ./cmd/lockd
 
-run: build ## Run a three-node demo with failovers (RUNFLAGS=-once exits afterward)
+run: build ## Run a three-node demo with failovers (it stays up in a terminal, or with RUNFLAGS=-stay)
 	$(GO) run ./internal/demo -lockd bin/lockd $(RUNFLAGS)
 
 # The slowest packages come first, so that the other packages run while they wait.
 PACKAGES ?= ./internal/test/endurance ./internal/test/rolling ./lockd ./cmd/lockd/... ./client/... ./lockd/... ./internal/test/... ./...
 
 # Many tests mostly wait, so more of them run at once than a small machine has cores. -shuffle
-# disables the test cache, and is therefore not the default.
-TESTFLAGS = -p=4 -timeout=$(TIMEOUT) $(if $(SHUFFLE),-shuffle=$(SHUFFLE))
+# disables the test cache, and is therefore not the default. make check runs vet.
+TESTFLAGS = -p=4 -vet=off -timeout=$(TIMEOUT) $(if $(SHUFFLE),-shuffle=$(SHUFFLE))
 
 # The compiler, the linters and the tests all allocate heavily, but have small heaps.
-test race sim check: export GOGC ?= 400
+test test-system test-all race sim check: export GOGC ?= 400
 
-test: ## Run the tests (PACKAGES=./raft/... selects packages, SHUFFLE=on or a seed changes the order)
-	$(call seeds) $(GO) test -parallel=8 $(TESTFLAGS) $(PACKAGES)
+# test-tier tests the packages that have tests of the tier $(1), with the flags $(2). Without -run,
+# go test runs only the quick tier; see package internal/test/tier.
+test-tier = packages=$$(GO='$(GO)' tools/tiers.sh packages $(1) $(PACKAGES)); \
+	$(call seeds) $(GO) test -parallel=8 $(TESTFLAGS) $(2) $$packages
+
+test: ## Run the quick tests (PACKAGES=./raft/... selects packages, SHUFFLE=on or a seed changes the order)
+	$(call test-tier,quick)
+	@echo
+	@echo 'The quick tests passed. They leave out the slow tests, most tests that use real time or processes,'
+	@echo 'and the Java, Python and TypeScript clients. To include those, run: make test-all'
+
+test-system: ## Run only the system tests: real time, processes and the other languages' clients
+	$(call test-tier,system,-exec "'$(CURDIR)/tools/tiers.sh' exec")
+
+test-all: ## Run the tests of all tiers, with more seeds
+	$(call seeds) $(GO) test -parallel=8 $(TESTFLAGS) -run . $(PACKAGES)
 
 # By default the race detector runs on the packages that import one of CONCURRENT, in their code or
 # their tests. NO_RACE lists the exceptions, which are simulators or mainly run other programs.
@@ -66,12 +80,10 @@ racing      = $$($(GO) list -f '$(IMPORTS)' $(PACKAGES) | \
 # happens-before order, so it also finds races on a single processor. Tests that shared that
 # processor would starve each other's nodes into elections, hence -parallel=1.
 race: export CGO_ENABLED := 1
-# The largest package runs for about six minutes, and for twice as long on a busy machine.
-race: TIMEOUT := 20m
 # By default each process sleeps for a second when it exits, and the tests start hundreds.
 race: export GORACE ?= atexit_sleep_ms=0
-race: ## Run the tests under the race detector (PACKAGES selects packages)
-	$(call seeds) $(GO) test -race -cpu=1 -parallel=1 -short $(TESTFLAGS) \
+race: ## Run the tests under the race detector (PACKAGES selects packages, QUICK=1 the quick tests)
+	$(call seeds) $(GO) test -race -cpu=1 -parallel=1 -short $(TESTFLAGS) $(if $(QUICK),,-run .) \
 		$(if $(filter file,$(origin PACKAGES)),$(racing),$(PACKAGES))
 
 sim-service := ./internal/test/sim/
@@ -91,7 +103,8 @@ check: $(LINT) api ## Check formatting, lint, types, go.mod files and API compat
 	for m in . $(MODULES); do $(GO) mod tidy -C $$m -diff; done
 	$(GO) mod verify
 	$(GO) run ./internal/test/mutants -list >/dev/null
-	for os in darwin windows; do GOOS=$$os $(GO) vet ./client/...; done
+	$(GO) test -count=1 -vet=off -run '^TestRepository$$' ./internal/test/lint
+	for os in darwin windows; do GOOS=$$os $(GO) vet ./...; done
 	client/java/check.sh
 	client/python/check.sh
 	@if [ -d node_modules ]; then \

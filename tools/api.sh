@@ -14,6 +14,12 @@ releases) commits=$releases ;;
 *) commits=$* ;;
 esac
 [ -n "$commits" ] || { echo "releases.txt lists no release"; exit 1; }
+for commit in $commits; do
+	git cat-file -e "$commit^{commit}" 2>/dev/null && continue
+	echo "cannot compare the API with commit $commit, which this checkout lacks." >&2
+	echo "Use a clone with the full history; in a shallow one, run git fetch --unshallow." >&2
+	exit 1
+done
 apidiff=$PWD/bin/apidiff
 module=$(go list -m)
 tmp=$(mktemp -d)

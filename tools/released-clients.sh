@@ -36,7 +36,7 @@ while read -r version commit _; do
 	ln -s "$PWD/node_modules" "$old/node_modules"
 	edits=$PWD/internal/test/releases/testdata/$version.patch
 	[[ ! -f $edits ]] || git -C "$old" apply --unidiff-zero "$edits"
-	go test -C "$old" -count=1 -parallel=4 -timeout=30m "${packages[@]}" </dev/null || status=1
+	go test -C "$old" -count=1 -parallel=4 -timeout=30m -run . "${packages[@]}" </dev/null || status=1
 	tested=$((tested + 1))
 done < <(grep -v '^#' internal/test/releases/releases.txt)
 ((tested > 0)) || { echo "no such release: $*"; exit 1; }

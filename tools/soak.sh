@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the test suites that are too slow for `make test` or need more than Go. `make soak` calls it.
+# Runs the test suites that are too slow for `make test-all` or need more than Go. `make soak` calls it.
 #
 #   soak.sh [SUITE...]    run these suites, or all of them
 #   soak.sh list          describe the suites and their variables
@@ -33,10 +33,10 @@ busy() (
 	"$@"
 )
 
-suite_order() { # make test in random orders, every second time on a busy machine: RUNS=4 PACKAGES=./...
+suite_order() { # make test-all in random orders, every second time on a busy machine: RUNS=4 PACKAGES=./...
 	local run command status=0
 	for ((run = 0; run < ${RUNS:-4}; run++)); do
-		command=(make test SHUFFLE=$((SEED + run)) SEED=)
+		command=(make test-all SHUFFLE=$((SEED + run)) SEED=)
 		((run % 2 == 0)) || command=(busy "${command[@]}")
 		echo "order: ${command[*]}"
 		(unset LOCKD_SEED && "${command[@]}") || status=1
@@ -161,9 +161,10 @@ suite_snapshot() { # send a 1 GiB snapshot to a new learner under load
 	LOCKD_SNAPSHOT_BYTES=1073741824 run_tests '^TestLearnerCatchesUpUnderLoad' ./raft/
 }
 
-suite_integrations() { # Kubernetes manifests, alerts, fencing examples, Node.js tools, proxies, schedulers and gateway clients: SHORT=1
+suite_integrations() { # Kubernetes manifests, alerts, fencing examples, Node.js tools, proxies, schedulers and gateway clients: SHORT=1 DIRS=./redis
+	# shellcheck disable=SC2086 # DIRS is a list
 	"$go" test -C integrations -count=1 -p=4 -parallel=4 ${SHORT:+-short} -skip '^TestScenarios$' \
-		./fencing/ ./kubernetes/ ./leases/ ./monitoring/ ./nodejs/ ./proxy/ ./redis/ ./schedulers/
+		${DIRS:-./fencing ./kubernetes ./leases ./monitoring ./nodejs ./proxy ./redis ./schedulers}
 }
 
 suite_kubernetes() { # rollouts, drains and recovery with a real control plane: ONLY=REGEXP; needs root
@@ -211,6 +212,6 @@ echo "soak: SEED=$SEED"
 source tools/stages.sh
 use_ci_tools
 for suite; do
-	stage "$suite" 0 0 "$self" --run "$suite"
+	run_stage "$suite" 0 0 "$self" --run "$suite"
 done
 finish

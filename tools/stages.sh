@@ -11,9 +11,9 @@ stages_failed=0
 # use_ci_tools adds the programs that .ci/install has installed to the PATH.
 use_ci_tools() { PATH=$PATH:$ci_tools/bin$(printf ':%s' /usr/lib/postgresql/*/bin); }
 
-# stage NAME BUDGET LIMIT COMMAND... runs a command and records its result. A stage is flagged if it
-# exceeds BUDGET seconds, and is stopped after LIMIT seconds. Zero disables either check.
-stage() {
+# run_stage NAME BUDGET LIMIT COMMAND... runs a command and records its result. A stage is flagged if
+# it exceeds BUDGET seconds, and is stopped after LIMIT seconds. Zero disables either check.
+run_stage() {
 	local name=$1 budget=$2 limit=$3 start=$SECONDS status result=ok
 	shift 3
 	printf '\n=== %s: %s\n' "$name" "$*"
