@@ -79,7 +79,8 @@ func TestLoadRepositoryFollowsGit(t *testing.T) {
 	prereq.Programs(t, "git")
 	root := t.TempDir()
 	files := fstest.MapFS{
-		".gitignore": {Data: []byte(".venv/\n")}, ".venv/pip.py": {}, "tracked.txt": {}, "deleted.txt": {}, "new.txt": {},
+		".gitignore": {Data: []byte(".venv/\n")}, ".venv/pip.py": {},
+		"tracked.txt": {}, "deleted.txt": {}, "new.txt": {},
 	}
 	if err := os.CopyFS(root, files); err != nil {
 		t.Fatal(err)
