@@ -130,6 +130,21 @@ func certificatesScenario(s *shell) {
 	s.run("tar -tf setup/n1.tar")
 }
 
+// tlsCheckScenario checks the certificate of a node against its own CA and against another one.
+func tlsCheckScenario(s *shell) {
+	host, _, _ := net.SplitHostPort(s.machines[0].clientAddr())
+	s.setVariable("NODE", "n1="+host)
+	s.recordExitCodes(
+		"lockd tls ca --dir tls", "lockd tls node --dir tls $NODE n2", "lockd tls ca --dir other",
+		"lockd tls check",
+	)
+	dir := filepath.Join(s.dir, "tls")
+	s.serveInMemory("--tls-mode", "allow", "--tls-ca", filepath.Join(dir, "ca.pem"),
+		"--tls-cert", filepath.Join(dir, "n1.pem"), "--tls-key", filepath.Join(dir, "n1.key"))
+	s.run("lockd tls check --cacert tls/ca.pem -o json tls/n1.pem")
+	s.recordExitCodes("lockd tls check --cacert tls/ca.pem tls/n2.pem", "lockd tls check --cacert other/ca.pem")
+}
+
 // gatewayScenario acquires a lock through the Redis listener of "lockd gateway".
 func gatewayScenario(s *shell) {
 	m := s.machines[0]

@@ -37,6 +37,8 @@ var scenarios = []scenario{
 	{name: "gateway", run: gatewayScenario, minVersion: "0.3.0"},
 	{name: "certificates", run: certificatesScenario, minVersion: "0.3.0"},
 	{name: "embargo", run: embargoScenario, minVersion: "0.3.0", mostlyIdle: true},
+	{name: "outcomes", run: outcomesScenario, minVersion: "0.4.0"},
+	{name: "tls-check", run: tlsCheckScenario, minVersion: "0.4.0"},
 }
 
 // usageScenario covers help texts, invalid arguments and unreachable servers.
@@ -242,6 +244,18 @@ func leaseUpdatesScenario(s *shell) {
 		"lockd lease acquire backup --try",
 	)
 	s.run("lockd history --prefix back --since 1h -o json")
+}
+
+// outcomesScenario covers the outcomes that holders report to the next holder and to the history.
+func outcomesScenario(s *shell) {
+	s.serveInMemory()
+	s.recordExitCodes("lockd lock job -c 'exit 3'")
+	s.run("lockd lock job -c 'echo $LOCKD_PREVIOUS_OUTCOME $LOCKD_PREVIOUS_EXIT_CODE'")
+	s.setVariable("LEASE", s.run("lockd lease acquire backup --ttl 2h"))
+	s.recordExitCodes("lockd lease release $LEASE --outcome done")
+	s.run("lockd lease release $LEASE --outcome failed --exit-code 4 --message full -o json")
+	s.run("lockd history --outcome failed -o json")
+	s.run("lockd history --latest -o json")
 }
 
 // backgroundJobScenario runs a job that holds a lock and starts a second job in the background,
