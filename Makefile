@@ -37,7 +37,9 @@ build: ## Build bin/lockd
 	$(GO) build -o bin/lockd ./cmd/lockd
 
 run: build ## Run a three-node demo with failovers (it stays up in a terminal, or with RUNFLAGS=-stay)
-	$(GO) run ./internal/demo -lockd bin/lockd $(RUNFLAGS)
+	$(GO) build -o bin/demo ./internal/demo
+	@# Unlike go run, exec lets the demo receive the SIGTERM that make forwards.
+	exec bin/demo -lockd bin/lockd $(RUNFLAGS)
 
 # The slowest packages come first, so that the other packages run while they wait.
 PACKAGES ?= ./internal/test/endurance ./internal/test/rolling ./lockd ./cmd/lockd/... ./client/... ./lockd/... ./internal/test/... ./...
@@ -99,7 +101,7 @@ soak: ## Run the long test suites (SUITE=list describes them; some need root)
 check: $(LINT) api ## Check formatting, lint, types, go.mod files and API compatibility
 	$(LINT) fmt --diff
 	$(LINT) config verify
-	for m in . $(MODULES); do (cd $$m && $(CURDIR)/$(LINT) run --allow-serial-runners ./...); done
+	for m in . $(MODULES); do (cd $$m && '$(CURDIR)/$(LINT)' run --allow-serial-runners ./...); done
 	for m in . $(MODULES); do $(GO) mod tidy -C $$m -diff; done
 	$(GO) mod verify
 	$(GO) run ./internal/test/mutants -list >/dev/null
