@@ -23,9 +23,11 @@ done
 
 tmp=$(mktemp -d)
 trap 'wait; rm -rf "$tmp"' EXIT
-mapfile -t module < <(find client/java/src/main -name '*.java')
-mapfile -t others < <(find client/java/src/test examples bench integrations \
-	-name node_modules -prune -o -name '*.java' -print)
+# The bash of macOS lacks mapfile. No path contains white space.
+# shellcheck disable=SC2207
+module=($(find client/java/src/main -name '*.java'))
+# shellcheck disable=SC2207
+others=($(find client/java/src/test examples bench integrations -name node_modules -prune -o -name '*.java' -print))
 
 JAVA_ARGS='-XX:TieredStopAtLevel=1 -XX:+UseSerialGC' \
 	checkstyle -c client/java/checkstyle.xml "${module[@]}" "${others[@]}" >"$tmp/checkstyle" 2>&1 &
