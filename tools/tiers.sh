@@ -12,10 +12,10 @@ tests_in() {
 	awk -F '[ (]' -v wanted="$2" '
 		function end_function() { if (name ~ /^(Test|Fuzz|Example)/ && name != "TestMain" && tier == wanted) print name }
 		/^func / { end_function(); name = $2; tier = "quick" }
-		/^\t+tier\.Full\(/ { tier = "full" }
-		/^\t+tier\.System\(/ { tier = "system" }
-		tier == "system" && name !~ /^(Test|Fuzz)/ {
-			print FILENAME ":" FNR ": only a test function may call tier.System" >"/dev/stderr"
+		/^\ttier\.Full\([a-z]+\)$/ && name ~ /^(Test|Fuzz)/ { tier = "full"; next }
+		/^\ttier\.System\([a-z]+\)$/ && name ~ /^(Test|Fuzz)/ { tier = "system"; next }
+		/tier\.(Full|System)\(/ {
+			print FILENAME ":" FNR ": a tier must be selected on the first line of a test function" >"/dev/stderr"
 			exit 1
 		}
 		END { end_function() }

@@ -39,7 +39,7 @@ func checkGolden(t *testing.T, name, got string) {
 		t.Fatal(err)
 	}
 	if diff := cmp.Diff(string(want), got); diff != "" {
-		t.Errorf("%s differs (-want +got); run go test -rewrite to update it:\n%s", file, diff)
+		t.Errorf("%s differs (-want +got); run go test -run . -rewrite to update it:\n%s", file, diff)
 	}
 }
 

@@ -8,7 +8,7 @@
 // the compiler use them. The clockskew build tag enables Set:
 //
 //	overlay=$(go run ./internal/test/clockskew/cmd DIR)
-//	go test -overlay=$overlay -tags=clockskew ./internal/test/nemesis
+//	go test -overlay=$overlay -tags=clockskew -run . ./internal/test/nemesis
 //
 // Without the tag, Enabled is false and Set does nothing. The patches match exact text in the
 // installed Go distribution. If a new Go version changes that text, no overlay is produced and the

@@ -28,9 +28,10 @@ func Full(t testing.TB) {
 
 // NotQuick fails a test of the quick tier. The helpers that start nodes in real time, start
 // processes or look for programs call it, so that such tests cannot enter that tier unnoticed.
+// Benchmarks belong to no tier.
 func NotQuick(t testing.TB) {
 	t.Helper()
-	if isQuickRun() {
+	if _, isBenchmark := t.(*testing.B); isQuickRun() && !isBenchmark {
 		t.Fatal("this test uses real time or other programs; call tier.System(t) as its first statement")
 	}
 }
