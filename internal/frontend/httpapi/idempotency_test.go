@@ -98,6 +98,10 @@ func TestConcurrentDuplicatesShareOneLease(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			b := startBubbleCluster(t)
 			defer b.close(t)
+			// Without latency, one request could finish before the others start.
+			b.net.Delay("n1", "n2", time.Millisecond)
+			b.net.Delay("n1", "n3", time.Millisecond)
+			b.net.Delay("n2", "n3", time.Millisecond)
 			// If the duplicates can wait, block them with an exclusive hold. The log entry that
 			// releases this hold then decides all of them together.
 			if strings.Contains(options, "wait") {

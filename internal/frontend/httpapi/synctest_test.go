@@ -12,12 +12,14 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/test/fakenet"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 )
 
 // bubbleCluster is a cluster in a synctest bubble, with an HTTP client and a Go client.
 type bubbleCluster struct {
+	net    *fakenet.Network
 	http   http.Client
 	client *client.Client
 }
@@ -26,7 +28,7 @@ func startBubbleCluster(t *testing.T, options ...func(int, *lockd.Config)) *bubb
 	t.Helper()
 	c := testcluster.StartBubble(t, 3, append(options, testcluster.BubbleHTTP)...)
 	dial := c.Net.Host("client").Dial
-	b := &bubbleCluster{http: http.Client{Transport: &http.Transport{
+	b := &bubbleCluster{net: c.Net, http: http.Client{Transport: &http.Transport{
 		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) { return dial(ctx, address) },
 	}}}
 	var err error
