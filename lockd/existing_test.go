@@ -197,7 +197,7 @@ func aliasOf(i int) string { return hostIP(i) + ":17402" }
 // If a node starts late, gossip has not identified its port yet, so the other nodes probe that port
 // as a possible Raft port.
 func TestGossipPortBehindNATReportsNoMismatch(t *testing.T) {
-	tier.System(t)
+	tier.Full(t)
 	for _, delay := range []time.Duration{0, 300 * time.Millisecond, 1100 * time.Millisecond, 3 * time.Second} {
 		t.Run(fmt.Sprint("delay=", delay), func(t *testing.T) {
 			withSimCluster(t, func(t *testing.T, sim *simCluster) {
@@ -220,7 +220,7 @@ func TestGossipPortBehindNATReportsNoMismatch(t *testing.T) {
 }
 
 func TestJoinViaRaftPortAlsoJoinsGossip(t *testing.T) {
-	tier.System(t)
+	tier.Full(t)
 	withSimCluster(t, func(t *testing.T, sim *simCluster) {
 		withTLS := newPKI(t).withMode("")
 		sim.startThree(withTLS)

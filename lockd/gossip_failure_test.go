@@ -55,7 +55,7 @@ func blockableGossip(blocked []atomic.Bool, i int) func(*lockd.Config) {
 // TestGossipFailureDoesNotAffectRaft blocks gossip while Raft keeps working. The leader must not
 // change, no voter may be replaced by the spare learner, and no lock may be lost.
 func TestGossipFailureDoesNotAffectRaft(t *testing.T) {
-	tier.System(t)
+	tier.Full(t)
 	withSimCluster(t, func(t *testing.T, sim *simCluster) {
 		blocked := make([]atomic.Bool, 4)
 		withDeclaredSize := func(c *lockd.Config) { c.DeclaredSize, c.ReplaceAfter = 3, 5*time.Second }

@@ -152,7 +152,7 @@ func (c *learnerFixture) checkBalanced(delay time.Duration) {
 // TestClientsRebalanceAcrossLearners stops both learners in turn and restarts them. No lock may be
 // lost, no client may connect to the leader, and each learner must regain its share of the clients.
 func TestClientsRebalanceAcrossLearners(t *testing.T) {
-	tier.System(t)
+	tier.Full(t)
 	withLearners(t, func(t *testing.T, c *learnerFixture) {
 		first, second := c.learners[0], c.learners[1]
 		first.Crash()
@@ -210,7 +210,7 @@ func TestLearnersServeReadsAndWatches(t *testing.T) {
 // TestClientsLeavePartitionedLearner checks that clients leave a learner that accepts connections
 // but cannot reach the voters, and that they return when the partition heals.
 func TestClientsLeavePartitionedLearner(t *testing.T) {
-	tier.System(t)
+	tier.Full(t)
 	withLearners(t, func(t *testing.T, c *learnerFixture) {
 		for i := range 3 {
 			c.Net.Cut(hostIP(3), hostIP(i))
@@ -228,7 +228,7 @@ func TestClientsLeavePartitionedLearner(t *testing.T) {
 // TestClientsBackOffFromBrokenLearner uses a learner that receives from the leader but cannot send
 // to it. Clients must retry that learner with increasing backoff.
 func TestClientsBackOffFromBrokenLearner(t *testing.T) {
-	tier.System(t)
+	tier.Full(t)
 	withLearners(t, func(t *testing.T, c *learnerFixture) {
 		for i := range 3 {
 			c.Net.CutOneWay(hostIP(3), hostIP(i))

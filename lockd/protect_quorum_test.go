@@ -142,7 +142,7 @@ func TestProtectQuorumWaitsForBrieflyUnreachableVoter(t *testing.T) {
 // TestProtectQuorumWithRandomRestarts stops and restarts all nodes but n1 in random order, with
 // brief partitions. A majority must keep running, and every shutdown must complete in the end.
 func TestProtectQuorumWithRandomRestarts(t *testing.T) {
-	tier.System(t)
+	tier.Full(t)
 	seeds.Run(t, seeds.Count(t, 2, 2), func(t *testing.T, seed uint64) {
 		synctest.Test(t, func(t *testing.T) {
 			c := startProtected(t, 3+int(seed%2)*2)

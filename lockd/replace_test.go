@@ -80,7 +80,7 @@ func (sim *simCluster) wantExit(n *testcluster.Node, text string) error {
 }
 
 func TestWipedNodesRejoinUnderSameName(t *testing.T) {
-	tier.System(t)
+	tier.Full(t)
 	for name, topology := range topologies {
 		t.Run(name, func(t *testing.T) {
 			withThreeNodes(t, topology, func(t *testing.T, sim *simCluster) {

@@ -52,7 +52,7 @@ func checkLockSurvives(t *testing.T, cfg client.Config, fault func(*client.Lock)
 }
 
 func TestClientFindsVoterWhenAllLearnersArePartitioned(t *testing.T) {
-	tier.System(t)
+	tier.Full(t)
 	withSimCluster(t, func(t *testing.T, sim *simCluster) {
 		sim.bootstrap()
 		members := "n1 n2 n3"

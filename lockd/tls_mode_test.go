@@ -171,7 +171,7 @@ func (sim *simCluster) acceptsHello(n *testcluster.Node, role wire.Role, config 
 }
 
 func TestTLSIsEnabledAndDisabledByRollingRestarts(t *testing.T) {
-	tier.System(t)
+	tier.Full(t)
 	withSimCluster(t, func(t *testing.T, sim *simCluster) {
 		p := newPKI(t)
 		sim.startThree()
@@ -333,7 +333,7 @@ func wantMismatch(sim *simCluster, n *testcluster.Node, want string) {
 }
 
 func TestBothNodesReportSecurityMismatch(t *testing.T) {
-	tier.System(t)
+	tier.Full(t)
 	const key = "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA="
 	for _, test := range []struct {
 		name                string

@@ -184,7 +184,7 @@ func TestCallersProposingInLoopShareOneWrite(t *testing.T) {
 // busy, the mean latency is 1.5 writes even without a batching delay. The worst case is a rate that
 // barely fills a batch in time.
 func TestRandomArrivalLatency(t *testing.T) {
-	tier.System(t)
+	tier.Full(t)
 	for perWrite, maxLatency := range map[float64]float64{0.1: 1.15, 1: 1.55, 5: 1.75, 14: 2.5, 40: 1.75} {
 		callers := 20 + 10*perWrite
 		pause := func(r *rand.Rand) time.Duration {

@@ -216,7 +216,7 @@ func TestBlockedLoggerDoesNotDelayReconnect(t *testing.T) {
 }
 
 func TestBlockedTLSCallback(t *testing.T) {
-	tier.System(t)
+	tier.Full(t)
 	synctest.Test(t, func(t *testing.T) {
 		b := newBlocker()
 		b.armed.Store(true)

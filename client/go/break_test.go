@@ -355,7 +355,7 @@ func TestSlotCountIgnoredByOlderNode(t *testing.T) {
 // TestElectionByPriority checks that a leader yields to a candidate with a higher priority, but
 // only after the default minimum time.
 func TestElectionByPriority(t *testing.T) {
-	tier.System(t)
+	tier.Full(t)
 	withCluster(t, 3, func(t *testing.T, env *testEnv) {
 		ctx, stop := context.WithCancel(t.Context())
 		type election struct {

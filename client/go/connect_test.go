@@ -82,7 +82,7 @@ func (dc *delayedConn) Close() error {
 // nodes need several seconds to process the handshakes. Failover must not take much longer than
 // that, no lock may be lost, and few clients may add load by connecting more than once.
 func TestManyClientsFailOver(t *testing.T) {
-	tier.System(t)
+	tier.Full(t)
 	const numClients = 200
 	for _, test := range []struct {
 		perHandshake time.Duration

@@ -16,7 +16,7 @@ import (
 // TestHistory checks that the history survives a restart of two of the three nodes, and that its
 // times are correct although cluster time stopped during the outage.
 func TestHistory(t *testing.T) {
-	tier.System(t)
+	tier.Full(t)
 	withCluster(t, 3, func(t *testing.T, env *testEnv) {
 		a, b := env.newClient("a"), env.newClient("b")
 		holdFor := func(c *client.Client, d time.Duration) {

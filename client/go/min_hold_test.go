@@ -16,7 +16,7 @@ import (
 // TestLockAtLeast checks that the lock stays unavailable for the minimum hold time, even if the
 // work finishes early or the holder exits, and for as long as longer work takes.
 func TestLockAtLeast(t *testing.T) {
-	tier.System(t)
+	tier.Full(t)
 	withCluster(t, 3, func(t *testing.T, env *testEnv) {
 		b, ctx := env.newClient("b"), t.Context()
 		// timeUntilFree waits until b can acquire the lock and returns the time elapsed since

@@ -109,7 +109,7 @@ func TestWatch(t *testing.T) {
 // TestWatchEventTimes checks the event times for an old hold on a node that has applied no command
 // since the grant.
 func TestWatchEventTimes(t *testing.T) {
-	tier.System(t)
+	tier.Full(t)
 	withCluster(t, 3, func(t *testing.T, env *testEnv) {
 		a, b := env.newClient("a"), env.newClient("b")
 		start := time.Now()

@@ -37,7 +37,7 @@ func forEachSource(t *testing.T, name, value string, check func(t *testing.T, st
 }
 
 func TestEverySettingExplainsUnexpandedVariable(t *testing.T) {
-	tier.System(t)
+	tier.Full(t)
 	for _, s := range config.Settings() {
 		forEachSource(t, s.Name, "${VALUE}", func(t *testing.T, _, stderr string, _ int) {
 			if !strings.Contains(stderr, `"${VALUE}"`) || !strings.Contains(stderr, "does not expand") {

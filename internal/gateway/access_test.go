@@ -70,7 +70,7 @@ func TestAccessRulesApplyToEachCredential(t *testing.T) {
 }
 
 func TestWrongCredentialsDoNotFillThePool(t *testing.T) {
-	tier.System(t)
+	tier.Full(t)
 	withAccessRules(t, func(t *testing.T, c *testcluster.Cluster) {
 		g := start(t, gateway.Options{Client: clientConfig(c), RequireCredential: true})
 		for i := range 1100 {

@@ -33,7 +33,7 @@ func (fx *fixture) largestKeyUpdate(s session.Ref, action locktable.KeyAction, n
 // An entry stays within the limits if a deadline triggers grants with large values and the command
 // is the largest UpdateKeys of each kind.
 func TestLargestKeyUpdateAfterLargeGrants(t *testing.T) {
-	tier.System(t)
+	tier.Full(t)
 	longNames := func(letter string) []string {
 		return numberedNames(strings.Repeat(letter, locktable.MaxNameLen-3), 100, locktable.MaxNames)
 	}

@@ -107,7 +107,7 @@ func TestAcquireOverManyExpiredMultiLockHolds(t *testing.T) {
 // The shared holds of expired sessions are removed within the entry limits too. The first session
 // fills the table with tombstones, so each later tombstone evicts an old one.
 func TestExpiredMultiLockReadersAreRemovedIncrementally(t *testing.T) {
-	tier.System(t)
+	tier.Full(t)
 	fx := newFixture(t)
 	for range 3 {
 		expiredSession := fx.open()

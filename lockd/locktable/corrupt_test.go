@@ -14,7 +14,7 @@ import (
 // TestCorruptRecordsNeverPanic corrupts each byte of each record in turn, and loads the result with
 // a matching hash. A state that loads may be wrong, but neither loading nor using it may panic.
 func TestCorruptRecordsNeverPanic(t *testing.T) {
-	tier.System(t)
+	tier.Full(t)
 	state := sampleState(t)
 	numLoaded := 0
 	for i := range len(state.Records) + 1 {

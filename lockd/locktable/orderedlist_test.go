@@ -39,7 +39,7 @@ func TestOrderedListMatchesSortedSlice(t *testing.T) {
 // TestQueueMatchesSortedSlice performs random insertions and removals on short and long queues, and
 // compares each queue with a sorted slice.
 func TestQueueMatchesSortedSlice(t *testing.T) {
-	tier.System(t)
+	tier.Full(t)
 	for seed := range uint64(60) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		var q queue

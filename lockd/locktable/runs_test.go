@@ -119,7 +119,7 @@ func TestReleaseOfRetainedHoldKeepsResult(t *testing.T) {
 // Each name of a hold has its own run record. Entries stay within the limits while such holds
 // expire, are released and evict other records.
 func TestRunsOfLargestHoldsRespectEntryLimits(t *testing.T) {
-	tier.System(t)
+	tier.Full(t)
 	// The size of the grants determines how far the last one exceeds the budget.
 	for valueLen := locktable.MaxValueLen; valueLen >= 0; valueLen -= 16 << 10 {
 		fx := newFixture(t)

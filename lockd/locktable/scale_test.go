@@ -110,7 +110,7 @@ func finishedWaits(effects []locktable.Effect) (finished []locktable.Effect) {
 
 // A release grants exactly one waiter, and its cost does not depend on the length of the queue.
 func TestReleaseGrantsOneOfManyWaiters(t *testing.T) {
-	tier.System(t)
+	tier.Full(t)
 	const waiters = 100_000
 	fx := newFixture(t)
 	holder := fx.open()

@@ -15,7 +15,7 @@ import (
 // TestSizeMatchesHeap fills a Table with each kind of record and compares Size with the growth of
 // the heap.
 func TestSizeMatchesHeap(t *testing.T) {
-	tier.System(t)
+	tier.Full(t)
 	name := func(i int) string { return fmt.Sprintf("name/%011d", i) }
 	fillLocks := func(mode locktable.Mode, names int) func(*fixture, int) {
 		return func(fx *fixture, n int) {

@@ -43,7 +43,7 @@ func skipIfShort(t *testing.T) {
 }
 
 func TestStorageConformanceOnDirectory(t *testing.T) {
-	tier.System(t)
+	tier.Full(t)
 	for _, c := range []struct {
 		name  string
 		bytes int64

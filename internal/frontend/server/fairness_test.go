@@ -40,7 +40,7 @@ func (cluster *testCluster) commandsAhead(lightClient *testClient, ref wire.Ref)
 // TestConnectionsAreScheduledFairly checks that only a small part of one connection's backlog is
 // proposed before a command from another connection.
 func TestConnectionsAreScheduledFairly(t *testing.T) {
-	tier.System(t)
+	tier.Full(t)
 	for node := range 2 {
 		t.Run(fmt.Sprintf("node %d", node+1), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -205,7 +205,7 @@ func TestRecoverableProtocolErrors(t *testing.T) {
 // TestConnectionsWithoutHelloTimeOut checks that many connections without a Hello do not block
 // other clients, and are closed after the timeout.
 func TestConnectionsWithoutHelloTimeOut(t *testing.T) {
-	tier.System(t)
+	tier.Full(t)
 	synctest.Test(t, func(t *testing.T) {
 		var connections atomic.Int64
 		cluster := newTestCluster(t, 1, func(o *server.Options) {

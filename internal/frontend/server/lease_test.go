@@ -15,7 +15,7 @@ import (
 // limit on lease subscriptions. It acquires and ends more leases than that limit allows, and then
 // checks that the connection still receives the revocation of a new lease.
 func TestEndedLeasesAreUnsubscribed(t *testing.T) {
-	tier.System(t)
+	tier.Full(t)
 	const leases = 1100
 	for name, endLease := range map[string]func(c, other *testClient, grant wire.Outcome){
 		"expired": func(c, other *testClient, _ wire.Outcome) {

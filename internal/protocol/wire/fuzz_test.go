@@ -107,7 +107,7 @@ func FuzzMetadata(f *testing.F) {
 // TestWorstCaseAllocation decodes messages with maximum-length lists of minimum-size elements,
 // which allocate the most memory per input byte.
 func TestWorstCaseAllocation(t *testing.T) {
-	tier.System(t)
+	tier.Full(t)
 	worst, worstType := 0.0, wire.Type(0)
 	for _, example := range examples() {
 		b := largestFrame(t, example)

@@ -201,7 +201,7 @@ func TestStuckLockStaysInTop(t *testing.T) {
 // TestMemoryIsBounded checks that memory stays bounded for a large number of locks, and that a full
 // Log does not allocate.
 func TestMemoryIsBounded(t *testing.T) {
-	tier.System(t)
+	tier.Full(t)
 	m, l := newModel(), new(history.Log)
 	pad := strings.Repeat("n", 480)
 	heap := func() int {

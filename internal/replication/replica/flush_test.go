@@ -97,7 +97,7 @@ func (w *workload) batch(n int) raft.Batch {
 // and then block, without blocking readers. Once the disk recovers, all changes must be written in
 // order.
 func TestApplyBlocksWhileBacklogIsFull(t *testing.T) {
-	tier.System(t)
+	tier.Full(t)
 	synctest.Test(t, func(t *testing.T) {
 		store := newSlowStore()
 		var delayed time.Duration

@@ -54,7 +54,7 @@ func runUntilCrash(t *testing.T, h *history, media *checkpoint.Media, rng *rand.
 // After a restart, the checkpoint must match an earlier reference state, and replaying the rest of
 // the log must produce the final reference state.
 func TestRestartAtEveryFlush(t *testing.T) {
-	tier.System(t)
+	tier.Full(t)
 	synctest.Test(t, func(t *testing.T) {
 		for seed := range uint64(3) {
 			h := newHistory(seed, 700)

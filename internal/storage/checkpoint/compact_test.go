@@ -14,7 +14,7 @@ import (
 // TestBadgerCompactionIsDisabled checks that all tables stay at level 0. Badger's compaction
 // silently loses records if it fails to write a table.
 func TestBadgerCompactionIsDisabled(t *testing.T) {
-	tier.System(t)
+	tier.Full(t)
 	t.Parallel()
 	const sets, minTables = 56, 6 // enough tables to trigger Badger's compaction
 	dir := t.TempDir()

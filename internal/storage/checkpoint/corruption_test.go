@@ -94,7 +94,7 @@ func TestBitFlipsAreDetected(t *testing.T) {
 // TestInvalidTableFootersAreDetected truncates a Badger table at many lengths and flips each bit of
 // its footer. Badger does not validate footers, so these files could otherwise crash the process.
 func TestInvalidTableFootersAreDetected(t *testing.T) {
-	tier.System(t)
+	tier.Full(t)
 	t.Parallel()
 	crashDir := crashedDir(t)
 	files, err := filepath.Glob(filepath.Join(currentDir(t, crashDir), "*.sst"))
@@ -396,7 +396,7 @@ func TestCommitTimeout(t *testing.T) {
 // TestCrashLeftoversAreNotCorruption adds files that Badger leaves behind if it crashes while
 // creating or removing a file. The store must still load.
 func TestCrashLeftoversAreNotCorruption(t *testing.T) {
-	tier.System(t)
+	tier.Full(t)
 	t.Parallel()
 	crashDir := crashedDir(t)
 	for name, size := range map[string]int{

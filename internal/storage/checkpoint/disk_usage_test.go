@@ -15,7 +15,7 @@ import (
 // TestOverwritesUseBoundedSpace checks that compaction reclaims the space of overwritten records.
 // The directory of a busy node grows to about 45 MiB and then shrinks, regardless of uptime.
 func TestOverwritesUseBoundedSpace(t *testing.T) {
-	tier.System(t)
+	tier.Full(t)
 	if testing.Short() {
 		t.Skip("skipping in short mode: writes 200 MiB")
 	}

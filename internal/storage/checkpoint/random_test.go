@@ -21,7 +21,7 @@ import (
 // TestDiskMatchesMemory makes the same random calls to a Disk and a Memory. They must return the
 // same kinds of errors and identical snapshots, and their state must match the model.
 func TestDiskMatchesMemory(t *testing.T) {
-	tier.System(t)
+	tier.Full(t)
 	seeds.Run(t, seeds.Count(t, 4, 4), func(t *testing.T, seed uint64) {
 		p := &storePair{
 			t:        t,

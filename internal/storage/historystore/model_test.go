@@ -24,7 +24,7 @@ type modelHold struct {
 // failures, replaced nodes and restores, that every record is true and unique, and that covered
 // periods have no missing holds.
 func TestRandomHistoryMatchesModel(t *testing.T) {
-	tier.System(t)
+	tier.Full(t)
 	for seed := range uint64(100) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			inBubble(t, func(t *testing.T, n *node) {

@@ -14,6 +14,7 @@ import (
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 const (
@@ -25,6 +26,7 @@ const (
 
 // TestDiskStallsKeepLocks stalls disks for three TTLs while clients keep requesting locks.
 func TestDiskStallsKeepLocks(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	const ms = time.Millisecond
 	for name, c := range map[string]struct {

@@ -11,12 +11,14 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/test/frames"
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestPitfallThunderingHerd queues many waiters for one lock on a single connection. A release must
 // wake exactly one waiter, and the bytes sent must not depend on the length of the queue. Package
 // locktable tests the state changes of a release with 100,000 waiters.
 func TestPitfallThunderingHerd(t *testing.T) {
+	tier.System(t)
 	bytes := map[int]int64{}
 	for _, waiters := range []int{50, 5000} {
 		synctest.Test(t, func(t *testing.T) {

@@ -110,7 +110,7 @@ func TestRollingRestart(t *testing.T) {
 // TestRestartStorm repeatedly crashes nodes right after they start, usually before they can elect a
 // leader. Afterward, every acknowledged hold must still exist, and tokens must have increased.
 func TestRestartStorm(t *testing.T) {
-	tier.System(t)
+	tier.Full(t)
 	seeds.Run(t, seeds.EnvInt(t, "LOCKD_RUNS", 5), func(t *testing.T, seed uint64) {
 		runInBubble(t, func(t *testing.T, c *testcluster.Cluster) {
 			start, crashes := time.Now(), 0

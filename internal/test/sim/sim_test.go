@@ -72,7 +72,7 @@ func TestSimSeeds(t *testing.T) {
 // TestSimSameSeedSameTrace checks that runs are deterministic and that different seeds produce
 // different traces.
 func TestSimSameSeedSameTrace(t *testing.T) {
-	tier.System(t)
+	tier.Full(t)
 	first := seeds.First(t)
 	hashes := map[uint64]uint64{}
 	for seed := first; seed < first+5; seed++ {

@@ -18,7 +18,8 @@ func System(t testing.TB) {
 	}
 }
 
-// Full marks a test that make test-system also leaves out, such as a test of a test harness.
+// Full marks a test that make test-system also leaves out, such as a test of a test harness. A test
+// that must catch a planted bug does not belong here.
 func Full(t testing.TB) {
 	t.Helper()
 	if isQuickRun() {
