@@ -32,11 +32,31 @@ func (s *shell) versionFlags() []string {
 	return []string{"--max-cluster-version", fmt.Sprint(s.clusterVersion)}
 }
 
+// awaitQuorumRTT waits until the health report has the first round-trip time of a single node.
+// Releases before 0.4.0, which introduced cluster version 7, never report one.
+func (s *shell) awaitQuorumRTT(m *machine) {
+	s.t.Helper()
+	if s.server.ClusterVersion < 7 {
+		return
+	}
+	s.await("the round-trip time of "+m.name, func() error {
+		var health lockd.ClusterHealth
+		if err := s.get(m, "/cluster/health", &health); err != nil {
+			return err
+		}
+		if len(health.Servers) == 0 || health.Servers[0].QuorumRTT == 0 {
+			return errors.New("not measured yet")
+		}
+		return nil
+	})
+}
+
 // nodeScenario covers the administration of one node with a data directory.
 func nodeScenario(s *shell) {
 	m := s.machines[0]
 	s.serve(m, append(s.gossipFlags(m), "--bootstrap-expect", "1")...)
 	s.retryUntilSuccess("lockd cluster health")
+	s.awaitQuorumRTT(m)
 	s.run("lockd lease acquire kept --ttl 2h")
 	s.run("lockd status -o json", "agent", "cluster_version", "budgets")
 	s.run("lockd cluster status -o json", "wrong") // findings depend on the load of the machine
