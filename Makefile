@@ -28,7 +28,7 @@ seeds = $(if $(or $(SEEDS),$(1)),LOCKD_SEEDS=$(or $(SEEDS),$(1))) $(if $(SEED),L
 # select expands to the variable $(1)-$(SUITE), or to $(1)-$(2) if SUITE is empty.
 select = $(or $($(1)-$(or $(SUITE),$(2))),$(error unknown SUITE "$(SUITE)" for make $(1); see make help))
 
-.PHONY: help build run test test-system test-all race sim soak check api fix manual bench bench-locks release clean
+.PHONY: help build run test test-system test-all race sim soak check check-go check-clients api fix manual bench bench-locks release clean
 
 help:
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{ printf "  %-12s %s\n", $$1, $$2 }'
@@ -42,7 +42,9 @@ run: build ## Run a three-node demo with failovers (it stays up in a terminal, o
 	exec bin/demo -lockd bin/lockd $(RUNFLAGS)
 
 # The slowest packages come first, so that the other packages run while they wait.
-PACKAGES ?= ./internal/test/endurance ./internal/test/rolling ./lockd ./cmd/lockd/... ./client/... ./lockd/... ./internal/test/... ./...
+PACKAGES ?= ./client/java ./client/python ./client/typescript ./internal/test/endurance ./lockd ./cmd/lockd/... \
+	./internal/test/rolling ./internal/demo ./internal/test/acceptance ./internal/storage/... ./client/... \
+	./lockd/... ./internal/test/... ./internal/gateway/... ./...
 
 # Many tests mostly wait, so more of them run at once than a small machine has cores. -shuffle
 # disables the test cache, and is therefore not the default. make check runs vet.
@@ -98,7 +100,9 @@ sim: ## Run a simulator (SUITE=service|raft SEEDS=200 SEED=1)
 soak: ## Run the long test suites (SUITE=list describes them; some need root)
 	@tools/soak.sh $(SUITE)
 
-check: $(LINT) api ## Check formatting, lint, types, go.mod files and API compatibility
+check: check-go check-clients api ## Check formatting, lint, types, go.mod files and API compatibility
+
+check-go: $(LINT)
 	$(LINT) fmt --diff
 	$(LINT) config verify
 	for m in . $(MODULES); do (cd $$m && '$(CURDIR)/$(LINT)' run --allow-serial-runners ./...); done
@@ -107,6 +111,8 @@ check: $(LINT) api ## Check formatting, lint, types, go.mod files and API compat
 	$(GO) run ./internal/test/mutants -list >/dev/null
 	$(GO) test -count=1 -vet=off -run '^TestRepository$$' ./internal/test/lint
 	for os in darwin windows; do GOOS=$$os $(GO) vet ./...; done
+
+check-clients:
 	client/java/check.sh
 	client/python/check.sh
 	@if [ -d node_modules ]; then \
