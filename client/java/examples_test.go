@@ -28,7 +28,7 @@ const exampleTimeout = 2 * time.Minute
 
 // TestExamples runs the Java program beside each Python example, each with its own node.
 func TestExamples(t *testing.T) {
-	tier.System(t)
+	tier.Full(t)
 	jar := build(t)
 	tests := map[string]func(*exampleTest){
 		"elect":      (*exampleTest).elect,

@@ -113,7 +113,7 @@ func compactOnce(d *checkpoint.Disk) error {
 // TestCrashWhileCompacting kills a process before each step of a compaction. The recovered state
 // must be that of the last acknowledged change set or the next one.
 func TestCrashWhileCompacting(t *testing.T) {
-	tier.System(t)
+	tier.Full(t)
 	if testing.Short() {
 		t.Skip("skipping in short mode: starts dozens of processes, which is slow with the race detector")
 	}

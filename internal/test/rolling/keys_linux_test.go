@@ -76,7 +76,7 @@ func TestKeysRotateUnderLoad(t *testing.T) {
 // Detecting a suspended node takes seconds, so outside the soak suite a node is suspended only
 // during the second step.
 func TestKeysInterruptedRotation(t *testing.T) {
-	tier.System(t)
+	tier.Full(t)
 	soak := soakRounds(t) > 0
 	if !soak {
 		t.Parallel()

@@ -26,7 +26,7 @@ const (
 // random order, either together or one at a time. A quorum must serve without the remaining nodes.
 // All holds must keep their tokens and sessions, and no request with a long timeout may fail.
 func TestOutage(t *testing.T) {
-	tier.System(t)
+	tier.Full(t)
 	n, seed := soakRounds(t), seeds.First(t)
 	soak := n > 0
 	if !soak {
