@@ -85,7 +85,7 @@ func Load(root string) (*Tree, error) {
 	return load(root, names)
 }
 
-// load reads those of the named files that exist and are regular.
+// load reads the named files. It skips a file that is missing or is not a regular file.
 func load(root string, names []string) (*Tree, error) {
 	t := &Tree{Root: root, fset: token.NewFileSet()}
 	slices.Sort(names)
