@@ -56,20 +56,6 @@ func (sim *simCluster) bootstrap(options ...func(c *lockd.Config)) {
 		sim.add(append(options, bootstrapExpect(3))...).Start()
 	}
 	sim.awaitMembers("n1 n2 n3", sim.Nodes...)
-	// Until gossip reports that a node has joined, the leader would admit it again after a removal.
-	isJoining := func(m lockd.GossipMember) bool { return m.Joining }
-	for _, n := range sim.Nodes {
-		for deadline := time.Now().Add(time.Minute); ; time.Sleep(100 * time.Millisecond) {
-			synctest.Wait()
-			members, err := n.GossipMembers()
-			if err != nil || time.Now().After(deadline) {
-				sim.t.Fatalf("%s: got gossip members %+v, %v; want none that is joining", n.Config.Name, members, err)
-			}
-			if !slices.ContainsFunc(members, isJoining) {
-				break
-			}
-		}
-	}
 }
 
 func (sim *simCluster) status(n *testcluster.Node) lockd.NodeStatus {

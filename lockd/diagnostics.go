@@ -77,6 +77,7 @@ func (n *node) nodeInfo() *peers.NodeInfo {
 		MaxSupportedVersion: locktable.MaxVersion,
 		MaxAllowedVersion:   n.config.MaxClusterVersion,
 		Rules:               n.rulesChecksum(),
+		Admitted:            n.participant.WasAdmitted(),
 		Report:              n.nodeReport(),
 	}
 	n.state.View(func(t *locktable.Table) { info.ClusterVersion = t.Version() })

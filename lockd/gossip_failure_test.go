@@ -131,3 +131,24 @@ func TestGossipFailureDoesNotAffectRaft(t *testing.T) {
 		}
 	})
 }
+
+// A new node is removed while the leader's gossip still lists it as joining.
+func TestOutdatedGossipDoesNotUndoRemoval(t *testing.T) {
+	withSimCluster(t, func(t *testing.T, sim *simCluster) {
+		var raftBlocked atomic.Bool
+		raftBlocked.Store(true)
+		gossipBlocked := make([]atomic.Bool, 4)
+		sim.bootstrap(blockDial(hostIP(3)+":7401", &raftBlocked))
+		sim.add(blockableGossip(gossipBlocked, 3)).Start()
+		time.Sleep(3 * time.Second) // gossip reports n4, but the leader cannot reach its Raft port
+		// The other nodes can still open streams to n4, so they keep listing it as alive.
+		gossipBlocked[3].Store(true)
+		raftBlocked.Store(false)
+		sim.awaitMembers("n1 n2 n3 (n4)", sim.Nodes...)
+		mustExecute(t, sim.Nodes[0].Server, lockd.CommandRemove, "n4")
+		time.Sleep(5 * time.Second)
+		if got, want := sim.members(sim.Nodes[0]), "n1 n2 n3"; got != want {
+			t.Errorf("got members %q after the removal, want %q", got, want)
+		}
+	})
+}

@@ -116,7 +116,7 @@ func (a *autopilot) nextJoiningNode(s raft.Status, members []membership.Member) 
 // rejection.
 func (a *autopilot) admit(ctx context.Context, s raft.Status, p raft.Peer) bool {
 	err := a.n.admit(ctx, s, p)
-	if err == nil || errors.Is(err, errAdmissionPending) || isTransient(err) {
+	if !isRejection(err) {
 		return err == nil
 	}
 	if reason := p.ID.String() + err.Error(); reason != a.lastRejection {

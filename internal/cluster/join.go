@@ -25,6 +25,16 @@ const gossipCheckInterval = 5 * time.Second
 // expected to succeed.
 var errAdmissionPending = errors.New("admission is pending")
 
+// errAlreadyAdmitted means that a request for admission is outdated. For example, gossip can still
+// list a node as joining after its admission and its removal.
+var errAlreadyAdmitted = errors.New("the node has already been admitted once")
+
+// isRejection reports whether a result of admit is an error that an operator must act on.
+func isRejection(err error) bool {
+	return err != nil && !errors.Is(err, errAdmissionPending) && !errors.Is(err, errAlreadyAdmitted) &&
+		!isTransient(err)
+}
+
 // Locate returns this node's view of its cluster for a node that is searching for a cluster to
 // join.
 func (n *Node) Locate(ctx context.Context, clusterName string) (*peers.Location, error) {
@@ -102,7 +112,7 @@ func (n *Node) HandleJoin(ctx context.Context, from tcp.Caller) error {
 		}
 	}
 	err = n.admit(ctx, s, raft.Peer{ID: from.ID, Address: from.Address})
-	if errors.Is(err, errAdmissionPending) || isTransient(err) {
+	if !isRejection(err) {
 		return nil
 	}
 	return err
@@ -128,7 +138,14 @@ func (n *Node) admit(ctx context.Context, s raft.Status, p raft.Peer) error {
 	if err := n.upgrader.checkJoin(ctx, p); err != nil {
 		return err
 	}
-	if err := n.checkRules(ctx, s, p); err != nil {
+	info := n.pollMembers(ctx, []raft.Peer{p})[p.ID]
+	if info == nil {
+		return fmt.Errorf("%w: the new node has not reported its state", errAdmissionPending)
+	}
+	if info.Admitted {
+		return errAlreadyAdmitted
+	}
+	if err := n.checkRules(ctx, s, info); err != nil {
 		return err
 	}
 	for _, member := range s.Config.Peers() {

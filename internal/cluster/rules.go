@@ -5,23 +5,20 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/lockd/lockd/internal/cluster/peers"
 	"github.com/lockd/lockd/raft"
 )
 
-// checkRules returns an error if the new node p has no access rules although the cluster has them.
-// Such a node would serve the whole state to any caller.
+// checkRules returns an error if a new node, which has reported info, has no access rules although
+// the cluster has them. Such a node would serve the whole state to any caller.
 //
 // The other voters count too, because the leader may be the last to restart while rules are added.
-func (n *Node) checkRules(ctx context.Context, s raft.Status, p raft.Peer) error {
-	infos := n.pollMembers(ctx, []raft.Peer{p})
-	if infos[p.ID] == nil {
-		return fmt.Errorf("%w: the new node has not reported its access rules", errAdmissionPending)
-	}
-	if infos[p.ID].HasRules() {
+func (n *Node) checkRules(ctx context.Context, s raft.Status, info *peers.NodeInfo) error {
+	if info.HasRules() {
 		return nil
 	}
 	voters := n.reachableVoters(s)
-	infos = n.pollMembers(ctx, voters)
+	infos := n.pollMembers(ctx, voters)
 	i := slices.IndexFunc(voters, func(v raft.Peer) bool { return infos[v.ID].HasRules() })
 	if i < 0 {
 		return nil

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 
 	"github.com/lockd/lockd/internal/cluster/peers"
 	"github.com/lockd/lockd/internal/storage/nodestore"
@@ -23,6 +24,7 @@ type Participant struct {
 	identity     *nodestore.Identity
 	initRequests InitRequests
 	gossip       *membership.Gossip // nil if gossip is disabled
+	admitted     atomic.Bool        // see WasAdmitted
 }
 
 // NewParticipant returns a Participant that takes ownership of id and saves its changes to store.
@@ -33,13 +35,15 @@ func NewParticipant(
 	requests InitRequests,
 	gossip *membership.Gossip,
 ) *Participant {
-	return &Participant{
+	p := &Participant{
 		sem:          make(chan struct{}, 1),
 		nodeStore:    store,
 		identity:     id,
 		initRequests: requests,
 		gossip:       gossip,
 	}
+	p.admitted.Store(id.Admitted)
+	return p
 }
 
 // HandleRequest handles a bootstrap request from another node; see the Prepare and Active fields of
@@ -206,6 +210,10 @@ func (p *Participant) needsAdmission() (needed bool) {
 	return needed
 }
 
+// WasAdmitted reports whether this node has joined a cluster, even if it has since been removed. It
+// does not wait for the disk.
+func (p *Participant) WasAdmitted() bool { return p.admitted.Load() }
+
 // RecordAdmission durably records the first time that a configuration includes this node, so that
 // the node does not request admission again after it is removed.
 func (p *Participant) RecordAdmission(c raft.Config) error {
@@ -213,6 +221,7 @@ func (p *Participant) RecordAdmission(c raft.Config) error {
 		if !p.identity.Joins || p.identity.Admitted || !c.Contains(p.identity.Peer()) {
 			return nil
 		}
+		p.admitted.Store(true)
 		if err := p.update(func(id *nodestore.Identity) { id.Admitted = true }); err != nil || p.gossip == nil {
 			return err
 		}

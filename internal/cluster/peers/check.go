@@ -77,6 +77,8 @@ type NodeInfo struct {
 	MaxAllowedVersion uint64 `json:"max_cluster_version,omitempty"`
 	// Rules is a checksum of the node's access rules, as in PeerCheck.Rules.
 	Rules string `json:"access_rules,omitempty"`
+	// Admitted reports whether the node has already joined once. Versions up to 0.4.0 omit it.
+	Admitted bool `json:"admitted,omitempty"`
 	// Report is nil for versions up to 0.3.0.
 	Report *NodeReport `json:"report,omitempty"`
 }
