@@ -266,6 +266,7 @@ func TestStaticClusterSwitchesToJoin(t *testing.T) {
 }
 
 func TestFirstNodeOfAGrownClusterCreatesNoOtherCluster(t *testing.T) {
+	tier.System(t)
 	t.Parallel()
 	withSimCluster(t, func(t *testing.T, sim *simCluster) {
 		first := sim.add(onDisk(t, staticCluster(0)))

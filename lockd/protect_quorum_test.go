@@ -94,6 +94,7 @@ func TestProtectQuorumOutlastsBriefQuorumLoss(t *testing.T) {
 }
 
 func TestProtectQuorumWithConcurrentShutdowns(t *testing.T) {
+	tier.System(t)
 	for _, test := range []struct{ size, stopped, running int }{
 		{1, 1, 0}, {3, 1, 2}, {3, 2, 2}, {3, 3, 0}, {5, 2, 3}, {5, 4, 3}, {5, 5, 0},
 	} {

@@ -225,6 +225,7 @@ func TestTLSIsEnabledAndDisabledByRollingRestarts(t *testing.T) {
 }
 
 func TestTLSModesAdmitAndReportClients(t *testing.T) {
+	tier.System(t)
 	for _, test := range []struct {
 		mode                               lockd.TLSMode
 		acceptsPlaintext, acceptsAnonymous bool

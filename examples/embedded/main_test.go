@@ -5,10 +5,12 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 )
 
 func TestEmbedded(t *testing.T) {
+	tier.System(t)
 	var out bytes.Buffer
 	config := lockd.Config{Memory: true, ListenClient: "127.0.0.1:0", ListenRaft: "127.0.0.1:0", ListenHTTP: lockd.Off}
 	if err := run(t.Context(), config, &out); err != nil {

@@ -21,6 +21,7 @@ func TestRun(t *testing.T) {
 // TestReadmesQuotePrograms checks that the marked code blocks are excerpts of the programs in this
 // directory.
 func TestReadmesQuotePrograms(t *testing.T) {
+	tier.System(t)
 	for page, file := range map[string]string{
 		"README.md": "main.go", "client/go/README.md": "main.go", "client/java/README.md": "Main.java",
 	} {

@@ -4,11 +4,9 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
-	"go/types"
 	"path/filepath"
 	"reflect"
 	"strconv"
-	"strings"
 	"testing"
 )
 
@@ -72,12 +70,12 @@ func parseCommands(t *testing.T) (kinds map[string]kind, commands []string) {
 		switch n := n.(type) {
 		case *ast.FuncDecl:
 			if n.Recv != nil && n.Name.Name == "kind" {
-				commands = append(commands, strings.TrimPrefix(types.ExprString(n.Recv.List[0].Type), "*"))
+				commands = append(commands, wordOf(n.Recv.List[0].Type))
 			}
 			return false
 		case *ast.ValueSpec:
-			if n.Type != nil && types.ExprString(n.Type) == "kind" && len(n.Values) == 1 {
-				number, err := strconv.ParseUint(types.ExprString(n.Values[0]), 0, 8)
+			if n.Type != nil && wordOf(n.Type) == "kind" && len(n.Values) == 1 {
+				number, err := strconv.ParseUint(wordOf(n.Values[0]), 0, 8)
 				if err != nil {
 					t.Fatalf("parse the value of %s: %v", n.Names[0], err)
 				}
@@ -94,4 +92,18 @@ func parseCommands(t *testing.T) (kinds map[string]kind, commands []string) {
 		ast.Inspect(file, visit)
 	}
 	return kinds, commands
+}
+
+// wordOf returns the identifier or literal that e consists of or points to, or "" for any other
+// expression.
+func wordOf(e ast.Expr) string {
+	switch e := e.(type) {
+	case *ast.StarExpr:
+		return wordOf(e.X)
+	case *ast.Ident:
+		return e.Name
+	case *ast.BasicLit:
+		return e.Value
+	}
+	return ""
 }

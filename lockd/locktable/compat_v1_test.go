@@ -11,6 +11,7 @@ import (
 
 	"github.com/cockroachdb/datadriven"
 
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/session"
 )
@@ -24,6 +25,7 @@ import (
 // at that commit and in the current tree. The test traces every entry to that file, and the first
 // difference identifies the entry that diverges.
 func TestVersion1MatchesFirstRelease(t *testing.T) {
+	tier.System(t)
 	var trace *os.File
 	if file := os.Getenv("LOCKD_ENTRIES"); file != "" {
 		f, err := os.Create(file)

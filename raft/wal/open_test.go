@@ -5,6 +5,7 @@ import (
 	"runtime"
 	"testing"
 
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/raft"
 	"github.com/lockd/lockd/raft/rafttest"
 	"github.com/lockd/lockd/raft/wal"
@@ -124,6 +125,7 @@ func TestClosedLogReturnsErrClosed(t *testing.T) {
 // TestOpenUsesBoundedMemory checks that an open log retains at most eight bytes per entry, and that
 // Open's temporary allocations are small compared with the log.
 func TestOpenUsesBoundedMemory(t *testing.T) {
+	tier.System(t)
 	const entries, size = 60_000, 1000
 	dir := t.TempDir() + "/log"
 	open := newOpener(0, nil, func() (wal.FS, error) { return wal.DirFS(dir) })

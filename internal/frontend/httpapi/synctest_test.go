@@ -14,6 +14,7 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/test/fakenet"
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -67,6 +68,7 @@ func (b *bubbleCluster) acquire(ctx context.Context, node, body string) (l lease
 // TestCanceledDuplicateDoesNotReleaseLease cancels one of two duplicate requests at about the time
 // the lock is released. The lease that the other request returns must stay valid.
 func TestCanceledDuplicateDoesNotReleaseLease(t *testing.T) {
+	tier.System(t)
 	for seed := range uint64(20) {
 		synctest.Test(t, func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 1))
@@ -107,6 +109,7 @@ func TestCanceledDuplicateDoesNotReleaseLease(t *testing.T) {
 // TestValidityAllowsForSlowClock checks that the reported validity ends before the lease expires,
 // even if the caller measures a long wait with a clock that is 1% slow.
 func TestValidityAllowsForSlowClock(t *testing.T) {
+	tier.System(t)
 	synctest.Test(t, func(t *testing.T) {
 		b := startBubbleCluster(t)
 		defer b.close(t)

@@ -107,6 +107,7 @@ func TestLoadRepositoryFollowsGit(t *testing.T) {
 }
 
 func TestRules(t *testing.T) {
+	tier.System(t)
 	for _, rule := range rules {
 		t.Run(rule.name, func(t *testing.T) {
 			compare(t, rule.name, rule.find(load(t, filepath.Join("testdata", rule.sample))))
@@ -116,6 +117,7 @@ func TestRules(t *testing.T) {
 
 // TestSizeLimits generates its samples because they are too large for testdata.
 func TestSizeLimits(t *testing.T) {
+	tier.System(t)
 	root := t.TempDir()
 	write := func(name, secondLine string, lines int) {
 		t.Helper()
@@ -151,6 +153,7 @@ func TestSizeLimits(t *testing.T) {
 }
 
 func TestPure(t *testing.T) {
+	tier.System(t)
 	m := lint.PurePackage{Dir: "machine", IsPureFile: func(name string) bool { return name != "node.go" }}
 	found, err := lint.Pure(t.Context(), load(t, "testdata/pure"), m)
 	if err != nil {
@@ -160,6 +163,7 @@ func TestPure(t *testing.T) {
 }
 
 func TestPureRejectsMissingDirectory(t *testing.T) {
+	tier.System(t)
 	tree := load(t, "testdata/pure")
 	if _, err := lint.Pure(t.Context(), tree, lint.PurePackage{Dir: "gone"}); err == nil {
 		t.Error("Pure succeeded for a directory that does not exist")

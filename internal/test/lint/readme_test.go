@@ -9,10 +9,12 @@ import (
 	"testing"
 
 	"github.com/lockd/lockd/internal/test/docgen"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestTestingPageQuotesExamples checks that the page shows the tests in examples/testing.
 func TestTestingPageQuotesExamples(t *testing.T) {
+	tier.System(t)
 	const page = "docs/testing-your-application.md"
 	files := map[string]string{
 		"go": "job_test.go", "python": "test_job.py", "ts": "job.test.ts", "java": "JobTest.java",
@@ -41,6 +43,7 @@ func readFromRoot(t *testing.T, file string) string {
 // TestReadmeFiguresMatchBenchmarks checks that each row of the README's performance table repeats
 // the figures of one row in the page that it links to.
 func TestReadmeFiguresMatchBenchmarks(t *testing.T) {
+	tier.System(t)
 	rows := func(file string) (rows [][3]string) {
 		// A row has a label, followed by cells that start with the figures of lockd and a
 		// reference. The reference is etcd, unless the cell names another one.

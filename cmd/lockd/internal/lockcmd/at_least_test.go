@@ -65,6 +65,7 @@ func TestMinimumHoldEndsAsRelease(t *testing.T) {
 }
 
 func TestInvalidTakeIsRejected(t *testing.T) {
+	tier.System(t)
 	for _, args := range []string{"--take 2", "--slots 2 --take 3"} {
 		_, stderr, code := clitest.RunInProcess(t, commands, append([]string{"lock", "a"}, strings.Fields(args)...)...)
 		if code != exit.Usage || !strings.Contains(stderr, "--take") || !strings.Contains(stderr, "--slots") {

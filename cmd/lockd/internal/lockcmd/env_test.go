@@ -3,10 +3,13 @@ package lockcmd
 import (
 	"fmt"
 	"testing"
+
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestMergeEnv checks that lockd's own variables replace inherited variables with the same names.
 func TestMergeEnv(t *testing.T) {
+	tier.System(t)
 	got := MergeEnv(
 		[]string{"PATH=/bin", "LOCKD_TOKEN=1", "LOCKD_TOKEN_FILE=x", "TRACEPARENT=old", "LOCKD_LOCK=outer", "EMPTY="},
 		[]string{"LOCKD_LOCK=inner", "LOCKD_TOKEN=2"})

@@ -164,6 +164,7 @@ func TestSignalToParentOnTerminal(t *testing.T) {
 }
 
 func TestTokenListIsBounded(t *testing.T) {
+	tier.System(t)
 	t.Setenv(tokensVariable, "")
 	for token := range uint64(2 * maxEnclosingLocks) {
 		t.Setenv(tokensVariable, tokenList(token+1))

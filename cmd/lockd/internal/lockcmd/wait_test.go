@@ -14,11 +14,13 @@ import (
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/command"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestWaitIsLoggedOnce checks that without a terminal, a long wait is logged once and a short wait
 // is not logged.
 func TestWaitIsLoggedOnce(t *testing.T) {
+	tier.System(t)
 	lock := client.LockInfo{
 		Name:    "a",
 		Held:    1,
@@ -72,6 +74,7 @@ func TestWaitIsLoggedOnce(t *testing.T) {
 }
 
 func TestWaitStatusKeepsEstimateAt80Columns(t *testing.T) {
+	tier.System(t)
 	const width = 80 - waitLabelWidth
 	h := client.Holder{
 		Person: client.Person{Identity: "nightly-report-7d9f8c6b5-x2x9k.batch.svc.cluster.local:1-3fa9c2"},

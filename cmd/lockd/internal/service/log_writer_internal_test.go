@@ -7,9 +7,12 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 func TestStalledLogDoesNotBlock(t *testing.T) {
+	tier.System(t)
 	synctest.Test(t, func(t *testing.T) {
 		r, pipe := io.Pipe()
 		w := &logWriter{out: pipe}
