@@ -42,7 +42,7 @@ func TestSkewed(t *testing.T) {
 		t.Fatal(err)
 	}
 	out, err := exec.CommandContext(t.Context(), "go", "test", "-count=1", "-v", "-timeout=24h",
-		"-overlay="+overlay, "-tags=clockskew", ".").CombinedOutput()
+		"-overlay="+overlay, "-tags=clockskew", "-run=.", ".").CombinedOutput()
 	if err != nil || !strings.Contains(string(out), "--- PASS: TestDrift") {
 		t.Errorf("%v\n%s", err, out)
 	}
