@@ -53,7 +53,7 @@ metadata:
     app.kubernetes.io/instance: lockd
     app.kubernetes.io/name: lockd
   annotations:
-    checksum/pod-template: 213322bc0aca0c18a560e75d8840104f50fbcc8085501c2e90c2c7cc043e4288
+    checksum/pod-template: 4a8a062326b8502ea5d8664258d68206803d0078aae404dc1f147318aaa4c1cf
 spec:
   serviceName: lockd
   replicas: 3
