@@ -139,3 +139,12 @@ type DiskStalled struct {
 
 // Type returns [TypeDiskStalled].
 func (*DiskStalled) Type() Type { return TypeDiskStalled }
+
+// Throttle notifies a client that its acquisitions arrive faster than the cluster commits them. The
+// client should keep further ones in its backlog until fewer than Limit are in flight.
+type Throttle struct {
+	Limit uint32 // number of acquisitions that the connection should have in flight; at least 1
+}
+
+// Type returns [TypeThrottle].
+func (*Throttle) Type() Type { return TypeThrottle }

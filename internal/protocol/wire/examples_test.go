@@ -169,6 +169,7 @@ func examples() []wire.Message {
 		&wire.Nodes{Leader: 7, Nodes: nodes},
 		&wire.NoQuorum{Elapsed: 1500 * time.Millisecond},
 		&wire.DiskStalled{Text: "writes on n1 are too slow"},
+		&wire.Throttle{Limit: 12},
 		&wire.Nominated{Session: ref, Seq: 1, Name: "jobs/nightly", Index: 1315, Clock: clock},
 		&wire.SuccessorReady{Session: ref, Name: "jobs/nightly", Token: token, Index: 1316, Clock: clock},
 

@@ -65,6 +65,7 @@ const (
 	TypeNominated      Type = 0x47
 	TypeSuccessorReady Type = 0x48
 	TypeDiskStalled    Type = 0x49
+	TypeThrottle       Type = 0x4a
 
 	TypeDigest         Type = 0x60
 	TypeDigestResponse Type = 0x61
@@ -211,6 +212,7 @@ var registry = register(
 	newMessage[Nominated],
 	newMessage[SuccessorReady],
 	newMessage[DiskStalled],
+	newMessage[Throttle],
 
 	newMessage[Digest],
 	newMessage[DigestResponse],

@@ -89,5 +89,5 @@ func (s *frameSplitter) add(b []byte, onFrame func(frame []byte)) {
 // must not be recorded, because they contain credentials.
 func shouldRecord(t wire.Type) bool {
 	return t != wire.TypeHello && t != wire.TypeWelcome && t != wire.TypeGoodbye &&
-		t != wire.TypeNodes && t != wire.TypeNoQuorum && t != wire.TypeDiskStalled
+		t != wire.TypeNodes && t != wire.TypeNoQuorum && t != wire.TypeDiskStalled && t != wire.TypeThrottle
 }

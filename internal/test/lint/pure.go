@@ -45,7 +45,11 @@ func PurePackages() []PurePackage {
 		},
 		// The lock table calls locktypes when it applies a command.
 		{Dir: "internal/protocol/locktypes", Imports: []string{"unicode", "unicode/utf8"}},
-		{Dir: "internal/clientcore", Imports: []string{"github.com/lockd/lockd/session"}},
+		{Dir: "internal/pacing", Imports: []string{"container/list"}},
+		{
+			Dir:     "internal/clientcore",
+			Imports: []string{"github.com/lockd/lockd/internal/pacing", "github.com/lockd/lockd/session"},
+		},
 	}
 }
 
