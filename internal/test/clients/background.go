@@ -4,7 +4,6 @@ package clients
 
 import (
 	"sync"
-	"sync/atomic"
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
@@ -16,22 +15,20 @@ func inBackground(r Request) Request {
 	return r
 }
 
-// A stuckRelease is a background release that the proxy drops, including its retries.
+// A stuckRelease is a background release that the proxy delays, including its retries.
 type stuckRelease struct {
-	d        *driver
-	attempts atomic.Int64
-	passes   atomic.Bool
-	sent     sync.Map // the types of all messages that the proxy has seen
+	d    *driver
+	gate gate
+	sent sync.Map // the types of all messages that the proxy has seen
 }
 
-// stickRelease makes the proxy drop the release of the given hold.
+// stickRelease makes the proxy delay the release of the given hold.
 func (d *driver) stickRelease(token uint64) *stuckRelease {
 	s := &stuckRelease{d: d}
-	d.proxy.setFilter(func(_ *proxyConn, m wire.Message) wire.Message {
+	d.proxy.setFilter(func(c *proxyConn, m wire.Message) wire.Message {
 		s.sent.Store(m.Type(), true)
-		if r, ok := m.(*wire.Release); ok && r.Token == token && !s.passes.Load() {
-			s.attempts.Add(1)
-			return nil
+		if r, ok := m.(*wire.Release); ok && r.Token == token {
+			return s.gate.delay(c, m)
 		}
 		return m
 	})
@@ -48,20 +45,18 @@ func (d *driver) releaseStuck(request Request) *stuckRelease {
 	return s
 }
 
-// wantWaiting waits for the next retry of the release, and checks that the requests with the given
-// IDs have no response by then.
+// wantWaiting checks that the requests with the given IDs get no response while the release is
+// delayed.
 func (s *stuckRelease) wantWaiting(ids ...int) {
 	s.d.fixture.Helper()
-	retried := max(s.attempts.Load(), 1) + 1
-	s.d.fixture.await("a retry of the release", func() bool {
-		s.d.drain()
-		for _, id := range ids {
-			if s.d.find(id, "") >= 0 {
-				s.d.fixture.Fatalf("request %d was not ordered after the release", id)
-			}
+	s.d.fixture.await("the release", s.gate.hasRequests)
+	time.Sleep(quietPeriod)
+	s.d.drain()
+	for _, id := range ids {
+		if s.d.find(id, "") >= 0 {
+			s.d.fixture.Fatalf("request %d was not ordered after the release", id)
 		}
-		return s.attempts.Load() >= retried
-	})
+	}
 }
 
 func (s *stuckRelease) hasSeen(typ wire.Type) bool {
@@ -122,7 +117,7 @@ func requestsFollowBackgroundRelease(fx *fixture) {
 	}
 	checkEqual(fx, "a read overtook the release", release.hasSeen(wire.TypeGet), false)
 
-	release.passes.Store(true)
+	release.gate.open()
 	checkEqual(fx, "previous outcome", d.wantSuccess(again).PreviousOutcome, "failed")
 	for _, id := range ids {
 		d.wantSuccess(id)
@@ -157,7 +152,7 @@ func closeWaitsForBackgroundRelease(fx *fixture) {
 	token := fx.holder("a").Token
 	closed := d.send(Request{Op: "close"})
 	release.wantWaiting(closed)
-	release.passes.Store(true)
+	release.gate.open()
 	d.wantSuccess(closed)
 	record := fx.record(token)
 	checkEqual(fx, "end reason", record.How, client.EndReleased)
@@ -173,7 +168,7 @@ func reenteredHoldIsReleasedInOrder(fx *fixture) {
 		release := d.stickRelease(outer.Token)
 		id := d.send(Request{Op: "release", TargetID: level.ID})
 		release.wantWaiting(id)
-		release.passes.Store(true)
+		release.gate.open()
 		d.wantSuccess(id)
 	}
 }

@@ -4,14 +4,16 @@ package clients
 
 import (
 	"sync/atomic"
+	"time"
 
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-func droppedResponses(fx *fixture) { loseLockResponses(fx, dropAll) }
+// droppedResponses uses a moderate TTL, because the time until a failover can depend on it.
+func droppedResponses(fx *fixture) { loseLockResponses(fx, 4*shortTTL, silence) }
 
 func disconnectBeforeResponse(fx *fixture) {
-	loseLeaseResponses(fx, loseLockResponses(fx, disconnect), disconnect)
+	loseLeaseResponses(fx, loseLockResponses(fx, longTTL, disconnect), disconnect)
 }
 
 func interruptedResponses(fx *fixture) {
@@ -21,7 +23,7 @@ func interruptedResponses(fx *fixture) {
 		}
 		return m
 	}
-	loseLeaseResponses(fx, loseLockResponses(fx, interrupt), interrupt)
+	loseLeaseResponses(fx, loseLockResponses(fx, longTTL, interrupt), interrupt)
 }
 
 // callWithLostResponse sends a request and passes its first response to the loseResponse filter.
@@ -36,10 +38,10 @@ func (d *driver) callWithLostResponse(loseResponse filter, r Request) Response {
 
 // loseLockResponses checks that retried commands take effect exactly once. It uses a semaphore,
 // because a request that took effect twice would then be visible as a second holder.
-func loseLockResponses(fx *fixture, loseResponse filter) *driver {
+func loseLockResponses(fx *fixture, ttl time.Duration, loseResponse filter) *driver {
 	d := fx.startDriver()
 	d.proxy.once(wire.TypeReply, loseResponse) // the response to Open
-	d.call(d.connectRequest(longTTL))
+	d.call(d.connectRequest(ttl))
 	unrelatedHold := d.call(lock("unrelated"))
 	hold := d.callWithLostResponse(loseResponse, Request{Op: "lock", Names: []string{"a"}, Slots: 2})
 	checkEqual(fx, "token", hold.Token, fx.holder("a").Token)
@@ -137,18 +139,24 @@ func killedNodes(fx *fixture) {
 func lateRejection(fx *fixture) {
 	d := fx.connect(longTTL)
 	d.call(lock("opens the session"))
-	var grant atomic.Pointer[wire.Reply]
+	var request atomic.Pointer[wire.Acquire]
+	var isRetry atomic.Bool
 	d.proxy.setFilter(func(_ *proxyConn, m wire.Message) wire.Message {
+		if acquire, ok := m.(*wire.Acquire); ok {
+			request.Store(acquire)
+		}
 		reply, ok := m.(*wire.Reply)
 		switch {
 		case !ok:
 			return m
-		case grant.CompareAndSwap(nil, reply):
-			return nil
+		case isRetry.CompareAndSwap(false, true):
+			return &wire.Failure{ID: reply.ID, Code: wire.Interrupted}
 		}
 		d.proxy.setFilter(passAll)
+		r := request.Load().Request
+		grant := &wire.WaitOver{Session: r.Session, Seq: r.Seq, Index: reply.Index, Outcome: reply.Outcome}
 		rejection := &wire.Failure{ID: reply.ID, Code: wire.StateFull, NoEffect: true}
-		return rawFrames{m, append(encode(grant.Load()), encode(rejection)...)}
+		return rawFrames{m, append(encode(grant), encode(rejection)...)}
 	})
 	resp := d.next(d.send(lock("a")), "")
 	d.release(d.call(lock("follows any cancellation")))

@@ -18,6 +18,8 @@ const (
 	// stepTimeout limits each step of a scenario.
 	stepTimeout  = time.Minute
 	pollInterval = 10 * time.Millisecond
+	// quietPeriod is the time for which a scenario watches for something that must not happen.
+	quietPeriod = time.Second
 
 	// longTTL exceeds stepTimeout, so that expiry cannot hide a client's failure to clean up.
 	longTTL = 2 * stepTimeout

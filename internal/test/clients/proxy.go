@@ -34,6 +34,7 @@ type proxyConn struct {
 	node       int // index of the node that it leads to
 	cancel     context.CancelFunc
 	blackholed atomic.Bool
+	toNode     net.Conn
 }
 
 func (fx *fixture) startProxy() *proxy {
@@ -78,6 +79,7 @@ func (p *proxy) serve(ctx context.Context, toClient net.Conn, node int) {
 	if err != nil {
 		return
 	}
+	c.toNode = toNode
 	p.wg.Go(func() { p.forward(ctx, c, toClient, toNode) })
 	p.wg.Go(func() { p.forward(ctx, c, toNode, toClient) })
 	<-ctx.Done()
@@ -150,6 +152,53 @@ func dropAll(*proxyConn, wire.Message) wire.Message { return nil }
 func disconnect(c *proxyConn, _ wire.Message) wire.Message {
 	c.cancel()
 	return nil
+}
+
+// silence drops the message and all later ones on its connection.
+func silence(c *proxyConn, _ wire.Message) wire.Message {
+	c.blackholed.Store(true)
+	return nil
+}
+
+// A gate delays requests until it opens, while other messages pass. A client would not repeat a
+// dropped request on a working connection. The zero value is closed.
+type gate struct {
+	mu      sync.Mutex // guards the fields below
+	isOpen  bool
+	delayed []delayedRequest
+}
+
+type delayedRequest struct {
+	conn  *proxyConn
+	frame []byte
+}
+
+// delay is the filter for the requests that wait at the gate.
+func (g *gate) delay(c *proxyConn, m wire.Message) wire.Message {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.isOpen {
+		return m
+	}
+	g.delayed = append(g.delayed, delayedRequest{c, encode(m)})
+	return nil
+}
+
+func (g *gate) hasRequests() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return len(g.delayed) > 0
+}
+
+// open forwards the delayed requests and all later ones.
+func (g *gate) open() {
+	g.mu.Lock()
+	delayed := g.delayed
+	g.isOpen, g.delayed = true, nil
+	g.mu.Unlock()
+	for _, r := range delayed {
+		_, _ = r.conn.toNode.Write(r.frame) // the client retries if the connection has closed
+	}
 }
 
 func (p *proxy) setFilter(f filter) {

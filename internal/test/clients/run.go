@@ -27,7 +27,7 @@ var scenarios = []scenario{
 	{"loss is signaled", 1, lossIsSignaled},
 	{"late confirmation", 1, delayedKeepAliveResponse},
 	{"stopped process", 1, stoppedProcess},
-	{"dropped responses", 1, droppedResponses},
+	{"dropped responses", 3, droppedResponses},
 	{"unresponsive connection", 3, unresponsiveConnection},
 	{"two isolated nodes", 3, twoIsolatedNodes},
 	{"killed nodes", 3, killedNodes},
