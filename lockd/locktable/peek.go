@@ -29,6 +29,19 @@ func IsRenewal(data []byte) bool {
 	return decodeKind(data, kindRenewLease) != nil
 }
 
+// IsAcquisition reports whether cmd only starts or cancels an attempt to obtain a new hold. No
+// holder depends on such a command, so an overloaded node may delay it.
+func IsAcquisition(cmd Command) bool {
+	switch cmd := cmd.(type) {
+	case *Open, *Acquire, *Cancel:
+		return true
+	case *UpdateKeys:
+		changesHold := func(u KeyUpdate) bool { return u.InUse && u.Action != KeyCheck }
+		return cmd.HasPut() && !slices.ContainsFunc(cmd.Keys, changesHold)
+	}
+	return false
+}
+
 // decodeKind returns the command in data, or nil if it is malformed or of another kind. It does
 // not skip Options, which none of the wanted kinds accepts.
 func decodeKind(data []byte, want kind) Command {

@@ -192,4 +192,6 @@ type Applied struct {
 	Events  []Event
 	Cycle   []DeadlockStep // the cycle if the reply is Deadlock
 	Account string         // name of the command's account; empty if it has none
+
+	IsAcquisition bool // see [IsAcquisition]
 }

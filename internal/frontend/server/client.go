@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockd/lockd/internal/frontend/server/conn"
 	"github.com/lockd/lockd/internal/frontend/server/fairqueue"
+	"github.com/lockd/lockd/internal/frontend/server/overload"
 	"github.com/lockd/lockd/internal/frontend/server/quota"
 	"github.com/lockd/lockd/internal/frontend/server/watch"
 	"github.com/lockd/lockd/internal/protocol/wire"
@@ -29,6 +30,8 @@ type client struct {
 	// goodbyeScheduled is set once rejectRemoved has scheduled the Goodbye. Only the reader uses
 	// this field.
 	goodbyeScheduled bool
+
+	acquisitions overload.Flow[commandKey, *command] // commands waiting at the overload gate
 
 	flow  fairqueue.Flow[*command] // commands waiting in the fair queue
 	quota quota.Conn               // counts the connection toward its identity's limit
@@ -104,6 +107,7 @@ func (c *client) close() {
 	c.server.hasClients.Store(len(c.server.clients) > 0)
 	c.server.mu.Unlock()
 	c.unwatch()
+	c.server.rejectWithdrawn(c.server.acquisitions.WithdrawAll(&c.acquisitions))
 	disconnected, otherSessions := c.server.subscriptions.unsubscribeAll(c)
 	if !closedByClient {
 		disconnected, otherSessions = nil, append(otherSessions, disconnected...)
@@ -269,8 +273,8 @@ func (c *client) reject(t wire.Type, id uint64, res *result) {
 	}
 }
 
-// handleCommand validates a command and adds it to the fair queue. It subscribes the connection
-// first, so that the client receives every event that the command causes.
+// handleCommand validates a command and queues it. It subscribes the connection first, so that the
+// client receives every event that the command causes.
 func (c *client) handleCommand(ctx context.Context, t wire.Type, info commandInfo, tableCmd locktable.Command) {
 	quotaName, res := c.checkRate(requestTypes[t].urgent && !info.growsState)
 	if res == nil {
@@ -301,7 +305,16 @@ func (c *client) handleCommand(ctx context.Context, t wire.Type, info commandInf
 		c.server.finish(cmd, c.subscriptionLimitError())
 		return
 	}
-	c.server.commands.Push(cmd.identity, &c.flow, cmd, len(cmd.proposal.Data), cmd.arrivedAt)
+	if locktable.IsAcquisition(tableCmd) {
+		c.pushAcquisition(cmd, tableCmd)
+	} else {
+		c.schedule(cmd, cmd.arrivedAt)
+	}
+}
+
+// schedule adds a command to the fair queue.
+func (c *client) schedule(cmd *command, now time.Time) {
+	c.server.commands.Push(cmd.identity, &c.flow, cmd, len(cmd.proposal.Data), now)
 }
 
 func (c *client) owner() *Server { return c.server }

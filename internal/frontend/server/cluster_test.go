@@ -475,7 +475,7 @@ func (c *testClient) expectNoMessage(d time.Duration) {
 	}
 }
 
-// expect returns the next message, which must have type M. It skips node list updates.
+// expect returns the next message, which must have type M. It skips advisory events.
 func expect[M wire.Message](c *testClient) M {
 	c.t.Helper()
 	for {
@@ -483,7 +483,7 @@ func expect[M wire.Message](c *testClient) M {
 		if got, ok := m.(M); ok {
 			return got
 		}
-		if _, ok := m.(*wire.Nodes); !ok {
+		if m == nil || (m.Type() != wire.TypeNodes && m.Type() != wire.TypeThrottle) {
 			var want M
 			c.t.Fatalf("got %T %+v, want %T", m, m, want)
 		}

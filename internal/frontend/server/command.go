@@ -9,6 +9,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/lockd/lockd/internal/frontend/server/fairqueue"
+	"github.com/lockd/lockd/internal/frontend/server/overload"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/replication/leader"
 	"github.com/lockd/lockd/lockd/locktable"
@@ -41,6 +42,8 @@ type command struct {
 	span       trace.Span                 // nil if tracing is off
 	batch      uint64                     // number of the Forward batch, if another node sent the command
 	batchIndex uint64                     // position in that batch
+
+	admission overload.Ticket[commandKey, *command] // zero unless the command has passed the gate
 }
 
 // commandOrigin is the client or peer from which a command was received.
@@ -127,6 +130,10 @@ func (s *Server) isDuplicate(cmd *command) (duplicate bool) {
 func (s *Server) finish(cmd *command, res *result) {
 	s.pendingBytes.Add(-int64(len(cmd.proposal.Data)))
 	s.commands.Done(cmd.ticket, !res.outcome.Code.IsFailure())
+	s.acquisitions.Done(cmd.admission, !res.outcome.Code.IsFailure())
+	for _, retry := range cmd.admission.Retries {
+		s.finish(retry, res)
+	}
 	if c, ok := cmd.origin.(*client); ok {
 		res = c.translateQuotaCode(cmd, res)
 	}

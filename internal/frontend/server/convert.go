@@ -13,6 +13,7 @@ type commandInfo struct {
 	// topic is the topic to which the connection is subscribed before the command is sent.
 	topic        topic
 	sessionIndex uint64        // log index that opened the session; 0 if it is not known yet
+	seq          uint64        // sequence number of a session command
 	name         string        // first lock name in the request
 	token        uint64        // token of the hold that the request refers to
 	reason       string        // operator's reason for a Break
@@ -23,7 +24,7 @@ type commandInfo struct {
 
 func sessionCommandInfo(id uint64, trace wire.TraceContext, r *wire.Request, name string) commandInfo {
 	return commandInfo{
-		id: id, trace: trace, topic: topic{session: r.Session.ID}, sessionIndex: r.Session.Index, name: name,
+		id: id, trace: trace, topic: topic{session: r.Session.ID}, sessionIndex: r.Session.Index, seq: r.Seq, name: name,
 	}
 }
 

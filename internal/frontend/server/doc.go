@@ -13,6 +13,7 @@
 //   - admission limits the number of connections.
 //   - conn reads and writes frames, and bounds the memory of their buffers.
 //   - fairqueue schedules commands fairly among identities and connections.
+//   - overload delays acquisitions while the cluster cannot keep up with them.
 //   - quota enforces the request rate and the connection limit of each identity.
 //   - watch delivers lock events to watchers.
 //

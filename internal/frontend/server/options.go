@@ -224,6 +224,8 @@ type Events struct {
 	KeepAlives func(count int)
 	// Forwarded is called with the size of each command batch that is sent to the leader.
 	Forwarded func(count int)
+	// Delayed is called with the time for which an overload has delayed an acquisition.
+	Delayed func(time.Duration)
 	// NoQuorum is called with the time for which keepalives have been unconfirmed.
 	NoQuorum func(time.Duration)
 }

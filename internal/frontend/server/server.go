@@ -10,6 +10,7 @@ import (
 	"github.com/lockd/lockd/internal/frontend/server/admission"
 	"github.com/lockd/lockd/internal/frontend/server/conn"
 	"github.com/lockd/lockd/internal/frontend/server/fairqueue"
+	"github.com/lockd/lockd/internal/frontend/server/overload"
 	"github.com/lockd/lockd/internal/frontend/server/quota"
 	"github.com/lockd/lockd/internal/frontend/server/watch"
 	"github.com/lockd/lockd/internal/protocol/wire"
@@ -26,6 +27,7 @@ type Server struct {
 	subscriptions *subscriptions
 	blockers      blockers
 	watches       *watch.Hub
+	acquisitions  *overload.Gate[commandKey, *command]
 	commands      *fairqueue.Queue[*command]
 	forwarder     forwarder
 	keepAlives    keepAliveBatcher
@@ -98,6 +100,7 @@ func New(opts Options) (*Server, error) {
 	}
 	s.nodeLimits.IdleTimeout, s.nodeLimits.QueueBytes = 0, max(opts.Limits.QueueBytes, 16*wire.MaxFrameSize)
 	s.watches = watch.NewHub(opts.Limits.Watchers, opts.State.View, s.clock)
+	s.acquisitions = overload.New(s.admitAcquisition)
 	s.commands = fairqueue.New(s.dispatch)
 	s.forwarder.init(s)
 	s.keepAlives.init(s)
@@ -226,6 +229,9 @@ func (s *Server) Applied(a replica.Applied) {
 	if a.Account != "" {
 		s.quotas.RecordApplied(a.Account)
 	}
+	if a.IsAcquisition {
+		s.acquisitions.RecordApplied()
+	}
 	s.history.record(a)
 	s.watches.Publish(uint64(a.Index), a.Table.Clock(), a.Events)
 	s.appliedIndex.Store(uint64(a.Index))
@@ -303,7 +309,9 @@ func (s *Server) SetSoftState(state raft.SoftState) {
 func (s *Server) Announce() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	frame, err := wire.Append(nil, &wire.Nodes{Leader: uint64(s.leader.Node), Nodes: s.opts.nodes()})
+	nodes := s.opts.nodes()
+	s.acquisitions.SetNodes(len(nodes))
+	frame, err := wire.Append(nil, &wire.Nodes{Leader: uint64(s.leader.Node), Nodes: nodes})
 	if err != nil {
 		s.opts.Logger.Error("failed to encode node list", "error", err)
 		return

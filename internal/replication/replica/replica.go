@@ -64,6 +64,8 @@ type Applied struct {
 	Timings []locktable.Timing
 	Events  []locktable.Event
 	Table   *locktable.Table // state after the entry; read-only
+
+	IsAcquisition bool // see [locktable.IsAcquisition]
 }
 
 // Outcome is the result of applying a command, which Raft returns to the proposer.

@@ -1,0 +1,156 @@
+package overload
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// reserveDivisor determines the reserve, as a fraction of the limit. The only request of a flow
+	// may use the reserve instead of waiting, so a flood barely delays a light client.
+	reserveDivisor = 4
+
+	// crowdFactor is the number of waiting flows, as a multiple of the limit, above which a round
+	// may take longer than callers wait.
+	crowdFactor = 4
+)
+
+// A Gate admits requests of type T, which are identified by keys of type K. It is safe for
+// concurrent use.
+type Gate[K comparable, T any] struct {
+	admit   func(T, Ticket[K, T])
+	epoch   time.Time
+	applied atomic.Uint64 // number of acquisitions from all nodes that this node has applied
+	nodes   atomic.Uint64
+
+	mu        sync.Mutex // guards the fields below and all flows
+	limit     limit
+	inReserve int
+	waiting   queue[K, T]
+	admitting bool // a call to admitLocked is in progress
+}
+
+// A Ticket records the capacity that an admitted request occupies. The zero value occupies none.
+type Ticket[K comparable, T any] struct {
+	// Retries are the requests with the same key that arrived while this one was waiting. They are
+	// not admitted, and must receive its result.
+	Retries []T
+	// Waited reports whether the request was delayed.
+	Waited bool
+
+	inReserve bool
+	flow      *Flow[K, T]
+	start     time.Duration
+	applied   uint64 // value of Gate.applied at the start
+}
+
+// New returns a gate that passes its requests to admit. The callback must not block, but it may
+// call [Gate.Done].
+func New[K comparable, T any](admit func(T, Ticket[K, T])) *Gate[K, T] {
+	return &Gate[K, T]{admit: admit, epoch: time.Now(), limit: limit{value: initialLimit}}
+}
+
+// RecordApplied counts an acquisition from any node that this node has applied.
+func (g *Gate[K, T]) RecordApplied() { g.applied.Add(1) }
+
+// SetNodes sets the number of nodes in the cluster, each of which has its own gate.
+func (g *Gate[K, T]) SetNodes(n int) { g.nodes.Store(uint64(n)) }
+
+// Push adds a request, which arrived at the given time, to a flow in the named group. It must not
+// be called concurrently for one flow. Every admitted request requires a call to [Gate.Done].
+//
+// If throttle is not zero, the sender should keep at most that many requests in flight.
+func (g *Gate[K, T]) Push(group string, f *Flow[K, T], key K, value T, arrivedAt time.Time) (throttle int) {
+	now := arrivedAt.Sub(g.epoch)
+	g.mu.Lock()
+	// The request that admitLocked is admitting may be an earlier request of this flow.
+	passes := g.waiting.flows == 0 && !g.admitting && g.limit.tryStart(now)
+	isAlone := f.inProgress == 0 && f.requests.Len() == 0
+	if passes || (isAlone && g.inReserve < int(g.limit.value)/reserveDivisor) {
+		t := g.newTicketLocked(f, now)
+		if !passes {
+			t.inReserve = true
+			g.inReserve++
+		}
+		g.mu.Unlock()
+		g.admit(value, t)
+		return 0
+	}
+	defer g.mu.Unlock()
+	g.waiting.push(now, group, f, key, value)
+	if f.isThrottled || f.requests.Len() <= f.inProgress {
+		return 0
+	}
+	f.isThrottled = true
+	return max(f.inProgress, 1)
+}
+
+func (g *Gate[K, T]) newTicketLocked(f *Flow[K, T], now time.Duration) Ticket[K, T] {
+	f.inProgress++
+	return Ticket[K, T]{flow: f, start: now, applied: g.applied.Load()}
+}
+
+// Done reports that an admitted request has completed, and admits waiting requests in its place.
+// The latency of a request that was not committed does not affect the limit.
+func (g *Gate[K, T]) Done(t Ticket[K, T], committed bool) {
+	if t.flow == nil {
+		return
+	}
+	// The load must count as light if all gates are at their minimum.
+	isLightLoad := g.applied.Load()-t.applied <= max(lightLoad, 2*minLimit*g.nodes.Load())
+	now := time.Since(g.epoch)
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if committed {
+		// A node applies a batch at once, and a follower may apply it after the response.
+		g.limit.observe(t.start, now, isLightLoad && len(g.limit.starts) <= lightLoad)
+	}
+	if t.inReserve {
+		g.inReserve--
+	} else {
+		g.limit.end()
+	}
+	t.flow.inProgress--
+	t.flow.isThrottled = false
+	g.admitLocked()
+}
+
+// admitLocked admits waiting requests while the limit allows it. It releases the mutex around each
+// call to admit.
+func (g *Gate[K, T]) admitLocked() {
+	if g.admitting { // prevents recursion when admit calls Done
+		return
+	}
+	g.admitting = true
+	for g.waiting.flows > 0 {
+		now := time.Since(g.epoch)
+		if !g.limit.tryStart(now) {
+			break
+		}
+		f, values := g.waiting.pop(now, g.waiting.flows > crowdFactor*int(g.limit.value))
+		t := g.newTicketLocked(f, now)
+		t.Retries, t.Waited = values[1:], true
+		g.mu.Unlock()
+		g.admit(values[0], t)
+		g.mu.Lock()
+	}
+	g.admitting = false
+}
+
+// Withdraw removes and returns the waiting requests of a flow that have the given key.
+func (g *Gate[K, T]) Withdraw(f *Flow[K, T], key K) []T {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.waiting.withdraw(time.Since(g.epoch), f, key)
+}
+
+// WithdrawAll removes and returns all waiting requests of a flow.
+func (g *Gate[K, T]) WithdrawAll(f *Flow[K, T]) (values []T) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for r := range f.requests.All() {
+		values = append(values, g.waiting.withdraw(time.Since(g.epoch), f, r.key)...)
+	}
+	return values
+}
