@@ -206,7 +206,7 @@ func (req *acquireRequest) coreOp(call *pendingCall) clientcore.Op {
 	msg, isLease := &req.msg, req.msg.LeaseTTL > 0
 	op := clientcore.Op{
 		Kind: clientcore.OpAcquire, Body: call, Lease: isLease, Retained: req.hasMinHold && !isLease,
-		HasLockDelay: msg.Delay > 0,
+		HasLockDelay: msg.Delay > 0, Names: msg.Names,
 	}
 	switch msg.Wait {
 	case 0:

@@ -321,6 +321,8 @@ func (d *driver) cancelCall(now time.Duration, call *pendingCall, cause error) {
 		if d.connectErr != nil {
 			e.Err = wrapBoth(e.Err, d.connectErr)
 		}
+	case call.id != 0 && !call.sent:
+		e.Err = wrapBoth(cause, ErrOverloaded)
 	}
 	if !call.wasQueued {
 		e.Err = d.c.dir.withDiskStall(cause, e.Err)
@@ -473,7 +475,7 @@ func (d *driver) handleFinished(now time.Duration, e clientcore.Finished) {
 	case e.Code == clientcore.SessionLost && (d.closing || d.rejection != nil):
 		d.rejectCall(call, nil)
 	case e.Code == clientcore.SessionLost && !call.finished && call.acquire != nil && call.acquire.msg.LeaseTTL == 0:
-		d.startCall(now, call, clientcore.Op{Kind: clientcore.OpTry, Body: call})
+		d.startCall(now, call, call.acquire.coreOp(call))
 	default:
 		err := callError(e.Code, e.Body)
 		if e.Code == clientcore.SessionLost {

@@ -12,7 +12,7 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// TestRetryRejectedAfterLostResponse drops the response to a request that took effect and then
+// TestRetryRejectedAfterLostResponse loses the response to a request that took effect and then
 // rejects the retry. The rejection applies only to the retry, so the outcome must be unknown and
 // the client must cancel the grant.
 func TestRetryRejectedAfterLostResponse(t *testing.T) {
@@ -25,9 +25,9 @@ func TestRetryRejectedAfterLostResponse(t *testing.T) {
 					dropped, sent := false, 0
 					p.withMutex(func() {
 						p.onResponse = func(m wire.Message) []wire.Message {
-							if _, ok := m.(*wire.Reply); ok && !dropped {
+							if r, ok := m.(*wire.Reply); ok && !dropped {
 								dropped = true
-								return nil
+								m = &wire.Failure{ID: r.ID, Code: wire.Interrupted}
 							}
 							return []wire.Message{m}
 						}

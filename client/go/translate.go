@@ -101,6 +101,8 @@ func (d *driver) fromWire(sc *sessionConn, m wire.Message) clientcore.Message {
 		d.handleSuccessorReady(m)
 	case *wire.SessionEnded:
 		return clientcore.Response{Ref: m.Session, Code: clientcore.SessionUnknown, ClusterTime: m.Clock}
+	case *wire.Throttle:
+		return clientcore.Throttle{Limit: m.Limit}
 	case *wire.NoQuorum:
 		return clientcore.NoQuorum{}
 	}
@@ -184,9 +186,8 @@ func (d *driver) respond(
 		}
 		d.core.Receive(now, connID, response)
 	case clientcore.CloseRequest:
-		if code == clientcore.Done || code == clientcore.SessionUnknown { // otherwise the core retries
-			d.core.Receive(now, connID, clientcore.CloseResponse{Ref: request.Ref})
-		}
+		failed := code != clientcore.Done && code != clientcore.SessionUnknown
+		d.core.Receive(now, connID, clientcore.CloseResponse{Ref: request.Ref, Failed: failed})
 	}
 	if a.call != nil {
 		d.core.Receive(now, connID, clientcore.Response{
@@ -196,6 +197,7 @@ func (d *driver) respond(
 			Token:       r.Outcome.Token,
 			ClusterTime: r.Clock,
 			Wait:        wait,
+			NoEffect:    a.isOriginal() && a.call.outstandingAttempts == 0,
 			Body:        body,
 		})
 	}

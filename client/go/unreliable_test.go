@@ -23,7 +23,8 @@ import (
 type faultStats struct{ dropped, duplicated, rejected, grants atomic.Int64 }
 
 // injectFaults makes the proxy randomly drop, duplicate and reject requests, and drop and duplicate
-// responses. Events are delivered at least once.
+// responses. Events are delivered at least once. TCP loses nothing on a working connection, so a
+// loss is reported as a node reports one on its link to the leader.
 func (p *proxy) injectFaults(rng *rand.Rand, stats *faultStats) {
 	failures := []wire.Failure{
 		{Code: wire.DiskFull, NoEffect: true},
@@ -39,7 +40,7 @@ func (p *proxy) injectFaults(rng *rand.Rand, stats *faultStats) {
 			switch rng.IntN(12) {
 			case 0:
 				stats.dropped.Add(1)
-				return nil, nil
+				return nil, interrupted(requestID(m))
 			case 1:
 				stats.rejected.Add(1)
 				f := failures[rng.IntN(len(failures))]
@@ -50,12 +51,19 @@ func (p *proxy) injectFaults(rng *rand.Rand, stats *faultStats) {
 			case 2:
 				stats.duplicated.Add(1)
 				return []wire.Message{m, m}, nil
+			case 3:
+				return []wire.Message{m}, []wire.Message{&wire.Throttle{Limit: 1}}
 			}
 			return []wire.Message{m}, nil
 		}
 		p.onResponse = func(m wire.Message) []wire.Message {
 			roll := rng.IntN(12)
-			switch m.(type) {
+			var afterLoss []wire.Message
+			switch m := m.(type) {
+			case *wire.Reply:
+				afterLoss = interrupted(m.ID)
+			case *wire.Failure:
+				afterLoss = interrupted(m.ID)
 			case *wire.Welcome:
 				return []wire.Message{m}
 			case *wire.WaitOver, *wire.SessionEnded, *wire.Revoked:
@@ -64,7 +72,7 @@ func (p *proxy) injectFaults(rng *rand.Rand, stats *faultStats) {
 			switch roll {
 			case 0:
 				stats.dropped.Add(1)
-				return nil
+				return afterLoss
 			case 1:
 				stats.duplicated.Add(1)
 				return []wire.Message{m, m}
@@ -72,6 +80,10 @@ func (p *proxy) injectFaults(rng *rand.Rand, stats *faultStats) {
 			return []wire.Message{m}
 		}
 	})
+}
+
+func interrupted(id uint64) []wire.Message {
+	return []wire.Message{&wire.Failure{ID: id, Code: wire.Interrupted}}
 }
 
 // An exclusionChecker tracks the latest holder of each lock and reports overlapping holds.

@@ -3,13 +3,15 @@ package clientcore
 import (
 	"fmt"
 	"time"
+
+	"github.com/lockd/lockd/internal/pacing"
 )
 
 // callState is the state of a call in the current session.
 type callState uint8
 
 const (
-	unsent callState = iota // in the backlog, without a sequence number
+	unsent callState = iota // without a sequence number
 	sent                    // waiting for a response
 	queued                  // the cluster has confirmed the call's queue position
 	held
@@ -22,11 +24,14 @@ type call struct {
 	op        Op
 	createdAt time.Duration
 	state     callState
+	wasQueued bool                 // the call has been in state queued
+	entry     *pacing.Entry[*call] // set while an acquire is in the backlog
 
 	// The remaining fields apply to the current session only.
-	conn       ConnID // connection last used, or noConn if it has closed
-	isInFlight bool   // the call is in callTable.inFlight
-	abandoned  bool   // the caller has abandoned the call
+	conn       ConnID  // connection last used, or noConn if it has closed
+	isInFlight bool    // the call is in callTable.inFlight
+	abandoned  bool    // the caller has abandoned the call
+	awaited    connSet // connections on which an attempt awaits its response
 	tries      uint32
 	seq        uint64
 	retryAt    time.Duration
@@ -82,20 +87,13 @@ func (c *Core) startCall(newCall *call) (CallID, error) {
 	if c.phase >= stopping {
 		return 0, ErrClosed
 	}
-	if len(c.calls.backlog) >= MaxBacklog && newCall.op.Kind != OpRelease {
+	if c.calls.numUnsent() >= MaxBacklog && newCall.op.Kind != OpRelease {
 		return 0, ErrBacklog
 	}
 	c.calls.lastID++
 	newCall.id = c.calls.lastID
 	c.calls.enqueue(c, newCall)
 	return newCall.id, nil
-}
-
-// enqueue appends a call to the backlog.
-func (t *callTable) enqueue(core *Core, c *call) {
-	c.createdAt = core.now
-	t.byID[c.id] = c
-	t.backlog = append(t.backlog, c)
 }
 
 // Abandon records that the caller has given up on a call, because its context is done.
@@ -110,13 +108,14 @@ func (c *Core) Abandon(now time.Duration, id CallID) error {
 	c.advance(now)
 	defer c.step()
 	target := c.calls.byID[id]
-	switch {
-	case target == nil:
+	if target == nil {
 		return ErrNotACall
+	}
+	c.calls.recordGiveUp(c.now, target)
+	switch {
 	case target.abandoned, target.op.Kind == OpRelease:
 	case target.state == unsent:
-		c.calls.finish(c, target, Cancelled, nil)
-		c.calls.compact()
+		c.calls.removeUnsent(c, target, Cancelled)
 	case target.state == held:
 		c.calls.releaseAbandoned(c, target)
 	case target.isAcquire():
@@ -154,9 +153,15 @@ func (t *callTable) handleResponse(core *Core, conn ConnID, resp Response) {
 	if c == nil {
 		return
 	}
+	c.awaited.remove(conn)
+	if c.state == sent && c.isAcquire() && resp.Code != Retry {
+		t.limit.Grow()
+	}
 	switch resp.Code {
 	case Retry:
-		if c.state == sent {
+		if c.abandoned && resp.NoEffect {
+			t.finishWithdrawn(core, c)
+		} else if c.state == sent {
 			c.retryAt = core.now + max(backoff(c.tries), resp.Wait)
 			c.tries++
 			t.scheduleRetry(c.retryAt)
@@ -164,6 +169,7 @@ func (t *callTable) handleResponse(core *Core, conn ConnID, resp Response) {
 	case Queued:
 		if c.state == sent && c.op.Kind == OpAcquire {
 			t.setState(c, queued)
+			c.wasQueued = true
 			core.keepAliveAt = min(core.keepAliveAt, core.now+core.keepAliveDelay())
 			if conn < numConns && core.conns.byID[conn].up {
 				c.conn = conn
@@ -178,6 +184,17 @@ func (t *callTable) handleResponse(core *Core, conn ConnID, resp Response) {
 		}
 	default:
 		t.handleFinalResponse(core, c, resp)
+	}
+}
+
+// finishWithdrawn completes an abandoned acquire that never took effect, and its cancellation.
+func (t *callTable) finishWithdrawn(core *Core, acquire *call) {
+	for _, c := range []*call{acquire.cancel, acquire} {
+		if c != nil {
+			t.seenAcquires = append(t.seenAcquires, c.seenAcquires...)
+			t.resolve(c)
+			t.finish(core, c, Cancelled, nil)
+		}
 	}
 }
 

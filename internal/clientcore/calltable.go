@@ -4,6 +4,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/lockd/lockd/internal/pacing"
 )
 
 // maxSeen is the maximum length of a request's Seen list. Later requests carry the remainder.
@@ -17,13 +19,21 @@ const maxSeen = 64
 //   - bySeq holds the calls of the current session that are sent, queued or held.
 //   - Every call in state sent appears exactly once in inFlight.
 type callTable struct {
-	lastID       CallID
-	byID         map[CallID]*call
-	backlog      []*call // calls without a sequence number, oldest first
-	cancels      []*call // like backlog, but sent before it
-	numAbandoned int     // calls abandoned in the backlog since the last compaction
+	lastID CallID
+	byID   map[CallID]*call
+
+	// The calls without a sequence number are sent in this order; see backlog.go.
+	cancels  []*call
+	commands []*call               // calls other than acquires, oldest first
+	backlog  pacing.Backlog[*call] // acquires
+	arrival  *call                 // the acquire of the current step, which usually needs no place in the backlog
+
+	numAbandoned int           // calls abandoned in commands since the last compaction
+	limit        pacing.Limit  // applies to numAcquiring
+	timeoutAt    time.Duration // time of the next expireBacklog; 0 if there is none
 
 	numSent, numQueued int // number of calls in states sent and queued
+	numAcquiring       int // number of acquires in state sent
 
 	// The remaining fields apply to the current session only.
 	bySeq        map[uint64]*call
@@ -54,8 +64,11 @@ func (t *callTable) step(core *Core) {
 	if best == noConn {
 		return
 	}
+	if t.timeoutAt != 0 && core.now >= t.timeoutAt {
+		t.expireBacklog(core)
+	}
 	for t.lastSeq < t.acked+Window {
-		c := t.pop()
+		c := t.pop(core.now)
 		if c == nil {
 			break
 		}
@@ -66,48 +79,15 @@ func (t *callTable) step(core *Core) {
 	}
 }
 
-// pop removes and returns the next call that needs a sequence number. Cancellations go first, so
-// that a full window cannot keep a hold from being freed.
-func (t *callTable) pop() *call {
-	for len(t.cancels) > 0 {
-		c := t.cancels[0]
-		t.cancels = t.cancels[1:]
-		if c.target.state != finished {
-			return c
-		}
-	}
-	for len(t.backlog) > 0 {
-		c := t.backlog[0]
-		t.backlog[0] = nil
-		if len(t.backlog) > 1 {
-			t.backlog = t.backlog[1:]
-		} else {
-			t.backlog = t.backlog[:0] // reuse the capacity
-		}
-		if c.state == unsent {
-			return c
-		}
-	}
-	return nil
-}
-
-// compact records that a call in the backlog was abandoned. It removes the abandoned calls once
-// they make up half of the backlog.
-func (t *callTable) compact() {
-	if t.numAbandoned++; t.numAbandoned > len(t.backlog)/2 {
-		t.backlog = slices.DeleteFunc(t.backlog, func(c *call) bool { return c.state != unsent })
-		t.numAbandoned = 0
-	}
-}
-
 // sendNew assigns a sequence number to a call and sends it.
 func (t *callTable) sendNew(core *Core, c *call, conn ConnID) {
-	if c.op.Kind == OpAcquire && c.op.Wait > 0 && c.createdAt+c.op.Wait <= core.now {
+	if c.hasTimedOut(core.now) {
+		t.recordGiveUp(core.now, c)
 		t.finish(core, c, TimedOut, nil)
 		return
 	}
 	t.lastSeq++
-	c.seq, c.tries = t.lastSeq, 0
+	c.seq, c.tries, c.awaited = t.lastSeq, 0, 0
 	// Each finished acquire is listed in only one request. That is sufficient because the request
 	// is retried until it gets a response.
 	n := min(len(t.seenAcquires), maxSeen)
@@ -120,10 +100,14 @@ func (t *callTable) sendNew(core *Core, c *call, conn ConnID) {
 	t.send(core, c, conn)
 }
 
-// send sends a call on a connection and schedules its retry.
+// send sends a call on a connection, unless an earlier attempt there still awaits its response, and
+// schedules its retry.
 func (t *callTable) send(core *Core, c *call, conn ConnID) {
 	c.conn, c.retryAt = conn, core.now+core.retryInterval()
 	t.scheduleRetry(c.retryAt)
+	if !c.awaited.add(conn) {
+		return
+	}
 	op := c.op
 	if op.Kind == OpAcquire && op.Wait > 0 {
 		op.Wait = max(c.createdAt+op.Wait-core.now, 1)
@@ -146,6 +130,9 @@ func (t *callTable) setState(c *call, state callState) {
 		switch change.state {
 		case sent:
 			t.numSent += change.delta
+			if c.isAcquire() {
+				t.numAcquiring += change.delta
+			}
 		case queued:
 			t.numQueued += change.delta
 		case unsent, held, finished:
@@ -208,6 +195,7 @@ func (t *callTable) resendInFlight(core *Core, from, to ConnID) {
 func (t *callTable) failOver(core *Core, closed ConnID) {
 	best := core.conns.preferredConn()
 	for _, c := range t.inOrder() {
+		c.awaited.remove(closed)
 		if c.conn != closed || c.state != sent && c.state != queued || c.cancel != nil {
 			continue
 		}
@@ -286,16 +274,19 @@ func (t *callTable) reset(core *Core) {
 			t.finish(core, c, SessionLost, nil)
 		}
 	}
-	for _, c := range t.backlog {
-		switch {
-		case c.state != unsent:
-		case c.op.Kind == OpRelease:
-			t.finish(core, c, SessionLost, nil)
-		default:
-			next = append(next, c)
-		}
+	for t.backlog.Len() > 0 {
+		next = append(next, t.backlog.PopOldest())
 	}
-	t.backlog, t.cancels, t.numAbandoned = next, nil, 0
+	for _, c := range next {
+		t.addToBacklog(core.now, c)
+	}
+	t.commands = slices.DeleteFunc(t.commands, func(c *call) bool {
+		if c.state == unsent && c.op.Kind == OpRelease {
+			t.finish(core, c, SessionLost, nil)
+		}
+		return c.state != unsent
+	})
+	t.cancels, t.numAbandoned = nil, 0
 	t.lastSeq, t.acked, t.seenAcquires, t.inFlight = 0, 0, nil, nil
 	t.hasRetry, t.brokenHolds, t.pruneThreshold = false, nil, 0
 	clear(t.revocations)
@@ -305,8 +296,11 @@ func (t *callTable) reset(core *Core) {
 // closeAll finishes all calls with SessionLost.
 func (t *callTable) closeAll(core *Core) {
 	t.reset(core)
-	for _, c := range t.backlog {
+	for t.backlog.Len() > 0 {
+		t.finish(core, t.backlog.PopOldest(), SessionLost, nil)
+	}
+	for _, c := range t.commands {
 		t.finish(core, c, SessionLost, nil)
 	}
-	t.backlog = nil
+	t.commands = nil
 }

@@ -40,6 +40,18 @@ type connState struct {
 	permitsPostponing bool // the node's last confirmation had the field MayPostpone set
 }
 
+// connSet is a set of connections.
+type connSet uint8
+
+// add adds a connection, and reports whether it was missing.
+func (s *connSet) add(id ConnID) bool {
+	before := *s
+	*s |= 1 << id
+	return *s != before
+}
+
+func (s *connSet) remove(id ConnID) { *s &^= 1 << id }
+
 func newConnPair() connPair { return connPair{} }
 
 // markHealthy records that the node at the other end of a connection has reached a quorum.
@@ -144,6 +156,7 @@ func (c *Core) Connected(now time.Duration, id ConnID) {
 	switch c.phase {
 	case opening:
 		c.openRetry.retryAt = c.now
+		c.openRetry.awaited.remove(id)
 	case open:
 		c.sendKeepAlive(id)
 		c.calls.failOver(c, noConn)
@@ -154,6 +167,7 @@ func (c *Core) Connected(now time.Duration, id ConnID) {
 	}
 	for i := range c.closingSessions {
 		c.closingSessions[i].retry.retryAt = c.now
+		c.closingSessions[i].retry.awaited.remove(id)
 	}
 	c.step()
 }
@@ -235,16 +249,10 @@ func (c *Core) sendOpen() {
 	} else if c.now >= c.openRetry.firstSent+c.keepAliveInterval() {
 		c.dial(1 - c.conns.primary)
 	}
-	// Each copy adds a log entry, so retries at a fixed rate can keep a slow cluster overloaded.
-	// Backing off must not delay the retry that dials a second node.
-	interval := c.retryInterval()
-	if c.conns.byID[1-c.conns.primary].requested {
-		interval <<= min(c.expiredOpens, maxOpenBackoff)
-	}
-	c.openRetry.retryAt = c.now + interval
+	c.openRetry.retryAt = c.now + c.retryInterval()
 	msg := OpenRequest{ID: c.ref.ID, TTL: c.cfg.TTL, Grace: c.cfg.Grace}
 	for id := range ConnID(numConns) {
-		if c.conns.byID[id].up {
+		if c.conns.byID[id].up && c.openRetry.awaited.add(id) {
 			c.emit(Send{Conn: id, Message: msg})
 		}
 	}
@@ -260,8 +268,10 @@ func (c *Core) sendCloses() {
 		}
 		isDue := c.now >= old.notBefore && (!old.retry.started || c.now >= old.retry.retryAt)
 		if best := c.conns.preferredConn(); best != noConn && isDue {
-			old.retry = retryState{started: true, retryAt: c.now + c.retryInterval()}
-			c.emit(Send{Conn: best, Message: CloseRequest{Ref: old.ref, Lost: old.lost}})
+			old.retry.started, old.retry.retryAt = true, c.now+c.retryInterval()
+			if old.retry.awaited.add(best) {
+				c.emit(Send{Conn: best, Message: CloseRequest{Ref: old.ref, Lost: old.lost}})
+			}
 		}
 		kept = append(kept, old)
 	}

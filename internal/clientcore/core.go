@@ -28,9 +28,6 @@ const (
 
 	// maxRetryInterval is the maximum time to wait for a response before retrying a request.
 	maxRetryInterval = time.Second
-
-	// maxOpenBackoff is the number of times that the retry interval of an OpenRequest can double.
-	maxOpenBackoff = 3
 )
 
 // Errors returned by Do, Release and Abandon.
@@ -112,7 +109,6 @@ type Core struct {
 	// idleTimeout is how long the primary connection may be idle before it is probed.
 	idleTimeout     time.Duration
 	openRetry       retryState       // state of the current session's OpenRequest
-	expiredOpens    int              // consecutive sessions that did not open in time
 	closingSessions []closingSession // earlier sessions that must be closed
 
 	conns connPair
@@ -132,7 +128,8 @@ type retryState struct {
 	started   bool
 	firstSent time.Duration
 	retryAt   time.Duration
-	tries     uint32 // number of Retry responses
+	tries     uint32  // number of Retry responses
+	awaited   connSet // connections on which an attempt awaits its response
 }
 
 // closingSession is a session that the client has given up. Closing it frees its locks before its
@@ -225,6 +222,9 @@ func (c *Core) Deadline() (time.Duration, bool) {
 		if c.calls.hasRetry && c.conns.anyUp() {
 			consider(c.calls.retryAt)
 		}
+		if c.calls.timeoutAt != 0 && c.conns.anyUp() {
+			consider(c.calls.timeoutAt)
+		}
 		if at, ok := c.nextProbeDeadline(); ok {
 			consider(at)
 		}
@@ -283,7 +283,6 @@ func (c *Core) advance(now time.Duration) {
 	case c.phase == open:
 		c.recordPostponement()
 	case c.phase == opening && c.openRetry.started && c.now >= c.openRetry.firstSent+c.validity.period:
-		c.expiredOpens++
 		c.newSession() // a response would arrive after the validity deadline
 		c.rotateConns()
 	}
@@ -305,6 +304,7 @@ func (c *Core) step() {
 		c.checkUnresponsive()
 	case stopping, stopped:
 	}
+	c.calls.storeArrival(c.now)
 	c.sendCloses()
 }
 

@@ -33,7 +33,9 @@
 //     nodes. The number is acknowledged only after the request's outcome, or the response to its
 //     cancellation, has arrived.
 //   - A wait that the caller abandons is canceled in the background until the cluster confirms the
-//     cancellation.
+//     cancellation, or until all of its attempts have failed without effect.
+//   - A request is never repeated on a connection where it still awaits its response. The driver
+//     must therefore report every response, or else the end of the connection.
 //
 // # Testing
 //

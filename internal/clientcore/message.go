@@ -70,6 +70,7 @@ type Response struct {
 	Token       uint64 // for Granted, the fencing token
 	ClusterTime time.Duration
 	Wait        time.Duration // for Retry, the minimum delay before retrying
+	NoEffect    bool          // for Retry, no attempt of the request has taken effect or still can
 	Body        any           // passed to the caller
 }
 
@@ -90,8 +91,14 @@ type CloseRequest struct {
 	Lost bool
 }
 
-// CloseResponse confirms that the session has ended, now or earlier.
-type CloseResponse struct{ Ref Ref }
+// CloseResponse confirms that the session has ended, now or earlier, unless Failed is set.
+type CloseResponse struct {
+	Ref    Ref
+	Failed bool // the request must be retried
+}
+
+// Throttle limits the number of acquires that await a response, because the cluster is overloaded.
+type Throttle struct{ Limit uint32 }
 
 // NoQuorum reports that a node has been unable to reach a quorum for a while, so the client should
 // try another node.
@@ -109,6 +116,7 @@ func (Response) message()          {}
 func (Revoked) message()           {}
 func (CloseRequest) message()      {}
 func (CloseResponse) message()     {}
+func (Throttle) message()          {}
 func (NoQuorum) message()          {}
 func (LeaderStatus) message()      {}
 
@@ -174,6 +182,7 @@ type Op struct {
 	// HasLockDelay means that the grant has a lock-delay, which applies only after an expiry.
 	HasLockDelay bool
 
+	Names  []string      // for OpAcquire and OpTry, the locks, whose requests keep their order
 	Wait   time.Duration // for OpAcquire, the remaining timeout; 0 means none
 	Token  uint64        // for OpRelease, the hold's fencing token
 	Target uint64        // for OpRelease and OpCancel, the sequence number of the acquire

@@ -3,6 +3,7 @@ package clientcore
 import (
 	"encoding/binary"
 	"math"
+	"slices"
 	"time"
 )
 
@@ -27,7 +28,9 @@ func (c *Core) Receive(now time.Duration, id ConnID, msg Message) {
 			c.calls.handleRevoked(c, msg)
 		}
 	case CloseResponse:
-		c.handleCloseResponse(msg.Ref)
+		c.handleCloseResponse(id, msg)
+	case Throttle:
+		c.calls.limit.Set(msg.Limit)
 	// Do not dial another node immediately, because every node sends NoQuorum to all of its clients
 	// when the leader fails. If the condition lasts for a retry interval, the next keepalive dials
 	// another node.
@@ -59,12 +62,13 @@ func (c *Core) handleOpenResponse(id ConnID, resp OpenResponse) {
 	if c.phase != opening || !c.openRetry.started || resp.ID != c.ref.ID || id >= numConns {
 		return
 	}
+	c.openRetry.awaited.remove(id)
 	switch resp.Code {
 	case Done:
 		if resp.Index == 0 {
 			return
 		}
-		c.phase, c.expiredOpens = open, 0
+		c.phase = open
 		c.conns.markHealthy(id)
 		c.observeLatency(c.now - c.openRetry.firstSent)
 		c.ref.Index = resp.Index
@@ -150,11 +154,13 @@ func (c *Core) handleResponse(id ConnID, resp Response) {
 	}
 }
 
-func (c *Core) handleCloseResponse(ref Ref) {
-	for i := range c.closingSessions {
-		if c.closingSessions[i].ref == ref {
-			c.closingSessions = append(c.closingSessions[:i], c.closingSessions[i+1:]...)
-			return
-		}
+func (c *Core) handleCloseResponse(id ConnID, resp CloseResponse) {
+	i := slices.IndexFunc(c.closingSessions, func(s closingSession) bool { return s.ref == resp.Ref })
+	switch {
+	case i < 0:
+	case resp.Failed:
+		c.closingSessions[i].retry.awaited.remove(id)
+	default:
+		c.closingSessions = slices.Delete(c.closingSessions, i, i+1)
 	}
 }

@@ -121,7 +121,7 @@ func TestTooManyUnmatchedRevocationsEndTheSession(t *testing.T) {
 }
 
 // TestCompletedCallsAreNotRetained checks that a busy session keeps only a few completed calls in
-// its retry list, and still retries the call that has no response.
+// its retry list, and still retries the call that has no outcome.
 func TestCompletedCallsAreNotRetained(t *testing.T) {
 	f := newRevocationFixture(t)
 	unanswered := f.request(OpOther)
@@ -131,6 +131,7 @@ func TestCompletedCallsAreNotRetained(t *testing.T) {
 	if n := len(f.calls.inFlight); n > 5 {
 		t.Errorf("the retry list has %d calls, want at most 5", n)
 	}
+	f.respond(unanswered, Retry, 0)
 	f.Output()
 	f.Wake(maxRetryInterval)
 	var retried []uint64

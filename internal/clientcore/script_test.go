@@ -192,6 +192,7 @@ func (s *script) execute(now time.Duration, verb string, a *arguments) error {
 			Lease: slices.Contains(a.words, "lease"),
 			Body:  a.word(0),
 		}
+		op.Names = []string{cmp.Or(a.pairs["lock"], a.word(0))}
 		id, err := core.Do(now, op)
 		s.names[id] = a.word(0)
 		return err
@@ -265,6 +266,7 @@ func (s *script) parseMessage(verb string, a *arguments) clientcore.Message {
 			Seq:         a.uint(a.word(0)),
 			Code:        a.code(a.word(1), 0),
 			Token:       a.uint(a.pairs["token"]),
+			NoEffect:    slices.Contains(a.words, "no-effect"),
 			ClusterTime: cluster,
 			Wait:        a.duration(a.pairs["wait"]),
 		}
@@ -277,7 +279,9 @@ func (s *script) parseMessage(verb string, a *arguments) clientcore.Message {
 			ClusterTime: cluster,
 		}
 	case "close-response":
-		return clientcore.CloseResponse{Ref: s.ref(a)}
+		return clientcore.CloseResponse{Ref: s.ref(a), Failed: slices.Contains(a.words, "failed")}
+	case "throttle":
+		return clientcore.Throttle{Limit: uint32(a.uint(a.word(0)))}
 	case "no-quorum":
 		return clientcore.NoQuorum{}
 	case "leader", "follower", "no-leader":

@@ -115,6 +115,9 @@ func (srv *server) handleClientMessage(m clientMessage) {
 		srv.submit(c, msg, &locktable.Close{Session: sessionRef(msg.Ref)})
 	case clientcore.Request:
 		srv.subscribe(c, sessionRef(msg.Ref))
+		if msg.Seq%8 == 0 { // as an overloaded node would
+			c.sendToClient(clientcore.Throttle{Limit: 1})
+		}
 		srv.submit(c, msg, commandOf(msg))
 	case *sessionlessRequest:
 		srv.handleSessionless(c, msg)
@@ -360,9 +363,7 @@ func (srv *server) respond(cmd *command, result commandResult) {
 		}
 		c.sendToClient(resp)
 	case clientcore.CloseRequest:
-		if !result.retry {
-			c.sendToClient(clientcore.CloseResponse{Ref: msg.Ref})
-		}
+		c.sendToClient(clientcore.CloseResponse{Ref: msg.Ref, Failed: result.retry})
 	case clientcore.Request:
 		if result.retry {
 			c.sendToClient(clientcore.Response{Ref: msg.Ref, Seq: msg.Seq, Code: clientcore.Retry})

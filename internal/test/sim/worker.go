@@ -97,7 +97,7 @@ func (wk *worker) acquire(now time.Duration) {
 		}
 	}
 	wk.job.owner = uint64(wk.number)<<32 | wk.iterations
-	op := clientcore.Op{Kind: clientcore.OpAcquire, Body: wk.job, Lease: wk.job.leaseTTL > 0}
+	op := clientcore.Op{Kind: clientcore.OpAcquire, Names: wk.job.names, Body: wk.job, Lease: wk.job.leaseTTL > 0}
 	switch env.rand.IntN(4) {
 	case 0:
 		op.Kind = clientcore.OpTry
