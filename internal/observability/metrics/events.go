@@ -1,12 +1,9 @@
 package metrics
 
 import (
-	"strings"
-	"sync"
 	"time"
 
 	"go.opentelemetry.io/otel/attribute"
-	"go.opentelemetry.io/otel/metric"
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/lockd/lockd/internal/frontend/server"
@@ -15,46 +12,6 @@ import (
 	"github.com/lockd/lockd/internal/replication/replica"
 	"github.com/lockd/lockd/raft"
 )
-
-// Ranges of response codes.
-const (
-	outcomeCodeLimit = 32  // lower codes are outcomes of applied commands
-	firstFailureCode = 100 // codes of failures start here
-	failureCodeLimit = 120 // all codes of failures are lower
-)
-
-// sharedCallAttrs returns the attributes for every combination of request type and response code.
-// Building the map takes milliseconds, so all nodes of a process share it. It must not be modified.
-var sharedCallAttrs = sync.OnceValue(func() map[callKey][]metric.RecordOption {
-	attrs := make(map[callKey][]metric.RecordOption)
-	for kind := wire.TypeOpen; kind <= wire.TypeWatch; kind++ {
-		method := server.MethodName(kind)
-		if method == "" {
-			continue
-		}
-		for code := range wire.Code(failureCodeLimit) {
-			if code == 0 || code >= outcomeCodeLimit && code < firstFailureCode {
-				continue
-			}
-			attrs[callKey{kind, code}] = callAttributes(method, code)
-		}
-	}
-	return attrs
-})
-
-// callAttributes follows the OpenTelemetry RPC conventions, which set error.type only on failures.
-func callAttributes(method string, code wire.Code) []metric.RecordOption {
-	status := strings.ToUpper(strings.ReplaceAll(code.String(), " ", "_"))
-	attributes := []attribute.KeyValue{
-		attribute.String("rpc.system.name", "lockd"),
-		attribute.String("rpc.method", method),
-		attribute.String("rpc.response.status_code", status),
-	}
-	if code.IsFailure() {
-		attributes = append(attributes, attribute.String("error.type", status))
-	}
-	return []metric.RecordOption{withAttrs(attributes...)}
-}
 
 // ServerEvents returns callbacks that record the events of the client port.
 func (m *Metrics) ServerEvents() server.Events {
@@ -82,7 +39,7 @@ func (m *Metrics) ServerEvents() server.Events {
 			if r.Span != nil && r.Span.SpanContext().IsSampled() {
 				ctx = trace.ContextWithSpan(ctx, r.Span)
 			}
-			m.callDuration.Record(ctx, r.Duration.Seconds(), m.callAttrs[callKey{r.Type, r.Code}]...)
+			m.callDuration.Record(ctx, r.Duration.Seconds(), m.calls.get(callLabels{r.Type, r.Code})...)
 			if r.Code == wire.Overloaded {
 				m.overloadRejections.Add(noSpan(), 1, requestAttr)
 			}

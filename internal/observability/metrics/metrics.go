@@ -13,7 +13,6 @@ import (
 	"go.opentelemetry.io/otel/metric"
 	"go.opentelemetry.io/otel/metric/noop"
 
-	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/replication/replica"
 	"github.com/lockd/lockd/lockd/locktable"
 )
@@ -59,21 +58,9 @@ type Metrics struct {
 	keepAlives, forwardedCommands                     metric.Int64Counter
 	clientConns, nodeConns                            atomic.Int64
 
-	callAttrs  map[callKey][]metric.RecordOption
-	classAttrs []classAttrs // parallel to classes, plus a final entry for otherClass
-}
-
-// callKey identifies a request type and its response code.
-type callKey struct {
-	kind wire.Type
-	code wire.Code
-}
-
-// classAttrs holds the precomputed attributes for one lock class.
-type classAttrs struct {
-	waits     map[locktable.Code][]metric.RecordOption
-	holds     map[locktable.EndReason][]metric.RecordOption
-	lostHolds map[locktable.EndReason][]metric.AddOption
+	calls labelCache[callLabels]
+	waits labelCache[waitLabels]
+	holds labelCache[holdLabels]
 }
 
 // New creates the instruments. If provider is nil, they record nothing.
@@ -86,7 +73,6 @@ func New(provider metric.MeterProvider, classes []string) (*Metrics, error) {
 	}
 	m := &Metrics{meter: provider.Meter(Scope), classes: slices.Clone(classes)}
 	slices.SortStableFunc(m.classes, func(a, b string) int { return len(b) - len(a) })
-	m.initAttrs()
 	b := &builder{meter: m.meter}
 	m.createLockInstruments(b)
 	m.createRaftInstruments(b)
@@ -190,33 +176,6 @@ func (b *builder) counter(name, unit, description string) metric.Int64Counter {
 	return c
 }
 
-// initAttrs precomputes the attribute sets of frequent events.
-func (m *Metrics) initAttrs() {
-	for _, class := range append(slices.Clone(m.classes), otherClass) {
-		classAttr := attribute.String("lockd.lock.class", class)
-		c := classAttrs{
-			waits:     make(map[locktable.Code][]metric.RecordOption),
-			holds:     make(map[locktable.EndReason][]metric.RecordOption),
-			lostHolds: make(map[locktable.EndReason][]metric.AddOption),
-		}
-		ends := []locktable.Code{locktable.Granted, locktable.TimedOut, locktable.Cancelled, locktable.AlreadyHeld}
-		for _, end := range ends {
-			c.waits[end] = []metric.RecordOption{withAttrs(classAttr, attribute.String("lockd.wait.end", end.String()))}
-		}
-		for _, end := range []locktable.EndReason{locktable.Released, locktable.Closed, locktable.HandedOver} {
-			c.holds[end] = []metric.RecordOption{withAttrs(classAttr, attribute.String("lockd.hold.end", end.String()))}
-		}
-		for _, end := range []locktable.EndReason{locktable.Expired, locktable.Broken, locktable.Forgotten} {
-			c.holds[end] = []metric.RecordOption{withAttrs(classAttr, attribute.String("lockd.hold.end", end.String()))}
-			c.lostHolds[end] = []metric.AddOption{
-				withAttrs(classAttr, attribute.String("lockd.hold.end", end.String())),
-			}
-		}
-		m.classAttrs = append(m.classAttrs, c)
-	}
-	m.callAttrs = sharedCallAttrs()
-}
-
 // Applied records the durations of the waits and holds that a log entry ended. Only the leader
 // records them, so that a sum across nodes counts each one once.
 func (m *Metrics) Applied(a replica.Applied) {
@@ -224,28 +183,28 @@ func (m *Metrics) Applied(a replica.Applied) {
 		return
 	}
 	for _, t := range a.Timings {
-		attrs := &m.classAttrs[m.classIndex(t.Name)]
+		class := m.classOf(t.Name)
 		// How is the end reason of a hold. It is NotEnded if the timing describes a wait.
 		if t.How == locktable.NotEnded {
-			recordSeconds(m.waitDuration, t.Took, attrs.waits[t.Code]...)
+			recordSeconds(m.waitDuration, t.Took, m.waits.get(waitLabels{class, t.Code})...)
 			continue
 		}
-		recordSeconds(m.holdDuration, t.Took, attrs.holds[t.How]...)
-		if lostHolds := attrs.lostHolds[t.How]; lostHolds != nil {
-			m.lostHolds.Add(noSpan(), 1, lostHolds...)
+		labels := holdLabels{class, t.How}
+		recordSeconds(m.holdDuration, t.Took, m.holds.get(labels)...)
+		if t.How == locktable.Expired || t.How == locktable.Broken || t.How == locktable.Forgotten {
+			m.lostHolds.Add(noSpan(), 1, labels.option())
 		}
 	}
 }
 
-// classIndex returns the index of the longest prefix that matches name, or len(m.classes) if none
-// does.
-func (m *Metrics) classIndex(name string) int {
-	for i, prefix := range m.classes {
+// classOf returns the longest prefix that matches name, or otherClass if none does.
+func (m *Metrics) classOf(name string) string {
+	for _, prefix := range m.classes {
 		if strings.HasPrefix(name, prefix) {
-			return i
+			return prefix
 		}
 	}
-	return len(m.classes)
+	return otherClass
 }
 
 func withAttrs(attributes ...attribute.KeyValue) metric.MeasurementOption {

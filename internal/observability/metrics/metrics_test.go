@@ -133,6 +133,26 @@ func TestNewRejectsInvalidClasses(t *testing.T) {
 	}
 }
 
+func TestEveryTypeAndCodeHasLabels(t *testing.T) {
+	m, scrape := newTestMetrics(t)
+	m.LeaderEvents().Started(1, 0)
+	record := m.ServerEvents().Request
+	for i := range 256 {
+		record(server.Request{Type: wire.Type(i), Code: wire.OK})
+		record(server.Request{Type: wire.TypeGet, Code: wire.Code(i)})
+		m.Applied(replica.Applied{Timings: []locktable.Timing{{Code: locktable.Code(i)}}})
+	}
+	text := scrape()
+	for line := range strings.Lines(text) {
+		isRecorded := strings.HasPrefix(line, "rpc_") || strings.HasPrefix(line, "lockd_lock_wait")
+		if isRecorded && (!strings.Contains(line, "{") || strings.Contains(line, `=""`)) {
+			t.Errorf("a series lacks labels: %s", line)
+		}
+	}
+	wantLines(t, text, `rpc_server_call_duration_seconds_count{rpc_method="lockd.v1.Lease/ReadKey",`+
+		`rpc_response_status_code="OK",rpc_system_name="lockd"} 1`)
+}
+
 func TestRequestMetrics(t *testing.T) {
 	m, scrape := newTestMetrics(t)
 	e := m.ServerEvents()
@@ -141,9 +161,6 @@ func TestRequestMetrics(t *testing.T) {
 			continue
 		}
 		e.Request(server.Request{Type: kind, Code: wire.OK, Duration: time.Millisecond})
-		if m.callAttrs[callKey{kind, wire.NoLeader}] == nil {
-			t.Errorf("no attributes for request %v with code %v", kind, wire.NoLeader)
-		}
 	}
 	e.Request(server.Request{Type: wire.TypeAcquire, Code: wire.Overloaded})
 	e.Request(server.Request{Type: wire.TypeAcquire, Code: wire.Held, Duration: time.Millisecond})
