@@ -82,6 +82,9 @@ func (s *Server) readKeyAsLeader(ctx context.Context, req *wire.ReadKey) (reply 
 			return
 		}
 		reply = &wire.KeyReply{ID: req.ID, Term: uint64(now.Term), Uptime: now.Uptime, Key: t.Key(req.Name, now.Clock)}
+		if reply.Key.AcquiredAt < now.SteppedTo {
+			reply.Key.AcquiredAt = 0 // unknown
+		}
 		reply.Changed = slices.ContainsFunc(req.Earlier, func(v wire.KeyVersion) bool {
 			key := t.Key(v.Name, now.Clock)
 			return key.InUse != v.InUse || key.Token != v.Token || (v.Deadline != 0 && key.Deadline != v.Deadline)

@@ -10,13 +10,19 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
+// maxUptimeLag is the most by which Time.Uptime stays behind the wall clock.
+const maxUptimeLag = 100 * time.Millisecond
+
 // Time is a reading of the leader's clocks.
 type Time struct {
 	Term raft.Term
-	// Uptime is the leader's monotonic time, which is exact only within a term. Unlike the
+	// Uptime is the leader's monotonic time, which is comparable only within a term. Unlike the
 	// cluster time, it advances while the leader is paused or its host is suspended.
 	Uptime time.Duration
 	Clock  time.Duration // cluster time
+	// SteppedTo is the Uptime after its latest step in this term, or 0. The difference between
+	// Uptime and a lower reading than this overstates the elapsed time.
+	SteppedTo time.Duration
 }
 
 // Now returns the current time. It returns false unless the node is the leader and is serving.
@@ -27,14 +33,30 @@ func (l *Leader) Now() (Time, bool) {
 		return Time{}, false
 	}
 	now := l.now()
-	return Time{Term: l.core.term, Uptime: l.uptime(now), Clock: l.core.Stamp(now)}, true
+	return Time{Term: l.core.term, Uptime: l.uptime(now), Clock: l.core.Stamp(now), SteppedTo: l.steppedTo}, true
 }
 
-// uptime converts the time of the Core to a Time.Uptime. It starts at the wall-clock time, because
-// a restored cluster can repeat a term, and the old leader's deadlines must not lie far in its
-// future.
+// uptime converts the time of the Core to a Time.Uptime. Each term starts at the wall-clock time,
+// because gateways compute a key's age from the uptimes of two leaders. A restored cluster can also
+// repeat a term, and the old leader's deadlines must not lie far in its future.
 func (l *Leader) uptime(now time.Duration) time.Duration {
 	return l.uptimeOffset + now + l.opts.Suspended()
+}
+
+// uptimeLagLocked returns how far the uptime is behind the wall clock. It reads the wall clock
+// first, so that a pause between the readings cannot increase the result.
+func (l *Leader) uptimeLagLocked() time.Duration {
+	wall := time.Duration(max(l.opts.LocalClock().UnixNano(), 0))
+	return wall - l.uptime(l.now())
+}
+
+// followWallClockLocked steps the uptime forward with the wall clock, or this term's keys would
+// seem too old under the next leader. A step back would extend the deadlines of guarded commands.
+func (l *Leader) followWallClockLocked() {
+	if lag := l.uptimeLagLocked(); lag > maxUptimeLag {
+		l.uptimeOffset += lag
+		l.steppedTo = l.uptime(l.now())
+	}
 }
 
 // A keyChange is a guarded UpdateKeys command that has met its deadline, but has not been applied.

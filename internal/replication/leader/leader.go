@@ -40,6 +40,8 @@ type Options struct {
 	// Suspended returns the total time for which the host has been suspended. If it is nil, the
 	// operating system is queried.
 	Suspended func() time.Duration
+	// LocalClock reads this host's wall clock. If it is nil, time.Now is used.
+	LocalClock func() time.Time
 	// WallClock returns the time to which the token counter is raised. If it is nil, the counter
 	// only counts grants.
 	WallClock func(ctx context.Context) (time.Time, error)
@@ -52,8 +54,6 @@ type Leader struct {
 	wake     chan struct{} // requests an immediate iteration
 	wakeSoon chan struct{} // requests an iteration, subject to minInterval
 
-	uptimeOffset time.Duration // makes Time.Uptime start at the wall-clock time
-
 	mu              sync.Mutex  // guards the fields below and the Core
 	core            *Core       // nil unless the node is the leader
 	queuedProposals []*Proposal // proposals that wait for the Core to serve, or for tokens
@@ -62,6 +62,8 @@ type Leader struct {
 	leaderID        raft.PeerID
 	lastApplied     raft.Position // last entry applied on this node
 	version         uint64        // cluster version as of the last entry that was applied as the leader
+	uptimeOffset    time.Duration // aligns Time.Uptime with the wall clock
+	steppedTo       time.Duration // see Time.SteppedTo
 }
 
 // New returns a Leader. The Leader records input immediately, but acts on it only after Run is
@@ -73,10 +75,12 @@ func New(opts Options) *Leader {
 	if opts.Suspended == nil {
 		opts.Suspended = suspend.NewMeter()
 	}
-	start := time.Now()
+	if opts.LocalClock == nil {
+		opts.LocalClock = time.Now
+	}
 	return &Leader{
-		opts: opts, start: start, wake: make(chan struct{}, 1), wakeSoon: make(chan struct{}, 1),
-		keyChanges: make(keyChanges), uptimeOffset: time.Duration(max(start.UnixNano(), 0)) - opts.Suspended(),
+		opts: opts, start: time.Now(), wake: make(chan struct{}, 1), wakeSoon: make(chan struct{}, 1),
+		keyChanges: make(keyChanges),
 	}
 }
 
@@ -106,6 +110,8 @@ func (l *Leader) setRole(s raft.SoftState) (queuedProposals []*Proposal) {
 	}
 	if isLeader && l.core == nil {
 		l.core = NewCore(s.Term, l.now())
+		l.uptimeOffset += l.uptimeLagLocked()
+		l.steppedTo = 0
 	}
 	signal(l.wake)
 	return queuedProposals

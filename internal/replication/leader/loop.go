@@ -96,6 +96,7 @@ func (l *leadership) decide() (d Decision) {
 	l.opts.State.View(func(table *locktable.Table) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
+		l.followWallClockLocked()
 		d = l.core.Decide(l.now(), l.lastApplied, table)
 	})
 	return d

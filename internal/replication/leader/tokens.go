@@ -17,6 +17,9 @@ const maxClockGap = 2 * time.Second
 // raises the token counter to the wall clock whenever it could have happened: at the start of a
 // term, and after a gap in its wall clock. Other commands wait until the counter has been raised.
 //
+// A gap can also be a clock that is briefly wrong, and a raise cannot be undone. After a gap, the
+// leader therefore reads the clocks only once a command is waiting.
+//
 // The counter is also raised when an embargo ends, because the clocks of the replaced cluster may
 // have been ahead by up to the length of the embargo.
 type tokenGuard struct {
@@ -25,6 +28,7 @@ type tokenGuard struct {
 
 	raisedIn   *Core         // the term for which the counter is known to be raised, or nil
 	embargoEnd time.Duration // cluster time at which to raise it again, or 0
+	hasGap     bool          // the wall clock has had a gap since the last raise began
 	raising    bool
 	// changed is closed when a raise or the term ends. It is nil unless a goroutine waits.
 	changed chan struct{}
@@ -38,19 +42,27 @@ func (l *Leader) mustRaiseLocked(now time.Time) bool {
 		return false
 	}
 	wall := now.Round(0)
-	if wall.Sub(g.lastWall) > maxClockGap || g.embargoEnd != 0 && l.core.Stamp(now.Sub(l.start)) >= g.embargoEnd {
+	if wall.Sub(g.lastWall) > maxClockGap {
+		g.hasGap = true
+	}
+	if g.embargoEnd != 0 && l.core.Stamp(now.Sub(l.start)) >= g.embargoEnd {
 		g.raisedIn, g.embargoEnd = nil, 0
 	}
 	g.lastWall = wall
-	return g.raising || g.raisedIn != l.core
+	return g.hasGap || g.raising || g.raisedIn != l.core
 }
 
 // startRaise raises the token counter in the background if that is necessary.
 func (l *leadership) startRaise(ctx context.Context) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if g := &l.tokens; l.core.Serving() && l.mustRaiseLocked(time.Now()) && !g.raising {
-		g.raising, g.raisedIn = true, l.core // a gap during the raise resets raisedIn
+	g := &l.tokens
+	if !l.core.Serving() || !l.mustRaiseLocked(time.Now()) || g.raising {
+		return
+	}
+	isAwaited := len(l.queuedProposals) > 0 || g.changed != nil
+	if isAwaited || g.raisedIn != l.core {
+		g.raising, g.raisedIn, g.hasGap = true, l.core, false
 		l.wg.Go(func() { l.raise(ctx) })
 	}
 }

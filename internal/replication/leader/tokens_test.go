@@ -97,3 +97,18 @@ func TestTokensAreRaisedBeforeTheEmbargoEnds(t *testing.T) {
 		})
 	})
 }
+
+func TestClockErrorBetweenCommandsDoesNotRaiseTokens(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newClockedNode(t, 2030)
+		n.becomeLeader(2)
+		time.Sleep(time.Second)
+		n.year.Store(2050)
+		n.set(func() { n.viewDelay = 3 * time.Second }) // a gap
+		time.Sleep(time.Second)
+		n.set(func() { n.viewDelay = 0 })
+		time.Sleep(10 * time.Second)
+		n.year.Store(2031)
+		n.wantTokenFrom(2031)
+	})
+}
