@@ -114,6 +114,26 @@ func TestHealthWarnsUntilHistoryIsCopied(t *testing.T) {
 	})
 }
 
+func TestReplacingALostVoterEndsTheHistoryWarning(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testcluster.StartBubble(t, 3)
+		c.Crash(2)
+		c.Stop(1)
+		c.Run(1)
+		time.Sleep(30 * time.Second)
+		h, err := c.Server(0).Health(t.Context())
+		if err != nil || len(h.Warnings) != 1 || !strings.Contains(h.Warnings[0].Advice, "until that node is replaced") {
+			t.Fatalf("Health = %+v, %v; want a warning that allows replacing the lost node", h, err)
+		}
+		c.Nodes[2].Config.Disk = &lockd.MemoryDisk{}
+		c.Run(2)
+		time.Sleep(time.Minute)
+		if got := historyWarnings(t, c, 0); len(got) > 0 {
+			t.Errorf("got the warnings %q, want none", got)
+		}
+	})
+}
+
 func TestOnlyMembersMayCopyHistory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.StartBubble(t, 1)

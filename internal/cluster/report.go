@@ -53,7 +53,9 @@ func (n *Node) Report(ctx context.Context) (*peers.ClusterHealth, error) {
 		}
 		if server.HistoryCopy != "" {
 			h.Warnings = append(h.Warnings, peers.HealthWarning{
-				Check: "history", Advice: "to keep the history, do not replace or remove another node yet",
+				Check: "history",
+				Advice: "to keep the history, keep the data of the running nodes until the copy ends; " +
+					"the copy waits for a lost node until that node is replaced or removed",
 				Message: server.Name + " has not finished copying the lock history: " + server.HistoryCopy,
 			})
 		}
