@@ -112,6 +112,7 @@ func (n *node) serve(ctx, nodeCtx, serveCtx context.Context, tasks *taskGroup, s
 	tasks.wg.Go(func() { n.awaitReady(serveCtx) })
 	tasks.wg.Go(func() { n.applyRestoreSettings(serveCtx) })
 	tasks.wg.Go(func() { n.copyHistory(serveCtx) })
+	tasks.wg.Go(func() { n.logTokenLead(serveCtx) })
 	tasks.wg.Go(func() { n.awaitFailure(serveCtx) })
 
 	select {

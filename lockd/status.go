@@ -132,6 +132,10 @@ type NodeStatus struct {
 	// Conflict describes another running cluster that expects a member at this node's Raft address.
 	// It is empty if there is none.
 	Conflict string `json:"conflict,omitempty"`
+	// TokensAhead is the time in milliseconds by which the fencing tokens are ahead of the node's
+	// clock. While it is not 0, the restore of an earlier backup needs TokenFloor.
+	TokensAhead int64  `json:"tokens_ahead_ms,omitempty"`
+	TokenFloor  uint64 `json:"token_floor,omitempty"`
 }
 
 // NodeState describes a cluster member, as observed by the reporting node.
@@ -199,6 +203,8 @@ func (n *node) status(ctx context.Context) (NodeStatus, error) {
 	if err := n.cluster.Removal(); err != nil {
 		s.Removed = err.Error()
 	}
+	lead := n.tokenLead()
+	s.TokensAhead, s.TokenFloor = lead.Duration.Milliseconds(), lead.Floor
 	s.HeldBackBy, s.Budgets = n.cluster.UpgradeBlockers(), n.budgets()
 	n.state.View(func(t *locktable.Table) {
 		incarnation, embargo := t.Incarnation()

@@ -170,6 +170,7 @@ func newClusterView(
 	report.CheckSecurity(s)
 	report.CheckBuilds(groupByVersion(view.Nodes))
 	report.CheckEmbargo(s)
+	report.CheckTokens(s)
 	report.CheckMembers(s, h)
 	for _, item := range report.Findings {
 		if item.Severity != doctor.OK {

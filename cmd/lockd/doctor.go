@@ -163,6 +163,7 @@ func (c *cmdContext) checkCluster(ctx context.Context, report *doctor.Report, jo
 	s := c.admin.Target.Status
 	report.CheckOtherClusters(s, gossip)
 	report.CheckEmbargo(s)
+	report.CheckTokens(s)
 	var h lockd.ClusterHealth
 	if joined {
 		err := c.admin.DoJSON(ctx, http.MethodGet, "/cluster/health", nil, &h)

@@ -120,6 +120,7 @@ func TestExportedMetrics(t *testing.T) {
 	run("lock", "a", "--", "true")
 	run("snapshot", "save", file)
 	expect("after a manual backup", lastBackup, "")
+	expect("in a new cluster", "lockd_token_lead_seconds", "0")
 	expect("in a new cluster", "lockd_embargo_remaining_seconds", "0")
 	run("snapshot", "save", "--keep", "1", filepath.Join(dir, "backups"))
 	backupTime := sample(scrape(), lastBackup)
@@ -146,8 +147,16 @@ func TestExportedMetrics(t *testing.T) {
 	expect("after a restart", lastBackup, backupTime)
 
 	stop()
-	run("snapshot", "restore", file, "--name", "n1", "--data-dir", dataDir, "--replace", "--wait", "720h")
+	run("snapshot", "restore", file, "--name", "n1", "--data-dir", dataDir, "--replace", "--wait", "720h",
+		"--token-floor", fmt.Sprint(uint64(1<<52)))
 	start()
+	floor := fmt.Sprintf("%.0f", waitForLog(t, log, "fencing tokens are ahead of the clock; check the clocks "+
+		"and save a new backup, because restoring an earlier one needs --token-floor")["token_floor"])
+	expect("with tokens ahead of the clock", "lockd_token_floor", "4.503633987108864e+15")
+	status := clitest.NewProcess(t, fmt.Sprint(serving["client"]), "--cacert", cert, "cluster", "status").Start()
+	if status.ExitCode() != 0 || !strings.Contains(status.OutBuf.String(), "--token-floor="+floor) {
+		t.Errorf("cluster status does not name the token floor %s: %s", floor, status.OutBuf.String())
+	}
 	expect("after a restore", lastBackup, "")
 	if got := sample(scrape(), "lockd_embargo_remaining_seconds"); !strings.HasPrefix(got, "2.59") {
 		t.Errorf("after a restore: got an embargo of %q seconds, want about 2.592e+06", got)

@@ -34,7 +34,9 @@ If the node has the alphabetically first name in --initial-cluster, the cluster
 starts only when all other listed nodes run with empty data directories.
 
 A restore ends all sessions and keeps the leases and keys in the snapshot. Every
-new fencing token is higher than all tokens of the old cluster.
+new fencing token is higher than all tokens of the old cluster. If that cluster
+warned that its tokens were ahead of the clock, pass the --token-floor from the
+warning.
 
 ` + embargoHelp + `
 

@@ -75,6 +75,7 @@ func (g *Gateway) Do(ctx context.Context, c *Caller, f func(tx *Txn) error) erro
 		}
 		r.runs = run
 		err := r.run(ctx, f)
+		g.pool.recordDenial(err)
 		if errors.Is(err, ErrUnauthenticated) {
 			b.verified.Store(false)
 		}

@@ -14,9 +14,6 @@ import (
 // defaultTimeout is the default of Options.Timeout.
 const defaultTimeout = 5 * time.Second
 
-// minClusterVersion is the first cluster version that supports keys.
-const minClusterVersion = 6
-
 // Errors of a gateway. Requests can also fail with the errors of package client.
 var (
 	// ErrRestored is returned for a renewal or confirmation of a restored key.
@@ -50,6 +47,13 @@ type Options struct {
 	// Timeout limits the time that one request waits for the cluster, including retries on other
 	// nodes. It replaces Client.RequestTimeout. The default is 5 seconds.
 	Timeout time.Duration
+
+	// IsRemote reports whether callers connect from other hosts. It affects only [Gateway.Ready].
+	IsRemote bool
+
+	// Validity returns the validity period of the certificate that the gateway presents to its
+	// callers. It is nil without TLS.
+	Validity func() (notBefore, notAfter time.Time)
 }
 
 // Protocol is the name of a protocol that a gateway serves. It is reported as the program of a
@@ -162,36 +166,4 @@ func (g *Gateway) Authenticate(ctx context.Context, credential string) error {
 		g.pool.release(ctx, b)
 	}
 	return err
-}
-
-// Ready returns an error unless the cluster has a leader and supports keys. It also records the
-// result as a metric, and for [Gateway.Outage].
-func (g *Gateway) Ready(ctx context.Context) error {
-	start := time.Now()
-	err := g.checkCluster(ctx)
-	g.outage.record(start, err)
-	var value int64
-	if err == nil {
-		value = 1
-	}
-	g.telemetry.ready.Record(ctx, value)
-	return err
-}
-
-func (g *Gateway) checkCluster(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, g.timeout)
-	defer cancel()
-	status, err := g.pool.own.client.Status(ctx, "")
-	switch {
-	case errors.Is(err, ErrUnauthenticated) && !g.pool.hasOwnCredential():
-		return nil // the cluster responds, but reports its status only to callers with a credential
-	case err != nil:
-		return err
-	case status.Leader == 0:
-		return fmt.Errorf("%w: the cluster has no leader", client.ErrUnavailable)
-	case status.ClusterVersion < minClusterVersion:
-		return fmt.Errorf("%w: the gateway requires cluster version %d, but the cluster is at version %d",
-			client.ErrUnsupported, minClusterVersion, status.ClusterVersion)
-	}
-	return nil
 }

@@ -45,6 +45,8 @@ type pool struct {
 	cleanups sync.WaitGroup
 
 	certificates *lru.Cache[fingerprint, *cachedAccess]
+	hasVerified  atomic.Bool // the cluster has accepted the credential of some caller
+	hasDenied    atomic.Bool // the access rules have denied the request of some caller
 
 	mu           sync.Mutex // guards the fields below
 	byCredential map[string]*backend
@@ -83,14 +85,14 @@ func (p *pool) get(ctx context.Context, credential string) (*backend, error) {
 		p.release(ctx, b)
 		return nil, err
 	}
+	p.hasVerified.Store(true)
 	return b, nil
 }
 
 // verify checks the backend's credential with the cluster.
 func (p *pool) verify(ctx context.Context, b *backend) error {
 	status, err := b.client.Status(ctx, "")
-	// A node with access rules always reports the usage of the caller's own identity.
-	if err == nil && p.opts.RequireCredential && len(status.Usage.Identities) == 0 {
+	if err == nil && p.opts.RequireCredential && !hasAccessRules(&status) {
 		err = ErrNoAccessRules
 	}
 	b.verified.Store(err == nil)

@@ -53,7 +53,7 @@ func newTelemetry(tracers trace.TracerProvider, meters metric.MeterProvider) (*t
 	connections, connectionsErr := meter.Int64UpDownCounter("lockd.gateway.connections",
 		metric.WithUnit("{connection}"), metric.WithDescription("Open client connections."))
 	ready, readyErr := meter.Int64Gauge("lockd.gateway.ready",
-		metric.WithDescription("1 if the cluster has a leader and supports keys, otherwise 0."))
+		metric.WithDescription("1 if the gateway can serve callers, otherwise 0."))
 	return &telemetry{
 		tracer: tracer, duration: duration, connections: connections, ready: ready,
 	}, errors.Join(durationErr, connectionsErr, readyErr)

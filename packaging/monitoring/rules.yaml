@@ -203,6 +203,14 @@ groups:
           summary: The last scheduled backup is more than 26 hours old.
           description: Run `journalctl -u lockd-backup`, or read the log of the CronJob.
 
+      - alert: LockdTokensAheadOfClock
+        expr: max by (job) (lockd_token_lead_seconds) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: Fencing tokens are ahead of the clock, so a restore can lower them.
+          description: Check the clocks and save a new backup. To restore an earlier one, pass the last value of `lockd_token_floor` as `--token-floor`.
+
       # These two need --job-prefixes. A node that is cut off from the leader has outdated values.
       - alert: LockdJobFailed
         expr: max by (job, lockd_lock_name) (lockd_job_last_outcome{lockd_outcome=~"failed|interrupted"} and on (job, instance) lockd_raft_has_leader == 1)
@@ -234,5 +242,5 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: A gateway cannot use the cluster.
+          summary: A gateway cannot serve its callers.
           description: The gateway's log and its `/ready` path report the reason.

@@ -245,6 +245,15 @@ tests:
       - {eval_time: 5m, expr: &firing 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdEmbargo", alertstate="firing"})'}
       - {eval_time: 6m, expr: *firing, exp_samples: [{labels: '{job="lockd"}', value: 1}]}
 
+  - name: tokens are ahead until the clock catches up
+    interval: 1m
+    input_series:
+      - {series: 'lockd_token_lead_seconds{job="lockd", instance="a"}', values: 0x4 600-60x10}
+    promql_expr_test:
+      - {eval_time: 5m, expr: &firing 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdTokensAheadOfClock", alertstate="firing"})'}
+      - {eval_time: 6m, expr: *firing, exp_samples: [{labels: '{job="lockd"}', value: 1}]}
+      - {eval_time: 15m, expr: *firing}
+
   - name: a brief stall does not fire
     interval: 1m
     input_series:

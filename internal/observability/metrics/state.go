@@ -12,6 +12,7 @@ import (
 
 	"github.com/lockd/lockd/internal/frontend/server"
 	"github.com/lockd/lockd/internal/storage/historystore"
+	"github.com/lockd/lockd/internal/storage/incarnation"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/membership"
 	"github.com/lockd/lockd/raft"
@@ -56,8 +57,8 @@ type gauges struct {
 	isLeader, term, commit, applied, hasLeader, followerLag metric.Int64ObservableGauge
 	connections, freeSpace, budgetUsed, budgetLimit         metric.Int64ObservableGauge
 	volume, minFree, diskFull, removed                      metric.Int64ObservableGauge
-	conflict, lastBackup                                    metric.Int64ObservableGauge
-	embargo, diskStall                                      metric.Float64ObservableGauge
+	conflict, lastBackup, tokenFloor                        metric.Int64ObservableGauge
+	embargo, diskStall, tokenLead                           metric.Float64ObservableGauge
 	identityUsage, quota                                    metric.Int64ObservableGauge
 	elections                                               electionCounters
 	relayed, missed                                         metric.Int64ObservableCounter
@@ -157,6 +158,10 @@ func (g *gauges) createRecoveryGauges(b *observableBuilder) {
 		"1 while this node detects a second cluster that may grant the same locks.")
 	g.embargo = b.seconds("lockd.embargo.remaining",
 		"Time until a restored or recovered cluster grants locks, otherwise 0. Same on every node.")
+	g.tokenLead = b.seconds("lockd.token.lead",
+		"Time by which the fencing tokens are ahead of this node's clock; 0 below 10 s.")
+	g.tokenFloor = b.gauge("lockd.token.floor", "",
+		"The --token-floor for a restore while the tokens are ahead of the clock, otherwise 0.")
 	g.lastBackup = b.gauge("lockd.backup.last_success.timestamp", "s",
 		"Unix time at which a scheduled backup last stored a verified snapshot from this node.")
 }
@@ -197,6 +202,9 @@ func (g *gauges) observeTable(observer metric.Observer, sources Sources) {
 		observer.ObserveInt64(g.sessions, int64(live))
 		observer.ObserveInt64(g.endedSessions, int64(endedSessions))
 		observer.ObserveFloat64(g.embargo, t.EmbargoLeft().Seconds())
+		lead := incarnation.LeadOf(t.Counter(), time.Now())
+		observer.ObserveFloat64(g.tokenLead, lead.Duration.Seconds())
+		observer.ObserveInt64(g.tokenFloor, int64(lead.Floor))
 	})
 	if sources.IsJob != nil {
 		jobs = slices.DeleteFunc(jobs, func(job locktable.Job) bool { return !sources.IsJob(job.Name) })

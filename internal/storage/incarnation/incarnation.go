@@ -14,14 +14,17 @@ import (
 
 // Seed returns the value above which a cluster's fencing tokens start. It is derived from the wall
 // clock unless the clock is implausible, and is never less than floor. See [locktable.TokenSeed]
-// for why this is safe.
+// for why this is safe. If the stored tokens are far ahead of the clock, it is derived from them.
 //
 // lastWrite is the time at which the cluster's data was last written, and lastToken is the highest
 // token in that data. floor is the highest token known to the operator, or 0.
 func Seed(now, lastWrite time.Time, lastToken, floor uint64) (uint64, error) {
-	seed, err := locktable.TokenSeed(now, CommitTime(), lastWrite, lastToken)
+	seed, err := locktable.TokenSeed(now, CommitTime(), lastWrite, 0)
+	if err == nil && seed < lastToken && floor == 0 {
+		seed, err = seedAhead(now, lastWrite, lastToken)
+	}
 	switch {
-	case err == nil:
+	case err == nil && seed >= lastToken:
 		return max(seed, floor), nil
 	case floor == 0:
 		return 0, fmt.Errorf("%w. Correct the clock, or set the token floor (--token-floor) "+

@@ -14,8 +14,8 @@ import (
 )
 
 // TestRestoreChecksClockAgainstSiblingDirectories checks that Restore rejects the wall clock if a
-// sibling data directory of the same cluster has a log from the future, or a token seed ahead of
-// the clock.
+// sibling data directory of the same cluster has a log from the future, and continues from a token
+// seed that is ahead of the clock.
 func TestRestoreChecksClockAgainstSiblingDirectories(t *testing.T) {
 	parent := t.TempDir()
 	node := barenode.OnDisk(t, filepath.Join(parent, "old")).MustStart(t)
@@ -43,11 +43,12 @@ func TestRestoreChecksClockAgainstSiblingDirectories(t *testing.T) {
 		t.Fatal(err)
 	}
 	o.DataDir, o.TokenFloor = filepath.Join(parent, "without-floor"), 0
-	if _, err := Restore(t.Context(), o); err == nil || !strings.Contains(err.Error(), "--token-floor") {
-		t.Errorf("sibling has tokens ahead of the clock: got error %v, want it to mention --token-floor", err)
+	result, err := Restore(t.Context(), o)
+	if err != nil || result.Seed <= 1<<52 || !strings.Contains(strings.Join(result.Warnings, ""), "--token-floor") {
+		t.Errorf("sibling has tokens ahead of the clock: got %+v, %v; want a higher seed and a warning", result, err)
 	}
-	o.ClusterName = "another"
-	if _, err := Restore(t.Context(), o); err != nil {
-		t.Errorf("Restore with another cluster name: %v", err)
+	o.DataDir, o.ClusterName = filepath.Join(parent, "another"), "another"
+	if result, err := Restore(t.Context(), o); err != nil || result.Seed >= 1<<52 {
+		t.Errorf("Restore with another cluster name = %+v, %v; want a seed from the clock", result, err)
 	}
 }

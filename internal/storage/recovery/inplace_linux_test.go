@@ -86,9 +86,9 @@ func TestRecoveryLayouts(t *testing.T) {
 		if err := os.Rename(highTokenDir, filepath.Join(dir, "before-recovery-1")); err != nil {
 			t.Fatal(err)
 		}
-		_, err := lockd.Recover(t.Context(), lockd.RecoverOptions{DataDir: dir})
-		if err == nil || !strings.Contains(err.Error(), "--token-floor") {
-			t.Errorf("Recover returned %v, want an error that mentions --token-floor", err)
+		result, err := lockd.Recover(t.Context(), lockd.RecoverOptions{DataDir: dir})
+		if err != nil || result.Seed <= 1<<52 || !strings.Contains(strings.Join(result.Warnings, ""), "--token-floor") {
+			t.Errorf("Recover = %+v, %v; want a higher seed and a warning", result, err)
 		}
 	})
 }

@@ -30,7 +30,7 @@ type tokenSearch struct {
 	// tokenDir is the old directory that contains highestToken. It is empty if the token comes from
 	// the snapshot or node that is being restored.
 	tokenDir string
-	warnings []string // directories that could not be read completely
+	warnings []string // reasons why the seed may be too low
 
 	target        string        // the data directory that receives the new node
 	targetEmbargo time.Duration // remaining embargo of the node that is replaced there
@@ -73,7 +73,13 @@ func (s *tokenSearch) seed(ctx context.Context, dataDir string, floor uint64) (u
 	if ctx.Err() != nil {
 		return 0, context.Cause(ctx)
 	}
-	seed, err := incarnation.Seed(time.Now(), s.lastWrite, s.highestToken, floor)
+	now := time.Now()
+	seed, err := incarnation.Seed(now, s.lastWrite, s.highestToken, floor)
+	if lead := incarnation.LeadOf(s.highestToken, now); lead.Duration > 0 && floor == 0 {
+		s.warnings = append(s.warnings, fmt.Sprintf("the old fencing tokens are %v ahead of this host's clock, "+
+			"so new tokens continue from them; if the clock is wrong, or a resource may have seen a token above %d, "+
+			"restore again with a correct clock or --token-floor", lead.Duration, seed))
+	}
 	if err != nil && s.tokenDir != "" {
 		err = fmt.Errorf("%w\nThe highest known token, %d, is in %s", err, s.highestToken, s.tokenDir)
 	}

@@ -111,8 +111,9 @@ func TestRestoreReportsCorruptOldDirectory(t *testing.T) {
 	oldDir, token := runWithHighTokens(t, o)
 	corruptCheckpoint(t, oldDir)
 	o.DataDir = oldDir + ".new"
-	if _, err := Restore(t.Context(), o); !errors.Is(err, locktable.ErrWallClock) {
-		t.Errorf("backup copy is ahead of the clock: got error %v, want ErrWallClock", err)
+	o.TokenFloor = 1
+	if _, err := Restore(t.Context(), o); err == nil || !strings.Contains(err.Error(), "too low") {
+		t.Errorf("backup copy is ahead of the clock: got error %v, want the floor to be too low", err)
 	}
 	o.TokenFloor = token
 	result, err := Restore(t.Context(), o)

@@ -69,7 +69,7 @@ type Recovery struct {
 	OldClusterID string // ID of the old cluster
 	// RemainingEmbargo is the time left of an embargo from an earlier restore or recovery.
 	RemainingEmbargo time.Duration
-	Warnings         []string // problems with old data directories, such as unreadable tokens
+	Warnings         []string // problems such as unreadable old directories, or tokens ahead of the clock
 	// KeysWithoutExpiry is like the field of [SnapshotInfo]. It is set together with Locks.
 	KeysWithoutExpiry int
 }

@@ -66,7 +66,7 @@ type Restored struct {
 
 	ReplacedCluster string   // cluster ID of the replaced node; empty if there is none
 	ArchiveDir      string   // where the replaced files were moved; empty if there were none
-	Warnings        []string // old data directories whose tokens could not be read
+	Warnings        []string // reasons why Seed may be too low, such as unreadable old directories
 }
 
 // Restore implements lockd.Restore. The caller must validate o and set its defaults.

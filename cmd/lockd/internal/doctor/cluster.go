@@ -67,11 +67,19 @@ func (r *Report) CheckQuorum(h *lockd.ClusterHealth, err error) {
 // HealthAdvice returns the advice for a cluster with unhealthy members.
 func HealthAdvice(h *lockd.ClusterHealth) string {
 	hasOtherProblem := func(s lockd.ServerHealth) bool { return !s.Fit && s.Disk == "" }
+	cannotRestart := func(s lockd.ServerHealth) bool { return hasOtherProblem(s) && s.ReloadError != "" }
+	advice := UnhealthyAdvice
+	if h.Margin < 0 { // a replacement needs a quorum, and discards data that may restore it
+		advice = noQuorumAdvice
+	}
+	if slices.ContainsFunc(h.Servers, cannotRestart) {
+		advice = "first fix the files that failed to reload; then " + advice
+	}
 	switch {
 	case !slices.ContainsFunc(h.Servers, hasDiskProblem):
-		return UnhealthyAdvice
+		return advice
 	case slices.ContainsFunc(h.Servers, hasOtherProblem):
-		return diskAdvice + "; for the other nodes, " + UnhealthyAdvice
+		return diskAdvice + "; for the other nodes, " + advice
 	}
 	return diskAdvice
 }
@@ -153,6 +161,18 @@ func (r *Report) CheckEmbargo(s lockd.NodeStatus) {
 	if s.GrantsIn > 0 { // milliseconds until the embargo ends
 		r.AddWarning("grants", "cluster", EmbargoAdvice, "%s", FormatEmbargo(s.GrantsIn))
 	}
+}
+
+// CheckTokens reports fencing tokens that are ahead of the node's clock.
+func (r *Report) CheckTokens(s lockd.NodeStatus) {
+	if s.TokensAhead == 0 {
+		return
+	}
+	advice := fmt.Sprintf("check the clocks and save a new backup; until the clock catches up, "+
+		"restore an earlier backup only with --token-floor=%d", s.TokenFloor)
+	r.AddWarning("tokens", s.Node, advice,
+		"fencing tokens are %s ahead of the clock, so a restore or a reverted disk can lower them",
+		apitypes.ApproxDuration(time.Duration(s.TokensAhead)*time.Millisecond))
 }
 
 // InOtherCluster reports whether g is a live gossip member whose cluster differs from the cluster

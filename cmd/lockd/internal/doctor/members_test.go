@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/lockd/lockd/lockd"
@@ -26,4 +27,18 @@ func TestBootstrapSettingsOfMembersAreReported(t *testing.T) {
 	}})
 	checkFinding(t, "n1", r, "bootstrap", Warning, "bootstrap_expect is still set on n1;")
 	checkFinding(t, "n3", r, "bootstrap", Warning, "initial_cluster is still set on n3;")
+}
+
+func TestHealthAdviceAgreesWithOtherFindings(t *testing.T) {
+	h := &lockd.ClusterHealth{Margin: -1, Servers: []lockd.ServerHealth{{Fit: true}, {}, {}}}
+	for _, disk := range []string{"", lockd.DiskStalled} {
+		h.Servers[1].Disk = disk
+		if got := HealthAdvice(h); !strings.HasSuffix(got, noQuorumAdvice) {
+			t.Errorf("no quorum, disk %q: got %q, want the advice to keep the data", disk, got)
+		}
+	}
+	h = &lockd.ClusterHealth{Servers: []lockd.ServerHealth{{MemberReport: lockd.MemberReport{ReloadError: "bad key"}}}}
+	if got := HealthAdvice(h); !strings.HasPrefix(got, "first fix the files") {
+		t.Errorf("failed reload: got %q, want the advice to fix the files before a restart", got)
+	}
 }

@@ -44,7 +44,7 @@ lockd gateway --listen-redis 7379
 lockd gateway -e n1,n2,n3 --listen-redis 7379 --listen-kubernetes 7443
 lockd gateway -e n1,n2,n3 --cacert ca.pem --listen-redis 0.0.0.0:7379 \
 --cert gateway.pem --key gateway.key \
---tls-cert gateway.pem --tls-key gateway.key`
+--tls-cert gateway.pem --tls-key gateway.key --require-credential`
 
 // The gateway's listeners. Each has a flag --listen-NAME.
 const (

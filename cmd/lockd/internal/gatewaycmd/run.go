@@ -128,6 +128,10 @@ func (d *gatewayDaemon) openGateway(t *telemetry.Telemetry) error {
 		return d.UsageErrorf("%s: %v", d.FlagSource("require-credential"), err)
 	}
 	options := gateway.Options{Client: cfg, RequireCredential: requireCredential, Timeout: d.Timeout()}
+	options.IsRemote = d.exposure().isRemote
+	if d.tlsConfig != nil {
+		options.Validity = d.certs.Validity
+	}
 	d.gateway, err = gateway.New(options)
 	return err
 }

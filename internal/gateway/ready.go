@@ -1,0 +1,136 @@
+package gateway
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	client "github.com/lockd/lockd/client/go"
+)
+
+// minClusterVersion is the first cluster version that supports keys.
+const minClusterVersion = 6
+
+// Ready returns an error if the gateway can serve no callers. It also records the result as a
+// metric, and for [Gateway.Outage].
+func (g *Gateway) Ready(ctx context.Context) error {
+	start := time.Now()
+	err := g.checkCluster(ctx)
+	g.outage.record(start, err)
+	if err == nil {
+		err = g.checkValidity() // not an outage, because open connections keep working
+	}
+	var value int64
+	if err == nil {
+		value = 1
+	}
+	g.telemetry.ready.Record(ctx, value)
+	return err
+}
+
+// checkValidity returns an error if callers must reject the gateway's certificate.
+func (g *Gateway) checkValidity() error {
+	if g.pool.opts.Validity == nil {
+		return nil
+	}
+	notBefore, notAfter := g.pool.opts.Validity()
+	if now := time.Now(); now.Before(notBefore) || now.After(notAfter) {
+		return fmt.Errorf("the certificate in --tls-cert is valid only from %s to %s; replace it, or check the clock",
+			notBefore.UTC().Format(time.RFC3339), notAfter.UTC().Format(time.RFC3339))
+	}
+	return nil
+}
+
+func (g *Gateway) checkCluster(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, g.timeout)
+	defer cancel()
+	status, err := g.pool.own.client.Status(ctx, "")
+	switch {
+	case err != nil:
+		return err
+	case status.Leader == 0:
+		return fmt.Errorf("%w: the cluster has no leader", client.ErrUnavailable)
+	case status.ClusterVersion < minClusterVersion:
+		return fmt.Errorf("%w: the gateway requires cluster version %d, but the cluster is at version %d",
+			client.ErrUnsupported, minClusterVersion, status.ClusterVersion)
+	case hasAccessRules(&status):
+		return g.pool.checkOwnIdentity(ctx)
+	case g.pool.opts.RequireCredential:
+		return ErrNoAccessRules
+	}
+	return g.pool.own.checkLeaderLink(ctx)
+}
+
+// checkLeaderLink returns an error if requests do not reach the leader, which serves even stale
+// reads of keys. Access rules could deny the read, and each denial would be audited.
+func (b *backend) checkLeaderLink(ctx context.Context) error {
+	_, err := b.client.ReadKey(ctx, "lockd-gateway-readiness", nil, client.Stale())
+	if errors.Is(err, client.ErrUnsupported) || errors.Is(err, client.ErrOverloaded) {
+		return nil
+	}
+	return err
+}
+
+// hasAccessRules reports whether a node has access rules. Such a node always reports the usage of
+// the caller's own identity.
+func hasAccessRules(s *client.Status) bool { return s.Usage != nil && len(s.Usage.Identities) > 0 }
+
+// checkOwnIdentity returns an error if callers depend on the gateway's identity, and the access
+// rules make it useless. The error wraps ErrUnauthenticated, so it is no outage for a caller with a
+// credential.
+func (p *pool) checkOwnIdentity(ctx context.Context) error {
+	if p.opts.RequireCredential || p.hasVerified.Load() {
+		return nil
+	}
+	if p.opts.IsRemote && !p.hasDenied.Load() {
+		return nil // a load balancer would keep callers with credentials from ever arriving
+	}
+	const remedy = "correct the rules, or set --require-credential if callers send their own credentials"
+	if !p.hasOwnCredential() {
+		chain := clientChain(&p.opts.Client)
+		if len(chain) == 0 {
+			return nil // the gateway has no identity for its callers
+		}
+		access, err := p.own.client.CheckCertificate(ctx, chain)
+		if err == nil && access.Anonymous && len(access.Hold) == 0 {
+			return fmt.Errorf("%w: the access rules do not list the gateway's certificate %q; %s",
+				ErrUnauthenticated, chain[0].Subject.CommonName, remedy)
+		}
+	}
+	if p.own.seesNoLocks(ctx) {
+		return fmt.Errorf("%w: the access rules allow the gateway no locks; %s", ErrUnauthenticated, remedy)
+	}
+	return nil
+}
+
+func isDenial(err error) bool {
+	return errors.Is(err, ErrUnauthenticated) || errors.Is(err, client.ErrForbidden)
+}
+
+func (p *pool) recordDenial(err error) {
+	if isDenial(err) {
+		p.hasDenied.Store(true)
+	}
+}
+
+// seesNoLocks reports whether the cluster denies a listing, which any permission on a lock allows.
+func (b *backend) seesNoLocks(ctx context.Context) bool {
+	for _, err := range b.client.List(ctx, "", client.Stale(), client.Limit(1)) {
+		return isDenial(err)
+	}
+	return false
+}
+
+// clientChain returns the certificate that a client presents and its issuers, or nil.
+func clientChain(c *client.Config) []*x509.Certificate {
+	pair, err := tls.LoadX509KeyPair(c.CertFile, c.KeyFile)
+	if err != nil && c.TLS != nil && len(c.TLS.Certificates) > 0 {
+		pair = c.TLS.Certificates[0]
+	}
+	chain, _ := x509.ParseCertificates(slices.Concat(pair.Certificate...)) // the handshake reports errors
+	return chain
+}
