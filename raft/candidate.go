@@ -16,6 +16,9 @@ type candidate struct {
 	grantedBy  []PeerID
 	rejectedBy []PeerID
 	expiresAt  time.Duration
+	// overdue is this node's election in the current term, if it has timed out. Its votes still
+	// count during the next PreVote, because a voter with a slow disk may never be faster.
+	overdue *candidate
 }
 
 // campaign starts a campaign. A leadership transfer skips the PreVote, because the leader itself
@@ -27,6 +30,9 @@ func (c *Core) campaign(cause Cause) {
 	r := &candidate{isPreVote: cause != CauseTransfer, cause: cause, round: c.lastRound}
 	r.expiresAt = c.now + c.opt.ElectionTimeout/4 + c.randDuration(c.opt.ElectionTimeout/4)
 	if r.isPreVote {
+		if previous, ok := c.role.(*candidate); ok {
+			r.overdue = previous.election()
+		}
 		c.become(r)
 		r.requestVotes(c, c.hardState.Term+1, c.send)
 	} else {
@@ -36,6 +42,14 @@ func (c *Core) campaign(cause Cause) {
 		r.requestVotes(c, c.hardState.Term, c.sendAfterWrite)
 	}
 	r.tallyVotes(c)
+}
+
+// election returns the phase that counts the real votes of the current term, or nil.
+func (r *candidate) election() *candidate {
+	if r.isPreVote {
+		return r.overdue
+	}
+	return r
 }
 
 func (r *candidate) requestVotes(c *Core, term Term, send func(Message)) {
@@ -97,6 +111,10 @@ func (r *candidate) step(c *Core, m Message) {
 	case Vote:
 		c.handleVote(m, b)
 	case VoteReply:
+		if !b.Pre && b.Granted && r.overdue != nil {
+			r.overdue.step(c, m)
+			return
+		}
 		if b.Pre != r.isPreVote || b.Round != r.round {
 			return
 		}
@@ -119,7 +137,7 @@ func (r *candidate) wake(c *Core) {
 		r.expiresAt = c.now + c.opt.Heartbeat // the vote requests have not been sent yet
 		return
 	}
-	if !c.canCampaign() || c.diskStalled() {
+	if !c.canCampaign() || c.defersCampaign() {
 		c.become(&follower{electAt: c.now + c.randomizedTimeout()})
 		return
 	}

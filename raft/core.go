@@ -22,7 +22,9 @@ type Core struct {
 	now            time.Duration
 	hardState      HardState
 	hardStateDirty bool // the next Write must include hardState
-	// hardStateSeq is the sequence number of the last Write that included hardState.
+	// rewriteHardState makes the next Write include hardState even if it is unchanged.
+	rewriteHardState bool
+	// hardStateSeq is the sequence number of the last Write that changed hardState.
 	hardStateSeq uint64
 	log          raftLog
 	commit       Index
@@ -41,13 +43,19 @@ type Core struct {
 	// unstableUntil is the time until which the leader counts as unstable, because it is new or one
 	// of its heartbeats was late; see isLeaderStable.
 	unstableUntil time.Duration
-	elections     Elections
-	writeSeq      uint64 // sequence number of the last Write issued
-	durableSeq    uint64 // sequence number of the last durable Write
-	lastRound     uint64 // counter that numbers campaigns, heartbeats and read requests
-	rng           uint64
-	entryArena    []byte // shared buffer for new entries; see allocEntry
-	out           Output
+	// blockedSince is the start of the oldest unfinished work other than log writes, or never. The
+	// Engine sets it.
+	blockedSince time.Duration
+	startedAt    time.Duration
+	// ledUntil is the last time at which this node was the leader.
+	ledUntil   time.Duration
+	elections  Elections
+	writeSeq   uint64 // sequence number of the last Write issued
+	durableSeq uint64 // sequence number of the last durable Write
+	lastRound  uint64 // counter that numbers campaigns, heartbeats and read requests
+	rng        uint64
+	entryArena []byte // shared buffer for new entries; see allocEntry
+	out        Output
 }
 
 // role is the behavior of a follower, candidate or leader. Each role owns the state that must be
@@ -77,6 +85,7 @@ func NewCore(now time.Duration, opt Options, s State, meta SnapshotMeta) (*Core,
 		return nil, err
 	}
 	c := &Core{opt: opt, now: now, hardState: s.Hard, log: newLog(s), rng: opt.Seed, lastRound: opt.FirstRound}
+	c.startedAt, c.blockedSince = now, never
 	if err := c.reconcile(s, meta); err != nil {
 		return nil, err
 	}
@@ -132,10 +141,14 @@ func (c *Core) reconcile(s State, meta SnapshotMeta) error {
 // have a body that peers never send.
 func (c *Core) Step(now time.Duration, m Message) {
 	c.advanceClock(now)
-	if m.To != c.opt.ID || m.From == c.opt.ID || m.From.IsZero() || !c.checkTerm(m) {
+	if m.To != c.opt.ID || m.From == c.opt.ID || m.From.IsZero() {
 		return
 	}
-	c.role.step(c, m)
+	if s, ok := m.Body.(Survey); ok {
+		c.handleSurvey(m, s)
+	} else if c.checkTerm(m) {
+		c.role.step(c, m)
+	}
 }
 
 // Wake advances the clock to now and handles expired timers.
@@ -320,6 +333,11 @@ func (c *Core) handleVote(m Message, v Vote) {
 			Pre:     true,
 			Round:   v.Round,
 			Granted: m.Term > c.hardState.Term && upToDate && !c.hasLiveLeader(),
+		}
+		if reply.Granted && (c.isSavingHardState() || c.diskStalled()) {
+			// A real vote would have to wait for the disk. Another term would only cancel the
+			// election that is in progress, and so could a rejection.
+			return
 		}
 		term := c.hardState.Term
 		if reply.Granted {

@@ -24,6 +24,24 @@ func (c *Core) writeAge() time.Duration {
 // diskStalled reports whether a write has been pending for at least Options.DiskStall.
 func (c *Core) diskStalled() bool { return c.writeAge() >= c.opt.DiskStall }
 
+// stallAge returns the time for which this node has been waiting for its disk or its state machine.
+func (c *Core) stallAge() time.Duration {
+	if c.stateLost {
+		return c.now - c.startedAt
+	}
+	return max(c.writeAge(), c.now-min(c.now, c.blockedSince))
+}
+
+// isStalled reports whether this node would have to yield if it were the leader.
+func (c *Core) isStalled() bool { return c.stallAge() >= c.opt.DiskStall }
+
+// defersCampaign reports whether this node leaves the election to the others because it is stalled.
+// If it can still write, it campaigns eventually, because no other log may be up to date.
+func (c *Core) defersCampaign() bool {
+	leaderSeenAt := max(c.lastContact, c.ledUntil)
+	return c.diskStalled() || (c.isStalled() && c.now < leaderSeenAt+deferCampaignTimeouts*c.opt.ElectionTimeout)
+}
+
 // diskStall returns the value of PeerStatus.DiskStall. A peer replies to a heartbeat immediately,
 // and to an Append after a write, so the difference between the two is due to its disk.
 func (l *leader) diskStall(c *Core, p *progress) time.Duration {

@@ -54,12 +54,22 @@
 // atomically, and then the log is reset to start after it. A node that crashes between these two
 // steps completes the reset when it restarts.
 //
-// # Disk stalls
+// # Stalls
 //
 // Heartbeats and their replies never wait for a disk, so a leader keeps its role and serves reads
-// even if all disks are stalled. An election does need the disks of a quorum. A leader whose own
-// disk is stalled therefore transfers leadership only after the other voters have promptly
-// committed a no-op entry without it. [Status] reports the stalls.
+// even if all disks are stalled. An election does need the disks of a quorum. A stalled leader
+// therefore yields only if the other voters can replace it.
+//
+// A leader is stalled if a log write, a disk read or the StateMachine has been blocked for
+// Options.DiskStall, or if it has reached too few working disks to commit for that long. It then
+// repeats a [Survey]: each follower requests a write from the other voters, and reports whether a
+// quorum without the leader has completed it. A survey needs neither the leader's disk nor its
+// log. A link to one member of the healthy quorum is enough, and a leader without such a link has
+// lost its own quorum and steps down anyway.
+//
+// After a successful survey, the leader transfers leadership to the follower that reported it. If
+// the transfer times out and another survey succeeds, the leader steps down. [Status] reports
+// stalled writes.
 //
 // # Failover
 //

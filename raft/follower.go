@@ -16,6 +16,8 @@ type follower struct {
 	skipHeartbeatCheckUntil time.Duration
 	electionDeferred        bool // electAt has been extended once because this node woke up late
 	reads                   readForwarder
+	// written holds the stamp of each voter's latest SurveyWritten. It is nil until a survey starts.
+	written map[PeerID]uint64
 }
 
 // hintBudget limits the number of hints that a node acts on for one leader. A node that often gets
@@ -51,7 +53,7 @@ func (f *follower) step(c *Core, m Message) {
 	case Vote:
 		c.handleVote(m, b)
 	case TimeoutNow:
-		if m.From == f.leader && c.canCampaign() && !c.diskStalled() {
+		if m.From == f.leader && c.canCampaign() && !c.isStalled() {
 			c.campaign(CauseTransfer)
 		}
 	case ReadIndexReply:
@@ -313,7 +315,7 @@ func (f *follower) wake(c *Core) {
 		f.electAt = c.now + c.opt.Heartbeat
 		return
 	}
-	if !c.canCampaign() || c.diskStalled() || c.isSavingHardState() {
+	if !c.canCampaign() || c.defersCampaign() || c.isSavingHardState() {
 		// This node cannot campaign. Forget the leader anyway, so that reads are no longer sent to
 		// a node that has failed.
 		c.become(&follower{electAt: c.now + c.randomizedTimeout()})

@@ -28,6 +28,7 @@ type leader struct {
 	// notifyAt is the time at which to send a commit index that no Append has carried yet. It is
 	// zero if there is no such index.
 	notifyAt time.Duration
+	stall    leaderStall
 	probe    diskProbe
 	reads    readQueue
 	transfer struct {
@@ -50,6 +51,7 @@ type proposalRange struct {
 // the entries of earlier terms (Raft, section 5.4.2).
 func newLeader(c *Core) *leader {
 	l := &leader{heartbeatAt: c.now, checkDeferredAt: c.now - c.opt.ElectionTimeout}
+	l.stall.committedAt = c.now
 	l.noopIndex = c.log.last + 1
 	l.updatePeers(c)
 	c.appendEntry(NewEntry(Position{l.noopIndex, c.hardState.Term}, KindNoop, nil))
@@ -245,7 +247,7 @@ func (l *leader) wake(c *Core) {
 	}
 	if c.now >= l.heartbeatAt {
 		l.heartbeatAt = c.now + c.opt.Heartbeat
-		l.probeDisks(c)
+		l.checkStall(c)
 		l.broadcastHeartbeat(c, true)
 		l.catchUpIndex = c.log.last
 	}
@@ -318,7 +320,10 @@ func (l *leader) flush(c *Core) {
 	l.notifyCommit(c)
 }
 
-func (l *leader) exit(c *Core) { l.reads.failAll(c) }
+func (l *leader) exit(c *Core) {
+	c.ledUntil = c.now
+	l.reads.failAll(c)
+}
 
 // maybeTransfer sends TimeoutNow once the transfer target has the whole log. If the leader's own
 // state machine is waiting for a snapshot, it first starts a transfer to a voter that has the whole

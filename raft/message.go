@@ -103,6 +103,34 @@ type Install struct {
 // TimeoutNow makes a follower campaign immediately, to transfer leadership (thesis, section 3.10).
 type TimeoutNow struct{}
 
+// Survey is a message of the exchange by which a stalled leader determines whether the other voters
+// could replace it. Its Message.Term is always the term of that leader. If a Transport drops all
+// surveys, a leader yields only if its writes stall and it can still commit quickly.
+type Survey struct {
+	Step SurveyStep
+	// Stamp is the time at which the survey started, in nanoseconds on the leader's clock.
+	Stamp uint64
+}
+
+// SurveyStep is the meaning of a Survey message. Unknown steps are ignored.
+type SurveyStep uint64
+
+// These are the steps of a survey. Their values are part of the wire protocol.
+const (
+	// SurveyStart is sent by the leader. The follower tests its disk, and sends SurveyWrite to the
+	// other voters.
+	SurveyStart SurveyStep = iota + 1
+	// SurveyAccepted is the immediate reply to SurveyStart. It shows that surveys are supported.
+	SurveyAccepted
+	// SurveyWrite requests a test of the receiver's disk.
+	SurveyWrite
+	// SurveyWritten is the reply to SurveyStart or SurveyWrite once a new write is durable.
+	SurveyWritten
+	// SurveyPassed reports to the leader that the follower could lead, and that it forms a quorum
+	// with the voters from which it has received SurveyWritten.
+	SurveyPassed
+)
+
 // ReadIndex requests a read index from the leader (thesis, section 6.4). Read is a request number
 // that the sender chooses.
 type ReadIndex struct{ Read uint64 }
@@ -178,6 +206,7 @@ func (Vote) body()           {}
 func (VoteReply) body()      {}
 func (Install) body()        {}
 func (TimeoutNow) body()     {}
+func (Survey) body()         {}
 func (ReadIndex) body()      {}
 func (ReadIndexReply) body() {}
 func (Relayed) body()        {}

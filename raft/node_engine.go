@@ -38,6 +38,7 @@ type Engine struct {
 	caughtUpAt   time.Duration
 	applyDelayed bool // entries are waiting for applyDelay to pass
 
+	blockers  blockers
 	waiters   proposalWaiters
 	reads     readWaiters
 	retention retention
@@ -311,6 +312,7 @@ func (e *Engine) NextWork(now time.Duration) Work {
 	e.collectOutput(now)
 	e.scheduleDisk(now)
 	e.scheduleApply(now)
+	e.core.blockedSince = e.blockedSince()
 	w := e.work
 	e.work = Work{}
 	if e.fatalErr != nil {
@@ -404,6 +406,7 @@ func (e *Engine) scheduleApply(now time.Duration) {
 	if e.applyBusy || e.fatalErr != nil {
 		return
 	}
+	e.blockers.applyStartedAt = now
 	if e.install != nil {
 		if e.deferredWrites != nil {
 			e.work.Install, e.install.staged, e.applyBusy = e.install.staged, nil, true

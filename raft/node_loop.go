@@ -17,6 +17,8 @@ type loopState struct {
 	batcher   batcher
 	timer     *time.Timer
 	timerAt   time.Duration // time at which timer fires
+	// congestionCheckAt is the earliest time of the next call to CongestionReporter.IsCongested.
+	congestionCheckAt time.Duration
 }
 
 // loop runs an iteration whenever input arrives or a deadline expires.
@@ -74,6 +76,7 @@ func (n *Node) iterate(state *loopState) Work {
 	if wants := n.opt.FastPath.WantsCommit; wants != nil {
 		n.engine.SetWantsCommit(wants())
 	}
+	n.checkCongestion(state, now)
 	work := n.engine.NextWork(now)
 	if n.early != nil {
 		n.early.LogSynced(n.engine.Synced())
@@ -263,7 +266,9 @@ func (n *Node) commitInstall(staged Installation) {
 }
 
 func (n *Node) fetch(f Fetch) {
+	done := n.trackDiskRead()
 	entries, err := n.opt.Storage.Read(f.Lo, f.Hi, f.MaxBytes)
+	done()
 	n.post(func(e *Engine, now time.Duration) { e.FetchDone(now, f, entries, err) })
 }
 
@@ -274,12 +279,14 @@ func (n *Node) sendSnapshot(ctx context.Context, req SnapshotRequest) {
 }
 
 func (n *Node) streamSnapshot(ctx context.Context, req SnapshotRequest) (Index, error) {
+	done := n.trackDiskRead()
 	s, err := n.opt.Machine.Snapshot()
+	done()
 	if err != nil {
 		return 0, fmt.Errorf("take snapshot: %w", err)
 	}
 	meta := s.Mark()
 	header := SnapshotHeader{From: n.opt.Core.ID, To: req.To, Term: req.Term, Session: req.Session, Mark: meta}
-	err = n.opt.Transport.SendSnapshot(ctx, header, s)
+	err = n.opt.Transport.SendSnapshot(ctx, header, trackedReader{n, s})
 	return meta.Index, errors.Join(err, s.Close())
 }

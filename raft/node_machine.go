@@ -10,7 +10,8 @@ import "io"
 type StateMachine interface {
 	// Apply applies committed entries in order. Each entry is applied to a given state exactly
 	// once. A slow Apply delays results and reads, but not elections, unless FastPath.CanApply has
-	// returned true. A panic is not recovered, because the state can no longer be trusted.
+	// returned true. A leader yields if one call takes longer than Options.DiskStall. A panic is
+	// not recovered, because the state can no longer be trusted.
 	Apply(b Batch)
 	// Mark returns the metadata of the durable state, which is the state that survives a restart
 	// without replaying the log. At startup, it must describe the current state. Afterward, the log
@@ -33,6 +34,14 @@ type EarlyApplier interface {
 	// LogSynced permits durable state up to index i, or up to a higher index from an earlier call.
 	// It is called before the first Apply, and then often. It must not block.
 	LogSynced(i Index)
+}
+
+// CongestionReporter is an optional interface for a StateMachine whose application rejects requests
+// before Apply would block. Congestion then counts as a stall, like a blocked Apply.
+type CongestionReporter interface {
+	// IsCongested reports whether the state machine's disk is too far behind to accept more work.
+	// It is called in the event loop and must not block.
+	IsCongested() bool
 }
 
 // Batch is a sequence of committed entries for a StateMachine to apply.

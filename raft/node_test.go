@@ -9,6 +9,7 @@ import (
 	"io"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -27,6 +28,9 @@ type testMachine struct {
 	applyErr error
 	// result, if set, returns the result of a command.
 	result func(command string) any
+	// beforeSnapshotRead, if set, is called before each read of a snapshot.
+	beforeSnapshotRead func()
+	congested          atomic.Bool
 
 	mu       sync.Mutex // guards the fields below
 	commands []string
@@ -66,6 +70,8 @@ func (m *testMachine) Mark() raft.SnapshotMeta {
 	return m.durable
 }
 
+func (m *testMachine) IsCongested() bool { return m.congested.Load() }
+
 func (m *testMachine) applied() []string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -87,7 +93,7 @@ func (m *testMachine) Snapshot() (raft.Snapshot, error) {
 	for _, c := range m.commands {
 		b = append(binary.BigEndian.AppendUint32(b, uint32(len(c))), c...)
 	}
-	return testSnapshot{bytes.NewReader(b), m.meta}, nil
+	return testSnapshot{hookedReader{bytes.NewReader(b), m.beforeSnapshotRead}, m.meta}, nil
 }
 
 func (m *testMachine) Restore(meta raft.SnapshotMeta, r io.Reader) (raft.Installation, error) {

@@ -24,8 +24,9 @@ type Options struct {
 	// heartbeat intervals, where a leader change would cost more than waiting for the leader to
 	// resume.
 	IgnoreHints bool
-	// DiskStall is how long a write may be pending before a leader transfers leadership, if the
-	// other voters have a quorum of working disks. The default is twice ElectionTimeout.
+	// DiskStall is how long a leader may be stalled before it yields to a quorum of other voters
+	// with working disks. A disk works if a write, including its wait for earlier ones, takes less
+	// than this time. The default is twice ElectionTimeout.
 	DiskStall time.Duration
 	// MaxAppendBytes limits the total size of the entries in one Append. A larger entry is sent on
 	// its own. The default is 512 KiB.
@@ -89,6 +90,8 @@ const (
 
 	// maxExtensionTimeouts is the longest write for which an election is extended in full.
 	maxExtensionTimeouts = 3
+	// deferCampaignTimeouts is the time without a leader after which a stalled node may campaign.
+	deferCampaignTimeouts = 6
 )
 
 func (o Options) withDefaults() (Options, error) {
@@ -116,6 +119,10 @@ func (o Options) withDefaults() (Options, error) {
 }
 
 func (o Options) heartbeatTimeout() time.Duration { return maxMissedHeartbeats * o.Heartbeat }
+
+// surveyInterval returns the time between the surveys of a stalled leader. A survey or probe that
+// takes less time counts as fast.
+func (o Options) surveyInterval() time.Duration { return o.ElectionTimeout / 4 }
 
 // heartbeats returns the duration of n heartbeat intervals.
 func (o Options) heartbeats(n float64) time.Duration { return time.Duration(n * float64(o.Heartbeat)) }

@@ -58,12 +58,15 @@ func (c *Core) Output() Output {
 	c.role.flush(c)
 	out := &c.out
 	switch writePending := c.durableSeq < c.writeSeq; {
-	case c.hardStateDirty || c.log.hasPendingWrite() || out.Install.Index > 0 ||
+	case c.hardStateDirty || c.rewriteHardState || c.log.hasPendingWrite() || out.Install.Index > 0 ||
 		len(out.sendAfterWrite) > 0 && writePending && !c.diskStalled():
 		c.writeSeq++
 		w := Write{Seq: c.writeSeq, Then: out.sendAfterWrite}
 		if c.hardStateDirty {
 			w.Hard, c.hardStateDirty, c.hardStateSeq = c.hardState, false, c.writeSeq
+		}
+		if c.rewriteHardState {
+			w.Hard, c.rewriteHardState = c.hardState, false
 		}
 		if c.log.pendingReset {
 			w.Reset = SnapshotMeta{Position: c.log.base, Config: c.configs[0]}

@@ -35,6 +35,7 @@ type progress struct {
 	// round and earlier ones do not change stateLost.
 	stateLostRound uint64
 	snapshot       snapshotProgress
+	survey         surveyProgress
 	retainLog      bool // retain the log after snapshot.index until the peer catches up
 }
 

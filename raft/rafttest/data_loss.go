@@ -102,7 +102,7 @@ func (s *Sim) loseState(duration time.Duration) bool {
 
 // start starts n. If its log is corrupt, n is decommissioned and replaced.
 func (s *Sim) start(n *Node) {
-	if n.Running() || n.decommissioned || s.nodes[n.id.Node-1] != n {
+	if n.Running() || n.decommissioned || n.permanent.isDown || s.nodes[n.id.Node-1] != n {
 		return
 	}
 	err := n.Start()

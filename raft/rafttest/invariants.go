@@ -173,7 +173,7 @@ func (c *checker) checkIteration(n *Node) {
 		c.world.Fail("stateless leader %v accepted a request", n)
 	}
 	if status.Stable < status.Last.Index { // a leader with a stalled disk starts a transfer by itself
-		n.transferDeadline = n.clock.read(c.world.now) + c.world.opt.Core.ElectionTimeout
+		n.transferDeadline = max(n.transferDeadline, n.Clock()+c.world.opt.Core.ElectionTimeout)
 	}
 	if !status.Transfer.IsZero() && !status.Stateless && n.clock.read(c.world.now) >= n.transferDeadline {
 		c.world.Fail("%v is still transferring leadership to %v after the timeout", n, status.Transfer)
@@ -282,4 +282,4 @@ func hasMajority(voters []raft.Peer, pred func(raft.PeerID) bool) bool {
 }
 
 // resetVolatile clears the record of n's volatile state when its process exits.
-func (c *checker) resetVolatile(n *Node) { n.lastIndex, n.applied = 0, 0 }
+func (c *checker) resetVolatile(n *Node) { n.lastIndex, n.applied, n.transferDeadline = 0, 0, 0 }

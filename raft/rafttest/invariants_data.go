@@ -29,7 +29,7 @@ func (c *checker) checkSend(n *Node, m raft.Message) {
 		}
 	case raft.TimeoutNow:
 		c.checkTimeoutNow(n, m)
-	case raft.ReadIndex, raft.HeartbeatReply:
+	case raft.ReadIndex, raft.HeartbeatReply, raft.Survey:
 		return // these messages promise nothing that must survive a crash
 	case raft.ReadIndexReply:
 		if !b.OK {

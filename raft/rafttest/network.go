@@ -30,6 +30,7 @@ type link struct{ from, to raft.NodeID }
 
 type linkState struct {
 	cut         bool
+	isPermanent bool          // only Heal changes the link
 	extraDelay  time.Duration // added by Network.Slow
 	lastArrival time.Duration // latest scheduled arrival time
 }
@@ -47,18 +48,26 @@ func (nw *Network) link(from, to raft.NodeID) *linkState {
 func (nw *Network) SetOptions(opt NetworkOptions) { nw.opt = opt }
 
 // Cut cuts or restores the link from one node to another. The reverse direction is unaffected.
-func (nw *Network) Cut(from, to raft.NodeID, cut bool) { nw.link(from, to).cut = cut }
+func (nw *Network) Cut(from, to raft.NodeID, cut bool) {
+	if l := nw.link(from, to); !l.isPermanent {
+		l.cut = cut
+	}
+}
 
 // Reaches reports whether the link from one node to another is intact.
 func (nw *Network) Reaches(from, to raft.NodeID) bool { return !nw.link(from, to).cut }
 
 // Slow sets an extra delay on the link from one node to another.
-func (nw *Network) Slow(from, to raft.NodeID, d time.Duration) { nw.link(from, to).extraDelay = d }
+func (nw *Network) Slow(from, to raft.NodeID, d time.Duration) {
+	if l := nw.link(from, to); !l.isPermanent {
+		l.extraDelay = d
+	}
+}
 
 // Heal restores all links and removes their extra delays.
 func (nw *Network) Heal() {
 	for _, l := range nw.links {
-		l.cut, l.extraDelay = false, 0
+		l.cut, l.isPermanent, l.extraDelay = false, false, 0
 	}
 }
 
@@ -134,7 +143,7 @@ func (nw *Network) stream(header raft.SnapshotHeader, data []byte, done func(err
 func (nw *Network) receive(l *linkState, header raft.SnapshotHeader, data []byte) error {
 	w := nw.world
 	n := w.nodes[header.To]
-	if l.cut || n == nil || n.engine == nil || n.paused || w.chance(2*nw.opt.Loss) {
+	if l.cut || n == nil || n.engine == nil || n.paused || n.permanent.writesHang || w.chance(2*nw.opt.Loss) {
 		w.coverage.hit(SnapshotFailed)
 		return errStreamBroken
 	}

@@ -1,8 +1,10 @@
 package rafttest
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/lockd/lockd/raft"
@@ -20,6 +22,8 @@ type Node struct {
 	machine Machine
 	store   store
 	clock   clock
+
+	permanent permanentFaults
 
 	router         *relay.Router // nil if relaying is disabled
 	inbox          inbox
@@ -216,6 +220,10 @@ func (n *Node) runIteration() {
 	if n.router != nil {
 		in.messages = n.relay(now, in.messages)
 	}
+	if slices.ContainsFunc(in.messages, isSurvey) { // the result of a survey can start a longer transfer
+		timeout := w.opt.Core.ElectionTimeout
+		n.transferDeadline = now + timeout + cmp.Or(w.opt.Core.DiskStall, 2*timeout)
+	}
 	n.engine.Receive(now, in.messages)
 	for _, f := range in.calls {
 		f(n.engine, now)
@@ -243,6 +251,11 @@ func (n *Node) runIteration() {
 	if n.engine != nil {
 		n.armTimer()
 	}
+}
+
+func isSurvey(m raft.Message) bool {
+	_, ok := m.Body.(raft.Survey)
+	return ok
 }
 
 // relay forwards messages for other nodes and returns the messages for this node.

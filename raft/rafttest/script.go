@@ -19,8 +19,9 @@ import (
 // Setup:
 //
 //	cluster voters=1,2,3 [learners=4] [spare=5] [heartbeat=60ms] [stall=2s] [inflight=n]
-//	        [inflight-bytes=n] [append-bytes=n] [uncommitted=n] [cache=n] [keep=n]
-//	                             create a cluster; spare nodes have an empty disk
+//	        [inflight-bytes=n] [append-bytes=n] [uncommitted=n] [cache=n] [keep=n] [drop=survey]
+//	                             create a cluster; spare nodes have an empty disk, and the
+//	                             network loses all messages of the type in drop
 //
 // Requests:
 //

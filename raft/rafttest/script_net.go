@@ -14,7 +14,7 @@ func (w *scriptWorld) send(ms []raft.Message) {
 	const maxPrinted = 20
 	for i, m := range ms {
 		line := formatMessage(m)
-		if w.cutLinks[scriptLink{m.From.Node, m.To.Node}] {
+		if w.cutLinks[scriptLink{m.From.Node, m.To.Node}] || messageName(m) == w.droppedType {
 			line += " (cut off)"
 		} else {
 			w.inFlight = append(w.inFlight, m)

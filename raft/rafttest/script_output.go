@@ -215,6 +215,8 @@ func formatBody(body raft.Body) string {
 			return fmt.Sprintf(" yes round %s", formatRound(b.Round))
 		}
 		return fmt.Sprintf(" no round %s", formatRound(b.Round))
+	case raft.Survey:
+		return fmt.Sprintf(" step %d", b.Step)
 	case raft.ReadIndex:
 		return fmt.Sprintf(" %s", formatRound(b.Read))
 	case raft.ReadIndexReply:

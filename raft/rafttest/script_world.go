@@ -17,6 +17,7 @@ type scriptWorld struct {
 	inFlight      []raft.Message
 	heldMessages  []raft.Message
 	cutLinks      map[scriptLink]bool
+	droppedType   string          // name of a message type that the network never delivers
 	savedSnapshot *scriptSnapshot // saved for the offer command
 	requests      map[*raft.Request]string
 
@@ -45,6 +46,7 @@ func newScriptWorld() *scriptWorld {
 // start with an empty disk.
 func (w *scriptWorld) cluster(a scriptArgs) error {
 	*w = *newScriptWorld()
+	w.droppedType = a.value("drop")
 	config, err := a.config()
 	if err != nil {
 		return err

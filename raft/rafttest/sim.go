@@ -18,6 +18,8 @@ type Sim struct {
 	skipRepair bool // end the run after the fault phase; see SimOptions.Lost
 	// nodes[i] is the current incarnation of NodeID i+1.
 	nodes          []*Node
+	checksProgress bool // see RunProgress
+	configFrozen   bool
 	faultsStopped  bool
 	clientsStopped bool
 	lastCommandID  uint64
@@ -58,16 +60,20 @@ type SimOptions struct {
 // RunWith is like Run, but uses the given Workload.
 func RunWith(params Swarm, workload Workload, o SimOptions) Report {
 	sim := &Sim{Swarm: params, workload: workload, skipRepair: o.Lost}
-	sim.World = params.newWorld(sim.crashAt, workload, o)
-	err := sim.run()
-	w := sim.World
+	return sim.runAndReport(o)
+}
+
+func (s *Sim) runAndReport(o SimOptions) Report {
+	s.World = s.Swarm.newWorld(s.crashAt, s.workload, o)
+	err := s.run()
+	w := s.World
 	report := Report{
-		Swarm:    params,
+		Swarm:    s.Swarm,
 		Steps:    w.Steps(),
 		Hash:     w.Hash(),
 		Time:     w.Now(),
 		Index:    w.Committed().Index,
-		Answered: workload.Answered(),
+		Answered: s.workload.Answered(),
 		Coverage: w.Coverage(),
 		Err:      err,
 	}
@@ -98,6 +104,11 @@ func (s *Sim) run() (err error) {
 			n.Crash(true)
 		}
 		return nil
+	}
+	if s.checksProgress {
+		if err := s.checkProgress(); err != nil {
+			return err
+		}
 	}
 	return s.repair()
 }
@@ -148,26 +159,35 @@ func (s *Sim) scheduleRestarts() {
 	})
 }
 
-// repair stops all faults and checks that the cluster recovers.
-func (s *Sim) repair() error {
+// shortDelay returns the latency of the network and of local operations after the fault phase.
+func (s *Sim) shortDelay() time.Duration { return s.Swarm.Heartbeat / 20 }
+
+// stopFaults ends the injection of new faults, and shortens all latencies.
+func (s *Sim) stopFaults() {
 	w := s.World
 	s.faultsStopped = true
-	w.net.Heal()
-	shortDelay := s.Swarm.Heartbeat / 20
-	w.net.SetOptions(NetworkOptions{Delay: shortDelay, Jitter: shortDelay})
+	shortDelay := s.shortDelay()
+	w.net.SetOptions(NetworkOptions{Delay: shortDelay, Jitter: shortDelay, InOrder: s.checksProgress})
 	times := &w.opt.Times
-	electionTimeout := s.Swarm.Election
 	times.Loop = min(times.Loop, shortDelay)
 	times.Sync = min(times.Sync, shortDelay)
 	times.Apply = min(times.Apply, shortDelay)
-	times.Snapshot = min(times.Snapshot, electionTimeout)
+	times.Snapshot = min(times.Snapshot, s.Swarm.Election)
+}
+
+// repair stops all faults and checks that the cluster recovers.
+func (s *Sim) repair() error {
+	w, electionTimeout := s.World, s.Swarm.Election
+	s.stopFaults()
+	s.configFrozen = false
+	w.net.Heal()
 	for _, n := range s.nodes {
 		s.heal(n)
 	}
 	s.workload.Calm() // notifies the workload that faults have stopped
 	// Allow extra time for lagging nodes, because replication may be limited to one entry in
 	// flight.
-	timeout := 40*electionTimeout + 20*time.Second + time.Duration(s.maxLag())*10*shortDelay
+	timeout := 40*electionTimeout + 20*time.Second + time.Duration(s.maxLag())*10*s.shortDelay()
 	if err := s.waitFor("a leader", 20*electionTimeout, func() error {
 		if n := w.Leader(); n == nil || !n.isReadyLeader() {
 			return fmt.Errorf("the leader is %v", n)
@@ -210,6 +230,7 @@ func (s *Sim) Nodes() []*Node { return s.nodes }
 
 // heal clears all faults of n, and resumes or restarts it.
 func (s *Sim) heal(n *Node) {
+	n.permanent = permanentFaults{}
 	n.store.stalledUntil, n.store.failSync = 0, false
 	n.store.setFull(false)
 	n.store.setOutOfFDs(false)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -32,10 +33,7 @@ func TestSim(t *testing.T) {
 		start := time.Now()
 		r := rafttest.Run(params)
 		elapsed := time.Since(start)
-		if r.Err != nil {
-			t.Errorf("%v\noptions: %v\nlast events (LOCKD_TRACE=2000 prints more):\n%s",
-				r.Err, params, strings.Join(r.Trace, "\n"))
-		}
+		checkReport(t, r)
 		mu.Lock()
 		defer mu.Unlock()
 		total.add(r, elapsed)
@@ -43,6 +41,35 @@ func TestSim(t *testing.T) {
 	t.Logf("\n%v", &total)
 	if missing := total.Missing(rafttest.Expected()); count >= minCoverageSeeds && len(missing) > 0 && !t.Failed() {
 		t.Errorf("%d seeds did not cover: %s", count, strings.Join(missing, "; "))
+	}
+}
+
+// A healthy majority must keep committing, whatever stays broken on the other nodes and links.
+func TestProgress(t *testing.T) {
+	count, trace := seeds.Count(t, defaultSeeds, shortSeeds), seeds.EnvInt(t, "LOCKD_TRACE", defaultTrace)
+	var checked atomic.Int64
+	seeds.Run(t, count, func(t *testing.T, seed uint64) {
+		params := rafttest.NewSwarm(seed)
+		params.TraceEvents = trace
+		params.Duration /= 10
+		if params.Voters < 3 { // such a cluster tolerates no fault
+			params.Voters = 5
+		}
+		r := rafttest.RunProgress(params)
+		checkReport(t, r)
+		checked.Add(int64(r.Coverage[rafttest.ProgressChecked]))
+	})
+	t.Logf("%d of %d seeds had a majority with intact data and passed", checked.Load(), count)
+	if count >= shortSeeds && int(checked.Load()) < count/2 {
+		t.Error("fewer than half of the seeds completed the progress check")
+	}
+}
+
+func checkReport(t *testing.T, r rafttest.Report) {
+	t.Helper()
+	if r.Err != nil {
+		t.Errorf("%v\noptions: %v\nlast events (LOCKD_TRACE=2000 prints more):\n%s",
+			r.Err, r.Swarm, strings.Join(r.Trace, "\n"))
 	}
 }
 

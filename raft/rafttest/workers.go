@@ -29,28 +29,32 @@ func (n *Node) dispatch(work raft.Work) {
 	switch {
 	case len(work.Write) > 0:
 		n.diskJob = diskJob{writes: work.Write, skipStorage: work.Idle}
-		delay := w.jitter(w.opt.Times.Sync)
+		delay := w.jitter(w.opt.Times.Sync + n.permanent.syncDelay)
 		if work.Idle { // nothing to persist
 			delay = 0
 		}
-		n.after(delay, "written", n.finishWrite)
+		n.afterUnlessHung(&n.permanent.writesHang, delay, "written", n.finishWrite)
 	case work.Compact > 0:
 		n.diskJob = diskJob{compactTo: work.Compact}
-		n.after(w.jitter(w.opt.Times.Sync), "compacted", n.finishCompact)
+		n.afterUnlessHung(&n.permanent.writesHang, w.jitter(w.opt.Times.Sync), "compacted", n.finishCompact)
 	}
 	switch {
 	case work.Apply.Last > 0:
 		n.applyJob = applyJob{job: work.Apply}
-		n.after(w.jitter(w.opt.Times.Apply), "applied", n.finishApply)
+		hangs := &n.permanent.machineHangs
+		if work.Apply.Entries == nil && n.permanent.readsHang {
+			hangs = &n.permanent.readsHang
+		}
+		n.afterUnlessHung(hangs, w.jitter(w.opt.Times.Apply), "applied", n.finishApply)
 	case work.Install != nil:
 		n.applyJob = applyJob{install: work.Install}
-		n.after(w.jitter(w.opt.Times.Apply), "installed", n.finishInstall)
+		n.afterUnlessHung(&n.permanent.machineHangs, w.jitter(w.opt.Times.Apply), "installed", n.finishInstall)
 	}
 	for _, f := range work.Fetches {
-		n.after(w.jitter(w.opt.Times.Sync), "fetched", func() { n.fetch(f) })
+		n.readDisk(w.jitter(w.opt.Times.Sync), "fetched", func() { n.fetch(f) })
 	}
 	for _, req := range work.Snapshots {
-		n.after(w.jitter(w.opt.Times.Apply), "snapshot taken", func() { n.sendSnapshot(req) })
+		n.readDisk(w.jitter(w.opt.Times.Apply), "snapshot taken", func() { n.sendSnapshot(req) })
 	}
 	for _, staged := range work.Discard {
 		staged.Discard()
@@ -62,6 +66,16 @@ func (n *Node) dispatch(work raft.Work) {
 	if work.Fatal != nil {
 		n.fail(work.Fatal)
 	}
+}
+
+// readDisk calls f at the end of a disk read for a peer, which normally takes the time d.
+func (n *Node) readDisk(d time.Duration, label string, f func()) {
+	startedAt := n.Clock()
+	n.engine.DiskReadStarted(startedAt)
+	n.afterUnlessHung(&n.permanent.readsHang, d, label, func() {
+		n.engine.DiskReadDone(startedAt)
+		f()
+	})
 }
 
 func (n *Node) send(ms []raft.Message) {

@@ -11,7 +11,7 @@
 //
 // The following are always sent directly:
 //
-//   - Votes, TimeoutNow, reads and snapshots.
+//   - Votes, TimeoutNow, surveys, reads and snapshots.
 //   - All messages from a new leader, until it has had time to detect which members are responsive.
 //   - Messages to a member that has not replied for two heartbeats, until new groups are formed. A
 //     failed relay therefore cannot cut off a member for longer than that.

@@ -29,6 +29,11 @@ const (
 	maxFixedBytes = 8 + 1 + 5*8
 )
 
+// surveyFlags marks a vote frame with term 0 as a Survey, whose words are the term, the step and
+// the stamp. A node without support for surveys ignores every message with term 0, but would close
+// the connection after an unknown frame type.
+const surveyFlags = flag1 | flag2
+
 func flagIf(b bool, flag uint8) uint8 {
 	if b {
 		return flag
@@ -80,6 +85,9 @@ func appendMessage(b []byte, m *raft.Message) ([]byte, error) {
 	case raft.Vote:
 		b = appendHeaderWithFlags(b, frameVote, 3, m.Term, flagIf(body.Pre, flag1)|flagIf(body.Transfer, flag2))
 		return appendUint64s(b, body.Round, uint64(body.Last.Index), uint64(body.Last.Term)), nil
+	case raft.Survey:
+		b = appendHeaderWithFlags(b, frameVote, 3, 0, surveyFlags)
+		return appendUint64s(b, uint64(m.Term), uint64(body.Step), body.Stamp), nil
 	case raft.VoteReply:
 		b = appendHeaderWithFlags(b, frameVoteReply, 1, m.Term, flagIf(body.Pre, flag1)|flagIf(body.Granted, flag2))
 		return appendUint64s(b, body.Round), nil
@@ -145,6 +153,11 @@ func decodeMessage(f frame) (raft.Message, error) {
 		m.Body = raft.HeartbeatReply{Stateless: flags&flag1 != 0, WantsCommit: flags&flag2 != 0, Round: c.u64()}
 	case frameVote:
 		flags := c.flags(flag1 | flag2)
+		if m.Term == 0 && flags == surveyFlags {
+			m.Term = raft.Term(c.u64())
+			m.Body = raft.Survey{Step: raft.SurveyStep(c.u64()), Stamp: c.u64()}
+			break
+		}
 		m.Body = raft.Vote{Pre: flags&flag1 != 0, Transfer: flags&flag2 != 0, Round: c.u64(), Last: c.position()}
 	case frameVoteReply:
 		flags := c.flags(flag1 | flag2)

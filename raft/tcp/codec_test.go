@@ -71,6 +71,7 @@ var wireBodies = []raft.Body{
 	raft.ReadIndex{},
 	raft.ReadIndexReply{},
 	raft.Relayed{},
+	raft.Survey{},
 }
 
 // relayedMessages returns messages of several types. The first two share their entries.

@@ -69,6 +69,8 @@ func (b *backlog) add(s changeSet) (full bool) {
 // full reports whether the backlog has reached a limit. b.mu must be held.
 func (b *backlog) full() bool { return len(b.sets) >= maxBacklogSets || b.bytes >= maxBacklogBytes }
 
+var _ raft.CongestionReporter = (*Replica)(nil)
+
 // IsCongested reports whether the disk is so slow that the backlog is half full. The leader must
 // then reject commands, because a full backlog blocks Apply, and with it the keepalives.
 func (r *Replica) IsCongested() bool {
