@@ -143,9 +143,10 @@ manual: ## Regenerate the generated sections of the docs
 
 bench-locks     := ./locks
 bench-growth    := ./locks -growth ../docs/growth.svg
+bench-overload  := ./locks -overload ../docs/overload.svg
 bench-failover  := ./failover
 bench-consensus := ./consensus
-bench: ## Compare with other systems (SUITE=locks|growth|failover|consensus BENCHFLAGS=-help)
+bench: ## Compare with other systems (SUITE=locks|growth|overload|failover|consensus BENCHFLAGS=-help)
 	$(GO) run -C bench $(call select,bench,consensus) $(BENCHFLAGS)
 
 bench-locks: ## Measure the published results and redraw docs/benchmarks.svg (about 35 minutes; BENCHFLAGS=-only=REGEXP)

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"os"
 
 	"gonum.org/v1/plot"
 	"gonum.org/v1/plot/font"
@@ -33,8 +34,9 @@ type Panel struct {
 
 // Axis describes one axis of a panel.
 type Axis struct {
-	Label string // quantity and unit
-	Log   bool   // logarithmic scale; all values must be positive
+	Label   string    // quantity and unit
+	Log     bool      // logarithmic scale; all values must be positive
+	Include []float64 // values that the axis covers in addition to the data
 }
 
 // Series is one line in a panel. Series with the same name have the same color in every panel of a
@@ -96,6 +98,15 @@ func (p Picture) Write(w io.Writer) error {
 	return writeSVG(w, svg)
 }
 
+// WriteFile renders p as SVG into a file. If rendering fails, the file is unchanged.
+func (p Picture) WriteFile(file string) error {
+	var b bytes.Buffer
+	if err := p.Write(&b); err != nil {
+		return err
+	}
+	return os.WriteFile(file, b.Bytes(), 0o644)
+}
+
 func writeSVG(w io.Writer, svg *vgsvg.Canvas) error {
 	var b bytes.Buffer
 	if _, err := svg.WriteTo(&b); err != nil {
@@ -155,6 +166,9 @@ func (p Panel) plot(colors map[string]int) (*plot.Plot, error) {
 }
 
 func (a Axis) applyScale(axis *plot.Axis) {
+	for _, v := range a.Include {
+		axis.Min, axis.Max = min(axis.Min, v), max(axis.Max, v)
+	}
 	if a.Log {
 		axis.Scale, axis.Tick.Marker = plot.LogScale{}, plot.LogTicks{Prec: -1}
 	}

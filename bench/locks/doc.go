@@ -35,8 +35,13 @@
 //	go run ./locks -apart -systems lockd -profile ../bin
 //	go run ./locks -systems lockd,carried -trials network-queue8
 //	go run ./locks -growth ../docs/growth.svg
+//	go run ./locks -overload ../docs/overload.svg
 //
 // The flag -chart measures the comparisons in comparisons.go, prints a table and writes a chart.
+//
+// The flag -overload measures each system's capacity in a closed loop, and then offers multiples of
+// it at fixed arrival rates. Each cluster is limited to a quarter of a CPU, so that clients on the
+// same machine can overload it.
 //
 // The flag -servers names prebuilt servers, which are then not compiled. The system "earlier" is a
 // second build of lockd. To compare two versions of the Go client, build this command from each

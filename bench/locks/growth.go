@@ -207,11 +207,7 @@ func (g growthReport) writeChart(file string) error {
 			}
 		}
 	}
-	var b strings.Builder
-	if err := p.Write(&b); err != nil {
-		return err
-	}
-	return os.WriteFile(file, []byte(b.String()), 0o644)
+	return p.WriteFile(file)
 }
 
 // positivePoints returns the points that can be plotted on logarithmic axes.

@@ -54,6 +54,9 @@ func compare(ctx context.Context, args []string) error {
 	if files.growth != "" {
 		return runGrowth(ctx, p, files.growth)
 	}
+	if files.overload != "" {
+		return newOverloadBenchmark(p.quick).run(ctx, p, files.overload, os.Stdout, os.Stderr)
+	}
 	r := report{Host: rig.ThisHost(comparedModules...), Rounds: p.rounds, Scale: p.scale, only: p.only}
 	if r.Measurements, err = p.run(ctx, os.Stderr); err != nil {
 		return err
@@ -123,7 +126,7 @@ const (
 )
 
 // outputFiles holds the paths of optional output files. An empty path disables that output.
-type outputFiles struct{ json, growth, chart string }
+type outputFiles struct{ json, growth, overload, chart string }
 
 func parse(args []string) (p plan, out outputFiles, err error) {
 	flags := flag.NewFlagSet("locks", flag.ContinueOnError)
@@ -131,7 +134,7 @@ func parse(args []string) (p plan, out outputFiles, err error) {
 		"also available: limit, redlock, zookeeper, zookeeper-tuned, gateway, nohistory, background, carried, "+
 		"and earlier, which runs the lockd-earlier binary")
 	trialNames := flags.String("trials", "", "comma-separated trials (default: the basic trials of the Go clients)")
-	quick := flags.Bool("quick", false, "run one small round (about a minute)")
+	flags.BoolVar(&p.quick, "quick", false, "run one small round (about a minute)")
 	big := flags.Bool("big", false, "hold one million locks in the held trial")
 	flags.IntVar(&p.rounds, "rounds", 5, "number of rounds; with -chart, slow trials default to fewer")
 	window := flags.Duration("window", 0, "length of the measurement window")
@@ -149,6 +152,8 @@ func parse(args []string) (p plan, out outputFiles, err error) {
 	flags.StringVar(&out.json, "json", "", "write all results to this file as JSON")
 	flags.StringVar(&out.growth, "growth", "",
 		"measure scalability instead (up to 15 minutes) and write charts to this SVG file")
+	flags.StringVar(&out.overload, "overload", "",
+		"measure grants at fixed arrival rates instead (about 5 minutes) and write a chart to this SVG file")
 	flags.StringVar(&out.chart, "chart", "",
 		"measure the published comparisons (about 35 minutes; implies -apart) and write a chart to this SVG file")
 	flags.Func("only", "with -chart, run only the comparisons whose trial or reference matches this `REGEXP`",
@@ -164,7 +169,9 @@ func parse(args []string) (p plan, out outputFiles, err error) {
 	hasRounds := false
 	flags.Visit(func(f *flag.Flag) { hasRounds = hasRounds || f.Name == "rounds" })
 	if out.growth != "" {
-		p.configureGrowth(*quick)
+		p.configureGrowth(p.quick)
+	}
+	if out.growth != "" || out.overload != "" {
 		p.systems, err = parseSystems(*systemNames)
 		return p, out, err
 	}
@@ -172,7 +179,7 @@ func parse(args []string) (p plan, out outputFiles, err error) {
 	if out.chart != "" {
 		p.scale, p.isolate = chartScale, true
 	}
-	if *quick {
+	if p.quick {
 		p.scale, p.rounds = quickScale, 1
 	}
 	if *big {

@@ -22,6 +22,7 @@ type plan struct {
 	trials      []trial
 	only        *regexp.Regexp // see comparisons
 	rounds      int
+	quick       bool
 	scale       scale
 	idleTimeout time.Duration // maximum wait for an idle machine before each trial
 	timeout     time.Duration // timeout for each trial

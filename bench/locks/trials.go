@@ -36,10 +36,13 @@ type scale struct {
 // metrics holds the results of a trial, keyed by row.key.
 type metrics map[string]float64
 
+// trialFunc runs a trial on a cluster that is ready.
+type trialFunc func(ctx context.Context, c *cluster, s scale, j job) (metrics, error)
+
 // trial measures a group of metrics on a new cluster.
 type trial struct {
 	name        string
-	run         func(ctx context.Context, c *cluster, s scale, j job) (metrics, error)
+	run         trialFunc
 	size        int           // number of nodes; 0 means defaultClusterSize
 	delay       time.Duration // delay of every link in each direction
 	language    *language     // language of the clients; nil means Go
@@ -67,7 +70,7 @@ var trials = []trial{
 // optionalTrials run only if they are selected by name or needed for a comparison.
 var optionalTrials = slices.Concat(languageTrials, networkTrials, historyTrials)
 
-func pairsTrial(clients int) func(context.Context, *cluster, scale, job) (metrics, error) {
+func pairsTrial(clients int) trialFunc {
 	return func(ctx context.Context, _ *cluster, _ scale, j job) (metrics, error) {
 		j.Clients = clients
 		m, err := measurePairs(ctx, j)
@@ -99,7 +102,7 @@ func measurePairs(ctx context.Context, j job) (metrics, error) {
 	}, nil
 }
 
-func queueTrial(clients int) func(context.Context, *cluster, scale, job) (metrics, error) {
+func queueTrial(clients int) trialFunc {
 	return func(ctx context.Context, _ *cluster, s scale, j job) (metrics, error) {
 		j.Workload, j.Clients = "queue", clients
 		st, err := runJob(ctx, j)

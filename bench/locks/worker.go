@@ -34,8 +34,9 @@ type job struct {
 	ValueSize  int      // size of each lock's value in bytes
 	TTL        time.Duration
 	Warmup     time.Duration
-	Window     time.Duration // length of the measurement window
-	MinPairs   int           // see scale.MinPairs
+	Window     time.Duration   // length of the measurement window
+	MinPairs   int             // see scale.MinPairs
+	Schedule   arrivalSchedule // arrivals of the spike workload
 	Profile    profile
 	Isolate    bool // run each process in its own scheduling group
 }
@@ -51,6 +52,7 @@ type stats struct {
 	P50, P99        time.Duration // latency of an acquire-release pair
 	Grants          []uint64      // grants per closed loop
 	Attempts        []attempt
+	Timeline        timeline
 	Holding         *stats // second window of the idle workload
 	LostSessions    int
 	HeldLocks       int
@@ -81,6 +83,7 @@ var workloads = map[string]workload{
 	"waiters":   runWaiters,
 	"open-loop": runOpenLoop,
 	"probe":     runProbe,
+	"spike":     runSpike,
 }
 
 // worker is a running process that hosts clients.

@@ -284,10 +284,15 @@ func measureIdle(ctx context.Context, j job, sessions []session) (stats, error) 
 	j.Window = s.idleWindow(j.Window, j.TTL)
 	from := time.Now().Add(j.Warmup)
 	st, err := measureUsage(ctx, j, from, from.Add(j.Window), func() {})
-	for _, c := range sessions {
-		if !c.Alive() {
-			st.LostSessions++
+	st.LostSessions = countLost(sessions)
+	return st, errors.Join(err, context.Cause(ctx))
+}
+
+func countLost(sessions []session) (n int) {
+	for _, s := range sessions {
+		if !s.Alive() {
+			n++
 		}
 	}
-	return st, errors.Join(err, context.Cause(ctx))
+	return n
 }
