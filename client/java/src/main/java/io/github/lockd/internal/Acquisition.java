@@ -5,6 +5,8 @@ import io.github.lockd.LeaseRef;
 import io.github.lockd.LockdException;
 import io.github.lockd.NotAcquiredException;
 import io.github.lockd.RejectedException;
+import io.github.lockd.UnavailableException;
+import io.github.lockd.internal.net.Loop;
 import io.github.lockd.internal.util.Clock;
 import io.github.lockd.internal.util.Ids;
 import io.github.lockd.internal.util.Text;
@@ -42,6 +44,7 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
     private boolean wasSentEarly;
     private Message.Outcome grant;
     private Rpc confirmation;
+    private Loop.Timer backlogTimer;
 
     Acquisition(Engine engine, LockSpec spec, Class<H> type) {
         super(engine, "acquire", spec.name(), engine.telemetry.currentTrace());
@@ -64,6 +67,9 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
 
     @Override
     LockdException timeoutError() {
+        if (isDelayedByOverload()) {
+            return new UnavailableException(overloadMessage(timeLimit()));
+        }
         boolean isQueued = command != null && command.hasWaited() && grant == null;
         return isQueued ? notAcquired(Codes.TIMED_OUT, "") : super.timeoutError();
     }
@@ -125,8 +131,39 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
         wasSentEarly = !isOrdered;
         boolean hasOwnMetadata = spec.isLease() || spec.isCandidate || trace != Trace.NONE;
         byte[] metadata = hasOwnMetadata ? engine.metadata(trace, spec.isCandidate) : null;
-        command = session.commands.sendAcquire(
-                () -> spec.request(remainingWait(), owner, ancestor != null, leaseId, metadata), trace, this::onAnswer);
+        command = session.commands.sendAcquire(this,
+                () -> spec.request(remainingWait(), owner, ancestor != null, leaseId, metadata), this::onAnswer);
+    }
+
+    /** Enforces the wait timeout of a request that the cluster has not received. */
+    void onBacklogged() {
+        if (spec.maxWait == 0 || spec.maxWait == Clock.FOREVER) {
+            return;
+        }
+        cancelBacklogTimer();
+        backlogTimer = engine.loop.at(createdAt + spec.maxWait, () -> {
+            // In an outage, the time limit applies instead.
+            if (isDelayedByOverload()) {
+                abort(new NotAcquiredException(overloadMessage(spec.maxWait), ""));
+            }
+        });
+    }
+
+    private void cancelBacklogTimer() {
+        if (backlogTimer != null) {
+            backlogTimer.cancel();
+        }
+    }
+
+    private boolean isDelayedByOverload() {
+        return command != null && command.isBacklogged() && engine.transport.isConnected();
+    }
+
+    private String overloadMessage(long waited) {
+        String problem = engine.transport.problem();
+        return subject.get() + ": timed out after " + Text.duration(waited)
+                + ": not sent because the cluster or this client is overloaded"
+                + (problem.isEmpty() ? "" : ": " + problem);
     }
 
     private long remainingWait() {
@@ -137,6 +174,7 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
     }
 
     private void onAnswer(Answer answer) {
+        cancelBacklogTimer();
         if (answer.code() == Codes.DISK_FULL) {
             restart();
             return;
@@ -244,16 +282,14 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
         return new LeaseRef(spec.name(), leaseId, grant.token());
     }
 
-    @Override
+    /** Handles the nomination of the current request. */
     void onNominated(Message.Nominated event) {
         Commands.Command nominated = command;
-        if (nominated != null && nominated.seq() == event.seq()) {
-            preparation.start(event.index(), () -> {
-                if (isRunning() && command == nominated && grant == null) {
-                    session.commands.send(Request.ready(event.seq()), trace, answer -> {});
-                }
-            });
-        }
+        preparation.start(event.index(), () -> {
+            if (isRunning() && command == nominated && grant == null) {
+                session.commands.send(Request.ready(event.seq()), trace, answer -> {});
+            }
+        });
     }
 
     @Override
@@ -267,12 +303,16 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
 
     @Override
     void withdraw() {
+        if (command != null) {
+            session.commands.onGaveUp(command, Clock.now() - createdAt);
+        }
         undo(() -> {});
     }
 
     /** Leaves the queue or frees the grant of the current request, and then runs an action. */
     private void undo(Runnable then) {
         preparation.cancel();
+        cancelBacklogTimer();
         whenOrdered = null;
         if (confirmation != null) {
             engine.transport.withdraw(confirmation);

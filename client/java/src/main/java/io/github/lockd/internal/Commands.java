@@ -2,6 +2,7 @@ package io.github.lockd.internal;
 
 import io.github.lockd.internal.net.Call;
 import io.github.lockd.internal.net.Transport;
+import io.github.lockd.internal.util.Clock;
 import io.github.lockd.internal.wire.Codes;
 import io.github.lockd.internal.wire.Message;
 import io.github.lockd.internal.wire.Request;
@@ -18,6 +19,7 @@ import java.util.function.Supplier;
 
 /**
  * Numbers the commands of a session, so that each takes effect at most once, and acknowledges them.
+ * Acquires for which there is no room wait in a backlog, behind all other commands.
  */
 final class Commands {
     /** Half of the cluster's window. The other half is reserved for canceling those commands. */
@@ -30,7 +32,10 @@ final class Commands {
     private final Map<Long, Command> live = new LinkedHashMap<>();
     /** The seqs whose results the cluster must keep, in ascending order. */
     private final Set<Long> unacked = new LinkedHashSet<>();
-    /** The commands for which the window has no room. */
+    private final AcquireLimit limit = new AcquireLimit();
+    /** The Acquires for which the limit or the window has no room. */
+    private final Backlog<Command> backlog = new Backlog<>();
+    /** The other commands for which the window has no room. */
     private final Set<Command> blocked = new LinkedHashSet<>();
     /** The commands that have given up their seq until their next attempt. */
     private final Set<Command> postponed = new LinkedHashSet<>();
@@ -51,9 +56,9 @@ final class Commands {
     }
 
     /** Sends an Acquire, whose callback also receives "queued" and may receive "disk full". */
-    Command sendAcquire(Supplier<Request> request, Trace trace, Consumer<Answer> callback) {
-        Command command = new Command(request, trace, callback);
-        command.isAcquire = true;
+    Command sendAcquire(Acquisition<?> acquisition, Supplier<Request> request, Consumer<Answer> callback) {
+        Command command = new Command(request, acquisition.trace, callback);
+        command.acquisition = acquisition;
         return submit(command);
     }
 
@@ -83,6 +88,13 @@ final class Commands {
             callback.accept(answer.isFailure() || answer.code() == Codes.SESSION_UNKNOWN);
         });
         cancel.usesReserve = unacked.contains(target.seq);
+        target.whenNoEffect = () -> {
+            if (!cancel.isSettled) {
+                drop(cancel);
+                drop(target);
+                callback.accept(false);
+            }
+        };
         submit(cancel);
     }
 
@@ -93,7 +105,7 @@ final class Commands {
         }
         command.isSettled = true;
         stop(command);
-        if (command.isAcquire && command.seq != 0) {
+        if (command.isAcquire() && command.seq != 0) {
             finishedWaits.add(command.seq);
         }
         if (!command.hasAnswer) {
@@ -107,6 +119,25 @@ final class Commands {
         return queuedCount > 0;
     }
 
+    /** Records that the caller of an Acquire has left after {@code waited} nanoseconds. */
+    void onGaveUp(Command command, long waited) {
+        if (!command.hasAnswer && !command.isSettled) {
+            backlog.onGaveUp(waited);
+        }
+    }
+
+    void onThrottle(Message.Throttle event) {
+        limit.set(event.limit());
+        startWaiting();
+    }
+
+    void onNominated(Message.Nominated event) {
+        Command command = live.get(event.seq());
+        if (command != null && command.isAcquire()) {
+            command.acquisition.onNominated(event);
+        }
+    }
+
     void onWaitOver(Message.WaitOver event) {
         Command command = live.get(event.seq());
         if (command != null) {
@@ -118,6 +149,7 @@ final class Commands {
     void onSessionLost() {
         isLost = true;
         List<Command> all = new ArrayList<>(blocked);
+        all.addAll(backlog.toList());
         all.addAll(postponed);
         all.addAll(live.values());
         for (Command command : all) {
@@ -144,6 +176,9 @@ final class Commands {
         if (isLost && !command.outlivesSession) {
             command.isSettled = true;
             command.callback.accept(Answer.SESSION_LOST);
+        } else if (command.isAcquire() && !(backlog.isEmpty() && hasRoomForAcquire())) {
+            backlog.add(command, command.acquisition.spec.names, Clock.now());
+            command.acquisition.onBacklogged();
         } else if (command.usesReserve || (blocked.isEmpty() && hasRoom())) {
             start(command);
         } else {
@@ -160,11 +195,15 @@ final class Commands {
         }
         live.put(command.seq, command);
         unacked.add(command.seq);
+        if (command.isAcquire()) {
+            limit.onStarted();
+        }
         transport.send(command);
     }
 
     private void stop(Command command) {
         transport.withdraw(command);
+        backlog.remove(command);
         blocked.remove(command);
         postponed.remove(command);
         if (live.remove(command.seq) != null && command.isQueued) {
@@ -173,12 +212,28 @@ final class Commands {
     }
 
     private void acknowledge(Command command) {
-        unacked.remove(command.seq);
+        if (unacked.remove(command.seq) && command.isAcquire()) {
+            limit.onFinished(command.hasAnswer);
+        }
+        startWaiting();
+    }
+
+    private void startWaiting() {
         while (!blocked.isEmpty() && hasRoom()) {
             Command next = blocked.iterator().next();
             blocked.remove(next);
             start(next);
         }
+        while (!backlog.isEmpty() && hasRoomForAcquire() && session.isOpen()) {
+            start(backlog.take(Clock.now()));
+        }
+        if (backlog.isEmpty()) {
+            limit.clearIfIdle();
+        }
+    }
+
+    private boolean hasRoomForAcquire() {
+        return limit.hasRoom() && hasRoom();
     }
 
     private boolean hasRoom() {
@@ -196,9 +251,9 @@ final class Commands {
                 return;
             }
         }
-        if (answer.code() == Codes.QUEUED && command.isAcquire) {
+        if (answer.code() == Codes.QUEUED && command.isAcquire()) {
             park(command);
-        } else if (!(command.isAcquire && answer.isFailure() && answer.isRepeated())) {
+        } else if (!(command.isAcquire() && answer.isFailure() && answer.isRepeated())) {
             command.hasAnswer = !answer.isFailure();
             drop(command);
         } // Otherwise another attempt can still be granted, and the caller cancels the command.
@@ -217,7 +272,7 @@ final class Commands {
             command.ackedWaits = List.of();
             acknowledge(command);
             command.seq = 0;
-        } else if (command.isAcquire && failure.code() == Codes.DISK_FULL) {
+        } else if (command.isAcquire() && failure.code() == Codes.DISK_FULL) {
             command.callback.accept(new Answer(failure, 0, true)); // only a Cancel frees its seq
         }
     }
@@ -241,7 +296,8 @@ final class Commands {
         private final Consumer<Answer> callback;
         private long seq;
         private List<Long> ackedWaits = List.of();
-        private boolean isAcquire;
+        private Acquisition<?> acquisition; // null unless the command is an Acquire
+        private Runnable whenNoEffect = () -> {};
         private boolean isRelease;
         private boolean outlivesSession;
         private boolean usesReserve;
@@ -256,9 +312,12 @@ final class Commands {
             this.callback = callback;
         }
 
-        /** Returns the sequence number, or 0 before the command has one. */
-        long seq() {
-            return seq;
+        private boolean isAcquire() {
+            return acquisition != null;
+        }
+
+        boolean isBacklogged() {
+            return backlog.contains(this);
         }
 
         /** Returns whether the request is known to have been in a queue. */
@@ -279,6 +338,11 @@ final class Commands {
         @Override
         protected void onPostponed(Message.Failure failure) {
             postpone(this, failure);
+        }
+
+        @Override
+        protected void onNoEffect() {
+            whenNoEffect.run();
         }
 
         @Override

@@ -122,7 +122,9 @@ final class Session {
         } else if (message instanceof Message.SessionEnded event && event.session().equals(ref)) {
             onEnded();
         } else if (message instanceof Message.Nominated event && event.session().equals(ref)) {
-            List.copyOf(members).forEach(member -> member.onNominated(event));
+            commands.onNominated(event);
+        } else if (message instanceof Message.Throttle event) {
+            commands.onThrottle(event);
         } else if (message instanceof Message.SuccessorReady event && event.session().equals(ref)) {
             holds.of(event.token()).forEach(hold -> hold.onSuccessorReady(event.index()));
         }

@@ -1,7 +1,5 @@
 package io.github.lockd.internal;
 
-import io.github.lockd.internal.wire.Message;
-
 /** An operation that sends commands in a session. */
 abstract class SessionOperation<T> extends Operation<T> {
     final Trace trace;
@@ -16,7 +14,4 @@ abstract class SessionOperation<T> extends Operation<T> {
 
     /** Runs when that session is lost. The operation is no longer its member. */
     abstract void onSessionLost(End cause);
-
-    /** Runs for every nomination in the session. */
-    void onNominated(Message.Nominated event) {}
 }

@@ -4,12 +4,10 @@ import io.github.lockd.internal.wire.Message;
 
 /**
  * A request that the {@link Transport} repeats until it has a response. Every attempt has its own
- * request ID, and the response to any of them counts.
+ * request ID, and the response to any of them counts. A link carries one attempt at a time.
  */
 public abstract class Call {
     State state = State.NEW;
-    /** The time at which the next attempt is due. */
-    long retryAt;
     int failures;
     /** The attempts that have not failed without effect. */
     int liveAttempts;
@@ -26,6 +24,9 @@ public abstract class Call {
 
     /** Handles a failure after which the call waits for a retry. */
     protected void onPostponed(Message.Failure failure) {}
+
+    /** Reports that the last live attempt of a withdrawn call has failed without effect. */
+    protected void onNoEffect() {}
 
     /** Repeats a postponed call. */
     protected void resume(Transport transport) {

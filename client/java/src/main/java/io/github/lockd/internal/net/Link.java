@@ -5,13 +5,13 @@ import io.github.lockd.internal.wire.Message;
 import java.io.IOException;
 import java.nio.channels.SelectionKey;
 import java.util.HashMap;
+import java.util.HashSet;
 import java.util.Map;
+import java.util.Set;
 
 /** A connection on the loop. It writes the frames of one iteration together. */
 final class Link {
     final Message.Welcome welcome;
-    /** The attempts without a response, by request ID. */
-    final Map<Long, Sent> sent = new HashMap<>();
     long lastReceivedAt = Clock.now();
     /** The time since which the node owes proof that it reaches the leader, or 0. */
     long owesProofSince;
@@ -21,6 +21,11 @@ final class Link {
     private final Connection connection;
     private final Links owner;
     private final SelectionKey key;
+    /** The attempts without a response, by request ID. */
+    private final Map<Long, Sent> sent = new HashMap<>();
+    /** The calls of those attempts. */
+    private final Set<Call> awaited = new HashSet<>();
+    private long lastId;
     private boolean isFlushDue;
     private boolean isClosed;
 
@@ -36,6 +41,29 @@ final class Link {
     void send(byte[] frame) {
         connection.send(frame);
         flushSoon();
+    }
+
+    /** Sends a call, unless an attempt awaits its response here. A copy could cost a log entry. */
+    void attempt(Call call, long now) {
+        if (!awaited.add(call)) {
+            return;
+        }
+        call.liveAttempts++;
+        if (call.liveAttempts == 1) {
+            call.firstSentAt = now;
+        }
+        lastId++;
+        sent.put(lastId, new Sent(call, now));
+        send(call.frame(lastId));
+    }
+
+    /** Removes and returns the attempt with a request ID, or returns null. */
+    Sent takeAttempt(long id) {
+        Sent attempt = sent.remove(id);
+        if (attempt != null) {
+            awaited.remove(attempt.call());
+        }
+        return attempt;
     }
 
     void expectProof(long now) {

@@ -28,6 +28,13 @@ public final class Loop implements Executor {
      * often.
      */
     private static final long MAX_SLEEP = 250 * Clock.MILLISECOND;
+    /**
+     * The time for tasks in one iteration, so that busy callers cannot delay keepalives. It admits
+     * far more requests than an iteration sends. The excess then waits in the session's backlog,
+     * and not in the task queue ahead of releases and renewals.
+     */
+    private static final long MAX_TASK_TIME = 20 * Clock.MILLISECOND;
+    private static final int TASKS_PER_CLOCK_READING = 512;
 
     private final Selector selector;
     private final Queue<Runnable> tasks = new ConcurrentLinkedQueue<>();
@@ -146,10 +153,7 @@ public final class Loop implements Executor {
             selector.selectNow(this::dispatch);
         }
         sleeping.set(false);
-        // The limit keeps busy callers from delaying keepalives.
-        for (int i = 0; i < Transport.MAX_IN_FLIGHT && !tasks.isEmpty(); i++) {
-            tasks.remove().run();
-        }
+        runTasks();
         long now = Clock.now();
         while (!timers.isEmpty() && timers.first().time <= now) {
             timers.pollFirst().action.run();
@@ -158,6 +162,15 @@ public final class Loop implements Executor {
             deferred.remove().run();
         }
         Threads.retrySpawns();
+    }
+
+    private void runTasks() {
+        long deadline = Clock.now() + MAX_TASK_TIME;
+        do {
+            for (int i = 0; i < TASKS_PER_CLOCK_READING && !tasks.isEmpty(); i++) {
+                tasks.remove().run();
+            }
+        } while (!tasks.isEmpty() && Clock.now() < deadline);
     }
 
     private void dispatch(SelectionKey key) {

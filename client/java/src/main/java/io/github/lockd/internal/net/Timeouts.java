@@ -7,7 +7,7 @@ import java.util.concurrent.ThreadLocalRandom;
 final class Timeouts {
     private static final int MAX_DOUBLINGS = 5;
 
-    /** The time after which a request is repeated, or another endpoint is tried. */
+    /** The time after which another endpoint is tried. */
     final long response;
 
     private final long max;

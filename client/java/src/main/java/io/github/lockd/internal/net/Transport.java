@@ -16,9 +16,8 @@ import java.util.function.Supplier;
 
 /** Delivers calls to the cluster, across retries and failovers. It runs on the loop. */
 public final class Transport {
-    /** Half of a node's limit, which leaves room for retries. */
-    static final int MAX_IN_FLIGHT = 512;
-
+    /** Half of a node's limit, which leaves room for urgent and withdrawn calls. */
+    private static final int MAX_IN_FLIGHT = 512;
     private static final long TICK = 25 * Clock.MILLISECOND;
     /** The time for which a retryable failure or a stalled disk can explain a timeout. */
     private static final long HINT_LIFETIME = 2 * Clock.SECOND;
@@ -33,7 +32,6 @@ public final class Transport {
     private final Set<Call> postponed = new HashSet<>();
     /** Queued lock requests, which are repeated only on a new link. */
     private final Set<Call> parked = new LinkedHashSet<>();
-    private long lastId;
     private long busySince;
     private boolean isTickDue;
     private boolean isClosed;
@@ -97,6 +95,11 @@ public final class Transport {
     /** Records the latency of a confirmed keepalive. */
     public void recordLatency(long latency) {
         timeouts.onKeepAliveConfirmed(latency);
+    }
+
+    /** Returns whether there is a link to a node. */
+    public boolean isConnected() {
+        return links.active() != null;
     }
 
     /** Returns the likely cause of a timeout, or an empty string. */
@@ -188,10 +191,6 @@ public final class Transport {
         }
     }
 
-    private boolean isConnected() {
-        return links.active() != null;
-    }
-
     private boolean needsLink() {
         return listener.hasSession() || !waiting.isEmpty() || !inFlight.isEmpty() || !postponed.isEmpty();
     }
@@ -208,14 +207,7 @@ public final class Transport {
         waiting.remove(call);
         inFlight.add(call);
         call.state = Call.State.IN_FLIGHT;
-        call.retryAt = now + timeouts.response;
-        call.liveAttempts++;
-        if (call.liveAttempts == 1) {
-            call.firstSentAt = now;
-        }
-        lastId++;
-        link.sent.put(lastId, new Link.Sent(call, now));
-        link.send(call.frame(lastId));
+        link.attempt(call, now);
         if (!listener.hasSession()) {
             link.expectProof(now);
         }
@@ -223,16 +215,22 @@ public final class Transport {
     }
 
     private void receiveResponse(Link link, Message.Response response) {
-        Link.Sent sent = link.sent.remove(response.id());
+        Link.Sent sent = link.takeAttempt(response.id());
         // A request that the standby link reports as queued could miss its grant on the active one.
         boolean isIgnored = link != links.active() && listener.hasSession();
-        if (sent == null || isIgnored || sent.call().state == Call.State.DONE) {
+        if (sent == null || isIgnored) {
             return;
         }
         Call call = sent.call();
         Message.Failure failure = response instanceof Message.Failure f ? f : null;
         if (failure != null && failure.noEffect()) {
             call.liveAttempts--;
+        }
+        if (call.state == Call.State.DONE) {
+            if (!call.mayTakeEffect()) {
+                call.onNoEffect();
+            }
+            return;
         }
         if (failure != null && (!failure.noEffect() || Codes.isRetryable(failure.code()))) {
             retryLater(link, call, failure);
@@ -297,7 +295,7 @@ public final class Transport {
         }
     }
 
-    /** Repeats the calls that are due, and tests the active link. */
+    /** Tests the active link. */
     private void tick() {
         isTickDue = false;
         pump();
@@ -310,10 +308,8 @@ public final class Transport {
             return;
         }
         long now = Clock.now();
-        for (Call call : List.copyOf(inFlight)) {
-            if (now >= call.retryAt && link.sent.size() < 2 * MAX_IN_FLIGHT) {
-                attempt(call, now);
-            }
+        if (!inFlight.isEmpty() && !listener.hasSession()) {
+            link.expectProof(now); // a response to one call proves nothing about the remaining ones
         }
         if (!inFlight.isEmpty() && now - Math.max(link.lastReceivedAt, busySince) >= timeouts.probe()) {
             probe(link);

@@ -31,6 +31,7 @@ public final class Decoder {
             case 0x47 -> nominated(body(frame, 5));
             case 0x48 -> successorReady(body(frame, 5));
             case 0x49 -> new Message.DiskStalled(body(frame, 1).string());
+            case 0x4a -> new Message.Throttle(body(frame, 1).smallNumber());
             case 0x80 -> reply(body(frame, 4));
             case 0x81 -> failure(body(frame, 5));
             case 0x90 -> Views.tokensReply(body(frame, 4));

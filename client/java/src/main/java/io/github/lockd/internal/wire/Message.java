@@ -100,4 +100,7 @@ public interface Message {
 
     /** Reports that commands wait for a disk. */
     record DiskStalled(String text) implements Message {}
+
+    /** Limits the Acquires in flight during an overload. */
+    record Throttle(int limit) implements Message {}
 }

@@ -1,0 +1,69 @@
+package io.github.lockd.internal;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.util.List;
+import org.junit.jupiter.api.Test;
+
+/** Tests the order of the backlog. Each letter of a request is one of its lock names. */
+class BacklogTest {
+    private final Backlog<String> backlog = new Backlog<>();
+
+    private void add(long now, String requests) {
+        for (String request : requests.split(" ")) {
+            backlog.add(request, List.of(request.replaceAll("\\d", "").split("")), now);
+        }
+    }
+
+    private void assertOrder(long now, String requests) {
+        for (String request : requests.split(" ")) {
+            assertEquals(request, backlog.take(now));
+        }
+        assertTrue(backlog.isEmpty());
+    }
+
+    @Test
+    void newestGoesFirstFromATimeoutUntilTheBacklogIsEmpty() {
+        add(0, "a b c");
+        backlog.onGaveUp(10);
+        assertOrder(1, "c b a");
+        backlog.onGaveUp(10);
+        add(0, "a b c");
+        assertOrder(1, "a b c");
+    }
+
+    @Test
+    void requestsForOneLockKeepTheirOrder() {
+        add(0, "c a1 b1 ab2 ab3 b4 d");
+        backlog.onGaveUp(10);
+        assertOrder(1, "d b1 a1 ab2 ab3 b4 c");
+    }
+
+    @Test
+    void requestWithoutADeadlineDoesNotStarve() {
+        add(0, "a");
+        add(1, "b c");
+        backlog.onGaveUp(10);
+        backlog.onGaveUp(1);
+        assertOrder(20, "a c b");
+    }
+
+    @Test
+    void largeBacklogSkipsRemovedRequests() {
+        int size = 100_000;
+        for (int i = 0; i <= size; i++) {
+            backlog.add("r" + i, List.of("lock" + i), 0);
+        }
+        backlog.onGaveUp(10);
+        for (int i = 0; i <= size; i += 2) {
+            backlog.remove("r" + i);
+            assertFalse(backlog.contains("r" + i));
+        }
+        for (int i = size - 1; i > 0; i -= 2) {
+            assertEquals("r" + i, backlog.take(1));
+        }
+        assertTrue(backlog.isEmpty());
+    }
+}
