@@ -4,6 +4,7 @@ import io.github.lockd.internal.config.Config;
 import io.github.lockd.internal.config.Endpoint;
 import io.github.lockd.internal.config.Secrets;
 import io.github.lockd.internal.util.Clock;
+import io.github.lockd.internal.wire.Codes;
 import io.github.lockd.internal.wire.MalformedException;
 import io.github.lockd.internal.wire.Message;
 import io.github.lockd.internal.wire.Request;
@@ -14,6 +15,7 @@ import java.net.InetSocketAddress;
 import java.net.SocketException;
 import java.net.UnknownHostException;
 import java.util.ArrayList;
+import java.util.Arrays;
 import java.util.Collections;
 import java.util.List;
 import java.util.Map;
@@ -57,7 +59,19 @@ final class Connector {
                 failure = failure instanceof Refusal ? failure : e;
             }
         }
+        if (failure instanceof Refusal refusal && refusal.code() == Codes.UNAUTHENTICATED && isOutdated(current)) {
+            throw new IOException("the credential has changed", failure); // unlike a refusal, this is retried
+        }
         throw failure;
+    }
+
+    /** Returns whether a credential was replaced, or stood in for a slow file. */
+    private boolean isOutdated(Secrets used) throws InterruptedException {
+        try {
+            return !Arrays.equals(used.credential(), secrets.getLatest(CONNECT_TIMEOUT).credential());
+        } catch (ExecutionException | TimeoutException e) {
+            return false;
+        }
     }
 
     private static Greeted greet(Connection connection, Endpoint endpoint, Secrets secrets, byte[] hello)

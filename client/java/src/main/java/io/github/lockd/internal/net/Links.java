@@ -24,6 +24,7 @@ final class Links {
     private Link active;
     private Link standby;
     private Attempt search;
+    private long searchCount;
     /** The number of links that have failed since the last proof. */
     private int failures;
 
@@ -154,8 +155,13 @@ final class Links {
     }
 
     private void startSearch(Goal.Purpose purpose, Set<Long> avoid) {
-        Goal goal = new Goal(purpose, avoid, transport.patience(),
-                rejection -> loop.execute(() -> transport.onRejected(rejection)));
+        searchCount++;
+        long number = searchCount;
+        Goal goal = new Goal(purpose, avoid, transport.patience(), rejection -> loop.execute(() -> {
+            if (number == searchCount) { // an earlier search may have used an earlier credential
+                transport.onRejected(rejection);
+            }
+        }));
         long delay = failures > 1 ? Backoff.delay(failures - 2) : 0;
         search = Attempt.start(() -> {
             TimeUnit.NANOSECONDS.sleep(delay);

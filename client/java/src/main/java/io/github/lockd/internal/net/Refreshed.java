@@ -30,9 +30,14 @@ final class Refreshed<T> {
      * Loads the value. Without a previous one, it waits for at most {@code timeout} nanoseconds.
      */
     T get(long timeout) throws ExecutionException, TimeoutException, InterruptedException {
+        return getLatest(previous == null ? timeout : PATIENCE);
+    }
+
+    /** Loads the value, and waits for up to {@code timeout} even if there is a previous one. */
+    T getLatest(long timeout) throws ExecutionException, TimeoutException, InterruptedException {
         CompletableFuture<T> load = startOrJoin();
         try {
-            return load.get(previous == null ? timeout : PATIENCE, TimeUnit.NANOSECONDS);
+            return load.get(timeout, TimeUnit.NANOSECONDS);
         } catch (ExecutionException | TimeoutException e) {
             if (previous == null) {
                 throw e;

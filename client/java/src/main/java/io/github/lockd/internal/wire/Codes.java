@@ -20,6 +20,7 @@ public final class Codes {
     public static final int DEADLOCK = 22;
     public static final int UNSUPPORTED = 101;
     public static final int WRONG_CLUSTER = 104;
+    public static final int UNAUTHENTICATED = 105;
     public static final int DISK_FULL = 108;
     public static final int NO_LEADER = 109;
 
