@@ -34,7 +34,7 @@ func TestPython(t *testing.T) {
 	for _, module := range []string{
 		"examples", "exit", "small", "session", "async", "blocking", "short_leases", "faults", "settings", "deprecated",
 		"imports", "identity", "min_hold", "handover", "operator", "arguments", "compatibility", "run_once", "guard",
-		"isolation", "parents", "references", "blocks", "loss", "results", "background",
+		"isolation", "parents", "references", "blocks", "loss", "results", "background", "overload",
 	} {
 		t.Run(module, func(t *testing.T) {
 			t.Parallel()

@@ -5,18 +5,18 @@ They complete through callbacks, so that an ordinary lock and its release need n
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable
 from typing import Protocol
 
 from . import wire
-from ._grant import CLOSED_MESSAGE, Grant, outcome_error
+from ._grant import Grant, outcome_error
 from ._messages import Outcome, Ref, Reply
+from ._pacer import OVERLOAD_MESSAGE, Pacer
 from ._request import Request
 from ._tasks import Tasks
 from ._transport import Call, Transport
 from ._window import RequestWindow
-from .errors import Closed, Error
+from .errors import Closed, Error, NotAcquired, Unavailable
 from .wire import Fields
 
 
@@ -25,34 +25,34 @@ class Owner(Protocol):
 
     ref: Ref
     window: RequestWindow
+    pacer: Pacer
     transport: Transport
     commands: dict[int, Command]
 
-    async def command(self, kind: int, fields: Fields) -> Reply: ...
-
-    def handle_queued(self, seq: int) -> None: ...
+    def handle_queued(self, command: Acquire) -> None: ...
 
     def check_reply(self, reply: Reply) -> Reply | Error: ...
 
 
 class Command(Call):
-    """A command that is sent until on_done receives its result. on_done must acknowledge seq."""
+    """A command that is sent until on_done receives its result. on_done must acknowledge it."""
+
+    seq = 0  # assigned when the command is first sent
 
     def __init__(
-        self,
-        session: Owner,
-        seq: int,
-        kind: int,
-        fields: Callable[[], Fields],
-        on_done: Callable[[Reply | Error], None],
+        self, session: Owner, kind: int, fields: Callable[[], Fields], on_done: Callable[[Reply | Error], None]
     ) -> None:
         Call.__init__(self, kind, fields)
-        self.seq, self._session, self._on_done = seq, session, on_done
-        self._seen = session.window.take_seen()
+        self._session, self._on_done = session, on_done
 
     def start(self) -> None:
-        self._session.commands[self.seq] = self
-        self._session.transport.start(self)
+        self._session.pacer.submit(self)
+
+    def send(self) -> None:
+        session = self._session
+        self.seq, self._seen = session.window.next_seq(), session.window.take_seen()
+        session.commands[self.seq] = self
+        session.transport.start(self)
 
     def message(self, request_id: int) -> Fields:
         session = self._session
@@ -62,13 +62,21 @@ class Command(Call):
         if self.done or isinstance(response, list):
             return
         session = self._session
-        session.transport.stop(self)
-        del session.commands[self.seq]
+        if self.seq:
+            session.transport.stop(self)
+            del session.commands[self.seq]
+        else:
+            self.done = True
+            session.pacer.remove(self)
         if isinstance(response, Error):
-            session.window.seen += self._seen  # the cluster may not have received this list
+            self._handle_error(response)
             self._on_done(response)
         else:
             self._on_done(session.check_reply(response))
+
+    def _handle_error(self, error: Error) -> None:
+        if self.seq:
+            self._session.window.seen += self._seen  # the cluster may not have received this list
 
 
 class Acquire(Command):
@@ -76,52 +84,89 @@ class Acquire(Command):
 
     nominated_at = 0  # the log index of its last nomination
     on_queued: Callable[[Outcome], None] | None = None
+    _backlogged_at = 0
+    _has_timer = False  # for the wait timeout, which the cluster enforces once the command is sent
 
-    def __init__(self, session: Owner, seq: int, request: Request, on_done: Callable[[Reply | Error], None]) -> None:
+    def __init__(self, session: Owner, request: Request, on_done: Callable[[Reply | Error], None]) -> None:
         kind = wire.ACQUIRE_MIN_HOLD if request.min_hold else wire.ACQUIRE
-        Command.__init__(self, session, seq, kind, request.fields, on_done)
+        Command.__init__(self, session, kind, request.fields, on_done)
         self.request = request
+
+    def start(self) -> None:
+        pacer, request = self._session.pacer, self.request
+        if pacer.may_acquire():
+            pacer.send_acquisition(self)
+            return
+        self._backlogged_at = wire.now()
+        pacer.backlog.push(self, request.names, self._backlogged_at)
+        if request.wait not in (0, wire.FOREVER):
+            self._has_timer = True
+            remaining = request.created_at + request.wait - self._backlogged_at
+            self._session.transport.timers.start(remaining / wire.SECOND, self._time_out)
+
+    def send(self) -> None:
+        self._stop_timer()
+        Command.send(self)
 
     def handle_queued(self, outcome: Outcome) -> None:
         if error := self.request.unsupported_option_error(outcome):
             self.finish(error)
             return
-        self._session.handle_queued(self.seq)
+        self._session.handle_queued(self)
         if self.on_queued:
             self.on_queued(outcome)
 
+    def _time_out(self) -> None:
+        self.finish(NotAcquired(wire.TIMED_OUT, f"{', '.join(self.request.names)}: timed out, {OVERLOAD_MESSAGE}"))
 
-class Release:
+    def _stop_timer(self) -> None:
+        if self._has_timer:
+            self._has_timer = False
+            self._session.transport.timers.cancel(self._time_out)
+
+    def _handle_error(self, error: Error) -> None:
+        super()._handle_error(error)
+        self._stop_timer()
+        gave_up = isinstance(error, (Closed, Unavailable, NotAcquired))
+        if gave_up and (not self.seq or self._session.window.is_outstanding(self.seq)):
+            self._session.pacer.backlog.record_give_up(wire.now() - (self._backlogged_at or self.first_sent))
+
+
+class Withdrawn(Error):
+    """A Cancel is unnecessary, because no attempt of its target can take effect."""
+
+
+class Cancel(Command):
+    """The cancellation of an Acquire that was sent and has finished. It can fail with Withdrawn."""
+
+    def __init__(self, session: Owner, target: Acquire, on_done: Callable[[Reply | Error], None]) -> None:
+        Command.__init__(self, session, wire.CANCEL, [target.seq, target.request.names[0]].copy, on_done)
+        self._target = target
+
+    def start(self) -> None:
+        self._target.on_withdrawn = lambda: self.finish(Withdrawn())
+        if self._session.window.is_outstanding(self._target.seq):  # the target may be blocking the window
+            self.send()
+        else:
+            super().start()
+
+
+class Release(Command):
     """The release of a session hold. It is part of the background work until it has finished."""
 
     def __init__(
         self, session: Owner, background: Tasks, grant: Grant, on_done: Callable[[Error | None], None]
     ) -> None:
-        self._session, self._background, self._on_done = session, background, on_done
-        self._name = grant.names[0]
-        self._fields = wire.with_options([self._name, grant.token], grant.report.options())
-
-    def send(self) -> None:
-        self._background.add(self)
-        self._seq = self._session.window.try_next_seq()
-        if self._seq:
-            Command(self._session, self._seq, wire.RELEASE, self._fields.copy, self._finish).start()
-        else:
-            self._background.start(self._send_later())
+        self._name, self._background, self._on_released = grant.names[0], background, on_done
+        fields = wire.with_options([self._name, grant.token], grant.report.options())
+        Command.__init__(self, session, wire.RELEASE, fields.copy, self._complete)
+        background.add(self)
 
     def cancel(self) -> None:
         """Do nothing, because only the end of the session stops a release."""
 
-    async def _send_later(self) -> None:
-        try:
-            response: Reply | Error = await self._session.command(wire.RELEASE, self._fields)
-        except Error as error:
-            response = error
-        except asyncio.CancelledError:  # the client's thread is stopping
-            response = Closed(CLOSED_MESSAGE)
-        self._finish(response)
-
-    def _finish(self, response: Reply | Error) -> None:
-        self._session.window.acknowledge(self._seq)
+    def _complete(self, response: Reply | Error) -> None:
+        del self._on_done  # it is a reference cycle
+        self._session.pacer.acknowledge(self)
         self._background.remove(self)
-        self._on_done(response if isinstance(response, Error) else outcome_error(self._name, response.outcome))
+        self._on_released(response if isinstance(response, Error) else outcome_error(self._name, response.outcome))

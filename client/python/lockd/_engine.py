@@ -19,10 +19,11 @@ from ._grant import CLOSED_MESSAGE, Grant, check_outcome, safety_margin, validit
 from ._leases import LeaseRegistry
 from ._log import log
 from ._messages import Outcome, Reply, decode, decode_list
+from ._pacer import OVERLOAD_MESSAGE
 from ._request import Request
 from ._result import Report
 from ._session_state import SessionState, lease_grant
-from ._tasks import NO_LIMIT, Tasks, TimeLimit, while_held
+from ._tasks import NO_LIMIT, SharedTask, Tasks, TimeLimit, while_held
 from ._threads import Caller
 from ._timers import Timers
 from ._transport import Call, Transport
@@ -92,7 +93,7 @@ class Engine:
         self.background = Tasks()  # commands and cleanup; close() waits for them
         self.releases = _releases.PendingReleases()
         self._session: SessionState | None = None
-        self._open_lock: asyncio.Lock | None = None
+        self._opening = SharedTask(self.calls)
         # An owner ID identifies a caller within the session. Generated IDs start above the range
         # that callers of Session.acquire() choose from.
         self.owner_ids = itertools.count(1 << 32)
@@ -120,16 +121,18 @@ class Engine:
     def timeout_error(self, seconds: float) -> Error:
         endpoints = ", ".join(self.config.endpoints)
         cause = self.dialer.last_error or self.transport.last_error or f"no response from {endpoints}"
-        return Unavailable(f"lockd did not respond within {seconds:g} s: {self.dialer.disk_stall or cause}")
+        session = self.current_session
+        overload = f"; {OVERLOAD_MESSAGE}" if session and not session.pacer.may_acquire() else ""
+        return Unavailable(f"lockd did not respond within {seconds:g} s: {self.dialer.disk_stall or cause}{overload}")
 
     async def ensure_session(self) -> SessionState:
         """Return the current session, opening one if necessary."""
-        # The lock is created lazily because Python 3.9 binds it to the current event loop.
-        self._open_lock = self._open_lock or asyncio.Lock()
-        async with self._open_lock:
-            while not (session := self.live_session()):
-                self._session = await SessionState.open(self.config, self.transport, self.background)
-            return session
+        while not (session := self.live_session()):
+            await self._opening.run(self._open)
+        return session
+
+    async def _open(self) -> None:
+        self._session = await SessionState.open(self.config, self.transport, self.background)
 
     async def close(self, closer: Caller | None, leave_locks: bool, requested: bool) -> None:
         """End all holds and requests. The locks that may still be in use are left to expire.
@@ -360,7 +363,7 @@ class Engine:
         """Release a session hold that has ended locally, and pass the error to on_done."""
         if (session := self._session) and session.is_alive() and grant in session.grants:
             session.grants.remove(grant)
-            Release(session, self.background, grant, on_done).send()
+            Release(session, self.background, grant, on_done).start()
         else:
             on_done(None)
 

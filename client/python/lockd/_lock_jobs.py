@@ -36,8 +36,7 @@ class AcquireJob(Job[Grant]):
         engine, request = self.worker.engine, self._request
         session = engine.live_session()
         is_simple = request.is_ordinary() and not engine.releases.pending and not _telemetry.is_traced()
-        seq = session.window.try_next_seq() if session and is_simple else 0
-        if not session or not seq:
+        if not session or not is_simple:
             super()._start()
             return
         self._session, request.owner = session, next(engine.owner_ids)
@@ -45,7 +44,7 @@ class AcquireJob(Job[Grant]):
         if request.wait != wire.FOREVER:
             self._seconds = request.wait / wire.SECOND + engine.config.timeout
             engine.timers.start(self._seconds, self._time_out)
-        self._command = Acquire(session, seq, request, self._on_response)
+        self._command = Acquire(session, request, self._on_response)
         self._command.start()
 
     def _time_out(self) -> None:
@@ -77,7 +76,7 @@ class AcquireJob(Job[Grant]):
         if command.attempts or not isinstance(error, Rejected):
             self._session.abandon(command)
         else:
-            self._session.window.acknowledge(command.seq)
+            self._session.pacer.acknowledge(command)
         self._future.set_exception(error)
 
     def _cancel(self) -> None:

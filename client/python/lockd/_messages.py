@@ -68,6 +68,10 @@ class DiskStalled(NamedTuple):
     text: str
 
 
+class Throttle(NamedTuple):
+    limit: int
+
+
 class Ref(NamedTuple):
     """Identifies a session by its ID and the index of the log entry that opened it."""
 

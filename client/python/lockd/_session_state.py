@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import Union
 
 from . import _watchdog, wire
-from ._commands import Acquire, Command
+from ._commands import Acquire, Cancel, Command, Withdrawn
 from ._config import Config
 from ._connection import Connection
 from ._grant import Deadline, Grant, check_outcome, safety_margin, validity_period
@@ -25,14 +25,16 @@ from ._messages import (
     Revoked,
     SessionEnded,
     SuccessorReady,
+    Throttle,
     WaitOver,
     decode,
     decode_reply,
 )
 from ._orphans import release_orphans, retained_lease
+from ._pacer import OVERLOAD_MESSAGE, Pacer
 from ._request import Request
 from ._revocations import Revocations
-from ._tasks import NO_LIMIT, Pending, Tasks, TimeLimit
+from ._tasks import NO_LIMIT, Pending, SharedTask, Tasks, TimeLimit
 from ._threads import Future
 from ._transport import Call, Transport
 from ._window import RequestWindow
@@ -81,13 +83,15 @@ class SessionState:
         self._incarnation = next((conn.incarnation for conn in transport.connections), wire.NO_ID)
         self._margin = safety_margin(config.effective_ttl)
         self.window = RequestWindow()
-        self.commands: dict[int, Command] = {}  # keyed by sequence number
+        self.pacer = Pacer(self.window)
+        self.commands: dict[int, Command] = {}  # those that were sent, by sequence number
         self._revocations = Revocations()
         self._last_min_hold_token = 0  # the highest token received for a minimum hold
         # The send time and cluster time of the last confirmed request, which set the deadline.
         self._confirmed_sent, self._confirmed_cluster_time = sent, cluster_time
         self._close_at: float | None = None  # the loop time from which Close may be sent, if ever
         self._close_options: list[Fields] = []
+        self._closing, self._is_closed = SharedTask(background), False
         self._keepalive_number = 0
         self._pending_keepalives: dict[int, int] = {}  # send time of each unconfirmed KeepAlive
         self._loop = asyncio.get_running_loop()
@@ -123,10 +127,10 @@ class SessionState:
             self._close_options = [wire.option(wire.OPTION_LOST, 1)]
         self.transport.listener = None
         self._timer.cancel()
-        self.window.close()
+        unsent = self.pacer.stop()
         for grant in self.grants:
             grant.end(Lost(reason))
-        for command in list(self.commands.values()):
+        for command in (*self.commands.values(), *unsent):
             command.finish(Lost(reason))
         self._background.start(self.send_close())
         self.ended.set_result(Lost(reason))
@@ -138,7 +142,13 @@ class SessionState:
             return False
         if (delay := self._close_at - self._loop.time()) > 0:
             await asyncio.sleep(delay)
-        await self.transport.request(Call(wire.CLOSE, lambda: wire.with_options([self.ref], self._close_options)))
+
+        async def close() -> None:
+            await self.transport.request(Call(wire.CLOSE, lambda: wire.with_options([self.ref], self._close_options)))
+            self._is_closed = True
+
+        if not self._is_closed:
+            await self._closing.run(close)
         return True
 
     async def send_close(self) -> None:
@@ -156,18 +166,18 @@ class SessionState:
 
     # Commands.
 
-    async def command(self, kind: int, fields: Fields, cancel_target: int = 0) -> Reply:
-        """Send a command other than Acquire and return its Reply.
+    async def command(self, kind: int, fields: Fields) -> Reply:
+        """Send a command other than Acquire or Cancel, and return its Reply.
 
         Run this as a background task, so that cancellation cannot abandon a sequence number.
         The caller must ensure that the fields are sendable.
         """
-        seq = await self.window.next_seq(cancel_target)
         result: Pending[Reply] = Pending()
+        command = Command(self, kind, fields.copy, result.set)
         try:
-            return await self._run(Command(self, seq, kind, fields.copy, result.set), result)
+            return await self._run(command, result)
         finally:
-            self.window.acknowledge(seq)
+            self.pacer.acknowledge(command)
 
     async def acquire(
         self, request: Request, timeout: float | None = None, on_outcome: Callable[[Outcome], None] = lambda _: None
@@ -177,9 +187,8 @@ class SessionState:
         On any error the request is canceled, which also releases the lock if it was granted.
         on_outcome is called when the request is queued, and with its final outcome.
         """
-        seq = await self.window.next_seq()
         result: Pending[Reply] = Pending()
-        command = Acquire(self, seq, request, result.set)
+        command = Acquire(self, request, result.set)
         command.on_queued = on_outcome
         try:
             with NO_LIMIT if timeout is None else TimeLimit(timeout, Unavailable):
@@ -194,14 +203,16 @@ class SessionState:
             self.abandon(command)
             raise
         except Unavailable:
-            code = await self._background.run(self._cancel(seq, request))
+            if not command.seq:
+                raise error_for_code(wire.CANCELLED, f"wait abandoned, {OVERLOAD_MESSAGE}") from None
+            code = await self._background.run(self._cancel(command))
             detail = "; the grant was released" if code == wire.GRANTED else ""
             raise error_for_code(code, "wait abandoned" + detail) from None
         except Error as error:
             if command.attempts:
                 with contextlib.suppress(Error):
-                    await self._background.run(self._cancel(seq, request))
-            self.window.acknowledge(seq)
+                    await self._background.run(self._cancel(command))
+            self.pacer.acknowledge(command)
             if request.min_hold and isinstance(error, Unsupported):
                 raise Unsupported(error.code, f"{request.names[0]}: {_MIN_HOLD_UNSUPPORTED}") from error
             raise
@@ -210,17 +221,18 @@ class SessionState:
     def accept(self, command: Acquire, reply: Reply) -> Grant:
         """Return the grant of an Acquire's final Reply, or raise Rejected."""
         request = command.request
-        self.window.acknowledge(command.seq, wait_ended=request.wait != 0)
+        self.pacer.acknowledge(command, wait_ended=request.wait != 0)
         if reply.outcome.code != wire.GRANTED:
             check_outcome(", ".join(request.names), reply)
         return self._accept_grant(request, reply.outcome, command.first_sent)
 
     def abandon(self, command: Acquire) -> None:
         """Cancel an Acquire in the background, which also releases the lock if it was granted."""
-        self._background.start(self._cancel(command.seq, command.request))
+        if command.seq:
+            self._background.start(self._cancel(command))
 
-    def handle_queued(self, seq: int) -> None:
-        self.window.acknowledge(seq)
+    def handle_queued(self, command: Acquire) -> None:
+        self.pacer.acknowledge(command)
         self._schedule_keepalive_within(_WAITING_KEEPALIVE_INTERVAL)
 
     def check_reply(self, reply: Reply) -> Reply | Error:
@@ -268,11 +280,18 @@ class SessionState:
         self.require_alive()
         return reply
 
-    async def _cancel(self, seq: int, request: Request) -> int:
+    async def _cancel(self, target: Acquire) -> int:
         """Cancel an Acquire and return the outcome code."""
+        seq, request = target.seq, target.request
+        result: Pending[Reply] = Pending()
+        cancel = Cancel(self, target, result.set)
         try:
-            reply = await self.command(wire.CANCEL, [seq, request.names[0]], cancel_target=seq)
+            if not target.attempts:
+                return wire.CANCELLED
+            reply = await self._run(cancel, result)
             return reply.outcome.code
+        except Withdrawn:
+            return wire.CANCELLED
         except Lost:
             if request.lease_ttl or request.min_hold:
                 if not await self._close_if_allowed():
@@ -280,11 +299,13 @@ class SessionState:
                 await release_orphans(self.transport, self.ref, request, self._last_min_hold_token)
             raise
         finally:
-            self.window.acknowledge(seq, wait_ended=True)
+            target.on_withdrawn = None
+            self.pacer.acknowledge(cancel)
+            self.pacer.acknowledge(target, wait_ended=True)
 
     async def _cancel_after_end(self, seq: int, request: Request) -> None:
         """Cancel an Acquire of a session that is left to expire, so that it cannot be granted."""
-        cancel_seq = await self.window.next_seq(seq)
+        cancel_seq = self.window.next_seq()
         try:
             header = [self.ref, cancel_seq, self.window.acked, []]
             await self.transport.request(Call(wire.CANCEL, lambda: [header, seq, request.names[0]]))
@@ -346,6 +367,8 @@ class SessionState:
             self.check_clock(event.clock)
             if self.is_alive() and decode(Ref, event.session) == self.ref:
                 self._handle_event(conn, event)
+        elif kind == wire.THROTTLE and self.is_alive():
+            self.pacer.throttle(decode(Throttle, fields).limit)
 
     def _handle_event(self, conn: Connection, event: _Event) -> None:
         if isinstance(event, SessionEnded):

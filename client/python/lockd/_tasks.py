@@ -89,6 +89,38 @@ class Pending(Generic[T]):
         return result
 
 
+class SharedTask:
+    """Runs work once for all concurrent callers, and cancels it when the last of them leaves."""
+
+    def __init__(self, tasks: Tasks) -> None:
+        self._tasks = tasks
+        self._task: asyncio.Task[None] | None = None
+        # A task would take linear time to remove the callback of each caller that leaves.
+        self._waiters: dict[asyncio.Future[None], None] = {}
+
+    async def run(self, work: Callable[[], Coroutine[Any, Any, None]]) -> None:
+        """Start the work unless it is running, and wait for it."""
+        task = self._task = self._task or self._tasks.start(work(), self._wake)
+        waiter = task.get_loop().create_future()
+        self._waiters[waiter] = None
+        try:
+            await waiter
+        finally:
+            del self._waiters[waiter]
+            if not self._waiters and self._task is task:
+                self._task = None
+                task.cancel()
+        task.result()
+
+    def _wake(self, task: asyncio.Task[None]) -> None:
+        if self._task is task:
+            self._task = None
+            for waiter in self._waiters:
+                if not waiter.done():
+                    waiter.set_result(None)
+        report_bug(task)
+
+
 class YieldOnError:
     """Lets the event loop run before an Error leaves the async with block.
 

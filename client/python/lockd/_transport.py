@@ -16,6 +16,7 @@ from ._log import log
 from ._messages import Failure, Outcome, Ref, Reply, Response, Revoked, decode, decode_reply
 from ._migration import Migration
 from ._probe import Probe
+from ._response_timer import ResponseTimer
 from ._tasks import Pending, Tasks
 from ._timers import Timers
 from .errors import Broken, Error, Rejected, error_for_code
@@ -55,6 +56,8 @@ class Call:
     failures = 0
     lease_token = 0  # token of the lease that the request renews or takes over
     broken: Broken | None = None  # a break of that lease
+    # Called if the last attempt that could take effect fails after the call has finished.
+    on_withdrawn: Callable[[], None] | None = None
 
     def __init__(self, kind: int, fields: Callable[[], Fields]) -> None:
         self.kind, self.fields = kind, fields
@@ -79,6 +82,9 @@ class Transport:
     A transport normally has one connection. If that connection becomes unresponsive, the transport
     opens a second one, sends requests on both, and keeps the one that responds first. It also
     replaces its connection with one to a preferred node, at a moment when no response is due.
+
+    A request is repeated on the same connection only after a Failure, because each copy can cost a
+    log entry.
     """
 
     def __init__(self, config: Config, dialer: Dialer, timers: Timers) -> None:
@@ -87,10 +93,11 @@ class Transport:
         self.connections: dict[Connection, dict[int, tuple[Call, int]]] = {}
         self.last_error = ""  # text of the most recent Failure message
         self.probe = Probe(config, self)
+        self._response_timer = ResponseTimer(config.response_timeout, self)
         self._response_timeout, self._dialer = config.response_timeout, dialer
         self._calls: dict[Call, None] = {}  # used as an ordered set
         self._ids = itertools.count(1)
-        self._tasks, self._timers = Tasks(), timers
+        self._tasks, self.timers = Tasks(), timers
         self._migration = Migration(dialer, self._migrate)
         self._connecting: asyncio.Task[None] | None = None
         # Number of connections opened since the last call to confirm().
@@ -130,7 +137,7 @@ class Transport:
         call.done, call.on_response = True, None
         del self._calls[call]
         while call.retries:
-            self._timers.cancel(call.retries.popitem()[1])
+            self.timers.cancel(call.retries.popitem()[1])
         if not self.listener and not self._calls:
             self._stop_connecting()
 
@@ -152,6 +159,9 @@ class Transport:
         is_confirmed = conn in self.connections and not self._unconfirmed_connections and not self._connecting
         return is_confirmed and conn.node == ranking.leader and len(ranking.nodes) > 1
 
+    def newest_connection(self) -> Connection | None:
+        return next(reversed(self.connections), None)
+
     def oldest_attempt(self, conn: Connection) -> int | None:
         """Return the send time of the oldest attempt whose response is due on conn, if any."""
         return next((sent for call, sent in self.connections[conn].values() if not call.done), None)
@@ -164,6 +174,7 @@ class Transport:
     def confirm(self, conn: Connection, sent: int) -> None:
         """Close all connections but conn, which has responded to a message with this send time."""
         self.probe.record_latency(sent)
+        self._response_timer.progress_at = conn.received_at
         self._unconfirmed_connections, self._next_failover = 0, 0
         self._stop_connecting()
         for other in [other for other in self.connections if other is not conn]:
@@ -228,8 +239,9 @@ class Transport:
         self._migration.stop()
         for remaining in self.connections:
             self._migration.restart(remaining)
+            self._response_timer.start()
         for call in self._calls:
-            self._schedule_retry(call, conn, None)
+            self._cancel_retry(call, conn)
 
     def _send(self, call: Call, conn: Connection) -> None:
         request_id, now = next(self._ids), wire.now()
@@ -237,19 +249,15 @@ class Transport:
         call.attempts += 1
         self.connections[conn][request_id] = call, now
         conn.send(call.kind, call.message(request_id))
-        self._schedule_retry(call, conn, self._response_timeout)
+        self._response_timer.start()
         self.probe.watch_requests(conn)
 
-    def _schedule_retry(self, call: Call, conn: Connection, seconds: float | None, *, failover: bool = True) -> None:
+    def _cancel_retry(self, call: Call, conn: Connection) -> None:
         if conn in call.retries:
-            self._timers.cancel(call.retries.pop(conn))
-        if seconds is not None:
-            retry = call.retries[conn] = functools.partial(self._retry, call, conn, failover)
-            self._timers.start(seconds, retry)
+            self.timers.cancel(call.retries.pop(conn))
 
-    def _retry(self, call: Call, conn: Connection, failover: bool) -> None:
-        if failover:
-            self.start_failover()
+    def _retry(self, call: Call, conn: Connection) -> None:
+        self._cancel_retry(call, conn)
         self._send(call, conn)
 
     def _handle_message(self, conn: Connection, kind: int, fields: Fields) -> None:
@@ -257,6 +265,7 @@ class Transport:
             return
         if kind == wire.REPLY:
             reply = decode_reply(fields)
+            self._response_timer.progress_at = conn.received_at
             if self.listener:
                 self.listener.check_clock(reply.clock)
             self._handle_response(conn, reply.id, reply)
@@ -271,7 +280,10 @@ class Transport:
         if kind == wire.REVOKED:
             self._handle_lease_break(decode(Revoked, fields))
         elif kind == wire.NODES:
+            self._response_timer.nodes_changed_at = conn.received_at
             self._migration.handle_nodes(conn)
+        elif kind == wire.DISK_STALLED:
+            self._response_timer.disk_stalled_at = conn.received_at
         elif kind > wire.REPLY:
             response = decode(Failure, fields) if kind == wire.FAILURE else fields
             self._handle_response(conn, decode(Response, fields).id, response)
@@ -297,10 +309,10 @@ class Transport:
         if not attempt:
             return
         call, sent = attempt
-        if call.done:
-            return
         if isinstance(response, Failure):
             self._handle_failure(call, conn, response)
+            return
+        if call.done:
             return
         self.last_error = ""
         # With an open session, only a KeepAlive response confirms a connection, because a lagging
@@ -308,7 +320,6 @@ class Transport:
         if not self.listener:
             self.confirm(conn, sent)
         if isinstance(response, Reply) and response.outcome.code == wire.QUEUED:
-            self._schedule_retry(call, conn, None)
             call.handle_queued(response.outcome)
         else:
             call.attempt_sent = sent
@@ -317,11 +328,16 @@ class Transport:
     def _handle_failure(self, call: Call, conn: Connection, failure: Failure) -> None:
         if failure.no_effect:
             call.attempts -= 1
-            if failure.code not in wire.RETRYABLE_CODES:
-                call.finish(error_for_code(failure.code, failure.text))
-                return
+        if call.done:
+            if call.on_withdrawn and not call.attempts:
+                call.on_withdrawn()
+            return
+        if failure.no_effect and failure.code not in wire.RETRYABLE_CODES:
+            call.finish(error_for_code(failure.code, failure.text))
+            return
         self.last_error = f"{conn.address}: {failure.text}"
-        self._schedule_retry(call, conn, max(failure.retry_after / wire.SECOND, backoff(call.failures)), failover=False)
+        retry = call.retries[conn] = functools.partial(self._retry, call, conn)
+        self.timers.start(max(failure.retry_after / wire.SECOND, backoff(call.failures)), retry)
         call.failures += 1
         if failure.code in wire.FAILOVER_CODES:
             self.start_failover()

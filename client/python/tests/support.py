@@ -15,6 +15,7 @@ from lockd import wire
 NODE = os.environ["LOCKD_ENDPOINTS"]
 TIMEOUT = 60
 BREAK = 0x19
+OVERLOADED, INTERRUPTED = 107, 110
 
 faulthandler.dump_traceback_later(4 * TIMEOUT, exit=True)  # print a traceback if a test hangs
 

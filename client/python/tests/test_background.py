@@ -14,7 +14,7 @@ import lockd
 from lockd import wire
 from lockd._connection import Connection
 from tests import test_exit
-from tests.support import TIMEOUT, ClientTest, wait_until
+from tests.support import OVERLOADED, TIMEOUT, ClientTest, wait_until
 
 # Drops the first attempt of each release, so that only a client that waits delivers it.
 DROP_FIRST_RELEASE = """
@@ -25,6 +25,7 @@ def drop(conn, kind, fields):
     else:
         send(conn, kind, fields)
 lockd._connection.Connection.send = drop
+lockd._response_timer._MAX_TIMEOUTS = 1
 with client.lock(name, background_release=True) as lock:
     lock.set_result("failed", exit_code=7)
 """
@@ -32,16 +33,20 @@ with client.lock(name, background_release=True) as lock:
 
 @contextlib.contextmanager
 def stuck_release(token: int) -> Iterator[threading.Semaphore]:
-    """Drop the release of a hold until the block ends. The semaphore counts the attempts."""
+    """Reject the release of a hold until the block ends. The semaphore counts the attempts."""
     send, attempts = Connection.send, threading.Semaphore(0)
 
-    def drop(conn: Connection, kind: int, fields: wire.Fields) -> None:
+    def reject(conn: Connection, kind: int, fields: wire.Fields) -> None:
         if kind == wire.RELEASE and token in fields:
             attempts.release()
+            request_id, *_ = fields
+            assert conn._on_message
+            failure = [request_id, OVERLOADED, True, wire.SECOND // 5, ""]
+            asyncio.get_running_loop().call_soon(conn._on_message, conn, wire.FAILURE, failure)
         else:
             send(conn, kind, fields)
 
-    with mock.patch.object(Connection, "send", drop):
+    with mock.patch.object(Connection, "send", reject):
         yield attempts
 
 

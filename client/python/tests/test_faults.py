@@ -270,6 +270,7 @@ class LockJobTest(ClientTest):
             self.assertRaises(lockd.Unavailable, self.client.lock, self.name, wait=0)
         self.assertTrue(self.other.lock(self.name, wait=TIMEOUT / 6).held)
 
+    @mock.patch("lockd._response_timer._MAX_TIMEOUTS", 1)
     def test_release_continues_after_its_timeout(self) -> None:
         lock = self.client.lock(self.name)
         with mock.patch.object(Connection, "send"), mock.patch.dict(vars(self.client._config), timeout=0.05):
