@@ -125,12 +125,15 @@ export class Acquisition {
     return this.#run(async (session, signal) => {
       if (this.#findHoldingAncestor(session)) throw this.#alreadyHeldError();
       const id = randomBytes(16);
-      const request = { owner: this.#context.newOwner(), leaseId: id, leaseTTL: ttl };
-      const sent = this.#context.clock.now();
+      let sent = -Infinity; // The time in the backlog does not count against the lease.
+      const onSend = (): void => {
+        sent = this.#context.clock.now();
+      };
+      const request = { owner: this.#context.newOwner(), leaseId: id, leaseTTL: ttl, onSend };
       const grant = await this.#acquireInOrder(session, request, signal).catch(async (error: unknown) => {
         // If the session has ended, release any lease that was granted to it. Wait until the
         // session is closed first, because the request cannot be granted after that.
-        await session.closed?.then(() => releaseOrphan(this.#context, this.#names[0], id));
+        if (sent > -Infinity) await session.closed?.then(() => releaseOrphan(this.#context, this.#names[0], id));
         throw error;
       });
       const errorIfHeld = this.#params.count > 1 && grant.slot === undefined ? this.#unsupported("count") : undefined;
@@ -218,8 +221,8 @@ export class Acquisition {
   }
 
   #send(session: Session, request: Request, signal: Signal): Promise<Fields> {
-    const { owner, noWait, withhold, leaseId = NO_ID, leaseTTL = 0 } = request;
-    const { mode, slots, count, priority, value, lockDelay, minHold } = this.#params;
+    const { owner, noWait, withhold, onSend, leaseId = NO_ID, leaseTTL = 0 } = request;
+    const { mode, slots, count, priority, value, lockDelay, minHold, wait } = this.#params;
     const { reentrant, parent } = this.#options;
     if (lockDelay > 0 && !leaseTTL) session.lockDelayName = this.#names[0];
     const trace = this.#span?.trace;
@@ -247,8 +250,10 @@ export class Acquisition {
     const onQueued = (ahead: number) => this.#reportQueued(ahead);
     const unsupportedOptionError = (outcome: Fields) => this.#unsupportedOptionError(session, request, outcome);
     const prepare = () => this.#prepare();
+    const names = this.#names;
+    const deadline = noWait || wait === 0 ? Infinity : this.#startTime + wait;
     return session.commands.acquire(
-      { type, name: this.#names[0], trace, fields, withhold, onQueued, prepare, unsupportedOptionError },
+      { type, names, deadline, trace, fields, withhold, onSend, onQueued, prepare, unsupportedOptionError },
       signal,
     );
   }
@@ -317,4 +322,5 @@ interface Request {
   withhold?: Promise<unknown>;
   leaseId?: Buffer;
   leaseTTL?: number;
+  onSend?(): void;
 }

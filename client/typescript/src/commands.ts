@@ -1,10 +1,15 @@
 import { abortable, deferred, ignore, Scope, type Signal } from "./abort.js";
+import type { Clock } from "./clock.js";
 import { hasCode, messageOf } from "./errors.js";
 import { IdMap } from "./id-map.js";
 import type { Value } from "./msgpack.js";
+import { Pacer } from "./pacer.js";
 import { RequestWindow } from "./request-window.js";
-import type { Request, Transport } from "./transport.js";
+import type { Attempts, Request, Transport } from "./transport.js";
 import { Code, type Fields, Type } from "./wire.js";
+
+/** The abort reason of a Cancel whose target cannot take effect. */
+const WITHDRAWN = Symbol("withdrawn");
 
 /** The parts of a session that its commands depend on. */
 export interface CommandSession {
@@ -17,12 +22,16 @@ export interface CommandSession {
 
 export interface AcquireCommand {
   type: number;
-  name: string;
+  names: readonly [string, ...string[]];
+  /** The time at which the request fails if it has not been sent. */
+  deadline: number;
   trace: Buffer | undefined;
   /** Returns the fields that follow the command header. Called for each attempt. */
   fields(): Value[];
   /** Withholds the outcome until the promise resolves. The request can be canceled meanwhile. */
   withhold: Promise<unknown> | undefined;
+  /** Called before the first attempt. */
+  onSend: (() => void) | undefined;
   onQueued(ahead: number): void;
   /** Prepares for a handover. It never rejects. */
   prepare(): Promise<void>;
@@ -43,12 +52,14 @@ interface Wait {
  * its abort reason. Releases and cancellations are sent until the session is abandoned.
  */
 export class Commands {
+  readonly pacer: Pacer;
   readonly #session: CommandSession;
   readonly #transport: Transport;
   readonly #window = new RequestWindow();
   readonly #waits = new IdMap<Wait>();
 
-  constructor(session: CommandSession, transport: Transport) {
+  constructor(session: CommandSession, transport: Transport, clock: Clock) {
+    this.pacer = new Pacer(this.#window, clock);
     this.#session = session;
     this.#transport = transport;
   }
@@ -61,8 +72,9 @@ export class Commands {
   /** Runs a command other than Acquire and returns its outcome. */
   async run(type: number, fields: Value[], trace?: Buffer): Promise<Fields> {
     const { abandoned } = this.#session;
-    const seq = this.#window.tryNext(abandoned) ?? (await this.#window.next(abandoned));
-    return await this.#runWithSeq(seq, { type, trace, fields: () => fields });
+    const next = this.pacer.next(abandoned);
+    const seq = typeof next === "number" ? next : await next;
+    return await this.#runWithSeq(seq, { type, trace, fields: () => fields }, abandoned);
   }
 
   /**
@@ -70,23 +82,38 @@ export class Commands {
    * request, it cancels the request, which releases a grant, and then rejects.
    */
   async acquire(
-    { type, name, trace, fields, withhold, onQueued, prepare, unsupportedOptionError }: AcquireCommand,
+    {
+      type,
+      names,
+      deadline,
+      trace,
+      fields,
+      withhold,
+      onSend,
+      onQueued,
+      prepare,
+      unsupportedOptionError,
+    }: AcquireCommand,
     signal: Signal,
   ): Promise<Fields> {
     using scope = new Scope(this.#session.signal, signal);
-    const seq = this.#window.tryNext(scope) ?? (await this.#window.next(scope));
+    const next = this.pacer.nextForAcquire(names, deadline, scope);
+    const seq = typeof next === "number" ? next : await next;
+    const attempts: Attempts = { effective: 0 };
+    onSend?.();
     const result = deferred<Fields>();
     this.#waits.add(seq, { finish: result.resolve, prepare, nominated: 0 });
     const isQueued = (reply: Fields): boolean => {
+      this.pacer.recordReply(seq);
       const outcome = reply.struct(3);
       if (outcome.number(0) !== Code.Queued || unsupportedOptionError(outcome)) return false;
-      this.#window.acknowledge(seq);
+      this.pacer.acknowledge(seq);
       onQueued(outcome.number(4));
       return true;
     };
     try {
       // The outcome arrives in the reply or in a WaitOver event.
-      this.#send(seq, { type, trace, fields, isQueued }, scope).then(result.resolve, result.reject);
+      this.#send(seq, { type, trace, fields, isQueued, attempts }, scope).then(result.resolve, result.reject);
       const outcome = await result.promise;
       this.#session.throwIfEnded(outcome);
       const error = unsupportedOptionError(outcome);
@@ -94,14 +121,15 @@ export class Commands {
       if (withhold) await abortable(withhold, scope);
       return outcome;
     } catch (error) {
+      if (scope.aborted) this.pacer.recordGiveUp(seq);
       // Cancel the request unless it is invalid. A rejection applies to one attempt only, so
       // another attempt may have been granted.
-      if (scope.aborted || !hasCode(error, "invalid")) await this.#cancel(seq, name);
+      if (scope.aborted || !hasCode(error, "invalid")) await this.#cancel(seq, names[0], attempts);
       throw error;
     } finally {
       scope.abort(null);
       this.#waits.take(seq);
-      this.#window.acknowledge(seq);
+      this.pacer.acknowledge(seq);
       this.#window.addSeen(seq);
     }
   }
@@ -120,22 +148,34 @@ export class Commands {
     if (this.#waits.get(seq)) await this.run(Type.Ready, [seq]).catch(ignore);
   }
 
-  async #cancel(target: number, name: string): Promise<void> {
-    const seq = await this.#window.nextForCancel(target, this.#session.abandoned);
-    await this.#runWithSeq(seq, { type: Type.Cancel, fields: () => [target, name] });
+  /** Cancels an Acquire, unless all its attempts fail without effect first. */
+  async #cancel(target: number, name: string, attempts: Attempts): Promise<void> {
+    using scope = new Scope(this.#session.abandoned);
+    scope.throwIfAborted();
+    if (attempts.effective === 0) return;
+    attempts.onNoEffect = () => scope.abort(WITHDRAWN);
+    try {
+      // An outstanding target may be blocking the window.
+      const seq = this.#window.isOutstanding(target) ? this.#window.next() : await this.pacer.next(scope);
+      await this.#runWithSeq(seq, { type: Type.Cancel, fields: () => [target, name] }, scope);
+      this.pacer.recordReply(target);
+    } catch (error) {
+      if (error !== WITHDRAWN) throw error;
+    }
   }
 
-  async #runWithSeq(seq: number, request: Request): Promise<Fields> {
+  async #runWithSeq(seq: number, request: Request, signal: Signal): Promise<Fields> {
     try {
-      const outcome = await this.#send(seq, request, this.#session.abandoned);
+      const outcome = await this.#send(seq, request, signal);
       this.#session.throwIfEnded(outcome);
       return outcome;
     } catch (error) {
       // End the session, or its keepalives would keep the abandoned lock held.
-      if (request.type === Type.Release || request.type === Type.Cancel) this.#session.markLost(messageOf(error));
+      const freesLock = request.type === Type.Release || request.type === Type.Cancel;
+      if (freesLock && error !== WITHDRAWN) this.#session.markLost(messageOf(error));
       throw error;
     } finally {
-      this.#window.acknowledge(seq);
+      this.pacer.acknowledge(seq);
     }
   }
 
@@ -147,8 +187,8 @@ export class Commands {
       return request.isQueued?.(reply) ?? false;
     };
     try {
-      const { type, trace } = request;
-      return (await this.#transport.request({ type, trace, fields, isQueued }, signal)).fields.struct(3);
+      const { type, trace, attempts } = request;
+      return (await this.#transport.request({ type, trace, fields, isQueued, attempts }, signal)).fields.struct(3);
     } finally {
       this.#window.addSeen(...seen);
     }

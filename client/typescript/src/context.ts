@@ -7,6 +7,7 @@ import { Dialer } from "./dialer.js";
 import { LockdError } from "./errors.js";
 import { LeaseRegistry } from "./lease-registry.js";
 import { encode, type Value } from "./msgpack.js";
+import { OVERLOAD_MESSAGE } from "./pacer.js";
 import { RunningWork } from "./running-work.js";
 import { Session } from "./session.js";
 import { Telemetry } from "./telemetry.js";
@@ -98,7 +99,8 @@ export class Context {
    */
   scope(signal: Signal | undefined, wait = 0): Scope {
     const scope = new Scope(signal, this.closing);
-    const timeOut = () => scope.abort(this.transport.unavailable());
+    const timeOut = () =>
+      scope.abort(this.transport.unavailable(this.#session?.commands.pacer.isSaturated ? OVERLOAD_MESSAGE : ""));
     scope.after(this.config.timeout, () => scope.after(this.dialer.everConnected ? wait : 0, timeOut));
     return scope;
   }

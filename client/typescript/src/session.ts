@@ -99,7 +99,7 @@ export class Session implements Listener, CommandSession {
   private constructor(context: SessionContext, id: Buffer, opened: Response) {
     const { config, transport } = context;
     this.ref = [id, opened.fields.number(1)];
-    this.commands = new Commands(this, transport);
+    this.commands = new Commands(this, transport, context.clock);
     this.#context = context;
     this.#incarnation = opened.incarnation;
     this.#confirmed = { sent: opened.firstSent, clusterTime: opened.fields.milliseconds(2) };
@@ -191,6 +191,7 @@ export class Session implements Listener, CommandSession {
 
   handleMessage(connection: Connection, { type, fields }: Message): void {
     if (type === Type.Reply) this.#checkClusterTime(fields.milliseconds(2));
+    if (type === Type.Throttle) this.commands.pacer.throttle(fields.number(0));
     const position = CLUSTER_TIME_FIELD[type];
     if (
       position === undefined ||

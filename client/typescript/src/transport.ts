@@ -9,6 +9,7 @@ import { MoveSchedule } from "./move-schedule.js";
 import type { Value } from "./msgpack.js";
 import { Probe } from "./probe.js";
 import { startTimer, stopTimer } from "./real-time.js";
+import { ResponseTimer } from "./response-timer.js";
 import { readEndReason } from "./views.js";
 import { Code, type Fields, type Message, NO_ID, Type } from "./wire.js";
 
@@ -20,6 +21,14 @@ const MAX_IN_FLIGHT = 1024;
 
 /** How long a move waits for the responses on the old connection, in milliseconds. */
 const DRAIN_TIMEOUT = 200;
+
+/** Counts the attempts of a request. The transport updates it even after the request has ended. */
+export interface Attempts {
+  /** The number of attempts that have taken effect or still may. */
+  effective: number;
+  /** Called when that number returns to zero. */
+  onNoEffect?(): void;
+}
 
 export interface Request {
   type: number;
@@ -33,6 +42,7 @@ export interface Request {
   isQueued?(response: Fields): boolean;
   /** Called if the request ends while one of its attempts may still take effect. */
   onInDoubt?(): void;
+  attempts?: Attempts | undefined;
 }
 
 export interface Response {
@@ -79,7 +89,8 @@ interface ConnectionState {
  * Sends requests to the cluster and retries them until they complete.
  *
  * A transport normally has one connection. If that connection is slow, the transport opens a second
- * one, sends requests on both, and keeps the one that reaches the leader first.
+ * one, sends requests on both, and keeps the one that reaches the leader first. A request is
+ * repeated on the same connection only after a Failure, because each copy can cost a log entry.
  */
 export class Transport {
   listener: Listener | undefined;
@@ -90,6 +101,7 @@ export class Transport {
   readonly #states = new Map<Connection, ConnectionState>();
   readonly #closed = new Scope();
   readonly #moves: MoveSchedule;
+  readonly #responseTimer: ResponseTimer;
   #dialing: Scope | undefined;
   /** Set while a move waits for the requests in flight. */
   #draining: Promise<void> | undefined;
@@ -110,6 +122,20 @@ export class Transport {
     this.#clock = clock;
     this.#responseTimeout = config.responseTimeout;
     this.#moves = new MoveSchedule(config.prefer, () => this.move());
+    this.#responseTimer = new ResponseTimer(config.responseTimeout, clock, {
+      oldestAttempt: () => this.#oldestAttempt(),
+      sendProbe: () => {
+        const newest = this.connections.at(-1);
+        if (newest) this.listener?.sendProbe(newest);
+      },
+      failOver: () => this.startFailover(),
+    });
+  }
+
+  /** Returns the send time of the oldest attempt whose response is due on the newest connection. */
+  #oldestAttempt(): number | undefined {
+    const newest = [...this.#states.values()].at(-1);
+    return newest?.inFlight.values().find(({ call }) => this.#calls.get(call.id))?.sent;
   }
 
   get connections(): Connection[] {
@@ -239,6 +265,7 @@ export class Transport {
   /** Records that a connection reaches the leader, and closes all other connections. */
   confirm(connection: Connection, latency: number): void {
     this.#states.get(connection)?.probe.recordLatency(latency);
+    this.#responseTimer.recordProgress();
     this.#unconfirmedConnections = 0;
     this.#lastFailure = "";
     this.#stopDialing();
@@ -250,10 +277,10 @@ export class Transport {
     this.#dialing = undefined;
   }
 
-  /** Returns the error for a call that timed out. */
-  unavailable(): LockdError {
+  /** Returns the error for a call that timed out. A `cause` is added to its message. */
+  unavailable(cause = ""): LockdError {
     const stall = this.#clock.now() < this.#diskStall.until ? `cluster disk is stalled: ${this.#diskStall.text}` : "";
-    const details = [stall, this.#lastFailure, ...this.#dialer.lastErrors].filter(Boolean).join("; ");
+    const details = [stall, this.#lastFailure, ...this.#dialer.lastErrors, cause].filter(Boolean).join("; ");
     return new LockdError(
       this.#states.size > 0 ? "unavailable" : this.#dialer.timeoutCode,
       `the cluster did not respond in time (${details || this.#dialer.endpoints.join(", ")})`,
@@ -314,6 +341,7 @@ export class Transport {
   }
 
   #receive(state: ConnectionState, message: Message): void {
+    this.#responseTimer.recordMessage(message.type);
     this.listener?.handleMessage(state.connection, message);
     if (message.type === Type.Nodes) {
       const leader = message.fields.number(0);
@@ -338,9 +366,15 @@ export class Transport {
 
   #handleResponse(state: ConnectionState, { type, fields }: Message): void {
     const pending = state.inFlight.take(fields.number(0));
-    if (!pending || !this.#calls.get(pending.call.id)) return;
+    if (!pending) return;
     const { call, sent, attempt } = pending;
     const definite = type !== Type.Failure || fields.boolean(2);
+    const { attempts } = call.request;
+    if (attempts && type === Type.Failure && definite) {
+      attempts.effective--;
+      if (attempts.effective === 0) attempts.onNoEffect?.();
+    }
+    if (!this.#calls.get(call.id)) return;
     if (definite) call.inDoubt--;
     if (type === Type.Failure) {
       const error = wireError(fields.number(1), fields.string(4));
@@ -353,7 +387,6 @@ export class Transport {
       }
       return;
     }
-    cancelRetry(state, call);
     // With an open session, only a keepalive response confirms a connection, because a lagging node
     // can forward responses even though it cannot renew the session.
     if (!this.listener) this.confirm(state.connection, this.#clock.now() - sent);
@@ -368,26 +401,26 @@ export class Transport {
   }
 
   #send(state: ConnectionState, call: Call, attempt: number): void {
-    const { type, trace, fields } = call.request;
+    const { type, trace, fields, attempts } = call.request;
     const id = ++this.#lastId;
     const sent = this.#clock.now();
     call.firstSent ??= sent;
     call.inDoubt++;
+    if (attempts) attempts.effective++;
     state.inFlight.add(id, { call, sent, attempt });
     state.connection.send(type, [id, trace ?? null, ...fields()]);
     state.probe.expectResponse();
-    this.#retry(state, call, attempt + 1, this.#responseTimeout);
+    this.#responseTimer.start();
   }
 
   /**
-   * Schedules a retry. If the cluster reported that it is `busy`, the retry does not trigger a
-   * failover.
+   * Schedules a retry after a Failure. If the cluster reported that it is `busy`, the retry does not
+   * trigger a failover.
    */
-  #retry(state: ConnectionState, call: Call, attempt: number, delay: number, busy = false): void {
-    cancelRetry(state, call);
+  #retry(state: ConnectionState, call: Call, attempt: number, delay: number, busy: boolean): void {
     const timer = startTimer(() => {
       if (state.inFlight.size < MAX_IN_FLIGHT) this.#send(state, call, attempt);
-      else this.#retry(state, call, attempt, this.#responseTimeout);
+      else this.#retry(state, call, attempt, this.#responseTimeout, busy);
       // Compare with 90% of the timeout, because timers can fire a little early.
       if (!busy && this.#clock.now() - (call.firstSent ?? 0) >= 0.9 * this.#responseTimeout) this.startFailover();
     }, delay);
@@ -396,17 +429,14 @@ export class Transport {
 
   #drop(connection: Connection): void {
     const state = this.#states.get(connection);
-    if (state) for (const call of this.#calls.values()) cancelRetry(state, call);
+    if (state) for (const call of this.#calls.values()) stopTimer(call.retries.get(state));
     state?.probe.stop();
     this.#states.delete(connection);
+    if (this.#states.size > 0) this.#responseTimer.start();
     connection.close();
   }
 
   #rejectAll(reason: unknown): void {
     for (const call of this.#calls.values()) call.result.reject(reason);
   }
-}
-
-function cancelRetry(state: ConnectionState, call: Call): void {
-  stopTimer(call.retries.get(state));
 }

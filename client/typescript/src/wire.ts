@@ -37,6 +37,7 @@ export const Type = {
   Nominated: 0x47,
   SuccessorReady: 0x48,
   DiskStalled: 0x49,
+  Throttle: 0x4a,
   Reply: 0x80,
   Failure: 0x81,
 } as const;
@@ -46,6 +47,7 @@ export const Code = {
   Granted: 2,
   Reentered: 3,
   Queued: 4,
+  TimedOut: 6,
   NotHeld: 8,
   Gone: 9,
   AlreadyHeld: 10,

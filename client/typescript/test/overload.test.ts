@@ -1,0 +1,221 @@
+// Tests of overload control, with a fake node that responds only when a test makes it.
+
+import assert from "node:assert/strict";
+import { type TestContext, test } from "node:test";
+import { setImmediate, setTimeout } from "node:timers/promises";
+import { deferred, ignore } from "../src/abort.js";
+import { Acquisition } from "../src/acquire.js";
+import { Backlog } from "../src/backlog.js";
+import { Clock } from "../src/clock.js";
+import { resolveConfig } from "../src/config.js";
+import { Context } from "../src/context.js";
+import type { SessionLock } from "../src/lock.js";
+import type { LockOptions } from "../src/lock-options.js";
+import type { Value } from "../src/msgpack.js";
+import { WINDOW } from "../src/request-window.js";
+import { ResponseTimer } from "../src/response-timer.js";
+import { Code, Fields, type Message, NO_ID, Type } from "../src/wire.js";
+
+const TTL = 600_000;
+const INTERRUPTED = 110;
+
+/** The connection of a client whose clock stands still. */
+class FakeNode {
+  readonly context = new Context({ ...resolveConfig({ ttl: TTL }), responseTimeout: TTL });
+  readonly incarnation = NO_ID;
+  readonly node = 1;
+  readonly sent: Message[] = [];
+  readonly close = ignore;
+  readonly unref = ignore;
+  now = 1;
+  #next = deferred<Message>();
+
+  static async start(t: TestContext): Promise<FakeNode> {
+    const node = new FakeNode();
+    const { context } = node;
+    context.clock.now = () => node.now;
+    t.mock.method(context.dialer, "dialPreferred", async () => node);
+    t.after(() => Promise.all([context.close(), context.transport.close(context.closing.reason)]));
+    void context.session(context.closing);
+    await node.reply(await node.take(Type.Open), Code.OK);
+    return node;
+  }
+
+  send(type: number, fields: Value[]): void {
+    if (type !== Type.KeepAlive) this.sent.push({ type, fields: new Fields(fields) });
+  }
+
+  read(): Promise<Message> {
+    this.#next = deferred();
+    return this.#next.promise;
+  }
+
+  /** Returns the requests since the last call. A string stands for an Acquire of that lock. */
+  async take(...want: (string | number)[]): Promise<Message[]> {
+    await setImmediate();
+    const describe = ({ type, fields }: Message) => (type === Type.Acquire ? fields.strings(3).join() : type);
+    assert.deepEqual(this.sent.map(describe), want);
+    return this.sent.splice(0);
+  }
+
+  async emit(type: number, ...fields: Value[]): Promise<void> {
+    this.#next.resolve({ type, fields: new Fields(fields) });
+    await setImmediate();
+  }
+
+  async reply(requests: Message[], code: number = Code.Granted): Promise<void> {
+    for (const { fields } of requests) await this.emit(Type.Reply, fields.number(0), 1, 0, [code, fields.number(0)]);
+  }
+
+  async fail(requests: Message[], code: number): Promise<void> {
+    for (const { fields } of requests) await this.emit(Type.Failure, fields.number(0), code, code !== INTERRUPTED);
+  }
+
+  lock(name: string, options: LockOptions = {}): Promise<SessionLock> {
+    const lock = new Acquisition(this.context, name, options).lock();
+    lock.catch(ignore);
+    return lock;
+  }
+
+  lockEach(names: Iterable<string>): void {
+    for (const name of names) void this.lock(name);
+  }
+
+  /** Sets a limit of one, and returns the request that uses it up. */
+  async saturate(): Promise<Message[]> {
+    this.lockEach("z");
+    await this.emit(Type.Throttle, 1);
+    return await this.take("z");
+  }
+}
+
+function acknowledged([request]: Message[]): [acked: number, waits: Fields] {
+  assert(request);
+  const header = request.fields.struct(2);
+  return [header.number(2), header.struct(3)];
+}
+
+test("the backlog is FIFO until a caller gives up, and keeps the order for each lock", () => {
+  const backlog = new Backlog<string>();
+  const requests = ["a", "b", "ab", "cc", "bd", "d"];
+  for (const [waited, now, want] of [
+    [0, 1, requests],
+    [10, 19, ["cc", "b", "a", "ab", "bd", "d"]],
+    [0, 1, requests],
+    [10, 20, requests],
+  ] as const) {
+    for (const names of requests) backlog.push(names, [...names], 0);
+    backlog.remove(backlog.push("e", ["e"], 0));
+    backlog.recordGiveUp(waited);
+    const order = requests.map(() => backlog.pop(now));
+    assert.deepEqual(order, want);
+  }
+});
+
+test("the limit grows with replies, and ends when the client is idle", async (t) => {
+  const node = await FakeNode.start(t);
+  const first = await node.saturate();
+  node.lockEach("abc");
+  await node.take();
+  await node.reply(first, Code.Queued);
+  await node.reply(await node.take("a"));
+  await node.reply(await node.take(..."bc"));
+  node.lockEach("defghi");
+  await node.take(..."defghi");
+});
+
+test("a new request does not overtake one that is leaving the backlog", async (t) => {
+  const node = await FakeNode.start(t);
+  await node.saturate();
+  node.lockEach("a");
+  (await node.context.session(node.context.closing)).commands.pacer.throttle(9);
+  node.lockEach("b");
+  await node.take(..."ab");
+});
+
+test("a full window admits a release, and then the newest request", async (t) => {
+  const node = await FakeNode.start(t);
+  const held = node.lock("a");
+  await node.reply(await node.take("a"));
+  const names = Array.from({ length: WINDOW }, (_, i) => `${i}`);
+  const impatient = new AbortController();
+  node.lockEach(names);
+  void node.lock("b", { signal: impatient.signal });
+  node.lockEach("cd");
+  (await held).release().catch(ignore);
+  node.now += 100;
+  impatient.abort();
+  await node.reply((await node.take(...names)).slice(0, 2));
+  await node.take(Type.Release, "d");
+});
+
+test("a wait times out in the backlog", async (t) => {
+  const node = await FakeNode.start(t);
+  const first = await node.saturate();
+  void node.lock("a", { wait: 0 });
+  await assert.rejects(node.lock("b", { wait: 1 }), { code: "not-acquired", message: /^b: .*overloaded/ });
+  Object.assign(node.context.config, { timeout: 1 });
+  await assert.rejects(node.lock("c", { wait: 0 }), { code: "unavailable", message: /overloaded/ });
+  await node.reply(first);
+  await node.reply(await node.take("a"));
+  await node.take();
+});
+
+test("the backlog does not use up a lease", async (t) => {
+  const node = await FakeNode.start(t);
+  const first = await node.saturate();
+  const lease = new Acquisition(node.context, "a", {}).lease(200_000);
+  node.now += 300_000;
+  await node.reply(first);
+  await node.reply(await node.take("a"));
+  await node.take();
+  assert((await lease).remaining > 190_000);
+});
+
+test("a withdrawn request is acknowledged with its Cancel", async (t) => {
+  const node = await FakeNode.start(t);
+  const held = node.lock("a");
+  await node.reply(await node.take("a"));
+  const stop = new AbortController();
+  void node.lock("b", { signal: stop.signal });
+  stop.abort();
+  await node.fail(await node.take("b", Type.Cancel), Code.Overloaded);
+  node.lockEach("c");
+  const [acked, waits] = acknowledged(await node.take("c"));
+  assert.deepEqual([acked, waits.number(0)], [3, 1]);
+  assert((await held).held);
+});
+
+for (const cause of ["interrupted", "queued"]) {
+  test(`a Cancel is retried if its target was ${cause}`, { timeout: 20_000 }, async (t) => {
+    const node = await FakeNode.start(t);
+    const stop = new AbortController();
+    const retry = async () => {
+      while (node.sent.length === 0) await setTimeout(1, undefined, { signal: t.signal });
+    };
+    void node.lock("a", { signal: stop.signal });
+    const first = await node.take("a");
+    if (cause === "queued") await node.reply(first, Code.Queued);
+    else await node.fail(first, INTERRUPTED).then(retry);
+    stop.abort();
+    await node.fail(await node.take(...(cause === "queued" ? [] : ["a"]), Type.Cancel), Code.Overloaded);
+    await retry();
+    await node.take(Type.Cancel);
+  });
+}
+
+test("progress and disk stalls postpone a failover, unless the leader has changed", () => {
+  const clock = new Clock();
+  const timer = new ResponseTimer(10, clock, { oldestAttempt: () => 1, sendProbe: ignore, failOver: ignore });
+  for (const [now, type, deadline] of [
+    [5, Type.Failure, 11],
+    [5, Type.Reply, 15],
+    [99, Type.Reply, 101],
+    [100, Type.DiskStalled, 110],
+    [101, Type.Nodes, 11],
+  ] as const) {
+    clock.now = () => now;
+    timer.recordMessage(type);
+    assert.equal(timer.deadline(1), deadline);
+  }
+});
