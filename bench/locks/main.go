@@ -128,6 +128,16 @@ const (
 // outputFiles holds the paths of optional output files. An empty path disables that output.
 type outputFiles struct{ json, growth, overload, chart string }
 
+func (out *outputFiles) addFlags(flags *flag.FlagSet) {
+	flags.StringVar(&out.json, "json", "", "write all results to this file as JSON")
+	flags.StringVar(&out.growth, "growth", "",
+		"measure scalability instead (up to 15 minutes) and write charts to this SVG file")
+	flags.StringVar(&out.overload, "overload", "",
+		"measure grants at fixed arrival rates instead (about 5 minutes) and write a chart to this SVG file")
+	flags.StringVar(&out.chart, "chart", "",
+		"measure the published comparisons (about 35 minutes; implies -apart) and write a chart to this SVG file")
+}
+
 func parse(args []string) (p plan, out outputFiles, err error) {
 	flags := flag.NewFlagSet("locks", flag.ContinueOnError)
 	systemNames := flags.String("systems", "", "comma-separated systems to compare (default lockd,etcd); "+
@@ -149,13 +159,7 @@ func parse(args []string) (p plan, out outputFiles, err error) {
 	flags.Func("clients", "other builds of this command to run the clients, as comma-separated `SYSTEM=PATH` pairs",
 		p.workers.set)
 	flags.StringVar(&p.dir, "dir", "", "parent directory for node data (default: system temp directory)")
-	flags.StringVar(&out.json, "json", "", "write all results to this file as JSON")
-	flags.StringVar(&out.growth, "growth", "",
-		"measure scalability instead (up to 15 minutes) and write charts to this SVG file")
-	flags.StringVar(&out.overload, "overload", "",
-		"measure grants at fixed arrival rates instead (about 5 minutes) and write a chart to this SVG file")
-	flags.StringVar(&out.chart, "chart", "",
-		"measure the published comparisons (about 35 minutes; implies -apart) and write a chart to this SVG file")
+	out.addFlags(flags)
 	flags.Func("only", "with -chart, run only the comparisons whose trial or reference matches this `REGEXP`",
 		func(pattern string) (err error) {
 			p.only, err = regexp.Compile(pattern)
