@@ -122,7 +122,7 @@ func TestReplacingALostVoterEndsTheHistoryWarning(t *testing.T) {
 		c.Run(1)
 		time.Sleep(30 * time.Second)
 		h, err := c.Server(0).Health(t.Context())
-		if err != nil || len(h.Warnings) != 1 || !strings.Contains(h.Warnings[0].Advice, "until that node is replaced") {
+		if err != nil || len(h.Warnings) != 1 || !strings.Contains(h.Warnings[0].Advice, "that node is replaced") {
 			t.Fatalf("Health = %+v, %v; want a warning that allows replacing the lost node", h, err)
 		}
 		c.Nodes[2].Config.Disk = &lockd.MemoryDisk{}

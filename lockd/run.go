@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"time"
 
 	"github.com/lockd/lockd/internal/cluster/peers"
 	"github.com/lockd/lockd/internal/frontend/admin"
@@ -151,6 +152,10 @@ func (n *node) registerGauges() (stop func() error, err error) {
 		Conflict: n.monitor.Conflict,
 	}
 	n.loadBackupTime()
+	o.TokenLead = func() (time.Duration, uint64) {
+		lead := n.tokenLead()
+		return lead.Duration, lead.Floor
+	}
 	o.Relays = func() (relayed, missed uint64) {
 		s := n.relays.Stats()
 		return s.Relayed, s.Missed

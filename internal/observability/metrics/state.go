@@ -12,7 +12,6 @@ import (
 
 	"github.com/lockd/lockd/internal/frontend/server"
 	"github.com/lockd/lockd/internal/storage/historystore"
-	"github.com/lockd/lockd/internal/storage/incarnation"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/membership"
 	"github.com/lockd/lockd/raft"
@@ -44,6 +43,9 @@ type Sources struct {
 	Removal  func() error // returns an error if the node was removed from its cluster; may be nil
 	// Conflict returns an error while another cluster may grant the same locks. It may be nil.
 	Conflict func() error
+	// TokenLead returns how far the tokens are ahead of the clock, and the token floor that a
+	// restore then needs. It may be nil.
+	TokenLead func() (lead time.Duration, floor uint64)
 
 	Budgets func(observe func(name string, used, limit uint64))
 	// Identities returns the usage and quotas of the identities in the access rules.
@@ -202,10 +204,14 @@ func (g *gauges) observeTable(observer metric.Observer, sources Sources) {
 		observer.ObserveInt64(g.sessions, int64(live))
 		observer.ObserveInt64(g.endedSessions, int64(endedSessions))
 		observer.ObserveFloat64(g.embargo, t.EmbargoLeft().Seconds())
-		lead := incarnation.LeadOf(t.Counter(), time.Now())
-		observer.ObserveFloat64(g.tokenLead, lead.Duration.Seconds())
-		observer.ObserveInt64(g.tokenFloor, int64(lead.Floor))
 	})
+	var lead time.Duration
+	var floor uint64
+	if sources.TokenLead != nil {
+		lead, floor = sources.TokenLead()
+	}
+	observer.ObserveFloat64(g.tokenLead, lead.Seconds())
+	observer.ObserveInt64(g.tokenFloor, int64(floor))
 	if sources.IsJob != nil {
 		jobs = slices.DeleteFunc(jobs, func(job locktable.Job) bool { return !sources.IsJob(job.Name) })
 		g.jobs.observe(observer, jobs)
