@@ -305,7 +305,8 @@ func (c *client) handleCommand(ctx context.Context, t wire.Type, info commandInf
 		c.server.finish(cmd, c.subscriptionLimitError())
 		return
 	}
-	if locktable.IsAcquisition(tableCmd) {
+	cmd.isAcquisition = locktable.IsAcquisition(tableCmd)
+	if cmd.isAcquisition {
 		c.pushAcquisition(cmd, tableCmd)
 	} else {
 		c.schedule(cmd, cmd.arrivedAt)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/frontend/server/conn"
+	"github.com/lockd/lockd/internal/frontend/server/overload"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/raft"
 )
@@ -218,7 +219,7 @@ func (l *link) serve() error {
 func (l *link) handleForwarded(m *wire.Forwarded) {
 	for i := range m.Results {
 		if cmd := l.takeCommand(m.Batch, m.Results[i].Position); cmd != nil {
-			finish := func() { l.server.finish(cmd, fromWireResult(&m.Results[i], m.Clock)) }
+			finish := func() { l.server.finish(cmd, fromWireResult(&m.Results[i], m)) }
 			if !l.server.tryRespondDirectly(cmd, finish) {
 				finish()
 			}
@@ -226,10 +227,11 @@ func (l *link) handleForwarded(m *wire.Forwarded) {
 	}
 }
 
-func fromWireResult(r *wire.Result, clock time.Duration) *result {
-	res := &result{index: r.Index, clock: clock, outcome: r.Outcome, noEffect: r.NoEffect}
+func fromWireResult(r *wire.Result, m *wire.Forwarded) *result {
+	res := &result{index: r.Index, clock: m.Clock, outcome: r.Outcome, noEffect: r.NoEffect}
 	switch code := r.Outcome.Code; {
 	case !code.IsFailure():
+		res.load = overload.Load(m.Load)
 	case code == wire.DiskFull:
 		res.retryAfter, res.text = diskFullRetryAfter, "the leader's disk is nearly full"
 	case code == wire.StateFull:

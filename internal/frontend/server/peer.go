@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
@@ -24,6 +25,7 @@ type peer struct {
 // forwardedResult is the result of one command in a Forward message.
 type forwardedResult struct {
 	batch uint64
+	load  wire.Load
 	wire.Result
 }
 
@@ -122,6 +124,7 @@ func (p *peer) validate(cmd *command) *result {
 	if err != nil {
 		return rejection(wire.Malformed, 0, err.Error())
 	}
+	cmd.isAcquisition = locktable.IsAcquisition(decoded)
 	var ok bool
 	if cmd.info.growsState, ok = forwardable(decoded); !ok {
 		return rejection(wire.Unsupported, 0, "only the leader may propose this command")
@@ -141,7 +144,7 @@ func (p *peer) canRespondDirectly(*command) bool { return true }
 func (p *peer) respond(cmd *command, res *result) {
 	r := wire.Result{Position: cmd.batchIndex, Index: res.index, NoEffect: res.noEffect, Outcome: res.outcome}
 	p.mu.Lock()
-	p.results = append(p.results, forwardedResult{cmd.batch, r})
+	p.results = append(p.results, forwardedResult{cmd.batch, wire.Load(res.load), r})
 	p.mu.Unlock()
 	p.Wake()
 	p.server.requestDone()
@@ -184,6 +187,7 @@ func nextForwarded(results []forwardedResult) (m *wire.Forwarded, rest []forward
 			break
 		}
 		m.Results = append(m.Results, results[n].Result)
+		m.Load = cmp.Or(results[n].load, m.Load)
 	}
 	return m, results[n:]
 }

@@ -28,6 +28,7 @@ type Server struct {
 	blockers      blockers
 	watches       *watch.Hub
 	acquisitions  *overload.Gate[commandKey, *command]
+	load          overload.Meter
 	commands      *fairqueue.Queue[*command]
 	forwarder     forwarder
 	keepAlives    keepAliveBatcher
@@ -229,8 +230,8 @@ func (s *Server) Applied(a replica.Applied) {
 	if a.Account != "" {
 		s.quotas.RecordApplied(a.Account)
 	}
-	if a.IsAcquisition {
-		s.acquisitions.RecordApplied()
+	if a.IsAcquisition || (len(a.Events) > 0 && a.Events[0].Kind == locktable.HoldEnded) {
+		s.load.RecordApplied()
 	}
 	s.history.record(a)
 	s.watches.Publish(uint64(a.Index), a.Table.Clock(), a.Events)
@@ -310,7 +311,7 @@ func (s *Server) Announce() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	nodes := s.opts.nodes()
-	s.acquisitions.SetNodes(len(nodes))
+	s.load.SetNodes(len(nodes))
 	frame, err := wire.Append(nil, &wire.Nodes{Leader: uint64(s.leader.Node), Nodes: nodes})
 	if err != nil {
 		s.opts.Logger.Error("failed to encode node list", "error", err)

@@ -186,7 +186,7 @@ func examples() []wire.Message {
 			{State: locktypes.Connected, KeepAliveAge: time.Second, ExpiresIn: 14 * time.Second},
 		}},
 		&wire.Forward{Batch: 32, Commands: []wire.Command{{Data: []byte{1, 4, 0, 0, 0, 0, 0, 0, 0, 0, 3}}}},
-		&wire.Forwarded{Batch: 32, Clock: clock, Results: []wire.Result{
+		&wire.Forwarded{Batch: 32, Clock: clock, Load: wire.Load{Latency: 2e6, Target: 1e8}, Results: []wire.Result{
 			{
 				Position: 0,
 				Index:    1311,

@@ -74,12 +74,22 @@ type Result struct {
 	Outcome  Outcome // outcome, or a failure if the code is 100 or higher
 }
 
+// Load is the leader's measurement of one commit, to which a node adapts the number of acquisitions
+// that it forwards.
+type Load struct {
+	Latency time.Duration // time from the proposal to its result
+	Target  time.Duration // latency above which the cluster is overloaded
+	Share   uint32        // acquisitions in progress that each node may claim; 0 under light load
+}
+
 // Forwarded returns results for the commands of one Forward. A Forward may have several responses.
 // Each command gets exactly one result, unless the connection fails.
 type Forwarded struct {
 	Batch   uint64        // batch number of the Forward
 	Clock   time.Duration // cluster time
 	Results []Result      `wire:"4096"` // results, in any order
+
+	Load Load `optional:"true"` // measurement of an acquisition among the results; zero if none
 }
 
 // Type returns [TypeForwarded].

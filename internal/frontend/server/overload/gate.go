@@ -2,7 +2,6 @@ package overload
 
 import (
 	"sync"
-	"sync/atomic"
 	"time"
 )
 
@@ -19,10 +18,8 @@ const (
 // A Gate admits requests of type T, which are identified by keys of type K. It is safe for
 // concurrent use.
 type Gate[K comparable, T any] struct {
-	admit   func(T, Ticket[K, T])
-	epoch   time.Time
-	applied atomic.Uint64 // number of acquisitions from all nodes that this node has applied
-	nodes   atomic.Uint64
+	admit func(T, Ticket[K, T])
+	epoch time.Time
 
 	mu        sync.Mutex // guards the fields below and all flows
 	limit     limit
@@ -42,7 +39,6 @@ type Ticket[K comparable, T any] struct {
 	inReserve bool
 	flow      *Flow[K, T]
 	start     time.Duration
-	applied   uint64 // value of Gate.applied at the start
 }
 
 // New returns a gate that passes its requests to admit. The callback must not block, but it may
@@ -50,12 +46,6 @@ type Ticket[K comparable, T any] struct {
 func New[K comparable, T any](admit func(T, Ticket[K, T])) *Gate[K, T] {
 	return &Gate[K, T]{admit: admit, epoch: time.Now(), limit: limit{value: initialLimit}}
 }
-
-// RecordApplied counts an acquisition from any node that this node has applied.
-func (g *Gate[K, T]) RecordApplied() { g.applied.Add(1) }
-
-// SetNodes sets the number of nodes in the cluster, each of which has its own gate.
-func (g *Gate[K, T]) SetNodes(n int) { g.nodes.Store(uint64(n)) }
 
 // Push adds a request, which arrived at the given time, to a flow in the named group. It must not
 // be called concurrently for one flow. Every admitted request requires a call to [Gate.Done].
@@ -67,7 +57,7 @@ func (g *Gate[K, T]) Push(group string, f *Flow[K, T], key K, value T, arrivedAt
 	// The request that admitLocked is admitting may be an earlier request of this flow.
 	passes := g.waiting.flows == 0 && !g.admitting && g.limit.tryStart(now)
 	isAlone := f.inProgress == 0 && f.requests.Len() == 0
-	if passes || (isAlone && g.inReserve < int(g.limit.value)/reserveDivisor) {
+	if passes || (isAlone && g.inReserve*reserveDivisor < int(g.limit.value)) {
 		t := g.newTicketLocked(f, now)
 		if !passes {
 			t.inReserve = true
@@ -88,23 +78,20 @@ func (g *Gate[K, T]) Push(group string, f *Flow[K, T], key K, value T, arrivedAt
 
 func (g *Gate[K, T]) newTicketLocked(f *Flow[K, T], now time.Duration) Ticket[K, T] {
 	f.inProgress++
-	return Ticket[K, T]{flow: f, start: now, applied: g.applied.Load()}
+	return Ticket[K, T]{flow: f, start: now}
 }
 
 // Done reports that an admitted request has completed, and admits waiting requests in its place.
-// The latency of a request that was not committed does not affect the limit.
-func (g *Gate[K, T]) Done(t Ticket[K, T], committed bool) {
+// If the request was committed, sentAt is the time at which it left for the leader.
+func (g *Gate[K, T]) Done(t Ticket[K, T], sentAt time.Time, load Load) {
 	if t.flow == nil {
 		return
 	}
-	// The load must count as light if all gates are at their minimum.
-	isLightLoad := g.applied.Load()-t.applied <= max(lightLoad, 2*minLimit*g.nodes.Load())
 	now := time.Since(g.epoch)
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if committed {
-		// A node applies a batch at once, and a follower may apply it after the response.
-		g.limit.observe(t.start, now, isLightLoad && len(g.limit.starts) <= lightLoad)
+	if load.Target > 0 {
+		g.limit.observe(t.start, sentAt.Sub(g.epoch), now, load)
 	}
 	if t.inReserve {
 		g.inReserve--

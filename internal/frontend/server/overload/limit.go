@@ -3,41 +3,25 @@ package overload
 import "time"
 
 const (
-	minLimit     = 4
+	minLimit     = 2
 	initialLimit = 1024
-
-	// minDelay and maxDelay bound the latency that acquisitions may add to a commit. Between them,
-	// that delay is twice the base latency, because a commit also waits for the previous sync.
-	minDelay = 100 * time.Millisecond
-	maxDelay = 2 * time.Second
-
-	// lightLoad is the number of acquisitions that are too few to make a cluster slow.
-	lightLoad = 32
 )
 
-// A limit bounds the acquisitions in progress. Like a TCP congestion window, it is halved once per
+// A limit bounds the acquisitions in progress. Like a TCP congestion window, it shrinks once per
 // round trip while commits are slow, and grows with each fast commit.
-//
-// A slow disk or network is not an overload, so "slow" is relative to the base latency. Any commit
-// can lower that estimate, but only a commit under light load can raise it. That load includes all
-// nodes. Otherwise each node would mistake the queue of the others for a slower disk, and their
-// limits would escalate.
 type limit struct {
-	value     float64
-	base      time.Duration // latency of a commit without a queue; 0 until the first commit
-	reducedAt time.Duration
+	value        float64
+	overdueAfter time.Duration // 0 until the first measurement
+	reducedAt    time.Duration
 	// starts holds one start time per acquisition in progress. They complete almost in order, so
 	// any completion removes the first.
 	starts []time.Duration
 }
 
-// target returns the latency above which a commit is slow.
-func (l *limit) target() time.Duration { return l.base + min(max(2*l.base, minDelay), maxDelay) }
-
 // tryStart counts a new acquisition if the limit allows it, and reports whether it did. At the
 // start of a spike, no slow commit has completed yet, so an overdue one closes the gate too.
 func (l *limit) tryStart(now time.Duration) bool {
-	isOverdue := len(l.starts) >= lightLoad && now-l.starts[0] > l.target()
+	isOverdue := len(l.starts) >= lightLoad && l.overdueAfter > 0 && now-l.starts[0] > l.overdueAfter
 	if isOverdue || len(l.starts) >= int(l.value) {
 		return false
 	}
@@ -54,24 +38,20 @@ func (l *limit) end() {
 	}
 }
 
-// observe adapts the limit to an acquisition that has just been committed.
-func (l *limit) observe(start, now time.Duration, isLightLoad bool) {
-	latency, inProgress := max(now-start, 1), float64(len(l.starts))
+// observe adapts the limit to an acquisition that has just been committed. The time that it spent
+// in this node before it was sent counts as latency, but the way to the leader and back does not.
+func (l *limit) observe(start, sent, now time.Duration, load Load) {
+	latency, inProgress := sent-start+load.Latency, float64(len(l.starts))
+	l.overdueAfter = load.Target + (now - start - latency)
 	switch {
-	case l.base == 0 || latency < l.base:
-		l.base = latency
-	case isLightLoad:
-		l.base += (latency - l.base) / 8
-	}
-	switch {
-	case latency > l.target():
-		if !isLightLoad && start >= l.reducedAt {
-			l.value, l.reducedAt = max(min(l.value, inProgress)/2, minLimit), now
+	case latency > load.Target:
+		if start >= l.reducedAt {
+			used := max(min(l.value, inProgress), float64(load.Share))
+			l.value, l.reducedAt = max(0.75*used*float64(load.Target)/float64(latency), minLimit), now
 		}
-	case l.value >= max(initialLimit, 2*inProgress): // an unused limit would admit a spike
-	case latency <= l.target()/2:
+	case load.Share == 0 && l.value < initialLimit:
 		l.value++
-	default:
+	case l.value < 2*inProgress: // an unused limit would admit a spike
 		l.value += 0.25
 	}
 }

@@ -1,0 +1,63 @@
+package overload
+
+import (
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// minDelay and maxDelay bound the latency that acquisitions may add to a commit. Between them,
+	// that delay is twice the base latency, because a commit also waits for the previous sync.
+	minDelay = 100 * time.Millisecond
+	maxDelay = 2 * time.Second
+
+	// lightLoad is the number of commands that are too few to make a cluster slow.
+	lightLoad = 16
+)
+
+// Load is the leader's measurement of one commit. The zero value means that there is none.
+type Load struct {
+	Latency time.Duration // time from the proposal to its result
+	Target  time.Duration // latency above which the cluster is overloaded
+	Share   uint32        // acquisitions in progress that each node may claim; 0 under light load
+}
+
+// A Meter measures the commits of a leader. The zero value is ready for concurrent use.
+//
+// A slow disk or network is not an overload, so the target depends on the base latency of a commit
+// without a queue. Any commit can lower that estimate, but only one under light load can raise it.
+// All gates use the leader's estimate. With estimates of their own, the node with the highest would
+// starve the others.
+type Meter struct {
+	base    atomic.Int64 // a time.Duration; 0 until the first commit
+	applied atomic.Uint64
+	nodes   atomic.Uint64
+}
+
+// SetNodes sets the number of nodes in the cluster, each of which has its own [Gate].
+func (m *Meter) SetNodes(n int) { m.nodes.Store(uint64(n)) }
+
+// RecordApplied counts an applied acquisition or release from any node. Renewals do not count,
+// because no limit reduces them.
+func (m *Meter) RecordApplied() { m.applied.Add(1) }
+
+// Mark starts the measurement of a commit.
+func (m *Meter) Mark() uint64 { return m.applied.Load() }
+
+// Measure ends the measurement of a commit that took the given time.
+func (m *Meter) Measure(mark uint64, latency time.Duration) Load {
+	load := Load{Latency: max(latency, 1)}
+	// Every other entry is a release. Half of the acquisitions are divided equally, so that a flood
+	// on one node leaves room for the others. The load is light if every gate is at its minimum.
+	applied := m.applied.Load() - mark
+	if share := applied / (4 * max(m.nodes.Load(), 1)); applied > lightLoad && share >= minLimit {
+		load.Share = uint32(share)
+	}
+	base := time.Duration(m.base.Load())
+	if load.Share == 0 || base == 0 || load.Latency < base {
+		base = load.Latency
+		m.base.Store(int64(base))
+	}
+	load.Target = base + min(max(2*base, minDelay), maxDelay)
+	return load
+}
