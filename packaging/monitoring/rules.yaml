@@ -160,6 +160,15 @@ groups:
           summary: A node is continuously rejecting requests or connections due to overload.
           description: Run `lockd status NODE` to see which budget is exhausted.
 
+      # The rate is the average number of waiting acquisitions.
+      - alert: LockdAcquisitionsDelayed
+        expr: rate(lockd_overload_delay_duration_seconds_sum[2m]) > 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Clients request more locks than the cluster can grant.
+          description: Holders are not affected. Run `lockd top` to find the busiest locks. Reduce the load, or use faster disks or CPUs.
+
       # Clients may let leases expire intentionally, so alert on expired sessions rather than lost holds.
       - alert: LockdSessionsExpiring
         expr: sum by (job) (rate(lockd_session_expired_total[5m])) > 0

@@ -254,6 +254,14 @@ tests:
       - {eval_time: 6m, expr: *firing, exp_samples: [{labels: '{job="lockd"}', value: 1}]}
       - {eval_time: 15m, expr: *firing}
 
+  - name: a lasting overload fires, but a burst does not
+    interval: 1m
+    input_series:
+      - {series: 'lockd_overload_delay_duration_seconds_sum{job="lockd", instance="a"}', values: 0 900x8 1500+600x10}
+    promql_expr_test:
+      - {eval_time: 7m, expr: &firing 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdAcquisitionsDelayed", alertstate="firing"})'}
+      - {eval_time: 16m, expr: *firing, exp_samples: [{labels: '{job="lockd", instance="a"}', value: 1}]}
+
   - name: a brief stall does not fire
     interval: 1m
     input_series:

@@ -61,6 +61,7 @@ func recordAll(t *testing.T, m *Metrics) {
 	serverEvents.Malformed(wire.TypeAcquire)
 	serverEvents.KeepAlives(1)
 	serverEvents.Forwarded(1)
+	serverEvents.Delayed(time.Second)
 	serverEvents.NoQuorum(time.Second)
 	history := historystore.Open(historystore.Options{
 		FS: new(historystore.MemoryFS), Retention: time.Hour, MaxSize: historystore.MinSize,

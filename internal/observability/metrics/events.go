@@ -47,6 +47,7 @@ func (m *Metrics) ServerEvents() server.Events {
 		Malformed:  func(wire.Type) { m.badFrames.Add(noSpan(), 1, bodyAttr) },
 		KeepAlives: func(count int) { m.keepAlives.Add(noSpan(), int64(count)) },
 		Forwarded:  func(count int) { m.forwardedCommands.Add(noSpan(), int64(count)) },
+		Delayed:    func(d time.Duration) { recordSeconds(m.overloadDelay, d) },
 		NoQuorum:   func(time.Duration) { m.noQuorum.Add(noSpan(), 1) },
 	}
 }

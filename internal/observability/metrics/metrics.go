@@ -56,6 +56,7 @@ type Metrics struct {
 
 	badFrames, goodbyes, overloadRejections, noQuorum metric.Int64Counter
 	keepAlives, forwardedCommands                     metric.Int64Counter
+	overloadDelay                                     metric.Float64Histogram
 	clientConns, nodeConns                            atomic.Int64
 
 	calls labelCache[callLabels]
@@ -152,6 +153,8 @@ func (m *Metrics) createServerInstruments(b *builder) {
 		"Connections that this node rejected or closed, by reason.")
 	m.overloadRejections = b.counter("lockd.overloaded", "{refusal}",
 		"Requests and connections rejected because the node was overloaded.")
+	m.overloadDelay = b.histogram("lockd.overload.delay.duration",
+		"Time for which an acquisition waited in this node because commits had fallen behind.", shortBounds)
 	m.noQuorum = b.counter("lockd.no_quorum", "{time}", "Times this node notified its clients that it has no quorum.")
 	m.keepAlives = b.counter("lockd.keepalives.forwarded", "{keepalive}", "Keepalives forwarded to the leader.")
 	m.forwardedCommands = b.counter("lockd.commands.forwarded", "{command}", "Commands forwarded to the leader.")
