@@ -25,7 +25,8 @@ func (n *node) openAPI() {
 			}
 			return errJoining
 		},
-		Address: n.advertisedClient,
+		AwaitStale: func(ctx context.Context) error { return n.clients.AwaitStale(ctx) },
+		Address:    n.advertisedClient,
 		Connect: func(ctx context.Context, from net.Addr, names []string) (net.Conn, error) {
 			return n.clients.DialInProcess(ctx, from, names)
 		},

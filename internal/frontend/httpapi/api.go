@@ -44,6 +44,9 @@ type Options struct {
 	ClusterName string
 	// Ready returns an error if the node is not serving clients.
 	Ready func() error
+	// AwaitStale blocks until the node has stopped receiving changes or ctx is done, and returns
+	// the reason.
+	AwaitStale func(ctx context.Context) error
 	// Address returns the node's advertised client address.
 	Address func() string
 	// Connect opens an in-process connection to the node's client port on behalf of an HTTP caller.

@@ -20,6 +20,7 @@ import (
 
 // bubbleCluster is a cluster in a synctest bubble, with an HTTP client and a Go client.
 type bubbleCluster struct {
+	nodes  *testcluster.Cluster
 	net    *fakenet.Network
 	http   http.Client
 	client *client.Client
@@ -29,7 +30,7 @@ func startBubbleCluster(t *testing.T, options ...func(int, *lockd.Config)) *bubb
 	t.Helper()
 	c := testcluster.StartBubble(t, 3, append(options, testcluster.BubbleHTTP)...)
 	dial := c.Net.Host("client").Dial
-	b := &bubbleCluster{net: c.Net, http: http.Client{Transport: &http.Transport{
+	b := &bubbleCluster{nodes: c, net: c.Net, http: http.Client{Transport: &http.Transport{
 		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) { return dial(ctx, address) },
 	}}}
 	var err error

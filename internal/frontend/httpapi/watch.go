@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"sync"
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
@@ -83,7 +84,13 @@ func (a *API) watch(req *request) (*response, error) {
 		if first.err != nil {
 			return nil, first.err
 		}
-		req.stream(ctx, first.event.Revision, events)
+		// The in-process client cannot fail over, so the caller has to.
+		stale := make(chan error, 1)
+		var wg sync.WaitGroup
+		wg.Go(func() { stale <- a.opts.AwaitStale(ctx) })
+		req.stream(ctx, first.event.Revision, events, stale)
+		cancel()
+		wg.Wait()
 		return &response{written: true}, nil
 	case <-time.After(requestTimeout):
 		return nil, client.ErrUnavailable
@@ -120,12 +127,17 @@ type watchItem struct {
 // stream writes events until the watch ends or the caller disconnects. The first message of the
 // stream has an ID and no data, so a browser dispatches no event for it. Its purpose is to give an
 // EventSource a revision from which to resume if the connection fails before the first event.
-func (req *request) stream(ctx context.Context, start client.Revision, events <-chan watchItem) {
+func (req *request) stream(ctx context.Context, start client.Revision, events <-chan watchItem, stale <-chan error) {
 	rc := http.NewResponseController(req.w)
 	send := func(format string, args ...any) bool {
 		_ = rc.SetWriteDeadline(time.Now().Add(requestTimeout))
 		_, err := fmt.Fprintf(req.w, format, args...)
 		return err == nil && rc.Flush() == nil
+	}
+	fail := func(err error) {
+		if ctx.Err() == nil { // cancellation is not a failure of the watch
+			send("event: problem\ndata: %s\n", encodeJSON(toProblem(err).withDefaults(), ""))
+		}
 	}
 	req.w.Header().Set("Content-Type", "text/event-stream")
 	// A proxy that buffers or compresses the stream would delay the events.
@@ -136,14 +148,17 @@ func (req *request) stream(ctx context.Context, start client.Revision, events <-
 	for open := send(": lockd\nid: %s\n\n", start); open; {
 		select {
 		case item, ok := <-events:
-			if !ok || ctx.Err() != nil { // cancellation is not a failure of the watch
+			if !ok || ctx.Err() != nil {
 				return
 			}
 			if item.err != nil {
-				send("event: problem\ndata: %s\n", encodeJSON(toProblem(item.err).withDefaults(), ""))
+				fail(item.err)
 				return
 			}
 			open = send("id: %s\ndata: %s\n", item.event.Revision, encodeJSON(apitypes.NewEvent(item.event), ""))
+		case err := <-stale:
+			fail(unavailableError(err))
+			return
 		case <-heartbeat.C:
 			open = send(":\n\n")
 		case <-ctx.Done():

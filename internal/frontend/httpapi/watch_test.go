@@ -10,6 +10,9 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // readWatch starts a watch on a node and returns one second of its output. It calls onStart, if not
@@ -129,6 +132,52 @@ func TestEventSourceResumesAtEveryByte(t *testing.T) {
 						t.Fatalf("stream truncated after %q:\ngot %q with ID %q, want %q",
 							stream[:offset], source.events, source.lastID, expected)
 					}
+				}
+			})
+		})
+	}
+}
+
+func TestWatchEndsOnlyIfItsNodeFallsBehind(t *testing.T) {
+	tier.System(t)
+	for name, c := range map[string]struct {
+		fault   func(b *bubbleCluster, follower int)
+		locks   int
+		wantEnd bool
+	}{
+		"election": {func(b *bubbleCluster, _ int) { b.nodes.Isolate(b.nodes.Name(b.nodes.MustLeader())) }, 1, false},
+		"cut off":  {func(b *bubbleCluster, i int) { b.nodes.Isolate(b.nodes.Name(i)) }, 1, true},
+		// A follower applies a limited amount of log ahead of its disk.
+		"stalled disk": {
+			func(b *bubbleCluster, i int) { b.nodes.Nodes[i].Config.Disk.SetSyncDelay(50 * time.Second) }, 300, true,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				b := startBubbleCluster(t)
+				defer b.close(t)
+				follower := (b.nodes.MustLeader() + 1) % 3
+				lock := func(name string, options ...client.Option) {
+					l, err := b.client.Lock(t.Context(), name, options...)
+					if err == nil {
+						err = l.Unlock(t.Context())
+					}
+					if err != nil {
+						t.Fatal(err)
+					}
+				}
+				stream := b.readWatch(t, b.nodes.Name(follower), "name=last", "", func() {
+					c.fault(b, follower)
+					for range c.locks {
+						lock("other", client.Value(make([]byte, 64<<10)))
+					}
+					lock("last")
+					time.Sleep(20 * time.Second)
+				})
+				b.nodes.Nodes[follower].Config.Disk.SetSyncDelay(0)
+				hasEnded, hasEvent := strings.Contains(stream, "resume on another node"), strings.Contains(stream, `"last"`)
+				if hasEnded != c.wantEnd || hasEvent == c.wantEnd {
+					t.Errorf("got stream %q; want an error: %t, or else the event", stream, c.wantEnd)
 				}
 			})
 		})

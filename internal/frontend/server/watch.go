@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/internal/protocol/wire"
@@ -68,6 +69,25 @@ func (s *Server) sendWatchProgress(ctx context.Context) {
 			if s.waitReadIndex(ctx) == nil {
 				s.watches.RequestProgress()
 			}
+		}
+	}
+}
+
+// maxStaleness is the age of the state at which a watcher should use another node. It spans two
+// progress notifications, so that an election ends no watch.
+const maxStaleness = 2*progressInterval + leaderTimeout
+
+// AwaitStale blocks until no leader has confirmed this node's state for maxStaleness, or ctx is
+// done. It returns the reason.
+func (s *Server) AwaitStale(ctx context.Context) error {
+	for {
+		confirmedAt := s.freshness.epoch.Add(time.Duration(s.freshness.latestOffset.Load()))
+		remaining := maxStaleness - time.Since(confirmedAt)
+		if remaining <= 0 && s.waitReadIndex(ctx) != nil {
+			return fmt.Errorf("this node has been behind or without a leader for %v; resume on another node", maxStaleness)
+		}
+		if !sleep.For(ctx, remaining) {
+			return context.Cause(ctx)
 		}
 	}
 }
