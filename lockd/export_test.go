@@ -1,6 +1,8 @@
 package lockd
 
 import (
+	"context"
+
 	"github.com/lockd/lockd/internal/storage/historystore"
 	"github.com/lockd/lockd/internal/storage/nodestore"
 )
@@ -45,4 +47,13 @@ func (d *MemoryDisk) SetHistoryFS(fs historystore.FS) { d.history = fs }
 func (s *Server) HistoryStore() *historystore.Store {
 	n, _ := s.openedNode()
 	return n.history
+}
+
+// CheckReady returns the error that /ready reports.
+func (s *Server) CheckReady(ctx context.Context) error {
+	n, err := s.runningNode()
+	if err != nil {
+		return err
+	}
+	return n.checkReady(ctx)
 }

@@ -91,6 +91,7 @@ type node struct {
 	role        *cluster.RoleTracker
 	cluster     *cluster.Node
 	joined      chan struct{} // closed when all fields above are set
+	upgraded    chan struct{} // see awaitVersion
 
 	mu        sync.Mutex // guards addresses
 	addresses Addresses
@@ -106,6 +107,7 @@ func newNode(c *Config, fail context.CancelCauseFunc) *node {
 		role:         cluster.NewRoleTracker(),
 		initRequests: make(bootstrap.InitRequests),
 		opened:       make(chan struct{}),
+		upgraded:     make(chan struct{}),
 		joined:       make(chan struct{}),
 	}
 }
@@ -329,6 +331,8 @@ func (n *node) join(ctx context.Context) error {
 		Directory:       n.directory,
 		Role:            n.role,
 		Relay:           n.relays.Relay,
+		HasLinkFrom:     n.clients.HasLinkFrom,
+		ProbeLink:       n.clients.ProbeLink,
 		NodeInfo:        n.nodeInfo,
 		Policy:          n.config.autopilotPolicy(),
 		AdmissionErr:    n.config.checkAdmitsNodes(),
@@ -360,6 +364,7 @@ func (n *node) createComponents(result *bootstrap.Result) (err error) {
 		Dir:       n.config.DataDir,
 		MinFree:   n.config.MinFree,
 		Self:      n.id.Peer(),
+		Successor: func(ctx context.Context) raft.PeerID { return n.cluster.Successor(ctx) },
 		IsLeader:  n.isLeader,
 		Directory: n.directory,
 		Transport: result.Transport,

@@ -11,6 +11,9 @@ func (n *node) nodeReport() *peers.NodeReport {
 		if n.disk.IsLow() { // a full disk can also stall writes
 			r.Disk = peers.DiskFull
 		}
+		if err := n.clients.LinkError(); err != nil {
+			r.LinkError = err.Error()
+		}
 		if err := n.monitor.Conflict(); err != nil {
 			r.Conflict = err.Error()
 		}

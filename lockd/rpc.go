@@ -28,6 +28,7 @@ func (n *node) dispatchPeerRequest(
 	from tcp.Caller,
 	req *peers.Request,
 ) (resp peers.Response, err error) {
+	isReach := req.Reach != nil || !req.TestLink.IsZero()
 	switch {
 	case req.Prepare != nil, !req.Active.IsZero():
 		resp, err = n.participant.HandleRequest(from, req)
@@ -43,8 +44,10 @@ func (n *node) dispatchPeerRequest(
 			return resp, errJoining
 		}
 		resp, err = n.cluster.HandleRequest(ctx, from, req)
-	case (req.Locate || req.Join || req.Shutdown) && !n.hasJoined():
+	case (req.Locate || req.Join || req.Shutdown || isReach) && !n.hasJoined():
 		err = errJoining
+	case isReach:
+		resp, err = n.cluster.HandleReach(ctx, from, req)
 	case req.Locate:
 		resp.Info = n.nodeInfo()
 		resp.Location, err = n.cluster.Locate(ctx, n.config.ClusterName)

@@ -285,19 +285,3 @@ func (n *node) isSoleVoter(ctx context.Context) bool {
 	s, _, err := n.raft.Status(ctx)
 	return err == nil && len(s.Config.Voters) == 1
 }
-
-// awaitReady calls Config.Ready once the node has a leader and has applied the entries that the
-// leader had committed.
-func (n *node) awaitReady(ctx context.Context) {
-	if _, err := n.raft.Read(ctx); err != nil {
-		return // awaitFailure reports the error
-	}
-	// Wait for the role update, so that /ready succeeds by the time that the callback runs.
-	_ = n.role.WaitTimeout(ctx, n.config.ElectionTimeout, func(s raft.SoftState) bool { return !s.Leader.IsZero() })
-	if n.isSoleVoter(ctx) {
-		n.cluster.AwaitUpgrade(ctx) // A test's first release must not lose its outcome.
-	}
-	if n.config.Ready != nil {
-		n.config.Ready(n.listenAddresses())
-	}
-}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/lockd/lockd/internal/cluster/bootstrap"
@@ -176,7 +177,19 @@ func (n *node) health(ctx context.Context) (*ClusterHealth, error) {
 	if !n.hasJoined() {
 		return nil, errJoining
 	}
-	return n.cluster.Report(ctx)
+	h, err := n.cluster.Report(ctx)
+	if err != nil {
+		return nil, err
+	}
+	// Scripts wait for a healthy cluster, as probes wait for a ready node.
+	ctx, cancel := context.WithTimeout(ctx, peers.RequestTimeout)
+	defer cancel()
+	if !slices.ContainsFunc(h.Servers, func(s ServerHealth) bool { return !s.Fit }) {
+		if err := n.awaitVersion(ctx); err != nil {
+			return nil, err
+		}
+	}
+	return h, nil
 }
 
 // GossipMember describes a node that is known via gossip.

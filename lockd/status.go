@@ -53,23 +53,6 @@ func (n *node) hasJoined() bool {
 	}
 }
 
-// checkReady returns nil if the node can serve requests, and otherwise the reason why it cannot.
-func (n *node) checkReady(ctx context.Context) error {
-	if !n.hasJoined() {
-		return errors.Join(errJoining, n.joinError())
-	}
-	if n.role.Current().Leader.IsZero() {
-		if err := n.monitor.Rejection(); err != nil {
-			return fmt.Errorf("the leader has not admitted this node: %w", err)
-		}
-		return n.cluster.NoLeaderError(ctx)
-	}
-	if _, err := n.raft.Read(ctx); err != nil {
-		return errors.Join(n.stallError(), fmt.Errorf("leader did not confirm its leadership: %w", err))
-	}
-	return nil
-}
-
 // NodeStatus describes a node and its view of the cluster. It is the response of /status.
 type NodeStatus struct {
 	Node string `json:"node"`

@@ -2,11 +2,14 @@ package lockd_test
 
 import (
 	"cmp"
+	"context"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 	"github.com/lockd/lockd/lockd/locktable"
@@ -50,6 +53,52 @@ func TestSingleNodeIsReadyAtItsNewestVersion(t *testing.T) {
 	}
 }
 
+func TestNewClusterIsReadyAtItsNewestVersion(t *testing.T) {
+	for method, option := range map[string]func(*lockd.Config){
+		"init":             func(*lockd.Config) {},
+		"bootstrap-expect": bootstrapExpect(3),
+		"initial-cluster": func(c *lockd.Config) {
+			c.Join, c.ListenGossip = nil, ""
+			for i, name := range []string{"n1", "n2", "n3"} {
+				c.InitialCluster = append(c.InitialCluster, lockd.Member{Name: name, Raft: hostIP(i) + ":7401"})
+			}
+		},
+	} {
+		withSimCluster(t, func(t *testing.T, sim *simCluster) {
+			var probes sync.WaitGroup
+			defer probes.Wait()
+			for i := range 3 {
+				sim.Net.Delay(hostIP(i), hostIP((i+1)%3), 20*time.Millisecond)
+				n := sim.add(option)
+				n.Start()
+				probes.Go(func() { wantReadyAtVersion(t, method, n, locktable.MaxVersion) })
+			}
+			if method == "init" {
+				time.Sleep(5 * time.Second)
+				if err := sim.Nodes[0].Init(t.Context()); err != nil {
+					t.Error(err)
+				}
+			}
+		})
+	}
+}
+
+// wantReadyAtVersion checks the cluster version of a node at the moment that it becomes ready.
+func wantReadyAtVersion(t *testing.T, situation string, n *testcluster.Node, want uint64) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
+	defer cancel()
+	for n.CheckReady(ctx) != nil {
+		if !sleep.For(ctx, 10*time.Millisecond) {
+			t.Errorf("%s: %s is not ready", situation, n.Config.Name)
+			return
+		}
+	}
+	if s, err := n.Status(ctx); err != nil || s.ClusterVersion != want {
+		t.Errorf("%s: %s is ready at version %d (error %v), want %d", situation, s.Node, s.ClusterVersion, err, want)
+	}
+}
+
 // TestClusterVersionIsRaisedWhenAllSupportIt pins one of three nodes to the first cluster version,
 // and then restarts it without the limit. The version must be raised only after the restart, and
 // all nodes must report the blocking node until then.
@@ -75,8 +124,12 @@ func TestClusterVersionIsRaisedWhenAllSupportIt(t *testing.T) {
 			}
 		}
 		wantBlockedBy("n3: configured to stay at cluster version 1", sim.Nodes...)
+		wantReadyAtVersion(t, "old member", sim.Nodes[0], locktable.VersionFirst)
 		pinnedNode.Crash()
 		wantBlockedBy("n3: not responding", sim.Nodes[:2]...)
+		sim.Crash(0)
+		sim.Run(0)
+		wantReadyAtVersion(t, "dead member", sim.Nodes[0], locktable.VersionFirst)
 		pinnedNode.Config.MaxClusterVersion = 0
 		pinnedNode.Start()
 		sim.awaitVersion(locktable.MaxVersion, sim.Nodes...)

@@ -73,6 +73,11 @@ func (c *cmdContext) printHealth(h lockd.ClusterHealth) error {
 		return err
 	}
 	c.Infof("%s", doctor.FormatQuorum(&h))
+	for _, s := range h.Servers {
+		if s.LinkError != "" {
+			c.Infof("%s", output.Sanitize(s.Name+": "+s.LinkError))
+		}
+	}
 	if h.Why != "" {
 		c.Infof("autopilot: %s: %s", h.Action, h.Why)
 	}
@@ -87,6 +92,8 @@ func healthState(s lockd.ServerHealth) string {
 	switch {
 	case s.Disk != "":
 		return "disk " + s.Disk
+	case s.LinkError != "":
+		return "cannot forward"
 	case isHealthy:
 		return "healthy, " + apitypes.ApproxDuration(timeHealthy)
 	case timeUnreachable > 0:

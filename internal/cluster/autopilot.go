@@ -28,9 +28,9 @@ type autopilot struct {
 	joinCursor    int                          // round-robin counter for nextJoiningNode
 }
 
-// observation records when a member became healthy or unreachable. A zero time means that the
-// member is not in that state.
-type observation struct{ healthySince, unreachableSince time.Time }
+// observation records when a member became healthy, unreachable or unable to forward requests. A
+// zero time means that the member is not in that state.
+type observation struct{ healthySince, unreachableSince, unlinkedSince time.Time }
 
 // RunAutopilot runs autopilot until ctx is done. It is idle while this node is not the leader.
 func (n *Node) RunAutopilot(ctx context.Context) error {
@@ -76,7 +76,7 @@ func (a *autopilot) step(ctx context.Context, now time.Time) error {
 	// A new leader gives the members one iteration to respond before it reports their health.
 	hasNotAcked := func(p raft.PeerStatus) bool { return p.Match == 0 }
 	if now.After(a.leaderSince) || !slices.ContainsFunc(s.Peers, hasNotAcked) {
-		a.n.health.set(s.Term, servers, members, a.n.relays(s.Config), advice)
+		a.n.health.set(s.Term, servers, members, a.n.relays(s.Config), a.findUnlinked(now, s), advice)
 	}
 	if attempted, err := a.changeAddress(ctx, s); attempted || err != nil {
 		return err
@@ -205,6 +205,18 @@ func (a *autopilot) observe(now time.Time, s raft.Status, members []membership.M
 		}
 	}
 	return servers
+}
+
+// findUnlinked returns the IDs of the members that follow this leader, but have been unable to
+// forward requests to it for maxUnlinked.
+func (a *autopilot) findUnlinked(now time.Time, s raft.Status) (ids []string) {
+	const maxUnlinked = 2 * time.Second
+	for id, o := range a.observations {
+		if trackDuration(&o.unlinkedSince, now, a.n.isReachable(s, id) && !a.n.isLinked(id)) >= maxUnlinked {
+			ids = append(ids, id.String())
+		}
+	}
+	return ids
 }
 
 // trackDuration returns how long a condition has been continuously true. It stores the start of

@@ -29,6 +29,10 @@ type Options struct {
 	// Relay returns the relay via which the leader reaches a member, or the zero ID if there is
 	// none.
 	Relay func(raft.PeerID) raft.PeerID
+	// HasLinkFrom reports whether a member has a working link to this node's client port.
+	HasLinkFrom func(raft.PeerID) bool
+	// ProbeLink returns an error if this node cannot open a link to a member's client port.
+	ProbeLink func(context.Context, raft.PeerID) error
 	// NodeInfo returns this node's clock readings, versions and report.
 	NodeInfo func() *peers.NodeInfo
 	Policy   membership.Policy // autopilot policy

@@ -35,7 +35,8 @@ const (
 type conditions struct {
 	isDiskStalled atomic.Bool
 	isStopping    atomic.Bool
-	quorumRTT     atomic.Int64 // see peers.MemberReport.QuorumRTT
+	quorumRTT     atomic.Int64           // see peers.MemberReport.QuorumRTT
+	passedOver    atomic.Pointer[string] // see peers.NodeReport.PassedOver
 }
 
 // MarkStopping records that a graceful shutdown has begun, so that the leader no longer transfers
@@ -49,6 +50,9 @@ func (n *Node) IsDiskStalled() bool { return n.conditions.isDiskStalled.Load() }
 func (n *Node) Conditions() *peers.NodeReport {
 	r := &peers.NodeReport{Stopping: n.conditions.isStopping.Load() || n.shutdown.Load() != nil}
 	r.QuorumRTT = time.Duration(n.conditions.quorumRTT.Load())
+	if reason := n.conditions.passedOver.Load(); reason != nil {
+		r.PassedOver = *reason
+	}
 	if n.IsDiskStalled() {
 		r.Disk = peers.DiskStalled
 	}

@@ -5,7 +5,7 @@
 //   - a new node requests admission (join.go),
 //   - autopilot promotes, replaces or removes a member (autopilot.go),
 //   - an operator sends an admin command (commands.go),
-//   - a preferred voter is stable enough to take over the leadership (placement.go),
+//   - a better connected or preferred voter can take over the leadership (placement.go, reach.go),
 //   - a member announces a new address (addresses.go), or
 //   - all members support a newer cluster version (versions.go).
 //

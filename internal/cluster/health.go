@@ -17,12 +17,13 @@ import (
 
 // healthCache holds the observations from the latest autopilot iteration.
 type healthCache struct {
-	mu      sync.Mutex // guards the fields below
-	term    raft.Term  // term of the iteration; zero before the first one
-	servers []membership.Server
-	members []membership.Member // gossip members
-	relays  map[string]string   // relay names by member ID
-	advice  membership.Advice
+	mu       sync.Mutex // guards the fields below
+	term     raft.Term  // term of the iteration; zero before the first one
+	servers  []membership.Server
+	members  []membership.Member // gossip members
+	relays   map[string]string   // relay names by member ID
+	unlinked []string            // IDs of the members that cannot forward requests
+	advice   membership.Advice
 }
 
 func (c *healthCache) set(
@@ -30,11 +31,12 @@ func (c *healthCache) set(
 	servers []membership.Server,
 	members []membership.Member,
 	relays map[string]string,
+	unlinked []string,
 	advice membership.Advice,
 ) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.term, c.servers, c.members, c.relays, c.advice = term, servers, members, relays, advice
+	c.term, c.servers, c.members, c.relays, c.unlinked, c.advice = term, servers, members, relays, unlinked, advice
 }
 
 // report returns the health report. It fails if autopilot has not run in the given term yet.
@@ -48,6 +50,9 @@ func (c *healthCache) report(term raft.Term, leader string, p membership.Policy)
 	var voters []membership.Voter
 	for _, s := range c.servers {
 		server := c.serverHealth(s, p)
+		if slices.Contains(c.unlinked, s.ID) {
+			server.LinkError = "cannot forward requests to the client port of the leader " + leader
+		}
 		if s.Voter {
 			voters = append(voters, membership.Voter{Name: s.Name, Healthy: server.Fit})
 			if server.Fit {

@@ -3,10 +3,12 @@ package cluster
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"log/slog"
 	"maps"
-	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/lockd/lockd/internal/cluster/peers"
@@ -23,16 +25,20 @@ const (
 	minStablePeriod = 10 * time.Second
 	maxDoublings    = 6
 	backoffDecay    = 10 * time.Minute
+	// connectTime is the time that a voter that has just returned gets to connect to the leader.
+	connectTime = 250 * time.Millisecond
 )
 
-// placement returns the leadership to the preferred voters. It is active only while this node is
-// the leader.
+// placement moves the leadership to the voter with the best reach, and among equals to the most
+// preferred one. Every transfer is an improvement in that order, so the leadership comes to rest
+// while the faults stay the same. placement is active only while this node is the leader.
 type placement struct {
 	n           *Node
 	term        raft.Term                 // term to which commit and stableSince apply
 	commit      raft.Index                // commit index at the previous iteration
 	stableSince map[raft.PeerID]time.Time // for each voter that can lead
 	backoffs    map[raft.PeerID]backoff   // for each member that this node has transferred to
+	failures    backoff                   // failed transfers to a voter with a better reach
 }
 
 // A backoff records the recent transfers to a voter.
@@ -46,31 +52,78 @@ func (b backoff) doublingsAt(now time.Time) int {
 	return max(0, b.doublings-int(now.Sub(b.lastTransfer)/backoffDecay))
 }
 
-// A candidate is a voter that could take over the leadership.
-type candidate struct {
-	*peers.NodeReport
-	id     raft.PeerID
-	uptime time.Duration
+// next returns the backoff after another transfer.
+func (b backoff) next(now time.Time) backoff {
+	return backoff{min(b.doublingsAt(now)+1, maxDoublings), now}
 }
 
-// RunPlacement transfers the leadership to a more preferred voter whenever one is stable, until ctx
-// is done.
+// RunPlacement transfers the leadership whenever another voter is a better leader, until ctx is
+// done.
 func (n *Node) RunPlacement(ctx context.Context) error {
 	p := &placement{n: n, backoffs: map[raft.PeerID]backoff{}}
 	for sleep.For(ctx, placementInterval) {
-		if n.Role.Current().Role != raft.Leader {
-			continue
+		if s, ok := p.leaderStatus(ctx); ok {
+			p.improveReach(ctx, s)
 		}
-		if self := n.NodeInfo().Report; self.Rank(self.PreferredLeaders) > 0 {
-			p.step(ctx, self)
+		if s, ok := p.leaderStatus(ctx); ok {
+			p.applyPreference(ctx, s)
+		} else {
+			n.conditions.passedOver.Store(nil)
 		}
 	}
 	return nil
 }
 
-func (p *placement) step(ctx context.Context, self *peers.NodeReport) {
+// leaderStatus returns the Raft status if this node is a leader that can start a transfer.
+func (p *placement) leaderStatus(ctx context.Context) (s raft.Status, ok bool) {
+	if p.n.Role.Current().Role != raft.Leader {
+		return s, false
+	}
 	s, _, err := p.n.Raft.Status(ctx)
-	if err != nil || !s.Ready || s.Config.Joint() || !s.Transfer.IsZero() {
+	return s, err == nil && s.Ready && !s.Config.Joint() && s.Transfer.IsZero()
+}
+
+// improveReach transfers the leadership if this leader does not serve some voter, and a candidate
+// with a better reach would.
+func (p *placement) improveReach(ctx context.Context, s raft.Status) {
+	n, voters := p.n, idsOf(s.Config.Voters)
+	unserved := without(voters, n.servedMembers(s)...)
+	if len(unserved) == 0 || time.Since(p.failures.lastTransfer) < placementInterval<<p.failures.doublings {
+		return
+	}
+	// Most unserved voters are simply down, so the first survey tests no other links.
+	candidates := n.successors(ctx, s)
+	reach := n.survey(ctx, s, candidates, unserved)
+	candidates = slices.DeleteFunc(candidates, func(id raft.PeerID) bool { return len(reach[id].Served) == 0 })
+	if len(candidates) == 0 || !sleep.For(ctx, connectTime) {
+		return
+	}
+	reach = n.survey(ctx, s, append([]raft.PeerID{n.Self}, candidates...), voters)
+	best := slices.MaxFunc(candidates, func(a, b raft.PeerID) int { return compareReach(reach[a], reach[b]) })
+	current, ok := p.leaderStatus(ctx)
+	if !ok || current.Term != s.Term {
+		return
+	}
+	// A test can time out under load, so a link that carries traffic counts as working.
+	gained := without(reach[best].Served, slices.Concat(reach[n.Self].Served, n.servedMembers(current))...)
+	hasQuorum := s.Config.HasQuorum(func(id raft.PeerID) bool { return slices.Contains(reach[best].Served, id) })
+	if len(gained) == 0 || !hasQuorum || compareReach(reach[best], reach[n.Self]) <= 0 {
+		return
+	}
+	log := n.Logger.With(slog.String("node", n.displayName(best)), slog.String("unserved", n.joinNames(gained)))
+	if _, err := n.transfer(ctx, s, raft.Peer{ID: best}); err == nil {
+		log.Warn("transferred leadership to a better connected voter")
+	} else if ctx.Err() == nil && !errors.Is(err, raft.ErrDiskStalled) { // that rejection delays no request
+		p.failures = p.failures.next(time.Now())
+		log.Warn("failed to transfer leadership to a better connected voter", slog.Any("error", err))
+	}
+}
+
+// applyPreference transfers the leadership to a more preferred voter that is stable and has at
+// least the reach of this leader.
+func (p *placement) applyPreference(ctx context.Context, s raft.Status) {
+	self := p.n.NodeInfo().Report
+	if self.Rank(self.PreferredLeaders) == 0 {
 		return
 	}
 	if s.Term != p.term {
@@ -80,6 +133,9 @@ func (p *placement) step(ctx context.Context, self *peers.NodeReport) {
 	// A voter keeps up if it has the entries that were committed one iteration ago. A limit on the
 	// number of missing entries would exclude a distant voter under load.
 	candidates := p.n.candidates(ctx, s, p.commit)
+	if !slices.ContainsFunc(candidates, func(c candidate) bool { return shouldYield(self, c.NodeReport) }) {
+		p.n.conditions.passedOver.Store(nil)
+	}
 	now, previous := time.Now(), p.stableSince
 	p.commit, p.stableSince = s.Commit, map[raft.PeerID]time.Time{}
 	for _, c := range candidates {
@@ -93,8 +149,12 @@ func (p *placement) step(ctx context.Context, self *peers.NodeReport) {
 		if !isStable || min(now.Sub(since), c.uptime) < minStablePeriod<<doublings || !shouldYield(self, c.NodeReport) {
 			continue
 		}
+		if !p.keepsReach(ctx, s, c) {
+			delete(p.stableSince, c.id)
+			continue
+		}
 		// A failed transfer counts too, because it also delays requests.
-		p.backoffs[c.id], p.stableSince = backoff{min(doublings+1, maxDoublings), now}, nil
+		p.backoffs[c.id], p.stableSince = p.backoffs[c.id].next(now), nil
 		if _, err := p.n.transfer(ctx, s, raft.Peer{ID: c.id}); err == nil {
 			p.n.Logger.Info("transferred leadership to a preferred voter", slog.String("node", c.Name))
 		} else if ctx.Err() == nil {
@@ -103,6 +163,37 @@ func (p *placement) step(ctx context.Context, self *peers.NodeReport) {
 		}
 		return
 	}
+}
+
+// keepsReach reports whether a candidate would serve every member that this leader serves, and has
+// no worse reach. Otherwise it publishes the reason.
+func (p *placement) keepsReach(ctx context.Context, s raft.Status, c candidate) bool {
+	n, served := p.n, p.n.servedMembers(s)
+	reach := n.survey(ctx, s, []raft.PeerID{n.Self, c.id}, served)
+	lost := without(served, reach[c.id].Served...)
+	if len(lost) == 0 {
+		lost = without(reach[n.Self].Mutual, reach[c.id].Mutual...)
+	}
+	if len(lost) == 0 {
+		n.conditions.passedOver.Store(nil)
+		return true
+	}
+	reason := fmt.Sprintf("the preferred voter %s does not lead, because connections between it and %s fail",
+		c.Name, n.joinNames(without(lost, c.id)))
+	previous := n.conditions.passedOver.Swap(&reason)
+	if ctx.Err() == nil && (previous == nil || *previous != reason) {
+		n.Logger.Warn("not transferring leadership to a preferred voter", slog.String("why", reason))
+	}
+	return false
+}
+
+func (n *Node) joinNames(ids []raft.PeerID) string {
+	var names []string
+	for _, id := range ids {
+		names = append(names, n.displayName(id))
+	}
+	slices.Sort(names)
+	return strings.Join(names, ", ")
 }
 
 // shouldYield reports whether the leader should transfer the leadership to a stable voter.
@@ -114,72 +205,4 @@ func shouldYield(leader, voter *peers.NodeReport) bool {
 	list := leader.PreferredLeaders
 	isFinal := voter.Rank(voter.PreferredLeaders) == 0
 	return voter.Rank(list) < leader.Rank(list) && (isFinal || slices.Equal(list, voter.PreferredLeaders))
-}
-
-// candidates returns the other voters that have the log up to minMatch, have a working disk and are
-// not stopping. They are sorted by preference, and then by distance.
-func (n *Node) candidates(ctx context.Context, s raft.Status, minMatch raft.Index) (list []candidate) {
-	voters := slices.DeleteFunc(n.reachableVoters(s), func(v raft.Peer) bool {
-		isBehind := func(p raft.PeerStatus) bool { return p.ID == v.ID && (p.Match < minMatch || p.DiskStall > 0) }
-		return v.ID == n.Self || slices.ContainsFunc(s.Peers, isBehind)
-	})
-	for id, info := range n.pollMembers(ctx, voters) {
-		// Versions up to 0.3.0 send no report.
-		report := cmp.Or(info.Report, &peers.NodeReport{Name: n.displayName(id)})
-		if report.Disk == "" && !report.Stopping {
-			list = append(list, candidate{report, id, info.Uptime})
-		}
-	}
-	self := n.NodeInfo().Report
-	// The leader's own zone comes first, because a voter that has just started has no measurement.
-	distance := func(c candidate) time.Duration {
-		if c.Zone != "" && c.Zone == self.Zone {
-			return 0
-		}
-		return cmp.Or(c.QuorumRTT, math.MaxInt64)
-	}
-	slices.SortFunc(list, func(a, b candidate) int {
-		return cmp.Or(cmp.Compare(a.Rank(self.PreferredLeaders), b.Rank(self.PreferredLeaders)),
-			cmp.Compare(distance(a), distance(b)), a.id.Compare(b.id))
-	})
-	return list
-}
-
-// Successor returns the best voter to take over from this leader. It returns the zero ID, with
-// which Raft selects the voter with the longest log, if there is no candidate or if this node has
-// neither a zone nor preferred leaders.
-func (n *Node) Successor(ctx context.Context) raft.PeerID {
-	if self := n.NodeInfo().Report; self.Zone == "" && len(self.PreferredLeaders) == 0 {
-		return raft.PeerID{}
-	}
-	s, _, err := n.Raft.Status(ctx)
-	if err != nil || s.Role != raft.Leader {
-		return raft.PeerID{}
-	}
-	ctx, cancel := context.WithTimeout(ctx, n.ElectionTimeout)
-	defer cancel()
-	if list := n.candidates(ctx, s, s.Commit-min(s.Commit, raft.Index(n.Policy.Lag))); len(list) > 0 {
-		return list[0].id
-	}
-	return raft.PeerID{}
-}
-
-// transferByCommand executes [peers.CommandTransfer]. The target is zero if the command names no
-// node. The preference stays in effect, and the result says so if it may undo the transfer.
-func (n *Node) transferByCommand(ctx context.Context, s raft.Status, target raft.Peer) (string, error) {
-	if target.ID.IsZero() {
-		target.ID = n.Successor(ctx)
-	}
-	result, err := n.transfer(ctx, s, target)
-	if err != nil || len(n.NodeInfo().Report.PreferredLeaders) == 0 {
-		return result, err
-	}
-	leaderID := n.Role.Current().Leader
-	leader := slices.DeleteFunc(s.Config.Peers(), func(p raft.Peer) bool { return p.ID != leaderID })
-	info := n.pollMembers(ctx, leader)[leaderID]
-	if info != nil && info.Report != nil && info.Report.Rank(info.Report.PreferredLeaders) > 0 {
-		result += ". Leadership returns to a more preferred voter once that voter is stable, after " +
-			minStablePeriod.String() + " or more; to prevent that, change preferred_leaders"
-	}
-	return result, nil
 }

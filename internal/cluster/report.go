@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -17,8 +18,8 @@ import (
 const maxPolledContact = time.Second
 
 // Report returns the leader's health report, completed with the current report of each member and
-// with warnings about the placement of the voters. A member with a full or stalled disk is not
-// healthy. This node polls the members itself, so the leader may run an earlier version.
+// with warnings about the placement of the voters. This node polls the members itself, so the
+// leader may run an earlier version.
 func (n *Node) Report(ctx context.Context) (*peers.ClusterHealth, error) {
 	h, err := n.Health(ctx)
 	if err != nil {
@@ -49,6 +50,7 @@ func (n *Node) Report(ctx context.Context) (*peers.ClusterHealth, error) {
 		}
 		server.Rules = info.Rules
 		if info.Report != nil {
+			info.Report.LinkError = cmp.Or(info.Report.LinkError, server.LinkError)
 			reports[server.ID], server.MemberReport = info.Report, info.Report.MemberReport
 		}
 		if server.HistoryCopy != "" {
@@ -59,16 +61,25 @@ func (n *Node) Report(ctx context.Context) (*peers.ClusterHealth, error) {
 				Message: server.Name + " has not finished copying the lock history: " + server.HistoryCopy,
 			})
 		}
-		if server.Disk != "" && server.Fit {
-			server.Fit, server.Healthy = false, 0
-			if isVoter(*server) {
-				h.Healthy--
-				h.Margin--
-			}
-		}
 	}
+	markUnhealthy(h)
 	h.Warnings = append(h.Warnings, placementWarnings(h.Servers, reports)...)
 	return h, nil
+}
+
+// markUnhealthy marks the members that have a full or stalled disk or cannot forward requests.
+func markUnhealthy(h *peers.ClusterHealth) {
+	for i := range h.Servers {
+		server := &h.Servers[i]
+		if !server.Fit || (server.Disk == "" && server.LinkError == "") {
+			continue
+		}
+		server.Fit, server.Healthy = false, 0
+		if isVoter(*server) {
+			h.Healthy--
+			h.Margin--
+		}
+	}
 }
 
 // diagnoseVoters returns the reason why the voters have no leader. It names the stalled disks if

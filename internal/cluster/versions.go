@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/lockd/lockd/internal/cluster/peers"
+	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/raft"
 )
@@ -18,9 +20,16 @@ import (
 const (
 	minUpgradeBackoff = 100 * time.Millisecond
 	maxUpgradeBackoff = 5 * time.Second
+	// Starting nodes wait for the leader, so it polls more often than the followers.
+	minLeaderUpgradeBackoff = 500 * time.Microsecond
+	maxLeaderUpgradeBackoff = time.Second
+)
 
-	// A sole member polls no other node, and often becomes the leader just after its first attempt.
-	minSoleUpgradeBackoff = 500 * time.Microsecond
+// A starting node waits for the cluster version for at most maxUpgradeWait, and for an unresponsive
+// member for at most maxMemberWait.
+const (
+	maxUpgradeWait = 30 * time.Second
+	maxMemberWait  = 2 * time.Second
 )
 
 // upgrader raises the cluster version (see locktable.Upgrade) as soon as every member supports the
@@ -70,16 +79,27 @@ func (u *upgrader) describeBlockers(ignoredReason error) (blockers []string) {
 	return blockers
 }
 
-// AwaitUpgrade waits until the cluster has its newest version or a member blocks the next one, but
-// no longer than maxUpgradeBackoff.
+// AwaitUpgrade waits until the cluster has its newest version or a member blocks the next one.
 func (n *Node) AwaitUpgrade(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, maxUpgradeBackoff)
+	ctx, cancel := context.WithTimeout(ctx, maxUpgradeWait)
 	defer cancel()
-	for n.NodeInfo().ClusterVersion < locktable.MaxVersion && len(n.UpgradeBlockers()) == 0 {
-		select {
-		case <-ctx.Done():
+	isIncompatible := func(b blocker) bool { return !errors.Is(b.reason, errNotResponding) }
+	lastUnblocked := time.Now()
+	for delay := time.Millisecond; ; delay = min(2*delay, minUpgradeBackoff) {
+		next := n.NodeInfo().ClusterVersion + 1
+		s, _, err := n.Raft.Status(ctx)
+		if err != nil || next > locktable.MaxVersion {
 			return
-		case <-time.After(minSoleUpgradeBackoff):
+		}
+		blockers := n.upgrader.findBlockers(ctx, s.Config.Peers(), next)
+		if len(blockers) == 0 {
+			lastUnblocked = time.Now()
+		} else if slices.ContainsFunc(blockers, isIncompatible) || time.Since(lastUnblocked) >= maxMemberWait {
+			n.upgrader.setBlockers(blockers)
+			return
+		}
+		if !sleep.For(ctx, delay) {
+			return
 		}
 	}
 }
@@ -87,33 +107,32 @@ func (n *Node) AwaitUpgrade(ctx context.Context) {
 // RaiseVersion raises the cluster version whenever all members support a newer one, until ctx is
 // done.
 func (n *Node) RaiseVersion(ctx context.Context) error {
-	u := &n.upgrader
-	timer := time.NewTimer(0)
-	defer timer.Stop()
-	backoff := minUpgradeBackoff
-	if s, _, err := n.Raft.Status(ctx); err == nil && len(s.Config.Peers()) == 1 {
-		backoff = minSoleUpgradeBackoff
-	}
-	for ; ; backoff = min(2*backoff, maxUpgradeBackoff) {
+	for backoff := minLeaderUpgradeBackoff; ctx.Err() == nil; {
+		state, changed := n.Role.Get()
+		if version := n.NodeInfo().ClusterVersion; version < locktable.MaxVersion {
+			if err := n.upgrader.step(ctx); err != nil && ctx.Err() == nil && !isTransient(err) {
+				n.Logger.Warn("failed to raise the cluster version; retrying", slog.Any("error", err))
+			}
+			if n.NodeInfo().ClusterVersion > version {
+				continue // try the next version immediately
+			}
+			if state.Role == raft.Leader {
+				backoff = min(backoff, maxLeaderUpgradeBackoff)
+			} else {
+				backoff = max(backoff, minUpgradeBackoff)
+			}
+		} else {
+			backoff = maxUpgradeBackoff
+		}
 		select {
 		case <-ctx.Done():
-			return nil
-		case <-timer.C:
-		}
-		if u.n.NodeInfo().ClusterVersion >= locktable.MaxVersion {
-			timer.Reset(maxUpgradeBackoff)
-			continue
-		}
-		previousVersion := u.n.NodeInfo().ClusterVersion
-		if err := u.step(ctx); err != nil && ctx.Err() == nil && !isTransient(err) {
-			u.n.Logger.Warn("failed to raise the cluster version; retrying", slog.Any("error", err))
-		}
-		if u.n.NodeInfo().ClusterVersion > previousVersion {
-			timer.Reset(0) // try the next version immediately
-		} else {
-			timer.Reset(backoff)
+		case <-changed:
+			backoff = minLeaderUpgradeBackoff
+		case <-time.After(backoff):
+			backoff = min(2*backoff, maxUpgradeBackoff)
 		}
 	}
+	return nil
 }
 
 // step polls all members, and raises the version if this node is the leader and all members support

@@ -71,8 +71,8 @@ func checkDistance(voters []peers.ServerHealth) []peers.HealthWarning {
 	}}
 }
 
-// checkPreferences warns about lists of preferred leaders that differ, and about entries that match
-// no voter.
+// checkPreferences warns about lists of preferred leaders that differ, about entries that match no
+// voter, and about a preferred voter that cannot lead.
 func checkPreferences(
 	servers, voters []peers.ServerHealth,
 	reports map[string]*peers.NodeReport,
@@ -82,6 +82,12 @@ func checkPreferences(
 		r := reports[s.ID]
 		if r == nil || !isVoter(s) && len(r.PreferredLeaders) == 0 { // a learner needs no list
 			continue
+		}
+		if s.Role == "leader" && r.PassedOver != "" {
+			warnings = append(warnings, peers.HealthWarning{
+				Check: "leaders", Message: r.PassedOver,
+				Advice: "allow connections between all nodes on the client port and the Raft port",
+			})
 		}
 		list := fmt.Sprintf("%q", r.PreferredLeaders)
 		nodesByList[list] = append(nodesByList[list], s.Name)

@@ -31,7 +31,7 @@ type ServerHealth struct {
 	ID   string `json:"id"`
 	Role string `json:"role"` // "leader", "voter" or "learner"
 	// Fit reports whether the member is healthy: it responds to the leader, has caught up with the
-	// log, and has a working disk.
+	// log, can forward requests to the leader, and has a working disk.
 	Fit bool `json:"fit"`
 	// Contact is the time in milliseconds since the member last responded to the leader. It is
 	// negative if the member has never responded.
@@ -53,6 +53,7 @@ type ServerHealth struct {
 	// Rules is a checksum of the member's access rules, or "none". It is empty if the member did
 	// not respond.
 	Rules string `json:"access_rules,omitempty"`
-	// MemberReport is zero if the member did not respond or runs version 0.3.0 or earlier.
+	// MemberReport has at most a LinkError if the member did not respond or runs version 0.3.0 or
+	// earlier.
 	MemberReport
 }

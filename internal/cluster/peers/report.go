@@ -20,6 +20,8 @@ type MemberReport struct {
 	Zone string `json:"zone,omitempty"`
 	// Disk is "full" or "stalled", or empty if the disk works.
 	Disk string `json:"disk,omitempty"`
+	// LinkError is the reason why the member cannot forward its clients' requests to the leader.
+	LinkError string `json:"link_error,omitempty"`
 	// QuorumRTT is the round-trip time from a voter to the nearest quorum, which is the network
 	// cost of a commit while that voter leads. It is zero if it is unknown.
 	QuorumRTT time.Duration `json:"quorum_rtt_ns,omitempty"`
@@ -41,6 +43,8 @@ type NodeReport struct {
 	Name             string   `json:"name"`
 	PreferredLeaders []string `json:"preferred_leaders,omitempty"`
 	Stopping         bool     `json:"stopping,omitempty"` // a graceful shutdown has begun
+	// PassedOver is the reason why a leader does not transfer the leadership to a preferred voter.
+	PassedOver string `json:"passed_over,omitempty"`
 }
 
 // Rank returns the position of the first entry in a list of preferred leaders that is the node's

@@ -51,6 +51,11 @@ type Request struct {
 	HistoryCopy *HistoryCopyRequest `json:"history_copy,omitempty"`
 	// Shutdown requests the node's ShutdownStatus and NodeInfo. Versions up to 0.2.0 ignore it.
 	Shutdown bool `json:"shutdown,omitempty"`
+	// Reach requests a measurement of the node's Reach. Versions up to 0.4.0 ignore it.
+	Reach *ReachRequest `json:"reach,omitempty"`
+	// TestLink requests that the node connect to both ports of a voter. Versions up to 0.4.0 ignore
+	// it.
+	TestLink raft.PeerID `json:"test_link,omitzero"`
 
 	// ErrorCodes requests that a failure be reported in Response.Error. [Call] always sets it.
 	// Versions up to 0.2.0 neither set nor read it, and report failures as transport errors.
@@ -80,6 +85,10 @@ type Response struct {
 	Location *Location       `json:"location,omitempty"`
 	History  []byte          `json:"history,omitempty"` // frame of a wire.HistoryReply, or copied data
 	Shutdown *ShutdownStatus `json:"shutdown,omitempty"`
+	Reach    *Reach          `json:"reach,omitempty"`
+
+	// LinkWorks is the result of Request.TestLink.
+	LinkWorks *bool `json:"link_works,omitempty"`
 
 	// Error is set, and all other fields are empty, if a request with ErrorCodes failed.
 	Error *RemoteError `json:"error,omitempty"`

@@ -51,8 +51,8 @@ type forwardBatch struct {
 	remaining int
 }
 
-// dialLink connects to the leader's client port.
-func (s *Server) dialLink(ctx context.Context, leader raft.PeerID) (*link, error) {
+// openLink connects to the client port of a node that is or may become the leader.
+func (s *Server) openLink(ctx context.Context, leader raft.PeerID) (*link, error) {
 	address := ""
 	for _, n := range s.opts.nodes() {
 		if n.ID == uint64(leader.Node) {
@@ -187,6 +187,7 @@ func (l *link) appendForward(b []byte) []byte {
 func (l *link) serve() error {
 	defer l.stopCloseOnCancel()
 	defer l.Close()
+	l.server.wg.Go(l.sendHeartbeats)
 	for {
 		m, err := l.Read()
 		if err != nil {

@@ -23,7 +23,7 @@ const removedClientGrace = 100 * time.Millisecond
 type members struct {
 	mu     sync.Mutex // guards the fields below; acquired before a stream's mutex
 	config raft.Config
-	links  map[*conn.Stream]raft.PeerID
+	links  map[*conn.Stream]*inboundLink
 }
 
 // includesLocked reports whether a node may have a link.
@@ -36,18 +36,18 @@ func notMemberError() *conn.CloseError {
 }
 
 // add registers the link of another node, or returns an error if that node is not a member.
-func (m *members) add(stream *conn.Stream, hello *wire.Hello) error {
+func (m *members) add(stream *conn.Stream, hello *wire.Hello) (*inboundLink, error) {
 	id := raft.PeerID{Node: raft.NodeID(hello.Node), Incarnation: hello.NodeIncarnation}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if !m.includesLocked(id) {
-		return notMemberError()
+		return nil, notMemberError()
 	}
 	if m.links == nil {
-		m.links = make(map[*conn.Stream]raft.PeerID)
+		m.links = make(map[*conn.Stream]*inboundLink)
 	}
-	m.links[stream] = id
-	return nil
+	m.links[stream] = &inboundLink{node: id}
+	return m.links[stream], nil
 }
 
 // remove unregisters a link that has ended.
@@ -61,7 +61,7 @@ func (m *members) remove(stream *conn.Stream) {
 func (m *members) evict(stream *conn.Stream) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if id, open := m.links[stream]; open && !m.includesLocked(id) {
+	if l, open := m.links[stream]; open && !m.includesLocked(l.node) {
 		stream.Shutdown(notMemberError())
 	}
 }
@@ -74,8 +74,8 @@ func (s *Server) SetMembers(c raft.Config) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.config = c
-	for stream, id := range m.links {
-		if !m.includesLocked(id) {
+	for stream, l := range m.links {
+		if !m.includesLocked(l.node) {
 			time.AfterFunc(removedLinkGrace, func() { m.evict(stream) })
 		}
 	}

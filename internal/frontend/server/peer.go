@@ -31,7 +31,8 @@ type forwardedResult struct {
 
 // servePeer serves another node until its connection ends.
 func (s *Server) servePeer(ctx context.Context, stream *conn.Stream, hello *wire.Hello) error {
-	if err := s.members.add(stream, hello); err != nil {
+	inbound, err := s.members.add(stream, hello)
+	if err != nil {
 		return err
 	}
 	defer s.members.remove(stream)
@@ -43,10 +44,11 @@ func (s *Server) servePeer(ctx context.Context, stream *conn.Stream, hello *wire
 	s.mu.Lock()
 	welcome := s.newWelcomeLocked(hello, clock)
 	s.mu.Unlock()
-	err := stream.Send(welcome, true)
+	err = stream.Send(welcome, true)
 	for err == nil {
 		var m wire.Message
 		if m, err = stream.Read(); err == nil {
+			inbound.recordMessage(m)
 			err = p.handle(ctx, m)
 		}
 	}

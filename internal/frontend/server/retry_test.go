@@ -59,7 +59,10 @@ func TestRetriesAfterLongDelay(t *testing.T) {
 		b := c.call(c.newAcquire(ref, 3, 0, "b"), wire.Granted).Token
 		oldToken := c.call(c.newAcquire(expiredRef, 1, 0, "old"), wire.Granted).Token
 		cluster.expireSessions(expiredRef)
+		cluster.setLeader(-1)
+		cluster.net.Reset("n2") // a year of heartbeats on its link would take too long
 		time.Sleep(365 * 24 * time.Hour)
+		cluster.setLeader(0)
 
 		c = cluster.connect(1)
 		for _, seq := range []uint64{3, 1, 2, 2, 1, 3} {

@@ -42,6 +42,7 @@ type Server struct {
 	historyRelays atomic.Int32 // history queries from other nodes that are in flight
 	quotas        quota.Tracker
 	members       members
+	dialFailures  dialFailures
 
 	wg              sync.WaitGroup // tracks all goroutines that Run starts
 	handshakes      chan struct{}  // semaphore for concurrent TLS handshakes
@@ -291,6 +292,9 @@ func (s *Server) SetSoftState(state raft.SoftState) {
 	s.mu.Unlock()
 	if changed && !leader.IsZero() {
 		s.leaderClock.reset()
+	}
+	if changed {
+		s.dialFailures.reset(leader)
 	}
 	s.forwarder.setLeader(leader)
 	if !leader.IsZero() {

@@ -1,6 +1,7 @@
 package budget
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -46,7 +47,8 @@ type DiskOptions struct {
 	Dir       string // data directory; empty if the node stores nothing on disk
 	MinFree   uint64 // free space threshold, in bytes
 	Self      raft.PeerID
-	IsLeader  func() bool // reports whether this node is the leader
+	IsLeader  func() bool                       // reports whether this node is the leader
+	Successor func(context.Context) raft.PeerID // best voter to take over, or zero
 	Directory *peers.Directory
 	Transport *tcp.Transport
 	Detail    peers.Detail // status to send in response to probes
@@ -112,6 +114,7 @@ func (d *Disk) Run(ctx context.Context, n *raft.Node) error {
 		candidate, quorumErr := d.checkVoters(ctx, n, low)
 		d.updateGrowthErr(low, quorumErr)
 		if low && quorumErr == nil && !candidate.IsZero() {
+			candidate = cmp.Or(d.Successor(ctx), candidate)
 			err := n.Transfer(ctx, candidate)
 			d.Logger.Warn("transferring leadership because the local disk is nearly full",
 				slog.String("node", d.Directory.Name(candidate)), slog.Any("error", err))

@@ -219,6 +219,7 @@ func (w *workload) backUpAndRestore(ctx context.Context, t *testing.T, r *rand.R
 	}
 	w.trace("fault: restore of index %d with an embargo of %v", restored.Index, restored.WaitFor)
 	w.count("fault: restore")
+	w.blockedNode.Store(nil) // That node would not become ready.
 	for node := range nodeCount {
 		w.cluster.Run(node)
 	}

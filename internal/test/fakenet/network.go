@@ -19,6 +19,7 @@ type Network struct {
 	listeners map[string]*listener
 	sockets   map[string]*packetConn // datagram sockets, by address
 	links     map[link]linkState
+	blocked   map[route]bool
 	pipes     map[*pipe]struct{} // pipes with at least one open end
 	changed   chan struct{}      // closed and replaced whenever a link changes
 	lastPort  int                // most recently allocated port
@@ -26,6 +27,9 @@ type Network struct {
 
 // link is the one-way path from one host to another.
 type link struct{ from, to string }
+
+// route identifies the connections that a host dials to an address.
+type route struct{ from, address string }
 
 // linkState holds the faults of a link. The zero value is a healthy link.
 type linkState struct {
@@ -38,6 +42,7 @@ func New() *Network {
 	return &Network{
 		listeners: make(map[string]*listener), sockets: make(map[string]*packetConn), links: make(map[link]linkState),
 		pipes: make(map[*pipe]struct{}), changed: make(chan struct{}), lastPort: 50_000,
+		blocked: make(map[route]bool),
 	}
 }
 
@@ -59,6 +64,27 @@ func (n *Network) CutOneWay(from, to string) {
 func (n *Network) Heal(a, b string) {
 	n.updateLink(link{a, b}, func(s *linkState) { s.cut = false })
 	n.updateLink(link{b, a}, func(s *linkState) { s.cut = false })
+}
+
+// BlockPort drops the traffic of all existing and future connections that a host dials to address,
+// as a firewall does. It is independent of Cut and Heal.
+func (n *Network) BlockPort(from, address string) { n.setBlocked(route{from, address}, true) }
+
+// UnblockPort undoes BlockPort.
+func (n *Network) UnblockPort(from, address string) { n.setBlocked(route{from, address}, false) }
+
+func (n *Network) setBlocked(r route, isBlocked bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.blocked[r] = isBlocked
+	n.updatePipes(func(p *pipe) bool { return p.route == r })
+}
+
+// stateOf returns the faults of one direction of a connection. n.mu must be held.
+func (n *Network) stateOf(l link, r route) linkState {
+	s := n.links[l]
+	s.cut = s.cut || n.blocked[r]
+	return s
 }
 
 // Delay sets the one-way latency between two hosts, in both directions. It applies to data sent
@@ -92,9 +118,14 @@ func (n *Network) updateLink(l link, change func(*linkState)) {
 	s := n.links[l]
 	change(&s)
 	n.links[l] = s
+	n.updatePipes(func(p *pipe) bool { return p.link == l })
+}
+
+// updatePipes applies a change of faults to the affected pipes and to dials. n.mu must be held.
+func (n *Network) updatePipes(isAffected func(*pipe) bool) {
 	for p := range n.pipes {
-		if p.link == l {
-			p.setState(s)
+		if isAffected(p) {
+			p.setState(n.stateOf(p.link, p.route))
 		}
 	}
 	close(n.changed)
@@ -180,8 +211,7 @@ func (h *Host) dial(ctx context.Context, address string) (*conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	to, _, _ := net.SplitHostPort(addr)
-	if err := h.net.awaitRoundTrip(ctx, h.name, to); err != nil {
+	if err := h.net.awaitRoundTrip(ctx, h.name, addr); err != nil {
 		return nil, err
 	}
 	h.net.mu.Lock()
@@ -203,11 +233,12 @@ func (h *Host) dial(ctx context.Context, address string) (*conn, error) {
 	return nil, err
 }
 
-// awaitRoundTrip blocks until a packet could have traveled from one host to the other and back.
-func (n *Network) awaitRoundTrip(ctx context.Context, from, to string) error {
+// awaitRoundTrip blocks until a packet could have traveled from a host to an address and back.
+func (n *Network) awaitRoundTrip(ctx context.Context, from, address string) error {
+	to, _, _ := net.SplitHostPort(address)
 	for {
 		n.mu.Lock()
-		forward, reverse, changed := n.links[link{from, to}], n.links[link{to, from}], n.changed
+		forward, reverse, changed := n.stateOf(link{from, to}, route{from, address}), n.links[link{to, from}], n.changed
 		n.mu.Unlock()
 		var arrived <-chan time.Time
 		if !forward.cut && !reverse.cut {
@@ -234,7 +265,8 @@ func (n *Network) connect(from string, to Addr) (client, server *conn) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	forward, reverse := link{from, host}, link{host, from}
-	out, in := newPipe(forward, n.links[forward]), newPipe(reverse, n.links[reverse])
+	r := route{from, string(to)}
+	out, in := newPipe(forward, r, n.stateOf(forward, r)), newPipe(reverse, r, n.stateOf(reverse, r))
 	n.pipes[out], n.pipes[in] = struct{}{}, struct{}{}
 	local := Addr(n.allocAddr(from))
 	client = newConn(n, local, to, in, out)

@@ -13,7 +13,8 @@ const bufferSize = 64 << 10
 
 // pipe is one direction of a connection.
 type pipe struct {
-	link link
+	link  link
+	route route
 
 	mu       sync.Mutex // guards the fields below
 	state    linkState
@@ -37,8 +38,8 @@ type pipeEnd struct {
 	resetPending bool  // a reset is in flight; a cut link holds it back
 }
 
-func newPipe(l link, s linkState) *pipe {
-	return &pipe{link: l, state: s}
+func newPipe(l link, r route, s linkState) *pipe {
+	return &pipe{link: l, route: r, state: s}
 }
 
 // watch returns a channel that is closed when the pipe next changes. p.mu must be held.

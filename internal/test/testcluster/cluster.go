@@ -81,9 +81,8 @@ func StartBubble(t testing.TB, n int, options ...func(i int, c *lockd.Config)) *
 		c.Add(fmt.Sprint("n", i+1))
 	}
 	c.start(options)
-	// Wait until the followers have connected to the leader and the cluster version has been
-	// raised. Both happen shortly after the nodes are ready, and on fake time a whole test could
-	// otherwise run before that.
+	// Let the periodic tasks, such as autopilot and the distance measurement, run first. On fake
+	// time, a whole test could otherwise end before that.
 	time.Sleep(5 * time.Second)
 	return c
 }
@@ -161,8 +160,8 @@ func (c *Cluster) WaitReady() {
 	}
 }
 
-// WaitUpgraded waits until every running node has applied its newest cluster version. A new cluster
-// is ready before that, and records no accounts or break details in the meantime.
+// WaitUpgraded waits until every running node has applied its newest cluster version. Nodes stay
+// ready while a running cluster raises its version.
 func (c *Cluster) WaitUpgraded() {
 	c.t.Helper()
 	const pollInterval = 5 * time.Millisecond

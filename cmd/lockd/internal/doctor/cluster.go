@@ -19,6 +19,7 @@ const (
 		"start a node with the same name, --join and an empty data directory; " +
 		"if its replacement has another name, run: lockd cluster remove NODE"
 	diskAdvice     = "repair a full or stalled disk instead of restarting its node"
+	linkAdvice     = "allow connections between all nodes on the client port, and check --advertise-client"
 	noQuorumAdvice = "start the stopped voters with their data; a majority must be running and connected, " +
 		"with working disks; if a majority is lost permanently, see: lockd help cluster recover"
 	addVotersAdvice = "three voters tolerate one failure, and five tolerate two: start empty nodes with --join " +
@@ -48,12 +49,14 @@ func (r *Report) CheckQuorum(h *lockd.ClusterHealth, err error) {
 		switch {
 		case s.Disk != "":
 			unhealthy = append(unhealthy, s.Name+" (disk "+s.Disk+")")
+		case s.LinkError != "":
+			unhealthy = append(unhealthy, s.Name+" (cannot forward)")
 		case !s.Fit:
 			unhealthy = append(unhealthy, s.Name)
 		}
 	}
 	switch {
-	case h.Margin < 0 && !slices.ContainsFunc(h.Servers, hasDiskProblem):
+	case h.Margin < 0 && !slices.ContainsFunc(h.Servers, hasKnownCause):
 		r.AddProblem("quorum", "cluster", noQuorumAdvice, "%s", detail)
 	case len(unhealthy) > 0:
 		r.AddProblem("quorum", "cluster", HealthAdvice(h), "%s; unhealthy: %s", detail, strings.Join(unhealthy, ", "))
@@ -66,7 +69,7 @@ func (r *Report) CheckQuorum(h *lockd.ClusterHealth, err error) {
 
 // HealthAdvice returns the advice for a cluster with unhealthy members.
 func HealthAdvice(h *lockd.ClusterHealth) string {
-	hasOtherProblem := func(s lockd.ServerHealth) bool { return !s.Fit && s.Disk == "" }
+	hasOtherProblem := func(s lockd.ServerHealth) bool { return !s.Fit && !hasKnownCause(s) }
 	cannotRestart := func(s lockd.ServerHealth) bool { return hasOtherProblem(s) && s.ReloadError != "" }
 	advice := UnhealthyAdvice
 	if h.Margin < 0 { // a replacement needs a quorum, and discards data that may restore it
@@ -75,14 +78,25 @@ func HealthAdvice(h *lockd.ClusterHealth) string {
 	if slices.ContainsFunc(h.Servers, cannotRestart) {
 		advice = "first fix the files that failed to reload; then " + advice
 	}
-	switch {
-	case !slices.ContainsFunc(h.Servers, hasDiskProblem):
-		return advice
-	case slices.ContainsFunc(h.Servers, hasOtherProblem):
-		return diskAdvice + "; for the other nodes, " + advice
+	var remedies []string
+	if slices.ContainsFunc(h.Servers, hasDiskProblem) {
+		remedies = append(remedies, diskAdvice)
 	}
-	return diskAdvice
+	if slices.ContainsFunc(h.Servers, hasLinkProblem) {
+		remedies = append(remedies, linkAdvice)
+	}
+	if len(remedies) == 0 {
+		return advice
+	}
+	if slices.ContainsFunc(h.Servers, hasOtherProblem) {
+		remedies = append(remedies, "for the other nodes, "+advice)
+	}
+	return strings.Join(remedies, "; ")
 }
+
+func hasKnownCause(s lockd.ServerHealth) bool { return hasDiskProblem(s) || hasLinkProblem(s) }
+
+func hasLinkProblem(s lockd.ServerHealth) bool { return s.LinkError != "" }
 
 func hasDiskProblem(s lockd.ServerHealth) bool { return s.Disk != "" }
 
@@ -93,6 +107,8 @@ func FormatQuorum(h *lockd.ClusterHealth) string {
 	case h.Margin >= 0:
 	case slices.ContainsFunc(h.Servers, hasDiskProblem):
 		tolerance = "too few working disks"
+	case slices.ContainsFunc(h.Servers, hasLinkProblem):
+		tolerance = "too few voters serve clients"
 	default:
 		tolerance = "quorum lost"
 	}

@@ -17,6 +17,9 @@ func (r *Report) CheckMembers(s lockd.NodeStatus, h *lockd.ClusterHealth) {
 	for _, m := range h.Servers {
 		hasDiskFinding = hasDiskFinding || m.Disk != ""
 		r.checkDiskCondition(m.Name, m.Disk)
+		if m.LinkError != "" {
+			r.AddProblem("members", m.Name, linkAdvice, "%s", m.LinkError)
+		}
 		if m.Rules != "" {
 			nodesByRules["rules "+m.Rules] = append(nodesByRules["rules "+m.Rules], m.Name)
 		}

@@ -18,6 +18,21 @@ func TestStalledDisksAreNotALostQuorum(t *testing.T) {
 		"too few working disks; unhealthy: n2 (disk stalled), n3 (disk stalled)")
 }
 
+func TestBrokenLinksAreNotALostQuorum(t *testing.T) {
+	unlinked := lockd.MemberReport{LinkError: "connection refused"}
+	h := &lockd.ClusterHealth{Voters: 2, Healthy: 1, Needed: 2, Margin: -1, Servers: []lockd.ServerHealth{
+		{Name: "n1", Fit: true}, {Name: "n2", MemberReport: unlinked},
+	}}
+	r := &Report{}
+	r.CheckQuorum(h, nil)
+	r.CheckMembers(lockd.NodeStatus{}, h)
+	checkFinding(t, "summary", r, "quorum", Problem, "too few voters serve clients; unhealthy: n2 (cannot forward)")
+	checkFinding(t, "cause", r, "members", Problem, "connection refused")
+	if got := HealthAdvice(h); got != linkAdvice {
+		t.Errorf("got advice %q, want %q", got, linkAdvice)
+	}
+}
+
 func TestBootstrapSettingsOfMembersAreReported(t *testing.T) {
 	r := &Report{}
 	r.CheckBootstrapSettings(&lockd.ClusterHealth{Servers: []lockd.ServerHealth{

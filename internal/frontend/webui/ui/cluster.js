@@ -19,7 +19,8 @@ function findIssues(cluster) {
 	const { status, health, restricted } = cluster;
 	// The margin is the number of further voter failures that the cluster can tolerate.
 	const { voters = 0, margin = 0, servers = [] } = health ?? {};
-	const unhealthy = servers.filter((s) => !s.fit).map((s) => status.nodes.find((n) => n.id === s.id)?.name ?? s.id);
+	const nameOf = (/** @type {{ id: string }} */ s) => status.nodes.find((n) => n.id === s.id)?.name ?? s.id;
+	const unhealthy = servers.filter((s) => !s.fit && !s.link_error).map(nameOf);
 	const builds = new Set(
 		mergeNodes(cluster)
 			.map((n) => n.build)
@@ -41,6 +42,13 @@ function findIssues(cluster) {
 			remedy: 'Free up disk space on that node.',
 		});
 	}
+	for (const server of servers.filter((s) => s.link_error)) {
+		issues.push({
+			critical: true,
+			message: `${nameOf(server)} ${server.link_error}.`,
+			remedy: 'Allow connections between all nodes on the client port.',
+		});
+	}
 	if (unhealthy.length > 0) {
 		issues.push({
 			critical: true,
@@ -48,7 +56,7 @@ function findIssues(cluster) {
 			remedy: 'Check the logs. If a node is permanently lost, run lockd cluster remove NODE.',
 		});
 	}
-	if (voters > 1 && margin === 0 && !unhealthy.length) {
+	if (voters > 1 && margin === 0 && servers.every((s) => s.fit)) {
 		issues.push({
 			critical: false,
 			message: 'The cluster cannot tolerate the failure of a voter.',
@@ -127,10 +135,11 @@ export function renderHealth(cluster, attention, standbys) {
 /**
  * Describes a node's health. The field `fit` is true for a healthy node, and `silent_ms` is the
  * time since the node last responded to the leader.
- * @param {{ fit: boolean, silent_ms: number }} server
+ * @param {{ fit: boolean, silent_ms: number, link_error?: string }} server
  */
 function describeServerState(server) {
 	if (server.fit) return 'healthy';
+	if (server.link_error) return 'cannot forward';
 	return server.silent_ms ? `unreachable for ${formatDuration(server.silent_ms)}` : 'unhealthy';
 }
 

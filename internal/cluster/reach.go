@@ -1,0 +1,159 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+
+	"github.com/lockd/lockd/internal/cluster/peers"
+	"github.com/lockd/lockd/raft"
+	"github.com/lockd/lockd/raft/tcp"
+)
+
+// maxLinkTests is the maximum number of members that one measurement tests concurrently.
+const maxLinkTests = 32
+
+// servedMembers returns the members whose clients this leader currently serves.
+func (n *Node) servedMembers(s raft.Status) []raft.PeerID {
+	return slices.DeleteFunc(idsOf(s.Config.Peers()), func(id raft.PeerID) bool {
+		return !n.isReachable(s, id) || !n.isLinked(id)
+	})
+}
+
+// isLinked reports whether a member can forward requests to this leader.
+func (n *Node) isLinked(id raft.PeerID) bool { return id == n.Self || n.HasLinkFrom(id) }
+
+func idsOf(members []raft.Peer) (ids []raft.PeerID) {
+	for _, p := range members {
+		ids = append(ids, p.ID)
+	}
+	return ids
+}
+
+// without returns the elements of ids that are not among the excluded ones.
+func without(ids []raft.PeerID, excluded ...raft.PeerID) []raft.PeerID {
+	return slices.DeleteFunc(slices.Clone(ids), func(id raft.PeerID) bool { return slices.Contains(excluded, id) })
+}
+
+// compareReach returns a positive number if a is better connected than b. Mutual links come first,
+// so that a voter of a healthy majority ranks above a faulty voter that serves as many members.
+func compareReach(a, b peers.Reach) int {
+	return cmp.Or(cmp.Compare(len(a.Mutual), len(b.Mutual)), cmp.Compare(len(a.Served), len(b.Served)))
+}
+
+// survey returns the reach of each of the voters among the given members. The reach of a voter that
+// does not respond is empty.
+func (n *Node) survey(ctx context.Context, s raft.Status, voters, members []raft.PeerID) map[raft.PeerID]peers.Reach {
+	ctx, cancel := context.WithTimeout(ctx, pollTimeout+peers.RequestTimeout)
+	defer cancel()
+	req := &peers.ReachRequest{Members: members, Served: n.servedMembers(s)}
+	results := make([]peers.Reach, len(s.Config.Voters))
+	var wg sync.WaitGroup
+	for i, v := range s.Config.Voters {
+		if slices.Contains(voters, v.ID) {
+			wg.Go(func() { results[i] = n.fetchReach(ctx, s.Config, v, req) })
+		}
+	}
+	wg.Wait()
+	byID := map[raft.PeerID]peers.Reach{}
+	for i, v := range s.Config.Voters {
+		byID[v.ID] = results[i]
+	}
+	return byID
+}
+
+// fetchReach has a voter measure its own reach, because it may reach members that this node cannot.
+// This node measures on behalf of versions up to 0.4.0.
+func (n *Node) fetchReach(ctx context.Context, c raft.Config, voter raft.Peer, req *peers.ReachRequest) peers.Reach {
+	resp, ok := n.askMember(ctx, voter, peers.Request{Reach: req})
+	switch {
+	case !ok:
+		return peers.Reach{}
+	case resp.Reach == nil:
+		return n.measureReach(ctx, c, voter.ID, req)
+	}
+	return *resp.Reach
+}
+
+// askMember sends a request for [Node.HandleReach] to a member, which may be this node. It reports
+// whether that member responded. Versions up to 0.4.0 respond only with their NodeInfo.
+func (n *Node) askMember(ctx context.Context, p raft.Peer, req peers.Request) (resp peers.Response, ok bool) {
+	var err error
+	req.Info = true
+	if p.ID == n.Self {
+		resp, err = n.HandleReach(ctx, tcp.Caller{Cluster: n.Cluster, ID: n.Self}, &req)
+	} else {
+		resp, err = peers.Call(ctx, n.Transport, p.Address, req)
+	}
+	return resp, err == nil && resp.Info != nil && (resp.Info.Peer.IsZero() || resp.Info.Peer == p.ID)
+}
+
+// HandleReach handles a member's [peers.Request] with Reach or TestLink set.
+func (n *Node) HandleReach(ctx context.Context, from tcp.Caller, req *peers.Request) (peers.Response, error) {
+	s, _, err := n.Raft.Status(ctx)
+	if err != nil {
+		return peers.Response{}, err
+	}
+	if from.Cluster != n.Cluster || !s.Config.Contains(from.ID) {
+		return peers.Response{}, errors.New("links are tested only for members of the same cluster")
+	}
+	resp := peers.Response{Info: n.NodeInfo()}
+	if req.Reach != nil {
+		resp.Reach = new(n.measureReach(ctx, s.Config, n.Self, req.Reach))
+	} else {
+		resp.LinkWorks = new(n.canFollow(ctx, s.Config, req.TestLink))
+	}
+	return resp, nil
+}
+
+// canFollow reports whether this node can connect to the Raft port and the client port of a voter.
+func (n *Node) canFollow(ctx context.Context, c raft.Config, voter raft.PeerID) bool {
+	i := slices.Index(idsOf(c.Voters), voter)
+	if i < 0 || voter == n.Self {
+		return i >= 0
+	}
+	linkErr := make(chan error, 1)
+	go func() { linkErr <- n.ProbeLink(ctx, voter) }()
+	remote, err := n.Transport.Probe(ctx, c.Voters[i].Address)
+	return errors.Join(err, <-linkErr) == nil && remote.ID == voter
+}
+
+// measureReach has the members test their links to a voter.
+func (n *Node) measureReach(ctx context.Context, c raft.Config, voter raft.PeerID, req *peers.ReachRequest) peers.Reach {
+	ctx, cancel := context.WithTimeout(ctx, peers.RequestTimeout)
+	defer cancel()
+	members := slices.DeleteFunc(c.Peers(), func(p raft.Peer) bool { return !slices.Contains(req.Members, p.ID) })
+	results := make([]struct{ isServed, isStalled, isBlocked bool }, len(members))
+	slots := make(chan struct{}, maxLinkTests)
+	var wg sync.WaitGroup
+	for i, p := range members {
+		slots <- struct{}{}
+		wg.Go(func() {
+			defer func() { <-slots }()
+			resp, ok := n.askMember(ctx, p, peers.Request{TestLink: voter})
+			if !ok {
+				return
+			}
+			assumed := p.ID == voter || slices.Contains(req.Served, p.ID)
+			results[i].isServed = *cmp.Or(resp.LinkWorks, &assumed)
+			results[i].isStalled = resp.Info.Report != nil && resp.Info.Report.Disk == peers.DiskStalled
+		})
+		if voter == n.Self && p.ID != voter && c.IsVoter(p.ID) {
+			wg.Go(func() { results[i].isBlocked = n.ProbeLink(ctx, p.ID) != nil })
+		}
+	}
+	wg.Wait()
+	var reach peers.Reach
+	for i, r := range results {
+		id := members[i].ID
+		if r.isServed {
+			reach.Served = append(reach.Served, id)
+		}
+		if r.isServed && c.IsVoter(id) && !r.isStalled && !r.isBlocked {
+			reach.Mutual = append(reach.Mutual, id)
+		}
+	}
+	return reach
+}

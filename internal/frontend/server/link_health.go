@@ -1,0 +1,149 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/lockd/lockd/internal/platform/sleep"
+	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/raft"
+)
+
+const (
+	// linkHeartbeatInterval is the time between heartbeats, with which both ends detect the failure
+	// of an idle link. A heartbeat is an empty GetLiveness with the number heartbeatBatch.
+	linkHeartbeatInterval = 500 * time.Millisecond
+	heartbeatBatch        = math.MaxInt64
+	// maxLinkSilence is the time without any message after which the leader considers a link down.
+	maxLinkSilence = linkHeartbeatInterval + 2*linkProbeTimeout
+)
+
+// sendHeartbeats sends heartbeats until the link is closed.
+func (l *link) sendHeartbeats() {
+	ticker := time.NewTicker(linkHeartbeatInterval)
+	defer ticker.Stop()
+	for {
+		l.mu.Lock()
+		l.expectResponseLocked()
+		l.mu.Unlock()
+		_ = l.Send(&wire.GetLiveness{Batch: heartbeatBatch}, true) // encoding an empty request cannot fail
+		select {
+		case <-ticker.C:
+		case <-l.Done():
+			return
+		}
+	}
+}
+
+// inboundLink is the leader's record of a link from another node.
+type inboundLink struct {
+	node raft.PeerID
+	// heardAt is the time of the latest message. It is nil before the first heartbeat, because
+	// versions up to 0.4.0 send nothing on an idle link.
+	heardAt atomic.Pointer[time.Time]
+}
+
+// recordMessage counts every message as a sign of life, because heartbeats can be late under load.
+func (l *inboundLink) recordMessage(m wire.Message) {
+	heardAt := l.heardAt.Load()
+	request, ok := m.(*wire.GetLiveness)
+	isHeartbeat := ok && request.Batch == heartbeatBatch
+	if isHeartbeat || (heardAt != nil && time.Since(*heardAt) >= linkHeartbeatInterval) {
+		l.heardAt.Store(new(time.Now()))
+	}
+}
+
+// HasLinkFrom reports whether a member has a working link to this node.
+func (s *Server) HasLinkFrom(id raft.PeerID) bool {
+	s.members.mu.Lock()
+	defer s.members.mu.Unlock()
+	for _, l := range s.members.links {
+		heardAt := l.heardAt.Load()
+		if l.node == id && (heardAt == nil || time.Since(*heardAt) < maxLinkSilence) {
+			return true
+		}
+	}
+	return false
+}
+
+// ProbeLink returns an error if this node could not forward requests to the given member.
+func (s *Server) ProbeLink(ctx context.Context, id raft.PeerID) error {
+	if _, l := s.forwarder.route(); l != nil && l.peer == id {
+		return nil
+	}
+	l, err := s.openLink(ctx, id)
+	if err == nil {
+		l.stopCloseOnCancel()
+		l.Close()
+	}
+	return err
+}
+
+// dialFailures records the consecutive failed attempts to connect to the current leader.
+type dialFailures struct {
+	mu     sync.Mutex // guards the fields below
+	leader raft.PeerID
+	since  time.Time // start of the first attempt
+	err    error     // result of the latest attempt
+}
+
+func (f *dialFailures) reset(leader raft.PeerID) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.leader, f.err = leader, nil
+}
+
+func (f *dialFailures) record(leader raft.PeerID, start time.Time, err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if leader != f.leader {
+		return
+	}
+	if f.err == nil {
+		f.since = start
+	}
+	f.err = err
+}
+
+// dialLink connects to the leader's client port, and records the result for [Server.LinkError].
+func (s *Server) dialLink(ctx context.Context, leader raft.PeerID) (*link, error) {
+	start := time.Now()
+	l, err := s.openLink(ctx, leader)
+	if err != nil {
+		err = fmt.Errorf("cannot forward requests to the client port of the leader %s: %w", s.nodeName(leader), err)
+	}
+	s.dialFailures.record(leader, start, err)
+	return l, err
+}
+
+// LinkError returns the cause if this node has been unable to connect to the leader for at least
+// linkTimeout. It does not block.
+func (s *Server) LinkError() error {
+	f := &s.dialFailures
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if time.Since(f.since) < linkTimeout {
+		return nil
+	}
+	return f.err
+}
+
+// AwaitLink returns nil once this node is the leader or has a link to it. It fails with
+// [Server.LinkError], or when ctx is done.
+func (s *Server) AwaitLink(ctx context.Context) error {
+	for {
+		if isLeader, l := s.forwarder.route(); isLeader || l != nil {
+			return nil
+		}
+		if err := s.LinkError(); err != nil {
+			return err
+		}
+		if !sleep.For(ctx, retryInterval) {
+			return fmt.Errorf("connect to the client port of the leader: %w", context.Cause(ctx))
+		}
+	}
+}

@@ -1,0 +1,117 @@
+package lockd_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lockd/lockd/lockd"
+)
+
+// blockClientPort drops the connections of the given hosts to the client port of a node.
+func (c siteCluster) blockClientPort(node string, from ...string) (unblock func()) {
+	for _, host := range from {
+		c.Net.BlockPort(host, node+":7400")
+	}
+	return func() {
+		for _, host := range from {
+			c.Net.UnblockPort(host, node+":7400")
+		}
+	}
+}
+
+// wantStableLeader checks that a node leads for a minute without an election.
+func (c siteCluster) wantStableLeader(want string) {
+	c.t.Helper()
+	if n := c.electionsDuring(func() { c.wantLeaderAfter(time.Minute, want) }); n != 0 {
+		c.t.Errorf("got %d elections, want none", n)
+	}
+}
+
+func TestPreferredVoterLeadsOnlyIfItCanServe(t *testing.T) {
+	withSites(t, "a a a", []string{"n1"}, func(_ *testing.T, c siteCluster) {
+		c.transfer("n1")
+		unblock := c.blockClientPort("n1", "n3")
+		c.transfer("n2")
+		c.wantStableLeader("n2")
+		c.wantWarnings("the preferred voter n1 does not lead, because connections between it and n3 fail")
+		unblock()
+		c.wantLeaderAfter(15*time.Second, "n1")
+		c.wantWarnings()
+	})
+}
+
+func TestPreferredVoterMustServeTheLearners(t *testing.T) {
+	withSites(t, "a a a a", []string{"n1"}, func(t *testing.T, c siteCluster) {
+		c.transfer("n2")
+		mustExecute(t, c.Server(1), lockd.CommandDemote, "n4")
+		c.blockClientPort("n1", "n4")
+		c.wantStableLeader("n2")
+	})
+}
+
+func TestIdleLeaderYieldsToABetterConnectedVoter(t *testing.T) {
+	withSites(t, "a a b b c", []string{"n1,n2,n3"}, func(_ *testing.T, c siteCluster) {
+		c.transfer("n1")
+		c.Crash(3)
+		c.Net.Cut("n1", "n5")
+		c.blockClientPort("n2", "n5")
+		c.wantLeaderAfter(10*time.Second, "n3")
+		c.wantStableLeader("n3")
+	})
+}
+
+func TestStoppingLeaderSelectsAVoterThatCanServe(t *testing.T) {
+	withSites(t, "a a a", []string{"n1,n2"}, func(_ *testing.T, c siteCluster) {
+		c.transfer("n1")
+		c.blockClientPort("n2", "n3")
+		c.Stop(0)
+		c.wantLeaderAfter(0, "n3")
+	})
+}
+
+func TestSlowLinksAreHealthy(t *testing.T) {
+	withSites(t, "a a a", nil, func(_ *testing.T, c siteCluster) {
+		c.transfer("n1")
+		c.Net.Delay("n1", "n3", 400*time.Millisecond)
+		c.wantStableLeader("n1")
+		c.wantLinkError("")
+	})
+}
+
+func TestIdleNodeThatCannotForwardIsNotReady(t *testing.T) {
+	withSites(t, "a a a", nil, func(_ *testing.T, c siteCluster) {
+		c.transfer("n1")
+		time.Sleep(time.Second)
+		unblock := c.blockClientPort("n1", "n3")
+		c.blockClientPort("n2", "n3")
+		c.blockClientPort("n3", "n1", "n2")
+		time.Sleep(3 * time.Second)
+		c.wantLinkError("n3")
+		c.Net.Cut("n2", "n3") // n2 now depends on the leader's report
+		c.wantStableLeader("n1")
+		c.wantLinkError("n3")
+		unblock()
+		time.Sleep(2 * time.Second)
+		c.wantLinkError("")
+	})
+}
+
+// wantLinkError checks that only the named node is unready and unhealthy, due to its link to n1.
+func (c siteCluster) wantLinkError(node string) {
+	c.t.Helper()
+	const cause = "cannot forward requests to the client port of the leader n1"
+	h, err := c.Server(1).Health(c.t.Context())
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	for i, s := range h.Servers {
+		err, want := c.Server(i).CheckReady(c.t.Context()), s.Name == node
+		if (err != nil) != want || (want && !strings.Contains(err.Error(), cause)) {
+			c.t.Errorf("readiness of %s: got error %v, want a link error: %t", s.Name, err, want)
+		}
+		if s.Fit == want || strings.Contains(s.LinkError, cause) != want {
+			c.t.Errorf("health of %s: got %+v, want a link error: %t", s.Name, s, want)
+		}
+	}
+}

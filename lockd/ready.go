@@ -1,0 +1,61 @@
+package lockd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/lockd/lockd/internal/platform/sleep"
+	"github.com/lockd/lockd/raft"
+)
+
+// checkReady returns nil if the node can serve requests, and otherwise the reason why it cannot.
+func (n *node) checkReady(ctx context.Context) error {
+	if !n.hasJoined() {
+		return errors.Join(errJoining, n.joinError())
+	}
+	if n.role.Current().Leader.IsZero() {
+		if err := n.monitor.Rejection(); err != nil {
+			return fmt.Errorf("the leader has not admitted this node: %w", err)
+		}
+		return n.cluster.NoLeaderError(ctx)
+	}
+	if _, err := n.raft.Read(ctx); err != nil {
+		return errors.Join(n.stallError(), fmt.Errorf("leader did not confirm its leadership: %w", err))
+	}
+	if err := n.clients.AwaitLink(ctx); err != nil {
+		return err
+	}
+	return n.awaitVersion(ctx)
+}
+
+// awaitVersion blocks until the first wait for the cluster version has ended. Later upgrades do not
+// affect readiness.
+func (n *node) awaitVersion(ctx context.Context) error {
+	select {
+	case <-n.upgraded:
+		return nil
+	case <-ctx.Done():
+		return fmt.Errorf("wait for the leader to raise the cluster version: %w", context.Cause(ctx))
+	}
+}
+
+// awaitReady calls Config.Ready once the node has applied the entries that the leader had
+// committed, has the cluster version that the members allow, and can forward requests.
+func (n *node) awaitReady(ctx context.Context) {
+	if _, err := n.raft.Read(ctx); err != nil {
+		return // awaitFailure reports the error
+	}
+	// Wait for the role update, so that /ready succeeds by the time that the callback runs.
+	_ = n.role.WaitTimeout(ctx, n.config.ElectionTimeout, func(s raft.SoftState) bool { return !s.Leader.IsZero() })
+	n.cluster.AwaitUpgrade(ctx)
+	close(n.upgraded)
+	for n.clients.AwaitLink(ctx) != nil {
+		if !sleep.For(ctx, n.config.Heartbeat) {
+			return
+		}
+	}
+	if n.config.Ready != nil {
+		n.config.Ready(n.listenAddresses())
+	}
+}
