@@ -19,6 +19,9 @@ type MemoryDisk struct {
 // be called while a Server uses d.
 func (d *MemoryDisk) SetSyncDelay(delay time.Duration) { d.store.SetSyncDelay(delay) }
 
+// SetReadDelay is like SetSyncDelay, but for reads from the Raft log.
+func (d *MemoryDisk) SetReadDelay(delay time.Duration) { d.store.SetReadDelay(delay) }
+
 func (d *MemoryDisk) historyFS() historystore.FS {
 	if d.history == nil {
 		d.history = new(historystore.MemoryFS)

@@ -14,6 +14,7 @@ import (
 // Memory is an in-memory [Store]. The zero value is an empty store. Its contents survive Close.
 type Memory struct {
 	syncDelay atomic.Int64 // a time.Duration
+	readDelay atomic.Int64 // a time.Duration
 
 	mu     sync.Mutex // guards the fields below
 	id     Identity
@@ -87,21 +88,30 @@ func (m *Memory) OpenLog(id Identity) (raft.Storage, error) {
 	} else {
 		m.log = m.log.Reopen()
 	}
-	return delayedLog{m.log, &m.syncDelay}, nil
+	return delayedLog{m.log, m}, nil
 }
 
 // SetSyncDelay sets the time that each later write to the log takes.
 func (m *Memory) SetSyncDelay(delay time.Duration) { m.syncDelay.Store(int64(delay)) }
 
+// SetReadDelay sets the time that each later read from the log takes.
+func (m *Memory) SetReadDelay(delay time.Duration) { m.readDelay.Store(int64(delay)) }
+
 type delayedLog struct {
 	*memlog.Log
-	delay *atomic.Int64
+	store *Memory
 }
 
 // Write implements raft.Storage.
 func (l delayedLog) Write(ws []raft.Write) error {
-	time.Sleep(time.Duration(l.delay.Load()))
+	time.Sleep(time.Duration(l.store.syncDelay.Load()))
 	return l.Log.Write(ws)
+}
+
+// Read implements raft.Storage.
+func (l delayedLog) Read(lo, hi raft.Index, maxBytes int) ([]raft.Entry, error) {
+	time.Sleep(time.Duration(l.store.readDelay.Load()))
+	return l.Log.Read(lo, hi, maxBytes)
 }
 
 // Close implements Store.

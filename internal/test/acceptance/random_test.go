@@ -38,7 +38,7 @@ const (
 // network and the nodes fail. It compares the clients' observations with the replicated log.
 //
 // A busy run has many operations and short faults. A slow run has few operations, long stalls and
-// restores.
+// restores. A progress run has faults that never end.
 //
 // A seed selects the mix of operations, options and faults. It does not determine the goroutine
 // schedule, so a rare failure may need several runs to recur. LOCKD_TRACE=1 prints every seed's
@@ -66,6 +66,14 @@ func TestRandomWorkload(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { newSlowWorkload(t, runSeed(seed), rules, &total).runSlow(t) })
 		})
 		total.check(t, count, slowSituations())
+	})
+	t.Run("progress", func(t *testing.T) {
+		var total coverage
+		count := seeds.Count(t, defaultSeeds/2, shortSeeds/2)
+		seeds.Run(t, count, func(t *testing.T, seed uint64) {
+			synctest.Test(t, func(t *testing.T) { newProgressRun(t, runSeed(seed), &total).run(t.Context()) })
+		})
+		total.check(t, count, progressSituations())
 	})
 }
 
@@ -136,7 +144,7 @@ func newBusyWorkload(t *testing.T, s runSeed, rules string, total *coverage) *wo
 	return w
 }
 
-func (w *workload) startCluster(t *testing.T, r *rand.Rand, rules string) {
+func (w *workload) startCluster(t *testing.T, r *rand.Rand, rules string, extra ...func(int, *lockd.Config)) {
 	t.Helper()
 	w.oracle, w.gatewayNet = newOracle(w), fakenet.New()
 	t.Cleanup(func() { w.report(t) })
@@ -152,7 +160,7 @@ func (w *workload) startCluster(t *testing.T, r *rand.Rand, rules string) {
 	if w.hasAccessRules {
 		options = append(options, testcluster.BubbleAccess(t, rules))
 	}
-	w.cluster = testcluster.StartBubble(t, nodeCount, options...)
+	w.cluster = testcluster.StartBubble(t, nodeCount, append(options, extra...)...)
 	w.trace("run: access rules %t, legacy version %t, log retention %d", w.hasAccessRules, w.useOldVersion, retention)
 }
 
