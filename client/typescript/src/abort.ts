@@ -10,9 +10,39 @@ export type Signal = AbortSignal | Scope;
 /** Calls the listener when the signal aborts, or immediately if it has already aborted. */
 export function onAbort(signal: Signal | undefined, listener: () => void): Disposable {
   if (signal instanceof Scope) return signal.listen(listener);
-  if (signal?.aborted) listener();
-  else signal?.addEventListener("abort", listener, { once: true });
-  return { [Symbol.dispose]: () => signal?.removeEventListener("abort", listener) };
+  if (signal && !signal.aborted) return (relays.get(signal) ?? new Relay(signal)).listen(listener);
+  if (signal) listener();
+  return { [Symbol.dispose]: ignore };
+}
+
+const relays = new WeakMap<AbortSignal, Relay>();
+
+/**
+ * Shares one event listener among the pending calls that have the same signal. Node.js takes linear
+ * time to add or remove an event listener.
+ */
+class Relay {
+  readonly #signal: AbortSignal;
+  readonly #scope = new Scope();
+  readonly #abort = () => this.#scope.abort(null);
+
+  constructor(signal: AbortSignal) {
+    this.#signal = signal;
+    signal.addEventListener("abort", this.#abort, { once: true });
+    relays.set(signal, this);
+  }
+
+  listen(callback: () => void): Disposable {
+    const listener = this.#scope.listen(callback);
+    return { [Symbol.dispose]: () => this.#remove(listener) };
+  }
+
+  #remove(listener: Disposable): void {
+    listener[Symbol.dispose]();
+    if (this.#scope.hasListeners || relays.get(this.#signal) !== this) return;
+    relays.delete(this.#signal);
+    this.#signal.removeEventListener("abort", this.#abort);
+  }
 }
 
 /** An element of a circular list, from which it is removed when it is disposed. */
@@ -56,6 +86,10 @@ export class Scope implements Disposable {
   constructor(first?: Signal, second?: Signal) {
     this.#first = first && onAbort(first, () => this.abort(first.reason));
     this.#second = second && onAbort(second, () => this.abort(second.reason));
+  }
+
+  get hasListeners(): boolean {
+    return this.#listeners.next !== this.#listeners;
   }
 
   /** Runs the listeners, oldest first. Only the first call has an effect. */

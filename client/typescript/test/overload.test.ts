@@ -1,6 +1,7 @@
 // Tests of overload control, with a fake node that responds only when a test makes it.
 
 import assert from "node:assert/strict";
+import { getEventListeners } from "node:events";
 import { type TestContext, test } from "node:test";
 import { setImmediate, setTimeout } from "node:timers/promises";
 import { deferred, ignore } from "../src/abort.js";
@@ -159,6 +160,20 @@ test("a wait times out in the backlog", async (t) => {
   await node.reply(first);
   await node.reply(await node.take("a"));
   await node.take();
+});
+
+test("pending calls share one listener on their signal", async (t) => {
+  const node = await FakeNode.start(t);
+  const stop = new AbortController();
+  const { signal } = stop;
+  void node.lock("a", { signal });
+  await node.reply(await node.take("a"));
+  assert.equal(getEventListeners(signal, "abort").length, 0);
+  const [, ...pending] = [..."bcd"].map((name) => node.lock(name, { signal }));
+  await node.reply((await node.take(..."bcd")).slice(0, 1));
+  assert.equal(getEventListeners(signal, "abort").length, 1);
+  stop.abort();
+  for (const call of pending) await assert.rejects(call, { name: "AbortError" });
 });
 
 test("the backlog does not use up a lease", async (t) => {
