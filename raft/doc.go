@@ -68,8 +68,8 @@
 // lost its own quorum and steps down anyway.
 //
 // After a successful survey, the leader transfers leadership to the follower that reported it. If
-// the transfer times out and another survey succeeds, the leader steps down. [Status] reports
-// stalled writes.
+// that follower is far behind, or if the transfer times out and another survey succeeds, the leader
+// steps down instead. [Status] reports stalled writes.
 //
 // # Failover
 //

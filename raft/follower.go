@@ -16,7 +16,7 @@ type follower struct {
 	skipHeartbeatCheckUntil time.Duration
 	electionDeferred        bool // electAt has been extended once because this node woke up late
 	reads                   readForwarder
-	// written holds the stamp of each voter's latest SurveyWritten. It is nil until a survey starts.
+	// written holds the stamp of each voter's latest SurveyWritten, once a survey has started.
 	written map[PeerID]uint64
 }
 

@@ -80,7 +80,7 @@ func (l *leader) handleSurvey(c *Core, from PeerID, s Survey) {
 		return
 	}
 	if elapsed := c.now - startedAt; l.stallAge(c) >= max(c.opt.DiskStall, minStallRatio*elapsed) {
-		l.yield(c, from, elapsed)
+		l.yield(c, p, elapsed)
 	}
 }
 
@@ -100,20 +100,22 @@ func (s *surveyProgress) recordPass(c *Core, startedAt time.Duration) (isValid b
 	return isValid
 }
 
-// yield ends this node's leadership. A transfer is fastest, but fails if the successor needs
-// entries that this node cannot read. The voters then have to find the best log in an election.
-func (l *leader) yield(c *Core, successor PeerID, surveyTime time.Duration) {
+// yield ends this node's leadership. A transfer is fastest, but it can time out, and it would
+// depend on this node's disk if the successor needs entries that are not cached. In those cases,
+// the leader steps down, and the voters find the best log in an election.
+func (l *leader) yield(c *Core, successor *progress, surveyTime time.Duration) {
 	switch {
-	case l.stall.stepDownAt == 0:
+	case c.now < l.stall.stepDownAt:
+	case l.stall.stepDownAt > 0 || successor.next < c.log.firstCached:
+		c.become(&follower{electAt: c.now + c.randomizedTimeout()})
+	default:
 		if l.transfer.to.IsZero() {
-			l.startTransfer(c, successor)
+			l.startTransfer(c, successor.id)
 			// A slow successor needs more time, because it would lose the election if this node
 			// resumed appending entries.
 			l.transfer.expiresAt += surveyTime
 			l.maybeTransfer(c)
 		}
 		l.stall.stepDownAt = l.transfer.expiresAt
-	case c.now >= l.stall.stepDownAt:
-		c.become(&follower{electAt: c.now + c.randomizedTimeout()})
 	}
 }

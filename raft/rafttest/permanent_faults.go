@@ -109,8 +109,8 @@ func (s *Sim) breakLinks(majority []*Node) {
 // slowDown gives n a slow disk or a distant site, or both. Neither counts as a fault.
 func (s *Sim) slowDown(n *Node) {
 	w := s.World
-	n.permanent.syncDelay = s.Swarm.Election * pick[time.Duration](w.rand, 0, 1, 3, 6) / 10
-	distance := s.Swarm.Election * pick[time.Duration](w.rand, 0, 0, 5, 15) / 100
+	n.permanent.syncDelay = s.Swarm.Election * time.Duration(pick(w.rand, 0, 1, 3, 6)) / 10
+	distance := s.Swarm.Election * time.Duration(pick(w.rand, 0, 0, 5, 15)) / 100
 	for _, other := range s.nodes {
 		w.net.link(n.id.Node, other.id.Node).extraDelay = distance
 		w.net.link(other.id.Node, n.id.Node).extraDelay = distance
