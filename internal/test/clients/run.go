@@ -28,6 +28,8 @@ var scenarios = []scenario{
 	{"late confirmation", 1, delayedKeepAliveResponse},
 	{"stopped process", 1, stoppedProcess},
 	{"dropped responses", 3, droppedResponses},
+	{"slow commands", 1, slowCommands},
+	{"throttled", 1, throttled},
 	{"unresponsive connection", 3, unresponsiveConnection},
 	{"two isolated nodes", 3, twoIsolatedNodes},
 	{"killed nodes", 3, killedNodes},
