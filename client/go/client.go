@@ -9,8 +9,10 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/lockd/lockd/internal/protocol/locktypes"
+	"github.com/lockd/lockd/internal/security/impersonate"
 )
 
 // A Client is a handle to a lockd cluster. It connects on demand and fails over between nodes
@@ -29,6 +31,7 @@ type Client struct {
 	telemetry       *telemetry
 	host            string
 	tasks           *taskGroup // all background goroutines
+	onThrottle      atomic.Pointer[impersonate.ThrottleFunc]
 
 	ctx    context.Context // canceled by Close once the releases have finished
 	cancel context.CancelCauseFunc

@@ -10,6 +10,7 @@ import (
 	"github.com/lockd/lockd/internal/clientcore"
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/internal/security/impersonate"
 )
 
 const (
@@ -138,6 +139,7 @@ func (c *Client) UpdateKeysGuarded(
 	if needsNoSession(&m) && !slices.ContainsFunc(m.Keys, needsOneAttempt) {
 		return 0, c.invokeKeys(ctx, m)
 	}
+	c.onThrottle.CompareAndSwap(nil, impersonate.ThrottleFromContext(ctx))
 	for {
 		call := newCall(opUpdateKeys, updates[0].Name)
 		call.buildRequest = func(id uint64, r wire.Request) wire.Message {

@@ -102,6 +102,9 @@ func (d *driver) fromWire(sc *sessionConn, m wire.Message) clientcore.Message {
 	case *wire.SessionEnded:
 		return clientcore.Response{Ref: m.Session, Code: clientcore.SessionUnknown, ClusterTime: m.Clock}
 	case *wire.Throttle:
+		if notify := d.c.onThrottle.Load(); notify != nil {
+			(*notify)(m.Limit)
+		}
 		return clientcore.Throttle{Limit: m.Limit}
 	case *wire.NoQuorum:
 		return clientcore.NoQuorum{}

@@ -13,6 +13,7 @@ import (
 	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/security/impersonate"
+	"github.com/lockd/lockd/internal/shed"
 )
 
 const (
@@ -48,6 +49,10 @@ type request struct {
 	slowReads   int          // number of runs that were repeated for an outdated TTL
 	// unconfirmed is the state in which earlier runs found the keys to confirm, by name.
 	unconfirmed map[string]client.KeyUpdate
+
+	ticket       *shed.Ticket  // nil unless the request was admitted as an acquisition
+	waited       time.Duration // for the ticket
+	hasCommitted bool          // the cluster has applied a change of the request
 }
 
 // Do runs f as a transaction: its reads and changes take effect atomically. If f returns an error,
@@ -69,15 +74,25 @@ func (g *Gateway) Do(ctx context.Context, c *Caller, f func(tx *Txn) error) erro
 	if err != nil {
 		return err
 	}
+	defer func() { r.endAdmission(err) }()
+	err = r.runUntilFinal(ctx, f)
+	return err
+}
+
+// runUntilFinal repeats the transaction until a run has used the actual state.
+func (r *request) runUntilFinal(ctx context.Context, f func(tx *Txn) error) error {
 	for run := range maxRuns {
 		if run >= immediateRuns && !sleep.For(ctx, rand.N(time.Duration(run)*time.Millisecond)) {
 			return ErrContended
 		}
 		r.runs = run
 		err := r.run(ctx, f)
-		g.pool.recordDenial(err)
+		if errors.Is(err, errWaited) {
+			err = r.run(ctx, f)
+		}
+		r.pool.recordDenial(err)
 		if errors.Is(err, ErrUnauthenticated) {
-			b.verified.Store(false)
+			r.verified.Store(false)
 		}
 		if !errors.Is(err, errConflict) && !errors.Is(err, errNeedsRead) {
 			return err
@@ -109,6 +124,9 @@ func (r *request) run(ctx context.Context, f func(tx *Txn) error) error {
 	case err == nil && tx.isOutdated():
 		return r.repeatSlowRead(errSlowReads)
 	case err == nil && tx.hasChanges():
+		if err := r.admit(ctx, tx, fromMemory); err != nil {
+			return err
+		}
 		err = r.commit(ctx, tx)
 		if errors.Is(err, errConflict) && !fromMemory {
 			r.reserve(ctx, tx)
@@ -144,9 +162,12 @@ func (r *request) commit(ctx context.Context, tx *Txn) error {
 		Host:     locktypes.FitText(c.Host, maxCallerLen),
 		Program:  string(c.Protocol),
 	})
+	if r.ticket != nil {
+		ctx = impersonate.WithThrottle(ctx, r.lane.Throttle)
+	}
 	w := &write{
 		backend: r.backend, clock: tx.clock, revision: newRevision(tx.revisionKind()), owner: c.Owner,
-		margin: r.initialMargin(ctx, c.Protocol), caller: c,
+		margin: r.initialMargin(ctx), caller: c,
 	}
 	if err := r.pending.add(w.revision); err != nil {
 		return err
@@ -155,6 +176,7 @@ func (r *request) commit(ctx context.Context, tx *Txn) error {
 	token, err := w.send(ctx, tx.updates())
 	mayExist := acquired != nil && (err == nil || errors.Is(err, ErrOutcomeUnknown))
 	if err == nil {
+		r.hasCommitted = true
 		tx.setCommitted(token, w.revision)
 		err = w.coverReply(ctx, tx)
 	}
@@ -173,7 +195,7 @@ func (r *request) commit(ctx context.Context, tx *Txn) error {
 		return err
 	}
 	c.replyBy, c.acquired = tx.limitReply(w.replyDeadline(tx)), acquired
-	w.settle(ctx, w.trimmer(tx))
+	w.settle(ctx, w.trimmer(tx, r.waited))
 	if c.Protocol == Redis {
 		for _, e := range tx.entries {
 			r.recent.store(e.update.Name, e.key)

@@ -37,6 +37,12 @@
 // the gateway extends the keys before it replies. If it is much faster, the gateway trims them.
 // A reply that starts or reports a TTL has a deadline, Caller.ReplyBy, after which it is not sent.
 //
+// # Overload
+//
+// A transaction that only acquires keys needs admission from package shed before it commits. If it
+// has to wait, it runs again, so its guard and margin start after the wait. Other transactions,
+// extensions, trims and undos need no admission.
+//
 // # Identities
 //
 // The gateway has one client for each credential that its callers present. The cluster applies

@@ -14,6 +14,9 @@ import (
 // defaultTimeout is the default of Options.Timeout.
 const defaultTimeout = 5 * time.Second
 
+// DefaultMaxConnections is the default of Options.MaxConnections.
+const DefaultMaxConnections = 10000
+
 // Errors of a gateway. Requests can also fail with the errors of package client.
 var (
 	// ErrRestored is returned for a renewal or confirmation of a restored key.
@@ -47,6 +50,10 @@ type Options struct {
 	// Timeout limits the time that one request waits for the cluster, including retries on other
 	// nodes. It replaces Client.RequestTimeout. The default is 5 seconds.
 	Timeout time.Duration
+
+	// MaxConnections is the connection limit of the gateway's servers. Acquisitions that wait for
+	// admission may occupy half of it.
+	MaxConnections int
 
 	// IsRemote reports whether callers connect from other hosts. It affects only [Gateway.Ready].
 	IsRemote bool
@@ -115,6 +122,7 @@ type Gateway struct {
 // resources.
 func New(opts Options) (*Gateway, error) {
 	opts.Timeout = cmp.Or(opts.Timeout, defaultTimeout)
+	opts.MaxConnections = cmp.Or(opts.MaxConnections, DefaultMaxConnections)
 	// A client leaves an unresponsive node only if an attempt times out before the request does.
 	opts.Client.RequestTimeout = opts.Timeout / 4
 	if opts.Client.OnUnreachable == nil {

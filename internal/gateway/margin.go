@@ -17,12 +17,17 @@ const (
 	maxCommitShortfall = 50 * time.Millisecond
 	// minTrim is the smallest unused margin that is worth a commit to remove it.
 	minTrim = 100 * time.Millisecond
+	// maxWaitMargin is the most that a wait for admission adds to the margin.
+	maxWaitMargin = time.Second
 )
 
 // initialMargin returns the time to add to the TTLs of a transaction.
-func (b *backend) initialMargin(ctx context.Context, p Protocol) time.Duration {
-	margin := 2 * b.lastLatency()
-	if p == Kubernetes {
+func (r *request) initialMargin(ctx context.Context) time.Duration {
+	margin := 2 * r.lastLatency()
+	if r.waited > 0 {
+		// The latency varies during an overload, and each extension would add to the load.
+		margin += min(2*r.waited, maxWaitMargin)
+	} else if r.caller.Protocol == Kubernetes {
 		// If the disks have just become slow, a renewal has no time for a second commit, and its
 		// failure can end a leadership. Leases are renewed rarely, so the trim costs little.
 		margin = max(margin, defaultTimeout)
@@ -122,8 +127,8 @@ func (w *write) replyDeadline(tx *Txn) time.Time {
 
 // trimmer returns a function that removes the unused margin, so that the lock of a crashed holder
 // becomes free on time. It returns nil if that would gain little, or delay a slow cluster further.
-func (w *write) trimmer(tx *Txn) func(context.Context) {
-	if !tx.startsTTL() || w.unusedMargin() <= max(minTrim, 3*time.Since(w.sent)) {
+func (w *write) trimmer(tx *Txn, waited time.Duration) func(context.Context) {
+	if !tx.startsTTL() || w.unusedMargin() <= max(minTrim, 3*(waited+time.Since(w.sent))) {
 		return nil
 	}
 	updates := tx.adjustments(client.KeyTrim)

@@ -8,7 +8,8 @@ import (
 	client "github.com/lockd/lockd/client/go"
 )
 
-// maxPendingWrites limits the pending writes of one credential.
+// maxPendingWrites is the number of pending writes of one credential at which acquisitions are
+// rejected. Only they can stay pending without a time limit.
 const maxPendingWrites = 50_000
 
 // pendingWrites holds the writes that this gateway may still undo or trim. It is safe for
@@ -21,7 +22,7 @@ type pendingWrites struct {
 func (p *pendingWrites) add(revision uint64) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if len(p.byRevision) >= maxPendingWrites {
+	if len(p.byRevision) >= maxPendingWrites && kindOf(revision) == byAcquisition {
 		return fmt.Errorf("%w: %d changes are waiting for the cluster", client.ErrOverloaded, maxPendingWrites)
 	}
 	if p.byRevision == nil {

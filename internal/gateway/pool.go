@@ -11,6 +11,7 @@ import (
 	lru "github.com/hashicorp/golang-lru/v2"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/shed"
 )
 
 const (
@@ -32,6 +33,7 @@ type backend struct {
 	clock      atomic.Pointer[leaderClock] // the latest reading, or nil
 	latency    atomic.Int64                // see lastLatency
 	pending    pendingWrites
+	lane       *shed.Lane
 
 	refs      int       // requests in flight; guarded by pool.mu
 	idleSince time.Time // time at which refs reached 0; guarded by pool.mu
@@ -41,6 +43,7 @@ type backend struct {
 type pool struct {
 	opts     Options
 	own      *backend // for callers without a credential
+	gate     *shed.Gate
 	closing  sync.WaitGroup
 	cleanups sync.WaitGroup
 
@@ -58,14 +61,18 @@ func newPool(opts Options) (*pool, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &pool{opts: opts, byCredential: make(map[string]*backend)}
-	p.own = &backend{pool: p, client: c}
+	p := &pool{opts: opts, gate: shed.NewGate(opts.MaxConnections / 2), byCredential: make(map[string]*backend)}
+	p.own = p.newBackend(c, "")
 	p.certificates, _ = lru.New[fingerprint, *cachedAccess](maxCertificates) // the size is valid
 	return p, nil
 }
 
 func (p *pool) hasOwnCredential() bool {
 	return len(p.opts.Client.Credential) > 0 || p.opts.Client.CredentialFile != ""
+}
+
+func (p *pool) newBackend(c *client.Client, credential string) *backend {
+	return &backend{pool: p, client: c, credential: credential, lane: p.gate.NewLane(maxAcquisitions)}
 }
 
 // get returns the backend for a credential that the cluster has accepted. Call release when the
@@ -121,7 +128,7 @@ func (p *pool) retain(credential string) (*backend, error) {
 		if err != nil {
 			return nil, err
 		}
-		b = &backend{pool: p, client: c, credential: credential}
+		b = p.newBackend(c, credential)
 		p.byCredential[credential] = b
 	}
 	b.refs++

@@ -55,6 +55,7 @@ type Txn struct {
 	unconfirmed map[string]client.KeyUpdate // see request.unconfirmed
 	start       time.Time
 	usesTTL     bool // the result may depend on a remaining time
+	isTry       bool // see DeclareTry
 	// err is the error of a failed read, or errNeedsRead. It ends the transaction even if the
 	// request ignores it.
 	err error
@@ -232,6 +233,15 @@ func (tx *Txn) hasChanges() bool { return slices.ContainsFunc(tx.entries, (*entr
 
 func (tx *Txn) onlyAcquires() bool {
 	return !slices.ContainsFunc(tx.entries, func(e *entry) bool { return e.isChanged() && !e.isAcquired() })
+}
+
+func (tx *Txn) acquiredNames() (names []string) {
+	for _, e := range tx.entries {
+		if e.isAcquired() {
+			names = append(names, e.update.Name)
+		}
+	}
+	return names
 }
 
 // states returns the updates with all of their conditions.

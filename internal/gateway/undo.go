@@ -21,12 +21,7 @@ type acquisition struct {
 
 // newAcquisition returns the acquisition that w makes for tx, or nil if there is none to undo.
 func newAcquisition(w *write, tx *Txn) *acquisition {
-	var names []string
-	for _, e := range tx.entries {
-		if e.isAcquired() {
-			names = append(names, e.update.Name)
-		}
-	}
+	names := tx.acquiredNames()
 	if len(names) == 0 || !w.clock.supportsGuards() {
 		return nil
 	}

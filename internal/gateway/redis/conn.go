@@ -202,7 +202,7 @@ func (c *conn) dispatch(ctx context.Context, cmd *command, args []string) (resp.
 		}
 	case cmd.has(usesKeys):
 		return c.transact(ctx, func(x *execution) (resp.Value, error) {
-			x.args = args
+			x.args, x.outsideMulti = args, true
 			return cmd.run(x, ctx, args)
 		})
 	default:

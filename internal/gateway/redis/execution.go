@@ -35,6 +35,8 @@ type execution struct {
 	db   int
 	args []string // of the running command or script
 
+	outsideMulti bool // the client sent the command or script by itself
+
 	// hideBreaking presents a hold that an operator is breaking as a foreign hold.
 	hideBreaking bool
 
@@ -123,6 +125,9 @@ func (c *conn) transact(ctx context.Context, f func(*execution) (resp.Value, err
 	x.warnOfSelfContention()
 	return reply, nil
 }
+
+// isSingleCommand reports whether the running command is the whole transaction.
+func (x *execution) isSingleCommand() bool { return x.outsideMulti && x.seen == nil }
 
 // load returns the state of a lock.
 func (x *execution) load(name string) (key, error) {

@@ -28,6 +28,8 @@ type setup struct {
 	nodes      int    // the default is 1
 	options    redis.Options
 	wrap       func(net.Listener) net.Listener
+
+	rejectsAtOnce bool // no acquisition can wait for admission
 }
 
 // A fixture is a Redis server and its cluster in a synctest bubble.
@@ -53,7 +55,11 @@ func withServer(t *testing.T, s setup, test func(t *testing.T, f *fixture)) {
 		f.cluster.WaitUpgraded()
 		config := f.clientConfig("gateway")
 		config.Suspended = func() time.Duration { return time.Duration(f.suspended.Load()) }
-		g, err := gateway.New(gateway.Options{Client: config, RequireCredential: s.accessFile != ""})
+		options := gateway.Options{Client: config, RequireCredential: s.accessFile != ""}
+		if s.rejectsAtOnce {
+			options.MaxConnections = 1
+		}
+		g, err := gateway.New(options)
 		check(t, err)
 		f.gateway = g
 		t.Cleanup(start(t, g.Run))

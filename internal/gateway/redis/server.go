@@ -17,7 +17,7 @@ import (
 )
 
 // DefaultMaxConnections is the default for Options.MaxConnections.
-const DefaultMaxConnections = 10000
+const DefaultMaxConnections = gateway.DefaultMaxConnections
 
 const (
 	// maxRejections is the number of connections over the limit that can be waiting for their error

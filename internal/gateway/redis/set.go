@@ -107,6 +107,9 @@ func (x *execution) store(command, redisKey, value string, o setOptions) (old ke
 	if value == foreignValue {
 		return key{}, false, rejectf(command, "cannot store the value %s, which lockd reserves", quote(value))
 	}
+	if x.isSingleCommand() && o.condition == "nx" && !o.get {
+		x.tx.DeclareTry()
+	}
 	old, err = x.lookup(redisKey)
 	if err != nil || !o.matches(old) {
 		if o.condition == "nx" {
