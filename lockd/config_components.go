@@ -11,6 +11,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 	"go.opentelemetry.io/otel/trace/noop"
 
+	"github.com/lockd/lockd/internal/frontend/httpapi"
 	"github.com/lockd/lockd/internal/frontend/server"
 	"github.com/lockd/lockd/internal/frontend/server/admission"
 	"github.com/lockd/lockd/internal/observability/metrics"
@@ -65,6 +66,18 @@ func (c *Config) checkNode(conn net.Conn) error {
 // ports except the client port. If the process limit is low, only half of the limit is reserved.
 const reservedFiles = 512
 
+// minHTTPConnections is the part of reservedFiles that is meant for the HTTP port.
+const minHTTPConnections = 256
+
+// httpConnections returns the connection limit of the HTTP port. maxFiles is 0 if the system has no
+// open file limit.
+func httpConnections(maxFiles uint64) int {
+	if maxFiles == 0 {
+		return httpapi.MaxConnections
+	}
+	return int(min(max(maxFiles/8, minHTTPConnections), httpapi.MaxConnections))
+}
+
 // limits returns Config.Limits with the number of connections capped to fit the open file limit.
 // maxFiles is 0 if the system has no limit.
 func (c *Config) limits(maxFiles uint64) Limits {
@@ -74,7 +87,8 @@ func (c *Config) limits(maxFiles uint64) Limits {
 		return l
 	}
 	maxFiles = min(maxFiles, 1<<30)
-	if maxClients := admission.MaxClients(int(maxFiles - min(reservedFiles, maxFiles/2))); maxClients < l.Connections {
+	reserved := int(min(reservedFiles, maxFiles/2)) + httpConnections(maxFiles) - minHTTPConnections
+	if maxClients := admission.MaxClients(int(maxFiles) - reserved); maxClients < l.Connections {
 		c.Logger.Info("connection limit reduced to fit the open file limit",
 			slog.Int("clients", maxClients), slog.Int("allowed", l.Connections))
 		l.Connections = maxClients

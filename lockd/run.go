@@ -13,6 +13,7 @@ import (
 	"github.com/lockd/lockd/internal/frontend/admin"
 	"github.com/lockd/lockd/internal/observability/metrics"
 	"github.com/lockd/lockd/internal/platform/diskspace"
+	"github.com/lockd/lockd/internal/platform/host"
 	"github.com/lockd/lockd/internal/replication/budget"
 	"github.com/lockd/lockd/raft"
 )
@@ -52,7 +53,8 @@ func (n *node) run(ctx, nodeCtx context.Context) (err error) {
 	defer stop()
 	if n.httpListener != nil {
 		tasks.start(serveCtx, "HTTP server", func(ctx context.Context) error {
-			return admin.Serve(ctx, n.httpListener, n.httpTLS(), n.handler(), n.log)
+			limit := httpConnections(host.MaxOpenFiles())
+			return admin.Serve(ctx, n.httpListener, limit, n.httpTLS(), n.handler(), n.log)
 		})
 		tasks.start(serveCtx, "HTTP API", n.api.Run)
 	}

@@ -24,7 +24,6 @@ const (
 	profileTimeout = 5 * time.Minute  // for pprof, where the caller chooses the duration
 	probeTimeout   = 2 * time.Second  // for readiness and status checks
 	maxHeaderBytes = 16 << 10
-	maxConnections = 256
 	drainTimeout   = time.Second
 )
 
@@ -94,21 +93,27 @@ func New(opts Options) *http.ServeMux {
 
 // Serve serves h on the listener until ctx is done, and then closes the listener. It uses TLS if
 // tlsConfig is not nil. Requests in flight have one second to complete.
+//
+// At maxConnections, a new connection replaces an idle one. Otherwise the connection pools that a
+// flood leaves behind would lock out renewals and probes.
 func Serve(
 	ctx context.Context,
 	listener net.Listener,
+	maxConnections int,
 	tlsConfig *tls.Config,
 	h http.Handler,
 	logger *slog.Logger,
 ) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	idle := newIdleConns()
 	server := &http.Server{
 		Handler: h, ReadHeaderTimeout: readTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeaderBytes,
 		// Request bodies are small. Each handler sets its own write deadline.
 		ReadTimeout: readTimeout,
 		ErrorLog:    slog.NewLogLogger(logger.Handler(), slog.LevelDebug),
 		BaseContext: func(net.Listener) context.Context { return ctx },
+		ConnContext: withConn, ConnState: idle.setState,
 	}
 	drained := make(chan struct{})
 	go func() {
@@ -120,7 +125,7 @@ func Serve(
 			_ = server.Close()
 		}
 	}()
-	listener = NewLimitListener(listener, maxConnections)
+	listener = newLimitListener(listener, maxConnections, idle.closeOldest)
 	if tlsConfig != nil {
 		// TLS must be the outermost layer, because net/http sets Request.TLS only for a *tls.Conn.
 		listener = tls.NewListener(listener, tlsConfig)

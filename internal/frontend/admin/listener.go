@@ -1,20 +1,37 @@
 package admin
 
 import (
+	"context"
 	"net"
+	"net/http"
 	"sync"
+	"time"
+
+	"github.com/lockd/lockd/internal/platform/socket"
 )
 
-// limitListener limits the number of open connections. It closes excess connections immediately, so
-// that a flood on the HTTP port cannot exhaust the file descriptors that other ports need.
+// A busy server can accept connections faster than it reads their requests. A new connection
+// therefore waits briefly for a slot.
+const (
+	maxSlotAttempts = 20
+	slotRetryDelay  = 5 * time.Millisecond
+)
+
+// limitListener limits the number of open connections. It closes excess connections, so that a
+// flood on the HTTP port cannot exhaust the file descriptors that other ports need.
 type limitListener struct {
 	net.Listener
-	sem chan struct{}
+	sem       chan struct{}
+	closeIdle func() // frees a slot if possible; if it is nil, a new connection never waits
 }
 
 // NewLimitListener returns a listener that closes new connections while limit connections are open.
 func NewLimitListener(l net.Listener, limit int) net.Listener {
-	return &limitListener{Listener: l, sem: make(chan struct{}, limit)}
+	return newLimitListener(l, limit, nil)
+}
+
+func newLimitListener(l net.Listener, limit int, closeIdle func()) net.Listener {
+	return &limitListener{Listener: l, sem: make(chan struct{}, limit), closeIdle: closeIdle}
 }
 
 // Accept returns the next connection that is within the limit.
@@ -24,14 +41,30 @@ func (l *limitListener) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		select {
-		case l.sem <- struct{}{}:
+		if l.takeSlot() {
 			return &limitConn{Conn: conn, release: sync.OnceFunc(func() { <-l.sem })}, nil
-		default:
-			_ = conn.Close()
 		}
+		_ = conn.Close()
 	}
 }
+
+// takeSlot reports whether there is room for another connection, and occupies it.
+func (l *limitListener) takeSlot() bool {
+	for attempt := 0; l.closeIdle != nil && l.isFull() && attempt < maxSlotAttempts; attempt++ {
+		l.closeIdle()
+		if l.isFull() {
+			time.Sleep(slotRetryDelay)
+		}
+	}
+	select {
+	case l.sem <- struct{}{}:
+		return true
+	default:
+		return false
+	}
+}
+
+func (l *limitListener) isFull() bool { return len(l.sem) == cap(l.sem) }
 
 // limitConn is a connection that releases its slot in a limitListener when it is closed.
 type limitConn struct {
@@ -46,4 +79,18 @@ func (c *limitConn) NetConn() net.Conn { return c.Conn }
 func (c *limitConn) Close() error {
 	defer c.release()
 	return c.Conn.Close()
+}
+
+type connKey struct{}
+
+func withConn(ctx context.Context, conn net.Conn) context.Context {
+	return context.WithValue(ctx, connKey{}, conn)
+}
+
+// HasLeft reports whether the sender of a request to [Serve] has closed its connection. The context
+// of the request is canceled in the background, which can be too late on a busy node.
+func HasLeft(r *http.Request) bool {
+	conn, _ := r.Context().Value(connKey{}).(net.Conn)
+	_, closed := socket.Poll(conn)
+	return closed
 }

@@ -3,6 +3,8 @@ package admin
 import (
 	"crypto/tls"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/lockd/lockd/internal/platform/socket"
 	"github.com/lockd/lockd/internal/test/fakenet"
@@ -27,4 +29,17 @@ func TestLimitListenerDoesNotHideAClose(t *testing.T) {
 	if _, closed := socket.Poll(server); !closed {
 		t.Error("Poll does not report the close")
 	}
+}
+
+func TestConnectionWaitsBrieflyForASlot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := &limitListener{sem: make(chan struct{}, 1), closeIdle: func() {}}
+		if !l.takeSlot() || l.takeSlot() {
+			t.Fatal("want exactly one slot")
+		}
+		time.AfterFunc(2*slotRetryDelay, func() { <-l.sem })
+		if !l.takeSlot() {
+			t.Error("the connection did not get the slot that became free")
+		}
+	})
 }

@@ -153,14 +153,6 @@ func (a *API) acquire(req *request) (*response, error) {
 	if err != nil {
 		return nil, err
 	}
-	if params.Wait > 0 {
-		if !a.waitLimiter.tryAcquire(req.client) {
-			return nil, overloadedError(
-				fmt.Sprintf("too many waiting requests on this node (maximum %d, half of that per caller)", MaxWaits),
-			)
-		}
-		defer a.waitLimiter.release(req.client)
-	}
 	host := req.host[:min(len(req.host), maxHostLen)]
 	principal := impersonate.Principal{
 		Identity: cmp.Or(params.Identity, req.defaultIdentity()),
@@ -171,6 +163,11 @@ func (a *API) acquire(req *request) (*response, error) {
 	ctx, cancel := context.WithTimeout(impersonate.NewContext(req.traceCtx, principal),
 		time.Duration(params.Wait)+requestTimeout)
 	defer cancel()
+	done, err := a.admit(ctx, req, params)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { done(err) }()
 	var g *grant
 	if params.ID != "" {
 		g, err = a.acquireIdempotent(ctx, req, params)

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,18 +18,18 @@ import (
 	"github.com/lockd/lockd/internal/frontend/httpinput"
 	"github.com/lockd/lockd/internal/replication/history"
 	"github.com/lockd/lockd/internal/security/access"
+	"github.com/lockd/lockd/internal/shed"
 	"github.com/lockd/lockd/session"
 )
 
 // Prefix is the common prefix of all API paths.
 const Prefix = "/v1/"
 
-// Limits of the API. The HTTP port accepts 256 connections. The sum of MaxWaits and MaxWatches is
-// lower, so that some connections remain available for short requests.
+// Limits of the API. Together, they leave some connections for renewals, releases and probes.
 const (
-	MaxWaits   = 96  // concurrent requests that wait for a lock
-	MaxWatches = 64  // concurrent watches
-	maxCallers = 256 // callers for which an in-process client is cached
+	MaxConnections = 1024 // default of Options.MaxConnections
+	MaxWaits       = 96   // concurrent requests that wait for a lock
+	MaxWatches     = 64   // concurrent watches
 
 	// requestTimeout is the maximum time to wait for the cluster's response. It is also the timeout
 	// for writing the HTTP response.
@@ -42,6 +43,11 @@ const (
 type Options struct {
 	// ClusterName is the configured name of the cluster.
 	ClusterName string
+	// MaxConnections is the connection limit of the HTTP port. Acquire requests without a wait may
+	// occupy half of it.
+	MaxConnections int
+	// HasLeft reports whether the sender of a request has closed its connection. It may be nil.
+	HasLeft func(r *http.Request) bool
 	// Ready returns an error if the node is not serving clients.
 	Ready func() error
 	// AwaitStale blocks until the node has stopped receiving changes or ctx is done, and returns
@@ -81,6 +87,7 @@ type Options struct {
 type API struct {
 	opts         Options
 	clients      clientPool
+	tries        *shed.Lane // admits the acquire requests without a wait
 	waitLimiter  *limiter
 	watchLimiter *limiter
 
@@ -92,7 +99,9 @@ func New(opts Options) *API {
 	if opts.TracerProvider == nil {
 		opts.TracerProvider = noop.TracerProvider{}
 	}
+	opts.MaxConnections = cmp.Or(opts.MaxConnections, MaxConnections)
 	a := &API{opts: opts, waitLimiter: newLimiter(MaxWaits), watchLimiter: newLimiter(MaxWatches)}
+	a.tries = shed.NewGate(opts.MaxConnections / 4).NewLane(opts.MaxConnections / 4)
 	a.clients.init(&a.opts)
 	return a
 }

@@ -62,6 +62,7 @@ func (p *clientPool) get(ctx context.Context, c caller, certNames []string) (*ca
 	}
 	cc := p.byCaller[c]
 	if cc == nil {
+		maxCallers := p.opts.MaxConnections // so that every connection can have its own caller
 		if len(p.byCaller) >= maxCallers && !p.evictOldest(ctx) {
 			return nil, overloadedError(fmt.Sprintf("too many callers on this node (maximum %d)", maxCallers))
 		}

@@ -12,7 +12,7 @@ func TestOnlyAcquisitionsAreRejected(t *testing.T) {
 		value := fmt.Sprintf("%0300d", 1)
 		c := f.dial()
 		c.runf("SET script %[1]s NX => +OK\nSET check %[1]s NX => +OK\nSET release v NX => +OK", value)
-		f.cluster.Net.DelayOneWay(f.cluster.Name(0), "gateway", 100*time.Millisecond)
+		f.cluster.Nodes[0].Config.Disk.SetSyncDelay(100 * time.Millisecond)
 		for i := range 448 {
 			f.dial().send(fmt.Sprintf("SET %d v NX\r\n", i))
 		}

@@ -89,4 +89,7 @@ func (l wrappingListener) Accept() (net.Conn, error) {
 // loopbackConn reports a loopback address as its peer.
 type loopbackConn struct{ net.Conn }
 
+// NetConn returns the wrapped connection, so that a server can poll it for a close.
+func (c loopbackConn) NetConn() net.Conn { return c.Conn }
+
 func (loopbackConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1} }

@@ -128,6 +128,7 @@ func (d *gatewayDaemon) openGateway(t *telemetry.Telemetry) error {
 		return d.UsageErrorf("%s: %v", d.FlagSource("require-credential"), err)
 	}
 	options := gateway.Options{Client: cfg, RequireCredential: requireCredential, Timeout: d.Timeout()}
+	options.MaxConnections = d.settings.maxConnections
 	options.IsRemote = d.exposure().isRemote
 	if d.tlsConfig != nil {
 		options.Validity = d.certs.Validity
@@ -172,7 +173,7 @@ func (d *gatewayDaemon) serve(ctx context.Context, metrics http.Handler) error {
 	}
 	if l := d.announce(listenerHTTP); l != nil {
 		probes := probeHandler(d.gateway.Ready, servingCtx.Done(), metrics)
-		start(&background, func() error { return admin.Serve(openCtx, l, nil, probes, d.Log) })
+		start(&background, func() error { return admin.Serve(openCtx, l, maxHTTPConnections, nil, probes, d.Log) })
 	}
 	// A gateway that waited for the cluster would block "systemctl start" during an outage.
 	d.Notify(ctx, "READY=1\nSTATUS=connecting to the cluster")
@@ -225,6 +226,9 @@ func (d *gatewayDaemon) serveRedis(ctx context.Context, l net.Listener) error {
 	options := redis.Options{Version: d.Version, Logger: d.Log, MaxConnections: d.settings.maxConnections}
 	return redis.NewServer(d.gateway, options).Serve(ctx, d.withTLS(l))
 }
+
+// maxHTTPConnections is the connection limit of the listener for probes and metrics.
+const maxHTTPConnections = 256
 
 // Limits of the Kubernetes listener.
 const (
