@@ -121,7 +121,12 @@ func (n *Node) canFollow(ctx context.Context, c raft.Config, voter raft.PeerID) 
 }
 
 // measureReach has the members test their links to a voter.
-func (n *Node) measureReach(ctx context.Context, c raft.Config, voter raft.PeerID, req *peers.ReachRequest) peers.Reach {
+func (n *Node) measureReach(
+	ctx context.Context,
+	c raft.Config,
+	voter raft.PeerID,
+	req *peers.ReachRequest,
+) peers.Reach {
 	ctx, cancel := context.WithTimeout(ctx, peers.RequestTimeout)
 	defer cancel()
 	members := slices.DeleteFunc(c.Peers(), func(p raft.Peer) bool { return !slices.Contains(req.Members, p.ID) })

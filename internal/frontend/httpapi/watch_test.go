@@ -175,7 +175,8 @@ func TestWatchEndsOnlyIfItsNodeFallsBehind(t *testing.T) {
 					time.Sleep(20 * time.Second)
 				})
 				b.nodes.Nodes[follower].Config.Disk.SetSyncDelay(0)
-				hasEnded, hasEvent := strings.Contains(stream, "resume on another node"), strings.Contains(stream, `"last"`)
+				hasEnded := strings.Contains(stream, "resume on another node")
+				hasEvent := strings.Contains(stream, `"last"`)
 				if hasEnded != c.wantEnd || hasEvent == c.wantEnd {
 					t.Errorf("got stream %q; want an error: %t, or else the event", stream, c.wantEnd)
 				}

@@ -84,7 +84,8 @@ func (s *Server) AwaitStale(ctx context.Context) error {
 		confirmedAt := s.freshness.epoch.Add(time.Duration(s.freshness.latestOffset.Load()))
 		remaining := maxStaleness - time.Since(confirmedAt)
 		if remaining <= 0 && s.waitReadIndex(ctx) != nil {
-			return fmt.Errorf("this node has been behind or without a leader for %v; resume on another node", maxStaleness)
+			return fmt.Errorf("this node has been behind or without a leader for %v; resume on another node",
+				maxStaleness)
 		}
 		if !sleep.For(ctx, remaining) {
 			return context.Cause(ctx)

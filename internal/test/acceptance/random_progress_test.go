@@ -184,7 +184,8 @@ func (p *progressRun) runTemporaryFault(ctx context.Context) {
 func (p *progressRun) startPermanentFaults(ctx context.Context) {
 	p.countIf(p.leaderOr(ctx, anyNode) == p.outsider, "outsider leads")
 	for range 1 + p.rand.IntN(3) {
-		fault, peers := choose(p.seed, p.rand, permanentFaults), oneOf(p.rand, p.majority, p.majority[:1], p.majority[1:])
+		fault := choose(p.seed, p.rand, permanentFaults)
+		peers := oneOf(p.rand, p.majority, p.majority[:1], p.majority[1:])
 		p.trace("fault: %s on n%d, permanently; peers %v", fault.name, p.outsider+1, namesOf(peers))
 		p.count("fault: " + fault.name)
 		fault.value(p, peers)
@@ -256,7 +257,8 @@ func (a *actor) requireGrants(ctx context.Context, protocol string, acquire acqu
 		for start := time.Now(); ; pause(ctx, 100*time.Millisecond) {
 			err := a.attempt(ctx, acquire)
 			if gap := time.Since(start); gap > maxGrantGap {
-				a.fail("no progress", onlyFaults, "the %s client on %s had no grant for %v: %v", protocol, a.host, gap, err)
+				a.fail("no progress", onlyFaults, "the %s client on %s had no grant for %v: %v",
+					protocol, a.host, gap, err)
 				return
 			}
 			if err == nil {
