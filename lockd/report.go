@@ -8,6 +8,7 @@ func (n *node) nodeReport() *peers.NodeReport {
 	if n.hasJoined() {
 		r = n.cluster.Conditions()
 		r.HistoryCopy = n.historyCopyStatus()
+		r.Overloaded = n.clients.IsOverloaded()
 		if n.disk.IsLow() { // a full disk can also stall writes
 			r.Disk = peers.DiskFull
 		}

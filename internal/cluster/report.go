@@ -53,6 +53,12 @@ func (n *Node) Report(ctx context.Context) (*peers.ClusterHealth, error) {
 			info.Report.LinkError = cmp.Or(info.Report.LinkError, server.LinkError)
 			reports[server.ID], server.MemberReport = info.Report, info.Report.MemberReport
 		}
+		if server.Overloaded {
+			h.Warnings = append(h.Warnings, peers.HealthWarning{
+				Check: "load", Advice: "reduce the rate of lock requests, or use faster disks or CPUs",
+				Message: server.Name + " is delaying new acquisitions because the cluster is overloaded",
+			})
+		}
 		if server.HistoryCopy != "" {
 			h.Warnings = append(h.Warnings, peers.HealthWarning{
 				Check: "history",

@@ -22,6 +22,8 @@ type MemberReport struct {
 	Disk string `json:"disk,omitempty"`
 	// LinkError is the reason why the member cannot forward its clients' requests to the leader.
 	LinkError string `json:"link_error,omitempty"`
+	// Overloaded is true while the member delays acquisitions because commits have fallen behind.
+	Overloaded bool `json:"overloaded,omitempty"`
 	// QuorumRTT is the round-trip time from a voter to the nearest quorum, which is the network
 	// cost of a commit while that voter leads. It is zero if it is unknown.
 	QuorumRTT time.Duration `json:"quorum_rtt_ns,omitempty"`

@@ -22,6 +22,9 @@ func (cmd *command) key() commandKey {
 	return commandKey{kind: cmd.kind, session: ref, seq: cmd.info.seq, name: cmd.info.name}
 }
 
+// IsOverloaded reports whether this node keeps delaying acquisitions.
+func (s *Server) IsOverloaded() bool { return s.acquisitions.IsOverloaded() }
+
 // pushAcquisition passes a command to the overload gate, and throttles the client if necessary. A
 // Cancel whose target is still waiting there is rejected together with its target.
 func (c *client) pushAcquisition(cmd *command, tableCmd locktable.Command) {

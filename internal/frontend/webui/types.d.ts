@@ -247,7 +247,15 @@ export interface Cluster {
     healthy_voters: number;
     /** Number of further voter failures that the cluster tolerates. */
     margin: number;
-    servers: { id: string; role: string; fit: boolean; behind: number; silent_ms: number; link_error?: string }[];
+    servers: {
+      id: string;
+      role: string;
+      fit: boolean;
+      behind: number;
+      silent_ms: number;
+      link_error?: string;
+      overloaded?: boolean;
+    }[];
   } | null;
   restricted?: boolean;
   /** The lockd version of each responsive node, by ID. */

@@ -13,6 +13,10 @@ const (
 	// crowdFactor is the number of waiting flows, as a multiple of the limit, above which a round
 	// may take longer than callers wait.
 	crowdFactor = 4
+
+	// minOverload is the time for which requests must keep waiting to count as an overload. The same
+	// time without a waiting request ends it.
+	minOverload = 2 * time.Second
 )
 
 // A Gate admits requests of type T, which are identified by keys of type K. It is safe for
@@ -26,6 +30,9 @@ type Gate[K comparable, T any] struct {
 	inReserve int
 	waiting   queue[K, T]
 	admitting bool // a call to admitLocked is in progress
+
+	// delayedFrom and delayedUntil bound the latest period in which delayed requests were admitted.
+	delayedFrom, delayedUntil time.Duration
 }
 
 // A Ticket records the capacity that an admitted request occupies. The zero value occupies none.
@@ -115,6 +122,10 @@ func (g *Gate[K, T]) admitLocked() {
 		if !g.limit.tryStart(now) {
 			break
 		}
+		if now-g.delayedUntil >= minOverload {
+			g.delayedFrom = now
+		}
+		g.delayedUntil = now
 		f, values := g.waiting.pop(now, g.waiting.flows > crowdFactor*int(g.limit.value))
 		t := g.newTicketLocked(f, now)
 		t.Retries, t.Waited = values[1:], true
@@ -123,6 +134,13 @@ func (g *Gate[K, T]) admitLocked() {
 		g.mu.Lock()
 	}
 	g.admitting = false
+}
+
+// IsOverloaded reports whether requests have been waiting for longer than a burst would explain.
+func (g *Gate[K, T]) IsOverloaded() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.delayedUntil-g.delayedFrom >= minOverload && time.Since(g.epoch)-g.delayedUntil < minOverload
 }
 
 // Withdraw removes and returns the waiting requests of a flow that have the given key.

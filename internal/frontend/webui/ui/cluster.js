@@ -56,6 +56,13 @@ function findIssues(cluster) {
 			remedy: 'Check the logs. If a node is permanently lost, run lockd cluster remove NODE.',
 		});
 	}
+	if (servers.some((s) => s.overloaded)) {
+		issues.push({
+			critical: false,
+			message: 'The cluster is overloaded, so new acquisitions are delayed.',
+			remedy: 'Reduce the rate of lock requests, or use faster disks or CPUs.',
+		});
+	}
 	if (voters > 1 && margin === 0 && servers.every((s) => s.fit)) {
 		issues.push({
 			critical: false,
