@@ -5,6 +5,7 @@ import (
 	"errors"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
@@ -105,6 +106,9 @@ func (req *acquireRequest) mayOvertake() bool {
 func (c *Client) acquireInOrder(ctx context.Context, call *pendingCall) *pendingCall {
 	req := call.acquire
 	s, op, mark := req.session, req.coreOp(call), c.releases.mark()
+	if deadline, ok := ctx.Deadline(); ok {
+		op.Timeout = time.Until(deadline)
+	}
 	if mark == 0 || !req.mayOvertake() {
 		s.doAfter(ctx, mark, call, op)
 		return call

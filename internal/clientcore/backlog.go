@@ -5,8 +5,12 @@ import (
 	"time"
 )
 
-// timeoutCheckInterval is the minimum time between two searches for expired waits in the backlog.
-const timeoutCheckInterval = 50 * time.Millisecond
+const (
+	// timeoutCheckInterval is the minimum time between two searches for timeouts in the backlog.
+	timeoutCheckInterval = 50 * time.Millisecond
+	// minBacklogTimeout keeps a brief delay from failing a short wait for a free lock.
+	minBacklogTimeout = time.Second
+)
 
 // enqueue adds a call that needs a sequence number. A step must follow.
 func (t *callTable) enqueue(core *Core, c *call) {
@@ -38,7 +42,7 @@ func (t *callTable) addToBacklog(now time.Duration, c *call) {
 // removeUnsent removes a call whose caller has given up before it was sent.
 func (t *callTable) removeUnsent(core *Core, c *call, code Code) {
 	t.finish(core, c, code, nil)
-	if c.isAcquire() {
+	if c.entry != nil {
 		t.backlog.Remove(c.entry)
 		return
 	}
@@ -86,8 +90,7 @@ func (t *callTable) popAcquire(now time.Duration) (c *call) {
 	switch {
 	case !t.limit.Allows(t.numAcquiring):
 	case t.backlog.Len() > 0:
-		c = t.backlog.Pop(now)
-		c.entry = nil
+		c = t.popBacklog(now)
 	case t.arrival != nil:
 		c, t.arrival = t.arrival, nil
 	case t.numAcquiring == 0:
@@ -96,14 +99,33 @@ func (t *callTable) popAcquire(now time.Duration) (c *call) {
 	return c
 }
 
-// hasTimedOut reports whether the wait timeout of an acquire has passed.
+// popBacklog returns the next acquire of the backlog, which must not be empty.
+//
+// Requests for one lock keep their order, so if they alone overload the cluster, each would be sent
+// too late. A request that has used half of its time therefore makes way for the next one. It stays
+// unsent until its caller abandons it.
+func (t *callTable) popBacklog(now time.Duration) *call {
+	for {
+		c := t.backlog.Pop(now)
+		c.entry = nil
+		isLate := c.op.Timeout > 0 && c.op.Wait == 0 && now-c.createdAt > c.op.Timeout/2 && !c.wasQueued
+		if !isLate || !t.limit.IsSet() || !t.backlog.IsFallingBehind(c.op.Names) {
+			return c
+		}
+	}
+}
+
+// unsentUntil returns the time at which an unsent acquire with a wait timeout fails.
+func (c *call) unsentUntil() time.Duration { return c.createdAt + max(c.op.Wait, minBacklogTimeout) }
+
+// hasTimedOut reports whether an unsent acquire must fail.
 func (c *call) hasTimedOut(now time.Duration) bool {
-	return c.op.Kind == OpAcquire && c.op.Wait > 0 && c.createdAt+c.op.Wait <= now
+	return c.op.Kind == OpAcquire && c.op.Wait > 0 && c.unsentUntil() <= now
 }
 
 // scheduleTimeout makes expireBacklog run when c times out, but not before the given time.
 func (t *callTable) scheduleTimeout(c *call, notBefore time.Duration) {
-	at := max(c.createdAt+c.op.Wait, notBefore)
+	at := max(c.unsentUntil(), notBefore)
 	if c.op.Wait > 0 && (t.timeoutAt == 0 || at < t.timeoutAt) {
 		t.timeoutAt = at
 	}

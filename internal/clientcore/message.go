@@ -182,9 +182,10 @@ type Op struct {
 	// HasLockDelay means that the grant has a lock-delay, which applies only after an expiry.
 	HasLockDelay bool
 
-	Names  []string      // for OpAcquire and OpTry, the locks, whose requests keep their order
-	Wait   time.Duration // for OpAcquire, the remaining timeout; 0 means none
-	Token  uint64        // for OpRelease, the hold's fencing token
-	Target uint64        // for OpRelease and OpCancel, the sequence number of the acquire
-	Body   any           // the caller's payload, passed through unchanged
+	Names   []string      // for OpAcquire and OpTry, the locks, whose requests keep their order
+	Wait    time.Duration // for OpAcquire, the remaining timeout; 0 means none
+	Timeout time.Duration // time after which the caller will abandon an acquire; 0 if unknown
+	Token   uint64        // for OpRelease, the hold's fencing token
+	Target  uint64        // for OpRelease and OpCancel, the sequence number of the acquire
+	Body    any           // the caller's payload, passed through unchanged
 }

@@ -3,6 +3,7 @@ package pacing
 import (
 	"container/list"
 	"iter"
+	"slices"
 	"time"
 )
 
@@ -90,6 +91,11 @@ func (b *Backlog[T]) Pop(now time.Duration) T {
 		return b.take(oldest)
 	}
 	return b.take(entryOf[T](b.stack.Back()))
+}
+
+// IsFallingBehind reports whether callers are giving up, and a request for one of names is waiting.
+func (b *Backlog[T]) IsFallingBehind(names []string) bool {
+	return b.patience > 0 && slices.ContainsFunc(names, func(name string) bool { return b.byName[name] != nil })
 }
 
 // PopOldest removes and returns the oldest request. The backlog must not be empty.

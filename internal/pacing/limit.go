@@ -19,5 +19,8 @@ func (l *Limit) Grow() {
 // Clear removes the limit. Call it when no acquisition is in flight or waiting to be sent.
 func (l *Limit) Clear() { l.halves = 0 }
 
+// IsSet reports whether a limit applies.
+func (l *Limit) IsSet() bool { return l.halves > 0 }
+
 // Allows reports whether a sender with inFlight acquisitions in flight may send another.
 func (l *Limit) Allows(inFlight int) bool { return l.halves == 0 || uint64(inFlight) < l.halves/2 }
