@@ -13,8 +13,9 @@ import (
 
 // Memory is an in-memory [Store]. The zero value is an empty store. Its contents survive Close.
 type Memory struct {
-	syncDelay atomic.Int64 // a time.Duration
-	readDelay atomic.Int64 // a time.Duration
+	syncDelay  atomic.Int64 // a time.Duration
+	readDelay  atomic.Int64 // a time.Duration
+	entryDelay atomic.Int64 // a time.Duration
 
 	mu     sync.Mutex // guards the fields below
 	id     Identity
@@ -97,6 +98,9 @@ func (m *Memory) SetSyncDelay(delay time.Duration) { m.syncDelay.Store(int64(del
 // SetReadDelay sets the time that each later read from the log takes.
 func (m *Memory) SetReadDelay(delay time.Duration) { m.readDelay.Store(int64(delay)) }
 
+// SetEntryDelay sets the time that each entry adds to a later write.
+func (m *Memory) SetEntryDelay(delay time.Duration) { m.entryDelay.Store(int64(delay)) }
+
 type delayedLog struct {
 	*memlog.Log
 	store *Memory
@@ -105,6 +109,9 @@ type delayedLog struct {
 // Write implements raft.Storage.
 func (l delayedLog) Write(ws []raft.Write) error {
 	time.Sleep(time.Duration(l.store.syncDelay.Load()))
+	for _, w := range ws {
+		time.Sleep(time.Duration(int64(len(w.Entries)) * l.store.entryDelay.Load()))
+	}
 	return l.Log.Write(ws)
 }
 

@@ -246,7 +246,7 @@ func (a *actor) burst(ctx context.Context) {
 	for i := range names {
 		names[i] = fmt.Sprintf("a/burst/%02d", i)
 		holder := a.fork()
-		wg.Go(func() { holder.holdInBurst(ctx, names[i]) })
+		wg.Go(func() { _ = holder.holdBriefly(ctx, names[i], 2*time.Second) })
 	}
 	pause(ctx, 10*time.Millisecond+randomDuration(a.rand, 50*time.Millisecond))
 	options, breaks := operator.breakOptions(), 0
@@ -263,14 +263,14 @@ func (a *actor) burst(ctx context.Context) {
 	a.countIf(breaks > 64 && ctx.Err() == nil, "burst of revocations")
 }
 
-func (a *actor) holdInBurst(ctx context.Context, name string) {
+func (a *actor) holdBriefly(ctx context.Context, name string, timeout time.Duration) error {
 	req := request{names: []string{name}, mode: client.ModeExclusive, prevToken: a.oracle.newestToken()}
-	callCtx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	callCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	l, err := a.client.Lock(callCtx, name)
 	if err != nil {
 		a.trace("client: %s: acquire %s: error %v", a.host, name, err)
-		return
+		return err
 	}
 	c := a.registerClaim(req, l, -1)
 	pause(ctx, 100*time.Millisecond)
@@ -278,4 +278,5 @@ func (a *actor) holdInBurst(ctx context.Context, name string) {
 		a.awaitBreakEnd(ctx, c)
 	}
 	_ = l.Unlock(callCtx) // After a timeout, the release continues in the background.
+	return nil
 }

@@ -181,6 +181,7 @@ func slowSituations() []string {
 		"Lease write", "Lease renewal", "Lease release", "Lease 504", "Lease client closes first",
 		jsonPatch, mergePatch, applyPatch, "Redis lock kept after a failed release",
 		"slow success", "acquisition undone", "fault: restore", "fault: leader change after an idle period",
+		"timeout in the backlog",
 	}
 	for _, f := range stalls {
 		situations = append(situations, "fault: "+f.name)

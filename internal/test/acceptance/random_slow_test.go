@@ -30,6 +30,7 @@ func slowOperations() []choice[operation] {
 		{"slow native client", 2, func(a *actor, ctx context.Context) {
 			choose(a.seed, a.rand, acquisitions()).value(a, ctx)
 		}},
+		{"overload", 1, (*actor).overload},
 		{"slow break", 1, (*actor).breakHold},
 	}...)
 }

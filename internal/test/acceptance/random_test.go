@@ -94,10 +94,11 @@ type workload struct {
 	gatewayTimeout time.Duration
 	maxKeyTTL      time.Duration // Longest time for which those clients rely on a reply.
 
-	isSlow      bool
-	dir         string // Directory for a backup and the restored node.
-	disks       [nodeCount]atomic.Pointer[lockd.MemoryDisk]
-	blockedNode atomic.Pointer[int] // The node that cannot connect to client ports, or nil.
+	isSlow          bool
+	dir             string      // Directory for a backup and the restored node.
+	overloadStarted atomic.Bool // An actor has called overload.
+	disks           [nodeCount]atomic.Pointer[lockd.MemoryDisk]
+	blockedNode     atomic.Pointer[int] // The node that cannot connect to client ports, or nil.
 
 	// useOldVersion keeps the cluster at the previous cluster version, at which the client emulates
 	// AtLeast.

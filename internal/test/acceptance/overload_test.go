@@ -1,0 +1,151 @@
+package acceptance
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/internal/test/tier"
+	"github.com/lockd/lockd/lockd"
+)
+
+// An offeredLoad acquires and releases shared locks at a fixed rate.
+type offeredLoad struct {
+	clients  []*client.Client
+	timeout  time.Duration
+	names    int // number of distinct locks; 0 means a new one for each request
+	requests int
+	grants   atomic.Int64
+	wg       sync.WaitGroup
+}
+
+// offer starts rate requests per second, and returns the grants per second.
+func (l *offeredLoad) offer(ctx context.Context, rate, seconds int) int {
+	before := l.grants.Load()
+	for range rate * seconds {
+		l.requests++
+		c, name := l.clients[l.requests%len(l.clients)], fmt.Sprintf("%p/%d", l, l.requests)
+		if l.names > 0 {
+			name = fmt.Sprint("hot/", l.requests%l.names)
+		}
+		l.wg.Go(func() {
+			lockCtx, cancel := context.WithTimeout(ctx, l.timeout)
+			defer cancel()
+			if lock, err := c.Lock(lockCtx, name, client.Shared()); err == nil {
+				l.grants.Add(1)
+				_ = lock.Unlock(ctx) // a failure would only lower the load
+			}
+		})
+		pause(ctx, time.Second/time.Duration(rate))
+	}
+	return int(l.grants.Load()-before) / seconds
+}
+
+func reportsOverload(t *testing.T, cluster *testcluster.Cluster) bool {
+	t.Helper()
+	h, err := cluster.Server(0).Health(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return slices.ContainsFunc(h.Warnings, func(w lockd.HealthWarning) bool { return w.Check == "load" })
+}
+
+// TestOverload offers more load than the disks can write, beside a holder of a short lease and
+// callers without a deadline.
+func TestOverload(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	const capacity = 200 // pairs of entries per second
+	for _, test := range []struct{ clients, nodes, factor, names int }{
+		{1, 1, 10, 0}, {1, 1, 2, 3}, {21, 3, 2, 0}, {200, 3, 4, 0},
+	} {
+		t.Run(fmt.Sprintf("%+v", test), func(t *testing.T) {
+			t.Parallel()
+			runInBubble(t, func(t *testing.T, cluster *testcluster.Cluster) {
+				ctx, flood := t.Context(), &offeredLoad{timeout: 2 * time.Second, names: test.names}
+				for i := range test.clients {
+					c := dialFrom(t, cluster, "flood", time.Minute, onlyNode(cluster, i%test.nodes))
+					mustUnlock(t, mustLock(t, c, "first"))
+					flood.clients = append(flood.clients, c)
+				}
+				holder := flood.clients[0]
+				held := mustLock(t, holder, "held")
+				lease, err := holder.TryLease(ctx, "lease", 3*time.Second)
+				if err != nil {
+					t.Fatal(err)
+				}
+				for _, n := range cluster.Nodes {
+					n.Config.Disk.SetEntryDelay(time.Second / (2 * capacity))
+				}
+				firstIndex := mustGet(t, holder, "held").Index
+
+				flood.wg.Go(func() {
+					for range 12 {
+						if err := lease.Renew(ctx, 3*time.Second); err != nil {
+							t.Errorf("renew the lease: %v", err)
+						}
+						pause(ctx, time.Second)
+					}
+				})
+				flood.offer(ctx, test.factor*capacity, 4)
+				patient := lockAsync(ctx, holder, "patient")
+				if got := flood.offer(ctx, test.factor*capacity, 10); got < capacity*8/10 {
+					t.Errorf("got %d grants/s, want at least 80%% of %d", got, capacity)
+				}
+				if !reportsOverload(t, cluster) {
+					t.Error("the health report has no warning about the overload")
+				}
+				select {
+				case <-patient.done:
+				default:
+					t.Error("a call without a deadline is still waiting")
+				}
+				flood.offer(ctx, capacity/2, 3)
+				after := &offeredLoad{clients: flood.clients, timeout: 100 * time.Millisecond}
+				after.offer(ctx, capacity/2, 1)
+				after.wg.Wait()
+				flood.wg.Wait()
+				if got := after.grants.Load(); got != capacity/2 {
+					t.Errorf("after the spike, %d of %d requests were granted promptly", got, capacity/2)
+				}
+				pause(ctx, 2*time.Second)
+				if reportsOverload(t, cluster) {
+					t.Error("the warning has outlasted the overload")
+				}
+				checkAllHeld(t, holder, []*client.Lock{held, patient.wait(t)})
+				entries := mustGet(t, holder, "held").Index - firstIndex
+				if got := float64(entries) / float64(flood.grants.Load()+after.grants.Load()); got > 2.3 {
+					t.Errorf("got %.2f log entries per grant, want at most 2.3", got)
+				}
+			})
+		})
+	}
+}
+
+// TestSlowDisksAreNotOverload slows every sync under a steady load that large batches can serve.
+func TestSlowDisksAreNotOverload(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	runInBubble(t, func(t *testing.T, cluster *testcluster.Cluster) {
+		const rate = 600
+		load := &offeredLoad{timeout: time.Minute}
+		for i := range cluster.Nodes {
+			load.clients = append(load.clients, dialFrom(t, cluster, "app", time.Minute, onlyNode(cluster, i)))
+		}
+		load.offer(t.Context(), rate, 1)
+		for _, n := range cluster.Nodes {
+			n.Config.Disk.SetSyncDelay(200 * time.Millisecond)
+		}
+		load.offer(t.Context(), rate, 10)
+		if waiting := load.requests - int(load.grants.Load()); waiting > rate*3/5 {
+			t.Errorf("%d requests are waiting, want only those of three syncs", waiting)
+		}
+		load.wg.Wait()
+	})
+}
