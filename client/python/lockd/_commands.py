@@ -19,6 +19,8 @@ from ._window import RequestWindow
 from .errors import Closed, Error, NotAcquired, Unavailable
 from .wire import Fields
 
+_MIN_BACKLOG_TIMEOUT = wire.SECOND  # a brief delay must not fail a short wait for a free lock
+
 
 class Owner(Protocol):
     """The part of a SessionState that its commands use."""
@@ -101,7 +103,7 @@ class Acquire(Command):
         pacer.backlog.push(self, request.names, self._backlogged_at)
         if request.wait not in (0, wire.FOREVER):
             self._has_timer = True
-            remaining = request.created_at + request.wait - self._backlogged_at
+            remaining = request.created_at + max(request.wait, _MIN_BACKLOG_TIMEOUT) - self._backlogged_at
             self._session.transport.timers.start(remaining / wire.SECOND, self._time_out)
 
     def send(self) -> None:
@@ -117,6 +119,8 @@ class Acquire(Command):
             self.on_queued(outcome)
 
     def _time_out(self) -> None:
+        if not self._session.transport.connections:
+            return  # the client's timeout reports the outage
         self.finish(NotAcquired(wire.TIMED_OUT, f"{', '.join(self.request.names)}: timed out, {OVERLOAD_MESSAGE}"))
 
     def _stop_timer(self) -> None:

@@ -59,7 +59,7 @@ export class Commands {
   readonly #waits = new IdMap<Wait>();
 
   constructor(session: CommandSession, transport: Transport, clock: Clock) {
-    this.pacer = new Pacer(this.#window, clock);
+    this.pacer = new Pacer(this.#window, clock, () => transport.connections.length > 0);
     this.#session = session;
     this.#transport = transport;
   }

@@ -9,6 +9,9 @@ import { Code } from "./wire.js";
 
 export const OVERLOAD_MESSAGE = "overloaded: locks are requested faster than they can be granted";
 
+/** Keeps a brief delay from failing a short wait for a free lock. It is in milliseconds. */
+const MIN_BACKLOG_TIMEOUT = 1000;
+
 type Waiter = (seq: number) => void;
 
 /**
@@ -19,6 +22,7 @@ type Waiter = (seq: number) => void;
 export class Pacer {
   readonly #window: RequestWindow;
   readonly #clock: Clock;
+  readonly #isConnected: () => boolean;
   readonly #backlog = new Backlog<Waiter>();
   /** The other commands that wait. */
   readonly #urgent = new List<Waiter>();
@@ -28,7 +32,8 @@ export class Pacer {
   #resuming = 0;
   #limit = Infinity;
 
-  constructor(window: RequestWindow, clock: Clock) {
+  constructor(window: RequestWindow, clock: Clock, isConnected: () => boolean) {
+    this.#isConnected = isConnected;
     this.#window = window;
     this.#clock = clock;
   }
@@ -80,9 +85,11 @@ export class Pacer {
       this.#backlog.recordGiveUp(this.#clock.now() - since);
       result.reject(scope.reason);
     });
-    const timeOut = () =>
+    const timeOut = () => {
+      if (!this.#isConnected()) return; // The client's timeout reports the outage.
       scope.abort(wireError(Code.TimedOut, `${names.join(", ")}: the wait timed out: ${OVERLOAD_MESSAGE}`));
-    if (deadline < Infinity) scope.after(Math.max(Math.ceil(deadline - since), 1), timeOut);
+    };
+    if (deadline < Infinity) scope.after(Math.max(Math.ceil(deadline - since), MIN_BACKLOG_TIMEOUT), timeOut);
     return result.promise;
   }
 
