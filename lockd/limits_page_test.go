@@ -58,10 +58,14 @@ func TestLimitsAreDocumented(t *testing.T) {
 			{"Unread responses and partial frames, across all clients", byteSize(l.BufferBytes), "", wire.TooSlow},
 			{"Sessions and leases per connection", l.Lives, "", wire.Overloaded},
 			{"Watching connections (one watch each)", l.Watchers, "", wire.Overloaded},
-			{"HTTP connections", httpapi.MaxConnections, "An eighth of the open file limit, from 256 to 1,024",
-				"An idle or the new connection is closed"},
-			{"HTTP acquire requests without `wait`", httpapi.MaxConnections / 2, "Half of the HTTP connections",
-				"HTTP 503"},
+			{
+				"HTTP connections", httpapi.MaxConnections, "An eighth of the open file limit, from 256 to 1,024",
+				"An idle or the new connection is closed",
+			},
+			{
+				"HTTP acquire requests without `wait`", httpapi.MaxConnections / 2, "Half of the HTTP connections",
+				"HTTP 503",
+			},
 			{"Waiting HTTP requests (one caller may use half)", httpapi.MaxWaits, "", "HTTP 503"},
 			{"HTTP watches (one caller may use half)", httpapi.MaxWatches, "", "HTTP 503"},
 		}))

@@ -44,7 +44,8 @@ func TestFloodLeavesRoomForOtherRequests(t *testing.T) {
 				resp := n.withOwnConnections().do("POST", fmt.Sprint("/v1/locks/", i), "")
 				_, _ = io.Copy(io.Discard, resp.Body)
 				_ = resp.Body.Close()
-				if resp.StatusCode == http.StatusServiceUnavailable && resp.Header.Get("Retry-After") != "" && i >= 128 {
+				isShed := resp.StatusCode == http.StatusServiceUnavailable && resp.Header.Get("Retry-After") != ""
+				if isShed && i >= 128 { // that many fit under any open file limit
 					rejected.Add(1)
 				} else if resp.StatusCode != http.StatusOK {
 					t.Errorf("request %d: got %s", i, resp.Status)
