@@ -61,6 +61,21 @@ func TestIdleLeaderYieldsToABetterConnectedVoter(t *testing.T) {
 	})
 }
 
+func TestLeaderYieldsIfALinkFailsDuringItsHandshake(t *testing.T) {
+	for delay := 30 * time.Millisecond; delay < 400*time.Millisecond; delay += 120 * time.Millisecond {
+		t.Run(delay.String(), func(t *testing.T) {
+			withSites(t, "a a b", nil, func(_ *testing.T, c siteCluster) {
+				c.transfer("n2")
+				time.Sleep(time.Second)
+				c.transfer("n1")
+				time.Sleep(delay)
+				c.blockClientPort("n1", "n3")
+				c.wantLeaderAfter(10*time.Second, "n2")
+			})
+		})
+	}
+}
+
 func TestStoppingLeaderSelectsAVoterThatCanServe(t *testing.T) {
 	withSites(t, "a a a", []string{"n1,n2"}, func(_ *testing.T, c siteCluster) {
 		c.transfer("n1")
