@@ -22,7 +22,7 @@ func (d *MemoryDisk) SetSyncDelay(delay time.Duration) { d.store.SetSyncDelay(de
 // SetReadDelay is like SetSyncDelay, but for reads from the Raft log.
 func (d *MemoryDisk) SetReadDelay(delay time.Duration) { d.store.SetReadDelay(delay) }
 
-// SetEntryDelay simulates a disk with limited throughput: each entry adds the given time to a write.
+// SetEntryDelay simulates limited throughput: each log entry adds the given time to its write.
 func (d *MemoryDisk) SetEntryDelay(delay time.Duration) { d.store.SetEntryDelay(delay) }
 
 func (d *MemoryDisk) historyFS() historystore.FS {

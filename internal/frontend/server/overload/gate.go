@@ -14,8 +14,8 @@ const (
 	// may take longer than callers wait.
 	crowdFactor = 4
 
-	// minOverload is the time for which requests must keep waiting to count as an overload. The same
-	// time without a waiting request ends it.
+	// minOverload is the time for which requests must keep waiting to count as an overload. The
+	// same time without a waiting request ends it.
 	minOverload = 2 * time.Second
 )
 
