@@ -3,24 +3,31 @@ package shed
 import "time"
 
 const (
-	// minRise and riseInterval are the smallest increase of the demand that counts as a rise, and
-	// the minimum time between two rises.
-	minRise      = 128
+	// A rise is an increase of the demand by 1/riseDivisor of the pending requests, and by at least
+	// lightLoad. It can take any time from riseInterval up, so the smallest excess causes rises.
+	riseDivisor  = 8
 	riseInterval = 400 * time.Millisecond
 	// minRises is the number of rises that make an overload lasting. A burst or a stall causes one
-	// or two, whatever its size. If requests are already failing, one rise less suffices.
+	// or two, whatever its size.
 	minRises = 4
 	// harmfulWait is the wait from which callers with a timeout of one second are at risk.
 	harmfulWait = 750 * time.Millisecond
-	// shedPeriod is the time after the last rise for which a gate sheds load.
+	// shedPeriod is the time after the last rise or rejection for which a gate sheds load.
 	shedPeriod = 2 * time.Second
 )
 
+// A sample is the state of a gate at a time when the cluster has completed a request.
+type sample struct {
+	pending  int           // requests that wait or are in flight
+	wait     time.Duration // of the completed request or the oldest waiter, whichever is longer
+	hasQueue bool          // at the gate or behind it
+}
+
 // A detector recognizes a lasting overload. It follows the demand, which is the number of requests
-// that wait or were dropped since the queue formed. The zero value has seen no queue.
+// that are pending or were dropped since the queue formed. The zero value has seen no queue.
 type detector struct {
-	dropped   int // requests that were rejected, or abandoned while they waited
-	demand    int // at the last rise
+	dropped   int // requests that were rejected, or abandoned while they waited, since the last rise
+	pending   int // at the last rise
 	rises     int
 	nextRise  time.Time // earliest time of the next rise
 	shedUntil time.Time
@@ -28,21 +35,30 @@ type detector struct {
 
 func (d *detector) isShedding(now time.Time) bool { return now.Before(d.shedUntil) }
 
-// observe records the state of the queue at a time when the cluster has completed a request.
-func (d *detector) observe(now time.Time, waiting int, longestWait time.Duration) {
-	if waiting == 0 && !d.isShedding(now) {
+// keepShedding starts a new shedPeriod.
+func (d *detector) keepShedding(now time.Time) { d.shedUntil = now.Add(shedPeriod) }
+
+func (d *detector) observe(now time.Time, s sample) {
+	if d.hasRecovered(now, s) {
 		*d = detector{}
+	}
+	minRise := max(d.pending/riseDivisor, lightLoad)
+	if !s.hasQueue || s.pending+d.dropped < d.pending+minRise || now.Before(d.nextRise) {
 		return
 	}
-	demand := waiting + d.dropped
-	if demand < d.demand+minRise || now.Before(d.nextRise) {
-		return
-	}
-	d.demand, d.nextRise = demand, now.Add(riseInterval)
 	d.rises++
-	willFail := d.rises >= minRises && longestWait >= harmfulWait
-	isFailing := d.rises >= minRises-1 && d.dropped >= minRise
-	if willFail || isFailing {
-		d.shedUntil = now.Add(shedPeriod)
+	isHarmful := s.wait >= harmfulWait || d.dropped >= minRise/2
+	if d.rises >= minRises && isHarmful {
+		d.keepShedding(now)
 	}
+	d.pending, d.dropped, d.nextRise = s.pending, 0, now.Add(riseInterval)
+}
+
+// hasRecovered reports whether the queue that caused the rises is gone. One fast request does not
+// show that, because it may have overtaken a queue behind the gate.
+func (d *detector) hasRecovered(now time.Time, s sample) bool {
+	if !d.shedUntil.IsZero() {
+		return !d.isShedding(now)
+	}
+	return s.pending <= 1 || (!s.hasQueue && s.pending <= d.pending/2)
 }

@@ -16,6 +16,7 @@ type Gate struct {
 	mu       sync.Mutex // guards the fields below, and all lanes and waiters
 	waiters  list.List  // of all lanes, oldest first
 	largest  *source    // the source with the most waiters, as of its last request; may be nil
+	inFlight int        // in all lanes
 	detector detector
 	decided  []*waiter // to be woken by unlock
 }
@@ -59,12 +60,16 @@ func (g *Gate) decideLocked(w *waiter, ticket *Ticket) {
 
 // shedLocked rejects the excess of a lasting overload. It runs only when the cluster has completed
 // a request, so an election or a stall rejects nothing.
-func (g *Gate) shedLocked(now time.Time) {
-	var longestWait time.Duration
-	if oldest := g.waiters.Front(); oldest != nil {
-		longestWait = now.Sub(valueOf[waiter](oldest).since)
+func (g *Gate) shedLocked(now time.Time, completed *Ticket) {
+	s := sample{
+		pending: g.waiters.Len() + g.inFlight,
+		wait:    now.Sub(completed.start),
 	}
-	g.detector.observe(now, g.waiters.Len(), longestWait)
+	s.hasQueue = g.waiters.Len() > 0 || s.wait > completed.lane.limit.target()
+	if oldest := g.waiters.Front(); oldest != nil {
+		s.wait = max(s.wait, now.Sub(valueOf[waiter](oldest).since))
+	}
+	g.detector.observe(now, s)
 	if !g.detector.isShedding(now) {
 		return
 	}
@@ -77,6 +82,7 @@ func (g *Gate) shedLocked(now time.Time) {
 		// A source keeps its share of the next commit, which can take longer than maxShedWait.
 		if share := w.lane.inFlight / len(w.lane.queue.sources); w.source.waiters.Len() > share {
 			g.decideLocked(w, nil)
+			g.detector.keepShedding(now)
 		}
 	}
 }

@@ -33,7 +33,7 @@ type Request struct {
 	HasLeft func() bool // reports whether the caller has disconnected
 }
 
-// A Ticket is the permission to have one request in flight.
+// A Ticket is the permission to have one request in flight. Call either Done or Cancel, once.
 type Ticket struct {
 	lane     *Lane
 	start    time.Time
@@ -103,15 +103,28 @@ func (l *Lane) await(ctx context.Context, w *waiter) *Ticket {
 	return w.ticket
 }
 
-// Done ends the request, and must be called once. The request was served if the cluster has granted
-// or refused the lock.
+// Done ends the request. It was served if the cluster has granted or refused the lock.
 func (t *Ticket) Done(wasServed bool) {
-	l, g := t.lane, t.lane.gate
+	t.lane.gate.mu.Lock()
+	defer t.lane.gate.unlock()
+	t.endLocked(wasServed)
+}
+
+// Cancel ends a request whose caller gave up before the response. An overload can make every caller
+// do so, but so can a stall. The request therefore counts as served only if the demand has already
+// risen while the cluster made progress.
+func (t *Ticket) Cancel() {
+	g := t.lane.gate
 	g.mu.Lock()
 	defer g.unlock()
+	t.endLocked(g.detector.rises > 0)
+}
+
+func (t *Ticket) endLocked(wasServed bool) {
+	l, g := t.lane, t.lane.gate
 	if wasServed {
 		now := time.Now()
-		g.shedLocked(now)
+		g.shedLocked(now, t)
 		l.limit.observe(t.inFlight, now.Sub(t.start), g.detector.isShedding(now))
 	}
 	l.releaseLocked()
@@ -124,11 +137,13 @@ func (l *Lane) issueLocked() *Ticket {
 		return nil
 	}
 	l.inFlight++
+	l.gate.inFlight++
 	return &Ticket{lane: l, start: time.Now(), inFlight: l.inFlight}
 }
 
 func (l *Lane) releaseLocked() {
 	l.inFlight--
+	l.gate.inFlight--
 	l.admitLocked()
 }
 

@@ -25,6 +25,7 @@ func advance(d time.Duration) {
 type cluster struct {
 	t       *testing.T
 	lane    *shed.Lane
+	cost    time.Duration // of one request
 	latency time.Duration
 	sleep   func(time.Duration) // in the bubble
 	sync.WaitGroup
@@ -37,7 +38,7 @@ func withCluster(t *testing.T, name string, f func(*testing.T, *cluster)) {
 	t.Helper()
 	t.Run(name, func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			f(t, &cluster{t: t, lane: shed.NewGate(5000).NewLane(448), sleep: time.Sleep})
+			f(t, &cluster{t: t, lane: shed.NewGate(5000).NewLane(448), cost: time.Second / capacity, sleep: time.Sleep})
 		})
 	})
 }
@@ -62,7 +63,7 @@ func (c *cluster) request(h *host) {
 	hasLeft := func() bool { return time.Since(start) > h.timeout }
 	ticket, err := c.lane.Enter(c.t.Context(), shed.Request{Source: h, HasLeft: hasLeft})
 	if err == nil {
-		c.sleep(c.occupy(time.Second/capacity) + c.latency)
+		c.sleep(c.occupy(c.cost) + c.latency)
 		ticket.Done(true)
 	}
 	switch {
@@ -113,6 +114,56 @@ func TestLastingOverloadIsShed(t *testing.T) {
 	}
 }
 
+func TestMildOverloadIsShedBeforeCallersTimeOut(t *testing.T) {
+	for served, offered := range map[int]int{50: 60, 97: 100, 100: 140} {
+		for _, maxInFlight := range []int{20, 5000} {
+			withCluster(t, fmt.Sprint(served, offered, " limit ", maxInFlight), func(t *testing.T, c *cluster) {
+				c.lane, c.cost = shed.NewGate(5000).NewLane(maxInFlight), time.Second/time.Duration(served)
+				h := &host{timeout: 2 * time.Second}
+				seconds := 3 * served / (offered - served)
+				c.offer(h, offered, seconds)
+				c.Wait()
+				if got, late := int(h.granted.Load())/seconds, h.timedOut.Load(); got < served*9/10 || late > 0 {
+					t.Errorf("got %d grants/s and %d timeouts, want about %d and none", got, late, served)
+				}
+			})
+		}
+	}
+}
+
+func TestTimeoutsDuringAStallCauseNoRejections(t *testing.T) {
+	withCluster(t, "repeated stalls", func(t *testing.T, c *cluster) {
+		h := &host{timeout: 2 * time.Second}
+		for i := range 5 {
+			c.occupy(time.Duration(2+i) * time.Second)
+			c.offer(h, capacity/2, 12)
+		}
+		c.Wait()
+		if h.rejected.Load() > 0 || h.timedOut.Load() == 0 {
+			t.Errorf("got %d rejections and %d timeouts, want only timeouts", h.rejected.Load(), h.timedOut.Load())
+		}
+	})
+}
+
+func TestCancellationsDuringAStallCauseNoRejections(t *testing.T) {
+	withCluster(t, "patient and impatient callers", func(t *testing.T, c *cluster) {
+		c.occupy(7 * time.Second)
+		patient := &host{timeout: time.Minute}
+		for range 7 {
+			ticket := c.lane.TryEnter()
+			if ticket == nil {
+				t.Fatal("the stall has lowered the limit")
+			}
+			c.offer(patient, 40, 1)
+			ticket.Cancel()
+		}
+		c.Wait()
+		if got := patient.granted.Load(); got != 280 {
+			t.Errorf("got %d grants, want 280", got)
+		}
+	})
+}
+
 func TestOrdinaryLoadIsNotShed(t *testing.T) {
 	for name, load := range map[string]func(*cluster, *host){
 		"bursts": func(c *cluster, h *host) {
@@ -129,6 +180,14 @@ func TestOrdinaryLoadIsNotShed(t *testing.T) {
 					}
 				})
 			}
+		},
+		"growing load on a distant cluster, then a stall": func(c *cluster, h *host) {
+			c.latency = 400 * time.Millisecond
+			for rate := 20; rate < 300; rate += 20 {
+				c.offer(h, rate, 1)
+			}
+			c.occupy(2 * time.Second)
+			c.offer(h, 300, 5)
 		},
 		"stall": func(c *cluster, h *host) {
 			c.occupy(4 * time.Second)

@@ -29,6 +29,9 @@ func (l *limit) allows(inFlight int) bool {
 	return inFlight < l.fromLatency && l.fromNode.Allows(inFlight)
 }
 
+// target returns the time in flight above which requests are queuing in the cluster.
+func (l *limit) target() time.Duration { return max(targetLatency, 2*l.baseLatency) }
+
 // observe records the latency of a request that started as one of inFlight requests.
 func (l *limit) observe(inFlight int, latency time.Duration, isShedding bool) {
 	l.fromNode.Grow()
@@ -38,8 +41,7 @@ func (l *limit) observe(inFlight int, latency time.Duration, isShedding bool) {
 	l.fromLatency = l.maximum
 	if isShedding && latency > 0 {
 		// At full throughput, the latency is proportional to the requests in flight (Little's law).
-		target := max(targetLatency, 2*l.baseLatency)
-		fitting := int64(inFlight) * int64(target) / int64(latency)
+		fitting := int64(inFlight) * int64(l.target()) / int64(latency)
 		l.fromLatency = int(min(max(fitting, lightLoad), int64(l.maximum)))
 	}
 }

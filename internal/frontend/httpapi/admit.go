@@ -29,7 +29,7 @@ func (a *API) admit(ctx context.Context, req *request, params *acquireParams) (d
 	ticket, err := a.tries.Enter(ctx, shed.Request{Source: req.client, Names: params.Names, HasLeft: hasLeft})
 	switch {
 	case err == nil:
-		return func(err error) { ticket.Done(showsProgress(err)) }, nil
+		return func(err error) { endAdmission(ticket, err) }, nil
 	case errors.Is(err, context.Canceled):
 		return nil, err
 	case errors.Is(err, shed.ErrCallerLeft):
@@ -38,8 +38,11 @@ func (a *API) admit(ctx context.Context, req *request, params *acquireParams) (d
 	return nil, overloadedError(shed.ErrRejected.Error())
 }
 
-// showsProgress reports whether the cluster may have served a request that ended with err. That
-// includes a canceled request, because an overload can make every caller give up.
-func showsProgress(err error) bool {
-	return err == nil || errors.Is(err, client.ErrNotAcquired) || errors.Is(err, context.Canceled)
+// endAdmission releases the ticket of a request that has ended with err.
+func endAdmission(ticket *shed.Ticket, err error) {
+	if errors.Is(err, context.Canceled) {
+		ticket.Cancel()
+		return
+	}
+	ticket.Done(err == nil || errors.Is(err, client.ErrNotAcquired))
 }
