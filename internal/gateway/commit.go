@@ -76,6 +76,7 @@ func (g *Gateway) Do(ctx context.Context, c *Caller, f func(tx *Txn) error) erro
 	}
 	defer func() { r.endAdmission(err) }()
 	err = r.runUntilFinal(ctx, f)
+	g.pool.recordUnavailability(err)
 	return err
 }
 

@@ -50,6 +50,7 @@ type pool struct {
 	certificates *lru.Cache[fingerprint, *cachedAccess]
 	hasVerified  atomic.Bool // the cluster has accepted the credential of some caller
 	hasDenied    atomic.Bool // the access rules have denied the request of some caller
+	needsProbe   atomic.Bool // a request has found the cluster unavailable since the last successful probe
 
 	mu           sync.Mutex // guards the fields below
 	byCredential map[string]*backend

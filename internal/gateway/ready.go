@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -14,6 +15,9 @@ import (
 
 // minClusterVersion is the first cluster version that supports keys.
 const minClusterVersion = 6
+
+// probeName is the lock name in the requests that test the path to the leader.
+const probeName = "lockd-gateway-readiness"
 
 // Ready returns an error if the gateway can serve no callers. It also records the result as a
 // metric, and for [Gateway.Outage].
@@ -58,6 +62,9 @@ func (g *Gateway) checkCluster(ctx context.Context) error {
 		return fmt.Errorf("%w: the gateway requires cluster version %d, but the cluster is at version %d",
 			client.ErrUnsupported, minClusterVersion, status.ClusterVersion)
 	case hasAccessRules(&status):
+		if err := g.pool.probeLeaderLink(ctx); err != nil {
+			return err
+		}
 		return g.pool.checkOwnIdentity(ctx)
 	case g.pool.opts.RequireCredential:
 		return ErrNoAccessRules
@@ -68,11 +75,42 @@ func (g *Gateway) checkCluster(ctx context.Context) error {
 // checkLeaderLink returns an error if requests do not reach the leader, which serves even stale
 // reads of keys. Access rules could deny the read, and each denial would be audited.
 func (b *backend) checkLeaderLink(ctx context.Context) error {
-	_, err := b.client.ReadKey(ctx, "lockd-gateway-readiness", nil, client.Stale())
+	_, err := b.client.ReadKey(ctx, probeName, nil, client.Stale())
 	if errors.Is(err, client.ErrUnsupported) || errors.Is(err, client.ErrOverloaded) {
 		return nil
 	}
 	return err
+}
+
+// probeLeaderLink is like [backend.checkLeaderLink], but needs no permission: it releases a lease
+// that does not exist. That costs a log entry, so it runs only from a failed request until its own
+// first success.
+func (p *pool) probeLeaderLink(ctx context.Context) error {
+	if !p.needsProbe.Load() {
+		return nil
+	}
+	ref := client.LeaseRef{Name: probeName, ID: client.LeaseID{1}, Token: math.MaxUint64}
+	if err := p.own.client.Lease(ref).Release(ctx); isUnavailability(err) {
+		return err
+	}
+	p.needsProbe.Store(false)
+	return nil
+}
+
+// isUnavailability reports whether err may result from a broken path to the leader. That includes a
+// cancellation, because a caller's timeout can be shorter than the gateway's.
+func isUnavailability(err error) bool {
+	if errors.Is(err, client.ErrOverloaded) {
+		return false
+	}
+	return errors.Is(err, client.ErrUnavailable) || errors.Is(err, context.DeadlineExceeded) ||
+		errors.Is(err, context.Canceled) || errors.Is(err, ErrOutcomeUnknown)
+}
+
+func (p *pool) recordUnavailability(err error) {
+	if isUnavailability(err) {
+		p.needsProbe.Store(true)
+	}
 }
 
 // hasAccessRules reports whether a node has access rules. Such a node always reports the usage of

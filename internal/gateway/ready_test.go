@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"net"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -96,11 +97,15 @@ func TestReadinessNeedsAValidCertificate(t *testing.T) {
 }
 
 // An unforwardedConn imitates a follower that has a leader but cannot forward to it.
-type unforwardedConn struct{ net.Conn }
+type unforwardedConn struct {
+	net.Conn
+	isRepaired *atomic.Bool
+}
 
 func (c unforwardedConn) Write(frame []byte) (int, error) {
 	const typeOffset = 4
-	if wire.Type(frame[typeOffset]) == wire.TypeReadKey {
+	kind := wire.Type(frame[typeOffset])
+	if !c.isRepaired.Load() && (kind == wire.TypeReadKey || kind == wire.TypeReleaseLease) {
 		return len(frame), nil
 	}
 	return c.Conn.Write(frame)
@@ -112,8 +117,39 @@ func TestReadinessNeedsAPathToTheLeader(t *testing.T) {
 		dial := config.Dial
 		config.Dial = func(ctx context.Context, address string) (net.Conn, error) {
 			conn, err := dial(ctx, address)
-			return unforwardedConn{conn}, err
+			return unforwardedConn{conn, new(atomic.Bool)}, err
 		}
 		wantReadiness(t, start(t, gateway.Options{Client: config}), "lockd-gateway-readiness")
+	})
+}
+
+func TestReadinessNeedsAPathToTheLeaderDespiteAccessRules(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startCertified(t, "anonymous: { may: [{ hold: jobs/ }] }")
+		var isRepaired atomic.Bool
+		config := c.config
+		config.TLS, config.Credential = nil, nil
+		config.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+			conn, err := c.config.Dial(ctx, address)
+			return unforwardedConn{tls.Client(conn, c.config.TLS), &isRepaired}, err
+		}
+		g := start(t, gateway.Options{Client: config})
+		if err := g.Do(t.Context(), &gateway.Caller{}, put("jobs/a", "v")); err == nil {
+			t.Fatal("a key was acquired without a path to the leader")
+		}
+		for range 2 {
+			wantReadiness(t, g, "lockd-gateway-readiness")
+		}
+		isRepaired.Store(true)
+		advance(time.Minute)
+		wantReadiness(t, g, "")
+
+		observer := testcluster.NewClient(t, c.config)
+		before, err1 := observer.Status(t.Context(), "")
+		wantReadiness(t, g, "")
+		after, err2 := observer.Status(t.Context(), "")
+		if err1 != nil || err2 != nil || after.Commit != before.Commit {
+			t.Errorf("a check cost %d log entries (errors: %v, %v), want none", after.Commit-before.Commit, err1, err2)
+		}
 	})
 }
