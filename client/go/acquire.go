@@ -26,7 +26,8 @@ import (
 // Lock returns [ErrNotAcquired] if [MaxWait] elapses. Other common errors are [ErrAlreadyHeld],
 // [ErrWrongKind], [ErrInvalid] and [ErrClosed]. If ctx is canceled, the error wraps its cause, and
 // also [ErrUnavailable] if no node was reachable. Lock returns [ErrLockLost] if the hold ends while
-// [OnQueued] or a trace exporter delays the return.
+// [OnQueued] or a trace exporter delays the return. Either timeout also matches [ErrOverloaded] if
+// an overload has kept the request from being sent.
 func (c *Client) Lock(ctx context.Context, name string, opts ...Option) (*Lock, error) {
 	return c.acquireLock(ctx, opLock, []string{name}, wire.Forever, opts)
 }

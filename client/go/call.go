@@ -161,6 +161,14 @@ func asError(err error) *Error {
 	return &Error{Known: true, Err: err}
 }
 
+// A backlogTimeoutError reports a wait that timed out in the backlog. The lock may be free.
+type backlogTimeoutError struct{}
+
+func (backlogTimeoutError) Error() string { return "not acquired in time: " + ErrOverloaded.Error() }
+
+// Unwrap returns ErrNotAcquired and ErrOverloaded.
+func (backlogTimeoutError) Unwrap() []error { return []error{ErrNotAcquired, ErrOverloaded} }
+
 // callError returns the error for a failed call. The body is the node's response, or nil if the
 // core detected the failure itself.
 func callError(code clientcore.Code, body any) *Error {
@@ -169,6 +177,8 @@ func callError(code clientcore.Code, body any) *Error {
 	switch body := body.(type) {
 	case *Error:
 		return body
+	case clientcore.Throttle:
+		return &Error{Known: true, Err: backlogTimeoutError{}}
 	case *wire.Outcome:
 		outcome, holder = body.Code, body.Holder
 	}

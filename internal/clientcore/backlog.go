@@ -40,8 +40,8 @@ func (t *callTable) addToBacklog(now time.Duration, c *call) {
 }
 
 // removeUnsent removes a call whose caller has given up before it was sent.
-func (t *callTable) removeUnsent(core *Core, c *call, code Code) {
-	t.finish(core, c, code, nil)
+func (t *callTable) removeUnsent(core *Core, c *call, code Code, body any) {
+	t.finish(core, c, code, body)
 	if c.entry != nil {
 		t.backlog.Remove(c.entry)
 		return
@@ -102,14 +102,15 @@ func (t *callTable) popAcquire(now time.Duration) (c *call) {
 // popBacklog returns the next acquire of the backlog, which must not be empty.
 //
 // Requests for one lock keep their order, so if they alone overload the cluster, each would be sent
-// too late. A request that has used half of its time therefore makes way for the next one. It stays
-// unsent until its caller abandons it.
+// too late. Once callers give up, a request that is close to its deadline therefore makes way for
+// the next one. It stays unsent until its caller abandons it.
 func (t *callTable) popBacklog(now time.Duration) *call {
 	for {
 		c := t.backlog.Pop(now)
 		c.entry = nil
-		isLate := c.op.Timeout > 0 && c.op.Wait == 0 && now-c.createdAt > c.op.Timeout/2 && !c.wasQueued
-		if !isLate || !t.limit.IsSet() || !t.backlog.IsFallingBehind(c.op.Names) {
+		hasDeadline := c.op.Timeout > 0 && c.op.Wait == 0
+		isLate := hasDeadline && c.createdAt+c.op.Timeout-now < min(c.op.Timeout, t.backlog.Patience())/2
+		if !isLate || !t.limit.IsSet() || !slices.ContainsFunc(c.op.Names, t.backlog.Has) {
 			return c
 		}
 	}
@@ -121,6 +122,16 @@ func (c *call) unsentUntil() time.Duration { return c.createdAt + max(c.op.Wait,
 // hasTimedOut reports whether an unsent acquire must fail.
 func (c *call) hasTimedOut(now time.Duration) bool {
 	return c.op.Kind == OpAcquire && c.op.Wait > 0 && c.unsentUntil() <= now
+}
+
+// timeOut fails an unsent acquire. The body of the result is a Throttle if that has delayed it.
+func (t *callTable) timeOut(core *Core, c *call) {
+	var cause any
+	if t.limit.IsSet() && !c.wasQueued {
+		cause = Throttle{}
+	}
+	t.recordGiveUp(core.now, c)
+	t.removeUnsent(core, c, TimedOut, cause)
 }
 
 // scheduleTimeout makes expireBacklog run when c times out, but not before the given time.
@@ -136,8 +147,7 @@ func (t *callTable) expireBacklog(core *Core) {
 	t.timeoutAt = 0
 	for c := range t.backlog.All() {
 		if c.hasTimedOut(core.now) {
-			t.recordGiveUp(core.now, c)
-			t.removeUnsent(core, c, TimedOut)
+			t.timeOut(core, c)
 		} else {
 			t.scheduleTimeout(c, core.now+timeoutCheckInterval)
 		}

@@ -115,7 +115,7 @@ func (c *Core) Abandon(now time.Duration, id CallID) error {
 	switch {
 	case target.abandoned, target.op.Kind == OpRelease:
 	case target.state == unsent:
-		c.calls.removeUnsent(c, target, Cancelled)
+		c.calls.removeUnsent(c, target, Cancelled, nil)
 	case target.state == held:
 		c.calls.releaseAbandoned(c, target)
 	case target.isAcquire():

@@ -82,8 +82,7 @@ func (t *callTable) step(core *Core) {
 // sendNew assigns a sequence number to a call and sends it.
 func (t *callTable) sendNew(core *Core, c *call, conn ConnID) {
 	if c.hasTimedOut(core.now) {
-		t.recordGiveUp(core.now, c)
-		t.finish(core, c, TimedOut, nil)
+		t.timeOut(core, c)
 		return
 	}
 	t.lastSeq++

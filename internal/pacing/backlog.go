@@ -3,7 +3,6 @@ package pacing
 import (
 	"container/list"
 	"iter"
-	"slices"
 	"time"
 )
 
@@ -93,10 +92,11 @@ func (b *Backlog[T]) Pop(now time.Duration) T {
 	return b.take(entryOf[T](b.stack.Back()))
 }
 
-// IsFallingBehind reports whether callers are giving up, and a request for one of names is waiting.
-func (b *Backlog[T]) IsFallingBehind(names []string) bool {
-	return b.patience > 0 && slices.ContainsFunc(names, func(name string) bool { return b.byName[name] != nil })
-}
+// Patience returns the longest wait of a caller that gave up since the backlog was empty, or 0.
+func (b *Backlog[T]) Patience() time.Duration { return b.patience }
+
+// Has reports whether a request for the named lock is waiting.
+func (b *Backlog[T]) Has(name string) bool { return b.byName[name] != nil }
 
 // PopOldest removes and returns the oldest request. The backlog must not be empty.
 func (b *Backlog[T]) PopOldest() T { return b.take(entryOf[T](b.all.Front())) }

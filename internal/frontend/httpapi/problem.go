@@ -75,6 +75,9 @@ func toProblem(err error) *problem {
 	if errors.Is(err, client.ErrDeadlock) { // a deadlock also matches ErrNotAcquired
 		info = apitypes.LookupError(client.ErrDeadlock)
 	}
+	if errors.Is(err, client.ErrOverloaded) { // so does a wait that was never sent
+		info, p.retryAfter = apitypes.LookupError(client.ErrOverloaded), max(p.retryAfter, time.Second)
+	}
 	if errors.Is(err, client.ErrClosed) {
 		info, p.Detail = apitypes.LookupError(client.ErrUnavailable), errShuttingDown.Error()
 	}
