@@ -94,7 +94,7 @@ sim-service := ./internal/test/sim/
 sim-raft    := ./raft/rafttest/
 sim: ## Run a simulator (SUITE=service|raft SEEDS=200 SEED=1)
 	@# go test -run succeeds if no test matches, so awk checks that one ran.
-	$(call seeds,200) $(GO) test -count=1 -v -run '^TestSim' -timeout=24h $(call select,sim,service) | \
+	$(call seeds,200) $(GO) test -count=1 -v -run '^Test(Sim|Progress)' -timeout=24h $(call select,sim,service) | \
 		awk '/^=== / { ran = 1; next } !/--- PASS: .*seed=/ { print; fflush() } END { exit !ran }'
 
 soak: ## Run the long test suites (SUITE=list describes them; some need root)
