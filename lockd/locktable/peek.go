@@ -42,6 +42,16 @@ func IsAcquisition(cmd Command) bool {
 	return false
 }
 
+func isRelease(cmd Command) bool {
+	switch cmd := cmd.(type) {
+	case *Close, *Release, *ReleaseLease:
+		return true
+	case *UpdateKeys:
+		return slices.ContainsFunc(cmd.Keys, func(u KeyUpdate) bool { return u.Action == KeyDelete })
+	}
+	return false
+}
+
 // decodeKind returns the command in data, or nil if it is malformed or of another kind. It does
 // not skip Options, which none of the wanted kinds accepts.
 func decodeKind(data []byte, want kind) Command {

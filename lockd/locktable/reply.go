@@ -193,5 +193,6 @@ type Applied struct {
 	Cycle   []DeadlockStep // the cycle if the reply is Deadlock
 	Account string         // name of the command's account; empty if it has none
 
-	IsAcquisition bool // see [IsAcquisition]
+	// AcquiresOrReleases is true for an acquisition or a release, even if it had no effect.
+	AcquiresOrReleases bool
 }

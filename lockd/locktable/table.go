@@ -165,7 +165,7 @@ func (t *Table) Apply(index, term uint64, data []byte) (Applied, error) {
 		reply.Index = index
 	}
 	applied := Applied{Reply: reply, Effects: t.effects, Timings: t.timings, Events: t.events, Cycle: t.cycle}
-	applied.IsAcquisition = IsAcquisition(cmd)
+	applied.AcquiresOrReleases = IsAcquisition(cmd) || isRelease(cmd)
 	if a := cmd.header().For; a != nil {
 		applied.Account = a.Name
 	}

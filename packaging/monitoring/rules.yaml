@@ -167,7 +167,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Clients request more locks than the cluster can grant.
-          description: Holders are not affected. Run `lockd top` to find the busiest locks. Reduce the load, or use faster disks or CPUs.
+          description: Holders are not affected. Reduce the rate of lock requests, or use faster disks or CPUs.
 
       # Clients may let leases expire intentionally, so alert on expired sessions rather than lost holds.
       - alert: LockdSessionsExpiring

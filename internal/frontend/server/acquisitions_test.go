@@ -9,25 +9,25 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// floodSize is the number of acquisitions that flood sends in each of its two steps.
-const floodSize = 50
+// A flood has 50 acquisitions in progress, and one more waiting than a node accepts unthrottled.
+const floodAdmitted, floodLimit, floodSize = 50, 256, 307
 
 // flood blocks commits, and sends acquisitions from a client that ignores Throttle. Those above
-// floodSize wait at the overload gate.
+// floodAdmitted wait at the overload gate.
 func (cluster *testCluster) flood() (*testClient, wire.Ref) {
 	cluster.t.Helper()
 	c := cluster.connect(0)
 	ref := c.openSession(1)
 	cluster.update(func() { cluster.nodes[0].blockCommits = true })
-	for n := range uint64(2*floodSize + 1) {
+	for n := range uint64(floodSize) {
 		c.send(c.newAcquire(ref, n+1, 0, fmt.Sprintf("<%d>", n+1)))
 		synctest.Wait()
-		if n+1 == floodSize {
+		if n+1 == floodAdmitted {
 			time.Sleep(time.Second)
 		}
 	}
-	if got := expect[*wire.Throttle](c).Limit; got != floodSize {
-		cluster.t.Errorf("got the limit %d, want %d", got, floodSize)
+	if got := expect[*wire.Throttle](c).Limit; got != floodLimit {
+		cluster.t.Errorf("got the limit %d, want %d", got, floodLimit)
 	}
 	return c, ref
 }
@@ -38,7 +38,7 @@ func TestReleasesAndOtherClientsOvertakeFlood(t *testing.T) {
 		other := cluster.connect(0)
 		otherRef := other.openSession(2)
 		c, ref := cluster.flood()
-		c.send(&wire.Release{ID: c.nextID(), Request: wire.Request{Session: ref, Seq: 200}, Name: "freed", Token: 1})
+		c.send(&wire.Release{ID: c.nextID(), Request: wire.Request{Session: ref, Seq: 999}, Name: "freed", Token: 1})
 		for n := range uint64(3) {
 			other.send(other.newAcquire(otherRef, n+1, 0, fmt.Sprint("other", n)))
 		}
@@ -51,7 +51,7 @@ func TestReleasesAndOtherClientsOvertakeFlood(t *testing.T) {
 		if i := cluster.proposalIndex("other2"); i < 0 || i > cluster.proposalIndex("<55>") {
 			t.Errorf("the other client's last request is proposal %d, want it to take turns with the flood", i)
 		}
-		for n := 1; n <= 2*floodSize; n++ {
+		for n := 1; n < floodSize; n++ {
 			if cluster.proposalIndex(fmt.Sprintf("<%d>", n)) > cluster.proposalIndex(fmt.Sprintf("<%d>", n+1)) {
 				t.Errorf("request %d was overtaken by the next one", n)
 			}
@@ -60,21 +60,22 @@ func TestReleasesAndOtherClientsOvertakeFlood(t *testing.T) {
 }
 
 func TestWaitingAcquisitionsCostNoExtraEntries(t *testing.T) {
-	const sent = 2*floodSize + 1
+	const sent = floodSize
 	for name, test := range map[string]struct {
 		act              func(c *testClient, ref wire.Ref)
 		replies, entries int
 	}{
 		"retry": {func(c *testClient, ref wire.Ref) { c.send(c.newAcquire(ref, 70, 0, "<70>")) }, sent + 1, sent},
 		"cancel": {func(c *testClient, ref wire.Ref) {
-			c.send(&wire.Cancel{ID: c.nextID(), Request: wire.Request{Session: ref, Seq: 200}, Target: 70, Name: "<70>"})
+			request := wire.Request{Session: ref, Seq: 1000}
+			c.send(&wire.Cancel{ID: c.nextID(), Request: request, Target: 70, Name: "<70>"})
 			for range 2 {
 				if f := expect[*wire.Failure](c); f.Code != wire.Overloaded || !f.NoEffect {
 					c.t.Errorf("got %+v, want Overloaded without effect", f)
 				}
 			}
 		}, sent - 1, sent - 1},
-		"disconnect": {func(c *testClient, _ wire.Ref) { _ = c.conn.Close() }, 0, floodSize},
+		"disconnect": {func(c *testClient, _ wire.Ref) { _ = c.conn.Close() }, 0, floodAdmitted},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -305,8 +305,7 @@ func (c *client) handleCommand(ctx context.Context, t wire.Type, info commandInf
 		c.server.finish(cmd, c.subscriptionLimitError())
 		return
 	}
-	cmd.isAcquisition = locktable.IsAcquisition(tableCmd)
-	if cmd.isAcquisition {
+	if locktable.IsAcquisition(tableCmd) {
 		c.pushAcquisition(cmd, tableCmd)
 	} else {
 		c.schedule(cmd, cmd.arrivedAt)

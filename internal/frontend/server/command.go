@@ -43,12 +43,9 @@ type command struct {
 	batch      uint64                     // number of the Forward batch, if another node sent the command
 	batchIndex uint64                     // position in that batch
 
-	// The remaining fields are used only if isAcquisition is set.
-	isAcquisition bool
-	admission     overload.Ticket[commandKey, *command] // zero unless the command has passed the gate
-	sentAt        time.Time                             // time at which the fair queue dispatched the command
-	proposedAt    time.Time
-	loadMark      uint64 // reading of Server.load at proposedAt
+	admission overload.Ticket[commandKey, *command] // zero unless the command has passed the gate
+	sentAt    time.Time                             // time at which the fair queue dispatched such a command
+	loadMark  uint64                                // reading of Server.load when the command was proposed
 }
 
 // commandOrigin is the client or peer from which a command was received.
@@ -69,7 +66,7 @@ type result struct {
 	index   uint64
 	clock   time.Duration
 	outcome wire.Outcome  // codes of 100 and above are failures
-	load    overload.Load // the leader's measurement, for an acquisition
+	load    overload.Load // the leader's measurement of the commit
 
 	noEffect   bool // the request failed and is guaranteed to have no effect
 	retryAfter time.Duration
@@ -135,6 +132,9 @@ func (s *Server) isDuplicate(cmd *command) (duplicate bool) {
 // finish releases the resources of a command and sends its result.
 func (s *Server) finish(cmd *command, res *result) {
 	s.pendingBytes.Add(-int64(len(cmd.proposal.Data)))
+	if res.load.Target > 0 {
+		s.commands.SetSlow(res.load.HasSlowBase())
+	}
 	s.commands.Done(cmd.ticket, !res.outcome.Code.IsFailure())
 	s.acquisitions.Done(cmd.admission, cmd.sentAt, res.load)
 	for _, retry := range cmd.admission.Retries {
@@ -150,7 +150,7 @@ func (s *Server) finish(cmd *command, res *result) {
 // dispatch routes a command that has passed the fair queue. It does not block.
 func (s *Server) dispatch(cmd *command, ticket fairqueue.Ticket[*command]) {
 	cmd.ticket = ticket
-	if cmd.isAcquisition {
+	if cmd.admission.IsValid() {
 		cmd.sentAt = time.Now()
 	}
 	s.forwarder.submit(cmd)
@@ -163,9 +163,7 @@ func (s *Server) propose(cmd *command) {
 		return
 	}
 	cmd.proposal.Callback = cmd
-	if cmd.isAcquisition {
-		cmd.proposedAt, cmd.loadMark = time.Now(), s.load.Mark()
-	}
+	cmd.loadMark = s.load.Mark()
 	if err := s.opts.LocalLeader.Submit(&cmd.proposal); err != nil {
 		s.handleProposeError(cmd, err)
 	}
@@ -217,9 +215,7 @@ func (s *Server) finishProposal(cmd *command, r leader.Result, err error) {
 		return
 	}
 	res := s.appliedResult(r)
-	if cmd.isAcquisition {
-		res.load = s.load.Measure(cmd.loadMark, time.Since(cmd.proposedAt))
-	}
+	res.load = s.load.Measure(cmd.loadMark, cmd.proposal.Stamped, time.Now())
 	if namesHolder(r.Outcome.Reply.Code) {
 		res.outcome.Holder = s.holderAgainstCommand(cmd)
 	}

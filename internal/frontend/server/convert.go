@@ -24,7 +24,8 @@ type commandInfo struct {
 
 func sessionCommandInfo(id uint64, trace wire.TraceContext, r *wire.Request, name string) commandInfo {
 	return commandInfo{
-		id: id, trace: trace, topic: topic{session: r.Session.ID}, sessionIndex: r.Session.Index, seq: r.Seq, name: name,
+		id: id, trace: trace, topic: topic{session: r.Session.ID}, sessionIndex: r.Session.Index,
+		seq: r.Seq, name: name,
 	}
 }
 

@@ -126,7 +126,6 @@ func (p *peer) validate(cmd *command) *result {
 	if err != nil {
 		return rejection(wire.Malformed, 0, err.Error())
 	}
-	cmd.isAcquisition = locktable.IsAcquisition(decoded)
 	var ok bool
 	if cmd.info.growsState, ok = forwardable(decoded); !ok {
 		return rejection(wire.Unsupported, 0, "only the leader may propose this command")

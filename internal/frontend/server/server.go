@@ -231,7 +231,7 @@ func (s *Server) Applied(a replica.Applied) {
 	if a.Account != "" {
 		s.quotas.RecordApplied(a.Account)
 	}
-	if a.IsAcquisition || (len(a.Events) > 0 && a.Events[0].Kind == locktable.HoldEnded) {
+	if a.AcquiresOrReleases {
 		s.load.RecordApplied()
 	}
 	s.history.record(a)

@@ -89,7 +89,7 @@ type Forwarded struct {
 	Clock   time.Duration // cluster time
 	Results []Result      `wire:"4096"` // results, in any order
 
-	Load Load `optional:"true"` // measurement of an acquisition among the results; zero if none
+	Load Load `optional:"true"` // measurement of a commit among the results; zero if none
 }
 
 // Type returns [TypeForwarded].

@@ -86,7 +86,7 @@ func (r *Replica) applyOne(e raft.Entry, outcome *Outcome) error {
 			return fmt.Errorf("replica: %w", err)
 		}
 		outcome.Reply, outcome.Cycle = applied.Reply, applied.Cycle
-		event.IsAcquisition = applied.IsAcquisition
+		event.AcquiresOrReleases = applied.AcquiresOrReleases
 		for i := range applied.Effects {
 			if applied.Effects[i].Kind == locktable.WaitEnded {
 				outcome.waitsEnded++

@@ -65,7 +65,7 @@ type Applied struct {
 	Events  []locktable.Event
 	Table   *locktable.Table // state after the entry; read-only
 
-	IsAcquisition bool // see [locktable.IsAcquisition]
+	AcquiresOrReleases bool // see [locktable.Applied]
 }
 
 // Outcome is the result of applying a command, which Raft returns to the proposer.

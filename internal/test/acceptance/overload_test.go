@@ -2,6 +2,7 @@ package acceptance
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -45,6 +46,15 @@ func (l *offeredLoad) offer(ctx context.Context, rate, seconds int) int {
 		pause(ctx, time.Second/time.Duration(rate))
 	}
 	return int(l.grants.Load()-before) / seconds
+}
+
+// checkAllGranted waits for all requests, and fails the test if any has timed out.
+func (l *offeredLoad) checkAllGranted(t *testing.T) {
+	t.Helper()
+	l.wg.Wait()
+	if got := int(l.grants.Load()); got != l.requests {
+		t.Errorf("%d of %d requests were granted within %v, want all", got, l.requests, l.timeout)
+	}
 }
 
 func reportsOverload(t *testing.T, cluster *testcluster.Cluster) bool {
@@ -109,11 +119,8 @@ func TestOverload(t *testing.T) {
 				flood.offer(ctx, capacity/2, 3)
 				after := &offeredLoad{clients: flood.clients, timeout: 100 * time.Millisecond}
 				after.offer(ctx, capacity/2, 1)
-				after.wg.Wait()
+				after.checkAllGranted(t)
 				flood.wg.Wait()
-				if got := after.grants.Load(); got != capacity/2 {
-					t.Errorf("after the spike, %d of %d requests were granted promptly", got, capacity/2)
-				}
 				pause(ctx, 2*time.Second)
 				if reportsOverload(t, cluster) {
 					t.Error("the warning has outlasted the overload")
@@ -128,24 +135,57 @@ func TestOverload(t *testing.T) {
 	}
 }
 
-// TestSlowDisksAreNotOverload slows every sync under a steady load that large batches can serve.
-func TestSlowDisksAreNotOverload(t *testing.T) {
+// TestFloodLeavesRoomForOthers runs a client that needs a quarter of the capacity beside a flood.
+func TestFloodLeavesRoomForOthers(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
 	runInBubble(t, func(t *testing.T, cluster *testcluster.Cluster) {
-		const rate = 600
-		load := &offeredLoad{timeout: time.Minute}
-		for i := range cluster.Nodes {
-			load.clients = append(load.clients, dialFrom(t, cluster, "app", time.Minute, onlyNode(cluster, i)))
+		ctx := t.Context()
+		var flood, moderate offeredLoad
+		for _, l := range []*offeredLoad{&flood, &moderate} {
+			l.clients, l.timeout = []*client.Client{dialFrom(t, cluster, "app", time.Minute)}, 2*time.Second
 		}
-		load.offer(t.Context(), rate, 1)
 		for _, n := range cluster.Nodes {
-			n.Config.Disk.SetSyncDelay(200 * time.Millisecond)
+			n.Config.Disk.SetEntryDelay(2500 * time.Microsecond)
 		}
-		load.offer(t.Context(), rate, 10)
-		if waiting := load.requests - int(load.grants.Load()); waiting > rate*3/5 {
-			t.Errorf("%d requests are waiting, want only those of three syncs", waiting)
+		flood.wg.Go(func() { flood.offer(ctx, 400, 12) })
+		moderate.offer(ctx, 50, 10)
+		// A wait behind many requests for its lock times out in the backlog.
+		for range 1000 {
+			lockAsync(ctx, flood.clients[0], "free", client.MaxWait(time.Second), client.Shared())
 		}
-		load.wg.Wait()
+		pause(ctx, time.Millisecond)
+		_, err := flood.clients[0].Lock(ctx, "free", client.MaxWait(time.Second), client.Shared())
+		if !errors.Is(err, client.ErrNotAcquired) || !errors.Is(err, client.ErrOverloaded) {
+			t.Errorf("got error %v, want ErrNotAcquired and ErrOverloaded", err)
+		}
+		flood.wg.Wait()
+		moderate.checkAllGranted(t)
 	})
+}
+
+// TestSlowDisksAreNotOverload slows the syncs under a steady load that large batches can serve.
+func TestSlowDisksAreNotOverload(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	const slow, fast = 400 * time.Millisecond, 5 * time.Millisecond
+	for name, delays := range map[string][]time.Duration{"sudden": {slow}, "uneven": {slow, slow, slow, slow, fast}} {
+		t.Run(name, func(t *testing.T) {
+			runInBubble(t, func(t *testing.T, cluster *testcluster.Cluster) {
+				load := &offeredLoad{timeout: 3 * time.Second}
+				for i := range cluster.Nodes {
+					load.clients = append(load.clients, dialFrom(t, cluster, "app", time.Minute, onlyNode(cluster, i)))
+				}
+				load.offer(t.Context(), 300, 1)
+				load.wg.Go(func() { load.offer(t.Context(), 300, 12) })
+				for step := range 120 {
+					for _, n := range cluster.Nodes {
+						n.Config.Disk.SetSyncDelay(delays[step%len(delays)])
+					}
+					pause(t.Context(), 100*time.Millisecond)
+				}
+				load.checkAllGranted(t)
+			})
+		})
+	}
 }

@@ -2,6 +2,7 @@ package fairqueue
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -26,6 +27,7 @@ const (
 // Queue is a fair queue of items of type T. It is safe for concurrent use.
 type Queue[T any] struct {
 	dispatch func(T, Ticket[T])
+	isSlow   atomic.Bool // see SetSlow
 
 	mu       sync.Mutex    // guards the fields below and all flows
 	window   window        // the first limit
@@ -127,8 +129,16 @@ func (q *Queue[T]) markLightLocked(flow *Flow[T], now time.Time) {
 	q.light[0] = activity[T]{flow, now.Add(activityPeriod)}
 }
 
+// SetSlow reports whether commits are slow even without a queue, which suspends the window. It
+// would be too large to matter, and measuring it would block heavy flows for several commits.
+func (q *Queue[T]) SetSlow(isSlow bool) { q.isSlow.Store(isSlow) }
+
 // admitLocked adds an item to the window if there is capacity, and reports whether it did.
 func (q *Queue[T]) admitLocked() bool {
+	if q.isSlow.Load() {
+		q.window.admitUnlimited()
+		return true
+	}
 	return q.stopped || q.window.admit(q.now.Before(q.light[0].until), q.bypassed)
 }
 

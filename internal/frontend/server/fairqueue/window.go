@@ -70,6 +70,12 @@ func (w *window) admit(shared bool, bypassed int) bool {
 	return true
 }
 
+// admitUnlimited adds an item regardless of the size, and abandons any measurement.
+func (w *window) admitUnlimited() {
+	w.state = open
+	w.inFlight++
+}
+
 // release removes a completed item from the window.
 func (w *window) release(committed bool) {
 	w.inFlight--

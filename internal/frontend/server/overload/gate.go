@@ -14,6 +14,9 @@ const (
 	// may take longer than callers wait.
 	crowdFactor = 4
 
+	// maxWaiting caps the requests that may wait without a throttle before the limit has adapted.
+	maxWaiting = 256
+
 	// minOverload is the time for which requests must keep waiting to count as an overload. The
 	// same time without a waiting request ends it.
 	minOverload = 2 * time.Second
@@ -48,6 +51,9 @@ type Ticket[K comparable, T any] struct {
 	start     time.Duration
 }
 
+// IsValid reports whether t belongs to an admitted request.
+func (t *Ticket[K, T]) IsValid() bool { return t.flow != nil }
+
 // New returns a gate that passes its requests to admit. The callback must not block, but it may
 // call [Gate.Done].
 func New[K comparable, T any](admit func(T, Ticket[K, T])) *Gate[K, T] {
@@ -76,11 +82,13 @@ func (g *Gate[K, T]) Push(group string, f *Flow[K, T], key K, value T, arrivedAt
 	}
 	defer g.mu.Unlock()
 	g.waiting.push(now, group, f, key, value)
-	if f.isThrottled || f.requests.Len() <= f.inProgress {
+	// A flow with few requests in progress must keep enough waiting to use each of its turns.
+	share := max(f.inProgress, min(int(g.limit.value), maxWaiting)/g.waiting.flows)
+	if f.isThrottled || f.requests.Len() <= share {
 		return 0
 	}
 	f.isThrottled = true
-	return max(f.inProgress, 1)
+	return max(share, 1)
 }
 
 func (g *Gate[K, T]) newTicketLocked(f *Flow[K, T], now time.Duration) Ticket[K, T] {
@@ -91,7 +99,7 @@ func (g *Gate[K, T]) newTicketLocked(f *Flow[K, T], now time.Duration) Ticket[K,
 // Done reports that an admitted request has completed, and admits waiting requests in its place.
 // If the request was committed, sentAt is the time at which it left for the leader.
 func (g *Gate[K, T]) Done(t Ticket[K, T], sentAt time.Time, load Load) {
-	if t.flow == nil {
+	if !t.IsValid() {
 		return
 	}
 	now := time.Since(g.epoch)

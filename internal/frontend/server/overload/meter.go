@@ -1,6 +1,7 @@
 package overload
 
 import (
+	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -10,6 +11,14 @@ const (
 	// that delay is twice the base latency, because a commit also waits for the previous sync.
 	minDelay = 100 * time.Millisecond
 	maxDelay = 2 * time.Second
+
+	// peakMemory is how long a base latency above minDelay determines the target. Otherwise, an
+	// uneven disk would count as overloaded whenever a slow sync follows a fast one.
+	peakMemory = 5 * time.Second
+
+	// settleTime is the time after a commit under load until the load can count as light. Disks
+	// write different batches, so even a small commit may have waited for a large write.
+	settleTime = 10 * time.Millisecond
 
 	// lightLoad is the number of commands that are too few to make a cluster slow.
 	lightLoad = 16
@@ -22,6 +31,9 @@ type Load struct {
 	Share   uint32        // acquisitions in progress that each node may claim; 0 under light load
 }
 
+// HasSlowBase reports whether commits are slow even without a queue.
+func (l Load) HasSlowBase() bool { return min(l.Latency, l.Target/3) >= minDelay }
+
 // A Meter measures the commits of a leader. The zero value is ready for concurrent use.
 //
 // A slow disk or network is not an overload, so the target depends on the base latency of a commit
@@ -29,9 +41,14 @@ type Load struct {
 // All gates use the leader's estimate. With estimates of their own, the node with the highest would
 // starve the others.
 type Meter struct {
-	base    atomic.Int64 // a time.Duration; 0 until the first commit
 	applied atomic.Uint64
 	nodes   atomic.Uint64
+
+	mu     sync.Mutex    // guards the fields below
+	base   time.Duration // 0 until the first commit
+	peak   time.Duration // highest recent base
+	peakAt time.Time
+	busyAt time.Time // end of the latest commit that was not under light load
 }
 
 // SetNodes sets the number of nodes in the cluster, each of which has its own [Gate].
@@ -44,20 +61,27 @@ func (m *Meter) RecordApplied() { m.applied.Add(1) }
 // Mark starts the measurement of a commit.
 func (m *Meter) Mark() uint64 { return m.applied.Load() }
 
-// Measure ends the measurement of a commit that took the given time.
-func (m *Meter) Measure(mark uint64, latency time.Duration) Load {
-	load := Load{Latency: max(latency, 1)}
+// Measure ends the measurement of a commit.
+func (m *Meter) Measure(mark uint64, start, end time.Time) Load {
+	load := Load{Latency: max(end.Sub(start), 1)}
 	// Every other entry is a release. Half of the acquisitions are divided equally, so that a flood
 	// on one node leaves room for the others. The load is light if every gate is at its minimum.
 	applied := m.applied.Load() - mark
 	if share := applied / (4 * max(m.nodes.Load(), 1)); applied > lightLoad && share >= minLimit {
 		load.Share = uint32(share)
 	}
-	base := time.Duration(m.base.Load())
-	if load.Share == 0 || base == 0 || load.Latency < base {
-		base = load.Latency
-		m.base.Store(int64(base))
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if load.Share > 0 {
+		m.busyAt = end
 	}
-	load.Target = base + min(max(2*base, minDelay), maxDelay)
+	isLight := start.Sub(m.busyAt) >= settleTime
+	if isLight || m.base == 0 || load.Latency < m.base {
+		m.base = load.Latency
+	}
+	if m.base >= m.peak*3/4 || m.peak < minDelay || end.Sub(m.peakAt) > peakMemory {
+		m.peak, m.peakAt = m.base, end
+	}
+	load.Target = m.peak + min(max(2*m.peak, minDelay), maxDelay)
 	return load
 }
