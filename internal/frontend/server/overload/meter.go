@@ -48,6 +48,9 @@ type Meter struct {
 	base   time.Duration // 0 until the first commit
 	peak   time.Duration // highest recent base
 	peakAt time.Time
+	// cost is the lowest recent latency per entry of a commit under load, which ended at costAt.
+	cost   time.Duration
+	costAt time.Time
 	busyAt time.Time // end of the latest commit that was not under light load
 }
 
@@ -73,7 +76,7 @@ func (m *Meter) Measure(mark uint64, start, end time.Time) Load {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if load.Share > 0 {
-		m.busyAt = end
+		m.observeBusyLocked(end, load.Latency, applied)
 	}
 	isLight := start.Sub(m.busyAt) >= settleTime
 	if isLight || m.base == 0 || load.Latency < m.base {
@@ -84,4 +87,17 @@ func (m *Meter) Measure(mark uint64, start, end time.Time) Load {
 	}
 	load.Target = m.peak + min(max(2*m.peak, minDelay), maxDelay)
 	return load
+}
+
+// observeBusyLocked records a commit under load. An uneven disk may leave no time for a light load,
+// so the peak also stays valid while commits are far slower than their entries can explain.
+func (m *Meter) observeBusyLocked(end time.Time, latency time.Duration, entries uint64) {
+	m.busyAt = end
+	cost := latency / time.Duration(entries)
+	if cost <= m.cost || end.Sub(m.costAt) > peakMemory/2 {
+		m.cost, m.costAt = cost, end
+	}
+	if cost > 4*m.cost && latency >= m.peak*3/4 {
+		m.peakAt = end
+	}
 }
