@@ -26,9 +26,12 @@ type Core struct {
 	rewriteHardState bool
 	// hardStateSeq is the sequence number of the last Write that changed hardState.
 	hardStateSeq uint64
-	log          raftLog
-	commit       Index
-	role         role
+	persistedAt  time.Duration // time of the last call to Persisted
+	// wasStalled reports that the last completed write with data took Options.DiskStall or longer.
+	wasStalled bool
+	log        raftLog
+	commit     Index
+	role       role
 	// configs holds the configurations in log order. The first one is committed or was in effect at
 	// the log's base, and the last one is in effect now. Truncating the log removes configurations
 	// from the end.
@@ -167,7 +170,10 @@ func (c *Core) Persisted(now time.Duration, seq uint64) {
 	if c.durableSeq < c.hardStateSeq && seq >= c.hardStateSeq {
 		c.extendElection(c.writeAge())
 	}
-	c.durableSeq = max(c.durableSeq, seq)
+	if c.log.hasDataUpTo(seq) {
+		c.wasStalled = c.diskStalled()
+	}
+	c.durableSeq, c.persistedAt = max(c.durableSeq, seq), c.now
 	c.log.confirm(seq)
 	c.log.evict(c.opt.CacheBytes, c.opt.CacheEntries)
 	switch r := c.role.(type) {

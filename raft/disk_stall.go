@@ -21,15 +21,27 @@ func (c *Core) writeAge() time.Duration {
 	return 0
 }
 
-// diskStalled reports whether a write has been pending for at least Options.DiskStall.
-func (c *Core) diskStalled() bool { return c.writeAge() >= c.opt.DiskStall }
+// syncAge is like writeAge, but excludes the time that the write has waited for earlier writes. It
+// therefore does not depend on the load.
+func (c *Core) syncAge() time.Duration { return min(c.writeAge(), c.now-c.persistedAt) }
+
+// diskStalled reports whether a write has been in progress for at least Options.DiskStall.
+func (c *Core) diskStalled() bool { return c.syncAge() >= c.opt.DiskStall }
+
+// retestDisk writes to an idle disk whose last write stalled, because only a write can show that
+// the disk has recovered.
+func (c *Core) retestDisk() {
+	if c.wasStalled && c.durableSeq == c.writeSeq && c.now >= c.persistedAt+c.opt.DiskStall {
+		c.rewriteHardState = true
+	}
+}
 
 // stallAge returns the time for which this node has been waiting for its disk or its state machine.
 func (c *Core) stallAge() time.Duration {
 	if c.stateLost {
 		return c.now - c.startedAt
 	}
-	return max(c.writeAge(), c.now-min(c.now, c.blockedSince))
+	return max(c.syncAge(), c.now-min(c.now, c.blockedSince))
 }
 
 // isStalled reports whether this node would have to yield if it were the leader.

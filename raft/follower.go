@@ -144,6 +144,7 @@ func (f *follower) handleHeartbeat(c *Core, m Message, h Heartbeat) {
 		return
 	}
 	c.commitTo(h.Commit)
+	c.retestDisk()
 	if h.Round > 0 {
 		c.replyNow(m, HeartbeatReply{Round: h.Round, Stateless: c.stateLost, WantsCommit: c.wantsCommit})
 	}

@@ -34,6 +34,8 @@ type leader struct {
 	transfer struct {
 		to        PeerID
 		expiresAt time.Duration
+		// maxExpiresAt limits the wait for slow writes. It is zero unless Core.Transfer was called.
+		maxExpiresAt time.Duration
 	}
 	// uncommittedBytes is the size of this term's uncommitted proposals. uncommittedRanges breaks
 	// that size down by log range.
@@ -337,20 +339,28 @@ func (l *leader) maybeTransfer(c *Core) {
 			}
 		}
 	}
+	if l.transferAwaitsDisks(c) {
+		l.adjustTransferTimeout(c)
+		return
+	}
 	if p := findProgress(l.peers, l.transfer.to); p != nil && p.match == c.log.last {
 		c.send(Message{To: p.id, Term: c.hardState.Term, Body: TimeoutNow{}})
+		if l.transfer.maxExpiresAt > 0 { // the target's vote needs another write
+			l.transfer.expiresAt = min(max(l.transfer.expiresAt, c.now+c.opt.ElectionTimeout), l.transfer.maxExpiresAt)
+			l.transfer.maxExpiresAt = l.transfer.expiresAt
+		}
 	}
 }
 
 func (l *leader) startTransfer(c *Core, to PeerID) {
-	l.transfer.to = to
+	l.transfer.to, l.transfer.maxExpiresAt = to, 0
 	l.transfer.expiresAt = c.now + c.opt.ElectionTimeout
 }
 
 // Transfer starts a leadership transfer to the given voter, or to the most up-to-date voter if to
 // is zero. Proposals fail with ErrTransferring until the transfer completes or is aborted after an
-// ElectionTimeout. Transfer returns a *NotLeaderError, ErrBadTarget or ErrDiskStalled if it cannot
-// start.
+// ElectionTimeout. Slow writes extend that time by up to four times Options.DiskStall, unless they
+// stall. Transfer returns a *NotLeaderError, ErrBadTarget or ErrDiskStalled if it cannot start.
 func (c *Core) Transfer(now time.Duration, to PeerID) error {
 	c.advanceClock(now)
 	l, ok := c.role.(*leader)
@@ -365,10 +375,11 @@ func (c *Core) Transfer(now time.Duration, to PeerID) error {
 	if to == c.opt.ID || !c.config().IsVoter(to) {
 		return ErrBadTarget
 	}
-	if !l.disksAllowElection(c, to) {
+	if !l.disksAllowElection(c, to, c.opt.DiskStall) {
 		return ErrDiskStalled
 	}
 	l.startTransfer(c, to)
+	l.transfer.maxExpiresAt = l.transfer.expiresAt + 2*c.opt.maxWriteWait()
 	l.maybeTransfer(c)
 	return nil
 }

@@ -2,8 +2,8 @@ package raft
 
 import "time"
 
-// minStallRatio is the factor by which a stall must outlast a survey. If all disks are equally
-// slow, a write is pending for up to twice the time of a survey, and a new leader would not help.
+// minStallRatio is the factor by which a stall must outlast a survey. If all disks are similarly
+// slow, a new leader would not help.
 const minStallRatio = 3
 
 // leaderStall is the state with which a leader detects that it is stalled, and yields. See Stalls
@@ -56,6 +56,7 @@ func (l *leader) checkStall(c *Core) {
 		c.sendToVoters(Survey{SurveyStart, uint64(c.now)}, PeerID{})
 	}
 	l.probeDisks(c)
+	c.retestDisk()
 }
 
 func (l *leader) handleSurvey(c *Core, from PeerID, s Survey) {
@@ -92,7 +93,7 @@ func (s *surveyProgress) recordPass(c *Core, startedAt time.Duration) (isValid b
 	switch {
 	case elapsed < c.opt.surveyInterval():
 		return true
-	case elapsed >= c.opt.DiskStall || startedAt < s.slowPassAt:
+	case elapsed >= c.opt.maxWriteWait() || startedAt < s.slowPassAt:
 		return false
 	}
 	isValid = startedAt < s.slowPassAt+c.opt.DiskStall && elapsed < 2*s.slowPassTime
@@ -113,7 +114,7 @@ func (l *leader) yield(c *Core, successor *progress, surveyTime time.Duration) {
 			l.startTransfer(c, successor.id)
 			// A slow successor needs more time, because it would lose the election if this node
 			// resumed appending entries.
-			l.transfer.expiresAt += surveyTime
+			l.transfer.expiresAt += 2 * surveyTime
 			l.maybeTransfer(c)
 		}
 		l.stall.stepDownAt = l.transfer.expiresAt

@@ -39,6 +39,7 @@ const minCacheCap = 64
 
 // issuedWrite records the effect of a Write that is not durable yet.
 type issuedWrite struct {
+	hasData      bool // the write has entries or a hard state, so it needs a sync
 	seq          uint64
 	issuedAt     time.Duration
 	reset        bool
@@ -191,10 +192,16 @@ func (l *raftLog) issueWrite(w *Write, now time.Duration) {
 		issued.last = l.last
 	}
 	l.nextToWrite, l.pendingTruncate, l.pendingReset = l.last+1, 0, false
+	issued.hasData = len(w.Entries) > 0 || w.Hard != HardState{}
 	l.issuedWrites = append(l.issuedWrites, issued)
 	if issued.truncates() {
 		l.truncations++
 	}
+}
+
+// hasDataUpTo reports whether an unconfirmed write up to the given sequence number has data.
+func (l *raftLog) hasDataUpTo(seq uint64) bool {
+	return slices.ContainsFunc(l.issuedWrites, func(w issuedWrite) bool { return w.seq <= seq && w.hasData })
 }
 
 // hasPendingWrite reports whether there are changes that are not part of a Write yet.

@@ -5,6 +5,7 @@ import (
 	"io"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -104,16 +105,20 @@ func TestLeaderYieldsOnlyAfterLastingCongestion(t *testing.T) {
 	})
 }
 
-func TestLeaderStaysIfAllDisksAreEquallySlow(t *testing.T) {
+func TestLeaderStaysIfAllDisksAreSimilarlySlow(t *testing.T) {
 	for delay := 1100 * time.Millisecond; delay < 3*time.Second; delay += 300 * time.Millisecond {
 		synctest.Test(t, func(t *testing.T) {
 			c := newCluster(t, 3)
+			var slowest atomic.Value
 			slowFrom := time.Now().Add(5 * time.Second)
 			for i, m := range c.members {
 				m.wrapStorage = func(s raft.Storage) raft.Storage {
 					return hookedDisk{s, func() {
 						if time.Now().After(slowFrom) { // the disks drift out of phase
 							time.Sleep(delay + time.Duration(i)*30*time.Millisecond)
+							if slowest.Load() == m {
+								time.Sleep(delay / 2)
+							}
 						}
 					}}
 				}
@@ -121,6 +126,7 @@ func TestLeaderStaysIfAllDisksAreEquallySlow(t *testing.T) {
 			c.startAll()
 			defer c.close()
 			leader := c.leader()
+			slowest.Store(leader)
 			term := leader.term(t)
 			for range 600 {
 				ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)

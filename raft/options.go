@@ -124,6 +124,10 @@ func (o Options) heartbeatTimeout() time.Duration { return maxMissedHeartbeats *
 // takes less time counts as fast.
 func (o Options) surveyInterval() time.Duration { return o.ElectionTimeout / 4 }
 
+// maxWriteWait returns the longest time until a write to a working disk is durable. The write may
+// have to wait for the one in progress.
+func (o Options) maxWriteWait() time.Duration { return 2 * o.DiskStall }
+
 // heartbeats returns the duration of n heartbeat intervals.
 func (o Options) heartbeats(n float64) time.Duration { return time.Duration(n * float64(o.Heartbeat)) }
 

@@ -140,6 +140,9 @@ type Status struct {
 	// DiskStall is the time for which this node's oldest log write has been pending. It is zero
 	// below 500 ms. A stall is visible only while there is something to write.
 	DiskStall time.Duration
+	// DiskTooSlow reports that the current or the last log write has taken Options.DiskStall, so
+	// this node would have to yield as a leader. An idle node repeats a write until one is faster.
+	DiskTooSlow bool
 }
 
 // PeerStatus is the leader's view of a peer's replication progress.
@@ -172,6 +175,7 @@ func (c *Core) Status() Status {
 		Elections: c.elections,
 		DiskStall: reportedStall(c.writeAge()),
 	}
+	s.DiskTooSlow = c.wasStalled || c.diskStalled()
 	s.Role, s.Leader = c.roleAndLeader()
 	if l, ok := c.role.(*leader); ok {
 		s.Ready = c.commit >= l.noopIndex

@@ -221,8 +221,7 @@ func (n *Node) runIteration() {
 		in.messages = n.relay(now, in.messages)
 	}
 	if slices.ContainsFunc(in.messages, isSurvey) { // the result of a survey can start a longer transfer
-		timeout := w.opt.Core.ElectionTimeout
-		n.transferDeadline = now + timeout + cmp.Or(w.opt.Core.DiskStall, 2*timeout)
+		n.transferDeadline = now + w.maxTransferTime()
 	}
 	n.engine.Receive(now, in.messages)
 	for _, f := range in.calls {
@@ -345,11 +344,17 @@ func (n *Node) Reconfigure(base raft.Index, next raft.Config, done func(*raft.Re
 	n.call("reconfigure", func(e *raft.Engine, now time.Duration) { e.Reconfigure(now, base, next, r) })
 }
 
+// maxTransferTime returns the time limit of a leadership transfer on slow disks.
+func (w *World) maxTransferTime() time.Duration {
+	timeout := w.opt.Core.ElectionTimeout
+	return timeout + 4*cmp.Or(w.opt.Core.DiskStall, 2*timeout)
+}
+
 // Transfer starts a leadership transfer to the given peer.
 func (n *Node) Transfer(to raft.PeerID) {
 	n.call("transfer", func(e *raft.Engine, now time.Duration) {
 		if e.Transfer(now, to) == nil {
-			n.transferDeadline = now + n.world.opt.Core.ElectionTimeout
+			n.transferDeadline = now + n.world.maxTransferTime()
 			n.world.coverage.hit(Transferred)
 		}
 	})
