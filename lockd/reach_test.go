@@ -1,10 +1,14 @@
 package lockd_test
 
 import (
+	"context"
+	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -128,5 +132,96 @@ func (c siteCluster) wantLinkError(node string) {
 		if s.Fit == want || strings.Contains(s.LinkError, cause) != want {
 			c.t.Errorf("health of %s: got %+v, want a link error: %t", s.Name, s, want)
 		}
+	}
+}
+
+// keepWriting requests a lock on a node every 100 ms until stop is called.
+func (c siteCluster) keepWriting(node int) (stop func()) {
+	app := newAppClient(c.t, c.Cluster, c.Endpoints()[node])
+	ctx, cancel := context.WithCancel(c.t.Context())
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		for i := 0; sleep.For(ctx, 100*time.Millisecond); i++ {
+			wg.Go(func() { _, _ = app.TryLock(ctx, fmt.Sprint("load/", i)) }) // only the writes matter
+		}
+	})
+	return func() {
+		cancel()
+		wg.Wait()
+	}
+}
+
+func TestFaultyLeaderYieldsToVotersWithSlowDisks(t *testing.T) {
+	for name, test := range map[string]struct {
+		fault func(c siteCluster)
+		syncs int // allowed time for the change, in addition to 4 s
+	}{
+		"blocked port": {func(c siteCluster) { c.blockClientPort("n1", "n2", "n3") }, 6},
+		"hung disk":    {func(c siteCluster) { c.Nodes[0].Config.Disk.SetSyncDelay(50 * time.Second) }, 12},
+	} {
+		for _, ms := range []int{600, 800, 1500, 1900} {
+			delay := time.Duration(ms) * time.Millisecond
+			t.Run(fmt.Sprint(name, "/", delay), func(t *testing.T) {
+				withSites(t, "a a a", nil, func(t *testing.T, c siteCluster) {
+					c.transfer("n1")
+					defer c.CrashAll()
+					defer c.keepWriting(0)()
+					c.Nodes[1].Config.Disk.SetSyncDelay(delay)
+					c.Nodes[2].Config.Disk.SetSyncDelay(delay + 10*time.Millisecond)
+					time.Sleep(3 * time.Second)
+					test.fault(c)
+					time.Sleep(4*time.Second + time.Duration(test.syncs)*delay)
+					if leader, _ := c.Leader(); leader < 1 {
+						t.Errorf("the leader has index %d, want n2 or n3", leader)
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestBestConnectedVoterLeadsOnlyWhileItsDiskWorks(t *testing.T) {
+	withSites(t, "a a a", []string{"n1,n2"}, func(_ *testing.T, c siteCluster) {
+		c.transfer("n1")
+		c.blockClientPort("n2", "n3")
+		c.blockClientPort("n3", "n2")
+		c.Nodes[0].Config.Disk.SetSyncDelay(2600 * time.Millisecond)
+		stop := c.keepWriting(1)
+		time.Sleep(time.Second)
+		stop()
+		time.Sleep(5 * time.Second)
+		c.transfer("n2")
+		c.wantStableLeader("n2")
+		c.Nodes[0].Config.Disk.SetSyncDelay(0)
+		c.wantLeaderAfter(15*time.Second, "n1")
+	})
+}
+
+func TestTransferWaitsForASlowElection(t *testing.T) {
+	withSites(t, "a a a", nil, func(_ *testing.T, c siteCluster) {
+		c.transfer("n1")
+		time.Sleep(time.Second)
+		c.Nodes[1].Config.Disk.SetSyncDelay(700 * time.Millisecond)
+		c.Nodes[0].Config.Disk.SetSyncDelay(600 * time.Millisecond)
+		c.Nodes[2].Config.Disk.SetSyncDelay(600 * time.Millisecond)
+		c.transfer("n2")
+		c.wantLeaderAfter(0, "n2")
+	})
+}
+
+func TestSuccessorIsSelectedPromptlyDespiteACutLink(t *testing.T) {
+	for _, peer := range []string{"n1", "n2"} {
+		t.Run(peer, func(t *testing.T) {
+			withSites(t, "a a a", nil, func(t *testing.T, c siteCluster) {
+				c.transfer("n1")
+				time.Sleep(3 * time.Second)
+				c.Net.Cut(peer, "n3")
+				start := time.Now()
+				c.transfer("")
+				if elapsed := time.Since(start); elapsed > time.Second/2 {
+					t.Errorf("the transfer took %v, want at most 500ms", elapsed)
+				}
+			})
+		})
 	}
 }

@@ -228,8 +228,7 @@ func (n *Node) transfer(ctx context.Context, s raft.Status, target raft.Peer) (s
 	if err := n.Raft.Transfer(ctx, target.ID); err != nil {
 		return "", err
 	}
-	if err := n.Role.WaitTimeout(ctx, n.ElectionTimeout,
-		func(state raft.SoftState) bool { return state.Role != raft.Leader && !state.Leader.IsZero() }); err != nil {
+	if err := n.awaitSuccessor(ctx); err != nil {
 		return "", fmt.Errorf("no other node became the leader: %w", err)
 	}
 	return "transferred leadership to " + n.Directory.Name(n.Role.Current().Leader), nil

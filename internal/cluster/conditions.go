@@ -34,8 +34,10 @@ const (
 // conditions holds what a node has observed about itself.
 type conditions struct {
 	isDiskStalled atomic.Bool
+	isDiskTooSlow atomic.Bool
 	isStopping    atomic.Bool
 	quorumRTT     atomic.Int64           // see peers.MemberReport.QuorumRTT
+	maxRTT        atomic.Int64           // to the farthest voter that responds; zero if unknown
 	passedOver    atomic.Pointer[string] // see peers.NodeReport.PassedOver
 }
 
@@ -50,6 +52,7 @@ func (n *Node) IsDiskStalled() bool { return n.conditions.isDiskStalled.Load() }
 func (n *Node) Conditions() *peers.NodeReport {
 	r := &peers.NodeReport{Stopping: n.conditions.isStopping.Load() || n.shutdown.Load() != nil}
 	r.QuorumRTT = time.Duration(n.conditions.quorumRTT.Load())
+	r.DiskTooSlow = n.conditions.isDiskTooSlow.Load()
 	if reason := n.conditions.passedOver.Load(); reason != nil {
 		r.PassedOver = *reason
 	}
@@ -71,7 +74,9 @@ func (n *Node) WatchConditions(ctx context.Context) error {
 func (n *Node) watchDisk(ctx context.Context) {
 	var lastStall time.Time
 	for sleep.For(ctx, diskSampleInterval) {
-		if s, _, err := n.Raft.Status(ctx); err == nil && s.DiskStall >= minDiskStall {
+		s, _, err := n.Raft.Status(ctx)
+		n.conditions.isDiskTooSlow.Store(err == nil && s.DiskTooSlow)
+		if err == nil && s.DiskStall >= minDiskStall {
 			lastStall = time.Now()
 		}
 		n.conditions.isDiskStalled.Store(time.Since(lastStall) < diskStallMemory)
@@ -80,7 +85,8 @@ func (n *Node) watchDisk(ctx context.Context) {
 
 func (n *Node) watchDistance(ctx context.Context) {
 	for interval := pingRetryInterval; sleep.For(ctx, interval); {
-		rtt, isComplete := n.measureQuorumRTT(ctx)
+		rtt, maxRTT, isComplete := n.measureQuorumRTT(ctx)
+		n.conditions.maxRTT.Store(int64(maxRTT))
 		n.conditions.quorumRTT.Store(int64(rtt))
 		interval = pingInterval
 		if !isComplete {
@@ -89,12 +95,13 @@ func (n *Node) watchDistance(ctx context.Context) {
 	}
 }
 
-// measureQuorumRTT returns the round-trip time to the nearest quorum. It returns zero if this node
-// is not a voter or cannot reach a quorum. isComplete reports whether every voter responded.
-func (n *Node) measureQuorumRTT(ctx context.Context) (rtt time.Duration, isComplete bool) {
+// measureQuorumRTT returns the round-trip times to the nearest quorum and to the farthest voter.
+// They are zero if this node is not a voter or cannot reach a quorum. isComplete reports whether
+// every voter responded.
+func (n *Node) measureQuorumRTT(ctx context.Context) (rtt, maxRTT time.Duration, isComplete bool) {
 	s, _, err := n.Raft.Status(ctx)
 	if err != nil || !s.Config.IsVoter(n.Self) {
-		return 0, false
+		return 0, 0, false
 	}
 	rtts := make([]time.Duration, len(s.Config.Voters))
 	var wg sync.WaitGroup
@@ -105,10 +112,10 @@ func (n *Node) measureQuorumRTT(ctx context.Context) (rtt time.Duration, isCompl
 	quorum := membership.Majority(len(rtts))
 	rtts = slices.DeleteFunc(rtts, func(rtt time.Duration) bool { return rtt == 0 })
 	if len(rtts) < quorum {
-		return 0, false
+		return 0, 0, false
 	}
 	slices.Sort(rtts)
-	return rtts[quorum-1], len(rtts) == len(s.Config.Voters)
+	return rtts[quorum-1], slices.Max(rtts), len(rtts) == len(s.Config.Voters)
 }
 
 // measureRTT returns the positive round-trip time to p, or zero if p does not respond.

@@ -139,7 +139,7 @@ func (p *placement) applyPreference(ctx context.Context, s raft.Status) {
 	now, previous := time.Now(), p.stableSince
 	p.commit, p.stableSince = s.Commit, map[raft.PeerID]time.Time{}
 	for _, c := range candidates {
-		if c.QuorumRTT > 0 { // the voter can reach a quorum
+		if c.QuorumRTT > 0 && c.writeDelay == 0 { // the voter can reach a quorum, and is fast
 			p.stableSince[c.id] = cmp.Or(previous[c.id], now)
 		}
 	}

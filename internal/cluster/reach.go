@@ -6,6 +6,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/lockd/lockd/internal/cluster/peers"
 	"github.com/lockd/lockd/raft"
@@ -48,7 +49,9 @@ func compareReach(a, b peers.Reach) int {
 func (n *Node) survey(ctx context.Context, s raft.Status, voters, members []raft.PeerID) map[raft.PeerID]peers.Reach {
 	ctx, cancel := context.WithTimeout(ctx, pollTimeout+peers.RequestTimeout)
 	defer cancel()
-	req := &peers.ReachRequest{Members: members, Served: n.servedMembers(s)}
+	deadline, _ := ctx.Deadline()
+	timeout := time.Until(deadline) * 2 / 3 // leaves time for the request and the response
+	req := &peers.ReachRequest{Members: members, Served: n.servedMembers(s), Timeout: timeout}
 	results := make([]peers.Reach, len(s.Config.Voters))
 	var wg sync.WaitGroup
 	for i, v := range s.Config.Voters {
@@ -127,7 +130,7 @@ func (n *Node) measureReach(
 	voter raft.PeerID,
 	req *peers.ReachRequest,
 ) peers.Reach {
-	ctx, cancel := context.WithTimeout(ctx, peers.RequestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, min(cmp.Or(req.Timeout, peers.RequestTimeout), peers.RequestTimeout))
 	defer cancel()
 	members := slices.DeleteFunc(c.Peers(), func(p raft.Peer) bool { return !slices.Contains(req.Members, p.ID) })
 	results := make([]struct{ isServed, isStalled, isBlocked bool }, len(members))
@@ -143,7 +146,7 @@ func (n *Node) measureReach(
 			}
 			assumed := p.ID == voter || slices.Contains(req.Served, p.ID)
 			results[i].isServed = *cmp.Or(resp.LinkWorks, &assumed)
-			results[i].isStalled = resp.Info.Report != nil && resp.Info.Report.Disk == peers.DiskStalled
+			results[i].isStalled = resp.Info.Report != nil && resp.Info.Report.DiskTooSlow
 		})
 		if voter == n.Self && p.ID != voter && c.IsVoter(p.ID) {
 			wg.Go(func() { results[i].isBlocked = n.ProbeLink(ctx, p.ID) != nil })

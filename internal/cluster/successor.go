@@ -11,25 +11,41 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
+const (
+	// Each step in the selection of a successor may take minStepTime, plus stepRoundTrips to the
+	// farthest voter. A survey opens three connections in sequence.
+	minStepTime    = 300 * time.Millisecond
+	stepRoundTrips = 16
+	// maxTransferTimeouts is the longest wait for a new leader, in election timeouts.
+	maxTransferTimeouts = 15
+)
+
 // A candidate is a voter that could take over the leadership.
 type candidate struct {
 	*peers.NodeReport
 	id     raft.PeerID
 	uptime time.Duration
+	// writeDelay is a lower bound for the time of a recent slow write, or zero if there was none.
+	writeDelay time.Duration
 }
 
 // candidates returns the other voters that have the log up to minMatch, have a working disk and are
-// not stopping. They are sorted by preference, and then by distance.
+// not stopping. They are sorted by write delay, then by preference, and then by distance.
 func (n *Node) candidates(ctx context.Context, s raft.Status, minMatch raft.Index) (list []candidate) {
 	voters := slices.DeleteFunc(n.reachableVoters(s), func(v raft.Peer) bool {
-		isBehind := func(p raft.PeerStatus) bool { return p.ID == v.ID && (p.Match < minMatch || p.DiskStall > 0) }
-		return v.ID == n.Self || slices.ContainsFunc(s.Peers, isBehind)
+		return v.ID == n.Self || progressOf(s, v.ID).Match < minMatch
 	})
 	for id, info := range n.pollMembers(ctx, voters) {
 		// Versions up to 0.3.0 send no report.
 		report := cmp.Or(info.Report, &peers.NodeReport{Name: n.displayName(id)})
-		if report.Disk == "" && !report.Stopping {
-			list = append(list, candidate{report, id, info.Uptime})
+		writeDelay := progressOf(s, id).DiskStall
+		if report.Disk == peers.DiskStalled {
+			writeDelay = max(writeDelay, minDiskStall)
+		}
+		// Versions up to 0.4.0 do not report DiskTooSlow.
+		isTooSlow := report.DiskTooSlow || progressOf(s, id).DiskStall >= 2*n.ElectionTimeout
+		if report.Disk != peers.DiskFull && !isTooSlow && !report.Stopping {
+			list = append(list, candidate{report, id, info.Uptime, writeDelay})
 		}
 	}
 	self := n.NodeInfo().Report
@@ -41,10 +57,19 @@ func (n *Node) candidates(ctx context.Context, s raft.Status, minMatch raft.Inde
 		return cmp.Or(c.QuorumRTT, math.MaxInt64)
 	}
 	slices.SortFunc(list, func(a, b candidate) int {
-		return cmp.Or(cmp.Compare(a.Rank(self.PreferredLeaders), b.Rank(self.PreferredLeaders)),
+		return cmp.Or(cmp.Compare(a.writeDelay, b.writeDelay),
+			cmp.Compare(a.Rank(self.PreferredLeaders), b.Rank(self.PreferredLeaders)),
 			cmp.Compare(distance(a), distance(b)), a.id.Compare(b.id))
 	})
 	return list
+}
+
+// progressOf returns the leader's view of a member, or the zero value if there is none.
+func progressOf(s raft.Status, id raft.PeerID) raft.PeerStatus {
+	if i := slices.IndexFunc(s.Peers, func(p raft.PeerStatus) bool { return p.ID == id }); i >= 0 {
+		return s.Peers[i]
+	}
+	return raft.PeerStatus{}
 }
 
 // successors returns the candidates that can take over now, best first. Without a zone or preferred
@@ -54,11 +79,9 @@ func (n *Node) successors(ctx context.Context, s raft.Status) (ids []raft.PeerID
 		ids = append(ids, c.id)
 	}
 	if self := n.NodeInfo().Report; self.Zone == "" && len(self.PreferredLeaders) == 0 {
-		match := map[raft.PeerID]raft.Index{}
-		for _, p := range s.Peers {
-			match[p.ID] = p.Match
-		}
-		slices.SortStableFunc(ids, func(a, b raft.PeerID) int { return cmp.Compare(match[b], match[a]) })
+		slices.SortStableFunc(ids, func(a, b raft.PeerID) int {
+			return cmp.Compare(progressOf(s, b).Match, progressOf(s, a).Match)
+		})
 	}
 	return ids
 }
@@ -78,15 +101,40 @@ func (n *Node) Successor(ctx context.Context) raft.PeerID {
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	candidates := n.successors(ctx, s)
+	// A broken link shows only as a timeout, so each step gets the time that working links need.
+	if rtt := time.Duration(n.conditions.maxRTT.Load()); rtt > 0 {
+		timeout = minStepTime + stepRoundTrips*rtt
+	}
+	pollCtx, cancelPoll := context.WithTimeout(ctx, timeout)
+	defer cancelPoll()
+	candidates := n.successors(pollCtx, s)
 	if len(candidates) < 2 {
 		return cmp.Or(candidates...)
 	}
-	reach := n.survey(ctx, s, candidates, slices.Concat(candidates, n.servedMembers(s)))
+	surveyCtx, cancelSurvey := context.WithTimeout(ctx, timeout)
+	defer cancelSurvey()
+	reach := n.survey(surveyCtx, s, candidates, slices.Concat(candidates, n.servedMembers(s)))
 	others := func(id raft.PeerID) int { return len(without(reach[id].Served, n.Self)) }
 	return slices.MaxFunc(candidates, func(a, b raft.PeerID) int {
 		return cmp.Or(cmp.Compare(others(a), others(b)), compareReach(reach[a], reach[b]))
 	})
+}
+
+// awaitSuccessor blocks until another node leads, or the transfer has failed. On slow disks, the
+// transfer and its election take several election timeouts.
+func (n *Node) awaitSuccessor(ctx context.Context) (err error) {
+	hasSuccessor := func(s raft.SoftState) bool { return s.Role != raft.Leader && !s.Leader.IsZero() }
+	for range maxTransferTimeouts {
+		err = n.Role.WaitTimeout(ctx, n.ElectionTimeout, hasSuccessor)
+		if err == nil {
+			return nil
+		}
+		s, _, statusErr := n.Raft.Status(ctx)
+		if statusErr != nil || (s.Role == raft.Leader && s.Transfer.IsZero()) {
+			break
+		}
+	}
+	return err
 }
 
 // transferByCommand executes [peers.CommandTransfer]. The target is zero if the command names no

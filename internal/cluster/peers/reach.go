@@ -1,6 +1,10 @@
 package peers
 
-import "github.com/lockd/lockd/raft"
+import (
+	"time"
+
+	"github.com/lockd/lockd/raft"
+)
 
 // A ReachRequest asks a voter to measure its [Reach].
 type ReachRequest struct {
@@ -9,6 +13,9 @@ type ReachRequest struct {
 	// Served lists the members that the current leader serves. Versions up to 0.4.0 cannot test a
 	// link, so such a member is assumed to reach the voter if it reaches the leader.
 	Served []raft.PeerID `json:"served"`
+	// Timeout is the time after which a link counts as broken. Zero means RequestTimeout, which is
+	// also the maximum.
+	Timeout time.Duration `json:"timeout_ns,omitempty"`
 }
 
 // Reach describes how well a voter is connected. A voter always reaches itself.
@@ -16,7 +23,7 @@ type Reach struct {
 	// Served lists the members whose clients would be served if the voter were the leader. They
 	// exchange Raft messages with the voter, and can connect to its client port.
 	Served []raft.PeerID `json:"served"`
-	// Mutual lists the served voters that have no stalled disk and accept the voter's connections
+	// Mutual lists the served voters that have a working disk and accept the voter's connections
 	// on their own client ports.
 	Mutual []raft.PeerID `json:"mutual"`
 }

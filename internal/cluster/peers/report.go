@@ -45,6 +45,8 @@ type NodeReport struct {
 	Name             string   `json:"name"`
 	PreferredLeaders []string `json:"preferred_leaders,omitempty"`
 	Stopping         bool     `json:"stopping,omitempty"` // a graceful shutdown has begun
+	// DiskTooSlow is the node's raft.Status.DiskTooSlow. A disk can be DiskStalled and still work.
+	DiskTooSlow bool `json:"disk_too_slow,omitempty"`
 	// PassedOver is the reason why a leader does not transfer the leadership to a preferred voter.
 	PassedOver string `json:"passed_over,omitempty"`
 }

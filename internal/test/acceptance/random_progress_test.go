@@ -190,9 +190,10 @@ func (p *progressRun) startPermanentFaults(ctx context.Context) {
 		p.count("fault: " + fault.name)
 		fault.value(p, peers)
 	}
+	delay := oneOf(p.rand, 30*time.Millisecond, 300*time.Millisecond, 600*time.Millisecond)
+	allAreSlow := p.rand.IntN(4) == 0
 	for _, node := range p.majority {
-		if p.rand.IntN(4) == 0 {
-			delay := oneOf(p.rand, 30*time.Millisecond, 300*time.Millisecond)
+		if allAreSlow || p.rand.IntN(4) == 0 {
 			p.trace("fault: writes on n%d take %v", node+1, delay)
 			p.count("slow disk in the majority")
 			p.disks[node].Load().SetSyncDelay(delay)
