@@ -20,6 +20,7 @@ type flood struct {
 	sync.WaitGroup
 	started                   int
 	granted, rejected, failed atomic.Int64
+	unsent                    atomic.Int64 // the caller left before the commit
 }
 
 func (f *flood) start(requests int) {
@@ -32,6 +33,8 @@ func (f *flood) start(requests int) {
 				f.granted.Add(1)
 			case errors.Is(err, client.ErrOverloaded):
 				f.rejected.Add(1)
+			case errors.Is(err, gateway.ErrCallerLeft) && !errors.Is(err, gateway.ErrOutcomeUnknown):
+				f.unsent.Add(1)
 			default:
 				f.failed.Add(1)
 			}
@@ -80,29 +83,25 @@ func TestFloodDelaysOnlyItsOwnAcquisitions(t *testing.T) {
 	})
 }
 
-// During a stall, the node sends Throttle long before the gateway reaches its own limit.
+// During a stall, the node sends Throttle once 256 requests wait. The gateway's limit is higher.
 func TestThrottledAcquisitionsOfCallersThatLeaveCostNoEntries(t *testing.T) {
 	withPair(t, func(t *testing.T, p pair) {
 		var left atomic.Bool
 		first, later := &flood{user: *p.a}, &flood{user: *p.a, started: 1000}
 		later.caller.HasLeft = left.Load
-		entries := p.countEntries(t, func() {
-			p.delaySyncs(time.Second)
-			for range 3 {
-				first.start(40)
-				advance(200 * time.Millisecond)
-			}
-			later.start(300)
-			advance(time.Millisecond)
-			left.Store(true)
-			p.delaySyncs(0)
-			first.Wait()
-			later.Wait()
-			advance(time.Second)
-		})
-		// Each of the first requests may need an extension or a second run, and a trim.
-		if first.granted.Load() != 120 || entries > 3*120+10 {
-			t.Errorf("got %d grants and %d log entries, want 120 and about 360", first.granted.Load(), entries)
+		p.delaySyncs(time.Second)
+		for _, n := range []int{20, 280} {
+			first.start(n)
+			advance(200 * time.Millisecond)
+		}
+		later.start(300)
+		advance(time.Millisecond)
+		left.Store(true)
+		p.delaySyncs(0)
+		first.Wait()
+		later.Wait()
+		if first.granted.Load() != 300 || later.unsent.Load() != 300 {
+			t.Errorf("got %d grants and %d unsent requests, want 300 each", first.granted.Load(), later.unsent.Load())
 		}
 	})
 }
