@@ -88,7 +88,13 @@ func TestThrottledAcquisitionsOfCallersThatLeaveCostNoEntries(t *testing.T) {
 	withPair(t, func(t *testing.T, p pair) {
 		var left atomic.Bool
 		first, later := &flood{user: *p.a}, &flood{user: *p.a, started: 1000}
-		later.caller.HasLeft = left.Load
+		var sent atomic.Bool
+		later.caller.HasLeft = func() bool { // the gateway checks this before it sends a write
+			if !left.Load() {
+				sent.Store(true)
+			}
+			return left.Load()
+		}
 		p.delaySyncs(time.Second)
 		for _, n := range []int{20, 280} {
 			first.start(n)
@@ -100,6 +106,9 @@ func TestThrottledAcquisitionsOfCallersThatLeaveCostNoEntries(t *testing.T) {
 		p.delaySyncs(0)
 		first.Wait()
 		later.Wait()
+		if sent.Load() {
+			t.Error("the gateway sent an acquisition despite the throttle")
+		}
 		if first.granted.Load() != 300 || later.unsent.Load() != 300 {
 			t.Errorf("got %d grants and %d unsent requests, want 300 each", first.granted.Load(), later.unsent.Load())
 		}
