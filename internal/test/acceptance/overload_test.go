@@ -189,3 +189,39 @@ func TestSlowDisksAreNotOverload(t *testing.T) {
 		})
 	}
 }
+
+// TestOverloadAfterSlowSyncs starts an overload while syncs are slow. If they recover, the target
+// latency must fall again. If they do not, the cluster still needs large batches.
+func TestOverloadAfterSlowSyncs(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	const capacity, ms = 200, time.Millisecond
+	for _, test := range []struct {
+		before, after time.Duration
+		want          int
+	}{{900 * ms, 0, capacity * 8 / 10}, {100 * ms, 100 * ms, capacity / 4}} {
+		t.Run(fmt.Sprint(test.before), func(t *testing.T) {
+			t.Parallel()
+			runInBubble(t, func(t *testing.T, cluster *testcluster.Cluster) {
+				ctx, flood := t.Context(), &offeredLoad{timeout: 2 * time.Second}
+				for i := range 6 {
+					c := dialFrom(t, cluster, "flood", time.Minute, onlyNode(cluster, i%3))
+					flood.clients = append(flood.clients, c)
+				}
+				flood.offer(ctx, capacity/2, 1)
+				for _, delay := range []time.Duration{test.before, test.after} {
+					for _, n := range cluster.Nodes {
+						n.Config.Disk.SetEntryDelay(time.Second / (2 * capacity))
+						n.Config.Disk.SetSyncDelay(delay)
+					}
+					flood.offer(ctx, 2*capacity, 1)
+				}
+				flood.offer(ctx, 2*capacity, 12)
+				if got := flood.offer(ctx, 2*capacity, 15); got < test.want {
+					t.Errorf("got %d grants/s, want at least %d", got, test.want)
+				}
+				flood.wg.Wait()
+			})
+		})
+	}
+}

@@ -83,7 +83,7 @@ func (g *Gate[K, T]) Push(group string, f *Flow[K, T], key K, value T, arrivedAt
 	defer g.mu.Unlock()
 	g.waiting.push(now, group, f, key, value)
 	// A flow with few requests in progress must keep enough waiting to use each of its turns.
-	share := max(f.inProgress, min(int(g.limit.value), maxWaiting)/g.waiting.flows)
+	share := max(f.inProgress, min(g.limit.settled(), maxWaiting)/g.waiting.flows)
 	if f.isThrottled || f.requests.Len() <= share {
 		return 0
 	}

@@ -1,6 +1,9 @@
 package overload
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 const (
 	minLimit     = 2
@@ -19,11 +22,20 @@ type limit struct {
 	starts []time.Duration
 }
 
-// A setback records the limit before a series of slow commits. If the target then rises enough, the
-// cause was a slower disk or network, and the limit is restored.
+// A setback records the first of a series of slow commits. If the target then doubles, the cause
+// was a slower disk or network or a probe, and the limit is computed again for the new target.
 type setback struct {
-	value       float64
-	explainedBy time.Duration // the lowest such target
+	value, used float64 // the limit, and the part of it that was in use
+	latency     time.Duration
+	target      time.Duration // lowest target of the series
+}
+
+// limitFor returns the limit that the commit justifies under the given target.
+func (s setback) limitFor(target time.Duration) float64 {
+	if s.latency <= target {
+		return s.value
+	}
+	return max(0.75*s.used*float64(target)/float64(s.latency), minLimit)
 }
 
 // tryStart counts a new acquisition if the limit allows it, and reports whether it did. At the
@@ -36,6 +48,9 @@ func (l *limit) tryStart(now time.Duration) bool {
 	l.starts = append(l.starts, now)
 	return true
 }
+
+// settled returns the limit without the reductions that may yet be undone.
+func (l *limit) settled() int { return int(max(l.value, l.before.used)) }
 
 // end reverses tryStart.
 func (l *limit) end() {
@@ -52,17 +67,17 @@ func (l *limit) observe(start, sent, now time.Duration, load Load) {
 	latency, inProgress := sent-start+load.Latency, float64(len(l.starts))
 	l.overdueAfter = load.Target + (now - start - latency)
 	if latency > load.Target {
-		if l.before.value == 0 {
-			l.before = setback{value: l.value, explainedBy: max(latency, 2*load.Target)}
-		}
+		used := max(min(l.value, inProgress), float64(load.Share))
+		slow := setback{value: l.value, used: used, latency: latency, target: load.Target}
+		l.before = cmp.Or(l.before, slow)
+		l.before.target = min(l.before.target, load.Target)
 		if start >= l.reducedAt {
-			used := max(min(l.value, inProgress), float64(load.Share))
-			l.value, l.reducedAt = max(0.75*used*float64(load.Target)/float64(latency), minLimit), now
+			l.value, l.reducedAt = slow.limitFor(load.Target), now
 		}
 		return
 	}
-	if load.Target >= l.before.explainedBy {
-		l.value = max(l.value, l.before.value)
+	if load.Target >= 2*l.before.target {
+		l.value = max(l.value, l.before.limitFor(load.Target))
 	}
 	l.before = setback{}
 	switch {

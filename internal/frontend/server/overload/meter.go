@@ -32,7 +32,11 @@ type Load struct {
 }
 
 // HasSlowBase reports whether commits are slow even without a queue.
-func (l Load) HasSlowBase() bool { return min(l.Latency, l.Target/3) >= minDelay }
+func (l Load) HasSlowBase() bool {
+	return l.Latency >= minDelay && (l.Target >= targetFor(minDelay) || l.Target == probeTarget)
+}
+
+func targetFor(base time.Duration) time.Duration { return base + min(max(2*base, minDelay), maxDelay) }
 
 // A Meter measures the commits of a leader. The zero value is ready for concurrent use.
 //
@@ -52,6 +56,7 @@ type Meter struct {
 	cost   time.Duration
 	costAt time.Time
 	busyAt time.Time // end of the latest commit that was not under light load
+	probe  probe
 }
 
 // SetNodes sets the number of nodes in the cluster, each of which has its own [Gate].
@@ -82,10 +87,15 @@ func (m *Meter) Measure(mark uint64, start, end time.Time) Load {
 	if isLight || m.base == 0 || load.Latency < m.base {
 		m.base = load.Latency
 	}
-	if m.base >= m.peak*3/4 || m.peak < minDelay || end.Sub(m.peakAt) > peakMemory {
+	wasProbing := m.probe.isActive()
+	m.probe.observe(end, load.Latency, m.peak, isLight)
+	if wasProbing || m.base >= m.peak*3/4 || m.peak < minDelay || end.Sub(m.peakAt) > peakMemory {
 		m.peak, m.peakAt = m.base, end
 	}
-	load.Target = m.peak + min(max(2*m.peak, minDelay), maxDelay)
+	load.Target = targetFor(m.peak)
+	if m.probe.isActive() {
+		load.Target = probeTarget
+	}
 	return load
 }
 
