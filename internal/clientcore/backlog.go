@@ -8,8 +8,8 @@ import (
 const (
 	// timeoutCheckInterval is the minimum time between two searches for timeouts in the backlog.
 	timeoutCheckInterval = 50 * time.Millisecond
-	// minBacklogTimeout keeps a brief delay from failing a short wait for a free lock.
-	minBacklogTimeout = time.Second
+	// minBacklogTimeout keeps a burst from failing a short wait for a free lock.
+	minBacklogTimeout = 3 * time.Second
 )
 
 // enqueue adds a call that needs a sequence number. A step must follow.
@@ -109,7 +109,7 @@ func (t *callTable) popBacklog(now time.Duration) *call {
 		c := t.backlog.Pop(now)
 		c.entry = nil
 		hasDeadline := c.op.Timeout > 0 && c.op.Wait == 0
-		isLate := hasDeadline && c.createdAt+c.op.Timeout-now < min(c.op.Timeout, t.backlog.Patience())/2
+		isLate := hasDeadline && c.createdAt+c.op.Timeout-now < min(c.op.Timeout, t.backlog.GiveUpTime())/2
 		if !isLate || !t.limit.IsSet() || !slices.ContainsFunc(c.op.Names, t.backlog.Has) {
 			return c
 		}

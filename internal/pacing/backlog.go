@@ -16,10 +16,10 @@ import (
 //   - A request that has waited twice as long as any caller that gave up goes first. Its caller has
 //     a longer deadline or none, and must not starve.
 type Backlog[T any] struct {
-	all      list.List             // every entry, oldest first
-	stack    list.List             // the entries that may overtake others; the last goes first
-	byName   map[string]*list.List // the entries with each name, oldest first
-	patience time.Duration         // longest wait of a caller that gave up; 0 in an empty backlog
+	all        list.List             // every entry, oldest first
+	stack      list.List             // the entries that may overtake others; the last goes first
+	byName     map[string]*list.List // the entries with each name, oldest first
+	giveUpTime time.Duration         // longest wait of a caller that gave up; 0 in an empty backlog
 }
 
 // An Entry is a request in a [Backlog].
@@ -79,21 +79,21 @@ func (b *Backlog[T]) stackIfFirst(e *Entry[T]) {
 // reply. The request may be in the backlog or in flight.
 func (b *Backlog[T]) GaveUp(waited time.Duration) {
 	if b.Len() > 0 {
-		b.patience = max(b.patience, waited)
+		b.giveUpTime = max(b.giveUpTime, waited)
 	}
 }
 
 // Pop removes and returns the request to send next. The backlog must not be empty.
 func (b *Backlog[T]) Pop(now time.Duration) T {
 	oldest := entryOf[T](b.all.Front())
-	if b.stack.Len() == 0 || now-oldest.since >= 2*b.patience {
+	if b.stack.Len() == 0 || now-oldest.since >= 2*b.giveUpTime {
 		return b.take(oldest)
 	}
 	return b.take(entryOf[T](b.stack.Back()))
 }
 
-// Patience returns the longest wait of a caller that gave up since the backlog was empty, or 0.
-func (b *Backlog[T]) Patience() time.Duration { return b.patience }
+// GiveUpTime returns the longest wait of a caller that gave up since the backlog was empty, or 0.
+func (b *Backlog[T]) GiveUpTime() time.Duration { return b.giveUpTime }
 
 // Has reports whether a request for the named lock is waiting.
 func (b *Backlog[T]) Has(name string) bool { return b.byName[name] != nil }
@@ -126,7 +126,7 @@ func (b *Backlog[T]) Remove(e *Entry[T]) {
 		}
 	}
 	if b.Len() == 0 {
-		b.patience = 0
+		b.giveUpTime = 0
 	}
 }
 

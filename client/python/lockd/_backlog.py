@@ -26,7 +26,7 @@ class Backlog(Generic[T]):
         self._all: OrderedDict[T, _Entry] = OrderedDict()
         self._stack: OrderedDict[T, None] = OrderedDict()  # the requests that may overtake others
         self._by_name: dict[str, OrderedDict[T, None]] = {}
-        self._patience = 0  # the longest wait of a caller that gave up
+        self._give_up_time = 0  # the longest wait of a caller that gave up
 
     def __iter__(self) -> Iterator[T]:
         return iter(self._all)
@@ -43,12 +43,12 @@ class Backlog(Generic[T]):
     def record_give_up(self, waited: int) -> None:
         """Record that a caller stopped waiting before its request had a Reply."""
         if self._all:
-            self._patience = max(self._patience, waited)
+            self._give_up_time = max(self._give_up_time, waited)
 
     def pop(self, now: int) -> T:
         """Remove and return the request to send next. The backlog must not be empty."""
         request = next(iter(self._all))
-        if self._stack and now - self._all[request].since < 2 * self._patience:
+        if self._stack and now - self._all[request].since < 2 * self._give_up_time:
             request = next(reversed(self._stack))
         names = self._all[request].names
         self.remove(request)
@@ -64,7 +64,7 @@ class Backlog(Generic[T]):
             if not self._by_name[name]:
                 del self._by_name[name]
         if not self._all:
-            self._patience = 0
+            self._give_up_time = 0
 
     def _stack_if_first(self, request: T) -> None:
         if all(next(iter(self._by_name[name])) == request for name in self._all[request].names):

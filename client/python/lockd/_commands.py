@@ -19,7 +19,7 @@ from ._window import RequestWindow
 from .errors import Closed, Error, NotAcquired, Unavailable
 from .wire import Fields
 
-_MIN_BACKLOG_TIMEOUT = wire.SECOND  # a brief delay must not fail a short wait for a free lock
+_MIN_BACKLOG_TIMEOUT = 3 * wire.SECOND  # a burst must not fail a short wait for a free lock
 
 
 class Owner(Protocol):
@@ -119,6 +119,8 @@ class Acquire(Command):
             self.on_queued(outcome)
 
     def _time_out(self) -> None:
+        if not self._session.pacer.is_throttled():
+            return  # the cluster is keeping up, and still grants a free lock
         if not self._session.transport.connections:
             return  # the client's timeout reports the outage
         self.finish(NotAcquired(wire.TIMED_OUT, f"{', '.join(self.request.names)}: timed out, {OVERLOAD_MESSAGE}"))

@@ -40,6 +40,9 @@ class Pacer:
         """Return whether an acquisition can be sent now. If so, no command is waiting."""
         return len(self._in_flight) + 1 <= self._limit and self._window.has_room()
 
+    def is_throttled(self) -> bool:
+        return self._limit < math.inf
+
     def send_acquisition(self, command: Sendable) -> None:
         self._in_flight.add(command)
         command.send()

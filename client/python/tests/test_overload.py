@@ -132,6 +132,17 @@ class OverloadTest(unittest.IsolatedAsyncioTestCase):
                 await self.reply(self.take(wire.RELEASE)[0], wire.OK)
                 self.take_acquires("e")
 
+    @mock.patch("lockd._commands._MIN_BACKLOG_TIMEOUT", 0)
+    async def test_full_window_alone_fails_no_wait(self) -> None:
+        with mock.patch.object(wire, "WINDOW", 2):
+            await self.acquire("ab", wait=1)
+            timed_out = asyncio.Event()
+            self.transport.timers.start(0.001, timed_out.set)
+            await timed_out.wait()
+            await self.reply(self.take_acquires("a")[0])
+            self.take_acquires("b")
+
+    @mock.patch("lockd._commands._MIN_BACKLOG_TIMEOUT", 0)
     async def test_wait_times_out_in_the_backlog(self) -> None:
         first = await self.saturate()
         await self.acquire("a", wait=0)

@@ -23,7 +23,7 @@ export class Backlog<T> {
   readonly #stack = new List<Place<T>>();
   readonly #byName = new Map<string, List<Place<T>>>();
   /** The longest wait of a caller that gave up. */
-  #patience = 0;
+  #giveUpTime = 0;
 
   get isEmpty(): boolean {
     return !this.#all.first;
@@ -42,7 +42,7 @@ export class Backlog<T> {
 
   /** Records that a caller stopped waiting before its request had a reply. */
   recordGiveUp(waited: number): void {
-    if (!this.isEmpty) this.#patience = Math.max(this.#patience, waited);
+    if (!this.isEmpty) this.#giveUpTime = Math.max(this.#giveUpTime, waited);
   }
 
   /** Removes and returns the request to send next. */
@@ -50,7 +50,7 @@ export class Backlog<T> {
     const oldest = this.#all.first;
     if (!oldest) return undefined;
     const top = this.#stack.last?.value;
-    const place = top && now - oldest.value.since < 2 * this.#patience ? top : oldest;
+    const place = top && now - oldest.value.since < 2 * this.#giveUpTime ? top : oldest;
     this.remove(place);
     for (const { list } of place.value.inNames) if (list.first) this.#stackIfFirst(list.first.value);
     return place.value.value;
@@ -65,7 +65,7 @@ export class Backlog<T> {
       list.remove(link);
       if (!list.first) this.#byName.delete(name);
     }
-    if (this.isEmpty) this.#patience = 0;
+    if (this.isEmpty) this.#giveUpTime = 0;
   }
 
   #stackIfFirst(place: Place<T>): void {

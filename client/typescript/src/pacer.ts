@@ -9,8 +9,8 @@ import { Code } from "./wire.js";
 
 export const OVERLOAD_MESSAGE = "overloaded: locks are requested faster than they can be granted";
 
-/** Keeps a brief delay from failing a short wait for a free lock. It is in milliseconds. */
-const MIN_BACKLOG_TIMEOUT = 1000;
+/** Keeps a burst from failing a short wait for a free lock. It is in milliseconds. */
+const MIN_BACKLOG_TIMEOUT = 3000;
 
 type Waiter = (seq: number) => void;
 
@@ -59,7 +59,7 @@ export class Pacer {
     return result.promise;
   }
 
-  /** Is like `next` for an Acquire. It rejects with `not-acquired` if it waits until the deadline. */
+  /** Is like `next` for an Acquire. It rejects with `not-acquired` if a throttle makes it too late. */
   nextForAcquire(names: readonly string[], deadline: number, signal: Signal): number | Promise<number> {
     signal.throwIfAborted();
     const since = this.#clock.now();
@@ -86,6 +86,7 @@ export class Pacer {
       result.reject(scope.reason);
     });
     const timeOut = () => {
+      if (this.#limit === Infinity) return; // The cluster is keeping up, and still grants a free lock.
       if (!this.#isConnected()) return; // The client's timeout reports the outage.
       scope.abort(wireError(Code.TimedOut, `${names.join(", ")}: the wait timed out: ${OVERLOAD_MESSAGE}`));
     };

@@ -20,7 +20,7 @@ import { Code, Fields, type Message, NO_ID, Type } from "../src/wire.js";
 const TTL = 600_000;
 const INTERRUPTED = 110;
 
-/** The connection of a client whose clock stands still. */
+/** The connection of a client whose clock the test controls. */
 class FakeNode {
   readonly context = new Context({ ...resolveConfig({ ttl: TTL }), responseTimeout: TTL });
   readonly incarnation = NO_ID;
@@ -150,7 +150,12 @@ test("a full window admits a release, and then the newest request", async (t) =>
   await node.take(Type.Release, "d");
 });
 
-test("a wait times out in the backlog", async (t) => {
+test("a wait times out in the backlog only under a throttle", async (t) => {
+  const unthrottled = await FakeNode.start(t);
+  const names = Array.from({ length: WINDOW }, (_, i) => `${i}`);
+  unthrottled.lockEach(names);
+  void unthrottled.lock("late", { wait: 1 });
+
   const node = await FakeNode.start(t);
   const first = await node.saturate();
   void node.lock("a", { wait: 0 });
@@ -160,6 +165,9 @@ test("a wait times out in the backlog", async (t) => {
   await node.reply(first);
   await node.reply(await node.take("a"));
   await node.take();
+
+  await unthrottled.reply((await unthrottled.take(...names)).slice(0, 1));
+  await unthrottled.take("late");
 });
 
 test("pending calls share one listener on their signal", async (t) => {

@@ -13,6 +13,8 @@ import java.net.ServerSocket;
 import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.Future;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
@@ -124,8 +126,24 @@ class OverloadTest {
     }
 
     @Test
+    void fullWindowAloneFailsNoWait() throws Exception {
+        node.reply(first, Codes.GRANTED);
+        firstCall.get();
+        acquire("oldest");
+        Received oldest = expectAcquire("oldest");
+        for (int i = 1; i < WINDOW; i++) {
+            acquire("other");
+            expectAcquire("other");
+        }
+        Future<Hold> timed = client.getLock("late").maxWait(Duration.ofMillis(1)).acquireAsync();
+        assertThrows(TimeoutException.class, () -> timed.get(3500, TimeUnit.MILLISECONDS));
+        node.reply(oldest, Codes.GRANTED);
+        expectAcquire("late");
+    }
+
+    @Test
     void newestGoesFirstAfterACallerGaveUp() throws Exception {
-        Thread.sleep(Fixtures.SHORT.toMillis()); // becomes the patience
+        Thread.sleep(Fixtures.SHORT.toMillis()); // becomes the give-up time
         List.of("old", "new").forEach(this::acquire);
         firstCall.cancel(false);
         node.reply(node.expect(CANCEL), Codes.GRANTED);

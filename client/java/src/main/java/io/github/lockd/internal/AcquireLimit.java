@@ -7,7 +7,11 @@ final class AcquireLimit {
     private int inFlight;
 
     boolean hasRoom() {
-        return halves == 0 || inFlight < halves / 2;
+        return !isSet() || inFlight < halves / 2;
+    }
+
+    boolean isSet() {
+        return halves > 0;
     }
 
     void set(int limit) {
@@ -21,7 +25,7 @@ final class AcquireLimit {
     /** Records that an Acquire is no longer in flight. Two replies raise the limit by one. */
     void onFinished(boolean hasReply) {
         inFlight--;
-        if (hasReply && halves > 0) {
+        if (hasReply && isSet()) {
             halves++;
         }
     }

@@ -24,8 +24,8 @@ import java.util.stream.Collectors;
 final class Acquisition<H extends Hold> extends SessionOperation<H> {
     /** The time for the cluster to report that a wait has timed out. */
     private static final long RESPONSE_ALLOWANCE = Clock.SECOND;
-    /** Keeps a brief delay in the backlog from failing a short wait for a free lock. */
-    private static final long MIN_BACKLOG_TIMEOUT = Clock.SECOND;
+    /** Keeps a burst from failing a short wait for a free lock. */
+    private static final long MIN_BACKLOG_TIMEOUT = 3 * Clock.SECOND;
 
     final LockSpec spec;
     private final Class<H> type;
@@ -144,8 +144,8 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
         }
         cancelBacklogTimer();
         backlogTimer = engine.loop.at(createdAt + Math.max(spec.maxWait, MIN_BACKLOG_TIMEOUT), () -> {
-            // In an outage, the time limit applies instead.
-            if (isDelayedByOverload()) {
+            // In an outage, or while the cluster is keeping up, only the time limit applies.
+            if (isDelayedByOverload() && session.commands.isThrottled()) {
                 abort(new NotAcquiredException(overloadMessage(spec.maxWait), ""));
             }
         });

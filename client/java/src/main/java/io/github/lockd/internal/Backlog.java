@@ -21,7 +21,7 @@ final class Backlog<T> {
     /** The top of the stack of entries that may overtake others, or null. */
     private Entry top;
     /** The longest wait of a caller that gave up since the backlog was last empty. */
-    private long patience;
+    private long giveUpTime;
 
     boolean isEmpty() {
         return entries.isEmpty();
@@ -49,7 +49,7 @@ final class Backlog<T> {
     /** Records that a caller has stopped waiting for a request that had no reply. */
     void onGaveUp(long waited) {
         if (!isEmpty()) {
-            patience = Math.max(patience, waited);
+            giveUpTime = Math.max(giveUpTime, waited);
         }
     }
 
@@ -57,7 +57,7 @@ final class Backlog<T> {
     T take(long now) {
         Entry oldest = entries.values().iterator().next();
         // A caller that has waited this long has a later deadline or none, and must not starve.
-        Entry next = top == null || now - oldest.since >= 2 * patience ? oldest : top;
+        Entry next = top == null || now - oldest.since >= 2 * giveUpTime ? oldest : top;
         remove(next.request);
         for (String name : next.names) {
             if (byName.containsKey(name)) {
@@ -82,7 +82,7 @@ final class Backlog<T> {
             }
         }
         if (isEmpty()) {
-            patience = 0;
+            giveUpTime = 0;
         }
     }
 

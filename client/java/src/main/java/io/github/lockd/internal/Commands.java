@@ -126,6 +126,10 @@ final class Commands {
         }
     }
 
+    boolean isThrottled() {
+        return limit.isSet();
+    }
+
     void onThrottle(Message.Throttle event) {
         limit.set(event.limit());
         startWaiting();
