@@ -34,7 +34,7 @@ func (n *node) openAPI() {
 		Timeline:   func(name string) ([]history.Minute, time.Duration) { return n.clients.Timeline(name) },
 		AllowWrite: admin.IsLocal, CertNames: n.apiCertNames, Cluster: n.clusterReport, Leases: n.leases,
 		RelayHistory: n.relayHistory, TracerProvider: n.config.TracerProvider, ClusterName: n.config.ClusterName,
-		MaxConnections: httpConnections(host.MaxOpenFiles()), HasLeft: admin.HasLeft,
+		MaxConnections: admin.ConnectionLimit(host.MaxOpenFiles()), HasLeft: admin.HasLeft,
 	}
 	if n.access != nil {
 		o.Identify = n.identify

@@ -11,7 +11,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 	"go.opentelemetry.io/otel/trace/noop"
 
-	"github.com/lockd/lockd/internal/frontend/httpapi"
+	"github.com/lockd/lockd/internal/frontend/admin"
 	"github.com/lockd/lockd/internal/frontend/server"
 	"github.com/lockd/lockd/internal/frontend/server/admission"
 	"github.com/lockd/lockd/internal/observability/metrics"
@@ -64,19 +64,8 @@ func (c *Config) checkNode(conn net.Conn) error {
 
 // reservedFiles is the number of file descriptors reserved for the log, the checkpoint and all
 // ports except the client port. If the process limit is low, only half of the limit is reserved.
+// It includes admin.MinConnections for the HTTP port.
 const reservedFiles = 512
-
-// minHTTPConnections is the part of reservedFiles that is meant for the HTTP port.
-const minHTTPConnections = 256
-
-// httpConnections returns the connection limit of the HTTP port. maxFiles is 0 if the system has no
-// open file limit.
-func httpConnections(maxFiles uint64) int {
-	if maxFiles == 0 {
-		return httpapi.MaxConnections
-	}
-	return int(min(max(maxFiles/8, minHTTPConnections), httpapi.MaxConnections))
-}
 
 // limits returns Config.Limits with the number of connections capped to fit the open file limit.
 // maxFiles is 0 if the system has no limit.
@@ -87,7 +76,7 @@ func (c *Config) limits(maxFiles uint64) Limits {
 		return l
 	}
 	maxFiles = min(maxFiles, 1<<30)
-	reserved := int(min(reservedFiles, maxFiles/2)) + httpConnections(maxFiles) - minHTTPConnections
+	reserved := int(min(reservedFiles, maxFiles/2)) + admin.ConnectionLimit(maxFiles) - admin.MinConnections
 	if maxClients := admission.MaxClients(int(maxFiles) - reserved); maxClients < l.Connections {
 		c.Logger.Info("connection limit reduced to fit the open file limit",
 			slog.Int("clients", maxClients), slog.Int("allowed", l.Connections))

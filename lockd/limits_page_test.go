@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockd/lockd/internal/frontend/admin"
 	"github.com/lockd/lockd/internal/frontend/httpapi"
 	"github.com/lockd/lockd/internal/frontend/server"
 	"github.com/lockd/lockd/internal/protocol/locktypes"
@@ -59,11 +60,11 @@ func TestLimitsAreDocumented(t *testing.T) {
 			{"Sessions and leases per connection", l.Lives, "", wire.Overloaded},
 			{"Watching connections (one watch each)", l.Watchers, "", wire.Overloaded},
 			{
-				"HTTP connections", httpapi.MaxConnections, "An eighth of the open file limit, from 256 to 1,024",
+				"HTTP connections", admin.MaxConnections, "An eighth of the open file limit, from 256 to 1,024",
 				"An idle or the new connection is closed",
 			},
 			{
-				"HTTP acquire requests without `wait`", httpapi.MaxConnections / 2, "Half of the HTTP connections",
+				"HTTP acquire requests without `wait`", admin.MaxConnections / 2, "Half of the HTTP connections",
 				"HTTP 503",
 			},
 			{"Waiting HTTP requests (one caller may use half)", httpapi.MaxWaits, "", "HTTP 503"},

@@ -53,7 +53,7 @@ func (n *node) run(ctx, nodeCtx context.Context) (err error) {
 	defer stop()
 	if n.httpListener != nil {
 		tasks.start(serveCtx, "HTTP server", func(ctx context.Context) error {
-			limit := httpConnections(host.MaxOpenFiles())
+			limit := admin.ConnectionLimit(host.MaxOpenFiles())
 			return admin.Serve(ctx, n.httpListener, limit, n.httpTLS(), n.handler(), n.log)
 		})
 		tasks.start(serveCtx, "HTTP API", n.api.Run)

@@ -17,6 +17,21 @@ const (
 	slotRetryDelay  = 5 * time.Millisecond
 )
 
+// The bounds of [ConnectionLimit].
+const (
+	MinConnections = 256
+	MaxConnections = 1024
+)
+
+// ConnectionLimit returns the connection limit of a node's HTTP port. maxFiles is the open file
+// limit, or 0 if the system has none.
+func ConnectionLimit(maxFiles uint64) int {
+	if maxFiles == 0 {
+		return MaxConnections
+	}
+	return int(min(max(maxFiles/8, MinConnections), MaxConnections))
+}
+
 // limitListener limits the number of open connections. It closes excess connections, so that a
 // flood on the HTTP port cannot exhaust the file descriptors that other ports need.
 type limitListener struct {

@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/lockd/lockd/internal/frontend/httpapi"
+	"github.com/lockd/lockd/internal/frontend/admin"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/internal/test/tier"
 )
@@ -39,7 +39,7 @@ func TestFloodLeavesRoomForOtherRequests(t *testing.T) {
 		c.Nodes[0].Config.Disk.SetSyncDelay(2 * time.Second)
 		var wg sync.WaitGroup
 		var rejected atomic.Int64
-		for i := range httpapi.MaxConnections + 10 {
+		for i := range admin.MaxConnections + 10 {
 			wg.Go(func() {
 				resp := n.withOwnConnections().do("POST", fmt.Sprint("/v1/locks/", i), "")
 				_, _ = io.Copy(io.Discard, resp.Body)
@@ -62,7 +62,7 @@ func TestFloodLeavesRoomForOtherRequests(t *testing.T) {
 			}
 		}
 		wg.Wait()
-		if rejected.Load() < httpapi.MaxConnections/2 {
+		if rejected.Load() < admin.MaxConnections/2 {
 			t.Errorf("got %d rejections, want at least half of the connections", rejected.Load())
 		}
 	})

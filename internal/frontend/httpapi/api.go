@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,9 +26,8 @@ const Prefix = "/v1/"
 
 // Limits of the API. Together, they leave some connections for renewals, releases and probes.
 const (
-	MaxConnections = 1024 // default of Options.MaxConnections
-	MaxWaits       = 96   // concurrent requests that wait for a lock
-	MaxWatches     = 64   // concurrent watches
+	MaxWaits   = 96 // concurrent requests that wait for a lock
+	MaxWatches = 64 // concurrent watches
 
 	// requestTimeout is the maximum time to wait for the cluster's response. It is also the timeout
 	// for writing the HTTP response.
@@ -44,7 +42,7 @@ type Options struct {
 	// ClusterName is the configured name of the cluster.
 	ClusterName string
 	// MaxConnections is the connection limit of the HTTP port. Acquire requests without a wait may
-	// occupy half of it.
+	// occupy half of it. It is required.
 	MaxConnections int
 	// HasLeft reports whether the sender of a request has closed its connection. It may be nil.
 	HasLeft func(r *http.Request) bool
@@ -99,7 +97,6 @@ func New(opts Options) *API {
 	if opts.TracerProvider == nil {
 		opts.TracerProvider = noop.TracerProvider{}
 	}
-	opts.MaxConnections = cmp.Or(opts.MaxConnections, MaxConnections)
 	a := &API{opts: opts, waitLimiter: newLimiter(MaxWaits), watchLimiter: newLimiter(MaxWatches)}
 	a.tries = shed.NewGate(opts.MaxConnections / 4).NewLane(opts.MaxConnections / 4)
 	a.clients.init(&a.opts)

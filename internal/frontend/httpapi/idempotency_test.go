@@ -15,6 +15,7 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/frontend/admin"
 	"github.com/lockd/lockd/internal/frontend/httpapi"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/session"
@@ -198,10 +199,11 @@ func TestRejectedDuplicateBacksOff(t *testing.T) {
 		defer cancel()
 		var lookups int
 		a := httpapi.New(httpapi.Options{
-			Ready:      func() error { return nil },
-			Address:    func() string { return c.Endpoints()[0] },
-			CertNames:  func(*http.Request) ([]string, error) { return nil, nil },
-			AllowWrite: func(*http.Request) bool { return true },
+			MaxConnections: admin.MaxConnections,
+			Ready:          func() error { return nil },
+			Address:        func() string { return c.Endpoints()[0] },
+			CertNames:      func(*http.Request) ([]string, error) { return nil, nil },
+			AllowWrite:     func(*http.Request) bool { return true },
 			Connect: func(ctx context.Context, _ net.Addr, _ []string) (net.Conn, error) {
 				return c.Net.Host("client").Dial(ctx, c.Endpoints()[0])
 			},

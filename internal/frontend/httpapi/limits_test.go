@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/lockd/lockd/internal/frontend/httpapi"
+	"github.com/lockd/lockd/internal/frontend/admin"
 	"github.com/lockd/lockd/internal/security/access"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
@@ -89,14 +89,14 @@ func TestIdleClientsAreEvicted(t *testing.T) {
 		rules := filepath.Join(t.TempDir(), "access.yaml")
 		var text strings.Builder
 		text.WriteString("identities:\n  many:\n    may: [{ hold: '' }]\n    credentials:\n")
-		for i := range httpapi.MaxConnections + 10 {
+		for i := range admin.MaxConnections + 10 {
 			fmt.Fprintf(&text, "      - '%v'\n", access.HashOf([]byte(strconv.Itoa(i))))
 		}
 		if err := os.WriteFile(rules, []byte(text.String()), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		n := startNode(t, func(_ int, c *lockd.Config) { c.AccessFile = rules })
-		for i := range httpapi.MaxConnections + 10 {
+		for i := range admin.MaxConnections + 10 {
 			status := n.doJSON("GET", "/v1/locks/a", "", nil, "Authorization", "Bearer "+strconv.Itoa(i))
 			if status != http.StatusOK {
 				t.Fatalf("caller %d: got status %d, want 200", i, status)

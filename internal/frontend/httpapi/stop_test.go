@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/lockd/lockd/internal/frontend/admin"
 	"github.com/lockd/lockd/internal/frontend/httpapi"
 )
 
@@ -21,10 +22,11 @@ func serveWhileStopping(t *testing.T, method, target string) {
 	ctx, stop := context.WithCancelCause(t.Context())
 	defer stop(nil)
 	a := httpapi.New(httpapi.Options{
-		Ready:      func() error { return nil },
-		Address:    func() string { return "n1:7400" },
-		CertNames:  func(*http.Request) ([]string, error) { return nil, nil },
-		AllowWrite: func(*http.Request) bool { return true },
+		MaxConnections: admin.MaxConnections,
+		Ready:          func() error { return nil },
+		Address:        func() string { return "n1:7400" },
+		CertNames:      func(*http.Request) ([]string, error) { return nil, nil },
+		AllowWrite:     func(*http.Request) bool { return true },
 		Connect: func(ctx context.Context, _ net.Addr, _ []string) (net.Conn, error) {
 			<-ctx.Done()
 			return nil, ctx.Err()

@@ -91,6 +91,7 @@ func TestCheckHost(t *testing.T) {
 		},
 		{"low file limit", "files", Problem, "limit of 256", func(h *lockd.Host) { h.Files = 256 }},
 		{"file limit below max connections", "files", Warning, "limit is 4096", func(h *lockd.Host) { h.Files = 4096 }},
+		{"no room for the HTTP port", "files", Warning, "need 21280", func(h *lockd.Host) { h.Files = 21000 }},
 		{"file limit nearly reached", "files", Problem, "60000 of 65536", func(h *lockd.Host) { h.FilesOpen = 60000 }},
 		{
 			"quota", "processors", Warning, "quota 2; throttled 7 times",

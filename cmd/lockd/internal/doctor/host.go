@@ -8,6 +8,7 @@ import (
 
 	"github.com/lockd/lockd/cmd/lockd/internal/config"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
+	"github.com/lockd/lockd/internal/frontend/admin"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 	"github.com/lockd/lockd/lockd"
 )
@@ -30,8 +31,8 @@ const (
 	driftWarning = 0.001
 	// driftProblem is the maximum drift under which mutual exclusion is guaranteed.
 	driftProblem = 0.01
-	// reservedFiles is the number of file descriptors needed in addition to client connections.
-	reservedFiles = 512
+	// reservedFiles is the number of file descriptors needed in addition to connections.
+	reservedFiles = 256
 	minFiles      = 1024
 )
 
@@ -39,7 +40,7 @@ const (
 func (r *Report) CheckHost(h lockd.Host, settings *config.Config) {
 	r.checkDisk(h.Disk)
 	r.checkClock(h)
-	neededFiles := uint64(max(settings.MaxConnections, 0)) + reservedFiles
+	neededFiles := uint64(max(settings.MaxConnections, 0)+admin.ConnectionLimit(h.Files)) + reservedFiles
 	const raiseAdvice = "raise the open file limit with LimitNOFILE= in the systemd unit, or with ulimit -n"
 	switch {
 	case h.Files == 0: // the open file limit is unknown
