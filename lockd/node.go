@@ -392,6 +392,7 @@ func (n *node) createComponents(result *bootstrap.Result) (err error) {
 		History:             n.history,
 		JobPrefixes:         n.config.JobPrefixes,
 		Nodes:               n.directory.Nodes,
+		SyncTime:            n.nodeStore.SyncTime,
 		CheckGrowth:         n.checkGrowth,
 		CheckNode:           n.checkNode,
 		Access:              n.rulesFunc(),

@@ -6,6 +6,7 @@ import (
 	"io"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/lockd/lockd/raft"
 )
@@ -85,8 +86,12 @@ func (l *Log) Write(ws []raft.Write) error {
 	}
 	s := l.activeSegment()
 	l.batch.finish(s.checksumSeed, l.lastBatch+1)
+	start := time.Now()
 	if err := s.append(records); err != nil {
 		return l.fail(err)
+	}
+	if l.events.Appended != nil {
+		l.events.Appended(time.Since(start))
 	}
 	l.publish(ws, s.end)
 	return nil

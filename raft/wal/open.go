@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/lockd/lockd/raft"
 )
@@ -42,6 +43,8 @@ type Events struct {
 	// SpareFailed is called when the next segment cannot be preallocated. This is the first sign of
 	// a full disk.
 	SpareFailed func(error)
+	// Appended is called with the time that the file system took to write and sync a batch.
+	Appended func(elapsed time.Duration)
 }
 
 func (o *Options) validateAndSetDefaults() error {

@@ -102,6 +102,7 @@ func New(opts Options) (*Server, error) {
 	}
 	s.nodeLimits.IdleTimeout, s.nodeLimits.QueueBytes = 0, max(opts.Limits.QueueBytes, 16*wire.MaxFrameSize)
 	s.watches = watch.NewHub(opts.Limits.Watchers, opts.State.View, s.clock)
+	s.load.SyncTime = opts.SyncTime
 	s.acquisitions = overload.New(s.admitAcquisition)
 	s.commands = fairqueue.New(s.dispatch)
 	s.forwarder.init(s)

@@ -26,6 +26,8 @@ type Store interface {
 	// OpenLog opens the Raft log. If the node has not been bootstrapped, OpenLog discards any
 	// existing log and creates an empty one.
 	OpenLog(id Identity) (raft.Storage, error)
+	// SyncTime returns the time that the disk took for the latest write to the log.
+	SyncTime() time.Duration
 	Close() error
 }
 

@@ -14,6 +14,7 @@ import (
 // Memory is an in-memory [Store]. The zero value is an empty store. Its contents survive Close.
 type Memory struct {
 	syncDelay  atomic.Int64 // a time.Duration
+	syncTime   atomic.Int64 // the syncDelay of the latest write
 	readDelay  atomic.Int64 // a time.Duration
 	entryDelay atomic.Int64 // a time.Duration
 
@@ -92,6 +93,9 @@ func (m *Memory) OpenLog(id Identity) (raft.Storage, error) {
 	return delayedLog{m.log, m}, nil
 }
 
+// SyncTime implements Store.
+func (m *Memory) SyncTime() time.Duration { return time.Duration(m.syncTime.Load()) }
+
 // SetSyncDelay sets the time that each later write to the log takes.
 func (m *Memory) SetSyncDelay(delay time.Duration) { m.syncDelay.Store(int64(delay)) }
 
@@ -108,7 +112,9 @@ type delayedLog struct {
 
 // Write implements raft.Storage.
 func (l delayedLog) Write(ws []raft.Write) error {
-	time.Sleep(time.Duration(l.store.syncDelay.Load()))
+	delay := l.store.syncDelay.Load()
+	time.Sleep(time.Duration(delay))
+	l.store.syncTime.Store(delay)
 	for _, w := range ws {
 		time.Sleep(time.Duration(int64(len(w.Entries)) * l.store.entryDelay.Load()))
 	}

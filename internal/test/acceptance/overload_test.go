@@ -151,7 +151,7 @@ func TestFloodLeavesRoomForOthers(t *testing.T) {
 		flood.wg.Go(func() { flood.offer(ctx, 400, 12) })
 		moderate.offer(ctx, 50, 10)
 		// A wait behind many requests for its lock times out in the backlog.
-		for range 1000 {
+		for range 3000 {
 			lockAsync(ctx, flood.clients[0], "free", client.MaxWait(time.Second), client.Shared())
 		}
 		pause(ctx, time.Millisecond)
@@ -168,19 +168,27 @@ func TestFloodLeavesRoomForOthers(t *testing.T) {
 func TestSlowDisksAreNotOverload(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
-	const slow, fast = 400 * time.Millisecond, 5 * time.Millisecond
-	for name, delays := range map[string][]time.Duration{"sudden": {slow}, "uneven": {slow, slow, slow, slow, fast}} {
+	const slow, medium, fast = 400 * time.Millisecond, 150 * time.Millisecond, 5 * time.Millisecond
+	for name, test := range map[string]struct {
+		initial, timeout time.Duration
+		delays           []time.Duration
+	}{
+		"sudden": {0, 3 * time.Second, []time.Duration{slow}},
+		"uneven": {0, 3 * time.Second, []time.Duration{slow, slow, slow, slow, fast}},
+		"busy":   {medium / 3, time.Second, []time.Duration{medium}}, // no commit has a light load
+	} {
 		t.Run(name, func(t *testing.T) {
 			runInBubble(t, func(t *testing.T, cluster *testcluster.Cluster) {
-				load := &offeredLoad{timeout: 3 * time.Second}
-				for i := range cluster.Nodes {
+				load := &offeredLoad{timeout: test.timeout}
+				for i, n := range cluster.Nodes {
+					n.Config.Disk.SetSyncDelay(test.initial)
 					load.clients = append(load.clients, dialFrom(t, cluster, "app", time.Minute, onlyNode(cluster, i)))
 				}
 				load.offer(t.Context(), 300, 1)
 				load.wg.Go(func() { load.offer(t.Context(), 300, 12) })
 				for step := range 120 {
 					for _, n := range cluster.Nodes {
-						n.Config.Disk.SetSyncDelay(delays[step%len(delays)])
+						n.Config.Disk.SetSyncDelay(test.delays[step%len(test.delays)])
 					}
 					pause(t.Context(), 100*time.Millisecond)
 				}

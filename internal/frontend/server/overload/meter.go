@@ -12,6 +12,10 @@ const (
 	minDelay = 100 * time.Millisecond
 	maxDelay = 2 * time.Second
 
+	// maxSyncTime caps Meter.SyncTime, because on a disk that lacks bandwidth, syncs grow with the
+	// queue. It allows a target of one second.
+	maxSyncTime = time.Second / 3
+
 	// peakMemory is how long a base latency above minDelay determines the target. Otherwise, an
 	// uneven disk would count as overloaded whenever a slow sync follows a fast one.
 	peakMemory = 5 * time.Second
@@ -45,6 +49,10 @@ func targetFor(base time.Duration) time.Duration { return base + min(max(2*base,
 // All gates use the leader's estimate. With estimates of their own, the node with the highest would
 // starve the others.
 type Meter struct {
+	// SyncTime, if not nil, returns the duration of the leader's latest sync. That is a lower bound
+	// for the base latency which needs no light load.
+	SyncTime func() time.Duration
+
 	applied atomic.Uint64
 	nodes   atomic.Uint64
 
@@ -87,12 +95,18 @@ func (m *Meter) Measure(mark uint64, start, end time.Time) Load {
 	if isLight || m.base == 0 || load.Latency < m.base {
 		m.base = load.Latency
 	}
-	wasProbing := m.probe.isActive()
-	m.probe.observe(end, load.Latency, m.peak, isLight)
-	if wasProbing || m.base >= m.peak*3/4 || m.peak < minDelay || end.Sub(m.peakAt) > peakMemory {
-		m.peak, m.peakAt = m.base, end
+	var syncTime time.Duration
+	if m.SyncTime != nil {
+		syncTime = min(m.SyncTime(), maxSyncTime)
+	}
+	base := max(m.base, syncTime)
+	if m.probe.isActive() || base >= m.peak*3/4 || m.peak < minDelay || end.Sub(m.peakAt) > peakMemory {
+		m.peak, m.peakAt = base, end
 	}
 	load.Target = targetFor(m.peak)
+	// A slow cluster without a queue needs no probe, and neither does a base that syncs explain.
+	needsProbe := load.Latency > load.Target && m.base > max(minDelay, 2*syncTime)
+	m.probe.observe(end, load.Latency, isLight, needsProbe)
 	if m.probe.isActive() {
 		load.Target = probeTarget
 	}

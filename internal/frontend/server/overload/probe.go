@@ -25,16 +25,15 @@ type probe struct {
 
 func (p *probe) isActive() bool { return !p.deadline.IsZero() }
 
-// observe starts or ends a probe after a commit. A slow cluster without a queue needs none.
-func (p *probe) observe(now time.Time, latency, base time.Duration, isLight bool) {
+// observe starts or ends a probe after a commit.
+func (p *probe) observe(now time.Time, latency time.Duration, isLight, isNeeded bool) {
 	if p.isActive() {
 		if isLight || now.After(p.deadline) {
 			*p = probe{notBefore: now.Add(probeSpacing * latency)}
 		}
 		return
 	}
-	hasQueue := !isLight && latency > targetFor(base)
-	if hasQueue && base >= minDelay && !now.Before(p.notBefore) {
+	if isNeeded && !now.Before(p.notBefore) {
 		p.deadline = now.Add(maxProbeCommits * latency)
 	}
 }
