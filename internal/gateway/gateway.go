@@ -55,9 +55,6 @@ type Options struct {
 	// admission may occupy half of it.
 	MaxConnections int
 
-	// IsRemote reports whether callers connect from other hosts. It affects only [Gateway.Ready].
-	IsRemote bool
-
 	// Validity returns the validity period of the certificate that the gateway presents to its
 	// callers. It is nil without TLS.
 	Validity func() (notBefore, notAfter time.Time)

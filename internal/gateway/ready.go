@@ -100,7 +100,7 @@ func (p *pool) probeLeaderLink(ctx context.Context) error {
 // isUnavailability reports whether err may result from a broken path to the leader. That includes a
 // cancellation, because a caller's timeout can be shorter than the gateway's.
 func isUnavailability(err error) bool {
-	if errors.Is(err, client.ErrOverloaded) {
+	if errors.Is(err, client.ErrOverloaded) || errors.Is(err, client.ErrDiskStalled) {
 		return false
 	}
 	return errors.Is(err, client.ErrUnavailable) || errors.Is(err, context.DeadlineExceeded) ||
@@ -124,8 +124,8 @@ func (p *pool) checkOwnIdentity(ctx context.Context) error {
 	if p.opts.RequireCredential || p.hasVerified.Load() {
 		return nil
 	}
-	if p.opts.IsRemote && !p.hasDenied.Load() {
-		return nil // a load balancer would keep callers with credentials from ever arriving
+	if !p.hasDenied.Load() {
+		return nil // callers with credentials may be waiting for readiness
 	}
 	const remedy = "correct the rules, or set --require-credential if callers send their own credentials"
 	if !p.hasOwnCredential() {

@@ -45,6 +45,10 @@ func TestReadinessNeedsAUsableIdentity(t *testing.T) {
 		config.Credential, config.TLS = nil, config.TLS.Clone()
 		config.TLS.Certificates = []tls.Certificate{pair}
 		g := start(t, gateway.Options{Client: config})
+		wantReadiness(t, g, "") // all callers may have credentials
+		if err := g.Do(t.Context(), &gateway.Caller{}, put("jobs/a", "v")); err == nil {
+			t.Error("an unlisted certificate acquired a key")
+		}
 		const unlisted = `do not list the gateway's certificate "sidecar"`
 		for _, test := range []struct{ rules, reason string }{
 			{identityRule("sidecar", "hold: jobs/"), ""},
@@ -57,13 +61,6 @@ func TestReadinessNeedsAUsableIdentity(t *testing.T) {
 			c.reload(test.rules)
 			wantReadiness(t, g, test.reason)
 		}
-
-		remote := start(t, gateway.Options{Client: config, IsRemote: true})
-		wantReadiness(t, remote, "")
-		if err := remote.Do(t.Context(), &gateway.Caller{}, put("jobs/a", "v")); err == nil {
-			t.Error("an unlisted certificate acquired a key")
-		}
-		wantReadiness(t, remote, unlisted)
 
 		// Callers with credentials do not need the gateway's identity.
 		wantReadiness(t, start(t, gateway.Options{Client: config, RequireCredential: true}), "")
@@ -151,5 +148,25 @@ func TestReadinessNeedsAPathToTheLeaderDespiteAccessRules(t *testing.T) {
 		if err1 != nil || err2 != nil || after.Commit != before.Commit {
 			t.Errorf("a check cost %d log entries (errors: %v, %v), want none", after.Commit-before.Commit, err1, err2)
 		}
+	})
+}
+
+func TestStalledDisksLeaveTheGatewayReady(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var disks []*lockd.MemoryDisk
+		c := startCertified(t, "anonymous: { may: [{ hold: jobs/ }] }", func(c *lockd.Config) {
+			disks = append(disks, c.Disk)
+		})
+		config := c.config
+		config.Credential = nil
+		g := start(t, gateway.Options{Client: config})
+		for _, disk := range disks {
+			disk.SetSyncDelay(20 * time.Second)
+			t.Cleanup(func() { disk.SetSyncDelay(0) })
+		}
+		if err := g.Do(t.Context(), &gateway.Caller{}, put("jobs/a", "v")); err == nil {
+			t.Fatal("a key was acquired without a disk")
+		}
+		wantReadiness(t, g, "")
 	})
 }

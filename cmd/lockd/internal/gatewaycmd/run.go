@@ -129,7 +129,6 @@ func (d *gatewayDaemon) openGateway(t *telemetry.Telemetry) error {
 	}
 	options := gateway.Options{Client: cfg, RequireCredential: requireCredential, Timeout: d.Timeout()}
 	options.MaxConnections = d.settings.maxConnections
-	options.IsRemote = d.exposure().isRemote
 	if d.tlsConfig != nil {
 		options.Validity = d.certs.Validity
 	}
