@@ -3,8 +3,10 @@ package lockd_test
 import (
 	"context"
 	"fmt"
+	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -62,6 +64,40 @@ func TestIdleLeaderYieldsToABetterConnectedVoter(t *testing.T) {
 		c.blockClientPort("n2", "n5")
 		c.wantLeaderAfter(10*time.Second, "n3")
 		c.wantStableLeader("n3")
+	})
+}
+
+func TestSilentVoterBarelyDelaysATransfer(t *testing.T) {
+	for phase := range 4 {
+		t.Run(strconv.Itoa(phase), func(t *testing.T) {
+			withSites(t, "a a a a a", []string{"n1,n2"}, func(_ *testing.T, c siteCluster) {
+				c.transfer("n1")
+				for _, node := range []string{"n1", "n2", "n3", "n4"} {
+					c.Net.Cut(node, "n5")
+				}
+				time.Sleep(time.Duration(5+phase) * time.Second)
+				c.blockClientPort("n1", "n2", "n3", "n4")
+				c.wantLeaderAfter(6*time.Second, "n2")
+			})
+		})
+	}
+}
+
+func TestNodeThatCannotForwardCompletesItsStartup(t *testing.T) {
+	withSites(t, "a a a", nil, func(t *testing.T, c siteCluster) {
+		c.transfer("n1")
+		c.Stop(2)
+		c.blockClientPort("n1", "n3")
+		c.blockClientPort("n2", "n3")
+		c.blockClientPort("n3", "n1", "n2")
+		var hasStarted atomic.Bool
+		c.Nodes[2].Config.Ready = func(lockd.Addresses) { hasStarted.Store(true) }
+		c.Run(2)
+		time.Sleep(10 * time.Second)
+		if !hasStarted.Load() {
+			t.Error("Config.Ready was not called")
+		}
+		c.wantLinkError("n3")
 	})
 }
 

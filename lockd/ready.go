@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 
-	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/raft"
 )
 
@@ -41,7 +41,8 @@ func (n *node) awaitVersion(ctx context.Context) error {
 }
 
 // awaitReady calls Config.Ready once the node has applied the entries that the leader had
-// committed, has the cluster version that the members allow, and can forward requests.
+// committed, has the cluster version that the members allow, and has tried to connect to the
+// leader. A blocked port must not make a service manager wait forever.
 func (n *node) awaitReady(ctx context.Context) {
 	if _, err := n.raft.Read(ctx); err != nil {
 		return // awaitFailure reports the error
@@ -50,10 +51,12 @@ func (n *node) awaitReady(ctx context.Context) {
 	_ = n.role.WaitTimeout(ctx, n.config.ElectionTimeout, func(s raft.SoftState) bool { return !s.Leader.IsZero() })
 	n.cluster.AwaitUpgrade(ctx)
 	close(n.upgraded)
-	for n.clients.AwaitLink(ctx) != nil {
-		if !sleep.For(ctx, n.config.Heartbeat) {
-			return
-		}
+	err := n.clients.AwaitLink(ctx)
+	if ctx.Err() != nil {
+		return
+	}
+	if err != nil {
+		n.log.Warn("node has started, but is not ready", slog.Any("error", err))
 	}
 	if n.config.Ready != nil {
 		n.config.Ready(n.listenAddresses())

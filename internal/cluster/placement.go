@@ -92,13 +92,13 @@ func (p *placement) improveReach(ctx context.Context, s raft.Status) {
 		return
 	}
 	// Most unserved voters are simply down, so the first survey tests no other links.
-	candidates := n.successors(ctx, s)
-	reach := n.survey(ctx, s, candidates, unserved)
+	candidates, limit := n.successors(ctx, s), max(n.stepTime(), placementInterval)
+	reach := n.survey(ctx, limit, s, candidates, unserved)
 	candidates = slices.DeleteFunc(candidates, func(id raft.PeerID) bool { return len(reach[id].Served) == 0 })
 	if len(candidates) == 0 || !sleep.For(ctx, connectTime) {
 		return
 	}
-	reach = n.survey(ctx, s, append([]raft.PeerID{n.Self}, candidates...), voters)
+	reach = n.survey(ctx, limit, s, append([]raft.PeerID{n.Self}, candidates...), voters)
 	best := slices.MaxFunc(candidates, func(a, b raft.PeerID) int { return compareReach(reach[a], reach[b]) })
 	current, ok := p.leaderStatus(ctx)
 	if !ok || current.Term != s.Term {
@@ -169,7 +169,7 @@ func (p *placement) applyPreference(ctx context.Context, s raft.Status) {
 // no worse reach. Otherwise it publishes the reason.
 func (p *placement) keepsReach(ctx context.Context, s raft.Status, c candidate) bool {
 	n, served := p.n, p.n.servedMembers(s)
-	reach := n.survey(ctx, s, []raft.PeerID{n.Self, c.id}, served)
+	reach := n.survey(ctx, maxSurveyTime, s, []raft.PeerID{n.Self, c.id}, served)
 	lost := without(served, reach[c.id].Served...)
 	if len(lost) == 0 {
 		lost = without(reach[n.Self].Mutual, reach[c.id].Mutual...)

@@ -16,6 +16,9 @@ import (
 // maxLinkTests is the maximum number of members that one measurement tests concurrently.
 const maxLinkTests = 32
 
+// maxSurveyTime allows every request of a survey its full timeout.
+const maxSurveyTime = pollTimeout + peers.RequestTimeout
+
 // servedMembers returns the members whose clients this leader currently serves.
 func (n *Node) servedMembers(s raft.Status) []raft.PeerID {
 	return slices.DeleteFunc(idsOf(s.Config.Peers()), func(id raft.PeerID) bool {
@@ -46,8 +49,13 @@ func compareReach(a, b peers.Reach) int {
 
 // survey returns the reach of each of the voters among the given members. The reach of a voter that
 // does not respond is empty.
-func (n *Node) survey(ctx context.Context, s raft.Status, voters, members []raft.PeerID) map[raft.PeerID]peers.Reach {
-	ctx, cancel := context.WithTimeout(ctx, pollTimeout+peers.RequestTimeout)
+func (n *Node) survey(
+	ctx context.Context,
+	limit time.Duration,
+	s raft.Status,
+	voters, members []raft.PeerID,
+) map[raft.PeerID]peers.Reach {
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	deadline, _ := ctx.Deadline()
 	timeout := time.Until(deadline) * 2 / 3 // leaves time for the request and the response

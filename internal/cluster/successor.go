@@ -86,6 +86,15 @@ func (n *Node) successors(ctx context.Context, s raft.Status) (ids []raft.PeerID
 	return ids
 }
 
+// stepTime returns the time that working links need for a poll or a survey. A broken link shows
+// only as a timeout, so a longer wait would delay every transfer during a fault.
+func (n *Node) stepTime() time.Duration {
+	if rtt := time.Duration(n.conditions.maxRTT.Load()); rtt > 0 {
+		return min(minStepTime+stepRoundTrips*rtt, maxSurveyTime)
+	}
+	return maxSurveyTime
+}
+
 // Successor returns the best voter to take over from this leader, which is the first candidate
 // among those that would serve the most other members. If there is no candidate, it returns the
 // zero ID, with which Raft selects the voter with the longest log. It leaves half of the time until
@@ -101,19 +110,13 @@ func (n *Node) Successor(ctx context.Context) raft.PeerID {
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	// A broken link shows only as a timeout, so each step gets the time that working links need.
-	if rtt := time.Duration(n.conditions.maxRTT.Load()); rtt > 0 {
-		timeout = minStepTime + stepRoundTrips*rtt
-	}
-	pollCtx, cancelPoll := context.WithTimeout(ctx, timeout)
+	pollCtx, cancelPoll := context.WithTimeout(ctx, n.stepTime())
 	defer cancelPoll()
 	candidates := n.successors(pollCtx, s)
 	if len(candidates) < 2 {
 		return cmp.Or(candidates...)
 	}
-	surveyCtx, cancelSurvey := context.WithTimeout(ctx, timeout)
-	defer cancelSurvey()
-	reach := n.survey(surveyCtx, s, candidates, slices.Concat(candidates, n.servedMembers(s)))
+	reach := n.survey(ctx, n.stepTime(), s, candidates, slices.Concat(candidates, n.servedMembers(s)))
 	others := func(id raft.PeerID) int { return len(without(reach[id].Served, n.Self)) }
 	return slices.MaxFunc(candidates, func(a, b raft.PeerID) int {
 		return cmp.Or(cmp.Compare(others(a), others(b)), compareReach(reach[a], reach[b]))
