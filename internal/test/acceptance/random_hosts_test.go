@@ -73,7 +73,7 @@ func (w *workload) newHost(t *testing.T, host string, role *role, node int) *app
 		c.Suspended = func() time.Duration { return 0 } // The default reads the real clock.
 		c.OnUnreachable = func(time.Duration, error) {} // The default logs a warning.
 		if w.seed.chance(r, "session grace") {
-			c.Grace = time.Second
+			c.Grace = max(time.Second, w.minGrace)
 		}
 		h.config, h.gateway = *c, w.startGateway(t, *c)
 	})

@@ -24,7 +24,8 @@ const (
 	maxLeaderChanges = 4
 
 	attemptTimeout = 3 * time.Second
-	hangTime       = 50 * time.Second // Outlasts the run.
+	maxSyncTime    = 600 * time.Millisecond // In the majority.
+	hangTime       = 50 * time.Second       // Outlasts the run.
 
 	// onlyFaults takes the place of a lock name, to omit the log from the trace of a failure.
 	onlyFaults = "fault:"
@@ -101,6 +102,7 @@ func newProgressRun(t *testing.T, s runSeed, total *coverage) *progressRun {
 	p := &progressRun{rand: r, outsider: nodes[0], majority: nodes[1:], workload: &workload{
 		recorder: &recorder{start: time.Now(), coverage: total}, seed: s, names: []string{"a/x"},
 		httpNodes: nodes[1:], gatewayTimeout: attemptTimeout, maxKeyTTL: client.DefaultTTL, isSlow: true,
+		minGrace: 3 * maxSyncTime, // A session cannot open if that commit outlasts its validity.
 	}}
 	preferred := oneOf(r, nil, nodes[:1], nodes[:1], nodes[:2], nodes[1:2])
 	p.countIf(slices.Contains(preferred, p.outsider), "outsider is preferred")
@@ -190,7 +192,7 @@ func (p *progressRun) startPermanentFaults(ctx context.Context) {
 		p.count("fault: " + fault.name)
 		fault.value(p, peers)
 	}
-	delay := oneOf(p.rand, 30*time.Millisecond, 300*time.Millisecond, 600*time.Millisecond)
+	delay := oneOf(p.rand, 30*time.Millisecond, 300*time.Millisecond, maxSyncTime)
 	allAreSlow := p.rand.IntN(4) == 0
 	for _, node := range p.majority {
 		if allAreSlow || p.rand.IntN(4) == 0 {

@@ -92,6 +92,7 @@ type workload struct {
 	// faults, because the guarantees start at the gateway's end of a connection.
 	gatewayNet     *fakenet.Network
 	gatewayTimeout time.Duration
+	minGrace       time.Duration // Lower bound of a disconnect grace period.
 	maxKeyTTL      time.Duration // Longest time for which those clients rely on a reply.
 
 	isSlow          bool
