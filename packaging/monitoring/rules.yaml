@@ -158,7 +158,9 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A node is continuously rejecting requests or connections due to overload.
-          description: Run `lockd status NODE` to see which budget is exhausted.
+          description: >-
+            Run `lockd status NODE` to see which budget is exhausted. If LockdAcquisitionsDelayed
+            fires too, callers are canceling delayed requests, so resolve that alert first.
 
       # The rate is the average number of waiting acquisitions.
       - alert: LockdAcquisitionsDelayed
