@@ -152,7 +152,7 @@ func TestFloodLeavesRoomForOthers(t *testing.T) {
 		moderate.offer(ctx, 50, 10)
 		// A wait behind many requests for its lock times out in the backlog.
 		for range 3000 {
-			lockAsync(ctx, flood.clients[0], "free", client.MaxWait(time.Second), client.Shared())
+			lockAsync(ctx, flood.clients[0], "free", client.MaxWait(4*time.Second), client.Shared())
 		}
 		pause(ctx, time.Millisecond)
 		_, err := flood.clients[0].Lock(ctx, "free", client.MaxWait(time.Second), client.Shared())
