@@ -10,7 +10,9 @@ import (
 	"testing"
 	"time"
 
+	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/platform/sleep"
+	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -98,6 +100,30 @@ func TestNodeThatCannotForwardCompletesItsStartup(t *testing.T) {
 			t.Error("Config.Ready was not called")
 		}
 		c.wantLinkError("n3")
+	})
+}
+
+// A restarted node lists only the members that it has reached. It must not pass for the whole
+// cluster, even if it receives the leader's heartbeats.
+func TestClientsLeaveANodeThatListsOnlyItself(t *testing.T) {
+	withSites(t, "a a a", nil, func(t *testing.T, c siteCluster) {
+		c.transfer("n1")
+		c.Stop(2)
+		c.Net.BlockPort("n3", c.Addresses(0).Raft)
+		c.Net.BlockPort("n3", c.Addresses(1).Raft)
+		c.Run(2)
+		time.Sleep(3 * time.Second)
+		for i := range 20 { // each client has its own ranking of the nodes
+			app := testcluster.NewClient(t, client.Config{
+				Endpoints: [][]string{c.Endpoints(), c.Endpoints()[:1]}[i%2],
+				Dial:      c.Net.Host("app").Dial, Prefer: client.PreferLearners,
+			})
+			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+			if _, err := app.TryLock(ctx, strconv.Itoa(i)); err != nil {
+				t.Errorf("client %d: %v", i, err)
+			}
+			cancel()
+		}
 	})
 }
 

@@ -215,11 +215,12 @@ func (d *directory) recordResult(address string, err error) {
 	}
 }
 
-// isSingleNode reports whether at most one node is known.
+// isSingleNode reports whether the cluster has only one node. A node that is cut off from the
+// others may list only itself too, but it is not the leader.
 func (d *directory) isSingleNode() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return len(d.nodes) <= 1
+	return len(d.nodes) == 1 && d.nodes[0].ID == d.leader
 }
 
 // failedRecently reports whether address has failed within failurePenalty.

@@ -109,11 +109,22 @@ func (s *Server) checkCluster(hello *wire.Hello) error {
 func (s *Server) newWelcomeLocked(hello *wire.Hello, clock time.Duration) *wire.Welcome {
 	cluster, incarnation := s.opts.Cluster()
 	version, _ := hello.Version() // already checked by readHello
+	list := s.nodeListLocked()
 	return &wire.Welcome{
 		Version: version, Cluster: cluster, Incarnation: incarnation, Node: s.nodeID(), BootID: s.opts.BootID,
 		Clock: clock, Limits: toWireLimits(&s.opts.Limits, s.version.Load()),
-		Leader: uint64(s.leader.Node), Nodes: s.opts.nodes(),
+		Leader: list.Leader, Nodes: list.Nodes,
 	}
+}
+
+// nodeListLocked returns the nodes and the leader to report to clients. It omits a leader that this
+// node has never reached, because clients take a list with a leader for the working cluster.
+func (s *Server) nodeListLocked() *wire.Nodes {
+	list := &wire.Nodes{Leader: uint64(s.leader.Node), Nodes: s.opts.nodes()}
+	if !slices.ContainsFunc(list.Nodes, func(n wire.Node) bool { return n.ID == list.Leader }) {
+		list.Leader = 0
+	}
+	return list
 }
 
 func (s *Server) reportMalformed(t wire.Type) {

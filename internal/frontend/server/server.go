@@ -315,9 +315,9 @@ func (s *Server) SetSoftState(state raft.SoftState) {
 func (s *Server) Announce() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	nodes := s.opts.nodes()
-	s.load.SetNodes(len(nodes))
-	frame, err := wire.Append(nil, &wire.Nodes{Leader: uint64(s.leader.Node), Nodes: nodes})
+	list := s.nodeListLocked()
+	s.load.SetNodes(len(list.Nodes))
+	frame, err := wire.Append(nil, list)
 	if err != nil {
 		s.opts.Logger.Error("failed to encode node list", "error", err)
 		return
