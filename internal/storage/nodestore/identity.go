@@ -19,16 +19,20 @@ import (
 type Store interface {
 	identityStore
 	pastStore
+	logStore
 	// OpenCheckpoint opens the checkpoint. The caller must close it. If the node is still
 	// discovering its cluster, OpenCheckpoint discards any state from an interrupted bootstrap and
 	// returns an empty checkpoint.
 	OpenCheckpoint(id Identity, log *slog.Logger) (checkpoint.Store, error)
+	Close() error
+}
+
+type logStore interface {
 	// OpenLog opens the Raft log. If the node has not been bootstrapped, OpenLog discards any
 	// existing log and creates an empty one.
 	OpenLog(id Identity) (raft.Storage, error)
 	// SyncTime returns the time that the disk took for the latest write to the log.
 	SyncTime() time.Duration
-	Close() error
 }
 
 type identityStore interface {
