@@ -12,9 +12,9 @@ const (
 	minDelay = 100 * time.Millisecond
 	maxDelay = 2 * time.Second
 
-	// maxSyncTime caps Meter.SyncTime, because on a disk that lacks bandwidth, syncs grow with the
-	// queue. It allows a target of one second.
-	maxSyncTime = time.Second / 3
+	// maxSyncTime is the highest base latency that Meter.SyncTime can justify. On a disk that lacks
+	// bandwidth, syncs grow with the queue.
+	maxSyncTime = 200 * time.Millisecond
 
 	// peakMemory is how long a base latency above minDelay determines the target. Otherwise, an
 	// uneven disk would count as overloaded whenever a slow sync follows a fast one.
@@ -97,11 +97,13 @@ func (m *Meter) Measure(mark uint64, start, end time.Time) Load {
 	}
 	var syncTime time.Duration
 	if m.SyncTime != nil {
-		syncTime = min(m.SyncTime(), maxSyncTime)
+		syncTime = m.SyncTime()
 	}
-	base := max(m.base, syncTime)
-	if m.probe.isActive() || base >= m.peak*3/4 || m.peak < minDelay || end.Sub(m.peakAt) > peakMemory {
+	base := max(m.base, min(syncTime, maxSyncTime))
+	if m.probe.isActive() || m.peak < minDelay || end.Sub(m.peakAt) > peakMemory {
 		m.peak, m.peakAt = base, end
+	} else if base >= m.peak*3/4 {
+		m.peak, m.peakAt = max(m.peak, base), end
 	}
 	load.Target = targetFor(m.peak)
 	// A slow cluster without a queue needs no probe, and neither does a base that syncs explain.

@@ -43,3 +43,14 @@ func TestTargetAfterSlowSync(t *testing.T) {
 		}
 	}
 }
+
+// The commands of one batch have waited for different times, so their latencies fall gradually.
+func TestFastBatchDoesNotEraseASlowSync(t *testing.T) {
+	var meter overload.Meter
+	end := time.Unix(1, 0)
+	for latency := 400 * time.Millisecond; latency > 0; latency -= 10 * time.Millisecond {
+		if got := meter.Measure(meter.Mark(), end.Add(-latency), end).Target; got != 1200*time.Millisecond {
+			t.Fatalf("after a latency of %v: got the target %v, want 1.2s", latency, got)
+		}
+	}
+}
