@@ -62,11 +62,6 @@ func (c *Config) checkNode(conn net.Conn) error {
 	return c.CheckNode(tlsConn.ConnectionState())
 }
 
-// reservedFiles is the number of file descriptors reserved for the log, the checkpoint and all
-// ports except the client port. If the process limit is low, only half of the limit is reserved.
-// It includes admin.MinConnections for the HTTP port.
-const reservedFiles = 512
-
 // limits returns Config.Limits with the number of connections capped to fit the open file limit.
 // maxFiles is 0 if the system has no limit.
 func (c *Config) limits(maxFiles uint64) Limits {
@@ -76,7 +71,7 @@ func (c *Config) limits(maxFiles uint64) Limits {
 		return l
 	}
 	maxFiles = min(maxFiles, 1<<30)
-	reserved := int(min(reservedFiles, maxFiles/2)) + admin.ConnectionLimit(maxFiles) - admin.MinConnections
+	reserved := min(admin.ReservedFiles(maxFiles), int(maxFiles/2))
 	if maxClients := admission.MaxClients(int(maxFiles) - reserved); maxClients < l.Connections {
 		c.Logger.Info("connection limit reduced to fit the open file limit",
 			slog.Int("clients", maxClients), slog.Int("allowed", l.Connections))

@@ -19,7 +19,7 @@ const (
 
 // The bounds of [ConnectionLimit].
 const (
-	MinConnections = 256
+	minConnections = 256
 	MaxConnections = 1024
 )
 
@@ -29,7 +29,14 @@ func ConnectionLimit(maxFiles uint64) int {
 	if maxFiles == 0 {
 		return MaxConnections
 	}
-	return int(min(max(maxFiles/8, MinConnections), MaxConnections))
+	return int(min(max(maxFiles/8, minConnections), MaxConnections))
+}
+
+// ReservedFiles returns the number of file descriptors that a node needs for the log, the
+// checkpoint and all ports except the client port. maxFiles is as for [ConnectionLimit].
+func ReservedFiles(maxFiles uint64) int {
+	const otherFiles = 256
+	return ConnectionLimit(maxFiles) + otherFiles
 }
 
 // limitListener limits the number of open connections. It closes excess connections, so that a

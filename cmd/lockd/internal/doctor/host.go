@@ -31,16 +31,15 @@ const (
 	driftWarning = 0.001
 	// driftProblem is the maximum drift under which mutual exclusion is guaranteed.
 	driftProblem = 0.01
-	// reservedFiles is the number of file descriptors needed in addition to connections.
-	reservedFiles = 256
-	minFiles      = 1024
+
+	minFiles = 1024
 )
 
 // CheckHost checks the disk, clock, file limit and CPUs of a node's host.
 func (r *Report) CheckHost(h lockd.Host, settings *config.Config) {
 	r.checkDisk(h.Disk)
 	r.checkClock(h)
-	neededFiles := uint64(max(settings.MaxConnections, 0)+admin.ConnectionLimit(h.Files)) + reservedFiles
+	neededFiles := uint64(max(settings.MaxConnections, 0) + admin.ReservedFiles(h.Files))
 	const raiseAdvice = "raise the open file limit with LimitNOFILE= in the systemd unit, or with ulimit -n"
 	switch {
 	case h.Files == 0: // the open file limit is unknown
