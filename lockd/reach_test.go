@@ -28,6 +28,14 @@ func (c siteCluster) blockClientPort(node string, from ...string) (unblock func(
 	}
 }
 
+// blockLinksOfN3 blocks the client ports between n3 and the other voters, so that no change of
+// leader helps. The returned function lets n3 reach n1 again.
+func (c siteCluster) blockLinksOfN3() (unblock func()) {
+	c.blockClientPort("n2", "n3")
+	c.blockClientPort("n3", "n1", "n2")
+	return c.blockClientPort("n1", "n3")
+}
+
 // wantStableLeader checks that a node leads for a minute without an election.
 func (c siteCluster) wantStableLeader(want string) {
 	c.t.Helper()
@@ -89,9 +97,7 @@ func TestNodeThatCannotForwardCompletesItsStartup(t *testing.T) {
 	withSites(t, "a a a", nil, func(t *testing.T, c siteCluster) {
 		c.transfer("n1")
 		c.Stop(2)
-		c.blockClientPort("n1", "n3")
-		c.blockClientPort("n2", "n3")
-		c.blockClientPort("n3", "n1", "n2")
+		c.blockLinksOfN3()
 		var hasStarted atomic.Bool
 		c.Nodes[2].Config.Ready = func(lockd.Addresses) { hasStarted.Store(true) }
 		c.Run(2)
@@ -164,9 +170,7 @@ func TestIdleNodeThatCannotForwardIsNotReady(t *testing.T) {
 	withSites(t, "a a a", nil, func(_ *testing.T, c siteCluster) {
 		c.transfer("n1")
 		time.Sleep(time.Second)
-		unblock := c.blockClientPort("n1", "n3")
-		c.blockClientPort("n2", "n3")
-		c.blockClientPort("n3", "n1", "n2")
+		unblock := c.blockLinksOfN3()
 		time.Sleep(3 * time.Second)
 		c.wantLinkError("n3")
 		c.Net.Cut("n2", "n3") // n2 now depends on the leader's report

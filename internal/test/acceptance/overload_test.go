@@ -72,9 +72,13 @@ func TestOverload(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
 	const capacity = 200 // pairs of entries per second
-	for _, test := range []struct{ clients, nodes, factor, names int }{
-		{1, 1, 10, 0}, {1, 1, 2, 3}, {21, 3, 2, 0}, {200, 3, 4, 0},
-	} {
+	tests := []struct{ clients, nodes, factor, names int }{
+		{21, 3, 2, 0}, {1, 1, 2, 3}, {1, 1, 10, 0}, {200, 3, 4, 0},
+	}
+	if tier.Short() {
+		tests = tests[:2]
+	}
+	for _, test := range tests {
 		t.Run(fmt.Sprintf("%+v", test), func(t *testing.T) {
 			t.Parallel()
 			runInBubble(t, func(t *testing.T, cluster *testcluster.Cluster) {
@@ -164,9 +168,18 @@ func TestFloodLeavesRoomForOthers(t *testing.T) {
 	})
 }
 
+// skipLongLoad keeps a test out of the race detector's runs, which use -short.
+func skipLongLoad(t *testing.T) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("this load is too long for -short; TestOverload covers the same concurrent code")
+	}
+}
+
 // TestSlowDisksAreNotOverload slows the syncs under a steady load that large batches can serve.
 func TestSlowDisksAreNotOverload(t *testing.T) {
 	tier.System(t)
+	skipLongLoad(t)
 	t.Parallel()
 	const slow, medium, fast = 400 * time.Millisecond, 150 * time.Millisecond, 5 * time.Millisecond
 	for name, test := range map[string]struct {
@@ -202,6 +215,7 @@ func TestSlowDisksAreNotOverload(t *testing.T) {
 // latency must fall again. If they do not, the cluster still needs large batches.
 func TestOverloadAfterSlowSyncs(t *testing.T) {
 	tier.System(t)
+	skipLongLoad(t)
 	t.Parallel()
 	const capacity, ms = 200, time.Millisecond
 	for _, test := range []struct {
