@@ -297,7 +297,8 @@ type Config struct {
 	LogRetention int
 
 	// Ready, if non-nil, is called once, when the node has a leader and is serving requests. The
-	// cluster has also raised its cluster version by then, unless a member blocks that.
+	// cluster has also raised its cluster version by then, unless a member blocks that. A node that
+	// cannot reach the leader's client port calls Ready too, but fails [Server.CheckReady].
 	Ready func(Addresses)
 
 	// Audit, if non-nil, is called for every change that a client of this node requests and for

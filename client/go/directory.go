@@ -181,6 +181,7 @@ func (d *directory) rankedAddresses(avoid uint64) []string {
 	maps.DeleteFunc(d.failedAt, func(_ string, t time.Time) bool { return time.Since(t) >= failurePenalty })
 	addresses := slices.Clone(d.endpoints)
 	for _, n := range slices.Concat(d.confirmedNodes, d.nodes) {
+		// The only listed node remains a candidate. Its handshake shows whether it is the cluster.
 		if n.ID == avoid && len(d.nodes) > 1 {
 			addresses = slices.DeleteFunc(addresses, func(a string) bool { return a == n.Address })
 			continue

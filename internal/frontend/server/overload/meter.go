@@ -45,9 +45,9 @@ func targetFor(base time.Duration) time.Duration { return base + min(max(2*base,
 // A Meter measures the commits of a leader. The zero value is ready for concurrent use.
 //
 // A slow disk or network is not an overload, so the target depends on the base latency of a commit
-// without a queue. Any commit can lower that estimate, but only one under light load can raise it.
-// All gates use the leader's estimate. With estimates of their own, the node with the highest would
-// starve the others.
+// without a queue. Any commit can lower that estimate. Raising it requires a commit under light
+// load, or a slow sync. All gates use the leader's estimate. With estimates of their own, the node
+// with the highest would starve the others.
 type Meter struct {
 	// SyncTime, if not nil, returns the duration of the leader's latest sync. That is a lower bound
 	// for the base latency which needs no light load.
@@ -99,12 +99,7 @@ func (m *Meter) Measure(mark uint64, start, end time.Time) Load {
 	if m.SyncTime != nil {
 		syncTime = m.SyncTime()
 	}
-	base := max(m.base, min(syncTime, maxSyncTime))
-	if m.probe.isActive() || m.peak < minDelay || end.Sub(m.peakAt) > peakMemory {
-		m.peak, m.peakAt = base, end
-	} else if base >= m.peak*3/4 {
-		m.peak, m.peakAt = max(m.peak, base), end
-	}
+	m.updatePeakLocked(end, max(m.base, min(syncTime, maxSyncTime)))
 	load.Target = targetFor(m.peak)
 	// A slow cluster without a queue needs no probe, and neither does a base that syncs explain.
 	needsProbe := load.Latency > load.Target && m.base > max(minDelay, 2*syncTime)
@@ -113,6 +108,15 @@ func (m *Meter) Measure(mark uint64, start, end time.Time) Load {
 		load.Target = probeTarget
 	}
 	return load
+}
+
+// updatePeakLocked records a base latency. A high peak stays valid while similar latencies recur.
+func (m *Meter) updatePeakLocked(now time.Time, base time.Duration) {
+	if m.probe.isActive() || m.peak < minDelay || now.Sub(m.peakAt) > peakMemory {
+		m.peak, m.peakAt = base, now
+	} else if base >= m.peak*3/4 {
+		m.peak, m.peakAt = max(m.peak, base), now
+	}
 }
 
 // observeBusyLocked records a commit under load. An uneven disk may leave no time for a light load,
