@@ -47,6 +47,9 @@ func TestRestoreChecksClockAgainstSiblingDirectories(t *testing.T) {
 	if err != nil || result.Seed <= 1<<52 || !strings.Contains(strings.Join(result.Warnings, ""), "--token-floor") {
 		t.Errorf("sibling has tokens ahead of the clock: got %+v, %v; want a higher seed and a warning", result, err)
 	}
+	if !strings.Contains(strings.Join(result.Warnings, ""), "tokens in "+parent) {
+		t.Errorf("got the warnings %q, want them to name the sibling", result.Warnings)
+	}
 	o.DataDir, o.ClusterName = filepath.Join(parent, "another"), "another"
 	if result, err := Restore(t.Context(), o); err != nil || result.Seed >= 1<<52 {
 		t.Errorf("Restore with another cluster name = %+v, %v; want a seed from the clock", result, err)

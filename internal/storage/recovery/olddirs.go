@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -76,9 +77,10 @@ func (s *tokenSearch) seed(ctx context.Context, dataDir string, floor uint64) (u
 	now := time.Now()
 	seed, err := incarnation.Seed(now, s.lastWrite, s.highestToken, floor)
 	if lead := incarnation.LeadOf(s.highestToken, now); lead.Duration > 0 && floor == 0 {
-		s.warnings = append(s.warnings, fmt.Sprintf("the old fencing tokens are %v ahead of this host's clock, "+
+		source := cmp.Or(s.tokenDir, "the restored data")
+		s.warnings = append(s.warnings, fmt.Sprintf("the fencing tokens in %s are %v ahead of this host's clock, "+
 			"so new tokens continue from them; if the clock is wrong, or a resource may have seen a token above %d, "+
-			"restore again with a correct clock or --token-floor", lead.Duration, seed))
+			"restore again with a correct clock or --token-floor", source, lead.Duration, seed))
 	}
 	if err != nil && s.tokenDir != "" {
 		err = fmt.Errorf("%w\nThe highest known token, %d, is in %s", err, s.highestToken, s.tokenDir)
