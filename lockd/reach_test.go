@@ -3,6 +3,7 @@ package lockd_test
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"strconv"
 	"strings"
 	"sync"
@@ -106,6 +107,37 @@ func TestNodeThatCannotForwardCompletesItsStartup(t *testing.T) {
 			t.Error("Config.Ready was not called")
 		}
 		c.wantLinkError("n3")
+	})
+}
+
+func TestLogAndErrorsNameAFailedLink(t *testing.T) {
+	withSites(t, "a a a", nil, func(t *testing.T, c siteCluster) {
+		c.transfer("n1")
+		c.Stop(2)
+		var log strings.Builder // the handler serializes writes
+		c.Nodes[2].Config.Logger = slog.New(slog.NewTextHandler(&log, nil))
+		c.Run(2)
+		time.Sleep(3 * time.Second)
+		unblock := c.blockLinksOfN3()
+		time.Sleep(5 * time.Second)
+
+		// On the host n3, the client too reaches only that node.
+		app := testcluster.NewClient(t, client.Config{Endpoints: c.Endpoints()[2:], Dial: c.Net.Host("n3").Dial})
+		ctx, cancel := context.WithTimeout(t.Context(), 8*time.Second)
+		defer cancel()
+		_, err := app.TryLock(ctx, "a")
+		if text := fmt.Sprint(err); !strings.Contains(text, "cannot forward") || strings.Contains(text, ": :") {
+			t.Errorf("got error %v, want it to name the failed link", err)
+		}
+
+		unblock()
+		time.Sleep(3 * time.Second)
+		c.Stop(2)
+		for _, want := range []string{"this node cannot forward requests", "this node forwards requests again"} {
+			if n := strings.Count(log.String(), want); n != 1 {
+				t.Errorf("%q was logged %d times, want once", want, n)
+			}
+		}
 	})
 }
 

@@ -160,7 +160,10 @@ var opDescriptions = map[string]string{
 // Error returns a description of the operation and its failure.
 func (e *Error) Error() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "lockd: %s", cmp.Or(opDescriptions[e.Op], e.Op))
+	b.WriteString("lockd")
+	if e.Op != "" {
+		fmt.Fprintf(&b, ": %s", cmp.Or(opDescriptions[e.Op], e.Op))
+	}
 	if e.Name != "" {
 		fmt.Fprintf(&b, " %q", e.Name)
 	}

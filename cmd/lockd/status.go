@@ -67,6 +67,8 @@ type nodeView struct {
 
 	// wrongCluster is true if a node of another cluster or incarnation responded at Address.
 	wrongCluster bool
+	// listedAsLeader is true if the node is the leader according to the endpoint.
+	listedAsLeader bool
 }
 
 func runStatus(ctx context.Context, c *cmdContext) error {
@@ -213,7 +215,7 @@ func (c *cmdContext) printUpgradeBlockers(nodes []nodeView) {
 }
 
 func newNodeView(n client.Node, s client.Status, err error) nodeView {
-	view := nodeView{Name: n.Name, Address: n.Address, Role: "follower"}
+	view := nodeView{Name: n.Name, Address: n.Address, Role: "follower", listedAsLeader: n.Leader}
 	switch {
 	case err != nil:
 		view.Role, view.Error = "unreachable", err.Error()
@@ -249,7 +251,16 @@ func (c *cmdContext) checkAvailability(nodes []nodeView) error {
 			c.Infof("%s was removed from the cluster; stop it and remove it from the endpoints", n.Name)
 		}
 	}
+	silentLeader := slices.IndexFunc(nodes,
+		func(n nodeView) bool { return n.listedAsLeader && n.Role == "unreachable" })
 	switch {
+	case !hasLeader && silentLeader >= 0:
+		n := nodes[silentLeader]
+		return &exit.Error{
+			Code: exit.Unavailable,
+			Err:  fmt.Errorf("the leader %s is unreachable at %s", n.Name, n.Address),
+			Hint: "if it is running, check its --advertise-client address and the firewall for that port",
+		}
 	case !hasLeader:
 		return &exit.Error{
 			Code: exit.Unavailable,

@@ -8,7 +8,9 @@ import (
 
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/internal/test/tier"
+	"github.com/lockd/lockd/lockd"
 )
 
 // TestStatusThreeNodes checks the status of a cluster before and after one node has crashed.
@@ -62,5 +64,17 @@ func TestStatusChecksSlowEndpoints(t *testing.T) {
 	closed := clitest.ClosedAddress(t)
 	if _, stderr, code := clitest.Run(t, member+","+closed, "status"); code != 0 || !strings.Contains(stderr, closed) {
 		t.Errorf("got exit code %d and %q, want 0 and a warning about %s", code, stderr, closed)
+	}
+}
+
+func TestStatusNamesAnUnreachableLeader(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	closed := clitest.ClosedAddress(t)
+	c := testcluster.Start(t, 1, func(_ int, c *lockd.Config) { c.AdvertiseClient = closed })
+	_, stderr, code := clitest.Run(t, c.Addresses(0).Client, "status")
+	want := "the leader n1 is unreachable at " + closed
+	if code != exit.Unavailable || !strings.Contains(stderr, want) {
+		t.Errorf("got exit code %d and %q, want %d and %q", code, stderr, exit.Unavailable, want)
 	}
 }

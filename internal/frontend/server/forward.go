@@ -123,6 +123,9 @@ func (f *forwarder) run(ctx context.Context) {
 		}
 		for _, cmd := range expired {
 			text := "no leader within " + leaderTimeout.String()
+			if err := f.server.LinkError(); err != nil {
+				text = err.Error()
+			}
 			f.server.finish(cmd, rejection(wire.NoLeader, noLeaderRetryAfter, text))
 		}
 		if stillWaiting {
@@ -170,16 +173,23 @@ func (f *forwarder) connectLocked(ctx context.Context) {
 // leader.
 func (f *forwarder) maintainLink(ctx context.Context, leader raft.PeerID) {
 	defer signal(f.wake)
-	backoff := minBackoff
+	backoff, hasWarned := minBackoff, false
 	for f.shouldKeepLink(leader) && ctx.Err() == nil {
 		l, err := f.server.dialLink(ctx, leader)
 		if err != nil {
 			f.server.opts.Logger.Debug("failed to connect to the leader", "leader", leader.String(), "error", err)
+			if !hasWarned && ctx.Err() == nil && f.server.LinkError() != nil {
+				hasWarned = true
+				f.server.opts.Logger.Warn("this node cannot forward requests, and is not ready", "error", err)
+			}
 			sleep.For(ctx, backoff)
 			backoff = min(2*backoff, maxLinkBackoff)
 			continue
 		}
-		backoff = minBackoff
+		if hasWarned {
+			f.server.opts.Logger.Info("this node forwards requests again")
+		}
+		backoff, hasWarned = minBackoff, false
 		f.addLink(l)
 		f.server.opts.Logger.Debug("connected to the leader", "leader", leader.String())
 		err = l.serve()

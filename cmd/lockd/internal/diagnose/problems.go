@@ -143,9 +143,10 @@ var (
 	}
 	Timeout = &Problem{
 		Code:   exit.Unavailable,
-		Format: "%s is healthy, but the request timed out",
-		Cause:  "The cluster is overloaded, its disks are slow, or it is electing a leader.",
-		Remedy: "retry with a longer --timeout; run lockd doctor on a node to check its resources",
+		Format: "%s has a leader, but the request timed out",
+		Cause: "The cluster is overloaded, its disks are slow, or it is electing a leader. " +
+			"The node may also be unable to reach the leader's client port.",
+		Remedy: "retry with a longer --timeout; run lockd doctor on a node to check its resources and connections",
 	}
 	NotHTTPPort = &Problem{
 		Code:   exit.Unavailable,
