@@ -228,6 +228,7 @@ func (n *testNode) catchUp() {
 		}
 		n.replies = append(n.replies, applied.Reply)
 		n.srv.Applied(replica.Applied{
+			Time:    time.Now(),
 			Index:   index,
 			Term:    1,
 			Effects: applied.Effects,

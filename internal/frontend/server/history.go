@@ -32,12 +32,8 @@ func (lh *lockHistory) start(term raft.Term) { lh.startTerm.CompareAndSwap(0, ui
 
 // record adds the events of an applied entry.
 func (lh *lockHistory) record(a replica.Applied) {
-	var now time.Time
 	if lh.store != nil {
-		if len(a.Events) > 0 {
-			now = time.Now()
-		}
-		lh.store.Apply(historyPosition(a.Table), a.Events, now, uint64(a.Term) == lh.leaderTerm.Load())
+		lh.store.Apply(historyPosition(a.Table), a.Events, a.Time, uint64(a.Term) == lh.leaderTerm.Load())
 	}
 	if startTerm := lh.startTerm.Load(); startTerm == 0 || uint64(a.Term) < startTerm {
 		return
@@ -46,10 +42,7 @@ func (lh *lockHistory) record(a replica.Applied) {
 	defer lh.mu.Unlock()
 	lh.log.Count(a.Table, a.Events)
 	if lh.log.ShouldApply(a.Events) {
-		if now.IsZero() {
-			now = time.Now()
-		}
-		lh.log.Apply(now, a.Table, a.Events)
+		lh.log.Apply(a.Time, a.Table, a.Events)
 	}
 }
 

@@ -65,8 +65,9 @@ func (r *Replica) applyChunk(entries []raft.Entry, outcomes []Outcome) (n int, e
 		return 0, r.failure
 	}
 	r.started = true
+	now := time.Now()
 	for i, e := range entries {
-		if err := r.applyOne(e, &outcomes[i]); err != nil {
+		if err := r.applyOne(e, now, &outcomes[i]); err != nil {
 			return i, err
 		}
 		if r.table.Full() && r.cutChangeSet() {
@@ -77,8 +78,8 @@ func (r *Replica) applyChunk(entries []raft.Entry, outcomes []Outcome) (n int, e
 }
 
 // applyOne applies a single entry. r.mu must be held.
-func (r *Replica) applyOne(e raft.Entry, outcome *Outcome) error {
-	event := Applied{Index: e.Index(), Term: e.Term(), Table: r.table}
+func (r *Replica) applyOne(e raft.Entry, now time.Time, outcome *Outcome) error {
+	event := Applied{Index: e.Index(), Term: e.Term(), Time: now, Table: r.table}
 	switch e.Kind() {
 	case raft.KindCommand:
 		applied, err := r.table.Apply(uint64(event.Index), uint64(event.Term), e.Data())

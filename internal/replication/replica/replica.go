@@ -54,6 +54,8 @@ type Events struct {
 type Applied struct {
 	Index raft.Index
 	Term  raft.Term
+	// Time is the time at which the entry was applied. Consecutive entries can share one reading.
+	Time time.Time
 	// Data is the encoded command. It is nil for a configuration change or a new leader's first
 	// entry.
 	Data []byte
