@@ -29,7 +29,12 @@ func (n *Node) executeOnce(ctx context.Context, cmd peers.ClusterCommand) (strin
 	if err := n.Removal(); err != nil {
 		return "", err
 	}
-	s, _, err := n.Raft.Status(ctx)
+	// Just after an election, this node may not know the winner yet.
+	const leaderWait = 500 * time.Millisecond
+	s, err := retry(ctx, leaderWait, commandRetryInterval, func() (s raft.Status, retryable bool, err error) {
+		s, _, err = n.Raft.Status(ctx)
+		return s, err == nil && s.Leader.IsZero(), err
+	})
 	if err != nil {
 		return "", err
 	}
