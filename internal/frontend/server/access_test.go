@@ -118,6 +118,7 @@ func requestsForHold(id uint64, ref wire.Ref, seq uint64, name string, token uin
 		&wire.ListSessions{ID: id},
 		&wire.Status{ID: id},
 		&wire.CheckCertificate{ID: id},
+		&wire.CloseOnDisconnect{ID: id, Session: ref},
 		&wire.History{ID: id, Name: name},
 		&wire.Top{ID: id},
 		&wire.Watch{ID: id, Name: name},

@@ -51,7 +51,7 @@ func TestEveryRequestOnPartlyForbiddenHold(t *testing.T) {
 		// These requests affect only the locks that they name, or the caller's session.
 		"Open": false, "Acquire": false, "SetSlots": false, "Ready": false, "UpdateKeys": false,
 		// The secret session or lease ID authorizes these requests.
-		"Close": false, "Release": false, "Cancel": false, "ReleaseLease": false,
+		"Close": false, "Release": false, "Cancel": false, "ReleaseLease": false, "CloseOnDisconnect": false,
 		// Queries are allowed if their response omits the forbidden lock. They are rejected if they
 		// need permission for all locks or for another prefix.
 		"Get": false, "History": false, "CheckTokens": false, "Watch": false, "Status": false, "ReadKey": false,

@@ -30,6 +30,7 @@ type client struct {
 	// goodbyeScheduled is set once rejectRemoved has scheduled the Goodbye. Only the reader uses
 	// this field.
 	goodbyeScheduled bool
+	deferred         deferredClose // only the reader uses this field
 
 	acquisitions overload.Flow[commandKey, *command] // commands waiting at the overload gate
 
@@ -85,7 +86,6 @@ func (s *Server) serveClient(ctx context.Context, stream *conn.Stream, hello *wi
 	s.clients[c] = struct{}{} // from now on, the client receives node list updates
 	s.hasClients.Store(true)
 	s.mu.Unlock()
-	defer c.close()
 	for err == nil {
 		var m wire.Message
 		if m, err = stream.Read(); err == nil {
@@ -94,6 +94,8 @@ func (s *Server) serveClient(ctx context.Context, stream *conn.Stream, hello *wi
 			err = c.handleReadError(err)
 		}
 	}
+	c.close()
+	c.runDeferredClose(ctx, err)
 	return err
 }
 
@@ -284,6 +286,9 @@ func (c *client) handleCommand(ctx context.Context, t wire.Type, info commandInf
 	}
 	if res != nil {
 		c.reject(t, info.id, res)
+		if info.done != nil {
+			info.done(res.outcome.Code)
+		}
 		return
 	}
 	cmd := &command{origin: c, info: info, kind: t, arrivedAt: time.Now(), identity: quotaName}
@@ -341,10 +346,13 @@ func (c *client) respond(cmd *command, res *result) {
 	if res.outcome.Code == wire.Invalid && res.text == "" { // rejected by the lock table
 		res = rejection(wire.Invalid, 0, "seq, target or name: conflicts with another request of the session")
 	}
-	// Invalid is sent as a Failure too, because a Reply cannot carry an error text.
-	if res.outcome.Code.IsFailure() || res.outcome.Code == wire.Invalid {
+	switch {
+	case cmd.info.done != nil:
+		cmd.info.done(res.outcome.Code)
+	case res.outcome.Code.IsFailure() || res.outcome.Code == wire.Invalid:
+		// Invalid is sent as a Failure too, because a Reply cannot carry an error text.
 		c.send(res.failure(cmd.info.id))
-	} else {
+	default:
 		c.updateSubscriptions(cmd, res)
 		c.redactCycle(res.outcome.Cycle)
 		c.sendReply(cmd, &wire.Reply{ID: cmd.info.id, Index: res.index, Clock: res.clock, Outcome: res.outcome})

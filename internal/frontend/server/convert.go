@@ -20,6 +20,8 @@ type commandInfo struct {
 	options      []wire.Option // option list of the request
 	audit        *AuditRecord  // audit record without the outcome; nil if auditing is off
 	growsState   bool          // the command can grow the state, so a full node rejects it
+	// done replaces the response if the client has disconnected. It must not block.
+	done func(wire.Code)
 }
 
 func sessionCommandInfo(id uint64, trace wire.TraceContext, r *wire.Request, name string) commandInfo {

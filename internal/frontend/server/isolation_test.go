@@ -77,7 +77,7 @@ func TestObservedIDsGrantNoAccess(t *testing.T) {
 			t.Fatalf("collected values %v lack the expected IDs and tokens", observed)
 		}
 		locksBefore := getLocks(owner, tokens)
-		observed.tryAll(intruder, tokens)
+		observed.tryAll(cluster, intruder, tokens)
 		token, seq := tokens["session"], uint64(2)
 		// Also try the owner's token from the intruder's own session.
 		newRequest := func() (uint64, wire.Request) {
@@ -177,7 +177,7 @@ func (observed *collector) watch(c *testClient, req *wire.Watch) {
 
 // tryAll sends every command with each collected ID as the session or lease ID, and checks that
 // none succeeds.
-func (observed *collector) tryAll(c *testClient, tokens map[string]uint64) {
+func (observed *collector) tryAll(cluster *testCluster, c *testClient, tokens map[string]uint64) {
 	c.t.Helper()
 	documented := docgen.Permissions(c.t, "../../../docs/security.md", "Requests")
 	for id := range observed.ids {
@@ -188,6 +188,15 @@ func (observed *collector) tryAll(c *testClient, tokens map[string]uint64) {
 			for name, token := range tokens {
 				for _, m := range requestsForHold(c.nextID(), wire.Ref{ID: id, Index: index}, 99, name, token) {
 					if verb := documented[m.Type().String()].Permission; verb == "see" || verb == "watch" {
+						continue
+					}
+					if deferred, ok := m.(*wire.CloseOnDisconnect); ok {
+						// The response does not depend on the session. The caller checks the effect.
+						exiting := cluster.connectAs("intruder")
+						deferred.ID = exiting.nextID()
+						exiting.call(deferred, wire.OK)
+						_ = exiting.conn.Close()
+						synctest.Wait()
 						continue
 					}
 					c.send(m)

@@ -38,7 +38,7 @@ type queryQueue struct {
 // handleQuery admits a query and queues it. Stale reads have a separate queue, so that they do not
 // wait behind reads that need the leader.
 func (c *client) handleQuery(ctx context.Context, q *query) {
-	quotaName, res := c.checkRate(false)
+	quotaName, res := c.checkRate(requestTypes[q.request.Type()].urgent)
 	if quotaName != "" {
 		c.server.quotas.EndQuery(quotaName)
 	}
@@ -51,7 +51,12 @@ func (c *client) handleQuery(ctx context.Context, q *query) {
 	}
 	q.arrivedAt = time.Now()
 	q.span = c.server.startSpan(ctx, q.request.Type(), q.trace, q.name)
-	if req, ok := q.request.(*wire.ReadKey); ok {
+	switch req := q.request.(type) {
+	case *wire.CloseOnDisconnect:
+		m, res := c.deferClose(req)
+		c.finishQuery(q, m, res)
+		return
+	case *wire.ReadKey:
 		// This read can wait for a commit, so it must not delay other reads. Its response is small.
 		c.server.wg.Go(func() { c.serveReadKey(ctx, q, req) })
 		return

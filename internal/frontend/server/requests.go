@@ -96,6 +96,13 @@ var requestTypes = [256]requestType{
 		}),
 		audit: adapt(func(m *wire.Close) AuditOptions { return AuditOptions{Session: m.Session.Index} }),
 	},
+	// CloseOnDisconnect counts as a query, because it does not enter the log itself.
+	wire.TypeCloseOnDisconnect: {
+		method:     "lockd.v1.Session/CloseOnDisconnect",
+		permission: permission{scope: noLocks},
+		urgent:     true,
+		query:      adapt(func(m *wire.CloseOnDisconnect) *query { return &query{id: m.ID, trace: m.Trace} }),
+	},
 	wire.TypeAcquire: {
 		method:     "lockd.v1.Lock/Acquire",
 		permission: permission{access.Hold, namedLocks},

@@ -61,6 +61,8 @@ type Server struct {
 	drainProgress chan struct{} // signals progress to Drain; capacity 1
 	activity      chan struct{} // wakes monitorDisks; capacity 1
 
+	deferredReleases atomic.Int64 // see maxDeferredReleases
+
 	mu      sync.Mutex // guards the fields below
 	streams map[*conn.Stream]struct{}
 	clients map[*client]struct{}

@@ -135,6 +135,10 @@ func examples() []wire.Message {
 		&wire.ListSessions{ID: 11, After: 1200, Limit: 100},
 		&wire.Status{ID: 12},
 		&wire.CheckCertificate{ID: 15, Chain: [][]byte{{0x30, 0x00}}},
+		&wire.CloseOnDisconnect{ID: 16, Session: ref, Holds: []wire.FinalRelease{{
+			Name: "jobs/nightly", Token: token,
+			Options: []wire.Option{{Tag: locktypes.TagOutcome, Number: uint64(locktypes.Interrupted), Droppable: true}},
+		}}},
 		&wire.History{ID: 13, Name: "jobs/nightly"},
 		&wire.Top{ID: 14, Limit: 20},
 		&wire.Watch{ID: 13, Name: "jobs/", Prefix: true, Incarnation: filledID(0xc2), Index: 1309, Position: 1},

@@ -52,6 +52,30 @@ type Close struct {
 // Type returns [TypeClose].
 func (*Close) Type() Type { return TypeClose }
 
+// MaxFinalReleases is the maximum length of [CloseOnDisconnect.Holds].
+const MaxFinalReleases = 256
+
+// CloseOnDisconnect asks the node to release holds and to close their session as soon as the client
+// closes this connection, which the end of its process does. It replaces an earlier such request on
+// the connection. The response is a Reply without an index.
+type CloseOnDisconnect struct {
+	ID      uint64         // request ID
+	Trace   TraceContext   // trace context of the caller
+	Session Ref            // session ref
+	Holds   []FinalRelease `wire:"256"` // releases that precede the Close
+	Options []Option       `wire:"32"`  // options of the Close
+}
+
+// Type returns [TypeCloseOnDisconnect].
+func (*CloseOnDisconnect) Type() Type { return TypeCloseOnDisconnect }
+
+// FinalRelease is a Release that a node sends for a client that has disconnected.
+type FinalRelease struct {
+	Name    string   `wire:"512"` // any lock name of the hold
+	Token   uint64   // fencing token of the hold
+	Options []Option `wire:"32"` // options, such as the outcome of the work
+}
+
 // KeepAlive renews a session. It is not a request and has no request ID. The response is matched by
 // keepalive number.
 type KeepAlive struct {

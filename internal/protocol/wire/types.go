@@ -53,7 +53,8 @@ const (
 	TypeWatch        Type = 0x28
 	TypeReadKey      Type = 0x2a
 
-	TypeCheckCertificate Type = 0x2c
+	TypeCheckCertificate  Type = 0x2c
+	TypeCloseOnDisconnect Type = 0x2e
 
 	TypeWaitOver       Type = 0x40
 	TypeRevoked        Type = 0x41
@@ -197,6 +198,7 @@ var registry = register(
 	newMessage[ListSessions],
 	newMessage[Status],
 	newMessage[CheckCertificate],
+	newMessage[CloseOnDisconnect],
 	newMessage[History],
 	newMessage[Top],
 	newMessage[Watch],

@@ -30,6 +30,11 @@ type Request struct {
 	Prefer     string   `json:"prefer,omitempty"`
 	Background bool     `json:"background,omitempty"`
 
+	DelayMillis   int64 `json:"delay_ms,omitempty"`
+	TimeoutMillis int64 `json:"timeout_ms,omitempty"`
+	Nested        bool  `json:"nested,omitempty"`
+	Interrupt     bool  `json:"interrupt,omitempty"`
+
 	AtLeastMillis    int64 `json:"at_least_ms,omitempty"`
 	AfterMillis      int64 `json:"after_ms,omitempty"`
 	YieldAfterMillis int64 `json:"yield_after_ms,omitempty"`
@@ -76,6 +81,7 @@ type Response struct {
 	Priority  int    `json:"priority,omitempty"`
 	Holders   int    `json:"holders,omitempty"`
 	Waiting   int    `json:"waiting,omitempty"`
+	Drained   bool   `json:"drained,omitempty"`
 
 	PreviousOutcome  string  `json:"previous_outcome,omitempty"`
 	PreviousExitCode *uint32 `json:"previous_exit_code,omitempty"`

@@ -6,6 +6,7 @@ import (
 	"net"
 	"os"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/lockd/lockd/internal/platform/socket"
@@ -28,6 +29,14 @@ const (
 
 // ErrClosing is returned by reads from a stream that is shutting down or closed.
 var ErrClosing = errors.New("connection is closing")
+
+// IsClosedByPeer reports whether an error of a read or write means that the other side has closed
+// or reset the connection.
+func IsClosedByPeer(err error) bool {
+	const windowsReset = syscall.Errno(10054) // WSAECONNRESET
+	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||
+		errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) || errors.Is(err, windowsReset)
+}
 
 // CloseError is the reason for closing a connection, as carried by a [wire.Goodbye].
 type CloseError struct {

@@ -140,8 +140,15 @@ func (s *Stream) writeBatch(batch []byte) error {
 	return nil
 }
 
-// failWrite closes the stream after a write error.
+// failWrite closes the stream after a write error. If the peer has closed the connection, it only
+// discards the output, so that the reader still receives the peer's last messages.
 func (s *Stream) failWrite(err error) {
+	if IsClosedByPeer(err) {
+		for batch := s.nextBatch(nil); len(batch) > 0; {
+			batch = s.nextBatch(batch)
+		}
+		return
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.reason == nil && errors.Is(err, os.ErrDeadlineExceeded) {

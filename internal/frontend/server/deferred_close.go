@@ -1,0 +1,154 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/lockd/lockd/internal/frontend/server/conn"
+	"github.com/lockd/lockd/internal/platform/sleep"
+	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/lockd/locktable"
+)
+
+const (
+	// maxDeferredReleases limits the releases that all connections together have stored. Each takes
+	// up to about a kilobyte.
+	maxDeferredReleases = 1 << 16
+	// deferredCloseTimeout is how long a node tries to close the session of a disconnected client.
+	deferredCloseTimeout = time.Minute
+	// firstDeferredID is the first request ID and sequence number of a deferred close. No client
+	// counts this far.
+	firstDeferredID = 1 << 62
+)
+
+// A deferredClose holds the requests that a node makes for a client after the client has closed its
+// connection. See [wire.CloseOnDisconnect].
+type deferredClose struct {
+	releases []wire.Message
+	close    wire.Message // nil if the client has requested nothing
+}
+
+// deferClose validates and stores a request. Only the reader calls it.
+func (c *client) deferClose(req *wire.CloseOnDisconnect) (wire.Message, *result) {
+	s := c.server
+	if version := s.version.Load(); version < locktable.VersionOptions {
+		return nil, s.versionRejection(locktable.VersionOptions, version) // lock-delays would be skipped
+	}
+	closeRequest := &wire.Close{ID: firstDeferredID, Trace: req.Trace, Session: req.Session, Options: req.Options}
+	var res *result
+	if closeRequest.Options, res = checkDeferred(closeRequest); res != nil {
+		return nil, res
+	}
+	d := deferredClose{close: closeRequest}
+	for i, h := range req.Holds {
+		id := firstDeferredID + 1 + uint64(i)
+		release := &wire.Release{
+			ID: id, Trace: req.Trace, Name: h.Name, Token: h.Token, Options: h.Options,
+			Request: wire.Request{Session: req.Session, Seq: id, Acked: firstDeferredID},
+		}
+		if release.Options, res = checkDeferred(release); res != nil {
+			res.text = fmt.Sprintf("holds[%d]: %s", i, res.text)
+			return nil, res
+		}
+		d.releases = append(d.releases, release)
+	}
+	added := int64(len(d.releases) - len(c.deferred.releases))
+	if s.deferredReleases.Add(added) > maxDeferredReleases {
+		s.deferredReleases.Add(-added)
+		return nil, rejection(wire.Overloaded, overloadRetryAfter, "too many releases are waiting for a disconnect")
+	}
+	c.deferred = d
+	return &wire.Reply{ID: req.ID, Clock: s.clock(), Outcome: wire.Outcome{Code: wire.OK}}, nil
+}
+
+// checkDeferred validates a command while its client can still receive the error. It returns the
+// options without the unknown ones, which could be large.
+func checkDeferred(m wire.Message) ([]wire.Option, *result) {
+	info, cmd := toCommand(m)
+	options, res := parseOptions(info.options)
+	if res != nil {
+		return nil, res
+	}
+	locktable.SetOptions(cmd, &options)
+	if err := locktable.Validate(cmd); err != nil {
+		return nil, rejection(wire.Invalid, 0, err.Error())
+	}
+	return slices.Collect(options.All), nil
+}
+
+// runDeferredClose executes the stored requests if readErr, which ended the connection, shows that
+// the client closed it. After any other end, the client's work may still be running. If a step
+// fails, the session is left to expire.
+func (c *client) runDeferredClose(ctx context.Context, readErr error) {
+	if c.deferred.close == nil {
+		return
+	}
+	defer c.server.deferredReleases.Add(-int64(len(c.deferred.releases)))
+	closedByClient := errors.Is(readErr, errGoodbye) || conn.IsClosedByPeer(readErr)
+	if !closedByClient || c.CloseReason() != nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, deferredCloseTimeout)
+	defer cancel()
+	// The client's own releases go first, because they would lose their results otherwise.
+	for pause := time.Millisecond; c.inFlight.Load() > 0; pause = min(2*pause, noLeaderRetryAfter) {
+		if !sleep.For(ctx, pause) {
+			return
+		}
+	}
+	if c.completeAll(ctx, c.deferred.releases) {
+		c.completeAll(ctx, []wire.Message{c.deferred.close})
+	}
+}
+
+// completeAll executes requests concurrently, and retries them as their client would. It returns
+// false if it gives up or the session has ended.
+func (c *client) completeAll(ctx context.Context, requests []wire.Message) bool {
+	type response struct {
+		request wire.Message
+		code    wire.Code
+	}
+	responses := make(chan response, len(requests))
+	for pause := noLeaderRetryAfter; ; pause = min(2*pause, 8*noLeaderRetryAfter) {
+		for _, m := range requests {
+			c.submitDeferred(ctx, m, func(code wire.Code) { responses <- response{m, code} })
+		}
+		var failed []wire.Message
+		for range requests {
+			select {
+			case r := <-responses:
+				if r.code.IsFailure() {
+					failed = append(failed, r.request)
+				} else if r.code != wire.OK && r.code != wire.NotHeld {
+					return false
+				}
+			case <-ctx.Done():
+				return false
+			}
+		}
+		if len(failed) == 0 {
+			return true
+		}
+		if c.server.draining.Load() || !sleep.For(ctx, pause) {
+			return false
+		}
+		requests = failed
+	}
+}
+
+// submitDeferred submits a command like one from the connection, so that quotas, the audit log and
+// metrics cover it. The result goes to done instead of the connection.
+func (c *client) submitDeferred(ctx context.Context, m wire.Message, done func(wire.Code)) {
+	info, cmd := toCommand(m)
+	info.topic = topic{} // a closed connection cannot subscribe
+	info.done = done
+	var ok bool
+	if info.audit, ok = c.authorize(ctx, m, &info); !ok {
+		done(wire.Forbidden)
+		return
+	}
+	c.handleCommand(ctx, m.Type(), info, cmd)
+}
