@@ -29,20 +29,31 @@
 //	           program?, credential?,         This is always the first request.
 //	           ca_file?, cert_file?,
 //	           key_file?, credential_file?,   block installs hooks; see "Blocked application code".
-//	           block?, prefer?                prefer is leader or learners.
+//	           block?, prefer?, timeout_ms?   prefer is leader or learners. timeout_ms is the
+//	                                          client's request timeout.
 //	block                                     Makes the hooks block from now on. Responds after an
 //	                                          item event (name) for each hook.
 //	close                                     Closes the client.
+//	shutdown   wait_ms                        drained (true if all work finished within wait_ms)
+//	exit                                      Exits normally, without a response, while functions
+//	                                          and an idle thread are alive. If the guide requires
+//	                                          a shutdown, its timeout is 100 ms.
 //	lock       names, shared?, slots?,        token, floor, PREVIOUS, slot
 //	           count?, priority?, value?,     slot is zero-based and checked only with slots.
 //	           parent?, reentrant?,           parent is the request ID of the enclosing lock.
 //	           wait_ms?, at_least_ms?,        wait_ms 0 does not wait; the default is no limit.
-//	           prepare?, background?          prepare registers a handover callback. background
-//	                                          selects the release that does not block.
-//	with       name, background?              Runs a function under the with-lock helper.
-//	finish     of, fail?                      Makes the function of a with, lead or lock request
-//	                                          return. It follows that function's last event.
-//	                                          With fail, the function of a with request fails.
+//	           prepare?, background?,         prepare registers a handover callback. background
+//	           delay_ms?, timeout_ms?         selects the release that does not block. delay_ms is
+//	                                          the lock-delay. timeout_ms limits the whole request.
+//	with       name, background?, nested?,    Runs a function that ignores all signals under the
+//	           delay_ms?, timeout_ms?         with-lock helper. With nested, the function requests
+//	                                          the same lock, without an explicit parent.
+//	elect      name                           Runs such a function in the callback election, until
+//	                                          it returns or fails while it leads.
+//	finish     of, fail?, interrupt?          Ends the function of a with, elect, lead or lock
+//	                                          request. It follows that function's last event. The
+//	                                          first two can end with an error (fail), or with the
+//	                                          language's cancellation (interrupt).
 //	campaign   name, value, priority?         token
 //	lead       name, priority?,               Runs one term of the election loop with yielding
 //	           yield_after_ms                 enabled. Responds after it has resigned.
@@ -107,7 +118,8 @@
 //   - lost, when the client signals that a lock, leadership or lease was lost. The driver must not
 //     poll for the loss. The error is "broken" if an operator broke the hold, and "lost" otherwise.
 //     A break also has BREAK. The driver may also write this event after a release or close.
-//   - entered, when the function of a with request starts, or when a lead request is elected.
+//   - entered, when the function of a with or elect request starts, or a lead request is elected.
+//   - stopping, when the client signals the function of an elect request to stop.
 //   - yielding, when the client signals a leader to stop for a candidate with a higher priority.
 //     The leader's work continues until the finish request.
 //   - nominated, when the callback of a request with prepare starts.

@@ -97,6 +97,12 @@ func (d *driver) stderr() string {
 	return string(text)
 }
 
+// awaitWarning waits until standard error contains text.
+func (d *driver) awaitWarning(text string) {
+	d.fixture.Helper()
+	d.fixture.await("a warning with "+text, func() bool { return strings.Contains(d.stderr(), text) })
+}
+
 func (d *driver) signal(signal syscall.Signal) {
 	d.fixture.Helper()
 	d.fixture.must(syscall.Kill(-d.pid, signal))

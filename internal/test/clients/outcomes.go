@@ -7,7 +7,6 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
 // record returns the history's record of a hold of the lock "a", once its work has ended.
@@ -69,12 +68,7 @@ func explicitOutcome(fx *fixture) {
 func abandonedSessionIsInterrupted(fx *fixture) {
 	d := fx.connect(shortTTL)
 	hold := d.call(lock("a"))
-	d.proxy.setFilter(func(_ *proxyConn, m wire.Message) wire.Message {
-		if m.Type() == wire.TypeKeepAliveResponse {
-			return nil
-		}
-		return m
-	})
+	d.proxy.setFilter(dropKeepAliveResponses)
 	d.next(hold.ID, "lost")
 	d.proxy.setFilter(passAll)
 	next := d.call(lock("a"))

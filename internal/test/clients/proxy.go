@@ -105,9 +105,11 @@ func (p *proxy) forward(ctx context.Context, c *proxyConn, from, to net.Conn) {
 			continue
 		}
 		frame := encode(m)
-		if _, err := to.Write(frame); frame == nil || err != nil {
+		if frame == nil {
 			return
 		}
+		// After an error, the other direction delivers the peer's last messages, and then fails too.
+		_, _ = to.Write(frame)
 	}
 }
 
@@ -148,6 +150,21 @@ func (p *proxy) rewriteAddresses(m wire.Message) {
 func passAll(_ *proxyConn, m wire.Message) wire.Message { return m }
 
 func dropAll(*proxyConn, wire.Message) wire.Message { return nil }
+
+func dropKeepAliveResponses(_ *proxyConn, m wire.Message) wire.Message {
+	if m.Type() == wire.TypeKeepAliveResponse {
+		return nil
+	}
+	return m
+}
+
+// asUnknownRequest returns m with a type that the node rejects, as an older node would reject m.
+func asUnknownRequest(m wire.Message) wire.Message {
+	const typeOffset, unknownRequest = 4, 0x3f
+	frame := encode(m)
+	frame[typeOffset] = unknownRequest
+	return rawFrames{m, frame}
+}
 
 func disconnect(c *proxyConn, _ wire.Message) wire.Message {
 	c.cancel()

@@ -32,6 +32,7 @@ func closeEndsSession(fx *fixture) {
 	checkEqual(fx, "held", d.held(hold), false)
 	d.wantError(waiter, "closed")
 	d.callWantError(lock("c"), "closed")
+	d.awaitWarning(openHoldsWarning)
 }
 
 // lossIsSignaled partitions a holder and never queries the lock's state, so the client's own timer

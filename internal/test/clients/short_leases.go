@@ -103,16 +103,13 @@ func delayedReleaseWithoutResponse(fx *fixture) {
 
 // delayedReleaseOnOldNode checks that a client does not fall back to an immediate release.
 func delayedReleaseOnOldNode(fx *fixture) {
-	const typeOffset, unknownRequest = 4, 0x3f
 	d := fx.connect(longTTL)
 	grant := d.call(lease("a", time.Hour))
 	d.proxy.setFilter(func(_ *proxyConn, m wire.Message) wire.Message {
 		if release, ok := m.(*wire.ReleaseLease); !ok || release.After == 0 {
 			return m
 		}
-		frame := encode(m)
-		frame[typeOffset] = unknownRequest
-		return rawFrames{m, frame}
+		return asUnknownRequest(m)
 	})
 	for range 2 { // a second attempt must not appear to succeed
 		resp := d.next(d.send(releaseAfter(grant, longTTL)), "")
