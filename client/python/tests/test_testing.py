@@ -26,6 +26,32 @@ from lockd.testing import Node
 TIMEOUT = 60
 HOUR = 3600
 
+# The argument selects whether the fork server starts before or during the first test.
+FORK_SERVER_PROGRAM = """
+import multiprocessing, os, sys
+import lockd
+from lockd.testing import Node
+
+preloaded = lockd.Client()
+
+def read_tokens():
+    from program import preloaded
+    return [client.holders("job")[0].token for client in (preloaded, lockd.Client())]
+
+def call(function, *args):
+    with multiprocessing.get_context("forkserver").Pool(1) as pool:
+        return pool.apply(function, args)
+
+if __name__ == "__main__":
+    multiprocessing.set_forkserver_preload(["program"])
+    if sys.argv[1] == "before":
+        call(int)
+    for _ in range(2):
+        with Node() as node:
+            assert [node.hold("job").token] * 2 == call(read_tokens)
+    assert call(os.getenv, "LOCKD_ENDPOINTS") == os.environ["LOCKD_ENDPOINTS"]
+"""
+
 faulthandler.dump_traceback_later(4 * TIMEOUT, exit=True)  # print a traceback if a test hangs
 
 
@@ -95,6 +121,13 @@ class RedirectTest(IsolatedTest):
             command = [os.environ["LOCKD_BINARY"], "check-token", "job", str(token)]
             subprocess.run(command, check=True, capture_output=True)
         self.assertEqual(dict(os.environ), before)
+
+    def test_children_of_a_fork_server_use_the_current_node(self) -> None:
+        program = Path(self.stack.enter_context(tempfile.TemporaryDirectory()), "program.py")
+        program.write_text(FORK_SERVER_PROGRAM)
+        environment = {**os.environ, "PYTHONPATH": os.pathsep.join([str(program.parent), *sys.path])}
+        for start in ("before", "during"):
+            subprocess.run([sys.executable, "-B", program, start], check=True, env=environment)
 
     def test_leftover_thread_reaches_no_cluster(self) -> None:
         with Node():

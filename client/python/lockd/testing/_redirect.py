@@ -17,6 +17,7 @@ from .._engine import Engine
 from .._security import Security
 from .._worker import Worker
 from ..errors import Closed, Invalid
+from ._fork_server import pass_to_children
 
 # The variables that select a cluster or describe how to connect to it.
 _VARIABLES = (
@@ -49,7 +50,7 @@ class Redirect:
             _saved_variables.clear()
             _saved_variables.update({name: os.environ[name] for name in _VARIABLES if name in os.environ})
         _active.append(self)
-        _base.redirect = _find_worker
+        _install_hooks()
         _update_environment()
 
     def worker_for(self, client: BaseClient) -> Worker:
@@ -92,6 +93,12 @@ class Redirect:
         if self._timeout is not None:
             config = dataclasses.replace(config, timeout=min(config.timeout, self._timeout))
         engine.config = config
+
+
+@functools.cache
+def _install_hooks() -> None:
+    _base.redirect = _find_worker
+    pass_to_children(_VARIABLES, lambda: _active[-1].endpoint if _active else None)
 
 
 def _update_environment() -> None:
