@@ -10,13 +10,13 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// TestVersions2To6AreUnchanged applies random histories at cluster versions 2 to 6, and checks the
-// reply, the effects and the state hash of every entry. The expected results come from a build
-// without options and, below version 6, without keys. The histories include leases below one
-// second, which the build without keys rejected.
+// TestVersions2To7AreUnchanged applies random histories at cluster versions 2 to 7, and checks the
+// reply, the effects and the state hash of every entry. The expected results come from builds that
+// supported at most version 5, 6 and 7. The histories include leases below one second, which the
+// first of those builds rejected.
 //
 // The golden checksums must never change, and neither must the commands that the test generates.
-func TestVersions2To6AreUnchanged(t *testing.T) {
+func TestVersions2To7AreUnchanged(t *testing.T) {
 	datadriven.RunTest(t, "testdata/golden/versions.txt", func(t *testing.T, d *datadriven.TestData) string {
 		var version, seeds, entries uint64
 		d.ScanArgs(t, "version", &version)
@@ -25,7 +25,7 @@ func TestVersions2To6AreUnchanged(t *testing.T) {
 		out := ""
 		for seed := range seeds {
 			h := newHistory(t, seed)
-			h.numNames, h.numSessions = 6, 5
+			h.numNames, h.numSessions, h.usesOptions = 6, 5, true
 			h.apply(&locktable.Upgrade{Term: h.term, Version: version})
 			for h.index < entries {
 				switch h.rng.IntN(12) {
