@@ -266,7 +266,7 @@ func (t *Table) clearDeferred(l *lock) {
 
 // removeLock removes an empty lock from the table. If its last hold ended abnormally, a tombstone
 // preserves the end reason for the next holder.
-func (t *Table) removeLock(l *lock, lastEnd HoldEnd) {
+func (t *Table) removeLock(l *lock, last lastEnd) {
 	l.removed = true
 	delete(t.locks, l.name)
 	t.catalog.remove(l)
@@ -274,7 +274,7 @@ func (t *Table) removeLock(l *lock, lastEnd HoldEnd) {
 		t.clearDeferred(l)
 		t.touch(l.expanded)
 	}
-	if isAbnormal(lastEnd.How) {
-		t.addTombstone(l.name, lastEnd)
+	if isAbnormal(last.How) {
+		t.addTombstone(l.name, last)
 	}
 }

@@ -1,7 +1,6 @@
 package locktable
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -126,7 +125,7 @@ func (t *Table) grant(c *clientSession, owner uint64, mode Mode, locks []*lock, 
 // lastHoldEnd returns how the lock's most recent hold ended. At cluster version 1 it also considers
 // the holds of ended sessions that have not been removed yet.
 func (t *Table) lastHoldEnd(s *expandedState) HoldEnd {
-	last := s.lastEnd
+	last := s.lastEnd.HoldEnd
 	if !t.hasObsoleteRecordsV1() {
 		return last
 	}
@@ -243,7 +242,7 @@ func (t *Table) startLockDelay(h *hold, reason EndReason, delayEnd time.Duration
 	for l := range h.locks {
 		if s := l.expanded; s != nil {
 			s.unindexHold(h)
-			s.lastEnd = HoldEnd{How: reason, Token: h.token}
+			t.setLastEnd(s, h, HoldEnd{How: reason, Token: h.token})
 			t.touch(s)
 		}
 	}
@@ -275,8 +274,7 @@ func (t *Table) unindexLease(h *hold) {
 	}
 }
 
-// removeHold removes a hold from its locks and its session. Unless end is zero, it becomes the last
-// end of those locks.
+// removeHold removes a hold from its locks and its session. See setLastEnd for end.
 func (t *Table) removeHold(h *hold, end HoldEnd) {
 	if h.extra != nil {
 		t.unindexLease(h)
@@ -288,12 +286,12 @@ func (t *Table) removeHold(h *hold, end HoldEnd) {
 	for l := range h.locks {
 		if s := l.expanded; s != nil {
 			t.markForScan(l)
-			s.lastEnd = cmp.Or(end, s.lastEnd)
+			t.setLastEnd(s, h, end)
 			t.touch(s)
 		}
 		l.remove(h)
 		if l.expanded == nil {
-			t.removeLock(l, end)
+			t.removeLock(l, t.newLastEnd(h, end))
 		} else {
 			t.removeIfEmpty(l)
 		}

@@ -356,10 +356,13 @@ func (l *Loader) readLock(name string, c session.Cursor) (row, error) {
 		lock:        k,
 		floor:       c.Uint64(),
 		newestToken: c.Uint64(),
-		lastEnd:     HoldEnd{How: readEndReason(&c), Token: c.Uint64()},
-		deferredKey: c.Uint64(),
 		scanFrom:    scanFrom,
 	}
+	last, err := readLastEnd(&c)
+	if err != nil {
+		return nil, err
+	}
+	k.expanded.lastEnd, k.expanded.deferredKey = last, c.Uint64()
 	if err := c.Close(); err != nil {
 		return nil, err
 	}
@@ -374,7 +377,11 @@ func (l *Loader) readTombstone(name string, c session.Cursor) (row, error) {
 	if err := readRecordVersion(&c); err != nil {
 		return nil, err
 	}
-	m := &tombstone{name: name, lastEnd: HoldEnd{How: readEndReason(&c), Token: c.Uint64()}, key: c.Uint64()}
+	last, err := readLastEnd(&c)
+	if err != nil {
+		return nil, err
+	}
+	m := &tombstone{name: name, lastEnd: last, key: c.Uint64()}
 	if err := c.Close(); err != nil {
 		return nil, err
 	}

@@ -46,8 +46,8 @@ type expandedState struct {
 	floor uint64
 	// newestToken is the token of the last grant.
 	newestToken uint64
-	// lastEnd describes how the most recently ended hold ended.
-	lastEnd HoldEnd
+	// lastEnd describes how the previous hold ended.
+	lastEnd lastEnd
 	// deferredKey is the lock's key in Table.deferredLocks, or 0 if the lock has no deferred
 	// grants.
 	deferredKey uint64
@@ -313,7 +313,7 @@ func (l *lock) ensureExpanded(floor uint64) *expandedState {
 		if h := l.soleHold; h != nil {
 			l.expanded.floor, l.expanded.newestToken = h.token, h.token
 			if reason := h.extras().endReason; reason != NotEnded {
-				l.expanded.lastEnd = HoldEnd{How: reason, Token: h.token}
+				l.expanded.lastEnd.HoldEnd = HoldEnd{How: reason, Token: h.token}
 			}
 			l.soleHold = nil
 			l.add(h)

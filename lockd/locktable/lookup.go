@@ -34,7 +34,7 @@ type Lease struct {
 	Count      int     // number of slots held in each lock; 1 in the other modes
 	Limit      uint32  // number of slots of the lock; 0 for a read-write lock
 	AnyLimit   bool    // SetSlots has set Limit, so requests may specify any number of slots
-	Last       HoldEnd // how the most recently ended hold on the lock ended
+	Last       HoldEnd // how the previous hold on the lock ended
 	LastResult Result  // result of the work under that hold
 }
 
@@ -60,7 +60,7 @@ func (t *Table) LeasesByID(name string, id session.ID) []Lease {
 		return leases
 	}
 	for h := range l.expanded.holders.all {
-		add(h, l.expanded.lastEnd)
+		add(h, l.expanded.lastEnd.HoldEnd)
 	}
 	return leases
 }

@@ -247,8 +247,7 @@ func (s *expandedState) appendValue(b []byte) []byte {
 	b = binary.AppendUvarint(b, uint64(s.lock.limit))
 	b = binary.AppendUvarint(b, s.floor)
 	b = binary.AppendUvarint(b, s.newestToken)
-	b = append(b, byte(s.lastEnd.How))
-	b = binary.AppendUvarint(b, s.lastEnd.Token)
+	b = s.lastEnd.appendTo(b)
 	return binary.AppendUvarint(b, s.deferredKey)
 }
 
@@ -257,8 +256,7 @@ func (t *tombstone) exists() bool              { return !t.removed }
 func (t *tombstone) appendKey(b []byte) []byte { return append(append(b, keyTombstone), t.name...) }
 
 func (t *tombstone) appendValue(b []byte) []byte {
-	b = append(b, recordVersion, byte(t.lastEnd.How))
-	b = binary.AppendUvarint(b, t.lastEnd.Token)
+	b = t.lastEnd.appendTo(append(b, recordVersion))
 	return binary.AppendUvarint(b, t.key)
 }
 

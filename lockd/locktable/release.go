@@ -271,7 +271,7 @@ func (t *Table) takeLease(cmd *TakeLease) Reply {
 		x.account = t.accountByName(cmd.For.Name)
 	}
 	r := t.grant(nil, oldLease.owner, oldLease.mode, locks, x)
-	r.Previous = HoldEnd{How: HandedOver, Token: oldLease.token}
+	r.Previous, r.PreviousResult = HoldEnd{How: HandedOver, Token: oldLease.token}, Result{}
 	return r
 }
 
@@ -289,7 +289,7 @@ func (t *Table) detachLease(h *hold) {
 	for l := range h.locks {
 		l.remove(h)
 		if l.expanded != nil {
-			l.expanded.lastEnd = HoldEnd{How: HandedOver, Token: h.token}
+			t.setLastEnd(l.expanded, h, HoldEnd{How: HandedOver, Token: h.token})
 		}
 	}
 }

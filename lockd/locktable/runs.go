@@ -3,6 +3,7 @@ package locktable
 import (
 	"cmp"
 	"encoding/binary"
+	"fmt"
 	"iter"
 	"maps"
 	"slices"
@@ -37,6 +38,7 @@ type run struct {
 	// succeededAt is the Unix time of the last success of a job in milliseconds, or 0.
 	succeededAt uint64
 	isJob       bool
+	pinned      bool // only an exclusive hold replaces the record; see lastend.go
 	removed     bool
 	row         rowState
 }
@@ -108,6 +110,9 @@ func (t *Table) recordRun(h *hold, reason EndReason, details *WorkEnd) {
 	e := details.OrZero()
 	e.Result.Message = ""
 	for l := range h.locks {
+		if !t.replacesPrevious(l, h) {
+			continue
+		}
 		r := t.runs.byName[l.name]
 		if e.Result.Outcome == locktypes.NoOutcome && (r == nil || !r.isJob) {
 			if r != nil {
@@ -120,6 +125,7 @@ func (t *Table) recordRun(h *hold, reason EndReason, details *WorkEnd) {
 		}
 		t.updateRun(l.name, func(r *run) {
 			r.token, r.result = h.token, e.Result.After(reason)
+			r.pinned = r.result.Outcome.Unfinished() && t.canPin(h)
 			if r.result.Outcome == locktypes.Succeeded {
 				r.succeededAt = max(r.succeededAt, e.UnixMilli)
 			}
@@ -132,7 +138,7 @@ func (t *Table) hasRoomForSuccess() bool {
 	return list.len() < MaxRunsPerOutcome || t.clock-list.first().at >= minSuccessAge
 }
 
-// previousOf returns how the most recent hold of a lock ended, and the result of its work.
+// previousOf returns how the previous hold of a lock ended, and the result of its work.
 func (t *Table) previousOf(l *lock) (end HoldEnd, result Result) {
 	if l.expanded != nil {
 		end = t.lastHoldEnd(l.expanded)
@@ -207,18 +213,26 @@ func (r *run) appendKey(b []byte) []byte { return append(append(b, keyRun), r.na
 // a small state budget exhausted forever. Their number is bounded instead.
 func (r *run) size() (encoded, memory int) { return 56 + len(r.name), 0 }
 
+// runPinned is the version of a pinned run record. Its fields are those of the original format.
+const runPinned = 2
+
 func (r *run) appendValue(b []byte) []byte {
-	b = appendEnd(append(b, recordVersion), NotEnded, &r.result)
+	version := byte(recordVersion)
+	if r.pinned {
+		version = runPinned
+	}
+	b = appendEnd(append(b, version), NotEnded, &r.result)
 	b = binary.AppendUvarint(binary.AppendUvarint(b, r.token), r.key)
 	b = binary.AppendUvarint(session.AppendBool(b, r.isJob), r.succeededAt)
 	return session.AppendDuration(b, r.at)
 }
 
 func (l *Loader) readRun(name string, c session.Cursor) (row, error) {
-	if err := readRecordVersion(&c); err != nil {
-		return nil, err
+	version := c.Byte()
+	if version != recordVersion && version != runPinned && !c.Failed() {
+		return nil, fmt.Errorf("unknown record version %d", version)
 	}
-	r := &run{name: name}
+	r := &run{name: name, pinned: version == runPinned}
 	_, r.result = readEnd(&c)
 	r.token, r.key, r.isJob, r.succeededAt = c.Uint64(), c.Uint64(), c.Bool(), c.Uint64()
 	r.at = c.Duration()

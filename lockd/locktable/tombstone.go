@@ -8,7 +8,7 @@ const maxTombstones = 1 << 16
 type tombstone struct {
 	name    string
 	key     uint64 // the tombstone with the lowest key is evicted first
-	lastEnd HoldEnd
+	lastEnd lastEnd
 	removed bool
 	row     rowState
 }
@@ -19,7 +19,7 @@ type tombstones struct {
 }
 
 // addTombstone adds a tombstone for a name, which must not already have one.
-func (t *Table) addTombstone(name string, e HoldEnd) {
+func (t *Table) addTombstone(name string, e lastEnd) {
 	if t.tombstones.order.len() >= maxTombstones {
 		t.removeTombstone(t.tombstones.order.first())
 	}
@@ -31,13 +31,13 @@ func (t *Table) addTombstone(name string, e HoldEnd) {
 
 // takeTombstone removes the tombstone for a name and returns how the lock's last hold ended. It
 // returns the zero value if there is no tombstone.
-func (t *Table) takeTombstone(name string) HoldEnd {
+func (t *Table) takeTombstone(name string) lastEnd {
 	if len(t.tombstones.byName) == 0 {
-		return HoldEnd{}
+		return lastEnd{}
 	}
 	ts := t.tombstones.byName[name]
 	if ts == nil {
-		return HoldEnd{}
+		return lastEnd{}
 	}
 	t.removeTombstone(ts)
 	return ts.lastEnd

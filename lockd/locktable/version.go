@@ -38,8 +38,11 @@ const (
 	// VersionWantsCommit does not change the table. It guarantees that every member accepts
 	// raft.HeartbeatReply.WantsCommit.
 	VersionWantsCommit = 7
+	// VersionPinnedFailure keeps an exclusive hold with unfinished work as the previous hold of its
+	// locks until another exclusive hold ends.
+	VersionPinnedFailure = 8
 	// MaxVersion is the newest cluster version that this build supports.
-	MaxVersion = 7
+	MaxVersion = 8
 )
 
 // ErrVersion is wrapped by the error for a cluster version above [MaxVersion].

@@ -99,7 +99,7 @@ type View struct {
 	Queue   int      // total number of waiters
 	Floor   uint64   // lowest token that a fenced resource should accept
 	Newest  uint64   // token of the last grant
-	Last    HoldEnd  // how the most recently ended hold ended
+	Last    HoldEnd  // how the previous hold ended; see VersionPinnedFailure
 	// LastResult is the result of the work under that hold, without its message.
 	LastResult Result
 }
@@ -251,7 +251,7 @@ func (t *Table) Lock(name string, limit int) (v View, ok bool) {
 		v.Newest = l.soleHold.token
 		v.Holders = t.appendHolder(v.Holders, l, l.soleHold)
 	} else {
-		v.Newest, v.Last = l.expanded.newestToken, l.expanded.lastEnd
+		v.Newest, v.Last = l.expanded.newestToken, l.expanded.lastEnd.HoldEnd
 		for h := range l.expanded.holders.all {
 			if len(v.Holders) >= limit {
 				break

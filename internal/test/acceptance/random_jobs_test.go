@@ -41,9 +41,15 @@ func (o *oracle) recordJobRun(g *grant, name string) {
 	if !hasPrefix || o.w.useOldVersion {
 		return
 	}
+	job, outcome := o.jobs[name], g.finalResult().Outcome
+	if g.mode == client.ModeExclusive {
+		wasLost := client.Result{}.After(g.endReason).Outcome.Unfinished()
+		o.isPinned[name] = outcome.Unfinished() || wasLost
+	} else if o.isPinned[name] {
+		return
+	}
 	// A lock becomes a job with its first Acquire, so one that has only had keys may not be a job.
 	o.isJob[name] = o.isJob[name] || !g.isKey
-	job, outcome := o.jobs[name], g.finalResult().Outcome
 	job.outcome = outcome.String()
 	if outcome == client.OutcomeSucceeded {
 		job.lastSuccess = max(job.lastSuccess, g.receivedAt.UnixMilli())

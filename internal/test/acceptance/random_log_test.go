@@ -47,6 +47,7 @@ type oracle struct {
 	lastResults map[string]client.Result // Result of the last run of each lock, if it is unambiguous.
 	jobs        map[string]jobState
 	isJob       map[string]bool // The lock must be exported as a job.
+	isPinned    map[string]bool // The last exclusive hold of the job has left unfinished work.
 
 	highestTokens    map[string]uint64 // Like highestToken, for each lock.
 	writes           map[keyValue]*keyWrite
@@ -107,7 +108,7 @@ func newOracle(w *workload) *oracle {
 		sessions: map[string]*loggedSession{}, highestTokens: map[string]uint64{}, writes: map[keyValue]*keyWrite{},
 		observedAt: map[string]time.Time{}, resourceVersions: map[keyValue]string{},
 		queuedAt: map[requestID]moment{}, lastResults: map[string]client.Result{}, jobs: map[string]jobState{},
-		isJob: map[string]bool{},
+		isJob: map[string]bool{}, isPinned: map[string]bool{},
 	}
 }
 

@@ -89,7 +89,7 @@ func newHistory(t *rapid.T) *history {
 	const newest = locktable.MaxVersion
 	versions := []uint64{
 		1, 1, locktable.VersionAccounts, locktable.VersionMinHold, locktable.VersionKeys,
-		newest, newest, newest, newest, newest, newest,
+		locktable.VersionOptions, newest, newest, newest, newest, newest,
 	}
 	if v := pick(t, "version", versions); v > 1 {
 		h.apply(t, &locktable.Upgrade{Term: h.term, Version: v})

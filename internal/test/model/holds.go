@@ -130,10 +130,8 @@ func (m *Model) endHold(h *hold, reason locktable.EndReason, at time.Duration) {
 	if !inLockDelay && !h.isUndone {
 		m.recordRun(h, reason)
 	}
-	for _, name := range h.names {
-		if !h.isUndone {
-			m.locks[name].lastEnd = locktable.HoldEnd{How: reason, Token: h.token}
-		}
+	if !h.isUndone {
+		m.recordEnd(h, reason)
 	}
 	if h.session != nil {
 		delete(h.session.holds, h.token)

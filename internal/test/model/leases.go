@@ -92,9 +92,7 @@ func (m *Model) detachLease(h *hold) {
 	m.removeHold(h)
 	h.result = locktable.Result{} // the work continues under the new lease
 	m.recordRun(h, locktable.HandedOver)
-	for _, name := range h.names {
-		m.locks[name].lastEnd = locktable.HoldEnd{How: locktable.HandedOver, Token: h.token}
-	}
+	m.recordEnd(h, locktable.HandedOver)
 }
 
 func (m *Model) takeLease(cmd *locktable.TakeLease) locktable.Reply {
@@ -137,7 +135,7 @@ func (m *Model) takeLease(cmd *locktable.TakeLease) locktable.Reply {
 		account:       account,
 		slots:         slots,
 	}, leaseDuration(cmd.TTL))
-	r.Previous = previous
+	r.Previous, r.PreviousResult = previous, locktable.Result{}
 	return r
 }
 

@@ -28,6 +28,8 @@ type Model struct {
 	deadlines       []deadline      // in firing order
 	lastRuns        map[string]run  // by lock name
 	jobs            map[string]bool // names of the monitored locks
+	// needsRepair is true for a name whose last exclusive hold left unfinished work.
+	needsRepair map[string]bool
 
 	requestKey string // identifies the request being executed
 	// freedLocks lists the locks that have lost a hold or waiter, and whose queues must be scanned
@@ -140,6 +142,7 @@ func New() *Model {
 		locks:           map[string]*lock{},
 		holds:           map[uint64]*hold{},
 		deletedLockEnds: map[string]locktable.HoldEnd{},
+		needsRepair:     map[string]bool{},
 		lastRuns:        map[string]run{},
 		jobs:            map[string]bool{},
 	}

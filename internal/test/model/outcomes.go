@@ -89,6 +89,10 @@ func (m *Model) recordRun(h *hold, reason locktable.EndReason) {
 		r.result.Outcome = locktypes.Interrupted
 	}
 	for _, name := range h.names {
+		if !m.becomesPrevious(h, name) {
+			continue
+		}
+		m.needsRepair[name] = m.isPinnable(h) && r.result.Outcome >= locktypes.Failed
 		r.lastSuccess = m.lastRuns[name].lastSuccess
 		if r.result.Outcome == locktypes.Succeeded {
 			r.lastSuccess = max(r.lastSuccess, h.releasedAt)
@@ -98,6 +102,28 @@ func (m *Model) recordRun(h *hold, reason locktable.EndReason) {
 			delete(m.lastRuns, name)
 		}
 	}
+}
+
+// recordEnd makes the end of h the last end of its locks.
+func (m *Model) recordEnd(h *hold, reason locktable.EndReason) {
+	for _, name := range h.names {
+		if m.becomesPrevious(h, name) {
+			m.locks[name].lastEnd = locktable.HoldEnd{How: reason, Token: h.token}
+		}
+		if m.isPinnable(h) && isAbnormal(reason) {
+			m.needsRepair[name] = true
+		}
+	}
+}
+
+// isPinnable reports whether unfinished work under h stays on record until an exclusive hold ends.
+func (m *Model) isPinnable(h *hold) bool {
+	return m.version >= locktable.VersionPinnedFailure && h.mode == locktable.Exclusive
+}
+
+// becomesPrevious reports whether later grants of the named lock report the end of h.
+func (m *Model) becomesPrevious(h *hold, name string) bool {
+	return h.mode == locktable.Exclusive || !m.needsRepair[name]
 }
 
 // lastRun returns the previous hold for a grant of l. The record of a run does not hide the
