@@ -3,6 +3,7 @@
 package typescript_test
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/tls"
@@ -38,10 +39,12 @@ func TestTypeScript(t *testing.T) {
 	tier.System(t)
 	// The tests need no additional CAs, and loading them can triple the startup time of Node.js.
 	t.Setenv("NODE_EXTRA_CA_CERTS", "")
+	t.Setenv("DENO_NO_UPDATE_CHECK", "1")
+	t.Setenv("DO_NOT_TRACK", "1")
 	tests := build(t)
 	t.Run("scenarios", func(t *testing.T) {
 		t.Parallel()
-		clients.Run(t, "node", filepath.Join(tests, "driver.js"))
+		clients.Run(t, driverCommand(filepath.Join(tests, "driver.js"))...)
 	})
 	t.Run("node", func(t *testing.T) {
 		t.Parallel()
@@ -58,6 +61,20 @@ func TestTypeScript(t *testing.T) {
 			})
 		}
 	})
+}
+
+// driverCommand returns the command that runs the driver. LOCKD_TEST_RUNTIME is the path of node,
+// bun or deno, and defaults to the node on the PATH.
+func driverCommand(driver string) []string {
+	runtime := cmp.Or(os.Getenv("LOCKD_TEST_RUNTIME"), "node")
+	switch filepath.Base(runtime) {
+	case "bun":
+		return []string{runtime, "--no-install", driver}
+	case "deno":
+		return []string{runtime, "run", "--allow-all", "--node-modules-dir=manual", driver}
+	default:
+		return []string{runtime, driver}
+	}
 }
 
 // build compiles a copy of the package, including its tests and examples, and returns the directory

@@ -4,21 +4,19 @@
 //   LOCKD_ENDPOINTS=127.0.0.1:7400 node client/typescript/build/examples/elect/main.js worker-a
 
 import { setTimeout } from "node:timers/promises";
-import { Client } from "lockd";
+import { Client, type Lock } from "lockd";
 
 const name = process.argv[2] ?? "worker";
-const stop = new AbortController();
-for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => stop.abort());
+const client = new Client({ identity: name });
+// A shutdown signals the leader, waits for its function and makes lead return.
+for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => client.shutdown());
 
-await using client = new Client({ identity: name });
-try {
-  for await (const lock of client.campaign("scheduler", { value: `${name}.example.org:8080`, signal: stop.signal })) {
-    console.log(`${name} is the leader, token ${lock.token}`);
-    await schedule(lock.token, lock.signal);
-    console.log(`${name} lost leadership: ${lock.signal.reason}`);
-  }
-} catch (error) {
-  if (error !== stop.signal.reason) throw error;
+await client.lead("scheduler", lead, { value: `${name}.example.org:8080` });
+
+async function lead({ token, signal }: Lock): Promise<void> {
+  console.log(`${name} is the leader, token ${token}`);
+  await schedule(token, signal);
+  console.log(`${name} lost leadership: ${signal.reason}`);
 }
 
 /**

@@ -22,7 +22,7 @@ for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => stop.abor
 await using paused = new Client();
 const first = await paused.lock("ledger", { signal: stop.signal });
 console.log(`first holder: ${write("first", first.token)}`);
-await paused.close(); // Simulate a long pause during which the session expires.
+await first.release(); // Simulate a long pause during which the session expires.
 
 await using client = new Client();
 await using second = await client.lock("ledger", { signal: stop.signal });

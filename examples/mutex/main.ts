@@ -6,19 +6,18 @@
 import { setTimeout } from "node:timers/promises";
 import { Client, type Lock } from "lockd";
 
-// Without a handler, a signal would end the process without releasing the lock.
-const stop = new AbortController();
-for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => stop.abort());
-
 await using client = new Client();
+// A shutdown ends the wait, or lets the work finish.
+for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => client.shutdown());
+
 // The release reports whether the work succeeded, failed or was interrupted.
-await client.withLock("orders/settle", work, { signal: stop.signal });
+await client.withLock("orders/settle", work);
 
 async function work(lock: Lock): Promise<void> {
   console.log(`holding ${lock.name} with token ${lock.token}`);
   const outcome = lock.previousResult?.outcome;
   if (outcome === "failed" || outcome === "interrupted") console.log("the previous holder's work may be incomplete");
-  await settle(lock.token, AbortSignal.any([lock.signal, stop.signal]));
+  await settle(lock.token, lock.signal);
 }
 
 /** Placeholder for real work, which should stop on abort and send the token with every write. */

@@ -3,18 +3,15 @@
 async function main() {
   const { Client } = await import("lockd"); // for CommonJS and ES modules
 
-  const stop = new AbortController(); // aborts on shutdown
-  for (const name of ["SIGINT", "SIGTERM"]) process.once(name, () => stop.abort());
-
   const client = new Client();
+  for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => client.shutdown());
   try {
-    const lock = await client.lock("jobs/nightly", { signal: stop.signal });
-    // Do the work here. Stop when lock.signal or stop.signal aborts.
-    console.log("token", lock.token);
-  } catch (error) {
-    if (error !== stop.signal.reason) throw error;
+    await client.withLock("jobs/nightly", async (lock) => {
+      // Do the work here. Stop when lock.signal aborts.
+      console.log("token", lock.token);
+    });
   } finally {
-    await client.close(); // releases the lock
+    await client.shutdown(); // an open client keeps the process alive
   }
 }
 

@@ -6,17 +6,16 @@
 import { setTimeout } from "node:timers/promises";
 import { Client } from "lockd";
 
-// Without a handler, a signal would end the process without releasing the slot.
-const stop = new AbortController();
-for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => stop.abort());
-
 await using client = new Client();
-await using license = await client.tryLock("licenses/render", { slots: 3, wait: 30_000, signal: stop.signal });
+// A shutdown ends the wait, or lets the work finish.
+for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => client.shutdown());
+
+await using license = await client.tryLock("licenses/render", { slots: 3, wait: 30_000 });
 
 if (license) {
   console.log(`rendering with license ${license.slot}`);
   // Placeholder for real work.
-  await setTimeout(100, undefined, { signal: AbortSignal.any([license.signal, stop.signal]) });
+  await setTimeout(100, undefined, { signal: license.signal });
 } else {
   console.error("no license became available within 30 seconds");
   process.exitCode = 1;

@@ -1,5 +1,5 @@
 import { randomBytes } from "node:crypto";
-import { abortable, ignore, onAbort, type Signal } from "./abort.js";
+import { abortable, ignore, onAbort, type Scope, type Signal } from "./abort.js";
 import { afterReleases } from "./background-releases.js";
 import type { Attempt, Context } from "./context.js";
 import type { Duration } from "./duration.js";
@@ -8,9 +8,10 @@ import { BaseHold, type Hold, type Names } from "./hold.js";
 import { type Lease, newLease, releaseOrphan } from "./lease.js";
 import { type Owner, SessionLock } from "./lock.js";
 import { checkNames, type LockOptions, type LockParams, resolveLockParams } from "./lock-options.js";
+import { warnIfUnreceived, warnOfSelfWait, watchOwnHandle } from "./lock-warnings.js";
 import { releaseRetained, releaseUnclaimed } from "./min-hold.js";
 import type { Value } from "./msgpack.js";
-import { callLater } from "./real-time.js";
+import { callLater, startTimer, stopTimer } from "./real-time.js";
 import type { Session } from "./session.js";
 import type { WaitSpan } from "./telemetry.js";
 import { checkLeaseTTL, invalid } from "./validate.js";
@@ -21,6 +22,8 @@ import { Code, type Fields, FOREVER, NO_ID, nanoseconds, Type } from "./wire.js"
 const MAX_LINKED_HOLDERS = 10;
 /** The position of the slot in an outcome. Nodes that ignore count and priority do not send it. */
 const SLOT_FIELD = 7;
+/** The time, in milliseconds, after which a request is slow enough to pay for a stack trace. */
+const SLOW_REQUEST = 500;
 
 /** A request for a lock or lease. If the session is lost, it is retried in a new session. */
 export class Acquisition {
@@ -35,6 +38,9 @@ export class Acquisition {
   readonly #earlierReleases: Promise<unknown> | undefined;
   #span: WaitSpan | undefined;
   #queued = false;
+  /** Makes the call inspect its callers, which only the function that they await can find. */
+  #wake: (() => void) | undefined;
+  #slowTimer: NodeJS.Timeout | undefined;
   /** Aborts when the request fails. It exists only if there is a `prepare` callback. */
   readonly #failed: AbortController | undefined;
   /** Ends the minimum hold of a grant that arrived as the call was aborted. */
@@ -76,7 +82,7 @@ export class Acquisition {
 
   async #lockIn(session: Session, signal: Signal): Promise<SessionLock> {
     const reentry = this.#ancestors.length > 0 ? await this.#reenter(session, signal) : undefined;
-    const owner = reentry?.owner ?? this.#context.newOwner();
+    const owner = reentry?.owner.id ?? this.#context.newOwner();
     const grant = reentry?.grant ?? this.#readGrant(session, await this.#sendNewLock(session, owner, signal));
     if (!session.check()) throw session.signal.reason;
     if (this.#params.minHold) {
@@ -88,7 +94,11 @@ export class Acquisition {
       this.#names,
       grant,
       session,
-      { id: owner, mode: this.#params.mode },
+      {
+        id: owner,
+        mode: this.#params.mode,
+        hasLockDelay: this.#params.lockDelay > 0 || Boolean(reentry?.owner.hasLockDelay),
+      },
       !reentry && Boolean(this.#options.backgroundRelease),
       this.#span,
     );
@@ -137,7 +147,9 @@ export class Acquisition {
         throw error;
       });
       const errorIfHeld = this.#params.count > 1 && grant.slot === undefined ? this.#unsupported("count") : undefined;
-      return await newLease(this.#context, this.#names, grant, id, ttl, sent, { errorIfHeld, signal });
+      const lease = await newLease(this.#context, this.#names, grant, id, ttl, sent, { errorIfHeld, signal });
+      lease.lockDelay = this.#params.lockDelay;
+      return lease;
     });
   }
 
@@ -153,7 +165,7 @@ export class Acquisition {
   }
 
   /** Re-enters the lock if an ancestor holds it, and otherwise returns undefined. */
-  async #reenter(session: Session, signal: Signal): Promise<{ grant: Grant; owner: number } | undefined> {
+  async #reenter(session: Session, signal: Signal): Promise<{ grant: Grant; owner: Owner } | undefined> {
     const ancestor = this.#findHoldingAncestor(session);
     if (!ancestor) return undefined;
     const { hold, owner } = ancestor;
@@ -165,7 +177,7 @@ export class Acquisition {
     // The ancestor's hold can end while the request is in flight.
     try {
       const grant = await this.#acquireInOrder(session, { owner: owner.id, noWait: true }, signal);
-      if (grant.token === hold.token) return { grant, owner: owner.id };
+      if (grant.token === hold.token) return { grant, owner };
       // The ancestor's hold has ended, and this is a new hold. Release it, because another nested
       // request may also have entered it.
       await session.commands.run(Type.Release, [this.#names[0], grant.token]);
@@ -185,11 +197,20 @@ export class Acquisition {
     const { signal, parent } = this.#options;
     using scope = context.scope(signal, this.#params.wait);
     using _ = parent && onAbort(parent.signal, () => scope.abort(parent.signal.reason));
+    const { draining } = context.lifecycle;
+    if (draining.aborted) await this.#abortUnlessNested(scope);
     scope.throwIfAborted();
     this.#span = context.telemetry.startWait(this.#names, this.#params.mode);
     const granted = context.background(context.withSession(attempt, scope));
+    const onDraining = draining.listen(() => this.#wake?.());
     try {
-      const hold = await abortable(granted, scope);
+      const outcome = abortable(granted, scope);
+      let hold = await this.#untilWoken(outcome);
+      while (!hold) {
+        await this.#checkSelfWait();
+        if (draining.aborted) await this.#abortUnlessNested(scope);
+        hold = await this.#untilWoken(outcome);
+      }
       if (hold instanceof BaseHold) hold.setAncestors(this.#ancestors);
       // A very short lease may have expired on arrival. The caller receives it nevertheless.
       const mustBeHeld = hold instanceof SessionLock || hold.held;
@@ -197,13 +218,43 @@ export class Acquisition {
       // Application code, such as a span processor, may have blocked since the grant.
       if (parent?.signal?.aborted || scope.aborted) throw scope.reason;
       if (mustBeHeld && !hold.held && hasCode(hold.signal.reason, "lost", "broken")) throw hold.signal.reason;
+      if (hold instanceof SessionLock) {
+        hold.markReceived();
+        if (context.clock.now() - this.#startTime >= SLOW_REQUEST) warnIfUnreceived(hold);
+      }
       return hold;
     } catch (error) {
       void context.background(granted.then((hold) => this.#discard(hold), ignore));
       this.#failed?.abort(error);
       this.#span?.failed(error);
       throw error;
+    } finally {
+      onDraining[Symbol.dispose]();
+      stopTimer(this.#slowTimer);
     }
+  }
+
+  #untilWoken<T>(outcome: Promise<T>): Promise<T | undefined> {
+    return new Promise((resolve, reject) => {
+      this.#wake = () => resolve(undefined);
+      outcome.then(resolve, reject);
+    });
+  }
+
+  async #checkSelfWait(): Promise<void> {
+    // Another holder can free a slot. A second reader, however, is queued behind a waiting writer.
+    if (!this.#queued || this.#params.mode === "slot") return;
+    const { locks } = this.#context.lifecycle;
+    warnOfSelfWait(this.#names, await locks.callers());
+    stopTimer(this.#slowTimer);
+    if (this.#params.wait === Infinity && !this.#isCandidate) this.#slowTimer = watchOwnHandle(this.#names, locks);
+  }
+
+  /** Applies a shutdown, which serves only the requests that running work needs. */
+  async #abortUnlessNested(scope: Scope): Promise<void> {
+    const { lifecycle } = this.#context;
+    const isNested = this.#ancestors.length > 0 || (await lifecycle.locks.callers()).length > 0;
+    if (this.#isCandidate || !isNested) scope.abort(lifecycle.draining.reason);
   }
 
   /** Releases a hold that the caller has not received. */
@@ -307,6 +358,7 @@ export class Acquisition {
   #reportQueued(ahead: number): void {
     if (this.#queued) return;
     this.#queued = true;
+    this.#slowTimer = startTimer(() => this.#wake?.(), SLOW_REQUEST).unref();
     callLater(() => this.#options.onQueued?.(ahead));
     this.#span?.queued(ahead, async () => {
       const response = await this.#context.request(Type.Get, getRequest(this.#names[0], MAX_LINKED_HOLDERS));

@@ -1,10 +1,11 @@
+import { Scope } from "./abort.js";
 import { Acquisition } from "./acquire.js";
 import { type BreakOptions, breakLock } from "./break.js";
 import { checkClientOptions } from "./client-options.js";
 import type { ClientOptions } from "./config.js";
 import type { CallOptions, Context } from "./context.js";
 import type { Duration } from "./duration.js";
-import { type CampaignOptions, campaign, leaders } from "./election.js";
+import { type CampaignOptions, campaign, lead, leaders } from "./election.js";
 import { hasCode, LockdError, LockLostError } from "./errors.js";
 import {
   type Lease,
@@ -18,7 +19,7 @@ import {
 } from "./lease.js";
 import { type Lock, SessionLock } from "./lock.js";
 import type { LeaseOptions, LockOptions } from "./lock-options.js";
-import { isOptions, typeName } from "./options.js";
+import { isOptions, type Signature, typeName } from "./options.js";
 import { SharedOptions } from "./shared-options.js";
 import * as signatures from "./signatures.js";
 import { ContextSelector } from "./testing-hook.js";
@@ -39,6 +40,15 @@ import { Type } from "./wire.js";
 
 const PAGE_SIZE = 1000;
 const MAX_TOKENS_PER_REQUEST = 1000;
+/** It is below the 30 seconds that Kubernetes allows by default. */
+const DEFAULT_SHUTDOWN_TIMEOUT = 25_000;
+
+export interface ShutdownOptions {
+  /** How long to wait for open locks. Infinity means no limit. Default: 25 seconds. */
+  timeout?: Duration | undefined;
+  /** Ends the wait early, as the timeout does. */
+  signal?: AbortSignal | undefined;
+}
 
 export interface GetOptions extends CallOptions {
   /**
@@ -98,7 +108,7 @@ export class Client implements AsyncDisposable {
   /**
    * Runs `work` while holding a lock, and then releases the lock. It rejects if the lock was lost
    * or the client was closed while `work` ran. The release reports whether `work` succeeded, failed
-   * or was interrupted.
+   * or was interrupted. If `work` throws after a loss, its error is the cause of the LockLostError.
    */
   async withLock<T>(
     names: string | readonly string[],
@@ -115,25 +125,14 @@ export class Client implements AsyncDisposable {
         );
       return await this.withLock(names, options, work, ...extra);
     }
-    if (typeof work !== "function")
-      throw invalid("work type", typeName(work), `a function, as in ${signatures.WITH_LOCK.usage}`);
-    rejectGenerator("work", work);
-    const context = this.#context;
+    checkWork(signatures.WITH_LOCK, work);
     const checked = this.#options.checkRequest(signatures.WITH_LOCK, options, extra);
-    await using lock = await this.lock(names, checked);
-    const early = abortReason(lock);
-    if (early) throw early;
-    using _ = context.work.track();
-    const result = await (lock instanceof SessionLock ? lock.run(work, checked.signal) : work(lock)); // or a mock
-    const reason = abortReason(lock);
-    if (hasCode(reason, "released")) return result;
-    if (reason) throw reason;
-    // A not-held error means that the lock was revoked and the notification has not arrived yet.
-    // All other release errors are ignored.
-    await lock.release().catch((error: unknown) => {
-      if (hasCode(error, "not-held")) throw new LockLostError(`${lock.name} was lost before it was released`);
-    });
-    return result;
+    const lock = await this.lock(names, checked);
+    if (lock instanceof SessionLock) return await lock.run(work, checked.signal);
+    // A replaced `lock` method returns a mock, or a wrapper around a lock that `close` must keep.
+    const wrapped = this.#context.lifecycle.locks.values().findLast(({ token }) => token === lock.token);
+    const run = () => runWithMock(lock, work);
+    return await (wrapped instanceof SessionLock ? wrapped.run(run, checked.signal) : run());
   }
 
   /** Acquires a lease on one or more names. It lasts for `ttl` even if this client exits. */
@@ -157,6 +156,8 @@ export class Client implements AsyncDisposable {
     const context = this.#context;
     const parsed = parseRef(ref);
     const duration = checkLeaseTTL(ttl);
+    const { draining, locks } = context.lifecycle;
+    if (draining.aborted && (await locks.callers()).length === 0) throw draining.reason;
     using scope = context.scope(signal);
     return await context.releases.after(scope, () => takeLease(context, parsed, duration, scope));
   }
@@ -189,9 +190,29 @@ export class Client implements AsyncDisposable {
   }
 
   /**
+   * Runs `work` whenever this client is the leader. If the leadership is lost or yielded, the signal
+   * of the lock aborts, and `work` runs again after the next election that the client wins. If `work`
+   * returns or throws while it leads, the client reports the outcome and resigns, and the call
+   * settles in the same way.
+   *
+   * `signal` aborts both the campaign and the signal of the current lock. So does `shutdown`, after
+   * which the call resolves unless `work` fails.
+   */
+  async lead<T>(
+    name: string,
+    work: (lock: Lock) => T | Promise<T>,
+    options?: CampaignOptions<Duration>,
+    ...extra: never[]
+  ): Promise<T | undefined> {
+    checkWork(signatures.LEAD, work);
+    return await lead(this.#context, name, work, this.#options.check(signatures.LEAD, options, extra));
+  }
+
+  /**
    * Runs for election, and yields a lock each time this client becomes the leader. After each loop
    * iteration, the client resigns and campaigns again. `signal` aborts both the campaign and the
-   * signal of the current lock.
+   * signal of the current lock. `shutdown` ends the loop. Unlike `lead`, a loop cannot report an
+   * exception as an outcome.
    */
   campaign(name: string, options?: CampaignOptions<Duration>, ...extra: never[]): AsyncGenerator<Lock, void> {
     return campaign(this.#context, name, this.#options.check(signatures.CAMPAIGN, options, extra));
@@ -273,11 +294,27 @@ export class Client implements AsyncDisposable {
   }
 
   /**
-   * Aborts all pending calls and releases all locks except leases. It waits at most one TTL for the
-   * cluster to respond, and never rejects. If the function of `withLock` or the body of a campaign
-   * is still running, its signal aborts and the release follows when it has finished. The call
-   * waits at most one second for that, so call it again after slower work. Keepalives stop, so the
-   * locks expire within one TTL even if the work continues.
+   * Lets running work finish, and then closes the client. New and queued acquisitions reject with
+   * `closed` unless they are nested in an open hold, and leaders are signaled to stop. The call
+   * resolves to true if all locks were released in time. It does not wait for leases, nor for a
+   * function of `withLock`, `runOnce` or `lead` that awaits it.
+   *
+   * After the timeout, the remaining locks are signaled and get one more second. Each stays held
+   * until the application releases it, the process ends or the session expires.
+   */
+  async shutdown(options?: ShutdownOptions, ...extra: never[]): Promise<boolean> {
+    const { signal, timeout = DEFAULT_SHUTDOWN_TIMEOUT } = this.#options.check(signatures.SHUTDOWN, options, extra);
+    using deadline = new Scope(signal);
+    deadline.after(Number(timeout), () => deadline.abort());
+    return await this.#contexts.shutdown(deadline);
+  }
+
+  /**
+   * Aborts all pending calls and the signals of all locks, and releases the locks, with a warning if
+   * any are still held. Leases remain. It waits at most one TTL for the cluster, and never rejects.
+   * While a function of `withLock`, `runOnce` or `lead` or the body of a campaign runs, the locks
+   * stay held until it has finished, the process ends or the session expires. The call waits at most
+   * one second for that. Use `shutdown` to let work finish.
    */
   close(): Promise<void> {
     return this.#contexts.close();
@@ -288,7 +325,20 @@ export class Client implements AsyncDisposable {
   }
 }
 
-/** Returns the reason of the lock's signal, without creating it. The lock may be a mock. */
-function abortReason(lock: Lock): unknown {
-  return lock instanceof SessionLock ? lock.endReason() : lock.signal.reason;
+function checkWork({ usage }: Signature, work: (lock: Lock) => unknown): void {
+  if (typeof work !== "function") throw invalid("work type", typeName(work), `a function, as in ${usage}`);
+  rejectGenerator("work", work);
+}
+
+/** Implements `withLock` for a lock from a replaced `lock` method. */
+async function runWithMock<T>(mock: Lock, work: (lock: Lock) => T | Promise<T>): Promise<T> {
+  await using lock = mock;
+  if (lock.signal.reason) throw lock.signal.reason;
+  const result = await work(lock);
+  if (hasCode(lock.signal.reason, "released")) return result;
+  if (lock.signal.reason) throw lock.signal.reason;
+  await lock.release().catch((error: unknown) => {
+    if (hasCode(error, "not-held")) throw new LockLostError(`${lock.name} was lost before it was released`);
+  });
+  return result;
 }

@@ -11,6 +11,9 @@ import { Code, type Fields, Type } from "./wire.js";
 /** The abort reason of a Cancel whose target cannot take effect. */
 const WITHDRAWN = Symbol("withdrawn");
 
+/** Keeps the last write of a process within the buffer of its socket. */
+const MAX_FINAL_CANCELS = 256;
+
 /** The parts of a session that its commands depend on. */
 export interface CommandSession {
   readonly ref: readonly [id: Buffer, index: number];
@@ -41,6 +44,8 @@ export interface AcquireCommand {
 
 /** An Acquire that has no final outcome yet. */
 interface Wait {
+  seq: number;
+  name: string;
   finish(outcome: Fields): void;
   prepare: AcquireCommand["prepare"];
   /** The log index of the last nomination, or 0. */
@@ -102,7 +107,7 @@ export class Commands {
     const attempts: Attempts = { effective: 0 };
     onSend?.();
     const result = deferred<Fields>();
-    this.#waits.add(seq, { finish: result.resolve, prepare, nominated: 0 });
+    this.#waits.add(seq, { seq, name: names[0], finish: result.resolve, prepare, nominated: 0 });
     const isQueued = (reply: Fields): boolean => {
       this.pacer.recordReply(seq);
       const outcome = reply.struct(3);
@@ -131,6 +136,17 @@ export class Commands {
       this.#waits.take(seq);
       this.pacer.acknowledge(seq);
       this.#window.addSeen(seq);
+    }
+  }
+
+  /**
+   * Sends a Cancel for each pending Acquire without yielding, because the process is exiting. A
+   * grant to such a request would hide the outcome of the previous hold, or leave a lease behind.
+   */
+  cancelWaits(): void {
+    for (const { seq, name } of this.#waits.values().slice(0, MAX_FINAL_CANCELS)) {
+      const request = { type: Type.Cancel, fields: () => [seq, name] };
+      this.#send(this.#window.next(), request, this.#session.abandoned).catch(ignore);
     }
   }
 

@@ -84,11 +84,11 @@ export class Connection {
   }
 
   send(type: number, fields: readonly Value[]): void {
-    if (this.#frames >= MAX_FRAMES_PER_WRITE && this.#maySplit()) this.#flush();
+    if (this.#frames >= MAX_FRAMES_PER_WRITE && this.#maySplit()) this.flush();
     if (!this.#output) {
       this.#output = new Encoder();
       this.#frames = 0;
-      nextTick(() => this.#flush());
+      nextTick(() => this.flush());
     }
     appendFrame(this.#output, type, fields);
     this.#frames++;
@@ -105,7 +105,8 @@ export class Connection {
     return !this.#flushed && !(this.#socket instanceof tls.TLSSocket);
   }
 
-  #flush(): void {
+  /** Writes the frames of the current tick now. */
+  flush(): void {
     const output = this.#output;
     if (!output) return;
     const socket = this.#socket;

@@ -1,20 +1,16 @@
 import { hostname } from "node:os";
-import { abortable, deferred, Scope, type Signal, sleep } from "./abort.js";
+import { abortable, Scope, type Signal } from "./abort.js";
 import { BackgroundReleases } from "./background-releases.js";
 import { Clock } from "./clock.js";
 import type { Config } from "./config.js";
 import { Dialer } from "./dialer.js";
-import { LockdError } from "./errors.js";
 import { LeaseRegistry } from "./lease-registry.js";
+import { Lifecycle } from "./lifecycle.js";
 import { encode, type Value } from "./msgpack.js";
 import { OVERLOAD_MESSAGE } from "./pacer.js";
-import { RunningWork } from "./running-work.js";
 import { Session } from "./session.js";
 import { Telemetry } from "./telemetry.js";
 import { type Response, Transport } from "./transport.js";
-
-/** How long `close` waits for running work, in milliseconds. The caller may be that work. */
-const WORK_TIMEOUT = 1000;
 
 export interface CallOptions {
   /** Aborts the call, which then rejects with the reason of the signal. */
@@ -29,23 +25,21 @@ export class Context {
   readonly clock: Clock = new Clock();
   readonly telemetry: Telemetry = new Telemetry();
   readonly leases: LeaseRegistry = new LeaseRegistry();
-  readonly work: RunningWork = new RunningWork();
   readonly releases: BackgroundReleases = new BackgroundReleases();
   readonly dialer: Dialer;
   readonly transport: Transport;
+  readonly lifecycle: Lifecycle;
   readonly #closing = new Scope();
-  /** The number of unfinished promises that were passed to `background`. */
-  #background = 0;
-  #onDrained: (() => void) | undefined;
   #session: Session | undefined;
   #opening: Promise<void> | undefined;
-  #disconnected: Promise<void> | undefined;
   #lastOwner = 0;
 
   constructor(config: Config) {
     this.config = config;
     this.dialer = new Dialer(config, this.closing);
     this.transport = new Transport(this.dialer, this.clock, config);
+    // After one TTL, the cluster releases the locks anyway.
+    this.lifecycle = new Lifecycle(this.closing, this.transport, Math.min(config.timeout, config.ttl));
   }
 
   /** Aborts when the client starts closing. */
@@ -80,6 +74,7 @@ export class Context {
       // Wait for the old session to close, or its locks would block the new session.
       await this.#session?.closed;
       this.#session = await Session.open(this);
+      this.lifecycle.setSession(this.#session);
     } finally {
       this.#opening = undefined;
     }
@@ -116,16 +111,10 @@ export class Context {
     return await (options?.atOnce ? send() : this.releases.after(scope, send));
   }
 
-  /** Registers work that `close` waits for, even if the original caller has stopped waiting. */
+  /** See `Lifecycle.background`. */
   background<T>(work: Promise<T>): Promise<T> {
-    this.#background++;
-    work.then(this.#endBackground, this.#endBackground);
-    return work;
+    return this.lifecycle.background(work);
   }
-
-  readonly #endBackground = (): void => {
-    if (--this.#background === 0) this.#onDrained?.();
-  };
 
   /**
    * Waits for work that cannot be canceled. If the call aborts, the work continues in the
@@ -142,29 +131,7 @@ export class Context {
     return await this.releases.after(scope, () => abortable(this.background(send()), scope));
   }
 
-  /** Closes the client. Every call waits for the release, unless work is still running. */
-  async close(): Promise<void> {
-    this.#closing.abort(new LockdError("closed", "the client is closed"));
-    this.#disconnected ??= this.#disconnect();
-    await sleep(WORK_TIMEOUT, undefined, this.work.finished());
-    if (this.work.idle) await this.#disconnected;
-  }
-
-  async #disconnect(): Promise<void> {
-    // After one TTL, the cluster releases the locks anyway.
-    const timeout = Math.min(this.config.timeout, this.config.ttl);
-    // If the work never finishes, the process can exit and the locks expire.
-    this.transport.linger(timeout);
-    await this.work.finished();
-    await sleep(timeout, undefined, this.#drain());
-    this.transport.close(this.closing.reason);
-  }
-
-  async #drain(): Promise<void> {
-    while (this.#background > 0) {
-      const drained = deferred();
-      this.#onDrained = drained.resolve;
-      await drained.promise;
-    }
+  close(): Promise<void> {
+    return this.lifecycle.close();
   }
 }

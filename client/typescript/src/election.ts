@@ -1,13 +1,14 @@
-import { backoff, ignore, onAbort, sleep } from "./abort.js";
+import { backoff, ignore, onAbort, Scope, sleep } from "./abort.js";
 import { Acquisition } from "./acquire.js";
 import type { Context } from "./context.js";
 import type { Duration } from "./duration.js";
-import { hasCode, YieldedError } from "./errors.js";
+import { hasCode, messageOf, YieldedError } from "./errors.js";
 import type { Lock, SessionLock } from "./lock.js";
 import type { LockOptions } from "./lock-options.js";
-import type { Result } from "./result.js";
+import { type Result, resultOfError } from "./result.js";
 import { checkDuration, invalid } from "./validate.js";
 import { type Holder, type LockInfo, omitEmpty, readLockInfo } from "./views.js";
+import { warn } from "./warnings.js";
 import type { WatchEvent } from "./watch.js";
 import { Type } from "./wire.js";
 
@@ -50,29 +51,90 @@ async function* leaderships(
   options: CampaignOptions<Duration> & LockOptions<Duration>,
   inLoop: () => boolean,
 ): AsyncGenerator<Lock, void> {
+  for await (const lock of terms(context, name, options)) {
+    if (inLoop()) lock.startBlock();
+    using _ = inLoop() ? stopOnShutdown(context, lock) : undefined;
+    let result: Result | undefined;
+    try {
+      if (context.closing.aborted) {
+        lock.markUnused();
+        continue;
+      }
+      yield lock;
+      result = { outcome: "succeeded" };
+    } finally {
+      // A generator cannot distinguish an exception in the loop body from `break` or `return`.
+      await lock.endBlock(result ?? (lock.signal.aborted ? { outcome: "interrupted" } : undefined));
+    }
+  }
+  if (!inLoop()) throw context.lifecycle.draining.reason;
+}
+
+/** Implements `Client.lead`. */
+export async function lead<T>(
+  context: Context,
+  name: string,
+  work: (lock: Lock) => T | Promise<T>,
+  options: CampaignOptions<Duration> & LockOptions<Duration>,
+): Promise<T | undefined> {
+  const { draining } = context.lifecycle;
+  for await (const lock of terms(context, name, options)) {
+    using _ = stopOnShutdown(context, lock);
+    const signals = [lock.signal, options.signal];
+    const hasYielded = () => lock.signal.reason instanceof YieldedError;
+    let thrown: { error: unknown } | undefined;
+    const observed = async (): Promise<T> => {
+      try {
+        return await work(lock);
+      } catch (error) {
+        thrown = { error };
+        throw error;
+      }
+    };
+    try {
+      const value = await lock.run(observed, options.signal);
+      if (!hasYielded()) return value;
+    } catch (error) {
+      // `run` replaces the function's error only if this hold has ended first.
+      const isLost = lock.isLost || (hasCode(error, "lost") && error !== thrown?.error);
+      const hasFailed = thrown && resultOfError(thrown.error, signals).outcome === "failed";
+      const isShutdown = draining.aborted && !hasFailed;
+      if (!isShutdown && !isLost && !hasYielded()) throw error;
+      if (hasFailed) warn("LOCKD_LEADER_FAILED", `the former leader of ${name} failed: ${messageOf(thrown?.error)}`);
+    }
+  }
+  return undefined;
+}
+
+/** Signals a leader when a shutdown starts, because its work would not finish by itself. */
+function stopOnShutdown({ lifecycle: { draining } }: Context, lock: SessionLock): Disposable {
+  return draining.listen(() => lock.interrupt(draining.reason));
+}
+
+/** Yields a lock for each election won, until a shutdown. The consumer must release each lock. */
+async function* terms(
+  context: Context,
+  name: string,
+  options: CampaignOptions<Duration> & LockOptions<Duration>,
+): AsyncGenerator<SessionLock, void> {
   const { signal, priority = 0, yieldAfter } = options;
+  const { draining } = context.lifecycle;
   if (yieldAfter !== undefined && (options.shared || options.slots))
     throw invalid("yieldAfter", yieldAfter, "a campaign without shared or slots");
-  for (let attempt = 0; ; attempt++) {
-    {
-      await using lock = await elect(context, name, options);
-      context.closing.throwIfAborted();
-      using _work = inLoop() ? context.work.track() : undefined;
+  try {
+    for (let attempt = 0; ; attempt++) {
+      const lock = await elect(context, name, options);
       using _ = onAbort(signal, () => lock.interrupt(signal?.reason));
       if (yieldAfter !== undefined)
         yieldToHigherPriority(context, lock, priority, checkDuration("yieldAfter", yieldAfter)).catch(ignore);
       const startTime = context.clock.now();
-      let result: Result | undefined;
-      try {
-        yield lock;
-        result = { outcome: "succeeded" };
-      } finally {
-        // A generator cannot distinguish an exception in the loop body from `break` or `return`.
-        lock.endWork(result ?? (lock.signal.aborted ? { outcome: "interrupted" } : undefined));
-      }
+      yield lock;
       if (context.clock.now() - startTime >= STABLE_LEADERSHIP) attempt = 0;
+      using stop = new Scope(signal, draining);
+      await sleep(backoff(attempt), stop);
     }
-    await sleep(backoff(attempt), signal);
+  } catch (error) {
+    if (!draining.aborted || !hasCode(error, "closed")) throw error;
   }
 }
 

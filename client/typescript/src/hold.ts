@@ -1,12 +1,13 @@
 import { setMaxListeners } from "node:events";
 import { ignore } from "./abort.js";
+import { CheckedController } from "./checked-controller.js";
 import type { CallOptions, Context } from "./context.js";
 import { hasCode, LockdError, messageOf } from "./errors.js";
 import { checkOptions, isOptions, type Signature, unchecked } from "./options.js";
 import { startTimer, stopTimer } from "./real-time.js";
 import { checkResult, type Result, type ResultOptions, SET_RESULT } from "./result.js";
 import type { EndReason, Grant } from "./views.js";
-import { warnOnce } from "./warnings.js";
+import { warn, warnOnce } from "./warnings.js";
 
 export type Names = readonly [string, ...string[]];
 
@@ -52,7 +53,7 @@ export interface Hold extends AsyncDisposable {
   /**
    * Releases the hold. It is idempotent, and rejects if the hold was already lost. If the call is
    * aborted, the release continues in the background. It reports the result in the options, or else
-   * that of `setResult`. If the result is invalid, the call rejects and releases nothing.
+   * that of `setResult`. An invalid result is ignored with a warning.
    */
   release(options?: CallOptions & ResultOptions): Promise<void>;
   /**
@@ -91,7 +92,7 @@ export abstract class BaseHold implements Hold {
   readonly slot: number | undefined;
   readonly #context: Context;
   /** Created when the signal is first used. */
-  #controller: AbortController | undefined;
+  #controller: CheckedController | undefined;
   #ancestors: readonly BaseHold[] = [];
   #endReason: LockdError | undefined;
   #result: Result | undefined;
@@ -142,13 +143,22 @@ export abstract class BaseHold implements Hold {
     return this.#ensureController().signal;
   }
 
-  #ensureController(): AbortController {
+  /** Whether `signal` has been used. */
+  get hasSignal(): boolean {
+    return this.#controller !== undefined;
+  }
+
+  /** Whether the hold is known to have expired or been broken. */
+  get isLost(): boolean {
+    return hasCode(this.#endReason, "lost", "broken");
+  }
+
+  #ensureController(): CheckedController {
     if (this.#controller) return this.#controller;
-    const controller = new AbortController();
+    const controller = new CheckedController(() => this.endReason());
     this.#controller = controller;
     setMaxListeners(0, controller.signal);
     if (this.#notified) controller.abort(this.#error());
-    checkBeforeReads(controller.signal, () => this.endReason());
     return controller;
   }
 
@@ -178,7 +188,7 @@ export abstract class BaseHold implements Hold {
   }
 
   /** The result that the release reports. */
-  protected get result(): Result | undefined {
+  get result(): Result | undefined {
     return this.#result;
   }
 
@@ -187,13 +197,14 @@ export abstract class BaseHold implements Hold {
    * counts as interrupted if the hold was lost or the client was closed first.
    */
   endWork(result: Result | undefined): void {
-    this.#result ??= result;
-    if (!this.held && !hasCode(this.#endReason, "released")) this.#result = { ...this.#result, outcome: "interrupted" };
+    const isClosed = !this.held && hasCode(this.#endReason, "closed");
+    this.#result ??= isClosed ? { ...result, outcome: "interrupted" } : result;
+    if (this.isLost) this.#result = { ...this.#result, outcome: "interrupted" };
   }
 
   /** Waits for a release request, and rejects if the hold was lost before it. */
   protected awaitRelease(sent: Promise<void>, signal: AbortSignal | undefined): Promise<void> {
-    if (!hasCode(this.#endReason, "lost", "broken")) return this.#context.finish(sent, signal);
+    if (!this.isLost) return this.#context.finish(sent, signal);
     return this.#context
       .finish(sent, signal)
       .catch(ignore)
@@ -202,7 +213,15 @@ export abstract class BaseHold implements Hold {
 
   /** Releases the hold and ignores errors, which would mask an error thrown by the block. */
   async [Symbol.asyncDispose](): Promise<void> {
-    await this.release().catch(ignore);
+    await this.release().catch((error: unknown) => this.warnIfUnconfirmed(error));
+  }
+
+  /** Reports the error of a release that the application does not receive. */
+  protected warnIfUnconfirmed(error: unknown): void {
+    // Closing the client ends the call, but the release continues.
+    if (this.isLost || hasCode(error, "closed", "not-held")) return;
+    const message = `the release of ${this.name} was not confirmed, so the lock may stay held until it expires`;
+    warn("LOCKD_RELEASE_FAILED", `${message}: ${messageOf(error)}`);
   }
 
   /** Aborts `signal` so that the holder stops its work. The hold lasts until it is released. */
@@ -274,27 +293,4 @@ export function releaseSignal(signature: Signature, options: CallOptions | undef
     warnOnce(messageOf(error));
     return undefined;
   }
-}
-
-/**
- * Makes the signal call `check` whenever it is read. After a suspend or a blocked event loop,
- * application code can run before any timer fires. `check` returns the reason of an abort that is
- * due, if there is one.
- */
-export function checkBeforeReads(signal: AbortSignal, check: () => LockdError | undefined): void {
-  const reason = (): unknown => {
-    const due = check();
-    return Reflect.get(AbortSignal.prototype, "aborted", signal)
-      ? Reflect.get(AbortSignal.prototype, "reason", signal)
-      : due;
-  };
-  Object.defineProperties(signal, {
-    aborted: { get: () => reason() !== undefined },
-    reason: { get: reason },
-    throwIfAborted: {
-      value: () => {
-        if (signal.aborted) throw signal.reason;
-      },
-    },
-  });
 }

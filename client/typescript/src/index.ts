@@ -4,7 +4,7 @@
 import "./realm.js";
 
 export type { BreakOptions } from "./break.js";
-export { Client, type GetOptions } from "./client.js";
+export { Client, type GetOptions, type ShutdownOptions } from "./client.js";
 export type { ClientOptions, SessionState } from "./config.js";
 export type { CallOptions } from "./context.js";
 export type { Ending, Requester } from "./deprecated.js";

@@ -4,6 +4,8 @@ import type { Grant } from "./views.js";
 /** A handle of a lease. A lease can have several handles, which every operation keeps in sync. */
 export interface Entry extends Grant {
   readonly names: readonly [string, ...string[]];
+  readonly isLost: boolean;
+  readonly lockDelay: number | undefined;
   hasId(id: Buffer): boolean;
   markEnded(reason: LockdError): void;
   end(reason: LockdError): void;

@@ -7,7 +7,8 @@ import { hasCode, type LockBrokenError, LockdError, LockLostError } from "./erro
 import { BaseHold, checkReleaseDelay, type Hold, MAX_POLL_INTERVAL, type Names, releaseSignal } from "./hold.js";
 import { leaseQuery, lookUpLease, type Ref, UNKNOWN_FLOOR } from "./lease-lookup.js";
 import type { Entry } from "./lease-registry.js";
-import { releaseOptionList } from "./option-list.js";
+import type { Value } from "./msgpack.js";
+import { LOST, releaseOptionList } from "./option-list.js";
 import { checkOptions } from "./options.js";
 import { type Result, type ResultOptions, resultInOptions } from "./result.js";
 import { RELEASE_LEASE, renewSignature, SET_VALUE } from "./signatures.js";
@@ -65,20 +66,19 @@ export function parseRef(text: string): Ref {
   return [checkName(name), Buffer.from(id, "hex"), Number(token)];
 }
 
-/** Validates the options of a release. Only a mistake in `after` or in the result is an error. */
+/** Validates the options of a release. Only a mistake in `after` is an error. */
 export function readReleaseOptions(
   context: Context,
   [, id, token]: Ref,
   options: ReleaseOptions | undefined,
   extra: readonly unknown[],
 ): { delay: number; result: Result | undefined; signal: AbortSignal | undefined } {
-  let delay: number | undefined;
   try {
     checkReleaseDelay(RELEASE_LEASE, options, extra);
-    delay = checkDuration("after", options?.after ?? 0, 0, 30 * DAY);
+    const delay = checkDuration("after", options?.after ?? 0, 0, 30 * DAY);
     return { delay, result: resultInOptions(options), signal: releaseSignal(RELEASE_LEASE, options) };
   } catch (error) {
-    if (delay !== 0) for (const lease of context.leases.handles(token, id)) lease.keepOnDispose();
+    for (const lease of context.leases.handles(token, id)) lease.keepOnDispose();
     throw error;
   }
 }
@@ -86,6 +86,8 @@ export function readReleaseOptions(
 /** Implements Lease, and tracks the validity deadline on the local clock. */
 export class LeaseImpl extends BaseHold implements Lease, Entry {
   pendingBreak: LockBrokenError | undefined;
+  /** It is undefined if the lease was obtained by reference. */
+  lockDelay: number | undefined;
   readonly #ref: Ref;
   readonly #ttl: number;
   #validUntil: number;
@@ -128,7 +130,11 @@ export class LeaseImpl extends BaseHold implements Lease, Entry {
   override async release(options?: ReleaseOptions, ...extra: never[]): Promise<void> {
     const { delay, result, signal } = readReleaseOptions(this.context, this.#ref, options, extra);
     if (result) this.setResult(result);
-    await this.awaitRelease(this.#released ?? releaseLease(this.context, this.#ref, delay, this.result), signal);
+    this.check();
+    // An old cluster drops the option lost, so only the expiry of the lease ensures its lock-delay.
+    if (this.isLost && this.lockDelay !== 0) this.throwIfEnded();
+    const released = this.#released ?? releaseLease(this.context, this.#ref, delay, this.result, this.isLost);
+    await this.awaitRelease(released, signal);
   }
 
   /** Releases the lease, unless that would turn a failed delayed release into an immediate one. */
@@ -249,7 +255,7 @@ export async function newLease(
   ttl: number,
   firstSent: number,
   { errorIfHeld, signal }: { errorIfHeld?: Error | undefined; signal?: Signal } = {},
-): Promise<Lease> {
+): Promise<LeaseImpl> {
   const ref: Ref = [names[0], id, grant.token];
   try {
     const slow = context.clock.now() - firstSent > safetyMargin(ttl);
@@ -277,14 +283,16 @@ export async function takeLease(context: Context, ref: Ref, ttl: number, signal:
   // The earlier call may have requested a different TTL, so a retry always renews the lease.
   const firstSent = earlierId ? -Infinity : context.clock.now();
   const pending = context.leases.trackEnd(token, reason, () => sendTakeover(context, ref, id, ttl, signal));
-  const response = await pending.catch((error: unknown) => {
+  const keepId = (error: unknown): never => {
     if ((signal.aborted || earlierId) && !pendingIds.has(key)) pendingIds.set(key, id);
     throw error;
-  });
+  };
+  const response = await pending.catch(keepId);
   const grant = readLeaseGrant(response, name);
   // An earlier call has already replaced the lease that was looked up.
   const current = known ?? (await lookUpLease(context, [name, id, grant.token], signal).catch(() => undefined));
-  return await newLease(context, current?.names ?? [name], grant, id, ttl, firstSent);
+  // The signal must not abort the renewal, whose failure would release the lease.
+  return await abortable(newLease(context, current?.names ?? [name], grant, id, ttl, firstSent), signal).catch(keepId);
 }
 
 async function sendTakeover(context: Context, ref: Ref, id: Buffer, ttl: number, signal: Signal): Promise<Response> {
@@ -320,23 +328,28 @@ export async function setLeaseValue(
 
 /**
  * Releases a lease, retrying until the cluster responds or the client is closed. The lock stays
- * unavailable for `delay` milliseconds.
+ * unavailable for `delay` milliseconds. A lease that `isLost` ends as expired.
  */
-export function releaseLease(context: Context, ref: Ref, delay = 0, result?: Result): Promise<void> {
+export function releaseLease(context: Context, ref: Ref, delay = 0, result?: Result, isLost = false): Promise<void> {
   const [, id, token] = ref;
   // The handles must have the promise before they end, because a listener may release them again.
   const released = deferred();
-  for (const lease of context.leases.handles(token, id)) lease.handleRelease(released.promise, delay > 0);
-  sendRelease(context, ref, delay, result).then(released.resolve, released.reject);
+  const handles = context.leases.handles(token, id);
+  for (const lease of handles) lease.handleRelease(released.promise, delay > 0);
+  // Another process may have renewed the lease, so a release by reference is sent even after a loss.
+  const needsLockDelay = handles.every((lease) => lease.isLost) && handles.some((lease) => lease.lockDelay);
+  const options = releaseOptionList(result);
+  if ((isLost || needsLockDelay) && delay === 0) options.push(...LOST);
+  sendRelease(context, ref, delay, options).then(released.resolve, released.reject);
   return released.promise;
 }
 
-async function sendRelease(context: Context, ref: Ref, delay: number, result: Result | undefined): Promise<void> {
+async function sendRelease(context: Context, ref: Ref, delay: number, options: Value[]): Promise<void> {
   const [name, , token] = ref;
   let attempts = 0;
   const fields = () => {
     attempts++;
-    return [...ref, nanoseconds(delay), releaseOptionList(result)];
+    return [...ref, nanoseconds(delay), options];
   };
   const trace = context.telemetry.currentTrace();
   const type = delay ? Type.ReleaseLeaseAfter : Type.ReleaseLease;

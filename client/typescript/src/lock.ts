@@ -1,17 +1,12 @@
 import { deferred, ignore, sleep } from "./abort.js";
+import { runAsBlock } from "./callers.js";
+import { CheckedController } from "./checked-controller.js";
 import type { CallOptions, Context } from "./context.js";
 import type { Duration } from "./duration.js";
-import { hasCode, LockdError, messageOf } from "./errors.js";
-import {
-  BaseHold,
-  checkBeforeReads,
-  checkReleaseDelay,
-  type Hold,
-  type Names,
-  RELEASED,
-  releaseSignal,
-} from "./hold.js";
+import { hasCode, LockdError, LockLostError, lossWithCause, messageOf } from "./errors.js";
+import { BaseHold, checkReleaseDelay, type Hold, type Names, RELEASED, releaseSignal } from "./hold.js";
 import type { Value } from "./msgpack.js";
+import type { OpenLock } from "./open-locks.js";
 import { releaseOptionList, UNUSED } from "./option-list.js";
 import { checkOptions } from "./options.js";
 import { callLater } from "./real-time.js";
@@ -62,20 +57,25 @@ export interface Lock extends Hold {
 export interface Owner {
   id: number;
   mode: Mode;
+  hasLockDelay: boolean;
 }
 
-export class SessionLock extends BaseHold implements Lock, HoldListener {
+export class SessionLock extends BaseHold implements Lock, HoldListener, OpenLock {
   readonly #session: Session;
   readonly #owner: Owner;
   readonly #span: HoldSpan | undefined;
   /** Created when `breaking` is first read. */
-  #breaking: AbortController | undefined;
+  #breaking: CheckedController | undefined;
   /** The reason of `breaking`, once it has aborted. */
   #reportedBreak: LockdError | undefined;
   #revocation: Revocation | undefined;
   /** Whether the release returns without waiting for the cluster, unless the hold is lost first. */
   #inBackground: boolean;
   #isUnused = false;
+  /** The ID among the open locks of the client, or 0 until the application receives the lock. */
+  #id = 0;
+  #isInBlock = false;
+  #isReleaseFinished = false;
   #released: Promise<void> | undefined;
   /** Callbacks that wake the pending `handOver` calls. */
   #onSuccessorReady: Set<() => void> | undefined;
@@ -99,9 +99,8 @@ export class SessionLock extends BaseHold implements Lock, HoldListener {
 
   get breaking(): AbortSignal {
     if (!this.#breaking) {
-      this.#breaking = new AbortController();
+      this.#breaking = new CheckedController(() => this.#reportBreak());
       if (this.#reportedBreak) this.#breaking.abort(this.#reportedBreak);
-      checkBeforeReads(this.#breaking.signal, () => this.#reportBreak());
     }
     return this.#breaking.signal;
   }
@@ -121,16 +120,70 @@ export class SessionLock extends BaseHold implements Lock, HoldListener {
     this.#isUnused = true;
   }
 
-  /** Runs a function in the span of the hold, and records its result. `signal` may abort it. */
-  async run<T>(work: (lock: Lock) => T | Promise<T>, signal: AbortSignal | undefined): Promise<T> {
+  get hasLockDelay(): boolean {
+    return this.#owner.hasLockDelay;
+  }
+
+  get isInBlock(): boolean {
+    return this.#isInBlock;
+  }
+
+  get isReleased(): boolean {
+    return this.#released !== undefined;
+  }
+
+  /** Adds the lock to the open locks of the client. */
+  markReceived(): void {
+    this.#id = this.context.lifecycle.locks.add(this);
+  }
+
+  #updateOpenLocks(): void {
+    this.context.lifecycle.locks.update(this.#id, !this.#isInBlock && (this.#isReleaseFinished || this.isLost));
+  }
+
+  /** Prevents the client from freeing the lock before `endBlock`. */
+  startBlock(): void {
+    this.#isInBlock = true;
+  }
+
+  /**
+   * Records the result of the block and releases the lock. It returns the loss or the close that
+   * ended the hold first, if there was one, and never rejects.
+   */
+  async endBlock(result: Result | undefined): Promise<LockdError | undefined> {
+    this.endWork(result);
+    const reason = this.endReason();
+    const released = this.release();
+    this.#isInBlock = false;
+    this.#updateOpenLocks();
     try {
-      const value = await (this.#span ? this.#span.run(() => work(this)) : work(this));
-      this.endWork({ outcome: "succeeded" });
-      return value;
+      await released;
     } catch (error) {
-      this.endWork(resultOfError(error, [this.signal, signal]));
-      throw error;
+      // The lock was revoked, and the notification has not arrived yet.
+      if (!reason && hasCode(error, "not-held"))
+        return new LockLostError(`${this.name} was lost before it was released`);
+      this.warnIfUnconfirmed(error);
     }
+    return hasCode(reason, "released") ? undefined : reason;
+  }
+
+  /** Runs a function as a block in the span of the hold, and releases the lock. `signal` may abort it. */
+  async run<T>(work: (lock: Lock) => T | Promise<T>, signal: AbortSignal | undefined): Promise<T> {
+    this.startBlock();
+    let value: T;
+    try {
+      if (!this.held) {
+        this.markUnused();
+        throw this.endReason();
+      }
+      value = await runAsBlock(this.#id, () => (this.#span ? this.#span.run(() => work(this)) : work(this)));
+    } catch (error) {
+      const reason = await this.endBlock(resultOfError(error, [this.signal, signal]));
+      throw reason instanceof LockLostError ? lossWithCause(this.name, reason, error) : error;
+    }
+    const reason = await this.endBlock({ outcome: "succeeded" });
+    if (reason) throw reason;
+    return value;
   }
 
   override async release(options?: CallOptions & ResultOptions, ...extra: never[]): Promise<void> {
@@ -141,6 +194,7 @@ export class SessionLock extends BaseHold implements Lock, HoldListener {
     if (this.held) this.end(RELEASED);
     else if (!this.#released && !hasCode(this.endReason(), "released")) this.#inBackground = false;
     this.#released ??= this.#inBackground ? this.#releaseInBackground() : this.#releaseInOrder();
+    this.#updateOpenLocks();
     await (this.#inBackground ? this.#released : this.awaitRelease(this.#released, signal));
   }
 
@@ -236,6 +290,7 @@ export class SessionLock extends BaseHold implements Lock, HoldListener {
 
   protected override onEnd(reason: LockdError): void {
     this.#session.removeHold(this);
+    this.#updateOpenLocks();
     this.#span?.stop(reason, this.#revocation?.error);
     // Span processors run after all holds of a session have ended, and must not delay a release.
     if (reason.code !== "released") callLater(() => this.#span?.end(this.result));
@@ -250,7 +305,10 @@ export class SessionLock extends BaseHold implements Lock, HoldListener {
     } catch (error) {
       // A caller that waits needs no error if the lock ends with its session.
       if (this.#session.check() || this.#inBackground) throw error;
+      this.warnIfUnconfirmed(error);
     } finally {
+      this.#isReleaseFinished = true;
+      this.#updateOpenLocks();
       this.#span?.end(result);
     }
   }

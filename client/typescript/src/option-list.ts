@@ -5,7 +5,7 @@ import { OUTCOMES, type Result } from "./result.js";
 
 const Tag = { Outcome: 1, ExitCode: 2, Message: 3, Lost: 4, HoldSpan: 5, Unused: 6 } as const;
 
-/** The options of a Close that ends the session as expired. */
+/** The options of a request that ends a hold or a session as expired. */
 export const LOST: readonly Value[] = [option(Tag.Lost, 1)];
 
 /** The options of a Release that undoes a grant, so that the previous hold stays visible. */

@@ -33,6 +33,12 @@ export function wallClock(): number {
 
 export const nextTick: (callback: () => void) => void = host.process.nextTick.bind(host.process);
 
+/** Resolves when the pending promise reactions, and those that they cause, have run. */
+export async function afterMicrotasks(): Promise<void> {
+  await undefined; // Outside a microtask, the next tick would come first.
+  await new Promise<void>((resolve) => nextTick(resolve));
+}
+
 /**
  * Runs a callback of the application after the client has finished its current step. An exception
  * is uncaught, as in an event listener.

@@ -1,6 +1,6 @@
 // The result of the work under a hold, as callers report it and as errors imply it.
 
-import { LockLostError, YieldedError } from "./errors.js";
+import { LockLostError, messageOf, YieldedError } from "./errors.js";
 import { isOptions, type Rule, type Signature, typeName, unchecked } from "./options.js";
 import { checkInteger, invalid, truncate } from "./validate.js";
 import { warnOnce } from "./warnings.js";
@@ -48,14 +48,27 @@ export function checkResult({ outcome, exitCode, message }: ResultOptions): Resu
   return result;
 }
 
-/** Returns the result in the options of a release, or undefined if they have no outcome. */
+/**
+ * Returns the result in the options of a release, or undefined if they have no valid outcome. A
+ * mistake only causes a warning, because an error would leave the lock held.
+ */
 export function resultInOptions(options: ResultOptions | undefined): Result | undefined {
   if (!isOptions(options)) return undefined;
-  if (isSet(options.outcome)) return checkResult(options);
-  // This is not an error, because version 0.3.0 ignored these keys and released the lock.
-  if (isSet(options.exitCode) || isSet(options.message))
-    warnOnce("release: exitCode and message are ignored without outcome");
-  return undefined;
+  if (!isSet(options.outcome)) {
+    if (isSet(options.exitCode) || isSet(options.message))
+      warnOnce("release: exitCode and message are ignored without outcome");
+    return undefined;
+  }
+  let result: Result | undefined;
+  for (const key of ["outcome", "exitCode", "message"] as const) {
+    try {
+      result = checkResult({ ...result, [key]: options[key] });
+    } catch (error) {
+      warnOnce(`release: ${key} is ignored: ${messageOf(error)}`);
+      if (!result) break;
+    }
+  }
+  return result;
 }
 
 /**

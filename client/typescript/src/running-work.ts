@@ -1,9 +1,6 @@
 import { deferred } from "./abort.js";
 
-/**
- * Tracks the application code that runs under a lock of the client, such as the function passed to
- * `withLock`. Closing the client must not release the lock before that code has finished.
- */
+/** Tracks work, such as a release, that must finish before a session is closed. */
 export class RunningWork {
   readonly #running = new Set<Promise<void>>();
 

@@ -37,7 +37,6 @@ export interface SessionContext {
   readonly clock: Clock;
   readonly transport: Transport;
   readonly closing: Scope;
-  readonly work: RunningWork;
   metadata(): Buffer;
   background<T>(work: Promise<T>): Promise<T>;
 }
@@ -64,6 +63,8 @@ export class Session implements Listener, CommandSession {
   readonly reports: RunningWork = new RunningWork();
   /** Set when the session ends. Resolves when it has ended in the cluster, or a request fails. */
   closed: Promise<unknown> | undefined;
+  /** Whether the session was ended by `close`, and not by a loss. */
+  isClosing = false;
   /** The highest token of a lock with a minimum hold time that a caller has received. */
   lastMinHoldToken = 0;
   /** The name in the latest request with a lock-delay, if there was one. */
@@ -73,7 +74,6 @@ export class Session implements Listener, CommandSession {
   readonly #ended = new Scope();
   readonly #abandoned = new Scope();
   readonly #timer: NodeJS.Timeout;
-  readonly #onClosing: Disposable;
   readonly #holds = new Set<HoldListener>();
   readonly #revocations = new Revocations();
   /** The send time of each unconfirmed keepalive, keyed by its number. */
@@ -111,7 +111,6 @@ export class Session implements Listener, CommandSession {
       for (const hold of this.#holds) hold.end(this.signal.reason);
     });
     transport.listener = this;
-    this.#onClosing = context.closing.listen(() => this.#close());
     this.#report("open");
   }
 
@@ -301,11 +300,13 @@ export class Session implements Listener, CommandSession {
     for (const hold of revoked) hold.revoke(revocation);
   }
 
-  #close(): void {
-    const { closing, work } = this.#context;
+  /** Ends all holds now, and releases them when `work` has finished. */
+  close(reason: LockdError, work?: Promise<void>): void {
+    if (!this.check()) return;
+    this.isClosing = true;
     // Close could overtake a release, and would then end the hold without its result.
-    const isIdle = work.idle && this.reports.idle;
-    this.#end(closing.reason, isIdle ? undefined : work.finished().then(() => this.reports.finished()));
+    const isIdle = !work && this.reports.idle;
+    this.#end(reason, isIdle ? undefined : Promise.resolve(work).then(() => this.reports.finished()));
   }
 
   /**
@@ -315,7 +316,6 @@ export class Session implements Listener, CommandSession {
   #end(reason: LockdError, work?: Promise<unknown>, delay = 0): void {
     const { transport } = this.#context;
     stopTimer(this.#timer);
-    this.#onClosing[Symbol.dispose]();
     transport.listener = undefined;
     // Close releases the locks, so it is deferred until the holders have been notified below.
     const close = Promise.resolve(work).then(async () => {

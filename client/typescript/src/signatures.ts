@@ -189,6 +189,15 @@ export const CAMPAIGN: Signature = {
   hints: [{ keys: /^(yield|preempt)/, advice: "use yieldAfter" }, ...LOCK_HINTS],
 };
 
+export const LEAD: Signature = { ...CAMPAIGN, call: "lead", usage: "lead(name, work, { value })", strict: true };
+
+/** It is not strict, because a signal handler receives the name and the number of the signal. */
+export const SHUTDOWN: Signature = {
+  call: "shutdown",
+  usage: 'shutdown({ timeout: "25s" })',
+  rules: { signal, timeout: (label, value) => (value === Infinity ? value : duration(label, value)) },
+};
+
 export const LEASE: Signature = {
   ...ACQUIRE,
   call: "lease",

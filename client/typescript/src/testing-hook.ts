@@ -56,7 +56,8 @@ export class ContextSelector {
 
   get current(): Context {
     const router = globals[ROUTER];
-    if (!router || this.own.closing.aborted) return this.own;
+    if (!router) return this.own;
+    if (this.own.closing.aborted || this.own.lifecycle.draining.aborted) return this.#test ?? this.own;
     const route = router.find(this.#endpoints) ?? (this.#usesDefault ? router.defaultRoute() : undefined);
     if (route === undefined) return this.#test ?? this.own;
     if (typeof route === "string") throw new LockdError("invalid", route);
@@ -69,6 +70,11 @@ export class ContextSelector {
       route.contexts.add(this.#test);
     }
     return this.#test;
+  }
+
+  async shutdown(deadline: Scope): Promise<boolean> {
+    const drained = await Promise.all([this.own, this.#test].map((context) => context?.lifecycle.shutdown(deadline)));
+    return !drained.includes(false);
   }
 
   async close(): Promise<void> {
@@ -139,8 +145,7 @@ export class TestContext extends Context {
 
   /** Closes the context without waiting for the node. */
   async discard(): Promise<void> {
-    const closed = this.close();
-    this.transport.close(this.closing.reason);
-    await closed;
+    this.lifecycle.discard();
+    await this.close();
   }
 }

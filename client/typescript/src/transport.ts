@@ -99,6 +99,8 @@ export class Transport {
   readonly #responseTimeout: number;
   readonly #calls = new IdMap<Call>();
   readonly #states = new Map<Connection, ConnectionState>();
+  /** The connections whose end closes the session. They stay open even if they are dropped. */
+  readonly #parked = new Set<Connection>();
   readonly #closed = new Scope();
   readonly #moves: MoveSchedule;
   readonly #responseTimer: ResponseTimer;
@@ -175,6 +177,23 @@ export class Transport {
   async flushed(): Promise<void> {
     if (this.#draining) await this.#draining;
     await Promise.all(this.connections.map((connection) => connection.flushed()));
+  }
+
+  /**
+   * Sends CloseOnDisconnect on every connection, and keeps those open until `close`. The response is
+   * ignored, because the session expires if the request fails.
+   */
+  closeOnDisconnect(fields: readonly Value[]): void {
+    for (const connection of this.connections) this.#parked.add(connection);
+    for (const connection of this.#parked) {
+      connection.send(Type.CloseOnDisconnect, [++this.#lastId, null, ...fields]);
+      connection.unref();
+    }
+  }
+
+  /** Writes the requests of `closeOnDisconnect` without waiting for the end of the tick. */
+  flush(): void {
+    for (const connection of this.#parked) connection.flush();
   }
 
   /**
@@ -292,6 +311,7 @@ export class Transport {
     this.#moves.stop();
     this.#rejectAll(reason);
     for (const connection of this.connections) this.#drop(connection);
+    for (const connection of this.#parked) connection.close();
   }
 
   async #dial(): Promise<void> {
@@ -433,7 +453,7 @@ export class Transport {
     state?.probe.stop();
     this.#states.delete(connection);
     if (this.#states.size > 0) this.#responseTimer.start();
-    connection.close();
+    if (!this.#parked.has(connection)) connection.close();
   }
 
   #rejectAll(reason: unknown): void {

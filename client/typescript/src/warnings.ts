@@ -8,13 +8,14 @@ export function warn(code: string, message: string): void {
   process.emitWarning(message.replace(/\p{Cc}+/gu, " "), { type: "LockdWarning", code });
 }
 
-const MAX_WARNINGS = 100;
-const warned = new Set<string>();
+const MAX_WARNINGS_PER_CODE = 100;
+const warned = new Map<string, Set<string>>();
 
 /** Emits a warning, unless the same one was already emitted. */
 export function warnOnce(message: string, code = "LOCKD_IGNORED_OPTION"): void {
-  if (warned.has(message) || warned.size >= MAX_WARNINGS) return;
-  warned.add(message);
+  const messages = warned.get(code) ?? new Set();
+  if (messages.has(message) || messages.size >= MAX_WARNINGS_PER_CODE) return;
+  warned.set(code, messages.add(message));
   warn(code, message);
 }
 

@@ -28,6 +28,7 @@ export const Type = {
   Get: 0x21,
   List: 0x22,
   Watch: 0x28,
+  CloseOnDisconnect: 0x2e,
   WaitOver: 0x40,
   Revoked: 0x41,
   SessionEnded: 0x42,

@@ -42,13 +42,16 @@ interface Request {
   credential?: string;
   credential_file?: string;
   current?: boolean;
+  delay_ms?: number;
   exit_code?: number;
   fail?: boolean;
   grace_ms?: number;
   identity?: string;
+  interrupt?: boolean;
   key_file?: string;
   liveness?: boolean;
   message?: string;
+  nested?: boolean;
   now?: boolean;
   outcome?: Outcome;
   parent?: number;
@@ -61,6 +64,7 @@ interface Request {
   reentrant?: boolean;
   shared?: boolean;
   slots?: number;
+  timeout_ms?: number;
   wait_ms?: number;
   waiter?: number;
   yield_after_ms?: number;
@@ -72,8 +76,8 @@ let client: Client;
 const calls = new Map<number, AbortController>();
 const locks = new Map<number, Lock>();
 const leases = new Map<number, Lease>();
-/** Callbacks that end the functions of "with", "lead" and "lock" requests. */
-const finishers = new Map<number, (fail?: boolean) => void>();
+/** Callbacks that end the functions of "with", "elect", "lead" and "lock" requests. */
+const finishers = new Map<number, (error?: Error) => void>();
 const refs = new Map<number, string>();
 
 /** The connect request, which selects the hooks that block after the "block" request. */
@@ -118,19 +122,34 @@ function findHold(id: number): Hold | undefined {
   return locks.get(id) ?? leases.get(id);
 }
 
-function options(r: Request, signal: AbortSignal): LockOptions {
+function options(r: Request, cancel: AbortSignal): LockOptions {
+  const signal = r.timeout_ms ? AbortSignal.timeout(r.timeout_ms) : cancel;
   const { shared, slots, count, priority, value, reentrant } = r;
   const parent = r.parent ? find(locks, r.parent) : undefined;
   const prepare = r.prepare ? () => runUntilFinished(r.id, { event: "nominated" }) : undefined;
-  const [wait, atLeast] = [r.wait_ms, r.at_least_ms];
+  const [wait, atLeast, lockDelay] = [r.wait_ms, r.at_least_ms, r.delay_ms];
   const onQueued = connection.block === "callbacks" ? () => enter("callbacks", "onQueued") : undefined;
-  return { shared, slots, count, priority, value, reentrant, parent, prepare, onQueued, wait, atLeast, signal };
+  return {
+    shared,
+    slots,
+    count,
+    priority,
+    value,
+    reentrant,
+    parent,
+    prepare,
+    onQueued,
+    wait,
+    atLeast,
+    lockDelay,
+    signal,
+  };
 }
 
 /** Writes an event and then waits for the "finish" request. */
 function runUntilFinished(id: number, event: object): Promise<void> {
   write({ id, ...event });
-  return new Promise((resolve, reject) => finishers.set(id, (fail) => (fail ? reject(WORK_FAILED) : resolve())));
+  return new Promise((resolve, reject) => finishers.set(id, (error) => (error ? reject(error) : resolve())));
 }
 
 async function findWaiter({ name, waiter }: Request): Promise<Waiter | undefined> {
@@ -200,6 +219,7 @@ const operations: Record<string, (request: Request, signal: AbortSignal) => unkn
       endpoints,
       prefer: request.prefer,
       ttl: ttl_ms,
+      timeout: request.timeout_ms,
       identity,
       program,
       credential,
@@ -215,11 +235,33 @@ const operations: Record<string, (request: Request, signal: AbortSignal) => unkn
     for (const name of names) write({ id, event: "item", name });
   },
   close: () => client.close(),
+  shutdown: async (r) => ({ drained: await client.shutdown({ timeout: r.wait_ms }) }),
+  exit: () => process.exit(0),
   lock: async (r, signal) =>
     trackLock(r.id, await client.lock(r.names ?? r.name, { ...options(r, signal), backgroundRelease: r.background })),
-  with: ({ id, name, background: backgroundRelease }) =>
-    client.withLock(name, ({ token }) => runUntilFinished(id, { event: "entered", token }), { backgroundRelease }),
-  finish: (r) => find(finishers, r.of)(r.fail),
+  with(r, signal) {
+    const work = async ({ token }: Lock) => {
+      const finished = runUntilFinished(r.id, { event: "entered", token });
+      await (r.nested ? client.withLock(r.name, () => {}, options(r, signal)) : finished);
+    };
+    return client.withLock(r.name, work, { ...options(r, signal), backgroundRelease: r.background });
+  },
+  elect({ id, name, priority, yield_after_ms: yieldAfter }, signal) {
+    const work = async (lock: Lock) => {
+      const report = () => write({ id, event: "stopping" });
+      lock.signal.addEventListener("abort", report);
+      try {
+        await runUntilFinished(id, { event: "entered", token: lock.token });
+      } finally {
+        lock.signal.removeEventListener("abort", report);
+      }
+    };
+    return client.lead(name, work, { priority, yieldAfter, signal });
+  },
+  finish({ of, fail, interrupt }) {
+    const failure = fail ? WORK_FAILED : undefined;
+    find(finishers, of)(interrupt ? AbortSignal.abort().reason : failure);
+  },
   async campaign({ id, name, value, priority }, signal) {
     const leadership = await client.campaign(name, { value, priority, signal }).next();
     return trackLock(id, leadership.value ?? assert.fail("the campaign has ended"));
@@ -251,6 +293,7 @@ const operations: Record<string, (request: Request, signal: AbortSignal) => unkn
   set_value: ({ of, value }) =>
     (locks.get(of) ?? leases.get(of))?.setValue?.(value) ?? client.setLeaseValue(find(refs, of), value),
   release({ of, after_ms: after, outcome, exit_code: exitCode, message }) {
+    if (outcome) findHold(of)?.setResult?.({ outcome }); // rejects an invalid outcome, unlike release
     const result = { outcome, exitCode, message };
     const options = { ...result, after };
     return (
@@ -299,7 +342,7 @@ async function handleRequest(request: Request): Promise<void> {
         identity: error.holder,
         ...describeBreak(error.cause),
       });
-    else if (error === call.signal.reason) write({ id, error: "cancelled" });
+    else if (error instanceof DOMException) write({ id, error: "cancelled" });
     else if (error === WORK_FAILED) write({ id, error: "failed" });
     else throw error;
   } finally {

@@ -45,6 +45,13 @@ const returningWork: Record<string, [Work, Result | undefined]> = {
   "releases the lock": [(lock) => lock.release(), undefined],
   "loses the lock": [breakOwnLock, INTERRUPTED],
   "closes the client": [(_, client) => void client.close(), INTERRUPTED],
+  "sets a result and closes the client": [
+    (lock, client) => {
+      lock.setResult?.(SUCCEEDED);
+      void client.close();
+    },
+    SUCCEEDED,
+  ],
   "sets a result and loses the lock": [
     (lock, client) => {
       lock.setResult?.(SUCCEEDED);
@@ -147,28 +154,35 @@ for (const kind of ["lock", "lease"]) {
     }
   });
 
-  test(`an invalid result does not release a ${kind}`, async (t) => {
+  test(`a ${kind} is released without the invalid parts of a result`, async (t) => {
+    t.mock.method(process, "emitWarning", ignore);
     await using client = new Client({ ttl: TTL });
-    {
-      await using hold = await acquire(client, t.name);
-      const mistakes = [{ outcome: "unknown" }, { exitCode: -1 }, { exitCode: 2 ** 32 }, { message: new Error() }];
-      for (const mistake of mistakes) {
-        const result = { ...FAILED, ...mistake } as Result;
-        assert.throws(() => hold.setResult?.(result), { code: "invalid" });
-        await assert.rejects(hold.release(result), { code: "invalid" });
-      }
+    for (const mistake of [{ outcome: "ok" }, { exitCode: -1 }, { exitCode: 2 ** 32 }, { message: new Error() }]) {
+      const hold = await acquire(client, t.name);
+      const result = { ...FAILED, ...mistake } as Result;
+      assert.throws(() => hold.setResult?.(result), { code: "invalid" });
       assert.throws(() => hold.setResult?.({} as Result), { code: "invalid" });
-      assert(hold.held);
+      await hold.release(result);
+      assert.deepEqual(await nextHolderSees(t.name), mistake.outcome ? undefined : FAILED);
     }
-    assert.equal(await nextHolderSees(t.name), undefined);
   });
 }
+
+test("work that throws after a loss rejects with the loss, whose cause is its error", async (t) => {
+  await using client = new Client({ ttl: TTL });
+  const cause = new Error("query canceled");
+  const work = async (lock: Lock) => {
+    await breakOwnLock(lock, client);
+    throw cause;
+  };
+  await assert.rejects(client.withLock(t.name, work), { name: "LockBrokenError", cause });
+});
 
 test("an invalid result does not turn a delayed release into an immediate one", async (t) => {
   await using client = new Client({ ttl: TTL });
   {
     await using lease = await client.lease(t.name, { ttl: TTL });
-    await assert.rejects(lease.release({ ...FAILED, exitCode: -1, after: "1m" }), { code: "invalid" });
+    await lease.release({ ...FAILED, exitCode: -1, after: "1m" });
   }
   assert.equal(await client.tryLock(t.name), undefined);
 });

@@ -1,0 +1,67 @@
+// Warnings about uses of locks that would otherwise hang or overlap silently.
+
+import { awaitingFunctions } from "./callers.js";
+import type { SessionLock } from "./lock.js";
+import type { OpenLock, OpenLocks } from "./open-locks.js";
+import { startTimer } from "./real-time.js";
+import { warnOnce } from "./warnings.js";
+
+/** How long a grant that no function awaits may stay unused, in milliseconds. */
+const UNUSED_GRANT = 2000;
+/** How long a request waits behind one handle of its own client before a warning, in milliseconds. */
+const WAIT_BEHIND_HANDLE = 15_000;
+const MAX_SEARCHED_LOCKS = 100;
+
+const NESTING_REMEDY = "pass the enclosing lock, as in { parent: lock, reentrant: true }";
+
+function heldName(lock: OpenLock, names: readonly string[]): string | undefined {
+  return names.find((name) => lock.names.includes(name) && lock.held);
+}
+
+/** Warns if one of the callers of a queued request holds one of its names. */
+export function warnOfSelfWait(names: readonly string[], callers: readonly OpenLock[]): void {
+  const name = callers.map((lock) => heldName(lock, names)).find(Boolean);
+  if (!name) return;
+  warnOnce(`a request for ${name} waits for itself: its caller holds the lock (${NESTING_REMEDY})`, "LOCKD_SELF_WAIT");
+}
+
+/**
+ * Starts a timer that warns if a request stays queued behind a handle of the same client. The task
+ * that uses a handle is unknown, so only the length of the wait suggests that it is the caller.
+ */
+export function watchOwnHandle(names: readonly string[], locks: OpenLocks): NodeJS.Timeout | undefined {
+  const handle = locks.values(MAX_SEARCHED_LOCKS).find((lock) => !lock.isInBlock && heldName(lock, names));
+  if (!handle) return undefined;
+  return startTimer(() => {
+    const name = heldName(handle, names);
+    if (!name) return;
+    const problem = `a request for ${name} has waited ${WAIT_BEHIND_HANDLE / 1000}s for a hold of the same client`;
+    warnOnce(`${problem}; if its caller has that hold, it waits for itself (${NESTING_REMEDY})`, "LOCKD_SELF_WAIT");
+  }, WAIT_BEHIND_HANDLE).unref();
+}
+
+/**
+ * Warns if no function awaits the lock that the running function is about to return, and no callback
+ * uses it either. That happens when the call has lost a Promise.race.
+ */
+export function warnIfUnreceived(lock: SessionLock): void {
+  const outermost = awaitingFunctions().at(-1);
+  if (outermost !== "lock" && outermost !== "tryLock") return;
+  const { name, token } = lock;
+  let isTokenRead = false;
+  Object.defineProperty(lock, "token", {
+    get() {
+      isTokenRead = true;
+      return token;
+    },
+  });
+  startTimer(() => {
+    Object.defineProperty(lock, "token", { value: token });
+    if (isTokenRead || lock.hasSignal || !lock.held) return;
+    const remedy = "limit a call with signal: AbortSignal.timeout(milliseconds), not with Promise.race";
+    warnOnce(
+      `${name} was granted and stays held, but no code seems to have received it (${remedy})`,
+      "LOCKD_UNRECEIVED",
+    );
+  }, UNUSED_GRANT).unref();
+}

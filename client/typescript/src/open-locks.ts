@@ -1,0 +1,81 @@
+import { type Deferred, deferred } from "./abort.js";
+import { callingBlocks } from "./callers.js";
+import { IdMap } from "./id-map.js";
+import { type Link, List } from "./list.js";
+import { afterMicrotasks } from "./real-time.js";
+import type { Result } from "./result.js";
+
+/**
+ * A lock that the application has received. A block is work whose end the client sees, such as the
+ * function of `withLock`. A lock without a block is a handle.
+ */
+export interface OpenLock {
+  readonly name: string;
+  readonly names: readonly string[];
+  readonly token: number;
+  readonly held: boolean;
+  readonly hasLockDelay: boolean;
+  readonly result: Result | undefined;
+  readonly isInBlock: boolean;
+  /** Whether the application has started the release. */
+  readonly isReleased: boolean;
+}
+
+type Filter = (lock: OpenLock) => boolean;
+
+/** Reports whether work may be running under the lock. */
+export const isInUse: Filter = (lock) => lock.isInBlock || !lock.isReleased;
+
+/** IDs are unique in the process, because a block can call several clients. */
+let lastId = 0;
+
+/**
+ * The locks of a client, oldest first. A lock stays until its block has ended, and it is lost or
+ * its release has finished.
+ */
+export class OpenLocks {
+  readonly #list = new List<OpenLock>();
+  readonly #links = new IdMap<Link<OpenLock>>();
+  #changed: Deferred<void> | undefined;
+
+  /** Adds a lock and returns its ID. */
+  add(lock: OpenLock): number {
+    this.#links.add(++lastId, this.#list.push(lock));
+    return lastId;
+  }
+
+  /** Records a change of a lock's state, and removes the lock if it `isFinished`. */
+  update(id: number, isFinished: boolean): void {
+    const link = isFinished ? this.#links.take(id) : undefined;
+    if (link) this.#list.remove(link);
+    this.#changed?.resolve();
+    this.#changed = undefined;
+  }
+
+  /** Returns the oldest locks. */
+  values(limit: number = Infinity): OpenLock[] {
+    const locks: OpenLock[] = [];
+    for (let link = this.#list.first; link && locks.length < limit; link = link.next) locks.push(link.value);
+    return locks;
+  }
+
+  some(filter: Filter): boolean {
+    for (let link = this.#list.first; link; link = link.next) if (filter(link.value)) return true;
+    return false;
+  }
+
+  /** Resolves when no lock matches, and the callers of finished releases have resumed. */
+  async untilNone(filter: Filter): Promise<void> {
+    while (this.some(filter)) {
+      this.#changed ??= deferred();
+      await this.#changed.promise;
+      await afterMicrotasks();
+    }
+  }
+
+  /** Returns the locks whose blocks await the result. See `callingBlocks`. */
+  async callers(): Promise<OpenLock[]> {
+    const ids = this.#list.first ? await callingBlocks() : [];
+    return ids.flatMap((id) => this.#links.get(id)?.value ?? []).filter((lock) => lock.isInBlock);
+  }
+}

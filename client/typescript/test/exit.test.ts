@@ -1,0 +1,93 @@
+// Tests for processes that end while they hold locks. typescript_test.go starts the node.
+
+import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { test } from "node:test";
+import { Client } from "../src/client.js";
+import { finalReleases } from "../src/final-releases.js";
+import type { OpenLock } from "../src/open-locks.js";
+import { LOST, releaseOptionList } from "../src/option-list.js";
+import type { Outcome } from "../src/result.js";
+
+const TTL = 600_000;
+
+/** Runs the body of an async function in a new process, and returns its exit code or signal. */
+function run(name: string, body: string): Promise<{ status: unknown; stderr: string }> {
+  const program = `const { Client, runOnce } = require("lockd"), name = process.argv[1];
+    const client = new Client({ ttl: ${TTL} });
+    (async () => { ${body} })();`;
+  const options = { cwd: new URL(".", import.meta.url), timeout: 120_000 };
+  return new Promise((resolve) =>
+    execFile(process.execPath, ["-e", program, name], options, (error, _, stderr) =>
+      resolve({ status: error?.code ?? error?.signal ?? 0, stderr }),
+    ),
+  );
+}
+
+const programs: Record<string, [body: string, status: number | string, outcome: Outcome | undefined]> = {
+  "an uncaught exception": ["await client.lock(name); throw new Error('crash');", 1, "interrupted"],
+  "an exit with a result": ["(await client.lock(name)).setResult({ outcome: 'failed' }); process.exit();", 0, "failed"],
+  "an exit in a job": ["await runOnce(name, { atLeast: 0 }, () => process.exit())();", 0, "interrupted"],
+  "an exit that a listener repeats": [
+    "(await client.lock(name)).signal.onabort = () => process.exit(3); process.exit();",
+    0,
+    undefined,
+  ],
+  "an exit with a queued request for the same lock": [
+    `await client.lock(name); await client.lease(name, { ttl: ${TTL}, onQueued: () => process.exit(2) });`,
+    2,
+    "interrupted",
+  ],
+  "an exit with many clients": [
+    `for (let i = 0; i < 12; i++) await new Client({ ttl: ${TTL} }).lock(name, { shared: true }); process.exit();`,
+    0,
+    undefined,
+  ],
+  "a kill after a close": [
+    "await client.withLock(name, async () => { await client.close(); process.kill(process.pid, 'SIGKILL'); });",
+    "SIGKILL",
+    "interrupted",
+  ],
+};
+
+for (const [name, [body, expected, outcome]] of Object.entries(programs)) {
+  test(`${name} frees the lock`, async (t) => {
+    const { status, stderr } = await run(t.name, body);
+    assert.equal(status, expected, stderr);
+    assert.doesNotMatch(stderr, /STILL_HELD|MaxListeners/);
+    await using client = new Client({ ttl: TTL });
+    await using next = await client.lock(t.name, { wait: "20s" });
+    assert.deepEqual([next.previous.how === "expired", next.previousResult?.outcome], [false, outcome]);
+  });
+}
+
+test("a closed client removes the exit listener", async (t) => {
+  const before = process.listenerCount("exit");
+  const client = new Client({ ttl: TTL });
+  assert.equal(await client.withLock(t.name, () => process.listenerCount("exit")), before + 1);
+  await client.close();
+  assert.equal(process.listenerCount("exit"), before);
+});
+
+const DELAYED: OpenLock = {
+  name: "a",
+  names: ["a"],
+  token: 1,
+  held: true,
+  hasLockDelay: true,
+  result: undefined,
+  isInBlock: true,
+  isReleased: false,
+};
+
+test("the finished level of a re-entered hold does not skip the lock-delay", () => {
+  const inner: OpenLock = { ...DELAYED, isInBlock: false, isReleased: true, result: { outcome: "succeeded" } };
+  const release = ["a", 1, [...releaseOptionList({ outcome: "interrupted" }), ...LOST]];
+  assert.deepEqual(finalReleases([DELAYED, inner], false), [[release, release], null]);
+});
+
+test("the session ends as lost if the holds with a lock-delay do not fit in the request", () => {
+  const locks = Array.from({ length: 257 }, (_, token) => ({ ...DELAYED, token }));
+  const [, options] = finalReleases(locks, false);
+  assert.equal(options, LOST);
+});

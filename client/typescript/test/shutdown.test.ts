@@ -1,0 +1,172 @@
+// Tests for shutdown, lead and the warnings about stuck calls, beyond the shared scenarios.
+// typescript_test.go starts the node.
+
+import assert from "node:assert/strict";
+import { on, once } from "node:events";
+import { describe, test } from "node:test";
+import { setImmediate, setTimeout } from "node:timers/promises";
+import { deferred, ignore } from "../src/abort.js";
+import { Acquisition } from "../src/acquire.js";
+import { Client } from "../src/client.js";
+import { resolveConfig } from "../src/config.js";
+import { Context } from "../src/context.js";
+import { runOnce } from "../src/run-once.js";
+
+const TTL = 600_000;
+const FOREVER = { timeout: Infinity };
+/** It exceeds the time after which a request inspects its callers. */
+const SLOW = 700;
+
+/** Resolves to the message of the next warning that contains the text. */
+async function nextWarning(code: string, text: string): Promise<string> {
+  for await (const [warning] of on(process, "warning"))
+    if (warning.code === code && warning.message.includes(text)) return warning.message;
+  return assert.fail("the events have ended");
+}
+
+describe("shutdown", { concurrency: true }, () => {
+  test("serves the queued and the new requests of a running job", async (t) => {
+    const client = new Client({ ttl: TTL });
+    await using other = new Client({ ttl: TTL });
+    const blocker = await other.lock(`${t.name}/a`);
+    const queued = deferred<number>();
+    const job = runOnce(t.name, { atLeast: 0, client }, async () => {
+      await client.withLock(`${t.name}/a`, ignore, { onQueued: queued.resolve });
+      return client.withLock(`${t.name}/b`, () => "done");
+    });
+    const running = job();
+    await queued.promise;
+    const shutdowns = [client.shutdown(FOREVER), client.shutdown(FOREVER)];
+    await assert.rejects(job(), { code: "closed" });
+    await blocker.release();
+    assert.deepEqual(await Promise.all([running, ...shutdowns]), ["done", true, true]);
+  });
+
+  test("does not wait for its callers, and keeps their locks", async (t) => {
+    const client = new Client({ ttl: TTL });
+    await using other = new Client({ ttl: TTL });
+    const work = async () => {
+      assert(await client.shutdown(FOREVER));
+      assert.equal(await other.tryLock(t.name), undefined);
+    };
+    const nested = () => client.withLock(`${t.name}/inner`, work);
+    await assert.rejects(client.withLock(t.name, nested), { code: "closed" });
+    await other.withLock(t.name, ignore);
+  });
+
+  test("is cut short by close", async (t) => {
+    const client = new Client({ ttl: TTL });
+    await client.lock(t.name);
+    const [drained] = await Promise.all([
+      client.shutdown(FOREVER),
+      nextWarning("LOCKD_STILL_HELD", t.name),
+      client.close(),
+    ]);
+    assert.equal(drained, false);
+  });
+
+  test("keeps a handle after its deadline, even if close follows", async (t) => {
+    const client = new Client({ ttl: TTL });
+    await using other = new Client({ ttl: TTL });
+    {
+      await using _ = await client.lock(t.name);
+      assert.equal(await client.shutdown({ signal: AbortSignal.abort() }), false);
+      await client.close();
+      assert.equal(await other.tryLock(t.name), undefined);
+    }
+    await other.withLock(t.name, ignore);
+  });
+
+  test("does not wait for a lost handle", async (t) => {
+    const client = new Client({ ttl: TTL });
+    const { token } = await client.lock(t.name);
+    const drained = client.shutdown(FOREVER);
+    await client.breakLock(t.name, token).catch(ignore);
+    assert(await drained);
+  });
+
+  test("ends a campaign loop and a standby without an error", async (t) => {
+    const client = new Client({ ttl: TTL });
+    let results: Promise<unknown>[] = [];
+    for await (const { signal } of client.campaign(t.name)) {
+      results = [client.lead(t.name, () => "elected"), client.shutdown(FOREVER)];
+      assert(signal.aborted);
+    }
+    assert.deepEqual(await Promise.all(results), [undefined, true]);
+  });
+
+  test("does not hide the error of a leader", async (t) => {
+    const client = new Client({ ttl: TTL });
+    const work = async () => {
+      void client.shutdown(FOREVER);
+      await setImmediate();
+      throw new Error("flush failed");
+    };
+    await assert.rejects(client.lead(t.name, work), /flush failed/);
+  });
+});
+
+test("a failover does not close the connection whose end would free the lock", async (t) => {
+  const context = new Context(resolveConfig({ ttl: TTL }));
+  const lock = await new Acquisition(context, t.name, {}).lock();
+  const work = async () => {
+    await context.close();
+    const [parked] = context.transport.connections;
+    const next = await context.dialer.dial(new AbortController().signal);
+    context.transport.confirm(next, 0);
+    next.close();
+    assert.equal(parked?.closed, false);
+  };
+  await assert.rejects(lock.run(work, undefined), { code: "closed" });
+  await context.close();
+});
+
+test("the release of a lost lease by reference keeps the lock-delay", async (t) => {
+  await using client = new Client({ ttl: TTL });
+  await using other = new Client({ ttl: TTL });
+  const lease = await client.lease(t.name, { ttl: TTL, lockDelay: "1m" });
+  const { clock } = Reflect.get(lease, "context") as Context;
+  const later = t.mock.method(clock, "now", () => Infinity);
+  assert(!lease.held);
+  later.mock.restore();
+  await client.releaseLease(lease.ref);
+  assert.equal(await other.tryLock(lease.name), undefined);
+});
+
+describe("a warning", { concurrency: true }, () => {
+  test("reports the error of a former leader, which then leads again", async (t) => {
+    await using client = new Client({ ttl: TTL });
+    const warning = nextWarning("LOCKD_LEADER_FAILED", t.name);
+    let terms = 0;
+    const result = await client.lead(t.name, async ({ signal, token }) => {
+      if (++terms === 2) return "second term";
+      await Promise.all([once(signal, "abort"), client.breakLock(t.name, token)]);
+      throw new Error("rollback failed");
+    });
+    assert.equal(result, "second term");
+    assert.match(await warning, /rollback failed/);
+  });
+
+  test("reports a nested request, but not another task", async (t) => {
+    await using client = new Client({ ttl: TTL });
+    const warning = nextWarning("LOCKD_SELF_WAIT", t.name);
+    const task = () => client.withLock(`${t.name}/tasks`, () => setTimeout(SLOW));
+    await Promise.all([task(), task()]);
+    client.withLock(`${t.name}/nested`, ({ name }) => client.lock(name)).catch(ignore);
+    assert.match(await warning, /nested waits for itself/);
+  });
+
+  test("reports the loser of a race, but not a lock that is awaited or used", async (t) => {
+    await using client = new Client({ ttl: TTL });
+    await using other = new Client({ ttl: TTL });
+    const warning = nextWarning("LOCKD_UNRECEIVED", t.name);
+    const [first, last] = [await other.lock(`${t.name}/received`), await other.lock(`${t.name}/raced`)];
+    const read = () => client.lock(first.name, { shared: true });
+    const received = [(async () => void (await read()))(), read().then(({ token }) => token)];
+    await Promise.race([client.lock(last.name), setTimeout(SLOW)]);
+    await first.release();
+    await Promise.all(received);
+    await last.release();
+    assert.match(await warning, /raced was granted/);
+  });
+});
