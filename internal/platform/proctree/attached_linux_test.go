@@ -125,6 +125,9 @@ func TestWatchAfterNormalExit(t *testing.T) {
 		{"not exported", "", `sh -c '` + worker + `'` + awaitWorker, false},
 		{"subshell without export", "", `(sh -c '` + worker + `'; :)` + awaitWorker, false},
 		{"removed", "", `export MARK=$TOKEN; env -u MARK sh -c '` + worker + `'` + awaitWorker, false},
+		{"pipeline without export", "", `sh -c '` + worker + `' | read line` + awaitWorker, false},
+		{"exempt stage", "", `export MARK=$TOKEN; env -u MARK sh -c '` + worker + `' | read line` + awaitWorker, true},
+		{"unrelated pipe", "", `: | read go <&4 & sh -c '` + worker + `'` + awaitWorker, true},
 		{"earlier subshell", `mkfifo "$PIPE.gate"; (read go <"$PIPE.gate") &`, `export MARK=$TOKEN`, false},
 	} {
 		t.Run(test.name, func(t *testing.T) {

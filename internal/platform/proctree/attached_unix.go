@@ -63,11 +63,13 @@ func Watch(pid int, envEntry string, exited <-chan struct{}) *Attached {
 		if len(remaining) > 0 {
 			// A subshell may be about to run a program without the environment variable.
 			time.Sleep(exitReportDelay)
+			a.scan(true) // an untraced orphan can be evidence about a subshell
 			remaining = a.remaining()
 		}
 		e := Event{Kind: Exited, Remaining: len(remaining)}
 		if len(remaining) > 0 {
 			e.PID, e.Name = remaining[0].pid, remaining[0].name
+			e.Subshell = !a.awaitAll.Load() && slices.ContainsFunc(remaining, a.family.isSubshell)
 		}
 		events <- e
 		for ; len(remaining) > 0; remaining = a.remaining() {

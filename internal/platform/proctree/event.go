@@ -57,6 +57,7 @@ type Event struct {
 	Remaining int            // Exited: number of descendants still running
 	PID       int            // Exited: one such descendant; KillDenied: the process
 	Name      string         // name of the process that PID identifies
+	Subshell  bool           // Exited, for Attached: a subshell of the script is among those descendants
 }
 
 // signalExitBase is added to a signal's number to form the exit code of a command that the signal

@@ -22,6 +22,10 @@ type family struct {
 	// scriptImage identifies the script's subshells. Their environment in /proc is the one with
 	// which the script started, so it never contains a variable that the script has exported.
 	scriptImage string
+	// exports is true if the script's text or a member's environment shows an export of envEntry.
+	exports bool
+	// scriptFiles lists the files and pipes that the script had open before it received envEntry.
+	scriptFiles []string
 
 	members  map[processID]inheritance
 	images   map[string]imageRecord
@@ -63,6 +67,7 @@ func newFamily(pid int, envEntry string) *family {
 	f := &family{envEntry: envEntry, members: map[processID]inheritance{}, images: map[string]imageRecord{}}
 	if script, ok := readProcess(pid); ok {
 		f.members[script.id()], f.scriptImage = notInherited, script.image
+		f.exports, f.scriptFiles = hasExportCommand(script, envEntry), script.openFiles()
 	}
 	f.scan(true)
 	for id := range f.members {
@@ -91,8 +96,11 @@ func (f *family) scan(full bool) census {
 	}
 	f.remember(result.members, environments)
 	for _, p := range result.members {
-		isSubshell := p.forked && p.image != "" && p.image == f.scriptImage
-		mayInherit := isSubshell && f.members[p.id()] != notInherited
+		mayInherit := f.isSubshell(p) && f.members[p.id()] != notInherited
+		if mayInherit && !f.exports && f.readsFromProgram(p, candidates, environments) {
+			// The stages of a pipeline start with the same variables, and no program has envEntry.
+			f.members[p.id()], mayInherit = notInherited, false
+		}
 		if mayInherit || f.hasEntry(environments[p.pid]) || f.images[p.image].isHeir {
 			result.heirs = append(result.heirs, p)
 		}
@@ -143,6 +151,7 @@ func (f *family) remember(members []process, environments map[int]string) {
 	}
 	for _, p := range members {
 		hasEntry := f.hasEntry(environments[p.pid])
+		f.exports = f.exports || hasEntry
 		// If the script is itself a subshell, it shares its image with processes that are not
 		// members. An image therefore counts only if a member has loaded it.
 		if record, known := f.images[p.image]; p.image != "" && (known || hasEntry || !p.forked) {

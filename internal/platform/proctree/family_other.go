@@ -20,3 +20,5 @@ func (f *family) scan(bool) census {
 	}
 	return census{members: []process{{pid: f.pid}}}
 }
+
+func (*family) isSubshell(process) bool { return false }

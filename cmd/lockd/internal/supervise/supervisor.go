@@ -328,6 +328,9 @@ func (s *Supervisor) handleExit(e proctree.Event) {
 	}
 	if s.WaitForDescendants {
 		s.logf("the command exited; holding the lock until these processes exit: %s", survivors)
+		if e.Subshell {
+			s.logf("a background subshell keeps the lock; to exempt it, start it with: env -u LOCKD_TOKEN sh -c '...'")
+		}
 		return
 	}
 	s.logf("still running without the lock: %s; use --until-last to keep holding it", survivors)
