@@ -1,6 +1,8 @@
 package clitest
 
 import (
+	"bytes"
+	"context"
 	"io"
 	"net"
 	"sync"
@@ -16,6 +18,28 @@ type Proxy struct {
 	net.Listener
 	target      string
 	partitioned atomic.Bool
+	stall       atomic.Pointer[stall]
+}
+
+// A stall delays the data that follows a trigger.
+type stall struct {
+	trigger []byte
+	started atomic.Bool
+	ended   chan struct{}
+}
+
+// admit blocks until data may be forwarded. A nil stall admits all data.
+func (s *stall) admit(ctx context.Context, data []byte) {
+	switch {
+	case s == nil:
+	case s.started.Load():
+		select {
+		case <-s.ended:
+		case <-ctx.Done():
+		}
+	case bytes.Contains(data, s.trigger):
+		s.started.Store(true)
+	}
 }
 
 // NewProxy returns a proxy that listens but does not accept connections until Start is
@@ -64,6 +88,14 @@ func (p *Proxy) Partition() { p.partitioned.Store(true) }
 // Heal ends the partition.
 func (p *Proxy) Heal() { p.partitioned.Store(false) }
 
+// StallAfter forwards the first request that contains text, and delays all later data in both
+// directions until resume is called. Unlike a partition, a stall leaves the connections usable.
+func (p *Proxy) StallAfter(text string) (resume func()) {
+	s := &stall{trigger: []byte(text), ended: make(chan struct{})}
+	p.stall.Store(s)
+	return func() { close(s.ended) }
+}
+
 func (p *Proxy) forward(t *testing.T, clientConn net.Conn) {
 	defer func() { _ = clientConn.Close() }()
 	nodeConn, err := new(net.Dialer).DialContext(t.Context(), "tcp", p.target)
@@ -84,6 +116,7 @@ func (p *Proxy) forward(t *testing.T, clientConn net.Conn) {
 			if p.partitioned.Load() {
 				continue // drop the data
 			}
+			p.stall.Load().admit(t.Context(), b[:n])
 			if _, err := dst.Write(b[:n]); err != nil {
 				break
 			}

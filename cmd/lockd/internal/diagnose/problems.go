@@ -245,6 +245,13 @@ var (
 		Remedy: "lockd status shows the remaining time; if all old holders have stopped, " +
 			"run lockd cluster end-wait to start granting locks now",
 	}
+	NoResult = &Problem{
+		Code:   exit.Unavailable,
+		Format: "%s not acquired: the cluster did not respond in time",
+		Cause: "An outage or overload outlasted the limit of --try or --wait. If the cluster has granted the request " +
+			"and missed its cancellation, the hold lasts until its TTL and any --at-least have passed.",
+		Remedy: "check the cluster with lockd status, or retry with a longer --timeout",
+	}
 	NoLongerHeld = &Problem{
 		Code:   exit.NotAcquired,
 		Format: "timed out waiting for %s (currently free)",
@@ -286,6 +293,7 @@ var Problems = []*Problem{
 	Removed,
 	Timeout,
 	Embargo,
+	NoResult,
 	NoLongerHeld,
 }
 

@@ -30,6 +30,8 @@ Without a command, lockd prints the token each time it is elected, and runs
 until it receives SIGINT or SIGTERM. It reports a loss late, and not with -q, so
 only a command is protected.
 
+` + limitHelp + `
+
 Examples:
 lockd elect scheduler --value "$(hostname):8080" -- ./scheduler
 lockd elect scheduler --once -- ./scheduler
@@ -72,6 +74,7 @@ func runElect(ctx context.Context, c *runner) error {
 					return err
 				}
 				c.Infof("%v; campaigning again", err)
+				c.startedAt = time.Now()
 			}
 		})
 }

@@ -255,3 +255,25 @@ func TestLostLockIsNotPrinted(t *testing.T) {
 		})
 	}
 }
+
+// TestWarnsAboutLockThatMayNeverBeReleased covers the scripts that lockd cannot reject.
+func TestWarnsAboutLockThatMayNeverBeReleased(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	const lockd = `env ` + clitest.EnvRunMain + `=1 "$0" lock a `
+	for script, want := range map[string]string{
+		acquireLockPrefix + lockd + `-- true`:       "waits for itself",
+		lockd + `-- ` + lockd + `--wait 1m -- true`: "waits for itself",
+		acquireLockPrefix + `(read go <"$GATE") &`:  "env -u LOCKD_TOKEN sh -c",
+	} {
+		endpoint, c := clitest.StartServerAndClient(t)
+		p := clitest.NewProcess(t, endpoint)
+		p.Path, p.Args = "/bin/sh", []string{"sh", "-c", script, os.Args[0]}
+		p.Env = append(p.Env, "GATE="+pipetest.Mkfifo(t))
+		p.WithPipe()
+		p.Start()
+		clitest.WaitFor(t, "a warning for "+script, func() bool { return strings.Contains(p.ErrBuf.String(), want) })
+		clitest.BreakHolder(t, c, "a", client.BreakOptions{Grace: clitest.Timeout})
+		p.ExitCode()
+	}
+}

@@ -36,7 +36,9 @@ func LeaseAcquire(p *command.Program) *cli.Command {
 			},
 			&cli.StringFlag{Name: "value", Usage: "Attach `TEXT` to the hold, visible to other clients"},
 		}, waitFlags()),
-		Description: `Examples:
+		Description: limitHelp + `
+
+Examples:
 ref=$(lockd lease acquire backups/db --ttl 2h --try) || exit
 lockd lease acquire gpu --slots 4 -o json
 lockd lease acquire --all accounts/1 accounts/2 --ttl 10m`,
@@ -123,7 +125,7 @@ func runLeaseAcquire(ctx context.Context, c *runner) error {
 				acquire = cl.TryLeaseAll
 			}
 			var l *client.Lease
-			err := c.acquire(ctx, req, s, sigs, func(ctx context.Context, options []client.Option) (err error) {
+			err := c.acquire(ctx, req, cl, s, sigs, func(ctx context.Context, options []client.Option) (err error) {
 				l, err = acquire(ctx, req.names, ttl, options...)
 				return err
 			})

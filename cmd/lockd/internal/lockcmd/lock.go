@@ -52,7 +52,8 @@ LOCKD_PREVIOUS_OUTCOME is the outcome of the previous hold, or "unknown". After
 "failed" or "interrupted", check for unfinished work. LOCKD_PREVIOUS_TOKEN and
 LOCKD_PREVIOUS_EXIT_CODE are its token and exit code. LOCKD_PREVIOUS is the
 reason why it ended: "released", "closed", "handed on", "broken", "expired",
-"forgotten" (in a restore) or "unknown".
+"forgotten" (in a restore) or "unknown". An exclusive hold with unfinished work
+remains the previous hold until another exclusive hold ends.
 
 Other clients see the holder's --identity and the command's base name, but never
 its arguments.
@@ -75,6 +76,8 @@ descendants.
 
 If OTEL_EXPORTER_OTLP_ENDPOINT is set, lockd exports one trace with the wait and
 the hold. The command can add its own spans through TRACEPARENT and TRACESTATE.
+
+` + limitHelp + `
 
 lockd normally exits with the command's exit code. The exit code is 75 if the
 lock was not acquired, and 76 if the lock was lost while the command was
@@ -221,7 +224,7 @@ func (c *runner) acquireAndRun(
 ) error {
 	stopRequests := supervise.NewStopRequests()
 	var l *client.Lock
-	err := c.acquire(ctx, req, s, sigs, func(ctx context.Context, options []client.Option) (err error) {
+	err := c.acquire(ctx, req, cl, s, sigs, func(ctx context.Context, options []client.Option) (err error) {
 		l, err = req.send(ctx, cl, append(options, stopRequests.OnBreak()))
 		return err
 	})
@@ -232,8 +235,11 @@ func (c *runner) acquireAndRun(
 		return &exit.Error{Code: exit.LockLost, LockLost: true, Err: err}
 	}
 	if err != nil {
-		// If a signal arrived together with the grant, l is not nil and the deferred call releases
-		// it.
+		if l != nil {
+			// A signal arrived together with the grant. A release without an outcome would hide
+			// the unfinished work of an earlier hold.
+			c.report(l, client.Result{Outcome: client.OutcomeInterrupted}, nil)
+		}
 		return err
 	}
 	c.Verbosef("acquired %s, token %d%s", apitypes.QuoteList(req.names), l.Token(), previousHoldWarning(l))
@@ -267,6 +273,7 @@ func (c *runner) withSession(
 	if err != nil {
 		return err
 	}
+	c.startedAt = time.Now()
 	s, err := c.openSession(ctx, sigs, cl)
 	c.startWaitReport = func() (stop func()) {
 		return c.reportWait(ctx, func(ctx context.Context) (client.Explanation, error) {
@@ -297,27 +304,29 @@ func (c *runner) openSession(
 	return s, err
 }
 
-// acquire calls send to request a lock or lease, and waits until the request is granted, --wait has
-// elapsed or a signal arrives. If a signal arrives together with the grant, it returns the signal's
-// error.
+// acquire calls send to request a lock or lease, and waits until the request is granted, its time
+// limit has passed or a signal arrives. If a signal arrives together with the grant, it returns the
+// signal's error.
 func (c *runner) acquire(
-	ctx context.Context, req *lockRequest, s *client.Session, sigs *supervise.Signals,
+	ctx context.Context, req *lockRequest, cl *client.Client, s *client.Session, sigs *supervise.Signals,
 	send func(context.Context, []client.Option) error,
 ) error {
 	waitCtx, stopWaiting := sigs.Context(ctx)
-	reqCtx, cancel := req.withWaitTimeout(waitCtx)
+	reqCtx, cancel := c.withLimit(waitCtx, req)
+	c.wasQueued = false
 	err := c.requestLock(reqCtx, req, s, send)
-	timedOut := errors.Is(context.Cause(reqCtx), client.ErrNotAcquired)
+	timedOut := errors.Is(context.Cause(reqCtx), errLimit)
+	switch _, isDeadlock := errors.AsType[*exit.Error](err); {
+	case err == nil, isDeadlock:
+	case errors.Is(err, client.ErrNotAcquired) && !errors.Is(err, client.ErrOverloaded):
+		err = c.notAcquired(req, err)
+	case timedOut, errors.Is(err, client.ErrNotAcquired):
+		err = c.limitError(waitCtx, req, cl, err)
+	}
 	cancel()
 	stopWaiting()
 	if sigErr := supervise.SignalCause(waitCtx); sigErr != nil {
 		return sigErr
-	}
-	if _, isDeadlock := errors.AsType[*exit.Error](err); err == nil || isDeadlock {
-		return err
-	}
-	if timedOut || errors.Is(err, client.ErrNotAcquired) {
-		return c.notAcquired(req, err)
 	}
 	return err
 }
@@ -336,18 +345,6 @@ func (req *lockRequest) send(ctx context.Context, cl *client.Client, options []c
 	default:
 		return cl.LockAll(ctx, req.names, options...)
 	}
-}
-
-// withWaitTimeout returns a context that expires shortly after --wait has elapsed. The cluster
-// enforces --wait too, but a local timeout is still needed because the cluster's clock stops while
-// it has no leader.
-func (req *lockRequest) withWaitTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
-	if req.maxWait <= 0 {
-		return context.WithCancel(ctx)
-	}
-	// responseMargin lets the cluster report the timeout first.
-	const responseMargin = time.Second
-	return context.WithTimeoutCause(ctx, req.maxWait+responseMargin, client.ErrNotAcquired)
 }
 
 // notAcquired returns the error for a request that failed with cause because of a conflict.

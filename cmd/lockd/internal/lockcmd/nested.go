@@ -98,10 +98,7 @@ func (c *runner) requestLock(
 				cancel(errNested)
 				return
 			}
-			if c.mustWaitForTokens(outerTokens, q.Holders) {
-				c.Infof("waiting until the enclosing command releases %s; it must not wait for this process",
-					apitypes.QuoteList(req.names))
-			}
+			c.warnIfNested(req, q.Holders)
 			c.handleQueued(q)
 		}))
 		if req.maxWait > 0 {
@@ -133,6 +130,24 @@ func (c *runner) requestLock(
 			return err
 		}
 		blockedLocks = newBlockedLocks
+	}
+}
+
+// warnIfNested prints a warning if a request is queued behind a hold that this process runs under.
+func (c *runner) warnIfNested(req *lockRequest, holders []client.Holder) {
+	names, outerTokens := apitypes.QuoteList(req.names), enclosingTokens()
+	inherited, _ := strconv.ParseUint(os.Getenv("LOCKD_TOKEN"), 10, 64) // 0 matches no hold
+	switch {
+	case !c.mustWaitForTokens(outerTokens, holders):
+		if c.mustWaitForTokens([]uint64{inherited}, holders) { // exported by a script that uses --for
+			c.Infof("warning: this job holds %s, so it probably waits for itself; remove the inner lockd, "+
+				"or run it in the background with env -u LOCKD_TOKEN", names)
+		}
+	case !c.Flags.IsSet("wait"):
+		c.Infof("waiting until the enclosing command releases %s; it must not wait for this process", names)
+	case c.mustWaitForTokens(blockedTokens(new(proctree.Ancestors), outerTokens), holders):
+		c.Infof("warning: the enclosing command holds %s, so it waits for itself until --wait has passed; "+
+			"remove the inner lockd", names)
 	}
 }
 

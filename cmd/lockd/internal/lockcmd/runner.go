@@ -2,6 +2,7 @@ package lockcmd
 
 import (
 	"context"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -12,6 +13,10 @@ import (
 type runner struct {
 	*command.Context
 
+	// startedAt is when lockd began to connect, or to campaign again.
+	startedAt time.Time
+	// wasQueued is true if the cluster has queued the current request.
+	wasQueued bool
 	// terminating is true if SIGTERM or SIGINT arrived while a child command was running.
 	terminating bool
 	// forfeits is true if the current hold must end as expired; see report.

@@ -30,6 +30,7 @@ const (
 
 // handleQueued reports the holders and the queue position of a waiting request.
 func (c *runner) handleQueued(q client.QueueInfo) {
+	c.wasQueued = true
 	holders := "held"
 	if len(q.Holders) > 0 {
 		holders = "held by " + apitypes.DescribeHolders(q.Holders, len(q.Holders))

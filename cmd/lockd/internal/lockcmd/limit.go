@@ -1,0 +1,52 @@
+package lockcmd
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/command"
+	"github.com/lockd/lockd/cmd/lockd/internal/diagnose"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
+)
+
+// limitHelp describes the time limit in the help of each command that has it.
+const limitHelp = `With --try or --wait, lockd also gives up during an outage. Connecting may take
+until --timeout (5s by default). The grant must arrive by then, or within --wait
+plus 1s of connecting if that is later. Otherwise, lockd cleans up for a few
+seconds, at most 10, and exits with 69 regardless of -E.`
+
+// responseMargin lets the cluster report the end of --wait before the local limit passes.
+const responseMargin = time.Second
+
+// errLimit cancels a request that has no result at its time limit.
+var errLimit = errors.New("time limit reached")
+
+// withLimit returns a context that ends at the time limit of --try or --wait. The cluster enforces
+// --wait too, but only while it is reachable and has a leader. The limit is at least --timeout, so
+// that a short wait survives a leader election.
+func (c *runner) withLimit(ctx context.Context, req *lockRequest) (context.Context, context.CancelFunc) {
+	if !req.tryOnly && req.maxWait <= 0 {
+		return context.WithCancel(ctx)
+	}
+	// The term req.maxWait applies if the sum overflows.
+	limit := max(c.Timeout()-time.Since(c.startedAt), responseMargin, req.maxWait+responseMargin, req.maxWait)
+	return context.WithTimeoutCause(ctx, limit, errLimit)
+}
+
+// limitError returns the error for a request that was canceled at its time limit. That is a
+// conflict only if the request was queued and the cluster responds, as after a leader election that
+// has delayed the cluster's clock.
+func (c *runner) limitError(ctx context.Context, req *lockRequest, cl *client.Client, cause error) error {
+	c.Verbosef("no result in time; withdrawing the request")
+	// During this read, the client cancels the request, which undoes a late grant.
+	ctx, cancel := context.WithTimeout(ctx, command.CloseTimeout)
+	defer cancel()
+	_, err := cl.Get(ctx, req.names[0], client.Limit(1))
+	c.ReleaseTimedOut = ctx.Err() != nil || errors.Is(err, client.ErrUnavailable)
+	if c.wasQueued && !c.ReleaseTimedOut {
+		return c.notAcquired(req, cause)
+	}
+	return diagnose.NoResult.Wrap(apitypes.QuoteList(req.names), nil)
+}
