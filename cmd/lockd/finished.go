@@ -46,7 +46,21 @@ func describeFinished(h client.Holder) string {
 // lookUpPreviousHold is like describePreviousHold, for a lock that is not in use. Only the history
 // has the previous hold of such a lock.
 func lookUpPreviousHold(ctx context.Context, cl *client.Client, name string) string {
-	h := lookUpHistory(ctx, cl, client.HistoryQuery{Name: name, Since: time.Now().Add(-maxPreviousHoldAge), Limit: 1})
+	q := client.HistoryQuery{Name: name, Since: time.Now().Add(-maxPreviousHoldAge), Limit: 1}
+	h := lookUpHistory(ctx, cl, q)
+	isShared := func(r client.HoldRecord) bool { return r.Mode != client.ModeExclusive }
+	if !slices.ContainsFunc(h.Holds, isShared) {
+		return describeLastHold(name, h)
+	}
+	// As in a grant, the unfinished work of the last writer takes precedence.
+	q.Limit = client.MaxHistoryLimit
+	writers := lookUpHistory(ctx, cl, q)
+	writers.Holds = slices.DeleteFunc(writers.Holds, isShared)
+	return cmp.Or(describeLastHold(name, writers), describeLastHold(name, h))
+}
+
+// describeLastHold is like describePreviousHold, for the hold in h that ended last.
+func describeLastHold(name string, h client.History) string {
 	if len(h.Holds) == 0 {
 		return ""
 	}

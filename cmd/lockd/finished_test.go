@@ -98,6 +98,8 @@ func TestShowAndWhyMentionUnfinishedRun(t *testing.T) {
 	clitest.MustLock(t, c, "rerun")
 	const failed = `The previous run failed \(exit code 3\). For details, run:\s+lockd history `
 	checkOutput(t, endpoint, "why failed", 0, failed)
+	finishJob(t, clitest.MustLock(t, c, "failed", client.Shared()), succeededRun)
+	checkOutput(t, endpoint, "why failed", 0, failed)
 	checkOutput(t, endpoint, "why rerun", 0, failed)
 	checkOutput(t, endpoint, "why killed", 0, `The previous run was interrupted\.`)
 	checkOutput(t, endpoint, "why fixed", 0, `granted now\n$`)
