@@ -253,6 +253,7 @@ export interface Cluster {
       fit: boolean;
       behind: number;
       silent_ms: number;
+      disk?: string;
       link_error?: string;
       overloaded?: boolean;
     }[];

@@ -92,6 +92,7 @@ function findIssues(cluster) {
 function describeQuorum({ voters, healthy_voters: healthy, margin, servers }) {
 	if (voters === 1) return 'The cluster has a single voter.';
 	const summary = `${formatNumber(healthy)} of ${formatNumber(voters)} voters are healthy.`;
+	if (margin < 0 && servers?.some((s) => s.disk)) return `${summary} Too few voters have a working disk.`;
 	if (margin < 0 && servers?.some((s) => s.link_error)) return `${summary} Too few voters serve clients.`;
 	if (margin < 0) return `${summary} The cluster has lost its quorum.`;
 	if (margin === 0) return `${summary} The cluster cannot tolerate another failure.`;
