@@ -136,6 +136,9 @@ func (c *cmdContext) printExplanation(e client.Explanation) error {
 	switch {
 	case e.Obstacle == client.ObstacleQueue && len(e.Lock.Waiters) > 0:
 		text += "\n" + formatWaiterDetails(e.Lock.Waiters[0], 1, width)
+		if slices.ContainsFunc(e.Lock.Holders, func(h client.Holder) bool { return blocksOwnSession(e.Lock, h) }) {
+			text += formatBlockers(e, width)
+		}
 	case e.Obstacle != client.ObstacleNone && e.Obstacle != client.ObstacleRestore && len(e.Lock.Holders) > 0:
 		text += formatBlockers(e, width)
 	}

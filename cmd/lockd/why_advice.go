@@ -26,8 +26,9 @@ const (
 	holderBreaking holderCondition = iota
 	holderDisconnected
 	holderUnresponsive
-	holderIdleLease // a lease that was never renewed, or whose renewal is overdue
-	holderOverdue   // alive, but has held the lock unusually long
+	holderIdleLease   // a lease that was never renewed, or whose renewal is overdue
+	holderSelfWaiting // alive, and blocks a later request of its own session
+	holderOverdue     // alive, but has held the lock unusually long
 	holderUnknown
 	holderActiveLease
 	holderHealthy
@@ -54,6 +55,8 @@ func classifyHolder(e client.Explanation, h client.Holder) holderCondition {
 	// An owner that renews its lease does so before half of the TTL has passed.
 	case l.State == client.LivenessLease && (apitypes.NeverRenewed(h) || l.KeepAliveAge > l.ExpiresIn):
 		return holderIdleLease
+	case blocksOwnSession(e.Lock, h):
+		return holderSelfWaiting
 	case apitypes.UnusuallyLong(e, h):
 		return holderOverdue
 	case l.State == client.LivenessLease:
@@ -62,6 +65,24 @@ func classifyHolder(e client.Explanation, h client.Holder) holderCondition {
 		return holderLeader
 	}
 	return holderHealthy
+}
+
+// blocksOwnSession reports whether a request that the session of h made during the hold cannot be
+// granted before that session releases the lock. The cluster cannot distinguish a nested request
+// from that of another thread. The web UI has the same rule in diagnosis.js.
+func blocksOwnSession(l client.LockInfo, h client.Holder) bool {
+	isOtherSession := func(other client.Holder) bool { return other.Session != h.Session }
+	if h.Mode == client.ModeSlot && slices.ContainsFunc(l.Holders, isOtherSession) {
+		return false // another client can free a slot
+	}
+	conflicts := h.Mode != client.ModeShared
+	for _, w := range l.Waiters {
+		conflicts = conflicts || w.Mode == client.ModeExclusive // a queued writer blocks later readers
+		if conflicts && w.Session == h.Session && w.Since <= h.Since && !w.Origin.Candidate {
+			return true
+		}
+	}
+	return false
 }
 
 // advise interprets the condition of a holder. It returns the diagnosis with the next step, and the
@@ -103,6 +124,11 @@ func advise(e client.Explanation, h client.Holder) (advice, command string) {
 				"so it may have been forgotten. It expires in " + expiresIn + ". " +
 				"If you have verified that its owner has finished, free the lock now:",
 			breakCommand("--now --reason 'stale lease'")
+	case holderSelfWaiting:
+		return describeAlive(h) + ", but a request of its own session is queued behind this hold, so the client " +
+				"may be waiting for itself. That is harmless if another thread or task made the request. If the hold " +
+				"does not end, look for code that requests the lock while holding it, and run:",
+			breakCommand("--reason 'nested request'")
 	case holderOverdue:
 		return describeAlive(h) + ", but has held the lock much longer than usual, so it may be hung. " +
 				"Its keepalives prevent expiry. Check the process, and if it is hung, run:",

@@ -354,3 +354,35 @@ func TestWhyExplainsFreeLocksThatBlockRedisClients(t *testing.T) {
 		}
 	}
 }
+
+func TestWhyReportsClientThatMayWaitForItself(t *testing.T) {
+	const exclusive, shared, slot = client.ModeExclusive, client.ModeShared, client.ModeSlot
+	own, other := sampleHolder().Session, client.SessionID{9}
+	for name, test := range map[string]struct {
+		mode     client.Mode
+		waiters  []client.Waiter
+		coHolder bool
+		want     bool
+	}{
+		"nested":          {exclusive, []client.Waiter{{Session: other}, {Session: own}}, false, true},
+		"another client":  {exclusive, []client.Waiter{{Session: other}}, false, false},
+		"earlier request": {exclusive, []client.Waiter{{Session: own, Since: time.Hour}}, false, false},
+		"upgrade":         {shared, []client.Waiter{{Session: own, Mode: exclusive}}, true, true},
+		"second reader":   {shared, []client.Waiter{{Session: own, Mode: shared}}, false, false},
+		"behind a writer": {shared, []client.Waiter{{Mode: exclusive}, {Session: own, Mode: shared}}, false, true},
+		"all slots":       {slot, []client.Waiter{{Session: own, Mode: slot}}, false, true},
+		"some slots":      {slot, []client.Waiter{{Session: own, Mode: slot}}, true, false},
+	} {
+		e := explanationWith(sampleHolder())
+		e.Lock.Holders[0].Mode, e.Lock.Waiters = test.mode, test.waiters
+		if test.coHolder {
+			e.Lock.Holders = append(e.Lock.Holders, client.Holder{Session: other, Mode: test.mode})
+		}
+		for _, e.Obstacle = range []client.Obstacle{client.ObstacleHeld, client.ObstacleQueue} {
+			out := mustCapture(t, false, func(c *cmdContext) error { return c.printExplanation(e) })
+			if strings.Contains(out, "itself") != test.want {
+				t.Errorf("%s: want the diagnosis: %t, got:\n%s", name, test.want, out)
+			}
+		}
+	}
+}

@@ -134,6 +134,15 @@ func (page *tab) followFinding(title string) {
 	page.waitForText("[data-key=findings]", title)
 }
 
+func TestClientThatWaitsForItself(t *testing.T) {
+	t.Parallel()
+	c := testcluster.Start(t, 1)
+	holder := connect(t, c.Endpoints(), "nested")
+	mustLock(t, holder, "a")
+	go func() { _, _ = holder.Lock(t.Context(), "a") }() // waits until the test ends
+	openTab(t, c.Addresses(0).HTTP, 1280).followFinding("Client may be waiting for itself")
+}
+
 func TestKilledHolder(t *testing.T) {
 	t.Parallel()
 	c := testcluster.Start(t, 1)

@@ -16,6 +16,10 @@ import { formatDuration, formatTime, pluralize } from './format.js';
 // without an expiry is reported at this age.
 const minBlockingLease = 5 * 60_000;
 
+// A request that its own session blocks is reported after this many milliseconds. Shorter waits are
+// common among the threads of one client.
+const minSelfWait = 5000;
+
 /**
  * Returns the findings for one holder.
  * @param {Holder} holder
@@ -134,9 +138,36 @@ export function diagnoseLock(lock) {
 		.filter((holder) => !holder.ended && !holder.retained)
 		.sort((a, b) => b.held_ms - a.held_ms);
 	const waiting = lock.waiting - countStandbys(lock);
-	return active.flatMap((holder, i) =>
-		diagnoseHolder(holder, waiting, i === 0 ? lock.why : undefined).map((finding) => ({ ...finding, holder })),
-	);
+	return active.flatMap((holder, i) => {
+		const findings = diagnoseHolder(holder, waiting, i === 0 ? lock.why : undefined);
+		return [...findings, ...diagnoseSelfWait(lock, holder)].map((finding) => ({ ...finding, holder }));
+	});
+}
+
+/**
+ * Reports a hold that blocks a later request of its own session, by the rule of lockd why.
+ * @param {import('../types').Lock} lock
+ * @param {import('../types').Holder} holder
+ * @returns {Finding[]}
+ */
+function diagnoseSelfWait({ slots, holders, waiters }, { session, mode, liveness, held_ms: age }) {
+	if (liveness?.state !== 'connected') return [];
+	if (slots && holders.some((other) => other.session !== session)) return [];
+	// A reader blocks the first queued writer and all requests behind that writer.
+	const firstBlocked = mode === 'shared' ? waiters.findIndex((w) => w.mode === 'exclusive') : 0;
+	if (firstBlocked < 0) return [];
+	const own = waiters.slice(firstBlocked).find((w) => w.session === session && w.waited_ms <= age && !w.candidate);
+	if (!own || own.waited_ms < minSelfWait) return [];
+	return [
+		{
+			severity: 'warning',
+			title: 'Client may be waiting for itself',
+			evidence: [`a request of the holder's own session has waited for ${formatDuration(own.waited_ms)}`],
+			advice:
+				'That is harmless if another thread or task made the request. If the hold does not end, look for ' +
+				'code that requests the lock while holding it, and break the hold.',
+		},
+	];
 }
 
 /**
