@@ -11,6 +11,7 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/lockd/lockd/client/go/internal/work"
 	"github.com/lockd/lockd/internal/clientcore"
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
@@ -60,6 +61,22 @@ func (c *Client) acquireLock(
 	if err != nil {
 		return nil, err
 	}
+	return c.lock(ctx, req)
+}
+
+// lockForFunction acquires a lock for runLocked.
+func (c *Client) lockForFunction(ctx context.Context, op, name string, opts []Option) (*Lock, error) {
+	req, err := newAcquireRequest(c, op, []string{name}, wire.Forever, opts)
+	if err != nil {
+		return nil, err
+	}
+	req.hasFunction = true
+	return c.lock(ctx, req)
+}
+
+func (c *Client) lock(ctx context.Context, req *acquireRequest) (*Lock, error) {
+	ctx, cancel := req.withTimeout(ctx)
+	defer cancel()
 	if req.hasMinHold {
 		return c.lockAtLeast(ctx, req)
 	}
@@ -121,6 +138,8 @@ func (req *acquireRequest) validate(c *Client) error {
 		return fmt.Errorf("%w: priority %d is not between 0 and %d", ErrInvalid, req.priority, locktypes.MaxPriority)
 	case req.msg.Wait < 0:
 		return fmt.Errorf("%w: MaxWait %v is negative", ErrInvalid, req.msg.Wait)
+	case req.hasTimeout && req.timeout <= 0:
+		return fmt.Errorf("%w: Timeout %v is not positive", ErrInvalid, req.timeout)
 	case req.msg.Delay < 0:
 		return fmt.Errorf("%w: LockDelay %v is negative", ErrInvalid, req.msg.Delay)
 	case req.hasMinHold && req.op == opLease:
@@ -265,9 +284,9 @@ func (c *Client) observeQueue(
 // context passed to fn is canceled when ctx is canceled or the lock is no longer guaranteed to be
 // held. The release reports [ResultOf] the error of fn. A panic counts as a failure.
 //
-// WithLock returns the errors of fn and [Lock.Unlock], combined with [errors.Join]. If the hold
-// ended while fn was running, the error matches [ErrLockLost], unless fn called Unlock itself. If
-// the hold ended because the client or session was closed, the error also matches [ErrClosed].
+// WithLock returns the error of fn. If the hold ended while fn was running, the error also matches
+// [ErrLockLost], unless fn called Unlock itself, and [ErrClosed] if the client or session was
+// closed. A release that is not confirmed within the request timeout only causes a warning.
 // WithLock does not call fn if the hold has already ended.
 func (c *Client) WithLock(
 	ctx context.Context,
@@ -275,7 +294,7 @@ func (c *Client) WithLock(
 	fn func(context.Context, *Lock) error,
 	opts ...Option,
 ) error {
-	l, err := c.Lock(ctx, name, opts...)
+	l, err := c.lockForFunction(ctx, opLock, name, opts)
 	if err != nil {
 		return err
 	}
@@ -295,17 +314,24 @@ func (c *Client) runLocked(ctx context.Context, l *Lock, fn func(context.Context
 		unlockCtx, cancelUnlock := context.WithTimeout(context.WithoutCancel(ctx), c.cfg.RequestTimeout)
 		defer cancelUnlock()
 		unlockErr := l.Unlock(unlockCtx)
-		if lossErr != nil {
+		switch {
+		case lossErr != nil:
 			err = errors.Join(&Error{Op: opUnlock, Name: l.Name(), Known: true, Err: lossErr}, err)
-		} else {
+		case errors.Is(unlockErr, ErrNotHeld): // the notification of the loss is still on its way
 			err = errors.Join(err, unlockErr)
+		case unlockErr != nil:
+			c.log.warnRarely("the release of a lock is not confirmed; it stays held at most until its session ends",
+				"lock", l.Name(), "error", unlockErr)
 		}
 	}()
 	defer func() { lossErr = l.endWork(result) }()
 	if !l.beginWork() {
 		return nil // the deferred function returns the cause
 	}
-	err = fn(&holdContext{Context: inner, err: func() error { return firstError(l.Err(), ctx.Err()) }})
+	err = l.work.Call(&holdContext{Context: inner, err: func() error { return firstError(l.Err(), ctx.Err()) }}, fn)
 	result = ResultOf(err)
+	if work.IsCancellation(ctx, err) {
+		result.Outcome = OutcomeInterrupted
+	}
 	return err
 }

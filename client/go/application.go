@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -38,6 +39,9 @@ const (
 
 	// maxLossReportDelay is how long after the loss of a session Unlock waits for the logger.
 	maxLossReportDelay = 100 * time.Millisecond
+
+	// warningInterval is the minimum time between two warnings of the same kind.
+	warningInterval = 10 * time.Second
 )
 
 // A taskGroup tracks goroutines. The zero value is ready to use.
@@ -179,6 +183,7 @@ type queuedLogger struct {
 	queue  *callQueue
 
 	lastLoss atomic.Pointer[lossReport] // nil until a session is lost
+	warnedAt sync.Map                   // maps a message to the time.Time at which it was last logged
 }
 
 // A lossReport tracks the log message about a lost session.
@@ -206,6 +211,23 @@ func (l *queuedLogger) newQueue(tasks *taskGroup, content string, limit int) *ca
 func (l *queuedLogger) post(write func(*slog.Logger)) {
 	if l.logger != nil {
 		l.queue.post(func() { write(l.logger) })
+	}
+}
+
+// warn logs a warning that must be visible even in a program that has configured no logger.
+func (l *queuedLogger) warn(message string, args ...any) {
+	l.queue.post(func() {
+		cmp.Or(l.logger, slog.Default()).Warn(message, args...) //nolint:forbidigo,sloglint // callers pass constants
+	})
+}
+
+// warnRarely is like warn, but drops a message that was logged within warningInterval.
+func (l *queuedLogger) warnRarely(message string, args ...any) {
+	now := time.Now()
+	previous, _ := l.warnedAt.LoadOrStore(message, time.Time{})
+	last, _ := previous.(time.Time)
+	if now.Sub(last) >= warningInterval && l.warnedAt.CompareAndSwap(message, previous, now) {
+		l.warn(message, args...)
 	}
 }
 

@@ -45,6 +45,7 @@ type pendingCall struct {
 	lastErr       *Error            // most recent error from a node
 	sent          bool              // the request was sent at least once
 	finished      bool              // result is set
+	wasNudged     bool              // see nudgeQueued
 
 	// The following fields describe the attempts in instance, which is the session instance in
 	// which the call was last sent.
@@ -145,11 +146,28 @@ func (s *Session) doAfter(ctx context.Context, mark uint64, call *pendingCall, o
 // await waits for the result of a call. If ctx is canceled first, it cancels the call. A result
 // that arrives before the cancellation takes effect is still returned.
 func (s *Session) await(ctx context.Context, call *pendingCall) *result {
-	if !s.c.waiters.wait(ctx, &call.done) {
-		cause := context.Cause(ctx)
-		s.driver.step(func(d *driver, now time.Duration) { d.cancelCall(now, call, cause) })
-		s.c.waiters.waitUntil(nil, &call.done) // a driver that has stopped has already finished the call
+	for s.c.waiters.wait(ctx, &call.done) {
+		if call.done.isDone.Load() {
+			return &call.result
+		}
+		if call.acquire == nil {
+			continue
+		}
+		// The call was nudged, for the checks that need the caller's stack.
+		if err := s.c.checkAdmission(ctx, call.acquire); err != nil {
+			s.driver.step(func(d *driver, now time.Duration) {
+				if !call.finished {
+					call.fail(&Error{Known: true, Err: err})
+					d.abandon(now, call)
+				}
+			})
+			return &call.result
+		}
+		s.warnIfSelfWait(call)
 	}
+	cause := context.Cause(ctx)
+	// A driver that has stopped has already finished the call.
+	s.driver.step(func(d *driver, now time.Duration) { d.cancelCall(now, call, cause) })
 	return &call.result
 }
 

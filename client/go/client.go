@@ -39,8 +39,13 @@ type Client struct {
 	callsCtx    context.Context // canceled as soon as Close is called
 	cancelCalls context.CancelCauseFunc
 
+	draining       context.Context // canceled by Shutdown
+	startDraining  context.CancelCauseFunc
+	hasInterrupted atomic.Bool // closing the client has ended a hold that was in use
+
 	mu             sync.Mutex // guards the fields below
 	closed         bool       // no new sessions can be opened
+	keepsHandles   bool       // Shutdown has closed the client, so only Unlock releases a lock
 	stopped        bool       // no new goroutines can be started
 	defaultSession *Session
 	sessions       map[*Session]struct{}
@@ -51,7 +56,8 @@ type Client struct {
 }
 
 // New returns a client with the given configuration. It does not connect to the cluster; the first
-// request does. The caller must call [Client.Close] when the client is no longer needed.
+// request does. The caller must call [Client.Shutdown] or [Client.Close] when the client is no
+// longer needed.
 func New(cfg Config) (*Client, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -94,41 +100,8 @@ func New(cfg Config) (*Client, error) {
 	//nolint:forbidigo // a Client outlives every call; Close ends it
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
 	c.callsCtx, c.cancelCalls = context.WithCancelCause(c.ctx)
+	c.draining, c.startDraining = context.WithCancelCause(context.WithoutCancel(c.ctx))
 	return c, nil
-}
-
-// Close closes all of the client's sessions, which releases their locks, and then closes its
-// connections. Leases that were returned to a caller are not released. All pending and later calls
-// fail with [ErrClosed], except that releases continue until the sessions are closed.
-//
-// Close waits until the cluster confirms the releases or ctx is canceled, and returns an error if
-// they were not confirmed. See [Session.Close] for functions that are still running under a lock.
-//
-// Close also waits for the client's goroutines to exit, and thus for its calls to application code,
-// such as a callback, a logger or an exporter. If one is still blocked after 5 seconds, or 250 ms
-// after ctx is canceled, Close returns an error.
-func (c *Client) Close(ctx context.Context) error {
-	c.mu.Lock()
-	c.closed = true
-	var sessions []*Session
-	for s := range c.sessions {
-		sessions = append(sessions, s)
-	}
-	c.mu.Unlock()
-	c.cancelCalls(ErrClosed)
-	errs := make([]error, len(sessions))
-	var wg sync.WaitGroup
-	for i, s := range sessions {
-		wg.Go(func() { errs[i] = s.Close(ctx) })
-	}
-	wg.Wait()
-	c.unclaimedLeases.close(c.releaseAbandoned)
-	cleanupErr := c.waitForCleanups(ctx)
-	c.mu.Lock()
-	c.stopped = true
-	c.mu.Unlock()
-	c.cancel(ErrClosed)
-	return errors.Join(errors.Join(errs...), cleanupErr, c.waitForTasks(ctx))
 }
 
 // waitForTasks waits until the client's goroutines have exited.
@@ -202,9 +175,13 @@ func (c *Client) cancelOnClose(ctx context.Context) (context.Context, context.Ca
 // releaseContext returns the context to use while waiting for the cluster to confirm a release.
 // Callers often pass a hold's own context to Unlock, and the release cancels that context. In that
 // case the returned context ignores the cancellation and expires after the request timeout. The
-// alreadyDone argument reports whether ctx was canceled before the release started.
+// alreadyDone argument reports whether ctx was canceled before the release started, as by a signal.
+// The release then still gets lastAttemptTimeout.
 func (c *Client) releaseContext(ctx context.Context, alreadyDone bool) (context.Context, context.CancelFunc) {
-	if alreadyDone || !errors.Is(context.Cause(ctx), ErrReleased) {
+	if alreadyDone {
+		return context.WithTimeoutCause(context.WithoutCancel(ctx), lastAttemptTimeout, context.Cause(ctx))
+	}
+	if !errors.Is(context.Cause(ctx), ErrReleased) {
 		return ctx, func() {}
 	}
 	return context.WithTimeout(context.WithoutCancel(ctx), c.cfg.RequestTimeout)

@@ -11,8 +11,9 @@ import (
 type completion struct {
 	isDone atomic.Bool
 
-	mu      sync.Mutex // guards waiters, and the change of isDone
-	waiters *waiter
+	mu       sync.Mutex // guards the fields below, and the change of isDone
+	waiters  *waiter
+	isNudged bool // the next wait returns immediately
 }
 
 // A waiter is one goroutine's wait for a completion.
@@ -25,6 +26,17 @@ type waiter struct {
 func (c *completion) complete() {
 	c.mu.Lock()
 	c.isDone.Store(true)
+	c.wakeAndUnlock()
+}
+
+// nudge ends the current or next wait without completing c. It never blocks.
+func (c *completion) nudge() {
+	c.mu.Lock()
+	c.isNudged = c.waiters == nil
+	c.wakeAndUnlock()
+}
+
+func (c *completion) wakeAndUnlock() {
 	w := c.waiters
 	c.waiters = nil
 	c.mu.Unlock()
@@ -40,13 +52,12 @@ func (c *completion) complete() {
 // the bubbles of package synctest.
 type waiterPool struct{ idle sync.Pool }
 
-// wait blocks until c is complete or ctx is canceled, and reports whether c is complete.
+// wait blocks until c is complete or nudged. It returns false if ctx is canceled first.
 func (p *waiterPool) wait(ctx context.Context, c *completion) bool {
-	return c.isDone.Load() || p.waitUntil(ctx.Done(), c)
-}
-
-// waitUntil is like wait, but gives up when canceled is closed. A nil channel means never.
-func (p *waiterPool) waitUntil(canceled <-chan struct{}, c *completion) bool {
+	if c.isDone.Load() {
+		return true
+	}
+	canceled := ctx.Done()
 	w, ok := p.idle.Get().(*waiter)
 	if !ok {
 		w = &waiter{woken: make(chan struct{}, 1)}
@@ -67,18 +78,19 @@ func (p *waiterPool) waitUntil(canceled <-chan struct{}, c *completion) bool {
 	return true
 }
 
-// add registers w. It returns false if c is already complete.
+// add registers w. It returns false if c is already complete or nudged.
 func (c *completion) add(w *waiter) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.isDone.Load() {
+	if c.isDone.Load() || c.isNudged {
+		c.isNudged = false
 		return false
 	}
 	w.next, c.waiters = c.waiters, w
 	return true
 }
 
-// remove unregisters w. It returns false if c is complete, in which case w is about to be woken.
+// remove unregisters w. It returns false if w is about to be woken.
 func (c *completion) remove(w *waiter) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -77,6 +77,9 @@ type Config struct {
 	// Logger receives messages about lost connections and sessions. If nil, they are discarded. The
 	// client logs in order on a background goroutine. It queues up to 1,024 messages, drops any
 	// more, and reports their number in a warning.
+	//
+	// Some warnings go to [slog.Default] if Logger is nil: a request that waits for itself, an
+	// unconfirmed release, a lock that is still held at Close, and a leader's unreported error.
 	Logger *slog.Logger
 
 	// OnUnreachable is called while the client cannot connect to any node: after 2 seconds, after

@@ -9,11 +9,7 @@
 //	if err != nil {
 //		return err
 //	}
-//	defer func() {
-//		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
-//		defer cancel()
-//		c.Close(ctx)
-//	}()
+//	defer c.Shutdown(context.WithoutCancel(ctx))
 //	return c.WithLock(ctx, "jobs/nightly", func(ctx context.Context, l *client.Lock) error {
 //		return run(ctx, l.Token()) // ctx is canceled on a signal or if the lock is lost
 //	})
@@ -78,7 +74,8 @@
 // # Concurrency
 //
 // Clients, sessions, locks and leases are safe for concurrent use by multiple goroutines. Every
-// blocking call returns when its context is canceled, even if the network is unresponsive.
+// blocking call returns when its context is canceled, even if the network is unresponsive. Only a
+// release or a close can take slightly longer, so that an exiting program still frees its locks.
 //
 // The application's code cannot delay keepalives, failover or the end of a hold, even if it blocks.
 // This covers the logger, callbacks, Config.Dial, TLS callbacks, credential files, the tracer and

@@ -62,6 +62,7 @@ type driver struct {
 	wakeAt           time.Duration     // monotonic time at which the timer fires
 	suspended        time.Duration     // total suspended time reported to the core
 	suspendCheckedAt time.Duration     // monotonic time of the last suspend check
+	nudgedAt         time.Duration     // monotonic time of the last call to nudgeQueued
 	connectErr       error             // why the last attempt to connect or open the session failed
 	rejection        *Error            // why the cluster rejected the session
 	closeTrace       wire.TraceContext // span of the Session.Close call
@@ -112,6 +113,7 @@ func (d *driver) run() {
 			d.step(func(d *driver, now time.Duration) {
 				d.wakeAt = math.MaxInt64
 				d.core.Wake(now)
+				d.nudgeQueued(now)
 			})
 		case <-d.s.ctx.Done():
 			d.step(func(d *driver, _ time.Duration) { d.closed = true })
@@ -292,6 +294,9 @@ func (d *driver) startCall(now time.Duration, call *pendingCall, op clientcore.O
 	}
 	call.id, call.priorAttempts = id, d.connectAttempts.Load()
 	d.calls[id] = call
+	if d.c.draining.Err() != nil {
+		call.done.nudge() // Shutdown may have started after the call was admitted
+	}
 }
 
 // rejectCall fails a call that the core cannot accept.
@@ -313,6 +318,8 @@ func (d *driver) cancelCall(now time.Duration, call *pendingCall, cause error) {
 	}
 	e := &Error{Known: !call.sent, Err: cause}
 	switch {
+	case d.timedOutInQueue(call, cause):
+		e = &Error{Code: uint16(wire.TimedOut), Known: true, Err: ErrNotAcquired}
 	case call.lastErr != nil:
 		*e = *call.lastErr
 		e.Known, e.Err = !call.sent, wrapBoth(cause, call.lastErr.Err)
@@ -337,7 +344,11 @@ func (d *driver) cancelCall(now time.Duration, call *pendingCall, cause error) {
 // isConnected reports whether the session is open and has at least one connection.
 func (d *driver) isConnected() bool {
 	_, open := d.core.ValidUntil()
-	return open && (d.conns[0] != nil && d.conns[0].link != nil || d.conns[1] != nil && d.conns[1].link != nil)
+	return open && d.hasLink()
+}
+
+func (d *driver) hasLink() bool {
+	return slices.ContainsFunc(d.conns[:], func(sc *sessionConn) bool { return sc != nil && sc.link != nil })
 }
 
 // awaitOpen finishes the call as soon as the session is open.
@@ -379,7 +390,7 @@ func (d *driver) handleLost(e clientcore.Lost) {
 			d.stopping = append(d.stopping, l)
 		}
 	}
-	d.stopping = slices.DeleteFunc(d.stopping, func(l *Lock) bool { return l.work.Pending() == nil })
+	d.stopping = slices.DeleteFunc(d.stopping, func(l *Lock) bool { return !l.isWorking() })
 	// Lower the deadline only after ending the holds. Otherwise Lock.Err could end them first with
 	// a different cause.
 	d.instance.until.Store(min(d.instance.until.Load(), int64(d.c.clock.now())))

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockd/lockd/client/go/internal/work"
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
@@ -43,6 +44,8 @@ type Callbacks struct {
 	// the next campaign. If the leadership was lost, err matches [ErrLockLost]. Otherwise err is
 	// the error returned by Lead. If Lead returned nil, err is the cause of the cancellation of
 	// RunElection's context, or nil if that context is not canceled.
+	//
+	// An error of Lead that is not passed to Lost is logged, unless it is the cancellation.
 	Lost func(err error)
 }
 
@@ -96,8 +99,8 @@ const (
 // Lead returns. It resigns only after Lead has returned, so no other candidate is elected while
 // Lead is running and the leadership is valid.
 //
-// RunElection returns nil if Lead returns [ErrStop]. Otherwise it runs until ctx is canceled or a
-// campaign fails permanently, and returns the reason.
+// RunElection returns nil if Lead returns [ErrStop], or if [Client.Shutdown] ends it. Otherwise it
+// runs until ctx is canceled or a campaign fails permanently, and returns the reason.
 func (c *Client) RunElection(ctx context.Context, name string, cb Callbacks, opts ...Option) error {
 	if cb.Lead == nil {
 		return &Error{
@@ -108,16 +111,22 @@ func (c *Client) RunElection(ctx context.Context, name string, cb Callbacks, opt
 			Err:   wrapBoth(ErrInvalid, errors.New("Callbacks.Lead is nil")),
 		}
 	}
+	opts = append(slices.Clone(opts), Value(nil))
+	wasDraining := c.draining.Err() != nil
 	for attempt := 0; ; attempt++ {
 		start := time.Now()
-		l, err := c.Campaign(ctx, name, nil, opts...)
+		l, err := c.lockForFunction(ctx, opCampaign, name, opts)
 		if err == nil {
 			start = time.Now()
-			err = c.lead(ctx, l, cb)
+			err = c.lead(ctx, &Leadership{Lock: l}, cb)
 			if errors.Is(err, ErrStop) {
 				return nil
 			}
-		} else if e, ok := errors.AsType[*Error](err); ok && isFatalCampaignError(e) {
+		}
+		if !wasDraining && c.draining.Err() != nil {
+			return nil
+		}
+		if l == nil && isFatalCampaignError(asError(err)) {
 			return err
 		}
 		if ctx.Err() != nil {
@@ -127,7 +136,9 @@ func (c *Client) RunElection(ctx context.Context, name string, cb Callbacks, opt
 			attempt = 0
 		}
 		pause, cancel := c.cancelOnClose(ctx)
+		stop := context.AfterFunc(c.draining, cancel)
 		backoff(pause, attempt, campaignBackoff, maxCampaignBackoff)
+		stop()
 		cancel()
 	}
 }
@@ -142,18 +153,22 @@ func isFatalCampaignError(e *Error) bool {
 // lead runs the callbacks for one leadership and returns the result of Lead.
 func (c *Client) lead(ctx context.Context, l *Leadership, cb Callbacks) error {
 	var lossErr, leadErr error
-	hasLed := false
+	hasLed, hasFailed := false, false
 	// An unconfirmed release is not reported to the callbacks.
 	_ = c.runLocked(ctx, l.Lock, func(ctx context.Context) error {
-		ctx, stop := l.cancelOnYield(ctx)
+		ctx, stop := l.leadContext(ctx)
 		defer stop()
 		hasLed, leadErr = true, cb.Lead(ctx, l)
 		lossErr = l.lossCause()
 		if errors.Is(leadErr, ErrStop) {
 			return nil
 		}
+		hasFailed = leadErr != nil && !isInterruption(leadErr) && !work.IsCancellation(ctx, leadErr)
 		return leadErr
 	})
+	if hasFailed && (cb.Lost == nil || lossErr != nil) {
+		c.log.warn("the leader's function failed", "lock", l.Name(), "error", leadErr)
+	}
 	if hasLed && cb.Lost != nil {
 		switch {
 		case errors.Is(lossErr, ErrLockLost):

@@ -67,6 +67,7 @@ type Lease struct {
 	previous       Previous
 	previousResult Result
 	slot           int
+	hasNoDelay     bool              // the lease is known to have no lock-delay
 	numWaiters     int               // queue length after the grant
 	waitTrace      wire.TraceContext // span of the acquire request; nil if it was not traced
 	ctx            *holdContext
@@ -158,6 +159,8 @@ func (c *Client) acquireLease(
 			Err:   fmt.Errorf("%w: TTL %v is not positive", ErrInvalid, ttl),
 		}
 	}
+	ctx, cancel := req.withTimeout(ctx)
+	defer cancel()
 	lease, err := c.requestLease(ctx, req, ttl)
 	if err != nil {
 		return nil, err
@@ -165,7 +168,7 @@ func (c *Client) acquireLease(
 	if !c.unclaimedLeases.remove(lease.ref.ID) {
 		return nil, &Error{Op: opLease, Name: name, Err: ErrClosed}
 	}
-	lease.names = names
+	lease.names, lease.hasNoDelay = names, req.msg.Delay == 0
 	return lease, nil
 }
 
@@ -532,6 +535,8 @@ func (l *Lease) end(cause error) {
 //
 // Release blocks until the cluster confirms the release. If ctx is canceled first, it returns an
 // error and the release continues in the background.
+//
+// If the validity deadline has passed, the lease ends as [EndExpired] and its lock-delay applies.
 func (l *Lease) Release(ctx context.Context) error { return l.ReleaseAfter(ctx, 0) }
 
 // ReleaseAfter is like [Lease.Release], but the lock stays unavailable for d, and at most until the
@@ -546,13 +551,17 @@ func (l *Lease) ReleaseAfter(ctx context.Context, d time.Duration) error {
 		err := fmt.Errorf("%w: delay %v is not between 0s and %v", ErrInvalid, d, locktypes.MaxLeaseTTL)
 		return &Error{Code: uint16(wire.Invalid), Op: opRelease, Name: l.ref.Name, Known: true, Err: err}
 	}
-	alreadyDone := ctx.Err() != nil
+	alreadyDone, isLost := ctx.Err() != nil, errors.Is(l.Err(), errLeaseExpired)
 	timeout := l.attemptTimeout(locktypes.MaxLeaseTTL)
 	defer l.c.leases.beginRelease(l.ref)()
 	ctx, cancel := l.c.releaseContext(ctx, alreadyDone)
 	defer cancel()
+	if isLost && !l.hasNoDelay && (d > 0 || !l.c.supportsOptions(asCleanup(ctx))) {
+		// The release would skip the lock-delay, so the lease is left to expire.
+		return &Error{Op: opRelease, Name: l.ref.Name, Known: true, Err: wrapBoth(ErrNotHeld, errLeaseExpired)}
+	}
 	l.mu.Lock()
-	options := optionList(locktypes.Options{Result: l.result})
+	options := optionList(locktypes.Options{Result: l.result, Lost: isLost && d == 0})
 	l.mu.Unlock()
 	req := newReleaseRPC(l.ref, d, options...)
 	req.timeout = timeout
@@ -568,6 +577,13 @@ func (l *Lease) ReleaseAfter(ctx context.Context, d time.Duration) error {
 		return nil // an earlier attempt probably released it
 	}
 	return err
+}
+
+// supportsOptions reports whether the cluster is known to apply the options of a release.
+func (c *Client) supportsOptions(ctx context.Context) bool {
+	const minClusterVersion = 7
+	status, err := c.Status(ctx, "")
+	return err == nil && status.ClusterVersion >= minClusterVersion
 }
 
 // sendRelease releases a lease on a best-effort basis. If that fails, the lease expires.
@@ -658,7 +674,7 @@ func (l *Lease) takeOver(ctx context.Context, ttl time.Duration, isFinished bool
 	if err != nil {
 		return nil, err
 	}
-	next.names = l.names
+	next.names, next.hasNoDelay = l.names, l.hasNoDelay
 	return next, nil
 }
 

@@ -36,6 +36,10 @@ type Lock struct {
 	isReentry      bool
 
 	isReentered  atomic.Bool                 // a request has tried to re-enter the hold
+	hasJobs      atomic.Bool                 // package cron reports the work under the lock
+	isStanding   atomic.Bool                 // see work.Hold.MarkStanding
+	isKept       atomic.Bool                 // see keepUntilUnlock
+	isClosing    atomic.Bool                 // the work under the lock has called Close or Shutdown
 	interrupted  atomic.Bool                 // cause is set; readable without mu
 	pendingBreak atomic.Pointer[breakNotice] // nil unless a break is pending
 	work         work.Counter                // functions and jobs that Close waits for

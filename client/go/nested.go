@@ -34,6 +34,9 @@ func ancestorHolding(ctx context.Context, req *acquireRequest) *Lock {
 // owner ID. Only a re-entry reuses an owner ID, so requests with the same parent exclude each
 // other. Like acquireWithOwner, it takes ownership of req.
 func (c *Client) acquire(ctx context.Context, req *acquireRequest) *result {
+	if err := c.checkAdmission(ctx, req); err != nil {
+		return &result{err: &Error{Op: req.op, Name: req.msg.Names[0], Known: true, Err: err}}
+	}
 	if ancestor := ancestorHolding(ctx, req); ancestor != nil {
 		if r, ok := c.reenter(ctx, req, ancestor); ok {
 			return r

@@ -25,7 +25,8 @@ func Slots(limit int) Option {
 }
 
 // MaxWait limits the time that a request waits in the queue. After d, the request fails with
-// [ErrNotAcquired]. Unlike a context deadline, the limit is also enforced by the cluster.
+// [ErrNotAcquired]. Unlike a context deadline, the limit is also enforced by the cluster. It does
+// not apply during an outage; see [Timeout].
 func MaxWait(d time.Duration) Option { return func(req *acquireRequest) { req.msg.Wait = d } }
 
 // Reentrant lets a call re-enter a lock that is still held, if the call's context derives from that
@@ -183,6 +184,9 @@ type acquireRequest struct {
 	reentersToken uint64          // token of the enclosing hold if the request is a re-entry
 	hasMinHold    bool            // the AtLeast option was used
 	inBackground  bool            // Unlock does not wait for the cluster
+	hasFunction   bool            // the client runs the work, and therefore sees its end
+	hasTimeout    bool
+	timeout       time.Duration
 
 	// The caller computes these fields, because a step must not call into a context or a meter.
 	externalLeaseID bool // see hasExternalLeaseID

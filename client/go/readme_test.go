@@ -5,9 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/signal"
 	"path/filepath"
 	"slices"
+	"syscall"
 	"testing"
+	"time"
 
 	"github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/test/docgen"
@@ -48,4 +51,36 @@ func ExampleError_holder() {
 		fmt.Println("already running on", e.Holder)
 	}
 	// Output: already running on worker-1
+}
+
+func job(_ context.Context, l *client.Lock) error {
+	fmt.Println("running", l.Name())
+	return nil
+}
+
+func ExampleTimeout() {
+	c, stop := startExampleNode()
+	defer stop()
+	ctx := context.Background()
+	err := c.WithLock(ctx, "jobs/nightly", job, client.Timeout(30*time.Second))
+	if err != nil {
+		fmt.Println(err)
+	}
+	// Output: running jobs/nightly
+}
+
+func ExampleClient_Shutdown() {
+	c, stopNode := startExampleNode()
+	defer stopNode()
+	ctx := context.Background()
+	signaled, stop := signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM)
+	defer stop()
+	shutdown := func() { _ = c.Shutdown(ctx) }
+	context.AfterFunc(signaled, shutdown)
+	defer shutdown()
+	err := c.WithLock(ctx, "jobs/nightly", job)
+	if err != nil {
+		fmt.Println(err)
+	}
+	// Output: running jobs/nightly
 }

@@ -28,7 +28,8 @@ func (r *release) fail(e *Error) { r.finish(e.withOp(opUnlock, r.lock.Name())) }
 // locally as soon as Unlock is called, even if it fails. It is safe to call Unlock more than once.
 //
 // Unlock blocks until the cluster confirms the release, unless the lock was acquired with
-// [BackgroundRelease]. If ctx is canceled first, it returns an error and the release continues.
+// [BackgroundRelease]. If ctx is canceled first, it returns an error and the release continues. If
+// ctx has ended before the call, as after a signal, Unlock still waits for half a second.
 //
 // An error that matches [ErrLockLost] means that the hold had already ended. If the Known field of
 // that [Error] is false, the session was lost before the release was confirmed, and the lock may
@@ -59,6 +60,9 @@ func (l *Lock) Unlock(ctx context.Context) error {
 func (l *Lock) unlock() {
 	var record bool
 	l.startRelease.Do(func() { record = l.endAndRelease() })
+	if l.isKept.Load() && l.isKept.Swap(false) {
+		l.leaveWork()
+	}
 	if record && l.isRecorded() {
 		// The exporter runs after the release is sent, so that it cannot keep the lock unavailable.
 		l.session.c.telemetry.recordHold(l, ErrReleased, time.Now())

@@ -42,7 +42,7 @@ func ResultOf(err error) Result {
 		return Result{Outcome: OutcomeSucceeded}
 	}
 	r := Result{Outcome: OutcomeFailed}
-	if errors.Is(err, context.Canceled) || errors.Is(err, ErrLockLost) || errors.Is(err, ErrYielded) {
+	if isInterruption(err) {
 		r.Outcome = OutcomeInterrupted
 	}
 	type exitError interface {
@@ -53,6 +53,11 @@ func ResultOf(err error) Result {
 		r.ExitCode, r.HasExitCode = uint32(e.ExitCode()), true
 	}
 	return r
+}
+
+func isInterruption(err error) bool {
+	return errors.Is(err, context.Canceled) || errors.Is(err, ErrLockLost) || errors.Is(err, ErrYielded) ||
+		errors.Is(err, errShuttingDown)
 }
 
 // fitResult returns r in the form that the cluster accepts.
@@ -113,6 +118,12 @@ func (l *Lock) releaseOptions() locktypes.Options {
 		o.HoldSpan = span.encoded
 	}
 	return o
+}
+
+// hasResult reports whether a release of l carries information that the end of its session lacks.
+func (l *Lock) hasResult() bool {
+	o := l.releaseOptions()
+	return o.Result.Outcome != OutcomeUnknown || o.Lost || o.Unused
 }
 
 // succeededOptions is the most common option list. It must not be modified.

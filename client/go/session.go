@@ -74,7 +74,8 @@ type Session struct {
 	lastOwner atomic.Uint64 // most recently assigned owner ID
 	unusable  atomic.Bool   // the session is rejected, closing or closed
 
-	closedAt atomic.Pointer[time.Time] // nil until the session is closed
+	closedAt atomic.Pointer[time.Time]     // nil until the session is closed
+	parked   atomic.Pointer[parkedSession] // nil unless it was closed under running work
 
 	mu        sync.Mutex       // guards the fields below
 	instance  *sessionInstance // current instance; may not be open yet
@@ -282,34 +283,6 @@ func (s *Session) confirmedUntil() time.Time {
 		return s.c.clock.toTime(time.Duration(inst.until.Load()))
 	}
 	return time.Time{}
-}
-
-// Close closes the session and releases its locks. It blocks until the cluster confirms the
-// request. If ctx is canceled first, Close returns an error and the session expires after its TTL.
-//
-// Close first cancels the contexts of the locks, and fails the session's pending requests with
-// [ErrClosed]. It releases the locks once the functions of [Client.WithLock] and
-// [Client.RunElection] and the jobs of package cron have returned, or after one TTL. In the latter
-// case, a session with a [LockDelay] is left to expire. If such a function calls Close itself, it
-// should pass its own context. That exempts all work under its lock and the enclosing locks, which
-// for a cron Elector includes the other jobs.
-func (s *Session) Close(ctx context.Context) error {
-	alreadyDone := ctx.Err() != nil
-	if err := s.closeAfterWork(ctx); err != nil {
-		s.stop(ErrReleased)
-		<-s.ended
-		return &Error{Op: opClose, Known: true, Err: err}
-	}
-	ctx, cancel := s.c.releaseContext(ctx, alreadyDone)
-	defer cancel()
-	select {
-	case <-s.ended:
-		return nil
-	case <-ctx.Done():
-	}
-	s.stop(ErrReleased)
-	<-s.ended
-	return &Error{Op: opClose, Err: context.Cause(ctx)}
 }
 
 // endReason returns the reason the session has ended.

@@ -37,7 +37,7 @@ func run(ctx context.Context, endpoints []string, name string, out io.Writer) er
 	if err != nil {
 		return err
 	}
-	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
+	defer func() { _ = c.Shutdown(context.WithoutCancel(ctx)) }()
 
 	err = c.RunElection(ctx, "scheduler", client.Callbacks{
 		Lead: func(ctx context.Context, l *client.Leadership) error {

@@ -53,7 +53,7 @@ func acquireLock(ctx context.Context, address string, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
+	defer func() { _ = c.Shutdown(context.WithoutCancel(ctx)) }()
 	return c.WithLock(ctx, "example", func(_ context.Context, l *client.Lock) error {
 		_, err := fmt.Fprintf(out, "holding %s with token %d\n", l.Name(), l.Token())
 		return err

@@ -62,7 +62,7 @@ func run(ctx context.Context, endpoints []string, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
+	defer func() { _ = c.Shutdown(context.WithoutCancel(ctx)) }()
 	store := &Store{}
 
 	session, err := c.NewSession(ctx, client.SessionConfig{Identity: "first"})
@@ -73,6 +73,7 @@ func run(ctx context.Context, endpoints []string, out io.Writer) error {
 	if err != nil {
 		return err
 	}
+	defer func() { _ = first.Unlock(ctx) }()
 	fmt.Fprintf(out, "first holder: token %d, write: %v\n",
 		first.Token(), store.Put("ledger", "first", first.Floor(), first.Token()))
 
@@ -83,6 +84,7 @@ func run(ctx context.Context, endpoints []string, out io.Writer) error {
 	if err != nil {
 		return err
 	}
+	defer func() { _ = second.Unlock(ctx) }()
 	fmt.Fprintf(out, "second holder: token %d, write: %v\n",
 		second.Token(), store.Put("ledger", "second", second.Floor(), second.Token()))
 

@@ -42,7 +42,7 @@ func run(ctx context.Context, endpoints []string, version int, out io.Writer) er
 	if err != nil {
 		return err
 	}
-	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
+	defer func() { _ = c.Shutdown(context.WithoutCancel(ctx)) }()
 
 	l, err := c.Lock(ctx, "worker", client.Priority(version), client.Prepare(func(context.Context) {
 		fmt.Fprintf(out, "release %d is preparing to take over\n", version)
@@ -50,6 +50,7 @@ func run(ctx context.Context, endpoints []string, version int, out io.Writer) er
 	if err != nil {
 		return err
 	}
+	defer func() { _ = l.Unlock(ctx) }() // also after a failed handover
 	fmt.Fprintf(out, "release %d is working with token %d\n", version, l.Token())
 
 	for ctx.Err() == nil && l.Err() == nil {

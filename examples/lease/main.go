@@ -36,7 +36,7 @@ func run(ctx context.Context, endpoints, args []string, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
+	defer func() { _ = c.Shutdown(context.WithoutCancel(ctx)) }()
 	switch {
 	case len(args) == 1 && args[0] == "begin":
 		return beginJob(ctx, c, out)

@@ -35,7 +35,7 @@ func run(ctx context.Context, out io.Writer, work func(ctx context.Context, toke
 	if err != nil {
 		return err
 	}
-	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
+	defer func() { _ = c.Shutdown(context.WithoutCancel(ctx)) }()
 
 	return c.WithLock(ctx, "orders/settle", func(ctx context.Context, l *client.Lock) error {
 		fmt.Fprintf(out, "holding %s with token %d\n", l.Name(), l.Token())

@@ -29,7 +29,7 @@ func run() error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
+	defer func() { _ = c.Shutdown(context.WithoutCancel(ctx)) }()
 	return c.WithLock(ctx, "jobs/nightly", func(ctx context.Context, l *client.Lock) error {
 		// Do the work here. ctx is canceled as soon as the lock may be lost.
 		fmt.Println("token", l.Token())

@@ -36,7 +36,7 @@ func run(ctx context.Context, endpoints []string, out io.Writer, work func(conte
 	if err != nil {
 		return err
 	}
-	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
+	defer func() { _ = c.Shutdown(context.WithoutCancel(ctx)) }()
 
 	err = c.WithLock(ctx, "licenses/render", func(ctx context.Context, slot *client.Lock) error {
 		numWaiters := slot.Behind()

@@ -36,7 +36,7 @@ func run(ctx context.Context, endpoints []string, prefix string, out io.Writer) 
 	if err != nil {
 		return err
 	}
-	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
+	defer func() { _ = c.Shutdown(context.WithoutCancel(ctx)) }()
 
 	workers := map[string]string{} // holder identity by lock name
 	synced := false                // whether workers is complete

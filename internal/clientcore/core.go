@@ -193,6 +193,9 @@ func (c *Core) ValidUntil() (time.Duration, bool) {
 // Ref returns the ref of the current session. It returns false if the session is not open.
 func (c *Core) Ref() (Ref, bool) { return c.ref, c.phase == open }
 
+// LastSeq returns the highest sequence number that the current session has used.
+func (c *Core) LastSeq() uint64 { return c.calls.lastSeq }
+
 // Deadline returns the time at which the driver must call Wake. It returns false if no timer is
 // pending.
 func (c *Core) Deadline() (time.Duration, bool) {

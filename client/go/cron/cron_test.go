@@ -388,3 +388,22 @@ func TestJobClosesItsElector(t *testing.T) {
 		wantError(t, "next holder", err, nil)
 	})
 }
+
+func TestShutdownLetsJobsFinish(t *testing.T) {
+	withReplicas(t, func(t *testing.T, a, b *replica) {
+		a.isLeader(t, nil)
+		run := a.lock(t.Context(), t, nil)
+		job, endJob := a.elector.Context(t.Context())
+		stopped := make(chan error, 1)
+		go func() { stopped <- a.client.Shutdown(t.Context()) }()
+		_, err := b.client.Lock(t.Context(), "scheduler", client.MaxWait(5*time.Second))
+		wantError(t, "standby during the job", err, client.ErrNotAcquired)
+		a.isLeader(t, client.ErrClosed)
+		wantError(t, "job", job.Err(), nil)
+		endJob()
+		_, err = b.client.Lock(t.Context(), "scheduler", client.MaxWait(time.Second))
+		wantError(t, "standby after the job", err, nil)
+		wantError(t, "Unlock", run.Unlock(t.Context()), nil)
+		wantError(t, "Shutdown", <-stopped, nil)
+	})
+}

@@ -63,6 +63,9 @@ func (e *Elector) IsLeader(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		if work.FromContext(leadership.Context()).IsDraining() {
+			return e.closedError()
+		}
 		if e.atLeast > 0 {
 			if err := e.touchRuns(ctx, client.Shared(), client.AtLeast(e.atLeast)); err != nil {
 				return err
@@ -108,6 +111,7 @@ func (e *Elector) elect(ctx context.Context) (*client.Lock, error) {
 		releaseErrs[l] = release(ctx, l)
 		return nil, err
 	}
+	work.FromContext(l.Context()).MarkStanding()
 	e.leadership.Store(l)
 	if e.closed.Load() { // Close may have run before the store
 		e.leadership.Store(nil)
@@ -142,9 +146,9 @@ func (e *Elector) Context(ctx context.Context) (context.Context, context.CancelF
 		return newJobContext(ctx, nil)
 	}
 	running := work.FromContext(l.Context())
-	running.Begin()
+	mayStart := running.Begin()
 	ctx, stop := context.WithCancelCause(ctx)
-	if e.closed.Load() { // Close may not have seen this job
+	if !mayStart || e.closed.Load() { // Shutdown or Close may not have seen this job
 		stop(client.ErrReleased)
 	}
 	forget := context.AfterFunc(e.jobs, func() { stop(client.ErrReleased) })
@@ -158,7 +162,8 @@ func (e *Elector) Context(ctx context.Context) (context.Context, context.CancelF
 }
 
 // Close resigns, and makes later calls to IsLeader fail with [client.ErrClosed]. Closing the
-// client also resigns.
+// client also resigns, and [client.Client.Shutdown] first lets the jobs finish that have called
+// [Elector.Context].
 //
 // Close first cancels the contexts from [Elector.Context]. It resigns when their jobs have ended,
 // or at the current validity deadline of the leadership. If ctx is canceled first, Close returns an
@@ -171,7 +176,7 @@ func (e *Elector) Close(ctx context.Context) error {
 		return nil
 	}
 	running := work.FromContext(l.Context())
-	jobsEnded := running.Pending()
+	jobsEnded := running.Counter().Pending()
 	if jobsEnded == nil || work.FromContext(ctx) == running {
 		return l.Unlock(ctx)
 	}

@@ -63,7 +63,7 @@ func NewLocker[L Lock](c *client.Client, prefix string, atLeast time.Duration, o
 // holder. The error matches [client.ErrNotAcquired] if the job is running or has run within the
 // minimum hold time, and [client.ErrUnavailable] if the cluster did not respond in time.
 //
-// Closing the client waits for the call to Unlock, for at most one TTL.
+// [client.Client.Shutdown] and [client.Client.Close] wait for the call to Unlock.
 //
 // Set the name with gocron.WithName. gocron's default is the name of the task's function, which
 // changes when the code is moved, and is the same for all jobs that share a function.
@@ -155,9 +155,13 @@ func (l *Locker[L]) Task(job func(context.Context) error) func(context.Context) 
 		if lock == nil {
 			return context.Cause(ctx)
 		}
-		_ = lock.SetResult(client.Result{Outcome: client.OutcomeFailed}) // unless the job returns
-		err := job(ctx)
-		_ = lock.SetResult(client.ResultOf(errors.Join(err, lock.Err()))) // the outcome is valid
+		result := client.Result{Outcome: client.OutcomeFailed} // unless the job returns
+		defer func() { _ = lock.SetResult(result) }()          // the outcome is valid
+		err := work.FromContext(lock.Context()).Counter().Call(ctx, job)
+		result = client.ResultOf(errors.Join(err, lock.Err()))
+		if work.IsCancellation(ctx, err) {
+			result.Outcome = client.OutcomeInterrupted
+		}
 		return err
 	}
 }

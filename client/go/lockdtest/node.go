@@ -70,8 +70,8 @@ func Start(t testing.TB) (*client.Client, *Node) {
 	}
 	n.other = n.newClient(client.Config{
 		Endpoints: []string{n.endpoint}, Dial: n.network.dialAsOther, Identity: "lockdtest",
-		TTL:    10 * time.Minute, // a pause in a debugger must not end a hold
-		Logger: n.log.With("source", "lockdtest"),
+		TTL:    10 * time.Minute,              // a pause in a debugger must not end a hold
+		Logger: slog.New(slog.DiscardHandler), // the locks of Hold are meant to last until Close
 		// A test that checks the spans or metrics of its own code must not see this client's.
 		TracerProvider: tracenoop.NewTracerProvider(), MeterProvider: noop.NewMeterProvider(),
 	})
@@ -152,7 +152,7 @@ func (n *Node) newClient(cfg client.Config) *client.Client {
 	return c
 }
 
-// closeClient closes c without waiting for the node, which may be unreachable.
+// closeClient closes c without waiting for running work or an unreachable node.
 func (n *Node) closeClient(c *client.Client) {
 	ctx, cancel := n.withTimeout(0)
 	defer cancel()

@@ -23,6 +23,7 @@ type actor struct {
 	// parent is the hold that the actor keeps while it acquires other locks, or nil.
 	parent        *claim
 	session       *client.Session // Nil selects the default session.
+	mayBeClosed   bool            // Another actor closes the session or the client.
 	preferredName string          // A name that the actor prefers, or empty.
 }
 
@@ -48,6 +49,7 @@ func operations() []choice[operation] {
 		{"keys", 4, (*actor).useKeys},
 		{"delete a foreign hold", 1, (*actor).deleteForeignHold},
 		{"own session", 1, (*actor).useSession},
+		{"stop a client", 2, (*actor).stopClient},
 		{"repeated lock", 2, (*actor).lockRepeatedly},
 		{"break", 4, (*actor).breakHold},
 		{"set slots", 1, (*actor).setSlots},
@@ -197,6 +199,7 @@ func (a *actor) options(req request) []client.Option {
 	add(req.inBackground, client.BackgroundRelease())
 	add(a.session != nil, client.InSession(a.session))
 	add(a.chance("maximum wait"), client.MaxWait(randomDuration(a.rand, 500*time.Millisecond)))
+	add(a.chance("timeout"), client.Timeout(time.Millisecond+randomDuration(a.rand, time.Second)))
 	add(a.chance("lock-delay"), client.LockDelay(randomDuration(a.rand, 500*time.Millisecond)))
 	add(a.chance("stop on break"), client.StopOnBreak())
 	add(a.chance("on break"), client.OnBreak(func(*client.BrokenError) { a.count("break callback") }))
@@ -269,6 +272,9 @@ func (a *actor) registerClaim(req request, hold goHold, slot int) *claim {
 		c.hold = &gracePeriodValidity{validity: hold}
 	}
 	a.oracle.register(c)
+	if a.mayBeClosed && !req.isLease {
+		a.oracle.allowExit(c.token)
+	}
 	return c
 }
 

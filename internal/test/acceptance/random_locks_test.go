@@ -158,6 +158,7 @@ func (a *actor) elect(ctx context.Context) {
 // acquisition to finish.
 func (a *actor) useSession(ctx context.Context) {
 	child := a.fork()
+	child.mayBeClosed = true
 	if !child.openSession(ctx) {
 		return
 	}

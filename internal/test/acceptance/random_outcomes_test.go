@@ -31,6 +31,7 @@ type work struct {
 	// library may also have released the hold without one.
 	allowed    []report
 	mustReport bool
+	mayExit    bool // A node may release the hold as instructed by CloseOnDisconnect.
 
 	lastResults []client.Result // Results of the last runs of its names, as far as they are unambiguous.
 	isReentered bool
@@ -159,6 +160,20 @@ func (o *oracle) allowReport(token uint64, r report) {
 	}
 }
 
+func (o *oracle) allowExit(token uint64) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if g := o.grants[token]; g != nil {
+		g.mayExit = true
+	}
+}
+
+// isExitReport reports whether the release may stem from a client that closed under running work.
+func (g *grant) isExitReport() bool {
+	isDefault := g.result == client.Result{} || g.result == client.Result{Outcome: client.OutcomeInterrupted}
+	return g.mayExit && !g.mustReport && (isDefault || slices.Contains(g.allowed, report{result: g.result}))
+}
+
 // expectReport is called before a release. If the hold is still valid, a release must have this
 // report, or that of another level of a re-entered hold.
 func (o *oracle) expectReport(token uint64, hold validity, r report) {
@@ -171,6 +186,9 @@ func (o *oracle) expectReport(token uint64, hold validity, r report) {
 	}
 	if isValid && !g.isReentered && !o.w.useOldVersion {
 		g.allowed, g.mustReport = nil, true
+	}
+	if _, isLease := hold.(*client.Lease); isLease && !isValid {
+		g.allowed = append(slices.Clip(g.allowed), report{result: r.result, isLost: true})
 	}
 	g.allowed = append(slices.Clip(g.allowed), r)
 }
@@ -222,7 +240,7 @@ func (o *oracle) recordRelease(g *grant, options *locktable.Options) {
 	// WithLock reports an interruption without calling its function if the hold is already lost.
 	isFromLibrary := !g.mustReport && (g.report == report{} || len(g.allowed) == 0 &&
 		g.report == report{result: client.Result{Outcome: client.OutcomeInterrupted}})
-	if !slices.Contains(g.allowed, g.report) && !isFromLibrary {
+	if !slices.Contains(g.allowed, g.report) && !isFromLibrary && !g.isExitReport() {
 		o.w.fail("wrong report", g.names[0], "token %d of %v was released with %+v, want one of %+v",
 			g.token, g.names, g.report, g.allowed)
 	}

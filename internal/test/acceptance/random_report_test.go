@@ -125,6 +125,7 @@ func busySituations() []string {
 		"lease value set",
 		"lease renewed", "lease released by reference", "ended: handed on", "ended: expired", "ended: closed",
 		"short lease", "delayed release",
+		"Shutdown waited for work", "Shutdown left work running", "Close waited for work", "Close left work running",
 		"redis key", "kubernetes key", "several keys", "key without a deadline", "key changed through another gateway",
 		"key extended", "key shortened", "key replaced", "key deleted", "key ended: expired", "key ended: broken",
 		"waiter behind a key", "gateway finds a foreign hold", "native hold protected from UpdateKeys",

@@ -3,6 +3,7 @@
 package clients_test
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -55,13 +56,14 @@ func (d *goDriver) run() {
 		switch r.Op {
 		case "connect":
 			config := client.Config{
-				Endpoints:  r.Endpoints,
-				Prefer:     client.Preference(r.Prefer),
-				TTL:        ttl(r),
-				Identity:   r.Identity,
-				Program:    r.Program,
-				Credential: []byte(r.Credential),
-				CAFile:     r.CAFile, CertFile: r.CertFile, KeyFile: r.KeyFile, CredentialFile: r.CredentialFile,
+				Endpoints:      r.Endpoints,
+				Prefer:         client.Preference(r.Prefer),
+				TTL:            ttl(r),
+				RequestTimeout: millis(r.TimeoutMillis),
+				Identity:       r.Identity,
+				Program:        r.Program,
+				Credential:     []byte(r.Credential),
+				CAFile:         r.CAFile, CertFile: r.CertFile, KeyFile: r.KeyFile, CredentialFile: r.CredentialFile,
 			}
 			d.hooks.install(r, &config)
 			var err error
@@ -153,6 +155,12 @@ func ttl(r clients.Request) time.Duration { return millis(r.TTLMillis) }
 
 func (d *goDriver) options(r clients.Request) []client.Option {
 	opts := []client.Option{client.Value([]byte(r.Value)), client.Priority(r.Priority)}
+	if r.DelayMillis > 0 {
+		opts = append(opts, client.LockDelay(millis(r.DelayMillis)))
+	}
+	if r.TimeoutMillis > 0 {
+		opts = append(opts, client.Timeout(millis(r.TimeoutMillis)))
+	}
 	if r.Shared {
 		opts = append(opts, client.Shared())
 	}
@@ -177,7 +185,7 @@ func (d *goDriver) options(r clients.Request) []client.Option {
 	}
 	if r.Prepare {
 		opts = append(opts, client.Prepare(func(context.Context) {
-			d.awaitFinish(r, clients.Response{Event: "nominated"})
+			_ = d.awaitFinish(r, clients.Response{Event: "nominated"})
 		}))
 	}
 	return opts
@@ -190,6 +198,11 @@ func (d *goDriver) handle(ctx context.Context, r clients.Request) (zero clients.
 		return zero, nil
 	case "close":
 		return zero, d.client.Close(ctx)
+	case "shutdown":
+		return clients.Response{Drained: d.shutdown(ctx, millis(int64(*r.WaitMillis)))}, nil
+	case "exit":
+		d.shutdown(ctx, 100*time.Millisecond)
+		os.Exit(0)
 	case "lock":
 		l, err := d.client.LockAll(ctx, r.Names, d.options(r)...)
 		if err != nil {
@@ -235,12 +248,14 @@ func (d *goDriver) handle(ctx context.Context, r clients.Request) (zero clients.
 		return zero, d.watch(ctx, r)
 	case "with":
 		return zero, d.withLock(ctx, r)
+	case "elect":
+		return zero, d.elect(ctx, r)
 	case "lead":
 		return zero, d.lead(ctx, r)
 	case "finish":
 		finish, _ := d.finishers.Load(r.TargetID)
-		if finish, ok := finish.(func(fail bool)); ok {
-			finish(r.Fail)
+		if finish, ok := finish.(func(clients.Request)); ok {
+			finish(r)
 			return zero, nil
 		}
 	case "break":
@@ -278,32 +293,62 @@ func (d *goDriver) holder(ctx context.Context, r clients.Request) (clients.Respo
 	return resp, nil
 }
 
-func (d *goDriver) withLock(ctx context.Context, r clients.Request) error {
-	var opts []client.Option
-	if r.Background {
-		opts = append(opts, client.BackgroundRelease())
-	}
-	return d.client.WithLock(ctx, r.Name, func(_ context.Context, l *client.Lock) error {
-		if d.awaitFinish(r, clients.Response{Event: "entered", Token: l.Token()}) {
-			return errors.New("the work failed")
-		}
-		return nil
-	}, opts...)
+func (d *goDriver) shutdown(ctx context.Context, timeout time.Duration) (drained bool) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return d.client.Shutdown(ctx) == nil
 }
 
-// awaitFinish writes an event for r and then blocks until the finish operation for r.
-func (d *goDriver) awaitFinish(r clients.Request, event clients.Response) (fail bool) {
-	finished := make(chan bool, 1)
-	d.finishers.Store(r.ID, func(fail bool) { finished <- fail })
+func (d *goDriver) withLock(ctx context.Context, r clients.Request) error {
+	return d.client.WithLock(ctx, r.Name, func(_ context.Context, l *client.Lock) error {
+		entered := clients.Response{Event: "entered", Token: l.Token()}
+		if !r.Nested {
+			return d.awaitFinish(r, entered)
+		}
+		write(r, entered, nil)
+		_, err := d.client.Lock(ctx, r.Name)
+		return err
+	}, d.options(r)...)
+}
+
+var errWorkFailed = errors.New("the work failed")
+
+// awaitFinish writes an event for r and then blocks until the finish operation for r. It returns
+// the error with which the function must end.
+func (d *goDriver) awaitFinish(r clients.Request, event clients.Response) error {
+	finished := make(chan clients.Request, 1)
+	d.finishers.Store(r.ID, func(finish clients.Request) { finished <- finish })
 	write(r, event, nil)
-	return <-finished
+	switch finish := <-finished; {
+	case finish.Fail:
+		return errWorkFailed
+	case finish.Interrupt:
+		return context.Canceled
+	}
+	return nil
+}
+
+func (d *goDriver) elect(ctx context.Context, r clients.Request) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	return d.client.RunElection(ctx, r.Name, client.Callbacks{
+		Lead: func(ctx context.Context, l *client.Leadership) error {
+			defer context.AfterFunc(ctx, func() { write(r, clients.Response{Event: "stopping"}, nil) })()
+			return cmp.Or(d.awaitFinish(r, clients.Response{Event: "entered", Token: l.Token()}), client.ErrStop)
+		},
+		Lost: func(err error) {
+			if errors.Is(err, errWorkFailed) {
+				cancel(err)
+			}
+		},
+	})
 }
 
 func (d *goDriver) lead(ctx context.Context, r clients.Request) error {
 	lead := func(ctx context.Context, l *client.Leadership) error {
 		write(r, clients.Response{Event: "entered", Token: l.Token()}, nil)
 		if <-ctx.Done(); errors.Is(context.Cause(ctx), client.ErrYielded) {
-			d.awaitFinish(r, clients.Response{Event: "yielding"})
+			_ = d.awaitFinish(r, clients.Response{Event: "yielding"})
 		}
 		return client.ErrStop
 	}

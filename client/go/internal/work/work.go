@@ -2,6 +2,7 @@ package work
 
 import (
 	"context"
+	"errors"
 	"sync"
 )
 
@@ -10,26 +11,56 @@ import (
 type Counter struct {
 	mu      sync.Mutex // guards the fields below
 	running int
+	sealed  bool
 	idle    chan struct{} // closed when running drops to zero; nil unless Pending has returned it
 }
 
 // Begin records that a function starts. Under a lock, the caller must then check that the lock is
 // still held. Close ends the hold before it calls Pending, so either Close waits or the function
-// does not start.
-func (c *Counter) Begin() {
+// does not start. Begin returns false if the counter is sealed.
+func (c *Counter) Begin() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.running++
+	return !c.sealed
 }
 
-// End must be called once for every call to Begin.
-func (c *Counter) End() {
+// End must be called once for every call to Begin. It reports whether no function remains.
+func (c *Counter) End() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.running--; c.running == 0 && c.idle != nil {
 		close(c.idle)
 		c.idle = nil
 	}
+	return c.running == 0
+}
+
+// SealIfIdle makes later calls to Begin return false, unless a function is running. It reports
+// whether this call has sealed the counter.
+func (c *Counter) SealIfIdle() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.sealed || c.running > 0 {
+		return false
+	}
+	c.sealed = true
+	return true
+}
+
+// A Hold is a lock under which package cron runs jobs.
+type Hold interface {
+	// Begin and End enclose a job, like the methods of Counter.
+	Begin() bool
+	End()
+
+	Counter() *Counter
+
+	// MarkStanding declares that the lock is kept between jobs, so Shutdown releases it once idle.
+	MarkStanding()
+
+	// IsDraining reports whether the client is shutting down.
+	IsDraining() bool
 }
 
 // Pending returns a channel that is closed when no function is running, or nil if none is running
@@ -46,10 +77,16 @@ func (c *Counter) Pending() <-chan struct{} {
 // HoldKey is the context key of the innermost hold that a context belongs to.
 type HoldKey struct{}
 
-// FromContext returns the counter of the innermost hold of ctx, or nil unless that is a lock.
-func FromContext(ctx context.Context) *Counter {
-	if hold, ok := ctx.Value(HoldKey{}).(interface{ Work() *Counter }); ok {
+// FromContext returns the innermost hold of ctx, or nil unless that is a lock.
+func FromContext(ctx context.Context) Hold {
+	if hold, ok := ctx.Value(HoldKey{}).(interface{ Work() Hold }); ok {
 		return hold.Work()
 	}
 	return nil
+}
+
+// IsCancellation reports whether err is the cause with which ctx was canceled. A cause, such as a
+// signal, need not match context.Canceled.
+func IsCancellation(ctx context.Context, err error) bool {
+	return err != nil && errors.Is(ctx.Err(), context.Canceled) && errors.Is(err, context.Cause(ctx))
 }

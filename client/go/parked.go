@@ -1,0 +1,232 @@
+package client
+
+import (
+	"context"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/lockd/lockd/internal/protocol/locktypes"
+	"github.com/lockd/lockd/internal/protocol/wire"
+)
+
+const (
+	// parkedTimeout limits each exchange of a parked session with the cluster.
+	parkedTimeout = 2 * time.Second
+
+	// disconnectReportDelay is how long a node usually needs at most to report a disconnect.
+	disconnectReportDelay = 100 * time.Millisecond
+)
+
+// A parkedSession is a session that was closed under running work. It has no goroutine and sends
+// no keepalives. Its connection carries a CloseOnDisconnect request, so the exit of the process
+// ends the session. Work that ends earlier sends its release from its own goroutine.
+//
+// Closing a connection frees all locks, so even a failed one stays open until the work has ended.
+type parkedSession struct {
+	s    *Session
+	turn chan struct{} // semaphore that guards the fields below, and is held during I/O
+
+	ref      wire.Ref
+	lastSeq  uint64
+	lastID   uint64
+	holds    []*Lock        // locks without a confirmed release, innermost first
+	working  map[*Lock]bool // the holds whose work has not ended
+	released map[*Lock]bool // a second release of a re-entry would end the enclosing hold
+	link     *link          // nil if no connection is usable
+	links    []*link
+
+	// expiry closes the connections after the session has expired. Until then, it keeps the garbage
+	// collector from closing them.
+	expiry *time.Timer
+}
+
+// park stops the driver of s without freeing the locks under which work is running.
+func (s *Session) park(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, parkedTimeout)
+	defer cancel()
+	p := &parkedSession{
+		s: s, turn: make(chan struct{}, 1), working: make(map[*Lock]bool), released: make(map[*Lock]bool),
+	}
+	// A concurrent Close must not return, and let the process exit, before the request is sent.
+	s.c.tasks.running.Begin()
+	defer s.c.tasks.running.End()
+	defer p.takeTurn()()
+	p.connect(ctx)
+	s.awaitResponses(ctx)
+	s.driver.step(p.takeOver)
+	if p.expiry == nil {
+		p.disconnect()
+		return
+	}
+	p.update(ctx, nil)
+	if s.cfg.Grace != 0 && p.link != nil {
+		// Closing the driver's connections starts the grace period, and a later keepalive ends it.
+		sleep(ctx, disconnectReportDelay)
+		p.roundTrip(ctx, &wire.KeepAlive{Session: p.ref, Number: math.MaxInt64, Urgent: true})
+	}
+}
+
+// awaitResponses gives the releases and cancellations in flight a moment to finish.
+func (s *Session) awaitResponses(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, lastAttemptTimeout/2)
+	defer cancel()
+	pollUntil(ctx, func() bool {
+		pending := 0
+		s.driver.step(func(d *driver, _ time.Duration) { pending = len(d.calls) + len(d.releases) })
+		return pending == 0
+	})
+}
+
+func (p *parkedSession) takeTurn() (done func()) {
+	p.turn <- struct{}{}
+	return func() { <-p.turn }
+}
+
+// takeOver stops the driver, and moves its session to p if that is open.
+func (p *parkedSession) takeOver(d *driver, _ time.Duration) {
+	d.closed = true
+	ref, isOpen := d.core.Ref()
+	if !isOpen {
+		return
+	}
+	p.ref, p.lastSeq = ref, d.core.LastSeq()
+	for _, r := range d.releases {
+		p.holds, p.released[r.lock] = append(p.holds, r.lock), true
+	}
+	for _, l := range d.holdsInnermostFirst() {
+		p.holds = append(p.holds, l)
+		if l.isWorking() {
+			p.working[l] = true
+		}
+	}
+	p.expiry = time.AfterFunc(2*p.s.cfg.TTL, func() {
+		defer p.takeTurn()()
+		p.disconnect()
+	})
+	p.s.parked.Store(p)
+}
+
+// release frees l, whose work has ended.
+func (p *parkedSession) release(l *Lock) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(p.s.ctx), parkedTimeout)
+	defer cancel()
+	defer p.takeTurn()()
+	if len(p.working) > 0 && slices.Contains(p.holds, l) && !p.released[l] {
+		delete(p.working, l)
+		p.released[l] = true
+		p.update(ctx, l)
+	}
+}
+
+// update sends the current CloseOnDisconnect request, and releases ended unless it is nil. If no
+// work remains, it closes the session.
+func (p *parkedSession) update(ctx context.Context, ended *Lock) {
+	var header wire.Request
+	if ended != nil {
+		p.lastSeq++
+		header = wire.Request{Session: p.ref, Seq: p.lastSeq, Acked: p.lastSeq - 1}
+	}
+	for attempt := 0; ctx.Err() == nil && p.connect(ctx); attempt++ {
+		// An older node rejects the request, so an exit leaves the locks to expire.
+		response := p.roundTrip(ctx, p.closeOnDisconnect())
+		if response != nil && (ended == nil || p.sendRelease(ctx, header, ended)) {
+			break
+		}
+		backoff(ctx, attempt, retryBackoff, maxRetryBackoff)
+	}
+	if len(p.working) > 0 {
+		return
+	}
+	if !slices.ContainsFunc(p.holds, (*Lock).hasResult) {
+		p.roundTrip(ctx, &wire.Close{ID: p.nextID(), Session: p.ref})
+	}
+	p.expiry.Stop()
+	p.disconnect()
+}
+
+// sendRelease reports whether the cluster has confirmed the release of l.
+func (p *parkedSession) sendRelease(ctx context.Context, header wire.Request, l *Lock) bool {
+	_, ok := p.roundTrip(ctx, &wire.Release{
+		ID: p.nextID(), Request: header, Name: l.Name(), Token: l.token, Options: optionList(l.releaseOptions()),
+	}).(*wire.Reply)
+	if ok {
+		p.holds = slices.DeleteFunc(p.holds, func(other *Lock) bool { return other == l })
+	}
+	return ok
+}
+
+// closeOnDisconnect returns the request that reports the holds if the process exits now.
+func (p *parkedSession) closeOnDisconnect() *wire.CloseOnDisconnect {
+	unfinished, delayed := make(map[uint64]bool), make(map[uint64]bool) // by token, to cover re-entries
+	for _, l := range p.holds {
+		unfinished[l.token] = unfinished[l.token] || p.working[l]
+		delayed[l.token] = delayed[l.token] || l.req.msg.Delay > 0
+	}
+	m := &wire.CloseOnDisconnect{ID: p.nextID(), Session: p.ref}
+	for _, l := range p.holds {
+		o := l.releaseOptions()
+		if p.working[l] && !l.isHandle() && o.Result.Outcome == OutcomeUnknown {
+			o.Result.Outcome = OutcomeInterrupted
+		}
+		o.Lost = o.Lost || (unfinished[l.token] && delayed[l.token])
+		switch options := optionList(o); {
+		case len(options) == 0 && !l.isReentry && !l.isReentered.Load():
+		case len(m.Holds) < wire.MaxFinalReleases:
+			m.Holds = append(m.Holds, wire.FinalRelease{Name: l.Name(), Token: l.token, Options: options})
+		case o.Lost:
+			m.Options = optionList(locktypes.Options{Lost: true})
+		}
+	}
+	return m
+}
+
+func (p *parkedSession) nextID() uint64 {
+	p.lastID++
+	return p.lastID
+}
+
+// connect opens a connection if p has none, and reports whether it has one.
+func (p *parkedSession) connect(ctx context.Context) bool {
+	if p.link != nil {
+		return true
+	}
+	l, err := p.s.c.dir.connect(ctx, 0, minAttemptTimeout)
+	if err != nil {
+		return false
+	}
+	l.dir.removeLink(l) // the directory must not close it
+	p.link, p.links = l, append(p.links, l)
+	return true
+}
+
+// roundTrip returns the response to m, or nil if none has arrived when ctx ends.
+func (p *parkedSession) roundTrip(ctx context.Context, m wire.Message) wire.Message {
+	l := p.link
+	if l == nil {
+		return nil
+	}
+	stop := context.AfterFunc(ctx, func() { _ = l.conn.SetDeadline(time.Now()) })
+	defer stop()
+	frame, err := wire.Append(nil, m)
+	if err == nil {
+		_, err = l.conn.Write(frame)
+	}
+	for err == nil {
+		var response wire.Message
+		response, err = l.reader.Read()
+		switch response.(type) {
+		case *wire.Reply, *wire.Failure, *wire.KeepAliveResponse:
+			return response
+		}
+	}
+	p.link = nil
+	return nil
+}
+
+func (p *parkedSession) disconnect() {
+	for _, l := range p.links {
+		l.close()
+	}
+	p.link, p.links, p.holds, p.working = nil, nil, nil, nil
+}
