@@ -9,62 +9,18 @@ import contextlib
 import contextvars
 import encodings.idna  # noqa: F401  # ssl would otherwise read this file in the engine's thread
 import io
-import math
 import os
-import select
-import selectors
 import socket
 import sys
 from collections.abc import Awaitable, Callable
-from typing import Any, TypeVar, cast
+from typing import Any, TypeVar
 
 from . import _clock, _green
+from ._native_loop import NativeLoop
 from ._threads import Future, is_releasing
 from ._timers import Timers
 
 T = TypeVar("T")
-
-_CALLBACKS_PER_POLL = range(256)  # more would delay the timers and sockets
-_MAX_POLL = 3600  # seconds
-
-
-class _PollSelector(selectors.SelectSelector):
-    """A selector that uses the original poll, which gevent replaces and eventlet removes.
-
-    It avoids epoll, because a forked child would share the epoll instance and could modify the
-    parent's registrations.
-    """
-
-    def __init__(self, poll: select.poll) -> None:
-        super().__init__()
-        self.poll = poll
-        self.keys: dict[int, selectors.SelectorKey] = {}
-
-    def register(self, fileobj: Any, events: int, data: Any = None) -> selectors.SelectorKey:
-        key = super().register(fileobj, events, data)
-        reading, writing = events & selectors.EVENT_READ, events & selectors.EVENT_WRITE
-        self.poll.register(key.fd, (reading and select.POLLIN) | (writing and select.POLLOUT))
-        self.keys[key.fd] = key
-        return key
-
-    def unregister(self, fileobj: Any) -> selectors.SelectorKey:
-        key = super().unregister(fileobj)
-        self.poll.unregister(key.fd)
-        del self.keys[key.fd]
-        return key
-
-    def modify(self, fileobj: Any, events: int, data: Any = None) -> selectors.SelectorKey:
-        self.unregister(fileobj)
-        return self.register(fileobj, events, data)
-
-    def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
-        ready = []
-        for fd, flags in self.poll.poll(None if timeout is None else math.ceil(max(timeout, 0) * 1000)):
-            # An error or hangup wakes both the reader and the writer.
-            reading, writing = flags & ~select.POLLOUT, flags & ~select.POLLIN
-            events = (reading and selectors.EVENT_READ) | (writing and selectors.EVENT_WRITE)
-            ready.append((self.keys[fd], events & self.keys[fd].events))
-        return ready
 
 
 class _Pipe:
@@ -89,27 +45,16 @@ class _Pipe:
             end.close()
 
 
-class Loop(asyncio.SelectorEventLoop):
-    """An event loop for a native thread, with shortcuts for the steps that every request takes."""
-
-    # These attributes belong to asyncio.
-    _ready: collections.deque[Any]
-    _scheduled: list[asyncio.TimerHandle]
-    _stopping: bool
+class Loop(NativeLoop):
+    """The event loop of a client's thread."""
 
     def __init__(self, timers: Timers) -> None:
         self.timers = timers
         self._inbox: collections.deque[tuple[Callable[[], object], contextvars.Context]] = collections.deque()
-        new_poll = _green.original("select", "poll")
-        self._poller = _PollSelector(new_poll()) if new_poll else None
-        super().__init__(self._poller or selectors.SelectSelector())
+        super().__init__()
         self._wakeup: _Pipe | None = _Pipe()
         self.add_reader(self._wakeup.reader.fileno(), self._read_inbox)
         self.set_debug(False)  # debug mode calls the application's log handlers
-        # All event loops share this lock, and a patched lock can deadlock between native threads.
-        mixins = vars(sys.modules.get("asyncio.mixins", asyncio))
-        if "_global_lock" in mixins and _green.threads_are_green():
-            mixins["_global_lock"] = _green.original("_thread", "allocate_lock")()
 
     def time(self) -> float:
         return _clock.monotonic()
@@ -120,9 +65,14 @@ class Loop(asyncio.SelectorEventLoop):
 
     def post(self, action: Callable[[], object], context: contextvars.Context) -> bool:
         """Like call_soon_threadsafe, but faster. The result is false if the loop is closed."""
-        self._inbox.append((action, context))
-        if wakeup := self._wakeup:
-            wakeup.writer.write(b"\0")  # does nothing if the pipe is full
+        try:
+            self._inbox.append((action, context))
+            if wakeup := self._wakeup:
+                wakeup.writer.write(b"\0")  # does nothing if the pipe is full
+        except BaseException:  # Ctrl-C can precede the wakeup
+            with contextlib.suppress(RuntimeError):  # the loop is closed
+                self.call_soon_threadsafe(self._read_inbox, context=contextvars.Context())
+            raise
         return wakeup is not None
 
     def _read_inbox(self) -> None:
@@ -134,49 +84,6 @@ class Loop(asyncio.SelectorEventLoop):
                 context.run(action)
             except Exception as error:
                 self.call_exception_handler({"message": "a posted action failed", "exception": error})
-
-    def _make_self_pipe(self) -> None:
-        """Replace asyncio's method, whose sockets would belong to the hub of the caller."""
-        self._ssock, self._csock = _green.native_socketpair()
-        private: Any = self
-        private._internal_fds += 1
-        private._add_reader(self._ssock.fileno(), private._read_from_self)
-
-    def _run_once(self) -> None:
-        """Run the callbacks and read the sockets, until asyncio's slower method is needed.
-
-        That method would poll the sockets between any two steps of a task.
-        """
-        while self._poller and self._run_callbacks() and self._poll_readers(self._poller):
-            pass
-        if self._inbox:  # Ctrl-C can interrupt post before the wakeup
-            self._read_inbox()
-        cast(Any, super())._run_once()
-
-    def _run_callbacks(self) -> bool:
-        """Run the callbacks that are ready, and return whether the loop may now sleep."""
-        ready = self._ready
-        for _ in _CALLBACKS_PER_POLL:
-            if not ready:
-                return not self._stopping
-            handle = ready.popleft()
-            if not handle._cancelled:
-                handle._run()
-        return False
-
-    def _poll_readers(self, poller: _PollSelector) -> bool:
-        """Wait for data and schedule its readers. Return False if there is any other event."""
-        timeout = self._scheduled[0].when() - _clock.monotonic() if self._scheduled else _MAX_POLL
-        if timeout <= 0:
-            return False
-        events = poller.poll.poll(1000 * (timeout if timeout < _MAX_POLL else _MAX_POLL))
-        for _, flags in events:
-            if flags != select.POLLIN:
-                return False
-        for fd, _ in events:
-            reader, _writer = poller.keys[fd].data
-            self._ready.append(reader)
-        return True
 
 
 def numeric_address(host: str, port: int) -> Any:
