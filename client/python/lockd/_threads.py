@@ -9,6 +9,7 @@ from __future__ import annotations
 import _thread
 import asyncio
 import contextlib
+import contextvars
 import math
 import os
 import sys
@@ -174,7 +175,7 @@ def start_native_thread(name: str, action: Callable[[], object]) -> int:
     if _green.threads_are_green():
         return int(_green.original("_thread", "start_new_thread")(action, ()))
     thread = _Thread(target=action, name=name, daemon=True)
-    thread.start()
+    contextvars.Context().run(thread.start)  # a thread can inherit the context of this call
     return thread.ident or 0
 
 
