@@ -34,7 +34,8 @@ func TestPython(t *testing.T) {
 	for _, module := range []string{
 		"examples", "exit", "small", "session", "async", "blocking", "short_leases", "faults", "settings", "deprecated",
 		"imports", "identity", "min_hold", "handover", "operator", "arguments", "compatibility", "run_once", "guard",
-		"isolation", "parents", "references", "blocks", "loss", "results", "background", "overload",
+		"isolation", "parents", "references", "blocks", "loss", "results", "background", "overload", "shutdown",
+		"lead", "hangs",
 	} {
 		t.Run(module, func(t *testing.T) {
 			t.Parallel()

@@ -13,22 +13,17 @@ import lockd
 
 async def main(name: str) -> None:
     """Run for election until SIGTERM or Ctrl-C, then resign so that a standby takes over."""
-    campaign = asyncio.create_task(lead(name))
-    with contextlib.suppress(NotImplementedError):  # not supported on Windows
-        asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, campaign.cancel)
-    with contextlib.suppress(asyncio.CancelledError):
-        await campaign
 
+    async def lead(leadership: lockd.AsyncLock) -> None:  # canceled before another replica leads
+        print(f"{name} is the leader, token {leadership.token}", flush=True)
+        leadership.on_lost(lambda lost: print(f"{name} lost leadership: {lost}", flush=True))
+        await schedule(leadership.token)
 
-async def lead(name: str) -> None:
     async with lockd.AsyncClient(identity=name, ttl=10) as client:
-        async for leadership in client.campaign("scheduler", value=f"{name}.example.org:8080"):
-            try:
-                async with leadership:  # cancels the work before another replica is elected
-                    print(f"{name} is the leader, token {leadership.token}", flush=True)
-                    await schedule(leadership.token)
-            except lockd.Lost as lost:
-                print(f"{name} lost leadership: {lost}", flush=True)
+        loop = asyncio.get_running_loop()
+        with contextlib.suppress(NotImplementedError):  # not supported on Windows
+            loop.add_signal_handler(signal.SIGTERM, lambda: loop.create_task(client.shutdown()))
+        await client.lead("scheduler", lead, value=f"{name}.example.org:8080")
 
 
 async def schedule(token: int) -> None:

@@ -28,9 +28,8 @@ class Store:
 
 def main() -> None:
     store = Store()
-    # The session ends with this block, which simulates expiry during a long pause.
-    with lockd.Client() as paused:
-        first = paused.lock("ledger")
+    # The hold ends with this block, which simulates expiry during a long pause.
+    with lockd.Client() as paused, paused.lock("ledger") as first:
         print(f"first holder, token {first.token}:", store.put("first", first.floor, first.token))
 
     with lockd.Client() as client, client.lock("ledger") as second:

@@ -1,12 +1,12 @@
 """Acquire one lock. It needs a local node: lockd serve --dev."""
 
+import contextlib
 import signal
-import sys
 
 import lockd
 
-# Exit normally on SIGTERM, so that the lock is released on shutdown.
-signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
-
-with lockd.Client() as client, client.lock("jobs/nightly") as lock:
-    print("token", lock.token)
+with lockd.Client() as client, contextlib.suppress(lockd.Closed):
+    # On SIGTERM, running work finishes, and a waiting request raises Closed.
+    signal.signal(signal.SIGTERM, lambda *_: client.shutdown())
+    with client.lock("jobs/nightly") as lock:
+        print("token", lock.token)

@@ -11,7 +11,7 @@ import lockd
 
 def main() -> None:
     try:
-        with lockd.Client() as client, client.lock("licenses/render", slots=3, wait=30) as lock:
+        with lockd.Client() as client, client.lock("licenses/render", slots=3, timeout=30) as lock:
             num_waiters = lock.behind
             print(f"acquired a license, {num_waiters} waiting")
             print(f"rendering in slot {lock.slot}")

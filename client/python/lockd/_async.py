@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import builtins
-import contextlib
 import weakref
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Generator, Iterable
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Coroutine, Generator, Iterable
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from . import _telemetry, wire
@@ -14,6 +13,7 @@ from ._base import BaseClient
 from ._base_lock import BaseLease, BaseLock, LostBeforeRelease
 from ._body import Body, callback_context
 from ._callbacks import Foreign, check_callback, prepare_in_current_loop, run_in_current_loop, with_error_parameter
+from ._drain import DEFAULT_TIMEOUT
 from ._durations import Duration, nanoseconds
 from ._grant import Grant
 from ._job import Job, flush_telemetry_async
@@ -21,14 +21,14 @@ from ._listing import Pages
 from ._lock_jobs import AcquireJob
 from ._loop import call_when_done, wait_for_future
 from ._nesting import campaigning
-from ._options import LockOptions, build_request, campaign_options, read_lease_ttl
+from ._options import CampaignOptions, LockOptions, build_request, campaign_options, read_lease_ttl
 from ._result import Outcome
 from ._tasks import YieldOnError
 from ._threads import Future
 from ._views import Event, Holder, LockInfo, Summary, TokenCheck, Waiter, find_leader
 from ._watch import Feed
-from ._worker import Worker
-from .errors import Broken, Error, Lost
+from ._worker import Worker, pauses_until_threads_end
+from .errors import Broken, Closed, Error, Lost, wrong_type
 
 if TYPE_CHECKING:
     from typing_extensions import Self, Unpack
@@ -70,14 +70,18 @@ class AsyncLock(BaseLock):
                 await self.release()
         except Error as error:
             self._handle_release_error(error, exc)
+        finally:
+            self._complete_block()
         if cancelled_by_loss and isinstance(exc, asyncio.CancelledError):
             raise self.lost or LostBeforeRelease(wire.NOT_HELD, f"{self.names[0]}: released outside its block")
 
     async def _resign(self, exc: BaseException | None) -> None:
         """End an iteration of a campaign loop."""
-        with contextlib.suppress(Error):
+        try:
             if self._end_iteration(exc):
                 await self.release()
+        except Error as error:
+            self._log_if_unconfirmed(error)
 
     def _interrupt(self) -> None:
         if self._body:
@@ -123,7 +127,7 @@ class AsyncLock(BaseLock):
 
     async def wait_ended(self) -> None:
         """Wait until the lock is lost or released."""
-        if self.held:
+        if not self._grant.shared_error():
             await wait_for_future(self._end_future())
 
     def on_lost(self, callback: Callable[[Lost], object] | Callable[[], object]) -> None:
@@ -184,7 +188,12 @@ class PendingLock(Coroutine[Any, Any, L]):
         return self._coroutine.__await__()
 
     def send(self, value: Any) -> Any:
-        return self._coroutine.send(value)
+        try:
+            return self._coroutine.send(value)
+        except StopIteration as stop:  # only a task calls this method, so the lock is its result
+            if type(stop.value) is AsyncLock:
+                stop.value._worker.warn_if_dropped(stop.value, stop.value._grant)
+            raise
 
     def throw(self, *error: Any) -> Any:
         return self._coroutine.throw(*error)
@@ -244,12 +253,30 @@ class AsyncClient(BaseClient):
 
     async def __aexit__(self, exc_type: object = None, exc: object = None, traceback: object = None) -> None:
         if self._worker.handle_exit(exc):
-            await self.aclose()
+            await (self.shutdown(None) if self._worker.engine.draining else self.aclose())
+
+    async def shutdown(self, timeout: Duration | None = DEFAULT_TIMEOUT) -> bool:
+        """Let the running work finish, and close the client. See Client.shutdown.
+
+        Canceling the call has the same effect as the timeout.
+        """
+        worker = self._start_shutdown(timeout)
+        try:
+            for _ in range(2):  # asyncio takes two steps to close the generator of an ended loop
+                await asyncio.sleep(0)
+            if worker.is_blocked_by_caller():
+                return False
+            await wait_for_future(worker.stopped, worker.drain.remaining())
+        except BaseException:
+            worker.drain.limit(0)
+            raise
+        await _wait_for_threads()
+        return worker.engine.drained
 
     async def aclose(self) -> None:
         """Release all locks except leases, and stop all requests and watches. See Client.close."""
-        await wait_for_future(self._worker.close())
-        await flush_telemetry_async()
+        await wait_for_future(self._worker.close(warn=True))
+        await _wait_for_threads()
 
     def lock(self, *names: str, **options: Unpack[LockOptions]) -> PendingLock[AsyncLock]:
         """Acquire all the named locks atomically, with a single fencing token.
@@ -299,6 +326,28 @@ class AsyncClient(BaseClient):
         """Forcibly end the hold with the given token. See Client.break_lock."""
         await self._break_lock(name, token, by, reason, grace, now).async_result()
 
+    async def lead(
+        self, name: str, function: Callable[[AsyncLock], Awaitable[T]], **options: Unpack[CampaignOptions]
+    ) -> T | None:
+        """Run for election, and await function each time this client is elected. See Client.lead.
+
+        The function is canceled when the leadership ends.
+        """
+        if not callable(function):
+            raise wrong_type(f"lead requires an async function, not {type(function).__name__}")
+        campaign = self.campaign(name, **options)
+        try:
+            async for leadership in campaign:
+                try:
+                    async with leadership:
+                        return await function(leadership)
+                except Exception as error:
+                    if not leadership._may_lead_again(error):
+                        raise
+        finally:
+            await campaign.aclose()
+        return None
+
     async def campaign(
         self,
         name: str,
@@ -316,8 +365,13 @@ class AsyncClient(BaseClient):
         options = campaign_options(value, priority, prepare)
         min_term = None if yield_after is None else nanoseconds("yield_after", yield_after)
         while True:
-            with campaigning():
-                lock = await self.lock(name, **options)
+            try:
+                with campaigning():
+                    lock = await self.lock(name, **options)
+            except Closed:
+                if self._worker.engine.draining:
+                    return
+                raise
             try:
                 if lock._begin_iteration(min_term, options.get("priority", 0)):
                     yield lock
@@ -389,6 +443,12 @@ class AsyncClient(BaseClient):
 
     async def _wait_for_lease(self, new_job: Callable[[], Job[Grant]]) -> AsyncLeasedLock:
         return AsyncLeasedLock(self._worker, await new_job().async_result())
+
+
+async def _wait_for_threads() -> None:
+    await flush_telemetry_async()
+    for seconds in pauses_until_threads_end():
+        await asyncio.sleep(seconds)
 
 
 # Deprecated alias.

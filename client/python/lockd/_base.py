@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 import functools
+import math
 import os
 import ssl
 from collections.abc import Callable, Iterable
 
 from . import _arguments, _config, wire
 from ._body import announce_release
+from ._drain import OpenWork
 from ._durations import Duration, nanoseconds
 from ._engine import Engine, LeaseRef
-from ._grant import Grant
+from ._grant import SHUTDOWN_MESSAGE, Grant
 from ._identity import default_identity, fit_text, read_identity, read_program
 from ._job import Job
+from ._nesting import Origin
 from ._prefer import Preference, read_preference
 from ._request import delay_nanoseconds, lease_nanoseconds
 from ._result import Outcome, Report, build_optional_result
@@ -21,7 +24,7 @@ from ._security import FilePath, Security
 from ._views import Event, Holder, LockInfo, TokenCheck
 from ._watch import Cursor, Feed, LeaderTracker
 from ._worker import Worker
-from .errors import Broken, Rejected, invalid, wrong_type
+from .errors import Broken, Closed, Rejected, invalid, wrong_type
 
 _MAX_OPERATOR_SIZE, _MAX_REASON_SIZE = 256, 1024
 _MAX_BREAK_GRACE = 24 * 3600 * wire.SECOND
@@ -109,12 +112,19 @@ class BaseClient:
             return worker
         return self._workers.get(os.getpid()) or self._workers.setdefault(os.getpid(), Worker(self._config))
 
+    def _start_shutdown(self, timeout: Duration | None) -> Worker:
+        worker = self._worker
+        worker.shut_down(math.inf if timeout is None else _arguments.timeout_seconds(timeout))
+        return worker
+
     def _renew_lease(self, ref: str, ttl: Duration) -> Job[Grant]:
         lease, duration = LeaseRef.parse(ref), lease_nanoseconds(ttl)
         return Job.with_timeout(self._worker, lambda engine: engine.renew_lease(lease, duration))
 
     def _take_lease(self, ref: str, ttl: Duration) -> Job[Grant]:
         lease, duration, undo = LeaseRef.parse(ref), lease_nanoseconds(ttl), self._worker.engine.discard
+        if self._worker.engine.draining and not OpenWork(self._worker.engine).includes(Origin()):
+            raise Closed(SHUTDOWN_MESSAGE)
         announce_release(lease.id)
         return Job.with_timeout(self._worker, lambda engine: engine.take_lease(lease, duration), undo)
 

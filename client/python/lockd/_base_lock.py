@@ -17,7 +17,7 @@ from ._lock_jobs import ReleaseJob
 from ._log import log
 from ._request import delay_nanoseconds, lease_nanoseconds
 from ._result import Outcome, Result, build_optional_result, build_result, read_result, result_of
-from ._threads import Caller, Future, is_own_thread, stop_if_released
+from ._threads import Caller, Future, is_exiting, is_own_thread, stop_if_exiting
 from ._views import END_REASONS, EndReason, Waiter, enum_name
 from ._worker import Worker
 from .errors import Broken, Closed, Error, Lost, NotHeld, Rejected, Unavailable, invalid, wrong_type
@@ -96,9 +96,7 @@ class BaseLock:
     @property
     def valid_for(self) -> float:
         """The number of seconds for which the lock stays valid without further confirmation."""
-        if not (remaining := self._grant.remaining()):
-            stop_if_released()
-        return remaining / wire.SECOND
+        return 0.0 if self._error() else self._grant.remaining() / wire.SECOND
 
     @property
     def lost(self) -> Lost | None:
@@ -134,9 +132,10 @@ class BaseLock:
         self._grant.report.explicit = build_result(outcome, exit_code, message)
 
     def _error(self) -> Error | None:
-        """Return the error that ended the hold. No other thread sees the release at exit."""
-        if error := self._grant.error():
-            stop_if_released()
+        """Return the error that ended the hold. At exit, a daemon thread's work stops here."""
+        error = self._grant.error()
+        if not isinstance(error, Lost):
+            stop_if_exiting()
         return error
 
     def _end_future(self) -> Future[Error]:
@@ -156,6 +155,8 @@ class BaseLock:
     def _begin_block(self) -> Error | None:
         """Register a with block, and return the error that keeps its body from running, if any."""
         _nesting.enter(self._grant)
+        if self._grant.lease != wire.NO_ID:
+            self._worker.engine.lease_blocks.append(self._grant)
         _telemetry.enter_hold(self._grant)
         self._grant.blocks[object()] = Caller()  # close ends the grant, and then reads this
         if self._rejects_blocks and not self._grant.delay_requested:  # the release may be imminent
@@ -179,6 +180,12 @@ class BaseLock:
             raise lost
         return False
 
+    def _complete_block(self) -> None:
+        """Record that a with block has ended and made its release, which a shutdown waits for."""
+        if self._grant.lease != wire.NO_ID:
+            with contextlib.suppress(ValueError):  # ExitStack.push ends a block without entering it
+                self._worker.engine.lease_blocks.remove(self._grant)
+
     def _remove_block(self) -> bool:
         """Remove the caller's with block, and return whether it was the last one."""
         blocks = self._grant.blocks
@@ -197,8 +204,9 @@ class BaseLock:
         _nesting.enter(self._grant)
         if min_term is not None:
             self._yield_after(min_term, priority)
+        self._grant.is_leadership = True
         self._grant.user = Caller()  # close ends the grant, and then reads this
-        return self.held
+        return self.held and not self._worker.engine.draining
 
     def _end_iteration(self, exc: BaseException | None) -> bool:
         """Unregister an iteration, and return whether the caller must release the lock.
@@ -220,6 +228,14 @@ class BaseLock:
         if not grant.error():
             grant.end(LostBeforeRelease(wire.NOT_HELD, f"{self.names[0]}: the campaign's iteration has ended"))
         return False
+
+    def _may_lead_again(self, error: Exception) -> bool:
+        """Return whether a leader's function has ended after a loss. If so, log its own error."""
+        if not self.lost:
+            return False
+        if not isinstance(error, (Lost, Closed)):
+            log.error("the leader of %r failed after its leadership had ended", self.names[0], error=error)
+        return True
 
     def _skip_release(self) -> bool:
         """Return whether the end of a with block must keep the lease. Raises an unreported loss."""
@@ -298,14 +314,19 @@ class BaseLock:
             return contextlib.nullcontext()
         return _Release(self, delay)
 
+    def _log_if_unconfirmed(self, error: Error) -> bool:
+        """Log an error that only leaves a release unconfirmed, and return whether it is one."""
+        if not isinstance(error, (Unavailable, Closed)):
+            return False
+        log.warning("the release of %s is not confirmed, and continues in the background: %s", self.names[0], error)
+        return True
+
     def _handle_release_error(self, error: Error, exc: BaseException | None) -> None:
         """Log, raise or ignore an error from the release at the end of a with block.
 
         An exception raised by the block takes precedence over a release error.
         """
-        if isinstance(error, Unavailable):
-            log.warning("releasing %s in the background: %s", self.names[0], error)
-        elif exc is None:
+        if not self._log_if_unconfirmed(error) and exc is None:
             if isinstance(error, NotHeld) and self._grant.lease == wire.NO_ID:
                 raise LostBeforeRelease(error.code, f"{self.names[0]}: the hold ended before its release") from error
             raise error
@@ -327,7 +348,7 @@ class _Release:
         announce_release(grant if grant.lease == wire.NO_ID else grant.lease)
         grant.end_by_release()
         grant.record_end()
-        if grant.background_release:
+        if grant.background_release and not worker.parked:
             self._release_in_background()
             return None
         if grant.lease == wire.NO_ID:
@@ -339,7 +360,7 @@ class _Release:
         try:
             worker.call_soon(functools.partial(worker.engine.release_in_background, self._lock._grant))
         except Closed:
-            if not self._lock.lost and not self._ended_by_ref:
+            if not self._lock.lost and not self._ended_by_ref and not is_exiting():
                 raise
 
     def __exit__(self, exc_type: object, error: BaseException | None, traceback: object) -> bool:
@@ -350,6 +371,8 @@ class _Release:
             return False
         if lost := self._lock.lost:
             raise lost
+        if isinstance(error, Closed) and is_exiting() and self._lock._grant.lease == wire.NO_ID:
+            return True  # a destructor's lock ends with the process
         return self._ended_by_ref or (self._ended_before and isinstance(error, NotHeld))
 
 

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import builtins
 import contextlib
+import inspect
+import sys
 import weakref
 from collections.abc import Callable, Generator, Iterable, Iterator
 from typing import TYPE_CHECKING, Generic, TypeVar
@@ -13,16 +15,18 @@ from ._arguments import timeout_seconds
 from ._base import BaseClient
 from ._base_lock import BaseLease, BaseLock
 from ._callbacks import Foreign, check_callback, prepare_in_thread, run_in_thread, with_error_parameter
+from ._drain import DEFAULT_TIMEOUT
 from ._durations import Duration, nanoseconds
 from ._job import flush_telemetry
 from ._listing import Pages
 from ._lock_jobs import AcquireJob
 from ._nesting import campaigning
-from ._options import LockOptions, build_request, campaign_options, read_lease_ttl
+from ._options import CampaignOptions, LockOptions, build_request, campaign_options, read_lease_ttl
 from ._result import Outcome
 from ._views import Event, Holder, LockInfo, Summary, TokenCheck, Waiter, find_leader
 from ._watch import Feed
-from .errors import Broken, Error, Lost
+from ._worker import pauses_until_threads_end
+from .errors import Broken, Closed, Error, Lost, wrong_type
 
 if TYPE_CHECKING:
     from typing_extensions import Self, Unpack
@@ -50,6 +54,8 @@ class Lock(BaseLock):
                 self.release()
         except Error as error:
             self._handle_release_error(error, exc)
+        finally:
+            self._complete_block()
 
     def release(self, *, outcome: Outcome | None = None, exit_code: int | None = None, message: str = "") -> None:
         """Release the lock. Raises Lost if it was already lost. Later calls do nothing.
@@ -82,7 +88,7 @@ class Lock(BaseLock):
 
     def wait_ended(self, timeout: Duration | None = None) -> bool:
         """Wait until the lock is lost or released. Return False if the timeout expires first."""
-        if self.held:
+        if not self._grant.shared_error():
             seconds = None if timeout is None else timeout_seconds(timeout)
             _threads.wait(self._end_future(), timeout=seconds)
         return not self.held
@@ -97,7 +103,7 @@ class Lock(BaseLock):
             if lost := self.lost:
                 run_in_thread(notify, lost)
 
-        if self.held:
+        if not self._grant.shared_error():
             self._end_future().add_done_callback(Foreign(on_end))
             self._keep_hub_running()
         else:
@@ -115,9 +121,11 @@ class Lock(BaseLock):
 
     def _resign(self, exc: BaseException | None) -> None:
         """End an iteration of a campaign loop."""
-        with contextlib.suppress(Error):
+        try:
             if self._end_iteration(exc):
                 self.release()
+        except Error as error:
+            self._log_if_unconfirmed(error)
 
     def _keep_hub_running(self) -> None:
         """Let greenlets wait for a callback until the hold ends. gevent would raise LoopExit."""
@@ -196,24 +204,52 @@ class Client(BaseClient):
 
     def __exit__(self, exc_type: object = None, exc: object = None, traceback: object = None) -> None:
         if self._worker.handle_exit(exc):
-            self.close()
+            if self._worker.engine.draining:
+                self.shutdown(None)
+            else:
+                self.close()
+
+    def shutdown(self, timeout: Duration | None = DEFAULT_TIMEOUT) -> bool:
+        """Let the running work finish, close the client, and return whether it finished in time.
+
+        New and waiting requests raise Closed, unless their caller holds a lock. Leaderships end
+        with Yielded. After timeout, the remaining holds are lost, but each lock stays unavailable
+        until its release, the end of the process, or its expiry.
+
+        In a signal handler or a lock's block, the call only starts the shutdown and returns False.
+        The end of the client's with block, another call, or the exit then waits for it.
+        """
+        worker = self._start_shutdown(timeout)
+        if worker.is_blocked_by_caller():
+            return False
+        try:
+            _threads.wait(worker.stopped, worker.drain.remaining())
+        except BaseException:
+            worker.drain.limit(0)
+            raise
+        _wait_for_threads()
+        return worker.engine.drained
 
     def close(self) -> None:
         """Release all locks except leases, and stop all pending requests and watches.
 
-        A with block in another thread loses its lock, which is released when the block ends. After
-        2 seconds, that lock is left to expire. The call then waits up to the client's timeout for
-        the cluster to respond.
+        A running with block loses its lock, which is released when the block or the process ends.
+        The call waits up to 2 seconds for the blocks of other threads, and then up to the client's
+        timeout for the cluster to respond. Use shutdown to let the work finish.
         """
-        self._worker.close().result()
-        flush_telemetry()
+        self._worker.close(warn=True).result()
+        _wait_for_threads()
 
     def lock(self, *names: str, **options: Unpack[LockOptions]) -> Lock:
         """Acquire all the named locks atomically, with a single fencing token.
 
         None of the locks is held while the request waits.
         """
-        return self._acquire(Lock, names, options)
+        lock = self._acquire(Lock, names, options)
+        caller = sys._getframe().f_back
+        if caller and caller.f_globals.get("__name__") == "concurrent.futures.thread":
+            lock._worker.warn_if_dropped(lock, lock._grant)
+        return lock
 
     def lease(self, *names: str, ttl: Duration, **options: Unpack[LockOptions]) -> LeasedLock:
         """Acquire a lease, which lasts for ttl even if this process exits.
@@ -268,6 +304,26 @@ class Client(BaseClient):
         """
         self._break_lock(name, token, by, reason, grace, now).result()
 
+    def lead(self, name: str, function: Callable[[Lock], T], **options: Unpack[CampaignOptions]) -> T | None:
+        """Run for election, and call function with the lock each time this client is elected.
+
+        The function must return when the leadership ends, and then runs again after the next
+        election. If it returns or raises while it leads, the client reports the outcome, resigns,
+        and passes on the result or exception. After a shutdown, the result is None. The options
+        are those of campaign.
+        """
+        if not callable(function) or inspect.iscoroutinefunction(function):
+            raise wrong_type("lead requires a function that is not async (for an async one, use AsyncClient)")
+        with contextlib.closing(self.campaign(name, **options)) as campaign:
+            for leadership in campaign:
+                try:
+                    with leadership:
+                        return function(leadership)
+                except Exception as error:
+                    if not leadership._may_lead_again(error):
+                        raise
+        return None
+
     def campaign(
         self,
         name: str,
@@ -282,7 +338,8 @@ class Client(BaseClient):
         The client resigns at the end of each loop iteration. A with block in another thread then
         loses the lock, which is released when the block ends. The client also resigns when the
         generator is closed or garbage collected, unless a with block is using the lock. Only
-        such a block reports the outcome of an iteration that an exception or break statement ends.
+        such a block reports the outcome of an iteration that an exception or break statement ends,
+        so prefer lead. The loop ends at a shutdown.
 
         Args:
             name: The name of the election.
@@ -295,8 +352,13 @@ class Client(BaseClient):
         options = campaign_options(value, priority, prepare)
         min_term = None if yield_after is None else nanoseconds("yield_after", yield_after)
         while True:
-            with campaigning():
-                lock = self.lock(name, **options)
+            try:
+                with campaigning():
+                    lock = self.lock(name, **options)
+            except Closed:
+                if self._worker.engine.draining:
+                    return
+                raise
             try:
                 if lock._begin_iteration(min_term, options.get("priority", 0)):
                     yield lock
@@ -377,3 +439,9 @@ class Client(BaseClient):
         with _telemetry.trace_wait(request):
             grant = job.result()
         return lock_class(job.worker, grant)
+
+
+def _wait_for_threads() -> None:
+    flush_telemetry()
+    for seconds in pauses_until_threads_end():
+        _threads.wait(_threads.Future(), seconds)

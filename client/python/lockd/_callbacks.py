@@ -38,10 +38,7 @@ class Foreign:
 
 
 def start_callback(callback: Callable[..., object], *arguments: object) -> None:
-    """Run an application's callback in a new thread, which is a greenlet if threads are patched.
-
-    No callback starts once the locks are being released at exit, because that is not a loss.
-    """
+    """Run an application's callback in a new thread, which is a greenlet if threads are patched."""
 
     def run() -> None:
         callback(*arguments)
@@ -49,7 +46,7 @@ def start_callback(callback: Callable[..., object], *arguments: object) -> None:
     def start_green_thread() -> None:
         threading.Thread(target=run, name="lockd callback", daemon=True).start()
 
-    if _threads.is_releasing() or _threads.spawn_in_application(start_green_thread):
+    if _threads.spawn_in_application(start_green_thread):
         return
     try:
         _threads.start_native_thread("lockd callback", run)

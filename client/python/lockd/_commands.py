@@ -164,7 +164,8 @@ class Release(Command):
         self, session: Owner, background: Tasks, grant: Grant, on_done: Callable[[Error | None], None]
     ) -> None:
         self._name, self._background, self._on_released = grant.names[0], background, on_done
-        fields = wire.with_options([self._name, grant.token], grant.report.options())
+        self.grant = grant
+        fields = wire.with_options([self._name, grant.token], grant.release_options())
         Command.__init__(self, session, wire.RELEASE, fields.copy, self._complete)
         background.add(self)
 

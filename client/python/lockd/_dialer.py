@@ -14,7 +14,7 @@ from ._config import Config, parse_endpoint
 from ._connection import CONNECTION_ERRORS, Connection
 from ._log import RepeatedWarning
 from ._lookup import Lookup, Resolver
-from ._loop import open_socket
+from ._loop import Loop, open_socket
 from ._messages import Node, Welcome, decode, decode_list
 from ._prefer import Ranking
 from .errors import Rejected, error_for_code
@@ -114,6 +114,15 @@ class Dialer:
             {*configured, *self._discovered_addresses},
             key=lambda a: (self._failed_at.get(a, 0), a not in configured, random.random()),
         )
+
+    def close_with(self, loop: Loop) -> None:
+        """Close all connections, and the stopped event loop that they belong to."""
+        loop.cancel_tasks()
+        for conn in list(self.connections):
+            conn.close()
+        # Run one more iteration, in which the sockets are closed.
+        loop.run_until_complete(asyncio.sleep(0))
+        loop.close()
 
     def detach(self) -> None:
         """Close the sockets in a forked child, so that nodes can detect the parent's exit."""

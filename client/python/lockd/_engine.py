@@ -6,28 +6,31 @@ import asyncio
 import contextlib
 import dataclasses
 import itertools
+import math
 import os
 import re
 from collections.abc import Callable
 from typing import NamedTuple
 
-from . import _arguments, _clock, _messages, _outbox, _releases, _telemetry, wire
+from . import _arguments, _clock, _messages, _outbox, _releases, _telemetry, _threads, wire
 from ._commands import Release
 from ._config import Config
 from ._dialer import Dialer
-from ._grant import CLOSED_MESSAGE, Grant, check_outcome, safety_margin, validity_period
+from ._grant import CLOSED_MESSAGE, Grant, check_outcome, holds_in_use, safety_margin, validity_period
 from ._leases import LeaseRegistry
 from ._log import log
 from ._messages import Outcome, Reply, decode, decode_list
 from ._pacer import OVERLOAD_MESSAGE
+from ._parking import ParkedSession, close_on_disconnect
 from ._request import Request
 from ._result import Report
-from ._session_state import SessionState, lease_grant
-from ._tasks import NO_LIMIT, SharedTask, Tasks, TimeLimit, while_held
+from ._session_state import SessionState, lease_deadline, lease_grant
+from ._tasks import NO_LIMIT, Cancelable, SharedTask, Tasks, TimeLimit, until_lost
 from ._threads import Caller
 from ._timers import Timers
 from ._transport import Call, Transport
 from ._views import VALIDITIES, Holder, LockInfo, TokenCheck, enum_name, read_lock_info
+from ._warnings import warn_still_held
 from .errors import (
     Broken,
     Deadlock,
@@ -81,6 +84,16 @@ class Renewal(NamedTuple):
     broken: Broken | None  # the pending break, if an operator is breaking the lease
 
 
+class Closing(NamedTuple):
+    """Selects how a client is closed."""
+
+    closer: Caller | None = None  # its blocks are not waited for
+    keep_handles: bool = False  # whether unreleased holds without a block may be in use
+    abnormal: bool = False  # whether the work under those holds counts as interrupted
+    warn: bool = False  # whether their release causes a warning
+    max_wait: float = math.inf  # a further limit on the seconds to wait for the work
+
+
 class Engine:
     """Implements the operations of one client. Its methods must run in the worker's thread."""
 
@@ -92,6 +105,11 @@ class Engine:
         self.calls = Tasks()  # application requests; close() cancels them
         self.background = Tasks()  # commands and cleanup; close() waits for them
         self.releases = _releases.PendingReleases()
+        self.acquisitions: dict[Cancelable, Request] = {}  # the calls that wait for a lock
+        self.draining = False  # whether a shutdown has begun; any thread may set it
+        self.drained = False  # whether the client was closed without unfinished work
+        # The lease of each with block that has not completed its release. Any thread may change it.
+        self.lease_blocks: list[Grant] = []
         self._session: SessionState | None = None
         self._opening = SharedTask(self.calls)
         # An owner ID identifies a caller within the session. Generated IDs start above the range
@@ -134,34 +152,79 @@ class Engine:
     async def _open(self) -> None:
         self._session = await SessionState.open(self.config, self.transport, self.background)
 
-    async def close(self, closer: Caller | None, leave_locks: bool, requested: bool) -> None:
-        """End all holds and requests. The locks that may still be in use are left to expire.
+    def holds(self) -> set[Grant]:
+        """Return the unreleased locks and the leases with a block. Any thread may call it."""
+        return {*self.lease_blocks.copy(), *(self._session.grants.copy() if self._session else ())}
 
-        With leave_locks, that is every lock that the application does not release in time. Unless
-        the application requested the close, it includes those with a lock-delay.
-        """
-        self._leases.end_all(Lost(CLOSED_MESSAGE))
+    def unconfirmed_releases(self) -> list[Grant]:
+        return [work.grant for work in self.background if isinstance(work, Release)]
+
+    def is_releasing(self) -> bool:
+        return bool(self.lease_blocks or self._leases.has_pending_end or self.unconfirmed_releases())
+
+    async def close(self, how: Closing) -> ParkedSession | None:
+        """End all holds and requests. Return the session if some locks are still in use."""
+        unfinished = [grant for grant in self.holds() if grant.is_open()]
+        handles = {grant for grant in unfinished if not grant.is_running()}
+        self.drained = not unfinished
         self.calls.cancel()
-        waited = 0  # for the releases; they share one timeout with Close
-        if session := self.current_session:
-            for grant in session.grants:
-                grant.end(Lost(CLOSED_MESSAGE))
-            in_use = await self._wait_for_blocks(session, None if leave_locks else closer)
-            in_use |= {grant for grant in session.grants if leave_locks and not grant.relinquished}
-            in_use |= {grant for grant in session.grants if grant.has_lock_delay and not requested}
-            for grant in session.grants - in_use:
-                if grant.blocks or grant.user:  # the closer's own work
-                    grant.report.end_work(None, lost=True)
-            # Close is not sent if it would free a lock in use, and it cannot report a result.
-            releases = [grant for grant in session.grants - in_use if in_use or grant.report.result]
-            for grant in releases:
+        self._leases.end_all(Lost(CLOSED_MESSAGE))
+        if not (session := self.current_session):
+            await self.join()
+            return None
+        for grant in session.grants:
+            grant.end(Lost(CLOSED_MESSAGE))
+        await self._wait_for_work(session, how)
+        in_use = holds_in_use(session.grants, how.keep_handles)
+        if how.warn:
+            warn_still_held(grant for grant in handles - in_use if not grant.relinquished)
+        # Close is not sent if it would free a lock in use, and it cannot report a result.
+        releases = [
+            grant for grant in session.grants - in_use if in_use or grant.report.result or grant.was_taken_away()
+        ]
+        for grant in releases:
+            grant.relinquish()
+            self.background.start(self.send_release(grant))
+        if in_use and session.deadline.remaining():
+            self.background.start(self._close_on_disconnect(session, how.abnormal))
+        start = wire.now()  # these requests share one timeout with Close
+        if releases or in_use or self.releases.pending:
+            await self.join()
+        session.end(CLOSED_MESSAGE, leave_locks=bool(in_use), at_once=True, lost=False)
+        await self.join(wire.now() - start)
+        return ParkedSession(self.config, self.dialer, session, how.keep_handles) if in_use else None
+
+    async def prepare_exit(self, abnormal: bool, alone: bool) -> None:
+        """Cancel all requests, and arrange that the locks are freed when the process dies.
+
+        The session stays alive until then, so a loss is still signaled. An older node cannot do
+        that, so its locks are released now if the exiting thread is alone, and expire otherwise.
+        """
+        self.calls.cancel()
+        await self.calls.join()
+        if session := self.live_session():
+            try:
+                if session.grants or self.unconfirmed_releases():
+                    await self._close_on_disconnect(session, abnormal)
+            except Unsupported:
+                self._release_before_exit(session, alone)
+            await self.background.join()  # Close must not overtake a release
+            if not session.grants:
+                session.end(CLOSED_MESSAGE)
+        await self.background.join()
+
+    def _release_before_exit(self, session: SessionState, alone: bool) -> None:
+        exiting = _threads.exiting_caller()
+        if not alone or any(grant.is_used_by_another(exiting) for grant in session.grants):
+            log.info("leaving any locks to expire, because the node is too old to free them after the exit")
+            return
+        for grant in session.grants:
+            if not grant.has_lock_delay:
+                grant.report.end_work(None, lost=grant.is_running())
                 self.background.start(self.send_release(grant))
-            if releases or self.releases.pending:
-                start = wire.now()
-                await self.join()
-                waited = wire.now() - start
-            session.end(CLOSED_MESSAGE, leave_locks=bool(in_use), at_once=True, lost=False)
-        await self.join(waited)
+
+    async def _close_on_disconnect(self, session: SessionState, abnormal: bool) -> None:
+        await close_on_disconnect(session, [*session.grants, *self.unconfirmed_releases()], abnormal)
 
     async def join(self, waited: int = 0) -> None:
         """Wait for all tasks, up to the client's timeout minus the nanoseconds already waited."""
@@ -169,13 +232,12 @@ class Engine:
             await self.calls.join()
             await self.background.join()
 
-    async def _wait_for_blocks(self, session: SessionState, closer: Caller | None) -> set[Grant]:
-        """Wait for the with blocks of other callers, and return the holds that they still use."""
-        end = _clock.monotonic() + min(self.config.timeout, _MAX_BLOCK_WAIT)
-        while True:
-            busy = [grant for grant in session.grants if grant.is_used_by_another(closer)]
-            if not busy or _clock.monotonic() >= end:
-                return {held for grant in busy for held in (grant, *grant.ancestors)}
+    async def _wait_for_work(self, session: SessionState, how: Closing) -> None:
+        """Give the blocks of other callers some time to end."""
+        end = _clock.monotonic() + min(self.config.timeout, _MAX_BLOCK_WAIT, how.max_wait)
+        while any(grant.is_used_by_another(how.closer) for grant in session.grants):
+            if _clock.monotonic() >= end or _threads.is_exiting():
+                return
             await asyncio.sleep(_BLOCK_POLL_INTERVAL)
 
     # Locks.
@@ -194,13 +256,14 @@ class Engine:
         return grant
 
     async def _acquire_under_parent(self, request: Request) -> Grant:
-        """Acquire a lock, unless the hold of the request's parent ends first."""
+        """Acquire a lock, unless the request's parent is lost first."""
         if not request.ancestors:
             return await self._acquire(request)
         parent = request.ancestors[0]
-        with while_held(parent):
+        with until_lost(parent):
             grant = await self._acquire(request)
-        if error := parent.error():
+        error = parent.error()
+        if isinstance(error, Lost):
             self.discard(grant)
             raise error
         return grant
@@ -325,6 +388,7 @@ class Engine:
 
     def discard(self, grant: Grant) -> None:
         """Release a grant whose caller is no longer waiting for it, and end its minimum hold."""
+        grant.relinquish()
         # A re-entered hold has been used, and a lease has no such option.
         grant.report.unused = grant.outcome.code == wire.GRANTED and grant.lease == wire.NO_ID
 
@@ -339,6 +403,10 @@ class Engine:
         """Release a grant. Run it as a background task, because it must not be canceled."""
         grant.end_by_release()
         if grant.lease != wire.NO_ID:
+            if grant.was_taken_away():
+                if grant.has_lock_delay:
+                    return  # only an expiry applies the lock-delay in every cluster version
+                grant.report.expired = grant.adopted and not delay
             await self.release_lease(LeaseRef.from_grant(grant), delay, grant.report)
             return
         done: asyncio.Queue[Error | None] = asyncio.Queue()
@@ -404,6 +472,7 @@ class Engine:
         names, outcome = await self._describe_lease(ref)
         renewal = await self.renew(ref, ttl)
         grant = lease_grant(names, outcome, ref.id, renewal.sent, ttl)
+        grant.adopted = True
         grant.report_lease_break(renewal.broken)
         return self._register_lease(grant, ttl)
 
@@ -467,7 +536,9 @@ class Engine:
             raise
         outcome = _check_lease_outcome(ref.name, reply, call.broken)
         sent = -ttl if earlier_id else call.first_sent
-        return await self._init_lease(lease_grant(names, outcome, new_id, sent, ttl), ttl)
+        grant = lease_grant(names, outcome, new_id, sent, ttl)
+        grant.adopted = True
+        return await self._init_lease(grant, ttl)
 
     def record_delay_request(self, ref: LeaseRef) -> None:
         for grant in self._leases.handles(ref.id):
@@ -503,10 +574,11 @@ class Engine:
         try:
             if error_if_held or grant.deadline.remaining() < validity_period(ttl) - safety_margin(ttl):
                 sent = (await self.renew(LeaseRef.from_grant(grant), ttl)).sent
-                grant = lease_grant(grant.names, grant.outcome, grant.lease, sent, ttl)
+                grant.deadline = lease_deadline(sent, ttl)
             if error_if_held:
                 raise error_if_held
         except (Error, asyncio.CancelledError):
+            grant.has_lock_delay = grant.adopted = False  # no work has started
             self.discard(grant)
             raise
         return self._register_lease(grant, ttl)

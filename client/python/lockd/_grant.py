@@ -6,7 +6,7 @@ import asyncio
 import copy
 import os
 import weakref
-from collections.abc import Callable
+from collections.abc import Callable, Set
 from concurrent.futures import InvalidStateError
 from typing import Any
 
@@ -17,6 +17,7 @@ from ._threads import Caller, Future
 from .errors import Broken, Error, Lost, NotAcquired, NotHeld, Rejected, describe, error_for_code
 
 CLOSED_MESSAGE = "the client is closed"
+SHUTDOWN_MESSAGE = "the client is closed to new work, because it is shutting down"
 _SUCCESS_CODES = wire.OK, wire.GRANTED, wire.REENTERED
 
 
@@ -106,7 +107,11 @@ class Grant:
     grace: Deadline | None = None  # end of the grace period, if an operator broke the hold
     lease_break: Broken | None = None  # a pending break that a renewal reported
     mode = wire.EXCLUSIVE
+    count = 0  # the requested number of slots; 0 means 1
     has_lock_delay = False
+    adopted = False  # whether this is a lease from a reference, whose lock-delay is unknown
+    is_leadership = False
+    requester: Caller | None = None
     background_release = False  # whether the application's release returns without waiting
     retained_lease: bytes | None = None  # the lease that a release leaves for a minimum hold
     successor_ready_at = 0  # log index at which a nominee last reported that it is ready
@@ -170,6 +175,32 @@ class Grant:
         # A block can outlive the task or thread that entered it.
         return any(block != caller for block in self.blocks.copy().values())
 
+    def is_running(self) -> bool:
+        """Return whether a with block or an iteration is working under the hold."""
+        return self.is_used_by_another(None)
+
+    def is_run_by(self, caller: Caller) -> bool:
+        return self.user == caller or caller in self.blocks.copy().values()
+
+    def handle_owner(self) -> Caller | None:
+        """Return the caller that has acquired the hold, if that is open and has no block."""
+        return self.requester if self.is_open() and not self.is_running() else None
+
+    def is_open(self) -> bool:
+        """Return whether the application has not finished with the hold."""
+        return self.is_running() or not (self.relinquished or self.shared_error())
+
+    def was_taken_away(self) -> bool:
+        """Return whether the hold has ended by an expiry or a break."""
+        error = self.shared_error()
+        return error is self.deadline.error or isinstance(error, Broken)
+
+    def release_options(self) -> list[wire.Fields]:
+        """Return the options of a session hold's release, which keep the lock-delay of a loss."""
+        if self.has_lock_delay and self.was_taken_away():
+            self.report.expired = True
+        return self.report.options()
+
     def relinquish(self) -> None:
         """Record that the application has finished its work under the hold."""
         self.relinquished = True
@@ -216,3 +247,9 @@ class Grant:
             self.breaking.set_result(grace.error)
         grace.watch(ttl, self.ended, self.expire)
         _watchdog.watch(grace.remaining, self.ended, self.expire)
+
+
+def holds_in_use(grants: Set[Grant], with_handles: bool) -> set[Grant]:
+    """Return the grants of running blocks and their ancestors, and optionally unreleased ones."""
+    busy = [grant for grant in grants if grant.is_running() or (with_handles and not grant.relinquished)]
+    return {held for grant in busy for held in (grant, *grant.ancestors) if held in grants}

@@ -46,7 +46,7 @@ class Job(Generic[T]):
     def result(self) -> T:
         _threads.stop_if_exiting()
         try:
-            self.worker.call_soon(self._start)
+            self._submit()
             if not _threads.wait(self._future):
                 if _threads.must_not_wait():  # as after a timeout, a release continues
                     raise Unavailable("a finalizer cannot wait for a response on a thread of lockd")
@@ -70,7 +70,7 @@ class Job(Generic[T]):
         if _threads.is_exiting():
             await _threads.stop_task_if_exiting()
         try:
-            self.worker.call_soon(self._start)
+            self._submit()
             await wait_for_future(self._future)
             grant = self._finish()
             if _outbox.has_telemetry():
@@ -84,8 +84,11 @@ class Job(Generic[T]):
 
     def detach(self) -> None:
         """Start a release, and let it continue in the background."""
-        self.worker.call_soon(self._start)
+        self._submit()
         self._abandon()
+
+    def _submit(self) -> None:
+        self.worker.call_soon(self._start)
 
     def _finish(self) -> Grant | None:
         """Start the span of the result and return the result, if it is a grant."""

@@ -28,7 +28,12 @@ class LeaseRegistry:
         # Pending renewals that do not overlap a release or takeover.
         self._renewing: dict[object, bytes] = {}
 
+    @property
+    def has_pending_end(self) -> bool:
+        return bool(self._ending)
+
     def add(self, grant: Grant) -> None:
+        grant.has_lock_delay |= any(other.has_lock_delay for other in self.handles(grant.lease))
         self._grants.add(grant)
         grant.handles = self._by_lease.setdefault(grant.lease, weakref.WeakSet())
         grant.handles.add(grant)

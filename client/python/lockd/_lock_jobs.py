@@ -6,34 +6,49 @@ time than all the rest of the request.
 
 from __future__ import annotations
 
+import asyncio
 import contextvars
+import sys
 
 from . import _telemetry, wire
 from ._commands import Acquire
+from ._drain import OpenWork
 from ._engine import Engine
-from ._grant import CLOSED_MESSAGE, Grant
+from ._grant import CLOSED_MESSAGE, SHUTDOWN_MESSAGE, Grant
 from ._job import Job
 from ._messages import Reply
 from ._request import Request
 from ._worker import Worker
-from .errors import Closed, Error, Lost, Rejected
+from .errors import Closed, Error, Lost, NotAcquired, Rejected
 
 
 class AcquireJob(Job[Grant]):
-    """Has the same effect as a job that calls Engine.acquire."""
+    """Calls Engine.acquire, or has the same effect. A shutdown or its timeout cancels it."""
 
     _command: Acquire | None = None  # set while the job waits for it
+    _interruption: Error | None = None  # the reason why the task was canceled
 
     def __init__(self, worker: Worker, request: Request) -> None:
         Job.__init__(self, worker, lambda engine: engine.acquire(request), worker.engine.discard)
         self._request = request
 
     def cancel(self) -> None:
+        self._interrupt(Closed(SHUTDOWN_MESSAGE if self.worker.engine.draining else CLOSED_MESSAGE))
+
+    def _interrupt(self, error: Error) -> None:
         if self._command:
-            self._command.finish(Closed(CLOSED_MESSAGE))
+            self._command.finish(error)
+        elif self._task and self._task.cancel():
+            self._interruption = error
 
     def _start(self) -> None:
         engine, request = self.worker.engine, self._request
+        if engine.draining and not OpenWork(engine).needs(request):
+            self._future.set_exception(Closed(SHUTDOWN_MESSAGE))
+            return
+        engine.acquisitions[self] = request
+        if request.timeout:
+            engine.timers.start(request.timeout - (wire.now() - request.created_at) / wire.SECOND, self._give_up)
         session = engine.live_session()
         is_simple = request.is_ordinary() and not engine.releases.pending and not _telemetry.is_traced()
         if not session or not is_simple:
@@ -51,6 +66,30 @@ class AcquireJob(Job[Grant]):
         if self._command:
             self._command.finish(self.worker.engine.timeout_error(self._seconds))
 
+    def _give_up(self) -> None:
+        engine, request = self.worker.engine, self._request
+        session, seconds = engine.current_session, request.timeout or 0
+        if session and session.is_waiting_for_a_holder(request):
+            self._interrupt(NotAcquired(wire.TIMED_OUT, f"{', '.join(request.names)}: timed out after {seconds:g} s"))
+        else:
+            self._interrupt(engine.timeout_error(seconds))
+
+    def _unregister(self) -> None:
+        engine = self.worker.engine
+        del engine.acquisitions[self]
+        session = engine.current_session
+        if session and self._request.origin:
+            session.queued.pop(self._request.origin, None)
+        if self._request.timeout:
+            engine.timers.cancel(self._give_up)
+
+    def _on_done(self, task: asyncio.Task[Grant]) -> None:
+        self._unregister()
+        if self._interruption and task.cancelled():
+            self._future.set_exception(self._interruption)
+        else:
+            super()._on_done(task)
+
     def _on_response(self, response: Reply | Error) -> None:
         engine, command, self._command = self.worker.engine, self._command, None
         assert command
@@ -61,6 +100,7 @@ class AcquireJob(Job[Grant]):
             # The current context can belong to another call.
             contextvars.Context().run(self._on_error, command, response)
             return
+        self._unregister()
         try:
             grant = self._session.accept(command, response)
         except Exception as error:
@@ -73,6 +113,7 @@ class AcquireJob(Job[Grant]):
         if isinstance(error, Lost):
             self._task = engine.calls.start(engine.acquire_again(self._session, self._request), self._on_done)
             return
+        self._unregister()
         if command.attempts or not isinstance(error, Rejected):
             self._session.abandon(command)
         else:
@@ -97,6 +138,15 @@ class ReleaseJob(Job[None]):
 
     def cancel(self) -> None:
         self._complete(Closed(CLOSED_MESSAGE))
+
+    def _submit(self) -> None:
+        try:
+            self.worker.call_soon(self._start)
+        except Closed:
+            parked = self.worker.parked
+            if not parked or self._grant not in parked.grants or sys.is_finalizing():
+                raise
+            self._future = parked.release_finished()
 
     def _start(self) -> None:
         engine = self.worker.engine

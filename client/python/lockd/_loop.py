@@ -17,7 +17,7 @@ from typing import Any, TypeVar
 
 from . import _clock, _green
 from ._native_loop import NativeLoop
-from ._threads import Future, is_releasing
+from ._threads import Future
 from ._timers import Timers
 
 T = TypeVar("T")
@@ -62,6 +62,13 @@ class Loop(NativeLoop):
     def close(self) -> None:
         super().close()
         self._wakeup = None
+
+    def cancel_tasks(self) -> None:
+        """Cancel all tasks of the stopped loop, and run it until they have ended."""
+        while tasks := asyncio.all_tasks(self):
+            for task in tasks:
+                task.cancel()
+            self.run_until_complete(asyncio.wait(tasks, timeout=0.1))
 
     def post(self, action: Callable[[], object], context: contextvars.Context) -> bool:
         """Like call_soon_threadsafe, but faster. The result is false if the loop is closed."""
@@ -132,17 +139,15 @@ async def _connect(sock: socket.socket, address: Any) -> None:
 def call_when_done(future: Future[T], action: Callable[[], object]) -> Callable[[object], None]:
     """Run action in the caller's event loop when the future completes.
 
-    The result is the callback that was added to the future. The application's loops are not
-    notified once the locks are being released at exit.
+    The result is the callback that was added to the future.
     """
     loop = asyncio.get_running_loop()
 
     def done(_: object) -> None:
-        if not is_releasing() or isinstance(loop, Loop):
-            try:
-                loop.call_soon_threadsafe(action)
-            except RuntimeError:  # the loop is closed
-                pass
+        try:
+            loop.call_soon_threadsafe(action)
+        except RuntimeError:  # the loop is closed
+            pass
 
     future.add_done_callback(done)
     return done

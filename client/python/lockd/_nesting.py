@@ -7,10 +7,24 @@ import contextvars
 from collections.abc import Iterator
 
 from ._grant import Grant
+from ._threads import Caller
 
 _entered: contextvars.ContextVar[tuple[Grant, ...]] = contextvars.ContextVar("lockd.entered", default=())
 # This is not an option of lock(), because the method of a subclass might not accept it.
 is_campaigning = contextvars.ContextVar("lockd.is_campaigning", default=False)
+
+
+class Origin:
+    """The thread or task that creates this object, and the blocks that enclose it."""
+
+    __slots__ = ("_entered", "caller")
+
+    def __init__(self) -> None:
+        self.caller, self._entered = Caller(), _entered.get()
+
+    def enclosing(self) -> list[Grant]:
+        """Return the holds of the enclosing blocks that are still running."""
+        return [grant for grant in self._entered if grant.entries > 0 and not grant.inherited]
 
 
 @contextlib.contextmanager

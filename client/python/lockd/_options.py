@@ -21,13 +21,12 @@ from ._request import (
 from .errors import invalid, wrong_type
 
 _MAX_NAMES, _MAX_PRIORITY, _MAX_SLOTS, _MAX_COUNT = 64, 100, 1 << 20, 1000
-_BASIC_OPTIONS = {"wait", "background_release"}  # most requests have no others
+_BASIC_OPTIONS = {"wait", "timeout", "background_release"}  # most requests have no others
 
 # Advice for the options of other lock libraries.
 _ADVICE = {
     "blocking": "use wait=0 for a non-blocking request",
     "blocking_timeout": "use wait",
-    "timeout": "use wait",
     "expire": "use lease() with ttl",
     "ttl": "pass ttl to the client, or use lease()",
     "name": "pass the name as a positional argument",
@@ -40,6 +39,8 @@ class LockOptions(TypedDict, total=False):
 
     wait: Duration | None
     """Maximum time to wait before raising NotAcquired. 0 means do not wait. Default: no limit."""
+    timeout: Duration | None
+    """Maximum time for the whole call, even in an outage. It raises NotAcquired or Unavailable."""
     shared: bool
     """Acquire the lock in shared (read) mode."""
     slots: int
@@ -53,7 +54,7 @@ class LockOptions(TypedDict, total=False):
     value: str | bytes
     """Value that other clients can read from the lock."""
     parent: BaseLock | None
-    """Enclosing lock. The wait ends when its hold does. A request that needs it raises Deadlock."""
+    """Enclosing lock. The wait fails if it is lost. A request that needs it raises Deadlock."""
     reentrant: bool
     """Re-enter the lock if the parent or one of its ancestors holds it. Requires parent."""
     at_least: Duration | None
@@ -64,16 +65,27 @@ class LockOptions(TypedDict, total=False):
     """Return from the release without waiting. Others may find the lock held for a round trip."""
 
 
+class CampaignOptions(TypedDict, total=False):
+    """Options for running for election. Client.campaign describes them."""
+
+    value: str | bytes
+    priority: int
+    yield_after: Duration | None
+    prepare: Callable[[], object] | None
+
+
 def build_request(
     names: tuple[str, ...], options: LockOptions, lease_ttl: int = 0, on_nominated: NominationHandler = ready_at_once
 ) -> Request:
     """Validate the arguments and return the request. The cluster checks its own limits."""
     candidate = _nesting.is_campaigning.get()
     request = Request(_read_names(names), lease_ttl=lease_ttl, candidate=candidate, on_nominated=on_nominated)
+    request.origin = _nesting.Origin()
     if not options.keys() <= _BASIC_OPTIONS:
         _apply_other_options(request, options)
     if options:
         request.wait = wait_nanoseconds(options.get("wait"))
+        request.timeout = _read_timeout(options.get("timeout"))
         request.background_release = _arguments.flag("background_release", options.get("background_release"))
     if request.background_release and lease_ttl:
         raise invalid("background_release does not apply to a lease")
@@ -125,6 +137,14 @@ def read_lease_ttl(ttl: Duration | None) -> int:
         warn_once("lease() with ttl=None acquires an ordinary lock, which ends with the client (use lock() or a ttl)")
         return 0
     return lease_nanoseconds(ttl)
+
+
+def _read_timeout(timeout: Duration | None) -> float | None:
+    if timeout is None:
+        return None
+    if not (seconds := _arguments.timeout_seconds(timeout)):
+        raise invalid(f"invalid timeout {timeout}: must be positive (use wait=0 for a non-blocking request)")
+    return seconds
 
 
 def _read_names(names: tuple[str, ...]) -> tuple[str, ...]:

@@ -9,6 +9,7 @@ from . import wire
 from ._durations import Duration
 from ._grant import Grant
 from ._messages import Outcome
+from ._nesting import Origin
 from .errors import Rejected, error_for_code, invalid
 from .wire import Fields
 
@@ -76,6 +77,8 @@ class Request:
     # The parent and its enclosing holds, innermost first.
     ancestors: tuple[Grant, ...] = ()
     on_nominated: NominationHandler = ready_at_once
+    timeout: float | None = None  # the limit on the whole call, in seconds
+    origin: Origin | None = None
     created_at: int = field(default_factory=wire.now)
 
     def is_ordinary(self) -> bool:

@@ -6,15 +6,14 @@ import asyncio
 import concurrent.futures
 import dataclasses
 import reprlib
-import signal
 import subprocess
 import sys
-import traceback
 from collections.abc import Sequence
 from typing import Any, Literal
 
 from . import _arguments, _messages, wire
 from ._identity import fit_text
+from ._signals import is_from_signal_handler
 from .errors import Lost, invalid, wrong_type
 from .wire import Fields
 
@@ -47,6 +46,8 @@ _SUCCEEDED = Result("succeeded")
 
 class Report:
     """Collects what the release of a hold reports. Any thread may use it."""
+
+    expired = False  # whether the hold ends as expired, so that its lock-delay applies
 
     def __init__(self, explicit: Result | None = None) -> None:
         self.explicit = explicit  # set by the application
@@ -81,6 +82,8 @@ class Report:
                 options.append(wire.option(wire.OPTION_MESSAGE, data=result.message.encode()))
         if self.hold_span:
             options.append(wire.option(wire.OPTION_HOLD_SPAN, data=self.hold_span))
+        if self.expired:
+            options.append(wire.option(wire.OPTION_LOST, 1))
         if self.unused:
             options.append(wire.option(wire.OPTION_UNUSED, 1))
         return options
@@ -110,16 +113,10 @@ def result_of(error: BaseException | None) -> Result:
     if isinstance(error, SystemExit):
         code = 0 if error.code is None else error.code if isinstance(error.code, int) else 1
         outcome: Outcome = "failed" if code else "succeeded"
-        return Result("interrupted" if _is_from_signal_handler(error) else outcome, _fit_exit_code(code))
+        return Result("interrupted" if is_from_signal_handler(error) else outcome, _fit_exit_code(code))
     if isinstance(error, subprocess.CalledProcessError):
         return Result("failed", _fit_exit_code(error.returncode))  # negative after a signal
     return Result("failed")
-
-
-def _is_from_signal_handler(error: BaseException) -> bool:
-    """Return whether a signal handler raised error, which means that it has stopped the work."""
-    handlers = [getattr(signal.getsignal(number), "__code__", None) for number in signal.Signals]
-    return any(frame.f_code in handlers for frame, _ in traceback.walk_tb(error.__traceback__))
 
 
 def _fit_exit_code(code: object) -> int | None:

@@ -19,9 +19,9 @@ from . import _telemetry, wire
 from ._async import AsyncClient, AsyncLock
 from ._blocking import Client, Lock
 from ._durations import Duration
-from ._engine import Engine
 from ._grant import Grant
 from ._job import Job
+from ._lock_jobs import AcquireJob
 from ._log import log, warn_once
 from ._options import build_request
 from ._request import min_hold_nanoseconds
@@ -146,15 +146,10 @@ class _Attempt:
         """Yield the job that acquires the lock. The caller must store its result in grant."""
         start, worker = wire.now(), self.client._worker
         request = build_request((self.name,), {"wait": 0, "at_least": self.at_least})
-
-        async def acquire(engine: Engine) -> Grant:
-            # The scope adds the client's timeout to its argument.
-            with engine.timeout_scope(self.timeout - int(engine.config.timeout * wire.SECOND)):
-                return await engine.acquire(request)
-
+        request.timeout = self.timeout / wire.SECOND
         try:
             with _telemetry.trace_wait(request):
-                yield Job(worker, acquire, worker.engine.discard)
+                yield AcquireJob(worker, request)
         except NotAcquired as error:
             if error.code == _EMBARGO:
                 raise Unavailable(f"{self.name}: the cluster was restored and does not grant locks yet") from error

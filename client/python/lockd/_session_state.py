@@ -30,6 +30,7 @@ from ._messages import (
     decode,
     decode_reply,
 )
+from ._nesting import Origin
 from ._orphans import release_orphans, retained_lease
 from ._pacer import OVERLOAD_MESSAGE, Pacer
 from ._request import Request
@@ -37,6 +38,7 @@ from ._revocations import Revocations
 from ._tasks import NO_LIMIT, Pending, SharedTask, Tasks, TimeLimit
 from ._threads import Future
 from ._transport import Call, Transport
+from ._warnings import Warnings
 from ._window import RequestWindow
 from .errors import Broken, Closed, Error, Lost, Unavailable, Unsupported, error_for_code
 from .wire import Fields
@@ -53,6 +55,7 @@ _EVENTS: dict[int, type[_Event]] = {
 # Keepalive interval while requests are waiting. After a failover, a session that has waiters but no
 # holds is ended by the cluster if it sends nothing for one second.
 _WAITING_KEEPALIVE_INTERVAL = 0.5
+_MAX_RESPONSIVE_DELAY = wire.SECOND  # of a KeepAlive's response
 _ENDED_MESSAGE = "the cluster ended the session"
 _MIN_HOLD_UNSUPPORTED = "at_least requires cluster version 5 (upgrade all nodes to 0.3.0 or later)"
 
@@ -85,6 +88,9 @@ class SessionState:
         self.window = RequestWindow()
         self.pacer = Pacer(self.window)
         self.commands: dict[int, Command] = {}  # those that were sent, by sequence number
+        self.warnings = Warnings()
+        self.queued: dict[Origin, Request] = {}  # the requests that wait in the cluster
+        self._checked: set[Origin] = set()  # those that the warnings have examined
         self._revocations = Revocations()
         self._last_min_hold_token = 0  # the highest token received for a minimum hold
         # The send time and cluster time of the last confirmed request, which set the deadline.
@@ -231,7 +237,15 @@ class SessionState:
         if command.seq:
             self._background.start(self._cancel(command))
 
+    def is_waiting_for_a_holder(self, request: Request) -> bool:
+        """Return whether a request is queued in a cluster that still responds."""
+        now = wire.now()
+        silence = now - min(self._pending_keepalives.values(), default=now)
+        return request.origin in self.queued and bool(self.transport.connections) and silence < _MAX_RESPONSIVE_DELAY
+
     def handle_queued(self, command: Acquire) -> None:
+        if command.request.origin:
+            self.queued[command.request.origin] = command.request
         self.pacer.acknowledge(command)
         self._schedule_keepalive_within(_WAITING_KEEPALIVE_INTERVAL)
 
@@ -252,9 +266,14 @@ class SessionState:
 
     def _accept_grant(self, request: Request, outcome: Outcome, sent: int) -> Grant:
         if request.lease_ttl:
-            return lease_grant(request.names, outcome, request.lease, sent, request.lease_ttl)
-        grant = Grant(request.names, outcome, self.deadline, request.owner, wire.NO_ID)
-        grant.mode, grant.has_lock_delay = request.mode, request.delay > 0
+            grant = lease_grant(request.names, outcome, request.lease, sent, request.lease_ttl)
+        else:
+            grant = Grant(request.names, outcome, self.deadline, request.owner, wire.NO_ID)
+        grant.mode, grant.count, grant.has_lock_delay = request.mode, request.count, request.delay > 0
+        if request.origin:
+            grant.requester = request.origin.caller
+        if request.lease_ttl:
+            return grant
         grant.background_release = request.background_release and outcome.code != wire.REENTERED
         if outcome.code == wire.REENTERED:  # it can outlast the grant that set the lock-delay
             same_hold = (other for other in (*request.ancestors, *self.grants) if other.token == grant.token)
@@ -332,6 +351,9 @@ class SessionState:
                 self.transport.probe.watch_keepalive(conn)
         if not self.transport.connections:
             self.transport.start_failover()
+        if unchecked := {origin: self.queued[origin] for origin in self.queued.keys() - self._checked}:
+            self.warnings.check_waits(unchecked, self.grants)
+        self._checked = set(self.queued)
 
     def _schedule_keepalive_within(self, seconds: float) -> None:
         if self._timer.when() > self._loop.time() + seconds:
@@ -433,4 +455,8 @@ class SessionState:
 
 
 def lease_grant(names: tuple[str, ...], outcome: Outcome, lease: bytes, sent: int, ttl: int) -> Grant:
-    return Grant(names, outcome, Deadline(sent + validity_period(ttl), Lost("the lease expired")), 0, lease)
+    return Grant(names, outcome, lease_deadline(sent, ttl), 0, lease)
+
+
+def lease_deadline(sent: int, ttl: int) -> Deadline:
+    return Deadline(sent + validity_period(ttl), Lost("the lease expired"))

@@ -8,8 +8,9 @@ from collections.abc import Callable, Coroutine, Iterator
 from typing import Any, Generic, Protocol, TypeVar, cast
 
 from ._grant import Grant
+from ._log import warn_once
 from ._loop import Loop, call_when_done
-from .errors import Error
+from .errors import Error, Lost
 
 T = TypeVar("T")
 
@@ -44,6 +45,9 @@ class Tasks:
         task = self.start(work)
         await asyncio.wait([task])
         return task.result()
+
+    def __iter__(self) -> Iterator[Cancelable]:
+        return iter(self._running)
 
     def add(self, work: Cancelable) -> None:
         """Include work that runs in callbacks, until remove is called."""
@@ -142,24 +146,27 @@ def current_task() -> asyncio.Task[Any]:
 
 
 @contextlib.contextmanager
-def while_held(grant: Grant) -> Iterator[None]:
-    """Cancel the with block when a hold ends, and raise the error that ended the hold."""
+def until_lost(parent: Grant) -> Iterator[None]:
+    """Cancel the with block when the parent of its request is lost, and raise the loss."""
     task, active, interrupted = current_task(), True, False
 
     def interrupt() -> None:
         nonlocal interrupted
-        interrupted = active and task.cancel()
+        if isinstance(parent.shared_error(), Lost):
+            interrupted = active and task.cancel()
+        elif active:
+            warn_once("a request continues although its parent was released (to end it, cancel it or set a timeout)")
 
-    callback = call_when_done(grant.ended, interrupt)
+    callback = call_when_done(parent.ended, interrupt)
     try:
         yield
     except asyncio.CancelledError:
-        if interrupted and (error := grant.error()):
+        if interrupted and (error := parent.error()):
             raise error from None
         raise
     finally:
         active = False
-        grant.ended.remove_done_callback(callback)
+        parent.ended.remove_done_callback(callback)
 
 
 class TimeLimit:

@@ -42,7 +42,6 @@ _local = _green.native_local(
 _own_threads: dict[weakref.ref[_Marker], set[int]] = {}
 # Maps a process ID to the thread or greenlet that is stopping the clients at exit.
 _exiting: dict[int, Caller] = {}
-_releasing: set[int] = set()  # IDs of the exiting processes that do not leave their locks to expire
 
 
 def new_mutex() -> contextlib.AbstractContextManager[object]:
@@ -139,8 +138,6 @@ def wait(future: Future[Any], timeout: float | None = None) -> bool:
             lock = new_lock()
             lock.acquire()
             _sleep_until_done(future, timeout, lock.acquire, lambda _: lock.release())
-    if _releasing:
-        stop_if_released()
     return bool(future._outcome)
 
 
@@ -180,7 +177,7 @@ def start_native_thread(name: str, action: Callable[[], object]) -> int:
 
 
 def start_own_thread(name: str, action: Callable[[], object]) -> None:
-    """Like start_native_thread, for a thread that does not keep the exit from releasing locks."""
+    """Like start_native_thread, for a thread that does not count as one of the application."""
     box = [_Marker()]  # only the thread keeps its marker, because a traceback can outlive it
     ids = _own_threads[weakref.ref(box[0], _own_threads.pop)] = set[int]()
 
@@ -194,6 +191,10 @@ def start_own_thread(name: str, action: Callable[[], object]) -> None:
 
 def is_own_thread() -> bool:
     return bool(_local.started_by_lockd) and weakref.ref(_local.marker) in _own_threads
+
+
+def has_own_threads() -> bool:
+    return bool(_own_threads)
 
 
 def _own_thread_ids() -> set[int]:
@@ -213,14 +214,14 @@ def must_not_wait() -> bool:
     return bool(_local.started_by_lockd) and is_own_thread() and not _local.may_wait
 
 
-def others_alive(main_thread: int) -> bool:
-    """Return whether the application has a thread or greenlet besides the caller and main_thread.
+def is_alone(main_thread: int) -> bool:
+    """Return whether the application runs on nothing but the calling thread and main_thread.
 
     The threading module omits threads that were started with _thread or by native code.
     """
     # Only the second dictionary has the threads without a Python frame. It requires Python 3.10.
     threads = {*sys._current_frames(), *getattr(sys, "_current_exceptions", dict)()} - {get_ident(), main_thread}
-    return bool(threads - _own_thread_ids()) or _green.other_greenlets_alive()
+    return threads <= _own_thread_ids() and not _green.has_greenlets()
 
 
 class _Marker:
@@ -231,6 +232,8 @@ class _Marker:
 
 class Caller:
     """Identifies the task, greenlet or thread that created it, without keeping that alive."""
+
+    __slots__ = ("_marker",)
 
     def __init__(self) -> None:
         marker: Any = calling_task() if asyncio._get_running_loop() else None
@@ -269,31 +272,28 @@ def calling_task() -> asyncio.Task[Any] | None:
     return task if frame else None
 
 
-def begin_exit(release: bool) -> None:
-    """Record that the caller is about to cancel all requests, and maybe release all locks."""
+def begin_exit() -> None:
+    """Record that the caller is about to cancel all requests and give up all locks."""
     _exiting[os.getpid()] = Caller()
-    if release:
-        _releasing.add(os.getpid())
+
+
+def exiting_caller() -> Caller | None:
+    return _exiting.get(os.getpid())
 
 
 def is_exiting() -> bool:
     return bool(_exiting) and os.getpid() in _exiting
 
 
-def is_releasing() -> bool:
-    """Return whether the exit releases the locks. Otherwise, losses must still be signaled."""
-    return bool(_releasing) and os.getpid() in _releasing
-
-
 def _must_stop() -> bool:
-    return is_exiting() and not sys.is_finalizing() and _exiting[os.getpid()] != Caller()
+    return is_exiting() and not sys.is_finalizing() and exiting_caller() != Caller()
 
 
 def stop_if_exiting() -> None:
     """Block a daemon thread forever once the requests are being canceled at exit.
 
-    The interpreter is about to stop the thread anyway. Until then, the thread must neither enter a
-    critical section nor report the canceled request as a failure.
+    The interpreter is about to stop the thread anyway. Until then, the thread must neither continue
+    its work nor report the canceled request as a failure.
     """
     if _exiting and _must_stop():
         lock = new_lock()
@@ -305,12 +305,6 @@ async def stop_task_if_exiting() -> None:
     """Like stop_if_exiting, but let the event loop continue, because it signals losses."""
     if _exiting and _must_stop():
         await asyncio.sleep(_UNTIL_EXIT)
-
-
-def stop_if_released() -> None:
-    """Stop a thread that has entered Python after the exit found none and released the locks."""
-    if is_releasing():
-        stop_if_exiting()
 
 
 def spawn_in_application(action: Callable[[], object]) -> bool:

@@ -11,15 +11,19 @@ import contextvars
 import os
 import sys
 import weakref
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any
 
 from . import _clock, _exit, _green, _log, _nesting, _outbox, _service, _telemetry, _threads
 from ._config import Config
-from ._engine import Engine
+from ._drain import STOP_WAIT, Drain
+from ._engine import Closing, Engine
 from ._grant import CLOSED_MESSAGE, Grant
 from ._log import log
 from ._loop import Loop
+from ._parking import ParkedSession
+from ._result import result_of
+from ._signals import in_signal_handler
 from ._tasks import Tasks
 from ._threads import Caller, Future
 from .errors import Closed
@@ -27,6 +31,8 @@ from .errors import Closed
 FORKED_MESSAGE = "the object belongs to the parent of this forked process"
 _EXIT_TIMEOUT = 2  # maximum number of seconds by which releasing the locks delays the exit
 _IDLE_CHECK_INTERVAL = 1  # seconds; at least the largest safety margin
+# The seconds that close waits for the client's threads to end, and between checks.
+_MAX_THREAD_WAIT, _THREAD_POLL_INTERVAL = 0.1, 0.001
 
 _running: set[_Runner] = set()
 # Runners inherited through a fork. They stay referenced so that their finalizers never run.
@@ -45,6 +51,7 @@ class Worker:
         runner = _Runner(config)
         self.engine, self._runner = runner.engine, runner
         self.call_soon, self.close = runner.call_soon, runner.close
+        self.drain, self.stopped = runner.drain, runner._stopped
         finalizer: Any = weakref.finalize(self, runner.close_when_idle)
         finalizer.atexit = False
 
@@ -52,17 +59,44 @@ class Worker:
     def inherited(self) -> bool:
         return self._runner.inherited
 
+    @property
+    def parked(self) -> ParkedSession | None:
+        return self._runner.parked
+
+    def shut_down(self, seconds: float) -> None:
+        """Reject new work, and close the client once its holds have ended or the time is up."""
+        self.drain.limit(seconds)
+        self._runner.start_drain()
+
+    def is_blocked_by_caller(self) -> bool:
+        """Return whether the work that a shutdown waits for may need the caller to return."""
+        if self.stopped.done():
+            return False
+        caller = Caller()
+        return any(grant.is_run_by(caller) for grant in self.engine.holds()) or in_signal_handler()
+
+    def warn_if_dropped(self, lock: object, grant: Grant) -> None:
+        """Warn if lock, which is the result of a task or future, is collected while it is held."""
+        finalizer: Any = weakref.finalize(lock, self._runner.check_dropped, grant)
+        finalizer.atexit = False
+
     def handle_exit(self, cause: object) -> bool:
         """Handle the end of a client's with block, and return whether the caller must close it.
 
-        If cause is an interruption, close follows the rule for the exit. If an exception is leaving
-        an ended hold, the client closes in the background.
+        After an interruption, other threads may still work under any unreleased lock. If an
+        exception is leaving an ended hold, the client closes in the background.
         """
-        # If the caller is a greenlet, the main greenlet of its thread is alive too.
-        if _is_interruption(cause) and (
-            _green.current_greenlet() is not None or _others_may_be_working(_threads.get_ident())
-        ):
+        caller = Caller()
+        self.drain.ignore(caller)
+        for grant in self.engine.holds():
+            if grant.user == caller:  # the loop has ended, although its generator is still open
+                grant.report.end_work(None, lost=True)
+                grant.relinquished, grant.user = True, None
+        if isinstance(cause, BaseException) and _is_interruption(cause) and not _is_alone(_threads.get_ident()):
             self._runner.leave_locks = True
+            self._runner.abnormal = result_of(cause).outcome != "succeeded"
+        if self.engine.draining:
+            return True
         if cause is None or not _nesting.is_under_ended_hold():
             return True
         self.close()
@@ -76,13 +110,14 @@ class _Runner:
         self.engine = Engine(config)
         self._pid = os.getpid()
         self._stopped: Future[None] = Future()
-        self.leave_locks = False  # whether close leaves the unreleased locks to expire
+        self.leave_locks = self.abnormal = False  # see keep_handles and abnormal in Closing
+        self.drain = Drain(self.engine)
+        self.parked: ParkedSession | None = None
         self._exit_tasks = Tasks()
         self._mutex = _threads.new_mutex()  # guards the attributes below
         self._loop: Loop | None = None
         self._closed = False
-        self._closer: Caller | None = None
-        self._close_requested = False  # whether the application closed the client
+        self._closing = Closing()
 
     @property
     def inherited(self) -> bool:
@@ -104,58 +139,70 @@ class _Runner:
             if not self._loop.post(action, context):  # a signal handler has closed the client
                 raise Closed(CLOSED_MESSAGE)
 
-    def close(self, *, requested: bool = True) -> Future[None]:
-        """Start shutting down, and return a future that completes when the thread has stopped."""
+    def close(self, *, warn: bool = False) -> Future[None]:
+        """Start closing, and return a future that completes when the thread has stopped."""
+        return self._close(Closing(Caller(), self.leave_locks, self.abnormal, warn))
+
+    def _close(self, how: Closing) -> Future[None]:
         if self.inherited or sys.is_finalizing():  # the thread is gone and may have left the mutex locked
             return self._stopped
         with self._mutex:
             closed, self._closed = self._closed, True
             if not closed and self._loop:
-                self._closer, self._close_requested = Caller(), requested
+                self._closing = how
                 self._loop.post(self._loop.stop, contextvars.Context())
             elif not closed:
+                self.engine.drained = True
                 self._stopped.set_result(None)
         return self._stopped
 
+    def start_drain(self) -> None:
+        async def drain() -> None:
+            await self.drain.run()
+            self._close(Closing(keep_handles=True, abnormal=self.abnormal, max_wait=STOP_WAIT))
+
+        started, self.engine.draining = self.engine.draining, True
+        if not self._loop:
+            self.close()
+        elif not started:
+            with contextlib.suppress(Closed):
+                self.call_soon(lambda: self.engine.calls.start(drain()))
+
+    def check_dropped(self, grant: Grant) -> None:
+        if not grant.shared_error() and (session := self.engine.current_session):
+            self._call_from_finalizer(lambda: session.warnings.check_dropped(grant))
+
     def close_when_idle(self) -> None:
-        """Shut down once no lock is held. Programs may drop a lock and rely on it until exit."""
+        """Close once no lock is held. Programs may drop a lock and rely on it until exit."""
 
         def check() -> None:
             loop, grants = asyncio.get_running_loop(), self._grants()
             if any(not grant.error() for grant in grants):
                 loop.call_later(_IDLE_CHECK_INTERVAL, check)
             elif grants:  # the work under a lost lock needs time to stop
-                loop.call_later(_IDLE_CHECK_INTERVAL, lambda: self.close(requested=False))
+                how = Closing(keep_handles=any(grant.has_lock_delay for grant in grants))
+                loop.call_later(_IDLE_CHECK_INTERVAL, self._close, how)
             else:
-                self.close(requested=False)
+                self.close()
 
-        # The garbage collector can call this method in any thread, so it must not take a mutex.
+        self._call_from_finalizer(check)
+
+    def _call_from_finalizer(self, action: Callable[[], object]) -> None:
+        """Like call_soon, but without the mutex, because a finalizer can run in any thread."""
         if self._loop and not self.inherited:
             with contextlib.suppress(RuntimeError):  # the loop is closed
-                self._loop.call_soon_threadsafe(check, context=contextvars.Context())
+                self._loop.call_soon_threadsafe(action, context=contextvars.Context())
 
-    def release_at_exit(self, in_use: bool) -> Future[None]:
-        """Release the locks unless they may be in use, and return a future for the completion.
-
-        Locks and leases that may be in use keep working, and report a loss, until the process ends.
-        """
+    def prepare_exit(self, alone: bool) -> Future[None]:
+        """Start Engine.prepare_exit, and return a future for its completion."""
         released: Future[None] = Future()
 
         async def release() -> None:
-            if not in_use:
-                for grant in self._grants():
-                    grant.end_by_release()  # a destructor that releases the lock must not see a loss
-                self.close(requested=False)
-                return
-            self.engine.calls.cancel()
-            await self.engine.calls.join()
-            await self.engine.releases.join()
-            if self._grants():
-                log.info("leaving the locks to expire, because other threads or greenlets may be using them")
-            elif session := self.engine.current_session:
-                session.end(CLOSED_MESSAGE)
-            await self.engine.background.join()
-            finish(None)
+            try:
+                # Python sets this attribute after an uncaught exception, but hides the exit code.
+                await self.engine.prepare_exit(hasattr(sys, "last_value"), alone)
+            finally:
+                finish(None)
 
         def finish(_: object) -> None:
             if not released.done():
@@ -187,23 +234,26 @@ class _Runner:
         _service.add_client(self)
         return loop
 
-    def _run(self, loop: asyncio.AbstractEventLoop) -> None:
+    def _run(self, loop: Loop) -> None:
         try:
             loop.run_forever()
-            loop.run_until_complete(self.engine.close(self._closer, self.leave_locks, self._close_requested))
-            while tasks := asyncio.all_tasks(loop):
-                for task in tasks:
-                    task.cancel()
-                loop.run_until_complete(asyncio.wait(tasks, timeout=0.1))
-            for conn in list(self.engine.dialer.connections):
-                conn.close()
-            # Run one more iteration, in which the sockets are closed.
-            loop.run_until_complete(asyncio.sleep(0))
-            loop.close()
+            parked = loop.run_until_complete(self.engine.close(self._closing))
+            self.engine.dialer.close_with(loop)
+            self.parked = parked
+            if parked:  # work that has ended during the close did not find the attribute
+                _threads.allow_waiting()
+                parked.release_finished().result()
         finally:
             _running.discard(self)
             _service.remove_client(self)
             self._stopped.set_result(None)
+
+
+def pauses_until_threads_end() -> Iterator[float]:
+    """Yield the seconds to sleep while the threads of the last closed client are ending."""
+    end = _clock.monotonic() + _MAX_THREAD_WAIT
+    while not _running and _threads.has_own_threads() and _clock.monotonic() < end:
+        yield _THREAD_POLL_INTERVAL
 
 
 def _log_loop_error(_: object, details: dict[str, Any]) -> None:
@@ -225,21 +275,25 @@ def _is_interruption(error: object) -> bool:
     return error is not None and id(error) not in seen
 
 
-def _others_may_be_working(main_thread: int) -> bool:
-    """Return whether a critical section may be running. Any thread can work under any lock."""
-    return _threads.others_alive(main_thread) or _outbox.standby.busy
+def _is_alone(main_thread: int) -> bool:
+    """Return whether no other code can be running. Any thread can work under any lock."""
+    return _threads.is_alone(main_thread) and not _outbox.standby.busy
 
 
 def _release_all(main_thread: int) -> None:
-    """Release the locks of all clients concurrently, because the process is exiting."""
-    in_use = bool(_running) and _others_may_be_working(main_thread)
-    _threads.begin_exit(release=bool(_running) and not in_use)
+    """Complete the shutdowns in progress, and then prepare all clients for the exit."""
+    for runner in list(_running):
+        if runner.engine.draining:
+            runner.drain.ignore(Caller())
+            _threads.wait(runner._stopped, timeout=runner.drain.remaining())
+    alone = bool(_running) and _is_alone(main_thread)
+    _threads.begin_exit()
     start = _clock.monotonic()
-    for runner, released in [(runner, runner.release_at_exit(in_use)) for runner in list(_running)]:
+    for runner, released in [(runner, runner.prepare_exit(alone)) for runner in list(_running)]:
         config = runner.engine.config
         if not _threads.wait(released, timeout=start + min(config.timeout, _EXIT_TIMEOUT) - _clock.monotonic()):
             endpoints = ", ".join(config.endpoints)
-            log.warning("exiting without a response from %s; any locks stay held until their TTL expires", endpoints)
+            log.warning("exiting without a response from %s; locks may stay held until their TTL expires", endpoints)
     _telemetry.flush_at_exit()
     _log.flush_at_exit()
 

@@ -22,6 +22,7 @@ OPEN, CLOSE, ACQUIRE, RELEASE, CANCEL, SET_VALUE = 0x10, 0x11, 0x12, 0x13, 0x14,
 RENEW_LEASE, RELEASE_LEASE, TAKE_LEASE, READY = 0x16, 0x17, 0x18, 0x1C
 BREAK, NOMINATE, ACQUIRE_MIN_HOLD, RELEASE_LEASE_AFTER = 0x19, 0x1B, 0x1D, 0x1F
 CHECK_TOKENS, GET, LIST, WATCH = 0x20, 0x21, 0x22, 0x28
+CLOSE_ON_DISCONNECT = 0x2E
 WAIT_OVER, REVOKED, SESSION_ENDED, CHANGED, RESYNC, NODES, NOMINATED = 0x40, 0x41, 0x42, 0x43, 0x44, 0x45, 0x47
 DISK_STALLED, THROTTLE = 0x49, 0x4A
 SUCCESSOR_READY = 0x48
@@ -44,6 +45,7 @@ WINDOW = 1024  # size of a session's request window
 MAX_SEEN = 64  # finished waits reported in one command
 MAX_ENTRIES = 1000  # holders or waiters returned by one Get
 MAX_TOKENS = 1000  # tokens in one CheckTokens
+MAX_FINAL_RELEASES = 256  # holds in one CloseOnDisconnect
 NO_ID = bytes(16)
 HEADER = struct.Struct(">IB")
 

@@ -11,6 +11,7 @@ import json
 import logging
 import os
 import sys
+import threading
 import time
 from typing import Any, cast
 
@@ -49,6 +50,8 @@ def write_response(request: Line, task: asyncio.Task[Line | None]) -> None:
         write(request, **task.result() or {})
     except asyncio.CancelledError:
         write(request, error="cancelled")
+    except StopAsyncIteration:  # a shutdown has ended a campaign
+        write(request, error="closed")
     except WorkFailed:
         write(request, error="failed")
     except lockd.Error as error:
@@ -145,15 +148,15 @@ class Driver:
         self.refs: dict[int, str] = {}
         # Receive the finish requests for the functions of "with", "lead" and "lock" requests.
         self.finished: dict[int, asyncio.Queue[Line]] = {}
+        self.stopping = False  # set at the end of the input
         self.campaigns: list[object] = []  # referenced here because a collected campaign resigns
 
     def options(self, request: Line) -> lockd.LockOptions:
         keys = ("shared", "slots", "count", "priority", "value", "reentrant")
         options = {key: request[key] for key in keys if key in request}
-        if "wait_ms" in request:
-            options["wait"] = request["wait_ms"] / 1000
-        if "at_least_ms" in request:
-            options["at_least"] = request["at_least_ms"] / 1000
+        for key in "wait", "at_least", "delay", "timeout":
+            if key + "_ms" in request:
+                options[key] = request[key + "_ms"] / 1000
         if request.get("prepare"):
             options["prepare"] = lambda: self.run_until_finished(request, event="nominated")
         if request.get("background"):
@@ -167,7 +170,18 @@ class Driver:
     async def run_until_finished(self, request: Line, **event: object) -> None:
         finished = self.finished[request["id"]] = asyncio.Queue()
         write(request, **event)
-        if (await finished.get()).get("fail"):
+        if request.get("nested"):
+            await self.client.lock(request["name"], **self.options(request))
+        finish = None
+        while not finish:
+            try:
+                finish = await finished.get()
+            except asyncio.CancelledError:
+                if self.stopping or request["op"] not in ("with", "elect"):
+                    raise
+        if finish.get("interrupt"):
+            raise asyncio.CancelledError
+        if finish.get("fail"):
             raise WorkFailed("text that must not be sent")
 
     async def find_waiter(self, request: Line) -> lockd.Waiter | None:
@@ -205,7 +219,7 @@ class Driver:
             identity=request.get("identity"),
             program=request.get("program"),
             credential=request.get("credential"),
-            timeout=120,
+            timeout=request.get("timeout_ms", 120_000) / 1000,
             prefer=request.get("prefer", "leader"),
             **{key: request[key] for key in FILE_SETTINGS if key in request},
         )
@@ -218,6 +232,16 @@ class Driver:
 
     async def close(self, _: Line) -> None:
         await self.client.aclose()
+
+    async def shutdown(self, request: Line) -> Line:
+        return {"drained": await self.client.shutdown(request.get("wait_ms", 25_000) / 1000)}
+
+    async def elect(self, request: Line) -> None:
+        async def work(leadership: lockd.AsyncLock) -> None:
+            leadership.on_lost(lambda _: write(request, event="stopping"))
+            await self.run_until_finished(request, event="entered", token=leadership.token)
+
+        await self.client.lead(request["name"], work)
 
     async def lock(self, request: Line) -> Line:
         return self.track(request, await self.client.lock(*request["names"], **self.options(request)))
@@ -334,10 +358,27 @@ class Driver:
                 write(request, event="change", **change, **pick(event, *ORIGIN, "by", "by_account", "reason"))
 
 
-async def main() -> None:
+async def serve(exiting: threading.Event) -> None:
     driver = Driver()
     while line := await asyncio.to_thread(sys.stdin.buffer.readline):
-        driver.start(json.loads(line))
+        request = json.loads(line)
+        if request["op"] == "exit":
+            exiting.set()
+            await asyncio.sleep(3600)
+        driver.start(request)
+    driver.stopping = True
 
 
-asyncio.run(main())
+def main() -> None:
+    """Run the event loop in a daemon thread, so that the process can exit under running blocks."""
+    exiting = threading.Event()
+
+    def run() -> None:
+        asyncio.run(serve(exiting))
+        exiting.set()
+
+    threading.Thread(target=run, daemon=True).start()
+    exiting.wait()
+
+
+main()

@@ -10,6 +10,7 @@ from gevent import monkey
 monkey.patch_all()
 
 import asyncio
+import contextvars
 import importlib
 import sys
 import types
@@ -29,10 +30,10 @@ async def call(function: Callable[..., Any], *args: object, **kwargs: object) ->
     def run() -> object:
         try:
             return function(*args, **kwargs)
-        except lockd.Error as error:
+        except (Exception, asyncio.CancelledError) as error:
             return error  # gevent would print it
 
-    greenlet = gevent.spawn(run)
+    greenlet = gevent.spawn(contextvars.copy_context().run, run)
     greenlet.rawlink(lambda _: loop.call_soon_threadsafe(finished.set))
     try:
         await finished.wait()
@@ -41,7 +42,7 @@ async def call(function: Callable[..., Any], *args: object, **kwargs: object) ->
         await finished.wait()
         if isinstance(greenlet.value, gevent.GreenletExit):
             raise
-    if isinstance(result := greenlet.get(), lockd.Error):
+    if isinstance(result := greenlet.get(), (Exception, asyncio.CancelledError)):
         raise result
     return (
         Lease(result)
@@ -108,7 +109,7 @@ class PendingLock(Adapter):
 
     async def __aenter__(self) -> Any:
         self.lock = await self
-        return await call(self.lock.target.__enter__)
+        return self.lock.target.__enter__()  # the block must enclose the task's later calls
 
     async def __aexit__(self, *error: object) -> None:
         await self.lock.__aexit__(*error)
@@ -125,6 +126,9 @@ class Client(Adapter):
 
     def lock(self, *names: str, **options: Any) -> PendingLock:
         return PendingLock(lambda: self.target.lock(*names, **blocking_options(options)))
+
+    async def lead(self, name: str, function: Callable[..., object]) -> None:
+        await call(self.target.lead, name, blocking_callback(function))
 
     async def lease(self, *names: str, **options: Any) -> Any:
         return await call(self.target.lease, *names, **blocking_options(options))

@@ -69,7 +69,7 @@ class ArgumentsTest(ClientTest):
         ]
         for option, value in wrong:
             self.check_error(TypeError, option, self.client.lock, self.name, **{option: value})
-        for option, advice in ("timeout", "use wait"), ("atLeast", "use at_least"), ("zzz", "valid options"):
+        for option, advice in ("blocking_timeout", "use wait"), ("atLeast", "use at_least"), ("zzz", "valid options"):
             self.check_error(TypeError, f"'{option}'.*{advice}", self.client.lock, self.name, **{option: 1})
         self.assertIsNone(self.client.get(self.name))
 

@@ -158,7 +158,7 @@ class BlockingTest(ClientTest):
         for option, value in invalid_options.items():
             self.assertRaises(lockd.Invalid, self.client.lock, "a", **{option: value})
         self.assertRaises(lockd.Invalid, self.client.lease, "a", ttl=0)
-        self.assertRaisesRegex(TypeError, "'timeout'.*wait", self.client.lock, "a", timeout=1)
+        self.assertRaisesRegex(TypeError, "'blocking_timeout'.*wait", self.client.lock, "a", blocking_timeout=1)
         lock.release()
 
     def test_errors_can_be_pickled(self) -> None:

@@ -39,6 +39,17 @@ def interrupt_the_exit():
         os.kill(os.getpid(), signal.SIGTERM)
     threading._register_atexit(interrupt)
 """
+# A node rejects an unknown request as an older one rejects CloseOnDisconnect.
+OLD_NODE = "lockd.wire.CLOSE_ON_DISCONNECT = 0x3F\n"
+# Pauses in a destructor, after the interpreter has stopped its threads, until the input ends.
+LAST_DESTRUCTOR = """
+import posix  # eventlet patches os
+class Last:
+    def __del__(self, write=posix.write, read=posix.read):
+        write(1, b"finalizing\\n")
+        read(0, 1)
+sys.last_destructor = Last()
+"""
 # Programs that exit while a thread may be working under their lock.
 THREADS = {
     "own": """
@@ -104,22 +115,50 @@ THREADS = {
 
 
 class ProgramTest(ClientTest):
+    def start_program(self, source: str, *args: str, before_import: str = "") -> "subprocess.Popen[str]":
+        """Start a program that has a client and a lock name."""
+        directory = tempfile.TemporaryDirectory()
+        self.addCleanup(directory.cleanup)
+        program = Path(directory.name, "program.py")
+        program.write_text(PREAMBLE + textwrap.dedent(before_import) + CLIENT + textwrap.dedent(source))
+        process = subprocess.Popen(
+            [sys.executable, "-B", program, self.name, *args],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            env={**os.environ, "PYTHONPATH": str(Path(lockd.__file__).parent.parent)},
+            text=True,
+        )
+        self.addCleanup(process.__exit__, None, None, None)
+        self.addCleanup(process.kill)
+        return process
+
     def run_program(self, source: str, *args: str, before_import: str = "", status: int = 0) -> str:
-        """Run a program that has a client and a lock name, and return its output."""
-        with tempfile.TemporaryDirectory() as directory:
-            program = Path(directory, "program.py")
-            program.write_text(PREAMBLE + textwrap.dedent(before_import) + CLIENT + textwrap.dedent(source))
-            result = subprocess.run(
-                [sys.executable, "-B", program, self.name, *args],
-                stdout=subprocess.PIPE,
-                stderr=subprocess.STDOUT,
-                env={**os.environ, "PYTHONPATH": str(Path(lockd.__file__).parent.parent)},
-                text=True,
-                timeout=2 * TIMEOUT,
-                check=False,
-            )
-        self.assertEqual(result.returncode, status, result.stdout)
-        return result.stdout
+        """Run such a program, and return its output."""
+        process = self.start_program(source, *args, before_import=before_import)
+        output, _ = process.communicate(timeout=2 * TIMEOUT)
+        self.assertEqual(process.returncode, status, output)
+        return output
+
+    def assert_freed_at_death(self, source: str, before_import: str = "") -> None:
+        process = self.start_program(LAST_DESTRUCTOR + textwrap.dedent(source), before_import=before_import)
+        assert process.stdout
+        self.assertEqual(process.stdout.readline(), "finalizing\n")
+        self.assert_kept()
+        self.assertEqual((process.communicate(timeout=TIMEOUT)[0], process.returncode), ("", 0))
+        self.wait_until_free()
+
+    def assert_kept(self) -> None:
+        for _ in range(3):  # lets any release take effect
+            self.other.lock(self.name + "/barrier").release()
+        self.assertTrue(self.other.holders(self.name))
+
+    def wait_until_free(self, *suffixes: str) -> None:
+        wait_until(lambda: not any(self.held(*suffixes)))
+
+    def previous_outcome(self, suffix: str = "") -> str:
+        with self.other.lock(self.name + suffix, wait=TIMEOUT) as lock:
+            return lock.previous_result.outcome
 
     def held(self, *suffixes: str) -> list[bool]:
         return [bool(self.client.holders(self.name + suffix)) for suffix in suffixes or [""]]
@@ -130,11 +169,50 @@ class ExitTest(ProgramTest):
         for ending, status in (("", 0), ("raise KeyError", 1), ("sys.exit(3)", 3)):
             with self.subTest(ending):
                 self.run_program(f"client.lock(name).on_lost(lambda _: os._exit(9))\n{ending}", status=status)
-                self.assertEqual(self.held(), [False])
+                self.assertEqual(self.previous_outcome(), "interrupted" if status == 1 else "unknown")
 
-    def test_lock_with_a_delay_is_left_to_expire(self) -> None:
-        self.run_program('client.lock(name, delay=60); client.lock(name + "/plain")')
+    def test_lock_delay_applies(self) -> None:
+        self.run_program("""
+            lockd.wire.MAX_FINAL_RELEASES = 3
+            client.lock(name + "/plain").set_result("failed")
+            client.lock(name, parent=client.lock(name, delay=60), reentrant=True)
+        """)
+        self.assertEqual(self.previous_outcome("/plain"), "failed")
+        self.wait_until_free()
+        self.assertRaises(lockd.NotAcquired, self.other.lock, self.name, wait=0)
+
+    def test_lock_delay_applies_to_a_hold_that_does_not_fit_in_the_request(self) -> None:
+        self.run_program("lockd.wire.MAX_FINAL_RELEASES = 0; client.lock(name, delay=60)")
+        self.wait_until_free()
+        self.assertRaises(lockd.NotAcquired, self.other.lock, self.name, wait=0)
+
+    def test_old_node_frees_only_the_locks_of_a_single_thread(self) -> None:
+        self.run_program(OLD_NODE + 'client.lock(name, delay=60); client.lock(name + "/plain")')
         self.assertEqual(self.held("", "/plain"), [True, False])
+        for kind in "low-level", "log handler":
+            self.name += "/next"
+            self.assertEqual(self.run_program(OLD_NODE + WORK + textwrap.dedent(THREADS[kind])), "")
+            self.assert_kept()
+
+    def test_interrupted_client_of_a_single_thread_releases_at_once(self) -> None:
+        self.run_program("""
+            try:
+                with client:
+                    client.lock(name)
+                    raise KeyboardInterrupt
+            except KeyboardInterrupt:
+                lockd.Client(timeout=60).lock(name, wait=0)
+        """)
+
+    def test_forked_child_does_not_keep_a_parked_socket_open(self) -> None:
+        process = self.start_program("""
+            with client.lock(name):
+                client.close()
+                if os.fork() == 0:
+                    os.read(0, 1)
+                os._exit(0)
+        """)
+        self.assertEqual((process.wait(TIMEOUT), self.previous_outcome()), (0, "interrupted"))
 
     def test_every_kind_of_client_releases_locks_but_not_leases(self) -> None:
         output = self.run_program("""
@@ -145,7 +223,7 @@ class ExitTest(ProgramTest):
             asyncio.run(lockd.AsyncClient(ttl=600).lock(name + "/async"))
         """)
         self.assertEqual((output, self.held("/lease", "/minimum")), ("", [True, True]))
-        self.assertEqual(self.held("/session", "/async"), [False, False])
+        self.wait_until_free("/session", "/async")
 
     def test_threads_and_atexit_handlers_finish_first(self) -> None:
         output = self.run_program(
@@ -161,29 +239,19 @@ class ExitTest(ProgramTest):
             """,
         )
         self.assertEqual(output, "thread True True\nlate True True\nearly True True\n")
-        self.assertEqual(self.held(), [False])
+        self.wait_until_free()
 
-    def test_locks_are_kept_while_any_thread_is_alive(self) -> None:
+    def test_locks_are_freed_at_death_whatever_threads_are_alive(self) -> None:
         prefix = self.name
-        for kind, source in THREADS.items():
+        for kind, source in {"none": "client.lock(name)", **THREADS}.items():
             with self.subTest(kind):
                 self.name = f"{prefix}/{kind}"
-                output = self.run_program(WORK + textwrap.dedent(source))
-                self.assertEqual((output, self.held()), ("", [True]))
+                self.assert_freed_at_death(WORK + textwrap.dedent(source))
 
-    def test_finished_threads_do_not_keep_a_lock(self) -> None:
-        output = self.run_program("""
-            from concurrent.futures import ThreadPoolExecutor
-            finished = threading.Thread(target=client.lock, args=[name], daemon=True)
-            finished.start()
-            finished.join()
-            ThreadPoolExecutor().submit(client.lock, name + "/pool").result()
-        """)
-        self.assertEqual((output, self.held("", "/pool")), ("", [False, False]))
-
-    def test_waits_are_canceled_although_locks_are_kept(self) -> None:
+    def test_waits_are_canceled_although_an_old_node_keeps_the_locks(self) -> None:
         self.client.lock(self.name + "/busy")
-        output = self.run_program("""
+        output = self.run_program(f"""
+            {OLD_NODE}
             client.lock(name)
             threading.Thread(target=client.lock, args=[name + "/busy"], daemon=True).start()
             while not client.get(name + "/busy").waiters:
@@ -192,7 +260,7 @@ class ExitTest(ProgramTest):
         self.assertEqual((output, self.held(), count_waiters(self.name + "/busy")), ("", [True], 0))
 
     def test_lock_is_kept_for_a_leader_that_has_not_finished_yielding(self) -> None:
-        output = self.run_program("""
+        self.assert_freed_at_death("""
             elected, yielded = threading.Event(), threading.Event()
             def lead():
                 for leadership in client.campaign(name, yield_after=0):
@@ -205,7 +273,7 @@ class ExitTest(ProgramTest):
             threading.Thread(target=lambda: client.lock(name, priority=1), daemon=True).start()
             yielded.wait()
         """)
-        self.assertEqual((output, self.held()), ("", [True]))
+        self.assertEqual(self.previous_outcome(), "interrupted")
 
     def test_daemon_threads_do_not_observe_the_exit(self) -> None:
         self.client.lock(self.name)
@@ -276,7 +344,7 @@ class ExitTest(ProgramTest):
             client.lock(name, shared=2)
             entered.wait()
         """)
-        self.assertEqual(self.held(), [False])
+        self.wait_until_free()
 
     def test_destructor_can_use_the_client(self) -> None:
         output = self.run_program("""
@@ -289,7 +357,8 @@ class ExitTest(ProgramTest):
                     print("closed")
             owner = Owner()
         """)
-        self.assertEqual((output, self.held()), ("closed\n", [False]))
+        self.assertEqual(output, "closed\n")
+        self.wait_until_free()
 
     def test_unresponsive_cluster_does_not_prevent_the_exit(self) -> None:
         output = self.run_program("""
@@ -307,6 +376,7 @@ class ExitTest(ProgramTest):
                 client.lock(name + "/child")
                 sys.exit()
             os.wait()
+            client.lock(name + "/child", wait=60).release()
             print(bool(client.check_token(name, lock.token)), client.holders(name + "/child"))
         """)
         self.assertRegex(output, r"(^|\n)True \[\]\n$")
@@ -329,7 +399,8 @@ class ExitTest(ProgramTest):
                     process = multiprocessing.get_context(method).Process(target=child, args=[thread])
                     process.start()
                     process.join()
-                    assert process.exitcode == 0 and not client.holders(name + "/child"), method
+                    assert process.exitcode == 0 , method
+                    client.lock(name + "/child", wait=60).release()
                 assert client.check_token(name, lock.token)
         """)
         self.assertEqual(output.count("True\n"), 4, output)
@@ -358,7 +429,7 @@ class CloseTest(ClientTest):
         with mock.patch("lockd._engine._MAX_BLOCK_WAIT", TIMEOUT):
             asyncio.run(run())
 
-    def test_lock_of_an_unfinished_block_is_left_to_expire(self) -> None:
+    def test_lock_of_an_unfinished_block_is_released_at_its_end(self) -> None:
         entered, closed = threading.Barrier(3), threading.Event()
         parent = self.client.lock(self.name + "/parent")
         self.client.lock(self.name + "/idle")
@@ -377,10 +448,11 @@ class CloseTest(ClientTest):
             worker, _ = pool.submit(work), pool.submit(lead)
             entered.wait()
             self.client.close()
+            names = [lock.name.removeprefix(self.name) for lock in self.other.list(self.name)]
             closed.set()
         self.assertIsInstance(worker.exception(), lockd.Lost)
-        names = [lock.name.removeprefix(self.name) for lock in self.other.list(self.name)]
         self.assertEqual(names, ["/block", "/leader", "/parent"])
+        self.assertEqual(list(self.other.list(self.name)), [])
 
 
 class GarbageTest(ClientTest):

@@ -14,24 +14,16 @@ def work():
 green.spawn(work)
 client.lock(name)
 """
-IDLE_PROGRAM = """
-finished = green.spawn(client.lock, name + "/finished")
-client.lock(name).on_lost(print)
-while not finished.dead:
-    green.sleep(0.005)
-"""
-FROZEN_PROGRAM = PROGRAM + "import gc; gc.freeze()"
 MAIN_GREENLET_PROGRAM = """
 def leave():
     try:
         with client:
             sys.exit()
     except SystemExit:
-        os._exit(0)
+        pass
 
 client.lock(name)
-green.spawn(leave)
-green.sleep(600)
+green.spawn(leave).join()
 """
 WAIT_PROGRAM = """
 green.spawn(lockd.run_once(name, at_least=600)(lambda: lockd.current_lock().on_lost(print)))
@@ -46,25 +38,23 @@ class Handler(logging.Handler):
             time.sleep(600)
 logging.basicConfig(level=logging.INFO, handlers=[Handler()])
 lockd._log._EXIT_TIMEOUT = 0.01
-client.lock(name, shared=2)
+client.lock(name, shared=2).release()
+lockd.Client(ttl=600).lock(name)
 """
 
 
 class GreenExitTest(test_exit.ProgramTest):
-    def test_locks_are_kept_only_while_a_greenlet_is_alive(self) -> None:
+    def test_locks_are_freed_at_death(self) -> None:
         for library, patch in PATCHES.items():
-            for program, held in (PROGRAM, True), (IDLE_PROGRAM, False):
-                with self.subTest(library, held=held):
-                    self.name += "/next"
-                    self.assertEqual(self.run_program(program, before_import=patch), "")
-                    self.assertEqual(self.held(), [held])
+            with self.subTest(library):
+                self.assert_freed_at_death(PROGRAM, before_import=patch)
 
-    def test_frozen_and_main_greenlets_keep_the_locks(self) -> None:
-        for program in FROZEN_PROGRAM, MAIN_GREENLET_PROGRAM:
-            with self.subTest(program):
-                self.name += "/next"
-                self.assertEqual(self.run_program(program, before_import=PATCHES["gevent"]), "")
-                self.assertEqual(self.held(), [True])
+    def test_interrupted_client_keeps_the_lock_of_the_main_greenlet(self) -> None:
+        self.assert_freed_at_death(MAIN_GREENLET_PROGRAM, before_import=PATCHES["gevent"])
+
+    def test_old_node_keeps_the_locks_of_greenlets(self) -> None:
+        self.assertEqual(self.run_program(test_exit.OLD_NODE + PROGRAM, before_import=PATCHES["gevent"]), "")
+        self.assert_kept()
 
     def test_blocked_log_handler_neither_prevents_the_exit_nor_keeps_a_lock(self) -> None:
         for library, patch in PATCHES.items():
@@ -72,7 +62,7 @@ class GreenExitTest(test_exit.ProgramTest):
                 with self.subTest(library, record=record):
                     self.name += "/next"
                     self.assertEqual(self.run_program(BLOCKED_LOG_PROGRAM, record, before_import=patch), "")
-                    self.assertEqual(self.held(), [False])
+                    self.wait_until_free()
 
     def test_open_client_does_not_keep_gevent_waiting(self) -> None:
         self.assertEqual(self.run_program(WAIT_PROGRAM, before_import=PATCHES["gevent"]), "True\n")

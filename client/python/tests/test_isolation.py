@@ -13,6 +13,7 @@ import tempfile
 import threading
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 from unittest import mock
@@ -190,7 +191,9 @@ class IsolationTest(BlockedTest):
     def test_finalizer_of_a_callback(self) -> None:
         lock, held = self.client.lock(self.name), self.client.lock(self.name + "/other")
         with mock.patch("lockd._callbacks.start_callback", lambda *_: None):  # its thread finishes first
-            lock.on_lost(self.finalizer())
+            # Without the GIL, the thread that has created an object can be the one that frees it.
+            with ThreadPoolExecutor() as pool:
+                pool.submit(lambda: lock.on_lost(self.finalizer()))
             self.other.break_lock(self.name, lock.token)
             self.blocked.get(timeout=TIMEOUT)
         self.assert_loss_is_signaled(held)

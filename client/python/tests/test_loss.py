@@ -114,6 +114,20 @@ class LockDelayTest(ClientTest):
         runner._stopped.result()
         self.assert_kept(lock.token)
 
+    def test_broken_lock_keeps_its_delay(self) -> None:
+        with self.assertRaises(lockd.Broken), self.client.lock(self.name, delay=60) as lock:
+            self.other.break_lock(self.name, lock.token)
+            lock.wait_ended(TIMEOUT)
+        self.assertRaises(lockd.NotAcquired, self.other.lock, self.name, wait=0)
+
+    def test_lost_lease_keeps_its_delay(self) -> None:
+        own = self.client.lease(self.name, ttl=600, delay=60)
+        adopted = self.client.renew_lease(self.other.lease(self.name + "/adopted", ttl=600, delay=60).ref, 600)
+        for lease in own, adopted:
+            with self.assertRaises(lockd.Lost), lease:
+                lease._grant.deadline.until = 0
+            self.assertRaises(lockd.NotAcquired, self.other.lock, *lease.names, wait=0)
+
     def test_close_releases_a_valid_hold(self) -> None:
         self.client.lock(self.name, delay=60)
         self.client.close()

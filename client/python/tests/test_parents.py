@@ -1,4 +1,4 @@
-"""Tests that a wait ends with the hold of its parent."""
+"""Tests that a wait ends with the loss of its parent, but not with its release."""
 
 from __future__ import annotations
 
@@ -43,7 +43,11 @@ class ParentTest(ClientTest):
             async with lockd.AsyncClient() as client:
                 await client.lock(self.name, parent=parent)
 
-        self.assertIsInstance(self.error_after(parent.release, lambda: asyncio.run(acquire())), lockd.NotHeld)
+        def release() -> None:
+            parent.release()
+            self.blocker.release()
+
+        self.assertIsNone(self.error_after(release, lambda: asyncio.run(acquire())))
 
     def test_parent_is_an_expiring_lease(self) -> None:
         parent = self.client.lease(self.outer, ttl=5)

@@ -140,6 +140,7 @@ class ResultTest(ClientTest):
             next(campaign)
             self.client.lock(self.name + "/bare")
             self.client.close()
+        campaign.close()
         results = [self.other.lock(self.name + suffix).previous_result for suffix in ("", "/loop", "/bare")]
         self.assertEqual(results, [INTERRUPTED, INTERRUPTED, UNKNOWN])
 

@@ -1,0 +1,75 @@
+"""The part of a shutdown that lets the running work finish."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+
+from . import _clock
+from ._engine import Engine
+from ._grant import SHUTDOWN_MESSAGE, Grant
+from ._nesting import Origin
+from ._request import Request
+from ._threads import Caller
+from .errors import Yielded
+
+DEFAULT_TIMEOUT = 25  # seconds; Kubernetes kills a process 30 seconds after SIGTERM
+# The seconds after the deadline for which a shutdown waits for signaled blocks, and in total.
+STOP_WAIT, _CLOSE_WAIT = 0.5, 1
+_POLL_INTERVAL = 0.01  # seconds; polling keeps all cost out of a release
+
+
+class OpenWork:
+    """A snapshot of the work whose requests a shutdown still serves. Any thread may take one."""
+
+    def __init__(self, engine: Engine) -> None:
+        self._holds = engine.holds()
+        self._handle_owners = {grant.handle_owner() for grant in self._holds}
+
+    def includes(self, origin: Origin) -> bool:
+        return origin.caller in self._handle_owners or not self._holds.isdisjoint(origin.enclosing())
+
+    def needs(self, request: Request) -> bool:
+        if request.candidate or not request.origin:
+            return False
+        return self.includes(request.origin) or any(grant.is_open() for grant in request.ancestors)
+
+
+class Drain:
+    """Waits for the open holds of an engine. Any thread may call the methods other than run."""
+
+    def __init__(self, engine: Engine) -> None:
+        self._engine, self._deadlines = engine, [math.inf]
+        self._departed: list[Caller] = []
+
+    def limit(self, seconds: float) -> None:
+        """Stop waiting after this time, unless there is an earlier deadline."""
+        self._deadlines.append(_clock.monotonic() + seconds)
+
+    def remaining(self) -> float:
+        """Return the seconds for which a caller waits until the client is closed."""
+        return max(min(self._deadlines) - _clock.monotonic(), 0) + _CLOSE_WAIT
+
+    def ignore(self, caller: Caller) -> None:
+        """Stop waiting for the holds of a caller that has finished with the client."""
+        self._departed.append(caller)
+
+    async def run(self) -> None:
+        engine, work = self._engine, OpenWork(self._engine)
+        for job, request in list(engine.acquisitions.items()):
+            if not work.needs(request):
+                job.cancel()
+        while _clock.monotonic() < min(self._deadlines):
+            await asyncio.sleep(_POLL_INTERVAL)
+            holds = engine.holds()
+            for grant in holds:
+                if grant.is_leadership and grant.is_running() and not grant.shared_error():
+                    grant.end(Yielded(SHUTDOWN_MESSAGE))
+            if not any(map(self._is_awaited, holds)) and not engine.is_releasing():
+                return
+
+    def _is_awaited(self, grant: Grant) -> bool:
+        if any(grant.requester == caller and not grant.is_used_by_another(caller) for caller in self._departed):
+            return False
+        # The release of a relinquished hold is about to reach the engine.
+        return grant.is_open() or (grant.relinquished and self._engine.current_session is not None)

@@ -1,0 +1,42 @@
+"""Tests for the callback form of an election."""
+
+import asyncio
+
+import lockd
+from tests.support import TIMEOUT, ClientTest, wait_until
+
+
+class LeadTest(ClientTest):
+    def test_error_is_reported_and_raised(self) -> None:
+        self.assertRaises(ZeroDivisionError, self.client.lead, self.name, lambda _: 1 / 0)
+        self.assertEqual(self.client.lead(self.name, lambda lock: lock.previous_result.outcome), "failed")
+
+    def test_error_after_a_loss_is_logged(self) -> None:
+        def work(lock: lockd.Lock) -> str:
+            if lock.previous_result.outcome == "interrupted":
+                return "second term"
+            self.other.break_lock(self.name, lock.token)
+            lock.wait_ended(TIMEOUT)
+            raise KeyError
+
+        with self.assertLogs("lockd", "ERROR") as logs:
+            self.assertEqual(self.client.lead(self.name, work), "second term")
+            wait_until(lambda: logs.output)
+        self.assertIn("KeyError", logs.output[0])
+
+    def test_close_ends_the_election_with_an_error(self) -> None:
+        self.assertRaises(lockd.Closed, self.client.lead, self.name, lambda _: self.client.close())
+        self.assertIsNone(self.other.leader(self.name))
+
+    def test_shutdown_ends_the_election_normally(self) -> None:
+        async def work(_: lockd.AsyncLock) -> None:
+            await client.shutdown(600)
+            await asyncio.sleep(600)
+
+        client = lockd.AsyncClient(ttl=600, timeout=TIMEOUT)
+        self.assertIsNone(asyncio.run(client.lead(self.name, work)))
+        self.assertIsNone(self.client.lead(self.name, lambda lock: self.client.shutdown(600) or lock.wait_ended()))
+        self.assertIsNone(self.other.leader(self.name))
+
+    def test_blocking_client_rejects_an_async_function(self) -> None:
+        self.assertRaises(lockd.InvalidType, self.client.lead, self.name, asyncio.sleep)

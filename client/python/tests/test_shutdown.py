@@ -1,0 +1,140 @@
+"""Tests for shutdown, and for work that outlasts its client."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import functools
+import random
+import signal
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
+
+import lockd
+from lockd import _parking
+from tests import test_exit
+from tests.support import TIMEOUT, count_waiters, simulate_suspend, wait_until
+
+
+@mock.patch("lockd._drain._CLOSE_WAIT", TIMEOUT)  # the machine may be busy
+class ShutdownTest(test_exit.ProgramTest):
+    def test_unused_client(self) -> None:
+        self.assertTrue(self.client.shutdown() and self.client.shutdown(0))
+        self.assertRaises(lockd.Closed, self.client.lock, self.name)
+
+    def test_own_block_finishes_and_makes_nested_requests(self) -> None:
+        job = lockd.run_once(self.name + "/job", at_least=0, client=self.client)(lambda: "done")
+        ref = self.other.lease(self.name + "/other", ttl=600).ref
+        with ThreadPoolExecutor(1) as pool:
+            pool.submit(int).result()  # the thread must not inherit the context of the block
+            with self.client.lease(self.name, ttl=600):
+                self.assertFalse(self.client.shutdown(600))
+                self.assertIsInstance(pool.submit(job).exception(), lockd.Closed)
+                self.assertIsInstance(pool.submit(self.client.take_lease, ref, 600).exception(), lockd.Closed)
+                self.assertEqual((job(), list(self.client.campaign(self.name + "/leader"))), ("done", []))
+        self.assertTrue(self.client.shutdown(600))
+        self.assertEqual(self.previous_outcome(), "succeeded")
+
+    def test_wrapped_signal_handler_lets_the_interrupted_code_finish(self) -> None:
+        handler = functools.partial(lambda client, *_: client.shutdown(600), self.client)
+        self.addCleanup(signal.signal, signal.SIGUSR1, signal.signal(signal.SIGUSR1, handler))
+        lock = self.client.lock(self.name)
+        signal.raise_signal(signal.SIGUSR1)
+        self.client.lock(self.name + "/nested").release()
+        lock.release()
+        self.assertTrue(self.client.shutdown(600))
+
+    def test_exit_and_the_clients_block_complete_a_shutdown(self) -> None:
+        for scope in "with client", "if True":
+            output = self.run_program(f"""
+                import signal
+                entered = threading.Event()
+                def work():
+                    with client.lock(name):
+                        entered.set()
+                        while not client._worker.drain._departed:
+                            time.sleep(0.005)
+                        client.get(name)
+                signal.signal(signal.SIGTERM, lambda *_: (client.shutdown(600), sys.exit()))
+                {scope}:
+                    client.lock(name + "/main")
+                    threading.Thread(target=work, daemon=True).start()
+                    entered.wait()
+                    signal.raise_signal(signal.SIGTERM)
+            """)
+            self.assertEqual((output, self.previous_outcome()), ("", "succeeded"))
+            self.wait_until_free("/main")
+
+    def test_timeout_keeps_each_lock_until_its_release(self) -> None:
+        first = self.client.lock(self.name + "/first", delay=60, background_release=True)
+        last = self.client.lock(self.name)
+        self.assertFalse(self.client.shutdown(0))
+        self.assertRaises(lockd.Lost, first.release, outcome="failed")
+        self.assertEqual(self.other.lock(*first.names, wait=0).previous_result.outcome, "failed")
+        self.assert_kept()
+        self.assertRaises(lockd.Lost, last.release)
+        self.assertEqual(self.other.holders(self.name), [])
+        self.assertNotIn(self.client._worker.engine._session, _parking._descriptors.values())
+
+    def test_sockets_of_expired_sessions_do_not_accumulate(self) -> None:
+        self.client.lock(self.name)
+        self.client.shutdown(0)
+        with simulate_suspend(3600):
+            self.other.lock(self.name + "/other")
+            self.other.shutdown(0)
+        self.assertEqual(list(_parking._descriptors.values()), [self.other._worker.engine._session])
+
+    def test_close_cuts_a_shutdown_short(self) -> None:
+        self.client.lock(self.name)
+        with ThreadPoolExecutor() as pool, self.assertLogs("lockd") as logs:
+            drained = pool.submit(self.client.shutdown, None)
+            wait_until(lambda: self.client._worker.engine.draining)
+            self.client.close()
+            wait_until(lambda: any("still held" in line for line in logs.output))
+        self.assertEqual((drained.result(), self.other.holders(self.name)), (False, []))
+
+    def test_cancellation_ends_the_wait(self) -> None:
+        async def run() -> None:
+            client = lockd.AsyncClient(ttl=600, timeout=TIMEOUT)
+            lock = await client.lock(self.name)
+            shutdown = asyncio.create_task(client.shutdown(None))
+            await asyncio.sleep(0)
+            shutdown.cancel()
+            await lock.wait_ended()
+            self.assertFalse(await client.shutdown())
+
+        asyncio.run(run())
+        self.assert_kept()
+
+    def test_close_keeps_the_callers_lock_but_no_thread(self) -> None:
+        with self.assertRaises(lockd.Lost), self.client.lock(self.name, delay=60):
+            with mock.patch("lockd._worker._MAX_THREAD_WAIT", TIMEOUT):
+                self.client.close()
+            self.assertEqual([thread for thread in threading.enumerate() if "lockd" in thread.name], [])
+            self.assert_kept()
+        self.assertEqual(self.other.lock(self.name, wait=0).previous_result.outcome, "interrupted")
+
+    def test_random_work_is_not_interrupted(self) -> None:
+        def work(client: lockd.Client, rng: random.Random) -> None:
+            with contextlib.suppress(lockd.Closed):
+                while True:
+                    with (
+                        contextlib.suppress(lockd.NotAcquired, lockd.Unavailable),
+                        client.lock(
+                            self.name,
+                            timeout=rng.choice([None, rng.uniform(0.0001, 0.005)]),
+                            priority=rng.randrange(2),
+                            background_release=rng.random() < 0.5,
+                        ) as lock,
+                    ):
+                        if rng.random() < 0.1:
+                            client.shutdown(600)
+                        self.assertTrue(self.other.check_token(self.name, lock.token))
+
+        for seed in range(8):
+            with self.subTest(seed=seed), ThreadPoolExecutor(4) as pool:
+                client = lockd.Client(ttl=600, timeout=TIMEOUT)
+                list(pool.map(work, [client] * 4, [random.Random(4 * seed + n) for n in range(4)]))
+                self.assertTrue(client.shutdown(600))
+                self.assertEqual((self.other.holders(self.name), count_waiters(self.name)), ([], 0))
