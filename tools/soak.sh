@@ -144,6 +144,11 @@ suite_clients() { # the Python and TypeScript tests of every release, against th
 	tools/released-clients.sh ${OLD:+"$OLD"}
 }
 
+suite_runtimes() { # the shared scenarios on Python 3.9 and 3.14, and the newest Node.js, Bun and Deno: RUNTIMES=bun
+	# shellcheck disable=SC2086 # RUNTIMES is a list
+	tools/runtimes.sh ${RUNTIMES:-}
+}
+
 suite_api() { # compare the exported Go API with every release
 	make api OLD=releases
 }
