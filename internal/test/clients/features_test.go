@@ -19,6 +19,9 @@ import (
 var featureScenarios = map[string]string{
 	"Exclusive locks":               "exclusive",
 	"Wait timeout":                  "session outlives its TTL",
+	"Total timeout":                 "timeout covers every phase",
+	"Draining shutdown":             "shutdown lets work finish",
+	"Elections with a callback":     "callback election",
 	"Shared locks":                  "shared",
 	"Semaphores":                    "slots",
 	"Reentrant locks":               "ancestors are reentered",
