@@ -8,26 +8,20 @@ import io.github.lockd.LockdClient;
 public class Main {
     public static void main(String[] args) throws InterruptedException {
         Store store = new Store();
-        Hold first;
-        // The session ends with this block, which simulates expiry during a long pause.
-        try (LockdClient paused = connect()) {
-            first = paused.getLock("ledger").acquire();
+        LockdClient client = LockdClient.create();
+        Runtime.getRuntime().addShutdownHook(new Thread(client::shutdown));
+
+        Hold first = client.getLock("ledger").acquire();
+        // The hold ends with this block, which simulates expiry during a long pause.
+        try (first) {
             System.out.println("first holder, token " + first.token() + ": " + store.put("first", first));
         }
 
-        try (LockdClient client = connect();
-                Hold second = client.getLock("ledger").acquire()) {
+        try (Hold second = client.getLock("ledger").acquire()) {
             System.out.println("second holder, token " + second.token() + ": " + store.put("second", second));
             System.out.println("first holder again: " + store.put("too late", first));
             System.out.println("first token is " + client.checkToken("ledger", first.token()));
         }
-    }
-
-    /** Returns a client that releases its locks on SIGTERM. */
-    private static LockdClient connect() {
-        LockdClient client = LockdClient.create();
-        Runtime.getRuntime().addShutdownHook(new Thread(client::close));
-        return client;
     }
 
     /** A resource that rejects tokens below the highest floor it has received. */

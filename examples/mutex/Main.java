@@ -8,11 +8,10 @@ import io.github.lockd.WorkResult.Outcome;
 
 public class Main {
     public static void main(String[] args) throws InterruptedException {
-        try (LockdClient client = LockdClient.create()) {
-            // On SIGTERM, interrupt the task and release the lock.
-            Runtime.getRuntime().addShutdownHook(new Thread(client::close));
-            client.getLock("orders/settle").withLock(Main::settle);
-        }
+        LockdClient client = LockdClient.create();
+        // At exit or on SIGTERM, let the task finish, and then close the client.
+        Runtime.getRuntime().addShutdownHook(new Thread(client::shutdown));
+        client.getLock("orders/settle").withLock(Main::settle);
     }
 
     private static void settle(Hold hold) {

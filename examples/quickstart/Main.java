@@ -4,10 +4,9 @@ import io.github.lockd.LockdClient;
 
 public class Main {
     public static void main(String[] args) throws InterruptedException {
-        try (LockdClient client = LockdClient.create()) {
-            // On SIGTERM, interrupt the task and release the lock.
-            Runtime.getRuntime().addShutdownHook(new Thread(client::close));
-            client.getLock("jobs/nightly").withLock(hold -> System.out.println("token " + hold.token()));
-        }
+        LockdClient client = LockdClient.create();
+        // At exit or on SIGTERM, let the task finish, and then close the client.
+        Runtime.getRuntime().addShutdownHook(new Thread(client::shutdown));
+        client.getLock("jobs/nightly").withLock(hold -> System.out.println("token " + hold.token()));
     }
 }

@@ -9,10 +9,11 @@ import java.time.Duration;
 
 public class Main {
     public static void main(String[] args) throws InterruptedException {
-        try (LockdClient client = LockdClient.create()) {
-            // On SIGTERM, interrupt the task and release the slot.
-            Runtime.getRuntime().addShutdownHook(new Thread(client::close));
-            NamedLock licenses = client.getSemaphore("licenses/render", 3).maxWait(Duration.ofSeconds(30));
+        LockdClient client = LockdClient.create();
+        // At exit or on SIGTERM, let the task finish, and then close the client.
+        Runtime.getRuntime().addShutdownHook(new Thread(client::shutdown));
+        NamedLock licenses = client.getSemaphore("licenses/render", 3).timeout(Duration.ofSeconds(30));
+        try {
             licenses.withLock(license -> System.out.println("rendering in slot " + license.slot().orElseThrow()));
         } catch (NotAcquiredException e) {
             System.err.println("no license became available within 30 seconds");

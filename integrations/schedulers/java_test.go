@@ -45,8 +45,7 @@ const javaLauncher = `class Launcher {
     public static void main(String[] args) throws Exception {
         if (args[0].equals("spring")) {
             var context = new AnnotationConfigApplicationContext();
-            context.getBeanFactory().registerSingleton("client", LockdClient.create());
-            context.register(ScheduledAnnotationBeanPostProcessor.class, ReportService.class);
+            context.register(ScheduledAnnotationBeanPostProcessor.class, LockdBeans.class, ReportService.class);
             context.refresh();
         } else {
             System.setProperty("org.quartz.scheduler.skipUpdateCheck", "true");

@@ -29,11 +29,12 @@ public interface Election {
      *
      * <p>If the leadership is lost, the task is interrupted as in {@link NamedLock#withLock}, and
      * runs again after the next election that this candidate wins. If the task returns or throws
-     * while it leads, the candidate resigns and the call ends. To end it from another thread, close
-     * the client. An interrupt also ends it, unless the leadership is lost before the task has
+     * while it leads, the candidate resigns and the call ends. An exception after a loss is
+     * logged. {@link LockdClient#shutdown()} interrupts the task, and the call then returns
+     * normally. An interrupt also ends it, unless the leadership is lost before the task has
      * returned.
      *
-     * @throws ClientClosedException if the client is closed
+     * @throws ClientClosedException if the client is closed without a shutdown
      */
     <E extends Exception> void lead(HoldTask<E> task) throws InterruptedException, E;
 

@@ -10,6 +10,10 @@ import java.util.concurrent.locks.Lock;
  *
  * <p>As with the JDK's locks, the lock stays held if its owner terminates without unlocking it.
  * Conditions are not supported. Even {@link #tryLock()} needs a round trip and respects the queue.
+ *
+ * <p>If the cluster does not respond, {@code tryLock} logs a warning and returns false after its
+ * time. So that a short time can win a free lock, it waits at least one second for a response, or
+ * three if the client has no session yet or is overloaded.
  */
 public interface FencedLock extends Lock {
     /**
@@ -28,7 +32,10 @@ public interface FencedLock extends Lock {
         return hold().token();
     }
 
-    /** Returns whether the current thread owns the lock and its hold is valid. */
+    /**
+     * Returns whether the current thread owns the lock and its hold is valid. Each result of false
+     * excuses one {@link #unlock}. Once all are excused, the thread can acquire the lock anew.
+     */
     boolean isHeldByCurrentThread();
 
     /** Returns how many calls of {@link #unlock} the current thread owes, even after a loss. */

@@ -14,8 +14,8 @@ import java.util.concurrent.CompletableFuture;
  *
  * <p>A request that gets no response within the {@linkplain LockdClientBuilder#timeout timeout}
  * fails with {@link UnavailableException}, and one that the cluster rejects fails with {@link
- * RejectedException}. The client's threads are daemon threads, and it installs no shutdown hook. If
- * the JVM exits before {@link #close}, the locks expire after the TTL.
+ * RejectedException}. The client's threads are daemon threads. Call {@link #shutdown()} before the
+ * JVM exits, for example from a shutdown hook, or the locks may be left to expire after the TTL.
  */
 public interface LockdClient extends AutoCloseable {
     /** Returns a client that the {@code LOCKD_*} environment variables configure. */
@@ -140,12 +140,40 @@ public interface LockdClient extends AutoCloseable {
     EventStream<LockEvent> watch(Watch watch) throws InterruptedException;
 
     /**
+     * Lets running work finish, and then closes the client.
+     *
+     * <p>New and queued acquisitions fail with {@link ClientClosedException}, unless they have a
+     * parent or come from a thread with an open hold. The tasks of {@link Election#lead} are
+     * interrupted. Other holds stay valid, and the call waits for their release. It does not wait
+     * for leases, for its own caller's task, or for a thread that is inside {@link System#exit}.
+     *
+     * <p>At the timeout, the remaining holds are lost, and have up to a second to end. Their locks
+     * are then kept like that of a task that outlasts {@link #close}.
+     *
+     * <p>This method is idempotent and preserves an interrupt. {@link #close} cuts it short. The
+     * default implementation only calls {@code close}.
+     *
+     * @return whether all the awaited work finished in time
+     */
+    default boolean shutdown(Duration timeout) {
+        close();
+        return true;
+    }
+
+    /** Calls {@link #shutdown(Duration)} with 25 seconds, which is less than Kubernetes allows. */
+    default boolean shutdown() {
+        return shutdown(Duration.ofSeconds(25));
+    }
+
+    /**
      * Ends all requests, streams and holds, and closes the session. Leases end only locally.
      *
-     * <p>Open holds are lost at once, which interrupts their tasks. The cluster frees them when
-     * their tasks have returned. If a task is still running after the timeout, the locks are left
-     * to expire. A hold without a task has a tenth of the TTL, up to one second, to be closed.
-     * Inside a blocking task, the call returns at once and the closing continues.
+     * <p>Open holds are lost at once, which interrupts their tasks. The call waits for the tasks
+     * until the client's timeout, unless it is made inside one. The lock of a task is freed when
+     * the task or the process ends, and otherwise expires one TTL after that timeout.
+     *
+     * <p>A hold without a task has a tenth of the TTL, up to one second, to be closed, and is then
+     * freed with a warning. While the JVM is exiting, its lock is kept like that of a task.
      *
      * <p>This method is idempotent, works on an interrupted thread and throws no exception.
      */

@@ -37,6 +37,16 @@ public interface NamedLock {
      */
     NamedLock maxWait(Duration maxWait);
 
+    /**
+     * Returns a copy that limits the total time until the grant, including connecting and
+     * confirming, but not the work. The request then fails with {@link NotAcquiredException} if it
+     * is queued in a responsive cluster, and otherwise with {@link UnavailableException}. Unlike
+     * {@link #maxWait}, a very short timeout fails even if the lock is free.
+     */
+    default NamedLock timeout(Duration timeout) {
+        throw new UnsupportedOperationException("this implementation has no timeout");
+    }
+
     /** Returns a copy that queues ahead of lower priorities, from 0 (the default) to 100. */
     NamedLock priority(int priority);
 
@@ -97,7 +107,7 @@ public interface NamedLock {
      * happens after a {@code get} that times out or is interrupted, if a stage's executor rejects
      * it, and on canceling a future that combines or encloses this one, as with {@code allOf}. A
      * canceled stage that only passes the hold on can drop it too. {@link #withLockAsync} releases
-     * the lock in all these cases.
+     * the lock in all these cases. The client logs a warning if the future is never read.
      */
     CompletableFuture<Hold> acquireAsync();
 
@@ -131,7 +141,14 @@ public interface NamedLock {
         callWithLock(task.asFunction());
     }
 
-    /** Works like {@link #withLock}, and returns the result of the function. */
+    /**
+     * Works like {@link #withLock}, and returns the result of the function.
+     *
+     * <p>If that is an incomplete {@link CompletionStage} or {@link java.util.concurrent.Future},
+     * the hold lasts until it completes, as in {@link #withLockAsync}. In place of a plain {@link
+     * CompletableFuture}, the caller receives one that completes after the release and reports a
+     * loss. Any other future is returned itself, so canceling it frees the lock.
+     */
     <T, E extends Exception> T callWithLock(HoldFunction<T, E> function) throws InterruptedException, E;
 
     /**
@@ -158,7 +175,7 @@ public interface NamedLock {
 
     /**
      * Returns a view that is owned by a thread and reentrant. All views of one client with the same
-     * names share their ownership. The methods of the view replace the {@link #maxWait}.
+     * names share their ownership. A view ignores {@link #maxWait} and {@link #timeout}.
      */
     FencedLock asLock();
 

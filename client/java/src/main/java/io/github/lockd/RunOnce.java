@@ -1,6 +1,7 @@
 package io.github.lockd;
 
 import java.time.Duration;
+import java.util.Optional;
 import java.util.concurrent.CancellationException;
 
 /**
@@ -36,4 +37,14 @@ public interface RunOnce {
      *     is preserved.
      */
     <E extends Exception> boolean run(HoldTask<E> job) throws E;
+
+    /**
+     * Works like {@link #run}, but runs the job as in {@link NamedLock#callWithLock}. A job that
+     * returns a future therefore keeps the lock until the future completes.
+     *
+     * @return the job's result, which is empty if the job was skipped or returned null
+     */
+    default <T, E extends Exception> Optional<T> call(HoldFunction<T, E> job) throws E {
+        throw new UnsupportedOperationException("this implementation supports only run");
+    }
 }

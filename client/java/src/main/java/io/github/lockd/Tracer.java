@@ -1,6 +1,8 @@
 package io.github.lockd;
 
+import java.time.Duration;
 import java.time.Instant;
+import java.util.List;
 import java.util.Optional;
 
 /** Connects the client to a tracing library, such as OpenTelemetry. */
@@ -17,6 +19,24 @@ public interface Tracer {
      * one thread. If 4,096 spans are waiting for it, further ones are dropped.
      */
     default void export(Span span) {}
+
+    /**
+     * Receives a sampled wait that traced holds have blocked, in place of {@link #export(Span)}.
+     * The cluster reports those holds at the grant and at the end of {@link NamedLock#maxWait}. The
+     * default implementation drops the links.
+     */
+    default void export(Span span, List<Link> links) {
+        export(span);
+    }
+
+    /**
+     * A hold that has blocked a wait.
+     *
+     * @param traceParent the W3C {@code traceparent} of the holder
+     * @param token the hold's token, for the attribute {@code lockd.token}
+     * @param blocked its share of the wait, for {@code lockd.blocked_seconds}
+     */
+    record Link(String traceParent, long token, Duration blocked) {}
 
     /**
      * A finished wait or hold.

@@ -95,6 +95,28 @@ class FeaturesTest {
     }
 
     @Test
+    void waitLinksToTheHoldThatBlockedIt(LockdNode node) throws Exception {
+        String holderTrace = "00-" + "1a".repeat(16) + "-" + "2b".repeat(8) + "-01";
+        Hold blocker = node.clientBuilder().tracer(() -> holderTrace).build().getLock("a").acquire();
+        CompletableFuture<Tracer.Link> link = new CompletableFuture<>();
+        node.clientBuilder().tracer(new Tracer() {
+            @Override
+            public String traceParent() {
+                return holderTrace.replace('a', 'c');
+            }
+
+            @Override
+            public void export(Span span, List<Link> links) {
+                link.complete(links.get(0));
+            }
+        }).build().getLock("a").acquireAsync();
+        Fixtures.awaitLock(node, "a", 1, 1);
+        blocker.close();
+        assertEquals(holderTrace, link.get().traceParent());
+        assertEquals(blocker.token(), link.get().token());
+    }
+
+    @Test
     void errorOfATracerDoesNotFailARequest(LockdNode node) throws Exception {
         Tracer broken = () -> {
             throw new NoClassDefFoundError("thrown by a test");

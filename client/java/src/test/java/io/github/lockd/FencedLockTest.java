@@ -101,6 +101,39 @@ class FencedLockTest {
     }
 
     @Test
+    void threadThatSkipsItsUnlockAfterALossCanLockAgain(LockdNode node, LockdClient client) throws Exception {
+        FencedLock lock = client.getLock("a").asLock();
+        for (int i = 0; i < 2; i++) {
+            lock.lock();
+            CompletableFuture<Void> lost = CompletableFuture.runAsync(() -> node.lose("a"));
+            assertThrows(InterruptedException.class, Fixtures::sleepUntilInterrupted);
+            lost.get();
+            assertFalse(lock.isHeldByCurrentThread());
+        }
+        assertThrows(LockLostException.class, () -> client.getLock("b").withLock(hold -> {
+            CompletableFuture.runAsync(() -> node.lose("b"));
+            Fixtures.sleepUntilInterrupted();
+        }));
+        assertFalse(Thread.interrupted());
+        lock.lock();
+        assertTrue(lock.isHeldByCurrentThread());
+        lock.unlock();
+        assertTrue(Fixtures.isFree(node, "a"));
+        assertThrows(LockLostException.class, lock::unlock); // an enclosing section still learns of the loss
+    }
+
+    @Test
+    void tryLockWinsAFreeLockAndReturnsFalseInAnOutage(LockdNode node) throws Exception {
+        LockdClient client = node.clientBuilder().ttl(Fixtures.LONG).timeout(Fixtures.LONG).build();
+        Lock lock = client.getLock("a").asLock();
+        assertTrue(lock.tryLock(1, TimeUnit.NANOSECONDS));
+        lock.unlock();
+        node.disconnect();
+        assertFalse(lock.tryLock());
+        assertFalse(lock.tryLock(1, TimeUnit.MILLISECONDS));
+    }
+
+    @Test
     void unlockInAnOutageEndsTheOwnership(LockdNode node) throws Exception {
         try (LockdClient client = node.clientBuilder().ttl(Fixtures.LONG).timeout(Duration.ofSeconds(1)).build()) {
             FencedLock lock = client.getLock("a").asLock();

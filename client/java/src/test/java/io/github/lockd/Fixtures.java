@@ -37,6 +37,16 @@ final class Fixtures {
         return node.otherClient().inspect(name).map(lock -> lock.holders().isEmpty()).orElse(true);
     }
 
+    /** Checks that a lock stays held for a while. */
+    static void assertKept(LockdNode node, String name) {
+        assertThrows(NotAcquiredException.class, () -> node.hold(name, lock -> lock.maxWait(Duration.ofSeconds(1))));
+    }
+
+    /** Waits for a lock, and returns the outcome of its previous hold. */
+    static WorkResult.Outcome previousOutcome(LockdNode node, String name) {
+        return node.hold(name, lock -> lock.maxWait(Duration.ofSeconds(30))).previous().result().outcome();
+    }
+
     static void sleepUntilInterrupted() throws InterruptedException {
         new CountDownLatch(1).await();
     }

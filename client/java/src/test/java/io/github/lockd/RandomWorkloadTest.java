@@ -21,8 +21,8 @@ import java.util.function.Consumer;
 import org.junit.jupiter.api.Test;
 
 /**
- * Combines every way to acquire and give up a lock with outages and session losses. The seeds come
- * from LOCKD_SEED and LOCKD_SEEDS. They fix the operations, but not their interleaving.
+ * Combines every way to acquire and give up a lock with outages, session losses and a shutdown. The
+ * seeds come from LOCKD_SEED and LOCKD_SEEDS. They fix the operations, but not their interleaving.
  */
 class RandomWorkloadTest {
     private static final int WORKERS = 8;
@@ -61,8 +61,17 @@ class RandomWorkloadTest {
             for (int i = 0; i < WORKERS; i++) {
                 Random random = new Random(faults.nextLong());
                 LockdClient client = clients.get(i % clients.size());
-                workers.add(Fixtures.Background.start(() -> work(client, random)));
+                workers.add(Fixtures.Background.start(() -> work(client, random, true)));
             }
+            LockdClient leaving = node.clientBuilder().ttl(Fixtures.LONG).timeout(Fixtures.LONG).build();
+            Random ofLeaving = new Random(faults.nextLong());
+            int lifetime = faults.nextInt(500);
+            workers.add(Fixtures.Background.start(() -> work(leaving, ofLeaving, false)));
+            workers.add(Fixtures.Background.start(() -> {
+                Thread.sleep(lifetime);
+                leaving.shutdown(Duration.ofMillis(lifetime % 3));
+                return null;
+            }));
             for (int round = 0; !workers.stream().allMatch(Future::isDone); round++) {
                 Thread.sleep(faults.nextInt(10));
                 workers.get(faults.nextInt(WORKERS)).interrupt();
@@ -83,18 +92,20 @@ class RandomWorkloadTest {
             assertTrue(granted.get() > 0);
         }
 
-        private Void work(LockdClient client, Random random) {
+        /** A client that shuts down must take no leases, which would outlive it. */
+        private Void work(LockdClient client, Random random, boolean takesLeases) {
             for (int i = 0; i < STEPS; i++) {
                 try {
-                    step(client, random);
-                } catch (InterruptedException | LockLostException | NotAcquiredException e) {
+                    step(client, random, takesLeases);
+                } catch (InterruptedException | LockLostException | NotAcquiredException | UnavailableException
+                        | ClientClosedException e) {
                     continue; // the faults cause these
                 }
             }
             return null;
         }
 
-        private void step(LockdClient client, Random random) throws InterruptedException {
+        private void step(LockdClient client, Random random, boolean takesLeases) throws InterruptedException {
             int first = random.nextInt(NAMES.size());
             boolean isShared = random.nextInt(4) == 0;
             NamedLock lock = random.nextInt(4) == 0
@@ -102,15 +113,18 @@ class RandomWorkloadTest {
                     : client.getLock(NAMES.get(first));
             lock = (isShared ? lock.shared() : lock).priority(random.nextInt(8) / 7);
             lock = random.nextInt(4) == 0 ? lock.maxWait(Duration.ofMillis(random.nextInt(5))) : lock;
+            lock = random.nextInt(6) == 0 ? lock.timeout(Duration.ofMillis(random.nextInt(20))) : lock;
             NamedLock held = random.nextBoolean() ? lock.backgroundRelease() : lock;
             Consumer<Hold> use = hold -> record(hold, isShared);
             int patience = random.nextInt(5000);
-            switch (random.nextInt(6)) {
+            switch (random.nextInt(takesLeases ? 7 : 5)) {
                 case 0 -> held.withLock(use::accept);
                 case 1 -> held.minHold(Duration.ofMillis(1)).withLock(use::accept);
-                case 2 -> useLease(client, lock.lease(Fixtures.LONG), use);
+                case 2 -> abandon(held.callWithLock(hold -> CompletableFuture.runAsync(() -> use.accept(hold))),
+                        patience);
                 case 3 -> useView(held.asLock(), use);
-                case 4 -> abandon(lock.leaseAsync(Fixtures.LONG).thenAccept(use.andThen(Hold::close)), patience);
+                case 5 -> useLease(client, lock.lease(Fixtures.LONG), use);
+                case 6 -> abandon(lock.leaseAsync(Fixtures.LONG).thenAccept(use.andThen(Hold::close)), patience);
                 default -> abandon(held.withLockAsync(hold -> CompletableFuture.runAsync(() -> use.accept(hold))),
                         patience);
             }

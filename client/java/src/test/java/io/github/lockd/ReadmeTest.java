@@ -17,7 +17,8 @@ class ReadmeTest {
     void examplesCompile(@TempDir Path dir) throws IOException {
         StringBuilder source = new StringBuilder("import io.github.lockd.*; import java.time.*; class Readme {\n");
         source.append("LockdClient client;\n");
-        Matcher block = Pattern.compile("(?s)```java\n(.*?)```").matcher(Files.readString(Path.of("README.md")));
+        Matcher block = Pattern.compile("(?s)<!-- test: \\S+ -->\n```java\n(.*?)```")
+                .matcher(Files.readString(Path.of("README.md")));
         assertTrue(block.find());
         Path program = Files.writeString(dir.resolve("Main.java"), block.group(1));
         int count = 0;

@@ -8,29 +8,57 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import io.github.lockd.testing.LockdExtension;
 import io.github.lockd.testing.LockdNode;
-import java.nio.charset.StandardCharsets;
-import java.nio.file.Path;
 import java.time.Duration;
+import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Future;
 import java.util.concurrent.atomic.AtomicBoolean;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 
-/** Tests that closing a client or ending the JVM frees no lock under running work. */
+/** Tests that closing a client or shutting it down frees no lock under running work. */
 @ExtendWith(LockdExtension.class)
 class ShutdownTest {
     @Test
-    void jvmExitsAndReleasesNothing(LockdNode node) throws Exception {
-        Process child = new ProcessBuilder(Path.of(System.getProperty("java.home"), "bin", "java").toString(),
-                "-XX:TieredStopAtLevel=1", "-cp", System.getProperty("java.class.path"), Child.class.getName(),
-                node.endpoint()).redirectErrorStream(true).start();
-        try {
-            assertEquals(0, child.waitFor(), new String(child.getInputStream().readAllBytes(), StandardCharsets.UTF_8));
-        } finally {
-            child.destroyForcibly();
-        }
-        assertFalse(Fixtures.isFree(node, "a"));
+    void shutdownServesOnlyTheRequestsOfRunningWork(LockdNode node, LockdClient client) throws Exception {
+        Future<Boolean> drained = client.getLock("a").callWithLock(hold -> {
+            List<Future<Boolean>> shutdown = List.of(startShutdown(node, client));
+            client.getLock("nested").withLock(Hold::check);
+            Fixtures.failure(ClientClosedException.class, Fixtures.Background.start(client.getLock("new")::acquire));
+            return shutdown; // a bare future would prolong the hold
+        }).get(0);
+        assertTrue(drained.get());
+        assertTrue(client.shutdown());
+    }
+
+    @Test
+    void closeCutsAShutdownShort(LockdNode node, LockdClient client) throws Exception {
+        client.getLock("a").acquire().setResult(WorkResult.of(WorkResult.Outcome.FAILED));
+        Future<Boolean> drained = startShutdown(node, client);
+        client.close();
+        assertFalse(drained.get());
+        assertEquals(WorkResult.Outcome.FAILED, Fixtures.previousOutcome(node, "a"));
+    }
+
+    @Test
+    void closeAfterAShutdownFreesNoHandle(LockdNode node) throws Exception {
+        LockdClient client = node.clientBuilder().ttl(Fixtures.LONG).build();
+        Hold hold = client.getLock("a").acquire();
+        assertFalse(client.shutdown(Duration.ZERO));
+        client.close();
+        Fixtures.assertKept(node, "a");
+        hold.close();
+        assertEquals(WorkResult.Outcome.INTERRUPTED, Fixtures.previousOutcome(node, "a"));
+    }
+
+    @Test
+    void workThatNeverEndsLosesItsLockAfterTheTtl(LockdNode node) throws Exception {
+        LockdClient client = node.clientBuilder().ttl(Fixtures.SHORT).timeout(Duration.ofSeconds(1)).build();
+        client.getLock("a").asLock().lock();
+        client.shutdown(Fixtures.LONG); // does not wait for its own caller
+        assertThrows(InterruptedException.class, Fixtures::sleepUntilInterrupted);
+        assertEquals(WorkResult.Outcome.INTERRUPTED, Fixtures.previousOutcome(node, "a"));
+        assertThrows(LockLostException.class, client.getLock("a").asLock()::unlock);
     }
 
     @Test
@@ -97,14 +125,12 @@ class ShutdownTest {
         Fixtures.failure(ClientClosedException.class, client.inspectAsync("a"));
     }
 
-    /** Returns from main while its client is open. */
-    static final class Child {
-        private Child() {}
-
-        public static void main(String[] args) throws InterruptedException {
-            LockdClient client = LockdClient.builder().endpoints(args[0]).ttl(Fixtures.LONG).build();
-            client.watch(Watch.lock("a"));
-            client.getLock("a").acquireAsync().join();
-        }
+    /** Starts a shutdown, and waits until it has taken effect. */
+    private static Future<Boolean> startShutdown(LockdNode node, LockdClient client) {
+        node.hold("election");
+        Future<Hold> campaign = client.getElection("election").campaignAsync();
+        Future<Boolean> drained = Fixtures.Background.start(() -> client.shutdown(Fixtures.LONG));
+        Fixtures.failure(ClientClosedException.class, campaign);
+        return drained;
     }
 }

@@ -107,7 +107,7 @@ abstract class AbstractHold implements Hold {
         if (engine.telemetry.isTracing()) {
             long start = Clock.now();
             subscribe(end -> engine.telemetry.export("lockd.lock.hold", trace, name(),
-                    resultToReport().outcome().name().toLowerCase(Locale.ROOT), start));
+                    resultToReport().outcome().name().toLowerCase(Locale.ROOT), start, List.of()));
         }
     }
 
@@ -123,16 +123,23 @@ abstract class AbstractHold implements Hold {
         isClosed.set(true);
     }
 
-    final WorkResult resultToReport() {
-        if (loss() != null) {
-            return WorkResult.of(WorkResult.Outcome.INTERRUPTED);
-        }
-        return Objects.requireNonNullElse(result.get(), WorkResult.unknown());
+    final boolean hasResult() {
+        return result.get() != null;
     }
 
-    /** Sets the result, unless the application has set one. */
+    final WorkResult resultToReport() {
+        End loss = loss();
+        if (loss == null || (loss == End.CLOSED && hasResult())) {
+            return Objects.requireNonNullElse(result.get(), WorkResult.unknown());
+        }
+        return WorkResult.of(WorkResult.Outcome.INTERRUPTED);
+    }
+
+    /** Sets the result, unless the application has set one or the hold was lost. */
     final void setDefaultResult(WorkResult.Outcome outcome) {
-        result.compareAndSet(null, WorkResult.of(outcome));
+        if (loss() == null) {
+            result.compareAndSet(null, WorkResult.of(outcome));
+        }
     }
 
     @Override

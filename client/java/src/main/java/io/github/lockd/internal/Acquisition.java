@@ -5,6 +5,7 @@ import io.github.lockd.LeaseRef;
 import io.github.lockd.LockdException;
 import io.github.lockd.NotAcquiredException;
 import io.github.lockd.RejectedException;
+import io.github.lockd.Tracer;
 import io.github.lockd.UnavailableException;
 import io.github.lockd.internal.net.Loop;
 import io.github.lockd.internal.util.Clock;
@@ -13,6 +14,8 @@ import io.github.lockd.internal.util.Text;
 import io.github.lockd.internal.wire.Codes;
 import io.github.lockd.internal.wire.Message;
 import io.github.lockd.internal.wire.Request;
+import java.util.List;
+import java.util.Set;
 import java.util.UUID;
 import java.util.function.Consumer;
 import java.util.stream.Collectors;
@@ -33,9 +36,11 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
     private final Consumer<End> onParentEnded;
     /** Whether the background releases that preceded this operation have finished. */
     private boolean isOrdered;
+    private boolean wasBacklogged;
     private Runnable whenOrdered;
     /** Whether the cluster has shown that the ancestor's hold has ended. */
     private boolean ignoresAncestors;
+    private volatile List<Tracer.Link> blockers = List.of();
 
     // The state of the current request.
     private Session session;
@@ -60,6 +65,21 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
     }
 
     @Override
+    boolean isAcquisition() {
+        return true;
+    }
+
+    @Override
+    boolean isNested(Set<Thread> users) {
+        return !spec.isCandidate && (spec.parent != null || super.isNested(users));
+    }
+
+    /** Returns whether the current request was made after that of a hold. */
+    boolean follows(SessionHold hold) {
+        return hold.session == session && hold.owner < owner;
+    }
+
+    @Override
     long timeLimit() {
         if (spec.timeLimit > 0) {
             return spec.timeLimit;
@@ -69,15 +89,27 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
 
     @Override
     LockdException timeoutError() {
+        return timeoutError(timeLimit());
+    }
+
+    private LockdException timeoutError(long limit) {
         if (isDelayedByOverload()) {
-            return new UnavailableException(overloadMessage(timeLimit()));
+            return new UnavailableException(overloadMessage(limit));
         }
         boolean isQueued = command != null && command.hasWaited() && grant == null;
-        return isQueued ? notAcquired(Codes.TIMED_OUT, "") : super.timeoutError();
+        boolean isInUse = isQueued && (spec.timeLimit == 0 || engine.transport.isResponsive());
+        return isInUse ? notAcquired(Codes.TIMED_OUT, "") : engine.unavailable(subject.get(), limit);
     }
 
     @Override
     void start() {
+        if (spec.promptTimeLimit > 0 && engine.hasSession()) {
+            limitTo(spec.promptTimeLimit, () -> {
+                if (!wasBacklogged) {
+                    abort(timeoutError(spec.promptTimeLimit));
+                }
+            });
+        }
         if (spec.parent != null) {
             spec.parent.subscribe(onParentEnded);
             result.whenComplete((hold, error) -> spec.parent.ended.unsubscribe(onParentEnded));
@@ -139,6 +171,7 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
 
     /** Enforces the wait timeout of a request that the cluster has not received. */
     void onBacklogged() {
+        wasBacklogged = true;
         if (spec.maxWait == 0 || spec.maxWait == Clock.FOREVER) {
             return;
         }
@@ -187,6 +220,7 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
         Message.Outcome outcome = answer.reply().outcome();
         boolean isGranted = outcome.code() == Codes.GRANTED || outcome.code() == Codes.REENTERED;
         grant = isGranted ? outcome : null;
+        blockers = outcome.blockers();
         if (!isGranted && outcome.code() != Codes.QUEUED) {
             onRefused(outcome);
         } else if (!outcome.hasSlot() && (spec.slotCount > 1 || spec.priority > 0)) {
@@ -198,6 +232,8 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
             onLeaseGranted();
         } else if (isGranted) {
             afterReleases(this::deliverHold);
+        } else {
+            engine.warnings.onQueued(this);
         }
     }
 
@@ -222,8 +258,9 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
         if (!granted.isOpen() || abortIfParentEnded()) {
             return;
         }
-        // After a pause, the loop reads the grant before it runs the timer.
-        if (spec.timeLimit > 0 && Clock.now() - createdAt > spec.timeLimit) {
+        // After a pause, the loop reads the grant before it runs the timer. A late job could
+        // repeat a run.
+        if (spec.minHold > 0 && spec.timeLimit > 0 && Clock.now() - createdAt > spec.timeLimit) {
             abort(timeoutError());
             return;
         }
@@ -232,6 +269,7 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
             return;
         }
         SessionHold hold = new SessionHold(engine, session, spec, grant, owner, trace);
+        hold.user = isBlocking ? caller : null;
         session.leave(this);
         session.holds.add(hold);
         deliver(hold);
@@ -261,6 +299,7 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
     private void deliverLease(long validFrom) {
         LeaseHold lease = new LeaseHold(engine, leaseRef(), Grant.of(spec.names, grant), spec.parent, trace,
                 validFrom + Validity.period(spec.leaseTtl));
+        lease.hasLockDelay = spec.lockDelay > 0;
         engine.leases.add(lease);
         deliver(lease);
     }
@@ -353,12 +392,14 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
         if (code == Codes.EMBARGO) {
             cause = "the cluster was restored and grants no locks yet";
         }
-        String waited = code == Codes.TIMED_OUT ? "timed out after " + Text.duration(spec.maxWait) + ": " : "";
+        long limit = Math.min(spec.maxWait, timeLimit());
+        String waited = code == Codes.TIMED_OUT ? "timed out after " + Text.duration(limit) + ": " : "";
         return new NotAcquiredException(subject.get() + ": " + waited + cause, holder);
     }
 
     private void exportSpan(Throwable error) {
         String outcome = error instanceof NotAcquiredException ? "not_acquired" : "error";
-        engine.telemetry.export("lockd.lock.wait", trace, spec.name(), error == null ? "acquired" : outcome, createdAt);
+        engine.telemetry.export("lockd.lock.wait", trace, spec.name(), error == null ? "acquired" : outcome, createdAt,
+                blockers);
     }
 }

@@ -41,13 +41,11 @@ public final class Client implements LockdClient {
 
     final Engine engine;
 
-    private final Watches watches;
     private final Ownerships ownerships = new Ownerships();
 
     /** Creates a client, which connects on first use. */
     public Client(Config config) {
         engine = new Engine(config);
-        watches = new Watches(engine);
     }
 
     @Override
@@ -69,7 +67,7 @@ public final class Client implements LockdClient {
 
     @Override
     public Election getElection(String name) {
-        return new ElectionImpl(lock(name).with(copy -> copy.isCandidate = true), watches, Clock.FOREVER);
+        return new ElectionImpl(lock(name).with(copy -> copy.isCandidate = true), Clock.FOREVER);
     }
 
     @Override
@@ -182,12 +180,16 @@ public final class Client implements LockdClient {
 
     @Override
     public EventStream<LockEvent> watch(Watch watch) throws InterruptedException {
-        return watches.open(watch, Optional::of);
+        return engine.watches.open(watch, Optional::of);
+    }
+
+    @Override
+    public boolean shutdown(Duration timeout) {
+        return engine.shutdown.drainAndClose(Arguments.timeout(timeout));
     }
 
     @Override
     public void close() {
-        watches.close();
-        engine.close();
+        engine.shutdown.close();
     }
 }

@@ -1,9 +1,9 @@
 package io.github.lockd.internal;
 
+import io.github.lockd.ClientClosedException;
 import io.github.lockd.Election;
 import io.github.lockd.EventStream;
 import io.github.lockd.Hold;
-import io.github.lockd.HoldFunction;
 import io.github.lockd.HoldTask;
 import io.github.lockd.Leader;
 import io.github.lockd.LockInfo;
@@ -16,7 +16,10 @@ import io.github.lockd.internal.net.Loop;
 import io.github.lockd.internal.util.Arguments;
 import io.github.lockd.internal.util.Clock;
 import io.github.lockd.internal.util.Log;
+import io.github.lockd.internal.util.Text;
 import java.time.Duration;
+import java.util.Arrays;
+import java.util.Objects;
 import java.util.Optional;
 import java.util.OptionalLong;
 import java.util.concurrent.CompletableFuture;
@@ -24,47 +27,78 @@ import java.util.concurrent.CompletableFuture;
 /**
  * Implements {@link Election}. {@code minTerm} is {@link Clock#FOREVER} if the leader never yields.
  */
-record ElectionImpl(LockImpl lock, Watches watches, long minTerm) implements Election {
+record ElectionImpl(LockImpl lock, long minTerm) implements Election {
     /** A leader looks for a better candidate once per minimum term, within these limits. */
     private static final long MIN_CHECK_INTERVAL = Clock.SECOND;
     private static final long MAX_CHECK_INTERVAL = 10 * Clock.SECOND;
 
     @Override
     public Election value(Value value) {
-        return new ElectionImpl(lock.value(value), watches, minTerm);
+        return new ElectionImpl(lock.value(value), minTerm);
     }
 
     @Override
     public Election priority(int priority) {
-        return new ElectionImpl(lock.priority(priority), watches, minTerm);
+        return new ElectionImpl(lock.priority(priority), minTerm);
     }
 
     @Override
     public Election yieldAfter(Duration term) {
-        return new ElectionImpl(lock, watches, Arguments.nanos("minTerm", term, Duration.ZERO, Arguments.MAX_DURATION));
+        return new ElectionImpl(lock, Arguments.nanos("minTerm", term, Duration.ZERO, Arguments.MAX_DURATION));
     }
 
     @Override
     public Election prepare(Runnable action) {
-        return new ElectionImpl(lock.prepare(action), watches, minTerm);
+        return new ElectionImpl(lock.prepare(action), minTerm);
     }
 
     @Override
     public <E extends Exception> void lead(HoldTask<E> task) throws InterruptedException, E {
-        HoldFunction<Void, E> function = task.asFunction();
+        Objects.requireNonNull(task, "task");
+        ElectionImpl election = new ElectionImpl(lock.with(copy -> copy.stopsAtShutdown = true), minTerm);
         while (true) {
             SessionHold term = null;
             try {
-                term = campaign();
-                Tasks.call(term, function);
+                term = election.campaign();
+                Tasks.call(term, hold -> runTerm((SessionHold) hold, task));
                 return;
+            } catch (ClientClosedException e) {
+                if (term == null && lock.engine.isDraining()) {
+                    return;
+                }
+                throw e;
             } catch (LockLostException e) {
                 if (term != null && term.loss() == null) {
                     throw e; // the task has lost another lock, or another thread has resigned
                 }
-                Log.info(e.getMessage());
+                Arrays.stream(e.getSuppressed()).filter(failure -> !isSignal(failure)).forEach(this::logFailure);
+                if (!lock.engine.isDraining()) {
+                    Log.info(e.getMessage());
+                }
             }
         }
+    }
+
+    /** Runs the task. It logs a late failure before the release, after which the JVM can halt. */
+    private <E extends Exception> Void runTerm(SessionHold term, HoldTask<E> task) throws InterruptedException, E {
+        try {
+            task.run(term);
+        } catch (Exception failure) {
+            if (term.loss() == null || isSignal(failure)) {
+                throw failure;
+            }
+            logFailure(failure);
+        }
+        return null;
+    }
+
+    private static boolean isSignal(Throwable failure) {
+        return failure instanceof LockLostException || failure instanceof ClientClosedException
+                || Tasks.isCancellation(failure) || Tasks.isCancellation(failure.getCause());
+    }
+
+    private void logFailure(Throwable failure) {
+        Log.warn("the leader of " + Text.quote(lock.spec.name()) + " failed after its term had ended", failure);
     }
 
     @Override
@@ -123,7 +157,7 @@ record ElectionImpl(LockImpl lock, Watches watches, long minTerm) implements Ele
 
     @Override
     public EventStream<Optional<Leader>> observe() throws InterruptedException {
-        return watches.open(Watch.lock(lock.spec.name()).withCurrentState(),
+        return lock.engine.watches.open(Watch.lock(lock.spec.name()).withCurrentState(),
                 new LeaderTracker(() -> readLeader(Trace.NONE)));
     }
 

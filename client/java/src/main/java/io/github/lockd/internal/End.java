@@ -34,6 +34,11 @@ record End(LockLostException.Reason reason, String detail, Break breakInfo) {
         return reason != LockLostException.Reason.RELEASED;
     }
 
+    /** Returns whether the cluster frees the lock even without a release. */
+    boolean isInvoluntary() {
+        return reason == LockLostException.Reason.EXPIRED || reason == LockLostException.Reason.BROKEN;
+    }
+
     /** Returns a new exception, so that each thread has its own stack trace. */
     LockLostException toException(String name) {
         return new LockLostException(reason, "lock " + Text.quote(name) + " is no longer held: " + detail, breakInfo);

@@ -9,8 +9,8 @@ import io.github.lockd.internal.net.Loop;
 import io.github.lockd.internal.net.Transport;
 import io.github.lockd.internal.util.Arguments;
 import io.github.lockd.internal.util.Clock;
+import io.github.lockd.internal.util.Jvm;
 import io.github.lockd.internal.util.Latch;
-import io.github.lockd.internal.util.Log;
 import io.github.lockd.internal.util.Text;
 import io.github.lockd.internal.wire.Message;
 import io.github.lockd.internal.wire.Request;
@@ -19,17 +19,22 @@ import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.Supplier;
+import java.util.stream.Collectors;
 
 /** The state that a client's operations share. Unless noted, its members are for the loop only. */
 final class Engine implements Transport.Listener {
-    /** The time for which closing waits for the cluster if no lock depends on it. */
-    private static final long SHORT_CLOSE_TIMEOUT = Clock.SECOND;
+    /** The wait for a loop that has failed. */
+    private static final long QUERY_TIMEOUT = 5 * Clock.SECOND;
 
     // Any thread may use the fields in this group.
     final Config config;
     final Loop loop = new Loop();
     final Telemetry telemetry;
     final Watchdog watchdog;
+    final Shutdown shutdown;
+    final Watches watches = new Watches(this);
+    final Warnings warnings = new Warnings(this);
+    final CompletableFuture<Void> stopped = new CompletableFuture<>();
     /** The operations that have been submitted and have not ended. */
     final Set<Operation<?>> operations = ConcurrentHashMap.newKeySet();
     /** The request timeout in nanoseconds. */
@@ -38,15 +43,16 @@ final class Engine implements Transport.Listener {
     final long span;
 
     final Transport transport;
+    final Closing closing = new Closing(this);
     final Leases leases = new Leases();
     /** The background releases, behind which later requests are ordered. */
     final Barrier backgroundReleases = new Barrier();
     /** The releases and cancellations, for which closing waits. */
     final Barrier cleanups = new Barrier();
 
-    private final CompletableFuture<Void> stopped = new CompletableFuture<>();
+    private final ExitHook exitHook = new ExitHook(this);
     private Session session;
-    private boolean isClosing;
+    private volatile boolean isDraining;
 
     Engine(Config config) {
         this.config = config;
@@ -55,7 +61,9 @@ final class Engine implements Transport.Listener {
         span = (config.grace().isZero() ? config.ttl() : config.grace()).toNanos();
         transport = new Transport(loop, config, span, this);
         watchdog = new Watchdog(Validity.margin(span));
+        shutdown = new Shutdown(this);
         loop.start(this::recover);
+        exitHook.register();
     }
 
     /** Returns the current session, which may still be opening. */
@@ -76,8 +84,42 @@ final class Engine implements Transport.Listener {
         }
     }
 
-    boolean isClosing() {
-        return isClosing;
+    /** Returns the holds of the current session that the application has not released. */
+    List<SessionHold> openHolds() {
+        return session == null ? List.of() : session.holds.all().toList();
+    }
+
+    /** Returns whether an operation may begin. */
+    boolean admits(Operation<?> operation) {
+        if (closing.hasStarted()) {
+            return operation.isRelease() && !isStopped();
+        }
+        return !isDraining || !operation.isAcquisition() || operation.isNested(users());
+    }
+
+    /** Ends the requests that no running work needs, and signals the leaders to stop. */
+    void startDraining() {
+        if (isDraining || closing.hasStarted()) {
+            return;
+        }
+        isDraining = true;
+        Set<Thread> users = users();
+        for (Operation<?> operation : List.copyOf(operations)) {
+            if (operation.isAcquisition() && !operation.isNested(users)) {
+                operation.abort(operation.closedError());
+            }
+        }
+        openHolds().stream().filter(hold -> hold.spec.stopsAtShutdown).forEach(hold -> hold.finish(End.CLOSED));
+    }
+
+    private Set<Thread> users() {
+        return openHolds().stream().filter(hold -> hold.hasTask() || hold.isHeld()).map(hold -> hold.user)
+                .collect(Collectors.toSet());
+    }
+
+    /** Returns whether a shutdown has begun. Any thread may call it. */
+    boolean isDraining() {
+        return isDraining;
     }
 
     boolean isStopped() {
@@ -94,67 +136,22 @@ final class Engine implements Transport.Listener {
                 + (problem.isEmpty() ? "" : ": " + problem));
     }
 
-    /** Closes the client and waits for the loop to stop. Any thread but the loop may call it. */
-    void close() {
-        CompletableFuture<Void> started = CompletableFuture.runAsync(this::startClosing, loop);
-        // A task cannot wait for itself, so the closing then continues in the background.
-        CompletableFuture<Void> awaited = watchdog.watchesCurrentThread() ? started : stopped;
-        // The loop's own timers end the wait sooner, unless the loop has failed.
-        new Latch(awaited).awaitUninterruptibly(Clock.add(Clock.add(timeout, timeout), 5 * Clock.SECOND));
-        telemetry.flush();
-        Log.flush();
+    /** Reads the loop's state from another thread. A loop that has stopped gives the fallback. */
+    <T> T query(Supplier<T> read, T fallback) {
+        CompletableFuture<T> result = CompletableFuture.supplyAsync(() -> isStopped() ? fallback : read.get(), loop);
+        new Latch(result).awaitUninterruptibly(QUERY_TIMEOUT);
+        return result.getNow(fallback);
     }
 
     /** Closes the client without waiting for tasks or for the cluster. */
     void abandon() {
-        startClosing();
+        closing.start();
         stop();
     }
 
-    private void startClosing() {
-        if (isClosing) {
-            return;
-        }
-        isClosing = true;
-        abortAll(() -> new ClientClosedException("the client is closed"));
-        leases.endAll(End.CLOSED);
-        Session last = session;
-        if (last == null) {
-            loop.execute(() -> finishClosing(null)); // after the queued releases of unused leases
-            return;
-        }
-        Loop.Timer giveUp = loop.after(Math.max(timeout, 2 * Validity.margin(span)), () -> {
-            Log.warn("the client was closed while a task was running under a lock; its locks are left to expire");
-            stop();
-        });
-        last.holds.endAll(End.CLOSED, Validity.margin(span), () -> {
-            giveUp.cancel();
-            finishClosing(last);
-        });
-    }
-
-    /** Waits for pending releases, and then closes the session, which may be null. */
-    private void finishClosing(Session last) {
-        if (isStopped()) {
-            return;
-        }
-        boolean freesLocks = !cleanups.isEmpty() || (last != null && !last.holds.isEmpty());
-        loop.after(freesLocks ? timeout : Math.min(timeout, SHORT_CLOSE_TIMEOUT), () -> {
-            if (freesLocks) {
-                Log.warn("the cluster did not confirm that the client has closed; its locks are left to expire");
-            }
-            stop();
-        });
-        cleanups.afterAll(() -> {
-            if (last != null && last.isOpen()) {
-                last.close(() -> cleanups.afterAll(this::stop));
-            } else {
-                stop();
-            }
-        });
-    }
-
-    private void stop() {
+    /** Closes the connections and ends the threads. */
+    void stop() {
+        Jvm.removeHook(exitHook);
         transport.close();
         loop.stop();
         watchdog.stop();
@@ -162,7 +159,7 @@ final class Engine implements Transport.Listener {
         List.copyOf(operations).forEach(operation -> operation.fail(new ClientClosedException("the client is closed")));
     }
 
-    private void abortAll(Supplier<? extends LockdException> error) {
+    void abortAll(Supplier<? extends LockdException> error) {
         for (Operation<?> operation : List.copyOf(operations)) {
             if (!operation.isRelease()) {
                 operation.abort(error.get());

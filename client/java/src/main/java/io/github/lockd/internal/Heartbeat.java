@@ -30,6 +30,7 @@ final class Heartbeat {
     private Loop.Timer sendTimer;
     private Loop.Timer deadlineTimer;
     private SessionState reported;
+    private boolean isPeriodic = true;
 
     Heartbeat(Engine engine, Session session, long openedAt, long clock) {
         this.engine = engine;
@@ -56,6 +57,11 @@ final class Heartbeat {
         }
     }
 
+    /** Ends the periodic keepalives. The transport can still test a link with one. */
+    void stopSending() {
+        isPeriodic = false;
+    }
+
     long confirmedAt() {
         return confirmedAt;
     }
@@ -79,7 +85,7 @@ final class Heartbeat {
 
     private void sendIfValid() {
         session.checkValidity(); // after a pause, a keepalive would only prolong a lost session
-        if (session.isOpen()) {
+        if (session.isOpen() && isPeriodic) {
             send();
         }
     }

@@ -19,9 +19,11 @@ final class Interrupter implements Consumer<End> {
     private final SessionHold hold;
     private final Target target;
     private volatile End cause;
+    private volatile boolean isDetached;
     // The target's lock guards these fields.
     private boolean hasFired;
     private boolean isStopped;
+    private boolean isDismissed;
 
     private Interrupter(SessionHold hold, Target target) {
         this.hold = hold;
@@ -49,13 +51,13 @@ final class Interrupter implements Consumer<End> {
         }
     }
 
-    boolean isForCurrentThread() {
+    private boolean isForCurrentThread() {
         return Thread.currentThread() == target.thread;
     }
 
     /** Does what the notification or the thread has failed to do. The watchdog calls it. */
     void catchUp() {
-        if (hasLeft) {
+        if (hasLeft && !isDetached) {
             hold.startRelease(Trace.NONE);
             unwatch();
         } else if ((cause != null || hold.loss() != null) && target.lock.tryLock()) {
@@ -66,6 +68,31 @@ final class Interrupter implements Consumer<End> {
     /** Reports that the release has started. */
     void unwatch() {
         hold.engine.watchdog.remove(this);
+    }
+
+    /** Stops the interrupter of a thread whose work continues elsewhere. */
+    void detach() {
+        isDetached = true; // the watchdog may be in the middle of a check
+        stop();
+        unwatch();
+    }
+
+    /**
+     * Delivers the interrupt for a lost hold whose thread may never call {@link #stop}. A later or
+     * repeated interrupt could reach the next task of a pool.
+     */
+    void dismiss() {
+        fire();
+        unwatch();
+        target.lock.lock();
+        try {
+            if (hasFired && !isStopped && !isDismissed) {
+                isDismissed = true;
+                target.fired--;
+            }
+        } finally {
+            target.lock.unlock();
+        }
     }
 
     private void fire() {
@@ -92,6 +119,9 @@ final class Interrupter implements Consumer<End> {
 
     /** Prevents further interrupts for this hold, and returns whether there was one. */
     boolean stop() {
+        if (isStopped) { // only this thread writes the field
+            return hasFired;
+        }
         hold.ended.unsubscribe(this);
         if (--target.started == 0) {
             TARGET.remove();
@@ -100,6 +130,7 @@ final class Interrupter implements Consumer<End> {
         try {
             isStopped = true;
             if (hasFired) {
+                target.fired -= isDismissed ? 0 : 1;
                 target.retract();
             }
             return hasFired;
@@ -114,7 +145,7 @@ final class Interrupter implements Consumer<End> {
         final ReentrantLock lock = new ReentrantLock();
         /** The number of interrupters that have not stopped. Only the thread uses it. */
         int started;
-        /** The number of those that have fired. */
+        /** The number of those that have fired and were not dismissed. */
         int fired;
         /** Whether the interrupt status was clear before an interrupter set it. */
         boolean ownsStatus;
@@ -125,7 +156,6 @@ final class Interrupter implements Consumer<End> {
         }
 
         void retract() {
-            fired--;
             if (fired > 0) {
                 interrupt(); // another hold is lost too, and its work must stop as well
             } else if (ownsStatus) {

@@ -14,6 +14,7 @@ final class LeaseRelease extends Operation<Void> {
     private final LeaseHold caller;
     private final Request request;
     private final Trace trace;
+    private final boolean isLost;
 
     /** Creates an operation. {@code caller} is null for a lease that is given by its reference. */
     LeaseRelease(Engine engine, LeaseRef ref, long delay, WorkResult work, LeaseHold caller) {
@@ -22,7 +23,8 @@ final class LeaseRelease extends Operation<Void> {
         this.caller = caller;
         End loss = caller == null ? null : caller.loss();
         boolean hasExpired = loss != null && loss.reason() == LockLostException.Reason.EXPIRED;
-        request = Request.releaseLease(ref, delay, work, hasExpired);
+        isLost = hasExpired && delay == 0;
+        request = Request.releaseLease(ref, delay, work, isLost);
         trace = engine.telemetry.currentTrace();
     }
 
@@ -38,6 +40,10 @@ final class LeaseRelease extends Operation<Void> {
 
     @Override
     void start() {
+        if (isLost && caller.hasLockDelay) { // a release would skip the delay on an older cluster
+            fail(caller.loss().toException(ref.name()));
+            return;
+        }
         LeaseHold object = engine.leases.find(ref);
         if (object != null) {
             object.markClosed(); // closing it must not replace a delayed release that fails

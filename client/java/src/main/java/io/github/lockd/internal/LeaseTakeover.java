@@ -29,6 +29,11 @@ final class LeaseTakeover extends Operation<Lease> {
     }
 
     @Override
+    boolean isAcquisition() {
+        return true;
+    }
+
+    @Override
     void start() {
         answered = engine.leases.beginEnding(ref);
         engine.backgroundReleases.after(() -> {

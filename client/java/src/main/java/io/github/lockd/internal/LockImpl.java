@@ -65,6 +65,11 @@ final class LockImpl implements NamedLock {
     }
 
     @Override
+    public LockImpl timeout(Duration timeout) {
+        return with(copy -> copy.timeLimit = Math.max(1, Arguments.timeout(timeout)));
+    }
+
+    @Override
     public LockImpl priority(int priority) {
         return with(copy -> copy.priority = Arguments.inRange("priority", priority, 0, MAX_PRIORITY));
     }

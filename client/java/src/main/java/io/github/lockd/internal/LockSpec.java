@@ -6,11 +6,13 @@ import io.github.lockd.internal.util.Arguments;
 import io.github.lockd.internal.util.Clock;
 import io.github.lockd.internal.util.Text;
 import io.github.lockd.internal.wire.Request;
+import java.util.Collections;
 import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Set;
 import java.util.UUID;
 import java.util.function.Consumer;
+import java.util.stream.Stream;
 
 /** The options of a lock request. An instance is not changed once it has been published. */
 final class LockSpec {
@@ -26,6 +28,7 @@ final class LockSpec {
     Runnable prepare; // may be null
     boolean isReentrant;
     boolean isCandidate;
+    boolean stopsAtShutdown;
     boolean releasesInBackground;
     // Durations are nanoseconds. A lease TTL or a time limit of 0 means none.
     long maxWait = Clock.FOREVER;
@@ -33,6 +36,8 @@ final class LockSpec {
     long minHold;
     long leaseTtl;
     long timeLimit;
+    /** A shorter time limit for a request that needs no new session and is not backlogged. */
+    long promptTimeLimit;
 
     private LockSpec(List<String> names) {
         this.names = names;
@@ -62,12 +67,14 @@ final class LockSpec {
         copy.prepare = prepare;
         copy.isReentrant = isReentrant;
         copy.isCandidate = isCandidate;
+        copy.stopsAtShutdown = stopsAtShutdown;
         copy.releasesInBackground = releasesInBackground;
         copy.maxWait = maxWait;
         copy.lockDelay = lockDelay;
         copy.minHold = minHold;
         copy.leaseTtl = leaseTtl;
         copy.timeLimit = timeLimit;
+        copy.promptTimeLimit = promptTimeLimit;
         change.accept(copy);
         return copy;
     }
@@ -91,6 +98,17 @@ final class LockSpec {
     boolean mayOvertakeReleases() {
         boolean hasNoTimeout = maxWait == 0 || maxWait == Clock.FOREVER;
         return mode == LockMode.EXCLUSIVE && hasNoTimeout && priority == 0 && !isReentrant && !outlivesSession();
+    }
+
+    /** Returns whether this request, once queued, cannot be granted while the holds last. */
+    boolean isBlockedBy(List<LockSpec> holds) {
+        Stream<LockSpec> overlapping = holds.stream().filter(held -> !Collections.disjoint(held.names, names));
+        return switch (mode) {
+            case SLOT -> overlapping.mapToInt(held -> held.slotCount).sum() + slotCount > slots;
+            // A second read lock is queued behind a writer, which waits for the first.
+            case SHARED -> overlapping.anyMatch(held -> held.mode != mode || held.names.containsAll(names));
+            default -> overlapping.findAny().isPresent();
+        };
     }
 
     boolean canReenter(LockSpec held) {

@@ -3,22 +3,33 @@ package io.github.lockd.internal;
 import io.github.lockd.FencedLock;
 import io.github.lockd.Hold;
 import io.github.lockd.LockMode;
+import io.github.lockd.LockdException;
 import io.github.lockd.NotAcquiredException;
+import io.github.lockd.UnavailableException;
 import io.github.lockd.internal.util.Arguments;
 import io.github.lockd.internal.util.Clock;
 import io.github.lockd.internal.util.Text;
-import java.time.Duration;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.Condition;
 
 /** Implements {@link FencedLock}. Re-entry is counted locally, so it needs no request. */
 final class LockView implements FencedLock {
+    /** The time for the cluster's own timeout to arrive, which needs no cancellation. */
+    private static final long RESPONSE_ALLOWANCE = 100 * Clock.MILLISECOND;
+    /** The minimum wait of tryLock for the cluster, so that a short time can win a free lock. */
+    private static final long MIN_TIME_LIMIT = Clock.SECOND;
+    /** That minimum if the client must first open a session or work through a backlog. */
+    private static final long MIN_COLD_TIME_LIMIT = 3 * Clock.SECOND;
+
     private final LockImpl lock;
     private final LockMode mode;
     private final Ownerships ownerships;
 
     LockView(LockImpl lock, Ownerships ownerships) {
-        this.lock = lock.with(copy -> copy.maxWait = Clock.FOREVER);
+        this.lock = lock.with(copy -> {
+            copy.maxWait = Clock.FOREVER;
+            copy.timeLimit = 0;
+        });
         this.ownerships = ownerships;
         mode = lock.spec.mode;
     }
@@ -26,7 +37,7 @@ final class LockView implements FencedLock {
     @Override
     public void lock() {
         if (!reenter()) {
-            own(lock.newAcquisition().submit().join());
+            own(lock.newAcquisition().runUninterruptibly());
         }
     }
 
@@ -40,25 +51,39 @@ final class LockView implements FencedLock {
 
     @Override
     public boolean tryLock() {
-        LockImpl immediate = lock.maxWait(Duration.ZERO);
         try {
-            return !waitsForItself() && (reenter() || own(immediate.newAcquisition().submit().join()));
-        } catch (NotAcquiredException e) {
-            return false;
+            return !waitsForItself() && (reenter() || own(limitedTo(0).newAcquisition().runUninterruptibly()));
+        } catch (NotAcquiredException | UnavailableException e) {
+            return giveUp(e);
         }
     }
 
     @Override
     public boolean tryLock(long time, TimeUnit unit) throws InterruptedException {
         throwIfInterrupted();
-        Duration wait = Duration.ofNanos(unit.toNanos(time));
-        // Callers pass Long.MAX_VALUE to mean no limit.
-        LockImpl timed = wait.compareTo(Arguments.MAX_DURATION) > 0 ? lock : lock.maxWait(wait);
         try {
-            return !waitsForItself() && (reenter() || own(timed.acquire()));
-        } catch (NotAcquiredException e) {
-            return false;
+            return !waitsForItself() && (reenter() || own(limitedTo(unit.toNanos(time)).acquire()));
+        } catch (NotAcquiredException | UnavailableException e) {
+            return giveUp(e);
         }
+    }
+
+    private LockImpl limitedTo(long wait) {
+        if (wait > Arguments.MAX_DURATION.toNanos()) {
+            return lock; // callers pass Long.MAX_VALUE to mean no limit
+        }
+        return lock.with(copy -> {
+            copy.maxWait = Math.max(wait, 0);
+            copy.promptTimeLimit = Math.max(wait + RESPONSE_ALLOWANCE, MIN_TIME_LIMIT);
+            copy.timeLimit = Math.max(copy.promptTimeLimit, MIN_COLD_TIME_LIMIT);
+        });
+    }
+
+    private boolean giveUp(LockdException cause) {
+        if (cause instanceof UnavailableException outage) {
+            lock.engine.warnings.onHiddenOutage(outage);
+        }
+        return false;
     }
 
     @Override
@@ -87,7 +112,7 @@ final class LockView implements FencedLock {
 
     @Override
     public boolean isHeldByCurrentThread() {
-        return getHoldCount() > 0 && hold().isHeld();
+        return getHoldCount() > 0 && owned().reportHeld();
     }
 
     @Override
@@ -109,7 +134,7 @@ final class LockView implements FencedLock {
     }
 
     private boolean waitsForItself() {
-        Ownerships.Ownership ownership = ownerships.find(lock.names());
+        Ownerships.Ownership ownership = ownerships.findForEntry(lock.names());
         return ownership != null && !ownership.covers(lock.spec);
     }
 
@@ -119,7 +144,7 @@ final class LockView implements FencedLock {
             throw new IllegalMonitorStateException(
                     "the current thread would wait for itself: it holds only a part or a read lock of " + describe());
         }
-        Ownerships.Ownership ownership = ownerships.find(lock.names());
+        Ownerships.Ownership ownership = ownerships.findForEntry(lock.names());
         if (ownership != null) {
             ownership.hold.check();
             ownership.entries.merge(mode, 1, Math::addExact);

@@ -8,6 +8,9 @@ import io.github.lockd.internal.util.Clock;
 import io.github.lockd.internal.util.Latch;
 import io.github.lockd.internal.util.Text;
 import io.github.lockd.internal.util.Threads;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Set;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
@@ -25,9 +28,12 @@ abstract class Operation<T> {
     /** Completes on the loop, so it must never reach the application. */
     final CompletableFuture<T> result = new CompletableFuture<>();
     final long createdAt = Clock.now();
+    final Thread caller = Thread.currentThread();
+    /** Whether the caller waits for the result. It is set before the operation is submitted. */
+    boolean isBlocking;
 
     private final AtomicBoolean isAbandoned = new AtomicBoolean();
-    private Loop.Timer timer;
+    private final List<Loop.Timer> timers = new ArrayList<>(0);
     private boolean hasBegun;
     private boolean isRunning;
 
@@ -48,6 +54,20 @@ abstract class Operation<T> {
     /** Returns whether the operation goes on after its timeout, and while the client is closing. */
     boolean isRelease() {
         return false;
+    }
+
+    /** Returns whether the operation starts a hold. */
+    boolean isAcquisition() {
+        return false;
+    }
+
+    /** Returns whether running work needs the operation. {@code users} have open holds. */
+    boolean isNested(Set<Thread> users) {
+        return users.contains(caller);
+    }
+
+    final ClientClosedException closedError() {
+        return new ClientClosedException(subject.get() + ": the client is closed");
     }
 
     /** Returns the nanoseconds after which the operation is aborted. */
@@ -77,15 +97,20 @@ abstract class Operation<T> {
             return;
         }
         hasBegun = true;
-        if (engine.isStopped() || (engine.isClosing() && !isRelease())) {
-            fail(new ClientClosedException(subject.get() + ": the client is closed"));
+        if (!engine.admits(this)) {
+            fail(closedError());
             return;
         }
         isRunning = true;
         if (timeLimit() != Clock.FOREVER) {
-            timer = engine.loop.at(Clock.add(createdAt, timeLimit()), () -> abort(timeoutError()));
+            limitTo(timeLimit(), () -> abort(timeoutError()));
         }
         start();
+    }
+
+    /** Runs an action if the operation lasts for {@code limit} nanoseconds. */
+    final void limitTo(long limit, Runnable action) {
+        timers.add(engine.loop.at(Clock.add(createdAt, limit), action));
     }
 
     /** Returns whether the operation has begun and not yet ended on the loop. */
@@ -130,9 +155,7 @@ abstract class Operation<T> {
 
     private void finish() {
         isRunning = false;
-        if (timer != null) {
-            timer.cancel();
-        }
+        timers.forEach(Loop.Timer::cancel);
     }
 
     /** Gives up on any thread, and returns false if the result has been decided. */
@@ -156,6 +179,7 @@ abstract class Operation<T> {
         if (Thread.interrupted()) {
             throw new InterruptedException();
         }
+        isBlocking = true;
         submit();
         try {
             new Latch(result).await(Clock.FOREVER);
@@ -166,6 +190,12 @@ abstract class Operation<T> {
             Thread.currentThread().interrupt();
         }
         return join();
+    }
+
+    /** Submits the operation and waits, and preserves an interrupt. */
+    final T runUninterruptibly() {
+        isBlocking = true;
+        return submit().join();
     }
 
     /** Waits for a submitted operation, and preserves an interrupt. */
@@ -184,7 +214,12 @@ abstract class Operation<T> {
     /** Returns the application's future for a submitted operation. It completes on a worker. */
     final CompletableFuture<T> toFuture() {
         RequestFuture<T> future = new RequestFuture<>(this::abandon);
-        result.whenComplete((value, error) -> Threads.spawn(() -> future.deliver(value, error)));
+        result.whenComplete((value, error) -> Threads.spawn(() -> {
+            future.deliver(value, error);
+            if (isAcquisition() && value instanceof AbstractHold hold && !future.isReceived()) {
+                engine.warnings.expectReceipt(hold, future);
+            }
+        }));
         return future;
     }
 }

@@ -6,6 +6,7 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
+import java.util.stream.Stream;
 
 /** Records which locks each thread owns through the {@link LockView}s of one client. */
 final class Ownerships {
@@ -13,8 +14,24 @@ final class Ownerships {
 
     /** Returns the current thread's ownership of any of the names, or null. */
     Ownership find(List<String> names) {
+        return findAll(names).findFirst().orElse(null);
+    }
+
+    /** Works like {@link #find}, but releases and skips the holds that the thread has abandoned. */
+    Ownership findForEntry(List<String> names) {
+        for (Ownership ownership : findAll(names).toList()) {
+            if (!ownership.isAbandoned()) {
+                return ownership;
+            }
+            ownership.interrupter.detach();
+            ownership.hold.startRelease();
+        }
+        return null;
+    }
+
+    private Stream<Ownership> findAll(List<String> names) {
         Map<String, Ownership> owned = Objects.requireNonNullElse(byName.get(), Map.of());
-        return names.stream().map(owned::get).filter(Objects::nonNull).findFirst().orElse(null);
+        return names.stream().map(owned::get).filter(Objects::nonNull);
     }
 
     /** Makes the current thread the owner of a hold. */
@@ -23,12 +40,19 @@ final class Ownerships {
             byName.set(new HashMap<>());
         }
         Ownership ownership = new Ownership(hold, Interrupter.start(hold));
-        hold.names().forEach(name -> byName.get().put(name, ownership));
+        for (String name : hold.names()) {
+            Ownership abandoned = byName.get().put(name, ownership);
+            if (abandoned != null) {
+                abandoned.replaced.clear();
+                ownership.replaced.put(name, abandoned);
+            }
+        }
         return ownership;
     }
 
     void remove(Ownership ownership) {
-        ownership.hold.names().forEach(byName.get()::remove);
+        ownership.hold.names().forEach(name -> byName.get().remove(name, ownership));
+        byName.get().putAll(ownership.replaced);
         if (byName.get().isEmpty()) {
             byName.remove();
         }
@@ -40,9 +64,33 @@ final class Ownerships {
         final Interrupter interrupter;
         final Map<LockMode, Integer> entries = new EnumMap<>(LockMode.class);
 
+        /** The abandoned ownerships that this one hides. A late unlock must still report a loss. */
+        private final Map<String, Ownership> replaced = new HashMap<>();
+        /** The number of times that the thread has found the hold ended. */
+        private long denials;
+
         private Ownership(SessionHold hold, Interrupter interrupter) {
             this.hold = hold;
             this.interrupter = interrupter;
+        }
+
+        /** Returns whether the hold is valid, to a thread that may otherwise skip an unlock. */
+        boolean reportHeld() {
+            End end = hold.end();
+            if (end == null) {
+                return true;
+            }
+            denials++;
+            if (end.isInvoluntary() && isAbandoned()) {
+                interrupter.dismiss();
+                hold.forgetTask();
+            }
+            return false;
+        }
+
+        /** Returns whether the thread has had a reason to skip every unlock that it owes. */
+        private boolean isAbandoned() {
+            return denials > 0 && denials >= entries.values().stream().mapToInt(count -> count).sum();
         }
 
         /** Returns whether the hold gives all the protection that a request asks for. */

@@ -51,7 +51,9 @@ final class Release extends Operation<Void> {
         Runnable cleaned = engine.cleanups.begin();
         // Only the release that ends a re-entered hold reports a result.
         WorkResult work = session.holds.of(hold.token()).isEmpty() ? hold.resultToReport() : WorkResult.unknown();
+        session.holds.onReleaseSent(hold, work);
         session.commands.sendRelease(Request.release(hold.name(), hold.token(), work), trace, false, answer -> {
+            session.holds.onReleaseAnswered(hold);
             record(answer);
             ordered.thenRun(this::conclude);
             unblock.run();

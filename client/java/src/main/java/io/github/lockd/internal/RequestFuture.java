@@ -2,7 +2,10 @@ package io.github.lockd.internal;
 
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
+import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Executor;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.BiConsumer;
 import java.util.function.BiFunction;
@@ -24,6 +27,7 @@ final class RequestFuture<T> extends CompletableFuture<T> {
     private final Runnable withdraw;
     /** Set in the root by whichever comes first, the delivery or a withdrawal. */
     private final AtomicBoolean isDecided = new AtomicBoolean();
+    private volatile boolean isReceived;
 
     /**
      * Creates a future. {@code withdraw} must be idempotent, and must undo a result that exists.
@@ -42,6 +46,9 @@ final class RequestFuture<T> extends CompletableFuture<T> {
         if (isDecided.getAndSet(true)) {
             return;
         }
+        if (getNumberOfDependents() > 0) {
+            isReceived = true;
+        }
         if (error == null) {
             super.complete(value);
         } else {
@@ -49,8 +56,45 @@ final class RequestFuture<T> extends CompletableFuture<T> {
         }
     }
 
+    /** Returns whether the value has been read, or a stage depends on it. */
+    boolean isReceived() {
+        return isReceived;
+    }
+
+    private <U> U receive(U value) {
+        isReceived = true;
+        return value;
+    }
+
+    @Override
+    public T get() throws InterruptedException, ExecutionException {
+        return receive(super.get());
+    }
+
+    @Override
+    public T get(long timeout, TimeUnit unit) throws InterruptedException, ExecutionException, TimeoutException {
+        return receive(super.get(timeout, unit));
+    }
+
+    @Override
+    public T join() {
+        return receive(super.join());
+    }
+
+    @Override
+    public T getNow(T valueIfAbsent) {
+        return isDone() ? join() : valueIfAbsent;
+    }
+
+    /** The stages of other futures call this method before they read the value directly. */
+    @Override
+    public CompletableFuture<T> toCompletableFuture() {
+        return receive(this);
+    }
+
     @Override
     public <U> CompletableFuture<U> newIncompleteFuture() {
+        isReceived = true;
         return new RequestFuture<>(withdraw, root);
     }
 

@@ -8,6 +8,7 @@ import io.github.lockd.internal.util.Arguments;
 import io.github.lockd.internal.util.Log;
 import io.github.lockd.internal.util.Text;
 import java.time.Duration;
+import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.CancellationException;
 
@@ -30,15 +31,24 @@ record RunOnceImpl(LockImpl lock) implements RunOnce {
 
     @Override
     public <E extends Exception> boolean run(HoldTask<E> job) throws E {
-        HoldFunction<Void, E> function = job.asFunction();
+        Objects.requireNonNull(job, "job");
+        HoldFunction<Boolean, E> function = hold -> {
+            job.run(hold);
+            return true;
+        };
+        return call(function).isPresent();
+    }
+
+    @Override
+    public <T, E extends Exception> Optional<T> call(HoldFunction<T, E> job) throws E {
+        Objects.requireNonNull(job, "job");
         try {
             Optional<Hold> hold = lock.tryAcquire();
             if (hold.isEmpty()) {
                 Log.debug("skipping " + Text.quote(lock.spec.name()) + ", which is running or has just run");
-                return false;
+                return Optional.empty();
             }
-            Tasks.call((SessionHold) hold.get(), function);
-            return true;
+            return Optional.ofNullable(Tasks.call((SessionHold) hold.get(), job));
         } catch (InterruptedException e) {
             Thread.currentThread().interrupt();
             String message = "the job " + Text.quote(lock.spec.name()) + " was interrupted";

@@ -78,6 +78,7 @@ final class Session {
         ref = new Ref(id, answer.reply().index());
         heartbeat = new Heartbeat(engine, this, opening.firstSentAt(), answer.reply().clock());
         heartbeat.start();
+        ExitHook.recordThreads();
         for (SessionOperation<?> member : List.copyOf(members)) {
             if (members.contains(member)) {
                 member.onSessionOpen();
@@ -87,6 +88,13 @@ final class Session {
 
     void keepAlive() {
         heartbeat.send();
+    }
+
+    /** Lets the session expire. Its holds can be released until then. */
+    void stopRenewing() {
+        if (isOpen()) {
+            heartbeat.stopSending();
+        }
     }
 
     void scheduleKeepAlive() {

@@ -25,6 +25,8 @@ final class SessionHold extends AbstractHold {
     final Message.Outcome outcome;
     /** Completes on the loop when the application has given the hold back. */
     final CompletableFuture<Void> released = new CompletableFuture<>();
+    /** The thread that runs the task or has waited for the grant, or null if there is none. */
+    volatile Thread user;
 
     private final Validity validity;
     private final AtomicReference<Release> release = new AtomicReference<>();
@@ -71,6 +73,11 @@ final class SessionHold extends AbstractHold {
     void registerTask(Thread thread) {
         taskThread = thread;
         hasTask = true;
+    }
+
+    /** Records that the task may never release the hold. */
+    void forgetTask() {
+        hasTask = false;
     }
 
     boolean hasTask() {

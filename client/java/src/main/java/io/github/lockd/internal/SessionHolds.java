@@ -1,8 +1,11 @@
 package io.github.lockd.internal;
 
+import io.github.lockd.WorkResult;
 import io.github.lockd.internal.util.Clock;
 import io.github.lockd.internal.wire.Message;
+import io.github.lockd.internal.wire.Request;
 import java.util.ArrayList;
+import java.util.Collections;
 import java.util.HashMap;
 import java.util.LinkedHashMap;
 import java.util.List;
@@ -18,6 +21,8 @@ final class SessionHolds {
     private final Map<Long, Revocation> revocations = new HashMap<>();
     /** The end of the minimum hold time of each token that the application has received. */
     private final Map<Long, Long> minHoldEnds = new HashMap<>();
+    /** The releases that the cluster has not confirmed, in order. */
+    private final Map<SessionHold, WorkResult> unconfirmed = new LinkedHashMap<>();
     private int pruneAt;
     private volatile End commonEnd;
 
@@ -58,6 +63,37 @@ final class SessionHolds {
             levels.remove(hold);
             return levels.isEmpty() ? null : levels;
         });
+    }
+
+    void onReleaseSent(SessionHold hold, WorkResult result) {
+        unconfirmed.put(hold, result);
+    }
+
+    void onReleaseAnswered(SessionHold hold) {
+        unconfirmed.remove(hold);
+    }
+
+    /** Returns the releases that are due if the process ends now. */
+    List<Request.FinalRelease> finalReleases() {
+        List<Request.FinalRelease> releases = new ArrayList<>();
+        unconfirmed.forEach((hold, result) -> {
+            if (of(hold.token()).isEmpty()) {
+                releases.add(new Request.FinalRelease(hold.name(), hold.token(), result, false));
+            }
+        });
+        for (List<SessionHold> levels : byToken.values()) {
+            // Any of the releases can be the one that ends a re-entered hold, so they are equal.
+            SessionHold first = levels.get(0);
+            boolean reports = first.hasResult() || levels.stream().anyMatch(SessionHold::hasTask);
+            boolean hasDelay = levels.stream().anyMatch(hold -> hold.spec.lockDelay > 0);
+            if (reports || hasDelay) {
+                WorkResult result = reports ? first.resultToReport() : WorkResult.unknown();
+                long pending = unconfirmed.keySet().stream().filter(hold -> hold.token() == first.token()).count();
+                releases.addAll(Collections.nCopies(levels.size() + (int) pending,
+                        new Request.FinalRelease(first.name(), first.token(), result, hasDelay)));
+            }
+        }
+        return releases;
     }
 
     /** Returns whether work has started under a token whose minimum hold time may still apply. */
@@ -102,23 +138,26 @@ final class SessionHolds {
      * releases its hold. Other work is assumed to stop within {@code notice} nanoseconds.
      */
     void endAll(End cause, long notice, Runnable then) {
+        Barrier tasks = new Barrier();
+        Barrier handles = new Barrier();
+        signalAll(cause, tasks, handles);
+        Runnable handlesStopped = tasks.begin();
+        handles.after(handlesStopped);
+        engine.loop.after(notice, handlesStopped);
+        tasks.after(() -> engine.loop.execute(then));
+    }
+
+    /** Ends all holds, and registers each with one of the barriers until it is released. */
+    void signalAll(End cause, Barrier tasks, Barrier handles) {
         commonEnd = cause;
-        Barrier working = new Barrier();
-        List<Runnable> afterNotice = new ArrayList<>();
         for (SessionHold hold : all().toList()) {
             // A task is registered before it checks its hold, so it cannot start unnoticed.
             hold.finish(cause);
-            Runnable stopped = working.begin();
-            hold.released.thenRun(stopped);
-            if (!hold.hasTask()) {
-                afterNotice.add(stopped);
-            }
+            hold.released.thenRun((hold.hasTask() ? tasks : handles).begin());
         }
-        engine.loop.after(notice, () -> afterNotice.forEach(Runnable::run));
-        working.after(() -> engine.loop.execute(then));
     }
 
-    private Stream<SessionHold> all() {
+    Stream<SessionHold> all() {
         return byToken.values().stream().flatMap(List::stream);
     }
 

@@ -6,14 +6,20 @@ import io.github.lockd.LockLostException;
 import io.github.lockd.LockdException;
 import io.github.lockd.NamedLock;
 import io.github.lockd.WorkResult;
+import io.github.lockd.internal.util.Clock;
+import io.github.lockd.internal.util.Latch;
 import io.github.lockd.internal.util.Log;
 import io.github.lockd.internal.util.Threads;
+import java.nio.channels.ClosedByInterruptException;
 import java.util.Objects;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.CompletionStage;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.Future;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.function.BiConsumer;
 import java.util.function.Function;
 
 /** Runs the application's work under a hold, and releases the hold with the work's outcome. */
@@ -34,12 +40,77 @@ final class Tasks {
                 finish(hold, interrupter, failure);
                 throw failure;
             }
+            if (value instanceof CompletionStage || value instanceof Future) {
+                CompletableFuture<?> work = completionOf(value);
+                if (!work.isDone()) {
+                    interrupter.detach();
+                    return continueAsync(hold, value, work);
+                }
+                work.whenComplete((result, error) -> hold.setDefaultResult(outcomeOf(unwrap(error))));
+            }
             hold.setDefaultResult(WorkResult.Outcome.SUCCEEDED);
             finish(hold, interrupter, null);
             return value;
         } finally {
             interrupter.hasLeft = true;
         }
+    }
+
+    /** Returns a future that completes like a {@link CompletionStage} or a {@link Future}. */
+    private static CompletableFuture<Object> completionOf(Object work) {
+        CompletableFuture<Object> completion = new CompletableFuture<>();
+        if (work instanceof CompletionStage<?> stage) {
+            stage.whenComplete((value, error) -> complete(completion, value, error));
+            return completion;
+        }
+        Future<?> future = (Future<?>) work;
+        boolean isDone = future.isDone();
+        Threads.spawn(() -> await(future, completion));
+        if (isDone) {
+            new Latch(completion).awaitUninterruptibly(Clock.FOREVER);
+        }
+        return completion;
+    }
+
+    private static void await(Future<?> future, CompletableFuture<Object> completion) {
+        while (!completion.isDone()) {
+            try {
+                completion.complete(future.get());
+            } catch (InterruptedException e) {
+                continue; // the work is still running
+            } catch (ExecutionException | RuntimeException e) {
+                completion.completeExceptionally(e);
+            }
+        }
+    }
+
+    private static <T> void complete(CompletableFuture<T> future, T value, Throwable error) {
+        if (error == null) {
+            future.complete(value);
+        } else {
+            future.completeExceptionally(error);
+        }
+    }
+
+    /**
+     * Keeps a hold until the work of a returned future completes. If the type permits, the caller
+     * receives another future, which reports a loss and whose timeout does not free the lock.
+     */
+    @SuppressWarnings("unchecked") // the application cannot name a subclass that is replaced
+    private static <T> T continueAsync(SessionHold hold, T returned, CompletableFuture<?> work) {
+        hold.registerTask(null);
+        boolean isFromJdk = Objects.toString(returned.getClass().getModule().getName()).startsWith("java.");
+        if (returned instanceof RequestFuture || (returned instanceof CompletableFuture && isFromJdk)) {
+            CompletableFuture<Object> result = new CompletableFuture<>();
+            releaseAfter(hold, work, (value, error) -> complete(result, value, error));
+            return (T) result;
+        }
+        releaseAfter(hold, work, (value, error) -> {
+            if (hold.loss() != null) {
+                Log.warn(error.getMessage());
+            }
+        });
+        return returned;
     }
 
     /**
@@ -86,6 +157,7 @@ final class Tasks {
     private static <T> void startAsync(SessionHold hold, Function<? super Hold, ? extends CompletionStage<T>> work,
             RequestFuture<T> future) {
         hold.registerTask(null);
+        hold.user = Thread.currentThread();
         CompletionStage<T> stage;
         try {
             hold.check();
@@ -93,12 +165,18 @@ final class Tasks {
         } catch (Throwable e) { // other JVM languages throw checked exceptions here
             stage = CompletableFuture.failedStage(e);
         }
-        stage.whenComplete((value, error) -> {
+        releaseAfter(hold, stage, future::deliver);
+    }
+
+    /** Releases a hold when its work completes, and then passes on the caller's result. */
+    private static <T> void releaseAfter(SessionHold hold, CompletionStage<T> work, BiConsumer<T, Throwable> then) {
+        hold.user = null;
+        work.whenComplete((value, error) -> {
             Throwable failure = unwrap(error);
-            hold.setDefaultResult(failure == null ? WorkResult.Outcome.SUCCEEDED : outcomeOf(failure));
+            hold.setDefaultResult(outcomeOf(failure));
             hold.releaseAsync().whenComplete((released, releaseError) -> {
                 warnUnlessLost(unwrap(releaseError));
-                future.deliver(value, hold.loss() == null ? failure : lossOf(hold, hold.loss(), failure));
+                then.accept(value, hold.loss() == null ? failure : lossOf(hold, hold.loss(), failure));
             });
         });
     }
@@ -122,8 +200,16 @@ final class Tasks {
         return loss;
     }
 
+    static boolean isCancellation(Throwable failure) {
+        return failure instanceof InterruptedException || failure instanceof CancellationException
+                || failure instanceof ClosedByInterruptException;
+    }
+
+    /** Returns the outcome of work. {@code failure} is null if the work has returned. */
     private static WorkResult.Outcome outcomeOf(Throwable failure) {
-        boolean wasStopped = failure instanceof InterruptedException || failure instanceof CancellationException;
-        return wasStopped ? WorkResult.Outcome.INTERRUPTED : WorkResult.Outcome.FAILED;
+        if (failure == null) {
+            return WorkResult.Outcome.SUCCEEDED;
+        }
+        return isCancellation(failure) ? WorkResult.Outcome.INTERRUPTED : WorkResult.Outcome.FAILED;
     }
 }

@@ -7,6 +7,7 @@ import io.github.lockd.internal.util.Clock;
 import io.github.lockd.internal.util.Log;
 import io.github.lockd.internal.util.Outbox;
 import java.time.Instant;
+import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Consumer;
@@ -42,11 +43,11 @@ final class Telemetry {
     }
 
     /** Exports a span that ends now. {@code start} is a time of the {@link Clock}. */
-    void export(String name, Trace trace, String lockName, String outcome, long start) {
+    void export(String name, Trace trace, String lockName, String outcome, long start, List<Tracer.Link> links) {
         Instant end = Instant.now();
         Tracer.Span span = new Tracer.Span(name, Optional.ofNullable(trace.parent()), lockName, outcome,
                 end.minusNanos(Clock.now() - start), end);
-        spans.post(() -> tracer.export(span));
+        spans.post(links.isEmpty() ? () -> tracer.export(span) : () -> tracer.export(span, links));
     }
 
     void report(SessionState state) {

@@ -35,11 +35,6 @@ final class Watchdog {
         interrupters.remove(interrupter);
     }
 
-    /** Returns whether the current thread runs a task. */
-    boolean watchesCurrentThread() {
-        return interrupters.stream().anyMatch(task -> task.isForCurrentThread() && !task.hasLeft);
-    }
-
     /** Ends the thread after one more check. */
     void stop() {
         isStopped = true;
@@ -57,6 +52,7 @@ final class Watchdog {
                     interrupter.catchUp();
                 }
                 isDone = isLast;
+                ExitHook.recordThreadsIfDue();
             } catch (RuntimeException | Error e) {
                 continue; // most likely there is no memory, not even for a log message
             }

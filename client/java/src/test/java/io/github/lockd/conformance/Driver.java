@@ -30,6 +30,7 @@ import java.util.List;
 import java.util.Locale;
 import java.util.Map;
 import java.util.Optional;
+import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ThreadFactory;
@@ -83,7 +84,10 @@ public final class Driver {
             case "block" -> hooks.arm(request);
             case "close" -> client.close();
             case "lock" -> track(request, response, lock(request).acquire());
-            case "with" -> lock(request).withLock(entered -> runUntilFinished(request, "entered", entered.token()));
+            case "shutdown" -> response.put("drained", client.shutdown(request.millis("wait_ms")));
+            case "exit" -> exit();
+            case "with" -> with(request);
+            case "elect" -> elect(request);
             case "finish" -> finishOf(of).complete(request);
             case "campaign" -> track(request, response, election(request).campaign());
             case "lead" -> lead(request);
@@ -116,6 +120,9 @@ public final class Driver {
     private void connect(Line request) {
         LockdClientBuilder builder = LockdClient.builder().endpoints(request.texts("endpoints"))
                 .ttl(request.millis("ttl_ms")).timeout(Duration.ofMinutes(2));
+        if (request.has("timeout_ms")) {
+            builder.timeout(request.millis("timeout_ms"));
+        }
         request.ifText("identity", builder::identity);
         request.ifText("program", builder::program);
         request.ifText("credential", builder::credential);
@@ -133,7 +140,8 @@ public final class Driver {
         NamedLock lock = request.has("slots") ? client.getSemaphore(names.get(0), (int) request.number("slots"))
                 : client.getLock(names.get(0), names.subList(1, names.size()).toArray(new String[0]));
         lock = lock.priority((int) request.number("priority")).value(Value.of(request.text("value")))
-                .minHold(request.millis("at_least_ms"));
+                .minHold(request.millis("at_least_ms")).lockDelay(request.millis("delay_ms"));
+        lock = request.has("timeout_ms") ? lock.timeout(request.millis("timeout_ms")) : lock;
         lock = request.has("shared") ? lock.shared() : lock;
         lock = request.has("count") ? lock.slotCount((int) request.number("count")) : lock;
         lock = request.has("wait_ms") ? lock.maxWait(request.millis("wait_ms")) : lock;
@@ -170,9 +178,36 @@ public final class Driver {
 
     private void runUntilFinished(Line request, String event, long token) {
         request.event(event).put("token", token).write();
-        if (finishOf(request.number("id")).join().has("fail")) {
+        Line finish = finishOf(request.number("id")).join();
+        finishes.remove(request.number("id")); // a leader's task can run again
+        if (finish.has("fail")) {
             throw new IllegalStateException("text that must not be sent");
+        } else if (finish.has("interrupt")) {
+            throw new CancellationException();
         }
+    }
+
+    private void with(Line request) throws InterruptedException {
+        lock(request).withLock(hold -> {
+            if (request.has("nested")) {
+                request.event("entered").put("token", hold.token()).write();
+                lock(request).withLock(inner -> {});
+            } else {
+                runUntilFinished(request, "entered", hold.token());
+            }
+        });
+    }
+
+    private void elect(Line request) throws InterruptedException {
+        election(request).lead(term -> {
+            term.onLoss().thenRun(() -> request.event("stopping").write());
+            runUntilFinished(request, "entered", term.token());
+        });
+    }
+
+    private void exit() {
+        Runtime.getRuntime().addShutdownHook(new Thread(() -> client.shutdown(Duration.ofMillis(100))));
+        System.exit(0);
     }
 
     private void lead(Line request) throws InterruptedException {

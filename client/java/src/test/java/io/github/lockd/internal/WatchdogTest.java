@@ -60,6 +60,19 @@ class WatchdogTest {
         }
     }
 
+    /** The end of the connection that carries CloseOnDisconnect would free the lock. */
+    @Test
+    void reconnectionAfterAShutdownFreesNoLock(LockdNode node) throws Exception {
+        LockdClient client = node.clientBuilder().ttl(Duration.ofMinutes(10)).timeout(Duration.ofMinutes(10)).build();
+        SessionHold hold = (SessionHold) client.getLock("a").acquire();
+        client.shutdown(Duration.ZERO);
+        hold.engine.loop.execute(hold.engine.transport::reconnect);
+        assertThrows(NotAcquiredException.class, () -> node.hold("a", lock -> lock.maxWait(Duration.ofSeconds(2))));
+        hold.close();
+        hold.engine.stopped.get();
+        node.hold("a");
+    }
+
     @Test
     void canceledListenersAreNotRetained(LockdClient client) throws InterruptedException {
         try (Hold hold = client.getLock("a").acquire()) {

@@ -74,7 +74,8 @@ final class Link {
 
     void close() {
         isClosed = true;
-        connection.close();
+        key.cancel();
+        owner.dispose(connection);
     }
 
     private void onReady() {

@@ -4,6 +4,7 @@ import io.github.lockd.internal.config.Config;
 import io.github.lockd.internal.util.Log;
 import io.github.lockd.internal.wire.Message;
 import java.io.IOException;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.Set;
 import java.util.concurrent.ExecutionException;
@@ -21,6 +22,9 @@ final class Links {
     private final Loop loop;
     private final Transport transport;
     private final Mover mover;
+    /** The connections of closed links that must stay open. */
+    private final List<Connection> kept = new ArrayList<>();
+    private boolean keepsConnections;
     private Link active;
     private Link standby;
     private Attempt search;
@@ -125,6 +129,25 @@ final class Links {
         stopSearch();
         mover.cancel();
         use(null);
+    }
+
+    void keepConnectionsOpen() {
+        keepsConnections = true;
+    }
+
+    /** Takes the connection of a link that was closed. */
+    void dispose(Connection connection) {
+        if (keepsConnections) {
+            kept.add(connection);
+        } else {
+            connection.close();
+        }
+    }
+
+    /** Closes all links and all connections. */
+    void close() {
+        reset();
+        kept.forEach(Connection::close);
     }
 
     /** Makes a link, which may be null, the only one. */

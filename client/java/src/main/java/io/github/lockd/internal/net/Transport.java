@@ -102,6 +102,15 @@ public final class Transport {
         return links.active() != null;
     }
 
+    /** Returns whether there is a link whose node is not late with a confirmation. */
+    public boolean isResponsive() {
+        Link link = links.active();
+        if (link == null || links.standby() != null) {
+            return false;
+        }
+        return link.owesProofSince == 0 || Clock.now() - link.owesProofSince < timeouts.response;
+    }
+
     /** Returns the likely cause of a timeout, or an empty string. */
     public String problem() {
         if (!isConnected()) {
@@ -115,10 +124,15 @@ public final class Transport {
         links.reset();
     }
 
+    /** Closes no connection before {@link #close}, because its end would free the locks. */
+    public void keepConnectionsOpen() {
+        links.keepConnectionsOpen();
+    }
+
     /** Closes the links for good. */
     public void close() {
         isClosed = true;
-        links.reset();
+        links.close();
     }
 
     long patience() {

@@ -3,6 +3,7 @@ package io.github.lockd.internal.util;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
+import java.util.function.BooleanSupplier;
 
 /**
  * Lets the application's threads wait for a future. They must not call its {@code get} or {@code
@@ -10,11 +11,24 @@ import java.util.concurrent.TimeUnit;
  * owner of its locks and could consume its interrupt.
  */
 public final class Latch {
+    private static final long POLL_INTERVAL = 10 * Clock.MILLISECOND;
+
     private final CountDownLatch done = new CountDownLatch(1);
 
     /** Creates a latch that opens when the future completes. */
     public Latch(CompletableFuture<?> future) {
         future.whenComplete((value, error) -> done.countDown());
+    }
+
+    /**
+     * Waits for a condition that no event announces, until a time of the {@link Clock}. It
+     * preserves an interrupt.
+     */
+    public static void poll(BooleanSupplier condition, long deadline) {
+        Latch never = new Latch(new CompletableFuture<>());
+        while (Clock.now() < deadline && !condition.getAsBoolean()) {
+            never.awaitUninterruptibly(Math.min(POLL_INTERVAL, deadline - Clock.now()));
+        }
     }
 
     /** Waits for at most {@code timeout} nanoseconds, and returns whether the latch is open. */

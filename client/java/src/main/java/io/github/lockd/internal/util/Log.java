@@ -38,9 +38,19 @@ public final class Log {
         OUTBOX.post(() -> write(level, message, cause));
     }
 
+    /** The JDK's default backend removes its handlers as soon as the JVM starts to exit. */
+    private static boolean hasLoggingStopped() {
+        return Jvm.isExiting()
+                && "java.logging".equals(System.LoggerFinder.getLoggerFinder().getClass().getModule().getName());
+    }
+
     private static void write(System.Logger.Level level, String message, Throwable cause) {
         try {
-            System.getLogger("io.github.lockd").log(level, Text.escape(message), cause);
+            if (level == System.Logger.Level.WARNING && hasLoggingStopped()) {
+                System.err.println("WARNING: lockd: " + Text.escape(cause == null ? message : message + ": " + cause));
+            } else {
+                System.getLogger("io.github.lockd").log(level, Text.escape(message), cause);
+            }
         } catch (RuntimeException e) {
             e.printStackTrace(); // logging the failure would fail again
         }

@@ -3,14 +3,19 @@ package io.github.lockd.internal.wire;
 import io.github.lockd.Break;
 import io.github.lockd.EndReason;
 import io.github.lockd.PreviousHold;
+import io.github.lockd.Tracer;
 import io.github.lockd.WorkResult;
 import java.nio.ByteBuffer;
+import java.util.ArrayList;
+import java.util.HexFormat;
 import java.util.List;
+import java.util.Optional;
 
 /** Decodes the messages that a node sends. */
 public final class Decoder {
     private static final int RENEWED = 1;
     private static final int ENDED = 3;
+    private static final int TRACE_SIZE = 25;
 
     private Decoder() {}
 
@@ -118,7 +123,20 @@ public final class Decoder {
         List<String> cycle = in.list(steps -> steps.struct(4).skip(2).string());
         String holder = in.string();
         PreviousHold previous = previous(previousEnd, Views.workResult(in));
-        return new Message.Outcome(code, token, floor, previous, hasSlot, slot, cycle, holder);
+        List<Tracer.Link> blockers = new ArrayList<>(0);
+        in.list(Decoder::blocker).forEach(link -> link.ifPresent(blockers::add));
+        return new Message.Outcome(code, token, floor, previous, hasSlot, slot, cycle, holder, List.copyOf(blockers));
+    }
+
+    private static Optional<Tracer.Link> blocker(Fields parent) throws MalformedException {
+        Fields in = parent.struct(3);
+        long token = in.number();
+        byte[] trace = in.bytes();
+        if (trace.length != TRACE_SIZE) {
+            return Optional.empty();
+        }
+        String traceParent = HexFormat.of().formatHex(trace).replaceFirst("(.{32})(.{16})", "00-$1-$2-");
+        return Optional.of(new Tracer.Link(traceParent, token, in.duration()));
     }
 
     private static PreviousHold previous(Fields end, WorkResult reported) throws MalformedException {

@@ -7,6 +7,7 @@ import io.github.lockd.LockInfo;
 import io.github.lockd.LockSummary;
 import io.github.lockd.PreviousHold;
 import io.github.lockd.TokenStatus;
+import io.github.lockd.Tracer;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
@@ -52,7 +53,7 @@ public interface Message {
      * too old for slot counts and priorities. {@code cycle} lists the locks of a deadlock.
      */
     record Outcome(int code, long token, long floor, PreviousHold previous, boolean hasSlot, int slot,
-            List<String> cycle, String holder) {}
+            List<String> cycle, String holder, List<Tracer.Link> blockers) {}
 
     /** Responds to a command or a watch. */
     record Reply(long id, long index, long clock, Outcome outcome) implements Response, Timed {}

@@ -19,6 +19,7 @@ public final class Request {
     public static final int MAX_ENTRIES = 1000;
 
     private static final int MAX_MESSAGE_SIZE = 256;
+    private static final int MAX_FINAL_RELEASES = 256;
     private static final byte[] NO_DATA = {};
 
     private final int type;
@@ -66,6 +67,14 @@ public final class Request {
         return new Request(0x11, session.fields(), options(WorkResult.unknown(), lost));
     }
 
+    /** Returns a CloseOnDisconnect. The Close covers the releases that do not fit. */
+    public static Request closeOnDisconnect(Ref session, List<FinalRelease> releases) {
+        List<?> listed = releases.stream().limit(MAX_FINAL_RELEASES)
+                .map(hold -> List.of(hold.name, hold.token, options(hold.result, hold.lost))).toList();
+        boolean lost = releases.stream().skip(MAX_FINAL_RELEASES).anyMatch(FinalRelease::lost);
+        return new Request(0x2e, session.fields(), listed, options(WorkResult.unknown(), lost));
+    }
+
     public static Request acquire(Acquire a) {
         return new Request(a.minHold == 0 ? 0x12 : 0x1d, a.names, a.mode.ordinal(), a.slots, a.maxWait, a.owner,
                 a.reentrant, a.lockDelay, a.lease, a.leaseTtl, a.value.bytes(), a.metadata, a.priority, a.slotCount,
@@ -94,8 +103,7 @@ public final class Request {
     }
 
     public static Request releaseLease(LeaseRef ref, long delay, WorkResult result, boolean lost) {
-        return new Request(delay == 0 ? 0x17 : 0x1f, ref.name(), ref.id(), ref.token(), delay,
-                options(result, lost && delay == 0));
+        return new Request(delay == 0 ? 0x17 : 0x1f, ref.name(), ref.id(), ref.token(), delay, options(result, lost));
     }
 
     public static Request takeLease(LeaseRef ref, UUID newId, long ttl, byte[] metadata) {
@@ -155,6 +163,9 @@ public final class Request {
     private static List<Object> option(int tag, long number, byte[] data) {
         return List.of(tag, number, data, true);
     }
+
+    /** A release that follows the end of the connection. {@code lost} applies the lock-delay. */
+    public record FinalRelease(String name, long token, WorkResult result, boolean lost) {}
 
     /** The part of a session command that makes it idempotent. */
     public record Header(Ref session, long seq, long acked, List<Long> ackedWaits) {}

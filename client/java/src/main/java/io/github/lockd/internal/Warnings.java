@@ -1,0 +1,82 @@
+package io.github.lockd.internal;
+
+import io.github.lockd.UnavailableException;
+import io.github.lockd.internal.util.Clock;
+import io.github.lockd.internal.util.Log;
+import io.github.lockd.internal.util.RateLimit;
+import io.github.lockd.internal.util.Text;
+import java.util.ArrayList;
+import java.util.HashMap;
+import java.util.HashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+
+/** Logs the causes of waits that would otherwise be silent, each at most once a minute. */
+final class Warnings {
+    private static final long INTERVAL = 60 * Clock.SECOND;
+    private static final long SCAN_INTERVAL = 500 * Clock.MILLISECOND;
+    /** The time for another thread to close a hold that was passed to it, or to read a future. */
+    private static final long HANDOFF_TIME = 3 * Clock.SECOND;
+
+    private final Engine engine;
+    private final RateLimit selfWaits = new RateLimit(INTERVAL);
+    private final RateLimit unreceivedHolds = new RateLimit(INTERVAL);
+    private final RateLimit outages = new RateLimit(INTERVAL);
+    /** The queued requests that have not been examined. They belong to the loop. */
+    private final List<Acquisition<?>> queued = new ArrayList<>();
+
+    Warnings(Engine engine) {
+        this.engine = engine;
+    }
+
+    /** Reports an outage to which the caller has no other clue. */
+    void onHiddenOutage(UnavailableException error) {
+        if (outages.allow()) {
+            Log.warn("tryLock returns false: " + error.getMessage());
+        }
+    }
+
+    /** Warns unless the application takes a hold from its future soon. */
+    void expectReceipt(AbstractHold hold, RequestFuture<?> future) {
+        engine.loop.execute(() -> engine.loop.after(HANDOFF_TIME, () -> {
+            if (!future.isReceived() && hold.isHeld() && unreceivedHolds.allow()) {
+                Log.warn("the lock " + Text.quote(hold.name()) + " is held, but no code has received it from its"
+                        + " future; use NamedLock.timeout instead of a timed get, or cancel the future");
+            }
+        }));
+    }
+
+    /** Schedules the examination of a request, together with others. It runs on the loop. */
+    void onQueued(Acquisition<?> request) {
+        if (queued.isEmpty()) {
+            engine.loop.after(SCAN_INTERVAL, this::findSelfWaits);
+        }
+        queued.add(request);
+    }
+
+    private void findSelfWaits() {
+        List<Acquisition<?>> requests = queued.stream().filter(Operation::isRunning).toList();
+        queued.clear();
+        Map<Thread, List<SessionHold>> byUser = new HashMap<>();
+        engine.openHolds().forEach(hold -> byUser.computeIfAbsent(hold.user, user -> new ArrayList<>()).add(hold));
+        Set<Thread> examined = new HashSet<>(); // bounds the cost of many asynchronous requests
+        for (Acquisition<?> request : requests) {
+            if (!request.isBlocking && !examined.add(request.caller)) {
+                continue;
+            }
+            List<SessionHold> own = byUser.getOrDefault(request.caller, List.of()).stream()
+                    .filter(hold -> request.follows(hold) && hold.isHeld()).toList();
+            if (!request.spec.isBlockedBy(own.stream().map(hold -> hold.spec).toList())) {
+                continue;
+            }
+            if (!own.stream().allMatch(SessionHold::hasTask) && Clock.now() - request.createdAt < HANDOFF_TIME) {
+                onQueued(request);
+            } else if (selfWaits.allow()) {
+                Log.warn("thread " + Text.quote(request.caller.getName()) + " waits for itself: it has requested "
+                        + Text.quote(request.spec.name()) + " while holding that lock; release the first hold,"
+                        + " or re-enter the lock with reentrant(hold) or asLock()");
+            }
+        }
+    }
+}

@@ -1,0 +1,100 @@
+package io.github.lockd;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+
+import io.github.lockd.testing.LockdExtension;
+import io.github.lockd.testing.LockdNode;
+import java.io.IOException;
+import java.nio.file.Path;
+import java.util.concurrent.Callable;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.FutureTask;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.extension.ExtendWith;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
+
+/** Tests that a JVM frees its locks when it has exited, and not before. */
+@ExtendWith(LockdExtension.class)
+class ExitTest {
+    private Process child;
+
+    @AfterEach
+    void stopChild() {
+        child.destroyForcibly();
+    }
+
+    @ParameterizedTest
+    @CsvSource({"return,UNKNOWN", "background,SUCCEEDED", "exit,INTERRUPTED", "exit-with-hook,INTERRUPTED"})
+    void exitFreesTheLock(String mode, WorkResult.Outcome outcome, LockdNode node) throws Exception {
+        start(node, mode);
+        assertEquals(0, child.waitFor());
+        assertEquals(outcome, Fixtures.previousOutcome(node, "a"));
+    }
+
+    @Test
+    void closeInAHookKeepsAHandleUntilTheEnd(LockdNode node) throws Exception {
+        start(node, "closing-hook");
+        assertEquals("held: false", child.inputReader().readLine());
+        Fixtures.assertKept(node, "a");
+        child.getOutputStream().close();
+        assertEquals(WorkResult.Outcome.FAILED, Fixtures.previousOutcome(node, "a"));
+    }
+
+    @Test
+    void holdStaysValidForAHookOfTheApplication(LockdNode node) throws Exception {
+        start(node, "working-hook");
+        assertEquals("held: true", child.inputReader().readLine());
+    }
+
+    private void start(LockdNode node, String mode) throws IOException {
+        child = new ProcessBuilder(Path.of(System.getProperty("java.home"), "bin", "java").toString(),
+                "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-cp",
+                System.getProperty("java.class.path"), Child.class.getName(), node.endpoint(), mode)
+                .redirectError(ProcessBuilder.Redirect.INHERIT).start();
+    }
+
+    /** Exits while its client is open and an idle thread is alive. */
+    static final class Child {
+        private Child() {}
+
+        public static void main(String[] args) throws InterruptedException {
+            Thread idle = new Thread(() -> new CompletableFuture<>().join());
+            idle.setDaemon(true);
+            idle.start();
+            LockdClient client =
+                    LockdClient.builder().endpoints(args[0]).ttl(Fixtures.LONG).timeout(Fixtures.LONG).build();
+            NamedLock lock = client.getLock("a");
+            switch (args[1]) {
+                case "return" -> {
+                    client.watch(Watch.lock("a"));
+                    lock.acquireAsync().join();
+                }
+                case "background" -> lock.backgroundRelease().withLock(hold -> {});
+                case "exit" -> lock.withLock(hold -> System.exit(0));
+                case "exit-with-hook" -> {
+                    addHook(() -> client.shutdown(Fixtures.LONG));
+                    client.getLock("handle").acquire();
+                    lock.withLock(hold -> System.exit(0));
+                }
+                default -> useInHook(client, lock.acquire(), args[1].equals("closing-hook"));
+            }
+        }
+
+        private static void useInHook(LockdClient client, Hold hold, boolean closes) {
+            hold.setResult(WorkResult.of(WorkResult.Outcome.FAILED));
+            addHook(() -> {
+                if (closes) {
+                    client.close();
+                }
+                System.out.println("held: " + !hold.awaitEnd(Fixtures.SHORT));
+                return System.in.read();
+            });
+        }
+
+        private static void addHook(Callable<?> action) {
+            Runtime.getRuntime().addShutdownHook(TestThreads.factory().newThread(new FutureTask<>(action)));
+        }
+    }
+}

@@ -1,0 +1,62 @@
+package io.github.lockd;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertSame;
+
+import io.github.lockd.testing.LockdExtension;
+import io.github.lockd.testing.LockdNode;
+import java.io.IOException;
+import java.time.Duration;
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionStage;
+import java.util.concurrent.Future;
+import java.util.concurrent.FutureTask;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.extension.ExtendWith;
+
+/** Tests that a function that returns a future keeps its lock until the future completes. */
+@ExtendWith(LockdExtension.class)
+class ReturnedFutureTest {
+    private final CompletableFuture<String> work = new CompletableFuture<>();
+
+    @Test
+    void stageCompletesAfterTheRelease(LockdNode node, LockdClient client) throws Exception {
+        CompletionStage<String> result = client.getLock("a").callWithLock(hold -> work.minimalCompletionStage());
+        Fixtures.assertKept(node, "a");
+        work.complete("done");
+        assertEquals("done", result.toCompletableFuture().get());
+        assertEquals(WorkResult.Outcome.SUCCEEDED, node.hold("a").previous().result().outcome());
+    }
+
+    @Test
+    void canceledResultOfAJobFreesNothing(LockdNode node, LockdClient client) throws Exception {
+        RunOnce job = client.runOnce("a", Duration.ZERO);
+        job.call(hold -> work).orElseThrow().cancel(true);
+        assertEquals(Optional.empty(), job.call(hold -> "ran"));
+        work.completeExceptionally(new IOException());
+        assertEquals(WorkResult.Outcome.FAILED, Fixtures.previousOutcome(node, "a"));
+    }
+
+    @Test
+    void otherFutureIsReturnedItself(LockdNode node, LockdClient client) throws Exception {
+        FutureTask<Integer> task = new FutureTask<>(() -> Integer.parseInt("fails"));
+        assertSame(task, client.getLock("a").callWithLock(hold -> task));
+        Fixtures.assertKept(node, "a");
+        task.run();
+        assertEquals(WorkResult.Outcome.FAILED, Fixtures.previousOutcome(node, "a"));
+
+        client.getLock("b").callWithLock(hold -> task);
+        assertEquals(WorkResult.Outcome.FAILED, node.hold("b").previous().result().outcome());
+    }
+
+    @Test
+    void lossFailsTheFutureAndSparesTheThread(LockdNode node, LockdClient client) throws Exception {
+        Future<String> result = client.getLock("a").callWithLock(hold -> work);
+        node.lose("a");
+        work.complete("late");
+        Fixtures.failure(LockLostException.class, result);
+        assertFalse(Thread.interrupted());
+    }
+}

@@ -1,0 +1,71 @@
+package io.github.lockd;
+
+import static org.junit.jupiter.api.Assertions.assertThrows;
+
+import io.github.lockd.testing.LockdExtension;
+import io.github.lockd.testing.LockdNode;
+import java.io.IOException;
+import java.util.List;
+import java.util.Queue;
+import java.util.concurrent.ConcurrentLinkedQueue;
+import java.util.concurrent.Future;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
+import java.util.logging.Logger;
+import org.junit.jupiter.api.AfterAll;
+import org.junit.jupiter.api.BeforeAll;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.extension.ExtendWith;
+
+/** Tests the warnings about mistakes that no exception reports. Each test has its own names. */
+@ExtendWith(LockdExtension.class)
+class WarningsTest {
+    private static final Logger LOGGER = Logger.getLogger("io.github.lockd");
+    private static final Queue<String> MESSAGES = new ConcurrentLinkedQueue<>();
+
+    @BeforeAll
+    static void recordMessages() {
+        LOGGER.setFilter(entry -> MESSAGES.add(entry.getMessage() + ": " + entry.getThrown()));
+    }
+
+    @AfterAll
+    static void stopRecording() {
+        LOGGER.setFilter(null);
+    }
+
+    /** A false warning about the first lock would use up the rate limit. */
+    @Test
+    void holdThatNoCodeReceived(LockdNode node, LockdClient client) throws Exception {
+        Future<Hold> read = client.getLock("read").acquireAsync();
+        Fixtures.await(read::isDone);
+        read.get();
+        Hold blocker = node.hold("dropped");
+        Future<Hold> dropped = client.getLock("dropped").acquireAsync();
+        assertThrows(TimeoutException.class, () -> dropped.get(1, TimeUnit.MILLISECONDS));
+        blocker.close();
+        awaitMessage("\"dropped\" is held, but no code has received it");
+    }
+
+    @Test
+    void requestForTheLastSlotOfItsOwnThread(LockdNode node, LockdClient client) throws Exception {
+        node.otherClient().getSemaphore("contended", 2).acquire();
+        for (NamedLock lock : List.of(client.getSemaphore("contended", 2), client.getSemaphore("own", 1))) {
+            Fixtures.Background.start(() -> List.of(lock.acquire(), lock.acquire()));
+            Fixtures.await(() -> client.inspect(lock.names().get(0)).filter(i -> !i.waiters().isEmpty()).isPresent());
+        }
+        awaitMessage("waits for itself: it has requested \"own\"");
+    }
+
+    @Test
+    void failureOfALeaderAfterItsTerm(LockdClient client) throws Exception {
+        client.getElection("late").lead(term -> {
+            client.shutdown();
+            throw new IOException("cleanup");
+        });
+        awaitMessage("\"late\" failed after its term had ended: java.io.IOException: cleanup");
+    }
+
+    private static void awaitMessage(String text) throws Exception {
+        Fixtures.await(() -> MESSAGES.stream().anyMatch(message -> message.contains(text)));
+    }
+}
