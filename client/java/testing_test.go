@@ -15,15 +15,35 @@ import (
 	"github.com/lockd/lockd/internal/test/tier"
 )
 
-// TestTestingExample runs the JUnit test in examples/testing.
+// laterTest runs beside JobTest, and waits until new clients are ordinary ones again.
+const laterTest = `
+import io.github.lockd.LockdClient;
+import io.github.lockd.internal.Client;
+
+class LaterTest {
+    @org.junit.jupiter.api.Test
+    void isNotRedirected() throws Exception {
+        io.github.lockd.testing.LockdNode.start().close();
+        while (!(LockdClient.create() instanceof Client)) {
+            Thread.sleep(100);
+        }
+    }
+}`
+
+// TestTestingExample runs the JUnit test in examples/testing, and one without the extension.
 func TestTestingExample(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
 	jar, dir := build(t), t.TempDir()
 	check(t, os.CopyFS(dir, os.DirFS("../../examples/testing")))
 	classPath := jar + ":" + dir
-	check(t, javac("-proc:none", "-cp", classPath+":"+strings.Join(libraries, ":"), filepath.Join(dir, "JobTest.java")))
-	reportClass(t, "JobTest", runJUnit(t, classPath, dir, testingEnv(t), []string{"JobTest"}))
+	later := filepath.Join(dir, "LaterTest.java")
+	check(t, os.WriteFile(later, []byte(laterTest), 0o600))
+	check(t, javac("-proc:none", "-cp", classPath+":"+strings.Join(libraries, ":"),
+		filepath.Join(dir, "JobTest.java"), later))
+	results := runJUnit(t, classPath, dir, testingEnv(t), []string{"JobTest", "LaterTest"})
+	reportClass(t, "JobTest", results)
+	reportClass(t, "LaterTest", results)
 }
 
 // testingEnv returns the environment of a JVM that starts its own nodes. A client that bypasses

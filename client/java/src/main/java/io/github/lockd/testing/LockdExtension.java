@@ -3,6 +3,8 @@ package io.github.lockd.testing;
 import io.github.lockd.LockdClient;
 import java.lang.reflect.Constructor;
 import java.lang.reflect.Method;
+import java.util.concurrent.atomic.AtomicBoolean;
+import org.junit.jupiter.api.extension.BeforeAllCallback;
 import org.junit.jupiter.api.extension.BeforeEachCallback;
 import org.junit.jupiter.api.extension.ExtensionContext;
 import org.junit.jupiter.api.extension.ExtensionContext.Namespace;
@@ -31,21 +33,26 @@ import org.junit.jupiter.api.extension.ReflectiveInvocationContext;
  * methods. Those methods and the test can declare parameters of the types {@link LockdNode} and
  * {@link LockdClient}. Tests can run in parallel.
  *
- * <p>In the same methods, {@link LockdClient#create} returns a client of the test's node. In field
- * initializers, constructors, {@code @BeforeAll} and {@code @AfterAll} methods, it throws {@link
- * IllegalStateException}. So it does on another thread while several tests are running.
+ * <p>While the test class runs, {@link LockdClient#create} returns a client that follows the node
+ * of the current test, so it can be kept in a field, even a static one. In constructors, {@code
+ * BeforeAll} and {@code AfterAll} methods, there is no node, and its requests fail. Test classes
+ * that run earlier or later are not affected.
  *
  * <p>If the client's jar is on the module path, it must be able to read JUnit. Pass {@code
  * --add-reads io.github.lockd=org.junit.jupiter.api} to the JVM, or {@code ALL-UNNAMED} as the
  * target if JUnit is on the class path.
  */
 @SuppressWarnings("exports") // JUnit is optional, and only its users load this class
-public final class LockdExtension implements BeforeEachCallback, InvocationInterceptor, ParameterResolver {
+public final class LockdExtension
+        implements BeforeAllCallback, BeforeEachCallback, InvocationInterceptor, ParameterResolver {
     private static final Namespace NAMESPACE = Namespace.create(LockdExtension.class);
 
     /** Creates the extension. JUnit calls this constructor. */
-    public LockdExtension() {
-        Router.install();
+    public LockdExtension() {}
+
+    @Override
+    public void beforeAll(ExtensionContext context) {
+        context.getStore(NAMESPACE).getOrComputeIfAbsent(ClassScope.class, key -> new ClassScope());
     }
 
     @Override
@@ -73,6 +80,7 @@ public final class LockdExtension implements BeforeEachCallback, InvocationInter
     @Override
     public <T> T interceptTestClassConstructor(Invocation<T> invocation,
             ReflectiveInvocationContext<Constructor<T>> constructor, ExtensionContext context) throws Throwable {
+        beforeAll(context); // an instance for the whole class is created before that callback
         return proceedOutsideTest(invocation);
     }
 
@@ -102,6 +110,22 @@ public final class LockdExtension implements BeforeEachCallback, InvocationInter
         return context.getStore(NAMESPACE)
                 .getOrComputeIfAbsent(StoredNode.class, key -> new StoredNode(LockdNode.start()), StoredNode.class)
                 .node();
+    }
+
+    /** Redirects new clients until JUnit closes the store of the test class. */
+    private static final class ClassScope implements CloseableResource, AutoCloseable {
+        private final AtomicBoolean isClosed = new AtomicBoolean();
+
+        ClassScope() {
+            Router.enterClass();
+        }
+
+        @Override
+        public void close() {
+            if (!isClosed.getAndSet(true)) {
+                Router.leaveClass();
+            }
+        }
     }
 
     /** Makes JUnit close a node. Since JUnit 5.13, a stored value should be AutoCloseable. */

@@ -25,14 +25,13 @@ import java.util.function.UnaryOperator;
  *
  * <h2>Clients that the application creates</h2>
  *
- * <p>A new client without endpoints, such as that of {@link LockdClient#create}, uses the node that
- * its thread started last, or else the only running node. Its TLS settings, its credential and the
- * {@code LOCKD_*} variables do not apply, and it is closed with the node. If there is no such node,
- * creating the client throws {@link IllegalStateException}. That remains so after the last node has
- * stopped, so that a thread that outlives its test cannot reach a real cluster.
+ * <p>While a node is running, a new client without endpoints, such as that of {@link
+ * LockdClient#create}, is redirected for good. Its TLS settings, its credential and the {@code
+ * LOCKD_*} variables do not apply. It uses the node that the calling thread started, or else its
+ * previous or the only running node, so it can serve several tests. Between tests, it acts as a
+ * closed client. If the node is ambiguous, the call throws {@link IllegalStateException}.
  *
  * <p>Clients with other endpoints, clients that already exist and subprocesses are not redirected.
- * A client in a static field therefore cannot serve several tests.
  */
 public final class LockdNode implements AutoCloseable {
     private static final Duration LOSE_TIMEOUT = Duration.ofSeconds(10);
@@ -71,7 +70,6 @@ public final class LockdNode implements AutoCloseable {
     }
 
     static LockdNode start(String binary) {
-        Router.install();
         OutageProxy proxy = new OutageProxy();
         NodeProcess process = null;
         try {

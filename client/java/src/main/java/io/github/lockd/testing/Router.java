@@ -7,6 +7,7 @@ import io.github.lockd.internal.config.EndpointList;
 import java.util.Deque;
 import java.util.List;
 import java.util.concurrent.ConcurrentLinkedDeque;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Function;
 
 /** Selects the test node of each new client. */
@@ -17,11 +18,22 @@ final class Router {
     /** The running nodes, latest first. */
     private static final Deque<Route> ROUTES = new ConcurrentLinkedDeque<>();
 
+    /** The number of running test classes that have the extension. */
+    private static final AtomicInteger CLASSES = new AtomicInteger();
+
+    static {
+        TestHook.router = Router::select;
+    }
+
     private Router() {}
 
-    /** Keeps all clients without endpoints from the real cluster for the rest of the JVM's life. */
-    static void install() {
-        TestHook.router = Router::select;
+    /** Redirects new clients even while no node is running, until {@link #leaveClass}. */
+    static void enterClass() {
+        CLASSES.incrementAndGet();
+    }
+
+    static void leaveClass() {
+        CLASSES.decrementAndGet();
     }
 
     /** Adds a node that the current thread has started. */
@@ -35,7 +47,7 @@ final class Router {
 
     private static Function<Config, LockdClient> select(EndpointList endpoints) {
         if (endpoints == null) {
-            return current().proxied::redirect;
+            return CLASSES.get() == 0 && ROUTES.isEmpty() ? null : FollowingClient::create;
         }
         for (Route route : ROUTES) {
             for (ClientGroup group : List.of(route.proxied, route.direct)) {
@@ -47,24 +59,28 @@ final class Router {
         return null;
     }
 
-    /** A thread inherits no node, because a pool's threads outlive the test that creates them. */
-    private static Route current() {
+    /**
+     * Returns the node for the current thread, or null outside a test. It prefers {@code last},
+     * which may be null. A thread inherits no node, because a pool's threads outlive their test.
+     */
+    static ClientGroup current(ClientGroup last) {
         List<Route> routes = List.copyOf(ROUTES);
-        for (Route route : routes) {
-            if (route.starter == Thread.currentThread()) {
-                return route;
-            }
+        List<Route> own = routes.stream().filter(route -> route.starter == Thread.currentThread()).toList();
+        if ((own.isEmpty() ? routes : own).stream().anyMatch(route -> route.proxied == last)) {
+            return last;
+        }
+        if (!own.isEmpty()) {
+            return own.get(0).proxied;
         }
         if (routes.isEmpty() || OUTSIDE_TEST.get()) {
-            throw new IllegalStateException("cannot create a lockd client without endpoints outside a test that has"
-                    + " a node; create it in a test or @BeforeEach method, or set its endpoints");
+            return null;
         }
         if (routes.size() > 1) {
             throw new IllegalStateException("cannot choose among " + routes.size() + " test nodes for a lockd client"
                     + " without endpoints on thread \"" + Thread.currentThread().getName() + "\"; create it on the"
                     + " test's thread, use LockdNode.client(), or mark the test class @Isolated");
         }
-        return routes.get(0);
+        return routes.get(0).proxied;
     }
 
     private record Route(Thread starter, ClientGroup proxied, ClientGroup direct) {}

@@ -8,7 +8,9 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import io.github.lockd.ClientClosedException;
 import io.github.lockd.LockdClient;
+import io.github.lockd.NamedLock;
 import io.github.lockd.TestThreads;
+import java.time.Duration;
 import java.util.List;
 import java.util.Queue;
 import java.util.concurrent.CompletableFuture;
@@ -25,7 +27,9 @@ import org.junit.jupiter.api.extension.ExtendWith;
 @ExtendWith(LockdExtension.class)
 class LockdExtensionTest {
     private static final Queue<LockdClient> CLIENTS = new ConcurrentLinkedQueue<>();
+    private static final NamedLock SHARED_BY_TESTS = LockdClient.create().getLock("static").maxWait(Duration.ZERO);
 
+    private final LockdClient inField = LockdClient.create();
     private LockdNode nodeBeforeTest;
 
     LockdExtensionTest() {
@@ -67,6 +71,15 @@ class LockdExtensionTest {
         assertEquals(token, client.inspect("a").orElseThrow().holders().get(0).token());
     }
 
+    @RepeatedTest(3)
+    void clientsInFieldsFollowTheTest(LockdClient client) throws Exception {
+        long token = SHARED_BY_TESTS.acquire().token();
+        assertEquals(token, client.inspect("static").orElseThrow().holders().get(0).token());
+        assertTrue(usesTheNode(inField));
+        assertTrue(inField.shutdown());
+        assertThrows(ClientClosedException.class, () -> usesTheNode(inField));
+    }
+
     @Test
     void redirectedClientIgnoresItsSecuritySettings() throws Exception {
         assertTrue(usesTheNode(LockdClient.builder().tls(true).credential("production").build()));
@@ -100,7 +113,7 @@ class LockdExtensionTest {
     }
 
     private static void assertNoNode() {
-        String message = assertThrows(IllegalStateException.class, LockdClient::create).getMessage();
+        String message = assertThrows(ClientClosedException.class, () -> LockdClient.create().list("")).getMessage();
         assertTrue(message.contains("outside a test"), message);
     }
 }
