@@ -4,6 +4,7 @@ import tls from "node:tls";
 import { type Deferred, deferred, sleep } from "./abort.js";
 import { parseEndpoint } from "./config.js";
 import { LockdError, messageOf, wireError } from "./errors.js";
+import { writeFromThread } from "./last-write.js";
 import { Encoder, type Value } from "./msgpack.js";
 import { nextTick, startTimer, stopTimer } from "./real-time.js";
 import { appendFrame, type Fields, type Message, MessageReader, NO_ID, Type } from "./wire.js";
@@ -36,16 +37,19 @@ export class Connection {
   handshakeTime = 0;
   readonly #start = performance.now();
   readonly #socket: net.Socket;
+  readonly #secure: tls.ConnectionOptions | undefined;
   readonly #reader = new MessageReader(() => this.#socket.resume());
   /** The unwritten frames of the current tick, which share one system call. */
   #output: Encoder | undefined;
   #frames = 0;
+  #hello: Value[] = [];
   #flushed: Deferred<void> | undefined;
 
   constructor(endpoint: string, secure: tls.ConnectionOptions | undefined, lookup?: net.LookupFunction) {
     const onread: net.OnReadOpts = {
       buffer: READ_BUFFER,
-      callback: (length) => this.#reader.push(Buffer.from(READ_BUFFER.subarray(0, length))),
+      // Bun passes a buffer of its own.
+      callback: (length, buffer) => this.#reader.push(Buffer.from(buffer.subarray(0, length))),
     };
     const address = { ...parseEndpoint(endpoint), ...(lookup && { lookup }), onread };
     const servername = secure?.servername ?? (net.isIP(address.host) ? undefined : address.host);
@@ -58,11 +62,13 @@ export class Connection {
       socket.once(event, () => this.#reader.end(new Error("the node closed the connection")));
     this.endpoint = endpoint;
     this.#socket = socket;
+    this.#secure = secure && { ...secure, servername };
   }
 
   /** Sends Hello and returns Welcome. */
   async handshake(cluster: Buffer, incarnation: Buffer, credential: Buffer): Promise<Fields> {
-    this.send(Type.Hello, ["lockd", 1, 1, 1, cluster, incarnation, "lockd-typescript/1", credential, 0, 0, 0, false]);
+    this.#hello = ["lockd", 1, 1, 1, cluster, incarnation, "lockd-typescript/1", credential, 0, 0, 0, false];
+    this.send(Type.Hello, this.#hello);
     try {
       const { type, fields } = await this.read(WELCOME_TIMEOUT);
       if (type !== Type.Welcome) throw new Error("unexpected handshake response: not a lockd client port");
@@ -84,11 +90,11 @@ export class Connection {
   }
 
   send(type: number, fields: readonly Value[]): void {
-    if (this.#frames >= MAX_FRAMES_PER_WRITE && this.#maySplit()) this.flush();
+    if (this.#frames >= MAX_FRAMES_PER_WRITE && this.#maySplit()) this.#flush();
     if (!this.#output) {
       this.#output = new Encoder();
       this.#frames = 0;
-      nextTick(() => this.flush());
+      nextTick(() => this.#flush());
     }
     appendFrame(this.#output, type, fields);
     this.#frames++;
@@ -105,8 +111,19 @@ export class Connection {
     return !this.#flushed && !(this.#socket instanceof tls.TLSSocket);
   }
 
-  /** Writes the frames of the current tick now. */
-  flush(): void {
+  /** Writes the frames of the current tick synchronously, because the process is exiting. */
+  flushAtExit(): void {
+    const socket = this.#socket;
+    if (!this.#secure || !this.#output || socket.writableLength === 0) {
+      this.#flush();
+      return;
+    }
+    const hello = new Encoder();
+    appendFrame(hello, Type.Hello, this.#hello);
+    writeFromThread(socket as tls.TLSSocket, this.#secure, hello.bytes(), this.#output.bytes());
+  }
+
+  #flush(): void {
     const output = this.#output;
     if (!output) return;
     const socket = this.#socket;

@@ -128,7 +128,7 @@ export class Lifecycle {
     this.#session?.commands.cancelWaits();
     this.#startClosing(true);
     this.#closeOnDisconnect(failed);
-    this.#transport.flush();
+    this.#transport.flushAtExit();
   }
 
   #closeOnDisconnect(failed: boolean): void {

@@ -192,8 +192,8 @@ export class Transport {
   }
 
   /** Writes the requests of `closeOnDisconnect` without waiting for the end of the tick. */
-  flush(): void {
-    for (const connection of this.#parked) connection.flush();
+  flushAtExit(): void {
+    for (const connection of this.#parked) connection.flushAtExit();
   }
 
   /**

@@ -38,6 +38,11 @@ const programs: Record<string, [body: string, status: number | string, outcome: 
     2,
     "interrupted",
   ],
+  "an exit right after a write to the TLS socket": [
+    "await client.lock(name); client.get(name); process.nextTick(() => process.exit(2));",
+    2,
+    "interrupted",
+  ],
   "an exit with many clients": [
     `for (let i = 0; i < 12; i++) await new Client({ ttl: ${TTL} }).lock(name, { shared: true }); process.exit();`,
     0,
