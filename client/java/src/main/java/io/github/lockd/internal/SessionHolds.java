@@ -76,7 +76,9 @@ final class SessionHolds {
     /** Returns the releases that are due if the process ends now. */
     List<Request.FinalRelease> finalReleases() {
         List<Request.FinalRelease> releases = new ArrayList<>();
+        Map<Long, Integer> unconfirmedLevels = new HashMap<>();
         unconfirmed.forEach((hold, result) -> {
+            unconfirmedLevels.merge(hold.token(), 1, Integer::sum);
             if (of(hold.token()).isEmpty()) {
                 releases.add(new Request.FinalRelease(hold.name(), hold.token(), result, false));
             }
@@ -88,8 +90,7 @@ final class SessionHolds {
             boolean hasDelay = levels.stream().anyMatch(hold -> hold.spec.lockDelay > 0);
             if (reports || hasDelay) {
                 WorkResult result = reports ? first.resultToReport() : WorkResult.unknown();
-                long pending = unconfirmed.keySet().stream().filter(hold -> hold.token() == first.token()).count();
-                releases.addAll(Collections.nCopies(levels.size() + (int) pending,
+                releases.addAll(Collections.nCopies(levels.size() + unconfirmedLevels.getOrDefault(first.token(), 0),
                         new Request.FinalRelease(first.name(), first.token(), result, hasDelay)));
             }
         }

@@ -48,6 +48,7 @@ final class Shutdown {
 
     /** Closes the client without waiting for any work, because the JVM halts next. */
     void closeAtExit() {
+        engine.loop.execute(engine::startDraining); // makes a leader return without an exception
         start(0, 0, false);
         awaitClosing(Clock.now() + NODE_TIMEOUT);
     }

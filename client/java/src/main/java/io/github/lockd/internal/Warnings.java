@@ -58,6 +58,9 @@ final class Warnings {
     private void findSelfWaits() {
         List<Acquisition<?>> requests = queued.stream().filter(Operation::isRunning).toList();
         queued.clear();
+        if (requests.isEmpty()) {
+            return;
+        }
         Map<Thread, List<SessionHold>> byUser = new HashMap<>();
         engine.openHolds().forEach(hold -> byUser.computeIfAbsent(hold.user, user -> new ArrayList<>()).add(hold));
         Set<Thread> examined = new HashSet<>(); // bounds the cost of many asynchronous requests
