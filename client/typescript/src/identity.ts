@@ -38,7 +38,7 @@ export function resolveIdentity(option: string | undefined): string {
 
 /** Returns LOCKD_IDENTITY. An invalid value only warns, because version 0.2.0 ignored it. */
 function identityFromEnv(): string | undefined {
-  const value = process.env[IDENTITY_VARIABLE] ?? "";
+  const value = readIdentityVariable();
   // Node.js replaces invalid UTF-8 in the environment with U+FFFD.
   if (Buffer.byteLength(value) <= MAX_IDENTITY && !/[\p{Cc}\ufffd]/u.test(value)) return value;
   warnOnce(
@@ -77,4 +77,12 @@ function mainScript(): string | undefined {
   const script = process.argv[1] ?? "";
   const evaluates = process.execArgv.some((flag) => /^(-e|-p|-pe|--eval|--print)(=|$)/.test(flag));
   return isMainThread && !evaluates && isAbsolute(script) ? script : undefined;
+}
+
+function readIdentityVariable(): string {
+  try {
+    return process.env[IDENTITY_VARIABLE] ?? "";
+  } catch {
+    return "\ufffd"; // Deno throws for invalid UTF-8, which Node.js replaces with this character.
+  }
 }
