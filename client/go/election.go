@@ -112,7 +112,7 @@ func (c *Client) RunElection(ctx context.Context, name string, cb Callbacks, opt
 		}
 	}
 	opts = append(slices.Clone(opts), Value(nil))
-	wasDraining := c.draining.Err() != nil
+	wasDraining := isClosed(c.draining.Done())
 	for attempt := 0; ; attempt++ {
 		start := time.Now()
 		l, err := c.lockForFunction(ctx, opCampaign, name, opts)
@@ -123,7 +123,7 @@ func (c *Client) RunElection(ctx context.Context, name string, cb Callbacks, opt
 				return nil
 			}
 		}
-		if !wasDraining && c.draining.Err() != nil {
+		if !wasDraining && isClosed(c.draining.Done()) {
 			return nil
 		}
 		if l == nil && isFatalCampaignError(asError(err)) {

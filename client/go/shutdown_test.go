@@ -303,8 +303,8 @@ func TestLostLeaseKeepsLockDelay(t *testing.T) {
 		withCluster(t, 1, func(t *testing.T, env *testEnv) {
 			c := env.newClient("a")
 			for _, after := range []time.Duration{0, time.Millisecond} {
-				name := after.String()
-				l := mustGet[*client.Lease](t)(c.TryLease(t.Context(), name, time.Minute, client.LockDelay(time.Minute)))
+				name, delay := after.String(), client.LockDelay(time.Minute)
+				l := mustGet[*client.Lease](t)(c.TryLease(t.Context(), name, time.Minute, delay))
 				<-l.Context().Done()
 				_ = l.ReleaseAfter(t.Context(), after)
 				env.wantKept(name)

@@ -30,7 +30,12 @@ func (h jobHold) Begin() bool {
 	return h.l.work.Begin()
 }
 
-func (h jobHold) End() { _ = h.l.endWork(Result{}) }
+func (h jobHold) End() {
+	if h.l.lossCause() != nil {
+		h.l.setWorkResult(Result{Outcome: OutcomeInterrupted}, false) // a task has set its own result
+	}
+	h.l.leaveWork()
+}
 
 // isHandle reports whether only Unlock shows the end of the work under l.
 func (l *Lock) isHandle() bool { return !l.req.hasFunction && !l.hasJobs.Load() }

@@ -42,7 +42,7 @@ func run(ctx context.Context, endpoints []string, out io.Writer, work func(conte
 		numWaiters := slot.Behind()
 		fmt.Fprintf(out, "acquired a license, %d waiting\n", numWaiters)
 		return work(ctx) // ctx is canceled on a signal or if the slot may be lost
-	}, client.Slots(3), client.MaxWait(30*time.Second))
+	}, client.Slots(3), client.Timeout(30*time.Second))
 	if errors.Is(err, client.ErrNotAcquired) {
 		return errors.New("no license became available within 30s")
 	}

@@ -249,6 +249,9 @@ func (o *oracle) recordRelease(g *grant, options *locktable.Options) {
 		o.w.fail("wrong report", g.names[0], "token %d of %v was released at %v", g.token, g.names, g.receivedAt)
 	}
 	o.w.countIf(hasOutcome && g.lease != client.LeaseID{}, "result of a lease")
+	if g.isLost && g.lease != (client.LeaseID{}) {
+		g.mayEndSooner = true // The release of a lost lease is recorded as its expiry.
+	}
 	o.w.countIf(g.isLost, "hold forfeited")
 }
 
