@@ -551,7 +551,7 @@ func (l *Lease) ReleaseAfter(ctx context.Context, d time.Duration) error {
 		err := fmt.Errorf("%w: delay %v is not between 0s and %v", ErrInvalid, d, locktypes.MaxLeaseTTL)
 		return &Error{Code: uint16(wire.Invalid), Op: opRelease, Name: l.ref.Name, Known: true, Err: err}
 	}
-	alreadyDone, isLost := ctx.Err() != nil, errors.Is(l.Err(), errLeaseExpired)
+	alreadyDone, isLost := ctx.Err() != nil, l.hasExpired()
 	timeout := l.attemptTimeout(locktypes.MaxLeaseTTL)
 	defer l.c.leases.beginRelease(l.ref)()
 	ctx, cancel := l.c.releaseContext(ctx, alreadyDone)
@@ -577,6 +577,13 @@ func (l *Lease) ReleaseAfter(ctx context.Context, d time.Duration) error {
 		return nil // an earlier attempt probably released it
 	}
 	return err
+}
+
+// hasExpired reports whether the validity deadline of l has passed, and no other handle of the
+// client shows that the lease is still valid.
+func (l *Lease) hasExpired() bool {
+	isValid := func(other *Lease) bool { return other.ref.ID == l.ref.ID && other.deadline() > l.c.clock.now() }
+	return errors.Is(l.Err(), errLeaseExpired) && !slices.ContainsFunc(l.c.leases.withToken(l.ref.Token), isValid)
 }
 
 // supportsOptions reports whether the cluster is known to apply the options of a release.

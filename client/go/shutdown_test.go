@@ -313,6 +313,19 @@ func TestLostLeaseKeepsLockDelay(t *testing.T) {
 	}
 }
 
+func TestLeaseRenewedThroughAnotherHandleIsNotLost(t *testing.T) {
+	withCluster(t, 1, func(t *testing.T, env *testEnv) {
+		c := env.newClient("a")
+		l := mustGet[*client.Lease](t)(c.TryLease(t.Context(), "x", time.Second, client.LockDelay(time.Minute)))
+		other := c.Lease(l.Ref())
+		must(t, other.Renew(t.Context(), time.Hour))
+		<-l.Context().Done()
+		must(t, l.Release(t.Context()))
+		wantMatch(t, other.Err(), client.ErrReleased)
+		env.wantFreed("x", client.OutcomeUnknown)
+	})
+}
+
 func TestUnreportedLeaderErrorIsLogged(t *testing.T) {
 	withCluster(t, 1, func(t *testing.T, env *testEnv) {
 		p, results := env.newProcess(), []error{errors.New("disk is full"), context.Canceled, client.ErrStop}
