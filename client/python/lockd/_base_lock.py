@@ -206,7 +206,10 @@ class BaseLock:
             self._yield_after(min_term, priority)
         self._grant.is_leadership = True
         self._grant.user = Caller()  # close ends the grant, and then reads this
-        return self.held and not self._worker.engine.draining
+        if self._worker.engine.draining:
+            self._grant.report.unused = True  # the next leader must see the previous one's outcome
+            return False
+        return self.held
 
     def _end_iteration(self, exc: BaseException | None) -> bool:
         """Unregister an iteration, and return whether the caller must release the lock.

@@ -55,8 +55,8 @@ class WarningTest(ClientTest):
         self.assertTrue(self.warns(same_thread=True))
         self.assertFalse(self.warns(same_thread=False))
         self.assertTrue(self.warns(same_thread=True, slots=3, count=2))
-        with self.other.lock(self.name, slots=2):
-            self.assertFalse(self.warns(same_thread=True, slots=2))
+        self.other.lock(self.name, slots=2)
+        self.assertFalse(self.warns(same_thread=True, slots=2))
 
     @mock.patch("lockd._warnings._UNRECEIVED_DELAY", 0)
     def test_dropped_result_is_reported(self) -> None:

@@ -1,6 +1,7 @@
 """Tests for the callback form of an election."""
 
 import asyncio
+from unittest import mock
 
 import lockd
 from tests.support import TIMEOUT, ClientTest, wait_until
@@ -37,6 +38,12 @@ class LeadTest(ClientTest):
         self.assertIsNone(asyncio.run(client.lead(self.name, work)))
         self.assertIsNone(self.client.lead(self.name, lambda lock: self.client.shutdown(600) or lock.wait_ended()))
         self.assertIsNone(self.other.leader(self.name))
+
+    def test_election_won_during_a_shutdown_keeps_the_previous_outcome(self) -> None:
+        self.other.lock(self.name).release(outcome="failed")
+        with mock.patch.object(lockd.Lock, "_yield_after", lambda *_: self.client._worker.shut_down(600)):
+            self.client.lead(self.name, self.fail, yield_after=0)
+        self.assertEqual(self.other.lead(self.name, lambda lock: lock.previous_result.outcome), "failed")
 
     def test_blocking_client_rejects_an_async_function(self) -> None:
         self.assertRaises(lockd.InvalidType, self.client.lead, self.name, asyncio.sleep)

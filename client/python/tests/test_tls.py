@@ -19,6 +19,14 @@ class TLSTest(unittest.TestCase):
         ):
             self.assertEqual(client.lock("a").token, next(events).token)
 
+    def test_closed_client_keeps_the_lock_of_its_block(self) -> None:
+        client, other = (lockd.Client(ttl=600, timeout=TIMEOUT, ca_file=PEM, cert_file=PEM) for _ in range(2))
+        self.addCleanup(other.close)
+        with self.assertRaises(lockd.Lost), client.lock("block"):
+            client.close()  # a TLS close_notify would count as the death of the process
+            self.assertRaises(lockd.NotAcquired, other.lock, "block", wait=0.1)
+        self.assertEqual(other.holders("block"), [])
+
     def test_unknown_authority(self) -> None:
         with lockd.Client(tls=True) as client:
             self.assertRaisesRegex(lockd.Unauthenticated, "certificate", client.lock, "a")
