@@ -190,6 +190,7 @@ class IsolationTest(BlockedTest):
 
     def test_finalizer_of_a_callback(self) -> None:
         lock, held = self.client.lock(self.name), self.client.lock(self.name + "/other")
+        self.other.holders(self.name)  # its thread must not reuse the ID of the pool's thread
         with mock.patch("lockd._callbacks.start_callback", lambda *_: None):  # its thread finishes first
             # Without the GIL, the thread that has created an object can be the one that frees it.
             with ThreadPoolExecutor() as pool:
