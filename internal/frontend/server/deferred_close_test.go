@@ -41,9 +41,15 @@ func newExitingClient(t *testing.T) *exitingClient {
 	}}}
 }
 
+// settle gives the nodes time to act and to retry.
+func (*exitingClient) settle() {
+	time.Sleep(time.Second)
+	synctest.Wait()
+}
+
 func (c *exitingClient) disconnect() {
 	_ = c.conn.Close()
-	time.Sleep(time.Second)
+	c.settle()
 }
 
 // wantHeld checks that the session still has its locks.
@@ -71,7 +77,7 @@ func TestCloseOnDisconnect(t *testing.T) {
 	for name, test := range map[string]func(*exitingClient){
 		"waits for the disconnect": func(c *exitingClient) {
 			c.call(c.request, wire.OK)
-			time.Sleep(time.Second)
+			c.settle()
 			c.wantHeld()
 			c.disconnect()
 			c.wantFreed(locktypes.Interrupted)
@@ -92,7 +98,7 @@ func TestCloseOnDisconnect(t *testing.T) {
 			c.send(release, c.request)
 			c.disconnect()
 			c.cluster.update(func() { c.cluster.nodes[0].blockCommits = false })
-			time.Sleep(time.Second)
+			c.settle()
 			c.wantFreed(locktypes.Failed)
 		},
 		"is retried": func(c *exitingClient) {
@@ -100,7 +106,7 @@ func TestCloseOnDisconnect(t *testing.T) {
 			c.call(c.request, wire.OK)
 			c.disconnect()
 			c.cluster.update(func() { c.cluster.nodes[0].proposeErr = nil })
-			time.Sleep(time.Second)
+			c.settle()
 			c.wantFreed(locktypes.Interrupted)
 		},
 		"is replaced": func(c *exitingClient) {

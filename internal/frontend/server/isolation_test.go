@@ -191,7 +191,7 @@ func (observed *collector) tryAll(cluster *testCluster, c *testClient, tokens ma
 						continue
 					}
 					if deferred, ok := m.(*wire.CloseOnDisconnect); ok {
-						// The response does not depend on the session. The caller checks the effect.
+						// The response is always ok. The caller checks the effect.
 						exiting := cluster.connectAs("intruder")
 						deferred.ID = exiting.nextID()
 						exiting.call(deferred, wire.OK)

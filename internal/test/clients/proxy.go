@@ -108,7 +108,7 @@ func (p *proxy) forward(ctx context.Context, c *proxyConn, from, to net.Conn) {
 		if frame == nil {
 			return
 		}
-		// After an error, the other direction delivers the peer's last messages, and then fails too.
+		// After an error, the other direction delivers the peer's last messages.
 		_, _ = to.Write(frame)
 	}
 }
