@@ -68,7 +68,7 @@ func TestFeatureTables(t *testing.T) {
 			readFiles(t, "client/typescript/test/driver.ts"),
 		},
 		{
-			"Java", `^(public final class %s |    \w[^=(]* %s\()`,
+			"Java", `^(public final class %s |    [\w<][^=(]* %s\()`,
 			readFiles(t, "client/java/src/main/java/io/github/lockd/*.java",
 				"client/java/src/main/java/io/github/lockd/guard/*.java"),
 			readFiles(t, "client/java/src/test/java/io/github/lockd/conformance/Driver.java"),

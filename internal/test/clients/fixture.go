@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"testing"
 	"time"
 
@@ -48,6 +49,7 @@ func (fx *fixture) startCluster(nodes int, accessFile string) {
 // connectOther sets otherClient to a new client with the given additional settings.
 func (fx *fixture) connectOther(config client.Config) {
 	config.Endpoints, config.TTL, config.Identity = fx.cluster.Endpoints(), longTTL, "other client"
+	config.Logger = slog.New(slog.DiscardHandler) // it ends with open holds, which cause a warning
 	otherClient, err := client.New(config)
 	fx.must(err)
 	fx.otherClient = otherClient
