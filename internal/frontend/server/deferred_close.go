@@ -105,7 +105,7 @@ func (c *client) runDeferredClose(ctx context.Context, readErr error) {
 }
 
 // completeAll executes requests concurrently, and retries them as their client would. It returns
-// false if it gives up or the session has ended.
+// false if it gives up, a request is forbidden, or the session has ended.
 func (c *client) completeAll(ctx context.Context, requests []wire.Message) bool {
 	type response struct {
 		request wire.Message
@@ -120,7 +120,7 @@ func (c *client) completeAll(ctx context.Context, requests []wire.Message) bool 
 		for range requests {
 			select {
 			case r := <-responses:
-				if r.code.IsFailure() {
+				if r.code.RetryPolicy() != wire.Final {
 					failed = append(failed, r.request)
 				} else if r.code != wire.OK && r.code != wire.NotHeld {
 					return false
