@@ -108,7 +108,7 @@ export class Client implements AsyncDisposable {
   /**
    * Runs `work` while holding a lock, and then releases the lock. It rejects if the lock was lost
    * or the client was closed while `work` ran. The release reports whether `work` succeeded, failed
-   * or was interrupted. If `work` throws after a loss, its error is the cause of the LockLostError.
+   * or was interrupted. An error from `work` takes precedence over a loss.
    */
   async withLock<T>(
     names: string | readonly string[],

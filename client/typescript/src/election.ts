@@ -95,7 +95,7 @@ export async function lead<T>(
       const value = await lock.run(observed, options.signal);
       if (!hasYielded()) return value;
     } catch (error) {
-      // `run` replaces the function's error only if this hold has ended first.
+      // An error that the function did not throw is the end of this hold.
       const isLost = lock.isLost || (hasCode(error, "lost") && error !== thrown?.error);
       const hasFailed = thrown && resultOfError(thrown.error, signals).outcome === "failed";
       const isShutdown = draining.aborted && !hasFailed;

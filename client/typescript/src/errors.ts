@@ -118,16 +118,6 @@ export function wireError(wireCode: number, text = "", holder = ""): LockdError 
   return new (wireCode === Code.Embargo ? EmbargoError : LockdError)(code, text || defaultMessage, { holder });
 }
 
-/** Returns a copy of the loss of a lock, whose cause is the error that its work then threw. */
-export function lossWithCause(name: string, loss: LockLostError, cause: unknown): LockLostError {
-  if (cause === loss) return loss;
-  const copy =
-    loss instanceof LockBrokenError
-      ? new LockBrokenError(name, loss.by, loss.reason, loss.account)
-      : new LockLostError(loss.message);
-  return Object.assign(copy, { cause });
-}
-
 export function hasCode(error: unknown, ...codes: ErrorCode[]): boolean {
   return error instanceof LockdError && codes.includes(error.code);
 }

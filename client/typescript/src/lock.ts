@@ -3,7 +3,7 @@ import { runAsBlock } from "./callers.js";
 import { CheckedController } from "./checked-controller.js";
 import type { CallOptions, Context } from "./context.js";
 import type { Duration } from "./duration.js";
-import { hasCode, LockdError, LockLostError, lossWithCause, messageOf } from "./errors.js";
+import { hasCode, LockdError, LockLostError, messageOf } from "./errors.js";
 import { BaseHold, checkReleaseDelay, type Hold, type Names, RELEASED, releaseSignal } from "./hold.js";
 import type { Value } from "./msgpack.js";
 import type { OpenLock } from "./open-locks.js";
@@ -178,8 +178,8 @@ export class SessionLock extends BaseHold implements Lock, HoldListener, OpenLoc
       }
       value = await runAsBlock(this.#id, () => (this.#span ? this.#span.run(() => work(this)) : work(this)));
     } catch (error) {
-      const reason = await this.endBlock(resultOfError(error, [this.signal, signal]));
-      throw reason instanceof LockLostError ? lossWithCause(this.name, reason, error) : error;
+      await this.endBlock(resultOfError(error, [this.signal, signal]));
+      throw error;
     }
     const reason = await this.endBlock({ outcome: "succeeded" });
     if (reason) throw reason;

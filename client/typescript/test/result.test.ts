@@ -168,14 +168,14 @@ for (const kind of ["lock", "lease"]) {
   });
 }
 
-test("work that throws after a loss rejects with the loss, whose cause is its error", async (t) => {
+test("work that throws after a loss rejects with its own error", async (t) => {
   await using client = new Client({ ttl: TTL });
-  const cause = new Error("query canceled");
+  const failure = new Error("query canceled");
   const work = async (lock: Lock) => {
     await breakOwnLock(lock, client);
-    throw cause;
+    throw failure;
   };
-  await assert.rejects(client.withLock(t.name, work), { name: "LockBrokenError", cause });
+  await assert.rejects(client.withLock(t.name, work), (error) => error === failure);
 });
 
 test("an invalid result does not turn a delayed release into an immediate one", async (t) => {
