@@ -1,0 +1,147 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/lockd/lockd/internal/protocol/wire"
+)
+
+// AcquireLease acquires the named lock as a [Lease], blocking until it is granted or ctx is
+// canceled. The TTL must be between 1 millisecond and 30 days. The context, options and errors are
+// the same as for [Client.Lock].
+//
+// A TTL below one second requires cluster version 6, and the cluster keeps such a lease for up to
+// 100 ms longer than its TTL. The TTL counts from the time the request is sent, so a very short
+// lease may have expired by the time it is returned. Check [Lease.Err].
+//
+// If the lease is granted after ctx is canceled, the client releases it in the background.
+// [Client.Close] waits for that release.
+func (c *Client) AcquireLease(ctx context.Context, name string, ttl time.Duration, opts ...Option) (*Lease, error) {
+	return c.acquireLease(ctx, []string{name}, ttl, wire.Forever, opts)
+}
+
+// TryLease is like [Client.AcquireLease] but does not wait.
+func (c *Client) TryLease(ctx context.Context, name string, ttl time.Duration, opts ...Option) (*Lease, error) {
+	return c.acquireLease(ctx, []string{name}, ttl, 0, opts)
+}
+
+// AcquireLeaseAll is like [Client.AcquireLease] but acquires up to 64 distinct names atomically, as
+// [Client.LockAll] does. The lease's reference contains the first name.
+func (c *Client) AcquireLeaseAll(
+	ctx context.Context, names []string, ttl time.Duration, opts ...Option,
+) (*Lease, error) {
+	return c.acquireLease(ctx, slices.Clone(names), ttl, wire.Forever, opts)
+}
+
+// TryLeaseAll is like [Client.AcquireLeaseAll] but does not wait.
+func (c *Client) TryLeaseAll(ctx context.Context, names []string, ttl time.Duration, opts ...Option) (*Lease, error) {
+	return c.acquireLease(ctx, slices.Clone(names), ttl, 0, opts)
+}
+
+func (c *Client) acquireLease(
+	ctx context.Context,
+	names []string,
+	ttl, wait time.Duration,
+	opts []Option,
+) (*Lease, error) {
+	req, err := newAcquireRequest(c, opLease, names, wait, opts)
+	if err != nil {
+		return nil, err
+	}
+	name := names[0]
+	if ttl <= 0 {
+		return nil, &Error{
+			Code:  uint16(wire.Invalid),
+			Op:    opLease,
+			Name:  name,
+			Known: true,
+			Err:   fmt.Errorf("%w: TTL %v is not positive", ErrInvalid, ttl),
+		}
+	}
+	ctx, cancel := req.withTimeout(ctx)
+	defer cancel()
+	lease, err := c.requestLease(ctx, req, ttl)
+	if err != nil {
+		return nil, err
+	}
+	if !c.unclaimedLeases.remove(lease.ref.ID) {
+		return nil, &Error{Op: opLease, Name: name, Err: ErrClosed}
+	}
+	lease.names, lease.hasNoDelay = names, req.msg.Delay == 0
+	return lease, nil
+}
+
+// requestLease acquires a lease, and retries in the next session if the current one is lost. On
+// success, the caller must remove the lease from c.unclaimedLeases.
+func (c *Client) requestLease(ctx context.Context, req *acquireRequest, ttl time.Duration) (_ *Lease, err error) {
+	name, id := req.msg.Names[0], newLeaseID(ctx)
+	defer func() {
+		if err != nil {
+			err = c.unclaimedLeases.fail(id, req.op, name, err)
+		}
+	}()
+	defer c.leases.expectGrant()()
+	req.msg.Lease, req.msg.LeaseTTL = wire.ID(id), ttl
+	start, maxWait := time.Now(), req.msg.Wait
+	for {
+		if maxWait != wire.Forever { // a retry uses the remainder of MaxWait
+			req.msg.Wait = max(maxWait-time.Since(start), 0)
+		}
+		r := c.acquire(ctx, new(*req))
+		switch {
+		case r.err == nil:
+			return c.newGrantedLease(ctx, LeaseRef{Name: name, ID: id, Token: r.outcome.Token}, ttl, *r)
+		case !errors.Is(r.err, ErrSessionExpired) || ctx.Err() != nil || hasExternalLeaseID(ctx):
+			if r.lostSession != (wire.Ref{}) { // the lease may have been granted in a lost session
+				c.releaseAbandoned(LeaseRef{Name: name, ID: id}, r.lostSession, ttl)
+			}
+			return nil, r.err
+		}
+		if r.lostSession == (wire.Ref{}) { // the request was not sent
+			continue
+		}
+		ref := LeaseRef{Name: name, ID: id}
+		out, slots, err := c.findOrphanedLease(ctx, r.lostSession, &ref)
+		if ref.Token != 0 {
+			err = c.readPrevious(ctx, req.msg.Names, &out)
+		}
+		if err != nil {
+			c.releaseAbandoned(ref, r.lostSession, ttl)
+			return nil, err
+		}
+		if ref.Token != 0 {
+			return c.newGrantedLease(ctx, ref, ttl, result{
+				outcome: &out, wasQueued: true, waitTrace: r.waitTrace, mayLackSlots: max(slots, 1) < req.slotCount,
+			})
+		}
+	}
+}
+
+// newGrantedLease returns the Lease for a grant. If the request was queued, the time of the grant
+// is unknown, so the lease is renewed to establish its validity deadline. A renewal also
+// distinguishes a lease that has ended from one whose SlotCount was ignored.
+func (c *Client) newGrantedLease(ctx context.Context, ref LeaseRef, ttl time.Duration, r result) (*Lease, error) {
+	l := c.newLease(ctx, ref, Previous(r.outcome.PreviousHold), r.outcome.Floor)
+	l.slot, l.numWaiters = int(r.outcome.Slot)-1, int(r.outcome.WaitersBehind)
+	l.waitTrace, l.previousResult = r.waitTrace, r.outcome.PreviousResult
+	c.leases.applyEarlyRevocation(l)
+	if !r.wasQueued && !r.mayLackSlots {
+		l.extend(r.firstSent, ttl)
+		return l, nil
+	}
+	err := l.Renew(ctx, ttl)
+	if err == nil && r.mayLackSlots {
+		err = &Error{Code: uint16(wire.Unsupported), Op: opLease, Name: ref.Name, Known: true, Err: ErrUnsupported}
+	}
+	if err != nil {
+		if !hasExternalLeaseID(ctx) {
+			c.releaseAbandoned(ref, wire.Ref{}, ttl)
+		}
+		return nil, err
+	}
+	return l, nil
+}
