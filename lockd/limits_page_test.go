@@ -92,6 +92,7 @@ func TestLimitsAreDocumented(t *testing.T) {
 			{"Lock-delay", locktable.MaxLockDelay, wire.Code(locktable.Invalid)},
 			{"Wait timeout, unless unlimited", locktable.MaxWait, wire.Code(locktable.Invalid)},
 			{"Tokens per check", wire.MaxTokens, wire.Malformed},
+			{"Outcomes that a client reports at exit", wire.MaxFinalReleases, wire.Malformed},
 		}))
 	docgen.Check(t, "../docs/limits.md", "state",
 		formatTable("| State limit | Value | When exceeded |\n|---|---|---|\n", [][]any{

@@ -140,7 +140,7 @@ suite_upgrade() { # compare the CLI with each release; upgrade under load, and r
 	LOCKD_OLD=${OLD:-releases} run_tests '^Test(Mixed|Released)' -parallel=8 ${SHORT:+-short} ./internal/test/rolling/
 }
 
-suite_clients() { # the Python and TypeScript tests of every release, against the current clients: OLD=VERSION
+suite_clients() { # the Python, TypeScript and Java tests of every release, against the current clients: OLD=VERSION
 	tools/released-clients.sh ${OLD:+"$OLD"}
 }
 

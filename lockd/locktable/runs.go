@@ -213,7 +213,7 @@ func (r *run) appendKey(b []byte) []byte { return append(append(b, keyRun), r.na
 // a small state budget exhausted forever. Their number is bounded instead.
 func (r *run) size() (encoded, memory int) { return 56 + len(r.name), 0 }
 
-// runPinned is the version of a pinned run record. Its fields are those of the original format.
+// runPinned is the version of a pinned run record. It has the same fields as version 1.
 const runPinned = 2
 
 func (r *run) appendValue(b []byte) []byte {

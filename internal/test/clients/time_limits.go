@@ -18,7 +18,7 @@ func withTimeout(r Request, timeout time.Duration) Request {
 }
 
 // timeoutCoversEveryPhase stalls each phase of a request in turn. All other timeouts of the client
-// exceed that of the scenario.
+// exceed the scenario's time limit.
 func timeoutCoversEveryPhase(fx *fixture) {
 	d := fx.startDriver()
 	d.call(withTimeout(d.connectRequest(longTTL), longTTL))
