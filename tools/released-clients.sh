@@ -1,20 +1,20 @@
 #!/usr/bin/env bash
 # Usage: tools/released-clients.sh [VERSION...]
 #
-# Runs the Python and TypeScript tests of each release, with that release's examples and nodes,
+# Runs the Python, TypeScript and Java tests of each release, with that release's examples and nodes,
 # against the current clients. internal/test/releases/testdata/VERSION.patch first adapts the tests,
 # and its leading text gives the reason for each change. It may change only what depends on:
 #
 #   1. the wording of a message,
 #   2. a private name,
 #   3. a fault that has been corrected, or the rejection of input that another release accepts, or
-#   4. a race in the test itself.
+#   4. a race or another fault in the test itself.
 #
 # Any other failure is an incompatibility, which must be fixed in the client.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 current=(client/python/lockd client/typescript/src client/typescript/build.mjs
-	client/typescript/tsconfig.{cjs,dist}.json package.json)
+	client/typescript/tsconfig.{cjs,dist}.json package.json client/java/src/main)
 tmp=$(mktemp -d)
 trap 'rm -rf "$tmp"' EXIT
 # With CI=true, a test that lacks a program fails instead of being skipped.
@@ -28,8 +28,10 @@ while read -r version commit _; do
 	old=$tmp/$version
 	mkdir "$old"
 	git archive "$commit" | tar -x -C "$old"
-	packages=(./client/python)
-	[[ ! -d $old/client/typescript ]] || packages+=(./client/typescript)
+	packages=()
+	for package in ./client/{python,typescript,java}; do
+		[[ ! -d $old/$package ]] || packages+=("$package")
+	done
 	# The tests of 0.1.0 would run install.sh, which installs system packages.
 	(cd "$old" && rm -rf "${current[@]}" client/python/install.sh)
 	tar -c "${current[@]}" | tar -x -C "$old"
