@@ -237,9 +237,6 @@ def spawn_in_application(action: Callable[[], object]) -> bool:
     return True
 
 
-def has_greenlets(exiting: bool) -> bool:
-    """Return whether greenlets other than the caller can run on this thread.
-
-    The main greenlet does not switch to the hub after the last exit handler.
-    """
-    return current_greenlet() is not None or (not exiting and current_mailbox() is not None)
+def has_greenlets() -> bool:
+    """Return whether greenlets other than the caller can run on this thread."""
+    return current_greenlet() is not None or current_mailbox() is not None

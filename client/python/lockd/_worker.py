@@ -286,8 +286,8 @@ def _release_all(main_thread: int) -> None:
         if runner.engine.draining:
             runner.drain.ignore(Caller())
             _threads.wait(runner._stopped, timeout=runner.drain.remaining())
-    _threads.begin_exit()
     alone = bool(_running) and _is_alone(main_thread)
+    _threads.begin_exit()
     start = _clock.monotonic()
     for runner, released in [(runner, runner.prepare_exit(alone)) for runner in list(_running)]:
         config = runner.engine.config

@@ -14,14 +14,6 @@ def work():
 green.spawn(work)
 client.lock(name)
 """
-BLOCK_PROGRAM = """
-def work(lock):
-    with lock:
-        green.sleep(600)
-
-green.spawn(work, client.lock(name))
-green.sleep(0)
-"""
 MAIN_GREENLET_PROGRAM = """
 def leave():
     try:
@@ -60,13 +52,9 @@ class GreenExitTest(test_exit.ProgramTest):
     def test_interrupted_client_keeps_the_lock_of_the_main_greenlet(self) -> None:
         self.assert_freed_at_death(MAIN_GREENLET_PROGRAM, before_import=PATCHES["gevent"])
 
-    def test_old_node_keeps_only_the_locks_of_unfinished_blocks(self) -> None:
-        for library, patch in PATCHES.items():
-            for program, held in (PROGRAM, False), (BLOCK_PROGRAM, True):
-                with self.subTest(library, held=held):
-                    self.name += "/next"
-                    self.assertEqual(self.run_program(test_exit.OLD_NODE + program, before_import=patch), "")
-                    self.assertEqual(self.held(), [held])
+    def test_old_node_keeps_the_locks_of_greenlets(self) -> None:
+        self.assertEqual(self.run_program(test_exit.OLD_NODE + PROGRAM, before_import=PATCHES["gevent"]), "")
+        self.assert_kept()
 
     def test_blocked_log_handler_neither_prevents_the_exit_nor_keeps_a_lock(self) -> None:
         for library, patch in PATCHES.items():
