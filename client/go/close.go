@@ -18,7 +18,7 @@ const (
 	// usually exits next, so the request cannot be left to a background goroutine.
 	lastAttemptTimeout = 500 * time.Millisecond
 
-	// maxNamesInWarning limits the locks that the warning of Close names.
+	// maxNamesInWarning limits the locks that a warning names.
 	maxNamesInWarning = 5
 )
 
@@ -93,10 +93,9 @@ func (c *Client) close(ctx context.Context, cl *closer) error {
 	for i, s := range sessions {
 		running[i] = cl.interrupt(s)
 	}
-	if count := len(cl.freed); count > 0 {
-		slices.Sort(cl.freed)
+	if len(cl.freed) > 0 {
 		c.log.warn("Close is releasing locks that are still held; unlock them first, or use Shutdown to wait for them",
-			"count", count, "locks", cl.freed[:min(count, maxNamesInWarning)])
+			lockAttributes(cl.freed)...)
 	}
 	errs := make([]error, len(sessions))
 	var wg sync.WaitGroup
@@ -113,6 +112,12 @@ func (c *Client) close(ctx context.Context, cl *closer) error {
 	c.mu.Unlock()
 	c.cancel(ErrClosed)
 	return errors.Join(errors.Join(errs...), cleanupErr, c.waitForTasks(ctx))
+}
+
+// lockAttributes sorts names, and returns the log attributes that summarize them.
+func lockAttributes(names []string) []any {
+	slices.Sort(names)
+	return []any{"count", len(names), "locks", names[:min(len(names), maxNamesInWarning)]}
 }
 
 func (c *Client) openSessions() []*Session {
@@ -186,7 +191,7 @@ func (cl *closer) finish(ctx context.Context, s *Session, running []<-chan struc
 		s.park(ctx)
 		return workErr
 	}
-	return firstError(s.closeInCluster(ctx), workErr)
+	return firstError(s.closeInCluster(ctx, cl.keepsHandles), workErr)
 }
 
 // awaitWork waits until all channels are closed. Under Close, work gets one TTL to stop, as after
@@ -211,12 +216,16 @@ func (cl *closer) awaitWork(ctx context.Context, s *Session, running []<-chan st
 	return nil
 }
 
-// closeInCluster closes a session without running work, and waits for the confirmation.
-func (s *Session) closeInCluster(ctx context.Context) error {
+// closeInCluster closes a session without running work, and waits for the confirmation. A shutdown
+// waits only briefly unless a lock depends on it.
+func (s *Session) closeInCluster(ctx context.Context, isShutdown bool) error {
 	expired := time.After(s.cfg.TTL)
 	// A Close that overtook a release would discard its result, and the lock-delay of a forfeit.
 	var reports []*release
 	s.driver.step(func(d *driver, now time.Duration) {
+		if isShutdown && len(d.holds)+len(d.releases) == 0 {
+			expired = time.After(idleCloseTimeout)
+		}
 		for _, l := range d.holdsInnermostFirst() {
 			if l.hasResult() {
 				d.startRelease(now, &release{lock: l})

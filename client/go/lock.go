@@ -150,7 +150,8 @@ func (l *Lock) Token() uint64 { return l.token }
 func (l *Lock) Floor() uint64 { return l.floor }
 
 // Context returns a context that is canceled when the lock is released or is no longer guaranteed
-// to be held. The cause is [ErrReleased] or matches [ErrLockLost].
+// to be held. The cause is [ErrReleased] or matches [ErrLockLost]. For the leader from
+// [Client.Campaign], [Client.Shutdown] also cancels it, with a cause that matches [ErrClosed].
 //
 // The context carries the values of the context that was used to acquire the lock, but not its
 // deadline or cancellation. Lock requests made with it are nested under this lock. Its span is that
@@ -164,7 +165,7 @@ func (l *Lock) Context() context.Context {
 			ctx = trace.ContextWithSpan(ctx, span.Span)
 		}
 		ctx, cancel := context.WithCancelCause(ctx)
-		l.ctx, l.cancel = &holdContext{Context: ctx, err: l.Err}, cancel
+		l.ctx, l.cancel = &holdContext{Context: ctx, err: func() error { return firstError(l.Err(), ctx.Err()) }}, cancel
 		if l.cause != nil {
 			cancel(l.cause)
 		}

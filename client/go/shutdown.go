@@ -18,6 +18,12 @@ const (
 	// stopTimeout is how long Shutdown waits for the work that it has interrupted.
 	stopTimeout = 400 * time.Millisecond
 
+	// handleWarningDelay is how long Shutdown waits for Unlock before it names the locks.
+	handleWarningDelay = 2 * time.Second
+
+	// idleCloseTimeout is how long Shutdown waits for the end of a session that has no locks.
+	idleCloseTimeout = time.Second
+
 	// maxPollInterval limits the pause between the checks of pollUntil.
 	maxPollInterval = 20 * time.Millisecond
 )
@@ -28,11 +34,11 @@ var (
 )
 
 // Shutdown lets running work finish and then closes the client. It returns nil if all locks were
-// released in time and the cluster has confirmed the end of the sessions.
+// released in time.
 //
 // New and queued requests for locks and leases fail with [ErrClosed], unless they are nested in a
 // hold: made with its context, with [Parent], or by the goroutine that runs its function. Other
-// calls continue to work. [Client.RunElection] cancels the context of its Lead function.
+// calls continue to work. A leader's context is canceled, but its hold stays valid.
 //
 // Shutdown then waits until every lock is unlocked or ctx ends, or for [DefaultShutdownTimeout] if
 // ctx has no deadline. It does not wait for leases, or for a lock in which the call is nested.
@@ -54,7 +60,18 @@ func (c *Client) Shutdown(ctx context.Context) error {
 			}
 		})
 	}
-	pollUntil(ctx, func() bool { return c.callsCtx.Err() != nil || c.drain(cl) })
+	start, hasWarned := time.Now(), false
+	pollUntil(ctx, func() bool {
+		if c.callsCtx.Err() != nil {
+			return true
+		}
+		handles, isDrained := c.drain(cl)
+		if !hasWarned && len(handles) > 0 && time.Since(start) >= handleWarningDelay {
+			hasWarned = true
+			c.log.warnRarely("shutdown is waiting for locks that are not released", lockAttributes(handles)...)
+		}
+		return isDrained
+	})
 	closeCtx, cancelClose := linger(ctx, stopTimeout+lastAttemptTimeout)
 	defer cancelClose()
 	err := c.close(closeCtx, cl)
@@ -85,9 +102,9 @@ func drainContext(parent context.Context) (context.Context, context.CancelFunc) 
 	}
 }
 
-// drain releases the locks that are held only for future jobs, and reports whether no lock or
-// request for one remains.
-func (c *Client) drain(cl *closer) (isDrained bool) {
+// drain signals the leaders, and releases the locks that are held only for future jobs. It returns
+// the names of the open handles, and reports whether no lock or request for one remains.
+func (c *Client) drain(cl *closer) (handles []string, isDrained bool) {
 	isDrained = true
 	var locks []*Lock
 	for _, s := range c.openSessions() {
@@ -103,8 +120,20 @@ func (c *Client) drain(cl *closer) (isDrained bool) {
 		if l.isStanding.Load() && l.work.SealIfIdle() {
 			c.spawn(func(context.Context) { l.unlock() }) // an exporter can block
 		}
+		if l.isHandle() {
+			handles = append(handles, l.Name())
+			if l.req.op == opCampaign {
+				l.askToResign()
+			}
+		}
 	}
-	return isDrained && len(locks) == 0
+	return handles, isDrained && len(locks) == 0
+}
+
+// askToResign cancels the context of l without ending the hold.
+func (l *Lock) askToResign() {
+	l.Context() // sets l.cancel
+	l.cancel(errShuttingDown)
 }
 
 // checkAdmission returns an error if Shutdown was called and running work does not need req. It

@@ -338,3 +338,45 @@ func TestUnreportedLeaderErrorIsLogged(t *testing.T) {
 		p.wantLogged("disk is full", 1)
 	})
 }
+
+func TestShutdownAsksCampaignLeaderToResign(t *testing.T) {
+	withCluster(t, 1, func(t *testing.T, env *testEnv) {
+		p := env.newProcess()
+		l := mustGet[*client.Leadership](t)(p.Campaign(t.Context(), "e", nil))
+		result := make(chan error, 1)
+		go func() { result <- p.Shutdown(t.Context()) }()
+		<-l.Context().Done()
+		wantMatch(t, l.Context().Err(), context.Canceled)
+		wantMatch(t, context.Cause(l.Context()), client.ErrClosed)
+		env.wantKept("e")
+		wantMatch(t, l.Err(), nil)
+		wantMatch(t, l.Resign(t.Context()), nil)
+		wantMatch(t, <-result, nil)
+		env.wantFreed("e", client.OutcomeUnknown)
+	})
+}
+
+func TestShutdownNamesTheHandlesThatItAwaits(t *testing.T) {
+	withCluster(t, 1, func(t *testing.T, env *testEnv) {
+		p := env.newProcess()
+		l, finish := mustLock(t, p.Client, "handle"), p.enter("block")
+		var wg sync.WaitGroup
+		for range 2 {
+			wg.Go(func() { wantMatch(t, p.Shutdown(t.Context()), nil) })
+		}
+		env.wantKept("handle")
+		env.wantKept("block")
+		p.wantLogged("locks=[handle]", 1)
+		wantMatch(t, errors.Join(l.Unlock(t.Context()), finish()), nil)
+		wg.Wait()
+	})
+}
+
+func TestIdleShutdownDoesNotWaitThroughOutage(t *testing.T) {
+	withCluster(t, 1, func(t *testing.T, env *testEnv) {
+		p := env.newProcess(func(c *client.Config) { c.TTL = time.Minute })
+		must(t, mustLock(t, p.Client, "x").Unlock(t.Context()))
+		env.partition("a")
+		wantMatch(t, p.Shutdown(t.Context()), nil)
+	})
+}
