@@ -199,7 +199,7 @@ export class Acquisition {
     using _ = parent && onAbort(parent.signal, () => scope.abort(parent.signal.reason));
     const { draining } = context.lifecycle;
     if (draining.aborted) await this.#abortUnlessNested(scope);
-    scope.throwIfAborted();
+    if (scope.aborted) await context.lifecycle.refuse(scope.reason);
     this.#span = context.telemetry.startWait(this.#names, this.#params.mode);
     const granted = context.background(context.withSession(attempt, scope));
     const onDraining = draining.listen(() => this.#wake?.());

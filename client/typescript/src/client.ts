@@ -157,7 +157,7 @@ export class Client implements AsyncDisposable {
     const parsed = parseRef(ref);
     const duration = checkLeaseTTL(ttl);
     const { draining, locks } = context.lifecycle;
-    if (draining.aborted && (await locks.callers()).length === 0) throw draining.reason;
+    if (draining.aborted && (await locks.callers()).length === 0) await context.lifecycle.refuse(draining.reason);
     using scope = context.scope(signal);
     return await context.releases.after(scope, () => takeLease(context, parsed, duration, scope));
   }

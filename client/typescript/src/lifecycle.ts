@@ -9,6 +9,8 @@ import { warn } from "./warnings.js";
 
 /** How long a closing client waits for work that it has signaled, in milliseconds. */
 const WORK_TIMEOUT = 1000;
+/** How long a shutdown waits for handles before a warning, in milliseconds. */
+const SLOW_SHUTDOWN = 2000;
 const MAX_NAMES_IN_WARNING = 3;
 
 /** Ends a client in one of three ways: by a shutdown, by a close, or when the process exits. */
@@ -30,6 +32,7 @@ export class Lifecycle {
   /** Resolves when the work that was running at that time has finished. */
   #work: Promise<void> | undefined;
   #isDiscarded = false;
+  #hasWarnedOfWait = false;
   #disconnected: Promise<void> | undefined;
   /** The number of unfinished promises that were passed to `background`. */
   #background = 0;
@@ -62,11 +65,21 @@ export class Lifecycle {
     if (--this.#background === 0) this.#onIdle?.();
   };
 
+  /**
+   * Rejects a new acquisition. If the client is ending, timers and I/O run first, because a loop
+   * that retries at once would otherwise starve the remaining work.
+   */
+  async refuse(reason: unknown): Promise<never> {
+    if (this.draining.aborted || this.#closing.aborted) await sleep(1, undefined);
+    throw reason;
+  }
+
   /** Waits for the open locks until the deadline, closes, and reports whether all work finished. */
   async shutdown(deadline: Scope): Promise<boolean> {
     this.draining.abort(new LockdError("closed", "the client is closed to new requests by a shutdown"));
     await this.#findCallers();
     using wait = new Scope(deadline, this.#closing);
+    wait.after(SLOW_SHUTDOWN, () => this.#warnOfWait());
     const finished = this.locks.untilNone((lock) => !this.#callers.has(lock));
     await abortable(finished, wait).catch(ignore);
     this.#startClosing(true);
@@ -144,14 +157,19 @@ export class Lifecycle {
     this.#closeTransport();
   }
 
+  #warnOfWait(): void {
+    const handles = this.locks.values().filter((lock) => !lock.isInBlock && !lock.isReleased);
+    if (handles.length === 0 || this.#hasWarnedOfWait) return;
+    this.#hasWarnedOfWait = true;
+    warn("LOCKD_SHUTDOWN_WAITING", `shutdown is waiting for locks that are not released: ${listNames(handles)}`);
+  }
+
   #warnOfHandles(): void {
-    const names = this.locks.values().flatMap((lock) => (lock.isReleased ? [] : lock.name));
-    if (names.length === 0) return;
-    const rest = names.length > MAX_NAMES_IN_WARNING ? ` and ${names.length - MAX_NAMES_IN_WARNING} more` : "";
-    const listed = names.slice(0, MAX_NAMES_IN_WARNING).join(", ") + rest;
+    const held = this.locks.values().filter((lock) => !lock.isReleased);
+    if (held.length === 0) return;
     warn(
       "LOCKD_STILL_HELD",
-      `close releases locks that are still held: ${listed} (use shutdown to let their work finish)`,
+      `close releases locks that are still held: ${listNames(held)} (use shutdown to let their work finish)`,
     );
   }
 
@@ -167,4 +185,10 @@ export class Lifecycle {
     this.#onExit?.[Symbol.dispose]();
     this.#transport.close(this.#closing.reason);
   }
+}
+
+function listNames(locks: readonly OpenLock[]): string {
+  const names = locks.slice(0, MAX_NAMES_IN_WARNING).map((lock) => lock.name);
+  const rest = locks.length - names.length;
+  return names.join(", ") + (rest > 0 ? ` and ${rest} more` : "");
 }

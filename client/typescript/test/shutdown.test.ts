@@ -2,6 +2,7 @@
 // typescript_test.go starts the node.
 
 import assert from "node:assert/strict";
+import { createHook } from "node:async_hooks";
 import { on, once } from "node:events";
 import { describe, test } from "node:test";
 import { setImmediate, setTimeout } from "node:timers/promises";
@@ -54,6 +55,23 @@ describe("shutdown", { concurrency: true }, () => {
     await other.withLock(t.name, ignore);
   });
 
+  test("warns once of the handles that it waits for, but not of blocks", async (t) => {
+    const client = new Client({ ttl: TTL });
+    const messages: string[] = [];
+    process.on("warning", ({ message }) => message.includes(t.name) && messages.push(message));
+    const handle = await client.lock(`${t.name}/handle`);
+    const entered = deferred();
+    const job = client.withLock(`${t.name}/block`, async () => {
+      entered.resolve();
+      await nextWarning("LOCKD_SHUTDOWN_WAITING", t.name);
+      await setTimeout(10);
+      await handle.release();
+    });
+    await entered.promise;
+    await Promise.all([job, client.shutdown(FOREVER), client.shutdown(FOREVER)]);
+    assert.deepEqual(messages, [`shutdown is waiting for locks that are not released: ${handle.name}`]);
+  });
+
   test("is cut short by close", async (t) => {
     const client = new Client({ ttl: TTL });
     await client.lock(t.name);
@@ -104,6 +122,40 @@ describe("shutdown", { concurrency: true }, () => {
     };
     await assert.rejects(client.lead(t.name, work), /flush failed/);
   });
+});
+
+for (const end of ["shutdown", "close"] as const) {
+  test(`a retry loop lets the event loop run after ${end}`, async (t) => {
+    const client = new Client({ ttl: TTL });
+    await client[end]();
+    let hasRun = false;
+    void setImmediate().then(() => {
+      hasRun = true;
+    });
+    for (let i = 0; i < 1000 && !hasRun; i++) await assert.rejects(client.withLock(t.name, ignore), { code: "closed" });
+    assert(hasRun);
+  });
+}
+
+test("a request warns after 15 seconds behind a handle of its own client", async (t) => {
+  await using client = new Client({ ttl: TTL });
+  const handle = await client.lock(t.name);
+  // The client ignores fake timers, so the test finds the real timer and runs its callback.
+  const started = deferred<() => void>();
+  const hook = createHook({
+    init(_id, type, _trigger, timer) {
+      if (type === "Timeout" && Reflect.get(timer, "_idleTimeout") === 15_000)
+        started.resolve(Reflect.get(timer, "_onTimeout"));
+    },
+  }).enable();
+  t.after(() => hook.disable());
+  const warning = nextWarning("LOCKD_SELF_WAIT", t.name);
+  const request = client.withLock(t.name, ignore);
+  const fire = await started.promise;
+  fire();
+  assert.match(await warning, /has waited 15s .* waits for itself/);
+  await handle.release();
+  await request;
 });
 
 test("a failover does not close the connection whose end would free the lock", async (t) => {
