@@ -4,14 +4,19 @@
 //   LOCKD_ENDPOINTS=127.0.0.1:7400 node client/typescript/build/examples/mutex/main.js
 
 import { setTimeout } from "node:timers/promises";
-import { Client, type Lock } from "lockd";
+import { Client, type Lock, LockdError } from "lockd";
 
 await using client = new Client();
 // A shutdown ends the wait, or lets the work finish.
 for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => client.shutdown());
 
-// The release reports whether the work succeeded, failed or was interrupted.
-await client.withLock("orders/settle", work);
+try {
+  // The release reports whether the work succeeded, failed or was interrupted.
+  await client.withLock("orders/settle", work);
+} catch (error) {
+  if (!(error instanceof LockdError && error.code === "closed")) throw error;
+  console.log("stopped by a shutdown");
+}
 
 async function work(lock: Lock): Promise<void> {
   console.log(`holding ${lock.name} with token ${lock.token}`);

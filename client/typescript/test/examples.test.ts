@@ -6,9 +6,10 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { test } from "node:test";
+import { setTimeout } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
-import { Client } from "lockd";
+import { Client, type LockOptions } from "lockd";
 
 function path(example: string): string {
   return fileURLToPath(new URL(`../../../examples/${example}/main.js`, import.meta.url));
@@ -37,6 +38,20 @@ function startNode(...args: string[]) {
     [Symbol.asyncDispose]: async () => void (await stop()),
   };
 }
+
+/** Checks that a program exits normally if it gets SIGTERM while it waits for the lock. */
+async function stopWhileQueued(file: string, name: string, options?: LockOptions): Promise<void> {
+  await using client = new Client({ ttl: 120_000 });
+  await using _ = await client.lock(name, options);
+  await using program = startNode(file);
+  while (!(await client.get(name))?.waiters.length) await setTimeout(10);
+  assert.equal(await program.stop(), 0);
+}
+
+test("SIGTERM ends a wait without an error", async () => {
+  await stopWhileQueued(path("mutex"), "orders/settle");
+  await stopWhileQueued(path("semaphore"), "licenses/render", { slots: 3, count: 3 });
+});
 
 test("mutex", async () => {
   assert.match(await run("mutex"), /^holding orders\/settle with token (\d+)\nsettled the orders with token \1\n$/);
@@ -105,7 +120,8 @@ test("the programs in the READMEs work as .ts files in a CommonJS project", asyn
   }
   // The fragments are only type-checked.
   const functions = fragments.map((fragment) => `async (client: import("lockd").Client) => {\n${fragment}};\n`);
-  writeFileSync(join(project, "fragments.ts"), functions.join(""));
+  const declarations = 'declare const LockdError: typeof import("lockd").LockdError, work: () => void;\n';
+  writeFileSync(join(project, "fragments.ts"), declarations + functions.join(""));
   const node = async (...args: string[]) =>
     (await promisify(execFile)(process.execPath, args, { cwd: project })).stdout;
   await node(join(root, "node_modules/typescript/lib/tsc.js"));
@@ -119,4 +135,5 @@ test("the programs in the READMEs work as .ts files in a CommonJS project", asyn
     assert.equal(await leader.stop(), 0);
     assert.equal(await client.leader("scheduler"), undefined);
   }
+  for (const file of ["first.js", "quickstart.js"]) await stopWhileQueued(join(project, file), "jobs/nightly");
 });
