@@ -165,7 +165,8 @@ func (l *Lock) Context() context.Context {
 			ctx = trace.ContextWithSpan(ctx, span.Span)
 		}
 		ctx, cancel := context.WithCancelCause(ctx)
-		l.ctx, l.cancel = &holdContext{Context: ctx, err: func() error { return firstError(l.Err(), ctx.Err()) }}, cancel
+		l.ctx = &holdContext{Context: ctx, err: func() error { return firstError(l.Err(), ctx.Err()) }}
+		l.cancel = cancel
 		if l.cause != nil {
 			cancel(l.cause)
 		}
