@@ -30,15 +30,21 @@ public interface Election {
      * <p>If the leadership is lost, the task is interrupted as in {@link NamedLock#withLock}, and
      * runs again after the next election that this candidate wins. If the task returns or throws
      * while it leads, the candidate resigns and the call ends. An exception after a loss is
-     * logged. {@link LockdClient#shutdown()} interrupts the task, and the call then returns
-     * normally. An interrupt also ends it, unless the leadership is lost before the task has
+     * logged. An interrupt also ends the call, unless the leadership is lost before the task has
      * returned.
+     *
+     * <p>{@link LockdClient#shutdown()} interrupts the task. The call returns normally if the task
+     * then returns or throws the cancellation. Any other exception is recorded as a failure and
+     * reaches the caller.
      *
      * @throws ClientClosedException if the client is closed without a shutdown
      */
     <E extends Exception> void lead(HoldTask<E> task) throws InterruptedException, E;
 
-    /** Waits until this candidate is elected for one term. Closing the hold resigns. */
+    /**
+     * Waits until this candidate is elected for one term. Closing the hold resigns. {@link
+     * LockdClient#shutdown()} ends the term at once, but keeps the lock until the hold is closed.
+     */
     Hold campaign() throws InterruptedException;
 
     /** Starts {@link #campaign} without blocking. See {@link NamedLock#acquireAsync}. */

@@ -15,7 +15,7 @@ import java.util.concurrent.CompletableFuture;
  * <p>A request that gets no response within the {@linkplain LockdClientBuilder#timeout timeout}
  * fails with {@link UnavailableException}, and one that the cluster rejects fails with {@link
  * RejectedException}. The client's threads are daemon threads. Call {@link #shutdown()} before the
- * JVM exits, for example from a shutdown hook, or the locks may be left to expire after the TTL.
+ * JVM exits, for example from a shutdown hook, or the locks expire after the TTL.
  */
 public interface LockdClient extends AutoCloseable {
     /** Returns a client that the {@code LOCKD_*} environment variables configure. */
@@ -143,9 +143,10 @@ public interface LockdClient extends AutoCloseable {
      * Lets running work finish, and then closes the client.
      *
      * <p>New and queued acquisitions fail with {@link ClientClosedException}, unless they have a
-     * parent or come from a thread with an open hold. The tasks of {@link Election#lead} are
-     * interrupted. Other holds stay valid, and the call waits for their release. It does not wait
-     * for leases, for its own caller's task, or for a thread that is inside {@link System#exit}.
+     * parent or come from a thread with an open hold. Leaders are signaled to stop, and other
+     * holds stay valid. The call waits for the release of both, and warns after two seconds about
+     * holds without a task. It does not wait for leases, for its own caller's task, or for a thread
+     * that is inside {@link System#exit}.
      *
      * <p>At the timeout, the remaining holds are lost, and have up to a second to end. Their locks
      * are then kept like that of a task that outlasts {@link #close}.

@@ -6,6 +6,7 @@ import io.github.lockd.testing.LockdExtension;
 import io.github.lockd.testing.LockdNode;
 import java.io.IOException;
 import java.nio.file.Path;
+import java.time.Duration;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.FutureTask;
@@ -26,11 +27,18 @@ class ExitTest {
     }
 
     @ParameterizedTest
-    @CsvSource({"return,UNKNOWN", "background,SUCCEEDED", "exit,INTERRUPTED", "exit-with-hook,INTERRUPTED"})
+    @CsvSource({"return,UNKNOWN", "background,SUCCEEDED", "exit-with-hook,INTERRUPTED"})
     void exitFreesTheLock(String mode, WorkResult.Outcome outcome, LockdNode node) throws Exception {
         start(node, mode);
         assertEquals(0, child.waitFor());
         assertEquals(outcome, Fixtures.previousOutcome(node, "a"));
+    }
+
+    @Test
+    void exitWithoutAHookLeavesTheLockToExpire(LockdNode node) throws Exception {
+        start(node, "fan-out");
+        assertEquals(0, child.waitFor());
+        Fixtures.assertKept(node, "a");
     }
 
     @Test
@@ -59,7 +67,7 @@ class ExitTest {
     static final class Child {
         private Child() {}
 
-        public static void main(String[] args) throws InterruptedException {
+        public static void main(String[] args) throws Exception {
             Thread idle = new Thread(() -> new CompletableFuture<>().join());
             idle.setDaemon(true);
             idle.start();
@@ -68,11 +76,12 @@ class ExitTest {
             NamedLock lock = client.getLock("a");
             switch (args[1]) {
                 case "return" -> {
+                    addHook(() -> client.shutdown(Duration.ZERO));
                     client.watch(Watch.lock("a"));
                     lock.acquireAsync().join();
                 }
                 case "background" -> lock.backgroundRelease().withLock(hold -> {});
-                case "exit" -> lock.withLock(hold -> System.exit(0));
+                case "fan-out" -> lock.withLock(hold -> CompletableFuture.runAsync(() -> System.exit(0)).get());
                 case "exit-with-hook" -> {
                     addHook(() -> client.shutdown(Fixtures.LONG));
                     client.getLock("handle").acquire();

@@ -11,8 +11,11 @@ import java.time.Duration;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
+import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
 import java.util.concurrent.FutureTask;
+import java.util.concurrent.ScheduledExecutorService;
+import java.util.concurrent.TimeUnit;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 
@@ -49,6 +52,17 @@ class ReturnedFutureTest {
 
         client.getLock("b").callWithLock(hold -> task);
         assertEquals(WorkResult.Outcome.FAILED, node.hold("b").previous().result().outcome());
+    }
+
+    @Test
+    void scheduledFutureDoesNotProlongTheHold(LockdNode node, LockdClient client) throws Exception {
+        ScheduledExecutorService timer = Executors.newSingleThreadScheduledExecutor();
+        try {
+            client.getLock("a").callWithLock(hold -> timer.scheduleAtFixedRate(() -> {}, 1, 1, TimeUnit.HOURS));
+            assertEquals(WorkResult.Outcome.SUCCEEDED, node.hold("a").previous().result().outcome());
+        } finally {
+            timer.shutdownNow();
+        }
     }
 
     @Test

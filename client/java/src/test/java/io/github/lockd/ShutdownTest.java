@@ -8,6 +8,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import io.github.lockd.testing.LockdExtension;
 import io.github.lockd.testing.LockdNode;
+import java.io.IOException;
 import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
@@ -15,6 +16,8 @@ import java.util.concurrent.Future;
 import java.util.concurrent.atomic.AtomicBoolean;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
 
 /** Tests that closing a client or shutting it down frees no lock under running work. */
 @ExtendWith(LockdExtension.class)
@@ -29,6 +32,41 @@ class ShutdownTest {
         }).get(0);
         assertTrue(drained.get());
         assertTrue(client.shutdown());
+    }
+
+    @Test
+    void shutdownSignalsATermAndWaitsForItsRelease(LockdNode node, LockdClient client) throws Exception {
+        Hold term = client.getElection("a").campaign();
+        Future<Boolean> drained = startShutdown(node, client);
+        assertTrue(term.awaitEnd(Fixtures.LONG));
+        Fixtures.assertKept(node, "a");
+        client.getLock("nested").withLock(Hold::check);
+        assertFalse(drained.isDone());
+        term.close();
+        assertTrue(drained.get());
+        assertTrue(Fixtures.isFree(node, "a"));
+    }
+
+    @ParameterizedTest
+    @CsvSource({"return,SUCCEEDED", "rethrow,INTERRUPTED", "check,INTERRUPTED", "fail,FAILED"})
+    void stoppedLeaderRecordsItsOutcome(String mode, WorkResult.Outcome outcome, LockdNode node, LockdClient client)
+            throws Exception {
+        HoldTask<Exception> task = term -> {
+            Fixtures.Background.start(() -> client.shutdown(Fixtures.LONG));
+            Exception interrupt = assertThrows(InterruptedException.class, Fixtures::sleepUntilInterrupted);
+            switch (mode) {
+                case "rethrow" -> throw interrupt;
+                case "check" -> term.check();
+                case "fail" -> throw new IOException();
+                default -> assertFalse(term.isHeld());
+            }
+        };
+        if (outcome == WorkResult.Outcome.FAILED) {
+            assertThrows(IOException.class, () -> client.getElection("a").lead(task));
+        } else {
+            client.getElection("a").lead(task);
+        }
+        assertEquals(outcome, Fixtures.previousOutcome(node, "a"));
     }
 
     @Test

@@ -7,6 +7,7 @@ import io.github.lockd.testing.LockdNode;
 import java.io.IOException;
 import java.util.List;
 import java.util.Queue;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
@@ -57,11 +58,31 @@ class WarningsTest {
     }
 
     @Test
-    void failureOfALeaderAfterItsTerm(LockdClient client) throws Exception {
-        client.getElection("late").lead(term -> {
-            client.shutdown();
-            throw new IOException("cleanup");
+    void asynchronousRequestForItsOwnLock(LockdClient client) throws Exception {
+        NamedLock lock = client.getLock("async");
+        lock.withLock(hold -> {
+            Future<?> next = lock.withLockAsync(CompletableFuture::completedFuture);
+            awaitMessage("waits for itself if it awaits the result: it has requested \"async\"");
+            next.cancel(true);
         });
+    }
+
+    @Test
+    void shutdownNamesOnlyTheHandles(LockdClient client) throws Exception {
+        Hold handle = client.getLock("handle").acquire();
+        client.getLock("task").withLock(hold -> {
+            Fixtures.Background.start(() -> client.shutdown(Fixtures.LONG));
+            awaitMessage("shutdown is waiting for locks that are not released (\"handle\")");
+        });
+        handle.close();
+    }
+
+    @Test
+    void failureOfALeaderAfterItsTerm(LockdClient client) throws Exception {
+        assertThrows(ClientClosedException.class, () -> client.getElection("late").lead(term -> {
+            client.close();
+            throw new IOException("cleanup");
+        }));
         awaitMessage("\"late\" failed after its term had ended: java.io.IOException: cleanup");
     }
 

@@ -61,6 +61,11 @@ abstract class AbstractHold implements Hold {
     /** Makes sure that the listeners run at the deadline, even if nobody checks the hold. */
     void watchDeadline() {}
 
+    /** Returns whether this is a term that a shutdown has ended, and whose session is not lost. */
+    boolean isStoppingLeader() {
+        return false;
+    }
+
     final String name() {
         return grant.names().get(0);
     }
@@ -137,7 +142,7 @@ abstract class AbstractHold implements Hold {
 
     /** Sets the result, unless the application has set one or the hold was lost. */
     final void setDefaultResult(WorkResult.Outcome outcome) {
-        if (loss() == null) {
+        if (loss() == null || isStoppingLeader()) {
             result.compareAndSet(null, WorkResult.of(outcome));
         }
     }

@@ -3,12 +3,10 @@ package io.github.lockd.internal;
 import io.github.lockd.ClientClosedException;
 import io.github.lockd.internal.util.Clock;
 import io.github.lockd.internal.util.Log;
-import io.github.lockd.internal.util.Text;
 import io.github.lockd.internal.wire.Codes;
 import io.github.lockd.internal.wire.Request;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
-import java.util.stream.Collectors;
 
 /**
  * Closes a client on its loop: it signals the holds, waits for their work, and closes the session.
@@ -20,7 +18,6 @@ import java.util.stream.Collectors;
 final class Closing {
     /** The time for which closing waits for the cluster if no lock depends on it. */
     private static final long SHORT_TIMEOUT = Clock.SECOND;
-    private static final int MAX_LOGGED_NAMES = 3;
 
     /** Completes with whether the node will close the session when the connection closes. */
     final CompletableFuture<Boolean> deferred = new CompletableFuture<>();
@@ -101,9 +98,7 @@ final class Closing {
         hasWorkEnded = true;
         List<SessionHold> handles = engine.openHolds().stream().filter(hold -> hold.end() == End.CLOSED).toList();
         if (!handles.isEmpty()) {
-            String names = handles.stream().limit(MAX_LOGGED_NAMES).map(hold -> Text.quote(hold.name()))
-                    .collect(Collectors.joining(", ", "", handles.size() > MAX_LOGGED_NAMES ? ", ..." : ""));
-            Log.warn("close is releasing locks that are still held (" + names
+            Log.warn("close is releasing locks that are still held (" + Warnings.someNames(handles)
                     + "); release them first, or call shutdown to wait for their work");
         }
         handles.stream().filter(SessionHold::hasResult).forEach(hold -> hold.startRelease(Trace.NONE));

@@ -55,11 +55,10 @@ record ElectionImpl(LockImpl lock, long minTerm) implements Election {
     @Override
     public <E extends Exception> void lead(HoldTask<E> task) throws InterruptedException, E {
         Objects.requireNonNull(task, "task");
-        ElectionImpl election = new ElectionImpl(lock.with(copy -> copy.stopsAtShutdown = true), minTerm);
         while (true) {
             SessionHold term = null;
             try {
-                term = election.campaign();
+                term = campaign();
                 Tasks.call(term, hold -> runTerm((SessionHold) hold, task));
                 return;
             } catch (ClientClosedException e) {
@@ -71,7 +70,7 @@ record ElectionImpl(LockImpl lock, long minTerm) implements Election {
                 if (term != null && term.loss() == null) {
                     throw e; // the task has lost another lock, or another thread has resigned
                 }
-                Arrays.stream(e.getSuppressed()).filter(failure -> !isSignal(failure)).forEach(this::logFailure);
+                Arrays.stream(e.getSuppressed()).filter(error -> !Tasks.isSignal(error)).forEach(this::logFailure);
                 if (!lock.engine.isDraining()) {
                     Log.info(e.getMessage());
                 }
@@ -84,17 +83,12 @@ record ElectionImpl(LockImpl lock, long minTerm) implements Election {
         try {
             task.run(term);
         } catch (Exception failure) {
-            if (term.loss() == null || isSignal(failure)) {
+            if (term.loss() == null || term.isStoppingLeader() || Tasks.isSignal(failure)) {
                 throw failure;
             }
             logFailure(failure);
         }
         return null;
-    }
-
-    private static boolean isSignal(Throwable failure) {
-        return failure instanceof LockLostException || failure instanceof ClientClosedException
-                || Tasks.isCancellation(failure) || Tasks.isCancellation(failure.getCause());
     }
 
     private void logFailure(Throwable failure) {

@@ -109,12 +109,12 @@ final class Engine implements Transport.Listener {
                 operation.abort(operation.closedError());
             }
         }
-        openHolds().stream().filter(hold -> hold.spec.stopsAtShutdown).forEach(hold -> hold.finish(End.CLOSED));
+        openHolds().stream().filter(hold -> hold.spec.isCandidate).forEach(hold -> hold.finish(End.CLOSED));
     }
 
     private Set<Thread> users() {
-        return openHolds().stream().filter(hold -> hold.hasTask() || hold.isHeld()).map(hold -> hold.user)
-                .collect(Collectors.toSet());
+        return openHolds().stream().filter(hold -> hold.hasTask() || hold.isHeld() || hold.isStoppingLeader())
+                .map(hold -> hold.user).collect(Collectors.toSet());
     }
 
     /** Returns whether a shutdown has begun. Any thread may call it. */
@@ -151,7 +151,7 @@ final class Engine implements Transport.Listener {
 
     /** Closes the connections and ends the threads. */
     void stop() {
-        Jvm.removeHook(exitHook);
+        Jvm.removeHook(exitHook.thread);
         transport.close();
         loop.stop();
         watchdog.stop();

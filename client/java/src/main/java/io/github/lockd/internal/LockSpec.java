@@ -28,7 +28,6 @@ final class LockSpec {
     Runnable prepare; // may be null
     boolean isReentrant;
     boolean isCandidate;
-    boolean stopsAtShutdown;
     boolean releasesInBackground;
     // Durations are nanoseconds. A lease TTL or a time limit of 0 means none.
     long maxWait = Clock.FOREVER;
@@ -67,7 +66,6 @@ final class LockSpec {
         copy.prepare = prepare;
         copy.isReentrant = isReentrant;
         copy.isCandidate = isCandidate;
-        copy.stopsAtShutdown = stopsAtShutdown;
         copy.releasesInBackground = releasesInBackground;
         copy.maxWait = maxWait;
         copy.lockDelay = lockDelay;

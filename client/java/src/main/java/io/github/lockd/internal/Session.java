@@ -78,7 +78,6 @@ final class Session {
         ref = new Ref(id, answer.reply().index());
         heartbeat = new Heartbeat(engine, this, opening.firstSentAt(), answer.reply().clock());
         heartbeat.start();
-        ExitHook.recordThreads();
         for (SessionOperation<?> member : List.copyOf(members)) {
             if (members.contains(member)) {
                 member.onSessionOpen();

@@ -84,6 +84,12 @@ final class SessionHold extends AbstractHold {
         return hasTask;
     }
 
+    @Override
+    boolean isStoppingLeader() {
+        return spec.isCandidate && loss() == End.CLOSED && engine.isDraining()
+                && Objects.requireNonNullElse(session.holds.commonEnd(), End.CLOSED) == End.CLOSED;
+    }
+
     /** Limits the validity to the grace period of a break. It runs on the loop. */
     void breakAt(long deadline, End cause) {
         pendingEnd = cause;

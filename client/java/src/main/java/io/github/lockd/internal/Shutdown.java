@@ -7,6 +7,7 @@ import io.github.lockd.internal.util.Log;
 import java.util.List;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Predicate;
 
@@ -14,6 +15,7 @@ import java.util.function.Predicate;
 final class Shutdown {
     /** The wait for a response that needs no quorum. */
     private static final long NODE_TIMEOUT = 500 * Clock.MILLISECOND;
+    private static final long WARNING_DELAY = 2 * Clock.SECOND;
 
     private final Engine engine;
     private final Closing closing;
@@ -22,6 +24,7 @@ final class Shutdown {
     private final Set<Thread> drainers = ConcurrentHashMap.newKeySet();
     /** The terms of the first call that closed the client, or null. They apply to all callers. */
     private final AtomicReference<Terms> terms = new AtomicReference<>();
+    private final AtomicBoolean hasWarned = new AtomicBoolean();
 
     Shutdown(Engine engine) {
         this.engine = engine;
@@ -34,7 +37,12 @@ final class Shutdown {
         long deadline = Clock.add(Clock.now(), timeout);
         engine.loop.execute(engine::startDraining);
         drainers.add(Thread.currentThread());
-        awaitHolds(hold -> terms.get() == null && isUnfinished(hold), deadline);
+        Predicate<SessionHold> isAwaited = hold -> terms.get() == null && isUnfinished(hold);
+        if (timeout > WARNING_DELAY) {
+            awaitHolds(isAwaited, Clock.now() + WARNING_DELAY);
+            warnOfHandles(isAwaited);
+        }
+        awaitHolds(isAwaited, deadline);
         start(margin, margin, false);
         drainers.remove(Thread.currentThread());
         awaitClosing(Clock.add(deadline, Clock.SECOND));
@@ -46,11 +54,12 @@ final class Shutdown {
         awaitClosing(Clock.FOREVER);
     }
 
-    /** Closes the client without waiting for any work, because the JVM halts next. */
-    void closeAtExit() {
-        engine.loop.execute(engine::startDraining); // makes a leader return without an exception
-        start(0, 0, false);
-        awaitClosing(Clock.now() + NODE_TIMEOUT);
+    private void warnOfHandles(Predicate<SessionHold> isAwaited) {
+        List<SessionHold> handles =
+                openHolds().stream().filter(hold -> !hold.hasTask() && isAwaited.test(hold) && canEnd(hold)).toList();
+        if (!handles.isEmpty() && !hasWarned.getAndSet(true)) {
+            Log.warn("shutdown is waiting for locks that are not released (" + Warnings.someNames(handles) + ")");
+        }
     }
 
     private void start(long taskWait, long handleWait, boolean mayFreeHandles) {

@@ -1,5 +1,6 @@
 package io.github.lockd.internal;
 
+import io.github.lockd.ClientClosedException;
 import io.github.lockd.Hold;
 import io.github.lockd.HoldFunction;
 import io.github.lockd.LockLostException;
@@ -18,6 +19,7 @@ import java.util.concurrent.CompletionException;
 import java.util.concurrent.CompletionStage;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Future;
+import java.util.concurrent.ScheduledFuture;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.BiConsumer;
 import java.util.function.Function;
@@ -36,11 +38,12 @@ final class Tasks {
                 hold.check();
                 value = function.apply(hold);
             } catch (Throwable failure) {
-                hold.setDefaultResult(outcomeOf(failure));
+                boolean hasStopped = hold.isStoppingLeader() && isSignal(failure);
+                hold.setDefaultResult(hasStopped ? WorkResult.Outcome.INTERRUPTED : outcomeOf(failure));
                 finish(hold, interrupter, failure);
                 throw failure;
             }
-            if (value instanceof CompletionStage || value instanceof Future) {
+            if (representsWork(value)) {
                 CompletableFuture<?> work = completionOf(value);
                 if (!work.isDone()) {
                     interrupter.detach();
@@ -54,6 +57,11 @@ final class Tasks {
         } finally {
             interrupter.hasLeft = true;
         }
+    }
+
+    /** A scheduled future stands for later runs, and a periodic one never completes. */
+    private static boolean representsWork(Object value) {
+        return (value instanceof CompletionStage || value instanceof Future) && !(value instanceof ScheduledFuture);
     }
 
     /** Returns a future that completes like a {@link CompletionStage} or a {@link Future}. */
@@ -118,6 +126,7 @@ final class Tasks {
      * {@code failure} is the work's exception, or null.
      */
     static void finish(SessionHold hold, Interrupter interrupter, Throwable failure) {
+        boolean hasFailedToStop = failure != null && hold.isStoppingLeader() && !isSignal(failure);
         boolean wasInterruptedForLoss = interrupter.stop();
         try {
             hold.release();
@@ -126,7 +135,7 @@ final class Tasks {
         }
         interrupter.unwatch();
         End end = hold.loss() == null ? interrupter.cause() : hold.loss();
-        if (end == null || failure instanceof Error) {
+        if (end == null || failure instanceof Error || hasFailedToStop) {
             return;
         }
         if (failure instanceof InterruptedException && !wasInterruptedForLoss) {
@@ -200,7 +209,13 @@ final class Tasks {
         return loss;
     }
 
-    static boolean isCancellation(Throwable failure) {
+    /** Returns whether an exception is only the reaction of work to the end of its hold. */
+    static boolean isSignal(Throwable failure) {
+        return failure instanceof LockLostException || failure instanceof ClientClosedException
+                || isCancellation(failure) || isCancellation(failure.getCause());
+    }
+
+    private static boolean isCancellation(Throwable failure) {
         return failure instanceof InterruptedException || failure instanceof CancellationException
                 || failure instanceof ClosedByInterruptException;
     }

@@ -11,6 +11,7 @@ import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.stream.Collectors;
 
 /** Logs the causes of waits that would otherwise be silent, each at most once a minute. */
 final class Warnings {
@@ -18,6 +19,7 @@ final class Warnings {
     private static final long SCAN_INTERVAL = 500 * Clock.MILLISECOND;
     /** The time for another thread to close a hold that was passed to it, or to read a future. */
     private static final long HANDOFF_TIME = 3 * Clock.SECOND;
+    private static final int MAX_LOGGED_NAMES = 3;
 
     private final Engine engine;
     private final RateLimit selfWaits = new RateLimit(INTERVAL);
@@ -28,6 +30,12 @@ final class Warnings {
 
     Warnings(Engine engine) {
         this.engine = engine;
+    }
+
+    /** Lists the names of the first few holds, for a message. */
+    static String someNames(List<SessionHold> holds) {
+        return holds.stream().limit(MAX_LOGGED_NAMES).map(hold -> Text.quote(hold.name()))
+                .collect(Collectors.joining(", ", "", holds.size() > MAX_LOGGED_NAMES ? ", ..." : ""));
     }
 
     /** Reports an outage to which the caller has no other clue. */
@@ -76,7 +84,8 @@ final class Warnings {
             if (!own.stream().allMatch(SessionHold::hasTask) && Clock.now() - request.createdAt < HANDOFF_TIME) {
                 onQueued(request);
             } else if (selfWaits.allow()) {
-                Log.warn("thread " + Text.quote(request.caller.getName()) + " waits for itself: it has requested "
+                Log.warn("thread " + Text.quote(request.caller.getName()) + " waits for itself"
+                        + (request.isBlocking ? "" : " if it awaits the result") + ": it has requested "
                         + Text.quote(request.spec.name()) + " while holding that lock; release the first hold,"
                         + " or re-enter the lock with reentrant(hold) or asLock()");
             }

@@ -52,7 +52,6 @@ final class Watchdog {
                     interrupter.catchUp();
                 }
                 isDone = isLast;
-                ExitHook.recordThreadsIfDue();
             } catch (RuntimeException | Error e) {
                 continue; // most likely there is no memory, not even for a log message
             }

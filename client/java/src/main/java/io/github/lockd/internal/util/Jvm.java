@@ -1,7 +1,6 @@
 package io.github.lockd.internal.util;
 
 import java.util.Arrays;
-import java.util.List;
 
 /** Reports the progress of the JVM's exit. */
 public final class Jvm {
@@ -28,20 +27,5 @@ public final class Jvm {
     public static boolean hasCalledExit(Thread thread) {
         return isExiting() && Arrays.stream(thread.getStackTrace()).anyMatch(frame ->
                 frame.getClassName().equals(Runtime.class.getName()) && frame.getMethodName().equals("exit"));
-    }
-
-    /** Returns the live platform threads. */
-    public static List<Thread> threads() {
-        ThreadGroup root = Thread.currentThread().getThreadGroup();
-        while (root.getParent() != null) {
-            root = root.getParent();
-        }
-        while (true) {
-            Thread[] threads = new Thread[2 * root.activeCount()];
-            int count = root.enumerate(threads);
-            if (count < threads.length) {
-                return Arrays.asList(threads).subList(0, count);
-            }
-        }
     }
 }

@@ -16,7 +16,9 @@ public final class Threads {
 
     /** Returns a daemon thread that inherits no thread-local values. */
     public static Thread daemon(String name, Runnable task) {
-        return new ClientThread(name, task);
+        Thread thread = new Thread(null, task, name, 0, false);
+        thread.setDaemon(true);
+        return thread;
     }
 
     /**
@@ -50,15 +52,6 @@ public final class Threads {
                 Log.warn("a callback failed", e);
             }
         };
-    }
-
-    /** A thread that belongs to a client, and not to the application. */
-    public static class ClientThread extends Thread {
-        @SuppressWarnings("this-escape")
-        protected ClientThread(String name, Runnable task) {
-            super(null, task, name, 0, false);
-            setDaemon(true);
-        }
     }
 
     /**
