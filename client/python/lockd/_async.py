@@ -24,7 +24,7 @@ from ._nesting import campaigning
 from ._options import CampaignOptions, LockOptions, build_request, campaign_options, read_lease_ttl
 from ._result import Outcome
 from ._tasks import YieldOnError
-from ._threads import Future
+from ._threads import Caller, Future, stop_task_if_exiting
 from ._views import Event, Holder, LockInfo, Summary, TokenCheck, Waiter, find_leader
 from ._watch import Feed
 from ._worker import Worker, pauses_until_threads_end
@@ -60,6 +60,8 @@ class AsyncLock(BaseLock):
         return self
 
     async def __aexit__(self, exc_type: object, exc: BaseException | None, traceback: object) -> None:
+        if self._grant.kept_until_death and not isinstance(exc, GeneratorExit):
+            await stop_task_if_exiting()
         body, self._body = self._body, None
         cancelled_by_loss = body and body.finish()
         if self._on_end:
@@ -81,7 +83,7 @@ class AsyncLock(BaseLock):
             if self._end_iteration(exc):
                 await self.release()
         except Error as error:
-            self._log_if_unconfirmed(error)
+            self._handle_resign_error(error)
 
     def _interrupt(self) -> None:
         if self._body:
@@ -141,7 +143,25 @@ class AsyncLock(BaseLock):
         if lost := self.lost:
             asyncio.get_running_loop().call_soon(run_in_current_loop, notify, lost, context=callback_context())
         else:
-            self._call_when_done(self._end_future(), lambda: self.lost and run_in_current_loop(notify, self.lost))
+            self._call_when_lost(notify)
+
+    def _call_when_lost(self, notify: Callable[[Lost], object]) -> None:
+        """Run notify after a loss. The exit waits for it, unless its event loop has stopped."""
+        loop, started, done = asyncio.get_running_loop(), self._grant.loss_callbacks, Future[None]()
+
+        def run() -> None:
+            task = None
+            try:
+                if lost := self.lost:
+                    task = run_in_current_loop(notify, lost)
+            finally:
+                if task:
+                    task.add_done_callback(lambda _: done.set_result(None))
+                else:
+                    done.set_result(None)
+
+        self._end_future().add_done_callback(lambda _: started.append(done) if loop.is_running() else None)
+        self._call_when_done(self._end_future(), run)
 
     def on_breaking(self, callback: Callable[[Broken], object] | Callable[[], object]) -> None:
         """Run callback in the current event loop when an operator breaks the lock.
@@ -266,6 +286,7 @@ class AsyncClient(BaseClient):
                 await asyncio.sleep(0)
             if worker.is_blocked_by_caller():
                 return False
+            worker.drain.ignore(Caller())
             await wait_for_future(worker.stopped, worker.drain.remaining())
         except BaseException:
             worker.drain.limit(0)
@@ -338,6 +359,7 @@ class AsyncClient(BaseClient):
         campaign = self.campaign(name, **options)
         try:
             async for leadership in campaign:
+                leadership._runs_function = True
                 try:
                     async with leadership:
                         return await function(leadership)

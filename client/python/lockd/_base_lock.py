@@ -30,6 +30,9 @@ class LostBeforeRelease(Lost, NotHeld):
 class BaseLock:
     """Base class for held locks. Its properties are thread-safe and never block."""
 
+    _runs_function = False  # whether this is a leadership of lead
+    _stopped_in_time = False  # whether its function has finished while a shutdown was waiting
+
     def __init__(self, worker: Worker, grant: Grant) -> None:
         self._worker, self._grant = worker, grant
         if is_own_thread():  # a log handler or span processor, which the exit would overlook
@@ -172,7 +175,10 @@ class BaseLock:
         _telemetry.leave_hold(self._grant)
         # A block that was rejected has done no work.
         result = None if self._rejects_blocks and isinstance(exc, NotHeld) else result_of(exc)
-        self._grant.report.end_work(result, lost=isinstance(self._grant.shared_error(), Lost))
+        if self._runs_function and self._grant.is_stopping:
+            self._stopped_in_time = not isinstance(exc, (Lost, Closed)) and not self._grant.find_expiry()
+        was_lost = isinstance(self._grant.shared_error(), Lost) and not self._stopped_in_time
+        self._grant.report.end_work(result, lost=was_lost)
         self._grant.relinquished = True  # close reads this as soon as it finds no user
         if self._remove_block() and not (self._grant.error() and self._grant.is_used_by_another(Caller())):
             return not self._skip_release() and not (exc is not None and self._release_if_outer_ended())
@@ -220,7 +226,9 @@ class BaseLock:
         grant, abandoned = self._grant, isinstance(exc, GeneratorExit)
         _nesting.leave(grant)
         # A generator receives GeneratorExit both after a break statement and after an exception.
-        grant.report.end_work(None if abandoned else result_of(exc), lost=self.lost is not None)
+        # It can arrive after the end of the client's with block has relinquished the hold.
+        ended_earlier = self._stopped_in_time or (abandoned and grant.relinquished)
+        grant.report.end_work(None if abandoned else result_of(exc), lost=bool(self.lost) and not ended_earlier)
         grant.relinquished = True  # close reads this as soon as it finds no user
         grant.user = None
         if abandoned and grant.blocks:
@@ -234,7 +242,7 @@ class BaseLock:
 
     def _may_lead_again(self, error: Exception) -> bool:
         """Return whether a leader's function has ended after a loss. If so, log its own error."""
-        if not self.lost:
+        if not self.lost or (self._stopped_in_time and not isinstance(error, Lost)):
             return False
         if not isinstance(error, (Lost, Closed)):
             log.error("the leader of %r failed after its leadership had ended", self.names[0], error=error)
@@ -323,6 +331,10 @@ class BaseLock:
             return False
         log.warning("the release of %s is not confirmed, and continues in the background: %s", self.names[0], error)
         return True
+
+    def _handle_resign_error(self, error: Error) -> None:
+        if not isinstance(error, Closed):  # closing the client completes the release
+            self._log_if_unconfirmed(error)
 
     def _handle_release_error(self, error: Error, exc: BaseException | None) -> None:
         """Log, raise or ignore an error from the release at the end of a with block.

@@ -49,6 +49,8 @@ class Lock(BaseLock):
         return self
 
     def __exit__(self, exc_type: object, exc: BaseException | None, traceback: object) -> None:
+        if self._grant.kept_until_death:
+            _threads.stop_if_exiting()
         try:
             if self._end_block(exc):
                 self.release()
@@ -101,7 +103,7 @@ class Lock(BaseLock):
 
         def on_end(_: object) -> None:
             if lost := self.lost:
-                run_in_thread(notify, lost)
+                self._grant.loss_callbacks.append(run_in_thread(notify, lost))
 
         if not self._grant.shared_error():
             self._end_future().add_done_callback(Foreign(on_end))
@@ -125,7 +127,7 @@ class Lock(BaseLock):
             if self._end_iteration(exc):
                 self.release()
         except Error as error:
-            self._log_if_unconfirmed(error)
+            self._handle_resign_error(error)
 
     def _keep_hub_running(self) -> None:
         """Let greenlets wait for a callback until the hold ends. gevent would raise LoopExit."""
@@ -212,9 +214,10 @@ class Client(BaseClient):
     def shutdown(self, timeout: Duration | None = DEFAULT_TIMEOUT) -> bool:
         """Let the running work finish, close the client, and return whether it finished in time.
 
-        New and waiting requests raise Closed, unless their caller holds a lock. Leaderships end
-        with Yielded. After timeout, the remaining holds are lost, but each lock stays unavailable
-        until its release, the end of the process, or its expiry.
+        New and waiting requests raise Closed, unless they come from a lock's block or have a
+        parent. Leaderships end with Yielded. The call does not wait for locks that its own thread
+        or task has acquired without a block. These holds, and any that outlast timeout, are lost,
+        but each lock stays unavailable until its release, the end of the process, or its expiry.
 
         In a signal handler or a lock's block, the call only starts the shutdown and returns False.
         The end of the client's with block, another call, or the exit then waits for it.
@@ -222,6 +225,7 @@ class Client(BaseClient):
         worker = self._start_shutdown(timeout)
         if worker.is_blocked_by_caller():
             return False
+        worker.drain.ignore(_threads.Caller())
         try:
             _threads.wait(worker.stopped, worker.drain.remaining())
         except BaseException:
@@ -309,13 +313,14 @@ class Client(BaseClient):
 
         The function must return when the leadership ends, and then runs again after the next
         election. If it returns or raises while it leads, the client reports the outcome, resigns,
-        and passes on the result or exception. After a shutdown, the result is None. The options
-        are those of campaign.
+        and passes on the result or exception. The same applies once a shutdown has told it to stop,
+        except that the result is None. The options are those of campaign.
         """
         if not callable(function) or inspect.iscoroutinefunction(function):
             raise wrong_type("lead requires a function that is not async (for an async one, use AsyncClient)")
         with contextlib.closing(self.campaign(name, **options)) as campaign:
             for leadership in campaign:
+                leadership._runs_function = True
                 try:
                     with leadership:
                         return function(leadership)

@@ -93,18 +93,26 @@ def _accepts(signature: inspect.Signature, *arguments: object) -> bool:
     return True
 
 
-def run_in_thread(callback: Callable[..., object], *arguments: object) -> None:
-    """Call a function in a new thread. If it is asynchronous, it gets its own event loop there."""
+def run_in_thread(callback: Callable[..., object], *arguments: object) -> _threads.Future[None]:
+    """Call a function in a new thread, and return a future for the end of that thread's work.
+
+    If the function is asynchronous, it gets its own event loop there.
+    """
+    done: _threads.Future[None] = _threads.Future()
 
     def run() -> None:
-        if not inspect.iscoroutine(result := callback(*arguments)):
-            return
-        if _threads.in_event_loop():  # another greenlet of this thread is running one
-            _threads.start_native_thread("lockd callback", lambda: asyncio.run(result))
-        else:
-            asyncio.run(result)
+        try:
+            if not inspect.iscoroutine(result := callback(*arguments)):
+                return
+            if _threads.in_event_loop():  # another greenlet of this thread is running one
+                _threads.start_native_thread("lockd callback", lambda: asyncio.run(result))
+            else:
+                asyncio.run(result)
+        finally:
+            done.set_result(None)
 
     start_callback(run)
+    return done
 
 
 def run_in_current_loop(callback: Callable[..., object], *arguments: object) -> asyncio.Future[object] | None:

@@ -11,11 +11,13 @@ from ._grant import SHUTDOWN_MESSAGE, Grant
 from ._nesting import Origin
 from ._request import Request
 from ._threads import Caller
+from ._warnings import warn_unreleased
 from .errors import Yielded
 
 DEFAULT_TIMEOUT = 25  # seconds; Kubernetes kills a process 30 seconds after SIGTERM
 # The seconds after the deadline for which a shutdown waits for signaled blocks, and in total.
 STOP_WAIT, _CLOSE_WAIT = 0.5, 1
+_WARNING_DELAY = 2  # seconds after which a wait for holds without a block is reported
 _POLL_INTERVAL = 0.01  # seconds; polling keeps all cost out of a release
 
 
@@ -24,10 +26,9 @@ class OpenWork:
 
     def __init__(self, engine: Engine) -> None:
         self._holds = engine.holds()
-        self._handle_owners = {grant.handle_owner() for grant in self._holds}
 
     def includes(self, origin: Origin) -> bool:
-        return origin.caller in self._handle_owners or not self._holds.isdisjoint(origin.enclosing())
+        return not self._holds.isdisjoint(origin.enclosing())
 
     def needs(self, request: Request) -> bool:
         if request.candidate or not request.origin:
@@ -59,17 +60,23 @@ class Drain:
         for job, request in list(engine.acquisitions.items()):
             if not work.needs(request):
                 job.cancel()
+        warn_at = _clock.monotonic() + _WARNING_DELAY
         while _clock.monotonic() < min(self._deadlines):
             await asyncio.sleep(_POLL_INTERVAL)
             holds = engine.holds()
             for grant in holds:
                 if grant.is_leadership and grant.is_running() and not grant.shared_error():
+                    grant.is_stopping = True
                     grant.end(Yielded(SHUTDOWN_MESSAGE))
             if not any(map(self._is_awaited, holds)) and not engine.is_releasing():
                 return
+            if _clock.monotonic() >= warn_at:
+                warn_at = math.inf
+                warn_unreleased(grant for grant in holds if grant.handle_owner() and self._is_awaited(grant))
 
     def _is_awaited(self, grant: Grant) -> bool:
-        if any(grant.requester == caller and not grant.is_used_by_another(caller) for caller in self._departed):
+        is_left = any(grant.requester == caller and not grant.is_used_by_another(caller) for caller in self._departed)
+        if is_left and (grant.is_leadership or not grant.relinquished):  # or else another caller is releasing it
             return False
         # The release of a relinquished hold is about to reach the engine.
         return grant.is_open() or (grant.relinquished and self._engine.current_session is not None)

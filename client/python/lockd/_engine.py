@@ -173,6 +173,7 @@ class Engine:
             await self.join()
             return None
         for grant in session.grants:
+            grant.is_stopping = False
             grant.end(Lost(CLOSED_MESSAGE))
         await self._wait_for_work(session, how)
         in_use = holds_in_use(session.grants, how.keep_handles)
@@ -185,7 +186,8 @@ class Engine:
         for grant in releases:
             grant.relinquish()
             self.background.start(self.send_release(grant))
-        if in_use and session.deadline.remaining():
+        is_arranged = any(grant.kept_until_death for grant in in_use)
+        if in_use and not is_arranged and session.deadline.remaining():
             self.background.start(self._close_on_disconnect(session, how.abnormal))
         start = wire.now()  # these requests share one timeout with Close
         if releases or in_use or self.releases.pending:
@@ -197,8 +199,9 @@ class Engine:
     async def prepare_exit(self, abnormal: bool, alone: bool) -> None:
         """Cancel all requests, and arrange that the locks are freed when the process dies.
 
-        The session stays alive until then, so a loss is still signaled. An older node cannot do
-        that, so its locks are released now if the exiting thread is alone, and expire otherwise.
+        The session stays alive until then, so a loss is still signaled. Running blocks lose their
+        holds now, because work such as a subprocess can outlive the process. With an older node,
+        the locks are released now if the exiting thread is alone, and expire otherwise.
         """
         self.calls.cancel()
         await self.calls.join()
@@ -208,6 +211,8 @@ class Engine:
                     await self._close_on_disconnect(session, abnormal)
             except Unsupported:
                 self._release_before_exit(session, alone)
+            else:
+                _signal_running_blocks(session)
             await self.background.join()  # Close must not overtake a release
             if not session.grants:
                 session.end(CLOSED_MESSAGE)
@@ -429,7 +434,8 @@ class Engine:
 
     def start_release(self, grant: Grant, on_done: Callable[[Error | None], None]) -> None:
         """Release a session hold that has ended locally, and pass the error to on_done."""
-        if (session := self._session) and session.is_alive() and grant in session.grants:
+        session = self._session
+        if session and session.is_alive() and grant in session.grants and not grant.kept_until_death:
             session.grants.remove(grant)
             Release(session, self.background, grant, on_done).start()
         else:
@@ -620,6 +626,14 @@ class Engine:
     async def holders(self, name: str, liveness: bool) -> list[Holder]:
         info = await self.lock_info(name, wire.MAX_ENTRIES, liveness)
         return [holder for holder in info.holders if not holder.ended] if info else []
+
+
+def _signal_running_blocks(session: SessionState) -> None:
+    """End their holds at exit. A block that the exiting thread has left open is like a handle."""
+    for grant in list(session.grants):
+        if grant.is_used_by_another(_threads.exiting_caller()):
+            grant.kept_until_death = True
+            grant.end(Lost("the process is exiting"))
 
 
 def _get_query(name: str, limit: int, liveness: bool, stale: bool, lease: bytes = wire.NO_ID) -> Fields:

@@ -111,6 +111,8 @@ class Grant:
     has_lock_delay = False
     adopted = False  # whether this is a lease from a reference, whose lock-delay is unknown
     is_leadership = False
+    is_stopping = False  # whether a shutdown has ended the leadership and is waiting for its work
+    kept_until_death = False  # whether the exit has signaled the work; no release is sent then
     requester: Caller | None = None
     background_release = False  # whether the application's release returns without waiting
     retained_lease: bytes | None = None  # the lease that a release leaves for a minimum hold
@@ -136,6 +138,7 @@ class Grant:
         self.on_successor_ready: Callable[[], None] = _do_nothing
         # The callers that entered the running with blocks. Unique keys make a removal atomic.
         self.blocks: dict[object, Caller] = {}
+        self.loss_callbacks: list[Future[None]] = []  # the completions of started on_lost callbacks
         self.report = Report()
         self.record_end: Callable[[], None] = _do_nothing  # ends the span and records the metrics
         self._pid = os.getpid()
@@ -162,7 +165,7 @@ class Grant:
         return self.ended.result() if self.ended.done() else self._expiry
 
     def _note_expiry(self) -> None:
-        if expiry := self._find_expiry():
+        if expiry := self.find_expiry():
             # The caller must not run the callbacks of ended, because Ctrl-C could interrupt them.
             self._expiry = expiry
             _watchdog.watch(lambda: 0, self.ended, self.expire)
@@ -210,14 +213,14 @@ class Grant:
     def remaining(self) -> int:
         return 0 if self.error() else min(self.deadline.remaining(), (self.grace or self.deadline).remaining())
 
-    def _find_expiry(self) -> Lost | None:
+    def find_expiry(self) -> Lost | None:
         for deadline in (self.grace, self.deadline):
             if deadline and not deadline.remaining():
                 return deadline.error
         return None
 
     def expire(self) -> None:
-        if error := self._expiry or self._find_expiry():
+        if error := self._expiry or self.find_expiry():
             self.end(error)
 
     def end(self, error: Error) -> None:
@@ -252,4 +255,5 @@ class Grant:
 def holds_in_use(grants: Set[Grant], with_handles: bool) -> set[Grant]:
     """Return the grants of running blocks and their ancestors, and optionally unreleased ones."""
     busy = [grant for grant in grants if grant.is_running() or (with_handles and not grant.relinquished)]
+    busy += [grant for grant in grants if grant.kept_until_death]
     return {held for grant in busy for held in (grant, *grant.ancestors) if held in grants}

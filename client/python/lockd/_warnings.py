@@ -24,9 +24,13 @@ class Warnings:
             "the request for %r waits for itself, because its own thread or task holds the lock "
             "(release it first, or pass parent=lock and reentrant=True)"
         )
+        self._possible_self_wait = RepeatedWarning(
+            "the request for %r is queued behind a hold of the same client; if that hold cannot end before the request "
+            "does, it waits for itself (release the lock first, or pass parent=lock and reentrant=True)"
+        )
         self._unreceived = RepeatedWarning(
-            "%r was granted, but no code received it from its task or future, so it stays held until the client "
-            "closes (cancel a request that is no longer needed, or pass timeout to lock)"
+            "%r was granted, but the result of its task or future was not kept, so it stays held until the client "
+            "closes (if that is not intended, cancel a request that is no longer needed, or pass timeout to lock)"
         )
 
     def check_waits(self, queued: dict[Origin, Request], grants: Iterable[Grant]) -> None:
@@ -39,8 +43,10 @@ class Warnings:
         for origin, request in queued.items():
             for name in request.names:
                 blocks = [grant for grant in origin.enclosing() if name in grant.names and not grant.shared_error()]
-                if _conflicts(request, blocks + handles[origin.caller, name]):
+                if _conflicts(request, [grant for grant in blocks if grant.is_run_by(origin.caller)]):
                     self._self_wait.log(name)
+                elif _conflicts(request, blocks + handles[origin.caller, name]):
+                    self._possible_self_wait.log(name)
 
     def check_dropped(self, grant: Grant) -> None:
         """Warn if a hold remains although the result of its task or future has been dropped."""
@@ -62,9 +68,20 @@ def _conflicts(request: Request, held: list[Grant]) -> bool:
 
 def warn_still_held(grants: Iterable[Grant]) -> None:
     """Warn that close releases these holds, if there are any."""
-    if names := sorted({grant.names[0] for grant in grants}):
-        more = f" and {len(names) - _MAX_NAMES} more" if len(names) > _MAX_NAMES else ""
+    if names := _list_names(grants):
         log.warning(
             "closing the client releases locks that are still held: %s (release them first, or use shutdown)",
-            ", ".join(map(repr, names[:_MAX_NAMES])) + more,
+            names,
         )
+
+
+def warn_unreleased(grants: Iterable[Grant]) -> None:
+    """Warn that these holds delay a shutdown, if there are any."""
+    if names := _list_names(grants):
+        log.warning("shutdown is waiting for locks that are not released: %s", names)
+
+
+def _list_names(grants: Iterable[Grant]) -> str:
+    names = sorted({grant.names[0] for grant in grants})
+    more = f" and {len(names) - _MAX_NAMES} more" if len(names) > _MAX_NAMES else ""
+    return ", ".join(map(repr, names[:_MAX_NAMES])) + more

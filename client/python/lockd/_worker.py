@@ -26,10 +26,11 @@ from ._result import result_of
 from ._signals import in_signal_handler
 from ._tasks import Tasks
 from ._threads import Caller, Future
-from .errors import Closed
+from .errors import Closed, Lost
 
 FORKED_MESSAGE = "the object belongs to the parent of this forked process"
 _EXIT_TIMEOUT = 2  # maximum number of seconds by which releasing the locks delays the exit
+_CALLBACK_TIMEOUT = 1  # the same for the on_lost callbacks of running blocks
 _IDLE_CHECK_INTERVAL = 1  # seconds; at least the largest safety margin
 # The seconds that close waits for the client's threads to end, and between checks.
 _MAX_THREAD_WAIT, _THREAD_POLL_INTERVAL = 0.1, 0.001
@@ -90,7 +91,7 @@ class Worker:
         self.drain.ignore(caller)
         for grant in self.engine.holds():
             if grant.user == caller:  # the loop has ended, although its generator is still open
-                grant.report.end_work(None, lost=True)
+                grant.report.end_work(None, lost=cause is not None or isinstance(grant.shared_error(), Lost))
                 grant.relinquished, grant.user = True, None
         if isinstance(cause, BaseException) and _is_interruption(cause) and not _is_alone(_threads.get_ident()):
             self._runner.leave_locks = True
@@ -289,13 +290,24 @@ def _release_all(main_thread: int) -> None:
     alone = bool(_running) and _is_alone(main_thread)
     _threads.begin_exit()
     start = _clock.monotonic()
-    for runner, released in [(runner, runner.prepare_exit(alone)) for runner in list(_running)]:
+    runners = list(_running)
+    grants = [grant for runner in runners for grant in runner.engine.holds()]
+    for runner, released in [(runner, runner.prepare_exit(alone)) for runner in runners]:
         config = runner.engine.config
         if not _threads.wait(released, timeout=start + min(config.timeout, _EXIT_TIMEOUT) - _clock.monotonic()):
             endpoints = ", ".join(config.endpoints)
             log.warning("exiting without a response from %s; locks may stay held until their TTL expires", endpoints)
+    _wait_for_loss_callbacks(grants)
     _telemetry.flush_at_exit()
     _log.flush_at_exit()
+
+
+def _wait_for_loss_callbacks(grants: list[Grant]) -> None:
+    end = _clock.monotonic() + _CALLBACK_TIMEOUT
+    for grant in grants:
+        if grant.kept_until_death:
+            for done in grant.loss_callbacks:
+                _threads.wait(done, timeout=end - _clock.monotonic())
 
 
 def _after_fork() -> None:

@@ -171,6 +171,51 @@ class ExitTest(ProgramTest):
                 self.run_program(f"client.lock(name).on_lost(lambda _: os._exit(9))\n{ending}", status=status)
                 self.assertEqual(self.previous_outcome(), "interrupted" if status == 1 else "unknown")
 
+    def test_running_blocks_are_signaled(self) -> None:
+        source = """
+            import asyncio
+            lockd._worker._CALLBACK_TIMEOUT, entered = 60, threading.Barrier(2)
+            async def stop():
+                await asyncio.sleep(0.1)
+                print("stopped")
+            def blocking():
+                with client.lock(name) as lock:
+                    lock.on_lost(stop)
+                    entered.wait()
+                    lock.wait_ended()
+            async def task():
+                async with lockd.AsyncClient(ttl=600, timeout=60).lock(name) as lock:
+                    lock.on_lost(stop)
+                    entered.wait()
+                    await asyncio.sleep(600)
+            client.lock(name + "/handle").on_lost(lambda: os._exit(9))
+            work = blocking if sys.argv[2] == "blocking" else lambda: asyncio.run(task())
+            threading.Thread(target=work, daemon=True).start()
+            entered.wait()
+        """
+        for kind in "blocking", "task":
+            self.assertEqual((self.run_program(source, kind), self.previous_outcome()), ("stopped\n", "interrupted"))
+        self.assertEqual(self.run_program(OLD_NODE + textwrap.dedent(source), "blocking"), "")
+
+    def test_signaled_block_keeps_its_lock_and_its_lock_delay(self) -> None:
+        self.assert_freed_at_death("""
+            entered = threading.Event()
+            def stop(lock):
+                try:
+                    lock.release()
+                finally:
+                    client.close()
+                    time.sleep(600)
+            def work():
+                with client.lock(name, delay=60, background_release=True) as lock:
+                    lock.on_lost(lambda: stop(lock))
+                    entered.set()
+                    lock.wait_ended()
+            threading.Thread(target=work, daemon=True).start()
+            entered.wait()
+        """)
+        self.assertRaises(lockd.NotAcquired, self.other.lock, self.name, wait=0)
+
     def test_lock_delay_applies(self) -> None:
         self.run_program("""
             lockd.wire.MAX_FINAL_RELEASES = 3

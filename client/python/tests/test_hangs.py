@@ -11,6 +11,7 @@ from unittest import mock
 import lockd
 from lockd import wire
 from lockd._connection import Connection
+from lockd._tasks import current_task
 from tests.support import TIMEOUT, ClientTest, count_waiters, wait_until
 
 
@@ -44,7 +45,7 @@ class WarningTest(ClientTest):
             first = first or self.client.lock(self.name, **options)
             session = self.client._worker.engine.current_session
             assert session
-            with mock.patch.object(session.warnings, "_self_wait") as warning:
+            with mock.patch.object(session.warnings, "_possible_self_wait") as warning:
                 second = pool.submit(self.client.lock, self.name, **options)
                 wait_until(lambda: session._checked & set(session.queued.copy()))
             first.release()
@@ -57,6 +58,23 @@ class WarningTest(ClientTest):
         self.assertTrue(self.warns(same_thread=True, slots=3, count=2))
         self.other.lock(self.name, slots=2)
         self.assertFalse(self.warns(same_thread=True, slots=2))
+
+    def test_warning_is_definite_only_for_a_block_of_the_same_task(self) -> None:
+        async def run() -> None:
+            async with lockd.AsyncClient(ttl=600, timeout=TIMEOUT) as client:
+                async with client.lock(self.name):
+                    follower = asyncio.create_task(client.lock(self.name))
+                    await asyncio.to_thread(wait_until, lambda: logs.output)
+                async with await follower:
+                    logged = asyncio.create_task(asyncio.to_thread(wait_until, lambda: logs.output[1:]))
+                    task = current_task()
+                    logged.add_done_callback(lambda _: task.cancel())
+                    await client.lock(self.name)
+
+        with self.assertLogs("lockd", "WARNING") as logs, self.assertRaises(asyncio.CancelledError):
+            asyncio.run(run())
+        self.assertRegex(logs.output[0], "if that hold .* waits for itself")
+        self.assertIn("waits for itself, because", logs.output[1])
 
     @mock.patch("lockd._warnings._UNRECEIVED_DELAY", 0)
     def test_dropped_result_is_reported(self) -> None:

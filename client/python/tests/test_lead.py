@@ -4,10 +4,11 @@ import asyncio
 from unittest import mock
 
 import lockd
-from tests.support import TIMEOUT, ClientTest, wait_until
+from tests import test_exit
+from tests.support import TIMEOUT, wait_until
 
 
-class LeadTest(ClientTest):
+class LeadTest(test_exit.ProgramTest):
     def test_error_is_reported_and_raised(self) -> None:
         self.assertRaises(ZeroDivisionError, self.client.lead, self.name, lambda _: 1 / 0)
         self.assertEqual(self.client.lead(self.name, lambda lock: lock.previous_result.outcome), "failed")
@@ -36,8 +37,24 @@ class LeadTest(ClientTest):
 
         client = lockd.AsyncClient(ttl=600, timeout=TIMEOUT)
         self.assertIsNone(asyncio.run(client.lead(self.name, work)))
+        self.assertEqual(self.previous_outcome(), "interrupted")
         self.assertIsNone(self.client.lead(self.name, lambda lock: self.client.shutdown(600) or lock.wait_ended()))
         self.assertIsNone(self.other.leader(self.name))
+        self.assertEqual(self.previous_outcome(), "succeeded")
+
+    def test_error_during_a_shutdown_is_reported_and_raised(self) -> None:
+        with self.assertRaises(ZeroDivisionError):
+            self.client.lead(self.name, lambda lock: self.client.shutdown(600) or lock.wait_ended() / 0)
+        self.assertEqual(self.previous_outcome(), "failed")
+
+    def test_leader_that_outlasts_a_shutdown_is_interrupted(self) -> None:
+        def work(lock: lockd.Lock) -> None:
+            self.client.shutdown(600)
+            lock.wait_ended()
+            self.client.close()
+
+        self.client.lead(self.name, work)
+        self.assertEqual(self.previous_outcome(), "interrupted")
 
     def test_election_won_during_a_shutdown_keeps_the_previous_outcome(self) -> None:
         self.other.lock(self.name).release(outcome="failed")

@@ -41,7 +41,8 @@ class ShutdownTest(test_exit.ProgramTest):
         self.addCleanup(signal.signal, signal.SIGUSR1, signal.signal(signal.SIGUSR1, handler))
         lock = self.client.lock(self.name)
         signal.raise_signal(signal.SIGUSR1)
-        self.client.lock(self.name + "/nested").release()
+        self.assertRaises(lockd.Closed, self.client.lock, self.name + "/new")
+        self.client.lock(self.name + "/nested", parent=lock).release()
         lock.release()
         self.assertTrue(self.client.shutdown(600))
 
@@ -65,6 +66,43 @@ class ShutdownTest(test_exit.ProgramTest):
             """)
             self.assertEqual((output, self.previous_outcome()), ("", "succeeded"))
             self.wait_until_free("/main")
+
+    def test_callers_handle_is_kept_but_not_awaited(self) -> None:
+        self.assert_freed_at_death("client.lock(name); atexit.register(client.shutdown, None)")
+        self.assert_freed_at_death("""
+            import asyncio
+            async def main(client):
+                await client.lock(name)
+                assert not await client.shutdown(None)
+            asyncio.run(main(lockd.AsyncClient(ttl=600, timeout=60)))
+        """)
+
+    @mock.patch("lockd._drain._WARNING_DELAY", 0)
+    def test_wait_for_a_handle_is_reported(self) -> None:
+        handle = self.client.lock(self.name)
+        with self.assertLogs("lockd", "WARNING") as logs, self.client.lock(self.name + "/block"):
+            self.client.shutdown(600)
+            wait_until(lambda: logs.output)
+            handle.release()
+        self.assertEqual(
+            logs.output, [f"WARNING:lockd:shutdown is waiting for locks that are not released: {self.name!r}"]
+        )
+
+    def test_end_of_a_campaign_just_before_the_close_is_silent(self) -> None:
+        output = self.run_program("""
+            import asyncio
+            async def main(steps):
+                async with lockd.AsyncClient(ttl=600, timeout=60) as candidate:
+                    async for _ in candidate.campaign(name):
+                        break
+                    for _ in range(steps):
+                        await asyncio.sleep(0)
+            for steps in range(4):
+                asyncio.run(main(steps))
+                with client.lock(name) as lock:
+                    print(lock.previous_result.outcome)
+        """)
+        self.assertEqual(output, "unknown\n" * 4)
 
     def test_timeout_keeps_each_lock_until_its_release(self) -> None:
         first = self.client.lock(self.name + "/first", delay=60, background_release=True)
