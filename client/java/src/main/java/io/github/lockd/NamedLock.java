@@ -147,8 +147,8 @@ public interface NamedLock {
      * <p>If that is an incomplete {@link CompletionStage} or {@link java.util.concurrent.Future},
      * the hold lasts until it completes, as in {@link #withLockAsync}. In place of a plain {@link
      * CompletableFuture}, the caller receives one that completes after the release and reports a
-     * loss. Any other future is returned itself, so canceling it frees the lock. A {@link
-     * java.util.concurrent.ScheduledFuture} does not prolong the hold.
+     * loss. Any other future is returned itself, so canceling it frees the lock. The future of a
+     * delayed or periodic task does not prolong the hold.
      */
     <T, E extends Exception> T callWithLock(HoldFunction<T, E> function) throws InterruptedException, E;
 

@@ -55,11 +55,15 @@ class ReturnedFutureTest {
     }
 
     @Test
-    void scheduledFutureDoesNotProlongTheHold(LockdNode node, LockdClient client) throws Exception {
+    void onlyAnImmediateTaskProlongsTheHold(LockdNode node, LockdClient client) throws Exception {
         ScheduledExecutorService timer = Executors.newSingleThreadScheduledExecutor();
         try {
             client.getLock("a").callWithLock(hold -> timer.scheduleAtFixedRate(() -> {}, 1, 1, TimeUnit.HOURS));
             assertEquals(WorkResult.Outcome.SUCCEEDED, node.hold("a").previous().result().outcome());
+            client.getLock("b").callWithLock(hold -> timer.submit(() -> work.get()));
+            Fixtures.assertKept(node, "b");
+            work.complete("done");
+            assertEquals(WorkResult.Outcome.SUCCEEDED, Fixtures.previousOutcome(node, "b"));
         } finally {
             timer.shutdownNow();
         }

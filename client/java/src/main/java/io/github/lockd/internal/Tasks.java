@@ -19,7 +19,9 @@ import java.util.concurrent.CompletionException;
 import java.util.concurrent.CompletionStage;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Future;
+import java.util.concurrent.RunnableScheduledFuture;
 import java.util.concurrent.ScheduledFuture;
+import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.BiConsumer;
 import java.util.function.Function;
@@ -59,9 +61,13 @@ final class Tasks {
         }
     }
 
-    /** A scheduled future stands for later runs, and a periodic one never completes. */
+    /** Returns whether a value is a future, other than one for a delayed or periodic task. */
     private static boolean representsWork(Object value) {
-        return (value instanceof CompletionStage || value instanceof Future) && !(value instanceof ScheduledFuture);
+        if (value instanceof ScheduledFuture) { // a scheduled executor also returns one from submit
+            return value instanceof RunnableScheduledFuture<?> task
+                    && !task.isPeriodic() && task.getDelay(TimeUnit.NANOSECONDS) <= 0;
+        }
+        return value instanceof CompletionStage || value instanceof Future;
     }
 
     /** Returns a future that completes like a {@link CompletionStage} or a {@link Future}. */
