@@ -196,7 +196,7 @@ class Engine:
         await self.join(wire.now() - start)
         return ParkedSession(self.config, self.dialer, session, how.keep_handles) if in_use else None
 
-    async def prepare_exit(self, abnormal: bool, alone: bool) -> None:
+    async def prepare_exit(self, abnormal: bool, alone: Callable[[], bool]) -> None:
         """Cancel all requests, and arrange that the locks are freed when the process dies.
 
         The session stays alive until then, so a loss is still signaled. Running blocks lose their
@@ -210,7 +210,7 @@ class Engine:
                 if session.grants or self.unconfirmed_releases():
                     await self._close_on_disconnect(session, abnormal)
             except Unsupported:
-                self._release_before_exit(session, alone)
+                self._release_before_exit(session, alone())
             else:
                 _signal_running_blocks(session)
             await self.background.join()  # Close must not overtake a release

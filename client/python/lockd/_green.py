@@ -11,10 +11,12 @@ import _socket
 import collections
 import contextlib
 import functools
+import gc
 import importlib
 import os
 import socket
 import sys
+import weakref
 from collections.abc import Callable
 from typing import Any, NamedTuple, cast
 
@@ -140,6 +142,7 @@ class Mailbox:
         at_eof.close()
 
     def _read(self) -> None:
+        mark_own_greenlet()
         try:
             while self.users and self._pid == os.getpid():
                 self.library.wait_readable(self._reader.fileno())
@@ -160,6 +163,7 @@ class _Process:
     def __init__(self) -> None:
         self.main_thread: int = original("_thread", "get_ident")()
         self.main_mailbox: Mailbox | None = None
+        self.own: weakref.WeakSet[Any] = weakref.WeakSet()  # the greenlets that do the client's work
         self.local = native_local()  # mailbox is the Mailbox of the current thread
 
     def reset(self) -> None:
@@ -240,3 +244,29 @@ def spawn_in_application(action: Callable[[], object]) -> bool:
 def has_greenlets() -> bool:
     """Return whether greenlets other than the caller can run on this thread."""
     return current_greenlet() is not None or current_mailbox() is not None
+
+
+def mark_own_greenlet() -> None:
+    """Record that the running greenlet works for the client, and not under a lock."""
+    _process.own.add(current_greenlet())
+
+
+def idle_greenlets() -> list[object]:
+    """Return the caller's greenlet, its hub and the client's own greenlets."""
+    get_hub = _attribute("gevent._hub_local", "get_hub_if_exists")
+    eventlet_hub = getattr(_attribute("eventlet.hubs", "_threadlocal"), "hub", None)
+    return [current_greenlet(), get_hub and get_hub(), eventlet_hub and eventlet_hub.greenlet, *_process.own]
+
+
+def other_greenlets_alive(ignored: list[object]) -> bool:
+    """Search the heap for an unfinished greenlet. Only nodes before 0.5.0 make this necessary."""
+    if not (greenlet := _attribute("greenlet", "greenlet")):
+        return False
+    objects, module = gc.get_objects(), sys.modules.get("greenlet")
+    # gc.freeze hides greenlets, but only if it also hid their module. The count alone does not show
+    # that, because some versions of Python freeze objects at startup.
+    if gc.get_freeze_count() and not any(item is module for item in objects):
+        return True
+    # No library lists all greenlets. isinstance would evaluate the lazy proxies of the application.
+    found = (item for item in objects if issubclass(type(item), greenlet))
+    return any(item and item.parent is not None and item not in ignored for item in found)

@@ -10,7 +10,7 @@ import sys
 from collections.abc import Callable
 from typing import NamedTuple
 
-from . import _threads
+from . import _green, _threads
 from ._loop import wait_for_future
 from ._service import Service
 from ._threads import Future
@@ -104,6 +104,7 @@ class Outbox(Service):
         def run() -> None:
             try:
                 if os.getpid() == pid:
+                    _green.mark_own_greenlet()
                     self._idle.acquire(False)
                     self.work()
             finally:

@@ -221,7 +221,7 @@ def is_alone(main_thread: int) -> bool:
     """
     # Only the second dictionary has the threads without a Python frame. It requires Python 3.10.
     threads = {*sys._current_frames(), *getattr(sys, "_current_exceptions", dict)()} - {get_ident(), main_thread}
-    return threads <= _own_thread_ids() and not _green.has_greenlets()
+    return threads <= _own_thread_ids()
 
 
 class _Marker:

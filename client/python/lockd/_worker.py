@@ -93,7 +93,7 @@ class Worker:
             if grant.user == caller:  # the loop has ended, although its generator is still open
                 grant.report.end_work(None, lost=cause is not None or isinstance(grant.shared_error(), Lost))
                 grant.relinquished, grant.user = True, None
-        if isinstance(cause, BaseException) and _is_interruption(cause) and not _is_alone(_threads.get_ident()):
+        if isinstance(cause, BaseException) and _is_interruption(cause) and _may_others_run():
             self._runner.leave_locks = True
             self._runner.abnormal = result_of(cause).outcome != "succeeded"
         if self.engine.draining:
@@ -194,7 +194,7 @@ class _Runner:
             with contextlib.suppress(RuntimeError):  # the loop is closed
                 self._loop.call_soon_threadsafe(action, context=contextvars.Context())
 
-    def prepare_exit(self, alone: bool) -> Future[None]:
+    def prepare_exit(self, alone: Callable[[], bool]) -> Future[None]:
         """Start Engine.prepare_exit, and return a future for its completion."""
         released: Future[None] = Future()
 
@@ -276,8 +276,12 @@ def _is_interruption(error: object) -> bool:
     return error is not None and id(error) not in seen
 
 
+def _may_others_run() -> bool:
+    return _green.has_greenlets() or not _is_alone(_threads.get_ident())
+
+
 def _is_alone(main_thread: int) -> bool:
-    """Return whether no other code can be running. Any thread can work under any lock."""
+    """Return whether no other thread can be running. Any thread can work under any lock."""
     return _threads.is_alone(main_thread) and not _outbox.standby.busy
 
 
@@ -287,7 +291,11 @@ def _release_all(main_thread: int) -> None:
         if runner.engine.draining:
             runner.drain.ignore(Caller())
             _threads.wait(runner._stopped, timeout=runner.drain.remaining())
-    alone = bool(_running) and _is_alone(main_thread)
+    is_only_thread, idle = bool(_running) and _is_alone(main_thread), _green.idle_greenlets()
+
+    def alone() -> bool:
+        return is_only_thread and not _green.other_greenlets_alive(idle)
+
     _threads.begin_exit()
     start = _clock.monotonic()
     runners = list(_running)

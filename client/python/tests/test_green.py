@@ -56,6 +56,12 @@ class GreenExitTest(test_exit.ProgramTest):
         self.assertEqual(self.run_program(test_exit.OLD_NODE + PROGRAM, before_import=PATCHES["gevent"]), "")
         self.assert_kept()
 
+    def test_old_node_frees_the_locks_if_no_greenlet_is_alive(self) -> None:
+        for library, patch in PATCHES.items():
+            with self.subTest(library):
+                self.assertEqual(self.run_program(test_exit.OLD_NODE + "client.lock(name)", before_import=patch), "")
+                self.assertEqual(self.held(), [False])
+
     def test_blocked_log_handler_neither_prevents_the_exit_nor_keeps_a_lock(self) -> None:
         for library, patch in PATCHES.items():
             for record in "treating shared=2", "session ended":  # before and during the exit
