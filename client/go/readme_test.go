@@ -72,14 +72,13 @@ func ExampleTimeout() {
 func ExampleClient_Shutdown() {
 	c, stopNode := startExampleNode()
 	defer stopNode()
-	ctx := context.Background()
+	ctx := context.Background() // no signal cancels the work
 	signaled, stop := signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 	shutdown := func() { _ = c.Shutdown(ctx) }
 	context.AfterFunc(signaled, shutdown)
 	defer shutdown()
-	err := c.WithLock(ctx, "jobs/nightly", job)
-	if err != nil {
+	if err := c.WithLock(ctx, "jobs/nightly", job); err != nil {
 		fmt.Println(err)
 	}
 	// Output: running jobs/nightly
