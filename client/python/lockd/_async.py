@@ -24,7 +24,7 @@ from ._nesting import campaigning
 from ._options import CampaignOptions, LockOptions, build_request, campaign_options, read_lease_ttl
 from ._result import Outcome
 from ._tasks import YieldOnError
-from ._threads import Caller, Future, stop_task_if_exiting
+from ._threads import Future, stop_task_if_exiting
 from ._views import Event, Holder, LockInfo, Summary, TokenCheck, Waiter, find_leader
 from ._watch import Feed
 from ._worker import Worker, pauses_until_threads_end
@@ -286,7 +286,6 @@ class AsyncClient(BaseClient):
                 await asyncio.sleep(0)
             if worker.is_blocked_by_caller():
                 return False
-            worker.drain.ignore(Caller())
             await wait_for_future(worker.stopped, worker.drain.remaining())
         except BaseException:
             worker.drain.limit(0)

@@ -215,9 +215,8 @@ class Client(BaseClient):
         """Let the running work finish, close the client, and return whether it finished in time.
 
         New and waiting requests raise Closed, unless they come from a lock's block or have a
-        parent. Leaderships end with Yielded. The call does not wait for locks that its own thread
-        or task has acquired without a block. These holds, and any that outlast timeout, are lost,
-        but each lock stays unavailable until its release, the end of the process, or its expiry.
+        parent. Leaderships end with Yielded. After timeout, the remaining holds are lost, but each
+        lock stays unavailable until its release, the end of the process, or its expiry.
 
         In a signal handler or a lock's block, the call only starts the shutdown and returns False.
         The end of the client's with block, another call, or the exit then waits for it.
@@ -225,7 +224,6 @@ class Client(BaseClient):
         worker = self._start_shutdown(timeout)
         if worker.is_blocked_by_caller():
             return False
-        worker.drain.ignore(_threads.Caller())
         try:
             _threads.wait(worker.stopped, worker.drain.remaining())
         except BaseException:

@@ -12,7 +12,7 @@ import re
 from collections.abc import Callable
 from typing import NamedTuple
 
-from . import _arguments, _clock, _messages, _outbox, _releases, _telemetry, _threads, wire
+from . import _arguments, _clock, _exit, _messages, _outbox, _releases, _telemetry, _threads, wire
 from ._commands import Release
 from ._config import Config
 from ._dialer import Dialer
@@ -200,7 +200,7 @@ class Engine:
         """Cancel all requests, and arrange that the locks are freed when the process dies.
 
         The session stays alive until then, so a loss is still signaled. Running blocks lose their
-        holds now, because work such as a subprocess can outlive the process. With an older node,
+        holds now if a subprocess could continue their work after the exit. With an older node,
         the locks are released now if the exiting thread is alone, and expire otherwise.
         """
         self.calls.cancel()
@@ -630,6 +630,8 @@ class Engine:
 
 def _signal_running_blocks(session: SessionState) -> None:
     """End their holds at exit. A block that the exiting thread has left open is like a handle."""
+    if not _exit.may_have_children():
+        return  # all work ends with the process, and a callback could change its exit status
     for grant in list(session.grants):
         if grant.is_used_by_another(_threads.exiting_caller()):
             grant.kept_until_death = True

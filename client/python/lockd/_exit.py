@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import atexit
+import os
 import sys
 import threading
 from collections.abc import Callable
@@ -32,6 +33,16 @@ class _LastHandler:
     def __del__(self) -> None:
         if self._called:
             self._action(get_ident())
+
+
+def may_have_children() -> bool:
+    """Return False if this process is known to have no child process. It reaps none."""
+    if hasattr(os, "waitid"):
+        try:
+            os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
+        except ChildProcessError:
+            return False
+    return True
 
 
 def at_interpreter_exit(action: Action) -> None:

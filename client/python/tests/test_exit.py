@@ -171,7 +171,7 @@ class ExitTest(ProgramTest):
                 self.run_program(f"client.lock(name).on_lost(lambda _: os._exit(9))\n{ending}", status=status)
                 self.assertEqual(self.previous_outcome(), "interrupted" if status == 1 else "unknown")
 
-    def test_running_blocks_are_signaled(self) -> None:
+    def test_running_blocks_are_signaled_if_there_is_a_child_process(self) -> None:
         source = """
             import asyncio
             lockd._worker._CALLBACK_TIMEOUT, entered = 60, threading.Barrier(2)
@@ -193,12 +193,15 @@ class ExitTest(ProgramTest):
             threading.Thread(target=work, daemon=True).start()
             entered.wait()
         """
+        self.assertEqual((self.run_program(source, "blocking"), self.previous_outcome()), ("", "interrupted"))
+        source = textwrap.dedent(source) + 'os.posix_spawnp("true", ["true"], {})'
         for kind in "blocking", "task":
             self.assertEqual((self.run_program(source, kind), self.previous_outcome()), ("stopped\n", "interrupted"))
-        self.assertEqual(self.run_program(OLD_NODE + textwrap.dedent(source), "blocking"), "")
+        self.assertEqual(self.run_program(OLD_NODE + source, "blocking"), "")
 
     def test_signaled_block_keeps_its_lock_and_its_lock_delay(self) -> None:
         self.assert_freed_at_death("""
+            os.posix_spawnp("true", ["true"], {})
             entered = threading.Event()
             def stop(lock):
                 try:

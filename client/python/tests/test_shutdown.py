@@ -67,15 +67,21 @@ class ShutdownTest(test_exit.ProgramTest):
             self.assertEqual((output, self.previous_outcome()), ("", "succeeded"))
             self.wait_until_free("/main")
 
-    def test_callers_handle_is_kept_but_not_awaited(self) -> None:
-        self.assert_freed_at_death("client.lock(name); atexit.register(client.shutdown, None)")
-        self.assert_freed_at_death("""
+    def test_handle_that_was_passed_to_a_worker_is_awaited(self) -> None:
+        output = self.run_program("""
             import asyncio
+            threading.Timer(0.3, client.lock(name).release).start()
+            print(client.shutdown(None))
+            async def work(lock):
+                await asyncio.sleep(0.3)
+                await lock.release()
             async def main(client):
-                await client.lock(name)
-                assert not await client.shutdown(None)
+                task = asyncio.create_task(work(await client.lock(name)))
+                print(await client.shutdown(None))
+                await task
             asyncio.run(main(lockd.AsyncClient(ttl=600, timeout=60)))
         """)
+        self.assertEqual(output, "True\nTrue\n")
 
     @mock.patch("lockd._drain._WARNING_DELAY", 0)
     def test_wait_for_a_handle_is_reported(self) -> None:
