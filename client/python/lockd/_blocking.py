@@ -311,7 +311,7 @@ class Client(BaseClient):
 
         The function must return when the leadership ends, and then runs again after the next
         election. If it returns or raises while it leads, the client reports the outcome, resigns,
-        and passes on the result or exception. The same applies once a shutdown has told it to stop,
+        and passes on the result or exception. The same applies after a shutdown has signaled it,
         except that the result is None. The options are those of campaign.
         """
         if not callable(function) or inspect.iscoroutinefunction(function):
