@@ -13,12 +13,11 @@ import (
 )
 
 // A Proxy is a TCP proxy between a client and a node. While it is partitioned, it keeps
-// its connections open and discards all data, like a network that drops every packet.
+// its connections open and delays all data, because TCP retransmits what a network drops.
 type Proxy struct {
 	net.Listener
-	target      string
-	partitioned atomic.Bool
-	stall       atomic.Pointer[stall]
+	target string
+	stall  atomic.Pointer[stall]
 }
 
 // A stall delays the data that follows a trigger.
@@ -82,18 +81,23 @@ func (p *Proxy) Start(t *testing.T, target string) {
 	})
 }
 
-// Partition discards all data in both directions until Heal is called.
-func (p *Proxy) Partition() { p.partitioned.Store(true) }
-
-// Heal ends the partition.
-func (p *Proxy) Heal() { p.partitioned.Store(false) }
-
-// StallAfter forwards the first request that contains text, and delays all later data in both
-// directions until resume is called. Unlike a partition, a stall leaves the connections usable.
-func (p *Proxy) StallAfter(text string) (resume func()) {
-	s := &stall{trigger: []byte(text), ended: make(chan struct{})}
+// Partition delays all data in both directions until Heal is called.
+func (p *Proxy) Partition() {
+	s := &stall{ended: make(chan struct{})}
+	s.started.Store(true)
 	p.stall.Store(s)
-	return func() { close(s.ended) }
+}
+
+// PartitionAfter starts a partition once it has forwarded a request that contains text.
+func (p *Proxy) PartitionAfter(text string) {
+	p.stall.Store(&stall{trigger: []byte(text), ended: make(chan struct{})})
+}
+
+// Heal ends the partition, if there is one.
+func (p *Proxy) Heal() {
+	if s := p.stall.Swap(nil); s != nil {
+		close(s.ended)
+	}
 }
 
 func (p *Proxy) forward(t *testing.T, clientConn net.Conn) {
@@ -112,9 +116,6 @@ func (p *Proxy) forward(t *testing.T, clientConn net.Conn) {
 			n, err := src.Read(b)
 			if err != nil {
 				break
-			}
-			if p.partitioned.Load() {
-				continue // drop the data
 			}
 			p.stall.Load().admit(t.Context(), b[:n])
 			if _, err := dst.Write(b[:n]); err != nil {

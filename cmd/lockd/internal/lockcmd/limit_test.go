@@ -24,7 +24,7 @@ func TestLimitEndsRequestInOutage(t *testing.T) {
 		"lease acquire jobs/a -q -E 0 --wait 10ms",
 	} {
 		proxy, _ := clitest.StartProxiedServer(t)
-		proxy.StallAfter("jobs/a")
+		proxy.PartitionAfter("jobs/a")
 		processes[args] = clitest.NewProcess(t, proxy.Addr().String(), strings.Fields(args)...).Start()
 	}
 	for args, p := range processes {
@@ -54,11 +54,11 @@ func TestOutageInQueueIsNoConflict(t *testing.T) {
 func startWithLateGrant(t *testing.T, args string) (p *clitest.Process, endpoint string, resume func()) {
 	t.Helper()
 	proxy, endpoint := clitest.StartProxiedServer(t)
-	resume = proxy.StallAfter("jobs/a")
+	proxy.PartitionAfter("jobs/a")
 	p = clitest.NewProcess(t, proxy.Addr().String(), strings.Fields(args)...).Start()
 	c := clitest.NewClient(t, endpoint)
 	clitest.WaitFor(t, "the grant", func() bool { _, n := clitest.LockCounts(t, c, "jobs/a"); return n == 1 })
-	return p, endpoint, resume
+	return p, endpoint, proxy.Heal
 }
 
 func TestShortWaitOutlastsBriefOutage(t *testing.T) {
