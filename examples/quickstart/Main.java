@@ -1,5 +1,6 @@
 // Acquires one lock. It needs a local node: lockd serve --dev.
 
+import io.github.lockd.ClientClosedException;
 import io.github.lockd.LockdClient;
 
 public class Main {
@@ -7,6 +8,10 @@ public class Main {
         LockdClient client = LockdClient.create();
         // At exit or on SIGTERM, let the task finish, and then close the client.
         Runtime.getRuntime().addShutdownHook(new Thread(client::shutdown));
-        client.getLock("jobs/nightly").withLock(hold -> System.out.println("token " + hold.token()));
+        try {
+            client.getLock("jobs/nightly").withLock(hold -> System.out.println("token " + hold.token()));
+        } catch (ClientClosedException e) {
+            // The shutdown has ended the wait for the lock.
+        }
     }
 }

@@ -144,11 +144,13 @@ public interface NamedLock {
     /**
      * Works like {@link #withLock}, and returns the result of the function.
      *
-     * <p>If that is an incomplete {@link CompletionStage} or {@link java.util.concurrent.Future},
-     * the hold lasts until it completes, as in {@link #withLockAsync}. In place of a plain {@link
-     * CompletableFuture}, the caller receives one that completes after the release and reports a
-     * loss. Any other future is returned itself, so canceling it frees the lock. The future of a
-     * delayed or periodic task does not prolong the hold.
+     * <p>If that is an incomplete {@link CompletionStage}, the hold lasts until it completes, so
+     * its work must not wait for the same lock. No other {@link java.util.concurrent.Future}
+     * prolongs the hold.
+     *
+     * <p>In place of a plain {@link CompletableFuture}, the caller receives one that completes
+     * after the release and reports a loss. Canceling or completing it does the same to the
+     * original, which frees the lock even if the work continues. Its timeouts free nothing.
      */
     <T, E extends Exception> T callWithLock(HoldFunction<T, E> function) throws InterruptedException, E;
 

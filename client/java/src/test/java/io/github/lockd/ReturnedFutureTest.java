@@ -3,6 +3,7 @@ package io.github.lockd;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertSame;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import io.github.lockd.testing.LockdExtension;
 import io.github.lockd.testing.LockdNode;
@@ -11,15 +12,14 @@ import java.time.Duration;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
-import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
 import java.util.concurrent.FutureTask;
-import java.util.concurrent.ScheduledExecutorService;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 
-/** Tests that a function that returns a future keeps its lock until the future completes. */
+/** Tests that a function that returns a stage keeps its lock until the stage completes. */
 @ExtendWith(LockdExtension.class)
 class ReturnedFutureTest {
     private final CompletableFuture<String> work = new CompletableFuture<>();
@@ -34,39 +34,49 @@ class ReturnedFutureTest {
     }
 
     @Test
-    void canceledResultOfAJobFreesNothing(LockdNode node, LockdClient client) throws Exception {
+    void timedOutResultOfAJobFreesNothing(LockdNode node, LockdClient client) throws Exception {
         RunOnce job = client.runOnce("a", Duration.ZERO);
-        job.call(hold -> work).orElseThrow().cancel(true);
+        Future<String> result = job.call(hold -> work).orElseThrow().orTimeout(1, TimeUnit.MILLISECONDS);
+        Fixtures.failure(TimeoutException.class, result);
+        assertEquals("default", client.getLock("b").callWithLock(hold -> work)
+                .completeOnTimeout("default", 1, TimeUnit.MILLISECONDS).get());
         assertEquals(Optional.empty(), job.call(hold -> "ran"));
         work.completeExceptionally(new IOException());
         assertEquals(WorkResult.Outcome.FAILED, Fixtures.previousOutcome(node, "a"));
     }
 
     @Test
-    void otherFutureIsReturnedItself(LockdNode node, LockdClient client) throws Exception {
-        FutureTask<Integer> task = new FutureTask<>(() -> Integer.parseInt("fails"));
-        assertSame(task, client.getLock("a").callWithLock(hold -> task));
-        Fixtures.assertKept(node, "a");
-        task.run();
-        assertEquals(WorkResult.Outcome.FAILED, Fixtures.previousOutcome(node, "a"));
-
-        client.getLock("b").callWithLock(hold -> task);
-        assertEquals(WorkResult.Outcome.FAILED, node.hold("b").previous().result().outcome());
+    void cancellationReachesTheOriginal(LockdNode node, LockdClient client) throws Exception {
+        assertTrue(client.getLock("a").callWithLock(a -> client.getLock("b").callWithLock(b -> work)).cancel(true));
+        assertTrue(work.isCancelled());
+        assertEquals(WorkResult.Outcome.INTERRUPTED, Fixtures.previousOutcome(node, "a"));
+        assertEquals(WorkResult.Outcome.INTERRUPTED, Fixtures.previousOutcome(node, "b"));
     }
 
     @Test
-    void onlyAnImmediateTaskProlongsTheHold(LockdNode node, LockdClient client) throws Exception {
-        ScheduledExecutorService timer = Executors.newSingleThreadScheduledExecutor();
-        try {
-            client.getLock("a").callWithLock(hold -> timer.scheduleAtFixedRate(() -> {}, 1, 1, TimeUnit.HOURS));
-            assertEquals(WorkResult.Outcome.SUCCEEDED, node.hold("a").previous().result().outcome());
-            client.getLock("b").callWithLock(hold -> timer.submit(() -> work.get()));
-            Fixtures.assertKept(node, "b");
-            work.complete("done");
-            assertEquals(WorkResult.Outcome.SUCCEEDED, Fixtures.previousOutcome(node, "b"));
-        } finally {
-            timer.shutdownNow();
-        }
+    void completionReachesTheOriginal(LockdNode node, LockdClient client) throws Exception {
+        assertTrue(client.getLock("a").callWithLock(hold -> work).complete("done"));
+        assertEquals("done", work.getNow(null));
+        assertEquals(WorkResult.Outcome.SUCCEEDED, Fixtures.previousOutcome(node, "a"));
+        client.getLock("b").callWithLock(hold -> new CompletableFuture<>()).completeExceptionally(new IOException());
+        assertEquals(WorkResult.Outcome.FAILED, Fixtures.previousOutcome(node, "b"));
+    }
+
+    @Test
+    void subclassIsReturnedItself(LockdNode node, LockdClient client) throws Exception {
+        CompletableFuture<String> custom = new CompletableFuture<>() {};
+        assertSame(custom, client.getLock("a").callWithLock(hold -> custom));
+        Fixtures.assertKept(node, "a");
+        custom.complete("done");
+        assertEquals(WorkResult.Outcome.SUCCEEDED, Fixtures.previousOutcome(node, "a"));
+    }
+
+    @Test
+    void taskOfAPlainFutureCanAcquireTheLock(LockdClient client) throws Exception {
+        NamedLock lock = client.getLock("a").maxWait(Duration.ZERO);
+        FutureTask<String> task = new FutureTask<>(() -> lock.callWithLock(hold -> "ran"));
+        lock.callWithLock(hold -> task).run();
+        assertEquals("ran", task.get());
     }
 
     @Test

@@ -44,7 +44,7 @@ class ShutdownTest {
         assertFalse(drained.isDone());
         term.close();
         assertTrue(drained.get());
-        assertTrue(Fixtures.isFree(node, "a"));
+        assertEquals(WorkResult.Outcome.UNKNOWN, node.hold("a").previous().result().outcome());
     }
 
     @ParameterizedTest

@@ -5,11 +5,13 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import io.github.lockd.testing.LockdExtension;
 import io.github.lockd.testing.LockdNode;
 import java.io.IOException;
+import java.time.Duration;
 import java.util.List;
 import java.util.Queue;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.Future;
+import java.util.concurrent.FutureTask;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
 import java.util.logging.Logger;
@@ -65,6 +67,26 @@ class WarningsTest {
             awaitMessage("waits for itself if it awaits the result: it has requested \"async\"");
             next.cancel(true);
         });
+    }
+
+    /** A false warning about the first lock would use up the rate limit. */
+    @Test
+    void requestBehindAReturnedFuture(LockdClient client) throws Exception {
+        CompletableFuture<String> work = new CompletableFuture<>();
+        client.getLock("brief").callWithLock(hold -> work);
+        client.getLock("brief").maxWait(Duration.ofMillis(700)).acquireAsync();
+        NamedLock lock = client.getLock("prolonged");
+        lock.callWithLock(hold -> work);
+        Future<?> next = lock.withLockAsync(CompletableFuture::completedFuture);
+        awaitMessage("a request waits for \"prolonged\", which callWithLock keeps");
+        work.complete("done");
+        next.get();
+    }
+
+    @Test
+    void plainFutureThatOutlastsItsLock(LockdClient client) throws Exception {
+        client.getLock("plain").callWithLock(hold -> new FutureTask<>(() -> "late"));
+        awaitMessage("\"plain\" is released before the Future");
     }
 
     @Test

@@ -3,6 +3,7 @@ package io.github.lockd.internal;
 import io.github.lockd.LockInfo;
 import io.github.lockd.LockMode;
 import io.github.lockd.Value;
+import io.github.lockd.WorkResult;
 import io.github.lockd.internal.net.Loop;
 import io.github.lockd.internal.util.Arguments;
 import io.github.lockd.internal.util.Clock;
@@ -125,6 +126,9 @@ final class SessionHold extends AbstractHold {
 
     @Override
     Operation<Void> startRelease() {
+        if (!hasTask && isStoppingLeader()) { // a handle reports only a result that was set
+            setDefaultResult(WorkResult.Outcome.UNKNOWN);
+        }
         return startRelease(engine.telemetry.currentTrace());
     }
 

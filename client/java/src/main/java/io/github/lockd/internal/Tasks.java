@@ -7,8 +7,6 @@ import io.github.lockd.LockLostException;
 import io.github.lockd.LockdException;
 import io.github.lockd.NamedLock;
 import io.github.lockd.WorkResult;
-import io.github.lockd.internal.util.Clock;
-import io.github.lockd.internal.util.Latch;
 import io.github.lockd.internal.util.Log;
 import io.github.lockd.internal.util.Threads;
 import java.nio.channels.ClosedByInterruptException;
@@ -17,10 +15,8 @@ import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.CompletionStage;
-import java.util.concurrent.ExecutionException;
+import java.util.concurrent.Delayed;
 import java.util.concurrent.Future;
-import java.util.concurrent.RunnableScheduledFuture;
-import java.util.concurrent.ScheduledFuture;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.BiConsumer;
@@ -45,13 +41,15 @@ final class Tasks {
                 finish(hold, interrupter, failure);
                 throw failure;
             }
-            if (representsWork(value)) {
-                CompletableFuture<?> work = completionOf(value);
+            if (value instanceof CompletionStage<?> stage) {
+                CompletableFuture<?> work = completionOf(stage);
                 if (!work.isDone()) {
                     interrupter.detach();
                     return continueAsync(hold, value, work);
                 }
                 work.whenComplete((result, error) -> hold.setDefaultResult(outcomeOf(unwrap(error))));
+            } else if (value instanceof Future<?> future && isDue(future)) {
+                hold.engine.warnings.onUnprotectedFuture(hold);
             }
             hold.setDefaultResult(WorkResult.Outcome.SUCCEEDED);
             finish(hold, interrupter, null);
@@ -61,49 +59,17 @@ final class Tasks {
         }
     }
 
-    /** Returns whether a value is a future, other than one for a delayed or periodic task. */
-    private static boolean representsWork(Object value) {
-        if (value instanceof ScheduledFuture) { // a scheduled executor also returns one from submit
-            return value instanceof RunnableScheduledFuture<?> task
-                    && !task.isPeriodic() && task.getDelay(TimeUnit.NANOSECONDS) <= 0;
-        }
-        return value instanceof CompletionStage || value instanceof Future;
+    /** Returns whether the task of a future is unfinished, and not scheduled for later. */
+    private static boolean isDue(Future<?> future) {
+        return !future.isDone() && !(future instanceof Delayed task && task.getDelay(TimeUnit.NANOSECONDS) > 0);
     }
 
-    /** Returns a future that completes like a {@link CompletionStage} or a {@link Future}. */
-    private static CompletableFuture<Object> completionOf(Object work) {
+    /** Works like {@code toCompletableFuture}, which a stage need not support. */
+    private static CompletableFuture<?> completionOf(CompletionStage<?> stage) {
         CompletableFuture<Object> completion = new CompletableFuture<>();
-        if (work instanceof CompletionStage<?> stage) {
-            stage.whenComplete((value, error) -> complete(completion, value, error));
-            return completion;
-        }
-        Future<?> future = (Future<?>) work;
-        boolean isDone = future.isDone();
-        Threads.spawn(() -> await(future, completion));
-        if (isDone) {
-            new Latch(completion).awaitUninterruptibly(Clock.FOREVER);
-        }
+        stage.handle((value, error) ->
+                error == null ? completion.complete(value) : completion.completeExceptionally(error));
         return completion;
-    }
-
-    private static void await(Future<?> future, CompletableFuture<Object> completion) {
-        while (!completion.isDone()) {
-            try {
-                completion.complete(future.get());
-            } catch (InterruptedException e) {
-                continue; // the work is still running
-            } catch (ExecutionException | RuntimeException e) {
-                completion.completeExceptionally(e);
-            }
-        }
-    }
-
-    private static <T> void complete(CompletableFuture<T> future, T value, Throwable error) {
-        if (error == null) {
-            future.complete(value);
-        } else {
-            future.completeExceptionally(error);
-        }
     }
 
     /**
@@ -113,10 +79,12 @@ final class Tasks {
     @SuppressWarnings("unchecked") // the application cannot name a subclass that is replaced
     private static <T> T continueAsync(SessionHold hold, T returned, CompletableFuture<?> work) {
         hold.registerTask(null);
+        hold.engine.warnings.onProlonged(hold);
         boolean isFromJdk = Objects.toString(returned.getClass().getModule().getName()).startsWith("java.");
-        if (returned instanceof RequestFuture || (returned instanceof CompletableFuture && isFromJdk)) {
-            CompletableFuture<Object> result = new CompletableFuture<>();
-            releaseAfter(hold, work, (value, error) -> complete(result, value, error));
+        if (returned instanceof CompletableFuture<?> original
+                && (isFromJdk || original instanceof RequestFuture || original instanceof ReturnedFuture)) {
+            ReturnedFuture<Object> result = new ReturnedFuture<>((CompletableFuture<Object>) original);
+            releaseAfter(hold, work, result::deliver);
             return (T) result;
         }
         releaseAfter(hold, work, (value, error) -> {

@@ -19,12 +19,18 @@ final class Warnings {
     private static final long SCAN_INTERVAL = 500 * Clock.MILLISECOND;
     /** The time for another thread to close a hold that was passed to it, or to read a future. */
     private static final long HANDOFF_TIME = 3 * Clock.SECOND;
+    /** A longer wait behind one returned future may be a deadlock. */
+    private static final long FUTURE_WAIT_TIME = 3 * Clock.SECOND;
     private static final int MAX_LOGGED_NAMES = 3;
 
     private final Engine engine;
     private final RateLimit selfWaits = new RateLimit(INTERVAL);
     private final RateLimit unreceivedHolds = new RateLimit(INTERVAL);
     private final RateLimit outages = new RateLimit(INTERVAL);
+    private final RateLimit unprotectedFutures = new RateLimit(INTERVAL);
+    private final RateLimit futureWaits = new RateLimit(INTERVAL);
+    /** The holds that a returned future prolongs, and since when. They belong to the loop. */
+    private final Map<SessionHold, Long> prolonged = new HashMap<>();
     /** The queued requests that have not been examined. They belong to the loop. */
     private final List<Acquisition<?>> queued = new ArrayList<>();
 
@@ -53,6 +59,51 @@ final class Warnings {
                         + " future; use NamedLock.timeout instead of a timed get, or cancel the future");
             }
         }));
+    }
+
+    /** Reports that a hold ends before the future that its function has returned. */
+    void onUnprotectedFuture(SessionHold hold) {
+        if (unprotectedFutures.allow()) {
+            Log.warn("the lock " + Text.quote(hold.name()) + " is released before the Future that its function"
+                    + " returned is done; if that work needs the lock, wait for it or return a CompletionStage");
+        }
+    }
+
+    /** Starts to look for long waits behind a hold that a returned future prolongs. */
+    void onProlonged(SessionHold hold) {
+        engine.loop.execute(() -> {
+            if (prolonged.isEmpty()) {
+                engine.loop.after(SCAN_INTERVAL, this::findFutureWaits);
+            }
+            prolonged.put(hold, Clock.now());
+        });
+    }
+
+    private void findFutureWaits() {
+        prolonged.keySet().removeIf(hold -> !hold.isHeld());
+        if (prolonged.isEmpty()) {
+            return;
+        }
+        engine.loop.after(SCAN_INTERVAL, this::findFutureWaits);
+        long cutoff = Clock.now() - FUTURE_WAIT_TIME;
+        Map<String, List<LockSpec>> byName = new HashMap<>();
+        prolonged.forEach((hold, since) -> {
+            if (since < cutoff) {
+                hold.names().forEach(name -> byName.computeIfAbsent(name, key -> new ArrayList<>()).add(hold.spec));
+            }
+        });
+        for (Operation<?> operation : engine.operations) {
+            if (operation instanceof Acquisition<?> request && request.createdAt < cutoff) {
+                for (String name : request.spec.names) {
+                    List<LockSpec> holds = byName.remove(name); // one request per name bounds the cost
+                    if (holds != null && request.spec.isBlockedBy(holds) && futureWaits.allow()) {
+                        Log.warn("a request waits for " + Text.quote(name) + ", which callWithLock keeps until a"
+                                + " returned future completes; if the future needs that request, it waits for itself:"
+                                + " use reentrant(hold), or start the work with withLock");
+                    }
+                }
+            }
+        }
     }
 
     /** Schedules the examination of a request, together with others. It runs on the loop. */
