@@ -78,7 +78,7 @@ func ExampleClient_Shutdown() {
 	shutdown := func() { _ = c.Shutdown(ctx) }
 	context.AfterFunc(signaled, shutdown)
 	defer shutdown()
-	if err := c.WithLock(ctx, "jobs/nightly", job); err != nil {
+	if err := c.WithLock(ctx, "jobs/nightly", job); err != nil && !errors.Is(err, client.ErrClosed) {
 		fmt.Println(err)
 	}
 	// Output: running jobs/nightly

@@ -3,6 +3,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log"
 	"os/signal"
@@ -30,9 +31,13 @@ func run() error {
 		return err
 	}
 	defer func() { _ = c.Shutdown(context.WithoutCancel(ctx)) }()
-	return c.WithLock(ctx, "jobs/nightly", func(ctx context.Context, l *client.Lock) error {
+	err = c.WithLock(ctx, "jobs/nightly", func(ctx context.Context, l *client.Lock) error {
 		// Do the work here. ctx is canceled as soon as the lock may be lost.
 		fmt.Println("token", l.Token())
 		return context.Cause(ctx)
 	})
+	if errors.Is(err, context.Cause(ctx)) {
+		return nil // stopped by a signal
+	}
+	return err
 }
