@@ -328,7 +328,7 @@ func (c *Client) runLocked(ctx context.Context, l *Lock, fn func(context.Context
 	if !l.beginWork() {
 		return nil // the deferred function returns the cause
 	}
-	err = l.work.Call(&holdContext{Context: inner, err: func() error { return firstError(l.Err(), ctx.Err()) }}, fn)
+	err = l.work.Call(&holdContext{Context: inner, hold: l, caller: ctx}, fn)
 	result = ResultOf(err)
 	if work.IsCancellation(ctx, err) {
 		result.Outcome = OutcomeInterrupted

@@ -43,12 +43,12 @@ type Client struct {
 	startDraining  context.CancelCauseFunc
 	hasInterrupted atomic.Bool // closing the client has ended a hold that was in use
 
-	mu             sync.Mutex // guards the fields below
-	closed         bool       // no new sessions can be opened
-	keepsHandles   bool       // Shutdown has closed the client, so only Unlock releases a lock
-	stopped        bool       // no new goroutines can be started
-	defaultSession *Session
-	sessions       map[*Session]struct{}
+	mu               sync.Mutex // guards the fields below
+	closed           bool       // no new sessions can be opened
+	closedByShutdown bool       // only Unlock then releases a lock
+	stopped          bool       // no new goroutines can be started
+	defaultSession   *Session
+	sessions         map[*Session]struct{}
 
 	// cleanups contains one channel for each running release of an abandoned grant. The channel is
 	// closed when the release finishes.

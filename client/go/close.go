@@ -57,10 +57,10 @@ func (s *Session) Close(ctx context.Context) error {
 
 // A closer is the state of one call to Close or Shutdown.
 type closer struct {
-	caller       caller
-	alreadyDone  bool // the context had ended before the holds were interrupted
-	isShutdown   bool
-	keepsHandles bool // see Client.keepsHandles
+	caller           caller
+	alreadyDone      bool // the context had ended before the holds were interrupted
+	isShutdown       bool
+	closedByShutdown bool // see Client.closedByShutdown
 
 	trace wire.TraceContext
 	freed []string // locks that are released although the application may still use them
@@ -83,9 +83,9 @@ func (cl *closer) awaits(l *Lock) bool {
 func (c *Client) close(ctx context.Context, cl *closer) error {
 	c.mu.Lock()
 	if !c.closed {
-		c.closed, c.keepsHandles = true, cl.isShutdown
+		c.closed, c.closedByShutdown = true, cl.isShutdown
 	}
-	cl.keepsHandles = c.keepsHandles
+	cl.closedByShutdown = c.closedByShutdown
 	c.mu.Unlock()
 	c.cancelCalls(ErrClosed)
 	sessions := c.openSessions()
@@ -134,7 +134,7 @@ func (cl *closer) interrupt(s *Session) (running []<-chan struct{}) {
 		for _, l := range locks {
 			switch {
 			case d.holdsEnded || !l.isHandle():
-			case cl.keepsHandles:
+			case cl.closedByShutdown:
 				l.keepUntilUnlock()
 			case l.leased == nil && l.Err() == nil:
 				cl.freed = append(cl.freed, l.Name())
@@ -191,7 +191,7 @@ func (cl *closer) finish(ctx context.Context, s *Session, running []<-chan struc
 		s.park(ctx)
 		return workErr
 	}
-	return firstError(s.closeInCluster(ctx, cl.keepsHandles), workErr)
+	return firstError(cl.closeInCluster(ctx, s), workErr)
 }
 
 // awaitWork waits until all channels are closed. Under Close, work gets one TTL to stop, as after
@@ -218,12 +218,12 @@ func (cl *closer) awaitWork(ctx context.Context, s *Session, running []<-chan st
 
 // closeInCluster closes a session without running work, and waits for the confirmation. A shutdown
 // waits only briefly unless a lock depends on it.
-func (s *Session) closeInCluster(ctx context.Context, isShutdown bool) error {
+func (cl *closer) closeInCluster(ctx context.Context, s *Session) error {
 	expired := time.After(s.cfg.TTL)
 	// A Close that overtook a release would discard its result, and the lock-delay of a forfeit.
 	var reports []*release
 	s.driver.step(func(d *driver, now time.Duration) {
-		if isShutdown && len(d.holds)+len(d.releases) == 0 {
+		if cl.closedByShutdown && len(d.holds)+len(d.releases) == 0 {
 			expired = time.After(idleCloseTimeout)
 		}
 		for _, l := range d.holdsInnermostFirst() {

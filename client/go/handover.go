@@ -75,7 +75,7 @@ func (l *Lock) HandOver(ctx context.Context, to Waiter, timeout time.Duration) e
 	case <-ready:
 	case <-timer.C:
 	case <-ctx.Done():
-	case <-l.Context().Done():
+	case <-l.done():
 	}
 	return l.Unlock(ctx)
 }

@@ -84,7 +84,7 @@ func (c *Client) newLease(parent context.Context, ref LeaseRef, previous Previou
 	l := &Lease{c: c, ref: ref, names: []string{ref.Name}, previous: previous, slot: -1}
 	l.floor.Store(floor)
 	ctx, cancel := context.WithCancelCause(holdInfo{token: ref.Token}.attach(parent))
-	l.ctx, l.cancel = &holdContext{Context: ctx, err: l.Err}, cancel
+	l.ctx, l.cancel = &holdContext{Context: ctx, hold: l}, cancel
 	c.leases.add(l)
 	return l
 }

@@ -54,11 +54,12 @@ type Lock struct {
 	// holdEnded is set when the hold ends. With StopOnBreak, cause is set earlier, at the start of
 	// the grace period.
 	holdEnded bool
-	unlocked  bool          // Unlock was called
-	unused    bool          // the caller never received the lock
-	forfeited bool          // the release ends the hold as expired
-	until     time.Duration // final validity deadline, in client time
-	ctx       *holdContext  // created by the first call to Context
+	unlocked  bool            // Unlock was called
+	unused    bool            // the caller never received the lock
+	forfeited bool            // the release ends the hold as expired
+	until     time.Duration   // final validity deadline, in client time
+	ctx       *holdContext    // created by the first call to Context
+	heldCtx   context.Context // like ctx, but not canceled to signal a leader
 	cancel    context.CancelCauseFunc
 	result    Result // reported by the release
 }
@@ -116,17 +117,22 @@ func TokenFrom(ctx context.Context) (token uint64, ok bool) {
 // that was paused therefore detects the loss without waiting for a timer.
 type holdContext struct {
 	context.Context
-	err func() error
+	hold   interface{ Err() error }
+	caller context.Context // if not nil, its end also cancels Context
 }
 
 // Err implements context.Context.
 func (c *holdContext) Err() error {
-	if c.err() == nil {
-		return nil
+	if c.hold.Err() != nil || (c.caller != nil && c.caller.Err() != nil) {
+		<-c.Done() // Done is about to be closed, and Err must not return an error before then
 	}
-	<-c.Done() // Done is about to be closed, and Err must not return an error before then
 	return c.Context.Err()
 }
+
+// An errFunc serves as the hold of a holdContext.
+type errFunc func() error
+
+func (f errFunc) Err() error { return f() }
 
 // Name returns the name of the lock. For [Client.LockAll], it returns the first name.
 func (l *Lock) Name() string { return l.req.msg.Names[0] }
@@ -150,8 +156,8 @@ func (l *Lock) Token() uint64 { return l.token }
 func (l *Lock) Floor() uint64 { return l.floor }
 
 // Context returns a context that is canceled when the lock is released or is no longer guaranteed
-// to be held. The cause is [ErrReleased] or matches [ErrLockLost]. For the leader from
-// [Client.Campaign], [Client.Shutdown] also cancels it, with a cause that matches [ErrClosed].
+// to be held. The cause is [ErrReleased] or matches [ErrLockLost]. For the leader of an election,
+// [Client.Shutdown] also cancels it, with a cause that matches [ErrClosed].
 //
 // The context carries the values of the context that was used to acquire the lock, but not its
 // deadline or cancellation. Lock requests made with it are nested under this lock. Its span is that
@@ -164,14 +170,22 @@ func (l *Lock) Context() context.Context {
 		if span := l.span.Load(); span != nil && span.isParent {
 			ctx = trace.ContextWithSpan(ctx, span.Span)
 		}
-		ctx, cancel := context.WithCancelCause(ctx)
-		l.ctx = &holdContext{Context: ctx, err: func() error { return firstError(l.Err(), ctx.Err()) }}
-		l.cancel = cancel
+		l.heldCtx, l.cancel = context.WithCancelCause(ctx)
 		if l.cause != nil {
-			cancel(l.cause)
+			l.cancel(l.cause)
+		}
+		l.ctx = &holdContext{Context: l.heldCtx, hold: l}
+		if l.req.op == opCampaign {
+			l.ctx.Context = l.cancelOnShutdown(l.heldCtx)
 		}
 	}
 	return l.ctx
+}
+
+// done returns a channel that is closed when Err starts to return an error.
+func (l *Lock) done() <-chan struct{} {
+	l.Context() // sets l.heldCtx
+	return l.heldCtx.Done()
 }
 
 // Err returns nil if the lock is still held, and otherwise the reason it ended. It compares the

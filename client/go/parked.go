@@ -4,6 +4,7 @@ import (
 	"context"
 	"math"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/lockd/lockd/internal/protocol/locktypes"
@@ -13,6 +14,9 @@ import (
 const (
 	// parkedTimeout limits each exchange of a parked session with the cluster.
 	parkedTimeout = 2 * time.Second
+
+	// parkedHedgeDelay is how long a parked session waits for its node before it looks for another.
+	parkedHedgeDelay = 500 * time.Millisecond
 
 	// disconnectReportDelay is how long a node usually needs at most to report a disconnect.
 	disconnectReportDelay = 100 * time.Millisecond
@@ -127,13 +131,14 @@ func (p *parkedSession) update(ctx context.Context, ended *Lock) {
 		p.lastSeq++
 		header = wire.Request{Session: p.ref, Seq: p.lastSeq, Acked: p.lastSeq - 1}
 	}
-	for attempt := 0; ctx.Err() == nil && p.connect(ctx); attempt++ {
+	send := func(ctx context.Context) bool {
 		// An older node rejects the request, so an exit leaves the locks to expire.
-		response := p.roundTrip(ctx, p.closeOnDisconnect())
-		if response != nil && (ended == nil || p.sendRelease(ctx, header, ended)) {
-			break
+		return p.roundTrip(ctx, p.closeOnDisconnect()) != nil && (ended == nil || p.sendRelease(ctx, header, ended))
+	}
+	if !p.sendOrMove(ctx, send) {
+		for attempt := 0; ctx.Err() == nil && p.connect(ctx) && !send(ctx); attempt++ {
+			backoff(ctx, attempt, retryBackoff, maxRetryBackoff)
 		}
-		backoff(ctx, attempt, retryBackoff, maxRetryBackoff)
 	}
 	if len(p.working) > 0 {
 		return
@@ -143,6 +148,34 @@ func (p *parkedSession) update(ctx context.Context, ended *Lock) {
 	}
 	p.expiry.Stop()
 	p.disconnect()
+}
+
+// sendOrMove calls send on the current connection, whose node may hang by now, and reports whether
+// it has succeeded. It interrupts a slow call only once a replacement connection is ready.
+func (p *parkedSession) sendOrMove(ctx context.Context, send func(context.Context) bool) bool {
+	if p.link == nil || ctx.Err() != nil {
+		return false
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	node := p.link.welcome.Node
+	var replacement *link
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		if sleep(ctx, parkedHedgeDelay); ctx.Err() != nil {
+			return
+		}
+		if l, err := p.s.c.dir.connect(ctx, node, minAttemptTimeout); err == nil {
+			replacement = l
+			cancel()
+		}
+	})
+	ok := send(ctx)
+	cancel()
+	wg.Wait()
+	if replacement != nil {
+		p.use(replacement)
+	}
+	return ok
 }
 
 // sendRelease reports whether the cluster has confirmed the release of l.
@@ -195,9 +228,14 @@ func (p *parkedSession) connect(ctx context.Context) bool {
 	if err != nil {
 		return false
 	}
+	p.use(l)
+	return true
+}
+
+// use makes l the current connection. The previous one stays open.
+func (p *parkedSession) use(l *link) {
 	l.dir.removeLink(l) // the directory must not close it
 	p.link, p.links = l, append(p.links, l)
-	return true
 }
 
 // roundTrip returns the response to m, or nil if none has arrived when ctx ends.

@@ -234,7 +234,7 @@ func (s *Session) end(reason error) {
 func (s *Session) newInstance() *sessionInstance {
 	inst := &sessionInstance{opened: make(chan struct{})}
 	ctx, cancel := context.WithCancelCause(context.WithoutCancel(s.c.ctx))
-	inst.ctx, inst.cancel = &holdContext{Context: ctx, err: func() error {
+	inst.ctx, inst.cancel = &holdContext{Context: ctx, hold: errFunc(func() error {
 		if isClosed(inst.opened) && int64(s.c.clock.now()) >= inst.until.Load() {
 			s.driver.step(func(d *driver, now time.Duration) { // cancels ctx
 				d.checkSuspend(now)
@@ -242,7 +242,7 @@ func (s *Session) newInstance() *sessionInstance {
 			})
 		}
 		return ctx.Err()
-	}}, cancel
+	})}, cancel
 	return inst
 }
 

@@ -65,10 +65,9 @@ func (c *Client) Shutdown(ctx context.Context) error {
 		if c.callsCtx.Err() != nil {
 			return true
 		}
-		handles, isDrained := c.drain(cl)
-		if !hasWarned && len(handles) > 0 && time.Since(start) >= handleWarningDelay {
-			hasWarned = true
-			c.log.warnRarely("shutdown is waiting for locks that are not released", lockAttributes(handles)...)
+		locks, isDrained := c.drain(cl)
+		if !hasWarned && time.Since(start) >= handleWarningDelay {
+			hasWarned = c.warnOfHandles(locks)
 		}
 		return isDrained
 	})
@@ -102,11 +101,10 @@ func drainContext(parent context.Context) (context.Context, context.CancelFunc) 
 	}
 }
 
-// drain signals the leaders, and releases the locks that are held only for future jobs. It returns
-// the names of the open handles, and reports whether no lock or request for one remains.
-func (c *Client) drain(cl *closer) (handles []string, isDrained bool) {
+// drain releases the locks that are held only for future jobs. It returns the locks that cl awaits,
+// and reports whether no lock or request for one remains.
+func (c *Client) drain(cl *closer) (locks []*Lock, isDrained bool) {
 	isDrained = true
-	var locks []*Lock
 	for _, s := range c.openSessions() {
 		s.driver.step(func(d *driver, _ time.Duration) {
 			locks = append(locks, d.openLocks()...)
@@ -120,20 +118,41 @@ func (c *Client) drain(cl *closer) (handles []string, isDrained bool) {
 		if l.isStanding.Load() && l.work.SealIfIdle() {
 			c.spawn(func(context.Context) { l.unlock() }) // an exporter can block
 		}
-		if l.isHandle() {
-			handles = append(handles, l.Name())
-			if l.req.op == opCampaign {
-				l.askToResign()
-			}
-		}
 	}
-	return handles, isDrained && len(locks) == 0
+	return locks, isDrained && len(locks) == 0
 }
 
-// askToResign cancels the context of l without ending the hold.
-func (l *Lock) askToResign() {
-	l.Context() // sets l.cancel
-	l.cancel(errShuttingDown)
+// warnOfHandles logs the names of the handles among locks, and reports whether there are any.
+func (c *Client) warnOfHandles(locks []*Lock) bool {
+	var names []string
+	for _, l := range locks {
+		if l.isHandle() {
+			names = append(names, l.Name())
+		}
+	}
+	if len(names) > 0 {
+		c.log.warnRarely("shutdown is waiting for locks that are not released", lockAttributes(names)...)
+	}
+	return len(names) > 0
+}
+
+// cancelOnShutdown derives the context of the leader l, which Shutdown cancels without ending the
+// hold. The jobs of a cron leader end by themselves, so they are not signaled.
+func (l *Lock) cancelOnShutdown(parent context.Context) context.Context {
+	ctx, cancel := context.WithCancelCause(parent)
+	signal := func() {
+		if l.req.hasFunction || l.isHandle() {
+			cancel(errShuttingDown)
+		}
+	}
+	draining := l.session.c.draining
+	if draining.Err() != nil {
+		signal()
+		return ctx
+	}
+	stop := context.AfterFunc(draining, signal)
+	context.AfterFunc(ctx, func() { stop() })
+	return ctx
 }
 
 // checkAdmission returns an error if Shutdown was called and running work does not need req. It

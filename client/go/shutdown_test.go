@@ -10,6 +10,7 @@ import (
 	"net"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -188,6 +189,65 @@ func TestWorkEndsAfterCloseAndFailover(t *testing.T) {
 		env.wantKept("x")
 		wantMatch(t, finish(), client.ErrClosed)
 		env.wantFreed("x", client.OutcomeInterrupted)
+	})
+}
+
+func TestWorkEndsAfterCloseWithSlowNodes(t *testing.T) {
+	for _, delays := range [][]time.Duration{
+		{3 * time.Second, 0, 0},
+		{400 * time.Millisecond, 400 * time.Millisecond, 400 * time.Millisecond},
+		{400 * time.Millisecond},
+	} {
+		withCluster(t, len(delays), func(t *testing.T, env *testEnv) {
+			var isPinned atomic.Bool
+			isPinned.Store(true)
+			p := env.newProcess(func(c *client.Config) {
+				c.TTL = time.Minute
+				c.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+					if isPinned.Load() {
+						address = env.Endpoints()[0]
+					}
+					return env.Net.Host("a").Dial(ctx, address)
+				}
+			})
+			finishX, finishY := p.enter("x"), p.enter("y")
+			wantMatch(t, p.Close(endedContext(t)), context.Canceled)
+			isPinned.Store(false)
+			for i, delay := range delays {
+				env.Net.Delay("a", env.Name(i), delay)
+			}
+			wantMatch(t, finishX(), client.ErrClosed)
+			env.wantFreed("x", client.OutcomeInterrupted)
+			time.Sleep(10 * time.Second) // the slow node would notice a closed connection
+			env.wantKept("y")
+			wantMatch(t, finishY(), client.ErrClosed)
+			env.wantFreed("y", client.OutcomeInterrupted)
+		})
+	}
+}
+
+func TestHandOverDuringShutdownAwaitsSuccessor(t *testing.T) {
+	withCluster(t, 1, func(t *testing.T, env *testEnv) {
+		p, successor := env.newProcess(), env.newClient("b")
+		l := mustGet[*client.Leadership](t)(p.Campaign(t.Context(), "e", nil))
+		var isReady atomic.Bool
+		var wg sync.WaitGroup
+		wg.Go(func() {
+			_, err := successor.Campaign(t.Context(), "e", nil, client.Prepare(func(context.Context) {
+				time.Sleep(time.Second)
+				isReady.Store(true)
+			}))
+			wantMatch(t, err, nil)
+		})
+		wg.Go(func() { wantMatch(t, p.Shutdown(t.Context()), nil) })
+		time.Sleep(time.Second)
+		wantMatch(t, l.Context().Err(), context.Canceled)
+		info := mustGet[client.LockInfo](t)(p.Get(t.Context(), "e"))
+		must(t, l.HandOver(t.Context(), info.Waiters[0], time.Minute))
+		if !isReady.Load() {
+			t.Error("the leader resigned before its successor was ready")
+		}
+		wg.Wait()
 	})
 }
 

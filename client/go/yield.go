@@ -51,21 +51,19 @@ func (l *Lock) Yield(ctx context.Context, after time.Duration) error {
 	}
 }
 
-// leadContext returns a context that is canceled when the leader should yield or the client shuts
-// down. The stop function ends the polling goroutine and waits for it to exit.
+// leadContext returns a context that is canceled when the leader should yield. The stop function
+// ends the polling goroutine and waits for it to exit.
 func (l *Leadership) leadContext(ctx context.Context) (inner context.Context, stop func()) {
 	after := cmp.Or(l.req.hooks.orDefault().yieldAfter, defaultYieldAfter)
 	outer := ctx
 	ctx, cancel := context.WithCancelCause(ctx)
-	forget := context.AfterFunc(l.session.c.draining, func() { cancel(errShuttingDown) })
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		if after >= 0 && l.Yield(ctx, after) == nil {
 			cancel(ErrYielded)
 		}
 	})
-	return &holdContext{Context: ctx, err: func() error { return firstError(outer.Err(), ctx.Err()) }}, func() {
-		forget()
+	return &holdContext{Context: ctx, hold: outer}, func() {
 		cancel(context.Canceled)
 		wg.Wait()
 	}
