@@ -40,13 +40,14 @@ export async function breakLock(context: Context, name: string, token: number, o
   const endOwnLease = () => {
     if (now) context.leases.end(token, new LockBrokenError(name, by, reason));
   };
-  using scope = context.scope(options.signal);
   const onInDoubt = () => {
     if (now) context.leases.markInDoubt(token);
     endOwnLease();
   };
   const request = { type: Type.Break, trace: context.telemetry.currentTrace(), fields, onInDoubt };
-  const response = await context.releases.after(scope, () => context.transport.request(request, scope));
+  const response = await context.call(options.signal, (scope) =>
+    context.releases.after(scope, () => context.transport.request(request, scope)),
+  );
   const outcome = response.fields.struct(3);
   if (outcome.number(0) !== Code.Gone) checkOutcome(outcome, name);
   // After a retry, an earlier attempt has probably ended the hold.

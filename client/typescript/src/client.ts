@@ -158,8 +158,9 @@ export class Client implements AsyncDisposable {
     const duration = checkLeaseTTL(ttl);
     const { draining, locks } = context.lifecycle;
     if (draining.aborted && (await locks.callers()).length === 0) await context.lifecycle.refuse(draining.reason);
-    using scope = context.scope(signal);
-    return await context.releases.after(scope, () => takeLease(context, parsed, duration, scope));
+    return await context.call(signal, (scope) =>
+      context.releases.after(scope, () => takeLease(context, parsed, duration, scope)),
+    );
   }
 
   /** Releases the lease identified by `ref`, like `Lease.release`. */

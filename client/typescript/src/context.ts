@@ -100,15 +100,22 @@ export class Context {
     return scope;
   }
 
+  /** Runs a call in a new `scope`, or refuses it if the client is closed. */
+  async call<T>(signal: Signal | undefined, run: (scope: Scope) => Promise<T>): Promise<T> {
+    using scope = this.scope(signal);
+    return await (this.closing.aborted ? this.lifecycle.refuse(scope.reason) : run(scope));
+  }
+
   /**
    * Sends a request that does not require a session. It follows the pending background releases,
    * unless `atOnce` is set because a delay could lose a lease.
    */
-  async request(type: number, fields: Value[], signal?: Signal, options?: { atOnce: boolean }): Promise<Response> {
-    using scope = this.scope(signal);
-    const request = { type, trace: this.telemetry.currentTrace(), fields: () => fields };
-    const send = () => this.transport.request(request, scope);
-    return await (options?.atOnce ? send() : this.releases.after(scope, send));
+  request(type: number, fields: Value[], signal?: Signal, options?: { atOnce: boolean }): Promise<Response> {
+    return this.call(signal, (scope) => {
+      const request = { type, trace: this.telemetry.currentTrace(), fields: () => fields };
+      const send = () => this.transport.request(request, scope);
+      return options?.atOnce ? send() : this.releases.after(scope, send);
+    });
   }
 
   /** See `Lifecycle.background`. */
@@ -120,15 +127,14 @@ export class Context {
    * Waits for work that cannot be canceled. If the call aborts, the work continues in the
    * background.
    */
-  async finish<T>(work: Promise<T>, signal: Signal | undefined): Promise<T> {
-    using scope = this.scope(signal);
-    return await abortable(this.background(work), scope);
+  finish<T>(work: Promise<T>, signal: Signal | undefined): Promise<T> {
+    void this.background(work);
+    return this.call(signal, (scope) => abortable(work, scope));
   }
 
   /** Is like `finish` for a command that must follow the pending background releases. */
-  async finishInOrder<T>(send: () => Promise<T>, signal: Signal | undefined): Promise<T> {
-    using scope = this.scope(signal);
-    return await this.releases.after(scope, () => abortable(this.background(send()), scope));
+  finishInOrder<T>(send: () => Promise<T>, signal: Signal | undefined): Promise<T> {
+    return this.call(signal, (scope) => this.releases.after(scope, () => abortable(this.background(send()), scope)));
   }
 
   close(): Promise<void> {

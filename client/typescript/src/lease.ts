@@ -317,10 +317,11 @@ export async function setLeaseValue(
 ): Promise<void> {
   const fields = [name, token, id, checkBytes("value", value)];
   const trace = context.telemetry.currentTrace();
-  using scope = context.scope(signal);
-  scope.throwIfAborted();
-  const send = () => context.withSession((session) => session.commands.run(Type.SetValue, fields, trace), scope);
-  const outcome = await abortable(context.releases.after(scope, send), scope);
+  const outcome = await context.call(signal, (scope) => {
+    scope.throwIfAborted();
+    const send = () => context.withSession((session) => session.commands.run(Type.SetValue, fields, trace), scope);
+    return abortable(context.releases.after(scope, send), scope);
+  });
   if (outcome.number(0) === Code.NotHeld)
     context.leases.end(token, new LockLostError(`the lease of ${name} has ended`));
   checkOutcome(outcome, name);

@@ -66,7 +66,7 @@ export class Lifecycle {
   };
 
   /**
-   * Rejects a new acquisition. If the client is ending, timers and I/O run first, because a loop
+   * Rejects a new call. If the client is ending, timers and I/O run first, because a loop
    * that retries at once would otherwise starve the remaining work.
    */
   async refuse(reason: unknown): Promise<never> {

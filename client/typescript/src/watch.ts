@@ -109,6 +109,7 @@ export class Watcher {
   async *events(): AsyncGenerator<WatchEvent, void> {
     const { dialer, releases } = this.#context;
     using scope = this.#context.scope(this.#options.signal, Infinity);
+    if (scope.aborted) await this.#context.lifecycle.refuse(scope.reason);
     let connection: Connection | undefined;
     using _ = onAbort(scope, () => connection?.close());
     if (releases.pending) await abortable(releases.pending, scope);

@@ -33,6 +33,11 @@ const programs: Record<string, [body: string, status: number | string, outcome: 
     0,
     undefined,
   ],
+  "an exit whose listener kills the process": [
+    "(await client.lock(name)).signal.onabort = () => process.kill(process.pid); process.exit();",
+    0,
+    undefined,
+  ],
   "an exit with a queued request for the same lock": [
     `await client.lock(name); await client.lease(name, { ttl: ${TTL}, onQueued: () => process.exit(2) });`,
     2,
@@ -65,6 +70,18 @@ for (const [name, [body, expected, outcome]] of Object.entries(programs)) {
     assert.deepEqual([next.previous.how === "expired", next.previousResult?.outcome], [false, outcome]);
   });
 }
+
+test("an exit lets listeners stop child processes", async (t) => {
+  // The children share stderr, so the result includes the output of one that survives.
+  const body = `const { signal } = await client.lock(name), { spawn } = require("node:child_process");
+    const args = ["-e", "setTimeout(() => console.error('survived'), 30_000)"];
+    spawn(process.execPath, args, { stdio: "inherit", signal }).on("error", () => {});
+    const { pid } = spawn(process.execPath, args, { stdio: "inherit" });
+    signal.onabort = () => process.kill(pid);
+    process.exit();`;
+  const { status, stderr } = await run(t.name, body);
+  assert.deepEqual([status, stderr.includes("survived")], [0, false], stderr);
+});
 
 test("a closed client removes the exit listener", async (t) => {
   const before = process.listenerCount("exit");

@@ -127,13 +127,28 @@ describe("shutdown", { concurrency: true }, () => {
 for (const end of ["shutdown", "close"] as const) {
   test(`a retry loop lets the event loop run after ${end}`, async (t) => {
     const client = new Client({ ttl: TTL });
+    const { ref, token } = await client.lease(t.name, { ttl: TTL });
     await client[end]();
-    let hasRun = false;
-    void setImmediate().then(() => {
-      hasRun = true;
-    });
-    for (let i = 0; i < 1000 && !hasRun; i++) await assert.rejects(client.withLock(t.name, ignore), { code: "closed" });
-    assert(hasRun);
+    const calls = [
+      () => client.withLock(t.name, ignore),
+      () => client.get(t.name),
+      () => client.list().next(),
+      () => client.watch(t.name).next(),
+      () => client.observe(t.name).next(),
+      () => client.breakLock(t.name, token),
+      () => client.renewLease(ref, { ttl: TTL }),
+      () => client.takeLease(ref, { ttl: TTL }),
+      () => client.setLeaseValue(ref, ""),
+      () => client.releaseLease(ref),
+    ];
+    for (const call of calls) {
+      let hasRun = false;
+      void setImmediate().then(() => {
+        hasRun = true;
+      });
+      for (let i = 0; i < 1000 && !hasRun; i++) await assert.rejects(call, { code: "closed" });
+      assert(hasRun, String(call));
+    }
   });
 }
 
