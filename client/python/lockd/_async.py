@@ -147,7 +147,7 @@ class AsyncLock(BaseLock):
 
     def _call_when_lost(self, notify: Callable[[Lost], object]) -> None:
         """Run notify after a loss. The exit waits for it, unless its event loop has stopped."""
-        loop, started, done = asyncio.get_running_loop(), self._grant.loss_callbacks, Future[None]()
+        loop, grant, done = asyncio.get_running_loop(), self._grant, Future[None]()
 
         def run() -> None:
             task = None
@@ -160,7 +160,7 @@ class AsyncLock(BaseLock):
                 else:
                     done.set_result(None)
 
-        self._end_future().add_done_callback(lambda _: started.append(done) if loop.is_running() else None)
+        self._end_future().add_done_callback(lambda _: grant.add_loss_callback(done) if loop.is_running() else None)
         self._call_when_done(self._end_future(), run)
 
     def on_breaking(self, callback: Callable[[Broken], object] | Callable[[], object]) -> None:

@@ -11,7 +11,7 @@ from . import _arguments, _handover, _nesting, _telemetry, _watchdog, wire
 from ._body import announce_release
 from ._durations import Duration
 from ._engine import LeaseRef
-from ._grant import Grant
+from ._grant import SHUTDOWN_MESSAGE, Grant
 from ._job import Job
 from ._lock_jobs import ReleaseJob
 from ._log import log
@@ -20,7 +20,7 @@ from ._result import Outcome, Result, build_optional_result, build_result, read_
 from ._threads import Caller, Future, is_exiting, is_own_thread, stop_if_exiting
 from ._views import END_REASONS, EndReason, Waiter, enum_name
 from ._worker import Worker
-from .errors import Broken, Closed, Error, Lost, NotHeld, Rejected, Unavailable, invalid, wrong_type
+from .errors import Broken, Closed, Error, Lost, NotHeld, Rejected, Unavailable, Yielded, invalid, wrong_type
 
 
 class LostBeforeRelease(Lost, NotHeld):
@@ -31,7 +31,6 @@ class BaseLock:
     """Base class for held locks. Its properties are thread-safe and never block."""
 
     _runs_function = False  # whether this is a leadership of lead
-    _stopped_in_time = False  # whether its function has finished while a shutdown was waiting
 
     def __init__(self, worker: Worker, grant: Grant) -> None:
         self._worker, self._grant = worker, grant
@@ -175,9 +174,7 @@ class BaseLock:
         _telemetry.leave_hold(self._grant)
         # A block that was rejected has done no work.
         result = None if self._rejects_blocks and isinstance(exc, NotHeld) else result_of(exc)
-        if self._runs_function and self._grant.is_stopping:
-            self._stopped_in_time = not isinstance(exc, (Lost, Closed)) and not self._grant.find_expiry()
-        was_lost = isinstance(self._grant.shared_error(), Lost) and not self._stopped_in_time
+        was_lost = isinstance(self._grant.shared_error(), Lost) and not self._has_stopped_in_time(exc)
         self._grant.report.end_work(result, lost=was_lost)
         self._grant.relinquished = True  # close reads this as soon as it finds no user
         if self._remove_block() and not (self._grant.error() and self._grant.is_used_by_another(Caller())):
@@ -185,6 +182,12 @@ class BaseLock:
         if lost := self.lost:
             raise lost
         return False
+
+    def _has_stopped_in_time(self, exc: BaseException | None) -> bool:
+        """Return whether a leader's function has finished while a shutdown was waiting for it."""
+        if not self._runs_function or isinstance(exc, (Lost, Closed)) or self._worker.closed:
+            return False
+        return str(self._grant.shared_error()) == SHUTDOWN_MESSAGE and not self._grant.find_expiry()
 
     def _complete_block(self) -> None:
         """Record that a with block has ended and made its release, which a shutdown waits for."""
@@ -227,7 +230,7 @@ class BaseLock:
         _nesting.leave(grant)
         # A generator receives GeneratorExit both after a break statement and after an exception.
         # It can arrive after the end of the client's with block has relinquished the hold.
-        ended_earlier = self._stopped_in_time or (abandoned and grant.relinquished)
+        ended_earlier = self._runs_function or (abandoned and grant.relinquished)
         grant.report.end_work(None if abandoned else result_of(exc), lost=bool(self.lost) and not ended_earlier)
         grant.relinquished = True  # close reads this as soon as it finds no user
         grant.user = None
@@ -242,11 +245,11 @@ class BaseLock:
 
     def _may_lead_again(self, error: Exception) -> bool:
         """Return whether a leader's function has ended after a loss. If so, log its own error."""
-        if not self.lost or (self._stopped_in_time and not isinstance(error, Lost)):
-            return False
-        if not isinstance(error, (Lost, Closed)):
+        if isinstance(error, (Lost, Closed)):
+            return bool(self.lost)
+        if self._grant.report.lost:
             log.error("the leader of %r failed after its leadership had ended", self.names[0], error=error)
-        return True
+        return self._grant.report.lost
 
     def _skip_release(self) -> bool:
         """Return whether the end of a with block must keep the lease. Raises an unreported loss."""
@@ -385,6 +388,8 @@ class _Release:
             self._lock._release_once.release()
             return False
         if lost := self._lock.lost:
+            if isinstance(lost, Yielded) and isinstance(error, Unavailable):
+                self._lock._log_if_unconfirmed(error)
             raise lost
         if isinstance(error, Closed) and is_exiting() and self._lock._grant.lease == wire.NO_ID:
             return True  # a destructor's lock ends with the process

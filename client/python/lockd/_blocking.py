@@ -103,7 +103,7 @@ class Lock(BaseLock):
 
         def on_end(_: object) -> None:
             if lost := self.lost:
-                self._grant.loss_callbacks.append(run_in_thread(notify, lost))
+                self._grant.add_loss_callback(run_in_thread(notify, lost))
 
         if not self._grant.shared_error():
             self._end_future().add_done_callback(Foreign(on_end))

@@ -42,6 +42,7 @@ class Drain:
     def __init__(self, engine: Engine) -> None:
         self._engine, self._deadlines = engine, [math.inf]
         self._departed: list[Caller] = []
+        self._ended_loops: list[Grant] = []
 
     def limit(self, seconds: float) -> None:
         """Stop waiting after this time, unless there is an earlier deadline."""
@@ -52,8 +53,12 @@ class Drain:
         return max(min(self._deadlines) - _clock.monotonic(), 0) + _CLOSE_WAIT
 
     def ignore(self, caller: Caller) -> None:
-        """Stop waiting for the holds of a caller that has finished with the client."""
+        """Stop waiting for the holds of the caller that is ending the process."""
         self._departed.append(caller)
+
+    def end_loop(self, leadership: Grant) -> None:
+        """Stop waiting for the release of a leadership whose generator outlasts its loop."""
+        self._ended_loops.append(leadership)
 
     async def run(self) -> None:
         engine, work = self._engine, OpenWork(self._engine)
@@ -66,7 +71,6 @@ class Drain:
             holds = engine.holds()
             for grant in holds:
                 if grant.is_leadership and grant.is_running() and not grant.shared_error():
-                    grant.is_stopping = True
                     grant.end(Yielded(SHUTDOWN_MESSAGE))
             if not any(map(self._is_awaited, holds)) and not engine.is_releasing():
                 return
@@ -78,5 +82,7 @@ class Drain:
         is_left = any(grant.requester == caller and not grant.is_used_by_another(caller) for caller in self._departed)
         if is_left and (grant.is_leadership or not grant.relinquished):  # or else another caller is releasing it
             return False
+        if grant in self._ended_loops:
+            return grant.is_running()
         # The release of a relinquished hold is about to reach the engine.
         return grant.is_open() or (grant.relinquished and self._engine.current_session is not None)

@@ -173,7 +173,6 @@ class Engine:
             await self.join()
             return None
         for grant in session.grants:
-            grant.is_stopping = False
             grant.end(Lost(CLOSED_MESSAGE))
         await self._wait_for_work(session, how)
         in_use = holds_in_use(session.grants, how.keep_handles)

@@ -40,8 +40,8 @@ def may_have_children() -> bool:
     if hasattr(os, "waitid"):
         try:
             os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
-        except ChildProcessError:
-            return False
+        except OSError as error:  # a sandbox can reject the call
+            return not isinstance(error, ChildProcessError)
     return True
 
 

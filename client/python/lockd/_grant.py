@@ -6,7 +6,7 @@ import asyncio
 import copy
 import os
 import weakref
-from collections.abc import Callable, Set
+from collections.abc import Callable, Sequence, Set
 from concurrent.futures import InvalidStateError
 from typing import Any
 
@@ -111,8 +111,8 @@ class Grant:
     has_lock_delay = False
     adopted = False  # whether this is a lease from a reference, whose lock-delay is unknown
     is_leadership = False
-    is_stopping = False  # whether a shutdown has ended the leadership and is waiting for its work
     kept_until_death = False  # whether the exit has signaled the work; no release is sent then
+    loss_callbacks: Sequence[Future[None]] = ()  # the completions of started on_lost callbacks
     requester: Caller | None = None
     background_release = False  # whether the application's release returns without waiting
     retained_lease: bytes | None = None  # the lease that a release leaves for a minimum hold
@@ -138,7 +138,6 @@ class Grant:
         self.on_successor_ready: Callable[[], None] = _do_nothing
         # The callers that entered the running with blocks. Unique keys make a removal atomic.
         self.blocks: dict[object, Caller] = {}
-        self.loss_callbacks: list[Future[None]] = []  # the completions of started on_lost callbacks
         self.report = Report()
         self.record_end: Callable[[], None] = _do_nothing  # ends the span and records the metrics
         self._pid = os.getpid()
@@ -169,6 +168,9 @@ class Grant:
             # The caller must not run the callbacks of ended, because Ctrl-C could interrupt them.
             self._expiry = expiry
             _watchdog.watch(lambda: 0, self.ended, self.expire)
+
+    def add_loss_callback(self, done: Future[None]) -> None:
+        vars(self).setdefault("loss_callbacks", []).append(done)  # atomic, unlike an assignment
 
     def is_used_by_another(self, caller: Caller | None) -> bool:
         """Return whether anyone but caller may be working under the hold."""

@@ -17,7 +17,7 @@ import os
 import socket
 import sys
 import weakref
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple, cast
 
 
@@ -201,12 +201,18 @@ def current_mailbox() -> Mailbox | None:
 
     The result does not depend on monkey-patching, because greenlets also work without it.
     """
+    for hub, library in _hubs():
+        return None if current_greenlet() is hub else _mailbox(library())
+    return None
+
+
+def _hubs() -> Iterator[tuple[object, Callable[[], Library]]]:
+    """Yield the greenlet and the library of each hub that this thread has."""
     get_hub = _attribute("gevent._hub_local", "get_hub_if_exists")
     if get_hub and (hub := get_hub()) is not None and not hub.dead:
-        return None if current_greenlet() is hub else _mailbox(_gevent())
+        yield hub, _gevent
     if (hub := getattr(_attribute("eventlet.hubs", "_threadlocal"), "hub", None)) is not None:
-        return None if current_greenlet() is hub.greenlet else _mailbox(_eventlet())
-    return None
+        yield hub.greenlet, _eventlet
 
 
 def _is_main_thread() -> bool:
@@ -241,11 +247,6 @@ def spawn_in_application(action: Callable[[], object]) -> bool:
     return True
 
 
-def has_greenlets() -> bool:
-    """Return whether greenlets other than the caller can run on this thread."""
-    return current_greenlet() is not None or current_mailbox() is not None
-
-
 def mark_own_greenlet() -> None:
     """Record that the running greenlet works for the client, and not under a lock."""
     _process.own.add(current_greenlet())
@@ -253,13 +254,11 @@ def mark_own_greenlet() -> None:
 
 def idle_greenlets() -> list[object]:
     """Return the caller's greenlet, its hub and the client's own greenlets."""
-    get_hub = _attribute("gevent._hub_local", "get_hub_if_exists")
-    eventlet_hub = getattr(_attribute("eventlet.hubs", "_threadlocal"), "hub", None)
-    return [current_greenlet(), get_hub and get_hub(), eventlet_hub and eventlet_hub.greenlet, *_process.own]
+    return [current_greenlet(), *(hub for hub, _ in _hubs()), *_process.own]
 
 
 def other_greenlets_alive(ignored: list[object]) -> bool:
-    """Search the heap for an unfinished greenlet. Only nodes before 0.5.0 make this necessary."""
+    """Search the heap for an unfinished greenlet. This is slow in a large process."""
     if not (greenlet := _attribute("greenlet", "greenlet")):
         return False
     objects, module = gc.get_objects(), sys.modules.get("greenlet")

@@ -16,6 +16,7 @@ from ._drain import OpenWork
 from ._engine import Engine
 from ._grant import CLOSED_MESSAGE, SHUTDOWN_MESSAGE, Grant
 from ._job import Job
+from ._log import log
 from ._messages import Reply
 from ._request import Request
 from ._worker import Worker
@@ -167,6 +168,8 @@ class ReleaseJob(Job[None]):
         engine = self.worker.engine
         engine.calls.remove(self)
         engine.timers.cancel(self._time_out)
+        if isinstance(error, Lost):
+            _warn_unconfirmed(self._grant, error)
         if error and not isinstance(error, Lost):  # ending the session also releases the lock
             self._future.set_exception(error)
         else:
@@ -174,5 +177,13 @@ class ReleaseJob(Job[None]):
 
 
 async def _release_in_order(engine: Engine, grant: Grant) -> None:
+    session = engine.current_session
     with engine.timeout_scope():
         await engine.release(grant)
+    if session and session.ended.done():
+        _warn_unconfirmed(grant, session.ended.result())
+
+
+def _warn_unconfirmed(grant: Grant, cause: Error) -> None:
+    if not grant.was_taken_away():  # or else the caller receives the loss
+        log.warning("the release of %s is not confirmed, because its session has ended: %s", grant.names[0], cause)

@@ -54,12 +54,12 @@ class Report:
         self.hold_span: bytes | None = None  # trace context of the hold's span, if that is recorded
         self.unused = False  # whether the application never received the grant
         self._inferred: dict[Outcome, Result] = {}  # the first result of a block with each outcome
-        self._lost = False
+        self.lost = False  # whether a loss has interrupted the work
 
     def end_work(self, result: Result | None, lost: bool) -> None:
         """Record the end of a with block or an iteration, and whether the hold was lost by then."""
         if lost:
-            self._lost = True
+            self.lost = True
         if result:
             self._inferred.setdefault(result.outcome, result)
 
@@ -69,7 +69,7 @@ class Report:
         result = self.explicit
         for outcome in _BY_SEVERITY:
             result = result or self._inferred.get(outcome)
-        return dataclasses.replace(result or Result(), outcome="interrupted") if self._lost else result
+        return dataclasses.replace(result or Result(), outcome="interrupted") if self.lost else result
 
     def options(self) -> list[Fields]:
         """Return the option list of the release."""

@@ -1,11 +1,14 @@
-"""Recognizes code that runs in a signal handler."""
+"""Recognizes code that runs in a signal handler, and protects the exit from signals."""
 
 from __future__ import annotations
 
+import contextlib
 import inspect
 import signal
 import sys
 import traceback
+from collections.abc import Callable, Iterator
+from types import FrameType
 
 
 def is_from_signal_handler(error: BaseException) -> bool:
@@ -27,6 +30,30 @@ def in_signal_handler() -> bool:
         if frame.f_back and any(argument is frame.f_back for argument in arguments):
             return True
     return False
+
+
+@contextlib.contextmanager
+def surviving_signals(applies: Callable[[], bool]) -> Iterator[None]:
+    """Keep SIGINT and SIGTERM from ending the block whenever applies returns true.
+
+    The application's handlers still run, because they may stop child processes.
+    """
+    previous = {int(number): signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM)}
+
+    def handle(number: int, frame: FrameType | None) -> None:
+        if callable(handler := previous[number]):
+            with contextlib.suppress(KeyboardInterrupt, SystemExit) if applies() else contextlib.nullcontext():
+                handler(number, frame)
+        elif not applies():
+            signal.signal(number, handler)
+            signal.raise_signal(number)
+
+    with contextlib.ExitStack() as restore:
+        for number, handler in previous.items():
+            if handler not in (None, signal.SIG_IGN):
+                with contextlib.suppress(ValueError):  # only the main thread can set a handler
+                    restore.callback(signal.signal, number, signal.signal(number, handle))
+        yield
 
 
 def _handler_codes() -> list[object]:

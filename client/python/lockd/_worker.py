@@ -23,7 +23,7 @@ from ._log import log
 from ._loop import Loop
 from ._parking import ParkedSession
 from ._result import result_of
-from ._signals import in_signal_handler
+from ._signals import in_signal_handler, surviving_signals
 from ._tasks import Tasks
 from ._threads import Caller, Future
 from .errors import Closed, Lost
@@ -61,6 +61,10 @@ class Worker:
         return self._runner.inherited
 
     @property
+    def closed(self) -> bool:
+        return self._runner._closed
+
+    @property
     def parked(self) -> ParkedSession | None:
         return self._runner.parked
 
@@ -88,11 +92,11 @@ class Worker:
         exception is leaving an ended hold, the client closes in the background.
         """
         caller = Caller()
-        self.drain.ignore(caller)
         for grant in self.engine.holds():
             if grant.user == caller:  # the loop has ended, although its generator is still open
                 grant.report.end_work(None, lost=cause is not None or isinstance(grant.shared_error(), Lost))
                 grant.relinquished, grant.user = True, None
+                self.drain.end_loop(grant)
         if isinstance(cause, BaseException) and _is_interruption(cause) and _may_others_run():
             self._runner.leave_locks = True
             self._runner.abnormal = result_of(cause).outcome != "succeeded"
@@ -277,7 +281,9 @@ def _is_interruption(error: object) -> bool:
 
 
 def _may_others_run() -> bool:
-    return _green.has_greenlets() or not _is_alone(_threads.get_ident())
+    if _green.current_greenlet() is not None:  # the main greenlet is alive too
+        return True
+    return not _is_alone(_threads.get_ident()) or _green.other_greenlets_alive(_green.idle_greenlets())
 
 
 def _is_alone(main_thread: int) -> bool:
@@ -297,17 +303,28 @@ def _release_all(main_thread: int) -> None:
         return is_only_thread and not _green.other_greenlets_alive(idle)
 
     _threads.begin_exit()
-    start = _clock.monotonic()
     runners = list(_running)
     grants = [grant for runner in runners for grant in runner.engine.holds()]
+
+    def is_only_loss() -> bool:
+        """Return whether the exit has signaled blocks, and no real loss requires a faster end."""
+        return any(grant.kept_until_death for grant in grants) and not any(map(Grant.was_taken_away, grants))
+
+    # An on_lost callback often interrupts or terminates its own process.
+    with surviving_signals(is_only_loss) if any(map(Grant.is_running, grants)) else contextlib.nullcontext():
+        _prepare_exits(runners, alone)
+        _wait_for_loss_callbacks(grants)
+        _telemetry.flush_at_exit()
+        _log.flush_at_exit()
+
+
+def _prepare_exits(runners: list[_Runner], alone: Callable[[], bool]) -> None:
+    start = _clock.monotonic()
     for runner, released in [(runner, runner.prepare_exit(alone)) for runner in runners]:
         config = runner.engine.config
         if not _threads.wait(released, timeout=start + min(config.timeout, _EXIT_TIMEOUT) - _clock.monotonic()):
             endpoints = ", ".join(config.endpoints)
             log.warning("exiting without a response from %s; locks may stay held until their TTL expires", endpoints)
-    _wait_for_loss_callbacks(grants)
-    _telemetry.flush_at_exit()
-    _log.flush_at_exit()
 
 
 def _wait_for_loss_callbacks(grants: list[Grant]) -> None:

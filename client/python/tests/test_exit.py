@@ -199,6 +199,32 @@ class ExitTest(ProgramTest):
             self.assertEqual((self.run_program(source, kind), self.previous_outcome()), ("stopped\n", "interrupted"))
         self.assertEqual(self.run_program(OLD_NODE + source, "blocking"), "")
 
+    def test_callback_signals_end_the_exit_only_after_a_real_loss(self) -> None:
+        source = """
+            import _thread, signal
+            lockd._worker._CALLBACK_TIMEOUT, entered = 60, threading.Event()
+            def reject(*_):
+                raise PermissionError
+            os.waitid = reject
+            def stop():
+                exec(sys.argv[2])
+                time.sleep(0.1)
+                print("stopped")
+            def work():
+                with client.lock(name) as lock:
+                    lock.on_lost(stop)
+                    entered.set()
+                    lock.wait_ended()
+            handle = client.lock(name + "/handle")
+            threading.Thread(target=work, daemon=True).start()
+            entered.wait()
+        """
+        kill = "os.kill(os.getpid(), signal.SIGTERM)"
+        self.assertEqual(self.run_program(source, f"_thread.interrupt_main(); {kill}"), "stopped\n")
+        handler = "import signal; signal.signal(signal.SIGTERM, lambda *_: (os.write(1, b'handled'), sys.exit(3)))"
+        self.assertIn("handled", self.run_program(source, kill, before_import=handler))
+        self.run_program(source, f"handle._grant.end(handle._grant.deadline.error); {kill}", status=-15)
+
     def test_signaled_block_keeps_its_lock_and_its_lock_delay(self) -> None:
         self.assert_freed_at_death("""
             os.posix_spawnp("true", ["true"], {})

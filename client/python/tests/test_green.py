@@ -62,6 +62,12 @@ class GreenExitTest(test_exit.ProgramTest):
                 self.assertEqual(self.run_program(test_exit.OLD_NODE + "client.lock(name)", before_import=patch), "")
                 self.assertEqual(self.held(), [False])
 
+    def test_interrupted_client_on_an_old_node_keeps_its_locks_only_for_greenlets(self) -> None:
+        for program, held in ("green.sleep(0); client.lock(name)", False), (PROGRAM, True):
+            source = f"{test_exit.OLD_NODE}{program}\nwith client: sys.exit()"
+            self.run_program(source, before_import=PATCHES["gevent"])
+            self.assertEqual(self.held(), [held])
+
     def test_blocked_log_handler_neither_prevents_the_exit_nor_keeps_a_lock(self) -> None:
         for library, patch in PATCHES.items():
             for record in "treating shared=2", "session ended":  # before and during the exit

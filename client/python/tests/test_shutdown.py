@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
 import lockd
-from lockd import _parking
+from lockd import _commands, _parking
 from tests import test_exit
 from tests.support import TIMEOUT, count_waiters, simulate_suspend, wait_until
 
@@ -47,19 +47,19 @@ class ShutdownTest(test_exit.ProgramTest):
         self.assertTrue(self.client.shutdown(600))
 
     def test_exit_and_the_clients_block_complete_a_shutdown(self) -> None:
-        for scope in "with client", "if True":
+        for scope, hold in ("with client", "next(campaign)"), ("if True", "client.lock(name + '/main')"):
             output = self.run_program(f"""
                 import signal
-                entered = threading.Event()
+                entered, campaign, drain = threading.Event(), client.campaign(name + "/main"), client._worker.drain
                 def work():
                     with client.lock(name):
                         entered.set()
-                        while not client._worker.drain._departed:
+                        while not drain._departed and not drain._ended_loops:
                             time.sleep(0.005)
                         client.get(name)
                 signal.signal(signal.SIGTERM, lambda *_: (client.shutdown(600), sys.exit()))
                 {scope}:
-                    client.lock(name + "/main")
+                    {hold}
                     threading.Thread(target=work, daemon=True).start()
                     entered.wait()
                     signal.raise_signal(signal.SIGTERM)
@@ -82,6 +82,28 @@ class ShutdownTest(test_exit.ProgramTest):
             asyncio.run(main(lockd.AsyncClient(ttl=600, timeout=60)))
         """)
         self.assertEqual(output, "True\nTrue\n")
+
+    def test_clients_block_awaits_a_handle_that_was_passed_to_a_worker(self) -> None:
+        with ThreadPoolExecutor() as pool, self.client:
+            lock = self.client.lock(self.name)
+            pool.submit(self.client.shutdown, None)
+            wait_until(lambda: self.client._worker.engine.draining)
+            pool.submit(lock.wait_ended, 0.3).add_done_callback(lambda _: lock.release())
+        self.assertIsNone(lock.lost)
+
+    @mock.patch("lockd._commands.Release.start", autospec=True)
+    def test_release_that_ends_with_its_session_is_reported(self, start: mock.Mock) -> None:
+        def expire(release: _commands.Release) -> None:
+            _commands.Command.start(release)
+            if session := self.client._worker.engine.current_session:
+                session.end("expired")
+
+        start.side_effect = expire
+        with self.assertLogs("lockd", "WARNING") as logs:
+            with self.client.lock(self.name):
+                self.client.shutdown(600)
+            wait_until(lambda: logs.output)
+        self.assertIn("is not confirmed", logs.output[0])
 
     @mock.patch("lockd._drain._WARNING_DELAY", 0)
     def test_wait_for_a_handle_is_reported(self) -> None:
