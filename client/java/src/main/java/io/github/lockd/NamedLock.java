@@ -144,9 +144,9 @@ public interface NamedLock {
     /**
      * Works like {@link #withLock}, and returns the result of the function.
      *
-     * <p>If that is an incomplete {@link CompletionStage}, the hold lasts until it completes, so
-     * its work must not wait for the same lock. No other {@link java.util.concurrent.Future}
-     * prolongs the hold.
+     * <p>If that is an incomplete {@link CompletionStage} or {@link java.util.concurrent.Future},
+     * the hold lasts until it completes or is canceled, so its work must not wait for the same
+     * lock. The future of a delayed or periodic task does not prolong the hold.
      *
      * <p>In place of a plain {@link CompletableFuture}, the caller receives one that completes
      * after the release and reports a loss. Canceling or completing it does the same to the

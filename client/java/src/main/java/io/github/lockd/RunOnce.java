@@ -40,7 +40,7 @@ public interface RunOnce {
 
     /**
      * Works like {@link #run}, but runs the job as in {@link NamedLock#callWithLock}. A job that
-     * returns a {@code CompletionStage} therefore keeps the lock until the stage completes.
+     * returns a future therefore keeps the lock until the future completes.
      *
      * @return the job's result, which is empty if the job was skipped or returned null
      */

@@ -12,14 +12,16 @@ import java.time.Duration;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
+import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
 import java.util.concurrent.FutureTask;
+import java.util.concurrent.ScheduledExecutorService;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 
-/** Tests that a function that returns a stage keeps its lock until the stage completes. */
+/** Tests that a function that returns a future keeps its lock until the future completes. */
 @ExtendWith(LockdExtension.class)
 class ReturnedFutureTest {
     private final CompletableFuture<String> work = new CompletableFuture<>();
@@ -72,11 +74,30 @@ class ReturnedFutureTest {
     }
 
     @Test
-    void taskOfAPlainFutureCanAcquireTheLock(LockdClient client) throws Exception {
-        NamedLock lock = client.getLock("a").maxWait(Duration.ZERO);
-        FutureTask<String> task = new FutureTask<>(() -> lock.callWithLock(hold -> "ran"));
-        lock.callWithLock(hold -> task).run();
-        assertEquals("ran", task.get());
+    void otherFutureIsReturnedItself(LockdNode node, LockdClient client) throws Exception {
+        FutureTask<Integer> task = new FutureTask<>(() -> Integer.parseInt("fails"));
+        assertSame(task, client.getLock("a").callWithLock(hold -> task));
+        Fixtures.assertKept(node, "a");
+        task.run();
+        assertEquals(WorkResult.Outcome.FAILED, Fixtures.previousOutcome(node, "a"));
+
+        client.getLock("b").callWithLock(hold -> task);
+        assertEquals(WorkResult.Outcome.FAILED, node.hold("b").previous().result().outcome());
+    }
+
+    @Test
+    void onlyAnImmediateTaskProlongsTheHold(LockdNode node, LockdClient client) throws Exception {
+        ScheduledExecutorService timer = Executors.newSingleThreadScheduledExecutor();
+        try {
+            client.getLock("a").callWithLock(hold -> timer.scheduleAtFixedRate(() -> {}, 1, 1, TimeUnit.HOURS));
+            assertEquals(WorkResult.Outcome.SUCCEEDED, node.hold("a").previous().result().outcome());
+            client.getLock("b").callWithLock(hold -> timer.submit(() -> work.get()));
+            Fixtures.assertKept(node, "b");
+            work.complete("done");
+            assertEquals(WorkResult.Outcome.SUCCEEDED, Fixtures.previousOutcome(node, "b"));
+        } finally {
+            timer.shutdownNow();
+        }
     }
 
     @Test

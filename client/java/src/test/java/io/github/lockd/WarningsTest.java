@@ -11,7 +11,6 @@ import java.util.Queue;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.Future;
-import java.util.concurrent.FutureTask;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
 import java.util.logging.Logger;
@@ -81,12 +80,6 @@ class WarningsTest {
         awaitMessage("a request waits for \"prolonged\", which callWithLock keeps");
         work.complete("done");
         next.get();
-    }
-
-    @Test
-    void plainFutureThatOutlastsItsLock(LockdClient client) throws Exception {
-        client.getLock("plain").callWithLock(hold -> new FutureTask<>(() -> "late"));
-        awaitMessage("\"plain\" is released before the Future");
     }
 
     @Test

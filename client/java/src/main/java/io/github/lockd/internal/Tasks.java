@@ -7,6 +7,8 @@ import io.github.lockd.LockLostException;
 import io.github.lockd.LockdException;
 import io.github.lockd.NamedLock;
 import io.github.lockd.WorkResult;
+import io.github.lockd.internal.util.Clock;
+import io.github.lockd.internal.util.Latch;
 import io.github.lockd.internal.util.Log;
 import io.github.lockd.internal.util.Threads;
 import java.nio.channels.ClosedByInterruptException;
@@ -15,8 +17,10 @@ import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.CompletionStage;
-import java.util.concurrent.Delayed;
+import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Future;
+import java.util.concurrent.RunnableScheduledFuture;
+import java.util.concurrent.ScheduledFuture;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.BiConsumer;
@@ -41,15 +45,13 @@ final class Tasks {
                 finish(hold, interrupter, failure);
                 throw failure;
             }
-            if (value instanceof CompletionStage<?> stage) {
-                CompletableFuture<?> work = completionOf(stage);
+            if (representsWork(value)) {
+                CompletableFuture<?> work = completionOf(value);
                 if (!work.isDone()) {
                     interrupter.detach();
                     return continueAsync(hold, value, work);
                 }
                 work.whenComplete((result, error) -> hold.setDefaultResult(outcomeOf(unwrap(error))));
-            } else if (value instanceof Future<?> future && isDue(future)) {
-                hold.engine.warnings.onUnprotectedFuture(hold);
             }
             hold.setDefaultResult(WorkResult.Outcome.SUCCEEDED);
             finish(hold, interrupter, null);
@@ -59,17 +61,42 @@ final class Tasks {
         }
     }
 
-    /** Returns whether the task of a future is unfinished, and not scheduled for later. */
-    private static boolean isDue(Future<?> future) {
-        return !future.isDone() && !(future instanceof Delayed task && task.getDelay(TimeUnit.NANOSECONDS) > 0);
+    /** Returns whether a value is a future, other than one for a delayed or periodic task. */
+    private static boolean representsWork(Object value) {
+        if (value instanceof ScheduledFuture) { // a scheduled executor also returns one from submit
+            return value instanceof RunnableScheduledFuture<?> task
+                    && !task.isPeriodic() && task.getDelay(TimeUnit.NANOSECONDS) <= 0;
+        }
+        return value instanceof CompletionStage || value instanceof Future;
     }
 
-    /** Works like {@code toCompletableFuture}, which a stage need not support. */
-    private static CompletableFuture<?> completionOf(CompletionStage<?> stage) {
+    /** Returns a future that completes like a {@link CompletionStage} or a {@link Future}. */
+    private static CompletableFuture<Object> completionOf(Object work) {
         CompletableFuture<Object> completion = new CompletableFuture<>();
-        stage.handle((value, error) ->
-                error == null ? completion.complete(value) : completion.completeExceptionally(error));
+        if (work instanceof CompletionStage<?> stage) {
+            stage.handle((value, error) ->
+                    error == null ? completion.complete(value) : completion.completeExceptionally(error));
+            return completion;
+        }
+        Future<?> future = (Future<?>) work;
+        boolean isDone = future.isDone();
+        Threads.spawn(() -> await(future, completion));
+        if (isDone) {
+            new Latch(completion).awaitUninterruptibly(Clock.FOREVER);
+        }
         return completion;
+    }
+
+    private static void await(Future<?> future, CompletableFuture<Object> completion) {
+        while (!completion.isDone()) {
+            try {
+                completion.complete(future.get());
+            } catch (InterruptedException e) {
+                continue; // the work is still running
+            } catch (ExecutionException | RuntimeException e) {
+                completion.completeExceptionally(e);
+            }
+        }
     }
 
     /**

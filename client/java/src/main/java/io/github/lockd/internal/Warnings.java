@@ -27,7 +27,6 @@ final class Warnings {
     private final RateLimit selfWaits = new RateLimit(INTERVAL);
     private final RateLimit unreceivedHolds = new RateLimit(INTERVAL);
     private final RateLimit outages = new RateLimit(INTERVAL);
-    private final RateLimit unprotectedFutures = new RateLimit(INTERVAL);
     private final RateLimit futureWaits = new RateLimit(INTERVAL);
     /** The holds that a returned future prolongs, and since when. They belong to the loop. */
     private final Map<SessionHold, Long> prolonged = new HashMap<>();
@@ -59,14 +58,6 @@ final class Warnings {
                         + " future; use NamedLock.timeout instead of a timed get, or cancel the future");
             }
         }));
-    }
-
-    /** Reports that a hold ends before the future that its function has returned. */
-    void onUnprotectedFuture(SessionHold hold) {
-        if (unprotectedFutures.allow()) {
-            Log.warn("the lock " + Text.quote(hold.name()) + " is released before the Future that its function"
-                    + " returned is done; if that work needs the lock, wait for it or return a CompletionStage");
-        }
     }
 
     /** Starts to look for long waits behind a hold that a returned future prolongs. */
