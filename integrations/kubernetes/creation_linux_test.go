@@ -58,10 +58,13 @@ func (c *cluster) wantNoCluster(reason string) {
 }
 
 // installAndReinstall verifies that only the first installation creates a cluster, unless the
-// operator asks for another.
+// operator asks for another. The pods keep the pull secrets of the default service account.
 func installAndReinstall(t *testing.T, c *cluster) {
 	c.addMachines(3) // each volume is used only once
+	c.run(`kubectl patch serviceaccount default -p '{"imagePullSecrets": [{"name": "pull"}]}'`)
 	c.follow(c.procedure("Install with Helm"))
+	checkEqual(t, "pull secrets", c.object("lockd-0").Spec.ImagePullSecrets,
+		[]core.LocalObjectReference{{Name: "pull"}})
 	c.createLease()
 	first := c.clusterID()
 	c.run("kubectl exec lockd-1 -- lockd cluster init")
@@ -120,6 +123,9 @@ func syncManifests(t *testing.T, c *cluster) {
 	c.wantNoCluster(earlierCluster)
 	c.run(render + "kubectl delete -f -\n" + waitForNoPods + deleteVolumes + sync)
 	c.wantNoCluster(earlierCluster)
+
+	c.run(render + "kubectl delete -f -\n" + waitForNoPods +
+		helmInstall + "--wait --set settings.bootstrap_expect=3") // overrides the record
 }
 
 // checkOutRelease040 returns the packaging directory of lockd 0.4.0, whose pods keep no record.
@@ -129,22 +135,33 @@ func (c *cluster) checkOutRelease040() string {
 	return checkOutRelease(c.t, "0.4.0", "packaging") + "/packaging"
 }
 
-// upgradeFromManualCreation verifies that an upgrade records a cluster that already exists, and
-// that the pods keep the pull secrets of the default service account.
+// addDeployer creates a user with only the permissions that the chart of lockd 0.4.0 needs, and
+// returns the flag that selects this user.
+func (c *cluster) addDeployer() string {
+	c.run(`kubectl create role deployer --verb='*' \
+			--resource=secrets,services,statefulsets,poddisruptionbudgets,networkpolicies
+		kubectl create rolebinding deployer --role=deployer --user=deployer`)
+	return "--kube-as-user=deployer "
+}
+
+// upgradeFromManualCreation verifies that an installation whose pods keep no record needs no new
+// permissions, and that its upgrade prevents a second creation.
 func upgradeFromManualCreation(t *testing.T, c *cluster) {
-	c.run(`kubectl patch serviceaccount default -p '{"imagePullSecrets": [{"name": "pull"}]}'`)
-	c.run("helm install lockd " + c.checkOutRelease040() + "/helm/lockd")
+	c.addMachines(3)
+	user := c.addDeployer()
+	c.run("helm install lockd " + c.checkOutRelease040() + "/helm/lockd " + user)
 	c.initCluster()
 	c.createLease()
-	c.upgrade("")
-	c.waitRollout()
+	for _, prepare := range []string{"", "kubectl delete statefulset/lockd --cascade=orphan\n", ""} {
+		c.run(prepare + "helm upgrade lockd packaging/helm/lockd " + user)
+		c.waitRollout()
+	}
 	c.checkLease("lockd-0")
-	checkEqual(t, "pull secrets", c.object("lockd-0").Spec.ImagePullSecrets,
-		[]core.LocalObjectReference{{Name: "pull"}})
-	c.run(helmUninstall + deleteVolumes + helmInstall)
-	c.wantNoCluster(earlierCluster)
+	checkEqual(t, "service account", c.object("lockd-0").Spec.ServiceAccountName, "default")
+	c.run(helmUninstall + deleteVolumes + helmInstall + user)
+	c.wantNoCluster("no cluster was found: ")
 
-	c.run(helmUninstall + helmInstall + "--wait --set settings.bootstrap_expect=3") // overrides the record
+	c.run(c.procedure("Start afresh")[1] + helmInstall + "--wait")
 }
 
 // upgradeWithoutVolumes applies the manifests to an installation that has neither volumes nor a

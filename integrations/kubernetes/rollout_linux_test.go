@@ -152,10 +152,7 @@ func rollBackBadUpgrades(t *testing.T, c *cluster) {
 // upgradeAsRestrictedUser verifies that the manual creation needs no permission for RBAC objects,
 // and that only an upgrade of a degraded cluster needs to read pods.
 func upgradeAsRestrictedUser(_ *testing.T, c *cluster) {
-	c.run(`kubectl create role deployer --verb='*' \
-			--resource=secrets,services,statefulsets,poddisruptionbudgets,networkpolicies
-		kubectl create rolebinding deployer --role=deployer --user=deployer`)
-	const user = "--kube-as-user=deployer "
+	user := c.addDeployer()
 	c.wantFailure(helmInstall+user, "forbidden")
 	manual := c.procedure("Create the cluster manually")
 	c.run(strings.Replace(manual[0], "helm ", "helm "+user, 1))
@@ -167,8 +164,8 @@ func upgradeAsRestrictedUser(_ *testing.T, c *cluster) {
 	c.upgrade(user + "--set image.repository=lockd,image.tag=missing")
 	c.waitFirstImage("lockd:missing")
 	c.waitTwoReady()
-	const revert = user + "--set image.tag=" + buildinfo.Number
-	c.wantFailure("helm upgrade lockd packaging/helm/lockd --reuse-values "+revert, `cannot get resource "pods"`)
+	revert := user + "--set image.tag=" + buildinfo.Number
+	c.wantFailure("helm upgrade lockd packaging/helm/lockd "+revert, `cannot get resource "pods"`)
 	c.upgrade(revert + ",allowDegradedUpgrade=true")
 	c.waitRollout()
 }
@@ -231,7 +228,7 @@ func upgradeFromBootstrapExpect(_ *testing.T, c *cluster) {
 	} {
 		c.run(command)
 		c.waitRollout()
-		c.waitRecord("created")
+		c.run("kubectl get secret lockd-created")
 		c.checkLease("lockd-0")
 	}
 }

@@ -70,9 +70,25 @@ annotations: {{- nindent 2 . }}
 {{- if or .Values.allow.http (.Values.backup).enabled }}true{{ end -}}
 {{- end -}}
 
+{{/*
+lockd.recorder prints who records that the cluster exists: "pods", "helm" or nobody. An installation
+whose pods keep no record never gets a Role, because its owner may not be allowed to create one.
+*/}}
+{{- define "lockd.recorder" -}}
+{{- if ne (toString .Values.createCluster) "false" -}}
+{{- $name := include "lockd.name" . -}}
+{{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
+{{- if $live -}}
+{{- ternary "pods" "helm" (contains "LOCKD_BOOTSTRAP_RECORD" (toJson $live.spec.template)) -}}
+{{- else -}}
+{{- ternary "pods" "helm" (empty (lookup "v1" "Secret" .Release.Namespace (printf "%s-created" $name))) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
 {{/* lockd.keepsRecord is not empty if the pods record their cluster in the Kubernetes API. */}}
 {{- define "lockd.keepsRecord" -}}
-{{- if ne (toString .Values.createCluster) "false" }}true{{ end -}}
+{{- if eq (include "lockd.recorder" .) "pods" }}true{{ end -}}
 {{- end -}}
 
 {{/*

@@ -1,6 +1,7 @@
 {{- /*
 The pods create the cluster once, and write that to the ConfigMap NAME-created, which is not part of
-the release. cmd/lockd/internal/kuberecord has the rules.
+the release. cmd/lockd/internal/kuberecord has the rules. For pods that keep no record, Helm leaves
+a Secret of that name instead. It is a Secret because Helm's users can already write those.
 */ -}}
 {{- if include "lockd.keepsRecord" . -}}
 {{- $name := include "lockd.name" . -}}
@@ -45,4 +46,10 @@ metadata:
   {{- include "lockd.metadata" (dict "root" .) | nindent 2 }}
 data: {nodes: "{{ .Values.replicas }}"}
 {{- end }}
+{{- else if eq (include "lockd.recorder" .) "helm" -}}
+apiVersion: v1
+kind: Secret
+metadata:
+  name: {{ include "lockd.name" . }}-created
+  {{- include "lockd.metadata" (dict "root" . "annotations" (dict "helm.sh/resource-policy" "keep")) | nindent 2 }}
 {{- end }}
