@@ -58,11 +58,11 @@ func (t *Telemetry) useEndpoint(signal string, names []string, isMinor bool) (us
 func parseHTTPEndpoint(text, insecure string) (endpoint, error) {
 	switch {
 	case isHTTPURL(text):
-		return parseURL(text)
+		return parseURL(text, insecure)
 	case strings.Contains(text, "://") || hasGRPCScheme(text):
 		return endpoint{}, errors.New("use an http or https URL, or set OTEL_EXPORTER_OTLP_PROTOCOL=grpc")
 	}
-	e, err := parseURL("http://" + text)
+	e, err := parseURL("http://"+text, insecure)
 	// Without this setting, the address is as likely to be a gRPC port for another program.
 	if err == nil && insecure != "true" {
 		err = errors.New("OTLP over HTTP requires a scheme; add http:// or https://, " +
@@ -75,7 +75,7 @@ func parseHTTPEndpoint(text, insecure string) (endpoint, error) {
 // Resolution". insecure is "true", "false" or empty.
 func parseGRPCEndpoint(text, insecure string) (endpoint, error) {
 	if isHTTPURL(text) {
-		return parseURL(text)
+		return parseURL(text, insecure)
 	}
 	if hint := netaddr.BracketHint(text); hint != "" {
 		return endpoint{}, errors.New(hint)
@@ -99,14 +99,15 @@ func parseGRPCEndpoint(text, insecure string) (endpoint, error) {
 	return e, nil
 }
 
-// parseURL parses an http or https URL. Its scheme takes precedence over the setting INSECURE.
-func parseURL(text string) (endpoint, error) {
+// parseURL parses an http or https URL. If its scheme contradicts the setting INSECURE, the result
+// uses TLS, because the requests can contain credentials.
+func parseURL(text, insecure string) (endpoint, error) {
 	hint := netaddr.BracketHint(text)
 	u, err := url.Parse(text)
 	if err != nil || u.Host == "" || hint != "" {
 		return endpoint{}, errors.New(cmp.Or(hint, "use a URL such as http://127.0.0.1:4318"))
 	}
-	return endpoint{url: text, isInsecure: u.Scheme == "http"}, nil
+	return endpoint{url: text, isInsecure: u.Scheme == "http" && insecure != "false"}, nil
 }
 
 func isHTTPURL(text string) bool {

@@ -59,14 +59,14 @@ func TestEndpointFormsExportEverySignal(t *testing.T) {
 		grpc + "INSECURE=true ENDPOINT=dns:127.0.0.1:$PORT",
 		grpc + "INSECURE=true ENDPOINT=passthrough:///127.0.0.1:$PORT",
 		grpc + "INSECURE=true ENDPOINT=ipv4:127.0.0.1:$PORT",
-		grpc + "INSECURE=false ENDPOINT=http://127.0.0.1:$PORT",
+		grpc + "ENDPOINT=http://127.0.0.1:$PORT",
 		grpc + "ENDPOINT=unix://$SOCKET",
 		grpc + "ENDPOINT=unix:$SOCKET",
 		grpc + "ENDPOINT=%invalid TRACES_ENDPOINT=127.0.0.1:$PORT TRACES_INSECURE=true " +
 			"METRICS_ENDPOINT=127.0.0.1:$PORT METRICS_INSECURE=true LOGS_ENDPOINT=127.0.0.1:$PORT LOGS_INSECURE=true",
 		"ENDPOINT=http://$HTTP LOGS_PROTOCOL=grpc LOGS_ENDPOINT=127.0.0.1:$PORT INSECURE=true",
 		"INSECURE=true ENDPOINT=$HTTP",
-		"INSECURE=false ENDPOINT=http://$HTTP",
+		"ENDPOINT=http://$HTTP",
 	} {
 		t.Run("", func(t *testing.T) {
 			r := otlptest.Start(t)
@@ -103,10 +103,12 @@ func TestEndpointUsesTLSUnlessItIsTurnedOff(t *testing.T) {
 	for _, settings := range []string{
 		"ENDPOINT=$GRPC", "ENDPOINT=dns:///$GRPC", "ENDPOINT=https://$GRPC INSECURE=true",
 		"ENDPOINT=$GRPC INSECURE=true TRACES_INSECURE=false METRICS_INSECURE=false LOGS_INSECURE=false",
+		"ENDPOINT=http://$GRPC INSECURE=false", "PROTOCOL=http/protobuf ENDPOINT=$HTTP INSECURE=false",
 	} {
 		t.Run("", func(t *testing.T) {
 			r := otlptest.Start(t) // accepts only plaintext
-			err := exportAll(t, "PROTOCOL=grpc TIMEOUT=500 "+strings.ReplaceAll(settings, "$GRPC", r.GRPC))
+			addresses := strings.NewReplacer("$GRPC", r.GRPC, "$HTTP", r.HTTP)
+			err := exportAll(t, "PROTOCOL=grpc TIMEOUT=500 "+addresses.Replace(settings))
 			if n := len(r.Spans()) + len(r.Metrics()) + len(r.Logs()); err != nil || n != 0 {
 				t.Errorf("%s: got %d items in plaintext and error %v, want neither", settings, n, err)
 			}
