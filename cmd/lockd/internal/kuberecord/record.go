@@ -101,7 +101,8 @@ func (r *Record) Seal(ctx context.Context) error {
 	return r.api.withClient(func(c *client) error { return c.apply(ctx, record, "fieldManager=lockd&force=true") })
 }
 
-// newRecord sets no labels, because GitOps tools prune objects that have those of the release.
+// newRecord returns the ConfigMap that records state. It has no labels, because GitOps tools would
+// prune an object with the release's labels.
 func (r *Record) newRecord(state string) object {
 	return object{
 		APIVersion: "v1", Kind: "ConfigMap", Metadata: metadata{Name: r.recordName()},

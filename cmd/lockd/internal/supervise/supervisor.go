@@ -57,8 +57,11 @@ type Supervisor struct {
 	stopTimer     <-chan time.Time
 	afterStopTime func()
 
-	terminating      bool                    // SIGTERM or SIGINT has arrived
-	shuttingDown     bool                    // the same, except for a Ctrl-C that discards a line of input
+	terminating bool // SIGTERM or SIGINT has arrived
+	// shuttingDown is like terminating, but excludes a Ctrl-C for a command that edits its own input
+	// lines. An interactive shell keeps running after that, so a later exit is an ordinary one.
+	shuttingDown bool
+
 	receivedAt       map[os.Signal]time.Time // when each signal was last received
 	signalsToForward []os.Signal             // received and not yet forwarded
 	forwardTimer     *time.Timer             // fires when it is time to forward signals
