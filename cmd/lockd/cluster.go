@@ -118,6 +118,10 @@ lockd cluster join n1:7402`,
 				Name: "members", Usage: "List the cluster members", UsageText: "lockd cluster members [flags]",
 				Description: `Lists the members of the cluster with their roles, addresses and gossip status.
 
+It also lists other nodes that the selected node knows from gossip. The role
+"joining" marks a node that is not a member yet, and "none" one that was removed
+or replaced. If such a node has failed or left, its row needs no action.
+
 Examples:
 lockd cluster members -o json`,
 				Flags: []cli.Flag{httpFlag()}, Action: p.action(runClusterMembers),
