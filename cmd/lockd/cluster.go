@@ -58,6 +58,15 @@ run "lockd cluster members -o json".
 Examples:
 lockd cluster remove n3`
 
+const membersHelp = `Lists the members of the cluster with their roles, addresses and gossip status.
+
+It also lists other nodes that the selected node knows from gossip. The role
+"joining" marks a node that is not a member yet, and "none" one that was removed
+or replaced. If such a node has failed or left, its row needs no action.
+
+Examples:
+lockd cluster members -o json`
+
 func (p *program) clusterCommand() *cli.Command {
 	adminCommand := func(name, usage, description string, kind lockd.CommandKind, hasForce bool) *cli.Command {
 		flags := []cli.Flag{httpFlag()}
@@ -116,15 +125,8 @@ lockd cluster join n1:7402`,
 			},
 			{
 				Name: "members", Usage: "List the cluster members", UsageText: "lockd cluster members [flags]",
-				Description: `Lists the members of the cluster with their roles, addresses and gossip status.
-
-It also lists other nodes that the selected node knows from gossip. The role
-"joining" marks a node that is not a member yet, and "none" one that was removed
-or replaced. If such a node has failed or left, its row needs no action.
-
-Examples:
-lockd cluster members -o json`,
-				Flags: []cli.Flag{httpFlag()}, Action: p.action(runClusterMembers),
+				Description: membersHelp,
+				Flags:       []cli.Flag{httpFlag()}, Action: p.action(runClusterMembers),
 			},
 			adminCommand("remove", "Remove a node from the cluster", removeHelp, lockd.CommandRemove, true),
 			adminCommand("promote", "Promote a learner to voter", promoteHelp, lockd.CommandPromote, false),
