@@ -107,7 +107,10 @@ func parseURL(text, insecure string) (endpoint, error) {
 	if err != nil || u.Host == "" || hint != "" {
 		return endpoint{}, errors.New(cmp.Or(hint, "use a URL such as http://127.0.0.1:4318"))
 	}
-	return endpoint{url: text, isInsecure: u.Scheme == "http" && insecure != "false"}, nil
+	if insecure == "false" {
+		u.Scheme = "https" // the log exporters ignore the setting
+	}
+	return endpoint{url: u.String(), isInsecure: u.Scheme == "http"}, nil
 }
 
 func isHTTPURL(text string) bool {
