@@ -111,8 +111,8 @@ func splitEndpoints(list string) (items []string) {
 	return items
 }
 
-// warnAboutBrackets logs each endpoint of cfg that comes from LOCKD_ENDPOINTS and looks like an IPv6
-// address with a port but no brackets. ConfigFromEnv cannot warn, because it has no logger.
+// warnAboutBrackets logs each endpoint of cfg that comes from LOCKD_ENDPOINTS and looks like an
+// IPv6 address with a port but no brackets. ConfigFromEnv cannot warn, because it has no logger.
 func warnAboutBrackets(cfg *Config) {
 	for _, text := range splitEndpoints(getenv(endpointsVariable)) {
 		address, _, _ := netaddr.Parse(text, defaultPort) // empty if it is invalid

@@ -58,8 +58,8 @@ type Supervisor struct {
 	afterStopTime func()
 
 	terminating bool // SIGTERM or SIGINT has arrived
-	// shuttingDown is like terminating, but excludes a Ctrl-C for a command that edits its own input
-	// lines. An interactive shell keeps running after that, so a later exit is an ordinary one.
+	// shuttingDown is like terminating, but excludes a Ctrl-C for a command that edits its own
+	// input. An interactive shell keeps running after that, so a later exit is an ordinary one.
 	shuttingDown bool
 
 	receivedAt       map[os.Signal]time.Time // when each signal was last received
