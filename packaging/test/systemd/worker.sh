@@ -89,7 +89,7 @@ boot 2 3
 settle
 expect 0 property 1 NRestarts
 
-clean_stops=()
+clean_stops=() killed=() first_token=$token
 actions=(stop restart reload reboot power-cut kill-lockd kill-all kill-script)
 for ((step = 0; step < ${STEPS:-50}; step++)); do
 	action=${actions[RANDOM % ${#actions[@]}]}
@@ -97,9 +97,22 @@ for ((step = 0; step < ${STEPS:-50}; step++)); do
 	[[ $action != kill-script ]] || host=$leader
 	echo "--- step $step: $action on n$host, while n$leader leads" >&3
 	case $host/$action in "$leader"/stop | "$leader"/restart | "$leader"/reboot) clean_stops+=("$token") ;; esac
+	case $action in power-cut | kill-lockd | kill-all) killed+=("n$host:$(property "$host" MainPID)") ;; esac
 	disrupt "$action" "$host"
 	settle
 done
+
+# Every clean stop releases the lock, and only the holds of killed candidates expire. Such a
+# candidate may have been a standby, which stays in the queue until its session expires.
+admin 'lockd history billing/scheduler --limit 1000 -o json |
+	jq -r ".holds[] | [.token, .host, .pid, .how] | @tsv"' >holds
+for stopped in "${clean_stops[@]}"; do
+	expect '*@(released|handed on)' grep "^$stopped" holds
+done
+while read -r held host pid how; do
+	((held >= first_token)) && [[ $how == expired ]] || continue
+	[[ " ${killed[*]} " == *" $host:$pid "* ]] || fail "token $held expired, but $host:$pid was not killed"
+done <holds
 
 for n in 1 2 3; do on "$n" "cat $log"; done | sort -k 2,2n >events
 awk -v clean=" ${clean_stops[*]} " -v steps="$step" '
@@ -107,15 +120,16 @@ awk -v clean=" ${clean_stops[*]} " -v steps="$step" '
 	$1 < token { fail("overlap with token " token) }
 	$1 > token && index(clean, " " token " ") {
 		if (event != "exit") fail("token " token " did not finish its work")
-		if ($4 == "expired") fail("token " token " was not released")
-		stops++
-		if ($2 - time > slowest) slowest = $2 - time
+		viaDead = ($4 == "expired") # the lock went to a dead standby first
+		stops[viaDead]++
+		if ($2 - time > slowest[viaDead]) slowest[viaDead] = $2 - time
 	}
 	$1 > token { workers++ }
 	{ token = $1; time = $2; event = $3 }
 	END {
-		if (!failed) printf "%d steps, %d workers, %d clean stops, slowest handover %d ms\n", steps, workers, stops, slowest / 1000
-		exit failed
+		if (failed) exit 1
+		printf "%d steps, %d workers; slowest of %d clean handovers %d ms, and of %d via a dead standby %d ms\n",
+			steps, workers, stops[0], slowest[0] / 1000, stops[1], slowest[1] / 1000
 	}' events >"$RESULT" || fail "$(<"$RESULT")"
 
 # Removing the package stops and disables the worker.
