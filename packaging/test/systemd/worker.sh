@@ -110,7 +110,7 @@ for stopped in "${clean_stops[@]}"; do
 	expect '*@(released|handed on)' grep "^$stopped" holds
 done
 while read -r held host pid how; do
-	((held >= first_token)) && [[ $how == expired ]] || continue
+	[[ $held -ge $first_token && $how == expired ]] || continue
 	[[ " ${killed[*]} " == *" $host:$pid "* ]] || fail "token $held expired, but $host:$pid was not killed"
 done <holds
 
