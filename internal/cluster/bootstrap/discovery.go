@@ -43,7 +43,7 @@ func (b *bootstrap) discoverOnce(ctx context.Context, p *raftPort, voters *[]raf
 	}
 	if plan := b.Participant.preparedPlan(); plan != nil {
 		b.completeInit(errPrepared(plan))
-		return b.checkCoordinator(ctx, p, plan)
+		return b.followPlan(ctx, p, s, plan)
 	}
 	if waitErr = b.checkCanCreate(s); waitErr != nil {
 		return b.refuseInit(waitErr), nil
@@ -219,6 +219,24 @@ func (b *bootstrap) sendPrepare(ctx context.Context, p *raftPort, peer raft.Peer
 	defer cancel()
 	_, err := peers.Call(ctx, p.transport, peer.Address, peers.Request{Prepare: plan, To: peer.ID})
 	return err
+}
+
+// followPlan joins the cluster of a prepared plan as soon as the survey finds one of its members.
+// Gossip can lose that news, and then repeats it only at the next full exchange.
+func (b *bootstrap) followPlan(
+	ctx context.Context,
+	p *raftPort,
+	s survey,
+	plan *nodestore.Plan,
+) (waitErr, fatalErr error) {
+	i := slices.IndexFunc(s.members, func(node probeResult) bool { return node.Cluster == plan.Cluster })
+	if i < 0 {
+		return b.checkCoordinator(ctx, p, plan)
+	}
+	if err := b.checkVersion(plan.Cluster, s.members[i].info); err != nil {
+		return err, nil
+	}
+	return b.adoptCluster(ctx, p, plan.Cluster, s.members[i].detail.Name)
 }
 
 // checkCoordinator queries the coordinator of a prepared plan and returns the reason to keep
