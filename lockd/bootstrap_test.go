@@ -119,3 +119,21 @@ func TestInitWaitsForSeeds(t *testing.T) {
 		sim.awaitMembers("n1 n2", sim.Nodes...)
 	})
 }
+
+// Gossip is unreliable, so a participant must not depend on it for the result of its bootstrap.
+func TestParticipantJoinsWithoutGossip(t *testing.T) {
+	withSimCluster(t, func(t *testing.T, sim *simCluster) {
+		blocked := make([]atomic.Bool, 3)
+		for i := range blocked {
+			sim.add(blockableGossip(blocked, i)).Start()
+		}
+		time.Sleep(2 * time.Minute) // full exchanges make every node a participant
+		for i := range blocked {
+			blocked[i].Store(true)
+		}
+		if err := sim.Nodes[0].Init(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		sim.awaitMembers("n1 n2 n3", sim.Nodes...)
+	})
+}
