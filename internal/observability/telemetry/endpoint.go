@@ -29,7 +29,7 @@ func (t *Telemetry) useEndpoint(signal string, names []string, isMinor bool) (us
 	if text == "" || !slices.Contains(names, "otlp") {
 		return names, func() {}
 	}
-	_, insecure := otlpSetting(signal, "INSECURE")
+	insecureVariable, insecure := otlpSetting(signal, "INSECURE")
 	parse := parseHTTPEndpoint
 	if _, protocol := otlpSetting(signal, "PROTOCOL"); protocol == "grpc" {
 		parse = parseGRPCEndpoint
@@ -39,6 +39,11 @@ func (t *Telemetry) useEndpoint(signal string, names []string, isMinor bool) (us
 		t.addError(fmt.Errorf("invalid %s %q (%w); %s are not exported", variable, text, err, strings.ToLower(signal)),
 			isMinor)
 		return slices.DeleteFunc(names, func(name string) bool { return name == "otlp" }), func() {}
+	}
+	// The log exporters read only the scheme of a URL, and working configurations depend on that.
+	if signal == "LOGS" && insecure == "false" && strings.HasPrefix(e.url, "http://") {
+		t.addError(fmt.Errorf("logs are exported without TLS, although %s is false: use an https URL in %s",
+			insecureVariable, variable), isMinor)
 	}
 	general := e.url
 	if variable != otlpPrefix+"ENDPOINT" {
@@ -107,10 +112,7 @@ func parseURL(text, insecure string) (endpoint, error) {
 	if err != nil || u.Host == "" || hint != "" {
 		return endpoint{}, errors.New(cmp.Or(hint, "use a URL such as http://127.0.0.1:4318"))
 	}
-	if insecure == "false" {
-		u.Scheme = "https" // the log exporters ignore the setting
-	}
-	return endpoint{url: u.String(), isInsecure: u.Scheme == "http"}, nil
+	return endpoint{url: u.String(), isInsecure: u.Scheme == "http" && insecure != "false"}, nil
 }
 
 func isHTTPURL(text string) bool {

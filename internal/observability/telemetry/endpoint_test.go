@@ -103,14 +103,34 @@ func TestEndpointUsesTLSUnlessItIsTurnedOff(t *testing.T) {
 	for _, settings := range []string{
 		"ENDPOINT=$GRPC", "ENDPOINT=dns:///$GRPC", "ENDPOINT=https://$GRPC INSECURE=true",
 		"ENDPOINT=$GRPC INSECURE=true TRACES_INSECURE=false METRICS_INSECURE=false LOGS_INSECURE=false",
-		"ENDPOINT=http://$GRPC INSECURE=false", "PROTOCOL=http/protobuf ENDPOINT=$HTTP INSECURE=false",
 	} {
 		t.Run("", func(t *testing.T) {
 			r := otlptest.Start(t) // accepts only plaintext
-			addresses := strings.NewReplacer("$GRPC", r.GRPC, "$HTTP", r.HTTP)
-			err := exportAll(t, "PROTOCOL=grpc TIMEOUT=500 "+addresses.Replace(settings))
+			err := exportAll(t, "PROTOCOL=grpc TIMEOUT=500 "+strings.ReplaceAll(settings, "$GRPC", r.GRPC))
 			if n := len(r.Spans()) + len(r.Metrics()) + len(r.Logs()); err != nil || n != 0 {
 				t.Errorf("%s: got %d items in plaintext and error %v, want neither", settings, n, err)
+			}
+		})
+	}
+}
+
+func TestHTTPSchemeOverridesInsecureOnlyForLogs(t *testing.T) {
+	tier.System(t)
+	for _, protocol := range []string{"grpc", "http/protobuf"} {
+		t.Run(protocol, func(t *testing.T) {
+			r := otlptest.Start(t) // accepts only plaintext
+			address := r.HTTP
+			if protocol == "grpc" {
+				address = "http://" + r.GRPC
+			}
+			err := exportAll(t, "INSECURE=false TRACES_TIMEOUT=500 METRICS_TIMEOUT=500 PROTOCOL="+protocol+
+				" ENDPOINT="+address)
+			if len(r.Spans()) != 0 || len(r.Metrics()) != 0 || len(r.Logs()) != 1 {
+				t.Errorf("got %d spans, %d metrics and %d logs in plaintext, want only one log",
+					len(r.Spans()), len(r.Metrics()), len(r.Logs()))
+			}
+			if err == nil || !strings.Contains(err.Error(), "logs are exported without TLS") {
+				t.Errorf("got error %v, want a warning about the logs", err)
 			}
 		})
 	}
