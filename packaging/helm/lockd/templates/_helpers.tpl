@@ -75,6 +75,12 @@ lockd.recorder prints who records that the cluster exists: "pods", "helm" or nob
 whose pods keep no record never gets a Role, because its owner may not be allowed to create one.
 */}}
 {{- define "lockd.recorder" -}}
+{{- /* The root stores the result, so that all objects agree and the API server is queried once. */ -}}
+{{- if not (hasKey . "recorder") }}{{ $_ := set . "recorder" (include "lockd.findRecorder" .) }}{{ end -}}
+{{- .recorder -}}
+{{- end -}}
+
+{{- define "lockd.findRecorder" -}}
 {{- if ne (toString .Values.createCluster) "false" -}}
 {{- $name := include "lockd.name" . -}}
 {{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
