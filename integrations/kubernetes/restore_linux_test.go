@@ -48,7 +48,7 @@ func backUpAndRestore(t *testing.T, c *cluster) {
 	checkEqual(t, "cluster after a canceled restore", c.clusterID(), before)
 	stop()
 
-	c.follow(c.procedure("Restore a backup"))
+	c.restoreBackup()
 	restored := c.checkRestored(before)
 	checkEqual(t, "number of old data directories",
 		len(c.findOnVolumes("data/before-*/node.json"))+len(c.findOnVolumes("data.before-*/node.json")), 3)
@@ -95,7 +95,7 @@ func restoreAfterLossOfAllVolumes(t *testing.T, c *cluster) {
 	}
 	c.wantNoCluster(earlierCluster)
 
-	c.follow(c.procedure("Restore a backup"))
+	c.restoreBackup()
 	c.checkRestored(restored)
 }
 
@@ -115,6 +115,22 @@ func restoreLocalFile(t *testing.T, c *cluster) {
 	recovery := c.procedure("Recover from one volume")
 	c.follow([]string{recovery[0], c.procedure("Restore from a local file")[0], recovery[2]})
 	c.checkRestored(before)
+}
+
+// restoreBackup follows the manual to restore the latest backup.
+func (c *cluster) restoreBackup() {
+	c.t.Helper()
+	check.OK(c.t, c.stderr.Truncate(0)) // discard the messages of earlier restores
+	c.run(c.procedure("Restore a backup")[0])
+	c.completeRestore()
+}
+
+// completeRestore waits as the manual requires, and deletes the pods. A pod that is deleted while
+// it is being scheduled has no grace period, so it could overlap with its successor.
+func (c *cluster) completeRestore() {
+	c.t.Helper()
+	c.waitLog("lockd-2", "the snapshot is valid")
+	c.follow(c.procedure("Restore a backup")[1:])
 }
 
 // backUp runs the CronJob once.

@@ -253,7 +253,7 @@ func upgradeFromRestoredRelease(_ *testing.T, c *cluster) {
 	before := c.clusterID()
 	c.backUp("first")
 	c.upgrade("--set restore.snapshot=latest,restore.id=1,settings.initial_cluster=")
-	c.follow(c.procedure("Restore a backup")[1:])
+	c.completeRestore()
 	c.checkRestored(before)
 }
 
