@@ -49,6 +49,7 @@ func NewProxy(t *testing.T) *Proxy {
 	if err != nil {
 		t.Fatal(err)
 	}
+	t.Cleanup(func() { _ = l.Close() }) // also keeps the garbage collector from closing it earlier
 	return &Proxy{Listener: l}
 }
 
