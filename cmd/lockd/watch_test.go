@@ -108,7 +108,6 @@ func TestWatchErrors(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
 	unresponsiveNode := clitest.NewProxy(t) // listens but never accepts
-	defer func() { _ = unresponsiveNode.Close() }()
 	for args, want := range map[string]string{
 		"watch a b":                       `unexpected argument "b"`,
 		"watch --after 5":                 `invalid revision "5" for --after`,

@@ -203,7 +203,6 @@ func TestLockToleratesDeadCollector(t *testing.T) {
 	t.Parallel()
 	endpoint := clitest.StartServer(t)
 	silent := clitest.NewProxy(t) // never started, so it does not respond
-	defer func() { _ = silent.Close() }()
 	closed := clitest.ClosedAddress(t)
 	for _, test := range []struct{ addr, env, want string }{
 		{silent.Addr().String(), "", "traces were not exported: no response from the collector within 500ms"},
