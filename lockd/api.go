@@ -31,7 +31,9 @@ func (n *node) openAPI() {
 		Connect: func(ctx context.Context, from net.Addr, names []string) (net.Conn, error) {
 			return n.clients.DialInProcess(ctx, from, names)
 		},
-		Timeline:   func(name string) ([]history.Minute, time.Duration) { return n.clients.Timeline(name) },
+		Timeline: func(name string) ([]history.Minute, time.Duration) {
+			return n.clients.History().Timeline(name)
+		},
 		AllowWrite: admin.IsLocal, CertNames: n.apiCertNames, Cluster: n.clusterReport, Leases: n.leases,
 		RelayHistory: n.relayHistory, TracerProvider: n.config.TracerProvider, ClusterName: n.config.ClusterName,
 		MaxConnections: admin.ConnectionLimit(host.MaxOpenFiles()), HasLeft: admin.HasLeft,

@@ -118,7 +118,7 @@ func (n *node) copyFromVoters(ctx context.Context, round *copyRound) error {
 			continue
 		}
 		start, name := time.Now(), n.directory.Name(voter.ID)
-		written, err := n.clients.CopyHistory(ctx, peerHistory{n.transport, voter.Address})
+		written, err := n.clients.History().CopyFrom(ctx, peerHistory{n.transport, voter.Address})
 		if err != nil {
 			errs = append(errs, fmt.Errorf("copy from %s: %w", name, err))
 			continue
@@ -165,9 +165,9 @@ func (n *node) handleHistoryCopy(ctx context.Context, from tcp.Caller, req *peer
 		return nil, err
 	}
 	if req.File != "" {
-		return n.clients.ReadHistoryFile(ctx, req.File, req.Offset)
+		return n.clients.History().ReadFile(ctx, req.File, req.Offset)
 	}
-	catalog, err := n.clients.HistoryCatalog(ctx, req.After)
+	catalog, err := n.clients.History().Catalog(ctx, req.After)
 	if err != nil {
 		return nil, err
 	}

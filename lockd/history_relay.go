@@ -41,7 +41,7 @@ func (n *node) handleHistoryRequest(ctx context.Context, from tcp.Caller, req *p
 	if err := n.checkHistoryCaller(ctx, from); err != nil {
 		return nil, err
 	}
-	return n.clients.RelayedHistory(ctx, req.Frame, req.Visible, maxRelayedHistoryBytes)
+	return n.clients.History().Relayed(ctx, req.Frame, req.Visible, maxRelayedHistoryBytes)
 }
 
 // checkHistoryCaller returns an error unless the caller is a member of this node's cluster.

@@ -75,7 +75,7 @@ func TestHistoryPrefixShowsOnlyVisibleLocks(t *testing.T) {
 			team.expectFailure()
 		}
 		frame, _ := wire.Append(nil, &wire.History{Name: "b/past", Query: true})
-		if _, err := cluster.nodes[0].srv.RelayedHistory(t.Context(), frame, []string{"a/"}, 1<<16); err == nil {
+		if _, err := cluster.nodes[0].srv.History().Relayed(t.Context(), frame, []string{"a/"}, 1<<16); err == nil {
 			t.Error("relayed query for an invisible lock succeeded")
 		}
 	})

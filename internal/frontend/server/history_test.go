@@ -62,7 +62,7 @@ func TestTimeline(t *testing.T) {
 		time.Sleep(2 * time.Minute)
 		for _, name := range []string{"x", ""} {
 			var held, waited time.Duration
-			minutes, _ := cluster.nodes[0].srv.Timeline(name)
+			minutes, _ := cluster.nodes[0].srv.History().Timeline(name)
 			for _, m := range minutes {
 				held, waited = held+m.Held, waited+m.Waited
 			}

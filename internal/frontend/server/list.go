@@ -35,13 +35,11 @@ type lister struct {
 // cursor, the groups or the page boundaries.
 func (s *Server) list(t *locktable.Table, q *query, req *wire.List, reply *wire.ListReply) {
 	reply.Filtered, reply.Searched, reply.Grouped = req.FilterByHolder, req.Search != "", req.Delimiter != ""
-	s.history.mu.Lock()
-	defer s.history.mu.Unlock()
 	now := time.Now()
 	// The cluster time lags if no leader has reported it, so the age also considers the local
 	// clock.
 	age := func(since time.Duration) time.Duration {
-		return max(reply.Clock-since, s.history.ageLocked(now, since))
+		return max(reply.Clock-since, s.history.Age(now, since))
 	}
 	l := lister{listFilter: newListFilter(req, age), reply: reply, budget: maxResponseBytes}
 	from := l.start()

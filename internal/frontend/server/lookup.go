@@ -3,6 +3,7 @@ package server
 import (
 	"time"
 
+	"github.com/lockd/lockd/internal/frontend/server/page"
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/lockd/locktable"
@@ -10,28 +11,16 @@ import (
 
 // Sizes for estimating whether a response fits in a frame.
 const (
-	maxResponseBytes = wire.MaxFrameSize - 8<<10 // maximum size of the entries in a response
-	structOverhead   = 200                       // maximum encoded size of a struct, excluding its strings
-	stringOverhead   = 5                         // maximum size of a string header
-	slotNumberSize   = 5                         // maximum encoded size of a slot number
+	maxResponseBytes = page.MaxBytes
+	structOverhead   = page.StructOverhead
+	stringOverhead   = page.StringOverhead
+	slotNumberSize   = 5 // maximum encoded size of a slot number
 )
 
 // sizeBudget is the number of bytes that remain available in a response.
-type sizeBudget int
+type sizeBudget page.Budget
 
-// reserve deducts the size of a struct whose strings have the given lengths. It returns false, and
-// deducts nothing, if the struct does not fit.
-func (b *sizeBudget) reserve(lengths ...int) bool {
-	size := structOverhead
-	for _, n := range lengths {
-		size += n + stringOverhead
-	}
-	if size > int(*b) {
-		return false
-	}
-	*b -= sizeBudget(size)
-	return true
-}
+func (b *sizeBudget) reserve(lengths ...int) bool { return (*page.Budget)(b).Reserve(lengths...) }
 
 func namesSize(names []string) (n int) {
 	for _, name := range names {
@@ -105,11 +94,4 @@ func resolveSession(t *locktable.Table, ref wire.Ref) wire.Ref {
 	return ref
 }
 
-// pageLimit returns the page size for a requested limit. Zero selects the maximum, because a client
-// could never finish paging through empty pages.
-func pageLimit(requested uint64) int {
-	if requested == 0 || requested > wire.MaxEntries {
-		return wire.MaxEntries
-	}
-	return int(requested)
-}
+func pageLimit(requested uint64) int { return page.Limit(requested) }

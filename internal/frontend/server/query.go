@@ -9,6 +9,7 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/lockd/lockd/internal/frontend/server/lockhistory"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/security/access"
 	"github.com/lockd/lockd/lockd/locktable"
@@ -158,7 +159,7 @@ func minEncodedSize(m wire.Message) (n int) {
 			n += len(m.Sessions[i].Metadata) + sessionLocksSize(&m.Sessions[i])
 		}
 	case *wire.HistoryReply:
-		n = minHistorySize(m)
+		n = lockhistory.MinSize(m)
 	case *wire.ListReply:
 		for i := range m.Locks {
 			n += len(m.Locks[i].Name) + len(m.Locks[i].Metadata)
@@ -232,7 +233,7 @@ func (s *Server) execute(ctx context.Context, q *query) (m wire.Message, res *re
 				acquire := &locktable.Acquire{Names: []string{req.Name}, Mode: req.Mode, Limit: req.Limit}
 				reply.Explanation = wire.Explanation(t.Explain(acquire))
 				reply.Explanation.Elsewhere = q.visibleNames(reply.Explanation.Elsewhere)
-				reply.Forecast = s.history.forecast(t, req)
+				reply.Forecast = s.history.Forecast(t, req, resolveSession(t, req.Session))
 			}
 			m = reply
 		case *wire.List:
@@ -245,7 +246,7 @@ func (s *Server) execute(ctx context.Context, q *query) (m wire.Message, res *re
 			sessions, more := listSessions(t, req)
 			m = &wire.SessionReply{ID: q.id, Index: index, Clock: clock, Age: age, More: more, Sessions: sessions}
 		case *wire.Top:
-			m = s.history.top(t, req)
+			m = s.history.Top(t, req)
 		}
 		if wantsLiveness(q.request) {
 			targets = findLivenessTargets(t, m)

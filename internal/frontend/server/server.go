@@ -10,6 +10,7 @@ import (
 	"github.com/lockd/lockd/internal/frontend/server/admission"
 	"github.com/lockd/lockd/internal/frontend/server/conn"
 	"github.com/lockd/lockd/internal/frontend/server/fairqueue"
+	"github.com/lockd/lockd/internal/frontend/server/lockhistory"
 	"github.com/lockd/lockd/internal/frontend/server/overload"
 	"github.com/lockd/lockd/internal/frontend/server/quota"
 	"github.com/lockd/lockd/internal/frontend/server/watch"
@@ -38,8 +39,7 @@ type Server struct {
 	leaderClock   leaderClock
 	admission     *admission.Controller[*conn.Stream]
 	buffers       *conn.Budget
-	history       lockHistory
-	historyRelays atomic.Int32 // history queries from other nodes that are in flight
+	history       *lockhistory.Service
 	quotas        quota.Tracker
 	members       members
 	dialFailures  dialFailures
@@ -109,8 +109,9 @@ func New(opts Options) (*Server, error) {
 	s.commands = fairqueue.New(s.dispatch)
 	s.forwarder.init(s)
 	s.keepAlives.init(s)
-	s.history.store = opts.History
-	s.skipHistory()
+	s.history = lockhistory.New(lockhistory.Options{
+		Node: s.nodeID(), Store: opts.History, State: opts.State, ReadIndex: opts.Raft.Read, Clock: s.clockInView,
+	})
 	// Set the epoch slightly in the past, because an offset of zero from it means "unknown".
 	s.freshness.epoch = time.Now().Add(-time.Nanosecond)
 	return s, nil
@@ -132,9 +133,7 @@ func (s *Server) Run(ctx context.Context) error {
 	s.wg.Go(func() { s.watchWorkers.Run(ctx) })
 	s.wg.Go(func() { s.sendWatchProgress(ctx) })
 	s.wg.Go(func() { s.acceptInProcess(ctx) })
-	if s.opts.History != nil {
-		s.wg.Go(func() { s.confirmHistoryPeriodically(ctx) })
-	}
+	s.wg.Go(func() { s.history.Run(ctx) })
 	for range conn.WorkerCount() {
 		s.wg.Go(func() { s.workers.Run(ctx) })
 	}
@@ -237,7 +236,7 @@ func (s *Server) Applied(a replica.Applied) {
 	if a.AcquiresOrReleases {
 		s.load.RecordApplied()
 	}
-	s.history.record(a)
+	s.history.Record(a)
 	s.watches.Publish(uint64(a.Index), a.Table.Clock(), a.Events)
 	s.appliedIndex.Store(uint64(a.Index))
 	signal(s.activity)
@@ -259,9 +258,8 @@ func (s *Server) SnapshotInstalled() {
 	// table.
 	var index uint64
 	s.opts.State.View(func(t *locktable.Table) { index, _ = t.Index() })
-	s.history.reset()
+	s.history.Reset()
 	s.blockers = blockers{}
-	s.skipHistory()
 	s.watches.Reset(index)
 	s.appliedIndex.Store(index)
 }
@@ -300,14 +298,7 @@ func (s *Server) SetSoftState(state raft.SoftState) {
 		s.dialFailures.reset(leader)
 	}
 	s.forwarder.setLeader(leader)
-	if !leader.IsZero() {
-		s.history.start(state.Term)
-	}
-	if state.Role == raft.Leader {
-		s.history.leaderTerm.Store(uint64(state.Term))
-	} else {
-		s.history.leaderTerm.Store(0)
-	}
+	s.history.SetSoftState(state)
 	if changed {
 		s.Announce()
 	}

@@ -1,10 +1,13 @@
-package server
+package lockhistory
 
 import (
 	"context"
 	"slices"
 	"time"
 
+	"github.com/lockd/lockd/internal/frontend/server/page"
+	"github.com/lockd/lockd/internal/protocol/locktypes"
+	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/replication/history"
 	"github.com/lockd/lockd/internal/storage/historystore"
 	"github.com/lockd/lockd/lockd/locktable"
@@ -12,12 +15,12 @@ import (
 
 // queryStore searches the durable history. For a single lock, it lists the most recent holds even
 // if the store has summarized them, so that a busy lock still shows who held it last.
-func (lh *lockHistory) queryStore(ctx context.Context, q historystore.Query) (historystore.Result, error) {
+func (s *Service) queryStore(ctx context.Context, q historystore.Query) (historystore.Result, error) {
 	// Read the memory first, so that the store has already counted these holds.
-	lh.mu.Lock()
-	recent, _ := lh.log.Holds(q.Name)
-	lh.mu.Unlock()
-	result, err := lh.store.Query(ctx, q)
+	s.mu.Lock()
+	recent, _ := s.log.Holds(q.Name)
+	s.mu.Unlock()
+	result, err := s.opts.Store.Query(ctx, q)
 	if err != nil {
 		return result, err
 	}
@@ -25,9 +28,9 @@ func (lh *lockHistory) queryStore(ctx context.Context, q historystore.Query) (hi
 	for i := range result.HoldSummaries {
 		summary := &result.HoldSummaries[i]
 		if q.Latest {
-			recent = lh.lastHold(summary.Name)
+			recent = s.lastHold(summary.Name)
 		}
-		holds := lh.summarizedHolds(recent, summary, &q, &result)
+		holds := s.summarizedHolds(recent, summary, &q, &result)
 		if len(holds) == 0 || uint64(len(holds)) > summary.Count {
 			continue
 		}
@@ -47,15 +50,15 @@ func (lh *lockHistory) queryStore(ctx context.Context, q historystore.Query) (hi
 }
 
 // lastHold returns a list with the hold of a lock that ended last, if the memory has it.
-func (lh *lockHistory) lastHold(name string) []history.Hold {
-	lh.mu.Lock()
-	defer lh.mu.Unlock()
-	holds, _ := lh.log.Holds(name)
+func (s *Service) lastHold(name string) []history.Hold {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	holds, _ := s.log.Holds(name)
 	return holds[max(len(holds)-1, 0):]
 }
 
 // summarizedHolds returns the recent holds that result counts in a summary.
-func (lh *lockHistory) summarizedHolds(
+func (s *Service) summarizedHolds(
 	recent []history.Hold,
 	summary *historystore.Record,
 	q *historystore.Query,
@@ -68,8 +71,8 @@ func (lh *lockHistory) summarizedHolds(
 			slices.ContainsFunc(result.Holds, func(r historystore.Record) bool { return r.Token == h.Token }) {
 			continue
 		}
-		began, isExact := lh.store.TimeOf(h.Since)
-		ended, _ := lh.store.TimeOf(h.EndedAt)
+		began, isExact := s.opts.Store.TimeOf(h.Since)
+		ended, _ := s.opts.Store.TimeOf(h.EndedAt)
 		isInPeriod := !ended.Before(q.Since) && (q.Until.IsZero() || !began.After(q.Until))
 		// An older hold may have its own record, which the limit excluded.
 		isInLimit := !result.Truncated[historystore.Hold] || ended.After(result.Holds[0].Ended)
@@ -80,9 +83,44 @@ func (lh *lockHistory) summarizedHolds(
 				Session: h.Session.PublicRef(), Mode: h.Mode, Metadata: h.Metadata, Account: h.Account, Token: h.Token,
 				Waited: max(h.Waited, 0), WaitKnown: h.Waited != historystore.UnknownWait,
 			}
-			lh.store.SetWorkEnd(&hold, h.Since, h.Retained, h.WorkEnd)
+			s.opts.Store.SetWorkEnd(&hold, h.Since, h.Retained, h.WorkEnd)
 			holds = append(holds, hold)
 		}
 	}
 	return holds
+}
+
+// holds returns the recent and current holds of a lock.
+func (s *Service) holds(t *locktable.Table, req *wire.History) *wire.HistoryReply {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	now := time.Now()
+	r := &wire.HistoryReply{ID: req.ID}
+	r.Index, _ = t.Index()
+	if !s.log.Started() {
+		return r
+	}
+	endedHolds, completeSince := s.log.Holds(req.Name)
+	r.Window = max(now.Sub(s.log.TimeOf(completeSince)), 0)
+	for _, h := range endedHolds {
+		hold := wire.HoldRecord{
+			Token:      h.Token,
+			Session:    h.Session.PublicRef(),
+			Mode:       h.Mode,
+			StartedAgo: s.ageLocked(now, h.Since),
+			EndedAgo:   s.ageLocked(now, h.EndedAt),
+			EndReason:  h.EndReason,
+			Metadata:   h.Metadata,
+		}
+		setWorkEnd(&hold, h.Since, h.Retained, h.WorkEnd)
+		r.Holds = append(r.Holds, hold)
+	}
+	budget := page.Budget(page.MaxBytes - history.MaxHolds*(page.StructOverhead+wire.MaxMetadata+locktypes.MaxMessageLen))
+	v, _ := t.Lock(req.Name, wire.MaxEntries-history.MaxHolds)
+	for _, h := range v.Holders {
+		if h.Ended == locktable.NotEnded && budget.Reserve(len(h.Metadata), len(h.WorkEnd.OrZero().Result.Message)) {
+			r.Holds = append(r.Holds, currentHold(&h, s.ageLocked(now, h.Since), t.Clock()))
+		}
+	}
+	return r
 }
