@@ -153,7 +153,7 @@ func (n *node) registerGauges() (stop func() error, err error) {
 		Name:     n.directory.Name,
 		Gossip:   n.gossip,
 		History:  n.history,
-		IsJob:    n.clients.IsJob,
+		Jobs:     n.clients.Jobs,
 		MaxState: n.budget.Limit(),
 		Conflict: n.monitor.Conflict,
 	}

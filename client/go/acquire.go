@@ -109,6 +109,9 @@ func newAcquireRequest(
 	req.msg.Limit, req.msg.SlotCount = uint32(req.slotLimit), uint32(req.slotCount)
 	req.msg.Priority = uint8(req.priority)
 	req.msg.Value = slices.Clone(req.msg.Value)
+	if req.job != nil {
+		req.msg.Options = slices.Collect(req.job.All)
+	}
 	if req.session == nil {
 		req.session = c.Session()
 	}
@@ -154,7 +157,7 @@ func (req *acquireRequest) validate(c *Client) error {
 	case req.session != nil && req.session.c != c:
 		return fmt.Errorf("%w: the session passed to InSession belongs to another client", ErrInvalid)
 	}
-	return nil
+	return req.validateJob()
 }
 
 func tooLongError(field string, n, limit int) error {

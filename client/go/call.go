@@ -202,6 +202,9 @@ func callError(code clientcore.Code, body any) *Error {
 	}
 	switch code {
 	case clientcore.NotAcquired, clientcore.TimedOut:
+		if outcome == wire.Skipped {
+			return &Error{Code: uint16(outcome), Known: true, Holder: holder, Err: ErrSkipped}
+		}
 		return &Error{Code: uint16(outcome), Known: true, Holder: holder, Err: ErrNotAcquired}
 	case clientcore.NotHeld:
 		return &Error{Code: uint16(wire.NotHeld), Known: true, Err: ErrNotHeld}

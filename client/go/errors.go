@@ -199,6 +199,8 @@ func codeSentinel(code wire.Code) error {
 	switch code {
 	case wire.Held, wire.TimedOut:
 		return ErrNotAcquired
+	case wire.Skipped:
+		return ErrSkipped
 	case wire.NotHeld, wire.Gone:
 		return ErrNotHeld
 	case wire.AlreadyHeld:

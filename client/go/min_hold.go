@@ -75,7 +75,7 @@ func (c *Client) lockAtLeast(ctx context.Context, req *acquireRequest) (*Lock, e
 			req.msg.Wait = max(maxWait-time.Since(start), 0)
 		}
 		switch {
-		case errors.Is(r.err, ErrUnsupported):
+		case errors.Is(r.err, ErrUnsupported) && req.job == nil:
 			return c.lockWithLease(ctx, req)
 		case !errors.Is(r.err, ErrSessionExpired):
 			return r.lock, r.err

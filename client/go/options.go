@@ -5,6 +5,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
@@ -179,10 +180,12 @@ type acquireRequest struct {
 	session   *Session
 	onQueued  func(QueueInfo)
 	hooks     *holdHooks
+	job       *locktypes.Options // copied to msg after validation; nil for most requests
 
 	callerCtx     context.Context // context of the acquire call, used for its values
 	reentersToken uint64          // token of the enclosing hold if the request is a re-entry
 	hasMinHold    bool            // the AtLeast option was used
+	hasInterval   bool            // the ExpectEvery option was used
 	inBackground  bool            // Unlock does not wait for the cluster
 	hasFunction   bool            // the client runs the work, and therefore sees its end
 	hasTimeout    bool

@@ -123,6 +123,7 @@ var outcomeCodes = map[wire.Code]clientcore.Code{
 	wire.Reentered:      clientcore.Granted,
 	wire.Queued:         clientcore.Queued,
 	wire.Held:           clientcore.NotAcquired,
+	wire.Skipped:        clientcore.NotAcquired,
 	wire.TimedOut:       clientcore.TimedOut,
 	wire.Cancelled:      clientcore.Cancelled,
 	wire.NotHeld:        clientcore.NotHeld,

@@ -129,7 +129,7 @@ const (
 	Done             // the request took effect
 	Queued           // the request is in the queue; its outcome follows later
 	Granted          // the lock is held, with fencing token Token
-	NotAcquired      // a try found the lock held
+	NotAcquired      // a try found the lock held, or a standby was skipped
 	TimedOut         // the wait timed out
 	Cancelled        // the request was canceled, and any grant was released
 	NotHeld          // the hold to release had already ended

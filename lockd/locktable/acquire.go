@@ -119,11 +119,16 @@ func (t *Table) acquire(a *Acquire) Reply {
 		return t.saveReply(c, a.Seq, Reply{Code: HoldQuota})
 	}
 	if a.Options != nil {
-		t.markJobs(a)
+		t.markJobs(a.Names, a.Options)
 	}
 	t.findLocks(a.Names)
 	if reply, done := t.checkAcquire(c, a); done {
 		return t.saveReply(c, a.Seq, reply)
+	}
+	o := a.options()
+	isDone := o.RetryFailed && t.hasSucceeded(t.requestedLocks[0])
+	if isDone || (o.NotStarted && !slices.ContainsFunc(a.Names, t.isJob)) {
+		return t.saveReply(c, a.Seq, Reply{Code: Skipped})
 	}
 	admitted := t.clock >= t.embargoEnd && t.admitsAll(a)
 	if admitted && t.leaseIDInUse(t.requestedLocks, a.LeaseID) {
@@ -145,9 +150,14 @@ func (t *Table) acquire(a *Acquire) Reply {
 	}
 	x := newHoldExtra(t.requestedLocks, a.Delay, a.LeaseID, paddedTTL(a.LeaseTTL), slices.Clone(a.Value),
 		slices.Clone(a.Metadata), newHoldDetails(a.Count, a.Parent))
-	x = t.withMinHold(x, c, a.MinHold)
+	x = t.withMinHold(x, c, a.MinHold, o.RetryFailed)
 	t.recordWaitTime(t.requestedLocks[0].name, 0, Granted)
-	return t.saveReply(c, a.Seq, t.grant(c, a.Owner, a.Mode, t.requestedLocks, x))
+	reply = t.grant(c, a.Owner, a.Mode, t.requestedLocks, x)
+	if o.NotStarted {
+		t.endUnstarted(t.requestedLocks[0].holder(reply.Token), o)
+		reply = Reply{Code: Skipped}
+	}
+	return t.saveReply(c, a.Seq, reply)
 }
 
 // withSlot adds the slot number to a replayed reply, because stored replies do not include it.
@@ -220,7 +230,7 @@ func (t *Table) checkAcquire(c *clientSession, a *Acquire) (Reply, bool) {
 // reenter adds a level to a hold, and extends its minimum hold time and lock-delay.
 func (t *Table) reenter(h *hold, c *clientSession, a *Acquire) {
 	h.levels++
-	h.extra = t.withMinHold(h.extra, c, a.MinHold)
+	h.extra = t.withMinHold(h.extra, c, a.MinHold, a.options().RetryFailed)
 	if t.version >= VersionKeyGuard && a.Delay > h.extras().delay {
 		if h.extra == nil {
 			h.extra = &holdExtra{}

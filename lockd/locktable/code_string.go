@@ -29,6 +29,7 @@ var codeNames = [...]string{
 	SessionQuota:   "session quota reached",
 	HoldQuota:      "hold quota reached",
 	WaitQuota:      "wait quota reached",
+	Skipped:        "skipped",
 }
 
 // String returns a short description of the code.

@@ -46,6 +46,7 @@ var commandTypes = [...]commandType{
 	kindGuardedKeys:    {VersionKeyGuard, func(d *decoder) decodable { return guardedKeys{lazy(&d.keys)} }},
 	kindRaiseTokens:    {VersionKeyGuard, newCommand[RaiseTokens]},
 	kindWithOptions:    {}, // a prefix, not a command
+	kindForgetJob:      {VersionJobs, newCommand[ForgetJob]},
 }
 
 // newCommand allocates a command of type T.
@@ -71,7 +72,7 @@ func RequiredVersion(cmd Command) uint64 {
 		version = max(version, VersionKeys)
 	}
 	if cmd.header().Options != nil {
-		version = max(version, VersionOptions)
+		version = max(version, optionsVersion(cmd))
 	}
 	if cmd.header().For != nil {
 		return max(version, VersionAccounts)

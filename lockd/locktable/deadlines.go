@@ -130,13 +130,16 @@ func (t *Table) expireHold(h *hold) {
 	t.endHold(h, reason, h.extra.expiresAt)
 }
 
-// dropObsoleteWaiter removes a waiter from its queues because it timed out or its session has
-// ended.
+// dropObsoleteWaiter removes a waiter from its queues because its session has ended, it was skipped
+// or it timed out.
 func (t *Table) dropObsoleteWaiter(w *waiter) {
-	if w.session.Alive() {
-		t.failWaiter(w, TimedOut)
-	} else {
+	switch {
+	case !w.session.Alive():
 		t.dropWaiter(w)
+	case w.isSkipped():
+		t.failWaiter(w, Skipped)
+	default:
+		t.failWaiter(w, TimedOut)
 	}
 }
 

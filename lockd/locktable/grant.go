@@ -36,10 +36,10 @@ func isAbnormal(reason EndReason) bool {
 	return reason == Expired || reason == Forgotten || reason == Broken
 }
 
-// isWaiting reports whether the waiter has no outcome, belongs to a live session and has not timed
-// out.
+// isWaiting reports whether the waiter has no outcome, belongs to a live session and has neither
+// timed out nor been skipped.
 func (t *Table) isWaiting(w *waiter) bool {
-	return w.outcome.Code == 0 && w.session.Alive() && t.now < w.timeoutAt
+	return w.outcome.Code == 0 && w.session.Alive() && t.now < w.timeoutAt && !w.isSkipped()
 }
 
 // hasObsolete reports whether the table may contain obsolete records.
@@ -213,6 +213,10 @@ func (t *Table) removeIfEmpty(locks ...*lock) {
 // requests behind it.
 func (t *Table) grantWaiters(l *lock, startPos position) {
 	s := l.expanded
+	if s.skipBefore != 0 && !t.removeSkipped(s) {
+		t.deferGrants(l, startPos)
+		return
+	}
 	next := s.queue.atOrAfter(startPos)
 	if t.version == VersionFirst {
 		// In version 1, the first waiter decides whether grants are deferred, even if the lock

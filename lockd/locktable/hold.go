@@ -195,12 +195,15 @@ func (t *Table) endHold(h *hold, reason EndReason, endTime time.Duration) {
 
 // endHoldWith is like endHold, with the given details of the end. They may be nil.
 func (t *Table) endHoldWith(h *hold, reason EndReason, endTime time.Duration, workEnd *WorkEnd) {
+	if h.details().retryFailed && workEnd.isSuccess() {
+		h.extra.details.retryFailed = false
+	}
 	if t.mustRetain(h, reason, endTime) {
 		t.retain(h, reason, endTime, workEnd)
 		return
 	}
 	if h.extras().endReason == NotEnded {
-		t.recordRun(h, h.finalReason(reason), workEnd)
+		t.recordRun(h, h.finalReason(reason), endTime, workEnd)
 	}
 	t.freeHold(h, reason, endTime, workEnd, HoldEnd{How: h.finalReason(reason), Token: h.token})
 }

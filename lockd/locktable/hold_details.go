@@ -20,6 +20,8 @@ type holdDetails struct {
 
 	// minHoldEnd is the cluster time at which a session hold's minimum hold time passes, or 0.
 	minHoldEnd time.Duration
+	// retryFailed suspends the minimum hold time until the holder reports a success.
+	retryFailed bool
 	// retainedReason is the end reason of a hold that is retained for its minimum hold time or
 	// after a delayed release. It is NotEnded for other holds.
 	retainedReason EndReason
@@ -77,7 +79,7 @@ func (t *Table) clearHolderState(h *hold) {
 	t.children.remove(d.parent, vertex{hold: h})
 	delete(t.brokenHolds, h.token)
 	d.parent, d.breakMark, d.successor, d.successorSeq = 0, nil, 0, 0
-	d.minHoldEnd, d.retainedReason, d.workEnd = 0, NotEnded, nil
+	d.minHoldEnd, d.retryFailed, d.retainedReason, d.workEnd = 0, false, NotEnded, nil
 }
 
 // newHoldDetails returns the details for a new hold, or nil if it needs none.

@@ -190,7 +190,8 @@ func (l *Loader) readHold(key []byte, c session.Cursor) (*hold, error) {
 	if v == holdWithRevision {
 		revision = &keyRevision{id: c.Uint64(), minExpiry: c.Duration(), acquiredAt: c.Duration()}
 	}
-	if isKey {
+	retryFailed := v == holdWithRetry
+	if isKey || retryFailed {
 		v = c.Byte()
 	}
 	if v < recordVersion || v > holdWithOperator {
@@ -236,6 +237,12 @@ func (l *Loader) readHold(key []byte, c session.Cursor) (*hold, error) {
 	}
 	if isKey && (h.extras().ttl == 0 || h.mode != Exclusive || len(loaded.names) != 1) {
 		return nil, session.ErrRange
+	}
+	if retryFailed {
+		if h.details().minHoldEnd == 0 {
+			return nil, session.ErrRange
+		}
+		h.extra.details.retryFailed = true
 	}
 	l.holds = append(l.holds, loaded)
 	return h, nil
@@ -304,7 +311,7 @@ func (l *Loader) readWaiter(key []byte, c session.Cursor) (row, error) {
 		return nil, err
 	}
 	v := c.Byte()
-	if v < recordVersion || v > waiterWithMinHold {
+	if v < recordVersion || v > waiterWithRetry {
 		return nil, fmt.Errorf("unknown record version %d", v)
 	}
 	index, priority, x := c.Uint64(), uint8(0), waiterExtra{}
@@ -322,8 +329,9 @@ func (l *Loader) readWaiter(key []byte, c session.Cursor) (row, error) {
 		if v >= waiterWithOptions {
 			priority, w.count, x.parent = uint8(c.Uint(MaxPriority)), uint32(c.Uint(MaxSlots)), c.Uint64()
 		}
-		if v == waiterWithMinHold {
-			if x.minHold = c.Duration(); x.ttl != 0 {
+		if v >= waiterWithMinHold {
+			x.minHold, x.retryFailed = c.Duration(), v == waiterWithRetry
+			if x.ttl != 0 || (x.retryFailed && len(loaded.names) > 1) {
 				return nil, session.ErrRange
 			}
 		}
@@ -338,7 +346,11 @@ func (l *Loader) readWaiter(key []byte, c session.Cursor) (row, error) {
 
 func (l *Loader) readLock(name string, c session.Cursor) (row, error) {
 	var scanFrom position
+	var skipBefore uint64
 	v := c.Byte()
+	if v == lockWithSkipped {
+		skipBefore, v = c.Uint64(), c.Byte()
+	}
 	switch v {
 	case recordVersion:
 	case lockWithScanFrom, lockWithFixed, lockWithFixedUntilIdle:
@@ -357,6 +369,7 @@ func (l *Loader) readLock(name string, c session.Cursor) (row, error) {
 		floor:       c.Uint64(),
 		newestToken: c.Uint64(),
 		scanFrom:    scanFrom,
+		skipBefore:  skipBefore,
 	}
 	last, err := readLastEnd(&c)
 	if err != nil {

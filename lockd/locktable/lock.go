@@ -55,7 +55,11 @@ type expandedState struct {
 	// first waiter that was blocked before the lock was freed. It is valid while the lock is in
 	// Table.freedLocks or Table.deferredLocks.
 	scanFrom position
-	row      rowState
+	// standbys has the waiters with retryFailed, by entry index. It is nil if there are none.
+	standbys *orderedList[waiter]
+	// skipBefore is the index of the last success while its standbys remain to be removed, or 0.
+	skipBefore uint64
+	row        rowState
 }
 
 // sessionEntries lists the holds and waiters of one session on a lock with an expandedState.
@@ -179,6 +183,8 @@ type waiterExtra struct {
 	ttl     time.Duration // TTL of the requested lease; 0 if the request is not for a lease
 	parent  uint64        // see Acquire.Parent
 	minHold time.Duration // see Acquire.MinHold
+
+	retryFailed bool // see Options.RetryFailed
 }
 
 var emptyWaiterExtra waiterExtra
@@ -242,6 +248,9 @@ func (s *expandedState) unindexHold(h *hold) {
 
 func (s *expandedState) enqueue(w *waiter) {
 	s.queue.push(w)
+	if w.extras().retryFailed {
+		lazy(&s.standbys).push(w.index(), w)
+	}
 	if entries := s.entriesForAdd(w.session); entries != nil {
 		entries.waiters = append(entries.waiters, w)
 	}
@@ -249,6 +258,9 @@ func (s *expandedState) enqueue(w *waiter) {
 
 func (s *expandedState) dequeue(w *waiter) {
 	s.queue.remove(w)
+	if w.extras().retryFailed {
+		s.removeStandby(w)
+	}
 	if entries := s.bySession[w.session]; entries != nil {
 		entries.waiters = removeElement(entries.waiters, w)
 		s.removeEntriesIfEmpty(w.session, entries)

@@ -16,7 +16,7 @@ import "time"
 // It also copies the session's metadata, because a retained hold outlives the session. The copy is
 // made now so that its bytes are charged to the Acquire, which a node that is out of memory can
 // reject. A Release cannot be rejected.
-func (t *Table) withMinHold(x *holdExtra, c *clientSession, minHold time.Duration) *holdExtra {
+func (t *Table) withMinHold(x *holdExtra, c *clientSession, minHold time.Duration, retryFailed bool) *holdExtra {
 	if minHold == 0 {
 		return x
 	}
@@ -26,6 +26,8 @@ func (t *Table) withMinHold(x *holdExtra, c *clientSession, minHold time.Duratio
 	if x.details == nil {
 		x.details = &holdDetails{}
 	}
+	// A re-entry cannot suspend a minimum hold time that already applies.
+	x.details.retryFailed = retryFailed && (x.details.retryFailed || x.details.minHoldEnd == 0)
 	x.details.minHoldEnd = max(x.details.minHoldEnd, addSaturating(t.clock, minHold))
 	x.metadata = effectiveMetadata(x.metadata, c)
 	t.addDirtyBytes(len(x.metadata))
@@ -34,7 +36,7 @@ func (t *Table) withMinHold(x *holdExtra, c *clientSession, minHold time.Duratio
 
 // retainUntil returns the cluster time until which a session hold would be retained, or zero.
 func (h *hold) retainUntil() time.Duration {
-	if s := h.details(); s.breakMark == nil {
+	if s := h.details(); s.breakMark == nil && !s.retryFailed {
 		return s.minHoldEnd
 	}
 	return 0

@@ -57,6 +57,14 @@ func readOptions(c *session.Cursor, o *Options) error {
 	}
 }
 
+// skipOptions advances c past an option list.
+func skipOptions(c *session.Cursor) {
+	for c.Uint64() != 0 {
+		c.Uint64()
+		c.Bytes(locktypes.MaxOptionData)
+	}
+}
+
 // validateOptions checks that the options of cmd apply to its kind and fit together.
 func validateOptions(cmd Command) error {
 	o := cmd.header().Options
@@ -71,14 +79,49 @@ func validateOptions(cmd Command) error {
 	if o.Result.Outcome == locktypes.NoOutcome && o.Result != (Result{}) {
 		return errors.New("options: an exit code or a message requires an outcome")
 	}
+	if a, ok := cmd.(*Acquire); ok {
+		return a.validateJobOptions()
+	}
 	return nil
 }
 
+func (c *Acquire) validateJobOptions() error {
+	switch o := c.Options; {
+	case o.RetryFailed && (c.MinHold == 0 || len(c.Names) > 1 || c.Mode != Exclusive):
+		return errors.New(`options: "retry failed" requires a minimum hold time and one exclusive lock`)
+	case o.NotStarted && o.Result.Outcome != locktypes.Failed:
+		return errors.New(`options: "not started" requires the outcome "failed"`)
+	case o.NotStarted && (c.Wait != 0 || c.MinHold != 0 || c.LeaseTTL != 0 || c.Reentrant):
+		return errors.New(`options: "not started" excludes wait, min_hold, lease and reentrant`)
+	}
+	return nil
+}
+
+// optionsVersion returns the cluster version that the options of cmd require.
+func optionsVersion(cmd Command) uint64 {
+	o := cmd.header().Options
+	isNewer := o.RetryFailed || o.NotStarted || o.ExpectEvery != 0
+	switch cmd.(type) {
+	case *Acquire:
+		isNewer = isNewer || o.UnixMilli != 0
+	case *UpdateKeys:
+		isNewer = isNewer || o.UnixMilli != 0 || o.Jobs != 0
+	}
+	if isNewer {
+		return VersionJobs
+	}
+	return VersionOptions
+}
+
 func appliesTo(tag locktypes.OptionTag, cmd Command) bool {
-	describesHold := tag != locktypes.TagJobs && tag != locktypes.TagLiveness
+	describesHold := tag <= locktypes.TagUnused || tag == locktypes.TagTime
+	marksJob := tag == locktypes.TagJobs || tag == locktypes.TagTime
 	switch c := cmd.(type) {
 	case *Acquire:
-		return tag == locktypes.TagJobs
+		isResult := tag <= locktypes.TagMessage
+		return marksJob || tag.IsForJobs() || (isResult && c.Options.NotStarted)
+	case *UpdateKeys:
+		return marksJob
 	case *Release:
 		return describesHold
 	case *ReleaseLease:

@@ -52,19 +52,21 @@ func isRelease(cmd Command) bool {
 	return false
 }
 
-// decodeKind returns the command in data, or nil if it is malformed or of another kind. It does
-// not skip Options, which none of the wanted kinds accepts.
+// decodeKind returns the command in data, or nil if it is malformed or of another kind.
 func decodeKind(data []byte, want kind) Command {
 	if len(data) < bodyOffset {
 		return nil
 	}
-	k := kind(data[1])
+	k, c := kind(data[1]), session.NewCursor(data[bodyOffset:])
 	if k == kindWithAccount {
-		c := session.NewCursor(data[bodyOffset:])
 		c.Bytes(MaxAccountLen)
 		for range 3 { // Skip the quotas. See appendAccount.
 			c.Uint64()
 		}
+		k = kind(c.Byte())
+	}
+	if k == kindWithOptions {
+		skipOptions(&c)
 		k = kind(c.Byte())
 	}
 	if k != want {

@@ -59,6 +59,10 @@ const holdWithRevision = 8
 // a complete record of one of the other versions.
 const holdWithWorkEnd = 9
 
+// holdWithRetry is the version of the record of a hold with retryFailed. It is followed by a
+// complete record of a version with a minimum hold time.
+const holdWithRetry = 10
+
 func (h *hold) appendValue(b []byte) []byte {
 	x := h.extras()
 	version := byte(recordVersion)
@@ -80,6 +84,9 @@ func (h *hold) appendValue(b []byte) []byte {
 	}
 	if s.workEnd != nil {
 		b = s.workEnd.appendTo(append(b, holdWithWorkEnd))
+	}
+	if s.retryFailed {
+		b = append(b, holdWithRetry)
 	}
 	if r := x.revision; r != nil {
 		b = session.AppendDuration(binary.AppendUvarint(append(b, holdWithRevision), r.id), r.minExpiry)
@@ -172,6 +179,9 @@ const waiterWithOptions = 2
 // waiterWithMinHold is the version that adds the minimum hold time to a waiterWithOptions record.
 const waiterWithMinHold = 3
 
+// waiterWithRetry is the version of a standby's record. It has the fields of waiterWithMinHold.
+const waiterWithRetry = 4
+
 // hasOptions reports whether the record of the waiter needs the fields of waiterWithOptions.
 func (w *waiter) hasOptions() bool {
 	return w.outcome.Code == 0 &&
@@ -181,6 +191,8 @@ func (w *waiter) hasOptions() bool {
 func (w *waiter) appendValue(b []byte) []byte {
 	x, hasOptions := w.extras(), w.hasOptions()
 	switch {
+	case hasOptions && x.retryFailed:
+		b = append(b, waiterWithRetry)
 	case hasOptions && x.minHold != 0:
 		b = append(b, waiterWithMinHold)
 	case hasOptions:
@@ -229,7 +241,14 @@ const (
 	lockWithFixedUntilIdle = 4
 )
 
+// lockWithSkipped is the version of an expandedState record that consists of skipBefore followed by
+// a complete record of one of the other versions.
+const lockWithSkipped = 5
+
 func (s *expandedState) appendValue(b []byte) []byte {
+	if s.skipBefore != 0 {
+		b = binary.AppendUvarint(append(b, lockWithSkipped), s.skipBefore)
+	}
 	scanFrom := position(0)
 	if s.deferredKey != 0 {
 		scanFrom = encodePosition(s.scanFrom)

@@ -231,6 +231,7 @@ func (t *Table) releaseLease(cmd *ReleaseLease) Reply {
 	}
 	if cmd.After > 0 && h.details().breakMark == nil {
 		t.retainLease(h, min(addSaturating(t.clock, cmd.After), h.extra.expiresAt), workEnd)
+		t.processFreed()
 		return Reply{Code: OK, Token: cmd.Token, Deadline: h.extra.expiresAt}
 	}
 	t.endHoldWith(h, reason, t.clock, workEnd)
@@ -279,7 +280,7 @@ func (t *Table) takeLease(cmd *TakeLease) Reply {
 func (t *Table) detachLease(h *hold) {
 	t.cancelDeadline(&h.extra.deadline)
 	t.emitHoldEvent(HoldEnded, h, HandedOver, t.clock, nil) // before unindexLease clears the account
-	t.recordRun(h, HandedOver, nil)
+	t.recordRun(h, HandedOver, t.clock, nil)
 	t.unindexLease(h)
 	t.notifyRevoked(h, HandedOver)
 	t.recordHoldTime(h, t.clock, HandedOver)

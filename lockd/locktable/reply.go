@@ -72,6 +72,9 @@ const (
 	HoldQuota Code = 25
 	// WaitQuota means that the account has reached its wait quota.
 	WaitQuota Code = 26
+	// Skipped means that another holder has succeeded; see Options.RetryFailed. It is also the reply
+	// to a request with Options.NotStarted.
+	Skipped Code = 27
 )
 
 // EndReason is the reason that a hold or session ended.
@@ -179,7 +182,7 @@ type Effect struct {
 type Timing struct {
 	Name string // first name of the waiter or hold
 	Took time.Duration
-	Code Code      // outcome of a waiter: Granted, TimedOut, Cancelled or AlreadyHeld
+	Code Code      // outcome of a waiter: Granted, TimedOut, Cancelled, AlreadyHeld or Skipped
 	How  EndReason // end reason of a hold
 }
 

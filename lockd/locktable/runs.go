@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/binary"
 	"fmt"
-	"iter"
 	"maps"
 	"slices"
 	"time"
@@ -16,12 +15,10 @@ import (
 // This file keeps the outcome of the last hold of each lock, which requires cluster version 7. The
 // record is independent of the lock, which exists only while it is held or awaited.
 
-// Limits on the number of run records. Each outcome has its own limit, so that a flood of successes
-// cannot evict a failure. Beyond a limit, the record that was updated longest ago is evicted.
-const (
-	MaxJobs           = 1000 // locks that are monitored as jobs
-	MaxRunsPerOutcome = 8192 // other locks
-)
+// MaxRunsPerOutcome limits the run records of the locks that are not jobs. Each outcome has its own
+// limit, so that a flood of successes cannot evict a failure. Beyond it, the record that was
+// updated longest ago is evicted.
+const MaxRunsPerOutcome = 8192
 
 // minSuccessAge is how long a success is kept before a newer one can evict it. A flood of names
 // would otherwise add two writes to the checkpoint for each release.
@@ -35,8 +32,9 @@ type run struct {
 	at     time.Duration // cluster time of that update
 	token  uint64        // token of the hold; 0 if none has ended yet
 	result Result        // without the message
-	// succeededAt is the Unix time of the last success of a job in milliseconds, or 0.
+	// succeededAt is the Unix time of the last success in milliseconds, or 0. job supersedes it.
 	succeededAt uint64
+	job         *job // set only with isJob; see jobState
 	isJob       bool
 	pinned      bool // only an exclusive hold replaces the record; see lastend.go
 	removed     bool
@@ -51,7 +49,7 @@ type runs struct {
 
 func (s *runs) listOf(r *run) *orderedList[run] {
 	if r.isJob {
-		return &s.order[locktypes.NoOutcome]
+		return s.jobs()
 	}
 	return &s.order[r.result.Outcome]
 }
@@ -80,38 +78,29 @@ func (t *Table) removeRun(r *run) {
 
 // pruneRuns evicts the records beyond the limits, as far as the entry's budget allows.
 func (t *Table) pruneRuns() {
-	limit := MaxJobs
-	for i := range t.runs.order {
-		for list := &t.runs.order[i]; list.len() > limit && t.hasBudget(deadlineBudget); {
-			if r := list.first(); r.isJob && r.result.Outcome.Unfinished() {
-				t.updateRun(r.name, func(r *run) { r.isJob = false }) // The next holder must still clean up.
-			} else {
-				t.removeRun(r)
-			}
-		}
-		limit = MaxRunsPerOutcome
+	for t.version < VersionJobs && t.JobCount() > MaxJobs && t.hasBudget(deadlineBudget) {
+		t.removeJob(t.runs.jobs().first())
 	}
-}
-
-// markJobs starts to monitor the locks that [Options.Jobs] selects.
-func (t *Table) markJobs(a *Acquire) {
-	for i, name := range a.Names {
-		if a.options().Jobs&(1<<i) == 0 {
-			continue
-		}
-		if r := t.runs.byName[name]; r == nil || !r.isJob {
-			t.updateRun(name, func(r *run) { r.isJob = true })
+	for outcome := locktypes.Succeeded; outcome <= locktypes.Interrupted; outcome++ {
+		for list := &t.runs.order[outcome]; list.len() > MaxRunsPerOutcome && t.hasBudget(deadlineBudget); {
+			t.removeRun(list.first())
 		}
 	}
 }
 
-// recordRun records the end of a hold for each of its locks. The details may be nil.
-func (t *Table) recordRun(h *hold, reason EndReason, details *WorkEnd) {
+// recordRun records the end of a hold for each of its locks. The details may be nil. After a
+// success, the caller must call processFreed.
+func (t *Table) recordRun(h *hold, reason EndReason, endTime time.Duration, details *WorkEnd) {
 	e := details.OrZero()
-	e.Result.Message = ""
+	// The work under a retained hold has ended earlier, and that under a takeover continues.
+	isTakeover := reason == HandedOver && e.Result.Outcome == locktypes.NoOutcome
+	endsWork := t.version >= VersionJobs && e.At == 0 && !isTakeover
 	for l := range h.locks {
 		if !t.replacesPrevious(l, h) {
 			continue
+		}
+		if endsWork && h.mode == Exclusive && details.isSuccess() {
+			t.skipStandbys(l)
 		}
 		r := t.runs.byName[l.name]
 		if e.Result.Outcome == locktypes.NoOutcome && (r == nil || !r.isJob) {
@@ -124,7 +113,11 @@ func (t *Table) recordRun(h *hold, reason EndReason, details *WorkEnd) {
 			continue
 		}
 		t.updateRun(l.name, func(r *run) {
+			if r.isJob && endsWork {
+				r.setLastRun(h, e.Result.After(reason), endTime, e.UnixMilli)
+			}
 			r.token, r.result = h.token, e.Result.After(reason)
+			r.result.Message = ""
 			r.pinned = r.result.Outcome.Unfinished() && t.canPin(h)
 			if r.result.Outcome == locktypes.Succeeded {
 				r.succeededAt = max(r.succeededAt, e.UnixMilli)
@@ -181,42 +174,25 @@ func (t *Table) setPrevious(r *Reply, locks []*lock) {
 	}
 }
 
-// Job describes a monitored lock; see [Options].
-type Job struct {
-	Name string
-	// Outcome is the outcome of the last hold that ended.
-	Outcome locktypes.Outcome
-	// LastSuccess is the wall-clock time of the last successful release, or the zero time.
-	LastSuccess time.Time
-}
-
-// Jobs iterates over the monitored locks of which at least one hold has ended.
-func (t *Table) Jobs() iter.Seq[Job] {
-	return func(yield func(Job) bool) {
-		for r := range t.runs.order[locktypes.NoOutcome].all {
-			job := Job{Name: r.name, Outcome: r.result.Outcome}
-			if r.succeededAt != 0 {
-				job.LastSuccess = time.UnixMilli(int64(r.succeededAt))
-			}
-			if r.token != 0 && !yield(job) {
-				return
-			}
-		}
-	}
-}
-
 func (r *run) state() *rowState          { return &r.row }
 func (r *run) exists() bool              { return !r.removed }
 func (r *run) appendKey(b []byte) []byte { return append(append(b, keyRun), r.name...) }
 
 // size reports no memory usage. No request frees a run record, so the records would otherwise keep
 // a small state budget exhausted forever. Their number is bounded instead.
-func (r *run) size() (encoded, memory int) { return 56 + len(r.name), 0 }
+func (r *run) size() (encoded, memory int) { return 56 + len(r.name) + r.job.size(), 0 }
 
 // runPinned is the version of a pinned run record. It has the same fields as version 1.
 const runPinned = 2
 
+// runWithJob is the version of a run record that consists of a job followed by a complete record of
+// one of the other versions.
+const runWithJob = 3
+
 func (r *run) appendValue(b []byte) []byte {
+	if r.job != nil {
+		b = r.job.appendTo(append(b, runWithJob))
+	}
 	version := byte(recordVersion)
 	if r.pinned {
 		version = runPinned
@@ -229,10 +205,15 @@ func (r *run) appendValue(b []byte) []byte {
 
 func (l *Loader) readRun(name string, c session.Cursor) (row, error) {
 	version := c.Byte()
+	var j *job
+	if version == runWithJob {
+		j = readJob(&c)
+		version = c.Byte()
+	}
 	if version != recordVersion && version != runPinned && !c.Failed() {
 		return nil, fmt.Errorf("unknown record version %d", version)
 	}
-	r := &run{name: name, pinned: version == runPinned}
+	r := &run{name: name, job: j, pinned: version == runPinned}
 	_, r.result = readEnd(&c)
 	r.token, r.key, r.isJob, r.succeededAt = c.Uint64(), c.Uint64(), c.Bool(), c.Uint64()
 	r.at = c.Duration()
@@ -240,7 +221,7 @@ func (l *Loader) readRun(name string, c session.Cursor) (row, error) {
 		return nil, err
 	}
 	isEmpty := !r.isJob && r.result.Outcome == locktypes.NoOutcome
-	if isEmpty || l.table.runs.byName[name] != nil {
+	if isEmpty || (j != nil && !r.isJob) || l.table.runs.byName[name] != nil {
 		return nil, session.ErrRange
 	}
 	l.table.runs.byName[name] = r

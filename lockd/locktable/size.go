@@ -127,6 +127,9 @@ func (w *waiter) size() (encoded, memory int) {
 
 func (s *expandedState) size() (encoded, memory int) {
 	encoded = 48 + len(s.lock.name)
+	if s.skipBefore != 0 {
+		encoded += 11
+	}
 	if s.lock.removed {
 		return encoded, 0
 	}

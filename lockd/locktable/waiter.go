@@ -16,6 +16,7 @@ func (t *Table) enqueue(c *clientSession, a *Acquire, locks []*lock) Reply {
 		value: slices.Clone(a.Value), metadata: slices.Clone(a.Metadata), count: a.Count,
 		extra: newWaiterExtra(waiterExtra{
 			leaseID: a.LeaseID, ttl: paddedTTL(a.LeaseTTL), parent: a.Parent, minHold: a.MinHold,
+			retryFailed: a.options().RetryFailed,
 		}),
 	}
 	if a.MinHold > 0 {
@@ -59,7 +60,7 @@ func (t *Table) grantWaiter(w *waiter) {
 	locks := w.locks
 	x := newHoldExtra(locks, w.delay, w.extras().leaseID, w.extras().ttl, w.value, w.metadata,
 		newHoldDetails(w.count, w.extras().parent))
-	x = t.withMinHold(x, w.session, w.extras().minHold)
+	x = t.withMinHold(x, w.session, w.extras().minHold, w.extras().retryFailed)
 	t.removeFromQueues(w)
 	r := t.grant(w.session, w.owner, w.mode, locks, x)
 	// The last len(locks) events are the HoldStarted events of this grant. Cluster time can pause,

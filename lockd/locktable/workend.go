@@ -65,7 +65,7 @@ func (t *Table) keepWorkEnd(h *hold, reason EndReason, at time.Duration, e *Work
 	kept.At = cmp.Or(kept.At, at)
 	h.extra.details.workEnd = &kept
 	t.addDirtyBytes(kept.size())
-	t.recordRun(h, reason, e)
+	t.recordRun(h, reason, at, e)
 }
 
 // size returns an upper bound on both the encoded size and the memory usage of e, which may be nil.

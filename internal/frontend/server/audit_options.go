@@ -22,6 +22,10 @@ type AuditOptions struct {
 	MinHold   int64  `json:"min_hold_ms,omitempty"`
 	After     int64  `json:"after_ms,omitempty"` // delay of a delayed release
 
+	RetryFailed bool  `json:"retry_failed,omitempty"`
+	ExpectEvery int64 `json:"expect_every_ms,omitempty"`
+	NotStarted  bool  `json:"not_started,omitempty"`
+
 	Grace       int64  `json:"grace_ms,omitempty"` // grace period of a break or session
 	Now         bool   `json:"now,omitempty"`      // the break has no grace period
 	By          string `json:"by,omitempty"`       // unverified name of the operator or gateway client
@@ -63,6 +67,8 @@ func acquireOptions(m *wire.Acquire) AuditOptions {
 		LockDelay: m.Delay.Milliseconds(),
 		MinHold:   m.MinHold.Milliseconds(),
 	}
+	job, _ := parseOptions(m.Options) // setOptions rejects an invalid list
+	o.RetryFailed, o.ExpectEvery, o.NotStarted = job.RetryFailed, job.ExpectEvery.Milliseconds(), job.NotStarted
 	if m.Wait == wire.Forever {
 		o.Wait = -1
 	}

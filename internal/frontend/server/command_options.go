@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/lockd/lockd/internal/protocol/locktypes"
@@ -22,31 +21,28 @@ func (s *Server) setOptions(cmd locktable.Command, list []wire.Option, arrivedAt
 	if res != nil {
 		return res
 	}
-	if version := s.version.Load(); version < locktable.VersionOptions {
+	version := s.version.Load()
+	if version < locktable.VersionJobs {
+		if slices.ContainsFunc(list, func(o wire.Option) bool { return o.Tag.IsForJobs() && !o.Droppable }) {
+			return s.versionRejection(locktable.VersionJobs, version)
+		}
+		o.RetryFailed, o.NotStarted, o.ExpectEvery = false, false, 0
+	}
+	if version < locktable.VersionOptions {
 		if slices.ContainsFunc(list, func(o wire.Option) bool { return !o.Droppable }) {
 			return s.versionRejection(locktable.VersionOptions, version)
 		}
 		return nil
 	}
-	if o.Result.Outcome != locktypes.NoOutcome {
-		o.UnixMilli = uint64(max(arrivedAt.UnixMilli(), 0))
-	}
-	if acquire, ok := cmd.(*locktable.Acquire); ok {
-		for i, name := range acquire.Names {
-			if s.IsJob(name) {
-				o.Jobs |= 1 << i
-			}
-		}
+	o.Jobs = s.selectJobs(cmd, version)
+	requestsJob := version >= locktable.VersionJobs && (o.Jobs != 0 || o.ExpectEvery != 0)
+	if o.Result.Outcome != locktypes.NoOutcome || requestsJob {
+		o.UnixMilli = unixMilli(arrivedAt)
 	}
 	if len(list) > 0 || o.Jobs != 0 {
 		locktable.SetOptions(cmd, new(o))
 	}
 	return nil
-}
-
-// IsJob reports whether the name of a lock starts with one of Options.JobPrefixes.
-func (s *Server) IsJob(name string) bool {
-	return slices.ContainsFunc(s.opts.JobPrefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
 }
 
 // parseOptions decodes a client's option list. It skips the unknown options that are droppable.

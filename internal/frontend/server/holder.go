@@ -9,7 +9,7 @@ import (
 // namesHolder reports whether an outcome with the code names a conflicting holder. That needs no
 // access check, because the permission to hold a lock includes the permission to see it.
 func namesHolder(code locktable.Code) bool {
-	return code == locktable.Held || code == locktable.TimedOut
+	return code == locktable.Held || code == locktable.TimedOut || code == locktable.Skipped
 }
 
 // holderAgainstCommand returns the identity of a holder that conflicts with an Acquire, or "".

@@ -53,7 +53,8 @@ func (c *leaderClock) estimate() (clock time.Duration, recent bool) {
 
 // reportsAges reports whether the response to a query describes how long holds have lasted.
 func reportsAges(request wire.Message) bool {
-	return request.Type() == wire.TypeGet || request.Type() == wire.TypeList || request.Type() == wire.TypeGetSession
+	t := request.Type()
+	return t == wire.TypeGet || t == wire.TypeList || t == wire.TypeGetSession || t == wire.TypeListJobs
 }
 
 // refreshClock requests a new sample unless the latest one is recent. A stale read does not wait

@@ -154,6 +154,10 @@ func minEncodedSize(m wire.Message) (n int) {
 		for i := range m.Lock.Waiters {
 			n += len(m.Lock.Waiters[i].Value) + len(m.Lock.Waiters[i].Metadata)
 		}
+	case *wire.JobsReply:
+		for i := range m.Jobs {
+			n += len(m.Jobs[i].Name) + len(m.Jobs[i].Last.Metadata) + len(m.Jobs[i].Running.Metadata)
+		}
 	case *wire.SessionReply:
 		for i := range m.Sessions {
 			n += len(m.Sessions[i].Metadata) + sessionLocksSize(&m.Sessions[i])
@@ -240,6 +244,8 @@ func (s *Server) execute(ctx context.Context, q *query) (m wire.Message, res *re
 			reply := &wire.ListReply{ID: q.id, Index: index, Clock: clock, Age: age}
 			s.list(t, q, req, reply)
 			m = reply
+		case *wire.ListJobs:
+			m = s.listJobs(t, q, req, clock)
 		case *wire.GetSession:
 			m = &wire.SessionReply{ID: q.id, Index: index, Clock: clock, Age: age, Sessions: getSession(t, req)}
 		case *wire.ListSessions:

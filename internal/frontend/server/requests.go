@@ -227,6 +227,14 @@ var requestTypes = [256]requestType{
 			}),
 		audit: adapt(func(m *wire.SetSlots) AuditOptions { return AuditOptions{Slots: m.Limit} }),
 	},
+	wire.TypeForgetJob: {
+		method:     "lockd.v1.Job/Forget",
+		permission: permission{access.Break, namedLocks},
+		command: newCommandType(neverGrows, func(m *wire.ForgetJob) (commandInfo, *locktable.ForgetJob) {
+			return commandInfo{id: m.ID, trace: m.Trace, name: m.Name}, &locktable.ForgetJob{Name: m.Name}
+		}),
+		audit: func(wire.Message) AuditOptions { return AuditOptions{} },
+	},
 	wire.TypeNominate: {
 		method:     "lockd.v1.Lock/Nominate",
 		permission: permission{access.Hold, wholeHold},
@@ -301,6 +309,14 @@ var requestTypes = [256]requestType{
 		names:         adapt(func(m *wire.List) []string { return []string{m.Prefix} }),
 		filtered:      func(wire.Message) bool { return true },
 		query:         adapt(func(m *wire.List) *query { return &query{id: m.ID, trace: m.Trace, stale: m.Stale} }),
+	},
+	wire.TypeListJobs: {
+		method:        "lockd.v1.Job/List",
+		permission:    permission{access.See, namedLocks},
+		allowReadOnly: true,
+		names:         adapt(func(m *wire.ListJobs) []string { return []string{m.Prefix} }),
+		filtered:      func(wire.Message) bool { return true },
+		query:         adapt(func(m *wire.ListJobs) *query { return &query{id: m.ID, trace: m.Trace, stale: m.Stale} }),
 	},
 	wire.TypeGetSession: {
 		method:        "lockd.v1.Session/Get",

@@ -4,7 +4,8 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/metric"
 
-	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/internal/protocol/locktypes"
+	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
 // jobInstruments reports the last run of each monitored lock. The lock table bounds their number.
@@ -20,17 +21,21 @@ func (j *jobInstruments) create(b *observableBuilder) {
 		"1 for the outcome of a job's last run (--job-prefixes). Same on every node.")
 }
 
-func (j *jobInstruments) observe(observer metric.Observer, jobs []locktable.Job) {
+func (j *jobInstruments) observe(observer metric.Observer, jobs []wire.Job) {
 	for _, job := range jobs {
+		if job.Status == locktypes.JobUnmonitored || job.Last.Token == 0 {
+			continue
+		}
+		outcome := job.Last.Result.Outcome
 		name := attribute.String("lockd.lock.name", job.Name)
 		// A lock whose holders report no outcomes must not look like a job that never succeeds.
-		if !job.LastSuccess.IsZero() {
-			seconds := float64(job.LastSuccess.UnixMilli()) / 1000
+		if job.LastSuccess != 0 {
+			seconds := float64(job.LastSuccess) / 1000
 			observer.ObserveFloat64(j.lastSuccess, seconds, metric.WithAttributes(name))
-		} else if job.Outcome.Unfinished() {
+		} else if outcome.Unfinished() {
 			observer.ObserveFloat64(j.lastSuccess, 0, metric.WithAttributes(name))
 		}
 		observer.ObserveInt64(j.lastOutcome, 1,
-			metric.WithAttributes(name, attribute.String("lockd.outcome", job.Outcome.String())))
+			metric.WithAttributes(name, attribute.String("lockd.outcome", outcome.String())))
 	}
 }

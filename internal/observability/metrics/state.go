@@ -4,13 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/metric"
 
 	"github.com/lockd/lockd/internal/frontend/server"
+	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/storage/historystore"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/membership"
@@ -30,7 +30,7 @@ type Sources struct {
 	MaxState uint64                 // state budget in bytes
 	Gossip   *membership.Gossip     // nil if gossip is disabled
 	History  *historystore.Store    // nil if the durable history is turned off
-	IsJob    func(name string) bool // selects the jobs to export; nil selects none
+	Jobs     func() []wire.Job      // returns the job table; may be nil
 	// Relays returns the number of Raft messages sent via a relay, and the number sent directly
 	// because the member did not respond via a relay.
 	Relays func() (relayed, missed uint64)
@@ -203,9 +203,7 @@ func (g *gauges) observeTable(observer metric.Observer, sources Sources) {
 	if removed {
 		return // the table is stale
 	}
-	var jobs []locktable.Job
 	sources.Table(func(t *locktable.Table) {
-		jobs = slices.Collect(t.Jobs())
 		locks, live, endedSessions := t.Len()
 		holds, waits := t.Totals()
 		observer.ObserveInt64(g.size, int64(t.Size()))
@@ -223,9 +221,8 @@ func (g *gauges) observeTable(observer metric.Observer, sources Sources) {
 	}
 	observer.ObserveFloat64(g.tokenLead, lead.Seconds())
 	observer.ObserveInt64(g.tokenFloor, int64(floor))
-	if sources.IsJob != nil {
-		jobs = slices.DeleteFunc(jobs, func(job locktable.Job) bool { return !sources.IsJob(job.Name) })
-		g.jobs.observe(observer, jobs)
+	if sources.Jobs != nil {
+		g.jobs.observe(observer, sources.Jobs())
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"time"
 	"unicode/utf8"
 )
 
@@ -19,7 +20,15 @@ const (
 	TagLost     OptionTag = 4
 	TagHoldSpan OptionTag = 5
 	TagUnused   OptionTag = 6
+
+	TagRetryFailed OptionTag = 7
+	TagExpectEvery OptionTag = 8
+	TagNotStarted  OptionTag = 9
 )
+
+// IsForJobs reports whether t is one of the options that a client may add to an Acquire for a job.
+// They require cluster version 8.
+func (t OptionTag) IsForJobs() bool { return TagRetryFailed <= t && t <= TagNotStarted }
 
 // Tags that only nodes add to a command.
 const (
@@ -60,9 +69,17 @@ type Options struct {
 	// Unused makes a Release undo its grant like a Cancel, because no work was done under it.
 	Unused bool
 
-	// Jobs has bit i set if the lock with index i in an Acquire is a monitored job.
+	// RetryFailed makes the minimum hold time of an Acquire apply only after a success. The request
+	// is skipped if another holder succeeds while it waits, or is retained after a success.
+	RetryFailed bool
+	// NotStarted makes an Acquire record Result as a run of a job, instead of holding the locks.
+	NotStarted bool
+	// ExpectEvery makes the locks of an Acquire jobs with this interval, in whole milliseconds.
+	ExpectEvery time.Duration
+
+	// Jobs has bit i set if the lock with index i in an Acquire or UpdateKeys has a job prefix.
 	Jobs uint64
-	// UnixMilli is the wall-clock time at which a node received a release.
+	// UnixMilli is the wall-clock time at which a node received a release or a request for a job.
 	UnixMilli uint64
 	// Liveness has one LivenessState for each session in an Expire.
 	Liveness []byte
@@ -81,7 +98,7 @@ func (o *Options) All(yield func(Option) bool) {
 	}
 	emit := func(tag OptionTag, number uint64, data []byte) bool {
 		isSet := number != 0 || len(data) > 0 || (tag == TagExitCode && o.Result.HasExitCode)
-		return !isSet || yield(Option{Tag: tag, Number: number, Data: data, Droppable: true})
+		return !isSet || yield(Option{Tag: tag, Number: number, Data: data, Droppable: !tag.IsForJobs()})
 	}
 	_ = emit(TagOutcome, uint64(o.Result.Outcome), nil) &&
 		emit(TagExitCode, uint64(o.Result.ExitCode), nil) &&
@@ -89,6 +106,9 @@ func (o *Options) All(yield func(Option) bool) {
 		emit(TagLost, flag(o.Lost), nil) &&
 		emit(TagHoldSpan, 0, o.HoldSpan) &&
 		emit(TagUnused, flag(o.Unused), nil) &&
+		emit(TagRetryFailed, flag(o.RetryFailed), nil) &&
+		emit(TagExpectEvery, uint64(o.ExpectEvery.Milliseconds()), nil) &&
+		emit(TagNotStarted, flag(o.NotStarted), nil) &&
 		emit(TagJobs, o.Jobs, nil) &&
 		emit(TagTime, o.UnixMilli, nil) &&
 		emit(TagLiveness, 0, o.Liveness)
@@ -123,6 +143,15 @@ func (o *Options) Set(option Option) error {
 		o.HoldSpan = data
 	case TagUnused:
 		o.Unused = number != 0
+	case TagRetryFailed:
+		o.RetryFailed = number != 0
+	case TagExpectEvery:
+		if number < uint64(MinJobInterval.Milliseconds()) || number > uint64(MaxJobInterval.Milliseconds()) {
+			return fmt.Errorf("expect every: %d ms is not between %v and %v", number, MinJobInterval, MaxJobInterval)
+		}
+		o.ExpectEvery = time.Duration(number) * time.Millisecond
+	case TagNotStarted:
+		o.NotStarted = number != 0
 	case TagJobs:
 		o.Jobs = number
 	case TagTime:

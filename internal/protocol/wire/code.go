@@ -35,6 +35,7 @@ const (
 	// BeingBroken means that an operator is breaking the lease, so it cannot be taken over, or
 	// renewed past its grace period.
 	BeingBroken Code = 23
+	Skipped     Code = 27 // another holder has succeeded, or the request only reported a failure
 )
 
 // Failure codes. The comments are copied into the protocol specification.
@@ -95,6 +96,7 @@ var codes = map[Code]struct {
 	TooManyPerLock: {"too many of the session here", Final},
 	Deadlock:       {"deadlock", Final},
 	BeingBroken:    {"being broken", Final},
+	Skipped:        {"skipped", Final},
 
 	Malformed:       {"malformed", Final},
 	Unsupported:     {"unsupported", Final},

@@ -143,6 +143,8 @@ func examples() []wire.Message {
 		&wire.Top{ID: 14, Limit: 20},
 		&wire.Watch{ID: 13, Name: "jobs/", Prefix: true, Incarnation: filledID(0xc2), Index: 1309, Position: 1},
 		&wire.ReadKey{ID: 18, Name: "jobs/nightly", Earlier: []wire.KeyVersion{{Name: "jobs/daily"}}},
+		&wire.ListJobs{ID: 19, Prefix: "jobs/"},
+		&wire.ForgetJob{ID: 20, Name: "jobs/nightly"},
 
 		&wire.WaitOver{Session: ref, Seq: 1, Index: 1311, Clock: clock, Outcome: granted},
 		&wire.Revoked{
@@ -266,6 +268,10 @@ func examples() []wire.Message {
 			{Token: token, Session: ref, Mode: locktypes.Exclusive, StartedAgo: time.Second},
 		}},
 		&wire.CertificateReply{ID: 15, Restricted: true, See: []string{"jobs/"}, Hold: []string{"jobs/eu/"}},
+		&wire.JobsReply{ID: 19, Now: 1_800_000_060_000, Jobs: []wire.Job{{
+			Name: "jobs/nightly", Status: locktypes.JobRunning, Interval: 24 * time.Hour, Due: 1_800_093_600_000,
+			Running: wire.JobRun{Token: token, Duration: time.Minute},
+		}}},
 		&wire.TopReply{ID: 14, Index: 1314, Window: 5 * time.Minute, Locks: []wire.Contention{
 			{
 				Name:        "jobs/nightly",

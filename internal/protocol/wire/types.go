@@ -55,6 +55,8 @@ const (
 
 	TypeCheckCertificate  Type = 0x2c
 	TypeCloseOnDisconnect Type = 0x2e
+	TypeListJobs          Type = 0x2f
+	TypeForgetJob         Type = 0x30
 
 	TypeWaitOver       Type = 0x40
 	TypeRevoked        Type = 0x41
@@ -89,6 +91,7 @@ const (
 	TypeKeyReply     Type = 0x98
 
 	TypeCertificateReply Type = 0x99
+	TypeJobsReply        Type = 0x9a
 )
 
 // typeAcquireMinHold is the frame type of an [Acquire] with a minimum hold time. With the usual
@@ -203,6 +206,8 @@ var registry = register(
 	newMessage[Top],
 	newMessage[Watch],
 	newMessage[ReadKey],
+	newMessage[ListJobs],
+	newMessage[ForgetJob],
 
 	newMessage[WaitOver],
 	newMessage[Revoked],
@@ -235,6 +240,7 @@ var registry = register(
 	newMessage[HistoryReply],
 	newMessage[TopReply],
 	newMessage[KeyReply],
+	newMessage[JobsReply],
 )
 
 func newMessage[T any, M interface {

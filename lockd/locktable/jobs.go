@@ -1,0 +1,238 @@
+package locktable
+
+import (
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/lockd/lockd/internal/protocol/locktypes"
+	"github.com/lockd/lockd/session"
+)
+
+// This file maintains the job table, which consists of the run records of the monitored locks.
+//
+// The table uses the wall-clock times that nodes add to commands, because cluster time pauses while
+// there is no leader. Those times never order anything: a later entry always replaces them.
+
+// MaxJobs is the capacity of the job table.
+const MaxJobs = locktypes.MaxJobs
+
+const (
+	// defaultJobInterval applies to a job that has succeeded, but has not declared an interval.
+	defaultJobInterval = 24 * time.Hour
+	// maxJobSlack limits the time by which a success may be late, which is half of the interval.
+	maxJobSlack = 2 * time.Hour
+	// maxJobMetadata is the size above which a holder's metadata is not recorded.
+	maxJobMetadata = 1024
+)
+
+// job is the part of a job's run record that cluster version 8 adds. Times are Unix times in
+// milliseconds, or 0 if they are unknown.
+type job struct {
+	interval    time.Duration // see Options.ExpectEvery
+	countFrom   uint64        // the last success, or the first declaration of an interval if later
+	succeededAt uint64
+	// epoch is the wall-clock time minus the cluster time, as of the last request for the lock. It
+	// dates a run that ends without a release.
+	epoch uint64
+
+	// The last run. Unlike the previous hold, it can be a run that did not start.
+	token    uint64
+	result   Result
+	endedAt  uint64
+	took     time.Duration
+	metadata []byte
+	account  string
+}
+
+// jobState returns the job of a record with isJob. For a record of cluster version 7, it returns a
+// new value that the caller may store.
+func (r *run) jobState() *job {
+	if r.job != nil {
+		return r.job
+	}
+	return &job{token: r.token, result: r.result, succeededAt: r.succeededAt, countFrom: r.succeededAt}
+}
+
+// slack returns the time by which a success may be late.
+func (j *job) slack() time.Duration {
+	return min(cmp.Or(j.interval, defaultJobInterval)/2, maxJobSlack)
+}
+
+// dueAt returns the time after which the job is overdue, or 0 if no success is expected.
+func (j *job) dueAt() uint64 {
+	if j.countFrom == 0 {
+		return 0
+	}
+	return j.countFrom + milliseconds(cmp.Or(j.interval, defaultJobInterval)+j.slack())
+}
+
+func milliseconds(d time.Duration) uint64 { return uint64(d.Milliseconds()) }
+
+func (s *runs) jobs() *orderedList[run] { return &s.order[locktypes.NoOutcome] }
+
+// markJobs monitors the locks of a command that its options select.
+func (t *Table) markJobs(names []string, o *Options) {
+	for i, name := range names {
+		if o.Jobs&(1<<i) == 0 && o.ExpectEvery == 0 {
+			continue
+		}
+		r := t.runs.byName[name]
+		isNew := r == nil || !r.isJob
+		if t.version < VersionJobs {
+			if isNew {
+				t.updateRun(name, func(r *run) { r.isJob = true })
+			}
+		} else if !isNew || t.makeRoomForJob(names, o.UnixMilli) {
+			t.updateRun(name, func(r *run) { t.updateJob(r, o) })
+		}
+	}
+}
+
+// updateJob applies the options of a request to the job of r, which it creates if necessary.
+func (t *Table) updateJob(r *run, o *Options) {
+	j := &job{}
+	if r.isJob {
+		j = r.jobState()
+	}
+	r.isJob, r.job = true, j
+	if j.interval == 0 && o.ExpectEvery != 0 {
+		j.countFrom = o.UnixMilli
+	}
+	j.interval = cmp.Or(o.ExpectEvery, j.interval)
+	if o.UnixMilli > milliseconds(t.clock) {
+		j.epoch = o.UnixMilli - milliseconds(t.clock)
+	}
+}
+
+// makeRoomForJob reports whether the table can take another job, after evicting one if necessary.
+//
+// It evicts only a job that has no interval, is not failing, and is neither in use nor among the
+// requested names. It prefers a job that has never succeeded, and then the least recently used one.
+func (t *Table) makeRoomForJob(requested []string, now uint64) bool {
+	if t.runs.jobs().len() < MaxJobs {
+		return true
+	}
+	var victim *run
+	for r := range t.runs.jobs().all {
+		j := r.jobState()
+		if j.interval != 0 || j.result.Outcome.Unfinished() || (victim != nil && j.succeededAt != 0) {
+			continue
+		}
+		isOverdue := j.succeededAt != 0 && j.dueAt() < cmp.Or(now, math.MaxUint64)
+		if isOverdue || t.locks[r.name] != nil || slices.Contains(requested, r.name) {
+			continue
+		}
+		victim = r
+		if j.succeededAt == 0 {
+			break
+		}
+	}
+	if victim != nil {
+		t.removeJob(victim)
+	}
+	return victim != nil
+}
+
+// removeJob stops monitoring a lock. The record of unfinished work remains for the next holder.
+func (t *Table) removeJob(r *run) {
+	if r.result.Outcome.Unfinished() {
+		t.updateRun(r.name, func(r *run) { r.isJob, r.job = false, nil })
+	} else {
+		t.removeRun(r)
+	}
+}
+
+// setLastRun makes h the last run of the job. Its work ended at the cluster time endTime.
+func (r *run) setLastRun(h *hold, result Result, endTime time.Duration, unixMilli uint64) {
+	j := r.jobState()
+	r.job = j
+	j.token, j.result, j.endedAt, j.took = h.token, result, unixMilli, max(endTime-h.since, 0)
+	if unixMilli == 0 && j.epoch != 0 {
+		j.endedAt = j.epoch + milliseconds(endTime)
+	}
+	if result.Outcome == locktypes.Succeeded {
+		j.succeededAt, j.countFrom = j.endedAt, j.endedAt
+	}
+	j.metadata, j.account = h.extras().metadata, h.accountName()
+	if h.session != nil {
+		j.metadata = effectiveMetadata(j.metadata, h.session)
+	}
+	if len(j.metadata) > maxJobMetadata {
+		j.metadata = nil
+	}
+}
+
+func (t *Table) isJob(name string) bool {
+	r := t.runs.byName[name]
+	return r != nil && r.isJob
+}
+
+// endUnstarted ends the hold that this entry has granted to a request with Options.NotStarted. No
+// work was done, so the previous hold of its locks stays the same.
+func (t *Table) endUnstarted(h *hold, o *Options) {
+	for l := range h.locks {
+		if t.isJob(l.name) {
+			t.updateRun(l.name, func(r *run) { r.setLastRun(h, o.Result, t.clock, o.UnixMilli) })
+		}
+	}
+	t.freeHold(h, Released, t.clock, &WorkEnd{Result: o.Result, UnixMilli: o.UnixMilli}, HoldEnd{})
+	t.processFreed()
+}
+
+// ForgetJob removes a lock from the job table, until a request makes it a job again. The reply is
+// Gone if the lock is not a job. The command requires cluster version 8.
+type ForgetJob struct {
+	Header
+	Name string
+}
+
+const kindForgetJob kind = 29
+
+func (*ForgetJob) kind() kind                 { return kindForgetJob }
+func (c *ForgetJob) appendTo(b []byte) []byte { return session.AppendBytes(b, c.Name) }
+func (c *ForgetJob) read(r *reader)           { c.Name = r.name() }
+
+func (c *ForgetJob) validate(uint64) error {
+	if err := locktypes.ValidateName(c.Name); err != nil {
+		return fmt.Errorf("name: %w", err)
+	}
+	return nil
+}
+
+func (c *ForgetJob) apply(t *Table) Reply {
+	if !t.isJob(c.Name) {
+		return Reply{Code: Gone}
+	}
+	t.removeJob(t.runs.byName[c.Name])
+	return Reply{Code: OK}
+}
+
+// size returns an upper bound on the encoded size of j, which may be nil.
+func (j *job) size() int {
+	if j == nil {
+		return 0
+	}
+	return 88 + len(j.result.Message) + len(j.metadata) + len(j.account)
+}
+
+func (j *job) appendTo(b []byte) []byte {
+	b = session.AppendDuration(session.AppendDuration(b, j.interval), j.took)
+	for _, n := range [...]uint64{j.countFrom, j.succeededAt, j.epoch, j.token, j.endedAt} {
+		b = binary.AppendUvarint(b, n)
+	}
+	b = session.AppendBytes(appendEnd(b, NotEnded, &j.result), j.result.Message)
+	return session.AppendBytes(session.AppendBytes(b, j.metadata), j.account)
+}
+
+func readJob(c *session.Cursor) *job {
+	j := &job{interval: c.Duration(), took: c.Duration()}
+	j.countFrom, j.succeededAt, j.epoch, j.token, j.endedAt = c.Uint64(), c.Uint64(), c.Uint64(), c.Uint64(), c.Uint64()
+	_, j.result = readEnd(c)
+	j.result.Message = string(c.Bytes(locktypes.MaxMessageLen))
+	j.metadata, j.account = slices.Clone(c.Bytes(maxJobMetadata)), string(c.Bytes(MaxAccountLen))
+	return j
+}
