@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
@@ -51,8 +50,7 @@ func (c *collector) wants(kind Kind, extent span) bool {
 
 // needs reports whether a segment must be read.
 func (c *collector) needs(index *segmentIndex) bool {
-	if !index.hasUnfinished && !c.query.MatchesOutcome(locktypes.Succeeded) &&
-		!c.query.MatchesOutcome(locktypes.NoOutcome) {
+	if !index.hasUnfinished && c.query.selectsOnlyUnfinished() {
 		return false
 	}
 	for kind, extent := range index.extents {

@@ -244,6 +244,7 @@ func (w *writer) addCopy(seg *segment, data []byte) error {
 	}
 	s.mu.Lock()
 	s.segments[seg.tier] = insertCopy(s.segments[seg.tier], *seg)
+	dropOldBlocks(s.segments[seg.tier])
 	s.mu.Unlock()
 	return w.evict()
 }

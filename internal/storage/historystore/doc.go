@@ -44,6 +44,12 @@
 // keeps its excess. The next period starts after a gap, so a copy fetches the individual records of
 // the excess, but not its summaries. It may also fetch a hold that a late summary already counts.
 //
+// # Index
+//
+// An index in memory has the periods of each segment, and a two-byte hash of each record's lock
+// name. A query for one lock or for failures reads only the frames that may match. The writer
+// extends the index, and Open rebuilds it in the background.
+//
 // # Copies
 //
 // [Store.CopyFrom] fills the gaps in the coverage from another node. It downloads the segments that

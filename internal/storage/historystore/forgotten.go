@@ -21,7 +21,8 @@ func (s *Store) findSuperseded(
 		visitHolds(queued[t], visit)
 		for _, seg := range segments[t] {
 			if ctx.Err() == nil && (seg.index == nil || needs(seg.index)) {
-				visitHolds(s.readSegment(seg), visit)
+				frames, _ := s.readMatching(seg, &Query{Name: c.query.Name})
+				visitHolds(frames, visit)
 			}
 		}
 	}

@@ -37,6 +37,13 @@ type frame struct {
 
 func checksum(b []byte) uint32 { return crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)) }
 
+// encodedSize returns the number of bytes that appendFrame appends.
+func (f *frame) encodedSize() int {
+	var varints [2 * binary.MaxVarintLen64]byte
+	unused := len(varints) - len(appendUvarints(varints[:0], f.index, uint64(f.clock)))
+	return frameOverhead - unused + len(f.payload)
+}
+
 func appendFrame(b []byte, f *frame) []byte {
 	start := len(b)
 	b = appendInt64(append(b, frameMagic...), 0) // the length and the checksum are set below

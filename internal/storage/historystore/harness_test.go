@@ -21,11 +21,12 @@ import (
 type faultyFS struct {
 	historystore.MemoryFS
 
-	mu       sync.Mutex    // guards the fields below
-	err      error         // error for List and Append
-	hang     chan struct{} // if not nil, List, Read and Append block until it is closed
-	capacity int64         // size of the volume; 0 means unlimited
-	reads    int
+	mu        sync.Mutex    // guards the fields below
+	err       error         // error for List and Append
+	hang      chan struct{} // if not nil, List, Read and Append block until it is closed
+	capacity  int64         // size of the volume; 0 means unlimited
+	reads     int
+	bytesRead int64
 }
 
 func (f *faultyFS) set(change func()) {
@@ -52,7 +53,10 @@ func (f *faultyFS) List() ([]historystore.FileInfo, error) {
 
 func (f *faultyFS) Read(name string, offset, size int64) ([]byte, error) {
 	_ = f.fault() // only writes fail
-	f.set(func() { f.reads++ })
+	f.set(func() {
+		f.reads++
+		f.bytesRead += size
+	})
 	return f.MemoryFS.Read(name, offset, size)
 }
 

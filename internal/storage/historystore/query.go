@@ -53,6 +53,11 @@ func (q *Query) MatchesOutcome(outcome locktypes.Outcome) bool {
 	return len(q.Outcomes) == 0 || slices.Contains(q.Outcomes, outcome)
 }
 
+// selectsOnlyUnfinished reports whether q selects only holds that failed or were interrupted.
+func (q *Query) selectsOnlyUnfinished() bool {
+	return !q.MatchesOutcome(locktypes.Succeeded) && !q.MatchesOutcome(locktypes.NoOutcome)
+}
+
 // selectsKind reports whether q can select records of a kind.
 func (q *Query) selectsKind(kind Kind) bool {
 	switch kind {
@@ -129,6 +134,14 @@ func runQuery[T any](ctx context.Context, s *Store, read func(context.Context) (
 
 // scan runs a query. The result is incomplete if ctx is done.
 func (s *Store) scan(ctx context.Context, q *Query) Result {
+	if q.Name != "" {
+		// After a start, every file is being read for its index. Do not read them a second time.
+		select {
+		case <-s.indexed:
+		case <-ctx.Done():
+			return Result{}
+		}
+	}
 	now := time.Now()
 	oldest := now.Add(-s.opts.Retention).UnixNano()
 	c := newCollector(q, oldest)
@@ -149,7 +162,8 @@ func (s *Store) scan(ctx context.Context, q *Query) Result {
 				spans = append(spans, seg.index.coverage...)
 				continue
 			}
-			frames := s.readSegment(seg)
+			frames, skipped := s.readMatching(seg, q)
+			spans = append(spans, skipped...)
 			spans = append(spans, c.addFrames(frames)...)
 		}
 		coverage = intersect(coverage, union(spans))

@@ -77,8 +77,9 @@ type segment struct {
 	hasFileTime bool
 }
 
-// segmentIndex lets a query skip a segment.
+// segmentIndex lets a query skip a segment or parts of it.
 type segmentIndex struct {
+	blocks   blockIndex
 	coverage []span
 	// extents holds the earliest start and the latest end of the records of each kind. An element
 	// is zero if there are no such records.
@@ -98,7 +99,8 @@ func (x *segmentIndex) extent() span {
 	return extent
 }
 
-// with returns an index that also describes frames. The receiver may be nil.
+// with returns an index that also describes frames. The receiver may be nil. It shares memory with
+// the result, so it must not be extended a second time.
 func (x *segmentIndex) with(frames []frame) *segmentIndex {
 	next := new(segmentIndex)
 	if x != nil {
@@ -107,7 +109,9 @@ func (x *segmentIndex) with(frames []frame) *segmentIndex {
 	}
 	var r rawRecord
 	for _, f := range frames {
+		next.blocks.addFrame(&f)
 		for d := (decoder{data: f.payload}); d.next(&r); {
+			next.blocks.addRecord(&r)
 			next.extents[r.kind] = next.extents[r.kind].hull(span{from: r.began, to: r.ended})
 			next.ends = next.ends.hull(span{from: r.ended, to: r.ended})
 			if r.kind == Hold {
@@ -161,6 +165,7 @@ func (s *Store) updateSegment(seg segment, index *segmentIndex, intact bool) (is
 	current := &s.segments[seg.tier][i]
 	if current.Size == seg.Size {
 		current.index = index
+		dropOldBlocks(s.segments[seg.tier])
 	}
 	if current.hasFileTime {
 		current.Modified, current.hasFileTime = index.lastWrite(current.Modified), false

@@ -201,6 +201,7 @@ func (w *writer) writeFrames(t tier) (more bool, err error) {
 	s.recorder.queues[t].pop(n)
 	if isNew {
 		s.segments[t] = append(s.segments[t], seg)
+		dropOldBlocks(s.segments[t])
 	} else {
 		s.segments[t][len(s.segments[t])-1] = seg
 	}
