@@ -137,3 +137,28 @@ func TestHistoryFindsBreakOfReleasedHold(t *testing.T) {
 		}
 	})
 }
+
+// TestHistoryListsNewestCurrentHolds uses several batches of locks, whose names are not in the
+// order of their grants.
+func TestHistoryListsNewestCurrentHolds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newClusterWithHistory(t).connect(0)
+		ref := c.openSessionWith(1, time.Minute, 0)
+		const total = 600
+		var names []string
+		for i := range uint64(total) {
+			names = append(names, fmt.Sprint(i*257%total))
+			acquire := c.newAcquire(ref, i+1, 0, names[i])
+			acquire.Request.Acked = i
+			c.call(acquire, wire.Granted)
+			time.Sleep(time.Millisecond)
+		}
+		for _, limit := range []int{1, 10, total - 1, total} {
+			r := c.queryHistory(wire.History{Prefix: true, Limit: uint64(limit)})
+			want := slices.Sorted(slices.Values(names[total-limit:]))
+			if got := historyNames(r); !slices.Equal(got, want) || r.Truncated != (limit < total) {
+				t.Errorf("limit %d: got %q, truncated: %t; want %q", limit, got, r.Truncated, want)
+			}
+		}
+	})
+}

@@ -12,43 +12,93 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
+// scanBatch is the number of locks that a query reads while it blocks the table.
+const scanBatch = 256
+
 // addCurrentHolds adds the matching holds in the lock table to reply. It reads a prefix in batches,
 // so that it does not delay the application of entries.
 func (s *Service) addCurrentHolds(ctx context.Context, q *search, reply *wire.HistoryReply) {
-	add := func(t *locktable.Table, name string) {
-		reply.Holds = s.appendCurrentHolds(reply.Holds, t, q, name)
-	}
-	if !q.req.Prefix {
-		s.opts.State.View(func(t *locktable.Table) { add(t, q.req.Name) })
-		return
-	}
-	limit := page.Limit(q.req.Limit)
-	for _, prefix := range q.visible {
-		if strings.HasPrefix(q.req.Name, prefix) {
-			prefix = q.req.Name
-		}
-		for after, more := "", strings.HasPrefix(prefix, q.req.Name); more && ctx.Err() == nil; {
-			s.opts.State.View(func(t *locktable.Table) {
-				names := t.NamesAfter(prefix, after, scanBatch)
-				for _, after = range names {
-					add(t, after)
-				}
-				more = len(names) == scanBatch
-			})
-			if len(reply.Holds) > 2*limit {
-				budget := page.Budget(q.maxBytes)
-				reply.Holds = holdList(q.req).fit(reply.Holds, limit, &budget, reply)
+	names := []string{q.req.Name}
+	newest := newestGrants{limit: page.Limit(q.req.Limit)}
+	if q.req.Prefix {
+		for _, prefix := range q.visible {
+			switch {
+			case strings.HasPrefix(q.req.Name, prefix):
+				s.scanGrants(ctx, q, q.req.Name, &newest)
+			case strings.HasPrefix(prefix, q.req.Name):
+				s.scanGrants(ctx, q, prefix, &newest)
 			}
+		}
+		newest.trim()
+		names = newest.names()
+	}
+	for batch := range slices.Chunk(names, scanBatch) {
+		s.opts.State.View(func(t *locktable.Table) {
+			for _, name := range batch {
+				reply.Holds = s.appendCurrentHolds(reply.Holds, t, q, name, newest.omitted.token)
+			}
+		})
+	}
+	if newest.omitted.token != 0 {
+		s.opts.State.View(func(t *locktable.Table) {
+			began, _ := s.wallTime(t, newest.omitted.since)
+			markTruncated(reply, q.ago(began))
+		})
+	}
+}
+
+// scanGrants adds the matching holds under a prefix to newest. It builds no records, because a
+// large table has far more holds than a response.
+func (s *Service) scanGrants(ctx context.Context, q *search, prefix string, newest *newestGrants) {
+	for from, more := "", true; more && ctx.Err() == nil; {
+		more = false
+		s.opts.State.View(func(t *locktable.Table) {
+			scanned := 0
+			for lock := range t.Scan(prefix, from) {
+				if scanned == scanBatch {
+					from, more = lock.Name(), true
+					return
+				}
+				scanned++
+				for h := range lock.ActiveHolds {
+					if q.selectsWork(h.Retained, h.WorkEnd) && s.beganInTime(t, q, h.Since) {
+						newest.add(grant{lock.Name(), h.Token, h.Since})
+					}
+				}
+			}
+		})
+		if len(newest.grants) > 2*newest.limit {
+			newest.trim()
 		}
 	}
 }
 
-// appendCurrentHolds appends the holds of a lock that started before the end of the queried period.
+// selectsWork reports whether a current hold passes the filter on outcomes. Only a retained hold
+// has an outcome.
+func (q *search) selectsWork(retained locktable.EndReason, e *locktable.WorkEnd) bool {
+	if len(q.req.Outcomes) == 0 {
+		return true
+	}
+	return retained != locktable.NotEnded &&
+		slices.Contains(q.req.Outcomes, uint16(e.OrZero().Result.After(retained).Outcome))
+}
+
+// beganInTime reports whether the cluster time since is before the end of the queried period.
+func (s *Service) beganInTime(t *locktable.Table, q *search, since time.Duration) bool {
+	if q.req.UntilAgo == 0 {
+		return true
+	}
+	began, _ := s.wallTime(t, since)
+	return q.ago(began) >= q.req.UntilAgo
+}
+
+// appendCurrentHolds appends the matching holds of a lock whose token is at least minToken.
 func (s *Service) appendCurrentHolds(
 	holds []wire.HoldRecord,
 	t *locktable.Table,
 	q *search,
 	name string,
+	minToken uint64,
 ) []wire.HoldRecord {
 	v, _ := t.Lock(name, 1)
 	if v.Held > 1 {
@@ -57,14 +107,12 @@ func (s *Service) appendCurrentHolds(
 	clock := s.opts.Clock(t)
 	for i := range v.Holders {
 		h := &v.Holders[i]
+		if h.Ended != locktable.NotEnded || h.Token < minToken ||
+			!q.selectsWork(h.Retained, h.WorkEnd) || !s.beganInTime(t, q, h.Since) {
+			continue
+		}
 		began, exact := s.wallTime(t, h.Since)
-		if h.Ended != locktable.NotEnded || q.ago(began) < q.req.UntilAgo {
-			continue
-		}
 		hold := currentHold(h, q.ago(began), clock)
-		if len(q.req.Outcomes) > 0 && (!hold.Retained || !slices.Contains(q.outcomes(), hold.Result.Outcome)) {
-			continue
-		}
 		hold.Name, hold.Account, hold.StartEstimated = name, h.Account, !exact
 		hold.Waited, hold.WaitKnown = s.opts.Store.Waited(h.Token)
 		if b := h.Broken; b != nil {

@@ -17,13 +17,9 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-const (
-	// scanBatch is the number of locks that a history query reads while it blocks the table.
-	scanBatch = 256
-	// maxRelayed is the maximum number of concurrent requests from other nodes. It leaves
-	// capacity for other peer RPCs.
-	maxRelayed = 8
-)
+// maxRelayed is the maximum number of concurrent requests from other nodes. It leaves capacity for
+// other peer RPCs.
+const maxRelayed = 8
 
 // A search is a History request and its context.
 type search struct {
