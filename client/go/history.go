@@ -246,12 +246,12 @@ func (q *historyQuery) encode(now time.Time) *wire.History {
 }
 
 func (c *Client) queryHistory(ctx context.Context, q historyQuery) (History, error) {
-	nodes, err := c.Nodes(ctx)
+	nodes, connectedID, err := c.listNodes(ctx)
 	if err != nil {
 		return History{}, err
 	}
 	now := time.Now()
-	all := c.collectHistory(ctx, &q, nodes)
+	all := c.collectHistory(ctx, &q, nodes, connectedID)
 	connected := all[len(nodes)]
 	// A rejection, such as a denial of access, must not be hidden by the responses of other nodes.
 	if e, ok := errors.AsType[*Error](connected.err); ok && e.isPermanent() && !errors.Is(e, ErrUnsupported) {
@@ -260,7 +260,7 @@ func (c *Client) queryHistory(ctx context.Context, q historyQuery) (History, err
 	var silent, outdated []string
 	for i, n := range nodes {
 		r := all[i]
-		if r.reply == nil && connected.reply != nil && connected.reply.Node == n.ID {
+		if r.reply == nil && connected.isFrom(n.ID) {
 			r = connected
 		}
 		switch {
@@ -272,7 +272,7 @@ func (c *Client) queryHistory(ctx context.Context, q historyQuery) (History, err
 	}
 	// An older node treats a prefix as the name of a single lock.
 	usable := slices.DeleteFunc(all, func(r historyResponse) bool {
-		return r.reply == nil || q.byPrefix && !r.reply.Filtered
+		return r.reply == nil || (q.byPrefix && !r.reply.Filtered)
 	})
 	if len(usable) == 0 {
 		return History{}, cmp.Or(connected.err, error(&Error{

@@ -24,19 +24,33 @@ type historyResponse struct {
 	sentAt time.Time
 }
 
+func (r *historyResponse) isFrom(node uint64) bool { return r.reply != nil && r.reply.Node == node }
+
 // collectHistory sends q to all nodes concurrently and returns their responses in the same order.
 // An additional last response comes from the existing connection, which works even if the
-// advertised addresses are unreachable.
-func (c *Client) collectHistory(ctx context.Context, q *historyQuery, nodes []Node) []historyResponse {
+// advertised addresses are unreachable. If that response is from the node connectedID, as expected,
+// the node receives no second query, and its own element is zero.
+func (c *Client) collectHistory(
+	ctx context.Context, q *historyQuery, nodes []Node, connectedID uint64,
+) []historyResponse {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	name, trace, relay := cmp.Or(q.Name, q.Prefix), encodeTrace(ctx), impersonate.RelayFromContext(ctx)
 	responses := make([]historyResponse, len(nodes)+1)
 	var lagTimer *time.Timer
 	startLagTimer := sync.OnceFunc(func() { lagTimer = time.AfterFunc(maxHistoryLag, cancel) })
+	connectedDone := make(chan struct{})
 	var wg sync.WaitGroup
 	for i := range responses {
 		wg.Go(func() {
+			if i == len(nodes) {
+				defer close(connectedDone)
+			} else if nodes[i].ID == connectedID {
+				<-connectedDone
+				if responses[len(nodes)].isFrom(connectedID) {
+					return
+				}
+			}
 			r := &responses[i]
 			request := func(id uint64) wire.Message {
 				r.sentAt = time.Now()

@@ -168,3 +168,24 @@ func TestHistoryReportsQueueTimeOfCurrentHold(t *testing.T) {
 		}
 	})
 }
+
+func TestQueryHistoryQueriesConnectedNodeOnce(t *testing.T) {
+	withCluster(t, 1, func(t *testing.T, env *testEnv) {
+		c, p := env.newProxiedClient("a")
+		mustLock(t, c, "x")
+		queries := 0
+		p.withMutex(func() {
+			p.onRequest = func(m wire.Message) (toNode, toClient []wire.Message) {
+				if m.Type() == wire.TypeHistory {
+					queries++
+				}
+				return []wire.Message{m}, nil
+			}
+		})
+		h, err := c.History(t.Context(), "x")
+		must(t, err)
+		if queries != 1 || len(h.Holds) != 1 || len(h.Silent) != 0 {
+			t.Errorf("got %+v from %d queries, want one hold from one query", h, queries)
+		}
+	})
+}

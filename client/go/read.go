@@ -218,13 +218,19 @@ func asUnavailable(err error) *Error {
 
 // Nodes returns the members of the cluster, as reported by the connected node.
 func (c *Client) Nodes(ctx context.Context) ([]Node, error) {
+	nodes, _, err := c.listNodes(ctx)
+	return nodes, err
+}
+
+// listNodes is like Nodes, and also returns the ID of the node that responded.
+func (c *Client) listNodes(ctx context.Context) ([]Node, uint64, error) {
 	m, err := c.invoke(ctx, &rpc{op: opNodes, request: func(id uint64) wire.Message { return &wire.Status{ID: id} }})
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	r, ok := m.(*wire.StatusReply)
 	if !ok {
-		return nil, unexpectedResponse(m, opNodes, "")
+		return nil, 0, unexpectedResponse(m, opNodes, "")
 	}
 	members, leader := c.dir.members()
 	if r.Leader != 0 {
@@ -234,5 +240,5 @@ func (c *Client) Nodes(ctx context.Context) ([]Node, error) {
 	for i, n := range members {
 		nodes[i] = Node{ID: n.ID, Name: n.Name, Address: n.Address, Voter: n.Voter, Leader: n.ID == leader}
 	}
-	return nodes, nil
+	return nodes, r.Node, nil
 }
