@@ -48,7 +48,8 @@ func decodeParts(q *historyQuery, responses []historyResponse, now time.Time) []
 		isAhead := func(other historyResponse) bool { return other.reply.Index > r.reply.Index }
 		parts[i].interior = parts[i].findInterior(q, slices.ContainsFunc(responses, isAhead))
 	}
-	// The first part that contains a record determines its times, so prefer the longest coverage.
+	// The first part that contains a record determines its times, unless most nodes disagree, so
+	// prefer the longest coverage.
 	slices.SortStableFunc(parts, func(a, b historyPart) int {
 		return cmp.Compare(totalDuration(b.coverage), totalDuration(a.coverage))
 	})

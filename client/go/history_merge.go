@@ -38,9 +38,8 @@ func (h *History) keepLatest(parts []historyPart) {
 	last := make(map[string]HoldRecord)
 	isRunning := func(r HoldRecord) bool { return r.Ended.IsZero() && !r.Retained }
 	for _, r := range h.Holds {
-		// A hold that is still retained is newer than those that have ended.
 		other, ok := last[r.Name]
-		if !isRunning(r) && (!ok || r.Ended.IsZero() || (!other.Ended.IsZero() && !r.Ended.Before(other.Ended))) {
+		if !isRunning(r) && (!ok || r.supersedes(&other)) {
 			last[r.Name] = r
 		}
 	}
@@ -70,20 +69,26 @@ func (p *historyPart) summarizesAfter(hold *HoldRecord) bool {
 
 // mergeHolds returns one record for each hold, in a deterministic order.
 func mergeHolds(parts []historyPart) []HoldRecord {
-	merged := make(map[pastHoldKey]HoldRecord)
+	versions := make(map[pastHoldKey][]HoldRecord)
 	for _, p := range parts {
 		for key, hold := range p.holds {
 			refutes := func(other historyPart) bool { return other.knowsEnded(key, &p) }
 			if hold.How == EndUnknown && slices.ContainsFunc(parts, refutes) {
 				continue
 			}
-			if known, ok := merged[key]; ok {
-				hold = combineHolds(known, hold)
-			}
-			merged[key] = hold
+			versions[key] = append(versions[key], hold)
 		}
 	}
-	return slices.SortedFunc(maps.Values(merged), compareGrants)
+	merged := slices.Grow([]HoldRecord(nil), len(versions))
+	for _, list := range versions {
+		hold := list[agreedVersion(list, func(r *HoldRecord) Period { return Period{r.Began, r.Ended} })]
+		for _, other := range list {
+			hold = combineHolds(hold, other)
+		}
+		merged = append(merged, hold)
+	}
+	slices.SortFunc(merged, compareGrants)
+	return merged
 }
 
 // compareGrants orders holds by the position of their grant in the log.
@@ -126,15 +131,18 @@ func combineHolds(a, b HoldRecord) HoldRecord {
 
 // mergeWaits returns one record for each failed wait, in a deterministic order.
 func mergeWaits(parts []historyPart) (waits []FailedWait) {
-	merged := make(map[failedWaitKey]FailedWait)
-	for _, p := range slices.Backward(parts) {
-		maps.Copy(merged, p.waits)
+	versions := make(map[failedWaitKey][]FailedWait)
+	for _, p := range parts {
+		for key, wait := range p.waits {
+			versions[key] = append(versions[key], wait)
+		}
 	}
-	for _, key := range slices.SortedFunc(maps.Keys(merged), func(a, b failedWaitKey) int {
+	for _, key := range slices.SortedFunc(maps.Keys(versions), func(a, b failedWaitKey) int {
 		return cmp.Or(cmp.Compare(a.sessionIndex, b.sessionIndex), cmp.Compare(a.seq, b.seq),
 			strings.Compare(a.name, b.name))
 	}) {
-		waits = append(waits, merged[key])
+		i := agreedVersion(versions[key], func(w *FailedWait) Period { return Period{w.Began, w.Ended} })
+		waits = append(waits, versions[key][i])
 	}
 	return waits
 }

@@ -2,7 +2,6 @@ package client
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -31,28 +30,40 @@ type keyedSummary struct {
 // minute, the one with the highest remaining count is used, because a node may have recorded only
 // part of the minute. It also returns the periods that only the discarded summaries count.
 func mergeSummaries(parts []historyPart, ofWaits bool, listed []HoldRecord) ([]HistorySummary, []Period) {
-	best := make(map[summaryKey]HistorySummary)
-	counted, discarded := make(map[summaryKey][]Period), make(map[summaryKey][]Period)
+	type version struct {
+		HistorySummary
+		coverage []Period // of its node
+	}
+	versions := make(map[summaryKey][]version)
 	for i := range parts {
 		for _, summaries := range parts[i].unlistedSummaries(ofWaits, listed) {
 			for _, s := range summaries {
-				other := s.HistorySummary
-				if s.Count > best[s.key].Count {
-					other, best[s.key], counted[s.key] = best[s.key], s.HistorySummary, parts[i].coverage
-				}
-				if other.Count > 0 {
-					discarded[s.key] = append(discarded[s.key], other.Period)
+				if s.Count > 0 {
+					versions[s.key] = append(versions[s.key], version{s.HistorySummary, parts[i].coverage})
 				}
 			}
 		}
 	}
+	var merged []HistorySummary
 	var uncounted []Period
-	for key, periods := range discarded {
-		uncounted = append(uncounted, subtractPeriods(periods, counted[key])...)
+	for _, list := range versions {
+		best := agreedVersion(list, func(v *version) Period { return v.Period })
+		for i := range list {
+			if list[i].Count > list[best].Count {
+				best = i
+			}
+		}
+		merged = append(merged, list[best].HistorySummary)
+		for i := range list {
+			if i != best {
+				uncounted = append(uncounted, subtractPeriods([]Period{list[i].Period}, list[best].coverage)...)
+			}
+		}
 	}
-	return slices.SortedFunc(maps.Values(best), func(a, b HistorySummary) int {
+	slices.SortFunc(merged, func(a, b HistorySummary) int {
 		return cmp.Or(a.To.Compare(b.To), strings.Compare(a.Name, b.Name))
-	}), uncounted
+	})
+	return merged, uncounted
 }
 
 // unlistedSummaries returns the summaries of p by lock name, with the listed holds subtracted.

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"time"
+
+	"github.com/lockd/lockd/internal/protocol/holdorder"
 )
 
 // truncate applies the limit of q to each list of records. It returns the time of the newest record
@@ -15,10 +17,15 @@ func (h *History) truncate(q *historyQuery, parts []historyPart, now time.Time) 
 		}
 	}
 	limit := cmp.Or(q.Limit, MaxHistoryLimit)
-	h.Holds = keepNewest(h.Holds, limit, &cutoff, func(r HoldRecord) time.Time { return q.lastEvent(&r, now) })
-	h.Summaries = keepNewest(h.Summaries, limit, &cutoff, func(s HistorySummary) time.Time { return s.To })
-	h.WaitSummaries = keepNewest(h.WaitSummaries, limit, &cutoff, func(s HistorySummary) time.Time { return s.To })
-	h.FailedWaits = keepNewest(h.FailedWaits, limit, &cutoff, func(w FailedWait) time.Time { return w.Ended })
+	h.Holds = keepNewest(h.Holds, limit, &cutoff, now, func(r *HoldRecord) holdorder.Hold {
+		return r.order(q.lastEvent(r, now), now)
+	})
+	summaryOrder := func(s *HistorySummary) holdorder.Hold { return holdorder.Hold{Ended: int64(s.To.Sub(now))} }
+	h.Summaries = keepNewest(h.Summaries, limit, &cutoff, now, summaryOrder)
+	h.WaitSummaries = keepNewest(h.WaitSummaries, limit, &cutoff, now, summaryOrder)
+	h.FailedWaits = keepNewest(h.FailedWaits, limit, &cutoff, now, func(w *FailedWait) holdorder.Hold {
+		return holdorder.Hold{Ended: int64(w.Ended.Sub(now))}
+	})
 	slices.SortFunc(h.Holds, compareGrants)
 	h.Truncated = !cutoff.IsZero()
 	h.Cutoff = q.nextUntil(cutoff)
@@ -48,16 +55,15 @@ func (q *historyQuery) lastEvent(hold *HoldRecord, now time.Time) time.Time {
 	return now
 }
 
-// keepNewest sorts records by time and returns the last limit of them. If it omits any, it advances
-// cutoff to the time of the newest omitted record.
-func keepNewest[T any](records []T, limit int, cutoff *time.Time, timeOf func(T) time.Time) []T {
-	slices.SortStableFunc(records, func(a, b T) int { return timeOf(a).Compare(timeOf(b)) })
-	excess := len(records) - limit
-	if excess <= 0 {
-		return records
-	}
-	if t := timeOf(records[excess-1]); t.After(*cutoff) {
-		*cutoff = t
+// keepNewest sorts records and returns the last limit of them. It advances cutoff to the latest
+// time of an omitted record. The times that order returns are relative to now.
+func keepNewest[T any](records []T, limit int, cutoff *time.Time, now time.Time, order func(*T) holdorder.Hold) []T {
+	holdorder.Sort(records, order)
+	excess := max(len(records)-limit, 0)
+	for i := range excess {
+		if t := now.Add(time.Duration(order(&records[i]).Ended)); t.After(*cutoff) {
+			*cutoff = t
+		}
 	}
 	return records[excess:]
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockd/lockd/internal/protocol/holdorder"
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
@@ -26,8 +27,10 @@ type recordList struct {
 	truncated bool
 	// latest keeps one record per lock. Its key is the name alone.
 	latest bool
-	// cutoff is the end time before which records cannot be part of the result.
-	cutoff int64
+	// cutoff is the end time before which records cannot be part of the result. That applies only
+	// up to omittedToken, because the clock may have been set back before a later hold.
+	cutoff       int64
+	omittedToken uint64 // highest token that trim has removed
 }
 
 // newCollector returns a collector that ignores records that ended before oldest.
@@ -43,9 +46,12 @@ func newCollector(q *Query, oldest int64) *collector {
 	return c
 }
 
-// wants reports whether records of a kind within the given extent can be part of the result.
-func (c *collector) wants(kind Kind, extent span) bool {
-	return extent.to >= c.lists[kind].cutoff && extent.overlaps(c.period) && c.query.selectsKind(kind)
+// wants reports whether records of a kind within the given extent can be part of the result. For
+// holds, token is their highest token.
+func (c *collector) wants(kind Kind, extent span, token uint64) bool {
+	l := &c.lists[kind]
+	mayBeNewer := extent.to >= l.cutoff || (kind == Hold && token > l.omittedToken)
+	return mayBeNewer && extent.overlaps(c.period) && c.query.selectsKind(kind)
 }
 
 // needs reports whether a segment must be read.
@@ -54,7 +60,7 @@ func (c *collector) needs(index *segmentIndex) bool {
 		return false
 	}
 	for kind, extent := range index.extents {
-		if !extent.isZero() && c.wants(Kind(kind), extent) {
+		if !extent.isZero() && c.wants(Kind(kind), extent, uint64(index.tokens.to)) {
 			return true
 		}
 	}
@@ -65,10 +71,10 @@ func (c *collector) matches(r *rawRecord) bool {
 	q := c.query
 	return (q.Name == "" || string(r.name) == q.Name) &&
 		len(r.name) >= len(q.Prefix) && string(r.name[:len(q.Prefix)]) == q.Prefix &&
-		c.wants(r.kind, span{from: r.began, to: r.ended}) &&
+		(r.kind != Hold || q.MatchesOutcome(r.outcome())) &&
+		c.wants(r.kind, span{from: r.began, to: r.ended}, r.token()) &&
 		(len(q.EndReasons) == 0 || slices.Contains(q.EndReasons, r.endReason) ||
 			r.flags&flagBreak != 0 && slices.Contains(q.EndReasons, locktable.Broken)) &&
-		(r.kind != Hold || q.MatchesOutcome(r.outcome())) &&
 		(r.endReason != locktable.Forgotten || !c.superseded[r.token()]) &&
 		(q.Visible == nil || q.Visible(string(r.name)))
 }
@@ -101,7 +107,7 @@ func (l *recordList) add(r *Record, limit int) {
 	if other := l.byKey[key]; other != nil {
 		switch {
 		case other.key() != r.key():
-			if compareEnds(r, other) > 0 {
+			if holdorder.Compare(r.order(), other.order()) > 0 {
 				*other = *r
 			}
 		case r.Kind.isSummary():
@@ -124,20 +130,16 @@ func (l *recordList) keyOf(r *Record) recordKey {
 	return r.key()
 }
 
-func compareEnds(a, b *Record) int {
-	return cmp.Or(a.Ended.Compare(b.Ended), cmp.Compare(a.Token, b.Token), cmp.Compare(a.Name, b.Name),
-		cmp.Compare(a.Session.Index, b.Session.Index), cmp.Compare(a.Seq, b.Seq))
-}
-
 // trim sorts the records and keeps the newest.
 func (l *recordList) trim(limit int) {
-	slices.SortFunc(l.records, compareEnds)
+	sortRecords(l.records)
 	excess := len(l.records) - limit
 	if excess <= 0 {
 		return
 	}
 	for _, r := range l.records[:excess] {
 		delete(l.byKey, l.keyOf(r))
+		l.omittedToken = max(l.omittedToken, r.Token)
 	}
 	l.records, l.truncated = slices.Delete(l.records, 0, excess), true
 	oldest := l.records[0]
@@ -158,5 +160,6 @@ func (c *collector) result() (result Result) {
 		}
 		result.Truncated[kind] = l.truncated
 	}
+	result.redateSummaries()
 	return result
 }

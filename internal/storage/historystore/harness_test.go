@@ -115,6 +115,7 @@ type node struct {
 	applied    int // number of entries of log that were applied
 	isOffline  bool
 	isFollower bool
+	wallOffset time.Duration // error of the wall clock when an entry is applied
 	token      uint64
 	followers  []*node // nodes that receive the entries of this one
 }
@@ -208,7 +209,7 @@ func (n *node) commit(events ...locktable.Event) {
 	for _, member := range n.members() {
 		member.position, member.log = n.position, append(member.log, entry{n.position, events})
 		if !member.isOffline {
-			member.store.Apply(n.position, events, time.Now(), !member.isFollower)
+			member.store.Apply(n.position, events, time.Now().Add(member.wallOffset), !member.isFollower)
 			member.applied = len(member.log)
 		}
 	}

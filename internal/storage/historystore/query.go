@@ -70,7 +70,8 @@ func (q *Query) selectsKind(kind Kind) bool {
 	}
 }
 
-// Result is the result of a [Query]. Each list of records is ordered by Ended, oldest first.
+// Result is the result of a [Query]. Each list of records is ordered by their end, oldest first.
+// Package holdorder defines that order if the clock was wrong.
 type Result struct {
 	Holds, FailedWaits, HoldSummaries, WaitSummaries []Record
 	// Truncated reports, for each Kind, whether Query.Limit excluded older records.

@@ -67,6 +67,7 @@ type Record struct {
 	Count          uint64
 	Total, Longest time.Duration
 	LongestWait    time.Duration // longest queue time before a grant
+	LastToken      uint64        // highest token of the summarized holds; 0 if unknown
 }
 
 // Break describes an operator's request to end a hold.
@@ -125,6 +126,7 @@ func (r *Record) merge(part *Record) {
 		r.Ended = part.Ended
 	}
 	r.WaitKnown = part.WaitKnown && (r.WaitKnown || r.Count == 0)
+	r.LastToken = max(r.LastToken, part.LastToken)
 	r.Count += part.Count
 	r.Waited += part.Waited
 	r.LongestWait = max(r.LongestWait, part.LongestWait)
@@ -178,8 +180,11 @@ func appendRecord(b []byte, r *Record) []byte {
 func appendBody(b []byte, r *Record, flags byte) []byte {
 	if r.Kind.isSummary() {
 		b = appendUvarints(b, r.Minute, r.Count, uint64(r.Total), uint64(r.Longest))
-		if r.Waited != 0 || r.LongestWait != 0 {
+		if r.Waited != 0 || r.LongestWait != 0 || r.LastToken != 0 {
 			b = appendUvarints(b, uint64(r.Waited), uint64(r.LongestWait))
+		}
+		if r.LastToken != 0 {
+			b = appendUvarints(b, r.LastToken)
 		}
 		return b
 	}
@@ -286,6 +291,9 @@ func (raw *rawRecord) decode() (*Record, bool) {
 		r.Minute, r.Count, r.Total, r.Longest = d.uvarint(), d.uvarint(), d.duration(), d.duration()
 		if len(d.data) > 0 {
 			r.Waited, r.LongestWait = d.duration(), d.duration()
+		}
+		if len(d.data) > 0 {
+			r.LastToken = d.uvarint()
 		}
 		return r, !d.failed
 	}

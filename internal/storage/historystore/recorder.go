@@ -222,6 +222,7 @@ func (r *recorder) add(p Position, e *locktable.Event) {
 		Ended:          time.Unix(0, ended),
 		BeganEstimated: !beganExact,
 		EndReason:      e.How,
+		Token:          e.Token,
 	}
 	t, summaries := busy, &r.waits
 	if e.Kind == locktable.HoldEnded {
@@ -272,7 +273,7 @@ func (r *recorder) enqueue(p Position, t tier, rec *Record, e *locktable.Event) 
 		return
 	}
 	rec.Session, rec.Mode, rec.Metadata, rec.Account = r.publicRef(e.Session), e.Mode, e.Metadata, e.Account
-	rec.Token, rec.Seq, rec.Outcome = e.Token, e.Seq, e.Code
+	rec.Seq, rec.Outcome = e.Seq, e.Code
 	if e.Broken != nil {
 		rec.Break, rec.FirstBreak = r.newBreak(e.Broken), r.firstBreak(e.Token, e.Broken)
 	}

@@ -137,7 +137,7 @@ func TestBusyLockIsSummarized(t *testing.T) {
 		want := []historystore.Record{{
 			Kind: historystore.HoldSummary, Name: "hot", EndReason: locktable.Released, Count: summarized,
 			Began: got.Holds[0].Began.Add(2 * time.Second), Ended: got.Holds[0].Began.Add(20 * time.Second),
-			Total: 18 * time.Second, Longest: 200 * time.Millisecond, WaitKnown: true,
+			Total: 18 * time.Second, Longest: 200 * time.Millisecond, LastToken: 100, WaitKnown: true,
 		}}
 		if diff := cmp.Diff(want, got.HoldSummaries); diff != "" {
 			t.Errorf("summaries (-want +got):\n%s", diff)

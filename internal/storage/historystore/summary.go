@@ -55,7 +55,7 @@ func (s *summarizer) absorb(r *Record, clock time.Duration) bool {
 	d := r.Ended.Sub(r.Began)
 	s.open[count.open].merge(&Record{
 		Began: r.Began, Ended: r.Ended, BeganEstimated: r.BeganEstimated, Count: 1, Total: d, Longest: d,
-		WaitKnown: r.WaitKnown, Waited: r.Waited, LongestWait: r.Waited,
+		WaitKnown: r.WaitKnown, Waited: r.Waited, LongestWait: r.Waited, LastToken: r.Token,
 	})
 	return true
 }

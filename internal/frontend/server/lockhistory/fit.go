@@ -1,11 +1,11 @@
 package lockhistory
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
 	"github.com/lockd/lockd/internal/frontend/server/page"
+	"github.com/lockd/lockd/internal/protocol/holdorder"
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
@@ -15,21 +15,28 @@ const periodSize = 19
 
 // A recordList is one of the lists of records in a HistoryReply.
 type recordList[T any] struct {
-	age  func(*T) time.Duration // time since the record's last event
-	size func(*T) int           // total length of the record's strings
+	order func(*T) holdorder.Hold // times are relative to the response
+	size  func(*T) int            // total length of the record's strings
 }
 
 // fit keeps the newest records, up to limit and as far as they fit in budget. It marks the reply as
 // truncated if it omits any.
 func (l recordList[T]) fit(records []T, limit int, budget *page.Budget, reply *wire.HistoryReply) []T {
-	slices.SortStableFunc(records, func(a, b T) int { return cmp.Compare(l.age(&a), l.age(&b)) })
-	for i := range records {
-		if i == limit || !budget.Reserve(l.size(&records[i])) {
-			markTruncated(reply, l.age(&records[i]))
-			return records[:i]
-		}
+	holdorder.Sort(records, l.order)
+	slices.Reverse(records)
+	kept := 0
+	for kept < min(limit, len(records)) && budget.Reserve(l.size(&records[kept])) {
+		kept++
 	}
-	return records
+	for i := kept; i < len(records); i++ {
+		markTruncated(reply, -time.Duration(l.order(&records[i]).Ended))
+	}
+	return records[:kept]
+}
+
+// periodOrder orders a record without a token.
+func periodOrder(p wire.Period) holdorder.Hold {
+	return holdorder.Hold{Began: -int64(p.FromAgo), Ended: -int64(p.ToAgo)}
 }
 
 // markTruncated records that reply omits a record of the given age.
@@ -43,11 +50,15 @@ func markTruncated(reply *wire.HistoryReply, age time.Duration) {
 // prefix they rank by their grant, because they would otherwise displace all past holds.
 func holdList(req *wire.History) recordList[wire.HoldRecord] {
 	return recordList[wire.HoldRecord]{
-		age: func(h *wire.HoldRecord) time.Duration {
-			if req.Prefix && h.EndReason == locktypes.NotEnded {
-				return h.StartedAgo
+		order: func(h *wire.HoldRecord) holdorder.Hold {
+			order := holdorder.Hold{
+				Name: h.Name, Token: h.Token, Exclusive: h.Mode == locktypes.Exclusive,
+				Began: -int64(h.StartedAgo), Ended: -int64(h.EndedAgo), BeganEstimated: h.StartEstimated,
 			}
-			return h.EndedAgo
+			if req.Prefix && h.EndReason == locktypes.NotEnded {
+				order.Ended = order.Began
+			}
+			return order
 		},
 		size: func(h *wire.HoldRecord) int {
 			n := len(h.Name) + len(h.Metadata) + len(h.Account) + len(h.Result.Message)
@@ -66,8 +77,8 @@ func fitReply(reply *wire.HistoryReply, req *wire.History, maxBytes int) {
 	reply.Coverage = reply.Coverage[max(len(reply.Coverage)-wire.MaxEntries, 0):]
 	maxBytes -= len(reply.Coverage) * periodSize
 	summaries := recordList[wire.HistorySummary]{
-		age:  func(s *wire.HistorySummary) time.Duration { return s.Period.ToAgo },
-		size: func(s *wire.HistorySummary) int { return len(s.Name) },
+		order: func(s *wire.HistorySummary) holdorder.Hold { return periodOrder(s.Period) },
+		size:  func(s *wire.HistorySummary) int { return len(s.Name) },
 	}
 	budget := page.Budget(maxBytes / 8)
 	reply.WaitSummaries = summaries.fit(reply.WaitSummaries, limit, &budget, reply)
@@ -75,8 +86,8 @@ func fitReply(reply *wire.HistoryReply, req *wire.History, maxBytes int) {
 	reply.Summaries = summaries.fit(reply.Summaries, limit, &budget, reply)
 	budget += page.Budget(maxBytes / 4)
 	reply.FailedWaits = recordList[wire.FailedWait]{
-		age:  func(w *wire.FailedWait) time.Duration { return w.Period.ToAgo },
-		size: func(w *wire.FailedWait) int { return len(w.Name) + len(w.Metadata) + len(w.Account) },
+		order: func(w *wire.FailedWait) holdorder.Hold { return periodOrder(w.Period) },
+		size:  func(w *wire.FailedWait) int { return len(w.Name) + len(w.Metadata) + len(w.Account) },
 	}.fit(reply.FailedWaits, limit, &budget, reply)
 	budget += page.Budget(maxBytes / 2)
 	reply.Holds = holdList(req).fit(reply.Holds, limit, &budget, reply)

@@ -149,7 +149,7 @@ func (q *search) addRecords(reply *wire.HistoryReply, records *historystore.Resu
 	reply.Holds = slices.DeleteFunc(reply.Holds, func(h wire.HoldRecord) bool {
 		return ended[wire.Token{Name: h.Name, Token: h.Token}]
 	})
-	for _, r := range slices.Backward(records.Holds) {
+	for _, r := range records.Holds {
 		hold := wire.HoldRecord{
 			Token: r.Token, Session: r.Session, Mode: r.Mode, StartedAgo: q.ago(r.Began), EndedAgo: q.ago(r.Ended),
 			EndReason: r.EndReason, Metadata: r.Metadata, Name: r.Name, Account: r.Account, Waited: r.Waited,
@@ -158,7 +158,7 @@ func (q *search) addRecords(reply *wire.HistoryReply, records *historystore.Resu
 		}
 		reply.Holds = append(reply.Holds, hold)
 	}
-	for _, r := range slices.Backward(records.FailedWaits) {
+	for _, r := range records.FailedWaits {
 		reply.FailedWaits = append(reply.FailedWaits, wire.FailedWait{
 			Name: r.Name, Session: r.Session, Seq: r.Seq, Mode: r.Mode, Period: q.period(r.Began, r.Ended),
 			Code: wire.Code(r.Outcome), Metadata: r.Metadata, Account: r.Account,
@@ -182,7 +182,7 @@ func (q *search) breaks(requests ...*historystore.Break) (records []wire.BreakRe
 }
 
 func (q *search) summaries(records []historystore.Record) (summaries []wire.HistorySummary) {
-	for _, r := range slices.Backward(records) {
+	for _, r := range records {
 		summaries = append(summaries, wire.HistorySummary{
 			Name: r.Name, Minute: r.Minute, Period: q.period(r.Began, r.Ended),
 			Count: r.Count, Total: r.Total, Longest: r.Longest,

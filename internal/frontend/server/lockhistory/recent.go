@@ -39,7 +39,7 @@ func (s *Service) queryStore(ctx context.Context, q historystore.Query) (history
 			summary.Waited = max(summary.Waited-h.Waited, 0)
 		}
 		if !holds[len(holds)-1].Ended.Before(summary.Ended) { // the remaining holds ended earlier
-			summary.Ended = holds[0].Ended
+			summary.Ended = slices.MinFunc([]time.Time{summary.Ended, holds[0].Ended}, time.Time.Compare)
 		}
 		listed = append(listed, holds...)
 	}
