@@ -147,6 +147,10 @@ func (req *acquireRequest) validate(c *Client) error {
 		return fmt.Errorf("%w: LockDelay %v is negative", ErrInvalid, req.msg.Delay)
 	case req.hasMinHold && req.op == opLease:
 		return fmt.Errorf("%w: AtLeast does not apply to a lease", ErrInvalid)
+	case req.hasLimit && req.op == opLease:
+		return fmt.Errorf("%w: AtMost does not apply to a lease", ErrInvalid)
+	case req.hasLimit && req.atMost <= 0:
+		return fmt.Errorf("%w: AtMost(%v) is not positive", ErrInvalid, req.atMost)
 	case req.inBackground && req.op == opLease:
 		return fmt.Errorf("%w: BackgroundRelease does not apply to a lease", ErrInvalid)
 	case req.hasMinHold && (req.msg.MinHold <= 0 || req.msg.MinHold > locktypes.MinHoldLimit):
@@ -321,6 +325,8 @@ func (c *Client) runLocked(ctx context.Context, l *Lock, fn func(context.Context
 		case lossErr != nil:
 			err = errors.Join(&Error{Op: opUnlock, Name: l.Name(), Known: true, Err: lossErr}, err)
 		case errors.Is(unlockErr, ErrNotHeld): // the notification of the loss is still on its way
+			err = errors.Join(err, unlockErr)
+		case errors.Is(unlockErr, ErrTimeLimit): // the limit has passed since fn returned
 			err = errors.Join(err, unlockErr)
 		case unlockErr != nil:
 			c.log.warnRarely("the release of a lock is not confirmed; it stays held at most until its session ends",

@@ -448,6 +448,7 @@ func (d *driver) handleAcquired(now time.Duration, e clientcore.Acquired) {
 	}
 	l := newLock(d.s, call, out)
 	d.holds[e.Call] = l
+	l.startLimit()
 	if e.Revoked { // the caller must not see the lock before the revocation is applied
 		d.deferredSteps = append(d.deferredSteps, func(*driver, time.Duration) {
 			call.finish(result{lock: l})

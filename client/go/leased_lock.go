@@ -68,6 +68,7 @@ func (c *Client) lockWithLease(ctx context.Context, req *acquireRequest) (*Lock,
 		lock: l, lease: lease, ttl: ttl, minHoldEnd: c.clock.now() + minHold, stopped: make(chan struct{}),
 	}
 	l.leased = ll
+	l.startLimit()
 	lease.mu.Lock()
 	lease.onBreak = ll.handleBreak
 	lease.mu.Unlock()
@@ -83,6 +84,7 @@ func (c *Client) lockWithLease(ctx context.Context, req *acquireRequest) (*Lock,
 		}
 	})
 	if !started {
+		close(ll.stopped)
 		return nil, abandon(&Error{Op: req.op, Name: l.Name(), Known: true, Err: ErrClosed})
 	}
 	return l, nil

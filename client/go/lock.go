@@ -25,6 +25,7 @@ type Lock struct {
 	instance    *sessionInstance // nil if leased is set
 	leased      *leasedLock      // nil unless the lock is implemented with a lease
 	acquireCall *pendingCall     // nil if leased is set
+	limit       *timeLimit       // nil without AtMost
 
 	token          uint64
 	floor          uint64
@@ -40,6 +41,7 @@ type Lock struct {
 	isStanding   atomic.Bool                 // see work.Hold.MarkStanding
 	isKept       atomic.Bool                 // see keepUntilUnlock
 	isClosing    atomic.Bool                 // the work under the lock has called Close or Shutdown
+	isOverLimit  atomic.Bool                 // the time limit passed before Unlock
 	interrupted  atomic.Bool                 // cause is set; readable without mu
 	pendingBreak atomic.Pointer[breakNotice] // nil unless a break is pending
 	work         work.Counter                // functions and jobs that Close waits for
@@ -202,7 +204,7 @@ func (l *Lock) Err() error {
 	return l.cause
 }
 
-// checkExpiry ends the hold if its validity deadline has passed.
+// checkExpiry ends the hold if its validity deadline or its time limit has passed.
 func (l *Lock) checkExpiry() {
 	now := l.session.c.clock.now()
 	if b := l.pendingBreak.Load(); b != nil && now >= b.until {
@@ -214,6 +216,9 @@ func (l *Lock) checkExpiry() {
 		}
 	} else if int64(now) >= l.instance.until.Load() {
 		l.end(ErrSessionExpired)
+	}
+	if l.limit != nil && l.limit.check(l) {
+		l.end(ErrTimeLimit)
 	}
 }
 

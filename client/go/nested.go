@@ -54,12 +54,15 @@ func (c *Client) reenter(ctx context.Context, req *acquireRequest, ancestor *Loc
 	switch {
 	case !req.msg.Reentrant, req.msg.Mode != ancestor.req.msg.Mode, len(ancestor.req.msg.Names) > 1:
 		return reject(wire.AlreadyHeld, ErrAlreadyHeld)
+	case req.hasLimit:
+		return reject(wire.Invalid, fmt.Errorf("%w: AtMost does not apply to a re-entry", ErrInvalid))
 	case ancestor.leased != nil:
 		return reject(wire.Unsupported, fmt.Errorf("re-enter: %w", errNeedsVersion5))
 	}
 	try := *req
 	try.msg.Wait = 0 // re-entry never waits
 	try.reentersToken = ancestor.token
+	try.enclosingLimit = ancestor.limit
 	// The releases of one hold must not overtake each other, because only the last has a result.
 	try.inBackground = false
 	ancestor.isReentered.Store(true)

@@ -189,7 +189,11 @@ type acquireRequest struct {
 	inBackground  bool            // Unlock does not wait for the cluster
 	hasFunction   bool            // the client runs the work, and therefore sees its end
 	hasTimeout    bool
+	hasLimit      bool // the AtMost option was used
 	timeout       time.Duration
+	atMost        time.Duration
+
+	enclosingLimit *timeLimit // limit of the hold with reentersToken, or nil
 
 	// The caller computes these fields, because a step must not call into a context or a meter.
 	externalLeaseID bool // see hasExternalLeaseID

@@ -46,7 +46,11 @@ func (l *Lock) Unlock(ctx context.Context) error {
 	}
 	ctx, cancel := c.releaseContext(ctx, alreadyDone)
 	defer cancel()
-	if !c.waiters.wait(ctx, &r.done) {
+	isDone := c.waiters.wait(ctx, &r.done)
+	if l.isOverLimit.Load() && errors.Is(l.Err(), ErrTimeLimit) {
+		return &Error{Op: opUnlock, Name: l.Name(), Known: isDone && r.err == nil, Err: ErrTimeLimit}
+	}
+	if !isDone {
 		return &Error{Op: opUnlock, Name: l.Name(), Err: context.Cause(ctx)}
 	}
 	if errors.Is(r.err, ErrSessionExpired) {
@@ -86,11 +90,17 @@ func (l *Lock) endAndRelease() (first bool) {
 	l.mu.Lock()
 	l.unlocked = true
 	l.mu.Unlock()
+	if l.limit != nil {
+		l.limit.remove(l)
+	}
 	err := l.Err()
 	first = l.endUnrecorded(ErrReleased)
 	switch {
 	case errors.Is(err, ErrReleased): // released by closing the session
 		r.finish(nil)
+	case errors.Is(err, ErrTimeLimit): // the cluster still has the hold
+		r.inBackground = false
+		l.sendRelease(r)
 	case err != nil:
 		r.fail(&Error{Known: true, Err: err})
 		if errors.Is(err, ErrBroken) { // free the lock before the grace period ends

@@ -114,6 +114,9 @@ func (l *Lock) releaseOptions() locktypes.Options {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	o := locktypes.Options{Result: l.result, Lost: l.forfeited, Unused: l.unused}
+	if l.isOverLimit.Load() && !l.unused {
+		o.Result, o.Lost = l.limit.result(), true
+	}
 	if span := l.span.Load(); span != nil {
 		o.HoldSpan = span.encoded
 	}

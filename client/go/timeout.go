@@ -16,27 +16,27 @@ func Timeout(d time.Duration) Option {
 	return func(req *acquireRequest) { req.timeout, req.hasTimeout = d, true }
 }
 
-// A timeLimitError is the cause of a context that the Timeout option has ended.
-type timeLimitError time.Duration
+// A totalTimeoutError is the cause of a context that the Timeout option has ended.
+type totalTimeoutError time.Duration
 
-func (e timeLimitError) Error() string { return fmt.Sprintf("timed out after %v", time.Duration(e)) }
+func (e totalTimeoutError) Error() string { return fmt.Sprintf("timed out after %v", time.Duration(e)) }
 
 // Is reports whether target is ErrUnavailable.
-func (timeLimitError) Is(target error) bool { return target == ErrUnavailable }
+func (totalTimeoutError) Is(target error) bool { return target == ErrUnavailable }
 
 // withTimeout applies the Timeout option to ctx.
 func (req *acquireRequest) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	if !req.hasTimeout {
 		return ctx, func() {}
 	}
-	return context.WithTimeoutCause(ctx, req.timeout, timeLimitError(req.timeout))
+	return context.WithTimeoutCause(ctx, req.timeout, totalTimeoutError(req.timeout))
 }
 
 // timedOutInQueue reports whether the Timeout option has ended a call that waits for another holder
 // rather than for the cluster. The core opens a second connection when the first is unresponsive.
 func (d *driver) timedOutInQueue(call *pendingCall, cause error) bool {
-	_, isTimeLimit := cause.(timeLimitError) //nolint:errorlint // a step must not call the application's errors
-	if !isTimeLimit || !call.wasQueued || call.instance != d.instance || call.lastErr != nil {
+	_, isTimeout := cause.(totalTimeoutError) //nolint:errorlint // a step must not call the application's errors
+	if !isTimeout || !call.wasQueued || call.instance != d.instance || call.lastErr != nil {
 		return false
 	}
 	_, leader := d.c.dir.members()

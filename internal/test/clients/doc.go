@@ -43,18 +43,21 @@
 //	           parent?, reentrant?,           parent is the request ID of the enclosing lock.
 //	           wait_ms?, at_least_ms?,        wait_ms 0 does not wait; the default is no limit.
 //	           prepare?, background?,         prepare registers a handover callback. background
-//	           delay_ms?, timeout_ms?         selects the release that does not block. delay_ms is
+//	           delay_ms?, timeout_ms?, JOB    selects the release that does not block. delay_ms is
 //	                                          the lock-delay. timeout_ms limits the whole request.
 //	with       name, background?, nested?,    Runs a function that ignores all signals under the
-//	           delay_ms?, timeout_ms?         with-lock helper. With nested, the function requests
-//	                                          the same lock, without an explicit parent.
-//	elect      name                           Runs such a function in the callback election, until
+//	           delay_ms?, timeout_ms?, JOB,   with-lock helper. With nested, the function requests
+//	           wait_ms?, at_least_ms?         the same lock, without an explicit parent.
+//	elect      name, at_most_ms?              Runs such a function in the callback election, until
 //	                                          it returns or fails while it leads.
 //	finish     of, fail?, interrupt?          Ends the function of a with, elect, lead or lock
 //	                                          request. It follows that function's last event. The
 //	                                          first two can end with an error (fail), or with the
 //	                                          language's cancellation (interrupt).
-//	campaign   name, value, priority?         token
+//	campaign   name, value, priority?,        token
+//	           at_most_ms?
+//	progress   of                             Restarts the at_most_ms timer of a lock, campaign,
+//	                                          with or elect request.
 //	lead       name, priority?,               Runs one term of the election loop with yielding
 //	           yield_after_ms                 enabled. Responds after it has resigned.
 //	nominate   of, name, waiter?              Nominates a waiter, given by its index in the queue.
@@ -90,7 +93,8 @@
 //
 // ORIGIN stands for the fields program, account and trace_id. BREAK stands for by, by_account (the
 // operator's authenticated identity) and reason. PREVIOUS stands for previous, previous_outcome
-// (unknown, succeeded, failed or interrupted) and previous_exit_code, which may be absent.
+// (unknown, succeeded, failed or interrupted) and previous_exit_code, which may be absent. JOB
+// stands for retry_failed?, expect_every_ms? and at_most_ms?, whose values may be invalid.
 //
 // Lock requests from one driver compete with each other like requests from different clients. The
 // exception is a reentrant request for a lock that its parent, or an earlier ancestor, holds.
@@ -101,7 +105,8 @@
 // The "error" field is one of not-acquired (the lock was not granted within wait_ms), cancelled,
 // wrong-kind, invalid, not-held (also used for a lease that has ended), already-held, unsupported,
 // lost, broken, unauthenticated, forbidden or closed. Other errors may use any other string. With
-// not-acquired, "identity" is the holder that the error names.
+// not-acquired, "identity" is the holder that the error names. Two errors take precedence over
+// their general forms: skipped over not-acquired, and time-limit over lost.
 //
 // # Events
 //
@@ -116,8 +121,9 @@
 // The driver writes the following events:
 //
 //   - lost, when the client signals that a lock, leadership or lease was lost. The driver must not
-//     poll for the loss. The error is "broken" if an operator broke the hold, and "lost" otherwise.
-//     A break also has BREAK. The driver may also write this event after a release or close.
+//     poll for the loss. The error is "broken" if an operator broke the hold, "time-limit" after
+//     at_most_ms, and "lost" otherwise. A break also has BREAK. The driver may also write
+//     this event after a release or close.
 //   - entered, when the function of a with or elect request starts, or a lead request is elected.
 //   - stopping, when the client signals the function of an elect request to stop.
 //   - yielding, when the client signals a leader to stop for a candidate with a higher priority.

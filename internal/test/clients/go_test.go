@@ -107,6 +107,10 @@ func write(r clients.Request, resp clients.Response, err error) {
 		resp.Error = "closed"
 	} else if errors.Is(err, context.Canceled) {
 		resp.Error = "cancelled"
+	} else if errors.Is(err, client.ErrSkipped) {
+		resp.Error = "skipped"
+	} else if errors.Is(err, client.ErrTimeLimit) {
+		resp.Error = "time-limit"
 	} else if errors.Is(err, client.ErrAlreadyHeld) {
 		resp.Error = "already-held"
 	} else if errors.Is(err, client.ErrSessionExpired) { // the error may also match ErrUnavailable
@@ -179,6 +183,15 @@ func (d *goDriver) options(r clients.Request) []client.Option {
 	if r.AtLeastMillis > 0 {
 		opts = append(opts, client.AtLeast(millis(r.AtLeastMillis)))
 	}
+	if r.RetryFailed {
+		opts = append(opts, client.RetryFailed())
+	}
+	if r.ExpectEveryMillis != 0 {
+		opts = append(opts, client.ExpectEvery(millis(r.ExpectEveryMillis)))
+	}
+	if r.AtMostMillis != 0 {
+		opts = append(opts, client.AtMost(millis(r.AtMostMillis)))
+	}
 	if d.hooks.hasCallbacks() {
 		opts = append(opts, client.OnQueued(func(client.QueueInfo) { d.hooks.enter("OnQueued") }),
 			client.OnBreak(func(*client.BrokenError) { d.hooks.enter("OnBreak") }))
@@ -210,7 +223,7 @@ func (d *goDriver) handle(ctx context.Context, r clients.Request) (zero clients.
 		}
 		return d.trackLock(r, l), nil
 	case "campaign":
-		l, err := d.client.Campaign(ctx, r.Name, []byte(r.Value), client.Priority(r.Priority))
+		l, err := d.client.Campaign(ctx, r.Name, []byte(r.Value), d.options(r)...)
 		if err != nil {
 			return zero, err
 		}
@@ -301,6 +314,7 @@ func (d *goDriver) shutdown(ctx context.Context, timeout time.Duration) (drained
 
 func (d *goDriver) withLock(ctx context.Context, r clients.Request) error {
 	return d.client.WithLock(ctx, r.Name, func(_ context.Context, l *client.Lock) error {
+		d.holds.Store(r.ID, l)
 		entered := clients.Response{Event: "entered", Token: l.Token()}
 		if !r.Nested {
 			return d.awaitFinish(r, entered)
@@ -333,6 +347,7 @@ func (d *goDriver) elect(ctx context.Context, r clients.Request) error {
 	defer cancel(nil)
 	return d.client.RunElection(ctx, r.Name, client.Callbacks{
 		Lead: func(ctx context.Context, l *client.Leadership) error {
+			d.holds.Store(r.ID, l.Lock)
 			defer context.AfterFunc(ctx, func() { write(r, clients.Response{Event: "stopping"}, nil) })()
 			return cmp.Or(d.awaitFinish(r, clients.Response{Event: "entered", Token: l.Token()}), client.ErrStop)
 		},
@@ -341,7 +356,7 @@ func (d *goDriver) elect(ctx context.Context, r clients.Request) error {
 				cancel(err)
 			}
 		},
-	})
+	}, d.options(r)...)
 }
 
 func (d *goDriver) lead(ctx context.Context, r clients.Request) error {
@@ -402,6 +417,9 @@ func (d *goDriver) handleHoldOp(ctx context.Context, r clients.Request) (zero cl
 			return clients.Response{Held: l.Err() == nil, Valid: l.ValidUntil().After(time.Now())}, nil
 		case "set_value":
 			return zero, l.SetValue(ctx, []byte(r.Value))
+		case "progress":
+			l.Progress()
+			return zero, nil
 		case "nominate", "hand_over":
 			return zero, d.handOver(ctx, r, l)
 		case "release":

@@ -10,10 +10,15 @@ import (
 )
 
 // record returns the history's record of a hold of the lock "a", once its work has ended.
-func (fx *fixture) record(token uint64) (record client.HoldRecord) {
+func (fx *fixture) record(token uint64) client.HoldRecord {
+	fx.Helper()
+	return fx.recordOf("a", token)
+}
+
+func (fx *fixture) recordOf(name string, token uint64) (record client.HoldRecord) {
 	fx.Helper()
 	fx.await("the record of the hold", func() bool {
-		h, err := fx.otherClient.History(fx.stepContext(), "a")
+		h, err := fx.otherClient.History(fx.stepContext(), name)
 		fx.must(err)
 		for _, record = range h.Holds {
 			if record.Token == token {
