@@ -94,8 +94,10 @@ func (t *Table) retain(h *hold, reason EndReason, endTime time.Duration, workEnd
 func (t *Table) retainLease(h *hold, until time.Duration, workEnd *WorkEnd) {
 	x := h.extra
 	t.notifyRevoked(h, Released)
+	kept := h.details().workEnd // The lease may already be retained.
 	t.clearHolderState(h)
-	h.mutableDetails().retainedReason = Released
+	d := h.mutableDetails()
+	d.retainedReason, d.workEnd = Released, kept
 	t.leaseIDs.add(h, -1)
 	x.leaseID = x.leaseID.RetainedLease(h.token)
 	t.leaseIDs.add(h, 1)

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/lockd/locktable"
@@ -53,6 +54,16 @@ func setRandomOptions(rng *rand.Rand, cmd locktable.Command) {
 	if rng.IntN(4) > 0 {
 		locktable.SetOptions(cmd, o)
 	}
+}
+
+// setRandomJobOptions adds options of cluster version 8 to an Acquire that has options.
+func setRandomJobOptions(rng *rand.Rand, cmd locktable.Command) {
+	a, ok := cmd.(*locktable.Acquire)
+	if !ok || a.Options == nil || rng.IntN(2) == 0 {
+		return
+	}
+	a.Options.ExpectEvery, a.Options.UnixMilli = time.Duration(rng.IntN(2))*time.Hour, rng.Uint64N(1<<41)
+	a.Options.RetryFailed = a.MinHold > 0 && len(a.Names) == 1 && a.Mode == locktable.Exclusive
 }
 
 // A node that skipped an option from a later version would diverge from the nodes that apply it.

@@ -172,7 +172,7 @@ func (s *memStore) check(t *testing.T, table *locktable.Table) {
 	}
 }
 
-func (s *memStore) load(t *testing.T) *locktable.Table {
+func (s *memStore) load(t testing.TB) *locktable.Table {
 	t.Helper()
 	loader, err := locktable.NewLoader(s.lastChanges.Index, s.lastChanges.Term, s.lastChanges.Meta)
 	if err != nil {

@@ -208,6 +208,7 @@ func (gen *commandGen) next() []byte {
 	if gen.upgraded {
 		setRandomAccount(gen.rng, cmd, 40)
 		setRandomOptions(gen.rng, cmd)
+		setRandomJobOptions(gen.rng, cmd)
 	}
 	data := locktable.Encode(cmd)
 	locktable.SetStamp(data, gen.clock)

@@ -94,7 +94,8 @@ func (t *Table) recordRun(h *hold, reason EndReason, endTime time.Duration, deta
 	e := details.OrZero()
 	// The work under a retained hold has ended earlier, and that under a takeover continues.
 	isTakeover := reason == HandedOver && e.Result.Outcome == locktypes.NoOutcome
-	endsWork := t.version >= VersionJobs && e.At == 0 && !isTakeover
+	isKept := details != nil && details == h.details().workEnd
+	endsWork := t.version >= VersionJobs && !isKept && !isTakeover
 	for l := range h.locks {
 		if !t.replacesPrevious(l, h) {
 			continue

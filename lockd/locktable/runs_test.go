@@ -29,6 +29,17 @@ func (fx *fixture) run(s session.Ref, name string, isJob bool, outcome locktypes
 	return granted.PreviousResult.Outcome
 }
 
+// reload rebuilds the table from its records.
+func (fx *fixture) reload() {
+	fx.t.Helper()
+	store := newMemStore()
+	store.lastChanges = fx.table.All()
+	for _, r := range store.lastChanges.Records {
+		store.records[string(r.Key)] = r.Value
+	}
+	fx.table = store.load(fx.t)
+}
+
 func TestFloodOfSuccessesEvictsOnlyTheOldestSuccesses(t *testing.T) {
 	fx := newFixture(t)
 	s := fx.open()
@@ -58,7 +69,7 @@ func TestFloodOfSuccessesEvictsOnlyTheOldestSuccesses(t *testing.T) {
 }
 
 func TestEvictedJobKeepsItsFailure(t *testing.T) {
-	fx := newFixture(t)
+	fx := newFixtureAtVersion(t, locktable.VersionOptions)
 	s := fx.open()
 	fx.run(s, "failed", true, locktypes.Failed)
 	for _, name := range numberedNames("job/", 0, locktable.MaxJobs+1) {
@@ -76,12 +87,7 @@ func TestJobThatRanLongestAgoIsEvicted(t *testing.T) {
 		fx.run(s, name, true, locktypes.Succeeded)
 	}
 	fx.run(s, names[0], true, locktypes.Failed)
-	store := newMemStore()
-	store.lastChanges = fx.table.All()
-	for _, r := range store.lastChanges.Records {
-		store.records[string(r.Key)] = r.Value
-	}
-	fx.table = store.load(t) // The order of eviction must survive a restart.
+	fx.reload() // The order of eviction must survive a restart.
 	fx.run(s, "new", true, locktypes.Succeeded)
 	var got []string
 	for job := range fx.table.Jobs() {

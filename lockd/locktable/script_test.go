@@ -328,6 +328,8 @@ func (env *scriptEnv) options(a args) locktable.Options {
 			Message: a.pairs["message"],
 		},
 		Lost: a.has("lost"), Jobs: env.number(a.pairs["jobs"]), UnixMilli: env.number(a.pairs["unix"]),
+		RetryFailed: a.has("retry-failed"), NotStarted: a.has("not-started"),
+		ExpectEvery: env.duration(a.pairs["every"], 0),
 	}
 	for outcome := locktypes.Succeeded; outcome <= locktypes.Interrupted; outcome++ {
 		if outcome.String() == a.pairs["outcome"] {
@@ -396,6 +398,8 @@ func (env *scriptEnv) parseCommand(a args) locktable.Command {
 		return &locktable.EndBroken{Term: env.termOf(a), Name: a.words[1], Token: env.number(a.pairs["token"])}
 	case "slots":
 		return &locktable.SetSlots{Name: a.words[1], Limit: uint32(env.number(a.words[2]))}
+	case "forget":
+		return &locktable.ForgetJob{Name: a.words[1]}
 	case "take":
 		return &locktable.TakeLease{
 			ID: idFromName(a.words[1]), Name: a.words[2], Token: env.number(a.pairs["token"]),

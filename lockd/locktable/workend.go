@@ -61,11 +61,11 @@ func (t *Table) keepWorkEnd(h *hold, reason EndReason, at time.Duration, e *Work
 	if t.version < VersionOptions {
 		return
 	}
+	t.recordRun(h, reason, at, e)
 	kept := e.OrZero()
 	kept.At = cmp.Or(kept.At, at)
 	h.extra.details.workEnd = &kept
 	t.addDirtyBytes(kept.size())
-	t.recordRun(h, reason, at, e)
 }
 
 // size returns an upper bound on both the encoded size and the memory usage of e, which may be nil.

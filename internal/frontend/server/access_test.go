@@ -122,6 +122,8 @@ func requestsForHold(id uint64, ref wire.Ref, seq uint64, name string, token uin
 		&wire.History{ID: id, Name: name},
 		&wire.Top{ID: id},
 		&wire.Watch{ID: id, Name: name},
+		&wire.ListJobs{ID: id, Prefix: "a/"},
+		&wire.ForgetJob{ID: id, Name: name},
 	}
 }
 

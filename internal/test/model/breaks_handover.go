@@ -4,6 +4,7 @@ import (
 	"slices"
 	"unicode/utf8"
 
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/session"
 )
@@ -168,7 +169,7 @@ func (m *Model) ready(cmd *locktable.Ready) locktable.Reply {
 // reports false and does nothing unless the successor can acquire all of its locks.
 func (m *Model) handOver(h *hold) bool {
 	w := h.successor
-	if w == nil || !m.isWaiting(w) {
+	if w == nil || !m.isWaiting(w) || (retriesFailed(w.req) && h.result.Outcome == locktypes.Succeeded) {
 		return false
 	}
 	for _, name := range w.req.Names {

@@ -37,7 +37,7 @@ func TestHistories(t *testing.T) {
 		}
 	})
 	entries := 0
-	for code := locktable.OK; code <= locktable.WaitQuota; code++ {
+	for code := locktable.OK; code <= locktable.Skipped; code++ {
 		entries += counts[code.String()]
 		// Short histories cannot reach the per-session and per-lock limits, which have their own
 		// tests.
@@ -443,7 +443,14 @@ func (h *history) compareState(t *rapid.T, desc entry) {
 			t.Fatalf("%v: revocations differ (-model +table):\n%s", desc, diff(want, got))
 		}
 	}
-	jobs := slices.SortedFunc(h.table.Jobs(), func(a, b locktable.Job) int { return cmp.Compare(a.Name, b.Name) })
+	var jobs []model.Job
+	for j := range h.table.JobTable() {
+		jobs = append(jobs, model.Job{
+			Name: j.Name, Interval: j.Interval, Token: j.Last.Token, Outcome: j.Outcome,
+			LastSuccess: uint64(max(j.LastSuccess.UnixMilli(), 0)),
+		})
+	}
+	slices.SortFunc(jobs, func(a, b model.Job) int { return cmp.Compare(a.Name, b.Name) })
 	if want := h.model.Jobs(); !slices.Equal(jobs, want) {
 		t.Fatalf("%v: jobs differ (-model +table):\n%s", desc, diff(want, jobs))
 	}

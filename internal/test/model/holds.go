@@ -84,7 +84,7 @@ func (m *Model) newHold(s *sessionState, a *locktable.Acquire) *hold {
 		slotCount: slotCount(a),
 		parent:    a.Parent,
 	}
-	m.extendMinHold(h, a.MinHold)
+	m.extendMinHold(h, a)
 	return h
 }
 

@@ -99,7 +99,8 @@ func (m *Model) changeKeys(s *sessionState, cmd *locktable.UpdateKeys) locktable
 	if reply.Code != locktable.OK {
 		return reply
 	}
-	for _, u := range cmd.Keys {
+	for i, u := range cmd.Keys {
+		m.markJob(i, u.Name, cmd.Options)
 		m.changeKey(s, &u, cmd)
 		if u.Action == locktable.KeyPut && reply.Token == 0 {
 			reply.Token = m.lastToken

@@ -83,6 +83,7 @@ func (m *Model) releaseLease(cmd *locktable.ReleaseLease) locktable.Reply {
 	m.recordRun(h, locktable.Released)
 	h.lease, h.originalEndReason, h.lockDelay = retainedLeaseID(h.lease, h.token), locktable.Released, 0
 	m.scheduleHoldEnd(h, min(h.endTime, addSaturating(m.clock, cmd.After)))
+	m.grantFreedLocks()
 	return locktable.Reply{Code: locktable.OK, Token: cmd.Token, Deadline: h.endTime}
 }
 

@@ -161,6 +161,7 @@ func (m *Model) grantFreedLocks() {
 func (m *Model) grantWaiters(l *lock) {
 	// Copy l.firstBlocked, because rejecting a waiter changes it.
 	o, firstBlocked := m.holderOccupancy(l), l.firstBlocked
+	m.removeSkipped(l)
 	for i := 0; i < len(l.queue) && !o.admitsNone(l.limit); {
 		w := l.queue[i]
 		if m.isWaiterCounted(w) && o.admits(w.req, l.limit) && (m.version < 2 || !w.before(firstBlocked)) {

@@ -3,14 +3,18 @@ package model
 import (
 	"time"
 
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/session"
 )
 
-// extendMinHold keeps the locks of a session hold unavailable for at least minHold from now.
-func (m *Model) extendMinHold(h *hold, minHold time.Duration) {
-	if minHold > 0 {
-		h.minHoldEnd = max(h.minHoldEnd, addSaturating(m.clock, minHold))
+// extendMinHold keeps the locks of a session hold unavailable for at least a.MinHold from now.
+func (m *Model) extendMinHold(h *hold, a *locktable.Acquire) {
+	if a.MinHold > 0 {
+		if h.minHoldEnd == 0 || !retriesFailed(a) {
+			h.needsSuccess = retriesFailed(a)
+		}
+		h.minHoldEnd = max(h.minHoldEnd, addSaturating(m.clock, a.MinHold))
 	}
 }
 
@@ -28,7 +32,7 @@ func (h *hold) blockedUntil() time.Duration {
 	if isAbnormal(h.session.endReason) {
 		until = addSaturating(until, h.lockDelay)
 	}
-	if h.pendingBreak == nil {
+	if h.pendingBreak == nil && !h.needsSuccess {
 		until = max(until, h.minHoldEnd)
 	}
 	return until
@@ -40,6 +44,7 @@ func (m *Model) retainForMinHold(h *hold, reason locktable.EndReason, at time.Du
 	switch {
 	case h.session == nil,
 		h.pendingBreak != nil,
+		h.needsSuccess && h.result.Outcome != locktypes.Succeeded,
 		reason == locktable.Broken,
 		reason == locktable.HandedOver,
 		h.minHoldEnd <= m.now:

@@ -27,7 +27,7 @@ type Model struct {
 	deletedLockEnds map[string]locktable.HoldEnd
 	deadlines       []deadline      // in firing order
 	lastRuns        map[string]run  // by lock name
-	jobs            map[string]bool // names of the monitored locks
+	jobs            map[string]*Job // by lock name
 	// needsRepair is true for a name whose last exclusive hold left unfinished work.
 	needsRepair map[string]bool
 
@@ -100,6 +100,8 @@ type hold struct {
 	pendingBreak *locktable.BreakMark
 	successor    *waiter
 	minHoldEnd   time.Duration // end of a session hold's minimum hold time
+	needsSuccess bool          // the minimum hold time applies only after a success
+	isRecorded   bool          // recordRun has recorded the end of the work
 	// originalEndReason is set if this lease exists only to enforce the minimum hold time of a
 	// session hold, or the delay of a release. It is the reason why the original hold ended.
 	originalEndReason locktable.EndReason
@@ -116,11 +118,12 @@ type hold struct {
 // waiter is a queued acquire request.
 type waiter struct {
 	queuePos
-	seq      uint64
-	session  *sessionState
-	req      *locktable.Acquire
-	deadline time.Duration
-	outcome  locktable.Reply // Code is 0 until the wait is resolved
+	seq       uint64
+	session   *sessionState
+	req       *locktable.Acquire
+	deadline  time.Duration
+	outcome   locktable.Reply // Code is 0 until the wait is resolved
+	isSkipped bool            // a holder has succeeded in the current entry
 }
 
 // queuePos is a position in a queue. Waiters are ordered by descending priority and then by log
@@ -144,7 +147,7 @@ func New() *Model {
 		deletedLockEnds: map[string]locktable.HoldEnd{},
 		needsRepair:     map[string]bool{},
 		lastRuns:        map[string]run{},
-		jobs:            map[string]bool{},
+		jobs:            map[string]*Job{},
 	}
 }
 
@@ -248,6 +251,8 @@ func (m *Model) execute(cmd locktable.Command) locktable.Reply {
 		return m.takeLease(c)
 	case *locktable.UpdateKeys:
 		return m.updateKeys(c)
+	case *locktable.ForgetJob:
+		return m.forgetJob(c.Name)
 	default:
 		return m.executeAdvanced(cmd)
 	}

@@ -1,10 +1,8 @@
 package model
 
 import (
-	"maps"
 	"reflect"
 	"slices"
-	"time"
 
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/lockd/locktable"
@@ -37,9 +35,17 @@ func (m *Model) acceptsOptions(cmd locktable.Command) bool {
 	if _, isRelease := cmd.(*locktable.Release); o.Unused && !isRelease {
 		return false
 	}
+	if _, isAcquire := cmd.(*locktable.Acquire); hasJobOption(o) && !isAcquire {
+		return false
+	}
+	isOnlyForJobs := len(o.HoldSpan) == 0 && !o.Lost && !hasLiveness
 	switch c := cmd.(type) {
 	case *locktable.Acquire:
-		return !hasReport && !o.Lost && !hasLiveness
+		return isOnlyForJobs && m.acceptsJobOptions(c)
+	case *locktable.UpdateKeys:
+		if m.version >= locktable.VersionJobs {
+			return isOnlyForJobs && o.Result == locktable.Result{}
+		}
 	case *locktable.Release:
 		return !hasJobs && !hasLiveness
 	case *locktable.ReleaseLease:
@@ -69,15 +75,6 @@ func (h *hold) report(o *locktable.Options) {
 	}
 }
 
-// markJobs starts to monitor the locks that a selects as jobs.
-func (m *Model) markJobs(a *locktable.Acquire) {
-	for i, name := range a.Names {
-		if a.Options != nil && a.Options.Jobs>>i&1 == 1 {
-			m.jobs[name] = true
-		}
-	}
-}
-
 // recordRun makes h the last run of its locks. A lost hold without a report is on record only for
 // a job. For other locks, the abnormal end implies the outcome.
 func (m *Model) recordRun(h *hold, reason locktable.EndReason) {
@@ -88,6 +85,9 @@ func (m *Model) recordRun(h *hold, reason locktable.EndReason) {
 	if r.result.Outcome == locktypes.NoOutcome && isAbnormal(reason) {
 		r.result.Outcome = locktypes.Interrupted
 	}
+	continues := reason == locktable.HandedOver && r.result.Outcome == locktypes.NoOutcome
+	endsWork := m.version >= locktable.VersionJobs && !h.isRecorded && !continues
+	h.isRecorded = true
 	for _, name := range h.names {
 		if !m.becomesPrevious(h, name) {
 			continue
@@ -98,7 +98,11 @@ func (m *Model) recordRun(h *hold, reason locktable.EndReason) {
 			r.lastSuccess = max(r.lastSuccess, h.releasedAt)
 		}
 		m.lastRuns[name] = r
-		if !m.jobs[name] && h.result.Outcome == locktypes.NoOutcome {
+		m.copyRunToJob(name)
+		if endsWork {
+			m.endWork(h, name, r.result.Outcome)
+		}
+		if m.jobs[name] == nil && h.result.Outcome == locktypes.NoOutcome {
 			delete(m.lastRuns, name)
 		}
 	}
@@ -160,18 +164,4 @@ func (m *Model) previous(names []string) (locktable.HoldEnd, locktable.Result) {
 		byEnd.end.Token = byResult.end.Token
 	}
 	return byEnd.end, byResult.result
-}
-
-// Jobs returns the monitored locks that have a run on record, ordered by name.
-func (m *Model) Jobs() (jobs []locktable.Job) {
-	for _, name := range slices.Sorted(maps.Keys(m.jobs)) {
-		if r, ok := m.lastRuns[name]; ok {
-			job := locktable.Job{Name: name, Outcome: r.result.Outcome}
-			if r.lastSuccess != 0 {
-				job.LastSuccess = time.UnixMilli(int64(r.lastSuccess))
-			}
-			jobs = append(jobs, job)
-		}
-	}
-	return jobs
 }

@@ -7,6 +7,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/lockd/lockd/internal/protocol/locktypes"
+	"github.com/lockd/lockd/internal/test/model"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/session"
 )
@@ -24,6 +25,9 @@ func (h *history) maybeSetOptions(t *rapid.T, cmd locktable.Command) {
 			{Lost: true},
 			{Jobs: 1},
 			{Unused: true},
+			{RetryFailed: true},
+			{NotStarted: true, Result: locktable.Result{Outcome: locktypes.Failed}},
+			{ExpectEvery: time.Hour},
 			{UnixMilli: 1},
 			{Liveness: []byte{1}},
 			{HoldSpan: make([]byte, locktypes.TraceContextLen)},
@@ -37,8 +41,16 @@ func (h *history) maybeSetOptions(t *rapid.T, cmd locktable.Command) {
 	switch c := cmd.(type) {
 	case *locktable.Acquire:
 		o.Jobs = uint64(max(randomInt(t, "jobs", 40)-32, 0))
+		if h.model.Version() >= locktable.VersionJobs {
+			addJobOptions(t, c, o)
+		}
+	case *locktable.UpdateKeys:
+		if randomInt(t, "key of a job", 8) < 7 {
+			return
+		}
+		o.Jobs = 1
 	case *locktable.Release, *locktable.ReleaseLease:
-		o.Lost, o.UnixMilli = randomInt(t, "lost", 6) == 5, uint64(randomInt(t, "wall clock", 100))
+		o.Lost, o.UnixMilli = randomInt(t, "lost", 6) == 5, uint64(1+randomInt(t, "wall clock", 100))
 		_, isRelease := c.(*locktable.Release)
 		o.Unused = isRelease && randomInt(t, "unused", 8) == 7
 		o.Result.Outcome = locktypes.Outcome(randomInt(t, "outcome", 4))
@@ -60,12 +72,27 @@ func (h *history) maybeSetOptions(t *rapid.T, cmd locktable.Command) {
 	}
 }
 
+// addJobOptions sometimes adds options of cluster version 8, and adapts the request to them.
+func addJobOptions(t *rapid.T, a *locktable.Acquire, o *locktable.Options) {
+	o.ExpectEvery = time.Duration(max(randomInt(t, "interval", 20)-17, 0)) * time.Hour
+	switch n := randomInt(t, "job option", 20); {
+	case a.LeaseTTL != 0:
+	case n == 19:
+		a.Wait, a.MinHold, o.NotStarted, o.Result.Outcome = 0, 0, true, locktypes.Failed
+	case n%2 == 1 && len(a.Names) == 1 && a.Mode == locktable.Exclusive:
+		a.MinHold, o.RetryFailed = max(a.MinHold, time.Second), true
+	}
+}
+
 // runCommand returns the next step of a run: an acquisition, or one of the ways to end a hold.
 func (h *history) runCommand(t *rapid.T) locktable.Command {
 	name := pick(t, "run name", []string{"a", "a", "a", "b"})
 	last, ok := h.commands[len(h.commands)-1].(*locktable.Acquire)
 	if ok && len(last.Names) > 0 && randomInt(t, "undo", 6) == 5 {
 		return &locktable.Cancel{Request: h.requestFor(t, last.Session), Name: last.Names[0], Target: last.Seq}
+	}
+	if randomInt(t, "forget", 30) == 29 {
+		return &locktable.ForgetJob{Name: name}
 	}
 	holder, action := h.randomHolder(t, name), randomInt(t, "run action", 8)
 	if h.model.Retained(holder.Token) && action < 6 {
@@ -115,10 +142,20 @@ var outcomeScenarios = map[string]scenario{
 		return ok && len(s.effects) > 0 && s.effects[0].How == locktable.Expired
 	},
 	"failed job has an earlier success": func(s appliedEntry) bool {
-		return slices.ContainsFunc(s.h.model.Jobs(), func(j locktable.Job) bool {
-			return j.Outcome == locktypes.Failed && !j.LastSuccess.IsZero()
+		return slices.ContainsFunc(s.h.model.Jobs(), func(j model.Job) bool {
+			return j.Outcome == locktypes.Failed && j.LastSuccess != 0
 		})
 	},
+	"standby is skipped": withEffect(func(e locktable.Effect) bool { return e.Reply.Code == locktable.Skipped }),
+	"request after a success is skipped": func(s appliedEntry) bool {
+		a, ok := s.cmd.(*locktable.Acquire)
+		return ok && a.MinHold > 0 && s.reply.Code == locktable.Skipped && s.reply.Index == s.h.index
+	},
+	"run does not start": func(s appliedEntry) bool {
+		a, ok := s.cmd.(*locktable.Acquire)
+		return ok && a.MinHold == 0 && s.reply.Code == locktable.Skipped && len(s.effects) > 1
+	},
+	"job is forgotten":             withReply[*locktable.ForgetJob](locktable.OK),
 	"Release with invalid options": withReply[*locktable.Release](locktable.Invalid),
 	"Close with invalid options":   withReply[*locktable.Close](locktable.Invalid),
 	"Expire with invalid options":  withReply[*locktable.Expire](locktable.Invalid),

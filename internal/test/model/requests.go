@@ -99,12 +99,17 @@ func (m *Model) acquire(a *locktable.Acquire) locktable.Reply {
 	if !m.assignAccount(s, a.For) {
 		return m.storeReply(s, a.Seq, locktable.Reply{Code: locktable.HoldQuota})
 	}
-	m.markJobs(a)
+	for i, name := range a.Names {
+		m.markJob(i, name, a.Options)
+	}
 	for _, name := range a.Names {
 		m.cleanUp(name)
 	}
 	if reply, ok := m.immediateReply(s, a); ok {
 		return m.storeReply(s, a.Seq, reply)
+	}
+	if m.isSkippedAtOnce(a) {
+		return m.storeReply(s, a.Seq, locktable.Reply{Code: locktable.Skipped})
 	}
 	pos := queuePos{a.Priority, m.index}
 	admitted := m.clock >= m.embargoEnd
@@ -136,6 +141,9 @@ func (m *Model) acquire(a *locktable.Acquire) locktable.Reply {
 	}
 	if !admitted {
 		return m.storeReply(s, a.Seq, m.enqueue(w))
+	}
+	if isUnstarted(a) {
+		return m.storeReply(s, a.Seq, m.failUnstarted(m.newHold(s, a)))
 	}
 	return m.storeReply(s, a.Seq, m.grant(m.newHold(s, a), leaseDuration(a.LeaseTTL)))
 }
@@ -191,7 +199,7 @@ func (m *Model) immediateReply(s *sessionState, a *locktable.Acquire) (locktable
 			}
 			if a.Reentrant && h.mode == a.Mode && len(h.names) == 1 {
 				h.reentryDepth++
-				m.extendMinHold(h, a.MinHold)
+				m.extendMinHold(h, a)
 				if m.version >= locktable.VersionKeyGuard {
 					h.lockDelay = max(h.lockDelay, a.Delay)
 				}

@@ -1,0 +1,84 @@
+package server_test
+
+import (
+	"maps"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/lockd/lockd/internal/protocol/locktypes"
+	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/lockd/locktable"
+)
+
+func TestJobStatuses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := newRestrictedCluster(t)
+		a, b := cluster.connectAs("a"), cluster.connectAs("b")
+		ref, seq := a.openPrivateSession(1), uint64(0)
+		start := func(name string) uint64 {
+			seq++
+			m := a.newAcquire(ref, seq, 0, name)
+			m.Options = []wire.Option{{Tag: locktypes.TagExpectEvery, Number: 2000}}
+			return a.call(m, wire.Granted).Token
+		}
+		run := func(name string, outcome locktypes.Outcome) {
+			token := start(name)
+			seq++
+			m := a.newRelease(ref, seq, name, token)
+			m.Options = []wire.Option{{Tag: locktypes.TagOutcome, Number: uint64(outcome)}}
+			a.call(m, wire.OK)
+		}
+		run("hidden", locktypes.Failed)
+		run("tmp/failed", locktypes.Failed)
+		run("tmp/retrying", locktypes.Interrupted)
+		run("tmp/stopped", locktypes.Succeeded)
+		run("tmp/late", locktypes.Succeeded)
+		start("tmp/hung")
+		time.Sleep(4 * time.Second)
+		run("tmp/fine", locktypes.Succeeded)
+		start("tmp/retrying")
+		start("tmp/late")
+		start("tmp/new")
+		cluster.propose(locktable.Encode(&locktable.Acquire{
+			Header:  locktable.Header{Options: &locktable.Options{Jobs: 1}},
+			Request: locktable.Request{Session: ref, Seq: seq + 1},
+			Names:   []string{"tmp/former prefix"}, Mode: locktable.Exclusive,
+		}))
+
+		b.send(&wire.ListJobs{ID: b.nextID()})
+		got := map[string]string{}
+		for _, job := range expect[*wire.JobsReply](b).Jobs {
+			got[job.Name] = job.Status.String()
+		}
+		want := map[string]string{
+			"tmp/failed": "failed", "tmp/retrying": "interrupted", "tmp/stopped": "overdue", "tmp/late": "overdue",
+			"tmp/hung": "hung", "tmp/fine": "succeeded", "tmp/new": "running", "tmp/former prefix": "unmonitored",
+		}
+		if !maps.Equal(got, want) {
+			t.Errorf("got %v, want %v", got, want)
+		}
+	})
+}
+
+// An older node would stop at an entry with an unknown option.
+func TestJobOptionsNeedVersion8(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := newTestCluster(t, 1)
+		cluster.propose(locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.VersionOptions}))
+		c := cluster.connect(0)
+		ref := c.openSession(1)
+		for i, tag := range []locktypes.OptionTag{
+			locktypes.TagRetryFailed, locktypes.TagExpectEvery, locktypes.TagNotStarted,
+		} {
+			m := c.newAcquire(ref, uint64(i+1), 0, string(rune('a'+i)))
+			m.MinHold, m.Options = time.Minute, []wire.Option{{Tag: tag, Number: 1000}}
+			c.send(m)
+			if f := expect[*wire.Failure](c); f.Code != wire.Unsupported {
+				t.Errorf("option %d: got %+v, want unsupported", tag, f)
+			}
+			m.ID, m.Options[0].Droppable = c.nextID(), true
+			c.call(m, wire.Granted)
+		}
+	})
+}
