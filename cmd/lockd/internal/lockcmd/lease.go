@@ -30,6 +30,7 @@ func LeaseAcquire(p *command.Program) *cli.Command {
 				Usage: "Acquire one of `N` semaphore slots; all clients must use the same N",
 			},
 			allFlag(),
+			expectEveryFlag(),
 			&cli.DurationFlag{
 				Name:  "lock-delay",
 				Usage: "Keep the lock unavailable for `DURATION` if the lease expires",
@@ -158,5 +159,8 @@ func (c *runner) parseLeaseRequest() (*lockRequest, error) {
 	if f.IsSet("wait") && req.maxWait <= 0 {
 		req.tryOnly = true
 	}
-	return req, c.validateLockFlags(req)
+	if err := c.validateLockFlags(req); err != nil {
+		return nil, err
+	}
+	return req, c.validateJobFlags(req)
 }

@@ -30,8 +30,9 @@ func (c *runner) withLimit(ctx context.Context, req *lockRequest) (context.Conte
 	if !req.hasLimit() {
 		return context.WithCancel(ctx)
 	}
-	// The term req.maxWait applies if the sum overflows.
-	limit := max(c.Timeout()-time.Since(c.startedAt), responseMargin, req.maxWait+responseMargin, req.maxWait)
+	wait := req.remainingWait()
+	// The term wait applies if the sum overflows.
+	limit := max(c.Timeout()-time.Since(c.startedAt), responseMargin, wait+responseMargin, wait)
 	return context.WithTimeoutCause(ctx, limit, errLimit)
 }
 

@@ -86,11 +86,12 @@ descendants. Windows does not support --for.
 If OTEL_EXPORTER_OTLP_ENDPOINT is set, lockd exports one trace with the wait and
 the hold. The command can add its own spans through TRACEPARENT and TRACESTATE.
 
-` + limitHelp + `
+` + limitHelp + ` With --retry-failed,
+connecting is part of --wait and may take all of it.
 
 lockd normally exits with the command's exit code. The exit code is 75 if the
 lock was not acquired, and 76 if the lock was lost while the command was
-running.
+running or --at-most has passed.
 
 Examples:
 lockd lock jobs/nightly -- ./nightly.sh --full
@@ -99,6 +100,8 @@ lockd lock jobs/mail --at-least 50s -n -- ./mail.sh     # one run per minute
 lockd lock gpu --slots 4 --wait 10m -- ./train.sh       # semaphore
 lockd lock config --shared -c 'cat config | ./check'
 lockd lock --all accounts/1 accounts/2 -- ./transfer.sh
+# Run a job on several hosts until one of them succeeds:
+lockd lock jobs/sync --at-least 12h --retry-failed --wait 3h -- ./nightly.sh
 # Hold the lock until this script and its child processes have exited:
 LOCKD_TOKEN=$(lockd lock jobs/nightly --for $$) || exit
 export LOCKD_TOKEN`
@@ -122,12 +125,7 @@ func Lock(p *command.Program) *cli.Command {
 				Usage: "Run no command; hold the lock in the background until the process with this `PID` exits. " +
 					"A shell script passes $$, its own PID",
 			},
-			&cli.DurationFlag{
-				Name: "at-least",
-				Usage: "Keep the lock for at least `DURATION` after acquiring it, even if the command exits " +
-					"earlier. Use this to prevent other hosts from repeating a scheduled job",
-			},
-		}, slices.Concat(waitFlags(), holdFlags(), commandFlags())...),
+		}, slices.Concat(jobFlags(), waitFlags(), holdFlags(), commandFlags())...),
 		Action: action(p, runLock),
 	}
 }
@@ -182,6 +180,11 @@ func holdFlags() []cli.Flag {
 		&cli.DurationFlag{
 			Name:  "lock-delay",
 			Usage: "If the session expires, keep the lock unavailable for `DURATION`",
+		},
+		&cli.DurationFlag{
+			Name: "at-most",
+			Usage: "After holding the lock for `DURATION`, treat it as lost: stop the command, " +
+				"record the outcome \"interrupted\" and apply --lock-delay",
 		},
 		&cli.StringFlag{Name: "value", Usage: "Attach `TEXT` to the hold, visible to other clients"},
 	}
@@ -241,7 +244,7 @@ func (c *runner) acquireAndRun(
 		return err
 	})
 	if l != nil {
-		defer c.unlock(ctx, req, l)
+		defer c.unlock(ctx, req, l, sigs)
 	}
 	if errors.Is(err, client.ErrLockLost) { // the hold ended while a message about the wait blocked
 		return &exit.Error{Code: exit.LockLost, LockLost: true, Err: err}
@@ -253,6 +256,9 @@ func (c *runner) acquireAndRun(
 			c.report(l, client.Result{Outcome: client.OutcomeInterrupted}, nil)
 		}
 		return err
+	}
+	if req.maxHold > 0 {
+		defer stopRequests.OnTimeLimit(req.maxHold, req.stopTime)()
 	}
 	c.Verbosef("acquired %s, token %d%s", apitypes.QuoteList(req.names), l.Token(), previousHoldWarning(l))
 	c.reportPreviousBreak(req.names, l.Previous())
@@ -288,14 +294,18 @@ func (c *runner) withSession(
 		return err
 	}
 	c.startedAt = time.Now()
-	open := c.openSession
 	if req.isService {
 		c.service = startService(ctx, c.Context, req.names[0])
 	}
-	if req.isService && !req.hasLimit() {
-		open = c.awaitSession
+	var s *client.Session
+	switch {
+	case req.isService && !req.hasLimit():
+		s, err = c.awaitSession(ctx, sigs, cl, c.service.set)
+	case req.retryFailed && req.maxWait > c.Timeout():
+		s, err = c.openStandbySession(ctx, req, sigs, cl)
+	default:
+		s, err = c.openSession(ctx, sigs, cl)
 	}
-	s, err := open(ctx, sigs, cl)
 	c.startWaitReport = func() (stop func()) {
 		return c.reportWait(ctx, func(ctx context.Context) (client.Explanation, error) {
 			return cl.Explain(ctx, req.names[0], append(slices.Clone(req.options), client.InSession(s))...)
@@ -373,6 +383,9 @@ func (c *runner) notAcquired(req *lockRequest, cause error) error {
 	if c.Quiet {
 		return &exit.Error{Code: req.conflictExitCode} // no message, because cron emails any output
 	}
+	if errors.Is(cause, client.ErrSkipped) {
+		return skippedError(req)
+	}
 	var reasons []string
 	if req.maxWait > 0 {
 		reasons = append(reasons, fmt.Sprintf("timed out after %v", req.maxWait))
@@ -414,6 +427,9 @@ func (c *runner) holdUntilStopped(
 	if cause == nil || supervise.SignalCause(waitCtx) != nil {
 		return nil //nolint:nilerr // a signal is the normal way to end
 	}
+	if _, ok := errors.AsType[supervise.StuckError](cause); ok {
+		c.report(l, client.Result{Outcome: client.OutcomeInterrupted}, cause)
+	}
 	return lostError(l, cause)
 }
 
@@ -427,9 +443,18 @@ func lostError(l *client.Lock, cause error) error {
 }
 
 // unlock releases l. If the cluster does not respond, the lock is freed when the session ends.
-func (c *runner) unlock(ctx context.Context, req *lockRequest, l *client.Lock) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), command.CloseTimeout)
+func (c *runner) unlock(ctx context.Context, req *lockRequest, l *client.Lock, sigs *supervise.Signals) {
+	timeout, consequence := command.CloseTimeout, ""
+	if req.retryFailed && c.succeeded { // a standby repeats the job unless this release arrives
+		timeout, consequence = max(timeout, req.ttl), ", and the job may then run again"
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
 	defer cancel()
+	if timeout > command.CloseTimeout { // a signal restores the ordinary timeout
+		waitCtx, stopWaiting := sigs.Context(ctx)
+		defer stopWaiting()
+		defer context.AfterFunc(waitCtx, func() { time.AfterFunc(command.CloseTimeout, cancel) })()
+	}
 	lost := l.Err() != nil
 	release := l.Unlock
 	if c.forfeits {
@@ -438,8 +463,8 @@ func (c *runner) unlock(ctx context.Context, req *lockRequest, l *client.Lock) {
 	err := release(ctx)
 	c.ReleaseTimedOut = ctx.Err() != nil
 	if err != nil && !lost && !errors.Is(err, client.ErrLockLost) {
-		c.Infof("the cluster did not confirm the release; %s stays locked until the session expires",
-			apitypes.QuoteList(req.names))
+		c.Infof("the cluster did not confirm the release; %s stays locked until the session expires%s",
+			apitypes.QuoteList(req.names), consequence)
 	}
 }
 

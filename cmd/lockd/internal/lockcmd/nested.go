@@ -104,7 +104,7 @@ func (c *runner) requestLock(
 			stopStandby = c.service.standBy(ctx, s)
 		}))
 		if req.maxWait > 0 {
-			options = append(options, client.MaxWait(req.maxWait))
+			options = append(options, client.MaxWait(req.remainingWait()))
 		}
 		if len(blockedLocks) > 0 {
 			options = append(options, client.Parent(blockedLocks[0]))

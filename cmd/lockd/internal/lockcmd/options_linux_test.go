@@ -78,6 +78,11 @@ func optionSpecs() map[string]optionSpec {
 		"once":               {args: "--once", scenario: (*pairCase).checkOnce},
 		"service":            {args: "--service", scenario: (*pairCase).checkService},
 		"yield-after":        {args: "--yield-after 200ms", scenario: (*pairCase).checkYield},
+		"at-most":            {args: "--at-most 1h", scenario: (*pairCase).checkAtMost},
+		"expect-every":       {args: "--expect-every 1h", scenario: (*pairCase).checkExpectEvery},
+		"retry-failed": {
+			args: "--retry-failed", requiredOption: "at-least", scenario: (*pairCase).checkRetryFailed,
+		},
 	}
 }
 
@@ -90,6 +95,12 @@ var optionConflicts = []struct{ a, b, wordA, wordB string }{
 	{"for", "command", "--for", "--command"},
 	{"for", withCommand, "--for", "COMMAND"},
 	{"at-least", withoutCommand, "--at-least", "COMMAND"},
+	{"expect-every", withoutCommand, "--expect-every", "COMMAND"},
+	{"expect-every", "for", "--expect-every", "COMMAND"},
+	{"retry-failed", "for", "--retry-failed", "COMMAND"},
+	{"retry-failed", "shared", "--retry-failed", "--shared"},
+	{"retry-failed", "slots", "--retry-failed", "--slots"},
+	{"retry-failed", "all", "--retry-failed", "--all"},
 }
 
 // TestOptionPairs runs lock and elect with each pair of their options, with and without a command.
@@ -259,4 +270,43 @@ func (c *pairCase) checkYield() {
 		c.t.Errorf("the leader did not yield: %v", err)
 	}
 	r.waitForStderr(client.ErrYielded.Error())
+}
+
+// checkAtMost checks that the hold ends as interrupted at the time limit.
+func (c *pairCase) checkAtMost() {
+	extra := []string{"--at-most", "10ms"}
+	if c.subcommand == "elect" {
+		extra = append(extra, "--once")
+	}
+	r := c.start(c.newName(), pairScript, extra...)
+	r.waitForStderr("time limit of 10ms exceeded")
+	if code := r.wait(); code != exit.LockLost && !c.has("for") {
+		c.t.Errorf("got exit code %d (want %d), stderr: %s", code, exit.LockLost, r.stderr.String())
+	}
+	if c.has("at-least") || c.has("lock-delay") {
+		return
+	}
+	l := clitest.MustLock(c.t, c.node.client, r.name, c.conflictingOptions()...)
+	if outcome := l.PreviousResult().Outcome; outcome != client.OutcomeInterrupted {
+		c.t.Errorf("got outcome %v, want interrupted", outcome)
+	}
+}
+
+// checkExpectEvery checks that the lock becomes a job.
+func (c *pairCase) checkExpectEvery() {
+	name := c.newName() + "/job"
+	c.start(name, "true").wait()
+	table, err := c.node.client.Jobs(c.t.Context(), name)
+	if err != nil || len(table.Jobs) == 0 || table.Jobs[0].Interval != time.Hour {
+		c.t.Errorf("Jobs() = %+v, %v; want an hourly job", table, err)
+	}
+}
+
+// checkRetryFailed checks that a failed run has no minimum hold time.
+func (c *pairCase) checkRetryFailed() {
+	r := c.start(c.newName(), "exit 3")
+	if code := r.wait(); code != 3 {
+		c.t.Errorf("got exit code %d (want 3), stderr: %s", code, r.stderr.String())
+	}
+	clitest.MustLock(c.t, c.node.client, r.name)
 }

@@ -22,10 +22,13 @@ type lockRequest struct {
 	options            []client.Option
 	tryOnly, multiLock bool
 	maxWait            time.Duration // 0 means forever
+	waited             time.Duration // the part of maxWait that a standby has spent connecting
 	conflictExitCode   int
 	ttl                time.Duration
 	grace              time.Duration // the session's disconnect grace period
 	minHold            time.Duration // from --at-least
+	maxHold            time.Duration // from --at-most
+	retryFailed        bool
 	// pid is the process ID from --for, or 0 if the flag is not set.
 	pid int
 	// targetExited is closed when the process with the ID pid exits.
@@ -55,6 +58,9 @@ func (req *lockRequest) minTimeToExpiry() time.Duration {
 // hasLimit reports whether --try or --wait limits the wait.
 func (req *lockRequest) hasLimit() bool { return req.tryOnly || req.maxWait > 0 }
 
+// remainingWait returns the time for which a request with --wait may be queued. It is positive.
+func (req *lockRequest) remainingWait() time.Duration { return max(req.maxWait-req.waited, 1) }
+
 // parseLockRequest parses the command line. It also looks up the command, so that a missing program
 // is reported before the lock is acquired.
 func (c *runner) parseLockRequest() (*lockRequest, error) {
@@ -63,7 +69,8 @@ func (c *runner) parseLockRequest() (*lockRequest, error) {
 		tryOnly: f.Bool("try"), multiLock: f.Bool("all"), maxWait: f.Duration("wait"),
 		conflictExitCode: f.Int("conflict-exit-code"),
 		ttl:              f.Duration("ttl"), grace: f.Duration("grace"), stopTime: f.Duration("stop-time"),
-		minHold: f.Duration("at-least"), pid: f.Int("for"),
+		minHold: f.Duration("at-least"), maxHold: f.Duration("at-most"), retryFailed: f.Bool("retry-failed"),
+		pid: f.Int("for"),
 	}
 	req.value = []byte(f.String("value"))
 	req.names, req.argv = cmdline.SplitCommand(f.Args().Slice())
@@ -83,6 +90,9 @@ func (c *runner) parseLockRequest() (*lockRequest, error) {
 		return nil, err
 	}
 	if err := c.validateCommandFlags(req); err != nil {
+		return nil, err
+	}
+	if err := c.validateJobFlags(req); err != nil {
 		return nil, err
 	}
 	req.options = LockOptions(c.Flags)
@@ -130,6 +140,8 @@ func (c *runner) validateLockFlags(req *lockRequest) error {
 	case req.stopTime < 0 || req.stopTime > req.minTimeToExpiry()/2:
 		return c.UsageErrorf("invalid --stop-time %v: must be at most half of --ttl or --grace (%v)",
 			req.stopTime, req.minTimeToExpiry())
+	case f.IsSet("at-most") && req.maxHold <= 0:
+		return c.UsageErrorf("invalid --at-most %v: must be positive", req.maxHold)
 	case f.Int("take") < 0:
 		c.Warnf("--take has no effect, because it is negative")
 	}
@@ -182,6 +194,12 @@ func LockOptions(f *cli.Context) []client.Option {
 	}
 	if d := f.Duration("at-least"); d > 0 {
 		options = append(options, client.AtLeast(d))
+	}
+	if f.Bool("retry-failed") {
+		options = append(options, client.RetryFailed())
+	}
+	if d := f.Duration("expect-every"); d > 0 {
+		options = append(options, client.ExpectEvery(d))
 	}
 	if d := f.Duration("lock-delay"); d != 0 {
 		options = append(options, client.LockDelay(d))

@@ -30,8 +30,13 @@ func commandResult(r supervise.Result, includesDescendants bool) client.Result {
 }
 
 // report sets the result that the release of l reports. A command that lockd has stopped for any
-// reason but a break or a yield was about to lose its lock, so the hold must end as expired.
+// reason but a break or a yield was stuck or about to lose its lock, so the hold must end as
+// expired.
 func (c *runner) report(l *client.Lock, result client.Result, stopCause error) {
+	if stuck, ok := errors.AsType[supervise.StuckError](stopCause); ok {
+		result.Message = stuck.Error()
+	}
+	c.succeeded = result.Outcome == client.OutcomeSucceeded
 	_ = l.SetResult(result) // the outcome is valid
 	c.forfeits = stopCause != nil && !errors.Is(stopCause, client.ErrBroken) && !errors.Is(stopCause, client.ErrYielded)
 }

@@ -21,6 +21,8 @@ type runner struct {
 	terminating bool
 	// forfeits is true if the current hold must end as expired; see report.
 	forfeits bool
+	// succeeded is true if the release of the current hold reports a success.
+	succeeded bool
 	// startWaitReport starts a wait report: a goroutine that prints why a lock request is still
 	// queued. It is set by withSession.
 	startWaitReport func() (stop func())

@@ -84,11 +84,13 @@ func (s *serviceStatus) lead(ctx context.Context, l *client.Lock) {
 	}
 }
 
-// awaitSession is like openSession, but tries again for as long as the cluster is unavailable.
+// awaitSession is like openSession, but tries again for as long as the cluster is unavailable. It
+// calls report after each failed attempt.
 func (c *runner) awaitSession(
 	ctx context.Context,
 	sigs *supervise.Signals,
 	cl *client.Client,
+	report func(ctx context.Context, status string),
 ) (*client.Session, error) {
 	for {
 		s, err := c.openSession(ctx, sigs, cl)
@@ -98,12 +100,15 @@ func (c *runner) awaitSession(
 		waitCtx, stopWaiting := sigs.Context(ctx)
 		cause := c.DiagnoseError(waitCtx, err)
 		if waitCtx.Err() == nil {
-			c.service.set(ctx, fmt.Sprintf("%s: %v", waitingForCluster, cause))
+			report(ctx, fmt.Sprintf("%s: %v", waitingForCluster, cause))
 		}
 		sleep.For(waitCtx, statusInterval)
 		stopWaiting()
 		if sigErr := supervise.SignalCause(waitCtx); sigErr != nil {
 			return nil, sigErr
+		}
+		if ctx.Err() != nil {
+			return nil, err
 		}
 	}
 }

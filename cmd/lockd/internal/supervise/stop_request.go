@@ -2,6 +2,7 @@ package supervise
 
 import (
 	"context"
+	"fmt"
 	"sync"
 	"time"
 
@@ -20,12 +21,12 @@ type StopRequest struct {
 	Deadline time.Time
 }
 
-// StopRequests carries the stop requests for one hold. There are at most two: one because an
-// operator breaks the lock, and one because the leader yields.
+// StopRequests carries the stop requests for one hold. There are at most three: one each for a
+// break, a yield and the time limit.
 type StopRequests chan StopRequest
 
 // NewStopRequests returns a channel with enough capacity that senders never block.
-func NewStopRequests() StopRequests { return make(StopRequests, 2) }
+func NewStopRequests() StopRequests { return make(StopRequests, 3) }
 
 // OnBreak returns the client option that turns a graceful break into a stop request.
 func (r StopRequests) OnBreak() client.Option {
@@ -47,4 +48,17 @@ func (r StopRequests) OnYield(ctx context.Context, l *client.Lock, yieldAfter, s
 		cancel()
 		wg.Wait()
 	}
+}
+
+// A StuckError is the reason for stopping a command that appears to be stuck. Its text is recorded
+// in the cluster, where other clients can read it.
+type StuckError string
+
+func (e StuckError) Error() string { return string(e) }
+
+// OnTimeLimit sends a stop request after limit, which gives the command stopTime to exit. The
+// returned function cancels the limit.
+func (r StopRequests) OnTimeLimit(limit, stopTime time.Duration) (stop func() bool) {
+	cause := StuckError(fmt.Sprintf("time limit of %v exceeded", limit))
+	return time.AfterFunc(limit, func() { r <- StopRequest{Cause: cause, Deadline: time.Now().Add(stopTime)} }).Stop
 }

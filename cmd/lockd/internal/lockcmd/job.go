@@ -1,0 +1,91 @@
+package lockcmd
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/supervise"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/protocol/locktypes"
+)
+
+// jobFlags returns the flags for a scheduled job that several hosts start.
+func jobFlags() []cli.Flag {
+	return []cli.Flag{
+		&cli.DurationFlag{
+			Name: "at-least",
+			Usage: "Keep the lock for at least `DURATION` after acquiring it, even if the command exits earlier. " +
+				"With --try or --retry-failed, other hosts then skip a scheduled job; otherwise they run it later",
+		},
+		&cli.BoolFlag{
+			Name: "retry-failed",
+			Usage: "Apply --at-least only after a success. While another host runs the job, stand by: run the " +
+				"command if that host fails or dies, and exit with the code of -E if it succeeds",
+		},
+		expectEveryFlag(),
+	}
+}
+
+func expectEveryFlag() cli.Flag {
+	return &cli.DurationFlag{
+		Name:  "expect-every",
+		Usage: "Monitor the lock as a job that should have the outcome \"succeeded\" once per `DURATION`",
+	}
+}
+
+// validateJobFlags rejects invalid uses of --retry-failed and --expect-every.
+func (c *runner) validateJobFlags(req *lockRequest) error {
+	const needsCommand = "%s requires a COMMAND, whose exit code shows whether the job has succeeded"
+	f := c.Flags
+	switch interval := f.Duration("expect-every"); {
+	case !f.IsSet("expect-every"):
+	case interval < locktypes.MinJobInterval || interval > locktypes.MaxJobInterval:
+		return c.UsageErrorf("invalid --expect-every %s: must be between 1s and 8784h (366 days)",
+			apitypes.FormatDuration(interval))
+	case len(req.argv) == 0 && !c.IsOneOf("lease"):
+		return c.UsageErrorf(needsCommand, "--expect-every")
+	}
+	switch {
+	case !req.retryFailed:
+	case req.minHold == 0:
+		return c.UsageErrorf("--retry-failed requires --at-least, the time for which a success prevents further runs")
+	case len(req.argv) == 0:
+		return c.UsageErrorf(needsCommand, "--retry-failed")
+	case len(req.names) > 1 || !c.isExclusive():
+		return c.UsageErrorf("--retry-failed requires one exclusive lock; remove --shared, --slots or --all")
+	}
+	return nil
+}
+
+func (c *runner) isExclusive() bool { return !c.Flags.Bool("shared") && !c.Flags.IsSet("slots") }
+
+// openStandbySession is like openSession, but an outage may last for the whole of --wait. The time
+// that it takes counts as part of the wait.
+func (c *runner) openStandbySession(
+	ctx context.Context, req *lockRequest, sigs *supervise.Signals, cl *client.Client,
+) (*client.Session, error) {
+	ctx, cancel := context.WithTimeout(ctx, req.maxWait)
+	defer cancel()
+	isReported := false
+	s, err := c.awaitSession(ctx, sigs, cl, func(_ context.Context, status string) {
+		if !isReported {
+			c.Infof("%s", status)
+		}
+		isReported = true
+	})
+	req.waited = time.Since(c.startedAt)
+	return s, err
+}
+
+// skippedError returns the error for a request with --retry-failed whose job is already done.
+func skippedError(req *lockRequest) error {
+	return &exit.Error{
+		Code: req.conflictExitCode,
+		Err:  fmt.Errorf("%q skipped: another run has succeeded", req.names[0]),
+	}
+}

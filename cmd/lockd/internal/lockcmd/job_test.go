@@ -1,0 +1,169 @@
+//go:build unix
+
+package lockcmd
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/pipetest"
+	"github.com/lockd/lockd/internal/test/tier"
+	"github.com/lockd/lockd/lockd"
+)
+
+const standbyArgs = "lock a --at-least 1h --retry-failed "
+
+// startShell starts lockd with the space-separated args and a shell script as its command.
+func startShell(t *testing.T, endpoint, args, script string) *clitest.Process {
+	t.Helper()
+	return clitest.NewProcess(t, endpoint, append(strings.Fields(args), "-c", script)...).Start()
+}
+
+// expectExit checks the exit code of p, and that standard error contains message. If message is
+// empty, standard error must be empty too.
+func expectExit(t *testing.T, p *clitest.Process, want int, message string) {
+	t.Helper()
+	code := p.ExitCode()
+	stderr := p.ErrBuf.String()
+	if code != want || !strings.Contains(stderr, message) || (message == "" && stderr != "") {
+		t.Errorf("%q: got exit code %d, stderr %q; want %d and %q", p.Args[1:], code, stderr, want, message)
+	}
+}
+
+func waitForCounts(t *testing.T, c *client.Client, waiters, holders int) {
+	t.Helper()
+	clitest.WaitFor(t, "the waiters and holders", func() bool {
+		w, h := clitest.LockCounts(t, c, "a")
+		return w == waiters && h == holders
+	})
+}
+
+func onlyJob(t *testing.T, c *client.Client) client.Job {
+	t.Helper()
+	table, err := c.Jobs(t.Context(), "")
+	if err != nil || len(table.Jobs) != 1 {
+		t.Fatalf("Jobs() = %+v, %v; want one job", table, err)
+	}
+	return table.Jobs[0]
+}
+
+func limitToVersion7(_ int, c *lockd.Config) { c.MaxClusterVersion = 7 }
+
+func TestStandbysRunUntilOneSucceeds(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	endpoint, c := clitest.StartServerAndClient(t)
+	gate := pipetest.Mkfifo(t)
+	failing := startShell(t, endpoint, standbyArgs, `read go <"`+gate+`"; exit 3`)
+	waitForCounts(t, c, 0, 1)
+	succeeding := startShell(t, endpoint, standbyArgs+"-q --wait 1h", "true")
+	waitForCounts(t, c, 1, 1)
+	skipped := startShell(t, endpoint, standbyArgs+"--wait 1h", "true")
+	waitForCounts(t, c, 2, 1)
+	clitest.OpenGate(t, gate)
+	expectExit(t, failing, 3, "")
+	expectExit(t, succeeding, 0, "")
+	expectExit(t, skipped, exit.NotAcquired, `"a" skipped: another run has succeeded`)
+	expectExit(t, startShell(t, endpoint, standbyArgs+"-q -E 9", "true"), 9, "")
+}
+
+func TestStandbySurvivesOutages(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	proxy, endpoint := clitest.StartProxiedServer(t)
+	c := clitest.NewClient(t, endpoint)
+	l := clitest.MustLock(t, c, "a")
+	proxy.Partition()
+	p := startShell(t, proxy.Addr().String(), standbyArgs+"--timeout 1s --wait 1h --ttl "+clitest.ShortTTL, "exit 7")
+	p.WaitForLog(waitingForCluster)
+	proxy.Heal()
+	waitForCounts(t, c, 1, 1)
+	proxy.Partition()
+	waitForCounts(t, c, 0, 1) // the standby's session has expired
+	if err := l.Unlock(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	proxy.Heal()
+	expectExit(t, p, 7, waitingForCluster)
+}
+
+func TestStandbyReportsUnusableCluster(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	p := startShell(t, clitest.ClosedAddress(t), standbyArgs+"-q -E 0 --timeout 100ms --wait 400ms", "true")
+	expectExit(t, p, exit.Unavailable, "refused")
+	p = startShell(t, clitest.StartServer(t, limitToVersion7), standbyArgs+"-q -E 0 --wait 1h", "true")
+	expectExit(t, p, exit.Unavailable, "upgrade")
+}
+
+func TestSuccessIsReportedAfterOutage(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	proxy, endpoint := clitest.StartProxiedServer(t)
+	gate := pipetest.Mkfifo(t)
+	p := startShell(t, proxy.Addr().String(), standbyArgs+"--ttl 5m", `echo ready >&2; read go <"`+gate+`"`)
+	p.WaitForLog("ready")
+	proxy.Partition()
+	clitest.OpenGate(t, gate)
+	// The outage lasts longer than the timeout of an ordinary release.
+	expectExit(t, startShell(t, endpoint, "lock a -q --wait 4s", "true"), exit.NotAcquired, "")
+	proxy.Heal()
+	if code := p.ExitCode(); code != 0 || p.ErrBuf.String() != "ready\n" {
+		t.Errorf("got exit code %d, stderr %q; want a confirmed release", code, p.ErrBuf.String())
+	}
+}
+
+func TestLeaseDeclaresJob(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	endpoint, c := clitest.StartServerAndClient(t)
+	clitest.Run(t, endpoint, "lease", "acquire", "a", "--expect-every", "1h")
+	if job := onlyJob(t, c); job.Interval != time.Hour || job.Status != client.JobRunning {
+		t.Errorf("got %+v, want a running hourly job", job)
+	}
+}
+
+func TestTimeLimitForfeitsAfterWorkHasStopped(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	const stubborn = "trap '' TERM; while :; do sleep 0.05; done"
+	for name, test := range map[string]struct{ flags, script string }{
+		"clean exit":      {"", "trap 'exit 0' TERM; while :; do sleep 0.05; done"},
+		"ignored SIGTERM": {"--stop-time 100ms", stubborn},
+		"descendant":      {"--stop-time 100ms --until-last", "(" + stubborn + ") &"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			endpoint, c := clitest.StartServerAndClient(t)
+			const message = "time limit of 1s exceeded"
+			p := startShell(t, endpoint,
+				standbyArgs+"--at-most 1s --expect-every 1h --lock-delay 1m "+test.flags, test.script)
+			expectExit(t, p, exit.LockLost, message) // also waits for every process that has the output open
+			if r := onlyJob(t, c).Last.Result; r.Outcome != client.OutcomeInterrupted || r.Message != message {
+				t.Errorf("got result %+v, want an interruption with %q", r, message)
+			}
+			expectExit(t, startShell(t, endpoint, "lock a --try", "true"), exit.NotAcquired, "lock-delay")
+		})
+	}
+}
+
+func TestInvalidJobFlagsAreRejected(t *testing.T) {
+	tier.System(t)
+	endpoint := clitest.ClosedAddress(t)
+	for args, want := range map[string]string{
+		"lock a --retry-failed -- true":       "requires --at-least",
+		"lock a --at-most 0 -- true":          "invalid --at-most 0s",
+		"elect a --at-most -1s":               "invalid --at-most -1s",
+		"lock a --expect-every 9000h -- true": "invalid --expect-every",
+		"lease acquire a --expect-every 0":    "invalid --expect-every 0s",
+	} {
+		_, stderr, code := clitest.RunInProcess(t, commands, strings.Fields("-e "+endpoint+" "+args)...)
+		if code != exit.Usage || !strings.Contains(stderr, want) {
+			t.Errorf("%s: got exit code %d, stderr %q; want a usage error with %q", args, code, stderr, want)
+		}
+	}
+}
