@@ -95,12 +95,15 @@ func (m metric) panel() panel {
 		"gauge":     gaugePanel,
 	}[m.kind]
 	labels := append([]string{"instance"}, m.labels...)
-	if strings.HasPrefix(m.name, "lockd_job_") { // a line per job and node would be unreadable
+	if strings.HasPrefix(m.name, "lockd_job_") && len(m.labels) > 0 { // a line per job and node would be unreadable
 		labels = m.labels
 	}
 	p := newPanel(m.name, m.name, labels...)
 	p.description = m.description
-	if strings.HasSuffix(m.name, "_timestamp_seconds") {
+	switch {
+	case m.name == "lockd_job_due_timestamp_seconds":
+		p.title, p.query = "Time until "+p.title, p.query+" - time()"
+	case strings.HasSuffix(m.name, "_timestamp_seconds"):
 		p.title, p.query = "Age of "+p.title, "time() - "+p.query
 	}
 	return p

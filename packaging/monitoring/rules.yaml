@@ -230,23 +230,37 @@ groups:
           summary: Fencing tokens are ahead of the clock, so a restore can lower them.
           description: Check the clocks and save a new backup. To restore an earlier one, pass the last value of `lockd_token_floor` as `--token-floor`.
 
-      # These two need --job-prefixes. A node that is cut off from the leader has outdated values.
+      # A node that is cut off from the leader has an outdated job table.
       - alert: LockdJobFailed
         expr: max by (job, lockd_lock_name) (lockd_job_last_outcome{lockd_outcome=~"failed|interrupted"} and on (job, instance) lockd_raft_has_leader == 1)
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: The last run of a job failed or was interrupted.
-          description: Run `lockd history NAME` for the host and the exit code.
+          description: Run `lockd jobs` for the host and the cause.
 
-      # 26 hours suits daily jobs. For other schedules, copy the rule with a matcher on lockd_lock_name.
+      # The second half covers jobs without a due time: those on older nodes, and those that have
+      # no interval and have only failed.
       - alert: LockdJobNotSucceeding
-        expr: time() - max by (job, lockd_lock_name) (lockd_job_last_success_timestamp_seconds) > 26 * 3600
-        for: 15m
+        expr: >-
+          time() - (
+          max by (job, lockd_lock_name) (lockd_job_due_timestamp_seconds and on (job, instance) lockd_raft_has_leader == 1)
+          or
+          max by (job, lockd_lock_name) (lockd_job_last_success_timestamp_seconds and on (job, instance) lockd_raft_has_leader == 1) + 26 * 3600
+          ) > 0
+        for: 1m
         labels: {severity: warning}
         annotations:
-          summary: A job has not succeeded for more than 26 hours.
-          description: Run `lockd history NAME` to see whether it fails, hangs or is no longer started.
+          summary: A job has not succeeded within its expected interval.
+          description: Run `lockd jobs` to see whether it fails, hangs or is no longer started. Retire a job with `lockd jobs forget NAME`.
+
+      - alert: LockdJobTableFull
+        expr: max by (job) (lockd_job_table_free and on (job, instance) lockd_raft_has_leader == 1) == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The job table is full, so some jobs may not be monitored.
+          description: Remove retired jobs with `lockd jobs forget NAME`, and keep other locks out of `--job-prefixes`.
 
       - alert: LockdGatewayDown
         expr: up{job=~".*lockd[-_]gateway.*"} == 0

@@ -315,12 +315,38 @@ tests:
       - {eval_time: 11m, expr: *firing, exp_samples: []}
       - {eval_time: 13m, expr: *firing, exp_samples: [{labels: '{job="lockd", lockd_lock_name="y"}', value: 1}]}
 
-  - name: one job stops running, and another keeps succeeding
+  - name: without due times, one job stops running, and another keeps succeeding
     interval: 1m
     input_series:
+      - {series: 'lockd_raft_has_leader{job="lockd", instance="a"}', values: 1x1600}
+      - {series: 'lockd_raft_has_leader{job="lockd", instance="b"}', values: 1x1600}
       - {series: 'lockd_job_last_success_timestamp_seconds{job="lockd", instance="a", lockd_lock_name="stopped"}', values: 60x1600}
       - {series: 'lockd_job_last_success_timestamp_seconds{job="lockd", instance="a", lockd_lock_name="healthy"}', values: 0+60x1600}
       - {series: 'lockd_job_last_success_timestamp_seconds{job="lockd", instance="b", lockd_lock_name="healthy"}', values: 0x1600}
     promql_expr_test:
-      - {eval_time: 1576m, expr: &firing 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdJobNotSucceeding", alertstate="firing"})', exp_samples: []}
-      - {eval_time: 1577m, expr: *firing, exp_samples: [{labels: '{job="lockd", lockd_lock_name="stopped"}', value: 1}]}
+      - {eval_time: 1562m, expr: &firing 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdJobNotSucceeding", alertstate="firing"})', exp_samples: []}
+      - {eval_time: 1563m, expr: *firing, exp_samples: [{labels: '{job="lockd", lockd_lock_name="stopped"}', value: 1}]}
+
+  - name: each job has its own due time, and a node without a leader still has a forgotten job
+    interval: 1m
+    input_series:
+      - {series: 'lockd_raft_has_leader{job="lockd", instance="a"}', values: 1x20}
+      - {series: 'lockd_raft_has_leader{job="lockd", instance="b"}', values: 0x20}
+      - {series: 'lockd_job_due_timestamp_seconds{job="lockd", instance="a", lockd_lock_name="frequent"}', values: 300x9 3000x10}
+      - {series: 'lockd_job_due_timestamp_seconds{job="lockd", instance="a", lockd_lock_name="weekly"}', values: 400000x20}
+      - {series: 'lockd_job_last_success_timestamp_seconds{job="lockd", instance="a", lockd_lock_name="weekly"}', values: -200000x20}
+      - {series: 'lockd_job_due_timestamp_seconds{job="lockd", instance="b", lockd_lock_name="forgotten"}', values: 60x20}
+      - {series: 'lockd_job_last_success_timestamp_seconds{job="lockd", instance="b", lockd_lock_name="forgotten"}', values: -200000x20}
+    promql_expr_test:
+      - {eval_time: 6m, expr: *firing, exp_samples: []}
+      - {eval_time: 7m, expr: *firing, exp_samples: [{labels: '{job="lockd", lockd_lock_name="frequent"}', value: 1}]}
+      - {eval_time: 10m, expr: *firing, exp_samples: []}
+
+  - name: the job table fills up
+    interval: 1m
+    input_series:
+      - {series: 'lockd_raft_has_leader{job="lockd", instance="a"}', values: 1x20}
+      - {series: 'lockd_job_table_free{job="lockd", instance="a"}', values: 1x4 0x15}
+    promql_expr_test:
+      - {eval_time: 9m, expr: &firing 'sum without (alertname, alertstate, severity) (ALERTS{alertname="LockdJobTableFull", alertstate="firing"})'}
+      - {eval_time: 10m, expr: *firing, exp_samples: [{labels: '{job="lockd"}', value: 1}]}

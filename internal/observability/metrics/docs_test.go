@@ -32,7 +32,6 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/membership"
 	"github.com/lockd/lockd/raft"
-	"github.com/lockd/lockd/session"
 )
 
 // recordAll records a value for every instrument, with every attribute that it can have.
@@ -69,8 +68,8 @@ func recordAll(t *testing.T, m *Metrics) {
 	})
 	t.Cleanup(history.Close)
 	stop, err := m.Observe(Sources{
-		Table: func(f func(*locktable.Table)) { f(tableWithJobs(t, "jobs/a")) },
-		IsJob: func(string) bool { return true },
+		Table: func(f func(*locktable.Table)) { f(locktable.NewTable()) },
+		Jobs:  sampleJobs,
 		Status: func(context.Context) (raft.Status, raft.Index, error) {
 			return raft.Status{Peers: []raft.PeerStatus{{ID: raft.PeerID{Node: 2}}}}, 0, nil
 		},
@@ -88,32 +87,6 @@ func recordAll(t *testing.T, m *Metrics) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = stop() })
-}
-
-// tableWithJobs returns a table in which each of the given jobs has been interrupted.
-func tableWithJobs(t *testing.T, names ...string) *locktable.Table {
-	t.Helper()
-	table, index := locktable.NewTable(), uint64(0)
-	apply := func(cmd locktable.Command) locktable.Reply {
-		index++
-		applied, err := table.Apply(index, 1, locktable.Encode(cmd))
-		if err != nil {
-			t.Fatal(err)
-		}
-		return applied.Reply
-	}
-	apply(&locktable.Upgrade{Term: 1, Version: locktable.MaxVersion})
-	ref := session.Ref{ID: session.ID{1}}
-	ref.Index = apply(&locktable.Open{ID: ref.ID, TTL: time.Minute}).Index
-	for i, name := range names {
-		apply(&locktable.Acquire{
-			Header:  locktable.Header{Options: &locktable.Options{Jobs: 1}},
-			Request: locktable.Request{Session: ref, Seq: uint64(i + 1)},
-			Names:   []string{name}, Mode: locktable.Exclusive,
-		})
-	}
-	apply(&locktable.Expire{Term: 1, Lives: []session.Ref{ref}})
-	return table
 }
 
 // sameMeter is a provider that always returns one meter, so that the instruments of other packages

@@ -8,34 +8,43 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// jobInstruments reports the last run of each monitored lock. The lock table bounds their number.
+// jobInstruments reports the job table, whose capacity bounds the number of series.
 type jobInstruments struct {
-	lastSuccess metric.Float64ObservableGauge
-	lastOutcome metric.Int64ObservableGauge
+	lastSuccess, due          metric.Float64ObservableGauge
+	lastOutcome, status, free metric.Int64ObservableGauge
 }
 
 func (j *jobInstruments) create(b *observableBuilder) {
 	j.lastSuccess = b.seconds("lockd.job.last_success.timestamp",
-		"Unix time of a job's last success, or 0 if it has only failed (--job-prefixes). Same on every node.")
-	j.lastOutcome = b.gauge("lockd.job.last_outcome", "",
-		"1 for the outcome of a job's last run (--job-prefixes). Same on every node.")
+		"Unix time of a job's last success, or 0 if it has only failed. Same on every node.")
+	j.due = b.seconds("lockd.job.due.timestamp", "Unix time after which a job is overdue. Same on every node.")
+	j.lastOutcome = b.gauge("lockd.job.last_outcome", "", "1 for the outcome of a job's last run. Same on every node.")
+	j.status = b.gauge("lockd.job.status", "", "1 for the status of a job, as in lockd jobs.")
+	j.free = b.gauge("lockd.job.table.free", "{job}", "Unused entries of the job table. Same on every node.")
 }
 
 func (j *jobInstruments) observe(observer metric.Observer, jobs []wire.Job) {
-	for _, job := range jobs {
-		if job.Status == locktypes.JobUnmonitored || job.Last.Token == 0 {
-			continue
+	observer.ObserveInt64(j.free, int64(max(locktypes.MaxJobs-len(jobs), 0)))
+	for i := range jobs {
+		if jobs[i].Status != locktypes.JobUnmonitored {
+			j.observeJob(observer, &jobs[i])
 		}
-		outcome := job.Last.Result.Outcome
-		name := attribute.String("lockd.lock.name", job.Name)
-		// A lock whose holders report no outcomes must not look like a job that never succeeds.
-		if job.LastSuccess != 0 {
-			seconds := float64(job.LastSuccess) / 1000
-			observer.ObserveFloat64(j.lastSuccess, seconds, metric.WithAttributes(name))
-		} else if outcome.Unfinished() {
-			observer.ObserveFloat64(j.lastSuccess, 0, metric.WithAttributes(name))
-		}
-		observer.ObserveInt64(j.lastOutcome, 1,
-			metric.WithAttributes(name, attribute.String("lockd.outcome", outcome.String())))
 	}
+}
+
+func (j *jobInstruments) observeJob(observer metric.Observer, job *wire.Job) {
+	name := attribute.String("lockd.lock.name", job.Name)
+	observer.ObserveInt64(j.status, 1, withAttrs(name, attribute.String("lockd.status", job.Status.String())))
+	if job.Due != 0 {
+		observer.ObserveFloat64(j.due, float64(job.Due)/1000, withAttrs(name))
+	}
+	if job.Last.Token == 0 {
+		return
+	}
+	outcome := job.Last.Result.Outcome
+	// A lock whose holders report no outcomes must not look like a job that never succeeds.
+	if job.LastSuccess != 0 || outcome.Unfinished() {
+		observer.ObserveFloat64(j.lastSuccess, float64(job.LastSuccess)/1000, withAttrs(name))
+	}
+	observer.ObserveInt64(j.lastOutcome, 1, withAttrs(name, attribute.String("lockd.outcome", outcome.String())))
 }

@@ -1,0 +1,56 @@
+package metrics
+
+import (
+	"regexp"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/lockd/lockd/internal/frontend/server"
+	"github.com/lockd/lockd/internal/protocol/locktypes"
+	"github.com/lockd/lockd/internal/protocol/wire"
+)
+
+func sampleJobs() []wire.Job {
+	run := func(outcome locktypes.Outcome) wire.JobRun {
+		return wire.JobRun{Token: 1, Result: locktypes.WorkResult{Outcome: outcome}}
+	}
+	return []wire.Job{
+		{Name: "failing", Status: locktypes.JobFailed, Last: run(locktypes.Failed)},
+		{Name: "first", Status: locktypes.JobHung, Due: 3000},
+		{Name: "late", Status: locktypes.JobOverdue, Last: run(locktypes.Succeeded), LastSuccess: 1500, Due: 9000},
+		{Name: "plain", Status: locktypes.JobUnknown, Last: run(locktypes.NoOutcome)},
+		{Name: "retired", Status: locktypes.JobUnmonitored, Last: run(locktypes.Failed)},
+	}
+}
+
+func TestJobMetrics(t *testing.T) {
+	m, scrape := newTestMetrics(t)
+	recordAll(t, m)
+	want := []string{
+		`lockd_job_due_timestamp_seconds{lockd_lock_name="first"} 3`,
+		`lockd_job_due_timestamp_seconds{lockd_lock_name="late"} 9`,
+		`lockd_job_last_outcome{lockd_lock_name="failing",lockd_outcome="failed"} 1`,
+		`lockd_job_last_outcome{lockd_lock_name="late",lockd_outcome="succeeded"} 1`,
+		`lockd_job_last_outcome{lockd_lock_name="plain",lockd_outcome="unknown"} 1`,
+		`lockd_job_last_success_timestamp_seconds{lockd_lock_name="failing"} 0`,
+		`lockd_job_last_success_timestamp_seconds{lockd_lock_name="late"} 1.5`,
+		`lockd_job_status{lockd_lock_name="failing",lockd_status="failed"} 1`,
+		`lockd_job_status{lockd_lock_name="first",lockd_status="hung"} 1`,
+		`lockd_job_status{lockd_lock_name="late",lockd_status="overdue"} 1`,
+		`lockd_job_status{lockd_lock_name="plain",lockd_status="unknown"} 1`,
+		`lockd_job_table_free 995`,
+	}
+	if diff := cmp.Diff(want, regexp.MustCompile(`(?m)^lockd_job_.*`).FindAllString(scrape(), -1)); diff != "" {
+		t.Errorf("job metrics (-want +got):\n%s", diff)
+	}
+}
+
+func TestJobRequestsHaveLabels(t *testing.T) {
+	m, scrape := newTestMetrics(t)
+	for kind, method := range map[wire.Type]string{wire.TypeListJobs: "List", wire.TypeForgetJob: "Forget"} {
+		m.ServerEvents().Request(server.Request{Type: kind, Code: wire.OK})
+		wantLines(t, scrape(), `rpc_server_call_duration_seconds_count{rpc_method="lockd.v1.Job/`+method+
+			`",rpc_response_status_code="OK",rpc_system_name="lockd"} 1`)
+	}
+}
