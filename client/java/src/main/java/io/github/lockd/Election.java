@@ -21,6 +21,14 @@ public interface Election {
      */
     Election yieldAfter(Duration minTerm);
 
+    /**
+     * Returns a copy whose leader loses its term unless it calls {@link Hold#progress} at least
+     * this often. See {@link NamedLock#atMost}.
+     */
+    default Election atMost(Duration limit) {
+        throw new UnsupportedOperationException("this implementation has no atMost");
+    }
+
     /** Returns a copy that prepares for a handover. See {@link NamedLock#prepare}. */
     Election prepare(Runnable action);
 

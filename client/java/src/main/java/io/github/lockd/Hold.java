@@ -11,8 +11,8 @@ import java.util.concurrent.CompletableFuture;
  * One grant of a lock. Any thread may use and close a hold.
  *
  * <p>A hold is valid until a deadline, which the client's keepalives extend. The deadline is
- * earlier than the time at which the cluster can grant the lock again. A hold that has ended never
- * becomes valid again.
+ * earlier than the time at which the cluster can grant the lock again, and not later than the
+ * {@linkplain NamedLock#atMost time limit}. A hold that has ended never becomes valid again.
  */
 public interface Hold extends AutoCloseable {
     /** Returns the names of the lock. */
@@ -58,6 +58,12 @@ public interface Hold extends AutoCloseable {
      * @throws LockLostException if the hold was lost or released
      */
     void check();
+
+    /**
+     * Restarts the timer of {@link NamedLock#atMost}, without blocking or sending a request. It has
+     * no effect if the hold has no limit or the limit has passed.
+     */
+    default void progress() {}
 
     /** Waits for at most the given time, and returns whether the hold has ended. */
     boolean awaitEnd(Duration timeout) throws InterruptedException;

@@ -3,7 +3,7 @@ package io.github.lockd;
 import java.util.Optional;
 
 /** Reports that a hold has ended, so that work under it must stop. */
-public final class LockLostException extends LockdException {
+public class LockLostException extends LockdException {
     private static final long serialVersionUID = 1L;
 
     /** The reason that the hold ended. */
@@ -30,7 +30,7 @@ public final class LockLostException extends LockdException {
 
     /** The reasons that a hold ends. */
     public enum Reason {
-        /** The validity deadline passed, or the cluster no longer has the hold. */
+        /** The deadline or the time limit passed, or the cluster no longer has the hold. */
         EXPIRED,
         /** An operator broke the hold. */
         BROKEN,

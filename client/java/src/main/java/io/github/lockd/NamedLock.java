@@ -63,6 +63,46 @@ public interface NamedLock {
     NamedLock minHold(Duration minHold);
 
     /**
+     * Returns a copy whose {@link #minHold} applies only after a success, so that a failed run can
+     * be repeated at once. {@link #withLock} reports a success. The owner of a plain hold or a view
+     * must call {@link Hold#setResult}.
+     *
+     * <p>A request that waits stands by. It is granted if the holder fails or dies, and fails with
+     * {@link SkippedException} as soon as the holder succeeds. So does a request during the minimum
+     * hold time after a success. A success that could not be reported is run again, so the work
+     * must tolerate a repeat.
+     *
+     * <p>The request needs a minimum hold time and one exclusive lock. Below cluster version 8, it
+     * fails with {@link ErrorCode#UNSUPPORTED}.
+     */
+    default NamedLock retryFailed() {
+        throw new UnsupportedOperationException("this implementation has no retryFailed");
+    }
+
+    /**
+     * Returns a copy that makes the lock a job, which the cluster reports as overdue unless it
+     * succeeds once in each interval, from 1 second to 366 days. Below cluster version 8, the
+     * request fails with {@link ErrorCode#UNSUPPORTED}.
+     */
+    default NamedLock expectEvery(Duration interval) {
+        throw new UnsupportedOperationException("this implementation has no expectEvery");
+    }
+
+    /**
+     * Returns a copy whose hold is lost, with a {@link TimeLimitException}, at the given time after
+     * the grant or the last {@link Hold#progress}.
+     *
+     * <p>The client frees the lock when the work has stopped, or at the latest after a third of the
+     * TTL, up to 5 seconds. Work that continues beyond that time needs fencing. The outcome is
+     * {@code INTERRUPTED}, and the {@link #lockDelay} applies.
+     *
+     * <p>A re-entry shares the timer of its hold, and cannot set a different limit.
+     */
+    default NamedLock atMost(Duration limit) {
+        throw new UnsupportedOperationException("this implementation has no atMost");
+    }
+
+    /**
      * Returns a copy that is acquired under another hold. The request fails if it would wait for
      * that hold, directly or through other clients, or if that hold ends first.
      */
@@ -167,7 +207,7 @@ public interface NamedLock {
 
     /**
      * Waits for the lock, and holds it as a lease with a TTL from 1 ms to 30 days. A lease cannot
-     * have a minimum hold, re-enter a lock or be released in the background.
+     * have a minimum hold or {@link #atMost}, re-enter a lock or be released in the background.
      *
      * @throws NotAcquiredException if the {@link #maxWait} elapses
      */

@@ -3,7 +3,7 @@ package io.github.lockd;
 import java.util.Optional;
 
 /** Thrown if a lock was not granted within the {@linkplain NamedLock#maxWait maximum wait}. */
-public final class NotAcquiredException extends LockdException {
+public class NotAcquiredException extends LockdException {
     private static final long serialVersionUID = 1L;
 
     /** The identity of a holder, or empty. */

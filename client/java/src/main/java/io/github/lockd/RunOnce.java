@@ -16,7 +16,7 @@ import java.util.concurrent.CancellationException;
  * }
  * }</pre>
  *
- * <p>No replica repeats a run that failed or crashed.
+ * <p>Without {@link #retryFailed}, no replica repeats a run that failed or crashed.
  */
 public interface RunOnce {
     /**
@@ -27,12 +27,44 @@ public interface RunOnce {
     RunOnce timeout(Duration timeout);
 
     /**
+     * Returns a copy whose minimum hold time, which must be positive, applies only after a success.
+     * See {@link NamedLock#retryFailed}.
+     */
+    default RunOnce retryFailed() {
+        throw new UnsupportedOperationException("this implementation has no retryFailed");
+    }
+
+    /**
+     * Returns a copy that stands by for at most the given time while another replica runs the job.
+     * The job starts if that run fails, and is skipped if it succeeds or the time elapses. Choose
+     * less than the minimum hold time, so that a standby cannot miss a success during an outage.
+     *
+     * <p>A standby blocks its thread. It waits for an unresponsive cluster for this time or the
+     * {@link #timeout}, whichever is longer. A shutdown ends it with {@link ClientClosedException}.
+     *
+     * @throws IllegalArgumentException unless {@link #retryFailed} was called first
+     */
+    default RunOnce maxWait(Duration maxWait) {
+        throw new UnsupportedOperationException("this implementation has no maxWait");
+    }
+
+    /** Returns a copy that limits the time of a run. See {@link NamedLock#atMost}. */
+    default RunOnce atMost(Duration limit) {
+        throw new UnsupportedOperationException("this implementation has no atMost");
+    }
+
+    /** Returns a copy that declares the job's interval. See {@link NamedLock#expectEvery}. */
+    default RunOnce expectEvery(Duration interval) {
+        throw new UnsupportedOperationException("this implementation has no expectEvery");
+    }
+
+    /**
      * Runs the job as in {@link NamedLock#withLock}, unless it is running or has started within the
      * minimum hold time.
      *
      * @return false if the job was skipped
      * @throws UnavailableException if the cluster did not respond in time, so the job did not start
-     * @throws LockLostException if the lock was lost while the job ran
+     * @throws LockLostException if the lock was lost while the job ran, or reached its time limit
      * @throws CancellationException if the thread was interrupted for another reason. The interrupt
      *     is preserved.
      */

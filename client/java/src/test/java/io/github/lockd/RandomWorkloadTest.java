@@ -114,7 +114,12 @@ class RandomWorkloadTest {
             lock = (isShared ? lock.shared() : lock).priority(random.nextInt(8) / 7);
             lock = random.nextInt(4) == 0 ? lock.maxWait(Duration.ofMillis(random.nextInt(5))) : lock;
             lock = random.nextInt(6) == 0 ? lock.timeout(Duration.ofMillis(random.nextInt(20))) : lock;
+            lock = random.nextInt(6) == 0 ? lock.expectEvery(Fixtures.LONG) : lock;
             NamedLock held = random.nextBoolean() ? lock.backgroundRelease() : lock;
+            held = random.nextInt(4) == 0 ? held.atMost(Duration.ofNanos(1 + random.nextInt(2_000_000))) : held;
+            if (!isShared && lock.names().size() == 1 && random.nextInt(4) == 0) {
+                held = held.retryFailed().minHold(Duration.ofMillis(1));
+            }
             Consumer<Hold> use = hold -> record(hold, isShared);
             int patience = random.nextInt(5000);
             switch (random.nextInt(takesLeases ? 7 : 5)) {
@@ -163,6 +168,7 @@ class RandomWorkloadTest {
                     others.add(new Grant(hold, isShared));
                 }
             }
+            hold.progress();
             LockSupport.parkNanos(500_000);
         }
     }

@@ -132,7 +132,7 @@ abstract class AbstractHold implements Hold {
         return result.get() != null;
     }
 
-    final WorkResult resultToReport() {
+    WorkResult resultToReport() {
         End loss = loss();
         if (loss == null || (loss == End.CLOSED && hasResult())) {
             return Objects.requireNonNullElse(result.get(), WorkResult.unknown());

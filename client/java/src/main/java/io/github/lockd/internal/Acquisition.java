@@ -5,6 +5,7 @@ import io.github.lockd.LeaseRef;
 import io.github.lockd.LockdException;
 import io.github.lockd.NotAcquiredException;
 import io.github.lockd.RejectedException;
+import io.github.lockd.SkippedException;
 import io.github.lockd.Tracer;
 import io.github.lockd.UnavailableException;
 import io.github.lockd.internal.net.Loop;
@@ -37,6 +38,8 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
     /** Whether the background releases that preceded this operation have finished. */
     private boolean isOrdered;
     private boolean wasBacklogged;
+    /** Whether a request has been queued, in any session. */
+    private boolean wasQueued;
     private Runnable whenOrdered;
     /** Whether the cluster has shown that the ancestor's hold has ended. */
     private boolean ignoresAncestors;
@@ -71,7 +74,7 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
 
     @Override
     boolean isNested(Set<Thread> users) {
-        return !spec.isCandidate && (spec.parent != null || super.isNested(users));
+        return !spec.isCandidate && !spec.isStandby && (spec.parent != null || super.isNested(users));
     }
 
     /** Returns whether the current request was made after that of a hold. */
@@ -82,7 +85,7 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
     @Override
     long timeLimit() {
         if (spec.timeLimit > 0) {
-            return spec.timeLimit;
+            return spec.isStandby ? Math.max(spec.timeLimit, spec.maxWait) : spec.timeLimit;
         }
         return Math.max(Clock.add(spec.maxWait, RESPONSE_ALLOWANCE), engine.timeout);
     }
@@ -157,6 +160,10 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
             abort(Codes.rejection(subject.get(), Codes.ALREADY_HELD, "the request would wait for its own parent"));
             return;
         }
+        if (ancestor != null && !ancestor.hasLimitOf(spec)) {
+            abort(ancestor.differentLimitError());
+            return;
+        }
         if (ancestor != null) {
             ancestor.markReentered();
         }
@@ -172,7 +179,8 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
     /** Enforces the wait timeout of a request that the cluster has not received. */
     void onBacklogged() {
         wasBacklogged = true;
-        if (spec.maxWait == 0 || spec.maxWait == Clock.FOREVER) {
+        // A job must not mistake an overload for the run of another replica.
+        if (spec.maxWait == 0 || spec.maxWait == Clock.FOREVER || spec.isStandby) {
             return;
         }
         cancelBacklogTimer();
@@ -221,6 +229,7 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
         boolean isGranted = outcome.code() == Codes.GRANTED || outcome.code() == Codes.REENTERED;
         grant = isGranted ? outcome : null;
         blockers = outcome.blockers();
+        wasQueued |= command.hasWaited();
         if (!isGranted && outcome.code() != Codes.QUEUED) {
             onRefused(outcome);
         } else if (!outcome.hasSlot() && (spec.slotCount > 1 || spec.priority > 0)) {
@@ -244,6 +253,8 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
             restart();
         } else if (wasSentEarly) {
             restart(); // a hold that this client has released may be the cause
+        } else if (code == Codes.SKIPPED) {
+            abort(new SkippedException(subject.get() + ": skipped: another run has succeeded", outcome.holder()));
         } else if (code == Codes.HELD || code == Codes.TIMED_OUT || code == Codes.EMBARGO) {
             abort(notAcquired(code, outcome.holder()));
         } else {
@@ -260,7 +271,11 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
         }
         // After a pause, the loop reads the grant before it runs the timer. A late job could
         // repeat a run.
-        if (spec.minHold > 0 && spec.timeLimit > 0 && Clock.now() - createdAt > spec.timeLimit) {
+        if (spec.isStandby && wasQueued && Clock.now() - createdAt > spec.maxWait) {
+            abort(notAcquired(Codes.TIMED_OUT, ""));
+            return;
+        }
+        if (spec.minHold > 0 && spec.timeLimit > 0 && Clock.now() - createdAt > timeLimit()) {
             abort(timeoutError());
             return;
         }
@@ -268,11 +283,19 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
             abort(unsupported());
             return;
         }
-        SessionHold hold = new SessionHold(engine, session, spec, grant, owner, trace);
+        SessionHold hold = new SessionHold(engine, session, spec, grant, owner, holdLimit(), trace);
         hold.user = isBlocking ? caller : null;
         session.leave(this);
         session.holds.add(hold);
         deliver(hold);
+    }
+
+    /** Returns the time limit for the grant, or null. */
+    private HoldLimit holdLimit() {
+        if (grant.code() == Codes.REENTERED) {
+            return ancestor.limit;
+        }
+        return spec.maxHold == 0 ? null : new HoldLimit(spec.maxHold);
     }
 
     private void onLeaseGranted() {

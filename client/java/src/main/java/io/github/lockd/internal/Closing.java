@@ -102,6 +102,8 @@ final class Closing {
                     + "); release them first, or call shutdown to wait for their work");
         }
         handles.stream().filter(SessionHold::hasResult).forEach(hold -> hold.startRelease(Trace.NONE));
+        engine.openHolds().stream().filter(SessionHold::hasExceededLimit)
+                .forEach(late -> late.startRelease(Trace.NONE));
         engine.loop.execute(this::closeSession); // after the queued releases
     }
 

@@ -48,6 +48,11 @@ record ElectionImpl(LockImpl lock, long minTerm) implements Election {
     }
 
     @Override
+    public Election atMost(Duration limit) {
+        return new ElectionImpl(lock.atMost(limit), minTerm);
+    }
+
+    @Override
     public Election prepare(Runnable action) {
         return new ElectionImpl(lock.prepare(action), minTerm);
     }

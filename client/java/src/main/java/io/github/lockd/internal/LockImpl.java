@@ -21,6 +21,8 @@ import java.util.function.Function;
 final class LockImpl implements NamedLock {
     private static final int MAX_PRIORITY = 100;
     private static final Duration MAX_LOCK_DELAY = Duration.ofMinutes(1);
+    private static final Duration MIN_JOB_INTERVAL = Duration.ofSeconds(1);
+    private static final Duration MAX_JOB_INTERVAL = Duration.ofDays(366);
 
     final Engine engine;
     final LockSpec spec;
@@ -38,7 +40,17 @@ final class LockImpl implements NamedLock {
     }
 
     Acquisition<Hold> newAcquisition() {
+        checkRetryFailed();
         return new Acquisition<>(engine, spec, Hold.class);
+    }
+
+    /** Checks the options that {@link #retryFailed} depends on, which can be set after it. */
+    void checkRetryFailed() {
+        if (spec.retriesFailed) {
+            require(spec.minHold > 0, "retryFailed requires a positive minHold");
+            require(spec.mode == LockMode.EXCLUSIVE && spec.names.size() == 1,
+                    "retryFailed requires one exclusive lock");
+        }
     }
 
     @Override
@@ -87,6 +99,22 @@ final class LockImpl implements NamedLock {
     @Override
     public LockImpl minHold(Duration minHold) {
         return with(copy -> copy.minHold = Arguments.nanos("minHold", minHold, Duration.ZERO, Arguments.MAX_DURATION));
+    }
+
+    @Override
+    public LockImpl retryFailed() {
+        return with(copy -> copy.retriesFailed = true);
+    }
+
+    @Override
+    public LockImpl expectEvery(Duration interval) {
+        long nanos = Arguments.nanos("expectEvery", interval, MIN_JOB_INTERVAL, MAX_JOB_INTERVAL);
+        return with(copy -> copy.jobInterval = nanos);
+    }
+
+    @Override
+    public LockImpl atMost(Duration limit) {
+        return with(copy -> copy.maxHold = Arguments.positive("atMost", limit));
     }
 
     @Override
@@ -146,6 +174,7 @@ final class LockImpl implements NamedLock {
     private Acquisition<Lease> newLease(Duration ttl) {
         require(spec.minHold == 0 && !spec.isReentrant && !spec.releasesInBackground,
                 "a lease cannot have minHold, reentrant or backgroundRelease");
+        require(spec.maxHold == 0 && !spec.retriesFailed, "a lease cannot have atMost or retryFailed");
         return new Acquisition<>(engine, spec.with(copy -> copy.leaseTtl = Arguments.leaseTtl(ttl)), Lease.class);
     }
 

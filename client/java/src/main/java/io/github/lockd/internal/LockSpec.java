@@ -29,10 +29,15 @@ final class LockSpec {
     boolean isReentrant;
     boolean isCandidate;
     boolean releasesInBackground;
-    // Durations are nanoseconds. A lease TTL or a time limit of 0 means none.
+    boolean retriesFailed;
+    /** Whether this is the request of a run-once job with a wait time. */
+    boolean isStandby;
+    // Durations are nanoseconds. Except for the wait, 0 means none.
     long maxWait = Clock.FOREVER;
     long lockDelay;
     long minHold;
+    long maxHold;
+    long jobInterval;
     long leaseTtl;
     long timeLimit;
     /** A shorter time limit for a request that needs no new session and is not backlogged. */
@@ -67,9 +72,13 @@ final class LockSpec {
         copy.isReentrant = isReentrant;
         copy.isCandidate = isCandidate;
         copy.releasesInBackground = releasesInBackground;
+        copy.retriesFailed = retriesFailed;
+        copy.isStandby = isStandby;
         copy.maxWait = maxWait;
         copy.lockDelay = lockDelay;
         copy.minHold = minHold;
+        copy.maxHold = maxHold;
+        copy.jobInterval = jobInterval;
         copy.leaseTtl = leaseTtl;
         copy.timeLimit = timeLimit;
         copy.promptTimeLimit = promptTimeLimit;
@@ -116,6 +125,6 @@ final class LockSpec {
     Request request(long wait, long owner, boolean reenters, UUID lease, byte[] metadata) {
         return Request.acquire(new Request.Acquire(names, mode, slots, wait, owner, reenters, lockDelay, lease,
                 leaseTtl, value, metadata, priority, slotCount > 1 ? slotCount : 0,
-                parent == null ? 0 : parent.token(), minHold));
+                parent == null ? 0 : parent.token(), minHold, retriesFailed, jobInterval));
     }
 }

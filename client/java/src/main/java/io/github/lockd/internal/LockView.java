@@ -147,6 +147,9 @@ final class LockView implements FencedLock {
         Ownerships.Ownership ownership = ownerships.findForEntry(lock.names());
         if (ownership != null) {
             ownership.hold.check();
+            if (!ownership.hold.hasLimitOf(lock.spec)) {
+                throw ownership.hold.differentLimitError();
+            }
             ownership.entries.merge(mode, 1, Math::addExact);
         }
         return ownership != null;

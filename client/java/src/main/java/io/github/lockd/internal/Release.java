@@ -50,9 +50,11 @@ final class Release extends Operation<Void> {
         Runnable unblock = isBackground ? engine.backgroundReleases.begin() : () -> {};
         Runnable cleaned = engine.cleanups.begin();
         // Only the release that ends a re-entered hold reports a result.
-        WorkResult work = session.holds.of(hold.token()).isEmpty() ? hold.resultToReport() : WorkResult.unknown();
+        boolean isLast = session.holds.of(hold.token()).isEmpty();
+        WorkResult work = isLast ? hold.resultToReport() : WorkResult.unknown();
         session.holds.onReleaseSent(hold, work);
-        session.commands.sendRelease(Request.release(hold.name(), hold.token(), work), trace, false, answer -> {
+        Request request = Request.release(hold.name(), hold.token(), work, isLast && hold.hasExceededLimit());
+        session.commands.sendRelease(request, trace, false, answer -> {
             session.holds.onReleaseAnswered(hold);
             record(answer);
             ordered.thenRun(this::conclude);

@@ -30,6 +30,32 @@ record RunOnceImpl(LockImpl lock) implements RunOnce {
     }
 
     @Override
+    public RunOnce retryFailed() {
+        LockImpl retrying = lock.retryFailed();
+        retrying.checkRetryFailed();
+        return new RunOnceImpl(retrying);
+    }
+
+    @Override
+    public RunOnce maxWait(Duration maxWait) {
+        LockImpl waiting = lock.maxWait(maxWait).with(copy -> copy.isStandby = copy.maxWait > 0);
+        if (waiting.spec.isStandby && !lock.spec.retriesFailed) {
+            throw new IllegalArgumentException("maxWait must follow retryFailed, or the job would run twice");
+        }
+        return new RunOnceImpl(waiting);
+    }
+
+    @Override
+    public RunOnce atMost(Duration limit) {
+        return new RunOnceImpl(lock.atMost(limit));
+    }
+
+    @Override
+    public RunOnce expectEvery(Duration interval) {
+        return new RunOnceImpl(lock.expectEvery(interval));
+    }
+
+    @Override
     public <E extends Exception> boolean run(HoldTask<E> job) throws E {
         Objects.requireNonNull(job, "job");
         HoldFunction<Boolean, E> function = hold -> {
@@ -43,7 +69,7 @@ record RunOnceImpl(LockImpl lock) implements RunOnce {
     public <T, E extends Exception> Optional<T> call(HoldFunction<T, E> job) throws E {
         Objects.requireNonNull(job, "job");
         try {
-            Optional<Hold> hold = lock.tryAcquire();
+            Optional<Hold> hold = lock.tryAcquire(Duration.ofNanos(lock.spec.maxWait));
             if (hold.isEmpty()) {
                 Log.debug("skipping " + Text.quote(lock.spec.name()) + ", which is running or has just run");
                 return Optional.empty();

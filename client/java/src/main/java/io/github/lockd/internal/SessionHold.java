@@ -8,6 +8,7 @@ import io.github.lockd.internal.net.Loop;
 import io.github.lockd.internal.util.Arguments;
 import io.github.lockd.internal.util.Clock;
 import io.github.lockd.internal.util.Latch;
+import io.github.lockd.internal.util.Text;
 import io.github.lockd.internal.wire.Codes;
 import io.github.lockd.internal.wire.Message;
 import java.time.Duration;
@@ -24,6 +25,8 @@ final class SessionHold extends AbstractHold {
     final LockSpec spec;
     final long owner;
     final Message.Outcome outcome;
+    /** The time limit, or null. */
+    final HoldLimit limit;
     /** Completes on the loop when the application has given the hold back. */
     final CompletableFuture<Void> released = new CompletableFuture<>();
     /** The thread that runs the task or has waited for the grant, or null if there is none. */
@@ -41,12 +44,14 @@ final class SessionHold extends AbstractHold {
     private long successorReadyAt;
     private Runnable onSuccessorReady = () -> {};
 
-    SessionHold(Engine engine, Session session, LockSpec spec, Message.Outcome outcome, long owner, Trace trace) {
+    SessionHold(Engine engine, Session session, LockSpec spec, Message.Outcome outcome, long owner, HoldLimit limit,
+            Trace trace) {
         super(engine, Grant.of(spec.names, outcome), spec.parent);
         this.session = session;
         this.spec = spec;
         this.owner = owner;
         this.outcome = outcome;
+        this.limit = limit;
         validity = session.validity();
         isReentered = outcome.code() == Codes.REENTERED;
         trace(trace);
@@ -64,6 +69,32 @@ final class SessionHold extends AbstractHold {
             }
         }
         return null;
+    }
+
+    /** Returns whether a request may share the time limit of this hold, or its lack of one. */
+    boolean hasLimitOf(LockSpec request) {
+        return request.maxHold == 0 || (limit != null && limit.duration == request.maxHold);
+    }
+
+    IllegalArgumentException differentLimitError() {
+        return new IllegalArgumentException("re-enter " + Text.quote(name()) + ": a re-entry cannot change atMost");
+    }
+
+    /** Returns whether the time limit has passed, unless the hold was released while valid. */
+    boolean hasExceededLimit() {
+        return limit != null && limit.remaining() == 0 && end().isLoss();
+    }
+
+    @Override
+    public void progress() {
+        if (limit != null) {
+            limit.restart();
+        }
+    }
+
+    @Override
+    WorkResult resultToReport() {
+        return hasExceededLimit() ? limit.result() : super.resultToReport();
     }
 
     void markReentered() {
@@ -113,13 +144,17 @@ final class SessionHold extends AbstractHold {
         if (session.holds.commonEnd() != null) {
             return 0;
         }
-        return Math.max(0, Math.min(validity.remaining(), breakDeadline - Clock.now()));
+        long valid = Math.max(0, Math.min(validity.remaining(), breakDeadline - Clock.now()));
+        return limit == null ? valid : Math.min(valid, limit.remaining());
     }
 
     @Override
     End expiry() {
         if (Clock.now() >= breakDeadline) {
             return pendingEnd;
+        }
+        if (limit != null && limit.remaining() == 0 && validity.remaining() > 0) {
+            return End.exceeded(limit);
         }
         return Objects.requireNonNullElse(session.holds.commonEnd(), End.UNCONFIRMED);
     }

@@ -52,6 +52,9 @@ final class SessionHolds {
         if (hold.spec.minHold > 0) {
             recordMinHold(hold);
         }
+        if (hold.limit != null) {
+            hold.limit.enforce(hold);
+        }
         Revocation revocation = revocations.get(hold.token());
         if (revocation != null) {
             apply(revocation, hold);
@@ -80,18 +83,19 @@ final class SessionHolds {
         unconfirmed.forEach((hold, result) -> {
             unconfirmedLevels.merge(hold.token(), 1, Integer::sum);
             if (of(hold.token()).isEmpty()) {
-                releases.add(new Request.FinalRelease(hold.name(), hold.token(), result, false));
+                releases.add(new Request.FinalRelease(hold.name(), hold.token(), result, hold.hasExceededLimit()));
             }
         });
         for (List<SessionHold> levels : byToken.values()) {
             // Any of the releases can be the one that ends a re-entered hold, so they are equal.
             SessionHold first = levels.get(0);
-            boolean reports = first.hasResult() || levels.stream().anyMatch(SessionHold::hasTask);
+            boolean isLate = first.hasExceededLimit();
+            boolean reports = isLate || first.hasResult() || levels.stream().anyMatch(SessionHold::hasTask);
             boolean hasDelay = levels.stream().anyMatch(hold -> hold.spec.lockDelay > 0);
             if (reports || hasDelay) {
                 WorkResult result = reports ? first.resultToReport() : WorkResult.unknown();
                 releases.addAll(Collections.nCopies(levels.size() + unconfirmedLevels.getOrDefault(first.token(), 0),
-                        new Request.FinalRelease(first.name(), first.token(), result, hasDelay)));
+                        new Request.FinalRelease(first.name(), first.token(), result, hasDelay || isLate)));
             }
         }
         return releases;

@@ -99,6 +99,7 @@ public final class Driver {
             case "renew" -> response.put("floor", renew(of, request.millis("ttl_ms")).floor());
             case "take" -> track(request, response, client.takeLease(refs.get(of), request.millis("ttl_ms")));
             case "held" -> response.put("held", hold.isHeld()).put("valid", !hold.validFor().isZero());
+            case "progress" -> hold.progress();
             case "set_value" -> setValue(of, Value.of(request.text("value")));
             case "release" -> release(request, hold);
             case "dispose" -> hold.close();
@@ -145,6 +146,9 @@ public final class Driver {
         lock = request.has("shared") ? lock.shared() : lock;
         lock = request.has("count") ? lock.slotCount((int) request.number("count")) : lock;
         lock = request.has("wait_ms") ? lock.maxWait(request.millis("wait_ms")) : lock;
+        lock = request.has("retry_failed") ? lock.retryFailed() : lock;
+        lock = request.has("expect_every_ms") ? lock.expectEvery(request.millis("expect_every_ms")) : lock;
+        lock = request.has("at_most_ms") ? lock.atMost(request.millis("at_most_ms")) : lock;
         if (request.has("parent")) {
             Hold parent = holds.get(request.number("parent"));
             lock = request.has("reentrant") ? lock.reentrant(parent) : lock.parent(parent);
@@ -154,8 +158,9 @@ public final class Driver {
     }
 
     private Election election(Line request) {
-        return client.getElection(request.text("name")).value(Value.of(request.text("value")))
+        Election election = client.getElection(request.text("name")).value(Value.of(request.text("value")))
                 .priority((int) request.number("priority"));
+        return request.has("at_most_ms") ? election.atMost(request.millis("at_most_ms")) : election;
     }
 
     private void track(Line request, Line response, Hold hold) {
@@ -189,6 +194,7 @@ public final class Driver {
 
     private void with(Line request) throws InterruptedException {
         lock(request).withLock(hold -> {
+            holds.put(request.number("id"), hold);
             if (request.has("nested")) {
                 request.event("entered").put("token", hold.token()).write();
                 lock(request).withLock(inner -> {});
@@ -200,6 +206,7 @@ public final class Driver {
 
     private void elect(Line request) throws InterruptedException {
         election(request).lead(term -> {
+            holds.put(request.number("id"), term);
             term.onLoss().thenRun(() -> request.event("stopping").write());
             runUntilFinished(request, "entered", term.token());
         });

@@ -11,6 +11,8 @@ import io.github.lockd.LockLostException;
 import io.github.lockd.NotAcquiredException;
 import io.github.lockd.Origin;
 import io.github.lockd.RejectedException;
+import io.github.lockd.SkippedException;
+import io.github.lockd.TimeLimitException;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.util.ArrayList;
@@ -106,7 +108,10 @@ final class Line {
         put("message", String.valueOf(error.getMessage())).put("error", "other");
         if (error instanceof LockLostException lost) {
             String cause = lost.reason() == LockLostException.Reason.BROKEN ? "broken" : "lost";
+            cause = lost instanceof TimeLimitException ? "time-limit" : cause;
             put("error", isLease ? "not-held" : cause).putBreak(lost.breakInfo());
+        } else if (error instanceof SkippedException) {
+            put("error", "skipped");
         } else if (error instanceof NotAcquiredException refused) {
             put("error", "not-acquired").put("identity", refused.holder().orElse(""));
         } else if (error instanceof RejectedException rejected && rejected.code() == ErrorCode.BEING_BROKEN) {

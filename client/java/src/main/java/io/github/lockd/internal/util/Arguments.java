@@ -71,8 +71,17 @@ public final class Arguments {
         return value.toNanos();
     }
 
+    /** Returns a positive duration in nanoseconds, up to {@link Clock#FOREVER}. */
+    public static long positive(String label, Duration value) {
+        long nanos = timeout(Objects.requireNonNull(value, label));
+        if (nanos == 0) {
+            throw new IllegalArgumentException("invalid " + label + " " + format(value) + ": must be positive");
+        }
+        return nanos;
+    }
+
     /** Turns {@code PT1M30S} into {@code 1m30s}. */
-    private static String format(Duration duration) {
+    public static String format(Duration duration) {
         return duration.toString().substring("PT".length()).toLowerCase(Locale.ROOT);
     }
 

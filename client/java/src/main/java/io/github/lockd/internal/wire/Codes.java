@@ -18,6 +18,7 @@ public final class Codes {
     public static final int SESSION_UNKNOWN = 12;
     public static final int EMBARGO = 16;
     public static final int DEADLOCK = 22;
+    public static final int SKIPPED = 27;
     public static final int UNSUPPORTED = 101;
     public static final int WRONG_CLUSTER = 104;
     public static final int UNAUTHENTICATED = 105;

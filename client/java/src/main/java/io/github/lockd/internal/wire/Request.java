@@ -6,6 +6,7 @@ import io.github.lockd.LockMode;
 import io.github.lockd.Value;
 import io.github.lockd.WorkResult;
 import io.github.lockd.internal.config.Identity;
+import io.github.lockd.internal.util.Clock;
 import io.github.lockd.internal.util.Ids;
 import io.github.lockd.internal.util.Text;
 import java.util.ArrayList;
@@ -76,13 +77,22 @@ public final class Request {
     }
 
     public static Request acquire(Acquire a) {
-        return new Request(a.minHold == 0 ? 0x12 : 0x1d, a.names, a.mode.ordinal(), a.slots, a.maxWait, a.owner,
+        // These options are not droppable. An older cluster rejects them or their frame type.
+        List<Object> options = new ArrayList<>();
+        if (a.retriesFailed) {
+            options.add(List.of(7, 1, NO_DATA, false));
+        }
+        if (a.jobInterval > 0) {
+            options.add(List.of(8, a.jobInterval / Clock.MILLISECOND, NO_DATA, false));
+        }
+        int plainType = a.minHold == 0 ? 0x12 : 0x1d;
+        return new Request(options.isEmpty() ? plainType : 0x2d, a.names, a.mode.ordinal(), a.slots, a.maxWait, a.owner,
                 a.reentrant, a.lockDelay, a.lease, a.leaseTtl, a.value.bytes(), a.metadata, a.priority, a.slotCount,
-                a.parent, a.minHold, null);
+                a.parent, a.minHold, options.isEmpty() ? null : options);
     }
 
-    public static Request release(String name, long token, WorkResult result) {
-        return new Request(0x13, name, token, options(result, false));
+    public static Request release(String name, long token, WorkResult result, boolean lost) {
+        return new Request(0x13, name, token, options(result, lost));
     }
 
     /** Returns a Release that undoes a grant that the application never received. */
@@ -173,5 +183,5 @@ public final class Request {
     /** The fields of an Acquire. Durations are nanoseconds, and {@code metadata} may be null. */
     public record Acquire(List<String> names, LockMode mode, int slots, long maxWait, long owner, boolean reentrant,
             long lockDelay, UUID lease, long leaseTtl, Value value, byte[] metadata, int priority, int slotCount,
-            long parent, long minHold) {}
+            long parent, long minHold, boolean retriesFailed, long jobInterval) {}
 }
