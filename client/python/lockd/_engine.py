@@ -25,7 +25,7 @@ from ._parking import ParkedSession, close_on_disconnect
 from ._request import Request
 from ._result import Report
 from ._session_state import SessionState, lease_deadline, lease_grant
-from ._tasks import NO_LIMIT, Cancelable, SharedTask, Tasks, TimeLimit, until_lost
+from ._tasks import NO_LIMIT, Cancelable, SharedTask, Tasks, Timeout, until_lost
 from ._threads import Caller
 from ._timers import Timers
 from ._transport import Call, Transport
@@ -134,7 +134,7 @@ class Engine:
         if wait == wire.FOREVER:
             return NO_LIMIT
         seconds = wait / wire.SECOND + self.config.timeout
-        return TimeLimit(seconds, lambda: self.timeout_error(seconds))
+        return Timeout(seconds, lambda: self.timeout_error(seconds))
 
     def timeout_error(self, seconds: float) -> Error:
         endpoints = ", ".join(self.config.endpoints)

@@ -9,7 +9,7 @@ from . import _releases, wire
 from ._engine import Engine
 from ._grant import Grant, check_outcome
 from ._session_state import SessionState
-from ._tasks import TimeLimit
+from ._tasks import Timeout
 from ._views import Waiter
 from .errors import Error, Lost, NotHeld, Unavailable, Yielded
 
@@ -38,7 +38,7 @@ async def wait_for_successor(engine: Engine, grant: Grant, to: Waiter | None, ti
     changed = _event_set_at_end(grant)
     grant.on_successor_ready = changed.set
     nominated_at = await nominate(engine, grant, to)
-    with contextlib.suppress(Unavailable), TimeLimit(timeout, Unavailable):
+    with contextlib.suppress(Unavailable), Timeout(timeout, Unavailable):
         # A Ready command before the nomination came from an earlier nominee.
         while grant.successor_ready_at < nominated_at and not grant.error():
             changed.clear()
@@ -52,7 +52,7 @@ async def yield_to_higher_priority(engine: Engine, grant: Grant, priority: int, 
     """
     ended, delay = _event_set_at_end(grant), after / wire.SECOND
     while True:
-        with contextlib.suppress(Unavailable), TimeLimit(delay, Unavailable):
+        with contextlib.suppress(Unavailable), Timeout(delay, Unavailable):
             await ended.wait()
         if grant.error():
             return

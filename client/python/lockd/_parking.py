@@ -21,7 +21,7 @@ from ._log import log
 from ._loop import Loop
 from ._result import Report, Result
 from ._session_state import SessionState
-from ._tasks import TimeLimit
+from ._tasks import Timeout
 from ._threads import Future
 from ._timers import Timers
 from ._transport import Call, Transport
@@ -153,7 +153,7 @@ class ParkedSession:
             await transport.request(Call(wire.RELEASE, lambda: wire.with_options(fields, grant.release_options())))
             window.acknowledge(seq)
 
-        with TimeLimit(self._config.timeout, lambda: Unavailable("lockd did not respond")):
+        with Timeout(self._config.timeout, lambda: Unavailable("lockd did not respond")):
             for start in range(0, len(grants), _MAX_CONCURRENT_RELEASES):
                 await asyncio.gather(*map(release, grants[start : start + _MAX_CONCURRENT_RELEASES]))
             if not self.grants:

@@ -35,7 +35,7 @@ from ._orphans import release_orphans, retained_lease
 from ._pacer import OVERLOAD_MESSAGE, Pacer
 from ._request import Request
 from ._revocations import Revocations
-from ._tasks import NO_LIMIT, Pending, SharedTask, Tasks, TimeLimit
+from ._tasks import NO_LIMIT, Pending, SharedTask, Tasks, Timeout
 from ._threads import Future
 from ._transport import Call, Transport
 from ._warnings import Warnings
@@ -159,7 +159,7 @@ class SessionState:
 
     async def send_close(self) -> None:
         """Like _close_if_allowed, but give up after the TTL."""
-        with contextlib.suppress(Unavailable), TimeLimit(self._config.ttl / wire.SECOND, Unavailable):
+        with contextlib.suppress(Unavailable), Timeout(self._config.ttl / wire.SECOND, Unavailable):
             await self._close_if_allowed()
 
     def _expire(self) -> None:
@@ -197,7 +197,7 @@ class SessionState:
         command = Acquire(self, request, result.set)
         command.on_queued = on_outcome
         try:
-            with NO_LIMIT if timeout is None else TimeLimit(timeout, Unavailable):
+            with NO_LIMIT if timeout is None else Timeout(timeout, Unavailable):
                 reply = await self._run(command, result)
             on_outcome(reply.outcome)
             if unsupported := request.unsupported_option_error(reply.outcome):

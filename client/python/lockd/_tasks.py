@@ -169,7 +169,7 @@ def until_lost(parent: Grant) -> Iterator[None]:
         parent.ended.remove_done_callback(callback)
 
 
-class TimeLimit:
+class Timeout:
     """Cancels a with block after a timeout, and raises the exception that error() returns.
 
     If the block finishes just as the timeout expires, its result is kept. asyncio.wait_for could
