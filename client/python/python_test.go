@@ -35,7 +35,7 @@ func TestPython(t *testing.T) {
 		"examples", "exit", "small", "session", "async", "blocking", "short_leases", "faults", "settings", "deprecated",
 		"imports", "identity", "min_hold", "handover", "operator", "arguments", "compatibility", "run_once", "guard",
 		"isolation", "parents", "references", "blocks", "loss", "results", "background", "overload", "shutdown",
-		"lead", "hangs", "refused",
+		"lead", "hangs", "refused", "time_limit", "standby",
 	} {
 		t.Run(module, func(t *testing.T) {
 			t.Parallel()

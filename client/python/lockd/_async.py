@@ -376,6 +376,7 @@ class AsyncClient(BaseClient):
         *,
         priority: int = 0,
         yield_after: Duration | None = None,
+        at_most: Duration | None = None,
         prepare: Callable[[], object] | None = None,
     ) -> AsyncGenerator[AsyncLock, None]:
         """Run for election, and yield a lock each time this client becomes the leader.
@@ -383,7 +384,7 @@ class AsyncClient(BaseClient):
         Use the lock with async with, so that losing leadership cancels the work. See
         Client.campaign for the options.
         """
-        options = campaign_options(value, priority, prepare)
+        options = campaign_options(value, priority, prepare, at_most)
         min_term = None if yield_after is None else nanoseconds("yield_after", yield_after)
         while True:
             try:

@@ -20,7 +20,7 @@ from ._result import Outcome, Result, build_optional_result, build_result, read_
 from ._threads import Caller, Future, is_exiting, is_own_thread, stop_if_exiting
 from ._views import END_REASONS, EndReason, Waiter, enum_name
 from ._worker import Worker
-from .errors import Broken, Closed, Error, Lost, NotHeld, Rejected, Unavailable, Yielded, invalid, wrong_type
+from .errors import Broken, Closed, Error, Lost, NotHeld, Rejected, TimeLimit, Unavailable, Yielded, invalid, wrong_type
 
 
 class LostBeforeRelease(Lost, NotHeld):
@@ -120,6 +120,14 @@ class BaseLock:
         """Raise Lost if the lock was lost, or NotHeld if it was released."""
         if error := self._error():
             raise error
+
+    def progress(self) -> None:
+        """Restart the timer of at_most. The call does not contact the cluster.
+
+        It has no effect without a time limit, or after the limit has passed.
+        """
+        if limit := self._grant.limit:
+            limit.restart()
 
     def set_result(self, outcome: Outcome, *, exit_code: int | None = None, message: str = "") -> None:
         """Set the result that the release reports. The call does not contact the cluster.
@@ -245,6 +253,8 @@ class BaseLock:
 
     def _may_lead_again(self, error: Exception) -> bool:
         """Return whether a leader's function has ended after a loss. If so, log its own error."""
+        if isinstance(self.lost, TimeLimit):
+            log.warning("the leadership of %r has ended: %s", self.names[0], str(self.lost))
         if isinstance(error, (Lost, Closed)):
             return bool(self.lost)
         if self._grant.report.lost:

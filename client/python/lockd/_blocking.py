@@ -334,6 +334,7 @@ class Client(BaseClient):
         *,
         priority: int = 0,
         yield_after: Duration | None = None,
+        at_most: Duration | None = None,
         prepare: Callable[[], object] | None = None,
     ) -> Generator[Lock, None, None]:
         """Run for election, and yield a lock each time this client becomes the leader.
@@ -350,9 +351,11 @@ class Client(BaseClient):
             priority: From 0 to 100. The candidate with the highest priority is elected next.
             yield_after: If set, a leadership that has lasted this long ends with Yielded when a
                 candidate with a higher priority is waiting. By default, a leader never yields.
+            at_most: If set, a leadership ends with TimeLimit when it has lasted this long without
+                a call to its progress method. See LockOptions.
             prepare: A function to call if the leader nominates this client as its successor.
         """
-        options = campaign_options(value, priority, prepare)
+        options = campaign_options(value, priority, prepare, at_most)
         min_term = None if yield_after is None else nanoseconds("yield_after", yield_after)
         while True:
             try:

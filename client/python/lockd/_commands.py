@@ -91,6 +91,8 @@ class Acquire(Command):
 
     def __init__(self, session: Owner, request: Request, on_done: Callable[[Reply | Error], None]) -> None:
         kind = wire.ACQUIRE_MIN_HOLD if request.min_hold else wire.ACQUIRE
+        if request.options:
+            kind = wire.ACQUIRE_OPTIONS
         Command.__init__(self, session, kind, request.fields, on_done)
         self.request = request
 
@@ -123,6 +125,8 @@ class Acquire(Command):
             return  # the cluster is keeping up, and still grants a free lock
         if not self._session.transport.connections:
             return  # the client's timeout reports the outage
+        if self.request.standby:
+            self.request.standby.overloaded = True
         self.finish(NotAcquired(wire.TIMED_OUT, f"{', '.join(self.request.names)}: timed out, {OVERLOAD_MESSAGE}"))
 
     def _stop_timer(self) -> None:

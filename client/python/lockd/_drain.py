@@ -31,7 +31,7 @@ class OpenWork:
         return not self._holds.isdisjoint(origin.enclosing())
 
     def needs(self, request: Request) -> bool:
-        if request.candidate or not request.origin:
+        if request.candidate or request.standby or not request.origin:
             return False
         return self.includes(request.origin) or any(grant.is_open() for grant in request.ancestors)
 

@@ -59,6 +59,15 @@ def nanoseconds(what: str, seconds: Duration) -> int:
     return duration
 
 
+def format_duration(duration: int) -> str:
+    """Format a positive number of nanoseconds as text such as "500ms" or "1h30m"."""
+    if duration < SECOND:
+        return f"{duration / 10**6:g}ms"
+    minutes, rest = divmod(duration, 60 * SECOND)
+    terms = (minutes // 60, "h"), (minutes % 60, "m"), (rest / SECOND, "s")
+    return "".join(f"{number:g}{unit}" for number, unit in terms if number)
+
+
 def _scale(seconds: Real | Decimal) -> int:
     """Convert seconds to nanoseconds. The result is negative if the number is out of range."""
     try:

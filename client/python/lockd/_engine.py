@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import dataclasses
+import functools
 import itertools
 import math
 import os
@@ -12,7 +13,7 @@ import re
 from collections.abc import Callable
 from typing import NamedTuple
 
-from . import _arguments, _clock, _exit, _messages, _outbox, _releases, _telemetry, _threads, wire
+from . import _arguments, _clock, _exit, _messages, _outbox, _releases, _telemetry, _threads, _time_limit, wire
 from ._commands import Release
 from ._config import Config
 from ._dialer import Dialer
@@ -296,7 +297,13 @@ class Engine:
                     await self.background.run(session.send_close())
                 else:
                     grant.ancestors = request.ancestors
+                    self._enforce_limit(session, grant)
                     return grant
+
+    def _enforce_limit(self, session: SessionState, grant: Grant) -> None:
+        if grant.limit:
+            release = functools.partial(self.start_release, grant, lambda _: None)
+            _time_limit.enforce(session, grant, grant.limit, self.config.ttl, release)
 
     async def acquire_again(self, lost: SessionState, request: Request) -> Grant:
         """Continue like _acquire with a request whose first attempt was lost with its session."""
@@ -335,6 +342,8 @@ class Engine:
             return None
         if not request.reentrant or request.mode != ancestor.mode or len(ancestor.names) > 1:
             raise error_for_code(wire.ALREADY_HELD, f"{', '.join(request.names)}: already held")
+        if request.at_most:
+            raise invalid(f"{request.names[0]}: at_most does not apply to a re-entry (set it on the outermost lock)")
         if request.min_hold:  # it can apply to the ancestor even if the request gets no response
             session.keep_min_hold(ancestor)
         ancestor.background_release = False  # the releases of one hold must not overtake each other
@@ -342,6 +351,7 @@ class Engine:
         with contextlib.suppress(NotAcquired, Deadlock):
             grant = await self.acquire_in_session(session, dataclasses.replace(request, owner=ancestor.owner, wait=0))
             if grant.token == ancestor.token:
+                grant.limit = ancestor.limit
                 return grant
             with contextlib.suppress(NotHeld):
                 await self.release(grant)  # another nested request may share this new hold

@@ -11,10 +11,11 @@ from concurrent.futures import InvalidStateError
 from typing import Any
 
 from . import _watchdog, wire
+from ._durations import format_duration
 from ._messages import Outcome, Reply
 from ._result import Report
 from ._threads import Caller, Future
-from .errors import Broken, Error, Lost, NotAcquired, NotHeld, Rejected, describe, error_for_code
+from .errors import Broken, Error, Lost, NotAcquired, NotHeld, Rejected, Skipped, TimeLimit, describe, error_for_code
 
 CLOSED_MESSAGE = "the client is closed"
 SHUTDOWN_MESSAGE = "the client is closed to new work, because it is shutting down"
@@ -44,6 +45,10 @@ def check_outcome(name: str, reply: Reply) -> Outcome:
 def outcome_error(name: str, outcome: Outcome) -> Rejected | None:
     if outcome.code in _SUCCESS_CODES:
         return None
+    if outcome.code == wire.SKIPPED:
+        skipped = Skipped(outcome.code, f"{name}: skipped, because another run has succeeded")
+        skipped.holder = outcome.holder or None
+        return skipped
     if not outcome.holder:
         return error_for_code(outcome.code, f"{name}: {describe(outcome.code)}")
     prefix = "" if outcome.code == wire.HELD else f"{describe(outcome.code)}, "
@@ -75,7 +80,7 @@ class Deadline:
         return 0 if self._expired else remaining
 
     def extend(self, until: int, renewed_ttl: int = 0) -> bool:
-        """Move the deadline, unless it has expired. Only the worker thread may call it."""
+        """Move the deadline, unless it has expired. Of concurrent calls, any one can prevail."""
         extended = self.remaining() > 0 and self.until < until
         if extended:
             self.until, self._renewed_ttl = until, renewed_ttl
@@ -97,6 +102,17 @@ class Deadline:
             on_expired()
 
 
+class Limit(Deadline):
+    """The time limit of a hold, which its re-entries share."""
+
+    def __init__(self, duration: int) -> None:
+        super().__init__(wire.now() + duration, TimeLimit(f"time limit of {format_duration(duration)} exceeded"))
+        self._duration = duration
+
+    def restart(self) -> None:
+        self.extend(wire.now() + self._duration)
+
+
 def _do_nothing() -> None:
     pass
 
@@ -105,6 +121,7 @@ class Grant:
     """The client-side state of a hold. Each re-entry has its own Grant."""
 
     grace: Deadline | None = None  # end of the grace period, if an operator broke the hold
+    limit: Limit | None = None
     lease_break: Broken | None = None  # a pending break that a renewal reported
     mode = wire.EXCLUSIVE
     count = 0  # the requested number of slots; 0 means 1
@@ -159,7 +176,7 @@ class Grant:
         """Like error, but faster. The result must not be raised or passed to the application."""
         if self._pid != os.getpid():
             return Lost("the hold belongs to the parent of this forked process")
-        if not self._expiry and (self.grace or not self.deadline.remaining()) and not self.ended.done():
+        if not self._expiry and (self.grace or self.limit or not self.deadline.remaining()) and not self.ended.done():
             self._note_expiry()
         return self.ended.result() if self.ended.done() else self._expiry
 
@@ -196,14 +213,22 @@ class Grant:
         return self.is_running() or not (self.relinquished or self.shared_error())
 
     def was_taken_away(self) -> bool:
-        """Return whether the hold has ended by an expiry or a break."""
+        """Return whether the hold has ended by an expiry, a break or its time limit."""
         error = self.shared_error()
-        return error is self.deadline.error or isinstance(error, Broken)
+        return error is self.deadline.error or isinstance(error, Broken) or self.exceeded_limit() is not None
+
+    def exceeded_limit(self) -> Lost | None:
+        """Return the error of a time limit that has passed before the release, or None."""
+        if not self.limit or self.limit.remaining() or self.report.unused:
+            return None
+        return self.limit.error if isinstance(self.shared_error(), Lost) else None
 
     def release_options(self) -> list[wire.Fields]:
         """Return the options of a session hold's release, which keep the lock-delay of a loss."""
         if self.has_lock_delay and self.was_taken_away():
             self.report.expired = True
+        if self.limit and (error := self.exceeded_limit()):
+            return self.report.interrupted_by(error).options()
         return self.report.options()
 
     def relinquish(self) -> None:
@@ -213,10 +238,11 @@ class Grant:
         self.user = None
 
     def remaining(self) -> int:
-        return 0 if self.error() else min(self.deadline.remaining(), (self.grace or self.deadline).remaining())
+        deadlines = filter(None, (self.grace, self.limit, self.deadline))
+        return 0 if self.error() else min(map(Deadline.remaining, deadlines))
 
     def find_expiry(self) -> Lost | None:
-        for deadline in (self.grace, self.deadline):
+        for deadline in (self.grace, self.deadline, self.limit):
             if deadline and not deadline.remaining():
                 return deadline.error
         return None

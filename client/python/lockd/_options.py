@@ -22,6 +22,8 @@ from .errors import invalid, wrong_type
 
 _MAX_NAMES, _MAX_PRIORITY, _MAX_SLOTS, _MAX_COUNT = 64, 100, 1 << 20, 1000
 _BASIC_OPTIONS = {"wait", "timeout", "background_release"}  # most requests have no others
+_JOB_OPTIONS = {"at_most", "retry_failed", "expect_every"}
+_MAX_INTERVAL = 366 * 86400 * wire.SECOND
 
 # Advice for the options of other lock libraries.
 _ADVICE = {
@@ -59,6 +61,20 @@ class LockOptions(TypedDict, total=False):
     """Re-enter the lock if the parent or one of its ancestors holds it. Requires parent."""
     at_least: Duration | None
     """Minimum time from the grant for which the lock stays unavailable, even after a release."""
+    retry_failed: bool
+    """Apply at_least only after the outcome "succeeded". Requires at_least and one exclusive lock.
+
+    A waiting request is granted if the holder fails or dies, and raises Skipped if it succeeds.
+    Without a with block, pass the outcome to release. An unreported success is run again.
+    """
+    at_most: Duration | None
+    """Time after which the hold ends with TimeLimit, from the grant or the last Lock.progress.
+
+    If the work does not stop within a third of the TTL, up to 5 seconds, the client releases the
+    lock anyway. A re-entry shares the limit of its hold, and cannot set one. Nor can a lease.
+    """
+    expect_every: Duration | None
+    """Make the lock a job that should succeed once in this interval, from 1 second to 366 days."""
     prepare: Callable[[], object] | None
     """Function to call if the holder nominates this request. See Lock.hand_over."""
     background_release: bool
@@ -71,6 +87,7 @@ class CampaignOptions(TypedDict, total=False):
     value: str | bytes
     priority: int
     yield_after: Duration | None
+    at_most: Duration | None
     prepare: Callable[[], object] | None
 
 
@@ -119,15 +136,42 @@ def _apply_other_options(request: Request, options: LockOptions) -> None:
     request.delay = wire.nanoseconds("delay", options.get("delay", 0))
     request.value = _arguments.lock_value(options.get("value"))
     request.priority = _arguments.integer("priority", options.get("priority", 0), 0, _MAX_PRIORITY)
+    if not _JOB_OPTIONS.isdisjoint(options):
+        _apply_job_options(request, options)
 
 
-def campaign_options(value: str | bytes, priority: int, prepare: Callable[[], object] | None) -> LockOptions:
+def _apply_job_options(request: Request, options: LockOptions) -> None:
+    at_most, expect_every = options.get("at_most"), options.get("expect_every")
+    if at_most is not None:
+        request.at_most = wire.nanoseconds("at_most", at_most)
+        if not request.at_most:
+            raise invalid("at_most must be positive")
+        if request.lease_ttl:
+            raise invalid("at_most does not apply to a lease (use its ttl)")
+    if _arguments.flag("retry_failed", options.get("retry_failed")):
+        if not request.min_hold:
+            raise invalid("retry_failed requires a positive at_least")
+        if len(request.names) > 1 or request.mode != wire.EXCLUSIVE:
+            raise invalid("retry_failed requires one exclusive lock")
+        request.options += (wire.required_option(wire.OPTION_RETRY_FAILED, 1),)
+    if expect_every is not None:
+        interval = wire.nanoseconds("expect_every", expect_every)
+        if not wire.SECOND <= interval <= _MAX_INTERVAL:
+            raise invalid(f"invalid expect_every {expect_every}: must be between 1 second and 366 days")
+        request.options += (wire.required_option(wire.OPTION_EXPECT_EVERY, interval // 10**6),)
+
+
+def campaign_options(
+    value: str | bytes, priority: int, prepare: Callable[[], object] | None, at_most: Duration | None
+) -> LockOptions:
     """Return the options for lock(), without defaults that a subclass's method may not accept."""
     options: LockOptions = {"value": value}
     if priority := _arguments.integer("priority", priority, 0, _MAX_PRIORITY):
         options["priority"] = priority
     if prepare is not None:
         options["prepare"] = prepare
+    if at_most is not None:
+        options["at_most"] = at_most
     return options
 
 

@@ -74,6 +74,8 @@ def _final_releases(grants: Iterable[Grant], abnormal: bool) -> list[tuple[Grant
         report.hold_span, report.unused = outermost.report.hold_span, outermost.report.unused
         if unfinished or outermost.was_taken_away():
             report.expired = any(grant.has_lock_delay for grant in levels)
+        if error := outermost.exceeded_limit():
+            report = report.interrupted_by(error)
         if report.options():
             releases += [(grant, report) for grant in levels]
     return sorted(releases, key=lambda release: not release[1].expired)

@@ -54,6 +54,14 @@ def _limited_nanoseconds(what: str, value: Duration) -> int:
 
 
 @dataclass
+class Standby:
+    """The state of a run_once call that may wait. All attempts of its request share it."""
+
+    queued: bool = False  # whether the cluster has queued any attempt
+    overloaded: bool = False  # whether the wait time has passed in the backlog
+
+
+@dataclass
 class Request:
     """The fields of an Acquire request. Durations are in nanoseconds."""
 
@@ -72,6 +80,9 @@ class Request:
     count: int = 0
     parent: int = 0
     min_hold: int = 0
+    options: tuple[Fields, ...] = ()  # none of them is droppable
+    at_most: int = 0
+    standby: Standby | None = None
     candidate: bool = False  # whether the request campaigns in an election
     background_release: bool = False
     # The parent and its enclosing holds, innermost first.
@@ -83,6 +94,8 @@ class Request:
 
     def is_ordinary(self) -> bool:
         """Return whether one command does the whole job, with nothing to check or to clean up."""
+        if self.options or self.at_most:
+            return False
         return bool(self.names) and not (
             self.ancestors or self.lease_ttl or self.min_hold or self.candidate or self.count or self.priority
         )
@@ -99,11 +112,12 @@ class Request:
     def fields(self) -> Fields:
         """Return the wire fields, with the wait reduced by the time that has already elapsed."""
         wait = self.wait if self.wait in (0, wire.FOREVER) else max(self.created_at + self.wait - wire.now(), 1)
-        return [
+        fields = [
             self.names, self.mode, self.limit, wait, self.owner, self.reentrant, self.delay,
             self.lease, self.lease_ttl, self.value, self.metadata, self.priority, self.count, self.parent,
             self.min_hold,
         ]  # fmt: skip
+        return [*fields, self.options] if self.options else fields
 
     def unsupported_option_error(self, outcome: Outcome) -> Rejected | None:
         """Return an error if a node granted or queued the request but ignored an option.

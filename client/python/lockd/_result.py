@@ -71,6 +71,12 @@ class Report:
             result = result or self._inferred.get(outcome)
         return dataclasses.replace(result or Result(), outcome="interrupted") if self.lost else result
 
+    def interrupted_by(self, error: Lost) -> Report:
+        """Return a report of a loss that the client has caused, without the work's result."""
+        report = Report(Result("interrupted", message=str(error)))
+        report.hold_span, report.expired = self.hold_span, True
+        return report
+
     def options(self) -> list[Fields]:
         """Return the option list of the release."""
         options = []

@@ -23,8 +23,9 @@ from ._grant import Grant
 from ._job import Job
 from ._lock_jobs import AcquireJob
 from ._log import log, warn_once
-from ._options import build_request
-from ._request import min_hold_nanoseconds
+from ._options import LockOptions, build_request
+from ._request import Standby, min_hold_nanoseconds
+from ._standby import StandbyJob
 from .errors import NotAcquired, Unavailable, invalid, wrong_type
 
 if TYPE_CHECKING:
@@ -60,6 +61,10 @@ def run_once(
     name: str | Callable[..., str],
     *,
     at_least: Duration,
+    retry_failed: bool = False,
+    wait: Duration | None = None,
+    at_most: Duration | None = None,
+    expect_every: Duration | None = None,
     timeout: Duration | None = None,
     client: Client | AsyncClient | None = None,
 ) -> _Decorator:
@@ -76,8 +81,17 @@ def run_once(
         at_least: How long the lock stays unavailable after the start of a run, even if the job
             fails. It should be more than twice the clock skew between the replicas, and shorter
             than the job's interval. If it is 0, the lock only prevents overlapping runs.
-        timeout: How long a call waits for the cluster. It must be shorter than at_least. The
-            client's own timeout also applies. Default: half of at_least, up to 10 seconds.
+        retry_failed: Apply at_least only after a success, so that a job that has raised an
+            exception or died can run again at once. The job must tolerate a repeat, because a
+            success that could not be reported is also run again.
+        wait: How long a call stands by while the job runs elsewhere. It runs the job if that run
+            fails, and returns None after a success or this time. A shutdown of the client raises
+            Closed. Requires retry_failed. Default: the call does not wait.
+        at_most: The time after which a run loses its lock with TimeLimit. See LockOptions.
+        expect_every: The interval in which the job should succeed, for "lockd jobs" and alerts.
+        timeout: How long a call waits for the cluster, in addition to wait. It must be shorter than
+            at_least. The client's own timeout also applies. Default: half of at_least, up to 10
+            seconds.
         client: The client to use. Either class works with both kinds of function. Default: a shared
             client that the LOCKD_* environment variables configure on the first call.
     """
@@ -93,6 +107,16 @@ def run_once(
     # A request that is delayed for longer than at_least could repeat a completed run.
     if limit == 0 or 0 < min_hold <= limit:
         raise invalid(f"invalid timeout {timeout}: must be positive and shorter than at_least")
+    options: LockOptions = {
+        "wait": 0 if wait is None else wait,
+        "at_least": at_least if min_hold else None,
+        "retry_failed": retry_failed,
+        "at_most": at_most,
+        "expect_every": expect_every,
+    }
+    validated = build_request((), options)
+    if validated.wait and not retry_failed:
+        raise invalid("wait requires retry_failed, because the job would otherwise run twice")
 
     def decorate(job: Callable[..., Any]) -> Callable[..., Any]:
         _check_job(job)
@@ -103,7 +127,7 @@ def run_once(
         def new_attempt(*args: object, **kwargs: object) -> _Attempt:
             signature.bind(*args, **kwargs)  # a call that cannot succeed must not use up the run
             lock_name = _check_name(name_of(*args, **kwargs))
-            return _Attempt(client or _default_client(), lock_name, at_least if min_hold else None, limit)
+            return _Attempt(client or _default_client(), lock_name, options, limit)
 
         wrap = _wrap_async if inspect.iscoroutinefunction(job) else _wrap_blocking
         wrapper = functools.wraps(job)(wrap(job, new_attempt))
@@ -137,7 +161,7 @@ class _Attempt:
 
     client: Client | AsyncClient
     name: str
-    at_least: Duration | None
+    options: LockOptions
     timeout: int  # nanoseconds
     grant: Grant | None = None  # None if the run is skipped
 
@@ -145,19 +169,28 @@ class _Attempt:
     def request(self) -> Iterator[Job[Grant]]:
         """Yield the job that acquires the lock. The caller must store its result in grant."""
         start, worker = wire.now(), self.client._worker
-        request = build_request((self.name,), {"wait": 0, "at_least": self.at_least})
+        request, standby = build_request((self.name,), self.options), Standby()
         request.timeout = self.timeout / wire.SECOND
         try:
             with _telemetry.trace_wait(request):
-                yield AcquireJob(worker, request)
+                yield (
+                    StandbyJob(worker, request, standby, self.timeout) if request.wait else AcquireJob(worker, request)
+                )
         except NotAcquired as error:
             if error.code == _EMBARGO:
                 raise Unavailable(f"{self.name}: the cluster was restored and does not grant locks yet") from error
+            if standby.overloaded:  # the lock may be free
+                raise Unavailable(error.text) from error
             log.info("skipping %r: the job is running or has run recently", self.name)
+        # A short wait time must not keep the job from running under a free lock.
+        limit = request.wait if standby.queued else max(request.wait, self.timeout)
         # If the process was paused, the response can arrive before the overdue timer fires.
-        if (grant := self.grant) and wire.now() - start > self.timeout:
+        if (grant := self.grant) and wire.now() - start > limit:
+            self.grant = None
             worker.call_soon(lambda: worker.engine.discard(grant))
-            raise Unavailable(f"{self.name}: the job could not start within {self.timeout / wire.SECOND:g} s")
+            if not standby.queued:
+                raise Unavailable(f"{self.name}: the job could not start within {limit / wire.SECOND:g} s")
+            log.info("skipping %r: the lock was granted after the wait time", self.name)
 
 
 def _wrap_blocking(job: Callable[..., T], new_attempt: Callable[..., _Attempt]) -> Callable[..., T | None]:

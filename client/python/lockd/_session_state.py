@@ -14,7 +14,7 @@ from . import _watchdog, wire
 from ._commands import Acquire, Cancel, Command, Withdrawn
 from ._config import Config
 from ._connection import Connection
-from ._grant import Deadline, Grant, check_outcome, safety_margin, validity_period
+from ._grant import Deadline, Grant, Limit, check_outcome, safety_margin, validity_period
 from ._log import log
 from ._messages import (
     KeepAliveResponse,
@@ -57,6 +57,7 @@ _EVENTS: dict[int, type[_Event]] = {
 _WAITING_KEEPALIVE_INTERVAL = 0.5
 _MAX_RESPONSIVE_DELAY = wire.SECOND  # of a KeepAlive's response
 _ENDED_MESSAGE = "the cluster ended the session"
+_OPTIONS_UNSUPPORTED = "retry_failed and expect_every require cluster version 8 (upgrade all nodes)"
 _MIN_HOLD_UNSUPPORTED = "at_least requires cluster version 5 (upgrade all nodes to 0.3.0 or later)"
 
 
@@ -219,6 +220,8 @@ class SessionState:
                 with contextlib.suppress(Error):
                     await self._background.run(self._cancel(command))
             self.pacer.acknowledge(command)
+            if request.options and isinstance(error, Unsupported):
+                raise Unsupported(error.code, f"{request.names[0]}: {_OPTIONS_UNSUPPORTED}") from error
             if request.min_hold and isinstance(error, Unsupported):
                 raise Unsupported(error.code, f"{request.names[0]}: {_MIN_HOLD_UNSUPPORTED}") from error
             raise
@@ -244,6 +247,8 @@ class SessionState:
         return request.origin in self.queued and bool(self.transport.connections) and silence < _MAX_RESPONSIVE_DELAY
 
     def handle_queued(self, command: Acquire) -> None:
+        if command.request.standby:
+            command.request.standby.queued = True
         if command.request.origin:
             self.queued[command.request.origin] = command.request
         self.pacer.acknowledge(command)
@@ -278,6 +283,8 @@ class SessionState:
         if outcome.code == wire.REENTERED:  # it can outlast the grant that set the lock-delay
             same_hold = (other for other in (*request.ancestors, *self.grants) if other.token == grant.token)
             grant.has_lock_delay |= any(other.has_lock_delay for other in same_hold)
+        elif request.at_most:
+            grant.limit = Limit(request.at_most)
         if request.min_hold:
             self.keep_min_hold(grant)
             if outcome.code == wire.GRANTED:  # a re-entry shares the minimum hold of its ancestor

@@ -19,6 +19,7 @@ _OUTCOMES = {
     20: "too many requests from this session for the lock",
     22: "deadlock",
     23: "being broken",
+    27: "skipped",
 }
 
 
@@ -63,6 +64,10 @@ class Yielded(Lost):
     """
 
 
+class TimeLimit(Lost):
+    """The hold has lasted for at_most since its grant or the last call to progress."""
+
+
 class Rejected(Error):
     """A request or connection failed with an error that is not retried.
 
@@ -90,6 +95,10 @@ class NotAcquired(Rejected):
 
     def __reduce__(self) -> tuple[object, ...]:
         return *super().__reduce__(), {"holder": self.holder}
+
+
+class Skipped(NotAcquired):
+    """A request with retry_failed was not granted, because another run has succeeded."""
 
 
 class NotHeld(Rejected):
@@ -126,6 +135,7 @@ class Forbidden(Rejected):
 
 _CODES: dict[type[Rejected], tuple[int, ...]] = {
     NotAcquired: (5, 6, 7, 16),
+    Skipped: (27,),
     NotHeld: (8, 9),
     WrongKind: (11,),
     Deadlock: (10, 22),

@@ -22,7 +22,7 @@ OPEN, CLOSE, ACQUIRE, RELEASE, CANCEL, SET_VALUE = 0x10, 0x11, 0x12, 0x13, 0x14,
 RENEW_LEASE, RELEASE_LEASE, TAKE_LEASE, READY = 0x16, 0x17, 0x18, 0x1C
 BREAK, NOMINATE, ACQUIRE_MIN_HOLD, RELEASE_LEASE_AFTER = 0x19, 0x1B, 0x1D, 0x1F
 CHECK_TOKENS, GET, LIST, WATCH = 0x20, 0x21, 0x22, 0x28
-CLOSE_ON_DISCONNECT = 0x2E
+ACQUIRE_OPTIONS, CLOSE_ON_DISCONNECT = 0x2D, 0x2E
 WAIT_OVER, REVOKED, SESSION_ENDED, CHANGED, RESYNC, NODES, NOMINATED = 0x40, 0x41, 0x42, 0x43, 0x44, 0x45, 0x47
 DISK_STALLED, THROTTLE = 0x49, 0x4A
 SUCCESSOR_READY = 0x48
@@ -33,8 +33,9 @@ RENEWED, ENDED = 1, 3  # KeepAlive results
 VALID, STALE, FREE = 1, 2, 3  # CheckTokens results
 RELEASED, CLOSED, EXPIRED, BROKEN, HANDED_OVER, FORGOTTEN = 1, 2, 3, 4, 5, 6  # end reasons
 OPTION_OUTCOME, OPTION_EXIT_CODE, OPTION_MESSAGE, OPTION_LOST, OPTION_HOLD_SPAN, OPTION_UNUSED = 1, 2, 3, 4, 5, 6
+OPTION_RETRY_FAILED, OPTION_EXPECT_EVERY = 7, 8
 OK, GRANTED, REENTERED, QUEUED, CANCELLED, NOT_HELD, GONE, SESSION_UNKNOWN = 1, 2, 3, 4, 7, 8, 9, 12
-HELD, TIMED_OUT, ALREADY_HELD = 5, 6, 10
+HELD, TIMED_OUT, ALREADY_HELD, SKIPPED = 5, 6, 10, 27
 UNSUPPORTED, WRONG_CLUSTER, UNAUTHENTICATED = 101, 104, 105
 FAILOVER_CODES = range(109, 114)  # failures that are retried on another node
 RETRYABLE_CODES = range(107, 114)  # all failures that are retried
@@ -58,6 +59,11 @@ def clock_resolution() -> int:
 def option(tag: int, number: int = 0, data: "bytes | None" = None) -> Fields:
     """Return an element of an option list. It is droppable, so that any cluster frees the lock."""
     return [tag, number, data, True]
+
+
+def required_option(tag: int, number: int) -> Fields:
+    """Return an element of an option list that a cluster must either apply or reject."""
+    return [tag, number, None, False]
 
 
 def with_options(fields: Fields, options: list[Fields]) -> Fields:

@@ -25,6 +25,8 @@ ERRORS = {
     lockd.Invalid: "invalid",
     lockd.NotHeld: "not-held",
     lockd.Lost: "lost",
+    lockd.TimeLimit: "time-limit",
+    lockd.Skipped: "skipped",
     lockd.Broken: "broken",
     lockd.Unauthenticated: "unauthenticated",
     lockd.Forbidden: "forbidden",
@@ -152,9 +154,9 @@ class Driver:
         self.campaigns: list[object] = []  # referenced here because a collected campaign resigns
 
     def options(self, request: Line) -> lockd.LockOptions:
-        keys = ("shared", "slots", "count", "priority", "value", "reentrant")
+        keys = ("shared", "slots", "count", "priority", "value", "reentrant", "retry_failed")
         options = {key: request[key] for key in keys if key in request}
-        for key in "wait", "at_least", "delay", "timeout":
+        for key in "wait", "at_least", "at_most", "expect_every", "delay", "timeout":
             if key + "_ms" in request:
                 options[key] = request[key + "_ms"] / 1000
         if request.get("prepare"):
@@ -238,23 +240,33 @@ class Driver:
 
     async def elect(self, request: Line) -> None:
         async def work(leadership: lockd.AsyncLock) -> None:
+            self.locks[request["id"]] = leadership
             leadership.on_lost(lambda _: write(request, event="stopping"))
             await self.run_until_finished(request, event="entered", token=leadership.token)
 
-        await self.client.lead(request["name"], work)
+        await self.client.lead(request["name"], work, at_most=self.options(request).get("at_most"))
 
     async def lock(self, request: Line) -> Line:
         return self.track(request, await self.client.lock(*request["names"], **self.options(request)))
 
     async def with_lock(self, request: Line) -> None:
         async with self.client.lock(request["name"], **self.options(request)) as lock:
+            self.locks[request["id"]] = lock
             await self.run_until_finished(request, event="entered", token=lock.token)
+
+    async def progress(self, request: Line) -> None:
+        self.locks[request["of"]].progress()
 
     async def finish(self, request: Line) -> None:
         self.finished[request["of"]].put_nowait(request)
 
     async def campaign(self, request: Line) -> Line:
-        leaderships = self.client.campaign(request["name"], request["value"], priority=request.get("priority", 0))
+        leaderships = self.client.campaign(
+            request["name"],
+            request["value"],
+            priority=request.get("priority", 0),
+            at_most=self.options(request).get("at_most"),
+        )
         self.campaigns.append(leaderships)
         return self.track(request, await leaderships.__anext__())
 

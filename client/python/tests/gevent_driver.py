@@ -65,6 +65,9 @@ class Adapter:
 
 
 class Lock(Adapter):
+    def progress(self) -> None:
+        self.target.progress()
+
     def on_lost(self, callback: Callable[[lockd.Lost], object]) -> None:
         self.target.on_lost(blocking_callback(callback))
 
@@ -127,8 +130,8 @@ class Client(Adapter):
     def lock(self, *names: str, **options: Any) -> PendingLock:
         return PendingLock(lambda: self.target.lock(*names, **blocking_options(options)))
 
-    async def lead(self, name: str, function: Callable[..., object]) -> None:
-        await call(self.target.lead, name, blocking_callback(function))
+    async def lead(self, name: str, function: Callable[..., object], **options: Any) -> None:
+        await call(self.target.lead, name, blocking_callback(function), **options)
 
     async def lease(self, *names: str, **options: Any) -> Any:
         return await call(self.target.lease, *names, **blocking_options(options))

@@ -191,6 +191,8 @@ class ShutdownTest(test_exit.ProgramTest):
                             self.name,
                             timeout=rng.choice([None, rng.uniform(0.0001, 0.005)]),
                             priority=rng.randrange(2),
+                            at_most=rng.choice([None, 600]),
+                            expect_every=rng.choice([None, None, 600]),
                             background_release=rng.random() < 0.5,
                         ) as lock,
                     ):
