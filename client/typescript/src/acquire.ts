@@ -11,9 +11,11 @@ import { checkNames, type LockOptions, type LockParams, resolveLockParams } from
 import { warnIfUnreceived, warnOfSelfWait, watchOwnHandle } from "./lock-warnings.js";
 import { releaseRetained, releaseUnclaimed } from "./min-hold.js";
 import type { Value } from "./msgpack.js";
+import { jobOptionList } from "./option-list.js";
 import { callLater, startTimer, stopTimer } from "./real-time.js";
 import type { Session } from "./session.js";
 import type { WaitSpan } from "./telemetry.js";
+import { TimeLimit } from "./time-limit.js";
 import { checkLeaseTTL, invalid } from "./validate.js";
 import { checkOutcome, type Grant, getRequest, MODES, readBlockers, readGrant, readHolderTraces } from "./views.js";
 import { warn } from "./warnings.js";
@@ -57,7 +59,7 @@ export class Acquisition {
     this.#options = options;
     this.#isCandidate = isCandidate;
     this.#failed = options.prepare && new AbortController();
-    this.#params = resolveLockParams(options);
+    this.#params = resolveLockParams(options, this.#names.length);
     this.#earlierReleases = context.releases.pending;
     this.#startTime = context.clock.now();
     this.#ancestors = options.parent instanceof BaseHold ? options.parent.activeAncestry() : [];
@@ -74,9 +76,7 @@ export class Acquisition {
       return await this.#lockIn(session, signal);
     } catch (error) {
       await session.closed?.then(() => releaseUnclaimed(this.#context, session, this.#names[0])).catch(ignore);
-      if (!hasCode(error, "unsupported")) throw error;
-      const message = `${this.#names[0]}: atLeast requires cluster version 5 (upgrade all nodes)`;
-      throw new LockdError("unsupported", message, { cause: error });
+      throw error;
     }
   }
 
@@ -98,10 +98,16 @@ export class Acquisition {
         id: owner,
         mode: this.#params.mode,
         hasLockDelay: this.#params.lockDelay > 0 || Boolean(reentry?.owner.hasLockDelay),
+        limit: reentry ? reentry.owner.limit : this.#newTimeLimit(),
       },
       !reentry && Boolean(this.#options.backgroundRelease),
       this.#span,
     );
+  }
+
+  #newTimeLimit(): TimeLimit | undefined {
+    const { atMost } = this.#params;
+    return atMost ? new TimeLimit(this.#context, this.#names[0], atMost) : undefined;
   }
 
   /** Sends an Acquire for a lock that is not a re-entry, and returns its outcome. */
@@ -132,6 +138,7 @@ export class Acquisition {
   lease(duration: Duration): Promise<Lease> {
     const ttl = checkLeaseTTL(duration);
     if (this.#params.minHold) throw invalid("atLeast", this.#options.atLeast, "only ttl for a lease");
+    if (this.#params.atMost) throw invalid("atMost", this.#options.atMost, "only ttl for a lease");
     return this.#run(async (session, signal) => {
       if (this.#findHoldingAncestor(session)) throw this.#alreadyHeldError();
       const id = randomBytes(16);
@@ -171,6 +178,9 @@ export class Acquisition {
     const { hold, owner } = ancestor;
     if (!this.#options.reentrant || owner.mode !== this.#params.mode || hold.names.length > 1)
       throw this.#alreadyHeldError();
+    if (this.#params.atMost)
+      throw invalid("atMost", this.#options.atMost, "no limit for a re-entry, which shares that of its hold");
+    using _ = owner.limit?.requests.track();
     // The minimum hold time can apply to the ancestor even if the request gets no response.
     if (this.#params.minHold) session.lastMinHoldToken = Math.max(session.lastMinHoldToken, hold.token);
     if (hold instanceof SessionLock) hold.markReentered();
@@ -273,7 +283,8 @@ export class Acquisition {
 
   #send(session: Session, request: Request, signal: Signal): Promise<Fields> {
     const { owner, noWait, withhold, onSend, leaseId = NO_ID, leaseTTL = 0 } = request;
-    const { mode, slots, count, priority, value, lockDelay, minHold, wait } = this.#params;
+    const { mode, slots, count, priority, value, lockDelay, minHold, wait, retryFailed, expectEvery } = this.#params;
+    const options = retryFailed || expectEvery ? jobOptionList(retryFailed, expectEvery) : null;
     const { reentrant, parent } = this.#options;
     if (lockDelay > 0 && !leaseTTL) session.lockDelayName = this.#names[0];
     const trace = this.#span?.trace;
@@ -295,18 +306,29 @@ export class Acquisition {
       count,
       parent?.token ?? 0,
       nanoseconds(minHold),
+      options,
     ];
-    // An older node rejects the separate type, whereas it would ignore the field.
-    const type = minHold ? Type.AcquireWithMinHold : Type.Acquire;
+    // An older node rejects the separate types, whereas it would ignore the fields.
+    const type = options ? Type.AcquireWithOptions : minHold ? Type.AcquireWithMinHold : Type.Acquire;
     const onQueued = (ahead: number) => this.#reportQueued(ahead);
     const unsupportedOptionError = (outcome: Fields) => this.#unsupportedOptionError(session, request, outcome);
     const prepare = () => this.#prepare();
     const names = this.#names;
     const deadline = noWait || wait === 0 ? Infinity : this.#startTime + wait;
-    return session.commands.acquire(
+    const outcome = session.commands.acquire(
       { type, names, deadline, trace, fields, withhold, onSend, onQueued, prepare, unsupportedOptionError },
       signal,
     );
+    return type === Type.Acquire ? outcome : outcome.catch((error: unknown) => this.#rethrowWithVersion(error));
+  }
+
+  /** Throws the error. If the request type is unsupported, the error names the option. */
+  #rethrowWithVersion(error: unknown): never {
+    if (!hasCode(error, "unsupported")) throw error;
+    const { retryFailed, expectEvery } = this.#params;
+    const [option, version] = retryFailed ? ["retryFailed", 8] : expectEvery ? ["expectEvery", 8] : ["atLeast", 5];
+    const message = `${this.#names[0]}: ${option} requires cluster version ${version} (upgrade all nodes)`;
+    throw new LockdError("unsupported", message, { cause: error });
   }
 
   /** Throws if the outcome is not a grant. */

@@ -27,3 +27,13 @@ export function parseDuration(text: string): number {
   }
   return length > 0 && length === trimmed.length ? Math.round(total * 1e6) / 1e6 : NaN;
 }
+
+/** Converts a positive number of milliseconds to text such as "250ms" or "1h30m". */
+export function formatDuration(milliseconds: number): string {
+  if (milliseconds < 1000) return `${milliseconds}ms`;
+  const total = Math.round(milliseconds);
+  const parts = { h: Math.floor(total / 3_600_000), m: Math.floor(total / 60_000) % 60, s: (total % 60_000) / 1000 };
+  return Object.entries(parts)
+    .map(([unit, amount]) => (amount > 0 ? amount + unit : ""))
+    .join("");
+}

@@ -20,7 +20,7 @@ const MAX_YIELD_POLL = 10_000;
 
 export type CampaignOptions<D extends Duration = number> = Pick<
   LockOptions<D>,
-  "signal" | "value" | "priority" | "lockDelay" | "onQueued" | "prepare"
+  "signal" | "value" | "priority" | "lockDelay" | "atMost" | "onQueued" | "prepare"
 > & {
   /**
    * Makes the leader yield to a candidate with a higher priority once it has led for this long.

@@ -67,6 +67,20 @@ export class LockBrokenError extends LockLostError {
   }
 }
 
+/** The hold has exceeded `atMost`. The code is `lost`. */
+export class TimeLimitError extends LockLostError {
+  override name = "TimeLimitError";
+}
+
+/** Another holder has completed the work of a request with `retryFailed`. */
+export class SkippedError extends LockdError {
+  override name = "SkippedError";
+
+  constructor(message: string, options?: ErrorOptions & { holder?: string }) {
+    super("not-acquired", message, options);
+  }
+}
+
 /** A leader should stop and release its lock for a candidate with a higher priority. */
 export class YieldedError extends LockdError {
   override name = "YieldedError";
@@ -95,6 +109,7 @@ const WIRE_ERRORS: Record<number, [ErrorCode, string]> = {
   20: ["limit", "the session has too many requests for this lock"],
   22: ["deadlock", "the request would wait for its own parent"],
   23: ["broken", "an operator broke the lease"],
+  27: ["not-acquired", "skipped: another run has succeeded"],
   100: ["invalid", "the request is malformed"],
   101: ["unsupported", "the node does not support this request"],
   102: ["invalid", "the request or its response is too large"],
@@ -115,6 +130,7 @@ const WIRE_ERRORS: Record<number, [ErrorCode, string]> = {
 /** Returns the error for a protocol error code. A non-empty `text` replaces the default message. */
 export function wireError(wireCode: number, text = "", holder = ""): LockdError {
   const [code, defaultMessage] = WIRE_ERRORS[wireCode] ?? ["refused", `the cluster responded with code ${wireCode}`];
+  if (wireCode === Code.Skipped) return new SkippedError(text || defaultMessage, { holder });
   return new (wireCode === Code.Embargo ? EmbargoError : LockdError)(code, text || defaultMessage, { holder });
 }
 

@@ -16,10 +16,10 @@ export function finalReleases(locks: readonly OpenLock[], interruptsHandles: boo
   const delayed: Value[] = [];
   const others: Value[] = [];
   for (const lock of locks) {
-    const { name, token, isInBlock, result, isReleased, hasLockDelay } = outermost.get(lock.token) ?? lock;
+    const { name, token, isInBlock, result, isReleased, hasLockDelay, isOverLimit } = outermost.get(lock.token) ?? lock;
     const isUnfinished = !isReleased && (isInBlock || interruptsHandles);
     const options = releaseOptionList(result ?? (isUnfinished ? { outcome: "interrupted" } : undefined));
-    if (hasLockDelay && !isReleased) delayed.push([name, token, [...options, ...LOST]]);
+    if (isOverLimit || (hasLockDelay && !isReleased)) delayed.push([name, token, [...options, ...LOST]]);
     else if (options.length > 0) others.push([name, token, options]);
   }
   return [[...delayed, ...others].slice(0, MAX_FINAL_RELEASES), delayed.length > MAX_FINAL_RELEASES ? LOST : null];

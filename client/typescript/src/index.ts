@@ -10,7 +10,15 @@ export type { CallOptions } from "./context.js";
 export type { Ending, Requester } from "./deprecated.js";
 export type { Duration } from "./duration.js";
 export type { CampaignOptions } from "./election.js";
-export { type ErrorCode, LockBrokenError, LockdError, LockLostError, YieldedError } from "./errors.js";
+export {
+  type ErrorCode,
+  LockBrokenError,
+  LockdError,
+  LockLostError,
+  SkippedError,
+  TimeLimitError,
+  YieldedError,
+} from "./errors.js";
 export type { Hold } from "./hold.js";
 export type { Lease, ReleaseOptions } from "./lease.js";
 export type { HandOverOptions, Lock } from "./lock.js";

@@ -8,6 +8,8 @@ const MAX_NAMES = 64;
 const MAX_SLOTS = 1 << 20;
 const MAX_PRIORITY = 100;
 const MAX_MIN_HOLD = 30 * DAY;
+const MIN_JOB_INTERVAL = 1000;
+const MAX_JOB_INTERVAL = 366 * DAY;
 
 /**
  * Options for acquiring a lock. `signal` aborts only the wait and has no effect once the lock is
@@ -34,6 +36,28 @@ export interface LockOptions<D extends Duration = number> extends CallOptions {
    */
   atLeast?: Duration | undefined;
   /**
+   * Makes `atLeast` apply only after the outcome `succeeded`, so that a failed run can be repeated.
+   * `withLock` reports that outcome, and other holders must pass it to `release` or `setResult`.
+   *
+   * A waiting request is granted if the holder fails or dies, and rejects with a SkippedError once
+   * the holder has succeeded. A success that could not be reported is run again, so the work must
+   * tolerate a repeat. The option requires `atLeast`, one exclusive lock and cluster version 8.
+   */
+  retryFailed?: boolean | undefined;
+  /**
+   * The time limit of the hold, from the grant or the last call of `progress`. At the limit, the
+   * signal of the lock aborts with a TimeLimitError. The client releases the lock as interrupted,
+   * with its lock-delay, when the work has stopped. It waits at most 5 seconds or a third of the
+   * session's TTL for that, whichever is less. A re-entry shares the limit of its hold and cannot
+   * set one.
+   */
+  atMost?: Duration | undefined;
+  /**
+   * Makes the lock a job that should succeed once in each interval, from 1 second to 366 days.
+   * `lockd jobs` reports the job if it is overdue. The option requires cluster version 8.
+   */
+  expectEvery?: Duration | undefined;
+  /**
    * The enclosing hold. Setting it enables deadlock detection, and aborts the wait if the parent
    * ends.
    */
@@ -57,12 +81,12 @@ export interface LockOptions<D extends Duration = number> extends CallOptions {
 }
 
 export interface LeaseOptions<D extends Duration = number>
-  extends Omit<LockOptions<D>, "reentrant" | "atLeast" | "backgroundRelease"> {
+  extends Omit<LockOptions<D>, "reentrant" | "atLeast" | "retryFailed" | "atMost" | "backgroundRelease"> {
   /** The duration of the lease, from 1 ms to 30 days. */
   ttl: D;
 }
 
-/** The validated options that the cluster receives. Durations are in milliseconds. */
+/** The validated options of a request. Durations are in milliseconds. */
 export interface LockParams {
   mode: Mode;
   slots: number;
@@ -73,10 +97,18 @@ export interface LockParams {
   wait: number;
   lockDelay: number;
   minHold: number;
+  retryFailed: boolean;
+  /** 0 means no limit. */
+  atMost: number;
+  expectEvery: number;
 }
 
-export function resolveLockParams(options: LockOptions<Duration>): LockParams {
+export function resolveLockParams(options: LockOptions<Duration>, nameCount = 1): LockParams {
   const { wait = Infinity, lockDelay = 0, priority = 0, atLeast, shared, slots, count, value } = options;
+  const { retryFailed = false, atMost, expectEvery } = options;
+  if (retryFailed && atLeast === undefined) throw invalid("retryFailed", retryFailed, "a positive atLeast as well");
+  if (retryFailed && (shared || slots || nameCount > 1))
+    throw invalid("retryFailed", retryFailed, "one exclusive lock");
   if (slots && shared) throw invalid("shared", shared, "either shared or slots");
   if (count !== undefined && slots === undefined) throw invalid("count", count, "slots to be set as well");
   return {
@@ -88,6 +120,10 @@ export function resolveLockParams(options: LockOptions<Duration>): LockParams {
     wait: wait === Infinity ? wait : checkDuration("wait", wait),
     lockDelay: checkDuration("lockDelay", lockDelay),
     minHold: atLeast === undefined ? 0 : checkDuration("atLeast", atLeast, 1, MAX_MIN_HOLD),
+    retryFailed,
+    atMost: atMost === undefined ? 0 : checkDuration("atMost", atMost, 1),
+    expectEvery:
+      expectEvery === undefined ? 0 : checkDuration("expectEvery", expectEvery, MIN_JOB_INTERVAL, MAX_JOB_INTERVAL),
   };
 }
 

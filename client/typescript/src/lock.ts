@@ -7,7 +7,7 @@ import { hasCode, LockdError, LockLostError, messageOf } from "./errors.js";
 import { BaseHold, checkReleaseDelay, type Hold, type Names, RELEASED, releaseSignal } from "./hold.js";
 import type { Value } from "./msgpack.js";
 import type { OpenLock } from "./open-locks.js";
-import { releaseOptionList, UNUSED } from "./option-list.js";
+import { LOST, releaseOptionList, UNUSED } from "./option-list.js";
 import { checkOptions } from "./options.js";
 import { callLater } from "./real-time.js";
 import { type Result, type ResultOptions, resultInOptions, resultOfError } from "./result.js";
@@ -15,6 +15,7 @@ import type { Revocation } from "./revocations.js";
 import type { HoldListener, Session } from "./session.js";
 import { HAND_OVER, NOMINATE, RELEASE, SET_VALUE } from "./signatures.js";
 import type { HoldSpan, WaitSpan } from "./telemetry.js";
+import type { Level, TimeLimit } from "./time-limit.js";
 import { checkBytes, checkDuration } from "./validate.js";
 import { checkOutcome, type Grant, type Mode, parseWaiterId, type Waiter } from "./views.js";
 import { warn } from "./warnings.js";
@@ -40,6 +41,11 @@ export interface Lock extends Hold {
   /** Replaces the value that other clients can read, such as the address of a leader. */
   setValue(value: string | Uint8Array, options?: CallOptions): Promise<void>;
   /**
+   * Restarts the timer of `atMost`, without contacting the cluster. It has no effect without a
+   * limit or after the hold has ended.
+   */
+  progress?(): void;
+  /**
    * Selects the waiter that receives this exclusive lock when it is released, regardless of queue
    * order. `to` is one of the waiters that `get` returns, and defaults to the first. The call
    * rejects with `not-held` if there is no such waiter.
@@ -58,9 +64,10 @@ export interface Owner {
   id: number;
   mode: Mode;
   hasLockDelay: boolean;
+  limit: TimeLimit | undefined;
 }
 
-export class SessionLock extends BaseHold implements Lock, HoldListener, OpenLock {
+export class SessionLock extends BaseHold implements Lock, HoldListener, OpenLock, Level {
   readonly #session: Session;
   readonly #owner: Owner;
   readonly #span: HoldSpan | undefined;
@@ -72,6 +79,8 @@ export class SessionLock extends BaseHold implements Lock, HoldListener, OpenLoc
   /** Whether the release returns without waiting for the cluster, unless the hold is lost first. */
   #inBackground: boolean;
   #isUnused = false;
+  /** Set at the time limit. `report` delays the Close of the session until the release. */
+  #overLimit: { result: Result; report: Disposable } | undefined;
   /** The ID among the open locks of the client, or 0 until the application receives the lock. */
   #id = 0;
   #isInBlock = false;
@@ -95,6 +104,7 @@ export class SessionLock extends BaseHold implements Lock, HoldListener, OpenLoc
     this.#inBackground = inBackground;
     this.#span = wait?.startHold(grant.token, session);
     session.addHold(this);
+    if (owner.limit && this.held) owner.limit.add(this);
   }
 
   get breaking(): AbortSignal {
@@ -124,6 +134,23 @@ export class SessionLock extends BaseHold implements Lock, HoldListener, OpenLoc
     return this.#owner.hasLockDelay;
   }
 
+  progress(): void {
+    if (this.held) this.#owner.limit?.restart();
+  }
+
+  markOverLimit(reason: LockdError, result: Result): void {
+    this.#overLimit = { result, report: this.#session.reports.track() };
+    this.markEnded(reason);
+  }
+
+  get isOverLimit(): boolean {
+    return this.#overLimit !== undefined;
+  }
+
+  override get result(): Result | undefined {
+    return this.#overLimit?.result ?? super.result;
+  }
+
   get isInBlock(): boolean {
     return this.#isInBlock;
   }
@@ -138,7 +165,8 @@ export class SessionLock extends BaseHold implements Lock, HoldListener, OpenLoc
   }
 
   #updateOpenLocks(): void {
-    this.context.lifecycle.locks.update(this.#id, !this.#isInBlock && (this.#isReleaseFinished || this.isLost));
+    const isGone = this.#isReleaseFinished || (this.isLost && !this.#overLimit);
+    this.context.lifecycle.locks.update(this.#id, !this.#isInBlock && isGone);
   }
 
   /** Prevents the client from freeing the lock before `endBlock`. */
@@ -159,6 +187,7 @@ export class SessionLock extends BaseHold implements Lock, HoldListener, OpenLoc
     try {
       await released;
     } catch (error) {
+      if (this.#overLimit) return this.endReason();
       // The lock was revoked, and the notification has not arrived yet.
       if (!reason && hasCode(error, "not-held"))
         return new LockLostError(`${this.name} was lost before it was released`);
@@ -280,16 +309,27 @@ export class SessionLock extends BaseHold implements Lock, HoldListener, OpenLoc
   }
 
   protected override get validUntil(): number {
-    return Math.min(this.#session.validUntil, this.#revocation?.until ?? Infinity);
+    return Math.min(
+      this.#session.validUntil,
+      this.#revocation?.until ?? Infinity,
+      this.#owner.limit?.deadline ?? Infinity,
+    );
   }
 
   protected override check(): void {
     if (this.#revocation && this.context.clock.now() >= this.#revocation.until) this.end(this.#revocation.error);
     if (!this.#session.check()) this.end(this.#session.signal.reason);
+    this.#owner.limit?.check();
+  }
+
+  override markEnded(reason: LockdError): void {
+    super.markEnded(reason);
+    if (!this.#overLimit) this.#owner.limit?.remove(this);
   }
 
   protected override onEnd(reason: LockdError): void {
-    this.#session.removeHold(this);
+    // After the time limit, a session that is lost must still protect the work until the release.
+    if (!this.#overLimit) this.#session.removeHold(this);
     this.#updateOpenLocks();
     this.#span?.stop(reason, this.#revocation?.error);
     // Span processors run after all holds of a session have ended, and must not delay a release.
@@ -301,7 +341,11 @@ export class SessionLock extends BaseHold implements Lock, HoldListener, OpenLoc
     using _ = this.#isUnused || result || this.#inBackground ? this.#session.reports.track() : undefined;
     try {
       const options = this.#isUnused ? UNUSED : releaseOptionList(result, this.#span?.trace);
-      checkOutcome(await this.#command(Type.Release, [options]), this.name);
+      const { limit } = this.#owner;
+      checkOutcome(
+        await (limit ? this.#releaseLimited(limit, options) : this.#command(Type.Release, [options])),
+        this.name,
+      );
     } catch (error) {
       // A caller that waits needs no error if the lock ends with its session.
       if (this.#session.check() || this.#inBackground) throw error;
@@ -310,6 +354,19 @@ export class SessionLock extends BaseHold implements Lock, HoldListener, OpenLoc
       this.#isReleaseFinished = true;
       this.#updateOpenLocks();
       this.#span?.end(result);
+    }
+  }
+
+  /** Sends the Release of a lock with a time limit. `options` apply if the limit has not passed. */
+  async #releaseLimited(limit: TimeLimit, options: Value): Promise<Fields> {
+    using _ = this.#overLimit?.report ?? limit.requests.track();
+    if (!this.#overLimit) return await this.#command(Type.Release, [options]);
+    limit.remove(this);
+    await limit.requests.finished();
+    try {
+      return await this.#command(Type.Release, [[...releaseOptionList(this.result, this.#span?.trace), ...LOST]]);
+    } finally {
+      this.#session.removeHold(this);
     }
   }
 

@@ -15,6 +15,8 @@ export interface OpenLock {
   readonly token: number;
   readonly held: boolean;
   readonly hasLockDelay: boolean;
+  /** Whether the hold has exceeded `atMost`. */
+  readonly isOverLimit: boolean;
   readonly result: Result | undefined;
   readonly isInBlock: boolean;
   /** Whether the application has started the release. */
@@ -31,7 +33,7 @@ let lastId = 0;
 
 /**
  * The locks of a client, oldest first. A lock stays until its block has ended, and it is lost or
- * its release has finished.
+ * its release has finished. A lock that is over its time limit stays until the release.
  */
 export class OpenLocks {
   readonly #list = new List<OpenLock>();

@@ -1,9 +1,18 @@
-// The option list of Release, ReleaseLease and Close. See "Options" in client/README.md.
+// The option list of Acquire, Release, ReleaseLease and Close. See "Options" in client/README.md.
 
 import type { Value } from "./msgpack.js";
 import { OUTCOMES, type Result } from "./result.js";
 
-const Tag = { Outcome: 1, ExitCode: 2, Message: 3, Lost: 4, HoldSpan: 5, Unused: 6 } as const;
+const Tag = {
+  Outcome: 1,
+  ExitCode: 2,
+  Message: 3,
+  Lost: 4,
+  HoldSpan: 5,
+  Unused: 6,
+  RetryFailed: 7,
+  ExpectEvery: 8,
+} as const;
 
 /** The options of a request that ends a hold or a session as expired. */
 export const LOST: readonly Value[] = [option(Tag.Lost, 1)];
@@ -18,6 +27,14 @@ export function releaseOptionList(result: Result | undefined, holdSpan?: Buffer)
   if (result?.exitCode !== undefined) list.push(option(Tag.ExitCode, result.exitCode));
   if (result?.message) list.push(option(Tag.Message, 0, Buffer.from(result.message)));
   if (holdSpan) list.push(option(Tag.HoldSpan, 0, holdSpan));
+  return list;
+}
+
+/** Returns the options of an Acquire. They are not droppable, so an older cluster rejects them. */
+export function jobOptionList(retryFailed: boolean, expectEvery: number): Value[] {
+  const list: Value[] = [];
+  if (retryFailed) list.push([Tag.RetryFailed, 1, null, false]);
+  if (expectEvery) list.push([Tag.ExpectEvery, Math.round(expectEvery), null, false]);
   return list;
 }
 

@@ -5,8 +5,9 @@ import { Clock } from "./clock.js";
 import { borrowDefaultClient } from "./default-client.js";
 import type { Duration } from "./duration.js";
 import { EmbargoError, hasCode, LockdError } from "./errors.js";
-import type { Lock } from "./lock.js";
-import { checkOptions, type Signature, typeName, unchecked } from "./options.js";
+import { type Lock, SessionLock } from "./lock.js";
+import { type LockOptions, resolveLockParams } from "./lock-options.js";
+import { boolean, checkOptions, type Signature, typeName, unchecked } from "./options.js";
 import { checkDuration, checkName, invalid, rejectGenerator } from "./validate.js";
 
 /** Long enough for the cluster to elect a new leader. */
@@ -16,12 +17,20 @@ const MAX_AT_LEAST = 30 * 86_400_000;
 const SIGNATURE: Signature = {
   call: "runOnce",
   usage: 'runOnce(name, { atLeast: "50s" }, job)',
-  rules: { atLeast: unchecked, timeout: unchecked, client: unchecked },
+  rules: {
+    atLeast: unchecked,
+    timeout: unchecked,
+    client: unchecked,
+    retryFailed: boolean,
+    wait: unchecked,
+    atMost: unchecked,
+    expectEvery: unchecked,
+  },
   strict: true,
 };
 
 /** Options for `runOnce`. */
-export interface RunOnceOptions {
+export interface RunOnceOptions extends Pick<LockOptions, "atMost" | "expectEvery"> {
   /**
    * How long the lock stays unavailable after the start of a run, even if the job fails. It should
    * be more than twice the clock skew between the replicas, and shorter than the job's interval. If
@@ -30,8 +39,20 @@ export interface RunOnceOptions {
    */
   atLeast: Duration;
   /**
-   * How long a call waits for the cluster. It must be shorter than `atLeast`. The client's own
-   * timeout also applies. Default: half of `atLeast`, up to 10 seconds.
+   * Makes `atLeast` apply only if the job succeeds, so that another call can repeat a failed run. A
+   * success that could not be reported is also repeated. The option requires cluster version 8.
+   */
+  retryFailed?: boolean | undefined;
+  /**
+   * How long a call stands by while the job runs elsewhere. The call runs the job if that run
+   * fails, and is skipped if it succeeds, the time passes or the client shuts down. A standby keeps
+   * the process alive, so pass `client` to end it with `shutdown`. The option requires
+   * `retryFailed`. Default: 0.
+   */
+  wait?: Duration | undefined;
+  /**
+   * How long a call waits for the cluster, in addition to `wait`. It must be shorter than
+   * `atLeast`. The client's own timeout also applies. Default: half of `atLeast`, up to 10 seconds.
    */
   timeout?: Duration | undefined;
   /**
@@ -50,7 +71,8 @@ export interface RunOnceDecorator {
 type Job = (this: unknown, ...args: unknown[]) => unknown;
 
 interface Settings {
-  atLeast: number;
+  request: LockOptions;
+  wait: number;
   timeout: number;
   client: Client | undefined;
 }
@@ -106,49 +128,65 @@ export function currentLock(): Lock {
   return lock;
 }
 
-async function run(name: string, { atLeast, timeout, client }: Settings, job: () => unknown): Promise<unknown> {
+async function run(name: string, { request, wait, timeout, client }: Settings, job: () => unknown): Promise<unknown> {
   const expired = new AbortController();
   using timer = new Scope();
-  const late = () => new LockdError("unavailable", `${name}: the cluster did not respond within ${timeout} ms`);
-  timer.after(timeout, () => expired.abort(late()));
+  const limit = Math.max(wait, timeout);
+  const late = () => new LockdError("unavailable", `${name}: the cluster did not respond within ${limit} ms`);
+  timer.after(wait + timeout, () => expired.abort(late()));
   const clock = new Clock();
   const start = clock.now();
   using borrowed = client ? { client, [Symbol.dispose]() {} } : await borrowDefaultClient(expired.signal);
   let started = false;
+  let isStandby = false;
+  const onQueued = (): void => {
+    isStandby = true;
+  };
   const work = (lock: Lock) => {
     // If the event loop was blocked, the response can arrive before the overdue timer fires.
-    if (clock.now() - start > timeout) {
+    if (clock.now() - start > (isStandby ? wait : limit)) {
       lock.setResult?.({ outcome: "interrupted" });
+      if (wait > 0 && lock instanceof SessionLock) lock.markUnused();
+      if (isStandby) return undefined;
       throw late();
     }
     started = true;
     return running.run(lock, job);
   };
   try {
-    const options = { wait: 0, atLeast: atLeast || undefined, signal: expired.signal };
+    const options = { ...request, wait, onQueued: wait > 0 ? onQueued : undefined, signal: expired.signal };
     return await borrowed.client.withLock(name, work, options);
   } catch (error) {
-    if (started || !hasCode(error, "not-acquired")) throw error;
+    const isSkipped = hasCode(error, "not-acquired") || (isStandby && hasCode(error, "closed"));
+    if (started || !isSkipped) throw error;
     if (error instanceof EmbargoError) throw new LockdError("unavailable", error.message, { cause: error });
     return undefined;
   }
 }
 
 function resolveSettings(options: RunOnceOptions): Settings {
-  const { client } = options;
+  const { client, retryFailed, atMost, expectEvery } = options;
   if (client !== undefined && typeof client?.withLock !== "function")
     throw invalid("client type", typeName(client), "a Client");
   const atLeast = checkDuration("atLeast", options.atLeast, 0, MAX_AT_LEAST);
-  // Such a number was almost certainly meant as seconds, and would not prevent a second run.
-  if (typeof options.atLeast === "number" && atLeast > 0 && atLeast < 1000)
-    throw invalid("atLeast", atLeast, `a unit for numbers below 1000, as in "${atLeast}s" or "${atLeast}ms"`);
+  for (const key of ["atLeast", "atMost", "wait"] as const) requireUnit(key, options[key]);
+  const request = { atLeast: atLeast || undefined, retryFailed, atMost, expectEvery };
+  resolveLockParams(request); // Reports mistakes before the first run.
+  const wait = checkDuration("wait", options.wait ?? 0);
+  if (wait > 0 && !retryFailed) throw invalid("wait", options.wait, "retryFailed as well, or the job would run twice");
   const timeout =
     options.timeout === undefined
       ? Math.min(atLeast / 2 || MAX_DEFAULT_TIMEOUT, MAX_DEFAULT_TIMEOUT)
       : checkDuration("timeout", options.timeout, 1);
   // A request that is delayed for longer than atLeast could repeat a completed run.
   if (atLeast > 0 && timeout >= atLeast) throw invalid("timeout", options.timeout, "less than atLeast");
-  return { atLeast, timeout, client };
+  return { request, wait, timeout, client };
+}
+
+/** Rejects a number that was almost certainly meant as seconds. */
+function requireUnit(label: string, value: Duration | undefined): void {
+  if (typeof value === "number" && value > 0 && value < 1000)
+    throw invalid(label, value, `a unit for numbers below 1000, as in "${value}s" or "${value}ms"`);
 }
 
 function checkJob(job: unknown): Job {

@@ -123,6 +123,7 @@ const ACQUIRE_HINTS: Hint[] = [
 
 const LOCK_HINTS: Hint[] = [
   ...ACQUIRE_HINTS,
+  { keys: /^(max(imum)?hold|(lock|hold)?atmost|timelimit)/, advice: "use atMost", option: "atMost" },
   { keys: DURATION_KEYS, advice: "a lock lasts until it is released; use client.lease, or ttl in new Client" },
 ];
 
@@ -150,6 +151,9 @@ const ACQUIRE_RULES: Record<Exclude<keyof LockOptions, "backgroundRelease">, Rul
   value: unchecked,
   lockDelay: unchecked,
   atLeast: unchecked,
+  retryFailed: boolean,
+  atMost: unchecked,
+  expectEvery: unchecked,
   parent: lenient(parent),
   reentrant: truthy,
   onQueued: lenient(callback),

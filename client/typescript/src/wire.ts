@@ -28,6 +28,7 @@ export const Type = {
   Get: 0x21,
   List: 0x22,
   Watch: 0x28,
+  AcquireWithOptions: 0x2d,
   CloseOnDisconnect: 0x2e,
   WaitOver: 0x40,
   Revoked: 0x41,
@@ -54,6 +55,7 @@ export const Code = {
   AlreadyHeld: 10,
   SessionUnknown: 12,
   Embargo: 16,
+  Skipped: 27,
   Overloaded: 107,
   DiskFull: 108,
 } as const;

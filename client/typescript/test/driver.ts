@@ -16,6 +16,8 @@ import {
   type LockOptions,
   type Outcome,
   type Preference,
+  SkippedError,
+  TimeLimitError,
   type Waiter,
 } from "lockd";
 
@@ -33,6 +35,7 @@ interface Request {
   after?: string;
   after_ms?: number;
   at_least_ms?: number;
+  at_most_ms?: number;
   background?: boolean;
   block?: string;
   by?: string;
@@ -44,6 +47,7 @@ interface Request {
   current?: boolean;
   delay_ms?: number;
   exit_code?: number;
+  expect_every_ms?: number;
   fail?: boolean;
   grace_ms?: number;
   identity?: string;
@@ -62,6 +66,7 @@ interface Request {
   program?: string;
   reason?: string;
   reentrant?: boolean;
+  retry_failed?: boolean;
   shared?: boolean;
   slots?: number;
   timeout_ms?: number;
@@ -141,6 +146,9 @@ function options(r: Request, cancel: AbortSignal): LockOptions {
     onQueued,
     wait,
     atLeast,
+    atMost: r.at_most_ms,
+    retryFailed: r.retry_failed,
+    expectEvery: r.expect_every_ms,
     lockDelay,
     signal,
   };
@@ -157,11 +165,17 @@ async function findWaiter({ name, waiter }: Request): Promise<Waiter | undefined
   return (await client.get(name))?.waiters[waiter] ?? assert.fail(`${name} has no waiter ${waiter}`);
 }
 
+function errorName(error: LockdError): string {
+  if (error instanceof SkippedError) return "skipped";
+  return error instanceof TimeLimitError ? "time-limit" : error.code;
+}
+
 function reportLoss(id: number, { signal }: Hold): void {
   signal.addEventListener("abort", () => enter("callbacks", "abort"));
   signal.addEventListener("abort", () => {
     const { reason } = signal;
-    if (reason instanceof LockLostError) write({ id, event: "lost", error: reason.code, ...describeBreak(reason) });
+    if (reason instanceof LockLostError)
+      write({ id, event: "lost", error: errorName(reason), ...describeBreak(reason) });
   });
 }
 
@@ -240,14 +254,16 @@ const operations: Record<string, (request: Request, signal: AbortSignal) => unkn
   lock: async (r, signal) =>
     trackLock(r.id, await client.lock(r.names ?? r.name, { ...options(r, signal), backgroundRelease: r.background })),
   with(r, signal) {
-    const work = async ({ token }: Lock) => {
-      const finished = runUntilFinished(r.id, { event: "entered", token });
+    const work = async (lock: Lock) => {
+      locks.set(r.id, lock);
+      const finished = runUntilFinished(r.id, { event: "entered", token: lock.token });
       await (r.nested ? client.withLock(r.name, () => {}, options(r, signal)) : finished);
     };
     return client.withLock(r.name, work, { ...options(r, signal), backgroundRelease: r.background });
   },
-  elect({ id, name, priority, yield_after_ms: yieldAfter }, signal) {
+  elect({ id, name, priority, at_most_ms: atMost, yield_after_ms: yieldAfter }, signal) {
     const work = async (lock: Lock) => {
+      locks.set(id, lock);
       const report = () => write({ id, event: "stopping" });
       lock.signal.addEventListener("abort", report);
       try {
@@ -256,14 +272,14 @@ const operations: Record<string, (request: Request, signal: AbortSignal) => unkn
         lock.signal.removeEventListener("abort", report);
       }
     };
-    return client.lead(name, work, { priority, yieldAfter, signal });
+    return client.lead(name, work, { priority, atMost, yieldAfter, signal });
   },
   finish({ of, fail, interrupt }) {
     const failure = fail ? WORK_FAILED : undefined;
     find(finishers, of)(interrupt ? AbortSignal.abort().reason : failure);
   },
-  async campaign({ id, name, value, priority }, signal) {
-    const leadership = await client.campaign(name, { value, priority, signal }).next();
+  async campaign({ id, name, value, priority, at_most_ms: atMost }, signal) {
+    const leadership = await client.campaign(name, { value, priority, atMost, signal }).next();
     return trackLock(id, leadership.value ?? assert.fail("the campaign has ended"));
   },
   async lead({ id, name, priority, yield_after_ms: yieldAfter }, signal) {
@@ -274,6 +290,7 @@ const operations: Record<string, (request: Request, signal: AbortSignal) => unkn
       return await runUntilFinished(id, { event: "entered", token: leadership.token });
     }
   },
+  progress: (r) => find(locks, r.of).progress?.(),
   nominate: async (r) => find(locks, r.of).nominate?.(await findWaiter(r)),
   hand_over: async (r) => find(locks, r.of).handOver?.(await findWaiter(r), { timeout: r.wait_ms }),
   break: ({ name, token, by, reason, grace_ms: grace, now }) =>
@@ -337,7 +354,7 @@ async function handleRequest(request: Request): Promise<void> {
     if (error instanceof LockdError)
       write({
         id,
-        error: error.code,
+        error: errorName(error),
         message: error.message,
         identity: error.holder,
         ...describeBreak(error.cause),

@@ -97,6 +97,7 @@ const DELAYED: OpenLock = {
   token: 1,
   held: true,
   hasLockDelay: true,
+  isOverLimit: false,
   result: undefined,
   isInBlock: true,
   isReleased: false,
@@ -112,4 +113,15 @@ test("the session ends as lost if the holds with a lock-delay do not fit in the 
   const locks = Array.from({ length: 257 }, (_, token) => ({ ...DELAYED, token }));
   const [, options] = finalReleases(locks, false);
   assert.equal(options, LOST);
+});
+
+test("an exit after the time limit ends the hold as expired", async (t) => {
+  const body = `const lock = await client.lock(name, { atMost: "2m" }), now = performance.now.bind(performance);
+    lock.setResult({ outcome: "succeeded" });
+    performance.now = () => now() + 120_000;
+    process.exit(Number(lock.held));`;
+  assert.equal((await run(t.name, body)).status, 0);
+  await using client = new Client({ ttl: TTL });
+  await using next = await client.lock(t.name, { wait: "1m" });
+  assert.deepEqual([next.previous.how, next.previousResult?.outcome], ["expired", "interrupted"]);
 });

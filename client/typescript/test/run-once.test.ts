@@ -11,11 +11,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { promisify } from "node:util";
-import { deferred } from "../src/abort.js";
+import { deferred, sleep } from "../src/abort.js";
 import { Client } from "../src/client.js";
-import { Clock } from "../src/clock.js";
 import { wireError } from "../src/errors.js";
 import { currentLock, type RunOnceOptions, runOnce } from "../src/run-once.js";
+import { mockClock } from "./mock-clock.js";
 
 const HOUR: RunOnceOptions = { atLeast: "1h", timeout: "2m" };
 const token = () => currentLock().token;
@@ -40,6 +40,53 @@ test("a failed run is not repeated, and its error is not a skip", async () => {
   const job = runOnce("once/fail", { ...HOUR, client }, () => client.lock("once/fail", { wait: 0 }));
   await assert.rejects(job(), { code: "not-acquired" });
   assert.equal(await job(), undefined);
+});
+
+test("retryFailed repeats a job until it succeeds", async (t) => {
+  const job = runOnce(t.name, { ...HOUR, retryFailed: true, expectEvery: "1d" }, (ok: boolean) => ok || assert.fail());
+  await assert.rejects(job(false), assert.AssertionError);
+  assert.deepEqual([await job(true), await job(true)], [true, undefined]);
+});
+
+/** Starts a run, and returns when a second call stands by. The default wait exceeds 2^31 ms. */
+async function standBy(t: TestContext, options?: Partial<RunOnceOptions>) {
+  const [other, client] = [new Client({ ttl: "10m" }), new Client({ ttl: "10m" })];
+  t.after(() => Promise.all([other.close(), client.close()]));
+  const holder = await other.lock(t.name, { atLeast: "1h", retryFailed: true });
+  const call = runOnce(t.name, { ...HOUR, retryFailed: true, wait: "30d", client, ...options }, () => "ran")();
+  while (!(await client.get(t.name))?.waiters.length);
+  await client.withLock(`${t.name}/barrier`, () => {}); // Its response follows that of the standby.
+  return { holder, call, client };
+}
+
+test("a standby outlasts the timeout, and runs after a failure", async (t) => {
+  const { holder, call } = await standBy(t, { timeout: "1ms" });
+  await sleep(2, undefined);
+  await holder.release({ outcome: "failed" });
+  assert.equal(await call, "ran");
+});
+
+test("a standby is skipped after a success", async (t) => {
+  const { holder, call } = await standBy(t);
+  await holder.release({ outcome: "succeeded" });
+  assert.equal(await call, undefined);
+});
+
+test("a standby is skipped when its wait ends or its client shuts down", async (t) => {
+  const { holder, call, client } = await standBy(t);
+  assert.equal(await runOnce(t.name, { ...HOUR, retryFailed: true, wait: "10ms", client }, token)(), undefined);
+  assert.deepEqual(await Promise.all([client.shutdown(), call]), [true, undefined]);
+  await holder.release();
+});
+
+test("a standby undoes a grant that arrives after its wait", async (t) => {
+  const advance = mockClock(t);
+  const { holder, call, client } = await standBy(t, { wait: "1m" });
+  advance(60_000);
+  await holder.release({ outcome: "failed" });
+  assert.equal(await call, undefined);
+  await using next = await client.lock(t.name, { wait: 0 });
+  assert.equal(next.previousResult?.outcome, "failed");
 });
 
 test("a decorated method keeps this and its arguments", async () => {
@@ -100,11 +147,9 @@ test("the embargo after a restore is an error", async (t) => {
 test("a late grant does not start the job", async (t) => {
   await using client = new Client({ ttl: 600_000, timeout: 600_000 });
   const lock = await client.lock("once/late");
-  const now = Clock.prototype.now;
+  const advance = mockClock(t);
   t.mock.method(client, "lock", async () => {
-    t.mock.method(Clock.prototype, "now", function (this: Clock) {
-      return now.call(this) + 121_000;
-    });
+    advance(121_000);
     return lock;
   });
   await assert.rejects(runOnce("once/late", { ...HOUR, client }, token)(), { code: "unavailable" });
@@ -183,6 +228,11 @@ test("invalid arguments are rejected when the job is wrapped", () => {
     [/"50s" or "50ms"/, "a", { atLeast: 50 }, token],
     [/'at_least'/, "a", { at_least: 5 }, token],
     [/less than atLeast/, "a", { atLeast: "1s", timeout: "1s" }, token],
+    [/positive atLeast/, "a", { atLeast: 0, retryFailed: true }, token],
+    [/retryFailed as well/, "a", { ...HOUR, wait: "1m" }, token],
+    [/wait.*"30s"/, "a", { ...HOUR, retryFailed: true, wait: 30 }, token],
+    [/atMost/, "a", { ...HOUR, atMost: 0 }, token],
+    [/expectEvery/, "a", { ...HOUR, expectEvery: "367d" }, token],
     [/client/, "a", { ...HOUR, client: "n1:7400" }, token],
     [/a function/, "a", HOUR, undefined],
     [/generator/, "a", HOUR, async function* () {}],
