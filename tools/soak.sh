@@ -67,8 +67,8 @@ suite_chaos() { # random network faults and restarts on fake time: RUNS=30
 		./internal/test/acceptance/ ./client/go/ ./client/go/cron/
 }
 
-suite_acceptance() { # failures known from other lock services: RUNS=300 SESSIONS=1000 PAUSE=10
-	LOCKD_RUNS=${RUNS:-300} LOCKD_SESSIONS=${SESSIONS:-1000} LOCKD_PAUSE=${PAUSE:-10} \
+suite_acceptance() { # failures known from other lock services: RUNS=300 SESSIONS=1000 PAUSE=10 PERIODS=200
+	LOCKD_RUNS=${RUNS:-300} LOCKD_SESSIONS=${SESSIONS:-1000} LOCKD_PAUSE=${PAUSE:-10} LOCKD_PERIODS=${PERIODS:-200} \
 		run_tests '^TestPitfall' ./internal/test/acceptance/
 }
 

@@ -48,6 +48,8 @@ func operations() []choice[operation] {
 		{"HTTP lease", 3, (*actor).httpLease},
 		{"keys", 4, (*actor).useKeys},
 		{"delete a foreign hold", 1, (*actor).deleteForeignHold},
+		{"job", 3, (*actor).runJob},
+		{"job table", 1, (*actor).useJobTable},
 		{"own session", 1, (*actor).useSession},
 		{"stop a client", 2, (*actor).stopClient},
 		{"repeated lock", 2, (*actor).lockRepeatedly},
@@ -141,6 +143,7 @@ type request struct {
 	isCandidate bool
 	isOffered   bool // Another actor has acquired the lease.
 	minHold     time.Duration
+	retryFailed bool
 	// prevToken is the highest token before the request. The granted token must be higher.
 	prevToken uint64
 

@@ -262,6 +262,12 @@ func (o *oracle) checkMinimumHolds() {
 		if g == nil || g.broken || g.handover || c.mode == client.ModeSlot {
 			continue
 		}
+		if c.retryFailed && g.result.Outcome != client.OutcomeSucceeded {
+			if g.endedRetained {
+				o.w.fail("minimum hold", c.names[0], "%v was retained without a success", c)
+			}
+			continue
+		}
 		// At the previous cluster version, the client emulates a minimum hold with a lease, and
 		// Unlock replaces that lease with a shorter one.
 		if successor := o.grants[g.successor]; successor != nil && successor.broken {

@@ -3,6 +3,7 @@ package acceptance
 import (
 	"context"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/lockd"
+	"github.com/lockd/lockd/lockd/locktable"
 )
 
 var jobPrefixes = []string{"a/x", "b/"}
@@ -28,33 +30,37 @@ type jobState struct {
 func (w *workload) monitorJobs(node int, c *lockd.Config) {
 	onlyJobs := func(i sdkmetric.Instrument) (sdkmetric.Stream, bool) {
 		return sdkmetric.Stream{Name: i.Name, Aggregation: sdkmetric.AggregationDrop{}},
-			!strings.HasPrefix(i.Name, "lockd.job.")
+			!strings.HasPrefix(i.Name, "lockd.job.last_")
 	}
 	w.metrics[node] = sdkmetric.NewManualReader()
 	c.JobPrefixes = jobPrefixes
 	c.MeterProvider = sdkmetric.NewMeterProvider(sdkmetric.WithReader(w.metrics[node]), sdkmetric.WithView(onlyJobs))
 }
 
-// recordJobRun records the end of a hold for one of its names.
-func (o *oracle) recordJobRun(g *grant, name string) {
+// checkJobRun checks that an exclusive hold that has ended is the last run of its job, unless the
+// same entry has ended a later one. Other holds can overlap; the reference model covers them.
+func (o *oracle) checkJobRun(g *grant, name string) {
 	hasPrefix := slices.ContainsFunc(jobPrefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
-	if !hasPrefix || o.w.useOldVersion {
+	continues := g.endReason == client.EndHandedOver && g.result.Outcome == client.OutcomeUnknown
+	if !hasPrefix || o.w.useOldVersion || o.wasForgotten[name] || g.mode != client.ModeExclusive || continues {
 		return
 	}
-	job, outcome := o.jobs[name], g.finalResult().Outcome
-	if g.mode == client.ModeExclusive {
-		wasLost := client.Result{}.After(g.endReason).Outcome.Unfinished()
-		o.isPinned[name] = outcome.Unfinished() || wasLost
-	} else if o.isPinned[name] {
-		return
+	var job locktable.JobDetails
+	for j := range o.table.JobTable() {
+		if j.Name == name {
+			job = j
+		}
 	}
-	// A lock becomes a job with its first Acquire, so one that has only had keys may not be a job.
-	o.isJob[name] = o.isJob[name] || !g.isKey
-	job.outcome = outcome.String()
-	if outcome == client.OutcomeSucceeded {
-		job.lastSuccess = max(job.lastSuccess, g.receivedAt.UnixMilli())
+	// Without a report, the outcome follows from the end of the work. A break or a release can give a
+	// retained hold another end reason later.
+	hasResult := job.Last.Result == g.finalResult()
+	if g.endedRetained && g.result == (client.Result{}) {
+		hasResult = job.Outcome == client.OutcomeUnknown || job.Outcome == client.OutcomeInterrupted
 	}
-	o.jobs[name] = job
+	hasTime := job.Outcome != client.OutcomeSucceeded || job.LastSuccess.Equal(g.receivedAt)
+	if job.Last.Token < g.token || (job.Last.Token == g.token && (!hasResult || !hasTime)) {
+		o.w.fail("job table", name, "token %d ended with %+v, but the job is %+v", g.token, g.finalResult(), job)
+	}
 }
 
 // checkJobMetrics checks that every node exports the last run of each job. All holds must have
@@ -74,16 +80,13 @@ func (w *workload) checkJobMetrics(ctx context.Context, situation string) {
 func (o *oracle) describeWrongJob(node int, got map[string]jobState, situation string) string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for name, job := range got {
-		if job != o.jobs[name] {
-			return fmt.Sprintf("%s: n%d exports %+v for %s, want %+v", situation, node+1, job, name, o.jobs[name])
-		}
-		o.w.countIf(job.lastSuccess != 0, situation)
+	want := map[string]jobState{}
+	for job := range o.table.Jobs() {
+		want[job.Name] = jobState{job.Outcome.String(), max(job.LastSuccess.UnixMilli(), 0)}
+		o.w.countIf(!job.LastSuccess.IsZero(), situation)
 	}
-	for name, want := range o.jobs {
-		if _, ok := got[name]; !ok && o.isJob[name] {
-			return fmt.Sprintf("%s: n%d exports nothing for %s, want %+v", situation, node+1, name, want)
-		}
+	if !maps.Equal(got, want) {
+		return fmt.Sprintf("%s: n%d exports %+v, want %+v", situation, node+1, got, want)
 	}
 	return ""
 }

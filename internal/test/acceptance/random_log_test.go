@@ -42,12 +42,11 @@ type oracle struct {
 	forecasts       []expiryForecast
 	delayedReleases []delayedRelease
 
-	queuedAt    map[requestID]moment
-	undoneToken uint64                   // Token of the last grant that its client has undone.
-	lastResults map[string]client.Result // Result of the last run of each lock, if it is unambiguous.
-	jobs        map[string]jobState
-	isJob       map[string]bool // The lock must be exported as a job.
-	isPinned    map[string]bool // The last exclusive hold of the job has left unfinished work.
+	queuedAt     map[requestID]moment
+	undoneToken  uint64                   // Token of the last grant that its client has undone.
+	lastResults  map[string]client.Result // Result of the last run of each lock, if it is unambiguous.
+	standbys     map[requestID]*standby
+	wasForgotten map[string]bool // The lock may be missing from the job table.
 
 	highestTokens    map[string]uint64 // Like highestToken, for each lock.
 	writes           map[keyValue]*keyWrite
@@ -107,8 +106,8 @@ func newOracle(w *workload) *oracle {
 		w: w, hashes: map[uint64][16]byte{}, grants: map[uint64]*grant{}, maxSlots: map[string]int{},
 		sessions: map[string]*loggedSession{}, highestTokens: map[string]uint64{}, writes: map[keyValue]*keyWrite{},
 		observedAt: map[string]time.Time{}, resourceVersions: map[keyValue]string{},
-		queuedAt: map[requestID]moment{}, lastResults: map[string]client.Result{}, jobs: map[string]jobState{},
-		isJob: map[string]bool{}, isPinned: map[string]bool{},
+		queuedAt: map[requestID]moment{}, lastResults: map[string]client.Result{},
+		wasForgotten: map[string]bool{}, standbys: map[requestID]*standby{},
 	}
 }
 
@@ -310,6 +309,10 @@ func (o *oracle) recordEnd(e *locktable.Event, at moment) {
 	g := o.grants[e.Token]
 	if !g.endedAt.IsZero() {
 		return
+	}
+	if e.WorkEnd.OrZero().Result == notStarted {
+		o.w.count("run not started")
+		g.result, g.releasedAt, o.undoneToken = notStarted, o.latest, g.token
 	}
 	g.end, g.endedAt, g.endReason = at, time.Now(), e.How
 	g.endedRetained, g.liveness = e.Retained || g.isFinished, e.WorkEnd.OrZero().Liveness

@@ -204,9 +204,14 @@ func (o *oracle) recordRequest(command locktable.Command, reply locktable.Reply)
 	case *locktable.Acquire:
 		if reply.Code == locktable.Queued {
 			o.queuedAt[requestID{c.Session, c.Seq}] = o.latest
+			if c.Options != nil && c.Options.RetryFailed {
+				o.standbys[requestID{c.Session, c.Seq}] = &standby{name: c.Names[0]}
+			}
 		} else if reply.Code == locktable.Reentered && g != nil {
 			g.isReentered = true
 		}
+	case *locktable.ForgetJob:
+		o.wasForgotten[c.Name] = true
 	case *locktable.Cancel:
 		if reply.Code == locktable.Granted { // The same entry may have made the grant.
 			o.undoneToken = reply.Token
@@ -237,6 +242,9 @@ func (o *oracle) recordRelease(g *grant, options *locktable.Options) {
 	if options != nil {
 		g.report, g.receivedAt = report{options.Result, options.Lost}, time.UnixMilli(int64(options.UnixMilli))
 	}
+	if g.result.Outcome == client.OutcomeSucceeded {
+		o.recordSuccess(g)
+	}
 	// WithLock reports an interruption without calling its function if the hold is already lost.
 	isFromLibrary := !g.mustReport && (g.report == report{} || len(g.allowed) == 0 &&
 		g.report == report{result: client.Result{Outcome: client.OutcomeInterrupted}})
@@ -263,7 +271,12 @@ func (o *oracle) recordReplies(command locktable.Command, applied *locktable.App
 	for _, e := range applied.Effects {
 		if e.Kind == locktable.WaitEnded {
 			o.recordReply(e.Reply, o.queuedAt[requestID{e.Session, e.Seq}])
+			o.checkStandby(requestID{e.Session, e.Seq}, e.Reply.Code)
 		}
+	}
+	if c, ok := command.(*locktable.ForgetJob); ok && applied.Reply.Code == locktable.OK {
+		o.w.count("job forgotten")
+		delete(o.lastResults, c.Name)
 	}
 }
 
@@ -322,7 +335,7 @@ func (o *oracle) recordRunEnd(g *grant, name string) {
 	if g.isLost && g.endReason != client.EndExpired && !g.broken {
 		o.w.fail("wrong report", name, "token %d of %s was forfeited, but ended as %v", g.token, name, g.endReason)
 	}
-	o.recordJobRun(g, name)
+	o.checkJobRun(g, name)
 }
 
 // checkPrevious checks that a client has received the previous result that the log has.

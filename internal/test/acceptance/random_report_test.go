@@ -125,6 +125,8 @@ func busySituations() []string {
 		"lease value set",
 		"lease renewed", "lease released by reference", "ended: handed on", "ended: expired", "ended: closed",
 		"short lease", "delayed release",
+		"standby skipped", "standby granted", "time limit", "time limit ignored", "run not started", "job listed",
+		"job forgotten", "job rejected at an old cluster version",
 		"Shutdown waited for work", "Shutdown left work running", "Close waited for work", "Close left work running",
 		"redis key", "kubernetes key", "several keys", "key without a deadline", "key changed through another gateway",
 		"key extended", "key shortened", "key replaced", "key deleted", "key ended: expired", "key ended: broken",
