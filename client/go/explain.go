@@ -65,6 +65,7 @@ type Explanation struct {
 	Holds int
 
 	// TypicalHold is the median duration of the lock's recent holds, or 0 if none is recorded.
+	// It excludes the time for which a hold remained after its holder had stopped.
 	// TypicalHoldSamples is the number of those holds.
 	TypicalHold        time.Duration
 	TypicalHoldSamples int

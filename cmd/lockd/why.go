@@ -40,7 +40,8 @@ lock, it also reports an expiry or break, looks back 24 hours, and lists Redis
 keys that add a prefix to NAME.
 
 A hold is unusually long after one second and three times the median of at least
-three earlier holds. The leader of an election is exempt.
+three earlier holds, without the time that --at-least added. The leader of an
+election is exempt.
 
 Examples:
 lockd why jobs/nightly

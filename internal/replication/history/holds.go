@@ -33,6 +33,15 @@ type Hold struct {
 	Account        string
 }
 
+// StoppedAt returns the cluster time at which the holder stopped. It is before EndedAt if the hold
+// was then retained.
+func (h *Hold) StoppedAt() time.Duration {
+	if h.Retained && h.WorkEnd != nil {
+		return h.WorkEnd.At
+	}
+	return h.EndedAt
+}
+
 // extraBytes returns the memory usage of the data that h references.
 func (h *Hold) extraBytes() int {
 	const workEndBytes = 112

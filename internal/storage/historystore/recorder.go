@@ -280,7 +280,7 @@ func (r *recorder) enqueue(p Position, t tier, rec *Record, e *locktable.Event) 
 	q.open.payload = appendRecord(q.open.payload, rec)
 	r.recorded++
 	if rec.Kind == Hold && !rec.BeganEstimated {
-		r.samples.add(rec.Name, t, sample{rec.Ended.UnixNano(), rec.Ended.Sub(rec.Began)})
+		r.samples.add(rec.Name, t, sampleOf(rec))
 	}
 }
 

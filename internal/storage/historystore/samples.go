@@ -12,12 +12,23 @@ const (
 	evictionSample  = 8    // locks considered for eviction
 )
 
-// samples holds the durations of the most recent holds of each lock, ordered by their end.
+// samples holds the durations of the most recent holds of each lock, ordered by token.
 type samples map[string][]sample
 
 type sample struct {
-	ended int64 // Unix nanoseconds
-	held  time.Duration
+	token  uint64
+	worked time.Duration // without the time for which the hold was retained, if that is known
+}
+
+func sampleOf(r *Record) sample { return sample{r.Token, cmp.Or(r.Worked, r.Ended.Sub(r.Began))} }
+
+// wants reports whether add would keep the hold r of tier t.
+func (m samples) wants(r *rawRecord, t tier) bool {
+	list, known := m[string(r.name)]
+	if !known {
+		return t != busy
+	}
+	return len(list) < maxSamples || r.token() > list[0].token
 }
 
 // add records a hold of tier t. Holds of the busy tier do not add locks, so that a flood of names
@@ -30,7 +41,7 @@ func (m samples) add(name string, t tier, s sample) {
 	if !known && len(m) == maxSampledLocks {
 		m.evict()
 	}
-	i, _ := slices.BinarySearchFunc(list, s, func(a, b sample) int { return cmp.Compare(a.ended, b.ended) })
+	i, _ := slices.BinarySearchFunc(list, s, func(a, b sample) int { return cmp.Compare(a.token, b.token) })
 	switch {
 	case len(list) < maxSamples:
 		m[name] = slices.Insert(list, i, s)
@@ -55,12 +66,13 @@ func (m samples) evict() {
 }
 
 // RecentDurations returns the durations of the most recent individually recorded holds of a lock,
-// including holds from before the node started. It performs no I/O.
+// including holds from before the node started. A duration ends when the holder stopped, even if
+// the hold was then retained. It performs no I/O.
 func (s *Store) RecentDurations(name string) (durations []time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, sample := range s.recorder.samples[name] {
-		durations = append(durations, sample.held)
+		durations = append(durations, sample.worked)
 	}
 	return durations
 }
@@ -68,6 +80,9 @@ func (s *Store) RecentDurations(name string) (durations []time.Duration) {
 // loadSamples reads the segments of earlier runs, to index them and to collect hold durations.
 func (s *Store) loadSamples(segments [numTiers][]segment) {
 	for t := range numTiers {
+		if t == busy { // start with the newest, so that most older records need not be decoded
+			slices.Reverse(segments[t])
+		}
 		for _, seg := range segments[t] {
 			if s.isClosing() {
 				return
@@ -87,8 +102,10 @@ func (s *Store) addSamples(t tier, payload []byte) {
 	for d := (decoder{data: payload}); d.next(&r); {
 		if r.kind == Hold && r.flags&flagEstimated == 0 {
 			s.mu.Lock()
-			if t != busy || s.recorder.samples[string(r.name)] != nil {
-				s.recorder.samples.add(string(r.name), t, sample{r.ended, time.Duration(r.ended - r.began)})
+			if s.recorder.samples.wants(&r, t) {
+				if hold, isValid := r.decode(); isValid {
+					s.recorder.samples.add(hold.Name, t, sampleOf(hold))
+				}
 			}
 			s.mu.Unlock()
 		}

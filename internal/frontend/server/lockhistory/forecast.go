@@ -1,6 +1,7 @@
 package lockhistory
 
 import (
+	"math"
 	"slices"
 	"time"
 
@@ -28,17 +29,24 @@ func (s *Service) Forecast(t *locktable.Table, req *wire.Get, caller wire.Ref) (
 	}
 	now := time.Now()
 	var recentDurations, holdAges []time.Duration
+	var longestWork time.Duration
 	for _, h := range endedHolds {
 		if h.Mode == req.Mode {
 			recentDurations = append(recentDurations, h.EndedAt-h.Since)
+			longestWork = max(longestWork, h.StoppedAt()-h.Since)
 		}
 	}
 	for _, h := range v.Holders {
 		if h.Mode != req.Mode || h.Ended != locktable.NotEnded {
 			return f
 		}
+		age := s.ageLocked(now, h.Since)
+		if h.Retained == locktable.NotEnded && age > longestWork {
+			// The recent holds predict nothing about this one, even if they were retained for longer.
+			age = math.MaxInt64
+		}
 		for range max(len(h.Slots), 1) {
-			holdAges = append(holdAges, s.ageLocked(now, h.Since))
+			holdAges = append(holdAges, age)
 		}
 	}
 	for _, w := range v.Waiters[:min(len(v.Waiters), ahead)] {
@@ -54,6 +62,7 @@ func (s *Service) Forecast(t *locktable.Table, req *wire.Get, caller wire.Ref) (
 }
 
 // typicalHoldLocked returns the median duration of the recent holds of a lock, and their number.
+// A duration excludes the time for which the hold was retained.
 // The durable history is used while the in-memory log has few holds, as it does after a restart.
 func (s *Service) typicalHoldLocked(name string, endedHolds []history.Hold) (time.Duration, uint64) {
 	var durations []time.Duration
@@ -64,8 +73,8 @@ func (s *Service) typicalHoldLocked(name string, endedHolds []history.Hold) (tim
 		durations = durations[:0]
 		now := time.Now()
 		for _, h := range endedHolds {
-			held := s.ageLocked(now, h.Since) - s.ageLocked(now, h.EndedAt)
-			durations = append(durations, max(held, h.EndedAt-h.Since))
+			held := s.ageLocked(now, h.Since) - s.ageLocked(now, h.StoppedAt())
+			durations = append(durations, max(held, h.StoppedAt()-h.Since))
 		}
 	}
 	n := len(durations)
