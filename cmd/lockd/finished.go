@@ -59,12 +59,15 @@ func lookUpPreviousHold(ctx context.Context, cl *client.Client, name string) str
 	return cmp.Or(describeLastHold(name, writers), describeLastHold(name, h))
 }
 
-// describeLastHold is like describePreviousHold, for the hold in h that ended last.
+// describeLastHold is like describePreviousHold, for the hold in h that ended last. The holds must
+// not overlap, so that their order does not depend on a clock.
 func describeLastHold(name string, h client.History) string {
-	if len(h.Holds) == 0 {
-		return ""
+	var last client.HoldRecord
+	for _, r := range h.Holds {
+		if !r.Ended.IsZero() || r.Retained {
+			last = r
+		}
 	}
-	last := slices.MaxFunc(h.Holds, func(a, b client.HoldRecord) int { return a.Ended.Compare(b.Ended) })
 	if slices.ContainsFunc(h.Summaries, func(s client.HistorySummary) bool { return s.To.After(last.Ended) }) {
 		return ""
 	}

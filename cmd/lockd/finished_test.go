@@ -60,6 +60,7 @@ func TestEveryViewReportsFinishedJob(t *testing.T) {
 	waiter := clitest.NewProcess(t, endpoint, "-v", "lock", "job", "--", "true").Start()
 	const finished = `finished \(failed, exit code 3\), free in \d`
 	waiter.WaitForLog(`waiting: .*(` + finished + `)`)
+	rerun := fmt.Sprintf("lockd break job --token %d --reason rerun\n", l.Token())
 	misleading := regexp.MustCompile(`unknown|\blease\b|still held|held for|lockd break|--now`)
 	for _, view := range []struct {
 		line string
@@ -78,7 +79,12 @@ func TestEveryViewReportsFinishedJob(t *testing.T) {
 		{"leader job", exit.Failure, `has no leader: the-test has ` + finished},
 		{"break job", 0, `the-test has already finished \(failed, exit code 3\); ended the minimum hold of "job"`},
 	} {
-		if out := checkOutput(t, endpoint, view.line, view.code, view.want); misleading.MatchString(out) {
+		out := checkOutput(t, endpoint, view.line, view.code, view.want)
+		out, suggestsRerun := strings.CutSuffix(out, rerun)
+		if want := view.line == "why job"; suggestsRerun != want {
+			t.Errorf("%s: suggests a break for a rerun: got %t, want %t", view.line, suggestsRerun, want)
+		}
+		if misleading.MatchString(out) {
 			t.Errorf("%s: the output contains %q:\n%s", view.line, misleading.FindString(out), out)
 		}
 	}

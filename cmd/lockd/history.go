@@ -31,8 +31,9 @@ queries all nodes and reports the periods for which the result is complete. Add
 
 The outcome is succeeded, failed (the work ended with an error) or interrupted
 (the work was killed, or lost its lock). --latest prints one line per lock, with
-the job that has not run for the longest time first. A job disappears with its
-last record. --outcome succeeded also selects summaries.
+the oldest run first. It lists only the 1,000 most recently used locks that have
+records, so use lockd jobs to find a job that has stopped. --outcome succeeded
+also selects summaries.
 
 A TIME is local: 02:00, 02:00:30, 2am, noon, midnight, today, 'yesterday 22:00',
 2026-01-31, '2026-01-31 02:00', RFC 3339, or a time before now such as 12h or
@@ -47,7 +48,7 @@ standard error. With only a NAME, a pipe receives just the holds and one
 With --at, exits with 1 if no hold is recorded at that time.
 
 Examples:
-lockd history --latest                               # last run of each job
+lockd history --latest --prefix jobs/                # last run of each lock
 lockd history --since 12h --outcome failed,interrupted
 lockd history --since 12h                            # who waited for whom?
 lockd history jobs/nightly

@@ -23,7 +23,8 @@ type latestRun struct {
 	started time.Time
 }
 
-// latestRuns returns one element per lock. The lock that has not run for the longest time is first.
+// latestRuns returns one element per lock. The lock whose running or last run started earliest is
+// first, so stopped and hung jobs lead the list.
 func latestRuns(h *client.History) []latestRun {
 	byName := make(map[string]latestRun)
 	for i := range h.Holds {
@@ -40,15 +41,36 @@ func latestRuns(h *client.History) []latestRun {
 	for _, s := range h.Summaries { // the result has only the summaries that are newer than the holds
 		byName[s.Name] = latestRun{name: s.Name, running: byName[s.Name].running, started: s.To}
 	}
-	lastActive := func(run latestRun) time.Time {
-		if run.running != nil {
-			return h.End
+	var listed, summarized []latestRun
+	for _, name := range slices.Sorted(maps.Keys(byName)) {
+		if run := byName[name]; run.current() != nil {
+			listed = append(listed, run)
+		} else {
+			summarized = append(summarized, run)
+		}
+	}
+	slices.SortStableFunc(listed, func(a, b latestRun) int { return cmp.Compare(a.current().Token, b.current().Token) })
+	return insertByTime(listed, summarized, func(run latestRun) time.Time {
+		if r := run.current(); r != nil {
+			return r.Began
 		}
 		return run.started
-	}
-	return slices.SortedFunc(maps.Values(byName), func(a, b latestRun) int {
-		return cmp.Or(lastActive(a).Compare(lastActive(b)), cmp.Compare(a.name, b.name))
 	})
+}
+
+// current returns the running hold, or else the last one. It returns nil if that is summarized.
+func (run *latestRun) current() *client.HoldRecord { return cmp.Or(run.running, run.last) }
+
+// describeIncompleteLatest returns a note if h may lack the last run of a lock, and otherwise "".
+func describeIncompleteLatest(h *client.History) string {
+	switch {
+	case h.Truncated:
+		return "this list is incomplete: it is truncated to the most recently used locks, so stopped and hung " +
+			"jobs may be missing; run lockd jobs to list every job, or narrow the search with --prefix"
+	case len(h.Coverage) != 1 || h.Coverage[0].To.Before(h.End):
+		return "this list may be incomplete, because the history has a gap; run lockd jobs to list every job"
+	}
+	return ""
 }
 
 // writeLatestTable writes one row per lock. See writeWithDetails for the width.
@@ -65,6 +87,9 @@ func writeLatestTable(w io.Writer, width int, q *client.HistoryQuery, h *client.
 		if r := cmp.Or(run.last, run.running); verbose && r != nil {
 			layout := historyLayout{verbose: true, withNames: true}
 			lines = newHoldRow(r, describeBlockers(q, h, waitOf(r)), layout).details
+			if r != run.current() { // the row names another holder
+				lines = slices.Insert(lines, 0, "previous run by "+formatClient(r.Person, r.Origin))
+			}
 		}
 		details = append(details, lines)
 	}
@@ -90,9 +115,7 @@ func (run *latestRun) cells() []string {
 	}
 	if r := run.running; r != nil {
 		now = "running " + apitypes.ApproxDuration(time.Since(r.Began))
-		if run.last == nil {
-			holder = formatClient(r.Person, r.Origin)
-		}
+		holder = formatClient(r.Person, r.Origin)
 	}
 	return []string{run.name, outcome, exitCode, started, worked, now, holder}
 }

@@ -143,6 +143,7 @@ func TestHistoryFindsProblemJobs(t *testing.T) {
 	checkOutput(t, endpoint, "history --latest", 0, `^NAME +OUTCOME +EXIT +STARTED +WORKED +NOW +HOLDER\n`+
 		`stopped +succeeded +- +\S+ ago .*\nfailed +failed +3 .*\nkilled +interrupted .*\nfixed +succeeded .*\n`+
 		`slow +succeeded .* running \d.*\ncomplete since .*\nlockd: .* --since `)
+	checkOutput(t, endpoint, "history --latest --limit 2", 0, `list is incomplete: .* lockd jobs`)
 	checkOutput(t, endpoint, "history --outcome interrupted", 0, `DETAILS\nkilled .* interrupted, held .*\ncomplete`)
 	checkOutput(t, endpoint, "history --outcome failed", 0, `DETAILS\nfixed .*\nfailed .*"disk full".*\ncomplete`)
 	checkOutput(t, endpoint, "history fixed --at now --outcome interrupted", exit.Failure, `no (hold|record) of`)

@@ -41,7 +41,9 @@ func (c *cmdContext) printHistory(q *client.HistoryQuery, h *client.History) err
 	if holdsOnly && len(h.Summaries) > 0 && (len(h.Holds) > 0 || !c.Flags.IsSet("at")) {
 		c.Infof("%s; add -v to list the summaries", describeSummaries(h.Summaries))
 	}
-	if h.Truncated {
+	if note := describeIncompleteLatest(h); q.Latest && note != "" {
+		c.Infof("%s", note)
+	} else if h.Truncated {
 		c.Infof("truncated; %s", describeNextPage(h))
 	}
 	// If --at finds no hold, the error describes the coverage.

@@ -50,10 +50,21 @@ func (c *cmdContext) historyRows(
 	if !c.Flags.IsSet("at") { // --at lists only holders
 		rows = append(rows, waitRows(q, h, c.Verbose)...)
 	}
-	if len(rows) > len(h.Holds) {
-		slices.SortStableFunc(rows, func(a, b historyRow) int { return a.from.Compare(b.from) })
+	return insertByTime(rows[:len(h.Holds)], rows[len(h.Holds):], func(r historyRow) time.Time { return r.from })
+}
+
+// insertByTime sorts others by time and merges them with ordered. The order of that list comes from
+// the log, so it is kept even if a wrong clock contradicts it.
+func insertByTime[T any](ordered, others []T, timeOf func(T) time.Time) (merged []T) {
+	slices.SortStableFunc(others, func(a, b T) int { return timeOf(a).Compare(timeOf(b)) })
+	for _, next := range ordered {
+		for len(others) > 0 && timeOf(others[0]).Before(timeOf(next)) {
+			merged = append(merged, others[0])
+			others = others[1:]
+		}
+		merged = append(merged, next)
 	}
-	return rows
+	return append(merged, others...)
 }
 
 func newSummaryRow(s client.HistorySummary, noun string, verbose bool) historyRow {
@@ -181,7 +192,7 @@ func workFacts(r *client.HoldRecord) (facts []string) {
 	switch worked, ok := apitypes.WorkTime(r); {
 	case r.Retained && !ok:
 		duration = "work time not recorded"
-	case r.Retained && isEndOfWorkUnknown(r):
+	case r.Retained && apitypes.IsEndOfWorkUnknown(r):
 		duration = "worked at most " + apitypes.ApproxDuration(worked)
 	case r.Retained:
 		duration = "worked " + apitypes.ApproxDuration(worked)
@@ -211,12 +222,6 @@ func describeFreeIn(r *client.HoldRecord) string {
 	return "free in " + apitypes.ApproxDuration(max(time.Until(r.FreeAt), 0))
 }
 
-// isEndOfWorkUnknown reports whether the holder may have stopped well before the recorded time. The
-// hold of a killed process lasts until its session expires.
-func isEndOfWorkUnknown(r *client.HoldRecord) bool {
-	return r.Liveness != client.LivenessUnknown || (r.How == client.EndExpired && !r.Result.HasExitCode)
-}
-
 // workedCell returns the duration of the work under a hold, or "" if the work has not ended.
 func workedCell(r *client.HoldRecord) string {
 	switch worked, ok := apitypes.WorkTime(r); {
@@ -224,7 +229,7 @@ func workedCell(r *client.HoldRecord) string {
 		return ""
 	case !ok, r.How == client.EndForgotten, r.BeganEstimated && !r.Retained:
 		return notRecorded
-	case isEndOfWorkUnknown(r):
+	case apitypes.IsEndOfWorkUnknown(r):
 		return "<" + apitypes.ApproxDuration(worked)
 	default:
 		return apitypes.ApproxDuration(worked)

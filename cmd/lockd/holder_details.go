@@ -75,7 +75,9 @@ func formatHolderDetails(h client.Holder, width int) string {
 	if h.Result.Message != "" {
 		b.add("message", strconv.Quote(h.Result.Message))
 	}
-	if h.Worked > 0 {
+	if apitypes.IsWorkedUpperBound(h) {
+		b.add("worked", "at most "+apitypes.ApproxDuration(h.Worked))
+	} else if h.Worked > 0 {
 		b.add("worked", apitypes.ApproxDuration(h.Worked))
 	}
 	if h.Origin.Candidate && h.Ended == client.EndUnknown && h.Retained == client.EndUnknown {

@@ -148,12 +148,27 @@ func advise(e client.Explanation, h client.Holder) (advice, command string) {
 		return describeAlive(h) + ", and leads an election. No action is needed: the other candidates are " +
 			"standbys, which wait until the leader stops.", ""
 	case holderRetained:
+		if outcome := h.Result.After(h.Retained).Outcome; outcome.Unfinished() {
+			return adviseOnUnfinishedRun(outcome, h.Left), breakCommand("--reason rerun")
+		}
 		return "The job is no longer running. It requested a minimum hold time (--at-least) or a delayed release " +
 			"(--after), so that it does not run again too soon. No action is needed: the hold ends in " +
 			apitypes.ApproxDuration(h.Left) + ".", ""
 	case holderEnded:
 	}
 	return "The hold has ended. No action is needed: the lock is available after the lock-delay.", ""
+}
+
+// adviseOnUnfinishedRun explains a hold that is retained although its work did not succeed.
+func adviseOnUnfinishedRun(outcome client.Outcome, left time.Duration) string {
+	ending := "failed"
+	if outcome == client.OutcomeInterrupted {
+		ending = "was interrupted"
+	}
+	return "The last run " + ending + ", but its minimum hold time (--at-least) or delayed release (--after) " +
+		"keeps the lock for another " + apitypes.ApproxDuration(left) + ". If you add --retry-failed to " +
+		"lockd lock, the minimum hold time applies only after a success. To rerun the job now, verify that " +
+		"its processes have exited, and free the lock:"
 }
 
 // describeAlive states what the keepalives of a connected holder prove. With a long TTL, they are

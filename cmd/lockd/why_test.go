@@ -83,6 +83,16 @@ func TestWhyDistinguishesIncidents(t *testing.T) {
 				h.Result, h.Worked = failedRun, time.Minute
 				h.Retained, h.Since, h.Liveness.State = client.EndReleased, time.Hour, client.LivenessUnknown
 			}},
+			{"minimum hold after a success", func(h *client.Holder) {
+				lease(h, 0, time.Hour)
+				h.Result, h.Worked = succeededRun, time.Minute
+				h.Retained, h.Liveness.State = client.EndReleased, client.LivenessUnknown
+			}},
+			{"minimum hold after a kill", func(h *client.Holder) {
+				lease(h, 0, time.Hour)
+				h.Result.Outcome, h.Worked = client.OutcomeInterrupted, 24*s
+				h.Retained, h.Liveness.State = client.EndExpired, client.LivenessUnknown
+			}},
 			{"lock-delay", func(h *client.Holder) {
 				*h = client.Holder{Token: h.Token, Since: time.Hour, Ended: client.EndExpired, Left: 9 * s}
 			}},
@@ -104,6 +114,9 @@ func TestWhyDistinguishesIncidents(t *testing.T) {
 			_, details, _ := strings.Cut(out, "\n") // the first line is wrapped only on a terminal
 			checkWidth(t, details)
 			all.WriteString("-- " + incident.name + " --\n" + out)
+			if got := apitypes.NewLock(e.Lock).Holders[0].WorkedAtMost; got != strings.Contains(out, "at most 24s") {
+				t.Errorf("%s: worked_at_most is %v, but the text is:\n%s", incident.name, got, out)
+			}
 			if got := apitypes.NewExplanation("", e).UnusuallyLong; got != strings.Contains(out, "times longer") {
 				t.Errorf("%s: unusually_long is %v, but the text is:\n%s", incident.name, got, out)
 			}

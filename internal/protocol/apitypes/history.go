@@ -63,7 +63,8 @@ type PastHold struct {
 	// Worked is the duration of the work, without the time for which the hold was retained. It is
 	// nil if the work has not ended or its duration is unknown.
 	Worked       *int64 `json:"worked_ms,omitempty"`
-	FreeAtMillis int64  `json:"free_at_ms,omitempty"` // Unix time at which a retained hold will end
+	WorkedAtMost bool   `json:"worked_at_most,omitempty"` // Worked is only an upper bound
+	FreeAtMillis int64  `json:"free_at_ms,omitempty"`     // Unix time at which a retained hold will end
 }
 
 // PastBreak is the JSON form of [client.BreakRecord].
@@ -170,6 +171,7 @@ func newPastHold(r *client.HoldRecord) PastHold {
 	}
 	if worked, ok := WorkTime(r); ok {
 		hold.Worked = new(Milliseconds(worked))
+		hold.WorkedAtMost = IsEndOfWorkUnknown(r)
 	}
 	if !r.FreeAt.IsZero() {
 		hold.FreeAtMillis = r.FreeAt.UnixMilli()
@@ -187,6 +189,17 @@ func WorkTime(r *client.HoldRecord) (time.Duration, bool) {
 		return r.Worked, r.Worked > 0
 	}
 	return r.Ended.Sub(r.Began), !r.Ended.IsZero()
+}
+
+// IsEndOfWorkUnknown reports whether the holder may have stopped well before the recorded time. The
+// hold of a killed process lasts until its session expires.
+func IsEndOfWorkUnknown(r *client.HoldRecord) bool {
+	return r.Liveness != client.LivenessUnknown || (r.How == client.EndExpired && !r.Result.HasExitCode)
+}
+
+// IsWorkedUpperBound is like [IsEndOfWorkUnknown], for the Worked of a retained holder.
+func IsWorkedUpperBound(h client.Holder) bool {
+	return h.Worked > 0 && h.Retained == client.EndExpired && !h.Result.HasExitCode
 }
 
 // newPastBreak returns nil for the zero value.

@@ -43,11 +43,12 @@ type Holder struct {
 	Liveness Liveness `json:"liveness"`
 	// Retained is the end reason of a hold that remains only for its minimum hold time or because
 	// of a delayed release.
-	Retained    string        `json:"retained,omitempty"`
-	Result                    // of the work under a retained hold
-	Worked      int64         `json:"worked_ms,omitempty"` // duration of that work
-	SlotNumbers []int         `json:"slot_numbers,omitempty"`
-	Break       *PendingBreak `json:"break,omitempty"`
+	Retained     string        `json:"retained,omitempty"`
+	Result                     // of the work under a retained hold
+	Worked       int64         `json:"worked_ms,omitempty"`      // duration of that work
+	WorkedAtMost bool          `json:"worked_at_most,omitempty"` // Worked is only an upper bound
+	SlotNumbers  []int         `json:"slot_numbers,omitempty"`
+	Break        *PendingBreak `json:"break,omitempty"`
 	// IsKey is true for the key of a Redis or Kubernetes client. Its LeaseID is a placeholder.
 	IsKey    bool `json:"key,omitempty"`
 	NoExpiry bool `json:"no_expiry,omitempty"` // the key lasts until it is deleted or broken
@@ -163,6 +164,7 @@ func newHolder(h client.Holder) Holder {
 	holder.Liveness.Text = DescribeHolderLiveness(h)
 	if h.Retained != client.EndUnknown {
 		holder.Retained, holder.Result, holder.Worked = h.Retained.String(), NewResult(h.Result), Milliseconds(h.Worked)
+		holder.WorkedAtMost = IsWorkedUpperBound(h)
 	}
 	return holder
 }
