@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockd/lockd/internal/frontend/server/page"
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/lockd/locktable"
@@ -18,7 +19,7 @@ func (s *Server) Jobs() (jobs []wire.Job) {
 
 // listJobs returns one page of the jobs that the caller may see.
 func (s *Server) listJobs(t *locktable.Table, q *query, req *wire.ListJobs, clock time.Duration) *wire.JobsReply {
-	now, budget := time.Now(), sizeBudget(maxResponseBytes)
+	now, budget := time.Now(), page.Budget(page.MaxBytes)
 	reply := &wire.JobsReply{ID: q.id, Now: unixMilli(now), Full: t.JobCount() >= locktable.MaxJobs}
 	for _, job := range s.jobRows(t, clock, now) {
 		isVisible := q.identity == nil || maySee(q.identity, job.Name)
@@ -27,8 +28,8 @@ func (s *Server) listJobs(t *locktable.Table, q *query, req *wire.ListJobs, cloc
 		}
 		last, running := &job.Last, &job.Running
 		reply.More = len(reply.Jobs) == wire.MaxEntries ||
-			!budget.reserve(len(job.Name), len(last.Metadata), len(last.Account), len(last.Result.Message)) ||
-			!budget.reserve(len(running.Metadata), len(running.Account))
+			!budget.Reserve(len(job.Name), len(last.Metadata), len(last.Account), len(last.Result.Message)) ||
+			!budget.Reserve(len(running.Metadata), len(running.Account))
 		if reply.More {
 			break
 		}

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockd/lockd/internal/frontend/server/page"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/lockd/locktable"
 )
@@ -23,7 +24,7 @@ const (
 type lister struct {
 	listFilter
 	reply  *wire.ListReply
-	budget sizeBudget
+	budget page.Budget
 
 	group          *wire.Summary // group that is being counted, or nil; points into reply.Locks
 	groupStartCost int           // cost at which the counting of group started
@@ -41,7 +42,7 @@ func (s *Server) list(t *locktable.Table, q *query, req *wire.List, reply *wire.
 	age := func(since time.Duration) time.Duration {
 		return max(reply.Clock-since, s.history.Age(now, since))
 	}
-	l := lister{listFilter: newListFilter(req, age), reply: reply, budget: maxResponseBytes}
+	l := lister{listFilter: newListFilter(req, age), reply: reply, budget: page.MaxBytes}
 	from := l.start()
 	for _, prefix := range q.visiblePrefixes(req.Prefix) {
 		for lock := range t.Scan(prefix, from) {
@@ -96,7 +97,7 @@ func (l *lister) visit(lock locktable.ScannedLock) bool {
 	// A cursor that equals the name of a group skips that group. The page therefore must not end
 	// after a lock with such a name unless the group has been returned.
 	if l.cost >= maxPageCost && (l.group != nil || l.groupOf(l.reply.Next) != l.reply.Next) ||
-		len(l.reply.Locks) == pageLimit(l.req.Limit) {
+		len(l.reply.Locks) == page.Limit(l.req.Limit) {
 		return false
 	}
 	l.group, l.groupStartCost = nil, l.cost
@@ -116,7 +117,7 @@ func (l *lister) addEntry(lock locktable.ScannedLock, hold locktable.ActiveHold)
 	if group == "" {
 		s = l.summarize(lock, hold)
 	}
-	if !l.budget.reserve(len(s.Name), len(s.Metadata), len(s.Account), len(s.Result.Message)) {
+	if !l.budget.Reserve(len(s.Name), len(s.Metadata), len(s.Account), len(s.Result.Message)) {
 		if l.reply.Next == group {
 			l.reply.Next = l.reply.Locks[len(l.reply.Locks)-1].Name // do not skip the group
 		}

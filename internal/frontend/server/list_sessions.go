@@ -3,6 +3,7 @@ package server
 import (
 	"slices"
 
+	"github.com/lockd/lockd/internal/frontend/server/page"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/session"
@@ -32,15 +33,15 @@ func getSession(t *locktable.Table, req *wire.GetSession) []wire.Session {
 // the space, so that many holds do not displace the waits.
 func addSessionLocks(t *locktable.Table, ref session.Ref, s *wire.Session) {
 	s.LocksListed = true
-	add := func(list *[]wire.SessionLock, budget *sizeBudget, l wire.SessionLock) bool {
-		if len(*list) == wire.MaxEntries || !budget.reserve(namesSize(l.Names)) {
+	add := func(list *[]wire.SessionLock, budget *page.Budget, l wire.SessionLock) bool {
+		if len(*list) == wire.MaxEntries || !budget.Reserve(namesSize(l.Names)) {
 			s.MoreLocks = true
 			return false
 		}
 		*list = append(*list, l)
 		return true
 	}
-	holdBudget := sizeBudget(maxResponseBytes-len(s.Metadata)) / 2
+	holdBudget := page.Budget(page.MaxBytes-len(s.Metadata)) / 2
 	waitBudget := holdBudget
 	for h := range t.SessionHolds(ref) {
 		if !add(&s.Holds, &holdBudget, wire.SessionLock{Names: h.Names, Token: h.Token, Mode: h.Mode, Since: h.Since}) {
@@ -66,14 +67,14 @@ func sessionLocksSize(s *wire.Session) (n int) {
 
 // listSessions returns a page of the sessions that were opened after log index req.After.
 func listSessions(t *locktable.Table, req *wire.ListSessions) (sessions []wire.Session, more bool) {
-	budget := sizeBudget(maxResponseBytes)
+	budget := page.Budget(page.MaxBytes)
 	for params := range t.LiveSessionsAfter(req.After) {
 		_, metadata, ok := t.Session(params.Life)
 		if !ok {
 			continue
 		}
 		s := toWireSession(t, params, metadata)
-		if len(sessions) >= pageLimit(req.Limit) || !budget.reserve(len(s.Metadata), len(s.Account)) {
+		if len(sessions) >= page.Limit(req.Limit) || !budget.Reserve(len(s.Metadata), len(s.Account)) {
 			return sessions, true
 		}
 		sessions = append(sessions, s)

@@ -9,22 +9,12 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// Sizes for estimating whether a response fits in a frame.
-const (
-	maxResponseBytes = page.MaxBytes
-	structOverhead   = page.StructOverhead
-	stringOverhead   = page.StringOverhead
-	slotNumberSize   = 5 // maximum encoded size of a slot number
-)
-
-// sizeBudget is the number of bytes that remain available in a response.
-type sizeBudget page.Budget
-
-func (b *sizeBudget) reserve(lengths ...int) bool { return (*page.Budget)(b).Reserve(lengths...) }
+// slotNumberSize is the maximum encoded size of a slot number.
+const slotNumberSize = 5
 
 func namesSize(names []string) (n int) {
 	for _, name := range names {
-		n += len(name) + stringOverhead
+		n += len(name) + page.StringOverhead
 	}
 	return n
 }
@@ -56,7 +46,7 @@ func getLock(t *locktable.Table, req *wire.Get, clock time.Duration) (lock wire.
 			v.Holders = append(v.Holders, l.Holder)
 		}
 	}
-	budget := sizeBudget(maxResponseBytes)
+	budget := page.Budget(page.MaxBytes)
 	// If a lock has exactly one holder, the lock table returns it even if MaxEntries is 0.
 	v.Holders = v.Holders[:min(len(v.Holders), int(min(req.MaxEntries, wire.MaxEntries)))]
 	for _, h := range v.Holders {
@@ -65,7 +55,7 @@ func getLock(t *locktable.Table, req *wire.Get, clock time.Duration) (lock wire.
 		if req.WithLiveness {
 			holder.Liveness = leaseLiveness(h, clock)
 		}
-		if !budget.reserve(namesSize(h.Names), len(h.Value), len(h.Metadata), len(holder.BrokenBy),
+		if !budget.Reserve(namesSize(h.Names), len(h.Value), len(h.Metadata), len(holder.BrokenBy),
 			len(holder.Reason), len(holder.Account), len(holder.OperatorAccount), len(holder.Result.Message),
 			slotNumberSize*len(holder.Slots)) {
 			return lock, true
@@ -73,7 +63,7 @@ func getLock(t *locktable.Table, req *wire.Get, clock time.Duration) (lock wire.
 		lock.Holders = append(lock.Holders, holder)
 	}
 	for _, w := range v.Waiters {
-		if !budget.reserve(namesSize(w.Names), len(w.Value), len(w.Metadata), len(w.Account)) {
+		if !budget.Reserve(namesSize(w.Names), len(w.Value), len(w.Metadata), len(w.Account)) {
 			break
 		}
 		lock.Waiters = append(lock.Waiters, toWireWaiter(w))
@@ -93,5 +83,3 @@ func resolveSession(t *locktable.Table, ref wire.Ref) wire.Ref {
 	}
 	return ref
 }
-
-func pageLimit(requested uint64) int { return page.Limit(requested) }

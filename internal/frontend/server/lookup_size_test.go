@@ -4,6 +4,7 @@ import (
 	"math"
 	"testing"
 
+	"github.com/lockd/lockd/internal/frontend/server/page"
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
@@ -22,7 +23,7 @@ func TestStructOverheadCoversHolder(t *testing.T) {
 		}
 		return len(b)
 	}
-	if got := size(holder) - size(); got > structOverhead {
-		t.Errorf("a holder takes %d bytes without its strings, but structOverhead is %d", got, structOverhead)
+	if got := size(holder) - size(); got > page.StructOverhead {
+		t.Errorf("a holder takes %d bytes without its strings, but page.StructOverhead is %d", got, page.StructOverhead)
 	}
 }

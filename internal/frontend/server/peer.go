@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/frontend/server/conn"
+	"github.com/lockd/lockd/internal/frontend/server/page"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/lockd/locktable"
 )
@@ -178,13 +179,13 @@ func (p *peer) appendResults(b []byte) []byte {
 // frame. It also returns the remaining results.
 func nextForwarded(results []forwardedResult) (m *wire.Forwarded, rest []forwardedResult) {
 	m = &wire.Forwarded{Batch: results[0].batch}
-	budget, n := sizeBudget(maxResponseBytes), 0
+	budget, n := page.Budget(page.MaxBytes), 0
 	for ; n < len(results) && n < wire.MaxForwardCommands && results[n].batch == m.Batch; n++ {
 		size := len(results[n].Outcome.Holder)
 		for _, step := range results[n].Outcome.Cycle {
-			size += structOverhead + len(step.Name) + len(step.Metadata)
+			size += page.StructOverhead + len(step.Name) + len(step.Metadata)
 		}
-		if !budget.reserve(size) {
+		if !budget.Reserve(size) {
 			break
 		}
 		m.Results = append(m.Results, results[n].Result)
