@@ -118,7 +118,9 @@ func (l *recordList) add(r *Record, limit int) {
 		return
 	}
 	l.byKey[key] = r
-	if l.records = append(l.records, r); len(l.records) > 2*limit {
+	l.records = append(l.records, r)
+	// Trim early the first time, because the cutoff lets the query skip older segments.
+	if len(l.records) > 2*limit || (len(l.records) > limit && !l.truncated) {
 		l.trim(limit)
 	}
 }
