@@ -20,6 +20,9 @@ type jobHold struct{ l *Lock }
 func (h jobHold) Counter() *work.Counter { return &h.l.work }
 func (h jobHold) IsDraining() bool       { return h.l.session.c.draining.Err() != nil }
 
+// Discard is used by work.Discard.
+func (h jobHold) Discard() { h.l.discard() }
+
 func (h jobHold) MarkStanding() {
 	h.l.hasJobs.Store(true)
 	h.l.isStanding.Store(true)

@@ -8,6 +8,9 @@
 //	...
 //	scheduler, err := gocron.NewScheduler(gocron.WithDistributedLocker(locker))
 //
+// With [RetryFailed] and [Wait], the other replicas stand by and finish a run that fails. [AtMost]
+// limits the time of a run, and [ExpectEvery] reports a job that is overdue.
+//
 // An [Elector] runs all jobs on one replica until that replica exits or loses its leadership:
 //
 //	elector, err := cron.NewElector(c, "scheduler", 10*time.Second)

@@ -44,6 +44,10 @@ func NewElector(c *client.Client, name string, atLeast time.Duration, opts ...Op
 	if err != nil {
 		return nil, err
 	}
+	if s.job != (jobSettings{}) {
+		return nil, fmt.Errorf("cron: %w option: RetryFailed, Wait, AtMost and ExpectEvery require a Locker",
+			client.ErrInvalid)
+	}
 	if limit := locktypes.MaxNameLen - len(runsSuffix); name == "" || len(name) > limit {
 		return nil, fmt.Errorf("cron: %w election name of %d bytes: want 1 to %d", client.ErrInvalid, len(name), limit)
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"reflect"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/lockd/lockd/client/go"
@@ -31,6 +32,9 @@ type Locker[L Lock] struct {
 type run struct {
 	lock *client.Lock
 
+	// lacksOutcome is set if the options need an outcome, and Task has not run.
+	lacksOutcome atomic.Bool
+
 	// job identifies the job. gocron passes the same context to Locker.Lock and to the task, and
 	// each job has its own.
 	job    <-chan struct{}
@@ -47,7 +51,7 @@ func (r *run) Unlock(ctx context.Context) error { return r.unlock(ctx) }
 // of the run, even if the job fails or the process exits. Choose a duration that is more than twice
 // the clock skew between the replicas, and shorter than the job's interval. If atLeast is 0, the
 // lock only prevents overlapping runs. To use a different duration for one job, pass another Locker
-// to gocron.WithDistributedJobLocker.
+// to gocron.WithDistributedJobLocker. To repeat a failed run, see [RetryFailed].
 func NewLocker[L Lock](c *client.Client, prefix string, atLeast time.Duration, opts ...Option) (*Locker[L], error) {
 	s, err := newSettings(c, atLeast, opts)
 	if err != nil {
@@ -59,9 +63,9 @@ func NewLocker[L Lock](c *client.Client, prefix string, atLeast time.Duration, o
 	return &Locker[L]{settings: s, prefix: prefix, runs: make(map[string]*run)}, nil
 }
 
-// Lock acquires the lock for a run of the job with the given name. It does not wait for a current
-// holder. The error matches [client.ErrNotAcquired] if the job is running or has run within the
-// minimum hold time, and [client.ErrUnavailable] if the cluster did not respond in time.
+// Lock acquires the lock for a run of the job with the given name. It waits for a current holder
+// only with [Wait]. The error matches [client.ErrNotAcquired] if the job is running or has run
+// within the minimum hold time, and [client.ErrUnavailable] if the cluster did not respond in time.
 //
 // [client.Client.Shutdown] and [client.Client.Close] wait for the call to Unlock.
 //
@@ -72,14 +76,24 @@ func (l *Locker[L]) Lock(ctx context.Context, job string) (L, error) {
 	r := &run{job: ctx.Done()}
 	endWork := sync.OnceFunc(func() { work.FromContext(r.lock.Context()).End() })
 	r.unlock = func(ctx context.Context) error {
+		lacksOutcome := r.lacksOutcome.Swap(false)
+		if lacksOutcome && l.job.retryFailed && r.lock.Err() == nil {
+			_ = r.lock.SetResult(client.Result{Outcome: client.OutcomeSucceeded, Message: "no outcome was reported"})
+		}
 		endWork()
 		err := release(ctx, r.lock)
 		l.remove(name, r)
 		l.logReleaseError(ctx, r.lock, err)
+		if lacksOutcome {
+			l.log.ErrorContext(ctx, "lockd: scheduled job reported no outcome; wrap it with Locker.Task", "lock", name)
+		}
 		return err
 	}
 	err := l.admit(ctx, name, func(ctx context.Context) (err error) {
-		var opts []client.Option
+		acquire, opts := l.client.TryLock, l.job.lockOptions()
+		if l.job.wait > 0 {
+			acquire = l.client.Lock
+		}
 		if l.atLeast > 0 {
 			opts = append(opts, client.AtLeast(l.atLeast))
 		}
@@ -88,7 +102,7 @@ func (l *Locker[L]) Lock(ctx context.Context, job string) (L, error) {
 		if !l.add(name, r) {
 			return fmt.Errorf("cron: acquire %q: %w by an earlier run in this process", name, client.ErrNotAcquired)
 		}
-		lock, err := l.client.TryLock(ctx, name, opts...)
+		lock, err := acquire(ctx, name, opts...)
 		if err != nil {
 			return err
 		}
@@ -101,8 +115,12 @@ func (l *Locker[L]) Lock(ctx context.Context, job string) (L, error) {
 	var lock L
 	switch {
 	case err == nil:
+		r.lacksOutcome.Store(l.job.needsOutcome())
 		lock, _ = any(r).(L) // NewLocker has checked the type
 	case r.lock != nil:
+		if l.job.needsOutcome() {
+			work.Discard(work.FromContext(r.lock.Context()))
+		}
 		_ = r.Unlock(ctx) // the grant arrived too late; Unlock logs its own error
 	default:
 		l.remove(name, r)
@@ -137,11 +155,12 @@ func (l *Locker[L]) remove(name string, r *run) {
 // any timeout afterward. For any other context, Context logs an error and returns a context that is
 // canceled with [ErrNoLock].
 func (l *Locker[L]) Context(ctx context.Context) (context.Context, context.CancelFunc) {
-	lock := l.find(ctx.Done())
-	if lock == nil {
+	r := l.find(ctx.Done())
+	if r == nil {
 		l.log.ErrorContext(ctx, "lockd: Locker.Context requires the context that gocron passed to the running task")
+		return newJobContext(ctx, nil)
 	}
-	return newJobContext(ctx, lock)
+	return newJobContext(ctx, r.lock)
 }
 
 // Task adapts a job to gocron.NewTask. The job receives the context of [Locker.Context], and the
@@ -149,12 +168,14 @@ func (l *Locker[L]) Context(ctx context.Context) (context.Context, context.Cance
 // the runs of other tasks have no outcome.
 func (l *Locker[L]) Task(job func(context.Context) error) func(context.Context) error {
 	return func(ctx context.Context) error {
-		lock := l.find(ctx.Done())
+		r := l.find(ctx.Done())
 		ctx, cancel := l.Context(ctx)
 		defer cancel()
-		if lock == nil {
+		if r == nil {
 			return context.Cause(ctx)
 		}
+		r.lacksOutcome.Store(false)
+		lock := r.lock
 		result := client.Result{Outcome: client.OutcomeFailed} // unless the job returns
 		defer func() { _ = lock.SetResult(result) }()          // the outcome is valid
 		err := work.FromContext(lock.Context()).Counter().Call(ctx, job)
@@ -166,11 +187,11 @@ func (l *Locker[L]) Task(job func(context.Context) error) func(context.Context) 
 	}
 }
 
-// find returns the lock of the job, or nil unless exactly one run belongs to the job.
-func (l *Locker[L]) find(job <-chan struct{}) *client.Lock {
+// find returns the run of the job, or nil unless exactly one run belongs to the job.
+func (l *Locker[L]) find(job <-chan struct{}) *run {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	var found *client.Lock
+	var found *run
 	for _, r := range l.runs {
 		if r.job != job || r.lock == nil {
 			continue
@@ -178,7 +199,7 @@ func (l *Locker[L]) find(job <-chan struct{}) *client.Lock {
 		if found != nil {
 			return nil
 		}
-		found = r.lock
+		found = r
 	}
 	return found
 }

@@ -18,7 +18,7 @@ type Option func(*settings)
 
 // Timeout limits how long a run waits for the cluster to respond. After d, the run fails with
 // [client.ErrUnavailable] and does not start. The default is half of the minimum hold time, up to
-// 10 seconds.
+// 10 seconds. With [Wait], the run fails d after the end of the wait time.
 //
 // The timeout must be shorter than the minimum hold time. Otherwise a delayed request could succeed
 // after another replica has completed the same run.
@@ -33,6 +33,7 @@ type settings struct {
 	atLeast time.Duration // 0 means no minimum hold time
 	timeout time.Duration
 	log     *slog.Logger
+	job     jobSettings
 }
 
 func newSettings(c *client.Client, atLeast time.Duration, opts []Option) (settings, error) {
@@ -58,6 +59,9 @@ func newSettings(c *client.Client, atLeast time.Duration, opts []Option) (settin
 	case atLeast > 0 && s.timeout >= atLeast:
 		err = fmt.Errorf("timeout %v: must be shorter than the minimum hold time %v", s.timeout, atLeast)
 	default:
+		err = s.job.validate(atLeast)
+	}
+	if err == nil {
 		return s, nil
 	}
 	return settings{}, fmt.Errorf("cron: %w %w", client.ErrInvalid, err)

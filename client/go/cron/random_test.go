@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -22,6 +23,7 @@ const (
 	tickMinHold  = 6 * time.Second
 	maxSkew      = tickMinHold / 2
 	replicaTTL   = 4 * time.Second
+	attemptLimit = 300 * time.Millisecond
 )
 
 // The schedule has three phases: faults, recovery, and ticks that must all run.
@@ -34,6 +36,9 @@ const (
 // TestRandomFaults runs a Locker's job and an Elector's job on three replicas with skewed clocks,
 // while replicas and nodes are partitioned and restarted. No tick may run twice, no two holders may
 // overlap, and every tick must run once the faults have ended.
+//
+// A third job has standbys, and up to two of its attempts in a tick fail or hang. The same rules
+// apply to its confirmed successes.
 func TestRandomFaults(t *testing.T) {
 	seeds.Run(t, seeds.EnvInt(t, "LOCKD_RUNS", 2), func(t *testing.T, seed uint64) {
 		synctest.Test(t, func(t *testing.T) {
@@ -44,14 +49,14 @@ func TestRandomFaults(t *testing.T) {
 			})
 			s := &simulation{
 				t: t, cluster: cluster, endpoints: cluster.Endpoints(), start: time.Now(),
-				sleep: func(d time.Duration) { time.Sleep(d) },
+				sleep: func(d time.Duration) { time.Sleep(d) }, hasStandbys: seed%2 == 0,
 			}
 			s.run(seed)
 		})
 	})
 }
 
-// A simulation is a cluster with replicas that schedule two jobs.
+// A simulation is a cluster with replicas that schedule jobs.
 type simulation struct {
 	t         *testing.T
 	cluster   *testcluster.Cluster
@@ -60,7 +65,11 @@ type simulation struct {
 	sleep     func(time.Duration) // waits on the bubble's clock
 	wg        sync.WaitGroup
 
+	hasStandbys bool
+
 	locked, elected jobHistory
+	attempted       jobHistory // all runs of the job with standbys
+	succeeded       jobHistory // only the counts of its confirmed successes
 }
 
 func (s *simulation) run(seed uint64) {
@@ -70,7 +79,11 @@ func (s *simulation) run(seed uint64) {
 	}
 	s.injectFaults(hosts, rand.New(rand.NewPCG(seed, 0)))
 	s.wg.Wait()
-	for name, job := range map[string]*jobHistory{"Locker": &s.locked, "Elector": &s.elected} {
+	jobs := map[string]*jobHistory{"Locker": &s.locked, "Elector": &s.elected}
+	if s.hasStandbys {
+		jobs["RetryFailed"] = &s.succeeded
+	}
+	for name, job := range jobs {
 		for tick, runs := range job.runsPerTick {
 			if runs > 1 || runs == 0 && tick >= faultyTicks+recoveryTicks {
 				s.t.Errorf("%s: tick %d ran %d times", name, tick, runs)
@@ -83,7 +96,10 @@ func (s *simulation) run(seed uint64) {
 type process struct {
 	client  *client.Client
 	locker  *cron.Locker[cron.Lock]
+	standby *cron.Locker[cron.Lock]
 	elector *cron.Elector
+
+	isStopped atomic.Bool
 }
 
 func (s *simulation) startProcess(host string) *process {
@@ -92,8 +108,10 @@ func (s *simulation) startProcess(host string) *process {
 		Endpoints: s.endpoints, Dial: s.cluster.Net.Host(host).Dial, TTL: replicaTTL, Logger: discard,
 	}))
 	return &process{
-		client:  c,
-		locker:  must(cron.NewLocker[cron.Lock](c, "jobs/", tickMinHold, cron.Logger(discard))),
+		client: c,
+		locker: must(cron.NewLocker[cron.Lock](c, "jobs/", tickMinHold, cron.Logger(discard))),
+		standby: must(cron.NewLocker[cron.Lock](c, "retried/", tickMinHold, cron.Logger(discard),
+			cron.RetryFailed(), cron.Wait(tickMinHold-maxSkew), cron.AtMost(attemptLimit))),
 		elector: must(cron.NewElector(c, "scheduler", tickMinHold, cron.Logger(discard))),
 	}
 }
@@ -102,10 +120,11 @@ func (s *simulation) startProcess(host string) *process {
 func (s *simulation) stopProcess(p *process) {
 	ctx, cancel := context.WithTimeout(s.t.Context(), time.Second)
 	defer cancel()
+	p.isStopped.Store(true)
 	_ = p.client.Close(ctx)
 }
 
-// runReplica starts both jobs at each tick, as gocron does.
+// runReplica starts the jobs at each tick, as gocron does.
 func (s *simulation) runReplica(host string, rng *rand.Rand) {
 	p := s.startProcess(host)
 	for tick := range totalTicks {
@@ -127,6 +146,9 @@ func (s *simulation) runReplica(host string, rng *rand.Rand) {
 
 func (s *simulation) startJobs(p *process, tick int, length time.Duration) {
 	job := s.t.Context()
+	if s.hasStandbys {
+		s.wg.Go(func() { s.attempt(p, tick) })
+	}
 	s.wg.Go(func() {
 		if l, err := p.locker.Lock(job, "report"); err == nil {
 			ctx, cancel := p.locker.Context(job)
@@ -144,6 +166,26 @@ func (s *simulation) startJobs(p *process, tick int, length time.Duration) {
 			s.sleep(length)
 		}
 	})
+}
+
+// attempt runs the job with standbys on one replica.
+func (s *simulation) attempt(p *process, tick int) {
+	err := runTask(s.t.Context(), p.standby, func(ctx context.Context) error {
+		switch n := s.attempted.record(ctx, s.t, tick); {
+		case n > tick%3:
+			s.sleep(attemptLimit / 2)
+		case (n+tick)%2 == 0:
+			return errJobFailed
+		default:
+			s.sleep(replicaTTL) // ignores the time limit
+		}
+		return ctx.Err()
+	})
+	if err == nil && !p.isStopped.Load() { // Unlock confirms nothing after Close
+		s.succeeded.mu.Lock()
+		defer s.succeeded.mu.Unlock()
+		s.succeeded.runsPerTick[tick]++
+	}
 }
 
 // injectFaults applies one fault at a time until the first phase ends.
@@ -189,8 +231,8 @@ type jobHistory struct {
 }
 
 // record adds a run, and checks that any other valid run has the same hold. Only the runs of a
-// leader can share one.
-func (h *jobHistory) record(ctx context.Context, t *testing.T, tick int) {
+// leader can share one. It returns the number of runs in the tick.
+func (h *jobHistory) record(ctx context.Context, t *testing.T, tick int) int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.runsPerTick[tick]++
@@ -203,6 +245,7 @@ func (h *jobHistory) record(ctx context.Context, t *testing.T, tick int) {
 		}
 	}
 	h.contexts = append(h.contexts, ctx)
+	return h.runsPerTick[tick]
 }
 
 func randomDuration(rng *rand.Rand, limit time.Duration) time.Duration {

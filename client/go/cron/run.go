@@ -21,22 +21,28 @@ func (s *settings) admit(job context.Context, name string, acquire func(context.
 	if job.Err() != nil {
 		return context.Cause(job)
 	}
-	start := time.Now()
-	late := fmt.Errorf("cron: acquire %q: %w within %v", name, client.ErrUnavailable, s.timeout)
-	ctx, cancel := context.WithTimeoutCause(context.Background(), s.timeout, late) //nolint:forbidigo // see above
+	start, limit := time.Now(), s.job.wait+s.timeout
+	late := fmt.Errorf("cron: acquire %q: %w within %v", name, client.ErrUnavailable, limit)
+	ctx, cancel := context.WithTimeoutCause(context.Background(), limit, late) //nolint:forbidigo // see above
 	defer cancel()
 	defer context.AfterFunc(job, cancel)()
 	err := acquire(ctx)
 	// If the process was paused, the response can arrive before the overdue timer fires.
-	if err == nil && time.Since(start) > s.timeout {
-		err = late
+	if err != nil || time.Since(start) <= max(s.timeout, s.job.wait) {
+		return err
 	}
-	return err
+	if s.job.wait > 0 {
+		return fmt.Errorf("cron: acquire %q within %v: %w", name, s.job.wait, client.ErrNotAcquired)
+	}
+	return late
 }
 
 // logAdmitError logs an error that does not indicate an ordinary skip or a scheduler shutdown. A
 // logger can block, so callers first release their locks.
 func (s *settings) logAdmitError(job context.Context, name string, err error) {
+	if s.job.wait > 0 && errors.Is(err, client.ErrClosed) {
+		return
+	}
 	if err != nil && !errors.Is(err, client.ErrNotAcquired) && job.Err() == nil {
 		s.log.ErrorContext(job, "lockd: scheduled job did not start", "lock", name, "error", err)
 	}

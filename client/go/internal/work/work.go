@@ -85,6 +85,14 @@ func FromContext(ctx context.Context) Hold {
 	return nil
 }
 
+// Discard starts the release of a hold under which no job has started, so that it does not count as
+// a run.
+func Discard(h Hold) {
+	if h, ok := h.(interface{ Discard() }); ok {
+		h.Discard()
+	}
+}
+
 // IsCancellation reports whether err is the cause with which ctx was canceled. A cause, such as a
 // signal, need not match context.Canceled.
 func IsCancellation(ctx context.Context, err error) bool {
