@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/protocol/locktypes"
+	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
 // ErrSkipped is returned to a request with [RetryFailed] if another holder has completed the work.
@@ -51,8 +52,9 @@ func ExpectEvery(interval time.Duration) Option {
 // them. It does not change what [Lock.Previous] reports to the next holder.
 func (c *Client) ReportNotStarted(ctx context.Context, names []string, r Result, opts ...Option) error {
 	r, err := fitResult("", r)
-	if err != nil {
-		return err
+	if err != nil || r.Outcome != OutcomeFailed {
+		err = fmt.Errorf("%w: ReportNotStarted requires OutcomeFailed", ErrInvalid)
+		return &Error{Code: uint16(wire.Invalid), Known: true, Err: err}
 	}
 	notStarted := func(req *acquireRequest) {
 		req.msg.MinHold, req.hasMinHold, req.msg.Reentrant = 0, false, false

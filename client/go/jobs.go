@@ -111,7 +111,7 @@ func jobTime(unixMilli uint64) time.Time {
 }
 
 // ForgetJob removes a job from the job table, which ends its alerts. It does not affect the lock,
-// and the job returns with its next run. ForgetJob needs the permission to break the lock. It
+// and the job returns with its next request. ForgetJob needs the permission to break the lock. It
 // returns [ErrNotFound] if there is no such job.
 func (c *Client) ForgetJob(ctx context.Context, name string) error {
 	if err := validateName(name); err != nil {

@@ -69,6 +69,23 @@ func ExampleTimeout() {
 	// Output: running jobs/nightly
 }
 
+func ExampleRetryFailed() {
+	c, stop := startExampleNode()
+	defer stop()
+	ctx := context.Background()
+	for range 2 {
+		err := c.WithLock(ctx, "jobs/nightly", job,
+			client.AtLeast(12*time.Hour), client.RetryFailed(), client.MaxWait(3*time.Hour),
+			client.AtMost(time.Hour), client.ExpectEvery(24*time.Hour))
+		if errors.Is(err, client.ErrSkipped) {
+			fmt.Println("another run has succeeded")
+		}
+	}
+	// Output:
+	// running jobs/nightly
+	// another run has succeeded
+}
+
 func ExampleClient_Shutdown() {
 	c, stopNode := startExampleNode()
 	defer stopNode()
