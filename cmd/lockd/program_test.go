@@ -7,8 +7,10 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/cmdline"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestFlagsInAnyPosition checks that flags may follow positional arguments. Package cli alone would
@@ -129,9 +131,10 @@ func TestInvalidEnvironmentVariable(t *testing.T) {
 	}
 }
 
-// TestUnrunnableCommand checks that the command is validated before lockd connects. No node listens
-// on the endpoint.
+// TestUnrunnableCommand checks that the command is validated even if the cluster is unreachable.
 func TestUnrunnableCommand(t *testing.T) {
+	tier.System(t)
+	endpoint := clitest.ClosedAddress(t)
 	for _, test := range []struct {
 		command  string
 		code     int
@@ -141,7 +144,7 @@ func TestUnrunnableCommand(t *testing.T) {
 		{"./no/such/file", exit.NotFound, "./no/such/file: command not found"},
 		{"./main.go", exit.NotExecutable, "./main.go: cannot execute: permission denied"},
 	} {
-		_, stderr, code := runInProcess(t, "lock", "a", "-e", "127.0.0.1:1", "--", test.command)
+		_, stderr, code := runInProcess(t, "lock", "a", "-e", endpoint, "--timeout", "10ms", "--", test.command)
 		if code != test.code || stderr != "lockd: "+test.wantText+"\n" {
 			t.Errorf("%s: got exit code %d, want %d; stderr: %s", test.command, code, test.code, stderr)
 		}

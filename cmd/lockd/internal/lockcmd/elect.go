@@ -73,6 +73,9 @@ func runElect(ctx context.Context, c *runner) error {
 	if err != nil {
 		return err
 	}
+	if err := c.findCommand(req); err != nil {
+		return err
+	}
 	req.isElection, req.yieldAfter = true, c.Flags.Duration("yield-after")
 	req.isService = c.Flags.Bool("service")
 	return c.withSession(ctx, req,

@@ -1,15 +1,11 @@
 package lockcmd
 
 import (
-	"context"
 	"fmt"
-	"time"
 
 	"github.com/urfave/cli/v2"
 
-	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
-	"github.com/lockd/lockd/cmd/lockd/internal/supervise"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 )
@@ -64,22 +60,16 @@ func (c *runner) validateJobFlags(req *lockRequest) error {
 
 func (c *runner) isExclusive() bool { return !c.Flags.Bool("shared") && !c.Flags.IsSet("slots") }
 
-// openStandbySession is like openSession, but an outage may last for the whole of --wait. The time
-// that it takes counts as part of the wait.
-func (c *runner) openStandbySession(
-	ctx context.Context, req *lockRequest, sigs *supervise.Signals, cl *client.Client,
-) (*client.Session, error) {
-	ctx, cancel := context.WithTimeout(ctx, req.maxWait)
-	defer cancel()
-	isReported := false
-	s, err := c.awaitSession(ctx, sigs, cl, func(_ context.Context, status string) {
-		if !isReported {
-			c.Infof("%s", status)
-		}
-		isReported = true
-	})
-	req.waited = time.Since(c.startedAt)
-	return s, err
+// warnAboutRepeat prints a warning, at most once, if req would wait out the minimum hold time of
+// another run. The option also serves as a rate limit, so this is not an error.
+func (c *runner) warnAboutRepeat(req *lockRequest) {
+	givesUp := req.hasLimit() && req.maxWait < req.minHold
+	if req.minHold == 0 || req.retryFailed || givesUp || !c.isExclusive() || c.warnedAboutRepeat {
+		return
+	}
+	c.warnedAboutRepeat = true
+	c.Infof("warning: --at-least alone only delays a second run of the job; " +
+		"to skip it instead, use --try or --retry-failed")
 }
 
 // skippedError returns the error for a request with --retry-failed whose job is already done.

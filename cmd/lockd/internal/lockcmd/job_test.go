@@ -78,8 +78,9 @@ func TestStandbySurvivesOutages(t *testing.T) {
 	c := clitest.NewClient(t, endpoint)
 	l := clitest.MustLock(t, c, "a")
 	proxy.Partition()
-	p := startShell(t, proxy.Addr().String(), standbyArgs+"--timeout 1s --wait 1h --ttl "+clitest.ShortTTL, "exit 7")
-	p.WaitForLog(waitingForCluster)
+	p := startShell(t, proxy.Addr().String(), standbyArgs+"-q --timeout 1s --wait 1h --ttl "+clitest.ShortTTL, "exit 7")
+	// The first outage lasts until a longer --timeout has passed.
+	expectExit(t, startShell(t, proxy.Addr().String(), "lock a --timeout 2s", "true"), exit.Unavailable, "lockd: ")
 	proxy.Heal()
 	waitForCounts(t, c, 1, 1)
 	proxy.Partition()
@@ -88,7 +89,7 @@ func TestStandbySurvivesOutages(t *testing.T) {
 		t.Fatal(err)
 	}
 	proxy.Heal()
-	expectExit(t, p, 7, waitingForCluster)
+	expectExit(t, p, 7, "")
 }
 
 func TestStandbyReportsUnusableCluster(t *testing.T) {
@@ -166,4 +167,22 @@ func TestInvalidJobFlagsAreRejected(t *testing.T) {
 			t.Errorf("%s: got exit code %d, stderr %q; want a usage error with %q", args, code, stderr, want)
 		}
 	}
+}
+
+func TestRetainedLockIsExplained(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	endpoint := clitest.StartServer(t)
+	expectExit(t, startShell(t, endpoint, "lock good --at-least 1h", "true"), 0, "")
+	expectExit(t, startShell(t, endpoint, "lock bad --at-least 1h", "exit 3"), 3, "")
+	for args, want := range map[string]string{
+		"good --try": "has finished (succeeded", "bad --try": "lockd break bad", "bad --wait 1ms": "--retry-failed",
+	} {
+		p := startShell(t, endpoint, "lock --at-least 1h "+args, "true")
+		expectExit(t, p, exit.NotAcquired, want)
+		if text := p.ErrBuf.String(); strings.Contains(text, "held by") || strings.Contains(text, "warning") {
+			t.Errorf("%s: got %q, want no holder and no warning", args, text)
+		}
+	}
+	startShell(t, endpoint, "lock good --at-least 1h", "true").WaitForLog("warning: --at-least alone only delays")
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/command"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/supervise"
+	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
@@ -216,6 +217,12 @@ func runLock(ctx context.Context, c *runner) error {
 	if err != nil {
 		return err
 	}
+	if err := c.findCommand(req); err != nil {
+		if code, _ := exit.Status(err); code != exit.Usage {
+			c.reportNotStarted(ctx, req, code)
+		}
+		return err
+	}
 	if req.pid != 0 {
 		return lockForProcess(ctx, c, req)
 	}
@@ -223,6 +230,9 @@ func runLock(ctx context.Context, c *runner) error {
 }
 
 func (c *runner) holdLock(ctx context.Context, req *lockRequest) error {
+	if terminal.IsTerminal(c.Stderr) { // otherwise only once it is queued, because cron emails any output
+		c.warnAboutRepeat(req)
+	}
 	return c.withSession(ctx, req,
 		func(ctx context.Context, cl *client.Client, s *client.Session, sigs *supervise.Signals) error {
 			return c.acquireAndRun(ctx, req, cl, s, sigs)
@@ -300,11 +310,12 @@ func (c *runner) withSession(
 	var s *client.Session
 	switch {
 	case req.isService && !req.hasLimit():
-		s, err = c.awaitSession(ctx, sigs, cl, c.service.set)
+		s, err = c.awaitSession(ctx, sigs, cl)
 	case req.retryFailed && req.maxWait > c.Timeout():
-		s, err = c.openStandbySession(ctx, req, sigs, cl)
+		s, err = openSession(ctx, sigs, cl, req.maxWait)
+		req.waited = time.Since(c.startedAt)
 	default:
-		s, err = c.openSession(ctx, sigs, cl)
+		s, err = openSession(ctx, sigs, cl, c.Timeout())
 	}
 	c.startWaitReport = func() (stop func()) {
 		return c.reportWait(ctx, func(ctx context.Context) (client.Explanation, error) {
@@ -317,15 +328,13 @@ func (c *runner) withSession(
 	return errors.Join(err, c.Disconnect(ctx, cl))
 }
 
-// openSession opens a session within --timeout. This timeout is separate from --wait, so that an
-// unavailable cluster is not reported as a lock that is held.
-func (c *runner) openSession(
-	ctx context.Context,
-	sigs *supervise.Signals,
-	cl *client.Client,
+// openSession opens a session within timeout. This step is separate from the wait for the lock, so
+// that an unavailable cluster is not reported as a lock that is held.
+func openSession(
+	ctx context.Context, sigs *supervise.Signals, cl *client.Client, timeout time.Duration,
 ) (*client.Session, error) {
 	waitCtx, stopWaiting := sigs.Context(ctx)
-	openCtx, cancel := context.WithTimeout(waitCtx, c.Timeout())
+	openCtx, cancel := context.WithTimeout(waitCtx, timeout)
 	s, err := cl.NewSession(openCtx, client.SessionConfig{})
 	cancel()
 	stopWaiting()
@@ -530,7 +539,7 @@ func (c *runner) superviseCommand(
 	c.terminating = s.Terminating()
 	if err != nil {
 		code, _ := exit.Status(err)
-		c.report(l, commandResult(supervise.Result{Code: code}, false), nil)
+		c.report(l, notStartedResult(code), nil)
 		endSpan(code, err)
 		return err
 	}

@@ -100,6 +100,7 @@ func (c *runner) requestLock(
 				return
 			}
 			c.warnIfNested(req, q.Holders)
+			c.warnAboutRepeat(req)
 			c.handleQueued(q)
 			stopStandby = c.service.standBy(ctx, s)
 		}))

@@ -20,7 +20,8 @@ func (e heldError) Error() string { return string(e) }
 
 // checkStillHeld corrects a heldError, which claims that another client holds the lock. If none of
 // the requested locks is held now, checkStillHeld returns the actual obstacle for --try, and
-// diagnose.NoLongerHeld for a request that timed out. It returns any other error unchanged.
+// diagnose.NoLongerHeld for a request that timed out. It also describes a lock that is only
+// retained. It returns any other error unchanged.
 func checkStillHeld(ctx context.Context, cl *client.Client, req *lockRequest, err error) error {
 	if _, held := errors.AsType[heldError](err); !held {
 		return err
@@ -31,7 +32,11 @@ func checkStillHeld(ctx context.Context, cl *client.Client, req *lockRequest, er
 		return cmp.Or(findObstacle(ctx, cl, req), err)
 	}
 	for _, name := range req.names {
-		if info, getErr := cl.Get(ctx, name); getErr != nil && !errors.Is(getErr, client.ErrNotFound) || info.Held > 0 {
+		info, getErr := cl.Get(ctx, name)
+		if apitypes.IsOnlyRetained(info) {
+			return retainedError(req, info)
+		}
+		if (getErr != nil && !errors.Is(getErr, client.ErrNotFound)) || info.Held > 0 {
 			return err
 		}
 	}
@@ -49,6 +54,9 @@ func findObstacle(ctx context.Context, cl *client.Client, req *lockRequest) erro
 	var obstacle error
 	for _, name := range req.names {
 		e, err := cl.Explain(ctx, name, req.options...)
+		if e.Obstacle == client.ObstacleHeld && apitypes.IsOnlyRetained(e.Lock) {
+			return retainedError(req, e.Lock)
+		}
 		if err != nil || e.Obstacle == client.ObstacleHeld || e.Obstacle == client.ObstacleUnknown {
 			return nil //nolint:nilerr // the caller reports its original error
 		}
@@ -61,4 +69,28 @@ func findObstacle(ctx context.Context, cl *client.Client, req *lockRequest) erro
 		}
 	}
 	return obstacle
+}
+
+// describeRetained describes a lock whose only holder has stopped.
+func describeRetained(info client.LockInfo) string {
+	h := info.Holders[0]
+	return fmt.Sprintf("the last run of %q has %s", info.Name, apitypes.DescribeRetained(h.Retained, h.Result, h.Left))
+}
+
+// retainedError returns the error for a request that is blocked by a holder that has stopped.
+func retainedError(req *lockRequest, info client.LockInfo) error {
+	reason, name := describeRetained(info), textvalue.ShellQuote(info.Name)
+	if req.maxWait > 0 {
+		reason = fmt.Sprintf("timed out after %v, %s", req.maxWait, reason)
+	}
+	hint := "for details, run: lockd why " + name
+	if h := info.Holders[0]; h.Result.Outcome.Unfinished() {
+		// The token keeps a later use of this command from stopping a new run.
+		hint = fmt.Sprintf("to allow another run now: lockd break %s --token %d\n"+
+			"to allow one after every failure, run the job with --retry-failed", name, h.Token)
+	}
+	return &exit.Error{
+		Code: req.conflictExitCode, Hint: hint,
+		Err: fmt.Errorf("%s not acquired: %s", apitypes.QuoteList(req.names), reason),
+	}
 }

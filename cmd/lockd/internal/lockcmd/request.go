@@ -10,7 +10,6 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/cmdline"
 	"github.com/lockd/lockd/cmd/lockd/internal/supervise"
-	"github.com/lockd/lockd/internal/platform/proctree"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
@@ -61,8 +60,7 @@ func (req *lockRequest) hasLimit() bool { return req.tryOnly || req.maxWait > 0 
 // remainingWait returns the time for which a request with --wait may be queued. It is positive.
 func (req *lockRequest) remainingWait() time.Duration { return max(req.maxWait-req.waited, 1) }
 
-// parseLockRequest parses the command line. It also looks up the command, so that a missing program
-// is reported before the lock is acquired.
+// parseLockRequest parses the command line.
 func (c *runner) parseLockRequest() (*lockRequest, error) {
 	f := c.Flags
 	req := &lockRequest{
@@ -96,16 +94,6 @@ func (c *runner) parseLockRequest() (*lockRequest, error) {
 		return nil, err
 	}
 	req.options = LockOptions(c.Flags)
-	if len(req.argv) == 0 {
-		return req, nil
-	}
-	var err error
-	if req.path, err = supervise.LookPath(req.argv[0]); err != nil {
-		return nil, err
-	}
-	if err := proctree.CheckArgs(req.path, req.argv); err != nil {
-		return nil, c.UsageErrorf("%v", err)
-	}
 	return req, nil
 }
 

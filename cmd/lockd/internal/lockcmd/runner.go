@@ -17,6 +17,8 @@ type runner struct {
 	startedAt time.Time
 	// wasQueued is true if the cluster has queued the current request.
 	wasQueued bool
+	// warnedAboutRepeat is set by warnAboutRepeat.
+	warnedAboutRepeat bool
 	// terminating is true if SIGTERM or SIGINT arrived while a child command was running.
 	terminating bool
 	// forfeits is true if the current hold must end as expired; see report.

@@ -84,31 +84,26 @@ func (s *serviceStatus) lead(ctx context.Context, l *client.Lock) {
 	}
 }
 
-// awaitSession is like openSession, but tries again for as long as the cluster is unavailable. It
-// calls report after each failed attempt.
+// awaitSession is like openSession, but tries again for as long as the cluster is unavailable.
 func (c *runner) awaitSession(
 	ctx context.Context,
 	sigs *supervise.Signals,
 	cl *client.Client,
-	report func(ctx context.Context, status string),
 ) (*client.Session, error) {
 	for {
-		s, err := c.openSession(ctx, sigs, cl)
+		s, err := openSession(ctx, sigs, cl, c.Timeout())
 		if code, _ := exit.Status(err); code != exit.Unavailable || ctx.Err() != nil {
 			return s, err
 		}
 		waitCtx, stopWaiting := sigs.Context(ctx)
 		cause := c.DiagnoseError(waitCtx, err)
 		if waitCtx.Err() == nil {
-			report(ctx, fmt.Sprintf("%s: %v", waitingForCluster, cause))
+			c.service.set(ctx, fmt.Sprintf("%s: %v", waitingForCluster, cause))
 		}
 		sleep.For(waitCtx, statusInterval)
 		stopWaiting()
 		if sigErr := supervise.SignalCause(waitCtx); sigErr != nil {
 			return nil, sigErr
-		}
-		if ctx.Err() != nil {
-			return nil, err
 		}
 	}
 }

@@ -144,6 +144,8 @@ func formatWaitReason(explanation client.Explanation) string {
 func formatObstacle(explanation client.Explanation, position string) string {
 	text := apitypes.ExplainObstacle(explanation, position)
 	switch {
+	case explanation.Obstacle == client.ObstacleHeld && apitypes.IsOnlyRetained(explanation.Lock):
+		text = describeRetained(explanation.Lock) + position
 	// The request is first in this lock's queue, but also needs the locks in Elsewhere.
 	case explanation.Obstacle == client.ObstacleQueue && explanation.Ahead == 0 && len(explanation.Elsewhere) > 0:
 		text = apitypes.QuoteList(explanation.Elsewhere) + " must also be free"

@@ -51,10 +51,11 @@ func LookPath(name string) (string, error) {
 	if err == nil || errors.Is(err, exec.ErrDot) {
 		return path, nil // allow executables in the current directory
 	}
-	return "", startError(name, err)
+	return "", StartError(name, err)
 }
 
-func startError(name string, err error) error {
+// StartError describes why a command could not start, with the exit code that a shell would use.
+func StartError(name string, err error) *exit.Error {
 	if errors.Is(err, exec.ErrNotFound) || errors.Is(err, os.ErrNotExist) {
 		return &exit.Error{Code: exit.NotFound, Err: errors.New(name + ": command not found")}
 	}

@@ -118,7 +118,7 @@ func (s *Supervisor) Run(path string, argv, env []string) (Result, error) {
 		return Result{Code: exit.LockLost, LossErr: cmp.Or(s.Hold.Err(), errSlowStart)}, nil
 	}
 	if err != nil {
-		return Result{}, startError(argv[0], err)
+		return Result{}, StartError(argv[0], err)
 	}
 	return s.watch(c), nil
 }

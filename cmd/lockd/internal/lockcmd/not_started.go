@@ -1,0 +1,112 @@
+package lockcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"runtime"
+	"strings"
+	"syscall"
+	"time"
+
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/command"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/cmd/lockd/internal/supervise"
+	"github.com/lockd/lockd/internal/platform/proctree"
+	"github.com/lockd/lockd/internal/platform/textfile"
+)
+
+const (
+	// notStartedTimeout limits the delay that reportNotStarted adds during an outage, for a
+	// lock that may not be a job.
+	notStartedTimeout = time.Second
+	// maxInterpreterLine is the length of the longest "#!" line that Linux reads, in bytes.
+	maxInterpreterLine = 256
+)
+
+// findCommand sets req.path, so that a missing program is reported before the lock is acquired.
+func (c *runner) findCommand(req *lockRequest) (err error) {
+	if len(req.argv) == 0 {
+		return nil
+	}
+	if req.path, err = supervise.LookPath(req.argv[0]); err != nil {
+		return err
+	}
+	if err := proctree.CheckArgs(req.path, req.argv); err != nil {
+		return c.UsageErrorf("%v", err)
+	}
+	// With a minimum hold time, a failed exec would make the other hosts skip the job. Without one,
+	// leave the check to the exec, because the current holder may be installing the interpreter.
+	if req.minHold == 0 {
+		return nil
+	}
+	interpreter := readInterpreter(req.path)
+	if interpreter == "" {
+		return nil
+	}
+	if _, err := exec.LookPath(interpreter); err != nil {
+		if errno, ok := errors.AsType[syscall.Errno](err); ok {
+			err = errno // as the exec would report it
+		}
+		startErr := supervise.StartError(req.argv[0], err)
+		startErr.Hint = fmt.Sprintf("check the interpreter %q in the script's first line", interpreter)
+		return startErr
+	}
+	return nil
+}
+
+// readInterpreter returns the absolute path in the "#!" line of a script, or "" if it is unknown.
+func readInterpreter(path string) string {
+	if runtime.GOOS == "windows" || !textfile.IsRegular(path) {
+		return ""
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return ""
+	}
+	defer func() { _ = f.Close() }()
+	head, _ := io.ReadAll(io.LimitReader(f, maxInterpreterLine))
+	rest, isScript := strings.CutPrefix(string(head), "#!")
+	rest = strings.TrimLeft(rest, " \t")
+	end := strings.IndexAny(rest, " \t\n\x00") // a carriage return is part of the path
+	if !isScript || end < 0 || rest[0] != '/' {
+		return ""
+	}
+	return rest[:end]
+}
+
+// notStartedResult returns the result of a command that could not start. The message omits the
+// command's path, which other clients must not see.
+func notStartedResult(code int) client.Result {
+	result := commandResult(supervise.Result{Code: code}, false)
+	result.Message = "command not executable"
+	if code == exit.NotFound {
+		result.Message = "command not found"
+	}
+	return result
+}
+
+// reportNotStarted records a failed run if the lock is a job. It ignores errors, which would
+// distract from the error of the command.
+func (c *runner) reportNotStarted(ctx context.Context, req *lockRequest, code int) {
+	timeout := min(notStartedTimeout, c.Timeout())
+	if c.Flags.IsSet("expect-every") { // certainly a job, so outlast a failed node or an election
+		timeout = min(command.CloseTimeout, c.Timeout())
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	cl, err := c.Connect(func(cfg *client.Config) {
+		cfg.Program, cfg.OnUnreachable = req.programName(), func(time.Duration, error) {}
+	})
+	if err == nil {
+		err = cl.ReportNotStarted(ctx, req.names, notStartedResult(code), req.options...)
+		_ = cl.Close(ctx) // the session holds nothing, so it may as well expire
+	}
+	if err != nil {
+		c.Verbosef("the failure was not recorded: %v", err)
+	}
+}
