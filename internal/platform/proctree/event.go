@@ -10,11 +10,15 @@ import (
 // ErrDeadline is returned by Start if Command.Deadline passes before the command has started.
 var ErrDeadline = errors.New("deadline passed before the start")
 
-// Command describes a program to run. It inherits the standard streams of the calling process.
+// Command describes a program to run.
 type Command struct {
 	Path string
 	Args []string // includes the program name as Args[0]
 	Env  []string
+	// Output is nil for the main command, which inherits the standard streams. Otherwise, the
+	// command is an auxiliary one that runs beside it, writes both streams to Output and has no
+	// input. If its guardian is killed, only its process group is killed too.
+	Output *os.File
 	// Terminal is standard input or output, if that is a terminal on which the command should run
 	// in the foreground. Otherwise it is nil.
 	Terminal *os.File
@@ -27,6 +31,15 @@ type Command struct {
 	// value means no deadline. It applies before Start returns, even if the calling process is
 	// suspended or, on Linux, the exec stalls.
 	Deadline time.Time
+}
+
+// openStreams returns the standard input, output and error of c. Call release after the start.
+func (c Command) openStreams() (streams []*os.File, release func(), err error) {
+	if c.Output == nil {
+		return []*os.File{os.Stdin, os.Stdout, os.Stderr}, func() {}, nil
+	}
+	null, err := os.Open(os.DevNull)
+	return []*os.File{null, c.Output, c.Output}, func() { _ = null.Close() }, err
 }
 
 // EventKind identifies the type of an Event.

@@ -22,7 +22,12 @@ func (j job) start(c Command) (process windows.Handle, pid int, err error) {
 	if err := QuoteArgs(cmd); err != nil {
 		return 0, 0, err
 	}
-	info, err := j.createSuspended(cmd)
+	streams, release, err := c.openStreams()
+	if err != nil {
+		return 0, 0, err
+	}
+	defer release()
+	info, err := j.createSuspended(cmd, streams)
 	if err != nil {
 		return 0, 0, err
 	}
@@ -39,8 +44,8 @@ func (j job) start(c Command) (process windows.Handle, pid int, err error) {
 	return info.Process, int(info.ProcessId), nil
 }
 
-// createSuspended creates a process that inherits the standard streams and no other handle.
-func (j job) createSuspended(cmd *exec.Cmd) (info windows.ProcessInformation, err error) {
+// createSuspended creates a process that inherits the standard streams std and no other handle.
+func (j job) createSuspended(cmd *exec.Cmd, std []*os.File) (info windows.ProcessInformation, err error) {
 	path, err := windows.UTF16PtrFromString(cmd.Path)
 	if err != nil {
 		return info, err
@@ -55,7 +60,7 @@ func (j job) createSuspended(cmd *exec.Cmd) (info windows.ProcessInformation, er
 	}
 	startup := windows.StartupInfoEx{StartupInfo: windows.StartupInfo{
 		Cb: uint32(unsafe.Sizeof(windows.StartupInfoEx{})), Flags: windows.STARTF_USESTDHANDLES,
-		StdInput: inheritable(os.Stdin), StdOutput: inheritable(os.Stdout), StdErr: inheritable(os.Stderr),
+		StdInput: inheritable(std[0]), StdOutput: inheritable(std[1]), StdErr: inheritable(std[2]),
 	}}
 	var streams []windows.Handle
 	for _, h := range []windows.Handle{startup.StdInput, startup.StdOutput, startup.StdErr} {

@@ -24,6 +24,7 @@ type Tree struct {
 
 	guardian        *os.Process
 	conn            *os.File
+	isAuxiliary     bool // see Command.Output
 	keepRunningOnce sync.Once
 }
 
@@ -68,7 +69,7 @@ func Start(c Command) (*Tree, error) {
 		if errno != 0 {
 			return nil, errno
 		}
-		killOrphans(t.PID) // the command may have started
+		t.killUnguarded() // the command may have started
 		return nil, fmt.Errorf("start guardian: process exited: %v", state)
 	}
 	events := make(chan Event)
@@ -82,17 +83,22 @@ func startGuardian(c Command) (*Tree, error) {
 	if err != nil {
 		return nil, err
 	}
+	streams, release, err := c.openStreams()
+	if err != nil {
+		return nil, err
+	}
+	defer release()
 	local, remote, err := socketPair()
 	if err != nil {
 		return nil, err
 	}
-	t := &Tree{conn: local}
+	t := &Tree{conn: local, isAuxiliary: c.Output != nil}
 	// The guardian starts the command only after this request.
 	t.KillIn(time.Until(cmp.Or(c.Deadline, time.Now().Add(noDeadline))))
 	adoptOrphans() // in case the guardian is killed
 	attr := &os.ProcAttr{
 		Env:   c.Env,
-		Files: []*os.File{os.Stdin, os.Stdout, os.Stderr},
+		Files: streams,
 		Sys:   &syscall.SysProcAttr{Setpgid: true},
 	}
 	resumeOnParentExit(attr.Sys)
@@ -151,10 +157,20 @@ func (t *Tree) readEvents(r *bufio.Reader, events chan<- Event) {
 	// If the guardian was killed, the kernel has killed the command too, unless it had already
 	// exited. This process has adopted the command's descendants and must kill them.
 	if !exited || !finished {
-		killOrphans(t.PID)
+		t.killUnguarded()
 		events <- Event{Kind: Exited, Code: signalExitBase + int(syscall.SIGKILL)}
 	}
 	_ = t.conn.Close()
+}
+
+// killUnguarded kills the processes that a dead guardian has left behind.
+func (t *Tree) killUnguarded() {
+	switch {
+	case !t.isAuxiliary:
+		killOrphans(t.PID)
+	case t.PID != 0: // the descendants of this process include the main command
+		_ = syscall.Kill(-t.PID, syscall.SIGKILL)
+	}
 }
 
 // Signal forwards a signal that the supervisor received to the command's process group. The

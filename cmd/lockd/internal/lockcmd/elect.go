@@ -12,6 +12,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/command"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/supervise"
+	"github.com/lockd/lockd/internal/platform/sleep"
 )
 
 const electHelp = `Campaigns in the election NAME, and runs the command while this candidate is the
@@ -25,6 +26,11 @@ SIGTERM or SIGINT.
 LOCKD_TOKEN contains the leader's fencing token; send it with every write.
 LOCKD_PREVIOUS and LOCKD_PREVIOUS_OUTCOME describe how the previous leader's
 hold and work ended; see "lockd help lock".
+
+--check replaces a leader that hangs. The check has the command's environment.
+After 3 failures in a row, leadership is lost. The candidate pauses for 1s,
+which doubles up to 1m while its terms keep failing, and campaigns with
+priority 0.
 
 Use --service under systemd or Kubernetes. lockd then waits at startup until the
 cluster is available, and a standby ignores SIGHUP. When the command exits,
@@ -40,11 +46,12 @@ only a command is protected.
 Examples:
 lockd elect scheduler --value "$(hostname):8080" -- ./scheduler
 lockd elect scheduler --once -- ./scheduler
+lockd elect scheduler --check ./healthy.sh -- ./scheduler
 lockd leader scheduler`
 
 // Elect returns the command "lockd elect".
 func Elect(p *command.Program) *cli.Command {
-	flags := slices.Concat(waitFlags(), holdFlags(), commandFlags())
+	flags := slices.Concat(checkFlags(), waitFlags(), holdFlags(), commandFlags())
 	return &cli.Command{
 		Name: "elect", Category: command.GroupLock, Usage: "Run a command as the leader of an election",
 		UsageText:   "lockd elect NAME [flags] -- COMMAND [ARGUMENT...]\nlockd elect NAME [flags]",
@@ -73,6 +80,9 @@ func runElect(ctx context.Context, c *runner) error {
 	if err != nil {
 		return err
 	}
+	if err := c.validateCheckFlags(req); err != nil {
+		return err
+	}
 	if err := c.findCommand(req); err != nil {
 		return err
 	}
@@ -80,15 +90,38 @@ func runElect(ctx context.Context, c *runner) error {
 	req.isService = c.Flags.Bool("service")
 	return c.withSession(ctx, req,
 		func(ctx context.Context, cl *client.Client, s *client.Session, sigs *supervise.Signals) error {
+			var penalty checkPenalty
 			for {
+				c.check = nil
 				err := c.acquireAndRun(ctx, req, cl, s, sigs)
 				if f, ok := errors.AsType[*exit.Error](err); !ok || !f.LockLost ||
 					c.terminating || c.Flags.Bool("once") {
 					return err
 				}
-				c.Infof("%v; campaigning again", err)
+				if err := c.pauseAfterLoss(ctx, sigs, err, penalty.endTerm(c.check)); err != nil {
+					return err
+				}
+				req.options = append(LockOptions(c.Flags), client.Priority(penalty.priority(c.Flags.Int("priority"))))
 				c.service.set(ctx, waitingForCluster)
 				c.startedAt = time.Now()
 			}
 		})
+}
+
+// pauseAfterLoss reports the loss of leadership, and waits until the next campaign may start. It
+// returns an error if a signal arrives first.
+func (c *runner) pauseAfterLoss(ctx context.Context, sigs *supervise.Signals, loss error, pause time.Duration) error {
+	if pause == 0 {
+		c.Infof("%v; campaigning again", loss)
+		return nil
+	}
+	c.Infof("%v; campaigning again in %v, behind the other candidates", loss, pause)
+	c.service.set(ctx, "pausing after a failed health check")
+	waitCtx, stopWaiting := sigs.Context(ctx)
+	sleep.For(waitCtx, pause)
+	stopWaiting()
+	if sigErr := supervise.SignalCause(waitCtx); sigErr != nil {
+		return sigErr
+	}
+	return ctx.Err()
 }

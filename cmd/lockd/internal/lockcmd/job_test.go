@@ -156,11 +156,15 @@ func TestInvalidJobFlagsAreRejected(t *testing.T) {
 	tier.System(t)
 	endpoint := clitest.ClosedAddress(t)
 	for args, want := range map[string]string{
-		"lock a --retry-failed -- true":       "requires --at-least",
-		"lock a --at-most 0 -- true":          "invalid --at-most 0s",
-		"elect a --at-most -1s":               "invalid --at-most -1s",
-		"lock a --expect-every 9000h -- true": "invalid --expect-every",
-		"lease acquire a --expect-every 0":    "invalid --expect-every 0s",
+		"lock a --retry-failed -- true":                    "requires --at-least",
+		"lock a --at-most 0 -- true":                       "invalid --at-most 0s",
+		"elect a --check= -- true":                         "the command is empty",
+		"elect a --check-startup 1s -- true":               "require --check",
+		"elect a --check true --check-interval 0 -- true":  "invalid --check-interval 0s",
+		"elect a --check true --check-startup -1s -- true": "invalid --check-startup -1s",
+		"elect a --at-most -1s":                            "invalid --at-most -1s",
+		"lock a --expect-every 9000h -- true":              "invalid --expect-every",
+		"lease acquire a --expect-every 0":                 "invalid --expect-every 0s",
 	} {
 		_, stderr, code := clitest.RunInProcess(t, commands, strings.Fields("-e "+endpoint+" "+args)...)
 		if code != exit.Usage || !strings.Contains(stderr, want) {

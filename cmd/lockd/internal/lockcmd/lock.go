@@ -535,8 +535,10 @@ func (c *runner) superviseCommand(
 		s.OnTerminate = func() { go func() { _ = l.Nominate(l.Context(), client.Waiter{}) }() }
 	}
 	ctx, endSpan := c.tracing.StartProcessSpan(l.Context(), "lockd.command", req.programName(), req.names)
-	result, err := s.Run(req.path, req.argv, withTraceState(ctx, c.commandEnv(ctx, req, l)))
-	c.terminating = s.Terminating()
+	env := withTraceState(ctx, c.commandEnv(ctx, req, l))
+	s.Check = c.newCheck(env)
+	result, err := s.Run(req.path, req.argv, env)
+	c.terminating, c.check = s.Terminating(), s.Check
 	if err != nil {
 		code, _ := exit.Status(err)
 		c.report(l, notStartedResult(code), nil)

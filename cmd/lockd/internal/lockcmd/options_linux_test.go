@@ -80,6 +80,9 @@ func optionSpecs() map[string]optionSpec {
 		"yield-after":        {args: "--yield-after 200ms", scenario: (*pairCase).checkYield},
 		"at-most":            {args: "--at-most 1h", scenario: (*pairCase).checkAtMost},
 		"expect-every":       {args: "--expect-every 1h", scenario: (*pairCase).checkExpectEvery},
+		"check":              {args: "--check true", scenario: (*pairCase).checkUnhealthy},
+		"check-interval":     {args: "--check-interval 1h", requiredOption: "check", scenario: (*pairCase).checkUnhealthy},
+		"check-startup":      {args: "--check-startup 1h", requiredOption: "check", scenario: (*pairCase).checkUnhealthy},
 		"retry-failed": {
 			args: "--retry-failed", requiredOption: "at-least", scenario: (*pairCase).checkRetryFailed,
 		},
@@ -95,6 +98,7 @@ var optionConflicts = []struct{ a, b, wordA, wordB string }{
 	{"for", "command", "--for", "--command"},
 	{"for", withCommand, "--for", "COMMAND"},
 	{"at-least", withoutCommand, "--at-least", "COMMAND"},
+	{"check", withoutCommand, "--check", "COMMAND"},
 	{"expect-every", withoutCommand, "--expect-every", "COMMAND"},
 	{"expect-every", "for", "--expect-every", "COMMAND"},
 	{"retry-failed", "for", "--retry-failed", "COMMAND"},
@@ -309,4 +313,11 @@ func (c *pairCase) checkRetryFailed() {
 		c.t.Errorf("got exit code %d (want 3), stderr: %s", code, r.stderr.String())
 	}
 	clitest.MustLock(c.t, c.node.client, r.name)
+}
+
+// checkUnhealthy checks that a failing check ends the term. With the default interval or startup
+// time, that would take longer than the test waits.
+func (c *pairCase) checkUnhealthy() {
+	r := c.start(c.newName(), pairScript, "--check", "false", "--check-interval", "100ms", "--check-startup", "0")
+	r.waitForStderr(fmt.Sprintf("lost leadership of %q: health check failed", r.name))
 }

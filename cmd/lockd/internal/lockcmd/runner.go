@@ -7,6 +7,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/command"
+	"github.com/lockd/lockd/cmd/lockd/internal/supervise"
 )
 
 // A runner holds the state of a command that acquires locks.
@@ -25,6 +26,8 @@ type runner struct {
 	forfeits bool
 	// succeeded is true if the release of the current hold reports a success.
 	succeeded bool
+	// check is the health check of the current term. It is nil if there is none.
+	check *supervise.Check
 	// startWaitReport starts a wait report: a goroutine that prints why a lock request is still
 	// queued. It is set by withSession.
 	startWaitReport func() (stop func())

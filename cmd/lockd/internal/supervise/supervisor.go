@@ -23,9 +23,9 @@ type Hold interface {
 
 // A Supervisor runs a command only for as long as a lock is held.
 //
-// The command and its descendants receive SIGTERM in three cases: the lock is lost, a stop request
-// arrives, or the lock's validity deadline (Hold.ValidUntil) is near because the cluster has not
-// confirmed a keepalive.
+// The command and its descendants receive SIGTERM in four cases: the lock is lost, a stop request
+// arrives, Check fails, or the lock's validity deadline (Hold.ValidUntil) is near because the
+// cluster has not confirmed a keepalive.
 //
 // They receive SIGKILL before the validity deadline, and at most StopTime after the lock is lost.
 // The guardian process (see package proctree) sends the SIGKILL, so it is sent even if this process
@@ -38,6 +38,8 @@ type Supervisor struct {
 	WaitForDescendants bool          // keep the lock until all descendants have exited
 	StopDescendants    bool          // stop the descendants when the command exits, unless WaitForDescendants is set
 	Logf               func(format string, args ...any)
+	// Check, if not nil, stops the command when it is unhealthy.
+	Check *Check
 	// OnTerminate, if not nil, is called before the first SIGTERM or SIGINT is forwarded.
 	OnTerminate func()
 	// CloseLog, if not nil, is called if the command exits before its descendants, after the
@@ -137,6 +139,8 @@ func (s *Supervisor) watch(c *child) Result {
 	s.relayTimer.Stop()
 	timer := time.NewTimer(s.enforceDeadline())
 	defer timer.Stop()
+	checkFailure, stopCheck := s.startCheck()
+	defer stopCheck()
 	holdDone := s.Hold.Context().Done()
 	for {
 		select {
@@ -165,6 +169,8 @@ func (s *Supervisor) watch(c *child) Result {
 		case r := <-s.StopRequests:
 			s.stopDeadline = earliest(s.stopDeadline, r.Deadline)
 			s.stop(r.Cause, "")
+		case err := <-checkFailure:
+			s.handleFailedCheck(err)
 		case <-holdDone:
 			holdDone = nil // enforceDeadline handles the loss
 		case <-timer.C:
