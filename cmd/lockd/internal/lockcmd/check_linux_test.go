@@ -41,7 +41,7 @@ func TestUnhealthyLeaderLosesItsPriority(t *testing.T) {
 	if l.Previous().How != client.EndExpired || l.PreviousResult().Outcome != client.OutcomeInterrupted {
 		t.Errorf("got previous hold %+v, %+v; want expired and interrupted", l.Previous(), l.PreviousResult())
 	}
-	waitForCounts(t, c, 1, 1)
+	waitForQueue(t, c, 1)
 	if info, err := c.Get(t.Context(), "a"); err != nil || info.Waiters[0].Priority != 0 {
 		t.Errorf("Get() = %+v, %v; want a waiter with priority 0", info, err)
 	}

@@ -2,12 +2,12 @@ package lockcmd
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
-	"github.com/lockd/lockd/internal/protocol/locktypes"
 )
 
 // jobFlags returns the flags for a scheduled job that several hosts start.
@@ -36,11 +36,12 @@ func expectEveryFlag() cli.Flag {
 
 // validateJobFlags rejects invalid uses of --retry-failed and --expect-every.
 func (c *runner) validateJobFlags(req *lockRequest) error {
+	const maxInterval = 366 * 24 * time.Hour
 	const needsCommand = "%s requires a COMMAND, whose exit code shows whether the job has succeeded"
 	f := c.Flags
 	switch interval := f.Duration("expect-every"); {
 	case !f.IsSet("expect-every"):
-	case interval < locktypes.MinJobInterval || interval > locktypes.MaxJobInterval:
+	case interval < time.Second || interval > maxInterval:
 		return c.UsageErrorf("invalid --expect-every %s: must be between 1s and 8784h (366 days)",
 			apitypes.FormatDuration(interval))
 	case len(req.argv) == 0 && !c.IsOneOf("lease"):

@@ -34,11 +34,12 @@ func expectExit(t *testing.T, p *clitest.Process, want int, message string) {
 	}
 }
 
-func waitForCounts(t *testing.T, c *client.Client, waiters, holders int) {
+// waitForQueue waits until the lock "a" is held and has the given number of waiters.
+func waitForQueue(t *testing.T, c *client.Client, waiters int) {
 	t.Helper()
 	clitest.WaitFor(t, "the waiters and holders", func() bool {
 		w, h := clitest.LockCounts(t, c, "a")
-		return w == waiters && h == holders
+		return w == waiters && h == 1
 	})
 }
 
@@ -59,11 +60,11 @@ func TestStandbysRunUntilOneSucceeds(t *testing.T) {
 	endpoint, c := clitest.StartServerAndClient(t)
 	gate := pipetest.Mkfifo(t)
 	failing := startShell(t, endpoint, standbyArgs, `read go <"`+gate+`"; exit 3`)
-	waitForCounts(t, c, 0, 1)
+	waitForQueue(t, c, 0)
 	succeeding := startShell(t, endpoint, standbyArgs+"-q --wait 1h", "true")
-	waitForCounts(t, c, 1, 1)
+	waitForQueue(t, c, 1)
 	skipped := startShell(t, endpoint, standbyArgs+"--wait 1h", "true")
-	waitForCounts(t, c, 2, 1)
+	waitForQueue(t, c, 2)
 	clitest.OpenGate(t, gate)
 	expectExit(t, failing, 3, "")
 	expectExit(t, succeeding, 0, "")
@@ -82,9 +83,9 @@ func TestStandbySurvivesOutages(t *testing.T) {
 	// The first outage lasts until a longer --timeout has passed.
 	expectExit(t, startShell(t, proxy.Addr().String(), "lock a --timeout 2s", "true"), exit.Unavailable, "lockd: ")
 	proxy.Heal()
-	waitForCounts(t, c, 1, 1)
+	waitForQueue(t, c, 1)
 	proxy.Partition()
-	waitForCounts(t, c, 0, 1) // the standby's session has expired
+	waitForQueue(t, c, 0) // the standby's session has expired
 	if err := l.Unlock(t.Context()); err != nil {
 		t.Fatal(err)
 	}

@@ -17,7 +17,6 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/supervise"
 	"github.com/lockd/lockd/internal/platform/proctree"
-	"github.com/lockd/lockd/internal/platform/textfile"
 )
 
 const (
@@ -61,7 +60,7 @@ func (c *runner) findCommand(req *lockRequest) (err error) {
 
 // readInterpreter returns the absolute path in the "#!" line of a script, or "" if it is unknown.
 func readInterpreter(path string) string {
-	if runtime.GOOS == "windows" || !textfile.IsRegular(path) {
+	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() || runtime.GOOS == "windows" {
 		return ""
 	}
 	f, err := os.Open(path)

@@ -81,8 +81,12 @@ func optionSpecs() map[string]optionSpec {
 		"at-most":            {args: "--at-most 1h", scenario: (*pairCase).checkAtMost},
 		"expect-every":       {args: "--expect-every 1h", scenario: (*pairCase).checkExpectEvery},
 		"check":              {args: "--check true", scenario: (*pairCase).checkUnhealthy},
-		"check-interval":     {args: "--check-interval 1h", requiredOption: "check", scenario: (*pairCase).checkUnhealthy},
-		"check-startup":      {args: "--check-startup 1h", requiredOption: "check", scenario: (*pairCase).checkUnhealthy},
+		"check-interval": {
+			args: "--check-interval 1h", requiredOption: "check", scenario: (*pairCase).checkUnhealthy,
+		},
+		"check-startup": {
+			args: "--check-startup 1h", requiredOption: "check", scenario: (*pairCase).checkUnhealthy,
+		},
 		"retry-failed": {
 			args: "--retry-failed", requiredOption: "at-least", scenario: (*pairCase).checkRetryFailed,
 		},

@@ -12,8 +12,8 @@ const maxCheckFailures = 3
 
 // A Check periodically tests the health of one supervised command.
 type Check struct {
-	// Probe runs one test, and returns an error if it fails or if ctx ends first. The output is only
-	// logged, whereas the error is recorded in the cluster.
+	// Probe runs one test, and returns an error if it fails or if ctx ends first. The output is
+	// only logged, whereas the error is recorded in the cluster.
 	Probe func(ctx context.Context) (output string, err error)
 	// Interval is the time between the starts of two probes, and the timeout of each.
 	Interval time.Duration
@@ -43,7 +43,7 @@ func (c *Check) run(ctx context.Context, logf func(string, ...any)) error {
 		cancel()
 		switch {
 		case ctx.Err() != nil:
-			return nil
+			return nil //nolint:nilerr // a canceled probe has not failed
 		case err == nil:
 			firstPass = earliest(firstPass, start)
 			failures, c.HealthyFor = 0, start.Sub(firstPass)
