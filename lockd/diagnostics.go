@@ -32,6 +32,8 @@ type Diagnostics struct {
 	// certificate. They are zero if the port has no certificate.
 	CertificateFrom  time.Time `json:"certificate_from,omitzero"`
 	CertificateUntil time.Time `json:"certificate_until,omitzero"`
+	// JobTableFull is true if the job table has no room, so that jobs may not be monitored.
+	JobTableFull bool `json:"job_table_full,omitempty"`
 }
 
 // PeerCheck is the result of probing the ports of another node. An empty error field means that the
@@ -112,6 +114,7 @@ func (n *node) diagnose(ctx context.Context) (*Diagnostics, error) {
 	}
 	if report.Joined {
 		report.Budgets = n.budgets()
+		report.JobTableFull = len(n.clients.Jobs()) >= locktable.MaxJobs
 	}
 	checker := peers.Checker{Self: n.peerID, Directory: n.directory, Dial: n.config.Dial, Gossip: n.gossip}
 	var members raft.Config

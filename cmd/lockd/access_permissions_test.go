@@ -143,7 +143,7 @@ func exampleCommands(t *testing.T, endpoint string) map[string]string {
 		"snapshot save":   "snapshot save -",
 		"leader --follow": "leader a/held --follow",
 	}
-	for _, command := range []string{"show", "why", "history", "leader"} {
+	for _, command := range []string{"show", "why", "history", "leader", "jobs", "jobs forget"} {
 		examples[command] = command + " a/held"
 	}
 	for _, command := range []string{"cluster remove", "cluster promote", "cluster demote"} {

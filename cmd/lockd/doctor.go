@@ -124,6 +124,7 @@ func (c *cmdContext) checkRunningNode(ctx context.Context, report *doctor.Report
 	}
 	report.CheckHost(diagnostics.Host, settings)
 	report.CheckBudgets(diagnostics)
+	report.CheckJobTable(diagnostics)
 	if c.admin.Target.Status.ReloadError == "" { // otherwise the certificate in use may be outdated
 		report.CheckCertificate(diagnostics.CertificateFrom, diagnostics.CertificateUntil, time.Now())
 	}

@@ -70,7 +70,7 @@ func (p *program) lsCommand() *cli.Command {
 		},
 		Description: `Lists the locks that have holders or waiters, and that you may see. PREFIX is
 the start of a name, not a pattern. For jobs that are not running now, use
-"lockd history --latest".
+"lockd jobs".
 
 HOLDER, AGE and STATUS describe the oldest holder. STATUS is connected,
 unresponsive, disconnected, lease or unknown, followed by ",breaking" while a

@@ -43,6 +43,7 @@ func commands(base *command.Program) []*cli.Command {
 		p.showCommand(),
 		p.whyCommand(),
 		p.watchCommand(),
+		p.jobsCommand(),
 		p.historyCommand(),
 		p.topCommand(),
 		p.leaderCommand(),

@@ -61,6 +61,12 @@ func TestAccessRules(t *testing.T) {
 			{team, "GET", "/v1/cluster", "", 200},
 			{robot, "GET", "/v1/sessions", "", 200},
 			{robot, "POST", "/v1/locks/a", `{}`, 200},
+			{team, "POST", "/v1/locks/jobs%2Fdaily", `{"expect_every":"24h"}`, 200},
+			{robot, "POST", "/v1/locks/hidden", `{"expect_every":"24h"}`, 200},
+			{team, "GET", "/v1/jobs?prefix=hidden", "", 403},
+			{team, "POST", "/v1/jobs:forget", `{"name":"jobs/daily"}`, 403},
+			{robot, "POST", "/v1/jobs:forget", `{"name":"jobs/a"}`, 404},
+			{"", "GET", "/v1/jobs", "", 401},
 			{"", "POST", "/v1/locks/jobs%2Fb", `{}`, 401},
 			{"", "GET", "/v1/locks?prefix=jobs/", "", 401},
 			{"", "GET", "/v1/timeline", "", 401},
@@ -71,6 +77,10 @@ func TestAccessRules(t *testing.T) {
 			if status := n.doJSON(c.method, c.path, c.body, &p, "Authorization", c.auth); status != c.status {
 				t.Errorf("%q %s %s: got %d %+v, want %d", c.auth, c.method, c.path, status, p, c.status)
 			}
+		}
+		var table struct{ Jobs []struct{ Name string } }
+		if n.doJSON("GET", "/v1/jobs", "", &table, "Authorization", team); fmt.Sprint(table.Jobs) != "[{jobs/daily}]" {
+			t.Errorf("/v1/jobs: got %v, want only jobs/daily", table.Jobs)
 		}
 		var me struct {
 			Identity    string

@@ -37,6 +37,7 @@ type acquireParams struct {
 	Value     string    `json:"value"`
 	Identity  string    `json:"identity"`
 	Program   string    `json:"program"`
+	Interval  *duration `json:"expect_every"`
 
 	id  client.LeaseID // decoded form of ID
 	ttl time.Duration  // TTL or its default
@@ -96,9 +97,15 @@ func (params *acquireParams) validate() error {
 			len(params.Identity), textvalue.MaxIdentityLen)
 	case len(params.Program) > maxProgramLen:
 		return invalidRequest("program is too long: %d bytes (maximum %d)", len(params.Program), maxProgramLen)
+	case params.Interval != nil && !isJobInterval(time.Duration(*params.Interval)):
+		return invalidRequest("expect_every %v is out of range (1s to 366d)", time.Duration(*params.Interval))
 	}
 	params.id = id
 	return nil
+}
+
+func isJobInterval(d time.Duration) bool {
+	return locktypes.MinJobInterval <= d && d <= locktypes.MaxJobInterval
 }
 
 // options converts the parameters to client options.
@@ -112,6 +119,9 @@ func (params *acquireParams) options() []client.Option {
 	}
 	if params.Value != "" {
 		opts = append(opts, client.Value([]byte(params.Value)))
+	}
+	if params.Interval != nil {
+		opts = append(opts, client.ExpectEvery(time.Duration(*params.Interval)))
 	}
 	return opts
 }

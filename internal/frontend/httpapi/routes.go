@@ -31,6 +31,8 @@ var routes = []route{
 	{"PATCH", "/v1/leases/{lease}", httpinput.Strict, requireWrite((*API).setValue)},
 	{"DELETE", "/v1/leases/{lease}", httpinput.Lenient, requireWrite((*API).release)},
 	{"GET", "/v1/history", httpinput.StrictQuery, (*API).getHistory},
+	{"GET", "/v1/jobs", httpinput.Strict, (*API).listJobs},
+	{"POST", "/v1/jobs:forget", httpinput.Strict, requireWrite((*API).forgetJob)},
 	{"GET", "/v1/watch", httpinput.StrictQuery, (*API).watch},
 	{"POST", "/v1/tokens:check", httpinput.StrictBody, (*API).checkTokens},
 	{"GET", "/v1/top", httpinput.StrictQuery, (*API).getTop},

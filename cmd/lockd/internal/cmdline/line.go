@@ -34,6 +34,9 @@ type Line struct {
 // arrives as several words if a script has not quoted it.
 const SplitArgument = "WORD..."
 
+// ArgumentOrCommand is the ArgsUsage of a command that takes either a subcommand or arguments.
+const ArgumentOrCommand = "ARGUMENT | COMMAND"
+
 // A Level is the program or one subcommand on a command line.
 type Level struct {
 	Name             string
@@ -42,6 +45,7 @@ type Level struct {
 	args             []string // flags on the command line, as --name=value
 	hasSplitArgument bool
 	hasAction        bool
+	takesArguments   bool // see ArgumentOrCommand
 }
 
 // NeedsSubcommand reports whether the command only groups its subcommands.
@@ -212,7 +216,7 @@ func (line *Line) findFlag(name string) (*Level, cli.Flag) {
 // has any, and is a positional argument otherwise.
 func (line *Line) parseWord(word string) error {
 	l := line.Last()
-	if len(l.Commands) == 0 {
+	if len(l.Commands) == 0 || len(line.Args) > 0 {
 		line.Args = append(line.Args, word)
 		return nil
 	}
@@ -224,10 +228,14 @@ func (line *Line) parseWord(word string) error {
 		if c.HasName(word) {
 			line.Levels = append(line.Levels, Level{
 				Name: c.Name, Flags: c.Flags, Commands: c.Subcommands, hasSplitArgument: c.ArgsUsage == SplitArgument,
-				hasAction: c.Action != nil,
+				hasAction: c.Action != nil, takesArguments: c.ArgsUsage == ArgumentOrCommand,
 			})
 			return nil
 		}
+	}
+	if l.takesArguments {
+		line.Args = append(line.Args, word)
+		return nil
 	}
 	return line.UsageError(fmt.Sprintf("unknown command %q%s",
 		word, line.explainUnknown(word, Suggest(word, visibleNames(l.Commands), ""))))

@@ -339,7 +339,7 @@ func operationSettings() []Setting {
 		},
 		{
 			Name: "job-prefixes", Category: categoryObservability,
-			Usage: "Export the last outcome and last success of each lock whose name starts with a `PREFIX`,...",
+			Usage: "Monitor a lock as a job, even without --expect-every, if its name starts with a `PREFIX`,...",
 			field: func(s *Values) any { return &s.JobPrefixes },
 		},
 

@@ -52,5 +52,11 @@ run {{http-api: tee lease.json}}
 matches {{http-api: valid_until}} lease.json
 run {{http-api: -X PUT}}
 run {{http-api: after=}}
+run {{http-api: /v1/jobs}}
+grep -x export "$out"
 run {{http-api: /v1/history}}
 grep jobs/nightly "$out"
+
+run {{monitoring: --expect-every}}
+grep '^jobs/report  *succeeded' "$out"
+run {{monitoring: jobs forget}}

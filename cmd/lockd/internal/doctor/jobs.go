@@ -1,0 +1,14 @@
+package doctor
+
+import (
+	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/lockd"
+)
+
+// CheckJobTable warns if the job table is full.
+func (r *Report) CheckJobTable(d *lockd.Diagnostics) {
+	if d.JobTableFull {
+		r.AddWarning("jobs", "cluster", apitypes.JobTableFullHint,
+			"the job table is full, so some jobs may not be monitored")
+	}
+}

@@ -1,0 +1,76 @@
+//go:build unix
+
+package main
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/internal/test/tier"
+	"github.com/lockd/lockd/lockd"
+)
+
+func TestJobsListsAndForgets(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	endpoint, c := startCurrentServer(t)
+	checkOutput(t, endpoint, "jobs", 0, `^lockd: no jobs; .* --expect-every`)
+	checkOutput(t, endpoint, "jobs -o json", 0, `"jobs": \[\]`)
+	hourly := client.ExpectEvery(time.Hour)
+	finishJob(t, clitest.MustLock(t, c, "a/failed", hourly), failedRun)
+	finishJob(t, clitest.MustLock(t, c, "a/ordinary"), failedRun)
+	finishJob(t, clitest.MustLock(t, c, "forget", hourly),
+		client.Result{Outcome: client.OutcomeSucceeded, Message: "\x1b[2J"})
+	clitest.MustLock(t, c, "forget")
+
+	const (
+		failed  = `a/failed +failed +1h +- +- +\S+ ago +\S+ +failed, exit code 3: "disk full"\n`
+		running = `forget +running +1h +\S+ ago +the-test.* for \S+ +\S+ ago +\S+ +succeeded: "[^\x1b]+"\n`
+	)
+	checkOutput(t, endpoint, "jobs", 0, `^NAME.*\n`+failed+running+`$`)
+	checkOutput(t, endpoint, "jobs a/ --stale", 0, `^NAME.*\n`+failed+`$`)
+	checkOutput(t, endpoint, "jobs -- forget", 0, `^NAME.*\n`+running+`$`)
+	checkOutput(t, endpoint, "jobs a/ -o json", 0, `"status": "failed",\s+"failing": true,\s+"interval_ms": 3600000`)
+	checkOutput(t, endpoint, "jobs list", 0, `no job's name starts with "list"`)
+	checkOutput(t, endpoint, "jobs rm a/failed", exit.Usage, `lockd jobs forget NAME`)
+	checkOutput(t, endpoint, "jobs a/failed forget", exit.Usage, `lockd jobs forget NAME`)
+	checkOutput(t, endpoint, "jobs forget", exit.Usage, `missing NAME`)
+	checkOutput(t, endpoint, "jobs forget a/ordinary a/failed", exit.Failure,
+		`forgot job "a/failed"\n.*no such job: "a/ordinary"`)
+	checkOutput(t, endpoint, "jobs forget forget -o json", 0, `"forgotten": \[\s+"forget"`)
+	checkOutput(t, endpoint, "jobs", 0, `^lockd: no jobs`)
+}
+
+func TestFullJobTableWarns(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	node := clitest.StartCluster(t, 1).Addresses(0)
+	c := clitest.NewClient(t, node.Client)
+	const batchSize = 50
+	for n := 0; n < client.MaxJobs; n += batchSize {
+		names := make([]string, batchSize)
+		for i := range names {
+			names[i] = fmt.Sprint(n + i)
+		}
+		if _, err := c.LockAll(t.Context(), names, client.ExpectEvery(time.Hour)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	checkOutput(t, node.Client, "jobs 999", 0, `warning: the job table is full.*lockd jobs forget`)
+	stdout, _, _ := runAgainst(t, node.Client, "doctor", "--http", node.HTTP, "-o", "json")
+	if !strings.Contains(stdout, "the job table is full") {
+		t.Errorf("lockd doctor does not report the full table:\n%s", stdout)
+	}
+}
+
+func TestForgetJobOnOlderCluster(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	endpoint := clitest.StartServer(t, func(_ int, c *lockd.Config) { c.MaxClusterVersion = 7 })
+	checkOutput(t, endpoint, "jobs forget a", exit.Unavailable, `too old.*\n.*upgrade all nodes`)
+}
