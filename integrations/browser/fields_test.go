@@ -153,6 +153,7 @@ func TestClientTextIsInert(t *testing.T) {
 	views := map[string]string{ // route to a part of the view that loads last
 		"/":                         "#lost ~ table",
 		"/history":                  "#summaries ~ table",
+		"/jobs":                     "table[aria-label=Jobs]",
 		"/locks":                    "table[aria-label=Locks]",
 		"/lock/" + escaped:          "#history ~ table",
 		"/session/" + escaped:       "#waits ~ table",

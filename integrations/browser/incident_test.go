@@ -96,9 +96,9 @@ func holdWithFaults(t *testing.T, c *testcluster.Cluster, name string, ttl time.
 	return network
 }
 
-func mustLock(t *testing.T, c *client.Client, name string) *client.Lock {
+func mustLock(t *testing.T, c *client.Client, name string, options ...client.Option) *client.Lock {
 	t.Helper()
-	held, err := c.Lock(t.Context(), name)
+	held, err := c.Lock(t.Context(), name, options...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -282,7 +282,7 @@ func TestHistoryFilters(t *testing.T) {
 	}
 	page := openTab(t, c.Addresses(0).HTTP, 1280)
 	page.waitForText("#lost ~ table", "jobs/expired")
-	page.waitForText("#jobs ~ .empty", "None recorded") // an expired lease is not a failed job
+	page.waitForText("#jobs ~ .empty", "No jobs are monitored")
 	page.navigate("/history", "History")
 	page.waitForText("#holds", "4 holds")
 	page.waitForText("#coverage", "The history of this period starts at")

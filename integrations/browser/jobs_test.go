@@ -4,6 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chromedp/chromedp/kb"
+
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/test/testcluster"
 )
@@ -24,10 +26,14 @@ func TestFailedJobs(t *testing.T) {
 	c.WaitUpgraded()
 	worker := connect(t, c.Endpoints(), "worker")
 	failure := client.Result{Outcome: client.OutcomeFailed, ExitCode: 3, Message: "disk full"}
+	for _, name := range []string{"recovered", "failed", "killed"} {
+		mustUnlock(t, mustLock(t, worker, name, client.ExpectEvery(time.Hour)))
+	}
+	finish(t, mustLock(t, worker, "ordinary"), failure)
 	finish(t, mustLock(t, worker, "recovered"), failure)
 	finish(t, mustLock(t, worker, "failed"), failure)
 	holdWithFaults(t, c, "killed", 5*time.Second).kill()
-	mustUnlock(t, mustLock(t, worker, "killed")) // waits until the session has expired
+	mustLock(t, worker, "killed") // waits until the session has expired
 	finish(t, mustLock(t, worker, "recovered"), client.Result{Outcome: client.OutcomeSucceeded})
 	leader, err := worker.Campaign(t.Context(), "election", nil)
 	if err != nil {
@@ -36,48 +42,79 @@ func TestFailedJobs(t *testing.T) {
 	finish(t, leader.Lock, client.Result{Outcome: client.OutcomeInterrupted})
 
 	page := openTab(t, c.Addresses(0).HTTP, 1280)
-	page.waitForText("h1", "2 jobs need attention")
-	page.waitForList("#jobs ~ table tbody th", "killed, failed, recovered")
-	page.waitForText("[data-key='failed killed']", "interrupted expired, holder disconnected")
-	page.waitForText("[data-key='failed failed']", "failed, exit code 3 “disk full”")
-	page.waitForText("[data-key='failed failed']", "has not succeeded")
-	page.waitForText("[data-key='failed recovered']", "succeeded at")
+	page.waitForText("h1.warning", "2 jobs need attention")
+	page.waitForList("#jobs ~ table tbody th", "failed, killed")
+	page.waitForText("[data-key='job killed'] [data-label='Run by']", "victim")
+	page.waitForText("[data-key='job killed'] [data-label='Held by']", "worker")
+	page.waitForText("[data-key='job failed']", "failed exit code 3, “disk full”")
 	page.waitForList("#longest-waits ~ table [data-label='Blocked by']", "victim")
 
 	page.navigate("/locks", "Locks")
 	page.waitForList("tbody th", "failed, killed")
-	page.waitForText("[data-key='lock failed']", "failed, exit code 3")
+	page.waitForText("[data-key='lock failed']", "failed exit code 3")
+
+	page.navigate("/jobs", "Jobs")
+	page.waitForList("tbody .badge", "failed, interrupted, succeeded")
+	page.navigate("/lock/killed", "killed")
+	page.waitForList("#job ~ table .badge", "interrupted")
+	page.waitForText("#history ~ table", "interrupted expired, holder disconnected")
+	page.waitForText("#history ~ table [data-label=Work]", "≤")
 
 	page.navigate("/history", "History")
 	page.waitForList("#holds ~ table [data-label='Blocked by'] .client", "victim")
 	page.click(".filters a[href*='outcome=failed&']")
-	page.waitForList("#holds ~ table tbody th", "failed, recovered")
+	page.waitForList("#holds ~ table tbody th", "failed, recovered, ordinary")
 	page.navigate("/history?latest=true", "History")
-	page.waitForList("#last-runs ~ table tbody th", "failed, killed, recovered, election")
-	page.waitForList("#last-runs ~ table .badge", "failed, exit code 3, released, succeeded, leader stopped")
+	page.waitForText("#holds ~ table .badge", "leader stopped")
 }
 
-// TestOverdueJob checks that a job is overdue by its own schedule, not by the age of its last run.
-func TestOverdueJob(t *testing.T) {
+// TestJobStatusComesFromNode checks that the UI derives no status from the history or the last run.
+func TestJobStatusComesFromNode(t *testing.T) {
 	t.Parallel()
-	var holds []object
-	for name, starts := range map[string][]int{
-		"stopped": {75, 70, 65, 60}, "daily": {4000, 2560, 1120}, "manual": {900, 890, 500, 300},
-	} {
-		for _, start := range starts {
-			holds = append(holds, pastHold(name, start, start-1, nil))
+	api := startHistoryAPI(t, []object{pastHold("a", 9, 9, nil), pastHold("a", 8, 8, nil), pastHold("a", 7, 7, nil)})
+	api.edit("/v1/jobs", func(table object) {
+		table["jobs"] = []object{
+			{"name": "a", "status": "unmonitored", "failing": false, "last_run": object{"outcome": "failed"}},
+			{
+				"name": "b", "status": "overdue", "failing": true, "interval_ms": 60_000,
+				"last_run": object{"outcome": "succeeded"},
+			},
 		}
-	}
-	api := startHistoryAPI(t, holds)
+	})
 	page := openTab(t, api.address, 1280)
-	page.waitForList("#jobs ~ table tbody th", "stopped")
-	page.waitForText("#jobs ~ table", "overdue usually runs every 5m")
+	page.waitForList("#jobs ~ table :is(tbody th, .badge, [data-label=Every])", "b, overdue, 1m")
+	page.waitForText("#jobs ~ .issues", "The job table is full")
+	page.click("#jobs ~ .note a")
+	page.waitForList("tbody .badge", "overdue, unmonitored")
+}
 
-	api = startHistoryAPI(t, []object{pastHold("a", 9, 9, nil), pastHold("a", 8, 8, nil), pastHold("a", 7, 7, nil)})
-	page = openTab(t, api.address, 1280)
-	page.click("#jobs ~ .note a[href*=latest]")
-	page.waitForList("#last-runs ~ table .badge", "overdue, succeeded")
-	page.waitForList("[data-label='Usual interval']", "1m")
+func TestOverviewOfManyLocksQueriesOnlyLostHolds(t *testing.T) {
+	t.Parallel()
+	api := startMockAPI(t, "sample")
+	api.edit("/v1/cluster", func(body object) {
+		body["status"] = object{"node": "n1", "leader": "n1", "nodes": []any{}, "locks": 100_000}
+		body["gossip"], body["health"] = []any{}, nil
+	})
+	openTab(t, api.address, 1280).waitForText("#lost ~ table", "sample")
+	if n := api.requestCount("/v1/history"); n != 1 {
+		t.Errorf("got %d history requests, want 1", n)
+	}
+}
+
+func TestSkippedStandbyIsNotAProblem(t *testing.T) {
+	t.Parallel()
+	api := startHistoryAPI(t, nil)
+	for _, pattern := range []string{"/v1/history", "/v1/locks/{name}/history"} {
+		api.edit(pattern, func(history object) {
+			history["holds"], history["summaries"], history["wait_summaries"] = []any{}, []any{}, []any{}
+			history["failed_waits"] = []object{pastHold("a", 9, 5, object{"outcome": "skipped"})}
+		})
+	}
+	page := openTab(t, api.address, 1280)
+	page.waitForText("#longest-waits ~ .empty", "None recorded")
+	page.navigate("/lock/a", "a")
+	page.waitForText("rect.standby", "worker: skipped")
+	page.waitForList("#failed-waits, #skipped", "Skipped standbys")
 }
 
 func TestFinishedJobIsNotStuck(t *testing.T) {
@@ -96,8 +133,12 @@ func TestFinishedJobIsNotStuck(t *testing.T) {
 	page.waitForText("[data-key='lock mail']", "finished: succeeded free in 59m")
 	page.navigate("/lock/mail", "mail")
 	page.waitForText(".lead", "has finished (succeeded). The lock becomes free in 59m")
-	page.waitForList("[data-key=findings], #holders ~ table td button", "")
+	page.waitForList("[data-key=findings]", "")
 	page.waitForText("#history ~ table", "succeeded free at")
+	page.click("#holders ~ table td button")
+	page.waitForText("dialog", "the job can run again")
+	page.press("rerun" + kb.Enter)
+	page.waitForText(".lead", "Held by waiter")
 }
 
 func TestStandbysAreNotContention(t *testing.T) {

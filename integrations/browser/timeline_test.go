@@ -88,7 +88,8 @@ func TestTimelineLanes(t *testing.T) {
 		holds []object
 		want  string
 	}{
-		"few runs":    {runs(2, defaultIdentity), "db1:1 backup.sh, db1:2 backup.sh"},
+		"few runs":    {runs(2, defaultIdentity), "db1:* backup.sh"},
+		"workers":     {slices.Repeat(runs(2, defaultIdentity), 2), "db1:1 backup.sh, db1:2 backup.sh"},
 		"many runs":   {runs(30, defaultIdentity), "db1:* backup.sh"},
 		"few clients": {runs(30, func(pid int) string { return fmt.Sprint("w", pid%2) }), "w1, w0"},
 		"many clients": {

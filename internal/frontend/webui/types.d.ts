@@ -181,6 +181,28 @@ export interface History {
   failed_waits: FailedWait[];
 }
 
+export interface JobRun extends ClientInfo, Origin, Result {
+  token: number;
+  duration_ms: number;
+  ended?: string;
+}
+
+export interface Job {
+  name: string;
+  status: string;
+  failing: boolean;
+  interval_ms?: number;
+  last_success?: string;
+  due?: string;
+  last_run?: JobRun;
+  running?: JobRun;
+}
+
+export interface JobTable {
+  full: boolean;
+  jobs: Job[];
+}
+
 export interface Minute {
   waited_ms: number;
   longest_ms: number;

@@ -20,6 +20,10 @@ const nowOption = ['now', 'now (unsafe: it may keep running)'];
  */
 function describeChoices(holder) {
 	const noun = leaseNoun(holder);
+	if (holder.retained) {
+		// The cluster ends such a hold at once, whatever the grace period.
+		return { choices: [['30s', 'now']], consequence: 'Its run has ended. After the break, the job can run again.' };
+	}
 	if (holder.no_expiry) {
 		return { choices: [nowOption], consequence: `Its ${noun} has no expiry, and it will not be notified.` };
 	}
@@ -41,7 +45,8 @@ function describeChoices(holder) {
  * @param {import('../types').Holder} holder
  */
 export function showBreakDialog(lock, holder) {
-	const { lease, key } = holder;
+	const { lease, key, retained } = holder;
+	const hasNoGrace = Boolean(lease || retained);
 	const { choices, consequence } = describeChoices(holder);
 	const reason = h('input', {
 		id: 'reason',
@@ -57,7 +62,7 @@ export function showBreakDialog(lock, holder) {
 	const errorMessage = h('p', { role: 'alert', class: 'error' });
 	const cancelButton = h('button', { type: 'button', class: 'secondary', onclick: () => dialog.close() }, 'Cancel');
 	const submitButton = h('button', { type: 'submit', class: 'danger' }, 'Break hold');
-	const audience = key ? 'anyone' : 'the holder and to anyone';
+	const audience = key || retained ? 'anyone' : 'the holder and to anyone';
 	const nextWaiter = lock.waiters[0];
 	const dialog = h(
 		'dialog',
@@ -78,7 +83,7 @@ export function showBreakDialog(lock, holder) {
 			h('label', { for: 'reason' }, 'Reason'),
 			reason,
 			h('p', { id: 'reason-help', class: 'note' }, `Visible to ${audience} who inspects the lock.`),
-			h('label', { for: 'grace' }, lease ? 'End the hold' : 'Grace period'),
+			h('label', { for: 'grace' }, hasNoGrace ? 'End the hold' : 'Grace period'),
 			grace,
 			errorMessage,
 			h('div', { class: 'buttons' }, cancelButton, submitButton),
@@ -95,7 +100,7 @@ export function showBreakDialog(lock, holder) {
 			const [path, target] = lockRequest(lock.name, 'break');
 			await postJSON(path, { ...target, token: holder.token, reason: reason.value, ...timing });
 			const selectedLabel = grace.selectedOptions[0].text;
-			const result = lease
+			const result = hasNoGrace
 				? ` loses the lock ${selectedLabel}.`
 				: ` was asked to stop. It loses the lock if it does not stop within ${selectedLabel}.`;
 			document.getElementById('notice')?.replaceChildren(clientLabel(holder), result);

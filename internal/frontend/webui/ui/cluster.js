@@ -142,7 +142,7 @@ export function renderHealth(cluster, attention, standbys) {
 	return [
 		h(
 			'h1',
-			{ tabindex: -1, class: severity },
+			{ tabindex: -1, class: attention && severity === 'healthy' ? 'warning' : severity },
 			headings[severity],
 			attention && `, ${severity === 'healthy' ? 'but' : 'and'} ${attention}`,
 		),

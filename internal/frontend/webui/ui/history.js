@@ -5,11 +5,9 @@ import { emptyState, field, filterBar, historyURL, lockLink, note, renderOrError
 import { h } from './dom.js';
 import { formatTime, pluralize } from './format.js';
 import { newestFirst, renderHolds } from './holds.js';
-import { loadIntervals, renderLastRuns } from './last-runs.js';
 import { renderPeriodPicker } from './period-picker.js';
 import { checkPeriod, readPeriod } from './period.js';
-import { describeLimits, loadRecords, renderCoverage, renderOtherRecords } from './records.js';
-import { lastRuns } from './schedule.js';
+import { loadRecords, renderCoverage, renderOtherRecords } from './records.js';
 
 /**
  * @typedef {import('./records.js').Records} Records
@@ -57,9 +55,7 @@ export function historyView(params) {
 		latest: latest || undefined,
 		limit: contains || latest ? searchPageSize : pageSize,
 	};
-	const isFiltered = Boolean(ended || outcome);
-	/** @type {Map<string, number> | undefined} */
-	const intervals = isFiltered || period.until ? undefined : new Map();
+	const isFiltered = Boolean(ended || outcome || latest);
 	/** @param {AbortSignal} signal */
 	const loadResults = async (signal) => {
 		const loaded = await loadRecords(lock, period, query, signal);
@@ -70,7 +66,6 @@ export function historyView(params) {
 				`Only the newest records are ${contains ? 'searched' : 'shown'}. `,
 				h('a', { href: urlWith({ until: records.cutoff }), rel: 'next' }, 'Older records'),
 			);
-		if (latest) return renderLatest(records, older, intervals, signal);
 		// A filter also removes the holds that blocked the listed ones.
 		const needsBlockers = isFiltered && records.holds.some((hold) => hold.waited_ms > 0);
 		const unfiltered = needsBlockers ? await loadRecords(lock, period, scope, signal) : records;
@@ -97,7 +92,7 @@ export function historyView(params) {
 					'form',
 					{ class: 'inline', onsubmit },
 					field('Name starts with', { ...textInput, id: 'prefix', value: prefix }),
-					field('Name contains', { ...textInput, id: 'contains', value: contains }),
+					field('Name contains', { ...textInput, id: 'substring', value: contains }),
 					h('button', { type: 'submit', class: 'secondary' }, 'Filter'),
 				);
 	return {
@@ -113,12 +108,7 @@ export function historyView(params) {
 				renderNameFilter(),
 				filterBar('Show', [
 					['all holds', urlWith({ latest: '' }), !latest],
-					// A job that stopped days ago has no run in the default period.
-					[
-						'last run of each lock',
-						urlWith({ latest: 'true', since: period.since === '24h' ? '7d' : period.since }),
-						Boolean(latest),
-					],
+					['last hold of each lock', urlWith({ latest: 'true' }), Boolean(latest)],
 				]),
 				filterBar(
 					'Outcome',
@@ -173,24 +163,3 @@ const renderAll = (records, older, findBlockers) => [
 	),
 	...renderOtherRecords(records, true, searchPageSize, findBlockers),
 ];
-
-/**
- * Renders the last run of each lock, starting with the lock that has been idle for longest.
- * @param {Records} records
- * @param {import('./dom.js').Child} older Link to the next page.
- * @param {Map<string, number> | undefined} intervals See renderLastRuns.
- * @param {AbortSignal} signal
- */
-async function renderLatest(records, older, intervals, signal) {
-	const runs = lastRuns(records).sort((a, b) => +Boolean(a.running) - +Boolean(b.running) || a.end - b.end);
-	if (intervals) await loadIntervals(intervals, runs, signal);
-	return [
-		section(
-			'last-runs',
-			['Last runs ', renderCount(pluralize(runs.length, 'lock'))],
-			note('The lock that has been idle for longest comes first. ', describeLimits(records)),
-			older,
-			runs.length > 0 ? renderLastRuns(runs, intervals, records.interval.to) : renderEmpty(),
-		),
-	];
-}

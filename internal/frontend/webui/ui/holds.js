@@ -4,7 +4,7 @@ import { blockerDetails, renderMainBlocker, waitBefore } from './blockers.js';
 import { clientLabel, describeBreak, detail, originDetails } from './client.js';
 import { duration, lockLink, missing, timelineLink } from './components.js';
 import { formatDuration, formatTime } from './format.js';
-import { describeLoss, isRunning, renderOutcome, workEnd } from './outcome.js';
+import { describeLoss, isRunning, isWorkUpperBound, renderOutcome, workEnd } from './outcome.js';
 import { table } from './table.js';
 
 /**
@@ -57,10 +57,11 @@ export function renderHolds(holds, showLock, findBlockers) {
  * Renders the duration of the work, without the minimum hold time.
  * @param {PastHold} hold
  */
-export function renderWork(hold) {
+function renderWork(hold) {
 	const isKnown = hold.retained ? hold.worked_ms !== undefined : hold.how !== 'forgotten';
-	if (!isKnown) return missing('unknown');
-	return [hold.began_estimated && '≥ ', duration(workEnd(hold) - hold.began_ms), isRunning(hold) && ' so far'];
+	if (!isKnown || (hold.began_estimated && isWorkUpperBound(hold))) return missing('unknown');
+	const bound = hold.began_estimated ? '≥ ' : isWorkUpperBound(hold) && '≤ ';
+	return [bound, duration(workEnd(hold) - hold.began_ms), isRunning(hold) && ' so far'];
 }
 
 /** @param {PastHold} hold */
@@ -74,7 +75,7 @@ function renderWait({ waited_ms: waited, waited_unknown: isUnknown, candidate })
  * Returns the details of a hold that its table row omits.
  * @param {PastHold} hold
  */
-export function holdDetails(hold) {
+function holdDetails(hold) {
 	const { how, ended_ms: ended, began_ms: began } = hold;
 	/** @param {string | number} time */
 	const at = (time) => `at ${formatTime(new Date(time), true)}`;

@@ -4,7 +4,7 @@ import { serverNow } from './api.js';
 import { blockerFinder, failedWait, waitBefore } from './blockers.js';
 import { hasDefaultIdentity } from './client.js';
 import { formatDuration, pluralize } from './format.js';
-import { describeLoss, describeResult, isLoss, isStoppedLeader, workEnd } from './outcome.js';
+import { describeLoss, describeResult, isLoss, isSkipped, isStoppedLeader, workEnd } from './outcome.js';
 import { toInterval } from './period.js';
 
 /**
@@ -49,6 +49,7 @@ export function collectRuns(records, lock) {
 	const waitBar = (client, wait, kind, text) => {
 		const { from, to } = wait;
 		if (client.candidate) return { from, to, kind: 'standby', label: 'on standby' };
+		if (kind === 'standby') return { from, to, kind, label: text };
 		const blocker = findBlockers(wait).main;
 		return { from, to, kind, label: blocker ? `${text}, blocked by ${blocker.identity}` : text };
 	};
@@ -59,7 +60,10 @@ export function collectRuns(records, lock) {
 			const wait = hold.waited_ms > 0 ? [waitBar(hold, waitBefore(hold), 'wait', 'waited')] : [];
 			return run(hold, ...wait, ...holdBars(hold, now));
 		}),
-		...records.failed_waits.map((wait) => run(wait, waitBar(wait, failedWait(wait), 'abandoned', wait.outcome))),
+		...records.failed_waits.map((wait) => {
+			const kind = isSkipped(wait) ? 'standby' : 'abandoned';
+			return run(wait, waitBar(wait, failedWait(wait), kind, wait.outcome));
+		}),
 		...lock.waiters.map((waiter) => {
 			const wait = { name: lock.name, mode: waiter.mode, from: now - waiter.waited_ms, to: now };
 			return run(waiter, waitBar(waiter, wait, 'wait', 'still waiting'));
@@ -127,7 +131,8 @@ function workKind(hold) {
 
 /**
  * Returns one lane for each client, in the order of their first runs. Each run of a command has
- * its own default identity. If those do not fit, they share a lane per host and program.
+ * its own default identity, so processes with one run share a lane per host and program. All
+ * processes do so if the lanes do not fit.
  * @param {Run[]} runs
  * @returns {Lane[]}
  */
@@ -155,11 +160,13 @@ export function assignLanes(runs) {
  * @returns {{ label: string, remark?: string, runs: Run[] }[]}
  */
 function groupByClient(runs, ignoresPID) {
+	const byIdentity = Map.groupBy(runs, (run) => run.client?.identity);
 	/** @param {Run} run */
 	const nameOf = (run) => {
 		const client = /** @type {Client} */ (run.client);
 		if (!hasDefaultIdentity(client)) return { label: client.identity || 'unnamed client' };
-		return { label: ignoresPID ? `${client.host}:*` : client.identity, remark: client.program };
+		const sharesLane = ignoresPID || byIdentity.get(client.identity)?.length === 1;
+		return { label: sharesLane ? `${client.host}:*` : client.identity, remark: client.program };
 	};
 	const groups = Map.groupBy(runs, (run) => JSON.stringify(nameOf(run)));
 	return [...groups.values()].map((group) => ({ ...nameOf(group[0]), runs: group }));

@@ -23,7 +23,8 @@ import { countStandbys, describePendingBreak, diagnoseLock } from './diagnosis.j
 import { escapeInvisible, h, userText } from './dom.js';
 import { elapsedTime, formatDuration, formatNumber, formatTime, pluralize } from './format.js';
 import { newestFirst, renderHolds } from './holds.js';
-import { describeResult, isLoss, isRunning, renderFinished } from './outcome.js';
+import { loadJobs, renderJobs } from './jobs.js';
+import { describeResult, isLoss, isRunning, isWorkUpperBound, renderFinished } from './outcome.js';
 import { renderPeriodPicker } from './period-picker.js';
 import { checkPeriod, readPeriod } from './period.js';
 import { allRecords, loadRecords, renderCoverage, renderOtherRecords } from './records.js';
@@ -82,7 +83,8 @@ export function lockView(name, params) {
 			const records = periodError
 				? Promise.resolve(undefined)
 				: loadHistory(viewSignal, [newestToken, lock.waiting, states].join());
-			const [history, charts] = await Promise.all([
+			const [job, history, charts] = await Promise.all([
+				renderOrError(loadJobs(name, signal), ({ jobs }) => renderJob(jobs, name), true),
 				renderOrError(records, (result) =>
 					result
 						? renderHistory(result, lock, period, isAutomatic)
@@ -92,7 +94,7 @@ export function lockView(name, params) {
 			]);
 			const loaded = await records.catch(() => undefined); // the history section shows the error
 			addBreakTimes(lock, loaded);
-			wasInUse ||= lock.held > 0 || lock.waiting > 0;
+			wasInUse ||= lock.held > 0 || lock.waiting > 0 || job.some(Boolean);
 			const isUnused = !wasInUse && lock.why.obstacle === 'none' && loaded && allRecords(loaded).length === 0;
 			const findings = diagnoseLock(lock).slice(0, maxFindings);
 			const identities = lock.holders.map((holder) => escapeInvisible(holder.identity)).join(', ');
@@ -109,6 +111,7 @@ export function lockView(name, params) {
 				renderWaitEstimate(lock),
 				findings.length > 0 &&
 					h('ul', { class: 'issues', 'data-key': 'findings' }, findings.map(renderFinding)),
+				...job,
 				lock.holders.length > 0 && renderHolders(lock, canBreak),
 				lock.waiting > 0 && renderQueue(lock),
 				section(
@@ -121,6 +124,15 @@ export function lockView(name, params) {
 			];
 		},
 	};
+}
+
+/**
+ * @param {import('../types').Job[]} jobs
+ * @param {string} name
+ */
+function renderJob(jobs, name) {
+	const job = jobs.find((other) => other.name === name);
+	return job && section('job', 'Job', renderJobs([job]));
 }
 
 /**
@@ -191,6 +203,7 @@ function describeFinished(lock) {
 		isLoss(first.retained) ? ' has lost the lock' : ' has finished',
 		first.outcome && userText(` (${describeResult(first)})`),
 		`. The lock becomes free in ${formatDuration(left)}, at ${freeAt}.`,
+		(first.outcome === 'failed' || first.outcome === 'interrupted') && ' To rerun the job sooner, break the hold.',
 	];
 }
 
@@ -240,11 +253,11 @@ function renderHolders(lock, canBreak) {
 			[userText(holder.mode), holder.candidate && missing(' leader')],
 			elapsedTime(holder.held_ms),
 			userText(describeEnd(holder)),
-			!holder.ended && !holder.retained && breakButton(lock, holder),
+			!holder.ended && breakButton(lock, holder),
 		],
 		details: [
 			detail('Message', holder.message),
-			detail('Work', holder.worked_ms && formatDuration(holder.worked_ms)),
+			detail('Work', holder.worked_ms && [isWorkUpperBound(holder) && '≤ ', formatDuration(holder.worked_ms)]),
 			detail('End reason', holder.retained),
 			detail('Liveness', !holder.retained && describeContact(holder.liveness, holder.held_ms)),
 			holder.break && detail('Break', describePendingBreak(holder.break)),

@@ -5,7 +5,7 @@ import { findingBadge, findProblems } from './attention.js';
 import { backgroundLoader } from './background.js';
 import { breadcrumbs, emptyState, filterBar, historyURL, lockURL, note, viewURL } from './components.js';
 import { escapeInvisible, h, userText } from './dom.js';
-import { findJobProblems, renderJobProblem } from './jobs.js';
+import { failingJobs, loadJobs, renderJobStatus } from './jobs.js';
 import { renderLockTable } from './lock-table.js';
 import { readState } from './stale.js';
 
@@ -86,7 +86,7 @@ export function lockListView(params) {
 			// The list needs fewer permissions than these checks, so it ignores their errors.
 			const checks = Promise.all([
 				loadProblems(viewSignal).catch(() => undefined),
-				findJobProblems('locks', viewSignal).catch(() => undefined),
+				loadJobs(prefix, signal).catch(() => undefined),
 			]);
 			/** @type {Locks} */
 			let page = await readState('locks', query, signal).catch((e) =>
@@ -99,10 +99,10 @@ export function lockListView(params) {
 			}
 			const [holders, jobs] = await checks;
 			const findings = holders?.problems ?? [];
-			const failing = jobs?.problems.filter((job) => !job.isResolved) ?? [];
+			const failing = failingJobs(jobs);
 			const flags = [
 				...findings.map((p) => ({ name: p.lock.name, title: p.title, badge: [findingBadge(p)] })),
-				...failing.map((job) => ({ name: job.name, badge: renderJobProblem(job) })),
+				...failing.map((job) => ({ name: job.name, badge: renderJobStatus(job) })),
 			];
 			if (isTree) page = withFreeLocks(page, failing, prefix, after);
 			const isEmpty = !page.locks.length && !page.groups?.length;

@@ -4,6 +4,7 @@ import { ApiError, getMe, hasCredential, setCredential } from './api.js';
 import { h, patchChildren, userText } from './dom.js';
 import { formatTime, updateElapsedTimes } from './format.js';
 import { historyView } from './history.js';
+import { jobsView } from './jobs.js';
 import { lockView } from './lock.js';
 import { lockListView } from './locks.js';
 import { overviewView } from './overview.js';
@@ -36,6 +37,7 @@ function resolveRoute(route) {
 	const [path, query = ''] = route.split('?');
 	const params = new URLSearchParams(query);
 	if (path === '/locks') return lockListView(params);
+	if (path === '/jobs') return jobsView();
 	if (path === '/sessions') return sessionsView(params);
 	if (path === '/history') return historyView(params);
 	const [, kind, id] = /^\/(lock|session)\/([^/]+)$/.exec(path) ?? [];

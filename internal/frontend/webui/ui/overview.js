@@ -10,7 +10,7 @@ import { duration, emptyState, historyURL, lockLink, note, renderOrError, sectio
 import { h } from './dom.js';
 import { formatDuration, formatNumber, pluralize } from './format.js';
 import { newestFirst, renderHolds } from './holds.js';
-import { findJobProblems, renderJobProblems } from './jobs.js';
+import { failingJobs, loadJobs, renderFailingJobs } from './jobs.js';
 import { loadRecords } from './records.js';
 import { sortKey, table } from './table.js';
 import { renderLongestWaits } from './waits.js';
@@ -20,15 +20,20 @@ import { renderLongestWaits } from './waits.js';
 const lostHoldsPeriod = { since: '1h', until: '' };
 const lostHoldsQuery = { ended: 'expired,broken', limit: 5 };
 // A history query reads the disk of every node, so its result is kept for this many milliseconds.
-const lostHoldsMaxAge = 60_000;
+const historyMaxAge = 60_000;
+const waitsPeriod = { since: '24h', until: '' };
+// The query for the longest waits visits every current hold, and returns only this many records.
+// With more locks, it is expensive and covers little of the period.
+const maxLocksForWaits = 1000;
 
 /** @returns {import('./refresh.js').View} */
 export function overviewView() {
 	const loadTop = backgroundLoader((signal) => getJSON('top', { limit: 10 }, signal), 0);
 	const loadLostHolds = backgroundLoader(
 		(signal) => loadRecords('', lostHoldsPeriod, lostHoldsQuery, signal),
-		lostHoldsMaxAge,
+		historyMaxAge,
 	);
+	const loadWaits = backgroundLoader((signal) => loadRecords('', waitsPeriod, {}, signal), historyMaxAge);
 	return {
 		title: 'Overview',
 		async load(signal, viewSignal) {
@@ -36,14 +41,17 @@ export function overviewView() {
 			/** @type {Promise<Top | undefined>} */
 			const top = loadTop(viewSignal);
 			const problems = findProblems(top, signal);
-			const jobs = findJobProblems('overview', viewSignal);
+			const jobs = loadJobs('', signal);
+			const waits = cluster
+				.then(({ status }) => (status.locks > maxLocksForWaits ? undefined : loadWaits(viewSignal)))
+				.catch(() => undefined); // the section of the lost holds reports an error of the history
 			// The sections of the holders and of the jobs report their errors.
 			const summary = Promise.all([cluster, problems.catch(() => undefined), jobs.catch(() => undefined)]);
 			const sections = await Promise.all([
 				renderOrError(summary, (results) => renderSummary(...results)),
 				renderOrError(problems, renderProblems, true),
-				renderOrError(jobs, (result) => result && renderJobProblems(result), true),
-				summary.then(([, , result]) => result?.recent && renderLongestWaits(result.recent), () => undefined),
+				renderOrError(jobs, renderFailingJobs, true),
+				waits.then((records) => records && renderLongestWaits(records)),
 				renderOrError(loadLostHolds(viewSignal), (records) => records && renderLostHolds(records), true),
 				renderOrError(getJSON('timeline', {}, signal), (timeline) => renderCharts(timeline, false)),
 				renderOrError(top, (result) => result && renderContention(result), true),
@@ -57,11 +65,11 @@ export function overviewView() {
 /**
  * @param {import('../types').Cluster} cluster
  * @param {Awaited<ReturnType<typeof findProblems>> | undefined} holders
- * @param {Awaited<ReturnType<typeof findJobProblems>>} jobs
+ * @param {import('../types').JobTable | undefined} jobs
  */
 function renderSummary(cluster, holders, jobs) {
 	const holderCount = new Set(holders?.problems.map((problem) => problem.holder)).size;
-	const jobCount = new Set(jobs?.problems.filter((job) => !job.isResolved).map((job) => job.name)).size;
+	const jobCount = failingJobs(jobs).length;
 	const subjects = [
 		holderCount && `${holders?.isPartial ? 'at least ' : ''}${pluralize(holderCount, 'holder')}`,
 		jobCount && pluralize(jobCount, 'job'),

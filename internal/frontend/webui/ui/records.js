@@ -6,6 +6,7 @@ import { clientLabel, originDetails } from './client.js';
 import { duration, lockLink, missing, note, section, timelineLink } from './components.js';
 import { h, userText } from './dom.js';
 import { formatInterval, formatNumber, formatTime, pluralize } from './format.js';
+import { isSkipped } from './outcome.js';
 import { resolvePeriod, toInterval } from './period.js';
 import { sortKey, table } from './table.js';
 
@@ -123,7 +124,7 @@ export function renderCoverage(records) {
 }
 
 /**
- * Renders the sections for failed waits and for summaries, each with at most maxRows rows.
+ * Renders the sections for failed waits, skips and summaries, each with at most maxRows rows.
  * @param {Pick<History, 'failed_waits' | 'summaries' | 'wait_summaries'>} history
  * @param {boolean} showLock
  * @param {number} maxRows
@@ -135,14 +136,14 @@ export function renderOtherRecords(history, showLock, maxRows, findBlockers) {
 	summaries.sort((a, b) => Date.parse(b.to) - Date.parse(a.to));
 	/** @param {unknown[]} all */
 	const limitNote = (all) => all.length > maxRows && note(`Showing the newest ${maxRows} of ${all.length}.`);
+	/** @type {(id: string, title: string, listed: History['failed_waits']) => import('./dom.js').Child} */
+	const waitSection = (id, title, listed) =>
+		listed.length > 0 &&
+		section(id, title, renderWaits(title, listed.slice(0, maxRows), showLock, findBlockers), limitNote(listed));
+	const failed = waits.filter((wait) => !isSkipped(wait));
 	return [
-		waits.length > 0 &&
-			section(
-				'failed-waits',
-				'Failed waits',
-				renderFailedWaits(waits.slice(0, maxRows), showLock, findBlockers),
-				limitNote(waits),
-			),
+		waitSection('failed-waits', 'Failed waits', failed),
+		waitSection('skipped', 'Skipped standbys', waits.filter(isSkipped)),
 		summaries.length > 0 &&
 			section(
 				'summaries',
@@ -155,11 +156,12 @@ export function renderOtherRecords(history, showLock, maxRows, findBlockers) {
 }
 
 /**
+ * @param {string} label
  * @param {History['failed_waits']} waits
  * @param {boolean} showLock
  * @param {import('./holds.js').BlockerFinder} findBlockers
  */
-function renderFailedWaits(waits, showLock, findBlockers) {
+function renderWaits(label, waits, showLock, findBlockers) {
 	const columns = [
 		showLock && { title: 'Lock' },
 		{ title: 'Client', wideOnly: showLock },
@@ -184,7 +186,7 @@ function renderFailedWaits(waits, showLock, findBlockers) {
 			details: [...originDetails(wait), ...(wait.candidate ? [] : blockerDetails(blockers))],
 		};
 	});
-	return table('Failed waits', columns, rows);
+	return table(label, columns, rows);
 }
 
 /**

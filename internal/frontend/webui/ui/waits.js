@@ -5,6 +5,7 @@ import { clientLabel, detail } from './client.js';
 import { duration, emptyState, lockLink, missing, note, section, timelineLink } from './components.js';
 import { h } from './dom.js';
 import { formatTime } from './format.js';
+import { isSkipped } from './outcome.js';
 import { toInterval } from './period.js';
 import { describeLimits, hasUnknownWaits } from './records.js';
 import { table } from './table.js';
@@ -21,7 +22,9 @@ export function renderLongestWaits(records) {
 	const since = records.interval.to - periodLength;
 	const listed = [
 		...records.holds.map((hold) => ({ client: hold, wait: waitBefore(hold), end: 'granted' })),
-		...records.failed_waits.map((wait) => ({ client: wait, wait: failedWait(wait), end: wait.outcome })),
+		...records.failed_waits
+			.filter((wait) => !isSkipped(wait))
+			.map((wait) => ({ client: wait, wait: failedWait(wait), end: wait.outcome })),
 	]
 		.filter(({ client }) => !client.candidate)
 		.map((entry) => ({ ...entry.wait, ms: entry.wait.to - entry.wait.from, entry }));
