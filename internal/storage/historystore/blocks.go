@@ -5,8 +5,8 @@ import "slices"
 const (
 	// minBlockSize is the size in bytes at which a block takes no further frames.
 	minBlockSize = 4 << 10
-	// maxIndexedBytes is the total size of a tier's newest segments that have a blockIndex. It bounds
-	// the memory of a large store.
+	// maxIndexedBytes is the total size of a tier's newest segments that have a blockIndex. It
+	// bounds the memory of a large store.
 	maxIndexedBytes = 1 << 30
 )
 

@@ -42,7 +42,7 @@ func (s *Service) Forecast(t *locktable.Table, req *wire.Get, caller wire.Ref) (
 		}
 		age := s.ageLocked(now, h.Since)
 		if h.Retained == locktable.NotEnded && age > longestWork {
-			// The recent holds predict nothing about this one, even if they were retained for longer.
+			// The recent holds predict nothing about this one, however long they were retained.
 			age = math.MaxInt64
 		}
 		for range max(len(h.Slots), 1) {

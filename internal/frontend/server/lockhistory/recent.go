@@ -115,7 +115,8 @@ func (s *Service) holds(t *locktable.Table, req *wire.History) *wire.HistoryRepl
 		setWorkEnd(&hold, h.Since, h.Retained, h.WorkEnd)
 		r.Holds = append(r.Holds, hold)
 	}
-	budget := page.Budget(page.MaxBytes - history.MaxHolds*(page.StructOverhead+wire.MaxMetadata+locktypes.MaxMessageLen))
+	const maxHoldBytes = page.StructOverhead + wire.MaxMetadata + locktypes.MaxMessageLen
+	budget := page.Budget(page.MaxBytes - history.MaxHolds*maxHoldBytes)
 	v, _ := t.Lock(req.Name, wire.MaxEntries-history.MaxHolds)
 	for _, h := range v.Holders {
 		if h.Ended == locktable.NotEnded && budget.Reserve(len(h.Metadata), len(h.WorkEnd.OrZero().Result.Message)) {
