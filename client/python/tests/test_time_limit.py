@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import itertools
 import random
 import subprocess
 import sys
@@ -97,8 +98,10 @@ class TimeLimitTest(ClientTest):
                 break
 
     def test_leader_campaigns_again(self) -> None:
+        terms = itertools.count()
+
         def work(leadership: lockd.Lock) -> str:
-            if leadership.previous != "expired":
+            if next(terms) == 0:
                 pass_limit(leadership)
             return leadership.previous_result.outcome
 
