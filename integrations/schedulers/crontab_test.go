@@ -51,3 +51,14 @@ func TestShellRecipesRunShortJobsOnce(t *testing.T) {
 		}
 	}
 }
+
+// A timer with systemd's default accuracy, a random delay or Persistent can fire after the minimum
+// hold time of another host's run.
+func TestTimerRecipeStartsHostsTogether(t *testing.T) {
+	t.Parallel()
+	for _, block := range docgen.Examples(t, cronPage) {
+		if !regexp.MustCompile(`^\[Timer]\nOnCalendar=.* UTC\nAccuracySec=1s\n\n`).MatchString(block.Text) {
+			t.Errorf("the timer must have only a time in UTC and an accuracy of one second:\n%s", block.Text)
+		}
+	}
+}

@@ -72,8 +72,8 @@ const (
 	HoldQuota Code = 25
 	// WaitQuota means that the account has reached its wait quota.
 	WaitQuota Code = 26
-	// Skipped means that another holder has succeeded; see Options.RetryFailed. It is also the reply
-	// to a request with Options.NotStarted.
+	// Skipped means that another holder has succeeded; see Options.RetryFailed. It is also the
+	// reply to a request with Options.NotStarted.
 	Skipped Code = 27
 )
 

@@ -41,8 +41,8 @@ const (
 	// VersionPinnedFailure keeps an exclusive hold with unfinished work as the previous hold of its
 	// locks until another exclusive hold ends.
 	VersionPinnedFailure = 8
-	// VersionJobs adds ForgetJob, the options RetryFailed, ExpectEvery and NotStarted, and the details
-	// of jobs. It lets keys be jobs, and never evicts a failing job.
+	// VersionJobs adds ForgetJob, the options RetryFailed, ExpectEvery and NotStarted, and the
+	// details of jobs. It lets keys be jobs, and never evicts a failing job.
 	VersionJobs = 8
 	// MaxVersion is the newest cluster version that this build supports.
 	MaxVersion = 8

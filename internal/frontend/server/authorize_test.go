@@ -55,7 +55,8 @@ func TestEveryRequestOnPartlyForbiddenHold(t *testing.T) {
 		// Queries are allowed if their response omits the forbidden lock. They are rejected if they
 		// need permission for all locks or for another prefix.
 		"Get": false, "History": false, "CheckTokens": false, "Watch": false, "Status": false, "ReadKey": false,
-		"List": true, "GetSession": true, "ListSessions": true, "Top": true, "CheckCertificate": false, "ListJobs": true,
+		"List": true, "GetSession": true, "ListSessions": true, "Top": true, "CheckCertificate": false,
+		"ListJobs": true,
 	}
 	for n := range 256 {
 		kind := wire.Type(n)

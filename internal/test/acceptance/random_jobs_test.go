@@ -51,8 +51,8 @@ func (o *oracle) checkJobRun(g *grant, name string) {
 			job = j
 		}
 	}
-	// Without a report, the outcome follows from the end of the work. A break or a release can give a
-	// retained hold another end reason later.
+	// Without a report, the outcome follows from the end of the work. A break or a release can give
+	// a retained hold another end reason later.
 	hasResult := job.Last.Result == g.finalResult()
 	if g.endedRetained && g.result == (client.Result{}) {
 		hasResult = job.Outcome == client.OutcomeUnknown || job.Outcome == client.OutcomeInterrupted
