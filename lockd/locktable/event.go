@@ -19,7 +19,7 @@ const (
 	// WaitStarted reports that a request was queued.
 	WaitStarted EventKind = 3
 	// WaitFailed reports that a request left the queue without a grant. Event.Code is TimedOut,
-	// Cancelled, AlreadyHeld or SessionUnknown.
+	// Cancelled, Skipped, AlreadyHeld or SessionUnknown.
 	WaitFailed EventKind = 4
 	// ValueSet reports that the holder replaced the value of its hold.
 	ValueSet EventKind = 5

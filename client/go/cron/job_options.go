@@ -47,8 +47,8 @@ func (j *jobSettings) validate(atLeast time.Duration) error {
 	case j.retryFailed && atLeast == 0:
 		return errors.New("option RetryFailed: requires a minimum hold time")
 	// The lower limits catch a bare number, such as 50, that was meant as seconds.
-	case j.wait != 0 && (j.wait < time.Millisecond || j.wait > locktypes.MaxJobInterval):
-		return fmt.Errorf("wait time %v: must be 0 or between 1ms and %v", j.wait, locktypes.MaxJobInterval)
+	case j.wait != 0 && (j.wait < time.Millisecond || j.wait > locktypes.MinHoldLimit):
+		return fmt.Errorf("wait time %v: must be 0 or between 1ms and %v", j.wait, locktypes.MinHoldLimit)
 	case j.wait > 0 && !j.retryFailed:
 		return errors.New("option Wait: requires RetryFailed, because the job would otherwise run twice")
 	case j.atMost != nil && *j.atMost < time.Millisecond:

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/lockd/lockd/client/go"
@@ -44,11 +45,12 @@ func (r *replica) start(ctx context.Context, length time.Duration, result error)
 	done := make(chan error, 1)
 	go func() {
 		done <- runTask(ctx, r.locker, func(context.Context) error {
-			<-time.After(length)
+			time.Sleep(length)
 			return result
 		})
 	}()
-	advance(time.Second)
+	time.Sleep(time.Second)
+	synctest.Wait()
 	return done
 }
 

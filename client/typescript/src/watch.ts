@@ -24,6 +24,7 @@ const WAIT_END_REASONS: Record<number, string> = {
   7: "cancelled",
   10: "already held",
   12: "session ended",
+  27: "skipped",
 };
 
 export interface WatchOptions extends CallOptions {

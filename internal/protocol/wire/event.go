@@ -6,8 +6,8 @@ import (
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 )
 
-// WaitOver reports the final outcome of a queued Acquire: granted, timed out, canceled or already
-// held. A retry of the Acquire returns the same outcome.
+// WaitOver reports the final outcome of a queued Acquire: granted, timed out, canceled, skipped or
+// already held. A retry of the Acquire returns the same outcome.
 type WaitOver struct {
 	Session Ref           // session ref
 	Seq     uint64        // seq of the Acquire

@@ -143,7 +143,7 @@ type FailedWait struct {
 	Seq      uint64         // sequence number of the request
 	Mode     locktypes.Mode // 1: exclusive, 2: shared, 3: slot
 	Period   Period         // time in the queue
-	Code     Code           // timed out, canceled, already held or session unknown
+	Code     Code           // timed out, canceled, skipped, already held or session unknown
 	Metadata []byte         `wire:"4096"` // metadata of the waiter
 	Account  string         `wire:"64"`   // authenticated identity of the waiter
 }

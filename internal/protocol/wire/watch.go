@@ -49,7 +49,8 @@ type Changed struct {
 	Token     uint64              // fencing token of the hold
 	Seq       uint64              // seq of the Acquire, for a wait
 	EndReason locktypes.EndReason // reason that the hold ended
-	// Code is the reason that a wait failed: timed out, canceled, already held or session unknown.
+	// Code is the reason that a wait failed: timed out, canceled, skipped, already held or session
+	// unknown.
 	Code  Code
 	Value []byte `wire:"65536"` // latest value of the hold or wait
 	// Metadata is the metadata of the hold or wait, or of its session if it has none.
