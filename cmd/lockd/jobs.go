@@ -15,6 +15,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/cmdline"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
+	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
@@ -113,7 +114,7 @@ func (c *cmdContext) printJobTable(table client.JobTable) error {
 			holder = formatClient(run.Holder, run.Origin) + " for " + apitypes.ApproxDuration(run.Duration)
 		}
 		if run := job.Last; run != nil {
-			ended, result = formatAgo(run.Ended, table.Now), describeRunResult(run.Result)
+			ended, result = formatAgo(run.Ended, table.Now), c.describeRunResult(run.Result, job.Status)
 			host = output.OrDash(cmp.Or(run.Holder.Host, run.Holder.Identity))
 		}
 		row := []string{job.Name, job.Status.String(), every, formatAgo(job.LastSuccess, table.Now)}
@@ -122,6 +123,8 @@ func (c *cmdContext) printJobTable(table client.JobTable) error {
 			row = append(row, holder, ended, host, result)
 		case job.Running != nil:
 			row = append(row, "held by "+holder)
+		case job.Status == client.JobOverdue:
+			row = append(row, "was due "+formatAgo(job.Due, table.Now))
 		default:
 			row = append(row, host+": "+strings.TrimPrefix(result, job.Status.String()+", "))
 		}
@@ -140,9 +143,14 @@ func formatAgo(t, now time.Time) string {
 	return apitypes.ApproxDuration(max(now.Sub(t), 0).Round(time.Second)) + " ago"
 }
 
-func describeRunResult(r client.Result) string {
-	if r.Message == "" {
+// describeRunResult returns the cell for the result of a run. A terminal truncates long cells, so
+// it gets only the message if the status states the outcome.
+func (c *cmdContext) describeRunResult(r client.Result, status client.JobStatus) string {
+	switch {
+	case r.Message == "":
 		return apitypes.DescribeResult(r)
+	case terminal.IsTerminal(c.Stdout) && r.Outcome.String() == status.String():
+		return strconv.Quote(r.Message)
 	}
 	return apitypes.DescribeResult(r) + ": " + strconv.Quote(r.Message)
 }
