@@ -77,13 +77,13 @@ function renderStatus({ holder }, findings, flags) {
 	const holderBadges = [...findings.map(findingBadge), ...flags.filter((f) => f.title).flatMap((f) => f.badge)];
 	const jobBadges = flags.filter((flag) => !flag.title).flatMap((flag) => [' ', ...flag.badge]);
 	if (!holder) return [...holderBadges, ...jobBadges];
-	const jobStatus = jobBadges.length > 0 ? [missing(' job:'), ...jobBadges] : [];
 	if (holder.retained) {
 		const left = holder.liveness?.expires_in_ms;
 		const freeIn = left ? h('small', { class: 'muted' }, ` free in ${formatDuration(left)}`) : '';
-		return [...holderBadges, ...renderFinished(holder), freeIn, ...jobStatus];
+		return [...holderBadges, ...(jobBadges.length > 0 ? jobBadges : renderFinished(holder)), freeIn];
 	}
 	const state = holderBadges.length > 0 ? holderBadges : [livenessBadge(holder.liveness)];
+	const jobStatus = jobBadges.length > 0 ? [missing(' job:'), ...jobBadges] : [];
 	return [...state, holder.candidate && missing(' leader'), ...jobStatus];
 }
 
