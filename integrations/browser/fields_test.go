@@ -95,7 +95,7 @@ func TestEveryFieldIsShown(t *testing.T) {
 			switch path {
 			case "key", "ended", "retained", "no_expiry":
 				active = path
-			case "outcome", "exit_code", "message", "worked_ms":
+			case "outcome", "exit_code", "message", "worked_ms", "worked_at_most":
 				active = "retained"
 			}
 			activate := func(lock object) {

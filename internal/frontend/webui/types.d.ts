@@ -88,6 +88,7 @@ export interface Holder extends LockRequest, Result {
   /** End reason of a hold that remains only for its minimum hold time or a delayed release. */
   retained?: string;
   worked_ms?: number;
+  worked_at_most?: boolean;
   lease?: string;
   /** True if a gateway holds the lock for a Redis or Kubernetes client. */
   key?: boolean;
@@ -135,6 +136,7 @@ export interface PastHold extends ClientInfo, Origin, Result {
   /** True if the hold remained after its holder had stopped. */
   retained?: boolean;
   worked_ms?: number;
+  worked_at_most?: boolean;
   free_at_ms?: number;
   break?: Break & { at: string };
   first_break?: Break & { at: string };

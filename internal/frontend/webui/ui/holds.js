@@ -4,7 +4,7 @@ import { blockerDetails, renderMainBlocker, waitBefore } from './blockers.js';
 import { clientLabel, describeBreak, detail, originDetails } from './client.js';
 import { duration, lockLink, missing, timelineLink } from './components.js';
 import { formatDuration, formatTime } from './format.js';
-import { describeLoss, isRunning, isWorkUpperBound, renderOutcome, workEnd } from './outcome.js';
+import { describeLoss, isRunning, renderOutcome, workEnd } from './outcome.js';
 import { table } from './table.js';
 
 /**
@@ -59,8 +59,8 @@ export function renderHolds(holds, showLock, findBlockers) {
  */
 function renderWork(hold) {
 	const isKnown = hold.retained ? hold.worked_ms !== undefined : hold.how !== 'forgotten';
-	if (!isKnown || (hold.began_estimated && isWorkUpperBound(hold))) return missing('unknown');
-	const bound = hold.began_estimated ? '≥ ' : isWorkUpperBound(hold) && '≤ ';
+	if (!isKnown || (hold.began_estimated && hold.worked_at_most)) return missing('unknown');
+	const bound = hold.began_estimated ? '≥ ' : hold.worked_at_most && '≤ ';
 	return [bound, duration(workEnd(hold) - hold.began_ms), isRunning(hold) && ' so far'];
 }
 

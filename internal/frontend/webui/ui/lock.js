@@ -24,7 +24,7 @@ import { escapeInvisible, h, userText } from './dom.js';
 import { elapsedTime, formatDuration, formatNumber, formatTime, pluralize } from './format.js';
 import { newestFirst, renderHolds } from './holds.js';
 import { loadJobs, renderJobs } from './jobs.js';
-import { describeResult, isLoss, isRunning, isWorkUpperBound, renderFinished } from './outcome.js';
+import { describeResult, isLoss, isRunning, renderFinished } from './outcome.js';
 import { renderPeriodPicker } from './period-picker.js';
 import { checkPeriod, readPeriod } from './period.js';
 import { allRecords, loadRecords, renderCoverage, renderOtherRecords } from './records.js';
@@ -257,7 +257,7 @@ function renderHolders(lock, canBreak) {
 		],
 		details: [
 			detail('Message', holder.message),
-			detail('Work', holder.worked_ms && [isWorkUpperBound(holder) && '≤ ', formatDuration(holder.worked_ms)]),
+			detail('Work', holder.worked_ms && [holder.worked_at_most && '≤ ', formatDuration(holder.worked_ms)]),
 			detail('End reason', holder.retained),
 			detail('Liveness', !holder.retained && describeContact(holder.liveness, holder.held_ms)),
 			holder.break && detail('Break', describePendingBreak(holder.break)),

@@ -32,14 +32,6 @@ export const isStoppedLeader = (hold) => Boolean(hold.candidate) && hold.outcome
 export const isSkipped = (wait) => wait.outcome === 'skipped';
 
 /**
- * Reports whether the holder may have stopped well before the recorded end of its work. The hold of
- * a killed process lasts until its session expires.
- * @param {Result & { how?: string, retained?: string | boolean, holder_state?: string }} hold
- */
-export const isWorkUpperBound = ({ how, retained, holder_state: state, exit_code: code }) =>
-	Boolean(state) || ((how ?? retained) === 'expired' && code === undefined);
-
-/**
  * Returns the time at which the holder stopped, in Unix milliseconds. It is an upper bound if the
  * duration of the work is unknown, and the current time for a running hold.
  * @param {PastHold} hold
