@@ -208,6 +208,11 @@ func (c *Client) acquireWithOwner(ctx context.Context, req *acquireRequest, owne
 	call = c.acquireInOrder(ctx, call)
 	r := &call.result
 	r.waitTrace = msg.Trace
+	if req.job != nil && errors.Is(r.err, ErrUnsupported) { // an older node names only a tag
+		e := *asError(r.err)
+		e.Err = fmt.Errorf("retrying or monitoring a job requires lockd 0.5.0 on all nodes: %w", e.Err)
+		r = &result{err: &e}
+	}
 	hasHooks := req.onQueued != nil || msg.Trace != nil || req.metered
 	leaseWasValid := hasHooks && isLease && c.clock.now() < r.firstSent+leaseValidity(msg.LeaseTTL)
 	linkToBlockers(span, call.blockedBy, stopObserving())

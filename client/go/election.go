@@ -101,6 +101,9 @@ const (
 //
 // RunElection returns nil if Lead returns [ErrStop], or if [Client.Shutdown] ends it. Otherwise it
 // runs until ctx is canceled or a campaign fails permanently, and returns the reason.
+//
+// After a leadership that exceeds [AtMost], the next campaign has priority 0, so that a stuck
+// candidate does not displace a healthy leader.
 func (c *Client) RunElection(ctx context.Context, name string, cb Callbacks, opts ...Option) error {
 	if cb.Lead == nil {
 		return &Error{
@@ -113,14 +116,19 @@ func (c *Client) RunElection(ctx context.Context, name string, cb Callbacks, opt
 	}
 	opts = append(slices.Clone(opts), Value(nil))
 	wasDraining := isClosed(c.draining.Done())
+	var penalty []Option
 	for attempt := 0; ; attempt++ {
 		start := time.Now()
-		l, err := c.lockForFunction(ctx, opCampaign, name, opts)
+		l, err := c.lockForFunction(ctx, opCampaign, name, slices.Concat(opts, penalty))
 		if err == nil {
 			start = time.Now()
 			err = c.lead(ctx, &Leadership{Lock: l}, cb)
 			if errors.Is(err, ErrStop) {
 				return nil
+			}
+			penalty = nil
+			if errors.Is(l.Err(), ErrTimeLimit) {
+				penalty = []Option{Priority(0)}
 			}
 		}
 		if !wasDraining && isClosed(c.draining.Done()) {

@@ -133,7 +133,14 @@ func (t *timeLimit) interrupt() {
 	t.forEachLock((*Lock).checkExpiry)
 }
 
-func (t *timeLimit) release() { t.forEachLock((*Lock).unlock) }
+func (t *timeLimit) release() {
+	t.forEachLock(func(l *Lock) {
+		l.unlock()
+		if !l.isReentry {
+			l.session.c.log.warn("released a lock whose work has not stopped after its time limit", "lock", l.Name())
+		}
+	})
+}
 
 // forEachLock calls f for each entry, innermost first, without holding t.mu.
 func (t *timeLimit) forEachLock(f func(*Lock)) {

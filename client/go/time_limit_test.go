@@ -112,3 +112,22 @@ func TestTimeLimitAfterLossKeepsCause(t *testing.T) {
 		wantMatch(t, l.Unlock(t.Context()), client.ErrSessionExpired)
 	})
 }
+
+func TestStuckLeaderLosesItsPriority(t *testing.T) {
+	withCluster(t, 1, func(t *testing.T, env *testEnv) {
+		stuck, healthy := env.newClient("a"), env.newClient("b")
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		hang := client.Callbacks{Lead: func(ctx context.Context, _ *client.Leadership) error {
+			<-ctx.Done()
+			return ctx.Err()
+		}}
+		go func() { _ = stuck.RunElection(ctx, "x", hang, client.Priority(9), client.AtMost(time.Minute)) }()
+		time.Sleep(time.Second)
+		go func() { _ = healthy.RunElection(ctx, "x", hang) }()
+		time.Sleep(2 * time.Minute)
+		if h := firstHolder(t, healthy, "x"); h.Session != healthy.Session().ID() {
+			t.Errorf("the leader is %s, want the healthy candidate", h.Identity)
+		}
+	})
+}

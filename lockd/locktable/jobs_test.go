@@ -12,6 +12,8 @@ import (
 
 var noon = time.Date(2027, 1, 1, 12, 0, 0, 0, time.UTC)
 
+var succeeded = locktable.Header{Options: &locktable.Options{Result: locktable.Result{Outcome: locktypes.Succeeded}}}
+
 // startJob acquires a lock with a job prefix at a wall-clock time.
 func (fx *fixture) startJob(s session.Ref, name string, interval time.Duration, at time.Time) uint64 {
 	fx.t.Helper()
@@ -119,7 +121,6 @@ func TestSuccessSkipsManyStandbysWithinEntryLimits(t *testing.T) {
 		fx.acquireInNewSession(standby, locktable.Queued)
 	}
 	fx.acquireInNewSession(exclusiveOn("job"), locktable.Queued)
-	succeeded := locktable.Header{Options: &locktable.Options{Result: locktable.Result{Outcome: locktypes.Succeeded}}}
 	var cmd locktable.Command = &locktable.Release{Header: succeeded, Request: fx.request(s), Name: "job", Token: token}
 	var got []locktable.Code
 	fx.table.Cut()
@@ -148,4 +149,25 @@ func TestGuardIsFoundBehindOptions(t *testing.T) {
 			t.Errorf("account %v: the command is not recognized as guarded", account)
 		}
 	}
+}
+
+// If the minimum hold time counted from the grant, a retry would make all hosts skip the next run.
+func TestRetryDoesNotReachIntoNextPeriod(t *testing.T) {
+	fx := newFixture(t)
+	start := func(s session.Ref) locktable.Code {
+		a := exclusiveOn("job")
+		a.Request, a.Wait, a.MinHold = fx.request(s), 40*time.Second, 50*time.Second
+		a.Options = &locktable.Options{RetryFailed: true}
+		return fx.apply(&a).Reply.Code
+	}
+	first, second := fx.open(), fx.open()
+	fx.expect(start(first), locktable.Granted)
+	fx.expect(start(second), locktable.Queued)
+	fx.clock = 15 * time.Second
+	fx.apply(&locktable.Expire{Term: 1, Lives: []session.Ref{first}})
+	fx.apply(&locktable.Release{Header: succeeded, Request: fx.request(second), Name: "job", Token: fx.table.Counter()})
+	fx.clock = 49 * time.Second
+	fx.expect(start(fx.open()), locktable.Skipped)
+	fx.clock = time.Minute
+	fx.expect(start(fx.open()), locktable.Granted)
 }

@@ -1,6 +1,10 @@
 package locktable
 
-import "github.com/lockd/lockd/internal/protocol/locktypes"
+import (
+	"time"
+
+	"github.com/lockd/lockd/internal/protocol/locktypes"
+)
 
 // This file implements Options.RetryFailed, which requires cluster version 8.
 //
@@ -26,6 +30,16 @@ func (e *WorkEnd) isSuccess() bool { return e != nil && e.Result.Outcome == lock
 // isSkipped reports whether a queued waiter is a standby whose work has been done.
 func (w *waiter) isSkipped() bool {
 	return w.extras().retryFailed && w.index() < w.locks[0].expanded.skipBefore
+}
+
+// remainingMinHold returns the minimum hold time of a waiter that is granted now. That of a standby
+// counts from its request, so that a late retry does not suppress the job's next scheduled run.
+func (t *Table) remainingMinHold(w *waiter) time.Duration {
+	x := w.extras()
+	if !x.retryFailed {
+		return x.minHold
+	}
+	return max(x.minHold-(t.clock-w.since), 0)
 }
 
 // skipStandbys makes the standbys of l obsolete. The caller must call processFreed.

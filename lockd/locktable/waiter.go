@@ -60,7 +60,7 @@ func (t *Table) grantWaiter(w *waiter) {
 	locks := w.locks
 	x := newHoldExtra(locks, w.delay, w.extras().leaseID, w.extras().ttl, w.value, w.metadata,
 		newHoldDetails(w.count, w.extras().parent))
-	x = t.withMinHold(x, w.session, w.extras().minHold, w.extras().retryFailed)
+	x = t.withMinHold(x, w.session, t.remainingMinHold(w), w.extras().retryFailed)
 	t.removeFromQueues(w)
 	r := t.grant(w.session, w.owner, w.mode, locks, x)
 	// The last len(locks) events are the HoldStarted events of this grant. Cluster time can pause,

@@ -4,6 +4,7 @@ import { type LockdError, TimeLimitError } from "./errors.js";
 import { startTimer, stopTimer } from "./real-time.js";
 import type { Result } from "./result.js";
 import { RunningWork } from "./running-work.js";
+import { warn } from "./warnings.js";
 
 /** The longest time that work gets to stop after its limit, in milliseconds. */
 const MAX_STOP_TIME = 5000;
@@ -94,5 +95,6 @@ export class TimeLimit {
 
   #release(): void {
     for (const level of this.#levels) void level[Symbol.asyncDispose]();
+    warn("LOCKD_TIME_LIMIT", `${this.#name}: released, although its work has not stopped after the time limit`);
   }
 }

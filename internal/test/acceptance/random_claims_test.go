@@ -1,6 +1,7 @@
 package acceptance
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -274,13 +275,17 @@ func (o *oracle) checkMinimumHolds() {
 			continue
 		}
 		o.w.count("minimum hold")
+		start := g.start
+		if c.retryFailed {
+			start = cmp.Or(g.queuedAt, start)
+		}
 		for _, next := range o.grants {
 			conflicts := next.token > g.token && next.token != g.successor && slices.Contains(next.names, c.names[0]) &&
 				(next.mode != client.ModeShared || g.mode != client.ModeShared)
 			// Cluster time stops while there is no leader, and an entry can be applied long after
 			// its timestamp. Either clock can therefore underestimate the duration of a hold, so
 			// use the longer of the durations in cluster time and in fake time.
-			elapsed := max(next.start.clock-g.start.clock, next.start.appliedAt.Sub(g.start.appliedAt))
+			elapsed := max(next.start.clock-start.clock, next.start.appliedAt.Sub(start.appliedAt))
 			if conflicts && elapsed < c.minHold {
 				o.w.fail("minimum hold", c.names[0], "token %d was granted %v after %v, whose minimum is %v",
 					next.token, elapsed, c, c.minHold)

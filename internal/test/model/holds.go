@@ -68,7 +68,11 @@ func (m *Model) floor(h *hold, name string) uint64 {
 func (m *Model) grantWaiter(w *waiter) {
 	m.dequeue(w)
 	w.outcome.Code = locktable.Granted
-	m.resolveWaiter(w, m.grant(m.newHold(w.session, w.req), leaseDuration(w.req.LeaseTTL)))
+	req := *w.req
+	if retriesFailed(&req) {
+		req.MinHold -= m.clock - w.queuedAt
+	}
+	m.resolveWaiter(w, m.grant(m.newHold(w.session, &req), leaseDuration(w.req.LeaseTTL)))
 }
 
 // newHold returns the hold that an acquire request describes.

@@ -123,7 +123,8 @@ type waiter struct {
 	req       *locktable.Acquire
 	deadline  time.Duration
 	outcome   locktable.Reply // Code is 0 until the wait is resolved
-	isSkipped bool            // a holder has succeeded in the current entry
+	queuedAt  time.Duration
+	isSkipped bool // a holder has succeeded in the current entry
 }
 
 // queuePos is a position in a queue. Waiters are ordered by descending priority and then by log

@@ -80,7 +80,7 @@ func addJobOptions(t *rapid.T, a *locktable.Acquire, o *locktable.Options) {
 	case n == 19:
 		a.Wait, a.MinHold, o.NotStarted, o.Result.Outcome = 0, 0, true, locktypes.Failed
 	case n%2 == 1 && len(a.Names) == 1 && a.Mode == locktable.Exclusive:
-		a.MinHold, o.RetryFailed = max(a.MinHold, time.Second), true
+		a.MinHold, o.RetryFailed = max(a.MinHold, 10*time.Second), true
 	}
 }
 
@@ -96,7 +96,9 @@ func (h *history) runCommand(t *rapid.T) locktable.Command {
 	}
 	holder, action := h.randomHolder(t, name), randomInt(t, "run action", 8)
 	if h.model.Retained(holder.Token) && action < 6 {
-		h.clock = max(h.clock, holder.Until)
+		if action%2 == 0 {
+			h.clock = max(h.clock, holder.Until)
+		}
 		action = 0
 	}
 	switch {

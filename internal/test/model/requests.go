@@ -246,7 +246,7 @@ func (m *Model) enqueue(w *waiter) locktable.Reply {
 			l.firstBlocked = w.queuePos // the new waiter has not been considered for a grant yet
 		}
 	}
-	w.session.waiters[w.seq] = w
+	w.session.waiters[w.seq], w.queuedAt = w, m.clock
 	m.scheduleTimeout(w)
 	m.grantFreedLocks()
 	return r

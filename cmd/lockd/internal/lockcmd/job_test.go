@@ -191,3 +191,11 @@ func TestRetainedLockIsExplained(t *testing.T) {
 	}
 	startShell(t, endpoint, "lock good --at-least 1h", "true").WaitForLog("warning: --at-least alone only delays")
 }
+
+func TestRetryWaitsForDescendantsOfFailedRun(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	endpoint, _ := clitest.StartServerAndClient(t)
+	p := startShell(t, endpoint, standbyArgs+"--stop-time 100ms", "sleep 30 >/dev/null 2>&1 & exit 3")
+	expectExit(t, p, 3, "holding the lock until these processes exit")
+}

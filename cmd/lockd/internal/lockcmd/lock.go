@@ -446,6 +446,7 @@ func (c *runner) superviseCommand(
 		StopTime:           req.stopTime,
 		WaitForDescendants: c.Flags.Bool("until-last"),
 		StopDescendants:    req.isService,
+		RetryFollows:       req.retryFailed,
 		Logf:               c.Infof,
 	}
 	if req.isElection {

@@ -50,10 +50,10 @@ func (s *Supervisor) handleDescendants(e proctree.Event) {
 	}
 }
 
-// wasInterrupted reports whether an exit code is the result of a signal.
+// wasInterrupted reports whether an exit code is the result of a signal, or counts as one.
 func (s *Supervisor) wasInterrupted(code int) bool {
 	const timeoutCode, maxSignal = 124, 31 // timeout(1) exits with 124 after sending SIGTERM
-	hasHungUp := !s.receivedAt[syscall.SIGHUP].IsZero()
+	countsFailure := s.RetryFollows || !s.receivedAt[syscall.SIGHUP].IsZero()
 	isSignal := code > exit.SignalBase && code <= exit.SignalBase+maxSignal
-	return hasSIGTERM && (isSignal || code == timeoutCode || (hasHungUp && code != 0))
+	return hasSIGTERM && (isSignal || code == timeoutCode || (countsFailure && code != 0))
 }

@@ -38,6 +38,8 @@ type Supervisor struct {
 	WaitForDescendants bool          // keep the lock until all descendants have exited
 	StopDescendants    bool          // stop the descendants when the command exits, unless WaitForDescendants is set
 	Logf               func(format string, args ...any)
+	// RetryFollows makes any failure count as an interruption, whose descendants keep the lock.
+	RetryFollows bool
 	// Check, if not nil, stops the command when it is unhealthy.
 	Check *Check
 	// OnTerminate, if not nil, is called before the first SIGTERM or SIGINT is forwarded.
