@@ -114,7 +114,7 @@ func (n *node) diagnose(ctx context.Context) (*Diagnostics, error) {
 	}
 	if report.Joined {
 		report.Budgets = n.budgets()
-		report.JobTableFull = len(n.clients.Jobs()) >= locktable.MaxJobs
+		n.state.View(func(t *locktable.Table) { report.JobTableFull = t.JobRoom() == 0 })
 	}
 	checker := peers.Checker{Self: n.peerID, Directory: n.directory, Dial: n.config.Dial, Gossip: n.gossip}
 	var members raft.Config

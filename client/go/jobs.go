@@ -30,14 +30,14 @@ const (
 	JobUnmonitored = locktypes.JobUnmonitored // no interval, and outside the node's job prefixes
 )
 
-// MaxJobs is the capacity of the cluster's job table.
+// MaxJobs limits the jobs with an interval, and separately the others.
 const MaxJobs = locktypes.MaxJobs
 
 // A JobTable is the result of [Client.Jobs].
 type JobTable struct {
 	Jobs []Job     // sorted by name
 	Now  time.Time // the responding node's time, on which the statuses are based
-	Full bool      // the cluster has [MaxJobs] jobs, so that others may be missing
+	Full bool      // [MaxJobs] is reached, so that jobs may be missing
 }
 
 // A Job is a lock that was requested with [ExpectEvery], or whose name has one of the cluster's job

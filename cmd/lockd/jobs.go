@@ -78,8 +78,7 @@ func runJobs(ctx context.Context, c *cmdContext) error {
 			return err
 		}
 		if table.Full {
-			c.Warn(fmt.Sprintf("the job table is full (%d jobs), so some jobs may not be monitored; %s",
-				client.MaxJobs, apitypes.JobTableFullHint))
+			c.Warn("the job table is full, so some jobs may not be monitored; " + apitypes.JobTableFullHint)
 		}
 		return nil
 	})

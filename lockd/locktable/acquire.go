@@ -119,7 +119,7 @@ func (t *Table) acquire(a *Acquire) Reply {
 		return t.saveReply(c, a.Seq, Reply{Code: HoldQuota})
 	}
 	if a.Options != nil {
-		t.markJobs(a.Names, a.Options)
+		t.markJobs(a.Names, a.Mode, a.Options)
 	}
 	t.findLocks(a.Names)
 	if reply, done := t.checkAcquire(c, a); done {

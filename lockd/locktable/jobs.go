@@ -17,7 +17,8 @@ import (
 // The table uses the wall-clock times that nodes add to commands, because cluster time pauses while
 // there is no leader. Those times never order anything: a later entry always replaces them.
 
-// MaxJobs is the capacity of the job table.
+// MaxJobs limits the jobs with an interval, and separately the others. Generated names under a job
+// prefix therefore cannot keep a declared job out of the table.
 const MaxJobs = locktypes.MaxJobs
 
 const (
@@ -38,6 +39,9 @@ type job struct {
 	// epoch is the wall-clock time minus the cluster time, as of the last request for the lock. It
 	// dates a run that ends without a release.
 	epoch uint64
+	// ignoresReaders is true if shared holds are not runs. The request that declares the interval
+	// decides. Without an interval, any request in another mode sets it.
+	ignoresReaders bool
 
 	// The last run. Unlike the previous hold, it can be a run that did not start.
 	token    uint64
@@ -75,45 +79,59 @@ func milliseconds(d time.Duration) uint64 { return uint64(d.Milliseconds()) }
 func (s *runs) jobs() *orderedList[run] { return &s.order[locktypes.NoOutcome] }
 
 // markJobs monitors the locks of a command that its options select.
-func (t *Table) markJobs(names []string, o *Options) {
+func (t *Table) markJobs(names []string, mode Mode, o *Options) {
 	for i, name := range names {
-		if o.Jobs&(1<<i) == 0 && o.ExpectEvery == 0 {
-			continue
+		hasPrefix, interval := o.Jobs&(1<<i) != 0, o.ExpectEvery
+		if interval != 0 && t.runs.declaredJobs >= MaxJobs && !t.runs.byName[name].isDeclared() {
+			interval = 0
 		}
-		r := t.runs.byName[name]
-		isNew := r == nil || !r.isJob
-		if t.version < VersionJobs {
-			if isNew {
+		switch {
+		case !hasPrefix && interval == 0:
+		case t.version < VersionJobs:
+			if !t.isJob(name) {
 				t.updateRun(name, func(r *run) { r.isJob = true })
 			}
-		} else if !isNew || t.makeRoomForJob(names, o.UnixMilli) {
-			t.updateRun(name, func(r *run) { t.updateJob(r, o) })
+		case interval != 0 || t.isJob(name) || t.makeRoomForJob(names, o.UnixMilli):
+			t.updateRun(name, func(r *run) { t.updateJob(r, mode, interval, o.UnixMilli) })
 		}
 	}
 }
 
-// updateJob applies the options of a request to the job of r, which it creates if necessary.
-func (t *Table) updateJob(r *run, o *Options) {
+// isDeclared reports whether r, which may be nil, is a job with an interval.
+func (r *run) isDeclared() bool { return r != nil && r.job != nil && r.job.interval != 0 }
+
+// hasRun reports whether r, which may be nil, is a job of which h is a run.
+func (r *run) hasRun(h *hold) bool {
+	return r != nil && r.isJob && (h.mode != Shared || !r.jobState().ignoresReaders)
+}
+
+// updateJob applies a request to the job of r, which it creates if necessary.
+func (t *Table) updateJob(r *run, mode Mode, interval time.Duration, now uint64) {
 	j := &job{}
 	if r.isJob {
 		j = r.jobState()
 	}
 	r.isJob, r.job = true, j
-	if j.interval == 0 && o.ExpectEvery != 0 {
-		j.countFrom = o.UnixMilli
+	if j.interval == 0 && interval != 0 {
+		j.countFrom = now
+		t.runs.declaredJobs++
 	}
-	j.interval = cmp.Or(o.ExpectEvery, j.interval)
-	if o.UnixMilli > milliseconds(t.clock) {
-		j.epoch = o.UnixMilli - milliseconds(t.clock)
+	j.interval = cmp.Or(interval, j.interval)
+	if interval != 0 || (j.interval == 0 && mode != Shared) {
+		j.ignoresReaders = mode != Shared
+	}
+	if now > milliseconds(t.clock) {
+		j.epoch = now - milliseconds(t.clock)
 	}
 }
 
-// makeRoomForJob reports whether the table can take another job, after evicting one if necessary.
+// makeRoomForJob reports whether the table can take another job without an interval, after evicting
+// one if necessary.
 //
 // It evicts only a job that has no interval, is not failing, and is neither in use nor among the
 // requested names. It prefers a job that has never succeeded, and then the least recently used one.
 func (t *Table) makeRoomForJob(requested []string, now uint64) bool {
-	if t.runs.jobs().len() < MaxJobs {
+	if t.runs.jobs().len()-t.runs.declaredJobs < MaxJobs {
 		return true
 	}
 	var victim *run
@@ -139,6 +157,9 @@ func (t *Table) makeRoomForJob(requested []string, now uint64) bool {
 
 // removeJob stops monitoring a lock. The record of unfinished work remains for the next holder.
 func (t *Table) removeJob(r *run) {
+	if r.isDeclared() {
+		t.runs.declaredJobs--
+	}
 	if r.result.Outcome.Unfinished() {
 		t.updateRun(r.name, func(r *run) { r.isJob, r.job = false, nil })
 	} else {
@@ -175,7 +196,7 @@ func (t *Table) isJob(name string) bool {
 // work was done, so the previous hold of its locks stays the same.
 func (t *Table) endUnstarted(h *hold, o *Options) {
 	for l := range h.locks {
-		if t.isJob(l.name) {
+		if t.runs.byName[l.name].hasRun(h) {
 			t.updateRun(l.name, func(r *run) { r.setLastRun(h, o.Result, t.clock, o.UnixMilli) })
 		}
 	}
@@ -221,6 +242,7 @@ func (j *job) size() int {
 
 func (j *job) appendTo(b []byte) []byte {
 	b = session.AppendDuration(session.AppendDuration(b, j.interval), j.took)
+	b = session.AppendBool(b, j.ignoresReaders)
 	for _, n := range [...]uint64{j.countFrom, j.succeededAt, j.epoch, j.token, j.endedAt} {
 		b = binary.AppendUvarint(b, n)
 	}
@@ -229,7 +251,7 @@ func (j *job) appendTo(b []byte) []byte {
 }
 
 func readJob(c *session.Cursor) *job {
-	j := &job{interval: c.Duration(), took: c.Duration()}
+	j := &job{interval: c.Duration(), took: c.Duration(), ignoresReaders: c.Bool()}
 	j.countFrom, j.succeededAt, j.epoch, j.token, j.endedAt = c.Uint64(), c.Uint64(), c.Uint64(), c.Uint64(), c.Uint64()
 	_, j.result = readEnd(c)
 	j.result.Message = string(c.Bytes(locktypes.MaxMessageLen))

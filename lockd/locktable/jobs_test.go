@@ -58,14 +58,14 @@ func TestFloodEvictsOnlyHealthyUndeclaredJobs(t *testing.T) {
 		fx.runJob(s, "new", time.Hour, noon, locktypes.Succeeded)
 		for name, want := range map[string]bool{
 			"failed": true, "interrupted": true, "overdue": true, "declared": true, "running": true,
-			"healthy": flood == locktypes.NoOutcome, "new": flood != locktypes.Failed,
+			"healthy": flood == locktypes.NoOutcome, "new": true,
 		} {
 			if got := fx.job(name).Name != ""; got != want {
 				t.Errorf("flood of %v: %s is listed = %t, want %t", flood, name, got, want)
 			}
 		}
-		if got := fx.table.JobCount(); got != locktable.MaxJobs {
-			t.Errorf("flood of %v: got %d jobs, want a full table", flood, got)
+		if got := fx.table.JobRoom(); got != 0 {
+			t.Errorf("flood of %v: got room for %d jobs, want a full table", flood, got)
 		}
 	}
 }
@@ -170,4 +170,43 @@ func TestRetryDoesNotReachIntoNextPeriod(t *testing.T) {
 	fx.expect(start(fx.open()), locktable.Skipped)
 	fx.clock = time.Minute
 	fx.expect(start(fx.open()), locktable.Granted)
+}
+
+func TestReadersAreRunsOnlyOfASharedJob(t *testing.T) {
+	fx := newFixture(t)
+	s := fx.open()
+	read := func(interval time.Duration) uint64 {
+		a := sharedOn("job")
+		a.Request, a.Options = fx.request(s), &locktable.Options{Jobs: 1, ExpectEvery: interval}
+		token := fx.apply(&a).Reply.Token
+		if isRunning := fx.job("job").Running.Token != 0; isRunning != (interval != 0) {
+			t.Errorf("a reader with the interval %v is running = %t", interval, isRunning)
+		}
+		fx.apply(&locktable.Release{Header: succeeded, Request: fx.request(s), Name: "job", Token: token})
+		return token
+	}
+	fx.runJob(s, "job", 0, noon, locktypes.Succeeded)
+	if token := read(0); fx.job("job").Last.Token == token {
+		t.Error("a reader counts as a run of an exclusive job")
+	}
+	fx.runJob(s, "job", 0, noon, locktypes.Failed)
+	if token := read(time.Hour); fx.job("job").Last.Token != token {
+		t.Error("a failed writer hides the run of a shared job")
+	}
+}
+
+func TestDeclaredJobsHaveTheirOwnLimit(t *testing.T) {
+	fx := newFixture(t)
+	s, names := fx.open(), numberedNames("job/", 0, locktable.MaxJobs)
+	for _, name := range names {
+		fx.runJob(s, name, time.Hour, noon, locktypes.Succeeded)
+	}
+	fx.reload()
+	for _, want := range []time.Duration{0, time.Hour} {
+		fx.runJob(s, "new", time.Hour, noon, locktypes.Failed)
+		if got := fx.job("new"); got.Outcome != locktypes.Failed || got.Interval != want {
+			t.Errorf("got %+v, want a failed job with the interval %v", got, want)
+		}
+		fx.apply(&locktable.ForgetJob{Name: names[0]})
+	}
 }

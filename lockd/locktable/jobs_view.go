@@ -53,8 +53,11 @@ func (t *Table) Jobs() iter.Seq[Job] {
 	}
 }
 
-// JobCount returns the number of monitored locks.
-func (t *Table) JobCount() int { return t.runs.jobs().len() }
+// JobRoom returns the number of jobs that can be added before either limit of [MaxJobs] is reached.
+func (t *Table) JobRoom() int {
+	declared := t.runs.declaredJobs
+	return max(MaxJobs-max(declared, t.runs.jobs().len()-declared), 0)
+}
 
 // JobTable iterates over all monitored locks, least recently used first.
 func (t *Table) JobTable() iter.Seq[JobDetails] {
@@ -63,7 +66,7 @@ func (t *Table) JobTable() iter.Seq[JobDetails] {
 			j := r.jobState()
 			d := JobDetails{
 				Job:      Job{Name: r.name, Outcome: j.result.Outcome, LastSuccess: wallTime(j.succeededAt)},
-				Interval: j.interval, Due: wallTime(j.dueAt()), Slack: j.slack(), Running: t.runningHold(r.name),
+				Interval: j.interval, Due: wallTime(j.dueAt()), Slack: j.slack(), Running: t.runningHold(r),
 				Last: JobRun{
 					Token: j.token, Result: j.result, Ended: wallTime(j.endedAt), Took: j.took,
 					Metadata: j.metadata, Account: j.account,
@@ -76,9 +79,12 @@ func (t *Table) JobTable() iter.Seq[JobDetails] {
 	}
 }
 
-func (t *Table) runningHold(name string) ActiveHold {
-	if l := t.locks[name]; l != nil {
+func (t *Table) runningHold(r *run) ActiveHold {
+	if l := t.locks[r.name]; l != nil {
 		for h := range (ScannedLock{t, l}).ActiveHolds {
+			if !r.hasRun(l.holder(h.Token)) {
+				break // All holds of a lock have the same mode.
+			}
 			if h.Retained == NotEnded {
 				return h
 			}

@@ -44,7 +44,8 @@ type run struct {
 type runs struct {
 	byName map[string]*run
 	// order has the records of each outcome, by key. The jobs take the place of NoOutcome.
-	order [locktypes.Interrupted + 1]orderedList[run]
+	order        [locktypes.Interrupted + 1]orderedList[run]
+	declaredJobs int // number of jobs with an interval
 }
 
 func (s *runs) listOf(r *run) *orderedList[run] {
@@ -78,7 +79,7 @@ func (t *Table) removeRun(r *run) {
 
 // pruneRuns evicts the records beyond the limits, as far as the entry's budget allows.
 func (t *Table) pruneRuns() {
-	for t.version < VersionJobs && t.JobCount() > MaxJobs && t.hasBudget(deadlineBudget) {
+	for t.version < VersionJobs && t.runs.jobs().len() > MaxJobs && t.hasBudget(deadlineBudget) {
 		t.removeJob(t.runs.jobs().first())
 	}
 	for outcome := locktypes.Succeeded; outcome <= locktypes.Interrupted; outcome++ {
@@ -97,13 +98,20 @@ func (t *Table) recordRun(h *hold, reason EndReason, endTime time.Duration, deta
 	isKept := details != nil && details == h.details().workEnd
 	endsWork := t.version >= VersionJobs && !isKept && !isTakeover
 	for l := range h.locks {
+		r := t.runs.byName[l.name]
+		endsRun := endsWork && r.hasRun(h)
+		if endsRun {
+			r.setLastRun(h, e.Result.After(reason), endTime, e.UnixMilli)
+		}
 		if !t.replacesPrevious(l, h) {
+			if endsRun {
+				t.touch(r)
+			}
 			continue
 		}
 		if endsWork && h.mode == Exclusive && details.isSuccess() {
 			t.skipStandbys(l)
 		}
-		r := t.runs.byName[l.name]
 		if e.Result.Outcome == locktypes.NoOutcome && (r == nil || !r.isJob) {
 			if r != nil {
 				t.removeRun(r)
@@ -114,9 +122,6 @@ func (t *Table) recordRun(h *hold, reason EndReason, endTime time.Duration, deta
 			continue
 		}
 		t.updateRun(l.name, func(r *run) {
-			if r.isJob && endsWork {
-				r.setLastRun(h, e.Result.After(reason), endTime, e.UnixMilli)
-			}
 			r.token, r.result = h.token, e.Result.After(reason)
 			r.result.Message = ""
 			r.pinned = r.result.Outcome.Unfinished() && t.canPin(h)
@@ -226,6 +231,9 @@ func (l *Loader) readRun(name string, c session.Cursor) (row, error) {
 		return nil, session.ErrRange
 	}
 	l.table.runs.byName[name] = r
+	if r.isDeclared() {
+		l.table.runs.declaredJobs++
+	}
 	return r, nil
 }
 

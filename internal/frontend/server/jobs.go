@@ -20,7 +20,7 @@ func (s *Server) Jobs() (jobs []wire.Job) {
 // listJobs returns one page of the jobs that the caller may see.
 func (s *Server) listJobs(t *locktable.Table, q *query, req *wire.ListJobs, clock time.Duration) *wire.JobsReply {
 	now, budget := time.Now(), page.Budget(page.MaxBytes)
-	reply := &wire.JobsReply{ID: q.id, Now: unixMilli(now), Full: t.JobCount() >= locktable.MaxJobs}
+	reply := &wire.JobsReply{ID: q.id, Now: unixMilli(now), Full: t.JobRoom() == 0}
 	for _, job := range s.jobRows(t, clock, now) {
 		isVisible := q.identity == nil || maySee(q.identity, job.Name)
 		if !isVisible || job.Name <= req.After || !strings.HasPrefix(job.Name, req.Prefix) {
@@ -39,7 +39,7 @@ func (s *Server) listJobs(t *locktable.Table, q *query, req *wire.ListJobs, cloc
 }
 
 func (s *Server) jobRows(t *locktable.Table, clock time.Duration, now time.Time) []wire.Job {
-	jobs := make([]wire.Job, 0, t.JobCount())
+	var jobs []wire.Job
 	for d := range t.JobTable() {
 		job := wire.Job{
 			Name: d.Name, Interval: d.Interval, LastSuccess: unixMilli(d.LastSuccess), Due: unixMilli(d.Due),

@@ -20,14 +20,17 @@ func (j *jobInstruments) create(b *observableBuilder) {
 	j.due = b.seconds("lockd.job.due.timestamp", "Unix time after which a job is overdue. Same on every node.")
 	j.lastOutcome = b.gauge("lockd.job.last_outcome", "", "1 for the outcome of a job's last run. Same on every node.")
 	j.status = b.gauge("lockd.job.status", "", "1 for the status of a job, as in lockd jobs.")
-	j.free = b.gauge("lockd.job.table.free", "{job}", "Unused entries of the job table. Same on every node.")
+	j.free = b.gauge("lockd.job.table.free", "{job}", "Jobs that fit before the table is full. Same on every node.")
 }
 
+// observe reports the failing jobs first, because the SDK's default limit on the series of a metric
+// is just below the size of a completely full table.
 func (j *jobInstruments) observe(observer metric.Observer, jobs []wire.Job) {
-	observer.ObserveInt64(j.free, int64(max(locktypes.MaxJobs-len(jobs), 0)))
-	for i := range jobs {
-		if jobs[i].Status != locktypes.JobUnmonitored {
-			j.observeJob(observer, &jobs[i])
+	for _, isFailing := range []bool{true, false} {
+		for i := range jobs {
+			if status := jobs[i].Status; status != locktypes.JobUnmonitored && status.Failing() == isFailing {
+				j.observeJob(observer, &jobs[i])
+			}
 		}
 	}
 }

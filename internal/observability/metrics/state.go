@@ -207,6 +207,7 @@ func (g *gauges) observeTable(observer metric.Observer, sources Sources) {
 		locks, live, endedSessions := t.Len()
 		holds, waits := t.Totals()
 		observer.ObserveInt64(g.size, int64(t.Size()))
+		observer.ObserveInt64(g.jobs.free, int64(t.JobRoom()))
 		observer.ObserveInt64(g.locks, int64(locks))
 		observer.ObserveInt64(g.holds, int64(holds))
 		observer.ObserveInt64(g.waiters, int64(waits))

@@ -2,7 +2,7 @@ package locktypes
 
 import "time"
 
-// MaxJobs is the capacity of the job table.
+// MaxJobs limits the jobs with an interval, and separately the others.
 const MaxJobs = 1000
 
 // Bounds of a job's expected interval.

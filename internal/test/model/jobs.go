@@ -49,13 +49,18 @@ func retriesFailed(a *locktable.Acquire) bool { return a.Options != nil && a.Opt
 func isUnstarted(a *locktable.Acquire) bool   { return a.Options != nil && a.Options.NotStarted }
 
 // markJob monitors the lock with index i in a command, if the command's options select it.
-func (m *Model) markJob(i int, name string, o *locktable.Options) {
+func (m *Model) markJob(i int, name string, mode locktable.Mode, o *locktable.Options) {
 	if o == nil || (o.Jobs>>i&1 == 0 && o.ExpectEvery == 0) {
 		return
 	}
 	job := cmp.Or(m.jobs[name], &Job{Name: name})
 	job.Interval = cmp.Or(o.ExpectEvery, job.Interval)
 	m.jobs[name] = job
+	if o.ExpectEvery != 0 {
+		m.ignoresReaders[name] = mode != locktable.Shared
+	} else if m.version >= locktable.VersionJobs && job.Interval == 0 && mode != locktable.Shared {
+		m.ignoresReaders[name] = true
+	}
 	m.copyRunToJob(name)
 }
 
@@ -68,7 +73,7 @@ func (m *Model) copyRunToJob(name string) {
 
 // endWork is called once for each name of a hold, when its work has ended.
 func (m *Model) endWork(h *hold, name string, outcome locktypes.Outcome) {
-	if job := m.jobs[name]; job != nil {
+	if job := m.jobs[name]; job != nil && (h.mode != locktable.Shared || !m.ignoresReaders[name]) {
 		job.Token, job.Outcome = h.token, outcome
 		if outcome == locktypes.Succeeded {
 			job.LastSuccess = h.releasedAt
@@ -128,6 +133,7 @@ func (m *Model) forgetJob(name string) locktable.Reply {
 		return locktable.Reply{Code: locktable.Gone}
 	}
 	delete(m.jobs, name)
+	delete(m.ignoresReaders, name)
 	if m.lastRuns[name].result.Outcome < locktypes.Failed {
 		delete(m.lastRuns, name)
 	}

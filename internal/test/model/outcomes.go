@@ -89,6 +89,9 @@ func (m *Model) recordRun(h *hold, reason locktable.EndReason) {
 	endsWork := m.version >= locktable.VersionJobs && !h.isRecorded && !continues
 	h.isRecorded = true
 	for _, name := range h.names {
+		if endsWork {
+			m.endWork(h, name, r.result.Outcome)
+		}
 		if !m.becomesPrevious(h, name) {
 			continue
 		}
@@ -99,9 +102,6 @@ func (m *Model) recordRun(h *hold, reason locktable.EndReason) {
 		}
 		m.lastRuns[name] = r
 		m.copyRunToJob(name)
-		if endsWork {
-			m.endWork(h, name, r.result.Outcome)
-		}
 		if m.jobs[name] == nil && h.result.Outcome == locktypes.NoOutcome {
 			delete(m.lastRuns, name)
 		}

@@ -100,7 +100,7 @@ func (m *Model) acquire(a *locktable.Acquire) locktable.Reply {
 		return m.storeReply(s, a.Seq, locktable.Reply{Code: locktable.HoldQuota})
 	}
 	for i, name := range a.Names {
-		m.markJob(i, name, a.Options)
+		m.markJob(i, name, a.Mode, a.Options)
 	}
 	for _, name := range a.Names {
 		m.cleanUp(name)
