@@ -39,9 +39,11 @@ type job struct {
 	// epoch is the wall-clock time minus the cluster time, as of the last request for the lock. It
 	// dates a run that ends without a release.
 	epoch uint64
-	// ignoresReaders is true if shared holds are not runs. The request that declares the interval
-	// decides. Without an interval, any request in another mode sets it.
-	ignoresReaders bool
+	// isExclusive is true if only exclusive holds are runs. The request that declares the interval
+	// decides. Without an interval, the first exclusive run sets it.
+	isExclusive bool
+	// hasRepeated is true after the second success, which distinguishes a job from a generated name.
+	hasRepeated bool
 
 	// The last run. Unlike the previous hold, it can be a run that did not start.
 	token    uint64
@@ -102,7 +104,7 @@ func (r *run) isDeclared() bool { return r != nil && r.job != nil && r.job.inter
 
 // hasRun reports whether r, which may be nil, is a job of which h is a run.
 func (r *run) hasRun(h *hold) bool {
-	return r != nil && r.isJob && (h.mode != Shared || !r.jobState().ignoresReaders)
+	return r != nil && r.isJob && (h.mode == Exclusive || !r.jobState().isExclusive)
 }
 
 // updateJob applies a request to the job of r, which it creates if necessary.
@@ -117,8 +119,8 @@ func (t *Table) updateJob(r *run, mode Mode, interval time.Duration, now uint64)
 		t.runs.declaredJobs++
 	}
 	j.interval = cmp.Or(interval, j.interval)
-	if interval != 0 || (j.interval == 0 && mode != Shared) {
-		j.ignoresReaders = mode != Shared
+	if interval != 0 {
+		j.isExclusive = mode == Exclusive
 	}
 	if now > milliseconds(t.clock) {
 		j.epoch = now - milliseconds(t.clock)
@@ -128,8 +130,9 @@ func (t *Table) updateJob(r *run, mode Mode, interval time.Duration, now uint64)
 // makeRoomForJob reports whether the table can take another job without an interval, after evicting
 // one if necessary.
 //
-// It evicts only a job that has no interval, is not failing, and is neither in use nor among the
-// requested names. It prefers a job that has never succeeded, and then the least recently used one.
+// It evicts only a job that has no interval, has succeeded at most once, is not failing, and is
+// neither in use nor among the requested names. It prefers a job that has never succeeded, and then
+// the least recently used one.
 func (t *Table) makeRoomForJob(requested []string, now uint64) bool {
 	if t.runs.jobs().len()-t.runs.declaredJobs < MaxJobs {
 		return true
@@ -137,7 +140,8 @@ func (t *Table) makeRoomForJob(requested []string, now uint64) bool {
 	var victim *run
 	for r := range t.runs.jobs().all {
 		j := r.jobState()
-		if j.interval != 0 || j.result.Outcome.Unfinished() || (victim != nil && j.succeededAt != 0) {
+		isProtected := j.interval != 0 || j.hasRepeated || j.result.Outcome.Unfinished()
+		if isProtected || (victim != nil && j.succeededAt != 0) {
 			continue
 		}
 		isOverdue := j.succeededAt != 0 && j.dueAt() < cmp.Or(now, math.MaxUint64)
@@ -175,7 +179,11 @@ func (r *run) setLastRun(h *hold, result Result, endTime time.Duration, unixMill
 	if unixMilli == 0 && j.epoch != 0 {
 		j.endedAt = j.epoch + milliseconds(endTime)
 	}
+	if j.interval == 0 && h.mode == Exclusive {
+		j.isExclusive = true
+	}
 	if result.Outcome == locktypes.Succeeded {
+		j.hasRepeated = j.hasRepeated || j.succeededAt != 0
 		j.succeededAt, j.countFrom = j.endedAt, j.endedAt
 	}
 	j.metadata, j.account = h.extras().metadata, h.accountName()
@@ -237,12 +245,12 @@ func (j *job) size() int {
 	if j == nil {
 		return 0
 	}
-	return 88 + len(j.result.Message) + len(j.metadata) + len(j.account)
+	return 89 + len(j.result.Message) + len(j.metadata) + len(j.account)
 }
 
 func (j *job) appendTo(b []byte) []byte {
 	b = session.AppendDuration(session.AppendDuration(b, j.interval), j.took)
-	b = session.AppendBool(b, j.ignoresReaders)
+	b = session.AppendBool(session.AppendBool(b, j.isExclusive), j.hasRepeated)
 	for _, n := range [...]uint64{j.countFrom, j.succeededAt, j.epoch, j.token, j.endedAt} {
 		b = binary.AppendUvarint(b, n)
 	}
@@ -251,7 +259,7 @@ func (j *job) appendTo(b []byte) []byte {
 }
 
 func readJob(c *session.Cursor) *job {
-	j := &job{interval: c.Duration(), took: c.Duration(), ignoresReaders: c.Bool()}
+	j := &job{interval: c.Duration(), took: c.Duration(), isExclusive: c.Bool(), hasRepeated: c.Bool()}
 	j.countFrom, j.succeededAt, j.epoch, j.token, j.endedAt = c.Uint64(), c.Uint64(), c.Uint64(), c.Uint64(), c.Uint64()
 	_, j.result = readEnd(c)
 	j.result.Message = string(c.Bytes(locktypes.MaxMessageLen))

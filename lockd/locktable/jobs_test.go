@@ -52,13 +52,16 @@ func TestFloodEvictsOnlyHealthyUndeclaredJobs(t *testing.T) {
 		fx.runJob(s, "overdue", 0, noon.Add(-27*time.Hour), locktypes.Succeeded)
 		fx.runJob(s, "declared", time.Hour, noon, locktypes.Succeeded)
 		fx.startJob(s, "running", 0, noon)
+		fx.runJob(s, "regular", 0, noon, locktypes.Succeeded)
+		fx.runJob(s, "regular", 0, noon, locktypes.Succeeded)
+		fx.reload()
 		for _, name := range numberedNames("flood/", 0, locktable.MaxJobs) {
 			fx.runJob(s, name, 0, noon, flood)
 		}
 		fx.runJob(s, "new", time.Hour, noon, locktypes.Succeeded)
 		for name, want := range map[string]bool{
 			"failed": true, "interrupted": true, "overdue": true, "declared": true, "running": true,
-			"healthy": flood == locktypes.NoOutcome, "new": true,
+			"healthy": flood == locktypes.NoOutcome, "regular": true, "new": true,
 		} {
 			if got := fx.job(name).Name != ""; got != want {
 				t.Errorf("flood of %v: %s is listed = %t, want %t", flood, name, got, want)

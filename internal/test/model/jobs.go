@@ -57,9 +57,7 @@ func (m *Model) markJob(i int, name string, mode locktable.Mode, o *locktable.Op
 	job.Interval = cmp.Or(o.ExpectEvery, job.Interval)
 	m.jobs[name] = job
 	if o.ExpectEvery != 0 {
-		m.ignoresReaders[name] = mode != locktable.Shared
-	} else if m.version >= locktable.VersionJobs && job.Interval == 0 && mode != locktable.Shared {
-		m.ignoresReaders[name] = true
+		m.isExclusiveJob[name] = mode == locktable.Exclusive
 	}
 	m.copyRunToJob(name)
 }
@@ -73,8 +71,11 @@ func (m *Model) copyRunToJob(name string) {
 
 // endWork is called once for each name of a hold, when its work has ended.
 func (m *Model) endWork(h *hold, name string, outcome locktypes.Outcome) {
-	if job := m.jobs[name]; job != nil && (h.mode != locktable.Shared || !m.ignoresReaders[name]) {
+	if job := m.jobs[name]; job != nil && (h.mode == locktable.Exclusive || !m.isExclusiveJob[name]) {
 		job.Token, job.Outcome = h.token, outcome
+		if job.Interval == 0 && h.mode == locktable.Exclusive {
+			m.isExclusiveJob[name] = true
+		}
 		if outcome == locktypes.Succeeded {
 			job.LastSuccess = h.releasedAt
 		}
@@ -133,7 +134,7 @@ func (m *Model) forgetJob(name string) locktable.Reply {
 		return locktable.Reply{Code: locktable.Gone}
 	}
 	delete(m.jobs, name)
-	delete(m.ignoresReaders, name)
+	delete(m.isExclusiveJob, name)
 	if m.lastRuns[name].result.Outcome < locktypes.Failed {
 		delete(m.lastRuns, name)
 	}

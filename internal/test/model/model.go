@@ -28,7 +28,7 @@ type Model struct {
 	deadlines       []deadline      // in firing order
 	lastRuns        map[string]run  // by lock name
 	jobs            map[string]*Job // by lock name
-	ignoresReaders  map[string]bool // jobs whose shared holds are not runs
+	isExclusiveJob  map[string]bool // jobs whose shared holds are not runs
 	// needsRepair is true for a name whose last exclusive hold left unfinished work.
 	needsRepair map[string]bool
 
@@ -147,7 +147,7 @@ func New() *Model {
 		locks:           map[string]*lock{},
 		holds:           map[uint64]*hold{},
 		deletedLockEnds: map[string]locktable.HoldEnd{},
-		ignoresReaders:  map[string]bool{},
+		isExclusiveJob:  map[string]bool{},
 		needsRepair:     map[string]bool{},
 		lastRuns:        map[string]run{},
 		jobs:            map[string]*Job{},
