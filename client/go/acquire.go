@@ -111,6 +111,9 @@ func newAcquireRequest(
 	req.msg.Value = slices.Clone(req.msg.Value)
 	if req.job != nil {
 		req.msg.Options = slices.Collect(req.job.All)
+		if req.job.RetryFailed {
+			req.minHoldEnd = c.clock.now() + req.msg.MinHold
+		}
 	}
 	if req.session == nil {
 		req.session = c.Session()

@@ -24,7 +24,7 @@ func (skippedError) Is(target error) bool { return target == ErrNotAcquired }
 
 // RetryFailed makes [AtLeast] apply only if the hold ends with [OutcomeSucceeded], so that a failed
 // run can be repeated at once. [Client.WithLock] reports that outcome. Other holders must call
-// [Lock.SetResult]. The minimum hold time counts from the request instead of the grant.
+// [Lock.SetResult]. The minimum hold time counts from the call instead of the grant.
 //
 // A request that waits stands by. It is granted if the holder fails or dies, and fails with
 // [ErrSkipped] as soon as the holder succeeds. A request during the minimum hold time after a

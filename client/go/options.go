@@ -182,6 +182,8 @@ type acquireRequest struct {
 	hooks     *holdHooks
 	job       *locktypes.Options // copied to msg after validation; nil for most requests
 
+	minHoldEnd time.Duration // client time at which the minimum hold time of RetryFailed ends, or 0
+
 	callerCtx     context.Context // context of the acquire call, used for its values
 	reentersToken uint64          // token of the enclosing hold if the request is a re-entry
 	hasMinHold    bool            // the AtLeast option was used

@@ -34,6 +34,9 @@ func (d *driver) requestToWire(call *pendingCall, r *clientcore.Request, id uint
 	case clientcore.OpAcquire, clientcore.OpTry:
 		m := &call.acquire.msg
 		m.ID, m.Request, m.Wait = id, header, wireWait(r.Op)
+		if end := call.acquire.minHoldEnd; end != 0 {
+			m.MinHold = max(end-d.c.clock.now(), 1)
+		}
 		return m
 	case clientcore.OpRelease:
 		d.releaseMsg = wire.Release{

@@ -148,7 +148,8 @@ def _apply_job_options(request: Request, options: LockOptions) -> None:
             raise invalid("at_most must be positive")
         if request.lease_ttl:
             raise invalid("at_most does not apply to a lease (use its ttl)")
-    if _arguments.flag("retry_failed", options.get("retry_failed")):
+    request.retry_failed = _arguments.flag("retry_failed", options.get("retry_failed"))
+    if request.retry_failed:
         if not request.min_hold:
             raise invalid("retry_failed requires a positive at_least")
         if len(request.names) > 1 or request.mode != wire.EXCLUSIVE:

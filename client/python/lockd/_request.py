@@ -80,6 +80,7 @@ class Request:
     count: int = 0
     parent: int = 0
     min_hold: int = 0
+    retry_failed: bool = False
     options: tuple[Fields, ...] = ()  # none of them is droppable
     at_most: int = 0
     standby: Standby | None = None
@@ -110,12 +111,13 @@ class Request:
         return is_plain and not (self.lease_ttl or self.min_hold or may_reenter)
 
     def fields(self) -> Fields:
-        """Return the wire fields, with the wait reduced by the time that has already elapsed."""
+        """Return the wire fields, with the times that count from the call reduced accordingly."""
         wait = self.wait if self.wait in (0, wire.FOREVER) else max(self.created_at + self.wait - wire.now(), 1)
+        min_hold = max(self.created_at + self.min_hold - wire.now(), 1) if self.retry_failed else self.min_hold
         fields = [
             self.names, self.mode, self.limit, wait, self.owner, self.reentrant, self.delay,
             self.lease, self.lease_ttl, self.value, self.metadata, self.priority, self.count, self.parent,
-            self.min_hold,
+            min_hold,
         ]  # fmt: skip
         return [*fields, self.options] if self.options else fields
 

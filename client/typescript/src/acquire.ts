@@ -305,7 +305,7 @@ export class Acquisition {
       priority,
       count,
       parent?.token ?? 0,
-      nanoseconds(minHold),
+      retryFailed ? this.#remaining(minHold) : nanoseconds(minHold),
       options,
     ];
     // An older node rejects the separate types, whereas it would ignore the fields.
@@ -362,8 +362,12 @@ export class Acquisition {
   #remainingWait(): number | bigint {
     if (this.#params.wait === Infinity) return FOREVER;
     if (this.#params.wait === 0) return 0;
-    // The minimum is 1 ns, because 0 would turn the retry into a non-blocking request.
-    return Math.max(nanoseconds(this.#startTime + this.#params.wait - this.#context.clock.now()), 1);
+    return this.#remaining(this.#params.wait);
+  }
+
+  /** Returns the nanoseconds left of a time that started with the call. 0 would disable its option. */
+  #remaining(milliseconds: number): number {
+    return Math.max(nanoseconds(this.#startTime + milliseconds - this.#context.clock.now()), 1);
   }
 
   /** Runs the `prepare` callback. A failure does not affect the request. */

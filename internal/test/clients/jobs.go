@@ -79,12 +79,18 @@ func standbySurvivesDisconnect(fx *fixture) {
 	d.checkStandbysSurvive(func() { d.proxy.reset(disconnect) })
 }
 
+// standbySurvivesSessionLoss also checks that the minimum hold time still counts from the call. It
+// would otherwise reach into the job's next period.
 func standbySurvivesSessionLoss(fx *fixture) {
 	d := fx.connect(shortTTL)
+	var outage time.Duration
 	d.checkStandbysSurvive(func() {
+		start := time.Now()
 		d.proxy.reset(disconnect)
 		fx.awaitLock("a", 1, 0)
+		outage = time.Since(start)
 	})
+	checkEqual(fx, "minimum hold includes the outage", fx.info("a").Holders[0].Left <= time.Hour-outage, true)
 }
 
 func expectedInterval(fx *fixture) {

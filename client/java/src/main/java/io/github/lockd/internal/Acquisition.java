@@ -172,8 +172,8 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
         wasSentEarly = !isOrdered;
         boolean hasOwnMetadata = spec.isLease() || spec.isCandidate || trace != Trace.NONE;
         byte[] metadata = hasOwnMetadata ? engine.metadata(trace, spec.isCandidate) : null;
-        command = session.commands.sendAcquire(this,
-                () -> spec.request(remainingWait(), owner, ancestor != null, leaseId, metadata), this::onAnswer);
+        command = session.commands.sendAcquire(this, () -> spec.request(
+                remainingWait(), Clock.now() - createdAt, owner, ancestor != null, leaseId, metadata), this::onAnswer);
     }
 
     /** Enforces the wait timeout of a request that the cluster has not received. */

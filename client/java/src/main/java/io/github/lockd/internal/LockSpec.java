@@ -122,9 +122,11 @@ final class LockSpec {
         return isReentrant && mode == held.mode && names.equals(held.names);
     }
 
-    Request request(long wait, long owner, boolean reenters, UUID lease, byte[] metadata) {
+    /** Returns the request of a call that started {@code elapsed} nanoseconds ago. */
+    Request request(long wait, long elapsed, long owner, boolean reenters, UUID lease, byte[] metadata) {
+        long remainingMinHold = retriesFailed ? Math.max(minHold - elapsed, 1) : minHold;
         return Request.acquire(new Request.Acquire(names, mode, slots, wait, owner, reenters, lockDelay, lease,
                 leaseTtl, value, metadata, priority, slotCount > 1 ? slotCount : 0,
-                parent == null ? 0 : parent.token(), minHold, retriesFailed, jobInterval));
+                parent == null ? 0 : parent.token(), remainingMinHold, retriesFailed, jobInterval));
     }
 }
