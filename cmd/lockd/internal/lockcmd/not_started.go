@@ -13,15 +13,14 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/cmd/lockd/internal/command"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/supervise"
 	"github.com/lockd/lockd/internal/platform/proctree"
 )
 
 const (
-	// notStartedTimeout limits the delay that reportNotStarted adds during an outage, for a
-	// lock that may not be a job.
+	// notStartedTimeout limits the delay that reportNotStarted adds if its only endpoint does not
+	// respond, for a lock that may not be a job.
 	notStartedTimeout = time.Second
 	// maxInterpreterLine is the length of the longest "#!" line that Linux reads, in bytes.
 	maxInterpreterLine = 256
@@ -92,9 +91,9 @@ func notStartedResult(code int) client.Result {
 // reportNotStarted records a failed run if the lock is a job. It ignores errors, which would
 // distract from the error of the command.
 func (c *runner) reportNotStarted(ctx context.Context, req *lockRequest, code int) {
-	timeout := min(notStartedTimeout, c.Timeout())
-	if c.Flags.IsSet("expect-every") { // certainly a job, so outlast a failed node or an election
-		timeout = min(command.CloseTimeout, c.Timeout())
+	timeout := c.Timeout() // as for a run, so that the report outlasts a hung node or an election
+	if len(c.Endpoints()) == 1 && !c.Flags.IsSet("expect-every") {
+		timeout = min(timeout, notStartedTimeout)
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

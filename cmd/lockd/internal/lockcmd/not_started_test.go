@@ -6,6 +6,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
@@ -54,16 +55,35 @@ func TestUnstartableJobFails(t *testing.T) {
 	}
 }
 
+func TestStartFailureIsRecordedDespiteHungNode(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	endpoint, c := clitest.StartServerAndClient(t)
+	endpoints := clitest.NewProxy(t).Addr().String() + "," + endpoint
+	for _, name := range strings.Fields("a b c d e f") { // the client tries the endpoints in random order
+		if err := clitest.MustLock(t, c, name, client.ExpectEvery(time.Hour)).Unlock(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		clitest.Run(t, endpoints, "lock", name, "--timeout", "1m", "--", "no-such-program")
+		if table, err := c.Jobs(t.Context(), name); err != nil || table.Jobs[0].Status != client.JobFailed {
+			t.Fatalf("Jobs(%q) = %+v, %v; want a failed job", name, table, err)
+		}
+	}
+}
+
 func TestUnrecordedStartFailureIsSilent(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
 	held, c := clitest.StartServerAndClient(t)
 	clitest.MustLock(t, c, "a")
-	for name, endpoint := range map[string]string{
-		"held": held, "old": clitest.StartServer(t, limitToVersion7), "unreachable": clitest.ClosedAddress(t),
+	const job = "--timeout 1h --expect-every 1h"
+	for name, test := range map[string]struct{ endpoint, flags string }{
+		"held":             {held, job},
+		"old":              {clitest.StartServer(t, limitToVersion7), job},
+		"unreachable job":  {clitest.ClosedAddress(t), "--timeout 100ms --expect-every 1h"},
+		"unreachable lock": {clitest.ClosedAddress(t), "--timeout 1h"},
 	} {
-		_, stderr, code := clitest.Run(t, endpoint,
-			strings.Fields("lock a --timeout 1h --expect-every 1h -- no-such-program")...)
+		_, stderr, code := clitest.Run(t, test.endpoint, strings.Fields("lock a "+test.flags+" -- no-such-program")...)
 		if code != exit.NotFound || stderr != "lockd: no-such-program: command not found\n" {
 			t.Errorf("%s: got exit code %d (want %d), stderr %q", name, code, exit.NotFound, stderr)
 		}
