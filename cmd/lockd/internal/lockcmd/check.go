@@ -89,10 +89,5 @@ func (p *checkPenalty) endTerm(check *supervise.Check) time.Duration {
 	return p.backoff
 }
 
-// priority returns the priority of the next campaign.
-func (p *checkPenalty) priority(configured int) int {
-	if p.backoff > 0 {
-		return 0
-	}
-	return configured
-}
+// isActive reports whether the candidate has failed its check, and has not recovered since.
+func (p *checkPenalty) isActive() bool { return p.backoff > 0 }

@@ -52,6 +52,17 @@ func TestUnhealthyLeaderLosesItsPriority(t *testing.T) {
 	}
 }
 
+func TestLeaderLosesItsPriorityAtTimeLimit(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	endpoint, c := clitest.StartServerAndClient(t)
+	startShell(t, endpoint, "elect a --priority 90 --at-most 100ms --lock-delay 1m", "exec sleep 600")
+	waitForQueue(t, c, 1)
+	if info, err := c.Get(t.Context(), "a"); err != nil || info.Waiters[0].Priority != 0 {
+		t.Errorf("Get() = %+v, %v; want a waiter with priority 0", info, err)
+	}
+}
+
 func TestSignalEndsCheckBackoff(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
@@ -107,18 +118,18 @@ func TestCheckPenaltyLastsUntilRecovery(t *testing.T) {
 	for i, term := range []struct {
 		check    *supervise.Check
 		pause    time.Duration
-		priority int
+		isActive bool
 	}{
-		{&supervise.Check{}, 0, 9},
-		{&supervise.Check{Failed: true}, time.Second, 0},
-		{nil, 0, 0},
-		{&supervise.Check{HealthyFor: time.Second}, 0, 0},
-		{&supervise.Check{HealthyFor: time.Second, Failed: true}, 2 * time.Second, 0},
-		{&supervise.Check{HealthyFor: time.Hour, Failed: true}, time.Second, 0},
-		{&supervise.Check{HealthyFor: time.Hour}, 0, 9},
+		{&supervise.Check{}, 0, false},
+		{&supervise.Check{Failed: true}, time.Second, true},
+		{nil, 0, true},
+		{&supervise.Check{HealthyFor: time.Second}, 0, true},
+		{&supervise.Check{HealthyFor: time.Second, Failed: true}, 2 * time.Second, true},
+		{&supervise.Check{HealthyFor: time.Hour, Failed: true}, time.Second, true},
+		{&supervise.Check{HealthyFor: time.Hour}, 0, false},
 	} {
-		if pause := p.endTerm(term.check); pause != term.pause || p.priority(9) != term.priority {
-			t.Errorf("term %d: got pause %v and priority %d, want %+v", i, pause, p.priority(9), term)
+		if pause := p.endTerm(term.check); pause != term.pause || p.isActive() != term.isActive {
+			t.Errorf("term %d: got pause %v and active = %t, want %+v", i, pause, p.isActive(), term)
 		}
 	}
 	for range 100 {

@@ -30,7 +30,7 @@ hold and work ended; see "lockd help lock".
 --check replaces a leader that hangs. The check has the command's environment.
 After 3 failures in a row, leadership is lost. The candidate pauses for 1s,
 which doubles up to 1m while its terms keep failing, and campaigns with
-priority 0.
+priority 0. The campaign after --at-most also has priority 0.
 
 Use --service under systemd or Kubernetes. lockd then waits at startup until the
 cluster is available, and a standby ignores SIGHUP. When the command exits,
@@ -101,7 +101,10 @@ func runElect(ctx context.Context, c *runner) error {
 				if err := c.pauseAfterLoss(ctx, sigs, err, penalty.endTerm(c.check)); err != nil {
 					return err
 				}
-				req.options = append(LockOptions(c.Flags), client.Priority(penalty.priority(c.Flags.Int("priority"))))
+				req.options = LockOptions(c.Flags)
+				if _, wasStuck := errors.AsType[supervise.StuckError](err); wasStuck || penalty.isActive() {
+					req.options = append(req.options, client.Priority(0))
+				}
 				c.service.set(ctx, waitingForCluster)
 				c.startedAt = time.Now()
 			}
