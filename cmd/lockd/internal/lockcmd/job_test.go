@@ -93,6 +93,31 @@ func TestStandbySurvivesOutages(t *testing.T) {
 	expectExit(t, p, 7, "")
 }
 
+// The minimum hold time would otherwise reach into the job's next period.
+func TestOutageAtStartCountsTowardMinHold(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	for _, wait := range []string{"", "--wait 1h"} {
+		endpoint, c := clitest.StartServerAndClient(t)
+		proxy := clitest.NewProxy(t)
+		p := startShell(t, proxy.Addr().String(), standbyArgs+"-q --timeout 500ms "+wait, "true")
+		conn, err := proxy.Accept()
+		if err != nil {
+			t.Fatal(err)
+		}
+		start := time.Now()
+		// The outage lasts until a longer --timeout has passed.
+		clitest.Run(t, proxy.Addr().String(), "lock", "b", "--timeout", "1s")
+		outage := time.Since(start)
+		_ = conn.Close()
+		proxy.Start(t, endpoint)
+		expectExit(t, p, 0, "")
+		if info, err := c.Get(t.Context(), "a"); err != nil || info.Holders[0].Left > time.Hour-outage {
+			t.Errorf("%q: Get() = %+v, %v; want a minimum hold time without the outage", wait, info, err)
+		}
+	}
+}
+
 func TestStandbyReportsUnusableCluster(t *testing.T) {
 	tier.System(t)
 	t.Parallel()

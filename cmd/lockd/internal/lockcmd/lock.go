@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -230,8 +231,8 @@ func (c *runner) withSession(
 	switch {
 	case req.isService && !req.hasLimit():
 		s, err = c.awaitSession(ctx, sigs, cl)
-	case req.retryFailed && req.maxWait > c.Timeout():
-		s, err = openSession(ctx, sigs, cl, req.maxWait)
+	case req.retryFailed && !req.tryOnly:
+		s, err = openSession(ctx, sigs, cl, max(cmp.Or(req.maxWait, math.MaxInt64), c.Timeout()))
 		req.waited = time.Since(c.startedAt)
 	default:
 		s, err = openSession(ctx, sigs, cl, c.Timeout())

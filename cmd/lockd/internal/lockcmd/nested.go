@@ -107,6 +107,9 @@ func (c *runner) requestLock(
 		if req.maxWait > 0 {
 			options = append(options, client.MaxWait(req.remainingWait()))
 		}
+		if req.retryFailed { // the minimum hold time includes the time for connecting
+			options = append(options, client.AtLeast(max(req.minHold-time.Since(c.startedAt), 1)))
+		}
 		if len(blockedLocks) > 0 {
 			options = append(options, client.Parent(blockedLocks[0]))
 		}
