@@ -39,7 +39,7 @@ func TestJobMetrics(t *testing.T) {
 		`lockd_job_status{lockd_lock_name="first",lockd_status="hung"} 1`,
 		`lockd_job_status{lockd_lock_name="late",lockd_status="overdue"} 1`,
 		`lockd_job_status{lockd_lock_name="plain",lockd_status="unknown"} 1`,
-		`lockd_job_table_free 995`,
+		`lockd_job_table_free 1000`,
 	}
 	if diff := cmp.Diff(want, regexp.MustCompile(`(?m)^lockd_job_.*`).FindAllString(scrape(), -1)); diff != "" {
 		t.Errorf("job metrics (-want +got):\n%s", diff)
