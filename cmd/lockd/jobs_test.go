@@ -74,3 +74,28 @@ func TestForgetJobOnOlderCluster(t *testing.T) {
 	endpoint := clitest.StartServer(t, func(_ int, c *lockd.Config) { c.MaxClusterVersion = 7 })
 	checkOutput(t, endpoint, "jobs forget a", exit.Unavailable, `too old.*\n.*upgrade all nodes`)
 }
+
+func TestWhyReportsFailingJob(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	endpoint, c := startCurrentServer(t)
+	often, hourly := client.ExpectEvery(time.Second), client.ExpectEvery(time.Hour)
+	finishJob(t, clitest.MustLock(t, c, "late", often), succeededRun)
+	hung := clitest.MustLock(t, c, "hung", often)
+	finishJob(t, clitest.MustLock(t, c, "failed", hourly), failedRun)
+	finishJob(t, clitest.MustLock(t, c, "healthy", hourly), succeededRun)
+	clitest.WaitFor(t, "the job is hung", func() bool {
+		table, err := c.Jobs(t.Context(), "hung")
+		return err == nil && table.Jobs[0].Status == client.JobHung
+	})
+	const past = ` +\d+-\d+-\d+ \S+ \(\S+ ago\)\n`
+	checkOutput(t, endpoint, "why late", 0, `^"late" is free.*\n\njob status: overdue\n.*\n  success`+past+`  due`+past)
+	checkOutput(t, endpoint, "why hung", 0,
+		fmt.Sprintf(`(?s)job status: hung\n  success +none\n.*may be hung.*lockd break hung --token %d`, hung.Token()))
+	checkOutput(t, endpoint, "why failed --stale", 0,
+		`job status: failed\n  last run +failed, exit code 3: "disk full" \(\S+ ago.*\)\n  success +none\n\n`)
+	checkOutput(t, endpoint, "why healthy", 0, `granted now\n$`)
+	checkOutput(t, endpoint, "why fail", 0, `granted now\n$`)
+	checkOutput(t, endpoint, "why late -o json", 0, `(?s)"obstacle": "none".*"job": \{.*"status": "overdue"`)
+	checkOutput(t, endpoint, "why fail -o json", 0, `"unusually_long": false\n\}`)
+}

@@ -37,7 +37,8 @@ For up to three holders, it shows whether the holder is connected, when its hold
 expires, any pending break, and the next step. Holders that appear to be stuck
 come first. It reports if the previous run failed or was interrupted. For a free
 lock, it also reports an expiry or break, looks back 24 hours, and lists Redis
-keys that add a prefix to NAME.
+keys that add a prefix to NAME. For a job that needs attention, it shows the
+status, the last run and the last success. JSON has any job in the field "job".
 
 A hold is unusually long after one second and three times the median of at least
 three earlier holds, without the time that --at-least added. The leader of an
@@ -88,7 +89,8 @@ func runWhy(ctx context.Context, c *cmdContext) error {
 		if err != nil {
 			return err
 		}
-		if err := c.printExplanation(w); err != nil || c.JSON || w.Obstacle != client.ObstacleNone || w.Lock.Held > 0 {
+		err = c.printExplanation(w, c.lookUpJob(ctx, cl, args[0]))
+		if err != nil || c.JSON || w.Obstacle != client.ObstacleNone || w.Lock.Held > 0 {
 			return err
 		}
 		if err := c.printPrefixedKeys(ctx, cl, args[0]); err != nil {
@@ -121,27 +123,35 @@ func (c *cmdContext) queryWithStaleHint(ctx context.Context, f func(context.Cont
 
 // printExplanation prints the result of "lockd why". Scripts can rely on the first line, and on the
 // expected wait in the second, so those lines are wrapped only on a terminal.
-func (c *cmdContext) printExplanation(e client.Explanation) error {
+func (c *cmdContext) printExplanation(e client.Explanation, job jobRow) error {
 	if c.JSON {
-		return c.PrintJSON(apitypes.NewExplanation(e.Lock.Name, e))
+		out := struct {
+			apitypes.Explanation
+			Job apitypes.Job `json:"job,omitzero"`
+		}{Explanation: apitypes.NewExplanation(e.Lock.Name, e)}
+		if job.Name != "" {
+			out.Job = apitypes.NewJob(job.Job)
+		}
+		return c.PrintJSON(out)
 	}
 	text, width := output.Sanitize(apitypes.Explain(e)), c.textWidth()
 	if terminal.IsTerminal(c.Stdout) {
 		text = wrapText(text, width)
 	}
 	text += "\n"
-	isElection := len(e.Lock.Holders) == 1 && classifyHolder(e, e.Lock.Holders[0]) == holderLeader
+	isElection := len(e.Lock.Holders) == 1 && classifyHolder(e, job, e.Lock.Holders[0]) == holderLeader
 	if e.Holds > 0 && !isElection {
 		text += "expected wait: " + output.FormatEstimate(e) + "\n"
 	}
+	text += job.formatFailure(width)
 	switch {
 	case e.Obstacle == client.ObstacleQueue && len(e.Lock.Waiters) > 0:
 		text += "\n" + formatWaiterDetails(e.Lock.Waiters[0], 1, width)
 		if slices.ContainsFunc(e.Lock.Holders, func(h client.Holder) bool { return blocksOwnSession(e.Lock, h) }) {
-			text += formatBlockers(e, width)
+			text += formatBlockers(e, job, width)
 		}
 	case e.Obstacle != client.ObstacleNone && e.Obstacle != client.ObstacleRestore && len(e.Lock.Holders) > 0:
-		text += formatBlockers(e, width)
+		text += formatBlockers(e, job, width)
 	}
 	if e.Obstacle != client.ObstacleNone || e.Lock.Held > 0 { // see printPreviousHold for a free lock
 		text += paragraph(describeUnfinishedRun(e.Lock))
@@ -156,10 +166,10 @@ func (c *cmdContext) printExplanation(e client.Explanation) error {
 }
 
 // formatBlockers describes the holders that are most likely to be stuck, each with the next step.
-func formatBlockers(e client.Explanation, width int) string {
+func formatBlockers(e client.Explanation, job jobRow, width int) string {
 	holders := slices.Clone(e.Lock.Holders)
 	slices.SortStableFunc(holders, func(a, b client.Holder) int {
-		return cmp.Compare(classifyHolder(e, a), classifyHolder(e, b))
+		return cmp.Compare(classifyHolder(e, job, a), classifyHolder(e, job, b))
 	})
 	holders = holders[:min(len(holders), maxExplainedHolders)]
 	var b strings.Builder
@@ -169,7 +179,7 @@ func formatBlockers(e client.Explanation, width int) string {
 			details.add("held for", apitypes.ApproxDuration(h.Since))
 			details.add("history", formatTypicalHold(e, h))
 		}
-		advice, command := advise(e, h)
+		advice, command := advise(e, job, h)
 		fmt.Fprintf(&b, "\n%s%s\n%s\n", formatHolderDetails(h, width), details.text.String(), wrapText(advice, width))
 		if command != "" {
 			fmt.Fprintf(&b, "  %s\n", output.Sanitize(command))

@@ -28,7 +28,7 @@ const (
 	holderUnresponsive
 	holderIdleLease   // a lease that was never renewed, or whose renewal is overdue
 	holderSelfWaiting // alive, and blocks a later request of its own session
-	holderOverdue     // alive, but has held the lock unusually long
+	holderOverdue     // alive, but has held the lock unusually long, or runs a hung job
 	holderUnknown
 	holderActiveLease
 	holderHealthy
@@ -37,7 +37,7 @@ const (
 	holderEnded    // remains only for its lock-delay
 )
 
-func classifyHolder(e client.Explanation, h client.Holder) holderCondition {
+func classifyHolder(e client.Explanation, job jobRow, h client.Holder) holderCondition {
 	l := h.Liveness
 	switch {
 	case h.Ended != client.EndUnknown:
@@ -57,7 +57,7 @@ func classifyHolder(e client.Explanation, h client.Holder) holderCondition {
 		return holderIdleLease
 	case blocksOwnSession(e.Lock, h):
 		return holderSelfWaiting
-	case apitypes.UnusuallyLong(e, h):
+	case apitypes.UnusuallyLong(e, h), job.isHung(h):
 		return holderOverdue
 	case l.State == client.LivenessLease:
 		return holderActiveLease
@@ -87,19 +87,19 @@ func blocksOwnSession(l client.LockInfo, h client.Holder) bool {
 
 // advise interprets the condition of a holder. It returns the diagnosis with the next step, and the
 // command for that step if there is one.
-func advise(e client.Explanation, h client.Holder) (advice, command string) {
+func advise(e client.Explanation, job jobRow, h client.Holder) (advice, command string) {
 	expiresIn := apitypes.ApproxDuration(h.Liveness.ExpiresIn)
 	breakCommand := func(flags string) string {
 		return formatCommand("break", e.Lock.Name, fmt.Sprintf("--token %d %s", h.Token, flags))
 	}
 	if h.IsKey {
-		advice, flags := adviseOnKey(e, h)
+		advice, flags := adviseOnKey(e, job, h)
 		if flags == "" {
 			return advice, ""
 		}
 		return advice, breakCommand(flags)
 	}
-	switch classifyHolder(e, h) {
+	switch classifyHolder(e, job, h) {
 	case holderBreaking:
 		if h.Lease != (client.LeaseID{}) {
 			return "A break is pending, but a lease lasts until its owner releases it or it expires. " +
@@ -130,7 +130,11 @@ func advise(e client.Explanation, h client.Holder) (advice, command string) {
 				"does not end, look for code that requests the lock while holding it, and run:",
 			breakCommand("--reason 'nested request'")
 	case holderOverdue:
-		return describeAlive(h) + ", but has held the lock much longer than usual, so it may be hung. " +
+		symptom := "has held the lock much longer than usual"
+		if job.isHung(h) {
+			symptom = "its job is past its due time"
+		}
+		return describeAlive(h) + ", but " + symptom + ", so it may be hung. " +
 				"Its keepalives prevent expiry. Check the process, and if it is hung, run:",
 			breakCommand("--reason 'holder is hung'")
 	case holderUnknown:

@@ -9,7 +9,7 @@ import (
 //
 // The client of a key has no session and receives no notifications, so only its renewals show that
 // it is alive. Many Redis clients never renew.
-func adviseOnKey(e client.Explanation, h client.Holder) (advice, breakFlags string) {
+func adviseOnKey(e client.Explanation, job jobRow, h client.Holder) (advice, breakFlags string) {
 	const (
 		ifFinished = "If you have verified that the client has finished, free the lock now:"
 		breakNow   = "--now --reason 'client gone'"
@@ -39,7 +39,7 @@ func adviseOnKey(e client.Explanation, h client.Holder) (advice, breakFlags stri
 	case isKubernetes:
 		return holder + " that its leader is renewing. A leader keeps its Lease for as long as it runs. " +
 			"To force a new election, run:", "--reason 'new election'"
-	case apitypes.UnusuallyLong(e, h):
+	case apitypes.UnusuallyLong(e, h), job.isHung(h):
 		return holder + " that its client is renewing, but it has lasted much longer than usual, so the " +
 			"client may be hung. Check the client, and if it is hung, stop its renewals:", "--reason 'client is hung'"
 	}

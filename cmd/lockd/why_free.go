@@ -20,18 +20,19 @@ const (
 // printAvailableSemaphore explains a semaphore that has a free slot, but rejects other requests.
 func (c *cmdContext) printAvailableSemaphore(ctx context.Context, cl *client.Client, e client.Explanation) error {
 	name := e.Lock.Name
+	job := c.lookUpJob(ctx, cl, name)
 	note := "\n" + wrapText("The lock is a semaphore, so exclusive and shared requests fail. "+
 		"To Redis and Kubernetes clients, it appears to be held.", c.textWidth()) + "\n"
 	if e.Lock.Held > 0 {
-		if err := c.printExplanation(e); err != nil {
+		if err := c.printExplanation(e, job); err != nil {
 			return err
 		}
 		_, err := fmt.Fprint(c.Stdout, note)
 		return err
 	}
 	_, err := fmt.Fprintf(c.Stdout,
-		"%q is free: only a request for a slot would be granted\n%sTo make it an ordinary lock, run:\n  %s reset\n",
-		name, note, output.Sanitize(formatCommand("slots", name)))
+		"%q is free: only a request for a slot would be granted\n%sTo make it an ordinary lock, run:\n  %s reset\n%s",
+		name, note, output.Sanitize(formatCommand("slots", name)), job.formatFailure(c.textWidth()))
 	if err != nil {
 		return err
 	}

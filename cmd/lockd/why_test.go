@@ -110,7 +110,7 @@ func TestWhyDistinguishesIncidents(t *testing.T) {
 			if h.Ended != client.EndUnknown {
 				e.Obstacle, e.Left = client.ObstacleDelay, h.Left
 			}
-			out := mustCapture(t, false, func(c *cmdContext) error { return c.printExplanation(e) })
+			out := mustCapture(t, false, func(c *cmdContext) error { return c.printExplanation(e, jobRow{}) })
 			_, details, _ := strings.Cut(out, "\n") // the first line is wrapped only on a terminal
 			checkWidth(t, details)
 			all.WriteString("-- " + incident.name + " --\n" + out)
@@ -129,7 +129,7 @@ func TestWhyListsStuckHoldersFirst(t *testing.T) {
 	dead := sampleHolder()
 	dead.Identity, dead.Liveness.State = "dead", client.LivenessDisconnected
 	e := explanationWith(sampleHolder(), sampleHolder(), sampleHolder(), sampleHolder(), dead)
-	out := mustCapture(t, false, func(c *cmdContext) error { return c.printExplanation(e) })
+	out := mustCapture(t, false, func(c *cmdContext) error { return c.printExplanation(e, jobRow{}) })
 	if !strings.HasPrefix(strings.Split(out, "\n")[2], "holder dead ") || !strings.Contains(out, "2 more holders") {
 		t.Errorf("want the disconnected holder first and two holders omitted, got:\n%s", out)
 	}
@@ -202,8 +202,8 @@ func TestClientTextIsInertInWhyAndShow(t *testing.T) {
 	queued.Obstacle = client.ObstacleQueue
 	for name, printResult := range map[string]func(*cmdContext) error{
 		"show":       func(c *cmdContext) error { return c.printLock(held.Lock) },
-		"why held":   func(c *cmdContext) error { return c.printExplanation(held) },
-		"why queued": func(c *cmdContext) error { return c.printExplanation(queued) },
+		"why held":   func(c *cmdContext) error { return c.printExplanation(held, jobRow{}) },
+		"why queued": func(c *cmdContext) error { return c.printExplanation(queued, jobRow{}) },
 	} {
 		for _, asJSON := range []bool{false, true} {
 			out := mustCapture(t, asJSON, printResult)
@@ -277,7 +277,7 @@ func TestWhySuggestsBreakWithReason(t *testing.T) {
 	breaking := lease
 	breaking.Broken = &client.BrokenError{}
 	for _, h := range []client.Holder{hung, lease, breaking} {
-		if advice, command := advise(explanationWith(h), h); !strings.Contains(command, " --reason '") {
+		if advice, command := advise(explanationWith(h), jobRow{}, h); !strings.Contains(command, " --reason '") {
 			t.Errorf("%s\ngot %q, want a command with a reason", advice, command)
 		}
 	}
@@ -287,7 +287,8 @@ func TestWhyStatesAgeOfOldKeepAlive(t *testing.T) {
 	for _, heldFor := range []time.Duration{5 * time.Minute, time.Hour} {
 		h := sampleHolder()
 		h.Since, h.Liveness.KeepAliveAge = heldFor, 4*time.Minute
-		if advice, _ := advise(explanationWith(h), h); !strings.HasPrefix(advice, "The holder was last alive 4m ago") {
+		advice, _ := advise(explanationWith(h), jobRow{}, h)
+		if !strings.HasPrefix(advice, "The holder was last alive 4m ago") {
 			t.Errorf("held for %v: got %q, want the age of the keepalive", heldFor, advice)
 		}
 	}
@@ -392,7 +393,7 @@ func TestWhyReportsClientThatMayWaitForItself(t *testing.T) {
 			e.Lock.Holders = append(e.Lock.Holders, client.Holder{Session: other, Mode: test.mode})
 		}
 		for _, e.Obstacle = range []client.Obstacle{client.ObstacleHeld, client.ObstacleQueue} {
-			out := mustCapture(t, false, func(c *cmdContext) error { return c.printExplanation(e) })
+			out := mustCapture(t, false, func(c *cmdContext) error { return c.printExplanation(e, jobRow{}) })
 			if strings.Contains(out, "itself") != test.want {
 				t.Errorf("%s: want the diagnosis: %t, got:\n%s", name, test.want, out)
 			}

@@ -45,13 +45,18 @@ type ForgottenJobs struct {
 func NewJobTable(t client.JobTable) JobTable {
 	out := JobTable{Now: FormatTimeMillis(t.Now), Full: t.Full, Jobs: []Job{}}
 	for _, j := range t.Jobs {
-		out.Jobs = append(out.Jobs, Job{
-			Name: j.Name, Status: j.Status.String(), Failing: j.Status.Failing(), Interval: Milliseconds(j.Interval),
-			LastSuccess: FormatTimeMillis(j.LastSuccess), Due: FormatTimeMillis(j.Due),
-			Last: newJobRun(j.Last), Running: newJobRun(j.Running),
-		})
+		out.Jobs = append(out.Jobs, NewJob(j))
 	}
 	return out
+}
+
+// NewJob converts a job to its JSON type.
+func NewJob(j client.Job) Job {
+	return Job{
+		Name: j.Name, Status: j.Status.String(), Failing: j.Status.Failing(), Interval: Milliseconds(j.Interval),
+		LastSuccess: FormatTimeMillis(j.LastSuccess), Due: FormatTimeMillis(j.Due),
+		Last: newJobRun(j.Last), Running: newJobRun(j.Running),
+	}
 }
 
 func newJobRun(r *client.JobRun) *JobRun {
