@@ -72,6 +72,21 @@ func TestTimelineFitsActivity(t *testing.T) {
 		document.getElementById('until').value.endsWith(':45')`)
 }
 
+func TestTimelineOfOverdueJobExtendsToNow(t *testing.T) {
+	t.Parallel()
+	api := startHistoryAPI(t, []object{pastHold("a", 100, 99, nil)})
+	api.edit("/v1/jobs", func(table object) {
+		table["jobs"] = []object{{"name": "a", "status": "overdue", "failing": true, "due": testStart.Add(-time.Hour)}}
+	})
+	page := openTab(t, api.address, 1280)
+	page.navigate("/lock/a", "a")
+	page.waitFor(`document.querySelector('.timeline rect.succeeded')`)
+	width := eval[float64](page, `parseFloat(document.querySelector('rect.succeeded').getAttribute('width'))`)
+	if width < 0.8 || width > 1 {
+		t.Errorf("the run takes %.1f%% of the axis, want one minute of about 105", width)
+	}
+}
+
 // TestTimelineLanes checks how clients are assigned to lanes.
 func TestTimelineLanes(t *testing.T) {
 	t.Parallel()

@@ -83,11 +83,13 @@ export function lockView(name, params) {
 			const records = periodError
 				? Promise.resolve(undefined)
 				: loadHistory(viewSignal, [newestToken, lock.waiting, states].join());
+			const jobRow = loadJobs(name, signal).then(({ jobs }) => jobs.find((other) => other.name === name));
+			const isOverdue = jobRow.then(isPastDue, () => false); // the job section shows the error
 			const [job, history, charts] = await Promise.all([
-				renderOrError(loadJobs(name, signal), ({ jobs }) => renderJob(jobs, name), true),
-				renderOrError(records, (result) =>
+				renderOrError(jobRow, (row) => row && section('job', 'Job', renderJobs([row])), true),
+				renderOrError(Promise.all([records, isOverdue]), ([result, overdue]) =>
 					result
-						? renderHistory(result, lock, period, isAutomatic)
+						? renderHistory(result, lock, period, isAutomatic, overdue)
 						: !periodError && emptyState('Loading the history…'),
 				),
 				renderOrError(loadMinutes(viewSignal), (minutes) => minutes && renderCharts(minutes, true), true),
@@ -127,13 +129,10 @@ export function lockView(name, params) {
 }
 
 /**
- * @param {import('../types').Job[]} jobs
- * @param {string} name
+ * Reports whether the due time of a job has passed, even if its status is that of a failed run.
+ * @param {import('../types').Job | undefined} job
  */
-function renderJob(jobs, name) {
-	const job = jobs.find((other) => other.name === name);
-	return job && section('job', 'Job', renderJobs([job]));
-}
+const isPastDue = (job) => Boolean(job?.due && Date.parse(job.due) < serverNow());
 
 /**
  * Copies the time of each pending break from the history, which is the only source for it.
@@ -352,14 +351,15 @@ function renderQueue(lock) {
  * @param {Lock} lock
  * @param {Period} period
  * @param {boolean} isAutomatic Whether the user has not chosen a period.
+ * @param {boolean} isOverdue
  */
-function renderHistory(records, lock, period, isAutomatic) {
+function renderHistory(records, lock, period, isAutomatic, isOverdue) {
 	const holds = newestFirst(records.holds.filter((hold) => !isRunning(hold)));
 	const findBlockers = blockerFinder(records);
 	/** @type {(label: string, outcome: string) => Element} */
 	const link = (label, outcome) => h('a', { href: historyURL({ lock: lock.name, outcome, ...period }) }, label);
 	return [
-		renderTimeline(records, lock, period, isAutomatic, (selected) => lockURL(lock.name, selected)),
+		renderTimeline(records, lock, period, isAutomatic, isOverdue, (selected) => lockURL(lock.name, selected)),
 		renderCoverage(records),
 		records.cutoff &&
 			note(

@@ -34,9 +34,10 @@ const tickSteps = [1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200
  * @param {import('../types').Lock} lock Supplies the current holders and waiters.
  * @param {import('./period.js').Period} period
  * @param {boolean} fitsActivity Narrows the axis to the part of the period that has bars.
+ * @param {boolean} isOverdue Keeps the end of the period, to show the time without a run.
  * @param {(period: import('./period.js').Period) => string} urlFor
  */
-export function renderTimeline(records, lock, period, fitsActivity, urlFor) {
+export function renderTimeline(records, lock, period, fitsActivity, isOverdue, urlFor) {
 	const whole = resolvePeriod(period);
 	const runs = collectRuns(records, lock).filter((run) => run.to >= whole.from && run.from <= whole.to);
 	const bars = runs.flatMap((run) => run.bars);
@@ -44,7 +45,8 @@ export function renderTimeline(records, lock, period, fitsActivity, urlFor) {
 		from: bars.reduce((time, bar) => Math.min(time, bar.from), whole.to),
 		to: bars.reduce((time, bar) => Math.max(time, bar.to), whole.from),
 	};
-	const fitted = fitsActivity && bars.length > 0 ? resolvePeriod(periodAround(activity)) : whole;
+	const shown = isOverdue ? { from: activity.from, to: whole.to } : activity;
+	const fitted = fitsActivity && bars.length > 0 ? resolvePeriod(periodAround(shown)) : whole;
 	const axis = { from: Math.max(fitted.from, whole.from), to: fitted.to };
 	const length = axis.to - axis.from;
 	/** @param {number} time */
