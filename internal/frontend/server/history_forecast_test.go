@@ -5,6 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/lockd/locktable"
 )
@@ -41,4 +42,33 @@ func TestForecastSeparatesWorkFromMinimumHold(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestForecastIgnoresUnstartedRuns(t *testing.T) {
+	const work, runs = 3 * time.Second, 3
+	synctest.Test(t, func(t *testing.T) {
+		cluster := newClusterWithHistory(t)
+		c := cluster.connect(0)
+		ref := c.openSessionWith(1, 10*time.Minute, 0)
+		for seq := uint64(0); seq < 4*runs; seq += 4 {
+			for i := range uint64(2) {
+				unstarted := c.newAcquire(ref, seq+i+1, 0, "job")
+				unstarted.Options = []wire.Option{
+					{Tag: locktypes.TagOutcome, Number: uint64(locktypes.Failed)},
+					{Tag: locktypes.TagNotStarted, Number: 1},
+					{Tag: locktypes.TagExpectEvery, Number: 60_000},
+				}
+				c.call(unstarted, wire.Skipped)
+			}
+			token := c.call(c.newAcquire(ref, seq+3, 0, "job"), wire.Granted).Token
+			time.Sleep(work)
+			c.call(c.newRelease(ref, seq+4, "job", token), wire.OK)
+		}
+		c.call(c.newAcquire(ref, 4*runs+1, 0, "job"), wire.Granted)
+		c.send(&wire.Get{ID: c.nextID(), Name: "job", Mode: locktable.Exclusive})
+		f := expect[*wire.LockReply](c).Forecast
+		if f.TypicalHold.Round(time.Second) != work || f.TypicalHoldSamples != runs || f.Samples > runs {
+			t.Errorf("got %+v, want a typical hold of %v from %d samples", f, work, runs)
+		}
+	})
 }

@@ -32,10 +32,11 @@ func (m samples) wants(r *rawRecord, t tier) bool {
 }
 
 // add records a hold of tier t. Holds of the busy tier do not add locks, so that a flood of names
-// cannot evict a lock that is rarely used.
+// cannot evict a lock that is rarely used. A hold without a duration, such as a run that could not
+// start, is not a sample.
 func (m samples) add(name string, t tier, s sample) {
 	list, known := m[name]
-	if !known && t == busy {
+	if s.worked == 0 || (!known && t == busy) {
 		return
 	}
 	if !known && len(m) == maxSampledLocks {

@@ -23,6 +23,8 @@ func (s *Service) Forecast(t *locktable.Table, req *wire.Get, caller wire.Ref) (
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	endedHolds, _ := s.log.Holds(req.Name)
+	// A run that could not start is a hold without a duration, which predicts nothing.
+	endedHolds = slices.DeleteFunc(endedHolds, func(h history.Hold) bool { return h.EndedAt == h.Since })
 	f.TypicalHold, f.TypicalHoldSamples = s.typicalHoldLocked(req.Name, endedHolds)
 	if req.Mode == locktable.Shared || (v.Limit == 0) != (req.Limit == 0) || !s.log.Started() {
 		return f
