@@ -17,6 +17,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/lockd/locktable"
 )
 
 const jobsHelp = `Lists the jobs that you may see. A lock becomes a job when it is requested with
@@ -74,7 +75,7 @@ func runJobs(ctx context.Context, c *cmdContext) error {
 		if err != nil {
 			return explainUnsupportedJobs(err)
 		}
-		if err := c.printJobs(table, prefix); err != nil {
+		if err := c.printJobs(ctx, cl, table, prefix); err != nil {
 			return err
 		}
 		if table.Full {
@@ -84,7 +85,7 @@ func runJobs(ctx context.Context, c *cmdContext) error {
 	})
 }
 
-func (c *cmdContext) printJobs(table client.JobTable, prefix string) error {
+func (c *cmdContext) printJobs(ctx context.Context, cl *client.Client, table client.JobTable, prefix string) error {
 	switch {
 	case c.JSON:
 		return c.PrintJSON(apitypes.NewJobTable(table))
@@ -92,10 +93,20 @@ func (c *cmdContext) printJobs(table client.JobTable, prefix string) error {
 		return c.printJobTable(table)
 	case prefix != "":
 		c.Infof("no job's name starts with %q; list all jobs with: lockd jobs", prefix)
+	case predatesExpectEvery(ctx, cl):
+		c.Infof("no jobs; to create one, upgrade all nodes for --expect-every, or start them with --job-prefixes")
 	default:
 		c.Infof("no jobs; create one with: lockd lock NAME --expect-every 24h -- COMMAND")
 	}
 	return nil
+}
+
+// predatesExpectEvery reports whether the cluster is known to reject --expect-every.
+func predatesExpectEvery(ctx context.Context, cl *client.Client) bool {
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	status, err := cl.Status(ctx, "")
+	return err == nil && status.ClusterVersion < locktable.VersionJobs
 }
 
 func (c *cmdContext) printJobTable(table client.JobTable) error {

@@ -68,10 +68,11 @@ func TestFullJobTableWarns(t *testing.T) {
 	}
 }
 
-func TestForgetJobOnOlderCluster(t *testing.T) {
+func TestJobsOnOlderCluster(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
 	endpoint := clitest.StartServer(t, func(_ int, c *lockd.Config) { c.MaxClusterVersion = 7 })
+	checkOutput(t, endpoint, "jobs", 0, `^lockd: no jobs; .*upgrade all nodes.*--job-prefixes`)
 	checkOutput(t, endpoint, "jobs forget a", exit.Unavailable, `too old.*\n.*upgrade all nodes`)
 }
 
