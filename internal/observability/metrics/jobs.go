@@ -23,14 +23,10 @@ func (j *jobInstruments) create(b *observableBuilder) {
 	j.free = b.gauge("lockd.job.table.free", "{job}", "Jobs that fit before the table is full. Same on every node.")
 }
 
-// observe reports the failing jobs first, because the SDK's default limit on the series of a metric
-// is just below the size of a completely full table.
 func (j *jobInstruments) observe(observer metric.Observer, jobs []wire.Job) {
-	for _, isFailing := range []bool{true, false} {
-		for i := range jobs {
-			if status := jobs[i].Status; status != locktypes.JobUnmonitored && status.Failing() == isFailing {
-				j.observeJob(observer, &jobs[i])
-			}
+	for i := range jobs {
+		if jobs[i].Status != locktypes.JobUnmonitored {
+			j.observeJob(observer, &jobs[i])
 		}
 	}
 }

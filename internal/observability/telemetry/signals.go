@@ -22,6 +22,10 @@ import (
 // scope is the instrumentation scope of exported logs and process spans.
 const scope = "github.com/lockd/lockd"
 
+// maxSeries limits the series of each metric. The SDK's default of 2,000 includes the overflow
+// series, so it is too low for a full job table.
+const maxSeries = 4000
+
 // setMetrics creates a meter provider with a reader for the Prometheus handler, and with
 // pushReaders.
 func (t *Telemetry) setMetrics(res *resource.Resource, r *prometheus.Registry, pushReaders []sdkmetric.Reader) error {
@@ -30,6 +34,9 @@ func (t *Telemetry) setMetrics(res *resource.Resource, r *prometheus.Registry, p
 		return fmt.Errorf("create Prometheus exporter: %w", err)
 	}
 	options := []sdkmetric.Option{sdkmetric.WithResource(res), sdkmetric.WithReader(reader)}
+	if os.Getenv("OTEL_GO_X_CARDINALITY_LIMIT") == "" { // the option would override this variable
+		options = append(options, sdkmetric.WithCardinalityLimit(maxSeries))
+	}
 	for _, pushReader := range pushReaders {
 		options = append(options, sdkmetric.WithReader(pushReader))
 	}

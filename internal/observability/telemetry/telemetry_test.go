@@ -26,6 +26,7 @@ import (
 
 	"github.com/lockd/lockd/internal/observability/telemetry"
 	"github.com/lockd/lockd/internal/observability/telemetry/otlptest"
+	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/test/tier"
 )
 
@@ -404,6 +405,22 @@ func TestCommandOpensNoPrometheusPort(t *testing.T) {
 	setup(t, telemetry.Options{Service: "lockd", Command: true})
 	if got := telemetry.Setup(t.Context(), telemetry.Options{Service: "lockd"}); got.Err == nil {
 		t.Error("Setup for a service did not report that the port is in use")
+	}
+}
+
+func TestMetricHasRoomForEveryJob(t *testing.T) {
+	setEnv(t, nil)
+	got := setup(t, telemetry.Options{Service: "lockd"})
+	gauge, err := got.MeterProvider.Meter("test").Int64Gauge("job")
+	if err != nil {
+		t.Fatal(err)
+	}
+	const jobs = 2 * locktypes.MaxJobs // with and without an interval
+	for i := range jobs {
+		gauge.Record(t.Context(), 1, metric.WithAttributes(attribute.Int("name", i)))
+	}
+	if n := strings.Count(scrape(t, got.Metrics, "text/plain"), "\njob{name="); n != jobs {
+		t.Errorf("got %d series, want %d", n, jobs)
 	}
 }
 
