@@ -28,8 +28,8 @@ func (p *program) topCommand() *cli.Command {
 		Description: `Ranks locks by total wait time over the last five minutes, so a stuck lock rises
 to the top. The columns are the total wait time, the current number of waiters,
 the number of grants, the longest wait, and the holder. A node's statistics
-reset when it restarts. The standbys of an election do not count. To see which
-client caused a wait, use "lockd history".
+reset when it restarts. The standbys of an election or a job do not count. To
+see which client caused a wait, use "lockd history".
 
 On a terminal, the display refreshes until you press q or Ctrl-C.
 

@@ -231,6 +231,7 @@ func (n *testNode) catchUp() {
 			Time:    time.Now(),
 			Index:   index,
 			Term:    1,
+			Data:    data,
 			Effects: applied.Effects,
 			Events:  applied.Events,
 			Account: applied.Account,

@@ -82,3 +82,43 @@ func TestJobOptionsNeedVersion8(t *testing.T) {
 		}
 	})
 }
+
+func TestJobStandbysAreNotContention(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := newTestCluster(t, 1)
+		cluster.propose(locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.VersionJobs}))
+		request := func(id byte, wantCode wire.Code, options ...wire.Option) (*testClient, wire.Ref, uint64) {
+			c := cluster.connect(0)
+			ref := c.openSession(id)
+			m := c.newAcquire(ref, 1, time.Hour, "job")
+			m.MinHold, m.Options = time.Hour, options
+			return c, ref, c.call(m, wantCode).Token
+		}
+		checkWaited := func(when string, want time.Duration) {
+			t.Helper()
+			time.Sleep(5 * time.Second)
+			for _, name := range []string{"job", ""} {
+				var waited, longest time.Duration
+				minutes, _ := cluster.nodes[0].srv.History().Timeline(name)
+				for _, m := range minutes {
+					waited, longest = waited+m.Waited, max(longest, m.Longest)
+				}
+				if waited.Round(time.Second) != want || longest != 0 {
+					t.Errorf("%s: Timeline(%q): got %v waited and a longest wait of %v, want %v and 0s",
+						when, name, waited, longest, want)
+				}
+			}
+		}
+		retry := wire.Option{Tag: locktypes.TagRetryFailed, Number: 1}
+		c, ref, token := request(1, wire.Granted, retry)
+		request(2, wire.Queued, retry)
+		request(3, wire.Queued, retry)
+		checkWaited("during the run", 0)
+
+		request(4, wire.Queued)
+		release := c.newRelease(ref, 2, "job", token)
+		release.Options = []wire.Option{{Tag: locktypes.TagOutcome, Number: uint64(locktypes.Succeeded)}}
+		c.call(release, wire.OK)
+		checkWaited("with an ordinary waiter", 5*time.Second)
+	})
+}

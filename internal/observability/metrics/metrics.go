@@ -115,7 +115,8 @@ func CheckPrefixes(field string, prefixes []string) error {
 
 func (m *Metrics) createLockInstruments(b *builder) {
 	m.waitDuration = b.histogram("lockd.lock.wait.duration",
-		"Time from an acquire request to its outcome, in cluster time. Leader only.", longBounds)
+		"Time from an acquire request to its outcome, in cluster time. Omits skipped standbys. Leader only.",
+		longBounds)
 	m.holdDuration = b.histogram("lockd.lock.hold.duration",
 		"Time from a grant to the end of the hold, in cluster time. Leader only.", longBounds)
 	m.lostHolds = b.counter("lockd.lock.lost", "{hold}",
@@ -187,6 +188,9 @@ func (m *Metrics) Applied(a replica.Applied) {
 		return
 	}
 	for _, t := range a.Timings {
+		if t.Code == locktable.Skipped { // a standby waits for a whole run by design
+			continue
+		}
 		class := m.classOf(t.Name)
 		// How is the end reason of a hold. It is NotEnded if the timing describes a wait.
 		if t.How == locktable.NotEnded {

@@ -82,7 +82,10 @@ func (l *Log) Apply(now time.Time, t Table, events []locktable.Event) {
 		case locktable.WaitStarted:
 			l.setWaiting(e.Name, clock, t.Queued(e.Name), t)
 		case locktable.WaitFailed:
-			l.setWaiting(e.Name, clock, t.Queued(e.Name), t).addWait(e.At - e.Since)
+			stats := l.setWaiting(e.Name, clock, t.Queued(e.Name), t)
+			if e.Code != locktable.Skipped {
+				stats.addWait(e.At - e.Since)
+			}
 		default: // other events change neither holders nor waiters
 		}
 	}

@@ -93,6 +93,8 @@ func (l *Log) Count(t Table, events []locktable.Event) {
 	for i := range events {
 		switch e := &events[i]; {
 		case e.Kind == locktable.HoldEnded:
+		case e.Code == locktable.Skipped: // the waiters that remain are not standbys
+			l.standbys.set(e.Name, 0)
 		case l.standbys.includes(e):
 			l.standbys.set(e.Name, t.Queued(e.Name))
 		case e.Kind == locktable.HoldStarted:

@@ -223,6 +223,7 @@ func (r *recorder) add(p Position, e *locktable.Event) {
 		BeganEstimated: !beganExact,
 		EndReason:      e.How,
 		Token:          e.Token,
+		Outcome:        e.Code,
 	}
 	t, summaries := busy, &r.waits
 	if e.Kind == locktable.HoldEnded {
@@ -273,7 +274,7 @@ func (r *recorder) enqueue(p Position, t tier, rec *Record, e *locktable.Event) 
 		return
 	}
 	rec.Session, rec.Mode, rec.Metadata, rec.Account = r.publicRef(e.Session), e.Mode, e.Metadata, e.Account
-	rec.Seq, rec.Outcome = e.Seq, e.Code
+	rec.Seq = e.Seq
 	if e.Broken != nil {
 		rec.Break, rec.FirstBreak = r.newBreak(e.Broken), r.firstBreak(e.Token, e.Broken)
 	}

@@ -127,7 +127,8 @@ func TestBusyLockIsSummarized(t *testing.T) {
 		for seq := range uint64(100) { // spans several frames
 			n.hold("hot", 200*time.Millisecond, locktable.Released)
 			n.commit(locktable.Event{
-				Kind: locktable.WaitFailed, Name: "hot", At: n.clock(), Since: n.clock(), Seq: seq,
+				Kind: locktable.WaitFailed, Name: "hot", At: n.clock(), Since: n.clock() - time.Second, Seq: seq,
+				Code: locktable.Skipped,
 			})
 		}
 		n.hold("hot", time.Millisecond, locktable.Expired)
@@ -143,7 +144,8 @@ func TestBusyLockIsSummarized(t *testing.T) {
 			t.Errorf("summaries (-want +got):\n%s", diff)
 		}
 		if len(got.Holds) != historystore.MaxPerMinute+2 || len(got.FailedWaits) != historystore.MaxPerMinute ||
-			len(got.WaitSummaries) != 1 || got.WaitSummaries[0].Count != summarized {
+			len(got.WaitSummaries) != 1 || got.WaitSummaries[0].Count != summarized ||
+			got.WaitSummaries[0].Longest != 0 { // a skipped standby is not contention
 			t.Errorf("got %d holds, %d waits and wait summaries %+v",
 				len(got.Holds), len(got.FailedWaits), got.WaitSummaries)
 		}

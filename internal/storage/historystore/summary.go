@@ -53,6 +53,9 @@ func (s *summarizer) absorb(r *Record, clock time.Duration) bool {
 		s.open = append(s.open, Record{Kind: s.kind, Name: r.Name, EndReason: r.EndReason, Minute: s.minute})
 	}
 	d := r.Ended.Sub(r.Began)
+	if r.Outcome == locktable.Skipped { // readers take the durations of a summary for contention
+		d = 0
+	}
 	s.open[count.open].merge(&Record{
 		Began: r.Began, Ended: r.Ended, BeganEstimated: r.BeganEstimated, Count: 1, Total: d, Longest: d,
 		WaitKnown: r.WaitKnown, Waited: r.Waited, LongestWait: r.Waited, LastToken: r.Token,
