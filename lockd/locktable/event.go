@@ -51,6 +51,7 @@ type Event struct {
 	Broken   *BreakMark // break of the hold, even if it ended for another reason; nil if there is none
 	Account  string     // authenticated identity of the holder or waiter; empty if it has none
 	Retained bool       // the hold remained only for its minimum hold time or a delayed release
+	Standby  bool       // the waiter has Options.RetryFailed
 	WorkEnd  *WorkEnd   // details of the end, for HoldEnded; nil if there are none
 }
 
@@ -99,6 +100,7 @@ func (t *Table) emitWaitEvent(kind EventKind, w *waiter, code Code) {
 		Value:    w.value,
 		Metadata: effectiveMetadata(w.metadata, w.session),
 		Account:  w.session.Held.account.name(),
+		Standby:  w.extras().retryFailed,
 	}
 	for _, l := range w.locks {
 		e.Name = l.name

@@ -86,6 +86,8 @@ type Waiter struct {
 	Count int
 	// Account is the authenticated identity of the waiter, or empty if it has none.
 	Account string
+	// Standby is true if the request has Options.RetryFailed.
+	Standby bool
 }
 
 // View is an immutable description of one lock as of the last applied entry.
@@ -332,6 +334,7 @@ func waiterView(w *waiter) Waiter {
 		Mode:     w.mode,
 		Since:    w.since,
 		Until:    w.timeoutAt,
+		Standby:  w.extras().retryFailed,
 		Value:    w.value,
 		Metadata: effectiveMetadata(w.metadata, w.session),
 		Priority: priorityOf(w.pos),

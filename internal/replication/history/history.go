@@ -4,7 +4,6 @@ import (
 	"iter"
 	"time"
 
-	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
@@ -126,7 +125,7 @@ func (l *Log) start(clock time.Duration, t Table) {
 	l.waits.init()
 	l.allLocks.updatedAt = clock
 	for name, waiting := range t.Queues() {
-		if v, _ := t.Lock(name, 1); len(v.Waiters) > 0 && wire.IsCandidate(v.Waiters[0].Metadata) {
+		if v, _ := t.Lock(name, 1); len(v.Waiters) > 0 && isStandby(&v.Waiters[0]) {
 			l.standbys.set(name, waiting)
 		} else {
 			l.setWaiting(name, clock, waiting, t)

@@ -5,8 +5,8 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// standbys counts the waiters of elections, and of jobs whose first waiter is a standby. They wait
-// by design, so they are not contention.
+// standbys counts the waiters of elections, and of jobs that have standbys. They wait by design,
+// so they are not contention.
 type standbys struct {
 	byName map[string]int
 	total  int
@@ -28,20 +28,8 @@ func (s *standbys) set(name string, waiting int) {
 // includes reports whether the grant or wait event e concerns an election or the standbys of a job.
 func (s *standbys) includes(e *locktable.Event) bool {
 	hasWaited := e.Kind == locktable.WaitStarted || e.Kind == locktable.WaitFailed || e.Waited > 0
-	return s.byName[e.Name] > 0 || (hasWaited && wire.IsCandidate(e.Metadata))
+	isQueuedStandby := e.Standby && e.Kind == locktable.WaitStarted
+	return s.byName[e.Name] > 0 || isQueuedStandby || (hasWaited && wire.IsCandidate(e.Metadata))
 }
 
-// NoteStandby checks whether a log entry starts the queue of a lock with a request that has
-// Options.RetryFailed. That queue is not contention until it is empty or its standbys are skipped.
-// Call NoteStandby before Count.
-func (l *Log) NoteStandby(t Table, events []locktable.Event, command []byte) {
-	for i := range events {
-		if e := &events[i]; e.Kind == locktable.WaitStarted && t.Queued(e.Name) == 1 {
-			decoded, _ := locktable.Decode(command) // the table has decoded the same data
-			if a, ok := decoded.(*locktable.Acquire); ok && a.Options != nil && a.Options.RetryFailed {
-				l.standbys.set(e.Name, 1)
-			}
-			return // a standby waits for only one lock
-		}
-	}
-}
+func isStandby(w *locktable.Waiter) bool { return w.Standby || wire.IsCandidate(w.Metadata) }

@@ -80,7 +80,6 @@ func (s *Service) Record(a replica.Applied) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.log.NoteStandby(a.Table, a.Events, a.Data)
 	s.log.Count(a.Table, a.Events)
 	if s.log.ShouldApply(a.Events) {
 		s.log.Apply(a.Time, a.Table, a.Events)
