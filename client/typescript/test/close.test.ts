@@ -16,7 +16,7 @@ type Runner = (client: Client, name: string, work: (lock: Lock) => Promise<void>
 
 const runners: Record<string, Runner> = {
   withLock: (client, name, work) => client.withLock(name, work),
-  runOnce: (client, name, work) => runOnce(name, { atLeast: 0, client }, () => work(currentLock()))(),
+  runOnce: (client, name, work) => runOnce(name, { atLeast: 0, timeout: TTL, client }, () => work(currentLock()))(),
   async campaign(client, name, work) {
     for await (const lock of client.campaign(name)) await work(lock);
   },
