@@ -3,7 +3,7 @@ import { runAsBlock } from "./callers.js";
 import { CheckedController } from "./checked-controller.js";
 import type { CallOptions, Context } from "./context.js";
 import type { Duration } from "./duration.js";
-import { hasCode, LockdError, LockLostError, messageOf } from "./errors.js";
+import { hasCode, LockdError, LockLostError, messageOf, TimeLimitError } from "./errors.js";
 import { BaseHold, checkReleaseDelay, type Hold, type Names, RELEASED, releaseSignal } from "./hold.js";
 import type { Value } from "./msgpack.js";
 import type { OpenLock } from "./open-locks.js";
@@ -207,7 +207,10 @@ export class SessionLock extends BaseHold implements Lock, HoldListener, OpenLoc
       }
       value = await runAsBlock(this.#id, () => (this.#span ? this.#span.run(() => work(this)) : work(this)));
     } catch (error) {
-      await this.endBlock(resultOfError(error, [this.signal, signal]));
+      const result = resultOfError(error, [this.signal, signal]);
+      const reason = await this.endBlock(result);
+      // Many APIs reject with a generic AbortError instead of the reason of their signal.
+      if (reason instanceof TimeLimitError && result.outcome === "interrupted") throw reason;
       throw error;
     }
     const reason = await this.endBlock({ outcome: "succeeded" });

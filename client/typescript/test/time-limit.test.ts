@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
+import { setTimeout } from "node:timers/promises";
 import { Client } from "../src/client.js";
 import { Connection } from "../src/connection.js";
 import { formatDuration } from "../src/duration.js";
@@ -48,6 +49,19 @@ test("a job that exceeds its limit synchronously is not a success", async (t) =>
   });
   await assert.rejects(job(), TimeLimitError);
   await assertInterrupted(t.name);
+});
+
+test("work that stops at its limit rejects with the limit, unless it has its own error", async (t) => {
+  const advance = mockClock(t);
+  await using client = new Client({ ttl });
+  const hang = ({ signal }: Lock) => {
+    const aborted = setTimeout(atMost, undefined, { signal });
+    advance(atMost);
+    return aborted;
+  };
+  await assert.rejects(client.withLock(t.name, hang, { atMost }), TimeLimitError);
+  const fail = (lock: Lock) => hang(lock).catch(() => Promise.reject(new RangeError()));
+  await assert.rejects(client.withLock(t.name, fail, { atMost }), RangeError);
 });
 
 test("a campaign signals its leader after a suspend, and continues", async (t) => {
