@@ -157,6 +157,23 @@ func TestLockerLimitsRun(t *testing.T) {
 	})
 }
 
+func TestTaskReturnsTimeLimit(t *testing.T) {
+	withStandbys(t, func(t *testing.T, a, _ *replica) {
+		for _, result := range []error{nil, context.Canceled, errJobFailed} {
+			l := a.lock(t.Context(), t, nil)
+			err := a.locker.Task(func(context.Context) error {
+				advance(runLimit)
+				return result
+			})(t.Context())
+			wantError(t, "Unlock", l.Unlock(t.Context()), client.ErrTimeLimit)
+			wantError(t, "task", err, client.ErrTimeLimit)
+			if result != nil {
+				wantError(t, "task", err, result)
+			}
+		}
+	})
+}
+
 func TestInvalidJobOptions(t *testing.T) {
 	withReplicas(t, func(t *testing.T, a, _ *replica) {
 		for name, opts := range map[string][]cron.Option{

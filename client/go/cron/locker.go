@@ -166,6 +166,9 @@ func (l *Locker[L]) Context(ctx context.Context) (context.Context, context.Cance
 // Task adapts a job to gocron.NewTask. The job receives the context of [Locker.Context], and the
 // release reports [client.ResultOf] its error. gocron does not pass that error to the Locker, so
 // the runs of other tasks have no outcome.
+//
+// The task returns the job's error. After a run that exceeded [AtMost], the error also matches
+// [client.ErrTimeLimit], even if the job returned nil.
 func (l *Locker[L]) Task(job func(context.Context) error) func(context.Context) error {
 	return func(ctx context.Context) error {
 		r := l.find(ctx.Done())
@@ -179,9 +182,13 @@ func (l *Locker[L]) Task(job func(context.Context) error) func(context.Context) 
 		result := client.Result{Outcome: client.OutcomeFailed} // unless the job returns
 		defer func() { _ = lock.SetResult(result) }()          // the outcome is valid
 		err := work.FromContext(lock.Context()).Counter().Call(ctx, job)
-		result = client.ResultOf(errors.Join(err, lock.Err()))
+		lockErr := lock.Err()
+		result = client.ResultOf(errors.Join(err, lockErr))
 		if work.IsCancellation(ctx, err) {
 			result.Outcome = client.OutcomeInterrupted
+		}
+		if errors.Is(lockErr, client.ErrTimeLimit) && !errors.Is(err, client.ErrTimeLimit) {
+			return errors.Join(fmt.Errorf("cron: run %q: %w", lock.Name(), lockErr), err)
 		}
 		return err
 	}
