@@ -384,7 +384,7 @@ class AsyncClient(BaseClient):
         Use the lock with async with, so that losing leadership cancels the work. See
         Client.campaign for the options.
         """
-        options = campaign_options(value, priority, prepare, at_most)
+        options = usual_options = campaign_options(value, priority, prepare, at_most)
         min_term = None if yield_after is None else nanoseconds("yield_after", yield_after)
         while True:
             try:
@@ -401,6 +401,9 @@ class AsyncClient(BaseClient):
                 await lock._resign(error)
                 raise
             await lock._resign(None)
+            options = usual_options
+            if lock._has_exceeded_limit():
+                options = campaign_options(value, 0, prepare, at_most)
 
     async def leader(self, name: str, *, liveness: bool = False) -> Holder | None:
         """Return the leader of an election, or None if there is no leader.

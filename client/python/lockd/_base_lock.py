@@ -251,6 +251,9 @@ class BaseLock:
             grant.end(LostBeforeRelease(wire.NOT_HELD, f"{self.names[0]}: the campaign's iteration has ended"))
         return False
 
+    def _has_exceeded_limit(self) -> bool:
+        return isinstance(self.lost, TimeLimit)
+
     def _may_lead_again(self, error: Exception) -> bool:
         """Return whether a leader's function has ended after a loss. If so, log its own error."""
         if isinstance(self.lost, TimeLimit):

@@ -352,10 +352,11 @@ class Client(BaseClient):
             yield_after: If set, a leadership that has lasted this long ends with Yielded when a
                 candidate with a higher priority is waiting. By default, a leader never yields.
             at_most: If set, a leadership ends with TimeLimit when it has lasted this long without
-                a call to its progress method. See LockOptions.
+                a call to its progress method. The next campaign then has priority 0, so that a
+                stuck candidate does not displace a healthy leader. See LockOptions.
             prepare: A function to call if the leader nominates this client as its successor.
         """
-        options = campaign_options(value, priority, prepare, at_most)
+        options = usual_options = campaign_options(value, priority, prepare, at_most)
         min_term = None if yield_after is None else nanoseconds("yield_after", yield_after)
         while True:
             try:
@@ -372,6 +373,9 @@ class Client(BaseClient):
                 lock._resign(error)
                 raise
             lock._resign(None)
+            options = usual_options
+            if lock._has_exceeded_limit():
+                options = campaign_options(value, 0, prepare, at_most)
 
     def leader(self, name: str, *, liveness: bool = False) -> Holder | None:
         """Return the leader of an election, or None if there is no leader.

@@ -244,7 +244,8 @@ class Driver:
             leadership.on_lost(lambda _: write(request, event="stopping"))
             await self.run_until_finished(request, event="entered", token=leadership.token)
 
-        await self.client.lead(request["name"], work, at_most=self.options(request).get("at_most"))
+        at_most = self.options(request).get("at_most")
+        await self.client.lead(request["name"], work, priority=request.get("priority", 0), at_most=at_most)
 
     async def lock(self, request: Line) -> Line:
         return self.track(request, await self.client.lock(*request["names"], **self.options(request)))

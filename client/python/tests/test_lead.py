@@ -26,6 +26,18 @@ class LeadTest(test_exit.ProgramTest):
             wait_until(lambda: logs.output)
         self.assertIn("KeyError", logs.output[0])
 
+    def test_time_limit_drops_the_priority_for_one_term(self) -> None:
+        with mock.patch.object(lockd.Lock, "_yield_after") as yield_after:
+            campaign = self.client.campaign(self.name, priority=5, yield_after=600, at_most=600)
+            first = next(campaign)
+            assert first._grant.limit
+            first._grant.limit.until = 0
+            first.wait_ended(TIMEOUT)
+            next(campaign)
+            next(campaign)
+            campaign.close()
+        self.assertEqual([priority for (_, priority), _ in yield_after.call_args_list], [5, 0, 5])
+
     def test_close_ends_the_election_with_an_error(self) -> None:
         self.assertRaises(lockd.Closed, self.client.lead, self.name, lambda _: self.client.close())
         self.assertIsNone(self.other.leader(self.name))

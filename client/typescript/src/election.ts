@@ -18,6 +18,10 @@ const STABLE_LEADERSHIP = 10_000;
 const MIN_YIELD_POLL = 1000;
 const MAX_YIELD_POLL = 10_000;
 
+/**
+ * Options for an election. After a leadership that exceeds `atMost`, the next campaign has priority
+ * 0, so that a stuck candidate does not displace a healthy leader.
+ */
 export type CampaignOptions<D extends Duration = number> = Pick<
   LockOptions<D>,
   "signal" | "value" | "priority" | "lockDelay" | "atMost" | "onQueued" | "prepare"
@@ -117,18 +121,21 @@ async function* terms(
   name: string,
   options: CampaignOptions<Duration> & LockOptions<Duration>,
 ): AsyncGenerator<SessionLock, void> {
-  const { signal, priority = 0, yieldAfter } = options;
+  const { signal, yieldAfter } = options;
   const { draining } = context.lifecycle;
   if (yieldAfter !== undefined && (options.shared || options.slots))
     throw invalid("yieldAfter", yieldAfter, "a campaign without shared or slots");
+  let termOptions = options;
   try {
     for (let attempt = 0; ; attempt++) {
-      const lock = await elect(context, name, options);
+      const lock = await elect(context, name, termOptions);
+      const { priority = 0 } = termOptions;
       using _ = onAbort(signal, () => lock.interrupt(signal?.reason));
       if (yieldAfter !== undefined)
         yieldToHigherPriority(context, lock, priority, checkDuration("yieldAfter", yieldAfter)).catch(ignore);
       const startTime = context.clock.now();
       yield lock;
+      termOptions = lock.isOverLimit ? { ...options, priority: 0 } : options;
       if (context.clock.now() - startTime >= STABLE_LEADERSHIP) attempt = 0;
       using stop = new Scope(signal, draining);
       await sleep(backoff(attempt), stop);

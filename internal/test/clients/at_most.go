@@ -85,7 +85,7 @@ func timeLimitEndsHungWork(fx *fixture) {
 
 func leaderWatchdog(fx *fixture) {
 	d := fx.connect(longTTL)
-	leader := d.enter(atMost(Request{Op: "elect", Name: "a"}, shortLimit))
+	leader := d.enter(atMost(Request{Op: "elect", Name: "a", Priority: 5}, shortLimit))
 	handle := d.call(atMost(Request{Op: "campaign", Name: "b", Value: "v"}, shortLimit))
 	block := d.enter(atMost(with("c"), shortLimit))
 	witness := d.send(atMost(lock("witness"), shortLimit))
@@ -105,6 +105,8 @@ func leaderWatchdog(fx *fixture) {
 	d.call(Request{Op: "finish", TargetID: leader.ID, Interrupt: true})
 	successor := granted()
 	fx.wantTimeLimitRecord("a", leader)
+	fx.awaitLock("a", 1, 1)
+	checkEqual(fx, "priority of the next campaign", fx.info("a").Waiters[0].Priority, 0)
 	fx.unlockAsOther(successor)
 	checkEqual(fx, "error of the next term", d.finish(d.next(leader.ID, "entered")), "")
 }

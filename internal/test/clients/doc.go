@@ -48,8 +48,8 @@
 //	with       name, background?, nested?,    Runs a function that ignores all signals under the
 //	           delay_ms?, timeout_ms?, JOB,   with-lock helper. With nested, the function requests
 //	           wait_ms?, at_least_ms?         the same lock, without an explicit parent.
-//	elect      name, at_most_ms?              Runs such a function in the callback election, until
-//	                                          it returns or fails while it leads.
+//	elect      name, priority?,               Runs such a function in the callback election, until
+//	           at_most_ms?                    it returns or fails while it leads.
 //	finish     of, fail?, interrupt?          Ends the function of a with, elect, lead or lock
 //	                                          request. It follows that function's last event. The
 //	                                          first two can end with an error (fail), or with the

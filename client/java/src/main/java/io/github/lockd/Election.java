@@ -23,7 +23,8 @@ public interface Election {
 
     /**
      * Returns a copy whose leader loses its term unless it calls {@link Hold#progress} at least
-     * this often. See {@link NamedLock#atMost}.
+     * this often. See {@link NamedLock#atMost}. After such a loss, the next campaign of {@link
+     * #lead} has priority 0, so that a stuck candidate does not displace a healthy leader.
      */
     default Election atMost(Duration limit) {
         throw new UnsupportedOperationException("this implementation has no atMost");

@@ -60,10 +60,11 @@ record ElectionImpl(LockImpl lock, long minTerm) implements Election {
     @Override
     public <E extends Exception> void lead(HoldTask<E> task) throws InterruptedException, E {
         Objects.requireNonNull(task, "task");
+        ElectionImpl candidate = this;
         while (true) {
             SessionHold term = null;
             try {
-                term = campaign();
+                term = candidate.campaign();
                 Tasks.call(term, hold -> runTerm((SessionHold) hold, task));
                 return;
             } catch (ClientClosedException e) {
@@ -76,6 +77,8 @@ record ElectionImpl(LockImpl lock, long minTerm) implements Election {
                     throw e; // the task has lost another lock, or another thread has resigned
                 }
                 Arrays.stream(e.getSuppressed()).filter(error -> !Tasks.isSignal(error)).forEach(this::logFailure);
+                boolean isOverLimit = term != null && term.loss().isTimeLimit();
+                candidate = isOverLimit ? new ElectionImpl(lock.priority(0), minTerm) : this;
                 if (!lock.engine.isDraining()) {
                     Log.info(e.getMessage());
                 }
