@@ -102,8 +102,8 @@ const (
 // RunElection returns nil if Lead returns [ErrStop], or if [Client.Shutdown] ends it. Otherwise it
 // runs until ctx is canceled or a campaign fails permanently, and returns the reason.
 //
-// After a leadership that exceeds [AtMost], the next campaign has priority 0, so that a stuck
-// candidate does not displace a healthy leader.
+// After a leadership that exceeds [AtMost], RunElection logs a warning. The next campaign then has
+// priority 0, so that a stuck candidate does not displace a healthy leader.
 func (c *Client) RunElection(ctx context.Context, name string, cb Callbacks, opts ...Option) error {
 	if cb.Lead == nil {
 		return &Error{
@@ -174,6 +174,9 @@ func (c *Client) lead(ctx context.Context, l *Leadership, cb Callbacks) error {
 		hasFailed = leadErr != nil && !isInterruption(leadErr) && !work.IsCancellation(ctx, leadErr)
 		return leadErr
 	})
+	if errors.Is(l.Err(), ErrTimeLimit) {
+		c.log.warn("the leadership has exceeded its time limit", "lock", l.Name(), "limit", l.limit.duration)
+	}
 	if hasFailed && (cb.Lost == nil || lossErr != nil) {
 		c.log.warn("the leader's function failed", "lock", l.Name(), "error", leadErr)
 	}

@@ -236,6 +236,8 @@ class BaseLock:
         """
         grant, abandoned = self._grant, isinstance(exc, GeneratorExit)
         _nesting.leave(grant)
+        if self._has_exceeded_limit():
+            log.warning("the leadership of %r has ended: %s", self.names[0], str(self.lost))
         # A generator receives GeneratorExit both after a break statement and after an exception.
         # It can arrive after the end of the client's with block has relinquished the hold.
         ended_earlier = self._runs_function or (abandoned and grant.relinquished)
@@ -256,8 +258,6 @@ class BaseLock:
 
     def _may_lead_again(self, error: Exception) -> bool:
         """Return whether a leader's function has ended after a loss. If so, log its own error."""
-        if isinstance(self.lost, TimeLimit):
-            log.warning("the leadership of %r has ended: %s", self.names[0], str(self.lost))
         if isinstance(error, (Lost, Closed)):
             return bool(self.lost)
         if self._grant.report.lost:

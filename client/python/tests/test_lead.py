@@ -33,7 +33,9 @@ class LeadTest(test_exit.ProgramTest):
             assert first._grant.limit
             first._grant.limit.until = 0
             first.wait_ended(TIMEOUT)
-            next(campaign)
+            with self.assertLogs("lockd", "WARNING") as logs:
+                next(campaign)
+                wait_until(lambda: any("time limit of 10m" in line for line in logs.output))
             next(campaign)
             campaign.close()
         self.assertEqual([priority for (_, priority), _ in yield_after.call_args_list], [5, 0, 5])

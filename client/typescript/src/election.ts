@@ -134,7 +134,11 @@ async function* terms(
       if (yieldAfter !== undefined)
         yieldToHigherPriority(context, lock, priority, checkDuration("yieldAfter", yieldAfter)).catch(ignore);
       const startTime = context.clock.now();
-      yield lock;
+      try {
+        yield lock;
+      } finally {
+        if (lock.isOverLimit) warn("LOCKD_TIME_LIMIT", `the leadership of ${name} has ended: ${lock.result?.message}`);
+      }
       termOptions = lock.isOverLimit ? { ...options, priority: 0 } : options;
       if (context.clock.now() - startTime >= STABLE_LEADERSHIP) attempt = 0;
       using stop = new Scope(signal, draining);

@@ -3,6 +3,7 @@
 package clients
 
 import (
+	"regexp"
 	"strings"
 	"time"
 
@@ -11,6 +12,9 @@ import (
 
 // shortLimit is a time limit that leaves a driver on a busy machine enough time for a request.
 const shortLimit = 2 * time.Second
+
+// leaderWarning matches the warning about a leader of "a" that has exceeded shortLimit.
+var leaderWarning = regexp.MustCompile(`leadership .*\ba\b.*\b2 ?s\b`)
 
 func atMost(r Request, limit time.Duration) Request {
 	r.AtMostMillis = limit.Milliseconds()
@@ -105,6 +109,9 @@ func leaderWatchdog(fx *fixture) {
 	d.call(Request{Op: "finish", TargetID: leader.ID, Interrupt: true})
 	successor := granted()
 	fx.wantTimeLimitRecord("a", leader)
+	fx.await("a warning that names the election and its limit", func() bool {
+		return leaderWarning.MatchString(d.stderr())
+	})
 	fx.awaitLock("a", 1, 1)
 	checkEqual(fx, "priority of the next campaign", fx.info("a").Waiters[0].Priority, 0)
 	fx.unlockAsOther(successor)

@@ -79,7 +79,9 @@ record ElectionImpl(LockImpl lock, long minTerm) implements Election {
                 Arrays.stream(e.getSuppressed()).filter(error -> !Tasks.isSignal(error)).forEach(this::logFailure);
                 boolean isOverLimit = term != null && term.loss().isTimeLimit();
                 candidate = isOverLimit ? new ElectionImpl(lock.priority(0), minTerm) : this;
-                if (!lock.engine.isDraining()) {
+                if (isOverLimit) {
+                    Log.warn("the leadership of " + Text.quote(term.name()) + " has ended: " + term.loss().detail());
+                } else if (!lock.engine.isDraining()) {
                     Log.info(e.getMessage());
                 }
             }
