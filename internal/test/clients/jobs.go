@@ -3,6 +3,7 @@
 package clients
 
 import (
+	"strings"
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
@@ -134,7 +135,12 @@ func jobOptionsOnOldCluster(fx *fixture) {
 		expectEvery(lock("a"), time.Hour),
 		withMinHold(expectEvery(with("a"), time.Hour), time.Hour),
 	} {
-		d.callWantError(r, "unsupported")
+		resp := d.next(d.send(r), "")
+		checkEqual(fx, "error", resp.Error, "unsupported")
+		namesOption := !r.RetryFailed || strings.Contains(resp.Message, "retry")
+		if !namesOption || !strings.Contains(resp.Message, "all nodes") {
+			fx.Fatalf("got the message %q, want the name of the option and the remedy", resp.Message)
+		}
 		checkEqual(fx, "holders", len(fx.info("a").Holders), 0)
 	}
 	d.release(d.call(atMost(lock("a"), time.Hour)))

@@ -221,6 +221,13 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
         if (answer.code() == Codes.DISK_FULL) {
             restart();
             return;
+        } else if (answer.code() == Codes.UNSUPPORTED && (spec.retriesFailed || spec.jobInterval > 0)) {
+            String option = spec.retriesFailed ? "retryFailed" : "expectEvery";
+            RejectedException error = Codes.rejection(subject.get(), Codes.UNSUPPORTED,
+                    option + " requires cluster version 8 (upgrade all nodes)");
+            error.addSuppressed(answer.rejection(subject.get())); // it can name the nodes that block the upgrade
+            abort(error);
+            return;
         } else if (answer.isFailure()) {
             abort(answer.rejection(subject.get()));
             return;
