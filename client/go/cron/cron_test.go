@@ -124,6 +124,7 @@ func TestLockerHoldsUntilJobEndsDuringShutdown(t *testing.T) {
 		shutdown()
 		wantError(t, "job context", ctx.Err(), context.Canceled)
 		advance(3 * atLeast)
+		a.lock(t.Context(), t, client.ErrNotAcquired)
 		b.lock(t.Context(), t, client.ErrNotAcquired)
 		wantError(t, "Unlock", l.Unlock(job), nil)
 		a.lock(job, t, context.Canceled)
@@ -144,6 +145,7 @@ func TestLockerCancelsJobOnLoss(t *testing.T) {
 		a.heal()
 		advance(2 * atLeast)
 		a.lock(job, t, client.ErrNotAcquired) // the first run has not returned yet
+		a.wantLog(t, "an earlier run has not returned", 1)
 		wantError(t, "Unlock", l.Unlock(job), client.ErrLockLost)
 		a.wantLog(t, "lost its lock", 1)
 		a.lock(job, t, nil)

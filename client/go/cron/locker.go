@@ -124,9 +124,24 @@ func (l *Locker[L]) Lock(ctx context.Context, job string) (L, error) {
 		_ = r.Unlock(ctx) // the grant arrived too late; Unlock logs its own error
 	default:
 		l.remove(name, r)
+		l.warnIfStuck(ctx, name)
 	}
 	l.logAdmitError(ctx, name, err)
 	return lock, err
+}
+
+// warnIfStuck logs a warning if a run of the job is still in progress after the loss of its lock.
+func (l *Locker[L]) warnIfStuck(ctx context.Context, name string) {
+	var lock *client.Lock
+	l.mu.Lock()
+	if earlier := l.runs[name]; earlier != nil {
+		lock = earlier.lock
+	}
+	l.mu.Unlock()
+	if lock != nil && errors.Is(lock.Err(), client.ErrLockLost) {
+		l.log.WarnContext(ctx, "lockd: scheduled job skipped; an earlier run has not returned since its lock was lost",
+			"lock", name, "error", lock.Err())
+	}
 }
 
 // add registers r and reports true, unless the name already has a run in progress.
