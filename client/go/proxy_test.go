@@ -3,12 +3,15 @@ package client_test
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"net"
+	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/client/go/cron"
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/test/frames"
@@ -201,6 +204,32 @@ func TestTimeoutIncludesLastFailure(t *testing.T) {
 				!errors.Is(err, client.ErrOverloaded) || e.Code != uint16(wire.Overloaded) {
 				t.Errorf("%v: got %v, want DeadlineExceeded and ErrOverloaded", msgType, err)
 			}
+		}
+	})
+}
+
+func TestOverloadDoesNotSkipScheduledJob(t *testing.T) {
+	withCluster(t, 1, func(t *testing.T, env *testEnv) {
+		c, p := env.newProxiedClient("a")
+		mustLock(t, c, "a")
+		p.withMutex(func() {
+			p.onRequest = func(m wire.Message) (toNode, toClient []wire.Message) {
+				if m.Type() == wire.TypeAcquire {
+					return nil, []wire.Message{&wire.Throttle{Limit: 1}}
+				}
+				return []wire.Message{m}, nil
+			}
+		})
+		go func() { _, _ = c.Lock(t.Context(), "uses up the limit") }()
+		time.Sleep(time.Millisecond)
+		var log strings.Builder
+		locker, err := cron.NewLocker[cron.Lock](c, "jobs/", time.Hour, cron.RetryFailed(), cron.Wait(time.Second),
+			cron.Logger(slog.New(slog.NewTextHandler(&log, nil))))
+		must(t, err)
+		_, err = locker.Lock(t.Context(), "report")
+		wantMatch(t, err, client.ErrOverloaded)
+		if errors.Is(err, client.ErrNotAcquired) || !strings.Contains(log.String(), "did not start") {
+			t.Errorf("got error %v and log %q, want a logged failure instead of a skipped run", err, &log)
 		}
 	})
 }

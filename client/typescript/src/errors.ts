@@ -93,6 +93,9 @@ export class YieldedError extends LockdError {
 /** A restored cluster rejected the request because it does not grant locks yet. */
 export class EmbargoError extends LockdError {}
 
+/** A wait timed out before the client could send the request. The lock may be free. */
+export class BacklogTimeoutError extends LockdError {}
+
 const WIRE_ERRORS: Record<number, [ErrorCode, string]> = {
   5: ["not-acquired", "the lock is held or has waiters"],
   6: ["not-acquired", "the wait timed out"],

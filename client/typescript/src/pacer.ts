@@ -1,11 +1,10 @@
 import { deferred, onAbort, Scope, type Signal } from "./abort.js";
 import { Backlog } from "./backlog.js";
 import type { Clock } from "./clock.js";
-import { wireError } from "./errors.js";
+import { BacklogTimeoutError } from "./errors.js";
 import { IdMap } from "./id-map.js";
 import { List } from "./list.js";
 import type { RequestWindow } from "./request-window.js";
-import { Code } from "./wire.js";
 
 export const OVERLOAD_MESSAGE = "overloaded: locks are requested faster than they can be granted";
 
@@ -88,7 +87,8 @@ export class Pacer {
     const timeOut = () => {
       if (this.#limit === Infinity) return; // The cluster is keeping up, and still grants a free lock.
       if (!this.#isConnected()) return; // The client's timeout reports the outage.
-      scope.abort(wireError(Code.TimedOut, `${names.join(", ")}: the wait timed out: ${OVERLOAD_MESSAGE}`));
+      const message = `${names.join(", ")}: the wait timed out: ${OVERLOAD_MESSAGE}`;
+      scope.abort(new BacklogTimeoutError("not-acquired", message));
     };
     if (deadline < Infinity) scope.after(Math.max(Math.ceil(deadline - since), MIN_BACKLOG_TIMEOUT), timeOut);
     return result.promise;

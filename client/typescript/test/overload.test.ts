@@ -15,6 +15,7 @@ import type { LockOptions } from "../src/lock-options.js";
 import type { Value } from "../src/msgpack.js";
 import { WINDOW } from "../src/request-window.js";
 import { ResponseTimer } from "../src/response-timer.js";
+import { runOnce } from "../src/run-once.js";
 import { Code, Fields, type Message, NO_ID, Type } from "../src/wire.js";
 
 const TTL = 600_000;
@@ -159,7 +160,12 @@ test("a wait times out in the backlog only under a throttle", async (t) => {
   const node = await FakeNode.start(t);
   const first = await node.saturate();
   void node.lock("a", { wait: 0 });
-  await assert.rejects(node.lock("b", { wait: 1 }), { code: "not-acquired", message: /^b: .*overloaded/ });
+  const client = { withLock: (name: string, _: unknown, options: LockOptions) => node.lock(name, options) };
+  const standby = runOnce("job", { atLeast: "1h", retryFailed: true, wait: "1ms", client: client as never }, ignore);
+  await Promise.all([
+    assert.rejects(node.lock("b", { wait: 1 }), { code: "not-acquired", message: /^b: .*overloaded/ }),
+    assert.rejects(standby(), { code: "unavailable", message: /^job: .*overloaded/ }),
+  ]);
   Object.assign(node.context.config, { timeout: 1 });
   await assert.rejects(node.lock("c", { wait: 0 }), { code: "unavailable", message: /overloaded/ });
   await node.reply(first);
