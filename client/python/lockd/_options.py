@@ -64,6 +64,8 @@ class LockOptions(TypedDict, total=False):
     retry_failed: bool
     """Apply at_least only after the outcome "succeeded". Requires at_least and one exclusive lock.
 
+    The minimum hold time then counts from the call instead of the grant.
+
     A waiting request is granted if the holder fails or dies, and raises Skipped if it succeeds.
     Without a with block, pass the outcome to release. An unreported success is run again.
     """

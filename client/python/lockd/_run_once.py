@@ -83,7 +83,8 @@ def run_once(
             than the job's interval. If it is 0, the lock only prevents overlapping runs.
         retry_failed: Apply at_least only after a success, so that a job that has raised an
             exception or died can run again at once. The job must tolerate a repeat, because a
-            success that could not be reported is also run again.
+            success that could not be reported is also run again. With this option, at_least
+            counts from the call instead of the start of the run.
         wait: How long a call stands by while the job runs elsewhere. It runs the job if that run
             fails, and returns None after a success or this time. A shutdown of the client raises
             Closed. Requires retry_failed. Default: the call does not wait.

@@ -38,6 +38,7 @@ export interface LockOptions<D extends Duration = number> extends CallOptions {
   /**
    * Makes `atLeast` apply only after the outcome `succeeded`, so that a failed run can be repeated.
    * `withLock` reports that outcome, and other holders must pass it to `release` or `setResult`.
+   * The minimum hold time counts from the call instead of the grant.
    *
    * A waiting request is granted if the holder fails or dies, and rejects with a SkippedError once
    * the holder has succeeded. A success that could not be reported is run again, so the work must

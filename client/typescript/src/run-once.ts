@@ -40,7 +40,8 @@ export interface RunOnceOptions extends Pick<LockOptions, "atMost" | "expectEver
   atLeast: Duration;
   /**
    * Makes `atLeast` apply only if the job succeeds, so that another call can repeat a failed run. A
-   * success that could not be reported is also repeated. The option requires cluster version 8.
+   * success that could not be reported is also repeated. `atLeast` then counts from the call
+   * instead of the start of the run. The option requires cluster version 8.
    */
   retryFailed?: boolean | undefined;
   /**

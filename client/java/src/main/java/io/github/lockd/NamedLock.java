@@ -65,7 +65,8 @@ public interface NamedLock {
     /**
      * Returns a copy whose {@link #minHold} applies only after a success, so that a failed run can
      * be repeated at once. {@link #withLock} reports a success. The owner of a plain hold or a view
-     * must call {@link Hold#setResult}.
+     * must call {@link Hold#setResult}. The minimum hold time counts from the call that acquires
+     * the lock instead of the grant.
      *
      * <p>A request that waits stands by. It is granted if the holder fails or dies, and fails with
      * {@link SkippedException} as soon as the holder succeeds. So does a request during the minimum
