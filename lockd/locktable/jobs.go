@@ -39,10 +39,9 @@ type job struct {
 	// epoch is the wall-clock time minus the cluster time, as of the last request for the lock. It
 	// dates a run that ends without a release.
 	epoch uint64
-	// isExclusive is true if only exclusive holds are runs. The request that declares the interval
-	// decides. Without an interval, the first exclusive run sets it.
+	// isExclusive is true if the request that declared the interval was exclusive.
 	isExclusive bool
-	// hasRepeated is true after the second success, which distinguishes a job from a generated name.
+	// hasRepeated is true after the second success, which a generated name rarely has.
 	hasRepeated bool
 
 	// The last run. Unlike the previous hold, it can be a run that did not start.
@@ -102,9 +101,14 @@ func (t *Table) markJobs(names []string, mode Mode, o *Options) {
 // isDeclared reports whether r, which may be nil, is a job with an interval.
 func (r *run) isDeclared() bool { return r != nil && r.job != nil && r.job.interval != 0 }
 
-// hasRun reports whether r, which may be nil, is a job of which h is a run.
-func (r *run) hasRun(h *hold) bool {
-	return r != nil && r.isJob && (h.mode == Exclusive || !r.jobState().isExclusive)
+// isRun reports whether l is a job of which h is a run. Without an interval, the job's mode is
+// unknown, so its runs are the holds that become the previous hold.
+func (t *Table) isRun(l *lock, h *hold) bool {
+	r := t.runs.byName[l.name]
+	if r.isDeclared() {
+		return h.mode == Exclusive || !r.job.isExclusive
+	}
+	return r != nil && r.isJob && t.replacesPrevious(l, h)
 }
 
 // updateJob applies a request to the job of r, which it creates if necessary.
@@ -130,26 +134,25 @@ func (t *Table) updateJob(r *run, mode Mode, interval time.Duration, now uint64)
 // makeRoomForJob reports whether the table can take another job without an interval, after evicting
 // one if necessary.
 //
-// It evicts only a job that has no interval, has succeeded at most once, is not failing, and is
-// neither in use nor among the requested names. It prefers a job that has never succeeded, and then
-// the least recently used one.
+// It evicts only a job that has no interval, is not failing, and is neither in use nor among the
+// requested names. It prefers the lowest [job.rank], and then the least recently used job.
 func (t *Table) makeRoomForJob(requested []string, now uint64) bool {
 	if t.runs.jobs().len()-t.runs.declaredJobs < MaxJobs {
 		return true
 	}
 	var victim *run
+	victimRank := math.MaxInt
 	for r := range t.runs.jobs().all {
 		j := r.jobState()
-		isProtected := j.interval != 0 || j.hasRepeated || j.result.Outcome.Unfinished()
-		if isProtected || (victim != nil && j.succeededAt != 0) {
+		if j.interval != 0 || j.result.Outcome.Unfinished() || j.rank() >= victimRank {
 			continue
 		}
 		isOverdue := j.succeededAt != 0 && j.dueAt() < cmp.Or(now, math.MaxUint64)
 		if isOverdue || t.locks[r.name] != nil || slices.Contains(requested, r.name) {
 			continue
 		}
-		victim = r
-		if j.succeededAt == 0 {
+		victim, victimRank = r, j.rank()
+		if victimRank == 0 {
 			break
 		}
 	}
@@ -157,6 +160,17 @@ func (t *Table) makeRoomForJob(requested []string, now uint64) bool {
 		t.removeJob(victim)
 	}
 	return victim != nil
+}
+
+// rank returns the number of successes, up to two.
+func (j *job) rank() int {
+	switch {
+	case j.hasRepeated:
+		return 2
+	case j.succeededAt != 0:
+		return 1
+	}
+	return 0
 }
 
 // removeJob stops monitoring a lock. The record of unfinished work remains for the next holder.
@@ -178,9 +192,6 @@ func (r *run) setLastRun(h *hold, result Result, endTime time.Duration, unixMill
 	j.token, j.result, j.endedAt, j.took = h.token, result, unixMilli, max(endTime-h.since, 0)
 	if unixMilli == 0 && j.epoch != 0 {
 		j.endedAt = j.epoch + milliseconds(endTime)
-	}
-	if j.interval == 0 && h.mode == Exclusive {
-		j.isExclusive = true
 	}
 	if result.Outcome == locktypes.Succeeded {
 		j.hasRepeated = j.hasRepeated || j.succeededAt != 0
@@ -204,7 +215,7 @@ func (t *Table) isJob(name string) bool {
 // work was done, so the previous hold of its locks stays the same.
 func (t *Table) endUnstarted(h *hold, o *Options) {
 	for l := range h.locks {
-		if t.runs.byName[l.name].hasRun(h) {
+		if t.isRun(l, h) {
 			t.updateRun(l.name, func(r *run) { r.setLastRun(h, o.Result, t.clock, o.UnixMilli) })
 		}
 	}

@@ -61,7 +61,7 @@ func TestFloodEvictsOnlyHealthyUndeclaredJobs(t *testing.T) {
 		fx.runJob(s, "new", time.Hour, noon, locktypes.Succeeded)
 		for name, want := range map[string]bool{
 			"failed": true, "interrupted": true, "overdue": true, "declared": true, "running": true,
-			"healthy": flood == locktypes.NoOutcome, "regular": true, "new": true,
+			"healthy": flood == locktypes.NoOutcome, "regular": flood != locktypes.Failed, "new": true,
 		} {
 			if got := fx.job(name).Name != ""; got != want {
 				t.Errorf("flood of %v: %s is listed = %t, want %t", flood, name, got, want)
@@ -70,6 +70,18 @@ func TestFloodEvictsOnlyHealthyUndeclaredJobs(t *testing.T) {
 		if got := fx.table.JobRoom(); got != 0 {
 			t.Errorf("flood of %v: got room for %d jobs, want a full table", flood, got)
 		}
+	}
+}
+
+func TestNewJobEvictsRegularJobAsLastResort(t *testing.T) {
+	fx := newFixture(t)
+	s := fx.open()
+	for _, name := range slices.Repeat(numberedNames("job/", 0, locktable.MaxJobs), 2) {
+		fx.runJob(s, name, 0, noon, locktypes.Succeeded)
+	}
+	fx.runJob(s, "new", 0, noon, locktypes.Failed)
+	if got := fx.job("new"); got.Outcome != locktypes.Failed {
+		t.Errorf("got %+v, want a failed job", got)
 	}
 }
 
@@ -175,26 +187,44 @@ func TestRetryDoesNotReachIntoNextPeriod(t *testing.T) {
 	fx.expect(start(fx.open()), locktable.Granted)
 }
 
-func TestReadersAreRunsOnlyOfASharedJob(t *testing.T) {
+func TestModeOfDeclarationSelectsRuns(t *testing.T) {
+	for _, test := range []struct {
+		about          string
+		writer, reader time.Duration // intervals
+		outcome        locktypes.Outcome
+		isRun          bool
+	}{
+		{"exclusive job", time.Hour, 0, locktypes.Succeeded, false},
+		{"shared job after a failed writer", 0, time.Hour, locktypes.Failed, true},
+		{"no interval", 0, 0, locktypes.Succeeded, true},
+		{"no interval, after a failed writer", 0, 0, locktypes.Failed, false},
+	} {
+		fx := newFixture(t)
+		s := fx.open()
+		fx.runJob(s, "job", test.writer, noon, test.outcome)
+		fx.reload()
+		a := sharedOn("job")
+		a.Request, a.Options = fx.request(s), &locktable.Options{Jobs: 1, ExpectEvery: test.reader}
+		token := fx.apply(&a).Reply.Token
+		isRunning := fx.job("job").Running.Token == token
+		fx.apply(&locktable.Release{Header: succeeded, Request: fx.request(s), Name: "job", Token: token})
+		if isLast := fx.job("job").Last.Token == token; isRunning != test.isRun || isLast != test.isRun {
+			t.Errorf("%s: the reader was running = %t and is the last run = %t", test.about, isRunning, isLast)
+		}
+	}
+}
+
+// A standby that closes its session may not have received its grant.
+func TestStandbyWithoutOutcomeKeepsFailure(t *testing.T) {
 	fx := newFixture(t)
 	s := fx.open()
-	read := func(interval time.Duration) uint64 {
-		a := sharedOn("job")
-		a.Request, a.Options = fx.request(s), &locktable.Options{Jobs: 1, ExpectEvery: interval}
-		token := fx.apply(&a).Reply.Token
-		if isRunning := fx.job("job").Running.Token != 0; isRunning != (interval != 0) {
-			t.Errorf("a reader with the interval %v is running = %t", interval, isRunning)
-		}
-		fx.apply(&locktable.Release{Header: succeeded, Request: fx.request(s), Name: "job", Token: token})
-		return token
-	}
-	fx.runJob(s, "job", 0, noon, locktypes.Succeeded)
-	if token := read(0); fx.job("job").Last.Token == token {
-		t.Error("a reader counts as a run of an exclusive job")
-	}
-	fx.runJob(s, "job", 0, noon, locktypes.Failed)
-	if token := read(time.Hour); fx.job("job").Last.Token != token {
-		t.Error("a failed writer hides the run of a shared job")
+	fx.runJob(s, "job", time.Hour, noon, locktypes.Failed)
+	a := exclusiveOn("job")
+	a.Request, a.MinHold, a.Options = fx.request(s), time.Hour, &locktable.Options{RetryFailed: true}
+	fx.expect(fx.apply(&a).Reply.Code, locktable.Granted)
+	fx.expect(fx.apply(&locktable.Close{Session: s}).Reply.Code, locktable.OK)
+	if got := fx.job("job").Outcome; got != locktypes.Failed {
+		t.Errorf("got the outcome %v, want the earlier failure", got)
 	}
 }
 

@@ -82,7 +82,7 @@ func (t *Table) JobTable() iter.Seq[JobDetails] {
 func (t *Table) runningHold(r *run) ActiveHold {
 	if l := t.locks[r.name]; l != nil {
 		for h := range (ScannedLock{t, l}).ActiveHolds {
-			if !r.hasRun(l.holder(h.Token)) {
+			if !t.isRun(l, l.holder(h.Token)) {
 				break // All holds of a lock have the same mode.
 			}
 			if h.Retained == NotEnded {

@@ -97,9 +97,11 @@ func (t *Table) recordRun(h *hold, reason EndReason, endTime time.Duration, deta
 	isTakeover := reason == HandedOver && e.Result.Outcome == locktypes.NoOutcome
 	isKept := details != nil && details == h.details().workEnd
 	endsWork := t.version >= VersionJobs && !isKept && !isTakeover
+	// A standby without an outcome may have missed its grant, so it must not hide a failure.
+	isUnreported := h.details().retryFailed && e.Result.After(reason).Outcome == locktypes.NoOutcome
 	for l := range h.locks {
 		r := t.runs.byName[l.name]
-		endsRun := endsWork && r.hasRun(h)
+		endsRun := endsWork && !isUnreported && t.isRun(l, h)
 		if endsRun {
 			r.setLastRun(h, e.Result.After(reason), endTime, e.UnixMilli)
 		}

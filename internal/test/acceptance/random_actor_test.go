@@ -144,6 +144,7 @@ type request struct {
 	isOffered   bool // Another actor has acquired the lease.
 	minHold     time.Duration
 	retryFailed bool
+	calledAt    time.Time // Start of the minimum hold time with retryFailed.
 	// prevToken is the highest token before the request. The granted token must be higher.
 	prevToken uint64
 

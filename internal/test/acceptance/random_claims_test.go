@@ -286,6 +286,9 @@ func (o *oracle) checkMinimumHolds() {
 			// its timestamp. Either clock can therefore underestimate the duration of a hold, so
 			// use the longer of the durations in cluster time and in fake time.
 			elapsed := max(next.start.clock-start.clock, next.start.appliedAt.Sub(start.appliedAt))
+			if c.retryFailed {
+				elapsed = max(elapsed, next.start.appliedAt.Sub(c.calledAt))
+			}
 			if conflicts && elapsed < c.minHold {
 				o.w.fail("minimum hold", c.names[0], "token %d was granted %v after %v, whose minimum is %v",
 					next.token, elapsed, c, c.minHold)

@@ -45,6 +45,9 @@ func (o *oracle) checkJobRun(g *grant, name string) {
 	if !hasPrefix || o.w.useOldVersion || o.wasForgotten[name] || g.mode != client.ModeExclusive || continues {
 		return
 	}
+	if g.isStandby && g.finalResult().Outcome == client.OutcomeUnknown {
+		return // This is not a run; the reference model covers the rule.
+	}
 	var job locktable.JobDetails
 	for j := range o.table.JobTable() {
 		if j.Name == name {

@@ -35,6 +35,7 @@ type work struct {
 
 	lastResults []client.Result // Results of the last runs of its names, as far as they are unambiguous.
 	isReentered bool
+	isStandby   bool          // The request had RetryFailed.
 	previous    client.Result // Result of the previous hold, as in the reply to the request.
 	previousEnd client.EndReason
 	queuedAt    moment // Zero for an immediate grant.
@@ -265,13 +266,14 @@ func (o *oracle) recordRelease(g *grant, options *locktable.Options) {
 
 // recordReplies records the replies to the requests that an entry has granted.
 func (o *oracle) recordReplies(command locktable.Command, applied *locktable.Applied) {
-	if _, ok := command.(*locktable.Acquire); ok && applied.Reply.Index == o.latest.index {
-		o.recordReply(applied.Reply, moment{})
+	if c, ok := command.(*locktable.Acquire); ok && applied.Reply.Index == o.latest.index {
+		o.recordReply(applied.Reply, moment{}, c.Options != nil && c.Options.RetryFailed)
 	}
 	for _, e := range applied.Effects {
 		if e.Kind == locktable.WaitEnded {
-			o.recordReply(e.Reply, o.queuedAt[requestID{e.Session, e.Seq}])
-			o.checkStandby(requestID{e.Session, e.Seq}, e.Reply.Code)
+			id := requestID{e.Session, e.Seq}
+			o.recordReply(e.Reply, o.queuedAt[id], o.standbys[id] != nil)
+			o.checkStandby(id, e.Reply.Code)
 		}
 	}
 	if c, ok := command.(*locktable.ForgetJob); ok && applied.Reply.Code == locktable.OK {
@@ -281,12 +283,13 @@ func (o *oracle) recordReplies(command locktable.Command, applied *locktable.App
 }
 
 // recordReply checks the previous result in a grant.
-func (o *oracle) recordReply(r locktable.Reply, queuedAt moment) {
+func (o *oracle) recordReply(r locktable.Reply, queuedAt moment, isStandby bool) {
 	if r.Code != locktable.Granted {
 		return
 	}
 	g := o.grants[r.Token]
 	g.previous, g.previousEnd, g.queuedAt = r.PreviousResult, r.Previous.How, queuedAt
+	g.isStandby = isStandby
 	if len(g.lastResults) < len(g.names) || o.w.useOldVersion {
 		return
 	}

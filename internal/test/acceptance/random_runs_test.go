@@ -24,7 +24,7 @@ type standby struct {
 // runJob stands by for a job, and runs it with a time limit.
 func (a *actor) runJob(ctx context.Context) {
 	req := a.newRequest()
-	req.retryFailed = req.mode == client.ModeExclusive
+	req.retryFailed, req.calledAt = req.mode == client.ModeExclusive, time.Now()
 	req.minHold = randomDuration(a.rand, 500*time.Millisecond)
 	// The fraction keeps the limit from coinciding with the end of a pause.
 	limit := randomDuration(a.rand, 300*time.Millisecond) + time.Millisecond/2

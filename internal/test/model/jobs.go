@@ -69,13 +69,21 @@ func (m *Model) copyRunToJob(name string) {
 	}
 }
 
+// isRun reports whether h becomes the last run of a job when it ends with the outcome.
+func (m *Model) isRun(job *Job, h *hold, outcome locktypes.Outcome) bool {
+	switch {
+	case h.needsSuccess && outcome == locktypes.NoOutcome:
+		return false
+	case job.Interval == 0:
+		return m.becomesPrevious(h, job.Name)
+	}
+	return h.mode == locktable.Exclusive || !m.isExclusiveJob[job.Name]
+}
+
 // endWork is called once for each name of a hold, when its work has ended.
 func (m *Model) endWork(h *hold, name string, outcome locktypes.Outcome) {
-	if job := m.jobs[name]; job != nil && (h.mode == locktable.Exclusive || !m.isExclusiveJob[name]) {
+	if job := m.jobs[name]; job != nil && m.isRun(job, h, outcome) {
 		job.Token, job.Outcome = h.token, outcome
-		if job.Interval == 0 && h.mode == locktable.Exclusive {
-			m.isExclusiveJob[name] = true
-		}
 		if outcome == locktypes.Succeeded {
 			job.LastSuccess = h.releasedAt
 		}
