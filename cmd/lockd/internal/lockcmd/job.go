@@ -73,6 +73,13 @@ func (c *runner) warnAboutRepeat(req *lockRequest) {
 		"to skip it instead, use --try or --retry-failed")
 }
 
+// warnAboutSkippedRuns prints a warning if the minimum hold time of a run covers the next one.
+func (c *runner) warnAboutSkippedRuns(req *lockRequest) {
+	if interval := c.Flags.Duration("expect-every"); interval > 0 && req.minHold >= interval {
+		c.Infof("warning: --at-least is not less than --expect-every, so the next run can find the lock still held")
+	}
+}
+
 // skippedError returns the error for a request with --retry-failed whose job is already done.
 func skippedError(req *lockRequest) error {
 	return &exit.Error{

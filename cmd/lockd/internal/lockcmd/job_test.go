@@ -123,6 +123,8 @@ func TestStandbyReportsUnusableCluster(t *testing.T) {
 	t.Parallel()
 	p := startShell(t, clitest.ClosedAddress(t), standbyArgs+"-q -E 0 --timeout 100ms --wait 400ms", "true")
 	expectExit(t, p, exit.Unavailable, "refused")
+	p = startShell(t, clitest.ClosedAddress(t), standbyArgs+"--timeout 100ms --at-least 1s", "true")
+	expectExit(t, p, exit.Unavailable, "refused")
 	p = startShell(t, clitest.StartServer(t, limitToVersion7), standbyArgs+"-q -E 0 --wait 1h", "true")
 	expectExit(t, p, exit.Unavailable, "upgrade")
 }
@@ -168,7 +170,7 @@ func TestTimeLimitForfeitsAfterWorkHasStopped(t *testing.T) {
 			endpoint, c := clitest.StartServerAndClient(t)
 			const message = "time limit of 1s exceeded"
 			p := startShell(t, endpoint,
-				standbyArgs+"--at-most 1s --expect-every 1h --lock-delay 1m "+test.flags, test.script)
+				standbyArgs+"--at-most 1s --expect-every 2h --lock-delay 1m "+test.flags, test.script)
 			expectExit(t, p, exit.LockLost, message) // also waits for every process that has the output open
 			if r := onlyJob(t, c).Last.Result; r.Outcome != client.OutcomeInterrupted || r.Message != message {
 				t.Errorf("got result %+v, want an interruption with %q", r, message)
@@ -215,6 +217,14 @@ func TestRetainedLockIsExplained(t *testing.T) {
 		}
 	}
 	startShell(t, endpoint, "lock good --at-least 1h", "true").WaitForLog("warning: --at-least alone only delays")
+}
+
+func TestMinHoldThatCoversIntervalWarns(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	endpoint := clitest.StartServer(t)
+	expectExit(t, startShell(t, endpoint, "lock a -n --at-least 1h --expect-every 1h", "true"), 0, "the next run")
+	expectExit(t, startShell(t, endpoint, "lock b -n --at-least 59m --expect-every 1h", "true"), 0, "")
 }
 
 func TestRetryWaitsForDescendantsOfFailedRun(t *testing.T) {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"strings"
 	"time"
@@ -89,7 +88,7 @@ If OTEL_EXPORTER_OTLP_ENDPOINT is set, lockd exports one trace with the wait and
 the hold. The command can add its own spans through TRACEPARENT and TRACESTATE.
 
 ` + limitHelp + ` With --retry-failed,
-connecting is part of --wait and may take all of it.
+connecting may take all of --wait, or else of --at-least.
 
 lockd normally exits with the command's exit code. The exit code is 75 if the
 lock was not acquired, and 76 if the lock was lost while the command was
@@ -138,10 +137,11 @@ func runLock(ctx context.Context, c *runner) error {
 		return err
 	}
 	if err := c.findCommand(req); err != nil {
-		if code, _ := exit.Status(err); code != exit.Usage {
+		code := c.ReportError(err) // first, because the report can take until the timeout
+		if code != exit.Usage {
 			c.reportNotStarted(ctx, req, code)
 		}
-		return err
+		return &exit.Error{Code: code}
 	}
 	if req.pid != 0 {
 		return lockForProcess(ctx, c, req)
@@ -150,6 +150,7 @@ func runLock(ctx context.Context, c *runner) error {
 }
 
 func (c *runner) holdLock(ctx context.Context, req *lockRequest) error {
+	c.warnAboutSkippedRuns(req)
 	if terminal.IsTerminal(c.Stderr) { // otherwise only once it is queued, because cron emails any output
 		c.warnAboutRepeat(req)
 	}
@@ -232,7 +233,7 @@ func (c *runner) withSession(
 	case req.isService && !req.hasLimit():
 		s, err = c.awaitSession(ctx, sigs, cl)
 	case req.retryFailed && !req.tryOnly:
-		s, err = openSession(ctx, sigs, cl, max(cmp.Or(req.maxWait, math.MaxInt64), c.Timeout()))
+		s, err = openSession(ctx, sigs, cl, max(cmp.Or(req.maxWait, req.minHold), c.Timeout()))
 		req.waited = time.Since(c.startedAt)
 	default:
 		s, err = openSession(ctx, sigs, cl, c.Timeout())

@@ -43,7 +43,7 @@ func TestUnstartableJobFails(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			endpoint, c := clitest.StartServerAndClient(t)
 			start := func(args, command string) *clitest.Process {
-				line := strings.Fields("lock a --try --at-least 1h --expect-every 1h " + args)
+				line := strings.Fields("lock a --try --at-least 1h --expect-every 2h " + args)
 				return clitest.NewProcess(t, endpoint, append(line, command)...).Start()
 			}
 			expectExit(t, start(test.args, test.command), test.code, test.message)
@@ -60,7 +60,7 @@ func TestStartFailureIsRecordedDespiteHungNode(t *testing.T) {
 	t.Parallel()
 	endpoint, c := clitest.StartServerAndClient(t)
 	endpoints := clitest.NewProxy(t).Addr().String() + "," + endpoint
-	for _, name := range strings.Fields("a b c d e f") { // the client tries the endpoints in random order
+	for name := range strings.FieldsSeq("a b c d e f") { // the client tries the endpoints in random order
 		if err := clitest.MustLock(t, c, name, client.ExpectEvery(time.Hour)).Unlock(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -69,6 +69,13 @@ func TestStartFailureIsRecordedDespiteHungNode(t *testing.T) {
 			t.Fatalf("Jobs(%q) = %+v, %v; want a failed job", name, table, err)
 		}
 	}
+}
+
+func TestStartFailureIsPrintedBeforeItIsRecorded(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	args := strings.Fields("lock a --timeout 1h --expect-every 1h -- no-such-program")
+	clitest.NewProcess(t, clitest.ClosedAddress(t), args...).Start().WaitForLog("command not found")
 }
 
 func TestUnrecordedStartFailureIsSilent(t *testing.T) {
