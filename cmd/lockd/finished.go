@@ -81,6 +81,8 @@ func describePreviousHold(name string, how client.EndReason, r client.Result) st
 	switch {
 	case r.Outcome == client.OutcomeFailed:
 		text = "The previous run failed"
+	case how == client.EndExpired && r.Message != "": // the holder gave the lock up, as after a time limit
+		return fmt.Sprintf("The previous run was interrupted: %q", r.Message) + referToHistory(name)
 	case how == client.EndExpired:
 		text = "The previous hold expired"
 	case how == client.EndBroken:
@@ -96,7 +98,11 @@ func describePreviousHold(name string, how client.EndReason, r client.Result) st
 	if r.Outcome.Unfinished() && r.HasExitCode {
 		text += fmt.Sprintf(" (exit code %d)", r.ExitCode)
 	}
-	return text + ". For details, run:\n  " + output.Sanitize(formatCommand("history", name))
+	return text + referToHistory(name)
+}
+
+func referToHistory(name string) string {
+	return ". For details, run:\n  " + output.Sanitize(formatCommand("history", name))
 }
 
 // describeUnfinishedRun is like describePreviousHold, for a lock that is in use. It returns "" if

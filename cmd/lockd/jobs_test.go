@@ -91,10 +91,13 @@ func TestWhyReportsFailingJob(t *testing.T) {
 	})
 	const past = ` +\d+-\d+-\d+ \S+ \(\S+ ago\)\n`
 	checkOutput(t, endpoint, "why late", 0, `^"late" is free.*\n\njob status: overdue\n.*\n  success`+past+`  due`+past)
+	checkOutput(t, endpoint, "why late", 0, `scheduler.*\n  lockd .*jobs forget late\n`)
 	checkOutput(t, endpoint, "why hung", 0,
 		fmt.Sprintf(`(?s)job status: hung\n  success +none\n.*may be hung.*lockd break hung --token %d`, hung.Token()))
 	checkOutput(t, endpoint, "why failed --stale", 0,
 		`job status: failed\n  last run +failed, exit code 3: "disk full" \(\S+ ago.*\)\n  success +none\n\n`)
+	clitest.Run(t, endpoint, "lock", "limited", "--at-most", "1ms")
+	checkOutput(t, endpoint, "why limited", 0, `previous run was interrupted: "time limit of 1ms exceeded"`)
 	checkOutput(t, endpoint, "why healthy", 0, `granted now\n$`)
 	checkOutput(t, endpoint, "why fail", 0, `granted now\n$`)
 	checkOutput(t, endpoint, "why late -o json", 0, `(?s)"obstacle": "none".*"job": \{.*"status": "overdue"`)

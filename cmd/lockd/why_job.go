@@ -7,6 +7,7 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
@@ -52,7 +53,12 @@ func (j jobRow) formatFailure(width int) string {
 	if !j.Due.IsZero() && j.now.After(j.Due) {
 		details.add("due", j.formatPast(j.Due))
 	}
-	return fmt.Sprintf("\njob status: %s\n%s", j.Status, details.text.String())
+	text := fmt.Sprintf("\njob status: %s\n%s", j.Status, details.text.String())
+	if j.Status == client.JobOverdue && j.Running == nil {
+		text += paragraph("Check the job's scheduler. If the job is retired, run:\n  " +
+			output.Sanitize(formatCommand("jobs forget", j.Name)))
+	}
+	return text
 }
 
 func (j jobRow) formatPast(t time.Time) string {

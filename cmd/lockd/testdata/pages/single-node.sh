@@ -59,5 +59,5 @@ grep jobs/nightly "$out"
 
 run {{monitoring: --expect-every}}
 grep '^jobs/report  *succeeded' "$out"
-run {{monitoring: unmonitored}}
 run {{monitoring: forget jobs/report}}
+run {{monitoring: unmonitored}}
