@@ -49,6 +49,7 @@ func TestRandomHistoryMatchesModel(t *testing.T) {
 					case choice < 50 || len(current) == 0:
 						e := n.acquire(fmt.Sprint("lock", rng.IntN(3)))
 						current = append(current, modelHold{event: e, began: time.Now()})
+						shareOverlapping(current, e.Name)
 					default:
 						i := rng.IntN(len(current))
 						h := current[i]
@@ -67,6 +68,17 @@ func TestRandomHistoryMatchesModel(t *testing.T) {
 				n.wantCovered(all, time.Now(), true)
 			})
 		})
+	}
+}
+
+// shareOverlapping makes the current holds of a lock shared if there are several. The store orders
+// exclusive holds by their tokens, because they cannot overlap.
+func shareOverlapping(current []modelHold, name string) {
+	last := &current[len(current)-1].event
+	for i := range current[:len(current)-1] {
+		if e := &current[i].event; e.Name == name {
+			e.Mode, last.Mode = locktable.Shared, locktable.Shared
+		}
 	}
 }
 
