@@ -211,7 +211,7 @@ func (n *node) authorize(r *http.Request) (authenticated bool, err error) {
 		return false, err
 	}
 	_, canSeeAll := identity.Allows(access.See, "")
-	if _, ok := identity.Allows(access.Admin, ""); ok || canSeeAll && r.URL.Path == "/metrics" {
+	if _, ok := identity.Allows(access.Admin, ""); ok || (canSeeAll && r.URL.Path == "/metrics") {
 		return true, nil
 	}
 	return identity.Name != access.Anonymous, errors.New(identity.DenialMessage(access.Admin, ""))

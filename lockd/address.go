@@ -28,7 +28,7 @@ func bestAddress(addrs []net.Addr) netip.Addr {
 		if err != nil || !prefix.Addr().IsGlobalUnicast() {
 			continue
 		}
-		if ip := prefix.Addr(); best.IsLoopback() || ip.Is4() && !best.Is4() {
+		if ip := prefix.Addr(); best.IsLoopback() || (ip.Is4() && !best.Is4()) {
 			best = ip
 		}
 	}

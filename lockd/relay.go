@@ -42,7 +42,7 @@ func (r *relayPolicy) updateVersion(t *locktable.Table) {
 
 func (r *relayPolicy) isDirect(id raft.PeerID) bool {
 	c := r.config.Load()
-	return c == nil || !r.supported.Load() || r.mode != RelayOn && c.IsVoter(id)
+	return c == nil || !r.supported.Load() || (r.mode != RelayOn && c.IsVoter(id))
 }
 
 // options returns the options of the relay transport.

@@ -30,7 +30,7 @@ func hasLostWrites(err error) bool {
 // node has acknowledged, and only while it runs. A rejected clone lacks the writes of the process
 // that keeps running.
 func (n *node) retireIfNeeded(cause error) error {
-	if !hasLostWrites(cause) && !errors.Is(cause, ErrClone) || !n.id.Bootstrapped {
+	if (!hasLostWrites(cause) && !errors.Is(cause, ErrClone)) || !n.id.Bootstrapped {
 		return nil
 	}
 	id, err := n.nodeStore.Load()

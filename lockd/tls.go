@@ -71,7 +71,7 @@ func (c *Config) acceptsPlaintextNodes() bool {
 // other nodes. Validate permits such a configuration only for a single node. That node must not
 // admit other members, because a member receives the entire state.
 func (c *Config) checkAdmitsNodes() error {
-	if c.AccessFile != "" && c.CheckNode == nil || c.ClientTLS != nil && c.PeerTLS == nil {
+	if (c.AccessFile != "" && c.CheckNode == nil) || (c.ClientTLS != nil && c.PeerTLS == nil) {
 		return errors.New("the leader has TLS or access rules, but cannot authenticate nodes: restart it with --tls-ca")
 	}
 	return nil

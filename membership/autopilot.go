@@ -54,13 +54,13 @@ type Server struct {
 const contactTimeout = 500 * time.Millisecond
 
 // InContact reports whether the server responds to the leader's heartbeats.
-func (s Server) InContact() bool { return s.Leader || s.Contact >= 0 && s.Contact <= contactTimeout }
+func (s Server) InContact() bool { return s.Leader || (s.Contact >= 0 && s.Contact <= contactTimeout) }
 
 // Fit reports whether the server is healthy: it responds to the leader and has caught up. The
 // gossip status is ignored, because gossip can report a running server as failed, for example while
 // a gossip key is being introduced.
 func (p Policy) Fit(s Server) bool {
-	return s.Leader || s.InContact() && s.Behind <= p.Lag
+	return s.Leader || (s.InContact() && s.Behind <= p.Lag)
 }
 
 // An Action is a kind of configuration change that [Advise] recommends.

@@ -73,7 +73,7 @@ func ParseSeed(text string) (Seed, error) {
 		s.host, s.port = host, uint16(n)
 	}
 	s.host = strings.Trim(s.host, "[]")
-	if _, err := netip.ParseAddr(s.host); err != nil && strings.ContainsAny(s.host, ":/+ ") || s.host == "" {
+	if _, err := netip.ParseAddr(s.host); (err != nil && strings.ContainsAny(s.host, ":/+ ")) || s.host == "" {
 		if hint := netaddr.BracketHint(text); hint != "" {
 			return Seed{}, fmt.Errorf("invalid seed %q: %s", text, hint)
 		}

@@ -66,7 +66,7 @@ func (r *candidate) requestVotes(c *Core, term Term, send func(Message)) {
 // vote counts only once it is durable.
 func (r *candidate) tallyVotes(c *Core) {
 	ownVoteCounts := r.isPreVote || c.durableSeq >= r.voteSeq
-	isGranted := func(id PeerID) bool { return slices.Contains(r.grantedBy, id) || ownVoteCounts && id == c.opt.ID }
+	isGranted := func(id PeerID) bool { return slices.Contains(r.grantedBy, id) || (ownVoteCounts && id == c.opt.ID) }
 	notRejected := func(id PeerID) bool { return !slices.Contains(r.rejectedBy, id) }
 	switch {
 	case c.config().HasQuorum(isGranted) && r.isPreVote:

@@ -333,7 +333,7 @@ func (c *Core) effectiveCause(cause Cause) Cause {
 // or the vote (thesis, section 9.6).
 func (c *Core) handleVote(m Message, v Vote) {
 	last := c.log.lastPosition()
-	upToDate := v.Last.Term > last.Term || v.Last.Term == last.Term && v.Last.Index >= last.Index
+	upToDate := v.Last.Term > last.Term || (v.Last.Term == last.Term && v.Last.Index >= last.Index)
 	if v.Pre {
 		reply := VoteReply{
 			Pre:     true,
@@ -372,7 +372,7 @@ func (c *Core) config() Config { return c.configs[len(c.configs)-1] }
 func (c *Core) canCampaign() bool {
 	n := len(c.configs) - 1
 	voter := c.configs[n].IsVoter(c.opt.ID) ||
-		n > 0 && c.configs[n].Index > c.commit && c.configs[n-1].IsVoter(c.opt.ID)
+		(n > 0 && c.configs[n].Index > c.commit && c.configs[n-1].IsVoter(c.opt.ID))
 	return voter && !c.log.pendingReset
 }
 

@@ -376,7 +376,7 @@ func (e *Engine) scheduleDisk(now time.Duration) {
 	if e.diskBusy || e.fatalErr != nil {
 		return
 	}
-	if e.maybeCompact(); e.diskBusy || len(e.writeQueue) == 0 || e.writeErr != nil && now < e.retryAt {
+	if e.maybeCompact(); e.diskBusy || len(e.writeQueue) == 0 || (e.writeErr != nil && now < e.retryAt) {
 		return
 	}
 	e.activeWrites, e.writeQueue = e.writeQueue, nil

@@ -303,7 +303,7 @@ func (r *retention) nextCompaction(c *Core, minEntries Index) Index {
 		numDropped++
 	}
 	base := max(r.requestedIndex, c.log.base.Index)
-	if i <= base || i < base+minEntries && numDropped*sampleIntervalBytes < r.opt.KeepBytes/compactionDivisor {
+	if i <= base || (i < base+minEntries && numDropped*sampleIntervalBytes < r.opt.KeepBytes/compactionDivisor) {
 		return 0
 	}
 	r.requestedIndex, r.samples = i, r.samples[numDropped:]

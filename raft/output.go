@@ -59,7 +59,7 @@ func (c *Core) Output() Output {
 	out := &c.out
 	switch writePending := c.durableSeq < c.writeSeq; {
 	case c.hardStateDirty || c.rewriteHardState || c.log.hasPendingWrite() || out.Install.Index > 0 ||
-		len(out.sendAfterWrite) > 0 && writePending && !c.diskStalled():
+		(len(out.sendAfterWrite) > 0 && writePending && !c.diskStalled()):
 		c.writeSeq++
 		w := Write{Seq: c.writeSeq, Then: out.sendAfterWrite}
 		if c.hardStateDirty {

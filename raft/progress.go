@@ -107,7 +107,7 @@ type sentAppend struct {
 }
 
 func (w *inflightWindow) isFull(o *Options) bool {
-	return len(w.appends) >= o.MaxInflight || len(w.appends) > 0 && w.bytes >= o.MaxInflightBytes
+	return len(w.appends) >= o.MaxInflight || (len(w.appends) > 0 && w.bytes >= o.MaxInflightBytes)
 }
 
 func (w *inflightWindow) add(s sentAppend) {

@@ -91,7 +91,7 @@ func (l *leader) replicate(c *Core, p *progress) {
 
 // sendNext sends at most one Append to p and reports whether the caller should try to send another.
 func (l *leader) sendNext(c *Core, p *progress) bool {
-	if p.state == stateProbing && p.probePending || p.state == stateReplicating && p.window.isFull(&c.opt) {
+	if (p.state == stateProbing && p.probePending) || (p.state == stateReplicating && p.window.isFull(&c.opt)) {
 		return false
 	}
 	term, ok := c.log.term(p.next - 1)
@@ -164,7 +164,7 @@ func (c *Core) Fetched(now time.Duration, f Fetch, entries []Entry) {
 	p.fetchIndex = 0
 	prev := f.Lo - 1
 	term, hasPrev := c.log.term(prev)
-	canSend := p.state == stateProbing && !p.probePending || p.state == stateReplicating && !p.window.isFull(&c.opt)
+	canSend := (p.state == stateProbing && !p.probePending) || (p.state == stateReplicating && !p.window.isFull(&c.opt))
 	if p.next == f.Lo && hasPrev && canSend && isContiguous(Position{prev, term}, entries, c.hardState.Term) &&
 		len(entries) > 0 {
 		l.sendEntries(c, p, Position{prev, term}, entries)

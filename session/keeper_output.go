@@ -30,7 +30,7 @@ func (k *Keeper) Output(now time.Duration, applied uint64, work Work) Output {
 	// Counted time can stand still, so the same wake-up time may stay due. Sleep for at least 1 ms
 	// to keep the loop from spinning.
 	out.Wake = max(out.Wake, now+time.Millisecond)
-	if hasTimer && next <= elapsed || k.hasBacklog(applied) {
+	if (hasTimer && next <= elapsed) || k.hasBacklog(applied) {
 		out.Wake = now
 	}
 	return out
@@ -145,10 +145,13 @@ func (k *Keeper) collectExpired(countedNow time.Duration) []Ref {
 	}
 	k.overdue = dropFirst(k.overdue, n)
 	for range maxPerIteration {
-		if len(k.expiring) == 0 || !k.expiring[0].ended && countedNow-k.expiring[0].proposedAt < proposalRetryInterval {
+		if len(k.expiring) == 0 {
 			break
 		}
 		s := k.expiring[0]
+		if !s.ended && countedNow-s.proposedAt < proposalRetryInterval {
+			break
+		}
 		k.expiring = dropFirst(k.expiring, 1)
 		if !s.ended {
 			k.proposeExpire(s, countedNow)
@@ -188,14 +191,14 @@ func (k *Keeper) startRound(countedNow time.Duration) uint64 {
 
 // awaitsRound reports whether a keepalive or an overdue session is still waiting for a round.
 func (k *Keeper) awaitsRound() bool {
-	return len(k.overdue) > 0 || len(k.pending) > 0 && k.pending[len(k.pending)-1].round > k.rounds.lastAcked
+	return len(k.overdue) > 0 || (len(k.pending) > 0 && k.pending[len(k.pending)-1].round > k.rounds.lastAcked)
 }
 
 // hasBacklog reports whether this iteration left work undone because of maxPerIteration.
 func (k *Keeper) hasBacklog(applied uint64) bool {
-	return len(k.pending) > 0 && k.isAcknowledged(k.pending[0].round) ||
-		len(k.overdue) > 0 && k.isAcknowledged(k.overdue[0].round) ||
-		len(k.deferred) > 0 && applied >= k.rounds.readIndex
+	return (len(k.pending) > 0 && k.isAcknowledged(k.pending[0].round)) ||
+		(len(k.overdue) > 0 && k.isAcknowledged(k.overdue[0].round)) ||
+		(len(k.deferred) > 0 && applied >= k.rounds.readIndex)
 }
 
 // dropFirst removes the first n elements of list. It zeroes them so that they can be garbage
@@ -213,7 +216,7 @@ func dropFirst[T any](list []T, n int) []T {
 // that a leader change loses little cluster time. Only one tick is in flight at a time.
 func (k *Keeper) shouldTick(countedNow time.Duration, work Work) bool {
 	stamp := countedNow + k.clock.offset
-	needed := work.Left || work.Pending && (work.Next <= stamp || stamp-work.Clock >= tickInterval)
+	needed := work.Left || (work.Pending && (work.Next <= stamp || stamp-work.Clock >= tickInterval))
 	inFlight := work.Clock < k.tickStamp && countedNow-k.tickAt < proposalRetryInterval
 	if !needed || inFlight {
 		return false

@@ -12,7 +12,7 @@ type timer struct {
 }
 
 func (a timer) before(b timer) bool {
-	return a.at < b.at || a.at == b.at && a.session.params.Life.Index < b.session.params.Life.Index
+	return a.at < b.at || (a.at == b.at && a.session.params.Life.Index < b.session.params.Life.Index)
 }
 
 // first returns the time of the earliest timer. It returns false if the heap is empty.

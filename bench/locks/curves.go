@@ -157,7 +157,7 @@ func growthTrials(quick bool) (all []trial) {
 			if c.size != nil {
 				t.size = c.size(x)
 			}
-			if c.maxComparedX > 0 && (x > c.maxComparedX || quick && x == c.maxComparedX) {
+			if c.maxComparedX > 0 && (x > c.maxComparedX || (quick && x == c.maxComparedX)) {
 				t.onlySystems = []string{lockd.name}
 			}
 			all = append(all, t)

@@ -29,7 +29,7 @@ func main() {
 
 // isChild reports whether this command was started by itself, as a worker or as a node.
 func isChild(args []string) bool {
-	return os.Getenv(childEnv) != "" || len(args) > 0 && args[0] == limitCommand
+	return os.Getenv(childEnv) != "" || (len(args) > 0 && args[0] == limitCommand)
 }
 
 func run(ctx context.Context, args []string) error {

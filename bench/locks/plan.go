@@ -81,10 +81,10 @@ func (p plan) run(ctx context.Context, w io.Writer) (all []measurement, err erro
 // rotates from round to round.
 func (p plan) systemsFor(t trial, round int) []system {
 	selected := slices.DeleteFunc(slices.Clone(p.systems), func(s system) bool {
-		return t.onlySystems != nil && !slices.Contains(t.onlySystems, s.name) ||
-			s.onlyTrial != "" && s.onlyTrial != t.name
+		return (t.onlySystems != nil && !slices.Contains(t.onlySystems, s.name)) ||
+			(s.onlyTrial != "" && s.onlyTrial != t.name)
 	})
-	if len(selected) == 0 || t.maxRounds > 0 && round >= t.maxRounds {
+	if len(selected) == 0 || (t.maxRounds > 0 && round >= t.maxRounds) {
 		return nil
 	}
 	first := round % len(selected)

@@ -262,7 +262,7 @@ func (c *Client) observeQueue(
 	call *pendingCall,
 	span trace.Span,
 ) (stop func() []Holder) {
-	if req.msg.Wait == 0 || req.onQueued == nil && !span.IsRecording() {
+	if req.msg.Wait == 0 || (req.onQueued == nil && !span.IsRecording()) {
 		return func() []Holder { return nil }
 	}
 	call.queued = make(chan uint64, 1)

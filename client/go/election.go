@@ -155,7 +155,7 @@ func (c *Client) RunElection(ctx context.Context, name string, cb Callbacks, opt
 // expired MaxWait is not fatal.
 func isFatalCampaignError(e *Error) bool {
 	return errors.Is(e, ErrClosed) || errors.Is(e, ErrDeadlock) ||
-		e.isPermanent() && !errors.Is(e, ErrNotAcquired) && !errors.Is(e, ErrLockLost)
+		(e.isPermanent() && !errors.Is(e, ErrNotAcquired) && !errors.Is(e, ErrLockLost))
 }
 
 // lead runs the callbacks for one leadership and returns the result of Lead.

@@ -54,7 +54,7 @@ var identitySuffix = sync.OnceValue(func() string {
 // container can also be a virtual machine with its own kernel.
 func mayBeContainer(goos string, pid int, namespace string) bool {
 	const initialNamespace = "pid:[4026531836]" // PROC_PID_INIT_INO in the Linux kernel
-	return pid == 1 || goos == "linux" && namespace != initialNamespace
+	return pid == 1 || (goos == "linux" && namespace != initialNamespace)
 }
 
 // executableName returns the base name of the running executable, or "" if it is unknown. It does

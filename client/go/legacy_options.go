@@ -18,7 +18,7 @@ import (
 func (d *driver) rejectIgnoredOptions(now time.Duration, sc *sessionConn, m wire.Message) {
 	call, code := d.callForResponse(sc, m)
 	if call == nil || call.acquire == nil || call.finished ||
-		code != wire.Granted && code != wire.Reentered && code != wire.Queued {
+		(code != wire.Granted && code != wire.Reentered && code != wire.Queued) {
 		return
 	}
 	var option string

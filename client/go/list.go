@@ -56,7 +56,7 @@ func newSummary(l *wire.Summary, filtered bool) Summary {
 	s := Summary{
 		Name: l.Name, Slots: int(l.Limit), Held: int(l.HolderCount), Waiting: int(l.WaiterCount),
 		Newest: l.NewestToken, HeldFor: l.HeldFor, GroupSize: int(l.GroupSize), Partial: l.Partial,
-		HasHolder: l.Token != 0 || filtered && l.GroupSize == 0, // version 0.2.0 sends no token
+		HasHolder: l.Token != 0 || (filtered && l.GroupSize == 0), // version 0.2.0 sends no token
 	}
 	if s.HasHolder {
 		s.Holder, s.Origin = decodePerson(l.Metadata), decodeOrigin(l.Metadata, l.Account)
@@ -164,7 +164,7 @@ func (c *Client) List(ctx context.Context, prefix string, opts ...ReadOption) it
 		}
 		for {
 			r, err := fetchPage[*wire.ListReply](ctx, c, &o, &rpc{op: opList, name: prefix, request: request})
-			if err == nil && (o.filtered && !r.Filtered || o.delimiter != "" && !r.Grouped) { // an older node
+			if err == nil && ((o.filtered && !r.Filtered) || (o.delimiter != "" && !r.Grouped)) { // an older node
 				err = &Error{Code: uint16(wire.Unsupported), Op: opList, Name: prefix, Known: true, Err: ErrUnsupported}
 			}
 			if err != nil {
@@ -181,7 +181,7 @@ func (c *Client) List(ctx context.Context, prefix string, opts ...ReadOption) it
 				after = l.Name
 			}
 			after = max(after, r.Next)
-			if !r.More || len(r.Locks) == 0 && r.Next == "" {
+			if !r.More || (len(r.Locks) == 0 && r.Next == "") {
 				return
 			}
 		}
@@ -240,7 +240,7 @@ func (c *Client) SessionInfo(ctx context.Context, id SessionID, opts ...ReadOpti
 	switch {
 	case err != nil:
 		return SessionInfo{}, err
-	case len(r.Sessions) == 0 || public && SessionID(r.Sessions[0].Ref.Public()) != id:
+	case len(r.Sessions) == 0 || (public && SessionID(r.Sessions[0].Ref.Public()) != id):
 		return SessionInfo{}, &Error{Op: opSession, Name: id.String(), Known: true, Err: ErrNotFound}
 	}
 	return newSessionInfo(&r.Sessions[0], r.Clock), nil

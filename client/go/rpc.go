@@ -268,7 +268,7 @@ func (c *Client) invoke(ctx context.Context, req *rpc) (wire.Message, error) {
 		if m != nil {
 			return m, nil
 		}
-		if connErr := (*connectError)(nil); req.isPermanent() || errors.As(req.err, &connErr) && connErr.rejected {
+		if connErr := (*connectError)(nil); req.isPermanent() || (errors.As(req.err, &connErr) && connErr.rejected) {
 			return nil, req.finalError(nil)
 		}
 		if ctx.Err() == nil {
@@ -330,7 +330,7 @@ func (req *rpc) isPermanent() bool {
 	if formatErr := (*wire.FormatError)(nil); errors.As(req.err, &formatErr) {
 		return true
 	}
-	return req.nodeErr != nil && (req.nodeErr.isPermanent() || !req.freesResources && req.nodeErr.isClusterFull())
+	return req.nodeErr != nil && (req.nodeErr.isPermanent() || (!req.freesResources && req.nodeErr.isClusterFull()))
 }
 
 // isPermanent reports whether a retry would fail in the same way.

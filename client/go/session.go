@@ -150,7 +150,7 @@ type SessionEvent struct {
 func (c *Client) Session() *Session {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if s := c.defaultSession; s == nil || s.unusable.Load() && !c.closed {
+	if s := c.defaultSession; s == nil || (s.unusable.Load() && !c.closed) {
 		c.defaultSession = c.startSessionLocked(c.withDefaults(SessionConfig{}), nil)
 	}
 	return c.defaultSession

@@ -156,7 +156,7 @@ func translateOutcome(out *wire.Outcome, endpoint string) (clientcore.Code, any)
 // sees the problem. Requests to open a session are still retried.
 func translateFailure(request attempt, f *wire.Failure, endpoint string) (clientcore.Code, *Error) {
 	e := failureError(f, endpoint)
-	if addsState := request.isOriginal(); e.isPermanent() || addsState && e.isClusterFull() {
+	if addsState := request.isOriginal(); e.isPermanent() || (addsState && e.isClusterFull()) {
 		return clientcore.Rejected, e
 	}
 	return clientcore.Retry, e

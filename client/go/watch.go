@@ -238,7 +238,7 @@ func (w *watcher) run(ctx context.Context) error {
 		case l == nil:
 			connErr, ok := errors.AsType[*connectError](err)
 			// After the watch has started, a version error indicates a rolling upgrade, so retry.
-			if ok && connErr.rejected || !w.everAccepted && errors.Is(err, ErrVersion) {
+			if (ok && connErr.rejected) || (!w.everAccepted && errors.Is(err, ErrVersion)) {
 				return asUnavailable(err).withOp(opWatch, w.request.Name)
 			}
 			clear(excluded)
@@ -428,7 +428,7 @@ func (c *Client) Observe(ctx context.Context, name string) iter.Seq2[Leader, err
 				leader = Leader{}
 			}
 			unchanged := leader.Token == lastReported.Token && bytes.Equal(leader.Value, lastReported.Value)
-			if syncing || !first && unchanged {
+			if syncing || (!first && unchanged) {
 				continue
 			}
 			if first, lastReported = false, leader; !yield(leader, nil) {

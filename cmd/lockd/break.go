@@ -180,7 +180,7 @@ func (c *cmdContext) holderToBreak(ctx context.Context, cl *client.Client, name 
 		return client.Holder{}, err
 	}
 	holders := slices.DeleteFunc(info.Holders, func(h client.Holder) bool {
-		return h.Ended != client.EndUnknown || c.Flags.IsSet("token") && h.Token != c.Flags.Uint64("token")
+		return h.Ended != client.EndUnknown || (c.Flags.IsSet("token") && h.Token != c.Flags.Uint64("token"))
 	})
 	switch {
 	case len(holders) == 1:

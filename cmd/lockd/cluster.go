@@ -304,7 +304,7 @@ func mergeMembers(s lockd.NodeStatus, gossip []lockd.GossipMember) (members []me
 		m := memberView{Name: n.Name, ID: n.ID, Role: "learner", RaftAddr: n.Raft, ClientAddr: n.Client}
 		switch {
 		// Versions up to 0.2.0 do not report LeaderID, so fall back to comparing the name.
-		case n.ID == s.LeaderID || s.LeaderID == "" && n.Name == s.Leader:
+		case n.ID == s.LeaderID || (s.LeaderID == "" && n.Name == s.Leader):
 			m.Role = "leader"
 		case n.Voter:
 			m.Role = "voter"

@@ -166,7 +166,7 @@ func (c *cmdContext) selectDoctorTarget(ctx context.Context, settings *config.Co
 		return false, nil
 	case running && hasSettingFlags && localNode.Err != nil:
 		return true, localNode.Err
-	case running && (localNode.HasNoCluster() || hasSettingFlags && len(c.admin.Probes.Clusters()) == 0):
+	case running && (localNode.HasNoCluster() || (hasSettingFlags && len(c.admin.Probes.Clusters()) == 0)):
 		c.admin.Target = localNode
 		return true, nil
 	}

@@ -197,7 +197,7 @@ func checkHeld(q *client.HistoryQuery, h *client.History, now time.Time) error {
 		return fmt.Errorf("no individual record of %s at %s; %s", subject, at, describeSummaries(h.Summaries))
 	case q.Since.After(now.Add(time.Minute)):
 		return fmt.Errorf("no record of %s at %s; that time is in the future", subject, at)
-	case !q.Since.After(now) && !coveredAt(earlier(q.Until, now)) || h.Truncated:
+	case (!q.Since.After(now) && !coveredAt(earlier(q.Until, now))) || h.Truncated:
 		return fmt.Errorf("no record of %s at %s; %s", subject, at, describeMissingCoverage(h))
 	case len(h.LaterGaps) > 0:
 		return fmt.Errorf("no record of %s at %s, but a hold is missing if it ended in the gap from %s",

@@ -26,7 +26,7 @@ func (c *cmdContext) withLease(
 	call := func(ctx context.Context, cl *client.Client) error { return f(ctx, cl, ref) }
 	err = c.Query(ctx, call)
 	mayBeWrongName := errors.Is(err, client.ErrNotHeld) || errors.Is(err, client.ErrNotFound) ||
-		errors.Is(err, client.ErrInvalid) && len(words) > 1 // an expanded name can be too long
+		(errors.Is(err, client.ErrInvalid) && len(words) > 1) // an expanded name can be too long
 	// A first word that contains a space was quoted, so it has the complete name.
 	if mayBeWrongName && !strings.Contains(words[0], " ") {
 		switch name := c.findLeaseName(ctx, ref.Token, words); {
@@ -124,7 +124,7 @@ func isExpansion(name string, words []string) bool {
 		isWildcard := strings.ContainsAny(pattern, "*?[")
 		for i, word := range words {
 			matches, _ := path.Match(strings.ReplaceAll(pattern, "[!", "[^"), word)
-			next[i+1] = reachable[i] && word == pattern || isWildcard && matches && (reachable[i] || next[i])
+			next[i+1] = (reachable[i] && word == pattern) || (isWildcard && matches && (reachable[i] || next[i]))
 		}
 		reachable = next
 	}

@@ -216,8 +216,8 @@ func (c *Core) sendKeepAlives() {
 // quorum, or a keepalive on it has timed out.
 func (c *Core) primaryUnhealthy() bool {
 	p := &c.conns.byID[c.conns.primary]
-	return !p.up || p.noQuorum && c.now >= p.noQuorumAt+c.retryInterval() || c.conns.primarySuspect ||
-		p.oldestKeepAlive != 0 && c.now-p.oldestSentAt >= c.keepAliveInterval()
+	return !p.up || (p.noQuorum && c.now >= p.noQuorumAt+c.retryInterval()) || c.conns.primarySuspect ||
+		(p.oldestKeepAlive != 0 && c.now-p.oldestSentAt >= c.keepAliveInterval())
 }
 
 // secondaryIsolated reports whether to look for a third node, because the node of the secondary
@@ -241,7 +241,7 @@ func (c *Core) sendKeepAlive(id ConnID) {
 
 // sendOpen sends or retries the OpenRequest on every connection that is up.
 func (c *Core) sendOpen() {
-	if !c.conns.anyUp() || c.openRetry.started && c.now < c.openRetry.retryAt {
+	if !c.conns.anyUp() || (c.openRetry.started && c.now < c.openRetry.retryAt) {
 		return
 	}
 	if !c.openRetry.started {

@@ -300,7 +300,7 @@ func (c *Core) step() {
 		c.updateJeopardy()
 		c.deliverWithheld()
 		c.calls.endBroken(c)
-		if c.now >= c.nextKeepAlive() || c.isUrgent() && !c.postponed.urgentSent {
+		if c.now >= c.nextKeepAlive() || (c.isUrgent() && !c.postponed.urgentSent) {
 			c.sendKeepAlives()
 		}
 		c.calls.step(c)

@@ -40,7 +40,7 @@ func (c *Core) recordActivity(id ConnID) {
 func (c *Core) checkUnresponsive() {
 	id := c.conns.primary
 	primary := &c.conns.byID[id]
-	expecting := primary.up && (c.calls.numSent > 0 || c.calls.numQueued > 0 && primary.oldestKeepAlive != 0)
+	expecting := primary.up && (c.calls.numSent > 0 || (c.calls.numQueued > 0 && primary.oldestKeepAlive != 0))
 	if expecting && !primary.expectsResponse {
 		primary.idleSince = c.now
 		// With only queued calls, the pending keepalive is the probe.

@@ -79,7 +79,7 @@ func (n *Node) memberInfo(ctx context.Context, p raft.Peer) *peers.NodeInfo {
 		return n.NodeInfo()
 	}
 	resp, err := peers.Call(ctx, n.Transport, p.Address, peers.Request{Info: true})
-	if err != nil || resp.Info == nil || !resp.Info.Peer.IsZero() && resp.Info.Peer != p.ID {
+	if err != nil || resp.Info == nil || (!resp.Info.Peer.IsZero() && resp.Info.Peer != p.ID) {
 		return nil
 	}
 	return resp.Info

@@ -141,7 +141,7 @@ func (n *Node) isMember(ctx context.Context, from tcp.Caller) (bool, error) {
 // linearizable read ensures that a lagging node does not report a new member as removed.
 func (n *Node) healthForNonMember(ctx context.Context, from tcp.Caller) (*peers.ClusterHealth, error) {
 	state := n.Role.Current()
-	if state.Leader.IsZero() || from.Cluster != n.Cluster && state.Role != raft.Leader {
+	if state.Leader.IsZero() || (from.Cluster != n.Cluster && state.Role != raft.Leader) {
 		return nil, ErrNotLeader
 	}
 	ctx, cancel := context.WithTimeout(ctx, removalCheckInterval)

@@ -57,7 +57,7 @@ func (n *Node) WaitSafeToStop(ctx context.Context) {
 	for {
 		s, _, err := n.Raft.Status(ctx)
 		if err != nil || !s.Config.IsVoter(n.Self) || n.Removal() != nil ||
-			len(s.Config.Voters) == 1 && !s.Config.Joint() {
+			(len(s.Config.Voters) == 1 && !s.Config.Joint()) {
 			return
 		}
 		voters := n.pollVoters(ctx, s.Config, start)
@@ -155,7 +155,7 @@ func (n *Node) fetchShutdownStatus(ctx context.Context, p raft.Peer) *peers.Shut
 	defer cancel()
 	r, err := peers.Call(ctx, n.Transport, p.Address, peers.Request{Shutdown: true, Info: true})
 	// A node with a new data directory can have the address of the voter that it replaces.
-	if err != nil || r.Info == nil || !r.Info.Peer.IsZero() && r.Info.Peer != p.ID {
+	if err != nil || r.Info == nil || (!r.Info.Peer.IsZero() && r.Info.Peer != p.ID) {
 		return nil
 	}
 	// Versions up to 0.2.0 respond only to Info.

@@ -79,7 +79,7 @@ func checkPreferences(
 	nodesByList, entries := nodesByValue{}, map[string]bool{}
 	for _, s := range servers {
 		r := reports[s.ID]
-		if r == nil || !isVoter(s) && len(r.PreferredLeaders) == 0 { // a learner needs no list
+		if r == nil || (!isVoter(s) && len(r.PreferredLeaders) == 0) { // a learner needs no list
 			continue
 		}
 		if s.Role == "leader" && r.PassedOver != "" {

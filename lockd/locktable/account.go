@@ -120,7 +120,7 @@ func (t *Table) subtractSessionUsage(c *clientSession) {
 // acquiring locks under the second and then moving the session.
 func (t *Table) assignAccount(c *clientSession, target *Account) bool {
 	oldAccount := c.Held.account
-	if target == nil || oldAccount != nil && oldAccount.Name == target.Name {
+	if target == nil || (oldAccount != nil && oldAccount.Name == target.Name) {
 		return true
 	}
 	if oldAccount != nil && !target.allows(t.accountByName(target.Name), c.Held.holds, c.Held.queued) {

@@ -107,7 +107,7 @@ func (t *Table) admittedExceptV1(w *waiter, skipLock *lock) bool {
 
 func (t *Table) grantWaitersV1(l *lock) {
 	n := t.tallyHolders(l)
-	if n.hasExclusive || l.limit > 0 && n.holders >= int(l.limit) {
+	if n.hasExclusive || (l.limit > 0 && n.holders >= int(l.limit)) {
 		return
 	}
 	q := &l.expanded.queue

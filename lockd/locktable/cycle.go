@@ -70,7 +70,7 @@ func (t *Table) findLimitCycle(l *lock) []DeadlockStep {
 		if !s.spend(1) {
 			break
 		}
-		if !t.isWaiting(w) || w.extras().parent == 0 && len(w.locks) == 1 {
+		if !t.isWaiting(w) || (w.extras().parent == 0 && len(w.locks) == 1) {
 			continue
 		}
 		s.request = w
@@ -177,7 +177,7 @@ func (s *cycleSearch) childrenOf(h *hold) []vertex {
 // followWaiter visits the vertices that block w.
 func (s *cycleSearch) followWaiter(fromIndex int, w *waiter) {
 	for _, l := range w.locks {
-		if l == nil || !s.spend(1) || s.stuck != nil && !s.stuck.blocked[waiterOnLock{w, l}] {
+		if l == nil || !s.spend(1) || (s.stuck != nil && !s.stuck.blocked[waiterOnLock{w, l}]) {
 			continue
 		}
 		visit := func(n vertex) { s.visit(dependency{vertex: n, fromIndex: fromIndex, lock: l}) }
@@ -265,7 +265,7 @@ func (q *queue) indexedWaiters(sc scope) iter.Seq[*orderedList[waiter]] {
 			if x == nil {
 				continue
 			}
-			if sc >= scopeMultiLock && !yield(&x.multiLock) || sc >= scopeMultiSlot && !yield(&x.multiSlot) {
+			if (sc >= scopeMultiLock && !yield(&x.multiLock)) || (sc >= scopeMultiSlot && !yield(&x.multiSlot)) {
 				return
 			}
 		}

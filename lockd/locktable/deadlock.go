@@ -113,7 +113,7 @@ func (t *Table) ancestorsUncontended(c *clientSession, token uint64, limit int) 
 		}
 		if steps++; h.token == token {
 			for l := range h.locks {
-				if steps++; l.expanded != nil && l.expanded.queue.len() > 0 || slices.Contains(t.requestedLocks, l) {
+				if steps++; (l.expanded != nil && l.expanded.queue.len() > 0) || slices.Contains(t.requestedLocks, l) {
 					return false, steps
 				}
 			}
@@ -168,7 +168,7 @@ func (s *legacySearch) search() (cycleEnd int) {
 
 func (s *legacySearch) visit(next dependency) {
 	s.edges++
-	if s.reached[next.vertex] || s.stuck != nil && !s.stuck[next.vertex] || s.isObsolete(next.vertex) {
+	if s.reached[next.vertex] || (s.stuck != nil && !s.stuck[next.vertex]) || s.isObsolete(next.vertex) {
 		return
 	}
 	s.reached[next.vertex] = true
@@ -191,7 +191,7 @@ func (s *legacySearch) follow(fromIndex int, w *waiter) {
 			continue // The lock is not in use.
 		}
 		followed := s.followedUpTo[l]
-		if w.pos <= followed.all || w.mode == Shared && w.pos <= followed.writers {
+		if w.pos <= followed.all || (w.mode == Shared && w.pos <= followed.writers) {
 			continue
 		}
 		s.sawSlots = s.sawSlots || w.mode == Slot

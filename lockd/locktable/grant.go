@@ -45,7 +45,7 @@ func (t *Table) isWaiting(w *waiter) bool {
 // hasObsolete reports whether the table may contain obsolete records.
 func (t *Table) hasObsolete() bool {
 	first := t.deadlines.first()
-	return t.sessions.OldestEnded() != nil || first != nil && first.at <= t.now
+	return t.sessions.OldestEnded() != nil || (first != nil && first.at <= t.now)
 }
 
 // tally summarizes the holders of one lock and the waiters ahead of a request.
@@ -145,7 +145,7 @@ func (s *expandedState) firstBlocked(endPos position) position {
 // admittedExcept reports whether all locks of the waiter, other than skipLock, admit it.
 func (t *Table) admittedExcept(w *waiter, skipLock *lock) bool {
 	for _, l := range w.locks {
-		if l != skipLock && (l.expanded.deferredKey != 0 && w.pos >= l.expanded.scanFrom || !l.expanded.admits(w)) {
+		if l != skipLock && ((l.expanded.deferredKey != 0 && w.pos >= l.expanded.scanFrom) || !l.expanded.admits(w)) {
 			return false
 		}
 	}

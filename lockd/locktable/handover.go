@@ -155,7 +155,7 @@ func (t *Table) handOver(h *hold, workEnd *WorkEnd) bool {
 		switch s := l.expanded; {
 		case l.holder(h.token) == h:
 			overlaps = true
-		case s.deferredKey != 0 && w.pos >= s.scanFrom || !s.admits(w):
+		case (s.deferredKey != 0 && w.pos >= s.scanFrom) || !s.admits(w):
 			return false
 		}
 	}

@@ -224,7 +224,7 @@ func (u *KeyUpdate) validate(isGuarded bool) error {
 		return fmt.Errorf("action: %d is not 0 (check), 1 (put), 2 (renew) or 3 (delete)", u.Action)
 	case u.Token != 0 && !u.InUse:
 		return errors.New("token: must be 0 unless in_use is set")
-	case u.Token == 0 && (u.Deadline != 0 || u.Action != KeyCheck && (u.InUse || u.Action != KeyPut)):
+	case u.Token == 0 && (u.Deadline != 0 || (u.Action != KeyCheck && (u.InUse || u.Action != KeyPut))):
 		return errors.New("token: required to check a deadline or to change an existing key")
 	case writes && u.TTL != Forever && (u.TTL < locktypes.MinKeyTTL || u.TTL > MaxLeaseTTL):
 		return fmt.Errorf("ttl: %v is not between %v and %v", u.TTL, locktypes.MinKeyTTL, MaxLeaseTTL)

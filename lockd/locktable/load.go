@@ -218,8 +218,8 @@ func (l *Loader) readHold(key []byte, c session.Cursor) (*hold, error) {
 		if !s.isZero() && h.extra != nil {
 			h.extra.details = s
 		}
-		if n := h.slotCount() * len(loaded.names); h.slot == 0 && s.slots != nil ||
-			h.slot != 0 && max(len(s.slots), 1) != n || slices.Contains(s.slots, 0) {
+		if n := h.slotCount() * len(loaded.names); (h.slot == 0 && s.slots != nil) ||
+			(h.slot != 0 && max(len(s.slots), 1) != n) || slices.Contains(s.slots, 0) {
 			return nil, session.ErrRange
 		}
 	}
@@ -231,7 +231,7 @@ func (l *Loader) readHold(key []byte, c session.Cursor) (*hold, error) {
 	if err := c.Close(); err != nil {
 		return nil, err
 	}
-	needsSession := h.extra == nil || h.extra.ttl == 0 && h.extra.endReason == NotEnded
+	needsSession := h.extra == nil || (h.extra.ttl == 0 && h.extra.endReason == NotEnded)
 	if len(loaded.names) == 0 || needsSession != (loaded.sessionIndex != 0) {
 		return nil, session.ErrRange
 	}

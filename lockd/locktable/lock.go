@@ -348,7 +348,7 @@ func (l *lock) holder(token uint64) *hold {
 // isEmpty reports whether the lock has no holds, no waiters and no fixed limit.
 func (l *lock) isEmpty() bool {
 	return l.soleHold == nil && !l.fixed &&
-		(l.expanded == nil || l.expanded.holders.len() == 0 && l.expanded.queue.len() == 0)
+		(l.expanded == nil || (l.expanded.holders.len() == 0 && l.expanded.queue.len() == 0))
 }
 
 // sessionRecords returns the number of holds and waiters that the session has on the lock, and the

@@ -10,7 +10,7 @@ import (
 // findLock cleans up the named lock and returns it, or nil if it does not exist.
 func (t *Table) findLock(name string) *lock {
 	l := t.locks[name]
-	if l == nil || !t.hasObsolete() && t.deferredLocks.len() == 0 {
+	if l == nil || (!t.hasObsolete() && t.deferredLocks.len() == 0) {
 		return l
 	}
 	t.cleanUp(l)

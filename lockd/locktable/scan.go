@@ -36,7 +36,7 @@ type ActiveHold struct {
 func (t *Table) Scan(prefix, from string) iter.Seq[ScannedLock] {
 	return func(yield func(ScannedLock) bool) {
 		for l := range t.catalog.allFrom(max(prefix, from)) {
-			if !strings.HasPrefix(l.name, prefix) || t.inUse(l) && !yield(ScannedLock{t, l}) {
+			if !strings.HasPrefix(l.name, prefix) || (t.inUse(l) && !yield(ScannedLock{t, l})) {
 				return
 			}
 		}

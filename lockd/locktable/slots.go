@@ -155,7 +155,7 @@ func (h *hold) slotsOf(l *lock) []uint32 {
 // matchesKind reports whether the lock is compatible with the limit in a request. If SetSlots has
 // set the number of slots, any positive limit is compatible.
 func (l *lock) matchesKind(limit uint32) bool {
-	return l.limit == limit || (l.fixed || l.fixedUntilIdle) && limit > 0
+	return l.limit == limit || ((l.fixed || l.fixedUntilIdle) && limit > 0)
 }
 
 func (t *Table) setSlots(cmd *SetSlots) Reply {

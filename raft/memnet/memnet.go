@@ -120,7 +120,7 @@ func (n *Network) crash(t *Transport) {
 // transmit sends m, applying the faults of its link. n.mu must be held.
 func (n *Network) transmit(m raft.Message) {
 	l := n.links[linkKey{m.From, m.To}]
-	if l.Cut || l.Drop > 0 && n.random.Float64() < l.Drop {
+	if l.Cut || (l.Drop > 0 && n.random.Float64() < l.Drop) {
 		return
 	}
 	copies := 1

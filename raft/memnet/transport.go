@@ -206,7 +206,7 @@ func (t *Transport) openStream(header raft.SnapshotHeader) (*stream, raft.Handle
 		return nil, nil, ErrClosed
 	case header.From != t.id:
 		return nil, nil, fmt.Errorf("snapshot sender %v is not this node (%v)", header.From, t.id)
-	case to == nil || to.handler == nil || !t.hasPeer(header.To) && !to.hasPeer(t.id):
+	case to == nil || to.handler == nil || (!t.hasPeer(header.To) && !to.hasPeer(t.id)):
 		return nil, nil, raft.ErrUnreachable
 	case n.links[linkKey{t.id, header.To}].Cut || n.links[linkKey{header.To, t.id}].Cut:
 		return nil, nil, fmt.Errorf("%w: %w", raft.ErrUnreachable, errCut)

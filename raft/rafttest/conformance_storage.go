@@ -96,7 +96,7 @@ func (s *storageTest) compareState(got raft.State) {
 	if got.Last != s.last() {
 		s.Fatalf("last index is %d, want %d", got.Last, s.last())
 	}
-	if got.Base.Index > s.base.Index || got.Base.Index == s.base.Index && got.Base.Position != s.base {
+	if got.Base.Index > s.base.Index || (got.Base.Index == s.base.Index && got.Base.Position != s.base) {
 		s.Fatalf("base is %+v, want %+v or lower", got.Base, s.base)
 	}
 	if want := s.configAt(got.Base.Index); !reflect.DeepEqual(got.Base.Config, want) {
@@ -399,7 +399,7 @@ func (s *storageTest) testCompact() {
 func (s *storageTest) compact(upTo raft.Index) raft.Position {
 	s.Helper()
 	base, err := s.Compact(upTo)
-	if err != nil || base.Index > upTo && base != s.base {
+	if err != nil || (base.Index > upTo && base != s.base) {
 		s.Fatalf("Compact(%d) = %v, %v", upTo, base, err)
 	}
 	if base.Index < s.base.Index {

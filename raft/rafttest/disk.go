@@ -136,7 +136,7 @@ func (d *Disk) countCall(op string, opensFile bool) error {
 	d.calls++
 	fault := d.callFault
 	if fault.epoch != d.epoch || d.calls < fault.from || d.calls >= fault.to ||
-		!opensFile && (fault.err == syscall.EMFILE || fault.err == syscall.ENFILE) {
+		(!opensFile && (fault.err == syscall.EMFILE || fault.err == syscall.ENFILE)) {
 		return nil
 	}
 	return &os.PathError{Op: op, Path: "disk", Err: fault.err}

@@ -234,7 +234,7 @@ func (s *Sim) isolate(duration time.Duration) bool {
 	case 1:
 		cutOutbound = false
 	}
-	s.cut(duration, func(from, to *Node) bool { return from == n && cutOutbound || to == n && cutInbound })
+	s.cut(duration, func(from, to *Node) bool { return (from == n && cutOutbound) || (to == n && cutInbound) })
 	return true
 }
 

@@ -239,7 +239,7 @@ func (c *checker) checkElection(n *Node, s raft.Status) {
 		w.Fail("%v is leader in term %d without a quorum of durable votes in %+v", n, s.Term, s.Config)
 	}
 	log := n.store.mem
-	if s.Last.Index < c.commit.Index || !log.covers(c.commit) && c.commit.Index <= log.last() {
+	if s.Last.Index < c.commit.Index || (!log.covers(c.commit) && c.commit.Index <= log.last()) {
 		w.Fail("leader completeness: the log of %v, leader in term %d, ends at %+v and lacks committed entry %+v",
 			n, s.Term, s.Last, c.commit)
 	}

@@ -46,7 +46,7 @@ func (l *MemStorage) lastPosition() raft.Position {
 // covers reports whether the log contains the entry at p or has been compacted past it.
 func (l *MemStorage) covers(p raft.Position) bool {
 	t, ok := l.term(p.Index)
-	return p.Index < l.base.Index || ok && t == p.Term
+	return p.Index < l.base.Index || (ok && t == p.Term)
 }
 
 // Load implements raft.Storage.

@@ -130,7 +130,7 @@ func (s *Sim) bootstrap() error {
 		switch {
 		case fromState && i == 0:
 			err = n.bootstrapFromState(bootstrapper, initialConfig)
-		case !fromState && (i == 0 || i < s.Swarm.Voters && bootstrapAllVoters):
+		case !fromState && (i == 0 || (i < s.Swarm.Voters && bootstrapAllVoters)):
 			err = n.Bootstrap(initialConfig)
 		}
 		if err != nil {

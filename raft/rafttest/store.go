@@ -182,8 +182,8 @@ func (s *store) write(ws []raft.Write) error {
 			s.syncFailPending, s.interruptedWrites = false, ws
 			return err
 		}
-		expected := s.diskFull && errors.Is(err, raft.ErrDiskFull) ||
-			s.outOfFDs && errors.Is(err, raft.ErrResourceExhausted)
+		expected := (s.diskFull && errors.Is(err, raft.ErrDiskFull)) ||
+			(s.outOfFDs && errors.Is(err, raft.ErrResourceExhausted))
 		if !expected {
 			s.node.world.Fail("%v cannot write its log: %v", s.node, err)
 		}

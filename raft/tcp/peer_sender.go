@@ -97,7 +97,7 @@ func (ps *peerSender) pushLog(m *raft.Message) (dropped int) {
 		maxMessages, maxBytes = min(maxMessages, maxDisconnectedMessages), min(maxBytes, maxDisconnectedBytes)
 	}
 	size := messageBytes(m)
-	if ps.logQueue.len() >= maxMessages || ps.logQueue.len() > 0 && ps.logQueue.bytes+size > maxBytes {
+	if ps.logQueue.len() >= maxMessages || (ps.logQueue.len() > 0 && ps.logQueue.bytes+size > maxBytes) {
 		return 1
 	}
 	ps.logQueue.push(m, size)

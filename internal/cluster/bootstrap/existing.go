@@ -33,8 +33,8 @@ var ErrRestoreBlocked = errors.New("only one node may be restored, and the other
 func (b *bootstrap) survey(ctx context.Context, p *raftPort) survey {
 	// Decide whether the survey is complete before probing. By then, every seed must have been
 	// tried, and every node that expects a member at this address must have had time to connect.
-	complete := b.gossip == nil && !b.Finder.config.HasPeers() && netaddr.IsLoopback(netaddr.Host(p.advertise)) ||
-		time.Since(b.openedAt) >= listenPeriod && (b.gossip == nil || b.gossip.SeedsTried())
+	complete := (b.gossip == nil && !b.Finder.config.HasPeers() && netaddr.IsLoopback(netaddr.Host(p.advertise))) ||
+		(time.Since(b.openedAt) >= listenPeriod && (b.gossip == nil || b.gossip.SeedsTried()))
 	s := b.Finder.survey(ctx, p.transport, b.identity.Peer())
 	s.complete = complete
 	return s

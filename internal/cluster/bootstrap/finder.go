@@ -295,7 +295,7 @@ func (s survey) hasLegacyLeader() bool {
 func (s survey) hasMember(cluster [16]byte, id raft.PeerID) bool {
 	return slices.ContainsFunc(s.members, func(node probeResult) bool {
 		return node.Cluster == cluster && (slices.Contains(node.detail.Voters, id) ||
-			node.location != nil && slices.Contains(node.location.Members, id))
+			(node.location != nil && slices.Contains(node.location.Members, id)))
 	})
 }
 

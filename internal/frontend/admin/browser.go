@@ -117,7 +117,7 @@ func (p browserPolicy) isSameOrigin(r *http.Request) bool {
 	// A page of another origin cannot add X-Forwarded-Host, because CORS preflights are rejected.
 	forwardedHost, _, _ := strings.Cut(r.Header.Get("X-Forwarded-Host"), ",")
 	return strings.EqualFold(origin.Host, r.Host) ||
-		strings.EqualFold(origin.Host, forwardedHost) && p.isKnownHost(normalizeHost(forwardedHost)) ||
+		(strings.EqualFold(origin.Host, forwardedHost) && p.isKnownHost(normalizeHost(forwardedHost))) ||
 		slices.ContainsFunc(p.publicURLs, func(u PublicURL) bool { return u.origin == r.Header.Get("Origin") })
 }
 

@@ -32,12 +32,12 @@ type PublicURL struct {
 func ParsePublicURLs(texts []string) (urls []PublicURL, err error) {
 	for _, text := range texts {
 		u, err := url.Parse(text)
-		if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" ||
+		if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Hostname() == "" ||
 			u.User != nil || strings.ContainsAny(text, "?#*") {
 			return nil, fmt.Errorf("invalid public URL %q (use e.g. https://locks.example.org/lockd/)", text)
 		}
 		prefix := strings.TrimSuffix(u.EscapedPath(), "/")
-		if !plainPath.MatchString(prefix) || prefix != "" && path.Clean(prefix) != prefix {
+		if !plainPath.MatchString(prefix) || (prefix != "" && path.Clean(prefix) != prefix) {
 			return nil, fmt.Errorf("invalid path in public URL %q: use segments of letters, digits and - _ . ~", text)
 		}
 		if root := firstSegment(prefix); slices.Contains(endpointRoots, root) {

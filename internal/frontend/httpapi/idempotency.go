@@ -143,7 +143,7 @@ func (a *API) acquireOrFind(
 			g, err := a.findLease(pollCtx, req, params, req.name)
 			cancel()
 			// Ignore errors other than an ID mismatch. The next tick retries the lookup.
-			if g != nil || err != nil && toProblem(err).Code == codeIDMismatch {
+			if g != nil || (err != nil && toProblem(err).Code == codeIDMismatch) {
 				return g, err
 			}
 		}

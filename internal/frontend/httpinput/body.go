@@ -98,9 +98,9 @@ func checkMediaType(header http.Header, mediaType string) error {
 func toUTF8(body []byte, charset string) []byte {
 	switch {
 	case len(body) < 2:
-	case len(body)%2 == 0 && (body[0] == 0xff && body[1] == 0xfe || body[1] == 0):
+	case len(body)%2 == 0 && ((body[0] == 0xff && body[1] == 0xfe) || body[1] == 0):
 		body = fromUTF16(body, binary.LittleEndian)
-	case len(body)%2 == 0 && (body[0] == 0xfe && body[1] == 0xff || body[0] == 0):
+	case len(body)%2 == 0 && ((body[0] == 0xfe && body[1] == 0xff) || body[0] == 0):
 		body = fromUTF16(body, binary.BigEndian)
 	// Some libraries label UTF-8 as ISO-8859-1, so valid UTF-8 takes precedence.
 	case strings.EqualFold(charset, "iso-8859-1") && !utf8.Valid(body):

@@ -92,8 +92,8 @@ func (e endpoint) filter(w http.ResponseWriter, params []param) (known []param, 
 
 // isUnsupported reports whether a folded name is an option that the endpoint must not ignore.
 func (e endpoint) isUnsupported(name string) bool {
-	return e.isWrite && slices.Contains(unsupportedInWrites, name) ||
-		slices.Contains(e.names, "wait") && slices.Contains(unsupportedInAcquire, name)
+	return (e.isWrite && slices.Contains(unsupportedInWrites, name)) ||
+		(slices.Contains(e.names, "wait") && slices.Contains(unsupportedInAcquire, name))
 }
 
 func (e endpoint) describe() string {
@@ -109,12 +109,12 @@ func (e endpoint) similarNames(unknown string) (similar []string) {
 	for _, name := range e.names {
 		alternatives := strings.Fields(synonyms[name])
 		matches := folded == name || slices.Contains(alternatives, folded) ||
-			len(name) > 2 && isOneEditApart(folded, Fold(name))
+			(len(name) > 2 && isOneEditApart(folded, Fold(name)))
 		// Durations have many compound names, such as ttl_ms and acquireTimeout. Other words are
 		// also common in unrelated names, such as request_id and host_name.
 		if name == "ttl" || name == "wait" || name == "grace" {
 			matches = matches || strings.HasPrefix(folded, name) || slices.ContainsFunc(words, func(word string) bool {
-				return word == name || len(word) > 4 && slices.Contains(alternatives, word)
+				return word == name || (len(word) > 4 && slices.Contains(alternatives, word))
 			})
 		}
 		if matches {
@@ -214,5 +214,5 @@ func isOneEditApart(a, b string) bool {
 	for a != "" && b != "" && a[len(a)-1] == b[len(b)-1] {
 		a, b = a[:len(a)-1], b[:len(b)-1]
 	}
-	return len(a) <= 1 && len(b) <= 1 || len(a) == 2 && len(b) == 2 && a[0] == b[1] && a[1] == b[0]
+	return (len(a) <= 1 && len(b) <= 1) || (len(a) == 2 && len(b) == 2 && a[0] == b[1] && a[1] == b[0])
 }

@@ -71,7 +71,7 @@ func (s *Server) serveClient(ctx context.Context, stream *conn.Stream, hello *wi
 	}
 	defer s.quotas.Disconnect(&c.quota)
 	if identity := c.identity.Load(); !s.quotas.Connect(&c.quota, identity) {
-		if c.readOnly = readOnly || hello.Sessionless && s.admission.MakeReadOnly(stream); !c.readOnly {
+		if c.readOnly = readOnly || (hello.Sessionless && s.admission.MakeReadOnly(stream)); !c.readOnly {
 			text := fmt.Sprintf("%s has reached its quota of %d connections to this node",
 				identity.Name, identity.Quota.Connections)
 			return conn.NewCloseError(wire.Overloaded, text)
@@ -380,7 +380,7 @@ func (c *client) updateSubscriptions(cmd *command, res *result) {
 		c.server.subscriptions.unsubscribe(c, cmd.info.topic)
 	case cmd.kind == wire.TypeOpen && res.outcome.Code == wire.OK:
 		c.subscribe(cmd.info.topic, res.index)
-	case cmd.kind == wire.TypeReleaseLease || cmd.kind == wire.TypeRenewLease && res.outcome.Code == wire.Gone:
+	case cmd.kind == wire.TypeReleaseLease || (cmd.kind == wire.TypeRenewLease && res.outcome.Code == wire.Gone):
 		c.server.subscriptions.unsubscribe(c, cmd.info.topic)
 	case res.outcome.Code == wire.Granted && res.outcome.Deadline != 0:
 		c.subscribe(topic{token: res.outcome.Token}, 0)

@@ -112,7 +112,7 @@ func (k *keepAliveBatcher) add(c *client, ka *wire.KeepAlive) bool {
 		defer time.Sleep(time.Millisecond) // throttles the reader, after mu is released
 	}
 	full := !exists && len(k.pending) >= maxPendingKeepAlives
-	if k.stopped || exists && prev.number >= ka.Number || full {
+	if k.stopped || (exists && prev.number >= ka.Number) || full {
 		k.mu.Unlock()
 		return !full
 	}
@@ -127,7 +127,7 @@ func (k *keepAliveBatcher) add(c *client, ka *wire.KeepAlive) bool {
 		k.unconfirmedSince = now
 		k.quorumTimer.Reset(noQuorumTimeout)
 	}
-	flushNow := k.scheduleLocked(now) || ka.Urgent && k.expediteLocked(now)
+	flushNow := k.scheduleLocked(now) || (ka.Urgent && k.expediteLocked(now))
 	k.mu.Unlock()
 	if flushNow {
 		k.flush()
@@ -191,7 +191,7 @@ func (k *keepAliveBatcher) flush() {
 	isLeader, l := k.server.forwarder.route()
 	k.mu.Lock()
 	k.flushScheduled = false
-	if k.stopped || !isLeader && l == nil {
+	if k.stopped || (!isLeader && l == nil) {
 		k.mu.Unlock()
 		return
 	}

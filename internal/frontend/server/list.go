@@ -96,7 +96,7 @@ func (l *lister) visit(lock locktable.ScannedLock) bool {
 	}
 	// A cursor that equals the name of a group skips that group. The page therefore must not end
 	// after a lock with such a name unless the group has been returned.
-	if l.cost >= maxPageCost && (l.group != nil || l.groupOf(l.reply.Next) != l.reply.Next) ||
+	if (l.cost >= maxPageCost && (l.group != nil || l.groupOf(l.reply.Next) != l.reply.Next)) ||
 		len(l.reply.Locks) == page.Limit(l.req.Limit) {
 		return false
 	}

@@ -112,7 +112,7 @@ func (s *Server) Identities() (usages []IdentityUsage) {
 // the entries of all identities. Otherwise it is only the caller's own entry.
 func (q *query) visibleIdentities(usages []IdentityUsage, seeAll bool) (visible []wire.IdentityUsage) {
 	for _, usage := range usages {
-		if seeAll || q.identity != nil && usage.Name == q.identity.Name {
+		if seeAll || (q.identity != nil && usage.Name == q.identity.Name) {
 			visible = append(visible,
 				wire.IdentityUsage{Name: usage.Name, Used: wire.Quota(usage.Used), Limit: wire.Quota(usage.Limit)})
 		}

@@ -99,7 +99,7 @@ func (s *subscriptions) add(c *client, t topic, index uint64) (subscribed, isNew
 		}
 		return true, false
 	}
-	if c.subscriptionsClosed || len(c.topics) >= s.maxTopics || t.token != 0 && c.leaseTopics >= maxLeaseTopics {
+	if c.subscriptionsClosed || len(c.topics) >= s.maxTopics || (t.token != 0 && c.leaseTopics >= maxLeaseTopics) {
 		return false, false
 	}
 	if t.token != 0 {

@@ -68,7 +68,7 @@ current-context: lockd
 func (o *KubeconfigOptions) validate() error {
 	u, err := url.Parse(o.Server)
 	switch {
-	case err != nil || u.Scheme != "http" && u.Scheme != "https" || !strings.HasPrefix(o.Server, u.Scheme) ||
+	case err != nil || (u.Scheme != "http" && u.Scheme != "https") || !strings.HasPrefix(o.Server, u.Scheme) ||
 		u.Hostname() == "" || u.User != nil || u.RawQuery != "" || u.Fragment != "":
 		return fmt.Errorf("invalid server URL %q (use e.g. https://gateway.example.com:7443)", o.Server)
 	case o.Namespace != "" && !isNamespace(o.Namespace):

@@ -66,7 +66,7 @@ func (r *request) credential() (string, error) {
 		return "", badRequest("the lockd gateway does not support impersonation")
 	}
 	header := r.Header.Get("Authorization")
-	if user, password, _ := r.BasicAuth(); header == "" || user == anonymousUser && password == "" {
+	if user, password, _ := r.BasicAuth(); header == "" || (user == anonymousUser && password == "") {
 		return "", nil
 	}
 	scheme, token, _ := strings.Cut(header, " ")
@@ -80,7 +80,7 @@ func (r *request) credential() (string, error) {
 // rebinding. With TLS, the client has verified the host name, which rules out rebinding.
 func (r *request) checkOrigin(loopbackOnly bool) error {
 	// The gateway serves no pages, so a request from any page is cross-site.
-	if site := r.Header.Get("Sec-Fetch-Site"); r.Header["Origin"] != nil || site != "" && site != "none" {
+	if site := r.Header.Get("Sec-Fetch-Site"); r.Header["Origin"] != nil || (site != "" && site != "none") {
 		return newStatus(http.StatusForbidden, "Forbidden", "requests from web pages are not allowed")
 	}
 	host := strings.ToLower(strings.TrimSuffix((&url.URL{Host: r.Host}).Hostname(), "."))

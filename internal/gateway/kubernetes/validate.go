@@ -60,7 +60,7 @@ func (n leaseName) validate() error {
 func (l *lease) validate(n leaseName) error {
 	meta, spec := &l.Metadata, &l.Spec
 	switch {
-	case l.Kind != "" && l.Kind != leaseKind || l.APIVersion != "" && l.APIVersion != groupVersion:
+	case (l.Kind != "" && l.Kind != leaseKind) || (l.APIVersion != "" && l.APIVersion != groupVersion):
 		return badRequest("the object must be a %s of %s, not %.64q of %.64q",
 			leaseKind, groupVersion, l.Kind, l.APIVersion)
 	case meta.Name != n.name:

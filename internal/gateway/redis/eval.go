@@ -106,7 +106,7 @@ func (x *execution) script(_ context.Context, args []string) (resp.Value, error)
 		}
 		return resp.NewArray(found...), nil
 	case "flush":
-		if len(rest) > 1 || len(rest) == 1 && lower(rest[0]) != "sync" && lower(rest[0]) != "async" {
+		if len(rest) > 1 || (len(rest) == 1 && lower(rest[0]) != "sync" && lower(rest[0]) != "async") {
 			return resp.Value{}, redisError("ERR SCRIPT FLUSH only support SYNC|ASYNC option")
 		}
 		engine.Flush()

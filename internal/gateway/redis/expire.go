@@ -151,7 +151,7 @@ func (x *execution) persist(_ context.Context, args []string) (resp.Value, error
 	if err != nil || !k.Held {
 		return boolReply(false), err
 	}
-	if current, err := x.remaining(k); err != nil || current == gateway.Forever && !k.Foreign {
+	if current, err := x.remaining(k); err != nil || (current == gateway.Forever && !k.Foreign) {
 		x.tx.Confirm(k.name)
 		return boolReply(false), err
 	}

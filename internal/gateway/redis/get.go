@@ -41,7 +41,7 @@ func (x *execution) getRange(_ context.Context, args []string) (resp.Value, erro
 		return resp.Value{}, err
 	}
 	value, err := x.readValue(args[1], knowsValue)
-	if err != nil || end < 0 && start < 0 && start > end {
+	if err != nil || (end < 0 && start < 0 && start > end) {
 		return resp.NewBulk(""), err
 	}
 	size := int64(len(value.Str))
@@ -102,7 +102,7 @@ func (x *execution) token(_ context.Context, args []string) (resp.Value, error) 
 	}
 	k, err := x.lookup(args[1])
 	switch {
-	case err != nil || len(args) == 3 && !k.equals(args[2]):
+	case err != nil || (len(args) == 3 && !k.equals(args[2])):
 		return resp.Value{}, err
 	case slices.Contains(x.created, k.name):
 		if x.seen != nil {

@@ -104,7 +104,7 @@ func (x *execution) runBlock(ctx context.Context, commands []queued) (resp.Value
 			// A transaction cannot discard only the changes of one failed script.
 			_, isRedis := errors.AsType[redisError](err)
 			_, isScript := errors.AsType[*script.Error](err)
-			if !isRedis && !isScript || x.changes != changes {
+			if (!isRedis && !isScript) || x.changes != changes {
 				return resp.Value{}, err
 			}
 			reply = errorReply(q.cmd.name, err)

@@ -46,7 +46,7 @@ func parseSetOptions(args []string, isSet bool) (setOptions, error) {
 		default:
 			return o, errSyntax
 		}
-		if *group != "" && *group != option || argument != nil && len(args) == 0 {
+		if (*group != "" && *group != option) || (argument != nil && len(args) == 0) {
 			return o, errSyntax
 		}
 		*group = option

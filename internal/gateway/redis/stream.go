@@ -124,7 +124,7 @@ func (s *stream) Read(b []byte) (int, error) {
 		s.due = time.Now().Add(requestTimeout)
 	}
 	deadline := s.due
-	if deadline.IsZero() || !s.expires.IsZero() && s.expires.Before(deadline) {
+	if deadline.IsZero() || (!s.expires.IsZero() && s.expires.Before(deadline)) {
 		deadline = s.expires
 	}
 	if err := s.setReadDeadline(deadline); err != nil {

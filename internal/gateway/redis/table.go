@@ -116,7 +116,7 @@ func (c *command) has(f flags) bool { return c.flags&f != 0 }
 
 // accepts reports whether args has a valid length for the command.
 func (c *command) accepts(args []string) bool {
-	return len(args) == c.arity || c.arity < 0 && len(args) >= -c.arity
+	return len(args) == c.arity || (c.arity < 0 && len(args) >= -c.arity)
 }
 
 // lookup returns the command with the given name in any case, or nil.

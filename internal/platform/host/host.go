@@ -94,7 +94,7 @@ func nearestExistingDir(dir string) string {
 	for {
 		info, err := os.Stat(dir)
 		parent := filepath.Dir(dir)
-		if err == nil && info.IsDir() || parent == dir {
+		if (err == nil && info.IsDir()) || parent == dir {
 			return dir
 		}
 		dir = parent

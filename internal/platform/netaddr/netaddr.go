@@ -24,7 +24,7 @@ func Port(address string) string {
 // IsLoopback reports whether host is "localhost" or a loopback IP address. It does not use DNS.
 func IsLoopback(host string) bool {
 	ip, err := netip.ParseAddr(host)
-	return strings.EqualFold(host, "localhost") || err == nil && ip.IsLoopback()
+	return strings.EqualFold(host, "localhost") || (err == nil && ip.IsLoopback())
 }
 
 const lookupTimeout = time.Second
@@ -86,7 +86,7 @@ func Dialable(listenAddr string) string {
 	}
 	ip, err := netip.ParseAddr(host)
 	switch {
-	case host == "" || err == nil && ip == netip.IPv4Unspecified():
+	case host == "" || (err == nil && ip == netip.IPv4Unspecified()):
 		host = "127.0.0.1"
 	case err == nil && ip.IsUnspecified():
 		host = "::1"

@@ -58,7 +58,7 @@ func (a *Ancestors) Awaited(trees int) []bool {
 		}
 		switch {
 		case parent.name == guardianProcessName:
-			blocked = waitsForDescendants(parent) || blocked && isCommand(parent, child)
+			blocked = waitsForDescendants(parent) || (blocked && isCommand(parent, child))
 			result[tree] = blocked
 			tree++
 		case !parentIsSupervisor: // a supervisor always waits for its guardian
@@ -168,7 +168,7 @@ func capturesOutput(parent, child process, descriptor int) bool {
 func isOnlyBlocker(parent, child process) bool {
 	foreground := !child.ignoresInterrupt()
 	siblings := slices.DeleteFunc(descendantsOf(parent.pid), func(p process) bool {
-		return p.parent != parent.pid || p.pid == child.pid || foreground && p.ignoresInterrupt()
+		return p.parent != parent.pid || p.pid == child.pid || (foreground && p.ignoresInterrupt())
 	})
 	for out := child.file(1); strings.HasPrefix(out, "pipe:"); {
 		next := slices.IndexFunc(siblings, func(p process) bool { return p.file(0) == out })

@@ -103,7 +103,7 @@ func ParseSize(text string) (uint64, error) {
 		"": 1, "byte": 1, "bytes": 1, "k": 1e3, "m": 1e6, "g": 1e9, "t": 1e12,
 		"ki": 1 << 10, "mi": 1 << 20, "gi": 1 << 30, "ti": 1 << 40,
 	}[strings.TrimSuffix(strings.ToLower(word), "b")]
-	if n == nil || unit == 0 || unit == 1 && (!n.IsInt() || thousandsOrFraction.MatchString(text)) {
+	if n == nil || unit == 0 || (unit == 1 && (!n.IsInt() || thousandsOrFraction.MatchString(text))) {
 		return 0, &Error{Kind: "size", Text: text, Hint: "use e.g. 512MiB, 1Gi or 1.5GB"}
 	}
 	const maxSize = 1 << 62

@@ -47,7 +47,7 @@ func (s *schema) encode(w *encoder, p unsafe.Pointer) {
 
 func (s *schema) encodeBytes(w *encoder, p unsafe.Pointer) {
 	content := s.bytes(p)
-	if n := uint64(len(content)); n > s.max || n < s.min && (n > 0 || !s.allowEmpty) {
+	if n := uint64(len(content)); n > s.max || (n < s.min && (n > 0 || !s.allowEmpty)) {
 		w.invalid = true
 	}
 	if content == nil {

@@ -145,7 +145,7 @@ func snakeCase(name string) string {
 	runes := []rune(name)
 	for i, r := range runes {
 		startsWord := unicode.IsUpper(r) && i > 0 &&
-			(!unicode.IsUpper(runes[i-1]) || i+1 < len(runes) && unicode.IsLower(runes[i+1]))
+			(!unicode.IsUpper(runes[i-1]) || (i+1 < len(runes) && unicode.IsLower(runes[i+1])))
 		if startsWord {
 			b.WriteByte('_')
 		}

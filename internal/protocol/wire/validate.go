@@ -43,7 +43,7 @@ func (s *schema) check(c *cursor, depth int) *FormatError {
 	start := c.offset
 	switch s.kind {
 	case kindBool:
-		if b, ok := c.readByte(); !ok || b != formatFalse && b != formatTrue {
+		if b, ok := c.readByte(); !ok || (b != formatFalse && b != formatTrue) {
 			return c.errorAt(start, "expected a bool")
 		}
 		return nil
@@ -294,13 +294,13 @@ func (c *cursor) skip(depth int) (problem string) {
 	switch {
 	case f <= 0x7f || f >= 0xe0 || f == formatNil || f == formatFalse || f == formatTrue: // single-byte values
 		_, ok = c.readByte()
-	case f>>5 == strFormats.fixFormat>>5 || 0xd9 <= f && f <= 0xdb:
+	case f>>5 == strFormats.fixFormat>>5 || (0xd9 <= f && f <= 0xdb):
 		n, ok = c.readLength(strFormats)
 	case 0xc4 <= f && f <= 0xc6:
 		n, ok = c.readLength(binFormats)
-	case f>>4 == arrayFormats.fixFormat>>4 || 0xdc <= f && f <= 0xdd:
+	case f>>4 == arrayFormats.fixFormat>>4 || (0xdc <= f && f <= 0xdd):
 		elements, ok = c.readLength(arrayFormats)
-	case f>>4 == mapFormats.fixFormat>>4 || 0xde <= f && f <= 0xdf:
+	case f>>4 == mapFormats.fixFormat>>4 || (0xde <= f && f <= 0xdf):
 		elements, ok = c.readLength(mapFormats)
 		elements *= 2
 	case 0xca <= f && f <= 0xd3: // floats and integers

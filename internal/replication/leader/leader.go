@@ -128,7 +128,7 @@ func (l *Leader) Applied(a replica.Applied) {
 	l.version = a.Table.Version()
 	l.tokens.enabled = l.opts.WallClock != nil && a.Table.Version() >= locktable.VersionKeyGuard
 	l.core.Applied(l.now(), a)
-	if !l.core.Serving() && a.Term == l.core.term || l.core.NeedsIteration(a.Table) {
+	if (!l.core.Serving() && a.Term == l.core.term) || l.core.NeedsIteration(a.Table) {
 		signal(l.wake)
 	}
 }

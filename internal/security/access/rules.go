@@ -156,7 +156,7 @@ func (g Grant) String() string {
 	return fmt.Sprintf("%s: %q", g.Verb, g.Prefix)
 }
 
-func (g Grant) covers(v Verb) bool { return g.Verb == v || v == See && g.Verb != Admin }
+func (g Grant) covers(v Verb) bool { return g.Verb == v || (v == See && g.Verb != Admin) }
 
 // Grants returns a copy of the identity's grants.
 func (i *Identity) Grants() []Grant { return slices.Clone(i.grants) }

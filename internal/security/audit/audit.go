@@ -187,7 +187,7 @@ func (w *writer) flush() {
 	}
 	if err != nil {
 		w.log.lostRecords.Add(int64(bytes.Count(w.lines[written:], []byte{'\n'})))
-		w.hasPartialLine = w.hasPartialLine || written > 0 && w.lines[written-1] != '\n'
+		w.hasPartialLine = w.hasPartialLine || (written > 0 && w.lines[written-1] != '\n')
 	}
 	w.lines = w.lines[:0]
 	w.warnIfLost(err)

@@ -37,7 +37,7 @@ func (d *Disk) maybeCompact(s ChangeSet) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.compacting || d.closed ||
-		size < 2*d.current.liveBytes+int64(d.opt.compactBytes) && levels[0].NumTables < maxTables {
+		(size < 2*d.current.liveBytes+int64(d.opt.compactBytes) && levels[0].NumTables < maxTables) {
 		return
 	}
 	d.compacting = true

@@ -85,7 +85,7 @@ func isChecksum(b []byte) bool {
 	for len(b) > 0 {
 		tag := b[0]
 		v, n := binary.Uvarint(b[1:])
-		if n <= 0 || tag != valueTag && (tag != algorithmTag || v > 1) {
+		if n <= 0 || (tag != valueTag && (tag != algorithmTag || v > 1)) {
 			return false
 		}
 		b = b[1+n:]

@@ -74,7 +74,7 @@ func (c *collector) matches(r *rawRecord) bool {
 		(r.kind != Hold || q.MatchesOutcome(r.outcome())) &&
 		c.wants(r.kind, span{from: r.began, to: r.ended}, r.token()) &&
 		(len(q.EndReasons) == 0 || slices.Contains(q.EndReasons, r.endReason) ||
-			r.flags&flagBreak != 0 && slices.Contains(q.EndReasons, locktable.Broken)) &&
+			(r.flags&flagBreak != 0 && slices.Contains(q.EndReasons, locktable.Broken))) &&
 		(r.endReason != locktable.Forgotten || !c.superseded[r.token()]) &&
 		(q.Visible == nil || q.Visible(string(r.name)))
 }

@@ -95,8 +95,9 @@ func (w *writer) sealDue(now time.Time, isFinal bool) {
 	for t := range numTiers {
 		q := &r.queues[t]
 		hasEntries, uncovered := q.open.index != q.sealedIndex, time.Duration(q.open.span.to-q.sealedAt)
-		isDue := isRoutineDue && (hasEntries || uncovered >= idleInterval) || t == notable && len(q.open.payload) > 0
-		if isDue && !q.isFull() || isFinal && (hasEntries || uncovered > 0) {
+		isDue := (isRoutineDue && (hasEntries || uncovered >= idleInterval)) ||
+			(t == notable && len(q.open.payload) > 0)
+		if (isDue && !q.isFull()) || (isFinal && (hasEntries || uncovered > 0)) {
 			r.seal(t)
 		}
 	}
@@ -189,7 +190,7 @@ func (w *writer) writeFrames(t tier) (more bool, err error) {
 	n, durable := 0, false
 	for ; n < total && seg.Size+int64(len(w.buffer)) < segmentBytes; n++ {
 		w.buffer = appendFrame(w.buffer, &frames[n])
-		durable = durable || t == notable && len(frames[n].payload) > 0
+		durable = durable || (t == notable && len(frames[n].payload) > 0)
 	}
 	if err := w.append(seg.Name, seg.Size, w.buffer, durable); err != nil {
 		w.startedAt[t] = time.Time{}
@@ -249,7 +250,7 @@ func (s *Store) nextVictim(now time.Time, isLowOnSpace bool) (seg segment, ok bo
 			seg, largest = segments[0], usage
 		}
 	}
-	return seg, total > s.opts.MaxSize || isLowOnSpace && total > MinSize
+	return seg, total > s.opts.MaxSize || (isLowOnSpace && total > MinSize)
 }
 
 // append and remove fail after Close has returned, because another process may own the directory.

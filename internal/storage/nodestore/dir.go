@@ -103,7 +103,7 @@ func (d *Dir) checkContents() error {
 	foreignFiles := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
 		return name == lostAndFound || name == IdentityFile+tempSuffix || name == StagingDir ||
 			strings.HasPrefix(name, formerMembersFile) ||
-			strings.HasPrefix(name, ArchivePrefix) || name == HistoryDir && d.hasOnlyHistoryFiles()
+			strings.HasPrefix(name, ArchivePrefix) || (name == HistoryDir && d.hasOnlyHistoryFiles())
 	})
 	_, stagedErr := os.Lstat(filepath.Join(d.Path, StagingDir, IdentityFile))
 	if !slices.Contains(names, IdentityFile) && stagedErr != nil && len(foreignFiles) > 0 {
@@ -193,7 +193,8 @@ func decodeIdentity(b []byte) (id Identity, err error) {
 		return Identity{}, err
 	}
 	isListed := slices.ContainsFunc(id.Members, func(m Member) bool { return m.Name == id.Name })
-	if id.ID != DeriveNodeID(id.ClusterName, id.Name) && !id.Joins || len(id.Members) > 0 && (!isListed || id.Joins) {
+	if (id.ID != DeriveNodeID(id.ClusterName, id.Name) && !id.Joins) ||
+		(len(id.Members) > 0 && (!isListed || id.Joins)) {
 		return Identity{}, errors.New("node ID, name and member list are inconsistent")
 	}
 	return id, nil

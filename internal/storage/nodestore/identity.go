@@ -174,8 +174,8 @@ func (id *Identity) BootstrapsAlone() bool {
 
 // Bootstraps reports whether this node creates its cluster.
 func (id *Identity) Bootstraps() bool {
-	return id.BootstrapsAlone() || !id.Joins && id.FirstMember().Name == id.Name ||
-		id.PreparedPlan != nil && id.PreparedPlan.Coordinator == id.Peer()
+	return id.BootstrapsAlone() || (!id.Joins && id.FirstMember().Name == id.Name) ||
+		(id.PreparedPlan != nil && id.PreparedPlan.Coordinator == id.Peer())
 }
 
 // DeriveNodeID returns a stable, nonzero node ID for the given cluster name and node name.

@@ -36,7 +36,7 @@ func LoadOrCreateIdentity(store Store, cfg IdentityConfig) (Identity, error) {
 		return id, nil
 	}
 	next, err := reconcile(id, cfg)
-	if err != nil || next.Peer() == id.Peer() && next.Joins == id.Joins {
+	if err != nil || (next.Peer() == id.Peer() && next.Joins == id.Joins) {
 		return next, err
 	}
 	return next, store.Save(next)
@@ -75,7 +75,7 @@ func reconcile(id Identity, cfg IdentityConfig) (Identity, error) {
 // CheckMembers returns an error if cfg names other nodes, but this node has created a cluster alone
 // and is still its only member. The node would keep running apart from those nodes.
 func (id *Identity) CheckMembers(cfg IdentityConfig, members int) error {
-	if id.Joins || !id.Bootstrapped || len(id.Members) > 0 || members != 1 || !cfg.Joins && len(cfg.Members) == 0 {
+	if id.Joins || !id.Bootstrapped || len(id.Members) > 0 || members != 1 || (!cfg.Joins && len(cfg.Members) == 0) {
 		return nil
 	}
 	return fmt.Errorf("%w: it contains a single-node cluster, which cannot join another cluster: remove --join and "+

@@ -44,7 +44,7 @@ func resolveEmbargo(
 	d nodestore.Store, previousEmbargo time.Duration, noWait bool, waitFor time.Duration, log *slog.Logger,
 ) (time.Duration, error) {
 	embargo := requestedEmbargo(noWait, waitFor)
-	if embargo >= previousEmbargo || !noWait && waitFor == 0 {
+	if embargo >= previousEmbargo || (!noWait && waitFor == 0) {
 		return max(embargo, previousEmbargo), nil
 	}
 	// The command that the node applies at its first start can extend an embargo but not shorten

@@ -196,8 +196,8 @@ func (r *recovery) checkIdentity(id nodestore.Identity) error {
 	case id.Format != nodestore.IdentityFormat && id.Exists():
 		return fmt.Errorf("data directory has format %d, but this build supports format %d: "+
 			"recover it with the lockd version that wrote it", id.Format, nodestore.IdentityFormat)
-	case r.opts.Name != "" && r.opts.Name != id.Name ||
-		r.opts.ClusterName != "" && r.opts.ClusterName != id.ClusterName:
+	case (r.opts.Name != "" && r.opts.Name != id.Name) ||
+		(r.opts.ClusterName != "" && r.opts.ClusterName != id.ClusterName):
 		return fmt.Errorf("%w: it contains node %q of cluster %q", nodestore.ErrOtherNode, id.Name, id.ClusterName)
 	case id.Restored != nil && !id.Bootstrapped:
 		return fmt.Errorf("%w: it has already been recovered or restored; start the node", ErrNoRecovery)

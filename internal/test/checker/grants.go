@@ -186,7 +186,7 @@ func (rp *replayer) checkOperations(operations []Operation) {
 			if !ok {
 				g = &grant{} // has no names, so the check below fails
 			}
-			if o.Kind == Acquire && !sameNames(g.names, o.Keys) || !slices.Contains(g.names, o.Keys[0]) {
+			if (o.Kind == Acquire && !sameNames(g.names, o.Keys)) || !slices.Contains(g.names, o.Keys[0]) {
 				rp.report.add("lost", fmt.Sprintf("client was granted token %d for %s, but the log grants it for %q",
 					o.Token, strings.Join(o.Keys, ","), g.names), o)
 				continue
@@ -197,7 +197,7 @@ func (rp *replayer) checkOperations(operations []Operation) {
 			}
 		case Release:
 			g, ok := rp.grants[o.Token]
-			if !ok || rp.model.HoldNames(o.Token) != nil && !g.reentered && !rp.model.Retained(o.Token) {
+			if !ok || (rp.model.HoldNames(o.Token) != nil && !g.reentered && !rp.model.Retained(o.Token)) {
 				rp.report.add("lost", fmt.Sprintf("client released token %d, but the log has no such release", o.Token),
 					o)
 			}

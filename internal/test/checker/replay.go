@@ -354,8 +354,8 @@ func (rp *replayer) checkSessions() {
 	for _, x := range rp.traffic.endEvents {
 		rp.report.Responses++
 		ended, hasEnded := rp.sessionEnds[x.ref]
-		if x.index <= rp.lastReplayed && !hasEnded ||
-			hasEnded && (rp.log[ended.offset].Index != x.index || uint8(ended.reason) != uint8(x.reason)) {
+		if (x.index <= rp.lastReplayed && !hasEnded) ||
+			(hasEnded && (rp.log[ended.offset].Index != x.index || uint8(ended.reason) != uint8(x.reason))) {
 			text := fmt.Sprintf(
 				"%s was notified at %s that session %v ended at entry %d (%v), which does not match the log",
 				x.process, formatTime(x.received), x.ref, x.index, x.reason)

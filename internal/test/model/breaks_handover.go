@@ -130,7 +130,7 @@ func (m *Model) nominate(cmd *locktable.Nominate) locktable.Reply {
 		return m.storeReply(s, cmd.Seq, locktable.Reply{Code: locktable.Invalid})
 	}
 	for _, w := range m.locks[cmd.Name].queue {
-		if m.isWaiting(w) && (cmd.Successor == 0 || cmd.Successor == w.session.Life.Index && cmd.Waiter == w.seq) {
+		if m.isWaiting(w) && (cmd.Successor == 0 || (cmd.Successor == w.session.Life.Index && cmd.Waiter == w.seq)) {
 			h.successor = w
 			m.emit(locktable.Effect{Kind: locktable.Nominated, Session: w.session.Life, Seq: w.seq, Name: cmd.Name})
 			return m.storeReply(s, cmd.Seq, locktable.Reply{Code: locktable.OK, Token: h.token})

@@ -34,7 +34,7 @@ func needsVersion6(cmd locktable.Command) bool {
 }
 
 func isWellFormedUpdate(u *locktable.KeyUpdate) bool {
-	if !validName(u.Name) || !u.InUse && u.Token != 0 || u.Token == 0 && u.Deadline != 0 {
+	if !validName(u.Name) || (!u.InUse && u.Token != 0) || (u.Token == 0 && u.Deadline != 0) {
 		return false
 	}
 	hasNoContent := u.TTL == 0 && len(u.Value) == 0
@@ -121,7 +121,7 @@ func (m *Model) checkUpdates(cmd *locktable.UpdateKeys) locktable.Code {
 		if code := m.checkAction(&u, cmd); code != locktable.OK {
 			return code
 		}
-		if u.Action == locktable.KeyPut && (!u.InUse || cmd.For != nil && m.holds[u.Token].account != cmd.For.Name) {
+		if u.Action == locktable.KeyPut && (!u.InUse || (cmd.For != nil && m.holds[u.Token].account != cmd.For.Name)) {
 			added++
 		}
 	}

@@ -74,7 +74,7 @@ func (o *occupancy) admits(req *locktable.Acquire, limit uint32) bool {
 
 // admitsNone reports whether no further request of any mode can be granted.
 func (o *occupancy) admitsNone(limit uint32) bool {
-	return o.exclusive || limit > 0 && o.count >= int(limit)
+	return o.exclusive || (limit > 0 && o.count >= int(limit))
 }
 
 // holderOccupancy returns the occupancy of the holders of l.

@@ -136,7 +136,7 @@ type queuePos struct {
 }
 
 func (p queuePos) before(q queuePos) bool {
-	return p.priority > q.priority || p.priority == q.priority && p.index < q.index
+	return p.priority > q.priority || (p.priority == q.priority && p.index < q.index)
 }
 
 // New returns an empty Model.

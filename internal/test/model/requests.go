@@ -81,7 +81,7 @@ func (m *Model) storeReply(s *sessionState, seq uint64, r locktable.Reply) lockt
 }
 
 func (m *Model) acquire(a *locktable.Acquire) locktable.Reply {
-	if !isWellFormed(a) || m.version > 1 && a.LeaseTTL == 0 && a.LeaseID != (session.ID{}) {
+	if !isWellFormed(a) || (m.version > 1 && a.LeaseTTL == 0 && a.LeaseID != (session.ID{})) {
 		return locktable.Reply{Code: locktable.Invalid}
 	}
 	if a.Parent > m.lastToken {
@@ -186,7 +186,7 @@ func (m *Model) immediateReply(s *sessionState, a *locktable.Acquire) (locktable
 		if l == nil {
 			continue
 		}
-		if l.limit != a.Limit && (!l.hasExplicitLimit && !l.limitRemoved || a.Limit == 0) {
+		if l.limit != a.Limit && ((!l.hasExplicitLimit && !l.limitRemoved) || a.Limit == 0) {
 			return locktable.Reply{Code: locktable.WrongKind}, true
 		}
 		records := 0

@@ -45,8 +45,8 @@ func (s *sessionState) hasOnlyWaiters() bool {
 
 func (m *Model) open(c *locktable.Open) locktable.Reply {
 	if c.TTL < session.MinTTL || c.TTL > session.MaxTTL ||
-		c.Grace != 0 && (c.Grace < session.MinTTL || c.Grace > c.TTL) ||
-		len(c.Metadata) > session.MaxMetadata || m.version > 1 && c.ID == (session.ID{}) {
+		(c.Grace != 0 && (c.Grace < session.MinTTL || c.Grace > c.TTL)) ||
+		len(c.Metadata) > session.MaxMetadata || (m.version > 1 && c.ID == (session.ID{})) {
 		return locktable.Reply{Code: locktable.Invalid}
 	}
 	s := m.sessions[c.ID]

@@ -83,7 +83,7 @@ func filter(all []mutant, name, dir, part string) ([]mutant, error) {
 	}
 	var selected []mutant
 	for k, m := range all {
-		if m.name == name || name == "" && k%n == i && (dir == "" || m.dir == path.Clean(dir)) {
+		if m.name == name || (name == "" && k%n == i && (dir == "" || m.dir == path.Clean(dir))) {
 			selected = append(selected, m)
 		}
 	}

@@ -38,7 +38,7 @@ func loadMutants(root string) ([]mutant, error) {
 		switch {
 		case err != nil:
 			return err
-		case entry.IsDir() && (entry.Name() == ".git" || name != root && isModule(name)):
+		case entry.IsDir() && (entry.Name() == ".git" || (name != root && isModule(name))):
 			return fs.SkipDir
 		case entry.IsDir() || entry.Name() != "mutants.txt":
 			return nil

@@ -53,7 +53,7 @@ func (p *clientProcess) breakHold() {
 // holds are the hardest to break safely, because the holder cannot be notified.
 func (env *environment) unreachableHold() *localHold {
 	for _, p := range env.processes {
-		if len(p.holds) > 0 && (p.pausedUntil > env.now || p.conns[0] == nil && p.conns[1] == nil) {
+		if len(p.holds) > 0 && (p.pausedUntil > env.now || (p.conns[0] == nil && p.conns[1] == nil)) {
 			return p.holds[env.rand.IntN(len(p.holds))]
 		}
 	}

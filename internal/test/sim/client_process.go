@@ -201,7 +201,7 @@ func (p *clientProcess) dial(slot clientcore.ConnID) {
 			return
 		}
 		n := env.endpoints[env.rand.IntN(len(env.endpoints))]
-		if other := p.conns[1-slot]; !n.isAccepting() || other != nil && other.server == n {
+		if other := p.conns[1-slot]; !n.isAccepting() || (other != nil && other.server == n) {
 			p.dial(slot)
 			return
 		}

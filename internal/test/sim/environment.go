@@ -56,7 +56,7 @@ type event struct {
 }
 
 func (e event) before(other event) bool {
-	return e.at < other.at || e.at == other.at && e.seq < other.seq
+	return e.at < other.at || (e.at == other.at && e.seq < other.seq)
 }
 
 // eventQueue is a binary min-heap of events.

@@ -202,7 +202,7 @@ func (o *oracle) checkMutualExclusion(name string, token uint64, mode locktable.
 			return
 		}
 		slots++
-		if mode == locktable.Exclusive || j.mode == locktable.Exclusive || mode == locktable.Slot && slots > limit {
+		if mode == locktable.Exclusive || j.mode == locktable.Exclusive || (mode == locktable.Slot && slots > limit) {
 			o.env.fail("%s is granted with token %d while client %d still relies on token %d",
 				name, token, p.id, otherToken)
 		}

@@ -110,7 +110,7 @@ func (l *lease) extend(sentAt time.Duration) {
 
 // reliesOnLease reports whether p considers l valid now and no break has voided that guarantee.
 func (o *oracle) reliesOnLease(p *clientProcess, l *lease) bool {
-	isVoid := o.forceBrokenTokens[l.token] || l.isReleased && o.brokenTokens[l.token]
+	isVoid := o.forceBrokenTokens[l.token] || (l.isReleased && o.brokenTokens[l.token])
 	return p.alive && p.bootTime() < l.validUntil && !isVoid
 }
 

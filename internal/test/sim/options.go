@@ -136,7 +136,7 @@ func randomOptions(seed uint64, rng *rand.Rand) options {
 	// second. Reduce the load, or else retries of timed-out requests keep the cluster overloaded
 	// forever.
 	if o.raft.MaxInflight == 1 || o.raft.MaxApplyBytes == 1 ||
-		o.raft.Times.Apply > 10*ms && o.raft.MaxApplyBytes < 1<<20 {
+		(o.raft.Times.Apply > 10*ms && o.raft.MaxApplyBytes < 1<<20) {
 		client.clients, client.workers = min(client.clients, 3), 1
 		client.ttl, client.maxThinkTime = max(client.ttl, 3*s), max(client.maxThinkTime, 50*ms)
 	}

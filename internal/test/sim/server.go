@@ -259,7 +259,7 @@ func (srv *server) stepLeader() {
 		})
 	}
 	// A run that uses keys must reach the newest cluster version early.
-	if canUpgrade && (srv.chance(5) || srv.opts.keyRate > 0 && srv.chance(200)) {
+	if canUpgrade && (srv.chance(5) || (srv.opts.keyRate > 0 && srv.chance(200))) {
 		srv.countEvent("upgrade")
 		srv.proposeInternal(core,
 			&locktable.Upgrade{Term: uint64(core.Term()), Version: 1 + uint64(srv.rand.IntN(locktable.MaxVersion))},

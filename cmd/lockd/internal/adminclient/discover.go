@@ -160,7 +160,7 @@ func (c *Client) qualifies(ctx context.Context, t *Target, cluster ProbeList, p 
 		// For a join, the endpoints may name the cluster to join rather than the joining node.
 		// Accept the local node, unless the endpoints appear to name some other node that is
 		// waiting to join.
-		return cluster != nil || !c.Endpoints.OnCommandLine && !slices.ContainsFunc(c.Probes, Probe.timedOut) ||
+		return cluster != nil || (!c.Endpoints.OnCommandLine && !slices.ContainsFunc(c.Probes, Probe.timedOut)) ||
 			c.ownsEndpoint(ctx, t)
 	case t.HasNoCluster():
 		return (cluster == nil || p == PurposeDiagnose || p == PurposeJoin) && c.ownsEndpoint(ctx, t)
@@ -169,7 +169,7 @@ func (c *Client) qualifies(ctx context.Context, t *Target, cluster ProbeList, p 
 	}
 	// No endpoint has responded, for example because the client port requires a certificate that
 	// the HTTP port does not. The cluster ID is therefore unknown, so compare addresses instead.
-	return c.ownsEndpoint(ctx, t) || p != PurposeHealth && c.ListsEndpoint(ctx, t)
+	return c.ownsEndpoint(ctx, t) || (p != PurposeHealth && c.ListsEndpoint(ctx, t))
 }
 
 func (s ProbeList) hasNode(name string) bool {
@@ -195,11 +195,11 @@ func (c *Client) ownsEndpoint(ctx context.Context, t *Target) bool {
 		// differ from the endpoint. Also accept a node that has the endpoint's port and runs on the
 		// endpoint's machine.
 		samePort := advertisedAddr == "" ||
-			netaddr.Port(advertisedAddr) == netaddr.Port(p.Endpoint) &&
-				!netaddr.IsLoopback(netaddr.Host(advertisedAddr))
+			(netaddr.Port(advertisedAddr) == netaddr.Port(p.Endpoint) &&
+				!netaddr.IsLoopback(netaddr.Host(advertisedAddr)))
 		sameMachine := netaddr.SameHost(ctx, netaddr.Host(t.Address), netaddr.Host(p.Endpoint)) ||
-			netaddr.IsLoopback(netaddr.Host(t.Address)) && !netaddr.IsLoopback(netaddr.Host(p.Endpoint)) &&
-				netaddr.IsLocal(ctx, p.Endpoint)
+			(netaddr.IsLoopback(netaddr.Host(t.Address)) && !netaddr.IsLoopback(netaddr.Host(p.Endpoint)) &&
+				netaddr.IsLocal(ctx, p.Endpoint))
 		return p.Connected && samePort && sameMachine
 	})
 }

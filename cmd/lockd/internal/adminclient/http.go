@@ -211,7 +211,7 @@ func detectTLS(ctx context.Context, address string, preferTLS bool, timeout time
 	// A net/http server that expects TLS responds to a plaintext request with HTTP/1.0 and status
 	// 400.
 	tlsRequired := response.StatusCode == http.StatusBadRequest && response.ProtoMinor == 0
-	return tlsRequired || preferTLS && response.Header.Get(tlsmux.OptionalHeader) != "", response.Body.Close()
+	return tlsRequired || (preferTLS && response.Header.Get(tlsmux.OptionalHeader) != ""), response.Body.Close()
 }
 
 // DefaultHTTPPort is the port to use for an HTTP address that has none.

@@ -148,7 +148,7 @@ func (c *Client) selectByAddress(ctx context.Context, t *Target, p Purpose) erro
 		if err := c.checkEnvTarget(ctx, t, p); err != nil {
 			return err
 		}
-	case !c.Endpoints.IsSet || p != PurposeDiagnose && (!fromEnv || t.HasNoCluster()):
+	case !c.Endpoints.IsSet || (p != PurposeDiagnose && (!fromEnv || t.HasNoCluster())):
 		return nil
 	default:
 		c.Probes = c.ProbeAll(ctx, c.Endpoints.Value, StatusTimeout)

@@ -107,7 +107,7 @@ func ResolvePath(text string) (string, error) {
 		path = path[1 : n-1]
 	}
 	home := homePrefix.FindStringSubmatch(path)
-	if path == "" || path == text && home == nil {
+	if path == "" || (path == text && home == nil) {
 		return text, nil
 	}
 	if mayExist(text) {
@@ -132,5 +132,5 @@ func ResolvePath(text string) (string, error) {
 func mayExist(path string) bool {
 	_, err := os.Lstat(path)
 	_, errWorkDir := os.Lstat(".")
-	return err == nil || errors.Is(err, fs.ErrPermission) && errWorkDir == nil
+	return err == nil || (errors.Is(err, fs.ErrPermission) && errWorkDir == nil)
 }

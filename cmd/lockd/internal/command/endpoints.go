@@ -29,7 +29,7 @@ func (c *Context) checkEndpoints() error {
 	isUnused := c.IsOnCommandLine("http") || (hasOtherAddress && !c.IsOnCommandLine("endpoints"))
 	hasScheme := strings.Contains(strings.Join(items, ","), "://") // an invalid URL may ask for TLS
 	switch {
-	case err != nil && (isUnused || len(endpoints) > 0 && !hasScheme):
+	case err != nil && (isUnused || (len(endpoints) > 0 && !hasScheme)):
 		c.Warnf("%s: %v", source, err)
 	case err != nil:
 		return c.UsageErrorf("%s: %v", source, err)

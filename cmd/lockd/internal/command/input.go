@@ -122,7 +122,7 @@ func (c *Context) checkInput(settings *config.Config) error {
 		return err
 	}
 	if c.IsOneOf("serve") && settings.TLSCert == "" &&
-		(settings.IsSet("tls-mode") && settings.TLSMode == "require" || c.IsEnabled("tls") || c.IsEnabled("cert")) {
+		((settings.IsSet("tls-mode") && settings.TLSMode == "require") || c.IsEnabled("tls") || c.IsEnabled("cert")) {
 		c.Warnf("this node does not use TLS, because tls_cert is not set")
 	}
 	if !c.IsOneOf(offlineCommands...) {
@@ -165,7 +165,7 @@ func (c *Context) warnAboutMistakes(settings *config.Config) {
 
 // isSet reports whether a flag, a variable or the configuration file has set an option.
 func (c *Context) isSet(settings *config.Config, name string) bool {
-	return c.Flags.IsSet(name) || settings != nil && settings.IsSet(name)
+	return c.Flags.IsSet(name) || (settings != nil && settings.IsSet(name))
 }
 
 // checkIgnoredFlags reports the global flags on the command line that the command does not use.
@@ -306,8 +306,8 @@ func (c *Context) isDefault(name, value string) bool {
 	if name == "endpoints" || name == "http" {
 		address, isTLS, _ := netaddr.Parse(value, cmdline.DefaultPort)
 		host, port := strings.ToLower(netaddr.Host(address)), netaddr.Port(address)
-		return value == cmdline.DefaultPort || !isTLS && (host == "localhost" || host == "127.0.0.1") &&
-			(port == cmdline.DefaultPort || port == adminclient.DefaultHTTPPort)
+		return value == cmdline.DefaultPort || (!isTLS && (host == "localhost" || host == "127.0.0.1") &&
+			(port == cmdline.DefaultPort || port == adminclient.DefaultHTTPPort))
 	}
 	return cmdline.IsDefault(cmdline.Lookup(c.Line.Flags(), name), value)
 }

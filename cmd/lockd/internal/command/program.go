@@ -218,7 +218,7 @@ const securityCategory = "Security"
 func (p *Program) ReportError(err error) int {
 	code, hint := exit.Status(err)
 	_, signaled := errors.AsType[*exit.SignalError](err)
-	if f, ok := errors.AsType[*exit.Error](err); err == nil || signaled || ok && f.Err == nil {
+	if f, ok := errors.AsType[*exit.Error](err); err == nil || signaled || (ok && f.Err == nil) {
 		return code
 	}
 	label := "lockd: "

@@ -40,7 +40,7 @@ func (c *Config) addSources(err error) error {
 		words := messageWord.FindAllString(line, -1)
 		for _, s := range Settings() {
 			mentioned := strings.HasPrefix(line, s.Key()) ||
-				strings.Contains(s.Key(), "_") && slices.Contains(words, s.Key())
+				(strings.Contains(s.Key(), "_") && slices.Contains(words, s.Key()))
 			if source := c.sources[s.Name]; mentioned && source != "" {
 				lines[i] = source + ": " + line
 				break

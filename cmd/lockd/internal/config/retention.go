@@ -25,7 +25,7 @@ const day = 24 * time.Hour
 func (r *Retention) parse(value string) error {
 	d, ok := apitypes.ParseAge(value)
 	switch word := strings.ToLower(strings.TrimSpace(value)); {
-	case isOff(value) || ok && d == 0:
+	case isOff(value) || (ok && d == 0):
 		d = lockd.HistoryOff
 	case textvalue.IsNumber(value) && !strings.Contains(word, "-"):
 		return fmt.Errorf("missing unit in duration %q (use e.g. %sd or %sh)", value, word, word)

@@ -45,7 +45,7 @@ func parseValue(field any, value string) error {
 
 func parseCount[T int | uint64](value string) (T, error) {
 	n, err := textvalue.ParseCount(value)
-	if err == nil && (int64(T(n)) != n || n < 0 && T(n) > 0) {
+	if err == nil && (int64(T(n)) != n || (n < 0 && T(n) > 0)) {
 		return 0, &textvalue.Error{Kind: "number", Text: value, Hint: "out of range"}
 	}
 	return T(n), err

@@ -53,7 +53,7 @@ func (m *readinessMonitor) run(ctx context.Context) {
 		// Error texts contain details that vary during one outage, so compare their classification.
 		code, hint := exit.Status(err)
 		kind := fmt.Sprint(code, hint)
-		if kind != loggedKind || err != nil && time.Since(loggedAt) >= notReadyLogPeriod {
+		if kind != loggedKind || (err != nil && time.Since(loggedAt) >= notReadyLogPeriod) {
 			m.report(ctx, err, hint)
 			loggedAt, loggedKind = time.Now(), kind
 		}

@@ -106,7 +106,7 @@ func (d *gatewayDaemon) exposure() gatewayExposure {
 		hasClientCA: d.settings.tls.TLSClientCA != "",
 	}
 	for name, l := range d.listeners {
-		e.isRemote = e.isRemote || name != listenerHTTP && !isLoopback(l)
+		e.isRemote = e.isRemote || (name != listenerHTTP && !isLoopback(l))
 	}
 	if d.Flags.IsSet("require-credential") {
 		e.requireCredential = new(d.Flags.Bool("require-credential"))

@@ -223,7 +223,7 @@ func (s *Supervisor) enforceDeadline() time.Duration {
 
 // earliest returns the earlier of two deadlines. The zero time means no deadline.
 func earliest(a, b time.Time) time.Time {
-	if a.IsZero() || !b.IsZero() && b.Before(a) {
+	if a.IsZero() || (!b.IsZero() && b.Before(a)) {
 		return b
 	}
 	return a

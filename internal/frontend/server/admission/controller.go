@@ -129,7 +129,7 @@ func (c *Controller[C]) MakeRegular(conn C) bool {
 func (c *Controller[C]) AdmitNode(conn C, id uint64, listed bool) (evicted C, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !listed && c.unlistedCount >= maxUnlisted || !c.setRoleLocked(conn, roleNode) {
+	if (!listed && c.unlistedCount >= maxUnlisted) || !c.setRoleLocked(conn, roleNode) {
 		return evicted, false
 	}
 	if !listed {

@@ -21,7 +21,7 @@ type pattern struct {
 }
 
 func (p pattern) matches(name string) bool {
-	return name == p.name || p.prefix && strings.HasPrefix(name, p.name)
+	return name == p.name || (p.prefix && strings.HasPrefix(name, p.name))
 }
 
 // Watcher is one client's cursor into the event log of a [Hub].

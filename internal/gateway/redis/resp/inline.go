@@ -25,7 +25,7 @@ func cutWord(line string) (word, rest string, err error) {
 		c, size := unescape(rest, quote)
 		text, rest = append(text, c), rest[size:]
 	}
-	if rest == "" || len(rest) > 1 && strings.IndexByte(spaces, rest[1]) < 0 {
+	if rest == "" || (len(rest) > 1 && strings.IndexByte(spaces, rest[1]) < 0) {
 		return "", "", ProtocolError("unbalanced quotes in request")
 	}
 	return string(text), rest[1:], nil
@@ -33,7 +33,7 @@ func cutWord(line string) (word, rest string, err error) {
 
 // unescape returns the first byte of a quoted text and the length of its encoding.
 func unescape(text string, quote byte) (c byte, size int) {
-	if text[0] != '\\' || len(text) == 1 || quote == '\'' && text[1] != quote {
+	if text[0] != '\\' || len(text) == 1 || (quote == '\'' && text[1] != quote) {
 		return text[0], 1
 	}
 	if text[1] == 'x' && len(text) >= 4 {

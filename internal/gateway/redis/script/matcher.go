@@ -101,7 +101,7 @@ func (m *matcher) matchBytes(it item, rest []item, i int) bool {
 	case 0:
 		return accepts(i) && m.match(rest, i+1)
 	case '?':
-		return accepts(i) && m.match(rest, i+1) || m.match(rest, i)
+		return (accepts(i) && m.match(rest, i+1)) || m.match(rest, i)
 	case '-':
 		for ; !m.match(rest, i); i++ {
 			if !accepts(i) {

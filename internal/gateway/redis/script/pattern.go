@@ -187,7 +187,7 @@ func inEscape(name, c byte) bool {
 	case 'w':
 		found = isLetter(c) || isDigit(c)
 	case 'x':
-		found = isDigit(c) || isLetter(c) && c|caseBit <= 'f'
+		found = isDigit(c) || (isLetter(c) && c|caseBit <= 'f')
 	case 'z':
 		found = c == 0
 	default:
@@ -198,4 +198,4 @@ func inEscape(name, c byte) bool {
 
 func isDigit(c byte) bool { return '0' <= c && c <= '9' }
 
-func isLetter(c byte) bool { return 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' }
+func isLetter(c byte) bool { return ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z') }
