@@ -22,7 +22,8 @@ func (g *Gossip) CheckConnectivity(m Member) (udpErr, tcpErr error) {
 	}
 	addr := &net.UDPAddr{IP: m.Address.Addr().AsSlice(), Port: int(m.Address.Port()), Zone: m.Address.Addr().Zone()}
 	for range maxPings {
-		if _, udpErr = list.Ping(m.Peer.name(), addr); udpErr == nil {
+		_, udpErr = list.Ping(m.Peer.name(), addr)
+		if udpErr == nil {
 			break
 		}
 	}

@@ -376,7 +376,8 @@ func (e *Engine) scheduleDisk(now time.Duration) {
 	if e.diskBusy || e.fatalErr != nil {
 		return
 	}
-	if e.maybeCompact(); e.diskBusy || len(e.writeQueue) == 0 || (e.writeErr != nil && now < e.retryAt) {
+	e.maybeCompact()
+	if e.diskBusy || len(e.writeQueue) == 0 || (e.writeErr != nil && now < e.retryAt) {
 		return
 	}
 	e.activeWrites, e.writeQueue = e.writeQueue, nil
@@ -420,7 +421,8 @@ func (e *Engine) scheduleApply(now time.Duration) {
 	if e.core.stateLost || e.applied >= last {
 		return
 	}
-	if e.applyDelayed = e.shouldDelayApply(now); e.applyDelayed {
+	e.applyDelayed = e.shouldDelayApply(now)
+	if e.applyDelayed {
 		return
 	}
 	job := ApplyJob{
@@ -429,7 +431,8 @@ func (e *Engine) scheduleApply(now time.Duration) {
 		MaxBytes: e.opt.MaxApplyBytes,
 		configs:  slices.Clone(e.core.configs),
 	}
-	if job.Entries = e.core.log.slice(job.First, last, e.opt.MaxApplyBytes); job.Entries != nil {
+	job.Entries = e.core.log.slice(job.First, last, e.opt.MaxApplyBytes)
+	if job.Entries != nil {
 		job.Last = job.Entries[len(job.Entries)-1].Index()
 	}
 	if job.Entries != nil && job.Last == last {

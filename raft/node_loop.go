@@ -32,7 +32,8 @@ func (n *Node) loop() {
 		n.idleState <- state
 		select {
 		case <-n.stop:
-			if <-n.idleState; n.engine.fatalErr == nil {
+			<-n.idleState
+			if n.engine.fatalErr == nil {
 				return
 			}
 			continue // the node failed before it was closed, so report that error
@@ -43,7 +44,8 @@ func (n *Node) loop() {
 			// Let callers that just received a result propose again, so that they share a batch.
 			runtime.Gosched()
 		}
-		if <-n.idleState; n.engine.fatalErr == nil {
+		<-n.idleState
+		if n.engine.fatalErr == nil {
 			n.dispatch(n.iterate(state))
 		}
 	}

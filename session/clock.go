@@ -73,7 +73,8 @@ func (c *clock) step(now time.Duration) {
 	if elapsed <= MaxCountedInterval || c.slowIterations >= maxSlowIterations {
 		c.countedTime += min(max(elapsed, 0), c.intervalLimit())
 	}
-	if c.slowIterations++; elapsed <= MaxCountedInterval {
+	c.slowIterations++
+	if elapsed <= MaxCountedInterval {
 		c.slowIterations = 0
 	}
 }

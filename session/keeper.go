@@ -351,7 +351,8 @@ func (k *Keeper) Ended(ref Ref) {
 	if s := k.sessions[ref]; s != nil {
 		s.ended = true
 		delete(k.sessions, ref)
-		if k.staleTimers++; k.staleTimers > len(k.sessions)+maxStaleTimers {
+		k.staleTimers++
+		if k.staleTimers > len(k.sessions)+maxStaleTimers {
 			k.timers, k.staleTimers = k.timers.compact(), 0
 		}
 	}

@@ -62,7 +62,8 @@ func (l *etcdLog) prepare() {
 		var s preparedSegment
 		s.file, s.err = os.Create(filepath.Join(l.dir, fmt.Sprintf("%08d.log", n+1)))
 		for offset := int64(0); offset < etcdSegmentBytes && s.err == nil; offset += int64(len(zeros)) {
-			if _, s.err = s.file.WriteAt(zeros, offset); s.err == nil {
+			_, s.err = s.file.WriteAt(zeros, offset)
+			if s.err == nil {
 				s.err = syscall.Fdatasync(int(s.file.Fd()))
 			}
 		}

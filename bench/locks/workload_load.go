@@ -256,7 +256,8 @@ func runIdle(ctx context.Context, j job, ready func(stats) error, _ <-chan struc
 	if err := ready(st); err != nil {
 		return st, err
 	}
-	if st, err = measureIdle(ctx, j, sessions); err != nil || !j.ThenHold {
+	st, err = measureIdle(ctx, j, sessions)
+	if err != nil || !j.ThenHold {
 		return st, err
 	}
 	// Lost sessions cannot acquire locks. They are counted again in the second window.

@@ -124,7 +124,8 @@ func (d *driver) maintainConn(ctx context.Context, sc *sessionConn) {
 		node.Store(0)
 		d.step(func(d *driver, now time.Duration) { d.handleDisconnect(now, sc, l) })
 		endpoint := l.endpoint
-		if l = d.takeNextLink(sc); l != nil {
+		l = d.takeNextLink(sc)
+		if l != nil {
 			continue
 		}
 		if ctx.Err() != nil {

@@ -132,7 +132,8 @@ func (c *credentials) loadCertificate(certFile, keyFile string) error {
 
 func (c *credentials) loadSecret(file string) error {
 	text, err := textfile.Read(file)
-	switch text = bytes.TrimSpace(text); {
+	text = bytes.TrimSpace(text)
+	switch {
 	case err != nil:
 		return fmt.Errorf("read credential: %w", err)
 	case len(text) == 0:

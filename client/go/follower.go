@@ -19,7 +19,8 @@ func (d *directory) connectToFollower(
 	nodes, _ := d.members()
 	needNodeList := len(nodes) == 0 && d.prefer == PreferLearners // to find the learners
 	for address := d.nextUntried(tried); address != "" && ctx.Err() == nil; address = d.nextUntried(tried) {
-		if tried[address] = true; leader != nil && d.failedRecently(address) {
+		tried[address] = true
+		if leader != nil && d.failedRecently(address) {
 			break
 		}
 		l, err := d.tryConnect(ctx, address, timeout)

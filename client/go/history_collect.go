@@ -68,7 +68,8 @@ func (c *Client) collectHistory(
 				m, r.err = c.invokeNode(ctx, opHistory, nodes[i].Address, request)
 			}
 			var ok bool
-			if r.reply, ok = m.(*wire.HistoryReply); !ok && r.err == nil {
+			r.reply, ok = m.(*wire.HistoryReply)
+			if !ok && r.err == nil {
 				r.err = unexpectedResponse(m, opHistory, name)
 			}
 			if ok || i == len(nodes) {

@@ -87,7 +87,8 @@ func (h *leaseHandles) expectGrant() (done func()) {
 	return func() {
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		if h.expectedGrants--; h.expectedGrants == 0 {
+		h.expectedGrants--
+		if h.expectedGrants == 0 {
 			h.ended = nil
 		}
 	}
@@ -109,7 +110,8 @@ func (h *leaseHandles) applyEarlyRevocation(l *Lease) {
 func (h *leaseHandles) remove(token uint64, p weak.Pointer[Lease]) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if delete(h.byToken[token], p); len(h.byToken[token]) == 0 {
+	delete(h.byToken[token], p)
+	if len(h.byToken[token]) == 0 {
 		delete(h.byToken, token)
 	}
 }
@@ -150,7 +152,8 @@ func (h *leaseHandles) beginRelease(ref LeaseRef) (done func()) {
 	return func() {
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		if h.releasing[key]--; h.releasing[key] == 0 {
+		h.releasing[key]--
+		if h.releasing[key] == 0 {
 			delete(h.releasing, key)
 		}
 	}

@@ -31,7 +31,8 @@ func (c *Client) findOrphanedLease(
 	for _, h := range info.Holders {
 		if ref.ID.matches(h.Lease) {
 			ref.Token, out.Floor = h.Token, info.Floor
-			if slots = len(h.Slots); slots > 0 {
+			slots = len(h.Slots)
+			if slots > 0 {
 				out.Slot = uint32(h.Slots[0] + 1)
 			}
 		}

@@ -76,7 +76,8 @@ func (c *Client) lockWithLease(ctx context.Context, req *acquireRequest) (*Lock,
 	renew := func(ctx context.Context) { ll.renewLoop(trace.ContextWithSpanContext(ctx, span)) }
 	started := false
 	s.driver.step(func(d *driver, _ time.Duration) {
-		if started = !d.holdsEnded && c.spawn(renew); started {
+		started = !d.holdsEnded && c.spawn(renew)
+		if started {
 			d.leasedLocks[l] = struct{}{}
 			// Remove the lease from unclaimedLeases in the same driver step. Otherwise Client.Close
 			// could release the lease before the minimum hold time has elapsed.
@@ -138,7 +139,8 @@ func (ll *leasedLock) renewLoop(ctx context.Context) {
 	// age is the time since the last confirmed request was sent.
 	age := ll.lease.c.clock.now() - (ll.lease.deadline() - leaseValidity(ll.ttl))
 	for wait := max(period-age, 0); ; wait = period {
-		if sleep(ctx, wait); ctx.Err() != nil {
+		sleep(ctx, wait)
+		if ctx.Err() != nil {
 			break
 		}
 		err := ll.lease.Renew(ctx, ll.ttl)

@@ -57,7 +57,8 @@ func (d *directory) extendOutage(start time.Time) (elapsed time.Duration, report
 		d.outage = outage{start: start, nextReport: firstOutageReport}
 	}
 	d.outage.lastFailure = time.Now()
-	switch elapsed = time.Since(d.outage.start); {
+	elapsed = time.Since(d.outage.start)
+	switch {
 	case elapsed < d.outage.nextReport:
 		return elapsed, false
 	case elapsed < secondOutageReport && len(d.links) > 0: // an open link may only be idle

@@ -161,7 +161,8 @@ func (p *parkedSession) sendOrMove(ctx context.Context, send func(context.Contex
 	var replacement *link
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		if sleep(ctx, parkedHedgeDelay); ctx.Err() != nil {
+		sleep(ctx, parkedHedgeDelay)
+		if ctx.Err() != nil {
 			return
 		}
 		if l, err := p.s.c.dir.connect(ctx, node, minAttemptTimeout); err == nil {

@@ -95,7 +95,8 @@ func (q *sendQueue) flush(batch bool) {
 			return
 		}
 		n, err := q.directWriter.TryWrite(b)
-		if q.endWrite(b, n, err); n < len(b) {
+		q.endWrite(b, n, err)
+		if n < len(b) {
 			break
 		}
 	}
@@ -159,7 +160,8 @@ func (q *sendQueue) writeLoop(conn net.Conn, done <-chan struct{}) error {
 func (q *sendQueue) send(conn net.Conn, b []byte) error {
 	if q.directWriter != nil {
 		n, err := q.directWriter.TryWrite(b)
-		if b = b[n:]; err != nil || len(b) == 0 {
+		b = b[n:]
+		if err != nil || len(b) == 0 {
 			return err
 		}
 	}

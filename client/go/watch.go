@@ -431,7 +431,8 @@ func (c *Client) Observe(ctx context.Context, name string) iter.Seq2[Leader, err
 			if syncing || (!first && unchanged) {
 				continue
 			}
-			if first, lastReported = false, leader; !yield(leader, nil) {
+			first, lastReported = false, leader
+			if !yield(leader, nil) {
 				return
 			}
 		}

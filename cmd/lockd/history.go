@@ -117,7 +117,8 @@ func (c *cmdContext) historyQuery(now time.Time) (q client.HistoryQuery, err err
 		if err != nil {
 			return q, err
 		}
-		if q.Name = args[0]; q.Name == "" {
+		q.Name = args[0]
+		if q.Name == "" {
 			return q, c.UsageErrorf("NAME is empty; omit it to search all locks")
 		}
 	}

@@ -164,7 +164,8 @@ func writeWithDetails(w io.Writer, width int, table output.Table, details [][]st
 	}
 	const indent = "    "
 	for i, line := range slices.Collect(strings.Lines(plain.String())) {
-		if text.WriteString(line); i == 0 || width == 0 {
+		text.WriteString(line)
+		if i == 0 || width == 0 {
 			continue
 		}
 		for _, detail := range details[i-1] {

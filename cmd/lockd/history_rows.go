@@ -253,7 +253,8 @@ func describePastBreak(event string, b client.BreakRecord, holdBegan time.Time) 
 	if b.Account != "" {
 		text += " (account " + b.Account + ")"
 	}
-	if text += " at " + formatEndTime(holdBegan, b.At); b.Reason != "" {
+	text += " at " + formatEndTime(holdBegan, b.At)
+	if b.Reason != "" {
 		text += fmt.Sprintf(": %q", b.Reason)
 	}
 	return text

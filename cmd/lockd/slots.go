@@ -39,7 +39,8 @@ func runSlots(ctx context.Context, c *cmdContext) error {
 	slots := 0
 	if !strings.EqualFold(args[1], "reset") {
 		n, err := textvalue.ParseCount(args[1])
-		if slots = int(n); err != nil || slots < 1 || int64(slots) != n {
+		slots = int(n)
+		if err != nil || slots < 1 || int64(slots) != n {
 			return c.UsageErrorf("invalid NUMBER %q (use a positive integer or \"reset\")", args[1])
 		}
 	}

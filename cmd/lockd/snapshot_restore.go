@@ -176,7 +176,8 @@ func (c *cmdContext) restore(ctx context.Context, options *lockd.RestoreOptions,
 			return err
 		}
 	}
-	if options.From = c.stdinIfDash(options.Snapshot); options.From == nil {
+	options.From = c.stdinIfDash(options.Snapshot)
+	if options.From == nil {
 		// Open the file before the user changes, because it may be readable only by root.
 		if options.From, err = os.Open(options.Snapshot); err != nil {
 			return fmt.Errorf("restore: %w", err)

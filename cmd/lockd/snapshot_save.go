@@ -299,7 +299,8 @@ func (t *teeReader) Read(b []byte) (int, error) {
 	stallTimer := time.AfterFunc(snapshotIdleTimeout, func() { t.abort(errStalled) })
 	n, err := t.src.Read(b)
 	stallTimer.Stop()
-	if _, t.writeErr = t.dst.Write(b[:n]); t.writeErr != nil {
+	_, t.writeErr = t.dst.Write(b[:n])
+	if t.writeErr != nil {
 		return 0, t.writeErr
 	}
 	t.size += int64(n)

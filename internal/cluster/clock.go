@@ -40,7 +40,8 @@ func earliestOfMajority(responses <-chan *peers.NodeInfo, voters int) (earliest 
 		if wall := info.Wall.Round(0); earliest.IsZero() || wall.Before(earliest) {
 			earliest = wall
 		}
-		if missing--; missing == 0 {
+		missing--
+		if missing == 0 {
 			return earliest, nil
 		}
 	}

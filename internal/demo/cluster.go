@@ -78,7 +78,8 @@ func freeAddresses(n int, nextPort func() int) ([]string, error) {
 			continue
 		}
 		defer func() { _ = l.Close() }() // keep it open to avoid returning a port twice
-		if addresses = append(addresses, address); len(addresses) == n {
+		addresses = append(addresses, address)
+		if len(addresses) == n {
 			return addresses, nil
 		}
 	}
@@ -157,7 +158,8 @@ func (c *cluster) stop() error {
 		if n.proc == nil {
 			continue
 		}
-		if <-n.proc.exited; n.proc.err != nil {
+		<-n.proc.exited
+		if n.proc.err != nil {
 			errs = append(errs, fmt.Errorf("node %s: %w\n%s", n.name, n.proc.err, c.logTail(n)))
 		}
 	}

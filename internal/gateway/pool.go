@@ -144,7 +144,8 @@ func (p *pool) release(ctx context.Context, b *backend) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if b.refs--; b.refs > 0 || p.closed {
+	b.refs--
+	if b.refs > 0 || p.closed {
 		return
 	}
 	b.idleSince = time.Now()

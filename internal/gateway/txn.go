@@ -98,7 +98,8 @@ func (tx *Txn) entry(name string) (*entry, error) {
 		return nil, fmt.Errorf("%w: a request can use at most %d keys", client.ErrInvalid, locktypes.MaxNames)
 	}
 	e, err := tx.load(name)
-	if tx.err = err; err == nil {
+	tx.err = err
+	if err == nil {
 		tx.entries = append(tx.entries, e)
 	}
 	return e, err

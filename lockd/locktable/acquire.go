@@ -138,7 +138,8 @@ func (t *Table) acquire(a *Acquire) Reply {
 		if reply, done := t.checkCanQueue(c, a); done {
 			return t.saveReply(c, a.Seq, reply)
 		}
-		if t.cycle = t.findCycle(c, a); t.cycle != nil {
+		t.cycle = t.findCycle(c, a)
+		if t.cycle != nil {
 			return t.saveReply(c, a.Seq, Reply{Code: Deadlock})
 		}
 	}

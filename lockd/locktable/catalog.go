@@ -26,11 +26,13 @@ type catalog struct {
 
 // add adds a lock whose name is not yet in the catalog.
 func (c *catalog) add(l *lock) {
-	if c.buffer = append(c.buffer, l); len(c.buffer) < catalogBufferSize {
+	c.buffer = append(c.buffer, l)
+	if len(c.buffer) < catalogBufferSize {
 		return
 	}
 	for i, l := range c.buffer {
-		if c.buffer[i] = nil; !l.removed {
+		c.buffer[i] = nil
+		if !l.removed {
 			l.paged = true
 			c.insert(l)
 		}

@@ -118,7 +118,8 @@ func (c *changeTracker) rehash(s *rowState, encoded []byte) {
 		c.sum = c.sum.Minus(s.hash)
 		c.count--
 	}
-	if s.hashed = encoded != nil; s.hashed {
+	s.hashed = encoded != nil
+	if s.hashed {
 		s.hash = session.Digest(encoded)
 		c.sum = c.sum.Plus(s.hash)
 		c.count++

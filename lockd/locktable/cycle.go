@@ -83,7 +83,8 @@ func (t *Table) findLimitCycle(l *lock) []DeadlockStep {
 
 // spend counts n steps and reports whether the budget allows them.
 func (s *cycleSearch) spend(n int) bool {
-	if s.exhausted = s.exhausted || s.t.cost.Steps+n > maxSearchSteps; s.exhausted {
+	s.exhausted = s.exhausted || s.t.cost.Steps+n > maxSearchSteps
+	if s.exhausted {
 		return false
 	}
 	s.t.cost.Steps += n
@@ -102,7 +103,8 @@ func (s *cycleSearch) find() []DeadlockStep {
 		}
 		if cycleEnd >= 0 && s.sawSlots {
 			// A cycle through slots is a deadlock only if no other holder can free enough of them.
-			if s.stuck = s.findStuck(); s.stuck == nil {
+			s.stuck = s.findStuck()
+			if s.stuck == nil {
 				continue
 			}
 			cycleEnd = s.search()
@@ -123,7 +125,8 @@ func (s *cycleSearch) search() int {
 	for i := 0; i < len(s.visitOrder) && !s.exhausted; i++ {
 		switch n := s.visitOrder[i].vertex; {
 		case n.waiter == s.request:
-			if cycleEnd = i; !s.sawSlots || s.stuck != nil {
+			cycleEnd = i
+			if !s.sawSlots || s.stuck != nil {
 				return cycleEnd
 			}
 		case n.waiter != nil:

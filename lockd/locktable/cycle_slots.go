@@ -25,7 +25,8 @@ func (s *cycleSearch) findStuck() *stuckSet {
 	var holds []*hold
 	var waiters []*waiter
 	for _, d := range slices.Backward(s.visitOrder) { // This tends to visit children before parents.
-		if set.vertices[d.vertex] = true; d.hold != nil {
+		set.vertices[d.vertex] = true
+		if d.hold != nil {
 			holds = append(holds, d.hold)
 		} else {
 			waiters = append(waiters, d.waiter)
@@ -72,7 +73,8 @@ func (s *cycleSearch) markWaiters(set *stuckSet, holds []*hold, waiters []*waite
 			blocked := l != nil && !tallies[l].admits(w.mode, l.limit, w.slotCount())
 			set.blocked[waiterOnLock{w, l}], stuck = blocked, stuck || blocked
 		}
-		if set.vertices[vertex{waiter: w}] = stuck; !stuck {
+		set.vertices[vertex{waiter: w}] = stuck
+		if !stuck {
 			continue
 		}
 		for _, l := range w.locks {

@@ -178,7 +178,8 @@ func (t *Table) removeObsolete(l *lock) {
 			endIfObsolete(h)
 		}
 		for w := s.queue.first(); w != nil && t.hasBudget(cleanupBudget); w = s.queue.after(w.pos) {
-			if t.cost.Steps++; !t.isWaiting(w) {
+			t.cost.Steps++
+			if !t.isWaiting(w) {
 				t.dropObsoleteWaiter(w)
 			}
 		}

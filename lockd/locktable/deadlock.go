@@ -111,9 +111,11 @@ func (t *Table) ancestorsUncontended(c *clientSession, token uint64, limit int) 
 		if h == nil || h.token < token || n == limit {
 			return false, steps
 		}
-		if steps++; h.token == token {
+		steps++
+		if h.token == token {
 			for l := range h.locks {
-				if steps++; (l.expanded != nil && l.expanded.queue.len() > 0) || slices.Contains(t.requestedLocks, l) {
+				steps++
+				if (l.expanded != nil && l.expanded.queue.len() > 0) || slices.Contains(t.requestedLocks, l) {
 					return false, steps
 				}
 			}
@@ -150,7 +152,8 @@ func (s *legacySearch) search() (cycleEnd int) {
 		}
 		n := s.visitOrder[i].vertex
 		if n.waiter == s.request {
-			if cycleEnd = i; !s.sawSlots || s.stuck != nil {
+			cycleEnd = i
+			if !s.sawSlots || s.stuck != nil {
 				return cycleEnd
 			}
 			continue
@@ -196,7 +199,8 @@ func (s *legacySearch) follow(fromIndex int, w *waiter) {
 		}
 		s.sawSlots = s.sawSlots || w.mode == Slot
 		for n := range s.blockers(w, l) {
-			if s.visit(dependency{vertex: n, fromIndex: fromIndex, lock: l}); s.edges > maxEdges {
+			s.visit(dependency{vertex: n, fromIndex: fromIndex, lock: l})
+			if s.edges > maxEdges {
 				return
 			}
 		}
@@ -275,7 +279,8 @@ func (s *legacySearch) findStuck() bool {
 		changed = false
 		for _, next := range slices.Backward(s.visitOrder) { // Later vertices tend to have no dependencies.
 			n := next.vertex
-			if steps += len(s.visitOrder); steps > 10*maxEdges {
+			steps += len(s.visitOrder)
+			if steps > 10*maxEdges {
 				return false
 			}
 			if s.stuck[n] && !s.remainsStuck(n) {
@@ -349,7 +354,8 @@ func (t *Table) findCycleAfterResize(l *lock) []DeadlockStep {
 		if cycle := s.find(); cycle != nil {
 			return cycle
 		}
-		if edges = s.edges; edges > maxEdges {
+		edges = s.edges
+		if edges > maxEdges {
 			return nil
 		}
 	}

@@ -82,7 +82,8 @@ func (t *Table) tallyHolders(l *lock) (n tally) {
 	if t.hasObsoleteRecordsV1() {
 		return t.tallyHoldersV1(l)
 	}
-	if n.holders = l.expanded.slotsInUse(); n.holders > 0 {
+	n.holders = l.expanded.slotsInUse()
+	if n.holders > 0 {
 		n.hasExclusive = l.expanded.holders.first().mode == Exclusive
 	}
 	return n
@@ -127,12 +128,14 @@ func (s *expandedState) admits(w *waiter) bool {
 func (s *expandedState) firstBlocked(endPos position) position {
 	w := s.queue.first()
 	if s.lock.limit > 0 {
-		if w = s.queue.firstExceeding(max(int(s.lock.limit)-s.slotsInUse(), 0)); w != nil && s.admits(w) {
+		w = s.queue.firstExceeding(max(int(s.lock.limit)-s.slotsInUse(), 0))
+		if w != nil && s.admits(w) {
 			// The waiter exceeds the limit, but is admitted because no slots are in use.
 			w = s.queue.after(w.pos)
 		}
 	} else if holder := s.holders.first(); holder == nil || holder.mode != Exclusive {
-		if w = s.queue.firstWriter(); w != nil && s.admits(w) {
+		w = s.queue.firstWriter()
+		if w != nil && s.admits(w) {
 			w = s.queue.after(w.pos)
 		}
 	}

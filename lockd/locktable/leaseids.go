@@ -28,7 +28,8 @@ func (ids leaseIDs) add(h *hold, delta int) {
 	}
 	for l := range h.locks {
 		key := leaseKey{l, h.extra.leaseID}
-		if ids[key] += delta; ids[key] == 0 {
+		ids[key] += delta
+		if ids[key] == 0 {
 			delete(ids, key)
 		}
 	}

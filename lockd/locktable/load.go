@@ -145,7 +145,8 @@ func (l *Loader) readSession(key, value []byte) (row, error) {
 	name := ""
 	if len(value) > 0 && value[0] == sessionWithAccount {
 		c := session.NewCursor(value[1:])
-		if name = string(c.Bytes(MaxAccountLen)); name == "" {
+		name = string(c.Bytes(MaxAccountLen))
+		if name == "" {
 			return nil, session.ErrRange
 		}
 		value = value[1+len(session.AppendBytes(nil, name)):]
@@ -323,7 +324,8 @@ func (l *Loader) readWaiter(key []byte, c session.Cursor) (row, error) {
 		c.Fixed(x.leaseID[:])
 		x.ttl = c.Duration()
 		w.value, w.metadata = bytes.Clone(c.Bytes(MaxValueLen)), bytes.Clone(c.Bytes(session.MaxMetadata))
-		if loaded.names = readNames(&c); len(loaded.names) == 0 && !c.Failed() {
+		loaded.names = readNames(&c)
+		if len(loaded.names) == 0 && !c.Failed() {
 			return nil, session.ErrRange
 		}
 		if v >= waiterWithOptions {
@@ -439,7 +441,8 @@ var (
 func (l *Loader) attachHold(loaded loadedHold) error {
 	h, t := loaded.hold, l.table
 	if loaded.sessionIndex != 0 {
-		if h.session = t.sessions.At(loaded.sessionIndex); h.session == nil {
+		h.session = t.sessions.At(loaded.sessionIndex)
+		if h.session == nil {
 			return errNoSession
 		}
 		h.session.Held.linkHold(h)
@@ -480,7 +483,8 @@ func (l *Loader) attachHold(loaded loadedHold) error {
 
 func (l *Loader) attachWaiter(loaded loadedWaiter) error {
 	w := loaded.waiter
-	if w.session = l.table.sessions.At(loaded.sessionIndex); w.session == nil {
+	w.session = l.table.sessions.At(loaded.sessionIndex)
+	if w.session == nil {
 		return errNoSession
 	}
 	w.session.Held.linkWaiter(w)

@@ -219,7 +219,8 @@ func (l *level) firstExceeding(n int) *waiter {
 		return nil
 	}
 	for w := range l.all {
-		if n -= w.slotCount(); n < 0 {
+		n -= w.slotCount()
+		if n < 0 {
 			return w
 		}
 	}

@@ -313,7 +313,8 @@ func decodeResult(stored session.Result) (r Reply, fingerprint uint32) {
 	c := session.NewCursor(stored.Bytes())
 	r = readOutcome(&c)
 	var b [4]byte
-	if c.Fixed(b[:]); c.Failed() {
+	c.Fixed(b[:])
+	if c.Failed() {
 		return r, 0
 	}
 	return r, binary.BigEndian.Uint32(b[:])

@@ -78,13 +78,16 @@ func (t *Table) cancel(cmd *Cancel) Reply {
 			t.processFreed()
 			reply = w.outcome
 		}
-	} else if reply, isNew = t.checkSeq(c, cmd.Target, 0); isNew {
-		// The Cancel arrived before its target. Store a result for the target, so that the target
-		// is not executed when it arrives.
-		fingerprint := t.fingerprint
-		t.fingerprint = 0 // The target's fingerprint is unknown.
-		reply = t.saveReply(c, cmd.Target, Reply{Code: Cancelled})
-		t.fingerprint = fingerprint
+	} else {
+		reply, isNew = t.checkSeq(c, cmd.Target, 0)
+		if isNew {
+			// The Cancel arrived before its target. Store a result for the target, so that the
+			// target is not executed when it arrives.
+			fingerprint := t.fingerprint
+			t.fingerprint = 0 // The target's fingerprint is unknown.
+			reply = t.saveReply(c, cmd.Target, Reply{Code: Cancelled})
+			t.fingerprint = fingerprint
+		}
 	}
 	granted := reply.Code == Reentered || reply.Code == Granted
 	if granted && t.version > VersionFirst && t.nameMismatch(c, cmd.Name, reply.Token) {
@@ -213,7 +216,8 @@ func (t *Table) renewLease(cmd *RenewLease) Reply {
 	}
 	// The renewal may use a different TTL. Adjusting ttl lets queries derive the time of the
 	// renewal.
-	if ttl = max(h.extra.expiresAt-t.clock, 1); t.version >= VersionMinHold && ttl != h.extra.ttl {
+	ttl = max(h.extra.expiresAt-t.clock, 1)
+	if t.version >= VersionMinHold && ttl != h.extra.ttl {
 		h.extra.ttl = ttl
 		t.touch(h)
 	}
@@ -268,7 +272,8 @@ func (t *Table) takeLease(cmd *TakeLease) Reply {
 		x.inheritSlots(oldLease)
 	}
 	t.detachLease(oldLease)
-	if x.account = oldAccount; cmd.For != nil {
+	x.account = oldAccount
+	if cmd.For != nil {
 		x.account = t.accountByName(cmd.For.Name)
 	}
 	r := t.grant(nil, oldLease.owner, oldLease.mode, locks, x)

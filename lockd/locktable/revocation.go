@@ -99,7 +99,8 @@ func (t *Table) pruneRevocations() {
 func (t *Table) dropOldestRevocation(c *clientSession) {
 	r := c.Held.revocations[0]
 	c.Held.revocations[0] = nil
-	if c.Held.revocations = c.Held.revocations[1:]; len(c.Held.revocations) == 0 {
+	c.Held.revocations = c.Held.revocations[1:]
+	if len(c.Held.revocations) == 0 {
 		c.Held.revocations = nil
 	}
 	t.revocations.remove(r.Index)
@@ -148,7 +149,8 @@ func (l *Loader) readRevocation(key []byte, c session.Cursor) (row, error) {
 	r.Session.Index, r.Token, r.At, r.Name = c.Uint64(), c.Uint64(), c.Duration(), string(c.Bytes(MaxNameLen))
 	if v == revocationWithOperator {
 		r.By, r.Account = string(c.Bytes(MaxOperatorLen)), string(c.Bytes(MaxAccountLen))
-		if r.Reason = string(c.Bytes(MaxReasonLen)); r.operatorSize() == 0 {
+		r.Reason = string(c.Bytes(MaxReasonLen))
+		if r.operatorSize() == 0 {
 			return nil, session.ErrRange
 		}
 	}

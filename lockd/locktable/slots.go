@@ -171,11 +171,13 @@ func (t *Table) setSlots(cmd *SetSlots) Reply {
 	s := t.ensureExpanded(l)
 	oldLimit, wasFixed := l.limit, l.fixed
 	t.markForScan(l)
-	if l.fixed = cmd.Limit > 0; l.fixed {
+	l.fixed = cmd.Limit > 0
+	if l.fixed {
 		l.limit = cmd.Limit
 	}
 	if l.limit < oldLimit {
-		if t.cycle = t.findCycleAfterResize(l); t.cycle != nil {
+		t.cycle = t.findCycleAfterResize(l)
+		if t.cycle != nil {
 			l.limit, l.fixed = oldLimit, wasFixed
 			t.processFreed()
 			return Reply{Code: Deadlock}

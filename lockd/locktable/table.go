@@ -133,10 +133,12 @@ func (t *Table) Apply(index, term uint64, data []byte) (Applied, error) {
 		}
 	}
 	t.index, t.term = index, term
-	if clear(t.effects); cap(t.effects) > maxRetainedEffects {
+	clear(t.effects)
+	if cap(t.effects) > maxRetainedEffects {
 		t.effects = nil
 	}
-	if clear(t.events); cap(t.events) > maxRetainedEffects {
+	clear(t.events)
+	if cap(t.events) > maxRetainedEffects {
 		t.events = nil
 	}
 	clear(t.timings)

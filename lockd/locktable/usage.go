@@ -61,12 +61,14 @@ func (u *Usage) Read(t *Table, records int) (more bool) {
 		if l != u.lock {
 			u.lock, u.token, u.pos, u.lockRead = l, 0, 0, false
 		}
-		if records = u.readLock(t, l, records); records <= 0 {
+		records = u.readLock(t, l, records)
+		if records <= 0 {
 			return true
 		}
 	}
 	for index, s := range t.sessionsByIndex.allAfter(u.sessionIndex) {
-		if records--; records < 0 {
+		records--
+		if records < 0 {
 			return true
 		}
 		u.sessionIndex = index

@@ -126,7 +126,8 @@ func (l *Log) Compact(upTo raft.Index) (raft.Position, error) {
 	if l.closed {
 		return raft.Position{}, ErrClosed
 	}
-	if upTo = min(upTo, l.lastIndex()); upTo <= l.base.Index {
+	upTo = min(upTo, l.lastIndex())
+	if upTo <= l.base.Index {
 		return l.base.Position, nil
 	}
 	n := upTo - l.base.Index

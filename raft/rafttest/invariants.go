@@ -80,7 +80,8 @@ func (c *checker) checkConfigEntry(n *Node, e raft.Entry) {
 	before, err := n.store.mem.configBefore(e.Index())
 	if err == nil {
 		var after raft.Config
-		if after, err = raft.DecodeConfig(e.Index(), e.Data()); err == nil &&
+		after, err = raft.DecodeConfig(e.Index(), e.Data())
+		if err == nil &&
 			len(before.Voters) > 0 && !quorumsOverlap(before, after) {
 			c.world.Fail("%v: configuration %+v does not overlap with the previous configuration %+v", n, after, before)
 		}

@@ -84,7 +84,8 @@ func (a scriptArgs) peer(s string) (raft.PeerID, error) {
 func (a scriptArgs) peerList(key string) ([]raft.Peer, error) {
 	var peers []raft.Peer
 	for s := range strings.SplitSeq(a.value(key), ",") {
-		if s = strings.TrimSpace(s); s == "" {
+		s = strings.TrimSpace(s)
+		if s == "" {
 			continue
 		}
 		id, err := a.peer(s)

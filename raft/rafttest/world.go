@@ -230,7 +230,8 @@ func (w *World) advance(to time.Duration) {
 		w.sameTimeEvents = 0
 		return
 	}
-	if w.sameTimeEvents++; w.sameTimeEvents > maxSameTimeEvents {
+	w.sameTimeEvents++
+	if w.sameTimeEvents > maxSameTimeEvents {
 		w.Fail("livelock: time did not advance for %d events", maxSameTimeEvents)
 	}
 }

@@ -130,7 +130,8 @@ func readGrowing(r io.Reader, n int) ([]byte, error) {
 		if _, err := io.ReadFull(r, b[got:]); err != nil {
 			return nil, noEOF(err)
 		}
-		if got = len(b); got == n {
+		got = len(b)
+		if got == n {
 			return b, nil
 		}
 		grown := make([]byte, min(n, 2*got))

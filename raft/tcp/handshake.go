@@ -260,7 +260,8 @@ func (pc *peerConn) writePending() error {
 		return nil
 	}
 	n, err := pc.Conn.Write(pc.pending)
-	if pc.pending = pc.pending[n:]; len(pc.pending) == 0 {
+	pc.pending = pc.pending[n:]
+	if len(pc.pending) == 0 {
 		pc.pending = nil
 	}
 	return err

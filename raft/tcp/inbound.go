@@ -92,7 +92,8 @@ func (t *Transport) serve(ctx context.Context, conn net.Conn) {
 		}
 		return
 	}
-	switch _ = pc.SetDeadline(time.Time{}); h.kind {
+	_ = pc.SetDeadline(time.Time{})
+	switch h.kind {
 	case connMessages:
 		t.stats.accepted.Add(1)
 		t.serveMessages(ctx, c)

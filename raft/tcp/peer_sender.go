@@ -298,7 +298,8 @@ func (q *queue) pop() (raft.Message, int) {
 	item := q.items[q.head]
 	q.items[q.head] = queueItem{}
 	q.bytes -= item.size
-	if q.head++; q.head == len(q.items) {
+	q.head++
+	if q.head == len(q.items) {
 		q.items, q.head = q.items[:0], 0
 	}
 	return item.m, item.size

@@ -210,7 +210,8 @@ func withIdleTimeout(conn net.Conn, timeout time.Duration) io.Reader {
 func (r idleTimeoutReader) Read(p []byte) (n int, err error) {
 	for range timeoutSlices {
 		_ = r.conn.SetReadDeadline(time.Now().Add(r.timeout / timeoutSlices))
-		if n, err = r.conn.Read(p); !errors.Is(err, os.ErrDeadlineExceeded) {
+		n, err = r.conn.Read(p)
+		if !errors.Is(err, os.ErrDeadlineExceeded) {
 			return n, err
 		}
 	}

@@ -136,7 +136,8 @@ func (s *segment) readHeader(name string, number uint64) error {
 	if _, err := s.file.ReadAt(b, 0); err != nil && !errors.Is(err, io.EOF) {
 		return fmt.Errorf("read %s: %w", name, err)
 	}
-	switch s.header, err = decodeHeader(b); {
+	s.header, err = decodeHeader(b)
+	switch {
 	case errors.Is(err, ErrVersion):
 		return fmt.Errorf("%s: %w", name, err)
 	case err != nil:

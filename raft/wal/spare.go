@@ -169,7 +169,8 @@ func fillZero(f File, from, to int64) error {
 			return err
 		}
 		from += n
-		if unsynced += n; unsynced >= chunkBytes || from == to {
+		unsynced += n
+		if unsynced >= chunkBytes || from == to {
 			if err := f.Sync(); err != nil {
 				return err
 			}

@@ -20,7 +20,8 @@ func FreeAddresses(ctx context.Context, n int) ([]string, error) {
 			continue
 		}
 		defer func() { _ = l.Close() }() // keep it open to avoid returning a port twice
-		if found = append(found, address); len(found) == n {
+		found = append(found, address)
+		if len(found) == n {
 			return found, nil
 		}
 	}

@@ -86,8 +86,10 @@ func parseHeaders(h http.Header) (floor, token uint64, status int, err error) {
 		return 0, 0, http.StatusBadRequest, errors.New("invalid header " + TokenHeader + ": must be a number")
 	}
 	floor = token
-	if text = h.Get(FloorHeader); text != "" {
-		if floor, err = strconv.ParseUint(text, 10, 64); err != nil || floor > token {
+	text = h.Get(FloorHeader)
+	if text != "" {
+		floor, err = strconv.ParseUint(text, 10, 64)
+		if err != nil || floor > token {
 			return 0, 0, http.StatusBadRequest, errors.New(
 				"invalid header " + FloorHeader + ": must be a number no greater than the token",
 			)

@@ -57,7 +57,8 @@ type version struct {
 // if the object contains a higher token.
 func (o Object) Read(ctx context.Context, token uint64) (data []byte, err error) {
 	err = o.update(ctx, token, func(v version) error {
-		if data = v.data; v.fence == token {
+		data = v.data
+		if v.fence == token {
 			return nil
 		}
 		return o.put(ctx, v.etag, token, data)

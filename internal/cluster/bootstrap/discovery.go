@@ -45,7 +45,8 @@ func (b *bootstrap) discoverOnce(ctx context.Context, p *raftPort, voters *[]raf
 		b.completeInit(errPrepared(plan))
 		return b.followPlan(ctx, p, s, plan)
 	}
-	if waitErr = b.checkCanCreate(s); waitErr != nil {
+	waitErr = b.checkCanCreate(s)
+	if waitErr != nil {
 		return b.refuseInit(waitErr), nil
 	}
 	self := raft.Peer{ID: b.identity.Peer(), Address: p.advertise}
@@ -267,7 +268,8 @@ func (b *bootstrap) checkCoordinator(ctx context.Context, p *raftPort, plan *nod
 // joinAny joins the members' cluster via the first member that responds.
 func (b *bootstrap) joinAny(ctx context.Context, p *raftPort, members []membership.Member) (waitErr, fatalErr error) {
 	for _, m := range members {
-		if waitErr, fatalErr = b.joinCluster(ctx, p, m); waitErr == nil || fatalErr != nil {
+		waitErr, fatalErr = b.joinCluster(ctx, p, m)
+		if waitErr == nil || fatalErr != nil {
 			break
 		}
 	}

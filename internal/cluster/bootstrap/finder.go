@@ -155,10 +155,12 @@ func probe(ctx context.Context, t *tcp.Transport, address string) probeResult {
 	ctx, cancel := context.WithTimeout(ctx, peers.RequestTimeout)
 	defer cancel()
 	result := probeResult{address: address}
-	if result.Identity, result.err = t.Probe(ctx, address); result.err != nil {
+	result.Identity, result.err = t.Probe(ctx, address)
+	if result.err != nil {
 		return result
 	}
-	if result.detail, result.err = peers.DecodeDetail(result.Status.Detail); result.err != nil {
+	result.detail, result.err = peers.DecodeDetail(result.Status.Detail)
+	if result.err != nil {
 		result.err = fmt.Errorf("the node at %s is starting: %w", address, result.err)
 		return result
 	}

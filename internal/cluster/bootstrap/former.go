@@ -120,7 +120,8 @@ func (m *Monitor) invite(ctx context.Context, address string) (finished bool) {
 func (m *Monitor) setFormerConflict(address string, conflict error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if delete(m.formerConflicts, address); conflict != nil {
+	delete(m.formerConflicts, address)
+	if conflict != nil {
 		m.formerConflicts[address] = conflict
 	}
 }

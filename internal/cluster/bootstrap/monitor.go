@@ -67,7 +67,8 @@ func (m *Monitor) Run(ctx context.Context) error {
 		if m.record(&m.rejection, rejection) {
 			m.log.Error("the leader has not admitted this node", slog.Any("error", rejection))
 		}
-		if conflict = cmp.Or(conflict, m.formerConflict()); m.record(&m.conflict, conflict) {
+		conflict = cmp.Or(conflict, m.formerConflict())
+		if m.record(&m.conflict, conflict) {
 			m.log.Error("two clusters may grant the same locks", slog.Any("error", conflict))
 		}
 		select {

@@ -34,7 +34,8 @@ func (b *bootstrap) bootstrapStatic(ctx context.Context, p *raftPort) (voters []
 		case !isFirst:
 			return b.followFirstNode(p, s)
 		}
-		if waitErr = b.checkCanCreate(s); errors.Is(waitErr, errOtherCluster) {
+		waitErr = b.checkCanCreate(s)
+		if errors.Is(waitErr, errOtherCluster) {
 			return waitErr, nil
 		}
 		listedPeers, missingErr, fatalErr := b.listedVoters(s, p)

@@ -124,7 +124,8 @@ func (p *clientPool) dial(ctx context.Context, address string, c caller, certNam
 func (p *clientPool) release(cc *callerClient) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if cc.refs--; cc.refs == 0 {
+	cc.refs--
+	if cc.refs == 0 {
 		cc.idleSince = time.Now()
 	}
 }

@@ -33,7 +33,8 @@ func (l *limiter) release(cc *callerClient) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.total--
-	if l.perCaller[cc]--; l.perCaller[cc] == 0 {
+	l.perCaller[cc]--
+	if l.perCaller[cc] == 0 {
 		delete(l.perCaller, cc)
 	}
 }

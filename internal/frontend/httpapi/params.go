@@ -31,7 +31,8 @@ func (req *request) resolveName(param, value string) error {
 	if req.name != "" && value != "" && value != req.name {
 		return invalidRequest("the parameter %s differs from the %[1]s in the path", param)
 	}
-	if req.name = cmp.Or(req.name, value); req.name == "" {
+	req.name = cmp.Or(req.name, value)
+	if req.name == "" {
 		return invalidRequest("missing %s", param)
 	}
 	return nil

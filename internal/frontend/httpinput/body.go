@@ -35,7 +35,8 @@ func readBody(w http.ResponseWriter, r *http.Request, strictness Strictness) ([]
 		return nil, badRequest("read request body: %v", err)
 	}
 	mediaType, attributes, _ := mime.ParseMediaType(r.Header.Get("Content-Type"))
-	if body = bytes.TrimSpace(toUTF8(body, attributes["charset"])); len(body) == 0 {
+	body = bytes.TrimSpace(toUTF8(body, attributes["charset"]))
+	if len(body) == 0 {
 		return nil, nil
 	}
 	if err := checkMediaType(r.Header, mediaType); err != nil {

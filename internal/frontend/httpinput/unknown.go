@@ -72,7 +72,8 @@ func (e endpoint) filter(w http.ResponseWriter, params []param) (known []param, 
 	for _, p := range params {
 		folded := Fold(p.name)
 		if i := slices.IndexFunc(e.names, func(name string) bool { return Fold(name) == folded }); i >= 0 {
-			if p.name = e.names[i]; string(p.json) != "null" {
+			p.name = e.names[i]
+			if string(p.json) != "null" {
 				known = append(known, p)
 			}
 			continue

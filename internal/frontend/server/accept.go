@@ -102,7 +102,8 @@ func (s *Server) serveConn(ctx context.Context, stream *conn.Stream) {
 	case !errors.Is(err, conn.ErrClosing):
 		stream.Close()
 	}
-	if closeErr = stream.CloseReason(); closeErr != nil {
+	closeErr = stream.CloseReason()
+	if closeErr != nil {
 		err = closeErr
 		s.reportGoodbye(closeErr.Code)
 	}

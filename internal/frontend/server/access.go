@@ -60,7 +60,8 @@ func (p *principal) identify(s *Server) (rules *access.Rules, err error) {
 	if s.opts.Access == nil {
 		return nil, nil
 	}
-	if rules = s.opts.Access(); rules != p.rules {
+	rules = s.opts.Access()
+	if rules != p.rules {
 		identity, err := rules.Identify(p.auth)
 		if err != nil {
 			return nil, err

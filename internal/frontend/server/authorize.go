@@ -30,7 +30,8 @@ func (c *client) authorize(ctx context.Context, m wire.Message, info *commandInf
 	}
 	var res *result
 	if hold.futureToken && (restricted || m.Type() == wire.TypeBreak) {
-		if res = c.server.waitReadIndex(ctx); res == nil {
+		res = c.server.waitReadIndex(ctx)
+		if res == nil {
 			hold = c.server.lookupHold(info.name, info.token)
 		}
 	}
@@ -69,7 +70,8 @@ func (s *Server) lookupHold(name string, token uint64) (h holdLookup) {
 	s.opts.State.View(func(t *locktable.Table) {
 		h.index, _ = t.Index()
 		h.names = t.HoldNames(name, token)
-		if h.futureToken = token > t.Counter(); h.futureToken {
+		h.futureToken = token > t.Counter()
+		if h.futureToken {
 			h.newestToken = t.NewestHolder(name)
 		}
 	})

@@ -71,7 +71,8 @@ func (s *Server) serveClient(ctx context.Context, stream *conn.Stream, hello *wi
 	}
 	defer s.quotas.Disconnect(&c.quota)
 	if identity := c.identity.Load(); !s.quotas.Connect(&c.quota, identity) {
-		if c.readOnly = readOnly || (hello.Sessionless && s.admission.MakeReadOnly(stream)); !c.readOnly {
+		c.readOnly = readOnly || (hello.Sessionless && s.admission.MakeReadOnly(stream))
+		if !c.readOnly {
 			text := fmt.Sprintf("%s has reached its quota of %d connections to this node",
 				identity.Name, identity.Quota.Connections)
 			return conn.NewCloseError(wire.Overloaded, text)
@@ -194,7 +195,8 @@ func (c *client) handle(ctx context.Context, m wire.Message) error {
 	}
 	if info, cmd := toCommand(m); cmd != nil {
 		var ok bool
-		if info.audit, ok = c.authorize(ctx, m, &info); ok {
+		info.audit, ok = c.authorize(ctx, m, &info)
+		if ok {
 			c.handleCommand(ctx, m.Type(), info, cmd)
 		}
 	} else if q, ok := toQuery(m); ok && !c.rejectIfDenied(m, q.id, q.name) {
@@ -280,7 +282,8 @@ func (c *client) reject(t wire.Type, id uint64, res *result) {
 func (c *client) handleCommand(ctx context.Context, t wire.Type, info commandInfo, tableCmd locktable.Command) {
 	quotaName, res := c.checkRate(requestTypes[t].urgent && !info.growsState)
 	if res == nil {
-		if res = c.startRequest(); res != nil && quotaName != "" {
+		res = c.startRequest()
+		if res != nil && quotaName != "" {
 			c.server.quotas.EndCommand(quotaName)
 		}
 	}
@@ -296,7 +299,8 @@ func (c *client) handleCommand(ctx context.Context, t wire.Type, info commandInf
 	unsupported := cmp.Or(c.server.checkVersion(tableCmd), c.server.setOptions(tableCmd, info.options, cmd.arrivedAt))
 	cmd.proposal.Data = locktable.Encode(tableCmd)
 	c.server.startCommandSpan(ctx, cmd)
-	if res = c.server.admitCommand(cmd); res == nil {
+	res = c.server.admitCommand(cmd)
+	if res == nil {
 		res = unsupported
 	}
 	if err := locktable.Validate(tableCmd); res == nil && err != nil {

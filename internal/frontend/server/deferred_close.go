@@ -39,7 +39,8 @@ func (c *client) deferClose(req *wire.CloseOnDisconnect) (wire.Message, *result)
 	}
 	closeRequest := &wire.Close{ID: firstDeferredID, Trace: req.Trace, Session: req.Session, Options: req.Options}
 	var res *result
-	if closeRequest.Options, res = checkDeferred(closeRequest); res != nil {
+	closeRequest.Options, res = checkDeferred(closeRequest)
+	if res != nil {
 		return nil, res
 	}
 	d := deferredClose{close: closeRequest}
@@ -49,7 +50,8 @@ func (c *client) deferClose(req *wire.CloseOnDisconnect) (wire.Message, *result)
 			ID: id, Trace: req.Trace, Name: h.Name, Token: h.Token, Options: h.Options,
 			Request: wire.Request{Session: req.Session, Seq: id, Acked: firstDeferredID},
 		}
-		if release.Options, res = checkDeferred(release); res != nil {
+		release.Options, res = checkDeferred(release)
+		if res != nil {
 			res.text = fmt.Sprintf("holds[%d]: %s", i, res.text)
 			return nil, res
 		}
@@ -146,7 +148,8 @@ func (c *client) submitDeferred(ctx context.Context, m wire.Message, done func(w
 	info.topic = topic{} // a closed connection cannot subscribe
 	info.done = done
 	var ok bool
-	if info.audit, ok = c.authorize(ctx, m, &info); !ok {
+	info.audit, ok = c.authorize(ctx, m, &info)
+	if !ok {
 		done(wire.Forbidden)
 		return
 	}

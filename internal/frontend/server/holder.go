@@ -21,7 +21,8 @@ func (s *Server) holderAgainstCommand(cmd *command) (identity string) {
 	}
 	s.opts.State.View(func(t *locktable.Table) {
 		for _, name := range acquire.Names {
-			if identity = conflictingHolder(t, name, acquire.Mode); identity != "" {
+			identity = conflictingHolder(t, name, acquire.Mode)
+			if identity != "" {
 				return
 			}
 		}

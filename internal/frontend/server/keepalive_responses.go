@@ -114,7 +114,8 @@ func (k *keepAliveBatcher) handleResponse(fromLink *link, m *wire.DigestResponse
 		return
 	}
 	k.mu.Lock()
-	if k.numDelayed += len(readyBatch.responses); k.numDelayed <= maxDelayedResponses {
+	k.numDelayed += len(readyBatch.responses)
+	if k.numDelayed <= maxDelayedResponses {
 		k.delayedBatches = append(k.delayedBatches, readyBatch)
 	} else {
 		k.numDelayed -= len(readyBatch.responses) // dropped; the clients will send new keepalives

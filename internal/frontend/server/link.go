@@ -163,7 +163,8 @@ func (l *link) appendForward(b []byte) []byte {
 		return b
 	}
 	batch := &forwardBatch{commands: l.queue[:n:n], remaining: n}
-	if l.queue = l.queue[n:]; len(l.queue) == 0 {
+	l.queue = l.queue[n:]
+	if len(l.queue) == 0 {
 		l.queue = nil
 	} else {
 		l.Wake()
@@ -260,7 +261,8 @@ func (l *link) takeCommand(batch, index uint64) *command {
 	}
 	cmd := sent.commands[index]
 	sent.commands[index] = nil
-	if sent.remaining--; sent.remaining == 0 {
+	sent.remaining--
+	if sent.remaining == 0 {
 		delete(l.sentBatches, batch)
 		if l.closeTimer != nil && len(l.sentBatches) == 0 {
 			l.Close()

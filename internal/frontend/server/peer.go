@@ -128,7 +128,8 @@ func (p *peer) validate(cmd *command) *result {
 		return rejection(wire.Malformed, 0, err.Error())
 	}
 	var ok bool
-	if cmd.info.growsState, ok = forwardable(decoded); !ok {
+	cmd.info.growsState, ok = forwardable(decoded)
+	if !ok {
 		return rejection(wire.Unsupported, 0, "only the leader may propose this command")
 	}
 	if locktable.Validate(decoded) != nil { // older nodes forward invalid commands

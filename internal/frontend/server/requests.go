@@ -425,7 +425,8 @@ func toQuery(m wire.Message) (q *query, ok bool) {
 func forwardable(cmd locktable.Command) (grows, ok bool) {
 	for t := int(wire.TypeOpen); t < len(requestTypes); t++ { // commands have the lowest request numbers
 		if c := requestTypes[t].command; c != nil {
-			if grows, ok = c.match(cmd); ok {
+			grows, ok = c.match(cmd)
+			if ok {
 				return grows, true
 			}
 		}

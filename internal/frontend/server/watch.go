@@ -28,7 +28,8 @@ func (c *client) startWatch(req *wire.Watch) (wire.Message, *result) {
 	c.SetFill(c.appendWatchEvents)
 	c.SetWorkers(s.watchWorkers)
 	// If unwatch ran before the Store, it did not see the watcher, so remove it here.
-	if c.watcher.Store(w); c.watchClosed.Load() {
+	c.watcher.Store(w)
+	if c.watchClosed.Load() {
 		s.watches.Remove(w)
 	}
 	if s.opts.Access != nil {

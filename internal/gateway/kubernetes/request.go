@@ -46,7 +46,8 @@ func (r *request) parseQuery() (err error) {
 				return badRequest("invalid force %.64q (use true or false, and only with server-side apply)", value)
 			}
 		case "timeout":
-			if r.timeout, err = time.ParseDuration(value); err != nil || r.timeout < 0 {
+			r.timeout, err = time.ParseDuration(value)
+			if err != nil || r.timeout < 0 {
 				return badRequest("invalid timeout %.64q (use e.g. 5s)", value)
 			}
 		case "fieldValidation":
@@ -70,7 +71,8 @@ func (r *request) credential() (string, error) {
 		return "", nil
 	}
 	scheme, token, _ := strings.Cut(header, " ")
-	if token = strings.TrimSpace(token); !strings.EqualFold(scheme, "Bearer") || token == "" {
+	token = strings.TrimSpace(token)
+	if !strings.EqualFold(scheme, "Bearer") || token == "" {
 		return "", unauthorized("unsupported Authorization header; send a lockd credential as a bearer token")
 	}
 	return token, nil

@@ -32,8 +32,11 @@ func (x *execution) eval(ctx context.Context, args []string) (resp.Value, error)
 		if compiled, err = engine.Compile(args[1]); err != nil {
 			return resp.Value{}, err
 		}
-	} else if compiled = engine.Lookup(args[1]); compiled == nil {
-		return resp.Value{}, errNoScript
+	} else {
+		compiled = engine.Lookup(args[1])
+		if compiled == nil {
+			return resp.Value{}, errNoScript
+		}
 	}
 	readOnly = readOnly || compiled.ReadOnly()
 

@@ -51,7 +51,8 @@ func (x *execution) getRange(_ context.Context, args []string) (resp.Value, erro
 	if end < 0 {
 		end = max(size+end, 0)
 	}
-	if end = min(end, size-1); start > end {
+	end = min(end, size-1)
+	if start > end {
 		return resp.NewBulk(""), nil
 	}
 	return resp.NewBulk(value.Str[start : end+1]), nil

@@ -153,7 +153,8 @@ func (x *execution) selectDB(_ context.Context, args []string) (resp.Value, erro
 	if db < 0 || db >= databases {
 		return resp.Value{}, redisError("ERR DB index is out of range")
 	}
-	if x.db = int(db); x.tx == nil { // a transaction changes the connection when it commits
+	x.db = int(db)
+	if x.tx == nil { // a transaction changes the connection when it commits
 		x.conn.db = x.db
 	}
 	return okReply(), nil

@@ -109,7 +109,8 @@ func (x *execution) runBlock(ctx context.Context, commands []queued) (resp.Value
 			}
 			reply = errorReply(q.cmd.name, err)
 		}
-		if size += sizeOf(reply); size > maxExecReplySize {
+		size += sizeOf(reply)
+		if size > maxExecReplySize {
 			return resp.Value{}, rejectf("exec", "has a reply of more than %d bytes", maxExecReplySize)
 		}
 		replies[i] = reply

@@ -178,7 +178,8 @@ func (s *stream) send(deadline time.Time) error {
 		return os.ErrDeadlineExceeded
 	}
 	out := s.out
-	if s.out = out[:0]; cap(out) > maxIdleBuffer {
+	s.out = out[:0]
+	if cap(out) > maxIdleBuffer {
 		s.out = nil
 	}
 	if s.writer != nil && len(out) > 0 {

@@ -158,7 +158,8 @@ func otlpSetting(signal, setting string) (variable, value string) {
 // oneOf returns the parser of a keyword.
 func oneOf(keywords ...string) parser {
 	return func(text string) (value, hint string) {
-		if value = strings.ToLower(text); slices.Contains(keywords, value) {
+		value = strings.ToLower(text)
+		if slices.Contains(keywords, value) {
 			return value, ""
 		}
 		return "", "use one of " + strings.Join(keywords, ", ")
@@ -201,7 +202,8 @@ func between(low, high int64) parser {
 
 // parseTimeout parses a number of milliseconds, where 0 means no limit.
 func parseTimeout(text string) (value, hint string) {
-	switch value, hint = between(0, math.MaxInt32)(text); {
+	value, hint = between(0, math.MaxInt32)(text)
+	switch {
 	case hint != "":
 		return "", "use a number of milliseconds"
 	case value == "0":
@@ -228,7 +230,8 @@ func parseRatio(text string) (value, hint string) {
 
 // parseBoolean treats every value other than true as false.
 func parseBoolean(text string) (value, hint string) {
-	if value = strings.ToLower(text); value == "true" || value == "false" {
+	value = strings.ToLower(text)
+	if value == "true" || value == "false" {
 		return value, ""
 	}
 	return "false", "use true or false"

@@ -78,7 +78,8 @@ func Check(ctx context.Context, dir string) Host {
 	}
 	h.Disk.Path = nearestExistingDir(dir)
 	var freeErr error
-	if h.Disk.Free, freeErr = diskspace.Free(h.Disk.Path); errors.Is(freeErr, errors.ErrUnsupported) {
+	h.Disk.Free, freeErr = diskspace.Free(h.Disk.Path)
+	if errors.Is(freeErr, errors.ErrUnsupported) {
 		freeErr = nil
 	}
 	h.Disk.Kind = unsuitableFileSystem(h.Disk.Path)

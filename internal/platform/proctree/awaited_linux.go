@@ -53,7 +53,8 @@ func (a *Ancestors) Awaited(trees int) []bool {
 	blocked, parentIsSupervisor := true, false
 	for tree := 0; ok && tree < trees; {
 		var parent process
-		if parent, ok = readProcess(child.parent); !ok {
+		parent, ok = readProcess(child.parent)
+		if !ok {
 			break
 		}
 		switch {

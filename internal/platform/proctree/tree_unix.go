@@ -147,7 +147,8 @@ func (t *Tree) readEvents(r *bufio.Reader, events chan<- Event) {
 			&e.PID, &e.Name, &e.HasWork); err != nil {
 			break
 		}
-		if finished = e.Kind == guardianFinished; finished {
+		finished = e.Kind == guardianFinished
+		if finished {
 			break
 		}
 		exited = exited || e.Kind == Exited

@@ -16,7 +16,8 @@ var (
 func FindPasteDamage(text []byte) (line int, message string) {
 	for content := range strings.Lines(string(text)) {
 		line++
-		switch content, _, _ = strings.Cut(content, "#"); {
+		content, _, _ = strings.Cut(content, "#")
+		switch {
 		case strings.HasPrefix(content, "```"):
 			return line, "unexpected Markdown code fence; delete the lines that start with ```"
 		case strings.Contains(content, "\u00a0"):

@@ -83,7 +83,8 @@ func ParseResult(outcome string, exitCode *int64, message string) (r client.Resu
 	if outcome != "" {
 		r.Outcome, err = ParseOutcome(outcome)
 	}
-	if r.Message = message; err == nil && message != "" && r.Outcome == client.OutcomeUnknown {
+	r.Message = message
+	if err == nil && message != "" && r.Outcome == client.OutcomeUnknown {
 		err = errors.New("a message requires an outcome or an exit code")
 	}
 	return r, err

@@ -43,7 +43,8 @@ func cutNumber(text string) (n *big.Rat, rest string) {
 // cutSign removes surrounding spaces and a leading sign from text.
 func cutSign(text string) (rest string, isNegative bool) {
 	text = strings.TrimSpace(text)
-	if rest, isNegative = strings.CutPrefix(text, "-"); isNegative {
+	rest, isNegative = strings.CutPrefix(text, "-")
+	if isNegative {
 		return rest, true
 	}
 	return strings.TrimPrefix(text, "+"), false

@@ -139,7 +139,8 @@ func (d *Disk) checkLocal() (low bool) {
 	if d.low {
 		threshold += threshold / 100 * hysteresisPercent
 	}
-	if low = free < threshold; low != d.low {
+	low = free < threshold
+	if low != d.low {
 		d.low, d.Detail.LowDisk = low, low
 		d.Transport.SetStatus(tcp.Status{Detail: d.Detail.Encode()})
 		d.Logger.Warn("free disk space crossed the threshold", slog.Bool("below", low), slog.Uint64("free_bytes", free),

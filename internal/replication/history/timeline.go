@@ -42,7 +42,8 @@ func (m *minuteRing) advance(to time.Duration) {
 		end := min(m.updatedAt.Truncate(time.Minute)+time.Minute, to)
 		m.current().Waited += time.Duration(m.waiters) * (end - m.updatedAt)
 		m.current().Held += time.Duration(m.holders) * (end - m.updatedAt)
-		if m.updatedAt = end; end%time.Minute == 0 {
+		m.updatedAt = end
+		if end%time.Minute == 0 {
 			*m.current() = Minute{}
 		}
 	}

@@ -27,7 +27,8 @@ func (c *wallClock) observe(cluster time.Duration, now time.Time) {
 	for n > 0 && c.periods[n-1].lag >= lag {
 		n--
 	}
-	if c.periods = c.periods[:n]; n > 0 && lag < c.periods[n-1].lag+minPause {
+	c.periods = c.periods[:n]
+	if n > 0 && lag < c.periods[n-1].lag+minPause {
 		c.periods[n-1].end = cluster
 		return
 	}
@@ -41,7 +42,8 @@ func (c *wallClock) observe(cluster time.Duration, now time.Time) {
 func (c *wallClock) timeOf(cluster time.Duration) time.Time {
 	var lag time.Duration
 	for _, e := range c.periods {
-		if lag = e.lag; cluster <= e.end {
+		lag = e.lag
+		if cluster <= e.end {
 			break
 		}
 	}

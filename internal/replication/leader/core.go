@@ -160,7 +160,8 @@ func (c *Core) Decide(now time.Duration, applied raft.Position, table *locktable
 		d.Broken = c.dueBrokenHolds(now, table)
 	}
 	d.Clock, d.Wait = c.keeper.Stamp(now), d.Wake-now
-	if c.plannedUntil = d.Clock + d.Wait; work.Pending {
+	c.plannedUntil = d.Clock + d.Wait
+	if work.Pending {
 		c.plannedUntil = min(c.plannedUntil, work.Next)
 	}
 	c.track(&d)

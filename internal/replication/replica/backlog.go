@@ -116,7 +116,8 @@ func (b *backlog) drop() {
 	defer b.mu.Unlock()
 	b.bytes -= b.sets[0].bytes
 	b.sets[0] = changeSet{}
-	if b.sets = b.sets[1:]; len(b.sets) == 0 {
+	b.sets = b.sets[1:]
+	if len(b.sets) == 0 {
 		b.sets = nil
 	}
 	signal(b.notFull)

@@ -106,7 +106,8 @@ func (r *Replica) countLogBytes(bytes int) {
 	if r.backups == nil || !isSoleVoter(r.meta.Config) {
 		return
 	}
-	if r.logBytes += int64(bytes); r.logBytes >= cmp.Or(r.opts.BackupBytes, soleVoterBackupBytes) {
+	r.logBytes += int64(bytes)
+	if r.logBytes >= cmp.Or(r.opts.BackupBytes, soleVoterBackupBytes) {
 		r.logBytes = 0
 		signal(r.backupNow)
 	}

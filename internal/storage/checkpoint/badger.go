@@ -139,7 +139,8 @@ func (s *scan) next() (r Record, ok bool, err error) {
 	if s.consumed {
 		s.iter.Next()
 	}
-	if s.consumed = s.iter.Valid(); !s.consumed {
+	s.consumed = s.iter.Valid()
+	if !s.consumed {
 		return Record{}, false, nil
 	}
 	item := s.iter.Item()

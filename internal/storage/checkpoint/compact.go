@@ -146,7 +146,8 @@ func (d *Disk) copyChanges(dst, src *badger.DB, sinceTS uint64) (uint64, error) 
 			return 0, err
 		}
 		n := len(key) + len(value) + recordOverhead
-		if records++; records > MaxSetRecords || size+n > MaxSetBytes {
+		records++
+		if records > MaxSetRecords || size+n > MaxSetBytes {
 			if err := d.commitCopy(dst, dstTxn); err != nil {
 				return 0, err
 			}

@@ -137,7 +137,8 @@ func cutRecord(b []byte) (r Record, rest []byte, err error) {
 		return Record{}, nil, errors.New("truncated key length")
 	}
 	valueLen, m := binary.Uvarint(b[n:])
-	if b = b[n+max(m, 0):]; m <= 0 || keyLen > uint64(len(b)) || valueLen > uint64(len(b))-keyLen {
+	b = b[n+max(m, 0):]
+	if m <= 0 || keyLen > uint64(len(b)) || valueLen > uint64(len(b))-keyLen {
 		return Record{}, nil, fmt.Errorf("key length %d and value length %d do not fit in the remaining %d bytes",
 			keyLen, valueLen, len(b))
 	}

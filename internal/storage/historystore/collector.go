@@ -88,7 +88,8 @@ func (c *collector) addFrames(frames []frame) (coverage []span) {
 		for isValid && d.next(&raw) {
 			if c.matches(&raw) {
 				var r *Record
-				if r, isValid = raw.decode(); isValid && (c.query.Exclude == nil || !c.query.Exclude(r)) {
+				r, isValid = raw.decode()
+				if isValid && (c.query.Exclude == nil || !c.query.Exclude(r)) {
 					c.lists[r.Kind].add(r, c.limit)
 				}
 			}
@@ -145,7 +146,8 @@ func (l *recordList) trim(limit int) {
 	}
 	l.records, l.truncated = slices.Delete(l.records, 0, excess), true
 	oldest := l.records[0]
-	if l.cutoff = oldest.Ended.UnixNano(); oldest.Kind.isSummary() {
+	l.cutoff = oldest.Ended.UnixNano()
+	if oldest.Kind.isSummary() {
 		l.cutoff -= int64(time.Minute) // earlier parts of the remaining summaries are still needed
 	}
 }

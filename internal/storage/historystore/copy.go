@@ -214,7 +214,8 @@ func (c *copier) write(ctx context.Context, t tier, frames []frame) (isKept bool
 		return false, fmt.Errorf("write copied history: %w", err)
 	}
 	elapsed := time.Since(start)
-	if _, isKept = c.store.findSegment(seg.Name); !isKept {
+	_, isKept = c.store.findSegment(seg.Name)
+	if !isKept {
 		return false, nil
 	}
 	c.written += seg.Size

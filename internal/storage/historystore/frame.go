@@ -67,7 +67,8 @@ func decodeFrames(data []byte) (frames []frame, intact bool) {
 			return frames, false
 		}
 		length, sum := binary.LittleEndian.Uint32(data[4:]), binary.LittleEndian.Uint32(data[8:])
-		if data = data[frameHeaderBytes:]; uint64(length) > uint64(len(data)) {
+		data = data[frameHeaderBytes:]
+		if uint64(length) > uint64(len(data)) {
 			return frames, false
 		}
 		body := data[:length]

@@ -109,7 +109,8 @@ func (s *Store) drainBacklog() (more bool) {
 	for _, call := range s.backlog[:n] {
 		call()
 	}
-	if s.backlog = s.backlog[n:]; len(s.backlog) == 0 {
+	s.backlog = s.backlog[n:]
+	if len(s.backlog) == 0 {
 		s.backlog, s.isLoading = nil, false
 	}
 	return s.isLoading

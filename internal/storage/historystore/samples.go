@@ -59,7 +59,8 @@ func (m samples) evict() {
 		if len(list) < fewest {
 			victim, fewest = name, len(list)
 		}
-		if seen++; seen == evictionSample {
+		seen++
+		if seen == evictionSample {
 			break
 		}
 	}

@@ -50,7 +50,8 @@ func parseCopy(f FileInfo) (seg segment, seq uint64, ok bool) {
 	for t := range numTiers {
 		var newest int64
 		_, err := fmt.Sscanf(f.Name, t.String()+"-%d-%d"+fileSuffix, &seq, &newest)
-		if f.Modified = time.Unix(newest, 0); err == nil && f.Name == copyName(t, seq, f.Modified) {
+		f.Modified = time.Unix(newest, 0)
+		if err == nil && f.Name == copyName(t, seq, f.Modified) {
 			return segment{FileInfo: f, tier: t, isCopy: true}, seq, true
 		}
 	}

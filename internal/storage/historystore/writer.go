@@ -246,7 +246,8 @@ func (s *Store) nextVictim(now time.Time, isLowOnSpace bool) (seg segment, ok bo
 			return segments[0], true
 		}
 		usage := diskUsage(segments)
-		if total += usage; usage > largest {
+		total += usage
+		if usage > largest {
 			seg, largest = segments[0], usage
 		}
 	}
@@ -286,7 +287,8 @@ func (w *writer) report(err error) {
 	case err == nil && w.isFailing:
 		log.Info("history writes resumed")
 	}
-	if w.isFailing = err != nil; w.isFailing {
+	w.isFailing = err != nil
+	if w.isFailing {
 		w.store.countError()
 	}
 }

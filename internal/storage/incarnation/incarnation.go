@@ -50,7 +50,8 @@ func NewCommand(r *nodestore.RestoreInfo, floor uint64, now time.Time) (_ *lockt
 		floor, lastWrite = max(floor, r.TokenSeed), r.SavedAt
 		// Wait is the embargo, during which the new cluster grants no locks. Version 0.1.0 stored
 		// the default as a negative value.
-		if cmd.Wait = r.Wait; cmd.Wait < 0 {
+		cmd.Wait = r.Wait
+		if cmd.Wait < 0 {
 			cmd.Wait = session.MaxTTL
 		}
 	}

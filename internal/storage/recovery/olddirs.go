@@ -156,7 +156,8 @@ func (s *tokenSearch) readToken(ctx context.Context, dir string) SnapshotInfo {
 	} else {
 		err = info.LogError
 	}
-	if s.recordToken(dir, info.Token); err != nil {
+	s.recordToken(dir, info.Token)
+	if err != nil {
 		s.warn(dir, err)
 	}
 	return info

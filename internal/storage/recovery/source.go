@@ -54,7 +54,8 @@ func (s *source) findEnd(state raft.State) error {
 	lastTerm := state.Base.Term
 	termAtCheckpoint := state.Base.Term // the log's term at the checkpoint's index
 	for _, run := range state.Runs {
-		if lastTerm = run.Term; run.First <= s.meta.Index {
+		lastTerm = run.Term
+		if run.First <= s.meta.Index {
 			termAtCheckpoint = run.Term
 		}
 	}

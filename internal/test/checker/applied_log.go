@@ -164,7 +164,8 @@ func parseEntry(line string) (e Entry, err error) {
 	rest := line
 	for i := range fields {
 		var more bool
-		if fields[i], rest, more = strings.Cut(rest, " "); more != (i < len(fields)-1) {
+		fields[i], rest, more = strings.Cut(rest, " ")
+		if more != (i < len(fields)-1) {
 			return e, errFields
 		}
 	}

@@ -111,7 +111,8 @@ type report struct {
 // add records a violation. The details are formatted only if the violation is retained.
 func (r *report) add(check, text string, details ...any) {
 	r.ViolationCount++
-	if r.countByCheck[check]++; r.countByCheck[check] > maxViolationsPerCheck {
+	r.countByCheck[check]++
+	if r.countByCheck[check] > maxViolationsPerCheck {
 		return
 	}
 	v := Violation{Check: check, Text: text}

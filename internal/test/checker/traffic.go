@@ -122,7 +122,8 @@ func (t *traffic) addRequest(f *Frame, inFlight map[callID]*request, reads map[c
 		reads[callID{f.Process, f.Conn, m.ID}] = &readOp{process: f.Process, call: f.Time, request: m}
 		return
 	case *wire.Open:
-		if t.ttls[m.Session] = m.TTL; m.Grace > 0 {
+		t.ttls[m.Session] = m.TTL
+		if m.Grace > 0 {
 			t.ttls[m.Session] = m.Grace
 		}
 	}

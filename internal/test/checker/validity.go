@@ -162,7 +162,8 @@ func checkOverlaps(key string, list []*holdInterval, r *report) {
 			for len(slots) > 0 && slots[0].end <= iv.start {
 				heap.Pop(&slots)
 			}
-			if heap.Push(&slots, iv); iv.limit > 0 && len(slots) > iv.limit {
+			heap.Push(&slots, iv)
+			if iv.limit > 0 && len(slots) > iv.limit {
 				r.add("validity", fmt.Sprintf("%d holders share the %d slots of %s at %s",
 					len(slots), iv.limit, key, formatTime(iv.start)), slots)
 			}

@@ -101,7 +101,8 @@ func (p *proxy) forward(ctx context.Context, c *proxyConn, from, to net.Conn) {
 		if ctx.Err() != nil {
 			return
 		}
-		if m = filter(c, m); m == nil || c.blackholed.Load() {
+		m = filter(c, m)
+		if m == nil || c.blackholed.Load() {
 			continue
 		}
 		frame := encode(m)

@@ -51,7 +51,8 @@ func delayReplies(count, extra int) filter {
 		if revoked[c] == nil {
 			revoked[c] = map[uint64]bool{}
 		}
-		if revoked[c][revocation.Token] = true; len(revoked[c]) < count {
+		revoked[c][revocation.Token] = true
+		if len(revoked[c]) < count {
 			return m
 		}
 		delivered = true

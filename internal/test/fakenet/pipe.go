@@ -134,7 +134,8 @@ func (p *pipe) read(b []byte) (n int, wait time.Duration, changed <-chan struct{
 	}
 	for n < len(b) && len(p.inFlight) > 0 {
 		first := &p.inFlight[0]
-		if wait = time.Until(first.arrival); wait > 0 {
+		wait = time.Until(first.arrival)
+		if wait > 0 {
 			break
 		}
 		// Keep the end marker, so that later reads also return io.EOF.

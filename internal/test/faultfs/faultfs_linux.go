@@ -140,10 +140,12 @@ func (f *FS) match(call Call, file string) Fault {
 		if matched, err := path.Match(i.fault.File, file); i.fault.File != "" && (err != nil || !matched) {
 			continue
 		}
-		if i.matches++; i.matches <= i.fault.After || (i.fault.Times > 0 && i.hits >= i.fault.Times) {
+		i.matches++
+		if i.matches <= i.fault.After || (i.fault.Times > 0 && i.hits >= i.fault.Times) {
 			continue
 		}
-		if i.hits++; i.hits == 1 {
+		i.hits++
+		if i.hits == 1 {
 			close(i.firstHit)
 		}
 		return i.fault

@@ -61,7 +61,8 @@ func walk(typ reflect.Type, prefix string, index []int, visit func(path string, 
 // or to a zero value if the pointer is nil.
 func detach(v reflect.Value, index []int) reflect.Value {
 	for _, i := range index {
-		if v = v.Field(i); v.Kind() == reflect.Pointer {
+		v = v.Field(i)
+		if v.Kind() == reflect.Pointer {
 			p := reflect.New(v.Type().Elem())
 			if !v.IsNil() {
 				p.Elem().Set(v.Elem())

@@ -115,7 +115,8 @@ func (m *Model) takeLease(cmd *locktable.TakeLease) locktable.Reply {
 	}
 	account := old.account
 	if cmd.For != nil && cmd.For.Name != account {
-		if account = cmd.For.Name; m.atHoldQuota(account, cmd.For) {
+		account = cmd.For.Name
+		if m.atHoldQuota(account, cmd.For) {
 			return locktable.Reply{Code: locktable.HoldQuota}
 		}
 	}

@@ -181,7 +181,8 @@ func (m *Model) grantWaiters(l *lock) {
 				continue
 			}
 		}
-		if i++; m.isWaiterCounted(w) {
+		i++
+		if m.isWaiterCounted(w) {
 			o.add(w.req.Mode, slotCount(w.req))
 		}
 	}

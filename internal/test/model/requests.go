@@ -15,10 +15,12 @@ import (
 // values in key identify the operation. If isNew is false, the caller must return reply without
 // executing the request.
 func (m *Model) startRequest(cmd *locktable.Request, key ...any) (s *sessionState, reply locktable.Reply, isNew bool) {
-	if m.requestKey = ""; m.version > 1 {
+	m.requestKey = ""
+	if m.version > 1 {
 		m.requestKey = fmt.Sprint(key...)
 	}
-	if s = m.findSession(cmd.Session); s == nil {
+	s = m.findSession(cmd.Session)
+	if s == nil {
 		return nil, locktable.Reply{Code: locktable.SessionUnknown}, false
 	}
 	for seq := s.acked + 1; seq <= min(cmd.Acked, s.acked+session.MaxWindow); seq++ {
@@ -194,7 +196,8 @@ func (m *Model) immediateReply(s *sessionState, a *locktable.Acquire) (locktable
 			if h.session != s {
 				continue
 			}
-			if records++; h.owner != a.Owner || a.Mode == locktable.Slot {
+			records++
+			if h.owner != a.Owner || a.Mode == locktable.Slot {
 				continue
 			}
 			if a.Reentrant && h.mode == a.Mode && len(h.names) == 1 {
@@ -211,7 +214,8 @@ func (m *Model) immediateReply(s *sessionState, a *locktable.Acquire) (locktable
 			if w.session != s {
 				continue
 			}
-			if records++; w.req.Owner == a.Owner && a.Mode != locktable.Slot {
+			records++
+			if w.req.Owner == a.Owner && a.Mode != locktable.Slot {
 				return locktable.Reply{Code: locktable.AlreadyHeld}, true
 			}
 		}
@@ -324,13 +328,17 @@ func (m *Model) cancel(cmd *locktable.Cancel) locktable.Reply {
 		if m.version > 1 && w.outcome.Code == 0 && !slices.Contains(w.req.Names, cmd.Name) {
 			return m.storeReply(s, cmd.Seq, locktable.Reply{Code: locktable.Invalid})
 		}
-		if reply = m.waiterStatus(w); reply.Code == locktable.Queued {
+		reply = m.waiterStatus(w)
+		if reply.Code == locktable.Queued {
 			m.failWaiter(w, locktable.Cancelled)
 			m.grantFreedLocks()
 			reply = w.outcome
 		}
-	} else if reply, isNew = m.checkSeq(s, cmd.Target); isNew {
-		reply = m.storeCanceled(s, cmd.Target, 0)
+	} else {
+		reply, isNew = m.checkSeq(s, cmd.Target)
+		if isNew {
+			reply = m.storeCanceled(s, cmd.Target, 0)
+		}
 	}
 	h := m.holds[reply.Token]
 	acquired := reply.Code == locktable.Granted || reply.Code == locktable.Reentered

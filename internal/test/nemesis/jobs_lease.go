@@ -36,7 +36,8 @@ func (a *actor) useLease(ctx context.Context) {
 		a.holdFor(ctx, h, a.randomHoldTime())
 	}
 	if a.rng.IntN(3) == 0 {
-		if h = a.takeOver(ctx, l, h); h == nil {
+		h = a.takeOver(ctx, l, h)
+		if h == nil {
 			return
 		}
 		a.holdFor(ctx, h, a.randomHoldTime())

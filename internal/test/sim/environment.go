@@ -118,7 +118,8 @@ func (env *environment) advance(now time.Duration) {
 func (env *environment) step() {
 	e := env.queue.pop()
 	env.advance(e.at)
-	if env.eventsAtNow++; env.eventsAtNow > maxEventsPerInstant {
+	env.eventsAtNow++
+	if env.eventsAtNow > maxEventsPerInstant {
 		env.fail("livelock: %d events without advancing virtual time", env.eventsAtNow)
 		return
 	}

@@ -178,7 +178,8 @@ func (srv *server) flushKeepAlives() {
 func (srv *server) addBatch(b *batch) uint64 {
 	srv.lastBatchID++
 	srv.batches[srv.lastBatchID] = b
-	if srv.batchIDs = append(srv.batchIDs, srv.lastBatchID); len(srv.batchIDs) > maxBatches {
+	srv.batchIDs = append(srv.batchIDs, srv.lastBatchID)
+	if len(srv.batchIDs) > maxBatches {
 		delete(srv.batches, srv.batchIDs[0])
 		srv.batchIDs = srv.batchIDs[1:]
 	}

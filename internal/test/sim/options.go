@@ -162,7 +162,8 @@ func randomOptions(seed uint64, rng *rand.Rand) options {
 		o.raft.Voters, o.raft.Election = max(o.raft.Voters, 3), max(o.raft.Election, 16*o.raft.Heartbeat)
 		o.raft.Faults, o.raft.FaultEvery, o.raft.FaultLasts = map[string]bool{rafttest.FaultTransfer: true}, 500*ms, 2*s
 	}
-	if o.restoreFromBackup = rng.IntN(5) == 0; o.restoreFromBackup {
+	o.restoreFromBackup = rng.IntN(5) == 0
+	if o.restoreFromBackup {
 		o.backupInterval = pickDuration(s, 5*s)
 		o.raft.Duration /= 2
 	}

@@ -40,7 +40,8 @@ func Run(seed uint64, logLine func(string)) Result {
 		r.Steps += report.Steps
 		r.VirtualTime += report.Time
 		r.Hash = r.Hash*31 ^ report.Hash
-		if r.Err = s.err; r.Err == nil {
+		r.Err = s.err
+		if r.Err == nil {
 			r.Err = report.Err
 		}
 		if r.Err != nil {

@@ -36,7 +36,8 @@ func parseNumber(code, expected string) (string, error) {
 	if m == nil {
 		return "", fmt.Errorf("%s has no valid version number (use e.g. 1.2.3 or 1.2.3-rc.1)", numberFile)
 	}
-	if expected = strings.TrimSpace(expected); expected != "" && strings.TrimLeft(expected, "vV") != m[1] {
+	expected = strings.TrimSpace(expected)
+	if expected != "" && strings.TrimLeft(expected, "vV") != m[1] {
 		return "", fmt.Errorf("version %q conflicts with %s in %s: omit VERSION, or commit the new number",
 			expected, m[1], numberFile)
 	}

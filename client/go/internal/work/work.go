@@ -29,7 +29,8 @@ func (c *Counter) Begin() bool {
 func (c *Counter) End() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.running--; c.running == 0 && c.idle != nil {
+	c.running--
+	if c.running == 0 && c.idle != nil {
 		close(c.idle)
 		c.idle = nil
 	}

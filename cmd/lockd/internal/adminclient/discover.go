@@ -250,7 +250,8 @@ func (c *Client) rank(targets []*Target, cluster ProbeList, p Purpose) {
 			cluster.hasNode(t.Status.Node),
 			netaddr.IsLoopback(netaddr.Host(t.Address)),
 		} {
-			if score *= 2; preferred {
+			score *= 2
+			if preferred {
 				score++
 			}
 		}

@@ -73,7 +73,8 @@ func (t *Target) HasNoCluster() bool { return t.Err == nil && t.Status.Cluster =
 // Identify reads the status of a node into t, and reports whether it succeeded.
 func (c *Client) Identify(ctx context.Context, t *Target) bool {
 	var text []byte
-	if text, t.Err = c.fetchFrom(ctx, t, http.MethodGet, "/status", nil); t.Err != nil {
+	text, t.Err = c.fetchFrom(ctx, t, http.MethodGet, "/status", nil)
+	if t.Err != nil {
 		return false
 	}
 	if err := json.Unmarshal(text, &t.Status); err != nil || t.Status.Node == "" {

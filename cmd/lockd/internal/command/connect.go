@@ -90,7 +90,8 @@ func (c *Context) credential() ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read credential: %w", err)
 	}
-	if text = bytes.TrimSpace(text); len(text) == 0 {
+	text = bytes.TrimSpace(text)
+	if len(text) == 0 {
 		c.warnEmptyCredential.Do(func() { c.Warnf("credential file %s is empty, so no credential is sent", file) })
 	}
 	return text, nil

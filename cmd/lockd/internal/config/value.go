@@ -33,7 +33,8 @@ func parseValue(field any, value string) error {
 	case *[]string:
 		*p = nil
 		for item := range strings.SplitSeq(value, ",") {
-			if item = strings.TrimSpace(item); item != "" {
+			item = strings.TrimSpace(item)
+			if item != "" {
 				*p = append(*p, item)
 			}
 		}

@@ -92,7 +92,8 @@ func HTTPError(addr string, err error) error {
 	case errors.Is(err, http.ErrSchemeMismatch):
 		problem = HTTPWithoutTLS
 	default:
-		if problem = classifyTLSError(err); problem == NotClientPort {
+		problem = classifyTLSError(err)
+		if problem == NotClientPort {
 			problem = NotHTTPPort
 		}
 	}

@@ -118,7 +118,8 @@ func startsCategory(items []entry, i int) bool {
 func indent(text string) string {
 	lines := strings.Split(text, "\n")
 	for i, line := range lines {
-		if line = strings.TrimSpace(line); line != "" {
+		line = strings.TrimSpace(line)
+		if line != "" {
 			lines[i] = "  " + line
 		}
 	}

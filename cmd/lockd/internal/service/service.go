@@ -99,7 +99,8 @@ func (s *Service) HandleSignals(sigs <-chan os.Signal, on SignalActions, stopped
 				on.Reload()
 				continue
 			}
-			if stopSignals++; stopSignals == 1 {
+			stopSignals++
+			if stopSignals == 1 {
 				s.Log.Info("shutting down gracefully; send another signal to stop immediately", "signal", sig.String())
 				on.Stop()
 				continue

@@ -11,7 +11,8 @@ import (
 func (s *Supervisor) scheduleForward(sig os.Signal) {
 	s.recordTermination(sig)
 	s.receivedAt[sig] = time.Now()
-	if s.signalsToForward = append(s.signalsToForward, sig); len(s.signalsToForward) == 1 {
+	s.signalsToForward = append(s.signalsToForward, sig)
+	if len(s.signalsToForward) == 1 {
 		s.forwardTimer.Reset(coalesceWindow)
 	}
 }
@@ -23,7 +24,8 @@ func (s *Supervisor) scheduleRelay(sig os.Signal) {
 	if time.Since(s.receivedAt[sig]) < sameEventWindow {
 		return
 	}
-	if s.signalsToRelay = append(s.signalsToRelay, sig); len(s.signalsToRelay) == 1 {
+	s.signalsToRelay = append(s.signalsToRelay, sig)
+	if len(s.signalsToRelay) == 1 {
 		s.relayTimer.Reset(relayDelay)
 	}
 }
@@ -57,7 +59,8 @@ func (s *Supervisor) deliver(signals []os.Signal, send func(syscall.Signal)) {
 			continue
 		}
 		if sig == os.Interrupt {
-			if s.interrupts++; s.interrupts > 1 {
+			s.interrupts++
+			if s.interrupts > 1 {
 				s.child.Kill()
 				return
 			}

@@ -258,7 +258,8 @@ func newCertBatch(c *command.Context) (*certBatch, error) {
 		return nil, c.UsageErrorf("--dir is empty")
 	}
 	if c.Flags.IsSet("days") {
-		if b.days = parseDays(c.Flags.String("days")); b.days < 1 || b.days > maxDays {
+		b.days = parseDays(c.Flags.String("days"))
+		if b.days < 1 || b.days > maxDays {
 			return nil, c.UsageErrorf("invalid --days %q: use a number from 1 to %d", c.Flags.String("days"), maxDays)
 		}
 	}

@@ -80,7 +80,8 @@ func (c *Controller[C]) AdmitPending(conn C, now time.Time) (evicted C, retryAft
 		// Regular and read-only clients cannot fill all slots, so at least one connection is
 		// pending.
 		oldest, _ := c.pending.Front().Value.(C)
-		if retryAfter = HelloGrace - now.Sub(c.slots[oldest].acceptedAt); retryAfter > 0 {
+		retryAfter = HelloGrace - now.Sub(c.slots[oldest].acceptedAt)
+		if retryAfter > 0 {
 			return evicted, retryAfter
 		}
 		c.removeLocked(oldest)
@@ -136,7 +137,8 @@ func (c *Controller[C]) AdmitNode(conn C, id uint64, listed bool) (evicted C, ok
 		c.unlistedCount++
 	}
 	c.slots[conn].nodeID, c.slots[conn].unlisted = id, !listed
-	if c.connsByNode[id] = append(c.connsByNode[id], conn); len(c.connsByNode[id]) > maxConnsPerNode {
+	c.connsByNode[id] = append(c.connsByNode[id], conn)
+	if len(c.connsByNode[id]) > maxConnsPerNode {
 		evicted = c.connsByNode[id][0]
 		c.removeLocked(evicted)
 	}

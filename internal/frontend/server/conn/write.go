@@ -85,7 +85,8 @@ func (s *Stream) tryFlush() {
 	}
 	var batch []byte
 	for range maxWorkerBatches {
-		if batch = s.nextBatch(batch); len(batch) == 0 {
+		batch = s.nextBatch(batch)
+		if len(batch) == 0 {
 			return
 		}
 		s.updateWriteDeadline(false)
@@ -115,7 +116,8 @@ func (s *Stream) resumeFlush(remainder []byte) {
 func (s *Stream) flush() {
 	var batch []byte
 	for {
-		if batch = s.nextBatch(batch); len(batch) == 0 {
+		batch = s.nextBatch(batch)
+		if len(batch) == 0 {
 			return
 		}
 		if err := s.writeBatch(batch); err != nil {
@@ -133,7 +135,8 @@ func (s *Stream) writeBatch(batch []byte) error {
 		if _, err := s.netConn.Write(batch[:n]); err != nil {
 			return err
 		}
-		if batch = batch[n:]; len(batch) > 0 && s.budget != nil {
+		batch = batch[n:]
+		if len(batch) > 0 && s.budget != nil {
 			s.budget.recordProgress(s)
 		}
 	}
@@ -244,7 +247,8 @@ func (s *Stream) takeBatchLocked() []byte {
 	batch = append(batch, s.bulk[:n]...)
 	putBuffer(s.urgent)
 	s.urgent = nil
-	if s.bulk = s.bulk[n:]; len(s.bulk) == 0 {
+	s.bulk = s.bulk[n:]
+	if len(s.bulk) == 0 {
 		s.bulk = nil
 	}
 	return batch

@@ -127,7 +127,8 @@ func (s *Service) appendCurrentHolds(
 
 // wallTime converts a cluster time. If exact is false, the event may have been earlier.
 func (s *Service) wallTime(t *locktable.Table, clusterTime time.Duration) (at time.Time, exact bool) {
-	if at, exact = s.opts.Store.TimeOf(clusterTime); at.UnixNano() == 0 { // the store has no estimate
+	at, exact = s.opts.Store.TimeOf(clusterTime)
+	if at.UnixNano() == 0 { // the store has no estimate
 		at = time.Now().Add(clusterTime - s.opts.Clock(t))
 	}
 	return at, exact

@@ -110,7 +110,8 @@ func (l *eventLog) append(index uint64, clock time.Duration, events []locktable.
 	for i := range events {
 		slot := &l.pages[l.next/pageSize%maxPages]
 		if *slot == nil {
-			if *slot, l.sparePage = l.sparePage, nil; *slot == nil {
+			*slot, l.sparePage = l.sparePage, nil
+			if *slot == nil {
 				*slot = new(page)
 			}
 		}

@@ -145,12 +145,14 @@ func (h *Hub) Remove(w *Watcher) {
 		return
 	}
 	h.count.Add(-1)
-	if delete(set, w); len(set) > 0 {
+	delete(set, w)
+	if len(set) > 0 {
 		return
 	}
 	delete(h.watchers, w.pattern)
 	if w.prefix {
-		if h.prefixLens[len(w.name)]--; h.prefixLens[len(w.name)] == 0 {
+		h.prefixLens[len(w.name)]--
+		if h.prefixLens[len(w.name)] == 0 {
 			delete(h.prefixLens, len(w.name))
 		}
 	}

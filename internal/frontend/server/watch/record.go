@@ -100,7 +100,8 @@ func (p *detailsPool) get(e *locktable.Event) *eventDetails {
 		d.refs++
 		return d
 	}
-	if d, p.spare = p.spare, nil; d == nil {
+	d, p.spare = p.spare, nil
+	if d == nil {
 		d = new(eventDetails)
 	}
 	*d = eventDetails{
@@ -116,7 +117,8 @@ func (p *detailsPool) get(e *locktable.Event) *eventDetails {
 }
 
 func (p *detailsPool) release(d *eventDetails) {
-	if d.refs--; d.refs > 0 {
+	d.refs--
+	if d.refs > 0 {
 		return
 	}
 	if p.latest[d.sessionIndex] == d {

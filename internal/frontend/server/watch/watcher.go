@@ -94,7 +94,8 @@ func (w *Watcher) AppendFrames(b []byte) (_ []byte, more bool) {
 		}
 		index := h.log.appliedIndex()
 		var result scanResult
-		switch b, result = w.appendEvents(b, h.batchBytes); {
+		b, result = w.appendEvents(b, h.batchBytes)
+		switch {
 		case result == scanCompacted:
 			w.resyncReason = wire.ResyncBehind
 		case result == scanBufferFull:
@@ -175,7 +176,8 @@ func (w *Watcher) loadPage(b []byte) []byte {
 		h.log.skipTo(index)
 		const unlimited = 1 << 30 // the caller has just caught up, so few events are pending
 		var result scanResult
-		if b, result = w.appendEvents(b, unlimited); result != scanCaughtUp {
+		b, result = w.appendEvents(b, unlimited)
+		if result != scanCaughtUp {
 			return
 		}
 		names, lastPage := []string{w.name}, true

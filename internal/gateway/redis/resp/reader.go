@@ -194,7 +194,8 @@ func (r *Reader) readInline(limits Limits) ([]string, error) {
 	}
 	var args []string
 	for rest := string(line); ; {
-		if rest = strings.TrimLeft(rest, spaces); rest == "" {
+		rest = strings.TrimLeft(rest, spaces)
+		if rest == "" {
 			return args, nil
 		}
 		if len(args) == limits.Arguments {

@@ -97,7 +97,8 @@ func baseXpcall(r *run, l *lua.LState) int {
 	}
 	l.SetTop(0)
 	push(l, handler, raised)
-	if _, raised = r.try(l, 2); raised != nil {
+	_, raised = r.try(l, 2)
+	if raised != nil {
 		return push(l, lua.LFalse, lua.LString("error in error handling"))
 	}
 	return push(l, lua.LFalse, l.Get(4)) // after the handler, its argument and true

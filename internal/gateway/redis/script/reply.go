@@ -68,7 +68,8 @@ func (r *run) toReply(v lua.LValue, depth int) resp.Value {
 	// A table can contain the same string or table many times, so a reply can be much larger than
 	// the memory of the script.
 	size := replyBytes + len(reply.Str)
-	if r.resultBytes += size; r.resultBytes > maxResultBytes {
+	r.resultBytes += size
+	if r.resultBytes > maxResultBytes {
 		r.abort(errorf("ERR script result exceeds the size limit of %d MiB", maxResultBytes>>20))
 	}
 	r.step(1)

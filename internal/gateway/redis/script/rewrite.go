@@ -22,7 +22,8 @@ type rewriter struct {
 }
 
 func (w *rewriter) enter(node ast.PositionHolder) {
-	if w.depth++; w.depth > maxNesting {
+	w.depth++
+	if w.depth > maxNesting {
 		reject(node.Line(), fmt.Sprintf("nesting exceeds the limit of %d levels", maxNesting))
 	}
 }

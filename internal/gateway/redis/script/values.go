@@ -66,7 +66,8 @@ func cString(s string) string {
 }
 
 func cutSign(s string) (unsigned string, negative bool) {
-	if unsigned, negative = strings.CutPrefix(s, "-"); negative {
+	unsigned, negative = strings.CutPrefix(s, "-")
+	if negative {
 		return unsigned, true
 	}
 	return strings.TrimPrefix(s, "+"), false
