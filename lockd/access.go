@@ -43,7 +43,9 @@ func (s *Server) ReloadAccess() error {
 func (n *node) handler() http.Handler {
 	h := n.adminHandler()
 	if n.access != nil {
-		unguarded, guarded, trustLoopback := h, admin.Authorize(h, n.authorize), n.trustsLoopback()
+		unguarded := h
+		guarded := admin.Authorize(h, n.authorize)
+		trustLoopback := n.trustsLoopback()
 		h = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if trustLoopback && admin.IsLocal(r) {
 				unguarded.ServeHTTP(w, r)

@@ -67,7 +67,9 @@ func (n *node) applyRestoreSettings(ctx context.Context) {
 	var remaining time.Duration
 	var isCreator bool
 	n.state.View(func(t *locktable.Table) {
-		token, remaining, isCreator = t.Counter(), t.EmbargoLeft(), incarnation.CreatedBy(t, &n.id)
+		token = t.Counter()
+		remaining = t.EmbargoLeft()
+		isCreator = incarnation.CreatedBy(t, &n.id)
 	})
 	if token < n.config.TokenFloor {
 		n.log.Warn(

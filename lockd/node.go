@@ -289,7 +289,10 @@ func (n *node) join(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	n.id, n.transport, n.raftAddress, n.monitor = result.Identity, result.Transport, result.Address, result.Monitor
+	n.id = result.Identity
+	n.transport = result.Transport
+	n.raftAddress = result.Address
+	n.monitor = result.Monitor
 	if err := n.createComponents(result); err != nil {
 		return errors.Join(err, result.Close())
 	}

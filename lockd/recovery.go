@@ -44,7 +44,10 @@ func Restore(ctx context.Context, o RestoreOptions) (_ Restored, err error) {
 		return Restored{}, err
 	}
 	c = c.withDefaults()
-	o.Name, o.ClusterName, o.InitialCluster, o.Logger = c.Name, c.ClusterName, c.InitialCluster, c.Logger
+	o.Name = c.Name
+	o.ClusterName = c.ClusterName
+	o.InitialCluster = c.InitialCluster
+	o.Logger = c.Logger
 	return recovery.Restore(ctx, o)
 }
 

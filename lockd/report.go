@@ -20,7 +20,10 @@ func (n *node) nodeReport() *peers.NodeReport {
 		}
 	}
 	c := n.config
-	r.Name, r.Zone, r.PreferredLeaders, r.ReloadError = c.Name, c.Zone, c.PreferredLeaders, n.reloadError()
+	r.Name = c.Name
+	r.Zone = c.Zone
+	r.PreferredLeaders = c.PreferredLeaders
+	r.ReloadError = n.reloadError()
 	r.Settings = c.sharedSettings()
 	switch {
 	case c.BootstrapExpect > 0:

@@ -174,7 +174,9 @@ func (n *node) registerGauges() (stop func() error, err error) {
 	o.Identities, o.Removal = n.clients.Identities, n.cluster.Removal
 	if !n.config.Memory {
 		// The disk counts as full while CheckGrowth rejects requests that add state.
-		o.Free, o.MinFree, o.DiskFull = n.disk.Free, n.config.MinFree, n.disk.CheckGrowth
+		o.Free = n.disk.Free
+		o.MinFree = n.config.MinFree
+		o.DiskFull = n.disk.CheckGrowth
 		o.Volume, _ = diskspace.Total(n.config.DataDir) // 0 omits the gauge
 	}
 	return n.metrics.Observe(o)

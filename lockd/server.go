@@ -68,7 +68,9 @@ func (s *Server) startRun(cancel context.CancelCauseFunc) (*node, error) {
 		return nil, errors.New("lockd: Run called more than once")
 	}
 	s.runOrCloseCalled = true
-	s.node, s.cancel, s.done = newNode(&s.config, cancel), cancel, make(chan struct{})
+	s.node = newNode(&s.config, cancel)
+	s.cancel = cancel
+	s.done = make(chan struct{})
 	return s.node, nil
 }
 

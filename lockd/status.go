@@ -155,7 +155,9 @@ type DiskState struct {
 // status implements Server.Status.
 func (n *node) status(ctx context.Context) (NodeStatus, error) {
 	s := NodeStatus{Node: n.config.Name, Version: version(), Started: n.startTime, Role: "starting"}
-	s.TLS, s.Mismatches, s.ReloadError = n.tlsStatus(), n.mismatches(), n.reloadError()
+	s.TLS = n.tlsStatus()
+	s.Mismatches = n.mismatches()
+	s.ReloadError = n.reloadError()
 	if n.hasOpened() {
 		s.Client = n.advertisedClient()
 	}
@@ -180,7 +182,9 @@ func (n *node) status(ctx context.Context) (NodeStatus, error) {
 	if !raftStatus.Leader.IsZero() {
 		s.LeaderID = raftStatus.Leader.String()
 	}
-	s.Role, s.Term, s.Leader = roleName(raftStatus), uint64(raftStatus.Term), n.directory.Name(raftStatus.Leader)
+	s.Role = roleName(raftStatus)
+	s.Term = uint64(raftStatus.Term)
+	s.Leader = n.directory.Name(raftStatus.Leader)
 	s.Applied, s.Commit = uint64(applied), uint64(raftStatus.Commit)
 	s.Nodes, s.Disk = n.nodeStates(raftStatus), n.diskState()
 	if err := n.cluster.Removal(); err != nil {

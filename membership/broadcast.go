@@ -21,7 +21,9 @@ func (g *Gossip) changeSelf(change func(*Meta)) error {
 	defer g.mu.Unlock()
 	next := g.self
 	change(&next)
-	next.Peer, next.Primary, next.Keys = g.self.Peer, g.self.Primary, g.self.Keys
+	next.Peer = g.self.Peer
+	next.Primary = g.self.Primary
+	next.Keys = g.self.Keys
 	if err := next.Validate(); err != nil {
 		return err
 	}

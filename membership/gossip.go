@@ -240,7 +240,11 @@ func (g *Gossip) memberlistConfig(t *transport) *memberlist.Config {
 	c.DelegateProtocolMin, c.DelegateProtocolMax = minGossipVersion, maxGossipVersion
 	c.DelegateProtocolVersion = maxGossipVersion
 	d := &delegate{g}
-	c.Delegate, c.Events, c.Alive, c.Merge, c.Conflict = d, d, d, d, d
+	c.Delegate = d
+	c.Events = d
+	c.Alive = d
+	c.Merge = d
+	c.Conflict = d
 	if g.opts.Keyring != nil {
 		c.Keyring = g.opts.Keyring.ring
 	}
@@ -270,9 +274,15 @@ func (g *Gossip) eventLoop(ctx context.Context) {
 
 func (g *Gossip) flushEvents(ctx context.Context) {
 	g.mu.Lock()
-	changed, suspects, rejections := g.changePending, g.suspects, g.rejections
+	changed := g.changePending
+	suspects := g.suspects
+	rejections := g.rejections
 	logLines, droppedLines := g.logLines, g.droppedLines
-	g.changePending, g.suspects, g.rejections, g.logLines, g.droppedLines = false, nil, nil, nil, 0
+	g.changePending = false
+	g.suspects = nil
+	g.rejections = nil
+	g.logLines = nil
+	g.droppedLines = 0
 	g.mu.Unlock()
 	for _, l := range logLines {
 		g.opts.Logger.Log(ctx, l.level, "gossip", slog.String("said", l.text))

@@ -146,7 +146,9 @@ func decodeMeta(b []byte) (m Meta, err error) {
 		return Meta{}, fmt.Errorf("%w: version 0", errMalformedMeta)
 	}
 	flags := take(1)[0]
-	m.NonVoter, m.Joining, m.LowDisk = flags&flagNonVoter != 0, flags&flagJoining != 0, flags&flagLowDisk != 0
+	m.NonVoter = flags&flagNonVoter != 0
+	m.Joining = flags&flagJoining != 0
+	m.LowDisk = flags&flagLowDisk != 0
 	m.Peer.Node = binary.LittleEndian.Uint64(take(8))
 	m.Peer.Incarnation = binary.LittleEndian.Uint64(take(8))
 	copy(m.Cluster[:], take(len(m.Cluster)))

@@ -99,5 +99,7 @@ func (t timing) applyTo(c *memberlist.Config) {
 	c.PushPullInterval, c.GossipToTheDeadTime = t.pushPullInterval, t.gossipToDeadTime
 	c.TCPTimeout = t.streamTimeout
 	c.SuspicionMult, c.SuspicionMaxTimeoutMult = t.suspicionMult, t.suspicionMaxMult
-	c.IndirectChecks, c.RetransmitMult, c.AwarenessMaxMultiplier = 3, 4, 8
+	c.IndirectChecks = 3
+	c.RetransmitMult = 4
+	c.AwarenessMaxMultiplier = 8
 }

@@ -78,7 +78,10 @@ func (f *follower) recordContact(c *Core, from PeerID) bool {
 		c.recordPause()
 	}
 	c.recordContactGap()
-	c.lastContact, c.contactTerm, f.cause, f.electionDeferred = c.now, c.hardState.Term, CauseTimeout, false
+	c.lastContact = c.now
+	c.contactTerm = c.hardState.Term
+	f.cause = CauseTimeout
+	f.electionDeferred = false
 	f.electAt = c.now + c.randomizedTimeout()
 	return true
 }

@@ -152,7 +152,9 @@ func (l *raftLog) dropCached(n int) {
 
 // evict shrinks the cache to the given limits. It never evicts entries that are not durable yet.
 func (l *raftLog) evict(maxBytes, maxEntries int) {
-	stable, n, excess := l.stableIndex(), 0, l.cacheBytes-maxBytes
+	stable := l.stableIndex()
+	n := 0
+	excess := l.cacheBytes - maxBytes
 	for n < len(l.cache) && (excess > 0 || len(l.cache)-n > maxEntries) && l.firstCached+Index(n) <= stable {
 		excess -= l.cache[n].Size()
 		n++
@@ -191,7 +193,9 @@ func (l *raftLog) issueWrite(w *Write, now time.Duration) {
 		w.Entries = slices.Clip(w.Entries)
 		issued.last = l.last
 	}
-	l.nextToWrite, l.pendingTruncate, l.pendingReset = l.last+1, 0, false
+	l.nextToWrite = l.last + 1
+	l.pendingTruncate = 0
+	l.pendingReset = false
 	issued.hasData = len(w.Entries) > 0 || w.Hard != HardState{}
 	l.issuedWrites = append(l.issuedWrites, issued)
 	if issued.truncates() {

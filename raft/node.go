@@ -109,7 +109,9 @@ func Start(o NodeOptions) (*Node, error) {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	n.startSnapshot = func(req SnapshotRequest) { n.snapshots.Go(func() { n.sendSnapshot(ctx, req) }) }
 	n.cancelSnapshots = cancel
-	n.diskWorker, n.applyWorker, n.fetchWorker = newWorker(), newWorker(), newWorker()
+	n.diskWorker = newWorker()
+	n.applyWorker = newWorker()
+	n.fetchWorker = newWorker()
 	n.events.wake = make(chan struct{}, 1)
 	if err := o.Transport.Start(handler{n}); err != nil {
 		return nil, fmt.Errorf("raft: start transport: %w", err)

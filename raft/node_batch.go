@@ -52,7 +52,10 @@ func (b *batcher) batchStarted(now time.Duration) {
 		b.batchesToSkip = 1<<(b.backoffLevel/2) - 1
 		b.backoffLevel = min(b.backoffLevel+2, maxBackoffLevel)
 	}
-	b.startedAt, b.targetSize, b.deadline, b.delayed = now, fullBatchSize, now+maxBatchWait, false
+	b.startedAt = now
+	b.targetSize = fullBatchSize
+	b.deadline = now + maxBatchWait
+	b.delayed = false
 }
 
 // batchCompleted records that the previous batch has completed. expected is the number of proposals

@@ -410,7 +410,9 @@ func (e *Engine) scheduleApply(now time.Duration) {
 	e.blockers.applyStartedAt = now
 	if e.install != nil {
 		if e.deferredWrites != nil {
-			e.work.Install, e.install.staged, e.applyBusy = e.install.staged, nil, true
+			e.work.Install = e.install.staged
+			e.install.staged = nil
+			e.applyBusy = true
 		}
 		return
 	}

@@ -139,7 +139,10 @@ func (n *Node) dispatch(w Work) {
 		n.applyWorker.jobs <- func() { n.commitInstall(staged) }
 	}
 	// The goroutine that is woken last runs first, and the write takes longest.
-	switch writes, idle, upTo := w.Write, w.Idle, w.Compact; {
+	writes := w.Write
+	idle := w.Idle
+	upTo := w.Compact
+	switch {
 	case len(writes) > 0:
 		n.diskWorker.jobs <- func() { n.write(writes, idle) }
 	case upTo > 0:

@@ -63,7 +63,9 @@ func (c *Core) Output() Output {
 		c.writeSeq++
 		w := Write{Seq: c.writeSeq, Then: out.sendAfterWrite}
 		if c.hardStateDirty {
-			w.Hard, c.hardStateDirty, c.hardStateSeq = c.hardState, false, c.writeSeq
+			w.Hard = c.hardState
+			c.hardStateDirty = false
+			c.hardStateSeq = c.writeSeq
 		}
 		if c.rewriteHardState {
 			w.Hard, c.rewriteHardState = c.hardState, false

@@ -69,13 +69,17 @@ func (p *progress) becomeProbing() {
 }
 
 func (p *progress) probeFrom(next Index) {
-	p.state, p.probePending, p.next = stateProbing, false, next
+	p.state = stateProbing
+	p.probePending = false
+	p.next = next
 	p.window.clear()
 }
 
 // becomeReplicating starts pipelining Appends.
 func (p *progress) becomeReplicating() {
-	p.state, p.probePending, p.next = stateReplicating, false, p.match+1
+	p.state = stateReplicating
+	p.probePending = false
+	p.next = p.match + 1
 	p.window.clear()
 }
 

@@ -112,5 +112,7 @@ func (d *stallDetector) step(now time.Duration) {
 		return
 	}
 	d.tooSlow = d.stalls >= minStallsPerWindow && 2*d.stalledTime > window
-	d.windowStart, d.stalledTime, d.stalls = now, 0, 0
+	d.windowStart = now
+	d.stalledTime = 0
+	d.stalls = 0
 }

@@ -242,7 +242,9 @@ type roundTracker struct {
 // called.
 func NewKeeper(term uint64, now time.Duration) *Keeper {
 	k := &Keeper{term: term, sessions: make(map[Ref]*sessionState)}
-	k.clock.lastStep, k.stalls.lastStep, k.stalls.windowStart = now, now, now
+	k.clock.lastStep = now
+	k.stalls.lastStep = now
+	k.stalls.windowStart = now
 	return k
 }
 
@@ -305,7 +307,9 @@ func (k *Keeper) KeepAlive(now time.Duration, ka KeepAlive) {
 		oldDeadline := s.deadline
 		s.deadline = max(s.deadline, k.clock.countedAt(now)+s.params.TTL+jumpMargin)
 		s.recordNode(ka.Node, s.deadline-oldDeadline)
-		s.graceDeadline, s.disconnectedAt, s.abandoned = infiniteTime, 0, false
+		s.graceDeadline = infiniteTime
+		s.disconnectedAt = 0
+		s.abandoned = false
 	}
 	if len(k.pending)+len(k.deferred) < maxPendingKeepAlives {
 		k.pending = append(k.pending, pendingKeepAlive{KeepAlive: ka})

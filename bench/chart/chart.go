@@ -141,8 +141,12 @@ func newPlot() *plot.Plot {
 
 func (p Panel) plot(colors map[string]int) (*plot.Plot, error) {
 	plt := newPlot()
-	plt.Title.Text, plt.X.Label.Text, plt.Y.Label.Text = p.Title, p.X.Label, p.Y.Label
-	plt.Legend.Top, plt.Legend.Left, plt.Legend.Padding = true, true, 2*vg.Millimeter
+	plt.Title.Text = p.Title
+	plt.X.Label.Text = p.X.Label
+	plt.Y.Label.Text = p.Y.Label
+	plt.Legend.Top = true
+	plt.Legend.Left = true
+	plt.Legend.Padding = 2 * vg.Millimeter
 	p.X.applyScale(&plt.X)
 	p.Y.applyScale(&plt.Y)
 	plt.Add(plotter.NewGrid())

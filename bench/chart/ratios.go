@@ -38,7 +38,9 @@ func (r Ratios) Write(w io.Writer) error {
 		return fmt.Errorf("chart %q has no rows", r.Title)
 	}
 	p := newPlot()
-	p.Title.Text, p.Title.Padding, p.X.Label.Text = r.Title, gap/2, r.Axis
+	p.Title.Text = r.Title
+	p.Title.Padding = gap / 2
+	p.X.Label.Text = r.Axis
 	low, high := 1.0, 1.0
 	var labels plot.ConstantTicks
 	for i, row := range r.Rows {
@@ -49,9 +51,13 @@ func (r Ratios) Write(w io.Writer) error {
 		low, high = min(low, row.Min), max(high, row.Max)
 		labels = append(labels, plot.Tick{Value: float64(-i), Label: row.Label})
 	}
-	p.X.Min, p.X.Max, p.X.Scale = low/margin, high*margin, plot.LogScale{}
+	p.X.Min = low / margin
+	p.X.Max = high * margin
+	p.X.Scale = plot.LogScale{}
 	p.X.Tick.Marker = logTicks(p.X.Min, p.X.Max)
-	p.Y.Min, p.Y.Max, p.Y.Tick.Marker = 0.5-float64(len(r.Rows)), 0.5, labels
+	p.Y.Min = 0.5 - float64(len(r.Rows))
+	p.Y.Max = 0.5
+	p.Y.Tick.Marker = labels
 	p.Y.Width, p.Y.Tick.Width = 0, 0
 	p.Y.Padding = 2 * gap // the labels are wider in a fallback font
 	p.Add(ratioRows(r.Rows))
@@ -94,7 +100,9 @@ func (rows ratioRows) Plot(c draw.Canvas, p *plot.Plot) {
 		c.DrawGlyph(draw.GlyphStyle{Color: tint, Radius: dotRadius, Shape: draw.CircleGlyph{}},
 			vg.Point{X: x(row.Value), Y: at})
 		note := p.Y.Tick.Label
-		note.Color, note.XAlign, note.YAlign = tint, draw.XLeft, draw.YCenter
+		note.Color = tint
+		note.XAlign = draw.XLeft
+		note.YAlign = draw.YCenter
 		c.FillText(note, vg.Point{X: c.Max.X + gap/2, Y: at}, row.Note+status)
 	}
 }

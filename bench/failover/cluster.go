@@ -57,7 +57,9 @@ func (p plan) startCluster(
 		}
 	}()
 	for i, n := range c.Nodes {
-		n.Client, n.Peer, n.HTTP = c.address(n, clientPort), c.address(n, peerPort), c.address(n, httpPort)
+		n.Client = c.address(n, clientPort)
+		n.Peer = c.address(n, peerPort)
+		n.HTTP = c.address(n, httpPort)
 		if p.freeze > 0 {
 			v, err := mountVolume(ctx, n.Dir)
 			if v != nil {

@@ -40,7 +40,9 @@ func startCluster(
 	}
 	c.members, c.Isolate = c.Nodes, isolate
 	for i, n := range c.members {
-		n.Client, n.Peer, n.HTTP = addresses[3*i], addresses[3*i+1], addresses[3*i+2]
+		n.Client = addresses[3*i]
+		n.Peer = addresses[3*i+1]
+		n.HTTP = addresses[3*i+2]
 		n.Command = func(ctx context.Context) *exec.Cmd {
 			return exec.CommandContext(ctx, binary, s.args(c.members, i)...)
 		}

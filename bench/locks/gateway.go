@@ -51,7 +51,10 @@ func connectionsTrial(ctx context.Context, c *cluster, s scale, j job) (_ metric
 	if err != nil {
 		return nil, err
 	}
-	j.Workload, j.Clients, j.Locks, j.TTL = "hold", s.Sessions, s.Sessions, 5*time.Minute
+	j.Workload = "hold"
+	j.Clients = s.Sessions
+	j.Locks = s.Sessions
+	j.TTL = 5 * time.Minute
 	clients, _, err := startWorker(ctx, j)
 	if err != nil {
 		return nil, err

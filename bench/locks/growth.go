@@ -49,7 +49,10 @@ func runGrowth(ctx context.Context, p plan, file string) (err error) {
 
 // configureGrowth sets up p to measure every curve once.
 func (p *plan) configureGrowth(quick bool) {
-	p.scale, p.rounds, p.timeout, p.trials = growthFull, 1, growthTrialTimeout, growthTrials(quick)
+	p.scale = growthFull
+	p.rounds = 1
+	p.timeout = growthTrialTimeout
+	p.trials = growthTrials(quick)
 	if quick {
 		p.scale = growthQuick
 	}
@@ -93,7 +96,11 @@ func fitExponent(xs, ys []float64) (k float64, ok bool) {
 			continue
 		}
 		x, y := math.Log(xs[i]), math.Log(ys[i])
-		n, sx, sy, sxx, sxy = n+1, sx+x, sy+y, sxx+x*x, sxy+x*y
+		n = n + 1
+		sx = sx + x
+		sy = sy + y
+		sxx = sxx + x*x
+		sxy = sxy + x*y
 	}
 	denominator := n*sxx - sx*sx
 	if n < 2 || denominator <= 0 {

@@ -24,7 +24,9 @@ var languageTrials = []trial{
 func languageTrial(name string, l *language, workload string, tasks int) trial {
 	const microsPerMilli = float64(time.Millisecond / time.Microsecond)
 	run := func(ctx context.Context, _ *cluster, s scale, j job) (metrics, error) {
-		j.Workload, j.Clients, j.Goroutines = workload, 1, tasks
+		j.Workload = workload
+		j.Clients = 1
+		j.Goroutines = tasks
 		if l == typescript {
 			j.Warmup = s.JITWarmup
 		}
@@ -44,7 +46,9 @@ func javaTrial(ctx context.Context, c *cluster, s scale, j job) (_ metrics, err 
 	if err != nil {
 		return nil, err
 	}
-	j.Endpoints, j.Goroutines, j.Warmup = []string{leader.Client}, 64, s.JVMWarmup
+	j.Endpoints = []string{leader.Client}
+	j.Goroutines = 64
+	j.Warmup = s.JVMWarmup
 	j.Window *= 3 // longer windows are steadier, and cost little next to the warmup
 	w, _, err := startWorker(ctx, j)
 	if err != nil {

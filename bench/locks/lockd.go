@@ -32,7 +32,9 @@ var lockd = system{
 var lockdOtherBuild = func() system {
 	s := lockd
 	s.name, s.description = "earlier", "lockd-earlier with defaults and the current client"
-	s.pkg, s.module, s.executable = "", "", "lockd-earlier"
+	s.pkg = ""
+	s.module = ""
+	s.executable = "lockd-earlier"
 	return s
 }()
 

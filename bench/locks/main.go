@@ -191,7 +191,9 @@ func parse(args []string) (p plan, out outputFiles, err error) {
 	}
 	p.scale.Window = orDefault(*window, p.scale.Window)
 	if *warmup != 0 {
-		p.scale.Warmup, p.scale.JITWarmup, p.scale.JVMWarmup = *warmup, *warmup, *warmup
+		p.scale.Warmup = *warmup
+		p.scale.JITWarmup = *warmup
+		p.scale.JVMWarmup = *warmup
 	}
 	p.scale.Sessions = orDefault(*sessions, p.scale.Sessions)
 	p.scale.Locks = orDefault(*locks, p.scale.Locks)

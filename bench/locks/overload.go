@@ -59,7 +59,9 @@ func newOverloadBenchmark(quick bool) *overloadBenchmark {
 
 // run measures the systems of p. It writes a table to out and a chart to file.
 func (b *overloadBenchmark) run(ctx context.Context, p plan, file string, out, progress io.Writer) error {
-	p.rounds, p.timeout, p.isolate = 1, trialTimeout, true
+	p.rounds = 1
+	p.timeout = trialTimeout
+	p.isolate = true
 	p.trials = []trial{{name: "capacity", run: b.throttled(b.capacityTrial)}}
 	for _, load := range b.loads {
 		p.trials = append(p.trials, trial{name: fmt.Sprint("spike-", load), run: b.throttled(b.spikeTrial(load))})
@@ -94,8 +96,12 @@ func (b *overloadBenchmark) throttled(run trialFunc) trialFunc {
 }
 
 func (b *overloadBenchmark) capacityTrial(ctx context.Context, _ *cluster, _ scale, j job) (metrics, error) {
-	j.Workload, j.Clients, j.Goroutines = "names", overloadClients, capacityGoroutines
-	j.Warmup, j.Window, j.MinPairs = warmupSteps*b.step, spikeSteps*b.step, 1
+	j.Workload = "names"
+	j.Clients = overloadClients
+	j.Goroutines = capacityGoroutines
+	j.Warmup = warmupSteps * b.step
+	j.Window = spikeSteps * b.step
+	j.MinPairs = 1
 	m, err := measurePairs(ctx, j)
 	b.capacities[j.System] = m["rate"]
 	return m, err

@@ -32,7 +32,9 @@ func lightTrial(ctx context.Context, _ *cluster, s scale, j job) (_ metrics, err
 	const overlap = 500 * time.Millisecond
 	const minWarmup = time.Second // time for the queues to fill
 	heavyJob := j
-	heavyJob.Workload, heavyJob.Clients, heavyJob.Goroutines = "pairs", 10, s.Pipeline
+	heavyJob.Workload = "pairs"
+	heavyJob.Clients = 10
+	heavyJob.Goroutines = s.Pipeline
 	heavyJob.Warmup, heavyJob.Window = max(j.Warmup, minWarmup), j.Window+overlap
 	j.Clients, j.Profile = 1, profile{}
 

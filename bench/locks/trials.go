@@ -134,7 +134,9 @@ func idleThenHoldTrial(ctx context.Context, c *cluster, s scale, j job) (metrics
 }
 
 func idleTrial(ctx context.Context, _ *cluster, s scale, j job) (metrics, error) {
-	j.Workload, j.Clients, j.TTL = "idle", s.Sessions, idleTTL
+	j.Workload = "idle"
+	j.Clients = s.Sessions
+	j.TTL = idleTTL
 	j.Warmup, j.Window = s.IdleWarmup, s.IdleWindow
 	st, err := runJob(ctx, j)
 	if err != nil {
@@ -149,7 +151,11 @@ func idleTrial(ctx context.Context, _ *cluster, s scale, j job) (metrics, error)
 }
 
 func holdJob(s scale, j job) job {
-	j.Workload, j.Clients, j.Locks, j.TTL, j.Warmup = "hold", 64, s.Locks, 5*time.Minute, s.GCWait
+	j.Workload = "hold"
+	j.Clients = 64
+	j.Locks = s.Locks
+	j.TTL = 5 * time.Minute
+	j.Warmup = s.GCWait
 	return j
 }
 

@@ -126,7 +126,9 @@ func measure(ctx context.Context, n int, j job) (result, error) {
 		}
 	}
 	followersJob, leaderJob := j, j
-	followersJob.FirstMember, followersJob.LastMember, leaderJob.LastMember = 1, n-1, 0
+	followersJob.FirstMember = 1
+	followersJob.LastMember = n - 1
+	leaderJob.LastMember = 0
 	followers, err := childCommand(ctx, followersJob)
 	if err != nil {
 		return result{}, err

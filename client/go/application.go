@@ -168,7 +168,9 @@ func (q *callQueue) next() (f func()) {
 	defer q.mu.Unlock()
 	switch count := q.dropped; {
 	case len(q.calls) > 0:
-		f, q.calls[0], q.calls = q.calls[0], nil, q.calls[1:]
+		f = q.calls[0]
+		q.calls[0] = nil
+		q.calls = q.calls[1:]
 	case count > 0:
 		f, q.dropped = func() { q.onDrop(count) }, 0
 	default:

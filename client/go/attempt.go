@@ -79,7 +79,9 @@ func (d *driver) put(sc *sessionConn, m wire.Message, a attempt) {
 func (d *driver) recordAttempt(now time.Duration, call *pendingCall, seq uint64) {
 	call.sent = true
 	if call.instance != d.instance {
-		call.instance, call.seq, call.firstSent = d.instance, seq, now+d.suspended
+		call.instance = d.instance
+		call.seq = seq
+		call.firstSent = now + d.suspended
 		call.wasQueued, call.outstandingAttempts = false, 0
 		// A re-entry can extend the enclosing hold even if it gets no response.
 		if req := call.acquire; req != nil && req.reentersToken != 0 && req.msg.MinHold > 0 {

@@ -176,7 +176,10 @@ func (d *driver) handleConnect(now time.Duration, sc *sessionConn, l *link) {
 	if d.conns[sc.id] != sc {
 		return
 	}
-	sc.link, sc.pending, sc.lastRequestID, sc.migrateAt = l, make(map[uint64]attempt), 0, 0
+	sc.link = l
+	sc.pending = make(map[uint64]attempt)
+	sc.lastRequestID = 0
+	sc.migrateAt = 0
 	d.scheduleLearnerProbe(now, sc)
 	d.core.Connected(now, sc.id)
 	d.core.Receive(now, sc.id, leaderStatus(l, l.welcome.Leader))

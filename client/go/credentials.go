@@ -126,7 +126,9 @@ func (c *credentials) loadCertificate(certFile, keyFile string) error {
 	}
 	c.tls = c.tls.Clone()
 	// A resumed TLS session would keep using the previous certificate.
-	c.tls.Certificates, c.tls.GetClientCertificate, c.tls.ClientSessionCache = []tls.Certificate{pair}, nil, nil
+	c.tls.Certificates = []tls.Certificate{pair}
+	c.tls.GetClientCertificate = nil
+	c.tls.ClientSessionCache = nil
 	return nil
 }
 

@@ -123,7 +123,9 @@ func (d *directory) addLink(l *link, mayReplace bool) (outdated []*link, err err
 		outdated = slices.Collect(maps.Keys(d.links))
 		clear(d.links)
 		d.confirmedNodes = nil
-		d.cluster, d.incarnation, d.hadLeader = w.Cluster, w.Incarnation, false
+		d.cluster = w.Cluster
+		d.incarnation = w.Incarnation
+		d.hadLeader = false
 	}
 	d.links[l] = struct{}{}
 	d.markReceived()
@@ -161,7 +163,10 @@ func (d *directory) setNodes(nodes []wire.Node, leader uint64) {
 func (d *directory) forgetCluster() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.cluster, d.incarnation, d.nodes, d.leader = wire.ID{}, wire.ID{}, nil, 0
+	d.cluster = wire.ID{}
+	d.incarnation = wire.ID{}
+	d.nodes = nil
+	d.leader = 0
 	d.confirmedNodes = nil
 }
 

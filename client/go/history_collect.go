@@ -35,7 +35,9 @@ func (c *Client) collectHistory(
 ) []historyResponse {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	name, trace, relay := cmp.Or(q.Name, q.Prefix), encodeTrace(ctx), impersonate.RelayFromContext(ctx)
+	name := cmp.Or(q.Name, q.Prefix)
+	trace := encodeTrace(ctx)
+	relay := impersonate.RelayFromContext(ctx)
 	responses := make([]historyResponse, len(nodes)+1)
 	var lagTimer *time.Timer
 	startLagTimer := sync.OnceFunc(func() { lagTimer = time.AfterFunc(maxHistoryLag, cancel) })

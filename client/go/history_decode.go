@@ -78,7 +78,9 @@ func (r *historyResponse) decode(q *historyQuery, now time.Time) historyPart {
 			p.holds[pastHoldKey{hold.Name, hold.Token}] = hold
 		}
 	}
-	summaries, waitSummaries, failedWaits := r.reply.Summaries, r.reply.WaitSummaries, r.reply.FailedWaits
+	summaries := r.reply.Summaries
+	waitSummaries := r.reply.WaitSummaries
+	failedWaits := r.reply.FailedWaits
 	if !q.selects(OutcomeSucceeded) {
 		summaries = nil
 	}

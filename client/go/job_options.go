@@ -57,9 +57,13 @@ func (c *Client) ReportNotStarted(ctx context.Context, names []string, r Result,
 		return &Error{Code: uint16(wire.Invalid), Known: true, Err: err}
 	}
 	notStarted := func(req *acquireRequest) {
-		req.msg.MinHold, req.hasMinHold, req.msg.Reentrant = 0, false, false
+		req.msg.MinHold = 0
+		req.hasMinHold = false
+		req.msg.Reentrant = false
 		job := req.ensureJob()
-		job.Result, job.NotStarted, job.RetryFailed = r, true, false
+		job.Result = r
+		job.NotStarted = true
+		job.RetryFailed = false
 	}
 	_, err = c.TryLockAll(ctx, names, append(slices.Clip(opts), notStarted)...)
 	if errors.Is(err, ErrNotAcquired) && !errors.Is(err, ErrOverloaded) {

@@ -68,7 +68,9 @@ type JobRun struct {
 // Jobs returns the jobs whose names start with prefix. It omits the jobs that the access rules hide
 // from the client. Of the read options, [Stale] and [PageTimeout] apply.
 func (c *Client) Jobs(ctx context.Context, prefix string, opts ...ReadOption) (JobTable, error) {
-	o, trace, after := newReadOptions(opts), encodeTrace(ctx), ""
+	o := newReadOptions(opts)
+	trace := encodeTrace(ctx)
+	after := ""
 	request := func(id uint64) wire.Message {
 		return &wire.ListJobs{ID: id, Trace: trace, Stale: o.stale, Prefix: prefix, After: after}
 	}

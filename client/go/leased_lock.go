@@ -55,7 +55,10 @@ func (c *Client) lockWithLease(ctx context.Context, req *acquireRequest) (*Lock,
 	if err := lease.shortenValidity(ctx, initialTTL, ttl); err != nil {
 		return nil, abandon(err)
 	}
-	req.callerCtx, req.metered, req.msg.Trace, req.inBackground = ctx, metered, lease.waitTrace, false
+	req.callerCtx = ctx
+	req.metered = metered
+	req.msg.Trace = lease.waitTrace
+	req.inBackground = false
 	l := &Lock{
 		session: s, req: req, token: lease.Token(), floor: lease.Floor(), previous: lease.previous,
 		slot: lease.slot, numWaiters: lease.numWaiters, grantedAt: time.Now(),

@@ -13,14 +13,18 @@ import (
 
 // metadata adds the host, PID and program of this client to m, and returns its encoding.
 func (c *Client) metadata(m wire.Metadata) []byte {
-	m.Host, m.PID, m.Program = c.host, uint64(os.Getpid()), c.cfg.Program
+	m.Host = c.host
+	m.PID = uint64(os.Getpid())
+	m.Program = c.cfg.Program
 	return encodeMetadata(&m)
 }
 
 // callerMetadata is like metadata, but describes the impersonated caller if ctx carries one.
 func (c *Client) callerMetadata(ctx context.Context, m wire.Metadata) []byte {
 	if caller, ok := impersonate.FromContext(ctx); ok {
-		m.Identity, m.Host, m.Program = caller.Identity, caller.Host, caller.Program
+		m.Identity = caller.Identity
+		m.Host = caller.Host
+		m.Program = caller.Program
 		return encodeMetadata(&m)
 	}
 	return c.metadata(m)

@@ -267,5 +267,8 @@ func (p *parkedSession) disconnect() {
 	for _, l := range p.links {
 		l.close()
 	}
-	p.link, p.links, p.holds, p.working = nil, nil, nil, nil
+	p.link = nil
+	p.links = nil
+	p.holds = nil
+	p.working = nil
 }

@@ -105,7 +105,9 @@ func (req *acquireRequest) mayOvertake() bool {
 // releases if it can. It returns the call that has the result.
 func (c *Client) acquireInOrder(ctx context.Context, call *pendingCall) *pendingCall {
 	req := call.acquire
-	s, op, mark := req.session, req.coreOp(call), c.releases.mark()
+	s := req.session
+	op := req.coreOp(call)
+	mark := c.releases.mark()
 	if deadline, ok := ctx.Deadline(); ok {
 		op.Timeout = time.Until(deadline)
 	}

@@ -303,7 +303,9 @@ func (c *Client) attempt(ctx context.Context, req *rpc) (m wire.Message, wait ti
 	}
 	m, sent, err := rc.roundTrip(attemptCtx, req.request)
 	if err != nil {
-		req.err, req.nodeErr, req.outcomeUnknown = err, nil, req.outcomeUnknown || sent
+		req.err = err
+		req.nodeErr = nil
+		req.outcomeUnknown = req.outcomeUnknown || sent
 		if ctx.Err() == nil {
 			c.pool.drain(rc)
 		}

@@ -116,7 +116,9 @@ func (q *sendQueue) beginWrite() (b []byte) {
 	}
 	for _, queue := range []*[]byte{&q.partial, &q.urgent, &q.normal} {
 		if len(*queue) > 0 {
-			b, *queue, q.writing = *queue, nil, true
+			b = *queue
+			*queue = nil
+			q.writing = true
 			break
 		}
 	}

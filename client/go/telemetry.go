@@ -80,7 +80,9 @@ func newTelemetry(cfg *Config, queue *callQueue) (*telemetry, error) {
 		return []metric.RecordOption{metric.WithAttributeSet(attribute.NewSet(attribute.String("lockd.outcome", s)))}
 	}
 	t.waitSpanOpts = []trace.SpanStartOption{trace.WithSpanKind(trace.SpanKindClient)}
-	t.acquired, t.notAcquired, t.failed = outcome(outcomeAcquired), outcome(outcomeNotAcquired), outcome(outcomeError)
+	t.acquired = outcome(outcomeAcquired)
+	t.notAcquired = outcome(outcomeNotAcquired)
+	t.failed = outcome(outcomeError)
 	return t, errors.Join(errs[:]...)
 }
 

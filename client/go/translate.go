@@ -33,7 +33,9 @@ func (d *driver) requestToWire(call *pendingCall, r *clientcore.Request, id uint
 	switch r.Op.Kind {
 	case clientcore.OpAcquire, clientcore.OpTry:
 		m := &call.acquire.msg
-		m.ID, m.Request, m.Wait = id, header, wireWait(r.Op)
+		m.ID = id
+		m.Request = header
+		m.Wait = wireWait(r.Op)
 		if end := call.acquire.minHoldEnd; end != 0 {
 			m.MinHold = max(end-d.c.clock.now(), 1)
 		}

@@ -295,7 +295,9 @@ func newLockInfo(r *wire.LockReply) LockInfo {
 			holder.Left = max(h.ExpiresAt-r.Clock, 0)
 		}
 		if h.IsKey {
-			holder.IsKey, holder.KeyDeadline, holder.Restored = true, cmp.Or(h.ExpiresAt, NoExpiry), h.Restored
+			holder.IsKey = true
+			holder.KeyDeadline = cmp.Or(h.ExpiresAt, NoExpiry)
+			holder.Restored = h.Restored
 		}
 		for _, n := range h.Slots {
 			holder.Slots = append(holder.Slots, int(n)-1)

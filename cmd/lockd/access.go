@@ -203,7 +203,9 @@ func runAccessCheck(_ context.Context, c *cmdContext) error {
 	for _, warning := range rules.Rules().Warnings() {
 		c.Warnf("%s: %s", file, warning)
 	}
-	identity, verb, name := rules.Rules().Identity(args[0]), access.Verb(strings.ToLower(args[1])), ""
+	identity := rules.Rules().Identity(args[0])
+	verb := access.Verb(strings.ToLower(args[1]))
+	name := ""
 	if len(args) == 3 {
 		name = args[2]
 	}

@@ -323,7 +323,9 @@ func mergeMembers(s lockd.NodeStatus, gossip []lockd.GossipMember) (members []me
 			i = len(members) - 1
 		}
 		m := &members[i]
-		m.GossipStatus, m.Zone, m.Version = g.Status, g.Zone, g.Build
+		m.GossipStatus = g.Status
+		m.Zone = g.Zone
+		m.Version = g.Build
 		if m.ClientAddr == "" {
 			m.ClientAddr = g.Client
 		}

@@ -143,7 +143,9 @@ func newClusterView(
 		report.AddProblem("cluster", s.Node, doctor.JoinAdvice(s, gossip), "not in a cluster yet: %s",
 			output.OrDash(s.Waits)) // Waits describes what the node is waiting for
 	case h != nil:
-		view.Leader, view.Term, view.FailureTolerance = h.Leader, h.Term, &h.Margin
+		view.Leader = h.Leader
+		view.Term = h.Term
+		view.FailureTolerance = &h.Margin
 		view.Quorum, view.quorumText = jsonQuorum(h), doctor.FormatQuorum(h)
 		report.CheckQuorum(h, nil)
 	default:
@@ -187,9 +189,15 @@ func newMemberHealthView(m memberView, h *lockd.ClusterHealth) memberHealthView 
 	}
 	for _, s := range h.Servers {
 		if s.ID == m.ID {
-			view.Role, view.State, view.stateText = s.Role, jsonNodeState(s), healthState(s)
-			view.LastContactMillis, view.LogLag, view.Relay = s.Contact, s.Behind, s.Relay
-			view.Zone, view.Disk, view.QuorumRTT = cmp.Or(s.Zone, m.Zone), s.Disk, s.QuorumRTT
+			view.Role = s.Role
+			view.State = jsonNodeState(s)
+			view.stateText = healthState(s)
+			view.LastContactMillis = s.Contact
+			view.LogLag = s.Behind
+			view.Relay = s.Relay
+			view.Zone = cmp.Or(s.Zone, m.Zone)
+			view.Disk = s.Disk
+			view.QuorumRTT = s.QuorumRTT
 		}
 	}
 	return view

@@ -108,7 +108,9 @@ func (c *cmdContext) hasHistoryFilters() bool {
 
 // historyQuery converts the command line to a query.
 func (c *cmdContext) historyQuery(now time.Time) (q client.HistoryQuery, err error) {
-	q.Prefix, q.Limit, q.Latest = c.Flags.String("prefix"), c.Flags.Int("limit"), c.Flags.Bool("latest")
+	q.Prefix = c.Flags.String("prefix")
+	q.Limit = c.Flags.Int("limit")
+	q.Latest = c.Flags.Bool("latest")
 	if !c.Flags.Args().Present() && !c.hasHistoryFilters() && !c.Flags.IsSet("at") {
 		return q, c.UsageErrorf("missing NAME; for all locks, use --latest or a filter such as --since 12h")
 	}

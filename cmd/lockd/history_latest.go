@@ -102,7 +102,9 @@ func (run *latestRun) cells() []string {
 		outcome, started = "summarized", apitypes.ApproxDuration(max(time.Since(run.started), 0))+" ago"
 	}
 	if r := run.last; r != nil {
-		outcome, worked, holder = r.Result.Outcome.String(), workedCell(r), formatClient(r.Person, r.Origin)
+		outcome = r.Result.Outcome.String()
+		worked = workedCell(r)
+		holder = formatClient(r.Person, r.Origin)
 		if r.Result.Outcome == client.OutcomeUnknown {
 			outcome = "unreported"
 		}

@@ -142,7 +142,9 @@ func (d *daemon) run(ctx context.Context, cfg lockd.Config) error {
 	if err != nil {
 		return err
 	}
-	cfg.Logger, cfg.Metrics, cfg.ReloadError = t.Logger, t.Metrics, d.reloadError
+	cfg.Logger = t.Logger
+	cfg.Metrics = t.Metrics
+	cfg.ReloadError = d.reloadError
 	cfg.TracerProvider, cfg.MeterProvider = t.TracerProvider, t.MeterProvider
 	if err := d.openAudit(&cfg, t); err != nil {
 		return err

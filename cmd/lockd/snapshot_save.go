@@ -214,7 +214,9 @@ func (c *cmdContext) downloadSnapshot(ctx context.Context, t *teeReader, stale b
 	if !stale && minIndex == 0 && response.Header.Get(admin.HeaderConsistency) != admin.Linearizable {
 		return 0, &exit.Error{Code: exit.Failure, Hint: staleHint, Err: fmt.Errorf("%s: %w", host, lockd.ErrStale)}
 	}
-	t.src, t.bar, t.abort = response.Body, c.NewProgress("saving"), cancel
+	t.src = response.Body
+	t.bar = c.NewProgress("saving")
+	t.abort = cancel
 	defer t.bar.Clear()
 	header, err := checkpoint.Verify(bufio.NewReaderSize(t, 256<<10))
 	switch {

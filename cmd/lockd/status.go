@@ -230,10 +230,16 @@ func newNodeView(n client.Node, s client.Status, err error) nodeView {
 	case !n.Voter:
 		view.Role = "learner"
 	}
-	view.Term, view.Commit, view.Applied = s.Term, s.Commit, s.Applied
-	view.Locks, view.Sessions, view.Agent = s.Locks, s.Sessions, s.Agent
+	view.Term = s.Term
+	view.Commit = s.Commit
+	view.Applied = s.Applied
+	view.Locks = s.Locks
+	view.Sessions = s.Sessions
+	view.Agent = s.Agent
 	view.RemainingEmbargoMillis = s.GrantsIn.Milliseconds()
-	view.ClusterVersion, view.UpgradeBlockers, view.Budgets = s.ClusterVersion, s.HeldBackBy, newBudgetViews(s.Usage)
+	view.ClusterVersion = s.ClusterVersion
+	view.UpgradeBlockers = s.HeldBackBy
+	view.Budgets = newBudgetViews(s.Usage)
 	return view
 }
 

@@ -246,7 +246,10 @@ func (c *cmdContext) runEventCommand(ctx context.Context, e client.Event, path s
 		vars = append(vars, "LOCKD_EVENT_"+v[0]+"="+v[1])
 	}
 	cmd := exec.CommandContext(ctx, path)
-	cmd.Args, cmd.Env, cmd.Stdout, cmd.Stderr = argv, lockcmd.MergeEnv(c.Environ(), vars), c.Stdout, c.Stderr
+	cmd.Args = argv
+	cmd.Env = lockcmd.MergeEnv(c.Environ(), vars)
+	cmd.Stdout = c.Stdout
+	cmd.Stderr = c.Stderr
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	cmd.WaitDelay = command.CloseTimeout
 	if err := proctree.QuoteArgs(cmd); err != nil {

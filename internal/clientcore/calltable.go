@@ -86,7 +86,9 @@ func (t *callTable) sendNew(core *Core, c *call, conn ConnID) {
 		return
 	}
 	t.lastSeq++
-	c.seq, c.tries, c.awaited = t.lastSeq, 0, 0
+	c.seq = t.lastSeq
+	c.tries = 0
+	c.awaited = 0
 	// Each finished acquire is listed in only one request. That is sufficient because the request
 	// is retried until it gets a response.
 	n := min(len(t.seenAcquires), maxSeen)
@@ -286,8 +288,13 @@ func (t *callTable) reset(core *Core) {
 		return c.state != unsent
 	})
 	t.cancels, t.numAbandoned = nil, 0
-	t.lastSeq, t.acked, t.seenAcquires, t.inFlight = 0, 0, nil, nil
-	t.hasRetry, t.brokenHolds, t.pruneThreshold = false, nil, 0
+	t.lastSeq = 0
+	t.acked = 0
+	t.seenAcquires = nil
+	t.inFlight = nil
+	t.hasRetry = false
+	t.brokenHolds = nil
+	t.pruneThreshold = 0
 	clear(t.revocations)
 	clear(t.resolved)
 }

@@ -68,7 +68,9 @@ func (a *autopilot) step(ctx context.Context, now time.Time) error {
 		return err
 	}
 	if s.Term != a.term {
-		a.term, a.leaderSince, a.observations = s.Term, now, map[raft.PeerID]*observation{}
+		a.term = s.Term
+		a.leaderSince = now
+		a.observations = map[raft.PeerID]*observation{}
 	}
 	members := a.n.gossipMembers()
 	servers := a.observe(now, s, members)

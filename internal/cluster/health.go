@@ -36,7 +36,12 @@ func (c *healthCache) set(
 ) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.term, c.servers, c.members, c.relays, c.unlinked, c.advice = term, servers, members, relays, unlinked, advice
+	c.term = term
+	c.servers = servers
+	c.members = members
+	c.relays = relays
+	c.unlinked = unlinked
+	c.advice = advice
 }
 
 // report returns the health report. It fails if autopilot has not run in the given term yet.
@@ -62,7 +67,9 @@ func (c *healthCache) report(term raft.Term, leader string, p membership.Policy)
 		h.Servers = append(h.Servers, server)
 	}
 	slices.SortFunc(h.Servers, func(a, b peers.ServerHealth) int { return strings.Compare(a.Name+a.ID, b.Name+b.ID) })
-	h.Voters, h.Needed, h.Margin = len(voters), membership.Majority(len(voters)), membership.Margin(voters)
+	h.Voters = len(voters)
+	h.Needed = membership.Majority(len(voters))
+	h.Margin = membership.Margin(voters)
 	return h, nil
 }
 

@@ -127,7 +127,9 @@ func (p *placement) applyPreference(ctx context.Context, s raft.Status) {
 		return
 	}
 	if s.Term != p.term {
-		p.term, p.commit, p.stableSince = s.Term, s.Commit, nil
+		p.term = s.Term
+		p.commit = s.Commit
+		p.stableSince = nil
 	}
 	maps.DeleteFunc(p.backoffs, func(id raft.PeerID, _ backoff) bool { return !s.Config.Contains(id) })
 	// A voter keeps up if it has the entries that were committed one iteration ago. A limit on the

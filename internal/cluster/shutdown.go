@@ -37,7 +37,9 @@ func (n *Node) ShutdownStatus(ctx context.Context) *peers.ShutdownStatus {
 	_, err := n.Raft.Read(ctx)
 	status := &peers.ShutdownStatus{Ready: err == nil}
 	if s := n.shutdown.Load(); s != nil {
-		status.Stopping, status.Elapsed, status.YieldsTo = true, time.Since(s.start), s.yieldsTo
+		status.Stopping = true
+		status.Elapsed = time.Since(s.start)
+		status.YieldsTo = s.yieldsTo
 	}
 	return status
 }
@@ -52,7 +54,9 @@ func (n *Node) ShutdownStatus(ctx context.Context) *peers.ShutdownStatus {
 func (n *Node) WaitSafeToStop(ctx context.Context) {
 	start := time.Now()
 	n.shutdown.Store(&shutdownState{start: start})
-	lastQuorum, timeout, nextLog := start, maxShutdownSpread, start
+	lastQuorum := start
+	timeout := maxShutdownSpread
+	nextLog := start
 	lastRollout := start // last time that a reachable voter was not stopping together with this node
 	for {
 		s, _, err := n.Raft.Status(ctx)

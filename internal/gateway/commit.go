@@ -63,7 +63,10 @@ type request struct {
 func (g *Gateway) Do(ctx context.Context, c *Caller, f func(tx *Txn) error) error {
 	ctx, cancel := context.WithTimeout(ctx, g.timeout)
 	defer cancel()
-	c.replyBy, c.acquired, c.gateway, c.suspendedAtStart = time.Time{}, nil, g, g.suspended()
+	c.replyBy = time.Time{}
+	c.acquired = nil
+	c.gateway = g
+	c.suspendedAtStart = g.suspended()
 	b, err := g.pool.get(ctx, c.Credential)
 	if err != nil {
 		return err

@@ -187,7 +187,9 @@ func (tx *Txn) Delete(name string) error {
 		return err
 	}
 	e.key, e.ttl = Key{}, 0
-	e.update.Action, e.update.Value, e.update.TTL = client.KeyCheck, nil, 0
+	e.update.Action = client.KeyCheck
+	e.update.Value = nil
+	e.update.TTL = 0
 	if e.update.InUse {
 		e.update.Action = client.KeyDelete
 	}
@@ -221,7 +223,9 @@ func (e *entry) write(action client.KeyAction, value []byte, ttl time.Duration) 
 		return fmt.Errorf("%w: a TTL of %v is not between %v and %d days",
 			client.ErrInvalid, ttl, locktypes.MinKeyTTL, locktypes.MaxLeaseTTL/(24*time.Hour))
 	}
-	e.update.Action, e.update.Value, e.update.TTL = action, value, ttl
+	e.update.Action = action
+	e.update.Value = value
+	e.update.TTL = ttl
 	e.key.Value, e.ttl = value, ttl
 	return nil
 }

@@ -45,7 +45,9 @@ func (r *request) readUnguarded(ctx context.Context, name string) (*entry, error
 		InUse: true, Left: h.Left, Deadline: h.KeyDeadline, Age: h.Since, Breaking: h.Broken != nil, Value: h.Value,
 	}
 	if h.Ended == client.EndUnknown {
-		state.Token, state.IsKey, state.Restored = h.Token, h.IsKey, h.Restored
+		state.Token = h.Token
+		state.IsKey = h.IsKey
+		state.Restored = h.Restored
 	}
 	if h.KeyDeadline == Forever || (h.Lease == client.LeaseID{} && h.Left == 0) {
 		state.Left = Forever
@@ -57,7 +59,9 @@ func (r *request) readUnguarded(ctx context.Context, name string) (*entry, error
 func (r *request) checkUnguardedReads(ctx context.Context, tx *Txn) error {
 	checks := tx.updates()
 	for i := range checks {
-		checks[i].Action, checks[i].TTL, checks[i].Value = client.KeyCheck, 0, nil
+		checks[i].Action = client.KeyCheck
+		checks[i].TTL = 0
+		checks[i].Value = nil
 	}
 	_, err := r.client.UpdateKeys(ctx, checks...)
 	if errors.Is(err, client.ErrNotHeld) {

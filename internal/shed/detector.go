@@ -51,7 +51,9 @@ func (d *detector) observe(now time.Time, s sample) {
 	if d.rises >= minRises && isHarmful {
 		d.keepShedding(now)
 	}
-	d.pending, d.dropped, d.nextRise = s.pending, 0, now.Add(riseInterval)
+	d.pending = s.pending
+	d.dropped = 0
+	d.nextRise = now.Add(riseInterval)
 }
 
 // hasRecovered reports whether the queue that caused the rises is gone. One fast request does not

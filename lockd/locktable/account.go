@@ -92,7 +92,9 @@ func (t *Table) addUsage(a *account, sessions, holds, waits int) {
 	if a.Sessions+a.Holds == 0 {
 		t.accounts[a.Name] = a
 	}
-	a.Sessions, a.Holds, a.Waits = a.Sessions+sessions, a.Holds+holds, a.Waits+waits
+	a.Sessions = a.Sessions + sessions
+	a.Holds = a.Holds + holds
+	a.Waits = a.Waits + waits
 	if a.Sessions+a.Holds == 0 {
 		delete(t.accounts, a.Name)
 	}
@@ -160,5 +162,7 @@ func (r *reader) account(a *Account) {
 	if name := r.Bytes(MaxAccountLen); string(name) != a.Name {
 		a.Name = string(name)
 	}
-	a.Sessions, a.Holds, a.Waits = uint32(r.Uint(1<<32-1)), uint32(r.Uint(1<<32-1)), uint32(r.Uint(1<<32-1))
+	a.Sessions = uint32(r.Uint(1<<32 - 1))
+	a.Holds = uint32(r.Uint(1<<32 - 1))
+	a.Waits = uint32(r.Uint(1<<32 - 1))
 }

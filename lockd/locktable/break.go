@@ -57,7 +57,10 @@ func (c *Break) appendTo(b []byte) []byte {
 }
 
 func (c *Break) read(r *reader) {
-	c.Name, c.Token, c.By, c.Reason = r.name(), r.Uint64(), string(r.bytes()), string(r.bytes())
+	c.Name = r.name()
+	c.Token = r.Uint64()
+	c.By = string(r.bytes())
+	c.Reason = string(r.bytes())
 	c.Grace, c.Now = r.Duration(), r.Bool()
 }
 
@@ -70,7 +73,11 @@ func (c *EndBroken) appendTo(b []byte) []byte {
 	return binary.AppendUvarint(session.AppendBytes(binary.AppendUvarint(b, c.Term), c.Name), c.Token)
 }
 
-func (c *EndBroken) read(r *reader) { c.Term, c.Name, c.Token = r.Uint64(), r.name(), r.Uint64() }
+func (c *EndBroken) read(r *reader) {
+	c.Term = r.Uint64()
+	c.Name = r.name()
+	c.Token = r.Uint64()
+}
 
 // BreakMark describes an operator's request to break a hold. By, Reason and Grace are copied from
 // the [Break] command.

@@ -142,7 +142,9 @@ func (r *reader) bytes() []byte { return r.Bytes(maxFieldLen) }
 func (r *reader) name() string { return r.intern(r.bytes()) }
 
 func (r *reader) request(req *Request) {
-	req.Session, req.Seq, req.Acked = r.Ref(), r.Uint64(), r.Uint64()
+	req.Session = r.Ref()
+	req.Seq = r.Uint64()
+	req.Acked = r.Uint64()
 	req.Seen = req.Seen[:0]
 	for range r.Uint(MaxAckedWaiters) {
 		req.Seen = append(req.Seen, r.Uint64())

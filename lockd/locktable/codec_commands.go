@@ -21,7 +21,9 @@ func (c *Open) appendTo(b []byte) []byte {
 
 func (c *Open) read(r *reader) {
 	r.Fixed(c.ID[:])
-	c.TTL, c.Grace, c.Metadata = r.Duration(), r.Duration(), r.bytes()
+	c.TTL = r.Duration()
+	c.Grace = r.Duration()
+	c.Metadata = r.bytes()
 }
 
 const kindClose kind = 2
@@ -105,7 +107,9 @@ func (c *Incarnate) read(r *reader) {
 	r.Fixed(c.Incarnation[:])
 	c.Seed = r.Uint64()
 	flags := r.Uint(flagDefaultEmbargo | flagExactSeed | flagResetEmbargo)
-	c.Wait, c.Exact, c.ResetEmbargo = r.Duration(), flags&flagExactSeed != 0, flags&flagResetEmbargo != 0
+	c.Wait = r.Duration()
+	c.Exact = flags&flagExactSeed != 0
+	c.ResetEmbargo = flags&flagResetEmbargo != 0
 	if flags&flagDefaultEmbargo != 0 {
 		c.Wait = -1
 	}
@@ -165,7 +169,9 @@ type acquireWithOptions struct{ *Acquire }
 
 func (c acquireWithOptions) read(r *reader) {
 	c.Acquire.read(r)
-	c.Priority, c.Count, c.Parent = r.Byte(), uint32(r.Uint(MaxSlots)), r.Uint64()
+	c.Priority = r.Byte()
+	c.Count = uint32(r.Uint(MaxSlots))
+	c.Parent = r.Uint64()
 }
 
 // acquireWithMinHold decodes an Acquire with a minimum hold time.
@@ -177,7 +183,10 @@ func (c acquireWithMinHold) read(r *reader) {
 }
 
 func (c *Acquire) read(r *reader) {
-	c.Priority, c.Count, c.Parent, c.MinHold = 0, 0, 0, 0
+	c.Priority = 0
+	c.Count = 0
+	c.Parent = 0
+	c.MinHold = 0
 	r.request(&c.Request)
 	c.Names = c.Names[:0]
 	for range r.Uint(MaxNames) {
@@ -188,9 +197,14 @@ func (c *Acquire) read(r *reader) {
 		c.Names = append(c.Names, name)
 	}
 	c.Mode, c.Limit = Mode(r.Byte()), uint32(r.Uint(math.MaxUint32))
-	c.Wait, c.Owner, c.Reentrant, c.Delay = r.Duration(), r.Uint64(), r.Bool(), r.Duration()
+	c.Wait = r.Duration()
+	c.Owner = r.Uint64()
+	c.Reentrant = r.Bool()
+	c.Delay = r.Duration()
 	r.Fixed(c.LeaseID[:])
-	c.LeaseTTL, c.Value, c.Metadata = r.Duration(), r.bytes(), r.bytes()
+	c.LeaseTTL = r.Duration()
+	c.Value = r.bytes()
+	c.Metadata = r.bytes()
 }
 
 const kindRelease kind = 7

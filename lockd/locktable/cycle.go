@@ -119,7 +119,10 @@ func (s *cycleSearch) find() []DeadlockStep {
 // search follows dependencies breadth first. It returns the index in s.visitOrder of the dependency
 // that leads back to the request, or -1.
 func (s *cycleSearch) search() int {
-	s.reached, s.visitOrder, s.followedUpTo, s.sawSlots = map[vertex]bool{}, nil, map[*lock]position{}, false
+	s.reached = map[vertex]bool{}
+	s.visitOrder = nil
+	s.followedUpTo = map[*lock]position{}
+	s.sawSlots = false
 	cycleEnd := -1
 	s.followWaiter(-1, s.request)
 	for i := 0; i < len(s.visitOrder) && !s.exhausted; i++ {

@@ -144,7 +144,10 @@ func (s *legacySearch) find() []DeadlockStep {
 // search follows dependencies breadth first. It returns the index in s.visitOrder of the dependency
 // that leads back to the request, or -1 if there is none or the search exceeds maxEdges.
 func (s *legacySearch) search() (cycleEnd int) {
-	s.reached, s.visitOrder, s.followedUpTo, cycleEnd = make(map[vertex]bool), nil, make(map[*lock]visitedPositions), -1
+	s.reached = make(map[vertex]bool)
+	s.visitOrder = nil
+	s.followedUpTo = make(map[*lock]visitedPositions)
+	cycleEnd = -1
 	s.follow(-1, s.request)
 	for i := 0; i < len(s.visitOrder); i++ {
 		if s.edges > maxEdges {

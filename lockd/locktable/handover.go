@@ -42,7 +42,10 @@ func (c *Nominate) appendTo(b []byte) []byte {
 
 func (c *Nominate) read(r *reader) {
 	r.request(&c.Request)
-	c.Name, c.Token, c.Successor, c.Waiter = r.name(), r.Uint64(), r.Uint64(), r.Uint64()
+	c.Name = r.name()
+	c.Token = r.Uint64()
+	c.Successor = r.Uint64()
+	c.Waiter = r.Uint64()
 }
 
 const kindReady kind = 19

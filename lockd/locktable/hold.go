@@ -256,7 +256,11 @@ func (t *Table) startLockDelay(h *hold, reason EndReason, delayEnd time.Duration
 	x := h.extra
 	t.unindexLease(h)
 	t.clearHolderState(h)
-	h.session, x.endReason, x.ttl, x.value, x.metadata = nil, reason, 0, nil, nil
+	h.session = nil
+	x.endReason = reason
+	x.ttl = 0
+	x.value = nil
+	x.metadata = nil
 	t.setHoldDeadline(h, delayEnd)
 	t.touch(h)
 }

@@ -78,8 +78,14 @@ func (t *Table) clearHolderState(h *hold) {
 	}
 	t.children.remove(d.parent, vertex{hold: h})
 	delete(t.brokenHolds, h.token)
-	d.parent, d.breakMark, d.successor, d.successorSeq = 0, nil, 0, 0
-	d.minHoldEnd, d.retryFailed, d.retainedReason, d.workEnd = 0, false, NotEnded, nil
+	d.parent = 0
+	d.breakMark = nil
+	d.successor = 0
+	d.successorSeq = 0
+	d.minHoldEnd = 0
+	d.retryFailed = false
+	d.retainedReason = NotEnded
+	d.workEnd = nil
 }
 
 // newHoldDetails returns the details for a new hold, or nil if it needs none.

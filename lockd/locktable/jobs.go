@@ -189,7 +189,10 @@ func (t *Table) removeJob(r *run) {
 func (r *run) setLastRun(h *hold, result Result, endTime time.Duration, unixMilli uint64) {
 	j := r.jobState()
 	r.job = j
-	j.token, j.result, j.endedAt, j.took = h.token, result, unixMilli, max(endTime-h.since, 0)
+	j.token = h.token
+	j.result = result
+	j.endedAt = unixMilli
+	j.took = max(endTime-h.since, 0)
 	if unixMilli == 0 && j.epoch != 0 {
 		j.endedAt = j.epoch + milliseconds(endTime)
 	}
@@ -271,7 +274,11 @@ func (j *job) appendTo(b []byte) []byte {
 
 func readJob(c *session.Cursor) *job {
 	j := &job{interval: c.Duration(), took: c.Duration(), isExclusive: c.Bool(), hasRepeated: c.Bool()}
-	j.countFrom, j.succeededAt, j.epoch, j.token, j.endedAt = c.Uint64(), c.Uint64(), c.Uint64(), c.Uint64(), c.Uint64()
+	j.countFrom = c.Uint64()
+	j.succeededAt = c.Uint64()
+	j.epoch = c.Uint64()
+	j.token = c.Uint64()
+	j.endedAt = c.Uint64()
 	_, j.result = readEnd(c)
 	j.result.Message = string(c.Bytes(locktypes.MaxMessageLen))
 	j.metadata, j.account = slices.Clone(c.Bytes(maxJobMetadata)), string(c.Bytes(MaxAccountLen))

@@ -21,7 +21,9 @@ func (t *Table) Key(name string, clock time.Duration) KeyState {
 		return s
 	}
 	first := &v.Holders[0]
-	s.Breaking, s.Metadata, s.Account = first.Broken != nil, first.Metadata, first.Account
+	s.Breaking = first.Broken != nil
+	s.Metadata = first.Metadata
+	s.Account = first.Account
 	if first.Until != 0 {
 		s.Left = max(first.Until-clock, 0)
 	}
@@ -31,7 +33,9 @@ func (t *Table) Key(name string, clock time.Duration) KeyState {
 	s.Token = first.Token
 	if first.IsKey {
 		h := t.locks[name].holder(first.Token)
-		s.IsKey, s.Value, s.Restored = true, first.Value, first.Restored
+		s.IsKey = true
+		s.Value = first.Value
+		s.Restored = first.Restored
 		s.Revision, s.Left = h.extra.keyRevision().id, h.extra.keyLeft(clock)
 		s.Deadline, s.Age = h.extra.expiresAt, max(clock-h.since, 0)
 		s.AcquiredAt, s.Owner = h.extra.keyRevision().acquiredAt, h.owner

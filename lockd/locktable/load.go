@@ -79,7 +79,9 @@ func (l *Loader) Add(r Record) error {
 	t := l.table
 	t.changes.scratch = append(append(t.changes.scratch[:0], r.Key...), r.Value...)
 	s := row.state()
-	s.hash, s.hashed, s.saved = session.Digest(t.changes.scratch), true, true
+	s.hash = session.Digest(t.changes.scratch)
+	s.hashed = true
+	s.saved = true
 	t.changes.sum = t.changes.sum.Plus(s.hash)
 	t.changes.count++
 	// The size of a hold or waiter depends on its locks, which Done resolves.
@@ -200,13 +202,18 @@ func (l *Loader) readHold(key []byte, c session.Cursor) (*hold, error) {
 	}
 	loaded := loadedHold{hold: h}
 	h.mode, h.index = Mode(c.Byte()), c.Uint64()
-	loaded.sessionIndex, h.owner, h.since = c.Uint64(), c.Uint64(), c.Duration()
+	loaded.sessionIndex = c.Uint64()
+	h.owner = c.Uint64()
+	h.since = c.Duration()
 	h.levels = uint32(c.Uint(math.MaxUint32))
 	loaded.names = readNames(&c)
 	if c.Bool() {
 		x := &holdExtra{isKey: isKey, revision: revision, delay: c.Duration()}
 		c.Fixed(x.leaseID[:])
-		x.ttl, x.expiresAt, x.takenFrom, x.endReason = c.Duration(), c.Duration(), c.Uint64(), readEndReason(&c)
+		x.ttl = c.Duration()
+		x.expiresAt = c.Duration()
+		x.takenFrom = c.Uint64()
+		x.endReason = readEndReason(&c)
 		x.value, x.metadata = bytes.Clone(c.Bytes(MaxValueLen)), bytes.Clone(c.Bytes(session.MaxMetadata))
 		if v >= holdWithAcquirer {
 			x.acquirer = c.Uint64()
@@ -293,7 +300,9 @@ func readHoldDetails(c *session.Cursor) *holdDetails {
 		}
 		s.slots = append(s.slots, uint32(c.Uint(maxSlotNumber)))
 	}
-	s.parent, s.successor, s.successorSeq = c.Uint64(), c.Uint64(), c.Uint64()
+	s.parent = c.Uint64()
+	s.successor = c.Uint64()
+	s.successorSeq = c.Uint64()
 	if c.Bool() {
 		s.breakMark = &BreakMark{
 			By:     string(c.Bytes(MaxOperatorLen)),
@@ -315,12 +324,16 @@ func (l *Loader) readWaiter(key []byte, c session.Cursor) (row, error) {
 	if v < recordVersion || v > waiterWithRetry {
 		return nil, fmt.Errorf("unknown record version %d", v)
 	}
-	index, priority, x := c.Uint64(), uint8(0), waiterExtra{}
+	index := c.Uint64()
+	priority := uint8(0)
+	x := waiterExtra{}
 	if finished := c.Bool(); finished {
 		w.outcome = readOutcome(&c)
 	} else {
 		w.mode, w.owner = Mode(c.Byte()), c.Uint64()
-		w.since, w.timeoutAt, w.delay = c.Duration(), c.Duration(), c.Duration()
+		w.since = c.Duration()
+		w.timeoutAt = c.Duration()
+		w.delay = c.Duration()
 		c.Fixed(x.leaseID[:])
 		x.ttl = c.Duration()
 		w.value, w.metadata = bytes.Clone(c.Bytes(MaxValueLen)), bytes.Clone(c.Bytes(session.MaxMetadata))
@@ -329,7 +342,9 @@ func (l *Loader) readWaiter(key []byte, c session.Cursor) (row, error) {
 			return nil, session.ErrRange
 		}
 		if v >= waiterWithOptions {
-			priority, w.count, x.parent = uint8(c.Uint(MaxPriority)), uint32(c.Uint(MaxSlots)), c.Uint64()
+			priority = uint8(c.Uint(MaxPriority))
+			w.count = uint32(c.Uint(MaxSlots))
+			x.parent = c.Uint64()
 		}
 		if v >= waiterWithMinHold {
 			x.minHold, x.retryFailed = c.Duration(), v == waiterWithRetry

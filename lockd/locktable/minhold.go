@@ -60,7 +60,9 @@ func (t *Table) mustRetain(h *hold, reason EndReason, endTime time.Duration) boo
 // The lease counts against the quotas of the session and its account, like any lease that the
 // session acquired.
 func (t *Table) retain(h *hold, reason EndReason, endTime time.Duration, workEnd *WorkEnd) {
-	c, x, minHoldEnd := h.session, h.extra, h.retainUntil()
+	c := h.session
+	x := h.extra
+	minHoldEnd := h.retainUntil()
 	for l := range h.locks {
 		if l.expanded != nil {
 			l.expanded.unindexHold(h)
@@ -101,7 +103,9 @@ func (t *Table) retainLease(h *hold, until time.Duration, workEnd *WorkEnd) {
 	t.leaseIDs.add(h, -1)
 	x.leaseID = x.leaseID.RetainedLease(h.token)
 	t.leaseIDs.add(h, 1)
-	x.delay, x.ttl, x.expiresAt = 0, until-h.since, until
+	x.delay = 0
+	x.ttl = until - h.since
+	x.expiresAt = until
 	t.deadlines.move(x.deadline, until)
 	t.keepWorkEnd(h, Released, t.clock, workEnd)
 	t.touch(h)

@@ -90,7 +90,9 @@ func (l *orderedList[T]) compact() {
 		}
 	}
 	clear(l.items[n:])
-	l.items, l.start, l.gaps = l.items[:n], 0, 0
+	l.items = l.items[:n]
+	l.start = 0
+	l.gaps = 0
 	if cap(l.items) > 4*compactThreshold && cap(l.items) > 4*n {
 		l.items = append([]listItem[T](nil), l.items...)
 	}

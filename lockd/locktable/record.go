@@ -293,7 +293,9 @@ func appendOutcome(b []byte, r *Reply) []byte {
 func readOutcome(c *session.Cursor) (r Reply) {
 	r.Code = Code(c.Byte())
 	r.Previous.How, r.PreviousResult = readEnd(c)
-	r.Index, r.Token, r.Floor = c.Uint64(), c.Uint64(), c.Uint64()
+	r.Index = c.Uint64()
+	r.Token = c.Uint64()
+	r.Floor = c.Uint64()
 	r.Deadline, r.Previous.Token = c.Duration(), c.Uint64()
 	return r
 }

@@ -146,7 +146,10 @@ func (l *Loader) readRevocation(key []byte, c session.Cursor) (row, error) {
 	if v < recordVersion || v > revocationWithOperator {
 		return nil, fmt.Errorf("unknown record version %d", v)
 	}
-	r.Session.Index, r.Token, r.At, r.Name = c.Uint64(), c.Uint64(), c.Duration(), string(c.Bytes(MaxNameLen))
+	r.Session.Index = c.Uint64()
+	r.Token = c.Uint64()
+	r.At = c.Duration()
+	r.Name = string(c.Bytes(MaxNameLen))
 	if v == revocationWithOperator {
 		r.By, r.Account = string(c.Bytes(MaxOperatorLen)), string(c.Bytes(MaxAccountLen))
 		r.Reason = string(c.Bytes(MaxReasonLen))

@@ -223,7 +223,10 @@ func (l *Loader) readRun(name string, c session.Cursor) (row, error) {
 	}
 	r := &run{name: name, job: j, pinned: version == runPinned}
 	_, r.result = readEnd(&c)
-	r.token, r.key, r.isJob, r.succeededAt = c.Uint64(), c.Uint64(), c.Bool(), c.Uint64()
+	r.token = c.Uint64()
+	r.key = c.Uint64()
+	r.isJob = c.Bool()
+	r.succeededAt = c.Uint64()
 	r.at = c.Duration()
 	if err := c.Close(); err != nil {
 		return nil, err

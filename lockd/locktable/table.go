@@ -142,8 +142,12 @@ func (t *Table) Apply(index, term uint64, data []byte) (Applied, error) {
 		t.events = nil
 	}
 	clear(t.timings)
-	t.effects, t.timings, t.events = t.effects[:0], t.timings[:0], t.events[:0]
-	t.cost, t.lastOrdinal, t.cycle = Cost{}, 0, nil
+	t.effects = t.effects[:0]
+	t.timings = t.timings[:0]
+	t.events = t.events[:0]
+	t.cost = Cost{}
+	t.lastOrdinal = 0
+	t.cycle = nil
 	if leaderTerm := termOf(cmd); leaderTerm != 0 && leaderTerm != term {
 		return Applied{Reply: Reply{Code: Ignored, Index: index}}, nil
 	}

@@ -59,7 +59,10 @@ func (u *Usage) Read(t *Table, records int) (more bool) {
 	}
 	for l := range t.catalog.allFrom(startName) {
 		if l != u.lock {
-			u.lock, u.token, u.pos, u.lockRead = l, 0, 0, false
+			u.lock = l
+			u.token = 0
+			u.pos = 0
+			u.lockRead = false
 		}
 		records = u.readLock(t, l, records)
 		if records <= 0 {

@@ -308,7 +308,11 @@ func (t *Table) appendHolder(list []Holder, l *lock, h *hold) []Holder {
 	}
 	if !t.isValid(h) && x.endReason == NotEnded {
 		reason, _ := t.endOf(h)
-		v.Session, v.Ended, v.Until, v.Value, v.Metadata = session.Ref{}, reason, t.blockedUntil(h), nil, nil
+		v.Session = session.Ref{}
+		v.Ended = reason
+		v.Until = t.blockedUntil(h)
+		v.Value = nil
+		v.Metadata = nil
 		v.Account = ""
 	}
 	for l := range h.locks {

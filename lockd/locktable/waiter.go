@@ -105,7 +105,10 @@ func (t *Table) finishWaiter(w *waiter, r Reply) {
 	t.addEffect(Effect{Kind: WaitEnded, Session: w.session.Ref(), Seq: w.seq, Reply: r})
 	t.recordWaitTime(w.locks[0].name, t.now-w.since, r.Code)
 	r.Behind, r.Slot = 0, 0 // These fields are not stored.
-	w.outcome, w.locks, w.value, w.metadata = r, nil, nil, nil
+	w.outcome = r
+	w.locks = nil
+	w.value = nil
+	w.metadata = nil
 	t.touch(w)
 }
 

@@ -155,7 +155,9 @@ func (s *storageTest) write(ws ...raft.Write) {
 
 func (s *storageTest) apply(w raft.Write) {
 	if w.Reset.Index != 0 {
-		s.base, s.lastReset, s.entries = w.Reset.Position, w.Reset, make([]raft.Entry, w.Reset.Index)
+		s.base = w.Reset.Position
+		s.lastReset = w.Reset
+		s.entries = make([]raft.Entry, w.Reset.Index)
 	}
 	if w.Hard != (raft.HardState{}) {
 		s.hard = w.Hard

@@ -211,7 +211,9 @@ func testUrgentOvertakesLogTraffic(t *transportTest) {
 
 func testRemovedPeer(t *transportTest) {
 	nodes := t.start(3)
-	a, b, c := nodes[0], nodes[1], nodes[2]
+	a := nodes[0]
+	b := nodes[1]
+	c := nodes[2]
 	for _, to := range []*transportNode{b, c} {
 		connect(t.T, a, to)
 	}
@@ -255,7 +257,9 @@ func testHints(t *transportTest) {
 	// Node a is closed. Node b only sends to a, and node c only receives from a, so the test checks
 	// that both an outbound and an inbound connection produce a hint. No peer is removed
 	// beforehand, because closing its connection would produce a hint too.
-	a, b, c := t.add(peerID(1)), t.add(peerID(2)), t.add(peerID(3))
+	a := t.add(peerID(1))
+	b := t.add(peerID(2))
+	c := t.add(peerID(3))
 	b.tr.SetPeers([]raft.Peer{{ID: a.id, Address: a.address}})
 	a.tr.SetPeers([]raft.Peer{{ID: c.id, Address: c.address}})
 	connect(t.T, a, c)

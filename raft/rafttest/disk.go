@@ -206,7 +206,9 @@ func (d *Disk) Crash() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.epoch++
-	d.powerOff, d.cutAt, d.failSyncAt = false, 0, 0
+	d.powerOff = false
+	d.cutAt = 0
+	d.failSyncAt = 0
 	for _, c := range d.pendingChanges {
 		if d.rand.IntN(2) == 0 {
 			c.apply(d.durableNames)

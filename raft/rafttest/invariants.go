@@ -179,7 +179,10 @@ func (c *checker) checkIteration(n *Node) {
 	if !status.Transfer.IsZero() && !status.Stateless && n.clock.read(c.world.now) >= n.transferDeadline {
 		c.world.Fail("%v is still transferring leadership to %v after the timeout", n, status.Transfer)
 	}
-	n.commit, n.lastIndex, n.applied, n.config = status.Commit, status.Last.Index, applied, status.Config
+	n.commit = status.Commit
+	n.lastIndex = status.Last.Index
+	n.applied = applied
+	n.config = status.Config
 	c.world.trace.mix(uint64(n.softState.Term), uint64(n.softState.Role), uint64(status.Commit),
 		uint64(status.Last.Index))
 }
@@ -283,4 +286,8 @@ func hasMajority(voters []raft.Peer, pred func(raft.PeerID) bool) bool {
 }
 
 // resetVolatile clears the record of n's volatile state when its process exits.
-func (c *checker) resetVolatile(n *Node) { n.lastIndex, n.applied, n.transferDeadline = 0, 0, 0 }
+func (c *checker) resetVolatile(n *Node) {
+	n.lastIndex = 0
+	n.applied = 0
+	n.transferDeadline = 0
+}

@@ -78,7 +78,9 @@ func (l *MemStorage) Write(ws []raft.Write) error {
 
 func (l *MemStorage) apply(w raft.Write) error {
 	if w.Reset.Index > 0 {
-		l.base, l.entries, l.logHashes = w.Reset, nil, nil
+		l.base = w.Reset
+		l.entries = nil
+		l.logHashes = nil
 		l.base.Installed = false
 		if l.logHashAt != nil {
 			l.baseHash = l.logHashAt(w.Reset.Position)

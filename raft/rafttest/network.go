@@ -67,7 +67,9 @@ func (nw *Network) Slow(from, to raft.NodeID, d time.Duration) {
 // Heal restores all links and removes their extra delays.
 func (nw *Network) Heal() {
 	for _, l := range nw.links {
-		l.cut, l.isPermanent, l.extraDelay = false, false, 0
+		l.cut = false
+		l.isPermanent = false
+		l.extraDelay = 0
 	}
 }
 

@@ -160,7 +160,9 @@ func (n *Node) Start() error {
 	n.clock.origin = time.Duration(w.rand.Int64N(int64(time.Hour)))
 	n.clock.start = w.now
 	opt := w.opt.Core
-	opt.ID, opt.Seed, opt.FirstRound = n.id, w.rand.Uint64(), w.rand.Uint64()>>1
+	opt.ID = n.id
+	opt.Seed = w.rand.Uint64()
+	opt.FirstRound = w.rand.Uint64() >> 1
 	meta := n.machine.Mark()
 	w.trace.record(w.now, n, "starts", fmt.Sprintf("%+v, log %d to %d/%d, state %d", state.Hard, state.Base.Index+1,
 		n.store.mem.last(), n.store.mem.lastPosition().Term, meta.Index))
@@ -417,8 +419,14 @@ func (n *Node) exit() {
 		n.world.coverage[Relayed] += int(n.router.Stats().Relayed)
 		n.world.coverage[RelayMissed] += int(n.router.Stats().Missed)
 	}
-	n.engine, n.router, n.inbox, n.deferredEvents = nil, nil, inbox{}, nil
-	n.loopScheduled, n.inLoop, n.paused, n.wakeAt = false, false, false, 0
+	n.engine = nil
+	n.router = nil
+	n.inbox = inbox{}
+	n.deferredEvents = nil
+	n.loopScheduled = false
+	n.inLoop = false
+	n.paused = false
+	n.wakeAt = 0
 	n.diskJob, n.applyJob = diskJob{}, applyJob{}
 	n.store.failSync, n.store.stalledUntil = false, 0
 	clear(n.callbacks)

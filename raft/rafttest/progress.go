@@ -29,7 +29,9 @@ const ProgressChecked = "progress with permanent faults"
 // RunProgress uses the default batch sizes and windows, so that the time for a follower to catch up
 // does not depend on its lag.
 func RunProgress(params Swarm) Report {
-	params.MaxAppendBytes, params.MaxInflight, params.MaxApplyBytes = 0, 0, 0
+	params.MaxAppendBytes = 0
+	params.MaxInflight = 0
+	params.MaxApplyBytes = 0
 	params.Network.InOrder = true
 	sim := &Sim{Swarm: params, workload: &registerWorkload{params: params}, checksProgress: true}
 	return sim.runAndReport(SimOptions{CommandID: RegisterCommandID})

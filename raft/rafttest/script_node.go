@@ -54,15 +54,21 @@ func (n *scriptNode) start() error {
 	if err != nil {
 		return fmt.Errorf("node %v: %w", n.id, err)
 	}
-	n.engine, n.commit, n.softState = e, 0, raft.SoftState{}
+	n.engine = e
+	n.commit = 0
+	n.softState = raft.SoftState{}
 	n.runUntilIdle()
 	return nil
 }
 
 // stop kills the node and discards its volatile state.
 func (n *scriptNode) stop() {
-	n.engine, n.pendingWrites, n.pendingApply = nil, nil, raft.ApplyJob{}
-	n.pendingInstall, n.snapshots, n.fetches = nil, nil, nil
+	n.engine = nil
+	n.pendingWrites = nil
+	n.pendingApply = raft.ApplyJob{}
+	n.pendingInstall = nil
+	n.snapshots = nil
+	n.fetches = nil
 }
 
 func (n *scriptNode) wake() {

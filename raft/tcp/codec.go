@@ -220,7 +220,9 @@ func decodeAppend(c *cursor, term raft.Term, ownsBody bool) (raft.Append, error)
 			return raft.Append{}, fmt.Errorf("entry %d of %d at %v cannot follow %v in term %d",
 				i+1, count, e.Position(), last, term)
 		}
-		a.Entries[i], last, b = e, e.Position(), rest
+		a.Entries[i] = e
+		last = e.Position()
+		b = rest
 	}
 	c.b = c.b[len(c.b)-len(b):]
 	return a, nil

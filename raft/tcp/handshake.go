@@ -109,7 +109,9 @@ func decodeHello(b []byte) (hello, error) {
 	c := cursor{b: b}
 	h := hello{kind: connType(c.u8())}
 	copy(h.cluster[:], c.take(len(h.cluster)))
-	h.from, h.to, h.bootID = c.peer(), c.peer(), c.u64()
+	h.from = c.peer()
+	h.to = c.peer()
+	h.bootID = c.u64()
 	h.address = string(c.take(int(c.u8())))
 	if !c.done() || h.kind < connMessages || h.kind > connRPC {
 		return hello{}, fmt.Errorf("%w: malformed hello (%d bytes, connection type %d)",
@@ -328,7 +330,10 @@ func clientTLS(config *tls.Config, address string) *tls.Config {
 
 // exchangeHello sends h with this node's identity and returns the identity of the listener.
 func (t *Transport) exchangeHello(pc *peerConn, h hello) (Identity, error) {
-	h.cluster, h.from, h.bootID, h.address = t.opts.Cluster, t.opts.Self, t.opts.Boot, t.opts.Advertise
+	h.cluster = t.opts.Cluster
+	h.from = t.opts.Self
+	h.bootID = t.opts.Boot
+	h.address = t.opts.Advertise
 	if _, err := pc.Write(h.encode()); err != nil {
 		return Identity{}, fmt.Errorf("%w: handshake: %w", raft.ErrUnreachable, err)
 	}

@@ -276,7 +276,10 @@ func (l *logLimiter) allow(code Code, now time.Time) (suppressed int, ok bool) {
 		l.suppressed++
 		return 0, false
 	}
-	suppressed, l.code, l.lastLogged, l.suppressed = l.suppressed, code, now, 0
+	suppressed = l.suppressed
+	l.code = code
+	l.lastLogged = now
+	l.suppressed = 0
 	return suppressed, true
 }
 

@@ -153,7 +153,10 @@ func (w *batchWriter) flush(pc *peerConn) error {
 
 func (w *batchWriter) reset() {
 	clear(w.vec)
-	w.vec, w.unwritten, w.vecEnd, w.buf = w.vec[:0], nil, 0, w.buf[:0]
+	w.vec = w.vec[:0]
+	w.unwritten = nil
+	w.vecEnd = 0
+	w.buf = w.buf[:0]
 	if cap(w.buf) > maxRetainedBytes {
 		w.buf = nil
 	}

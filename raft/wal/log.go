@@ -172,7 +172,9 @@ func (l *Log) startNextSegment(h header) error {
 // behind.
 func (l *Log) createSegment(h header) error {
 	records := l.batch.buf
-	h.identity, h.prevBatch, h.firstBatchSynced = l.identity, l.lastBatch, len(records) > 0
+	h.identity = l.identity
+	h.prevBatch = l.lastBatch
+	h.firstBatchSynced = len(records) > 0
 	f, err := l.spares.take(align(h.length() + int64(len(records)) + sealBytes))
 	if err != nil {
 		return fmt.Errorf("wal: allocate next segment: %w", wrapRetryable(err))

@@ -139,7 +139,9 @@ type tail struct {
 func findTail(s *segment) (tail, error) {
 	scan := newScanner(s)
 	t := tail{batch: s.prevBatch, start: scan.offset, end: scan.offset}
-	batch, complete, start := s.prevBatch, true, scan.offset
+	batch := s.prevBatch
+	complete := true
+	start := scan.offset
 	var recordErr recordError
 	for recordErr == "" {
 		r, err := scan.nextInSequence(batch, complete)

@@ -149,7 +149,9 @@ func (s *segment) readHeader(name string, number uint64) error {
 			fmt.Sprintf("header has segment number %d, which does not match the file name", s.number),
 		}
 	}
-	s.checksumSeed, s.size, s.end = s.seed(), size, n
+	s.checksumSeed = s.seed()
+	s.size = size
+	s.end = n
 	return nil
 }
 

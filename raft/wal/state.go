@@ -116,7 +116,9 @@ func (s *logState) truncate(from raft.Index) {
 
 // reset removes all entries and sets a new base.
 func (s *logState) reset(base boundary) {
-	s.base, s.last, s.runs = base.Position, base.Index, s.runs[:0]
+	s.base = base.Position
+	s.last = base.Index
+	s.runs = s.runs[:0]
 	s.configs = append(s.configs[:0], base.config)
 }
 

@@ -89,7 +89,9 @@ func applySecurity(config *lockd.Config) error {
 	if config.RaftTLS, err = peers.Peer(); err != nil {
 		return err
 	}
-	config.PeerTLS, config.CheckNode, config.AccessFile = config.RaftTLS, peers.CheckNode, s.path(accessFile)
+	config.PeerTLS = config.RaftTLS
+	config.CheckNode = peers.CheckNode
+	config.AccessFile = s.path(accessFile)
 	config.ClientTLS, err = clients.Server(peers)
 	return err
 }

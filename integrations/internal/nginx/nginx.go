@@ -89,7 +89,9 @@ func (p *Proxy) Start(config string) {
 	socket, err := p.listener.File()
 	check.OK(t, err)
 	var log strings.Builder
-	cmd.ExtraFiles, cmd.Env, cmd.Stderr = []*os.File{socket}, append(os.Environ(), "NGINX=3;"), &log
+	cmd.ExtraFiles = []*os.File{socket}
+	cmd.Env = append(os.Environ(), "NGINX=3;")
+	cmd.Stderr = &log
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) } // also stops the worker
 	check.OK(t, cmd.Start())
 	check.OK(t, socket.Close())

@@ -174,7 +174,9 @@ type raftPort struct {
 // of listener.
 func (b *bootstrap) startTransport(listener *handoffListener) (*raftPort, error) {
 	o := b.Transport
-	o.Cluster, o.Self, o.Listener = b.identity.Cluster(), b.identity.Peer(), listener
+	o.Cluster = b.identity.Cluster()
+	o.Self = b.identity.Peer()
+	o.Listener = listener
 	o.Events.Misdirected = b.Finder.recordCaller
 	o.Advertise = b.Advertise(listener.Addr())
 	t, err := tcp.New(o)

@@ -147,7 +147,11 @@ func (p *Participant) preparedPlan() (plan *nodestore.Plan) {
 // commit durably records that the node has a cluster.
 func (p *Participant) commit() error {
 	return p.withLock(func() error {
-		return p.update(func(id *nodestore.Identity) { id.Bootstrapped, id.Restored, id.PreparedPlan = true, nil, nil })
+		return p.update(func(id *nodestore.Identity) {
+			id.Bootstrapped = true
+			id.Restored = nil
+			id.PreparedPlan = nil
+		})
 	})
 }
 
@@ -178,7 +182,10 @@ func (p *Participant) join(c nodestore.ClusterID) error {
 				plan.Cluster, plan.Address, c)
 		}
 		return p.update(func(id *nodestore.Identity) {
-			id.Joins, id.Members, id.ClusterID, id.PreparedPlan = true, nil, c, nil
+			id.Joins = true
+			id.Members = nil
+			id.ClusterID = c
+			id.PreparedPlan = nil
 		})
 	})
 }

@@ -81,7 +81,10 @@ func toProblem(err error) *problem {
 	if errors.Is(err, client.ErrClosed) {
 		info, p.Detail = apitypes.LookupError(client.ErrUnavailable), errShuttingDown.Error()
 	}
-	p.Status, p.Code, p.ExitCode, p.Hint = info.Status, info.Code, info.ExitCode, info.Remedy
+	p.Status = info.Status
+	p.Code = info.Code
+	p.ExitCode = info.ExitCode
+	p.Hint = info.Remedy
 	return p
 }
 

@@ -68,7 +68,9 @@ func acquireOptions(m *wire.Acquire) AuditOptions {
 		MinHold:   m.MinHold.Milliseconds(),
 	}
 	job, _ := parseOptions(m.Options) // setOptions rejects an invalid list
-	o.RetryFailed, o.ExpectEvery, o.NotStarted = job.RetryFailed, job.ExpectEvery.Milliseconds(), job.NotStarted
+	o.RetryFailed = job.RetryFailed
+	o.ExpectEvery = job.ExpectEvery.Milliseconds()
+	o.NotStarted = job.NotStarted
 	if m.Wait == wire.Forever {
 		o.Wait = -1
 	}

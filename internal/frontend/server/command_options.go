@@ -26,7 +26,9 @@ func (s *Server) setOptions(cmd locktable.Command, list []wire.Option, arrivedAt
 		if slices.ContainsFunc(list, func(o wire.Option) bool { return o.Tag.IsForJobs() && !o.Droppable }) {
 			return s.versionRejection(locktable.VersionJobs, version)
 		}
-		o.RetryFailed, o.NotStarted, o.ExpectEvery = false, false, 0
+		o.RetryFailed = false
+		o.NotStarted = false
+		o.ExpectEvery = 0
 	}
 	if version < locktable.VersionOptions {
 		if slices.ContainsFunc(list, func(o wire.Option) bool { return !o.Droppable }) {

@@ -68,7 +68,9 @@ func toWireHolder(h locktable.Holder) wire.Holder {
 		holder.Slots = append(holder.Slots, n+1)
 	}
 	if b := h.Broken; b != nil {
-		holder.BrokenBy, holder.Reason, holder.BreakDeadline = b.By, b.Reason, b.At+b.Grace
+		holder.BrokenBy = b.By
+		holder.Reason = b.Reason
+		holder.BreakDeadline = b.At + b.Grace
 		holder.OperatorAccount = b.Account
 	}
 	return holder

@@ -247,7 +247,9 @@ func (k *keepAliveBatcher) takePendingLocked(now time.Time, l *link) (digests []
 	if len(k.pending)+len(k.disconnected) == 0 {
 		return nil, nil
 	}
-	refs, k.disconnected, k.lastFlush = k.disconnected, nil, now
+	refs = k.disconnected
+	k.disconnected = nil
+	k.lastFlush = now
 	var m *wire.Digest
 	var batch *keepAliveBatch
 	for ref, newest := range k.pending {

@@ -352,7 +352,9 @@ func (l *link) cancelClose() {
 func (l *link) failCommands() {
 	l.mu.Lock()
 	unsent, sent := l.queue, l.sentBatches
-	l.queue, l.sentBatches, l.failed = nil, nil, true
+	l.queue = nil
+	l.sentBatches = nil
+	l.failed = true
 	l.checkTimer.Stop()
 	if l.closeTimer != nil {
 		l.closeTimer.Stop()

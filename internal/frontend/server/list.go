@@ -35,7 +35,9 @@ type lister struct {
 // It scans only the prefixes that the caller may see. Hidden locks therefore do not affect the
 // cursor, the groups or the page boundaries.
 func (s *Server) list(t *locktable.Table, q *query, req *wire.List, reply *wire.ListReply) {
-	reply.Filtered, reply.Searched, reply.Grouped = req.FilterByHolder, req.Search != "", req.Delimiter != ""
+	reply.Filtered = req.FilterByHolder
+	reply.Searched = req.Search != ""
+	reply.Grouped = req.Delimiter != ""
 	now := time.Now()
 	// The cluster time lags if no leader has reported it, so the age also considers the local
 	// clock.
@@ -148,8 +150,12 @@ func (l *lister) summarize(lock locktable.ScannedLock, hold locktable.ActiveHold
 		HolderCount: uint64(max(held, 0)), WaiterCount: uint64(max(waiting, 0)),
 	}
 	if hold.Token != 0 && (l.req.WithHolder || l.req.FilterByHolder) {
-		s.Token, s.Session, s.HeldFor = hold.Token, hold.Session.PublicRef(), l.age(hold.Since)
-		s.Metadata, s.Account, s.Breaking = hold.Metadata, hold.Account, hold.Breaking
+		s.Token = hold.Token
+		s.Session = hold.Session.PublicRef()
+		s.HeldFor = l.age(hold.Since)
+		s.Metadata = hold.Metadata
+		s.Account = hold.Account
+		s.Breaking = hold.Breaking
 		s.Retained, s.Result = hold.Retained, hold.WorkEnd.OrZero().Result
 		if l.req.WithLiveness {
 			lease := locktable.Holder{Until: hold.Until, TTL: hold.TTL, Retained: hold.Retained}

@@ -51,7 +51,9 @@ func getLock(t *locktable.Table, req *wire.Get, clock time.Duration) (lock wire.
 	v.Holders = v.Holders[:min(len(v.Holders), int(min(req.MaxEntries, wire.MaxEntries)))]
 	for _, h := range v.Holders {
 		holder := toWireHolder(h)
-		holder.Retained, holder.IsKey, holder.Restored = h.Retained, h.IsKey, h.Restored
+		holder.Retained = h.Retained
+		holder.IsKey = h.IsKey
+		holder.Restored = h.Restored
 		if req.WithLiveness {
 			holder.Liveness = leaseLiveness(h, clock)
 		}

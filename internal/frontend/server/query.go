@@ -298,7 +298,9 @@ func (s *Server) status(ctx context.Context, req *wire.Status, withConsumers boo
 		locks, sessions, _ := t.Len()
 		m.Index, _ = t.Index()
 		m.ClusterVersion, m.EmbargoRemaining = t.Version(), t.EmbargoLeft()
-		m.Clock, m.Locks, m.Sessions = s.clockInView(t), uint64(locks), uint64(sessions)
+		m.Clock = s.clockInView(t)
+		m.Locks = uint64(locks)
+		m.Sessions = uint64(sessions)
 	})
 	return m, nil
 }

@@ -286,7 +286,9 @@ func effectTopic(e *locktable.Effect) (t topic, ok bool) {
 
 // effectEvent returns the message for an effect that has a topic.
 func effectEvent(applied replica.Applied, e *locktable.Effect, blockers *blockers) wire.Message {
-	ref, index, clock := e.Session, uint64(applied.Index), applied.Table.Clock()
+	ref := e.Session
+	index := uint64(applied.Index)
+	clock := applied.Table.Clock()
 	switch e.Kind {
 	case locktable.WaitEnded:
 		outcome := toWireOutcome(e.Reply)

@@ -84,7 +84,9 @@ func (x *execution) info(_ context.Context, args []string) (resp.Value, error) {
 // role implements ROLE.
 func (x *execution) role(context.Context, []string) (resp.Value, error) {
 	if x.conn.isDown() {
-		host, port, offset := resp.NewBulk(""), resp.NewInteger(0), resp.NewInteger(-1)
+		host := resp.NewBulk("")
+		port := resp.NewInteger(0)
+		offset := resp.NewInteger(-1)
 		return resp.NewArray(resp.NewBulk("slave"), host, port, resp.NewBulk("connect"), offset), nil
 	}
 	return resp.NewArray(resp.NewBulk("master"), resp.NewInteger(0), resp.NewArray()), nil

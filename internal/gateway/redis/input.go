@@ -121,7 +121,9 @@ func (s *stream) readIdle(b []byte) (int, error) {
 // readConn reads from the connection. No input arrives while a read waits, unless the process is
 // paused or overloaded.
 func (s *stream) readConn(b []byte) (int, error) {
-	start, before, timeout := s.pauses.now(), s.period, time.Until(s.due)
+	start := s.pauses.now()
+	before := s.period
+	timeout := time.Until(s.due)
 	n, err := s.in.Read(b)
 	end, after := s.pauses.current()
 	s.period = after

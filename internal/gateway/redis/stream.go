@@ -60,7 +60,9 @@ func newStream(conn net.Conn, pauses *pauseDetector) *stream {
 	s := &stream{conn: conn, in: socket.NewReader(conn), writer: socket.NewWriter(conn)}
 	now, period := pauses.current()
 	_, age := socket.IdleTimes(conn) // the connection may have waited to be accepted
-	s.pauses, s.period, s.emptyAt = pauses, period, now.Add(-age)
+	s.pauses = pauses
+	s.period = period
+	s.emptyAt = now.Add(-age)
 	s.reader = resp.NewReader(s)
 	return s
 }

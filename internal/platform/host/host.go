@@ -145,7 +145,10 @@ func (d *DiskCheck) measureLatency(ctx context.Context) (err error) {
 	}
 	slices.Sort(latencies)
 	n := len(latencies)
-	d.Records, d.P50, d.P99, d.Max = n, latencies[n/2], latencies[n*99/100-1], latencies[n-1]
+	d.Records = n
+	d.P50 = latencies[n/2]
+	d.P99 = latencies[n*99/100-1]
+	d.Max = latencies[n-1]
 	return nil
 }
 

@@ -393,7 +393,9 @@ func (g *guardian) reportExit(remaining []process) {
 		return
 	}
 	if len(remaining) > 0 {
-		g.exitEvent.Remaining, g.exitEvent.PID, g.exitEvent.Name = len(remaining), remaining[0].pid, remaining[0].name
+		g.exitEvent.Remaining = len(remaining)
+		g.exitEvent.PID = remaining[0].pid
+		g.exitEvent.Name = remaining[0].name
 	}
 	g.exitEvent.HasWork = slices.ContainsFunc(remaining, g.isWork)
 	g.sendEvent(*g.exitEvent)

@@ -73,7 +73,9 @@ func (m *meter) suspended() time.Duration {
 // error is within clockTolerance. It never overestimates the suspended time.
 func (m *meter) measure() (suspended time.Duration, accurate bool) {
 	for range 10 {
-		before, boot, after := m.read(awakeClock), m.read(bootClock), m.read(awakeClock)
+		before := m.read(awakeClock)
+		boot := m.read(bootClock)
+		after := m.read(awakeClock)
 		suspended = max(boot-after, 0)
 		if after-before <= clockTolerance {
 			return suspended, true

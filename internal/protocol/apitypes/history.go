@@ -177,7 +177,9 @@ func newPastHold(r *client.HoldRecord) PastHold {
 		hold.FreeAtMillis = r.FreeAt.UnixMilli()
 	}
 	if !r.Ended.IsZero() {
-		hold.EndedAt, hold.EndedMillis, hold.EndReason = FormatTime(r.Ended), r.Ended.UnixMilli(), r.How.String()
+		hold.EndedAt = FormatTime(r.Ended)
+		hold.EndedMillis = r.Ended.UnixMilli()
+		hold.EndReason = r.How.String()
 	}
 	return hold
 }

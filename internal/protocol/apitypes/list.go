@@ -130,7 +130,9 @@ func NewSession(info client.SessionInfo) Session {
 	if info.Locks == nil {
 		return s
 	}
-	s.Holds, s.Waits, s.More = []SessionHold{}, []SessionWait{}, info.Locks.More
+	s.Holds = []SessionHold{}
+	s.Waits = []SessionWait{}
+	s.More = info.Locks.More
 	for _, h := range info.Locks.Holds {
 		s.Holds = append(s.Holds, SessionHold{h.Names, h.Token, h.Mode.String(), Milliseconds(h.Age)})
 	}

@@ -163,7 +163,9 @@ func newHolder(h client.Holder) Holder {
 	}
 	holder.Liveness.Text = DescribeHolderLiveness(h)
 	if h.Retained != client.EndUnknown {
-		holder.Retained, holder.Result, holder.Worked = h.Retained.String(), NewResult(h.Result), Milliseconds(h.Worked)
+		holder.Retained = h.Retained.String()
+		holder.Result = NewResult(h.Result)
+		holder.Worked = Milliseconds(h.Worked)
 		holder.WorkedAtMost = IsWorkedUpperBound(h)
 	}
 	return holder

@@ -87,12 +87,17 @@ func newSchema(t reflect.Type, tag string) *schema {
 		s.kind, s.max = kindUint, math.MaxUint64>>(64-t.Bits())
 		s.number = numberKind(bits.TrailingZeros(uint(t.Bits() / 8)))
 	case reflect.Int64: // a non-negative time.Duration
-		s.kind, s.max, s.number = kindUint, math.MaxInt64, numberSigned
+		s.kind = kindUint
+		s.max = math.MaxInt64
+		s.number = numberSigned
 	case reflect.String:
 		s.kind = kindString
 		s.parseLimit(t, tag)
 	case reflect.Array:
-		s.kind, s.min, s.max, s.isArray = kindBytes, uint64(t.Len()), uint64(t.Len()), true
+		s.kind = kindBytes
+		s.min = uint64(t.Len())
+		s.max = uint64(t.Len())
+		s.isArray = true
 	case reflect.Slice:
 		s.initSlice(t, tag)
 	case reflect.Struct:
@@ -116,7 +121,10 @@ func newSchema(t reflect.Type, tag string) *schema {
 
 func (s *schema) initSlice(t reflect.Type, tag string) {
 	if t == traceContextType {
-		s.kind, s.min, s.max, s.allowEmpty = kindBytes, traceContextLen, traceContextLen, true
+		s.kind = kindBytes
+		s.min = traceContextLen
+		s.max = traceContextLen
+		s.allowEmpty = true
 		return
 	}
 	outerTag, elemTag, _ := strings.Cut(tag, ",")

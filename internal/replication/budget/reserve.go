@@ -59,7 +59,9 @@ func (s *State) classify(command []byte) (isLargeSession, outlivesSession bool) 
 	case *locktable.SetValue:
 		request, outlivesSession = c.Request, c.LeaseID != [16]byte{}
 	case *locktable.UpdateKeys:
-		request, owner, outlivesSession = c.Request, c.Guard.Owner, true
+		request = c.Request
+		owner = c.Guard.Owner
+		outlivesSession = true
 	default:
 		return false, true
 	}

@@ -62,7 +62,9 @@ func (l *leadership) startRaise(ctx context.Context) {
 	}
 	isAwaited := len(l.queuedProposals) > 0 || g.changed != nil
 	if isAwaited || g.raisedIn != l.core {
-		g.raising, g.raisedIn, g.hasGap = true, l.core, false
+		g.raising = true
+		g.raisedIn = l.core
+		g.hasGap = false
 		l.wg.Go(func() { l.raise(ctx) })
 	}
 }

@@ -94,7 +94,9 @@ func (r *Replica) applyOne(e raft.Entry, now time.Time, outcome *Outcome) error 
 			}
 		}
 		event.Data, event.Account = e.Data(), applied.Account
-		event.Effects, event.Timings, event.Events = applied.Effects, applied.Timings, applied.Events
+		event.Effects = applied.Effects
+		event.Timings = applied.Timings
+		event.Events = applied.Events
 	case raft.KindConfig:
 		config, err := raft.DecodeConfig(e.Index(), e.Data())
 		if err != nil {
@@ -130,6 +132,8 @@ func (r *Replica) cutChangeSet() (full bool) {
 
 // cloneConfig returns a deep copy of c, which the store may retain.
 func cloneConfig(c raft.Config) raft.Config {
-	c.Voters, c.Outgoing, c.Learners = slices.Clone(c.Voters), slices.Clone(c.Outgoing), slices.Clone(c.Learners)
+	c.Voters = slices.Clone(c.Voters)
+	c.Outgoing = slices.Clone(c.Outgoing)
+	c.Learners = slices.Clone(c.Learners)
 	return c
 }

@@ -42,7 +42,10 @@ func (i *installation) Commit() error {
 		return fmt.Errorf("replica: %w", err)
 	}
 	r.mu.Lock()
-	r.table, r.meta, r.lastCutIndex, r.started = i.table, i.head.SnapshotMeta, i.head.Index, true
+	r.table = i.table
+	r.meta = i.head.SnapshotMeta
+	r.lastCutIndex = i.head.Index
+	r.started = true
 	r.mu.Unlock()
 	if r.opts.Installed != nil {
 		r.opts.Installed()

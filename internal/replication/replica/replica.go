@@ -158,7 +158,9 @@ func Open(opts Options) (*Replica, error) {
 	if err != nil {
 		return nil, fmt.Errorf("replica: load state: %w", err)
 	}
-	r.table, r.meta, r.lastCutIndex = table, head.SnapshotMeta, head.Index
+	r.table = table
+	r.meta = head.SnapshotMeta
+	r.lastCutIndex = head.Index
 	r.waiters.advance(head.Index)
 	return r, nil
 }
@@ -246,7 +248,9 @@ func (r *Replica) Recover() (bool, error) {
 	}
 	r.log.Warn("checkpoint is older than the log; restored the backup", slog.Uint64("copy", uint64(head.Index)))
 	r.mu.Lock()
-	r.table, r.meta, r.lastCutIndex = table, head.SnapshotMeta, head.Index
+	r.table = table
+	r.meta = head.SnapshotMeta
+	r.lastCutIndex = head.Index
 	r.mu.Unlock()
 	r.waiters.advance(head.Index)
 	return true, nil

@@ -128,7 +128,9 @@ func (d *Disk) copyChanges(dst, src *badger.DB, sinceTS uint64) (uint64, error) 
 	txn := src.NewTransaction(false)
 	defer txn.Discard()
 	o := badger.DefaultIteratorOptions
-	o.PrefetchValues, o.AllVersions, o.SinceTs = false, true, sinceTS
+	o.PrefetchValues = false
+	o.AllVersions = true
+	o.SinceTs = sinceTS
 	changes := txn.NewIterator(o)
 	defer changes.Close()
 	dstTxn := dst.NewTransaction(true)
@@ -151,7 +153,9 @@ func (d *Disk) copyChanges(dst, src *badger.DB, sinceTS uint64) (uint64, error) 
 			if err := d.commitCopy(dst, dstTxn); err != nil {
 				return 0, err
 			}
-			dstTxn, records, size = dst.NewTransaction(true), 1, 0
+			dstTxn = dst.NewTransaction(true)
+			records = 1
+			size = 0
 		}
 		size += n
 		if item.IsDeletedOrExpired() {

@@ -64,7 +64,9 @@ func (d *Disk) Load(add func(Record) error) error {
 	}
 	defer d.finishWrite()
 	d.mu.Lock()
-	g, head, loaded := d.current, d.head, d.loaded
+	g := d.current
+	head := d.head
+	loaded := d.loaded
 	d.mu.Unlock()
 	if loaded {
 		return fmt.Errorf("%w: Load called twice", ErrOutOfOrder)

@@ -124,7 +124,9 @@ func (s *Memory) Load(add func(Record) error) error {
 		s.loaded = true
 		switch {
 		case err != nil:
-			m.current, m.corrupt, m.quarantined = contents{}, false, true
+			m.current = contents{}
+			m.corrupt = false
+			m.quarantined = true
 		case m.current.head.Index > 0:
 			m.quarantined = false
 		case m.quarantined:
@@ -277,7 +279,9 @@ func (s *memoryStaged) Commit() error {
 		if err := s.store.crashPoint(BeforeCommit); err != nil {
 			return err
 		}
-		m.current, m.quarantined, m.corrupt = s.state, false, false
+		m.current = s.state
+		m.quarantined = false
+		m.corrupt = false
 		s.finished, s.store.loaded = true, true
 		return s.store.crashPoint(AfterCommit)
 	})

@@ -179,7 +179,9 @@ func (d *Disk) activate(gen *generation, head Head) {
 	prev := d.current
 	prev.obsolete = true
 	unused := prev.refCount == 0
-	d.current, d.head, d.loaded = gen, head, true
+	d.current = gen
+	d.head = head
+	d.loaded = true
 	d.mu.Unlock()
 	if unused {
 		d.drop(prev)

@@ -109,6 +109,8 @@ func (s *stream) encodeBlock() {
 
 // close closes the source. Later reads return ErrClosed.
 func (s *stream) close() {
-	s.err, s.offset, s.out = ErrClosed, 0, nil
+	s.err = ErrClosed
+	s.offset = 0
+	s.out = nil
 	s.src.close()
 }

@@ -72,7 +72,9 @@ func (c *clockMap) observe(p Position, previous time.Duration, now, notBefore in
 	}
 	switch lag := now - int64(p.Clock); {
 	case e.lag == 0 || lag < e.lag-int64(minCorrection):
-		e.lag, e.exact, c.dirty = lag, e.exact || notBefore != 0, true
+		e.lag = lag
+		e.exact = e.exact || notBefore != 0
+		c.dirty = true
 		// A late entry can look like a pause. Remove the epoch that it started.
 		if n := len(c.epochs); n > 1 {
 			if prev := &c.epochs[n-2]; prev.term == e.term && time.Duration(lag-prev.lag).Abs() < minPause {
@@ -82,7 +84,9 @@ func (c *clockMap) observe(p Position, previous time.Duration, now, notBefore in
 	case notBefore-int64(p.Clock)-e.lag >= int64(minPause):
 		c.add(epoch{term: p.Term, start: min(previous, p.Clock) + 1, lag: lag, exact: true})
 	case !e.exact && notBefore != 0:
-		e.lag, e.exact, c.dirty = min(e.lag, lag), true, true
+		e.lag = min(e.lag, lag)
+		e.exact = true
+		c.dirty = true
 	}
 }
 

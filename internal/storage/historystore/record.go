@@ -99,7 +99,10 @@ func (r *Record) combine(other *Record) {
 	r.Waited, r.FirstBreak = max(r.Waited, other.Waited), cmp.Or(r.FirstBreak, other.FirstBreak)
 	r.WaitKnown = r.WaitKnown || other.WaitKnown
 	if !r.hasWorkEnd() { // the record may be from an older node
-		r.Result, r.Liveness, r.Retained, r.Worked = other.Result, other.Liveness, other.Retained, other.Worked
+		r.Result = other.Result
+		r.Liveness = other.Liveness
+		r.Retained = other.Retained
+		r.Worked = other.Worked
 	}
 }
 
@@ -254,7 +257,9 @@ func (d *decoder) next(r *rawRecord) bool {
 		return false
 	}
 	head := d.fixed(3)
-	r.kind, r.endReason, r.flags = Kind(head[0]), locktable.EndReason(head[1]), head[2]
+	r.kind = Kind(head[0])
+	r.endReason = locktable.EndReason(head[1])
+	r.flags = head[2]
 	r.ended = d.int64()
 	r.began = r.ended - d.varint()
 	r.name, r.body = d.bytes(), d.bytes()
@@ -288,7 +293,10 @@ func (raw *rawRecord) decode() (*Record, bool) {
 	}
 	d := decoder{data: raw.body}
 	if r.Kind.isSummary() {
-		r.Minute, r.Count, r.Total, r.Longest = d.uvarint(), d.uvarint(), d.duration(), d.duration()
+		r.Minute = d.uvarint()
+		r.Count = d.uvarint()
+		r.Total = d.duration()
+		r.Longest = d.duration()
 		if len(d.data) > 0 {
 			r.Waited, r.LongestWait = d.duration(), d.duration()
 		}
@@ -298,7 +306,10 @@ func (raw *rawRecord) decode() (*Record, bool) {
 		return r, !d.failed
 	}
 	r.Mode = locktable.Mode(d.fixed(1)[0])
-	r.Token, r.Waited, r.Seq, r.Outcome = d.uvarint(), d.duration(), d.uvarint(), locktable.Code(d.uvarint())
+	r.Token = d.uvarint()
+	r.Waited = d.duration()
+	r.Seq = d.uvarint()
+	r.Outcome = locktable.Code(d.uvarint())
 	r.Metadata, r.Account = append([]byte(nil), d.bytes()...), string(d.bytes())
 	if raw.flags&flagSession != 0 {
 		r.Session = session.Ref{ID: session.ID(d.fixed(len(session.ID{}))), Index: d.uvarint()}

@@ -273,7 +273,10 @@ func (r *recorder) enqueue(p Position, t tier, rec *Record, e *locktable.Event) 
 		r.drop(p, t, &r.overflowed)
 		return
 	}
-	rec.Session, rec.Mode, rec.Metadata, rec.Account = r.publicRef(e.Session), e.Mode, e.Metadata, e.Account
+	rec.Session = r.publicRef(e.Session)
+	rec.Mode = e.Mode
+	rec.Metadata = e.Metadata
+	rec.Account = e.Account
 	rec.Seq = e.Seq
 	if e.Broken != nil {
 		rec.Break, rec.FirstBreak = r.newBreak(e.Broken), r.firstBreak(e.Token, e.Broken)

@@ -54,7 +54,9 @@ func (m samples) add(name string, t tier, s sample) {
 
 // evict removes the lock with the fewest holds among a few arbitrary locks.
 func (m samples) evict() {
-	victim, fewest, seen := "", maxSamples+1, 0
+	victim := ""
+	fewest := maxSamples + 1
+	seen := 0
 	for name, list := range m {
 		if len(list) < fewest {
 			victim, fewest = name, len(list)

@@ -70,7 +70,9 @@ func (f *quietFilter) admit(name string, isFailure bool, ended time.Time) bool {
 // appendFamily appends name without the words that look like IDs: those that contain a digit or
 // consist of hexadecimal digits. For example, "orders/17" and "orders/beef" become "orders/".
 func appendFamily(b []byte, name string) []byte {
-	start, hasDigit, isHex := 0, false, true
+	start := 0
+	hasDigit := false
+	isHex := true
 	for i := 0; i <= len(name); i++ {
 		if i < len(name) {
 			if c := name[i]; '0' <= c && c <= '9' {
@@ -85,7 +87,9 @@ func appendFamily(b []byte, name string) []byte {
 			start = i
 		}
 		b = append(b, name[start:min(i+1, len(name))]...)
-		start, hasDigit, isHex = i+1, false, true
+		start = i + 1
+		hasDigit = false
+		isHex = true
 	}
 	return b
 }

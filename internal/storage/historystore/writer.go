@@ -196,7 +196,9 @@ func (w *writer) writeFrames(t tier) (more bool, err error) {
 		w.startedAt[t] = time.Time{}
 		return false, err
 	}
-	seg.Size, seg.Modified, seg.index = seg.Size+int64(len(w.buffer)), now, seg.index.with(frames[:n])
+	seg.Size = seg.Size + int64(len(w.buffer))
+	seg.Modified = now
+	seg.index = seg.index.with(frames[:n])
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.recorder.queues[t].pop(n)

@@ -56,7 +56,9 @@ func reconcile(id Identity, cfg IdentityConfig) (Identity, error) {
 		return id, nil // The node keeps trying to join, now via the listed addresses.
 	case id.Restored != nil && hasPeers:
 		// The restored node creates the cluster alone, and the other nodes join it.
-		id.Joins, id.ClusterID, id.Members = true, id.Cluster(), nil
+		id.Joins = true
+		id.ClusterID = id.Cluster()
+		id.Members = nil
 		return id, nil
 	case !id.Bootstrapped && hasPeers:
 		return NewIdentity(cfg), nil // The node has never voted or stored an entry.

@@ -242,7 +242,9 @@ func (r *recovery) stageState(ctx context.Context, src *source, staged *nodestor
 }
 
 func (r *recovery) setResult(info SnapshotInfo, embargo time.Duration) {
-	r.result.Locks, r.result.Sessions, r.result.KeysWithoutExpiry = info.Locks, info.Sessions, info.KeysWithoutExpiry
+	r.result.Locks = info.Locks
+	r.result.Sessions = info.Sessions
+	r.result.KeysWithoutExpiry = info.KeysWithoutExpiry
 	r.result.Token, r.result.RemainingEmbargo = info.Token, info.RemainingEmbargo
 	r.result.Wait, r.result.WaitFor = embargo > 0, embargo
 }

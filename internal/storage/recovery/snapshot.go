@@ -49,7 +49,9 @@ type SnapshotInfo struct {
 
 // setFromTable sets the fields that are derived from the lock table.
 func (i *SnapshotInfo) setFromTable(t *locktable.Table) {
-	i.Clock, i.Token, i.RemainingEmbargo = t.Clock(), t.Counter(), t.EmbargoLeft()
+	i.Clock = t.Clock()
+	i.Token = t.Counter()
+	i.RemainingEmbargo = t.EmbargoLeft()
 	i.Locks, i.Sessions, _ = t.Len()
 	i.Incarnation, _ = t.Incarnation()
 	i.KeysWithoutExpiry = countKeysWithoutExpiry(t)

@@ -128,7 +128,9 @@ func (p *historyParser) parseOperation(recordType string, id uint64, at int64, t
 	if err := json.Unmarshal([]byte(text), &o); err != nil {
 		return err
 	}
-	o.Process, o.ID, o.Call = p.process, id, at
+	o.Process = p.process
+	o.ID = id
+	o.Call = at
 	if recordType == "end" {
 		i, ok := p.pending[id]
 		if !ok {

@@ -217,7 +217,9 @@ func (rp *replayer) checkRead(op *readOp) {
 	case *wire.CheckTokens:
 		got, ok := op.reply.(*wire.TokensReply)
 		for i := 0; ok && i < min(len(query.Tokens), len(got.Checks)); i++ {
-			name, token, validity := query.Tokens[i].Name, query.Tokens[i].Token, got.Checks[i].Validity
+			name := query.Tokens[i].Name
+			token := query.Tokens[i].Token
+			validity := got.Checks[i].Validity
 			if want := rp.model.CheckToken(name, token); uint8(want) != uint8(validity) {
 				text := fmt.Sprintf("token %d of %s was reported as %v, which differs from the model at entry %d",
 					token, name, validity, op.index)

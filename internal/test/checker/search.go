@@ -197,7 +197,9 @@ func (b *stepBuilder) addSuccessful(o *Operation) {
 		b.knownTokens[o.Token], b.earliestEnd[o.Token] = true, o.Call
 	case HandOver:
 		x.kind, x.oldToken = stepHandOver, o.Previous
-		b.knownTokens[o.Token], b.earliestEnd[o.Token], b.releasedTokens[o.Previous] = true, o.Call, true
+		b.knownTokens[o.Token] = true
+		b.earliestEnd[o.Token] = o.Call
+		b.releasedTokens[o.Previous] = true
 	case Release:
 		if b.reentries[o.Token] > 0 {
 			b.reentries[o.Token]--

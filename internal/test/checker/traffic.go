@@ -170,7 +170,9 @@ func (t *traffic) addResponse(f *Frame, inFlight map[callID]*request, reads map[
 		list := t.renewals[sessionRef(m.Session)]
 		for i := len(list) - 1; i >= 0; i-- { // search backward: the match is usually recent
 			if list[i].number == m.Number {
-				list[i].received, list[i].status, list[i].index = f.Time, m.Result, m.Index
+				list[i].received = f.Time
+				list[i].status = m.Result
+				list[i].index = m.Index
 				break
 			}
 		}
@@ -179,7 +181,9 @@ func (t *traffic) addResponse(f *Frame, inFlight map[callID]*request, reads map[
 
 func (t *traffic) finishRead(f *Frame, id, index uint64, reads map[callID]*readOp) {
 	if req := reads[callID{f.Process, f.Conn, id}]; req != nil {
-		req.received, req.index, req.reply = f.Time, index, f.Message
+		req.received = f.Time
+		req.index = index
+		req.reply = f.Message
 		t.reads = append(t.reads, req)
 		delete(reads, callID{f.Process, f.Conn, id})
 	}
@@ -206,12 +210,18 @@ func sessionRef(ref wire.Ref) session.Ref { return session.Ref{ID: ref.ID, Index
 // reports false if m is not a command.
 func messageKey(m wire.Message) (key commandKey, requestID uint64, ok bool) {
 	key.kind = m.Type()
-	setSession := func(req *wire.Request) { key.id, key.index, key.seq = req.Session.ID, req.Session.Index, req.Seq }
+	setSession := func(req *wire.Request) {
+		key.id = req.Session.ID
+		key.index = req.Session.Index
+		key.seq = req.Seq
+	}
 	switch m := m.(type) {
 	case *wire.Open:
 		key.id, requestID = m.Session, m.ID
 	case *wire.Close:
-		key.id, key.index, requestID = m.Session.ID, m.Session.Index, m.ID
+		key.id = m.Session.ID
+		key.index = m.Session.Index
+		requestID = m.ID
 	case *wire.Acquire:
 		setSession(&m.Request)
 		requestID = m.ID
@@ -225,11 +235,20 @@ func messageKey(m wire.Message) (key commandKey, requestID uint64, ok bool) {
 		setSession(&m.Request)
 		requestID = m.ID
 	case *wire.RenewLease:
-		key.id, key.index, key.args, requestID = m.Lease, m.Token, fmt.Sprint(m.Name, m.TTL), m.ID
+		key.id = m.Lease
+		key.index = m.Token
+		key.args = fmt.Sprint(m.Name, m.TTL)
+		requestID = m.ID
 	case *wire.ReleaseLease:
-		key.id, key.index, key.args, requestID = m.Lease, m.Token, m.Name, m.ID
+		key.id = m.Lease
+		key.index = m.Token
+		key.args = m.Name
+		requestID = m.ID
 	case *wire.TakeLease:
-		key.id, key.index, key.args, requestID = m.Lease, m.Token, fmt.Sprint(m.Name, m.TTL, m.NewLease), m.ID
+		key.id = m.Lease
+		key.index = m.Token
+		key.args = fmt.Sprint(m.Name, m.TTL, m.NewLease)
+		requestID = m.ID
 	default:
 		return key, 0, false
 	}
@@ -240,13 +259,18 @@ func messageKey(m wire.Message) (key commandKey, requestID uint64, ok bool) {
 // tracked.
 func logKey(cmd locktable.Command) (key commandKey, ok bool) {
 	setSession := func(kind wire.Type, req *locktable.Request) {
-		key.kind, key.id, key.index, key.seq = kind, req.Session.ID, req.Session.Index, req.Seq
+		key.kind = kind
+		key.id = req.Session.ID
+		key.index = req.Session.Index
+		key.seq = req.Seq
 	}
 	switch c := cmd.(type) {
 	case *locktable.Open:
 		key.kind, key.id = wire.TypeOpen, c.ID
 	case *locktable.Close:
-		key.kind, key.id, key.index = wire.TypeClose, c.Session.ID, c.Session.Index
+		key.kind = wire.TypeClose
+		key.id = c.Session.ID
+		key.index = c.Session.Index
 	case *locktable.Acquire:
 		setSession(wire.TypeAcquire, &c.Request)
 	case *locktable.Release:
@@ -256,11 +280,20 @@ func logKey(cmd locktable.Command) (key commandKey, ok bool) {
 	case *locktable.SetValue:
 		setSession(wire.TypeSetValue, &c.Request)
 	case *locktable.RenewLease:
-		key.kind, key.id, key.index, key.args = wire.TypeRenewLease, c.ID, c.Token, fmt.Sprint(c.Name, c.TTL)
+		key.kind = wire.TypeRenewLease
+		key.id = c.ID
+		key.index = c.Token
+		key.args = fmt.Sprint(c.Name, c.TTL)
 	case *locktable.ReleaseLease:
-		key.kind, key.id, key.index, key.args = wire.TypeReleaseLease, c.ID, c.Token, c.Name
+		key.kind = wire.TypeReleaseLease
+		key.id = c.ID
+		key.index = c.Token
+		key.args = c.Name
 	case *locktable.TakeLease:
-		key.kind, key.id, key.index, key.args = wire.TypeTakeLease, c.ID, c.Token, fmt.Sprint(c.Name, c.TTL, c.NewID)
+		key.kind = wire.TypeTakeLease
+		key.id = c.ID
+		key.index = c.Token
+		key.args = fmt.Sprint(c.Name, c.TTL, c.NewID)
 	default:
 		return key, false
 	}

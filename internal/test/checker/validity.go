@@ -125,7 +125,9 @@ func holdIntervals(operations []Operation, deadlines map[uint64]int64) []*holdIn
 					end:     deadlines[o.Token],
 				}
 				if prev := byToken[o.Previous]; o.Kind == HandOver && prev != nil {
-					iv.keys, iv.mode, iv.limit = prev.keys, prev.mode, prev.limit
+					iv.keys = prev.keys
+					iv.mode = prev.mode
+					iv.limit = prev.limit
 				}
 				byToken[o.Token] = iv
 			}

@@ -158,5 +158,7 @@ func (d *driver) enableTLS(connect *Request) {
 		fx.must(os.WriteFile(file, pem, 0o600))
 		return file
 	}
-	connect.CAFile, connect.CertFile, connect.KeyFile = write(ca.CertPEM), write(worker.CertPEM), write(worker.KeyPEM)
+	connect.CAFile = write(ca.CertPEM)
+	connect.CertFile = write(worker.CertPEM)
+	connect.KeyFile = write(worker.KeyPEM)
 }

@@ -88,7 +88,9 @@ func (fx *fixture) startTLSWorker() *tlsWorker {
 	d := fx.startDriver()
 	connect := d.connectRequest(longTTL)
 	connect.Endpoints = node.Endpoints()
-	connect.CAFile, connect.CertFile, connect.KeyFile = node.CAFile, node.CertFile, node.KeyFile
+	connect.CAFile = node.CAFile
+	connect.CertFile = node.CertFile
+	connect.KeyFile = node.KeyFile
 	d.call(connect)
 	return &tlsWorker{driver: d, node: node, hold: d.call(Request{Op: "campaign", Name: "a", Value: "first"})}
 }

@@ -40,7 +40,10 @@ type fixture struct {
 
 func (fx *fixture) startCluster(nodes int, accessFile string, options ...func(int, *lockd.Config)) {
 	fx.cluster = testcluster.Start(fx.T, nodes, append(options, func(_ int, c *lockd.Config) {
-		c.Memory, c.DataDir, c.Disk, c.AccessFile = true, "", &lockd.MemoryDisk{}, accessFile
+		c.Memory = true
+		c.DataDir = ""
+		c.Disk = &lockd.MemoryDisk{}
+		c.AccessFile = accessFile
 	})...)
 	fx.cluster.WaitUpgraded()
 	fx.connectOther(client.Config{})
@@ -48,7 +51,9 @@ func (fx *fixture) startCluster(nodes int, accessFile string, options ...func(in
 
 // connectOther sets otherClient to a new client with the given additional settings.
 func (fx *fixture) connectOther(config client.Config) {
-	config.Endpoints, config.TTL, config.Identity = fx.cluster.Endpoints(), longTTL, "other client"
+	config.Endpoints = fx.cluster.Endpoints()
+	config.TTL = longTTL
+	config.Identity = "other client"
 	config.Logger = slog.New(slog.DiscardHandler) // it ends with open holds, which cause a warning
 	otherClient, err := client.New(config)
 	fx.must(err)
@@ -117,7 +122,9 @@ func (fx *fixture) holder(name string) client.Holder {
 // waits for the grant.
 func (fx *fixture) queueAsOther(name string, opts ...client.Option) (granted func() *client.Lock) {
 	fx.Helper()
-	before, ctx, done := fx.info(name), fx.stepContext(), make(chan struct{})
+	before := fx.info(name)
+	ctx := fx.stepContext()
+	done := make(chan struct{})
 	var l *client.Lock
 	var err error
 	go func() {

@@ -18,7 +18,9 @@ import (
 func simulateOldNode(_ *proxyConn, m wire.Message) wire.Message {
 	switch m := m.(type) {
 	case *wire.Acquire:
-		m.Priority, m.SlotCount, m.Parent = 0, 0, 0
+		m.Priority = 0
+		m.SlotCount = 0
+		m.Parent = 0
 	case *wire.Reply:
 		return withShortOutcome(m, &m.Outcome)
 	case *wire.WaitOver:
@@ -34,7 +36,9 @@ func withShortOutcome(m wire.Message, outcome *wire.Outcome) wire.Message {
 		lengthSize   = 4
 		removedSize  = 9 // the optional fields, if they are all zero
 	)
-	outcome.Slot, outcome.Cycle, outcome.Holder = 0, nil, ""
+	outcome.Slot = 0
+	outcome.Cycle = nil
+	outcome.Holder = ""
 	outcome.PreviousResult, outcome.BlockedBy = locktypes.WorkResult{}, nil
 	frame := encode(m)
 	// The code is the first field of the outcome, so changing it locates the array header.

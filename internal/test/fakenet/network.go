@@ -238,7 +238,9 @@ func (n *Network) awaitRoundTrip(ctx context.Context, from, address string) erro
 	to, _, _ := net.SplitHostPort(address)
 	for {
 		n.mu.Lock()
-		forward, reverse, changed := n.stateOf(link{from, to}, route{from, address}), n.links[link{to, from}], n.changed
+		forward := n.stateOf(link{from, to}, route{from, address})
+		reverse := n.links[link{to, from}]
+		changed := n.changed
 		n.mu.Unlock()
 		var arrived <-chan time.Time
 		if !forward.cut && !reverse.cut {

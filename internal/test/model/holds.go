@@ -22,7 +22,9 @@ var endSeverity = []locktable.EndReason{
 // grant assigns the next token to h and adds it to its locks. A positive leaseTTL makes it a lease.
 func (m *Model) grant(h *hold, leaseTTL time.Duration) locktable.Reply {
 	m.lastToken++
-	h.token, h.index, h.reentryDepth = m.lastToken, m.index, 1
+	h.token = m.lastToken
+	h.index = m.index
+	h.reentryDepth = 1
 	m.holds[h.token] = h
 	r := locktable.Reply{Code: locktable.Granted, Index: m.index, Token: h.token}
 	if leaseTTL > 0 {
@@ -141,7 +143,10 @@ func (m *Model) endHold(h *hold, reason locktable.EndReason, at time.Duration) {
 		delete(h.session.holds, h.token)
 	}
 	if until := addSaturating(at, h.lockDelay); !inLockDelay && isAbnormal(reason) && h.lockDelay > 0 && m.now < until {
-		h.session, h.delayReason, h.value, h.pendingBreak = nil, reason, nil, nil
+		h.session = nil
+		h.delayReason = reason
+		h.value = nil
+		h.pendingBreak = nil
 		h.originalEndReason = locktable.NotEnded
 		m.scheduleHoldEnd(h, until)
 	} else {

@@ -65,7 +65,9 @@ func (m *Model) markJob(i int, name string, mode locktable.Mode, o *locktable.Op
 // copyRunToJob applies the rule of cluster version 7, where a job's last run is its previous hold.
 func (m *Model) copyRunToJob(name string) {
 	if job, r := m.jobs[name], m.lastRuns[name]; job != nil && m.version < locktable.VersionJobs {
-		job.Token, job.Outcome, job.LastSuccess = r.end.Token, r.result.Outcome, r.lastSuccess
+		job.Token = r.end.Token
+		job.Outcome = r.result.Outcome
+		job.LastSuccess = r.lastSuccess
 	}
 }
 

@@ -81,7 +81,9 @@ func (m *Model) releaseLease(cmd *locktable.ReleaseLease) locktable.Reply {
 	}
 	m.emitRevoked(h, locktable.Released)
 	m.recordRun(h, locktable.Released)
-	h.lease, h.originalEndReason, h.lockDelay = retainedLeaseID(h.lease, h.token), locktable.Released, 0
+	h.lease = retainedLeaseID(h.lease, h.token)
+	h.originalEndReason = locktable.Released
+	h.lockDelay = 0
 	m.scheduleHoldEnd(h, min(h.endTime, addSaturating(m.clock, cmd.After)))
 	m.grantFreedLocks()
 	return locktable.Reply{Code: locktable.OK, Token: cmd.Token, Deadline: h.endTime}

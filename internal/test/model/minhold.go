@@ -55,8 +55,13 @@ func (m *Model) retainForMinHold(h *hold, reason locktable.EndReason, at time.Du
 		return false
 	}
 	delete(h.session.holds, h.token)
-	h.lease, h.account, h.originalEndReason = retainedLeaseID(h.session.Life.ID, h.token), h.session.account, reason
-	h.session, h.reentryDepth, h.parent, h.successor = nil, 1, 0, nil
+	h.lease = retainedLeaseID(h.session.Life.ID, h.token)
+	h.account = h.session.account
+	h.originalEndReason = reason
+	h.session = nil
+	h.reentryDepth = 1
+	h.parent = 0
+	h.successor = nil
 	m.scheduleHoldEnd(h, h.minHoldEnd)
 	return true
 }

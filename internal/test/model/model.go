@@ -161,7 +161,9 @@ func (m *Model) Apply(
 	cmd locktable.Command,
 	stamp time.Duration,
 ) (locktable.Reply, []locktable.Effect) {
-	m.index, m.term, m.effects = index, term, m.effects[:0]
+	m.index = index
+	m.term = term
+	m.effects = m.effects[:0]
 	proposalTerm := term
 	switch c := cmd.(type) {
 	case *locktable.Expire:

@@ -77,7 +77,9 @@ func (m *Model) waiterStatus(w *waiter) locktable.Reply {
 func (m *Model) storeReply(s *sessionState, seq uint64, r locktable.Reply) locktable.Reply {
 	r.Index = m.index
 	stored := r
-	stored.Ahead, stored.Behind, stored.Slot = 0, 0, 0
+	stored.Ahead = 0
+	stored.Behind = 0
+	stored.Slot = 0
 	s.results[seq] = result{stored, m.requestKey}
 	return r
 }

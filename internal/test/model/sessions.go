@@ -70,7 +70,9 @@ func (m *Model) open(c *locktable.Open) locktable.Reply {
 // endSession marks s as ended. Its holds and waiters become invalid immediately, but remain in
 // place until they are cleaned up.
 func (m *Model) endSession(s *sessionState, reason locktable.EndReason) {
-	s.endReason, s.endedAt, s.endIndex = reason, m.clock, m.index
+	s.endReason = reason
+	s.endedAt = m.clock
+	s.endIndex = m.index
 	delete(m.sessions, s.Life.ID)
 	m.endedSessions = append(m.endedSessions, s)
 	m.emit(locktable.Effect{Kind: locktable.Ended, Session: s.Life, How: reason})

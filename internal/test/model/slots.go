@@ -57,7 +57,9 @@ func (m *Model) setSlots(cmd *locktable.SetSlots) locktable.Reply {
 	}
 	l.limit = oldLimit
 	m.markForScan(l)
-	l.limit, l.hasExplicitLimit, l.limitRemoved = cmd.Limit, true, false
+	l.limit = cmd.Limit
+	l.hasExplicitLimit = true
+	l.limitRemoved = false
 	m.grantFreedLocks()
 	return locktable.Reply{Code: locktable.OK}
 }

@@ -106,7 +106,9 @@ func holderView(h *hold, name string) locktable.Holder {
 	if h.session != nil && h.session.endReason == locktable.NotEnded {
 		v.Session = h.session.Life
 	} else if h.session != nil {
-		v.Ended, v.Until, v.Value = h.session.endReason, h.blockedUntil(), nil
+		v.Ended = h.session.endReason
+		v.Until = h.blockedUntil()
+		v.Value = nil
 	}
 	return v
 }

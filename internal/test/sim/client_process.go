@@ -68,8 +68,14 @@ func (p *clientProcess) start() {
 		p.env.fail("%v", err)
 		return
 	}
-	p.core, p.alive, p.exiting, p.pausedUntil, p.nextWake = core, true, false, 0, never
-	p.slotEnabled, p.conns, p.inbox = [2]bool{}, [2]*conn{}, nil
+	p.core = core
+	p.alive = true
+	p.exiting = false
+	p.pausedUntil = 0
+	p.nextWake = never
+	p.slotEnabled = [2]bool{}
+	p.conns = [2]*conn{}
+	p.inbox = nil
 	p.calls = map[clientcore.CallID]*worker{}
 	p.holds = nil
 	p.keepAliveSent = map[clientcore.Ref]map[uint64]time.Duration{}

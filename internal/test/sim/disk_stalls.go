@@ -28,15 +28,28 @@ func (m *stallMonitor) interruptedElection() bool {
 func (o *options) useOnlyDiskStalls() {
 	const ms = time.Millisecond
 	c, r := o.client, o.raft
-	c.ttl, c.graceRate, c.stallRate = 6*time.Second, 0, 0
+	c.ttl = 6 * time.Second
+	c.graceRate = 0
+	c.stallRate = 0
 	c.maxHoldTime, c.lockCount = 3*c.ttl, 8 // a holder that is already releasing has nothing to lose
-	c.disconnectInterval, c.pauseInterval, c.suspendInterval, c.killInterval, c.exitInterval = 0, 0, 0, 0, 0
-	r.Voters, r.Spares, r.Duration = min(r.Voters, 3), 0, 90*time.Second
+	c.disconnectInterval = 0
+	c.pauseInterval = 0
+	c.suspendInterval = 0
+	c.killInterval = 0
+	c.exitInterval = 0
+	r.Voters = min(r.Voters, 3)
+	r.Spares = 0
+	r.Duration = 90 * time.Second
 	r.Heartbeat, r.Election = 60*ms, time.Second
-	r.Faults, r.CrashAt, r.HintsEvery, r.Changes = nil, 0, 0, false
+	r.Faults = nil
+	r.CrashAt = 0
+	r.HintsEvery = 0
+	r.Changes = false
 	r.Times = rafttest.Times{Sync: 2 * ms, Snapshot: ms}
 	r.Network = rafttest.NetworkOptions{Delay: ms, InOrder: true}
-	r.MaxAppendBytes, r.MaxApplyBytes, r.KeepEntries = 0, 0, 0
+	r.MaxAppendBytes = 0
+	r.MaxApplyBytes = 0
+	r.KeepEntries = 0
 	*o = options{client: c, raft: r, maxPeerLatency: ms, maxProposeDelay: ms, maxFlushDelay: o.maxFlushDelay}
 	o.onlyDiskStalls = true
 }

@@ -63,7 +63,9 @@ func (p *clientProcess) attempt(call *sessionlessCall) {
 		call.number = p.lastAttempt
 		msg := call.msg
 		msg.number = call.number
-		call.sentAt, call.sentBootTime, call.minIndex = env.now, p.bootTime(), env.oracle.index()
+		call.sentAt = env.now
+		call.sentBootTime = p.bootTime()
+		call.minIndex = env.oracle.index()
 		p.sessionlessCalls[call.number] = call
 		p.transmit(c, &msg)
 	}

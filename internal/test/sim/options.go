@@ -160,7 +160,9 @@ func randomOptions(seed uint64, rng *rand.Rand) options {
 	// as the leader for a while.
 	if seed%4 == 1 {
 		o.raft.Voters, o.raft.Election = max(o.raft.Voters, 3), max(o.raft.Election, 16*o.raft.Heartbeat)
-		o.raft.Faults, o.raft.FaultEvery, o.raft.FaultLasts = map[string]bool{rafttest.FaultTransfer: true}, 500*ms, 2*s
+		o.raft.Faults = map[string]bool{rafttest.FaultTransfer: true}
+		o.raft.FaultEvery = 500 * ms
+		o.raft.FaultLasts = 2 * s
 	}
 	o.restoreFromBackup = rng.IntN(5) == 0
 	if o.restoreFromBackup {

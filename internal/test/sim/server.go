@@ -51,7 +51,9 @@ func newServer(m *stateMachine) *server {
 func (srv *server) onStart() {
 	srv.boots++
 	srv.boot = srv.boots
-	srv.running, srv.nextStep, srv.pausedTime = true, never, 0
+	srv.running = true
+	srv.nextStep = never
+	srv.pausedTime = 0
 	srv.softState = raft.SoftState{}
 	srv.lastApplied = raft.Position{Index: srv.replica.Mark().Index, Term: srv.replica.Mark().Term}
 	srv.tracef("node %d starts at index %d", srv.nodeIndex, srv.lastApplied.Index)
@@ -62,7 +64,10 @@ func (srv *server) onStart() {
 // onStop discards the volatile state of the process and breaks its connections.
 func (srv *server) onStop() {
 	srv.tracef("node %d stops", srv.nodeIndex)
-	srv.running, srv.drainScheduled, srv.inbox, srv.deferredCommands = false, false, nil, nil
+	srv.running = false
+	srv.drainScheduled = false
+	srv.inbox = nil
+	srv.deferredCommands = nil
 	srv.core, srv.expiryMonitor = nil, nil
 	for _, c := range srv.clients {
 		c.sever()

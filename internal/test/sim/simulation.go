@@ -149,7 +149,9 @@ func (srv *server) send(to int, msg any) {
 			copies = 2
 		}
 	}
-	from, generation, source := srv.nodeIndex, srv.generation, connID{srv.nodeIndex, srv.boot}
+	from := srv.nodeIndex
+	generation := srv.generation
+	source := connID{srv.nodeIndex, srv.boot}
 	for range copies {
 		srv.runAfter(srv.randomLatency(), func() {
 			if srv.generation != generation {

@@ -44,7 +44,9 @@ func Start(t testing.TB, n int, options ...func(i int, c *lockd.Config)) *Cluste
 			ListenClient: p.reserve(t), ListenRaft: p.reserve(t), ListenHTTP: p.reserve(t),
 		}
 		if runtime.GOOS == "windows" { // data directories are not supported
-			config.DataDir, config.Memory, config.Disk = "", true, &lockd.MemoryDisk{}
+			config.DataDir = ""
+			config.Memory = true
+			config.Disk = &lockd.MemoryDisk{}
 		}
 		c.add(config)
 	}

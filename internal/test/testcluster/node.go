@@ -73,7 +73,9 @@ func (n *Node) Start() {
 		n.t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(n.t.Context()))
-	n.Server, n.run, r.cancel = server, r, cancel
+	n.Server = server
+	n.run = r
+	r.cancel = cancel
 	go func() {
 		defer close(r.done)
 		defer cancel()

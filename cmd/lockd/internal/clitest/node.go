@@ -19,7 +19,9 @@ func StartServer(t *testing.T, options ...func(i int, c *lockd.Config)) string {
 	t.Helper()
 	var isLimited bool
 	node := testcluster.Start(t, 1, append(options, func(_ int, c *lockd.Config) {
-		c.DataDir, c.Memory, isLimited = "", true, c.MaxClusterVersion != 0
+		c.DataDir = ""
+		c.Memory = true
+		isLimited = c.MaxClusterVersion != 0
 	})...)
 	if !isLimited {
 		node.WaitUpgraded()

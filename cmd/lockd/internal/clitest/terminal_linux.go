@@ -53,7 +53,9 @@ func StartOnTerminal(t *testing.T, endpoint, script string) (p *Process, master 
 	master, slave := OpenPTY(t)
 	p = Wrap(t, exec.CommandContext(t.Context(), "/bin/sh", "-c", script, os.Args[0]))
 	p.Env = append(os.Environ(), EnvRunMain+"=1", "LOCKD_ENDPOINTS="+endpoint, "TERM=dumb")
-	p.Stdin, p.Stdout, p.Stderr = slave, slave, slave
+	p.Stdin = slave
+	p.Stdout = slave
+	p.Stderr = slave
 	p.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true, Ctty: 0}
 	p.Start()
 	if err := slave.Close(); err != nil {

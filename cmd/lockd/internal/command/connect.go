@@ -99,7 +99,9 @@ func (c *Context) credential() ([]byte, error) {
 
 // tlsConfig returns the client's TLS configuration, or nil for plaintext.
 func (c *Context) tlsConfig() (*tls.Config, error) {
-	ca, cert, key := c.Flags.String("cacert"), c.Flags.String("cert"), c.Flags.String("key")
+	ca := c.Flags.String("cacert")
+	cert := c.Flags.String("cert")
+	key := c.Flags.String("key")
 	if !c.Flags.Bool("tls") && ca == "" && cert == "" {
 		return c.local.tls.Clone(), nil
 	}

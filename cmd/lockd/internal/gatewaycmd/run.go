@@ -120,7 +120,9 @@ func (d *gatewayDaemon) openGateway(t *telemetry.Telemetry) error {
 	if err != nil {
 		return err
 	}
-	cfg.Logger, cfg.TracerProvider, cfg.MeterProvider = t.Logger, t.TracerProvider, t.MeterProvider
+	cfg.Logger = t.Logger
+	cfg.TracerProvider = t.TracerProvider
+	cfg.MeterProvider = t.MeterProvider
 	cfg.OnUnreachable = nil // the readiness monitor logs outages
 	d.ClientCreated.Store(true)
 	requireCredential, err := d.exposure().check(d.Log)

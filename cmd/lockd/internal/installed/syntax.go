@@ -38,7 +38,9 @@ func unitAssignments(text string) iter.Seq2[string, string] {
 func envAssignments(text string) map[string]string {
 	variables := map[string]string{}
 	for _, match := range envAssignment.FindAllStringSubmatch(text, -1) {
-		name, inQuotes, rest := match[1], match[2], match[3]
+		name := match[1]
+		inQuotes := match[2]
+		rest := match[3]
 		variables[name] = unquote(inQuotes) + escape.ReplaceAllString(strings.TrimSpace(rest), "$1")
 	}
 	return variables

@@ -218,7 +218,9 @@ func (c *runner) withSession(
 	ctx = c.startTracing(ctx, req)
 	defer func() { c.stopTracing(ctx, err) }()
 	cl, err := c.Connect(func(cfg *client.Config) {
-		cfg.TTL, cfg.Grace, cfg.Program = req.ttl, req.grace, req.programName()
+		cfg.TTL = req.ttl
+		cfg.Grace = req.grace
+		cfg.Program = req.programName()
 		cfg.TracerProvider, cfg.MeterProvider = c.tracing.TracerProvider, c.tracing.MeterProvider
 	})
 	if err != nil {

@@ -73,7 +73,9 @@ func runTLSCheck(ctx context.Context, c *command.Context) error {
 	var problems []error
 	l := c.NewList("ENDPOINT", "CERTIFICATE", "EXPIRES", "RESULT")
 	for _, endpoint := range c.Endpoints() {
-		view, expires, result := portView{Endpoint: endpoint}, "-", "ok"
+		view := portView{Endpoint: endpoint}
+		expires := "-"
+		result := "ok"
 		port, err := checker.inspect(ctx, endpoint)
 		if err == nil {
 			view.Certificate, view.NotAfter = port.Certificate.Subject.CommonName, port.Certificate.NotAfter

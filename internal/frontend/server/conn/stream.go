@@ -124,7 +124,9 @@ func (s *Stream) Done() <-chan struct{} { return s.done }
 func (s *Stream) Reconfigure(limits *Limits, budget *Budget) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.limits, s.source.idleTimeout, s.budget = limits, limits.IdleTimeout, budget
+	s.limits = limits
+	s.source.idleTimeout = limits.IdleTimeout
+	s.budget = budget
 }
 
 // SetIdleTimeout overrides [Limits.IdleTimeout]. Only the reader may call it.
@@ -247,7 +249,9 @@ func (s *Stream) SendFrames(frames []byte, urgent bool) {
 // the limit.
 func (s *Stream) checkOverflowLocked() {
 	if len(s.urgent)+len(s.bulk) > s.limits.QueueBytes {
-		s.urgent, s.bulk, s.fillPending = nil, nil, false
+		s.urgent = nil
+		s.bulk = nil
+		s.fillPending = false
 		s.shutdownLocked(NewCloseError(wire.TooSlow, "unread output exceeds the node's queue limit"))
 	}
 }
@@ -274,7 +278,9 @@ func (s *Stream) Shutdown(reason *CloseError) {
 }
 
 func (s *Stream) shutdownLocked(reason *CloseError) {
-	s.closing, s.closeDeadline, s.reason = true, time.Now().Add(s.limits.WriteTimeout), reason
+	s.closing = true
+	s.closeDeadline = time.Now().Add(s.limits.WriteTimeout)
+	s.reason = reason
 	s.notifyWritableLocked()
 	if b, err := wire.Append(nil, &wire.Goodbye{Code: reason.Code, Text: wire.TruncateText(reason.Text)}); err == nil {
 		s.goodbye = b
@@ -303,7 +309,9 @@ func (s *Stream) closeLocked() {
 	if s.closed {
 		return
 	}
-	s.closed, s.urgent, s.bulk = true, nil, nil
+	s.closed = true
+	s.urgent = nil
+	s.bulk = nil
 	s.updateBudgetLocked()
 	s.notifyWritableLocked()
 	close(s.done)

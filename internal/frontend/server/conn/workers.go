@@ -121,7 +121,9 @@ func (w *Workers) take(tasks []Task, streams []*Stream) ([]Task, []*Stream) {
 func (w *Workers) Stop() {
 	w.mu.Lock()
 	tasks, streams := w.tasks, w.streams
-	w.tasks, w.streams, w.stopped = nil, nil, true
+	w.tasks = nil
+	w.streams = nil
+	w.stopped = true
 	w.mu.Unlock()
 	for _, task := range tasks {
 		runDetached(task)

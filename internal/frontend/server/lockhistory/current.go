@@ -113,7 +113,9 @@ func (s *Service) appendCurrentHolds(
 		}
 		began, exact := s.wallTime(t, h.Since)
 		hold := currentHold(h, q.ago(began), clock)
-		hold.Name, hold.Account, hold.StartEstimated = name, h.Account, !exact
+		hold.Name = name
+		hold.Account = h.Account
+		hold.StartEstimated = !exact
 		hold.Waited, hold.WaitKnown = s.opts.Store.Waited(h.Token)
 		if b := h.Broken; b != nil {
 			at, _ := s.wallTime(t, b.At)

@@ -64,7 +64,9 @@ func (q *queue[K, T]) addFlow(now time.Duration, groupName string, f *Flow[K, T]
 		g.turn = q.groups.PushBehind(now, g)
 		q.byName[groupName] = g
 	}
-	f.byKey, f.group, f.turn = make(map[K]*request[K, T]), g, g.flows.Push(now, f, nil)
+	f.byKey = make(map[K]*request[K, T])
+	f.group = g
+	f.turn = g.flows.Push(now, f, nil)
 	q.flows++
 }
 
@@ -74,7 +76,9 @@ func (q *queue[K, T]) dropFlow(f *Flow[K, T]) {
 		q.groups.Remove(f.group.turn)
 		delete(q.byName, f.group.name)
 	}
-	f.byKey, f.group, f.turn = nil, nil, nil
+	f.byKey = nil
+	f.group = nil
+	f.turn = nil
 	q.flows--
 }
 

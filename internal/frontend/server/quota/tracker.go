@@ -121,9 +121,13 @@ func (u *usage) rotate(now time.Time) {
 	switch second := now.Unix(); second - u.currentSecond {
 	case 0:
 	case 1:
-		u.currentSecond, u.previousCount, u.currentCount = second, u.currentCount, 0
+		u.currentSecond = second
+		u.previousCount = u.currentCount
+		u.currentCount = 0
 	default:
-		u.currentSecond, u.previousCount, u.currentCount = second, 0, 0
+		u.currentSecond = second
+		u.previousCount = 0
+		u.currentCount = 0
 	}
 }
 
@@ -133,7 +137,9 @@ func (u *usage) rotate(now time.Time) {
 func (t *Tracker) RecordRejection(id *access.Identity) (pause time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	u, rate, now := t.usageLocked(id.Name), max(float64(id.Quota.Requests), minRejectionRate), time.Now()
+	u := t.usageLocked(id.Name)
+	rate := max(float64(id.Quota.Requests), minRejectionRate)
+	now := time.Now()
 	u.rejections, u.rejectedAt = max(u.rejections-rate*now.Sub(u.rejectedAt).Seconds(), 0)+1, now
 	return time.Duration(max(u.rejections-rate, 0) / rate * float64(time.Second))
 }

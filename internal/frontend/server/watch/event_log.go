@@ -140,7 +140,9 @@ func (l *eventLog) trimLocked() {
 			if p.frames != nil {
 				l.bytes -= framesBytes
 			}
-			l.sparePage, p.frames, l.pages[l.firstSeq/pageSize%maxPages] = p, nil, nil
+			l.sparePage = p
+			p.frames = nil
+			l.pages[l.firstSeq/pageSize%maxPages] = nil
 		}
 		l.firstSeq++
 	}
@@ -166,7 +168,10 @@ func (l *eventLog) resetLocked(index uint64) {
 	clear(l.pages[:])
 	l.details = detailsPool{}
 	l.next++ // skip a sequence number, so that watchers at the end of the log detect the gap
-	l.firstSeq, l.bytes, l.lastIndex, l.compactedRevision = l.next, 0, index, endOfEntry(index)
+	l.firstSeq = l.next
+	l.bytes = 0
+	l.lastIndex = index
+	l.compactedRevision = endOfEntry(index)
 }
 
 // appliedIndex returns the index of the last Raft log entry that the event log covers.
@@ -268,7 +273,9 @@ func eventMessage(e *locktable.Event, rev revision) *wire.Changed {
 		Account: e.Account,
 	}
 	if e.Broken != nil {
-		m.Operator, m.Reason, m.BreakDeadline = e.Broken.By, e.Broken.Reason, e.Broken.At+e.Broken.Grace
+		m.Operator = e.Broken.By
+		m.Reason = e.Broken.Reason
+		m.BreakDeadline = e.Broken.At + e.Broken.Grace
 		m.OperatorAccount = e.Broken.Account
 	}
 	return m

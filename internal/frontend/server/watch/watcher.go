@@ -83,8 +83,12 @@ func (w *Watcher) AppendFrames(b []byte) (_ []byte, more bool) {
 	for len(b) < h.batchBytes {
 		if w.resyncReason != 0 {
 			b = appendFrame(b, &wire.Resync{Reason: w.resyncReason, Index: h.log.appliedIndex()})
-			w.resyncReason, w.resyncing, w.lastLoadedName = 0, true, ""
-			w.page, w.pageBytes, w.nextSeq = nil, 0, h.log.nextSeq()
+			w.resyncReason = 0
+			w.resyncing = true
+			w.lastLoadedName = ""
+			w.page = nil
+			w.pageBytes = 0
+			w.nextSeq = h.log.nextSeq()
 		}
 		if len(w.page) > 0 {
 			b = appendFrame(b, w.page[0])
@@ -228,7 +232,9 @@ func lockState(t *locktable.Table, name string) (state []*wire.Changed) {
 		}
 		add(e)
 		if h.Broken != nil {
-			e.Kind, e.At, e.Broken = locktable.BreakStarted, h.Broken.At, h.Broken
+			e.Kind = locktable.BreakStarted
+			e.At = h.Broken.At
+			e.Broken = h.Broken
 			add(e)
 		}
 	}

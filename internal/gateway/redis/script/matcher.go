@@ -38,7 +38,9 @@ func (r *run) newMatcher(l *lua.LState, subject, pattern string, canAnchor bool)
 	}
 	items, captures, err := parsePattern(pattern)
 	r.step(len(pattern))
-	m.items, m.captures, m.malformed = items, make([]span, captures), err
+	m.items = items
+	m.captures = make([]span, captures)
+	m.malformed = err
 	return m
 }
 

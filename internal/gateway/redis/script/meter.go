@@ -25,7 +25,10 @@ type meter struct {
 }
 
 func (m *meter) start(ctx context.Context, e *Engine) {
-	m.Context, m.engine, m.started, m.nextCheck = ctx, e, e.clock(), checkInterval
+	m.Context = ctx
+	m.engine = e
+	m.started = e.clock()
+	m.nextCheck = checkInterval
 }
 
 func (m *meter) finish() {

@@ -143,7 +143,9 @@ func (w *rewriter) statement(stmt ast.Stmt) ast.Stmt {
 		s.Condition = w.expression(s.Condition)
 		w.locals = outer
 	case *ast.IfStmt:
-		s.Condition, s.Then, s.Else = w.expression(s.Condition), w.block(s.Then), w.block(s.Else)
+		s.Condition = w.expression(s.Condition)
+		s.Then = w.block(s.Then)
+		s.Else = w.block(s.Else)
 	case *ast.NumberForStmt:
 		return w.numericFor(s)
 	case *ast.GenericForStmt:
@@ -161,7 +163,9 @@ func (w *rewriter) numericFor(s *ast.NumberForStmt) ast.Stmt {
 	}
 	bounds := []ast.Expr{w.expression(s.Init), w.expression(s.Limit), single(w.expression(s.Step))}
 	header := at(s, &ast.LocalAssignStmt{Exprs: []ast.Expr{variadicIntrinsic(s, boundsName, bounds...)}})
-	s.Init, s.Limit, s.Step = temporary(header), temporary(header), temporary(header)
+	s.Init = temporary(header)
+	s.Limit = temporary(header)
+	s.Step = temporary(header)
 	s.Name = w.name(s.Name)
 	s.Stmts = w.block(s.Stmts, s.Name)
 	return at(s, &ast.DoBlockStmt{Stmts: []ast.Stmt{header, s}})

@@ -37,7 +37,9 @@ func (w *rewriter) expression(expr ast.Expr) ast.Expr {
 	case *ast.AttrGetExpr:
 		e.Object, e.Key = w.object(e.Object), w.expression(e.Key)
 	case *ast.FuncCallExpr:
-		e.Func, e.Receiver, e.Method = w.expression(e.Func), w.expression(e.Receiver), w.name(e.Method)
+		e.Func = w.expression(e.Func)
+		e.Receiver = w.expression(e.Receiver)
+		e.Method = w.name(e.Method)
 		w.expressions(e.Args)
 	case *ast.LogicalOpExpr:
 		e.Lhs, e.Rhs = w.expression(e.Lhs), w.expression(e.Rhs)

@@ -211,7 +211,10 @@ func (s *scanner) advance(token string) {
 			callable = !declaring && !s.inHeader
 		}
 	}
-	s.previous, s.previousLine, s.callable, s.declaring = token, s.line, callable, declaring
+	s.previous = token
+	s.previousLine = s.line
+	s.callable = callable
+	s.declaring = declaring
 }
 
 func isNameByte(c byte) bool { return isLetter(c) || isDigit(c) || c == '_' }
