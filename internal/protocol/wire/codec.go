@@ -28,20 +28,27 @@ func Append(b []byte, m Message) ([]byte, error) {
 		return b, fmt.Errorf("wire: cannot encode %T", m)
 	}
 	start := len(b)
-	w := encoder{b: append(b, 0, 0, 0, 0, byte(frameType(m)))}
-	e.schema.encode(&w, reflect.ValueOf(m).UnsafePointer())
-	framed := w.b
+	framed, err := appendBody(append(b, 0, 0, 0, 0, byte(frameType(m))), m)
+	if err != nil {
+		return b, fmt.Errorf("wire: encode %s: %w", e.name, err)
+	}
 	body := framed[start+headerSize:]
 	if len(body)+1 > MaxFrameSize {
 		return b, fmt.Errorf("%w: %s has %d bytes, maximum is %d", ErrFrameTooLarge, e.name, len(body)+1, MaxFrameSize)
 	}
-	if w.invalid { // call validate to find the invalid field
-		if err := e.schema.validate(body, e.name); err != nil {
-			return b, err
-		}
+	if err := e.schema.validate(body, e.name); err != nil {
+		return b, err
 	}
 	binary.BigEndian.PutUint32(framed[start:], uint32(len(body)+1))
 	return framed, nil
+}
+
+// appendBody appends the encoding of m to b, without checking its limits.
+func appendBody(b []byte, m Message) ([]byte, error) {
+	if f, ok := m.(frequent); ok {
+		return f.appendTo(b), nil
+	}
+	return marshal(b, m)
 }
 
 // Decode decodes the body of a frame of type t. It returns a *[FormatError] if the body is invalid,
@@ -75,7 +82,13 @@ func decode(t Type, body []byte, m Message) (Message, error) {
 	if m == nil {
 		m = e.newMessage()
 	}
-	e.schema.decode(&cursor{body: body}, reflect.ValueOf(m).UnsafePointer())
+	if f, ok := m.(frequent); ok {
+		f.decodeFrom(body)
+		return m, nil
+	}
+	if err := unmarshal(body, e.schema, m); err != nil {
+		return nil, &FormatError{Message: e.name, Problem: err.Error()}
+	}
 	return m, nil
 }
 

@@ -15,6 +15,12 @@
 // The caller sets deadlines on the connection. A Read that times out can be retried without losing
 // data.
 //
+// # Encoding
+//
+// Messages are plain structs, which go-msgpack encodes and decodes by reflection. A new message
+// therefore needs no codec code. The few messages that every acquisition sends have hand-written
+// methods instead, in frequent_encode.go and frequent_decode.go.
+//
 // # Untrusted input
 //
 // Decoding never panics. Before it allocates a message, the decoder validates the body against the

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"reflect"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -35,6 +36,7 @@ func FuzzStream(f *testing.F) {
 	}
 	f.Add(all)
 	f.Add(encodeFrame(f, &wire.Acquire{Names: []string{"a"}, MinHold: 1}))
+	readAll(f, all) // go-msgpack analyzes each type once per process, which is not a cost of the input.
 	f.Fuzz(func(t *testing.T, stream []byte) {
 		var messages []wire.Message
 		used := bytesAllocated(func() { messages = readAll(t, stream) })
@@ -58,7 +60,7 @@ func FuzzStream(f *testing.F) {
 }
 
 // readAll returns the valid messages of known types in stream.
-func readAll(t *testing.T, stream []byte) (messages []wire.Message) {
+func readAll(t testing.TB, stream []byte) (messages []wire.Message) {
 	r := wire.NewReader(bytes.NewReader(stream), wire.MaxFrameSize)
 	for {
 		m, err := r.Read()
@@ -110,10 +112,12 @@ func TestWorstCaseAllocation(t *testing.T) {
 	tier.Full(t)
 	worst, worstType := 0.0, wire.Type(0)
 	for _, example := range examples() {
-		b := largestFrame(t, example)
+		b := largestBody(t, example)
 		var err error
 		var got wire.Message
-		used := bytesAllocated(func() { got, err = wire.Decode(example.Type(), b[5:]) })
+		runtime.GC() // Two cycles empty the pool of buffers.
+		runtime.GC()
+		used := bytesAllocated(func() { got, err = wire.Decode(example.Type(), b) })
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -127,22 +131,42 @@ func TestWorstCaseAllocation(t *testing.T) {
 	t.Logf("worst case: %.1f bytes allocated per input byte, for %v", worst, worstType)
 }
 
-// largestFrame encodes a message of the same type as example, with lists that grow until they reach
+// largestBody encodes a message of the same type as example, with lists that grow until they reach
 // their limits or fill a frame. Starting at the limits would take gigabytes for nested lists.
-func largestFrame(t *testing.T, example wire.Message) (frame []byte) {
+func largestBody(t *testing.T, example wire.Message) (body []byte) {
 	t.Helper()
-	m := reflect.New(reflect.TypeOf(example).Elem())
+	m := reflect.New(reflect.TypeOf(example).Elem()).Elem()
 	for maxLen := 1; ; maxLen += maxLen/3 + 1 {
-		fillLists(m.Elem(), "", maxLen)
-		b, err := wire.Append(nil, asMessage(t, m))
-		switch {
-		case frame != nil && (errors.Is(err, wire.ErrFrameTooLarge) || err == nil && len(b) == len(frame)):
-			return frame
-		case err != nil:
-			t.Fatal(err)
+		fillLists(m, "", maxLen)
+		b := encodeGeneric(t, withoutEmptyOptionals(m))
+		if len(b) >= wire.MaxFrameSize || len(b) == len(body) {
+			return body
 		}
-		frame = b
+		body = b
 	}
+}
+
+// withoutEmptyOptionals converts v to nested slices, in which structs lack their trailing optional
+// fields that are zero.
+func withoutEmptyOptionals(v reflect.Value) any {
+	elements := []any{}
+	switch {
+	case v.Kind() == reflect.Struct:
+		n := v.NumField()
+		for n > 0 && isOptional(v.Type().Field(n-1)) && v.Field(n-1).IsZero() {
+			n--
+		}
+		for i := range n {
+			elements = append(elements, withoutEmptyOptionals(v.Field(i)))
+		}
+	case isList(v):
+		for i := range v.Len() {
+			elements = append(elements, withoutEmptyOptionals(v.Index(i)))
+		}
+	default:
+		return v.Interface()
+	}
+	return elements
 }
 
 // TestUnknownFieldsDoNotAllocate decodes messages that consist mostly of unknown fields.

@@ -2,7 +2,6 @@ package wire
 
 import (
 	"errors"
-	"unsafe"
 
 	"github.com/lockd/lockd/session"
 )
@@ -31,12 +30,11 @@ var metadataSchema = schemaFor[Metadata]()
 
 // Encode returns the encoding of m. If a field is too long, the error names that field.
 func (m *Metadata) Encode() ([]byte, error) {
-	var w encoder
-	metadataSchema.encode(&w, unsafe.Pointer(m))
-	if w.invalid {
-		return nil, metadataSchema.validate(w.b, "Metadata")
+	b := m.appendTo(nil)
+	if err := metadataSchema.validate(b, "Metadata"); err != nil {
+		return nil, err
 	}
-	return w.b, nil
+	return b, nil
 }
 
 // DecodeMetadata decodes b. Clients may use other metadata formats, so callers should tolerate an
@@ -48,7 +46,7 @@ func DecodeMetadata(b []byte) (m Metadata, err error) {
 	if err := metadataSchema.validate(b, "Metadata"); err != nil {
 		return m, err
 	}
-	metadataSchema.decode(&cursor{body: b}, unsafe.Pointer(&m))
+	m.decodeFrom(b)
 	return m, nil
 }
 

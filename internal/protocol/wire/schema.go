@@ -3,7 +3,6 @@ package wire
 import (
 	"fmt"
 	"math"
-	"math/bits"
 	"reflect"
 	"strconv"
 	"strings"
@@ -25,10 +24,6 @@ const (
 // A schema describes the encoding and limits of a Go type. It is built once by reflection and is
 // then immutable.
 //
-// Messages are encoded, validated and decoded with schemas instead of a MessagePack library,
-// because reflection in go-msgpack took a fifth of the leader's CPU time. Tests compare the two
-// codecs.
-//
 // The limits depend on the kind:
 //
 //	uint                   value from 0 to max
@@ -41,29 +36,12 @@ type schema struct {
 	elem           *schema // element schema of a list
 	fields         []field // fields of a struct
 	requiredFields int     // number of fields that every version sends
-
-	// In-memory representation.
-	goType  reflect.Type
-	number  numberKind // integer type of a kindUint
-	isArray bool       // a kindBytes is a Go array, not a slice
 }
 
 type field struct {
-	name   string
-	offset uintptr // byte offset within the struct
+	name string
 	*schema
 }
-
-// numberKind is the Go representation of an integer field.
-type numberKind uint8
-
-const (
-	number8 numberKind = iota
-	number16
-	number32
-	number64
-	numberSigned // time.Duration
-)
 
 var traceContextType = reflect.TypeFor[TraceContext]()
 
@@ -79,17 +57,15 @@ func schemaFor[T any]() *schema { return newSchema(reflect.TypeFor[T](), "") }
 // newSchema panics if a type is unsupported or a tag is invalid. It runs during package
 // initialization, so any test detects such a mistake.
 func newSchema(t reflect.Type, tag string) *schema {
-	s := &schema{goType: t}
+	s := new(schema)
 	switch t.Kind() {
 	case reflect.Bool:
 		s.kind = kindBool
 	case reflect.Uint8, reflect.Uint16, reflect.Uint32, reflect.Uint64:
 		s.kind, s.max = kindUint, math.MaxUint64>>(64-t.Bits())
-		s.number = numberKind(bits.TrailingZeros(uint(t.Bits() / 8)))
 	case reflect.Int64: // a non-negative time.Duration
 		s.kind = kindUint
 		s.max = math.MaxInt64
-		s.number = numberSigned
 	case reflect.String:
 		s.kind = kindString
 		s.parseLimit(t, tag)
@@ -97,14 +73,12 @@ func newSchema(t reflect.Type, tag string) *schema {
 		s.kind = kindBytes
 		s.min = uint64(t.Len())
 		s.max = uint64(t.Len())
-		s.isArray = true
 	case reflect.Slice:
 		s.initSlice(t, tag)
 	case reflect.Struct:
 		s.kind = kindStruct
 		for f := range t.Fields() {
-			s.fields = append(s.fields,
-				field{name: snakeCase(f.Name), offset: f.Offset, schema: newSchema(f.Type, f.Tag.Get("wire"))})
+			s.fields = append(s.fields, field{name: snakeCase(f.Name), schema: newSchema(f.Type, f.Tag.Get("wire"))})
 			switch {
 			case f.Tag.Get("optional") != "":
 			case s.requiredFields == len(s.fields)-1:
