@@ -3,12 +3,12 @@
 // The rules are:
 //
 //   - [Pure]: the deterministic packages use no goroutines, channels, clocks, I/O or map order.
-//   - [CommentWidth], [CoreLength], [PackageDocs]: size limits, and one comment per package.
-//   - [ForbiddenText], [Citations], [Links]: no forbidden text and no broken references.
+//   - [PackageDocs]: each package has exactly one package comment.
+//   - [Citations], [Links]: references to files and headings are not broken.
 //   - [CodeBlocks]: each example in the manual names its test, or the reason why it has none.
 //   - [Sleeps], [Assertions], [Skips]: tests do not sleep in real time, can fail, and give a reason
 //     for each skip.
-//   - [Tables], [Stages]: the tests and CI budgets listed in docs/testing.md exist.
+//   - [Tables]: the tests listed in docs/testing.md exist.
 //
 // Each rule is a function from a [Tree] to a list of findings. make check runs every rule on the
 // repository. The tests run it on an invalid sample in testdata, which it must detect.

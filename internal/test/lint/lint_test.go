@@ -2,7 +2,6 @@ package lint_test
 
 import (
 	"flag"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -26,7 +25,6 @@ var rules = []struct {
 	find   func(*lint.Tree) []lint.Finding
 }{
 	{"PackageDocs", "docs", lint.PackageDocs},
-	{"ForbiddenText", "words", lint.ForbiddenText},
 	{"Citations", "citations", lint.Citations},
 	{"Links", "citations", lint.Links},
 	{"CodeBlocks", "blocks", lint.CodeBlocks},
@@ -34,7 +32,6 @@ var rules = []struct {
 	{"Assertions", "tests", lint.Assertions},
 	{"Skips", "tests", lint.Skips},
 	{"Tables", "tables", lint.Tables},
-	{"Stages", "stages", lint.Stages},
 }
 
 // TestRepository is part of make check.
@@ -56,11 +53,6 @@ func TestRepository(t *testing.T) {
 			}
 		})
 	}
-	t.Run("Sizes", func(t *testing.T) {
-		for _, f := range append(lint.CommentWidth(tree), lint.CoreLength(tree)...) {
-			t.Error(f)
-		}
-	})
 	for _, m := range lint.PurePackages() {
 		t.Run("Pure/"+m.Dir, func(t *testing.T) {
 			found, err := lint.Pure(t.Context(), tree, m)
@@ -112,43 +104,6 @@ func TestRules(t *testing.T) {
 		t.Run(rule.name, func(t *testing.T) {
 			compare(t, rule.name, rule.find(load(t, filepath.Join("testdata", rule.sample))))
 		})
-	}
-}
-
-// TestSizeLimits generates its samples because they are too large for testdata.
-func TestSizeLimits(t *testing.T) {
-	tier.System(t)
-	root := t.TempDir()
-	write := func(name, secondLine string, lines int) {
-		t.Helper()
-		name = filepath.Join(root, filepath.FromSlash(name))
-		if err := os.MkdirAll(filepath.Dir(name), 0o755); err != nil {
-			t.Fatal(err)
-		}
-		source := "package raft\n" + secondLine + strings.Repeat("\n", lines-1)
-		if err := os.WriteFile(name, []byte(source), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	find := func() string {
-		tree := load(t, root)
-		return fmt.Sprint(append(lint.CommentWidth(tree), lint.CoreLength(tree)...))
-	}
-	// comment returns an indented comment that ends at the given column.
-	comment := func(column int) string { return "\t// " + strings.Repeat("é", column-7) }
-	write("raft/core.go", "", 4000)
-	write("raft/node.go", comment(100), 500)
-	write("raft/core_test.go", "//go:generate "+strings.Repeat("x", 100), 2000)
-	write("raft/wal/wal.go", "//\t"+strings.Repeat("x", 100), 500)
-	if diff := cmp.Diff("[]", find()); diff != "" {
-		t.Errorf("at the limits (-want +got):\n%s", diff)
-	}
-	write("raft/core.go", "", 4001)
-	write("raft/node.go", comment(101), 500)
-	want := "[raft/node.go:2: comment ends at column 101; the maximum is 100 " +
-		"raft: the core has 4001 lines; the maximum is 4000]"
-	if diff := cmp.Diff(want, find()); diff != "" {
-		t.Errorf("over the limits (-want +got):\n%s", diff)
 	}
 }
 

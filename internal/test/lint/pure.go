@@ -53,6 +53,14 @@ func PurePackages() []PurePackage {
 	}
 }
 
+// isRaftNodeFile reports whether a file of package raft is part of raft.Node, which may use
+// goroutines and clocks. deprecated.go counts as such a file, because some of its aliases refer to
+// declarations in those files.
+func isRaftNodeFile(name string) bool {
+	base := path.Base(name)
+	return strings.HasPrefix(base, "node") || base == "deprecated.go"
+}
+
 // pureImports lists the packages that are deterministic, apart from the names in impureNames.
 var pureImports = []string{
 	"bytes",

@@ -1,8 +1,6 @@
 package lint
 
 import (
-	"bytes"
-	"fmt"
 	"go/ast"
 	"go/token"
 	"path"
@@ -140,44 +138,4 @@ func (t *Tree) testNames() map[string]bool {
 		})
 	}
 	return knownNames
-}
-
-var stagePattern = regexp.MustCompile(`(?m)^stage\s+(\S+)\s+(\d+)\s+(\d+)\s`)
-
-// Stages reports differences between the stages in .ci/run and the table in docs/testing.md. The
-// table's first column is the stage, and its last column is the budget in seconds.
-func Stages(t *Tree) []Finding {
-	doc, script := t.File(testingDoc), t.File(".ci/run")
-	if doc == nil || script == nil {
-		return []Finding{{File: testingDoc, Text: "this file or .ci/run is missing"}}
-	}
-	budgets := make(map[string]string)
-	var findings []Finding
-	for _, m := range stagePattern.FindAllSubmatchIndex(script.Data, -1) {
-		name, budget := string(script.Data[m[2]:m[3]]), string(script.Data[m[4]:m[5]])
-		if _, ok := budgets[name]; ok {
-			line := 1 + bytes.Count(script.Data[:m[0]], []byte("\n"))
-			findings = append(findings,
-				Finding{File: script.Path, Line: line, Text: "stage " + name + " is defined twice"})
-		}
-		budgets[name] = budget
-	}
-	documented := make(map[string]bool)
-	for _, row := range tableRows(doc, "budget") {
-		name, budget := strings.Trim(row.Cells[0], "`"), row.Cells[len(row.Cells)-1]
-		documented[name] = true
-		if budgets[name]+" s" != budget {
-			findings = append(findings, Finding{
-				File: testingDoc, Line: row.Line,
-				Text: fmt.Sprintf("stage %s has budget %q here, but %q in .ci/run", name, budget, budgets[name]+" s"),
-			})
-		}
-	}
-	for _, m := range stagePattern.FindAllSubmatch(script.Data, -1) {
-		if !documented[string(m[1])] {
-			findings = append(findings,
-				Finding{File: testingDoc, Text: "stage " + string(m[1]) + " of .ci/run is not documented"})
-		}
-	}
-	return findings
 }

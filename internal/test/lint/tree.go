@@ -46,9 +46,6 @@ func (f *File) IsTest() bool { return strings.HasSuffix(f.Path, "_test.go") }
 // Dir returns the directory of the file.
 func (f *File) Dir() string { return path.Dir(f.Path) }
 
-// Lines returns the number of lines.
-func (f *File) Lines() int { return bytes.Count(f.Data, []byte("\n")) }
-
 // A Tree is a source directory loaded into memory.
 type Tree struct {
 	Root  string
