@@ -139,18 +139,10 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
     }
 
     private void joinSession() {
-        if (isRunning() && !abortIfParentEnded()) {
+        if (isRunning() && !abortIfEnded(spec.parent)) {
             session = engine.session();
             session.join(this);
         }
-    }
-
-    private boolean abortIfParentEnded() {
-        End end = spec.parent == null ? null : spec.parent.end();
-        if (end != null) {
-            abort(end.toException(spec.parent.name()));
-        }
-        return end != null;
     }
 
     @Override
@@ -273,7 +265,7 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
     private void deliverHold() {
         Session granted = session;
         granted.checkValidity();
-        if (!granted.isOpen() || abortIfParentEnded()) {
+        if (!granted.isOpen() || abortIfEnded(spec.parent)) {
             return;
         }
         // After a pause, the loop reads the grant before it runs the timer. A late job could
@@ -294,7 +286,7 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
         hold.user = isBlocking ? caller : null;
         session.leave(this);
         session.holds.add(hold);
-        deliver(hold);
+        deliver(hold, type);
     }
 
     /** Returns the time limit for the grant, or null. */
@@ -331,17 +323,7 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
                 validFrom + Validity.period(spec.leaseTtl));
         lease.hasLockDelay = spec.lockDelay > 0;
         engine.leases.add(lease);
-        deliver(lease);
-    }
-
-    private void deliver(AbstractHold hold) {
-        End end = hold.end();
-        if (end == null) {
-            succeed(type.cast(hold));
-        } else {
-            hold.discard();
-            fail(end.toException(spec.name()));
-        }
+        deliver(lease, type);
     }
 
     /** Returns whether the grant may come from a node that has ignored the slot count. */

@@ -52,22 +52,13 @@ final class LeaseTakeover extends Operation<Lease> {
             answered.run();
         }
         if (answer.code() == Codes.GRANTED) {
-            deliver(newLease(answer.reply().outcome()));
+            deliver(newLease(answer.reply().outcome()), Lease.class);
         } else if (answer.isGone()) {
             fail(engine.leases.onGone(ref).toException(ref.name()));
         } else {
             fail(answer.rejection(subject.get()));
         }
         engine.loop.execute(cleaned); // after the release of a lease that the caller has not received
-    }
-
-    private void deliver(LeaseHold lease) {
-        if (lease.isHeld()) {
-            succeed(lease);
-        } else {
-            lease.discard();
-            fail(lease.end().toException(ref.name()));
-        }
     }
 
     private LeaseHold newLease(Message.Outcome outcome) {

@@ -32,6 +32,7 @@ abstract class Operation<T> {
     /** Whether the caller waits for the result. It is set before the operation is submitted. */
     boolean isBlocking;
 
+    private final String name;
     private final AtomicBoolean isAbandoned = new AtomicBoolean();
     private final List<Loop.Timer> timers = new ArrayList<>(0);
     private boolean hasBegun;
@@ -39,6 +40,7 @@ abstract class Operation<T> {
 
     Operation(Engine engine, String verb, String name) {
         this.engine = engine;
+        this.name = name;
         subject = () -> verb + " " + Text.quote(name);
     }
 
@@ -126,6 +128,17 @@ abstract class Operation<T> {
         forgetIfDone();
     }
 
+    /** Succeeds with a new hold. If the hold has already ended, it frees the lock and fails. */
+    final void deliver(AbstractHold hold, Class<T> type) {
+        End end = hold.end();
+        if (end == null) {
+            succeed(type.cast(hold));
+        } else {
+            hold.discard();
+            fail(end.toException(name));
+        }
+    }
+
     final void fail(RuntimeException error) {
         finish();
         result.completeExceptionally(explain(error));
@@ -138,6 +151,15 @@ abstract class Operation<T> {
             fail(error);
             withdraw();
         }
+    }
+
+    /** Aborts the operation and returns true if {@code hold}, which may be null, has ended. */
+    final boolean abortIfEnded(AbstractHold hold) {
+        End end = hold == null ? null : hold.end();
+        if (end != null) {
+            abort(end.toException(hold.name()));
+        }
+        return end != null;
     }
 
     /** Ends the operation after an internal error, which may have lost any of its steps. */

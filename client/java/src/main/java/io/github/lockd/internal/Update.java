@@ -72,7 +72,7 @@ final class Update<T> extends SessionOperation<T> {
     @Override
     void start() {
         engine.backgroundReleases.after(() -> {
-            if (isRunning() && !abortIfEnded()) {
+            if (isRunning() && !abortIfEnded(hold)) {
                 session = engine.session();
                 session.join(this);
             }
@@ -81,7 +81,7 @@ final class Update<T> extends SessionOperation<T> {
 
     @Override
     void onSessionOpen() {
-        if (!abortIfEnded()) {
+        if (!abortIfEnded(hold)) {
             command = session.commands.send(request, trace, this::onAnswer);
         }
     }
@@ -90,17 +90,9 @@ final class Update<T> extends SessionOperation<T> {
     void onSessionLost(End cause) {
         if (command == null) {
             start();
-        } else if (!abortIfEnded()) {
+        } else if (!abortIfEnded(hold)) {
             abort(new UnavailableException(subject.get() + ": " + cause.detail()));
         }
-    }
-
-    private boolean abortIfEnded() {
-        End end = hold == null ? null : hold.end();
-        if (end != null) {
-            abort(end.toException(hold.name()));
-        }
-        return end != null;
     }
 
     private void onAnswer(Answer answer) {
