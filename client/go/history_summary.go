@@ -5,13 +5,13 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/lockd/lockd/internal/protocol/holdorder"
 )
 
-// Limits on how much the time of one event differs between the responses of two nodes.
-const (
-	maxHistorySkew = 100 * time.Millisecond // assumed if both applied the event promptly
-	maxEntryDelay  = 5 * time.Second        // if one of them applied it late
-)
+// maxHistorySkew is the assumed limit on how much the time of one event differs between the
+// responses of two nodes that applied it promptly. Otherwise, the limit is holdorder.MaxEntryDelay.
+const maxHistorySkew = 100 * time.Millisecond
 
 type summaryKey struct {
 	name    string
@@ -116,7 +116,7 @@ func (p *historyPart) counts(s *HistorySummary, hold *HoldRecord) bool {
 	if distance <= maxHistorySkew {
 		return slices.ContainsFunc(p.coverage, containsEnd)
 	}
-	return distance <= maxEntryDelay && slices.ContainsFunc(p.interior, containsEnd)
+	return distance <= holdorder.MaxEntryDelay && slices.ContainsFunc(p.interior, containsEnd)
 }
 
 // findInterior returns the periods in which p lists or counts every hold, even if the hold's time
@@ -128,11 +128,11 @@ func (p *historyPart) findInterior(q *historyQuery, isBehind bool) (interior []P
 		return nil
 	}
 	for i, c := range p.coverage {
-		c.From = slices.MaxFunc([]time.Time{c.From, q.Since, p.cutoff}, time.Time.Compare).Add(maxEntryDelay)
+		c.From = slices.MaxFunc([]time.Time{c.From, q.Since, p.cutoff}, time.Time.Compare).Add(holdorder.MaxEntryDelay)
 		if isBehind || i < len(p.coverage)-1 {
-			c.To = c.To.Add(-maxEntryDelay)
+			c.To = c.To.Add(-holdorder.MaxEntryDelay)
 		}
-		if until := q.Until.Add(-maxEntryDelay); !q.Until.IsZero() && until.Before(c.To) {
+		if until := q.Until.Add(-holdorder.MaxEntryDelay); !q.Until.IsZero() && until.Before(c.To) {
 			c.To = until
 		}
 		if c.From.Before(c.To) {

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lockd/lockd/internal/protocol/holdorder"
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
@@ -28,9 +29,9 @@ type gapFilter struct {
 // different times to an event.
 func (g *gapFilter) near(extent span) (periods []span) {
 	for _, s := range g.wanted {
-		periods = append(periods, s.widen(maxEntryDelay))
+		periods = append(periods, s.widen(holdorder.MaxEntryDelay))
 	}
-	return intersect(union(periods), []span{extent.widen(maxEntryDelay)})
+	return intersect(union(periods), []span{extent.widen(holdorder.MaxEntryDelay)})
 }
 
 // apply returns frames with the missing records and periods of tier t, on the local clock. The
@@ -79,7 +80,7 @@ func (g *gapFilter) acceptsUnchanged(period span) bool {
 // has a record near the summary, because two nodes assign different times to an event.
 func (g *gapFilter) subtractLocal(summary *Record, period span, records []*Record) (isDistinct bool) {
 	counted, kind := summary.endsWithin(period), summaryKey{summary.Kind, summary.Name}
-	near := counted.widen(maxEntryDelay)
+	near := counted.widen(holdorder.MaxEntryDelay)
 	if slices.ContainsFunc(g.local.summarized[kind], near.overlaps) {
 		return false
 	}

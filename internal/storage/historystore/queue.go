@@ -1,6 +1,10 @@
 package historystore
 
-import "time"
+import (
+	"time"
+
+	"github.com/lockd/lockd/internal/protocol/holdorder"
+)
 
 const (
 	// maxQueueBytes is the size of the unwritten frames of a tier at which records are dropped.
@@ -33,7 +37,7 @@ func (q *queue) cover(start, to int64) {
 	case !q.isFull():
 		// The previous period can be too long. A gap must remain, or no copy would fetch the
 		// missing records. A larger overlap means that the wall clock was set back.
-		if time.Duration(q.interruptedAt-start) <= maxEntryDelay {
+		if time.Duration(q.interruptedAt-start) <= holdorder.MaxEntryDelay {
 			start = max(start, q.interruptedAt+int64(minGap))
 		}
 		*s = span{from: start, to: start}

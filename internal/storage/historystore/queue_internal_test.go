@@ -3,6 +3,8 @@ package historystore
 import (
 	"testing"
 	"time"
+
+	"github.com/lockd/lockd/internal/protocol/holdorder"
 )
 
 func TestPeriodStartsAfterAGap(t *testing.T) {
@@ -10,7 +12,7 @@ func TestPeriodStartsAfterAGap(t *testing.T) {
 	for name, tc := range map[string]struct{ start, want time.Duration }{
 		"later":          {end + time.Second, end + time.Second},
 		"adjacent":       {end, end + minGap},
-		"overlapping":    {end - maxEntryDelay, end + minGap},
+		"overlapping":    {end - holdorder.MaxEntryDelay, end + minGap},
 		"clock set back": {end - time.Hour, end - time.Hour},
 	} {
 		q := queue{interruptedAt: int64(end)}

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lockd/lockd/internal/protocol/holdorder"
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
@@ -15,9 +16,6 @@ const (
 	// ConfirmInterval is the intended time between calls to Store.Confirm.
 	ConfirmInterval = 2 * time.Second
 
-	// maxEntryDelay is the time after a confirmation during which later entries count as recent. It
-	// bounds the error of a recorded time.
-	maxEntryDelay = 5 * time.Second
 	// maxBacklog is the number of entries and events that are kept while the store is loading.
 	maxBacklog = 1 << 15
 	// dropLogInterval is the minimum time between log messages about dropped records.
@@ -175,7 +173,7 @@ func (s *Store) apply(p Position, events []locktable.Event, now time.Time, isLea
 	case len(events) == 0:
 	case isLeader:
 		notBefore = now.UnixNano()
-	case p.Index > s.confirmedIndex && now.Sub(s.confirmedAt) <= maxEntryDelay:
+	case p.Index > s.confirmedIndex && now.Sub(s.confirmedAt) <= holdorder.MaxEntryDelay:
 		notBefore = s.confirmedAt.UnixNano()
 	}
 	if s.isLoading {
