@@ -112,7 +112,7 @@ func newAcquireRequest(
 	if req.job != nil {
 		req.msg.Options = slices.Collect(req.job.All)
 		if req.job.RetryFailed {
-			req.minHoldEnd = c.clock.now() + req.msg.MinHold
+			req.minHoldEnd = c.clock.Now() + req.msg.MinHold
 		}
 	}
 	if req.session == nil {
@@ -191,7 +191,7 @@ func validateName(name string) error {
 // must not use it again.
 func (c *Client) acquireWithOwner(ctx context.Context, req *acquireRequest, owner uint64) *result {
 	req.callerCtx = ctx
-	start := c.clock.monotonic()
+	start := c.clock.Monotonic()
 	ctx, span := c.telemetry.startWait(ctx, req, start)
 	msg := &req.msg
 	msg.Owner, msg.Trace = owner, encodeTrace(ctx)
@@ -217,15 +217,15 @@ func (c *Client) acquireWithOwner(ctx context.Context, req *acquireRequest, owne
 		r = &result{err: &e}
 	}
 	hasHooks := req.onQueued != nil || msg.Trace != nil || req.metered
-	leaseWasValid := hasHooks && isLease && c.clock.now() < r.firstSent+leaseValidity(msg.LeaseTTL)
+	leaseWasValid := hasHooks && isLease && c.clock.Now() < r.firstSent+leaseValidity(msg.LeaseTTL)
 	linkToBlockers(span, call.blockedBy, stopObserving())
-	c.telemetry.endWait(ctx, span, req, c.clock.monotonic()-start, r)
+	c.telemetry.endWait(ctx, span, req, c.clock.Monotonic()-start, r)
 	if r.lock != nil {
 		c.telemetry.startHold(r.lock)
 	}
 	// The application's callback, exporter or meter may have outlasted the grant.
 	switch {
-	case leaseWasValid && c.clock.now() >= r.firstSent+leaseValidity(msg.LeaseTTL):
+	case leaseWasValid && c.clock.Now() >= r.firstSent+leaseValidity(msg.LeaseTTL):
 		r.wasQueued = true // a renewal determines whether the lease still exists
 	case hasHooks && r.lock != nil:
 		if err := r.lock.lossCause(); err != nil {

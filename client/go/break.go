@@ -162,7 +162,7 @@ type breakNotice struct {
 // the end of the grace period, in client time.
 func (l *Lock) startBreak(cause *BrokenError, until time.Duration) {
 	c := l.session.c
-	cause.Until = c.clock.toTime(until)
+	cause.Until = c.clock.ToTime(until)
 	duplicate := l.pendingBreak.Swap(&breakNotice{cause: cause, until: until}) != nil
 	if l.req.hooks.orDefault().stopOnBreak {
 		l.interrupt(cause)

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/lockd/lockd/internal/platform/suspend"
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/security/impersonate"
 )
@@ -19,8 +20,12 @@ import (
 // automatically. It is safe for concurrent use by multiple goroutines, and should be reused rather
 // than created for each lock.
 type Client struct {
+	// clock measures client time: the time since the Client was created, including any time during
+	// which the host was suspended. Validity deadlines are stored in client time because Go's
+	// monotonic clock may stop during a suspend.
+	clock suspend.Clock
+
 	cfg             Config
-	clock           clock
 	log             *queuedLogger
 	dir             *directory
 	pool            connPool
@@ -88,7 +93,7 @@ func New(cfg Config) (*Client, error) {
 	}
 	c := &Client{
 		cfg:       cfg,
-		clock:     newClock(cfg.Suspended),
+		clock:     suspend.NewRelativeClock(cfg.Suspended),
 		log:       log,
 		tasks:     tasks,
 		dir:       newDirectory(&cfg, creds, tasks, log),

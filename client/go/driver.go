@@ -140,7 +140,7 @@ func (d *driver) beginStep() (now time.Duration, ok bool) {
 		d.mu.Unlock()
 		return 0, false
 	}
-	now = d.c.clock.monotonic()
+	now = d.c.clock.Monotonic()
 	if now-d.suspendCheckedAt >= suspendCheckInterval || d.suspendCheckedAt == 0 {
 		d.checkSuspend(now)
 	}
@@ -186,7 +186,7 @@ func (d *driver) applyEffects(now time.Duration) {
 // checkSuspend notifies the core if the host was suspended since the last check.
 func (d *driver) checkSuspend(now time.Duration) {
 	d.suspendCheckedAt = now
-	if delta := d.c.clock.suspended() - d.suspended; delta > time.Millisecond {
+	if delta := d.c.clock.Suspended() - d.suspended; delta > time.Millisecond {
 		d.suspended += delta
 		d.core.Suspended(now, delta)
 	}
@@ -393,7 +393,7 @@ func (d *driver) handleLost(e clientcore.Lost) {
 	d.stopping = slices.DeleteFunc(d.stopping, func(l *Lock) bool { return !l.isWorking() })
 	// Lower the deadline only after ending the holds. Otherwise Lock.Err could end them first with
 	// a different cause.
-	d.instance.until.Store(min(d.instance.until.Load(), int64(d.c.clock.now())))
+	d.instance.until.Store(min(d.instance.until.Load(), int64(d.c.clock.Now())))
 	d.c.telemetry.recordLost(d.s.ctx, len(e.Holds))
 	d.emit(SessionLost, ErrSessionExpired)
 	old := d.instance

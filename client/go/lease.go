@@ -137,7 +137,7 @@ func (l *Lease) startTimerLocked() {
 // that is unknown. After the lease has ended, it returns the time at which it ended.
 func (l *Lease) ValidUntil() time.Time {
 	if until := l.deadline(); until != 0 {
-		return l.c.clock.toTime(until)
+		return l.c.clock.ToTime(until)
 	}
 	return time.Time{}
 }
@@ -152,7 +152,7 @@ func (l *Lease) deadline() time.Duration {
 // reason the lease ended. It reads the clock on every call.
 func (l *Lease) Err() error {
 	l.mu.Lock()
-	if !l.ended && l.until != 0 && l.c.clock.now() >= l.until {
+	if !l.ended && l.until != 0 && l.c.clock.Now() >= l.until {
 		l.endLocked(errLeaseExpired)
 	}
 	ended := l.ended
@@ -201,7 +201,7 @@ func (l *Lease) endLocked(cause error) {
 	if l.ended {
 		return
 	}
-	l.ended, l.until = true, min(l.until, l.c.clock.now())
+	l.ended, l.until = true, min(l.until, l.c.clock.Now())
 	l.cancel(cause)
 	if l.timer != nil {
 		l.timer.Stop()
@@ -231,6 +231,10 @@ func (l *Lease) extend(sent, ttl time.Duration) {
 // drift.
 func leaseValidity(ttl time.Duration) time.Duration { return ttl/100*99 - safetyMargin(ttl) }
 
+// safetyMargin returns the margin that the client subtracts from a TTL when it computes a validity
+// deadline. The margin allows for scheduling delays in the client.
+func safetyMargin(ttl time.Duration) time.Duration { return min(ttl/10, time.Second) }
+
 // capDeadline makes the lease end no later than the client time until.
 func (l *Lease) capDeadline(until time.Duration) {
 	l.mu.Lock()
@@ -247,7 +251,7 @@ const minAttemptTimeout = 100 * time.Millisecond
 // attemptTimeout returns the timeout for a request's first attempt. It leaves enough time to retry
 // on other nodes within ttl and before the validity deadline.
 func (l *Lease) attemptTimeout(ttl time.Duration) time.Duration {
-	if remaining := l.deadline() - l.c.clock.now(); remaining > 0 {
+	if remaining := l.deadline() - l.c.clock.Now(); remaining > 0 {
 		ttl = min(ttl, remaining)
 	}
 	return max(ttl/8, minAttemptTimeout)
@@ -255,7 +259,7 @@ func (l *Lease) attemptTimeout(ttl time.Duration) time.Duration {
 
 // nextCheckLocked returns the delay until the next expiry check. The caller must hold l.mu.
 func (l *Lease) nextCheckLocked() time.Duration {
-	return min(max(l.until-l.c.clock.now(), 0), l.checkInterval)
+	return min(max(l.until-l.c.clock.Now(), 0), l.checkInterval)
 }
 
 // checkExpiry ends the lease if it has expired, and otherwise schedules the next check.

@@ -233,7 +233,7 @@ func (l *Lease) recordBreak(b BrokenError) {
 // lease, if any. A plain lease stays valid until it expires.
 func (l *Lease) notifyBreak(cause *BrokenError, grace time.Duration) {
 	pending := *cause
-	pending.Until = l.c.clock.toTime(l.c.clock.now() + grace)
+	pending.Until = l.c.clock.ToTime(l.c.clock.Now() + grace)
 	l.recordBreak(pending)
 	l.mu.Lock()
 	notify := l.onBreak

@@ -64,7 +64,7 @@ func (l *Lease) ReleaseAfter(ctx context.Context, d time.Duration) error {
 // hasExpired reports whether the validity deadline of l has passed, and no other handle of the
 // client shows that the lease is still valid.
 func (l *Lease) hasExpired() bool {
-	isValid := func(other *Lease) bool { return other.ref.ID == l.ref.ID && other.deadline() > l.c.clock.now() }
+	isValid := func(other *Lease) bool { return other.ref.ID == l.ref.ID && other.deadline() > l.c.clock.Now() }
 	return errors.Is(l.Err(), errLeaseExpired) && !slices.ContainsFunc(l.c.leases.withToken(l.ref.Token), isValid)
 }
 

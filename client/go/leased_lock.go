@@ -68,7 +68,7 @@ func (c *Client) lockWithLease(ctx context.Context, req *acquireRequest) (*Lock,
 	}
 	c.telemetry.startHold(l)
 	ll := &leasedLock{
-		lock: l, lease: lease, ttl: ttl, minHoldEnd: c.clock.now() + minHold, stopped: make(chan struct{}),
+		lock: l, lease: lease, ttl: ttl, minHoldEnd: c.clock.Now() + minHold, stopped: make(chan struct{}),
 	}
 	l.leased = ll
 	l.startLimit()
@@ -116,7 +116,7 @@ func (c *Client) hadFinished(ctx context.Context, name string, token uint64) boo
 func (l *Lease) shortenValidity(ctx context.Context, initialTTL, ttl time.Duration) error {
 	l.mu.Lock()
 	sent := l.until - leaseValidity(initialTTL)
-	needsRenewal := !l.ended && l.c.clock.now()-sent > ttl/2
+	needsRenewal := !l.ended && l.c.clock.Now()-sent > ttl/2
 	switch {
 	case needsRenewal:
 		l.until = 0 // unknown until the renewal is confirmed
@@ -140,7 +140,7 @@ func (ll *leasedLock) renewLoop(ctx context.Context) {
 	context.AfterFunc(ll.lease.Context(), cancel)
 	period := ll.ttl / renewalsPerTTL
 	// age is the time since the last confirmed request was sent.
-	age := ll.lease.c.clock.now() - (ll.lease.deadline() - leaseValidity(ll.ttl))
+	age := ll.lease.c.clock.Now() - (ll.lease.deadline() - leaseValidity(ll.ttl))
 	for wait := max(period-age, 0); ; wait = period {
 		sleep(ctx, wait)
 		if ctx.Err() != nil {
@@ -157,7 +157,7 @@ func (ll *leasedLock) renewLoop(ctx context.Context) {
 
 // handleBreak limits the lock to the grace period of a break.
 func (ll *leasedLock) handleBreak(cause *BrokenError, grace time.Duration) {
-	until := ll.lease.c.clock.now() + grace
+	until := ll.lease.c.clock.Now() + grace
 	if b := ll.lock.pendingBreak.Load(); b == nil || until < b.until {
 		ll.lock.startBreak(cause, until)
 		ll.lease.capDeadline(until)
@@ -190,7 +190,7 @@ func (ll *leasedLock) unlock(r *release) {
 // releaseAfterMinHold makes the lease expire at the end of the minimum hold. It releases the lease
 // immediately if that time has passed or the hold is being broken.
 func (ll *leasedLock) releaseAfterMinHold(ctx context.Context) error {
-	remaining := ll.minHoldEnd - ll.lease.c.clock.now()
+	remaining := ll.minHoldEnd - ll.lease.c.clock.Now()
 	isFinished := !ll.lock.releaseOptions().Result.Outcome.Unfinished()
 	switch {
 	case remaining <= 0 || ll.lock.pendingBreak.Load() != nil:

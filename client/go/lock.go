@@ -206,7 +206,7 @@ func (l *Lock) Err() error {
 
 // checkExpiry ends the hold if its validity deadline or its time limit has passed.
 func (l *Lock) checkExpiry() {
-	now := l.session.c.clock.now()
+	now := l.session.c.clock.Now()
 	if b := l.pendingBreak.Load(); b != nil && now >= b.until {
 		l.end(b.cause)
 	}
@@ -268,7 +268,7 @@ func (l *Lock) end(cause error) {
 // so a caller that reads the final deadline also sees the cause. If the result is true, this is the
 // first cause, and the caller must record the hold.
 func (l *Lock) endUnrecorded(cause error) (first bool) {
-	until := min(l.deadline(), l.session.c.clock.now())
+	until := min(l.deadline(), l.session.c.clock.Now())
 	l.mu.Lock()
 	if !l.holdEnded {
 		l.holdEnded, l.until = true, until
@@ -319,7 +319,7 @@ func (l *Lock) ValidUntil() time.Time {
 	if l.holdEnded {
 		until = l.until
 	}
-	return l.session.c.clock.toTime(until)
+	return l.session.c.clock.ToTime(until)
 }
 
 // deadline returns the validity deadline, in client time, of a hold that has not ended.

@@ -299,7 +299,7 @@ func (c *Client) attempt(ctx context.Context, req *rpc) (m wire.Message, wait ti
 	attemptCtx, cancel := context.WithTimeoutCause(ctx, timeout, errTimeout)
 	defer cancel()
 	if req.onSend != nil {
-		req.onSend(c.clock.now())
+		req.onSend(c.clock.Now())
 	}
 	m, sent, err := rc.roundTrip(attemptCtx, req.request)
 	if err != nil {

@@ -235,7 +235,7 @@ func (s *Session) newInstance() *sessionInstance {
 	inst := &sessionInstance{opened: make(chan struct{})}
 	ctx, cancel := context.WithCancelCause(context.WithoutCancel(s.c.ctx))
 	inst.ctx, inst.cancel = &holdContext{Context: ctx, hold: errFunc(func() error {
-		if isClosed(inst.opened) && int64(s.c.clock.now()) >= inst.until.Load() {
+		if isClosed(inst.opened) && int64(s.c.clock.Now()) >= inst.until.Load() {
 			s.driver.step(func(d *driver, now time.Duration) { // cancels ctx
 				d.checkSuspend(now)
 				d.core.Wake(now)
@@ -280,7 +280,7 @@ func (s *Session) ValidUntil() time.Time {
 // confirmedUntil is like ValidUntil but ignores Close.
 func (s *Session) confirmedUntil() time.Time {
 	if inst := s.currentInstance(); isClosed(inst.opened) {
-		return s.c.clock.toTime(time.Duration(inst.until.Load()))
+		return s.c.clock.ToTime(time.Duration(inst.until.Load()))
 	}
 	return time.Time{}
 }

@@ -37,7 +37,7 @@ func (d *driver) requestToWire(call *pendingCall, r *clientcore.Request, id uint
 		m.Request = header
 		m.Wait = wireWait(r.Op)
 		if end := call.acquire.minHoldEnd; end != 0 {
-			m.MinHold = max(end-d.c.clock.now(), 1)
+			m.MinHold = max(end-d.c.clock.Now(), 1)
 		}
 		return m
 	case clientcore.OpRelease:

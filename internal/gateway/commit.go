@@ -66,7 +66,7 @@ func (g *Gateway) Do(ctx context.Context, c *Caller, f func(tx *Txn) error) erro
 	c.replyBy = time.Time{}
 	c.acquired = nil
 	c.gateway = g
-	c.suspendedAtStart = g.suspended()
+	c.suspendedAtStart = g.clock.Suspended()
 	b, err := g.pool.get(ctx, c.Credential)
 	if err != nil {
 		return err

@@ -100,7 +100,7 @@ func (c *Caller) ReplyBy() time.Time {
 	if c.replyBy.IsZero() {
 		return time.Time{}
 	}
-	return c.replyBy.Add(c.suspendedAtStart - c.gateway.suspended())
+	return c.replyBy.Add(c.suspendedAtStart - c.gateway.clock.Suspended())
 }
 
 func (c *Caller) hasLeft() bool { return c.HasLeft != nil && c.HasLeft() }
@@ -108,8 +108,7 @@ func (c *Caller) hasLeft() bool { return c.HasLeft != nil && c.HasLeft() }
 // A Gateway runs the requests of Redis and Kubernetes clients. It is safe for concurrent use.
 type Gateway struct {
 	timeout   time.Duration
-	started   time.Time            // time.Since is faster than time.Now
-	suspended func() time.Duration // total time for which the host has been suspended
+	clock     suspend.Clock
 	pool      *pool
 	telemetry *telemetry
 	outage    outage
@@ -126,7 +125,7 @@ func New(opts Options) (*Gateway, error) {
 		opts.Client.OnUnreachable = func(time.Duration, error) {} // each request reports its own error
 	}
 	if opts.Client.Suspended == nil {
-		opts.Client.Suspended = suspend.NewMeter()
+		opts.Client.Suspended = suspend.NewMeter() // shared by the gateway and its clients
 	}
 	t, err := newTelemetry(opts.Client.TracerProvider, opts.Client.MeterProvider)
 	if err != nil {
@@ -136,14 +135,12 @@ func New(opts Options) (*Gateway, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Gateway{
-		timeout: opts.Timeout, started: time.Now(), suspended: opts.Client.Suspended, pool: p, telemetry: t,
-	}, nil
+	return &Gateway{timeout: opts.Timeout, clock: suspend.NewClock(opts.Client.Suspended), pool: p, telemetry: t}, nil
 }
 
 // Now reads a clock that also advances while the host is suspended. Its readings are comparable
 // only with each other.
-func (g *Gateway) Now() time.Time { return g.started.Add(time.Since(g.started) + g.suspended()) }
+func (g *Gateway) Now() time.Time { return g.clock.Start().Add(g.clock.Now()) }
 
 // Run closes idle connections to the cluster until ctx is canceled, and then closes all of them.
 // Keys remain valid.

@@ -40,7 +40,7 @@ func (l *Leader) Now() (Time, bool) {
 // because gateways compute a key's age from the uptimes of two leaders. A restored cluster can also
 // repeat a term, and the old leader's deadlines must not lie far in its future.
 func (l *Leader) uptime(now time.Duration) time.Duration {
-	return l.uptimeOffset + now + l.opts.Suspended()
+	return l.uptimeOffset + now + l.clock.Suspended()
 }
 
 // uptimeLagLocked returns how far the uptime is behind the wall clock. It reads the wall clock

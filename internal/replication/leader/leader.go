@@ -50,7 +50,7 @@ type Options struct {
 // Leader runs the leader's loop whenever the node is the Raft leader.
 type Leader struct {
 	opts     Options
-	start    time.Time     // origin of the monotonic time that is passed to the Core
+	clock    suspend.Clock // its monotonic time is passed to the Core
 	wake     chan struct{} // requests an immediate iteration
 	wakeSoon chan struct{} // requests an iteration, subject to minInterval
 
@@ -72,21 +72,18 @@ func New(opts Options) *Leader {
 	if opts.Logger == nil {
 		opts.Logger = slog.New(slog.DiscardHandler)
 	}
-	if opts.Suspended == nil {
-		opts.Suspended = suspend.NewMeter()
-	}
 	if opts.LocalClock == nil {
 		opts.LocalClock = time.Now
 	}
 	return &Leader{
-		opts: opts, start: time.Now(), wake: make(chan struct{}, 1), wakeSoon: make(chan struct{}, 1),
-		keyChanges: make(keyChanges),
+		opts: opts, clock: suspend.NewClock(opts.Suspended), keyChanges: make(keyChanges),
+		wake: make(chan struct{}, 1), wakeSoon: make(chan struct{}, 1),
 	}
 }
 
 // now returns the monotonic time for the Core. The caller must hold mu. To timestamp an input such
 // as a keepalive, call now after the input has been received.
-func (l *Leader) now() time.Duration { return time.Since(l.start) }
+func (l *Leader) now() time.Duration { return l.clock.Monotonic() }
 
 // SetSoftState records a change of the node's Raft role or term. Calls must not be concurrent.
 func (l *Leader) SetSoftState(s raft.SoftState) {

@@ -64,7 +64,7 @@ func (l *Leader) Submit(p *Proposal) error {
 		return nil
 	}
 	p.Stamped = stamped
-	now := p.Stamped.Sub(l.start)
+	now := p.Stamped.Sub(l.clock.Start())
 	stamp := core.Stamp(now)
 	if locktable.IsGracefulBreak(p.Data) {
 		if err := core.AdmitBreak(now); err != nil {
@@ -93,7 +93,7 @@ func (p *Proposal) untrackBreak() {
 	}
 	p.leader.mu.Lock()
 	defer p.leader.mu.Unlock()
-	p.breakCore.BreakDecided(p.Stamped.Sub(p.leader.start))
+	p.breakCore.BreakDecided(p.Stamped.Sub(p.leader.clock.Start()))
 	p.breakCore = nil
 }
 

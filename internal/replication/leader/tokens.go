@@ -45,7 +45,7 @@ func (l *Leader) mustRaiseLocked(now time.Time) bool {
 	if wall.Sub(g.lastWall) > maxClockGap {
 		g.hasGap = true
 	}
-	if g.embargoEnd != 0 && l.core.Stamp(now.Sub(l.start)) >= g.embargoEnd {
+	if g.embargoEnd != 0 && l.core.Stamp(now.Sub(l.clock.Start())) >= g.embargoEnd {
 		g.raisedIn, g.embargoEnd = nil, 0
 	}
 	g.lastWall = wall
@@ -126,7 +126,7 @@ func (l *leadership) awaitStamp(ctx context.Context) (time.Duration, error) {
 			return 0, &raft.NotLeaderError{}
 		}
 		if now := time.Now(); !l.mustRaiseLocked(now) {
-			return l.core.Stamp(now.Sub(l.start)), nil
+			return l.core.Stamp(now.Sub(l.clock.Start())), nil
 		}
 		if l.tokens.changed == nil {
 			l.tokens.changed = make(chan struct{})
