@@ -18,6 +18,7 @@ import (
 	"testing"
 
 	"github.com/lockd/lockd/internal/buildinfo"
+	"github.com/lockd/lockd/internal/test/jvm"
 	"github.com/lockd/lockd/internal/test/prereq"
 	"github.com/lockd/lockd/internal/test/testcluster"
 )
@@ -38,9 +39,6 @@ var libraries = []string{
 	"/usr/share/java/junit-platform-console.jar",
 	"/usr/share/java/junit-platform-reporting.jar",
 }
-
-// jvmFlags reduce the processor time of a JVM that runs for only a few seconds.
-var jvmFlags = []string{"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData"}
 
 // buildDir is a temporary directory that all tests share.
 var buildDir string
@@ -115,9 +113,7 @@ func findSources(dir string) (files []string, err error) {
 // javac runs the compiler in buildDir.
 func javac(args ...string) error {
 	cmd := exec.Command("javac", "--release", "17")
-	for _, flag := range jvmFlags {
-		cmd.Args = append(cmd.Args, "-J"+flag)
-	}
+	cmd.Args = append(cmd.Args, jvm.CompilerFlags()...)
 	cmd.Args, cmd.Dir = append(cmd.Args, args...), buildDir
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("javac: %w\n%s", err, out)

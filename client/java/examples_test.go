@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/test/jvm"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
@@ -88,7 +89,7 @@ func (e *exampleTest) start(args ...string) *exampleProcess {
 	e.t.Helper()
 	ctx, cancel := context.WithTimeout(e.t.Context(), exampleTimeout)
 	e.t.Cleanup(cancel)
-	cmd := exec.CommandContext(ctx, "java", slices.Concat(jvmFlags, []string{"-cp", e.classPath, e.main}, args)...)
+	cmd := exec.CommandContext(ctx, "java", slices.Concat(jvm.Flags(), []string{"-cp", e.classPath, e.main}, args)...)
 	cmd.Env, cmd.Stderr = []string{"LOCKD_ENDPOINTS=" + e.node.Endpoints()[0]}, e.t.Output()
 	stdout, err := cmd.StdoutPipe()
 	check(e.t, errors.Join(err, cmd.Start()))

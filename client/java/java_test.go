@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/test/clients"
+	"github.com/lockd/lockd/internal/test/jvm"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
@@ -40,7 +41,7 @@ func TestScenarios(t *testing.T) {
 func driverCommand(jar, flag string) []string {
 	// By default, the JVM writes its warnings to standard output, between the driver's responses.
 	logging := []string{"-Xlog:disable", "-Xlog:all=warning:stderr"}
-	return slices.Concat([]string{"java"}, jvmFlags, logging, []string{flag, "-jar", jar})
+	return slices.Concat([]string{"java"}, jvm.Flags(), logging, []string{flag, "-jar", jar})
 }
 
 // archiveClasses runs a driver that acquires one lock, and that saves its loaded classes when it
@@ -144,7 +145,7 @@ type testCase struct {
 // goroutine of a subtest, so it must not call t.Fatal.
 func runJUnit(t *testing.T, jar, dir string, env, classes []string) []testCase {
 	t.Helper()
-	args := slices.Concat(jvmFlags, []string{
+	args := slices.Concat(jvm.Flags(), []string{
 		// On two CPUs, JDK 17 would otherwise run no asynchronous stage on the common pool.
 		"-Djava.util.concurrent.ForkJoinPool.common.parallelism=4",
 		"-ea", "-cp", jar + ":" + strings.Join(libraries, ":"), "org.junit.platform.console.ConsoleLauncher",

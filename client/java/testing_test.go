@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lockd/lockd/internal/test/jvm"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/internal/test/tier"
 )
@@ -86,7 +87,7 @@ class Cost {
 	if err := os.WriteFile(file, []byte(program), 0o600); err != nil {
 		b.Fatal(err)
 	}
-	args := slices.Concat(jvmFlags, []string{"-cp", jar, file, strconv.Itoa(b.N)})
+	args := slices.Concat(jvm.Flags(), []string{"-cp", jar, file, strconv.Itoa(b.N)})
 	cmd := exec.CommandContext(b.Context(), "java", args...)
 	cmd.Env, cmd.Stderr = testingEnv(b), os.Stderr
 	out, err := cmd.Output()

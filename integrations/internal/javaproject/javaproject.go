@@ -10,14 +10,12 @@ import (
 	"testing"
 
 	"github.com/lockd/lockd/integrations/internal/check"
+	"github.com/lockd/lockd/internal/test/jvm"
 	"github.com/lockd/lockd/internal/test/prereq"
 )
 
 // clientDir is relative to a package in the integrations directory.
 const clientDir = "../../client/java/src/main/java/io/github/lockd"
-
-// jvmFlags reduce the processor time of a JVM that runs for only a few seconds.
-var jvmFlags = []string{"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData"}
 
 // A Project is the Java code of a test package. The first test that needs it compiles it, in one
 // run of javac. TestMain must call Remove after the tests.
@@ -52,7 +50,7 @@ func (p *Project) Command(t *testing.T, class string, args ...string) []string {
 		t.Fatal("another test failed to compile the Java programs")
 	}
 	classPath := strings.Join(append(jars, p.dir), ":")
-	return slices.Concat([]string{"java"}, jvmFlags, []string{"-cp", classPath, class}, args)
+	return slices.Concat([]string{"java"}, jvm.Flags(), []string{"-cp", classPath, class}, args)
 }
 
 func (p *Project) compile(t *testing.T, jars []string) {
@@ -61,9 +59,7 @@ func (p *Project) compile(t *testing.T, jars []string) {
 	p.dir, err = os.MkdirTemp("", "lockd-java-") //nolint:usetesting // the classes outlive t
 	check.OK(t, err)
 	args := []string{"--release", "17", "-encoding", "UTF-8", "-proc:none", "-d", p.dir, "-cp", strings.Join(jars, ":")}
-	for _, flag := range jvmFlags {
-		args = append(args, "-J"+flag)
-	}
+	args = append(args, jvm.CompilerFlags()...)
 	for class, source := range p.Sources(t) {
 		file := filepath.Join(p.dir, class+".java")
 		check.OK(t, os.WriteFile(file, []byte(source), 0o600))
