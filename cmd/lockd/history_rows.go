@@ -176,11 +176,7 @@ func holdFacts(r *client.HoldRecord, blockers string, layout historyLayout) (fac
 // workFacts states how the work under a hold ended, and how long it took.
 func workFacts(r *client.HoldRecord) (facts []string) {
 	if r.Result.Outcome != client.OutcomeUnknown {
-		result := apitypes.DescribeResult(r.Result)
-		if r.Result.Message != "" {
-			result += ": " + strconv.Quote(r.Result.Message)
-		}
-		facts = append(facts, result)
+		facts = append(facts, describeResultWithMessage(r.Result))
 	}
 	if r.Liveness != client.LivenessUnknown {
 		facts = append(facts, "holder was "+r.Liveness.String())

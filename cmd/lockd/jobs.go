@@ -156,11 +156,17 @@ func formatAgo(t, now time.Time) string {
 // describeRunResult returns the cell for the result of a run. A terminal truncates long cells, so
 // it gets only the message if the status states the outcome.
 func (c *cmdContext) describeRunResult(r client.Result, status client.JobStatus) string {
-	switch {
-	case r.Message == "":
-		return apitypes.DescribeResult(r)
-	case terminal.IsTerminal(c.Stdout) && r.Outcome.String() == status.String():
+	if r.Message != "" && terminal.IsTerminal(c.Stdout) && r.Outcome.String() == status.String() {
 		return strconv.Quote(r.Message)
+	}
+	return describeResultWithMessage(r)
+}
+
+// describeResultWithMessage returns a phrase such as `failed, exit code 3: "disk full"`. It omits
+// an empty message.
+func describeResultWithMessage(r client.Result) string {
+	if r.Message == "" {
+		return apitypes.DescribeResult(r)
 	}
 	return apitypes.DescribeResult(r) + ": " + strconv.Quote(r.Message)
 }

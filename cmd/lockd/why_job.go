@@ -3,12 +3,10 @@ package main
 import (
 	"context"
 	"fmt"
-	"strconv"
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
-	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
 // A jobRow is the entry of a lock in the job table. It is zero for a lock that is not a job.
@@ -40,10 +38,7 @@ func (j jobRow) formatFailure(width int) string {
 	}
 	details := detailBlock{width: width}
 	if run := j.Last; run != nil && run.Result.Outcome != client.OutcomeUnknown {
-		result := apitypes.DescribeResult(run.Result)
-		if run.Result.Message != "" {
-			result += ": " + strconv.Quote(run.Result.Message)
-		}
+		result := describeResultWithMessage(run.Result)
 		if !run.Ended.IsZero() {
 			result += " (" + formatAgo(run.Ended, j.now) + ")"
 		}
