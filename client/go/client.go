@@ -93,7 +93,7 @@ func New(cfg Config) (*Client, error) {
 	}
 	c := &Client{
 		cfg:       cfg,
-		clock:     suspend.NewRelativeClock(cfg.Suspended),
+		clock:     suspend.NewClock(cfg.Suspended),
 		log:       log,
 		tasks:     tasks,
 		dir:       newDirectory(&cfg, creds, tasks, log),
