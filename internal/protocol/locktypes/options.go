@@ -38,11 +38,8 @@ const (
 	TagLiveness  OptionTag = 102
 )
 
-// Limits of an option list.
-const (
-	MaxOptions    = 32   // number of options
-	MaxOptionData = 4096 // length of Option.Data in bytes
-)
+// MaxOptionData is the maximum length of Option.Data in bytes.
+const MaxOptionData = 4096
 
 // TraceContextLen is the size of a trace ID, a span ID and the trace flags.
 const TraceContextLen = 25

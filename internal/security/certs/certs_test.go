@@ -10,7 +10,6 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/pem"
-	"errors"
 	"io"
 	"log/slog"
 	"math/big"
@@ -201,7 +200,7 @@ func TestCARotation(t *testing.T) {
 	client := func(a *testCA, name string, trusted ...[]byte) dialFunc {
 		cert, key := a.issue(dir, name, nil)
 		caFile := writeFile(t, filepath.Join(dir, name+"-ca.pem"), trusted...)
-		return openStore(t, certs.Options{Cert: cert, Key: key, CA: caFile}).Dialer(nil)
+		return openStore(t, certs.Options{Cert: cert, Key: key, CA: caFile}).Dial
 	}
 	oldClient := client(oldCA, "old", oldCA.pem(), newCA.pem())
 	newClient := client(newCA, "new", oldCA.pem(), newCA.pem())
@@ -257,8 +256,8 @@ func TestHandshakeErrors(t *testing.T) {
 		client, server string // expected error substrings
 	}{
 		{
-			"client does not trust server", distrusting.Dialer(nil), address, handshakes,
-			"signed by unknown authority (using the CAs in " + otherCAFile, "remote error: tls: bad certificate",
+			"client does not trust server", distrusting.Dial, address, handshakes,
+			"signed by unknown authority", "remote error: tls: bad certificate",
 		},
 		{
 			"node does not trust peer", dialWith(must(distrusting.Peer())(t)), peers, peerHandshakes,
@@ -267,12 +266,12 @@ func TestHandshakeErrors(t *testing.T) {
 			"remote error: tls: bad certificate",
 		},
 		{
-			"server does not trust client", untrusted.Dialer(nil), address, handshakes,
+			"server does not trust client", untrusted.Dial, address, handshakes,
 			"remote error: tls: unknown certificate authority",
 			"failed to verify certificate: x509: certificate signed by unknown authority",
 		},
 		{
-			"client has no certificate", anonymous.Dialer(nil), address, handshakes,
+			"client has no certificate", anonymous.Dial, address, handshakes,
 			"remote error: tls: certificate required", "client didn't provide a certificate",
 		},
 	} {
@@ -356,7 +355,7 @@ func TestClientPortAcceptsNodesFromAnotherCA(t *testing.T) {
 		{"client from the node CA", client(nodeCA), false},
 		{"client without a certificate", openStore(t, certs.Options{CA: nodeFile}), false},
 	} {
-		_ = readHello(t, test.store.Dialer(nil), address)
+		_ = readHello(t, test.store.Dial, address)
 		if err := <-handshakes; (err == nil) != test.accepted {
 			t.Errorf("%s: got handshake error %v, want accepted = %t", test.name, err, test.accepted)
 		}
@@ -411,13 +410,13 @@ func TestCheckNode(t *testing.T) {
 			dial dialFunc
 			want string // substring of the CheckNode error; empty for a node
 		}{
-			{"node", nodes.Dialer(nil), ""},
-			{"client from the node CA", newClient(ca, "client").Dialer(nil), "it lacks the name node.lockd.lockd"},
+			{"node", nodes.Dial, ""},
+			{"client from the node CA", newClient(ca, "client").Dial, "it lacks the name node.lockd.lockd"},
 			{
-				"client from another CA with the node name", newClient(other, "impostor", name).Dialer(nil),
+				"client from another CA with the node name", newClient(other, "impostor", name).Dial,
 				"signed by unknown authority",
 			},
-			{"client without a certificate", anonymous.Dialer(nil), "missing certificate"},
+			{"client without a certificate", anonymous.Dial, "missing certificate"},
 		} {
 			err := readHello(t, test.dial, listener.Addr().String())
 			got := <-results
@@ -667,24 +666,6 @@ func (l *logBuffer) drain() string {
 	text := string(l.text)
 	l.text = nil
 	return text
-}
-
-// TestDialerTimesOut dials a server that accepts the connection but never responds.
-func TestDialerTimesOut(t *testing.T) {
-	dir := t.TempDir()
-	ca := writeFile(t, filepath.Join(dir, "ca.pem"), newTestCA(t, "ca").pem())
-	store := openStore(t, certs.Options{CA: ca})
-	synctest.Test(t, func(t *testing.T) {
-		serverConn, clientConn := net.Pipe()
-		defer func() { _ = serverConn.Close() }()
-		go func() { _, _ = io.Copy(io.Discard, serverConn) }()
-		dial := store.Dialer(func(context.Context, string) (net.Conn, error) { return clientConn, nil })
-		_, err := dial(t.Context(), "127.0.0.1:7400")
-		if !errors.Is(err, context.DeadlineExceeded) ||
-			!strings.Contains(err.Error(), "TLS handshake with 127.0.0.1:7400") {
-			t.Errorf("got %v, want a handshake timeout", err)
-		}
-	})
 }
 
 func TestExpiryMetric(t *testing.T) {

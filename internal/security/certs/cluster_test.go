@@ -50,7 +50,7 @@ func (s *tlsCluster) connect(endpoints []string, name string, trusted ...[]byte)
 	t := s.t
 	t.Helper()
 	store := openStore(t, certs.Options{CA: writeFile(t, filepath.Join(s.dir, name+"-trusts.pem"), trusted...)})
-	c, err := client.New(client.Config{Endpoints: endpoints, Identity: name, Dial: store.Dialer(nil)})
+	c, err := client.New(client.Config{Endpoints: endpoints, Identity: name, Dial: store.Dial})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -142,12 +142,12 @@ func TestClientCannotClaimNodeRole(t *testing.T) {
 		}
 		return m
 	}
-	welcome, ok := handshake(store.Dialer(nil), wire.RoleClient).(*wire.Welcome)
+	welcome, ok := handshake(store.Dial, wire.RoleClient).(*wire.Welcome)
 	if !ok {
 		t.Fatal("client role: got no Welcome")
 	}
 	hello.Cluster, hello.Node = welcome.Cluster, 7
-	if m, ok := handshake(store.Dialer(nil), wire.RoleNode).(*wire.Goodbye); !ok || m.Code != wire.Forbidden ||
+	if m, ok := handshake(store.Dial, wire.RoleNode).(*wire.Goodbye); !ok || m.Code != wire.Forbidden ||
 		!strings.Contains(m.Text, `certificate "client" is not a valid node certificate`) {
 		t.Errorf("client with the node role: got %+v, want a Goodbye with code Forbidden", m)
 	}

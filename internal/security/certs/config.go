@@ -1,18 +1,12 @@
 package certs
 
 import (
-	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"net"
 	"slices"
-	"time"
 )
-
-// handshakeTimeout limits the TLS handshake in [Store.Dialer].
-const handshakeTimeout = 5 * time.Second
 
 // Server returns a server's TLS configuration. If s has a CA file, clients need a certificate from
 // one of its CAs.
@@ -82,42 +76,6 @@ func (s *Store) Peer() (*tls.Config, error) {
 			return s.verifyNode(state, x509.ExtKeyUsageServerAuth)
 		},
 	}, nil
-}
-
-// Dialer returns a function that connects with dial, or via TCP if dial is nil, and performs a TLS
-// client handshake. The server is verified against the current CAs and the dialed host. The
-// handshake times out after five seconds.
-func (s *Store) Dialer(
-	dial func(ctx context.Context, address string) (net.Conn, error),
-) func(ctx context.Context, address string) (net.Conn, error) {
-	if dial == nil {
-		dial = func(ctx context.Context, address string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, "tcp", address)
-		}
-	}
-	return func(ctx context.Context, address string) (net.Conn, error) {
-		host, _, err := net.SplitHostPort(address)
-		if err != nil {
-			return nil, err
-		}
-		socket, err := dial(ctx, address)
-		if err != nil {
-			return nil, err
-		}
-		conn := tls.Client(socket, &tls.Config{
-			MinVersion:           tls.VersionTLS13,
-			ServerName:           host,
-			RootCAs:              s.current.Load().caPool,
-			GetClientCertificate: s.clientCertificate,
-		})
-		ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
-		defer cancel()
-		if err := conn.HandshakeContext(ctx); err != nil {
-			_ = socket.Close()
-			return nil, fmt.Errorf("TLS handshake with %s: %w", address, s.addCASource(err))
-		}
-		return conn, nil
-	}
 }
 
 // serverConfig returns the configuration for one handshake. If verify is not nil, it performs an
