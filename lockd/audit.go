@@ -11,6 +11,7 @@ import (
 
 	"github.com/lockd/lockd/internal/frontend/httpapi"
 	"github.com/lockd/lockd/internal/frontend/server"
+	"github.com/lockd/lockd/lockd/nodetypes"
 )
 
 // AuditRecord describes a change that a client requested, a snapshot download or a denied request.
@@ -42,6 +43,11 @@ type AuditDetails struct {
 
 // AuditOptions are the options of an audited protocol request; docs/security.md lists them.
 type AuditOptions = server.AuditOptions
+
+// An AuditKey is an element of AuditOptions.Keys.
+//
+// See [nodetypes.AuditKey] for the fields.
+type AuditKey = nodetypes.AuditKey
 
 // auditClientRequest passes a record from the client port to Config.Audit.
 func (n *node) auditClientRequest(a server.AuditRecord) {

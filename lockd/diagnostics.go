@@ -13,6 +13,7 @@ import (
 	"github.com/lockd/lockd/internal/platform/host"
 	"github.com/lockd/lockd/internal/storage/incarnation"
 	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/lockd/nodetypes"
 	"github.com/lockd/lockd/raft"
 )
 
@@ -38,20 +39,30 @@ type Diagnostics struct {
 
 // PeerCheck is the result of probing the ports of another node. An empty error field means that the
 // port responded, or that the node does not advertise it.
-type PeerCheck = peers.PeerCheck
+//
+// See [nodetypes.PeerCheck] for the fields.
+type PeerCheck = nodetypes.PeerCheck
 
 // ClockCheck compares the clock of another node with the local clock.
-type ClockCheck = peers.ClockCheck
+//
+// See [nodetypes.ClockCheck] for the fields.
+type ClockCheck = nodetypes.ClockCheck
 
 // Host describes the machine on which the process runs. Values that the operating system does not
 // report are zero.
-type Host = host.Host
+//
+// See [nodetypes.Host] for the fields.
+type Host = nodetypes.Host
 
 // ClockSync is the kernel's clock synchronization status.
-type ClockSync = host.ClockSync
+//
+// See [nodetypes.ClockSync] for the fields.
+type ClockSync = nodetypes.ClockSync
 
 // DiskCheck is the result of a write test on a file system.
-type DiskCheck = host.DiskCheck
+//
+// See [nodetypes.DiskCheck] for the fields.
+type DiskCheck = nodetypes.DiskCheck
 
 // CheckHost inspects the host and measures disk latency. It writes 100 small records to a temporary
 // file in dir, or in the nearest existing ancestor of dir, and then removes the file. Its duration

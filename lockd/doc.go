@@ -14,6 +14,9 @@
 // Config.InitialCluster, or set Config.Join so that the nodes discover each other via gossip.
 // Clients, such as package client/go, can connect to any node.
 //
+// Package [nodetypes] documents the fields of the reports and results that this package declares as
+// aliases.
+//
 // # Components
 //
 // This package defines the configuration, and creates, connects and runs the components of a node:

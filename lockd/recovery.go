@@ -7,13 +7,16 @@ import (
 	"os"
 
 	"github.com/lockd/lockd/internal/storage/recovery"
+	"github.com/lockd/lockd/lockd/nodetypes"
 )
 
 // RestoreOptions specify the node that starts a new cluster from a snapshot.
 type RestoreOptions = recovery.RestoreOptions
 
 // Restored is the result of [Restore].
-type Restored = recovery.Restored
+//
+// See [nodetypes.Restored] for the fields.
+type Restored = nodetypes.Restored
 
 // Restore creates the data directory of the first node of a new cluster from a snapshot. The new
 // cluster keeps the snapshot's leases, but not its sessions or their locks. It issues higher tokens
@@ -56,7 +59,9 @@ func Restore(ctx context.Context, o RestoreOptions) (_ Restored, err error) {
 type RecoverOptions = recovery.RecoverOptions
 
 // Recovery is the result of [Recover]. It describes the surviving node's data and the new cluster.
-type Recovery = recovery.Recovery
+//
+// See [nodetypes.Recovery] for the fields and methods.
+type Recovery = nodetypes.Recovery
 
 var (
 	// ErrNoRecovery is wrapped by the error of [Recover] if the data directory cannot be recovered
@@ -88,7 +93,9 @@ func Recover(ctx context.Context, o RecoverOptions) (Recovery, error) {
 }
 
 // SnapshotInfo describes the contents of a snapshot.
-type SnapshotInfo = recovery.SnapshotInfo
+//
+// See [nodetypes.SnapshotInfo] for the fields.
+type SnapshotInfo = nodetypes.SnapshotInfo
 
 // Inspect verifies a whole snapshot and describes it. It needs memory for the whole state. Path may
 // also be the data directory of a stopped node, which is read through a temporary copy.

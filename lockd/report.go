@@ -10,7 +10,7 @@ func (n *node) nodeReport() *peers.NodeReport {
 		r.HistoryCopy = n.historyCopyStatus()
 		r.Overloaded = n.clients.IsOverloaded()
 		if n.disk.IsLow() { // a full disk can also stall writes
-			r.Disk = peers.DiskFull
+			r.Disk = DiskFull
 		}
 		if err := n.clients.LinkError(); err != nil {
 			r.LinkError = err.Error()

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/cluster/bootstrap"
-	"github.com/lockd/lockd/internal/cluster/peers"
 	"github.com/lockd/lockd/internal/frontend/admin"
 	"github.com/lockd/lockd/internal/observability/metrics"
 	"github.com/lockd/lockd/internal/platform/diskspace"
@@ -260,7 +259,7 @@ func (n *node) leave(ctx context.Context) {
 			n.log.Warn("leadership transfer did not complete", slog.Any("error", err))
 		}
 	}
-	result, err := n.cluster.Execute(ctx, peers.ClusterCommand{Kind: peers.CommandRemove, Node: n.id.Peer().String()})
+	result, err := n.cluster.Execute(ctx, ClusterCommand{Kind: CommandRemove, Node: n.id.Peer().String()})
 	if err != nil {
 		n.log.Warn("failed to leave the cluster; this node remains a member", slog.Any("error", err))
 		return

@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockd/lockd/internal/cluster/bootstrap"
 	"github.com/lockd/lockd/internal/cluster/peers"
+	"github.com/lockd/lockd/lockd/nodetypes"
 	"github.com/lockd/lockd/membership"
 	"github.com/lockd/lockd/raft"
 )
@@ -138,19 +139,25 @@ func (n *node) joinsWithin(ctx context.Context, timeout time.Duration) bool {
 
 // A ClusterCommand is an admin command that changes cluster membership or leadership. See
 // [Server.Execute].
-type ClusterCommand = peers.ClusterCommand
+//
+// See [nodetypes.ClusterCommand] for the fields.
+type ClusterCommand = nodetypes.ClusterCommand
 
 // CommandKind selects the operation of a ClusterCommand.
-type CommandKind = peers.CommandKind
+type CommandKind = nodetypes.CommandKind
 
 // Kinds of cluster commands.
 const (
-	CommandRemove   = peers.CommandRemove   // remove a node from the cluster
-	CommandPromote  = peers.CommandPromote  // promote a learner to voter
-	CommandDemote   = peers.CommandDemote   // demote a voter to learner
-	CommandTransfer = peers.CommandTransfer // transfer leadership to the named voter, or to any voter
+	// CommandRemove removes a node from the cluster.
+	CommandRemove CommandKind = nodetypes.CommandRemove
+	// CommandPromote promotes a learner to voter.
+	CommandPromote CommandKind = nodetypes.CommandPromote
+	// CommandDemote demotes a voter to learner.
+	CommandDemote CommandKind = nodetypes.CommandDemote
+	// CommandTransfer transfers leadership to the named voter, or to any voter if no node is named.
+	CommandTransfer CommandKind = nodetypes.CommandTransfer
 	// CommandEndWait ends the embargo after a restore; see [Server.EndWait].
-	CommandEndWait = peers.CommandEndWait
+	CommandEndWait CommandKind = nodetypes.CommandEndWait
 )
 
 // ErrNode is wrapped by the error of a cluster command whose node name is unknown or ambiguous.
@@ -172,22 +179,30 @@ func (s *Server) Execute(ctx context.Context, cmd ClusterCommand) (string, error
 const RemovedText = peers.LegacyRemoved
 
 // ClusterHealth is the leader's report on the health of all members.
-type ClusterHealth = peers.ClusterHealth
+//
+// See [nodetypes.ClusterHealth] for the fields.
+type ClusterHealth = nodetypes.ClusterHealth
 
 // ServerHealth is the health of one member, as observed by the leader.
-type ServerHealth = peers.ServerHealth
+//
+// See [nodetypes.ServerHealth] for the fields.
+type ServerHealth = nodetypes.ServerHealth
 
 // MemberReport contains the settings and conditions that a member reports about itself.
-type MemberReport = peers.MemberReport
+//
+// See [nodetypes.MemberReport] for the fields.
+type MemberReport = nodetypes.MemberReport
 
 // Values of MemberReport.Disk.
 const (
-	DiskFull    = peers.DiskFull    // the free space is below Config.MinFree
-	DiskStalled = peers.DiskStalled // log writes take more than a second
+	DiskFull    = nodetypes.DiskFull    // the free space is below Config.MinFree
+	DiskStalled = nodetypes.DiskStalled // log writes take more than a second
 )
 
 // HealthWarning describes a condition that needs attention but does not make the cluster unhealthy.
-type HealthWarning = peers.HealthWarning
+//
+// See [nodetypes.HealthWarning] for the fields.
+type HealthWarning = nodetypes.HealthWarning
 
 // Health requests the cluster health report from the leader, and adds the report of each member. It
 // returns an error if no leader provides a report within two seconds.

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/cluster/bootstrap"
-	"github.com/lockd/lockd/internal/replication/budget"
 	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/lockd/nodetypes"
 	"github.com/lockd/lockd/raft"
 )
 
@@ -141,7 +141,9 @@ type StateSize struct {
 
 // A Budget is a node's usage and limit for one resource, in bytes or as a count. The resources are
 // state, connections, handshakes, buffers, commands and keepalives.
-type Budget = budget.Budget
+//
+// See [nodetypes.Budget] for the fields and methods.
+type Budget = nodetypes.Budget
 
 // DiskState describes the file system of the data directory. It is zero for an in-memory node.
 type DiskState struct {

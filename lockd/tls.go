@@ -13,6 +13,7 @@ import (
 	"github.com/lockd/lockd/internal/frontend/httpapi"
 	"github.com/lockd/lockd/internal/frontend/httpinput"
 	"github.com/lockd/lockd/internal/security/tlsmux"
+	"github.com/lockd/lockd/lockd/nodetypes"
 )
 
 // TLSMode is a stage of enabling TLS on a running cluster. The nodes go through the stages in the
@@ -46,7 +47,9 @@ type TLSStatus struct {
 }
 
 // InsecureClient describes the clients on one host that lack TLS or a required certificate.
-type InsecureClient = tlsmux.Client
+//
+// See [nodetypes.InsecureClient] for the fields.
+type InsecureClient = nodetypes.InsecureClient
 
 func (c *Config) checkTLSMode() error {
 	switch m := c.TLSMode; {

@@ -21,8 +21,8 @@ import (
 	core "k8s.io/api/core/v1"
 
 	"github.com/lockd/lockd/integrations/internal/check"
-	"github.com/lockd/lockd/internal/cluster/peers"
 	"github.com/lockd/lockd/internal/test/docgen"
+	"github.com/lockd/lockd/lockd/nodetypes"
 )
 
 // execShim replaces "kubectl exec", which needs a real kubelet, with the scripts that the simulated
@@ -147,7 +147,7 @@ func (c *cluster) statefulSet() (s apps.StatefulSet) {
 }
 
 // waitRollout waits until all pods have the current template and are healthy voters.
-func (c *cluster) waitRollout() peers.ClusterHealth {
+func (c *cluster) waitRollout() nodetypes.ClusterHealth {
 	c.t.Helper()
 	waitFor(c.t, func() error {
 		s := c.statefulSet()
@@ -232,7 +232,7 @@ func (c *cluster) mustLockd(pod, command string) string {
 // waitHealthy waits until every pod is a healthy voter and the cluster has no other members. It
 // also waits until the members in removedIDs have left the cluster, because a dead member still
 // appears healthy for a second.
-func (c *cluster) waitHealthy(removedIDs ...string) (h peers.ClusterHealth) {
+func (c *cluster) waitHealthy(removedIDs ...string) (h nodetypes.ClusterHealth) {
 	c.t.Helper()
 	waitFor(c.t, func() error {
 		out, err := c.runLockd(c.podNames()[0], "cluster health -o json")
@@ -241,7 +241,7 @@ func (c *cluster) waitHealthy(removedIDs ...string) (h peers.ClusterHealth) {
 		}
 		check.OK(c.t, json.Unmarshal([]byte(out), &h))
 		if slices.ContainsFunc(h.Servers,
-			func(s peers.ServerHealth) bool { return slices.Contains(removedIDs, s.ID) }) {
+			func(s nodetypes.ServerHealth) bool { return slices.Contains(removedIDs, s.ID) }) {
 			return fmt.Errorf("one of members %v is still present: %s", removedIDs, out)
 		}
 		if n := len(c.podNames()); h.Healthy != n || len(h.Servers) != n {

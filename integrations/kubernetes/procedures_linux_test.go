@@ -11,7 +11,7 @@ import (
 	core "k8s.io/api/core/v1"
 
 	"github.com/lockd/lockd/integrations/internal/check"
-	"github.com/lockd/lockd/internal/cluster/peers"
+	"github.com/lockd/lockd/lockd/nodetypes"
 )
 
 // replaceVolume verifies that a pod that loses its volume catches up and becomes a voter
@@ -38,7 +38,7 @@ func replaceVolume(t *testing.T, c *cluster) {
 
 func (c *cluster) memberID(name string) string {
 	servers := c.waitHealthy().Servers
-	return servers[slices.IndexFunc(servers, func(s peers.ServerHealth) bool { return s.Name == name })].ID
+	return servers[slices.IndexFunc(servers, func(s nodetypes.ServerHealth) bool { return s.Name == name })].ID
 }
 
 const adminCredential = "testtesttesttesttesttesttesttest"

@@ -8,24 +8,25 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/cluster/peers"
+	"github.com/lockd/lockd/lockd/nodetypes"
 	"github.com/lockd/lockd/membership"
 	"github.com/lockd/lockd/raft"
 )
 
 // ErrNotLeader is returned when a request for the leader reaches another node.
-var ErrNotLeader = peers.WithCode(peers.CodeNotLeader, errors.New("this node is not the leader"))
+var ErrNotLeader = peers.WithCode(nodetypes.CodeNotLeader, errors.New("this node is not the leader"))
 
 // Execute runs an admin command on the leader, forwarding it if necessary, and returns a
 // description of the result. It retries if the command reaches a former leader, which is common
 // just after an election.
-func (n *Node) Execute(ctx context.Context, cmd peers.ClusterCommand) (string, error) {
+func (n *Node) Execute(ctx context.Context, cmd nodetypes.ClusterCommand) (string, error) {
 	return retry(ctx, commandTimeout, commandRetryInterval, func() (result string, retryable bool, err error) {
 		result, err = n.executeOnce(ctx, cmd)
-		return result, peers.CodeOf(err) == peers.CodeNotLeader, err
+		return result, peers.CodeOf(err) == nodetypes.CodeNotLeader, err
 	})
 }
 
-func (n *Node) executeOnce(ctx context.Context, cmd peers.ClusterCommand) (string, error) {
+func (n *Node) executeOnce(ctx context.Context, cmd nodetypes.ClusterCommand) (string, error) {
 	if err := n.Removal(); err != nil {
 		return "", err
 	}
@@ -58,7 +59,7 @@ const (
 
 // executeAsLeader runs a command on the leader. It first waits for any configuration change in
 // progress, and returns when its own change has completed.
-func (n *Node) executeAsLeader(ctx context.Context, cmd peers.ClusterCommand) (result string, err error) {
+func (n *Node) executeAsLeader(ctx context.Context, cmd nodetypes.ClusterCommand) (result string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
 	ticker := time.NewTicker(commandRetryInterval)
@@ -88,18 +89,18 @@ func (n *Node) executeAsLeader(ctx context.Context, cmd peers.ClusterCommand) (r
 
 // attemptCommand makes one attempt to execute a command on the leader and returns a description of
 // the result.
-func (n *Node) attemptCommand(ctx context.Context, s raft.Status, cmd peers.ClusterCommand) (string, error) {
-	if cmd.Kind == peers.CommandEndWait {
+func (n *Node) attemptCommand(ctx context.Context, s raft.Status, cmd nodetypes.ClusterCommand) (string, error) {
+	if cmd.Kind == nodetypes.CommandEndWait {
 		return n.endWait(ctx, s, cmd)
 	}
-	if cmd.Kind == peers.CommandTransfer && cmd.Node == "" {
+	if cmd.Kind == nodetypes.CommandTransfer && cmd.Node == "" {
 		return n.transferByCommand(ctx, s, raft.Peer{})
 	}
 	p, err := n.resolveTarget(s, cmd)
 	if err != nil {
 		return "", err
 	}
-	if cmd.Kind == peers.CommandTransfer {
+	if cmd.Kind == nodetypes.CommandTransfer {
 		return n.transferByCommand(ctx, s, p)
 	}
 	name := n.displayName(p.ID)
@@ -114,13 +115,13 @@ func (n *Node) attemptCommand(ctx context.Context, s raft.Status, cmd peers.Clus
 		return name + " is already a learner", nil
 	}
 	var displacedVoter raft.Peer
-	if cmd.Kind == peers.CommandPromote && !cmd.Force {
+	if cmd.Kind == nodetypes.CommandPromote && !cmd.Force {
 		if displacedVoter, err = n.voterToDisplace(s, p); err != nil {
 			return "", err
 		}
 	}
 	if !displacedVoter.ID.IsZero() {
-		next, _ = nextConfig(next, displacedVoter, peers.CommandDemote) // fails only for an unknown kind
+		next, _ = nextConfig(next, displacedVoter, nodetypes.CommandDemote) // fails only for an unknown kind
 	}
 	if err := n.checkQuorum(s, next, cmd.Force); err != nil {
 		return "", err
@@ -134,22 +135,22 @@ func (n *Node) attemptCommand(ctx context.Context, s raft.Status, cmd peers.Clus
 			"if it is lost, run: lockd cluster remove %v", n.displayName(displacedVoter.ID), displacedVoter.ID)
 	}
 	result += n.toleranceWarning(s, next)
-	if cmd.Kind == peers.CommandDemote && n.wantsVote(p.ID) {
+	if cmd.Kind == nodetypes.CommandDemote && n.wantsVote(p.ID) {
 		result += ". The node still requests promotion and will be promoted again unless it is restarted as a non-voter"
 	}
 	return result, nil
 }
 
 // describeChange returns the message for a completed promotion, demotion or removal.
-func describeChange(kind peers.CommandKind, name string, voters int) string {
+func describeChange(kind nodetypes.CommandKind, name string, voters int) string {
 	count := fmt.Sprintf("%d voters", voters)
 	if voters == 1 {
 		count = "1 voter"
 	}
 	switch kind {
-	case peers.CommandPromote:
+	case nodetypes.CommandPromote:
 		return fmt.Sprintf("promoted %s to voter (%s)", name, count)
-	case peers.CommandDemote:
+	case nodetypes.CommandDemote:
 		return fmt.Sprintf("demoted %s to learner (%s)", name, count)
 	default:
 		return fmt.Sprintf("removed %s (%s)", name, count)
@@ -157,24 +158,24 @@ func describeChange(kind peers.CommandKind, name string, voters int) string {
 }
 
 // nextConfig returns the configuration that results from applying a command of the given kind to p.
-func nextConfig(c raft.Config, p raft.Peer, kind peers.CommandKind) (raft.Config, error) {
+func nextConfig(c raft.Config, p raft.Peer, kind nodetypes.CommandKind) (raft.Config, error) {
 	withoutPeer := func(list []raft.Peer) []raft.Peer {
 		return slices.DeleteFunc(slices.Clone(list), func(q raft.Peer) bool { return q.ID == p.ID })
 	}
 	switch voter := c.IsVoter(p.ID); kind {
-	case peers.CommandPromote:
+	case nodetypes.CommandPromote:
 		if voter {
 			return c, nil
 		}
 		return raft.Config{Voters: append(withoutPeer(c.Voters), p), Learners: withoutPeer(c.Learners)}, nil
-	case peers.CommandDemote:
+	case nodetypes.CommandDemote:
 		if !voter {
 			return c, nil
 		}
 		return raft.Config{Voters: withoutPeer(c.Voters), Learners: append(withoutPeer(c.Learners), p)}, nil
-	case peers.CommandRemove:
+	case nodetypes.CommandRemove:
 		return raft.Config{Voters: withoutPeer(c.Voters), Learners: withoutPeer(c.Learners)}, nil
-	case peers.CommandTransfer, peers.CommandEndWait:
+	case nodetypes.CommandTransfer, nodetypes.CommandEndWait:
 	}
 	return raft.Config{}, fmt.Errorf("unknown command %q", kind)
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockd/lockd/internal/cluster/peers"
 	"github.com/lockd/lockd/internal/platform/sleep"
+	"github.com/lockd/lockd/lockd/nodetypes"
 	"github.com/lockd/lockd/membership"
 	"github.com/lockd/lockd/raft"
 )
@@ -36,7 +37,7 @@ type conditions struct {
 	isDiskStalled atomic.Bool
 	isDiskTooSlow atomic.Bool
 	isStopping    atomic.Bool
-	quorumRTT     atomic.Int64           // see peers.MemberReport.QuorumRTT
+	quorumRTT     atomic.Int64           // see nodetypes.MemberReport.QuorumRTT
 	maxRTT        atomic.Int64           // to the farthest voter that responds; zero if unknown
 	passedOver    atomic.Pointer[string] // see peers.NodeReport.PassedOver
 }
@@ -57,7 +58,7 @@ func (n *Node) Conditions() *peers.NodeReport {
 		r.PassedOver = *reason
 	}
 	if n.IsDiskStalled() {
-		r.Disk = peers.DiskStalled
+		r.Disk = nodetypes.DiskStalled
 	}
 	return r
 }

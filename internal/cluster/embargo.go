@@ -7,17 +7,17 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/lockd/lockd/internal/cluster/peers"
+	"github.com/lockd/lockd/lockd/nodetypes"
 	"github.com/lockd/lockd/raft"
 )
 
-// NoWaitResult is the result of [peers.CommandEndWait] if there is no embargo to end. An embargo is
-// the period after a restore or recovery during which the cluster grants no locks. The CLI and its
-// messages call the embargo "the wait".
+// NoWaitResult is the result of [nodetypes.CommandEndWait] if there is no embargo to end. An
+// embargo is the period after a restore or recovery during which the cluster grants no locks. The
+// CLI and its messages call the embargo "the wait".
 const NoWaitResult = "there is no wait to end; the cluster grants locks"
 
-// endWait ends the embargo. It executes [peers.CommandEndWait] on the leader.
-func (n *Node) endWait(ctx context.Context, s raft.Status, cmd peers.ClusterCommand) (string, error) {
+// endWait ends the embargo. It executes [nodetypes.CommandEndWait] on the leader.
+func (n *Node) endWait(ctx context.Context, s raft.Status, cmd nodetypes.ClusterCommand) (string, error) {
 	if cmd.Node != "" || cmd.Force {
 		return "", fmt.Errorf("the %s command does not accept a node or the force option", cmd.Kind)
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/cluster/peers"
+	"github.com/lockd/lockd/lockd/nodetypes"
 	"github.com/lockd/lockd/membership"
 	"github.com/lockd/lockd/raft"
 )
@@ -45,13 +46,15 @@ func (c *healthCache) set(
 }
 
 // report returns the health report. It fails if autopilot has not run in the given term yet.
-func (c *healthCache) report(term raft.Term, leader string, p membership.Policy) (*peers.ClusterHealth, error) {
+func (c *healthCache) report(term raft.Term, leader string, p membership.Policy) (*nodetypes.ClusterHealth, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.term != term {
 		return nil, fmt.Errorf("%s was just elected and has no health report yet; try again", leader)
 	}
-	h := &peers.ClusterHealth{Leader: leader, Term: uint64(term), Action: c.advice.Action.String(), Why: c.advice.Why}
+	h := &nodetypes.ClusterHealth{
+		Leader: leader, Term: uint64(term), Action: c.advice.Action.String(), Why: c.advice.Why,
+	}
 	var voters []membership.Voter
 	for _, s := range c.servers {
 		server := c.serverHealth(s, p)
@@ -66,7 +69,9 @@ func (c *healthCache) report(term raft.Term, leader string, p membership.Policy)
 		}
 		h.Servers = append(h.Servers, server)
 	}
-	slices.SortFunc(h.Servers, func(a, b peers.ServerHealth) int { return strings.Compare(a.Name+a.ID, b.Name+b.ID) })
+	slices.SortFunc(h.Servers, func(a, b nodetypes.ServerHealth) int {
+		return strings.Compare(a.Name+a.ID, b.Name+b.ID)
+	})
 	h.Voters = len(voters)
 	h.Needed = membership.Majority(len(voters))
 	h.Margin = membership.Margin(voters)
@@ -74,8 +79,8 @@ func (c *healthCache) report(term raft.Term, leader string, p membership.Policy)
 }
 
 // serverHealth returns the report for one member. The caller must hold mu.
-func (c *healthCache) serverHealth(s membership.Server, p membership.Policy) peers.ServerHealth {
-	server := peers.ServerHealth{
+func (c *healthCache) serverHealth(s membership.Server, p membership.Policy) nodetypes.ServerHealth {
+	server := nodetypes.ServerHealth{
 		Name: s.Name, ID: s.ID, Role: "learner", Fit: p.Fit(s), Contact: -1, Behind: s.Behind,
 		Healthy: s.Healthy.Milliseconds(), Silent: s.Silent.Milliseconds(), Relay: c.relays[s.ID],
 	}
@@ -101,14 +106,14 @@ const healthTimeout = 2 * time.Second
 
 // Health returns the leader's health report. It retries failures for up to healthTimeout, unless
 // this node was removed.
-func (n *Node) Health(ctx context.Context) (*peers.ClusterHealth, error) {
-	return retry(ctx, healthTimeout, healthTimeout/10, func() (h *peers.ClusterHealth, retryable bool, err error) {
+func (n *Node) Health(ctx context.Context) (*nodetypes.ClusterHealth, error) {
+	return retry(ctx, healthTimeout, healthTimeout/10, func() (h *nodetypes.ClusterHealth, retryable bool, err error) {
 		h, err = n.healthOnce(ctx)
-		return h, err != nil && peers.CodeOf(err) != peers.CodeRemoved, err
+		return h, err != nil && peers.CodeOf(err) != nodetypes.CodeRemoved, err
 	})
 }
 
-func (n *Node) healthOnce(ctx context.Context) (*peers.ClusterHealth, error) {
+func (n *Node) healthOnce(ctx context.Context) (*nodetypes.ClusterHealth, error) {
 	s, _, err := n.Raft.Status(ctx)
 	if err != nil {
 		return nil, err
@@ -150,7 +155,7 @@ func (n *Node) NoLeaderError(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, peers.RequestTimeout)
 	defer cancel()
-	reports := make(chan *peers.ClusterHealth, len(members))
+	reports := make(chan *nodetypes.ClusterHealth, len(members))
 	for _, p := range members {
 		go func() { reports <- n.fetchHealth(ctx, p.Address) }()
 	}
@@ -171,7 +176,7 @@ func (n *Node) NoLeaderError(ctx context.Context) error {
 
 // fetchHealth requests a health report from the node at address. It returns nil if the request
 // fails or if the node belongs to another cluster, which may have taken over a member's address.
-func (n *Node) fetchHealth(ctx context.Context, address string) *peers.ClusterHealth {
+func (n *Node) fetchHealth(ctx context.Context, address string) *nodetypes.ClusterHealth {
 	resp, err := peers.Call(ctx, n.Transport, address, peers.Request{Health: true})
 	if err != nil || resp.Health == nil {
 		return nil
@@ -184,8 +189,8 @@ func (n *Node) fetchHealth(ctx context.Context, address string) *peers.ClusterHe
 }
 
 // isListed reports whether a health report lists this node as a member.
-func (n *Node) isListed(h *peers.ClusterHealth) bool {
-	return slices.ContainsFunc(h.Servers, func(s peers.ServerHealth) bool { return s.ID == n.Self.String() })
+func (n *Node) isListed(h *nodetypes.ClusterHealth) bool {
+	return slices.ContainsFunc(h.Servers, func(s nodetypes.ServerHealth) bool { return s.ID == n.Self.String() })
 }
 
 // LogLeaderLoss runs until ctx is done. When two consecutive checks find the same reason why this
@@ -233,9 +238,9 @@ func (n *Node) ConfirmMembership(ctx context.Context, format string) (string, er
 	defer ticker.Stop()
 	const maxAttempts = 4
 	var err error
-	isHealthySelf := func(s peers.ServerHealth) bool { return s.ID == n.Self.String() && s.Fit }
+	isHealthySelf := func(s nodetypes.ServerHealth) bool { return s.ID == n.Self.String() && s.Fit }
 	for attempt := 1; attempt <= maxAttempts; attempt++ {
-		var h *peers.ClusterHealth
+		var h *nodetypes.ClusterHealth
 		h, err = n.Health(ctx)
 		if err == nil && n.isListed(h) && (attempt == maxAttempts || slices.ContainsFunc(h.Servers, isHealthySelf)) {
 			return n.Directory.Self.Name + " is " + fmt.Sprintf(format, n.Cluster), nil

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/cluster/peers"
+	"github.com/lockd/lockd/lockd/nodetypes"
 	"github.com/lockd/lockd/membership"
 	"github.com/lockd/lockd/raft"
 	"github.com/lockd/lockd/raft/tcp"
@@ -222,7 +223,7 @@ func (n *Node) isReplaced(ctx context.Context, s raft.Status, member, p raft.Pee
 // removePredecessor removes a replaced member. It returns errAdmissionPending on success, because
 // the replacement is added by a separate configuration change.
 func (n *Node) removePredecessor(ctx context.Context, s raft.Status, old raft.Peer, name string) error {
-	next, err := nextConfig(s.Config, old, peers.CommandRemove)
+	next, err := nextConfig(s.Config, old, nodetypes.CommandRemove)
 	if err == nil {
 		_, err = n.Raft.Reconfigure(ctx, s.Config.Index, next)
 	}

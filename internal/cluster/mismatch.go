@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/lockd/lockd/internal/cluster/peers"
+	"github.com/lockd/lockd/lockd/nodetypes"
 	"github.com/lockd/lockd/membership"
 	"github.com/lockd/lockd/raft/tcp"
 )
@@ -26,7 +27,7 @@ func Mismatches(log *tcp.MismatchLog, gossip *membership.Gossip) []string {
 	return list
 }
 
-var errMajorityDown = peers.WithCode(peers.CodeNoLeader,
+var errMajorityDown = peers.WithCode(nodetypes.CodeNoLeader,
 	errors.New("no leader is known: a majority of the voters are down or cannot reach each other"))
 
 // withMismatches adds the recent mismatches to err, which explains why the node has no leader.
@@ -43,9 +44,9 @@ func (n *Node) withMismatches(err error) error {
 	case text == "":
 		return err
 	case errors.Is(err, errMajorityDown) && slices.ContainsFunc(tlsErrors, isOutbound):
-		return peers.WithCode(peers.CodeTLSMismatch, errors.New("no leader is known: "+text))
+		return peers.WithCode(nodetypes.CodeTLSMismatch, errors.New("no leader is known: "+text))
 	case len(tlsErrors) > 0 && !errors.Is(err, errRemoved):
-		return peers.WithCode(peers.CodeTLSMismatch, fmt.Errorf("%w; %s", err, text))
+		return peers.WithCode(nodetypes.CodeTLSMismatch, fmt.Errorf("%w; %s", err, text))
 	}
 	return fmt.Errorf("%w; %s", err, text)
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/cluster/peers"
+	"github.com/lockd/lockd/lockd/nodetypes"
 	"github.com/lockd/lockd/membership"
 	"github.com/lockd/lockd/raft"
 	"github.com/lockd/lockd/raft/tcp"
@@ -23,7 +24,7 @@ const (
 )
 
 // errRemoved is wrapped by the errors of a node that was removed from its cluster.
-var errRemoved = peers.WithCode(peers.CodeRemoved, errors.New(peers.LegacyRemoved))
+var errRemoved = peers.WithCode(nodetypes.CodeRemoved, errors.New(peers.LegacyRemoved))
 
 // errNotMember is the leader's response to a request from a node outside the configuration.
 var errNotMember = fmt.Errorf("%w: the leader accepts requests from members only", errRemoved)
@@ -34,8 +35,8 @@ func removedError(leader string) error {
 		"with an empty data directory it can join as a new node", errRemoved, leader)
 }
 
-// Removal returns an error with [peers.CodeRemoved] if another node has confirmed that this node
-// is no longer a member. Otherwise it returns nil. It does not block.
+// Removal returns an error with [nodetypes.CodeRemoved] if another node has confirmed that this
+// node is no longer a member. Otherwise it returns nil. It does not block.
 func (n *Node) Removal() error {
 	if err := n.removal.Load(); err != nil {
 		return *err
@@ -139,7 +140,7 @@ func (n *Node) isMember(ctx context.Context, from tcp.Caller) (bool, error) {
 //
 // Followers respond too, because the removed node may not have the current leader's address. The
 // linearizable read ensures that a lagging node does not report a new member as removed.
-func (n *Node) healthForNonMember(ctx context.Context, from tcp.Caller) (*peers.ClusterHealth, error) {
+func (n *Node) healthForNonMember(ctx context.Context, from tcp.Caller) (*nodetypes.ClusterHealth, error) {
 	state := n.Role.Current()
 	if state.Leader.IsZero() || (from.Cluster != n.Cluster && state.Role != raft.Leader) {
 		return nil, ErrNotLeader
@@ -152,5 +153,5 @@ func (n *Node) healthForNonMember(ctx context.Context, from tcp.Caller) (*peers.
 	if member, err := n.isMember(ctx, from); member || err != nil {
 		return nil, errors.Join(ErrNotLeader, err) // the sender retries as a member
 	}
-	return &peers.ClusterHealth{Leader: n.Directory.Name(state.Leader), Term: uint64(state.Term)}, nil
+	return &nodetypes.ClusterHealth{Leader: n.Directory.Name(state.Leader), Term: uint64(state.Term)}, nil
 }

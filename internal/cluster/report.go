@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/cluster/peers"
+	"github.com/lockd/lockd/lockd/nodetypes"
 	"github.com/lockd/lockd/membership"
 	"github.com/lockd/lockd/raft"
 )
@@ -20,7 +21,7 @@ const maxPolledContact = time.Second
 // Report returns the leader's health report, completed with the current report of each member and
 // with warnings about their placement and settings. This node polls the members itself, so the
 // leader may run an earlier version.
-func (n *Node) Report(ctx context.Context) (*peers.ClusterHealth, error) {
+func (n *Node) Report(ctx context.Context) (*nodetypes.ClusterHealth, error) {
 	h, err := n.Health(ctx)
 	if err != nil {
 		return nil, err
@@ -30,7 +31,7 @@ func (n *Node) Report(ctx context.Context) (*peers.ClusterHealth, error) {
 		return nil, err
 	}
 	polled := slices.DeleteFunc(s.Config.Peers(), func(p raft.Peer) bool {
-		return !slices.ContainsFunc(h.Servers, func(server peers.ServerHealth) bool {
+		return !slices.ContainsFunc(h.Servers, func(server nodetypes.ServerHealth) bool {
 			isInContact := server.Contact >= 0 && server.Contact <= maxPolledContact.Milliseconds()
 			return server.ID == p.ID.String() && isInContact
 		})
@@ -38,10 +39,10 @@ func (n *Node) Report(ctx context.Context) (*peers.ClusterHealth, error) {
 	infos := n.pollMembers(ctx, polled)
 	reports := map[string]*peers.NodeReport{}
 	for _, p := range polled {
-		i := slices.IndexFunc(h.Servers, func(server peers.ServerHealth) bool { return server.ID == p.ID.String() })
+		i := slices.IndexFunc(h.Servers, func(server nodetypes.ServerHealth) bool { return server.ID == p.ID.String() })
 		server, info := &h.Servers[i], infos[p.ID]
 		if info == nil {
-			h.Warnings = append(h.Warnings, peers.HealthWarning{
+			h.Warnings = append(h.Warnings, nodetypes.HealthWarning{
 				Check: "members", Advice: "unless that node is stopping, run lockd doctor on both nodes",
 				Message: fmt.Sprintf("%s did not respond to %s, so its disk and settings were not checked",
 					server.Name, n.Directory.Self.Name),
@@ -54,13 +55,13 @@ func (n *Node) Report(ctx context.Context) (*peers.ClusterHealth, error) {
 			reports[server.ID], server.MemberReport = info.Report, info.Report.MemberReport
 		}
 		if server.Overloaded {
-			h.Warnings = append(h.Warnings, peers.HealthWarning{
+			h.Warnings = append(h.Warnings, nodetypes.HealthWarning{
 				Check: "load", Advice: "reduce the rate of lock requests, or use faster disks or CPUs",
 				Message: server.Name + " is delaying new acquisitions because the cluster is overloaded",
 			})
 		}
 		if server.HistoryCopy != "" {
-			h.Warnings = append(h.Warnings, peers.HealthWarning{
+			h.Warnings = append(h.Warnings, nodetypes.HealthWarning{
 				Check: "history",
 				Advice: "to keep the history, keep the data of the running nodes until the copy ends; " +
 					"the copy waits for a lost node until that node is replaced or removed",
@@ -74,7 +75,7 @@ func (n *Node) Report(ctx context.Context) (*peers.ClusterHealth, error) {
 }
 
 // markUnhealthy marks the members that have a full or stalled disk or cannot forward requests.
-func markUnhealthy(h *peers.ClusterHealth) {
+func markUnhealthy(h *nodetypes.ClusterHealth) {
 	for i := range h.Servers {
 		server := &h.Servers[i]
 		if !server.Fit || (server.Disk == "" && server.LinkError == "") {
@@ -94,7 +95,7 @@ func (n *Node) diagnoseVoters(ctx context.Context, voters []raft.Peer) error {
 	infos := n.pollMembers(ctx, voters)
 	var stalled []string
 	for _, info := range infos {
-		if info.Report != nil && info.Report.Disk == peers.DiskStalled {
+		if info.Report != nil && info.Report.Disk == nodetypes.DiskStalled {
 			stalled = append(stalled, info.Report.Name)
 		}
 	}
@@ -102,6 +103,7 @@ func (n *Node) diagnoseVoters(ctx context.Context, voters []raft.Peer) error {
 		return errMajorityDown
 	}
 	slices.Sort(stalled)
-	return peers.WithCode(peers.CodeNoLeader, fmt.Errorf("%s: the disk is stalled on %s, and voting requires a write",
-		peers.LegacyNoLeader, strings.Join(stalled, ", ")))
+	err := fmt.Errorf("%s: the disk is stalled on %s, and voting requires a write",
+		peers.LegacyNoLeader, strings.Join(stalled, ", "))
+	return peers.WithCode(nodetypes.CodeNoLeader, err)
 }

@@ -6,11 +6,12 @@ import (
 	"strings"
 
 	"github.com/lockd/lockd/internal/cluster/peers"
+	"github.com/lockd/lockd/lockd/nodetypes"
 )
 
 // checkSettings warns about each setting that differs between the members that report it. reports
 // contains the available reports by member ID.
-func checkSettings(servers []peers.ServerHealth, reports map[string]*peers.NodeReport) []peers.HealthWarning {
+func checkSettings(servers []nodetypes.ServerHealth, reports map[string]*peers.NodeReport) []nodetypes.HealthWarning {
 	settings := map[string]nodesByValue{}
 	for _, s := range servers {
 		if reports[s.ID] == nil {
@@ -23,10 +24,10 @@ func checkSettings(servers []peers.ServerHealth, reports map[string]*peers.NodeR
 			settings[key][value] = append(settings[key][value], s.Name)
 		}
 	}
-	var warnings []peers.HealthWarning
+	var warnings []nodetypes.HealthWarning
 	for _, key := range slices.Sorted(maps.Keys(settings)) {
 		if len(settings[key]) > 1 {
-			warnings = append(warnings, peers.HealthWarning{
+			warnings = append(warnings, nodetypes.HealthWarning{
 				Check: "settings", Message: key + " differs: " + settings[key].String(),
 				Advice: "use the same value on these nodes, and restart the changed nodes one at a time",
 			})

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/cluster/peers"
+	"github.com/lockd/lockd/lockd/nodetypes"
 	"github.com/lockd/lockd/raft"
 )
 
@@ -39,12 +40,12 @@ func (n *Node) candidates(ctx context.Context, s raft.Status, minMatch raft.Inde
 		// Versions up to 0.3.0 send no report.
 		report := cmp.Or(info.Report, &peers.NodeReport{Name: n.displayName(id)})
 		writeDelay := progressOf(s, id).DiskStall
-		if report.Disk == peers.DiskStalled {
+		if report.Disk == nodetypes.DiskStalled {
 			writeDelay = max(writeDelay, minDiskStall)
 		}
 		// Versions up to 0.4.0 do not report DiskTooSlow.
 		isTooSlow := report.DiskTooSlow || progressOf(s, id).DiskStall >= 2*n.ElectionTimeout
-		if report.Disk != peers.DiskFull && !isTooSlow && !report.Stopping {
+		if report.Disk != nodetypes.DiskFull && !isTooSlow && !report.Stopping {
 			list = append(list, candidate{report, id, info.Uptime, writeDelay})
 		}
 	}
@@ -140,8 +141,8 @@ func (n *Node) awaitSuccessor(ctx context.Context) (err error) {
 	return err
 }
 
-// transferByCommand executes [peers.CommandTransfer]. The target is zero if the command names no
-// node. The preference stays in effect, and the result says so if it may undo the transfer.
+// transferByCommand executes [nodetypes.CommandTransfer]. The target is zero if the command names
+// no node. The preference stays in effect, and the result says so if it may undo the transfer.
 func (n *Node) transferByCommand(ctx context.Context, s raft.Status, target raft.Peer) (string, error) {
 	if target.ID.IsZero() {
 		target.ID = n.Successor(ctx)

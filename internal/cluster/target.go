@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/lockd/lockd/internal/cluster/peers"
+	"github.com/lockd/lockd/lockd/nodetypes"
 	"github.com/lockd/lockd/raft"
 )
 
@@ -15,7 +16,7 @@ import (
 // become the leader, so promotions and transfers select the reachable node. A removal or demotion
 // requires the ID in that case. If the name selected the dead node, a retry of the same command
 // would select the replacement.
-func (n *Node) resolveTarget(s raft.Status, cmd peers.ClusterCommand) (raft.Peer, error) {
+func (n *Node) resolveTarget(s raft.Status, cmd nodetypes.ClusterCommand) (raft.Peer, error) {
 	var matches, unnamedPeers []raft.Peer
 	var names []string
 	for _, p := range s.Config.Peers() {
@@ -38,7 +39,7 @@ func (n *Node) resolveTarget(s raft.Status, cmd peers.ClusterCommand) (raft.Peer
 	reachableMatches := slices.DeleteFunc(slices.Clone(matches), isUnreachable)
 	switch {
 	case len(reachableMatches) != 1:
-	case cmd.Kind == peers.CommandPromote || cmd.Kind == peers.CommandTransfer:
+	case cmd.Kind == nodetypes.CommandPromote || cmd.Kind == nodetypes.CommandTransfer:
 		matches = reachableMatches
 	case !cmd.Force:
 		// A node that died before this process started has no known name, so it may be the intended

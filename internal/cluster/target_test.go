@@ -9,6 +9,7 @@ import (
 	"github.com/lockd/lockd/internal/cluster/peers"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/storage/nodestore"
+	"github.com/lockd/lockd/lockd/nodetypes"
 	"github.com/lockd/lockd/raft"
 )
 
@@ -42,19 +43,19 @@ func TestResolveNameSharedByDeadNodeAndReplacement(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			n, s, learner := leaderWithReplacement(dead)
-			for _, kind := range []peers.CommandKind{peers.CommandRemove, peers.CommandDemote} {
-				p, err := n.resolveTarget(s, peers.ClusterCommand{Kind: kind, Node: "n3"})
+			for _, kind := range []nodetypes.CommandKind{nodetypes.CommandRemove, nodetypes.CommandDemote} {
+				p, err := n.resolveTarget(s, nodetypes.ClusterCommand{Kind: kind, Node: "n3"})
 				want := dead.ID.String() + " (unreachable voter"
 				if !errors.Is(err, peers.ErrNode) || !strings.Contains(err.Error(), want) {
 					t.Errorf("%s n3 = %v, %v; want an error with the ID of the dead node", kind, p, err)
 				}
-				if p, err := n.resolveTarget(s, peers.ClusterCommand{Kind: kind, Node: dead.ID.String()}); err != nil ||
-					p != dead {
+				byID := nodetypes.ClusterCommand{Kind: kind, Node: dead.ID.String()}
+				if p, err := n.resolveTarget(s, byID); err != nil || p != dead {
 					t.Errorf("%s by ID = %v, %v; want %v", kind, p, err, dead)
 				}
 			}
-			if p, err := n.resolveTarget(s, peers.ClusterCommand{Kind: peers.CommandPromote, Node: "n3"}); err != nil ||
-				p != learner {
+			promote := nodetypes.ClusterCommand{Kind: nodetypes.CommandPromote, Node: "n3"}
+			if p, err := n.resolveTarget(s, promote); err != nil || p != learner {
 				t.Errorf("promote n3 = %v, %v; want %v", p, err, learner)
 			}
 			if p, err := n.voterToDisplace(s, learner); err != nil || p != dead {

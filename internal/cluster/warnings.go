@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/cluster/peers"
+	"github.com/lockd/lockd/lockd/nodetypes"
 	"github.com/lockd/lockd/membership"
 )
 
@@ -17,25 +18,27 @@ const (
 	minDistance   = 10 * time.Millisecond
 )
 
-func isVoter(s peers.ServerHealth) bool { return s.Role != "learner" }
+func isVoter(s nodetypes.ServerHealth) bool { return s.Role != "learner" }
 
 // placementWarnings checks the zones, the leader's distance and the lists of preferred leaders.
 // reports contains the available reports by member ID.
-func placementWarnings(servers []peers.ServerHealth, reports map[string]*peers.NodeReport) []peers.HealthWarning {
-	voters := slices.DeleteFunc(slices.Clone(servers), func(s peers.ServerHealth) bool { return !isVoter(s) })
+func placementWarnings(
+	servers []nodetypes.ServerHealth, reports map[string]*peers.NodeReport,
+) []nodetypes.HealthWarning {
+	voters := slices.DeleteFunc(slices.Clone(servers), func(s nodetypes.ServerHealth) bool { return !isVoter(s) })
 	return slices.Concat(checkZones(servers, voters), checkDistance(voters), checkPreferences(servers, voters, reports))
 }
 
 // checkZones warns if the members span several zones and one zone has a majority of the voters.
-func checkZones(servers, voters []peers.ServerHealth) []peers.HealthWarning {
+func checkZones(servers, voters []nodetypes.ServerHealth) []nodetypes.HealthWarning {
 	counts := map[string]int{}
 	for _, v := range voters {
 		counts[v.Zone]++
 	}
 	for zone, count := range counts {
-		isElsewhere := func(s peers.ServerHealth) bool { return s.Zone != "" && s.Zone != zone }
+		isElsewhere := func(s nodetypes.ServerHealth) bool { return s.Zone != "" && s.Zone != zone }
 		if zone != "" && count >= membership.Majority(len(voters)) && slices.ContainsFunc(servers, isElsewhere) {
-			return []peers.HealthWarning{{
+			return []nodetypes.HealthWarning{{
 				Check: "zones",
 				Message: fmt.Sprintf("zone %q has %d of %d voters, so the cluster stops if that zone fails",
 					zone, count, len(voters)),
@@ -47,8 +50,8 @@ func checkZones(servers, voters []peers.ServerHealth) []peers.HealthWarning {
 }
 
 // checkDistance warns if another healthy voter is much closer to a quorum than the leader.
-func checkDistance(voters []peers.ServerHealth) []peers.HealthWarning {
-	var leader, nearest peers.ServerHealth
+func checkDistance(voters []nodetypes.ServerHealth) []nodetypes.HealthWarning {
+	var leader, nearest nodetypes.ServerHealth
 	for _, v := range voters {
 		if v.Role == "leader" {
 			leader = v
@@ -60,7 +63,7 @@ func checkDistance(voters []peers.ServerHealth) []peers.HealthWarning {
 	if nearest.QuorumRTT == 0 || leader.QuorumRTT < limit {
 		return nil
 	}
-	return []peers.HealthWarning{{
+	return []nodetypes.HealthWarning{{
 		Check: "distance",
 		Message: fmt.Sprintf("every lock is slower than necessary: a round trip to a quorum takes %d ms "+
 			"from the leader %s, but %d ms from %s",
@@ -73,9 +76,9 @@ func checkDistance(voters []peers.ServerHealth) []peers.HealthWarning {
 // checkPreferences warns about lists of preferred leaders that differ, about entries that match no
 // voter, and about a preferred voter that cannot lead.
 func checkPreferences(
-	servers, voters []peers.ServerHealth,
+	servers, voters []nodetypes.ServerHealth,
 	reports map[string]*peers.NodeReport,
-) (warnings []peers.HealthWarning) {
+) (warnings []nodetypes.HealthWarning) {
 	nodesByList, entries := nodesByValue{}, map[string]bool{}
 	for _, s := range servers {
 		r := reports[s.ID]
@@ -83,7 +86,7 @@ func checkPreferences(
 			continue
 		}
 		if s.Role == "leader" && r.PassedOver != "" {
-			warnings = append(warnings, peers.HealthWarning{
+			warnings = append(warnings, nodetypes.HealthWarning{
 				Check: "leaders", Message: r.PassedOver,
 				Advice: "allow connections between all nodes on the client port and the Raft port",
 			})
@@ -95,18 +98,18 @@ func checkPreferences(
 		}
 	}
 	if len(nodesByList) > 1 {
-		warnings = append(warnings, peers.HealthWarning{
+		warnings = append(warnings, nodetypes.HealthWarning{
 			Check: "leaders", Message: "preferred_leaders differs: " + nodesByList.String(),
 			Advice: "use the same list on every node; until then, leadership may stay where it is",
 		})
 	}
 	for _, entry := range slices.Sorted(maps.Keys(entries)) {
 		// A voter without a report may be in any zone.
-		mayMatch := func(v peers.ServerHealth) bool {
+		mayMatch := func(v nodetypes.ServerHealth) bool {
 			return v.Name == entry || v.Zone == entry || reports[v.ID] == nil
 		}
 		if !slices.ContainsFunc(voters, mayMatch) {
-			warnings = append(warnings, peers.HealthWarning{
+			warnings = append(warnings, nodetypes.HealthWarning{
 				Check:   "leaders",
 				Message: fmt.Sprintf("preferred_leaders contains %q, which is no voter's name or zone", entry),
 				Advice:  "correct the list, or set zone on the nodes that should lead",

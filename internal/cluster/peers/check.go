@@ -10,51 +10,11 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lockd/lockd/lockd/nodetypes"
 	"github.com/lockd/lockd/membership"
 	"github.com/lockd/lockd/raft"
 	"github.com/lockd/lockd/raft/tcp"
 )
-
-// PeerCheck is the result of checking connectivity from this node to another node. An error field
-// is empty if the port responded or if the node does not advertise that port.
-type PeerCheck struct {
-	Name string `json:"name"`
-	ID   string `json:"id"`
-	// Version is the node's lockd version, or empty if the node did not report it.
-	Version string `json:"version,omitempty"`
-	// Rules is a checksum of the node's access rules. It is "none" if the node has no rules, and
-	// empty if the node did not report it.
-	Rules string `json:"access_rules,omitempty"`
-
-	// Raft, Client and Gossip are the addresses of the node's ports.
-	Raft        string `json:"raft"`
-	Client      string `json:"client,omitempty"`
-	Gossip      string `json:"gossip,omitempty"`
-	RaftError   string `json:"raft_error,omitempty"`
-	ClientError string `json:"client_error,omitempty"`
-	UDPError    string `json:"gossip_udp_error,omitempty"`
-	TCPError    string `json:"gossip_tcp_error,omitempty"`
-
-	// RaftErrorCode is the code of RaftError, if it has one.
-	RaftErrorCode ErrorCode `json:"raft_error_code,omitempty"`
-
-	Clock ClockCheck `json:"clock"`
-}
-
-// ClockCheck compares the clocks of a remote node with the local clocks.
-type ClockCheck struct {
-	// Known reports whether the clocks could be compared. If not, the other fields are zero.
-	Known bool `json:"known"`
-	// Ahead is the remote wall-clock time minus the local one.
-	Ahead time.Duration `json:"ahead_ns"`
-	// Uncertainty is the error bound of Ahead.
-	Uncertainty time.Duration `json:"uncertainty_ns"`
-	// Faster is the relative drift of the remote monotonic clock; 0.01 means that it runs 1%
-	// faster.
-	Faster float64 `json:"faster"`
-	// Uncertain is the error bound of Faster.
-	Uncertain float64 `json:"uncertain"`
-}
 
 // NodeInfo contains a node's clock readings and version information.
 type NodeInfo struct {
@@ -110,9 +70,9 @@ type Checker struct {
 
 // Check tests every port of every other node and returns the results sorted by node name. It takes
 // a few seconds. The configuration is empty if this node has no cluster yet.
-func (c *Checker) Check(ctx context.Context, config raft.Config) []PeerCheck {
+func (c *Checker) Check(ctx context.Context, config raft.Config) []nodetypes.PeerCheck {
 	targets := c.targets(config)
-	checks := make([]PeerCheck, len(targets))
+	checks := make([]nodetypes.PeerCheck, len(targets))
 	var wg sync.WaitGroup
 	for i, target := range targets {
 		wg.Go(func() { checks[i] = c.check(ctx, target) })
@@ -155,8 +115,8 @@ func (c *Checker) targets(config raft.Config) (list []checkTarget) {
 	return list
 }
 
-func (c *Checker) check(ctx context.Context, target checkTarget) PeerCheck {
-	result := PeerCheck{
+func (c *Checker) check(ctx context.Context, target checkTarget) nodetypes.PeerCheck {
+	result := nodetypes.PeerCheck{
 		Name:   target.name,
 		ID:     target.id.String(),
 		Raft:   target.raftAddress,
@@ -207,7 +167,7 @@ const (
 )
 
 // compareClocks samples the clocks of a node via its Raft port and stores the results in result.
-func (c *Checker) compareClocks(ctx context.Context, target checkTarget, result *PeerCheck) error {
+func (c *Checker) compareClocks(ctx context.Context, target checkTarget, result *nodetypes.PeerCheck) error {
 	if c.Transport == nil {
 		// Without a transport, only TCP connectivity can be checked.
 		return c.checkDial(ctx, target.raftAddress)
@@ -270,8 +230,8 @@ func (c *Checker) sampleClock(ctx context.Context, address string) (best clockSa
 	return best, nil
 }
 
-func compareSamples(first, second clockSample) ClockCheck {
-	result := ClockCheck{
+func compareSamples(first, second clockSample) nodetypes.ClockCheck {
+	result := nodetypes.ClockCheck{
 		Known:       true,
 		Ahead:       second.info.Wall.Sub(second.localTime.Round(0)),
 		Uncertainty: second.uncertainty,

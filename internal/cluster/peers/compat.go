@@ -3,6 +3,8 @@ package peers
 import (
 	"fmt"
 	"strings"
+
+	"github.com/lockd/lockd/lockd/nodetypes"
 )
 
 // lockd 0.1.0 and 0.2.0 have no error codes. Their nodes and CLIs identify errors by the following
@@ -23,18 +25,18 @@ const (
 
 // legacyTexts maps codes to their legacy substrings. The first match takes precedence.
 var legacyTexts = []struct {
-	code ErrorCode
+	code nodetypes.ErrorCode
 	text string
 }{
-	{CodeRemoved, LegacyRemoved},
-	{CodeNotLeader, LegacyNotLeader},
-	{CodeSeedUnreachable, LegacySeedUnreachable},
-	{CodeNoLeader, LegacyNoLeader},
+	{nodetypes.CodeRemoved, LegacyRemoved},
+	{nodetypes.CodeNotLeader, LegacyNotLeader},
+	{nodetypes.CodeSeedUnreachable, LegacySeedUnreachable},
+	{nodetypes.CodeNoLeader, LegacyNoLeader},
 }
 
 // LegacyCode derives the code from the error message of a node that does not send codes. It returns
 // the empty code if the message contains no known substring.
-func LegacyCode(message string) ErrorCode {
+func LegacyCode(message string) nodetypes.ErrorCode {
 	for _, legacy := range legacyTexts {
 		if strings.Contains(message, legacy.text) {
 			return legacy.code

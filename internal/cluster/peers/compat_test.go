@@ -11,6 +11,7 @@ import (
 
 	"github.com/lockd/lockd/internal/cluster/peers"
 	"github.com/lockd/lockd/internal/test/fakenet"
+	"github.com/lockd/lockd/lockd/nodetypes"
 	"github.com/lockd/lockd/raft"
 	"github.com/lockd/lockd/raft/tcp"
 )
@@ -19,11 +20,11 @@ const serverAddress = "server:7401"
 
 // releasedTexts contains the substrings that lockd 0.1.0 and 0.2.0 send and match. They are spelled
 // out here so that a change to the constants fails the tests.
-var releasedTexts = map[peers.ErrorCode]string{
-	peers.CodeNotLeader:       "this node does not lead any more",
-	peers.CodeNoLeader:        "no leader is known",
-	peers.CodeRemoved:         "this node was removed from its cluster",
-	peers.CodeSeedUnreachable: "no node is met there",
+var releasedTexts = map[nodetypes.ErrorCode]string{
+	nodetypes.CodeNotLeader:       "this node does not lead any more",
+	nodetypes.CodeNoLeader:        "no leader is known",
+	nodetypes.CodeRemoved:         "this node was removed from its cluster",
+	nodetypes.CodeSeedUnreachable: "no node is met there",
 }
 
 type handlerFunc = func(context.Context, tcp.Caller, []byte) ([]byte, error)
@@ -69,7 +70,7 @@ func startServer(t *testing.T, handler handlerFunc) *tcp.Transport {
 }
 
 // checkRejection sends a request to handler and checks the code and message of the error.
-func checkRejection(t *testing.T, handler handlerFunc, wantCode peers.ErrorCode, wantMessage string) {
+func checkRejection(t *testing.T, handler handlerFunc, wantCode nodetypes.ErrorCode, wantMessage string) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		_, err := peers.Call(t.Context(), startServer(t, handler), serverAddress, peers.Request{Health: true})
@@ -84,11 +85,12 @@ func checkRejection(t *testing.T, handler handlerFunc, wantCode peers.ErrorCode,
 
 func TestErrorCodeIsIndependentOfMessage(t *testing.T) {
 	// The message would be classified as CodeRemoved if it came from an old node.
-	message := "unrelated: " + releasedTexts[peers.CodeRemoved]
-	for _, code := range []peers.ErrorCode{peers.CodeNotLeader, peers.CodeTLSMismatch, "future_code", ""} {
+	message := "unrelated: " + releasedTexts[nodetypes.CodeRemoved]
+	for _, code := range []nodetypes.ErrorCode{nodetypes.CodeNotLeader, nodetypes.CodeTLSMismatch, "future_code", ""} {
 		checkRejection(t, currentHandler(peers.WithCode(code, errors.New(message))), code, message)
 	}
-	checkRejection(t, currentHandler(peers.WithCode(peers.CodeRemoved, errors.New("gone"))), peers.CodeRemoved, "gone")
+	removed := peers.WithCode(nodetypes.CodeRemoved, errors.New("gone"))
+	checkRejection(t, currentHandler(removed), nodetypes.CodeRemoved, "gone")
 }
 
 func TestErrorCodeIsDerivedFromMessageOfOldNode(t *testing.T) {
@@ -114,17 +116,17 @@ func TestOldNodeReceivesLegacyText(t *testing.T) {
 }
 
 func TestCodeOf(t *testing.T) {
-	removed := peers.WithCode(peers.CodeRemoved, errors.New("gone"))
+	removed := peers.WithCode(nodetypes.CodeRemoved, errors.New("gone"))
 	for _, test := range []struct {
 		err  error
-		want peers.ErrorCode
+		want nodetypes.ErrorCode
 	}{
 		{nil, ""},
-		{peers.WithCode(peers.CodeRemoved, nil), ""},
+		{peers.WithCode(nodetypes.CodeRemoved, nil), ""},
 		{errors.New(peers.LegacyRemoved), ""},
-		{errors.Join(context.Canceled, fmt.Errorf("wrapped: %w", removed)), peers.CodeRemoved},
-		{peers.WithCode(peers.CodeNoLeader, removed), peers.CodeNoLeader},
-		{fmt.Errorf("dial: %w", &tcp.TLSError{Address: serverAddress}), peers.CodeTLSMismatch},
+		{errors.Join(context.Canceled, fmt.Errorf("wrapped: %w", removed)), nodetypes.CodeRemoved},
+		{peers.WithCode(nodetypes.CodeNoLeader, removed), nodetypes.CodeNoLeader},
+		{fmt.Errorf("dial: %w", &tcp.TLSError{Address: serverAddress}), nodetypes.CodeTLSMismatch},
 	} {
 		if got := peers.CodeOf(test.err); got != test.want {
 			t.Errorf("CodeOf(%v) = %q, want %q", test.err, got, test.want)

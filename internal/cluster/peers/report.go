@@ -6,42 +6,13 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockd/lockd/lockd/nodetypes"
 	"github.com/lockd/lockd/raft/tcp"
 )
 
-// Conditions of a disk. The empty string means that the disk works.
-const (
-	DiskFull    = "full"    // the free space is below the node's threshold
-	DiskStalled = "stalled" // log writes take more than a second
-)
-
-// A MemberReport contains the settings and conditions that a member reports about itself.
-type MemberReport struct {
-	Zone string `json:"zone,omitempty"`
-	// Disk is "full" or "stalled", or empty if the disk works.
-	Disk string `json:"disk,omitempty"`
-	// LinkError is the reason why the member cannot forward its clients' requests to the leader.
-	LinkError string `json:"link_error,omitempty"`
-	// Overloaded is true while the member delays acquisitions because commits have fallen behind.
-	Overloaded bool `json:"overloaded,omitempty"`
-	// QuorumRTT is the round-trip time from a voter to the nearest quorum, which is the network
-	// cost of a commit while that voter leads. It is zero if it is unknown.
-	QuorumRTT time.Duration `json:"quorum_rtt_ns,omitempty"`
-	// Conflict describes a second cluster that the member has detected.
-	Conflict string `json:"conflict,omitempty"`
-	// ReloadError is the reason why the member still uses its previous certificates or settings.
-	ReloadError string `json:"reload_error,omitempty"`
-	// CreatesCluster is the setting with which the member would create a cluster if its data
-	// directory were empty: "bootstrap_expect", "initial_cluster", "no_join" or none.
-	CreatesCluster string `json:"creates_cluster,omitempty"`
-	// HistoryCopy is the reason why the member may lack lock history that a voter has. It is empty
-	// once the member has copied that history.
-	HistoryCopy string `json:"history_copy,omitempty"`
-}
-
 // A NodeReport is a MemberReport with the details that determine whether a node should lead.
 type NodeReport struct {
-	MemberReport
+	nodetypes.MemberReport
 	Name             string   `json:"name"`
 	PreferredLeaders []string `json:"preferred_leaders,omitempty"`
 	Stopping         bool     `json:"stopping,omitempty"` // a graceful shutdown has begun

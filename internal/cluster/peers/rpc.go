@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/storage/nodestore"
+	"github.com/lockd/lockd/lockd/nodetypes"
 	"github.com/lockd/lockd/membership"
 	"github.com/lockd/lockd/raft"
 	"github.com/lockd/lockd/raft/tcp"
@@ -31,7 +32,7 @@ type Request struct {
 	Active      nodestore.ClusterID `json:"stands,omitzero"`
 	Coordinator raft.PeerID         `json:"founder,omitzero"`
 	// Command is an admin command for the leader to execute.
-	Command *ClusterCommand `json:"order,omitempty"`
+	Command *nodetypes.ClusterCommand `json:"order,omitempty"`
 	// Health requests the leader's health report.
 	Health bool `json:"health,omitempty"`
 	// Info requests the node's clock readings and versions.
@@ -78,14 +79,14 @@ type HistoryCopyRequest struct {
 
 // A Response is the result of a [Request].
 type Response struct {
-	Active   bool            `json:"stands,omitempty"` // the queried bootstrap was not aborted
-	Result   string          `json:"done,omitempty"`   // description of a command's outcome
-	Health   *ClusterHealth  `json:"health,omitempty"`
-	Info     *NodeInfo       `json:"clock,omitempty"`
-	Location *Location       `json:"location,omitempty"`
-	History  []byte          `json:"history,omitempty"` // frame of a wire.HistoryReply, or copied data
-	Shutdown *ShutdownStatus `json:"shutdown,omitempty"`
-	Reach    *Reach          `json:"reach,omitempty"`
+	Active   bool                     `json:"stands,omitempty"` // the queried bootstrap was not aborted
+	Result   string                   `json:"done,omitempty"`   // description of a command's outcome
+	Health   *nodetypes.ClusterHealth `json:"health,omitempty"`
+	Info     *NodeInfo                `json:"clock,omitempty"`
+	Location *Location                `json:"location,omitempty"`
+	History  []byte                   `json:"history,omitempty"` // frame of a wire.HistoryReply, or copied data
+	Shutdown *ShutdownStatus          `json:"shutdown,omitempty"`
+	Reach    *Reach                   `json:"reach,omitempty"`
 
 	// LinkWorks is the result of Request.TestLink.
 	LinkWorks *bool `json:"link_works,omitempty"`

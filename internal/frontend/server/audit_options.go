@@ -1,6 +1,9 @@
 package server
 
-import "github.com/lockd/lockd/internal/protocol/wire"
+import (
+	"github.com/lockd/lockd/internal/protocol/wire"
+	"github.com/lockd/lockd/lockd/nodetypes"
+)
 
 // AuditOptions are the options of an audited request. A field is zero if the request did not set
 // it. Values and metadata are omitted because they can contain application secrets.
@@ -33,7 +36,7 @@ type AuditOptions struct {
 
 	Successor uint64 `json:"successor_index,omitempty"` // session index of the nominated waiter
 
-	Keys []AuditKey `json:"keys,omitempty"`
+	Keys []nodetypes.AuditKey `json:"keys,omitempty"`
 }
 
 // auditOptions returns the options of a request.

@@ -6,6 +6,7 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/security/access"
 	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/lockd/nodetypes"
 )
 
 func keyNames(m *wire.UpdateKeys) []string {
@@ -55,21 +56,13 @@ func convertUpdateKeys(m *wire.UpdateKeys) (commandInfo, *locktable.UpdateKeys) 
 	return info, cmd
 }
 
-// AuditKey is the change that an UpdateKeys request makes to one key.
-type AuditKey struct {
-	Lock   string `json:"lock"`
-	Action string `json:"action"`
-	Token  uint64 `json:"token,omitempty"`  // token of the existing key
-	TTL    int64  `json:"ttl_ms,omitempty"` // new TTL; -1 means unlimited
-}
-
 func keyOptions(m *wire.UpdateKeys) AuditOptions {
 	o := AuditOptions{Session: m.Request.Session.Index}
 	if caller, err := wire.DecodeMetadata(m.Metadata); err == nil {
 		o.By = caller.Identity
 	}
 	for _, u := range m.Keys {
-		key := AuditKey{Lock: u.Name, Action: u.Action.String(), Token: u.Token, TTL: u.TTL.Milliseconds()}
+		key := nodetypes.AuditKey{Lock: u.Name, Action: u.Action.String(), Token: u.Token, TTL: u.TTL.Milliseconds()}
 		if u.TTL == wire.Forever {
 			key.TTL = -1
 		}

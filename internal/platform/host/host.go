@@ -15,64 +15,15 @@ import (
 	"github.com/KimMachineGun/automemlimit/memlimit"
 
 	"github.com/lockd/lockd/internal/platform/diskspace"
+	"github.com/lockd/lockd/lockd/nodetypes"
 )
-
-// Host describes the machine that a process runs on. Values that the operating system does not
-// report are zero.
-type Host struct {
-	Time time.Time `json:"time"`
-	// ClockError is empty if Time is plausible. Otherwise it explains why not. A restore needs a
-	// plausible time, because it derives fencing tokens from the clock.
-	ClockError string    `json:"clock_error,omitempty"`
-	Sync       ClockSync `json:"clock_sync"`
-
-	// Files is the maximum number of open files.
-	Files     uint64 `json:"files_max"`
-	FilesOpen uint64 `json:"files_open"` // number of files that are open now
-
-	Processors int `json:"processors"` // number of logical CPUs
-	Parallel   int `json:"gomaxprocs"` // value of GOMAXPROCS
-	// Quota is the CPU limit of the cgroup, in CPUs. Zero means unlimited.
-	Quota float64 `json:"cpu_quota"`
-	// Throttled is the number of times that the cgroup was throttled.
-	Throttled uint64 `json:"throttled"`
-
-	Disk DiskCheck `json:"disk"`
-}
-
-// ClockSync is the kernel's view of clock synchronization, for example by NTP.
-type ClockSync struct {
-	Known  bool  `json:"known"` // whether the kernel reported the other fields
-	Synced bool  `json:"synced"`
-	Error  int64 `json:"max_error_ms"` // maximum clock error in milliseconds
-}
-
-// DiskCheck is the result of a disk latency test.
-type DiskCheck struct {
-	// Path is the directory that was tested. It is empty if the test was skipped.
-	Path string `json:"path"`
-	// Kind names the file system if it is known to be unsuitable for the log, such as "tmpfs" or
-	// "nfs". Otherwise it is empty.
-	Kind string `json:"kind"`
-	Free uint64 `json:"free_bytes"` // free space in bytes
-	// Mark is the node's --min-free setting, in bytes. With less free space, the node rejects
-	// requests that add state.
-	Mark uint64 `json:"mark_bytes"`
-	// Records is the number of records that were written and synced individually.
-	Records int `json:"records"`
-	// P50, P99 and Max are the latencies of writing and syncing one record.
-	P50   time.Duration `json:"p50_ns"`
-	P99   time.Duration `json:"p99_ns"`
-	Max   time.Duration `json:"max_ns"`
-	Error string        `json:"error,omitempty"`
-}
 
 // Check inspects the machine and, unless dir is empty, measures disk latency. It writes 100 small
 // records to a temporary file in dir, or in its nearest existing ancestor, and then removes the
 // file. Canceling ctx stops the measurement early.
-func Check(ctx context.Context, dir string) Host {
-	h := Host{Time: time.Now(), Processors: runtime.NumCPU(), Parallel: runtime.GOMAXPROCS(0)}
-	h.readSystemInfo()
+func Check(ctx context.Context, dir string) nodetypes.Host {
+	h := nodetypes.Host{Time: time.Now(), Processors: runtime.NumCPU(), Parallel: runtime.GOMAXPROCS(0)}
+	readSystemInfo(&h)
 	if dir == "" {
 		return h
 	}
@@ -83,7 +34,7 @@ func Check(ctx context.Context, dir string) Host {
 		freeErr = nil
 	}
 	h.Disk.Kind = unsuitableFileSystem(h.Disk.Path)
-	if err := errors.Join(freeErr, h.Disk.measureLatency(ctx)); err != nil {
+	if err := errors.Join(freeErr, measureLatency(ctx, &h.Disk)); err != nil {
 		h.Disk.Error = err.Error()
 	}
 	return h
@@ -108,8 +59,9 @@ const (
 	probeRecordSize = 512
 )
 
-// measureLatency measures how long it takes to write and sync small records.
-func (d *DiskCheck) measureLatency(ctx context.Context) (err error) {
+// measureLatency measures how long it takes to write and sync small records in d.Path, and
+// stores the results in d.
+func measureLatency(ctx context.Context, d *nodetypes.DiskCheck) (err error) {
 	f, err := os.CreateTemp(d.Path, ".lockd-doctor-*")
 	if err != nil {
 		return err

@@ -8,10 +8,12 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/lockd/lockd/lockd/nodetypes"
 )
 
 // readSystemInfo fills in the file limits, clock state and CPU quota.
-func (h *Host) readSystemInfo() {
+func readSystemInfo(h *nodetypes.Host) {
 	h.Files = MaxOpenFiles()
 	if entries, err := os.ReadDir("/proc/self/fd"); err == nil {
 		h.FilesOpen = uint64(len(entries))
@@ -47,13 +49,13 @@ func processLimit() uint64 {
 }
 
 // clockSync returns the kernel's clock state. Adjtimex changes nothing when no mode is set.
-func clockSync() ClockSync {
+func clockSync() nodetypes.ClockSync {
 	const unsynced = 0x40 // STA_UNSYNC
 	var t syscall.Timex
 	if _, err := syscall.Adjtimex(&t); err != nil {
-		return ClockSync{}
+		return nodetypes.ClockSync{}
 	}
-	return ClockSync{
+	return nodetypes.ClockSync{
 		Known:  true,
 		Synced: t.Status&unsynced == 0,
 		Error:  (time.Duration(t.Maxerror) * time.Microsecond).Milliseconds(),

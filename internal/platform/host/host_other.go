@@ -5,9 +5,11 @@ package host
 import (
 	"math"
 	"os"
+
+	"github.com/lockd/lockd/lockd/nodetypes"
 )
 
-func (*Host) readSystemInfo() {}
+func readSystemInfo(*nodetypes.Host) {}
 
 // MaxOpenFiles returns 0, because the limit on open files is unknown on this system.
 func MaxOpenFiles() uint64 { return 0 }

@@ -9,6 +9,7 @@ import (
 	"github.com/lockd/lockd/internal/platform/host"
 	"github.com/lockd/lockd/internal/storage/checkpoint"
 	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/lockd/nodetypes"
 )
 
 const (
@@ -23,17 +24,6 @@ const (
 	warnPercent   = 80          // usage at which the node logs a warning
 	resetPercent  = 70          // usage below which the warning is reset
 )
-
-// Budget is a node's usage of a resource and its limit, in bytes or as a count. The resources are
-// state, connections, handshakes, buffers, commands and keepalives.
-type Budget struct {
-	Name  string `json:"budget"`
-	Used  uint64 `json:"used"`
-	Limit uint64 `json:"limit"`
-}
-
-// Percent returns the usage as a percentage of the limit.
-func (b Budget) Percent() uint64 { return b.Used * 100 / max(b.Limit, 1) }
 
 // State limits the memory used by the replicated state. When the budget is exhausted, the leader
 // rejects commands that add state. Releases, renewals, reads and expirations continue.
@@ -91,11 +81,13 @@ func (s *State) SetUsed(size uint64) { s.used.Store(size) }
 func (s *State) Refresh() { s.view(func(t *locktable.Table) { s.SetUsed(uint64(t.Size())) }) }
 
 // Budget returns the current size of the state and its limit.
-func (s *State) Budget() Budget { return Budget{Name: "state", Used: s.used.Load(), Limit: s.limit} }
+func (s *State) Budget() nodetypes.Budget {
+	return nodetypes.Budget{Name: "state", Used: s.used.Load(), Limit: s.limit}
+}
 
 // Watch calls budgets periodically, and logs a warning when a budget becomes nearly full. It runs
 // until ctx is done.
-func Watch(ctx context.Context, budgets func() []Budget, log *slog.Logger) error {
+func Watch(ctx context.Context, budgets func() []nodetypes.Budget, log *slog.Logger) error {
 	ticker := time.NewTicker(checkInterval)
 	defer ticker.Stop()
 	warned := make(map[string]bool)
@@ -111,7 +103,7 @@ func Watch(ctx context.Context, budgets func() []Budget, log *slog.Logger) error
 
 // warnNearlyFull logs a warning for each budget that reaches warnPercent, and repeats it only after
 // usage has dropped below resetPercent. The warned map carries that state between calls.
-func warnNearlyFull(log *slog.Logger, budgets []Budget, warned map[string]bool) {
+func warnNearlyFull(log *slog.Logger, budgets []nodetypes.Budget, warned map[string]bool) {
 	for _, b := range budgets {
 		switch percent := b.Percent(); {
 		case percent >= warnPercent && !warned[b.Name]:

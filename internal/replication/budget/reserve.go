@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/lockd/nodetypes"
 )
 
 // The last part of the state budget is reserved, so that one application that leaks locks cannot
@@ -24,7 +25,7 @@ const (
 // CheckGrowth returns an error if the budget does not allow the encoded command to add state.
 func (s *State) CheckGrowth(command []byte) error {
 	used := s.used.Load()
-	percent := Budget{Used: used, Limit: s.limit}.Percent()
+	percent := nodetypes.Budget{Used: used, Limit: s.limit}.Percent()
 	if percent < rejectLargeSessionsPercent {
 		return nil
 	}

@@ -5,6 +5,8 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
+
+	"github.com/lockd/lockd/lockd/nodetypes"
 )
 
 // TestNearlyFullWarningIsLoggedOnce checks that a warning is repeated only after usage has dropped
@@ -25,8 +27,10 @@ func TestNearlyFullWarningIsLoggedOnce(t *testing.T) {
 		{81, 0, "state"},
 	} {
 		out.Reset()
-		warnNearlyFull(log, []Budget{{"state", test.state << 20, 100 << 20}, {"connections", test.connections, 100}},
-			warned)
+		warnNearlyFull(log, []nodetypes.Budget{
+			{Name: "state", Used: test.state << 20, Limit: 100 << 20},
+			{Name: "connections", Used: test.connections, Limit: 100},
+		}, warned)
 		if got := out.String(); strings.Count(got, "\n") != min(1, len(test.wantWarning)) ||
 			!strings.Contains(got, "budget="+test.wantWarning) && test.wantWarning != "" {
 			t.Errorf("step %d: unexpected log output %q", i, got)

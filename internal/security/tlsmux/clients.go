@@ -7,24 +7,14 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/lockd/lockd/lockd/nodetypes"
 )
 
 // maxClients is the maximum number of entries that Clients retains and reports.
 const maxClients = 64
 
-// Client describes the clients on one host that use one port without TLS or without a certificate.
-type Client struct {
-	Host  string `json:"host"`
-	Port  string `json:"port"`  // "client" or "http"
-	Lacks string `json:"lacks"` // the missing protection: "tls" or "certificate"
-	// Connections is the number of open connections to the client port.
-	Connections int `json:"connections"`
-	// LastSeen is the time of the last HTTP request or closed connection. It is the current time
-	// while a connection is open.
-	LastSeen time.Time `json:"last_seen"`
-}
-
-// Values of Client.Port and Client.Lacks.
+// Values of the fields Port and Lacks of [nodetypes.InsecureClient].
 const (
 	PortClient       = "client"
 	PortHTTP         = "http"
@@ -108,20 +98,26 @@ func (c *Clients) touch(key clientKey) {
 	c.lastSeen[key] = time.Now()
 }
 
+func (k clientKey) describe(connections int, lastSeen time.Time) nodetypes.InsecureClient {
+	return nodetypes.InsecureClient{
+		Host: k.host, Port: k.port, Lacks: k.lacks, Connections: connections, LastSeen: lastSeen,
+	}
+}
+
 // List returns the most recently seen clients, newest first. It never returns nil.
-func (c *Clients) List() []Client {
+func (c *Clients) List() []nodetypes.InsecureClient {
 	now := time.Now()
-	clients := map[clientKey]Client{}
+	clients := map[clientKey]nodetypes.InsecureClient{}
 	c.mu.Lock()
 	for key, lastSeen := range c.lastSeen {
-		clients[key] = Client{key.host, key.port, key.lacks, 0, lastSeen}
+		clients[key] = key.describe(0, lastSeen)
 	}
 	for _, key := range c.openConns {
-		clients[key] = Client{key.host, key.port, key.lacks, clients[key].Connections + 1, now}
+		clients[key] = key.describe(clients[key].Connections+1, now)
 	}
 	c.mu.Unlock()
-	list := slices.AppendSeq([]Client{}, maps.Values(clients))
-	slices.SortFunc(list, func(a, b Client) int {
+	list := slices.AppendSeq([]nodetypes.InsecureClient{}, maps.Values(clients))
+	slices.SortFunc(list, func(a, b nodetypes.InsecureClient) int {
 		return cmp.Or(b.LastSeen.Compare(a.LastSeen), cmp.Compare(a.Host+a.Port+a.Lacks, b.Host+b.Port+b.Lacks))
 	})
 	return list[:min(len(list), maxClients)]

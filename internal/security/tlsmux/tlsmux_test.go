@@ -12,6 +12,7 @@ import (
 
 	"github.com/lockd/lockd/internal/security/tlsmux"
 	"github.com/lockd/lockd/internal/test/fakenet"
+	"github.com/lockd/lockd/lockd/nodetypes"
 )
 
 // accept returns both ends of a new connection from the host "app".
@@ -62,7 +63,9 @@ func TestClientsCountOpenConnections(t *testing.T) {
 			c.Track()
 		}
 		conns[1].Untrack()
-		want := []tlsmux.Client{{Host: "app", Port: "client", Lacks: "tls", Connections: 2, LastSeen: time.Now()}}
+		want := []nodetypes.InsecureClient{
+			{Host: "app", Port: "client", Lacks: "tls", Connections: 2, LastSeen: time.Now()},
+		}
 		if diff := cmp.Diff(want, clients.List()); diff != "" {
 			t.Errorf("with open connections (-want +got):\n%s", diff)
 		}

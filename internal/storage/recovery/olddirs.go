@@ -15,6 +15,7 @@ import (
 	"github.com/lockd/lockd/internal/storage/checkpoint"
 	"github.com/lockd/lockd/internal/storage/incarnation"
 	"github.com/lockd/lockd/internal/storage/nodestore"
+	"github.com/lockd/lockd/lockd/nodetypes"
 )
 
 // tokenSearch chooses the token seed of a restored or recovered cluster, which is the value above
@@ -148,7 +149,7 @@ func archivesIn(dir string) (archives []string) {
 
 // readToken reads the highest token from the checkpoint and the log in dir. If they are corrupt, it
 // falls back to the checkpoint's backup copy. It returns the state that it has read.
-func (s *tokenSearch) readToken(ctx context.Context, dir string) SnapshotInfo {
+func (s *tokenSearch) readToken(ctx context.Context, dir string) nodetypes.SnapshotInfo {
 	info, err := s.inspectCopy(ctx, dir)
 	if err != nil {
 		// Ignore an error from the backup copy, because err is reported below.
@@ -165,10 +166,10 @@ func (s *tokenSearch) readToken(ctx context.Context, dir string) SnapshotInfo {
 
 // inspectCopy inspects a temporary copy of dir. Unlike a view, it never locks or opens the
 // original, which may be in use, belong to another user or be needed for an investigation.
-func (s *tokenSearch) inspectCopy(ctx context.Context, dir string) (_ SnapshotInfo, err error) {
+func (s *tokenSearch) inspectCopy(ctx context.Context, dir string) (_ nodetypes.SnapshotInfo, err error) {
 	defer func() { err = errors.Join(err, os.RemoveAll(s.scratchPath)) }()
 	if err := copyNode(s.scratchPath, dir); err != nil {
-		return SnapshotInfo{}, err
+		return nodetypes.SnapshotInfo{}, err
 	}
 	return inspect(ctx, s.scratchPath)
 }

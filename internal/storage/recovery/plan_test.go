@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/lockd/lockd/internal/storage/nodestore"
+	"github.com/lockd/lockd/lockd/nodetypes"
 	"github.com/lockd/lockd/raft"
 )
 
@@ -30,7 +31,9 @@ func TestPlanReportsRoleDuringMembershipChange(t *testing.T) {
 }
 
 func TestRankOrdersByTermAndThenByIndex(t *testing.T) {
-	ascending := []Recovery{{Term: 2, Index: 99}, {Term: 2, Index: 100}, {Term: 9, Index: 20}, {Term: 10, Index: 7}}
+	ascending := []nodetypes.Recovery{
+		{Term: 2, Index: 99}, {Term: 2, Index: 100}, {Term: 9, Index: 20}, {Term: 10, Index: 7},
+	}
 	for i, r := range ascending[1:] {
 		if previous := ascending[i].Rank(); previous >= r.Rank() {
 			t.Errorf("rank %s is not below %s", previous, r.Rank())

@@ -14,6 +14,7 @@ import (
 	"github.com/lockd/lockd/internal/storage/checkpoint"
 	"github.com/lockd/lockd/internal/storage/nodestore"
 	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/lockd/nodetypes"
 	"github.com/lockd/lockd/membership"
 	"github.com/lockd/lockd/raft"
 	"github.com/lockd/lockd/session"
@@ -33,66 +34,25 @@ type RecoverOptions struct {
 	Logger     *slog.Logger
 	// Confirm, if not nil, is called before any change is made. If it returns an error, the
 	// recovery is canceled.
-	Confirm func(Recovery) error
+	Confirm func(nodetypes.Recovery) error
 
 	crashHook func(step) error // simulates a crash in tests
 }
-
-// Recovery describes the surviving node and the result of its recovery.
-//
-// Locks, Sessions, Token, Seed, Wait, WaitFor, Before, RemainingEmbargo and Warnings are set only
-// after the recovery. They are zero in the value that is passed to RecoverOptions.Confirm.
-type Recovery struct {
-	Name, ClusterName string
-	Voters            []string // Raft addresses of the voters in the latest configuration
-	Needed            int      // quorum size of that configuration
-	Votes             bool     // whether this node is a voter
-	Removed           bool     // whether the latest configuration removes this node
-	Checkpoint        uint64   // index of the last entry in the checkpoint
-	// Index and Term identify the last log entry. Recover applies all entries, even uncommitted
-	// ones.
-	Index, Term uint64
-	// Heard is the highest Raft term that the node has seen.
-	Heard           uint64
-	Locks, Sessions int    // number of locks and sessions in the recovered state
-	Token           uint64 // last token that was granted
-	// Seed is the token seed. The fencing tokens of the new cluster start above it.
-	Seed uint64
-	// Wait reports whether the new cluster starts with an embargo, which is a period during which
-	// it grants no locks. WaitFor is the duration of the embargo.
-	Wait    bool
-	WaitFor time.Duration
-	// Before is the path of the archive directory, which contains the node's files from before the
-	// recovery.
-	Before string
-
-	OldClusterID string // ID of the old cluster
-	// RemainingEmbargo is the time left of an embargo from an earlier restore or recovery.
-	RemainingEmbargo time.Duration
-	Warnings         []string // problems such as unreadable old directories, or tokens ahead of the clock
-	// KeysWithoutExpiry is like the field of [SnapshotInfo]. It is set together with Locks.
-	KeysWithoutExpiry int
-}
-
-// Rank returns a value that orders the surviving nodes of one cluster, both as text and as a
-// decimal number. The node with the highest rank is the best one to recover. The term counts first,
-// because a deposed leader can have a longer log that lacks committed entries.
-func (r Recovery) Rank() string { return fmt.Sprintf("%08d.%014d", r.Term, r.Index) }
 
 // ErrNoRecovery is wrapped by the error for a data directory that cannot be recovered or does not
 // need recovery.
 var ErrNoRecovery = errors.New("cannot recover this data directory")
 
 // Recover implements lockd.Recover.
-func Recover(ctx context.Context, o RecoverOptions) (_ Recovery, err error) {
+func Recover(ctx context.Context, o RecoverOptions) (_ nodetypes.Recovery, err error) {
 	if o.DataDir == "" {
-		return Recovery{}, errors.New("DataDir is required")
+		return nodetypes.Recovery{}, errors.New("DataDir is required")
 	}
 	if err := ValidateWait(o.WaitFor); err != nil {
-		return Recovery{}, err
+		return nodetypes.Recovery{}, err
 	}
 	if o.TokenFloor > locktable.MaxSeed {
-		return Recovery{}, fmt.Errorf("token floor %d exceeds the maximum of %d",
+		return nodetypes.Recovery{}, fmt.Errorf("token floor %d exceeds the maximum of %d",
 			o.TokenFloor, uint64(locktable.MaxSeed))
 	}
 	if o.Logger == nil {
@@ -114,7 +74,7 @@ func Recover(ctx context.Context, o RecoverOptions) (_ Recovery, err error) {
 type recovery struct {
 	staging
 	opts   RecoverOptions
-	result Recovery
+	result nodetypes.Recovery
 }
 
 // run recovers the data directory, or completes an interrupted recovery.
@@ -241,7 +201,7 @@ func (r *recovery) stageState(ctx context.Context, src *source, staged *nodestor
 	}, err
 }
 
-func (r *recovery) setResult(info SnapshotInfo, embargo time.Duration) {
+func (r *recovery) setResult(info nodetypes.SnapshotInfo, embargo time.Duration) {
 	r.result.Locks = info.Locks
 	r.result.Sessions = info.Sessions
 	r.result.KeysWithoutExpiry = info.KeysWithoutExpiry
@@ -285,9 +245,9 @@ func (r *recovery) finishResumed(d *nodestore.Dir) error {
 	if id.Restored == nil {
 		return fmt.Errorf("%w: %s is not a recovered node", ErrNoRecovery, d.Path)
 	}
-	var info SnapshotInfo
+	var info nodetypes.SnapshotInfo
 	err = withState(d, r.opts.Logger, func(state *replica.Replica, _ checkpoint.Store) error {
-		state.View(info.setFromTable)
+		state.View(func(t *locktable.Table) { setFromTable(&info, t) })
 		return nil
 	})
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/lockd/lockd/internal/storage/checkpoint"
 	"github.com/lockd/lockd/internal/storage/nodestore"
 	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/lockd/nodetypes"
 	"github.com/lockd/lockd/raft"
 )
 
@@ -49,35 +50,20 @@ type RestoreOptions struct {
 	Progress func(read, total int64)
 	// Confirm, if not nil, is called after the snapshot has been verified and before the node's
 	// files in DataDir are created or replaced. An error cancels the restore.
-	Confirm func(Restored) error
+	Confirm func(nodetypes.Restored) error
 
 	crashHook func(step) error // simulates a crash in tests
 }
 
-// Restored is the result of a restore.
-type Restored struct {
-	SnapshotInfo
-	// Seed is the token seed. The fencing tokens of the new cluster start above it.
-	Seed uint64
-	// Wait reports whether the new cluster starts with an embargo, which is a period during which
-	// it grants no locks.
-	Wait    bool
-	WaitFor time.Duration // duration of the embargo after startup
-
-	ReplacedCluster string   // cluster ID of the replaced node; empty if there is none
-	ArchiveDir      string   // where the replaced files were moved; empty if there were none
-	Warnings        []string // reasons why Seed may be too low, such as unreadable old directories
-}
-
 // Restore implements lockd.Restore. The caller must validate o and set its defaults.
-func Restore(ctx context.Context, o RestoreOptions) (result Restored, err error) {
+func Restore(ctx context.Context, o RestoreOptions) (_ nodetypes.Restored, err error) {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
 	file := o.From
 	if file == nil {
 		if file, err = os.Open(o.Snapshot); err != nil {
-			return Restored{}, err
+			return nodetypes.Restored{}, err
 		}
 		defer func() { _ = file.Close() }() // read only
 	}
@@ -89,24 +75,23 @@ func Restore(ctx context.Context, o RestoreOptions) (result Restored, err error)
 	}()
 	if sameFile(file, o.DataDir) {
 		if !o.Replace {
-			return Restored{}, fmt.Errorf("%s can be restored into itself only with --replace", o.DataDir)
+			return nodetypes.Restored{}, fmt.Errorf("%s can be restored into itself only with --replace", o.DataDir)
 		}
 		if d, err = nodestore.OpenDir(o.DataDir); err != nil {
-			return Restored{}, err
+			return nodetypes.Restored{}, err
 		}
 	}
 	s, err := openSnapshot(ctx, file, d, o.Progress)
 	if err != nil {
-		return Restored{}, err
+		return nodetypes.Restored{}, err
 	}
 	defer func() { err = errors.Join(err, s.close()) }()
 	if d == nil { // opened late so that an invalid file does not create a directory
 		if d, err = nodestore.OpenDir(o.DataDir); err != nil {
-			return Restored{}, err
+			return nodetypes.Restored{}, err
 		}
 	}
-	err = result.restoreInto(ctx, d, s, &o)
-	return result, err
+	return restoreInto(ctx, d, s, &o)
 }
 
 func sameFile(f *os.File, path string) bool {
@@ -118,55 +103,58 @@ func sameFile(f *os.File, path string) bool {
 	return err == nil && os.SameFile(fileInfo, pathInfo)
 }
 
-// restoreInto restores a snapshot into a locked data directory and fills in r.
-func (r *Restored) restoreInto(ctx context.Context, d *nodestore.Dir, s *snapshot, o *RestoreOptions) (err error) {
+// restoreInto restores a snapshot into a locked data directory.
+func restoreInto(ctx context.Context, d *nodestore.Dir, s *snapshot, o *RestoreOptions) (
+	r nodetypes.Restored, err error,
+) {
 	st := &staging{dataDir: resolveLinks(d.Path), purpose: "restore", crashHook: o.crashHook}
 	if st.interrupted() {
 		// An earlier run crashed while replacing the files. Complete that first, so that no data is
 		// deleted.
 		if r.ArchiveDir, err = st.install(); err != nil {
-			return err
+			return r, err
 		}
-	} else if err := r.checkTarget(d, o); err != nil {
-		return err
+	} else if r.ReplacedCluster, err = checkTarget(d, o); err != nil {
+		return r, err
 	}
 	err = st.build(func(staged *nodestore.Dir) (nodestore.Identity, error) {
-		id, err := r.stageState(ctx, staged, s, o)
+		id, err := stageRestore(ctx, staged, s, o, &r)
 		if err == nil {
 			err = st.crashPoint(stepApplied)
 		}
 		return id, err
 	})
 	if err != nil {
-		return err
+		return r, err
 	}
 	archive, err := st.install()
 	r.ArchiveDir = cmp.Or(r.ArchiveDir, archive)
-	return err
+	return r, err
 }
 
 // checkTarget returns an error if d contains the files of a node that must not be replaced.
-func (r *Restored) checkTarget(d *nodestore.Dir, o *RestoreOptions) error {
+// Otherwise it returns the cluster ID of the node in d, or "" if d has no readable identity.
+func checkTarget(d *nodestore.Dir, o *RestoreOptions) (replacedCluster string, err error) {
 	oldID, err := d.Load()
 	switch {
 	case err != nil && o.Replace:
-		return nil // allow replacing a node whose identity file is corrupt
+		return "", nil // allow replacing a node whose identity file is corrupt
 	case err != nil || !oldID.Exists():
-		return err
+		return "", err
 	case !o.Replace:
-		return fmt.Errorf("%s already contains node %q of cluster %q: add --replace, which keeps the old files, "+
+		return "", fmt.Errorf("%s already contains node %q of cluster %q: add --replace, which keeps the old files, "+
 			"or choose another directory", d.Path, oldID.Name, oldID.ClusterName)
 	case oldID.Name != o.Name || oldID.ClusterName != o.ClusterName:
-		return fmt.Errorf("%w: %s contains node %q of cluster %q, not %q of %q: check --name and --cluster-name; "+
+		return "", fmt.Errorf("%w: %s contains node %q of cluster %q, not %q of %q: check --name and --cluster-name; "+
 			"if they are correct, empty the data directory and restore again",
 			nodestore.ErrOtherNode, d.Path, oldID.Name, oldID.ClusterName, o.Name, o.ClusterName)
 	}
-	r.ReplacedCluster = fmt.Sprintf("%x", oldID.Cluster())
-	return nil
+	return fmt.Sprintf("%x", oldID.Cluster()), nil
 }
 
-// stageState writes the state to the staging directory and returns the identity of the new node.
-func (r *Restored) stageState(ctx context.Context, staged *nodestore.Dir, s *snapshot, o *RestoreOptions) (
+// stageRestore writes the state to the staging directory, fills in r and returns the identity of
+// the new node.
+func stageRestore(ctx context.Context, staged *nodestore.Dir, s *snapshot, o *RestoreOptions, r *nodetypes.Restored) (
 	id nodestore.Identity, err error,
 ) {
 	if r.SnapshotInfo, err = s.stage(staged, o.Logger); err != nil {
@@ -212,7 +200,7 @@ func restoredIdentity(o *RestoreOptions) nodestore.Identity {
 }
 
 // stage installs the snapshot as the checkpoint of dst, which must not already have one.
-func (s *snapshot) stage(dst nodestore.Store, log *slog.Logger) (info SnapshotInfo, err error) {
+func (s *snapshot) stage(dst nodestore.Store, log *slog.Logger) (info nodetypes.SnapshotInfo, err error) {
 	store, err := dst.OpenCheckpoint(nodestore.Identity{}, log)
 	if err != nil {
 		return info, err

@@ -19,36 +19,12 @@ import (
 	"github.com/lockd/lockd/internal/storage/checkpoint"
 	"github.com/lockd/lockd/internal/storage/nodestore"
 	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/lockd/nodetypes"
 	"github.com/lockd/lockd/raft"
 )
 
-// SnapshotInfo summarizes the contents of a snapshot.
-type SnapshotInfo struct {
-	Bytes       int64     // number of bytes read
-	Saved       time.Time // when the snapshot was taken; see Undated
-	Index, Term uint64    // last log entry in the snapshot
-	Records     int
-	Locks       int
-	Sessions    int           // number of live sessions
-	Clock       time.Duration // cluster time
-	Token       uint64        // last token that was granted
-	Incarnation [16]byte
-	Voters      []string // Raft addresses of the voters
-	// RemainingEmbargo is the time for which the cluster in the snapshot would still grant no locks
-	// because of an earlier restore or recovery. It is usually zero.
-	RemainingEmbargo time.Duration
-	// LogError, if not nil, is the reason that the log of a data directory could not be applied.
-	// The state is then that of the last checkpoint, which may lack the most recent changes.
-	LogError error
-	// KeysWithoutExpiry is the number of locks that Redis clients hold until they delete them.
-	KeysWithoutExpiry int
-	// Undated reports that the source does not record when it was taken. Saved is then its
-	// modification time, which copying can change, or zero for a pipe.
-	Undated bool
-}
-
-// setFromTable sets the fields that are derived from the lock table.
-func (i *SnapshotInfo) setFromTable(t *locktable.Table) {
+// setFromTable sets the fields of i that are derived from the lock table.
+func setFromTable(i *nodetypes.SnapshotInfo, t *locktable.Table) {
 	i.Clock = t.Clock()
 	i.Token = t.Counter()
 	i.RemainingEmbargo = t.EmbargoLeft()
@@ -69,28 +45,28 @@ func countKeysWithoutExpiry(t *locktable.Table) (n int) {
 }
 
 // Inspect implements lockd.Inspect.
-func Inspect(path string) (SnapshotInfo, error) {
+func Inspect(path string) (nodetypes.SnapshotInfo, error) {
 	return inspect(context.Background(), path) //nolint:forbidigo // the released API has no context
 }
 
 // InspectFrom implements lockd.InspectFrom.
-func InspectFrom(f *os.File) (SnapshotInfo, error) {
+func InspectFrom(f *os.File) (nodetypes.SnapshotInfo, error) {
 	return inspectFile(context.Background(), f) //nolint:forbidigo // the released API has no context
 }
 
-func inspect(ctx context.Context, path string) (SnapshotInfo, error) {
+func inspect(ctx context.Context, path string) (nodetypes.SnapshotInfo, error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return SnapshotInfo{}, err
+		return nodetypes.SnapshotInfo{}, err
 	}
 	defer func() { _ = f.Close() }() // read only
 	return inspectFile(ctx, f)
 }
 
-func inspectFile(ctx context.Context, f *os.File) (_ SnapshotInfo, err error) {
+func inspectFile(ctx context.Context, f *os.File) (_ nodetypes.SnapshotInfo, err error) {
 	s, err := openSnapshot(ctx, f, nil, nil)
 	if err != nil {
-		return SnapshotInfo{}, err
+		return nodetypes.SnapshotInfo{}, err
 	}
 	defer func() { err = errors.Join(err, s.close()) }()
 	loader, err := s.loader()
@@ -104,7 +80,7 @@ func inspectFile(ctx context.Context, f *os.File) (_ SnapshotInfo, err error) {
 		)
 	}
 	if err != nil {
-		return SnapshotInfo{}, s.explain(err)
+		return nodetypes.SnapshotInfo{}, s.explain(err)
 	}
 	return s.info(loader)
 }
@@ -272,12 +248,12 @@ func (s *snapshot) loader() (*locktable.Loader, error) {
 }
 
 // info summarizes a snapshot whose records have all been added to l.
-func (s *snapshot) info(l *locktable.Loader) (SnapshotInfo, error) {
+func (s *snapshot) info(l *locktable.Loader) (nodetypes.SnapshotInfo, error) {
 	table, err := l.Done(s.head.Hash, s.head.Count)
 	if err != nil {
-		return SnapshotInfo{}, s.explain(err)
+		return nodetypes.SnapshotInfo{}, s.explain(err)
 	}
-	info := SnapshotInfo{
+	info := nodetypes.SnapshotInfo{
 		Bytes:    s.input.bytesRead,
 		Saved:    cmp.Or(s.saved, s.modTime),
 		Undated:  s.saved.IsZero(),
@@ -286,7 +262,7 @@ func (s *snapshot) info(l *locktable.Loader) (SnapshotInfo, error) {
 		Records:  s.head.Count,
 		LogError: s.logError,
 	}
-	info.setFromTable(table)
+	setFromTable(&info, table)
 	info.RemainingEmbargo = max(info.RemainingEmbargo, s.pendingEmbargo)
 	for _, v := range s.head.Config.Voters {
 		info.Voters = append(info.Voters, v.Address)

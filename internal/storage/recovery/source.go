@@ -9,6 +9,8 @@ import (
 	"github.com/lockd/lockd/internal/replication/replica"
 	"github.com/lockd/lockd/internal/storage/checkpoint"
 	"github.com/lockd/lockd/internal/storage/nodestore"
+	"github.com/lockd/lockd/lockd/locktable"
+	"github.com/lockd/lockd/lockd/nodetypes"
 	"github.com/lockd/lockd/raft"
 )
 
@@ -127,7 +129,9 @@ const applyBatchBytes = 1 << 20
 
 // apply applies the remaining log entries to the copy of the checkpoint in dst, and summarizes the
 // result. It works on a copy because the entries may never have been committed.
-func (s *source) apply(ctx context.Context, dst nodestore.Store, log *slog.Logger) (info SnapshotInfo, err error) {
+func (s *source) apply(ctx context.Context, dst nodestore.Store, log *slog.Logger) (
+	info nodetypes.SnapshotInfo, err error,
+) {
 	err = withState(dst, log, func(state *replica.Replica, store checkpoint.Store) error {
 		runCtx, stop := context.WithCancel(context.WithoutCancel(ctx))
 		defer stop()
@@ -142,7 +146,7 @@ func (s *source) apply(ctx context.Context, dst nodestore.Store, log *slog.Logge
 			return fmt.Errorf("state ends at index %d, term %d, but the log ends at index %d, term %d",
 				pos.Index, pos.Term, s.end.Index, s.end.Term)
 		}
-		state.View(info.setFromTable)
+		state.View(func(t *locktable.Table) { setFromTable(&info, t) })
 		return nil
 	})
 	return info, err

@@ -1,4 +1,6 @@
-package peers
+package nodetypes
+
+import "time"
 
 // ClusterHealth is the leader's report on the health of the cluster's members.
 type ClusterHealth struct {
@@ -16,13 +18,6 @@ type ClusterHealth struct {
 	Servers []ServerHealth `json:"servers"` // sorted by name
 	// Warnings describes conditions that need attention but do not make the cluster unhealthy.
 	Warnings []HealthWarning `json:"warnings,omitempty"`
-}
-
-// A HealthWarning is an element of ClusterHealth.Warnings.
-type HealthWarning struct {
-	Check   string `json:"check"` // "zones", "distance", "leaders", "members", "load", "history" or "settings"
-	Message string `json:"message"`
-	Advice  string `json:"advice"`
 }
 
 // ServerHealth is the health of one member as observed by the leader.
@@ -56,4 +51,41 @@ type ServerHealth struct {
 	// MemberReport has at most a LinkError if the member did not respond or runs version 0.3.0 or
 	// earlier.
 	MemberReport
+}
+
+// A MemberReport contains the settings and conditions that a member reports about itself.
+type MemberReport struct {
+	Zone string `json:"zone,omitempty"`
+	// Disk is "full" or "stalled", or empty if the disk works.
+	Disk string `json:"disk,omitempty"`
+	// LinkError is the reason why the member cannot forward its clients' requests to the leader.
+	LinkError string `json:"link_error,omitempty"`
+	// Overloaded is true while the member delays acquisitions because commits have fallen behind.
+	Overloaded bool `json:"overloaded,omitempty"`
+	// QuorumRTT is the round-trip time from a voter to the nearest quorum, which is the network
+	// cost of a commit while that voter leads. It is zero if it is unknown.
+	QuorumRTT time.Duration `json:"quorum_rtt_ns,omitempty"`
+	// Conflict describes a second cluster that the member has detected.
+	Conflict string `json:"conflict,omitempty"`
+	// ReloadError is the reason why the member still uses its previous certificates or settings.
+	ReloadError string `json:"reload_error,omitempty"`
+	// CreatesCluster is the setting with which the member would create a cluster if its data
+	// directory were empty: "bootstrap_expect", "initial_cluster", "no_join" or none.
+	CreatesCluster string `json:"creates_cluster,omitempty"`
+	// HistoryCopy is the reason why the member may lack lock history that a voter has. It is empty
+	// once the member has copied that history.
+	HistoryCopy string `json:"history_copy,omitempty"`
+}
+
+// Values of MemberReport.Disk. The empty string means that the disk works.
+const (
+	DiskFull    = "full"    // the free space is below the node's threshold
+	DiskStalled = "stalled" // log writes take more than a second
+)
+
+// A HealthWarning is an element of ClusterHealth.Warnings.
+type HealthWarning struct {
+	Check   string `json:"check"` // "zones", "distance", "leaders", "members", "load", "history" or "settings"
+	Message string `json:"message"`
+	Advice  string `json:"advice"`
 }

@@ -1,6 +1,14 @@
-package peers
+package nodetypes
 
-import "errors"
+// A ClusterCommand is an admin command, such as a change of membership or leadership.
+type ClusterCommand struct {
+	Kind CommandKind `json:"kind"`
+	// Node is the name or ID of the target node. The ID is required if the name is ambiguous.
+	Node string `json:"node,omitempty"`
+	// Force allows a change that leaves fewer healthy voters than a quorum. It has no effect if the
+	// quorum is already lost.
+	Force bool `json:"force,omitempty"`
+}
 
 // CommandKind is the operation of a [ClusterCommand].
 type CommandKind string
@@ -19,16 +27,3 @@ const (
 	// the cluster grants no locks. It takes no node.
 	CommandEndWait CommandKind = "end-wait"
 )
-
-// A ClusterCommand is an admin command, such as a change of membership or leadership.
-type ClusterCommand struct {
-	Kind CommandKind `json:"kind"`
-	// Node is the name or ID of the target node. The ID is required if the name is ambiguous.
-	Node string `json:"node,omitempty"`
-	// Force allows a change that leaves fewer healthy voters than a quorum. It has no effect if the
-	// quorum is already lost.
-	Force bool `json:"force,omitempty"`
-}
-
-// ErrNode is wrapped by the error of a command whose target node is unknown or ambiguous.
-var ErrNode = errors.New("no such node")
