@@ -41,8 +41,40 @@ type AuditDetails struct {
 	Force  bool   `json:"force,omitempty"`  // the cluster command overrides the quorum check
 }
 
-// AuditOptions are the options of an audited protocol request; docs/security.md lists them.
-type AuditOptions = server.AuditOptions
+// AuditOptions are the options of an audited protocol request; docs/security.md lists them. A field
+// is zero if the request did not set it. Values and metadata are omitted because they can contain
+// application secrets.
+type AuditOptions struct {
+	Session uint64 `json:"session_index,omitempty"` // log index at which the session was opened
+	// RequestToken is the token in the request, if it differs from the token in the outcome.
+	RequestToken uint64 `json:"request_token,omitempty"`
+
+	Mode      string `json:"mode,omitempty"`
+	Slots     uint32 `json:"slots,omitempty"` // number of slots of the lock
+	Count     uint32 `json:"count,omitempty"` // number of slots requested
+	Priority  uint8  `json:"priority,omitempty"`
+	Reentrant bool   `json:"reentrant,omitempty"`
+	Parent    uint64 `json:"parent_token,omitempty"`
+	Lease     bool   `json:"lease,omitempty"`   // the hold is a lease
+	TTL       int64  `json:"ttl_ms,omitempty"`  // TTL of the lease or session
+	Wait      int64  `json:"wait_ms,omitempty"` // maximum wait; -1 means unlimited
+	LockDelay int64  `json:"lock_delay_ms,omitempty"`
+	MinHold   int64  `json:"min_hold_ms,omitempty"`
+	After     int64  `json:"after_ms,omitempty"` // delay of a delayed release
+
+	RetryFailed bool  `json:"retry_failed,omitempty"`
+	ExpectEvery int64 `json:"expect_every_ms,omitempty"`
+	NotStarted  bool  `json:"not_started,omitempty"`
+
+	Grace       int64  `json:"grace_ms,omitempty"` // grace period of a break or session
+	Now         bool   `json:"now,omitempty"`      // the break has no grace period
+	By          string `json:"by,omitempty"`       // unverified name of the operator or gateway client
+	BreakReason string `json:"break_reason,omitempty"`
+
+	Successor uint64 `json:"successor_index,omitempty"` // session index of the nominated waiter
+
+	Keys []AuditKey `json:"keys,omitempty"`
+}
 
 // An AuditKey is an element of AuditOptions.Keys.
 //
@@ -60,7 +92,7 @@ func (n *node) auditClientRequest(a server.AuditRecord) {
 		Token:        a.Token,
 		Outcome:      a.Code.String(),
 		Reason:       a.Text,
-		AuditDetails: &AuditDetails{Locks: a.Names, AuditOptions: a.Options},
+		AuditDetails: &AuditDetails{Locks: a.Names, AuditOptions: AuditOptions(a.Options)},
 	}
 	if len(a.Trace) >= len(trace.TraceID{}) {
 		r.Trace = trace.TraceID(a.Trace[:len(trace.TraceID{})]).String()

@@ -20,10 +20,8 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/lockd/lockd/internal/frontend/admin"
-	"github.com/lockd/lockd/internal/frontend/server"
 	"github.com/lockd/lockd/internal/observability/metrics"
 	"github.com/lockd/lockd/internal/platform/netaddr"
-	"github.com/lockd/lockd/internal/storage/nodestore"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/membership"
 	"github.com/lockd/lockd/raft"
@@ -61,11 +59,43 @@ const (
 )
 
 // A Member is an entry of Config.InitialCluster.
-type Member = nodestore.Member
+type Member struct {
+	Name string // the node's Config.Name
+	Raft string // host:port of the node's Raft port, as seen by its peers
+}
 
 // Limits bounds the resources that clients and other nodes can use on a node. A zero field selects
 // the default.
-type Limits = server.Limits
+type Limits struct {
+	// Connections is the maximum number of client connections. The default is 20,000. Other nodes
+	// and a few read-only clients are admitted beyond this limit.
+	Connections int
+	// InFlight is the maximum number of requests in flight per connection. The default is 1,024.
+	InFlight int
+	// Lives is the maximum number of sessions that one connection may use. Leases for which the
+	// connection receives events count toward this limit too. The default is 65,536.
+	Lives int
+	// Watchers is the maximum number of connections with a watch. The default is 16,384.
+	Watchers int
+	// QueueBytes is the maximum size of a connection's unread output. A connection that exceeds it
+	// is closed. The default is 4 MiB.
+	QueueBytes int
+	// PendingBytes is the maximum total size of the commands in flight. The default is 128 MiB.
+	PendingBytes int
+	// BufferBytes is the memory that all clients share for unread responses and partially received
+	// frames. The default is 64 MiB.
+	BufferBytes int
+	// HelloTimeout is the maximum time from accepting a connection to the end of its Hello. The
+	// default is 5 seconds.
+	HelloTimeout time.Duration
+	// BodyTimeout is the maximum time from the first to the last byte of a frame. The default is 10
+	// seconds.
+	BodyTimeout time.Duration
+	// WriteTimeout is the maximum time that a peer may block a write. The default is 10 seconds.
+	WriteTimeout time.Duration
+	// IdleTimeout is the maximum time between incoming frames. Zero means no limit.
+	IdleTimeout time.Duration
+}
 
 // Config configures a node. Either DataDir or Memory must be set. If all other fields are zero, the
 // node forms a single-node cluster that listens on loopback.

@@ -24,9 +24,21 @@ func (c *Config) identityConfig() nodestore.IdentityConfig {
 	return nodestore.IdentityConfig{
 		ClusterName: c.ClusterName,
 		Name:        c.Name,
-		Members:     c.InitialCluster,
+		Members:     storedMembers(c.InitialCluster),
 		Joins:       c.discoversCluster(),
 	}
+}
+
+// storedMembers converts a member list to the type in the identity file. A nil list stays nil.
+func storedMembers(members []Member) []nodestore.Member {
+	if members == nil {
+		return nil
+	}
+	stored := make([]nodestore.Member, len(members))
+	for i, m := range members {
+		stored[i] = nodestore.Member(m)
+	}
+	return stored
 }
 
 // autopilotPolicy returns the configured autopilot policy.
@@ -64,8 +76,8 @@ func (c *Config) checkNode(conn net.Conn) error {
 
 // limits returns Config.Limits with the number of connections capped to fit the open file limit.
 // maxFiles is 0 if the system has no limit.
-func (c *Config) limits(maxFiles uint64) Limits {
-	l := c.Limits
+func (c *Config) limits(maxFiles uint64) server.Limits {
+	l := server.Limits(c.Limits)
 	l.Connections = cmp.Or(l.Connections, server.DefaultConnections)
 	if maxFiles == 0 {
 		return l

@@ -165,7 +165,8 @@ func (n *node) open(ctx context.Context) (err error) {
 	n.applyTLSMode()
 	n.openAPI()
 	self := wire.Node{ID: uint64(n.id.ID), Name: n.id.Name, Address: n.advertisedClient(), Voter: !n.id.Joins}
-	n.directory = peers.NewDirectory(self, n.id.ClusterName, slices.Concat(n.id.Members, n.config.InitialCluster))
+	listed := slices.Concat(n.id.Members, storedMembers(n.config.InitialCluster))
+	n.directory = peers.NewDirectory(self, n.id.ClusterName, listed)
 	if err := n.openGossip(ctx); err != nil {
 		return err
 	}

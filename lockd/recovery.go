@@ -4,14 +4,67 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
+	"time"
 
 	"github.com/lockd/lockd/internal/storage/recovery"
 	"github.com/lockd/lockd/lockd/nodetypes"
 )
 
 // RestoreOptions specify the node that starts a new cluster from a snapshot.
-type RestoreOptions = recovery.RestoreOptions
+type RestoreOptions struct {
+	// Snapshot is a file written by Server.SaveSnapshot, optionally compressed with gzip, or the
+	// data directory of a stopped node.
+	Snapshot string
+	// From is an open snapshot file. If it is not nil, it is read instead of the path in Snapshot.
+	// It may be a pipe. It is read once and is not closed.
+	From *os.File
+	// Name, ClusterName, DataDir and InitialCluster have the same meaning as in Config. Any node of
+	// a cluster can be restored. InitialCluster is optional.
+	Name, ClusterName string
+	DataDir           string
+	InitialCluster    []Member
+	// Replace allows DataDir to contain the files of a stopped node with the same node name and
+	// cluster name. Those files are archived; see Restored.ArchiveDir. Without Replace, DataDir
+	// must be empty or not exist.
+	Replace bool
+	// TokenFloor is the highest token that any resource has seen. New tokens start above it. It is
+	// required if the wall clock is inconsistent with the known tokens or file times.
+	TokenFloor uint64
+	// WaitFor is the duration of the embargo: the period after startup during which no locks are
+	// granted, so that the sessions of the old cluster expire first. NoWait disables the embargo.
+	//
+	// If neither is set, the embargo lasts for DefaultWaitFor, or for the remaining embargo of the
+	// snapshot or of the replaced node if that is longer.
+	WaitFor time.Duration
+	NoWait  bool
+	Logger  *slog.Logger
+	// Progress, if not nil, is called with the number of bytes read and the total size, which is 0
+	// if unknown.
+	Progress func(read, total int64)
+	// Confirm, if not nil, is called after the snapshot has been verified and before the node's
+	// files in DataDir are created or replaced. An error cancels the restore.
+	Confirm func(Restored) error
+}
+
+func (o *RestoreOptions) convert() recovery.RestoreOptions {
+	return recovery.RestoreOptions{
+		Snapshot:       o.Snapshot,
+		From:           o.From,
+		Name:           o.Name,
+		ClusterName:    o.ClusterName,
+		DataDir:        o.DataDir,
+		InitialCluster: storedMembers(o.InitialCluster),
+		Replace:        o.Replace,
+		TokenFloor:     o.TokenFloor,
+		WaitFor:        o.WaitFor,
+		NoWait:         o.NoWait,
+		Logger:         o.Logger,
+		Progress:       o.Progress,
+		Confirm:        o.Confirm,
+	}
+}
 
 // Restored is the result of [Restore].
 //
@@ -51,12 +104,39 @@ func Restore(ctx context.Context, o RestoreOptions) (_ Restored, err error) {
 	o.ClusterName = c.ClusterName
 	o.InitialCluster = c.InitialCluster
 	o.Logger = c.Logger
-	return recovery.Restore(ctx, o)
+	return recovery.Restore(ctx, o.convert())
 }
 
 // RecoverOptions specify the surviving node from which [Recover] rebuilds a cluster that has
 // permanently lost its quorum.
-type RecoverOptions = recovery.RecoverOptions
+type RecoverOptions struct {
+	// DataDir is the data directory of the surviving node with the highest
+	// [nodetypes.Recovery.Rank]. The node must be stopped.
+	DataDir string
+	// Name and ClusterName, if not empty, must match the node in DataDir.
+	Name, ClusterName string
+	// TokenFloor, WaitFor and NoWait have the same meaning as in RestoreOptions.
+	TokenFloor uint64
+	WaitFor    time.Duration
+	NoWait     bool
+	Logger     *slog.Logger
+	// Confirm, if not nil, is called before any change is made. If it returns an error, the
+	// recovery is canceled.
+	Confirm func(Recovery) error
+}
+
+func (o *RecoverOptions) convert() recovery.RecoverOptions {
+	return recovery.RecoverOptions{
+		DataDir:     o.DataDir,
+		Name:        o.Name,
+		ClusterName: o.ClusterName,
+		TokenFloor:  o.TokenFloor,
+		WaitFor:     o.WaitFor,
+		NoWait:      o.NoWait,
+		Logger:      o.Logger,
+		Confirm:     o.Confirm,
+	}
+}
 
 // Recovery is the result of [Recover]. It describes the surviving node's data and the new cluster.
 //
@@ -85,7 +165,7 @@ var (
 // of it. The old files are kept; see Recovery.Before. If Recover crashes, either the old data is
 // still intact, or the directory is unusable until another call completes the recovery.
 func Recover(ctx context.Context, o RecoverOptions) (Recovery, error) {
-	result, err := recovery.Recover(ctx, o)
+	result, err := recovery.Recover(ctx, o.convert())
 	if err != nil {
 		err = fmt.Errorf("lockd: recover: %w", err)
 	}

@@ -14,9 +14,18 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// A BootstrapRecord stores, outside the data directories, whether a cluster has been created. See
+// A BootstrapRecord stores, outside the data directories, whether a cluster has been created. All
+// nodes of the cluster share it. The methods must be safe for concurrent use. See
 // Config.BootstrapRecord.
-type BootstrapRecord = bootstrap.Record
+type BootstrapRecord interface {
+	// Check returns the number of nodes that may create the cluster, or the reason why none may.
+	Check(ctx context.Context) (nodes int, err error)
+	// Claim durably reserves the creation for the data directory that id identifies. It must fail
+	// if Check would, or if another id has claimed the record. The same id can repeat the claim.
+	Claim(ctx context.Context, id string) error
+	// Seal durably records that a cluster exists. Check and Claim fail from then on.
+	Seal(ctx context.Context) error
+}
 
 // Init creates a cluster with this node as its only member. The nodes that it has discovered via
 // gossip then join that cluster. The node must have been started with Config.Join and must not have

@@ -5,38 +5,37 @@ import (
 	"github.com/lockd/lockd/lockd/nodetypes"
 )
 
-// AuditOptions are the options of an audited request. A field is zero if the request did not set
-// it. Values and metadata are omitted because they can contain application secrets.
+// AuditOptions has the fields of lockd.AuditOptions, which documents them and defines their JSON
+// keys. It must not contain values or metadata, because they can contain application secrets.
 type AuditOptions struct {
-	Session uint64 `json:"session_index,omitempty"` // log index at which the session was opened
-	// RequestToken is the token in the request, if it differs from the token in the outcome.
-	RequestToken uint64 `json:"request_token,omitempty"`
+	Session      uint64
+	RequestToken uint64
 
-	Mode      string `json:"mode,omitempty"`
-	Slots     uint32 `json:"slots,omitempty"` // number of slots of the lock
-	Count     uint32 `json:"count,omitempty"` // number of slots requested
-	Priority  uint8  `json:"priority,omitempty"`
-	Reentrant bool   `json:"reentrant,omitempty"`
-	Parent    uint64 `json:"parent_token,omitempty"`
-	Lease     bool   `json:"lease,omitempty"`   // the hold is a lease
-	TTL       int64  `json:"ttl_ms,omitempty"`  // TTL of the lease or session
-	Wait      int64  `json:"wait_ms,omitempty"` // maximum wait; -1 means unlimited
-	LockDelay int64  `json:"lock_delay_ms,omitempty"`
-	MinHold   int64  `json:"min_hold_ms,omitempty"`
-	After     int64  `json:"after_ms,omitempty"` // delay of a delayed release
+	Mode      string
+	Slots     uint32
+	Count     uint32
+	Priority  uint8
+	Reentrant bool
+	Parent    uint64
+	Lease     bool
+	TTL       int64
+	Wait      int64
+	LockDelay int64
+	MinHold   int64
+	After     int64
 
-	RetryFailed bool  `json:"retry_failed,omitempty"`
-	ExpectEvery int64 `json:"expect_every_ms,omitempty"`
-	NotStarted  bool  `json:"not_started,omitempty"`
+	RetryFailed bool
+	ExpectEvery int64
+	NotStarted  bool
 
-	Grace       int64  `json:"grace_ms,omitempty"` // grace period of a break or session
-	Now         bool   `json:"now,omitempty"`      // the break has no grace period
-	By          string `json:"by,omitempty"`       // unverified name of the operator or gateway client
-	BreakReason string `json:"break_reason,omitempty"`
+	Grace       int64
+	Now         bool
+	By          string
+	BreakReason string
 
-	Successor uint64 `json:"successor_index,omitempty"` // session index of the nominated waiter
+	Successor uint64
 
-	Keys []nodetypes.AuditKey `json:"keys,omitempty"`
+	Keys []nodetypes.AuditKey
 }
 
 // auditOptions returns the options of a request.

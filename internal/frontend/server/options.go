@@ -123,36 +123,19 @@ type StateFullError string
 
 func (e StateFullError) Error() string { return string(e) }
 
-// Limits bounds the resources that clients can use on a node. A zero field selects the default.
+// Limits has the fields of lockd.Limits, which documents them. A zero field selects the default.
 type Limits struct {
-	// Connections is the maximum number of client connections. The default is 20,000. Other nodes
-	// and a few read-only clients are admitted beyond this limit.
-	Connections int
-	// InFlight is the maximum number of requests in flight per connection. The default is 1,024.
-	InFlight int
-	// Lives is the maximum number of sessions that one connection may use. Leases for which the
-	// connection receives events count toward this limit too. The default is 65,536.
-	Lives int
-	// Watchers is the maximum number of connections with a watch. The default is 16,384.
-	Watchers int
-	// QueueBytes is the maximum size of a connection's unread output. A connection that exceeds it
-	// is closed. The default is 4 MiB.
-	QueueBytes int
-	// PendingBytes is the maximum total size of the commands in flight. The default is 128 MiB.
+	Connections  int
+	InFlight     int
+	Lives        int
+	Watchers     int
+	QueueBytes   int
 	PendingBytes int
-	// BufferBytes is the memory that all clients share for unread responses and partially received
-	// frames. The default is 64 MiB.
-	BufferBytes int
-	// HelloTimeout is the maximum time from accepting a connection to the end of its Hello. The
-	// default is 5 seconds.
+	BufferBytes  int
 	HelloTimeout time.Duration
-	// BodyTimeout is the maximum time from the first to the last byte of a frame. The default is 10
-	// seconds.
-	BodyTimeout time.Duration
-	// WriteTimeout is the maximum time that a peer may block a write. The default is 10 seconds.
+	BodyTimeout  time.Duration
 	WriteTimeout time.Duration
-	// IdleTimeout is the maximum time between incoming frames. Zero means no limit.
-	IdleTimeout time.Duration
+	IdleTimeout  time.Duration
 }
 
 // DefaultConnections is the default for Limits.Connections.

@@ -52,9 +52,9 @@ func TestRecoveryLayouts(t *testing.T) {
 		var recovered lockd.Recovery
 		var restored lockd.Restored
 		withReadOnlyParent(t, dir, func() (err error) {
-			o, errCrashed := lockd.RecoverOptions{DataDir: dir}, errors.New("crashed")
+			o, errCrashed := recovery.RecoverOptions{DataDir: dir}, errors.New("crashed")
 			o.CrashAfter(recovery.FirstSwapStep, errCrashed)
-			if _, err := lockd.Recover(t.Context(), o); !errors.Is(err, errCrashed) {
+			if _, err := recovery.Recover(t.Context(), o); !errors.Is(err, errCrashed) {
 				return err
 			}
 			if recovered, err = lockd.Recover(t.Context(), lockd.RecoverOptions{DataDir: dir}); err != nil {

@@ -20,21 +20,15 @@ import (
 	"github.com/lockd/lockd/session"
 )
 
-// RecoverOptions configures the recovery of a cluster that has permanently lost its quorum.
+// RecoverOptions has the fields of lockd.RecoverOptions, which documents them.
 type RecoverOptions struct {
-	// DataDir is the data directory of the surviving node with the highest [Recovery.Rank]. The
-	// node must be stopped.
-	DataDir string
-	// Name and ClusterName, if not empty, must match the node in DataDir.
+	DataDir           string
 	Name, ClusterName string
-	// TokenFloor, WaitFor and NoWait have the same meaning as in RestoreOptions.
-	TokenFloor uint64
-	WaitFor    time.Duration
-	NoWait     bool
-	Logger     *slog.Logger
-	// Confirm, if not nil, is called before any change is made. If it returns an error, the
-	// recovery is canceled.
-	Confirm func(nodetypes.Recovery) error
+	TokenFloor        uint64
+	WaitFor           time.Duration
+	NoWait            bool
+	Logger            *slog.Logger
+	Confirm           func(nodetypes.Recovery) error
 
 	crashHook func(step) error // simulates a crash in tests
 }

@@ -184,9 +184,9 @@ func TestRecoverCrashes(t *testing.T) {
 	errCrashed := errors.New("crashed")
 	for step := range recovery.RecoverSteps {
 		dir := copyDataDir(t, lost.dirs[2])
-		o := lockd.RecoverOptions{DataDir: dir, NoWait: true}
+		o := recovery.RecoverOptions{DataDir: dir, NoWait: true}
 		o.CrashAfter(step, errCrashed)
-		if _, err := lockd.Recover(t.Context(), o); !errors.Is(err, errCrashed) {
+		if _, err := recovery.Recover(t.Context(), o); !errors.Is(err, errCrashed) {
 			t.Fatalf("step %d: got error %v, want the simulated crash", step, err)
 		}
 		identity, err := os.ReadFile(filepath.Join(dir, "node.json"))
@@ -258,9 +258,9 @@ func TestStartDuringRecovery(t *testing.T) {
 				t.Fatal(err)
 			}
 			errCrashed := errors.New("crashed")
-			o := lockd.RecoverOptions{DataDir: link, NoWait: true}
+			o := recovery.RecoverOptions{DataDir: link, NoWait: true}
 			o.CrashAfter(recovery.RecoverSteps-2, errCrashed)
-			if _, err := lockd.Recover(t.Context(), o); !errors.Is(err, errCrashed) {
+			if _, err := recovery.Recover(t.Context(), o); !errors.Is(err, errCrashed) {
 				t.Fatal(err)
 			}
 			if err := setup(dir); err != nil {

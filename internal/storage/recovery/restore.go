@@ -17,40 +17,20 @@ import (
 	"github.com/lockd/lockd/raft"
 )
 
-// RestoreOptions configures the node that creates a new cluster from a snapshot.
+// RestoreOptions has the fields of lockd.RestoreOptions, which documents them.
 type RestoreOptions struct {
-	// Snapshot is a file written by Server.SaveSnapshot, optionally compressed with gzip, or the
-	// data directory of a stopped node.
-	Snapshot string
-	// From is an open snapshot file. If it is not nil, it is read instead of the path in Snapshot.
-	// It may be a pipe. It is read once and is not closed.
-	From *os.File
-	// Name, ClusterName, DataDir and InitialCluster have the same meaning as in Config. Any node of
-	// a cluster can be restored. InitialCluster is optional.
+	Snapshot          string
+	From              *os.File
 	Name, ClusterName string
 	DataDir           string
 	InitialCluster    []nodestore.Member
-	// Replace allows DataDir to contain the files of a stopped node with the same node name and
-	// cluster name. Those files are archived; see Restored.ArchiveDir. Without Replace, DataDir
-	// must be empty or not exist.
-	Replace bool
-	// TokenFloor is the highest token that any resource has seen. New tokens start above it. It is
-	// required if the wall clock is inconsistent with the known tokens or file times.
-	TokenFloor uint64
-	// WaitFor is the duration of the embargo: the period after startup during which no locks are
-	// granted, so that the sessions of the old cluster expire first. NoWait disables the embargo.
-	//
-	// If neither is set, the embargo lasts for DefaultWaitFor, or for the remaining embargo of the
-	// snapshot or of the replaced node if that is longer.
-	WaitFor time.Duration
-	NoWait  bool
-	Logger  *slog.Logger
-	// Progress, if not nil, is called with the number of bytes read and the total size, which is 0
-	// if unknown.
-	Progress func(read, total int64)
-	// Confirm, if not nil, is called after the snapshot has been verified and before the node's
-	// files in DataDir are created or replaced. An error cancels the restore.
-	Confirm func(nodetypes.Restored) error
+	Replace           bool
+	TokenFloor        uint64
+	WaitFor           time.Duration
+	NoWait            bool
+	Logger            *slog.Logger
+	Progress          func(read, total int64)
+	Confirm           func(nodetypes.Restored) error
 
 	crashHook func(step) error // simulates a crash in tests
 }
