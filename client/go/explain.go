@@ -10,6 +10,9 @@ import (
 )
 
 // An Obstacle is the reason a request cannot be granted immediately. See [Client.Explain].
+//
+// The values are [ObstacleUnknown], [ObstacleNone], [ObstacleRestore], [ObstacleKind],
+// [ObstacleHeld], [ObstacleDelay] and [ObstacleQueue].
 type Obstacle = locktypes.Obstacle
 
 // Obstacles to a grant.

@@ -16,6 +16,9 @@ const (
 
 // A JobStatus summarizes the state of a job. Its method Failing reports whether the job is overdue,
 // interrupted, failed or hung.
+//
+// The values are [JobUnknown], [JobSucceeded], [JobRunning], [JobOverdue], [JobInterrupted],
+// [JobFailed], [JobHung] and [JobUnmonitored].
 type JobStatus = locktypes.JobStatus
 
 // Job statuses. A job has the last one that applies.

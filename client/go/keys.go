@@ -22,6 +22,9 @@ const (
 const NoExpiry = locktypes.Forever
 
 // A KeyAction is the change that [Client.UpdateKeys] makes to one key.
+//
+// The values are [KeyCheck], [KeyPut], [KeyRenew], [KeyDelete], [KeyConfirm], [KeyExtend] and
+// [KeyTrim].
 type KeyAction = locktypes.KeyAction
 
 // Key actions.
@@ -39,9 +42,34 @@ const (
 
 // A KeyGuard keeps [Client.UpdateKeysGuarded] from taking effect late. Its deadline is derived from
 // the Term and Uptime of a [KeyInfo].
+//
+// The zero value is no guard. The fields are:
+//
+//	Term     uint64         the only Raft term in which the request can take effect
+//	NotAfter time.Duration  the leader's uptime after which the request has no effect
+//	Revision uint64         random revision for the keys that are put, renewed or confirmed
+//	Margin   time.Duration  time that is added to each TTL, to allow for a slow response
+//	Owner    uint64         the gateway's client; limits on a session apply to each owner
 type KeyGuard = locktypes.KeyGuard
 
 // KeyState is the state of a lock, as far as it matters to a gateway.
+//
+// The fields are:
+//
+//	InUse      bool           the lock is in use
+//	IsKey      bool           a valid key holds the lock
+//	Token      uint64         token of the first hold; 0 if it is not valid
+//	Revision   uint64         revision of the key
+//	Left       time.Duration  time until the hold ends, or NoExpiry; at most a key's last TTL
+//	Deadline   time.Duration  cluster time at which the key expires, or NoExpiry
+//	Age        time.Duration  cluster time since the key was put
+//	AcquiredAt time.Duration  the leader's uptime when the key was put; 0 if unknown
+//	Owner      uint64         KeyGuard.Owner of the request that put the key
+//	Breaking   bool           an operator is breaking the hold
+//	Restored   bool           the key predates a restore or recovery, and can only be deleted
+//	Value      []byte         value of the key
+//	Metadata   []byte         encoded description of the holder
+//	Account    string         authenticated identity of the holder
 type KeyState = locktypes.KeyState
 
 // KeyInfo is the result of [Client.ReadKey].

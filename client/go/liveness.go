@@ -7,6 +7,9 @@ import (
 )
 
 // A LivenessState classifies the leader's most recent contact with a client.
+//
+// The values are [LivenessUnknown], [LivenessConnected], [LivenessUnresponsive],
+// [LivenessDisconnected] and [LivenessLease].
 type LivenessState = locktypes.LivenessState
 
 // Liveness states.

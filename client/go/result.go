@@ -12,6 +12,9 @@ import (
 )
 
 // An Outcome is how the work under a hold ended.
+//
+// The values are [OutcomeUnknown], [OutcomeSucceeded], [OutcomeFailed] and [OutcomeInterrupted].
+// The method Unfinished reports whether the work failed or was interrupted.
 type Outcome = locktypes.Outcome
 
 // Outcomes.
@@ -22,8 +25,14 @@ const (
 	OutcomeInterrupted = locktypes.Interrupted // the work was stopped, or its holder lost the lock
 )
 
-// A Result is a holder's report on its work: an Outcome, an ExitCode if HasExitCode is set, and an
-// optional Message. The history records all of them. The next holder receives all but the message.
+// A Result is a holder's report on its work. The fields are:
+//
+//	Outcome     Outcome  how the work ended
+//	HasExitCode bool     the holder reported an exit code
+//	ExitCode    uint32   exit code of the work, if HasExitCode is set
+//	Message     string   optional text of at most MaxMessageLen bytes
+//
+// The history records all fields. The next holder receives all but Message.
 //
 // Below cluster version 7, a release drops its result.
 type Result = locktypes.WorkResult

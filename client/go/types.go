@@ -9,6 +9,8 @@ import (
 )
 
 // A Mode is the way in which a lock is held or requested: exclusive, shared or as a semaphore slot.
+//
+// The values are [ModeExclusive], [ModeShared] and [ModeSlot].
 type Mode = locktypes.Mode
 
 // Lock modes.
@@ -19,6 +21,9 @@ const (
 )
 
 // An EndReason is the reason a hold ended.
+//
+// The values are [EndUnknown], [EndReleased], [EndClosed], [EndExpired], [EndBroken],
+// [EndHandedOver] and [EndForgotten].
 type EndReason = locktypes.EndReason
 
 // Reasons for the end of a hold.
@@ -33,6 +38,8 @@ const (
 )
 
 // Validity is the status of a fencing token, as reported by [Client.CheckToken].
+//
+// The values are [TokenValid], [TokenStale] and [TokenFree].
 type Validity = locktypes.Validity
 
 // Token statuses.

@@ -18,6 +18,9 @@ import (
 )
 
 // An EventKind identifies the type of an [Event].
+//
+// The values are [EventGranted], [EventEnded], [EventWaiting], [EventGaveUp], [EventValueSet],
+// [EventBreaking], [EventSlotsSet], [EventResync] and [EventCurrent].
 type EventKind = locktypes.EventKind
 
 // Event kinds. Later versions may add more, so ignore kinds that you do not recognize.
