@@ -11,7 +11,7 @@ import (
 // different requests with the same sequence number by mistake. The result is nonzero, except at
 // cluster version 1, which has no fingerprints.
 func (t *Table) requestFingerprint(k kind, number uint64, names ...string) uint32 {
-	if t.version == VersionFirst {
+	if !t.hasFingerprints() {
 		return 0
 	}
 	h := number<<8 | uint64(k)
@@ -197,7 +197,7 @@ func (t *Table) checkAcquire(c *clientSession, a *Acquire) (Reply, bool) {
 		}
 		if !l.matchesKind(a.Limit) {
 			// Version 1 changes the kind of a lock that contains only obsolete records.
-			if t.version > VersionFirst || t.inUse(l) {
+			if !t.skipsObsoleteRecords() || t.inUse(l) {
 				return Reply{Code: WrongKind}, true
 			}
 			t.ensureExpanded(l)
@@ -232,7 +232,7 @@ func (t *Table) checkAcquire(c *clientSession, a *Acquire) (Reply, bool) {
 func (t *Table) reenter(h *hold, c *clientSession, a *Acquire) {
 	h.levels++
 	h.extra = t.withMinHold(h.extra, c, a.MinHold, a.options().RetryFailed)
-	if t.version >= VersionKeyGuard && a.Delay > h.extras().delay {
+	if t.reentryExtendsDelay() && a.Delay > h.extras().delay {
 		if h.extra == nil {
 			h.extra = &holdExtra{}
 		}

@@ -94,7 +94,7 @@ type BreakMark struct {
 // up need not repeat the reason.
 func (t *Table) newBreakMark(cmd *Break, h *hold) *BreakMark {
 	b := &BreakMark{By: cmd.By, Reason: cmd.Reason, Grace: cmd.Grace, At: t.clock}
-	if t.version < VersionMinHold {
+	if !t.breakKeepsAccountAndReason() {
 		return b
 	}
 	if cmd.For != nil {

@@ -10,7 +10,7 @@ import "slices"
 // hasObsoleteRecordsV1 reports whether the cluster version is 1 and there may be obsolete records
 // to skip. Later versions skip nothing: an obsolete record blocks other requests until it is
 // removed.
-func (t *Table) hasObsoleteRecordsV1() bool { return t.version == VersionFirst && t.hasObsolete() }
+func (t *Table) hasObsoleteRecordsV1() bool { return t.skipsObsoleteRecords() && t.hasObsolete() }
 
 // scanStartV1 returns the queue position at which processFreed starts to look for waiters to grant.
 // A lock is freed when it loses a hold or a waiter.
@@ -24,7 +24,7 @@ func (t *Table) hasObsoleteRecordsV1() bool { return t.version == VersionFirst &
 // that lock's own scanFrom.
 func (t *Table) scanStartV1() position {
 	startPos := maxPosition
-	if t.version == VersionFirst {
+	if t.scansFreedLocksTogether() {
 		for _, l := range t.freedLocks {
 			if w := l.expanded.queue.atOrAfter(l.expanded.scanFrom); w != nil && l.expanded.admits(w) {
 				startPos = min(startPos, w.pos)
@@ -204,7 +204,7 @@ const maxFreedV1 = 16
 // every lock that the waiter requested. Each of those locks that is now empty changes another
 // record, but only when processFreed removes it.
 func (t *Table) processFreedBatchV1() {
-	if t.version == VersionFirst && len(t.freedLocks) >= maxFreedV1 {
+	if !t.removesEmptyLocksEarly() && len(t.freedLocks) >= maxFreedV1 {
 		t.processFreed()
 	}
 }

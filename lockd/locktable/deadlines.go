@@ -149,7 +149,7 @@ func (t *Table) cleanUp(l *lock) {
 	first := t.deadlines.first()
 	hasDueDeadlines, hasEndedSessions := first != nil && first.at <= t.clock, t.sessions.OldestEnded() != nil
 	switch {
-	case t.version == VersionFirst:
+	case t.skipsObsoleteRecords():
 		t.removeObsoleteV1(l, hasDueDeadlines, hasEndedSessions)
 	case hasDueDeadlines || hasEndedSessions:
 		t.removeObsolete(l)

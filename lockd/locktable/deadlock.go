@@ -66,7 +66,7 @@ func (t *Table) findCycle(c *clientSession, a *Acquire) []DeadlockStep {
 	if !t.overtakes(a.Priority) && t.parentUncontended(c, a.Parent) {
 		return nil
 	}
-	if t.version >= VersionMinHold {
+	if t.boundsDeadlockSearch() {
 		return (&cycleSearch{t: t, request: t.pendingWaiter(c, a)}).find()
 	}
 	return (&legacySearch{t: t, request: t.pendingWaiter(c, a)}).find()
@@ -83,7 +83,7 @@ func (t *Table) overtakes(priority uint8) bool {
 // parentUncontended calls ancestorsUncontended with the limit and the step accounting of the
 // cluster version.
 func (t *Table) parentUncontended(c *clientSession, parent uint64) bool {
-	if t.version < VersionMinHold {
+	if !t.boundsDeadlockSearch() {
 		uncontended, _ := t.ancestorsUncontended(c, parent, MaxEntryRecords)
 		return uncontended
 	}
@@ -348,7 +348,7 @@ func cycleThrough(request *waiter, order []dependency, cycleEnd int) (steps []De
 // lock's new number of slots. It returns nil if there is none. It selects the search by cluster
 // version.
 func (t *Table) findCycleAfterResize(l *lock) []DeadlockStep {
-	if t.version >= VersionMinHold {
+	if t.boundsDeadlockSearch() {
 		return t.findLimitCycle(l)
 	}
 	edges := 0

@@ -74,7 +74,7 @@ func (n tally) admits(mode Mode, limit uint32, slots int) bool {
 // tallyHolders returns a tally of the holds that block other requests for the lock.
 func (t *Table) tallyHolders(l *lock) (n tally) {
 	if l.expanded == nil {
-		if l.soleHold != nil && (t.version > VersionFirst || t.blocks(l.soleHold)) {
+		if l.soleHold != nil && (!t.skipsObsoleteRecords() || t.blocks(l.soleHold)) {
 			n.holders, n.hasExclusive = 1, true
 		}
 		return n
@@ -203,7 +203,7 @@ func (t *Table) processFreed() {
 // to processFreed.
 func (t *Table) removeIfEmpty(locks ...*lock) {
 	for _, l := range locks {
-		if t.version > VersionFirst && l.isEmpty() {
+		if t.removesEmptyLocksEarly() && l.isEmpty() {
 			t.unscannedLocks--
 			t.removeLock(l, l.expanded.lastEnd)
 		}
@@ -221,7 +221,7 @@ func (t *Table) grantWaiters(l *lock, startPos position) {
 		return
 	}
 	next := s.queue.atOrAfter(startPos)
-	if t.version == VersionFirst {
+	if t.defersWholeQueue() {
 		// In version 1, the first waiter decides whether grants are deferred, even if the lock
 		// already admitted that waiter before it was freed.
 		next = s.queue.first()
@@ -254,7 +254,7 @@ func (t *Table) grantWaiters(l *lock, startPos position) {
 // but must be left to a later entry.
 func (t *Table) deferGrants(l *lock, startPos position) {
 	if s := l.expanded; s.deferredKey == 0 {
-		if t.version == VersionFirst {
+		if t.defersWholeQueue() {
 			startPos = 0
 		}
 		s.deferredKey, s.scanFrom = t.nextOrdinal(), startPos

@@ -76,7 +76,7 @@ func (t *Table) grant(c *clientSession, owner uint64, mode Mode, locks []*lock, 
 	r := Reply{Code: Granted, Index: t.index, Token: h.token}
 	if x != nil && x.ttl > 0 {
 		h.session = nil
-		if c != nil && t.version > VersionFirst {
+		if c != nil && t.recordsLeaseAcquirer() {
 			x.acquirer = c.Ref().Index
 			c.Held.leases++
 			x.account = c.Held.account
@@ -91,7 +91,7 @@ func (t *Table) grant(c *clientSession, owner uint64, mode Mode, locks []*lock, 
 		t.addSessionUsage(c, 1, 0)
 		t.children.add(h.details().parent, vertex{hold: h})
 	}
-	if mode == Slot && t.version >= VersionBreak {
+	if mode == Slot && t.numbersSlots() {
 		t.assignSlots(h)
 		r.Slot = h.slot
 	}
@@ -111,7 +111,7 @@ func (t *Table) grant(c *clientSession, owner uint64, mode Mode, locks []*lock, 
 			t.touch(s)
 		}
 		l.add(h)
-		if s := l.expanded; s != nil && t.version > VersionFirst {
+		if s := l.expanded; s != nil && t.floorFollowsOldestHolder() {
 			s.floor = s.holders.first().token
 		}
 	}
@@ -156,7 +156,7 @@ func (l *lock) floor() uint64 {
 // earlier writers of each lock.
 func (t *Table) floorOf(h *hold, l *lock) uint64 {
 	floor := l.floor()
-	if t.version >= VersionMinHold {
+	if t.floorCoversAllLocks() {
 		for other := range h.locks {
 			floor = max(floor, other.floor())
 		}

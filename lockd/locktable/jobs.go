@@ -88,7 +88,7 @@ func (t *Table) markJobs(names []string, mode Mode, o *Options) {
 		}
 		switch {
 		case !hasPrefix && interval == 0:
-		case t.version < VersionJobs:
+		case !t.recordsJobDetails():
 			if !t.isJob(name) {
 				t.updateRun(name, func(r *run) { r.isJob = true })
 			}

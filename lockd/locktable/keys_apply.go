@@ -163,7 +163,7 @@ func (t *Table) checkKeyChange(h *hold, u *KeyUpdate, cmd *UpdateKeys) Code {
 	case u.Action != KeyConfirm && x.excludes(cmd.For):
 		return Held
 	case u.Action == KeyPut && h.details().breakMark != nil,
-		u.Action != KeyDelete && t.version >= VersionKeyGuard && t.isRestored(h),
+		u.Action != KeyDelete && t.restoredKeysAllowOnlyDelete() && t.isRestored(h),
 		(u.Action == KeyRenew || u.Action == KeyExtend) && t.renewalExceedsGrace(h, u.TTL):
 		return BeingBroken
 	case u.Action == KeyRenew && !cmd.isGuarded() && u.Deadline == 0 && addSaturating(t.clock, u.TTL) < x.expiresAt:
@@ -227,7 +227,7 @@ func (t *Table) moveKeyDeadline(x *holdExtra, at time.Duration) {
 
 func (t *Table) renewKey(h *hold, u *KeyUpdate, cmd *UpdateKeys) {
 	x := h.extra
-	if t.version >= VersionKeyGuard {
+	if t.renewalSetsKeyRevision() {
 		r := keyRevision{id: t.index, acquiredAt: x.keyRevision().acquiredAt}
 		if cmd.isGuarded() {
 			r.id, r.minExpiry = cmd.Guard.Revision, t.keptDeadline(x, u)

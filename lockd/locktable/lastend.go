@@ -22,7 +22,7 @@ type lastEnd struct {
 const pinnedEnd = 1 << 6
 
 // canPin reports whether unfinished work under h is pinned.
-func (t *Table) canPin(h *hold) bool { return h.mode == Exclusive && t.version >= VersionPinnedFailure }
+func (t *Table) canPin(h *hold) bool { return h.mode == Exclusive && t.pinsFailures() }
 
 // replacesPrevious reports whether h becomes the previous hold of l when it ends.
 func (t *Table) replacesPrevious(l *lock, h *hold) bool {

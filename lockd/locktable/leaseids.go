@@ -39,7 +39,7 @@ func (ids leaseIDs) add(h *hold, delta int) {
 // lease with this ID. An expired lease counts until its expiry is processed. Elements of locks may
 // be nil.
 func (t *Table) leaseIDInUse(locks []*lock, id session.ID) bool {
-	if t.version < VersionMinHold || id == (session.ID{}) {
+	if !t.rejectsDuplicateLeaseIDs() || id == (session.ID{}) {
 		return false
 	}
 	for _, l := range locks {

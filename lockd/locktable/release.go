@@ -69,7 +69,7 @@ func (t *Table) cancel(cmd *Cancel) Reply {
 		return reply
 	}
 	if w := c.Held.bySeq[cmd.Target]; w != nil {
-		if w.outcome.Code == 0 && t.version > VersionFirst && !containsName(cmd.Name, slices.Values(w.locks)) {
+		if w.outcome.Code == 0 && t.cancelChecksName() && !containsName(cmd.Name, slices.Values(w.locks)) {
 			return t.saveReply(c, cmd.Seq, Reply{Code: Invalid})
 		}
 		reply = t.waiterStatus(w)
@@ -90,7 +90,7 @@ func (t *Table) cancel(cmd *Cancel) Reply {
 		}
 	}
 	granted := reply.Code == Reentered || reply.Code == Granted
-	if granted && t.version > VersionFirst && t.nameMismatch(c, cmd.Name, reply.Token) {
+	if granted && t.cancelChecksName() && t.nameMismatch(c, cmd.Name, reply.Token) {
 		return t.saveReply(c, cmd.Seq, Reply{Code: Invalid})
 	}
 	if reply.Code == Reentered {
@@ -118,7 +118,7 @@ func (t *Table) nameMismatch(c *clientSession, name string, token uint64) bool {
 	for ; h != nil && h.token > token && n < MaxEntryRecords; n++ {
 		h = h.prev
 	}
-	if t.version >= VersionMinHold {
+	if t.cancelCountsSteps() {
 		t.cost.Steps += n
 	}
 	return h != nil && h.token == token && !containsName(name, h.locks)
@@ -136,7 +136,7 @@ func (t *Table) undoGrant(c *clientSession, name string, token uint64) {
 	if h != nil && t.isValid(h) && (h.session == c || h.session == nil) {
 		h.clearMinHold()
 		var end HoldEnd // No work was done, so the next grant reports the same previous hold.
-		if t.version < VersionOptions {
+		if !t.undoneGrantKeepsPreviousHold() {
 			end = HoldEnd{How: h.finalReason(Released), Token: h.token}
 		}
 		t.freeHold(h, Released, t.clock, nil, end)
@@ -202,7 +202,7 @@ func (t *Table) renewLease(cmd *RenewLease) Reply {
 	if h == nil {
 		return Reply{Code: Gone}
 	}
-	if t.version >= VersionKeyGuard && t.clock < t.embargoEnd {
+	if t.embargoRejectsRenewals() && t.clock < t.embargoEnd {
 		return Reply{Code: Embargo} // the lease may have ended since the backup, and have a successor
 	}
 	ttl := paddedTTL(cmd.TTL)
@@ -217,7 +217,7 @@ func (t *Table) renewLease(cmd *RenewLease) Reply {
 	// The renewal may use a different TTL. Adjusting ttl lets queries derive the time of the
 	// renewal.
 	ttl = max(h.extra.expiresAt-t.clock, 1)
-	if t.version >= VersionMinHold && ttl != h.extra.ttl {
+	if t.renewalUpdatesTTL() && ttl != h.extra.ttl {
 		h.extra.ttl = ttl
 		t.touch(h)
 	}
@@ -268,7 +268,7 @@ func (t *Table) takeLease(cmd *TakeLease) Reply {
 	x := newHoldExtra(locks, oldLease.extra.delay, cmd.NewID, paddedTTL(cmd.TTL), oldLease.extra.value,
 		slices.Clone(cmd.Metadata), newHoldDetails(oldLease.details().count, 0))
 	x.takenFrom = oldLease.token
-	if t.version >= VersionMinHold {
+	if t.takeoverKeepsSlots() {
 		x.inheritSlots(oldLease)
 	}
 	t.detachLease(oldLease)

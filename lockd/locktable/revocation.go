@@ -68,7 +68,7 @@ func (t *Table) Revocations(id session.ID) iter.Seq[Revocation] {
 
 // recordRevocation records that the current entry ends a session hold.
 func (t *Table) recordRevocation(h *hold, mark *BreakMark) {
-	if t.version < VersionMinHold {
+	if !t.recordsRevocations() {
 		return
 	}
 	r := &revocation{Revocation: Revocation{

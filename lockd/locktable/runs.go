@@ -79,7 +79,7 @@ func (t *Table) removeRun(r *run) {
 
 // pruneRuns evicts the records beyond the limits, as far as the entry's budget allows.
 func (t *Table) pruneRuns() {
-	for t.version < VersionJobs && t.runs.jobs().len() > MaxJobs && t.hasBudget(deadlineBudget) {
+	for t.evictsOldestJob() && t.runs.jobs().len() > MaxJobs && t.hasBudget(deadlineBudget) {
 		t.removeJob(t.runs.jobs().first())
 	}
 	for outcome := locktypes.Succeeded; outcome <= locktypes.Interrupted; outcome++ {
@@ -96,7 +96,7 @@ func (t *Table) recordRun(h *hold, reason EndReason, endTime time.Duration, deta
 	// The work under a retained hold has ended earlier, and that under a takeover continues.
 	isTakeover := reason == HandedOver && e.Result.Outcome == locktypes.NoOutcome
 	isKept := details != nil && details == h.details().workEnd
-	endsWork := t.version >= VersionJobs && !isKept && !isTakeover
+	endsWork := t.recordsJobDetails() && !isKept && !isTakeover
 	// A standby without an outcome may have missed its grant, so it must not hide a failure.
 	isUnreported := h.details().retryFailed && e.Result.After(reason).Outcome == locktypes.NoOutcome
 	for l := range h.locks {
@@ -150,7 +150,7 @@ func (t *Table) previousOf(l *lock) (end HoldEnd, result Result) {
 // withResult completes the last end of a lock with its run record. The end reason stays as it is
 // without that record, but the token of unfinished work is added so that it can be cleaned up.
 func (t *Table) withResult(l *lock, end HoldEnd) (HoldEnd, Result) {
-	if t.version < VersionOptions {
+	if !t.recordsOutcomes() {
 		return end, Result{}
 	}
 	r := t.runs.byName[l.name]

@@ -262,7 +262,7 @@ func (t *Table) Work() session.Work {
 // byteBudget bytes. Cluster version 1 does not limit steps or reserve records for freed locks.
 func (t *Table) hasBudget(records int) bool {
 	c := &t.cost
-	if t.version > VersionFirst && (c.Records+t.unscannedLocks >= records || c.Steps >= stepsPerRecord*records) {
+	if t.limitsSteps() && (c.Records+t.unscannedLocks >= records || c.Steps >= stepsPerRecord*records) {
 		return false
 	}
 	return c.Records < records && c.Bytes+t.reservedBytes < byteBudget
@@ -306,7 +306,7 @@ func (t *Table) newestHolder(l *lock) uint64 {
 		return 0
 	}
 	h := l.expanded.holders.last()
-	for n := 0; h != nil && !t.isValid(h) && (n < MaxRecordsPerName || t.version == VersionFirst); n++ {
+	for n := 0; h != nil && !t.isValid(h) && (n < MaxRecordsPerName || t.skipsObsoleteRecords()); n++ {
 		h = l.expanded.holders.before(h.token)
 	}
 	if h == nil || !t.isValid(h) {

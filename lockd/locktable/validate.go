@@ -43,7 +43,7 @@ func (*EndEmbargo) validate(uint64) error { return nil }
 
 func (c *Open) validate(version uint64) error {
 	switch {
-	case version > VersionFirst && c.ID == session.ID{}:
+	case rejectsZeroSessionID(version) && c.ID == session.ID{}:
 		return errors.New("session: must not be all zeros; " + randomIDHint)
 	case c.TTL < session.MinTTL || c.TTL > session.MaxTTL:
 		return fmt.Errorf("ttl: %v is not between %v and %v", c.TTL, session.MinTTL, session.MaxTTL)
@@ -91,7 +91,7 @@ func (c *Acquire) validate(version uint64) error {
 		return errors.New("reentrant: not supported for multiple locks, leases or slots")
 	case isLease && c.LeaseID == session.ID{}:
 		return errors.New("lease: must not be all zeros; " + randomIDHint)
-	case version > VersionFirst && !isLease && c.LeaseID != session.ID{}:
+	case rejectsLeaseIDWithoutTTL(version) && !isLease && c.LeaseID != session.ID{}:
 		return errors.New("lease_ttl: required if lease is set; without a TTL the hold would end with the session")
 	case isLease:
 		if err := validateLeaseTTL("lease_ttl", c.LeaseTTL); err != nil {

@@ -11,9 +11,9 @@ import (
 // Cluster versions. The cluster version is part of the replicated state and selects the rules by
 // which nodes apply entries, so that they agree even while some of them run an older build.
 //
-// Any change to the effect of an entry requires a new version. The code must check [Table.Version]
-// and keep the old behavior for older versions. The version belongs to the state and not to
-// individual commands, because a leader could otherwise propose commands that other nodes cannot
+// Any change to the effect of an entry requires a new version. The code must check a predicate in
+// version.go and keep the old behavior for older versions. The version belongs to the state and not
+// to individual commands, because a leader could otherwise propose commands that other nodes cannot
 // apply.
 const (
 	// VersionFirst is the version of a new table, and of state that was written before cluster
@@ -47,6 +47,105 @@ const (
 	// MaxVersion is the newest cluster version that this build supports.
 	MaxVersion = 8
 )
+
+// The following predicates name the rules that depend on the cluster version, oldest first.
+
+// skipsObsoleteRecords reports whether an obsolete record counts as removed, instead of blocking
+// other requests until its removal.
+func (t *Table) skipsObsoleteRecords() bool { return t.version == VersionFirst }
+
+// scansFreedLocksTogether reports whether the scans of all freed locks start at the same queue
+// position.
+func (t *Table) scansFreedLocksTogether() bool { return t.version == VersionFirst }
+
+// defersWholeQueue reports whether deferred grants always start at the first waiter of a lock.
+func (t *Table) defersWholeQueue() bool { return t.version == VersionFirst }
+
+// hasFingerprints reports whether fingerprints detect the reuse of a sequence number.
+func (t *Table) hasFingerprints() bool { return t.version > VersionFirst }
+
+// limitsSteps reports whether an entry's budget limits steps and reserves records for freed locks.
+func (t *Table) limitsSteps() bool { return t.version > VersionFirst }
+
+// removesEmptyLocksEarly reports whether an empty freed lock is removed before processFreed runs.
+func (t *Table) removesEmptyLocksEarly() bool { return t.version > VersionFirst }
+
+// recordsLeaseAcquirer reports whether a lease records the session that acquired it, and counts
+// toward that session and its account.
+func (t *Table) recordsLeaseAcquirer() bool { return t.version > VersionFirst }
+
+// floorFollowsOldestHolder reports whether each grant sets the lock's floor to the token of its
+// oldest holder.
+func (t *Table) floorFollowsOldestHolder() bool { return t.version > VersionFirst }
+
+// cancelChecksName reports whether Cancel is invalid if its target does not include the named lock.
+func (t *Table) cancelChecksName() bool { return t.version > VersionFirst }
+
+// rejectsZeroSessionID reports whether Open is invalid with a session ID of all zeros.
+func rejectsZeroSessionID(version uint64) bool { return version > VersionFirst }
+
+// rejectsLeaseIDWithoutTTL reports whether Acquire is invalid with a lease ID but no lease TTL.
+func rejectsLeaseIDWithoutTTL(version uint64) bool { return version > VersionFirst }
+
+// numbersSlots reports whether the grant of a semaphore assigns slot numbers.
+func (t *Table) numbersSlots() bool { return t.version >= VersionBreak }
+
+// boundsDeadlockSearch reports whether deadlock detection uses cycleSearch and counts its steps.
+func (t *Table) boundsDeadlockSearch() bool { return t.version >= VersionMinHold }
+
+// breakKeepsAccountAndReason reports whether a break mark records the operator's account, and keeps
+// the reason of that operator's earlier break.
+func (t *Table) breakKeepsAccountAndReason() bool { return t.version >= VersionMinHold }
+
+// recordsRevocations reports whether the table stores a revocation when a break ends a session
+// hold.
+func (t *Table) recordsRevocations() bool { return t.version >= VersionMinHold }
+
+// floorCoversAllLocks reports whether a grant reports the highest floor among all of its locks.
+func (t *Table) floorCoversAllLocks() bool { return t.version >= VersionMinHold }
+
+// rejectsDuplicateLeaseIDs reports whether the leases of a lock must have different IDs.
+func (t *Table) rejectsDuplicateLeaseIDs() bool { return t.version >= VersionMinHold }
+
+// cancelCountsSteps reports whether Cancel counts its search of the session's holds as steps.
+func (t *Table) cancelCountsSteps() bool { return t.version >= VersionMinHold }
+
+// renewalUpdatesTTL reports whether a renewal sets the lease's TTL to its remaining time.
+func (t *Table) renewalUpdatesTTL() bool { return t.version >= VersionMinHold }
+
+// takeoverKeepsSlots reports whether a lease keeps its slot numbers when it is taken over.
+func (t *Table) takeoverKeepsSlots() bool { return t.version >= VersionMinHold }
+
+// reentryExtendsDelay reports whether a re-entry can extend the lock-delay of its hold.
+func (t *Table) reentryExtendsDelay() bool { return t.version >= VersionKeyGuard }
+
+// restoredKeysAllowOnlyDelete reports whether a key from before a restore or recovery rejects every
+// change except its deletion.
+func (t *Table) restoredKeysAllowOnlyDelete() bool { return t.version >= VersionKeyGuard }
+
+// renewalSetsKeyRevision reports whether the renewal of a key gives it a new revision.
+func (t *Table) renewalSetsKeyRevision() bool { return t.version >= VersionKeyGuard }
+
+// embargoRejectsRenewals reports whether leases cannot be renewed during an embargo.
+func (t *Table) embargoRejectsRenewals() bool { return t.version >= VersionKeyGuard }
+
+// recordsOutcomes reports whether the table stores the results of holds and reports them in grants.
+func (t *Table) recordsOutcomes() bool { return t.version >= VersionOptions }
+
+// undoneGrantKeepsPreviousHold reports whether an undone grant leaves its locks' previous hold
+// unchanged.
+func (t *Table) undoneGrantKeepsPreviousHold() bool { return t.version >= VersionOptions }
+
+// pinsFailures reports whether an exclusive hold with unfinished work stays the previous hold until
+// another exclusive hold ends.
+func (t *Table) pinsFailures() bool { return t.version >= VersionPinnedFailure }
+
+// recordsJobDetails reports whether the job table records intervals and the details of runs.
+func (t *Table) recordsJobDetails() bool { return t.version >= VersionJobs }
+
+// evictsOldestJob reports whether a job table that exceeds MaxJobs evicts its oldest job, even if
+// that job is failing.
+func (t *Table) evictsOldestJob() bool { return t.version < VersionJobs }
 
 // ErrVersion is wrapped by the error for a cluster version above [MaxVersion].
 var ErrVersion = errors.New("a newer build of lockd is required")

@@ -58,7 +58,7 @@ func (h *hold) workEnd() *WorkEnd {
 // keepWorkEnd stores the details of a hold that has just been retained, because its end is reported
 // later. The next holder and the job's record do not wait for that.
 func (t *Table) keepWorkEnd(h *hold, reason EndReason, at time.Duration, e *WorkEnd) {
-	if t.version < VersionOptions {
+	if !t.recordsOutcomes() {
 		return
 	}
 	t.recordRun(h, reason, at, e)
