@@ -45,6 +45,7 @@ func PurePackages() []PurePackage {
 		},
 		// The lock table calls locktypes when it applies a command.
 		{Dir: "internal/protocol/locktypes", Imports: []string{"unicode", "unicode/utf8"}},
+		{Dir: "internal/protocol/holdorder"},
 		{Dir: "internal/pacing", Imports: []string{"container/list"}},
 		{
 			Dir:     "internal/clientcore",
