@@ -35,7 +35,7 @@ func FuzzFrequent(f *testing.F) {
 			t.Fatalf("go-msgpack rejected a valid %v: %v", typ, err)
 		}
 		if !reflect.DeepEqual(want, got) {
-			t.Fatalf("decoded %v differs (-go-msgpack +own):\n%s", typ, cmp.Diff(want, got))
+			t.Fatalf("frequent_decode.go decodes %v differently (-go-msgpack +own):\n%s", typ, cmp.Diff(want, got))
 		}
 		checkEncodings(t, got)
 	})
@@ -54,7 +54,7 @@ func TestFrequentEncodings(t *testing.T) {
 func checkEncodings(t rapid.TB, m wire.Frequent) {
 	own, library, err := wire.EncodeBothWays(m)
 	if err != nil || !bytes.Equal(own, library) {
-		t.Fatalf("encode %+v:\nown        %x\ngo-msgpack %x, %v", m, own, library, err)
+		t.Fatalf("frequent_encode.go encodes %T differently:\nown        %x\ngo-msgpack %x, %v", m, own, library, err)
 	}
 }
 

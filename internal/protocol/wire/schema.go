@@ -112,7 +112,7 @@ func (s *schema) initSlice(t reflect.Type, tag string) {
 func (s *schema) parseLimit(t reflect.Type, tag string) {
 	n, err := strconv.ParseUint(strings.TrimPrefix(tag, "="), 10, 31)
 	if err != nil {
-		panic(fmt.Sprintf("wire: missing or invalid limit for field of type %v: %v", t, err))
+		panic(fmt.Sprintf(`wire: field of type %v needs a limit such as wire:"512": %v`, t, err))
 	}
 	s.max = n
 	if strings.HasPrefix(tag, "=") {
