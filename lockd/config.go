@@ -43,7 +43,7 @@ const (
 	DefaultElection     = time.Second
 	// DefaultWaitFor is the default length of the embargo, the period after a restore or recovery
 	// during which no locks are granted. It is long enough for every session of the old cluster to
-	// expire.
+	// expire: 10 minutes.
 	DefaultWaitFor = session.MaxTTL
 )
 
@@ -67,8 +67,8 @@ type Member struct {
 // Limits bounds the resources that clients and other nodes can use on a node. A zero field selects
 // the default.
 type Limits struct {
-	// Connections is the maximum number of client connections. The default is 20,000. Other nodes
-	// and a few read-only clients are admitted beyond this limit.
+	// Connections is the maximum number of client connections. The default is 20,000. A low limit
+	// on open files reduces it. Other nodes and a few read-only clients are admitted beyond it.
 	Connections int
 	// InFlight is the maximum number of requests in flight per connection. The default is 1,024.
 	InFlight int
@@ -335,7 +335,7 @@ type Config struct {
 
 	// Ready, if non-nil, is called once, when the node has a leader and is serving requests. The
 	// cluster has also raised its cluster version by then, unless a member blocks that. A node that
-	// cannot reach the leader's client port calls Ready too, but fails [Server.CheckReady].
+	// cannot reach the leader's client port calls Ready too, but its /ready route fails.
 	Ready func(Addresses)
 
 	// Audit, if non-nil, is called for every change that a client of this node requests and for

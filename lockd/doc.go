@@ -17,26 +17,6 @@
 // Package [nodetypes] documents the fields of the reports and results that this package declares as
 // aliases.
 //
-// # Components
-//
-// This package defines the configuration, and creates, connects and runs the components of a node:
-//
-//	internal/storage/nodestore      node identity and data directory
-//	internal/storage/checkpoint     on-disk copy of the lock table
-//	internal/cluster/bootstrap      cluster discovery and creation
-//	internal/cluster                membership changes and autopilot
-//	internal/cluster/peers          peer RPCs and the node directory
-//	internal/replication/leader     cluster time, keepalives and session expiry
-//	internal/replication/replica    applies the log to the lock table; snapshots
-//	internal/replication/budget     memory and disk budgets
-//	internal/frontend/server        client port: requests, events and forwarding
-//	internal/frontend/admin         admin endpoints of the HTTP port
-//	internal/frontend/httpapi       HTTP API for locks
-//	internal/security/access        access rules
-//	internal/observability/metrics  metrics
-//	raft                            consensus, with raft/tcp and raft/wal
-//	membership                      gossip and the autopilot policy
-//
 // # Concurrency
 //
 // All methods of [Server] are safe for concurrent use. [New] only validates the configuration.

@@ -26,8 +26,8 @@ type RestoreOptions struct {
 	DataDir           string
 	InitialCluster    []Member
 	// Replace allows DataDir to contain the files of a stopped node with the same node name and
-	// cluster name. Those files are archived; see Restored.ArchiveDir. Without Replace, DataDir
-	// must be empty or not exist.
+	// cluster name. Those files are archived; see [nodetypes.Restored.ArchiveDir]. Without
+	// Replace, DataDir must be empty or not exist.
 	Replace bool
 	// TokenFloor is the highest token that any resource has seen. New tokens start above it. It is
 	// required if the wall clock is inconsistent with the known tokens or file times.
@@ -162,8 +162,8 @@ var (
 // new cluster has its own ID, so it admits no node that still has old data.
 //
 // Recover needs write access only to DataDir, memory for the whole state, and disk space for a copy
-// of it. The old files are kept; see Recovery.Before. If Recover crashes, either the old data is
-// still intact, or the directory is unusable until another call completes the recovery.
+// of it. The old files are kept; see [nodetypes.Recovery.Before]. If Recover crashes, either the
+// old data is still intact, or the directory is unusable until another call completes the recovery.
 func Recover(ctx context.Context, o RecoverOptions) (Recovery, error) {
 	result, err := recovery.Recover(ctx, o.convert())
 	if err != nil {

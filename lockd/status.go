@@ -67,7 +67,8 @@ type NodeStatus struct {
 	// Leader is the name of the leader, or empty if there is none.
 	Leader   string      `json:"leader"`
 	LeaderID string      `json:"leader_id,omitempty"` // distinguishes members with the same name
-	Nodes    []NodeState `json:"nodes"`
+	// Nodes lists the members, in no particular order.
+	Nodes []NodeState `json:"nodes"`
 	Applied  uint64      `json:"applied"`
 	Commit   uint64      `json:"commit"`
 	Clock    string      `json:"cluster_time"`

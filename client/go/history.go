@@ -14,7 +14,7 @@ import (
 
 const opHistory = "get history"
 
-// MaxHistoryLimit is the default and the maximum of HistoryQuery.Limit.
+// MaxHistoryLimit is the default and the maximum of HistoryQuery.Limit, which is 1,000.
 const MaxHistoryLimit = wire.MaxEntries
 
 // A HistoryQuery selects the records that [Client.QueryHistory] returns. The zero value selects the

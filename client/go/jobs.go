@@ -33,7 +33,7 @@ const (
 	JobUnmonitored = locktypes.JobUnmonitored // no interval, and outside the node's job prefixes
 )
 
-// MaxJobs limits the jobs with an interval, and separately the others.
+// MaxJobs limits the jobs with an interval, and separately the others, to 1,000.
 const MaxJobs = locktypes.MaxJobs
 
 // A JobTable is the result of [Client.Jobs].

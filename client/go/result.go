@@ -37,7 +37,7 @@ const (
 // Below cluster version 7, a release drops its result.
 type Result = locktypes.WorkResult
 
-// MaxMessageLen is the length in bytes to which Result.Message is truncated.
+// MaxMessageLen is the length in bytes to which Result.Message is truncated, which is 256.
 const MaxMessageLen = locktypes.MaxMessageLen
 
 const opSetResult = "set result of"

@@ -2,8 +2,8 @@ package nodetypes
 
 import "time"
 
-// Budget is a node's usage of a resource and its limit, in bytes or as a count. The resources are
-// state, connections, handshakes, buffers, commands and keepalives.
+// Budget is a node's usage of a resource and its limit. The resources state, buffers and commands
+// are measured in bytes. The resources connections, handshakes and keepalives are counted.
 type Budget struct {
 	Name  string `json:"budget"`
 	Used  uint64 `json:"used"`
