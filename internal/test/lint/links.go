@@ -49,7 +49,8 @@ func (t *Tree) linkExists(doc *File, link string) bool {
 	target := doc
 	if name != "" {
 		name = path.Join(doc.Dir(), name)
-		if target = t.File(name); target == nil {
+		target = t.File(name)
+		if target == nil {
 			return heading == "" && t.hasDir(name)
 		}
 	}

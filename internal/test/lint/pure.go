@@ -166,7 +166,7 @@ func (c *pureChecker) report(n ast.Node, format string, args ...any) {
 func (c *pureChecker) checkFile(f *ast.File) {
 	for _, spec := range f.Imports {
 		name, err := strconv.Unquote(spec.Path.Value)
-		if err != nil || !slices.Contains(pureImports, name) && !slices.Contains(c.pkg.Imports, name) {
+		if err != nil || (!slices.Contains(pureImports, name) && !slices.Contains(c.pkg.Imports, name)) {
 			c.report(spec, "imports %s, which is not deterministic", spec.Path.Value)
 		}
 		if spec.Name != nil && spec.Name.Name == "." {

@@ -17,7 +17,7 @@ func Sleeps(t *Tree) []Finding {
 	var findings []Finding
 	bubbles := bubbleHelpers(t)
 	for _, f := range t.Files {
-		if f.Syntax == nil || !f.IsTest() && !slices.Contains(testSupportDirs, f.Dir()) {
+		if f.Syntax == nil || (!f.IsTest() && !slices.Contains(testSupportDirs, f.Dir())) {
 			continue
 		}
 		ast.PreorderStack(f.Syntax, nil, func(n ast.Node, stack []ast.Node) bool {
@@ -132,7 +132,7 @@ func callsSynctest(body *ast.BlockStmt, name string) bool {
 			return false
 		case *ast.CallExpr:
 			p, f := callee(n)
-			found = found || p == "synctest" && f == name
+			found = found || (p == "synctest" && f == name)
 		}
 		return !found
 	})
@@ -162,7 +162,7 @@ func Assertions(t *Tree) []Finding {
 func isTest(fn *ast.FuncDecl) bool {
 	name := fn.Name.Name
 	if fn.Recv != nil || fn.Body == nil || name == "TestMain" ||
-		!strings.HasPrefix(name, "Test") && !strings.HasPrefix(name, "Fuzz") {
+		(!strings.HasPrefix(name, "Test") && !strings.HasPrefix(name, "Fuzz")) {
 		return false
 	}
 	return len(fn.Type.Params.List) == 1 && len(fn.Type.Params.List[0].Names) == 1
@@ -181,7 +181,7 @@ func canFail(fn *ast.FuncDecl) bool {
 			strings.HasPrefix(method, "Fail")
 		for _, arg := range call.Args { // a helper that receives t can fail the test
 			x, ok := arg.(*ast.Ident)
-			found = found || ok && (x.Name == param || x.Name == "t")
+			found = found || (ok && (x.Name == param || x.Name == "t"))
 		}
 		return !found
 	})
@@ -192,7 +192,7 @@ func canFail(fn *ast.FuncDecl) bool {
 func Skips(t *Tree) []Finding {
 	var findings []Finding
 	for _, f := range t.Files {
-		if f.Syntax == nil || !f.IsTest() && !slices.Contains(testSupportDirs, f.Dir()) {
+		if f.Syntax == nil || (!f.IsTest() && !slices.Contains(testSupportDirs, f.Dir())) {
 			continue
 		}
 		ast.PreorderStack(f.Syntax, nil, func(n ast.Node, stack []ast.Node) bool {
