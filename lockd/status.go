@@ -65,13 +65,13 @@ type NodeStatus struct {
 	Role        string    `json:"role"` // leader, follower, candidate or learner
 	Term        uint64    `json:"term"`
 	// Leader is the name of the leader, or empty if there is none.
-	Leader   string      `json:"leader"`
-	LeaderID string      `json:"leader_id,omitempty"` // distinguishes members with the same name
+	Leader   string `json:"leader"`
+	LeaderID string `json:"leader_id,omitempty"` // distinguishes members with the same name
 	// Nodes lists the members, in no particular order.
-	Nodes []NodeState `json:"nodes"`
-	Applied  uint64      `json:"applied"`
-	Commit   uint64      `json:"commit"`
-	Clock    string      `json:"cluster_time"`
+	Nodes   []NodeState `json:"nodes"`
+	Applied uint64      `json:"applied"`
+	Commit  uint64      `json:"commit"`
+	Clock   string      `json:"cluster_time"`
 	// GrantsIn is the time in milliseconds until a restored cluster starts to grant locks.
 	GrantsIn int64     `json:"grants_in_ms,omitempty"`
 	Locks    int       `json:"locks"`
