@@ -33,7 +33,8 @@ func TestDependencies(t *testing.T) {
 	}
 	slices.Sort(modules)
 	want := []string{
-		"github.com/cespare/xxhash/v2", "github.com/go-logr/logr", "github.com/go-logr/stdr", "github.com/lockd/lockd",
+		"github.com/cespare/xxhash/v2", "github.com/go-logr/logr", "github.com/go-logr/stdr",
+		"github.com/hashicorp/go-msgpack/v2", "github.com/lockd/lockd",
 		"go.opentelemetry.io/auto/sdk", "go.opentelemetry.io/otel", "go.opentelemetry.io/otel/log",
 		"go.opentelemetry.io/otel/metric", "go.opentelemetry.io/otel/trace", "golang.org/x/sys", "golang.org/x/text",
 	}
