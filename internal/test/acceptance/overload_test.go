@@ -109,7 +109,9 @@ func TestOverload(t *testing.T) {
 				})
 				flood.offer(ctx, test.factor*capacity, 4)
 				patient := lockAsync(ctx, holder, "patient")
-				if got := flood.offer(ctx, test.factor*capacity, 10); got < capacity*8/10 {
+				// The call overtakes others after twice their timeout, both in its client and at the
+				// node. It may also wait one timeout for its client's slot, and one for its turn.
+				if got := flood.offer(ctx, test.factor*capacity, 12); got < capacity*8/10 {
 					t.Errorf("got %d grants/s, want at least 80%% of %d", got, capacity)
 				}
 				if !reportsOverload(t, cluster) {
@@ -120,7 +122,9 @@ func TestOverload(t *testing.T) {
 				default:
 					t.Error("a call without a deadline is still waiting")
 				}
-				flood.offer(ctx, capacity/2, 3)
+				// The flood's requests use all capacity for one timeout. The requests that have queued
+				// behind them can take as long again.
+				flood.offer(ctx, capacity/2, 4)
 				after := &offeredLoad{clients: flood.clients, timeout: 100 * time.Millisecond}
 				after.offer(ctx, capacity/2, 1)
 				after.checkAllGranted(t)
