@@ -203,22 +203,27 @@ func parse(args []string) (p plan, out outputFiles, err error) {
 	if err := p.profile.prepare(); err != nil {
 		return p, out, err
 	}
-	if p.trials, err = parseTrials(*trialNames); err != nil {
-		return p, out, err
+	err = p.selectRuns(*systemNames, *trialNames, out.chart != "", hasRounds)
+	return p, out, err
+}
+
+// selectRuns sets the systems and the trials from comma-separated lists of names.
+func (p *plan) selectRuns(systemNames, trialNames string, isChart, hasRounds bool) (err error) {
+	if p.trials, err = parseTrials(trialNames); err != nil {
+		return err
 	}
 	switch {
-	case out.chart == "" && p.only != nil:
-		return p, out, errors.New("-only requires -chart")
-	case out.chart == "":
-		p.systems, err = parseSystems(*systemNames)
-		return p, out, err
-	case *systemNames != "":
-		return p, out, errors.New("-chart selects the systems itself; use -only or -trials for a shorter run")
-	case *trialNames == "":
+	case !isChart && p.only != nil:
+		return errors.New("-only requires -chart")
+	case !isChart:
+		p.systems, err = parseSystems(systemNames)
+		return err
+	case systemNames != "":
+		return errors.New("-chart selects the systems itself; use -only or -trials for a shorter run")
+	case trialNames == "":
 		p.trials = slices.Concat(trials, optionalTrials)
 	}
-	err = p.restrictToComparisons(hasRounds)
-	return p, out, err
+	return p.restrictToComparisons(hasRounds)
 }
 
 // orDefault returns value, or fallback if value is zero.
