@@ -185,10 +185,11 @@ func TestLockLeavesDaemonsOfCrashedScript(t *testing.T) {
 func TestCtrlCStopsBackgroundJobs(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
+	// Each job announces itself, because it starts to ignore SIGINT only some time after the fork.
 	_, master, screen := clitest.StartOnTerminal(t, clitest.StartServer(t),
-		`"$0" lock a -- sh -c '`+awaitListener+`sleep 1000 & echo running; wait'
+		`"$0" lock a -- sh -c '`+awaitListener+`(echo running; exec sleep 1000) & wait'
 		echo "code $?"; "$0" lock a -- sh -c '`+awaitListener+`trap "sleep 0.2; exit 0" INT; stty -icanon
-		(while [ -t 1 ]; do sleep 0.05; done) & echo editing; wait'`)
+		(echo editing; while [ -t 1 ]; do sleep 0.05; done) & wait'`)
 	clitest.WaitForLine(t, screen, "running")
 	fmt.Fprint(master, "\x03")
 	if line := clitest.WaitForLine(t, screen, "code"); !strings.HasSuffix(line, "code 130") {
