@@ -155,6 +155,25 @@ func TestSuccessSkipsManyStandbysWithinEntryLimits(t *testing.T) {
 	}
 }
 
+// A reader does not do the work for which a standby waits.
+func TestSuccessOfReaderDoesNotSkipStandby(t *testing.T) {
+	fx := newFixture(t)
+	s, reader := fx.open(), sharedOn("job")
+	reader.Request = fx.request(s)
+	token := fx.apply(&reader).Reply.Token
+	standby := exclusiveOn("job")
+	standby.MinHold, standby.Options = time.Second, &locktable.Options{RetryFailed: true}
+	fx.acquireInNewSession(standby, locktable.Queued)
+	release := &locktable.Release{Header: succeeded, Request: fx.request(s), Name: "job", Token: token}
+	effects := fx.apply(release).Effects
+	isGrant := func(e locktable.Effect) bool {
+		return e.Kind == locktable.WaitEnded && e.Reply.Code == locktable.Granted
+	}
+	if !slices.ContainsFunc(effects, isGrant) {
+		t.Errorf("got the effects %+v, want a grant to the standby", effects)
+	}
+}
+
 // The leader must find the guard of a job's key, or the key could be put after its deadline.
 func TestGuardIsFoundBehindOptions(t *testing.T) {
 	for _, account := range []*locktable.Account{nil, {Name: "a"}} {
