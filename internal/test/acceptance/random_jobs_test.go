@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"time"
 
 	"go.opentelemetry.io/otel/attribute"
 	sdkmetric "go.opentelemetry.io/otel/sdk/metric"
@@ -64,6 +65,19 @@ func (o *oracle) checkJobRun(g *grant, name string) {
 	if job.Last.Token < g.token || (job.Last.Token == g.token && (!hasResult || !hasTime)) {
 		o.w.fail("job table", name, "token %d ended with %+v, but the job is %+v", g.token, g.finalResult(), job)
 	}
+	if !job.LastSuccess.IsZero() && !o.hasSucceededAt(name, job.LastSuccess) {
+		o.w.fail("job table", name, "no hold succeeded at the last success of %+v", job)
+	}
+}
+
+// hasSucceededAt reports whether a node received a success for the named lock at the given time.
+func (o *oracle) hasSucceededAt(name string, at time.Time) bool {
+	for _, g := range o.grants {
+		if g.result.Outcome == client.OutcomeSucceeded && g.receivedAt.Equal(at) && slices.Contains(g.names, name) {
+			return true
+		}
+	}
+	return false
 }
 
 // checkJobMetrics checks that every node exports the last run of each job. All holds must have
