@@ -61,9 +61,9 @@ func (g *taskGroup) start(f func()) {
 	}()
 }
 
-// wait blocks until no goroutine is running, or until exitTimeout after the end of ctx. It reports
-// whether the goroutines have exited.
-func (g *taskGroup) wait(ctx context.Context) bool {
+// wait blocks until no goroutine is running, or until grace after the end of ctx. It reports whether
+// the goroutines have exited.
+func (g *taskGroup) wait(ctx context.Context, grace time.Duration) bool {
 	idle := g.running.Pending()
 	if idle == nil {
 		return true
@@ -76,7 +76,7 @@ func (g *taskGroup) wait(ctx context.Context) bool {
 	select {
 	case <-idle:
 		return true
-	case <-time.After(exitTimeout):
+	case <-time.After(grace):
 		return false
 	}
 }

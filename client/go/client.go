@@ -10,6 +10,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/lockd/lockd/internal/platform/suspend"
 	"github.com/lockd/lockd/internal/protocol/locktypes"
@@ -110,11 +111,11 @@ func New(cfg Config) (*Client, error) {
 	return c, nil
 }
 
-// waitForTasks waits until the client's goroutines have exited.
-func (c *Client) waitForTasks(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, maxExitWait-exitTimeout)
+// waitForTasks waits until the client's goroutines have exited, or until grace after the end of ctx.
+func (c *Client) waitForTasks(ctx context.Context, grace time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, maxExitWait-grace)
 	defer cancel()
-	if !c.tasks.wait(ctx) {
+	if !c.tasks.wait(ctx, grace) {
 		return &Error{Op: "close client", Known: true, Err: wrapBoth(context.Cause(ctx), errBlocked)}
 	}
 	return nil

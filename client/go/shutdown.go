@@ -18,6 +18,9 @@ const (
 	// stopTimeout is how long Shutdown waits for the work that it has interrupted.
 	stopTimeout = 400 * time.Millisecond
 
+	// shutdownExitTimeout is the part of Shutdown's last second that remains for goroutines to exit.
+	shutdownExitTimeout = time.Second - stopTimeout - lastAttemptTimeout
+
 	// handleWarningDelay is how long Shutdown waits for Unlock before it names the locks.
 	handleWarningDelay = 2 * time.Second
 
@@ -50,6 +53,7 @@ var (
 func (c *Client) Shutdown(ctx context.Context) error {
 	cl := newCloser(ctx)
 	cl.isShutdown, cl.alreadyDone = true, false
+	cl.exitTimeout = shutdownExitTimeout
 	ctx, cancel := drainContext(ctx)
 	defer cancel()
 	c.startDraining(errShuttingDown)

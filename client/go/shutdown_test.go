@@ -438,3 +438,25 @@ func TestIdleShutdownDoesNotWaitThroughOutage(t *testing.T) {
 		wantMatch(t, p.Shutdown(t.Context()), nil)
 	})
 }
+
+// Every step after the wait uses all of its time: the work ignores its context, the cluster is
+// unreachable, and a dial function blocks.
+func TestShutdownReturnsWithinASecondOfItsContext(t *testing.T) {
+	withCluster(t, 1, func(t *testing.T, env *testEnv) {
+		b := newBlocker()
+		p := env.newProcess(b.asDial, func(c *client.Config) { c.TTL = time.Minute })
+		finish := p.enter("x")
+		b.armed.Store(true)
+		p.exit() // The client must reconnect.
+		result := make(chan error, 1)
+		go func() { result <- p.Shutdown(endedContext(t)) }()
+		time.Sleep(time.Second)
+		synctest.Wait()
+		if len(result) == 0 {
+			t.Error("Shutdown has not returned")
+		}
+		wantMatch(t, <-result, context.Canceled)
+		b.release(t)
+		_ = finish()
+	})
+}
