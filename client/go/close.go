@@ -61,17 +61,13 @@ type closer struct {
 	alreadyDone      bool // the context had ended before the holds were interrupted
 	isShutdown       bool
 	closedByShutdown bool // see Client.closedByShutdown
-	// exitTimeout is how long to wait for goroutines to exit after the context has ended.
-	exitTimeout time.Duration
 
 	trace wire.TraceContext
 	freed []string // locks that are released although the application may still use them
 }
 
 func newCloser(ctx context.Context) *closer {
-	return &closer{
-		caller: currentCaller(ctx), alreadyDone: ctx.Err() != nil, exitTimeout: exitTimeout, trace: encodeTrace(ctx),
-	}
+	return &closer{caller: currentCaller(ctx), alreadyDone: ctx.Err() != nil, trace: encodeTrace(ctx)}
 }
 
 // awaits reports whether cl waits for the work under l. Work that is itself closing the client
@@ -115,7 +111,11 @@ func (c *Client) close(ctx context.Context, cl *closer) error {
 	c.stopped = true
 	c.mu.Unlock()
 	c.cancel(ErrClosed)
-	return errors.Join(errors.Join(errs...), cleanupErr, c.waitForTasks(ctx, cl.exitTimeout))
+	grace := exitTimeout
+	if cl.isShutdown {
+		grace = shutdownExitTimeout
+	}
+	return errors.Join(errors.Join(errs...), cleanupErr, c.waitForTasks(ctx, grace))
 }
 
 // lockAttributes sorts names, and returns the log attributes that summarize them.

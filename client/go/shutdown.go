@@ -53,7 +53,6 @@ var (
 func (c *Client) Shutdown(ctx context.Context) error {
 	cl := newCloser(ctx)
 	cl.isShutdown, cl.alreadyDone = true, false
-	cl.exitTimeout = shutdownExitTimeout
 	ctx, cancel := drainContext(ctx)
 	defer cancel()
 	c.startDraining(errShuttingDown)
