@@ -158,9 +158,8 @@ func TestSuccessSkipsManyStandbysWithinEntryLimits(t *testing.T) {
 // A reader does not do the work for which a standby waits.
 func TestSuccessOfReaderDoesNotSkipStandby(t *testing.T) {
 	fx := newFixture(t)
-	s, reader := fx.open(), sharedOn("job")
-	reader.Request = fx.request(s)
-	token := fx.apply(&reader).Reply.Token
+	s := fx.open()
+	token := fx.acquire(s, locktable.Shared, 0, "job").Token
 	standby := exclusiveOn("job")
 	standby.MinHold, standby.Options = time.Second, &locktable.Options{RetryFailed: true}
 	fx.acquireInNewSession(standby, locktable.Queued)
