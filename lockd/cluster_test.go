@@ -225,7 +225,7 @@ func TestClusterCommands(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if err := execute(0, lockd.CommandRemove, "n9"); !errors.Is(err, lockd.ErrNode) &&
+		if err := execute(0, lockd.CommandRemove, "n9"); !errors.Is(err, lockd.ErrNode) ||
 			!strings.Contains(fmt.Sprint(err), "members are n1, n2, n3") {
 			t.Errorf("removing an unknown node: got %v, want ErrNode", err)
 		}

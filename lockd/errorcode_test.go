@@ -1,6 +1,7 @@
 package lockd_test
 
 import (
+	"errors"
 	"io"
 	"net/http"
 	"testing"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
+	"github.com/lockd/lockd/membership"
 )
 
 // checkErrorCode sends a GET request to n3 and checks the error code of the response. It also
@@ -83,6 +85,24 @@ func TestErrorCodeOfTLSMismatch(t *testing.T) {
 		_, err := member.Health(t.Context())
 		if got := lockd.ErrorCodeOf(err); got != lockd.CodeTLSMismatch {
 			t.Errorf("ErrorCodeOf(%v) = %q, want %q", err, got, lockd.CodeTLSMismatch)
+		}
+	})
+}
+
+func TestFollowerWrapsErrorsOfLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testcluster.StartBubble(t, 3, testcluster.BubbleHTTP)
+		mustExecute(t, c.Server(0), lockd.CommandTransfer, "n1")
+		c.Crash(1)
+		time.Sleep(5 * time.Second)
+		sentinels := map[string]error{"n9": lockd.ErrNode, "n1": membership.ErrQuorum}
+		for node, want := range sentinels {
+			_, err := c.Server(2).Execute(t.Context(), lockd.ClusterCommand{Kind: lockd.CommandRemove, Node: node})
+			for _, sentinel := range sentinels {
+				if got := errors.Is(err, sentinel); got != errors.Is(want, sentinel) {
+					t.Errorf("removing %s: errors.Is(%q, %q) = %t", node, err, sentinel, got)
+				}
+			}
 		}
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/lockd/lockd/lockd/nodetypes"
+	"github.com/lockd/lockd/membership"
 	"github.com/lockd/lockd/raft/tcp"
 )
 
@@ -45,4 +46,34 @@ func CodeOf(err error) nodetypes.ErrorCode {
 type RemoteError struct {
 	Code    nodetypes.ErrorCode `json:"code,omitempty"`
 	Message string              `json:"message"`
+	// Wraps lists the keys of the sentinels that the error wraps. Versions up to 0.4.0 neither set
+	// nor read it.
+	Wraps []string `json:"wraps,omitempty"`
+}
+
+// sentinels are the errors that errors.Is matches across a peer RPC. The keys are part of the
+// protocol.
+var sentinels = map[string]error{"node": ErrNode, "quorum": membership.ErrQuorum}
+
+func newRemoteError(err error) *RemoteError {
+	remote := &RemoteError{Code: CodeOf(err), Message: err.Error()}
+	for key, sentinel := range sentinels {
+		if errors.Is(err, sentinel) {
+			remote.Wraps = append(remote.Wraps, key)
+		}
+	}
+	return remote
+}
+
+func (e *RemoteError) Error() string { return e.Message }
+
+// Unwrap returns a [tcp.HandlerError] with the message, and the known sentinels in Wraps.
+func (e *RemoteError) Unwrap() []error {
+	errs := []error{&tcp.HandlerError{Reason: e.Message}}
+	for _, key := range e.Wraps {
+		if sentinel, ok := sentinels[key]; ok {
+			errs = append(errs, sentinel)
+		}
+	}
+	return errs
 }

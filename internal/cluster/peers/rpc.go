@@ -113,8 +113,7 @@ func Call(ctx context.Context, transport *tcp.Transport, address string, req Req
 		return Response{}, fmt.Errorf("decode response from %s: %w", address, err)
 	}
 	if resp.Error != nil {
-		rejected := &tcp.HandlerError{Reason: resp.Error.Message}
-		return Response{}, WithCode(resp.Error.Code, fmt.Errorf("request to %s: %w", address, rejected))
+		return Response{}, WithCode(resp.Error.Code, fmt.Errorf("request to %s: %w", address, resp.Error))
 	}
 	return resp, nil
 }
@@ -127,7 +126,7 @@ func EncodeResponse(req *Request, resp Response, err error) ([]byte, error) {
 		if !req.ErrorCodes {
 			return nil, withLegacyText(err)
 		}
-		resp = Response{Error: &RemoteError{Code: CodeOf(err), Message: err.Error()}}
+		resp = Response{Error: newRemoteError(err)}
 	}
 	return json.Marshal(resp)
 }
