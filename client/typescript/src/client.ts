@@ -108,7 +108,10 @@ export class Client implements AsyncDisposable {
   /**
    * Runs `work` while holding a lock, and then releases the lock. It rejects if the lock was lost
    * or the client was closed while `work` ran. The release reports whether `work` succeeded, failed
-   * or was interrupted. An error from `work` takes precedence over a loss.
+   * or was interrupted.
+   *
+   * An error from `work` takes precedence over a loss. That includes the AbortError with which many
+   * APIs of Node.js reject when the signal of the lock aborts. Its `cause` is the LockLostError.
    */
   async withLock<T>(
     names: string | readonly string[],
@@ -192,9 +195,9 @@ export class Client implements AsyncDisposable {
 
   /**
    * Runs `work` whenever this client is the leader. If the leadership is lost or yielded, the signal
-   * of the lock aborts, and `work` runs again after the next election that the client wins. If `work`
-   * returns or throws while it leads, the client reports the outcome and resigns, and the call
-   * settles in the same way.
+   * of the lock aborts, and `work` runs again after the next election that the client wins. The same
+   * applies if `work` stops because `breaking` has aborted. If `work` otherwise returns or throws
+   * while it leads, the client reports the outcome and resigns, and the call settles in the same way.
    *
    * `signal` aborts both the campaign and the signal of the current lock. So does `shutdown`, after
    * which the call resolves unless `work` fails.

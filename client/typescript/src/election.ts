@@ -97,13 +97,13 @@ export async function lead<T>(
     };
     try {
       const value = await lock.run(observed, options.signal);
-      if (!hasYielded()) return value;
+      if (!hasYielded() && !lock.breaking.aborted) return value;
     } catch (error) {
       // An error that the function did not throw is the end of this hold.
       const isLost = lock.isLost || (hasCode(error, "lost") && error !== thrown?.error);
       const hasFailed = thrown && resultOfError(thrown.error, signals).outcome === "failed";
-      const isShutdown = draining.aborted && !hasFailed;
-      if (!isShutdown && !isLost && !hasYielded()) throw error;
+      const isStopped = (draining.aborted || lock.breaking.aborted) && !hasFailed;
+      if (!isStopped && !isLost && !hasYielded()) throw error;
       if (hasFailed) warn("LOCKD_LEADER_FAILED", `the former leader of ${name} failed: ${messageOf(thrown?.error)}`);
     }
   }

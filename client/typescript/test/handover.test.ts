@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
+import { setTimeout } from "node:timers/promises";
 import { deferred } from "../src/abort.js";
 import { Client } from "../src/client.js";
 import { Commands } from "../src/commands.js";
@@ -119,6 +120,19 @@ test("a leader does not yield to a candidate with the same priority", async (t) 
     break;
   }
 });
+
+for (const end of ["returns", "is aborted"]) {
+  test(`a leader that ${end} during the grace period of a break campaigns again`, async (t) => {
+    await using client = new Client({ ttl: TTL });
+    const result = await client.lead(t.name, async ({ breaking, previous, token }) => {
+      if (previous.how === "broken") return "second term";
+      await Promise.all([once(breaking, "abort"), client.breakLock(t.name, token, { grace: TTL })]);
+      if (end === "is aborted") await setTimeout(TTL, undefined, { signal: breaking });
+      return "first term";
+    });
+    assert.equal(result, "second term");
+  });
+}
 
 test("an immediate break ends this client's own lease", async (t) => {
   await using client = new Client({ ttl: TTL, identity: "é".repeat(200) });
