@@ -361,7 +361,9 @@ class AsyncClient(BaseClient):
                 leadership._runs_function = True
                 try:
                     async with leadership:
-                        return await function(leadership)
+                        result = await function(leadership)
+                    if not leadership.breaking:
+                        return result
                 except Exception as error:
                     if not leadership._may_lead_again(error):
                         raise

@@ -257,9 +257,9 @@ class BaseLock:
         return isinstance(self.lost, TimeLimit)
 
     def _may_lead_again(self, error: Exception) -> bool:
-        """Return whether a leader's function has ended after a loss. If so, log its own error."""
+        """Return whether a leader's function has ended for a loss or break. Log its own error."""
         if isinstance(error, (Lost, Closed)):
-            return bool(self.lost)
+            return bool(self.lost or self.breaking)
         if self._grant.report.lost:
             log.error("the leader of %r failed after its leadership had ended", self.names[0], error=error)
         return self._grant.report.lost

@@ -309,10 +309,11 @@ class Client(BaseClient):
     def lead(self, name: str, function: Callable[[Lock], T], **options: Unpack[CampaignOptions]) -> T | None:
         """Run for election, and call function with the lock each time this client is elected.
 
-        The function must return when the leadership ends, and then runs again after the next
-        election. If it returns or raises while it leads, the client reports the outcome, resigns,
-        and passes on the result or exception. The same applies after a shutdown has signaled it,
-        except that the result is None. The options are those of campaign.
+        The function must return when the leadership ends, and should return when Lock.breaking is
+        set. It then runs again after the next election. If it otherwise returns or raises while it
+        leads, the client reports the outcome, resigns, and passes on the result or exception. The
+        same applies after a shutdown has signaled it, except that the result is None. The options
+        are those of campaign.
         """
         if not callable(function) or inspect.iscoroutinefunction(function):
             raise wrong_type("lead requires a function that is not async (for an async one, use AsyncClient)")
@@ -321,7 +322,9 @@ class Client(BaseClient):
                 leadership._runs_function = True
                 try:
                     with leadership:
-                        return function(leadership)
+                        result = function(leadership)
+                    if not leadership.breaking:
+                        return result
                 except Exception as error:
                     if not leadership._may_lead_again(error):
                         raise

@@ -1,6 +1,7 @@
 """Tests for the callback form of an election."""
 
 import asyncio
+from typing import Any
 from unittest import mock
 
 import lockd
@@ -25,6 +26,28 @@ class LeadTest(test_exit.ProgramTest):
             self.assertEqual(self.client.lead(self.name, work), "second term")
             wait_until(lambda: logs.output)
         self.assertIn("KeyError", logs.output[0])
+
+    def test_leader_that_stops_for_a_break_campaigns_again(self) -> None:
+        def work(lock: lockd.Lock) -> str:
+            if lock.previous == "broken":
+                return "second term"
+            self.other.break_lock(lock.names[0], lock.token, grace=600)
+            wait_until(lambda: lock.breaking)
+            if lock.names[0].endswith("raises") and lock.breaking:
+                raise lock.breaking
+            return "first term"
+
+        async def async_work(lock: Any) -> str:
+            return work(lock)
+
+        async def lead(name: str) -> object:
+            async with lockd.AsyncClient(ttl=600, timeout=TIMEOUT) as client:
+                return await client.lead(name, async_work)
+
+        for end in ("returns", "raises"):
+            with self.subTest(end):
+                self.assertEqual(self.client.lead(f"{self.name}/blocking/{end}", work), "second term")
+                self.assertEqual(asyncio.run(lead(f"{self.name}/async/{end}")), "second term")
 
     def test_time_limit_drops_the_priority_for_one_term(self) -> None:
         with mock.patch.object(lockd.Lock, "_yield_after") as yield_after:
