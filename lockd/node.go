@@ -98,9 +98,8 @@ type node struct {
 }
 
 func newNode(c *Config, fail context.CancelCauseFunc) *node {
-	return &node{
+	n := &node{
 		config:       c,
-		log:          c.Logger,
 		bootID:       rand.Uint64(),
 		startTime:    time.Now(),
 		fail:         fail,
@@ -110,6 +109,10 @@ func newNode(c *Config, fail context.CancelCauseFunc) *node {
 		upgraded:     make(chan struct{}),
 		joined:       make(chan struct{}),
 	}
+	if c.Logger != nil {
+		n.log = slog.New(peerNameHandler{Handler: c.Logger.Handler(), peerName: n.peerName})
+	}
+	return n
 }
 
 // open loads the node's stored data and opens the client, HTTP and gossip ports. It runs before
