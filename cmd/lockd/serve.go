@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"runtime"
 	"runtime/debug"
 	"sync"
@@ -22,6 +23,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/systemd"
 	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
 	"github.com/lockd/lockd/internal/observability/telemetry"
+	"github.com/lockd/lockd/internal/platform/textfile"
 	"github.com/lockd/lockd/internal/security/audit"
 	"github.com/lockd/lockd/lockd"
 )
@@ -77,8 +79,12 @@ type daemon struct {
 }
 
 func runServe(ctx context.Context, c *command.Context) error {
-	if _, err := c.Args(); err != nil {
-		return err
+	if args := c.PositionalArgs(); len(args) > 0 {
+		var remedy string
+		if ext := filepath.Ext(args[0]); ext == ".yaml" || ext == ".yml" || textfile.IsRegular(args[0]) {
+			remedy = "; to read a configuration file, use --config FILE"
+		}
+		return c.UnexpectedArg(args[0], remedy)
 	}
 	d := &daemon{Service: service.Service{Context: c}, startedOnTerminal: terminal.IsTerminal(c.Stderr)}
 	if !c.Flags.Bool("check-config") {

@@ -68,6 +68,10 @@ func TestMalformedConfigFile(t *testing.T) {
 		"listen_http: true\n":       `FILE:1: invalid address "true" (use host:port)`,
 		"listen_client: https://n1": `FILE:1: listen_client: "https://n1" requires TLS`,
 
+		"tls:\n  cert: a\n":    `FILE:1: unknown key "tls"; keys are not nested; use tls_cert, tls_key, tls_ca,`,
+		"server:\n  name: a\n": "FILE:1: unknown key \"server\"; keys are not nested\n",
+		"log: debug":           `FILE:1: unknown key "log"; use log_level or log_format`,
+
 		"listen_raft: :1\ninitial_cluster: a=b": `FILE:2: initial_cluster: invalid address "b" (use host:port)`,
 		"http_public_url: ftp://a":              "FILE:1: http_public_url: invalid public URL",
 		"history_retention: 7":                  `missing unit in duration "7" (use e.g. 7d or 7h)`,
@@ -115,9 +119,14 @@ func TestConfigFileVariants(t *testing.T) {
 			}
 		}
 	}
-	for _, text := range []string{"", "# nothing\n", "---\n"} {
-		if _, stderr, code := runCheckConfig(t, "--config", clitest.WriteFile(t, "lockd.yaml", text)); code != 0 {
-			t.Errorf("%q: got exit code %d (want 0), stderr: %s", text, code, stderr)
+}
+
+func TestConfigFileWithoutSettingsOnlyWarns(t *testing.T) {
+	for _, text := range []string{"", "# nothing\n", "---\n", "{}\n"} {
+		file := clitest.WriteFile(t, "lockd.yaml", text)
+		_, stderr, code := runCheckConfig(t, "--config", file)
+		if want := "warning: " + file + ": the file has no settings"; code != 0 || !strings.Contains(stderr, want) {
+			t.Errorf("%q: got exit code %d, stderr %q; want 0 and %q", text, code, stderr, want)
 		}
 	}
 }
@@ -208,6 +217,7 @@ func TestSecretsAreMasked(t *testing.T) {
 func TestInvalidSettings(t *testing.T) {
 	for _, test := range []struct{ args, wantText string }{
 		{"--initial-cluster a", `initial_cluster: invalid member "a" (use NAME=HOST:PORT)`},
+		{"lockd.yaml", `unexpected argument "lockd.yaml"; to read a configuration file, use --config FILE`},
 		{"--log-level loud", `log_level: invalid level "loud" (use debug, info, warn or error)`},
 		{"--log-format xml", `log_format: invalid format "xml" (use text or json)`},
 		{"--listen-client nowhere:", `listen_client: invalid address "nowhere:" (use host:port)`},

@@ -150,6 +150,9 @@ func (c *Config) readFile(file string) []error {
 		}
 	}
 	errs := c.parseFile(file, data)
+	if len(c.sources) == 0 { // the file is the first source
+		c.warnings = append(c.warnings, file+": the file has no settings; the defaults select a single node")
+	}
 	if line, message := textfile.FindPasteDamage(data); len(errs) > 0 && line > 0 {
 		return slices.Insert(errs, 0, fmt.Errorf("%s:%d: %s", file, line, message))
 	}
@@ -211,11 +214,7 @@ func (c *Config) setFromYAML(file string, key, value *yaml.Node, keyLines map[st
 	name := settingName(key.Value)
 	i := slices.IndexFunc(settings, func(s Setting) bool { return s.Name == name })
 	if i < 0 {
-		keys := make([]string, len(settings))
-		for i, s := range settings {
-			keys[i] = s.Key()
-		}
-		return fmt.Errorf("unknown key %q%s", key.Value, cmdline.Suggest(key.Value, keys, ""))
+		return unknownKeyError(key.Value, value)
 	}
 	if line, ok := keyLines[name]; ok {
 		return fmt.Errorf("duplicate key %s (first set on line %d)", key.Value, line)
@@ -243,6 +242,26 @@ func (c *Config) setFromYAML(file string, key, value *yaml.Node, keyLines map[st
 		return fmt.Errorf("%s: %w", key.Value, err)
 	}
 	return nil
+}
+
+// unknownKeyError returns the error for a key that is not a setting. If the key is the first word
+// of several settings, as tls is, the error lists them.
+func unknownKeyError(key string, value *yaml.Node) error {
+	var keys, group []string
+	for _, s := range Settings() {
+		keys = append(keys, s.Key())
+		if strings.HasPrefix(s.Name, settingName(key)+"-") {
+			group = append(group, s.Key())
+		}
+	}
+	advice := cmdline.Suggest(key, keys, "")
+	if last := len(group) - 1; last > 0 {
+		advice = "; use " + strings.Join(group[:last], ", ") + " or " + group[last]
+	}
+	if value.Kind == yaml.MappingNode {
+		advice = "; keys are not nested" + advice
+	}
+	return fmt.Errorf("unknown key %q%s", key, advice)
 }
 
 // Print writes the effective settings as a valid configuration file, with each source in a comment.
