@@ -2,8 +2,10 @@ package telemetry
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
+	"net"
 	"net/url"
 	"slices"
 	"strconv"
@@ -126,4 +128,19 @@ func hasGRPCScheme(text string) bool {
 	_, notPort := strconv.ParseUint(rest, 10, 16)
 	return ok && notPort != nil &&
 		slices.Contains([]string{"dns", "unix", "unix-abstract", "passthrough", "ipv4", "ipv6"}, scheme)
+}
+
+// withProtocolHint suggests gRPC if err shows that a port without TLS accepted the connection, but
+// sent no HTTP response. The text of such an error depends on when the gRPC server's greeting
+// arrives. Other errors are returned unchanged.
+func withProtocolHint(err error) error {
+	request, ok := errors.AsType[*url.Error](err)
+	if !ok || request.Timeout() || errors.Is(err, context.Canceled) || !strings.HasPrefix(request.URL, "http://") {
+		return err
+	}
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op != "read" && op.Op != "write" {
+		return err
+	}
+	return fmt.Errorf("the collector sent no HTTP response (for a gRPC port such as 4317, "+
+		"set OTEL_EXPORTER_OTLP_PROTOCOL=grpc; OTLP over HTTP usually has port 4318): %w", err)
 }

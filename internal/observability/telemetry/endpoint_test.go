@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -163,4 +164,42 @@ func TestPrometheusHostMayBeAnIPv6Address(t *testing.T) {
 		"OTEL_EXPORTER_PROMETHEUS_PORT": "0",
 	})
 	setup(t, telemetry.Options{Service: "lockd"})
+}
+
+// TestHTTPExportToGRPCPortSuggestsProtocol also checks that the hint is limited to a port that
+// accepts the connection.
+func TestHTTPExportToGRPCPortSuggestsProtocol(t *testing.T) {
+	tier.System(t)
+	const hint = "set OTEL_EXPORTER_OTLP_PROTOCOL=grpc"
+	grpcPort := otlptest.Start(t).GRPC
+	closed := httptest.NewServer(nil)
+	closed.Close()
+	for _, test := range []struct {
+		exporter, endpoint string
+		wantHint           bool
+	}{
+		{"OTEL_TRACES_EXPORTER", "http://" + grpcPort, true},
+		{"OTEL_METRICS_EXPORTER", "http://" + grpcPort, true},
+		{"OTEL_TRACES_EXPORTER", "https://" + grpcPort, false},
+		{"OTEL_TRACES_EXPORTER", closed.URL, false},
+	} {
+		vars := map[string]string{
+			"OTEL_TRACES_EXPORTER": "none", "OTEL_EXPORTER_OTLP_ENDPOINT": test.endpoint,
+			"OTEL_EXPORTER_OTLP_TIMEOUT": "3000",
+		}
+		vars[test.exporter] = "otlp"
+		setEnv(t, vars)
+		got := setup(t, telemetry.Options{Service: "lockd", Command: true})
+		ctx, span := got.TracerProvider.Tracer("test").Start(t.Context(), "one")
+		span.End()
+		count, err := got.MeterProvider.Meter("test").Int64Counter("lockd.test.count")
+		if err != nil {
+			t.Fatal(err)
+		}
+		count.Add(ctx, 1)
+		err = got.Shutdown(t.Context())
+		if err == nil || strings.Contains(err.Error(), hint) != test.wantHint {
+			t.Errorf("%+v: got error %v", test, err)
+		}
+	}
 }

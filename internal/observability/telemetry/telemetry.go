@@ -121,7 +121,7 @@ func (t *Telemetry) Shutdown(ctx context.Context) error {
 	errs := make([]error, len(t.shutdownFuncs))
 	var wg sync.WaitGroup
 	for i, shutdown := range t.shutdownFuncs {
-		wg.Go(func() { errs[i] = shutdown(ctx) })
+		wg.Go(func() { errs[i] = withProtocolHint(shutdown(ctx)) })
 	}
 	wg.Wait()
 	t.shutdownFuncs = nil
@@ -172,6 +172,7 @@ func commandFlushTimeout() time.Duration {
 func (t *Telemetry) handleSDKErrors(o Options) {
 	logger := t.Logger
 	t.handleError = func(err error) {
+		err = withProtocolHint(err)
 		logger.Warn("telemetry failed", "error", err)
 		if o.Command {
 			t.exportErr.Store(&err)
