@@ -1,4 +1,17 @@
 # The examples that need only a running node.
+
+# The sample file loads without a warning, beside the files from lockd setup.
+(
+	mkdir setup && cd setup
+	lockd setup n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3
+	ssh root@n1 tar -xf - -C /etc/lockd <n1.tar
+	select_machine root@n1
+	localize <{{configuration: name: n1}} >lockd.yaml
+	lockd serve --config lockd.yaml --check-config >settings 2>warnings
+	grep '^name: n1 ' settings
+	diff /dev/null warnings
+)
+
 run {{configuration: --check-config}}
 lockd serve --dev --name n1 &
 await lockd health --ready
