@@ -57,7 +57,7 @@ func TestSuspiciousSettingsOnlyWarn(t *testing.T) {
 		{"advertise-client", "fd00::1:7400", "[fd00::1:7400]:7400", "use brackets"},
 		{"lock-classes", "jobs/*", "lock_classes: [jobs/*] #", "wildcard"},
 		{"audit", "off", `audit: "off" #`, "is used as a file name"},
-		{"history-retention", "6m", "history_retention: 180d #", "counts as months"},
+		{"history-retention", "6m", "history_retention: 6min #", "minutes or months"},
 		{"history-retention", "0", `history_retention: "off" #`, "disables the history"},
 		{"min-free", "10", "min_free: 10B #", "number of bytes"},
 		{"election-timeout", "500m", "election_timeout: 8h20m #", "for milliseconds, use ms"},

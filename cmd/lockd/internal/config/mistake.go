@@ -41,7 +41,8 @@ var mistakesBySetting = map[string][]textvalue.Pattern{
 	"history-retention": {
 		textvalue.NewPattern(`^0$`, "disables the history; the longest retention is 3650d"),
 		textvalue.NewPattern(minutesOrMonths.String(),
-			"could mean minutes or months, and counts as months so that no history is lost; use e.g. 30min or 180d"),
+			"could mean minutes or months, and counts as minutes unless the history is already older; "+
+				"use e.g. 30min or 180d"),
 	},
 }
 

@@ -114,7 +114,7 @@ func (c *Config) ServerConfig() (lockd.Config, error) {
 		TLSMode:           lockd.TLSMode(c.TLSMode),
 		MaxClusterVersion: c.MaxClusterVersion,
 		MaxState:          uint64(c.MaxState),
-		HistoryRetention:  time.Duration(c.HistoryRetention),
+		HistoryRetention:  c.historyRetention(),
 		HistoryMaxSize:    uint64(c.HistoryMaxSize),
 		DrainTimeout:      cmp.Or(c.DrainTimeout, 1), // lockd.Config treats 0 as the default
 		Heartbeat:         time.Duration(c.Heartbeat),

@@ -2,12 +2,15 @@ package config
 
 import (
 	"fmt"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"time"
 
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 	"github.com/lockd/lockd/internal/protocol/textvalue"
+	"github.com/lockd/lockd/internal/storage/historystore"
+	"github.com/lockd/lockd/internal/storage/nodestore"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -15,8 +18,6 @@ import (
 type Retention time.Duration
 
 // minutesOrMonths matches the retentions from 1m to 120m, all of which are also valid as months.
-// They count as months, because a history that is kept too long can still be shortened, but deleted
-// records cannot be recovered. An error would keep a node from starting after an upgrade.
 var minutesOrMonths = regexp.MustCompile(`(?i)^\s*([1-9]\d?(\.\d+)?|1[01]\d|120) ?m\s*$`)
 
 const day = 24 * time.Hour
@@ -30,11 +31,23 @@ func (r *Retention) parse(value string) error {
 		return fmt.Errorf("missing unit in duration %q (use e.g. %sd or %sh)", value, word, word)
 	case !ok || strings.Contains(word, "-") || strings.HasSuffix(word, "ago"):
 		return fmt.Errorf("invalid duration %q (use e.g. 12h, 7d or off; give months and years in days)", value)
-	case minutesOrMonths.MatchString(value):
-		d *= 30 * day / time.Minute
 	}
 	*r = Retention(d)
 	return nil
+}
+
+// historyRetention returns the retention to apply. A value such as 6m means minutes, as in every
+// release, unless that would delete a much older history. The user then probably means months.
+func (c *Config) historyRetention() time.Duration {
+	retention := time.Duration(c.HistoryRetention)
+	if retention <= 0 || c.mistakes["history-retention"] == "" {
+		return retention
+	}
+	dir := historystore.DirFS(filepath.Join(c.DataDir, nodestore.HistoryDir))
+	if historystore.HasFileBefore(dir, time.Now().Add(-retention-time.Hour)) {
+		return time.Duration(retention.Minutes() * float64(30*day))
+	}
+	return retention
 }
 
 // String formats r in days if it is a whole number of days.
