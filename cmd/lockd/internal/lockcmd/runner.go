@@ -20,6 +20,8 @@ type runner struct {
 	wasQueued bool
 	// warnedAboutRepeat is set by warnAboutRepeat.
 	warnedAboutRepeat bool
+	// explainedTimeoutFlag is set by explainTimeoutFlag, in the goroutine of a wait report.
+	explainedTimeoutFlag bool
 	// terminating is true if SIGTERM or SIGINT arrived while a child command was running.
 	terminating bool
 	// forfeits is true if the current hold must end as expired; see report.

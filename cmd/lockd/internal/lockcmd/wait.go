@@ -69,6 +69,7 @@ func (c *runner) reportWait(
 		}
 		defer line.Clear()
 		for sleep.For(ctx, delay) {
+			c.explainTimeoutFlag()
 			explainCtx, cancelExplain := context.WithTimeout(ctx, c.Timeout())
 			explanation, err := explain(explainCtx)
 			cancelExplain()
@@ -87,6 +88,18 @@ func (c *runner) reportWait(
 		cancel()
 		<-done
 	}
+}
+
+// explainTimeoutFlag prints a hint, at most once, if --timeout may have been meant as the limit of
+// the wait, as it is in flock(1). The flag also has a valid use here, so the hint only accompanies
+// the wait report and adds no output to a short wait.
+func (c *runner) explainTimeoutFlag() {
+	if c.explainedTimeoutFlag || c.Flags.IsSet("wait") || !c.IsOnCommandLine("timeout") {
+		return
+	}
+	c.explainedTimeoutFlag = true
+	c.Infof("--timeout does not limit the wait for a lock; to give up after %s, use --wait %[1]s",
+		apitypes.FormatDuration(c.Timeout()))
 }
 
 // formatWaitStatus is like formatWaitReason, for a status line with width columns. If the full

@@ -5,6 +5,7 @@ import (
 	"context"
 	"flag"
 	"io"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -94,4 +95,31 @@ func TestWaitStatusKeepsEstimateAt80Columns(t *testing.T) {
 	check("about 1m30s; 2 ahead; held by nightly-repo…cal:1-3fa9c2 for 1m")
 	e.Lock.Holders[0].Liveness.State, e.Ahead, e.Expected = client.LivenessDisconnected, 0, 0
 	check("longer than usual; next; held by nightly…-3fa9c2, disconnected")
+}
+
+func TestLongWaitExplainsTimeoutFlag(t *testing.T) {
+	tier.System(t)
+	const hint = "lockd: --timeout does not limit the wait for a lock; to give up after 2s, use --wait 2s\n"
+	for args, want := range map[string]int{"--timeout 2s": 1, "--timeout 2s --wait 2h": 0, "": 0} {
+		synctest.Test(t, func(t *testing.T) {
+			var buf bytes.Buffer
+			p := command.NewProgram(func(p *command.Program) []*cli.Command {
+				lock := Lock(p)
+				lock.Action = action(p, func(ctx context.Context, c *runner) error {
+					for range 2 { // a candidate can be queued several times
+						stop := c.reportWait(ctx,
+							func(context.Context) (client.Explanation, error) { return client.Explanation{}, nil })
+						time.Sleep(time.Hour)
+						stop()
+					}
+					return nil
+				})
+				return []*cli.Command{lock}
+			}, nil, io.Discard, &buf)
+			code := p.Run(t.Context(), strings.Fields("lock a "+args))
+			if got := strings.Count(buf.String(), hint); code != 0 || got != want {
+				t.Errorf("%q: got exit code %d and %d hints, want 0 and %d; stderr: %s", args, code, got, want, &buf)
+			}
+		})
+	}
 }
