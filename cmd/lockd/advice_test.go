@@ -41,6 +41,18 @@ func TestAdviceForWordsOfOtherTools(t *testing.T) {
 		"agent -dev":         {"lockd serve"},
 		"lock --nonblock a":  {"--try"},
 		"lock -s a":          {"--shared"},
+
+		"ls --json":                 {"use -o json"},
+		"--json cluster status":     {"use -o json"},
+		"lock a --no-wait":          {"use --try"},
+		"elect a --no-wait":         {"use --try"},
+		"lease acquire a --no-wait": {"use --try"},
+		"break a --force":           {"use --now", "fencing tokens"},
+		"backup":                    {"lockd snapshot save FILE"},
+		"restore f":                 {"lockd snapshot restore FILE"},
+		"serve --port 7400":         {"--listen-client"},
+		"top --prefix jobs/":        {"lockd ls PREFIX"},
+		"watch --prefix=jobs/":      {"lockd watch --prefix PREFIX"},
 	} {
 		stdout, stderr, code := runInProcess(t, strings.Fields(args)...)
 		if code != exit.Usage || stdout != "" || strings.Contains(stderr, "did you mean") {

@@ -30,7 +30,8 @@ func (p *program) breakCommand() *cli.Command {
 		UsageText: "lockd break NAME [flags]",
 		Description: `Breaking a lock takes it away from its current holder. This command notifies the
 holder and waits until the lock is free. If the holder is a command that runs
-under "lockd lock" or "lockd elect", it receives SIGTERM immediately.
+under "lockd lock" or "lockd elect", it receives SIGTERM immediately, and
+SIGKILL shortly before the cluster frees the lock.
 
 The cluster frees the lock as soon as the holder releases it. If the holder does
 not release the lock, the cluster frees it after --grace. If the holder has a
@@ -86,6 +87,7 @@ func runBreak(ctx context.Context, c *cmdContext) error {
 		return err
 	}
 	name, f := args[0], c.Flags
+	c.WarnAboutLockName(name)
 	if f.Bool("now") && f.IsSet("grace") {
 		return c.UsageErrorf("--now and --grace are mutually exclusive")
 	}

@@ -34,6 +34,7 @@ func runCheckToken(ctx context.Context, c *cmdContext) error {
 	if err != nil {
 		return err
 	}
+	c.WarnAboutLockName(args[0])
 	token, err := strconv.ParseUint(args[1], 10, 64)
 	if err != nil {
 		return c.UsageErrorf("invalid token %q: must be a number", args[1])

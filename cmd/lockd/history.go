@@ -30,10 +30,13 @@ queries all nodes and reports the periods for which the result is complete. Add
 -v for the details of every hold.
 
 The outcome is succeeded, failed (the work ended with an error) or interrupted
-(the work was killed, or lost its lock). --latest prints one line per lock, with
-the oldest run first. It lists only the 1,000 most recently used locks that have
-records, so use lockd jobs to find a job that has stopped. --outcome succeeded
-also selects summaries.
+(the work was killed, or lost its lock). If a lock has more than 10 holds in a
+minute, the remaining short ones are counted in a summary. A summary never
+contains a failed or interrupted hold, so --outcome succeeded selects it too.
+
+--latest prints one line per lock, with the oldest run first. It lists only the
+1,000 most recently used locks, so on a busy cluster it omits a job that has
+stopped. Add --prefix, or use "lockd jobs", which lists every job.
 
 A TIME is local: 02:00, 02:00:30, 2am, noon, midnight, today, 'yesterday 22:00',
 2026-01-31, '2026-01-31 02:00', RFC 3339, or a time before now such as 12h or
@@ -41,9 +44,9 @@ A TIME is local: 02:00, 02:00:30, 2am, noon, midnight, today, 'yesterday 22:00',
 except that --until is the first such time after --since. A time stands for its
 whole day, minute or second.
 
-In a pipe, the details are the last column, and the longest wait goes to
-standard error. With only a NAME, a pipe receives just the holds and one
-"complete since" line, unless you add -v.
+In a pipe, the output keeps a fixed layout for scripts: the details are the last
+column, and the longest wait goes to standard error. With only a NAME, a pipe
+receives just the holds and one "complete since" line. Add -v for the rest.
 
 With --at, exits with 1 if no hold is recorded at that time.
 
@@ -94,7 +97,7 @@ func runHistory(ctx context.Context, c *cmdContext) error {
 			return err
 		}
 		if err := checkHeld(&q, &h, now); err != nil {
-			return &exit.Error{Code: exit.Failure, Err: err, Hint: suggestPrefix(&q)}
+			return &exit.Error{Code: exit.Failure, Err: err, Hint: suggestPrefix(q.Name, q.Prefix)}
 		}
 		return nil
 	})
@@ -123,6 +126,7 @@ func (c *cmdContext) historyQuery(now time.Time) (q client.HistoryQuery, err err
 		if q.Name == "" {
 			return q, c.UsageErrorf("NAME is empty; omit it to search all locks")
 		}
+		c.WarnAboutLockName(q.Name)
 	}
 	switch {
 	case q.Name != "" && c.Flags.IsSet("prefix"):
@@ -246,11 +250,11 @@ func describeNoMatch(q *client.HistoryQuery) string {
 	return text
 }
 
-// suggestPrefix returns a hint if q appears to use a directory or a wildcard as a name, or a
-// wildcard as a prefix. Otherwise it returns "".
-func suggestPrefix(q *client.HistoryQuery) string {
-	prefix, _, hasWildcard := strings.Cut(q.Name+q.Prefix, "*")
-	if !hasWildcard && !strings.HasSuffix(q.Name, "/") {
+// suggestPrefix returns a hint if name looks like a directory, or if name or prefix has a wildcard.
+// Otherwise it returns "". At most one of the arguments is set.
+func suggestPrefix(name, prefix string) string {
+	prefix, _, hasWildcard := strings.Cut(name+prefix, "*")
+	if !hasWildcard && !strings.HasSuffix(name, "/") {
 		return ""
 	}
 	return "names match literally; for a group of locks, use --prefix " + textvalue.ShellQuote(prefix)

@@ -31,7 +31,7 @@ func (c *cmdContext) printHistory(q *client.HistoryQuery, h *client.History) err
 	holdsOnly := !terminal.IsTerminal(c.Stdout) && q.Name != "" && !c.hasHistoryFilters() && !c.Verbose
 	if len(h.Holds) == 0 && len(h.Summaries) == 0 && !c.Flags.IsSet("at") {
 		c.Infof("%s", describeNoMatch(q))
-		if hint := suggestPrefix(q); hint != "" {
+		if hint := suggestPrefix(q.Name, q.Prefix); hint != "" {
 			c.Infof("%s", hint)
 		}
 	}

@@ -49,7 +49,7 @@ func (p *program) jobsCommand() *cli.Command {
 		Usage:       "List jobs with their status and last run",
 		UsageText:   "lockd jobs [PREFIX] [flags]",
 		ArgsUsage:   cmdline.ArgumentOrCommand,
-		Flags:       []cli.Flag{staleFlag()},
+		Flags:       []cli.Flag{prefixFlag(), staleFlag()},
 		Description: jobsHelp,
 		Action:      p.action(runJobs),
 		Subcommands: []*cli.Command{{
@@ -63,12 +63,12 @@ func (p *program) jobsCommand() *cli.Command {
 }
 
 func runJobs(ctx context.Context, c *cmdContext) error {
-	var prefix string
-	switch args := c.PositionalArgs(); {
-	case len(args) > 1:
+	if args := c.PositionalArgs(); len(args) > 1 {
 		return c.UsageErrorf("unexpected argument %q: use lockd jobs [PREFIX] or lockd jobs forget NAME", args[1])
-	case len(args) == 1:
-		prefix = args[0]
+	}
+	prefix, err := c.listPrefix()
+	if err != nil {
+		return err
 	}
 	return c.WithClient(ctx, func(ctx context.Context, cl *client.Client) error {
 		table, err := cl.Jobs(ctx, prefix, append(c.readOptions(), client.PageTimeout(c.Timeout()))...)
@@ -174,6 +174,9 @@ func describeResultWithMessage(r client.Result) string {
 func runJobsForget(ctx context.Context, c *cmdContext) error {
 	names, err := c.ArgList("NAME")
 	if err != nil {
+		return err
+	}
+	if err := c.CheckLockNames(names...); err != nil {
 		return err
 	}
 	return c.WithClient(ctx, func(ctx context.Context, cl *client.Client) error {

@@ -42,6 +42,7 @@ func runLeader(ctx context.Context, c *cmdContext) error {
 	if err != nil {
 		return err
 	}
+	c.WarnAboutLockName(args[0])
 	if c.Flags.Bool("follow") {
 		return c.followLeader(ctx, args[0])
 	}

@@ -30,6 +30,24 @@ func staleFlag() cli.Flag {
 	}
 }
 
+// prefixFlag returns the flag of a listing that also takes PREFIX as an argument. With it, the form
+// "--prefix PREFIX" works as it does for history and watch.
+func prefixFlag() cli.Flag {
+	return &cli.StringFlag{Name: "prefix", Usage: "Same as the argument `PREFIX`"}
+}
+
+// listPrefix returns the first argument or the value of --prefix.
+func (c *cmdContext) listPrefix() (string, error) {
+	switch args := c.PositionalArgs(); {
+	case len(args) == 0:
+		return c.Flags.String("prefix"), nil
+	case c.Flags.IsSet("prefix"):
+		return "", c.UsageErrorf("PREFIX and --prefix cannot be combined")
+	default:
+		return args[0], nil
+	}
+}
+
 // readOptions returns the client options for --stale.
 func (c *cmdContext) readOptions() []client.ReadOption {
 	if c.Flags.Bool("stale") {
@@ -62,6 +80,7 @@ func (p *program) lsCommand() *cli.Command {
 		Usage:     "List locks",
 		UsageText: "lockd ls [PREFIX] [flags]",
 		Flags: []cli.Flag{
+			prefixFlag(),
 			&cli.StringFlag{Name: "search", Usage: "Show only locks whose name contains `TEXT`, ignoring case"},
 			&cli.StringFlag{Name: "host", Usage: "Show only locks held from `HOST` (short or fully qualified name)"},
 			&cli.StringFlag{Name: "holder", Usage: "Show only locks whose holder's identity contains `TEXT`"},
@@ -109,13 +128,14 @@ func (c *cmdContext) listFilters() (options []client.ReadOption) {
 }
 
 func runLs(ctx context.Context, c *cmdContext) error {
-	var prefix string
 	if c.Flags.Args().Present() {
-		args, err := c.Args("PREFIX")
-		if err != nil {
+		if _, err := c.Args("PREFIX"); err != nil {
 			return err
 		}
-		prefix = args[0]
+	}
+	prefix, err := c.listPrefix()
+	if err != nil {
+		return err
 	}
 	search, filters := c.Flags.String("search"), c.listFilters()
 	return c.WithClient(ctx, func(ctx context.Context, cl *client.Client) error {

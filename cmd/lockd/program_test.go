@@ -82,6 +82,14 @@ func TestUsageErrors(t *testing.T) {
 			"lock a b -- x", `unexpected argument "b": put the command after --, or use --all for several locks`,
 			"lockd help lock",
 		},
+		{"lock a ls -l", `unexpected argument "ls": put the command after --`, "lockd help lock"},
+		{"lock a sort -u", `unexpected argument "sort": put the command after --`, "lockd help lock"},
+		{"elect a wc -w x", `unexpected argument "wc": put the command after --`, "lockd help elect"},
+		{"watch a ls -l", `unexpected argument "ls": put the command after --`, "lockd help watch"},
+		{"lock a b --trry --all", "unknown flag --trry; did you mean --try?", "lockd help lock"},
+		{"lock a b --trry -- x", "unknown flag --trry; did you mean --try?", "lockd help lock"},
+		{"slots a 2 -l", "unknown flag -l", "lockd help slots"},
+		{"ls a --prefix b", "PREFIX and --prefix cannot be combined", "lockd help ls"},
 		{"lock a -c x -- y", "-c STRING and -- COMMAND are mutually exclusive", "lockd help lock"},
 		{"lock a --try --wait 1s -- x", "--try and --wait are mutually exclusive", "lockd help lock"},
 		{"lock a --shared --slots 3", "--shared and --slots are mutually exclusive", "lockd help lock"},
@@ -142,6 +150,10 @@ func TestUnrunnableCommand(t *testing.T) {
 	}{
 		{"no-such-command-here", exit.NotFound, "no-such-command-here: command not found"},
 		{"./no/such/file", exit.NotFound, "./no/such/file: command not found"},
+		{
+			"a | b", exit.NotFound,
+			"a | b: command not found\n       lockd uses no shell after --; for a shell command, use -c 'a | b'",
+		},
 		{"./main.go", exit.NotExecutable, "./main.go: cannot execute: permission denied"},
 	} {
 		_, stderr, code := runInProcess(t, "lock", "a", "-e", endpoint, "--timeout", "10ms", "--", test.command)

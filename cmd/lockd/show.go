@@ -38,6 +38,7 @@ lockd show jobs/nightly -o json`,
 			if err != nil {
 				return err
 			}
+			c.WarnAboutLockName(args[0])
 			return c.queryWithStaleHint(ctx, func(ctx context.Context, cl *client.Client) error {
 				options := append(c.readOptions(), client.Limit(maxListed), client.WithLiveness())
 				info, err := cl.Get(ctx, args[0], options...)

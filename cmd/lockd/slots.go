@@ -36,6 +36,9 @@ func runSlots(ctx context.Context, c *cmdContext) error {
 	if err != nil {
 		return err
 	}
+	if err := c.CheckLockNames(args[0]); err != nil {
+		return err
+	}
 	slots := 0
 	if !strings.EqualFold(args[1], "reset") {
 		n, err := textvalue.ParseCount(args[1])

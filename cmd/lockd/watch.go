@@ -51,7 +51,8 @@ event for each waiter. A "current" event marks the end of the state and means
 that the watch is up to date.
 
 Use --current to receive the state when the watch starts. If you use --after to
-resume partway through the state, the whole state is sent again.
+resume partway through the state, the whole state is sent again, so discard your
+copy of the state at each "resync" event.
 
 Examples:
 lockd watch jobs/nightly
@@ -61,10 +62,11 @@ lockd watch jobs/nightly -- ./notify.sh`
 func (p *program) watchCommand() *cli.Command {
 	return &cli.Command{
 		Name: "watch", Category: groupInspect, Usage: "Stream lock events, or run a command for each event",
-		UsageText:   "lockd watch [NAME] [flags]\nlockd watch [NAME] [flags] -- COMMAND [ARGUMENT...]",
+		UsageText: "lockd watch [NAME] [flags]\nlockd watch --prefix PREFIX [flags]\n" +
+			"lockd watch [NAME] [flags] -- COMMAND [ARGUMENT...]",
 		Description: watchHelp,
 		Flags: []cli.Flag{
-			&cli.BoolFlag{Name: "prefix", Usage: "Watch all locks whose names start with NAME"},
+			&cli.BoolFlag{Name: "prefix", Usage: "Treat the argument as a prefix, and watch all locks that start with it"},
 			&cli.BoolFlag{Name: "current", Usage: "Start with the current holders and waiters"},
 			&cli.StringFlag{
 				Name:  "after",
@@ -87,6 +89,11 @@ func runWatch(ctx context.Context, c *cmdContext) error {
 	name := strings.Join(names, "")
 	if name == "" || c.Flags.Bool("prefix") {
 		options = append(options, client.Prefix())
+	} else {
+		c.WarnAboutLockName(name)
+		if hint := suggestPrefix(name, ""); hint != "" {
+			c.Infof("%s", hint)
+		}
 	}
 	if c.Flags.Bool("current") {
 		options = append(options, client.Current())

@@ -35,14 +35,16 @@ enough recent history, the command also estimates the wait.
 
 For up to three holders, it shows whether the holder is connected, when its hold
 expires, any pending break, and the next step. Holders that appear to be stuck
-come first. It reports if the previous run failed or was interrupted. For a free
-lock, it also reports an expiry or break, looks back 24 hours, and lists Redis
-keys that add a prefix to NAME. For a job that needs attention, it shows the
-status, the last run and the last success. JSON has any job in the field "job".
+come first. A hold counts as unusually long after one second and three times the
+median of at least three earlier holds, without the time that --at-least added.
+The leader of an election is exempt, because it is meant to keep its lock.
 
-A hold is unusually long after one second and three times the median of at least
-three earlier holds, without the time that --at-least added. The leader of an
-election is exempt.
+The command also reports a previous run that failed or was interrupted. For a
+free lock, it reports a last hold that expired or was broken in the past 24
+hours, and lists held Redis keys that add a prefix to NAME.
+
+For a job that needs attention, it shows the status, the last run and the last
+success. With -o json, the field "job" describes healthy jobs too.
 
 Examples:
 lockd why jobs/nightly
@@ -65,6 +67,9 @@ lockd why gpu -o json`,
 func runWhy(ctx context.Context, c *cmdContext) error {
 	args, err := c.Args("NAME")
 	if err != nil {
+		return err
+	}
+	if err := c.CheckLockNames(args[0]); err != nil {
 		return err
 	}
 	switch slots := c.Flags.Int("slots"); {

@@ -46,6 +46,7 @@ type Level struct {
 	hasSplitArgument bool
 	hasAction        bool
 	takesArguments   bool // see ArgumentOrCommand
+	runsCommand      bool // the usage has the form "NAME -- COMMAND"
 }
 
 // NeedsSubcommand reports whether the command only groups its subcommands.
@@ -142,6 +143,9 @@ func Parse(app *cli.App, args []string) (*Line, error) {
 			line.Help = true
 		case len(arg) > 1 && arg[0] == '-':
 			next, err := line.parseFlag(args, i)
+			if err != nil && line.lacksSeparator(args) {
+				err = line.UsageError(fmt.Sprintf("unexpected argument %q: put the command after --", line.Args[1]))
+			}
 			if err != nil {
 				return line, err
 			}
@@ -153,6 +157,13 @@ func Parse(app *cli.App, args []string) (*Line, error) {
 		}
 	}
 	return line, nil
+}
+
+// lacksSeparator reports whether the user's command has started without a "--" before it, as in
+// "lock NAME ls -l". The remaining flags are then meant for that command.
+func (line *Line) lacksSeparator(args []string) bool {
+	return line.Last().runsCommand && len(line.Args) > 1 &&
+		!slices.Contains(args, "--") && !slices.Contains(args, "--all")
 }
 
 // unquotedReference matches the first word of a lease reference that may continue in the next word.
@@ -196,7 +207,7 @@ func (line *Line) parseFlag(args []string, i int) (int, error) {
 	}
 	value, err := normalizeValue(f, name, value)
 	if err != nil {
-		return i, line.UsageError(err.Error())
+		return i, line.UsageError(err.Error() + line.explainUnknown(name, ""))
 	}
 	l.args = append(l.args, "--"+f.Names()[0]+"="+value)
 	return i, nil
@@ -229,6 +240,7 @@ func (line *Line) parseWord(word string) error {
 			line.Levels = append(line.Levels, Level{
 				Name: c.Name, Flags: c.Flags, Commands: c.Subcommands, hasSplitArgument: c.ArgsUsage == SplitArgument,
 				hasAction: c.Action != nil, takesArguments: c.ArgsUsage == ArgumentOrCommand,
+				runsCommand: strings.Contains(c.UsageText, " -- COMMAND"),
 			})
 			return nil
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/supervise"
 	"github.com/lockd/lockd/internal/platform/proctree"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
 const (
@@ -32,7 +33,7 @@ func (c *runner) findCommand(req *lockRequest) (err error) {
 		return nil
 	}
 	if req.path, err = supervise.LookPath(req.argv[0]); err != nil {
-		return err
+		return withShellHint(err, req.argv)
 	}
 	if err := proctree.CheckArgs(req.path, req.argv); err != nil {
 		return c.UsageErrorf("%v", err)
@@ -55,6 +56,17 @@ func (c *runner) findCommand(req *lockRequest) (err error) {
 		return startErr
 	}
 	return nil
+}
+
+// withShellHint suggests -c if the program that was not found looks like a quoted shell command.
+func withShellHint(err error, argv []string) error {
+	if code, _ := exit.Status(err); code != exit.NotFound || len(argv) > 1 || !strings.ContainsAny(argv[0], " |&;<>") {
+		return err
+	}
+	return &exit.Error{
+		Code: exit.NotFound, Err: err,
+		Hint: "lockd uses no shell after --; for a shell command, use -c " + textvalue.ShellQuote(argv[0]),
+	}
 }
 
 // readInterpreter returns the absolute path in the "#!" line of a script, or "" if it is unknown.

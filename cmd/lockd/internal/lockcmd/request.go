@@ -3,6 +3,7 @@ package lockcmd
 import (
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -133,7 +134,7 @@ func (c *runner) validateLockFlags(req *lockRequest) error {
 	case f.Int("take") < 0:
 		c.Warnf("--take has no effect, because it is negative")
 	}
-	return nil
+	return c.CheckLockNames(req.names...)
 }
 
 // validateCommandFlags rejects options that conflict with the presence or absence of a command. An
@@ -155,6 +156,9 @@ func (c *runner) validateCommandFlags(req *lockRequest) error {
 		return c.UsageErrorf("invalid --at-least %s: must be between 1s and 720h", apitypes.FormatDuration(req.minHold))
 	case f.IsSet("at-least") && !hasCommand:
 		return c.UsageErrorf("--at-least requires a COMMAND; to hold a lock for a fixed time, use lockd lease acquire")
+	}
+	if f.IsSet("command") && strings.TrimSpace(f.String("command")) == "" {
+		c.Warnf("-c is empty, so the run does nothing and is recorded as succeeded")
 	}
 	if !hasCommand && f.Bool("until-last") {
 		c.Infof("warning: --until-last has no effect without a COMMAND")

@@ -1,0 +1,97 @@
+//go:build unix
+
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/internal/test/tier"
+)
+
+// TestMistakenNamesAreExplained checks the messages for empty names and for names with surrounding
+// white space. The exit codes are those of 0.4.0.
+func TestMistakenNamesAreExplained(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	const (
+		empty  = "the lock name is empty; if it comes from a shell variable, check that the variable is set"
+		spaced = `lockd: warning: "a " starts or ends with white space, so it is not the same lock as "a"`
+	)
+	endpoint := clitest.StartServer(t)
+	for _, test := range []struct {
+		args   string // separated by commas
+		code   int
+		stderr string // first line
+	}{
+		{"lock,,--,true", exit.Usage, "lockd: " + empty},
+		{"lock,--all,a,,--,true", exit.Usage, "lockd: " + empty},
+		{"elect,,--,true", exit.Usage, "lockd: " + empty},
+		{"lease,acquire,", exit.Usage, "lockd: " + empty},
+		{"why,", exit.Usage, "lockd: " + empty},
+		{"slots,,2", exit.Usage, "lockd: " + empty},
+		{"jobs,forget,", exit.Usage, "lockd: " + empty},
+		{"show,", exit.Failure, "lockd: warning: " + empty},
+		{"break,", exit.Failure, "lockd: warning: " + empty},
+		{"leader,", exit.Failure, "lockd: warning: " + empty},
+		{"check-token,,1", exit.Failure, "lockd: warning: " + empty},
+
+		{"lock,a ,--,true", 0, spaced},
+		{"why,a ", 0, spaced},
+		{"history,a ", 0, spaced},
+		{"show,a ", exit.Failure, spaced},
+		{"lock,a b,--,true", 0, ""},
+		{"lock,a,-c, ", 0, "lockd: warning: -c is empty, so the run does nothing and is recorded as succeeded"},
+	} {
+		_, stderr, code := clitest.Run(t, endpoint, strings.Split(test.args, ",")...)
+		if line, _, _ := strings.Cut(stderr, "\n"); code != test.code || line != test.stderr {
+			t.Errorf("%q: got exit code %d, stderr %q; want %d and %q", test.args, code, stderr, test.code, test.stderr)
+		}
+	}
+}
+
+// TestEmptyNameHasNoPreviousRun checks that show does not report the run of another lock. To the
+// history, an empty name selects all locks.
+func TestEmptyNameHasNoPreviousRun(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	endpoint := clitest.StartServer(t)
+	clitest.Run(t, endpoint, "lock", "a", "--", "false")
+	reportsFailure := func(name string) bool {
+		_, stderr, _ := runAgainst(t, endpoint, "show", name)
+		return strings.Contains(stderr, "The previous run failed")
+	}
+	clitest.WaitFor(t, "the failure to be recorded", func() bool { return reportsFailure("a") })
+	if reportsFailure("") {
+		t.Error(`show "" reports the failure of lock "a"`)
+	}
+}
+
+func TestPrefixFlagWorksInEveryListing(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	endpoint := clitest.StartServer(t)
+	for _, name := range []string{"jobs/a", "other"} {
+		clitest.Run(t, endpoint, "lock", name, "--try", "--at-least", "1h", "--expect-every", "2h", "--", "true")
+	}
+	for _, name := range []string{"ls", "jobs", "history"} {
+		stdout, stderr, code := runAgainst(t, endpoint, name, "--prefix", "jobs/")
+		if code != 0 || !strings.Contains(stdout, "jobs/a") || strings.Contains(stdout, "other") {
+			t.Errorf("%s: got exit code %d, want 0 and only jobs/a; output:\n%s%s", name, code, stdout, stderr)
+		}
+	}
+}
+
+func TestWatchSuggestsPrefix(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	endpoint := clitest.ClosedAddress(t)
+	for args, want := range map[string]bool{"jobs/": true, "jobs/*": true, "--prefix jobs/": false, "jobs/a": false} {
+		_, stderr, _ := runAgainst(t, endpoint, strings.Fields("--timeout 10ms watch "+args)...)
+		if strings.Contains(stderr, "for a group of locks, use --prefix jobs/\n") != want {
+			t.Errorf("%s: got stderr %q; want the hint: %t", args, stderr, want)
+		}
+	}
+}
