@@ -8,6 +8,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
 	"github.com/lockd/lockd/internal/buildinfo"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/storage/nodestore"
@@ -17,8 +18,9 @@ import (
 func (p *program) versionCommand() *cli.Command {
 	return &cli.Command{
 		Name: "version", Category: groupOther, Usage: "Print version information", UsageText: "lockd version",
-		Description: `Prints the version and commit of this binary. It also prints the supported
-ranges of client protocol versions, cluster versions and data directory formats.
+		Description: `Prints the version and commit of this binary. The three ranges after "formats"
+are the client protocol versions, the cluster versions and the data directory
+formats that it supports. They matter only for upgrades; see docs/upgrade.md.
 
 Examples:
 lockd version
@@ -64,6 +66,10 @@ func runVersion(_ context.Context, c *cmdContext) error {
 	_, err := fmt.Fprintf(c.Stdout, "lockd %s (%s, %s) commit %.12s, formats %s/%s/%s\n",
 		b.Version, b.Go, b.Platform, cmp.Or(b.Commit, "unknown"), b.Formats.Protocol,
 		b.Formats.Cluster, b.Formats.DataDir)
+	if terminal.IsTerminal(c.Stdout) {
+		c.Infof("supported formats: client protocol %s, cluster version %s, data directory %s",
+			b.Formats.Protocol, b.Formats.Cluster, b.Formats.DataDir)
+	}
 	return err
 }
 
