@@ -100,7 +100,8 @@ still starting, and fails if an endpoint already belongs to a cluster.
 
 Nodes that were started with --initial-cluster or --bootstrap-expect create
 their cluster automatically and do not need this command. Neither do the Helm
-chart's pods (--bootstrap-record), where it also succeeds if the cluster exists.
+chart's pods, which use --bootstrap-record. On such a pod, the command succeeds
+without a change if the cluster already exists.
 
 Examples:
 lockd cluster init`,
@@ -151,7 +152,8 @@ lockd cluster demote n4`,
 possible, and otherwise a near or up-to-date one.
 
 The command does not override --preferred-leaders. Leadership returns to a more
-preferred voter once that voter has been stable for at least 10 s.
+preferred voter once that voter has been stable for at least 10s. To move it
+permanently, change that setting.
 
 Examples:
 lockd cluster transfer n2`,
@@ -363,7 +365,7 @@ Run the command only after all clients have stopped relying on the locks and
 leases of the old cluster. It has no effect if there is no embargo.
 
 Examples:
-lockd cluster end-wait`,
+lockd cluster end-wait    # only after all old holders have stopped`,
 		Flags: []cli.Flag{httpFlag()},
 		Action: p.action(func(ctx context.Context, c *cmdContext) error {
 			if _, err := c.Args(); err != nil {

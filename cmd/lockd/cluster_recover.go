@@ -38,11 +38,12 @@ the previous contents of the data directory in a backup directory.
 
 Afterward, start the recovered node with its usual configuration. Then start the
 other nodes with empty data directories. Never start a node with its old data
-again.
+again, because the old cluster could return and grant the same locks.
 
 ` + embargoHelp + `
 
 Examples:
+# Only if a majority of the voters is permanently lost. Stop all nodes first.
 lockd cluster recover --data-dir /var/lib/lockd
 lockd cluster recover --config /etc/lockd/lockd.yaml --yes`,
 		Flags: append(config.Flags("data-dir", "token-floor", "no-wait"), configFlag(), embargoFlag(),

@@ -39,8 +39,9 @@ address from the same settings as "lockd serve", or else from the systemd unit.
 If the host has only a gateway with --listen-http, it checks the gateway. Use -e
 to check another node.
 
-If LOCKD_ENDPOINTS is set, the command still prefers the node on this host. It
-uses the variable only if all nodes of that cluster run on other hosts.
+If LOCKD_ENDPOINTS is set, the command still checks the node on this host,
+because a probe must not depend on the health of another node. It uses the
+variable only if all nodes of that cluster run on other hosts.
 
 Exits with 1 if the check fails or the node does not respond.
 

@@ -16,7 +16,6 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/cmdline"
-	"github.com/lockd/lockd/cmd/lockd/internal/help"
 	"github.com/lockd/lockd/internal/test/docgen"
 )
 
@@ -83,6 +82,20 @@ func TestHelp(t *testing.T) {
 	}
 }
 
+func TestHelpStartsWithExamplesAndFlags(t *testing.T) {
+	heading := regexp.MustCompile(`(?m)^(Usage|Examples|Commands|Flags|Description):$`)
+	for name, want := range map[string]string{
+		"lock":     "Usage: Examples: Flags: Description:",
+		"jobs":     "Usage: Examples: Commands: Flags: Description:",
+		"snapshot": "Usage: Examples: Commands:",
+	} {
+		stdout, _, _ := runInProcess(t, "help", name)
+		if got := strings.Join(heading.FindAllString(stdout, -1), " "); got != want {
+			t.Errorf("help %s: got the sections %q, want %q", name, got, want)
+		}
+	}
+}
+
 // TestHelpExamplesParse checks that the examples in the help use only existing commands and flags.
 func TestHelpExamplesParse(t *testing.T) {
 	app := newProgram(nil, io.Discard, io.Discard).App()
@@ -90,7 +103,7 @@ func TestHelpExamplesParse(t *testing.T) {
 	for _, path := range append(commandPaths(app.Commands), nil) {
 		stdout, _, _ := runInProcess(t, append([]string{"help"}, path...)...)
 		_, text, _ := strings.Cut(stdout, "\nExamples:\n")
-		text, _, _ = strings.Cut(text, help.Footer)
+		text, _, _ = strings.Cut(text, "\n\n")
 		n, err := parseExamples(app, text)
 		if examples += n; err != nil {
 			t.Errorf("help %v: %v", path, err)

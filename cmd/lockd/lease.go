@@ -21,12 +21,15 @@ client with the reference can renew the lease, set its value, release it or take
 it over.
 
 acquire, renew and take print the time until which the lease is guaranteed. It
-counts from the request, and allows about 1% of --ttl for clock drift. If that
-time has passed when the command ends, the exit code is 76. With a --ttl below
-1s, the command only prints a warning.
+counts from the request, and allows about 1% of --ttl for clock drift.
 
-A release or take that fails without a response can still take effect later.
-Stop working under that reference, even if a renewal succeeds.
+If one of these commands is so slow that this time has already passed, it exits
+with 76, because the lease may have expired. Retry with a longer --ttl. A --ttl
+below 1s can be shorter than a normal request, so it causes only a warning.
+
+If a release or take fails without a response, its request may still reach the
+cluster later and end the lease. Stop working under that reference, even if a
+renewal succeeds in the meantime.
 
 Examples:
 ref=$(lockd lease acquire backups/db --ttl 2h) || exit

@@ -33,8 +33,10 @@ data directories.
 FILE is a snapshot file, which may be compressed with gzip, or the data
 directory of a stopped node. Use - as FILE to read standard input.
 
-If the node has the alphabetically first name in --initial-cluster, the cluster
-starts only when all other listed nodes run with empty data directories.
+The node with the alphabetically first name in --initial-cluster creates the
+cluster together with the other listed nodes. If you restore that node, the
+cluster therefore starts only when all of them run with empty data directories.
+If one of them is unavailable, restore another node, which starts alone.
 
 A restore ends all sessions and keeps the leases and keys in the snapshot. Every
 new fencing token is higher than all tokens of the old cluster. If that cluster
@@ -45,8 +47,9 @@ warning.
 
 The new cluster has no record of leases that were acquired or renewed after the
 snapshot was saved. It can grant their locks to other clients when the embargo
-ends, although the old holders may rely on their leases for up to 30 days. Only
-resources that check fencing tokens are protected from those old holders.
+ends, although the old holders may rely on their leases for up to 30 days. Stop
+those holders, or set --wait to the TTL of their leases. Otherwise only
+resources that check fencing tokens are protected from them.
 
 --group is for nodes that all run this command before every start, as the pods
 of the Helm chart do. The first node verifies the snapshot and waits until all
@@ -54,6 +57,7 @@ nodes run the command. It then restores the snapshot, and the other nodes empty
 their data directories. Later runs with the same --group-dir change nothing.
 
 Examples:
+# Stop all nodes of the old cluster first.
 lockd snapshot restore lockd.snap --name n1 --data-dir /var/lib/lockd
 lockd snapshot restore lockd.snap --config /etc/lockd/lockd.yaml --replace`,
 		Flags: append(

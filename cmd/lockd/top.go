@@ -27,9 +27,11 @@ func (p *program) topCommand() *cli.Command {
 		Name: "top", Category: groupInspect, Usage: "Show the most contended locks", UsageText: "lockd top [flags]",
 		Description: `Ranks locks by total wait time over the last five minutes, so a stuck lock rises
 to the top. The columns are the total wait time, the current number of waiters,
-the number of grants, the longest wait, and the holder. A node's statistics
-reset when it restarts. The standbys of an election or a job do not count. To
-see which client caused a wait, use "lockd history".
+the number of grants, the longest wait, and the holder. To see which client
+caused a wait, use "lockd history".
+
+The standbys of an election or a job do not count, because they are meant to
+wait. A node keeps the statistics in memory, so they reset when it restarts.
 
 On a terminal, the display refreshes until you press q or Ctrl-C.
 

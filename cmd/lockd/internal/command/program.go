@@ -99,7 +99,6 @@ func (p *Program) App() *cli.App {
 		Usage:     "Distributed locks, leases and leader election",
 		UsageText: "lockd [flags] COMMAND [flags] [ARGUMENT...]",
 		Description: `Results go to standard output and messages to standard error.
-Run "lockd help COMMAND" for details on a command.
 
 Exit codes: 0 success, 1 failure, 2 usage error, 69 cluster unavailable, 75 lock
 not acquired, 76 lock lost, 77 permission denied, 126 command not executable,
@@ -107,6 +106,8 @@ not acquired, 76 lock lost, 77 permission denied, 126 command not executable,
 
 "lockd lock" and "lockd elect" run a command of your choice. Unless one of these
 errors occurs, they exit with the exit code of that command.
+
+Run "lockd help COMMAND" for details on a command.
 
 Examples:
 lockd serve --dev                          # start an in-memory node
@@ -165,7 +166,7 @@ func globalFlags() []cli.Flag {
 		},
 		&cli.DurationFlag{
 			Name: "timeout", EnvVars: []string{"LOCKD_TIMEOUT"}, Value: defaultTimeout,
-			Usage: "Maximum `DURATION` of each request. Time spent waiting for a lock does not count",
+			Usage: "Maximum `DURATION` of each request. To limit the wait for a lock, use --wait instead",
 		},
 		&cli.StringFlag{
 			Name: "output", Aliases: []string{"o"}, EnvVars: []string{"LOCKD_OUTPUT"}, Value: "table",

@@ -28,8 +28,9 @@ accept remote callers, name an address of this host, or 0.0.0.0.
 
 The global flags (-e, --cacert, --cert, --credential-file, ...) configure the
 connection to the cluster. On loopback or with --tls-client-ca, a caller without
-a credential uses the gateway's identity. Access rules also limit certificates
-from the nodes' client CA.
+a credential uses the gateway's identity. If the nodes also trust the CA of the
+caller's certificate, the access rules must allow both the gateway and that
+certificate.
 
 SIGHUP reloads the TLS files. SIGTERM or SIGINT starts a graceful shutdown, and
 a second signal stops the gateway immediately. Locks remain held in both cases.

@@ -83,13 +83,14 @@ func flagEntry(f cli.DocGenerationFlag) entry {
 	return item
 }
 
-// Print writes the help of the command at path, or of the program if path is empty.
+// Print writes the help of the command at path, or of the program if path is empty. The parts
+// that most readers need come first: the examples and the flags precede the description.
 func Print(w io.Writer, app *cli.App, path []string) {
 	h := newPage(app, path)
 	fmt.Fprintf(w, "%s - %s\n\nUsage:\n%s\n",
 		strings.Join(append([]string{app.Name}, path...), " "), h.summary, indent(h.usage))
-	if h.description != "" {
-		fmt.Fprintf(w, "\n%s\n", h.description)
+	if h.examples != "" {
+		fmt.Fprintf(w, "\nExamples:\n%s\n", indent(h.examples))
 	}
 	for i, c := range h.commands {
 		if startsCategory(h.commands, i) {
@@ -103,8 +104,8 @@ func Print(w io.Writer, app *cli.App, path []string) {
 		}
 		printFlag(w, f)
 	}
-	if h.examples != "" {
-		fmt.Fprintf(w, "\nExamples:\n%s\n", indent(h.examples))
+	if h.description != "" {
+		fmt.Fprintf(w, "\nDescription:\n%s\n", h.description)
 	}
 	if len(path) > 0 {
 		fmt.Fprintln(w, "\n"+Footer)

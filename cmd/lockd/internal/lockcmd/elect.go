@@ -21,33 +21,32 @@ code.
 
 If leadership is lost, lockd stops the command in the same way as "lockd lock"
 does. It then campaigns again, unless --once is set or lockd has received
-SIGTERM or SIGINT.
+SIGTERM or SIGINT. After --at-most or a failed --check, it campaigns with
+priority 0, so that a broken host cannot displace a healthy leader.
 
 LOCKD_TOKEN contains the leader's fencing token; send it with every write.
-LOCKD_PREVIOUS and LOCKD_PREVIOUS_OUTCOME describe how the previous leader's
-hold and work ended; see "lockd help lock".
-
---check replaces a leader that hangs. The check has the command's environment.
-After 3 failures in a row, leadership is lost. The candidate pauses for 1s,
-which doubles up to 1m while its terms keep failing, and campaigns with
-priority 0. The campaign after --at-most also has priority 0.
+"lockd help lock" lists the other environment variables and the exit codes.
 
 Use --service under systemd or Kubernetes. lockd then waits at startup until the
 cluster is available, and a standby ignores SIGHUP. When the command exits,
 lockd stops its remaining processes before it resigns, unless --until-last is
-set. The unit lockd-elect@.service uses this flag.
+set.
 
 Without a command, lockd prints the token each time it is elected, and runs
-until it receives SIGINT or SIGTERM. It reports a loss late, and not with -q, so
-only a command is protected.
+until it receives SIGINT or SIGTERM. It then has no process to stop after a
+loss, and may report the loss after a new leader has started, or with -q not at
+all. To protect work, use a command.
 
 ` + limitHelp + `
 
+docs/worker.md explains the systemd unit and --check.
+
 Examples:
-lockd elect scheduler --value "$(hostname):8080" -- ./scheduler
-lockd elect scheduler --once -- ./scheduler
+lockd elect scheduler -- ./scheduler            # run this on every host
+lockd elect scheduler --once -- ./scheduler     # exit after losing leadership
 lockd elect scheduler --check ./healthy.sh -- ./scheduler
-lockd leader scheduler`
+lockd elect scheduler --value "$(hostname):8080" -- ./scheduler
+lockd leader scheduler                          # print the leader's value`
 
 // Elect returns the command "lockd elect".
 func Elect(p *command.Program) *cli.Command {

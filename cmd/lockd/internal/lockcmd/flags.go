@@ -83,7 +83,7 @@ func commandFlags() []cli.Flag {
 		&cli.DurationFlag{
 			Name: "stop-time",
 			Usage: "If the lock is lost, give the command at most `DURATION` to exit after SIGTERM, " +
-				"then send SIGKILL. If a new grant has less time left, wait for a keepalive first",
+				"then send SIGKILL. The command starts only once the lock is valid for that long",
 			DefaultText: "the shortest of 5s, a third of --ttl and a third of --grace",
 		},
 	}

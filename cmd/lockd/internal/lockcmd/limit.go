@@ -12,10 +12,11 @@ import (
 )
 
 // limitHelp describes the time limit in the help of each command that has it.
-const limitHelp = `With --try or --wait, lockd also gives up during an outage. Connecting may take
-until --timeout (5s by default). The grant must arrive by then, or within --wait
-plus 1s of connecting if that is later. Otherwise, lockd cleans up for a few
-seconds, at most 10, and exits with 69 regardless of -E.`
+const limitHelp = `During an outage, --try and --wait give up instead of acquiring the lock late.
+The exit code is then 69, because -E applies only to a lock that is in use. To
+outlast a longer outage, raise --timeout (5s by default), which limits the time
+to connect. The grant must arrive by the same time, or within --wait plus 1s of
+connecting if that is later. Withdrawing the request can take another 10s.`
 
 // responseMargin lets the cluster report the end of --wait before the local limit passes.
 const responseMargin = time.Second

@@ -21,81 +21,59 @@ import (
 )
 
 const lockHelp = `Acquires the lock, runs the command, and releases the lock when the command
-exits.
+exits. If the lock is lost or about to expire, lockd sends SIGTERM and then
+SIGKILL to the command and its descendants, before another client can acquire
+the lock. lockd also forwards the signals that it receives, and a second SIGINT
+(Ctrl-C) kills the command.
 
-If the lock is lost or about to expire, lockd sends SIGTERM to the command and
-its descendants. Processes that are still running after --stop-time receive
-SIGKILL. This happens before another client can acquire the lock.
+The command receives these environment variables:
+  LOCKD_TOKEN             The fencing token. Send it with every write
+                          to the resource that the lock protects
+  LOCKD_LOCK              The lock's name; with --all, one per line
+  LOCKD_SLOT              With --slots, the slot number, starting at 0
+  LOCKD_SESSION           The ID of the session that holds the lock
+  LOCKD_TTL_MS            The session's TTL in milliseconds
+  LOCKD_ENDPOINTS         The addresses of the nodes
+  LOCKD_PREVIOUS          Why the previous hold ended: "released",
+                          "closed", "handed on", "broken", "expired",
+                          "forgotten" (in a restore) or "unknown"
+  LOCKD_PREVIOUS_OUTCOME  "succeeded" (exit code 0), "interrupted" (by
+                          lockd or a signal), "failed" or "unknown"
+  LOCKD_PREVIOUS_TOKEN, LOCKD_PREVIOUS_EXIT_CODE
+                          The token and exit code of the previous hold
+  TRACEPARENT, TRACESTATE The trace context; see docs/tracing.md
 
-If an operator revokes the lock with "lockd break", lockd also sends SIGTERM.
-The operator sets a deadline for the command to exit, and lockd sends SIGKILL
-shortly before the deadline. Only "lockd break --now" frees the lock while the
-command may still be running.
+After "failed" or "interrupted", check for unfinished work. If that hold was
+exclusive, later --shared holds do not replace it as the previous hold.
 
-lockd cannot stop processes of another user, or processes that another service
-starts for the command. It also cannot stop the command's descendants if lockd
-and its helper process, lock-guardian, are both killed or suspended.
+lockd exits with the command's exit code, or with one of these:
+  69        The cluster is unavailable
+  75        The lock was not acquired; -E changes this code
+  76        The lock was lost or broken, or --at-most has passed
+  77        The access rules deny the request
+  126, 127  The command is not executable, or was not found
 
-lockd forwards the signals that it receives to the command's process group. A
-second SIGINT (Ctrl-C) kills the command. If lockd itself is killed, the command
-is killed too.
-
-If a signal or timeout(1) ends the command, the lock stays held until its
-descendants have exited too. Those that did not receive the signal get SIGTERM
-within --stop-time. Daemons keep running, unless they were started before lockd
-received SIGTERM or SIGINT.
-
-On macOS and FreeBSD, lockd stops and waits for only the processes in the
-command's process group. Windows has no SIGTERM, so there lockd kills the
-command and its descendants at once, and has no helper process.
-
-The command receives the fencing token in the environment variable LOCKD_TOKEN.
-Send the token with every write to the resource that the lock protects. With
---slots, LOCKD_SLOT is the slot number, starting at 0. lockd also sets
-LOCKD_LOCK, LOCKD_SESSION, LOCKD_ENDPOINTS, LOCKD_TTL_MS and TRACEPARENT.
-
-The release records the command's exit code and its outcome: "succeeded" for
-exit code 0, "interrupted" if lockd or a signal stopped it, and otherwise
-"failed". "lockd history" lists them.
-
-LOCKD_PREVIOUS_OUTCOME is the outcome of the previous hold, or "unknown". After
-"failed" or "interrupted", check for unfinished work. LOCKD_PREVIOUS_TOKEN and
-LOCKD_PREVIOUS_EXIT_CODE are its token and exit code. LOCKD_PREVIOUS is the
-reason why it ended: "released", "closed", "handed on", "broken", "expired",
-"forgotten" (in a restore) or "unknown". An exclusive hold with unfinished work
-remains the previous hold until another exclusive hold ends.
-
-Other clients see the holder's --identity and the command's base name, but never
-its arguments.
+` + limitHelp + `
+With --retry-failed, connecting may take all of --wait, or else of --at-least.
 
 Without a command, lockd prints the token and holds the lock until it receives
-SIGINT or SIGTERM. It can report a loss after the lock has a new holder, so use
-a command or --for to protect work.
+SIGINT or SIGTERM. It then has no process to stop after a loss, and may report
+the loss after the lock has a new holder. To protect work, use a command.
 
-To hold a lock for the rest of a shell script, use --for $$. lockd prints the
-token and returns, and a background process holds the lock until the script
-exits. If the script exports the token as LOCKD_TOKEN, the lock stays held until
-the processes that inherit it have exited too. To release the lock earlier, send
-SIGTERM, SIGINT, SIGHUP or SIGQUIT to the background process alone, whose PID
-"lockd show" lists. The release follows after half a second.
+With --for $$, lockd prints the token and returns, and a background process
+holds the lock until the script exits. To release the lock earlier, send SIGTERM
+to that process alone, whose PID "lockd show" lists. The release follows after
+half a second. If that process is killed instead, the script continues without
+the lock, so prefer to run the script as the command.
 
---for is best effort for any process that outlives its parent; for a guarantee,
-run the script as the command. If the background process is killed or suspended,
-the script keeps running without the lock. Only on Linux does --for cover
-descendants. Windows does not support --for.
+Other clients see the command's base name, but never its arguments.
 
-If OTEL_EXPORTER_OTLP_ENDPOINT is set, lockd exports one trace with the wait and
-the hold. The command can add its own spans through TRACEPARENT and TRACESTATE.
-
-` + limitHelp + ` With --retry-failed,
-connecting may take all of --wait, or else of --at-least.
-
-lockd normally exits with the command's exit code. The exit code is 75 if the
-lock was not acquired, and 76 if the lock was lost while the command was
-running or --at-most has passed.
+docs/cron.md has recipes, the processes that lockd cannot stop, and the limits
+of --for. docs/install.md has the differences on macOS, FreeBSD and Windows.
 
 Examples:
 lockd lock jobs/nightly -- ./nightly.sh --full
+lockd lock db/migrate --wait 30s -- ./migrate.sh        # give up after 30s
 lockd lock cache --try -E 0 -- ./refresh.sh             # skip if held
 lockd lock jobs/mail --at-least 50s -n -- ./mail.sh     # one run per minute
 lockd lock gpu --slots 4 --wait 10m -- ./train.sh       # semaphore

@@ -29,14 +29,19 @@ const setupHelp = `Generates the files for a cluster with mutual TLS (mTLS), gos
 access rules and an audit log. It writes only local files: a CA, a client
 certificate and a web UI credential for the identity "admin", and an archive
 NAME.tar for each node. Extract each archive as root into /etc/lockd on its host
-and start the systemd unit. The archives create a cluster once, within seven
-days. Afterward, empty nodes wait for a cluster or for "lockd cluster init".
+and start the systemd unit.
+
+The archives create a cluster only once, and only within seven days, so that
+nodes that later lose their disks cannot create a second one. If you start the
+nodes after that time, run "lockd cluster init" on one of them.
 
 IP is the address that the node listens on. Each HOST is an additional DNS name
 or IP address for its certificate. With --join, the nodes are added to a running
-cluster, using the CA, gossip.key and access.yaml in --dir. Settings that you
-added to the running nodes, such as protect_quorum, are not in the archives. Add
-them to each new node before you start it.
+cluster, using the CA, gossip.key and access.yaml in --dir.
+
+setup does not read the running nodes, so a new archive lacks the settings that
+you added to them, such as protect_quorum. Add those settings to each new node
+before you start it.
 
 Examples:
 lockd setup n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3
