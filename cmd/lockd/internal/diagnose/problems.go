@@ -197,7 +197,8 @@ var (
 	HTTPNotReported = &Problem{
 		Code:   exit.Unavailable,
 		Format: "%s does not report its HTTP port, and the default port is unusable",
-		Cause:  "The node's status has no HTTP address, and its HTTP port is on loopback or is not 7403.",
+		Cause: "The node's status has no HTTP address, so the command tried port 7403. The node's HTTP port has " +
+			"another number, or listens only on loopback.",
 		Remedy: "run the command on the host of a node, or specify the port with --http HOST:PORT",
 	}
 	WrongNode = &Problem{
@@ -233,30 +234,32 @@ var (
 	Removed = &Problem{
 		Code:   exit.Unavailable,
 		Format: lockd.RemovedText,
-		Cause: "The node was removed with `lockd cluster remove` or replaced by autopilot. " +
+		Cause: "The node was removed with `lockd cluster remove` or replaced by " +
+			"[autopilot](operations.md#autopilot). " +
 			"Recovering it would create a second cluster that grants the same locks.",
 		Remedy: "stop the node and do not recover it; it can rejoin as a new node with an empty data directory",
 	}
 	Embargo = &Problem{
 		Code:   exit.Unavailable,
 		Format: "%s was not granted: the cluster was restored and grants no locks yet",
-		Cause: "The cluster is in the embargo that follows a restore: it waits for the locks of the old cluster to " +
-			"expire.",
+		Cause: "The cluster is in the [embargo](backup.md#grant-embargo) that follows a restore: it waits for the " +
+			"locks of the old cluster to expire.",
 		Remedy: "lockd status shows the remaining time; if all old holders have stopped, " +
 			"run lockd cluster end-wait to start granting locks now",
 	}
 	NoResult = &Problem{
 		Code:   exit.Unavailable,
 		Format: "%s not acquired: the cluster did not respond in time",
-		Cause: "An outage or overload outlasted the limit of --try or --wait. If the cluster has granted the request " +
-			"and missed its cancellation, the hold lasts until its TTL and any --at-least have passed.",
+		Cause: "The cluster was down or overloaded for longer than `--try` or `--wait` allows, so the command did " +
+			"not run. If the cluster granted the request late and missed its cancellation, the lock stays held " +
+			"until its TTL and any `--at-least` have passed. `lockd break` ends such a hold.",
 		Remedy: "check the cluster with lockd status, or retry with a longer --timeout",
 	}
 	NoLongerHeld = &Problem{
 		Code:   exit.NotAcquired,
 		Format: "timed out waiting for %s (currently free)",
-		Cause: "The holder released the lock just after the timeout, or the cluster is in the embargo that follows " +
-			"a restore.",
+		Cause: "The holder released the lock just after the timeout, or the cluster is in the " +
+			"[embargo](backup.md#grant-embargo) that follows a restore.",
 		Remedy: "retry; after a restore, lockd cluster status shows when locks will be granted again",
 	}
 )
