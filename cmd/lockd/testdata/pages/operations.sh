@@ -40,6 +40,13 @@ run_with "$id" "$(key_ids | grep -v "$old")" {{security: keyring use}}
 install_all next.key gossip.key
 run_with "$id" "$old" {{security: keyring remove}}
 
+# The page starts with the procedures for an outage, and saves the backup last.
+recover={{backup: cluster recover}}
+inspect={{backup: snapshot inspect}}
+restore_directory={{backup: restore /var/lib/lockd}}
+check_embargo={{backup: grants_in_ms}}
+end_embargo={{backup: end-wait}}
+
 lockd lease acquire saved --ttl 1h
 run {{backup: snapshot save}}
 await lockd cluster health
@@ -48,15 +55,22 @@ run {{operations: cluster remove}}
 for n in n1 n2; do ssh root@$n systemctl disable --now lockd; done
 export LOCKD_ENDPOINTS=10.0.0.1
 echo lockd >&4
-run {{backup: cluster recover}} <&5
+run "$recover" <&5
+grep "recovered .* as node n1 of a new cluster" "$out"
 ssh root@n1 systemctl start lockd
 ssh root@n1 systemctl disable --now lockd
 # These machines have no installed unit that supplies the name.
-sudo lockd snapshot restore lockd.snap --name n1 --data-dir /var/lib/lockd --replace
+export LOCKD_NAME=n1
+run "$restore_directory"
+grep 'restored .* as node n1 of a new cluster "lockd" with 1 lock' "$out"
+run "$inspect"
+grep '^file .*verified$' "$out"
+sudo lockd snapshot restore lockd.snap --data-dir /var/lib/lockd --replace
+unset LOCKD_NAME
 ssh root@n1 'cat >>/etc/lockd/lockd.yaml' <{{sites: zone:}}
 ssh root@n1 systemctl start lockd
-await run {{backup: grants_in_ms}}
-run {{backup: end-wait}}
+await run "$check_embargo"
+run "$end_embargo"
 lockd lock jobs/first -- true
 prints '1 held' lockd show saved
 await prints frankfurt lockd cluster health -o json

@@ -110,13 +110,11 @@ rebuild_host() {
 # start_new_cluster completes a restore or recovery on host 1, and checks the lease of hold_lease.
 start_new_cluster() {
 	local n
-	on 1 'systemctl enable --now lockd'
-	for n in 2 3; do
-		run_block backup.md#empty-a-data-directory on "$n"
-		on "$n" 'systemctl enable --now lockd'
-	done
-	run_block operations.md#check-the-nodes admin
 	run_block backup.md#start-the-new-cluster admin
+	for n in 2 3; do run_block backup.md#empty-a-data-directory on "$n"; done
+	run_block backup.md#start-the-new-cluster:2 admin
+	run_block operations.md#check-the-nodes admin
+	run_block backup.md#start-the-new-cluster:3 admin
 	expect_lease admin
 	run_block backup.md#end-the-embargo-early admin
 	admin "lockd lock jobs/after -- sh -c 'test \$LOCKD_TOKEN -gt $lease_token'"
