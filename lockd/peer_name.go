@@ -56,8 +56,9 @@ func (h peerNameHandler) WithGroup(name string) slog.Handler {
 }
 
 // replaceID returns a with the node's name if a refers to a node by its ID, and otherwise a itself.
+// The key "node" is left alone, because messages about admission report an ID under it on purpose.
 func (h peerNameHandler) replaceID(a slog.Attr) slog.Attr {
-	if !slices.Contains([]string{"peer", "node", "leader", "from", "to"}, a.Key) {
+	if !slices.Contains([]string{"peer", "leader", "from", "to"}, a.Key) {
 		return a
 	}
 	var id raft.PeerID

@@ -165,7 +165,7 @@ func (n *Node) admit(ctx context.Context, s raft.Status, p raft.Peer) error {
 	if _, err := n.Raft.Reconfigure(ctx, s.Config.Index, next); err != nil {
 		return err
 	}
-	n.Logger.Info("added a node to the cluster as a learner", slog.String("id", p.ID.String()),
+	n.Logger.Info("added a node to the cluster as a learner", slog.String("node", p.ID.String()),
 		slog.String("name", name), slog.String("raft", p.Address))
 	return nil
 }
@@ -231,6 +231,6 @@ func (n *Node) removePredecessor(ctx context.Context, s raft.Status, old raft.Pe
 		return fmt.Errorf("remove the previous %s: %w", name, err)
 	}
 	n.Logger.Warn("removed a silent member that a new node replaces", slog.String("name", name),
-		slog.String("id", old.ID.String()), slog.String("raft", old.Address))
+		slog.String("node", old.ID.String()), slog.String("raft", old.Address))
 	return errAdmissionPending
 }
