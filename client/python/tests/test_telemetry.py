@@ -1,6 +1,8 @@
 import asyncio
+import runpy
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager
+from pathlib import Path
 from typing import Any
 from unittest import mock
 
@@ -101,6 +103,13 @@ class TelemetryTest(ClientTest):
         want = {"lockd.lock.name": self.name, "lockd.lock.names": names, "lockd.token": lock.token}
         self.assertLessEqual({**want, "lockd.outcome": "failed"}.items(), (hold.attributes or {}).items())
         self.assertEqual(hold.status.description, "failed")
+
+    def test_example_records_one_trace(self) -> None:
+        with mock.patch("signal.signal"), mock.patch("sys.stdout"):
+            runpy.run_path(str(Path(__file__).parents[3] / "examples" / "tracing" / "app.py"))
+        job, wait, hold, work = recorder.spans
+        self.assertEqual((wait.name, hold.name), ("lockd.lock.wait", "lockd.lock.hold"))
+        self.assertEqual((wait.parent, hold.parent, work.parent), (job.context, job.context, hold.context))
 
     def test_async_job_and_taken_lease_are_children_of_their_holds(self) -> None:
         @lockd.run_once(self.name, at_least=600, client=self.client)

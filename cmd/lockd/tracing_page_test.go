@@ -18,6 +18,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/internal/observability/telemetry/otlptest"
 	"github.com/lockd/lockd/internal/test/docgen"
+	"github.com/lockd/lockd/internal/test/prereq"
 	"github.com/lockd/lockd/internal/test/tier"
 )
 
@@ -38,15 +39,35 @@ func asScript(t *testing.T, p *clitest.Process, script string) *clitest.Process 
 	return p
 }
 
-// TestTracingRecipeOnMonitoringPage runs the commands in docs/monitoring.md with only the addresses
-// changed, and compares the resulting trace with the example on that page.
-func TestTracingRecipeOnMonitoringPage(t *testing.T) {
+// TestConsoleTraceOnTracingPage runs the first example in docs/tracing.md.
+func TestConsoleTraceOnTracingPage(t *testing.T) {
+	tier.System(t)
+	clitest.SkipIfShort(t)
+	t.Parallel()
+	if _, err := exec.LookPath("jq"); err != nil {
+		prereq.Missing(t, "this test requires jq")
+	}
+	block := docgen.Examples(t, clitest.DocPath(t, "tracing.md"))[0]
+	step := block.Steps()[0]
+	job := asScript(t, clitest.NewProcess(t, clitest.StartServer(t)).WithTelemetryEnv(), step.Text).Start()
+	code := job.ExitCode()
+	mask := func(text string) string {
+		return regexp.MustCompile(`\d\d:\d\d:\S+`).ReplaceAllString(strings.TrimSpace(text), "TIME")
+	}
+	if got := job.OutBuf.String(); code != 0 || mask(got) != mask(step.Output) {
+		t.Errorf("got exit code %d, stderr %q and output\n%s\nwant\n%s", code, job.ErrBuf.String(), got, step.Output)
+	}
+}
+
+// TestTracingRecipe runs the commands in docs/tracing.md with only the addresses changed, and
+// compares the resulting trace with the example on that page.
+func TestTracingRecipe(t *testing.T) {
 	tier.System(t)
 	clitest.SkipIfShort(t)
 	t.Parallel()
 	receiver := otlptest.Start(t)
 	var scripts []string
-	for _, block := range docgen.Examples(t, clitest.DocPath(t, "monitoring.md")) {
+	for _, block := range docgen.Examples(t, clitest.DocPath(t, "tracing.md")) {
 		before, after, ok := strings.Cut(block.Text, "http://127.0.0.1:4318")
 		if !ok {
 			t.Fatalf("the block at line %d lacks the collector's address", block.Line)
@@ -79,7 +100,7 @@ func TestTracingRecipeOnMonitoringPage(t *testing.T) {
 	}
 	text := fmt.Sprintf("```text\ntrace %s\nstart ms  took ms\n%s```\n",
 		root.TraceID, formatSpanTree(spans, root, root.Start, ""))
-	docgen.Check(t, clitest.DocPath(t, "monitoring.md"), "trace", text, normalizeSpanTree)
+	docgen.Check(t, clitest.DocPath(t, "tracing.md"), "trace", text, normalizeSpanTree)
 }
 
 // formatSpanTree returns one line for span and for each of its descendants.
