@@ -127,7 +127,8 @@ class RecordedWait implements WaitSpan {
     const record = async (): Promise<void> => {
       if (!this.#span?.isRecording()) return;
       this.#span.setAttribute("lockd.queue.ahead", ahead);
-      this.#holders = await readHolders();
+      const { trace, context } = this.#recorder.api;
+      this.#holders = await context.with(trace.setSpan(context.active(), this.#span), readHolders);
     };
     callLater(() => record().catch(ignore));
   }

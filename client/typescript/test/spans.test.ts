@@ -12,6 +12,7 @@ import { Commands } from "../src/commands.js";
 import { Context as LockdContext } from "../src/context.js";
 import type { Lock } from "../src/lock.js";
 import { runOnce } from "../src/run-once.js";
+import { Transport } from "../src/transport.js";
 import { Fields, Type } from "../src/wire.js";
 
 const TTL = 600_000;
@@ -116,6 +117,21 @@ for (const wrapper of ["withLock", "runOnce"]) {
   });
 }
 
+test("the example records one trace", async (t) => {
+  const spans: ReadableSpan[] = [];
+  recordSpans(t, (span) => spans.push(span));
+  t.mock.method(console, "log", ignore);
+  t.mock.method(process, "once", () => process);
+  await import(new URL("../../../examples/tracing/main.js", import.meta.url).href);
+  const parentOf = (span: ReadableSpan) => spans.find((other) => idOf(other) === span.parentSpanContext?.spanId);
+  assert.deepEqual(Object.fromEntries(spans.map((span) => [span.name, parentOf(span)?.name])), {
+    "nightly job": undefined,
+    [WAIT]: "nightly job",
+    [HOLD]: "nightly job",
+    "write report": HOLD,
+  });
+});
+
 test("a wait links to the span of every hold that blocked it", async (t) => {
   const find = recordSpans(t);
   await using client = new Client({ ttl: TTL });
@@ -168,6 +184,27 @@ test("a canceled wait links to the requests of the holders at its start", async 
     find(WAIT).links.map((link) => [link.context.spanId, link.attributes]),
     [[idOf(find(WAIT, holder.token)), { "lockd.link": "blocked_by", "lockd.token": holder.token }]],
   );
+});
+
+test("the query for the holders is a child of the wait, and the release a child of the caller", async (t) => {
+  const find = recordSpans(t);
+  await using client = new Client({ ttl: TTL });
+  const holder = await client.lock(t.name);
+  const request = t.mock.method(Transport.prototype, "request");
+  const parentOf = (type: number) =>
+    request.mock.calls
+      .findLast((call) => call.arguments[0]?.type === type)
+      ?.arguments[0]?.trace?.toString("hex", 16, 24);
+  const token = await trace.getTracer("test").startActiveSpan("caller", async (caller) => {
+    const { granted } = await enqueue(client, t.name);
+    await setImmediate();
+    await holder.release();
+    const lock = await granted;
+    await lock.release();
+    caller.end();
+    return lock.token;
+  });
+  assert.deepEqual([parentOf(Type.Get), parentOf(Type.Release)], [idOf(find(WAIT, token)), idOf(find("caller"))]);
 });
 
 test("a span processor runs after the release", async (t) => {
