@@ -5,12 +5,11 @@
 import io.github.lockd.Election;
 import io.github.lockd.LockdClient;
 import io.github.lockd.Value;
-import java.time.Duration;
 
 public class Main {
     public static void main(String[] args) throws InterruptedException {
         String name = args.length > 0 ? args[0] : "worker";
-        LockdClient client = LockdClient.builder().identity(name).ttl(Duration.ofSeconds(10)).build();
+        LockdClient client = LockdClient.builder().identity(name).build();
         // On SIGTERM or Ctrl-C, resign so that a standby takes over.
         Runtime.getRuntime().addShutdownHook(new Thread(client::shutdown));
         Election election = client.getElection("scheduler").value(Value.of(name + ".example.org:8080"));

@@ -1,7 +1,7 @@
 // Elect uses leader election to keep one replica active. Start it several times, then kill the
 // leader.
 //
-//	go run ./examples/elect -endpoints 127.0.0.1:7400 -name worker-a
+//	LOCKD_ENDPOINTS=127.0.0.1:7400 go run ./examples/elect -name worker-a
 package main
 
 import (
@@ -11,7 +11,6 @@ import (
 	"io"
 	"os"
 	"os/signal"
-	"strings"
 	"syscall"
 	"time"
 
@@ -19,12 +18,11 @@ import (
 )
 
 func main() {
-	endpoints := flag.String("endpoints", "127.0.0.1:7400", "comma-separated client addresses of the cluster")
 	name := flag.String("name", "worker", "name of this replica")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	if err := run(ctx, strings.Split(*endpoints, ","), *name, os.Stdout); err != nil {
+	if err := run(ctx, *name, os.Stdout); err != nil {
 		fmt.Fprintln(os.Stderr, "elect:", err)
 		os.Exit(1)
 	}
@@ -32,8 +30,13 @@ func main() {
 
 // run campaigns until ctx is canceled. The replica works while it is the leader. If it loses
 // leadership, it stops working immediately and campaigns again.
-func run(ctx context.Context, endpoints []string, name string, out io.Writer) error {
-	c, err := client.New(client.Config{Endpoints: endpoints, Identity: name, TTL: 5 * time.Second})
+func run(ctx context.Context, name string, out io.Writer) error {
+	cfg, err := client.ConfigFromEnv()
+	if err != nil {
+		return err
+	}
+	cfg.Identity = name
+	c, err := client.New(cfg)
 	if err != nil {
 		return err
 	}

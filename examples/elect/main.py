@@ -19,7 +19,7 @@ async def main(name: str) -> None:
         leadership.on_lost(lambda lost: print(f"{name} lost leadership: {lost}", flush=True))
         await schedule(leadership.token)
 
-    async with lockd.AsyncClient(identity=name, ttl=10) as client:
+    async with lockd.AsyncClient(identity=name) as client:
         loop = asyncio.get_running_loop()
         with contextlib.suppress(NotImplementedError):  # not supported on Windows
             loop.add_signal_handler(signal.SIGTERM, lambda: loop.create_task(client.shutdown()))

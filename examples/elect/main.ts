@@ -15,17 +15,14 @@ await client.lead("scheduler", lead, { value: `${name}.example.org:8080` });
 
 async function lead({ token, signal }: Lock): Promise<void> {
   console.log(`${name} is the leader, token ${token}`);
+  signal.addEventListener("abort", () => console.log(`${name} lost leadership: ${signal.reason}`));
   await schedule(token, signal);
-  console.log(`${name} lost leadership: ${signal.reason}`);
 }
 
-/**
- * Placeholder for the leader's work. It returns when the signal aborts, because another replica may
- * then be elected.
- */
+/** Placeholder for the leader's work. It throws when the signal aborts. */
 async function schedule(token: number, signal: AbortSignal): Promise<void> {
-  while (!signal.aborted) {
+  for (;;) {
+    await setTimeout(1000, undefined, { signal });
     console.log(`scheduling with token ${token}`);
-    await setTimeout(1000, undefined, { signal }).catch(() => {});
   }
 }

@@ -4,10 +4,12 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"os"
 	"strings"
 	"sync"
 	"testing"
 
+	"github.com/lockd/lockd/internal/test/docgen"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/internal/test/tier"
 )
@@ -26,7 +28,7 @@ func (l lineWriter) Write(b []byte) (int, error) {
 // higher token.
 func TestElect(t *testing.T) {
 	tier.System(t)
-	cluster := testcluster.Start(t, 3)
+	testcluster.Start(t, 3).Setenv()
 	output := make(lineWriter, 100)
 	cancels := map[string]context.CancelFunc{}
 	var wg sync.WaitGroup
@@ -35,7 +37,7 @@ func TestElect(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		cancels[name] = cancel
 		wg.Go(func() {
-			if err := run(ctx, cluster.Endpoints(), name, io.MultiWriter(output, t.Output())); err != nil {
+			if err := run(ctx, name, io.MultiWriter(output, t.Output())); err != nil {
 				t.Error(err)
 			}
 		})
@@ -55,4 +57,19 @@ func TestElect(t *testing.T) {
 		cancels[name]()
 	}
 	wg.Wait()
+}
+
+// TestWorkerPageQuotesPrograms checks that docs/worker.md shows the programs in this directory. The
+// tests of each client run them.
+func TestWorkerPageQuotesPrograms(t *testing.T) {
+	files := map[string]string{"go": "main.go", "python": "main.py", "ts": "main.ts", "java": "Main.java"}
+	for _, block := range docgen.Examples(t, "../../docs/worker.md") {
+		source, err := os.ReadFile(files[block.Language])
+		if err != nil {
+			t.Fatal(err)
+		}
+		if !block.IsExcerptOf(string(source)) {
+			t.Errorf("worker.md:%d: the block differs from %s", block.Line, files[block.Language])
+		}
+	}
 }

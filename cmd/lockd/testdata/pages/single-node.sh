@@ -55,6 +55,8 @@ until grep -s '. lost the job' alert.log; do lockd lease acquire jobs/nightly --
 . {{watch: route.sh}} &
 lockd elect scheduler --value web1 -- sleep 600 &
 await grep -x web1 route.log
+run {{worker: lockd leader}}
+grep -x web1 "$out"
 
 # The history does not reach back to last night.
 start_backup
