@@ -2,6 +2,7 @@
 //
 //   LOCKD_ENDPOINTS=127.0.0.1:7400 java -cp lockd-client.jar examples/mutex/Main.java
 
+import io.github.lockd.ClientClosedException;
 import io.github.lockd.Hold;
 import io.github.lockd.LockdClient;
 import io.github.lockd.WorkResult.Outcome;
@@ -11,7 +12,11 @@ public class Main {
         LockdClient client = LockdClient.create();
         // At exit or on SIGTERM, let the task finish, and then close the client.
         Runtime.getRuntime().addShutdownHook(new Thread(client::shutdown));
-        client.getLock("orders/settle").withLock(Main::settle);
+        try {
+            client.getLock("orders/settle").withLock(Main::settle);
+        } catch (ClientClosedException e) {
+            // The shutdown has ended the wait for the lock.
+        }
     }
 
     private static void settle(Hold hold) {

@@ -2,6 +2,7 @@
 //
 //   LOCKD_ENDPOINTS=127.0.0.1:7400 java -cp lockd-client.jar examples/semaphore/Main.java
 
+import io.github.lockd.ClientClosedException;
 import io.github.lockd.LockdClient;
 import io.github.lockd.NamedLock;
 import io.github.lockd.NotAcquiredException;
@@ -18,6 +19,8 @@ public class Main {
         } catch (NotAcquiredException e) {
             System.err.println("no license became available within 30 seconds");
             System.exit(1);
+        } catch (ClientClosedException e) {
+            // The shutdown has ended the wait for a license.
         }
     }
 }
