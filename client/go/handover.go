@@ -61,7 +61,8 @@ func (l *Lock) nominate(ctx context.Context, name string, to Waiter) error {
 
 // HandOver transfers an exclusive lock directly to a waiter. It calls [Lock.Nominate], waits up to
 // timeout for the nominee to become ready, and then calls [Lock.Unlock]. If the nomination fails,
-// HandOver returns its error without releasing the lock.
+// HandOver returns its error without releasing the lock. After the nomination, it releases the lock
+// even if ctx is canceled.
 func (l *Lock) HandOver(ctx context.Context, to Waiter, timeout time.Duration) error {
 	ready := make(chan struct{}, 1)
 	l.session.driver.step(func(d *driver, _ time.Duration) { d.successorReady[l.token] = ready })

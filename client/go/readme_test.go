@@ -86,6 +86,26 @@ func ExampleRetryFailed() {
 	// another run has succeeded
 }
 
+func schedule(context.Context, uint64) error {
+	fmt.Println("leading")
+	return client.ErrStop
+}
+
+func ExampleStopOnBreak() {
+	c, stop := startExampleNode()
+	defer stop()
+	ctx := context.Background()
+	err := c.RunElection(ctx, "scheduler", client.Callbacks{
+		Lead: func(ctx context.Context, l *client.Leadership) error {
+			return schedule(ctx, l.Token()) // your work, which must return when ctx is canceled
+		},
+	}, client.StopOnBreak())
+	if err != nil {
+		fmt.Println(err)
+	}
+	// Output: leading
+}
+
 func ExampleClient_Shutdown() {
 	c, stopNode := startExampleNode()
 	defer stopNode()
