@@ -41,7 +41,9 @@ class AsyncLock(BaseLock):
     """A held lock that can be used as an asynchronous context manager.
 
     If the lock is lost inside an async with block, or released by code outside the block, the task
-    that entered the block is canceled and the block raises Lost.
+    that entered the block is canceled and the block raises Lost. Tasks that the block has started
+    count as its own code. The task is canceled only once, and before Python 3.13, even wait_for and
+    TaskGroup can swallow a cancellation, so also call check before each step.
     """
 
     def __init__(self, worker: Worker, grant: Grant) -> None:

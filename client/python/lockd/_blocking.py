@@ -39,7 +39,12 @@ class Lock(BaseLock):
     """A held lock that can be used as a context manager.
 
     Leaving a with block releases the lock, unless another block is using it, and raises Lost if the
-    lock was lost in the meantime. The release reports whether the block raised an exception.
+    lock was lost in the meantime. If the block raises its own exception after a loss, that
+    exception is kept, and the lost attribute has the loss.
+
+    The release reports whether the block raised an exception. sys.exit(0) counts as a return, and
+    SystemExit and CalledProcessError supply an exit code. An exit from a signal handler,
+    GreenletExit and GeneratorExit count as interruptions.
     """
 
     def __enter__(self) -> Self:
@@ -96,7 +101,22 @@ class Lock(BaseLock):
         return not self.held
 
     def on_lost(self, callback: Callable[[Lost], object] | Callable[[], object]) -> None:
-        """Run callback in a new thread when the lock is lost, or immediately if it already is."""
+        """Run callback in a new thread when the lock is lost, or immediately if it already is.
+
+        The callback may be async, and receives the error if it has any parameter, even an optional
+        one. A release or takeover by the same client is not a loss.
+
+        An exit can cut the callback short, so also stop the work in a finally clause. If there may
+        be child processes, the exit gives the callbacks of running blocks one second. A callback
+        that calls os._exit in that time replaces the exit status.
+
+        Unlike check, which is always on time, the callback and wait_ended can be late:
+
+        - By seconds, if thousands of holds end at once or busy threads compete for the GIL.
+        - By up to 0.5 seconds after the process resumes, or native code releases the GIL.
+        - While a finalizer blocks one of the client's threads, or a greenlet blocks its hub.
+        - If no thread can be started, because callbacks then run one at a time.
+        """
         if not check_callback("callback", callback):
             return
         notify = with_error_parameter(callback)
@@ -142,7 +162,9 @@ class LeasedLock(Lock, BaseLease):
     def renew(self, ttl: Duration) -> None:
         """Extend the lease to ttl from now. A renewal never shortens a lease.
 
-        Raises Lost or NotHeld if the lease has ended.
+        Raises Lost or NotHeld if the lease has ended. During a break, a renewal that ends within
+        the grace period sets breaking. A longer one raises Rejected with code 23, and a late one
+        raises NotHeld. The error's __cause__ is a Broken if the node has the details.
         """
         self._renew(ttl).result()
 
@@ -199,7 +221,26 @@ class Watch(Generic[T]):
 
 
 class Client(BaseClient):
-    """A blocking client for a lockd cluster. It is thread-safe."""
+    """A blocking client for a lockd cluster. It is thread-safe.
+
+    Returned durations are in seconds. These limits also apply to AsyncClient:
+
+    - Garbage collection of a client releases nothing, because a program may rely on a lock that it
+      no longer refers to. After os._exit, the locks of an open client expire.
+    - If a cancellation, SystemExit or Ctrl-C ends the client's with block, other threads or
+      greenlets may still be working. If there are any, unreleased locks therefore stay held until
+      their release, the exit or their expiry.
+    - Ctrl-C inside the client's own code can leave a lock held until close.
+    - A finalizer can run on one of the client's threads, where a call cannot wait for a response.
+      It raises Unavailable, but a release or close continues. A finalizer that blocks there can
+      stop the keepalives, as can a system CA directory that hangs.
+    - gevent.wait() waits for a held lock only if it has a callback.
+
+    Log handlers, OpenTelemetry, callbacks, certificate files and name lookups delay neither a loss
+    nor keepalives. A slow lookup falls back to the previous addresses. Logs and spans each have a
+    thread with a queue of 4,096 items, for which a call waits at most 0.2 seconds. The exit waits
+    up to 1 second for logs and 2 for spans.
+    """
 
     def __enter__(self) -> Self:
         return self
@@ -219,7 +260,8 @@ class Client(BaseClient):
         lock stays unavailable until its release, the end of the process, or its expiry.
 
         In a signal handler or a lock's block, the call only starts the shutdown and returns False.
-        The end of the client's with block, another call, or the exit then waits for it.
+        The end of the client's with block, another call, or the exit then waits for it. Only the
+        exit does not wait for the main thread's unreleased locks.
         """
         worker = self._start_shutdown(timeout)
         if worker.is_blocked_by_caller():
@@ -261,7 +303,11 @@ class Client(BaseClient):
         return self._acquire(LeasedLock, names, options, read_lease_ttl(ttl))
 
     def renew_lease(self, ref: str, ttl: Duration) -> LeasedLock:
-        """Renew the lease identified by ref and return it."""
+        """Renew the lease identified by ref and return it.
+
+        If another client acquired the lease, previous is known only for one exclusive name, and
+        floor is 1 unless the access rules let this client read the lock.
+        """
         return LeasedLock(self._worker, self._renew_lease(ref, ttl).result())
 
     def take_lease(self, ref: str, ttl: Duration) -> LeasedLock:
@@ -279,7 +325,8 @@ class Client(BaseClient):
     ) -> None:
         """Release the lease identified by ref, like LeasedLock.release.
 
-        Raises NotHeld if the lease has ended.
+        Raises NotHeld if the lease has ended. Like take_lease, the call ends this client's own hold
+        of the lease even if it fails. An unanswered call can be repeated, but renew then fails.
         """
         self._release_lease(ref, after, outcome, exit_code, message).result()
 
@@ -442,7 +489,8 @@ class Client(BaseClient):
     def observe(self, name: str) -> Watch[Holder | None]:
         """Return an iterator that yields the current leader, then each new leader or value.
 
-        The iterator yields None when the election has no leader.
+        The iterator yields None when the election has no leader. A finished hold that remains only
+        because of at_least is not a leader, but a running iterator reports that only at its end.
         """
         return Watch(self._observe(name))
 

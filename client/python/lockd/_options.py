@@ -40,7 +40,10 @@ class LockOptions(TypedDict, total=False):
     """Options for acquiring a lock."""
 
     wait: Duration | None
-    """Maximum time to wait before raising NotAcquired. 0 means do not wait. Default: no limit."""
+    """Maximum time to wait before raising NotAcquired.
+
+    0 or False does not wait. True, like the default, has no limit.
+    """
     timeout: Duration | None
     """Maximum time for the whole call, even in an outage. It raises NotAcquired or Unavailable."""
     shared: bool
@@ -78,9 +81,17 @@ class LockOptions(TypedDict, total=False):
     expect_every: Duration | None
     """Make the lock a job that should succeed once in this interval, from 1 second to 366 days."""
     prepare: Callable[[], object] | None
-    """Function to call if the holder nominates this request. See Lock.hand_over."""
+    """Function to call if the holder nominates this request. See Lock.hand_over.
+
+    It runs in a new thread. With AsyncClient, it runs in the event loop, may be async, and is
+    canceled if the request fails. If it raises, the client logs the exception, and the holder waits
+    until its timeout.
+    """
     background_release: bool
-    """Return from the release without waiting. Others may find the lock held for a round trip."""
+    """Return from the release without waiting. Others may find the lock held for a round trip.
+
+    The option has no effect on a re-entered lock.
+    """
 
 
 class CampaignOptions(TypedDict, total=False):

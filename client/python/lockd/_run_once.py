@@ -87,7 +87,8 @@ def run_once(
             counts from the call instead of the start of the run.
         wait: How long a call stands by while the job runs elsewhere. It runs the job if that run
             fails, and returns None after a success or this time. A shutdown of the client raises
-            Closed. Requires retry_failed. Default: the call does not wait.
+            Closed, as does the program's exit for a call in a ThreadPoolExecutor. Requires
+            retry_failed. Default: the call does not wait.
         at_most: The time after which a run loses its lock with TimeLimit. See LockOptions.
         expect_every: The interval in which the job should succeed, for "lockd jobs" and alerts.
         timeout: How long a call waits for the cluster, in addition to wait. It must be shorter than

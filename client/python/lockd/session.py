@@ -35,7 +35,9 @@ _LOCK_FIELDS = ("name", "limit", "held", "queue", "floor", "newest", "last", "ho
 class Session:
     """A session that is kept alive until it is closed or lost.
 
-    The methods block and are thread-safe. After the session ends, they raise Lost.
+    The methods block and are thread-safe. After the session ends, they raise Lost, and the session
+    is not reopened. A break ends only one hold, so check Hold.revoked as well as valid. A Session
+    reports no outcomes.
     """
 
     def __init__(

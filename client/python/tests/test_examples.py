@@ -80,12 +80,19 @@ class ExamplesTest(ClientTest):
         self.assertRegex(self.read_line(process, ""), "jobs/a ended: .*; 0 jobs running")
 
     def test_readme(self) -> None:
-        programs = [program for program in README_PROGRAMS if "SIGTERM" not in program]
+        programs = [program for program in README_PROGRAMS if "jobs/nightly" in program]
         self.assertEqual(len(programs), 2)
         for program in programs:
             self.assertRegex(
                 subprocess.check_output([sys.executable, "-Bc", program], cwd=PACKAGE, text=True), r"token \d+"
             )
+
+    def test_readme_subprocess_is_killed_at_a_loss(self) -> None:
+        (program,) = (program for program in README_PROGRAMS if "subprocess" in program)
+        # The line shows that the block is running. An earlier loss would keep it from starting.
+        process = self.start_python("-uc", program.replace("    try:", "    print(lock.token)\n    try:"))
+        break_hold("backups/db", int(self.read_line(process, "")), grace=0)
+        self.assertEqual(self.read_line(process, ""), f"exit status {-signal.SIGKILL}")
 
     def test_readme_watch(self) -> None:
         (fragment,) = (block for block in README_BLOCKS if block not in README_PROGRAMS)

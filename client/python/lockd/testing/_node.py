@@ -101,7 +101,7 @@ class Node:
         When the call returns, a holder in this process has lost the lock, with the error Broken,
         and the node has freed it. After disconnect, the holder's whole session ends with Lost
         instead, as it would after its TTL. The minimum hold of a finished job also counts, so
-        the job can run again.
+        the job can run again. A holder in a subprocess can lose its hold before the grant arrives.
 
         Raises AssertionError if the code under test does not hold the lock within timeout. The call
         blocks, so use alose if the holder is an asyncio task.
