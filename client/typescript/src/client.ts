@@ -61,6 +61,29 @@ export interface GetOptions extends CallOptions {
 /**
  * A client for a lockd cluster. It connects on the first call, uses one session at a time, and
  * keeps the process alive until it is closed.
+ *
+ * Keepalives run in the event loop. Callbacks, span processors, warning listeners, thousands of
+ * simultaneous calls and writes to a stalled terminal, pipe or file can all delay them. The client
+ * has two sources of delay itself:
+ *
+ * - Node.js writes warnings synchronously, so a full pipe on standard error delays abort listeners
+ *   during an outage. To prevent this, pass --disable-warning=LockdWarning (--no-warnings before
+ *   Node.js 20.11). Listeners for the "warning" event still run.
+ * - Node.js parses certificates for each new client, each run of `runOnce` and each change of the
+ *   files. That can take a second for an encrypted key or a large CA bundle.
+ *
+ * Only the constructor reads files synchronously. If a reload or a DNS lookup takes more than
+ * 250 ms, the connection uses the previous result.
+ *
+ * An exit frees the locks, even after an uncaught exception. They expire instead if Deno ends with
+ * an uncaught exception, and can expire if a process with worker threads exits right after a
+ * request over TLS. Await `shutdown` before such an exit.
+ *
+ * An unknown option causes a warning. It fails with `invalid` if ignoring it could select another
+ * cluster, omit TLS or weaken a lock, as with `host` in place of `endpoints`. Some calls, such as
+ * `breakLock`, reject every unknown option. The constructor and the calls can share one options
+ * object, but the constructor sets no defaults for calls. Outside such an object, `timeout` in a
+ * lock request is read as `wait`.
  */
 export class Client implements AsyncDisposable {
   readonly #contexts: ContextSelector;
@@ -108,7 +131,8 @@ export class Client implements AsyncDisposable {
   /**
    * Runs `work` while holding a lock, and then releases the lock. It rejects if the lock was lost
    * or the client was closed while `work` ran. The release reports whether `work` succeeded, failed
-   * or was interrupted.
+   * or was interrupted. An AbortError or the reason of a signal counts as an interruption, and an
+   * error of node:child_process supplies the exit code.
    *
    * An error from `work` takes precedence over a loss. That includes the AbortError with which many
    * APIs of Node.js reject when the signal of the lock aborts. Its `cause` is the LockLostError.
@@ -144,7 +168,10 @@ export class Client implements AsyncDisposable {
     return await new Acquisition(this.#context, names, checked).lease(checked.ttl);
   }
 
-  /** Renews the lease identified by `ref` and returns it. The token does not change. */
+  /**
+   * Renews the lease identified by `ref` and returns it. The token does not change. The previous
+   * hold of the result may be `unknown`.
+   */
   async renewLease(ref: string, options: CallOptions & { ttl: Duration }, ...extra: never[]): Promise<Lease> {
     const { ttl, signal } = this.#options.check(signatures.RENEW_LEASE, options, extra);
     return await renewLease(this.#context, parseRef(ref), checkLeaseTTL(ttl), signal);
@@ -152,7 +179,8 @@ export class Client implements AsyncDisposable {
 
   /**
    * Takes over a lease. The new lease has a new token and reference. An aborted or timed-out call
-   * may have succeeded, so retry it to obtain the result.
+   * may have succeeded, so retry it on the same client to obtain the result. Like a release, the
+   * call first ends this client's own hold of the lease, and permanently if it is unanswered.
    */
   async takeLease(ref: string, options: CallOptions & { ttl: Duration }, ...extra: never[]): Promise<Lease> {
     const { ttl, signal } = this.#options.check(signatures.TAKE_LEASE, options, extra);
@@ -195,9 +223,10 @@ export class Client implements AsyncDisposable {
 
   /**
    * Runs `work` whenever this client is the leader. If the leadership is lost or yielded, the signal
-   * of the lock aborts, and `work` runs again after the next election that the client wins. The same
-   * applies if `work` stops because `breaking` has aborted. If `work` otherwise returns or throws
-   * while it leads, the client reports the outcome and resigns, and the call settles in the same way.
+   * of the lock aborts, and `work` runs again after the next election that the client wins. The
+   * same applies if `work` stops because `breaking` has aborted. If `work` otherwise returns or
+   * throws while it leads, the client reports the outcome and resigns, and the call settles in the
+   * same way.
    *
    * `signal` aborts both the campaign and the signal of the current lock. So does `shutdown`, after
    * which the call resolves unless `work` fails.
@@ -230,7 +259,8 @@ export class Client implements AsyncDisposable {
 
   /**
    * Yields the current leader, and then each new leader or value. It yields undefined when there is
-   * no leader.
+   * no leader. A finished hold that remains only because of `atLeast` or a delayed release is not a
+   * leader, but the generator detects that only when it starts or resyncs.
    */
   observe(name: string, options?: CallOptions, ...extra: never[]): AsyncGenerator<Holder | undefined, void> {
     const { signal } = this.#options.check(signatures.OBSERVE, options, extra);
@@ -239,7 +269,8 @@ export class Client implements AsyncDisposable {
 
   /**
    * Yields the events of a lock in order, without duplicates. The watch starts when iteration
-   * starts. If the consumer is slow, the node buffers the events.
+   * starts, preferably on a node other than the cluster's leader. If the consumer is slow, the node
+   * buffers the events. After a `resync` event, discard any cached state.
    */
   watch(name: string, options?: WatchOptions, ...extra: never[]): AsyncGenerator<WatchEvent, void> {
     return new Watcher(this.#context, name, this.#options.check(signatures.WATCH, options, extra)).events();

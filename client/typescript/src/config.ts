@@ -32,14 +32,19 @@ export interface ClientOptions<D extends Duration = number> extends CredentialOp
   ttl?: D | undefined;
   /**
    * If set, the cluster releases the locks this long after the connection closes. It must not
-   * exceed `ttl`.
+   * exceed `ttl`, and replaces it in the validity deadline.
    */
   grace?: D | undefined;
-  /** The request timeout. It does not limit time spent waiting for a lock. Default: 30,000. */
+  /**
+   * The request timeout. Once the client has connected, it does not limit time spent waiting for a
+   * lock. Default: 30,000.
+   */
   timeout?: D | undefined;
   /**
    * A human-readable name for this client, shown as the holder. The maximum is 1024 bytes. Default:
-   * LOCKD_IDENTITY, or host:pid with a random suffix in a container.
+   * LOCKD_IDENTITY, or host:pid with a random suffix in a container. A worker thread shares the
+   * main thread's default identity and program only if that thread imported the package before it
+   * started the worker.
    */
   identity?: string | undefined;
   /**

@@ -41,6 +41,10 @@ export interface Lease extends Hold {
   /**
    * Extends the lease to `ttl` from now. A renewal never shortens a lease. `ttl` defaults
    * to the original TTL.
+   *
+   * During a break, a renewal that ends within the grace period sets `pendingBreak`. A longer one
+   * rejects with `broken`, and a late one with `not-held`. The error's `cause` is a LockBrokenError
+   * if the node has the details.
    */
   renew(options?: CallOptions & { ttl?: Duration | undefined }): Promise<void>;
   /**

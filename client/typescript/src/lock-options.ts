@@ -68,7 +68,9 @@ export interface LockOptions<D extends Duration = number> extends CallOptions {
   /**
    * Makes the release return without waiting for the cluster. Later calls of this client are
    * ordered after it, but another client can find the lock held for one more round trip. A release
-   * that fails causes a warning. Every release of a re-entered hold waits.
+   * that fails causes a warning, so the call reports only a loss that is already known. The release
+   * survives process.exit if the client is connected and has fewer than 512 commands in flight.
+   * Every release of a re-entered hold waits.
    */
   backgroundRelease?: boolean | undefined;
   /** Called once if the request has to wait, with the number of waiters ahead of it. */
@@ -83,7 +85,7 @@ export interface LockOptions<D extends Duration = number> extends CallOptions {
 
 export interface LeaseOptions<D extends Duration = number>
   extends Omit<LockOptions<D>, "reentrant" | "atLeast" | "retryFailed" | "atMost" | "backgroundRelease"> {
-  /** The duration of the lease, from 1 ms to 30 days. */
+  /** The duration of the lease, from 1 ms to 30 days. Below 1 second, use a unit, as in "250ms". */
   ttl: D;
 }
 

@@ -87,9 +87,9 @@ const running = new AsyncLocalStorage<Lock>();
  *
  * A call resolves to undefined without running the job if the job is running or has started within
  * `atLeast`. It rejects with `unavailable` if the cluster does not respond in time, and with a
- * LockLostError if the lock was lost while the job ran. As with `Client.withLock`, an error from the
- * job takes precedence, even an AbortError. The job gets its fencing token and its AbortSignal from
- * `currentLock`.
+ * LockLostError if the lock was lost while the job ran. As with `Client.withLock`, an error from
+ * the job takes precedence, even an AbortError. The job gets its fencing token and its AbortSignal
+ * from `currentLock`.
  */
 export function runOnce<This, Args extends unknown[], Result>(
   name: string | ((this: This, ...args: Args) => string),

@@ -1,3 +1,23 @@
+// The client's process warnings, which have the type LockdWarning and one of these codes:
+//
+//   LOCKD_UNREACHABLE       No node can be reached.
+//   LOCKD_CREDENTIALS       A reload has failed, or a certificate has expired.
+//   LOCKD_BRACKETS          An IPv6 endpoint appears to have a port but no brackets.
+//   LOCKD_IGNORED_OPTION    An option or variable is ignored or misnamed.
+//   LOCKD_TIME_LIMIT        A leader exceeded atMost, or atMost released the lock of running work.
+//   LOCKD_PREPARE_FAILED    A prepare callback has thrown.
+//   LOCKD_TELEMETRY_FAILED  A span processor has thrown.
+//   LOCKD_RELEASE_FAILED    A release was not confirmed.
+//   LOCKD_LEADER_FAILED     The function of lead has thrown after a loss or a yield.
+//   LOCKD_STILL_HELD        close has released open locks.
+//   LOCKD_SHUTDOWN_WAITING  Holds from lock() have delayed a shutdown for 2 seconds.
+//   LOCKD_SELF_WAIT         A request waits for a lock that its caller holds. The user of a hold
+//                           from lock() is unknown, so any unlimited request that waits 15 seconds
+//                           for one is reported.
+//   LOCKD_UNRECEIVED        No code awaits or uses a slow grant. Bun cannot detect this. To avoid
+//                           it with lock().then(...), await the chain, or read token or signal
+//                           within 2 seconds.
+
 import { performance } from "node:perf_hooks";
 
 /**

@@ -95,7 +95,9 @@ test("the programs in the READMEs work as .ts files in a CommonJS project", asyn
   const root = fileURLToPath(new URL(".", import.meta.resolve("lockd/package.json")));
   const read = (file: string) => readFileSync(join(root, file), "utf8");
   const blocks = read("client/typescript/README.md").matchAll(/```ts\n(.*?)```/gs);
-  const [first, election, ...fragments] = Array.from(blocks, (match) => match[1]);
+  const texts = Array.from(blocks, (match) => match[1] ?? "");
+  const [first, election] = texts.filter((text) => text.startsWith("async function main"));
+  const fragments = texts.filter((text) => text !== first && text !== election);
   const programs = { first, election, quickstart: read("examples/quickstart/main.ts") };
 
   // These are the files that npm init and tsc --init create.
@@ -120,7 +122,8 @@ test("the programs in the READMEs work as .ts files in a CommonJS project", asyn
   }
   // The fragments are only type-checked.
   const functions = fragments.map((fragment) => `async (client: import("lockd").Client) => {\n${fragment}};\n`);
-  const declarations = 'declare const LockdError: typeof import("lockd").LockdError, work: () => void;\n';
+  const errors = ["LockdError", "LockLostError"].map((name) => `${name}: typeof import("lockd").${name}`);
+  const declarations = `declare const ${errors.join(", ")}, work: () => void;\n`;
   writeFileSync(join(project, "fragments.ts"), declarations + functions.join(""));
   const node = async (...args: string[]) =>
     (await promisify(execFile)(process.execPath, args, { cwd: project })).stdout;

@@ -59,7 +59,8 @@ export interface TestNode extends AsyncDisposable {
    * Waits until the code under test holds the lock, lease or leadership, ends that hold and frees
    * the lock. When the call resolves, the signal of a holder in this process has aborted with a
    * LockLostError. Its code is `broken`, or `lost` while the node is disconnected. It also ends the
-   * minimum hold (`atLeast`) that a finished job has left, so that the job can run again.
+   * minimum hold (`atLeast`) that a finished job has left, so that the job can run again. A holder
+   * in a subprocess can lose its hold before the grant arrives.
    */
   lose(name: string, options?: LoseOptions): Promise<void>;
   /**
