@@ -10,7 +10,8 @@ import java.util.concurrent.CompletableFuture;
  *
  * <p>Create one client and share it. The client connects on first use, and its locks and queue
  * positions survive the failure of a node. If its session is lost, all its locks are lost, and the
- * next request opens a new session.
+ * next request opens a new session. Blocked callbacks, log handlers, tracers, DNS lookups and file
+ * reads delay neither a keepalive nor a loss.
  *
  * <p>A request that gets no response within the {@linkplain LockdClientBuilder#timeout timeout}
  * fails with {@link UnavailableException}, and one that the cluster rejects fails with {@link
