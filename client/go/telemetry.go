@@ -178,6 +178,7 @@ func nameAttributes(names []string) []attribute.KeyValue {
 type holdSpan struct {
 	trace.Span
 	encoded wire.TraceContext // nil unless the span is recorded
+	parent  wire.TraceContext
 	// isParent reports whether the work under the lock joins the trace. A leader's work does not,
 	// unless the caller has started that trace, because it can last for days.
 	isParent bool
@@ -195,9 +196,10 @@ func (t *telemetry) startHold(l *Lock) *holdSpan {
 		if !hasCallerSpan {
 			ctx = trace.ContextWithSpanContext(ctx, decodeTrace(l.req.msg.Trace).WithRemote(false))
 		}
+		parent := encodeTrace(ctx)
 		ctx, span := t.tracer.Start(ctx, "lockd.lock.hold", trace.WithTimestamp(l.grantedAt))
 		isLeader := l.req.op == opCampaign
-		started := &holdSpan{Span: span, isParent: hasCallerSpan || !isLeader}
+		started := &holdSpan{Span: span, parent: parent, isParent: hasCallerSpan || !isLeader}
 		if span.IsRecording() {
 			started.encoded = encodeTrace(ctx)
 			span.SetAttributes(append(nameAttributes(l.req.msg.Names),
@@ -208,6 +210,17 @@ func (t *telemetry) startHold(l *Lock) *holdSpan {
 		l.span.Store(started)
 	})
 	return l.span.Load()
+}
+
+// releaseTrace returns the trace context for the release of the hold that an acquire call has
+// produced. It is the parent of the hold's span, or the wait span if that span has not started.
+func (c *pendingCall) releaseTrace() wire.TraceContext {
+	if l := c.result.lock; l != nil {
+		if span := l.span.Load(); span != nil {
+			return span.parent
+		}
+	}
+	return c.acquire.msg.Trace
 }
 
 // isRecorded reports whether the end of l produces a span or a metric. If tracing is enabled, even

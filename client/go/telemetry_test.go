@@ -15,6 +15,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/lockd/lockd/client/go"
+	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
 // TestSpans checks the wait and hold spans, and the link from a waiter's span to the holder's.
@@ -179,6 +180,37 @@ func TestLeasedLockSpansShareTrace(t *testing.T) {
 		}
 		if wait, hold := spans[len(spans)-2], spans[len(spans)-1]; !hold.Parent().Equal(wait.SpanContext()) {
 			t.Errorf("%s has parent %v, want %s (%v)", hold.Name(), hold.Parent(), wait.Name(), wait.SpanContext())
+		}
+	})
+}
+
+// TestReleaseHasParentOfHold checks that the node's span of a release is a child of the caller's
+// span, as in the other clients. Without that span, it stays in the trace of the wait.
+func TestReleaseHasParentOfHold(t *testing.T) {
+	withCluster(t, 1, func(t *testing.T, env *testEnv) {
+		recorder := tracetest.NewSpanRecorder()
+		provider := sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(recorder))
+		c, p := env.newProxiedClient("a", func(c *client.Config) { c.TracerProvider = provider })
+		var got trace.SpanID
+		p.withMutex(func() {
+			p.onRequest = func(m wire.Message) (toNode, toClient []wire.Message) {
+				if release, ok := m.(*wire.Release); ok {
+					copy(got[:], release.Trace[len(trace.TraceID{}):])
+				}
+				return []wire.Message{m}, nil
+			}
+		})
+		inJob, job := provider.Tracer("test").Start(t.Context(), "job")
+		defer job.End()
+		for _, ctx := range []context.Context{inJob, t.Context()} {
+			must(t, c.WithLock(ctx, "a", func(context.Context, *client.Lock) error { return nil }))
+			spans := recorder.Ended()
+			want := spans[len(spans)-1].Parent().SpanID()
+			p.withMutex(func() {
+				if got != want {
+					t.Errorf("the release has parent %v, want that of the hold, %v", got, want)
+				}
+			})
 		}
 	})
 }

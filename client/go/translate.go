@@ -43,7 +43,7 @@ func (d *driver) requestToWire(call *pendingCall, r *clientcore.Request, id uint
 	case clientcore.OpRelease:
 		d.releaseMsg = wire.Release{
 			ID:      id,
-			Trace:   call.acquire.msg.Trace,
+			Trace:   call.releaseTrace(),
 			Request: header,
 			Name:    call.name,
 			Token:   r.Op.Token,
