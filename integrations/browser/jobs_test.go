@@ -62,6 +62,12 @@ func TestFailedJobs(t *testing.T) {
 
 	page.navigate("/history", "History")
 	page.waitForList("#holds ~ table [data-label='Blocked by'] .client", "victim")
+	// The name or ID of a control hides the form's member of that name, such as contains.
+	const shadowing = `[...document.querySelectorAll('form input')].flatMap((e) => [e.id, e.name])
+		.filter((name) => name in HTMLFormElement.prototype).join()`
+	if names := eval[string](page, shadowing); names != "" {
+		t.Errorf("the inputs %q hide members of their form", names)
+	}
 	page.click(".filters a[href*='outcome=failed&']")
 	page.waitForList("#holds ~ table tbody th", "failed, recovered, ordinary")
 	page.navigate("/history?latest=true", "History")

@@ -91,7 +91,7 @@ export function historyView(params) {
 			: h(
 					'form',
 					{ class: 'inline', onsubmit },
-					field('Name starts with', { ...textInput, id: 'prefix', value: prefix }),
+					field('Name starts with', { ...textInput, id: 'name-start', value: prefix }),
 					field('Name contains', { ...textInput, id: 'substring', value: contains }),
 					h('button', { type: 'submit', class: 'secondary' }, 'Filter'),
 				);
