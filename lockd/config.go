@@ -121,6 +121,9 @@ type Config struct {
 	// InitialCluster lists all nodes of a new cluster and must be the same on each of them. It is
 	// empty for a single node. A node with an empty data directory joins a running cluster if any
 	// listed node belongs to one. The list may change later, except for this node's own entry.
+	//
+	// Prefer Join. If all listed nodes lose their data directories, InitialCluster creates an empty
+	// cluster, which grants locks that clients still hold.
 	InitialCluster []Member
 
 	// Join lists seeds in the format of membership.ParseSeed: gossip or Raft addresses of other
