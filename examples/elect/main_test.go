@@ -59,17 +59,19 @@ func TestElect(t *testing.T) {
 	wg.Wait()
 }
 
-// TestWorkerPageQuotesPrograms checks that docs/worker.md shows the programs in this directory. The
-// tests of each client run them.
-func TestWorkerPageQuotesPrograms(t *testing.T) {
+// TestPagesQuotePrograms checks that the manual shows the programs in this directory. The tests of
+// each client run them.
+func TestPagesQuotePrograms(t *testing.T) {
 	files := map[string]string{"go": "main.go", "python": "main.py", "ts": "main.ts", "java": "Main.java"}
-	for _, block := range docgen.Examples(t, "../../docs/worker.md") {
-		source, err := os.ReadFile(files[block.Language])
-		if err != nil {
-			t.Fatal(err)
-		}
-		if !block.IsExcerptOf(string(source)) {
-			t.Errorf("worker.md:%d: the block differs from %s", block.Line, files[block.Language])
+	for _, page := range []string{"README.md", "docs/worker.md"} {
+		for _, block := range docgen.Examples(t, "../../"+page) {
+			source, err := os.ReadFile(files[block.Language])
+			if err != nil {
+				t.Fatal(err)
+			}
+			if !block.IsExcerptOf(string(source)) {
+				t.Errorf("%s:%d: the block differs from %s", page, block.Line, files[block.Language])
+			}
 		}
 	}
 }

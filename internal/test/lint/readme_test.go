@@ -40,26 +40,31 @@ func readFromRoot(t *testing.T, file string) string {
 	return string(text)
 }
 
-// TestReadmeFiguresMatchBenchmarks checks that each row of the README's performance table repeats
-// the figures of one row in the page that it links to.
+// TestReadmeFiguresMatchBenchmarks checks that each comparison in the README's performance table
+// repeats the figures of one row in the page that it links to.
 func TestReadmeFiguresMatchBenchmarks(t *testing.T) {
 	tier.System(t)
-	rows := func(file string) (rows [][3]string) {
-		// A row has a label, followed by cells that start with the figures of lockd and a
-		// reference. The reference is etcd, unless the cell names another one.
-		pattern := regexp.MustCompile(`(?m)^\|[^|]+\| ([0-9][0-9.,]*)[^|]*\| (?:([^|:]+): )?([0-9][0-9.,]*)`)
-		for _, match := range pattern.FindAllStringSubmatch(readFromRoot(t, file), -1) {
-			rows = append(rows, [3]string{match[1], cmp.Or(match[2], "etcd"), match[3]})
-		}
-		return rows
+	type comparison struct{ lockd, system, other string }
+
+	// A row has a label, followed by cells that start with the figures of lockd and a reference.
+	// The reference is etcd, unless the cell names another one.
+	result := regexp.MustCompile(`(?m)^\|[^|]+\| ([0-9][0-9.,]*)[^|]*\| (?:([^|:]+): )?([0-9][0-9.,]*)`)
+	var measured []comparison
+	for _, m := range result.FindAllStringSubmatch(readFromRoot(t, "docs/benchmarks.md"), -1) {
+		measured = append(measured, comparison{m[1], cmp.Or(m[2], "etcd"), m[3]})
 	}
-	headlines, measured := rows("README.md"), rows("docs/benchmarks.md")
-	if len(headlines) == 0 {
+
+	_, table, _ := strings.Cut(readFromRoot(t, "README.md"), "| Measurement | lockd | etcd | Redlock |\n")
+	headline := regexp.MustCompile(`(?m)^\|[^|]+\| ([0-9.,]+) \| ([0-9.,]+) \| (?:([0-9.,]+)|No \w+) \|$`)
+	rows := headline.FindAllStringSubmatch(table, -1)
+	if len(rows) == 0 {
 		t.Fatal("README.md has no performance table")
 	}
-	for _, row := range headlines {
-		if !slices.Contains(measured, row) {
-			t.Errorf("docs/benchmarks.md has no row with %s for lockd and %s for %s", row[0], row[2], row[1])
+	for _, m := range rows {
+		for _, c := range []comparison{{m[1], "etcd", m[2]}, {m[1], "Redlock", m[3]}} {
+			if c.other != "" && !slices.Contains(measured, c) {
+				t.Errorf("docs/benchmarks.md has no row with %s for lockd and %s for %s", c.lockd, c.other, c.system)
+			}
 		}
 	}
 }

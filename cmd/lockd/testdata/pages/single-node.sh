@@ -35,6 +35,13 @@ run {{stuck-lock: lockd break}}
 
 run {{README: lockd lock}}
 grep '^token [0-9]' "$out"
+elect={{README: lockd elect}}
+eval "$(cat "$elect") >leading &"
+await grep '^working with token [0-9]' leading
+kill $!
+wait $! || true
+run {{README: OTEL_TRACES_EXPORTER}}
+grep '"lockd.lock.hold"' "$out"
 run {{concepts: lease renew}}
 run {{concepts: --after}}
 run {{limits: lockd status}}

@@ -32,6 +32,19 @@ wait $a $b || true
 kill $node
 wait $node
 
+# The README's durable node keeps a lease across a restart.
+daemon={{README: --data-dir}}
+for step in 'lease acquire kept --ttl 1h' 'ls'; do
+	eval "$(cat "$daemon") &"
+	node=$!
+	await lockd health --ready
+	lockd $step >held
+	kill $node
+	wait $node
+done
+grep kept held
+rm -r held lockd-data
+
 run {{getting-started: lockd serve}}
 for i in 1 2 3; do await lockd health --http 127.0.0.1:74${i}3; done
 run {{getting-started: cluster init}}
