@@ -18,7 +18,7 @@ spec:
       containers:
         - name: scheduler
           image: scheduler:dev # must contain your application and /usr/bin/lockd
-          command: [lockd, elect, scheduler, --value, $(POD_NAME), --, /app/scheduler]
+          command: [lockd, elect, scheduler, --service, --value, $(POD_NAME), --, /app/scheduler]
           env:
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: LOCKD_ENDPOINTS, value: "lockd-0.lockd:7400,lockd-1.lockd:7400,lockd-2.lockd:7400"}
