@@ -133,7 +133,7 @@ fix: $(LINT) ## Format the source and apply automatic lint fixes
 	$(LINT) fmt
 	$(LINT) run --fix ./...
 
-# The example trace in docs/monitoring.md differs in every run, so it is regenerated separately:
+# The example trace in docs/tracing.md differs in every run, so it is regenerated separately:
 # REWRITE=1 go test ./cmd/lockd -run TestTracingRecipe
 # Two packages rewrite docs/metrics.md, hence -p=1.
 manual: ## Regenerate the generated sections of the docs
