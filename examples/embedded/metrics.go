@@ -1,6 +1,5 @@
 package main
 
-//nolint:depguard // a program that embeds a node chooses its own exporter
 import (
 	"fmt"
 
