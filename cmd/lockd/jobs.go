@@ -172,6 +172,9 @@ func describeResultWithMessage(r client.Result) string {
 }
 
 func runJobsForget(ctx context.Context, c *cmdContext) error {
+	if c.Flags.IsSet("prefix") {
+		return c.UsageErrorf("--prefix does not apply to forget; give the full name of each job")
+	}
 	names, err := c.ArgList("NAME")
 	if err != nil {
 		return err

@@ -151,7 +151,7 @@ func (c *Config) readFile(file string) []error {
 	}
 	errs := c.parseFile(file, data)
 	if len(c.sources) == 0 { // the file is the first source
-		c.warnings = append(c.warnings, file+": the file has no settings; the defaults select a single node")
+		c.warnings = append(c.warnings, file+": the file has no settings")
 	}
 	if line, message := textfile.FindPasteDamage(data); len(errs) > 0 && line > 0 {
 		return slices.Insert(errs, 0, fmt.Errorf("%s:%d: %s", file, line, message))

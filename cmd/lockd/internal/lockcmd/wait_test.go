@@ -100,13 +100,15 @@ func TestWaitStatusKeepsEstimateAt80Columns(t *testing.T) {
 func TestLongWaitExplainsTimeoutFlag(t *testing.T) {
 	tier.System(t)
 	const hint = "lockd: --timeout does not limit the wait for a lock; to give up after 2s, use --wait 2s\n"
-	for args, want := range map[string]int{"--timeout 2s": 1, "--timeout 2s --wait 2h": 0, "": 0} {
+	for args, want := range map[string]int{
+		"lock a --timeout 2s": 1, "lock a --timeout 2s --wait 2h": 0, "lock a": 0, "elect a --timeout 2s": 0,
+	} {
 		synctest.Test(t, func(t *testing.T) {
 			var buf bytes.Buffer
 			p := command.NewProgram(func(p *command.Program) []*cli.Command {
-				lock := Lock(p)
+				lock, elect := Lock(p), Elect(p)
 				lock.Action = action(p, func(ctx context.Context, c *runner) error {
-					for range 2 { // a candidate can be queued several times
+					for range 2 { // a request can be queued several times
 						stop := c.reportWait(ctx,
 							func(context.Context) (client.Explanation, error) { return client.Explanation{}, nil })
 						time.Sleep(time.Hour)
@@ -114,9 +116,10 @@ func TestLongWaitExplainsTimeoutFlag(t *testing.T) {
 					}
 					return nil
 				})
-				return []*cli.Command{lock}
+				elect.Action = lock.Action
+				return []*cli.Command{lock, elect}
 			}, nil, io.Discard, &buf)
-			code := p.Run(t.Context(), strings.Fields("lock a "+args))
+			code := p.Run(t.Context(), strings.Fields(args))
 			if got := strings.Count(buf.String(), hint); code != 0 || got != want {
 				t.Errorf("%q: got exit code %d and %d hints, want 0 and %d; stderr: %s", args, code, got, want, &buf)
 			}
