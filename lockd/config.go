@@ -214,7 +214,9 @@ type Config struct {
 	ClientTLS *tls.Config
 
 	// RaftTLS is the TLS configuration for both ends of Raft connections. If it is nil, they use
-	// plaintext.
+	// plaintext. Any peer that completes the handshake can act as a member, and CheckNode does not
+	// apply. The configuration must therefore require a certificate, and reject those of clients,
+	// for example in VerifyConnection.
 	RaftTLS *tls.Config
 
 	// PeerTLS is the client TLS configuration for connections to the client ports of other nodes.

@@ -66,7 +66,7 @@ func (p *program) watchCommand() *cli.Command {
 			"lockd watch [NAME] [flags] -- COMMAND [ARGUMENT...]",
 		Description: watchHelp,
 		Flags: []cli.Flag{
-			&cli.BoolFlag{Name: "prefix", Usage: "Treat the argument as a prefix, and watch all locks that start with it"},
+			&cli.BoolFlag{Name: "prefix", Usage: "Watch all locks whose names start with the argument"},
 			&cli.BoolFlag{Name: "current", Usage: "Start with the current holders and waiters"},
 			&cli.StringFlag{
 				Name:  "after",
