@@ -71,7 +71,8 @@ func SetCreator(cmd *locktable.Incarnate, node *nodestore.Identity) {
 }
 
 // CreatedBy reports whether node created the current incarnation of t. It returns false if lockd
-// 0.2.0 or earlier created it.
+// 0.2.0 or earlier created it. After a restore by those releases, "lockd serve --no-wait" therefore
+// has no effect, and only "lockd cluster end-wait" ends the embargo.
 func CreatedBy(t *locktable.Table, node *nodestore.Identity) bool {
 	current, _ := t.Incarnation()
 	return binary.BigEndian.Uint64(current[creatorOffset:]) == node.Incarnation

@@ -18,11 +18,13 @@ createCluster: true
 shareMachines: false
 
 # Reject an upgrade that would restart or remove a pod that the quorum depends on, and keep such a
-# pod running if it is deleted anyway.
+# pod running if it is deleted anyway. While a pod is unready, the check needs permission to get
+# pods.
 protectQuorum: true
 # Start the upgrade regardless, for example because the unready pod needs the new values.
 allowDegradedUpgrade: false
 # How long a deleted pod may keep running. The default is one day, or 30 s without protectQuorum.
+# A long period can keep a deleted namespace for five minutes after its pods have exited.
 terminationGracePeriodSeconds:
 
 # How long a voter must be down before a pod with a new volume replaces it. A number means seconds.
@@ -63,7 +65,8 @@ podDisruptionBudget: {enabled: true}
 service: {annotations: {}}
 
 # With createCluster, the nodes mount this account's token, and the chart lets it record the cluster.
-# If no account is set, they then get their own, NAME-bootstrap.
+# If no account is set, they then get their own, NAME-bootstrap. The Role also lets the account read
+# the release's StatefulSet, Service and ConfigMap. Only the lockd container mounts the token.
 serviceAccount:
   create: false
   name: "" # with create, defaults to the name of the StatefulSet
@@ -122,6 +125,8 @@ backup:
 
 # Replaces the cluster with a snapshot from the backup volume; see docs/kubernetes.md.
 restore:
+  # "latest" fails if the volume has backups from before and after an earlier restore, because they
+  # belong to different clusters. The log then lists the newest file of each.
   snapshot: "" # a file name, or latest
   id: "" # any new name; the restore runs once for each
   wait: "" # length of the embargo; the default is 10m, and 0 disables it
@@ -136,7 +141,13 @@ gateway:
   # Reject callers without a credential from the access rules. This is implied if the gateway has its
   # own credential or certificate and secrets.clientCA is not set.
   requireCredential: false
-  # Names of existing Secrets.
+  # Names of existing Secrets. The chart rejects the nodes' secrets.tls as tls or certificate,
+  # because its key grants full control of the cluster.
+  #
+  # With access rules, a certificate and no credential, the nodes must ask for client certificates
+  # to identify the gateway. The chart then sets their tls_client_ca and the tls_mode
+  # optional-client-cert, which restarts them. If the nodes have their own tls_client_ca, envFrom or
+  # configuration file, the chart does not override it, so set that CA and mode yourself.
   secrets:
     tls: "" # must contain tls.crt and tls.key; enables TLS for callers
     clientCA: "" # must contain ca.crt; requires mTLS from callers
