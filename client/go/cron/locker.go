@@ -67,7 +67,9 @@ func NewLocker[L Lock](c *client.Client, prefix string, atLeast time.Duration, o
 // only with [Wait]. The error matches [client.ErrNotAcquired] if the job is running or has run
 // within the minimum hold time, and [client.ErrUnavailable] if the cluster did not respond in time.
 //
-// [client.Client.Shutdown] and [client.Client.Close] wait for the call to Unlock.
+// [client.Client.Shutdown] and [client.Client.Close] wait for the call to Unlock. Until that call,
+// this Locker skips the job even if [AtMost] or a loss has ended the hold, because two runs would
+// overlap. A job must therefore return when its context is canceled.
 //
 // Set the name with gocron.WithName. gocron's default is the name of the task's function, which
 // changes when the code is moved, and is the same for all jobs that share a function.

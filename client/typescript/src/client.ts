@@ -79,6 +79,10 @@ export interface GetOptions extends CallOptions {
  * an uncaught exception, and can expire if a process with worker threads exits right after a
  * request over TLS. Await `shutdown` before such an exit.
  *
+ * Outside Linux, setting the clock forward can end a hold. The client cannot distinguish that from
+ * a suspend of the machine, so it counts the jump toward the TTL. Choose a `ttl` well above such
+ * jumps.
+ *
  * An unknown option causes a warning. It fails with `invalid` if ignoring it could select another
  * cluster, omit TLS or weaken a lock, as with `host` in place of `endpoints`. Some calls, such as
  * `breakLock`, reject every unknown option. The constructor and the calls can share one options

@@ -141,6 +141,8 @@ func (c *runner) requestLock(
 }
 
 // warnIfNested prints a warning if a request is queued behind a hold that this process runs under.
+// Such a request may be a deadlock that blockedTokens cannot detect, as under --for, or if the
+// parent process checks on its child only occasionally.
 func (c *runner) warnIfNested(req *lockRequest, holders []client.Holder) {
 	names, outerTokens := apitypes.QuoteList(req.names), enclosingTokens()
 	inherited, _ := strconv.ParseUint(os.Getenv("LOCKD_TOKEN"), 10, 64) // 0 matches no hold

@@ -14,6 +14,10 @@ import (
 // A command that exits by itself may leave services running without the lock. A command that was
 // interrupted may instead be a script whose worker is still finishing, so the lock must outlast the
 // worker.
+//
+// If only a signal stops the job, a daemon that starts afterward is spared, because an EXIT trap
+// may restart a service. A daemon has its own Unix session (setsid) or ignores SIGHUP. nohup is
+// less reliable than setsid, because programs such as Node.js undo its effect.
 func (s *Supervisor) handleDescendants(e proctree.Event) {
 	survivors := fmt.Sprintf("%s (%d)", e.Name, e.PID)
 	if e.Remaining > 1 {

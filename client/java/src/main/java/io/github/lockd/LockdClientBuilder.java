@@ -112,6 +112,9 @@ public final class LockdClientBuilder {
      * locks of a crashed process sooner. A longer one lets the client keep its locks through longer
      * outages and garbage collection pauses. The default is 15 seconds.
      *
+     * <p>Outside Linux, a forward jump of the clock counts toward the TTL and can end a hold,
+     * because the client cannot distinguish it from a suspend of the machine.
+     *
      * @param ttl the TTL of the client's session, from 1 second to 10 minutes
      * @return this builder
      * @throws IllegalArgumentException if the TTL is out of range

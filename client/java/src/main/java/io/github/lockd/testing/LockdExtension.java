@@ -38,6 +38,9 @@ import org.junit.jupiter.api.extension.ReflectiveInvocationContext;
  * BeforeAll} and {@code AfterAll} methods, there is no node, and its requests fail. Test classes
  * that run earlier or later are not affected.
  *
+ * <p>In parallel tests, first use such a client on the test's own thread, which selects the node.
+ * On another thread, the client cannot choose a node and throws {@link IllegalStateException}.
+ *
  * <p>If the client's jar is on the module path, it must be able to read JUnit. Pass {@code
  * --add-reads io.github.lockd=org.junit.jupiter.api} to the JVM, or {@code ALL-UNNAMED} as the
  * target if JUnit is on the class path.
