@@ -33,7 +33,9 @@ type AuditRecord struct {
 
 // AuditDetails lists the locks and options of an audited request.
 type AuditDetails struct {
-	Locks []string `json:"locks,omitempty"` // all affected locks
+	// Locks lists the affected locks. For a release or renewal, it may have only one of them if a
+	// follower has not applied the grant yet. The grant's record, with the same token, has them all.
+	Locks []string `json:"locks,omitempty"`
 	AuditOptions
 
 	Action string `json:"action,omitempty"` // kind of a cluster or keyring command, such as remove

@@ -38,6 +38,7 @@ func (r *Retention) parse(value string) error {
 
 // historyRetention returns the retention to apply. A value such as 6m means minutes, as in every
 // release, unless that would delete a much older history. The user then probably means months.
+// "Much older" means that the node starts with records more than an hour past the retention.
 func (c *Config) historyRetention() time.Duration {
 	retention := time.Duration(c.HistoryRetention)
 	if retention <= 0 || c.mistakes["history-retention"] == "" {
