@@ -21,6 +21,9 @@ const probeName = "lockd-gateway-readiness"
 
 // Ready returns an error if the gateway can serve no callers. It also records the result as a
 // metric, and for [Gateway.Outage].
+//
+// The check has its own connection, so it can succeed while a session's nodes cannot reach the
+// leader.
 func (g *Gateway) Ready(ctx context.Context) error {
 	start := time.Now()
 	err := g.checkCluster(ctx)
@@ -120,6 +123,8 @@ func hasAccessRules(s *client.Status) bool { return s.Usage != nil && len(s.Usag
 // checkOwnIdentity returns an error if callers depend on the gateway's identity, and the access
 // rules make it useless. The error wraps ErrUnauthenticated, so it is no outage for a caller with a
 // credential.
+//
+// The check starts after a denied request, and ends once a caller has sent a valid credential.
 func (p *pool) checkOwnIdentity(ctx context.Context) error {
 	if p.opts.RequireCredential || p.hasVerified.Load() {
 		return nil

@@ -13,6 +13,13 @@ import (
 const undoRetryDelay = 100 * time.Millisecond
 
 // An acquisition is a write that creates keys. It is undone unless its client learns of it.
+//
+// A key is not undone, and stays held until its release or expiry, if one of these comes first:
+//
+//   - The key receives a write, a confirmation or a conditional EXPIRE.
+//   - A script reads its value and returns a positive result.
+//   - The holder's host reads the Kubernetes Lease.
+//   - The cluster is restored, or the gateway stops or loses access.
 type acquisition struct {
 	backend  *backend
 	revision uint64

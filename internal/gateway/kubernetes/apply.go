@@ -92,6 +92,9 @@ func (r *record) trackedValues() map[string]any {
 }
 
 // reduced returns a smaller set: the entry of the holder, or nothing if that is the only one.
+//
+// A Lease near the size limit can thus lose the manager of its holder. An apply that omits the
+// holder then does not release the Lease, and must send an empty holderIdentity instead.
 func (m managers) reduced() managers {
 	if names := m[holderField]; names != nil && len(m) > 1 {
 		return managers{holderField: names}

@@ -98,6 +98,7 @@ func (r *request) patchHeld(tx *gateway.Txn, n leaseName, key gateway.Key, p *pa
 
 // stepDown ends a hold after the duration of l, which may move the deadline back. The rules of a
 // release apply. Fabric8 stops its work only after the response, so the lock must not be free yet.
+// The history therefore shows the hold as expired.
 func stepDown(tx *gateway.Txn, n leaseName, key gateway.Key, l *lease, from origin) (*record, error) {
 	now := time.Now()
 	current, release := recordOf(key, now), *l

@@ -15,6 +15,10 @@ const errDelayed rejection = "ERR the command was delayed, and the lock may have
 
 // mayHitSuccessor reports whether the command may have been meant for a hold that ended while the
 // command waited. Comparing values does not exclude that, because clients can share a value.
+//
+// This is only a partial safeguard, because the gateway cannot measure every delay. It misses time
+// in the network, and measures time in its socket buffer only on Linux, from the last packet.
+// Across a leader change, the age of a hold also depends on the nodes' wall clocks.
 func (x *execution) mayHitSuccessor(k key, action client.KeyAction) bool {
 	if k.Foreign || k.Token == 0 {
 		return false
