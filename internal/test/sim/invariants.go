@@ -277,7 +277,8 @@ func (o *oracle) checkResponse(ref session.Ref, seq uint64, r locktable.Reply) {
 }
 
 // checkSession checks that the client's session has not ended while the client considers it valid.
-// A session without holds may be closed before its client is notified.
+// A session without holds may be closed before its client is notified. An immediate break can have
+// ended its last hold without that client's knowledge.
 func (p *clientProcess) checkSession() {
 	ref, ok := p.core.Ref()
 	if !ok || !p.isSessionValid() {
@@ -286,8 +287,10 @@ func (p *clientProcess) checkSession() {
 	// Clients are not notified when all nodes are lost, so a session that a restore has ended
 	// (Forgotten) may still appear valid. That is safe, because the restored cluster grants no
 	// locks until the clients' validity deadlines have passed.
-	if reason, ended := p.env.oracle.endReasons[sessionRef(ref)]; ended && reason != locktable.Forgotten &&
-		(reason != locktable.Closed || len(p.holds) > 0) {
+	o := p.env.oracle
+	hasHolds := slices.ContainsFunc(p.holds, func(h *localHold) bool { return !o.forceBrokenTokens[h.token] })
+	if reason, ended := o.endReasons[sessionRef(ref)]; ended && reason != locktable.Forgotten &&
+		(reason != locktable.Closed || hasHolds) {
 		until, _ := p.core.ValidUntil()
 		p.env.fail("client %d considers session %x@%d valid for another %v, but it ended with reason %v",
 			p.id, ref.ID[8:], ref.Index,
