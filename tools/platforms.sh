@@ -16,7 +16,9 @@ if [[ $1 != --isolated ]]; then
 	"$go" mod download
 	[[ $* != *windows* ]] || micromamba create --yes --quiet --prefix "$tmp/python" \
 		--platform win-64 --channel conda-forge python=3.13 msgpack-python
-	unshare --net tools/platforms.sh --isolated "$tmp" "$@"
+	# Debian's Wine has no preloader, so a randomly placed heap can cover an address that Windows
+	# reserves. That process then fails to start, with "Internal error".
+	unshare --net setarch --addr-no-randomize tools/platforms.sh --isolated "$tmp" "$@"
 	exit
 fi
 tmp=$2 status=0
