@@ -223,6 +223,7 @@ class BlockTest(unittest.IsolatedAsyncioTestCase):
             """Close the client after the block has been unregistered, and before its release."""
             client._worker._runner.leave_locks = True
             client.close()
+            self.assertEqual(self.other.holders(name), [])  # the block's own release would hide this
             return False
 
         for kind in "block", "iteration":

@@ -44,6 +44,7 @@ for (const releases of [
       const block = () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 150);
       await new Promise((resolve) => setTimeout(resolve));
       ${releases}
+      process.removeAllListeners("exit"); // the client's listener would free the locks too
       process.exit();`;
     await promisify(execFile)(process.execPath, ["--input-type=module", "--eval", program]);
     await using other = new Client({ ttl: TTL });
