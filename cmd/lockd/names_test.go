@@ -87,7 +87,8 @@ func TestPrefixFlagWorksInEveryListing(t *testing.T) {
 func TestJobsForgetRejectsPrefix(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
-	_, stderr, code := runAgainst(t, clitest.ClosedAddress(t), "--timeout", "10ms", "jobs", "--prefix", "b", "forget", "a")
+	args := strings.Fields("--timeout 10ms jobs --prefix b forget a")
+	_, stderr, code := runAgainst(t, clitest.ClosedAddress(t), args...)
 	if want := "--prefix does not apply"; code != 2 || !strings.Contains(stderr, want) {
 		t.Errorf("got exit code %d and stderr %q, want 2 and %q", code, stderr, want)
 	}
