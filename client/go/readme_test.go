@@ -4,10 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"os/signal"
 	"path/filepath"
-	"slices"
 	"syscall"
 	"testing"
 	"time"
@@ -23,19 +21,7 @@ func TestReadmeQuotesExamples(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var sources []string
-	for _, file := range append(files, "example_test.go", "readme_test.go") {
-		source, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		sources = append(sources, string(source))
-	}
-	for _, block := range docgen.Examples(t, "README.md") {
-		if !slices.ContainsFunc(sources, block.IsExcerptOf) {
-			t.Errorf("README.md:%d: no example contains this block", block.Line)
-		}
-	}
+	docgen.CheckExcerpts(t, "README.md", append(files, "example_test.go", "readme_test.go")...)
 }
 
 func ExampleError_holder() {

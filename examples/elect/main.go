@@ -11,6 +11,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 	"time"
 
@@ -18,11 +19,12 @@ import (
 )
 
 func main() {
+	endpoints := flag.String("endpoints", "", "comma-separated addresses, instead of LOCKD_ENDPOINTS")
 	name := flag.String("name", "worker", "name of this replica")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	if err := run(ctx, *name, os.Stdout); err != nil {
+	if err := run(ctx, *endpoints, *name, os.Stdout); err != nil {
 		fmt.Fprintln(os.Stderr, "elect:", err)
 		os.Exit(1)
 	}
@@ -30,10 +32,13 @@ func main() {
 
 // run campaigns until ctx is canceled. The replica works while it is the leader. If it loses
 // leadership, it stops working immediately and campaigns again.
-func run(ctx context.Context, name string, out io.Writer) error {
+func run(ctx context.Context, endpoints, name string, out io.Writer) error {
 	cfg, err := client.ConfigFromEnv()
 	if err != nil {
 		return err
+	}
+	if endpoints != "" {
+		cfg.Endpoints = strings.Split(endpoints, ",")
 	}
 	cfg.Identity = name
 	c, err := client.New(cfg)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"os"
 	"strings"
 	"sync"
 	"testing"
@@ -28,7 +27,7 @@ func (l lineWriter) Write(b []byte) (int, error) {
 // higher token.
 func TestElect(t *testing.T) {
 	tier.System(t)
-	testcluster.Start(t, 3).Setenv()
+	endpoints := strings.Join(testcluster.Start(t, 3).Endpoints(), ",")
 	output := make(lineWriter, 100)
 	cancels := map[string]context.CancelFunc{}
 	var wg sync.WaitGroup
@@ -37,7 +36,7 @@ func TestElect(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		cancels[name] = cancel
 		wg.Go(func() {
-			if err := run(ctx, name, io.MultiWriter(output, t.Output())); err != nil {
+			if err := run(ctx, endpoints, name, io.MultiWriter(output, t.Output())); err != nil {
 				t.Error(err)
 			}
 		})
@@ -62,16 +61,7 @@ func TestElect(t *testing.T) {
 // TestPagesQuotePrograms checks that the manual shows the programs in this directory. The tests of
 // each client run them.
 func TestPagesQuotePrograms(t *testing.T) {
-	files := map[string]string{"go": "main.go", "python": "main.py", "ts": "main.ts", "java": "Main.java"}
 	for _, page := range []string{"README.md", "docs/worker.md"} {
-		for _, block := range docgen.Examples(t, "../../"+page) {
-			source, err := os.ReadFile(files[block.Language])
-			if err != nil {
-				t.Fatal(err)
-			}
-			if !block.IsExcerptOf(string(source)) {
-				t.Errorf("%s:%d: the block differs from %s", page, block.Line, files[block.Language])
-			}
-		}
+		docgen.CheckExcerpts(t, "../../"+page, "main.go", "main.py", "main.ts", "Main.java")
 	}
 }

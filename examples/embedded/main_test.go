@@ -6,7 +6,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"os"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -83,17 +82,5 @@ func TestNodeServesMetrics(t *testing.T) {
 }
 
 func TestPageQuotesProgram(t *testing.T) {
-	var source []byte
-	for _, file := range []string{"main.go", "metrics.go"} {
-		text, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		source = append(source, text...)
-	}
-	for _, block := range docgen.Examples(t, "../../docs/embedding.md") {
-		if !block.IsExcerptOf(string(source)) {
-			t.Errorf("docs/embedding.md:%d: the program does not contain this example", block.Line)
-		}
-	}
+	docgen.CheckExcerpts(t, "../../docs/embedding.md", "main.go", "metrics.go")
 }

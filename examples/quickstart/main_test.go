@@ -1,7 +1,6 @@
 package main
 
 import (
-	"os"
 	"testing"
 
 	"github.com/lockd/lockd/internal/test/docgen"
@@ -22,17 +21,7 @@ func TestRun(t *testing.T) {
 // directory.
 func TestReadmesQuotePrograms(t *testing.T) {
 	tier.System(t)
-	for page, file := range map[string]string{
-		"README.md": "main.go", "client/go/README.md": "main.go", "client/java/README.md": "Main.java",
-	} {
-		source, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, b := range docgen.Examples(t, "../../"+page) {
-			if !b.IsExcerptOf(string(source)) {
-				t.Errorf("%s:%d: the block is not part of %s", page, b.Line, file)
-			}
-		}
+	for _, page := range []string{"README.md", "client/go/README.md", "client/java/README.md"} {
+		docgen.CheckExcerpts(t, "../../"+page, "main.go", "Main.java")
 	}
 }

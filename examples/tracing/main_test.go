@@ -2,7 +2,6 @@ package main
 
 import (
 	"os"
-	"slices"
 	"strings"
 	"testing"
 
@@ -47,18 +46,5 @@ func TestRunExportsOneTrace(t *testing.T) {
 // TestTracingPageQuotesPrograms checks that the page shows the programs in this directory. The
 // telemetry tests of the Python and TypeScript clients run the other two.
 func TestTracingPageQuotesPrograms(t *testing.T) {
-	var sources []string
-	for _, file := range []string{"main.go", "app.py", "main.ts"} {
-		source, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		sources = append(sources, string(source))
-	}
-	const page = "../../docs/tracing.md"
-	for _, b := range docgen.Examples(t, page) {
-		if !slices.ContainsFunc(sources, b.IsExcerptOf) {
-			t.Errorf("%s:%d: no program contains this block", page, b.Line)
-		}
-	}
+	docgen.CheckExcerpts(t, "../../docs/tracing.md", "main.go", "app.py", "main.ts")
 }

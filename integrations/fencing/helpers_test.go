@@ -33,12 +33,7 @@ func example(t *testing.T, text string) string {
 }
 
 func TestGoExamplesMatchTestCode(t *testing.T) {
-	source := check.Read(t, "http_test.go") + check.Read(t, "object_test.go") + check.Read(t, "file_test.go")
-	for _, block := range docgen.Examples(t, page) {
-		if !block.IsExcerptOf(source) {
-			t.Errorf("%s:%d: no test contains this example", page, block.Line)
-		}
-	}
+	docgen.CheckExcerpts(t, page, "http_test.go", "object_test.go", "file_test.go")
 }
 
 // shell runs scripts in a directory. It uses a minimal environment so that psql and curl cannot

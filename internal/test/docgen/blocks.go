@@ -2,6 +2,7 @@ package docgen
 
 import (
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -87,7 +88,7 @@ func Parse(document string) []Block {
 // one of its parents, in order. It fails the test if there are none.
 func Examples(t testing.TB, file string) []Block {
 	t.Helper()
-	blocks := slices.DeleteFunc(parseFile(t, file), func(b Block) bool {
+	blocks := slices.DeleteFunc(Parse(readFile(t, file)), func(b Block) bool {
 		return !strings.HasPrefix(t.Name()+"/", b.Test+"/")
 	})
 	if len(blocks) == 0 {
@@ -96,12 +97,28 @@ func Examples(t testing.TB, file string) []Block {
 	return blocks
 }
 
+// extensions maps the language of a block to the extension of its source files.
+var extensions = map[string]string{"go": ".go", "java": ".java", "python": ".py", "ts": ".ts"}
+
+// CheckExcerpts fails the test unless each of the document's [Examples] is an excerpt of one of the
+// source files in its language.
+func CheckExcerpts(t testing.TB, document string, sources ...string) {
+	t.Helper()
+	for _, b := range Examples(t, document) {
+		if !slices.ContainsFunc(sources, func(source string) bool {
+			return filepath.Ext(source) == extensions[b.Language] && b.IsExcerptOf(readFile(t, source))
+		}) {
+			t.Errorf("%s:%d: the block is not an excerpt of any of %q", document, b.Line, sources)
+		}
+	}
+}
+
 // Blocks returns the contents of a document's code blocks in the given language, in order. It fails
 // the test if there are none.
 func Blocks(t testing.TB, file, language string) []string {
 	t.Helper()
 	var texts []string
-	for _, b := range parseFile(t, file) {
+	for _, b := range Parse(readFile(t, file)) {
 		if b.Language == language {
 			texts = append(texts, b.Text)
 		}
@@ -112,11 +129,11 @@ func Blocks(t testing.TB, file, language string) []string {
 	return texts
 }
 
-func parseFile(t testing.TB, file string) []Block {
+func readFile(t testing.TB, file string) string {
 	t.Helper()
 	text, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return Parse(string(text))
+	return string(text)
 }
