@@ -18,6 +18,17 @@ import (
 	"github.com/lockd/lockd/internal/test/tier"
 )
 
+func recordSpanAndCount(t *testing.T, to *telemetry.Telemetry) {
+	t.Helper()
+	ctx, span := to.TracerProvider.Tracer("test").Start(t.Context(), "one")
+	span.End()
+	count, err := to.MeterProvider.Meter("test").Int64Counter("lockd.test.count")
+	if err != nil {
+		t.Fatal(err)
+	}
+	count.Add(ctx, 1)
+}
+
 // exportAll exports a span, a metric and a log record with settings such as "PROTOCOL=grpc", whose
 // names lack the prefix OTEL_EXPORTER_OTLP_. It returns Telemetry.Err.
 func exportAll(t *testing.T, settings string) error {
@@ -37,14 +48,8 @@ func exportAll(t *testing.T, settings string) error {
 	if diff := cmp.Diff(environ, os.Environ()); diff != "" {
 		t.Errorf("Setup changed the environment of child processes:\n%s", diff)
 	}
-	ctx, span := got.TracerProvider.Tracer("test").Start(t.Context(), "one")
-	span.End()
-	count, err := got.MeterProvider.Meter("test").Int64Counter("lockd.test.count")
-	if err != nil {
-		t.Fatal(err)
-	}
-	count.Add(ctx, 1)
-	got.Logger.InfoContext(ctx, "test message")
+	recordSpanAndCount(t, got)
+	got.Logger.InfoContext(t.Context(), "test message")
 	_ = got.Shutdown(t.Context()) // the callers check what has arrived
 	return got.Err
 }
@@ -190,14 +195,8 @@ func TestHTTPExportToGRPCPortSuggestsProtocol(t *testing.T) {
 		vars[test.exporter] = "otlp"
 		setEnv(t, vars)
 		got := setup(t, telemetry.Options{Service: "lockd", Command: true})
-		ctx, span := got.TracerProvider.Tracer("test").Start(t.Context(), "one")
-		span.End()
-		count, err := got.MeterProvider.Meter("test").Int64Counter("lockd.test.count")
-		if err != nil {
-			t.Fatal(err)
-		}
-		count.Add(ctx, 1)
-		err = got.Shutdown(t.Context())
+		recordSpanAndCount(t, got)
+		err := got.Shutdown(t.Context())
 		if err == nil || strings.Contains(err.Error(), hint) != test.wantHint {
 			t.Errorf("%+v: got error %v", test, err)
 		}
