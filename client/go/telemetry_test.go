@@ -208,7 +208,7 @@ func TestReleaseHasParentOfHold(t *testing.T) {
 			want := spans[len(spans)-1].Parent().SpanID()
 			p.withMutex(func() {
 				if got != want {
-					t.Errorf("the release has parent %v, want that of the hold, %v", got, want)
+					t.Errorf("the release has parent %v, want the hold's parent %v", got, want)
 				}
 			})
 		}
