@@ -234,6 +234,9 @@ func (o *oracle) restore(r lockd.Restored) error {
 	defer o.mu.Unlock()
 	for _, g := range o.grants {
 		g.restoredAt = time.Now()
+		if g.endedAt.IsZero() && g.releasedAt.index > r.Index { // The backup lacks the release of a retained hold.
+			g.report, g.releasedAt, g.receivedAt = report{}, moment{}, time.Time{}
+		}
 	}
 	clear(o.hashes)
 	clear(o.lastResults)
