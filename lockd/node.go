@@ -13,6 +13,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/lockd/lockd/internal/buildinfo"
@@ -92,6 +93,7 @@ type node struct {
 	cluster     *cluster.Node
 	joined      chan struct{} // closed when all fields above are set
 	upgraded    chan struct{} // see awaitVersion
+	hasCaughtUp atomic.Bool   // set by awaitReady
 
 	mu        sync.Mutex // guards addresses
 	addresses Addresses
@@ -408,6 +410,7 @@ func (n *node) createComponents(result *bootstrap.Result) (err error) {
 		CheckNode:           n.checkNode,
 		Access:              n.rulesFunc(),
 		Budgets:             n.reportBudgets,
+		HasCaughtUp:         n.hasCaughtUp.Load,
 		UpgradeBlockers:     func() []string { return n.cluster.UpgradeBlockers() },
 		IncompatibleMembers: func() []string { return n.cluster.IncompatibleMembers() },
 		Limits:              n.config.limits(host.MaxOpenFiles()),

@@ -47,6 +47,7 @@ func (n *node) awaitReady(ctx context.Context) {
 	if _, err := n.raft.Read(ctx); err != nil {
 		return // awaitFailure reports the error
 	}
+	n.hasCaughtUp.Store(true)
 	// Wait for the role update, so that /ready succeeds by the time that the callback runs.
 	_ = n.role.WaitTimeout(ctx, n.config.ElectionTimeout, func(s raft.SoftState) bool { return !s.Leader.IsZero() })
 	n.cluster.AwaitUpgrade(ctx)

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/internal/platform/sleep"
+	"github.com/lockd/lockd/internal/protocol/locktypes"
+	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
 	"github.com/lockd/lockd/lockd/locktable"
@@ -144,5 +146,41 @@ func TestClusterVersionIsRaisedWhenAllSupportIt(t *testing.T) {
 		newNode.Start()
 		sim.awaitMembers("n1 n2 n3 n4", sim.Nodes...)
 		sim.awaitVersion(locktable.MaxVersion, sim.Nodes...)
+	})
+}
+
+// TestNewNodeKeepsReleaseOptions sends a release to a node that has yet to receive the entries that
+// raised the cluster version.
+func TestNewNodeKeepsReleaseOptions(t *testing.T) {
+	withSimCluster(t, func(t *testing.T, sim *simCluster) {
+		sim.bootstrap()
+		sim.WaitUpgraded()
+		direct := connect(t, sim.Net.Host("client").Dial, sim.Endpoints()[0])
+		ref := direct.open(1, time.Minute)
+		token := direct.acquire(ref, 1, "a", 0).Token
+
+		n4, leader := sim.add(), hostIP(sim.MustLeader())
+		sim.Net.BlockPort(leader, n4.Config.ListenRaft)
+		n4.Start()
+		time.Sleep(time.Second)
+		lagging := connect(t, sim.Net.Host("client").Dial, n4.Config.ListenClient)
+		sim.Net.UnblockPort(leader, n4.Config.ListenRaft)
+		release := func(id uint64) wire.Message {
+			return &wire.Release{
+				ID: id, Request: wire.Request{Session: ref, Seq: 2, Acked: 1}, Name: "a", Token: token,
+				Options: []wire.Option{{Tag: locktypes.TagOutcome, Number: uint64(locktypes.Failed), Droppable: true}},
+			}
+		}
+		if m, err := lagging.roundTrip(release); err == nil { // the leader's snapshot ends the connection
+			if f, ok := m.(*wire.Failure); ok && f.Code.RetryPolicy() != wire.RetryElsewhere {
+				t.Errorf("got %+v, want a failure that clients retry on another node", f)
+			}
+		}
+		n4.WaitReady()
+		time.Sleep(time.Second) // the retry must not overtake a first attempt that the node has accepted
+		connect(t, sim.Net.Host("client").Dial, n4.Config.ListenClient).mustRoundTrip(release)
+		if got := direct.acquire(ref, 3, "a", 0).PreviousResult; got.Outcome != locktypes.Failed {
+			t.Errorf("got the previous result %+v, want a failure", got)
+		}
 	})
 }

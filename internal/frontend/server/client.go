@@ -295,13 +295,14 @@ func (c *client) handleCommand(ctx context.Context, t wire.Type, info commandInf
 		return
 	}
 	cmd := &command{origin: c, info: info, kind: t, arrivedAt: time.Now(), identity: quotaName}
+	unknownVersion := c.server.checkVersionKnown() // before anything depends on the version
 	c.setAccount(tableCmd)
 	unsupported := cmp.Or(c.server.checkVersion(tableCmd), c.server.setOptions(tableCmd, info.options, cmd.arrivedAt))
 	cmd.proposal.Data = locktable.Encode(tableCmd)
 	c.server.startCommandSpan(ctx, cmd)
 	res = c.server.admitCommand(cmd)
 	if res == nil {
-		res = unsupported
+		res = cmp.Or(unknownVersion, unsupported)
 	}
 	if err := locktable.Validate(tableCmd); res == nil && err != nil {
 		res = rejection(wire.Invalid, 0, err.Error())

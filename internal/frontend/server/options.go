@@ -85,6 +85,9 @@ type Options struct {
 	// Nodes returns the client addresses of the cluster's nodes. If nil, only Self is advertised.
 	// Call [Server.Announce] when the list changes.
 	Nodes func() []wire.Node
+	// HasCaughtUp optionally reports whether the node has, at any time since its start, applied all
+	// entries that a leader had committed.
+	HasCaughtUp func() bool
 	// IncompatibleMembers optionally describes the nodes that prevent a cluster version upgrade,
 	// with the reason for each. It omits unreachable nodes.
 	IncompatibleMembers func() []string

@@ -11,6 +11,15 @@ import (
 // ClusterVersion returns the cluster version that this node has applied. It acquires no mutex.
 func (s *Server) ClusterVersion() uint64 { return s.version.Load() }
 
+// checkVersionKnown rejects commands while the version that this node has applied may be far behind
+// the cluster's. The node would otherwise drop fields and options that the cluster supports.
+func (s *Server) checkVersionKnown() *result {
+	if s.version.Load() >= locktable.MaxVersion || s.opts.HasCaughtUp == nil || s.opts.HasCaughtUp() {
+		return nil
+	}
+	return rejection(wire.NoLeader, noLeaderRetryAfter, "the node has started, but has not caught up with a leader")
+}
+
 // checkVersion rejects a command that needs a newer cluster version, because older nodes could not
 // apply it. Before it rejects an Acquire, it clears the fields that can be dropped safely (the
 // parent hold, and a slot count of 1) and checks again.
