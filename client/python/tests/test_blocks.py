@@ -270,6 +270,34 @@ class BlockTest(unittest.IsolatedAsyncioTestCase):
             self.other.close()
         self.assertTrue(await self.client.holders(self.name))
 
+    def assert_close_waits(self, thread: ThreadPoolExecutor, end_work: Callable[[], object]) -> None:
+        """Close the blocking client, and fail if that returns before thread has called end_work."""
+        closed = threading.Event()
+
+        def work() -> None:
+            self.assertFalse(closed.wait(0.5), "close did not wait")
+            with contextlib.suppress(lockd.Lost):
+                end_work()
+
+        worker = thread.submit(work)
+        with mock.patch("lockd._engine._MAX_BLOCK_WAIT", TIMEOUT):
+            self.other.close()
+        closed.set()
+        worker.result()
+
+    async def test_close_in_a_block_waits_for_another_threads_loop(self) -> None:
+        campaign = self.other.campaign(self.name)
+        with ThreadPoolExecutor(1) as thread, self.assertRaises(lockd.Lost), thread.submit(next, campaign).result():
+            self.assert_close_waits(thread, campaign.close)
+
+    async def test_close_after_a_block_waits_for_another_threads_block(self) -> None:
+        with ThreadPoolExecutor(1) as thread:
+            lock = thread.submit(self.other.lock(self.name).__enter__).result()
+            with lock:
+                pass
+            self.assert_close_waits(thread, lambda: lock.__exit__(None, None, None))
+        self.assertEqual(await self.client.holders(self.name), [])
+
     async def test_exception_group_does_not_hide_a_cancellation_from_a_client_block(self) -> None:
         if sys.version_info < (3, 11):
             self.skipTest("TaskGroup requires Python 3.11")
