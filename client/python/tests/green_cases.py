@@ -229,6 +229,7 @@ class GreenTest(unittest.TestCase):
     def test_close_in_a_task_waits_for_the_block_of_a_greenlet(self) -> None:
         async def close() -> None:
             join(green.spawn(lock.__enter__))  # runs while the task is the thread's current one
+            self.assertTrue(lock._grant.is_used_by_another(_threads.Caller()), "close would not wait")
             self.client.close()
 
         lock = self.client.lock(self.name)

@@ -86,6 +86,15 @@ class LockDelayTest(ClientTest):
                     action(client, lock)
                 self.assert_kept(lock.token)
 
+    def test_session_that_expires_while_close_waits_is_not_closed(self) -> None:
+        async def expire(*_: object) -> None:
+            lock._grant.deadline.until = 0
+
+        lock = self.client.lock(self.name, delay=60)
+        with mock.patch("lockd._engine.Engine._wait_for_work", expire):
+            self.client.close()
+        self.assert_kept(lock.token)
+
     def test_reentry_keeps_the_delay_of_its_released_parent(self) -> None:
         with self.client.lock(self.name, delay=60) as parent:
             lock = self.client.lock(self.name, parent=parent, reentrant=True)
