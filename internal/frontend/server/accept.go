@@ -196,6 +196,11 @@ func (s *Server) handshakeTLS(ctx context.Context, stream *conn.Stream, tlsConn 
 	case <-stream.Done():
 		return conn.ErrClosing
 	}
+	// A write would wait for the handshake's mutex, which stops the fake time of a synctest bubble.
+	if !stream.Cork() {
+		return conn.ErrClosing // a Goodbye is being written, which completes the handshake
+	}
+	defer stream.Uncork()
 	_ = stream.NetConn().SetDeadline(time.Now().Add(s.opts.Limits.HelloTimeout))
 	return tlsConn.HandshakeContext(ctx)
 }

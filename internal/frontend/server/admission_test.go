@@ -171,6 +171,31 @@ func TestIdleConnectionsDoNotDelayTLS(t *testing.T) {
 	})
 }
 
+// TestGoodbyeFollowsTLSHandshake drains a node while a client is in the middle of its handshake.
+// Fake time would stop if the node's writer waited for the mutex of the handshake.
+func TestGoodbyeFollowsTLSHandshake(t *testing.T) {
+	certificate := testCertificate(t)
+	synctest.Test(t, func(t *testing.T) {
+		cluster := newTestCluster(t, 1, func(o *server.Options) {
+			o.TLS = &tls.Config{Certificates: []tls.Certificate{certificate}}
+		})
+		drained := make(chan error, 1)
+		drain := func(tls.ConnectionState) error {
+			go func() { drained <- cluster.nodes[0].srv.Drain(t.Context()) }()
+			time.Sleep(100 * time.Millisecond)
+			return nil
+		}
+		tlsConn := tls.Client(cluster.dial(0).conn, &tls.Config{InsecureSkipVerify: true, VerifyConnection: drain})
+		m, err := wire.NewReader(tlsConn, wire.MaxFrameSize).Read()
+		if goodbye, ok := m.(*wire.Goodbye); !ok || goodbye.Code != wire.ShuttingDown {
+			t.Errorf("got %+v and error %v, want a Goodbye with ShuttingDown", m, err)
+		}
+		if err := <-drained; err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 // testCertificate returns the certificate of package httptest.
 func testCertificate(t *testing.T) tls.Certificate {
 	t.Helper()

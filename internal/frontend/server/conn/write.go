@@ -62,8 +62,8 @@ func (s *Stream) scheduleWriteLocked() {
 }
 
 // Cork makes the caller responsible for writing the stream, so that sending does not wake a worker.
-// It returns false if the stream already has a writer. After a true result, the caller must call
-// [Stream.Uncork] without blocking in between, because all output waits for that call.
+// It returns false if the stream already has a writer. After a true result, all output waits
+// until the caller calls [Stream.Uncork].
 func (s *Stream) Cork() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
