@@ -23,11 +23,18 @@ func (l lineWriter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// TestElect stops the leader of three replicas repeatedly, and checks that each successor has a
-// higher token.
 func TestElect(t *testing.T) {
 	tier.System(t)
-	endpoints := strings.Join(testcluster.Start(t, 3).Endpoints(), ",")
+	cluster := testcluster.Start(t, 3)
+	checkSuccession(t, strings.Join(cluster.Endpoints(), ","))
+	cluster.Setenv()
+	checkSuccession(t, "")
+}
+
+// checkSuccession stops the leader of three replicas repeatedly, and checks that each successor has
+// a higher token.
+func checkSuccession(t *testing.T, endpoints string) {
+	t.Helper()
 	output := make(lineWriter, 100)
 	cancels := map[string]context.CancelFunc{}
 	var wg sync.WaitGroup
