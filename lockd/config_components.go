@@ -82,9 +82,7 @@ func (c *Config) limits(maxFiles uint64) server.Limits {
 	if maxFiles == 0 {
 		return l
 	}
-	maxFiles = min(maxFiles, 1<<30)
-	reserved := min(admin.ReservedFiles(maxFiles), int(maxFiles/2))
-	if maxClients := admission.MaxClients(int(maxFiles) - reserved); maxClients < l.Connections {
+	if maxClients := admission.MaxClients(maxFiles, admin.ConnectionLimit(maxFiles)); maxClients < l.Connections {
 		c.Logger.Info("connection limit reduced to fit the open file limit",
 			slog.Int("clients", maxClients), slog.Int("allowed", l.Connections))
 		l.Connections = maxClients

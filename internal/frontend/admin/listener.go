@@ -32,13 +32,6 @@ func ConnectionLimit(maxFiles uint64) int {
 	return int(min(max(maxFiles/8, minConnections), MaxConnections))
 }
 
-// ReservedFiles returns the number of file descriptors that a node needs for the log, the
-// checkpoint and all ports except the client port. maxFiles is as for [ConnectionLimit].
-func ReservedFiles(maxFiles uint64) int {
-	const otherFiles = 256
-	return ConnectionLimit(maxFiles) + otherFiles
-}
-
 // limitListener limits the number of open connections. It closes excess connections, so that a
 // flood on the HTTP port cannot exhaust the file descriptors that other ports need.
 type limitListener struct {

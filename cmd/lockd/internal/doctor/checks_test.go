@@ -91,7 +91,9 @@ func TestCheckHost(t *testing.T) {
 		},
 		{"low file limit", "files", Problem, "limit of 256", func(h *lockd.Host) { h.Files = 256 }},
 		{"file limit below max connections", "files", Warning, "limit is 4096", func(h *lockd.Host) { h.Files = 4096 }},
-		{"no room for the HTTP port", "files", Warning, "need 21280", func(h *lockd.Host) { h.Files = 21000 }},
+		{"no room for the HTTP port", "files", Warning, "only 18664 of", func(h *lockd.Host) { h.Files = 21000 }},
+		{"no room for handshakes", "files", Warning, "only 19999 of", func(h *lockd.Host) { h.Files = 22335 }},
+		{"sufficient file limit", "files", OK, "40 of 22336", func(h *lockd.Host) { h.Files = 22336 }},
 		{"file limit nearly reached", "files", Problem, "60000 of 65536", func(h *lockd.Host) { h.FilesOpen = 60000 }},
 		{
 			"quota", "processors", Warning, "quota 2; throttled 7 times",

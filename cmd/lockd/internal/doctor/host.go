@@ -9,6 +9,7 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/config"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/internal/frontend/admin"
+	"github.com/lockd/lockd/internal/frontend/server/admission"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 	"github.com/lockd/lockd/lockd"
 )
@@ -39,7 +40,7 @@ const (
 func (r *Report) CheckHost(h lockd.Host, settings *config.Config) {
 	r.checkDisk(h.Disk)
 	r.checkClock(h)
-	neededFiles := uint64(max(settings.MaxConnections, 0) + admin.ReservedFiles(h.Files))
+	maxClients := admission.MaxClients(h.Files, admin.ConnectionLimit(h.Files))
 	const raiseAdvice = "raise the open file limit with LimitNOFILE= in the systemd unit, or with ulimit -n"
 	switch {
 	case h.Files == 0: // the open file limit is unknown
@@ -47,9 +48,10 @@ func (r *Report) CheckHost(h lockd.Host, settings *config.Config) {
 		r.AddProblem("files", "this node", raiseAdvice, "%d of %d file descriptors in use", h.FilesOpen, h.Files)
 	case h.Files < minFiles:
 		r.AddProblem("files", "this node", raiseAdvice, "the open file limit of %d is too low to run a node", h.Files)
-	case h.Files < neededFiles:
+	case maxClients < settings.MaxConnections:
 		r.AddWarning("files", "this node", raiseAdvice+", or lower --max-connections",
-			"the open file limit is %d, but %d connections need %d", h.Files, settings.MaxConnections, neededFiles)
+			"the open file limit is %d, which allows only %d of the %d client connections",
+			h.Files, maxClients, settings.MaxConnections)
 	default:
 		r.AddOK("files", "this node", "%d of %d file descriptors in use", h.FilesOpen, h.Files)
 	}

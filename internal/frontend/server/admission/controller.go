@@ -25,8 +25,12 @@ const (
 // other connections.
 func pendingSlots(n int) int { return min(max(n/16, minPending), maxPending) }
 
-// MaxClients returns the highest client limit that fits in the given number of file descriptors.
-func MaxClients(descriptors int) int {
+// MaxClients returns the highest client limit that fits in a node's open file limit, maxFiles, if
+// its HTTP port accepts httpConns connections.
+func MaxClients(maxFiles uint64, httpConns int) int {
+	const otherFiles = 256 // the log, the checkpoint and the remaining ports
+	files := int(min(maxFiles, 1<<30))
+	descriptors := files - min(httpConns+otherFiles, files/2)
 	return max(1, descriptors-maxReadOnly-pendingSlots(descriptors))
 }
 

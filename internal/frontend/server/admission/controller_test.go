@@ -6,11 +6,13 @@ import (
 )
 
 func TestMaxClientsLeavesSpareDescriptors(t *testing.T) {
-	for _, files := range []int{0, 1, 50, 100, 512, 10_000, 1 << 20} {
-		n := MaxClients(files)
-		if n < 1 || files > 100 && (n > files-48 || n < files*8/10-64) {
-			t.Errorf("MaxClients(%d) = %d, want a positive limit that uses most descriptors but leaves 48 unused",
-				files, n)
+	const httpConns = 256
+	for _, files := range []int{0, 1, 100, 200, 1024, 10_000, 1 << 20} {
+		n := MaxClients(uint64(files), httpConns)
+		available := max(files-512, files/2) // for the client port
+		if n < 1 || available > 100 && (n > available-48 || n < available*8/10-64) {
+			t.Errorf("MaxClients(%d, %d) = %d, want a positive limit that uses most of %d descriptors but spares 48",
+				files, httpConns, n, available)
 		}
 	}
 }
