@@ -34,8 +34,7 @@ var patches = []patch{
 
 // clockSource is a file that the overlay adds to package runtime. Its lockdState must match the
 // state type in set.go. The clock may be read in a signal handler or on a stack that cannot grow,
-// so this code must not split the stack, allocate or block. The drift computation overflows after
-// 100 days at 1,000,000 ppm.
+// so this code must not split the stack, allocate or block.
 const clockSource = `//go:build !faketime
 
 package runtime
@@ -56,8 +55,11 @@ func (s *lockdState) totalDrift(mono int64) int64 {
 	if mono < s.base {
 		drift = s.prevDrift
 	}
-	return s.drifted + (mono-s.base)/1000*drift/1000
+	return s.drifted + lockdDriftAt(mono, drift) - lockdDriftAt(s.base, drift)
 }
+
+//go:nosplit
+func lockdDriftAt(mono, ppm int64) int64 { return mono/1e6*ppm + mono%1e6*ppm/1e6 }
 
 //go:nosplit
 func lockdMono() int64 {

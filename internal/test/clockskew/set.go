@@ -28,7 +28,14 @@ type state struct {
 // that still uses the old state.
 const driftDelay = int64(10 * time.Millisecond)
 
-func (s *state) totalDrift(mono int64) int64 { return s.drifted + (mono-s.base)/1000*s.drift/1000 }
+func (s *state) totalDrift(mono int64) int64 {
+	return s.drifted + driftAt(mono, s.drift) - driftAt(s.base, s.drift)
+}
+
+// driftAt returns ppm millionths of mono, without overflow. It must match lockdDriftAt in
+// overlay.go. The result is exact to the nanosecond, because a slow clock would step back if its
+// drift grew in larger steps.
+func driftAt(mono, ppm int64) int64 { return mono/1e6*ppm + mono%1e6*ppm/1e6 }
 
 //go:linkname runtimeClock runtime.lockdClock
 var runtimeClock unsafe.Pointer

@@ -106,7 +106,8 @@ func systemSleep(t *testing.T, d time.Duration) {
 	}
 }
 
-// TestClockIsMonotonic changes the drift while another goroutine reads the clock.
+// TestClockIsMonotonic changes the drift while another goroutine reads the clock. The drift is
+// large, so that a rounding error exceeds the time between two readings even on a slow machine.
 func TestClockIsMonotonic(t *testing.T) {
 	tier.Full(t)
 	resetOnCleanup(t)
@@ -127,7 +128,7 @@ func TestClockIsMonotonic(t *testing.T) {
 		}
 	}()
 	for i := range 100 {
-		clockskew.Set(clockskew.Clock{Drift: int64(i%2)*100_000 - 50_000})
+		clockskew.Set(clockskew.Clock{Drift: int64(i%2)*1_800_000 - 900_000})
 		systemSleep(t, time.Millisecond)
 	}
 	close(stop)
