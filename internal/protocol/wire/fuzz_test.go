@@ -113,8 +113,11 @@ func TestWorstCaseAllocation(t *testing.T) {
 	worst, worstType := 0.0, wire.Type(0)
 	for _, example := range examples() {
 		b := largestBody(t, example)
-		var err error
-		var got wire.Message
+		// The first call includes go-msgpack's analysis of the types that no earlier test has used.
+		got, err := wire.Decode(example.Type(), b)
+		if err != nil {
+			t.Fatal(err)
+		}
 		runtime.GC() // Two cycles empty the pool of buffers.
 		runtime.GC()
 		used := bytesAllocated(func() { got, err = wire.Decode(example.Type(), b) })
