@@ -49,8 +49,9 @@ var lockdClock unsafe.Pointer
 
 type lockdState struct{ base, offset, drifted, prevDrift, drift, wall int64 }
 
+//go:linkname lockdTotalDrift
 //go:nosplit
-func (s *lockdState) totalDrift(mono int64) int64 {
+func lockdTotalDrift(s *lockdState, mono int64) int64 {
 	drift := s.drift
 	if mono < s.base {
 		drift = s.prevDrift
@@ -58,6 +59,9 @@ func (s *lockdState) totalDrift(mono int64) int64 {
 	return s.drifted + lockdDriftAt(mono, drift) - lockdDriftAt(s.base, drift)
 }
 
+// lockdDriftAt returns ppm millionths of mono, without overflow. The result is exact to the
+// nanosecond, because a slow clock would step back if its drift grew in larger steps.
+//
 //go:nosplit
 func lockdDriftAt(mono, ppm int64) int64 { return mono/1e6*ppm + mono%1e6*ppm/1e6 }
 
@@ -72,7 +76,7 @@ func lockdMono() int64 {
 		if s == nil {
 			return mono
 		}
-		return mono + s.offset + s.totalDrift(mono)
+		return mono + s.offset + lockdTotalDrift(s, mono)
 	}
 }
 
@@ -89,7 +93,7 @@ func lockdNow() (sec int64, nsec int32, mono int64) {
 	if s == nil {
 		return sec, nsec, mono
 	}
-	totalDrift := s.totalDrift(mono)
+	totalDrift := lockdTotalDrift(s, mono)
 	wallOffset := s.wall + totalDrift + int64(nsec)
 	sec += wallOffset / 1e9
 	wallOffset %= 1e9

@@ -28,14 +28,8 @@ type state struct {
 // that still uses the old state.
 const driftDelay = int64(10 * time.Millisecond)
 
-func (s *state) totalDrift(mono int64) int64 {
-	return s.drifted + driftAt(mono, s.drift) - driftAt(s.base, s.drift)
-}
-
-// driftAt returns ppm millionths of mono, without overflow. It must match lockdDriftAt in
-// overlay.go. The result is exact to the nanosecond, because a slow clock would step back if its
-// drift grew in larger steps.
-func driftAt(mono, ppm int64) int64 { return mono/1e6*ppm + mono%1e6*ppm/1e6 }
+//go:linkname totalDrift runtime.lockdTotalDrift
+func totalDrift(s *state, mono int64) int64
 
 //go:linkname runtimeClock runtime.lockdClock
 var runtimeClock unsafe.Pointer
@@ -56,7 +50,7 @@ func Set(c Clock) {
 	}
 	next := &state{base: systemTime() + driftDelay, drift: c.Drift, wall: int64(c.Wall), offset: int64(c.Jump)}
 	if old != nil {
-		next.drifted, next.prevDrift = old.totalDrift(next.base), old.drift
+		next.drifted, next.prevDrift = totalDrift(old, next.base), old.drift
 		next.offset += old.offset
 	}
 	atomic.StorePointer(&runtimeClock, unsafe.Pointer(next))
