@@ -62,6 +62,8 @@ type storedState struct {
 
 	// Jobs is empty in data that was written before cluster version 7.
 	Jobs []locktable.Job
+	// JobTable is empty in data that was written before cluster version 8.
+	JobTable []locktable.JobDetails
 }
 
 // withAccessRules returns c with access rules, under which the node charges sessions, holds and
@@ -159,7 +161,8 @@ func readState(t *testing.T, server *lockd.Server, c *client.Client, names []str
 	}
 	slices.SortFunc(state.Sessions, func(a, b client.SessionID) int { return bytes.Compare(a[:], b[:]) })
 	state.Accounts = accountUsage(t, c, server.Addresses().Client)
-	state.Jobs = slices.Collect(copyTable(t, server).Jobs())
+	table := copyTable(t, server)
+	state.Jobs, state.JobTable = slices.Collect(table.Jobs()), slices.Collect(table.JobTable())
 	return state
 }
 
@@ -247,7 +250,8 @@ func checkOldDirectory(t *testing.T, release releases.Release) {
 }
 
 // recordFormats lists the records that a stored snapshot must contain, by the cluster version that
-// introduced them. Each is the first byte of the key followed by the format number.
+// introduced them. Each is the first byte of the key followed by the format number. The
+// formats l2 and l5 exist only until a deferred scan resumes, so no stored snapshot has them.
 var recordFormats = map[uint64][]string{
 	1: {"s1", "h1", "w1", "l1"},
 	2: {"h2"},
@@ -256,6 +260,7 @@ var recordFormats = map[uint64][]string{
 	5: {"h5", "h6", "w3", "r2"},
 	6: {"h7"},
 	7: {"h8", "h9", "o1"},
+	8: {"h10", "w4", "o2", "o3"},
 }
 
 // checkSnapshot verifies that the snapshot in dir contains the record formats of a cluster version,
@@ -335,6 +340,14 @@ func applyAs(
 	return applied.Reply
 }
 
+// releaseAs releases h without an outcome.
+func releaseAs(t *testing.T, table *locktable.Table, name string, h locktable.Holder) {
+	t.Helper()
+	applyAs(t, table, h, func(r locktable.Request) locktable.Command {
+		return &locktable.Release{Request: r, Name: name, Token: h.Token}
+	})
+}
+
 // releaseStoredHold releases the only hold of a lock and returns the only hold that follows it.
 func releaseStoredHold(t *testing.T, table *locktable.Table, name string) locktable.Holder {
 	t.Helper()
@@ -342,10 +355,7 @@ func releaseStoredHold(t *testing.T, table *locktable.Table, name string) lockta
 	if len(before.Holders) != 1 {
 		t.Fatalf("%s has holders %+v, want one", name, before.Holders)
 	}
-	h := before.Holders[0]
-	applyAs(t, table, h, func(r locktable.Request) locktable.Command {
-		return &locktable.Release{Request: r, Name: name, Token: h.Token}
-	})
+	releaseAs(t, table, name, before.Holders[0])
 	after, _ := table.Lock(name, 2)
 	if len(after.Holders) != 1 {
 		t.Fatalf("%s has holders %+v after the release, want one", name, after.Holders)
@@ -379,6 +389,9 @@ func checkStoredState(t *testing.T, dir string, want storedState, version uint64
 	if len(got.Retained) == 0 {
 		got.Retained = nil
 	}
+	if version < locktable.VersionJobs {
+		got.JobTable = nil
+	}
 	// Releases up to 0.2.0 store the account of a hold or waiter but do not report it, so their
 	// expected state lacks it. The comparison of Accounts covers the stored values.
 	options := cmp.Options{cmpopts.IgnoreFields(client.Origin{}, "Account")}
@@ -396,6 +409,11 @@ func checkStoredState(t *testing.T, dir string, want storedState, version uint64
 	if version >= locktable.VersionOptions {
 		checkOutcomes(t, copyTable(t, server), got)
 		checkGuardedKeys(t, c, want.Scenarios)
+	}
+	if version >= locktable.VersionJobs {
+		checkJobs(t, got)
+		checkRetries(t, copyTable(t, server), want.Scenarios)
+		checkPinnedFailures(t, copyTable(t, server), want.Scenarios)
 	}
 	for _, l := range want.Locks {
 		for _, h := range l.Holders {

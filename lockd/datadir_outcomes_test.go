@@ -52,9 +52,8 @@ func (w *dirWriter) fillOutcomes(prefix string) {
 	w.finish(prefix+"outcome/retained", storedFailure, client.AtLeast(storedMinHold))
 	w.track(prefix + "outcome/retained")
 
-	succeeded := client.Result{Outcome: client.OutcomeSucceeded}
-	w.finish(storedJobs+prefix+"succeeded", succeeded)
-	w.finish(storedJobs+prefix+"failed", succeeded)
+	w.finish(storedJobs+prefix+"succeeded", storedSuccess)
+	w.finish(storedJobs+prefix+"failed", storedSuccess)
 	w.finish(storedJobs+prefix+"failed", storedFailure)
 }
 
@@ -110,12 +109,12 @@ func checkOutcomes(t *testing.T, table *locktable.Table, state storedState) {
 			}
 		}
 	}
-	if want := 2 * len(state.Scenarios); len(state.Jobs) != want {
-		t.Errorf("got jobs %+v, want %d", state.Jobs, want)
-	}
-	for _, job := range state.Jobs {
-		if job.LastSuccess.IsZero() {
-			t.Errorf("job %s has no last success", job.Name)
+	for _, prefix := range state.Scenarios {
+		for _, name := range []string{storedJobs + prefix + "succeeded", storedJobs + prefix + "failed"} {
+			hasSucceeded := func(j locktable.Job) bool { return j.Name == name && !j.LastSuccess.IsZero() }
+			if !slices.ContainsFunc(state.Jobs, hasSucceeded) {
+				t.Errorf("got jobs %+v, want %s with a last success", state.Jobs, name)
+			}
 		}
 	}
 	holds := state.History.Holds

@@ -52,6 +52,9 @@ func TestWriteDataDirectory(t *testing.T) {
 	w.fillHistory("checkpoint/")
 	w.fillOutcomes("checkpoint/")
 	w.fillGuardedKey("checkpoint/")
+	w.fillJobs("checkpoint/")
+	w.fillRetries("checkpoint/")
+	w.fillPinnedFailures("checkpoint/")
 	w.expireSession("checkpoint/expired")
 	stop() // a graceful stop writes the checkpoint
 	if err := os.Remove(filepath.Join(dir, "state", "kept.snapshot")); !errors.Is(err, fs.ErrNotExist) {
@@ -66,6 +69,9 @@ func TestWriteDataDirectory(t *testing.T) {
 	w.fillHistory("log/")
 	w.fillOutcomes("log/")
 	w.fillGuardedKey("log/")
+	w.fillJobs("log/")
+	w.fillRetries("log/")
+	w.fillPinnedFailures("log/")
 	w.expireSession("log/expired")
 	state := readState(t, server, w.client, w.names)
 	state.Leases, state.Scenarios = w.leases, w.scenarios
