@@ -5,7 +5,7 @@
 
     <groupId>io.github.lockd</groupId>
     <artifactId>lockd-client</artifactId>
-    <version>0.5.0</version>
+    <version>0.6.0</version>
 
     <name>lockd client</name>
     <description>Client for lockd: distributed locks, leases and leader election</description>

@@ -10,7 +10,7 @@ import (
 
 // Number is the version of the release that this source is, or works toward. The release tool reads
 // this line, and TestCopiesOfNumber lists the files that repeat the number.
-const Number = "0.5.0"
+const Number = "0.6.0"
 
 const modulePath = "github.com/lockd/lockd"
 

@@ -94,7 +94,7 @@ metadata:
     app.kubernetes.io/instance: lockd
     app.kubernetes.io/name: lockd
   annotations:
-    checksum/pod-template: 9af8f0438bfb3fb8daefe6633523c42b5d20afaf322489ca04e8b87beb534945
+    checksum/pod-template: 5a418ffbd76710a27cbf29ec9ae33fa008af1c4f46b304fa5f91c7b16c99d494
 spec:
   serviceName: lockd
   replicas: 3
@@ -139,7 +139,7 @@ spec:
             matchLabels: {app.kubernetes.io/name: lockd, app.kubernetes.io/instance: "lockd"}
       containers:
         - name: lockd
-          image: "lockd:0.5.0"
+          image: "lockd:0.6.0"
           args:
             - serve
           env:

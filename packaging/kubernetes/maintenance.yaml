@@ -14,7 +14,7 @@ spec:
     seccompProfile: {type: RuntimeDefault}
   containers:
     - name: lockd
-      image: lockd:0.5.0
+      image: lockd:0.6.0
       # The image has no sleep command. A dev server keeps the pod running without using the volume.
       args: [serve, --dev]
       env:
