@@ -55,11 +55,9 @@ func PurePackages() []PurePackage {
 }
 
 // isRaftNodeFile reports whether a file of package raft is part of raft.Node, which may use
-// goroutines and clocks. deprecated.go counts as such a file, because some of its aliases refer to
-// declarations in those files.
+// goroutines and clocks.
 func isRaftNodeFile(name string) bool {
-	base := path.Base(name)
-	return strings.HasPrefix(base, "node") || base == "deprecated.go"
+	return strings.HasPrefix(path.Base(name), "node")
 }
 
 // pureImports lists the packages that are deterministic, apart from the names in impureNames.
