@@ -8,11 +8,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/command"
 	"github.com/lockd/lockd/cmd/lockd/internal/diagnose"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
-	"github.com/lockd/lockd/internal/test/tier"
 )
 
 // TestAdviceForWordsOfOtherTools checks that a command or flag of etcdctl, Consul or flock(1) is a
@@ -32,6 +30,8 @@ func TestAdviceForWordsOfOtherTools(t *testing.T) {
 		"lease list":         {"lockd ls"},
 		"session destroy x":  {"lockd break NAME"},
 		"session info x":     {"lockd session show"},
+		"session ls":         {"lockd session list"},
+		"list":               {"lockd ls"},
 		"resign a":           {"lockd break NAME"},
 		"acquire a":          {"lockd lock NAME"},
 		"campaign a":         {"lockd elect NAME"},
@@ -86,16 +86,6 @@ func TestDevHintOnlyWithoutEndpoints(t *testing.T) {
 		if code != exit.Unavailable || strings.Contains(stderr.String(), "lockd serve --dev") != want {
 			t.Errorf("%s: got exit code %d, stderr %q; want the hint: %t", args, code, stderr.String(), want)
 		}
-	}
-}
-
-func TestSessionListAlias(t *testing.T) {
-	tier.System(t)
-	t.Parallel()
-	endpoint, c := clitest.StartServerAndClient(t)
-	clitest.MustLock(t, c, "a")
-	if stdout, stderr, code := runAgainst(t, endpoint, "session", "ls"); !strings.Contains(stdout, "the-test") {
-		t.Errorf("got exit code %d, %q and %q, want the session", code, stdout, stderr)
 	}
 }
 

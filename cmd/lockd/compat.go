@@ -10,7 +10,7 @@ import (
 )
 
 // This file formats two fields in the JSON output of "lockd cluster status". Scripts compare their
-// values, so the strings must stay exactly as in version 0.2.0, including their unusual wording.
+// values, so the strings must stay exactly as they are, including their unusual wording.
 // The table output shows the same information in standard terms, and its wording may change.
 
 // jsonNodeState returns the value of a node's "state" field:

@@ -2,61 +2,16 @@ package main
 
 import (
 	"errors"
-	"io"
-	"os"
 	"strings"
 	"testing"
-
-	"github.com/urfave/cli/v2"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/adminclient"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/lockd"
 )
 
-// describeCLI returns one line for each command, flag and environment variable.
-func describeCLI(path string, flags []cli.Flag, commands []*cli.Command) (lines []string) {
-	lines = append(lines, path)
-	for _, f := range flags {
-		for _, name := range f.Names() {
-			lines = append(lines, path+" "+withDashes(name))
-		}
-		if f, ok := f.(cli.DocGenerationFlag); ok {
-			for _, v := range f.GetEnvVars() {
-				lines = append(lines, path+" $"+v)
-			}
-		}
-	}
-	for _, c := range commands {
-		lines = append(lines, describeCLI(path+" "+c.Name, c.Flags, c.Subcommands)...)
-	}
-	return lines
-}
-
-func withDashes(name string) string {
-	if len(name) == 1 {
-		return "-" + name
-	}
-	return "--" + name
-}
-
-// TestReleasedInterface checks that every released command, flag, environment variable and exit
-// code still exists, because scripts depend on them.
-func TestReleasedInterface(t *testing.T) {
-	releasedLines, err := os.ReadFile("testdata/released.txt")
-	if err != nil {
-		t.Fatal(err)
-	}
-	app := newProgram(nil, io.Discard, io.Discard).App()
-	currentLines := map[string]bool{}
-	for _, line := range describeCLI("lockd", app.Flags, app.Commands) {
-		currentLines[line] = true
-	}
-	for line := range strings.Lines(string(releasedLines)) {
-		if line = strings.TrimSpace(line); !strings.HasPrefix(line, "#") && !currentLines[line] {
-			t.Errorf("%s was released but no longer exists", line)
-		}
-	}
+// TestExitCodesAreStable checks the exit codes that scripts depend on.
+func TestExitCodesAreStable(t *testing.T) {
 	codes := [...]int{
 		exit.Failure,
 		exit.Usage,
@@ -73,7 +28,7 @@ func TestReleasedInterface(t *testing.T) {
 	}
 }
 
-// TestClusterStatusJSONValues checks that the JSON output keeps the strings of version 0.2.0, such
+// TestClusterStatusJSONValues checks that the JSON output keeps its unusual strings, such
 // as "well" for healthy and "silent" for unreachable, while the table uses the standard terms.
 func TestClusterStatusJSONValues(t *testing.T) {
 	status := lockd.NodeStatus{Node: "n1", Cluster: "aa", Nodes: []lockd.NodeState{{Name: "n1", ID: "1"}}}

@@ -75,7 +75,6 @@ func (c *cmdContext) isNarrowTerminal() bool {
 func (p *program) lsCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "ls",
-		Aliases:   []string{"list"},
 		Category:  groupInspect,
 		Usage:     "List locks",
 		UsageText: "lockd ls [PREFIX] [flags]",
@@ -167,8 +166,8 @@ func runLs(ctx context.Context, c *cmdContext) error {
 }
 
 // newLockList returns the output of "lockd ls", and a function that adds a lock to it. The holder's
-// identity can contain spaces, so it is the last column unless an earlier release fixed its
-// position.
+// identity can contain spaces, so it is the last column, except in a list that is filtered by
+// holder. Scripts depend on the order of that list's columns.
 func (c *cmdContext) newLockList(filteredByHolder bool) (l *output.List, add func(client.Summary) error) {
 	switch {
 	case filteredByHolder:

@@ -33,7 +33,6 @@ lockd session show "$LOCKD_SESSION"`,
 		Subcommands: []*cli.Command{
 			{
 				Name:      "list",
-				Aliases:   []string{"ls"},
 				Usage:     "List active sessions, oldest first",
 				UsageText: "lockd session list [flags]",
 				Flags: []cli.Flag{

@@ -30,6 +30,7 @@ var foreignWords = []struct {
 		"to remove a leader, run: lockd break NAME"},
 	{"", "acquire run exec flock trylock try-lock", "to run a command under a lock, run: lockd lock NAME -- COMMAND\n" +
 		"to hold a lock without a process, run: lockd lease acquire NAME"},
+	{"", "list", "to list the locks in use, run: lockd ls"},
 	{"", "campaign", "to join an election, run: lockd elect NAME -- COMMAND"},
 	{"", "get info inspect describe", "to list the holders and waiters of a lock, run: lockd show NAME"},
 	{"", "member members", "to list the nodes, run: lockd cluster members"},
@@ -41,6 +42,7 @@ var foreignWords = []struct {
 	{"lease", "keep-alive keepalive", "to extend a lease, run: lockd lease renew REFERENCE"},
 	{"lease", "timetolive", "to see when a lease expires, run: lockd lease show REFERENCE"},
 	{"lease", "list ls", "to list the locks in use, including leases, run: lockd ls"},
+	{"session", "ls", "to list the sessions, run: lockd session list"},
 	{"session", "info", "to inspect a session, run: lockd session show ID"},
 	{"lock", "-x --exclusive", "locks are exclusive by default, so omit this flag"},
 	{"lock", "-s", "to acquire a shared lock, use --shared"},
