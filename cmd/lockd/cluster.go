@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -305,8 +304,7 @@ func mergeMembers(s lockd.NodeStatus, gossip []lockd.GossipMember) (members []me
 	for _, n := range s.Nodes {
 		m := memberView{Name: n.Name, ID: n.ID, Role: "learner", RaftAddr: n.Raft, ClientAddr: n.Client}
 		switch {
-		// Versions up to 0.2.0 do not report LeaderID, so fall back to comparing the name.
-		case n.ID == s.LeaderID || (s.LeaderID == "" && n.Name == s.Leader):
+		case n.ID == s.LeaderID:
 			m.Role = "leader"
 		case n.Voter:
 			m.Role = "voter"
@@ -371,13 +369,8 @@ lockd cluster end-wait    # only after all old holders have stopped`,
 			if _, err := c.Args(); err != nil {
 				return err
 			}
-			result, err := c.admin.Change(ctx, adminclient.PurposeChange,
-				"end the embargo", "/cluster/end-wait", struct{}{})
-			if e, ok := errors.AsType[*adminclient.ResponseError](err); ok && e.StatusCode == http.StatusNotFound {
-				err = fmt.Errorf("%s runs a version that cannot end the embargo: "+
-					"upgrade all nodes, or restore a snapshot with --no-wait", c.admin.Target)
-			}
-			return c.printResult(result, err)
+			return c.printResult(c.admin.Change(ctx, adminclient.PurposeChange,
+				"end the embargo", "/cluster/end-wait", struct{}{}))
 		}),
 	}
 }

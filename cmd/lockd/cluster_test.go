@@ -124,8 +124,7 @@ func TestClusterInitOfExistingClusterSucceedsOnlyWithRecord(t *testing.T) {
 }
 
 // TestClusterJoinHintDependsOnErrorCode checks that the error code, not the error message, selects
-// the hint. The exception is a response without a code, as versions up to 0.2.0 send it. In that
-// case, the message selects the hint.
+// the hint.
 func TestClusterJoinHintDependsOnErrorCode(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
@@ -135,9 +134,8 @@ func TestClusterJoinHintDependsOnErrorCode(t *testing.T) {
 		wantHint  bool
 	}{
 		{lockd.CodeSeedUnreachable, "reworded", true},
-		{"", lockd.SeedUnreachableText, true},
-		{lockd.CodeNoLeader, lockd.SeedUnreachableText, false},
-		{"", "reworded", false},
+		{lockd.CodeNoLeader, "no node is met there", false},
+		{"", "no node is met there", false},
 	} {
 		node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if r.Method != http.MethodPost {

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -19,7 +18,6 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/lockd/lockd/cmd/lockd/internal/adminclient"
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/doctor"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
@@ -40,9 +38,7 @@ type mockNode struct {
 	incarnation    byte
 	leaderless     bool
 	removalMessage string
-	localOnly      bool   // reject admin commands with status 403
-	host           string // defaults to 127.0.0.1
-	httpPort       string // defaults to a free port
+	localOnly      bool // reject admin commands with status 403
 	// advertiseHTTP receives the node's real HTTP address and returns the address to report in
 	// status responses. If it is nil, the real address is reported.
 	advertiseHTTP func(http string) string
@@ -53,9 +49,9 @@ type mockNode struct {
 
 func (m *mockNode) name() string { return fmt.Sprintf("m%d", m.id) }
 
-func listenAt(t *testing.T, host, port string) net.Listener {
+func listenAt(t *testing.T, host string) net.Listener {
 	t.Helper()
-	l, err := net.Listen("tcp", net.JoinHostPort(cmp.Or(host, "127.0.0.1"), cmp.Or(port, "0")))
+	l, err := net.Listen("tcp", net.JoinHostPort(host, "0"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -65,8 +61,8 @@ func listenAt(t *testing.T, host, port string) net.Listener {
 
 func (m *mockNode) start(t *testing.T) *mockNode {
 	t.Helper()
-	l := listenAt(t, m.host, "")
-	httpServer := &httptest.Server{Listener: listenAt(t, m.host, m.httpPort), Config: &http.Server{Handler: m}}
+	l := listenAt(t, "127.0.0.1")
+	httpServer := &httptest.Server{Listener: listenAt(t, "127.0.0.1"), Config: &http.Server{Handler: m}}
 	m.client, m.http = l.Addr().String(), httpServer.Listener.Addr().String()
 	httpServer.Start()
 	t.Cleanup(httpServer.Close)
@@ -209,7 +205,7 @@ func startSingleNode(t *testing.T, name string, options ...func(int, *lockd.Conf
 // closedPort returns an address that refuses connections.
 func closedPort(t *testing.T) string {
 	t.Helper()
-	l := listenAt(t, loopbackNet(t)+".9", "")
+	l := listenAt(t, loopbackNet(t)+".9")
 	_ = l.Close()
 	return l.Addr().String()
 }
@@ -406,19 +402,13 @@ func TestAdminCommandsVerifyDiscoveredHTTPPort(t *testing.T) {
 	// This node simulates a remote host that advertises a loopback address.
 	remote := (&mockNode{id: 2, advertiseHTTP: fixedAddress(dev.HTTP)}).start(t)
 	leaderless := (&mockNode{id: 3, leaderless: true}).start(t)
-	removed := (&mockNode{id: 9, removalMessage: lockd.RemovedText}).start(t)
+	removed := (&mockNode{id: 9, removalMessage: "m9 is no longer a member"}).start(t)
 	localOnly := (&mockNode{id: 4, localOnly: true}).start(t)
 	noHTTPWithPeer := (&mockNode{id: 5, advertiseHTTP: fixedAddress(lockd.Off), members: []*mockNode{healthy}}).start(t)
 	wildcard := (&mockNode{
 		id:            6,
 		advertiseHTTP: func(http string) string { return "[::]:" + netaddr.Port(http) },
 	}).start(t)
-	network := loopbackNet(t)
-	legacy := (&mockNode{
-		id: 7, host: network + ".1", httpPort: adminclient.DefaultHTTPPort,
-		advertiseHTTP: fixedAddress(""),
-	}).start(t)
-	legacyOtherPort := (&mockNode{id: 8, host: network + ".2", advertiseHTTP: fixedAddress("")}).start(t)
 	removeArgs := func(nodes ...*mockNode) string {
 		var endpoints []string
 		for _, n := range nodes {
@@ -444,7 +434,7 @@ func TestAdminCommandsVerifyDiscoveredHTTPPort(t *testing.T) {
 		invocation{"skips a removed node", nil, removeArgs(removed, healthy), 0, texts("done by m1"), nil},
 		invocation{
 			"members of a removed node", nil, "-e " + removed.client + " cluster members", exit.Unavailable,
-			texts(lockd.RemovedText), nil,
+			texts(removed.removalMessage), nil,
 		},
 		invocation{"skips a node that returns 403", nil, removeArgs(localOnly, healthy), 0, texts("done by m1"), nil},
 		invocation{
@@ -453,16 +443,6 @@ func TestAdminCommandsVerifyDiscoveredHTTPPort(t *testing.T) {
 		},
 		invocation{"uses another member", nil, removeArgs(noHTTPWithPeer), 0, texts("done by m1"), nil},
 		invocation{"wildcard address", nil, removeArgs(wildcard), 0, texts("done by m6"), nil},
-		invocation{"legacy node", nil, removeArgs(legacy), 0, texts("done by m7"), nil},
-		invocation{
-			"legacy node with a non-default port", nil, removeArgs(legacyOtherPort), exit.Unavailable,
-			texts("--http HOST:PORT"), texts("sending"),
-		},
-		invocation{
-			"legacy node on the local host", texts("LOCKD_LISTEN_HTTP=" + legacyOtherPort.http),
-			removeArgs(legacyOtherPort), 0,
-			texts("done by m8"), nil,
-		},
 	)
 }
 
@@ -511,7 +491,7 @@ func TestEndpointsWithoutCluster(t *testing.T) {
 		},
 		invocation{
 			"join is sent to the new node", endpoints, "cluster join " + closedPort(t), exit.Failure,
-			texts("to node n2", lockd.SeedUnreachableText), nil,
+			texts("to node n2", "must be the gossip address"), nil,
 		},
 	)
 	checkSubprocesses(t, closedPort(t), invocation{

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -113,9 +112,6 @@ func (c *cmdContext) checkRunningNode(ctx context.Context, report *doctor.Report
 		}
 		c.Infof("%s is running %s; checking %s", c.admin.Target.Status.Node, location, c.admin.Target)
 	})
-	if e, ok := errors.AsType[*adminclient.ResponseError](err); ok && e.StatusCode == http.StatusNotFound {
-		return fmt.Errorf("%s runs a version that does not support lockd doctor", c.admin.Target)
-	}
 	if err != nil {
 		return exit.Join([]error{c.admin.Probes.SplitError(), err})
 	}

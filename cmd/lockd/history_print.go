@@ -21,13 +21,12 @@ func (c *cmdContext) printHistory(q *client.HistoryQuery, h *client.History) err
 		c.Infof("no response from %s; the history may be incomplete", strings.Join(h.Silent, ", "))
 	}
 	if len(h.Outdated) > 0 {
-		c.Infof("no durable history on %s (older version or turned off); the history may be incomplete",
-			strings.Join(h.Outdated, ", "))
+		c.Infof("the history is turned off on %s, so the result may be incomplete", strings.Join(h.Outdated, ", "))
 	}
 	if c.JSON {
 		return c.PrintJSON(apitypes.NewHistory(*h))
 	}
-	// Scripts written for 0.2.0 expect only holds, followed by a "complete since" line.
+	// Scripts that read the history of one lock expect only holds, followed by a "complete since" line.
 	holdsOnly := !terminal.IsTerminal(c.Stdout) && q.Name != "" && !c.hasHistoryFilters() && !c.Verbose
 	if len(h.Holds) == 0 && len(h.Summaries) == 0 && !c.Flags.IsSet("at") {
 		c.Infof("%s", describeNoMatch(q))

@@ -184,7 +184,7 @@ func TestHistoryRejectsInvalidFlags(t *testing.T) {
 	}
 }
 
-// TestPipedHistoryEndsWithCompleteSince checks the last line that scripts for version 0.2.0 expect.
+// TestPipedHistoryEndsWithCompleteSince checks the last line that scripts expect.
 // Every hold that ended after its time must be listed.
 func TestPipedHistoryEndsWithCompleteSince(t *testing.T) {
 	start := time.Date(2026, 3, 1, 2, 0, 0, 0, time.UTC)

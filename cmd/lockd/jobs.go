@@ -17,7 +17,6 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 const jobsHelp = `Lists the jobs that you may see. A lock becomes a job when it is requested with
@@ -73,9 +72,9 @@ func runJobs(ctx context.Context, c *cmdContext) error {
 	return c.WithClient(ctx, func(ctx context.Context, cl *client.Client) error {
 		table, err := cl.Jobs(ctx, prefix, append(c.readOptions(), client.PageTimeout(c.Timeout()))...)
 		if err != nil {
-			return explainUnsupportedJobs(err)
+			return err
 		}
-		if err := c.printJobs(ctx, cl, table, prefix); err != nil {
+		if err := c.printJobs(table, prefix); err != nil {
 			return err
 		}
 		if table.Full {
@@ -85,7 +84,7 @@ func runJobs(ctx context.Context, c *cmdContext) error {
 	})
 }
 
-func (c *cmdContext) printJobs(ctx context.Context, cl *client.Client, table client.JobTable, prefix string) error {
+func (c *cmdContext) printJobs(table client.JobTable, prefix string) error {
 	switch {
 	case c.JSON:
 		return c.PrintJSON(apitypes.NewJobTable(table))
@@ -93,20 +92,10 @@ func (c *cmdContext) printJobs(ctx context.Context, cl *client.Client, table cli
 		return c.printJobTable(table)
 	case prefix != "":
 		c.Infof("no job's name starts with %q; list all jobs with: lockd jobs", prefix)
-	case predatesExpectEvery(ctx, cl):
-		c.Infof("no jobs; to create one, upgrade all nodes for --expect-every, or start them with --job-prefixes")
 	default:
 		c.Infof("no jobs; create one with: lockd lock NAME --expect-every 24h -- COMMAND")
 	}
 	return nil
-}
-
-// predatesExpectEvery reports whether the cluster is known to reject --expect-every.
-func predatesExpectEvery(ctx context.Context, cl *client.Client) bool {
-	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
-	defer cancel()
-	status, err := cl.Status(ctx, "")
-	return err == nil && status.ClusterVersion < locktable.VersionJobs
 }
 
 func (c *cmdContext) printJobTable(table client.JobTable) error {
@@ -203,7 +192,7 @@ func (c *cmdContext) forgetJobs(ctx context.Context, cl *client.Client, names []
 		case errors.Is(err, client.ErrNotFound):
 			unknown = append(unknown, name)
 		case err != nil:
-			return forgotten, explainUnsupportedJobs(err)
+			return forgotten, err
 		default:
 			forgotten = append(forgotten, name)
 			c.Infof("forgot job %q", name)
@@ -216,15 +205,4 @@ func (c *cmdContext) forgetJobs(ctx context.Context, cl *client.Client, names []
 		}
 	}
 	return forgotten, nil
-}
-
-// explainUnsupportedJobs replaces the protocol error of an older cluster.
-func explainUnsupportedJobs(err error) error {
-	if !errors.Is(err, client.ErrUnsupported) {
-		return err
-	}
-	return &exit.Error{
-		Code: exit.Unavailable, Err: errors.New("the cluster is too old for this command, which needs the job table"),
-		Hint: "upgrade all nodes; until then, list the last runs with lockd history --latest",
-	}
 }

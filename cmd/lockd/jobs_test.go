@@ -12,7 +12,6 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/internal/test/tier"
-	"github.com/lockd/lockd/lockd"
 )
 
 func TestJobsListsAndForgets(t *testing.T) {
@@ -66,14 +65,6 @@ func TestFullJobTableWarns(t *testing.T) {
 	if !strings.Contains(stdout, "the job table is full") {
 		t.Errorf("lockd doctor does not report the full table:\n%s", stdout)
 	}
-}
-
-func TestJobsOnOlderCluster(t *testing.T) {
-	tier.System(t)
-	t.Parallel()
-	endpoint := clitest.StartServer(t, func(_ int, c *lockd.Config) { c.MaxClusterVersion = 7 })
-	checkOutput(t, endpoint, "jobs", 0, `^lockd: no jobs; .*upgrade all nodes.*--job-prefixes`)
-	checkOutput(t, endpoint, "jobs forget a", exit.Unavailable, `too old.*\n.*upgrade all nodes`)
 }
 
 func TestWhyReportsFailingJob(t *testing.T) {

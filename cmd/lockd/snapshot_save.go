@@ -130,9 +130,6 @@ func (c *cmdContext) reportBackup(ctx context.Context, f snapfile.File) {
 	if err == nil {
 		_, err = c.admin.Fetch(ctx, http.MethodPost, admin.PathStored, body)
 	}
-	if e, ok := errors.AsType[*adminclient.ResponseError](err); ok && e.StatusCode == http.StatusNotFound {
-		err = errors.New("its version of lockd has no backup metric")
-	}
 	if err != nil {
 		c.Warn(fmt.Sprintf("%s has not recorded the backup: %v", c.admin.Target, err))
 	}
@@ -185,18 +182,15 @@ const (
 	pathSnapshot = "/snapshot"
 	staleHint    = "use another node, or accept missing changes with --stale"
 
-	snapshotIdleTimeout = time.Minute           // maximum time without data during a transfer
-	appliedPollInterval = 20 * time.Millisecond // between status requests to a node that is catching up
+	snapshotIdleTimeout = time.Minute // maximum time without data during a transfer
 )
 
 // downloadSnapshot reads a snapshot from the selected node through t, and verifies the checksum. It
 // returns the index of the last entry.
 func (c *cmdContext) downloadSnapshot(ctx context.Context, t *teeReader, stale bool) (index uint64, err error) {
-	path, minIndex := pathSnapshot, uint64(0)
+	path := pathSnapshot
 	if stale {
 		path += "?stale=true"
-	} else if minIndex, err = c.minSnapshotIndex(ctx); err != nil {
-		return 0, err
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -211,7 +205,7 @@ func (c *cmdContext) downloadSnapshot(ctx context.Context, t *teeReader, stale b
 		return 0, fmt.Errorf("get a snapshot from %s: %s: %s",
 			host, response.Status, strings.TrimSpace(string(reason)))
 	}
-	if !stale && minIndex == 0 && response.Header.Get(admin.HeaderConsistency) != admin.Linearizable {
+	if !stale && response.Header.Get(admin.HeaderConsistency) != admin.Linearizable {
 		return 0, &exit.Error{Code: exit.Failure, Hint: staleHint, Err: fmt.Errorf("%s: %w", host, lockd.ErrStale)}
 	}
 	t.src = response.Body
@@ -225,49 +219,8 @@ func (c *cmdContext) downloadSnapshot(ctx context.Context, t *teeReader, stale b
 	case err != nil:
 		return 0, fmt.Errorf("the snapshot from %s is incomplete or corrupt after %s: %w",
 			host, output.FormatBytes(t.size), err)
-	case uint64(header.Index) < minIndex:
-		err = fmt.Errorf("the snapshot from %s is outdated: it ends at index %d, but index %d was committed",
-			host, header.Index, minIndex)
-		return 0, &exit.Error{Code: exit.Failure, Hint: staleHint, Err: err}
 	}
 	return uint64(header.Index), nil
-}
-
-// minSnapshotIndex returns the log index that a snapshot must reach to include every acknowledged
-// change. It returns zero if the node itself guarantees a current snapshot.
-//
-// Versions up to 0.2.0 send their local state without checking that it is current. For such a node,
-// minSnapshotIndex first requests /ready, which performs a linearizable read. The commit index that
-// the node reports afterward covers every change that was acknowledged before that read.
-func (c *cmdContext) minSnapshotIndex(ctx context.Context) (uint64, error) {
-	response, err := c.admin.Send(ctx, c.admin.Target, http.MethodHead, pathSnapshot, nil)
-	if err != nil {
-		return 0, err
-	}
-	_ = response.Body.Close()
-	if response.Header.Get(admin.HeaderConsistency) != "" {
-		return 0, nil
-	}
-	if _, err := c.admin.Fetch(ctx, http.MethodGet, adminclient.PathReady, nil); err != nil {
-		err = fmt.Errorf("%s: %w: %w", response.Request.URL.Host, lockd.ErrStale, err)
-		return 0, &exit.Error{Code: exit.Failure, Hint: staleHint, Err: err}
-	}
-	ctx, cancel := context.WithTimeout(ctx, c.Timeout())
-	defer cancel()
-	poll := time.NewTicker(appliedPollInterval)
-	defer poll.Stop()
-	for commit := uint64(0); ; <-poll.C {
-		var s lockd.NodeStatus
-		if err := c.admin.DoJSON(ctx, http.MethodGet, "/status", nil, &s); err != nil {
-			return 0, err
-		}
-		if commit == 0 {
-			commit = s.Commit
-		}
-		if s.Applied >= commit {
-			return commit, nil
-		}
-	}
 }
 
 // countingWriter records the number of bytes written and the result of the last write.

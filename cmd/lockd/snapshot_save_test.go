@@ -14,6 +14,7 @@ import (
 
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/internal/frontend/admin"
 	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 )
@@ -92,7 +93,7 @@ func TestSnapshotSaveKeep(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	truncated := startLegacyNode(t, true, 1, snapshot[:len(snapshot)-1])
+	truncated := startSnapshotServer(t, admin.Linearizable, snapshot[:len(snapshot)-1])
 	for _, test := range []struct {
 		args    []string
 		code    int

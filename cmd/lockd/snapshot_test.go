@@ -17,25 +17,22 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/clitest"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
+	"github.com/lockd/lockd/internal/frontend/admin"
 	"github.com/lockd/lockd/internal/storage/checkpoint"
 	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 )
 
-// startLegacyNode simulates the HTTP port of version 0.2.0, which serves a snapshot without
-// checking that it is current.
-func startLegacyNode(t *testing.T, ready bool, commit uint64, snapshot []byte) string {
+// startSnapshotServer simulates the HTTP port of a node that serves snapshot with the given
+// consistency guarantee.
+func startSnapshotServer(t *testing.T, consistency string, snapshot []byte) string {
 	t.Helper()
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
-		case "/ready":
-			if !ready {
-				http.Error(w, "not ready: no leader is known", http.StatusServiceUnavailable)
-			}
 		case "/status":
-			status := lockd.NodeStatus{Node: "n1", Cluster: "c0ffee", Commit: commit, Applied: commit}
-			_ = json.NewEncoder(w).Encode(status)
+			_ = json.NewEncoder(w).Encode(lockd.NodeStatus{Node: "n1", Cluster: "c0ffee"})
 		case "/snapshot":
+			w.Header().Set(admin.HeaderConsistency, consistency)
 			_, _ = w.Write(snapshot)
 		}
 	}))
@@ -77,7 +74,7 @@ func TestCopyOfSnapshotKeepsItsTime(t *testing.T) {
 	}
 }
 
-func TestSnapshotSaveChecksLegacyNode(t *testing.T) {
+func TestSnapshotSaveReplacesFileOnlyOnSuccess(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
 	var b bytes.Buffer
@@ -85,24 +82,18 @@ func TestSnapshotSaveChecksLegacyNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	snapshot := unpackSnapshot(t, b.Bytes())
-	header, err := checkpoint.Verify(bytes.NewReader(snapshot))
-	if err != nil {
-		t.Fatal(err)
-	}
-	index := uint64(header.Index)
+	current := startSnapshotServer(t, admin.Linearizable, snapshot)
+	stale := startSnapshotServer(t, admin.Stale, snapshot)
+	truncated := startSnapshotServer(t, admin.Stale, snapshot[:len(snapshot)-1])
 	for _, test := range []struct {
 		name, node, flag string
 		code             int
 		message          string
 	}{
-		{"current", startLegacyNode(t, true, index, snapshot), "--stale=false", 0, "from node n1 of cluster c0ffee"},
-		{"no leader", startLegacyNode(t, false, index, snapshot), "--stale=false", exit.Failure, "--stale"},
-		{"no leader, with --stale", startLegacyNode(t, false, index, snapshot), "--stale", 0, "may lack"},
-		{"older state", startLegacyNode(t, true, index+1, snapshot), "--stale=false", exit.Failure, "was committed"},
-		{
-			"truncated", startLegacyNode(t, true, index, snapshot[:len(snapshot)-1]), "--stale", exit.Failure,
-			"incomplete",
-		},
+		{"current", current, "--stale=false", 0, "from node n1 of cluster c0ffee"},
+		{"stale", stale, "--stale=false", exit.Failure, "--stale"},
+		{"stale, with --stale", stale, "--stale", 0, "may lack"},
+		{"truncated", truncated, "--stale", exit.Failure, "incomplete"},
 	} {
 		dir := t.TempDir()
 		file := filepath.Join(dir, "lockd.snap")

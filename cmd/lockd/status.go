@@ -14,13 +14,13 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/cmd/lockd/internal/adminclient"
 	"github.com/lockd/lockd/cmd/lockd/internal/config"
+	"github.com/lockd/lockd/cmd/lockd/internal/diagnose"
 	"github.com/lockd/lockd/cmd/lockd/internal/doctor"
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/output"
 	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
 	"github.com/lockd/lockd/internal/platform/netaddr"
 	"github.com/lockd/lockd/internal/protocol/wire"
-	"github.com/lockd/lockd/lockd"
 )
 
 func (p *program) statusCommand() *cli.Command {
@@ -45,7 +45,7 @@ lockd status -o json`,
 	}
 }
 
-// nodeView is one row of "lockd status". Older versions do not report ClusterVersion and Budgets.
+// nodeView is one row of "lockd status".
 type nodeView struct {
 	Name            string `json:"name"`
 	Address         string `json:"address"`
@@ -223,7 +223,7 @@ func newNodeView(n client.Node, s client.Status, err error) nodeView {
 		view.wrongCluster = ok && rejection.Code == uint16(wire.WrongCluster)
 		return view
 	case s.Removed:
-		view.Role, view.Error = "removed", lockd.RemovedText
+		view.Role, view.Error = "removed", diagnose.Removed.Format
 		return view
 	case s.Leader == n.ID:
 		view.Role = "leader"
@@ -339,10 +339,6 @@ func maxUsage(budgets []budgetView) string {
 
 // printBudgets prints the budgets of a node and their top consumers.
 func (c *cmdContext) printBudgets(budgets []budgetView) error {
-	if len(budgets) == 0 {
-		c.Infof("the node runs a version that does not report budgets")
-		return nil
-	}
 	t := output.Table{Header: []string{"BUDGET", "FULL", "USED", "LIMIT"}}
 	consumers := output.Table{Header: []string{"BUDGET", "USED", "SESSION", "consumer"}}
 	for _, b := range budgets {

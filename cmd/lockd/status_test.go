@@ -44,7 +44,6 @@ func TestPrintStatus(t *testing.T) {
 	}
 	for name, nodeName := range map[string]string{
 		"status.txt": "", "status.json": "", "status_node.txt": "n1", "status_node.json": "n1",
-		"status_node_no_budgets.txt": "n2",
 	} {
 		asJSON := strings.HasSuffix(name, ".json")
 		out, err := captureOutput(asJSON, func(c *cmdContext) error { return c.printStatus(nodes, nodeName) })

@@ -142,8 +142,8 @@ func advise(e client.Explanation, job jobRow, h client.Holder) (advice, command 
 			return "The leader is new and has not received a keepalive from the holder yet. " +
 				"If none arrives, the hold ends in " + expiresIn + ".", ""
 		}
-		return "The holder's liveness is unknown, because the leader is unreachable or a node runs an " +
-			"older version. Run lockd status to check the cluster.", ""
+		return "The holder's liveness is unknown, because the leader is unreachable. " +
+			"Run lockd status to check the cluster.", ""
 	case holderActiveLease:
 		return "The holder is a lease that its owner is renewing. Wait, or contact the owner.", ""
 	case holderHealthy:

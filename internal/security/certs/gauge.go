@@ -17,8 +17,8 @@ func RegisterMetrics(provider metric.MeterProvider, ports map[string]*Store) err
 	for port := range ports {
 		attrs[port] = metric.WithAttributeSet(attribute.NewSet(attribute.String("lockd.port", port)))
 	}
-	// The meter name differs from this package's import path. It is a released name and must not
-	// change.
+	// The meter name differs from this package's import path. Exported metrics carry the name, so
+	// it must not change.
 	_, err := provider.Meter("github.com/lockd/lockd/internal/certs").Float64ObservableGauge("lockd.tls.cert.expiry",
 		metric.WithUnit("s"),
 		metric.WithDescription("Time until the certificate of a port expires; negative if it has expired."),

@@ -3,10 +3,8 @@ package adminclient
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"net"
-	"net/http"
 	"slices"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/diagnose"
@@ -69,7 +67,7 @@ func (c *Client) httpAddresses(p Probe) []string {
 	switch host := netaddr.Host(listenAddr); {
 	case p.err != nil && !p.Connected:
 		return []string{c.localHTTP()}
-	case listenAddr == "":
+	case p.err != nil: // the node has not reported its HTTP port
 		return []string{onEndpointHost, c.localHTTP()}
 	case listenAddr == lockd.Off:
 		return nil
@@ -186,7 +184,7 @@ func (c *Client) ListsEndpoint(ctx context.Context, t *Target) bool {
 
 // ownsEndpoint reports whether t is the node at one of the endpoints that have not responded.
 func (c *Client) ownsEndpoint(ctx context.Context, t *Target) bool {
-	advertisedAddr := c.clientAddress(ctx, t)
+	advertisedAddr := t.Status.Client // empty while the node is starting
 	return slices.ContainsFunc(c.Probes.Failed(), func(p Probe) bool {
 		if netaddr.SameAddress(ctx, advertisedAddr, p.Endpoint) {
 			return true
@@ -202,30 +200,6 @@ func (c *Client) ownsEndpoint(ctx context.Context, t *Target) bool {
 				netaddr.IsLocal(ctx, p.Endpoint))
 		return p.Connected && samePort && sameMachine
 	})
-}
-
-// clientAddress returns the advertised client address of a node, or an empty string. Earlier
-// versions of lockd leave Status.Client empty. Their address is taken from the list of cluster
-// members or, if the node has no cluster, from the list of gossip members.
-func (c *Client) clientAddress(ctx context.Context, t *Target) string {
-	if t.Status.Client != "" {
-		return t.Status.Client
-	}
-	for _, n := range t.Status.Nodes {
-		if n.ID == t.Status.ID {
-			return n.Client
-		}
-	}
-	var gossip []lockd.GossipMember
-	text, err := c.fetchFrom(ctx, t, http.MethodGet, "/gossip", nil)
-	if err == nil && json.Unmarshal(text, &gossip) == nil {
-		for _, g := range gossip {
-			if g.Name == t.Status.Node {
-				return g.Client
-			}
-		}
-	}
-	return ""
 }
 
 // rank sorts targets by preference. Targets with equal preference stay in the order of the
@@ -278,12 +252,9 @@ func (c *Client) explainUnusable(ctx context.Context, p Probe, targets []*Target
 		return diagnose.HTTPOff.Wrap(node, nil)
 	}
 	t := findTarget(targets, addresses[0])
-	switch {
-	case netaddr.IsLoopback(netaddr.Host(p.Status.HTTP)) &&
-		(t.omitCredential || t.Err == nil || diagnose.IsUnreachable(t.Err)):
+	mayBeOtherHost := t.omitCredential || t.Err == nil || diagnose.IsUnreachable(t.Err)
+	if netaddr.IsLoopback(netaddr.Host(p.Status.HTTP)) && mayBeOtherHost {
 		return diagnose.HTTPOnLoopback.Wrap(fmt.Sprintf("%s (HTTP port %s)", node, t.Address), nil)
-	case p.Status.HTTP == "" && (t.Err == nil || diagnose.IsUnreachable(t.Err)):
-		return diagnose.HTTPNotReported.Wrap(node, unusableError(t))
 	}
 	return unusableError(t)
 }

@@ -107,11 +107,10 @@ func (c *Client) fetchFrom(ctx context.Context, t *Target, method, path string, 
 	const maxBody = 4 << 20
 	text, err := io.ReadAll(io.LimitReader(response.Body, maxBody))
 	if err == nil && response.StatusCode != http.StatusOK {
-		message := strings.TrimSpace(string(text))
 		err = &ResponseError{
 			StatusCode: response.StatusCode,
-			Code:       lockd.ResponseErrorCode(response.Header, message),
-			Body:       message,
+			Code:       lockd.ErrorCode(response.Header.Get(lockd.ErrorCodeHeader)),
+			Body:       strings.TrimSpace(string(text)),
 		}
 	}
 	return text, err

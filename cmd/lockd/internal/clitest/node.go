@@ -13,19 +13,13 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// StartServer starts a single in-memory node and returns its client address. It waits until the
-// node has the latest cluster version, unless an option limits the version.
+// StartServer starts a single in-memory node and returns its client address.
 func StartServer(t *testing.T, options ...func(i int, c *lockd.Config)) string {
 	t.Helper()
-	var isLimited bool
-	node := testcluster.Start(t, 1, append(options, func(_ int, c *lockd.Config) {
+	node := StartCluster(t, 1, append(options, func(_ int, c *lockd.Config) {
 		c.DataDir = ""
 		c.Memory = true
-		isLimited = c.MaxClusterVersion != 0
 	})...)
-	if !isLimited {
-		node.WaitUpgraded()
-	}
 	return node.Addresses(0).Client
 }
 

@@ -182,7 +182,7 @@ func clusterSettings() []Setting {
 		},
 		{
 			Name: "max-cluster-version", Category: categoryMembership,
-			Usage: "Limit the cluster version to `N`, to allow a rollback; 0 means no limit",
+			Usage: "Limit the cluster version to `N` (at least 8), to allow a rollback; 0 means no limit",
 			field: func(s *Values) any { return &s.MaxClusterVersion },
 		},
 		{

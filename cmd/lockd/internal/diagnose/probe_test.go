@@ -30,7 +30,7 @@ func TestIsUnreachable(t *testing.T) {
 }
 
 func TestIsUnreachableUsesOutermostProblem(t *testing.T) {
-	if err := HTTPNotReported.Wrap("n1", HTTPNotListening.Wrap("n1:7403", nil)); IsUnreachable(err) {
+	if err := HTTPOnLoopback.Wrap("n1", HTTPNotListening.Wrap("n1:7403", nil)); IsUnreachable(err) {
 		t.Errorf("IsUnreachable(%q) = true, want false", err)
 	}
 }

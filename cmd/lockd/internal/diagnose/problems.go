@@ -4,7 +4,6 @@ import (
 	"fmt"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
-	"github.com/lockd/lockd/lockd"
 )
 
 // A Problem is a known cause of failure, with its message and remedy. docs/troubleshooting.md is
@@ -194,13 +193,6 @@ var (
 		Cause:  "The node runs with `--listen-http off`.",
 		Remedy: "select another node with -e, or restart this one with --listen-http ADDRESS",
 	}
-	HTTPNotReported = &Problem{
-		Code:   exit.Unavailable,
-		Format: "%s does not report its HTTP port, and the default port is unusable",
-		Cause: "The node's status has no HTTP address, so the command tried port 7403. The node's HTTP port has " +
-			"another number, or listens only on loopback.",
-		Remedy: "run the command on the host of a node, or specify the port with --http HOST:PORT",
-	}
 	WrongNode = &Problem{
 		Code:   exit.Unavailable,
 		Format: "%s is not in the same cluster as the endpoints",
@@ -233,7 +225,7 @@ var (
 	}
 	Removed = &Problem{
 		Code:   exit.Unavailable,
-		Format: lockd.RemovedText,
+		Format: "this node was removed from its cluster",
 		Cause: "The node was removed with `lockd cluster remove` or replaced by " +
 			"[autopilot](operations.md#autopilot). " +
 			"Recovering it would create a second cluster that grants the same locks.",
@@ -278,7 +270,6 @@ var Problems = []*Problem{
 	HTTPOnLoopback,
 	LocalOnly,
 	HTTPOff,
-	HTTPNotReported,
 	WrongNode,
 	WaitingForCluster,
 	ConflictingHTTP,

@@ -190,10 +190,6 @@ func TestCheckPeersAndVersions(t *testing.T) {
 			"another commit", "versions", Warning, "v1.2.0+0123456789ab on n2: 0 minor versions apart",
 			func(p *lockd.PeerCheck) { p.Version = "v1.2.0+0123456789ab" },
 		},
-		{
-			"pseudo-version", "versions", Warning, "v0.0.0-20260102030405-0123456789ab on n2",
-			func(p *lockd.PeerCheck) { p.Version = "v0.0.0-20260102030405-0123456789ab" },
-		},
 		{"development build", "versions", Warning, "(devel) on n2", func(p *lockd.PeerCheck) { p.Version = "(devel)" }},
 		{"healthy", "versions", OK, "v1.2.0 on 2 nodes", func(*lockd.PeerCheck) {}},
 		{"version not reported", "versions", OK, "v1.2.0 on 1 node", func(p *lockd.PeerCheck) { p.Version = "" }},
@@ -221,8 +217,7 @@ func TestCheckAccessRules(t *testing.T) {
 		{"different rules", "aa", "bb", Problem, "rules aa on n1; rules bb on n2"},
 		{"peer without rules", "aa", "none", Problem, "rules aa on n1; rules none on n2"},
 		{"no rules", "none", "none", "", ""},
-		{"peer runs an old version", "none", "", "", ""},
-		{"node runs an old version", "", "aa", "", ""},
+		{"peer is unreachable", "none", "", "", ""},
 	} {
 		r := &Report{}
 		r.CheckAccessRules(
@@ -266,7 +261,7 @@ func TestCheckQuorum(t *testing.T) {
 
 // TestAdviceDependsOnErrorCode checks that the advice is independent of the error message.
 func TestAdviceDependsOnErrorCode(t *testing.T) {
-	for _, message := range []string{"no leader is known: TLS mismatch with n2", lockd.RemovedText, "reworded"} {
+	for _, message := range []string{"no leader is known: TLS mismatch with n2", "this node was removed", "reworded"} {
 		for code, want := range map[lockd.ErrorCode]string{
 			lockd.CodeNoLeader:    noQuorumAdvice,
 			lockd.CodeRemoved:     "",

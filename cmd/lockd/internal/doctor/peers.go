@@ -104,9 +104,6 @@ const rulesAdvice = "use the same --access-file on all nodes and send SIGHUP; " 
 // CheckAccessRules checks that all nodes have the same access rules. Each node reports a checksum
 // of its rules in the Rules field, or "none" if it has no rules.
 func (r *Report) CheckAccessRules(d *lockd.Diagnostics) {
-	if d.Rules == "" { // older versions do not report their rules
-		return
-	}
 	groups := groupNodes(d, "rules "+d.Rules, func(p lockd.PeerCheck) string {
 		if p.Rules == "" {
 			return ""
@@ -176,8 +173,7 @@ func minorVersionSpread(versions []string) (spread int, ok bool) {
 	var minors []int
 	for _, v := range versions {
 		parts := strings.SplitN(strings.TrimPrefix(v, "v"), ".", 3)
-		// Up to release 0.3.0, a build of an untagged commit reports Go's pseudo-version.
-		if len(parts) < 3 || v[0] != 'v' || strings.HasPrefix(v, "v0.0.0-") {
+		if len(parts) < 3 || v[0] != 'v' {
 			return 0, false
 		}
 		major, err1 := strconv.Atoi(parts[0])

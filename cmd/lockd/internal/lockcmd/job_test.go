@@ -12,7 +12,6 @@ import (
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/pipetest"
 	"github.com/lockd/lockd/internal/test/tier"
-	"github.com/lockd/lockd/lockd"
 )
 
 const standbyArgs = "lock a --at-least 1h --retry-failed "
@@ -51,8 +50,6 @@ func onlyJob(t *testing.T, c *client.Client) client.Job {
 	}
 	return table.Jobs[0]
 }
-
-func limitToVersion7(_ int, c *lockd.Config) { c.MaxClusterVersion = 7 }
 
 func TestStandbysRunUntilOneSucceeds(t *testing.T) {
 	tier.System(t)
@@ -125,8 +122,6 @@ func TestStandbyReportsUnusableCluster(t *testing.T) {
 	expectExit(t, p, exit.Unavailable, "refused")
 	p = startShell(t, clitest.ClosedAddress(t), standbyArgs+"--timeout 100ms --at-least 1s", "true")
 	expectExit(t, p, exit.Unavailable, "refused")
-	p = startShell(t, clitest.StartServer(t, limitToVersion7), standbyArgs+"-q -E 0 --wait 1h", "true")
-	expectExit(t, p, exit.Unavailable, "upgrade")
 }
 
 func TestSuccessIsReportedAfterOutage(t *testing.T) {

@@ -86,7 +86,6 @@ func TestUnrecordedStartFailureIsSilent(t *testing.T) {
 	const job = "--timeout 1h --expect-every 1h"
 	for name, test := range map[string]struct{ endpoint, flags string }{
 		"held":             {held, job},
-		"old":              {clitest.StartServer(t, limitToVersion7), job},
 		"unreachable job":  {clitest.ClosedAddress(t), "--timeout 100ms --expect-every 1h"},
 		"unreachable lock": {clitest.ClosedAddress(t), "--timeout 1h"},
 	} {

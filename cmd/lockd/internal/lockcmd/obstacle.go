@@ -57,7 +57,7 @@ func findObstacle(ctx context.Context, cl *client.Client, req *lockRequest) erro
 		if e.Obstacle == client.ObstacleHeld && apitypes.IsOnlyRetained(e.Lock) {
 			return retainedError(req, e.Lock)
 		}
-		if err != nil || e.Obstacle == client.ObstacleHeld || e.Obstacle == client.ObstacleUnknown {
+		if err != nil || e.Obstacle == client.ObstacleHeld {
 			return nil //nolint:nilerr // the caller reports its original error
 		}
 		if obstacle == nil && e.Obstacle != client.ObstacleNone {

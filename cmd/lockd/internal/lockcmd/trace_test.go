@@ -34,8 +34,8 @@ func TestLockToleratesTelemetrySettings(t *testing.T) {
 	}
 }
 
-// TestTracingProblemsDoNotReachScripts checks settings that version 0.2.0 accepted silently. They
-// are reported only on request, because cron emails any output.
+// TestTracingProblemsDoNotReachScripts checks that invalid telemetry settings are reported only on
+// request, because cron emails any output.
 func TestTracingProblemsDoNotReachScripts(t *testing.T) {
 	tier.System(t)
 	clitest.SkipIfShort(t)

@@ -163,9 +163,6 @@ func formatObstacle(explanation client.Explanation, position string) string {
 	// The request is first in this lock's queue, but also needs the locks in Elsewhere.
 	case explanation.Obstacle == client.ObstacleQueue && explanation.Ahead == 0 && len(explanation.Elsewhere) > 0:
 		text = apitypes.QuoteList(explanation.Elsewhere) + " must also be free"
-	case explanation.Obstacle == client.ObstacleUnknown: // older versions report no obstacle
-		text = fmt.Sprintf("%q is held by %s%s",
-			explanation.Lock.Name, apitypes.DescribeHolders(explanation.Lock.Holders, explanation.Lock.Held), position)
 	case explanation.Obstacle == client.ObstacleQueue && explanation.Ahead == 0,
 		explanation.Obstacle == client.ObstacleNone:
 		text = "the lock is being granted"
