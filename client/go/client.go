@@ -76,9 +76,10 @@ func New(cfg Config) (*Client, error) {
 	cfg.TTL = cmp.Or(cfg.TTL, DefaultTTL)
 	cfg.RequestTimeout = cmp.Or(cfg.RequestTimeout, DefaultRequestTimeout)
 	if cfg.Identity == "" {
-		cfg.Identity = resolveIdentity(host, cfg.Logger)
+		if cfg.Identity, err = resolveIdentity(host); err != nil {
+			return nil, err
+		}
 	}
-	warnAboutBrackets(&cfg)
 	if cfg.Program == "" {
 		cfg.Program = executableName()
 	}

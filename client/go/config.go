@@ -42,7 +42,7 @@ type Config struct {
 	//
 	// The default is the environment variable LOCKD_IDENTITY, or "hostname:pid" if that is empty.
 	// Containers often share both, so in a container a random suffix follows, as in "web:1-3fa9c2".
-	// An invalid variable is ignored with a warning.
+	// [New] returns an error if the variable is too long, is not UTF-8 or has a control character.
 	Identity string
 
 	// Program is the program name that is shown next to the identity. The maximum length is 256

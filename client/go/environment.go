@@ -1,13 +1,10 @@
 package client
 
 import (
-	"cmp"
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"log/slog"
 	"os"
-	"slices"
 	"strings"
 
 	"github.com/lockd/lockd/internal/platform/netaddr"
@@ -96,6 +93,9 @@ func endpointsFromEnv() (endpoints []string, isTLS bool, err error) {
 		if err != nil {
 			return nil, false, fmt.Errorf("client: %s: %w", endpointsVariable, err)
 		}
+		if hint := netaddr.BracketHint(text); hint != "" {
+			return nil, false, fmt.Errorf("client: %s: ambiguous address %q (%s)", endpointsVariable, text, hint)
+		}
 		endpoints, isTLS = append(endpoints, address), isTLS || hasTLSScheme
 	}
 	if len(endpoints) == 0 {
@@ -109,19 +109,6 @@ func splitEndpoints(list string) (items []string) {
 		items = append(items, strings.Trim(text, `"'`))
 	}
 	return items
-}
-
-// warnAboutBrackets logs each endpoint of cfg that comes from LOCKD_ENDPOINTS and looks like an
-// IPv6 address with a port but no brackets. ConfigFromEnv cannot warn, because it has no logger.
-func warnAboutBrackets(cfg *Config) {
-	for _, text := range splitEndpoints(getenv(endpointsVariable)) {
-		address, _, _ := netaddr.Parse(text, defaultPort) // empty if it is invalid
-		if hint := netaddr.BracketHint(text); hint != "" && slices.Contains(cfg.Endpoints, address) {
-			//nolint:forbidigo // a program without a logger would otherwise get no warning
-			cmp.Or(cfg.Logger, slog.Default()).Warn("IPv6 endpoint has no brackets; using the default port",
-				"endpoint", address, "hint", hint)
-		}
-	}
 }
 
 // checkMisnamedEndpoints returns an error if a variable that probably stands for LOCKD_ENDPOINTS

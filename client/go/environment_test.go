@@ -2,7 +2,6 @@ package client_test
 
 import (
 	"fmt"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -34,6 +33,7 @@ func TestConfigFromEnv(t *testing.T) {
 		want string // the endpoints, followed by the server name if TLS is enabled
 	}{
 		{nil, "[127.0.0.1:7400]"},
+		{[]string{"ENDPOINTS=[fd00::1:7400]"}, "[[fd00::1:7400]:7400]"},
 		{[]string{"ENDPOINTS= ", "TLS=''", `CACERT=""`}, "[127.0.0.1:7400]"},
 		{[]string{"ENDPOINTS= a:1, b  ::1,[::1]:2,\r\n"}, "[a:1 b:7400 [::1]:7400 [::1]:2]"},
 		{[]string{`ENDPOINTS="a:1, b:2"`}, "[a:1 b:2]"},
@@ -65,22 +65,6 @@ func TestIPv6EndpointWithoutBracketsGetsAHint(t *testing.T) {
 	if !strings.Contains(fmt.Sprint(err), hint) {
 		t.Errorf("Validate returned %v, want %q", err, hint)
 	}
-	for value, wantWarning := range map[string]bool{"a,fd00::1:7400": true, "[fd00::1:7400]": false} {
-		setVariables(t, "ENDPOINTS="+value)
-		cfg, err := client.ConfigFromEnv()
-		if err != nil {
-			t.Fatal(err)
-		}
-		var log strings.Builder
-		cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
-		c, err := client.New(cfg) // does not connect
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := c.Close(t.Context()); err != nil || strings.Contains(log.String(), hint) != wantWarning {
-			t.Errorf("%s: got log %q and error %v, want a warning: %t", value, &log, err, wantWarning)
-		}
-	}
 }
 
 func TestConfigFromEnvNamesInvalidVariables(t *testing.T) {
@@ -97,6 +81,7 @@ func TestConfigFromEnvNamesInvalidVariables(t *testing.T) {
 		{[]string{"ENDPOINTS=a:1;b:2"}, "LOCKD_ENDPOINTS: invalid address"},
 		{[]string{"ENDPOINTS=a,b:70000"}, "LOCKD_ENDPOINTS: invalid address"},
 		{[]string{"ENDPOINTS=fd00::1:17400"}, "use brackets, as in [fd00::1]:17400"},
+		{[]string{"ENDPOINTS=a,fd00::1:7400"}, "use brackets, as in [fd00::1]:7400"},
 		{[]string{"ENDPOINTS=redis://a"}, "LOCKD_ENDPOINTS: invalid address"},
 		{[]string{"ENDPOINTS=tls://u:secret/,x@a"}, "LOCKD_ENDPOINTS: use host:port, without a user name"},
 		{[]string{"ENDPOINT=a:1"}, "LOCKD_ENDPOINT (did you mean LOCKD_ENDPOINTS?)"},

@@ -5,10 +5,10 @@ import (
 	"crypto/rand"
 	"encoding/hex"
 	"fmt"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"runtime"
+	"strings"
 	"sync"
 
 	"github.com/lockd/lockd/internal/protocol/textvalue"
@@ -24,16 +24,13 @@ const (
 	maxProgramLen  = 256
 )
 
-// resolveIdentity returns the identity of a client whose Config.Identity is empty. An invalid
-// variable causes only a warning, because version 0.2.0 ignores it.
-func resolveIdentity(host string, logger *slog.Logger) string {
-	identity := os.Getenv(identityVariable)
+// resolveIdentity returns the identity of a client whose Config.Identity is empty.
+func resolveIdentity(host string) (string, error) {
+	identity := strings.TrimSpace(os.Getenv(identityVariable))
 	if err := textvalue.CheckIdentity(identityVariable, identity); err != nil {
-		//nolint:forbidigo // a program without a logger would otherwise get no warning
-		cmp.Or(logger, slog.Default()).Warn("ignoring an invalid environment variable", "error", err)
-		identity = ""
+		return "", fmt.Errorf("client: %w; correct or unset the variable", err)
 	}
-	return cmp.Or(identity, fmt.Sprintf("%s:%d%s", host, os.Getpid(), identitySuffix()))
+	return cmp.Or(identity, fmt.Sprintf("%s:%d%s", host, os.Getpid(), identitySuffix())), nil
 }
 
 // identitySuffix returns the suffix of the default identity, which is the same for all clients of a

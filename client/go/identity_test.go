@@ -2,7 +2,6 @@ package client_test
 
 import (
 	"fmt"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -26,8 +25,8 @@ func TestIdentityPrecedence(t *testing.T) {
 	host := mustGet[string](t)(os.Hostname())
 	for _, test := range []struct{ config, variable, want string }{
 		{"", "", regexp.QuoteMeta(fmt.Sprint(host, ":", os.Getpid())) + "(-[0-9a-f]{6})?"},
-		{"", "pod 1", "pod 1"},
-		{"chosen", "ignored\n", "chosen"},
+		{"", " pod 1\r", "pod 1"},
+		{"chosen", "ignored\x1b", "chosen"},
 		{"a\xffb", "", "a\uFFFDb"},
 	} {
 		t.Setenv("LOCKD_IDENTITY", test.variable)
@@ -41,21 +40,19 @@ func TestIdentityPrecedence(t *testing.T) {
 	}
 }
 
-func TestInvalidIdentityVariableCausesWarning(t *testing.T) {
-	warnings := map[string]string{
+func TestInvalidIdentityVariableIsRejected(t *testing.T) {
+	messages := map[string]string{
 		strings.Repeat("x", 1025): "LOCKD_IDENTITY is too long (1025 bytes, maximum 1024)",
 		"a\x1b[2J":                "contains a control character",
 	}
 	if runtime.GOOS != "windows" { // there, variables are UTF-16
-		warnings["a\xff"] = "not valid UTF-8"
+		messages["a\xff"] = "not valid UTF-8"
 	}
-	for variable, want := range warnings {
+	for variable, want := range messages {
 		t.Setenv("LOCKD_IDENTITY", variable)
-		var log strings.Builder
-		config := client.Config{Endpoints: []string{"n1:7400"}, Logger: slog.New(slog.NewTextHandler(&log, nil))}
-		must(t, mustGet[*client.Client](t)(client.New(config)).Close(t.Context()))
-		if !strings.Contains(log.String(), want) {
-			t.Errorf("got log %q, want %s", &log, want)
+		_, err := client.New(client.Config{Endpoints: []string{"n1:7400"}})
+		if !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("got error %v, want %s", err, want)
 		}
 	}
 }

@@ -38,8 +38,9 @@ func identityAndProgram(fx *fixture) {
 	}
 	longest := strings.Repeat("é", 512)
 	checkEqual(fx, "identity from the variable", holderOf("variable", longest, "", "").Identity, longest)
+	checkEqual(fx, "identity from a CRLF file", holderOf("spaces", " web\r", "", "").Identity, "web")
 
-	h := holderOf("options", "ignored\n", "chosen", "billing")
+	h := holderOf("options", "ignored\x1b", "chosen", "billing")
 	checkEqual(fx, "identity from the option", h.Identity, "chosen")
 	checkEqual(fx, "program from the option", h.Origin.Program, "billing")
 
@@ -67,22 +68,14 @@ func (fx *fixture) driverProgram() string {
 
 func invalidIdentity(fx *fixture) {
 	tooLong := strings.Repeat("é", 512) + "x"
-	// Version 0.2.0 ignores the variable, so a program may use it for another purpose.
-	for i, variable := range []string{tooLong, "web\x1b[2J", "web\xff"} {
-		d, resp := fx.connectAs(variable, "", "")
-		checkEqual(fx, fmt.Sprintf("error with LOCKD_IDENTITY=%.20q", variable), resp.Message, "")
-		name := fmt.Sprint("lock", i)
-		d.call(lock(name))
-		h := fx.holder(name)
-		checkEqual(fx, "the identity is the default", strings.HasPrefix(h.Identity, h.Host+":"), true)
-		fx.await("a warning", func() bool { return strings.Contains(d.stderr(), "LOCKD_IDENTITY") })
-		checkEqual(fx, "the warning has a control character", strings.Contains(d.stderr(), "\x1b"), false)
-	}
-	for _, c := range []struct{ identity, program, want string }{
+	for _, c := range []struct{ variable, identity, program, want string }{
+		{variable: tooLong, want: "lockd_identity"},
+		{variable: "web\x1b[2J", want: "lockd_identity"},
+		{variable: "web\xff", want: "lockd_identity"},
 		{identity: tooLong, want: "identity"},
 		{program: strings.Repeat("é", 129), want: "program"},
 	} {
-		_, resp := fx.connectAs("", c.identity, c.program)
+		_, resp := fx.connectAs(c.variable, c.identity, c.program)
 		if resp.Error == "" || !strings.Contains(strings.ToLower(resp.Message), c.want) ||
 			strings.Contains(resp.Message, "\x1b") {
 			fx.Fatalf("%.20q: got error %q, want an error without control characters that names %s",

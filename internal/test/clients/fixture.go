@@ -38,13 +38,13 @@ type fixture struct {
 	otherClient *client.Client
 }
 
-func (fx *fixture) startCluster(nodes int, accessFile string, options ...func(int, *lockd.Config)) {
-	fx.cluster = testcluster.Start(fx.T, nodes, append(options, func(_ int, c *lockd.Config) {
+func (fx *fixture) startCluster(nodes int, accessFile string) {
+	fx.cluster = testcluster.Start(fx.T, nodes, func(_ int, c *lockd.Config) {
 		c.Memory = true
 		c.DataDir = ""
 		c.Disk = &lockd.MemoryDisk{}
 		c.AccessFile = accessFile
-	})...)
+	})
 	fx.cluster.WaitUpgraded()
 	fx.connectOther(client.Config{})
 }

@@ -3,11 +3,9 @@
 package clients
 
 import (
-	"strings"
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/lockd"
 )
 
 func retryFailed(r Request) Request {
@@ -122,26 +120,4 @@ func invalidJobOptions(fx *fixture) {
 	} {
 		d.callWantError(r, "invalid")
 	}
-}
-
-// jobOptionsOnOldCluster checks that a client neither drops the options nor falls back to a lease.
-// A time limit needs no support from the cluster.
-func jobOptionsOnOldCluster(fx *fixture) {
-	fx.startCluster(1, "", func(_ int, c *lockd.Config) { c.MaxClusterVersion = 7 })
-	d := fx.connect(longTTL)
-	for _, r := range []Request{
-		retryFailed(lock("a")),
-		nonBlocking(retryFailed(with("a"))),
-		expectEvery(lock("a"), time.Hour),
-		withMinHold(expectEvery(with("a"), time.Hour), time.Hour),
-	} {
-		resp := d.next(d.send(r), "")
-		checkEqual(fx, "error", resp.Error, "unsupported")
-		namesOption := !r.RetryFailed || strings.Contains(resp.Message, "retry")
-		if !namesOption || !strings.Contains(resp.Message, "all nodes") {
-			fx.Fatalf("got the message %q, want the name of the option and the remedy", resp.Message)
-		}
-		checkEqual(fx, "holders", len(fx.info("a").Holders), 0)
-	}
-	d.release(d.call(atMost(lock("a"), time.Hour)))
 }

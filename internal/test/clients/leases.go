@@ -98,6 +98,27 @@ func renewalDuringLeaseEnd(fx *fixture) {
 	}
 }
 
+// leaseGrantedToLostSession withholds the grant of a lease until the session that requested it has
+// expired. The lease outlives that session, so the client must find it and return it.
+func leaseGrantedToLostSession(fx *fixture) {
+	d := fx.connect(shortTTL)
+	d.call(lock("witness"))
+	var isSent atomic.Bool
+	d.proxy.setFilter(func(_ *proxyConn, m wire.Message) wire.Message {
+		if m.Type() == wire.TypeAcquire {
+			isSent.Store(true)
+		} else if isSent.Load() {
+			return nil
+		}
+		return m
+	})
+	request := d.send(Request{Op: "lease", Name: "a", TTLMillis: longTTL.Milliseconds(), Slots: 2, Count: 2})
+	fx.awaitLock("a", 1, 0)
+	fx.awaitLock("witness", 0, 0)
+	d.proxy.reset(passAll)
+	checkEqual(fx, "held", d.held(d.wantSuccess(request)), true)
+}
+
 func leaseOfSeveralNames(fx *fixture) {
 	d := fx.connect(longTTL)
 	request := Request{Op: "lease", Names: []string{"a", "b"}, TTLMillis: longTTL.Milliseconds()}

@@ -159,14 +159,6 @@ func dropKeepAliveResponses(_ *proxyConn, m wire.Message) wire.Message {
 	return m
 }
 
-// asUnknownRequest returns m with a type that the node rejects, as an older node would reject m.
-func asUnknownRequest(m wire.Message) wire.Message {
-	const typeOffset, unknownRequest = 4, 0x3f
-	frame := encode(m)
-	frame[typeOffset] = unknownRequest
-	return rawFrames{m, frame}
-}
-
 func disconnect(c *proxyConn, _ wire.Message) wire.Message {
 	c.cancel()
 	return nil

@@ -131,8 +131,7 @@ func brokenWhileDisconnected(fx *fixture) {
 }
 
 // slotsBrokenBeforeGrant breaks a session hold and a lease of two slots before the client receives
-// their grants. A repeated grant then has no slot number, which must not be mistaken for a node
-// that ignores the count.
+// their grants. A repeated grant then has no slot number.
 func slotsBrokenBeforeGrant(fx *fixture) {
 	d := fx.connect(longTTL)
 	names := []string{"hold", "lease"}

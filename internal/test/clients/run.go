@@ -37,7 +37,7 @@ var scenarios = []scenario{
 	{"shutdown stops a leader", 1, shutdownStopsLeader},
 	{"close keeps the lock of a block", 1, closeKeepsLockOfBlock},
 	{"exit frees locks", 1, exitFreesLocks},
-	{"exit on an old node", 1, exitOnOldNode},
+	{"unconfirmed exit", 1, unconfirmedExit},
 	{"blocked logger", 1, blockedLogger},
 	{"blocked callbacks", 1, blockedCallbacks},
 	{"blocked exporter", 1, blockedExporter},
@@ -53,6 +53,7 @@ var scenarios = []scenario{
 	{"two isolated nodes", 3, twoIsolatedNodes},
 	{"killed nodes", 3, killedNodes},
 	{"lease expires", 1, leaseExpires},
+	{"lease granted to a lost session", 1, leaseGrantedToLostSession},
 	{"background release of a re-entered hold", 1, reenteredHoldIsReleasedInOrder},
 	{"grants behind a background release", 1, grantsBehindBackgroundRelease},
 	{"requests follow a background release", 1, requestsFollowBackgroundRelease},
@@ -80,8 +81,6 @@ var scenarios = []scenario{
 	{"watch has no gaps", 1, watchHasNoGaps},
 	{"watch resyncs", 1, watchResyncs},
 	{"watch resumes during a resync", 1, watchResumesDuringResync},
-	{"ignored options", 1, ignoredOptions},
-	{"unnumbered grant", 1, unnumberedGrant},
 	{"siblings exclude each other", 1, siblingsExcludeEachOther},
 	{"ancestors are reentered", 1, reentersAncestors},
 	{"ended ancestor", 1, endedAncestorIsNotReentered},
@@ -106,7 +105,6 @@ var scenarios = []scenario{
 	{"job is retried", 1, failedJobIsRetried},
 	{"job interval", 1, expectedInterval},
 	{"job options are validated", 1, invalidJobOptions},
-	{"job options on an old cluster", 0, jobOptionsOnOldCluster},
 	{"wrapper reports the outcome", 1, wrapperReportsOutcome},
 	{"stopped work skips the lock-delay", 1, stoppedWorkSkipsLockDelay},
 	{"callback election", 1, callbackElection},
@@ -129,7 +127,6 @@ var scenarios = []scenario{
 	{"short lease with a late response", 1, shortLeaseWithLateResponse},
 	{"delayed release", 1, delayedRelease},
 	{"delayed release without a response", 1, delayedReleaseWithoutResponse},
-	{"delayed release on an old node", 1, delayedReleaseOnOldNode},
 }
 
 // maxConcurrentScenarios limits how many scenarios run concurrently. Scenarios spend most of their

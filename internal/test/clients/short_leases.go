@@ -3,7 +3,6 @@
 package clients
 
 import (
-	"strings"
 	"sync"
 	"time"
 
@@ -99,35 +98,4 @@ func delayedReleaseWithoutResponse(fx *fixture) {
 	grant := d.call(lease("a", time.Hour))
 	d.callWithLostResponse(disconnect, releaseAfter(grant, longTTL))
 	fx.checkDelayed("a", grant)
-}
-
-// delayedReleaseOnOldNode checks that a client does not fall back to an immediate release.
-func delayedReleaseOnOldNode(fx *fixture) {
-	d := fx.connect(longTTL)
-	grant := d.call(lease("a", time.Hour))
-	d.proxy.setFilter(func(_ *proxyConn, m wire.Message) wire.Message {
-		if release, ok := m.(*wire.ReleaseLease); !ok || release.After == 0 {
-			return m
-		}
-		return asUnknownRequest(m)
-	})
-	for range 2 { // a second attempt must not appear to succeed
-		resp := d.next(d.send(releaseAfter(grant, longTTL)), "")
-		checkEqual(fx, "error", resp.Error, "unsupported")
-		checkEqual(fx, "the error refers to the version", strings.Contains(resp.Message, "version"), true)
-	}
-	checkEqual(fx, "the lease has its original deadline", fx.holder("a").Left > longTTL, true)
-	d.release(grant)
-	checkEqual(fx, "holders after a release without a delay", fx.info("a").Held, 0)
-
-	for _, name := range []string{"directly", "by reference"} {
-		grant := d.call(lease(name, time.Hour))
-		target := grant
-		if name == "by reference" {
-			target = d.call(Request{Op: "adopt", Ref: grant.Ref})
-		}
-		d.callWantError(releaseAfter(target, longTTL), "unsupported")
-		d.call(Request{Op: "dispose", TargetID: grant.ID})
-		checkEqual(fx, name+": holders after the end of the lease's block", fx.info(name).Held, 1)
-	}
 }

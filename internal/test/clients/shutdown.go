@@ -81,13 +81,14 @@ func exitFreesLocks(fx *fixture) {
 	fx.wantKept("lease")
 }
 
-// exitOnOldNode also shows that an exiting client itself releases nothing.
-func exitOnOldNode(fx *fixture) {
+// unconfirmedExit checks that a client exits without a response to CloseOnDisconnect, and that the
+// client itself releases nothing.
+func unconfirmedExit(fx *fixture) {
 	d := fx.connect(longTTL)
 	d.call(lock("a"))
 	d.proxy.setFilter(func(_ *proxyConn, m wire.Message) wire.Message {
 		if m.Type() == wire.TypeCloseOnDisconnect {
-			return asUnknownRequest(m)
+			return nil
 		}
 		return m
 	})
