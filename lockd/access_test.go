@@ -22,7 +22,6 @@ import (
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // routePattern matches the route registrations of the HTTP port in Go source.
@@ -266,13 +265,6 @@ func TestAccessRulesApplyToDeadlocksAndWaiters(t *testing.T) {
 				return result
 			}
 		}
-	}
-	for upgraded := false; !upgraded; { // older cluster versions do not record parent holds
-		status, err := a.Status(ctx, "")
-		if err != nil {
-			t.Fatal(err)
-		}
-		upgraded = status.ClusterVersion >= locktable.MaxVersion
 	}
 	first, second, third := lock(a, "both/1"), lock(secondA, "secret"), lock(b, "both/2")
 	startWaiter(second.Context(), secondA, "both/2")

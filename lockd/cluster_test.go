@@ -244,7 +244,7 @@ func TestClusterCommands(t *testing.T) {
 		time.Sleep(time.Minute) // the removed node must not rejoin
 		sim.awaitMembers("n2 n3 n4", sim.Nodes[1:]...)
 		if _, err := sim.Nodes[0].Health(t.Context()); err == nil ||
-			!strings.Contains(err.Error(), lockd.RemovedText) {
+			!strings.Contains(err.Error(), removedText) {
 			t.Errorf("Health on the removed node: got %v, want a removal error", err)
 		}
 		sim.Nodes[0].Crash()

@@ -276,9 +276,9 @@ type Config struct {
 	JobPrefixes []string
 
 	// MaxClusterVersion prevents the cluster version from being raised above this value, so that
-	// the nodes can be rolled back to an earlier version of lockd. It has no effect if the cluster
-	// version is already higher. If it is zero, the cluster version is raised as soon as every
-	// member supports the next one.
+	// the nodes can be rolled back after an upgrade. It must be at least 8, and has no effect if the
+	// cluster version is already higher. If it is zero, the cluster version is raised as soon as
+	// every member supports the next one.
 	MaxClusterVersion uint64
 
 	// MaxState is the memory budget of the replicated state in bytes. The leader rejects requests
@@ -416,6 +416,10 @@ func (c *Config) Validate() error {
 	}
 	if err := cfg.Relay.validate(); err != nil {
 		errs = append(errs, err)
+	}
+	if cfg.MaxClusterVersion != 0 && cfg.MaxClusterVersion < locktable.MinVersion {
+		errs = append(errs, fmt.Errorf("MaxClusterVersion %d is below %d, which this release needs to serve clients: "+
+			"remove the setting", cfg.MaxClusterVersion, locktable.MinVersion))
 	}
 	if cfg.TokenFloor > maxTokenFloor {
 		errs = append(errs, fmt.Errorf("TokenFloor %d exceeds the maximum of %d",

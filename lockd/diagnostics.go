@@ -91,7 +91,7 @@ func (n *node) nodeInfo() *peers.NodeInfo {
 		MaxAllowedVersion:   n.config.MaxClusterVersion,
 		Rules:               n.rulesChecksum(),
 		Admitted:            n.participant.WasAdmitted(),
-		Report:              n.nodeReport(),
+		Report:              *n.nodeReport(),
 	}
 	n.state.View(func(t *locktable.Table) { info.ClusterVersion = t.Version() })
 	return info

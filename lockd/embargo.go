@@ -2,18 +2,18 @@ package lockd
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"time"
 
 	"github.com/lockd/lockd/internal/cluster"
-	"github.com/lockd/lockd/internal/replication/leader"
 	"github.com/lockd/lockd/internal/storage/incarnation"
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // EndWait ends the embargo, the period after a restore or recovery during which the cluster grants
 // no locks. It returns a description of the result. If there is no embargo, it succeeds without a
-// change. Ending an embargo requires cluster version 5.
+// change.
 //
 // The caller must ensure that no client still relies on a lock or lease of the old cluster.
 func (s *Server) EndWait(ctx context.Context) (string, error) {
@@ -28,15 +28,12 @@ func (n *node) endEmbargo(ctx context.Context) (string, error) {
 	if err := n.catchUp(ctx); err != nil {
 		return "", err
 	}
-	// The leader checks the cluster version, but check it here too. If the leader runs an older
-	// version of lockd, it rejects the command without a useful error message.
+	if err := n.awaitVersion(ctx); err != nil {
+		return "", errors.Join(n.cluster.UpgradeError(), err)
+	}
 	var remaining time.Duration
-	var err error
-	n.state.View(func(t *locktable.Table) { remaining, err = t.EmbargoLeft(), leader.CheckEndWait(t) })
-	switch {
-	case err != nil:
-		return "", err
-	case remaining == 0:
+	n.state.View(func(t *locktable.Table) { remaining = t.EmbargoLeft() })
+	if remaining == 0 {
 		return cluster.NoWaitResult, nil
 	}
 	return n.execute(ctx, ClusterCommand{Kind: CommandEndWait})
@@ -90,8 +87,7 @@ func (n *node) applyRestoreSettings(ctx context.Context) {
 	}
 }
 
-// endEmbargoAtStart retries endEmbargo until it succeeds or ctx is done. Retries are needed because
-// the leader may raise the cluster version only some time after startup.
+// endEmbargoAtStart retries endEmbargo until it succeeds or ctx is done.
 func (n *node) endEmbargoAtStart(ctx context.Context) {
 	retry := time.NewTicker(time.Second)
 	defer retry.Stop()

@@ -1,8 +1,6 @@
 package lockd
 
 import (
-	"net/http"
-
 	"github.com/lockd/lockd/internal/cluster/peers"
 	"github.com/lockd/lockd/internal/frontend/admin"
 	"github.com/lockd/lockd/lockd/nodetypes"
@@ -32,13 +30,3 @@ const ErrorCodeHeader = admin.ErrorCodeHeader
 
 // ErrorCodeOf returns the code of an error from a [Server] method, or "" if it has none.
 func ErrorCodeOf(err error) ErrorCode { return peers.CodeOf(err) }
-
-// ResponseErrorCode returns the code of an error response from a node's HTTP port, or the empty
-// code if it has none. Versions up to 0.2.0 do not set [ErrorCodeHeader], so without that header
-// the code is derived from the body.
-func ResponseErrorCode(header http.Header, body string) ErrorCode {
-	if code := header.Get(ErrorCodeHeader); code != "" {
-		return ErrorCode(code)
-	}
-	return peers.LegacyCode(body)
-}

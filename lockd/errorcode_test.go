@@ -2,7 +2,6 @@ package lockd_test
 
 import (
 	"errors"
-	"io"
 	"net/http"
 	"testing"
 	"testing/synctest"
@@ -13,8 +12,7 @@ import (
 	"github.com/lockd/lockd/membership"
 )
 
-// checkErrorCode sends a GET request to n3 and checks the error code of the response. It also
-// checks that the body alone identifies the error, which older versions of the CLI rely on.
+// checkErrorCode sends a GET request to n3 and checks the error code of the response.
 func checkErrorCode(t *testing.T, c *testcluster.Cluster, path string, want lockd.ErrorCode) {
 	t.Helper()
 	resp, err := requestN3(t, c, http.MethodGet, path, "")
@@ -22,12 +20,8 @@ func checkErrorCode(t *testing.T, c *testcluster.Cluster, path string, want lock
 		t.Fatalf("GET %s: %v", path, err)
 	}
 	defer func() { _ = resp.Body.Close() }()
-	body, _ := io.ReadAll(resp.Body)
-	if got := lockd.ResponseErrorCode(resp.Header, ""); got != want {
-		t.Errorf("GET %s: got code %q in the header, want %q", path, got, want)
-	}
-	if got := lockd.ResponseErrorCode(nil, string(body)); got != want {
-		t.Errorf("GET %s: got code %q from body %q, want %q", path, got, body, want)
+	if got := lockd.ErrorCode(resp.Header.Get(lockd.ErrorCodeHeader)); got != want {
+		t.Errorf("GET %s: got code %q, want %q", path, got, want)
 	}
 }
 

@@ -3,7 +3,6 @@ package lockd
 import (
 	"time"
 
-	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/raft"
 )
 
@@ -23,6 +22,5 @@ func (n *node) applyDelay() time.Duration {
 
 // wantsCommit reports whether this node needs the commit index at once while it is a follower.
 func (n *node) wantsCommit() bool {
-	// An older leader or relay would close the connection.
-	return n.clients.ClusterVersion() >= locktable.VersionWantsCommit && n.clients.HasSubscribers()
+	return n.clients.HasSubscribers()
 }

@@ -10,7 +10,6 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // lagFixture is a cluster with a client on the leader. Its network and disks take no time.
@@ -24,11 +23,10 @@ type lagFixture struct {
 	applied          [3]atomic.Uint64
 }
 
-func newLagFixture(t *testing.T, maxVersion uint64) *lagFixture {
+func newLagFixture(t *testing.T) *lagFixture {
 	t.Helper()
 	f := &lagFixture{t: t}
 	f.Cluster = testcluster.StartBubble(t, 3, func(i int, c *lockd.Config) {
-		c.MaxClusterVersion = maxVersion
 		c.Applied = func(e lockd.Entry) { f.applied[i].Store(e.Index) }
 	})
 	f.leader = f.MustLeader()
@@ -74,7 +72,7 @@ func TestFollowerRequestsCommitIndexForItsClients(t *testing.T) {
 		},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			f := newLagFixture(t, 0)
+			f := newLagFixture(t)
 			f.connect(f.follower) // keeps the follower from batching entries
 			c := f.connect(f.follower)
 			f.checkPrompt("before the "+name, false)
@@ -84,13 +82,4 @@ func TestFollowerRequestsCommitIndexForItsClients(t *testing.T) {
 			f.checkPrompt("closed "+name, false)
 		})
 	}
-}
-
-// Releases up to 0.3.0 close a connection on which they receive the request.
-func TestOldClusterVersionDelaysCommitIndex(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := newLagFixture(t, locktable.VersionKeys)
-		f.connect(f.follower).open(1, time.Minute)
-		f.checkPrompt("session", false)
-	})
 }

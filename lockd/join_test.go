@@ -48,7 +48,7 @@ func TestJoin(t *testing.T) {
 		}
 		sim.awaitMembers("n1 n2", first, second) // n2 joins because the failed Join connected it to n1
 		_, err = sim.joinAt(joiner, 8)
-		wantError(t, "unreachable seed", err, "no node is met there", hostIP(8)+":7402")
+		wantError(t, "unreachable seed", err, "no node responded", hostIP(8)+":7402")
 		_, err = sim.joinAt(joiner, 2)
 		wantError(t, "own address", err, "this node itself")
 		_, err = joiner.Join(t.Context(), "a b")

@@ -13,7 +13,6 @@ import (
 	"net"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/lockd/lockd/internal/buildinfo"
@@ -93,7 +92,6 @@ type node struct {
 	cluster     *cluster.Node
 	joined      chan struct{} // closed when all fields above are set
 	upgraded    chan struct{} // see awaitVersion
-	hasCaughtUp atomic.Bool   // set by awaitReady
 
 	mu        sync.Mutex // guards addresses
 	addresses Addresses
@@ -410,8 +408,7 @@ func (n *node) createComponents(result *bootstrap.Result) (err error) {
 		CheckNode:           n.checkNode,
 		Access:              n.rulesFunc(),
 		Budgets:             n.reportBudgets,
-		HasCaughtUp:         n.hasCaughtUp.Load,
-		UpgradeBlockers:     func() []string { return n.cluster.UpgradeBlockers() },
+		UpgradeError:        func() error { return n.cluster.UpgradeError() },
 		IncompatibleMembers: func() []string { return n.cluster.IncompatibleMembers() },
 		Limits:              n.config.limits(host.MaxOpenFiles()),
 		Logger:              n.log,
@@ -424,7 +421,6 @@ func (n *node) createComponents(result *bootstrap.Result) (err error) {
 // onApplied notifies the components of an applied entry. Like onSnapshotInstalled, it is called
 // only after Raft has started, so all components exist.
 func (n *node) onApplied(a replica.Applied) {
-	n.relayPolicy.updateVersion(a.Table)
 	n.budget.SetUsed(uint64(a.Table.Size()))
 	n.leader.Applied(a)
 	n.clients.Applied(a)
@@ -445,7 +441,6 @@ func newEntry(a replica.Applied) Entry {
 }
 
 func (n *node) onSnapshotInstalled() {
-	n.state.View(n.relayPolicy.updateVersion)
 	n.budget.Refresh()
 	n.clients.SnapshotInstalled()
 }

@@ -14,6 +14,9 @@ func (n *node) checkReady(ctx context.Context) error {
 	if !n.hasJoined() {
 		return errors.Join(errJoining, n.joinError())
 	}
+	if err := n.cluster.UpgradeError(); err != nil {
+		return err
+	}
 	if n.role.Current().Leader.IsZero() {
 		if err := n.monitor.Rejection(); err != nil {
 			return fmt.Errorf("the leader has not admitted this node: %w", err)
@@ -29,8 +32,7 @@ func (n *node) checkReady(ctx context.Context) error {
 	return n.awaitVersion(ctx)
 }
 
-// awaitVersion blocks until the first wait for the cluster version has ended. Later upgrades do not
-// affect readiness.
+// awaitVersion blocks until the cluster has a version at which this node serves clients.
 func (n *node) awaitVersion(ctx context.Context) error {
 	select {
 	case <-n.upgraded:
@@ -41,16 +43,17 @@ func (n *node) awaitVersion(ctx context.Context) error {
 }
 
 // awaitReady calls Config.Ready once the node has applied the entries that the leader had
-// committed, has the cluster version that the members allow, and has tried to connect to the
+// committed, has a supported cluster version, and has tried to connect to the
 // leader. A blocked port must not make a service manager wait forever.
 func (n *node) awaitReady(ctx context.Context) {
 	if _, err := n.raft.Read(ctx); err != nil {
 		return // awaitFailure reports the error
 	}
-	n.hasCaughtUp.Store(true)
 	// Wait for the role update, so that /ready succeeds by the time that the callback runs.
 	_ = n.role.WaitTimeout(ctx, n.config.ElectionTimeout, func(s raft.SoftState) bool { return !s.Leader.IsZero() })
-	n.cluster.AwaitUpgrade(ctx)
+	if !n.cluster.AwaitMinVersion(ctx) {
+		return
+	}
 	close(n.upgraded)
 	err := n.clients.AwaitLink(ctx)
 	if ctx.Err() != nil {

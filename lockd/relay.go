@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"sync/atomic"
 
-	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/raft"
 	"github.com/lockd/lockd/raft/relay"
 )
@@ -28,21 +27,15 @@ func (r Relay) validate() error {
 }
 
 // relayPolicy decides which members the leader must contact directly. Voters are contacted directly
-// unless the mode is RelayOn, because commits wait for them. Nothing is relayed at cluster version
-// 1, because the first version of lockd does not support relayed messages.
+// unless the mode is RelayOn, because commits wait for them.
 type relayPolicy struct {
-	mode      Relay
-	supported atomic.Bool // every member supports relayed messages
-	config    atomic.Pointer[raft.Config]
-}
-
-func (r *relayPolicy) updateVersion(t *locktable.Table) {
-	r.supported.Store(t.Version() > locktable.VersionFirst)
+	mode   Relay
+	config atomic.Pointer[raft.Config]
 }
 
 func (r *relayPolicy) isDirect(id raft.PeerID) bool {
 	c := r.config.Load()
-	return c == nil || !r.supported.Load() || (r.mode != RelayOn && c.IsVoter(id))
+	return c == nil || (r.mode != RelayOn && c.IsVoter(id))
 }
 
 // options returns the options of the relay transport.

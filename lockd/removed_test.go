@@ -19,6 +19,8 @@ import (
 	"github.com/lockd/lockd/membership"
 )
 
+const removedText = "this node was removed from its cluster"
+
 // mustExecute executes a cluster command via a node and returns its result.
 func mustExecute(t *testing.T, s *lockd.Server, kind lockd.CommandKind, node string) string {
 	t.Helper()
@@ -69,7 +71,7 @@ func wantRemovedResponse(t *testing.T, c *testcluster.Cluster, method, path, bod
 	}
 	defer func() { _ = response.Body.Close() }()
 	text, _ := io.ReadAll(response.Body)
-	if response.StatusCode != http.StatusServiceUnavailable || !strings.Contains(string(text), lockd.RemovedText) {
+	if response.StatusCode != http.StatusServiceUnavailable || !strings.Contains(string(text), removedText) {
 		t.Errorf("%s %s = %d %s, want 503 and the removal", method, path, response.StatusCode, text)
 	}
 }
@@ -121,13 +123,13 @@ func TestRemovedNodeRejectsAllRequests(t *testing.T) {
 // checkRemoved checks every interface of n3, which was removed.
 func checkRemoved(t *testing.T, c *testcluster.Cluster) {
 	t.Helper()
-	if s := statusOf(t, c.Server(2)); !strings.HasPrefix(s.Removed, lockd.RemovedText) {
+	if s := statusOf(t, c.Server(2)); !strings.HasPrefix(s.Removed, removedText) {
 		t.Errorf("Status.Removed = %q, want the removal message", s.Removed)
 	}
 	_, err := c.Server(2).Execute(t.Context(), lockd.ClusterCommand{Kind: lockd.CommandRemove, Node: "n2"})
-	wantError(t, "a cluster command", err, lockd.RemovedText)
+	wantError(t, "a cluster command", err, removedText)
 	_, err = c.Server(2).Health(t.Context())
-	wantError(t, "a health request", err, lockd.RemovedText)
+	wantError(t, "a health request", err, removedText)
 	for _, path := range []string{"/ready", "/v1/cluster", "/v1/locks", "/v1/top"} {
 		wantRemovedResponse(t, c, http.MethodGet, path, "")
 	}
@@ -157,9 +159,9 @@ func TestLeaderRejectsCommandsOfRemovedNode(t *testing.T) {
 			t.Fatalf("the leader of n3 is %q, want n1", leader)
 		}
 		_, err := c.Server(2).Execute(t.Context(), lockd.ClusterCommand{Kind: lockd.CommandRemove, Node: "n2"})
-		wantError(t, "a cluster command", err, lockd.RemovedText)
+		wantError(t, "a cluster command", err, removedText)
 		_, err = c.Server(2).Health(t.Context())
-		wantError(t, "a health request", err, lockd.RemovedText)
+		wantError(t, "a health request", err, removedText)
 		if nodes := statusOf(t, c.Server(0)).Nodes; len(nodes) != 2 {
 			t.Errorf("members = %+v, want n1 and n2", nodes)
 		}
@@ -220,7 +222,7 @@ func TestKeyRotationExcludesRemovedNode(t *testing.T) {
 		time.Sleep(4 * time.Second)
 		install := lockd.KeyCommand{Kind: lockd.KeyInstall, Key: strings.Repeat("B", 42) + "A="}
 		wantError(t, "a rotation on the removed node", sim.Nodes[2].RotateKeys(t.Context(), install),
-			lockd.RemovedText)
+			removedText)
 		if err := sim.Nodes[0].RotateKeys(t.Context(), install); err != nil {
 			t.Fatal(err)
 		}

@@ -76,10 +76,6 @@ func (n *node) requestCluster(ctx context.Context) error {
 	return n.initRequests.Create(ctx, n.joined)
 }
 
-// SeedUnreachableText is a substring of the error that [Server.Join] returns if no node responds at
-// the address. New code should compare [ErrorCodeOf] with [CodeSeedUnreachable] instead.
-const SeedUnreachableText = peers.LegacySeedUnreachable
-
 // Join searches for a cluster at a gossip or Raft address, in the format of membership.ParseSeed.
 // It blocks until this node has been admitted and returns a description of the result.
 //
@@ -109,7 +105,7 @@ func (n *node) joinSeed(ctx context.Context, text string) (string, error) {
 	n.finder.AddSeed(seed)
 	gossipErr := n.gossip.Join(ctx, seed)
 	if gossipErr != nil && (wasJoined || !n.joinsWithin(ctx, raftSeedTimeout)) {
-		return "", peers.WithCode(CodeSeedUnreachable, fmt.Errorf(SeedUnreachableText+": %w", gossipErr))
+		return "", peers.WithCode(CodeSeedUnreachable, fmt.Errorf("no node responded at that address: %w", gossipErr))
 	}
 	if wasJoined {
 		return n.cluster.ConfirmMembership(ctx, "already a member of cluster %x")
@@ -182,10 +178,6 @@ func (s *Server) Execute(ctx context.Context, cmd ClusterCommand) (string, error
 	}
 	return n.execute(ctx, cmd)
 }
-
-// RemovedText is the prefix of the error message of a node that was removed from its cluster. New
-// code should compare [ErrorCodeOf] with [CodeRemoved] instead.
-const RemovedText = peers.LegacyRemoved
 
 // ClusterHealth is the leader's report on the health of all members.
 //

@@ -79,6 +79,7 @@ func (n *Node) memberInfo(ctx context.Context, p raft.Peer) *peers.NodeInfo {
 		return n.NodeInfo()
 	}
 	resp, err := peers.Call(ctx, n.Transport, p.Address, peers.Request{Info: true})
+	// A build that reports no ID still counts as responding, so that it blocks an upgrade.
 	if err != nil || resp.Info == nil || (!resp.Info.Peer.IsZero() && resp.Info.Peer != p.ID) {
 		return nil
 	}

@@ -122,7 +122,7 @@ func (p *placement) improveReach(ctx context.Context, s raft.Status) {
 // applyPreference transfers the leadership to a more preferred voter that is stable and has at
 // least the reach of this leader.
 func (p *placement) applyPreference(ctx context.Context, s raft.Status) {
-	self := p.n.NodeInfo().Report
+	self := &p.n.NodeInfo().Report
 	if self.Rank(self.PreferredLeaders) == 0 {
 		return
 	}

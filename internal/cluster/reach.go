@@ -59,12 +59,12 @@ func (n *Node) survey(
 	defer cancel()
 	deadline, _ := ctx.Deadline()
 	timeout := time.Until(deadline) * 2 / 3 // leaves time for the request and the response
-	req := &peers.ReachRequest{Members: members, Served: n.servedMembers(s), Timeout: timeout}
+	req := &peers.ReachRequest{Members: members, Timeout: timeout}
 	results := make([]peers.Reach, len(s.Config.Voters))
 	var wg sync.WaitGroup
 	for i, v := range s.Config.Voters {
 		if slices.Contains(voters, v.ID) {
-			wg.Go(func() { results[i] = n.fetchReach(ctx, s.Config, v, req) })
+			wg.Go(func() { results[i] = n.fetchReach(ctx, v, req) })
 		}
 	}
 	wg.Wait()
@@ -76,29 +76,24 @@ func (n *Node) survey(
 }
 
 // fetchReach has a voter measure its own reach, because it may reach members that this node cannot.
-// This node measures on behalf of versions up to 0.4.0.
-func (n *Node) fetchReach(ctx context.Context, c raft.Config, voter raft.Peer, req *peers.ReachRequest) peers.Reach {
+func (n *Node) fetchReach(ctx context.Context, voter raft.Peer, req *peers.ReachRequest) peers.Reach {
 	resp, ok := n.askMember(ctx, voter, peers.Request{Reach: req})
-	switch {
-	case !ok:
+	if !ok || resp.Reach == nil {
 		return peers.Reach{}
-	case resp.Reach == nil:
-		return n.measureReach(ctx, c, voter.ID, req)
 	}
 	return *resp.Reach
 }
 
 // askMember sends a request for [Node.HandleReach] to a member, which may be this node. It reports
-// whether that member responded. Versions up to 0.4.0 respond only with their NodeInfo.
+// whether that member responded.
 func (n *Node) askMember(ctx context.Context, p raft.Peer, req peers.Request) (resp peers.Response, ok bool) {
 	var err error
-	req.Info = true
 	if p.ID == n.Self {
 		resp, err = n.HandleReach(ctx, tcp.Caller{Cluster: n.Cluster, ID: n.Self}, &req)
 	} else {
 		resp, err = peers.Call(ctx, n.Transport, p.Address, req)
 	}
-	return resp, err == nil && resp.Info != nil && (resp.Info.Peer.IsZero() || resp.Info.Peer == p.ID)
+	return resp, err == nil && resp.Info != nil && resp.Info.Peer == p.ID
 }
 
 // HandleReach handles a member's [peers.Request] with Reach or TestLink set.
@@ -112,7 +107,7 @@ func (n *Node) HandleReach(ctx context.Context, from tcp.Caller, req *peers.Requ
 	}
 	resp := peers.Response{Info: n.NodeInfo()}
 	if req.Reach != nil {
-		resp.Reach = new(n.measureReach(ctx, s.Config, n.Self, req.Reach))
+		resp.Reach = new(n.measureReach(ctx, s.Config, req.Reach))
 	} else {
 		resp.LinkWorks = new(n.canFollow(ctx, s.Config, req.TestLink))
 	}
@@ -131,13 +126,8 @@ func (n *Node) canFollow(ctx context.Context, c raft.Config, voter raft.PeerID) 
 	return errors.Join(err, <-linkErr) == nil && remote.ID == voter
 }
 
-// measureReach has the members test their links to a voter.
-func (n *Node) measureReach(
-	ctx context.Context,
-	c raft.Config,
-	voter raft.PeerID,
-	req *peers.ReachRequest,
-) peers.Reach {
+// measureReach has the members test their links to this node.
+func (n *Node) measureReach(ctx context.Context, c raft.Config, req *peers.ReachRequest) peers.Reach {
 	ctx, cancel := context.WithTimeout(ctx, min(cmp.Or(req.Timeout, peers.RequestTimeout), peers.RequestTimeout))
 	defer cancel()
 	members := slices.DeleteFunc(c.Peers(), func(p raft.Peer) bool { return !slices.Contains(req.Members, p.ID) })
@@ -148,15 +138,14 @@ func (n *Node) measureReach(
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
-			resp, ok := n.askMember(ctx, p, peers.Request{TestLink: voter})
+			resp, ok := n.askMember(ctx, p, peers.Request{TestLink: n.Self})
 			if !ok {
 				return
 			}
-			assumed := p.ID == voter || slices.Contains(req.Served, p.ID)
-			results[i].isServed = *cmp.Or(resp.LinkWorks, &assumed)
-			results[i].isStalled = resp.Info.Report != nil && resp.Info.Report.DiskTooSlow
+			results[i].isServed = resp.LinkWorks != nil && *resp.LinkWorks
+			results[i].isStalled = resp.Info.Report.DiskTooSlow
 		})
-		if voter == n.Self && p.ID != voter && c.IsVoter(p.ID) {
+		if p.ID != n.Self && c.IsVoter(p.ID) {
 			wg.Go(func() { results[i].isBlocked = n.ProbeLink(ctx, p.ID) != nil })
 		}
 	}

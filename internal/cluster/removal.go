@@ -24,7 +24,7 @@ const (
 )
 
 // errRemoved is wrapped by the errors of a node that was removed from its cluster.
-var errRemoved = peers.WithCode(nodetypes.CodeRemoved, errors.New(peers.LegacyRemoved))
+var errRemoved = peers.WithCode(nodetypes.CodeRemoved, errors.New("this node was removed from its cluster"))
 
 // errNotMember is the leader's response to a request from a node outside the configuration.
 var errNotMember = fmt.Errorf("%w: the leader accepts requests from members only", errRemoved)

@@ -50,10 +50,8 @@ func (n *Node) Report(ctx context.Context) (*nodetypes.ClusterHealth, error) {
 			continue
 		}
 		server.Rules = info.Rules
-		if info.Report != nil {
-			info.Report.LinkError = cmp.Or(info.Report.LinkError, server.LinkError)
-			reports[server.ID], server.MemberReport = info.Report, info.Report.MemberReport
-		}
+		info.Report.LinkError = cmp.Or(info.Report.LinkError, server.LinkError)
+		reports[server.ID], server.MemberReport = &info.Report, info.Report.MemberReport
 		if server.Overloaded {
 			h.Warnings = append(h.Warnings, nodetypes.HealthWarning{
 				Check: "load", Advice: "reduce the rate of lock requests, or use faster disks or CPUs",
@@ -95,7 +93,7 @@ func (n *Node) diagnoseVoters(ctx context.Context, voters []raft.Peer) error {
 	infos := n.pollMembers(ctx, voters)
 	var stalled []string
 	for _, info := range infos {
-		if info.Report != nil && info.Report.Disk == nodetypes.DiskStalled {
+		if info.Report.Disk == nodetypes.DiskStalled {
 			stalled = append(stalled, info.Report.Name)
 		}
 	}
@@ -103,7 +101,7 @@ func (n *Node) diagnoseVoters(ctx context.Context, voters []raft.Peer) error {
 		return errMajorityDown
 	}
 	slices.Sort(stalled)
-	err := fmt.Errorf("%s: the disk is stalled on %s, and voting requires a write",
-		peers.LegacyNoLeader, strings.Join(stalled, ", "))
+	err := fmt.Errorf("no leader is known: the disk is stalled on %s, and voting requires a write",
+		strings.Join(stalled, ", "))
 	return peers.WithCode(nodetypes.CodeNoLeader, err)
 }

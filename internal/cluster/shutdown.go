@@ -157,11 +157,10 @@ func (n *Node) pollVoters(ctx context.Context, config raft.Config, start time.Ti
 func (n *Node) fetchShutdownStatus(ctx context.Context, p raft.Peer) *peers.ShutdownStatus {
 	ctx, cancel := context.WithTimeout(ctx, peers.RequestTimeout)
 	defer cancel()
-	r, err := peers.Call(ctx, n.Transport, p.Address, peers.Request{Shutdown: true, Info: true})
+	r, err := peers.Call(ctx, n.Transport, p.Address, peers.Request{Shutdown: true})
 	// A node with a new data directory can have the address of the voter that it replaces.
-	if err != nil || r.Info == nil || (!r.Info.Peer.IsZero() && r.Info.Peer != p.ID) {
+	if err != nil || r.Info == nil || r.Info.Peer != p.ID {
 		return nil
 	}
-	// Versions up to 0.2.0 respond only to Info.
-	return cmp.Or(r.Shutdown, &peers.ShutdownStatus{Ready: true})
+	return r.Shutdown
 }

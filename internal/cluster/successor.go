@@ -37,15 +37,12 @@ func (n *Node) candidates(ctx context.Context, s raft.Status, minMatch raft.Inde
 		return v.ID == n.Self || progressOf(s, v.ID).Match < minMatch
 	})
 	for id, info := range n.pollMembers(ctx, voters) {
-		// Versions up to 0.3.0 send no report.
-		report := cmp.Or(info.Report, &peers.NodeReport{Name: n.displayName(id)})
+		report := &info.Report
 		writeDelay := progressOf(s, id).DiskStall
 		if report.Disk == nodetypes.DiskStalled {
 			writeDelay = max(writeDelay, minDiskStall)
 		}
-		// Versions up to 0.4.0 do not report DiskTooSlow.
-		isTooSlow := report.DiskTooSlow || progressOf(s, id).DiskStall >= 2*n.ElectionTimeout
-		if report.Disk != nodetypes.DiskFull && !isTooSlow && !report.Stopping {
+		if report.Disk != nodetypes.DiskFull && !report.DiskTooSlow && !report.Stopping {
 			list = append(list, candidate{report, id, info.Uptime, writeDelay})
 		}
 	}
@@ -154,7 +151,7 @@ func (n *Node) transferByCommand(ctx context.Context, s raft.Status, target raft
 	leaderID := n.Role.Current().Leader
 	leader := slices.DeleteFunc(s.Config.Peers(), func(p raft.Peer) bool { return p.ID != leaderID })
 	info := n.pollMembers(ctx, leader)[leaderID]
-	if info != nil && info.Report != nil && info.Report.Rank(info.Report.PreferredLeaders) > 0 {
+	if info != nil && info.Report.Rank(info.Report.PreferredLeaders) > 0 {
 		result += ". Leadership returns to a more preferred voter once that voter is stable " +
 			"and reachable, after " + minStablePeriod.String() +
 			" or more; to prevent that, change preferred_leaders"

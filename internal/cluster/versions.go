@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -23,13 +24,6 @@ const (
 	// Starting nodes wait for the leader, so it polls more often than the followers.
 	minLeaderUpgradeBackoff = 500 * time.Microsecond
 	maxLeaderUpgradeBackoff = time.Second
-)
-
-// A starting node waits for the cluster version for at most maxUpgradeWait, and for an unresponsive
-// member for at most maxMemberWait.
-const (
-	maxUpgradeWait = 30 * time.Second
-	maxMemberWait  = 2 * time.Second
 )
 
 // upgrader raises the cluster version (see locktable.Upgrade) as soon as every member supports the
@@ -51,11 +45,14 @@ type upgrader struct {
 
 // A blocker is a member that prevents the cluster version from being raised.
 type blocker struct {
+	id     raft.PeerID
 	name   string
 	reason error
 }
 
 var errNotResponding = errors.New("not responding")
+
+func (b blocker) isIncompatible() bool { return !errors.Is(b.reason, errNotResponding) }
 
 // UpgradeBlockers describes the members that prevent the cluster version from being raised, with
 // the reason for each. It reads the replicated state.
@@ -79,29 +76,26 @@ func (u *upgrader) describeBlockers(ignoredReason error) (blockers []string) {
 	return blockers
 }
 
-// AwaitUpgrade waits until the cluster has its newest version or a member blocks the next one.
-func (n *Node) AwaitUpgrade(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, maxUpgradeWait)
-	defer cancel()
-	isIncompatible := func(b blocker) bool { return !errors.Is(b.reason, errNotResponding) }
-	lastUnblocked := time.Now()
-	for delay := time.Millisecond; ; delay = min(2*delay, minUpgradeBackoff) {
-		next := n.NodeInfo().ClusterVersion + 1
-		s, _, err := n.Raft.Status(ctx)
-		if err != nil || next > locktable.MaxVersion {
-			return
-		}
-		blockers := n.upgrader.findBlockers(ctx, s.Config.Peers(), next)
-		if len(blockers) == 0 {
-			lastUnblocked = time.Now()
-		} else if slices.ContainsFunc(blockers, isIncompatible) || time.Since(lastUnblocked) >= maxMemberWait {
-			n.upgrader.setBlockers(blockers)
-			return
-		}
-		if !sleep.For(ctx, delay) {
-			return
-		}
+// UpgradeError returns an error that names the upgrade path if a member keeps the cluster below
+// [locktable.MinVersion]. This node serves no clients in that case.
+func (n *Node) UpgradeError() error {
+	blockers := n.IncompatibleMembers()
+	if len(blockers) == 0 || n.NodeInfo().ClusterVersion >= locktable.MinVersion {
+		return nil
 	}
+	return peers.NewUpgradeError(strings.Join(blockers, "; "))
+}
+
+// AwaitMinVersion blocks until the cluster has reached [locktable.MinVersion]. It returns false if
+// ctx is done first.
+func (n *Node) AwaitMinVersion(ctx context.Context) bool {
+	for delay := time.Millisecond; n.NodeInfo().ClusterVersion < locktable.MinVersion; {
+		if !sleep.For(ctx, delay) {
+			return false
+		}
+		delay = min(2*delay, minUpgradeBackoff)
+	}
+	return true
 }
 
 // RaiseVersion raises the cluster version whenever all members support a newer one, until ctx is
@@ -146,11 +140,14 @@ func (u *upgrader) step(ctx context.Context) error {
 	if err != nil || len(s.Config.Peers()) == 0 {
 		return err
 	}
-	next := u.n.NodeInfo().ClusterVersion + 1
+	next := max(u.n.NodeInfo().ClusterVersion+1, locktable.MinVersion)
 	blockers := u.findBlockers(ctx, s.Config.Peers(), next)
 	u.setBlockers(blockers)
-	if len(blockers) > 0 || s.Role != raft.Leader || !s.Ready || s.Config.Joint() {
+	if s.Role != raft.Leader || !s.Ready || s.Config.Joint() {
 		return nil
+	}
+	if !mayRaise(s.Config, next, blockers) {
+		return u.yieldToOlderVoter(ctx, s, blockers)
 	}
 	u.proposedVersion = next
 	ctx, cancel := context.WithTimeout(ctx, u.n.ElectionTimeout)
@@ -170,6 +167,29 @@ func (u *upgrader) step(ctx context.Context) error {
 	return nil
 }
 
+// mayRaise reports whether the cluster version may be raised to next. Every member must support
+// it, with one exception: below [locktable.MinVersion] the cluster serves no clients, so it does
+// not wait for an unresponsive minority.
+func mayRaise(c raft.Config, next uint64, blockers []blocker) bool {
+	if next > locktable.MinVersion || slices.ContainsFunc(blockers, blocker.isIncompatible) {
+		return len(blockers) == 0
+	}
+	return c.HasQuorum(func(id raft.PeerID) bool {
+		return !slices.ContainsFunc(blockers, func(b blocker) bool { return b.id == id })
+	})
+}
+
+// yieldToOlderVoter transfers the leadership to a voter that keeps the cluster below
+// [locktable.MinVersion]. Clients prefer the leader, and only that voter can serve them.
+func (u *upgrader) yieldToOlderVoter(ctx context.Context, s raft.Status, blockers []blocker) error {
+	i := slices.IndexFunc(blockers, func(b blocker) bool { return b.isIncompatible() && s.Config.IsVoter(b.id) })
+	if i < 0 || u.n.UpgradeError() == nil {
+		return nil
+	}
+	_, err := u.n.transfer(ctx, s, raft.Peer{ID: blockers[i].id})
+	return err
+}
+
 // findBlockers polls the members concurrently and returns those that block version.
 func (u *upgrader) findBlockers(ctx context.Context, members []raft.Peer, version uint64) (blockers []blocker) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
@@ -177,36 +197,34 @@ func (u *upgrader) findBlockers(ctx context.Context, members []raft.Peer, versio
 	reasons := make([]error, len(members))
 	var wg sync.WaitGroup
 	for i, p := range members {
-		wg.Go(func() { reasons[i] = u.checkMember(ctx, p, version) })
+		wg.Go(func() { reasons[i] = checkMember(u.n.memberInfo(ctx, p), version) })
 	}
 	wg.Wait()
 	for i, p := range members {
 		if reasons[i] != nil {
-			blockers = append(blockers, blocker{u.n.Directory.Name(p.ID), reasons[i]})
+			blockers = append(blockers, blocker{p.ID, u.n.Directory.Name(p.ID), reasons[i]})
 		}
 	}
 	return blockers
 }
 
-// checkMember returns an error if member p does not support version or is configured not to use it.
-func (u *upgrader) checkMember(ctx context.Context, p raft.Peer, version uint64) error {
-	info := u.n.memberInfo(ctx, p)
+// checkMember returns an error if a member blocks version. info is nil if it did not respond.
+func checkMember(info *peers.NodeInfo, version uint64) error {
 	if info == nil {
 		return errNotResponding
 	}
-	switch supported := max(info.MaxSupportedVersion, locktable.VersionFirst); {
-	case supported < version:
-		return fmt.Errorf("build %s supports cluster versions up to %d", info.Version, supported)
-	case info.MaxAllowedVersion != 0 && info.MaxAllowedVersion < version:
-		return fmt.Errorf("configured to stay at cluster version %d", info.MaxAllowedVersion)
-	}
-	return nil
+	return info.CheckVersion(version)
 }
 
+// setBlockers records the result of a poll, and logs it if it first keeps this node from serving.
 func (u *upgrader) setBlockers(blockers []blocker) {
+	wasBlocked := u.n.UpgradeError() != nil
 	u.mu.Lock()
-	defer u.mu.Unlock()
 	u.blockers = blockers
+	u.mu.Unlock()
+	if err := u.n.UpgradeError(); err != nil && !wasBlocked {
+		u.n.Logger.Error("this node rejects clients", slog.Any("error", err))
+	}
 }
 
 // checkJoin returns an error if the new node p does not support the cluster version. The caller
@@ -216,15 +234,12 @@ func (u *upgrader) checkJoin(ctx context.Context, p raft.Peer) error {
 	if _, err := u.n.Raft.Read(ctx); err != nil {
 		return err
 	}
-	version := max(u.n.NodeInfo().ClusterVersion, u.proposedVersion)
-	if version == locktable.VersionFirst {
-		return nil
-	}
+	version := max(u.n.NodeInfo().ClusterVersion, u.proposedVersion, locktable.MinVersion)
 	resp, err := peers.Call(ctx, u.n.Transport, p.Address, peers.Request{Info: true})
 	switch {
 	case err != nil:
 		return err
-	case resp.Info == nil || max(resp.Info.MaxSupportedVersion, locktable.VersionFirst) < version:
+	case resp.Info == nil || resp.Info.MaxSupportedVersion < version:
 		return fmt.Errorf(
 			"the new node's build does not support cluster version %d: run the same release as the other nodes",
 			version)

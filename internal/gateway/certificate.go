@@ -6,7 +6,6 @@ import (
 	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
-	"errors"
 	"fmt"
 	"net"
 	"slices"
@@ -150,10 +149,7 @@ func (e *cachedAccess) get(
 	}
 	sent := time.Now()
 	access, err := c.CheckCertificate(ctx, chain)
-	switch {
-	case errors.Is(err, client.ErrUnsupported):
-		access = e.access // a 0.3.0 node must not lift a restriction that a newer node has reported
-	case err != nil:
+	if err != nil {
 		return access, err
 	}
 	e.access, e.expires = access, sent.Add(maxUnrestrictedAge)

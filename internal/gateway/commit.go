@@ -1,7 +1,6 @@
 package gateway
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -117,7 +116,7 @@ func (r *request) run(ctx context.Context, f func(tx *Txn) error) error {
 		err = r.restriction.checkChanges(tx)
 	}
 	if err == nil && slices.ContainsFunc(tx.entries, (*entry).revivesRestored) {
-		err = ErrRestored // a cluster at version 6 would accept the change
+		err = ErrRestored
 	}
 	r.readStale = errors.Is(tx.err, errNeedsRead) // usually an extension
 	switch {
@@ -137,8 +136,6 @@ func (r *request) run(ctx context.Context, f func(tx *Txn) error) error {
 		}
 	case tx.guessing && len(tx.entries) > 0:
 		return errNeedsRead // a read is cheaper than a commit that only confirms the guesses
-	case len(tx.entries) > 1 && !tx.clock.supportsGuards():
-		return cmp.Or(r.checkUnguardedReads(ctx, tx), err)
 	case err == nil && slices.ContainsFunc(tx.entries, (*entry).isConfirmed):
 		return r.confirm(ctx, tx)
 	case err == nil:

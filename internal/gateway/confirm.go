@@ -12,7 +12,7 @@ import (
 )
 
 // A revisionKind is the kind of write that chose a revision. It is stored in the top bits of the
-// revision, which are 0 in the revisions that the cluster assigns for older gateways.
+// revision, which are 0 in the revisions that the cluster assigns to unguarded changes.
 type revisionKind uint64
 
 const (

@@ -50,10 +50,9 @@ func (e *entry) hasNewDeadline() bool { return e.update.TTL != 0 && e.update.TTL
 
 func (e *entry) promisesAHold() bool { return e.isAcquired() || e.update.TTL > MaxShortfall }
 
-// startsTTL reports whether the client will count a TTL from the reply, and the cluster can allow
-// for that.
+// startsTTL reports whether the client will count a TTL from the reply.
 func (tx *Txn) startsTTL() bool {
-	return tx.clock.supportsGuards() && slices.ContainsFunc(tx.entries, (*entry).hasNewDeadline)
+	return slices.ContainsFunc(tx.entries, (*entry).hasNewDeadline)
 }
 
 // adjustments returns a KeyExtend or KeyTrim for each key to which the committed tx gave a TTL.

@@ -1,7 +1,6 @@
 package gateway
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -40,18 +39,12 @@ func (r *request) load(ctx context.Context, tx *Txn, name string, fromMemory boo
 // readEntry reads the state of a lock for tx. It returns errConflict if that state is not
 // consistent with the earlier reads of tx.
 func (r *request) readEntry(ctx context.Context, tx *Txn, name string) (*entry, error) {
-	// A transaction uses the same kind of read throughout.
-	if (len(tx.entries) > 0 || tx.clock.isRecent()) && !tx.clock.supportsGuards() {
-		return r.readUnguarded(ctx, name)
-	}
 	var opts []client.ReadOption
 	if tx.guessing {
 		opts = append(opts, client.Stale())
 	}
 	info, clock, err := r.readKey(ctx, name, tx.states(), opts...)
 	switch {
-	case errors.Is(err, client.ErrUnsupported):
-		return nil, cmp.Or(r.checkVersion(ctx, name), errConflict)
 	case errors.Is(err, client.ErrNotHeld):
 		return nil, errConflict
 	case err != nil:

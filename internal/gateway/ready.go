@@ -13,9 +13,6 @@ import (
 	client "github.com/lockd/lockd/client/go"
 )
 
-// minClusterVersion is the first cluster version that supports keys.
-const minClusterVersion = 6
-
 // probeName is the lock name in the requests that test the path to the leader.
 const probeName = "lockd-gateway-readiness"
 
@@ -61,9 +58,6 @@ func (g *Gateway) checkCluster(ctx context.Context) error {
 		return err
 	case status.Leader == 0:
 		return fmt.Errorf("%w: the cluster has no leader", client.ErrUnavailable)
-	case status.ClusterVersion < minClusterVersion:
-		return fmt.Errorf("%w: the gateway requires cluster version %d, but the cluster is at version %d",
-			client.ErrUnsupported, minClusterVersion, status.ClusterVersion)
 	case hasAccessRules(&status):
 		if err := g.pool.probeLeaderLink(ctx); err != nil {
 			return err
@@ -79,7 +73,7 @@ func (g *Gateway) checkCluster(ctx context.Context) error {
 // reads of keys. Access rules could deny the read, and each denial would be audited.
 func (b *backend) checkLeaderLink(ctx context.Context) error {
 	_, err := b.client.ReadKey(ctx, probeName, nil, client.Stale())
-	if errors.Is(err, client.ErrUnsupported) || errors.Is(err, client.ErrOverloaded) {
+	if errors.Is(err, client.ErrOverloaded) {
 		return nil
 	}
 	return err

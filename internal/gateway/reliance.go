@@ -25,7 +25,7 @@ func (tx *Txn) Report(name string) { tx.relyOn(name, 0) }
 // key's entry, or nil if that does not apply.
 func (tx *Txn) relyOn(name string, d time.Duration) *entry {
 	e := tx.find(name)
-	if e == nil || !e.key.Held || e.key.Foreign || e.isChanged() || (!tx.clock.supportsGuards() && !e.key.Restored) {
+	if e == nil || !e.key.Held || e.key.Foreign || e.isChanged() {
 		return nil
 	}
 	e.isReliedOn, e.reliedFor = true, max(e.reliedFor, d)

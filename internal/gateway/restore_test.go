@@ -2,7 +2,6 @@ package gateway_test
 
 import (
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
@@ -39,24 +38,19 @@ func (p pair) restore(t *testing.T, dir string) {
 	advance(time.Minute)
 }
 
-// A backup of 0.3.0 starts at version 6, and stays there while a node is down.
 func TestRestoredKeyHasNoHolder(t *testing.T) {
-	for _, version := range []uint64{6, 7} {
-		t.Run(fmt.Sprint("version ", version), func(t *testing.T) {
-			dir := t.TempDir()
-			withPair(t, func(t *testing.T, p pair) {
-				p.b.caller.Protocol = gateway.Kubernetes
-				p.a.must(putFor(time.Hour))
-				p.b.must(func(tx *gateway.Txn) error { return tx.Put("lease", nil, time.Hour) })
-				p.restore(t, dir)
-				p.a.mustFail(setTTL("x", time.Hour), client.ErrBroken)
-				p.a.mustFail(confirm, client.ErrBroken)
-				p.b.mustFail(setTTL("lease", time.Hour), gateway.ErrForeign)
-				p.a.must(remove("x"))
-				p.a.expectHeld(false)
-			}, func(_ int, c *lockd.Config) { c.MaxClusterVersion = version })
-		})
-	}
+	dir := t.TempDir()
+	withPair(t, func(t *testing.T, p pair) {
+		p.b.caller.Protocol = gateway.Kubernetes
+		p.a.must(putFor(time.Hour))
+		p.b.must(func(tx *gateway.Txn) error { return tx.Put("lease", nil, time.Hour) })
+		p.restore(t, dir)
+		p.a.mustFail(setTTL("x", time.Hour), client.ErrBroken)
+		p.a.mustFail(confirm, client.ErrBroken)
+		p.b.mustFail(setTTL("lease", time.Hour), gateway.ErrForeign)
+		p.a.must(remove("x"))
+		p.a.expectHeld(false)
+	})
 }
 
 // The restore may have lost a check by the key's holder, which would have prevented the undo.

@@ -322,25 +322,3 @@ func TestLeakingCallerLeavesTheReserveToOthers(t *testing.T) {
 		p.a.must(put("x", value))
 	}, func(_ int, c *lockd.Config) { c.MaxState = 1 << 20 })
 }
-
-func TestKeysOfClusterVersion6SurviveTheUpgrade(t *testing.T) {
-	withPair(t, func(t *testing.T, p pair) {
-		p.a.must(put("x", "v"))
-		p.b.must(setTTL("x", time.Minute))
-		before, ttl := p.a.get("x")
-		if ttl != time.Minute {
-			t.Errorf("TTL = %v, want 1m", ttl)
-		}
-		p.Stop(0)
-		p.Nodes[0].Config.MaxClusterVersion = 0
-		p.Run(0)
-		p.WaitUpgraded()
-		advance(2 * time.Second)
-		p.b.must(setTTL("x", time.Hour))
-		if after, _ := p.a.get("x"); after.Token != before.Token || string(after.Value) != "v" {
-			t.Errorf("got %+v after the upgrade, want %+v", after, before)
-		}
-		p.a.must(remove("x"))
-		p.b.expectHeld(false)
-	}, func(_ int, c *lockd.Config) { c.MaxClusterVersion = 6 })
-}

@@ -261,10 +261,8 @@ func (tx *Txn) states() []client.KeyUpdate {
 // updates returns the updates with the conditions that the commit needs.
 func (tx *Txn) updates() []client.KeyUpdate {
 	updates := tx.states()
-	for i := range updates {
-		if !tx.clock.supportsGuards() {
-			updates[i].Revision = 0
-		} else if !tx.usesTTL {
+	if !tx.usesTTL {
+		for i := range updates {
 			updates[i].Deadline = 0
 		}
 	}

@@ -29,7 +29,7 @@ type acquisition struct {
 // newAcquisition returns the acquisition that w makes for tx, or nil if there is none to undo.
 func newAcquisition(w *write, tx *Txn) *acquisition {
 	names := tx.acquiredNames()
-	if len(names) == 0 || !w.clock.supportsGuards() {
+	if len(names) == 0 {
 		return nil
 	}
 	return &acquisition{backend: w.backend, revision: w.revision, names: names}

@@ -21,23 +21,14 @@ const (
 
 // A leaderClock is a reading of the leader's monotonic clock.
 type leaderClock struct {
-	term     uint64 // 0 below cluster version 7
+	term     uint64
 	uptime   time.Duration
 	received time.Time
 }
 
-// supportsGuards reports whether the cluster has reached version 7.
-func (c *leaderClock) supportsGuards() bool { return c.term != 0 }
-
 // isRecent reports whether c, which may be nil, can be used without a new read.
 func (c *leaderClock) isRecent() bool {
-	switch {
-	case c == nil:
-		return false
-	case !c.supportsGuards():
-		return time.Since(c.received) < versionCheckInterval
-	}
-	return time.Since(c.received) < maxClockAge
+	return c != nil && time.Since(c.received) < maxClockAge
 }
 
 // uptimeAt returns a lower bound for the leader's uptime at t.
@@ -66,27 +57,19 @@ func (w *write) send(ctx context.Context, updates []client.KeyUpdate) (uint64, e
 	if w.caller != nil && w.caller.hasLeft() {
 		return 0, ErrCallerLeft
 	}
-	var guard client.KeyGuard
-	var notAfter time.Time
-	if w.clock.supportsGuards() {
-		notAfter = w.sent.Add(w.window())
-		if deadline, _ := ctx.Deadline(); deadline.Before(notAfter) {
-			notAfter = deadline
-		}
-		guard = client.KeyGuard{
-			Term: w.clock.term, NotAfter: w.clock.uptimeAt(notAfter),
-			Revision: w.revision, Margin: w.margin, Owner: w.owner,
-		}
+	notAfter := w.sent.Add(w.window())
+	if deadline, _ := ctx.Deadline(); deadline.Before(notAfter) {
+		notAfter = deadline
+	}
+	guard := client.KeyGuard{
+		Term: w.clock.term, NotAfter: w.clock.uptimeAt(notAfter),
+		Revision: w.revision, Margin: w.margin, Owner: w.owner,
 	}
 	token, err := w.client.UpdateKeysGuarded(ctx, guard, updates...)
 	if e, ok := errors.AsType[*client.Error](err); ok && !e.Known {
 		w.backend.clock.Store(nil) // during an outage, later requests fail before they send a change
 		time.Sleep(time.Until(notAfter))
 		return 0, fmt.Errorf("%w: %w", ErrOutcomeUnknown, e.Err)
-	}
-	if errors.Is(err, client.ErrUnsupported) && w.clock.supportsGuards() {
-		w.backend.clock.Store(nil) // the next run checks the cluster version
-		return 0, errConflict
 	}
 	if err != nil && !errors.Is(err, client.ErrNotHeld) {
 		return 0, err

@@ -20,15 +20,6 @@ func DecodeGuarded(data []byte) *UpdateKeys {
 	return cmd
 }
 
-// IsRenewal reports whether data is an encoded [RenewLease], or an [UpdateKeys] without a guard
-// that renews a key. Like [IsGracefulBreak], it reads only the header of any other command.
-func IsRenewal(data []byte) bool {
-	if cmd, ok := decodeKind(data, kindUpdateKeys).(*UpdateKeys); ok {
-		return slices.ContainsFunc(cmd.Keys, func(u KeyUpdate) bool { return u.Action == KeyRenew })
-	}
-	return decodeKind(data, kindRenewLease) != nil
-}
-
 // IsAcquisition reports whether cmd only starts or cancels an attempt to obtain a new hold. No
 // holder depends on such a command, so an overloaded node may delay it.
 func IsAcquisition(cmd Command) bool {

@@ -35,15 +35,15 @@ const (
 	VersionKeyGuard = 7
 	// VersionOptions adds Options, and with them the outcomes of holds.
 	VersionOptions = 7
-	// VersionWantsCommit does not change the table. It guarantees that every member accepts
-	// raft.HeartbeatReply.WantsCommit.
-	VersionWantsCommit = 7
 	// VersionPinnedFailure keeps an exclusive hold with unfinished work as the previous hold of its
 	// locks until another exclusive hold ends.
 	VersionPinnedFailure = 8
 	// VersionJobs adds ForgetJob, the options RetryFailed, ExpectEvery and NotStarted, and the
 	// details of jobs. It lets keys be jobs, and never evicts a failing job.
 	VersionJobs = 8
+	// MinVersion is the oldest cluster version at which a node serves clients. The rules of the
+	// versions before it remain so that stored logs replay with their original results.
+	MinVersion = 8
 	// MaxVersion is the newest cluster version that this build supports.
 	MaxVersion = 8
 )
@@ -173,6 +173,10 @@ func (c *Upgrade) read(r *reader) { c.Term, c.Version = r.Uint64(), r.Uint64() }
 // Version returns the cluster version.
 func (t *Table) Version() uint64 { return t.version }
 
+// RaiseToMinVersion applies an [Upgrade] to [MinVersion] as part of the last entry. It is valid
+// only for the initial state of a cluster, which no other node computes from a log.
+func (t *Table) RaiseToMinVersion() { t.upgrade(&Upgrade{Version: MinVersion}) }
+
 func (t *Table) upgrade(c *Upgrade) Reply {
 	if t.hasObsoleteRecordsV1() {
 		// Version 1 may have skipped waiters because of obsolete records. Ignore the upgrade until
@@ -190,9 +194,8 @@ func checkVersion(v uint64) error {
 	return nil
 }
 
-// Versions of the meta record. metaWithVersion adds the cluster version. metaOriginal is written as
-// long as the cluster version is [VersionFirst], so that builds without cluster versions can still
-// load the state.
+// Versions of the meta record. metaWithVersion adds the cluster version. metaOriginal is the format
+// of [VersionFirst].
 const (
 	metaOriginal    = 1
 	metaWithVersion = 2

@@ -48,8 +48,7 @@ type ServerHealth struct {
 	// Rules is a checksum of the member's access rules, or "none". It is empty if the member did
 	// not respond.
 	Rules string `json:"access_rules,omitempty"`
-	// MemberReport has at most a LinkError if the member did not respond or runs version 0.3.0 or
-	// earlier.
+	// MemberReport has at most a LinkError if the member did not respond.
 	MemberReport
 }
 

@@ -137,7 +137,7 @@ func TestWipedNodesDoNotCreateCluster(t *testing.T) {
 				c.Disks[wiped] = &nodestore.Memory{}
 				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 				defer cancel()
-				// Like lockd 0.2.0, the nodes of package barenode do not admit new members.
+				// The nodes of package barenode do not admit new members.
 				n, started := c.StartNode(ctx, t, wiped)
 				if err := <-started; !errors.Is(err, context.DeadlineExceeded) ||
 					!strings.Contains(err.Error(), "cannot admit") {

@@ -25,11 +25,9 @@ func (b *bootstrap) discoverOnce(ctx context.Context, p *raftPort, voters *[]raf
 		return m.Status != membership.Alive || m.Raft == ""
 	})
 	clusters, clusterMembers := ClustersOf(members)
-	// A member that reports no peers.Location runs an old lockd version. Its cluster can be joined
-	// only via gossip.
 	hasLocation := slices.ContainsFunc(s.members, func(node probeResult) bool { return node.location != nil })
 	switch {
-	case hasLocation && b.Participant.preparedPlan() == nil && (len(clusters) != 1 || !s.hasLegacyLeader()):
+	case hasLocation && b.Participant.preparedPlan() == nil:
 		b.completeInit(errClusterExists(s.members[0].detail.Name))
 		return b.joinLeader(ctx, p, s)
 	case len(clusters) > 1:
@@ -286,16 +284,16 @@ func (b *bootstrap) joinCluster(ctx context.Context, p *raftPort, m membership.M
 		return fmt.Errorf("the node at %s is not %s (cluster %s), which gossip advertises at that address",
 			m.Raft, m.Name, m.Cluster), nil
 	}
-	// Gossip may report a member that the last survey missed. If that member supports
-	// Request.Locate, do not join yet: the next survey checks whether its cluster has a leader.
-	if b.Participant.preparedPlan() == nil && probe(ctx, p.transport, m.Raft).location != nil {
-		return fmt.Errorf("searching for the leader of cluster %s", m.Cluster), nil
-	}
 	// If this request fails, the version check is skipped. That is safe, because the leader also
 	// checks the version.
 	resp, _ := peers.Call(ctx, p.transport, m.Raft, peers.Request{Info: true})
 	if err := b.checkVersion(m.Cluster, resp.Info); err != nil {
 		return err, nil
+	}
+	// Gossip may report a member that the last survey missed. Do not join yet: the next survey
+	// checks whether its cluster has a leader.
+	if b.Participant.preparedPlan() == nil {
+		return fmt.Errorf("searching for the leader of cluster %s", m.Cluster), nil
 	}
 	return b.adoptCluster(ctx, p, nodestore.ClusterID(m.Cluster), m.Name)
 }

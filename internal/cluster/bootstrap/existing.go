@@ -135,8 +135,7 @@ func (b *bootstrap) joinLeader(ctx context.Context, p *raftPort, s survey) (wait
 	switch len(leaders) {
 	case 0:
 		return fmt.Errorf("%v belongs to cluster %x, which cannot admit this node now: start a majority of "+
-			"its voters, or recover it. A leader of release 0.2.0 or earlier admits nodes only via gossip",
-			s.members[0], s.members[0].Cluster), nil
+			"its voters, or recover it", s.members[0], s.members[0].Cluster), nil
 	case 1:
 	default:
 		return fmt.Errorf("found nodes of %d different clusters (%x, %x): stop one, or give each cluster its own name",
@@ -181,11 +180,17 @@ func (f *Finder) joinEncryptedGossip(ctx context.Context, leader probeResult) er
 // checkVersion returns an error if this build does not support the cluster version in info, which
 // may be nil.
 func (b *bootstrap) checkVersion(cluster [16]byte, info *peers.NodeInfo) error {
-	if info == nil || info.ClusterVersion <= locktable.MaxVersion {
-		return nil
+	switch {
+	case info == nil:
+	case info.ClusterVersion > locktable.MaxVersion:
+		return fmt.Errorf("cluster %x has version %d, but this build (%s) supports versions up to %d: "+
+			"run the same release as the other nodes", cluster, info.ClusterVersion, b.Build, locktable.MaxVersion)
+	case info.ClusterVersion < locktable.MinVersion:
+		if err := info.CheckVersion(locktable.MinVersion); err != nil {
+			return peers.NewUpgradeError(err.Error())
+		}
 	}
-	return fmt.Errorf("cluster %x has version %d, but this build (%s) supports versions up to %d: "+
-		"run the same release as the other nodes", cluster, info.ClusterVersion, b.Build, locktable.MaxVersion)
+	return nil
 }
 
 // adoptCluster stores the ID of a cluster that was found via the named node, and restarts the

@@ -141,8 +141,7 @@ type probeResult struct {
 	err     error // The other fields are valid only if err is nil.
 	tcp.Identity
 	detail peers.Detail
-	// location is nil if the node has no cluster, is starting, or runs a lockd version without
-	// Request.Locate.
+	// location is nil if the node has no cluster or is starting.
 	location *peers.Location
 	// info is nil if location is nil.
 	info *peers.NodeInfo
@@ -279,18 +278,6 @@ func (s survey) leaders() (leaders []probeResult) {
 		}
 	}
 	return leaders
-}
-
-// hasLegacyLeader reports whether a member follows a leader whose lockd version does not support
-// Request.Locate.
-func (s survey) hasLegacyLeader() bool {
-	return len(s.leaders()) == 0 && slices.ContainsFunc(s.members, func(node probeResult) bool {
-		if node.location == nil {
-			return false
-		}
-		leader, probed := s.byAddress[node.location.Leader]
-		return probed && leader.err == nil && leader.Cluster == node.Cluster && leader.location == nil
-	})
 }
 
 // hasMember reports whether a node of the given cluster lists id as a member.

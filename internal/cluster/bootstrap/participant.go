@@ -58,7 +58,7 @@ func (p *Participant) HandleRequest(from tcp.Caller, req *peers.Request) (resp p
 			return resp, err
 		}
 	}
-	if self := p.identity.Peer(); !req.To.IsZero() && req.To != self {
+	if self := p.identity.Peer(); req.To != self {
 		return resp, fmt.Errorf("this node is %v, but the prepare request is addressed to %v", self, req.To)
 	}
 	return resp, p.prepare(from, req.Prepare)

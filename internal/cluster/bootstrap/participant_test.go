@@ -63,10 +63,6 @@ func TestPrepareChecksRecipient(t *testing.T) {
 	if err := prepare(self, 1); err != nil || p.preparedPlan() == nil {
 		t.Errorf("request for this node: got error %v, want a prepared plan", err)
 	}
-	p, _ = newTestParticipant(t)
-	if err := prepare(raft.PeerID{}, 2); err != nil || p.preparedPlan() == nil {
-		t.Errorf("request without a recipient: got error %v, want a prepared plan", err)
-	}
 }
 
 // TestPrepareRejectsInvalidPlan checks the limits on a plan, which is stored in a file of bounded

@@ -22,10 +22,6 @@ type NodeInfo struct {
 	// Uptime is the monotonic time since an arbitrary starting point.
 	Uptime  time.Duration `json:"up"`
 	Version string        `json:"version"`
-
-	// Builds that predate cluster versions omit the following fields. Such builds support only the
-	// first cluster version.
-
 	// Peer identifies the reporting node.
 	Peer raft.PeerID `json:"peer,omitzero"`
 	// ClusterVersion is the version by which the node currently applies log entries.
@@ -37,18 +33,17 @@ type NodeInfo struct {
 	MaxAllowedVersion uint64 `json:"max_cluster_version,omitempty"`
 	// Rules is a checksum of the node's access rules, as in PeerCheck.Rules.
 	Rules string `json:"access_rules,omitempty"`
-	// Admitted reports whether the node has already joined once. Versions up to 0.4.0 omit it.
+	// Admitted reports whether the node has already joined once.
 	Admitted bool `json:"admitted,omitempty"`
-	// Report is nil for versions up to 0.3.0.
-	Report *NodeReport `json:"report,omitempty"`
+	// Report contains the node's settings and conditions.
+	Report NodeReport `json:"report"`
 }
 
 // NoRules is the checksum of a node without access rules.
 const NoRules = "none"
 
-// HasRules reports whether the node has access rules. Version 0.1.0 has none and reports no
-// checksum. The receiver may be nil.
-func (i *NodeInfo) HasRules() bool { return i != nil && i.Rules != "" && i.Rules != NoRules }
+// HasRules reports whether the node has access rules. The receiver may be nil.
+func (i *NodeInfo) HasRules() bool { return i != nil && i.Rules != NoRules }
 
 // checkTarget is a node to check, taken from the Raft configuration or from gossip.
 type checkTarget struct {
@@ -180,10 +175,6 @@ func (c *Checker) compareClocks(ctx context.Context, target checkTarget, result 
 		return errors.New("a different node responded at this address: " + remote.ID.String())
 	}
 	first, err := c.sampleClock(ctx, target.raftAddress)
-	if _, rejected := errors.AsType[*tcp.HandlerError](err); rejected {
-		// The node is reachable, but its lockd version does not support the request.
-		return nil
-	}
 	if err != nil {
 		return err
 	}
@@ -221,7 +212,7 @@ func (c *Checker) sampleClock(ctx context.Context, address string) (best clockSa
 			return clockSample{}, err
 		}
 		if r.Info == nil {
-			return clockSample{}, &tcp.HandlerError{Reason: "response contains no clock reading"}
+			return clockSample{}, errors.New("response contains no clock reading")
 		}
 		if uncertainty := time.Since(start) / 2; best.info == nil || uncertainty < best.uncertainty {
 			best = clockSample{r.Info, start.Add(uncertainty), uncertainty}

@@ -18,7 +18,6 @@ type Detail struct {
 	LowDisk bool            // the disk is nearly full
 	Voters  []raft.PeerID   // empty until the cluster is created
 
-	// Versions up to 0.2.0 ignore the following fields and never set them.
 	// Joins is false for an original member of an initial cluster list, and true for a node that
 	// joins or discovers its cluster.
 	Joins    bool

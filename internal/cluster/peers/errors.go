@@ -46,8 +46,7 @@ func CodeOf(err error) nodetypes.ErrorCode {
 type RemoteError struct {
 	Code    nodetypes.ErrorCode `json:"code,omitempty"`
 	Message string              `json:"message"`
-	// Wraps lists the keys of the sentinels that the error wraps. Versions up to 0.4.0 neither set
-	// nor read it.
+	// Wraps lists the keys of the sentinels that the error wraps.
 	Wraps []string `json:"wraps,omitempty"`
 }
 

@@ -10,9 +10,6 @@ import (
 type ReachRequest struct {
 	// Members lists the members to test.
 	Members []raft.PeerID `json:"members"`
-	// Served lists the members that the current leader serves. Versions up to 0.4.0 cannot test a
-	// link, so such a member is assumed to reach the voter if it reaches the leader.
-	Served []raft.PeerID `json:"served"`
 	// Timeout is the time after which a link counts as broken. Zero means RequestTimeout, which is
 	// also the maximum.
 	Timeout time.Duration `json:"timeout_ns,omitempty"`

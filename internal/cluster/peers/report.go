@@ -21,7 +21,6 @@ type NodeReport struct {
 	// PassedOver is the reason why a leader does not transfer the leadership to a preferred voter.
 	PassedOver string `json:"passed_over,omitempty"`
 	// Settings contains the values that should be the same on all members that report them.
-	// Versions up to 0.4.0 omit it.
 	Settings map[string]string `json:"settings,omitempty"`
 }
 

@@ -3,7 +3,6 @@ package peers
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"time"
 
@@ -22,8 +21,7 @@ const RequestTimeout = 3 * time.Second
 type Request struct {
 	// Prepare is the first phase of a bootstrap, and To is its intended recipient. Any other node
 	// that receives the request must reject it. Otherwise the coordinator would count the intended
-	// recipient as prepared, although that node may be prepared for another bootstrap. Coordinators
-	// of earlier builds omit To.
+	// recipient as prepared, although that node may be prepared for another bootstrap.
 	Prepare *nodestore.Plan `json:"promise,omitempty"`
 	To      raft.PeerID     `json:"to,omitzero"`
 	// Active, if set, is the ID of a cluster whose bootstrap the sender has prepared. The response
@@ -42,24 +40,21 @@ type Request struct {
 	// Locate requests a member's Location and NodeInfo. The sender need not be a member.
 	Locate bool `json:"locate,omitempty"`
 	// Invite is the name of a restored cluster that the recipient should join if it has none.
-	// Versions up to 0.3.0 reject it.
 	Invite string `json:"invite,omitempty"`
 	// Join requests that the leader admit the sender as a learner.
 	Join bool `json:"join,omitempty"`
 	// History requests the node's history records on behalf of an HTTP caller.
 	History *HistoryRequest `json:"history,omitempty"`
-	// HistoryCopy requests the node's history files. Versions up to 0.3.0 reject it.
+	// HistoryCopy requests the node's history files.
 	HistoryCopy *HistoryCopyRequest `json:"history_copy,omitempty"`
-	// Shutdown requests the node's ShutdownStatus and NodeInfo. Versions up to 0.2.0 ignore it.
+	// Shutdown requests the node's ShutdownStatus and NodeInfo.
 	Shutdown bool `json:"shutdown,omitempty"`
-	// Reach requests a measurement of the node's Reach. Versions up to 0.4.0 ignore it.
+	// Reach requests a measurement of the node's Reach.
 	Reach *ReachRequest `json:"reach,omitempty"`
-	// TestLink requests that the node connect to both ports of a voter. Versions up to 0.4.0 ignore
-	// it.
+	// TestLink requests that the node connect to both ports of a voter.
 	TestLink raft.PeerID `json:"test_link,omitzero"`
 
 	// ErrorCodes requests that a failure be reported in Response.Error. [Call] always sets it.
-	// Versions up to 0.2.0 neither set nor read it, and report failures as transport errors.
 	ErrorCodes bool `json:"error_codes,omitempty"`
 }
 
@@ -104,9 +99,6 @@ func Call(ctx context.Context, transport *tcp.Transport, address string, req Req
 		return Response{}, err
 	}
 	if b, err = transport.Call(ctx, address, b); err != nil {
-		if rejected, ok := errors.AsType[*tcp.HandlerError](err); ok {
-			err = WithCode(LegacyCode(rejected.Reason), err)
-		}
 		return Response{}, err
 	}
 	if err := json.Unmarshal(b, &resp); err != nil {
@@ -119,12 +111,11 @@ func Call(ctx context.Context, transport *tcp.Transport, address string, req Req
 }
 
 // EncodeResponse converts the result of handling req into the return values of the transport's
-// request handler. If the sender does not support error codes, a failure is returned as an error
-// whose message the sender recognizes.
+// request handler.
 func EncodeResponse(req *Request, resp Response, err error) ([]byte, error) {
 	if err != nil {
 		if !req.ErrorCodes {
-			return nil, withLegacyText(err)
+			return nil, err // the sender would take a response for a success
 		}
 		resp = Response{Error: newRemoteError(err)}
 	}

@@ -21,7 +21,6 @@ func BenchmarkAccessRules(b *testing.B) {
 				b.Fatal(err)
 			}
 			c := &client{server: &Server{opts: Options{Access: func() *access.Rules { return parsed }}}}
-			c.server.version.Store(locktable.MaxVersion)
 			check := func(m wire.Message, cmd locktable.Command) {
 				if c.checkAccess(m, "jobs/nightly") != nil {
 					b.Fatal("request was rejected")

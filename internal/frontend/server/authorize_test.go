@@ -30,7 +30,6 @@ func newRestrictedCluster(t *testing.T, options ...func(*server.Options)) *testC
 	}
 	options = append(options, func(o *server.Options) { o.Access = func() *access.Rules { return rules } })
 	cluster := newTestCluster(t, 2, options...)
-	cluster.propose(locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.MaxVersion}))
 	return cluster
 }
 

@@ -162,6 +162,9 @@ func (c *client) handle(ctx context.Context, m wire.Message) error {
 	if removed := c.server.removed.Load(); removed != nil && m.Type() != wire.TypeStatus {
 		return c.rejectRemoved(m, removed)
 	}
+	if c.server.isOutdated() && m.Type() != wire.TypeStatus {
+		return c.rejectOutdated(m)
+	}
 	if c.readOnly && !allowedReadOnly(m.Type()) {
 		if !c.server.quotas.Connect(&c.quota, c.identity.Load()) || !c.server.admission.MakeRegular(c.Stream) {
 			return c.rejectReadOnly(m)
@@ -295,15 +298,11 @@ func (c *client) handleCommand(ctx context.Context, t wire.Type, info commandInf
 		return
 	}
 	cmd := &command{origin: c, info: info, kind: t, arrivedAt: time.Now(), identity: quotaName}
-	unknownVersion := c.server.checkVersionKnown() // before anything depends on the version
 	c.setAccount(tableCmd)
-	unsupported := cmp.Or(c.server.checkVersion(tableCmd), c.server.setOptions(tableCmd, info.options, cmd.arrivedAt))
+	badOptions := c.server.setOptions(tableCmd, info.options, cmd.arrivedAt)
 	cmd.proposal.Data = locktable.Encode(tableCmd)
 	c.server.startCommandSpan(ctx, cmd)
-	res = c.server.admitCommand(cmd)
-	if res == nil {
-		res = cmp.Or(unknownVersion, unsupported)
-	}
+	res = cmp.Or(c.server.admitCommand(cmd), badOptions)
 	if err := locktable.Validate(tableCmd); res == nil && err != nil {
 		res = rejection(wire.Invalid, 0, err.Error())
 	}

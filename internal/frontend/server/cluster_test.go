@@ -75,11 +75,18 @@ type testNode struct {
 // newTestCluster starts n nodes, with the first as the leader.
 func newTestCluster(t *testing.T, n int, options ...func(*server.Options)) *testCluster {
 	t.Helper()
+	return newTestClusterAt(t, locktable.MaxVersion, n, options...)
+}
+
+// newTestClusterAt is like newTestCluster, with the given cluster version.
+func newTestClusterAt(t *testing.T, version uint64, n int, options ...func(*server.Options)) *testCluster {
+	t.Helper()
 	cluster := &testCluster{t: t, net: fakenet.New(), start: time.Now(), changed: make(chan struct{}), leader: -1}
 	for i := range n {
 		cluster.nodes = append(cluster.nodes, cluster.newNode(i, options))
 	}
 	cluster.propose(locktable.Encode(&locktable.Incarnate{Incarnation: incarnationID, Seed: 1000}))
+	cluster.propose(locktable.Encode(&locktable.Upgrade{Term: 1, Version: version}))
 	cluster.setLeader(0)
 	return cluster
 }

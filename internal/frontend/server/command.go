@@ -21,7 +21,6 @@ const (
 	overloadRetryAfter = 50 * time.Millisecond
 	noLeaderRetryAfter = 25 * time.Millisecond
 	diskFullRetryAfter = time.Second
-	embargoRetryAfter  = time.Second
 )
 
 // maxDirectRequests is the number of requests in flight up to which a node counts as lightly
@@ -100,9 +99,6 @@ func (s *Server) admitCommand(cmd *command) *result {
 	case pendingBytes > int64(s.opts.Limits.PendingBytes):
 		return rejection(wire.Overloaded, overloadRetryAfter,
 			fmt.Sprintf("too many commands in flight (%d bytes)", pendingBytes))
-	case s.rejectsRenewals.Load() && locktable.IsRenewal(cmd.proposal.Data):
-		return rejection(wire.Overloaded, embargoRetryAfter,
-			"the cluster was restored and renews no lease or key until its embargo ends")
 	case cmd.info.growsState && s.opts.CheckGrowth != nil:
 		err := s.opts.CheckGrowth(cmd.proposal.Data)
 		_, isStateFull := errors.AsType[StateFullError](err)

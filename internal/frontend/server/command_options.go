@@ -21,23 +21,8 @@ func (s *Server) setOptions(cmd locktable.Command, list []wire.Option, arrivedAt
 	if res != nil {
 		return res
 	}
-	version := s.version.Load()
-	if version < locktable.VersionJobs {
-		if slices.ContainsFunc(list, func(o wire.Option) bool { return o.Tag.IsForJobs() && !o.Droppable }) {
-			return s.versionRejection(locktable.VersionJobs, version)
-		}
-		o.RetryFailed = false
-		o.NotStarted = false
-		o.ExpectEvery = 0
-	}
-	if version < locktable.VersionOptions {
-		if slices.ContainsFunc(list, func(o wire.Option) bool { return !o.Droppable }) {
-			return s.versionRejection(locktable.VersionOptions, version)
-		}
-		return nil
-	}
-	o.Jobs = s.selectJobs(cmd, version)
-	requestsJob := version >= locktable.VersionJobs && (o.Jobs != 0 || o.ExpectEvery != 0)
+	o.Jobs = s.selectJobs(cmd)
+	requestsJob := o.Jobs != 0 || o.ExpectEvery != 0
 	if o.Result.Outcome != locktypes.NoOutcome || requestsJob {
 		o.UnixMilli = unixMilli(arrivedAt)
 	}

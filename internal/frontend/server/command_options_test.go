@@ -7,13 +7,11 @@ import (
 
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 func TestBadOptionsLoseNoHold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := newTestCluster(t, 1)
-		cluster.propose(locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.MaxVersion}))
 		c := cluster.connect(0)
 		ref := c.openSession(1)
 		token := c.call(c.newAcquire(ref, 1, 0, "a"), wire.Granted).Token

@@ -84,12 +84,8 @@ func toWireWaiter(w locktable.Waiter) wire.Waiter {
 	}
 }
 
-// toWireLimits returns the limits that the server advertises to clients at a cluster version.
-func toWireLimits(l *Limits, version uint64) wire.Limits {
-	minLeaseTTL := locktable.MinShortLeaseTTL
-	if version < locktable.VersionKeys {
-		minLeaseTTL = locktable.MinLeaseTTL
-	}
+// toWireLimits returns the limits that the server advertises to clients.
+func toWireLimits(l *Limits) wire.Limits {
 	return wire.Limits{
 		Frame:       wire.MaxFrameSize,
 		InFlight:    uint64(l.InFlight),
@@ -100,7 +96,7 @@ func toWireLimits(l *Limits, version uint64) wire.Limits {
 		Window:      session.MaxWindow,
 		MinTTL:      session.MinTTL,
 		MaxTTL:      session.MaxTTL,
-		MinLeaseTTL: minLeaseTTL,
+		MinLeaseTTL: locktable.MinShortLeaseTTL,
 		MaxLeaseTTL: locktable.MaxLeaseTTL,
 		MaxWait:     locktable.MaxWait,
 		MaxDelay:    locktable.MaxLockDelay,

@@ -34,9 +34,6 @@ type deferredClose struct {
 // deferClose validates and stores a request. Only the reader calls it.
 func (c *client) deferClose(req *wire.CloseOnDisconnect) (wire.Message, *result) {
 	s := c.server
-	if version := s.version.Load(); version < locktable.VersionOptions {
-		return nil, s.versionRejection(locktable.VersionOptions, version) // lock-delays would be skipped
-	}
 	closeRequest := &wire.Close{ID: firstDeferredID, Trace: req.Trace, Session: req.Session, Options: req.Options}
 	var res *result
 	closeRequest.Options, res = checkDeferred(closeRequest)

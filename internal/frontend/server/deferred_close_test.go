@@ -9,7 +9,6 @@ import (
 
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
-	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/raft"
 )
 
@@ -27,7 +26,6 @@ type exitingClient struct {
 func newExitingClient(t *testing.T) *exitingClient {
 	t.Helper()
 	cluster := newTestCluster(t, 2)
-	cluster.propose(locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.MaxVersion}))
 	c := cluster.connect(1)
 	ref := c.openSession(1)
 	listed := c.call(c.newAcquire(ref, 1, 0, "listed"), wire.Granted)
@@ -137,16 +135,6 @@ func TestCloseOnDisconnect(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { test(newExitingClient(t)) })
 		})
 	}
-}
-
-func TestCloseOnDisconnectNeedsOptions(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newTestCluster(t, 1).connect(0)
-		c.send(&wire.CloseOnDisconnect{Session: c.openSession(1), ID: c.nextID()})
-		if f := c.expectFailure(); f.Code != wire.Unsupported {
-			t.Errorf("got %+v, want %v", f, wire.Unsupported)
-		}
-	})
 }
 
 func TestDeferredReleasesAreLimited(t *testing.T) {

@@ -112,7 +112,7 @@ func (s *Server) newWelcomeLocked(hello *wire.Hello, clock time.Duration) *wire.
 	list := s.nodeListLocked()
 	return &wire.Welcome{
 		Version: version, Cluster: cluster, Incarnation: incarnation, Node: s.nodeID(), BootID: s.opts.BootID,
-		Clock: clock, Limits: toWireLimits(&s.opts.Limits, s.version.Load()),
+		Clock: clock, Limits: toWireLimits(&s.opts.Limits),
 		Leader: list.Leader, Nodes: list.Nodes,
 	}
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/security/access"
 	"github.com/lockd/lockd/internal/storage/historystore"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // newClusterWithHistory returns a single-node cluster that has started to record a durable history.
@@ -24,7 +23,6 @@ func newClusterWithHistory(t *testing.T, options ...func(*server.Options)) *test
 		})
 		t.Cleanup(o.History.Close)
 	})...)
-	cluster.propose(locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.MaxVersion}))
 	time.Sleep(2 * historystore.ConfirmInterval)
 	synctest.Wait()
 	return cluster

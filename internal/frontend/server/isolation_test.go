@@ -15,7 +15,6 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/security/access"
 	"github.com/lockd/lockd/internal/test/docgen"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // TestObservedIDsGrantNoAccess collects every ID and number that queries, events, rejections and
@@ -41,8 +40,6 @@ func TestObservedIDsGrantNoAccess(t *testing.T) {
 				}
 			}
 		})
-		// Deadlock detection needs a newer cluster version.
-		cluster.propose(locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.MaxVersion}))
 		owner, intruder := cluster.connectAs("owner"), cluster.connectAs("intruder")
 		ref, waiterRef := owner.openPrivateSession(1), owner.openPrivateSession(2)
 		tokens := map[string]uint64{

@@ -87,8 +87,8 @@ func (s *Server) hasJobPrefix(name string) bool {
 	return slices.ContainsFunc(s.opts.JobPrefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
 }
 
-// selectJobs returns the value of locktable.Options.Jobs for cmd at the given cluster version.
-func (s *Server) selectJobs(cmd locktable.Command, version uint64) (jobs uint64) {
+// selectJobs returns the value of locktable.Options.Jobs for cmd.
+func (s *Server) selectJobs(cmd locktable.Command) (jobs uint64) {
 	switch cmd := cmd.(type) {
 	case *locktable.Acquire:
 		for i, name := range cmd.Names {
@@ -99,7 +99,7 @@ func (s *Server) selectJobs(cmd locktable.Command, version uint64) (jobs uint64)
 	case *locktable.UpdateKeys:
 		for i := range cmd.Keys {
 			u := &cmd.Keys[i]
-			if version >= locktable.VersionJobs && u.Action == locktable.KeyPut && s.hasJobPrefix(u.Name) {
+			if u.Action == locktable.KeyPut && s.hasJobPrefix(u.Name) {
 				jobs |= 1 << i
 			}
 		}

@@ -61,32 +61,9 @@ func TestJobStatuses(t *testing.T) {
 	})
 }
 
-// An older node would stop at an entry with an unknown option.
-func TestJobOptionsNeedVersion8(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		cluster := newTestCluster(t, 1)
-		cluster.propose(locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.VersionOptions}))
-		c := cluster.connect(0)
-		ref := c.openSession(1)
-		for i, tag := range []locktypes.OptionTag{
-			locktypes.TagRetryFailed, locktypes.TagExpectEvery, locktypes.TagNotStarted,
-		} {
-			m := c.newAcquire(ref, uint64(i+1), 0, string(rune('a'+i)))
-			m.MinHold, m.Options = time.Minute, []wire.Option{{Tag: tag, Number: 1000}}
-			c.send(m)
-			if f := expect[*wire.Failure](c); f.Code != wire.Unsupported {
-				t.Errorf("option %d: got %+v, want unsupported", tag, f)
-			}
-			m.ID, m.Options[0].Droppable = c.nextID(), true
-			c.call(m, wire.Granted)
-		}
-	})
-}
-
 func TestJobStandbysAreNotContention(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := newTestCluster(t, 1)
-		cluster.propose(locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.VersionJobs}))
 		request := func(id byte, wantCode wire.Code, options ...wire.Option) (*testClient, wire.Ref, uint64) {
 			c := cluster.connect(0)
 			ref := c.openSession(id)

@@ -241,8 +241,8 @@ func toSessionKeepAlives(list []wire.KeepAlive, batch, node uint64) []session.Ke
 // takePendingLocked removes the pending keepalives and disconnect reports, and splits the
 // keepalives into Digest messages.
 //
-// It always sends an Age of zero. Leaders of older versions subtract the age from the session's
-// TTL, and a jump of the local clock could make a measured age too large.
+// It always sends an Age of zero, because a jump of the local clock could make a measured age too
+// large.
 func (k *keepAliveBatcher) takePendingLocked(now time.Time, l *link) (digests []*wire.Digest, refs []session.Ref) {
 	if len(k.pending)+len(k.disconnected) == 0 {
 		return nil, nil

@@ -38,16 +38,6 @@ func (c *client) serveReadKey(ctx context.Context, q *query, req *wire.ReadKey) 
 // readKey runs req on the leader. Only the leader has the changes in flight and the cluster time,
 // and a gateway may write the remaining time back.
 func (s *Server) readKey(ctx context.Context, req *wire.ReadKey) (*wire.KeyReply, *result) {
-	if s.version.Load() < locktable.VersionKeyGuard {
-		// A rejection makes the gateway work without guards, so it must not come from a stale
-		// state.
-		if res := s.waitReadIndex(ctx); res != nil {
-			return nil, res
-		}
-		if version := s.version.Load(); version < locktable.VersionKeyGuard {
-			return nil, s.versionRejection(locktable.VersionKeyGuard, version)
-		}
-	}
 	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()
 	for {

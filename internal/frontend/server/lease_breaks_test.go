@@ -13,23 +13,21 @@ import (
 // TestImmediateBreakNamesOperator checks a connected holder, and one that connects to a follower
 // after the break.
 func TestImmediateBreakNamesOperator(t *testing.T) {
-	for version, account := range map[uint64]string{locktable.VersionAccounts: "", locktable.MaxVersion: "ops"} {
-		synctest.Test(t, func(t *testing.T) {
-			h := newRevocableHold(t, version)
-			h.cluster.propose(locktable.Encode(&locktable.Break{
-				Header: locktable.Header{For: &locktable.Account{Name: "ops"}},
-				Name:   "b", Token: h.token, By: "ann", Reason: "stuck", Now: true,
-			}))
-			late := h.cluster.connect(1)
-			late.send(&wire.KeepAlive{Session: h.ref, Number: 1})
-			for _, c := range []*testClient{h.holder, late} {
-				if r := expect[*wire.Revoked](c); r.Operator != "ann" || r.Reason != "stuck" ||
-					r.OperatorAccount != account {
-					t.Errorf("version %d: got %+v, want a break by ann with account %q", version, r, account)
-				}
+	synctest.Test(t, func(t *testing.T) {
+		h := newRevocableHold(t)
+		h.cluster.propose(locktable.Encode(&locktable.Break{
+			Header: locktable.Header{For: &locktable.Account{Name: "ops"}},
+			Name:   "b", Token: h.token, By: "ann", Reason: "stuck", Now: true,
+		}))
+		late := h.cluster.connect(1)
+		late.send(&wire.KeepAlive{Session: h.ref, Number: 1})
+		for _, c := range []*testClient{h.holder, late} {
+			if r := expect[*wire.Revoked](c); r.Operator != "ann" || r.Reason != "stuck" ||
+				r.OperatorAccount != "ops" {
+				t.Errorf("got %+v, want a break by ann with the account ops", r)
 			}
-		})
-	}
+		}
+	})
 }
 
 // TestBrokenLeasesAreBounded breaks one lease more than a node keeps, and renews the two oldest on
@@ -37,7 +35,7 @@ func TestImmediateBreakNamesOperator(t *testing.T) {
 func TestBrokenLeasesAreBounded(t *testing.T) {
 	const maxBrokenLeases = 1024
 	synctest.Test(t, func(t *testing.T) {
-		h := newRevocableHold(t, locktable.MaxVersion)
+		h := newRevocableHold(t)
 		var renewals []*wire.RenewLease
 		for i := range uint64(maxBrokenLeases + 1) {
 			name, id := fmt.Sprint("lease/", i), wire.ID{1}
@@ -62,7 +60,6 @@ func TestBrokenLeasesAreBounded(t *testing.T) {
 // break of a lock that the client may not see.
 func TestBreakOfForbiddenLeaseIsHidden(t *testing.T) {
 	cluster, _ := newClusterWithRules(t, withHashes(twoTeams))
-	cluster.propose(locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.MaxVersion}))
 	a, b := cluster.connectAs("a"), cluster.connectAs("b")
 	request := a.newAcquire(a.openPrivateSession(1), 1, 0, "a/lease")
 	request.Lease, request.LeaseTTL = wire.ID{9}, time.Minute

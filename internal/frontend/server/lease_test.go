@@ -1,14 +1,12 @@
 package server_test
 
 import (
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/test/tier"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // TestEndedLeasesAreUnsubscribed checks that an ended lease no longer counts toward a connection's
@@ -69,64 +67,22 @@ func TestEndedLeasesAreUnsubscribed(t *testing.T) {
 	}
 }
 
-func TestShortLeaseAndDelayedReleaseNeedClusterVersion6(t *testing.T) {
+func TestShortLeaseAndDelayedRelease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newRevocableHold(t, locktable.VersionMinHold)
+		h := newRevocableHold(t)
 		c := h.cluster.connect(1)
 		acquire := c.newAcquire(h.ref, 2, 0, "job")
 		acquire.Lease, acquire.LeaseTTL = wire.ID{1}, time.Hour
 		token := c.call(acquire, wire.Granted).Token
-		short := func() wire.Message {
-			m := c.newAcquire(h.ref, 3, 0, "short")
-			m.Lease, m.LeaseTTL = wire.ID{2}, 5*time.Millisecond
-			return m
-		}
-		renew := func() wire.Message {
-			return &wire.RenewLease{ID: c.nextID(), Name: "job", Lease: wire.ID{1}, Token: token, TTL: time.Millisecond}
-		}
-		release := func() wire.Message {
-			return &wire.ReleaseLease{ID: c.nextID(), Name: "job", Lease: wire.ID{1}, Token: token, After: time.Minute}
-		}
-		for i, request := range []func() wire.Message{short, renew, release} {
-			c.send(request())
-			f := c.expectFailure()
-			if f.Code != wire.Unsupported || !f.NoEffect || !strings.Contains(f.Text, "requires cluster version 6") {
-				t.Fatalf("request %d: got %+v, want a version error with NoEffect set", i, f)
-			}
-		}
-
-		h.cluster.propose(locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.VersionKeys}))
-		c.call(short(), wire.Granted)
-		c.call(renew(), wire.OK)
-		c.call(release(), wire.OK)
+		short := c.newAcquire(h.ref, 3, 0, "short")
+		short.Lease, short.LeaseTTL = wire.ID{2}, 5*time.Millisecond
+		c.call(short, wire.Granted)
+		id := acquire.Lease
+		c.call(&wire.RenewLease{ID: c.nextID(), Name: "job", Lease: id, Token: token, TTL: time.Millisecond}, wire.OK)
+		c.call(&wire.ReleaseLease{ID: c.nextID(), Name: "job", Lease: id, Token: token, After: time.Minute}, wire.OK)
 		c.call(c.newAcquire(h.ref, 4, 0, "job"), wire.Held)
 		time.Sleep(time.Minute)
 		c = h.cluster.connect(0)
 		c.call(c.newAcquire(h.ref, 5, 0, "job"), wire.Granted)
-	})
-}
-
-func TestEmbargoRejectsRenewalsBelowClusterVersion7(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		h := newRevocableHold(t, locktable.VersionKeys)
-		c := h.cluster.connect(1)
-		acquire := c.newAcquire(h.ref, 2, 0, "job")
-		acquire.Lease, acquire.LeaseTTL = wire.ID{1}, time.Hour
-		token := c.call(acquire, wire.Granted).Token
-		for i := range byte(2) { // the first incarnation of a table has no embargo
-			h.cluster.propose(locktable.Encode(&locktable.Incarnate{Incarnation: [16]byte{i + 1}, Wait: time.Minute}))
-		}
-		renew := func() wire.Message {
-			c = h.cluster.connect(1)
-			return &wire.RenewLease{ID: c.nextID(), Name: "job", Lease: wire.ID{1}, Token: token, TTL: time.Hour}
-		}
-		request := renew()
-		c.send(request)
-		if f := c.expectFailure(); !f.NoEffect || !strings.Contains(f.Text, "embargo") {
-			t.Fatalf("got %+v, want a failure that names the embargo", f)
-		}
-		h.cluster.propose(locktable.Encode(&locktable.EndEmbargo{Term: 1}))
-		request = renew()
-		c.call(request, wire.OK)
 	})
 }

@@ -109,11 +109,6 @@ func (l *link) handshake() error {
 	if err != nil {
 		return err
 	}
-	// The first heartbeat travels with the Hello. Otherwise a link that fails between the two would
-	// look like the idle link of an earlier version.
-	if hello, err = wire.Append(hello, &wire.GetLiveness{Batch: heartbeatBatch}); err != nil {
-		return err
-	}
 	if _, err := l.NetConn().Write(hello); err != nil {
 		return err
 	}

@@ -41,29 +41,27 @@ func (l *link) sendHeartbeats() {
 
 // inboundLink is the leader's record of a link from another node.
 type inboundLink struct {
-	node raft.PeerID
-	// heardAt is the time of the latest message. It is nil before the first heartbeat, because
-	// versions up to 0.4.0 send nothing on an idle link.
-	heardAt atomic.Pointer[time.Time]
+	node    raft.PeerID
+	heardAt atomic.Pointer[time.Time] // time of the latest message, starting with the Hello
 }
 
 // recordMessage counts every message as a sign of life, because heartbeats can be late under load.
 func (l *inboundLink) recordMessage(m wire.Message) {
-	heardAt := l.heardAt.Load()
 	request, ok := m.(*wire.GetLiveness)
 	isHeartbeat := ok && request.Batch == heartbeatBatch
-	if isHeartbeat || (heardAt != nil && time.Since(*heardAt) >= linkHeartbeatInterval) {
+	if isHeartbeat || l.silence() >= linkHeartbeatInterval {
 		l.heardAt.Store(new(time.Now()))
 	}
 }
+
+func (l *inboundLink) silence() time.Duration { return time.Since(*l.heardAt.Load()) }
 
 // HasLinkFrom reports whether a member has a working link to this node.
 func (s *Server) HasLinkFrom(id raft.PeerID) bool {
 	s.members.mu.Lock()
 	defer s.members.mu.Unlock()
 	for _, l := range s.members.links {
-		heardAt := l.heardAt.Load()
-		if l.node == id && (heardAt == nil || time.Since(*heardAt) < maxLinkSilence) {
+		if l.node == id && l.silence() < maxLinkSilence {
 			return true
 		}
 	}

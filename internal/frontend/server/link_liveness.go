@@ -21,8 +21,8 @@ const (
 
 // livenessFetcher sends GetLiveness requests on a link and matches the responses.
 //
-// A leader of version 0.2.0 or earlier ignores the requests. After one timeout, queries therefore
-// stop waiting, and send only empty probes until a response arrives.
+// A leader that hangs must not delay every query. After one timeout, queries therefore stop
+// waiting, and send only empty probes until a response arrives.
 type livenessFetcher struct {
 	stream *conn.Stream
 	slots  chan struct{} // semaphore for the requests in flight

@@ -12,7 +12,6 @@ import (
 
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // scanLimit is the number of locks with short names that one page, or one group, examines.
@@ -115,7 +114,6 @@ func TestListSearchAndGroups(t *testing.T) {
 func TestListDescribesHolders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster, _ := newClusterWithRules(t, withHashes(twoTeams))
-		cluster.propose(locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.MaxVersion}))
 		synctest.Wait()
 		f := newLockFiller(cluster.connectAs("a"))
 		shared := func() uint64 {

@@ -12,7 +12,6 @@ import (
 	"github.com/lockd/lockd/internal/frontend/server"
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
-	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/session"
 )
 
@@ -107,7 +106,7 @@ func TestAgesOnFollowerOfIdleCluster(t *testing.T) {
 }
 
 // oldLeaderConn changes the type of GetLiveness frames to an unassigned one while old is set. The
-// leader then ignores them, like a leader of an older version.
+// leader then ignores them.
 type oldLeaderConn struct {
 	net.Conn
 	old *atomic.Bool
@@ -162,7 +161,6 @@ func TestLivenessWithOldLeader(t *testing.T) {
 func TestLeaseLivenessFollowsRenewals(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := newTestCluster(t, 2)
-		cluster.propose(locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.MaxVersion}))
 		c := cluster.connect(1)
 		acquire := c.newAcquire(c.openSession(1), 1, 0, "a")
 		acquire.Lease, acquire.LeaseTTL = wire.ID{9}, time.Minute

@@ -46,8 +46,10 @@ func (m *members) add(stream *conn.Stream, hello *wire.Hello) (*inboundLink, err
 	if m.links == nil {
 		m.links = make(map[*conn.Stream]*inboundLink)
 	}
-	m.links[stream] = &inboundLink{node: id}
-	return m.links[stream], nil
+	l := &inboundLink{node: id}
+	l.heardAt.Store(new(time.Now()))
+	m.links[stream] = l
+	return l, nil
 }
 
 // remove unregisters a link that has ended.
@@ -82,9 +84,9 @@ func (s *Server) SetMembers(c raft.Config) {
 }
 
 // SetRemoved notifies the server that this node is no longer a member, so that its state is stale.
-// The server disconnects all clients with the given reason, which makes clients of every version
-// try another node. From then on it handles only Status requests, which admin commands need to find
-// the node. Calling SetRemoved with nil resumes normal service.
+// The server disconnects all clients with the given reason, which makes them try another node. From
+// then on it handles only Status requests, which admin commands need to find the node. Calling
+// SetRemoved with nil resumes normal service.
 func (s *Server) SetRemoved(reason error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

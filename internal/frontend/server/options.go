@@ -85,15 +85,12 @@ type Options struct {
 	// Nodes returns the client addresses of the cluster's nodes. If nil, only Self is advertised.
 	// Call [Server.Announce] when the list changes.
 	Nodes func() []wire.Node
-	// HasCaughtUp optionally reports whether the node has, at any time since its start, applied all
-	// entries that a leader had committed.
-	HasCaughtUp func() bool
 	// IncompatibleMembers optionally describes the nodes that prevent a cluster version upgrade,
 	// with the reason for each. It omits unreachable nodes.
 	IncompatibleMembers func() []string
-	// UpgradeBlockers optionally describes all nodes that prevent a cluster version upgrade. An
-	// empty result means that the upgrade is imminent.
-	UpgradeBlockers func() []string
+	// UpgradeError optionally returns the reason, if one is known, why the cluster cannot reach
+	// [locktable.MinVersion].
+	UpgradeError func() error
 	// Budgets optionally returns the usage and the top consumers of each limited resource of the
 	// node. It must not block for more than a second.
 	Budgets func(ctx context.Context) []wire.Budget

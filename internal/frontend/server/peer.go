@@ -132,7 +132,7 @@ func (p *peer) validate(cmd *command) *result {
 	if !ok {
 		return rejection(wire.Unsupported, 0, "only the leader may propose this command")
 	}
-	if locktable.Validate(decoded) != nil { // older nodes forward invalid commands
+	if locktable.Validate(decoded) != nil {
 		return rejection(wire.Invalid, 0, "")
 	}
 	return nil

@@ -29,10 +29,9 @@ func (c *client) checkRate(urgent bool) (name string, res *result) {
 	return identity.Name, nil
 }
 
-// setAccount attaches the client's identity and quotas to a command, if the cluster version
-// supports them.
+// setAccount attaches the client's identity and quotas to a command.
 func (c *client) setAccount(cmd locktable.Command) {
-	if identity := c.identity.Load(); identity != nil && c.server.version.Load() >= locktable.VersionAccounts {
+	if identity := c.identity.Load(); identity != nil {
 		limit := identity.Quota
 		locktable.SetAccount(cmd,
 			&locktable.Account{Name: identity.Name, Sessions: limit.Sessions, Holds: limit.Holds, Waits: limit.Waits})

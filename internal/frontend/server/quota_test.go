@@ -15,11 +15,9 @@ import (
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/security/access"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// newQuotaCluster returns a two-node cluster with the given access rules, at a cluster version that
-// supports quotas.
+// newQuotaCluster returns a two-node cluster with the given access rules.
 func newQuotaCluster(t *testing.T, text string) *testCluster {
 	t.Helper()
 	rules, err := access.Parse([]byte(text))
@@ -27,7 +25,6 @@ func newQuotaCluster(t *testing.T, text string) *testCluster {
 		t.Fatal(err)
 	}
 	cluster := newTestCluster(t, 2, func(o *server.Options) { o.Access = func() *access.Rules { return rules } })
-	cluster.propose(locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.MaxVersion}))
 	return cluster
 }
 
@@ -285,7 +282,6 @@ func TestQuotaCodesAreTranslated(t *testing.T) {
 			o.Access = func() *access.Rules { return rules }
 		}
 	})
-	cluster.propose(locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.MaxVersion}))
 	withRules, withoutRules := cluster.connect(0), cluster.connect(1)
 	ref := withRules.openPrivateSession(1)
 	withRules.call(withRules.newAcquire(ref, 1, 0, "a"), wire.Granted)
@@ -324,7 +320,6 @@ func TestRateLimitSetWithRequestsInFlight(t *testing.T) {
 		var rules atomic.Pointer[access.Rules]
 		rules.Store(parse("anonymous: { may: { hold: '' } }"))
 		cluster := newTestCluster(t, 2, func(o *server.Options) { o.Access = rules.Load })
-		cluster.propose(locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.MaxVersion}))
 		c := cluster.connect(0)
 		cluster.update(func() { cluster.nodes[0].blockCommits = true })
 		for range 500 {

@@ -1,10 +1,7 @@
 package server
 
 import (
-	"slices"
-
 	"github.com/lockd/lockd/internal/protocol/wire"
-	"github.com/lockd/lockd/internal/replication/replica"
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
@@ -17,57 +14,11 @@ import (
 //     marked as synced. Only synced subscriptions receive keepalive confirmations.
 //   - Installing a snapshot closes every subscribed connection.
 
-// localRevocations records revocations in this node's memory. It is used below cluster version 5,
-// where the lock table does not store them. The records are lost in a restart, and do not include
-// entries that a snapshot skipped. The zero value is empty.
-type localRevocations struct {
-	bySession map[wire.Ref][]locktable.Revocation // oldest first
-	order     []wire.Ref                          // the session of each revocation, oldest first
-}
-
-// record stores the revocation of a session hold, if the applied entry contains one.
-func (l *localRevocations) record(a replica.Applied) {
-	if a.Table.Version() >= locktable.VersionMinHold && len(l.order) == 0 {
-		return
-	}
-	l.prune(a.Table)
-	i := slices.IndexFunc(a.Effects, func(e locktable.Effect) bool {
-		return e.Kind == locktable.Revoked && e.Session != wire.Ref{}
-	})
-	if i < 0 || a.Table.Version() >= locktable.VersionMinHold {
-		return
-	}
-	if l.bySession == nil {
-		l.bySession = make(map[wire.Ref][]locktable.Revocation)
-	}
-	e := &a.Effects[i]
-	b := endingBreak(a, e)
-	l.order = append(l.order, e.Session)
-	l.bySession[e.Session] = append(l.bySession[e.Session], locktable.Revocation{
-		Session: e.Session, Name: e.Name, Token: e.Token, Index: uint64(a.Index), At: a.Table.Clock(),
-		By: b.By, Account: b.Account, Reason: b.Reason,
-	})
-}
-
-func (l *localRevocations) prune(t *locktable.Table) {
-	for len(l.order) > 0 {
-		ref := l.order[0]
-		list := l.bySession[ref]
-		if !list[0].Expired(t.Clock()) {
-			return
-		}
-		l.order, l.bySession[ref] = l.order[1:], list[1:]
-		if len(list) == 1 {
-			delete(l.bySession, ref)
-		}
-	}
-}
-
-// breaksLocked returns the messages for the recent revocations and the pending breaks of a session.
+// breakMessages returns the messages for the recent revocations and the pending breaks of a session.
 // If token is nonzero, it returns only the messages for the hold with that token.
-func (s *subscriptions) breaksLocked(t *locktable.Table, id wire.ID, token uint64) (messages []*wire.Revoked) {
+func breakMessages(t *locktable.Table, id wire.ID, token uint64) (messages []*wire.Revoked) {
 	index, _ := t.Index()
-	addRevocation := func(r locktable.Revocation) {
+	for r := range t.Revocations(id) {
 		if token == 0 || r.Token == token {
 			messages = append(messages, &wire.Revoked{
 				Session:   r.Session,
@@ -80,14 +31,6 @@ func (s *subscriptions) breaksLocked(t *locktable.Table, id wire.ID, token uint6
 				Operator: r.By, Reason: r.Reason, OperatorAccount: r.Account,
 			})
 		}
-	}
-	if ref, ok := t.SessionByID(id); ok {
-		for _, r := range s.revocations.bySession[ref] {
-			addRevocation(r)
-		}
-	}
-	for r := range t.Revocations(id) {
-		addRevocation(r)
 	}
 	if token == 0 {
 		for b := range t.BrokenOf(id) {
@@ -110,7 +53,7 @@ func (c *client) syncBreaks(id wire.ID) {
 		if !ok {
 			return
 		}
-		for _, m := range s.breaksLocked(t, id, 0) {
+		for _, m := range breakMessages(t, id, 0) {
 			c.recordBreak(m.Token)
 			c.sendUrgent(m)
 		}
@@ -154,7 +97,7 @@ func (c *client) resendBreak(id wire.ID, token uint64) {
 	c.server.opts.State.View(func(t *locktable.Table) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		for _, m := range s.breaksLocked(t, id, token) {
+		for _, m := range breakMessages(t, id, token) {
 			c.sendUrgent(m)
 		}
 	})

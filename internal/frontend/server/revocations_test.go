@@ -1,7 +1,6 @@
 package server_test
 
 import (
-	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -21,10 +20,9 @@ type revocableHold struct {
 	token   uint64
 }
 
-func newRevocableHold(t *testing.T, version uint64) *revocableHold {
+func newRevocableHold(t *testing.T) *revocableHold {
 	t.Helper()
 	h := &revocableHold{cluster: newTestCluster(t, 2)}
-	h.cluster.propose(locktable.Encode(&locktable.Upgrade{Term: 1, Version: version}))
 	h.holder = h.cluster.connect(0)
 	h.ref = h.holder.openSession(1)
 	h.request = h.holder.newAcquire(h.ref, 1, 0, "a", "b")
@@ -66,27 +64,24 @@ func TestRevocationPrecedesKeepAliveOnNewConnection(t *testing.T) {
 		"now": (*revocableHold).breakNow, "graceful": (*revocableHold).breakAndEnd,
 	}
 	for name, breakHold := range breakFuncs {
-		for version := uint64(locktable.VersionBreak); version <= locktable.MaxVersion; version++ {
-			t.Run(fmt.Sprintf("%s/version %d", name, version), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
-					h := newRevocableHold(t, version)
-					breakHold(h)
-					h.cluster.propose(locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.MaxVersion}))
-					for node := range 2 {
-						c := h.cluster.connect(node)
-						c.send(&wire.KeepAlive{Session: h.ref, Number: uint64(1 + node)})
-						h.expectRevoked(c, false)
-						h.expectRenewed(c)
-					}
-				})
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h := newRevocableHold(t)
+				breakHold(h)
+				for node := range 2 {
+					c := h.cluster.connect(node)
+					c.send(&wire.KeepAlive{Session: h.ref, Number: uint64(1 + node)})
+					h.expectRevoked(c, false)
+					h.expectRenewed(c)
+				}
 			})
-		}
+		})
 	}
 }
 
 func TestRevocationSurvivesSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newRevocableHold(t, locktable.VersionMinHold)
+		h := newRevocableHold(t)
 		follower := h.cluster.nodes[1]
 		h.cluster.update(func() { follower.paused = true })
 		h.breakNow()
@@ -99,23 +94,21 @@ func TestRevocationSurvivesSnapshot(t *testing.T) {
 }
 
 func TestExpiredRevocationIsNotSent(t *testing.T) {
-	for _, version := range []uint64{locktable.VersionAccounts, locktable.VersionMinHold} {
-		synctest.Test(t, func(t *testing.T) {
-			h := newRevocableHold(t, version)
-			h.breakNow()
-			time.Sleep(locktable.RevocationRetention)
-			c := h.cluster.connect(1)
-			c.openSession(2) // any entry advances the cluster time
-			c.send(&wire.KeepAlive{Session: h.ref, Number: 1})
-			h.expectRenewed(c)
-		})
-	}
+	synctest.Test(t, func(t *testing.T) {
+		h := newRevocableHold(t)
+		h.breakNow()
+		time.Sleep(locktable.RevocationRetention)
+		c := h.cluster.connect(1)
+		c.openSession(2) // any entry advances the cluster time
+		c.send(&wire.KeepAlive{Session: h.ref, Number: 1})
+		h.expectRenewed(c)
+	})
 }
 
 func TestReplayedGrantOfBrokenHoldIsRevoked(t *testing.T) {
 	for _, pending := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
-			h := newRevocableHold(t, locktable.VersionMinHold)
+			h := newRevocableHold(t)
 			if pending {
 				h.breakGracefully()
 			} else {
@@ -139,7 +132,7 @@ func TestReplayedGrantOfBrokenHoldIsRevoked(t *testing.T) {
 
 func TestReplayedGrantIsRevokedAfterBreakOfOlderHold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		older := newRevocableHold(t, locktable.VersionMinHold)
+		older := newRevocableHold(t)
 		c, newer := older.holder, *older
 		newer.request = c.newAcquire(older.ref, 2, 0, "c")
 		newer.token = c.call(newer.request, wire.Granted).Token
@@ -159,7 +152,7 @@ func TestReplayedGrantIsRevokedAfterBreakOfOlderHold(t *testing.T) {
 // then misses a break, so it must not receive the keepalive confirmation either.
 func TestKeepAliveIsNotConfirmedWithoutSubscription(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newRevocableHold(t, locktable.VersionMinHold)
+		h := newRevocableHold(t)
 		leader, c := h.cluster.nodes[0], h.holder
 		h.cluster.update(func() { leader.ignoreKeepAlives = true })
 		c.send(&wire.KeepAlive{Session: h.ref, Number: 1})
@@ -175,18 +168,12 @@ func TestKeepAliveIsNotConfirmedWithoutSubscription(t *testing.T) {
 	})
 }
 
-func TestMinHoldNeedsClusterVersion5(t *testing.T) {
+func TestMinHoldOutlastsRelease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newRevocableHold(t, locktable.VersionAccounts)
+		h := newRevocableHold(t)
 		c := h.cluster.connect(1)
 		request := c.newAcquire(h.ref, 2, 0, "job")
 		request.MinHold = time.Minute
-		c.send(request)
-		if f := c.expectFailure(); f.Code != wire.Unsupported || !f.NoEffect {
-			t.Fatalf("got %+v, want Unsupported with NoEffect set", f)
-		}
-
-		h.cluster.propose(locktable.Encode(&locktable.Upgrade{Term: 1, Version: locktable.VersionMinHold}))
 		token := c.call(request, wire.Granted).Token
 		c.call(c.newRelease(h.ref, 3, "job", token), wire.OK)
 		c.call(c.newAcquire(h.ref, 4, 0, "job"), wire.Held)

@@ -44,18 +44,17 @@ type Server struct {
 	members       members
 	dialFailures  dialFailures
 
-	wg              sync.WaitGroup // tracks all goroutines that Run starts
-	handshakes      chan struct{}  // semaphore for concurrent TLS handshakes
-	appliedIndex    atomic.Uint64  // index of the last entry whose events were published
-	appliedTime     atomic.Int64   // cluster time of the last applied entry
-	pendingBytes    atomic.Int64   // total size of the commands in flight
-	inFlight        atomic.Int64   // number of requests in flight
-	version         atomic.Uint64  // applied cluster version
-	rejectsRenewals atomic.Bool    // see noteTable
-	draining        atomic.Bool
-	hasClients      atomic.Bool                     // clients is not empty; written with mu held
-	removed         atomic.Pointer[conn.CloseError] // see SetRemoved; written with mu held
-	inProcess       chan *inProcessConn             // connections from DialInProcess
+	wg           sync.WaitGroup // tracks all goroutines that Run starts
+	handshakes   chan struct{}  // semaphore for concurrent TLS handshakes
+	appliedIndex atomic.Uint64  // index of the last entry whose events were published
+	appliedTime  atomic.Int64   // cluster time of the last applied entry
+	pendingBytes atomic.Int64   // total size of the commands in flight
+	inFlight     atomic.Int64   // number of requests in flight
+	version      atomic.Uint64  // applied cluster version
+	draining     atomic.Bool
+	hasClients   atomic.Bool                     // clients is not empty; written with mu held
+	removed      atomic.Pointer[conn.CloseError] // see SetRemoved; written with mu held
+	inProcess    chan *inProcessConn             // connections from DialInProcess
 	// connClosed signals that a connection has closed. It has capacity 1.
 	connClosed    chan struct{}
 	drainProgress chan struct{} // signals progress to Drain; capacity 1
@@ -271,13 +270,9 @@ func (s *Server) loadState() {
 }
 
 // noteTable copies the values that requests need without locking the table.
-//
-// From cluster version 7 on, the table rejects renewals during an embargo. A backup of an earlier
-// release starts at a lower version, so the server must reject them until the version is raised.
 func (s *Server) noteTable(t *locktable.Table) {
 	s.version.Store(max(s.version.Load(), t.Version()))
 	s.appliedTime.Store(int64(t.Clock()))
-	s.rejectsRenewals.Store(t.EmbargoLeft() > 0 && t.Version() < locktable.VersionKeyGuard)
 }
 
 // SetSoftState notifies the server of the current Raft role and leader. It must not be called

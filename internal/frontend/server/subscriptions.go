@@ -31,7 +31,6 @@ type subscriptions struct {
 
 	mu           sync.Mutex // guards the fields below, and the topics of every client
 	clients      map[topic]subscribers
-	revocations  localRevocations
 	brokenLeases brokenLeases
 }
 
@@ -193,7 +192,6 @@ func (s *subscriptions) sessions(c *client) (ids []wire.ID) {
 func (s *subscriptions) publish(applied replica.Applied, blockers *blockers) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.revocations.record(applied)
 	s.brokenLeases.record(applied)
 	if len(s.clients) == 0 {
 		return

@@ -151,7 +151,6 @@ func renew(tx *gateway.Txn, n leaseName, r *record, ttl time.Duration) error {
 	if err != nil {
 		return err
 	}
-	// At cluster version 6, a concurrent renewal is detected by its deadline, which must change.
-	remaining = min(remaining+time.Millisecond, locktypes.MaxLeaseTTL)
+	remaining = min(remaining, locktypes.MaxLeaseTTL)
 	return tx.Update(n.lock(), value, max(ttl, remaining))
 }

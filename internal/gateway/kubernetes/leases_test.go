@@ -15,11 +15,10 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/lockd/lockd/client/go"
+	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/gateway"
 	"github.com/lockd/lockd/internal/security/access"
 	"github.com/lockd/lockd/internal/test/testcluster"
-	"github.com/lockd/lockd/lockd"
 )
 
 func TestLeaseKeepsItsTokenAcrossGateways(t *testing.T) {
@@ -127,7 +126,7 @@ func TestDelayedUpdateHasNoEffect(t *testing.T) {
 }
 
 func TestOneOfConcurrentUpdatesSucceeds(t *testing.T) {
-	race := func(t *testing.T, _ *testcluster.Cluster, u user) {
+	inCluster(t, func(t *testing.T, _ *testcluster.Cluster, u user) {
 		u.create(newLease("a", 15))
 		for round := range 200 {
 			body := u.get().String()
@@ -145,10 +144,6 @@ func TestOneOfConcurrentUpdatesSucceeds(t *testing.T) {
 				t.Fatalf("round %d: %d updates of one resource version succeeded, want 1", round, n)
 			}
 		}
-	}
-	t.Run("by revision", func(t *testing.T) { inCluster(t, race) })
-	t.Run("by deadline", func(t *testing.T) {
-		inCluster(t, race, func(_ int, c *lockd.Config) { c.MaxClusterVersion = 6 })
 	})
 }
 

@@ -12,7 +12,7 @@ type origin struct {
 	// Host is the client's IP address, or the gateway's host name for a loopback connection.
 	Host string `json:"host"`
 	// HostID distinguishes hosts of the same name, such as pods in different clusters. It is empty
-	// for an IP address, if the system provides no ID, and after a write by a 0.3.0 gateway.
+	// for an IP address, if the system provides no ID, and in records that 0.3.0 stored.
 	HostID string `json:"hostID,omitempty"`
 }
 

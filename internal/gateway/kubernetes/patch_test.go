@@ -9,9 +9,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/lockd/lockd/client/go"
+	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/test/testcluster"
-	"github.com/lockd/lockd/lockd"
 )
 
 const (
@@ -128,7 +127,7 @@ func TestStepDownLeavesASecondToStop(t *testing.T) {
 		prepare(l)
 		return u.patch(200, electors["Fabric8"].release.of(l))
 	}
-	check := func(t *testing.T, c *testcluster.Cluster, u user) {
+	inCluster(t, func(t *testing.T, c *testcluster.Cluster, u user) {
 		u.expectStepDown(stepDownAfter(u, func(object) {}))
 		u.expectStepDown(stepDownAfter(u, func(object) { advance(13500 * time.Millisecond) }))
 		startBreak := func(l object, grace time.Duration) {
@@ -152,10 +151,6 @@ func TestStepDownLeavesASecondToStop(t *testing.T) {
 		u.patch(200, electors["Fabric8"].renew.of(stepDownAfter(u, func(object) {})))
 		advance(14 * time.Second)
 		u.get()
-	}
-	t.Run("guarded", func(t *testing.T) { inCluster(t, check) })
-	t.Run("cluster version 6", func(t *testing.T) {
-		inCluster(t, check, func(_ int, c *lockd.Config) { c.MaxClusterVersion = 6 })
 	})
 }
 

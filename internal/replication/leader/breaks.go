@@ -72,11 +72,11 @@ func (c *Core) pauseForBreak(now time.Duration) {
 }
 
 // remainingGrace returns an upper bound on the remaining grace period of a hold that was broken in
-// an earlier term. It is an upper bound because cluster time never runs ahead of real time. Below
-// cluster version VersionMinHold, it returns the full grace period, because the previous leader may
-// not have enforced maxBreakDelay.
+// an earlier term. It is an upper bound because cluster time never runs ahead of real time. For the state
+// of an earlier release, it returns the full grace period, because the previous leader may not have
+// enforced maxBreakDelay.
 func remainingGrace(table *locktable.Table, b locktable.BrokenHold) time.Duration {
-	if table.Version() < locktable.VersionMinHold {
+	if table.Version() < locktable.MinVersion {
 		return b.Grace
 	}
 	return min(b.Grace, b.At+maxBreakDelay+b.Grace-table.Clock())
@@ -87,7 +87,7 @@ func remainingGrace(table *locktable.Table, b locktable.BrokenHold) time.Duratio
 // determine how much of the grace period has passed.
 func (c *Core) pendingWork(table *locktable.Table) session.Work {
 	w := table.Work()
-	if !w.Pending && len(c.brokenHolds) > 0 && table.Version() >= locktable.VersionMinHold {
+	if !w.Pending && len(c.brokenHolds) > 0 {
 		w.Pending, w.Next = true, w.Clock+locktable.MaxBreakGrace
 	}
 	return w

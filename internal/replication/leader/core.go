@@ -152,9 +152,9 @@ func (c *Core) Decide(now time.Duration, applied raft.Position, table *locktable
 	}
 	d.Output = c.keeper.Output(now, uint64(applied.Index), work)
 	// Deserted lists abandoned sessions, whose connections have closed. End one early only if it
-	// waits for a lock and holds none. The first cluster version does not support this.
+	// waits for a lock and holds none.
 	d.Deserted = slices.DeleteFunc(slices.Clone(d.Deserted), func(ref session.Ref) bool {
-		return table.Version() == locktable.VersionFirst || !table.OnlyWaits(ref)
+		return table.Version() < locktable.MinVersion || !table.OnlyWaits(ref)
 	})
 	if c.Serving() {
 		d.Broken = c.dueBrokenHolds(now, table)

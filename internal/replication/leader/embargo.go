@@ -2,7 +2,6 @@ package leader
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/lockd/lockd/lockd/locktable"
@@ -26,20 +25,9 @@ func (l *Leader) EndWait(ctx context.Context, term raft.Term) (remaining time.Du
 	if !isLeader {
 		return 0, &raft.NotLeaderError{Leader: l.otherLeader()}
 	}
-	l.opts.State.View(func(t *locktable.Table) { remaining, err = t.EmbargoLeft(), CheckEndWait(t) })
-	if remaining == 0 || err != nil {
-		return 0, err
+	l.opts.State.View(func(t *locktable.Table) { remaining = t.EmbargoLeft() })
+	if remaining == 0 {
+		return 0, nil
 	}
 	return remaining, (&leadership{Leader: l, core: core}).propose(ctx, &locktable.EndEmbargo{Term: uint64(term)})
-}
-
-// CheckEndWait returns an error if an embargo is in effect and the cluster version is too old to
-// end it. Older lockd versions cannot decode the command, so it must not enter their log.
-func CheckEndWait(t *locktable.Table) error {
-	requiredVersion := locktable.RequiredVersion(&locktable.EndEmbargo{})
-	if t.EmbargoLeft() > 0 && t.Version() < requiredVersion {
-		return fmt.Errorf("ending the wait requires cluster version %d, and the cluster has version %d: "+
-			"upgrade all nodes, or restore a snapshot with --no-wait", requiredVersion, t.Version())
-	}
-	return nil
 }

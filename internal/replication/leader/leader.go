@@ -61,7 +61,7 @@ type Leader struct {
 	keyChanges      keyChanges
 	leaderID        raft.PeerID
 	lastApplied     raft.Position // last entry applied on this node
-	version         uint64        // cluster version as of the last entry that was applied as the leader
+	isUpgraded      bool          // the leader has applied an entry at locktable.MinVersion or later
 	uptimeOffset    time.Duration // aligns Time.Uptime with the wall clock
 	steppedTo       time.Duration // see Time.SteppedTo
 }
@@ -122,8 +122,7 @@ func (l *Leader) Applied(a replica.Applied) {
 	if l.core == nil {
 		return
 	}
-	l.version = a.Table.Version()
-	l.tokens.enabled = l.opts.WallClock != nil && a.Table.Version() >= locktable.VersionKeyGuard
+	l.isUpgraded = a.Table.Version() >= locktable.MinVersion
 	l.core.Applied(l.now(), a)
 	if (!l.core.Serving() && a.Term == l.core.term) || l.core.NeedsIteration(a.Table) {
 		signal(l.wake)

@@ -214,11 +214,12 @@ func (l *leadership) expire(ctx context.Context) {
 	}
 }
 
-// expireCommandLocked returns the command that ends expired sessions. If the cluster version allows
-// it, the command records whether each client was disconnected or unresponsive.
+// expireCommandLocked returns the command that ends expired sessions. It records whether each
+// client was disconnected or unresponsive, except before the upgrade, when the table may reject
+// options.
 func (l *leadership) expireCommandLocked(refs []session.Ref) *locktable.Expire {
 	cmd := &locktable.Expire{Term: uint64(l.core.term), Lives: refs}
-	if l.version >= locktable.VersionOptions {
+	if l.isUpgraded {
 		cmd.Options = &locktable.Options{}
 		for _, ref := range refs {
 			cmd.Options.Liveness = append(cmd.Options.Liveness, byte(l.core.keeper.Liveness(ref).State))

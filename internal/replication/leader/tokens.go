@@ -23,7 +23,6 @@ const maxClockGap = 2 * time.Second
 // The counter is also raised when an embargo ends, because the clocks of the replaced cluster may
 // have been ahead by up to the length of the embargo.
 type tokenGuard struct {
-	enabled  bool      // the cluster version supports RaiseTokens
 	lastWall time.Time // the latest reading of the wall clock, without its monotonic part
 
 	raisedIn   *Core         // the term for which the counter is known to be raised, or nil
@@ -38,7 +37,7 @@ type tokenGuard struct {
 // must be serving.
 func (l *Leader) mustRaiseLocked(now time.Time) bool {
 	g := &l.tokens
-	if !g.enabled {
+	if l.opts.WallClock == nil || !l.isUpgraded {
 		return false
 	}
 	wall := now.Round(0)

@@ -67,6 +67,9 @@ func (i *installation) Discard() { i.staged.Discard() }
 // older cluster. Both are therefore part of the state that every other node receives, and are set
 // before any lock can be granted. The log must start at the returned snapshot metadata.
 //
+// The entry also raises the cluster version, so that the cluster serves clients from the start.
+// Version 1 can ignore that, in which case the leader raises the version.
+//
 // Call Bootstrap immediately after Open. After an error, either the state is unchanged or the
 // Replica is unusable.
 func (r *Replica) Bootstrap(config raft.Config, cmd *locktable.Incarnate) (raft.SnapshotMeta, error) {
@@ -101,6 +104,7 @@ func (r *Replica) bootstrap(config raft.Config, cmd *locktable.Incarnate) (raft.
 	case applied.Reply.Code != locktable.OK:
 		return raft.SnapshotMeta{}, fmt.Errorf("start incarnation with token %d: %v", cmd.Seed, applied.Reply.Code)
 	}
+	r.table.RaiseToMinVersion()
 	if err := r.write(changeSet{meta: meta, changes: r.table.Cut()}); err != nil {
 		return raft.SnapshotMeta{}, err
 	}

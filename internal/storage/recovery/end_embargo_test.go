@@ -13,7 +13,6 @@ import (
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // startWithEmbargo starts a cluster of n nodes that was restored with a 30-day embargo.
@@ -25,7 +24,7 @@ func startWithEmbargo(t *testing.T, n int, configure func(i int, c *lockd.Config
 		t.Fatal(err)
 	}
 	oldCluster := testcluster.Start(t, 1, func(_ int, c *lockd.Config) {
-		c.Memory, c.DataDir, c.MaxClusterVersion = true, "", locktable.VersionAccounts
+		c.Memory, c.DataDir = true, ""
 	})
 	if err := errors.Join(oldCluster.Server(0).SaveSnapshot(t.Context(), f), f.Close()); err != nil {
 		t.Fatal(err)
@@ -98,7 +97,7 @@ func TestEndWaitViaFollower(t *testing.T) {
 		t.Fatalf("joining node with NoWait logged %s, want a notice that the option does not apply", line)
 	}
 	follower := 0
-	s := awaitStatus(t, c.Server(0), func(s lockd.NodeStatus) bool { return s.ClusterVersion == locktable.MaxVersion })
+	s := awaitStatus(t, c.Server(0), func(s lockd.NodeStatus) bool { return s.Leader != "" })
 	if s.Role == "leader" {
 		follower = 1
 	}
@@ -124,18 +123,12 @@ func TestEndWaitViaFollower(t *testing.T) {
 	}
 }
 
-// TestNoWaitOnRestart checks that restarting with NoWait ends the embargo, and that EndWait is
-// rejected below cluster version 5.
+// TestNoWaitOnRestart checks that restarting with NoWait ends the embargo.
 func TestNoWaitOnRestart(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
 	var dir string
-	c := startWithEmbargo(t, 1, func(_ int, c *lockd.Config) {
-		dir, c.MaxClusterVersion = c.DataDir, locktable.VersionAccounts
-	})
-	if _, err := c.Server(0).EndWait(t.Context()); err == nil || !strings.Contains(err.Error(), "cluster version 5") {
-		t.Errorf("EndWait at cluster version 4: got error %v, want a rejection", err)
-	}
+	c := startWithEmbargo(t, 1, func(_ int, c *lockd.Config) { dir = c.DataDir })
 	c.Stop(0)
 	c = testcluster.Start(t, 1, func(_ int, c *lockd.Config) { c.DataDir, c.NoWait = dir, true })
 	awaitStatus(t, c.Server(0), func(s lockd.NodeStatus) bool { return s.GrantsIn == 0 })

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lockd/lockd/client/go"
+	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/security/access"
 )
 
@@ -134,8 +134,7 @@ func (a *actor) checkNotHeld(earlier []backgroundRelease, holders []client.Holde
 // the returned function.
 func (a *actor) trackRelease(req request, l *client.Lock) (finish func(error)) {
 	r := backgroundRelease{a.client, l.Session(), l.Name(), l.Token(), l.ValidUntil()}
-	isEmulated := req.minHold > 0 && a.useOldVersion
-	if !req.inBackground || isEmulated || l.Err() != nil || a.releases.mayBeReentered(r.token) {
+	if !req.inBackground || l.Err() != nil || a.releases.mayBeReentered(r.token) {
 		return func(error) {}
 	}
 	return func(err error) {

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/lockd/lockd/client/go"
+	client "github.com/lockd/lockd/client/go"
 )
 
 const (
@@ -267,11 +267,6 @@ func (o *oracle) checkMinimumHolds() {
 			if g.endedRetained {
 				o.w.fail("minimum hold", c.names[0], "%v was retained without a success", c)
 			}
-			continue
-		}
-		// At the previous cluster version, the client emulates a minimum hold with a lease, and
-		// Unlock replaces that lease with a shorter one.
-		if successor := o.grants[g.successor]; successor != nil && successor.broken {
 			continue
 		}
 		o.w.count("minimum hold")

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lockd/lockd/client/go"
+	client "github.com/lockd/lockd/client/go"
 )
 
 // queueTime returns the cluster time for which the request of g was queued.
@@ -67,7 +67,7 @@ func (c *historyCheck) checkWork(r *client.HoldRecord, g *grant) {
 	if !c.selectsOutcome(r.Result.Outcome) {
 		c.fail("history filter", r.Name, "it has token %d of %s with the outcome %v", r.Token, r.Name, r.Result.Outcome)
 	}
-	if r.Retained && wasReleased && !c.w.useOldVersion {
+	if r.Retained && wasReleased {
 		c.w.count("recorded work time")
 		// The release has no event, so a node may measure the lag of cluster time only at the end.
 		measured := g.releasedAt

@@ -13,7 +13,7 @@ import (
 	sdkmetric "go.opentelemetry.io/otel/sdk/metric"
 	"go.opentelemetry.io/otel/sdk/metric/metricdata"
 
-	"github.com/lockd/lockd/client/go"
+	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/lockd"
 	"github.com/lockd/lockd/lockd/locktable"
 )
@@ -43,7 +43,7 @@ func (w *workload) monitorJobs(node int, c *lockd.Config) {
 func (o *oracle) checkJobRun(g *grant, name string) {
 	hasPrefix := slices.ContainsFunc(jobPrefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
 	continues := g.endReason == client.EndHandedOver && g.result.Outcome == client.OutcomeUnknown
-	if !hasPrefix || o.w.useOldVersion || o.wasForgotten[name] || g.mode != client.ModeExclusive || continues {
+	if !hasPrefix || o.wasForgotten[name] || g.mode != client.ModeExclusive || continues {
 		return
 	}
 	if g.isStandby && g.finalResult().Outcome == client.OutcomeUnknown {

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lockd/lockd/client/go"
+	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/gateway"
 	"github.com/lockd/lockd/internal/security/access"
 )
@@ -135,8 +135,6 @@ func (u *keyUser) checkKeyError(err error) {
 		u.count("key change with an unknown outcome")
 	case errors.Is(err, client.ErrBroken):
 		u.count("change of a broken key rejected")
-	case errors.Is(err, client.ErrUnsupported) && u.useOldVersion:
-		u.count("key rejected at an old cluster version")
 	case errors.Is(err, client.ErrForbidden) && u.allowed(u.role, access.Hold, u.keyNames...):
 		u.fail("wrongly forbidden", u.keyNames[0], "%s: %v: %v", u.caller.Identity, u.keyNames, err)
 	}

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lockd/lockd/client/go"
+	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/security/access"
@@ -29,7 +29,7 @@ type leaseOffer struct {
 }
 
 func (a *actor) leaseTTL() time.Duration {
-	if !a.useOldVersion && a.chance("short lease") {
+	if a.chance("short lease") {
 		return a.shortTTL()
 	}
 	return oneOf(a.rand, time.Second, time.Second, maxLeaseTTL)
@@ -165,7 +165,7 @@ func (a *actor) takeOver(ctx context.Context, req request, old *client.Lease) {
 	if err != nil {
 		return
 	}
-	if !a.useOldVersion && old.Slot() >= 0 && next.Slot() != old.Slot() {
+	if old.Slot() >= 0 && next.Slot() != old.Slot() {
 		a.fail("slot changed", req.names[0], "the takeover of token %d changed slot %d to %d",
 			old.Token(), old.Slot(), next.Slot())
 	}
@@ -249,7 +249,7 @@ func (a *actor) leaseMultipleNames(ctx context.Context) {
 		if err != nil {
 			return err
 		}
-		// The option has no effect, but an old cluster rejects it because it is not droppable.
+		// The option has no effect.
 		var options []wire.Option
 		if a.rand.IntN(4) == 0 {
 			options = []wire.Option{{Tag: locktypes.TagLost}}
@@ -258,9 +258,6 @@ func (a *actor) leaseMultipleNames(ctx context.Context) {
 			ID: 2, Names: req.names, Mode: req.mode, Limit: uint32(req.slotLimit), SlotCount: uint32(req.slotCount),
 			Lease: id, LeaseTTL: a.leaseTTL(), Metadata: metadata, Options: options,
 		})
-		if err == nil && options != nil && a.useOldVersion {
-			a.fail("option ignored", req.names[0], "token %d was granted despite an unsupported option", token)
-		}
 		return err
 	})
 	if err == nil {

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lockd/lockd/client/go"
+	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/security/access"
 )
 
@@ -203,9 +203,7 @@ func (a *actor) breakHold(ctx context.Context) {
 }
 
 func (a *actor) breakOptions() client.BreakOptions {
-	// The previous cluster version does not store revocations, so a holder may never learn of a
-	// break with --now.
-	if !a.useOldVersion && a.rand.IntN(2) == 0 {
+	if a.rand.IntN(2) == 0 {
 		return client.BreakOptions{Reason: a.host, Now: true}
 	}
 	return client.BreakOptions{Reason: a.host, Grace: randomDuration(a.rand, maxGrace)}

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lockd/lockd/client/go"
+	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/security/access"
 	"github.com/lockd/lockd/lockd"
@@ -139,7 +139,7 @@ func (o *oracle) apply(e lockd.Entry) error {
 	if o.table == nil {
 		// The initial state is not in the log, so create it here. The first entry is the empty
 		// entry that a new leader appends.
-		o.table = locktable.NewTable()
+		o.table = newInitialTable()
 		initial := &locktable.Incarnate{Incarnation: [16]byte{1}, Seed: e.Token, Exact: true}
 		e.Command = locktable.Encode(initial)
 		_, err := o.replay(e)
@@ -170,6 +170,13 @@ func (o *oracle) apply(e lockd.Entry) error {
 	return nil
 }
 
+// newInitialTable returns an empty table at the version of a new cluster.
+func newInitialTable() *locktable.Table {
+	t := locktable.NewTable()
+	t.RaiseToMinVersion()
+	return t
+}
+
 // replay applies an entry to the table without any checks.
 func (o *oracle) replay(e lockd.Entry) (locktable.Applied, error) {
 	o.entries = append(o.entries, e)
@@ -187,10 +194,7 @@ func (o *oracle) recordCommand(command locktable.Command, reply locktable.Reply)
 			// The workload sets the reason to the name of the host that requested the break.
 			o.w.trace("log: %s breaks %v token %d, now %t, grace %v", c.Reason, g.names, c.Token, c.Now, c.Grace)
 			o.w.requirePermission(roleOf(c.Reason), access.Break, fmt.Sprint("break of ", g.names), g.names...)
-			op := operator{By: c.By, Reason: c.Reason}
-			if !o.w.useOldVersion {
-				op.Account = o.w.accountOf(c.Reason)
-			}
+			op := operator{By: c.By, Account: o.w.accountOf(c.Reason), Reason: c.Reason}
 			g.operators = append(slices.Clip(g.operators), op)
 			o.w.countIf(c.Now, "break now")
 			o.w.countIf(!c.Now, "graceful break")

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/lockd/lockd/client/go"
+	client "github.com/lockd/lockd/client/go"
 )
 
 // operator describes the source of a break. The workload sets the reason to the name of the host
@@ -67,11 +67,6 @@ func (o *oracle) checkBreakError(c *claim, err error) {
 		return
 	}
 	op := operator{broken.By, broken.Account, broken.Reason}
-	// An emulated minimum hold can learn of a break from a rejected renewal. The protocol allows
-	// the details to be missing then, as they are on a node that lags behind.
-	if o.w.useOldVersion && c.minHold > 0 && op == (operator{}) && o.grants[c.token].broken {
-		return
-	}
 	// A client that breaks its own lease ends the lease without a notification, even if the outcome
 	// is unknown. The error then has no account, and the break may never reach the log.
 	if !c.isLease || op != (operator{By: c.host, Reason: c.host}) {

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lockd/lockd/client/go"
+	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/lockd/locktable"
 	"github.com/lockd/lockd/session"
 )
@@ -185,7 +185,7 @@ func (o *oracle) expectReport(token uint64, hold validity, r report) {
 	if g == nil {
 		return
 	}
-	if isValid && !g.isReentered && !o.w.useOldVersion {
+	if isValid && !g.isReentered {
 		g.allowed, g.mustReport = nil, true
 	}
 	if _, isLease := hold.(*client.Lease); isLease && !isValid {
@@ -290,7 +290,7 @@ func (o *oracle) recordReply(r locktable.Reply, queuedAt moment, isStandby bool)
 	g := o.grants[r.Token]
 	g.previous, g.previousEnd, g.queuedAt = r.PreviousResult, r.Previous.How, queuedAt
 	g.isStandby = isStandby
-	if len(g.lastResults) < len(g.names) || o.w.useOldVersion {
+	if len(g.lastResults) < len(g.names) {
 		return
 	}
 	severity := []client.Outcome{
@@ -345,7 +345,7 @@ func (o *oracle) recordRunEnd(g *grant, name string) {
 func (o *oracle) checkPrevious(c *claim, g *grant) {
 	// The response to a lease request may be recovered by a read, which reflects the holds that
 	// have ended since the grant.
-	if c.previous == nil || c.root() != c || o.w.useOldVersion || (c.isLease && c.mode != client.ModeExclusive) {
+	if c.previous == nil || c.root() != c || (c.isLease && c.mode != client.ModeExclusive) {
 		return
 	}
 	// Of equally severe results, the first name's wins, and an HTTP retry may reorder the names.

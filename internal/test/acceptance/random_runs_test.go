@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lockd/lockd/client/go"
+	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/security/access"
 	"github.com/lockd/lockd/lockd/locktable"
 )
@@ -29,7 +29,7 @@ func (a *actor) runJob(ctx context.Context) {
 	// The fraction keeps the limit from coinciding with the end of a pause.
 	limit := randomDuration(a.rand, 300*time.Millisecond) + time.Millisecond/2
 	var l *client.Lock
-	acquired := a.acquire(ctx, req, func(ctx context.Context, options ...client.Option) (err error) {
+	a.acquire(ctx, req, func(ctx context.Context, options ...client.Option) (err error) {
 		options = append(options, client.AtLeast(req.minHold), client.AtMost(limit), client.ExpectEvery(time.Hour))
 		if req.retryFailed {
 			options = append(options, client.RetryFailed())
@@ -38,12 +38,8 @@ func (a *actor) runJob(ctx context.Context) {
 			return a.client.ReportNotStarted(ctx, req.names, notStarted, options...)
 		}
 		l, err = a.client.Lock(ctx, req.names[0], options...)
-		a.countIf(errors.Is(err, client.ErrUnsupported), "job rejected at an old cluster version")
 		return err
 	})
-	if acquired && a.useOldVersion {
-		a.fail("unexpected grant", req.names[0], "%s: the old cluster version has accepted a job", a.host)
-	}
 	if l != nil {
 		a.workWithLimit(ctx, req, l, limit)
 	}

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/lockd/lockd/client/go"
+	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
@@ -62,11 +62,10 @@ func (j *stubbornJob) run(ctx context.Context) {
 		j.isRunning.Store(true)
 		pause(ctx, randomDuration(j.rand, 1500*time.Millisecond))
 		j.isRunning.Store(false)
-		// The reset of a parked connection looks like an exit. An old cluster records a loss as a
-		// close.
+		// The reset of a parked connection looks like an exit.
 		g := j.oracle.grantOf(c.token)
 		isFreed := !g.endedAt.IsZero() && !g.broken && g.endReason != client.EndExpired
-		if isFreed && errors.Is(l.Err(), client.ErrReleased) && !j.isParked.Load() && !j.useOldVersion {
+		if isFreed && errors.Is(l.Err(), client.ErrReleased) && !j.isParked.Load() {
 			j.fail("freed under work", c.names[0], "%v ended as %v", c, g.endReason)
 		}
 		j.expectFunctionResult(l, client.Result{}, client.Result{Outcome: client.OutcomeSucceeded})

@@ -242,7 +242,7 @@ func (o *oracle) restore(r lockd.Restored) error {
 	clear(o.lastResults)
 	clear(o.lastApplied[:])
 	entries := o.entries
-	o.table, o.entries = locktable.NewTable(), nil
+	o.table, o.entries = newInitialTable(), nil
 	for _, e := range entries {
 		if e.Index > r.Index {
 			break

@@ -15,12 +15,11 @@ import (
 
 	sdkmetric "go.opentelemetry.io/otel/sdk/metric"
 
-	"github.com/lockd/lockd/client/go"
+	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/test/fakenet"
 	"github.com/lockd/lockd/internal/test/seeds"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 const (
@@ -101,10 +100,6 @@ type workload struct {
 	disks           [nodeCount]atomic.Pointer[lockd.MemoryDisk]
 	blockedNode     atomic.Pointer[int] // The node that cannot connect to client ports, or nil.
 
-	// useOldVersion keeps the cluster at the previous cluster version, at which the client emulates
-	// AtLeast.
-	useOldVersion bool
-
 	// pinnedHost runs a watcher that can reach only one node. That node is unavailable when the
 	// workload ends. A slow run has no such host.
 	pinnedHost *appHost
@@ -127,7 +122,7 @@ func newBusyWorkload(t *testing.T, s runSeed, rules string, total *coverage) *wo
 	w := &workload{
 		recorder: &recorder{start: time.Now(), coverage: total}, seed: s, hasAccessRules: r.IntN(3) > 0,
 		names: s.lockNames(), offers: make(chan leaseOffer, 4),
-		useOldVersion: r.IntN(6) == 0, gatewayTimeout: 5 * time.Second, maxKeyTTL: maxLeaseTTL,
+		gatewayTimeout: 5 * time.Second, maxKeyTTL: maxLeaseTTL,
 	}
 	w.startCluster(t, r, rules)
 	for i := range 3 + r.IntN(2) {
@@ -154,16 +149,13 @@ func (w *workload) startCluster(t *testing.T, r *rand.Rand, rules string, extra 
 	options := []func(int, *lockd.Config){testcluster.BubbleHTTP, w.addFaultHooks, func(i int, c *lockd.Config) {
 		c.Heartbeat, c.DrainTimeout, c.LogRetention = 200*time.Millisecond, 3*time.Second, retention
 		c.Applied = func(e lockd.Entry) { w.oracle.onApplied(i, e) }
-		if w.useOldVersion {
-			c.MaxClusterVersion = locktable.VersionAccounts
-		}
 	}}
 	options = append(options, w.monitorJobs)
 	if w.hasAccessRules {
 		options = append(options, testcluster.BubbleAccess(t, rules))
 	}
 	w.cluster = testcluster.StartBubble(t, nodeCount, append(options, extra...)...)
-	w.trace("run: access rules %t, legacy version %t, log retention %d", w.hasAccessRules, w.useOldVersion, retention)
+	w.trace("run: access rules %t, log retention %d", w.hasAccessRules, retention)
 }
 
 // runBusy executes the workload, ends all faults and checks the final state.

@@ -42,8 +42,7 @@ type generator struct {
 	resources      map[string]*resource
 	waitingClients map[commandKey]*simClient
 	keyCount       int
-	// minHold is the minimum hold time that half of the session holds request. It requires cluster
-	// version 5.
+	// minHold is the minimum hold time that half of the session holds request.
 	minHold time.Duration
 }
 
@@ -91,6 +90,7 @@ func newGenerator(t testing.TB, seed uint64, clients, keys int) *generator {
 	if _, err := g.table.Apply(1, 1, incarnate); err != nil {
 		t.Fatal(err)
 	}
+	g.table.RaiseToMinVersion()
 	g.index++
 	if err := g.table.Skip(g.index, 1); err != nil {
 		t.Fatal(err)

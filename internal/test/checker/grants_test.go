@@ -36,7 +36,7 @@ func TestDelayedDuplicateOpen(t *testing.T) {
 // A new leader raises the token counter by millions, which must not count as grants.
 func TestSkippedTokensAreNotGrants(t *testing.T) {
 	tier.Full(t)
-	g := newUpgradedGenerator(t, 1, 1)
+	g := newGenerator(t, 1, 1, 3)
 	c := g.clients[0]
 	g.startClient(c)
 	g.apply(c.idleAt, &locktable.RaiseTokens{Seed: g.table.Counter() + 1000})

@@ -88,6 +88,7 @@ func replay(log []Entry, t *traffic, r *report) *replayer {
 	}
 	rp.model = model.New()
 	rp.model.Apply(log[0].Index, log[0].Term, &locktable.Incarnate{Incarnation: [16]byte{1}, Seed: log[0].Token}, 0)
+	rp.model.RaiseToMinVersion()
 	reads := t.reads
 	for i := range log {
 		reads = rp.checkReadsBefore(reads, log[i].Index)

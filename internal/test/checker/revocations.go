@@ -26,10 +26,9 @@ func (rp *replayer) checkRevocations() {
 	}
 }
 
-// recordRevocation records the revocation of a session hold. It does nothing below cluster version
-// 5, where a restarted node may fail to send the revocation.
+// recordRevocation records the revocation of a session hold.
 func (rp *replayer) recordRevocation(index uint64, e *locktable.Effect) {
-	if e.Session != (wire.Ref{}) && rp.model.Version() >= locktable.VersionMinHold {
+	if e.Session != (wire.Ref{}) {
 		rp.revocations = append(rp.revocations, locktable.Revocation{Session: e.Session, Token: e.Token, Index: index})
 	}
 }

@@ -11,14 +11,6 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// newUpgradedGenerator returns a generator whose table is at the newest cluster version.
-func newUpgradedGenerator(t *testing.T, seed uint64, clients int) *generator {
-	t.Helper()
-	g := newGenerator(t, seed, clients, 3)
-	g.apply(g.now, &locktable.Upgrade{Term: 1, Version: locktable.MaxVersion})
-	return g
-}
-
 func checkRun(t *testing.T, run *recordedRun) *Result {
 	t.Helper()
 	result, err := Check(run.history, run.appliedLogs, Options{SearchTimeout: 5 * time.Second})
@@ -31,7 +23,7 @@ func checkRun(t *testing.T, run *recordedRun) *Result {
 func TestKeepAliveMustFollowRevocation(t *testing.T) {
 	tier.Full(t)
 	for _, order := range []string{"before", "after", "never"} {
-		g := newUpgradedGenerator(t, 1, 1)
+		g := newGenerator(t, 1, 1, 3)
 		c := g.clients[0]
 		g.startClient(c)
 		token := g.apply(c.idleAt, &locktable.Acquire{
@@ -58,7 +50,7 @@ func TestHistoriesWithMinimumHoldTimesPass(t *testing.T) {
 	tier.Full(t)
 	retained := 0
 	for seed := range uint64(20) {
-		g := newUpgradedGenerator(t, seed, 6)
+		g := newGenerator(t, seed, 6, 3)
 		g.minHold = 50 * time.Millisecond
 		if err := checkRun(t, g.run(numOperations)).Err(); err != nil {
 			t.Fatalf("seed %d: %v", seed, err)

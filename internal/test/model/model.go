@@ -277,3 +277,7 @@ func addSaturating(t, d time.Duration) time.Duration {
 func without[T comparable](list []T, elem T) []T {
 	return slices.DeleteFunc(list, func(x T) bool { return x == elem })
 }
+
+// RaiseToMinVersion mirrors [locktable.Table.RaiseToMinVersion] for a state above version 1, or
+// without sessions.
+func (m *Model) RaiseToMinVersion() { m.version = max(m.version, locktable.MinVersion) }

@@ -135,17 +135,3 @@ func (o *oracle) checkRevoked(p *clientProcess, hold *localHold) {
 		o.env.fail("client %d still holds token %d, which was revoked %v ago", p.id, hold.token, o.env.now-at)
 	}
 }
-
-// downgrade removes from cmd the options that the cluster version does not support, according to
-// this node. It reports whether the resulting command is supported.
-func (srv *server) downgrade(cmd locktable.Command) bool {
-	var version uint64
-	srv.replica.View(func(t *locktable.Table) { version = t.Version() })
-	if a, ok := cmd.(*locktable.Acquire); ok && locktable.RequiredVersion(a) > version {
-		a.MinHold = 0 // a real client would fall back to a lease
-		if locktable.RequiredVersion(a) > version {
-			a.Priority, a.Parent = 0, 0
-		}
-	}
-	return locktable.RequiredVersion(cmd) <= version
-}

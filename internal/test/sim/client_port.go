@@ -165,16 +165,9 @@ func (srv *server) subscribe(c *clientConn, ref session.Ref) {
 	srv.sendRevocations(c, ref.ID)
 }
 
-// submit encodes and dispatches a client's command. The client must retry if the cluster version
-// does not support the command yet.
+// submit encodes and dispatches a client's command.
 func (srv *server) submit(c *clientConn, msg any, cmd locktable.Command) {
-	supported := srv.downgrade(cmd)
-	encoded := &command{client: c, msg: msg, data: locktable.Encode(cmd), arrivedAt: srv.now}
-	if !supported {
-		srv.finish(encoded, commandResult{retry: true})
-		return
-	}
-	srv.dispatch(encoded)
+	srv.dispatch(&command{client: c, msg: msg, data: locktable.Encode(cmd), arrivedAt: srv.now})
 }
 
 // dispatch proposes cmd if this node is the leader, and otherwise forwards it to the leader once.

@@ -66,7 +66,6 @@ func ExpectedEvents() []string {
 		"client limit reached",
 		// Leaders.
 		"leadership",
-		"upgrade",
 		"tick",
 		"session expired",
 		"expiry proposal failed",

@@ -110,7 +110,7 @@ func (o *oracle) checkEffect(e locktable.Effect) {
 
 // checkRevocation records when a session hold is revoked, and checks that no lease expires early.
 func (o *oracle) checkRevocation(e locktable.Effect) {
-	if e.Session != (session.Ref{}) && o.table.Version() >= locktable.VersionMinHold {
+	if e.Session != (session.Ref{}) {
 		o.revokedAt[e.Token] = o.env.now
 	}
 	if e.Session != (session.Ref{}) || e.How != locktable.Expired {

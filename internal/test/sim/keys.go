@@ -13,10 +13,9 @@ import (
 // it for its whole TTL, less only the clock drift, because the clients of other lock protocols keep
 // no safety margin. A key is a lease in clientProcess.leases, so the same invariants apply to it.
 
-// useVersion6 randomly decides whether to use a key, a short lease or a delayed release.
-func (env *environment) useVersion6() bool {
-	return env.opts.keyRate > 0 && !env.faultsEnded && env.oracle.table.Version() >= locktable.VersionKeys &&
-		env.chance(env.opts.keyRate)
+// useGatewayFeature randomly decides whether to use a key, a short lease or a delayed release.
+func (env *environment) useGatewayFeature() bool {
+	return env.opts.keyRate > 0 && !env.faultsEnded && env.chance(env.opts.keyRate)
 }
 
 // randomShortTTL returns a TTL below one second.

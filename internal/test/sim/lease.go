@@ -183,7 +183,7 @@ func (p *clientProcess) stepLease(l *lease) {
 	case env.oracle.windingDown || n == 0:
 		p.removeLease(l)
 		p.releaseLease(l)
-	case n <= 2 && env.useVersion6():
+	case n <= 2 && env.useGatewayFeature():
 		p.releaseLeaseAfter(l, env.randomDuration(time.Millisecond, l.ttl))
 	case n == 1:
 		env.countEvent("lease abandoned")

@@ -58,10 +58,8 @@ type logEntry struct {
 }
 
 func newOracle(env *environment) *oracle {
-	return &oracle{
+	o := &oracle{
 		env:                    env,
-		table:                  locktable.NewTable(),
-		model:                  model.New(),
 		endReasons:             map[session.Ref]locktable.EndReason{},
 		renewalPeriods:         map[session.Ref]time.Duration{},
 		outcomes:               map[requestID]locktable.Reply{},
@@ -73,6 +71,8 @@ func newOracle(env *environment) *oracle {
 		revokedAt:              map[uint64]time.Duration{},
 		settledAt:              never,
 	}
+	o.resetState()
+	return o
 }
 
 // index returns the index of the last committed entry.
@@ -106,6 +106,13 @@ func (o *oracle) bootstrap(index, term uint64, data []byte) {
 	o.commit(term, data)
 }
 
+// resetState replaces the table and the model with those of a new cluster.
+func (o *oracle) resetState() {
+	o.table, o.model = locktable.NewTable(), model.New()
+	o.table.RaiseToMinVersion()
+	o.model.RaiseToMinVersion()
+}
+
 // rollBack discards the entries after index. It is called when all nodes are lost and a backup at
 // that index is restored.
 func (o *oracle) rollBack(index uint64) {
@@ -114,7 +121,7 @@ func (o *oracle) rollBack(index uint64) {
 		return
 	}
 	log := o.log[:index]
-	o.table, o.model = locktable.NewTable(), model.New()
+	o.resetState()
 	for i, e := range log {
 		entryIndex := uint64(i) + 1
 		if e.data == nil {
@@ -170,9 +177,8 @@ func (o *oracle) apply(index, term uint64, data []byte) {
 		return
 	}
 	o.checkAgainstModel(index, term, cmd, applied)
-	if c := o.table.Cost(); o.table.Version() > 1 &&
-		(c.Records > locktable.MaxEntryRecords || c.Bytes > locktable.MaxEntryBytes ||
-			c.Steps > locktable.MaxEntrySteps) {
+	if c := o.table.Cost(); c.Records > locktable.MaxEntryRecords || c.Bytes > locktable.MaxEntryBytes ||
+		c.Steps > locktable.MaxEntrySteps {
 		o.env.fail("entry %d, %s: cost %+v exceeds the limit per entry", index, describe(cmd), c)
 	}
 	o.env.tracef("%d (%d) %s → %d token %d", index, term, describe(cmd), applied.Reply.Code, applied.Reply.Token)

@@ -220,10 +220,8 @@ func (srv *server) stepLeader() {
 	}
 	srv.lastStep = srv.now
 	var d leader.Decision
-	var canUpgrade bool
 	now := srv.node.Clock()
 	srv.replica.View(func(t *locktable.Table) {
-		canUpgrade = t.Version() < locktable.MaxVersion
 		d = core.Decide(now, srv.lastApplied, t)
 		if d.Started {
 			for params := range t.LiveSessions() {
@@ -262,13 +260,6 @@ func (srv *server) stepLeader() {
 				srv.scheduleStep(srv.now)
 			}
 		})
-	}
-	// A run that uses keys must reach the newest cluster version early.
-	if canUpgrade && (srv.chance(5) || (srv.opts.keyRate > 0 && srv.chance(200))) {
-		srv.countEvent("upgrade")
-		srv.proposeInternal(core,
-			&locktable.Upgrade{Term: uint64(core.Term()), Version: 1 + uint64(srv.rand.IntN(locktable.MaxVersion))},
-			func(error) {})
 	}
 	if d.Unfit {
 		srv.countEvent("unfit leader")

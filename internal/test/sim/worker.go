@@ -83,7 +83,7 @@ func (wk *worker) acquire(now time.Duration) {
 	if env.useAdvancedFeature() {
 		wk.p.breakHold()
 	}
-	if env.useVersion6() {
+	if env.useGatewayFeature() {
 		wk.p.putKeys(now)
 	}
 	wk.job = env.randomJob()
@@ -140,7 +140,7 @@ func (env *environment) randomJob() job {
 		return job{names: []string{"election"}, mode: locktable.Exclusive, value: []byte{byte(first)}, election: true}
 	case env.opts.leaseRate > 0 && env.chance(env.opts.leaseRate):
 		j.leaseTTL = env.randomDuration(locktable.MinLeaseTTL, env.opts.maxLeaseTTL())
-		if env.useVersion6() {
+		if env.useGatewayFeature() {
 			env.countEvent("short lease")
 			j.leaseTTL = env.randomShortTTL()
 		}

@@ -7,7 +7,7 @@ const (
 	probeTarget = time.Nanosecond
 
 	// maxProbeCommits limits the duration of a probe, in commits like the one that started it. The
-	// load may never become light, because earlier versions have no gate.
+	// load may never become light, because the gates delay only acquisitions.
 	maxProbeCommits = 4
 
 	// probeSpacing is the minimum time between two probes, in commits like the one that ended the
