@@ -29,7 +29,6 @@ type leader struct {
 	// zero if there is no such index.
 	notifyAt time.Duration
 	stall    leaderStall
-	probe    diskProbe
 	reads    readQueue
 	transfer struct {
 		to        PeerID
@@ -158,7 +157,6 @@ func (l *leader) handleAppendReply(c *Core, p *progress, r AppendReply) {
 	l.maybeCommit(c)
 	// Committing a configuration may have made this node step down.
 	if c.role == role(l) {
-		l.handOverAfterProbe(c)
 		l.maybeTransfer(c)
 	}
 }

@@ -21,8 +21,7 @@ type leaderStall struct {
 
 // surveyProgress holds one voter's replies to the leader's surveys.
 type surveyProgress struct {
-	acceptedAt time.Duration // arrival of the last SurveyAccepted
-	writtenAt  time.Duration // arrival of the last SurveyWritten
+	writtenAt time.Duration // arrival of the last SurveyWritten
 	// written and passed are the highest stamps in a SurveyWritten and in a SurveyPassed.
 	written, passed uint64
 	// slowPassAt and slowPassTime are the end and the duration of the last slow survey.
@@ -55,7 +54,6 @@ func (l *leader) checkStall(c *Core) {
 		l.stall.surveyAt = c.now + c.opt.surveyInterval()
 		c.sendToVoters(Survey{SurveyStart, uint64(c.now)}, PeerID{})
 	}
-	l.probeDisks(c)
 	c.retestDisk()
 }
 
@@ -67,8 +65,6 @@ func (l *leader) handleSurvey(c *Core, from PeerID, s Survey) {
 	replies := &p.survey
 	previous := min(replies.written, replies.passed)
 	switch s.Step {
-	case SurveyAccepted:
-		replies.acceptedAt = c.now
 	case SurveyWritten:
 		replies.written, replies.writtenAt = max(replies.written, s.Stamp), c.now
 	case SurveyPassed:

@@ -105,7 +105,7 @@ type TimeoutNow struct{}
 
 // Survey is a message of the exchange by which a stalled leader determines whether the other voters
 // could replace it. Its Message.Term is always the term of that leader. If a Transport drops all
-// surveys, a leader yields only if its writes stall and it can still commit quickly.
+// surveys, a stalled leader never yields.
 type Survey struct {
 	Step SurveyStep
 	// Stamp is the time at which the survey started, in nanoseconds on the leader's clock.
@@ -120,7 +120,7 @@ const (
 	// SurveyStart is sent by the leader. The follower tests its disk, and sends SurveyWrite to the
 	// other voters.
 	SurveyStart SurveyStep = iota + 1
-	// SurveyAccepted is the immediate reply to SurveyStart. It shows that surveys are supported.
+	// SurveyAccepted is the immediate reply to SurveyStart. A leader needs no such reply.
 	SurveyAccepted
 	// SurveyWrite requests a test of the receiver's disk.
 	SurveyWrite

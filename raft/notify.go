@@ -8,9 +8,6 @@ const commitNotifyDelay = time.Millisecond
 // SetWantsCommit sets whether this node, as a follower, receives the commit index at once instead
 // of up to 1 ms later. That suits an application that is waiting for the effects of entries, and
 // costs up to one message per commit. A change takes effect with the next heartbeat.
-//
-// Package raft/tcp of release 0.3.0 and earlier rejects the request, so wants must be false while a
-// member runs such a release.
 func (c *Core) SetWantsCommit(wants bool) { c.wantsCommit = wants }
 
 // notifyCommit sends the commit index to the peers that have not received it in another message.

@@ -120,8 +120,8 @@ func (o Options) withDefaults() (Options, error) {
 
 func (o Options) heartbeatTimeout() time.Duration { return maxMissedHeartbeats * o.Heartbeat }
 
-// surveyInterval returns the time between the surveys of a stalled leader. A survey or probe that
-// takes less time counts as fast.
+// surveyInterval returns the time between the surveys of a stalled leader. A survey that takes
+// less time counts as fast.
 func (o Options) surveyInterval() time.Duration { return o.ElectionTimeout / 4 }
 
 // maxWriteWait returns the longest time until a write to a working disk is durable. The write may

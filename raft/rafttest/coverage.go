@@ -12,8 +12,7 @@ import (
 // Coverage counts the events of a simulation by name: faults, role changes and rare code paths.
 type Coverage map[string]int
 
-// These are the Coverage keys that a World records in addition to role changes. Their values are
-// part of the API and cannot change.
+// These are the Coverage keys that a World records in addition to role changes.
 const (
 	FaultCut           = "message stopped by a cut"
 	FaultLoss          = "message lost"

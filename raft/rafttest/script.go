@@ -19,7 +19,7 @@ import (
 // Setup:
 //
 //	cluster voters=1,2,3 [learners=4] [spare=5] [heartbeat=60ms] [stall=2s] [inflight=n]
-//	        [inflight-bytes=n] [append-bytes=n] [uncommitted=n] [cache=n] [keep=n] [drop=survey]
+//	        [inflight-bytes=n] [append-bytes=n] [uncommitted=n] [cache=n] [keep=n] [drop=type]
 //	                             create a cluster; spare nodes have an empty disk, and the
 //	                             network loses all messages of the type in drop
 //
@@ -79,11 +79,6 @@ import (
 //	peers N                      print a leader's replication progress
 //	log N                        print the durable log
 //	state N                      print the state machine
-//
-// The older spellings lapse, forget, damage, together, over and of= are accepted for advance,
-// dropstate, truncate, batch, off and peer=.
-//
-// The wording of the output is stable, because scripts in other repositories compare against it.
 //
 // Regardless of the expected output, a script fails if a term has two leaders, if two nodes apply
 // different entries at the same index, or if a node persists two votes in one term.
@@ -151,11 +146,6 @@ var scriptCommands = map[string]func(w *scriptWorld, a scriptArgs) error{
 	"peers":       (*scriptWorld).peers,
 	"log":         (*scriptWorld).log,
 	"state":       (*scriptWorld).state,
-
-	// Older spellings, for existing scripts outside this repository.
-	"lapse":  (*scriptWorld).advance,
-	"forget": (*scriptWorld).dropState,
-	"damage": (*scriptWorld).truncate,
 }
 
 // exec runs one command and returns its output.

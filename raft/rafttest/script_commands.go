@@ -1,7 +1,6 @@
 package rafttest
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -88,7 +87,7 @@ func (w *scriptWorld) suspect(a scriptArgs) error {
 	if err != nil {
 		return err
 	}
-	peer, err := a.peer(cmp.Or(a.value("peer"), a.value("of")))
+	peer, err := a.peer(a.value("peer"))
 	if err != nil {
 		return err
 	}
@@ -294,7 +293,7 @@ func (w *scriptWorld) lowDisk(a scriptArgs) error {
 	if err != nil {
 		return err
 	}
-	n.engine.LowDisk(!a.hasFlag("off") && !a.hasFlag("over"))
+	n.engine.LowDisk(!a.hasFlag("off"))
 	n.runUntilIdle()
 	return nil
 }

@@ -65,7 +65,7 @@ func (w *scriptWorld) deliver(a scriptArgs) error {
 	w.inFlight = rest
 	for len(matched) > 0 {
 		batch := matched[:1]
-		if a.hasFlag("batch") || a.hasFlag("together") {
+		if a.hasFlag("batch") {
 			to := matched[0].To
 			batch = slices.Clone(matched)
 			batch = slices.DeleteFunc(batch, func(m raft.Message) bool { return m.To != to })

@@ -30,8 +30,7 @@ const (
 )
 
 // surveyFlags marks a vote frame with term 0 as a Survey, whose words are the term, the step and
-// the stamp. A node without support for surveys ignores every message with term 0, but would close
-// the connection after an unknown frame type.
+// the stamp.
 const surveyFlags = flag1 | flag2
 
 func flagIf(b bool, flag uint8) uint8 {

@@ -177,7 +177,7 @@ func (t *Transport) dialHandshake(pc *peerConn, address string, h hello) (Identi
 		switch {
 		case isPlaintext:
 			return failHandshake(reasonPeerPlaintext, nil)
-		// Older versions without TLS support close the connection without a response.
+		// A server of another protocol may close the connection without a response.
 		case errors.Is(err, io.EOF):
 			return failHandshake(reasonClosed, nil)
 		case err != nil:

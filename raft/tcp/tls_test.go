@@ -201,8 +201,7 @@ func TestPlaintextDialerReceivesNoIdentity(t *testing.T) {
 	})
 }
 
-// An older version without TLS support reads the start of a TLS handshake and closes the
-// connection.
+// A server of another protocol reads the start of a TLS handshake and closes the connection.
 func TestCloseDuringTLSHandshakeIsReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newPipeNet().open(t, peerA, func(o *Options) {
