@@ -135,6 +135,8 @@ func (req *acquireRequest) validate(c *Client) error {
 		}
 	}
 	switch {
+	case req.isShared && req.slotLimit != 0:
+		return fmt.Errorf("%w: a request cannot be both shared and for a slot; use only one of them", ErrInvalid)
 	case req.msg.Mode == ModeSlot && (req.slotLimit < 1 || req.slotLimit > 1<<31):
 		return fmt.Errorf("%w: slot limit %d is out of range", ErrInvalid, req.slotLimit)
 	case req.slotCount < 0 || req.slotCount > req.slotLimit:
@@ -210,12 +212,6 @@ func (c *Client) acquireWithOwner(ctx context.Context, req *acquireRequest, owne
 	stopObserving := c.observeQueue(ctx, req, call, span)
 	call = c.acquireInOrder(ctx, call)
 	r := &call.result
-	r.waitTrace = msg.Trace
-	if req.job != nil && errors.Is(r.err, ErrUnsupported) { // an older node names only a tag
-		e := *asError(r.err)
-		e.Err = fmt.Errorf("retrying or monitoring a job requires lockd 0.5.0 on all nodes: %w", e.Err)
-		r = &result{err: &e}
-	}
 	hasHooks := req.onQueued != nil || msg.Trace != nil || req.metered
 	leaseWasValid := hasHooks && isLease && c.clock.Now() < r.firstSent+leaseValidity(msg.LeaseTTL)
 	linkToBlockers(span, call.blockedBy, stopObserving())
@@ -240,8 +236,8 @@ func (c *Client) acquireWithOwner(ctx context.Context, req *acquireRequest, owne
 func (req *acquireRequest) coreOp(call *pendingCall) clientcore.Op {
 	msg, isLease := &req.msg, req.msg.LeaseTTL > 0
 	op := clientcore.Op{
-		Kind: clientcore.OpAcquire, Body: call, Lease: isLease, Retained: req.hasMinHold && !isLease,
-		HasLockDelay: msg.Delay > 0, Names: msg.Names,
+		Kind: clientcore.OpAcquire, Body: call, Lease: isLease, Retained: req.hasMinHold,
+		Names: msg.Names,
 	}
 	switch msg.Wait {
 	case 0:

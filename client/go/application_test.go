@@ -279,19 +279,19 @@ func TestBlockedContextDoesNotDelayLoss(t *testing.T) {
 	withCluster(t, 1, func(t *testing.T, env *testEnv) {
 		b := newBlocker()
 		defer b.release(t)
-		c := env.newClientWithoutMinHold(newBlocker().asExporter, func(cfg *client.Config) {
+		c := env.newClient("a", newBlocker().asExporter, func(cfg *client.Config) {
 			// The meter reads the context at the end of a hold.
 			cfg.MeterProvider = sdkmetric.NewMeterProvider(sdkmetric.WithReader(sdkmetric.NewManualReader()))
 		})
 		ctx := blockingContext{t.Context(), b}
-		leased := mustGet[*client.Lock](t)(c.Lock(ctx, "leased", client.AtLeast(time.Second))).Context()
+		retained := mustGet[*client.Lock](t)(c.Lock(ctx, "retained", client.AtLeast(time.Second))).Context()
 		plain := mustGet[*client.Lock](t)(c.Lock(ctx, "plain")).Context()
 		b.armed.Store(true)
 		time.Sleep(time.Minute)
-		must(t, errors.Join(leased.Err(), plain.Err()))
+		must(t, errors.Join(retained.Err(), plain.Err()))
 		env.partition("a")
-		mustGet[*client.Lock](t)(env.newClient("b").LockAll(t.Context(), []string{"leased", "plain"}))
-		wantCanceled(leased, t)
+		mustGet[*client.Lock](t)(env.newClient("b").LockAll(t.Context(), []string{"retained", "plain"}))
+		wantCanceled(retained, t)
 		wantCanceled(plain, t)
 	})
 }

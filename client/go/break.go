@@ -13,8 +13,7 @@ import (
 )
 
 // A BrokenError reports that an operator forcibly ended (broke) a hold; see [Client.Break]. It
-// matches [ErrBroken] and [ErrLockLost]. Below cluster version 5, its fields can be empty for a
-// lock with [AtLeast].
+// matches [ErrBroken] and [ErrLockLost].
 type BrokenError struct {
 	// By is the self-reported name of the operator who broke the hold.
 	By string
@@ -27,7 +26,7 @@ type BrokenError struct {
 	Until time.Time
 
 	// Account is the operator's authenticated identity. It is empty if the cluster has no access
-	// rules or its cluster version is below 5.
+	// rules.
 	Account string
 }
 

@@ -11,23 +11,18 @@ import (
 
 	"github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/lockd"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // breakText is the description of a break by breakAsAnn.
 const breakText = `broken by "ann" (authenticated as "anonymous", reason: "stuck")`
 
-// withAccounts runs f against a cluster with access rules and the latest cluster version.
+// withAccounts runs f against a cluster with access rules.
 func withAccounts(t *testing.T, f func(t *testing.T, env *testEnv, ops *client.Client)) {
 	t.Helper()
 	rules := filepath.Join(t.TempDir(), "access.yaml")
 	must(t, os.WriteFile(rules, []byte("anonymous: { may: { hold: '', break: '', watch: '' } }"), 0o600))
 	withCluster(t, 1, func(t *testing.T, env *testEnv) {
-		ops := env.newClient("ann")
-		for mustGet[client.Status](t)(ops.Status(t.Context(), "")).ClusterVersion < locktable.MaxVersion {
-			time.Sleep(time.Second)
-		}
-		f(t, env, ops)
+		f(t, env, env.newClient("ann"))
 	}, func(_ int, c *lockd.Config) { c.AccessFile = rules })
 }
 

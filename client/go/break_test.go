@@ -235,8 +235,6 @@ func TestPrepareOnce(t *testing.T) {
 func TestDeadlock(t *testing.T) {
 	withCluster(t, 3, func(t *testing.T, env *testEnv) {
 		a, b, ctx := env.newClient("a"), env.newClient("b"), t.Context()
-		// SetSlots blocks until the cluster version supports deadlock detection.
-		must(t, a.SetSlots(ctx, "s", 1))
 		la, lb := mustLock(t, a, "a"), mustLock(t, b, "b")
 		nestedErr := make(chan error, 1)
 		go func() {
@@ -255,7 +253,7 @@ func TestDeadlock(t *testing.T) {
 			t.Errorf("Lock = %v (%+v), want a DeadlockError with the cycle a, b", err, d)
 		}
 		if !errors.Is(err, client.ErrNotAcquired) {
-			t.Error("error does not match ErrNotAcquired, which callers written for version 0.1.0 rely on")
+			t.Error("error does not match ErrNotAcquired")
 		}
 		unnestedErr := make(chan error, 1)
 		go func() { // not nested under lb
@@ -277,8 +275,6 @@ func TestDeadlock(t *testing.T) {
 // token must not cause a deadlock error.
 func TestUnknownParentTokenIsIgnored(t *testing.T) {
 	withCluster(t, 1, func(t *testing.T, env *testEnv) {
-		// SetSlots blocks until the cluster version supports parent holds.
-		must(t, env.newClient("first").SetSlots(t.Context(), "t", 1))
 		c := env.newClient("a")
 		must(t, mustLock(t, c, "x", client.Parent(1<<52)).Err())
 		_, err := c.Lock(t.Context(), "x", client.Parent(1<<52), client.MaxWait(time.Second))
@@ -293,7 +289,6 @@ func TestUnknownParentTokenIsIgnored(t *testing.T) {
 func TestSlotNumbers(t *testing.T) {
 	withCluster(t, 1, func(t *testing.T, env *testEnv) {
 		a, ctx := env.newClient("a"), t.Context()
-		must(t, a.SetSlots(ctx, "t", 1)) // waits until the cluster version supports slot numbers
 		var held []*client.Lock
 		acquire := func(opts ...client.Option) int {
 			t.Helper()
@@ -312,40 +307,6 @@ func TestSlotNumbers(t *testing.T) {
 		if last := info.Holders[len(info.Holders)-1]; !slices.Equal(last.Slots, []int{3, 4}) || info.Slots != 5 ||
 			!info.Fixed {
 			t.Errorf("last holder = %+v in %+v, want slots 3 and 4 and an overridden limit of 5", last, info)
-		}
-	})
-}
-
-// TestSlotCountIgnoredByOlderNode checks that the client releases the single slot that an older
-// node grants for a multi-slot request, and returns ErrUnsupported.
-func TestSlotCountIgnoredByOlderNode(t *testing.T) {
-	withCluster(t, 1, func(t *testing.T, env *testEnv) {
-		c, p := env.newProxiedClient("a")
-		p.withMutex(func() {
-			p.onRequest = func(m wire.Message) (toNode, toClient []wire.Message) {
-				if a, ok := m.(*wire.Acquire); ok {
-					a.SlotCount = 0
-				}
-				return []wire.Message{m}, nil
-			}
-			p.onResponse = func(m wire.Message) []wire.Message {
-				if r, ok := m.(*wire.Reply); ok {
-					r.Outcome.Slot = 0
-				}
-				return []wire.Message{m}
-			}
-		})
-		_, err := c.TryLock(t.Context(), "s", client.Slots(3), client.SlotCount(2))
-		if !errors.Is(err, client.ErrUnsupported) {
-			t.Errorf("TryLock: got %v, want ErrUnsupported", err)
-		}
-		_, err = c.TryLease(t.Context(), "s", time.Minute, client.Slots(3), client.SlotCount(2))
-		if !errors.Is(err, client.ErrUnsupported) {
-			t.Errorf("TryLease: got %v, want ErrUnsupported", err)
-		}
-		time.Sleep(time.Second)
-		if info, err := c.Get(t.Context(), "s"); !errors.Is(err, client.ErrNotFound) {
-			t.Errorf("Get = %+v, %v, want ErrNotFound", info, err)
 		}
 	})
 }

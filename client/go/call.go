@@ -74,14 +74,8 @@ type result struct {
 	// the request waited in the queue.
 	wasQueued bool
 
-	// mayLackSlots is true if the lease either has ended or has fewer slots than requested.
-	mayLackSlots bool
-
 	// lostSession is set if the outcome of a lease request is unknown because its session was lost.
 	lostSession wire.Ref
-
-	// waitTrace is the span of an acquire request. It is nil if the request was not traced.
-	waitTrace wire.TraceContext
 
 	err error
 

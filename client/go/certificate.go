@@ -23,7 +23,7 @@ type CertificateAccess struct {
 
 // CheckCertificate returns the permissions of another party's certificate, for a proxy that acts on
 // behalf of that party. The chain starts with the certificate, and its validity periods are
-// ignored. Nodes before version 0.4.0 return [ErrUnsupported].
+// ignored.
 func (c *Client) CheckCertificate(ctx context.Context, chain []*x509.Certificate) (CertificateAccess, error) {
 	trace, encoded := encodeTrace(ctx), make([][]byte, len(chain))
 	for i, certificate := range chain {

@@ -440,6 +440,11 @@ func TestInvalidArguments(t *testing.T) {
 			"duplicate name":    func() error { return errOf(c.LockAll(ctx, []string{"a", "a"})) },
 			"too many names":    func() error { return errOf(c.LockAll(ctx, make([]string, 65))) },
 			"zero slots":        func() error { return errOf(c.Lock(ctx, "a", client.Slots(0))) },
+			"shared slot":       func() error { return errOf(c.Lock(ctx, "a", client.Shared(), client.Slots(2))) },
+			"slot, then shared": func() error { return errOf(c.Lock(ctx, "a", client.Slots(2), client.Shared())) },
+			"zero limit":        func() error { return errOf(c.Get(ctx, "a", client.Limit(0))) },
+			"high limit":        func() error { return errOf(c.Get(ctx, "a", client.Limit(1001))) },
+			"limit of a list":   func() error { return errOf(listNames(ctx, c, client.Limit(1))) },
 			"negative wait":     func() error { return errOf(c.Lock(ctx, "a", client.MaxWait(-1))) },
 			"long delay":        func() error { return errOf(c.Lock(ctx, "a", client.LockDelay(time.Hour))) },
 			"oversized value": func() error {

@@ -140,7 +140,7 @@ func (cl *closer) interrupt(s *Session) (running []<-chan struct{}) {
 			case d.holdsEnded || !l.isHandle():
 			case cl.closedByShutdown:
 				l.keepUntilUnlock()
-			case l.leased == nil && l.Err() == nil:
+			case l.Err() == nil:
 				cl.freed = append(cl.freed, l.Name())
 			}
 		}
@@ -167,8 +167,7 @@ func (cl *closer) interrupt(s *Session) (running []<-chan struct{}) {
 // openLocks returns the locks that are not released, and the lost ones that still have work.
 func (d *driver) openLocks() []*Lock {
 	d.stopping = slices.DeleteFunc(d.stopping, func(l *Lock) bool { return !l.isWorking() })
-	locks := slices.AppendSeq(slices.Clone(d.stopping), maps.Values(d.holds))
-	return slices.AppendSeq(locks, maps.Keys(d.leasedLocks))
+	return slices.AppendSeq(slices.Clone(d.stopping), maps.Values(d.holds))
 }
 
 // isQuiet reports whether the session can be closed without waiting for work or for a release.

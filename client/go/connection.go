@@ -203,9 +203,6 @@ func (d *driver) receive(now time.Duration, sc *sessionConn, l *link, m wire.Mes
 	if d.conns[sc.id] != sc || sc.link != l {
 		return
 	}
-	if l.reader.LegacyOutcome() {
-		d.rejectIgnoredOptions(now, sc, m)
-	}
 	switch m := m.(type) {
 	case *wire.Reply:
 		d.handleReply(now, sc, m)

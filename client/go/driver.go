@@ -38,10 +38,9 @@ type driver struct {
 	instance *sessionInstance // current session instance
 	flushes  [2]pendingFlush  // connections to flush at the end of this step
 
-	calls       map[clientcore.CallID]*pendingCall
-	holds       map[clientcore.CallID]*Lock
-	releases    map[clientcore.CallID]*release
-	leasedLocks map[*Lock]struct{} // locks that are backed by a lease
+	calls    map[clientcore.CallID]*pendingCall
+	holds    map[clientcore.CallID]*Lock
+	releases map[clientcore.CallID]*release
 
 	// successorReady has a channel for each pending HandOver, keyed by token. The channel has a
 	// buffer of one and receives a value when the successor is ready.
@@ -96,7 +95,6 @@ func newDriver(s *Session) (*driver, error) {
 		holds:          make(map[clientcore.CallID]*Lock),
 		releases:       make(map[clientcore.CallID]*release),
 		successorReady: make(map[uint64]chan struct{}),
-		leasedLocks:    make(map[*Lock]struct{}),
 		timer:          time.NewTimer(time.Hour),
 		wakeAt:         math.MaxInt64,
 	}
@@ -260,7 +258,7 @@ func (d *driver) applyEffect(now time.Duration, e clientcore.Effect) {
 	case clientcore.Lost:
 		d.handleLost(e)
 	case clientcore.Acquired:
-		d.handleAcquired(now, e)
+		d.handleAcquired(e)
 	case clientcore.Finished:
 		if r := d.releases[e.Call]; r != nil {
 			d.handleReleased(r, e)
@@ -410,7 +408,7 @@ func (d *driver) emit(kind SessionEventKind, err error) {
 
 // handleAcquired delivers a grant to its caller. If the caller of a lease request has already
 // returned, the lease is released instead.
-func (d *driver) handleAcquired(now time.Duration, e clientcore.Acquired) {
+func (d *driver) handleAcquired(e clientcore.Acquired) {
 	call := d.calls[e.Call]
 	if call == nil {
 		return
@@ -421,9 +419,6 @@ func (d *driver) handleAcquired(now time.Duration, e clientcore.Acquired) {
 		panic(fmt.Sprintf("client: %q was granted without an outcome", call.name))
 	}
 	call.noteBlockers(out) // out is valid only during this step
-	// A grant has no slot number if its hold has already ended, or if an older node has ignored
-	// SlotCount and granted a single slot.
-	unnumbered := call.acquire.msg.SlotCount > 1 && out.Slot == 0
 	if call.acquire.msg.LeaseTTL > 0 {
 		ref := LeaseRef{Name: call.name, ID: LeaseID(call.acquire.msg.Lease), Token: out.Token}
 		switch {
@@ -433,14 +428,7 @@ func (d *driver) handleAcquired(now time.Duration, e clientcore.Acquired) {
 		default:
 			d.c.unclaimedLeases.add(unclaimedLease{ref: ref, ttl: call.acquire.msg.LeaseTTL})
 		}
-		call.finish(result{
-			outcome: new(*out), firstSent: call.firstSent, wasQueued: call.wasQueued, mayLackSlots: unnumbered,
-		})
-		return
-	}
-	if unnumbered && !e.Ended {
-		call.fail(&Error{Code: uint16(wire.Unsupported), Known: true, Err: ErrUnsupported})
-		_, _ = d.core.Release(now, e.Call) // cannot fail for a new grant
+		call.finish(result{outcome: new(*out), firstSent: call.firstSent, wasQueued: call.wasQueued})
 		return
 	}
 	if call.acquire.msg.MinHold > 0 {
@@ -535,9 +523,6 @@ func (d *driver) endHolds() {
 	now := time.Now()
 	d.s.closedAt.CompareAndSwap(nil, &now)
 	for _, l := range d.holds {
-		l.close()
-	}
-	for l := range d.leasedLocks {
 		l.close()
 	}
 }

@@ -62,7 +62,7 @@ func (c *Client) Campaign(ctx context.Context, name string, value []byte, opts .
 
 const (
 	opCampaign = "campaign for"
-	opLeader   = "ask for the leader of"
+	opLeader   = "get leader of"
 )
 
 // Proclaim replaces the leader's published value.

@@ -1,7 +1,6 @@
 package client
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -88,9 +87,9 @@ var (
 	// after a restore from a backup. Most callers need to test only for ErrSessionExpired.
 	ErrSessionEnded = fmt.Errorf("%w in the cluster", ErrSessionExpired)
 
-	// ErrUnsupported is returned when the node runs a version of lockd that is too old for the
-	// request. It matches [ErrVersion].
-	ErrUnsupported error = unsupportedError("request not supported by the node's lockd version")
+	// ErrUnsupported is returned when the node cannot serve a request of this kind, such as a
+	// history query for a prefix if the durable history is turned off. It matches [ErrVersion].
+	ErrUnsupported error = unsupportedError("request not supported by the node")
 
 	// ErrBroken indicates that an operator forcibly ended the hold with [Client.Break], or that
 	// another process took over its lease. It matches [ErrLockLost]. A [BrokenError] provides the
@@ -106,7 +105,7 @@ func (l lossError) Error() string { return "lock lost: " + string(l) }
 // Is reports whether target is ErrLockLost.
 func (l lossError) Is(target error) bool { return target == ErrLockLost }
 
-// An unsupportedError reports that the node's version of lockd lacks a feature.
+// An unsupportedError reports that the node lacks a feature.
 type unsupportedError string
 
 func (e unsupportedError) Error() string { return string(e) }
@@ -146,23 +145,14 @@ type Error struct {
 }
 
 // opReleaseLeases is the operation with which Client.Close releases abandoned leases.
-const opReleaseLeases = "give back leases"
-
-// opDescriptions has clearer wording for some operations, for use in error messages. The values of
-// Error.Op cannot change, because programs may compare them.
-var opDescriptions = map[string]string{
-	opExplain:       "explain",
-	opLeader:        "get leader of",
-	opNominate:      "nominate successor for",
-	opReleaseLeases: "release abandoned leases",
-}
+const opReleaseLeases = "release abandoned leases"
 
 // Error returns a description of the operation and its failure.
 func (e *Error) Error() string {
 	var b strings.Builder
 	b.WriteString("lockd")
 	if e.Op != "" {
-		fmt.Fprintf(&b, ": %s", cmp.Or(opDescriptions[e.Op], e.Op))
+		fmt.Fprintf(&b, ": %s", e.Op)
 	}
 	if e.Name != "" {
 		fmt.Fprintf(&b, " %q", e.Name)

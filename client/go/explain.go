@@ -17,7 +17,7 @@ type Obstacle = locktypes.Obstacle
 
 // Obstacles to a grant.
 const (
-	// ObstacleUnknown means that the node is too old to report obstacles.
+	// ObstacleUnknown means that the node has reported no obstacle.
 	ObstacleUnknown = locktypes.ObstacleUnknown
 
 	// ObstacleNone means that the request would be granted immediately.
@@ -74,7 +74,7 @@ type Explanation struct {
 	TypicalHoldSamples int
 }
 
-const opExplain = "ask why"
+const opExplain = "explain"
 
 // Explain reports why a request for the named lock with the given options would have to wait.
 // It does not request the lock. With [InSession], it describes that session's queued request, if

@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	opNominate = "name the next holder of"
+	opNominate = "nominate successor for"
 	opReady    = "prepare for"
 )
 
@@ -23,15 +23,6 @@ const (
 func (l *Lock) Nominate(ctx context.Context, to Waiter) error {
 	if err := l.Err(); err != nil {
 		return (&Error{Known: true, Err: err}).withOp(opNominate, l.Name())
-	}
-	if l.leased != nil {
-		return &Error{
-			Code:  uint16(wire.Unsupported),
-			Op:    opNominate,
-			Name:  l.Name(),
-			Known: true,
-			Err:   errNeedsVersion5,
-		}
 	}
 	// The cluster searches only the queue of the name in the request.
 	var err error

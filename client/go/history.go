@@ -59,9 +59,8 @@ type History struct {
 	// holds that are missing from Holds.
 	Silent []string
 
-	// Outdated lists the names of the nodes that have no durable history, because they are too old
-	// or it is turned off. Such a node reports only the last few holds of a single lock, without
-	// breaks.
+	// Outdated lists the names of the nodes that have turned the durable history off. Such a node
+	// reports only the last few holds of a single lock, without breaks.
 	Outdated []string
 
 	// Coverage lists the parts of the queried period for which the result is complete, oldest
@@ -125,7 +124,7 @@ type HoldRecord struct {
 	// hold time or because of a delayed release. Such a hold has no Session.
 	Retained bool
 	// Worked is the time from the grant until the holder stopped if Retained is set. It is 0 for
-	// other holds, and below cluster version 7.
+	// other holds, and if it was not recorded.
 	Worked time.Duration
 	// FreeAt is the time at which a retained hold will end. It is zero if the hold has ended or is
 	// not retained.
@@ -270,14 +269,9 @@ func (c *Client) queryHistory(ctx context.Context, q historyQuery) (History, err
 			silent = append(silent, n.Name)
 		}
 	}
-	// An older node treats a prefix as the name of a single lock.
-	usable := slices.DeleteFunc(all, func(r historyResponse) bool {
-		return r.reply == nil || (q.byPrefix && !r.reply.Filtered)
-	})
+	usable := slices.DeleteFunc(all, func(r historyResponse) bool { return r.reply == nil })
 	if len(usable) == 0 {
-		return History{}, cmp.Or(connected.err, error(&Error{
-			Code: uint16(wire.Unsupported), Op: opHistory, Name: q.Prefix, Known: true, Err: ErrUnsupported,
-		}))
+		return History{}, connected.err
 	}
 	h := mergeHistory(&q, usable, now)
 	h.Silent, h.Outdated = silent, outdated

@@ -37,7 +37,8 @@ func (r *historyResponse) periodOf(p wire.Period) Period {
 
 // decodeParts converts the responses, and orders them by preference.
 func decodeParts(q *historyQuery, responses []historyResponse, now time.Time) []historyPart {
-	// An older node omits breaks and failed waits, so its window counts only as a last resort.
+	// A node without a durable history omits breaks and failed waits, so its window counts only as
+	// a last resort.
 	anyFiltered := slices.ContainsFunc(responses, func(r historyResponse) bool { return r.reply.Filtered })
 	parts := make([]historyPart, len(responses))
 	for i, r := range responses {
@@ -56,7 +57,7 @@ func decodeParts(q *historyQuery, responses []historyResponse, now time.Time) []
 	return parts
 }
 
-// decode converts a response. It applies the filters that an older node has ignored.
+// decode converts a response. It applies the filters that a node without a durable history ignores.
 func (r *historyResponse) decode(q *historyQuery, now time.Time) historyPart {
 	p := historyPart{
 		holds: make(map[pastHoldKey]HoldRecord), waits: make(map[failedWaitKey]FailedWait),
@@ -109,7 +110,7 @@ func (r *historyResponse) decodeHold(w *wire.HoldRecord) HoldRecord {
 		Waited: w.Waited, WaitKnown: w.WaitKnown || w.Waited > 0, BeganEstimated: w.StartEstimated,
 		Result: w.Result.After(w.EndReason), Liveness: w.Liveness, Retained: w.Retained, Worked: w.Worked,
 	}
-	if m, _ := wire.DecodeMetadata(w.Metadata); m.Finished { // it expires by design
+	if m, _ := wire.DecodeMetadata(w.Metadata); m.Finished { // a stored lease that expired by design
 		hold.Result, hold.Retained = Result{}, true
 	}
 	if w.FreeIn > 0 {

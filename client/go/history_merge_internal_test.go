@@ -201,8 +201,8 @@ func TestMergeCountsSummarizedHoldsOnce(t *testing.T) {
 	}
 }
 
-func TestMergeFiltersReplyOfOlderNode(t *testing.T) {
-	old := wire.HistoryReply{Window: time.Hour, Holds: []wire.HoldRecord{
+func TestMergeFiltersReplyWithoutDurableHistory(t *testing.T) {
+	recent := wire.HistoryReply{Window: time.Hour, Holds: []wire.HoldRecord{
 		{Token: 1, StartedAgo: 50 * time.Minute, EndedAgo: 40 * time.Minute, EndReason: EndExpired},
 		{Token: 2, StartedAgo: 9 * time.Minute, EndedAgo: 8 * time.Minute, EndReason: EndExpired},
 		{Token: 3, StartedAgo: 7 * time.Minute, EndedAgo: 6 * time.Minute, EndReason: EndReleased},
@@ -210,7 +210,7 @@ func TestMergeFiltersReplyOfOlderNode(t *testing.T) {
 	}}
 	current := wire.HistoryReply{Filtered: true, Coverage: []wire.Period{agoPeriod(60, 0)}}
 	q := HistoryQuery{Name: "x", Since: mergeNow.Add(-30 * time.Minute), Ended: []EndReason{EndExpired}}
-	h := mergeReplies(q, old, current)
+	h := mergeReplies(q, recent, current)
 	if len(h.Holds) != 1 || h.Holds[0].Token != 2 || !h.Since.Equal(mergeNow.Add(-time.Minute)) {
 		t.Errorf("got %+v, want only hold 2, and only the coverage of the current node", h)
 	}

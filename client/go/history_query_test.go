@@ -43,19 +43,10 @@ func TestQueryHistoryDoesNotWaitForUnreachableNode(t *testing.T) {
 	})
 }
 
-// TestQueryHistoryWithOlderNode removes the fields that version 0.2.0 ignores from each request.
-func TestQueryHistoryWithOlderNode(t *testing.T) {
+func TestQueryHistoryWithoutDurableHistory(t *testing.T) {
 	withCluster(t, 1, func(t *testing.T, env *testEnv) {
-		c, p := env.newProxiedClient("a")
+		c := env.newClient("a")
 		must(t, mustLock(t, c, "x").Unlock(t.Context()))
-		p.withMutex(func() {
-			p.onRequest = func(m wire.Message) (toNode, toClient []wire.Message) {
-				if req, ok := m.(*wire.History); ok {
-					m = &wire.History{ID: req.ID, Name: req.Name}
-				}
-				return []wire.Message{m}, nil
-			}
-		})
 		h, err := c.QueryHistory(t.Context(), client.HistoryQuery{Prefix: "x"})
 		if !errors.Is(err, client.ErrUnsupported) {
 			t.Errorf("prefix query = %+v, %v, want ErrUnsupported", h, err)
@@ -66,11 +57,11 @@ func TestQueryHistoryWithOlderNode(t *testing.T) {
 				t.Errorf("query for %v holds = %+v, %v, want %d and an outdated node", reason, h, err, want)
 			}
 		}
-	})
+	}, func(_ int, c *lockd.Config) { c.HistoryRetention = lockd.HistoryOff })
 }
 
-// TestHistoryListsNewestHoldsOfBusyLock checks what version 0.2.0 promised: the last 20 holds are
-// listed, and so is every hold that ended after Since. Each hold must be listed or counted once.
+// TestHistoryListsNewestHoldsOfBusyLock checks that the last 20 holds are listed, and so is every
+// hold that ended after Since. Each hold must be listed or counted once.
 func TestHistoryListsNewestHoldsOfBusyLock(t *testing.T) {
 	for _, total := range []int{15, 50} {
 		withCluster(t, 3, func(t *testing.T, env *testEnv) {

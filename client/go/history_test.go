@@ -1,13 +1,11 @@
 package client_test
 
 import (
-	"errors"
 	"fmt"
 	"testing"
 	"time"
 
 	"github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/test/tier"
 )
 
@@ -157,37 +155,6 @@ func TestFilteredListContinuesAfterScanLimit(t *testing.T) {
 		}
 		if count != locks {
 			t.Errorf("got %d locks, want %d", count, locks)
-		}
-	})
-}
-
-// TestReadsUnsupportedByOlderNode checks that the client returns ErrUnsupported whether an older
-// node rejects a request or ignores its filters.
-func TestReadsUnsupportedByOlderNode(t *testing.T) {
-	withCluster(t, 1, func(t *testing.T, env *testEnv) {
-		c, p := env.newProxiedClient("a")
-		mustLock(t, c, "x")
-		p.withMutex(func() {
-			p.onRequest = func(m wire.Message) (toNode, toClient []wire.Message) {
-				switch m := m.(type) {
-				case *wire.List:
-					m.FilterByHolder = false
-				case *wire.History, *wire.Top:
-					return nil, []wire.Message{&wire.Failure{ID: requestID(m), Code: wire.Unsupported, NoEffect: true}}
-				}
-				return []wire.Message{m}, nil
-			}
-		})
-		for s, err := range c.List(t.Context(), "", client.HeldOn("elsewhere")) {
-			if !errors.Is(err, client.ErrUnsupported) {
-				t.Errorf("filtered List yielded %+v, %v, want ErrUnsupported", s, err)
-			}
-		}
-		if _, err := c.Top(t.Context(), 1); !errors.Is(err, client.ErrUnsupported) {
-			t.Errorf("Top: got %v, want ErrUnsupported", err)
-		}
-		if _, err := c.History(t.Context(), "x"); !errors.Is(err, client.ErrUnsupported) {
-			t.Errorf("History: got %v, want ErrUnsupported", err)
 		}
 	})
 }

@@ -44,14 +44,9 @@ func TestValidUntilStopsWhenTheHoldEnds(t *testing.T) {
 			"break now": breakWith(client.BreakOptions{Now: true}),
 			"break":     breakWith(client.BreakOptions{Grace: time.Second}),
 		} {
-			for kind, c := range map[string]*client.Client{
-				"session": env.newClient("a"),
-				"lease":   env.newClientWithoutMinHold(),
-			} {
-				l := mustLock(t, c, kind+" "+name, client.AtLeast(time.Hour))
-				must(t, end(l))
-				checkEnded(t, l.Name(), l)
-			}
+			l := mustLock(t, env.newClient("a"), name, client.AtLeast(time.Hour))
+			must(t, end(l))
+			checkEnded(t, name, l)
 		}
 
 		c := env.newClient("a")
@@ -233,9 +228,9 @@ func TestCloseReleasesOrphanedLease(t *testing.T) {
 	})
 }
 
-// TestLostSessionKeepsItsLockDelay drops only keepalive responses, so that a Close would arrive.
-// It would lose its options, as below cluster version 7. The lease request makes the client wait
-// for the end of the session, with or without the permission to read it.
+// TestLostSessionKeepsItsLockDelay drops only keepalive responses, so that the client's Close
+// arrives. The lease request makes the client wait for the end of the session, with or without the
+// permission to read it.
 func TestLostSessionKeepsItsLockDelay(t *testing.T) {
 	const lockDelay = 50 * time.Second
 	for _, mayReadSessions := range []bool{true, false} {
@@ -251,9 +246,6 @@ func TestLostSessionKeepsItsLockDelay(t *testing.T) {
 			}()
 			p.withMutex(func() {
 				p.onRequest = func(m wire.Message) (toNode, toClient []wire.Message) {
-					if closing, ok := m.(*wire.Close); ok {
-						closing.Options = nil
-					}
 					if get, ok := m.(*wire.GetSession); ok && !mayReadSessions {
 						return nil, []wire.Message{&wire.Failure{ID: get.ID, Code: wire.Forbidden, NoEffect: true}}
 					}

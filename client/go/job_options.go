@@ -31,16 +31,14 @@ func (skippedError) Is(target error) bool { return target == ErrNotAcquired }
 // success fails in the same way. A success that could not be reported is run again, so the work
 // must tolerate a repeat.
 //
-// The option requires AtLeast and one exclusive lock. Below cluster version 8, the request fails
-// with [ErrUnsupported].
+// The option requires AtLeast and one exclusive lock.
 func RetryFailed() Option { return func(req *acquireRequest) { req.ensureJob().RetryFailed = true } }
 
 // ExpectEvery makes the lock a job that should succeed once in each interval; see [Client.Jobs].
 // The job is overdue when a success is late by half of the interval, or by two hours if that is
 // less. Only [OutcomeSucceeded] counts as a success.
 //
-// The interval must be between one second and 366 days. Below cluster version 8, the request fails
-// with [ErrUnsupported].
+// The interval must be between one second and 366 days.
 func ExpectEvery(interval time.Duration) Option {
 	return func(req *acquireRequest) { req.ensureJob().ExpectEvery, req.hasInterval = interval, true }
 }

@@ -55,7 +55,7 @@ type Job struct {
 	Running     *JobRun       // oldest run in progress, or nil
 }
 
-// A JobRun is one run of a [Job]. A run that ended below cluster version 8 has only a token and a
+// A JobRun is one run of a [Job]. A run that was recorded without details has only a token and a
 // result.
 type JobRun struct {
 	Token  uint64

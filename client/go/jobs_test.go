@@ -15,7 +15,6 @@ import (
 
 	"github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/protocol/wire"
-	"github.com/lockd/lockd/lockd"
 )
 
 var notStarted = client.Result{Outcome: client.OutcomeFailed, HasExitCode: true, ExitCode: 127, Message: "not found"}
@@ -152,19 +151,6 @@ func TestReportNotStarted(t *testing.T) {
 			t.Errorf("a report during the minimum hold time changed the status to %v", j.Status)
 		}
 	})
-}
-
-func TestJobOptionsOnOldCluster(t *testing.T) {
-	for _, version := range []uint64{4, 7} {
-		withCluster(t, 1, func(t *testing.T, env *testEnv) {
-			c, ctx := env.newClient("a"), t.Context()
-			wantMatch(t, errOf(c.Lock(ctx, "x", jobOptions()...)), client.ErrUnsupported)
-			wantMatch(t, c.ReportNotStarted(ctx, []string{"x"}, notStarted), client.ErrUnsupported)
-			wantMatch(t, c.ForgetJob(ctx, "x"), client.ErrUnsupported)
-			mustLock(t, c, "x", client.AtMost(time.Second))
-			mustLock(t, c, "x", client.MaxWait(10*time.Second))
-		}, func(_ int, c *lockd.Config) { c.MaxClusterVersion = version })
-	}
 }
 
 func TestSkipIsNoErrorInTraces(t *testing.T) {

@@ -84,7 +84,7 @@ type KeyInfo struct {
 
 // ReadKey returns the state of a lock, after all guarded changes of it that have reached the leader
 // in time. It returns [ErrNotHeld] if another lock is no longer in the state that an element of
-// earlier expects. The only option is [Stale]. It requires cluster version 7.
+// earlier expects. The only option is [Stale].
 func (c *Client) ReadKey(ctx context.Context, name string, earlier []KeyUpdate, opts ...ReadOption) (KeyInfo, error) {
 	trace, versions := encodeTrace(ctx), make([]wire.KeyVersion, len(earlier))
 	for i, u := range earlier {
@@ -142,14 +142,13 @@ type KeyUpdate struct {
 // UpdateKeys returns the token of the first key that it puts, and later ones have consecutive
 // tokens. It returns [ErrNotHeld] if a lock is not in the expected state, [ErrWrongKind] if a hold
 // is not a key, [ErrForbidden] if a key belongs to another identity, and [ErrBroken] if a break
-// prevents the change. It requires cluster version 6.
+// prevents the change.
 func (c *Client) UpdateKeys(ctx context.Context, updates ...KeyUpdate) (firstToken uint64, err error) {
 	return c.UpdateKeysGuarded(ctx, KeyGuard{}, updates...)
 }
 
 // UpdateKeysGuarded is like [Client.UpdateKeys], but also returns [ErrNotHeld] if the request
-// misses the guard's deadline or a key has another revision. A guard that is not zero requires
-// cluster version 7.
+// misses the guard's deadline or a key has another revision.
 func (c *Client) UpdateKeysGuarded(
 	ctx context.Context, guard KeyGuard, updates ...KeyUpdate,
 ) (firstToken uint64, err error) {
@@ -229,8 +228,6 @@ func keyError(e Error) error {
 		e.Err = fmt.Errorf("%w: the key belongs to another identity", ErrForbidden)
 	case errors.Is(e.Err, ErrWrongKind):
 		e.Err = fmt.Errorf("%w: the hold is not a key", ErrWrongKind)
-	case errors.Is(e.Err, ErrUnsupported):
-		e.Err = fmt.Errorf("%w: keys require cluster version 6; upgrade all nodes", ErrUnsupported)
 	}
 	return &e
 }

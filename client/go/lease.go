@@ -27,9 +27,7 @@ type Lease struct {
 	previous       Previous
 	previousResult Result
 	slot           int
-	hasNoDelay     bool              // the lease is known to have no lock-delay
-	numWaiters     int               // queue length after the grant
-	waitTrace      wire.TraceContext // span of the acquire request; nil if it was not traced
+	hasNoDelay     bool // the lease is known to have no lock-delay
 	ctx            *holdContext
 	cancel         context.CancelCauseFunc
 
@@ -44,11 +42,6 @@ type Lease struct {
 	contextUsed bool
 	timer       *time.Timer // cancels ctx on expiry; nil unless contextUsed
 	ended       bool
-
-	// maxUntil is an upper limit for until, or 0 if there is none.
-	maxUntil time.Duration
-
-	onBreak func(cause *BrokenError, grace time.Duration) // nil unless the lease backs a Lock
 
 	// lastBreak is the latest break that a node has reported, or nil.
 	lastBreak *BrokenError
@@ -215,11 +208,8 @@ func (l *Lease) extend(sent, ttl time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	until := sent + leaseValidity(ttl)
-	switch {
-	case l.ended:
+	if l.ended {
 		until = cmp.Or(l.until, sent)
-	case l.maxUntil != 0:
-		until = min(until, l.maxUntil)
 	}
 	if until > l.until {
 		l.until, l.checkInterval = until, safetyMargin(ttl)
@@ -234,16 +224,6 @@ func leaseValidity(ttl time.Duration) time.Duration { return ttl/100*99 - safety
 // safetyMargin returns the margin that the client subtracts from a TTL when it computes a validity
 // deadline. The margin allows for scheduling delays in the client.
 func safetyMargin(ttl time.Duration) time.Duration { return min(ttl/10, time.Second) }
-
-// capDeadline makes the lease end no later than the client time until.
-func (l *Lease) capDeadline(until time.Duration) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.maxUntil, l.until = until, min(l.until, until)
-	if l.timer != nil && !l.ended {
-		l.timer.Reset(l.nextCheckLocked())
-	}
-}
 
 // minAttemptTimeout is the minimum timeout of an attempt to renew, release or take over a lease.
 const minAttemptTimeout = 100 * time.Millisecond

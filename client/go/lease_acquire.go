@@ -14,9 +14,9 @@ import (
 // canceled. The TTL must be between 1 millisecond and 30 days. The context, options and errors are
 // the same as for [Client.Lock].
 //
-// A TTL below one second requires cluster version 6, and the cluster keeps such a lease for up to
-// 100 ms longer than its TTL. The TTL counts from the time the request is sent, so a very short
-// lease may have expired by the time it is returned. Check [Lease.Err].
+// The cluster keeps a lease with a TTL below one second for up to 100 ms longer than its TTL. The
+// TTL counts from the time the request is sent, so a very short lease may have expired by the time
+// it is returned. Check [Lease.Err].
 //
 // If the lease is granted after ctx is canceled, the client releases it in the background.
 // [Client.Close] waits for that release.
@@ -105,7 +105,7 @@ func (c *Client) requestLease(ctx context.Context, req *acquireRequest, ttl time
 			continue
 		}
 		ref := LeaseRef{Name: name, ID: id}
-		out, slots, err := c.findOrphanedLease(ctx, r.lostSession, &ref)
+		out, err := c.findOrphanedLease(ctx, r.lostSession, &ref)
 		if ref.Token != 0 {
 			err = c.readPrevious(ctx, req.msg.Names, &out)
 		}
@@ -114,30 +114,22 @@ func (c *Client) requestLease(ctx context.Context, req *acquireRequest, ttl time
 			return nil, err
 		}
 		if ref.Token != 0 {
-			return c.newGrantedLease(ctx, ref, ttl, result{
-				outcome: &out, wasQueued: true, waitTrace: r.waitTrace, mayLackSlots: max(slots, 1) < req.slotCount,
-			})
+			return c.newGrantedLease(ctx, ref, ttl, result{outcome: &out, wasQueued: true})
 		}
 	}
 }
 
 // newGrantedLease returns the Lease for a grant. If the request was queued, the time of the grant
-// is unknown, so the lease is renewed to establish its validity deadline. A renewal also
-// distinguishes a lease that has ended from one whose SlotCount was ignored.
+// is unknown, so the lease is renewed to establish its validity deadline.
 func (c *Client) newGrantedLease(ctx context.Context, ref LeaseRef, ttl time.Duration, r result) (*Lease, error) {
 	l := c.newLease(ctx, ref, Previous(r.outcome.PreviousHold), r.outcome.Floor)
-	l.slot, l.numWaiters = int(r.outcome.Slot)-1, int(r.outcome.WaitersBehind)
-	l.waitTrace, l.previousResult = r.waitTrace, r.outcome.PreviousResult
+	l.slot, l.previousResult = int(r.outcome.Slot)-1, r.outcome.PreviousResult
 	c.leases.applyEarlyRevocation(l)
-	if !r.wasQueued && !r.mayLackSlots {
+	if !r.wasQueued {
 		l.extend(r.firstSent, ttl)
 		return l, nil
 	}
-	err := l.Renew(ctx, ttl)
-	if err == nil && r.mayLackSlots {
-		err = &Error{Code: uint16(wire.Unsupported), Op: opLease, Name: ref.Name, Known: true, Err: ErrUnsupported}
-	}
-	if err != nil {
+	if err := l.Renew(ctx, ttl); err != nil {
 		if !hasExternalLeaseID(ctx) {
 			c.releaseAbandoned(ref, wire.Ref{}, ttl)
 		}

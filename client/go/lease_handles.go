@@ -7,7 +7,6 @@ import (
 	"runtime"
 	"slices"
 	"sync"
-	"time"
 	"weak"
 
 	"github.com/lockd/lockd/internal/protocol/wire"
@@ -210,8 +209,10 @@ func (h *leaseHandles) handleRevoked(m *wire.Revoked) {
 
 func (l *Lease) applyRevocation(m *wire.Revoked) {
 	switch {
-	case m.Pending:
-		l.notifyBreak(newBrokenError(m), m.Grace)
+	case m.Pending: // the lease stays valid until it expires
+		pending := *newBrokenError(m)
+		pending.Until = l.c.clock.ToTime(l.c.clock.Now() + m.Grace)
+		l.recordBreak(pending)
 	case m.EndReason == EndExpired:
 		l.end(errLeaseExpired)
 	case m.EndReason == EndBroken:
@@ -227,18 +228,4 @@ func (l *Lease) recordBreak(b BrokenError) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.lastBreak = &b
-}
-
-// notifyBreak records a pending break, and reports it to the Lock that is implemented with this
-// lease, if any. A plain lease stays valid until it expires.
-func (l *Lease) notifyBreak(cause *BrokenError, grace time.Duration) {
-	pending := *cause
-	pending.Until = l.c.clock.ToTime(l.c.clock.Now() + grace)
-	l.recordBreak(pending)
-	l.mu.Lock()
-	notify := l.onBreak
-	l.mu.Unlock()
-	if notify != nil {
-		notify(cause, grace)
-	}
 }

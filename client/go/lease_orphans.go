@@ -12,32 +12,25 @@ import (
 )
 
 // findOrphanedLease looks up a lease that was requested in a lost session. If the lease exists, it
-// sets the token in ref and returns the floor, the first slot and the number of numbered slots. It
-// first waits until the cluster has ended the session, because no grant can occur after that.
-func (c *Client) findOrphanedLease(
-	ctx context.Context,
-	sessionRef wire.Ref,
-	ref *LeaseRef,
-) (out wire.Outcome, slots int, err error) {
+// sets the token in ref and returns the floor and the first slot. It first waits until the cluster
+// has ended the session, because no grant can occur after that.
+func (c *Client) findOrphanedLease(ctx context.Context, sessionRef wire.Ref, ref *LeaseRef) (wire.Outcome, error) {
+	var out wire.Outcome
 	if err := c.awaitSessionEnd(ctx, sessionRef, ref.Name); err != nil {
-		return out, 0, err
+		return out, err
 	}
-	// Older versions of lockd ignore the lease ID and return all holders, so check each holder
-	// below.
-	info, err := c.Get(ctx, ref.Name, Limit(wire.MaxEntries), func(r *readOptions) { r.lease = ref.ID })
+	info, err := c.Get(ctx, ref.Name, Limit(1), func(r *readOptions) { r.lease = ref.ID })
 	if err != nil && !errors.Is(err, ErrNotFound) {
-		return out, 0, err
+		return out, err
 	}
-	for _, h := range info.Holders {
-		if ref.ID.matches(h.Lease) {
-			ref.Token, out.Floor = h.Token, info.Floor
-			slots = len(h.Slots)
-			if slots > 0 {
-				out.Slot = uint32(h.Slots[0] + 1)
-			}
+	if len(info.Holders) > 0 {
+		h := info.Holders[0]
+		ref.Token, out.Floor = h.Token, info.Floor
+		if len(h.Slots) > 0 {
+			out.Slot = uint32(h.Slots[0] + 1)
 		}
 	}
-	return out, slots, nil
+	return out, nil
 }
 
 // readPrevious sets the previous hold of a lease whose grant was lost. Among the holds that ended
@@ -155,7 +148,7 @@ const cleanupTimeout = time.Minute
 func (c *Client) releaseAbandoned(ref LeaseRef, sessionRef wire.Ref, ttl time.Duration) {
 	c.startCleanup(ttl, func(ctx context.Context) {
 		if ref.Token == 0 {
-			_, _, _ = c.findOrphanedLease(ctx, sessionRef, &ref)
+			_, _ = c.findOrphanedLease(ctx, sessionRef, &ref)
 		}
 		if ref.Token != 0 {
 			c.sendRelease(ctx, ref, 0)

@@ -25,9 +25,6 @@ func (l *Lease) Release(ctx context.Context) error { return l.ReleaseAfter(ctx, 
 // lease would have expired. It does not wait for d to pass. The reference becomes invalid
 // immediately. A lease that an operator is breaking is released without a delay. The maximum of d
 // is 30 days.
-//
-// A positive d requires cluster version 6. An older cluster returns [ErrUnsupported] and keeps the
-// lease. The handles have ended by then; call [Client.Lease] to get a new one.
 func (l *Lease) ReleaseAfter(ctx context.Context, d time.Duration) error {
 	if d < 0 || d > locktypes.MaxLeaseTTL {
 		err := fmt.Errorf("%w: delay %v is not between 0s and %v", ErrInvalid, d, locktypes.MaxLeaseTTL)
@@ -38,8 +35,8 @@ func (l *Lease) ReleaseAfter(ctx context.Context, d time.Duration) error {
 	defer l.c.leases.beginRelease(l.ref)()
 	ctx, cancel := l.c.releaseContext(ctx, alreadyDone)
 	defer cancel()
-	if isLost && !l.hasNoDelay && (d > 0 || !l.c.supportsOptions(asCleanup(ctx))) {
-		// The release would skip the lock-delay, so the lease is left to expire.
+	if isLost && !l.hasNoDelay && d > 0 {
+		// A delayed release would skip the lock-delay, so the lease is left to expire.
 		return &Error{Op: opRelease, Name: l.ref.Name, Known: true, Err: wrapBoth(ErrNotHeld, errLeaseExpired)}
 	}
 	l.mu.Lock()
@@ -66,13 +63,6 @@ func (l *Lease) ReleaseAfter(ctx context.Context, d time.Duration) error {
 func (l *Lease) hasExpired() bool {
 	isValid := func(other *Lease) bool { return other.ref.ID == l.ref.ID && other.deadline() > l.c.clock.Now() }
 	return errors.Is(l.Err(), errLeaseExpired) && !slices.ContainsFunc(l.c.leases.withToken(l.ref.Token), isValid)
-}
-
-// supportsOptions reports whether the cluster is known to apply the options of a release.
-func (c *Client) supportsOptions(ctx context.Context) bool {
-	const minClusterVersion = 7
-	status, err := c.Status(ctx, "")
-	return err == nil && status.ClusterVersion >= minClusterVersion
 }
 
 // sendRelease releases a lease on a best-effort basis. If that fails, the lease expires.
@@ -106,11 +96,6 @@ func newReleaseRPC(ref LeaseRef, after time.Duration, options ...wire.Option) *r
 // lease may expire sooner. If the cluster rejects the request, call [Client.Lease] to get a new
 // handle to the old lease.
 func (l *Lease) TakeOver(ctx context.Context, ttl time.Duration) (*Lease, error) {
-	return l.takeOver(ctx, ttl, false)
-}
-
-// takeOver implements TakeOver. See wire.Metadata for isFinished.
-func (l *Lease) takeOver(ctx context.Context, ttl time.Duration, isFinished bool) (*Lease, error) {
 	if err := context.Cause(ctx); err != nil {
 		return nil, &Error{Op: opTakeOver, Name: l.ref.Name, Known: true, Err: err}
 	}
@@ -127,7 +112,7 @@ func (l *Lease) takeOver(ctx context.Context, ttl time.Duration, isFinished bool
 	firstSent := time.Duration(-1)
 	id, isRetry := l.takeoverID(ctx)
 	trace := encodeTrace(ctx)
-	metadata := l.c.callerMetadata(ctx, wire.Metadata{Identity: l.c.cfg.Identity, Trace: trace, Finished: isFinished})
+	metadata := l.c.callerMetadata(ctx, wire.Metadata{Identity: l.c.cfg.Identity, Trace: trace})
 	m, err := l.c.giveUpLease(ctx, l.ref, &rpc{
 		op: opTakeOver, name: l.ref.Name, mutates: true, timeout: timeout,
 		onSend: func(now time.Duration) {

@@ -62,31 +62,16 @@ func TestCanceledReleaseAfterKeepsItsDelay(t *testing.T) {
 	})
 }
 
-func TestUnsupportedReleaseAfterKeepsLease(t *testing.T) {
+func TestRejectedReleaseAfterKeepsLease(t *testing.T) {
 	withCluster(t, 1, func(t *testing.T, env *testEnv) {
 		c, p := env.newProxiedClient("a")
-		p.reject(wire.TypeReleaseLease, 1, wire.Failure{Code: wire.Unsupported, NoEffect: true})
+		p.reject(wire.TypeReleaseLease, 1, wire.Failure{Code: wire.Forbidden, NoEffect: true})
 		ctx := t.Context()
 		l := mustGet[*client.Lease](t)(c.AcquireLease(ctx, "x", time.Hour))
-		if err := l.ReleaseAfter(ctx, time.Second); !errors.Is(err, client.ErrUnsupported) {
-			t.Fatalf("got %v, want ErrUnsupported", err)
+		if err := l.ReleaseAfter(ctx, time.Second); !errors.Is(err, client.ErrForbidden) {
+			t.Fatalf("got %v, want ErrForbidden", err)
 		}
 		must(t, c.Lease(l.Ref()).Renew(ctx, time.Hour))
-	})
-}
-
-// TestLeaseBackedLockUsesDelayedRelease upgrades the cluster while a lease provides AtLeast. A
-// takeover would round the rest of the minimum hold up to one second and end the hold as expired.
-func TestLeaseBackedLockUsesDelayedRelease(t *testing.T) {
-	withCluster(t, 1, func(t *testing.T, env *testEnv) {
-		c, p := env.newProxiedClient("a")
-		p.rejectMinHold()
-		l := mustLock(t, c, "x", client.AtLeast(300*time.Millisecond))
-		p.withMutex(func() { p.onRequest = nil })
-		must(t, l.Unlock(t.Context()))
-		if p := checkFreeAfter(t, c, 300*time.Millisecond).Previous(); p.How != client.EndReleased {
-			t.Errorf("previous hold ended as %v, want released", p.How)
-		}
 	})
 }
 

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"iter"
-	"strings"
 	"time"
 
 	"github.com/lockd/lockd/internal/protocol/wire"
@@ -52,11 +51,11 @@ type Summary struct {
 	Partial bool
 }
 
-func newSummary(l *wire.Summary, filtered bool) Summary {
+func newSummary(l *wire.Summary) Summary {
 	s := Summary{
 		Name: l.Name, Slots: int(l.Limit), Held: int(l.HolderCount), Waiting: int(l.WaiterCount),
 		Newest: l.NewestToken, HeldFor: l.HeldFor, GroupSize: int(l.GroupSize), Partial: l.Partial,
-		HasHolder: l.Token != 0 || (filtered && l.GroupSize == 0), // version 0.2.0 sends no token
+		HasHolder: l.Token != 0,
 	}
 	if s.HasHolder {
 		s.Holder, s.Origin = decodePerson(l.Metadata), decodeOrigin(l.Metadata, l.Account)
@@ -80,7 +79,7 @@ type SessionInfo struct {
 	Origin   Origin
 	Liveness Liveness // set only by [WithLiveness]
 
-	// Locks is set only by [WithLocks]. It is nil if the node runs version 0.2.0 or earlier.
+	// Locks is set only by [WithLocks].
 	Locks *SessionLocks
 }
 
@@ -132,6 +131,10 @@ func (o *readOptions) pageLimit() uint64 { return uint64(max(cmp.Or(o.pageSize, 
 
 // fetchPage sends a request for one page, and returns its response of type R.
 func fetchPage[R wire.Message](ctx context.Context, c *Client, o *readOptions, req *rpc) (r R, err error) {
+	if o.hasLimit {
+		err := fmt.Errorf("%w: Limit does not apply to a listing; use PageSize, and end the loop early", ErrInvalid)
+		return r, &Error{Op: req.op, Name: req.name, Known: true, Err: err}
+	}
 	if o.pageSize < 0 || o.pageSize > maxPageSize {
 		err := fmt.Errorf("%w: page size %d is not between 1 and %d", ErrInvalid, o.pageSize, maxPageSize)
 		return r, &Error{Op: req.op, Name: req.name, Known: true, Err: err}
@@ -154,7 +157,7 @@ func fetchPage[R wire.Message](ctx context.Context, c *Client, o *readOptions, r
 func (c *Client) List(ctx context.Context, prefix string, opts ...ReadOption) iter.Seq2[Summary, error] {
 	o, trace := newReadOptions(opts), encodeTrace(ctx)
 	return func(yield func(Summary, error) bool) {
-		after, search := o.afterName, strings.ToLower(o.search)
+		after := o.afterName
 		request := func(id uint64) wire.Message {
 			return &wire.List{
 				ID: id, Trace: trace, Stale: o.stale, Prefix: prefix, After: after, Limit: o.pageLimit(),
@@ -164,18 +167,13 @@ func (c *Client) List(ctx context.Context, prefix string, opts ...ReadOption) it
 		}
 		for {
 			r, err := fetchPage[*wire.ListReply](ctx, c, &o, &rpc{op: opList, name: prefix, request: request})
-			if err == nil && ((o.filtered && !r.Filtered) || (o.delimiter != "" && !r.Grouped)) { // an older node
-				err = &Error{Code: uint16(wire.Unsupported), Op: opList, Name: prefix, Known: true, Err: ErrUnsupported}
-			}
 			if err != nil {
 				yield(Summary{}, err)
 				return
 			}
 			for i := range r.Locks {
 				l := &r.Locks[i]
-				// An older node ignores the search, so the client applies it instead.
-				matches := r.Searched || search == "" || strings.Contains(strings.ToLower(l.Name), search)
-				if matches && !yield(newSummary(l, o.filtered), nil) {
+				if !yield(newSummary(l), nil) {
 					return
 				}
 				after = l.Name
@@ -222,25 +220,17 @@ func (c *Client) Sessions(ctx context.Context, opts ...ReadOption) iter.Seq2[Ses
 // not exist or has ended.
 func (c *Client) SessionInfo(ctx context.Context, id SessionID, opts ...ReadOption) (SessionInfo, error) {
 	o, trace := newReadOptions(opts), encodeTrace(ctx)
-	fetch := func(request func(uint64) wire.Message) (*wire.SessionReply, error) {
-		return fetchPage[*wire.SessionReply](ctx, c, &o, &rpc{op: opSession, name: id.String(), request: request})
-	}
-	r, err := fetch(func(request uint64) wire.Message {
+	request := func(requestID uint64) wire.Message {
 		return &wire.GetSession{
-			ID: request, Trace: trace, Stale: o.stale, Session: wire.Ref{ID: wire.ID(id)},
+			ID: requestID, Trace: trace, Stale: o.stale, Session: wire.Ref{ID: wire.ID(id)},
 			WithLiveness: o.liveness, WithLocks: o.withLocks,
 		}
-	})
-	index, public := wire.ID(id).PublicIndex()
-	if err == nil && len(r.Sessions) == 0 && public { // older nodes cannot look up a public ID
-		r, err = fetch(func(request uint64) wire.Message {
-			return &wire.ListSessions{ID: request, Trace: trace, Stale: o.stale, After: index - 1, Limit: 1}
-		})
 	}
+	r, err := fetchPage[*wire.SessionReply](ctx, c, &o, &rpc{op: opSession, name: id.String(), request: request})
 	switch {
 	case err != nil:
 		return SessionInfo{}, err
-	case len(r.Sessions) == 0 || (public && SessionID(r.Sessions[0].Ref.Public()) != id):
+	case len(r.Sessions) == 0:
 		return SessionInfo{}, &Error{Op: opSession, Name: id.String(), Known: true, Err: ErrNotFound}
 	}
 	return newSessionInfo(&r.Sessions[0], r.Clock), nil

@@ -14,8 +14,8 @@ type LivenessState = locktypes.LivenessState
 
 // Liveness states.
 const (
-	// LivenessUnknown means that the leader is unreachable, is too old to report liveness, or has
-	// not received a keepalive from the client since its election.
+	// LivenessUnknown means that the leader is unreachable, or has not received a keepalive from
+	// the client since its election.
 	LivenessUnknown = locktypes.LivenessUnknown
 
 	// LivenessConnected means that the client's keepalives arrive on time.

@@ -22,10 +22,9 @@ import (
 type Lock struct {
 	session     *Session
 	req         *acquireRequest
-	instance    *sessionInstance // nil if leased is set
-	leased      *leasedLock      // nil unless the lock is implemented with a lease
-	acquireCall *pendingCall     // nil if leased is set
-	limit       *timeLimit       // nil without AtMost
+	instance    *sessionInstance
+	acquireCall *pendingCall
+	limit       *timeLimit // nil without AtMost
 
 	token          uint64
 	floor          uint64
@@ -153,8 +152,7 @@ func (l *Lock) Token() uint64 { return l.token }
 //
 // If the hold covers several names, each name has its own floor and Floor returns the highest. A
 // resource then rejects the earlier writers of every name, but it may also reject a reader that
-// still holds one of the names. If the cluster version is below 5, Floor returns the floor of the
-// first name. Use [Client.CheckToken] to get the floor of a specific name.
+// still holds one of the names. Use [Client.CheckToken] to get the floor of a specific name.
 func (l *Lock) Floor() uint64 { return l.floor }
 
 // Context returns a context that is canceled when the lock is released or is no longer guaranteed
@@ -210,11 +208,7 @@ func (l *Lock) checkExpiry() {
 	if b := l.pendingBreak.Load(); b != nil && now >= b.until {
 		l.end(b.cause)
 	}
-	if l.leased != nil {
-		if err := l.leased.endCause(); err != nil {
-			l.end(err)
-		}
-	} else if int64(now) >= l.instance.until.Load() {
+	if int64(now) >= l.instance.until.Load() {
 		l.end(ErrSessionExpired)
 	}
 	if l.limit != nil && l.limit.check(l) {
@@ -242,9 +236,6 @@ func (l *Lock) lossCause() error {
 		return err
 	case l.closed:
 		return wrapBoth(ErrLockLost, ErrClosed)
-	// Unlock was not called, so the lock's lease was released through another Lease handle.
-	case !l.unlocked:
-		return wrapBoth(ErrLockLost, ErrReleased)
 	}
 	return nil
 }
@@ -273,11 +264,7 @@ func (l *Lock) endUnrecorded(cause error) (first bool) {
 	if !l.holdEnded {
 		l.holdEnded, l.until = true, until
 	}
-	first = l.setCauseAndUnlockMutex(cause)
-	if l.leased != nil {
-		l.leased.lease.end(cause)
-	}
-	return first
+	return l.setCauseAndUnlockMutex(cause)
 }
 
 // interrupt cancels the context and makes Err return cause, without ending the hold. Only the first
@@ -323,12 +310,8 @@ func (l *Lock) ValidUntil() time.Time {
 }
 
 // deadline returns the validity deadline, in client time, of a hold that has not ended.
-func (l *Lock) deadline() (until time.Duration) {
-	if l.leased != nil {
-		until = l.leased.lease.deadline()
-	} else {
-		until = time.Duration(l.instance.until.Load())
-	}
+func (l *Lock) deadline() time.Duration {
+	until := time.Duration(l.instance.until.Load())
 	if b := l.pendingBreak.Load(); b != nil {
 		until = min(until, b.until)
 	}
@@ -341,8 +324,7 @@ func (l *Lock) deadline() (until time.Duration) {
 // Slots are numbered from 0 throughout this package. Only the wire protocol and package locktable
 // number them from 1.
 //
-// Slot returns -1 if the lock is not a semaphore, or if the cluster does not number slots yet
-// because some nodes run an older version of lockd.
+// Slot returns -1 if the lock is not a semaphore.
 func (l *Lock) Slot() int { return l.slot }
 
 // Previous describes how the preceding hold of the lock ended.
@@ -359,9 +341,6 @@ func (l *Lock) Session() *Session { return l.session }
 // The maximum size is 64 KiB.
 func (l *Lock) SetValue(ctx context.Context, value []byte) error {
 	m := wire.SetValue{Name: l.Name(), Token: l.token, Value: value}
-	if l.leased != nil {
-		m.Lease = wire.ID(l.leased.lease.ref.ID)
-	}
 	return l.session.setValue(ctx, m, l.Err())
 }
 

@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/lockd/lockd/internal/protocol/wire"
@@ -19,43 +18,9 @@ import (
 // The option does not extend the holder's own validity. The Lock still ends with its session, even
 // during the minimum hold time.
 //
-// Below cluster version 5, the client implements AtLeast with a lease that it renews. Re-entering
-// or handing over such a lock fails with [ErrUnsupported], and an Unlock before d has elapsed is
-// recorded as an expiry. The next request with AtLeast reports no previous hold in that case.
-//
 // AtLeast cannot be used with [Client.AcquireLease] or [Client.TryLease].
 func AtLeast(d time.Duration) Option {
 	return func(req *acquireRequest) { req.msg.MinHold, req.hasMinHold = d, true }
-}
-
-// A PeriodLock is a [Lock] with a minimum hold time; see [AtLeast]. It is safe for concurrent use.
-type PeriodLock struct{ *Lock }
-
-// Unlock is like [Lock.Unlock]. If the lock was lost, the error matches both [ErrLockLost] and
-// [ErrNotHeld].
-func (p *PeriodLock) Unlock(ctx context.Context) error {
-	return alsoMatch(p.Lock.Unlock(ctx), ErrLockLost, ErrNotHeld)
-}
-
-// LockAtLeast calls [Client.Lock] with the [AtLeast] option.
-func (c *Client) LockAtLeast(
-	ctx context.Context, name string, atLeast time.Duration, opts ...Option,
-) (*PeriodLock, error) {
-	return newPeriodLock(c.Lock(ctx, name, append(slices.Clip(opts), AtLeast(atLeast))...))
-}
-
-// TryLockAtLeast is like [Client.LockAtLeast] but does not wait.
-func (c *Client) TryLockAtLeast(
-	ctx context.Context, name string, atLeast time.Duration, opts ...Option,
-) (*PeriodLock, error) {
-	return newPeriodLock(c.TryLock(ctx, name, append(slices.Clip(opts), AtLeast(atLeast))...))
-}
-
-func newPeriodLock(l *Lock, err error) (*PeriodLock, error) {
-	if err != nil {
-		return nil, err
-	}
-	return &PeriodLock{Lock: l}, nil
 }
 
 // lockAtLeast acquires a lock with a minimum hold time. If the session is lost during the request,
@@ -75,8 +40,6 @@ func (c *Client) lockAtLeast(ctx context.Context, req *acquireRequest) (*Lock, e
 			req.msg.Wait = max(maxWait-time.Since(start), 0)
 		}
 		switch {
-		case errors.Is(r.err, ErrUnsupported) && req.job == nil:
-			return c.lockWithLease(ctx, req)
 		case !errors.Is(r.err, ErrSessionExpired):
 			return r.lock, r.err
 		case ctx.Err() != nil:

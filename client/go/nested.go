@@ -56,8 +56,6 @@ func (c *Client) reenter(ctx context.Context, req *acquireRequest, ancestor *Loc
 		return reject(wire.AlreadyHeld, ErrAlreadyHeld)
 	case req.hasLimit:
 		return reject(wire.Invalid, fmt.Errorf("%w: AtMost does not apply to a re-entry", ErrInvalid))
-	case ancestor.leased != nil:
-		return reject(wire.Unsupported, fmt.Errorf("re-enter: %w", errNeedsVersion5))
 	}
 	try := *req
 	try.msg.Wait = 0 // re-entry never waits

@@ -16,8 +16,10 @@ type Option func(*acquireRequest)
 type ReadOption func(*readOptions)
 
 // Shared requests the lock in shared (read) mode. Any number of shared holds can coexist, but not
-// with an exclusive hold.
-func Shared() Option { return func(req *acquireRequest) { req.msg.Mode = ModeShared } }
+// with an exclusive hold. The option cannot be combined with [Slots].
+func Shared() Option {
+	return func(req *acquireRequest) { req.msg.Mode, req.isShared = ModeShared, true }
+}
 
 // Slots requests one slot of a semaphore that has limit slots. All clients of the semaphore must
 // use the same limit, unless it is overridden with [Client.SetSlots].
@@ -32,7 +34,7 @@ func MaxWait(d time.Duration) Option { return func(req *acquireRequest) { req.ms
 
 // Reentrant lets a call re-enter a lock that is still held, if the call's context derives from that
 // lock's [Lock.Context]. Each entry must be unlocked separately. Calls with other contexts wait as
-// usual. A re-entry keeps the hold's [Value], and extends its [LockDelay] from cluster version 7.
+// usual. A re-entry keeps the hold's [Value], and extends its [LockDelay].
 func Reentrant() Option { return func(req *acquireRequest) { req.msg.Reentrant = true } }
 
 // LockDelay keeps the lock unavailable for d if the hold is lost because its session expired. This
@@ -104,8 +106,8 @@ func OnQueued(f func(QueueInfo)) Option { return func(req *acquireRequest) { req
 func Stale() ReadOption { return func(r *readOptions) { r.stale = true } }
 
 // Limit sets the maximum number of holders, and of waiters, that [Client.Get] returns. The range is
-// 1 to 1000, and the default is 100.
-func Limit(n int) ReadOption { return func(r *readOptions) { r.limit = n } }
+// 1 to 1000, and the default is 100. A listing rejects the option; see [PageSize].
+func Limit(n int) ReadOption { return func(r *readOptions) { r.limit, r.hasLimit = n, true } }
 
 // HeldBy restricts [Client.List] to locks with a holder whose identity contains text.
 //
@@ -126,8 +128,7 @@ func HeldFor(d time.Duration) ReadOption {
 	return func(r *readOptions) { r.filtered, r.heldFor = true, d }
 }
 
-// WithHolder makes [Client.List] describe the oldest active holder of each lock. Nodes of version
-// 0.2.0 and earlier do not report it.
+// WithHolder makes [Client.List] describe the oldest active holder of each lock.
 func WithHolder() ReadOption { return func(r *readOptions) { r.withHolder = true } }
 
 // NameContains restricts [Client.List] to locks whose names contain text, ignoring case.
@@ -135,8 +136,7 @@ func NameContains(text string) ReadOption { return func(r *readOptions) { r.sear
 
 // GroupBy makes [Client.List] combine the locks whose names contain delimiter after the prefix,
 // like the files of a directory. See [Summary.GroupSize]. If [AfterName] specifies a group, the
-// listing continues after all locks of that group. With nodes of version 0.2.0 and earlier, the
-// listing fails with [ErrUnsupported].
+// listing continues after all locks of that group.
 func GroupBy(delimiter string) ReadOption { return func(r *readOptions) { r.delimiter = delimiter } }
 
 // WithLocks makes [Client.SessionInfo] report the holds and the queued requests of the session.
@@ -186,6 +186,7 @@ type acquireRequest struct {
 
 	callerCtx     context.Context // context of the acquire call, used for its values
 	reentersToken uint64          // token of the enclosing hold if the request is a re-entry
+	isShared      bool            // the Shared option was used
 	hasMinHold    bool            // the AtLeast option was used
 	hasInterval   bool            // the ExpectEvery option was used
 	inBackground  bool            // Unlock does not wait for the cluster
@@ -228,6 +229,7 @@ type readOptions struct {
 	stale    bool
 	liveness bool
 	limit    int
+	hasLimit bool    // the Limit option was used
 	lease    LeaseID // if not zero, Get returns only this lease among the holders
 
 	filtered     bool // List applies the filters below

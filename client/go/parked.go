@@ -132,7 +132,6 @@ func (p *parkedSession) update(ctx context.Context, ended *Lock) {
 		header = wire.Request{Session: p.ref, Seq: p.lastSeq, Acked: p.lastSeq - 1}
 	}
 	send := func(ctx context.Context) bool {
-		// An older node rejects the request, so an exit leaves the locks to expire.
 		return p.roundTrip(ctx, p.closeOnDisconnect()) != nil && (ended == nil || p.sendRelease(ctx, header, ended))
 	}
 	if !p.sendOrMove(ctx, send) {

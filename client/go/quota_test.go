@@ -11,7 +11,6 @@ import (
 
 	"github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/lockd"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // withQuota runs f against a cluster in which all clients share the given quota.
@@ -19,17 +18,7 @@ func withQuota(t *testing.T, quota string, f func(t *testing.T, env *testEnv)) {
 	t.Helper()
 	rules := filepath.Join(t.TempDir(), "access.yaml")
 	must(t, os.WriteFile(rules, []byte("anonymous: { may: { hold: '' }, at_most: { "+quota+" } }"), 0o600))
-	withCluster(t, 1, func(t *testing.T, env *testEnv) {
-		for {
-			s, err := env.newClient("operator").Status(t.Context(), "")
-			must(t, err)
-			if s.ClusterVersion >= locktable.VersionAccounts {
-				break
-			}
-			time.Sleep(time.Second)
-		}
-		f(t, env)
-	}, func(_ int, c *lockd.Config) { c.AccessFile = rules })
+	withCluster(t, 1, f, func(_ int, c *lockd.Config) { c.AccessFile = rules })
 }
 
 // TestSessionQuota limits an identity to one session and partitions its client. A second client

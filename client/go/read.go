@@ -26,7 +26,6 @@ func newReadOptions(opts []ReadOption) readOptions {
 	for _, o := range opts {
 		o(&r)
 	}
-	r.limit = min(max(r.limit, 0), wire.MaxEntries)
 	return r
 }
 
@@ -94,6 +93,10 @@ func (c *Client) ValidTokens(ctx context.Context, name string, tokens []uint64) 
 // waiters.
 func (c *Client) Get(ctx context.Context, name string, opts ...ReadOption) (LockInfo, error) {
 	o, trace := newReadOptions(opts), encodeTrace(ctx)
+	if o.limit < 1 || o.limit > wire.MaxEntries {
+		err := fmt.Errorf("%w: Limit(%d) is not between 1 and %d", ErrInvalid, o.limit, wire.MaxEntries)
+		return LockInfo{}, &Error{Op: opGet, Name: name, Known: true, Err: err}
+	}
 	m, err := c.invoke(ctx, &rpc{op: opGet, name: name, request: func(id uint64) wire.Message {
 		return &wire.Get{
 			ID:           id,

@@ -117,10 +117,6 @@ func (l *Lock) endAndRelease() (first bool) {
 
 // sendRelease releases a hold that has ended locally, and reports the result to r.
 func (l *Lock) sendRelease(r *release) {
-	if l.leased != nil {
-		l.leased.unlock(r)
-		return
-	}
 	now, ok := l.session.driver.beginStep()
 	if !ok {
 		r.finish(nil) // closing the session released the lock

@@ -33,8 +33,6 @@ const (
 //	Message     string   optional text of at most MaxMessageLen bytes
 //
 // The history records all fields. The next holder receives all but Message.
-//
-// Below cluster version 7, a release drops its result.
 type Result = locktypes.WorkResult
 
 // MaxMessageLen is the length in bytes to which Result.Message is truncated, which is 256.
@@ -109,8 +107,7 @@ func (l *Lock) setWorkResult(r Result, isLost bool) {
 }
 
 // Forfeit is like [Lock.Unlock], but the hold ends as [EndExpired] and its lock-delay applies. Call
-// it after stopping unfinished work because [Lock.ValidUntil] was near. Below cluster version 7, it
-// is the same as Unlock.
+// it after stopping unfinished work because [Lock.ValidUntil] was near.
 func (l *Lock) Forfeit(ctx context.Context) error {
 	l.mu.Lock()
 	l.forfeited = true

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/lockd"
+	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
 type exitError int
@@ -93,40 +93,32 @@ func TestForfeitAppliesLockDelay(t *testing.T) {
 	})
 }
 
-func TestOldClusterDropsResult(t *testing.T) {
+// TestExpiryOfFinishedLeaseIsNoInterruption checks the history of a lease whose metadata marks its
+// work as finished. Only stored data has that mark, so the proxy adds it.
+func TestExpiryOfFinishedLeaseIsNoInterruption(t *testing.T) {
 	withCluster(t, 1, func(t *testing.T, env *testEnv) {
-		c := env.newClient("a")
-		err := c.WithLock(t.Context(), "x", func(context.Context, *client.Lock) error { return exitError(3) })
-		if got := previousResult(t, c, "x"); err.Error() != "a secret" || got != (client.Result{}) {
-			t.Errorf("got error %v and result %+v, want only the function's error and no result", err, got)
-		}
-	}, func(_ int, c *lockd.Config) { c.MaxClusterVersion = 6 })
-}
-
-// TestFinishedMinimumHoldIsNotInterrupted checks cluster version 4, where the minimum hold time of
-// every run ends with an expiry.
-func TestFinishedMinimumHoldIsNotInterrupted(t *testing.T) {
-	withCluster(t, 1, func(t *testing.T, env *testEnv) {
-		c, want := env.newClient("a"), client.OutcomeUnknown
-		for i, failure := range []error{nil, exitError(1), nil, nil} {
-			_ = c.WithLock(t.Context(), "x", func(_ context.Context, l *client.Lock) error {
-				if got := l.PreviousResult().Outcome; got != want {
-					t.Errorf("run %d: got the previous outcome %v (%+v), want %v", i, got, l.Previous(), want)
+		c, p := env.newProxiedClient("a")
+		finished := mustGet[[]byte](t)((&wire.Metadata{Finished: true}).Encode())
+		interrupted := mustGet[*client.Lease](t)(c.AcquireLease(t.Context(), "x", time.Minute))
+		time.Sleep(2 * time.Minute)
+		p.withMutex(func() {
+			p.onRequest = func(m wire.Message) (toNode, toClient []wire.Message) {
+				if a, ok := m.(*wire.Acquire); ok {
+					a.Metadata = finished
 				}
-				return failure
-			}, client.AtLeast(time.Minute))
-			if want = client.OutcomeUnknown; failure != nil {
-				want = client.OutcomeInterrupted
+				return []wire.Message{m}, nil
 			}
-			time.Sleep(2 * time.Minute)
-		}
+		})
+		mustGet[*client.Lease](t)(c.AcquireLease(t.Context(), "x", time.Minute))
+		time.Sleep(2 * time.Minute)
 		for _, latest := range []bool{false, true} {
 			q := client.HistoryQuery{Outcomes: []client.Outcome{client.OutcomeInterrupted}, Latest: latest}
-			if holds := mustGet[client.History](t)(c.QueryHistory(t.Context(), q)).Holds; len(holds) != 1 {
-				t.Errorf("Latest %t: got the interrupted holds %+v, want only the failed run", latest, holds)
+			holds := mustGet[client.History](t)(c.QueryHistory(t.Context(), q)).Holds
+			if len(holds) != 1 || holds[0].Token != interrupted.Token() {
+				t.Errorf("Latest %t: got the interrupted holds %+v, want only the first lease", latest, holds)
 			}
 		}
-	}, func(_ int, c *lockd.Config) { c.MaxClusterVersion = 4 })
+	})
 }
 
 func TestHistorySeparatesWorkFromMinimumHold(t *testing.T) {

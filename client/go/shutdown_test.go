@@ -15,7 +15,6 @@ import (
 
 	"github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/protocol/wire"
-	"github.com/lockd/lockd/lockd"
 )
 
 // A process is a client whose log can be read, and whose exit can be simulated.
@@ -250,11 +249,11 @@ func TestHandOverDuringShutdownAwaitsSuccessor(t *testing.T) {
 }
 
 func TestShutdownKeepsReenteredLockUntilLastUnlock(t *testing.T) {
-	for _, isOldNode := range []bool{false, true} {
+	for _, isRejected := range []bool{false, true} {
 		withCluster(t, 1, func(t *testing.T, env *testEnv) {
 			c, p := env.newProxiedClient("a")
-			if isOldNode {
-				p.reject(wire.TypeCloseOnDisconnect, 100, wire.Failure{Code: wire.Unsupported, NoEffect: true})
+			if isRejected {
+				p.reject(wire.TypeCloseOnDisconnect, 100, wire.Failure{Code: wire.Overloaded, NoEffect: true})
 			}
 			outer := mustLock(t, c, "x")
 			inner := mustGet[*client.Lock](t)(c.Lock(outer.Context(), "x", client.Reentrant()))
@@ -357,18 +356,16 @@ func TestCloseDeliversUnconfirmedOutcome(t *testing.T) {
 }
 
 func TestLostLeaseKeepsLockDelay(t *testing.T) {
-	for _, version := range []uint64{6, 7} {
-		withCluster(t, 1, func(t *testing.T, env *testEnv) {
-			c := env.newClient("a")
-			for _, after := range []time.Duration{0, time.Millisecond} {
-				name, delay := after.String(), client.LockDelay(time.Minute)
-				l := mustGet[*client.Lease](t)(c.TryLease(t.Context(), name, time.Minute, delay))
-				<-l.Context().Done()
-				_ = l.ReleaseAfter(t.Context(), after)
-				env.wantKept(name)
-			}
-		}, func(_ int, c *lockd.Config) { c.MaxClusterVersion = version })
-	}
+	withCluster(t, 1, func(t *testing.T, env *testEnv) {
+		c := env.newClient("a")
+		for _, after := range []time.Duration{0, time.Millisecond} {
+			name, delay := after.String(), client.LockDelay(time.Minute)
+			l := mustGet[*client.Lease](t)(c.TryLease(t.Context(), name, time.Minute, delay))
+			<-l.Context().Done()
+			_ = l.ReleaseAfter(t.Context(), after)
+			env.wantKept(name)
+		}
+	})
 }
 
 func TestLeaseRenewedThroughAnotherHandleIsNotLost(t *testing.T) {

@@ -165,25 +165,6 @@ func TestLinkReportsZeroShareOfWait(t *testing.T) {
 	})
 }
 
-// TestLeasedLockSpansShareTrace is like TestSpansShareTraceWithoutCallerSpan, for a lock that the
-// client implements with a lease.
-func TestLeasedLockSpansShareTrace(t *testing.T) {
-	withCluster(t, 1, func(t *testing.T, env *testEnv) {
-		recorder := tracetest.NewSpanRecorder()
-		provider := sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(recorder))
-		c := env.newClientWithoutMinHold(func(c *client.Config) { c.TracerProvider = provider })
-		l := mustGet[*client.Lock](t)(c.Lock(t.Context(), "a", client.AtLeast(time.Minute)))
-		must(t, l.Unlock(t.Context()))
-		spans := recorder.Ended()
-		if len(spans) < 2 {
-			t.Fatalf("got %d spans, want the wait and the hold", len(spans))
-		}
-		if wait, hold := spans[len(spans)-2], spans[len(spans)-1]; !hold.Parent().Equal(wait.SpanContext()) {
-			t.Errorf("%s has parent %v, want %s (%v)", hold.Name(), hold.Parent(), wait.Name(), wait.SpanContext())
-		}
-	})
-}
-
 // TestReleaseHasParentOfHold checks that the node's span of a release is a child of the caller's
 // span, as in the other clients. Without that span, it stays in the trace of the wait.
 func TestReleaseHasParentOfHold(t *testing.T) {

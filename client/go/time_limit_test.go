@@ -79,7 +79,7 @@ func TestProgressRestartsInnermostLimit(t *testing.T) {
 }
 
 func TestTimeLimitKeepsMinimumHold(t *testing.T) {
-	withAndWithoutMinHold(t, 1, func(t *testing.T, _ *testEnv, c *client.Client) {
+	withShortTTL(t, 1, func(t *testing.T, _ *testEnv, c *client.Client) {
 		l := mustLock(t, c, "x", client.AtLeast(time.Minute), client.AtMost(time.Second))
 		time.Sleep(50 * time.Second)
 		wantMatch(t, l.Err(), client.ErrTimeLimit)

@@ -83,8 +83,7 @@ type Origin struct {
 	// TraceID is the hexadecimal ID of the trace in which the client made the request.
 	TraceID string
 
-	// Candidate reports whether the request campaigns in an election. It is false for clients
-	// before version 0.4.0.
+	// Candidate reports whether the request campaigns in an election.
 	Candidate bool
 }
 
@@ -117,7 +116,7 @@ type Holder struct {
 	Retained EndReason
 
 	// Result is the outcome of the work under a retained hold, and Worked is the duration of that
-	// work. Both are zero for other holds, and below cluster version 7.
+	// work. Both are zero for other holds.
 	Result Result
 	Worked time.Duration
 
@@ -160,7 +159,7 @@ type Waiter struct {
 	Value    []byte
 	Metadata []byte
 	Priority int
-	Count    int // slots requested; 0 if the node is too old to report it
+	Count    int // slots requested
 
 	SessionIndex uint64 // log index at which the session was opened
 	Seq          uint64 // sequence number of the request within its session
@@ -208,16 +207,15 @@ type Status struct {
 	Sessions uint64        // number of open sessions
 	Clock    time.Duration // cluster time
 
-	// ClusterVersion is the version of the rules by which the nodes apply commands, or 0 if the
-	// node is too old to report it. The cluster raises it once all members support the next
-	// version.
+	// ClusterVersion is the version of the rules by which the nodes apply commands. The cluster
+	// raises it once all members support the next version.
 	ClusterVersion uint64
 
 	// HeldBackBy lists the members that prevent raising ClusterVersion, each with the reason. It is
 	// empty if there are none.
 	HeldBackBy string
 
-	// Usage is the node's resource usage, or nil if the node is too old to report it.
+	// Usage is the node's resource usage.
 	Usage *Usage
 
 	// Cluster and Incarnation are the hexadecimal IDs of the node's cluster. The incarnation is a
@@ -227,12 +225,11 @@ type Status struct {
 	Incarnation string
 
 	// HTTP is the listen address of the node's HTTP port, or "off". Its host can be a loopback or
-	// wildcard address, and it starts with "https://" if the port requires TLS. It is empty if the
-	// node is too old to report it.
+	// wildcard address, and it starts with "https://" if the port requires TLS.
 	HTTP string
 
 	// GrantsIn is the time remaining until a restored or recovered cluster starts granting locks.
-	// It is zero if the cluster grants them now, or if the node is too old to report it.
+	// It is zero if the cluster grants them now.
 	GrantsIn time.Duration
 
 	// Removed is true if the node was removed from its cluster. The other fields are then out of

@@ -71,9 +71,6 @@ func newIdentityUsages(r *wire.StatusReply) (usages []IdentityUsage) {
 }
 
 func newUsage(r *wire.StatusReply) *Usage {
-	if len(r.Budgets) == 0 {
-		return nil
-	}
 	usage := &Usage{Identities: newIdentityUsages(r)}
 	for _, b := range r.Budgets {
 		budget := Budget{Name: b.Name, Used: b.Used, Limit: b.Limit}

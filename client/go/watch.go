@@ -239,13 +239,11 @@ func (w *watcher) run(ctx context.Context) error {
 		case ctx.Err() != nil:
 			return (&Error{Known: true, Err: context.Cause(ctx)}).withOp(opWatch, w.request.Name)
 		case l == nil:
-			connErr, ok := errors.AsType[*connectError](err)
-			// After the watch has started, a version error indicates a rolling upgrade, so retry.
-			if (ok && connErr.rejected) || (!w.everAccepted && errors.Is(err, ErrVersion)) {
+			if connErr, ok := errors.AsType[*connectError](err); ok && connErr.rejected {
 				return asUnavailable(err).withOp(opWatch, w.request.Name)
 			}
 			clear(excluded)
-		case fromNode && e.isPermanent() && wire.Code(e.Code) != wire.Unsupported:
+		case fromNode && e.isPermanent():
 			return e.withOp(opWatch, w.request.Name)
 		case fromNode && wire.Code(e.Code) != wire.TooSlow: // TooSlow is not a node failure
 			excluded[l.welcome.Node] = e
@@ -295,9 +293,6 @@ func (w *watcher) handleMessage(m wire.Message, l *link) error {
 	case *wire.Goodbye:
 		return goodbyeError(m, l.endpoint)
 	case *wire.Failure:
-		if m.Code == wire.Unsupported {
-			m.Text = "this node runs an older version of lockd that does not support watches; upgrade it"
-		}
 		return failureError(m, l.endpoint)
 	case *wire.Nodes:
 		w.c.dir.updateNodes(l, m)

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/protocol/wire"
 	"github.com/lockd/lockd/internal/test/tier"
 )
 
@@ -240,51 +239,10 @@ func TestObserve(t *testing.T) {
 	})
 }
 
-// TestWatchSkipsOlderNodes checks that the client finds a node that supports watches. If there is
-// none, the error must suggest an upgrade.
-func TestWatchSkipsOlderNodes(t *testing.T) {
-	withCluster(t, 3, func(t *testing.T, env *testEnv) {
-		for _, oldNodes := range []int{2, 3} {
-			rejected := 0
-			c, p := env.newProxiedClient(fmt.Sprint("client", oldNodes))
-			p.withMutex(func() {
-				p.onRequest = func(m wire.Message) (toNode, toClient []wire.Message) {
-					if request, ok := m.(*wire.Watch); ok && rejected < oldNodes {
-						rejected++
-						return nil, []wire.Message{
-							&wire.Failure{
-								ID:       request.ID,
-								Code:     wire.Unsupported,
-								NoEffect: true,
-								Text:     "unsupported message type 0x28",
-							},
-						}
-					}
-					return []wire.Message{m}, nil
-				}
-			})
-			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-			defer cancel()
-			for e, err := range c.Watch(ctx, "x", client.Current()) {
-				if oldNodes == 2 && (err != nil || e.Kind != client.EventResync) {
-					t.Errorf("with one upgraded node: got %v, %v, want a resync event", e, err)
-				}
-				if oldNodes == 3 && (!errors.Is(err, client.ErrVersion) || !strings.Contains(err.Error(), "upgrade")) {
-					t.Errorf("with no upgraded node: got %v, %v, want ErrVersion with an upgrade hint", e, err)
-				}
-				break
-			}
-		}
-	})
-}
-
 // TestWatchReportsOperatorActions checks the events for Break and SetSlots.
 func TestWatchReportsOperatorActions(t *testing.T) {
 	withCluster(t, 3, func(t *testing.T, env *testEnv) {
 		a, ops := env.newClient("a"), env.newClient("ops")
-		for mustGet[client.Status](t)(ops.Status(t.Context(), "")).ClusterVersion < 3 {
-			time.Sleep(100 * time.Millisecond)
-		}
 		events := startWatch(t, ops, "gpu")
 		time.Sleep(time.Second)
 		l := mustLock(t, a, "gpu", client.Slots(2))

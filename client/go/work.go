@@ -74,7 +74,7 @@ func (l *Lock) endWork(r Result) (lossErr error) {
 // leaveWork counts the end of work. After Close, the last work releases the lock instead of Unlock.
 func (l *Lock) leaveWork() {
 	isIdle := l.work.End()
-	if !isIdle || l.leased != nil || !isClosed(l.session.closing) {
+	if !isIdle || !isClosed(l.session.closing) {
 		return
 	}
 	isStarted := l.session.driver.step(func(d *driver, now time.Duration) { d.startRelease(now, &release{lock: l}) })

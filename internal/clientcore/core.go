@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/lockd/lockd/session"
@@ -330,11 +329,9 @@ func (c *Core) updateJeopardy() {
 func (c *Core) loseSession(cause LossCause) {
 	holds := c.calls.holds()
 	c.emit(Lost{Ref: c.ref, Cause: cause, Holds: holds})
-	hasLockDelay := slices.ContainsFunc(holds, func(id CallID) bool { return c.calls.byID[id].op.HasLockDelay })
 	c.calls.reset(c)
 	switch {
 	case cause == LossUnknown:
-	case hasLockDelay: // closing the session would skip the delay
 	case len(holds) > 0:
 		// Requests may still reach the cluster. The callers need the margin to stop their work.
 		c.scheduleClose(c.validity.margin, true)

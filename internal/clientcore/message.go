@@ -179,9 +179,6 @@ type Op struct {
 	// retried in the next session.
 	Retained bool
 
-	// HasLockDelay means that the grant has a lock-delay, which applies only after an expiry.
-	HasLockDelay bool
-
 	Names   []string      // for OpAcquire and OpTry, the locks, whose requests keep their order
 	Wait    time.Duration // for OpAcquire, the remaining timeout; 0 means none
 	Timeout time.Duration // time after which the caller will abandon an acquire; 0 if unknown

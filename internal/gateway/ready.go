@@ -156,7 +156,7 @@ func (p *pool) recordDenial(err error) {
 
 // seesNoLocks reports whether the cluster denies a listing, which any permission on a lock allows.
 func (b *backend) seesNoLocks(ctx context.Context) bool {
-	for _, err := range b.client.List(ctx, "", client.Stale(), client.Limit(1)) {
+	for _, err := range b.client.List(ctx, "", client.Stale(), client.PageSize(1)) {
 		return isDenial(err)
 	}
 	return false

@@ -15,9 +15,8 @@ const (
 
 // A limit is the number of requests that a lane may have in flight.
 //
-// A node's Throttle events are the best source, but older nodes send none, and neither does a node
-// that receives each request on its own connection. During a lasting overload, the limit therefore
-// also follows the latency.
+// A node's Throttle events are the best source, but a node sends none if it receives each request
+// on its own connection. During a lasting overload, the limit therefore also follows the latency.
 type limit struct {
 	maximum     int
 	fromNode    pacing.Limit

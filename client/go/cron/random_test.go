@@ -14,7 +14,6 @@ import (
 	"github.com/lockd/lockd/client/go/cron"
 	"github.com/lockd/lockd/internal/test/seeds"
 	"github.com/lockd/lockd/internal/test/testcluster"
-	"github.com/lockd/lockd/lockd"
 )
 
 // The skew is the most that the documentation allows for this minimum hold time.
@@ -42,14 +41,10 @@ const (
 func TestRandomFaults(t *testing.T) {
 	seeds.Run(t, seeds.EnvInt(t, "LOCKD_RUNS", 2), func(t *testing.T, seed uint64) {
 		synctest.Test(t, func(t *testing.T) {
-			cluster := testcluster.StartBubble(t, 3, func(_ int, c *lockd.Config) {
-				if seed%2 == 1 {
-					c.MaxClusterVersion = 4 // the client emulates the minimum hold time with a lease
-				}
-			})
+			cluster := testcluster.StartBubble(t, 3)
 			s := &simulation{
 				t: t, cluster: cluster, endpoints: cluster.Endpoints(), start: time.Now(),
-				sleep: func(d time.Duration) { time.Sleep(d) }, hasStandbys: seed%2 == 0,
+				sleep: func(d time.Duration) { time.Sleep(d) },
 			}
 			s.run(seed)
 		})
@@ -65,8 +60,6 @@ type simulation struct {
 	sleep     func(time.Duration) // waits on the bubble's clock
 	wg        sync.WaitGroup
 
-	hasStandbys bool
-
 	locked, elected jobHistory
 	attempted       jobHistory // all runs of the job with standbys
 	succeeded       jobHistory // only the counts of its confirmed successes
@@ -79,10 +72,7 @@ func (s *simulation) run(seed uint64) {
 	}
 	s.injectFaults(hosts, rand.New(rand.NewPCG(seed, 0)))
 	s.wg.Wait()
-	jobs := map[string]*jobHistory{"Locker": &s.locked, "Elector": &s.elected}
-	if s.hasStandbys {
-		jobs["RetryFailed"] = &s.succeeded
-	}
+	jobs := map[string]*jobHistory{"Locker": &s.locked, "Elector": &s.elected, "RetryFailed": &s.succeeded}
 	for name, job := range jobs {
 		for tick, runs := range job.runsPerTick {
 			if runs > 1 || runs == 0 && tick >= faultyTicks+recoveryTicks {
@@ -146,9 +136,7 @@ func (s *simulation) runReplica(host string, rng *rand.Rand) {
 
 func (s *simulation) startJobs(p *process, tick int, length time.Duration) {
 	job := s.t.Context()
-	if s.hasStandbys {
-		s.wg.Go(func() { s.attempt(p, tick) })
-	}
+	s.wg.Go(func() { s.attempt(p, tick) })
 	s.wg.Go(func() {
 		if l, err := p.locker.Lock(job, "report"); err == nil {
 			ctx, cancel := p.locker.Context(job)

@@ -5,7 +5,7 @@ type LivenessState uint8
 
 // Liveness states.
 const (
-	LivenessUnknown LivenessState = 0 // the leader is unreachable, too old, or newly elected
+	LivenessUnknown LivenessState = 0 // the leader is unreachable or newly elected
 	Connected       LivenessState = 1 // keepalives arrive on time
 	Unresponsive    LivenessState = 2 // the connection is open, but keepalives are overdue
 	Disconnected    LivenessState = 3 // the connection was closed

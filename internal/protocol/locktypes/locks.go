@@ -72,7 +72,7 @@ type Obstacle uint8
 
 // Obstacles, in the order in which the lock table checks for them.
 const (
-	ObstacleUnknown Obstacle = 0 // the node's version does not report obstacles
+	ObstacleUnknown Obstacle = 0 // no obstacle was reported
 	NoObstacle      Obstacle = 1 // the request would be granted immediately
 	Embargoed       Obstacle = 2 // the cluster was restored and grants no locks yet
 	KindMismatch    Obstacle = 3 // the name is in use as a different kind of lock

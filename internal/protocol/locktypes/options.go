@@ -27,7 +27,6 @@ const (
 )
 
 // IsForJobs reports whether t is one of the options that a client may add to an Acquire for a job.
-// They require cluster version 8.
 func (t OptionTag) IsForJobs() bool { return TagRetryFailed <= t && t <= TagNotStarted }
 
 // Tags that only nodes add to a command.

@@ -58,8 +58,6 @@ func TestGoldenBytes(t *testing.T) {
 	}
 }
 
-// TestDelayedReleaseHasItsOwnFrameType checks that a ReleaseLease with a delay is encoded with a
-// frame type that older nodes reject.
 func TestDelayedReleaseHasItsOwnFrameType(t *testing.T) {
 	const frame = "0000001f1f9707c0a161c4100000000000000000000000000000000009ce3b9aca00c0"
 	want := &wire.ReleaseLease{ID: 7, Name: "a", Token: 9, After: time.Second}
@@ -76,8 +74,6 @@ func TestDelayedReleaseHasItsOwnFrameType(t *testing.T) {
 	}
 }
 
-// TestMinHoldHasItsOwnFrameType checks that an Acquire with a minimum hold time is encoded with a
-// separate frame type, which older nodes reject.
 func TestMinHoldHasItsOwnFrameType(t *testing.T) {
 	want := &wire.Acquire{ID: 7, Names: []string{"a"}, Mode: locktypes.Exclusive, MinHold: time.Second}
 	raw := encodeFrame(t, want)

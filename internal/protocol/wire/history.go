@@ -27,8 +27,7 @@ type History struct {
 	EndReasons []uint16 `wire:"16" optional:"true"`
 	// Limit is the maximum number of entries in each list of the response. 0 means 1000.
 	Limit uint64 `optional:"true"`
-	// Outcomes selects only holds with one of these outcomes, if it is not empty. A node may
-	// ignore this field and the next.
+	// Outcomes selects only holds with one of these outcomes, if it is not empty.
 	Outcomes []uint16 `wire:"16" optional:"true"`
 	// Latest is true to select, of the matching holds that have ended, only the last of each lock.
 	Latest bool `optional:"true"`

@@ -21,8 +21,8 @@ type Metadata struct {
 	Program string `wire:"256" optional:"true"`
 	// Candidate is true for a request that campaigns in an election. Its wait is not contention.
 	Candidate bool `optional:"true"`
-	// Finished is true for a lease that only keeps the lock of finished work unavailable. Such a
-	// lease replaces a minimum hold time that the cluster rejects as unsupported.
+	// Finished is true for a lease that only keeps the lock of finished work unavailable, so that
+	// its expiry is not an interruption. It occurs in stored records; clients use min_hold instead.
 	Finished bool `optional:"true"`
 }
 

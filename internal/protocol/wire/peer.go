@@ -95,8 +95,7 @@ type Forwarded struct {
 // Type returns [TypeForwarded].
 func (*Forwarded) Type() Type { return TypeForwarded }
 
-// GetLiveness requests the cluster time and the liveness of sessions from the leader. A leader that
-// does not support it sends no response.
+// GetLiveness requests the cluster time and the liveness of sessions from the leader.
 type GetLiveness struct {
 	Batch    uint64 // request number, which the response repeats
 	Sessions []Ref  `wire:"2000"` // refs of the sessions; may be empty

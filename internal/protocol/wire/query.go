@@ -55,8 +55,7 @@ type Get struct {
 	// Session is the public ref of a session. If that session is waiting for the lock, the forecast
 	// applies to its request.
 	Session Ref `optional:"true"`
-	// Lease is a lease ID. If it is nonzero, only holders with that ID are returned. A node may
-	// ignore this field.
+	// Lease is a lease ID. If it is nonzero, only holders with that ID are returned.
 	Lease ID `optional:"true"`
 	// WithLiveness is true to request the liveness of each holder and waiter.
 	WithLiveness bool `optional:"true"`

@@ -31,7 +31,6 @@ type Reader struct {
 	start, end int    // buf[start:end] is the unconsumed data
 	needed     int    // see Needed
 	err        error  // sticky framing error
-	legacy     bool   // see LegacyOutcome
 	spare      *Reply // see Reuse
 }
 
@@ -99,7 +98,6 @@ func (r *Reader) Read() (Message, error) {
 		id, _ := RequestID(frame[headerSize:])
 		err = &BodyError{Type: Type(frame[4]), ID: id, Err: err}
 	}
-	r.legacy = err == nil && hasLegacyOutcome(Type(frame[4]), frame[headerSize:])
 	r.consume(size)
 	return m, err
 }

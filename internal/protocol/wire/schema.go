@@ -52,7 +52,7 @@ func schemaFor[T any]() *schema { return newSchema(reflect.TypeFor[T](), "") }
 //	wire:"n"           maximum length of a string, byte slice or list
 //	wire:"n,m"         maximum length of a list, and of each of its elements
 //	wire:"=n"          exact length
-//	optional:"true"    trailing field that older versions omit; it decodes as zero
+//	optional:"true"    trailing field that a sender may omit; it decodes as zero
 //
 // newSchema panics if a type is unsupported or a tag is invalid. It runs during package
 // initialization, so any test detects such a mistake.

@@ -115,8 +115,7 @@ type KeepAliveResponse struct {
 	// that the delay after this response is (n + 0.5) × cycle, for any integer n. Keepalives from
 	// many clients then reach the node together.
 	Cycle time.Duration `optional:"true"`
-	// MayPostpone is set if an idle session may postpone its next keepalive. A node that sets it
-	// supports urgent keepalives.
+	// MayPostpone is set if an idle session may postpone its next keepalive.
 	MayPostpone bool `optional:"true"`
 }
 

@@ -94,22 +94,14 @@ const (
 	TypeJobsReply        Type = 0x9a
 )
 
-// typeAcquireMinHold is the frame type of an [Acquire] with a minimum hold time. With the usual
-// type, an older node would ignore the unknown field and grant the lock without the minimum hold
-// time. The separate type prevents that, because older nodes reject unknown request types. The body
-// is encoded like any other Acquire, and the decoded message has type [TypeAcquire].
-const typeAcquireMinHold Type = 0x1d
-
-// typeDelayedRelease is the frame type of a [ReleaseLease] with a delay. Like typeAcquireMinHold,
-// it keeps an older node from ignoring the field, which would free the lock too early.
-const typeDelayedRelease Type = 0x1f
-
-// typeGuardedKeys is the frame type of an [UpdateKeys] with a guard, for the same reason.
-const typeGuardedKeys Type = 0x2b
-
-// typeAcquireOptions is the frame type of an [Acquire] with an option that must not be dropped.
-// Nodes that know this type reject unknown options, so later options need no type of their own.
-const typeAcquireOptions Type = 0x2d
+// These frame types mark requests with a field that a node must never ignore. The body is encoded
+// as with the usual type, and the decoded message has the usual type.
+const (
+	typeAcquireMinHold Type = 0x1d // an Acquire with a minimum hold time
+	typeDelayedRelease Type = 0x1f // a ReleaseLease with a delay
+	typeGuardedKeys    Type = 0x2b // an UpdateKeys with a guard
+	typeAcquireOptions Type = 0x2d // an Acquire with an option that must not be dropped
+)
 
 // frameType returns the type byte of the frame that carries m.
 func frameType(m Message) Type {

@@ -109,13 +109,13 @@ func (a *actor) lockAtLeast(ctx context.Context) {
 	req := a.newRequest()
 	req.inBackground = a.chance("background release")
 	req.minHold = time.Second + randomDuration(a.rand, 500*time.Millisecond)
-	acquire := a.client.LockAtLeast
+	acquire := a.client.Lock
 	if req.isTry {
-		acquire = a.client.TryLockAtLeast
+		acquire = a.client.TryLock
 	}
-	var l *client.PeriodLock
+	var l *client.Lock
 	acquired := a.acquire(ctx, req, func(ctx context.Context, options ...client.Option) (err error) {
-		l, err = acquire(ctx, req.names[0], req.minHold, options...)
+		l, err = acquire(ctx, req.names[0], append(options, client.AtLeast(req.minHold))...)
 		return err
 	})
 	if acquired {
@@ -123,7 +123,7 @@ func (a *actor) lockAtLeast(ctx context.Context) {
 		a.runChildren(l.Context(), c)
 		a.holdClaim(ctx, c)
 		a.oracle.expectReport(c.token, l, report{result: a.setResult(c, l)})
-		a.releaseLock(ctx, req, l.Lock, l.Unlock)
+		a.releaseLock(ctx, req, l, l.Unlock)
 	}
 }
 
