@@ -338,9 +338,8 @@ type Config struct {
 	// further behind receives a snapshot. Zero or less means 100,000.
 	LogRetention int
 
-	// Ready, if non-nil, is called once, when the node has a leader and is serving requests. The
-	// cluster has also raised its cluster version by then, unless a member blocks that. A node that
-	// cannot reach the leader's client port calls Ready too, but its /ready route fails.
+	// Ready, if non-nil, is called once, when the node has a leader and is serving requests. A
+	// node that cannot reach the leader's client port calls Ready too, but its /ready route fails.
 	Ready func(Addresses)
 
 	// Audit, if non-nil, is called for every change that a client of this node requests and for

@@ -43,8 +43,8 @@ func (n *node) awaitVersion(ctx context.Context) error {
 }
 
 // awaitReady calls Config.Ready once the node has applied the entries that the leader had
-// committed, has a supported cluster version, and has tried to connect to the
-// leader. A blocked port must not make a service manager wait forever.
+// committed, has a supported cluster version, and has tried to connect to the leader. A blocked
+// port must not make a service manager wait forever.
 func (n *node) awaitReady(ctx context.Context) {
 	if _, err := n.raft.Read(ctx); err != nil {
 		return // awaitFailure reports the error

@@ -94,7 +94,7 @@ func TestThreeNodesServeOnFakeNetwork(t *testing.T) {
 func TestRelayedReplication(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.StartBubble(t, 5, func(_ int, c *lockd.Config) { c.Relay = lockd.RelayOn })
-		// Wait for the cluster version upgrade and an autopilot iteration.
+		// Wait for an autopilot iteration.
 		time.Sleep(5 * time.Second)
 		checkLockHandoff(t, c.Net.Host("client").Dial, c.Endpoints())
 		h, err := c.Server(0).Health(t.Context())

@@ -19,8 +19,7 @@ import (
 const maxPolledContact = time.Second
 
 // Report returns the leader's health report, completed with the current report of each member and
-// with warnings about their placement and settings. This node polls the members itself, so the
-// leader may run an earlier version.
+// with warnings about their placement and settings.
 func (n *Node) Report(ctx context.Context) (*nodetypes.ClusterHealth, error) {
 	h, err := n.Health(ctx)
 	if err != nil {

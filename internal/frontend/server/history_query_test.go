@@ -109,7 +109,7 @@ func TestHistoryFitsInFrame(t *testing.T) {
 }
 
 // TestHistoryFindsBreakOfReleasedHold checks that the filter for broken holds includes a hold that
-// was released within the grace period. A request from an older client gets the short history.
+// was released within the grace period. A request without a query gets the short history.
 func TestHistoryFindsBreakOfReleasedHold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := newClusterWithHistory(t)

@@ -14,8 +14,7 @@ import (
 )
 
 // TestMissingFieldsAreRejected checks that a command with an unset required field fails with an
-// error that names the field. Older nodes forward such commands, so the leader must reject them
-// too.
+// error that names the field. The leader must also reject such a command if a node forwards it.
 func TestMissingFieldsAreRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := newTestCluster(t, 2)
