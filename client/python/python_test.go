@@ -32,7 +32,7 @@ func TestPython(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
 	for _, module := range []string{
-		"examples", "exit", "small", "session", "async", "blocking", "short_leases", "faults", "settings", "deprecated",
+		"examples", "exit", "small", "async", "blocking", "short_leases", "faults", "settings",
 		"imports", "identity", "min_hold", "handover", "operator", "arguments", "compatibility", "run_once", "guard",
 		"isolation", "parents", "references", "blocks", "loss", "results", "background", "overload", "shutdown",
 		"lead", "hangs", "refused", "time_limit", "standby",

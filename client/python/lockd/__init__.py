@@ -8,7 +8,7 @@ AsyncClient provides the same API for asyncio, and lockd.testing runs a node for
 PYTEST_DONT_REWRITE (prevents a warning if the package is imported before pytest loads its plugin)
 """
 
-from ._async import Acquiring, AsyncClient, AsyncLeasedLock, AsyncLock, AsyncWatch, PendingLock
+from ._async import AsyncClient, AsyncLeasedLock, AsyncLock, AsyncWatch, PendingLock
 from ._blocking import Client, LeasedLock, Lock, Watch
 from ._durations import Duration
 from ._options import LockOptions
@@ -26,7 +26,6 @@ from .errors import (
     Lost,
     NotAcquired,
     NotHeld,
-    Refused,
     Rejected,
     Skipped,
     TimeLimit,
@@ -36,24 +35,8 @@ from .errors import (
     WrongKind,
     Yielded,
 )
-from .holds import Hold, Lease
-from .session import Session
-from .wire import BROKEN, CLOSED, EXCLUSIVE, EXPIRED, FREE, HANDED_ON, HANDED_OVER, RELEASED, SHARED, SLOT, STALE, VALID
 
 __all__ = [
-    "BROKEN",
-    "CLOSED",
-    "EXCLUSIVE",
-    "EXPIRED",
-    "FREE",
-    "HANDED_ON",
-    "HANDED_OVER",
-    "RELEASED",
-    "SHARED",
-    "SLOT",
-    "STALE",
-    "VALID",
-    "Acquiring",
     "AsyncClient",
     "AsyncLeasedLock",
     "AsyncLock",
@@ -67,11 +50,9 @@ __all__ = [
     "Error",
     "Event",
     "Forbidden",
-    "Hold",
     "Holder",
     "Invalid",
     "InvalidType",
-    "Lease",
     "LeasedLock",
     "Liveness",
     "Lock",
@@ -82,10 +63,8 @@ __all__ = [
     "NotHeld",
     "Outcome",
     "PendingLock",
-    "Refused",
     "Rejected",
     "Result",
-    "Session",
     "Skipped",
     "Summary",
     "TimeLimit",

@@ -478,7 +478,3 @@ async def _wait_for_threads() -> None:
     await flush_telemetry_async()
     for seconds in pauses_until_threads_end():
         await asyncio.sleep(seconds)
-
-
-# Deprecated alias.
-Acquiring = PendingLock

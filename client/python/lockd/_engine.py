@@ -113,9 +113,7 @@ class Engine:
         self.lease_blocks: list[Grant] = []
         self._session: SessionState | None = None
         self._opening = SharedTask(self.calls)
-        # An owner ID identifies a caller within the session. Generated IDs start above the range
-        # that callers of Session.acquire() choose from.
-        self.owner_ids = itertools.count(1 << 32)
+        self.owner_ids = itertools.count(1)  # an owner ID identifies a caller within the session
         self._leases = LeaseRegistry()
         # The new lease ID of each takeover that was canceled before its response arrived.
         self._takeover_ids: dict[LeaseRef, bytes] = {}
@@ -287,7 +285,7 @@ class Engine:
                     if not grant and overtakes:
                         overtakes = False
                         grant = await self._overtake(session, request)
-                    grant = grant or await self.acquire_in_session(session, request)
+                    grant = grant or await self._acquire_in_session(session, request)
                 except Lost:
                     if request.parent:
                         raise
@@ -318,7 +316,7 @@ class Engine:
         The result is None after a rejection, whose cause may be a hold that is being released.
         """
         try:
-            grant = await self.acquire_in_session(session, request)
+            grant = await self._acquire_in_session(session, request)
         except Rejected:
             await _releases.wait_for_earlier()
             return None  # the caller repeats the request
@@ -349,7 +347,7 @@ class Engine:
         ancestor.background_release = False  # the releases of one hold must not overtake each other
         # The ancestor's hold can end while the request is in flight.
         with contextlib.suppress(NotAcquired, Deadlock):
-            grant = await self.acquire_in_session(session, dataclasses.replace(request, owner=ancestor.owner, wait=0))
+            grant = await self._acquire_in_session(session, dataclasses.replace(request, owner=ancestor.owner, wait=0))
             if grant.token == ancestor.token:
                 grant.limit = ancestor.limit
                 return grant
@@ -357,13 +355,12 @@ class Engine:
                 await self.release(grant)  # another nested request may share this new hold
         return None
 
-    async def acquire_in_session(self, session: SessionState, request: Request, timeout: float | None = None) -> Grant:
-        """Acquire a lock in the given session. The optional timeout is in seconds."""
+    async def _acquire_in_session(self, session: SessionState, request: Request) -> Grant:
         if not request.names:
             raise invalid("at least one lock name is required")
         request.owner = request.owner or next(self.owner_ids)
         if not (request.lease_ttl or request.candidate or _telemetry.is_traced()):
-            return await session.acquire(request, timeout)
+            return await session.acquire(request)
         trace = _telemetry.trace_context()
         has_metadata = trace or request.lease_ttl or request.candidate  # or else the session's applies
         request = dataclasses.replace(
@@ -383,7 +380,7 @@ class Engine:
                 queued.set()
 
         try:
-            grant = await session.acquire(request, timeout, on_outcome)
+            grant = await session.acquire(request, on_outcome)
         finally:
             if lookup:
                 lookup.cancel()
@@ -453,8 +450,11 @@ class Engine:
     async def set_value(self, ref: LeaseRef, value: bytes) -> None:
         """Set the value of a lease, or of a session hold if the lease ID is zero."""
         await _releases.wait_for_earlier()
+        fields = [ref.name, ref.token, ref.id, value]
+        wire.check_sendable(fields)
+        session = await self.ensure_session()
         try:
-            await self.command(await self.ensure_session(), wire.SET_VALUE, ref.name, ref.token, ref.id, value)
+            check_outcome(ref.name, await self.background.run(session.command(wire.SET_VALUE, fields)))
         except NotHeld:
             self._leases.end(ref.id, Lost(_LEASE_GONE_MESSAGE))
             raise
@@ -475,10 +475,6 @@ class Engine:
             check_outcome(name, reply)
         if now:  # the notification to the holder of a lease is best effort
             self._leases.end_token(token, details)
-
-    async def command(self, session: SessionState, kind: int, name: str, *fields: object) -> None:
-        wire.check_sendable([name, *fields])
-        check_outcome(name, await self.background.run(session.command(kind, [name, *fields])))
 
     # Leases.
 
@@ -623,10 +619,8 @@ class Engine:
                 valid += itertools.compress(batch, await self.check(*((name, token) for token in batch)))
         return valid
 
-    async def get(
-        self, name: str, limit: int, liveness: bool = False, lease: bytes = wire.NO_ID
-    ) -> _messages.Lock | None:
-        reply = decode(_messages.LockReply, await self.read(wire.GET, _get_query(name, limit, liveness, False, lease)))
+    async def get(self, name: str, limit: int, lease: bytes = wire.NO_ID) -> _messages.Lock | None:
+        reply = decode(_messages.LockReply, await self.read(wire.GET, _get_query(name, limit, lease=lease)))
         return decode(_messages.Lock, reply.lock) if reply.found else None
 
     async def lock_info(self, name: str, limit: int, liveness: bool = False, stale: bool = False) -> LockInfo | None:
@@ -647,8 +641,8 @@ def _signal_running_blocks(session: SessionState) -> None:
             grant.end(Lost("the process is exiting"))
 
 
-def _get_query(name: str, limit: int, liveness: bool, stale: bool, lease: bytes = wire.NO_ID) -> Fields:
-    return [stale, name, limit, 0, 0, [wire.NO_ID, 0], lease, bool(liveness)]
+def _get_query(name: str, limit: int, liveness: bool = False, stale: bool = False, lease: bytes = wire.NO_ID) -> Fields:
+    return [stale, name, limit, 0, 0, [wire.NO_ID, 0], lease, liveness]
 
 
 def _check_lease_outcome(name: str, reply: Reply, broken: Broken | None) -> Outcome:

@@ -35,15 +35,6 @@ def read_identity(value: str | None) -> str | None:
     return value or None
 
 
-def read_session_identity(value: object) -> str | None:
-    """Like read_identity, for Session, which accepted any type and length in version 0.2.0."""
-    text = bytes(value).decode(errors="replace") if isinstance(value, (bytes, bytearray, memoryview)) else value
-    identity = fit_text(str(text), _MAX_IDENTITY_SIZE) if value or isinstance(value, int) else ""
-    if value and identity != value and not isinstance(value, int):
-        warn_once(f"converting identity to a str of at most {_MAX_IDENTITY_SIZE} bytes")
-    return read_identity(identity)
-
-
 def read_program(value: str | None) -> str | None:
     """Return the validated argument, or None if it is empty."""
     return _arguments.text("program", value, _MAX_PROGRAM_SIZE) if value else None

@@ -31,13 +31,6 @@ def getenv(name: str) -> str | None:
     return os.environ.get(name, "").strip() or None
 
 
-def tls_variable() -> str | None:
-    """Return the name of an environment variable that requests TLS, or None."""
-    if (getenv("LOCKD_TLS") or "").lower() in _arguments.TRUE_TEXT:
-        return "LOCKD_TLS"
-    return next(filter(getenv, ("LOCKD_CACERT", "LOCKD_CERT")), None)
-
-
 class _File(NamedTuple):
     """A file and the argument or variable that names it."""
 

@@ -32,15 +32,15 @@ from ._messages import (
 )
 from ._nesting import Origin
 from ._orphans import release_orphans, retained_lease
-from ._pacer import OVERLOAD_MESSAGE, Pacer
+from ._pacer import Pacer
 from ._request import Request
 from ._revocations import Revocations
-from ._tasks import NO_LIMIT, Pending, SharedTask, Tasks, Timeout
+from ._tasks import Pending, SharedTask, Tasks, Timeout
 from ._threads import Future
 from ._transport import Call, Transport
 from ._warnings import Warnings
 from ._window import RequestWindow
-from .errors import Broken, Closed, Error, Lost, Unavailable, Unsupported, error_for_code
+from .errors import Broken, Closed, Error, Lost, Unavailable, Unsupported
 from .wire import Fields
 
 _Event = Union[KeepAliveResponse, WaitOver, Revoked, SessionEnded, Nominated, SuccessorReady]
@@ -186,9 +186,7 @@ class SessionState:
         finally:
             self.pacer.acknowledge(command)
 
-    async def acquire(
-        self, request: Request, timeout: float | None = None, on_outcome: Callable[[Outcome], None] = lambda _: None
-    ) -> Grant:
+    async def acquire(self, request: Request, on_outcome: Callable[[Outcome], None] = lambda _: None) -> Grant:
         """Send an Acquire and wait for the grant.
 
         On any error the request is canceled, which also releases the lock if it was granted.
@@ -198,8 +196,7 @@ class SessionState:
         command = Acquire(self, request, result.set)
         command.on_queued = on_outcome
         try:
-            with NO_LIMIT if timeout is None else Timeout(timeout, Unavailable):
-                reply = await self._run(command, result)
+            reply = await self._run(command, result)
             on_outcome(reply.outcome)
             if unsupported := request.unsupported_option_error(reply.outcome):
                 raise unsupported
@@ -209,12 +206,6 @@ class SessionState:
         except asyncio.CancelledError:
             self.abandon(command)
             raise
-        except Unavailable:
-            if not command.seq:
-                raise error_for_code(wire.CANCELLED, f"wait abandoned, {OVERLOAD_MESSAGE}") from None
-            code = await self._background.run(self._cancel(command))
-            detail = "; the grant was released" if code == wire.GRANTED else ""
-            raise error_for_code(code, "wait abandoned" + detail) from None
         except Error as error:
             if command.attempts:
                 with contextlib.suppress(Error):
@@ -306,18 +297,16 @@ class SessionState:
         self.require_alive()
         return reply
 
-    async def _cancel(self, target: Acquire) -> int:
-        """Cancel an Acquire and return the outcome code."""
+    async def _cancel(self, target: Acquire) -> None:
+        """Cancel an Acquire, which also releases the lock if it was granted."""
         seq, request = target.seq, target.request
         result: Pending[Reply] = Pending()
         cancel = Cancel(self, target, result.set)
         try:
-            if not target.attempts:
-                return wire.CANCELLED
-            reply = await self._run(cancel, result)
-            return reply.outcome.code
+            if target.attempts:
+                await self._run(cancel, result)
         except Withdrawn:
-            return wire.CANCELLED
+            pass
         except Lost:
             if request.lease_ttl or request.min_hold:
                 if not await self._close_if_allowed():

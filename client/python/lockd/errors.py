@@ -164,8 +164,3 @@ def invalid(text: str) -> Rejected:
 def wrong_type(text: str) -> Rejected:
     """Return an InvalidType exception with the given message."""
     return InvalidType(15, text)
-
-
-# Deprecated aliases.
-Refused = Rejected
-refusal = error_for_code

@@ -12,7 +12,6 @@ from ._clock import now as now
 from ._durations import FOREVER as FOREVER
 from ._durations import SECOND as SECOND
 from ._durations import nanoseconds as nanoseconds
-from .errors import Rejected as Rejected
 from .errors import invalid
 
 Fields = list[Any]  # a message body or a nested struct
@@ -30,11 +29,10 @@ REPLY, FAILURE = 0x80, 0x81
 
 EXCLUSIVE, SHARED, SLOT = 1, 2, 3
 RENEWED, ENDED = 1, 3  # KeepAlive results
-VALID, STALE, FREE = 1, 2, 3  # CheckTokens results
-RELEASED, CLOSED, EXPIRED, BROKEN, HANDED_OVER, FORGOTTEN = 1, 2, 3, 4, 5, 6  # end reasons
+EXPIRED, BROKEN, FORGOTTEN = 3, 4, 6  # end reasons
 OPTION_OUTCOME, OPTION_EXIT_CODE, OPTION_MESSAGE, OPTION_LOST, OPTION_HOLD_SPAN, OPTION_UNUSED = 1, 2, 3, 4, 5, 6
 OPTION_RETRY_FAILED, OPTION_EXPECT_EVERY = 7, 8
-OK, GRANTED, REENTERED, QUEUED, CANCELLED, NOT_HELD, GONE, SESSION_UNKNOWN = 1, 2, 3, 4, 7, 8, 9, 12
+OK, GRANTED, REENTERED, QUEUED, NOT_HELD, GONE, SESSION_UNKNOWN = 1, 2, 3, 4, 8, 9, 12
 HELD, TIMED_OUT, ALREADY_HELD, SKIPPED = 5, 6, 10, 27
 UNSUPPORTED, WRONG_CLUSTER, UNAUTHENTICATED = 101, 104, 105
 FAILOVER_CODES = range(109, 114)  # failures that are retried on another node
@@ -99,16 +97,3 @@ def check_sendable(fields: Fields) -> None:
         raise invalid(f"cannot encode argument: {error}") from error
     if size > MAX_BODY_SIZE:
         raise invalid(f"request size {size} exceeds the maximum of {MAX_BODY_SIZE} bytes")
-
-
-# Deprecated aliases.
-BODY_MAX = MAX_BODY_SIZE
-ELSEWHERE = FAILOVER_CODES
-ENTRIES_MAX = MAX_ENTRIES
-FRAME_MAX = MAX_FRAME_SIZE
-HANDED_ON = HANDED_OVER
-KEEPALIVE_ANSWER = KEEPALIVE_RESPONSE
-NOBODY = NO_ID
-REPEAT = RETRYABLE_CODES
-SEEN_MAX = MAX_SEEN
-Refused = Rejected

@@ -207,9 +207,9 @@ class GreenTest(unittest.TestCase):
             self.client.lock(self.name).release()
             self.assertEqual(join(reader), ["granted", "ended"])
 
-    def test_session_with_a_host_name(self) -> None:
-        with lockd.Session(["localhost:" + NODE.split(":")[1]], ttl=600) as session:
-            with self.waiter(lambda: session.acquire(self.name)) as waiter:
+    def test_host_name(self) -> None:
+        with lockd.Client("localhost:" + NODE.split(":")[1], ttl=600) as client:
+            with self.waiter(lambda: client.lock(self.name)) as waiter:
                 pass
             self.assertTrue(self.other.check_token(self.name, join(waiter).token))
 

@@ -10,7 +10,8 @@ from unittest import mock
 
 import lockd
 import small
-from lockd import wire
+from lockd import _messages, wire
+from lockd._job import Job
 
 NODE = os.environ["LOCKD_ENDPOINTS"]
 TIMEOUT = 60
@@ -28,8 +29,17 @@ def wait_until(condition: Callable[[], object]) -> None:
 
 
 def count_waiters(name: str) -> int:
-    with lockd.Session([NODE], ttl=TIMEOUT) as session:
-        return int((session.get(name) or {}).get("queue", 0))
+    with lockd.Client(NODE, timeout=TIMEOUT) as client:
+        info = client.get(name, limit=0)
+    return info.waiting if info else 0
+
+
+def read_holder(client: lockd.Client, name: str) -> _messages.Holder:
+    """Return the only holder of a lock, with the fields that the API omits."""
+    lock = Job(client._worker, lambda engine: engine.get(name, 2)).result()
+    assert lock
+    (holder,) = _messages.decode_list(_messages.Holder, lock.holders)
+    return holder
 
 
 def break_hold(name: str, token: int, grace: int) -> None:

@@ -17,7 +17,7 @@ from unittest import mock
 import lockd
 from lockd import _nesting
 from lockd._threads import Caller
-from tests.support import NODE, TIMEOUT, break_hold, count_waiters, wait_until
+from tests.support import TIMEOUT, break_hold, count_waiters, wait_until
 
 Action = Callable[[lockd.AsyncLeasedLock], Awaitable[object]]
 
@@ -383,7 +383,7 @@ class BlockTest(unittest.IsolatedAsyncioTestCase):
             patch.start()
 
     @contextlib.contextmanager
-    def stalled(self, client: lockd.Client | lockd.AsyncClient | lockd.Session) -> Iterator[None]:
+    def stalled(self, client: lockd.Client | lockd.AsyncClient) -> Iterator[None]:
         """Stall the client's thread, and fail if the body waits for it."""
         resume = threading.Event()
         resumed: list[bool] = []
@@ -406,9 +406,9 @@ class BlockTest(unittest.IsolatedAsyncioTestCase):
             wait_until(lambda: not self.other.holders(self.name + "/inner"))
         campaign.close()
 
-    async def test_inner_session_does_not_delay_the_end_of_a_released_lock(self) -> None:
+    async def test_inner_client_does_not_delay_the_end_of_a_released_lock(self) -> None:
         with self.assertRaises(lockd.NotHeld), self.other.lock(self.name) as outer:
-            inner = lockd.Session([NODE], ttl=600)
+            inner = lockd.Client(ttl=600, timeout=TIMEOUT)
             with self.stalled(inner), inner:
                 outer.release()  # as a callback or another thread can
                 outer.check()

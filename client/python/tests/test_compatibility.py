@@ -69,12 +69,6 @@ class CompatibilityTest(ClientTest):
             security = lockd.Client(**settings)._config.security
         self.assertEqual((bool(security.load()[0]), security.server_name), (True, "lockd"))
 
-    def test_session_converts_an_identity(self) -> None:
-        identity: Any = b"x" * 2000
-        with self.assert_warns("identity"), lockd.Session([NODE], TIMEOUT, identity=identity) as session:
-            session.acquire(self.name)
-            self.assertEqual(self.client.holders(self.name)[0].identity, "x" * 1024)
-
     def test_wait_true_has_no_limit(self) -> None:
         with ThreadPoolExecutor() as pool:
             with self.other.lock(self.name):
@@ -115,21 +109,6 @@ class CompatibilityTest(ClientTest):
         with mock.patch.dict(os.environ, LOCKD_CACERT=__file__), mock.patch("ssl.create_default_context") as create:
             self.assertTrue(uses_tls(os.environ["LOCKD_CACERT"]))
         create.assert_called_once()
-
-    def test_plaintext_session_ignores_the_variables_of_another_client(self) -> None:
-        with (
-            mock.patch.dict(os.environ, LOCKD_TLS="true", LOCKD_CREDENTIAL_FILE=__file__),
-            self.assertLogs("lockd", "WARNING") as logs,
-            lockd.Session([NODE], ttl=5) as session,
-        ):
-            self.assertEqual(session._worker.engine.config.security.load(), (None, b""))
-        self.assertIn("LOCKD_TLS", logs.output[0])
-
-    def test_session_accepts_a_numeric_identity(self) -> None:
-        identity: Any = 7
-        with lockd.Session([NODE], TIMEOUT, identity=identity) as session:
-            session.acquire(self.name)
-            self.assertEqual(self.client.holders(self.name)[0].identity, "7")
 
     def test_unused_client_can_be_pickled(self) -> None:
         with tempfile.TemporaryDirectory() as directory:

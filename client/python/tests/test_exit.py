@@ -61,7 +61,7 @@ THREADS = {
         client.lock(name)
     """,
     "low-level": """
-        lockd.Session([os.environ["LOCKD_ENDPOINTS"]], ttl=600).acquire(name)
+        client.lock(name)
         _thread.start_new_thread(work, ())
         started.wait()
     """,
@@ -293,11 +293,11 @@ class ExitTest(ProgramTest):
             import asyncio
             client.lease(name + "/lease", ttl=600)
             client.lock(name + "/minimum", at_least=600)
-            lockd.Session([os.environ["LOCKD_ENDPOINTS"]], ttl=600).acquire(name + "/session")
+            lockd.Client(ttl=600).lock(name + "/dropped")
             asyncio.run(lockd.AsyncClient(ttl=600).lock(name + "/async"))
         """)
         self.assertEqual((output, self.held("/lease", "/minimum")), ("", [True, True]))
-        self.wait_until_free("/session", "/async")
+        self.wait_until_free("/dropped", "/async")
 
     def test_threads_and_atexit_handlers_finish_first(self) -> None:
         output = self.run_program(
@@ -544,7 +544,6 @@ class GarbageTest(ClientTest):
             with lockd.Client(timeout=TIMEOUT).lock(self.name) as lock:
                 lock.on_lost(print)
             next(lockd.Client(timeout=TIMEOUT).watch(self.name, current=True))
-            lockd.Session([NODE], ttl=TIMEOUT)
         del lock
         wait_until(lambda: resources() <= before)
 

@@ -167,6 +167,13 @@ class FaultsTest(ClientTest):
             self.assertRaises(lockd.Invalid, self.client.take_lease, lease.ref, 0.0001)
         self.assertEqual(self.client.holders(self.name), [])
 
+    def test_lease_for_an_interrupted_caller_is_released(self) -> None:
+        ref = self.other.lease(self.name + "/taken", ttl=600).ref
+        with mock.patch("lockd._job.flush_telemetry", side_effect=KeyboardInterrupt):
+            self.assertRaises(KeyboardInterrupt, self.client.lease, self.name + "/new", ttl=600)
+            self.assertRaises(KeyboardInterrupt, self.client.take_lease, ref, 600)
+        self.assertTrue(self.other.lock(self.name + "/new", self.name + "/taken", wait=TIMEOUT).held)
+
     def test_release_after_a_takeover_does_nothing(self) -> None:
         with self.client.lease(self.name, ttl=600) as lease:
             taken = self.client.take_lease(lease.ref, 600)

@@ -16,7 +16,7 @@ from unittest import mock
 import lockd
 from lockd import _identity, wire
 from lockd._views import Metadata, read_lock_info, read_metadata
-from tests.support import NODE, TIMEOUT, ClientTest
+from tests.support import TIMEOUT, ClientTest, read_holder
 
 PRINT_PROGRAM = "import lockd._identity as i; print(i.default_program())"
 CONTAINER = "pid:[4026532001]"
@@ -59,11 +59,17 @@ class IdentityTest(ClientTest):
         self.assertRegex(second.identity, f":{child}-")
         self.assertNotEqual(first.identity[-6:], second.identity[-6:])
 
-    def test_session_uses_the_variable_and_the_program(self) -> None:
-        with mock.patch.dict(os.environ, LOCKD_IDENTITY="web-1"), lockd.Session([NODE], program="billing") as session:
-            session.acquire(self.name)
+    def test_client_uses_the_variable_and_the_program(self) -> None:
+        with mock.patch.dict(os.environ, LOCKD_IDENTITY="web-1"), lockd.Client(program="billing") as client:
+            client.lock(self.name)
             (holder,) = self.other.holders(self.name)
         self.assertEqual((holder.identity, holder.program), ("web-1", "billing"))
+
+    def test_public_session_id_matches_the_holder(self) -> None:
+        self.client.lock(self.name)
+        session = self.client._worker.engine.current_session
+        assert session
+        self.assertEqual(read_holder(self.other, self.name).session, [session.public_id, session.ref.log_index])
 
     def test_invalid_arguments(self) -> None:
         self.assertRaisesRegex(lockd.Invalid, "identity must be a str", lockd.Client, identity=7)

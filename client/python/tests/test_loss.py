@@ -14,7 +14,7 @@ from unittest import mock
 import lockd
 from lockd import wire
 from lockd._session_state import SessionState
-from tests.support import NODE, TIMEOUT, ClientTest, count_waiters, wait_until
+from tests.support import TIMEOUT, ClientTest, count_waiters, wait_until
 
 
 class MarginTest(ClientTest):
@@ -183,11 +183,12 @@ class SignalTest(ClientTest):
 class FinalizerTest(unittest.TestCase):
     def test_finalizers_on_the_clients_thread_do_not_wait(self) -> None:
         name, client = self.id(), lockd.Client(ttl=600, timeout=TIMEOUT)
-        session = lockd.Session([NODE], ttl=600)
+        other = lockd.Client(timeout=TIMEOUT)
+        self.addCleanup(other.close)
 
-        def finalize(action: Callable[[], object], owner: lockd.Client | lockd.Session = client) -> None:
+        def finalize(action: Callable[[], object]) -> None:
             finished: queue.Queue[object] = queue.Queue()
-            owner._worker.call_soon(lambda: finished.put(action()))
+            client._worker.call_soon(lambda: finished.put(action()))
             finished.get(timeout=TIMEOUT / 6)
 
         def block() -> Generator[lockd.Lock, None, None]:
@@ -201,9 +202,8 @@ class FinalizerTest(unittest.TestCase):
         for generator in client.campaign(name), block():
             next(generator)
             finalize(generator.close)
-            wait_until(lambda: not session.get(name))
+            wait_until(lambda: not other.get(name))
         finalize(acquire)
         client.lock(name, wait=TIMEOUT)
         finalize(client.close)
-        wait_until(lambda: not session.get(name))
-        finalize(session.close, session)
+        wait_until(lambda: not other.get(name))

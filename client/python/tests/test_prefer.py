@@ -33,10 +33,11 @@ class PreferTest(ClientTest):
         self.follower = next(node.address for node in ranking.nodes if node.id != ranking.leader)
 
     def test_session_moves_at_once(self) -> None:
-        with lockd.Session([self.follower], ttl=600) as session:
-            self.assertEqual(session.address, self.leader)
-        with lockd.Session([self.leader], ttl=600, prefer="learners") as session:
-            self.assertNotEqual(session.address, self.leader)
+        with lockd.Client(self.follower, ttl=600, timeout=TIMEOUT) as client, client.lock(self.name):
+            self.assertTrue(is_on_leader(client))
+        with lockd.Client(self.leader, ttl=600, timeout=TIMEOUT, prefer="learners") as client, client.lock(self.name):
+            (conn,) = client._worker.engine.transport.connections
+            self.assertNotEqual(conn.address, self.leader)
 
     def test_watch_leaves_the_leader(self) -> None:
         with lockd.Client(self.leader, timeout=TIMEOUT) as client, client.watch(self.name):

@@ -19,7 +19,7 @@ import lockd
 from lockd import _clock, _dialer, _log
 from lockd._lookup import Lookup
 from lockd._security import Security
-from tests.support import NODE, TIMEOUT, wait_until
+from tests.support import TIMEOUT, wait_until
 
 CERTS = Path(os.environ["TEST_CERTS"])
 
@@ -129,10 +129,6 @@ class ReloadTest(unittest.TestCase):
         self.open_connection(self.connect())
         self.credential.write_text("secret\r\n", encoding="utf-16")
         self.assertEqual(Security(credential_file=self.credential).load()[1], b"secret")
-
-    def test_session(self) -> None:
-        with lockd.Session([NODE], TIMEOUT, ca_file=self.ca, cert_file=self.cert, key_file=self.key) as session:
-            self.assertTrue(session.acquire(self.id(), timeout="1m").token)
 
     def test_invalid_settings(self) -> None:
         cases: list[tuple[str, dict[str, Any]]] = [

@@ -14,9 +14,9 @@ from typing import Any
 from unittest import mock
 
 import lockd
-from lockd import Result, _messages, wire
+from lockd import Result, wire
 from lockd._connection import Connection
-from tests.support import NODE, TIMEOUT, ClientTest, break_hold, count_waiters, wait_until
+from tests.support import TIMEOUT, ClientTest, break_hold, count_waiters, read_holder, wait_until
 
 UNKNOWN, SUCCEEDED, FAILED, INTERRUPTED = Result(), Result("succeeded"), Result("failed"), Result("interrupted")
 
@@ -131,8 +131,7 @@ class ResultTest(ClientTest):
 
     def test_hold_that_ends_without_a_report_was_interrupted(self) -> None:
         self.client.lease(self.name, ttl=0.5)
-        with lockd.Session([NODE], ttl=600) as session:
-            self.assertEqual(session.acquire(self.name).previous_result, INTERRUPTED)
+        self.assertEqual(self.previous(), INTERRUPTED)
 
     def test_close_interrupts_the_callers_block_and_loop(self) -> None:
         with self.assertRaises(lockd.Lost), self.client.lock(self.name):
@@ -223,9 +222,7 @@ class ElectionTest(ClientTest):
 
     def test_only_the_request_of_a_campaign_is_a_candidate(self) -> None:
         def is_candidate(name: str) -> bool:
-            with lockd.Session([NODE], ttl=600) as session:
-                lock = session.get(name) or {}
-            metadata = _messages.decode(_messages.Holder, lock["holders"][0]).metadata
+            metadata = read_holder(self.other, name).metadata
             return wire.unpack(metadata or b"")[5:] == [True]
 
         def hand_over(holder: lockd.Lock) -> None:

@@ -92,10 +92,10 @@ async def _call_each(redirect: Redirect, action: Callable[[Engine], T]) -> list[
         return lambda: result.set_result(action(engine))
 
     results: list[T] = []
-    for runner in redirect.runners():
+    for worker in redirect.workers():
         result: Future[T] = Future()
         with contextlib.suppress(Closed):
-            runner.call_soon(call(runner.engine, result))
+            worker.call_soon(call(worker.engine, result))
             await wait_for_future(result)
             results.append(result.result())
     return results

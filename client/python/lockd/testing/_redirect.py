@@ -10,7 +10,7 @@ import threading
 import weakref
 from collections.abc import Callable
 
-from .. import _base, _threads, _worker
+from .. import _base, _threads
 from .._base import BaseClient
 from .._config import Config, parse_endpoint
 from .._engine import Engine
@@ -63,30 +63,26 @@ class Redirect:
             self._apply_timeout(worker.engine)
         return _stopped_worker() if self._closed else self._workers[key][1]
 
-    def runners(self) -> list[_worker._Runner]:
-        """Return the running threads of the node's clients. This includes those of Sessions."""
-        return [runner for runner in list(_worker._running) if self.endpoint in runner.engine.config.endpoints]
+    def workers(self) -> list[Worker]:
+        return [worker for _, worker in list(self._workers.values())]
 
     def limit_timeouts(self, seconds: float | None) -> None:
         """Limit the timeout of later requests. None restores the timeout of each client."""
         self._timeout = seconds
-        for owner in self._engine_owners():
-            self._apply_timeout(owner.engine)
+        for worker in self.workers():
+            self._apply_timeout(worker.engine)
 
     def close(self) -> None:
         """Close the clients without waiting for the node, and restore the environment."""
         self._closed = True
         try:
             self.limit_timeouts(0)
-            for stopped in [owner.close() for owner in self._engine_owners()]:
+            for stopped in [worker.close() for worker in self.workers()]:
                 _threads.wait(stopped, timeout=_CLOSE_TIMEOUT)
         finally:
             _leftover_threads.update(set(threading.enumerate()) - self._earlier_threads)
             _active.remove(self)
             _update_environment()
-
-    def _engine_owners(self) -> list[Worker | _worker._Runner]:
-        return [*(worker for _, worker in list(self._workers.values())), *self.runners()]
 
     def _apply_timeout(self, engine: Engine) -> None:
         config = self._original_configs.setdefault(engine, engine.config)
