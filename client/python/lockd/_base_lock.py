@@ -34,7 +34,7 @@ class BaseLock:
 
     def __init__(self, worker: Worker, grant: Grant) -> None:
         self._worker, self._grant = worker, grant
-        if is_own_thread():  # a log handler or span processor, which the exit would overlook
+        if is_own_thread():  # a log handler or span processor, which other_threads_alive overlooks
             grant.user = Caller()
         # Acquired by the first call to release(), and unlocked only if a delayed release fails.
         self._release_once = threading.Lock()

@@ -179,9 +179,9 @@ class LeasedLock(Lock, BaseLease):
         """Release the lease, like Lock.release.
 
         With after, the lease ends immediately, but the lock stays unavailable for that time, and at
-        most until the lease would have expired. If the cluster is too old, the call raises
-        Unsupported. The lock then stays unavailable until the lease expires or release is called
-        without after; the end of a with block does not release it.
+        most until the lease would have expired. If the call is rejected, the lock stays unavailable
+        until the lease expires or release is called again. The end of a with block does not release
+        it.
         """
         with self._release_job(outcome, exit_code, message, after) as job:
             if job:

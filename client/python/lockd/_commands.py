@@ -113,9 +113,6 @@ class Acquire(Command):
         Command.send(self)
 
     def handle_queued(self, outcome: Outcome) -> None:
-        if error := self.request.unsupported_option_error(outcome):
-            self.finish(error)
-            return
         self._session.handle_queued(self)
         if self.on_queued:
             self.on_queued(outcome)

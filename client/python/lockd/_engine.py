@@ -32,23 +32,10 @@ from ._timers import Timers
 from ._transport import Call, Transport
 from ._views import VALIDITIES, Holder, LockInfo, TokenCheck, enum_name, read_lock_info
 from ._warnings import warn_still_held
-from .errors import (
-    Broken,
-    Deadlock,
-    Error,
-    Lost,
-    NotAcquired,
-    NotHeld,
-    Rejected,
-    Unavailable,
-    Unsupported,
-    error_for_code,
-    invalid,
-)
+from .errors import Broken, Deadlock, Error, Lost, NotAcquired, NotHeld, Rejected, Unavailable, error_for_code, invalid
 from .wire import Fields
 
 _LEASE_GONE_MESSAGE = "the lease no longer exists"
-_DELAY_UNSUPPORTED_MESSAGE = "after requires cluster version 6 (upgrade all nodes); the lease was not released"
 _MAX_LINKED_HOLDERS = 10
 _UNKNOWN_FLOOR = 1  # fences off no holder, whereas a guard would replace 0 with the token
 # The seconds that close waits for the with blocks of other threads and tasks, and between checks.
@@ -194,37 +181,22 @@ class Engine:
         await self.join(wire.now() - start)
         return ParkedSession(self.config, self.dialer, session, how.keep_handles) if in_use else None
 
-    async def prepare_exit(self, abnormal: bool, alone: Callable[[], bool]) -> None:
+    async def prepare_exit(self, abnormal: bool) -> None:
         """Cancel all requests, and arrange that the locks are freed when the process dies.
 
         The session stays alive until then, so a loss is still signaled. Running blocks lose their
-        holds now if a subprocess could continue their work after the exit. With an older node,
-        the locks are released now if the exiting thread is alone, and expire otherwise.
+        holds now if a subprocess could continue their work after the exit.
         """
         self.calls.cancel()
         await self.calls.join()
         if session := self.live_session():
-            try:
-                if session.grants or self.unconfirmed_releases():
-                    await self._close_on_disconnect(session, abnormal)
-            except Unsupported:
-                self._release_before_exit(session, alone())
-            else:
-                _signal_running_blocks(session)
+            if session.grants or self.unconfirmed_releases():
+                await self._close_on_disconnect(session, abnormal)
+            _signal_running_blocks(session)
             await self.background.join()  # Close must not overtake a release
             if not session.grants:
                 session.end(CLOSED_MESSAGE)
         await self.background.join()
-
-    def _release_before_exit(self, session: SessionState, alone: bool) -> None:
-        exiting = _threads.exiting_caller()
-        if not alone or any(grant.is_used_by_another(exiting) for grant in session.grants):
-            log.info("leaving any locks to expire, because the node is too old to free them after the exit")
-            return
-        for grant in session.grants:
-            if not grant.has_lock_delay:
-                grant.report.end_work(None, lost=grant.is_running())
-                self.background.start(self.send_release(grant))
 
     async def _close_on_disconnect(self, session: SessionState, abnormal: bool) -> None:
         await close_on_disconnect(session, [*session.grants, *self.unconfirmed_releases()], abnormal)
@@ -386,8 +358,9 @@ class Engine:
                 lookup.cancel()
         if not request.lease_ttl:
             return grant
-        error = request.unsupported("count") if request.is_unnumbered(grant.outcome) else None
-        return await self._init_lease(grant, request.lease_ttl, error)
+        # A repeated grant has no slot number if its hold has ended in the meantime.
+        may_have_ended = request.mode == wire.SLOT and not grant.outcome.slot
+        return await self._init_lease(grant, request.lease_ttl, may_have_ended)
 
     async def _find_holders(self, wait: _telemetry.Wait, name: str, queued: asyncio.Event) -> None:
         await queued.wait()
@@ -416,7 +389,7 @@ class Engine:
         if grant.lease != wire.NO_ID:
             if grant.was_taken_away():
                 if grant.has_lock_delay:
-                    return  # only an expiry applies the lock-delay in every cluster version
+                    return  # the lease is left to expire, which applies the lock-delay
                 grant.report.expired = grant.adopted and not delay
             await self.release_lease(LeaseRef.from_grant(grant), delay, grant.report)
             return
@@ -492,7 +465,7 @@ class Engine:
         if known := self._leases.find(ref.id, ref.token):
             return known.names, known.outcome
         names: tuple[str, ...] = (ref.name,)
-        outcome = Outcome(wire.GRANTED, ref.token, _UNKNOWN_FLOOR, 0, 0, 0, _messages.HoldEnd(0, 0))
+        outcome = _messages.bare_outcome(wire.GRANTED, ref.token, _UNKNOWN_FLOOR)
         with contextlib.suppress(Rejected):  # access rules may hide the lock
             lock = await self.get(ref.name, wire.MAX_ENTRIES, lease=ref.id)
             holders = decode_list(_messages.Holder, lock.holders if lock else None)
@@ -567,27 +540,21 @@ class Engine:
                 await _releases.wait_for_earlier()
                 return await self.transport.command(call)
 
-        try:
-            with self._leases.ending(ref.id):  # the task starts later and may outlive this call
-                reply = await self.background.run(release())
-            # After a retry, GONE means that an earlier attempt released the lease.
-            if reply.outcome.code != wire.GONE or call.attempts == 1:
-                check_outcome(ref.name, reply)
-        except Unsupported as error:
-            raise Unsupported(wire.UNSUPPORTED, f"{ref.name}: {_DELAY_UNSUPPORTED_MESSAGE}") from error
+        with self._leases.ending(ref.id):  # the task starts later and may outlive this call
+            reply = await self.background.run(release())
+        # After a retry, GONE means that an earlier attempt released the lease.
+        if reply.outcome.code != wire.GONE or call.attempts == 1:
+            check_outcome(ref.name, reply)
 
-    async def _init_lease(self, grant: Grant, ttl: int, error_if_held: Error | None = None) -> Grant:
-        """Register a new lease, renewing it first if the request was slow.
+    async def _init_lease(self, grant: Grant, ttl: int, may_have_ended: bool = False) -> Grant:
+        """Register a new lease, renewing it first if it may have ended or the request was slow.
 
-        The validity of a new lease is measured from the time its request was first sent. With
-        error_if_held, the lease is unusable, and the renewal only selects the error.
+        The validity of a new lease is measured from the time its request was first sent.
         """
         try:
-            if error_if_held or grant.deadline.remaining() < validity_period(ttl) - safety_margin(ttl):
+            if may_have_ended or grant.deadline.remaining() < validity_period(ttl) - safety_margin(ttl):
                 sent = (await self.renew(LeaseRef.from_grant(grant), ttl)).sent
                 grant.deadline = lease_deadline(sent, ttl)
-            if error_if_held:
-                raise error_if_held
         except (Error, asyncio.CancelledError):
             grant.has_lock_delay = grant.adopted = False  # no work has started
             self.discard(grant)

@@ -8,10 +8,7 @@ import sys
 import threading
 from collections.abc import Callable
 
-from ._threads import get_ident
-
-# The argument is the ID of the main thread, which is no longer in a critical section.
-Action = Callable[[int], None]
+Action = Callable[[], None]
 
 
 class _LastHandler:
@@ -28,11 +25,11 @@ class _LastHandler:
         if sys.implementation.name == "cpython":
             self._called = True
         else:
-            self._action(get_ident())
+            self._action()
 
     def __del__(self) -> None:
         if self._called:
-            self._action(get_ident())
+            self._action()
 
 
 def may_have_children() -> bool:
@@ -62,7 +59,7 @@ def at_multiprocessing_exit(action: Action) -> None:
 
 def _after_threads(action: Action) -> None:
     """Run action after the non-daemon threads, which multiprocessing joins after its finalizers."""
-    main, main_thread = get_ident(), threading.current_thread()
+    main_thread = threading.current_thread()
 
     def running() -> list[threading.Thread]:
         ignored = (main_thread, threading.current_thread())
@@ -71,10 +68,10 @@ def _after_threads(action: Action) -> None:
     def join_and_run() -> None:
         while threads := [thread for thread in running() if thread.is_alive()]:
             threads[0].join()
-        action(main)
+        action()
 
     if running():
         # This thread cannot join them, because some end only after it does.
         threading.Thread(target=join_and_run, name="lockd exit", daemon=False).start()
     else:
-        action(main)
+        action()

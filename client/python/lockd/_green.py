@@ -252,13 +252,8 @@ def mark_own_greenlet() -> None:
     _process.own.add(current_greenlet())
 
 
-def idle_greenlets() -> list[object]:
-    """Return the caller's greenlet, its hub and the client's own greenlets."""
-    return [current_greenlet(), *(hub for hub, _ in _hubs()), *_process.own]
-
-
-def other_greenlets_alive(ignored: list[object]) -> bool:
-    """Search the heap for an unfinished greenlet. This is slow in a large process."""
+def other_greenlets_alive() -> bool:
+    """Search the heap for another unfinished greenlet of the application. This can be slow."""
     if not (greenlet := _attribute("greenlet", "greenlet")):
         return False
     objects, module = gc.get_objects(), sys.modules.get("greenlet")
@@ -266,6 +261,7 @@ def other_greenlets_alive(ignored: list[object]) -> bool:
     # that, because some versions of Python freeze objects at startup.
     if gc.get_freeze_count() and not any(item is module for item in objects):
         return True
+    ignored = [current_greenlet(), *(hub for hub, _ in _hubs()), *_process.own]
     # No library lists all greenlets. isinstance would evaluate the lazy proxies of the application.
     found = (item for item in objects if issubclass(type(item), greenlet))
     return any(item and item.parent is not None and item not in ignored for item in found)

@@ -30,8 +30,8 @@ class Pages:
             Summary(lock.name, lock.limit, lock.holder_count, lock.waiter_count, lock.newest_token)
             for lock in _messages.decode_list(_messages.Summary, reply.locks)
         ]
-        # A page can be short or empty if access rules hide locks. The node then reports in an
-        # optional field how far it has scanned. Code points sort like their UTF-8 encodings.
+        # A page can be short or empty if access rules hide locks. The node then reports how far it
+        # has scanned. Code points sort like their UTF-8 encodings.
         last = max([self._after, *(lock.name for lock in page[-1:]), reply.next])
         self.more, self._after = reply.more and last > self._after, last
         return page

@@ -1,7 +1,7 @@
 """The messages that nodes send, as named tuples. See client/messages.md.
 
-A field has a default if older nodes omit it. Trailing fields that the client does not use are not
-declared. A nested struct of type Fields is decoded by the code that reads it.
+Trailing fields that the client does not use are not declared. A nested struct of type Fields is
+decoded by the code that reads it.
 """
 
 from __future__ import annotations
@@ -61,7 +61,7 @@ class Node(NamedTuple):
     id: int
     name: str
     address: str
-    voter: bool = True
+    voter: bool
 
 
 class DiskStalled(NamedTuple):
@@ -94,10 +94,10 @@ class HoldEnd(NamedTuple):
 
 
 class Result(NamedTuple):
-    outcome: int = 0
-    has_exit_code: bool = False
-    exit_code: int = 0
-    message: str = ""
+    outcome: int
+    has_exit_code: bool
+    exit_code: int
+    message: str
 
 
 class Blocker(NamedTuple):
@@ -114,11 +114,11 @@ class Outcome(NamedTuple):
     waiters_ahead: int
     waiters_behind: int
     previous_hold: Sequence[int]
-    slot: int | None = None  # None if the node also ignores count and priority
-    cycle: list[Fields] | None = None
-    holder: str = ""
-    previous_result: Sequence[Any] = ()
-    blocked_by: list[Fields] | None = None
+    slot: int
+    cycle: list[Fields] | None
+    holder: str
+    previous_result: Sequence[Any]
+    blocked_by: list[Fields] | None
 
     @property
     def previous(self) -> HoldEnd:
@@ -126,6 +126,11 @@ class Outcome(NamedTuple):
 
 
 _OUTCOME_SIZE = len(Outcome._fields)
+
+
+def bare_outcome(code: int, token: int, floor: int) -> Outcome:
+    """Return an outcome whose other fields have their zero values."""
+    return Outcome(code, token, floor, 0, 0, 0, HoldEnd(0, 0), 0, None, "", Result(0, False, 0, ""), None)
 
 
 class Reply(NamedTuple):
@@ -136,11 +141,9 @@ class Reply(NamedTuple):
 
 
 def decode_reply(fields: Fields) -> Reply:
-    """Like decode, but faster if the outcome has all its fields."""
+    """Like decode, but faster."""
     request_id, log_index, clock, outcome = fields[:4]
-    if len(outcome) < _OUTCOME_SIZE:
-        return Reply(request_id, log_index, clock, decode(Outcome, outcome))
-    return tuple.__new__(Reply, (request_id, log_index, clock, tuple.__new__(Outcome, outcome[:_OUTCOME_SIZE])))
+    return tuple.__new__(Reply, (request_id, log_index, clock, Outcome._make(outcome[:_OUTCOME_SIZE])))
 
 
 class Failure(NamedTuple):
@@ -183,15 +186,15 @@ class Lock(NamedTuple):
     previous_hold: Fields
     holders: list[Fields] | None
     waiters: list[Fields] | None
-    limit_overridden: bool = False
-    previous_result: Sequence[Any] = ()
+    limit_overridden: bool
+    previous_result: Sequence[Any]
 
 
 class Liveness(NamedTuple):
-    state: int = 0
-    keepalive_age: int = 0
-    disconnected_for: int = 0
-    expires_in: int = 0
+    state: int
+    keepalive_age: int
+    disconnected_for: int
+    expires_in: int
 
 
 class Holder(NamedTuple):
@@ -207,17 +210,17 @@ class Holder(NamedTuple):
     end_reason: int
     value: bytes | None
     metadata: bytes | None
-    slots: list[int] | None = None
-    broken_by: str = ""
-    reason: str = ""
-    break_deadline: int = 0
-    account: str = ""
-    operator_account: str = ""
-    liveness: Sequence[int] = ()
-    retained: int = 0
-    is_key: bool = False
-    restored: bool = False
-    result: Sequence[Any] = ()
+    slots: list[int] | None
+    broken_by: str
+    reason: str
+    break_deadline: int
+    account: str
+    operator_account: str
+    liveness: Sequence[int]
+    retained: int
+    is_key: bool
+    restored: bool
+    result: Sequence[Any]
 
 
 class Waiter(NamedTuple):
@@ -230,10 +233,10 @@ class Waiter(NamedTuple):
     names: list[str] | None
     value: bytes | None
     metadata: bytes | None
-    priority: int = 0
-    slot_count: int = 0
-    account: str = ""
-    liveness: Sequence[int] = ()
+    priority: int
+    slot_count: int
+    account: str
+    liveness: Sequence[int]
 
 
 class ListReply(NamedTuple):
@@ -243,7 +246,7 @@ class ListReply(NamedTuple):
     age: int
     more: bool
     locks: list[Fields] | None
-    next: str = ""
+    next: str
 
 
 class Summary(NamedTuple):
@@ -272,11 +275,11 @@ class Revoked(NamedTuple):
     end_reason: int
     log_index: int
     clock: int
-    pending: bool = False
-    grace: int = 0
-    operator: str = ""
-    reason: str = ""
-    operator_account: str = ""
+    pending: bool
+    grace: int
+    operator: str
+    reason: str
+    operator_account: str
 
 
 class SessionEnded(NamedTuple):
@@ -328,5 +331,5 @@ class Changed(NamedTuple):
     reason: str
     break_deadline: int
     omitted: int
-    account: str = ""
-    operator_account: str = ""
+    account: str
+    operator_account: str

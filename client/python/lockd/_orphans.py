@@ -23,7 +23,7 @@ async def release_orphans(transport: Transport, session: Ref, request: Request, 
     granted after the lookup.
     """
     name = request.names[0]
-    # The last field selects the lease. Older nodes ignore it and return other holders too.
+    # The last field selects the lease.
     query = [False, name, wire.MAX_ENTRIES, 0, 0, [wire.NO_ID, 0], request.lease]
     reply = decode(LockReply, await transport.request(Call(wire.GET, lambda: query)))
     for holder in decode_list(Holder, decode(Lock, reply.lock).holders):

@@ -36,8 +36,7 @@ _descriptors: dict[int, SessionState] = {}  # the parked sockets
 async def close_on_disconnect(session: SessionState, grants: Iterable[Grant], abnormal: bool) -> None:
     """Make the death of the process release the grants and end the session.
 
-    If abnormal is true, unreleased holds without a block also count as interrupted. An older node
-    causes Unsupported.
+    If abnormal is true, unreleased holds without a block also count as interrupted.
     """
     releases = _final_releases(grants, abnormal)
     listed, omitted = releases[: wire.MAX_FINAL_RELEASES], releases[wire.MAX_FINAL_RELEASES :]

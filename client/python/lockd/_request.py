@@ -8,9 +8,8 @@ from dataclasses import dataclass, field
 from . import wire
 from ._durations import Duration
 from ._grant import Grant
-from ._messages import Outcome
 from ._nesting import Origin
-from .errors import Rejected, error_for_code, invalid
+from .errors import invalid
 from .wire import Fields
 
 _MAX_DURATION = 30 * 86400 * wire.SECOND  # of a wait, a lease, a delay or a minimum hold
@@ -95,11 +94,8 @@ class Request:
 
     def is_ordinary(self) -> bool:
         """Return whether one command does the whole job, with nothing to check or to clean up."""
-        if self.options or self.at_most:
-            return False
-        return bool(self.names) and not (
-            self.ancestors or self.lease_ttl or self.min_hold or self.candidate or self.count or self.priority
-        )
+        needs_more = self.ancestors or self.lease_ttl or self.min_hold or self.at_most or self.candidate
+        return bool(self.names) and not needs_more
 
     def may_overtake(self) -> bool:
         """Return whether the request may be sent before earlier releases are confirmed.
@@ -120,27 +116,3 @@ class Request:
             min_hold,
         ]  # fmt: skip
         return [*fields, self.options] if self.options else fields
-
-    def unsupported_option_error(self, outcome: Outcome) -> Rejected | None:
-        """Return an error if a node granted or queued the request but ignored an option.
-
-        The parent option is exempt, because it only enables deadlock detection and does not affect
-        the grant.
-        """
-        if outcome.slot is not None or outcome.code not in (wire.GRANTED, wire.REENTERED, wire.QUEUED):
-            return None
-        if self.count > 1:
-            return self.unsupported("count")
-        return self.unsupported("priority") if self.priority else None
-
-    def is_unnumbered(self, outcome: Outcome) -> bool:
-        """Return whether a grant of several slots has no slot number.
-
-        Either the hold has ended, or an older node has granted a single slot to an earlier attempt.
-        """
-        return self.count > 1 and outcome.code == wire.GRANTED and not outcome.slot
-
-    def unsupported(self, option: str) -> Rejected:
-        return error_for_code(
-            wire.UNSUPPORTED, f"{self.names[0]}: the node does not support {option} (upgrade the node)"
-        )

@@ -40,7 +40,7 @@ from ._threads import Future
 from ._transport import Call, Transport
 from ._warnings import Warnings
 from ._window import RequestWindow
-from .errors import Broken, Closed, Error, Lost, Unavailable, Unsupported
+from .errors import Broken, Closed, Error, Lost, Unavailable
 from .wire import Fields
 
 _Event = Union[KeepAliveResponse, WaitOver, Revoked, SessionEnded, Nominated, SuccessorReady]
@@ -57,8 +57,6 @@ _EVENTS: dict[int, type[_Event]] = {
 _WAITING_KEEPALIVE_INTERVAL = 0.5
 _MAX_RESPONSIVE_DELAY = wire.SECOND  # of a KeepAlive's response
 _ENDED_MESSAGE = "the cluster ended the session"
-_OPTIONS_UNSUPPORTED = "retry_failed and expect_every require cluster version 8 (upgrade all nodes)"
-_MIN_HOLD_UNSUPPORTED = "at_least requires cluster version 5 (upgrade all nodes to 0.3.0 or later)"
 
 
 class SessionState:
@@ -198,23 +196,14 @@ class SessionState:
         try:
             reply = await self._run(command, result)
             on_outcome(reply.outcome)
-            if unsupported := request.unsupported_option_error(reply.outcome):
-                raise unsupported
-            # The engine checks a lease, which can end without a revocation.
-            if request.is_unnumbered(reply.outcome) and not request.lease_ttl and not self._has_ended(reply.outcome):
-                raise request.unsupported("count")
         except asyncio.CancelledError:
             self.abandon(command)
             raise
-        except Error as error:
+        except Error:
             if command.attempts:
                 with contextlib.suppress(Error):
                     await self._background.run(self._cancel(command))
             self.pacer.acknowledge(command)
-            if request.options and isinstance(error, Unsupported):
-                raise Unsupported(error.code, f"{request.names[0]}: {_OPTIONS_UNSUPPORTED}") from error
-            if request.min_hold and isinstance(error, Unsupported):
-                raise Unsupported(error.code, f"{request.names[0]}: {_MIN_HOLD_UNSUPPORTED}") from error
             raise
         return self.accept(command, reply)
 
@@ -254,11 +243,6 @@ class SessionState:
     def keep_min_hold(self, grant: Grant) -> None:
         """Record that a caller has received the grant, so that no cleanup ends its minimum hold."""
         self._last_min_hold_token = max(self._last_min_hold_token, grant.token)
-
-    def _has_ended(self, outcome: Outcome) -> bool:
-        """Return whether a revocation has ended a hold before its grant arrived."""
-        grace = self._revocations.find(outcome.token, self.grants)
-        return grace is not None and not grace.remaining()
 
     def _accept_grant(self, request: Request, outcome: Outcome, sent: int) -> Grant:
         if request.lease_ttl:

@@ -214,14 +214,14 @@ def must_not_wait() -> bool:
     return bool(_local.started_by_lockd) and is_own_thread() and not _local.may_wait
 
 
-def is_alone(main_thread: int) -> bool:
-    """Return whether the application runs on nothing but the calling thread and main_thread.
+def other_threads_alive() -> bool:
+    """Return whether the application has a thread besides the calling one.
 
     The threading module omits threads that were started with _thread or by native code.
     """
     # Only the second dictionary has the threads without a Python frame. It requires Python 3.10.
-    threads = {*sys._current_frames(), *getattr(sys, "_current_exceptions", dict)()} - {get_ident(), main_thread}
-    return threads <= _own_thread_ids()
+    threads = {*sys._current_frames(), *getattr(sys, "_current_exceptions", dict)()} - {get_ident()}
+    return not threads <= _own_thread_ids()
 
 
 class _Marker:

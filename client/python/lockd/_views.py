@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Literal, NamedTuple, TypeVar
 
 from . import _messages, wire
@@ -58,7 +58,7 @@ class Liveness:
     Attributes:
         state: "connected" if keepalives arrive on time, "unresponsive" if they are overdue,
             "disconnected" if the connection was closed, or "lease" for a hold without a session. It
-            is "unknown" if the leader has no information, or if a node is too old to report it.
+            is "unknown" if the leader has no information.
         keepalive_age: The time since the last keepalive, or since a lease was granted or renewed.
         disconnected_for: The time since the connection was closed, or 0 if it is not closed.
         expires_in: The time until the hold expires if it is not renewed, or 0 if unknown.
@@ -68,34 +68,6 @@ class Liveness:
     keepalive_age: float
     disconnected_for: float
     expires_in: float
-
-
-class Origin:
-    """Describes where a hold or wait comes from. An attribute is empty if it is unknown.
-
-    The attributes of this class and its direct subclasses are not dataclass fields. They therefore
-    do not affect equality, hashing or dataclasses.astuple(), which released programs rely on.
-    """
-
-    program: str = ""  # name of the client's program, as reported by the client
-    account: str = ""  # authenticated identity of the client; empty without access rules
-    trace_id: str = ""  # hexadecimal ID of the trace in which the client made the request
-
-
-class _HolderDetails(Origin):
-    breaking: Broken | None = None  # set while an operator's break is pending
-    liveness: Liveness | None = None  # set if the call requested it
-    # The following attributes are not set by observe().
-    names: tuple[str, ...] = ()  # all locks of the hold
-    held_for: float = 0  # seconds since the grant
-    expires_in: float | None = None  # seconds until a lease, lock-delay or minimum hold ends
-    ended: EndReason | None = None  # set if only its lock-delay remains; only get() lists such holds
-    retained: EndReason | None = None  # set if only its minimum hold time remains
-    result: Result | None = None  # result of the work under a retained hold
-
-
-class _EventDetails(Origin):
-    by_account: str = ""  # authenticated identity of the operator who broke the hold
 
 
 class Metadata(NamedTuple):
@@ -113,11 +85,24 @@ class Metadata(NamedTuple):
 
 
 @dataclass(frozen=True)
-class Holder(_HolderDetails):
+class Holder:
     """The holder of a lock, or the leader of an election.
 
-    It also has the attributes program, account, trace_id, breaking, liveness, names, held_for,
-    expires_in, ended, retained and result.
+    Equality and hashing ignore the attributes from breaking onward, so two reads of the same hold
+    are equal. Those attributes are not set by observe().
+
+    Attributes:
+        program: The name of the client's program, as reported by the client.
+        account: The authenticated identity of the client. It is empty without access rules.
+        trace_id: The hexadecimal ID of the trace in which the client made the request, if any.
+        breaking: The break of an operator, while it is pending.
+        liveness: The client's liveness, if the call requested it.
+        names: All locks of the hold.
+        held_for: The seconds since the grant.
+        expires_in: The seconds until a lease, lock-delay or minimum hold ends.
+        ended: The end reason, if only the lock-delay remains. Only get() lists such holds.
+        retained: The end reason, if only the minimum hold time remains.
+        result: The result of the work under a retained hold.
     """
 
     token: int
@@ -126,6 +111,17 @@ class Holder(_HolderDetails):
     identity: str
     host: str
     pid: int
+    program: str = ""
+    account: str = ""
+    trace_id: str = ""
+    breaking: Broken | None = field(default=None, compare=False)
+    liveness: Liveness | None = field(default=None, compare=False)
+    names: tuple[str, ...] = field(default=(), compare=False)
+    held_for: float = field(default=0, compare=False)
+    expires_in: float | None = field(default=None, compare=False)
+    ended: EndReason | None = field(default=None, compare=False)
+    retained: EndReason | None = field(default=None, compare=False)
+    result: Result | None = field(default=None, compare=False)
 
 
 @dataclass(frozen=True)
@@ -142,7 +138,7 @@ class Waiter:
     mode: Mode
     value: bytes
     priority: int
-    count: int  # number of requested slots, or 0 if the node does not report it
+    count: int  # number of requested slots
     waiting_for: float
     expires_in: float | None  # time until the request times out, or None if it waits indefinitely
     liveness: Liveness | None  # set if the call requested it
@@ -176,13 +172,11 @@ class Summary:
 
 
 @dataclass(frozen=True)
-class Event(_EventDetails):
+class Event:
     """A change to a lock.
 
     A "resync" event invalidates all earlier events. It is followed by the current state, and a
     "current" event marks the end of that state.
-
-    An event also has the attributes program, account, trace_id and by_account.
     """
 
     kind: Kind
@@ -200,6 +194,10 @@ class Event(_EventDetails):
     reason: str = ""  # reason for a break or an abandoned wait
     slots: int = 0
     more: int = 0  # number of holders and waiters omitted from the state
+    program: str = ""  # this and the next two attributes are those of Holder
+    account: str = ""
+    trace_id: str = ""
+    by_account: str = ""  # authenticated identity of the operator who broke the hold
 
 
 def enum_name(names: tuple[T, ...], value: int) -> T:
@@ -218,12 +216,6 @@ def read_metadata(metadata: bytes | None) -> Metadata:
             trace = trace if isinstance(trace, bytes) and len(trace) == _TRACE_SIZE and any(trace[:16]) else b""
             return Metadata(identity, host, pid, trace, rest[0] if rest and isinstance(rest[0], str) else "")
     return Metadata()
-
-
-def with_details(view: T, **details: object) -> T:
-    """Set the attributes of a Holder or Event that are not dataclass fields. See Origin."""
-    vars(view).update(details)
-    return view
 
 
 def read_lock_info(fields: Fields, liveness: bool) -> LockInfo | None:
@@ -249,9 +241,14 @@ def find_leader(holders: list[Holder]) -> Holder | None:
 
 
 def _read_holder(holder: _messages.Holder, clock: int, liveness: bool) -> Holder:
-    client, mode = read_metadata(holder.metadata), enum_name(MODES, holder.mode)
-    return with_details(
-        Holder(holder.token, mode, holder.value or b"", client.identity, client.host, client.pid),
+    client = read_metadata(holder.metadata)
+    return Holder(
+        token=holder.token,
+        mode=enum_name(MODES, holder.mode),
+        value=holder.value or b"",
+        identity=client.identity,
+        host=client.host,
+        pid=client.pid,
         program=client.program,
         account=holder.account,
         trace_id=client.trace_id,

@@ -16,7 +16,7 @@ from ._engine import Engine
 from ._job import Job
 from ._log import log
 from ._messages import Changed, Failure, Ref, Resync, decode, decode_reply
-from ._views import END_REASONS, KINDS, MODES, Event, Holder, enum_name, read_metadata, with_details
+from ._views import END_REASONS, KINDS, MODES, Event, Holder, enum_name, read_metadata
 from ._worker import Worker
 from .errors import Closed, Error, Rejected, describe, error_for_code, invalid
 from .wire import Fields
@@ -86,7 +86,7 @@ class Cursor:
 
 def _decode_event(revision: str, changed: Changed) -> Event:
     client = read_metadata(changed.metadata)
-    event = Event(
+    return Event(
         kind=KINDS[changed.kind],
         revision=revision,
         name=changed.name,
@@ -102,9 +102,6 @@ def _decode_event(revision: str, changed: Changed) -> Event:
         reason=describe(changed.code) if changed.code else changed.reason,
         slots=changed.slots,
         more=changed.omitted,
-    )
-    return with_details(
-        event,
         program=client.program,
         account=changed.account,
         trace_id=client.trace_id,
@@ -126,8 +123,8 @@ class LeaderTracker:
         elif event.kind == "current":
             self._syncing = False
         elif event.kind in ("granted", "value") and event.mode == "exclusive":
-            leader = Holder(event.token, event.mode, event.value, event.identity, event.host, event.pid)
-            self._leader = with_details(leader, program=event.program, account=event.account, trace_id=event.trace_id)
+            client = event.identity, event.host, event.pid, event.program, event.account, event.trace_id
+            self._leader = Holder(event.token, event.mode, event.value, *client)
         elif event.kind == "ended" and self._leader and event.token == self._leader.token:
             self._leader = None
         state = (self._leader.token, self._leader.value) if self._leader else (0, b"")
@@ -179,20 +176,12 @@ class Feed(Generic[T]):
             await self._updated.wait()
 
     async def _run(self, dialer: Dialer) -> None:
-        unsupported_nodes: set[str] = set()
         while True:
             conn = await dialer.connect(for_watch=True)
             try:
                 await self._stream(conn)
             except Rejected as error:
-                # During a rolling upgrade, other nodes may already support watches.
-                if error.code == wire.UNSUPPORTED:
-                    if conn.address in unsupported_nodes and not self._started:
-                        raise error_for_code(
-                            error.code, "the nodes do not support watches (upgrade the cluster)"
-                        ) from None
-                    unsupported_nodes.add(conn.address)
-                elif error.code not in wire.RETRYABLE_CODES:
+                if error.code not in wire.RETRYABLE_CODES:
                     raise
             except CONNECTION_ERRORS as error:
                 log.info("watch disconnected from %s: %s", conn.address, error)

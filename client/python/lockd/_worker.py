@@ -198,14 +198,14 @@ class _Runner:
             with contextlib.suppress(RuntimeError):  # the loop is closed
                 self._loop.call_soon_threadsafe(action, context=contextvars.Context())
 
-    def prepare_exit(self, alone: Callable[[], bool]) -> Future[None]:
+    def prepare_exit(self) -> Future[None]:
         """Start Engine.prepare_exit, and return a future for its completion."""
         released: Future[None] = Future()
 
         async def release() -> None:
             try:
                 # Python sets this attribute after an uncaught exception, but hides the exit code.
-                await self.engine.prepare_exit(hasattr(sys, "last_value"), alone)
+                await self.engine.prepare_exit(hasattr(sys, "last_value"))
             finally:
                 finish(None)
 
@@ -281,27 +281,18 @@ def _is_interruption(error: object) -> bool:
 
 
 def _may_others_run() -> bool:
+    """Return whether another thread or greenlet may be running. Each can work under any lock."""
     if _green.current_greenlet() is not None:  # the main greenlet is alive too
         return True
-    return not _is_alone(_threads.get_ident()) or _green.other_greenlets_alive(_green.idle_greenlets())
+    return _threads.other_threads_alive() or _outbox.standby.busy or _green.other_greenlets_alive()
 
 
-def _is_alone(main_thread: int) -> bool:
-    """Return whether no other thread can be running. Any thread can work under any lock."""
-    return _threads.is_alone(main_thread) and not _outbox.standby.busy
-
-
-def _release_all(main_thread: int) -> None:
+def _release_all() -> None:
     """Complete the shutdowns in progress, and then prepare all clients for the exit."""
     for runner in list(_running):
         if runner.engine.draining:
             runner.drain.ignore(Caller())
             _threads.wait(runner._stopped, timeout=runner.drain.remaining())
-    is_only_thread, idle = bool(_running) and _is_alone(main_thread), _green.idle_greenlets()
-
-    def alone() -> bool:
-        return is_only_thread and not _green.other_greenlets_alive(idle)
-
     _threads.begin_exit()
     runners = list(_running)
     grants = [grant for runner in runners for grant in runner.engine.holds()]
@@ -312,15 +303,15 @@ def _release_all(main_thread: int) -> None:
 
     # An on_lost callback often interrupts or terminates its own process.
     with surviving_signals(is_only_loss) if any(map(Grant.is_running, grants)) else contextlib.nullcontext():
-        _prepare_exits(runners, alone)
+        _prepare_exits(runners)
         _wait_for_loss_callbacks(grants)
         _telemetry.flush_at_exit()
         _log.flush_at_exit()
 
 
-def _prepare_exits(runners: list[_Runner], alone: Callable[[], bool]) -> None:
+def _prepare_exits(runners: list[_Runner]) -> None:
     start = _clock.monotonic()
-    for runner, released in [(runner, runner.prepare_exit(alone)) for runner in runners]:
+    for runner, released in [(runner, runner.prepare_exit()) for runner in runners]:
         config = runner.engine.config
         if not _threads.wait(released, timeout=start + min(config.timeout, _EXIT_TIMEOUT) - _clock.monotonic()):
             endpoints = ", ".join(config.endpoints)

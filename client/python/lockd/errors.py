@@ -122,7 +122,7 @@ class InvalidType(Invalid, TypeError):
 
 
 class Unsupported(Rejected):
-    """The node or the cluster is too old for the request."""
+    """The node or the cluster does not support the request."""
 
 
 class Unauthenticated(Rejected):

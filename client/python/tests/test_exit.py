@@ -9,6 +9,7 @@ import sys
 import tempfile
 import textwrap
 import threading
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from unittest import mock
@@ -39,8 +40,6 @@ def interrupt_the_exit():
         os.kill(os.getpid(), signal.SIGTERM)
     threading._register_atexit(interrupt)
 """
-# A node rejects an unknown request as an older one rejects CloseOnDisconnect.
-OLD_NODE = "lockd.wire.CLOSE_ON_DISCONNECT = 0x3F\n"
 # Pauses in a destructor, after the interpreter has stopped its threads, until the input ends.
 LAST_DESTRUCTOR = """
 import posix  # eventlet patches os
@@ -56,14 +55,16 @@ THREADS = {
         threading.Thread(target=lambda: (client.lock(name), work()), daemon=True).start()
         started.wait()
     """,
-    "older": """
+    "earlier": """
         threading.Thread(target=work, daemon=True).start()
         client.lock(name)
     """,
     "low-level": """
-        client.lock(name)
-        _thread.start_new_thread(work, ())
-        started.wait()
+        with client:
+            client.lock(name)
+            _thread.start_new_thread(work, ())
+            started.wait()
+            sys.exit()
     """,
     "interrupted": """
         client.lock(name)
@@ -80,8 +81,11 @@ THREADS = {
     "log handler": """
         import logging
         logging.getLogger("lockd").addFilter(lambda _: client.lock(name) and work())
-        lockd._log.log.warning("call the filter")
-        started.wait()
+        lockd._engine._MAX_BLOCK_WAIT = 0
+        with client:
+            lockd._log.log.warning("call the filter")
+            started.wait()
+            sys.exit()
     """,
     "with": """
         with client:
@@ -140,11 +144,14 @@ class ProgramTest(ClientTest):
         self.assertEqual(process.returncode, status, output)
         return output
 
-    def assert_freed_at_death(self, source: str, before_import: str = "") -> None:
+    def assert_freed_at_death(
+        self, source: str, before_import: str = "", before_death: Callable[[], None] = lambda: None
+    ) -> None:
         process = self.start_program(LAST_DESTRUCTOR + textwrap.dedent(source), before_import=before_import)
         assert process.stdout
         self.assertEqual(process.stdout.readline(), "finalizing\n")
         self.assert_kept()
+        before_death()
         self.assertEqual((process.communicate(timeout=TIMEOUT)[0], process.returncode), ("", 0))
         self.wait_until_free()
 
@@ -197,7 +204,6 @@ class ExitTest(ProgramTest):
         source = textwrap.dedent(source) + 'os.posix_spawnp("true", ["true"], {})'
         for kind in "blocking", "task":
             self.assertEqual((self.run_program(source, kind), self.previous_outcome()), ("stopped\n", "interrupted"))
-        self.assertEqual(self.run_program(OLD_NODE + source, "blocking"), "")
 
     def test_callback_signals_end_the_exit_only_after_a_real_loss(self) -> None:
         source = """
@@ -260,14 +266,6 @@ class ExitTest(ProgramTest):
         self.wait_until_free()
         self.assertRaises(lockd.NotAcquired, self.other.lock, self.name, wait=0)
 
-    def test_old_node_frees_only_the_locks_of_a_single_thread(self) -> None:
-        self.run_program(OLD_NODE + 'client.lock(name, delay=60); client.lock(name + "/plain")')
-        self.assertEqual(self.held("", "/plain"), [True, False])
-        for kind in "low-level", "log handler":
-            self.name += "/next"
-            self.assertEqual(self.run_program(OLD_NODE + WORK + textwrap.dedent(THREADS[kind])), "")
-            self.assert_kept()
-
     def test_interrupted_client_of_a_single_thread_releases_at_once(self) -> None:
         self.run_program("""
             try:
@@ -322,16 +320,17 @@ class ExitTest(ProgramTest):
                 self.name = f"{prefix}/{kind}"
                 self.assert_freed_at_death(WORK + textwrap.dedent(source))
 
-    def test_waits_are_canceled_although_an_old_node_keeps_the_locks(self) -> None:
+    def test_waits_are_canceled_before_the_locks_are_freed(self) -> None:
         self.client.lock(self.name + "/busy")
-        output = self.run_program(f"""
-            {OLD_NODE}
+        self.assert_freed_at_death(
+            """
             client.lock(name)
             threading.Thread(target=client.lock, args=[name + "/busy"], daemon=True).start()
             while not client.get(name + "/busy").waiters:
                 time.sleep(0.005)
-        """)
-        self.assertEqual((output, self.held(), count_waiters(self.name + "/busy")), ("", [True], 0))
+        """,
+            before_death=lambda: self.assertEqual(count_waiters(self.name + "/busy"), 0),
+        )
 
     def test_lock_is_kept_for_a_leader_that_has_not_finished_yielding(self) -> None:
         self.assert_freed_at_death("""

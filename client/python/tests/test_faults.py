@@ -84,7 +84,7 @@ class FaultsTest(ClientTest):
             dialer._handle_welcome(conn, [1, cluster, incarnation, 1, 0, 0, [], leader, []])
 
         welcome(b"a" * 16, wire.NO_ID, 1)  # the node has not received the incarnation yet
-        dialer.update(next(iter(dialer.connections)), 1, [[1, "n1", "live:7400"]])
+        dialer.update(next(iter(dialer.connections)), 1, [[1, "n1", "live:7400", True]])
         welcome(b"a" * 16, b"i" * 16, 0)
         self.assertIn("live:7400", dialer.addresses())
         self.assertEqual(len(dialer.connections), 2)

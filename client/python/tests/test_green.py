@@ -25,6 +25,15 @@ def leave():
 client.lock(name)
 green.spawn(leave).join()
 """
+SINGLE_GREENLET_PROGRAM = """
+green.sleep(0)
+try:
+    with client:
+        client.lock(name)
+        sys.exit()
+except SystemExit:
+    print(lockd.Client(timeout=60).holders(name))
+"""
 WAIT_PROGRAM = """
 green.spawn(lockd.run_once(name, at_least=600)(lambda: lockd.current_lock().on_lost(print)))
 client.lock(name + "/held")
@@ -52,21 +61,13 @@ class GreenExitTest(test_exit.ProgramTest):
     def test_interrupted_client_keeps_the_lock_of_the_main_greenlet(self) -> None:
         self.assert_freed_at_death(MAIN_GREENLET_PROGRAM, before_import=PATCHES["gevent"])
 
-    def test_old_node_keeps_the_locks_of_greenlets(self) -> None:
-        self.assertEqual(self.run_program(test_exit.OLD_NODE + PROGRAM, before_import=PATCHES["gevent"]), "")
-        self.assert_kept()
+    def test_interrupted_client_keeps_the_locks_of_greenlets(self) -> None:
+        self.assert_freed_at_death(PROGRAM + "with client: sys.exit()", before_import=PATCHES["gevent"])
 
-    def test_old_node_frees_the_locks_if_no_greenlet_is_alive(self) -> None:
+    def test_interrupted_client_releases_at_once_if_no_greenlet_is_alive(self) -> None:
         for library, patch in PATCHES.items():
             with self.subTest(library):
-                self.assertEqual(self.run_program(test_exit.OLD_NODE + "client.lock(name)", before_import=patch), "")
-                self.assertEqual(self.held(), [False])
-
-    def test_interrupted_client_on_an_old_node_keeps_its_locks_only_for_greenlets(self) -> None:
-        for program, held in ("green.sleep(0); client.lock(name)", False), (PROGRAM, True):
-            source = f"{test_exit.OLD_NODE}{program}\nwith client: sys.exit()"
-            self.run_program(source, before_import=PATCHES["gevent"])
-            self.assertEqual(self.held(), [held])
+                self.assertEqual(self.run_program(SINGLE_GREENLET_PROGRAM, before_import=patch), "[]\n")
 
     def test_blocked_log_handler_neither_prevents_the_exit_nor_keeps_a_lock(self) -> None:
         for library, patch in PATCHES.items():

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import copy
-import dataclasses
 import os
 import pickle
 import socket
@@ -15,7 +14,7 @@ from unittest import mock
 
 import lockd
 from lockd import _identity, wire
-from lockd._views import Metadata, read_lock_info, read_metadata
+from lockd._views import Metadata, read_metadata
 from tests.support import TIMEOUT, ClientTest, read_holder
 
 PRINT_PROGRAM = "import lockd._identity as i; print(i.default_program())"
@@ -106,14 +105,13 @@ class IdentityTest(ClientTest):
 
 
 class DetailsTest(ClientTest):
-    def test_details_do_not_affect_equality_or_tuples(self) -> None:
+    def test_reads_of_the_same_hold_are_equal(self) -> None:
         with self.other.watch(self.name) as events:
             self.client.lock(self.name)
             event = next(events)
         (holder,) = self.other.holders(self.name, liveness=True)
-        token, mode, value, identity, host, pid = dataclasses.astuple(holder)
-        self.assertEqual({holder}, {lockd.Holder(token, mode, value, identity, host, pid)})
-        self.assertEqual(event, lockd.Event(*dataclasses.astuple(event)))
+        with self.other.observe(self.name) as leaders:
+            self.assertEqual({self.other.leader(self.name), next(leaders)}, {holder})
         self.assertEqual((holder.program, event.program), ("unittest", "unittest"))
         self.assertEqual(vars(pickle.loads(pickle.dumps(holder))), vars(holder))
 
@@ -139,16 +137,6 @@ class DetailsTest(ClientTest):
                 self.assertEqual(error.holder, identity)
                 self.assertEqual(error.text, rf'{self.name}: {prefix}held by "web \"é\"\\\n\x1b\u202e"')
         self.assertIsNone(lockd.NotAcquired(5).holder)
-
-    def test_lock_from_an_old_node(self) -> None:
-        holder = [7, [wire.NO_ID, 0], 0, 1, 0, 1, ["a"], wire.NO_ID, 0, 0, None, wire.pack(["me", "web", 1, None])]
-        waiter = [[wire.NO_ID, 3], 1, 0, 1, 0, wire.FOREVER, ["a"], None, None]
-        info = read_lock_info([1, 1, 0, 0, True, ["a", 0, 1, 1, 7, 7, [0, 0], [holder], [waiter]]], liveness=True)
-        assert info
-        self.assertEqual([(w.priority, w.count, w.account) for w in info.waiters], [(0, 0, "")])
-        (got,) = info.holders
-        self.assertEqual((got.identity, got.program, got.account, got.trace_id, got.breaking), ("me", "", "", "", None))
-        self.assertEqual(got.liveness, lockd.Liveness("unknown", 0, 0, 0))
 
     def test_malformed_metadata(self) -> None:
         for trace, program in ((b"short", 7), (bytes(25), None), ("text", [])):

@@ -59,12 +59,6 @@ class MinHoldTest(ClientTest):
         wait_until(grant.error)
         self.assertTrue(self.other.lock(self.name, wait=30).held)
 
-    def test_old_node(self) -> None:
-        unknown_type = mock.patch.object(wire, "ACQUIRE_MIN_HOLD", 0x3F)
-        with unknown_type, self.assertRaisesRegex(lockd.Unsupported, "at_least requires cluster version 5"):
-            self.client.lock(self.name, at_least=600)
-        self.assertTrue(self.client.lock(self.name, wait=0).held)
-
     def test_invalid_values(self) -> None:
         for at_least in 0, -1, "31d", True:
             with self.assertRaisesRegex(lockd.Invalid, "at_least"):

@@ -49,7 +49,7 @@ class OperatorTest(ClientTest):
         self.assertEqual([lock.name for lock in self.client.list(self.name, after=names[2])], names[3:])
 
     def test_list_continues_after_a_page_of_hidden_locks(self) -> None:
-        pages = [[1, 1, 0, 0, True, None, "hidden"], [2, 1, 0, 0, False, [["visible", 0, 1, 0, 7]]]]
+        pages = [[1, 1, 0, 0, True, None, "hidden"], [2, 1, 0, 0, False, [["visible", 0, 1, 0, 7]], ""]]
         with mock.patch.object(Engine, "read", side_effect=pages) as read:
             self.assertEqual(list(self.client.list()), [lockd.Summary("visible", 0, 1, 0, 7)])
         self.assertEqual(read.call_args.args[1][2], "hidden")

@@ -27,13 +27,13 @@ class ShortLeaseTest(ClientTest):
             lease.release(after="soon")
         self.assert_unavailable()
 
-    def test_end_of_block_does_not_release_on_an_old_node(self) -> None:
+    def test_end_of_block_does_not_release_after_a_rejected_delay(self) -> None:
         unknown_type = mock.patch.object(wire, "RELEASE_LEASE_AFTER", 0x3F)
         with unknown_type, self.assertRaises(lockd.Unsupported), self.client.lease(self.name, ttl="1h") as lease:
             lease.release(after=600)
         self.assert_unavailable()
 
-    def test_end_of_async_block_does_not_release_on_an_old_node(self) -> None:
+    def test_end_of_async_block_does_not_release_after_a_rejected_delay(self) -> None:
         async def run() -> None:
             async with lockd.AsyncClient() as client, client.lease(self.name, ttl="1h") as lease:
                 await lease.release(after=600)
@@ -57,7 +57,7 @@ class ShortLeaseTest(ClientTest):
             lease.release()
         self.assert_unavailable()
 
-    def test_zero_delay_works_on_an_old_node(self) -> None:
+    def test_zero_delay_is_a_plain_release(self) -> None:
         with mock.patch.object(wire, "RELEASE_LEASE_AFTER", 0x3F):
             self.client.lease(self.name, ttl="1h").release(after=0)
         self.assertTrue(self.other.lock(self.name, wait=0).held)

@@ -12,7 +12,6 @@ from typing import Any
 from unittest import mock
 
 import lockd
-from lockd import wire
 from lockd._pacer import Pacer
 from tests.support import TIMEOUT, ClientTest, count_waiters, simulate_suspend, wait_until
 
@@ -110,10 +109,6 @@ sys.stdin.read()
             self.assertEqual(process.stdout.readline(), "the process is exiting\n")
             holder.release(outcome="failed")
             self.assertEqual(process.stdout.read(), "ran\n")
-
-    def test_old_node(self) -> None:
-        with mock.patch.object(wire, "ACQUIRE_OPTIONS", 0x3F):
-            self.assertRaisesRegex(lockd.Unsupported, "cluster version 8", self.once())
 
     def test_invalid_options_are_rejected_before_the_first_call(self) -> None:
         cases: dict[str, dict[str, Any]] = {

@@ -347,7 +347,6 @@ class ProcessTest(IsolatedTest):
 
     def test_failed_start(self) -> None:
         for script, message in {
-            "#!/bin/sh\necho 'unknown flag --stop-at-eof' >&2; exit 2": r"0\.4\.0 or later.*\n.*\nunknown flag",
             "#!/bin/sh\necho 'out of memory' >&2; exit 3": r"exited with status 3\n.*\nout of memory",
             "not a program": "start .*lockd: .*Exec format error",
         }.items():

@@ -72,8 +72,6 @@ class Process:
             if wire.now() > deadline:
                 raise self._start_error(f"the node was not ready within {_START_TIMEOUT} s")
             _threads.wait(_threads.Future(), timeout=_POLL_INTERVAL)  # tests often replace time.sleep
-        if "stop-at-eof" in self._read_log():
-            raise self._start_error(f"lockd.testing requires lockd 0.4.0 or later; {_INSTALL_ADVICE}")
         raise self._start_error(f"the node exited with status {self._popen.returncode}")
 
     def stop(self) -> None:
