@@ -33,7 +33,7 @@ func TestPython(t *testing.T) {
 	t.Parallel()
 	for _, module := range []string{
 		"examples", "exit", "small", "async", "blocking", "short_leases", "faults", "settings",
-		"imports", "identity", "min_hold", "handover", "operator", "arguments", "compatibility", "run_once", "guard",
+		"imports", "identity", "min_hold", "handover", "operator", "arguments", "run_once", "guard",
 		"isolation", "parents", "references", "blocks", "loss", "results", "background", "overload", "shutdown",
 		"lead", "hangs", "refused", "time_limit", "standby",
 	} {

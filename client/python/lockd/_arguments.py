@@ -9,13 +9,10 @@ from numbers import Real
 from typing import cast
 
 from ._durations import SECOND, Duration, nanoseconds
-from ._log import warn_once
 from .errors import invalid, wrong_type
 
 MAX_NAME_SIZE = 512
 _MAX_VALUE_SIZE = 1 << 16
-TRUE_TEXT = ("1", "t", "true", "y", "yes", "on")
-FALSE_TEXT = ("0", "f", "false", "n", "no", "off")
 
 
 def text(what: str, value: object, max_size: int | None = None) -> str:
@@ -65,26 +62,11 @@ def fencing_token(token: object) -> int:
     return integer("token", token, 0, 2**64 - 1)
 
 
-def flag(what: str, value: object) -> bool:
-    """Return a bool. Values such as "false" are rejected, because Python considers them true."""
-    if not value:
-        return False
-    if value == 1 or (isinstance(value, str) and value.lower() in TRUE_TEXT):
-        return True
-    raise wrong_type(f"invalid {what} {reprlib.repr(value)}: expected True or False")
-
-
-def lenient_flag(what: str, value: object, advice: str) -> bool:
-    """Like flag, for the arguments to which version 0.2.0 allowed any object as a condition.
-
-    A number or text that may stand for another option is accepted with a warning.
-    """
-    if not value or not isinstance(value, (str, Real)):
+def flag(what: str, value: object, advice: str = "") -> bool:
+    """Return a bool, or False for None. Python would consider a value such as "false" true."""
+    if value is None or isinstance(value, bool):
         return bool(value)
-    if value == 1 or (isinstance(value, str) and value.strip().lower() in TRUE_TEXT + FALSE_TEXT):
-        return flag(what, value.strip() if isinstance(value, str) else value)
-    warn_once(f"treating {what}={reprlib.repr(value)} as True ({advice})")
-    return True
+    raise wrong_type(f"invalid {what} {reprlib.repr(value)}: expected True or False{advice and f' ({advice})'}")
 
 
 def timeout_seconds(timeout: Duration) -> float:

@@ -21,7 +21,8 @@ from ._listing import Pages
 from ._lock_jobs import AcquireJob
 from ._loop import call_when_done, wait_for_future
 from ._nesting import campaigning
-from ._options import CampaignOptions, LockOptions, build_request, campaign_options, read_lease_ttl
+from ._options import CampaignOptions, LockOptions, build_request, campaign_options
+from ._request import lease_nanoseconds
 from ._result import Outcome
 from ._tasks import YieldOnError
 from ._threads import Future, stop_task_if_exiting
@@ -139,8 +140,7 @@ class AsyncLock(BaseLock):
 
         If the lock is already lost, the callback is scheduled immediately. It may be asynchronous.
         """
-        if not check_callback("callback", callback):
-            return
+        check_callback("callback", callback)
         notify = with_error_parameter(callback)
         if lost := self.lost:
             asyncio.get_running_loop().call_soon(run_in_current_loop, notify, lost, context=callback_context())
@@ -170,7 +170,8 @@ class AsyncLock(BaseLock):
 
         The callback runs at the start of the grace period, so the holder can finish its work.
         """
-        if check_callback("callback", callback) and not self._grant.inherited:
+        check_callback("callback", callback)
+        if not self._grant.inherited:
             breaking, notify = self._grant.breaking, with_error_parameter(callback)
             self._call_when_done(breaking, lambda: run_in_current_loop(notify, breaking.result()))
 
@@ -314,7 +315,7 @@ class AsyncClient(BaseClient):
         """
 
         async def acquire() -> AsyncLeasedLock:
-            return await self._acquire(AsyncLeasedLock, names, options, read_lease_ttl(ttl))
+            return await self._acquire(AsyncLeasedLock, names, options, lease_nanoseconds(ttl))
 
         return PendingLock(acquire())
 

@@ -184,7 +184,7 @@ class BaseClient:
             _arguments.lock_name(name),
             prefix=_arguments.flag("prefix", prefix),
             current=_arguments.flag("current", current),
-            after=after and _arguments.text("after", after),
+            after=None if after is None else _arguments.text("after", after),
         )
         return Feed(self._worker, cursor, lambda event: [event])
 

@@ -21,7 +21,8 @@ from ._job import flush_telemetry
 from ._listing import Pages
 from ._lock_jobs import AcquireJob
 from ._nesting import campaigning
-from ._options import CampaignOptions, LockOptions, build_request, campaign_options, read_lease_ttl
+from ._options import CampaignOptions, LockOptions, build_request, campaign_options
+from ._request import lease_nanoseconds
 from ._result import Outcome
 from ._views import Event, Holder, LockInfo, Summary, TokenCheck, Waiter, find_leader
 from ._watch import Feed
@@ -117,8 +118,7 @@ class Lock(BaseLock):
         - While a finalizer blocks one of the client's threads, or a greenlet blocks its hub.
         - If no thread can be started, because callbacks then run one at a time.
         """
-        if not check_callback("callback", callback):
-            return
+        check_callback("callback", callback)
         notify = with_error_parameter(callback)
 
         def on_end(_: object) -> None:
@@ -136,7 +136,8 @@ class Lock(BaseLock):
 
         The callback runs at the start of the grace period, so the holder can finish its work.
         """
-        if check_callback("callback", callback) and not self._grant.inherited:
+        check_callback("callback", callback)
+        if not self._grant.inherited:
             notify = with_error_parameter(callback)
             self._grant.breaking.add_done_callback(Foreign(lambda done: run_in_thread(notify, done.result())))
             self._keep_hub_running()
@@ -300,7 +301,7 @@ class Client(BaseClient):
 
         The options are the same as for lock().
         """
-        return self._acquire(LeasedLock, names, options, read_lease_ttl(ttl))
+        return self._acquire(LeasedLock, names, options, lease_nanoseconds(ttl))
 
     def renew_lease(self, ref: str, ttl: Duration) -> LeasedLock:
         """Renew the lease identified by ref and return it.

@@ -11,7 +11,7 @@ from typing import Any
 
 from . import _outbox, _threads
 from ._body import callback_context
-from ._log import log, warn_once
+from ._log import log
 from ._request import NominationHandler, ready_at_once
 from .errors import wrong_type
 
@@ -54,14 +54,9 @@ def start_callback(callback: Callable[..., object], *arguments: object) -> None:
         _outbox.standby.submit(run)
 
 
-def check_callback(what: str, callback: object) -> bool:
-    """Raise InvalidType unless callback is a function or None, and return whether it is set."""
-    if callback is None or callable(callback):
-        return callback is not None
-    if what == "callback" and not callback:  # version 0.2.0 accepted on_lost(enabled and stop)
-        warn_once(f"ignoring a callback of type {type(callback).__name__} (pass a function or None)")
-        return False
-    raise wrong_type(f"{what} must be a function, not {type(callback).__name__}")
+def check_callback(what: str, callback: object) -> None:
+    if not callable(callback):
+        raise wrong_type(f"{what} must be a function, not {type(callback).__name__}")
 
 
 def with_error_parameter(callback: Callable[..., object]) -> Callable[[Any], object]:

@@ -10,12 +10,11 @@ from dataclasses import dataclass, field
 
 from . import wire
 from ._identity import default_identity, default_program, host_name
-from ._log import warn_once
 from ._prefer import Preference
 from ._security import Security, getenv
 from .errors import invalid
 
-_ENDPOINT = re.compile(r"(?:\[(?P<ipv6>[^\s\]]+)\]|(?P<host>[^\s/\[\]]+?))(?::(?P<port>[0-9]{1,5}))?")
+_ENDPOINT = re.compile(r"(?:\[(?P<ipv6>[^\s\]]+)\]|(?P<host>[^\s:/\[\]]+))(?::(?P<port>[0-9]{1,5}))?")
 _URL = re.compile(r"(?P<scheme>lockd|tcp|http|tls|https)://(?P<address>.*?)/*", re.IGNORECASE)
 _DEFAULT_PORT = 7400
 
@@ -56,24 +55,21 @@ def parse_endpoint(endpoint: str) -> tuple[str, int]:
     if "@" in endpoint:  # the error omits the text, which may contain a password
         raise invalid("invalid endpoint: expected HOST:PORT without a user name or password")
     url = _URL.fullmatch(endpoint)
-    match = _ENDPOINT.fullmatch(url["address"] if url else endpoint)
-    if match and (match["host"] or "").count(":") != 1:
+    address = url["address"] if url else endpoint
+    if match := _ENDPOINT.fullmatch(address):
         port = int(match["port"] or _DEFAULT_PORT)
         if 0 < port < 1 << 16:
             return match["ipv6"] or match["host"], port
-    if hint := _bracket_hint(endpoint):
-        raise invalid(f"invalid endpoint {endpoint!r}: {hint}")
-    raise invalid(f"invalid endpoint {endpoint!r}: expected HOST:PORT, such as 127.0.0.1:7400 or [::1]:7400")
+    raise invalid(f"invalid endpoint {endpoint!r}: {_endpoint_advice(address)}")
 
 
-def _bracket_hint(endpoint: str) -> str | None:
-    """Return advice if the endpoint has an IPv6 address without brackets."""
-    url = _URL.fullmatch(endpoint)
-    address = url["address"] if url else endpoint
+def _endpoint_advice(address: str) -> str:
     host, _, port = address.rpartition(":")
     if port.isdecimal() and _is_ipv6(host):
         return f"use brackets, as in [{host}]:{port}"
-    return f"use brackets, as in [{address}]:{_DEFAULT_PORT}" if _is_ipv6(address) else None
+    if _is_ipv6(address):
+        return f"use brackets, as in [{address}]:{_DEFAULT_PORT}"
+    return "expected HOST:PORT, such as 127.0.0.1:7400 or [::1]:7400"
 
 
 def _is_ipv6(host: str) -> bool:
@@ -95,13 +91,6 @@ def read_endpoints(value: str | Iterable[str] | None) -> list[str]:
     endpoints = (value if isinstance(value, str) else ",".join(value)).replace(",", " ").split()
     if not endpoints:
         raise invalid("no endpoints: specify the client address of at least one node")
-    # Version 0.2.0 took USER@HOST for an unknown host name, and connected to the other endpoints.
-    usable = [endpoint for endpoint in endpoints if not re.fullmatch(r"[^:/]*@[^:/]*(:[0-9]+)?", endpoint)]
-    if usable and usable != endpoints:
-        warn_once("ignoring an endpoint with a user name (expected HOST:PORT)")
-        endpoints = usable
     for endpoint in endpoints:
-        host, port = parse_endpoint(endpoint)
-        if hint := _bracket_hint(endpoint):
-            warn_once(f"the IPv6 endpoint {endpoint!r} is read as host {host!r} and port {port}; {hint}")
+        parse_endpoint(endpoint)
     return endpoints

@@ -11,7 +11,6 @@ from numbers import Real
 from typing import Union, cast
 
 from ._clock import SECOND as SECOND
-from ._log import warn_once
 from .errors import invalid, wrong_type
 
 Duration = Union[float, timedelta, str]
@@ -32,7 +31,6 @@ _UNITS = {
     }.items()
     for spelling in spellings.split()
 }
-_TRUE_IS_A_SECOND = ("ttl", "grace", "delay", "timeout")  # as in version 0.2.0
 _NUMBER = r"[0-9]{1,19}(?:\.[0-9]{0,19})?|\.[0-9]{1,19}"
 _TERM = re.compile(rf"({_NUMBER}) *([^0-9. ]+) *")
 _EXPECTED = 'expected seconds, a timedelta, or text such as "500ms", "5s", "1h30m" or "1d"'
@@ -47,9 +45,6 @@ def nanoseconds(what: str, seconds: Duration) -> int:
         duration = _parse(what, value)
     elif isinstance(value, timedelta):
         duration = value // timedelta(microseconds=1) * 1000
-    elif value is True and what in _TRUE_IS_A_SECOND:
-        warn_once(f"treating {what}=True as 1 second ({_EXPECTED})")
-        duration = SECOND
     elif isinstance(value, (Real, Decimal)) and seconds is not True:  # False is an unambiguous 0
         duration = _scale(value)
     else:
@@ -84,6 +79,5 @@ def _parse(what: str, text: str) -> int:
     while (term := _TERM.match(terms, position)) and term[2] in _UNITS:
         total, position = total + Fraction(term[1]) * _UNITS[term[2]], term.end()
     if not terms or position < len(terms):
-        # Either class of error can be caught, because all text used to raise TypeError.
-        raise wrong_type(f"invalid {what} {reprlib.repr(text)}: {_EXPECTED}")
+        raise invalid(f"invalid {what} {reprlib.repr(text)}: {_EXPECTED}")
     return int(total)

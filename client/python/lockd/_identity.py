@@ -8,8 +8,7 @@ import socket
 import sys
 
 from . import _arguments
-from ._log import warn_once
-from .errors import Invalid
+from .errors import invalid
 
 _IDENTITY_VARIABLE = "LOCKD_IDENTITY"
 _MAX_IDENTITY_SIZE, _MAX_HOST_SIZE, _MAX_PROGRAM_SIZE = 1024, 256, 256
@@ -21,23 +20,19 @@ _suffixes: dict[int, str] = {}
 
 def read_identity(value: str | None) -> str | None:
     """Return the validated argument or LOCKD_IDENTITY, or None if both are empty."""
-    if value:
+    if value is not None and value != "":
         return _arguments.text("identity", value, _MAX_IDENTITY_SIZE)
-    # Version 0.2.0 did not read the variable, so an invalid value must not stop a program.
-    try:
-        value = _arguments.text(_IDENTITY_VARIABLE, os.environ.get(_IDENTITY_VARIABLE, ""), _MAX_IDENTITY_SIZE)
-    except Invalid as error:
-        warn_once(f"using the default identity, because {error.text}")
-        return None
+    value = _arguments.text(_IDENTITY_VARIABLE, os.environ.get(_IDENTITY_VARIABLE, "").strip(), _MAX_IDENTITY_SIZE)
     if re.search(r"[\x00-\x1f\x7f-\x9f]", value):
-        warn_once(f"using the default identity, because {_IDENTITY_VARIABLE} {value!r} contains a control character")
-        return None
+        raise invalid(f"invalid {_IDENTITY_VARIABLE} {value!r}: remove the control character")
     return value or None
 
 
 def read_program(value: str | None) -> str | None:
     """Return the validated argument, or None if it is empty."""
-    return _arguments.text("program", value, _MAX_PROGRAM_SIZE) if value else None
+    if value is None:
+        return None
+    return _arguments.text("program", value, _MAX_PROGRAM_SIZE) or None
 
 
 def host_name() -> str:

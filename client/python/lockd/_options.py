@@ -9,15 +9,7 @@ from typing import TypedDict
 from . import _arguments, _nesting, wire
 from ._base_lock import BaseLock
 from ._durations import Duration
-from ._log import warn_once
-from ._request import (
-    NominationHandler,
-    Request,
-    lease_nanoseconds,
-    min_hold_nanoseconds,
-    ready_at_once,
-    wait_nanoseconds,
-)
+from ._request import NominationHandler, Request, min_hold_nanoseconds, ready_at_once, wait_nanoseconds
 from .errors import invalid, wrong_type
 
 _MAX_NAMES, _MAX_PRIORITY, _MAX_SLOTS, _MAX_COUNT = 64, 100, 1 << 20, 1000
@@ -124,7 +116,7 @@ def build_request(
 
 def _apply_other_options(request: Request, options: LockOptions) -> None:
     _check_option_names(options)
-    shared = _arguments.lenient_flag("shared", options.get("shared"), "to limit the number of holders, use slots")
+    shared = _arguments.flag("shared", options.get("shared"), "to limit the number of holders, use slots")
     reentrant = _arguments.flag("reentrant", options.get("reentrant"))
     min_hold, parent = min_hold_nanoseconds(options.get("at_least")), options.get("parent")
     slots = _arguments.integer("slots", options["slots"], 1, _MAX_SLOTS) if "slots" in options else 0
@@ -137,7 +129,7 @@ def _apply_other_options(request: Request, options: LockOptions) -> None:
         raise invalid("reentrant requires parent (the enclosing lock, or None)")
     if min_hold and request.lease_ttl:
         raise invalid("at_least does not apply to a lease")
-    if parent and not isinstance(parent, BaseLock):
+    if parent is not None and not isinstance(parent, BaseLock):
         raise wrong_type(f"parent must be a held lock or None, not {type(parent).__name__}")
     if parent:
         parent.check()
@@ -187,14 +179,6 @@ def campaign_options(
     if at_most is not None:
         options["at_most"] = at_most
     return options
-
-
-def read_lease_ttl(ttl: Duration | None) -> int:
-    """Convert the ttl of lease() to nanoseconds. As in version 0.2.0, None selects a lock."""
-    if ttl is None:
-        warn_once("lease() with ttl=None acquires an ordinary lock, which ends with the client (use lock() or a ttl)")
-        return 0
-    return lease_nanoseconds(ttl)
 
 
 def _read_timeout(timeout: Duration | None) -> float | None:

@@ -15,13 +15,15 @@ from pathlib import Path
 from typing import Generic, NamedTuple, Optional, TypeVar, Union, cast
 
 from . import _arguments, _clock
-from ._log import log, warn_once
+from ._log import log
 from .errors import Invalid, invalid, wrong_type
 
 T = TypeVar("T")
 FilePath = Union[str, "os.PathLike[str]"]
 Secrets = tuple[Optional[ssl.SSLContext], Optional[bytes]]  # the TLS context and the credential
 
+_TRUE_TEXT = ("1", "t", "true", "y", "yes", "on")
+_FALSE_TEXT = ("0", "f", "false", "n", "no", "off")
 _MAX_CREDENTIAL_SIZE = 8192
 # For this many seconds after a file changes, it may be incomplete or ahead of the nodes.
 _SETTLING_TIME = 5
@@ -119,8 +121,10 @@ class Security:
         if tls_required and tls is False:
             raise invalid("tls=False cannot be combined with a tls:// or https:// endpoint")
         self._certificate: _File | None = None
-        self._tls = self._read_tls(True if tls_required and not tls else tls, ca_file, cert_file, key_file)
-        self.server_name = _read_server_name(server_name, uses_tls=self._tls.value.context is not None)
+        self._tls = self._read_tls(True if tls_required and tls is None else tls, ca_file, cert_file, key_file)
+        if server_name is not None:
+            server_name = _arguments.text("server_name", server_name)
+        self.server_name = server_name or getenv("LOCKD_SERVER_NAME")
         self._credential = _read_credential(credential, credential_file)
 
     @property
@@ -158,51 +162,27 @@ class Security:
     ) -> _Reloading[_TLS]:
         # isinstance would not recognize a context that was created before gevent patched ssl.
         context = cast(ssl.SSLContext, tls) if hasattr(tls, "wrap_bio") else None
-        enabled = not context and _read_tls_flag(tls)
+        enabled = not context and _arguments.flag("tls", tls, "for a CA certificate, use ca_file")
         if context or tls is False:
             if ca_file or cert_file or key_file:
                 raise invalid("ca_file, cert_file and key_file cannot be combined with tls=False or an ssl.SSLContext")
             return _Reloading([], functools.partial(_fixed_tls, context))
         ca = _File.find("ca_file", ca_file, "LOCKD_CACERT")
         certificate = self._certificate = _File.find("cert_file", cert_file, "LOCKD_CERT")
-        if key_file and not certificate:
-            raise invalid("key_file requires cert_file")
-        if getenv("LOCKD_KEY") and not certificate:
-            log.warning("ignoring LOCKD_KEY, because LOCKD_CERT is not set")
-        key = _File.find("key_file", key_file, "LOCKD_KEY") if certificate else None
+        key = _File.find("key_file", key_file, "LOCKD_KEY")
+        if key and not certificate:
+            raise invalid(f"{key.setting} requires a certificate (set cert_file or LOCKD_CERT)")
         if not (enabled or ca or certificate or _is_true("LOCKD_TLS")):
             return _Reloading([], functools.partial(_fixed_tls, None))
         files = [file for file in (ca, certificate, key) if file]
         return _Reloading(files, functools.partial(_load_tls, ca, certificate, key))
 
 
-def _read_server_name(value: object, uses_tls: bool) -> str | None:
-    if isinstance(value, (bytes, bytearray)):
-        value = value.decode(errors="replace")
-    elif value and not isinstance(value, str) and not uses_tls:
-        warn_once(f"ignoring server_name, which must be a str, not {type(value).__name__}")
-        value = None
-    return _arguments.text("server_name", value or "") or getenv("LOCKD_SERVER_NAME")
-
-
-def _read_tls_flag(tls: object) -> bool:
-    if isinstance(tls, (str, os.PathLike)):
-        # Programs pass one of these variables as a condition. Its file is loaded in any case.
-        if os.fspath(tls) in map(getenv, ("LOCKD_CACERT", "LOCKD_CERT", "LOCKD_KEY")):
-            return True
-        if not isinstance(tls, str) or os.path.isfile(tls):
-            raise wrong_type("tls must be True, False or an ssl.SSLContext (for a CA certificate, use ca_file)")
-        if tls.strip().lower() in _arguments.FALSE_TEXT:  # version 0.2.0 enabled TLS, which is safe
-            warn_once(f"treating tls={tls!r} as True (to disable TLS, pass False)")
-            return True
-    return _arguments.lenient_flag("tls", tls, "for a CA certificate, use ca_file")
-
-
 def _is_true(name: str) -> bool:
     value = (getenv(name) or "false").lower()
-    if value in _arguments.TRUE_TEXT:
+    if value in _TRUE_TEXT:
         return True
-    if value in _arguments.FALSE_TEXT:
+    if value in _FALSE_TEXT:
         return False
     raise invalid(f"invalid value {value!r} for {name}: expected true or false")
 

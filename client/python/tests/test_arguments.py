@@ -5,14 +5,16 @@ from __future__ import annotations
 import asyncio
 import math
 import pickle
+import queue
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 from decimal import Decimal
 from typing import Any
 
 import lockd
-from lockd import wire
-from tests.support import NODE, TIMEOUT, ClientTest
+from lockd import guard, wire
+from tests.support import NODE, TIMEOUT, ClientTest, count_waiters, wait_until
 
 
 class ArgumentsTest(ClientTest):
@@ -37,9 +39,10 @@ class ArgumentsTest(ClientTest):
                 self.assertEqual(wire.nanoseconds("wait", value), seconds * wire.SECOND, value)
 
     def test_invalid_durations(self) -> None:
-        for value in None, [5], b"5s", "", "s", "soon", "5 x", "1h30", "1M", "-5s", "1e3", "nan", "1" * 10**6:
+        for value in None, True, [5], b"5s":
             self.check_error(TypeError, "invalid delay", wire.nanoseconds, "delay", value)
-        self.check_error(TypeError, "invalid at_least", wire.nanoseconds, "at_least", True)
+        for text in "", "s", "soon", "5 x", "1h30", "1M", "-5s", "1e3", "nan", "1" * 10**6:
+            self.check_error(ValueError, "invalid delay", wire.nanoseconds, "delay", text)
         for number in -1, -1e-12, math.nan, math.inf, 10**400, timedelta(-1), timedelta.max, "999999d":
             self.check_error(ValueError, "invalid delay", wire.nanoseconds, "delay", number)
 
@@ -54,21 +57,24 @@ class ArgumentsTest(ClientTest):
             self.assertGreater(client.take_lease(lease.ref, "1d").valid_for, 80000)
 
     def test_unambiguous_values_work(self) -> None:
-        options: Any = {"wait": False, "shared": "yes", "value": None, "parent": None, "priority": 1.0}
+        options: Any = {"wait": False, "shared": True, "value": None, "parent": None, "priority": 1.0}
         client: Any = lockd.Client(iter([NODE]), timeout=math.inf)
         with client, client.lock(self.name, **options) as lock:
-            self.assertEqual(client.holders(self.name, liveness=1)[0].mode, "shared")
+            self.assertEqual(client.holders(self.name, liveness=None)[0].mode, "shared")
             self.assertTrue(client.check_token(self.name, str(lock.token)))
             self.assertFalse(lock.wait_ended(-1))
 
     def test_wrong_options(self) -> None:
         wrong: list[tuple[str, Any]] = [
-            *(("delay", None), ("shared", "false"), ("shared", " No"), ("slots", True), ("count", 1.5)),
+            *(("delay", None), ("delay", True), ("timeout", True), ("slots", True), ("count", 1.5)),
+            *(("shared", "false"), ("shared", "yes"), ("shared", ["reader"]), ("shared", []), ("parent", 0)),
             *(("priority", "high"), ("priority", math.nan), ("value", 7), ("parent", "outer"), ("reentrant", "no")),
             *(("prepare", "warm"), ("prepare", asyncio.sleep)),
         ]
         for option, value in wrong:
             self.check_error(TypeError, option, self.client.lock, self.name, **{option: value})
+        self.check_error(TypeError, "shared 3.*use slots", self.client.lock, self.name, shared=3)
+        self.check_error(TypeError, "ttl None", self.client.lease, self.name, ttl=None)
         for option, advice in ("blocking_timeout", "use wait"), ("atLeast", "use at_least"), ("zzz", "valid options"):
             self.check_error(TypeError, f"'{option}'.*{advice}", self.client.lock, self.name, **{option: 1})
         self.assertIsNone(self.client.get(self.name))
@@ -94,22 +100,28 @@ class ArgumentsTest(ClientTest):
             self.check_error(TypeError, "name", method, ["a", "b"])
         self.check_error(TypeError, "prefix", client.list, None)
         self.check_error(TypeError, "prefix", client.watch, "", prefix="jobs/")
-        self.check_error(TypeError, "after", client.watch, "a", after=7)
+        self.check_error(TypeError, "after", client.watch, "a", after=0)
         self.check_error(TypeError, "token", client.check_token, self.name, lock)
         self.check_error(TypeError, "ref", client.release_lease, lock)
         self.check_error(TypeError, "now", client.break_lock, self.name, lock.token, now="false")
+        for wrap in guard.Gate().wsgi, guard.Gate().asgi:
+            self.check_error(TypeError, "serialize", wrap, print, "reports", serialize="false")
         self.check_error(TypeError, "value", lock.set_value, {})
         self.check_error(TypeError, "timeout", lock.wait_ended, [1])
-        self.check_error(TypeError, "callback", lock.on_breaking, "stop")
+        for callback in "stop", False, None:
+            self.check_error(TypeError, "callback must be a function", lock.on_breaking, callback)
+            self.check_error(TypeError, "callback must be a function", lock.on_lost, callback)
 
     def test_wrong_settings(self) -> None:
         wrong: list[tuple[str, Any]] = [
             *(("endpoints", 7400), ("endpoints", ("host", 7400)), ("endpoints", b"host"), ("ttl", None)),
-            *(("timeout", None), ("tls", __file__), ("credential", 7)),
+            *(("timeout", None), ("timeout", True), ("ttl", True), ("grace", True), ("credential", 7)),
+            *(("identity", 0), ("program", b""), ("server_name", 7), ("server_name", b"lockd")),
         ]
         for setting, value in wrong:
             self.check_error(TypeError, setting, lockd.Client, **{setting: value})
-        self.check_error(TypeError, "server_name", lockd.Client, server_name=["a"], tls=True)
+        for tls in __file__, "false", "require", 0:
+            self.check_error(TypeError, "invalid tls .*use ca_file", lockd.Client, tls=tls)
         self.check_error(ValueError, "timeout", lockd.Client, timeout=math.nan)
 
     def test_async_callback_is_awaited(self) -> None:
@@ -120,3 +132,23 @@ class ArgumentsTest(ClientTest):
             self.assertIn("closed", str(await asyncio.wait_for(losses.get(), TIMEOUT)))
 
         asyncio.run(run())
+
+    def test_blocking_client_runs_an_async_callback(self) -> None:
+        losses: queue.Queue[lockd.Lost] = queue.Queue()
+
+        async def on_lost(lost: lockd.Lost) -> None:
+            await asyncio.sleep(0)
+            losses.put(lost)
+
+        self.client.lock(self.name).on_lost(on_lost)
+        self.client.close()
+        self.assertIn("closed", str(losses.get(timeout=TIMEOUT)))
+
+    def test_wait_true_has_no_limit(self) -> None:
+        with ThreadPoolExecutor() as pool:
+            with self.other.lock(self.name):
+                lock = pool.submit(self.client.lock, self.name, wait=True)
+                wait_until(lambda: lock.done() or count_waiters(self.name))
+                info = self.other.get(self.name)
+            self.assertTrue(lock.result(TIMEOUT).held)
+        self.assertEqual(info and [waiter.expires_in for waiter in info.waiters], [None])

@@ -2,8 +2,10 @@ import os
 import pickle
 import queue
 import signal
+import tempfile
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import lockd
 from tests.support import TIMEOUT, ClientTest, break_hold, count_waiters, simulate_suspend, wait_until
@@ -164,3 +166,13 @@ class BlockingTest(ClientTest):
     def test_errors_can_be_pickled(self) -> None:
         for error in (lockd.NotAcquired(5, "a: held"), lockd.Broken("oncall", "stuck")):
             self.assertEqual(repr(pickle.loads(pickle.dumps(error))), repr(error))
+
+    def test_unused_client_can_be_pickled(self) -> None:
+        with tempfile.TemporaryDirectory() as directory:
+            credential = Path(directory, "credential")
+            credential.write_text("secret")
+            copy = pickle.loads(pickle.dumps(lockd.Client(credential_file=credential)))
+            credential.write_text("renewed")
+            self.assertEqual(copy._config.security.load(), (None, b"renewed"))
+        with pickle.loads(pickle.dumps(lockd.Client(timeout=TIMEOUT))) as client:
+            self.assertTrue(client.lock(self.name).held)

@@ -400,9 +400,10 @@ class ExitTest(ProgramTest):
             logging.basicConfig(format="%(message)s")
             logging.getLogger("lockd").addFilter(lambda _: exiting.wait())
             lockd._log._EXIT_TIMEOUT = 60
-            client.lock(name, shared=2)
+            client.lock(name)
+            lockd._log.log.warning("pending record")
         """)
-        self.assertIn("treating shared=2", output)
+        self.assertIn("pending record", output)
 
     def test_blocked_log_handler_does_not_prevent_the_exit(self) -> None:
         self.run_program("""
@@ -414,7 +415,8 @@ class ExitTest(ProgramTest):
             entered = threading.Event()
             logging.getLogger().addHandler(Handler())
             lockd._log._EXIT_TIMEOUT = 0.01
-            client.lock(name, shared=2)
+            client.lock(name)
+            lockd._log.log.warning("call the handler")
             entered.wait()
         """)
         self.wait_until_free()

@@ -47,7 +47,8 @@ class Handler(logging.Handler):
             time.sleep(600)
 logging.basicConfig(level=logging.INFO, handlers=[Handler()])
 lockd._log._EXIT_TIMEOUT = 0.01
-client.lock(name, shared=2).release()
+lockd._log.log.warning("early record")
+client.lock(name).release()
 lockd.Client(ttl=600).lock(name)
 """
 
@@ -71,7 +72,7 @@ class GreenExitTest(test_exit.ProgramTest):
 
     def test_blocked_log_handler_neither_prevents_the_exit_nor_keeps_a_lock(self) -> None:
         for library, patch in PATCHES.items():
-            for record in "treating shared=2", "session ended":  # before and during the exit
+            for record in "early record", "session ended":  # before and during the exit
                 with self.subTest(library, record=record):
                     self.name += "/next"
                     self.assertEqual(self.run_program(BLOCKED_LOG_PROGRAM, record, before_import=patch), "")

@@ -101,3 +101,32 @@ class LeadTest(test_exit.ProgramTest):
 
     def test_blocking_client_rejects_an_async_function(self) -> None:
         self.assertRaises(lockd.InvalidType, self.client.lead, self.name, asyncio.sleep)
+
+    def test_elections_use_the_methods_of_a_subclass(self) -> None:
+        def prefixed(base: Any) -> Any:
+            def lock(self: Any, name: str, value: bytes) -> Any:
+                return base.lock(self, "app/" + name, value=value)
+
+            def holders(self: Any, name: str) -> Any:
+                return base.holders(self, "app/" + name)
+
+            def leader(self: Any, name: str) -> Any:
+                return base.leader(self, "app/" + name)
+
+            return type("Prefixed", (base,), {"lock": lock, "holders": holders, "leader": leader})(timeout=TIMEOUT)
+
+        with prefixed(lockd.Client) as client:
+            for leadership in client.campaign(self.name):
+                self.assertEqual(leadership.names, ("app/" + self.name,))
+                self.assertEqual(client.leader(self.name).token, leadership.token)
+                break
+
+        async def run() -> None:
+            async with prefixed(lockd.AsyncClient) as client:
+                campaign = client.campaign(self.name)
+                leadership = await campaign.__anext__()
+                self.assertEqual(leadership.names, ("app/" + self.name,))
+                self.assertEqual((await client.leader(self.name)).token, leadership.token)
+                await campaign.aclose()
+
+        asyncio.run(run())

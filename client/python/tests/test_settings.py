@@ -1,4 +1,5 @@
 import os
+import re
 import socket
 import tempfile
 import unittest
@@ -20,16 +21,28 @@ class SettingsTest(unittest.TestCase):
         for endpoint in ("redis://a:1", "http://a:1/v1", "lockd://u:p@a", "a:b", "a:70000", "a:", "::1", ""):
             self.assertRaisesRegex(lockd.Invalid, "endpoint", lockd.Client, endpoint)
 
-    def test_ipv6_endpoint_without_brackets_gets_a_hint(self) -> None:
-        for endpoint, want in (("fd00::1:7400", "[fd00::1]:7400"), ("tls://2001:db8::1", "[2001:db8::1]:7400")):
-            with self.assertLogs("lockd", "WARNING") as logs:
-                self.assertEqual(read_endpoints(endpoint), [endpoint])
-            self.assertIn(f"use brackets, as in {want}", logs.output[0])
-        self.assertEqual(parse_endpoint("fd00::1:7400"), ("fd00::1", 7400))
-        self.assertRaisesRegex(lockd.Invalid, r"use brackets, as in \[fd00::1\]:7400", read_endpoints, "fd00::1")
-        with mock.patch("lockd._config.warn_once") as warn:
-            read_endpoints("[fd00::1]:7400,[fd00::1:7400],a:1")
-        warn.assert_not_called()
+    def test_ipv6_endpoint_requires_brackets(self) -> None:
+        for endpoint, want in (
+            ("fd00::1:7400", "[fd00::1]:7400"),
+            ("fd00::1", "[fd00::1]:7400"),
+            ("tls://2001:db8::a", "[2001:db8::a]:7400"),
+        ):
+            self.assertRaisesRegex(lockd.Invalid, re.escape(f"use brackets, as in {want}"), lockd.Client, endpoint)
+        self.assertEqual(parse_endpoint("[fd00::1:7400]"), ("fd00::1:7400", 7400))
+
+    def test_one_endpoint_with_a_user_name_is_an_error(self) -> None:
+        self.assertRaisesRegex(lockd.Invalid, "without a user name", lockd.Client, ["me@a", "b"])
+
+    def test_invalid_identity_variable(self) -> None:
+        for value, cause in ("a\nb", "control character"), ("a" * 1025, "1024 bytes"), ("\udcff", "UTF-8"):
+            with mock.patch.dict(os.environ, LOCKD_IDENTITY=value):
+                self.assertRaisesRegex(lockd.Invalid, f"LOCKD_IDENTITY.*{cause}", lockd.Client)
+                self.assertEqual(lockd.Client(identity="web")._config.identity, "web")
+
+    def test_white_space_around_the_identity_variable_is_removed(self) -> None:
+        for value, want in (" web\r", "web"), (" ", None):
+            with mock.patch.dict(os.environ, LOCKD_IDENTITY=value):
+                self.assertEqual(lockd.Client()._config.identity, want)
 
     def test_credential_file_with_bom_and_crlf(self) -> None:
         with (
@@ -40,7 +53,7 @@ class SettingsTest(unittest.TestCase):
             self.assertEqual(Security().load(), (None, b"secret"))
 
     def test_errors_name_the_variable(self) -> None:
-        for name in ("LOCKD_TLS", "LOCKD_CACERT", "LOCKD_CERT", "LOCKD_CREDENTIAL_FILE"):
+        for name in ("LOCKD_TLS", "LOCKD_CACERT", "LOCKD_CERT", "LOCKD_KEY", "LOCKD_CREDENTIAL_FILE"):
             with mock.patch.dict(os.environ, {name: "missing"}):
                 self.assertRaisesRegex(lockd.Invalid, name, lockd.Client)
 

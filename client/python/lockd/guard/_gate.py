@@ -10,6 +10,7 @@ from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from typing import Union
 
+from .._arguments import flag
 from .._durations import SECOND, Duration, nanoseconds
 from ..errors import Unavailable, invalid
 from ._http import ASGIApp, Exempt, Request, WSGIApp, wrap_asgi, wrap_wsgi
@@ -85,7 +86,7 @@ class Gate:
                 application must check the token again when it writes.
             exempt: A function that selects the requests that need no token, such as health checks.
         """
-        name_of = _resolver(resource)
+        name_of, serialize = _resolver(resource), flag("serialize", serialize)
 
         @contextmanager
         def enter(request: Request, token: int, floor: int) -> Iterator[None]:
@@ -105,7 +106,7 @@ class Gate:
 
         The functions receive the scope. WebSocket connections are rejected unless they are exempt.
         """
-        name_of = _resolver(resource)
+        name_of, serialize = _resolver(resource), flag("serialize", serialize)
 
         @asynccontextmanager
         async def enter(request: Request, token: int, floor: int) -> AsyncIterator[None]:
