@@ -3,7 +3,7 @@ import { abortable, ignore, onAbort, type Scope, type Signal } from "./abort.js"
 import { afterReleases } from "./background-releases.js";
 import type { Attempt, Context } from "./context.js";
 import type { Duration } from "./duration.js";
-import { hasCode, LockdError, messageOf, wireError } from "./errors.js";
+import { hasCode, type LockdError, messageOf, wireError } from "./errors.js";
 import { BaseHold, type Hold, type Names } from "./hold.js";
 import { type Lease, newLease, releaseOrphan } from "./lease.js";
 import { type Owner, SessionLock } from "./lock.js";
@@ -22,8 +22,6 @@ import { warn } from "./warnings.js";
 import { Code, type Fields, FOREVER, NO_ID, nanoseconds, Type } from "./wire.js";
 
 const MAX_LINKED_HOLDERS = 10;
-/** The position of the slot in an outcome. Nodes that ignore count and priority do not send it. */
-const SLOT_FIELD = 7;
 /** The time, in milliseconds, after which a request is slow enough to pay for a stack trace. */
 const SLOW_REQUEST = 500;
 
@@ -153,8 +151,9 @@ export class Acquisition {
         if (sent > -Infinity) await session.closed?.then(() => releaseOrphan(this.#context, this.#names[0], id));
         throw error;
       });
-      const errorIfHeld = this.#params.count > 1 && grant.slot === undefined ? this.#unsupported("count") : undefined;
-      const lease = await newLease(this.#context, this.#names, grant, id, ttl, sent, { errorIfHeld, signal });
+      // A repeated grant has no slot number if its lease has ended. A renewal reports the cause.
+      const hasEnded = this.#params.mode === "slot" && grant.slot === undefined;
+      const lease = await newLease(this.#context, this.#names, grant, id, ttl, hasEnded ? -Infinity : sent, signal);
       lease.lockDelay = this.#params.lockDelay;
       return lease;
     });
@@ -286,7 +285,6 @@ export class Acquisition {
     const { mode, slots, count, priority, value, lockDelay, minHold, wait, retryFailed, expectEvery } = this.#params;
     const options = retryFailed || expectEvery ? jobOptionList(retryFailed, expectEvery) : null;
     const { reentrant, parent } = this.#options;
-    if (lockDelay > 0 && !leaseTTL) session.lockDelayName = this.#names[0];
     const trace = this.#span?.trace;
     // A hold without metadata inherits the metadata of its session.
     const metadata = trace || leaseTTL || this.#isCandidate ? this.#context.metadata(trace, this.#isCandidate) : null;
@@ -308,55 +306,19 @@ export class Acquisition {
       retryFailed ? this.#remaining(minHold) : nanoseconds(minHold),
       options,
     ];
-    // An older node rejects the separate types, whereas it would ignore the fields.
     const type = options ? Type.AcquireWithOptions : minHold ? Type.AcquireWithMinHold : Type.Acquire;
     const onQueued = (ahead: number) => this.#reportQueued(ahead);
-    const unsupportedOptionError = (outcome: Fields) => this.#unsupportedOptionError(session, request, outcome);
     const prepare = () => this.#prepare();
     const names = this.#names;
     const deadline = noWait || wait === 0 ? Infinity : this.#startTime + wait;
-    const outcome = session.commands.acquire(
-      { type, names, deadline, trace, fields, withhold, onSend, onQueued, prepare, unsupportedOptionError },
-      signal,
-    );
-    return type === Type.Acquire ? outcome : outcome.catch((error: unknown) => this.#rethrowWithVersion(error));
-  }
-
-  /** Throws the error. If the request type is unsupported, the error names the option. */
-  #rethrowWithVersion(error: unknown): never {
-    if (!hasCode(error, "unsupported")) throw error;
-    const { retryFailed, expectEvery } = this.#params;
-    const [option, version] = retryFailed ? ["retryFailed", 8] : expectEvery ? ["expectEvery", 8] : ["atLeast", 5];
-    const message = `${this.#names[0]}: ${option} requires cluster version ${version} (upgrade all nodes)`;
-    throw new LockdError("unsupported", message, { cause: error });
+    const command = { type, names, deadline, trace, fields, withhold, onSend, onQueued, prepare };
+    return session.commands.acquire(command, signal);
   }
 
   /** Throws if the outcome is not a grant. */
   #readGrant(session: Session, outcome: Fields): Grant {
     this.#span?.answered(session, readBlockers(outcome));
     return readGrant(checkOutcome(outcome, ...this.#names));
-  }
-
-  /**
-   * Returns an error if a node granted or queued the request but ignored an option. `parent` is
-   * exempt, because it only enables deadlock detection and does not affect the grant.
-   */
-  #unsupportedOptionError(session: Session, request: Request, outcome: Fields): LockdError | undefined {
-    const granted = outcome.number(0) === Code.Granted || outcome.number(0) === Code.Reentered;
-    if (!granted && outcome.number(0) !== Code.Queued) return undefined;
-    const { count, priority } = this.#params;
-    if (!outcome.has(SLOT_FIELD)) {
-      if (count > 1) return this.#unsupported("count");
-      return priority > 0 ? this.#unsupported("priority") : undefined;
-    }
-    // A grant has no slot number if its hold has ended, or if an older node has granted a single
-    // slot to an earlier attempt. A lease can end without a revocation, so `lease` checks it.
-    if (count <= 1 || !granted || outcome.number(SLOT_FIELD) > 0 || request.leaseTTL) return undefined;
-    return session.hasEnded(this.#names[0], readGrant(outcome).token) ? undefined : this.#unsupported("count");
-  }
-
-  #unsupported(option: string): LockdError {
-    return new LockdError("unsupported", `${this.#names[0]}: the node does not support ${option} (upgrade the node)`);
   }
 
   #remainingWait(): number | bigint {

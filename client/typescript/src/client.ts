@@ -323,12 +323,9 @@ export class Client implements AsyncDisposable {
     const { signal } = this.#options.check(signatures.LIST, options, extra);
     for (let after = "", more = true; more; ) {
       const { fields } = await this.#context.request(Type.List, [false, checkPrefix(prefix), after, PAGE_SIZE], signal);
-      const locks = fields.structs(5).map(readSummary);
-      const last = locks.at(-1)?.name ?? after;
-      const next = fields.string(6);
-      after = Buffer.compare(Buffer.from(next), Buffer.from(last)) > 0 ? next : last;
       more = fields.boolean(4);
-      yield* locks;
+      after = fields.string(6);
+      yield* fields.structs(5).map(readSummary);
     }
   }
 

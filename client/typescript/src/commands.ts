@@ -38,8 +38,6 @@ export interface AcquireCommand {
   onQueued(ahead: number): void;
   /** Prepares for a handover. It never rejects. */
   prepare(): Promise<void>;
-  /** Returns an error if the outcome shows that the node ignored part of the request. */
-  unsupportedOptionError(outcome: Fields): Error | undefined;
 }
 
 /** An Acquire that has no final outcome yet. */
@@ -83,22 +81,11 @@ export class Commands {
   }
 
   /**
-   * Returns the final outcome of an Acquire. If the signal aborts or the node ignored part of the
-   * request, it cancels the request, which releases a grant, and then rejects.
+   * Returns the final outcome of an Acquire. If the signal aborts, it cancels the request, which
+   * releases a grant, and then rejects.
    */
   async acquire(
-    {
-      type,
-      names,
-      deadline,
-      trace,
-      fields,
-      withhold,
-      onSend,
-      onQueued,
-      prepare,
-      unsupportedOptionError,
-    }: AcquireCommand,
+    { type, names, deadline, trace, fields, withhold, onSend, onQueued, prepare }: AcquireCommand,
     signal: Signal,
   ): Promise<Fields> {
     using scope = new Scope(this.#session.signal, signal);
@@ -111,7 +98,7 @@ export class Commands {
     const isQueued = (reply: Fields): boolean => {
       this.pacer.recordReply(seq);
       const outcome = reply.struct(3);
-      if (outcome.number(0) !== Code.Queued || unsupportedOptionError(outcome)) return false;
+      if (outcome.number(0) !== Code.Queued) return false;
       this.pacer.acknowledge(seq);
       onQueued(outcome.number(4));
       return true;
@@ -121,8 +108,6 @@ export class Commands {
       this.#send(seq, { type, trace, fields, isQueued, attempts }, scope).then(result.resolve, result.reject);
       const outcome = await result.promise;
       this.#session.throwIfEnded(outcome);
-      const error = unsupportedOptionError(outcome);
-      if (error) throw error;
       if (withhold) await abortable(withhold, scope);
       return outcome;
     } catch (error) {

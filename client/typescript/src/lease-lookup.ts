@@ -15,7 +15,7 @@ export type Ref = [name: string, id: Buffer, token: number];
 /** The floor of a hold whose real floor is unknown. It is the only floor that rejects no token. */
 export const UNKNOWN_FLOOR = 1;
 
-/** Returns the fields of a Get that selects a lease. Older nodes return other holders too. */
+/** Returns the fields of a Get that selects a lease. */
 export function leaseQuery(name: string, id: Buffer): Value[] {
   return [...getRequest(name), 0, 0, [NO_ID, 0], id];
 }

@@ -3,7 +3,7 @@ import { abortable, backoff, deferred, ignore, type Signal, sleep } from "./abor
 import { safetyMargin, validityPeriod } from "./clock.js";
 import type { CallOptions, Context } from "./context.js";
 import type { Duration } from "./duration.js";
-import { hasCode, type LockBrokenError, LockdError, LockLostError } from "./errors.js";
+import { type LockBrokenError, LockdError, LockLostError } from "./errors.js";
 import { BaseHold, checkReleaseDelay, type Hold, MAX_POLL_INTERVAL, type Names, releaseSignal } from "./hold.js";
 import { leaseQuery, lookUpLease, type Ref, UNKNOWN_FLOOR } from "./lease-lookup.js";
 import type { Entry } from "./lease-registry.js";
@@ -48,9 +48,9 @@ export interface Lease extends Hold {
    */
   renew(options?: CallOptions & { ttl?: Duration | undefined }): Promise<void>;
   /**
-   * Releases the lease, like `Hold.release`. If the cluster is too old for `after`, the call rejects
-   * with `unsupported`. The lock then stays unavailable until the lease expires or `release` is
-   * called without `after`; the end of an `await using` block does not release it.
+   * Releases the lease, like `Hold.release`. If a call with `after` fails, the lock stays
+   * unavailable until the lease expires or `release` is called again. The end of an `await using`
+   * block does not release it.
    */
   release(options?: ReleaseOptions): Promise<void>;
   /**
@@ -135,8 +135,8 @@ export class LeaseImpl extends BaseHold implements Lease, Entry {
     const { delay, result, signal } = readReleaseOptions(this.context, this.#ref, options, extra);
     if (result) this.setResult(result);
     this.check();
-    // An old cluster drops the option lost, so only the expiry of the lease ensures its lock-delay.
-    if (this.isLost && this.lockDelay !== 0) this.throwIfEnded();
+    // A delayed release cannot have the option lost, so it would skip the lock-delay.
+    if (this.isLost && delay > 0 && this.lockDelay !== 0) this.throwIfEnded();
     const released = this.#released ?? releaseLease(this.context, this.#ref, delay, this.result, this.isLost);
     await this.awaitRelease(released, signal);
   }
@@ -248,8 +248,7 @@ export async function renewLease(context: Context, ref: Ref, ttl: number, signal
 
 /**
  * Creates a lease from a grant. If the request was slow, the remaining TTL is unknown, so the lease
- * is renewed first. With `errorIfHeld`, the lease is unusable, and the renewal only selects the
- * error.
+ * is renewed first.
  */
 export async function newLease(
   context: Context,
@@ -258,13 +257,12 @@ export async function newLease(
   id: Buffer,
   ttl: number,
   firstSent: number,
-  { errorIfHeld, signal }: { errorIfHeld?: Error | undefined; signal?: Signal } = {},
+  signal?: Signal,
 ): Promise<LeaseImpl> {
   const ref: Ref = [names[0], id, grant.token];
   try {
     const slow = context.clock.now() - firstSent > safetyMargin(ttl);
-    const sent = slow || errorIfHeld ? (await sendRenewal(context, ref, ttl, signal)).sent : firstSent;
-    if (errorIfHeld) throw errorIfHeld;
+    const sent = slow ? (await sendRenewal(context, ref, ttl, signal)).sent : firstSent;
     return new LeaseImpl(context, names, grant, id, ttl, sent);
   } catch (error) {
     void context.background(releaseLease(context, ref));
@@ -361,16 +359,10 @@ async function sendRelease(context: Context, ref: Ref, delay: number, options: V
   const onInDoubt = () => context.leases.markInDoubt(token);
   const request = { type, trace, fields, onInDoubt };
   const send = () => context.releases.after(undefined, () => context.transport.request(request));
-  try {
-    const response = await context.leases.trackEnd(token, new LockdError("released", `${name} was released`), send);
-    const outcome = response.fields.struct(3);
-    const releasedByEarlierAttempt = attempts > 1 && outcome.number(0) === Code.Gone;
-    if (!releasedByEarlierAttempt) checkOutcome(outcome, name);
-  } catch (cause) {
-    if (!hasCode(cause, "unsupported")) throw cause;
-    const message = `${name}: after requires cluster version 6 (upgrade all nodes); the lease was not released`;
-    throw new LockdError("unsupported", message, { cause });
-  }
+  const response = await context.leases.trackEnd(token, new LockdError("released", `${name} was released`), send);
+  const outcome = response.fields.struct(3);
+  const releasedByEarlierAttempt = attempts > 1 && outcome.number(0) === Code.Gone;
+  if (!releasedByEarlierAttempt) checkOutcome(outcome, name);
 }
 
 /** Releases a lease that may have been granted just as the requesting session ended. */

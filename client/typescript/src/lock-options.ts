@@ -42,7 +42,7 @@ export interface LockOptions<D extends Duration = number> extends CallOptions {
    *
    * A waiting request is granted if the holder fails or dies, and rejects with a SkippedError once
    * the holder has succeeded. A success that could not be reported is run again, so the work must
-   * tolerate a repeat. The option requires `atLeast`, one exclusive lock and cluster version 8.
+   * tolerate a repeat. The option requires `atLeast` and one exclusive lock.
    */
   retryFailed?: boolean | undefined;
   /**
@@ -55,7 +55,7 @@ export interface LockOptions<D extends Duration = number> extends CallOptions {
   atMost?: Duration | undefined;
   /**
    * Makes the lock a job that should succeed once in each interval, from 1 second to 366 days.
-   * `lockd jobs` reports the job if it is overdue. The option requires cluster version 8.
+   * `lockd jobs` reports the job if it is overdue.
    */
   expectEvery?: Duration | undefined;
   /**

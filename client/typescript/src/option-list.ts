@@ -30,7 +30,7 @@ export function releaseOptionList(result: Result | undefined, holdSpan?: Buffer)
   return list;
 }
 
-/** Returns the options of an Acquire. They are not droppable, so an older cluster rejects them. */
+/** Returns the options of an Acquire. They change the grant, so they are not droppable. */
 export function jobOptionList(retryFailed: boolean, expectEvery: number): Value[] {
   const list: Value[] = [];
   if (retryFailed) list.push([Tag.RetryFailed, 1, null, false]);
@@ -38,7 +38,7 @@ export function jobOptionList(retryFailed: boolean, expectEvery: number): Value[
   return list;
 }
 
-/** Returns a droppable option, so that an older cluster still frees the lock. */
+/** Returns a droppable option, as the protocol recommends for a request that frees a lock. */
 function option(tag: number, number: number, data: Buffer | null = null): Value {
   return [tag, number, data, true];
 }

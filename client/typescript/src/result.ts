@@ -15,7 +15,7 @@ const MAX_CAUSES = 8;
 /** How the work under a hold ended. After `failed` or `interrupted`, it may be incomplete. */
 export type Outcome = (typeof OUTCOMES)[number];
 
-/** A holder's report on its work. Below cluster version 7, a release drops it. */
+/** A holder's report on its work. */
 export interface Result {
   outcome: Outcome;
   /** An integer from 0 to 2^32 - 1. */

@@ -41,7 +41,7 @@ export interface RunOnceOptions extends Pick<LockOptions, "atMost" | "expectEver
   /**
    * Makes `atLeast` apply only if the job succeeds, so that another call can repeat a failed run. A
    * success that could not be reported is also repeated. `atLeast` then counts from the call
-   * instead of the start of the run. The option requires cluster version 8.
+   * instead of the start of the run.
    */
   retryFailed?: boolean | undefined;
   /**

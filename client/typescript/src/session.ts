@@ -1,5 +1,5 @@
 import { createHash, randomBytes } from "node:crypto";
-import { backoff, ignore, Scope, sleep } from "./abort.js";
+import { ignore, Scope, sleep } from "./abort.js";
 import { type Clock, safetyMargin, validityPeriod } from "./clock.js";
 import { type CommandSession, Commands } from "./commands.js";
 import type { Config, SessionState } from "./config.js";
@@ -67,8 +67,6 @@ export class Session implements Listener, CommandSession {
   isClosing = false;
   /** The highest token of a lock with a minimum hold time that a caller has received. */
   lastMinHoldToken = 0;
-  /** The name in the latest request with a lock-delay, if there was one. */
-  lockDelayName: string | undefined;
   readonly #context: SessionContext;
   readonly #incarnation: Buffer;
   readonly #ended = new Scope();
@@ -143,13 +141,11 @@ export class Session implements Listener, CommandSession {
 
   /**
    * Gives up a session that may still be open in the cluster. Close would release its locks at
-   * once, so it is delayed by the safety margin, in which the holders stop their work. It would also
-   * skip a lock-delay, so such a session is left to expire.
+   * once, so it is delayed by the safety margin, in which the holders stop their work.
    */
   markLost(reason: string): void {
     const mayHaveWork = this.#holds.size > 0 || this.#hadRevocation;
-    const delay = this.lockDelayName === undefined ? safetyMargin(this.#context.config.effectiveTTL) : Infinity;
-    this.#lose(reason, mayHaveWork ? delay : 0);
+    this.#lose(reason, mayHaveWork ? safetyMargin(this.#context.config.effectiveTTL) : 0);
   }
 
   /** Is like `markLost` for a session whose locks the cluster no longer protects. */
@@ -161,11 +157,6 @@ export class Session implements Listener, CommandSession {
     if (this.signal.aborted) return;
     this.#end(new LockLostError(`session lost: ${reason}`), undefined, delay);
     this.#report("lost");
-  }
-
-  /** Reports whether a revocation has ended a hold before its grant arrived. */
-  hasEnded(name: string, token: number): boolean {
-    return (this.#revocations.find(name, token, this.#holds)?.until ?? Infinity) <= this.#context.clock.now();
   }
 
   addHold(hold: HoldListener): void {
@@ -310,8 +301,8 @@ export class Session implements Listener, CommandSession {
   }
 
   /**
-   * Ends all holds now, and releases them after `work` and then `delay`, if that is finite. A delay
-   * means that the holds were lost, so they end as expired.
+   * Ends all holds now, and releases them after `work` and then `delay`. A delay means that the
+   * holds were lost, so they end as expired and their lock-delays apply.
    */
   #end(reason: LockdError, work?: Promise<unknown>, delay = 0): void {
     const { transport } = this.#context;
@@ -320,24 +311,12 @@ export class Session implements Listener, CommandSession {
     // Close releases the locks, so it is deferred until the holders have been notified below.
     const close = Promise.resolve(work).then(async () => {
       this.#abandoned.abort(reason);
-      if (delay === Infinity) return await this.#awaitExpiry();
       if (delay > 0) await sleep(delay, undefined);
       await transport.request({ type: Type.Close, fields: () => [this.ref, delay > 0 ? LOST : null] });
     });
     this.closed = this.#context.background(close).catch(ignore);
     if (!work) this.#abandoned.abort(reason);
     this.#ended.abort(reason);
-  }
-
-  /** Polls with a command that is far beyond the request window, and therefore has no effect. */
-  async #awaitExpiry(): Promise<void> {
-    const { transport, closing } = this.#context;
-    const fields = () => [[this.ref, Number.MAX_SAFE_INTEGER, 0, []], this.lockDelayName ?? "", 1];
-    for (let attempt = 0; ; attempt++) {
-      const response = await transport.request({ type: Type.Release, fields }, closing);
-      if (response.fields.struct(3).number(0) === Code.SessionUnknown) return;
-      await sleep(backoff(attempt), closing);
-    }
   }
 
   #report(state: SessionState): void {

@@ -59,7 +59,7 @@ export interface Liveness {
   /**
    * `connected` if keepalives arrive on time, `unresponsive` if they are overdue, `disconnected` if
    * the connection was closed, or `lease` for a hold without a session. It is `unknown` if the
-   * leader has no information, or if a node is too old to report it.
+   * leader has no information.
    */
   state: (typeof LIVENESS_STATES)[number];
   /** The time since the last keepalive, or since a lease was granted or renewed. */
@@ -315,7 +315,7 @@ export interface Blocker {
   blocked?: number;
 }
 
-/** Returns the blockers in the outcome of a wait. Older nodes list none. */
+/** Returns the blockers in the outcome of a wait. */
 export function readBlockers(outcome: Fields): Blocker[] {
   return outcome.structs(11).map((blocker) => ({
     token: blocker.number(0),

@@ -1,7 +1,7 @@
 import { abortable, backoff, onAbort, type Signal, sleep } from "./abort.js";
 import type { Connection } from "./connection.js";
 import type { CallOptions, Context } from "./context.js";
-import { hasCode, LockdError, wireError } from "./errors.js";
+import { LockdError, wireError } from "./errors.js";
 import { callLater, wallClock } from "./real-time.js";
 import { TimeSlice } from "./time-slice.js";
 import { checkName, checkPrefix, invalid } from "./validate.js";
@@ -114,18 +114,13 @@ export class Watcher {
     let connection: Connection | undefined;
     using _ = onAbort(scope, () => connection?.close());
     if (releases.pending) await abortable(releases.pending, scope);
-    let unsupported = false;
     for (;;) {
-      // During a rolling upgrade, any other node may already support watches.
-      const avoid = connection?.endpoint;
-      connection = await (unsupported ? dialer.dial(scope, avoid) : dialer.dialPreferred(scope, avoid, true));
+      connection = await dialer.dialPreferred(scope, connection?.endpoint, true);
       try {
         yield* this.#stream(connection, scope);
       } catch (error) {
         scope.throwIfAborted();
-        unsupported = hasCode(error, "unsupported");
-        const tryOthers = unsupported && (this.#started || this.#failures < dialer.endpoints.length);
-        if (error instanceof LockdError && error.code !== "unavailable" && !tryOthers) throw error;
+        if (error instanceof LockdError && error.code !== "unavailable") throw error;
       } finally {
         connection.close();
       }

@@ -85,10 +85,6 @@ export class Fields {
     this.#values = Array.isArray(value) ? value : mismatch("an array");
   }
 
-  has(position: number): boolean {
-    return position < this.#values.length;
-  }
-
   number(position: number): number {
     const value = this.#values[position] ?? 0;
     return typeof value === "number" ? value : mismatch("a number");

@@ -11,7 +11,7 @@ import { Type } from "../src/wire.js";
 
 const TTL = 600_000;
 
-function simulateOldNode(t: TestContext): void {
+function rejectDelayedReleases(t: TestContext): void {
   const send = Connection.prototype.send;
   const unknownRequest = 0x3f;
   t.mock.method(Connection.prototype, "send", function (this: Connection, type: number, fields: Value[]) {
@@ -42,14 +42,14 @@ test("the end of a block does not release after an invalid delay", async (t) => 
   }
 });
 
-test("the end of a block does not release on an old node", async (t) => {
-  simulateOldNode(t);
+test("the end of a block does not release after the cluster has rejected the delay", async (t) => {
+  rejectDelayedReleases(t);
   await assert.rejects(releaseInBlock(t.name, { after: "10m" }), { code: "unsupported" });
   assert(!(await isFree(t.name)));
 });
 
 test("the end of a block does not release after a failed delayed release by reference", async (t) => {
-  simulateOldNode(t);
+  rejectDelayedReleases(t);
   await using client = new Client({ ttl: TTL });
   for (const [after, code] of Object.entries({ "10m": "unsupported", "31d": "invalid" })) {
     const lease = await client.lease(`${t.name}/${after}`, { ttl: "1h" });
@@ -70,8 +70,7 @@ test("a listener that releases the lease does not discard the delay", async (t) 
   assert(!(await isFree(t.name)));
 });
 
-test("a delay of zero works on an old node", async (t) => {
-  simulateOldNode(t);
+test("a delay of zero frees the lock immediately", async (t) => {
   await releaseInBlock(t.name, { after: 0 });
   assert(await isFree(t.name));
 });

@@ -205,7 +205,7 @@ test("a hold that a break has ended still gets the safety margin", async (t) => 
   assert(!request.mock.calls.some((call) => call.arguments[0].type === Type.Close));
 });
 
-test("a lost session with a lock-delay is left to expire", async (t) => {
+test("the Close of a lost session keeps its lock-delay", async (t) => {
   const context = new Context(resolveConfig({ ttl: 2000 }));
   t.after(() => context.close());
   await new Acquisition(context, t.name, { lockDelay: "1m" }).lock();
@@ -213,8 +213,7 @@ test("a lost session with a lock-delay is left to expire", async (t) => {
   const request = t.mock.method(context.transport, "request");
   session.markLost("no responses");
   await session.closed;
-  // A current cluster would keep the lock-delay after Close, but an older one would not.
-  assert(!request.mock.calls.some((call) => call.arguments[0].type === Type.Close));
+  assert(request.mock.calls.some((call) => call.arguments[0].type === Type.Close));
   await using other = new Client({ ttl: TTL });
   assert.equal(await other.tryLock(t.name), undefined);
   assert.equal(await other.leader(t.name), undefined);

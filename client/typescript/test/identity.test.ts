@@ -11,8 +11,7 @@ import { Worker } from "node:worker_threads";
 import { Client, LockBrokenError } from "lockd";
 import { mayBeContainer, resolveIdentity } from "../src/identity.js";
 import { encode } from "../src/msgpack.js";
-import { readClientInfo, readLockInfo } from "../src/views.js";
-import { Fields, NO_ID } from "../src/wire.js";
+import { readClientInfo } from "../src/views.js";
 
 const IMPORT = `import(${JSON.stringify(new URL("../src/identity.js", import.meta.url))})`;
 const PRINT_PROGRAM = `void ${IMPORT}.then((m) => console.log(m.resolveProgram()))`;
@@ -83,14 +82,6 @@ test("waiters and leaders have a program, and liveness only on request", async (
     assert.deepEqual([leader?.token, leader?.program], [lease.token, "billing"]);
     break;
   }
-});
-
-test("a holder from an old node has no details", () => {
-  const holder = [7, [NO_ID, 0], 0, 1, 0, 1, ["a"], NO_ID, 0, 0, null, encode(["me", "web", 1, null])];
-  const reply = new Fields([1, 1, 0, 0, true, ["a", 0, 1, 0, 7, 7, [0, 0], [holder], null]]);
-  const { since, value, ...got } = readLockInfo(reply, true)?.holders[0] ?? assert.fail("no holder");
-  const liveness = { state: "unknown", keepAliveAge: 0, disconnectedFor: 0, expiresIn: 0 };
-  assert.deepEqual(got, { identity: "me", host: "web", pid: 1, mode: "exclusive", token: 7, liveness });
 });
 
 test("an invalid trace context has no trace ID", () => {

@@ -4,10 +4,7 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { Client } from "../src/client.js";
 import { Commands } from "../src/commands.js";
-import { Connection } from "../src/connection.js";
-import type { Value } from "../src/msgpack.js";
 import { Session } from "../src/session.js";
-import { Type } from "../src/wire.js";
 
 const TTL = 600_000;
 const atLeast = "1h";
@@ -66,17 +63,6 @@ test("a grant that arrives as the call is aborted leaves the lock free", async (
   await assert.rejects(client.lock(t.name, { atLeast, signal: stop.signal }), { name: "AbortError" });
   await client.close();
   assert(await other.tryLock(t.name));
-});
-
-test("a node that does not support minimum holds causes an error", async (t) => {
-  await using client = new Client({ ttl: TTL });
-  const send = Connection.prototype.send;
-  const unknownRequest = 0x3f;
-  t.mock.method(Connection.prototype, "send", function (this: Connection, type: number, fields: Value[]) {
-    send.call(this, type === Type.AcquireWithMinHold ? unknownRequest : type, fields);
-  });
-  await assert.rejects(client.lock(t.name, { atLeast }), { code: "unsupported", message: /atLeast.*upgrade/ });
-  assert(await client.tryLock(t.name));
 });
 
 test("a minimum hold time must be positive and at most 30 days", async (t) => {

@@ -215,7 +215,7 @@ test("a lease that is renewed by reference has the previous result", async (t) =
   assert.deepEqual((await other.renewLease(ref, { ttl: TTL })).previousResult, FAILED);
 });
 
-test("in the grant of an old node, only a lost hold counts as interrupted", () => {
+test("without a reported result, only a lost hold counts as interrupted", () => {
   const afterEndReason = (reason: number) => readGrant(new Fields([Code.Granted, 2, 2, 0, 0, 0, [reason, 1]]));
   const interrupted = [0, 1, 2, 3, 4, 5, 6].map(afterEndReason).filter(({ previousResult }) => previousResult);
   assert.deepEqual(

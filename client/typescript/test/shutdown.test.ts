@@ -4,13 +4,14 @@
 import assert from "node:assert/strict";
 import { createHook } from "node:async_hooks";
 import { on, once } from "node:events";
-import { describe, test } from "node:test";
+import { describe, type TestContext, test } from "node:test";
 import { setImmediate, setTimeout } from "node:timers/promises";
 import { deferred, ignore } from "../src/abort.js";
 import { Acquisition } from "../src/acquire.js";
 import { Client } from "../src/client.js";
 import { resolveConfig } from "../src/config.js";
 import { Context } from "../src/context.js";
+import type { Lease } from "../src/lease.js";
 import { runOnce } from "../src/run-once.js";
 
 const TTL = 600_000;
@@ -188,16 +189,32 @@ test("a failover does not close the connection whose end would free the lock", a
   await context.close();
 });
 
-test("the release of a lost lease by reference keeps the lock-delay", async (t) => {
-  await using client = new Client({ ttl: TTL });
-  await using other = new Client({ ttl: TTL });
+/** Returns a lease with a lock-delay that is lost for its holder, but not yet in the cluster. */
+async function lostLease(t: TestContext, client: Client): Promise<Lease> {
   const lease = await client.lease(t.name, { ttl: TTL, lockDelay: "1m" });
   const { clock } = Reflect.get(lease, "context") as Context;
   const later = t.mock.method(clock, "now", () => Infinity);
   assert(!lease.held);
   later.mock.restore();
+  return lease;
+}
+
+test("the release of a lost lease by reference keeps the lock-delay", async (t) => {
+  await using client = new Client({ ttl: TTL });
+  await using other = new Client({ ttl: TTL });
+  const lease = await lostLease(t, client);
   await client.releaseLease(lease.ref);
   assert.equal(await other.tryLock(lease.name), undefined);
+});
+
+test("the release of a lost lease starts the lock-delay, and a delayed release has no effect", async (t) => {
+  await using client = new Client({ ttl: TTL });
+  const lease = await lostLease(t, client);
+  await assert.rejects(lease.release({ after: "1s" }), { code: "lost" });
+  assert.equal((await client.leader(t.name))?.token, lease.token);
+  await assert.rejects(lease.release(), { code: "lost" });
+  assert.equal(await client.leader(t.name), undefined);
+  assert.equal(await client.tryLock(t.name), undefined);
 });
 
 describe("a warning", { concurrency: true }, () => {

@@ -302,8 +302,6 @@ describe("the lockd process", () => {
   });
 
   test("has its log in the error if it fails to start", async (t) => {
-    useScript(t, "echo 'lockd: unknown flag --stop-at-eof' >&2; exit 2");
-    await assert.rejects(startNode(t), /is older than 0\.4\.0.*go install.*\nlockd: unknown flag/);
     useScript(t, "echo out of ports >&2; exit 1");
     await assert.rejects(startNode(t), /exited with code 1; its log:\nout of ports/);
   });

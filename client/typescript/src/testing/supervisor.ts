@@ -128,7 +128,6 @@ class DevNode {
     const log = this.#log.length > 0 ? `; its log:\n${this.#log.join("\n")}` : "";
     if (timedOut) return `${binary} was not ready within ${START_TIMEOUT / 1000}s${log}`;
     if (this.#stopped && (signal === "SIGKILL" || code === 0)) return undefined;
-    if (code === 2 && log.includes("stop-at-eof")) return `${binary} is older than 0.4.0 (${INSTALL})${log}`;
     return `${binary} exited with ${signal ?? `code ${code}`}${log}`;
   }
 
