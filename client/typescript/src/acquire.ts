@@ -135,8 +135,6 @@ export class Acquisition {
 
   lease(duration: Duration): Promise<Lease> {
     const ttl = checkLeaseTTL(duration);
-    if (this.#params.minHold) throw invalid("atLeast", this.#options.atLeast, "only ttl for a lease");
-    if (this.#params.atMost) throw invalid("atMost", this.#options.atMost, "only ttl for a lease");
     return this.#run(async (session, signal) => {
       if (this.#findHoldingAncestor(session)) throw this.#alreadyHeldError();
       const id = randomBytes(16);

@@ -1,109 +1,62 @@
-// Checks the arguments of the Client constructor. An ignored setting could select another cluster
-// or disable TLS.
+// Checks the arguments of the Client constructor.
 
-import { ADDRESS_HINTS } from "./address-hints.js";
 import { type ClientOptions, splitAddresses } from "./config.js";
 import type { Duration } from "./duration.js";
-import { env } from "./environment.js";
 import { LockdError } from "./errors.js";
 import {
-  boolean,
   callback,
   checkOptions,
   duration,
-  type Hint,
   isOptions,
-  lenient,
   nullable,
   type Rule,
   type Signature,
   text,
   typeName,
   unchecked,
-  type Values,
 } from "./options.js";
 import { invalid } from "./validate.js";
-import { warnOnce } from "./warnings.js";
 
-/** The options of tls.connect and tls.createSecureContext. */
-const TLS_OPTIONS =
-  `ALPNProtocols allowPartialTrustChain ca cert checkServerIdentity ciphers clientCertEngine crl dhparam
-  ecdhCurve enableTrace highWaterMark honorCipherOrder key lookup maxVersion minDHSize minVersion passphrase pfx
-  privateKeyEngine privateKeyIdentifier pskCallback rejectUnauthorized requestCert requestOCSP secureContext
-  secureOptions secureProtocol servername session sessionIdContext sessionTimeout sigalgs ticketKeys timeout`.split(
-    /\s+/,
-  );
+/** The options of tls.connect, except those that select the address or replace the socket. */
+const TLS_OPTIONS = `ALPNProtocols allowHalfOpen allowPartialTrustChain autoSelectFamily autoSelectFamilyAttemptTimeout
+  blockList ca cert checkServerIdentity ciphers clientCertEngine crl dhparam ecdhCurve enableTrace family highWaterMark
+  hints honorCipherOrder keepAlive keepAliveInitialDelay key localAddress localPort lookup maxVersion minDHSize
+  minVersion noDelay passphrase pfx privateKeyEngine privateKeyIdentifier pskCallback rejectUnauthorized requestCert
+  requestOCSP secureContext secureOptions secureProtocol servername session sessionIdContext sessionTimeout sigalgs
+  signal ticketKeys timeout`;
 
 const TLS: Signature = {
   call: "new Client: tls",
-  rules: Object.fromEntries(TLS_OPTIONS.map((name) => [name, unchecked])),
-  unsafeTypos: ["ca", "cert", "key", "pfx", "crl", "secureContext", "checkServerIdentity", "minVersion"],
+  rules: Object.fromEntries(TLS_OPTIONS.split(/\s+/).map((name) => [name, unchecked])),
   hints: [
-    {
-      keys: /(file|path)$/,
-      advice: "use caFile, certFile and keyFile next to tls",
-      unsafe: true,
-      unless: ({ ca, cert, pfx, secureContext }, _, key) =>
-        Boolean(secureContext ?? (/^ca/i.test(key) ? ca : (cert ?? pfx))),
-    },
-    {
-      keys: /cert|^(private|client)key$|^root|^context$/,
-      advice: "use ca, cert and key, or secureContext",
-      unsafe: true,
-    },
-    {
-      keys: /^enabled?$/,
-      advice: "use tls: true or tls: false",
-      unless: (_, enabled) => enabled === true,
-    },
-    { keys: /verify|insecure|^(sni|hostname)$/, advice: "use servername or rejectUnauthorized" },
+    { keys: /.(file|path)$/, advice: "use caFile, certFile and keyFile next to tls" },
+    { keys: /^(host|port)$/, advice: "use endpoints next to tls, or servername" },
+    { keys: /^enabled?$/, advice: "use tls: true or tls: false" },
+    { keys: /./, advice: "use the options of tls.connect, such as ca, cert, key and servername" },
   ],
 };
 
 const tls: Rule = (label, value) => {
-  if (isOptions(value)) {
-    checkOptions(TLS, value);
-    return value;
-  }
-  // An empty variable must not disable TLS.
-  if (value === "" || Number.isNaN(value)) return lenient(boolean, () => true)(label, "?");
-  // The value may be a certificate, which would not be used, or a private key.
-  if (typeof value === "object" || (typeof value === "string" && !/^\s*\w{1,5}\s*$/.test(value)))
+  if (typeof value === "boolean") return value;
+  if (!isOptions(value))
     throw invalid(`${label} type`, typeName(value), "true, false or options such as { ca, cert, key }");
-  return boolean(label, value);
+  return checkOptions(TLS, value);
 };
 
-// Node.js would resolve a port number as an IPv4 address.
 const endpoints: Rule = (label, value) => {
-  if (typeof value === "boolean" || isPlainAddress(value) || splitAddresses(value).some((each) => /^\d+$/.test(each)))
-    throw invalid(label, isPlainAddress(value) ? "{ host, port }" : value, 'text such as "10.0.0.1:7400"');
+  const expected = 'text such as "10.0.0.1:7400"';
+  for (const each of [value].flat())
+    if (typeof each !== "string") throw invalid(`${label} type`, typeName(each), expected);
+  // Node.js would resolve a port number as an IPv4 address.
+  const port = splitAddresses(value).find((each) => /^\d+$/.test(each));
+  if (port) throw invalid(label, port, expected);
   return value;
 };
 
 const prefer: Rule = (label, value) => {
-  if (value === "leader" || value === "learners") return value;
-  warnOnce(`invalid ${label} is ignored (use "leader" or "learners")`);
-  return undefined;
+  if (value !== "leader" && value !== "learners") throw invalid(label, value, '"leader" or "learners"');
+  return value;
 };
-
-function isPlainAddress(value: unknown): boolean {
-  return String(value).includes("[object Object]");
-}
-
-const CREDENTIAL_KEYS = /^(lockd)?(auth|authtoken|token|accesstoken|secret|apikey|user|username|pass|password)(file)?$/;
-const TLS_KEYS = /^(lockd|use|enable)?(tls|ssl)|^(secure|ca|cacert|cert|pfx|rejectunauthorized)(file|path)?$/;
-
-export const NAMESPACE: Hint = {
-  keys: /^((key|lock|name)?prefix|namespace)$/,
-  advice: "put the prefix in the lock name",
-};
-
-/** Reports whether a misplaced TLS option agrees with `tls`, or the program has disabled TLS. */
-function agreesWithTLS({ tls, caFile }: Values, value: unknown): boolean {
-  if (value === false || tls === false) return true;
-  if (tls === undefined && (caFile ?? env("LOCKD_CACERT"))) return true;
-  return value === true ? Boolean(tls) : isOptions(tls) && Object.values(tls).includes(value);
-}
 
 const CLIENT: Signature = {
   call: "new Client",
@@ -112,10 +65,10 @@ const CLIENT: Signature = {
     endpoints: nullable(endpoints),
     prefer: nullable(prefer),
     ttl: nullable(unchecked),
-    grace: (label, value) => (value ? duration(label, value) : 0),
+    grace: nullable(duration),
     timeout: nullable(unchecked),
     identity: unchecked,
-    program: lenient(text),
+    program: text,
     tls: nullable(tls),
     caFile: text,
     certFile: text,
@@ -124,25 +77,15 @@ const CLIENT: Signature = {
     credentialFile: text,
     onSession: callback,
   } satisfies Record<keyof ClientOptions, Rule>,
-  unsafeTypos: ["endpoints", "tls", "caFile", "certFile", "keyFile"],
-  // Any first argument may be an address. A later one may be an address or contain settings.
-  unsafeArgument: (value, afterOptions) =>
-    afterOptions
-      ? typeof value === "string" || (isOptions(value) && ("endpoints" in value || "tls" in value))
-      : value !== false,
   hints: [
-    ...ADDRESS_HINTS,
-    NAMESPACE,
-    { keys: TLS_KEYS, advice: "use tls, or caFile, certFile and keyFile", unsafe: true, unless: agreesWithTLS },
-    // A cluster that requires a credential rejects the client.
-    { keys: CREDENTIAL_KEYS, advice: "use credential or credentialFile" },
     {
-      keys: /^(client|connection|holder|owner)(name|id)$|^(owner|holder|identifier)$/,
-      advice: "use identity",
+      keys: /^(lockd)?(endpoint|host|port|addr|address|addresse|url|uri|server|node|socket)s?$/,
+      advice: 'use endpoints, as in { endpoints: "10.0.0.1:7400" }',
     },
-    { keys: /^(session|lock|default)(ttl|duration)|^sessiontimeout/, advice: "use ttl", option: "ttl" },
-    { keys: /^(connect|connection|dial|command|request|socket)timeout/, advice: "use timeout" },
-    { keys: /^(atleast|yieldafter)$/, advice: "pass it to each call instead" },
+    { keys: /^(use)?(tls|ssl)|^(secure|ca|cacert|cert|key)$/, advice: "use tls, or caFile, certFile and keyFile" },
+    { keys: /^(auth|token|secret|apikey|user|username|password)$/, advice: "use credential or credentialFile" },
+    { keys: /prefix$|^namespace$/, advice: "put the prefix in the lock name" },
+    { keys: /^(wait|atleast|atmost|yieldafter|signal)$/, advice: "pass it to each call instead" },
   ],
 };
 
@@ -151,10 +94,9 @@ export function checkClientOptions(args: readonly unknown[]): ClientOptions<Dura
   const [first] = args;
   const startsWithAddress = typeof first === "string" || Array.isArray(first) || first === undefined;
   const [address, input, ...extra] = startsWithAddress ? args : [undefined, ...args];
-  if (address === undefined) return checkOptions(CLIENT, input as ClientOptions, extra);
-  // The hints depend on the address, so it is added before the check.
-  const options = isOptions(input) ? input : checkOptions(CLIENT, input as Values);
+  const options = checkOptions(CLIENT, input as ClientOptions, extra);
+  if (address === undefined) return options;
   if (options.endpoints !== undefined && String(options.endpoints) !== String(address))
     throw new LockdError("invalid", "new Client: the address and the endpoints option differ (pass only one)");
-  return checkOptions(CLIENT, Object.create(options, { endpoints: { value: address } }), extra);
+  return checkOptions(CLIENT, { ...options, endpoints: address as string });
 }

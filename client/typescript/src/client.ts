@@ -6,7 +6,7 @@ import type { ClientOptions } from "./config.js";
 import type { CallOptions, Context } from "./context.js";
 import type { Duration } from "./duration.js";
 import { type CampaignOptions, campaign, lead, leaders } from "./election.js";
-import { hasCode, LockdError, LockLostError } from "./errors.js";
+import { hasCode, LockLostError } from "./errors.js";
 import {
   type Lease,
   parseRef,
@@ -19,8 +19,7 @@ import {
 } from "./lease.js";
 import { type Lock, SessionLock } from "./lock.js";
 import type { LeaseOptions, LockOptions } from "./lock-options.js";
-import { isOptions, type Signature, typeName } from "./options.js";
-import { SharedOptions } from "./shared-options.js";
+import { checkOptions, type Signature, typeName } from "./options.js";
 import * as signatures from "./signatures.js";
 import { ContextSelector } from "./testing-hook.js";
 import { checkInteger, checkLeaseTTL, checkName, checkPrefix, invalid, rejectGenerator } from "./validate.js";
@@ -83,22 +82,16 @@ export interface GetOptions extends CallOptions {
  * a suspend of the machine, so it counts the jump toward the TTL. Choose a `ttl` well above such
  * jumps.
  *
- * An unknown option causes a warning. It fails with `invalid` if ignoring it could select another
- * cluster, omit TLS or weaken a lock, as with `host` in place of `endpoints`. Some calls, such as
- * `breakLock`, reject every unknown option. The constructor and the calls can share one options
- * object, but the constructor sets no defaults for calls. Outside such an object, `timeout` in a
- * lock request is read as `wait`.
+ * An unknown option, a value of the wrong type or a misplaced argument makes the constructor or a
+ * call fail with `invalid`, before it has any effect.
  */
 export class Client implements AsyncDisposable {
   readonly #contexts: ContextSelector;
-  readonly #options: SharedOptions;
 
   constructor(endpoints: string | readonly string[] | undefined, options?: ClientOptions<Duration>);
   constructor(options?: ClientOptions<Duration>);
   constructor(...args: unknown[]) {
-    const options = checkClientOptions(args);
-    this.#contexts = new ContextSelector(options);
-    this.#options = new SharedOptions(args.find(isOptions) ?? {}, { ...options, ttl: this.#contexts.own.config.ttl });
+    this.#contexts = new ContextSelector(checkClientOptions(args));
   }
 
   get #context(): Context {
@@ -110,11 +103,8 @@ export class Client implements AsyncDisposable {
    * fencing token.
    */
   async lock(names: string | readonly string[], options?: LockOptions<Duration>, ...extra: never[]): Promise<Lock> {
-    return await new Acquisition(
-      this.#context,
-      names,
-      this.#options.checkRequest(signatures.LOCK, options, extra),
-    ).lock();
+    const checked = checkOptions(signatures.LOCK, options, extra);
+    return await new Acquisition(this.#context, names, checked).lock();
   }
 
   /** Acquires a lock if it is free now or within `wait`. Otherwise, returns undefined. */
@@ -123,7 +113,7 @@ export class Client implements AsyncDisposable {
     options?: LockOptions<Duration>,
     ...extra: never[]
   ): Promise<Lock | undefined> {
-    const checked = this.#options.checkRequest(signatures.TRY_LOCK, options, extra);
+    const checked = checkOptions(signatures.TRY_LOCK, options, extra);
     try {
       return await this.lock(names, { ...checked, wait: checked.wait ?? 0 });
     } catch (error) {
@@ -147,17 +137,8 @@ export class Client implements AsyncDisposable {
     options?: LockOptions<Duration>,
     ...extra: never[]
   ): Promise<T> {
-    // Other libraries take the function last.
-    if (typeof options === "function" && typeof work !== "function") {
-      if (typeof work === "number")
-        throw new LockdError(
-          "invalid",
-          `withLock: expected an options object, got Number (use ${signatures.WITH_LOCK.usage})`,
-        );
-      return await this.withLock(names, options, work, ...extra);
-    }
     checkWork(signatures.WITH_LOCK, work);
-    const checked = this.#options.checkRequest(signatures.WITH_LOCK, options, extra);
+    const checked = checkOptions(signatures.WITH_LOCK, options, extra);
     const lock = await this.lock(names, checked);
     if (lock instanceof SessionLock) return await lock.run(work, checked.signal);
     // A replaced `lock` method returns a mock, or a wrapper around a lock that `close` must keep.
@@ -168,7 +149,7 @@ export class Client implements AsyncDisposable {
 
   /** Acquires a lease on one or more names. It lasts for `ttl` even if this client exits. */
   async lease(names: string | readonly string[], options: LeaseOptions<Duration>, ...extra: never[]): Promise<Lease> {
-    const checked = this.#options.checkRequest(signatures.LEASE, options, extra);
+    const checked = checkOptions(signatures.LEASE, options, extra);
     return await new Acquisition(this.#context, names, checked).lease(checked.ttl);
   }
 
@@ -177,7 +158,7 @@ export class Client implements AsyncDisposable {
    * hold of the result may be `unknown`.
    */
   async renewLease(ref: string, options: CallOptions & { ttl: Duration }, ...extra: never[]): Promise<Lease> {
-    const { ttl, signal } = this.#options.check(signatures.RENEW_LEASE, options, extra);
+    const { ttl, signal } = checkOptions(signatures.RENEW_LEASE, options, extra);
     return await renewLease(this.#context, parseRef(ref), checkLeaseTTL(ttl), signal);
   }
 
@@ -187,7 +168,7 @@ export class Client implements AsyncDisposable {
    * call first ends this client's own hold of the lease, and permanently if it is unanswered.
    */
   async takeLease(ref: string, options: CallOptions & { ttl: Duration }, ...extra: never[]): Promise<Lease> {
-    const { ttl, signal } = this.#options.check(signatures.TAKE_LEASE, options, extra);
+    const { ttl, signal } = checkOptions(signatures.TAKE_LEASE, options, extra);
     const context = this.#context;
     const parsed = parseRef(ref);
     const duration = checkLeaseTTL(ttl);
@@ -212,7 +193,7 @@ export class Client implements AsyncDisposable {
     options?: CallOptions,
     ...extra: never[]
   ): Promise<void> {
-    const { signal } = this.#options.check(signatures.SET_LEASE_VALUE, options, extra);
+    const { signal } = checkOptions(signatures.SET_LEASE_VALUE, options, extra);
     await setLeaseValue(this.#context, parseRef(ref), value, signal);
   }
 
@@ -222,7 +203,7 @@ export class Client implements AsyncDisposable {
    * the holder's TTL. The call does not wait for that.
    */
   async breakLock(name: string, token: number, options?: BreakOptions, ...extra: never[]): Promise<void> {
-    await breakLock(this.#context, name, token, this.#options.check(signatures.BREAK_LOCK, options, extra));
+    await breakLock(this.#context, name, token, checkOptions(signatures.BREAK_LOCK, options, extra));
   }
 
   /**
@@ -242,7 +223,7 @@ export class Client implements AsyncDisposable {
     ...extra: never[]
   ): Promise<T | undefined> {
     checkWork(signatures.LEAD, work);
-    return await lead(this.#context, name, work, this.#options.check(signatures.LEAD, options, extra));
+    return await lead(this.#context, name, work, checkOptions(signatures.LEAD, options, extra));
   }
 
   /**
@@ -252,12 +233,12 @@ export class Client implements AsyncDisposable {
    * exception as an outcome.
    */
   campaign(name: string, options?: CampaignOptions<Duration>, ...extra: never[]): AsyncGenerator<Lock, void> {
-    return campaign(this.#context, name, this.#options.check(signatures.CAMPAIGN, options, extra));
+    return campaign(this.#context, name, checkOptions(signatures.CAMPAIGN, options, extra));
   }
 
   /** Returns the leader of an election, or undefined if there is no leader. */
   async leader(name: string, options?: GetOptions, ...extra: never[]): Promise<Holder | undefined> {
-    const info = await this.get(name, this.#options.check(signatures.LEADER, options, extra));
+    const info = await this.get(name, checkOptions(signatures.LEADER, options, extra));
     return info?.holders.find(({ mode, retained }) => mode === "exclusive" && !retained);
   }
 
@@ -267,7 +248,7 @@ export class Client implements AsyncDisposable {
    * leader, but the generator detects that only when it starts or resyncs.
    */
   observe(name: string, options?: CallOptions, ...extra: never[]): AsyncGenerator<Holder | undefined, void> {
-    const { signal } = this.#options.check(signatures.OBSERVE, options, extra);
+    const { signal } = checkOptions(signatures.OBSERVE, options, extra);
     return leaders(this.watch(name, { signal, current: true }), () => this.get(name, { signal }));
   }
 
@@ -277,12 +258,12 @@ export class Client implements AsyncDisposable {
    * buffers the events. After a `resync` event, discard any cached state.
    */
   watch(name: string, options?: WatchOptions, ...extra: never[]): AsyncGenerator<WatchEvent, void> {
-    return new Watcher(this.#context, name, this.#options.check(signatures.WATCH, options, extra)).events();
+    return new Watcher(this.#context, name, checkOptions(signatures.WATCH, options, extra)).events();
   }
 
   /** Checks whether a token belongs to a current holder of the lock. */
   async checkToken(name: string, token: number, options?: CallOptions, ...extra: never[]): Promise<TokenCheck> {
-    const { signal } = this.#options.check(signatures.CHECK_TOKEN, options, extra);
+    const { signal } = checkOptions(signatures.CHECK_TOKEN, options, extra);
     const { fields } = await this.#context.request(
       Type.CheckTokens,
       [[[checkName(name), checkInteger("token", token, 0)]]],
@@ -298,7 +279,7 @@ export class Client implements AsyncDisposable {
     options?: CallOptions,
     ...extra: never[]
   ): Promise<number[]> {
-    const { signal } = this.#options.check(signatures.VALID_TOKENS, options, extra);
+    const { signal } = checkOptions(signatures.VALID_TOKENS, options, extra);
     checkName(name);
     if (!Array.isArray(tokens)) throw invalid("tokens", tokens, "an array");
     const checked = Array.from(tokens, (token) => checkInteger("token", token, 0));
@@ -313,14 +294,14 @@ export class Client implements AsyncDisposable {
 
   /** Returns the holders and waiters of a lock, or undefined if it is not in use. */
   async get(name: string, options?: GetOptions, ...extra: never[]): Promise<LockInfo | undefined> {
-    const { signal, liveness = false } = this.#options.check(signatures.GET, options, extra);
+    const { signal, liveness = false } = checkOptions(signatures.GET, options, extra);
     const request = liveness ? getRequestWithLiveness(checkName(name)) : getRequest(checkName(name));
     return readLockInfo((await this.#context.request(Type.Get, request, signal)).fields, liveness);
   }
 
   /** Yields the active locks whose names start with the prefix, sorted by name. */
   async *list(prefix = "", options?: CallOptions, ...extra: never[]): AsyncGenerator<LockSummary, void> {
-    const { signal } = this.#options.check(signatures.LIST, options, extra);
+    const { signal } = checkOptions(signatures.LIST, options, extra);
     for (let after = "", more = true; more; ) {
       const { fields } = await this.#context.request(Type.List, [false, checkPrefix(prefix), after, PAGE_SIZE], signal);
       more = fields.boolean(4);
@@ -339,7 +320,7 @@ export class Client implements AsyncDisposable {
    * until the application releases it, the process ends or the session expires.
    */
   async shutdown(options?: ShutdownOptions, ...extra: never[]): Promise<boolean> {
-    const { signal, timeout = DEFAULT_SHUTDOWN_TIMEOUT } = this.#options.check(signatures.SHUTDOWN, options, extra);
+    const { signal, timeout = DEFAULT_SHUTDOWN_TIMEOUT } = checkOptions(signatures.SHUTDOWN, options, extra);
     using deadline = new Scope(signal);
     deadline.after(Number(timeout), () => deadline.abort());
     return await this.#contexts.shutdown(deadline);

@@ -6,7 +6,6 @@ import { LockdError } from "./errors.js";
 import { resolveIdentity, resolveProgram } from "./identity.js";
 import type { Preference } from "./preference.js";
 import { checkDuration, checkTTL, invalid } from "./validate.js";
-import { warnOnce } from "./warnings.js";
 
 export const DEFAULT_ENDPOINT = "127.0.0.1:7400";
 
@@ -122,16 +121,13 @@ function resolveEndpoints(input: string | readonly string[]): { endpoints: strin
   };
 }
 
-/** Parses an endpoint, and reports an IPv6 address that appears to have a port but no brackets. */
+/** Parses an endpoint, and rejects an IPv6 address that appears to have a port but no brackets. */
 function parseConfigured(endpoint: string): { host: string; port: number } {
   const [, host = "", port = ""] = /^(.*):(\d{1,5})$/.exec(endpoint) ?? [];
-  if (isIPv6(host)) {
-    const hint = `brackets, as in [${host}]:${port}`;
-    if (!isIPv6(endpoint)) throw invalid("endpoint", endpoint, `host:port with ${hint}`);
-    // A short number is more likely to be the end of the address.
-    if (Number(port) >= 1000)
-      warnOnce(`the endpoint ${endpoint} is one IPv6 address with the default port; use ${hint}`, "LOCKD_BRACKETS");
-  }
+  // A short number is more likely to be the end of the address.
+  const endsInPort = Number(port) >= 1000 || !isIPv6(endpoint);
+  if (isIPv6(host) && endsInPort)
+    throw invalid("endpoint", endpoint, `host:port with brackets, as in [${host}]:${port}`);
   return parseEndpoint(endpoint);
 }
 

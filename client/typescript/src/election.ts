@@ -6,7 +6,7 @@ import { hasCode, messageOf, YieldedError } from "./errors.js";
 import type { Lock, SessionLock } from "./lock.js";
 import type { LockOptions } from "./lock-options.js";
 import { type Result, resultOfError } from "./result.js";
-import { checkDuration, invalid } from "./validate.js";
+import { checkDuration } from "./validate.js";
 import { type Holder, type LockInfo, omitEmpty, readLockInfo } from "./views.js";
 import { warn } from "./warnings.js";
 import type { WatchEvent } from "./watch.js";
@@ -36,7 +36,7 @@ export type CampaignOptions<D extends Duration = number> = Pick<
 export function campaign(
   context: Context,
   name: string,
-  options: CampaignOptions<Duration> & LockOptions<Duration>,
+  options: CampaignOptions<Duration>,
 ): AsyncGenerator<Lock, void> {
   // A loop reports when its body has finished. A caller of `next` may never resume the generator,
   // so its leaderships are released on close like any other lock.
@@ -52,7 +52,7 @@ export function campaign(
 async function* leaderships(
   context: Context,
   name: string,
-  options: CampaignOptions<Duration> & LockOptions<Duration>,
+  options: CampaignOptions<Duration>,
   inLoop: () => boolean,
 ): AsyncGenerator<Lock, void> {
   for await (const lock of terms(context, name, options)) {
@@ -79,7 +79,7 @@ export async function lead<T>(
   context: Context,
   name: string,
   work: (lock: Lock) => T | Promise<T>,
-  options: CampaignOptions<Duration> & LockOptions<Duration>,
+  options: CampaignOptions<Duration>,
 ): Promise<T | undefined> {
   const { draining } = context.lifecycle;
   for await (const lock of terms(context, name, options)) {
@@ -119,12 +119,10 @@ function stopOnShutdown({ lifecycle: { draining } }: Context, lock: SessionLock)
 async function* terms(
   context: Context,
   name: string,
-  options: CampaignOptions<Duration> & LockOptions<Duration>,
+  options: CampaignOptions<Duration>,
 ): AsyncGenerator<SessionLock, void> {
   const { signal, yieldAfter } = options;
   const { draining } = context.lifecycle;
-  if (yieldAfter !== undefined && (options.shared || options.slots))
-    throw invalid("yieldAfter", yieldAfter, "a campaign without shared or slots");
   let termOptions = options;
   try {
     for (let attempt = 0; ; attempt++) {
@@ -150,12 +148,12 @@ async function* terms(
 }
 
 /** Acquires the lock, and tries again if it is lost before the acquisition returns. */
-async function elect(context: Context, name: string, options: LockOptions<Duration>): Promise<SessionLock> {
+async function elect(context: Context, name: string, options: CampaignOptions<Duration>): Promise<SessionLock> {
   for (let attempt = 0; ; attempt++) {
     try {
       return await new Acquisition(context, name, options, { isCandidate: true }).lock();
     } catch (error) {
-      if (!hasCode(error, "lost", "broken") || options.parent?.held === false) throw error;
+      if (!hasCode(error, "lost", "broken")) throw error;
     }
     await sleep(backoff(attempt), options.signal);
   }

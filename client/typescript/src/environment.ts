@@ -42,6 +42,6 @@ export function checkVariables(isHarmless: (intended: Variable, value: string) =
     const usesTLS = env("LOCKD_CACERT") !== undefined || /^(1|t|true|y|yes|on)$/i.test(env("LOCKD_TLS") ?? "");
     const isSafe = intended === "CREDENTIAL_FILE" || (usesTLS && (intended === "CERT" || intended === "KEY"));
     if (!isSafe) throw new LockdError("invalid", `${unknown} ${advice}`);
-    warnOnce(`${unknown} is ignored ${advice}`);
+    warnOnce(`${unknown} is ignored ${advice}`, "LOCKD_IGNORED_OPTION");
   }
 }

@@ -3,11 +3,11 @@ import { ignore } from "./abort.js";
 import { CheckedController } from "./checked-controller.js";
 import type { CallOptions, Context } from "./context.js";
 import { hasCode, LockdError, messageOf } from "./errors.js";
-import { checkOptions, isOptions, type Signature, unchecked } from "./options.js";
+import { checkOptions } from "./options.js";
 import { startTimer, stopTimer } from "./real-time.js";
 import { checkResult, type Result, type ResultOptions, SET_RESULT } from "./result.js";
 import type { EndReason, Grant } from "./views.js";
-import { warn, warnOnce } from "./warnings.js";
+import { warn } from "./warnings.js";
 
 export type Names = readonly [string, ...string[]];
 
@@ -53,7 +53,7 @@ export interface Hold extends AsyncDisposable {
   /**
    * Releases the hold. It is idempotent, and rejects if the hold was already lost. If the call is
    * aborted, the release continues in the background. It reports the result in the options, or else
-   * that of `setResult`. An invalid result is ignored with a warning.
+   * that of `setResult`. If the options are invalid, the call rejects and the hold continues.
    */
   release(options?: CallOptions & ResultOptions): Promise<void>;
   /**
@@ -270,27 +270,5 @@ export abstract class BaseHold implements Hold {
     stopTimer(this.#timer);
     if (this.held)
       this.#timer = startTimer(() => this.watchDeadline(), Math.min(this.remaining, this.pollInterval)).unref();
-  }
-}
-
-/** Throws for the mistakes that would turn a delayed release into an immediate one. */
-export function checkReleaseDelay(signature: Signature, options: object | undefined, extra: readonly unknown[]): void {
-  if (options === undefined && extra.length === 0) return;
-  // A listener receives an exit code, and a callback of `then` or `map` a result or an index.
-  const isCallback = typeof options === "number" && !isOptions(extra[0]);
-  if (isCallback || typeof options === "function") return;
-  checkOptions({ ...signature, rules: { ...signature.rules, signal: unchecked } }, options, extra.filter(isOptions));
-}
-
-/**
- * Returns the signal of a release. Invalid options only cause a warning, because an error would
- * leave the lock held. A release is also often used as a listener, which receives other arguments.
- */
-export function releaseSignal(signature: Signature, options: CallOptions | undefined): AbortSignal | undefined {
-  try {
-    return checkOptions(signature, options).signal;
-  } catch (error) {
-    warnOnce(messageOf(error));
-    return undefined;
   }
 }

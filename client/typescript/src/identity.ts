@@ -5,8 +5,7 @@ import { readlinkSync } from "node:fs";
 import { hostname } from "node:os";
 import { basename, isAbsolute } from "node:path";
 import { getEnvironmentData, isMainThread, setEnvironmentData } from "node:worker_threads";
-import { checkBytes, truncate } from "./validate.js";
-import { warnOnce } from "./warnings.js";
+import { checkBytes, invalid, truncate } from "./validate.js";
 
 const IDENTITY_VARIABLE = "LOCKD_IDENTITY";
 const MAX_IDENTITY = 1024;
@@ -36,15 +35,13 @@ export function resolveIdentity(option: string | undefined): string {
   return identityFromEnv() || `${hostname()}:${process.pid}${defaults.suffix}`;
 }
 
-/** Returns LOCKD_IDENTITY. An invalid value only warns, because version 0.2.0 ignored it. */
-function identityFromEnv(): string | undefined {
-  const value = readIdentityVariable();
+/** Returns LOCKD_IDENTITY without surrounding white space, and throws if it is invalid. */
+function identityFromEnv(): string {
+  const value = readIdentityVariable().trim();
   // Node.js replaces invalid UTF-8 in the environment with U+FFFD.
-  if (Buffer.byteLength(value) <= MAX_IDENTITY && !/[\p{Cc}\ufffd]/u.test(value)) return value;
-  warnOnce(
-    `${IDENTITY_VARIABLE} is ignored: expected at most ${MAX_IDENTITY} bytes of UTF-8 without control characters`,
-  );
-  return undefined;
+  if (Buffer.byteLength(value) > MAX_IDENTITY || /[\p{Cc}\ufffd]/u.test(value))
+    throw invalid(IDENTITY_VARIABLE, value, `at most ${MAX_IDENTITY} bytes of UTF-8 without control characters`);
+  return value;
 }
 
 /** Returns the option or, if it is empty, the name of the main script. */

@@ -4,14 +4,14 @@ import { safetyMargin, validityPeriod } from "./clock.js";
 import type { CallOptions, Context } from "./context.js";
 import type { Duration } from "./duration.js";
 import { type LockBrokenError, LockdError, LockLostError } from "./errors.js";
-import { BaseHold, checkReleaseDelay, type Hold, MAX_POLL_INTERVAL, type Names, releaseSignal } from "./hold.js";
+import { BaseHold, type Hold, MAX_POLL_INTERVAL, type Names } from "./hold.js";
 import { leaseQuery, lookUpLease, type Ref, UNKNOWN_FLOOR } from "./lease-lookup.js";
 import type { Entry } from "./lease-registry.js";
 import type { Value } from "./msgpack.js";
 import { LOST, releaseOptionList } from "./option-list.js";
 import { checkOptions } from "./options.js";
 import { type Result, type ResultOptions, resultInOptions } from "./result.js";
-import { RELEASE_LEASE, renewSignature, SET_VALUE } from "./signatures.js";
+import { RELEASE_LEASE, RENEW, SET_VALUE } from "./signatures.js";
 import type { Response } from "./transport.js";
 import { checkBytes, checkDuration, checkLeaseTTL, checkName, DAY } from "./validate.js";
 import { checkOutcome, type Grant, readBreak, readGrant, readLeaseTokens } from "./views.js";
@@ -48,9 +48,9 @@ export interface Lease extends Hold {
    */
   renew(options?: CallOptions & { ttl?: Duration | undefined }): Promise<void>;
   /**
-   * Releases the lease, like `Hold.release`. If a call with `after` fails, the lock stays
-   * unavailable until the lease expires or `release` is called again. The end of an `await using`
-   * block does not release it.
+   * Releases the lease, like `Hold.release`. If the options are invalid or a call with `after`
+   * fails, the lock stays unavailable until the lease expires or `release` is called again. The end
+   * of an `await using` block does not release it.
    */
   release(options?: ReleaseOptions): Promise<void>;
   /**
@@ -70,7 +70,10 @@ export function parseRef(text: string): Ref {
   return [checkName(name), Buffer.from(id, "hex"), Number(token)];
 }
 
-/** Validates the options of a release. Only a mistake in `after` is an error. */
+/**
+ * Validates the options of a release. After a mistake, the end of a block keeps the lease, because
+ * the caller may have intended a delay.
+ */
 export function readReleaseOptions(
   context: Context,
   [, id, token]: Ref,
@@ -78,9 +81,9 @@ export function readReleaseOptions(
   extra: readonly unknown[],
 ): { delay: number; result: Result | undefined; signal: AbortSignal | undefined } {
   try {
-    checkReleaseDelay(RELEASE_LEASE, options, extra);
-    const delay = checkDuration("after", options?.after ?? 0, 0, 30 * DAY);
-    return { delay, result: resultInOptions(options), signal: releaseSignal(RELEASE_LEASE, options) };
+    const { signal, after, ...reported } = checkOptions(RELEASE_LEASE, options, extra);
+    const delay = checkDuration("after", after ?? 0, 0, 30 * DAY);
+    return { delay, result: resultInOptions(reported), signal };
   } catch (error) {
     for (const lease of context.leases.handles(token, id)) lease.keepOnDispose();
     throw error;
@@ -124,7 +127,7 @@ export class LeaseImpl extends BaseHold implements Lease, Entry {
   }
 
   async renew(options?: CallOptions & { ttl?: Duration | undefined }, ...extra: never[]): Promise<void> {
-    const { ttl: duration, signal } = checkOptions(renewSignature(this.#ttl), options, extra);
+    const { ttl: duration, signal } = checkOptions(RENEW, options, extra);
     const ttl = duration === undefined ? this.#ttl : checkLeaseTTL(duration);
     this.throwIfEnded();
     await sendRenewal(this.context, this.#ref, ttl, signal);

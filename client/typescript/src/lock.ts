@@ -4,7 +4,7 @@ import { CheckedController } from "./checked-controller.js";
 import type { CallOptions, Context } from "./context.js";
 import type { Duration } from "./duration.js";
 import { hasCode, LockdError, LockLostError, messageOf, TimeLimitError } from "./errors.js";
-import { BaseHold, checkReleaseDelay, type Hold, type Names, RELEASED, releaseSignal } from "./hold.js";
+import { BaseHold, type Hold, type Names, RELEASED } from "./hold.js";
 import type { Value } from "./msgpack.js";
 import type { OpenLock } from "./open-locks.js";
 import { LOST, releaseOptionList, UNUSED } from "./option-list.js";
@@ -219,9 +219,8 @@ export class SessionLock extends BaseHold implements Lock, HoldListener, OpenLoc
   }
 
   override async release(options?: CallOptions & ResultOptions, ...extra: never[]): Promise<void> {
-    checkReleaseDelay(RELEASE, options, extra);
-    const result = resultInOptions(options);
-    const signal = releaseSignal(RELEASE, options);
+    const { signal, ...reported } = checkOptions(RELEASE, options, extra);
+    const result = resultInOptions(reported);
     if (result) this.setResult(result);
     if (this.held) this.end(RELEASED);
     else if (!this.#released && !hasCode(this.endReason(), "released")) this.#inBackground = false;

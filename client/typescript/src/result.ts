@@ -1,9 +1,8 @@
 // The result of the work under a hold, as callers report it and as errors imply it.
 
-import { LockLostError, messageOf, YieldedError } from "./errors.js";
-import { isOptions, type Rule, type Signature, typeName, unchecked } from "./options.js";
+import { LockLostError, YieldedError } from "./errors.js";
+import { type Rule, type Signature, typeName, unchecked } from "./options.js";
 import { checkInteger, invalid, truncate } from "./validate.js";
-import { warnOnce } from "./warnings.js";
 
 /** The outcomes, in the order of their numbers in the protocol, which start at 1. */
 export const OUTCOMES = ["succeeded", "failed", "interrupted"] as const;
@@ -33,7 +32,6 @@ export const SET_RESULT: Signature = {
   call: "setResult",
   usage: 'setResult({ outcome: "failed" })',
   rules: RESULT_RULES,
-  strict: true,
 };
 
 /** Validates a result and returns a copy that the cluster accepts. */
@@ -48,27 +46,9 @@ export function checkResult({ outcome, exitCode, message }: ResultOptions): Resu
   return result;
 }
 
-/**
- * Returns the result in the options of a release, or undefined if they have no valid outcome. A
- * mistake only causes a warning, because an error would leave the lock held.
- */
-export function resultInOptions(options: ResultOptions | undefined): Result | undefined {
-  if (!isOptions(options)) return undefined;
-  if (!isSet(options.outcome)) {
-    if (isSet(options.exitCode) || isSet(options.message))
-      warnOnce("release: exitCode and message are ignored without outcome");
-    return undefined;
-  }
-  let result: Result | undefined;
-  for (const key of ["outcome", "exitCode", "message"] as const) {
-    try {
-      result = checkResult({ ...result, [key]: options[key] });
-    } catch (error) {
-      warnOnce(`release: ${key} is ignored: ${messageOf(error)}`);
-      if (!result) break;
-    }
-  }
-  return result;
+/** Validates the result in the options of a release. It returns undefined if they have none. */
+export function resultInOptions(options: ResultOptions): Result | undefined {
+  return Object.values(options).some(isSet) ? checkResult(options) : undefined;
 }
 
 /**

@@ -26,7 +26,6 @@ const SIGNATURE: Signature = {
     atMost: unchecked,
     expectEvery: unchecked,
   },
-  strict: true,
 };
 
 /** Options for `runOnce`. */

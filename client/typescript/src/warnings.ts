@@ -2,8 +2,7 @@
 //
 //   LOCKD_UNREACHABLE       No node can be reached.
 //   LOCKD_CREDENTIALS       A reload has failed, or a certificate has expired.
-//   LOCKD_BRACKETS          An IPv6 endpoint appears to have a port but no brackets.
-//   LOCKD_IGNORED_OPTION    An option or variable is ignored or misnamed.
+//   LOCKD_IGNORED_OPTION    An environment variable appears to be misnamed, and is ignored.
 //   LOCKD_TIME_LIMIT        A leader exceeded atMost, or atMost released the lock of running work.
 //   LOCKD_PREPARE_FAILED    A prepare callback has thrown.
 //   LOCKD_TELEMETRY_FAILED  A span processor has thrown.
@@ -32,7 +31,7 @@ const MAX_WARNINGS_PER_CODE = 100;
 const warned = new Map<string, Set<string>>();
 
 /** Emits a warning, unless the same one was already emitted. */
-export function warnOnce(message: string, code = "LOCKD_IGNORED_OPTION"): void {
+export function warnOnce(message: string, code: string): void {
   const messages = warned.get(code) ?? new Set();
   if (messages.has(message) || messages.size >= MAX_WARNINGS_PER_CODE) return;
   warned.set(code, messages.add(message));

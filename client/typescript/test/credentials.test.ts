@@ -255,9 +255,12 @@ test("a misspelled variable is an error unless it would have no effect", (t) => 
     resolveWith(`LOCKD_${key}`);
   resolveWith("LOCKD_URL", { endpoints });
   assert.equal(emit.mock.callCount(), 0);
+  for (let i = 0; i < 2; i++) resolveWith("LOCKD_CREDENTIAL");
+  assert.equal(emit.mock.callCount(), 1);
+  assert.match(String(emit.mock.calls[0]?.arguments[0]), /"LOCKD_CREDENTIAL" is ignored/);
 });
 
-test("a misplaced TLS option is an error if the client would not use TLS", () => {
+test("a misplaced TLS option is an error", () => {
   for (const options of [{ ssl: true }, { ca_file: "ca.pem" }, { cert: "a", key: "b" }])
     assert.throws(() => new Client(options as object), { code: "invalid" });
 });

@@ -76,8 +76,7 @@ test("a delay of zero frees the lock immediately", async (t) => {
 });
 
 test("another invalid option does not discard the delay", async (t) => {
-  t.mock.method(process, "emitWarning", () => {});
-  await releaseInBlock(t.name, { after: "10m", signal: 1 } as object);
+  await assert.rejects(releaseInBlock(t.name, { after: "10m", signal: 1 } as object), { code: "invalid" });
   assert(!(await isFree(t.name)));
 });
 

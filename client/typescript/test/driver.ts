@@ -310,7 +310,6 @@ const operations: Record<string, (request: Request, signal: AbortSignal) => unkn
   set_value: ({ of, value }) =>
     (locks.get(of) ?? leases.get(of))?.setValue?.(value) ?? client.setLeaseValue(find(refs, of), value),
   release({ of, after_ms: after, outcome, exit_code: exitCode, message }) {
-    if (outcome) findHold(of)?.setResult?.({ outcome }); // rejects an invalid outcome, unlike release
     const result = { outcome, exitCode, message };
     const options = { ...result, after };
     return (

@@ -89,14 +89,11 @@ test("settings are normalized and validated", () => {
   assert.throws(() => resolveConfig({ ttl: 15 }), /invalid ttl 15: expected milliseconds/);
 });
 
-test("an IPv6 endpoint without brackets gets a hint", (t) => {
-  const warnings: unknown[] = [];
-  t.mock.method(process, "emitWarning", (message: unknown) => warnings.push(message));
+test("an IPv6 endpoint with a port needs brackets", () => {
   assert.throws(() => resolveConfig({ endpoints: "fd00::1:17400" }), /brackets, as in \[fd00::1\]:17400/);
-  resolveConfig({ endpoints: "[fd00::1]:7400,[fd00::1:7400],fd00::1:23,fd00::7400" });
-  assert.equal(warnings.length, 0);
-  assert.deepEqual(resolveConfig({ endpoints: "tcp://fd00::1:7400" }).endpoints, ["[fd00::1:7400]:7400"]);
-  assert.match(String(warnings), /use brackets, as in \[fd00::1\]:7400/);
+  assert.throws(() => resolveConfig({ endpoints: "tcp://fd00::1:7400" }), /brackets, as in \[fd00::1\]:7400/);
+  const { endpoints } = resolveConfig({ endpoints: "[fd00::1]:7400,[fd00::1:7400],fd00::1:23,fd00::7400" });
+  assert.deepEqual(endpoints, ["[fd00::1]:7400", "[fd00::1:7400]:7400", "[fd00::1:23]:7400", "[fd00::7400]:7400"]);
 });
 
 test("LOCKD_CREDENTIAL_FILE may be UTF-8 or UTF-16, and the option overrides it", (t) => {

@@ -154,16 +154,16 @@ for (const kind of ["lock", "lease"]) {
     }
   });
 
-  test(`a ${kind} is released without the invalid parts of a result`, async (t) => {
-    t.mock.method(process, "emitWarning", ignore);
+  test(`an invalid result is an error that leaves a ${kind} held`, async (t) => {
     await using client = new Client({ ttl: TTL });
     for (const mistake of [{ outcome: "ok" }, { exitCode: -1 }, { exitCode: 2 ** 32 }, { message: new Error() }]) {
       const hold = await acquire(client, t.name);
       const result = { ...FAILED, ...mistake } as Result;
       assert.throws(() => hold.setResult?.(result), { code: "invalid" });
       assert.throws(() => hold.setResult?.({} as Result), { code: "invalid" });
-      await hold.release(result);
-      assert.deepEqual(await nextHolderSees(t.name), mistake.outcome ? undefined : FAILED);
+      await assert.rejects(hold.release(result), { code: "invalid" });
+      await hold.release(FAILED);
+      assert.deepEqual(await nextHolderSees(t.name), FAILED);
     }
   });
 }
@@ -182,17 +182,9 @@ test("an invalid result does not turn a delayed release into an immediate one", 
   await using client = new Client({ ttl: TTL });
   {
     await using lease = await client.lease(t.name, { ttl: TTL });
-    await lease.release({ ...FAILED, exitCode: -1, after: "1m" });
+    await assert.rejects(lease.release({ ...FAILED, exitCode: -1, after: "1m" }), { code: "invalid" });
   }
   assert.equal(await client.tryLock(t.name), undefined);
-});
-
-test("a message without an outcome is ignored with a warning", async (t) => {
-  const warn = t.mock.method(process, "emitWarning", ignore);
-  await using client = new Client({ ttl: TTL });
-  await (await client.lock(t.name)).release({ message: "text" });
-  assert.equal(await nextHolderSees(t.name), undefined);
-  assert.match(String(warn.mock.calls[0]?.arguments[0]), /without outcome/);
 });
 
 test("a retained hold shows its result, and does not lead", async (t) => {

@@ -52,7 +52,7 @@ export class FencedObject {
       throw new LockdError("invalid", "invalid object URL: expected http:// or https://, without a user or password");
     this.#url = parsed.href;
     this.#name = parsed.origin + parsed.pathname;
-    this.#fetch = checkOptions({ call: "new FencedObject", rules: { fetch: callback }, strict: true }, options).fetch;
+    this.#fetch = checkOptions({ call: "new FencedObject", rules: { fetch: callback } }, options).fetch;
   }
 
   /**

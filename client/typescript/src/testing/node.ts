@@ -23,8 +23,8 @@ const GRANT_DELAY = 500;
 /** The default of `failAfter`, and the interval at which calls fail from then on. */
 const FAIL_INTERVAL = 100;
 
-const LOSE: Signature = { call: "lose", rules: { timeout: duration }, strict: true };
-const DISCONNECT: Signature = { call: "disconnect", rules: { failAfter: unchecked }, strict: true };
+const LOSE: Signature = { call: "lose", rules: { timeout: duration } };
+const DISCONNECT: Signature = { call: "disconnect", rules: { failAfter: unchecked } };
 
 /** The context that node:test or Vitest passes to a test. */
 export type RunnerContext =
