@@ -29,7 +29,7 @@ const SLOW_REQUEST = 500;
 export class Acquisition {
   readonly #context: Context;
   readonly #names: Names;
-  readonly #options: LockOptions<Duration>;
+  readonly #options: LockOptions;
   readonly #params: LockParams;
   readonly #startTime: number;
   readonly #ancestors: BaseHold[];
@@ -49,7 +49,7 @@ export class Acquisition {
   constructor(
     context: Context,
     names: string | readonly string[],
-    options: LockOptions<Duration>,
+    options: LockOptions,
     { isCandidate = false }: { isCandidate?: boolean } = {},
   ) {
     this.#context = context;

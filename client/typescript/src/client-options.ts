@@ -1,7 +1,6 @@
 // Checks the arguments of the Client constructor.
 
 import { type ClientOptions, splitAddresses } from "./config.js";
-import type { Duration } from "./duration.js";
 import { LockdError } from "./errors.js";
 import {
   callback,
@@ -90,7 +89,7 @@ const CLIENT: Signature = {
 };
 
 /** Combines the constructor's arguments, which are an address, options, or both in that order. */
-export function checkClientOptions(args: readonly unknown[]): ClientOptions<Duration> {
+export function checkClientOptions(args: readonly unknown[]): ClientOptions {
   const [first] = args;
   const startsWithAddress = typeof first === "string" || Array.isArray(first) || first === undefined;
   const [address, input, ...extra] = startsWithAddress ? args : [undefined, ...args];

@@ -88,8 +88,8 @@ export interface GetOptions extends CallOptions {
 export class Client implements AsyncDisposable {
   readonly #contexts: ContextSelector;
 
-  constructor(endpoints: string | readonly string[] | undefined, options?: ClientOptions<Duration>);
-  constructor(options?: ClientOptions<Duration>);
+  constructor(endpoints: string | readonly string[] | undefined, options?: ClientOptions);
+  constructor(options?: ClientOptions);
   constructor(...args: unknown[]) {
     this.#contexts = new ContextSelector(checkClientOptions(args));
   }
@@ -102,7 +102,7 @@ export class Client implements AsyncDisposable {
    * Acquires a lock, waiting in FIFO order. Multiple names are granted atomically with a single
    * fencing token.
    */
-  async lock(names: string | readonly string[], options?: LockOptions<Duration>, ...extra: never[]): Promise<Lock> {
+  async lock(names: string | readonly string[], options?: LockOptions, ...extra: never[]): Promise<Lock> {
     const checked = checkOptions(signatures.LOCK, options, extra);
     return await new Acquisition(this.#context, names, checked).lock();
   }
@@ -110,7 +110,7 @@ export class Client implements AsyncDisposable {
   /** Acquires a lock if it is free now or within `wait`. Otherwise, returns undefined. */
   async tryLock(
     names: string | readonly string[],
-    options?: LockOptions<Duration>,
+    options?: LockOptions,
     ...extra: never[]
   ): Promise<Lock | undefined> {
     const checked = checkOptions(signatures.TRY_LOCK, options, extra);
@@ -134,7 +134,7 @@ export class Client implements AsyncDisposable {
   async withLock<T>(
     names: string | readonly string[],
     work: (lock: Lock) => T | Promise<T>,
-    options?: LockOptions<Duration>,
+    options?: LockOptions,
     ...extra: never[]
   ): Promise<T> {
     checkWork(signatures.WITH_LOCK, work);
@@ -148,7 +148,7 @@ export class Client implements AsyncDisposable {
   }
 
   /** Acquires a lease on one or more names. It lasts for `ttl` even if this client exits. */
-  async lease(names: string | readonly string[], options: LeaseOptions<Duration>, ...extra: never[]): Promise<Lease> {
+  async lease(names: string | readonly string[], options: LeaseOptions, ...extra: never[]): Promise<Lease> {
     const checked = checkOptions(signatures.LEASE, options, extra);
     return await new Acquisition(this.#context, names, checked).lease(checked.ttl);
   }
@@ -219,7 +219,7 @@ export class Client implements AsyncDisposable {
   async lead<T>(
     name: string,
     work: (lock: Lock) => T | Promise<T>,
-    options?: CampaignOptions<Duration>,
+    options?: CampaignOptions,
     ...extra: never[]
   ): Promise<T | undefined> {
     checkWork(signatures.LEAD, work);
@@ -232,7 +232,7 @@ export class Client implements AsyncDisposable {
    * signal of the current lock. `shutdown` ends the loop. Unlike `lead`, a loop cannot report an
    * exception as an outcome.
    */
-  campaign(name: string, options?: CampaignOptions<Duration>, ...extra: never[]): AsyncGenerator<Lock, void> {
+  campaign(name: string, options?: CampaignOptions, ...extra: never[]): AsyncGenerator<Lock, void> {
     return campaign(this.#context, name, checkOptions(signatures.CAMPAIGN, options, extra));
   }
 

@@ -16,7 +16,7 @@ export const DEFAULT_ENDPOINT = "127.0.0.1:7400";
 export type SessionState = "open" | "jeopardy" | "safe" | "lost";
 
 /** Options for creating a client. A duration is in milliseconds, or is text such as "5s". */
-export interface ClientOptions<D extends Duration = number> extends CredentialOptions {
+export interface ClientOptions extends CredentialOptions {
   /**
    * The host:port addresses of one or more nodes, as an array or a comma-separated string. Default:
    * LOCKD_ENDPOINTS, or 127.0.0.1:7400. The prefix tls:// or https:// enables TLS.
@@ -28,17 +28,17 @@ export interface ClientOptions<D extends Duration = number> extends CredentialOp
    */
   prefer?: Preference | undefined;
   /** How long the cluster keeps the locks of an unresponsive client. Default: 15,000. */
-  ttl?: D | undefined;
+  ttl?: Duration | undefined;
   /**
    * If set, the cluster releases the locks this long after the connection closes. It must not
    * exceed `ttl`, and replaces it in the validity deadline.
    */
-  grace?: D | undefined;
+  grace?: Duration | undefined;
   /**
    * The request timeout. Once the client has connected, it does not limit time spent waiting for a
    * lock. Default: 30,000.
    */
-  timeout?: D | undefined;
+  timeout?: Duration | undefined;
   /**
    * A human-readable name for this client, shown as the holder. The maximum is 1024 bytes. Default:
    * LOCKD_IDENTITY, or host:pid with a random suffix in a container. A worker thread shares the
@@ -71,7 +71,7 @@ export interface Config {
   onSession: ClientOptions["onSession"];
 }
 
-export function resolveConfig(options: ClientOptions<Duration>): Config {
+export function resolveConfig(options: ClientOptions): Config {
   const ttl = checkTTL("ttl", options.ttl ?? 15_000);
   const grace = options.grace ? checkTTL("grace", options.grace) : 0;
   if (grace > ttl) throw invalid("grace", grace, `at most the ttl, ${ttl}`);
@@ -94,7 +94,7 @@ export function resolveConfig(options: ClientOptions<Duration>): Config {
 }
 
 /** Reports whether a variable would have no effect even if it had the correct name. */
-function isOverridden(variable: Variable, value: string, options: ClientOptions<Duration>): boolean {
+function isOverridden(variable: Variable, value: string, options: ClientOptions): boolean {
   const tls = options.tls !== undefined;
   return {
     ENDPOINTS: options.endpoints !== undefined || /^(\w+:\/\/)?(127\.0\.0\.1|localhost)(:740[03])?\/?$/.test(value),

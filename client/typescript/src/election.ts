@@ -22,8 +22,8 @@ const MAX_YIELD_POLL = 10_000;
  * Options for an election. After a leadership that exceeds `atMost`, the next campaign has priority
  * 0, so that a stuck candidate does not displace a healthy leader.
  */
-export type CampaignOptions<D extends Duration = number> = Pick<
-  LockOptions<D>,
+export type CampaignOptions = Pick<
+  LockOptions,
   "signal" | "value" | "priority" | "lockDelay" | "atMost" | "onQueued" | "prepare"
 > & {
   /**
@@ -33,11 +33,7 @@ export type CampaignOptions<D extends Duration = number> = Pick<
   yieldAfter?: Duration | undefined;
 };
 
-export function campaign(
-  context: Context,
-  name: string,
-  options: CampaignOptions<Duration>,
-): AsyncGenerator<Lock, void> {
+export function campaign(context: Context, name: string, options: CampaignOptions): AsyncGenerator<Lock, void> {
   // A loop reports when its body has finished. A caller of `next` may never resume the generator,
   // so its leaderships are released on close like any other lock.
   let inLoop = false;
@@ -52,7 +48,7 @@ export function campaign(
 async function* leaderships(
   context: Context,
   name: string,
-  options: CampaignOptions<Duration>,
+  options: CampaignOptions,
   inLoop: () => boolean,
 ): AsyncGenerator<Lock, void> {
   for await (const lock of terms(context, name, options)) {
@@ -79,7 +75,7 @@ export async function lead<T>(
   context: Context,
   name: string,
   work: (lock: Lock) => T | Promise<T>,
-  options: CampaignOptions<Duration>,
+  options: CampaignOptions,
 ): Promise<T | undefined> {
   const { draining } = context.lifecycle;
   for await (const lock of terms(context, name, options)) {
@@ -116,11 +112,7 @@ function stopOnShutdown({ lifecycle: { draining } }: Context, lock: SessionLock)
 }
 
 /** Yields a lock for each election won, until a shutdown. The consumer must release each lock. */
-async function* terms(
-  context: Context,
-  name: string,
-  options: CampaignOptions<Duration>,
-): AsyncGenerator<SessionLock, void> {
+async function* terms(context: Context, name: string, options: CampaignOptions): AsyncGenerator<SessionLock, void> {
   const { signal, yieldAfter } = options;
   const { draining } = context.lifecycle;
   let termOptions = options;
@@ -148,7 +140,7 @@ async function* terms(
 }
 
 /** Acquires the lock, and tries again if it is lost before the acquisition returns. */
-async function elect(context: Context, name: string, options: CampaignOptions<Duration>): Promise<SessionLock> {
+async function elect(context: Context, name: string, options: CampaignOptions): Promise<SessionLock> {
   for (let attempt = 0; ; attempt++) {
     try {
       return await new Acquisition(context, name, options, { isCandidate: true }).lock();

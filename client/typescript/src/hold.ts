@@ -58,10 +58,9 @@ export interface Hold extends AsyncDisposable {
   release(options?: CallOptions & ResultOptions): Promise<void>;
   /**
    * Sets the result that the release reports, without contacting the cluster. In `withLock`,
-   * `runOnce` and a campaign, it replaces the result of the work unless the lock is lost. Every hold
-   * that a client returns has this method. It is optional so that existing mocks remain valid.
+   * `runOnce` and a campaign, it replaces the result of the work unless the lock is lost.
    */
-  setResult?(result: Result): void;
+  setResult(result: Result): void;
 }
 
 /** The maximum of `BaseHold.pollInterval`. It is the safety margin of the shortest session TTL. */

@@ -7,7 +7,6 @@ export type { BreakOptions } from "./break.js";
 export { Client, type GetOptions, type ShutdownOptions } from "./client.js";
 export type { ClientOptions, SessionState } from "./config.js";
 export type { CallOptions } from "./context.js";
-export type { Ending, Requester } from "./deprecated.js";
 export type { Duration } from "./duration.js";
 export type { CampaignOptions } from "./election.js";
 export {

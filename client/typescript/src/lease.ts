@@ -53,11 +53,8 @@ export interface Lease extends Hold {
    * of an `await using` block does not release it.
    */
   release(options?: ReleaseOptions): Promise<void>;
-  /**
-   * Replaces the value that other clients can read. It does not renew the lease. Every lease that a
-   * client returns has this method. It is optional so that existing mocks remain valid.
-   */
-  setValue?(value: string | Uint8Array, options?: CallOptions): Promise<void>;
+  /** Replaces the value that other clients can read. It does not renew the lease. */
+  setValue(value: string | Uint8Array, options?: CallOptions): Promise<void>;
 }
 
 export function parseRef(text: string): Ref {

@@ -11,13 +11,10 @@ const MAX_MIN_HOLD = 30 * DAY;
 const MIN_JOB_INTERVAL = 1000;
 const MAX_JOB_INTERVAL = 366 * DAY;
 
-/**
- * Options for acquiring a lock. `signal` aborts only the wait and has no effect once the lock is
- * held. `D` is the type of the durations. Methods accept `LockOptions<Duration>`.
- */
-export interface LockOptions<D extends Duration = number> extends CallOptions {
+/** Options for acquiring a lock. `signal` aborts only the wait, and has no effect on the hold. */
+export interface LockOptions extends CallOptions {
   /** The maximum time to wait before rejecting with `not-acquired`. Default: no limit. */
-  wait?: D | undefined;
+  wait?: Duration | undefined;
   /** Acquires the lock in shared (read) mode. */
   shared?: boolean | undefined;
   /** Uses the lock as a semaphore with this many slots. All clients must use the same number. */
@@ -29,7 +26,7 @@ export interface LockOptions<D extends Duration = number> extends CallOptions {
   /** A value of up to 64 KiB that other clients can read or watch. */
   value?: string | Uint8Array | undefined;
   /** How long the lock stays unavailable if the hold expires. */
-  lockDelay?: D | undefined;
+  lockDelay?: Duration | undefined;
   /**
    * The minimum hold time, at most 30 days. The lock stays unavailable for this long after the
    * grant, even if it is released earlier or the process exits. A break or a handover ends it.
@@ -83,10 +80,10 @@ export interface LockOptions<D extends Duration = number> extends CallOptions {
   prepare?: ((signal: AbortSignal) => unknown) | undefined;
 }
 
-export interface LeaseOptions<D extends Duration = number>
-  extends Omit<LockOptions<D>, "reentrant" | "atLeast" | "retryFailed" | "atMost" | "backgroundRelease"> {
+export interface LeaseOptions
+  extends Omit<LockOptions, "reentrant" | "atLeast" | "retryFailed" | "atMost" | "backgroundRelease"> {
   /** The duration of the lease, from 1 ms to 30 days. Below 1 second, use a unit, as in "250ms". */
-  ttl: D;
+  ttl: Duration;
 }
 
 /** The validated options of a request. Durations are in milliseconds. */
@@ -106,7 +103,7 @@ export interface LockParams {
   expectEvery: number;
 }
 
-export function resolveLockParams(options: LockOptions<Duration>, nameCount = 1): LockParams {
+export function resolveLockParams(options: LockOptions, nameCount = 1): LockParams {
   const { wait = Infinity, lockDelay = 0, priority = 0, atLeast, shared, slots, count, value } = options;
   const { retryFailed = false, atMost, expectEvery } = options;
   if (retryFailed && atLeast === undefined) throw invalid("retryFailed", retryFailed, "a positive atLeast as well");

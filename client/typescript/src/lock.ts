@@ -28,10 +28,7 @@ export interface HandOverOptions extends CallOptions {
   timeout?: Duration | undefined;
 }
 
-/**
- * A hold that lasts until it is released, or until the session of its client ends. Every lock that
- * a client returns has all methods. Some are optional so that existing mocks remain valid.
- */
+/** A hold that lasts until it is released, or until the session of its client ends. */
 export interface Lock extends Hold {
   /**
    * Aborts with a LockBrokenError when an operator breaks the hold. `signal` aborts later, at the
@@ -44,19 +41,19 @@ export interface Lock extends Hold {
    * Restarts the timer of `atMost`, without contacting the cluster. It has no effect without a
    * limit or after the hold has ended.
    */
-  progress?(): void;
+  progress(): void;
   /**
    * Selects the waiter that receives this exclusive lock when it is released, regardless of queue
    * order. `to` is one of the waiters that `get` returns, and defaults to the first. The call
    * rejects with `not-held` if there is no such waiter.
    */
-  nominate?(to?: Waiter, options?: CallOptions): Promise<void>;
+  nominate(to?: Waiter, options?: CallOptions): Promise<void>;
   /**
    * Nominates a waiter, waits until its `prepare` callback has finished, and releases the lock. If
    * the nomination fails, the lock stays held. After the nomination, the lock is released even if
    * the call is aborted.
    */
-  handOver?(to?: Waiter, options?: HandOverOptions): Promise<void>;
+  handOver(to?: Waiter, options?: HandOverOptions): Promise<void>;
 }
 
 /** Identifies a requester within its session. Two locks share an owner only after a re-entry. */

@@ -146,7 +146,7 @@ async function run(name: string, { request, wait, timeout, client }: Settings, j
   const work = (lock: Lock) => {
     // If the event loop was blocked, the response can arrive before the overdue timer fires.
     if (clock.now() - start > (isStandby ? wait : limit)) {
-      lock.setResult?.({ outcome: "interrupted" });
+      lock.setResult({ outcome: "interrupted" });
       if (wait > 0 && lock instanceof SessionLock) lock.markUnused();
       if (isStandby) return undefined;
       throw late();

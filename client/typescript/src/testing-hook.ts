@@ -4,7 +4,6 @@
 import type { Scope, Signal } from "./abort.js";
 import { type ClientOptions, DEFAULT_ENDPOINT, resolveConfig, splitAddresses } from "./config.js";
 import { type Attempt, Context } from "./context.js";
-import type { Duration } from "./duration.js";
 import { env } from "./environment.js";
 import { LockBrokenError, LockdError, LockLostError } from "./errors.js";
 import { BaseHold } from "./hold.js";
@@ -35,13 +34,13 @@ const DEFAULT_ADDRESS = /^(\w+:\/\/)?(127\.0\.0\.1|localhost|\[::1\])(:7400)?\/?
 export class ContextSelector {
   /** The context that the client uses unless lockd/testing is loaded. */
   readonly own: Context;
-  readonly #options: ClientOptions<Duration>;
+  readonly #options: ClientOptions;
   readonly #endpoints: string;
   /** Whether the client has no endpoints other than those that it would use by default. */
   readonly #usesDefault: boolean;
   #test: TestContext | undefined;
 
-  constructor(options: ClientOptions<Duration>) {
+  constructor(options: ClientOptions) {
     const endpoints = splitAddresses(options.endpoints ?? DEFAULT_ENDPOINT).join();
     this.#options = options;
     this.#endpoints = endpoints;
@@ -82,7 +81,7 @@ export class ContextSelector {
   }
 }
 
-function forTestNode(options: ClientOptions<Duration>, endpoint: string): ClientOptions<Duration> {
+function forTestNode(options: ClientOptions, endpoint: string): ClientOptions {
   const { caFile, certFile, keyFile, credentialFile, ...rest } = options;
   return { ...rest, endpoints: endpoint, tls: false, credential: "" };
 }

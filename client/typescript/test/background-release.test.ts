@@ -99,8 +99,8 @@ test("every later call waits for the release, and can be aborted meanwhile", asy
     client.breakLock(held.name, held.token, { signal }),
     client.takeLease(lease.ref, { ttl: TTL, signal }),
     held.setValue("value", { signal }),
-    held.nominate?.(undefined, { signal }),
-    lease.setValue?.("value", { signal }),
+    held.nominate(undefined, { signal }),
+    lease.setValue("value", { signal }),
     lease.release({ signal }),
   ];
   const rejections = calls.map((call) => assert.rejects(Promise.resolve(call), { name: "AbortError" }));

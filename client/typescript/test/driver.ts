@@ -290,9 +290,9 @@ const operations: Record<string, (request: Request, signal: AbortSignal) => unkn
       return await runUntilFinished(id, { event: "entered", token: leadership.token });
     }
   },
-  progress: (r) => find(locks, r.of).progress?.(),
-  nominate: async (r) => find(locks, r.of).nominate?.(await findWaiter(r)),
-  hand_over: async (r) => find(locks, r.of).handOver?.(await findWaiter(r), { timeout: r.wait_ms }),
+  progress: (r) => find(locks, r.of).progress(),
+  nominate: async (r) => find(locks, r.of).nominate(await findWaiter(r)),
+  hand_over: async (r) => find(locks, r.of).handOver(await findWaiter(r), { timeout: r.wait_ms }),
   break: ({ name, token, by, reason, grace_ms: grace, now }) =>
     client.breakLock(name, token, { by, reason, grace, now }),
   lease: async (r, signal) =>
@@ -308,7 +308,7 @@ const operations: Record<string, (request: Request, signal: AbortSignal) => unkn
   take: async (r) => trackLease(r.id, await client.takeLease(find(refs, r.of), { ttl: `${r.ttl_ms}ms` })),
   held: (r) => ({ held: findHold(r.of)?.held, valid: Boolean(findHold(r.of)?.remaining) }),
   set_value: ({ of, value }) =>
-    (locks.get(of) ?? leases.get(of))?.setValue?.(value) ?? client.setLeaseValue(find(refs, of), value),
+    (locks.get(of) ?? leases.get(of))?.setValue(value) ?? client.setLeaseValue(find(refs, of), value),
   release({ of, after_ms: after, outcome, exit_code: exitCode, message }) {
     const result = { outcome, exitCode, message };
     const options = { ...result, after };

@@ -142,7 +142,7 @@ test("an immediate break ends this client's own lease", async (t) => {
   await assert.rejects(client.breakLock("another lock", lease.token, { now: true }), { code: "not-held" });
   assert(lease.held);
   await client.breakLock(t.name, lease.token, { now: true });
-  await assert.rejects(async () => await lease.setValue?.(""), { code: "broken", by: "é".repeat(128) });
+  await assert.rejects(lease.setValue(""), { code: "broken", by: "é".repeat(128) });
 });
 
 test("setValue detects that a lease has ended", async (t) => {
@@ -150,6 +150,6 @@ test("setValue detects that a lease has ended", async (t) => {
   await using other = new Client({ ttl: TTL });
   const lease = await client.lease(t.name, { ttl: TTL });
   await other.releaseLease(lease.ref);
-  await assert.rejects(async () => await lease.setValue?.("late"), { code: "not-held" });
+  await assert.rejects(lease.setValue("late"), { code: "not-held" });
   assert.equal(lease.held, false);
 });

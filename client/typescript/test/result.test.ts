@@ -41,20 +41,20 @@ const breakOwnLock: Work = ({ name, token, signal }, client) =>
 /** Work whose end a campaign can observe too. */
 const returningWork: Record<string, [Work, Result | undefined]> = {
   returns: [ignore, SUCCEEDED],
-  "sets a result": [(lock) => lock.setResult?.({ ...FAILED, exitCode: 0 }), { ...FAILED, exitCode: 0 }],
+  "sets a result": [(lock) => lock.setResult({ ...FAILED, exitCode: 0 }), { ...FAILED, exitCode: 0 }],
   "releases the lock": [(lock) => lock.release(), undefined],
   "loses the lock": [breakOwnLock, INTERRUPTED],
   "closes the client": [(_, client) => void client.close(), INTERRUPTED],
   "sets a result and closes the client": [
     (lock, client) => {
-      lock.setResult?.(SUCCEEDED);
+      lock.setResult(SUCCEEDED);
       void client.close();
     },
     SUCCEEDED,
   ],
   "sets a result and loses the lock": [
     (lock, client) => {
-      lock.setResult?.(SUCCEEDED);
+      lock.setResult(SUCCEEDED);
       return breakOwnLock(lock, client);
     },
     INTERRUPTED,
@@ -72,7 +72,7 @@ const throwingWork: Record<string, [Work, Result]> = {
   "cannot start a command": [() => promisify(execFile)("/nonexistent"), FAILED],
   "sets a result and throws": [
     (lock) => {
-      lock.setResult?.(SUCCEEDED);
+      lock.setResult(SUCCEEDED);
       throw new Error("cleanup failed");
     },
     SUCCEEDED,
@@ -148,7 +148,7 @@ for (const kind of ["lock", "lease"]) {
     for (const result of [FAILED, undefined]) {
       {
         await using hold = await acquire(client, t.name);
-        if (result) hold.setResult?.(result);
+        if (result) hold.setResult(result);
       }
       assert.deepEqual(await nextHolderSees(t.name), result);
     }
@@ -159,8 +159,8 @@ for (const kind of ["lock", "lease"]) {
     for (const mistake of [{ outcome: "ok" }, { exitCode: -1 }, { exitCode: 2 ** 32 }, { message: new Error() }]) {
       const hold = await acquire(client, t.name);
       const result = { ...FAILED, ...mistake } as Result;
-      assert.throws(() => hold.setResult?.(result), { code: "invalid" });
-      assert.throws(() => hold.setResult?.({} as Result), { code: "invalid" });
+      assert.throws(() => hold.setResult(result), { code: "invalid" });
+      assert.throws(() => hold.setResult({} as Result), { code: "invalid" });
       await assert.rejects(hold.release(result), { code: "invalid" });
       await hold.release(FAILED);
       assert.deepEqual(await nextHolderSees(t.name), FAILED);
@@ -201,7 +201,7 @@ test("a lease that is renewed by reference has the previous result", async (t) =
   await using client = new Client({ ttl: TTL });
   await using other = new Client({ ttl: TTL });
   const lock = await client.lock(t.name);
-  lock.setResult?.(SUCCEEDED);
+  lock.setResult(SUCCEEDED);
   await lock.release(FAILED);
   const { ref } = await client.lease(t.name, { ttl: TTL });
   assert.deepEqual((await other.renewLease(ref, { ttl: TTL })).previousResult, FAILED);

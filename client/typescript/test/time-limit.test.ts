@@ -30,11 +30,11 @@ test("progress restarts the timer, but not after a limit that no timer has detec
   const lock = await client.lock(t.name, { atMost, backgroundRelease: true });
   for (let i = 0; i < 3; i++) {
     advance(atMost / 2);
-    lock.progress?.();
+    lock.progress();
   }
   assert(lock.held && lock.remaining <= atMost);
   advance(atMost);
-  lock.progress?.();
+  lock.progress();
   assert.throws(() => lock.signal.throwIfAborted(), { code: "lost", message: /time limit of 2m exceeded/ });
   await assert.rejects(lock.release({ outcome: "succeeded" }), TimeLimitError);
   await assertInterrupted(t.name);
@@ -44,7 +44,7 @@ test("a job that exceeds its limit synchronously is not a success", async (t) =>
   const advance = mockClock(t);
   await using client = new Client({ ttl });
   const job = runOnce(t.name, { atLeast: "1h", timeout: "2m", retryFailed: true, atMost, client }, () => {
-    currentLock().setResult?.({ outcome: "succeeded" });
+    currentLock().setResult({ outcome: "succeeded" });
     advance(atMost);
   });
   await assert.rejects(job(), TimeLimitError);

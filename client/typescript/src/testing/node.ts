@@ -54,7 +54,7 @@ export interface TestNode extends AsyncDisposable {
    * Acquires a lock as another client, which `lose` and `disconnect` do not affect. `wait` defaults
    * to 0, so the call rejects with `not-acquired` if the lock is not available.
    */
-  hold(names: string | readonly string[], options?: LockOptions<Duration>): Promise<Lock>;
+  hold(names: string | readonly string[], options?: LockOptions): Promise<Lock>;
   /**
    * Waits until the code under test holds the lock, lease or leadership, ends that hold and frees
    * the lock. When the call resolves, the signal of a holder in this process has aborted with a
@@ -135,7 +135,7 @@ class RunningNode implements TestNode {
     this.#other = new Client(routes.direct.endpoint, { identity: IDENTITY, ttl: MAX_TTL });
   }
 
-  async hold(names: string | readonly string[], options?: LockOptions<Duration>): Promise<Lock> {
+  async hold(names: string | readonly string[], options?: LockOptions): Promise<Lock> {
     this.#throwIfStopped("hold");
     if (options !== undefined && typeName(options) !== "Object") throw invalid("options", options, "an object");
     return await this.#other.lock(names, { ...options, wait: options?.wait ?? 0 });
