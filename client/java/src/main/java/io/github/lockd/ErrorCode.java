@@ -16,7 +16,7 @@ public enum ErrorCode {
     DEADLOCK,
     /** An operator is breaking the lease. */
     BEING_BROKEN,
-    /** The node or the cluster version is too old for the request. */
+    /** The node does not support the request or the client's protocol version. */
     UNSUPPORTED,
     /** The credential is missing or invalid. */
     UNAUTHENTICATED,

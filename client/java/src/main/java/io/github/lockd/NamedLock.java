@@ -73,8 +73,7 @@ public interface NamedLock {
      * hold time after a success. A success that could not be reported is run again, so the work
      * must tolerate a repeat.
      *
-     * <p>The request needs a minimum hold time and one exclusive lock. Below cluster version 8, it
-     * fails with {@link ErrorCode#UNSUPPORTED}.
+     * <p>The request needs a minimum hold time and one exclusive lock.
      */
     default NamedLock retryFailed() {
         throw new UnsupportedOperationException("this implementation has no retryFailed");
@@ -82,8 +81,7 @@ public interface NamedLock {
 
     /**
      * Returns a copy that makes the lock a job, which the cluster reports as overdue unless it
-     * succeeds once in each interval, from 1 second to 366 days. Below cluster version 8, the
-     * request fails with {@link ErrorCode#UNSUPPORTED}.
+     * succeeds once in each interval, from 1 second to 366 days.
      */
     default NamedLock expectEvery(Duration interval) {
         throw new UnsupportedOperationException("this implementation has no expectEvery");

@@ -4,7 +4,6 @@ import io.github.lockd.Hold;
 import io.github.lockd.LeaseRef;
 import io.github.lockd.LockdException;
 import io.github.lockd.NotAcquiredException;
-import io.github.lockd.RejectedException;
 import io.github.lockd.SkippedException;
 import io.github.lockd.Tracer;
 import io.github.lockd.UnavailableException;
@@ -213,13 +212,6 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
         if (answer.code() == Codes.DISK_FULL) {
             restart();
             return;
-        } else if (answer.code() == Codes.UNSUPPORTED && (spec.retriesFailed || spec.jobInterval > 0)) {
-            String option = spec.retriesFailed ? "retryFailed" : "expectEvery";
-            RejectedException error = Codes.rejection(subject.get(), Codes.UNSUPPORTED,
-                    option + " requires cluster version 8 (upgrade all nodes)");
-            error.addSuppressed(answer.rejection(subject.get())); // it can name the nodes that block the upgrade
-            abort(error);
-            return;
         } else if (answer.isFailure()) {
             abort(answer.rejection(subject.get()));
             return;
@@ -231,8 +223,6 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
         wasQueued |= command.hasWaited();
         if (!isGranted && outcome.code() != Codes.QUEUED) {
             onRefused(outcome);
-        } else if (!outcome.hasSlot() && (spec.slotCount > 1 || spec.priority > 0)) {
-            abort(unsupported());
         } else if (outcome.code() == Codes.REENTERED && outcome.token() != ancestor.token()) {
             ignoresAncestors = true; // the hold belongs to a sibling
             restart();
@@ -278,10 +268,6 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
             abort(timeoutError());
             return;
         }
-        if (lacksSlots() && !session.holds.isRevoked(grant.token())) {
-            abort(unsupported());
-            return;
-        }
         SessionHold hold = new SessionHold(engine, session, spec, grant, owner, holdLimit(), trace);
         hold.user = isBlocking ? caller : null;
         session.leave(this);
@@ -300,7 +286,9 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
     private void onLeaseGranted() {
         session.leave(this); // the lease no longer depends on the session
         long period = Validity.period(spec.leaseTtl);
-        if (!command.hasWaited() && !lacksSlots() && Clock.now() - command.firstSentAt() < period / 2) {
+        // A repeated grant has no slot number if its lease has ended. A renewal reports the cause.
+        boolean hasEnded = spec.slots > 0 && grant.slot() == 0;
+        if (!command.hasWaited() && !hasEnded && Clock.now() - command.firstSentAt() < period / 2) {
             deliverLease(command.firstSentAt());
             return;
         }
@@ -310,8 +298,6 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
                 abort(engine.leases.onGone(leaseRef()).toException(spec.name()));
             } else if (answer.code() != Codes.OK) {
                 abort(answer.rejection(subject.get()));
-            } else if (lacksSlots()) {
-                abort(unsupported());
             } else {
                 deliverLease(answer.sentAt());
             }
@@ -321,14 +307,8 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
     private void deliverLease(long validFrom) {
         LeaseHold lease = new LeaseHold(engine, leaseRef(), Grant.of(spec.names, grant), spec.parent, trace,
                 validFrom + Validity.period(spec.leaseTtl));
-        lease.hasLockDelay = spec.lockDelay > 0;
         engine.leases.add(lease);
         deliver(lease, type);
-    }
-
-    /** Returns whether the grant may come from a node that has ignored the slot count. */
-    private boolean lacksSlots() {
-        return spec.slotCount > 1 && grant.slot() == 0;
     }
 
     private LeaseRef leaseRef() {
@@ -393,10 +373,6 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
     @Override
     void discard(H hold) {
         ((AbstractHold) hold).discard();
-    }
-
-    private RejectedException unsupported() {
-        return Codes.rejection(subject.get(), Codes.UNSUPPORTED, "slot counts and priorities need a newer node");
     }
 
     private NotAcquiredException notAcquired(int code, String holder) {

@@ -3,7 +3,6 @@ package io.github.lockd.internal;
 import io.github.lockd.ClientClosedException;
 import io.github.lockd.internal.util.Clock;
 import io.github.lockd.internal.util.Log;
-import io.github.lockd.internal.wire.Codes;
 import io.github.lockd.internal.wire.Request;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
@@ -19,8 +18,8 @@ final class Closing {
     /** The time for which closing waits for the cluster if no lock depends on it. */
     private static final long SHORT_TIMEOUT = Clock.SECOND;
 
-    /** Completes with whether the node will close the session when the connection closes. */
-    final CompletableFuture<Boolean> deferred = new CompletableFuture<>();
+    /** Completes when {@link #deferToDisconnect} has its response, or has found no session. */
+    final CompletableFuture<Void> deferred = new CompletableFuture<>();
 
     private final Engine engine;
     private final CompletableFuture<Void> handlesEnded = new CompletableFuture<>();
@@ -74,13 +73,13 @@ final class Closing {
     /** Makes the node close the session when the process ends. It must follow {@link #start}. */
     void deferToDisconnect() {
         if (!engine.hasSession()) {
-            deferred.complete(false);
+            deferred.complete(null);
         } else if (closeOnDisconnect == null) {
             engine.transport.keepConnectionsOpen();
             Request request = Request.closeOnDisconnect(session.ref(), session.holds.finalReleases());
             closeOnDisconnect = Rpc.sendUrgently(engine, request, Trace.NONE, answer -> {
                 engine.transport.park(closeOnDisconnect);
-                deferred.complete(answer.code() == Codes.OK);
+                deferred.complete(null);
             });
         }
     }

@@ -16,8 +16,6 @@ final class LeaseHold extends AbstractHold implements Lease {
 
     final Leases.Key key;
     final Validity validity;
-    /** Whether this client has requested a lock-delay. It belongs to the loop. */
-    boolean hasLockDelay;
 
     private final LeaseRef ref;
     private final AtomicBoolean isWatched = new AtomicBoolean();

@@ -14,7 +14,6 @@ final class LeaseRelease extends Operation<Void> {
     private final LeaseHold caller;
     private final Request request;
     private final Trace trace;
-    private final boolean isLost;
 
     /** Creates an operation. {@code caller} is null for a lease that is given by its reference. */
     LeaseRelease(Engine engine, LeaseRef ref, long delay, WorkResult work, LeaseHold caller) {
@@ -23,8 +22,7 @@ final class LeaseRelease extends Operation<Void> {
         this.caller = caller;
         End loss = caller == null ? null : caller.loss();
         boolean hasExpired = loss != null && loss.reason() == LockLostException.Reason.EXPIRED;
-        isLost = hasExpired && delay == 0;
-        request = Request.releaseLease(ref, delay, work, isLost);
+        request = Request.releaseLease(ref, delay, work, hasExpired && delay == 0);
         trace = engine.telemetry.currentTrace();
     }
 
@@ -40,10 +38,6 @@ final class LeaseRelease extends Operation<Void> {
 
     @Override
     void start() {
-        if (isLost && caller.hasLockDelay) { // a release would skip the delay on an older cluster
-            fail(caller.loss().toException(ref.name()));
-            return;
-        }
         LeaseHold object = engine.leases.find(ref);
         if (object != null) {
             object.markClosed(); // closing it must not replace a delayed release that fails

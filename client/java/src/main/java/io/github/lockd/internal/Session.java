@@ -157,12 +157,9 @@ final class Session {
     }
 
     private void lose(End cause, long notice) {
-        boolean hasLockDelay = holds.hasLockDelay(); // a Close would skip the delay on an older cluster
         end(cause, notice, () -> {
-            if (!hasLockDelay) {
-                Rpc close = Rpc.send(engine, Request.close(ref, true), Trace.NONE, answer -> {});
-                engine.loop.after(engine.config.ttl().toNanos(), () -> engine.transport.withdraw(close));
-            }
+            Rpc close = Rpc.send(engine, Request.close(ref, true), Trace.NONE, answer -> {});
+            engine.loop.after(engine.config.ttl().toNanos(), () -> engine.transport.withdraw(close));
         });
     }
 

@@ -43,10 +43,6 @@ final class SessionHolds {
         return byToken.getOrDefault(token, List.of());
     }
 
-    boolean hasLockDelay() {
-        return all().anyMatch(hold -> hold.spec.lockDelay > 0);
-    }
-
     void add(SessionHold hold) {
         byToken.computeIfAbsent(hold.token(), token -> new ArrayList<>(1)).add(hold);
         if (hold.spec.minHold > 0) {
@@ -104,11 +100,6 @@ final class SessionHolds {
     /** Returns whether work has started under a token whose minimum hold time may still apply. */
     boolean hasStartedWork(long token) {
         return minHoldEnds.containsKey(token);
-    }
-
-    /** Returns whether a break has ended the hold in the cluster. */
-    boolean isRevoked(long token) {
-        return revocations.containsKey(token) && !revocations.get(token).isPending;
     }
 
     /** Returns the cause for a hold that the cluster no longer has. */

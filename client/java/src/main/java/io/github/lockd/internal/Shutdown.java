@@ -75,8 +75,7 @@ final class Shutdown {
 
     /** An exiting JVM keeps its handles, because other hooks may be letting their work finish. */
     private void freeHandlesIfAllowed() {
-        boolean canKeep = Jvm.isExiting() && closing.deferred.getNow(true);
-        if (terms.get().mayFreeHandles && !canKeep) {
+        if (terms.get().mayFreeHandles && !Jvm.isExiting()) {
             closing.freeHandles();
         }
     }
@@ -91,9 +90,6 @@ final class Shutdown {
         }
         onLoop(closing::deferToDisconnect);
         Latch.poll(() -> engine.isStopped() || closing.deferred.isDone(), Clock.now() + NODE_TIMEOUT);
-        if (!isInTask && !closing.deferred.getNow(true)) {
-            awaitStop(deadline); // an older node cannot free the handles after the exit
-        }
         engine.telemetry.flush();
         Log.flush();
     }

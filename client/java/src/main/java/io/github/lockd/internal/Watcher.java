@@ -20,7 +20,6 @@ import io.github.lockd.internal.wire.Codes;
 import io.github.lockd.internal.wire.Message;
 import java.io.IOException;
 import java.time.Duration;
-import java.util.HashSet;
 import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.BlockingQueue;
@@ -51,8 +50,6 @@ final class Watcher<T> implements EventStream<T> {
     /** The events. An empty element marks the end, and stays in the queue. */
     private final BlockingQueue<Optional<T>> events = new LinkedBlockingQueue<>();
     private final Semaphore room = new Semaphore(CAPACITY);
-    /** The nodes that are too old for watches. */
-    private final Set<Long> tooOld = new HashSet<>();
     private volatile Supplier<? extends LockdException> failure;
     private volatile boolean isClosed;
     private int retries;
@@ -112,7 +109,7 @@ final class Watcher<T> implements EventStream<T> {
 
     private void run() {
         try {
-            Set<Long> avoid = new HashSet<>();
+            Set<Long> avoid = Set.of();
             while (failure == null) {
                 Greeted node = dialer.dial(new Goal(Goal.Purpose.WATCH, avoid, Clock.SECOND, this::onRejected));
                 try (Connection connection = node.connection()) {
@@ -120,8 +117,7 @@ final class Watcher<T> implements EventStream<T> {
                 } catch (IOException e) {
                     Log.debug(subject + ": " + e.getMessage());
                 }
-                avoid = new HashSet<>(tooOld);
-                avoid.add(node.welcome().node());
+                avoid = Set.of(node.welcome().node());
                 TimeUnit.NANOSECONDS.sleep(Backoff.delay(retries++));
             }
         } catch (InterruptedException | ClientClosedException e) {
@@ -144,7 +140,7 @@ final class Watcher<T> implements EventStream<T> {
         while (failure == null) {
             Message message = receive(connection);
             if (message instanceof Message.Failure rejection) {
-                onFailure(rejection, welcome);
+                onFailure(rejection);
                 return;
             }
             Optional<LockEvent> event = cursor.advance(message, welcome.incarnation());
@@ -175,9 +171,8 @@ final class Watcher<T> implements EventStream<T> {
         }
     }
 
-    private void onFailure(Message.Failure rejection, Message.Welcome welcome) throws InterruptedException {
-        boolean anotherMayBeNewer = rejection.code() == Codes.UNSUPPORTED && tooOld.add(welcome.node());
-        if (Codes.isRetryable(rejection.code()) || anotherMayBeNewer) {
+    private void onFailure(Message.Failure rejection) throws InterruptedException {
+        if (Codes.isRetryable(rejection.code())) {
             TimeUnit.NANOSECONDS.sleep(rejection.retryAfter());
         } else {
             end(() -> Codes.rejection(subject, rejection.code(), rejection.text()));

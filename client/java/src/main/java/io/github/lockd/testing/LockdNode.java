@@ -63,7 +63,7 @@ public final class LockdNode implements AutoCloseable {
      * Starts a node without any locks, and waits until it is ready. The executable is {@code
      * LOCKD_BINARY}, or else {@code lockd} on the {@code PATH}.
      *
-     * @throws IllegalStateException if the executable is missing, is older than 0.4.0 or fails
+     * @throws IllegalStateException if the executable is missing or fails
      */
     public static LockdNode start() {
         return start(System.getenv("LOCKD_BINARY"));

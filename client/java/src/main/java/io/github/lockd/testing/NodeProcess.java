@@ -60,9 +60,6 @@ final class NodeProcess implements AutoCloseable {
         if (port.join() != null) {
             return port.join();
         }
-        if (log.stream().anyMatch(line -> line.contains("stop-at-eof"))) {
-            throw failure("is older than 0.4.0 (" + INSTALL + ")");
-        }
         throw failure(await(process.onExit()) ? "exited with status " + process.exitValue() : "closed its output");
     }
 

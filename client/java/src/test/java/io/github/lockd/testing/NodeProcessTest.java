@@ -26,11 +26,6 @@ class NodeProcessTest {
     }
 
     @Test
-    void reportsAnOldBinary() throws Exception {
-        assertStartFails(script("echo flag provided but not defined: -stop-at-eof >&2; exit 2"), "is older than 0.4.0");
-    }
-
-    @Test
     void reportsTheLogOfANodeThatFails() throws Exception {
         assertStartFails(script("echo out of luck >&2; exit 3"), "exited with status 3; its log:\nout of luck");
     }

@@ -54,7 +54,7 @@ public final class Codes {
             case 20 -> new Meaning(ErrorCode.LIMIT_EXCEEDED, "the session has too many requests for this lock");
             case DEADLOCK -> new Meaning(ErrorCode.DEADLOCK, "deadlock");
             case 23 -> new Meaning(ErrorCode.BEING_BROKEN, "an operator is breaking the lease");
-            case UNSUPPORTED, 103 -> new Meaning(ErrorCode.UNSUPPORTED, "unsupported by the node or cluster version");
+            case UNSUPPORTED, 103 -> new Meaning(ErrorCode.UNSUPPORTED, "unsupported by the node");
             case 105 -> new Meaning(ErrorCode.UNAUTHENTICATED, "unauthenticated");
             case 106 -> new Meaning(ErrorCode.FORBIDDEN, "forbidden");
             case 114 -> new Meaning(ErrorCode.LIMIT_EXCEEDED, "the cluster's memory budget is used up");

@@ -118,14 +118,13 @@ public final class Decoder {
         long token = in.number();
         long floor = in.number();
         Fields previousEnd = in.skip(3).struct(2);
-        boolean hasSlot = in.hasNext();
         int slot = in.smallNumber();
         List<String> cycle = in.list(steps -> steps.struct(4).skip(2).string());
         String holder = in.string();
         PreviousHold previous = previous(previousEnd, Views.workResult(in));
         List<Tracer.Link> blockers = new ArrayList<>(0);
         in.list(Decoder::blocker).forEach(link -> link.ifPresent(blockers::add));
-        return new Message.Outcome(code, token, floor, previous, hasSlot, slot, cycle, holder, List.copyOf(blockers));
+        return new Message.Outcome(code, token, floor, previous, slot, cycle, holder, List.copyOf(blockers));
     }
 
     private static Optional<Tracer.Link> blocker(Fields parent) throws MalformedException {

@@ -49,11 +49,11 @@ public interface Message {
     record KeepAliveResponse(Ref session, long number, boolean renewed, boolean ended, long clock) implements Timed {}
 
     /**
-     * The result of a command. {@code slot} counts from 1. {@code hasSlot} is false if the node is
-     * too old for slot counts and priorities. {@code cycle} lists the locks of a deadlock.
+     * The result of a command. {@code slot} counts from 1. {@code cycle} lists the locks of a
+     * deadlock.
      */
-    record Outcome(int code, long token, long floor, PreviousHold previous, boolean hasSlot, int slot,
-            List<String> cycle, String holder, List<Tracer.Link> blockers) {}
+    record Outcome(int code, long token, long floor, PreviousHold previous, int slot, List<String> cycle,
+            String holder, List<Tracer.Link> blockers) {}
 
     /** Responds to a command or a watch. */
     record Reply(long id, long index, long clock, Outcome outcome) implements Response, Timed {}

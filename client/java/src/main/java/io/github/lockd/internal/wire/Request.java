@@ -77,7 +77,7 @@ public final class Request {
     }
 
     public static Request acquire(Acquire a) {
-        // These options are not droppable. An older cluster rejects them or their frame type.
+        // These options change the grant, so they are not droppable.
         List<Object> options = new ArrayList<>();
         if (a.retriesFailed) {
             options.add(List.of(7, 1, NO_DATA, false));
@@ -137,9 +137,7 @@ public final class Request {
         return new Request(0x20, tokens.stream().map(token -> List.of(name, token)).toList());
     }
 
-    /**
-     * Returns a Get. If {@code lease} is not zero, newer nodes return only the holder with that ID.
-     */
+    /** Returns a Get. If {@code lease} is not zero, it selects the holder with that ID. */
     public static Request get(String name, int maxEntries, boolean stale, boolean liveness, UUID lease) {
         return new Request(0x21, stale, name, maxEntries, 0, 0, new Ref(Ids.NONE, 0).fields(), lease, liveness);
     }
@@ -169,7 +167,7 @@ public final class Request {
         return options;
     }
 
-    /** Returns a droppable option, so that an older cluster still frees the lock. */
+    /** Returns a droppable option, as the protocol recommends for a request that frees a lock. */
     private static List<Object> option(int tag, long number, byte[] data) {
         return List.of(tag, number, data, true);
     }

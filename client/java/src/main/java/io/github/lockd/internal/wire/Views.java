@@ -47,9 +47,7 @@ final class Views {
         long id = in.number();
         boolean more = in.skip(3).flag();
         List<LockSummary> locks = in.list(list -> summary(list.struct(5)));
-        String scanned = in.string(); // old nodes omit it
-        String next = scanned.isEmpty() && !locks.isEmpty() ? locks.get(locks.size() - 1).name() : scanned;
-        return new Message.ListReply(id, more, locks, next);
+        return new Message.ListReply(id, more, locks, in.string());
     }
 
     private static LockSummary summary(Fields in) throws MalformedException {
