@@ -165,7 +165,7 @@ public final class LockdClientBuilder {
     /**
      * Sets the name that operators and other clients see as the holder of this client's locks. It
      * is not used for authentication. The default is {@code LOCKD_IDENTITY}, or else
-     * {@code host:pid}, with a random suffix in a container. An invalid variable causes a warning.
+     * {@code host:pid}, with a random suffix in a container.
      *
      * @param identity the name, at most 1,024 bytes in UTF-8, or an empty string for the default
      * @return this builder

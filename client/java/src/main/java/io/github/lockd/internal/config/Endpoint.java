@@ -53,11 +53,11 @@ public record Endpoint(String host, int port) {
             throw invalid(text, "use host:port, such as 127.0.0.1:7400 or [::1]:7400");
         }
         String host = parts.group("name") != null ? parts.group("name") : parts.group("bracketed");
+        String hint = bracketHint(text);
+        if (!hint.isEmpty()) {
+            throw invalid(text, hint);
+        }
         if (host.indexOf(':') >= 0 && !isIpv6(host)) {
-            String hint = bracketHint(text);
-            if (!hint.isEmpty()) {
-                throw invalid(text, hint);
-            }
             throw invalid(text, "use host:port, such as 127.0.0.1:7400 or [::1]:7400");
         }
         if (isNumber(address)) {
@@ -91,7 +91,7 @@ public record Endpoint(String host, int port) {
     }
 
     /** Returns advice for an IPv6 address with a port but no brackets, or else "". */
-    static String bracketHint(String text) {
+    private static String bracketHint(String text) {
         Matcher parts = BARE_IPV6_AND_PORT.matcher(text.strip());
         if (!parts.matches() || !isIpv6(parts.group("host"))) {
             return "";

@@ -1,6 +1,5 @@
 package io.github.lockd.internal.config;
 
-import io.github.lockd.internal.util.Log;
 import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Set;
@@ -38,12 +37,7 @@ public record EndpointList(List<Endpoint> endpoints, boolean requiresTls) {
             StringTokenizer entries = new StringTokenizer(text, ", \t\r\n");
             while (entries.hasMoreTokens()) {
                 String entry = Environment.unquote(entries.nextToken());
-                Endpoint endpoint = Endpoint.parse(entry);
-                String hint = Endpoint.bracketHint(entry);
-                if (!hint.isEmpty()) {
-                    Log.warn(setting + ": " + entry + " is read as " + endpoint + "; " + hint);
-                }
-                endpoints.add(endpoint);
+                endpoints.add(Endpoint.parse(entry));
                 requiresTls |= Endpoint.hasTlsScheme(entry);
             }
         } catch (IllegalArgumentException e) {

@@ -2,7 +2,6 @@ package io.github.lockd.internal.config;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 
-import io.github.lockd.internal.util.Log;
 import io.github.lockd.internal.util.Text;
 
 /**
@@ -39,15 +38,14 @@ public record Identity(String name, String host, long pid, String program) {
         return new String(Text.truncate(text, size), UTF_8);
     }
 
-    /** Returns the variable, or "" if it is invalid: a program may use it for another purpose. */
+    /** Returns the variable without surrounding white space, and throws if it is invalid. */
     private static String readVariable(Environment environment) {
-        String value = environment.getUtf8(VARIABLE);
+        String value = environment.getUtf8(VARIABLE).strip();
         String problem = findProblem(value);
-        if (problem == null) {
-            return value;
+        if (problem != null) {
+            throw new IllegalArgumentException(VARIABLE + " " + problem + " (correct it, or unset it for the default)");
         }
-        Log.warn("using the default identity, because " + VARIABLE + " " + problem);
-        return "";
+        return value;
     }
 
     private static String findProblem(String value) {

@@ -73,14 +73,21 @@ class ChildJvmTest {
                 Files.writeString(file, "secret");
                 security.load();
             }
-            Identity identity = Identity.of("", "", Environment.system());
             // The thread ends once it is idle. Log.flush would give up on a busy machine.
             for (Thread thread : Thread.getAllStackTraces().keySet()) {
                 if (thread.getName().equals("lockd-log")) {
                     thread.join();
                 }
             }
-            System.out.writeBytes((identity + "\n").getBytes("UTF-8"));
+            System.out.writeBytes((describeIdentity() + "\n").getBytes("UTF-8"));
+        }
+
+        private static String describeIdentity() {
+            try {
+                return Identity.of("", "", Environment.system()).toString();
+            } catch (IllegalArgumentException e) {
+                return e.getMessage();
+            }
         }
     }
 }

@@ -34,11 +34,11 @@ class EndpointTest {
     @Test
     void suggestsBracketsForAnIpv6AddressWithAPort() {
         assertInvalid(() -> Endpoint.parse("fd00::1:17400"), "use brackets, as in [fd00::1]:17400");
-        assertParses("fd00::1:7400", "[fd00::1:7400]:7400", true);
-        assertEquals("use brackets, as in [fd00::1]:7400", Endpoint.bracketHint("tls://fd00::1:7400/"));
-        for (String text : List.of("[fd00::1]:7400", "[fd00::1:7400]", "fd00::1:23", "fd00::7400", "n1:7400")) {
-            assertEquals("", Endpoint.bracketHint(text), text);
-        }
+        assertInvalid(() -> Endpoint.parse("tls://fd00::1:7400/"), "use brackets, as in [fd00::1]:7400");
+        assertParses("[fd00::1]:7400", "[fd00::1]:7400", true);
+        assertParses("[fd00::1:7400]", "[fd00::1:7400]:7400", true);
+        assertParses("fd00::1:23", "[fd00::1:23]:7400", true);
+        assertParses("fd00::7400", "[fd00::7400]:7400", true);
     }
 
     @Test

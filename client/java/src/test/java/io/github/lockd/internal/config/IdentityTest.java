@@ -1,5 +1,6 @@
 package io.github.lockd.internal.config;
 
+import static io.github.lockd.internal.config.Securities.assertInvalid;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertTrue;
@@ -27,10 +28,17 @@ class IdentityTest {
     }
 
     @Test
-    void invalidVariableSelectsTheDefault() {
-        for (String variable : List.of("é".repeat(512) + "x", "web\n", "web\233")) {
-            assertEquals(identity("", ""), identity("", variable));
+    void invalidVariableIsRejectedUnlessOverridden() {
+        for (String variable : List.of("é".repeat(512) + "x", "web\n1", "web\233")) {
+            assertInvalid(() -> identity("", variable), "LOCKD_IDENTITY", "unset it");
+            assertEquals("chosen", identity("chosen", variable).name());
         }
+    }
+
+    @Test
+    void variableIsTrimmed() {
+        assertEquals("web", identity("", " web\r").name());
+        assertEquals(identity("", ""), identity("", " \r"));
     }
 
     @Test
