@@ -26,9 +26,7 @@ public interface Election {
      * this often. See {@link NamedLock#atMost}. After such a loss, the next campaign of {@link
      * #lead} has priority 0, so that a stuck candidate does not displace a healthy leader.
      */
-    default Election atMost(Duration limit) {
-        throw new UnsupportedOperationException("this implementation has no atMost");
-    }
+    Election atMost(Duration limit);
 
     /** Returns a copy that prepares for a handover. See {@link NamedLock#prepare}. */
     Election prepare(Runnable action);

@@ -152,15 +152,11 @@ public interface LockdClient extends AutoCloseable {
      * <p>At the timeout, the remaining holds are lost, and have up to a second to end. Their locks
      * are then kept like that of a task that outlasts {@link #close}.
      *
-     * <p>This method is idempotent and preserves an interrupt. {@link #close} cuts it short. The
-     * default implementation only calls {@code close}.
+     * <p>This method is idempotent and preserves an interrupt. {@link #close} cuts it short.
      *
      * @return whether all the awaited work finished in time
      */
-    default boolean shutdown(Duration timeout) {
-        close();
-        return true;
-    }
+    boolean shutdown(Duration timeout);
 
     /** Calls {@link #shutdown(Duration)} with 25 seconds, which is less than Kubernetes allows. */
     default boolean shutdown() {

@@ -43,9 +43,7 @@ public interface NamedLock {
      * is queued in a responsive cluster, and otherwise with {@link UnavailableException}. Unlike
      * {@link #maxWait}, a very short timeout fails even if the lock is free.
      */
-    default NamedLock timeout(Duration timeout) {
-        throw new UnsupportedOperationException("this implementation has no timeout");
-    }
+    NamedLock timeout(Duration timeout);
 
     /** Returns a copy that queues ahead of lower priorities, from 0 (the default) to 100. */
     NamedLock priority(int priority);
@@ -75,17 +73,13 @@ public interface NamedLock {
      *
      * <p>The request needs a minimum hold time and one exclusive lock.
      */
-    default NamedLock retryFailed() {
-        throw new UnsupportedOperationException("this implementation has no retryFailed");
-    }
+    NamedLock retryFailed();
 
     /**
      * Returns a copy that makes the lock a job, which the cluster reports as overdue unless it
      * succeeds once in each interval, from 1 second to 366 days.
      */
-    default NamedLock expectEvery(Duration interval) {
-        throw new UnsupportedOperationException("this implementation has no expectEvery");
-    }
+    NamedLock expectEvery(Duration interval);
 
     /**
      * Returns a copy whose hold is lost, with a {@link TimeLimitException}, at the given time after
@@ -97,9 +91,7 @@ public interface NamedLock {
      *
      * <p>A re-entry shares the timer of its hold, and cannot set a different limit.
      */
-    default NamedLock atMost(Duration limit) {
-        throw new UnsupportedOperationException("this implementation has no atMost");
-    }
+    NamedLock atMost(Duration limit);
 
     /**
      * Returns a copy that is acquired under another hold. The request fails if it would wait for

@@ -30,9 +30,7 @@ public interface RunOnce {
      * Returns a copy whose minimum hold time, which must be positive, applies only after a success.
      * See {@link NamedLock#retryFailed}.
      */
-    default RunOnce retryFailed() {
-        throw new UnsupportedOperationException("this implementation has no retryFailed");
-    }
+    RunOnce retryFailed();
 
     /**
      * Returns a copy that stands by for at most the given time while another replica runs the job.
@@ -44,19 +42,13 @@ public interface RunOnce {
      *
      * @throws IllegalArgumentException unless {@link #retryFailed} was called first
      */
-    default RunOnce maxWait(Duration maxWait) {
-        throw new UnsupportedOperationException("this implementation has no maxWait");
-    }
+    RunOnce maxWait(Duration maxWait);
 
     /** Returns a copy that limits the time of a run. See {@link NamedLock#atMost}. */
-    default RunOnce atMost(Duration limit) {
-        throw new UnsupportedOperationException("this implementation has no atMost");
-    }
+    RunOnce atMost(Duration limit);
 
     /** Returns a copy that declares the job's interval. See {@link NamedLock#expectEvery}. */
-    default RunOnce expectEvery(Duration interval) {
-        throw new UnsupportedOperationException("this implementation has no expectEvery");
-    }
+    RunOnce expectEvery(Duration interval);
 
     /**
      * Runs the job as in {@link NamedLock#withLock}, unless it is running or has started within the
@@ -76,7 +68,5 @@ public interface RunOnce {
      *
      * @return the job's result, which is empty if the job was skipped or returned null
      */
-    default <T, E extends Exception> Optional<T> call(HoldFunction<T, E> job) throws E {
-        throw new UnsupportedOperationException("this implementation supports only run");
-    }
+    <T, E extends Exception> Optional<T> call(HoldFunction<T, E> job) throws E;
 }
