@@ -66,6 +66,9 @@ Open this URL in a browser for the web UI.
 
 // New returns the handler for the HTTP port. Use [HandleReport] and [HandleCommand] to add
 // endpoints.
+//
+// The probes, the metrics and the web UI ignore parameters. Load balancers, scrapers and links add
+// their own, and a rejected liveness probe would restart a healthy node.
 func New(opts Options) *http.ServeMux {
 	srv := &handler{opts: opts, snapshotSem: make(chan struct{}, 1)}
 	mux := http.NewServeMux()
@@ -78,7 +81,7 @@ func New(opts Options) *http.ServeMux {
 	mux.HandleFunc("GET /status", withoutParams(withWriteTimeout(srv.serveStatus)))
 	mux.HandleFunc("GET /snapshot", srv.serveSnapshot)
 	if opts.Metrics != nil {
-		mux.HandleFunc("GET /metrics", withoutParams(withWriteTimeout(opts.Metrics.ServeHTTP)))
+		mux.HandleFunc("GET /metrics", withWriteTimeout(opts.Metrics.ServeHTTP))
 	}
 	if opts.Pprof {
 		for path, h := range map[string]http.HandlerFunc{
@@ -158,7 +161,7 @@ func extendDeadline(w http.ResponseWriter, timeout time.Duration) {
 // textHandler returns a handler that responds with the string from getText. If getText fails, the
 // response has status 503 and contains the error.
 func textHandler(getText func(ctx context.Context) (string, error)) http.HandlerFunc {
-	return withoutParams(withWriteTimeout(func(w http.ResponseWriter, r *http.Request) {
+	return withWriteTimeout(func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeoutCause(r.Context(), probeTimeout, ErrTimeout)
 		defer cancel()
 		body, err := getText(ctx)
@@ -168,7 +171,7 @@ func textHandler(getText func(ctx context.Context) (string, error)) http.Handler
 		}
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 		_, _ = io.WriteString(w, body)
-	}))
+	})
 }
 
 // ErrTimeout is the cancellation cause when the node does not complete a request in time.

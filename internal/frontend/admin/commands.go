@@ -65,7 +65,7 @@ func commandHandler[T, R any](run func(ctx context.Context, command T) (R, error
 			return
 		}
 		var command T
-		if err := httpinput.Decode(w, r, httpinput.StrictBody, &command); err != nil {
+		if err := httpinput.Decode(w, r, &command); err != nil {
 			writeInputError(w, err)
 			return
 		}
@@ -83,10 +83,10 @@ func commandHandler[T, R any](run func(ctx context.Context, command T) (R, error
 	})
 }
 
-// withoutParams wraps the handler of an endpoint that has no parameters, to report unknown input.
+// withoutParams wraps the handler of an endpoint that has no parameters, to reject unknown input.
 func withoutParams(h http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		if _, err := httpinput.Values(w, r, httpinput.Lenient); err != nil {
+		if err := httpinput.Decode(w, r, &struct{}{}); err != nil {
 			writeInputError(w, err)
 			return
 		}

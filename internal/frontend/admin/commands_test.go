@@ -80,7 +80,7 @@ func TestHandleCommand(t *testing.T) {
 		},
 		{"/cluster/order", removeN3 + removeN3, contentType, "127.0.0.1:9", "localhost", 400, "unexpected data", ""},
 		{"/cluster/order", "\ufeff" + removeN3, contentType, "127.0.0.1:9", "localhost", 200, "n3", "{remove n3}"},
-		{"/cluster/order?node=n1", removeN3, contentType, "127.0.0.1:9", "localhost", 200, "n3", "{remove n3}"},
+		{"/cluster/order?node=n1", removeN3, contentType, "127.0.0.1:9", "localhost", 400, "node is repeated", ""},
 		{"/cluster/order?dry-run", removeN3, contentType, "127.0.0.1:9", "localhost", 400, `"dry-run"`, ""},
 		{"/cluster/init", "", contentType, "127.0.0.1:9", "localhost", 409, "already belongs to a cluster", ""},
 		{

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/url"
 	"time"
 
 	"github.com/lockd/lockd/internal/frontend/httpinput"
@@ -14,7 +13,7 @@ import (
 )
 
 // HeaderConsistency is the response header of /snapshot that states which guarantee applies. Its
-// value is [Linearizable] or [Stale]. Versions up to 0.2.0 omit it and give no guarantee.
+// value is [Linearizable] or [Stale].
 const HeaderConsistency = "Lockd-Consistency"
 
 // Values of [HeaderConsistency].
@@ -23,11 +22,10 @@ const (
 	Stale        = "stale"        // the local state of the node, which may be of any age
 )
 
-// PathStored is the endpoint that receives a [StoredSnapshot]. Versions up to 0.3.0 lack it.
+// PathStored is the endpoint that receives a [StoredSnapshot].
 const PathStored = "/snapshot/stored"
 
 // PathAttempted is the endpoint that receives an empty object when a scheduled backup starts.
-// Versions up to 0.4.0 lack it.
 const PathAttempted = "/snapshot/attempted"
 
 // A StoredSnapshot reports that a scheduled backup has been verified and stored. A node cannot
@@ -39,14 +37,16 @@ type StoredSnapshot struct {
 // serveSnapshot streams a snapshot. If an error occurs after the first byte, it aborts the
 // connection, so the client can detect that the snapshot is incomplete.
 func (h *handler) serveSnapshot(w http.ResponseWriter, r *http.Request) {
-	values, err := httpinput.Values(w, r, httpinput.Lenient, "stale", "dated")
-	if err != nil {
+	var params struct {
+		Stale bool `json:"stale"`
+		Dated bool `json:"dated"`
+	}
+	if err := httpinput.Decode(w, r, &params); err != nil {
 		writeInputError(w, err)
 		return
 	}
-	stale, dated := parseFlag(w, values, "stale"), parseFlag(w, values, "dated")
 	consistency := Linearizable
-	if stale {
+	if params.Stale {
 		consistency = Stale
 	}
 	w.Header().Set(HeaderConsistency, consistency)
@@ -62,7 +62,7 @@ func (h *handler) serveSnapshot(w http.ResponseWriter, r *http.Request) {
 	if r.Method == http.MethodHead {
 		return
 	}
-	if !stale {
+	if !params.Stale {
 		if err := h.opts.CatchUp(r.Context()); err != nil {
 			const hint = "Use another node, or accept missing changes with --stale (HTTP: ?stale=true)"
 			writeUnavailable(w, fmt.Errorf("%w\n%s", err, hint))
@@ -70,7 +70,7 @@ func (h *handler) serveSnapshot(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	out := &snapshotWriter{w: w}
-	if err := h.save(r.Context(), out, dated); err != nil {
+	if err := h.save(r.Context(), out, params.Dated); err != nil {
 		h.opts.Logger.WarnContext(r.Context(), "failed to send snapshot", "to", r.RemoteAddr, "bytes", out.bytesSent,
 			"error", err)
 		if out.bytesSent > 0 {
@@ -79,25 +79,17 @@ func (h *handler) serveSnapshot(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return
 	}
-	h.opts.Logger.InfoContext(r.Context(), "snapshot sent", "to", r.RemoteAddr, "bytes", out.bytesSent, "stale", stale)
+	h.opts.Logger.InfoContext(r.Context(), "snapshot sent", "to", r.RemoteAddr, "bytes", out.bytesSent,
+		"stale", params.Stale)
 }
 
-// save writes a snapshot. The time is optional, because "lockd snapshot save" of versions up to
-// 0.4.0 accepts only a plain stream.
+// save writes a snapshot. The time is optional, because "lockd snapshot save" expects a plain
+// stream and adds the time itself.
 func (h *handler) save(ctx context.Context, w io.Writer, dated bool) error {
 	if !dated {
 		return h.opts.Save(ctx, w)
 	}
 	return checkpoint.WriteDated(w, time.Now, func(stream io.Writer) error { return h.opts.Save(ctx, stream) })
-}
-
-// parseFlag returns the value of a Boolean parameter. A bare name, as in "?stale", is true.
-func parseFlag(w http.ResponseWriter, values url.Values, name string) bool {
-	value, invalid := httpinput.Flag(values, name)
-	if invalid != nil { // 0.2.0 ignores the query string
-		httpinput.Warn(w, name+" was ignored, because it is neither true nor false")
-	}
-	return value
 }
 
 // snapshotWriter writes a response of unknown length. Every write extends the deadline, so a

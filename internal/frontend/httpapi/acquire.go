@@ -9,7 +9,6 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/frontend/httpinput"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 	"github.com/lockd/lockd/internal/protocol/locktypes"
 	"github.com/lockd/lockd/internal/protocol/textvalue"
@@ -23,11 +22,16 @@ const (
 	maxNames      = 64 // the protocol's limit
 )
 
+// unencodedSlashesWarning is a Warning header (RFC 7234, section 5.5). Such a name is valid, but is
+// also the only sign of a proxy that normalizes paths.
+const unencodedSlashesWarning = `299 lockd "the lock name has unencoded slashes; if a proxy decoded them, it may ` +
+	`have changed the name, so check the name in the response or use POST ` + Prefix + `locks?name=NAME"`
+
 // acquireParams holds the parameters of an acquire request.
 type acquireParams struct {
 	Name      string    `json:"name"`
 	Names     []string  `json:"names"`
-	TTL       *leaseTTL `json:"ttl"`
+	TTL       leaseTTL  `json:"ttl"`
 	Wait      duration  `json:"wait"`
 	ID        string    `json:"id"`
 	Shared    bool      `json:"shared"`
@@ -39,36 +43,31 @@ type acquireParams struct {
 	Program   string    `json:"program"`
 	Interval  *duration `json:"expect_every"`
 
-	id  client.LeaseID // decoded form of ID
-	ttl time.Duration  // TTL or its default
+	id client.LeaseID // decoded form of ID
 }
 
 // readAcquireParams returns the validated parameters of an acquire request. Their field Names has
 // at least one element, and req.name is the first.
 func (req *request) readAcquireParams() (*acquireParams, error) {
 	if req.hasPathParam && strings.Contains(strings.TrimPrefix(req.httpReq.URL.EscapedPath(), Prefix+"locks/"), "/") {
-		// The path may be a mistyped operation, as in /v1/locks/a/brake?token=1.
-		req.strictness = httpinput.Strict
-		httpinput.Warn(req.w, "the lock name has unencoded slashes; if a proxy decoded them, it may have changed "+
-			"the name, so check the name in the response or use POST "+Prefix+"locks?name=NAME")
+		req.w.Header().Set("Warning", unencodedSlashesWarning)
 	}
 	params := &acquireParams{}
-	err := req.decode(params, func() error {
-		if len(params.Names) > 0 {
-			if params.Name != "" || req.hasPathParam {
-				return invalidRequest("names cannot be combined with a single name; send it to POST %slocks", Prefix)
-			}
-			params.Name = params.Names[0]
+	if err := req.decode(params); err != nil {
+		return nil, err
+	}
+	if len(params.Names) > 0 {
+		if params.Name != "" || req.hasPathParam {
+			return nil, invalidRequest("names cannot be combined with a single name; send it to POST %slocks", Prefix)
 		}
-		return cmp.Or(req.resolveName("name", params.Name), params.validate())
-	})
-	if err != nil {
+		params.Name = params.Names[0]
+	}
+	if err := cmp.Or(req.resolveName("name", params.Name), params.validate()); err != nil {
 		return nil, err
 	}
 	if len(params.Names) == 0 {
 		params.Names = []string{req.name}
 	}
-	params.ttl = req.resolveTTL(params.TTL)
 	return params, nil
 }
 
@@ -212,7 +211,7 @@ func (req *request) acquireNew(ctx context.Context, params *acquireParams, extra
 	if params.Wait > 0 {
 		acquire, options = req.client.AcquireLeaseAll, append(options, client.MaxWait(time.Duration(params.Wait)))
 	}
-	l, err := acquire(ctx, params.Names, params.ttl, options...)
+	l, err := acquire(ctx, params.Names, params.TTL.orDefault(), options...)
 	if err != nil {
 		return nil, err
 	}
@@ -281,19 +280,19 @@ func (a *API) breakHold(req *request) (*response, error) {
 		Grace  *duration `json:"grace"`
 		Now    bool      `json:"now"`
 	}
-	err := req.decode(&params, func() error {
-		if params.Token == 0 {
-			return invalidRequest("missing token: specify the fencing token of the hold to break")
-		}
-		return req.resolveName("name", params.Name)
-	})
-	if err != nil {
+	if err := req.decode(&params); err != nil {
 		return nil, err
 	}
-	if params.Grace == nil {
+	if err := req.resolveName("name", params.Name); err != nil {
+		return nil, err
+	}
+	switch {
+	case params.Token == 0:
+		return nil, invalidRequest("missing token: specify the fencing token of the hold to break")
+	case params.Grace == nil:
 		params.Grace = new(duration(defaultGrace))
-	} else if params.Now && *params.Grace != 0 {
-		httpinput.Warn(req.w, "grace was ignored because now is true")
+	case params.Now && *params.Grace != 0:
+		return nil, invalidRequest("now and grace are mutually exclusive; omit now to give the holder time to stop")
 	}
 	ctx, cancel := req.timeoutContext()
 	defer cancel()

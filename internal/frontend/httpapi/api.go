@@ -134,8 +134,7 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (a *API) serve(w http.ResponseWriter, r *http.Request, name string, route *route) {
 	r, done := a.inFlight.track(r)
 	defer done()
-	req := &request{w: w, httpReq: r, name: name, arrivedAt: time.Now()}
-	req.strictness, req.hasPathParam = route.strictness, name != ""
+	req := &request{w: w, httpReq: r, name: name, hasPathParam: name != "", arrivedAt: time.Now()}
 	rc := http.NewResponseController(w)
 	err := a.authenticate(req)
 	if err == nil {

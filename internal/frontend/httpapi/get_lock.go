@@ -16,20 +16,24 @@ type lockResponse struct {
 }
 
 func (a *API) getLock(req *request) (*response, error) {
-	params := req.query("name", "stale")
-	stale := params.boolean("stale")
-	params.fail(req.resolveName("name", params.Get("name")))
-	if params.err != nil {
-		return nil, params.err
+	var params struct {
+		Name  string `json:"name"`
+		Stale bool   `json:"stale"`
+	}
+	if err := req.decode(&params); err != nil {
+		return nil, err
+	}
+	if err := req.resolveName("name", params.Name); err != nil {
+		return nil, err
 	}
 	ctx, cancel := req.timeoutContext()
 	defer cancel()
-	lock, err := req.readLock(ctx, stale)
+	lock, err := req.readLock(ctx, params.Stale)
 	if err == nil {
 		return jsonResponse(lock)
 	}
 	p := *toProblem(err)
-	if stale || p.Status != http.StatusServiceUnavailable {
+	if params.Stale || p.Status != http.StatusServiceUnavailable {
 		return nil, err
 	}
 	p.Hint = "add stale=true to read this node's local state, which needs no leader"
@@ -38,23 +42,23 @@ func (a *API) getLock(req *request) (*response, error) {
 
 // readLock reads the lock that the request refers to.
 func (req *request) readLock(ctx context.Context, stale bool) (lockResponse, error) {
-	readOptions := []client.ReadOption{client.Limit(maxEntriesPerLock), client.WithLiveness()}
+	options := []client.ReadOption{client.Limit(maxEntriesPerLock), client.WithLiveness()}
 	explain := req.client.Explain
 	if stale {
-		readOptions, explain = append(readOptions, client.Stale()), req.client.ExplainStale
+		options, explain = append(options, client.Stale()), req.client.ExplainStale
 	}
-	info, err := req.client.Get(ctx, req.name, readOptions...)
+	info, err := req.client.Get(ctx, req.name, options...)
 	if errors.Is(err, client.ErrNotFound) {
 		info, err = client.LockInfo{Name: req.name}, nil // an unused name is reported as a free lock
 	}
 	if err != nil {
 		return lockResponse{}, err
 	}
-	var options []client.Option
+	var kind []client.Option
 	if info.Slots > 0 {
-		options = append(options, client.Slots(info.Slots))
+		kind = append(kind, client.Slots(info.Slots))
 	}
-	why, err := explain(ctx, req.name, options...)
+	why, err := explain(ctx, req.name, kind...)
 	if err != nil {
 		return lockResponse{}, err
 	}

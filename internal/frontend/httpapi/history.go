@@ -30,55 +30,67 @@ func (a *API) getHistory(req *request) (*response, error) {
 	return jsonResponse(apitypes.NewHistory(h))
 }
 
-func parseHistoryQuery(req *request) (client.HistoryQuery, error) {
-	allowed := []string{"since", "until", "ended...", "outcome...", "latest", "limit", "name"}
-	if req.name == "" {
-		allowed = append(allowed, "prefix")
+func parseHistoryQuery(req *request) (q client.HistoryQuery, err error) {
+	var params struct {
+		Name     *string   `json:"name"`
+		Prefix   *string   `json:"prefix"`
+		Since    string    `json:"since"`
+		Until    string    `json:"until"`
+		Ended    []string  `json:"ended"`
+		Outcomes []string  `json:"outcome"`
+		Latest   bool      `json:"latest"`
+		Limit    pageLimit `json:"limit"`
 	}
-	p := req.query(allowed...)
-	if p.Has("name") {
-		p.fail(req.resolveName("name", p.Get("name")))
-		if p.Has("prefix") {
-			p.fail(invalidRequest("prefix and name are mutually exclusive"))
+	if err := req.decode(&params); err != nil {
+		return q, err
+	}
+	if params.Name != nil {
+		if err := req.resolveName("name", *params.Name); err != nil {
+			return q, err
 		}
 	}
-	q := client.HistoryQuery{
-		Name: req.name, Prefix: p.Get("prefix"), Limit: p.limit(0),
-		Since: p.pastTime("since", req.arrivedAt), Until: p.pastTime("until", req.arrivedAt),
+	q = client.HistoryQuery{Name: req.name, Latest: params.Latest, Limit: int(params.Limit)}
+	if params.Prefix != nil {
+		if req.name != "" {
+			return q, invalidRequest("prefix and name are mutually exclusive")
+		}
+		q.Prefix = *params.Prefix
 	}
-	q.Latest = p.boolean("latest")
+	if q.Since, err = parsePastTime("since", params.Since, req.arrivedAt); err != nil {
+		return q, err
+	}
 	if q.Since.After(req.arrivedAt) {
-		return q, invalidRequest("invalid since %q: the time is in the future", p.Get("since"))
+		return q, invalidRequest("invalid since %q: the time is in the future", params.Since)
 	}
-	if list := strings.Join(p.Values["ended"], ","); list != "" {
-		var err error
+	if q.Until, err = parsePastTime("until", params.Until, req.arrivedAt); err != nil {
+		return q, err
+	}
+	if list := strings.Join(params.Ended, ","); list != "" {
 		if q.Ended, err = apitypes.ParseEndReasons(list); err != nil {
 			return q, invalidRequest("invalid ended: %v", err)
 		}
 	}
-	if list := strings.Join(p.Values["outcome"], ","); list != "" {
-		var err error
+	if list := strings.Join(params.Outcomes, ","); list != "" {
 		if q.Outcomes, err = apitypes.ParseOutcomes(list); err != nil {
 			return q, invalidRequest("invalid outcome: %v", err)
 		}
 	}
-	return q, p.err
+	return q, nil
 }
 
-// pastTime parses a parameter as an RFC 3339 time or as a duration before now. It returns the zero
-// time if the parameter is absent.
-func (p *queryParams) pastTime(name string, now time.Time) time.Time {
-	text := p.Get(name)
+// parsePastTime parses the named parameter as an RFC 3339 time or as a duration before now. It
+// returns the zero time if text is empty.
+func parsePastTime(name, text string, now time.Time) (time.Time, error) {
 	if text == "" {
-		return time.Time{}
+		return time.Time{}, nil
 	}
 	if age, ok := apitypes.ParseAge(text); ok {
-		return now.Add(-age)
+		return now.Add(-age), nil
 	}
 	// An unescaped plus sign in the zone offset arrives as a space.
 	t, err := time.Parse(time.RFC3339, strings.ReplaceAll(text, " ", "+"))
 	if err != nil {
-		p.fail(invalidRequest("invalid %s %q: use RFC 3339, or a duration such as 12h or 7d", name, text))
+		return t, invalidRequest("invalid %s %q: use RFC 3339, or a duration such as 12h or 7d", name, text)
 	}
-	return t
+	return t, nil
 }

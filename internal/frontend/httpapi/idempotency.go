@@ -169,7 +169,7 @@ func (a *API) findLease(ctx context.Context, req *request, params *acquireParams
 			return nil, err
 		}
 		l := req.client.Lease(client.LeaseRef{Name: req.name, ID: params.id, Token: found.Token})
-		if err := l.Renew(ctx, params.ttl); errors.Is(err, client.ErrNotHeld) {
+		if err := l.Renew(ctx, params.TTL.orDefault()); errors.Is(err, client.ErrNotHeld) {
 			continue // the lease ended after the lookup
 		} else if err != nil {
 			return nil, err

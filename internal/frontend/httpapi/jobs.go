@@ -9,14 +9,16 @@ import (
 
 // listJobs returns the jobs that the caller may see. The table's capacity bounds the response.
 func (a *API) listJobs(req *request) (*response, error) {
-	p := req.query("prefix", "stale")
-	options := p.readOptions()
-	if p.err != nil {
-		return nil, p.err
+	var params struct {
+		Prefix string `json:"prefix"`
+		Stale  bool   `json:"stale"`
+	}
+	if err := req.decode(&params); err != nil {
+		return nil, err
 	}
 	ctx, cancel := req.timeoutContext()
 	defer cancel()
-	table, err := req.client.Jobs(ctx, p.Get("prefix"), options...)
+	table, err := req.client.Jobs(ctx, params.Prefix, readOptions(params.Stale)...)
 	if err != nil {
 		return nil, err
 	}
@@ -28,7 +30,10 @@ func (a *API) forgetJob(req *request) (*response, error) {
 	var params struct {
 		Name string `json:"name"`
 	}
-	if err := req.decode(&params, func() error { return req.resolveName("name", params.Name) }); err != nil {
+	if err := req.decode(&params); err != nil {
+		return nil, err
+	}
+	if err := req.resolveName("name", params.Name); err != nil {
 		return nil, err
 	}
 	ctx, cancel := req.timeoutContext()

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/frontend/httpinput"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
@@ -20,8 +19,11 @@ func (req *request) leaseURL(ref client.LeaseRef) string {
 	return Prefix + "leases/" + url.PathEscape(ref.String())
 }
 
-// lease returns the lease that req.name refers to.
-func (req *request) lease() (*client.Lease, error) {
+// lease returns the lease that the path or the parameter "lease" refers to.
+func (req *request) lease(param string) (*client.Lease, error) {
+	if err := req.resolveName("lease", param); err != nil {
+		return nil, err
+	}
 	ref, err := client.ParseLeaseRef(req.name)
 	// Do not return err itself, because its message may contain the secret lease ID.
 	if err != nil {
@@ -32,26 +34,23 @@ func (req *request) lease() (*client.Lease, error) {
 
 func (a *API) renew(req *request) (*response, error) {
 	var params struct {
-		Lease string    `json:"lease"`
-		TTL   *leaseTTL `json:"ttl"`
-		Value *string   `json:"value"`
+		Lease string   `json:"lease"`
+		TTL   leaseTTL `json:"ttl"`
+		Value *string  `json:"value"`
 	}
-	err := req.decode(&params, func() error {
-		if params.Value != nil {
-			return invalidRequest("a renewal cannot set value; use the method PATCH")
-		}
-		return req.resolveName("lease", params.Lease)
-	})
-	if err != nil {
+	if err := req.decode(&params); err != nil {
 		return nil, err
 	}
-	l, err := req.lease()
+	if params.Value != nil {
+		return nil, invalidRequest("a renewal cannot set value; use the method PATCH")
+	}
+	l, err := req.lease(params.Lease)
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := req.timeoutContext()
 	defer cancel()
-	if err := l.Renew(ctx, req.resolveTTL(params.TTL)); err != nil {
+	if err := l.Renew(ctx, params.TTL.orDefault()); err != nil {
 		return nil, err
 	}
 	return jsonResponse(renewResponse{req.validity(l), apitypes.NewPendingBreak(l.Broken())})
@@ -69,13 +68,13 @@ func (a *API) setValue(req *request) (*response, error) {
 		Lease string  `json:"lease"`
 		Value *string `json:"value"`
 	}
-	if err := req.decode(&params, func() error { return req.resolveName("lease", params.Lease) }); err != nil {
+	if err := req.decode(&params); err != nil {
 		return nil, err
 	}
 	if params.Value == nil {
 		return nil, invalidRequest("missing value; to renew a lease, use the method PUT")
 	}
-	l, err := req.lease()
+	l, err := req.lease(params.Lease)
 	if err != nil {
 		return nil, err
 	}
@@ -84,8 +83,7 @@ func (a *API) setValue(req *request) (*response, error) {
 	return &response{}, l.SetValue(ctx, []byte(*params.Value))
 }
 
-// release ends a lease. The parameter "after" is limited to a route that 0.2.0 does not have,
-// because that version would ignore the parameter and free the lock immediately.
+// release ends a lease.
 func (a *API) release(req *request) (*response, error) {
 	var params struct {
 		Lease    string   `json:"lease"`
@@ -94,24 +92,18 @@ func (a *API) release(req *request) (*response, error) {
 		ExitCode *int64   `json:"exit_code"`
 		Message  string   `json:"message"`
 	}
-	if err := req.decode(&params, func() error { return req.resolveName("lease", params.Lease) }); err != nil {
+	if err := req.decode(&params); err != nil {
 		return nil, err
 	}
-	if params.After != 0 && req.hasPathParam {
-		return nil, invalidRequest("send a delayed release as DELETE /v1/leases with the parameters lease and after; " +
-			"on this path, an older node would ignore after")
-	}
-	l, err := req.lease()
+	l, err := req.lease(params.Lease)
 	if err != nil {
 		return nil, err
 	}
 	result, err := apitypes.ParseResult(params.Outcome, params.ExitCode, params.Message)
-	switch {
-	case err != nil && req.hasPathParam: // earlier releases accept any parameter on this route
-		httpinput.Warn(req.w, err.Error()+"; the lease is released without an outcome")
-	case err != nil:
+	if err != nil {
 		return nil, invalidRequest("%v; the lease was not released", err)
-	case result != (client.Result{}):
+	}
+	if result != (client.Result{}) {
 		_ = l.SetResult(result) // ParseResult has checked the outcome
 	}
 	ctx, cancel := req.timeoutContext()

@@ -115,11 +115,11 @@ func TestDelayedRelease(t *testing.T) {
 		_, l := n.acquire("a", `{"ttl":"1h"}`)
 		path := "/v1/leases?lease=" + url.QueryEscape(l.Lease)
 		for _, rejected := range []string{
-			l.URL + "?after=10m", l.URL + "?delay=10m", path + "&after=soon", path + "&after=-1s", path + "&after=31d",
+			l.URL + "?delay=10m", path + "&after=soon", path + "&after=-1s", path + "&after=31d",
 		} {
 			n.checkStatus(http.StatusBadRequest, "DELETE", rejected, "")
 		}
-		n.checkStatus(http.StatusNoContent, "DELETE", path+"&after=10m", "")
+		n.checkStatus(http.StatusNoContent, "DELETE", l.URL+"?after=10m", "")
 		n.checkStatus(http.StatusGone, "PUT", l.URL, `{"ttl":"1h"}`)
 		n.checkStatus(http.StatusGone, "DELETE", l.URL, "")
 		info, err := n.client.Get(t.Context(), "a")
@@ -134,10 +134,9 @@ func TestReleaseWithOutcome(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := startNode(t)
 		_, l := n.acquire("a", `{}`)
-		n.checkStatus(http.StatusNoContent, "DELETE", l.URL+"?outcome=done", "") // as in earlier releases
-		_, l = n.acquire("a", `{}`)
 		for _, query := range []string{"outcome=done", "exit_code=-1", "exit_code=three", "message=why"} {
 			n.checkStatus(http.StatusBadRequest, "DELETE", "/v1/leases?lease="+l.Lease+"&"+query, "")
+			n.checkStatus(http.StatusBadRequest, "DELETE", l.URL+"?"+query, "")
 		}
 		n.checkStatus(http.StatusNoContent, "DELETE", l.URL+"?exit_code=3&message=disk+full", "")
 		for _, attempt := range []string{"first request", "retry"} {

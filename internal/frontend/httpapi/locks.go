@@ -1,9 +1,11 @@
 package httpapi
 
 import (
+	"cmp"
+	"time"
+
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
-	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
 // Limits for reading locks.
@@ -23,28 +25,41 @@ type lockPage struct {
 	Next string `json:"next,omitempty"`
 }
 
+// listParams holds the parameters of a lock listing.
+type listParams struct {
+	Prefix    string    `json:"prefix"`
+	After     string    `json:"after"`
+	Limit     pageLimit `json:"limit"`
+	Delimiter string    `json:"delimiter"`
+	Totals    bool      `json:"totals"`
+	Search    string    `json:"search"`
+	HeldBy    *string   `json:"held_by"`
+	HeldOn    *string   `json:"held_on"`
+	HeldFor   *duration `json:"held_for"`
+	Stale     bool      `json:"stale"`
+}
+
 // listLocks lists locks sorted by name. If a delimiter is given, names that contain it after the
 // prefix are collapsed into groups, like directories.
 func (a *API) listLocks(req *request) (*response, error) {
-	p := req.query("prefix", "after", "limit", "delimiter", "totals", "search", "held_by", "held_on", "held_for",
-		"stale")
-	limit, filters := p.limit(defaultPageSize), p.holderFilters()
-	options := append(p.readOptions(), client.WithHolder(), pageSizeFor(limit), client.AfterName(p.Get("after")),
-		client.NameContains(p.Get("search")), client.GroupBy(p.Get("delimiter")))
+	var params listParams
+	if err := req.decode(&params); err != nil {
+		return nil, err
+	}
+	limit, filters := cmp.Or(int(params.Limit), defaultPageSize), params.holderFilters()
+	options := append(readOptions(params.Stale), client.WithHolder(), pageSizeFor(limit),
+		client.AfterName(params.After), client.NameContains(params.Search), client.GroupBy(params.Delimiter))
 	page := &lockPage{Locks: []any{}, Groups: []string{}}
-	if p.boolean("totals") {
-		if p.Get("delimiter") == "" {
+	if params.Totals {
+		if params.Delimiter == "" {
 			return nil, invalidRequest("totals requires a delimiter, such as delimiter=/")
 		}
 		page.GroupTotals = map[string]apitypes.GroupTotals{}
 	}
-	if p.err != nil {
-		return nil, p.err
-	}
 	ctx, cancel := req.timeoutContext()
 	defer cancel()
 	var last string
-	for s, err := range req.client.List(ctx, p.Get("prefix"), append(options, filters...)...) {
+	for s, err := range req.client.List(ctx, params.Prefix, append(options, filters...)...) {
 		if err != nil {
 			return nil, err
 		}
@@ -77,19 +92,15 @@ func (page *lockPage) add(s client.Summary, filteredByHolder bool) {
 func pageSizeFor(limit int) client.ReadOption { return client.PageSize(min(limit+1, maxPageSize)) }
 
 // holderFilters returns the client options for the parameters that filter locks by holder.
-func (p *queryParams) holderFilters() (options []client.ReadOption) {
-	if p.Has("held_by") {
-		options = append(options, client.HeldBy(p.Get("held_by")))
+func (params *listParams) holderFilters() (options []client.ReadOption) {
+	if params.HeldBy != nil {
+		options = append(options, client.HeldBy(*params.HeldBy))
 	}
-	if p.Has("held_on") {
-		options = append(options, client.HeldOn(p.Get("held_on")))
+	if params.HeldOn != nil {
+		options = append(options, client.HeldOn(*params.HeldOn))
 	}
-	if p.Has("held_for") {
-		d, err := textvalue.ParseDuration(p.Get("held_for"))
-		if err != nil {
-			p.fail(invalidRequest("invalid duration %q for held_for (use e.g. 1h)", p.Get("held_for")))
-		}
-		options = append(options, client.HeldFor(d))
+	if params.HeldFor != nil {
+		options = append(options, client.HeldFor(time.Duration(*params.HeldFor)))
 	}
 	return options
 }

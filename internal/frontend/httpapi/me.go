@@ -16,7 +16,7 @@ type permission struct {
 }
 
 func (a *API) getMe(req *request) (*response, error) {
-	if err := req.query().err; err != nil {
+	if err := req.decode(&struct{}{}); err != nil {
 		return nil, err
 	}
 	body := meResponse{ClusterName: a.opts.ClusterName}

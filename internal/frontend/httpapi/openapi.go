@@ -8,10 +8,7 @@ import (
 //go:embed openapi.json
 var openAPIDocument []byte
 
-// getOpenAPI serves the OpenAPI document.
-func (a *API) getOpenAPI(req *request) (*response, error) {
-	if err := req.query().err; err != nil {
-		return nil, err
-	}
+// getOpenAPI serves the OpenAPI document. Like the files of the web UI, it ignores parameters.
+func (a *API) getOpenAPI(*request) (*response, error) {
 	return jsonResponse(json.RawMessage(openAPIDocument))
 }

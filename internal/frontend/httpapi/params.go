@@ -3,10 +3,8 @@ package httpapi
 import (
 	"cmp"
 	"encoding/hex"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"net/url"
 	"regexp"
 	"strconv"
 	"strings"
@@ -19,11 +17,9 @@ import (
 
 const defaultTTL = time.Minute
 
-// decode stores the parameters of the request in the struct that dst points to, and validates them.
-// See [httpinput.DecodeValid].
-func (req *request) decode(dst any, validate func() error) error {
-	return httpinput.DecodeValid(req.w, req.httpReq, req.strictness, dst, validate)
-}
+// decode stores the parameters of the request in the struct that dst points to. See
+// [httpinput.Decode].
+func (req *request) decode(dst any) error { return httpinput.Decode(req.w, req.httpReq, dst) }
 
 // resolveName sets req.name to the value of a parameter that is an alternative to the path
 // parameter. The errors do not include the value, because a lease reference is a secret.
@@ -48,39 +44,20 @@ func (d *duration) UnmarshalText(text []byte) error {
 	return err
 }
 
-// leaseTTL is the parameter "ttl".
+// leaseTTL is the parameter "ttl". It is 0 if the parameter is absent.
 type leaseTTL duration
 
-// UnmarshalText implements encoding.TextUnmarshaler. It rejects the number 0, which disables expiry
-// in other lock services.
+// UnmarshalText implements encoding.TextUnmarshaler. It rejects 0, which disables expiry in other
+// lock services.
 func (t *leaseTTL) UnmarshalText(text []byte) error {
 	err := (*duration)(t).UnmarshalText(text)
-	if err == nil && *t == 0 && textvalue.IsNumber(string(text)) {
+	if err == nil && *t == 0 {
 		return errors.New("every lease expires; use 1ms to 30d instead of 0")
 	}
 	return err
 }
 
-// UnmarshalJSON implements json.Unmarshaler. It accepts the string "0", for which 0.2.0 uses the
-// default TTL.
-func (t *leaseTTL) UnmarshalJSON(data []byte) error {
-	var text string
-	if json.Unmarshal(data, &text) != nil { // not a string
-		return t.UnmarshalText(data)
-	}
-	return (*duration)(t).UnmarshalText([]byte(text))
-}
-
-// resolveTTL returns the TTL for a parameter that may be absent.
-func (req *request) resolveTTL(ttl *leaseTTL) time.Duration {
-	if ttl == nil {
-		return defaultTTL
-	}
-	if *ttl == 0 { // 0.2.0 accepts "0" and "0s"
-		httpinput.Warn(req.w, fmt.Sprintf("a ttl of 0 selects the default of %v", defaultTTL))
-	}
-	return cmp.Or(time.Duration(*ttl), defaultTTL)
-}
+func (t leaseTTL) orDefault() time.Duration { return cmp.Or(time.Duration(t), defaultTTL) }
 
 var uuidPattern = regexp.MustCompile(`(?i)^(?:urn:uuid:|[{(])?(\w{8})-?(\w{4})-?(\w{4})-?(\w{4})-?(\w{12})[})]?$`)
 
@@ -94,64 +71,26 @@ func parseID(text string) (id [16]byte, ok bool) {
 	return id, err == nil
 }
 
-// queryParams holds the parameters of a GET request and the first error from parsing them.
-type queryParams struct {
-	url.Values
-	err error
-}
+// pageLimit is the parameter "limit". It is 0 if the parameter is absent or empty.
+type pageLimit int
 
-// query reads the given parameters. See [httpinput.Values].
-func (req *request) query(allowed ...string) *queryParams {
-	values, err := httpinput.Values(req.w, req.httpReq, req.strictness, allowed...)
-	return &queryParams{values, err}
-}
-
-// fail records an error, unless there is an earlier one.
-func (p *queryParams) fail(err error) {
-	if p.err == nil {
-		p.err = err
+// UnmarshalText implements encoding.TextUnmarshaler.
+func (l *pageLimit) UnmarshalText(text []byte) error {
+	if len(text) == 0 {
+		return nil
 	}
-}
-
-// logIndex parses a parameter as a log index. It returns 0 if the parameter is absent.
-func (p *queryParams) logIndex(name string) uint64 {
-	text := p.Get(name)
-	if text == "" {
-		return 0
-	}
-	n, err := strconv.ParseUint(text, 10, 64)
-	if err != nil {
-		p.fail(invalidRequest("invalid %s %q: must be a non-negative integer", name, text))
-	}
-	return n
-}
-
-// limit parses the parameter "limit" as an integer from 1 to maxPageSize. It returns fallback if
-// the parameter is absent.
-func (p *queryParams) limit(fallback int) int {
-	text := p.Get("limit")
-	if text == "" {
-		return fallback
-	}
-	n, err := strconv.Atoi(text)
+	n, err := strconv.Atoi(string(text))
 	if err != nil || n < 1 || n > maxPageSize {
-		p.fail(invalidRequest("invalid limit %q: must be an integer from 1 to %d", text, maxPageSize))
-		return fallback
+		return fmt.Errorf("%.24q is not an integer from 1 to %d", text, maxPageSize)
 	}
-	return n
-}
-
-// boolean parses a parameter as described for [httpinput.Flag].
-func (p *queryParams) boolean(name string) bool {
-	b, err := httpinput.Flag(p.Values, name)
-	p.fail(err)
-	return b
+	*l = pageLimit(n)
+	return nil
 }
 
 // readOptions returns the client options for the parameter "stale". A stale read does not request
 // liveness, so that it never waits for the leader.
-func (p *queryParams) readOptions() []client.ReadOption {
-	if p.boolean("stale") {
+func readOptions(stale bool) []client.ReadOption {
+	if stale {
 		return []client.ReadOption{client.Stale()}
 	}
 	return []client.ReadOption{client.WithLiveness()}

@@ -4,7 +4,6 @@ import (
 	"io"
 	"net/http"
 	"net/url"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,8 +13,8 @@ import (
 	"github.com/lockd/lockd/internal/frontend/httpapi"
 )
 
-// send sends a request without validating it, and returns the status, the warnings and the body.
-func (n *testNode) send(method, path, body string, headers ...string) (status int, warnings, text string) {
+// send sends a request without validating it, and returns the status and the body.
+func (n *testNode) send(method, path, body string, headers ...string) (status int, text string) {
 	n.t.Helper()
 	resp := n.do(method, path, body, headers...)
 	defer func() { _ = resp.Body.Close() }()
@@ -26,7 +25,7 @@ func (n *testNode) send(method, path, body string, headers ...string) (status in
 		}
 		text = string(b)
 	}
-	return resp.StatusCode, strings.Join(resp.Header["Warning"], "\n"), text
+	return resp.StatusCode, text
 }
 
 func TestTTLInEveryNotation(t *testing.T) {
@@ -35,7 +34,7 @@ func TestTTLInEveryNotation(t *testing.T) {
 		n := startNode(t)
 		const validForOneDay = 80_000_000
 		for i, test := range []struct{ query, body string }{
-			{"?ttl=1d", ""}, {"?TTL=86400", "{}"}, {"", `{"ttl":86400}`}, {"?ttl=24h", `{"ttl":"1 day"}`},
+			{"?ttl=1d", ""}, {"?TTL=86400", "{}"}, {"", `{"ttl":86400}`}, {"", `{"ttl":"1 day"}`},
 		} {
 			var acquired, renewed lease
 			n.doJSON("POST", "/v1/locks/a"+strconv.Itoa(i)+test.query, test.body, &acquired)
@@ -45,83 +44,87 @@ func TestTTLInEveryNotation(t *testing.T) {
 				t.Errorf("%q: got %+v and %+v, want leases of one day", test, acquired, renewed)
 			}
 		}
-		if status, _, text := n.send("POST", "/v1/locks/c?ttl=0", ""); status != 400 || len(n.holders("c")) > 0 {
-			t.Errorf("ttl=0: got %d %s, want 400 and no holder", status, text)
-		}
-		status, warnings, _ := n.send("POST", "/v1/locks/c", `{"ttl":"0s"}`)
-		if status != http.StatusOK || !strings.Contains(warnings, "default") {
-			t.Errorf(`ttl "0s": got %d with warnings %q, want 200 and a warning`, status, warnings)
-		}
 	})
 }
 
-// TestNoRouteIgnoresInput checks that each route reports an unknown query parameter, field and
-// header, as an error or as a warning.
+// TestNoRouteIgnoresInput checks that each route rejects an unknown query parameter, field and
+// header.
 func TestNoRouteIgnoresInput(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		n := startNode(t)
 		fill := strings.NewReplacer("{name}", "a", "{lease}", "a", "{id}", "a")
-		for _, route := range append(httpapi.Routes(), "GET /", "GET /health", "GET /ready", "GET /status",
-			"GET /snapshot", "GET /gossip", "GET /cluster/health", "POST /cluster/init", "POST /cluster/join",
-			"POST /cluster/order", "POST /keyring") {
+		for _, route := range append(httpapi.Routes(), "GET /status", "GET /snapshot", "GET /gossip",
+			"GET /cluster/health", "POST /cluster/init", "POST /cluster/join", "POST /cluster/order", "POST /keyring",
+			"POST /doctor", "POST /snapshot/stored") {
+			if route == "GET /v1/openapi.json" { // a static file
+				continue
+			}
 			method, path, _ := strings.Cut(fill.Replace(route), " ")
 			for _, test := range [][3]string{
 				{"?zebra=1", "{}", "Accept"}, {"", `{"zebra":1}`, "Accept"}, {"", "{}", "Lockd-zebra"},
 			} {
-				status, warnings, text := n.send(method, path+test[0], test[1], test[2], "*/*")
-				if !strings.Contains(strings.ToLower(warnings), "zebra") &&
-					(status != http.StatusBadRequest || !strings.Contains(text, "zebra")) {
-					t.Errorf("%s with %q: got %d %.200s, want an error or warning about zebra",
-						route, test, status, text)
+				status, text := n.send(method, path+test[0], test[1], test[2], "*/*")
+				if status != http.StatusBadRequest || !strings.Contains(strings.ToLower(text), "zebra") {
+					t.Errorf("%s with %q: got %d %.200s, want 400 about zebra", route, test, status, text)
 				}
 			}
 		}
 	})
 }
 
-func TestHarmlessInputKeepsWorking(t *testing.T) {
+func TestInvalidInputIsNamedAndHasNoEffect(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		n := startNode(t)
-		_, _, acquired := n.send("POST", "/v1/locks/a?nocache=1", "")
-		_, path, _ := strings.Cut(acquired, `"url": "`)
-		path, _, _ = strings.Cut(path, `"`)
-		n.checkStatus(http.StatusOK, "PUT", path+"?wait=5s", "")
-		n.checkStatus(http.StatusNoContent, "DELETE", path+"?ttl=60s", acquired)
+		_, held := n.acquire("held", "")
+		token := strconv.FormatUint(held.Token, 10)
+		for _, test := range []struct{ request, body, want string }{
+			{"POST /v1/locks/a?ttl=0", "", "every lease expires"},
+			{"POST /v1/locks/a", `{"ttl":"0"}`, "every lease expires"},
+			{"POST /v1/locks/a", `{"ttl":"0s"}`, "every lease expires"},
+			{"POST /v1/locks/a", `{"ttl":"soon"}`, "for ttl"},
+			{"POST /v1/locks/a", `{"ttl":"1m","ttl":"10m"}`, "ttl is repeated"},
+			{"POST /v1/locks/a?ttl=1m", `{"ttl":"10m"}`, "ttl is repeated"},
+			{"POST /v1/locks/a?sharde", "", "did you mean shared?"},
+			{"POST /v1/locks/a?timeout=5", "", "did you mean ttl or wait?"},
+			{"POST /v1/locks/a?id=123", "", "id must be a random UUID"},
+			{"POST /v1/locks/a?name=label", "", "differs from the name in the path"},
+			{"POST /v1/locks/a?priority=500", "", "priority 500"},
+			{"POST /v1/locks/held/break?now&grace=1m&token=" + token, "", "now and grace"},
+			{"PUT " + held.URL + "?wait=5s", "", "allowed: lease, ttl"},
+			{"DELETE " + held.URL + "?outcom=failed", "", "did you mean outcome?"},
+			{"DELETE " + held.URL, `{"outcome":"done"}`, "use succeeded, failed or interrupted"},
+			{"DELETE " + held.URL, `{"outcome"`, "invalid request body"},
+			{"GET /v1/locks?prefix=a&prefix=b", "", "prefix is repeated"},
+			{"GET /v1/locks?stale=", "", "for stale"},
+			{"GET /v1/watch?current=all", "", "for current"},
+			{"POST /doctor", "{}}", "unexpected data"}, // from ${BODY:-{}} in a shell
+		} {
+			method, path, _ := strings.Cut(test.request, " ")
+			status, text := n.send(method, path, test.body)
+			if status != http.StatusBadRequest || !strings.Contains(text, test.want) {
+				t.Errorf("%q: got %d %.300s", test, status, text)
+			}
+		}
+		if len(n.holders("a")) > 0 || !slices.Equal(n.holders("held"), []uint64{held.Token}) {
+			t.Error("a rejected request has changed a lock")
+		}
 	})
 }
 
-// TestRequestsOfReleasedPrograms sends unusual requests for which 0.2.0 had the intended result.
-func TestRequestsOfReleasedPrograms(t *testing.T) {
+// TestEmptyValuesOfAReadAreAccepted covers the first request of a paging loop, and URL builders
+// that cannot write a name without an equals sign.
+func TestEmptyValuesOfAReadAreAccepted(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		n := startNode(t)
-		const oneMinute, tenMinutes = `"valid_ms": \d{5},`, `"valid_ms": \d{6},`
-		for _, test := range []struct{ request, body, header, wantWarning, wantBody string }{
-			{"POST /v1/locks/a", `{"ttl":"0"}`, "Accept", "default", oneMinute},
-			{"POST /v1/locks/b", `{"ttl":"1m","ttl":"10m"}`, "Accept", "last value", tenMinutes},
-			{"POST /v1/locks/c?_dc=1700000000", "", "Accept", "'_dc'", oneMinute},
-			{"POST /v1/locks/d?key=gateway-key", "", "Accept", "'key'", oneMinute},
-			{"POST /v1/locks/e?note=50%&ttl=10m", "", "Accept", "'note'", tenMinutes},
-			{"POST /v1/locks/f?job=1;run=2", "", "Accept", "'run'", oneMinute},
-			{"POST /v1/locks/g", "", "X-Lockd-Auth", "Authorization: Bearer", oneMinute},
-			{"POST /v1/locks/h?id=123", `{"ttl":"10m"}`, "Accept", "id must be a random UUID", tenMinutes},
-			{"POST /v1/locks/i?ttl=1m", `{"ttl":"10m"}`, "Accept", "ttl is repeated", tenMinutes},
-			{"POST /v1/locks/j?name=label&ttl=10m", "", "Accept", "differs from the name in the path", tenMinutes},
-			{"POST /v1/locks/k?priority=500&owner=me", "", "Accept", "priority 500", oneMinute},
-			{"POST /v1/locks/l?timeout=5", "", "X-TTL", "did you mean ttl or wait?", oneMinute},
-			{"GET /v1/locks?prefix=a&prefix=b", "", "Accept", "first value", `"name": "a"`},
-			{"GET /snapshot?stale=maybe", "", "Accept", "neither true nor false", ""},
-			{"GET /ready", "", "X-Lockd-Auth", "Authorization: Bearer", "ready"},
-			{"GET /v1/watch?current=all", "", "Accept", "current", ""},
-			{"POST /doctor", "{}}", "Accept", "after the JSON", "version"}, // from ${BODY:-{}} in a shell
+		for _, path := range []string{
+			"/v1/locks?prefix=&after=&limit=", "/v1/sessions?after=", "/v1/history?since=&until=&ended=",
+			"/v1/watch?prefix=&current=",
 		} {
-			method, path, _ := strings.Cut(test.request, " ")
-			status, warnings, text := n.send(method, path, test.body, test.header, "*/*")
-			if status != http.StatusOK || !strings.Contains(warnings, test.wantWarning) ||
-				!regexp.MustCompile(test.wantBody).MatchString(text) {
-				t.Errorf("%q: got %d with warnings %q: %.200s", test, status, warnings, text)
+			if status, text := n.send("GET", path, ""); status != http.StatusOK {
+				t.Errorf("%s: got %d %s, want 200", path, status, text)
 			}
 		}
 	})
@@ -153,7 +156,7 @@ func TestConflictingInputHasNoEffect(t *testing.T) {
 			{"POST", "/v1/locks?name=a?ttl=10m", ""},
 			{"DELETE", "/v1/leases?lease=" + held.Lease + "?_=1", ""},
 		} {
-			status, _, text := n.send(test[0], test[1], test[2])
+			status, text := n.send(test[0], test[1], test[2])
 			if status != http.StatusBadRequest || strings.Contains(text, held.Lease[:32]) {
 				t.Errorf("%q: got %d %s, want 400 without the lease ID", test, status, text)
 			}

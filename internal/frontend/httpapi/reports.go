@@ -1,11 +1,11 @@
 package httpapi
 
 import (
+	"cmp"
 	"net/http"
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/frontend/httpinput"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 	"github.com/lockd/lockd/internal/security/access"
 )
@@ -13,14 +13,15 @@ import (
 const defaultTopLimit = 20
 
 func (a *API) getTop(req *request) (*response, error) {
-	p := req.query("limit")
-	limit := p.limit(defaultTopLimit)
-	if p.err != nil {
-		return nil, p.err
+	var params struct {
+		Limit pageLimit `json:"limit"`
+	}
+	if err := req.decode(&params); err != nil {
+		return nil, err
 	}
 	ctx, cancel := req.timeoutContext()
 	defer cancel()
-	t, err := req.client.Top(ctx, limit)
+	t, err := req.client.Top(ctx, cmp.Or(int(params.Limit), defaultTopLimit))
 	if err != nil {
 		return nil, err
 	}
@@ -35,7 +36,7 @@ func (a *API) checkTokens(req *request) (*response, error) {
 			Token uint64 `json:"token"`
 		} `json:"tokens"`
 	}
-	if err := httpinput.Decode(req.w, req.httpReq, req.strictness, &params); err != nil {
+	if err := req.decode(&params); err != nil {
 		return nil, err
 	}
 	if len(params.Tokens) == 0 {
@@ -69,14 +70,16 @@ type minuteStats struct {
 
 // getTimeline returns this node's per-minute statistics for the last hour.
 func (a *API) getTimeline(req *request) (*response, error) {
-	p := req.query("name")
-	if p.err != nil {
-		return nil, p.err
+	var params struct {
+		Name string `json:"name"`
 	}
-	if err := req.authorize(access.See, p.Get("name")); err != nil {
+	if err := req.decode(&params); err != nil {
 		return nil, err
 	}
-	minutes, elapsed := a.opts.Timeline(p.Get("name"))
+	if err := req.authorize(access.See, params.Name); err != nil {
+		return nil, err
+	}
+	minutes, elapsed := a.opts.Timeline(params.Name)
 	body := struct {
 		Step    int64         `json:"step_ms"` // length of one interval
 		Last    int64         `json:"last_ms"` // elapsed part of the current interval
@@ -113,7 +116,7 @@ func (req *request) authorize(v access.Verb, name string) error {
 }
 
 func (a *API) getCluster(req *request) (*response, error) {
-	if err := req.query().err; err != nil {
+	if err := req.decode(&struct{}{}); err != nil {
 		return nil, err
 	}
 	if req.identity != nil && !req.identity.AllowsAny(access.See) && !req.identity.AllowsAny(access.Admin) {

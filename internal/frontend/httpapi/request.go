@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/lockd/lockd/internal/frontend/httpinput"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 	"github.com/lockd/lockd/internal/security/access"
 )
@@ -25,7 +24,6 @@ type request struct {
 	identity  *access.Identity
 	client    *callerClient
 
-	strictness   httpinput.Strictness
 	hasPathParam bool // name is from the path
 }
 

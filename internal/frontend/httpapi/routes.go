@@ -15,41 +15,39 @@ import (
 // The API does not use http.ServeMux, which cleans paths and would thereby change some lock names.
 type route struct {
 	method, path string
-	strictness   httpinput.Strictness
 	handler      func(a *API, req *request) (*response, error)
 }
 
-// routes lists all endpoints. Keep it in sync with openapi.json. A new route must be
-// httpinput.Strict.
+// routes lists all endpoints. Keep it in sync with openapi.json.
 var routes = []route{
-	{"GET", "/v1/locks", httpinput.StrictQuery, (*API).listLocks},
-	{"GET", "/v1/locks/{name}", httpinput.StrictQuery, (*API).getLock},
-	{"POST", "/v1/locks/{name}", httpinput.StrictBody, requireWrite((*API).acquire)},
-	{"GET", "/v1/locks/{name}/history", httpinput.StrictQuery, (*API).getHistory},
-	{"POST", "/v1/locks/{name}/break", httpinput.StrictBody, requireWrite((*API).breakHold)},
-	{"PUT", "/v1/leases/{lease}", httpinput.StrictBody, requireWrite((*API).renew)},
-	{"PATCH", "/v1/leases/{lease}", httpinput.Strict, requireWrite((*API).setValue)},
-	{"DELETE", "/v1/leases/{lease}", httpinput.Lenient, requireWrite((*API).release)},
-	{"GET", "/v1/history", httpinput.StrictQuery, (*API).getHistory},
-	{"GET", "/v1/jobs", httpinput.Strict, (*API).listJobs},
-	{"POST", "/v1/jobs:forget", httpinput.Strict, requireWrite((*API).forgetJob)},
-	{"GET", "/v1/watch", httpinput.StrictQuery, (*API).watch},
-	{"POST", "/v1/tokens:check", httpinput.StrictBody, (*API).checkTokens},
-	{"GET", "/v1/top", httpinput.StrictQuery, (*API).getTop},
-	{"GET", "/v1/timeline", httpinput.StrictQuery, (*API).getTimeline},
-	{"GET", "/v1/sessions", httpinput.StrictQuery, (*API).listSessions},
-	{"GET", "/v1/sessions/{id}", httpinput.StrictQuery, (*API).getSession},
-	{"GET", "/v1/cluster", httpinput.StrictQuery, (*API).getCluster},
-	{"GET", "/v1/me", httpinput.Lenient, (*API).getMe},
-	{"GET", "/v1/openapi.json", httpinput.Lenient, (*API).getOpenAPI},
+	{"GET", "/v1/locks", (*API).listLocks},
+	{"GET", "/v1/locks/{name}", (*API).getLock},
+	{"POST", "/v1/locks/{name}", requireWrite((*API).acquire)},
+	{"GET", "/v1/locks/{name}/history", (*API).getHistory},
+	{"POST", "/v1/locks/{name}/break", requireWrite((*API).breakHold)},
+	{"PUT", "/v1/leases/{lease}", requireWrite((*API).renew)},
+	{"PATCH", "/v1/leases/{lease}", requireWrite((*API).setValue)},
+	{"DELETE", "/v1/leases/{lease}", requireWrite((*API).release)},
+	{"GET", "/v1/history", (*API).getHistory},
+	{"GET", "/v1/jobs", (*API).listJobs},
+	{"POST", "/v1/jobs:forget", requireWrite((*API).forgetJob)},
+	{"GET", "/v1/watch", (*API).watch},
+	{"POST", "/v1/tokens:check", (*API).checkTokens},
+	{"GET", "/v1/top", (*API).getTop},
+	{"GET", "/v1/timeline", (*API).getTimeline},
+	{"GET", "/v1/sessions", (*API).listSessions},
+	{"GET", "/v1/sessions/{id}", (*API).getSession},
+	{"GET", "/v1/cluster", (*API).getCluster},
+	{"GET", "/v1/me", (*API).getMe},
+	{"GET", "/v1/openapi.json", (*API).getOpenAPI},
 
 	// These routes take the name or lease as a parameter, which a proxy does not normalize.
-	{"POST", "/v1/locks", httpinput.Strict, requireWrite((*API).acquire)},
-	{"GET", "/v1/locks:get", httpinput.Strict, (*API).getLock},
-	{"POST", "/v1/locks:break", httpinput.Strict, requireWrite((*API).breakHold)},
-	{"PUT", "/v1/leases", httpinput.Strict, requireWrite((*API).renew)},
-	{"PATCH", "/v1/leases", httpinput.Strict, requireWrite((*API).setValue)},
-	{"DELETE", "/v1/leases", httpinput.Strict, requireWrite((*API).release)},
+	{"POST", "/v1/locks", requireWrite((*API).acquire)},
+	{"GET", "/v1/locks:get", (*API).getLock},
+	{"POST", "/v1/locks:break", requireWrite((*API).breakHold)},
+	{"PUT", "/v1/leases", requireWrite((*API).renew)},
+	{"PATCH", "/v1/leases", requireWrite((*API).setValue)},
+	{"DELETE", "/v1/leases", requireWrite((*API).release)},
 }
 
 // requireWrite wraps a handler that modifies locks. Without access rules, it rejects requests that

@@ -1,18 +1,29 @@
 package httpapi
 
 import (
+	"cmp"
+	"strconv"
+
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
 // listSessions lists the active sessions, oldest first.
 func (a *API) listSessions(req *request) (*response, error) {
-	p := req.query("after", "limit", "stale")
-	limit, after := p.limit(defaultPageSize), p.logIndex("after")
-	options := append(p.readOptions(), client.AfterIndex(after), pageSizeFor(limit))
-	if p.err != nil {
-		return nil, p.err
+	var params struct {
+		After string    `json:"after"`
+		Limit pageLimit `json:"limit"`
+		Stale bool      `json:"stale"`
 	}
+	if err := req.decode(&params); err != nil {
+		return nil, err
+	}
+	after, err := strconv.ParseUint(cmp.Or(params.After, "0"), 10, 64) // empty for the first page
+	if err != nil {
+		return nil, invalidRequest("invalid after %.24q: use next from the previous page", params.After)
+	}
+	limit := cmp.Or(int(params.Limit), defaultPageSize)
+	options := append(readOptions(params.Stale), client.AfterIndex(after), pageSizeFor(limit))
 	ctx, cancel := req.timeoutContext()
 	defer cancel()
 	body := struct {
@@ -35,11 +46,13 @@ func (a *API) listSessions(req *request) (*response, error) {
 
 // getSession returns a session with its holds and its queued requests.
 func (a *API) getSession(req *request) (*response, error) {
-	p := req.query("stale")
-	options := append(p.readOptions(), client.WithLocks())
-	if p.err != nil {
-		return nil, p.err
+	var params struct {
+		Stale bool `json:"stale"`
 	}
+	if err := req.decode(&params); err != nil {
+		return nil, err
+	}
+	options := append(readOptions(params.Stale), client.WithLocks())
 	id, ok := parseID(req.name)
 	if !ok {
 		return nil, invalidRequest("invalid session ID %q: must be 32 hexadecimal digits", req.name)

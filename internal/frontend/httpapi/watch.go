@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -8,37 +9,52 @@ import (
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
-	"github.com/lockd/lockd/internal/frontend/httpinput"
 	"github.com/lockd/lockd/internal/protocol/apitypes"
+	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
 // heartbeatInterval is the interval between comment lines in an event stream. They keep proxies
 // from closing the connection, and detect callers that have disconnected.
 const heartbeatInterval = 15 * time.Second
 
+// currentFlag is the parameter "current". Unlike other booleans, it is true if it is empty.
+type currentFlag bool
+
+// UnmarshalText implements encoding.TextUnmarshaler.
+func (f *currentFlag) UnmarshalText(text []byte) error {
+	value, err := textvalue.ParseBool(cmp.Or(string(text), "true"))
+	*f = currentFlag(value)
+	return err
+}
+
 // watchParams returns the lock name or prefix and the watch options of a request.
 func (req *request) watchParams() (name string, options []client.WatchOption, err error) {
-	p := req.query("prefix", "name", "after", "current")
-	if p.err != nil {
-		return "", nil, p.err
+	var params struct {
+		Prefix  *string     `json:"prefix"`
+		Name    *string     `json:"name"`
+		After   string      `json:"after"`
+		Current currentFlag `json:"current"`
 	}
-	current, err := httpinput.Flag(p.Values, "current")
-	if err != nil { // 0.2.0 treats every value as true
-		httpinput.Warn(req.w, "the value of current is not a boolean and was treated as true")
-		current = true
+	if err := req.decode(&params); err != nil {
+		return "", nil, err
 	}
-	if p.Has("prefix") && p.Has("name") {
+	switch {
+	case params.Name != nil && params.Prefix != nil:
 		return "", nil, invalidRequest("prefix and name are mutually exclusive")
+	case params.Name != nil:
+		name = *params.Name
+	case params.Prefix != nil:
+		name = *params.Prefix
 	}
-	if !p.Has("name") {
+	if params.Name == nil {
 		options = append(options, client.Prefix())
 	}
 	// An EventSource reconnects to its original URL, so the Last-Event-ID header overrides the
 	// query parameters "after" and "current".
 	after := req.httpReq.Header.Get("Last-Event-ID")
 	if after == "" {
-		after = p.Get("after")
-		if current {
+		after = params.After
+		if params.Current {
 			options = append(options, client.Current())
 		}
 	}
@@ -49,7 +65,7 @@ func (req *request) watchParams() (name string, options []client.WatchOption, er
 		}
 		options = append(options, client.After(r))
 	}
-	return p.Get("name") + p.Get("prefix"), options, nil
+	return name, options, nil
 }
 
 // watch streams lock events as server-sent events. It responds once the watch has started, so a

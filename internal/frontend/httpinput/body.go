@@ -2,7 +2,6 @@ package httpinput
 
 import (
 	"bytes"
-	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -11,8 +10,10 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"unicode/utf16"
 	"unicode/utf8"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
 // MaxBodySize is the maximum size of a request body, in bytes.
@@ -24,18 +25,20 @@ const formType = "application/x-www-form-urlencoded"
 var compressions = []string{"gzip", "deflate", "br", "zstd"}
 
 // readBody returns the parameters in the body of a request.
-func readBody(w http.ResponseWriter, r *http.Request, strictness Strictness) ([]param, error) {
+func readBody(w http.ResponseWriter, r *http.Request) ([]param, error) {
 	if r.ContentLength == 0 {
 		return nil, nil
 	}
-	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, MaxBodySize))
+	// Windows tools write a byte order mark, and often UTF-16.
+	text := transform.NewReader(http.MaxBytesReader(w, r.Body, MaxBodySize), unicode.BOMOverride(transform.Nop))
+	body, err := io.ReadAll(text)
 	if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {
 		return nil, &Error{http.StatusRequestEntityTooLarge, fmt.Sprintf("request body exceeds %d bytes", MaxBodySize)}
 	} else if err != nil {
 		return nil, badRequest("read request body: %v", err)
 	}
-	mediaType, attributes, _ := mime.ParseMediaType(r.Header.Get("Content-Type"))
-	body = bytes.TrimSpace(toUTF8(body, attributes["charset"]))
+	mediaType, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type"))
+	body = bytes.TrimSpace(body)
 	if len(body) == 0 {
 		return nil, nil
 	}
@@ -43,24 +46,15 @@ func readBody(w http.ResponseWriter, r *http.Request, strictness Strictness) ([]
 		return nil, err
 	}
 	if coding := r.Header.Get("Content-Encoding"); slices.Contains(compressions, coding) {
-		if !json.Valid(body) {
-			message := "Content-Encoding " + coding + " is not supported; send the body uncompressed"
-			return nil, &Error{http.StatusUnsupportedMediaType, message}
-		}
-		Warn(w, "header Content-Encoding was ignored, because the body is not compressed")
+		message := "Content-Encoding " + coding + " is not supported; send the body uncompressed"
+		return nil, &Error{http.StatusUnsupportedMediaType, message}
 	}
-	if !utf8.Valid(body) {
-		if strictness == Strict {
-			return nil, badRequest("request body is not valid UTF-8")
-		}
-		Warn(w, "the request body is not valid UTF-8; invalid bytes were replaced")
+	if !utf8.Valid(body) || bytes.ContainsRune(body, 0) {
+		return nil, badRequest("request body is not valid UTF-8 text; send UTF-8, or UTF-16 with a byte order mark")
 	}
 	var params []param
 	// curl -d labels every body as a form, so the content determines the format.
 	if isJSONType(mediaType) || strings.ContainsRune(`{["'`, rune(body[0])) {
-		if strictness != Strict {
-			body = trimTrailingPunctuation(w, body)
-		}
 		if params, err = parseJSON(body); err != nil {
 			return nil, badRequest("invalid request body: %v", err)
 		}
@@ -92,49 +86,6 @@ func checkMediaType(header http.Header, mediaType string) error {
 		message = "Content-Type must be application/json or " + formType
 	}
 	return &Error{http.StatusUnsupportedMediaType, message}
-}
-
-// toUTF8 converts a body from the encodings that Windows tools produce, and removes a byte order
-// mark. UTF-16 without a mark is recognized by its first character, which is ASCII in a valid body.
-func toUTF8(body []byte, charset string) []byte {
-	switch {
-	case len(body) < 2:
-	case len(body)%2 == 0 && ((body[0] == 0xff && body[1] == 0xfe) || body[1] == 0):
-		body = fromUTF16(body, binary.LittleEndian)
-	case len(body)%2 == 0 && ((body[0] == 0xfe && body[1] == 0xff) || body[0] == 0):
-		body = fromUTF16(body, binary.BigEndian)
-	// Some libraries label UTF-8 as ISO-8859-1, so valid UTF-8 takes precedence.
-	case strings.EqualFold(charset, "iso-8859-1") && !utf8.Valid(body):
-		var text []byte
-		for _, b := range body {
-			text = utf8.AppendRune(text, rune(b))
-		}
-		body = text
-	}
-	return bytes.TrimPrefix(body, []byte("\ufeff"))
-}
-
-func fromUTF16(body []byte, order binary.ByteOrder) []byte {
-	units := make([]uint16, len(body)/2)
-	for i := range units {
-		units[i] = order.Uint16(body[2*i:])
-	}
-	return []byte(string(utf16.Decode(units)))
-}
-
-// trimTrailingPunctuation removes stray characters after a JSON value, such as the brace that a
-// shell appends for ${BODY:-{}}. The admin commands of 0.2.0 accept them.
-func trimTrailingPunctuation(w http.ResponseWriter, body []byte) []byte {
-	var value json.RawMessage
-	d := json.NewDecoder(bytes.NewReader(body))
-	if d.Decode(&value) != nil {
-		return body
-	}
-	if rest := body[d.InputOffset():]; len(rest) == 0 || len(bytes.Trim(rest, "}]\"',;& \t\r\n\x00")) > 0 {
-		return body
-	}
-	Warn(w, "the characters after the JSON value were ignored")
-	return value
 }
 
 // parseJSON returns the members of a JSON object in order, including those with duplicate keys. It

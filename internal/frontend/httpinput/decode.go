@@ -17,56 +17,21 @@ import (
 // Decode stores the parameters of a request in the struct that dst points to. The json tags of its
 // fields are the parameter names, and absent parameters leave their fields unchanged. A field can
 // be a string, a boolean, an integer or an encoding.TextUnmarshaler, a pointer to one of those, or
-// a slice of those or of structs. A TextUnmarshaler that is also a json.Unmarshaler receives JSON
-// values unchanged. All errors are of type *[Error].
-func Decode(w http.ResponseWriter, r *http.Request, strictness Strictness, dst any) error {
-	return DecodeValid(w, r, strictness, dst, func() error { return nil })
-}
-
-// DecodeValid is like [Decode], but then calls validate and returns its error. If the parameters
-// are valid only without those in the lenient parts of the request, these are ignored as in 0.2.0.
-// It may therefore call validate twice.
-func DecodeValid(w http.ResponseWriter, r *http.Request, strictness Strictness, dst any, validate func() error) error {
-	v := reflect.ValueOf(dst).Elem()
-	names, fields := fieldsOf(v)
-	params, err := read(w, r, strictness, names)
+// a slice of those or of structs. All errors are of type *[Error].
+func Decode(w http.ResponseWriter, r *http.Request, dst any) error {
+	// A script that appends "?ttl=1m" to a URL with a query would otherwise change a lock name.
+	if strings.Contains(r.URL.RawQuery, "?") {
+		return badRequest("the URL has a second question mark; separate parameters with &, or encode it as %%3F")
+	}
+	body, err := readBody(w, r)
 	if err != nil {
 		return err
 	}
-	initial := reflect.New(v.Type()).Elem()
-	initial.Set(v)
-	apply := func(params []param) error {
-		v.Set(initial)
-		if err := setFields(fields, params); err != nil {
-			return err
-		}
-		return validate()
-	}
-	if err = apply(params); err == nil {
-		return nil
-	}
-	required, optional := splitOptional(params, strictness)
-	if len(optional) == 0 || apply(required) != nil {
+	names, fields := fieldsOf(reflect.ValueOf(dst).Elem())
+	if err := checkHeaders(r.Header, names); err != nil {
 		return err
 	}
-	Warn(w, "ignored "+strings.Join(optional, ", ")+": "+escapeMessage(err.Error()))
-	return nil
-}
-
-// splitOptional returns the parameters that must take effect, and the names of the others.
-func splitOptional(params []param, strictness Strictness) (required []param, optional []string) {
-	hasStrictValue := map[string]bool{}
-	for _, p := range params {
-		hasStrictValue[p.name] = hasStrictValue[p.name] || p.isStrict(strictness)
-	}
-	for _, p := range params {
-		if p.isStrict(strictness) || (isCritical(p.name) && !hasStrictValue[p.name]) {
-			required = append(required, p)
-		} else if name := p.kind() + " " + escapeName(p.name); !slices.Contains(optional, name) {
-			optional = append(optional, name)
-		}
-	}
-	return required, optional
+	return setFields(names, fields, append(parseForm(r.URL.RawQuery), body...))
 }
 
 // fieldsOf returns the parameter names of a struct in declaration order, and the field of each.
@@ -80,9 +45,18 @@ func fieldsOf(v reflect.Value) (names []string, fields map[string]reflect.Value)
 	return names, fields
 }
 
-func setFields(fields map[string]reflect.Value, params []param) error {
+// setFields stores params in the result of fieldsOf. A JSON null counts as absent.
+func setFields(names []string, fields map[string]reflect.Value, params []param) error {
 	first := map[string]param{}
 	for _, p := range params {
+		i := slices.IndexFunc(names, func(name string) bool { return Fold(name) == Fold(p.name) })
+		if i < 0 {
+			return unknownParamError(p, names)
+		}
+		if string(p.json) == "null" {
+			continue
+		}
+		p.name = names[i]
 		field := fields[p.name]
 		value := reflect.New(field.Type()).Elem()
 		if err := p.store(value); err != nil {
@@ -95,8 +69,8 @@ func setFields(fields map[string]reflect.Value, params []param) error {
 			field.Set(value)
 		case field.Kind() == reflect.Slice && p.json == nil && p.inBody == earlier.inBody: // names=a&names=b
 			field.Set(reflect.AppendSlice(field, value))
-		case !reflect.DeepEqual(field.Interface(), value.Interface()):
-			return conflictError(p.name)
+		default:
+			return badRequest("parameter %s is repeated; send it once, in the query string or the body", p.name)
 		}
 	}
 	return nil
@@ -122,11 +96,7 @@ func (p param) store(v reflect.Value) error {
 	case !isText:
 		return p.storeScalar(v, text)
 	}
-	if u, ok := unmarshaler.(json.Unmarshaler); ok && p.json != nil {
-		err = u.UnmarshalJSON(p.json)
-	} else {
-		err = unmarshaler.UnmarshalText([]byte(text))
-	}
+	err = unmarshaler.UnmarshalText([]byte(text))
 	if e, ok := errors.AsType[*textvalue.Error](err); ok {
 		e.Text = fmt.Sprintf("%.40s", e.Text)
 		return badRequest("%s", e.For(p.name))
@@ -143,9 +113,11 @@ func (p param) storeScalar(v reflect.Value, text string) error {
 	case v.Kind() == reflect.Bool && p.isBare:
 		v.SetBool(true)
 	case v.Kind() == reflect.Bool: // an empty value is an error, because it may be an unset variable
-		b, err := parseBool(p.name, text)
+		b, err := textvalue.ParseBool(text)
+		if err != nil {
+			return badRequest("invalid value %.40q for %s (use true or false)", text, p.name)
+		}
 		v.SetBool(b)
-		return err
 	case v.CanInt():
 		n, err := strconv.ParseInt(text, 10, v.Type().Bits())
 		if err != nil {
@@ -193,10 +165,7 @@ func (p param) storeObject(v reflect.Value) error {
 	if err != nil {
 		return badRequest("invalid %s: must be a JSON object with the keys %s", p.name, strings.Join(names, ", "))
 	}
-	if params, err = (endpoint{names: names, strictness: Strict}).filter(nil, params); err == nil {
-		err = setFields(fields, params)
-	}
-	if err != nil {
+	if err := setFields(names, fields, params); err != nil {
 		return badRequest("%s: %v", p.name, err)
 	}
 	return nil

@@ -2,7 +2,6 @@ package httpinput_test
 
 import (
 	"encoding/binary"
-	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -38,7 +37,7 @@ const (
 	asForm = "Content-Type: application/x-www-form-urlencoded"
 )
 
-func (in input) decode(strictness httpinput.Strictness) (got params, warnings string, err error) {
+func (in input) decode() (got params, err error) {
 	r := httptest.NewRequest(http.MethodPost, "/", strings.NewReader(in.body))
 	r.URL.RawQuery = in.query
 	for line := range strings.SplitSeq(in.headers, "|") {
@@ -46,9 +45,8 @@ func (in input) decode(strictness httpinput.Strictness) (got params, warnings st
 			r.Header.Set(name, value)
 		}
 	}
-	w := httptest.NewRecorder()
-	err = httpinput.Decode(w, r, strictness, &got)
-	return got, strings.Join(w.Header()["Warning"], "\n"), err
+	err = httpinput.Decode(httptest.NewRecorder(), r, &got)
+	return got, err
 }
 
 func encodeUTF16(text string, order binary.AppendByteOrder) string {
@@ -71,37 +69,35 @@ func TestDecodeAcceptsEveryNotation(t *testing.T) {
 		{"", object, "Content-Type: application/merge-patch+json"},
 		{"", object, asJSON + "|Origin: http://localhost"},
 		{"", object, asJSON + "; charset=ISO-8859-1"},
-		{"", strings.Replace(object, "ë", "\xeb", 1), asJSON + "; charset=ISO-8859-1"},
+		{"", object, asJSON + "|Authorization: Basic YTpi|X-Request-Id: 1|Priority: u=1|Content-Encoding: identity"},
 		{"", "\ufeff" + object + "\r\n", asJSON},
 		{"", encodeUTF16("\ufeff"+object+"\r\n", binary.LittleEndian), asJSON},
 		{"", encodeUTF16("\ufeff"+object, binary.BigEndian), asJSON},
-		{"", encodeUTF16(object, binary.LittleEndian), asJSON},
-		{"", encodeUTF16(object, binary.BigEndian), asJSON},
+		{"", encodeUTF16("\ufeff"+form+"\r\n", binary.LittleEndian), asForm},
 		{"", `{"TTL":"10m","shared":"Yes","slots":"3","heldBy":"Zoë","wait":null}`, asJSON},
 		{"", form + "\n", asForm},
 		{form, "", ""},
 		{form, "null", asJSON},
 		{form, " \n", "Content-Type: application/xml"},
-		{form + "&shared=on", object, asJSON},
+		{form, `{"ttl":null}`, asJSON},
 		{"TTL=10m&shared&&held-by=Zo%C3%AB", `{"slots":3}`, asJSON},
 	} {
-		got, warnings, err := in.decode(httpinput.Strict)
-		if diff := cmp.Diff(want, got); diff != "" || warnings != "" || err != nil {
-			t.Errorf("%q: got error %v, warnings %q, diff:\n%s", in, err, warnings, diff)
+		got, err := in.decode()
+		if diff := cmp.Diff(want, got); diff != "" || err != nil {
+			t.Errorf("%q: got error %v, diff:\n%s", in, err, diff)
 		}
 	}
 }
 
 func TestDecodeLists(t *testing.T) {
 	for in, want := range map[input]params{
-		{query: "names=a,b&names[]=c"}:              {Names: []string{"a,b", "c"}},
-		{query: "names=a", body: `{"names":["a"]}`}: {Names: []string{"a"}},
-		{body: `{"names":"a"}`}:                     {Names: []string{"a"}},
+		{query: "names=a,b&names[]=c"}: {Names: []string{"a,b", "c"}},
+		{body: `{"names":"a"}`}:        {Names: []string{"a"}},
 		{body: `{"tokens":[{"name":"a","Token":"18446744073709551615"}]}`}: {
 			Tokens: []namedToken{{"a", 1<<64 - 1}},
 		},
 	} {
-		got, _, err := in.decode(httpinput.Strict)
+		got, err := in.decode()
 		if diff := cmp.Diff(want, got); diff != "" || err != nil {
 			t.Errorf("%q: got error %v, diff:\n%s", in, err, diff)
 		}
@@ -150,103 +146,22 @@ func TestDecodeRejectsInputByName(t *testing.T) {
 		{headers: "X-Lockd-Wiat: 1"}:                        "send wait in the query string",
 		{headers: "X-TTL: 1"}:                               "send ttl in the query string",
 		{headers: "Lockd-Id: 1"}:                            "send id in the query string",
+		{headers: "Idempotency-Key: a"}:                     "send id in the query string",
+		{headers: "Lockd-Team: a"}:                          `unknown header "Lockd-Team"`,
+		{headers: "Lockd-Credential: a"}:                    "Authorization: Bearer",
+		{query: "_=1700000000"}:                             `unknown query parameter "_"`,
+		{query: "%22%0D%0A%FF=1"}:                           `"\"\r\n\xff"`,
+		{query: "ttl=1&ttl=1"}:                              "ttl is repeated",
+		{query: "names=a?ttl=1"}:                            "second question mark",
+		{body: `{"names":["a"],"names":["b"]}`}:             "names is repeated",
+		{body: "{}}"}:                                       "unexpected data",
+		{body: "id=Zo\xeb"}:                                 "not valid UTF-8",
+		{body: encodeUTF16("{}", binary.LittleEndian)}:      "UTF-16 with a byte order mark",
+		{body: encodeUTF16("ttl=1", binary.BigEndian)}:      "UTF-16 with a byte order mark",
 	} {
-		if _, _, err := in.decode(httpinput.Strict); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := in.decode(); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%.60q: got error %v, want %q", in, err, want)
 		}
-	}
-}
-
-// TestLenientQueryIsRejectedOnlyIfUnsafe checks the query string and the headers of a write, which
-// 0.2.0 ignores.
-func TestLenientQueryIsRejectedOnlyIfUnsafe(t *testing.T) {
-	const ttl = `{"ttl":"1m"}`
-	for _, test := range []struct {
-		in          input
-		want        params
-		wantWarning string // empty if the request must fail
-	}{
-		{in: input{query: "tll=1"}},
-		{in: input{query: "ttl=5%"}},
-		{in: input{query: "ttl=1&ttl=2"}},
-		{in: input{query: "locks=a"}},
-		{in: input{query: "dry_run"}},
-		{in: input{query: "at_least=1m"}},
-		{in: input{headers: "Lockd-TTL: 1"}},
-		{in: input{query: "slots=x", body: `{"shared":"x"}`}},
-
-		{input{query: "tll=1", body: ttl}, params{TTL: "1m"}, "'tll' was ignored; did you mean ttl?"},
-		{input{query: "ttl=2m", body: ttl}, params{TTL: "1m"}, "query parameter 'ttl': parameter ttl is repeated"},
-		{input{query: "timeout=5&shared"}, params{Shared: true}, "did you mean ttl or wait?"},
-		{input{query: "mode=read&reentrant"}, params{}, "did you mean shared?"},
-		{input{query: "shared&slots=%22%FF&ttl=1m"}, params{TTL: "1m"}, "query parameter 'slots': invalid slots"},
-		{input{query: "a=1;wait=2"}, params{}, "invalid URL encoding of wait"},
-		{input{query: "id=50%"}, params{}, "invalid URL encoding of id"},
-		{input{headers: "X-TTL: 1"}, params{}, "send ttl in the query string"},
-		{input{headers: "Lockd-Wait: 1"}, params{}, "send wait in the query string"},
-		{input{body: ttl, headers: "Lockd-TTL: 1"}, params{TTL: "1m"}, "send ttl in the query string"},
-		{input{body: ttl, headers: "Content-Encoding: gzip"}, params{TTL: "1m"}, "not compressed"},
-	} {
-		got, warnings, err := test.in.decode(httpinput.StrictBody)
-		switch {
-		case test.wantWarning == "" && err == nil:
-			t.Errorf("%q: got %+v, want an error", test.in, got)
-		case test.wantWarning == "":
-		case err != nil || !cmp.Equal(got, test.want) || !strings.Contains(warnings, test.wantWarning):
-			t.Errorf("%q: got %+v, error %v, warnings %q; want %+v and %q",
-				test.in, got, err, warnings, test.want, test.wantWarning)
-		}
-	}
-}
-
-func TestDuplicateKeysNeedReleasedEndpoint(t *testing.T) {
-	for body, want := range map[string]params{
-		`{"ttl":1,"TTL":2}`:             {TTL: "2"},
-		`{"names":["a"],"names":["b"]}`: {Names: []string{"b"}},
-	} {
-		got, warnings, err := input{body: body}.decode(httpinput.StrictBody)
-		if err != nil || !cmp.Equal(got, want) || !strings.Contains(warnings, "is repeated") {
-			t.Errorf("%s: got %+v, error %v, warnings %q; want the last value and a warning", body, got, err, warnings)
-		}
-		if _, _, err := (input{body: body}).decode(httpinput.Strict); err == nil {
-			t.Errorf("%s: got no error from a strict endpoint", body)
-		}
-	}
-}
-
-func TestDecodeWarnsAboutHarmlessInput(t *testing.T) {
-	for in, want := range map[input]string{
-		{query: "_=1700000000"}:             `299 lockd "unknown query parameter '_' was ignored"`,
-		{query: "request_id=1&ts=2&sid=3"}:  "'sid'",
-		{query: "%22%0D%0A%FF=1"}:           "'%22%0D%0A%FF'",
-		{body: `{"color":"red"}`}:           "unknown field 'color'",
-		{body: `{"color"`}:                  "body is invalid",
-		{body: "{\"color\":\"\xff\"}"}:      "not valid UTF-8",
-		{body: "{}}"}:                       "after the JSON value",
-		{query: "note=50%"}:                 "'note'",
-		{headers: "Lockd-Credential: x"}:    "Authorization: Bearer",
-		{headers: "Lockd-Team: a"}:          "unknown header 'Lockd-Team'",
-		{headers: "Idempotency-Key: a"}:     "use the parameter id",
-		{headers: "Authorization: Token a"}: "Bearer CREDENTIAL",
-	} {
-		got, warnings, err := in.decode(httpinput.Lenient)
-		if err != nil || !strings.Contains(warnings, want) || !cmp.Equal(got, params{}) {
-			t.Errorf("%q: got %+v, error %v, warnings %q; want only the warning %q", in, got, err, warnings, want)
-		}
-		if _, _, err := in.decode(httpinput.Strict); err == nil && in.headers == "" {
-			t.Errorf("%q: got no error from a strict endpoint", in)
-		}
-	}
-}
-
-func TestWarningsFitInProxyBuffer(t *testing.T) {
-	var query strings.Builder
-	for i := range 1000 {
-		fmt.Fprintf(&query, "%d%s&", i, strings.Repeat("%FF", 100))
-	}
-	_, warnings, err := input{query: query.String()}.decode(httpinput.Lenient)
-	if err != nil || len(warnings) > 2048 || !strings.HasSuffix(warnings, `omitted"`) {
-		t.Errorf("got error %v and %d bytes of warnings, want a truncated list of at most 2 KiB", err, len(warnings))
 	}
 }
 
@@ -255,12 +170,9 @@ func FuzzDecode(f *testing.F) {
 	f.Add("slots=%22%FF", "")
 	f.Add("%", "\xff\xfe{\x00}\x00")
 	f.Fuzz(func(t *testing.T, query, body string) {
-		_, warnings, err := input{query: query, body: body}.decode(httpinput.Lenient)
+		_, err := input{query: query, body: body}.decode()
 		if _, ok := err.(*httpinput.Error); err != nil && !ok { //nolint:errorlint // the type is documented
 			t.Errorf("got error %v of type %T, want *httpinput.Error", err, err)
-		}
-		if strings.ContainsFunc(warnings, func(r rune) bool { return r != '\n' && (r < ' ' || r > '~') }) {
-			t.Errorf("got warnings %q, want printable ASCII", warnings)
 		}
 	})
 }
