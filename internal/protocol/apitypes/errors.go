@@ -71,13 +71,13 @@ var KnownErrors = []ErrorInfo{
 	},
 	{
 		Err: client.ErrUnsupported, Code: "unsupported", Status: http.StatusNotImplemented, ExitCode: ExitUnavailable,
-		Cause:  "The nodes run an older version than the client.",
+		Cause:  "The nodes' version lacks a feature that the client uses.",
 		Remedy: "check the nodes' versions with lockd status -o json, then upgrade them",
 	},
 	{
 		Err: client.ErrVersion, Code: "version", Status: http.StatusServiceUnavailable, ExitCode: ExitUnavailable,
 		Cause:  "The versions of the client and the nodes are incompatible.",
-		Remedy: "compare lockd version with lockd status -o json, then upgrade the older side",
+		Remedy: "compare lockd version with lockd status -o json, then upgrade the side with the lower version",
 	},
 	{
 		Err: client.ErrDiskFull, Code: "disk-full", Status: http.StatusInsufficientStorage, ExitCode: ExitUnavailable,

@@ -58,8 +58,8 @@ func NewListedLock(s client.Summary) ListedLock {
 	return l
 }
 
-// HeldSummary describes a lock in a listing that is filtered by holder. It repeats the fields of
-// the holder that version 0.2.0 reported at the top level.
+// HeldSummary describes a lock in a listing that is filtered by holder. It repeats the main
+// fields of the holder at the top level.
 type HeldSummary struct {
 	ListedLock
 	Identity string `json:"identity"`
@@ -99,7 +99,7 @@ type Session struct {
 	Origin
 	Liveness Liveness `json:"liveness"`
 
-	// Holds and Waits are nil, and omitted, unless they were requested and the node reported them.
+	// Holds and Waits are nil, and omitted, unless they were requested.
 	Holds []SessionHold `json:"holds,omitzero"`
 	Waits []SessionWait `json:"waits,omitzero"`
 	More  bool          `json:"more,omitempty"` // Holds or Waits is truncated

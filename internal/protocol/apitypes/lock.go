@@ -81,7 +81,7 @@ type Waiter struct {
 	Origin
 	Liveness  Liveness `json:"liveness"`
 	Priority  int      `json:"priority"`
-	SlotCount int      `json:"slot_count"` // 1 for a read-write lock; 0 if the node is too old to report it
+	SlotCount int      `json:"slot_count"` // 1 for a read-write lock
 }
 
 // Value is the value attached to a hold or wait. Text is set if the value is valid UTF-8, and

@@ -119,7 +119,7 @@ func ExplainObstacle(e client.Explanation, queueText string) string {
 		return fmt.Sprintf("%s is ahead in the queue for %s%s", first, name, queueText)
 	case client.ObstacleUnknown:
 	}
-	return "the node's version is too old to report the reason; run lockd show " + e.Lock.Name
+	return name + " is not available; run lockd show " + e.Lock.Name
 }
 
 func describeKind(slots int) string {

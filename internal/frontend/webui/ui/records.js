@@ -119,7 +119,7 @@ export function renderCoverage(records) {
 		describeLimits(records),
 		laterGaps && `Holds that ended during ${listIntervals(laterGaps.map(toInterval))} may be missing too. `,
 		silent.length > 0 && ['No response from ', userText(silent.join(', ')), '. '],
-		outdated && ['Too old to keep a durable history: ', userText(outdated.join(', ')), '.'],
+		outdated && ['No durable history is kept on ', userText(outdated.join(', ')), '.'],
 	);
 }
 
