@@ -32,8 +32,8 @@ func TestConfigurationPage(t *testing.T) {
 				cmp.Or(category, "General"))
 		}
 		defaultValue := ""
-		if f, ok := s.Flag(defaults).(cli.DocGenerationFlag); ok && help.FlagDefault(f) != "" {
-			defaultValue = "`" + help.FlagDefault(f) + "`"
+		if f, ok := s.Flag(defaults).(cli.DocGenerationFlag); ok && f.TakesValue() && f.GetDefaultText() != "" {
+			defaultValue = "`" + f.GetDefaultText() + "`"
 		}
 		fmt.Fprintf(&text, "| `--%s` | %s | %s |\n", s.Name, defaultValue, formatInlineCode(s.Usage))
 	}

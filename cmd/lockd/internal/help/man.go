@@ -1,6 +1,7 @@
 package help
 
 import (
+	"bytes"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -10,63 +11,62 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
+// manTemplate formats a page with the man(7) macros. App.ToMan is not used, because it omits the
+// variables and categories of flags, and shows unset flags with a default of zero.
+const manTemplate = `{{$name := join .Names "-"}}.TH {{upper $name}} 1 {{date}} "lockd {{version}}" "lockd manual"
+.nh
+.ad l
+.SH NAME
+{{$name}} \- {{roff .Usage}}
+.SH SYNOPSIS
+.nf
+{{roff .UsageText}}
+.fi
+{{with .Details}}.SH DESCRIPTION
+{{replace (roff .) "\n\n" "\n.PP\n"}}
+{{end}}
+
+{{- with .VisibleCommands}}.SH COMMANDS
+{{$category := ""}}{{range .}}{{if and .Category (ne .Category $category)}}{{$category = .Category}}.SS {{$category}}
+{{end}}.TP
+.BR {{roff $name}}\-{{roff .Name}} (1)
+{{roff .Usage}}
+{{end}}{{end}}
+
+{{- with .VisibleFlags}}.SH OPTIONS
+{{$category := ""}}{{range .}}{{if and .Category (ne .Category $category)}}{{$category = .Category}}.SS {{$category}}
+{{end}}.TP
+\fB{{roff (label .)}}\fR
+{{roff (text .)}}
+{{end}}{{end -}}
+
+.SH EXAMPLES
+.nf
+{{roff .Examples}}
+.fi
+{{if gt (len .Names) 1}}.SH SEE ALSO
+.BR lockd (1)
+{{end}}`
+
 // WriteManPages writes a man page for the program and for each visible command into dir. The
 // version and the date (YYYY-MM-DD) appear in the page footers.
 func WriteManPages(dir string, app *cli.App, version, date string) error {
-	return writeManPages(dir, app, nil, version, date)
-}
-
-// writeManPages writes the pages of the command at path and of its subcommands.
-func writeManPages(dir string, app *cli.App, path []string, version, date string) error {
-	h := newPage(app, path)
-	if err := os.WriteFile(filepath.Join(dir, manName(path)+".1"), []byte(formatManPage(h, path, version, date)),
-		0o644); err != nil {
-		return fmt.Errorf("write man page: %w", err)
+	funcs := map[string]any{
+		"label": flagLabel, "text": flagText, "roff": escapeRoff, "upper": strings.ToUpper, "replace": strings.ReplaceAll,
+		"version": func() string { return version }, "date": func() string { return date },
 	}
-	for _, c := range h.commands {
-		if err := writeManPages(dir, app, append(slices.Clone(path), c.label), version, date); err != nil {
-			return err
+	for paths := [][]string{nil}; len(paths) > 0; paths = paths[1:] {
+		p := newPage(app, paths[0])
+		var text bytes.Buffer
+		cli.HelpPrinterCustom(&text, manTemplate, p, funcs)
+		if err := os.WriteFile(filepath.Join(dir, strings.Join(p.Names, "-")+".1"), text.Bytes(), 0o644); err != nil {
+			return fmt.Errorf("write man page: %w", err)
+		}
+		for _, c := range p.VisibleCommands() {
+			paths = append(paths, append(slices.Clone(paths[0]), c.Name))
 		}
 	}
 	return nil
-}
-
-func manName(path []string) string { return strings.Join(append([]string{"lockd"}, path...), "-") }
-
-// formatManPage formats a page with the man(7) macros.
-func formatManPage(h page, path []string, version, date string) string {
-	var b strings.Builder
-	name := manName(path)
-	fmt.Fprintf(&b, ".TH %s 1 %s \"lockd %s\" \"lockd manual\"\n.nh\n.ad l\n", strings.ToUpper(name), date, version)
-	fmt.Fprintf(&b, ".SH NAME\n%s \\- %s\n", name, escapeRoff(h.summary))
-	fmt.Fprintf(&b, ".SH SYNOPSIS\n.nf\n%s\n.fi\n", escapeRoff(h.usage))
-	if h.description != "" {
-		fmt.Fprintf(&b, ".SH DESCRIPTION\n%s\n", strings.ReplaceAll(escapeRoff(h.description), "\n\n", "\n.PP\n"))
-	}
-	writeManList(&b, "COMMANDS", h.commands)
-	writeManList(&b, "OPTIONS", h.flags)
-	fmt.Fprintf(&b, ".SH EXAMPLES\n.nf\n%s\n.fi\n", escapeRoff(h.examples))
-	var related []string
-	for i := range path {
-		related = append(related, manName(path[:i]))
-	}
-	for _, c := range h.commands {
-		related = append(related, name+"-"+c.label)
-	}
-	fmt.Fprintf(&b, ".SH SEE ALSO\n.BR %s (1)\n", strings.ReplaceAll(strings.Join(related, " (1),\n.BR "), "-", `\-`))
-	return b.String()
-}
-
-func writeManList(b *strings.Builder, title string, items []entry) {
-	for i, item := range items {
-		if i == 0 {
-			fmt.Fprintf(b, ".SH %s\n", title)
-		}
-		if item.category != "" && startsCategory(items, i) {
-			fmt.Fprintf(b, ".SS %s\n", escapeRoff(item.category))
-		}
-		fmt.Fprintf(b, ".TP\n\\fB%s\\fR\n%s\n", escapeRoff(item.label), escapeRoff(item.text))
-	}
 }
 
 // escapeRoff escapes characters that roff would interpret, or would replace with typographic
