@@ -8,6 +8,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/prometheus/procfs"
 )
 
 // minPollDuration is how long a parent must poll, without doing other work, before it counts as
@@ -24,13 +26,18 @@ type sample struct {
 	// channelHidden is true if the process was asleep and the kernel did not reveal its wait
 	// channel, which is the kernel function in which it sleeps.
 	channelHidden bool
-	// activity holds counters that change on reads, writes, forks and memory growth.
-	activity string
+	activity      activity
 	// sleepCount is the number of voluntary context switches of the main thread.
-	sleepCount int
+	sleepCount uint64
 	// pollingSince is when the process started to poll. A process counts as polling if it wakes up
 	// between consecutive samples but its activity counters do not change.
 	pollingSince time.Time
+}
+
+// activity holds the counters of a process that change on reads, writes, forks and memory growth.
+type activity struct {
+	pageFaults string
+	io         procfs.ProcIO
 }
 
 // Awaited reports which of the enclosing process trees are waiting for the calling process. An
@@ -72,8 +79,8 @@ func (a *Ancestors) Awaited(trees int) []bool {
 
 // waitsForDescendants reports whether a guardian was started with Command.WaitForDescendants.
 func waitsForDescendants(guardian process) bool {
-	args := strings.Split(guardian.read("cmdline"), "\x00")
-	return len(args) > guardianArgs && args[guardianArgs-1] == strconv.FormatBool(true)
+	args := readProc(guardian, procfs.Proc.CmdLine)
+	return len(args) >= guardianArgs && args[guardianArgs-1] == strconv.FormatBool(true)
 }
 
 // markProcess marks a process by opening its /proc directory and keeping it open until the guardian
@@ -87,9 +94,9 @@ func markProcess(pid int) {
 // guardian has adopted. It uses the marks from markProcess, and returns false while the guardian
 // has marked only itself.
 //
-// No marks are visible if the guardian belongs to another user or runs an earlier version.
-// isCommand then checks whether child leads a process group. That check is less reliable, because
-// an orphan such as timeout(1) can lead a process group too.
+// No marks are visible if the guardian belongs to another user. isCommand then checks whether
+// child leads a process group. That check is less reliable, because an orphan such as timeout(1)
+// can lead a process group too.
 func isCommand(guardian, child process) bool {
 	if files := guardian.files(); slices.Contains(files, filepath.Clean(guardian.path(""))) {
 		return slices.Contains(files, filepath.Clean(child.path("")))
@@ -102,14 +109,12 @@ func (a *Ancestors) observe(p process, blockedIn string) (current, previous samp
 	const minWakeups = 2 // per sampling interval, to count as polling
 	previous = a.lastSamples[p.pid]
 	current = sample{
-		channelHidden: !p.running && strings.Trim(blockedIn, "0") == "",
-		activity:      p.pageFaults + p.read("io"),
+		channelHidden: !p.running && blockedIn == "",
+		activity:      activity{p.pageFaults, readProc(p, procfs.Proc.IO)},
+		sleepCount:    readProc(p, procfs.Proc.NewStatus).VoluntaryCtxtSwitches,
 		pollingSince:  time.Now(),
 	}
-	_, count, _ := strings.Cut(p.read("status"), "\nvoluntary_ctxt_switches:")
-	count, _, _ = strings.Cut(count, "\n")
-	current.sleepCount, _ = strconv.Atoi(strings.TrimSpace(count))
-	if current.activity == previous.activity && current.sleepCount-previous.sleepCount >= minWakeups {
+	if current.activity == previous.activity && current.sleepCount >= previous.sleepCount+minWakeups {
 		current.pollingSince = previous.pollingSince
 	}
 	if a.lastSamples == nil {
@@ -187,10 +192,13 @@ func isOnlyBlocker(parent, child process) bool {
 
 func (p process) path(name string) string { return "/proc/" + strconv.Itoa(p.pid) + "/" + name }
 
-// read returns a file of the process in /proc, or "" if it cannot be read.
-func (p process) read(name string) string {
-	text, _ := os.ReadFile(p.path(name))
-	return string(text)
+// readProc returns the result of a procfs method for p. The result is zero if p has exited or the
+// file cannot be read.
+func readProc[T any](p process, read func(procfs.Proc) (T, error)) (result T) {
+	if proc, err := procfs.NewProc(p.pid); err == nil {
+		result, _ = read(proc)
+	}
+	return result
 }
 
 // file returns the name of an open file, such as "pipe:[123]", or "" if it cannot be read.
@@ -199,25 +207,17 @@ func (p process) file(descriptor int) string {
 	return name
 }
 
-// files returns the names of all open files that can be read.
-func (p process) files() []string {
-	var names []string
-	descriptors, _ := filepath.Glob(p.path("fd/*"))
-	for _, path := range descriptors {
-		if name, err := os.Readlink(path); err == nil {
-			names = append(names, name)
-		}
-	}
-	return names
-}
+// files returns the names of all open files. A name is "" if it cannot be read.
+func (p process) files() []string { return readProc(p, procfs.Proc.FileDescriptorTargets) }
 
 // waitChannels returns the concatenated names of the kernel functions in which the threads sleep.
-// The name is "0" if it is unavailable. See proc_pid_wchan(5).
+// It omits the names that are unavailable. See proc_pid_wchan(5).
 func (p process) waitChannels() string {
-	threads, _ := os.ReadDir(p.path("task"))
+	threads, _ := procfs.AllThreads(p.pid)
 	var names strings.Builder
 	for _, thread := range threads {
-		names.WriteString(p.read("task/" + thread.Name() + "/wchan"))
+		name, _ := thread.Wchan()
+		names.WriteString(name)
 	}
 	return names.String()
 }

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/prometheus/procfs"
 )
 
 // A family tracks a script, which is a process that the caller did not start, and its descendants.
@@ -67,7 +69,7 @@ func newFamily(pid int, envEntry string) *family {
 	f := &family{envEntry: envEntry, members: map[processID]inheritance{}, images: map[string]imageRecord{}}
 	if script, ok := readProcess(pid); ok {
 		f.members[script.id()], f.scriptImage = notInherited, script.image
-		f.exports, f.scriptFiles = hasExportCommand(script, envEntry), script.openFiles()
+		f.exports, f.scriptFiles = hasExportCommand(script, envEntry), script.files()
 	}
 	f.scan(true)
 	for id := range f.members {
@@ -120,7 +122,9 @@ func (f *family) readCandidates(full bool) (candidates []process, environments m
 	environments = map[int]string{}
 	self, skip := os.Getpid(), f.outsider
 	f.outsider = map[int]bool{}
-	for _, pid := range listPIDs() {
+	procs, _ := procfs.AllProcs()
+	for _, proc := range procs {
+		pid := proc.PID
 		f.outsider[pid] = true
 		if pid == self || (skip[pid] && !full) {
 			continue

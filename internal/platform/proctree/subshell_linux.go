@@ -22,7 +22,7 @@ func (f *family) isSubshell(p process) bool {
 // readsFromProgram reports whether the standard input of p is a new pipe from a program whose
 // environment is visible. That program is not a member if it was orphaned between two scans.
 func (f *family) readsFromProgram(p process, candidates []process, environments map[int]string) bool {
-	input, _ := os.Readlink(p.path("fd/0"))
+	input := p.file(0)
 	if !strings.HasPrefix(input, "pipe:") || slices.Contains(f.scriptFiles, input) {
 		return false
 	}
@@ -30,21 +30,8 @@ func (f *family) readsFromProgram(p process, candidates []process, environments 
 		if m.forked || m.loading || !strings.Contains(environments[m.pid], "=") {
 			return false
 		}
-		stdout, _ := os.Readlink(m.path("fd/1"))
-		stderr, _ := os.Readlink(m.path("fd/2"))
-		return stdout == input || stderr == input
+		return m.file(1) == input || m.file(2) == input
 	})
-}
-
-// openFiles returns the targets of the descriptors of p.
-func (p process) openFiles() (targets []string) {
-	entries, _ := os.ReadDir(p.path("fd"))
-	for _, entry := range entries {
-		if target, err := os.Readlink(p.path("fd/" + entry.Name())); err == nil {
-			targets = append(targets, target)
-		}
-	}
-	return targets
 }
 
 // hasExportCommand reports whether the text of a script exports the variable of envEntry. In such a

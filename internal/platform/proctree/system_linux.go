@@ -8,7 +8,9 @@ import (
 	"strings"
 	"syscall"
 	"time"
-	"unsafe"
+
+	"github.com/prometheus/procfs"
+	"golang.org/x/sys/unix"
 )
 
 // executablePath returns a path to the running binary. It works even if the file has been replaced.
@@ -16,10 +18,7 @@ func executablePath() (string, error) { return "/proc/self/exe", nil }
 
 // adoptOrphans makes this process a subreaper, which becomes the parent of its orphaned
 // descendants. See prctl(2).
-func adoptOrphans() {
-	const setChildSubreaper = 36
-	_, _, _ = syscall.RawSyscall(syscall.SYS_PRCTL, setChildSubreaper, 1, 0)
-}
+func adoptOrphans() { _ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) }
 
 // guardianProcessName is the name that ps(1) shows for a guardian. It differs from the supervisor's
 // name, so that killall(1) and pkill(1) do not kill both processes.
@@ -67,7 +66,8 @@ type process struct {
 }
 
 // readProcess parses /proc/PID/stat; see proc_pid_stat(5). It returns false if the process is
-// missing or all its threads have exited.
+// missing or all its threads have exited. procfs.ProcStat lacks the fields sigignore, start_brk and
+// env_end.
 func readProcess(pid int) (p process, ok bool) {
 	stat, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
 	if err != nil {
@@ -126,7 +126,8 @@ func (p process) isDaemon() bool {
 	return p.session != self.session || (p.ignores(syscall.SIGHUP) && !self.ignores(syscall.SIGHUP))
 }
 
-// environment returns the memory that held the process's environment at its last exec.
+// environment returns the memory that held the process's environment at its last exec. Package
+// procfs would return only the first MiB, and so could miss the variable of a member.
 func (p process) environment() (entries string, readable bool) {
 	paths := []string{p.path("environ")}
 	if p.mainThreadExited {
@@ -140,26 +141,15 @@ func (p process) environment() (entries string, readable bool) {
 	return entries, readable
 }
 
-// listPIDs returns the PIDs of all processes.
-func listPIDs() []int {
-	entries, _ := os.ReadDir("/proc")
-	var pids []int
-	for _, entry := range entries {
-		if pid, err := strconv.Atoi(entry.Name()); err == nil {
-			pids = append(pids, pid)
-		}
-	}
-	return pids
-}
-
 // descendants returns the descendants of this process, parents before children.
 func descendants() []process { return descendantsOf(os.Getpid()) }
 
 // descendantsOf returns the descendants of a process, parents before children.
 func descendantsOf(pid int) []process {
 	children := map[int][]process{}
-	for _, pid := range listPIDs() {
-		if p, ok := readProcess(pid); ok {
+	procs, _ := procfs.AllProcs()
+	for _, proc := range procs {
+		if p, ok := readProcess(proc.PID); ok {
 			children[p.parent] = append(children[p.parent], p)
 		}
 	}
@@ -215,8 +205,7 @@ func killOrphans(int) {
 // systemClock reads a monotonic clock that the supervisor and the guardian share, so that a
 // deadline stays the same even if the guardian receives it late.
 func systemClock() time.Duration {
-	const clockMonotonic = 1
-	var now syscall.Timespec
-	_, _, _ = syscall.RawSyscall(syscall.SYS_CLOCK_GETTIME, clockMonotonic, uintptr(unsafe.Pointer(&now)), 0)
+	var now unix.Timespec
+	_ = unix.ClockGettime(unix.CLOCK_MONOTONIC, &now)
 	return time.Duration(now.Nano())
 }
