@@ -182,12 +182,12 @@ func (d *daemon) run(ctx context.Context, cfg lockd.Config) error {
 	actions := service.SignalActions{
 		Reload: d.reload, IsOrphaned: d.isOrphaned, ForceStop: server.Close,
 		Stop: func() {
-			d.NotifyStopping(ctx, d.settings.DrainTimeout)
+			d.NotifyStopping(d.settings.DrainTimeout)
 			status := "stopping"
 			if d.settings.ProtectQuorum {
 				status += "; may be waiting until the other voters have a quorum"
 			}
-			d.Notify(ctx, "STATUS="+status)
+			d.Notify("STATUS="+status)
 			stop()
 		},
 	}
@@ -214,8 +214,8 @@ func (d *daemon) notifyStartup(ctx context.Context, server *lockd.Server, servin
 		return
 	}
 	warned := false
-	notify := func(ctx context.Context, state string) bool {
-		err := systemd.Notify(ctx, state)
+	notify := func(state string) bool {
+		err := systemd.Notify(state)
 		if err != nil && !warned {
 			d.Log.Warn("failed to notify systemd", "error", err)
 			warned = true

@@ -159,7 +159,7 @@ func TestReadinessMonitorReportsChanges(t *testing.T) {
 				}
 				return nil
 			},
-			notify: func(_ context.Context, state string) {
+			notify: func(state string) {
 				state, _, _ = strings.Cut(state, ":")
 				got = append(got, time.Since(start).Truncate(readyInterval).String()+" "+state)
 			},

@@ -38,7 +38,7 @@ func (d *gatewayDaemon) explainReadiness(ctx context.Context) error {
 type readinessMonitor struct {
 	check  func(context.Context) error
 	log    *slog.Logger
-	notify func(ctx context.Context, state string)
+	notify func(state string)
 }
 
 // run checks the readiness periodically until ctx is done.
@@ -54,7 +54,7 @@ func (m *readinessMonitor) run(ctx context.Context) {
 		code, hint := exit.Status(err)
 		kind := fmt.Sprint(code, hint)
 		if kind != loggedKind || (err != nil && time.Since(loggedAt) >= notReadyLogPeriod) {
-			m.report(ctx, err, hint)
+			m.report(err, hint)
 			loggedAt, loggedKind = time.Now(), kind
 		}
 		interval := readyInterval
@@ -71,14 +71,14 @@ func (m *readinessMonitor) run(ctx context.Context) {
 	}
 }
 
-func (m *readinessMonitor) report(ctx context.Context, err error, hint string) {
+func (m *readinessMonitor) report(err error, hint string) {
 	if err == nil {
 		m.log.Info("ready")
-		m.notify(ctx, "STATUS=ready")
+		m.notify("STATUS=ready")
 		return
 	}
 	m.log.Warn("not ready", "error", err, "hint", hint)
-	m.notify(ctx, "STATUS=not ready: "+strings.ReplaceAll(err.Error(), "\n", "; "))
+	m.notify("STATUS=not ready: "+strings.ReplaceAll(err.Error(), "\n", "; "))
 }
 
 // probeHandler returns the handler of the gateway's HTTP listener. /ready fails once draining is

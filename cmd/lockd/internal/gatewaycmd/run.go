@@ -177,7 +177,7 @@ func (d *gatewayDaemon) serve(ctx context.Context, metrics http.Handler) error {
 		start(&background, func() error { return admin.Serve(openCtx, l, maxHTTPConnections, nil, probes, d.Log) })
 	}
 	// A gateway that waited for the cluster would block "systemctl start" during an outage.
-	d.Notify(ctx, "READY=1\nSTATUS=connecting to the cluster")
+	d.Notify("READY=1\nSTATUS=connecting to the cluster")
 	monitor := readinessMonitor{check: d.explainReadiness, log: d.Log, notify: d.Notify}
 	actions := service.SignalActions{Reload: d.reload, Stop: drain, ForceStop: func() error { abort(); return nil }}
 	background.Go(func() { monitor.run(servingCtx) })
@@ -185,7 +185,7 @@ func (d *gatewayDaemon) serve(ctx context.Context, metrics http.Handler) error {
 	background.Go(func() { d.HandleSignals(sigs, actions, openCtx.Done()) })
 
 	<-servingCtx.Done()
-	d.NotifyStopping(openCtx, d.settings.drainTimeout)
+	d.NotifyStopping(d.settings.drainTimeout)
 	defer time.AfterFunc(d.settings.drainTimeout, abort).Stop()
 	protocols.Wait()
 	abort()

@@ -104,7 +104,7 @@ func runElect(ctx context.Context, c *runner) error {
 				if _, wasStuck := errors.AsType[supervise.StuckError](err); wasStuck || penalty.isActive() {
 					req.options = append(req.options, client.Priority(0))
 				}
-				c.service.set(ctx, waitingForCluster)
+				c.service.set(waitingForCluster)
 				c.startedAt = time.Now()
 			}
 		})
@@ -118,7 +118,7 @@ func (c *runner) pauseAfterLoss(ctx context.Context, sigs *supervise.Signals, lo
 		return nil
 	}
 	c.Infof("%v; campaigning again in %v, behind the other candidates", loss, pause)
-	c.service.set(ctx, "pausing after a failed health check")
+	c.service.set("pausing after a failed health check")
 	waitCtx, stopWaiting := sigs.Context(ctx)
 	sleep.For(waitCtx, pause)
 	stopWaiting()

@@ -171,7 +171,7 @@ func (c *runner) acquireAndRun(
 	}
 	c.Verbosef("acquired %s, token %d%s", apitypes.QuoteList(req.names), l.Token(), previousHoldWarning(l))
 	c.reportPreviousBreak(req.names, l.Previous())
-	c.service.lead(ctx, l)
+	c.service.lead(l)
 	if req.yieldAfter > 0 {
 		defer stopRequests.OnYield(ctx, l, req.yieldAfter, req.stopTime)()
 	}
@@ -206,7 +206,7 @@ func (c *runner) withSession(
 	}
 	c.startedAt = time.Now()
 	if req.isService {
-		c.service = startService(ctx, c.Context, req.names[0])
+		c.service = startService(c.Context, req.names[0])
 	}
 	var s *client.Session
 	switch {

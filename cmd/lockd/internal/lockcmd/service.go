@@ -31,27 +31,27 @@ type serviceStatus struct {
 
 // startService reports readiness, so that "systemctl start" waits neither for the cluster nor for
 // leadership. SIGHUP must already be caught, because systemd may reload a ready service.
-func startService(ctx context.Context, c *command.Context, election string) *serviceStatus {
+func startService(c *command.Context, election string) *serviceStatus {
 	s := &serviceStatus{c: c, election: election}
-	s.notify(ctx, "READY=1\nSTATUS="+waitingForCluster)
+	s.notify("READY=1\nSTATUS="+waitingForCluster)
 	return s
 }
 
-func (s *serviceStatus) notify(ctx context.Context, state string) {
-	if err := systemd.Notify(ctx, state); err != nil {
+func (s *serviceStatus) notify(state string) {
+	if err := systemd.Notify(state); err != nil {
 		s.c.Warnf("notify systemd: %v", err)
 	}
 }
 
 // set reports a status if it has changed.
-func (s *serviceStatus) set(ctx context.Context, status string) {
+func (s *serviceStatus) set(status string) {
 	if s == nil {
 		return
 	}
 	status = output.Sanitize(strings.ReplaceAll(status, "\n", "; "))
 	if status != s.current {
 		s.current = status
-		s.notify(ctx, "STATUS="+status)
+		s.notify("STATUS="+status)
 		s.c.Infof("%s", status)
 	}
 }
@@ -66,9 +66,9 @@ func (s *serviceStatus) standBy(ctx context.Context, session *client.Session) (s
 	poller.Go(func() {
 		for isPolling := true; isPolling; isPolling = sleep.For(pollCtx, statusInterval) {
 			if time.Now().Before(session.ValidUntil()) {
-				s.set(ctx, fmt.Sprintf("standing by in election %q", s.election))
+				s.set(fmt.Sprintf("standing by in election %q", s.election))
 			} else {
-				s.set(ctx, waitingForCluster)
+				s.set(waitingForCluster)
 			}
 		}
 	})
@@ -78,9 +78,9 @@ func (s *serviceStatus) standBy(ctx context.Context, session *client.Session) (s
 	}
 }
 
-func (s *serviceStatus) lead(ctx context.Context, l *client.Lock) {
+func (s *serviceStatus) lead(l *client.Lock) {
 	if s != nil {
-		s.set(ctx, fmt.Sprintf("leading election %q with token %d", s.election, l.Token()))
+		s.set(fmt.Sprintf("leading election %q with token %d", s.election, l.Token()))
 	}
 }
 
@@ -98,7 +98,7 @@ func (c *runner) awaitSession(
 		waitCtx, stopWaiting := sigs.Context(ctx)
 		cause := c.DiagnoseError(waitCtx, err)
 		if waitCtx.Err() == nil {
-			c.service.set(ctx, fmt.Sprintf("%s: %v", waitingForCluster, cause))
+			c.service.set(fmt.Sprintf("%s: %v", waitingForCluster, cause))
 		}
 		sleep.For(waitCtx, statusInterval)
 		stopWaiting()

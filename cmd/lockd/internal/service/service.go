@@ -66,16 +66,16 @@ func (s *Service) LogWarnings(warnings []string) {
 }
 
 // Notify sends a state to systemd and logs a failure.
-func (s *Service) Notify(ctx context.Context, state string) {
-	if err := systemd.Notify(ctx, state); err != nil {
+func (s *Service) Notify(state string) {
+	if err := systemd.Notify(state); err != nil {
 		s.Log.Warn("failed to notify systemd", "error", err)
 	}
 }
 
 // NotifyStopping asks systemd to allow enough time for a graceful shutdown.
-func (s *Service) NotifyStopping(ctx context.Context, drainTimeout time.Duration) {
+func (s *Service) NotifyStopping(drainTimeout time.Duration) {
 	timeout := drainTimeout + telemetry.ShutdownTimeout + command.CloseTimeout
-	s.Notify(ctx, fmt.Sprintf("STOPPING=1\nEXTEND_TIMEOUT_USEC=%d", timeout.Microseconds()))
+	s.Notify(fmt.Sprintf("STOPPING=1\nEXTEND_TIMEOUT_USEC=%d", timeout.Microseconds()))
 }
 
 // SignalBuffer is the number of unhandled signals to buffer.

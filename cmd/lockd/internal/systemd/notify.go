@@ -3,10 +3,10 @@ package systemd
 import (
 	"context"
 	"fmt"
-	"net"
-	"os"
 	"strings"
 	"time"
+
+	"github.com/coreos/go-systemd/v22/daemon"
 
 	"github.com/lockd/lockd/lockd"
 )
@@ -29,7 +29,7 @@ const (
 // operator who starts the nodes one at a time would be blocked on the first node.
 type Startup struct {
 	// Notify sends a state as defined by sd_notify(3), and reports whether it was delivered.
-	Notify    func(ctx context.Context, state string) (delivered bool)
+	Notify    func(state string) (delivered bool)
 	Listening func() bool
 	Status    func(ctx context.Context) (lockd.NodeStatus, error)
 }
@@ -43,7 +43,7 @@ func (s *Startup) Run(ctx context.Context, serving <-chan struct{}) {
 	for {
 		select {
 		case <-serving:
-			s.Notify(ctx, "READY=1\nSTATUS=started; for the current state, run: lockd health --ready")
+			s.Notify("READY=1\nSTATUS=started; for the current state, run: lockd health --ready")
 			return
 		case <-ctx.Done():
 			return
@@ -62,7 +62,7 @@ func (s *Startup) Run(ctx context.Context, serving <-chan struct{}) {
 		if state == lastSent && peerWaitTime >= maxPeerWait {
 			continue
 		}
-		if s.Notify(ctx, state) {
+		if s.Notify(state) {
 			lastSent = state
 		}
 	}
@@ -94,22 +94,8 @@ func (s *Startup) describeState(ctx context.Context) (state string, waitingForPe
 const SocketVariable = "NOTIFY_SOCKET"
 
 // Notify sends a state to systemd as defined by sd_notify(3). It does nothing if SocketVariable is
-// not set.
-func Notify(ctx context.Context, state string) error {
-	socket := os.Getenv(SocketVariable)
-	if socket == "" {
-		return nil
-	}
-	if strings.HasPrefix(socket, "@") {
-		socket = "\x00" + socket[1:] // Linux abstract namespace
-	}
-	conn, err := new(net.Dialer).DialContext(ctx, "unixgram", socket)
-	if err != nil {
-		return err
-	}
-	_, err = conn.Write([]byte(state))
-	if closeErr := conn.Close(); err == nil {
-		err = closeErr
-	}
+// not set. It blocks only while systemd's receive queue is full.
+func Notify(state string) error {
+	_, err := daemon.SdNotify(false, state)
 	return err
 }

@@ -28,7 +28,7 @@ func TestNotify(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Setenv("NOTIFY_SOCKET", socket)
-		if err := Notify(t.Context(), "READY=1"); err != nil {
+		if err := Notify("READY=1"); err != nil {
 			t.Errorf("%s: %v", socket, err)
 		}
 		got := make([]byte, 100)
@@ -39,7 +39,7 @@ func TestNotify(t *testing.T) {
 		_ = conn.Close()
 	}
 	t.Setenv("NOTIFY_SOCKET", "")
-	if err := Notify(t.Context(), "READY=1"); err != nil {
+	if err := Notify("READY=1"); err != nil {
 		t.Errorf("Notify without a socket = %v, want nil", err)
 	}
 }
@@ -66,7 +66,7 @@ func TestStartupNotifications(t *testing.T) {
 				var sent []string
 				serving, start, readyAt := make(chan struct{}), time.Now(), time.Duration(0)
 				s := Startup{
-					Notify: func(_ context.Context, state string) bool {
+					Notify: func(state string) bool {
 						if time.Since(start) < 3*time.Second {
 							return false // systemd is not listening yet
 						}
