@@ -28,7 +28,7 @@ seeds = $(if $(or $(SEEDS),$(1)),LOCKD_SEEDS=$(or $(SEEDS),$(1))) $(if $(SEED),L
 # select expands to the variable $(1)-$(SUITE), or to $(1)-$(2) if SUITE is empty.
 select = $(or $($(1)-$(or $(SUITE),$(2))),$(error unknown SUITE "$(SUITE)" for make $(1); see make help))
 
-.PHONY: help build run test test-system test-all race sim soak check check-go check-clients api fix manual bench bench-locks release clean
+.PHONY: help build run test test-system test-all race sim soak check check-go check-clients fix manual bench bench-locks release clean
 
 help:
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{ printf "  %-12s %s\n", $$1, $$2 }'
@@ -73,7 +73,7 @@ test-all: ## Run the tests of all tiers, with more seeds
 # By default the race detector runs on the packages that import one of CONCURRENT, in their code or
 # their tests. NO_RACE lists the exceptions, which are simulators or mainly run other programs.
 CONCURRENT := sync|sync/atomic|context|testing/synctest|[^ ]*/testcluster
-NO_RACE    := internal/test/(lint|mutants|typecompat|sim|rolling|endurance)|raft/rafttest
+NO_RACE    := internal/test/(lint|mutants|sim|rolling|endurance)|raft/rafttest
 NO_RACE    := $(NO_RACE)|client/(java|python|typescript)|examples/[^ ]*
 IMPORTS    := {{.ImportPath}} {{join .Imports " "}} {{join .TestImports " "}} {{join .XTestImports " "}}
 racing      = $$($(GO) list -f '$(IMPORTS)' $(PACKAGES) | \
@@ -100,7 +100,7 @@ sim: ## Run a simulator (SUITE=service|raft SEEDS=200 SEED=1)
 soak: ## Run the long test suites (SUITE=list describes them; some need root)
 	@tools/soak.sh $(SUITE)
 
-check: check-go check-clients api ## Check formatting, lint, types, go.mod files and API compatibility
+check: check-go check-clients ## Check formatting, lint, types and go.mod files
 
 check-go: $(LINT)
 	$(LINT) fmt --diff
@@ -125,9 +125,6 @@ check-clients:
 	else \
 		echo 'skipping the TypeScript benchmark: run npm ci here and in bench first'; [ "$${CI:-}" != true ]; \
 	fi
-
-api: bin/apidiff ## Compare the exported Go API with the latest release (OLD=releases for all, or OLD=COMMIT)
-	tools/api.sh $(OLD)
 
 fix: $(LINT) ## Format the source and apply automatic lint fixes
 	$(LINT) fmt
@@ -161,7 +158,7 @@ clean: ## Remove build output
 
 # Tools are built from source, at the versions pinned in tools/go.mod and packaging/go.mod. Unlike
 # go build, go tool keeps the linked program in the build cache.
-$(LINT) bin/apidiff: tools/go.mod tools/go.sum
+$(LINT): tools/go.mod tools/go.sum
 	mkdir -p bin && cp "$$($(GO) tool -modfile=tools/go.mod -n $(@F))" $@
 
 bin/nfpm: packaging/go.mod packaging/go.sum

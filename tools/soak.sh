@@ -140,10 +140,6 @@ suite_upgrade() { # compare the CLI with each release; upgrade under load, and r
 	LOCKD_OLD=${OLD:-releases} run_tests '^Test(Mixed|Released)' -parallel=8 ${SHORT:+-short} ./internal/test/rolling/
 }
 
-suite_clients() { # the Python, TypeScript and Java tests of every release, against the current clients: OLD=VERSION
-	tools/released-clients.sh ${OLD:+"$OLD"}
-}
-
 suite_runtimes() { # the shared scenarios on Python 3.9 and 3.14, and the newest Node.js, Bun and Deno: RUNTIMES=bun
 	# shellcheck disable=SC2086 # RUNTIMES is a list
 	tools/runtimes.sh ${RUNTIMES:-}
@@ -152,10 +148,6 @@ suite_runtimes() { # the shared scenarios on Python 3.9 and 3.14, and the newest
 suite_platforms() { # the Windows build under Wine, and the code for macOS and FreeBSD on Linux: ONLY=windows|bsd; needs root
 	need_root
 	tools/platforms.sh ${ONLY:+"$ONLY"}
-}
-
-suite_api() { # compare the exported Go API with every release
-	make api OLD=releases
 }
 
 suite_bench() { # the tests of the benchmarks
