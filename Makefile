@@ -138,13 +138,12 @@ manual: ## Regenerate the generated sections of the docs
 		./cmd/lockd ./cmd/lockd/internal/gatewaycmd ./lockd ./internal/observability/metrics ./internal/protocol/wire
 	REWRITE=1 $(GO) test -C integrations -count=1 -run 'Generated$$' ./kubernetes ./monitoring
 
-bench-locks     := ./locks
-bench-growth    := ./locks -growth ../docs/growth.svg
-bench-overload  := ./locks -overload ../docs/overload.svg
-bench-failover  := ./failover
-bench-consensus := ./consensus
-bench: ## Compare with other systems (SUITE=locks|growth|overload|failover|consensus BENCHFLAGS=-help)
-	$(GO) run -C bench $(call select,bench,consensus) $(BENCHFLAGS)
+bench-locks    := ./locks
+bench-growth   := ./locks -growth ../docs/growth.svg
+bench-overload := ./locks -overload ../docs/overload.svg
+bench-failover := ./failover
+bench: ## Compare with other systems (SUITE=locks|growth|overload|failover BENCHFLAGS=-help)
+	$(GO) run -C bench $(call select,bench,locks) $(BENCHFLAGS)
 
 bench-locks: ## Measure the published results and redraw docs/benchmarks.svg (about 35 minutes; BENCHFLAGS=-only=REGEXP)
 	$(GO) run -C bench ./locks -chart ../docs/benchmarks.svg $(BENCHFLAGS)

@@ -58,8 +58,8 @@
 // Direct or asynchronous I/O for the log, profile-guided optimization, pooled commands and other
 // batch sizes each gain less than that.
 //
-// The command ../consensus compares lockd's Raft with other libraries. The packages locktable,
-// session, wal, checkpoint, historystore and script have microbenchmarks for go test -bench.
+// The packages locktable, session, wal, checkpoint, historystore and script have microbenchmarks
+// for go test -bench.
 //
 // The servers are built from cmd/lockd and from etcd's main package at the version in go.mod. On
 // exit, the command stops all its processes and removes their data.

@@ -1,13 +1,8 @@
 package main
 
 import (
-	"bytes"
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"errors"
-	"fmt"
-	"os"
 	"time"
 
 	"github.com/lockd/lockd/bench/internal/rig"
@@ -50,28 +45,14 @@ func lockdArgs(nodes []*rig.Node, i int) []string {
 	return service.LockdArgs(nodes, i, "--pprof", "--log-level=error")
 }
 
-// lockdConfig returns a client configuration. Like the lockd command, it reads CA certificates from
-// the file in LOCKD_CACERT and a credential from the file in LOCKD_CREDENTIAL_FILE.
+// lockdConfig returns a client configuration with the TLS settings and the credential of the
+// environment.
 func lockdConfig(endpoints []string, ttl time.Duration, prefer client.Preference) (client.Config, error) {
-	config := client.Config{Endpoints: endpoints, TTL: ttl, Prefer: prefer}
-	if file := os.Getenv("LOCKD_CACERT"); file != "" {
-		caPEM, err := os.ReadFile(file)
-		if err != nil {
-			return config, err
-		}
-		config.TLS = &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: x509.NewCertPool()}
-		if !config.TLS.RootCAs.AppendCertsFromPEM(caPEM) {
-			return config, fmt.Errorf("no certificates found in %s", file)
-		}
-	}
-	if file := os.Getenv("LOCKD_CREDENTIAL_FILE"); file != "" {
-		credential, err := os.ReadFile(file)
-		if err != nil {
-			return config, err
-		}
-		config.Credential = bytes.TrimSpace(credential)
-	}
-	return config, nil
+	config, err := client.ConfigFromEnv()
+	config.Endpoints = endpoints
+	config.TTL = ttl
+	config.Prefer = prefer
+	return config, err
 }
 
 func lockdIsLeader(ctx context.Context, n *rig.Node, size int) (bool, error) {
