@@ -5,8 +5,6 @@ package endurance
 import (
 	"bytes"
 	"context"
-	"encoding/json"
-	"fmt"
 	"net/http"
 	"os"
 	"os/exec"
@@ -91,20 +89,8 @@ func startRecordingCluster(
 }
 
 // fetchStatus returns the status of node i.
-func fetchStatus(ctx context.Context, c *testcluster.Processes, i int) (s lockd.NodeStatus, err error) {
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
-	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet,
-		fmt.Sprintf("http://%s/status", c.Addresses(i).HTTP), nil)
-	if err != nil {
-		return s, err
-	}
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return s, err
-	}
-	defer func() { _ = resp.Body.Close() }()
-	return s, json.NewDecoder(resp.Body).Decode(&s)
+func fetchStatus(c *testcluster.Processes, i int) (lockd.NodeStatus, error) {
+	return c.Status(http.DefaultClient, i, 5*time.Second)
 }
 
 // waitUntil polls condition until it returns true. After 20 seconds, it fails the test with
@@ -128,7 +114,7 @@ func awaitLeader(t *testing.T, c *testcluster.Processes) (leader int) {
 	t.Helper()
 	waitUntil(t, "timed out waiting for a leader", func() bool {
 		for leader = range 3 {
-			if s, err := fetchStatus(t.Context(), c, leader); err == nil && s.Role == "leader" {
+			if s, err := fetchStatus(c, leader); err == nil && s.Role == "leader" {
 				return true
 			}
 		}
@@ -143,7 +129,7 @@ func awaitCatchUp(t *testing.T, c *testcluster.Processes, i int) bool {
 	t.Helper()
 	target := uint64(0)
 	for other := range 3 {
-		if s, err := fetchStatus(t.Context(), c, other); err == nil && other != i {
+		if s, err := fetchStatus(c, other); err == nil && other != i {
 			target = max(target, s.Applied)
 		}
 	}
@@ -152,7 +138,7 @@ func awaitCatchUp(t *testing.T, c *testcluster.Processes, i int) bool {
 		if running = c.Running(i); !running {
 			return true
 		}
-		s, err := fetchStatus(t.Context(), c, i)
+		s, err := fetchStatus(c, i)
 		return err == nil && target > 0 && s.Applied >= target
 	})
 	return running

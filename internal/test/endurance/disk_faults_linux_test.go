@@ -274,7 +274,7 @@ func TestDiskFullOnEachNode(t *testing.T) {
 			if !cluster.Running(i) {
 				t.Fatalf("node %d exited unexpectedly:\n%s", i, cluster.Log(i))
 			}
-			s, err := fetchStatus(t.Context(), cluster, i)
+			s, err := fetchStatus(cluster, i)
 			return err == nil && s.Disk.Free == 0
 		})
 		d.Free(t)

@@ -1,13 +1,9 @@
 package nemesis
 
 import (
-	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
-	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -75,29 +71,11 @@ func (tb *testbed) statuses() [clusterSize]lockd.NodeStatus {
 		if tb.reserved[i] || !tb.isReady(i) {
 			continue
 		}
-		if err := tb.fetchStatus(i, &statuses[i]); err != nil {
-			statuses[i] = lockd.NodeStatus{}
+		if s, err := tb.cluster.Status(tb.http, i, time.Second); err == nil {
+			statuses[i] = s
 		}
 	}
 	return statuses
-}
-
-func (tb *testbed) fetchStatus(i int, s *lockd.NodeStatus) error {
-	ctx, cancel := context.WithTimeout(tb.t.Context(), time.Second)
-	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+tb.cluster.Addresses(i).HTTP+"/status", nil)
-	if err != nil {
-		return err
-	}
-	resp, err := tb.http.Do(req)
-	if err != nil {
-		return err
-	}
-	body, err := io.ReadAll(resp.Body)
-	if err = errors.Join(err, resp.Body.Close()); err != nil {
-		return err
-	}
-	return json.Unmarshal(body, s)
 }
 
 // reserve reserves nodes for one fault, so that no other fault targets them until unreserve is
