@@ -136,8 +136,9 @@ suite_outage() { # stop all five nodes and start them in any order: ROUNDS=3
 	LOCKD_ROLLING=${ROUNDS:-3} run_tests '^TestOutage' ./internal/test/rolling/
 }
 
-suite_upgrade() { # compare the CLI with each release; upgrade under load, and roll back: SHORT=1 OLD=latest|COMMIT
-	LOCKD_OLD=${OLD:-releases} run_tests '^Test(Mixed|Released)' -parallel=8 ${SHORT:+-short} ./internal/test/rolling/
+suite_upgrade() { # the latest release: its docs, clients and CLI; upgrade under load, and roll back: SHORT=1 OLD=COMMIT
+	LOCKD_OLD=${OLD:-latest} run_tests '^Test(Mixed|Released)' -p=1 -parallel=8 ${SHORT:+-short} \
+		./internal/test/{rolling,releases}/
 }
 
 suite_runtimes() { # the shared scenarios on Python 3.9 and 3.14, and the newest Node.js, Bun and Deno: RUNTIMES=bun

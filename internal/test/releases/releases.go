@@ -3,6 +3,7 @@ package releases
 import (
 	_ "embed" // for go:embed
 	"fmt"
+	"os"
 	"strings"
 	"testing"
 )
@@ -36,4 +37,20 @@ func All(t testing.TB) []Release {
 		t.Fatal("releases.txt lists no release")
 	}
 	return all
+}
+
+// Latest returns the newest release, which is the only one whose programs and nodes must keep
+// working with the current build.
+func Latest(t testing.TB) Release {
+	t.Helper()
+	all := All(t)
+	return all[len(all)-1]
+}
+
+// SkipUnlessSelected skips a test that builds an earlier version, unless LOCKD_OLD is set.
+func SkipUnlessSelected(t testing.TB) {
+	t.Helper()
+	if os.Getenv("LOCKD_OLD") == "" {
+		t.Skip("builds an earlier version; run make soak SUITE=upgrade, or set LOCKD_OLD=latest")
+	}
 }

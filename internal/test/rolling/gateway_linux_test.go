@@ -2,7 +2,6 @@ package rolling
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/textproto"
 	"os/exec"
@@ -51,18 +50,6 @@ func putKey(t *testing.T, g *gateway.Gateway) (token uint64, err error) {
 		return 0, err
 	}
 	return last.Token(name), nil
-}
-
-// checkKeysUnsupported checks that a gateway reports the cluster version as the reason why it is
-// not ready and cannot put a key.
-func checkKeysUnsupported(t *testing.T, g *gateway.Gateway) {
-	t.Helper()
-	_, putErr := putKey(t, g)
-	for operation, err := range map[string]error{"Ready": g.Ready(t.Context()), "put": putErr} {
-		if !errors.Is(err, client.ErrUnsupported) || !strings.Contains(err.Error(), "cluster version 6") {
-			t.Errorf("%s before the upgrade: got error %v, want ErrUnsupported for cluster version 6", operation, err)
-		}
-	}
 }
 
 // checkKeysWork checks that a gateway that was started before the upgrade serves requests.

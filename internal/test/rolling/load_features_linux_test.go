@@ -8,9 +8,8 @@ import (
 	"github.com/lockd/lockd/client/go"
 )
 
-// addVersion3Clients adds clients that use priorities, slot numbers, breaks and lease takeovers.
-// The cluster must have version 3 or later.
-func (l *load) addVersion3Clients() {
+// addFeatureClients adds clients that use priorities, slot numbers, breaks and lease takeovers.
+func (l *load) addFeatureClients() {
 	ctx := l.newContext()
 	for i := range 3 {
 		c := l.newClient()

@@ -1,45 +1,33 @@
 package rolling
 
 import (
-	"bytes"
 	"context"
+	"errors"
 	"fmt"
+	"os"
 	"os/exec"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/lockd/lockd/internal/test/releases"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// supportsGossip reports whether the binary at path supports gossip.
-func supportsGossip(t *testing.T, path string) bool {
-	t.Helper()
-	out, err := exec.CommandContext(t.Context(), path, "help", "serve").CombinedOutput()
-	if err != nil {
-		t.Fatalf("%s help serve: %v: %s", path, err, out)
-	}
-	return bytes.Contains(out, []byte("--bootstrap-expect"))
-}
-
 // TestMixedVersionUpgrade upgrades a cluster under load, rolls it back and upgrades it again. This
 // covers every combination of old and new leaders, followers and clients.
 func TestMixedVersionUpgrade(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
-	forEachOldVersion(t, testUpgradeFrom)
-}
-
-func testUpgradeFrom(t *testing.T, release binary) {
-	oldBinary := release.path
+	oldBinary := oldBuild(t).path
 	size := 5
 	if testing.Short() {
 		size = 3
 	}
-	mf := &mixedFleet{fleet: newFleet(t, size, supportsGossip(t, oldBinary)), oldBinary: oldBinary}
+	mf := &mixedFleet{fleet: newFleet(t, size, true), oldBinary: oldBinary}
 	for _, m := range mf.machines {
 		m.binaryPath = oldBinary
 		mf.start(m)
@@ -47,19 +35,13 @@ func testUpgradeFrom(t *testing.T, release binary) {
 	for _, m := range mf.machines {
 		mf.awaitReady(m)
 	}
+	mf.awaitVersion(mf.leader(mf.machines), locktable.MaxVersion)
 	mf.load = startLoad(t, clientAddrs(mf.machines))
-	if release.ClusterVersion >= locktable.VersionBreak {
-		mf.awaitVersion(mf.leader(mf.machines), release.ClusterVersion)
-		mf.load.addVersion3Clients()
-	}
+	mf.load.addFeatureClients()
 	mf.load.awaitProgress()
 	g := startGateway(t, clientAddrs(mf.machines))
-	checkKeys := checkKeysUnsupported
-	if release.ClusterVersion >= locktable.VersionKeys {
-		checkKeys = checkKeysWork
-		mf.addOldGateway()
-	}
-	checkKeys(t, g)
+	mf.addOldGateway()
+	checkKeysWork(t, g)
 
 	mf.restartFollowerWith(mf.currentBinary)
 	mf.transferLeadership(mf.machinesRunning(oldBinary)[0])
@@ -67,14 +49,9 @@ func testUpgradeFrom(t *testing.T, release binary) {
 		mf.restartWith(mf.machinesRunning(oldBinary)[0], mf.currentBinary)
 	}
 	mf.transferLeadership(mf.machinesRunning(mf.currentBinary)[0])
-	checkKeys(t, g)
-	raisesVersion := release.ClusterVersion < locktable.MaxVersion
-	if lastOldNode := mf.machinesRunning(oldBinary)[0]; raisesVersion {
-		mf.upgradeWithVersionLimit(lastOldNode, release.ClusterVersion)
-	} else {
-		mf.restartWith(lastOldNode, mf.currentBinary)
-	}
-	checkKeys(t, g)
+	checkKeysWork(t, g)
+	mf.restartWith(mf.machinesRunning(oldBinary)[0], mf.currentBinary)
+	checkKeysWork(t, g)
 	mf.restartFollowerWith(oldBinary)
 	for len(mf.machinesRunning(mf.currentBinary)) > 0 {
 		mf.restartWith(mf.machinesRunning(mf.currentBinary)[0], oldBinary)
@@ -82,22 +59,105 @@ func testUpgradeFrom(t *testing.T, release binary) {
 	for len(mf.machinesRunning(oldBinary)) > 0 {
 		mf.restartWith(mf.machinesRunning(oldBinary)[0], mf.currentBinary)
 	}
-	for _, m := range mf.machines {
-		mf.awaitVersion(m, locktable.MaxVersion)
-	}
 	checkKeysWork(t, g)
-	if raisesVersion {
-		mf.checkLateRollbackFails()
-	}
 	for _, m := range mf.machines {
 		mf.awaitHealthy(m)
 	}
 	mf.load.awaitProgress()
 	requests := mf.load.finish()
-	if release.ClusterVersion >= locktable.VersionKeys {
-		checkOldKey(t, g)
-	}
+	checkOldKey(t, g)
 	t.Logf("%d restarts with another binary, %d requests", mf.restarts, requests)
+}
+
+// TestMixedBootstrap creates a cluster from a mix of old nodes and current nodes. The first node in
+// --initial-cluster creates the cluster. It runs one of the two versions, and the remaining nodes
+// run the other version.
+func TestMixedBootstrap(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	old, current := oldBuild(t).path, testcluster.Binary(t)
+	for name, binaries := range map[string][]string{
+		"old-first": {old, current, current},
+		"new-first": {current, old, old},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := newFleet(t, len(binaries), false)
+			for i, m := range f.machines {
+				m.binaryPath = binaries[i]
+			}
+			f.bootstrap()
+			f.awaitVoters(f.machines...)
+			for _, m := range f.machines {
+				f.awaitVersion(m, locktable.MaxVersion)
+				f.must(f.run("lock", "-e", m.clientAddr(), "mixed", "--", "true"))
+			}
+		})
+	}
+}
+
+// TestMixedUpgradeThatSkipsARelease restarts one node of a 0.4.0 cluster with the current build.
+// That node must name the upgrade path instead of serving, and the other two must keep serving. The
+// same upgrade must succeed if all nodes are stopped first.
+func TestMixedUpgradeThatSkipsARelease(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	releases.SkipUnlessSelected(t)
+	const upgradePath = "through 0.5.0"
+	all := releases.All(t)
+	release := all[slices.IndexFunc(all, func(r releases.Release) bool { return r.Version == "0.4.0" })]
+	old := testcluster.BinaryAt(t, release.Commit)
+	f := newFleet(t, 3, false)
+	for _, m := range f.machines {
+		m.binaryPath = old
+	}
+	f.bootstrap()
+	for _, m := range f.machines {
+		f.awaitVersion(m, release.ClusterVersion)
+	}
+	endpoints := strings.Join(clientAddrs(f.machines), ",")
+	lease, err := exec.CommandContext(t.Context(), old, "-e", endpoints, "--timeout", stepTimeout.String(),
+		"lease", "acquire", "kept", "--ttl", "2h").Output()
+	if err != nil {
+		t.Fatalf("acquire a lease with the old CLI: %v", err)
+	}
+
+	upgraded := f.follower(f.machines)
+	f.terminate(upgraded)
+	upgraded.binaryPath = f.currentBinary
+	f.start(upgraded)
+	f.await("the health check and the log name the upgrade path", func() error {
+		out, err := f.run("health", "--ready", "--http", upgraded.httpAddr())
+		if err == nil {
+			t.Fatalf("%s is ready in a cluster of version %d", upgraded.name, release.ClusterVersion)
+		}
+		if !strings.Contains(out+err.Error(), upgradePath) {
+			return err
+		}
+		if log, err := os.ReadFile(upgraded.logFile); !strings.Contains(string(log), upgradePath) {
+			return errors.Join(fmt.Errorf("the log lacks %q", upgradePath), err)
+		}
+		return nil
+	})
+	for _, m := range f.machines {
+		if m != upgraded {
+			f.awaitReady(m)
+			checkOldClient(t, old, m)
+		}
+	}
+	if f.get(upgraded, "/ready", nil) == nil {
+		t.Errorf("%s became ready in a cluster of version %d", upgraded.name, release.ClusterVersion)
+	}
+
+	for _, m := range f.machines {
+		f.terminate(m)
+		m.binaryPath = f.currentBinary
+	}
+	f.bootstrap()
+	for _, m := range f.machines {
+		f.awaitVersion(m, locktable.MaxVersion)
+	}
+	f.must(f.run("-e", endpoints, "lease", "renew", strings.TrimSpace(string(lease))))
 }
 
 // A mixedFleet is a fleet under load whose nodes run either an old binary or the current one.
@@ -153,43 +213,6 @@ func (mf *mixedFleet) transferLeadership(m *machine) {
 	mf.load.awaitProgress()
 }
 
-// upgradeWithVersionLimit upgrades the last old node with --max-cluster-version, which keeps a
-// rollback possible; see docs/upgrade.md. The cluster version must be want before and afterward.
-// If want is zero, any version is accepted as long as it does not change.
-func (mf *mixedFleet) upgradeWithVersionLimit(m *machine, want uint64) {
-	mf.t.Helper()
-	version := mf.awaitUpgradeBlockedBy(m)
-	if want != 0 && version != want {
-		mf.t.Fatalf("cluster version = %d, want %d", version, want)
-	}
-	flags := m.flags
-	m.flags = append(slices.Clone(flags), "--max-cluster-version", fmt.Sprint(version))
-	mf.restartWith(m, mf.currentBinary)
-	m.flags = flags
-	if got := mf.awaitUpgradeBlockedBy(m); got != version {
-		mf.t.Fatalf("cluster version = %d despite --max-cluster-version %d", got, version)
-	}
-}
-
-// awaitUpgradeBlockedBy waits until the leader reports m as the only node that prevents an increase
-// of the cluster version. It returns the current cluster version. The leader must run the current
-// binary.
-func (mf *mixedFleet) awaitUpgradeBlockedBy(m *machine) uint64 {
-	mf.t.Helper()
-	var s lockd.NodeStatus
-	mf.await(m.name+" is the only node that blocks the version upgrade", func() error {
-		s = lockd.NodeStatus{}
-		if err := mf.get(mf.leader(mf.machines), "/status", &s); err != nil {
-			return err
-		}
-		if len(s.HeldBackBy) != 1 || !strings.HasPrefix(s.HeldBackBy[0], m.name+": ") {
-			return fmt.Errorf("got version %d, held back by %q", s.ClusterVersion, s.HeldBackBy)
-		}
-		return nil
-	})
-	return s.ClusterVersion
-}
-
 func (f *fleet) awaitVersion(m *machine, version uint64) {
 	f.t.Helper()
 	f.await(fmt.Sprintf("%s has cluster version %d", m.name, version), func() error {
@@ -200,27 +223,6 @@ func (f *fleet) awaitVersion(m *machine, version uint64) {
 		}
 		return err
 	})
-}
-
-// checkLateRollbackFails starts the old binary on one node after the cluster version has been
-// raised beyond what that binary supports. The node must exit or stay unready, and must recover
-// when it is restarted with the current binary.
-func (mf *mixedFleet) checkLateRollbackFails() {
-	mf.t.Helper()
-	m := mf.machines[0]
-	mf.terminate(m)
-	m.binaryPath = mf.oldBinary
-	mf.start(m)
-	mf.load.awaitProgress()
-	if !m.Running() {
-		mf.t.Logf("the old binary exited: %v\n%s", m.Wait(), testcluster.LogTail(m.logFile))
-	} else if err := mf.get(m, "/ready", nil); err == nil {
-		mf.t.Errorf("%s became ready, want it to exit or stay unready because its binary is too old", m.name)
-	}
-	m.Kill()
-	m.binaryPath = mf.currentBinary
-	mf.start(m)
-	mf.awaitReady(m)
 }
 
 // checkOldClient acquires a lock on m with the old CLI.

@@ -34,31 +34,8 @@ func extendInitialCluster(f *fleet, deadNode *machine, _ []*machine) *machine {
 // joinRaftAddress adds a machine whose only seed is the Raft address of a follower.
 func joinRaftAddress(f *fleet, _ *machine, survivors []*machine) *machine {
 	m := f.add("n4")
-	m.flags = append(m.flags, joinFlags(m, f.follower(survivors))...)
+	m.flags = append(m.flags, "--join", f.follower(survivors).address("7401"), "--listen-gossip", m.address("7402"))
 	return m
-}
-
-// joinFlags returns the flags with which m joins via the Raft port of seed.
-func joinFlags(m, seed *machine) []string {
-	return []string{"--join", seed.address("7401"), "--listen-gossip", m.address("7402")}
-}
-
-// forEachReplacement runs a parallel subtest for each role of the dead node and each kind of
-// successor.
-func forEachReplacement(t *testing.T, test func(t *testing.T, r replacement)) {
-	t.Helper()
-	for role, victim := range map[string]func(*fleet, []*machine) *machine{
-		"follower": (*fleet).follower, "leader": (*fleet).leader,
-	} {
-		for kind, successor := range map[string]successorFunc{
-			"same-flags": reuseMachine, "extended-list": extendInitialCluster, "join": joinRaftAddress,
-		} {
-			t.Run(role+"/"+kind, func(t *testing.T) {
-				t.Parallel()
-				test(t, replacement{victim, successor})
-			})
-		}
-	}
 }
 
 // TestReplaceDeadNode kills and replaces a node under load, in a cluster that was created with
@@ -69,14 +46,22 @@ func TestReplaceDeadNode(t *testing.T) {
 	if soakRounds(t) == 0 {
 		t.Skip("each new node is a learner for ten seconds; run make soak SUITE=rolling")
 	}
-	forEachReplacement(t, func(t *testing.T, r replacement) {
-		t.Helper()
-		f := newFleet(t, 3, false)
-		f.bootstrap()
-		mf := &mixedFleet{fleet: f, load: startLoad(t, clientAddrs(f.machines))}
-		r.run(mf)
-		t.Logf("%d requests", mf.load.finish())
-	})
+	for role, victim := range map[string]func(*fleet, []*machine) *machine{
+		"follower": (*fleet).follower, "leader": (*fleet).leader,
+	} {
+		for kind, successor := range map[string]successorFunc{
+			"same-flags": reuseMachine, "extended-list": extendInitialCluster, "join": joinRaftAddress,
+		} {
+			t.Run(role+"/"+kind, func(t *testing.T) {
+				t.Parallel()
+				f := newFleet(t, 3, false)
+				f.bootstrap()
+				mf := &mixedFleet{fleet: f, load: startLoad(t, clientAddrs(f.machines))}
+				replacement{victim, successor}.run(mf)
+				t.Logf("%d requests", mf.load.finish())
+			})
+		}
+	}
 }
 
 // A replacement selects the node to kill and prepares its successor.
@@ -85,9 +70,9 @@ type replacement struct {
 	successor successorFunc
 }
 
-// run replaces one of three nodes and returns the new node, which it makes the leader. It drops the
-// dead machine from the fleet.
-func (r replacement) run(mf *mixedFleet) *machine {
+// run replaces one of three nodes and makes the new node the leader. It drops the dead machine from
+// the fleet.
+func (r replacement) run(mf *mixedFleet) {
 	mf.t.Helper()
 	mf.load.awaitProgress()
 	deadNode := r.victim(mf.fleet, mf.machines)
@@ -115,7 +100,6 @@ func (r replacement) run(mf *mixedFleet) *machine {
 	if after := mf.processes(survivors); !slices.Equal(after, before) {
 		mf.t.Errorf("surviving processes = %q, want %q", after, before)
 	}
-	return newNode
 }
 
 // follower returns one of the machines that is not the leader.

@@ -14,31 +14,15 @@ import (
 	"github.com/lockd/lockd/lockd"
 )
 
-// gossipFlags returns the flags that enable gossip on a node, with a constant key. They include
-// versionFlags.
+// gossipFlags returns the flags that enable gossip on a node, with a constant key.
 func (s *shell) gossipFlags(m *machine) []string {
 	s.writeFile(m.name+".key", "bG9ja2QgdGVzdCBrZXksIDMyIGJ5dGVzIGxvbmcuLi4=\n")
-	flags := []string{"--listen-gossip", m.address("7402"), "--gossip-key-file", filepath.Join(s.dir, m.name+".key")}
-	return append(flags, s.versionFlags()...)
-}
-
-// versionFlags limits the cluster version to the highest one that the CLI supports, because an
-// older CLI cannot read files of a later version.
-func (s *shell) versionFlags() []string {
-	if s.cli.ClusterVersion >= s.server.ClusterVersion {
-		return nil
-	}
-	s.clusterVersion = s.cli.ClusterVersion
-	return []string{"--max-cluster-version", fmt.Sprint(s.clusterVersion)}
+	return []string{"--listen-gossip", m.address("7402"), "--gossip-key-file", filepath.Join(s.dir, m.name+".key")}
 }
 
 // awaitQuorumRTT waits until the health report has the first round-trip time of a single node.
-// Releases before 0.4.0, which introduced cluster version 7, never report one.
 func (s *shell) awaitQuorumRTT(m *machine) {
 	s.t.Helper()
-	if s.server.ClusterVersion < 7 {
-		return
-	}
 	s.await("the round-trip time of "+m.name, func() error {
 		var health lockd.ClusterHealth
 		if err := s.get(m, "/cluster/health", &health); err != nil {
@@ -124,7 +108,7 @@ func membershipScenario(s *shell) {
 // embargoScenario restores a snapshot and ends the embargo of the new cluster.
 func embargoScenario(s *shell) {
 	m := s.machines[0]
-	s.serve(m, s.versionFlags()...)
+	s.serve(m)
 	s.run("lockd lease acquire kept --ttl 2h")
 	s.recordExitCodes("lockd cluster end-wait", "lockd snapshot save saved.snap")
 	m.Kill()

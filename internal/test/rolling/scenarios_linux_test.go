@@ -19,26 +19,20 @@ var scenarios = []scenario{
 	{name: "lease", run: leaseScenario},
 	{name: "node", run: nodeScenario, mostlyIdle: true},
 	{name: "membership", run: membershipScenario, mostlyIdle: true},
-	{name: "follow-up", run: backgroundJobScenario, knownBugs: map[string]string{
-		"0.2.0": "a background job that waited for its parent's lock was reported as a deadlock",
-	}},
-	{name: "parent", run: parentSignalScenario, knownBugs: map[string]string{
-		"0.2.0": "lockd ignored a signal that its child command sent to it",
-	}},
-	{name: "queues", run: queuesScenario, minVersion: "0.2.0"},
-	{name: "break", run: breakScenario, minVersion: "0.2.0"},
-	{name: "watch", run: watchScenario, minVersion: "0.2.0"},
-	{name: "scripts", run: scriptsScenario, minVersion: "0.2.0"},
-	{name: "unused-input", run: unusedInputScenario, minVersion: "0.2.0", knownBugs: map[string]string{
-		"0.3.0": "input that 0.2.0 ignores was rejected",
-	}},
-	{name: "access", run: accessScenario, minVersion: "0.2.0"},
-	{name: "lease-updates", run: leaseUpdatesScenario, minVersion: "0.3.0"},
-	{name: "gateway", run: gatewayScenario, minVersion: "0.3.0"},
-	{name: "certificates", run: certificatesScenario, minVersion: "0.3.0"},
-	{name: "embargo", run: embargoScenario, minVersion: "0.3.0", mostlyIdle: true},
-	{name: "outcomes", run: outcomesScenario, minVersion: "0.4.0"},
-	{name: "tls-check", run: tlsCheckScenario, minVersion: "0.4.0"},
+	{name: "follow-up", run: backgroundJobScenario},
+	{name: "parent", run: parentSignalScenario},
+	{name: "queues", run: queuesScenario},
+	{name: "break", run: breakScenario},
+	{name: "watch", run: watchScenario},
+	{name: "scripts", run: scriptsScenario},
+	{name: "access", run: accessScenario},
+	{name: "lease-updates", run: leaseUpdatesScenario},
+	{name: "gateway", run: gatewayScenario},
+	{name: "certificates", run: certificatesScenario},
+	{name: "embargo", run: embargoScenario, mostlyIdle: true},
+	{name: "outcomes", run: outcomesScenario},
+	{name: "jobs", run: jobsScenario},
+	{name: "tls-check", run: tlsCheckScenario},
 }
 
 // usageScenario covers help texts, invalid arguments and unreachable servers.
@@ -61,18 +55,6 @@ func usageScenario(s *shell) {
 		"lockd -e $CLOSED --timeout 100ms status", "lockd --timeout 100ms cluster status --http $CLOSED",
 	)
 	s.run("lockd version -o json", "version", "go", "commit", "formats")
-}
-
-// unusedInputScenario covers input that has no effect, such as a script's own variables.
-func unusedInputScenario(s *shell) {
-	s.serveInMemory()
-	s.run(`env LOCKD_TTL=2h LOCKD_WAIT=10 LOCKD_SHARED=1 lockd lock a -c 'echo $LOCKD_TTL $LOCKD_TTL_MS'`)
-	s.run(`env -u LOCKD_ENDPOINTS LOCKD_ENDPOINT=$NODE lockd -e $NODE lock a -- echo ran`)
-	s.run(`env LOCKD_IDENTITY="$(printf 'a\tb')" lockd lock a -c 'echo "$LOCKD_IDENTITY"'`)
-	s.run("env LOCKD_CREDENTIAL=example lockd ls")
-	s.run("env 'LOCKD_ENDPOINTS=a;b' lockd health")
-	s.run("lockd --server-name lockd.example --key missing.key lock a --take -1 -- echo ran")
-	s.recordExitCodes("env LOCKD_CONF=x lockd serve --dev --check-config --advertise-client 'a;b:1'")
 }
 
 // lockScenario covers "lockd lock" and the commands that inspect locks and sessions.
@@ -256,6 +238,16 @@ func outcomesScenario(s *shell) {
 	s.run("lockd lease release $LEASE --outcome failed --exit-code 4 --message full -o json")
 	s.run("lockd history --outcome failed -o json")
 	s.run("lockd history --latest -o json")
+}
+
+// jobsScenario covers the options of scheduled jobs, and the job table.
+func jobsScenario(s *shell) {
+	s.serveInMemory()
+	const job = "lockd lock report --expect-every 24h --at-least 10m --at-most 1h --retry-failed --wait 1m"
+	s.recordExitCodes(job+" -c 'exit 3'", job+" -- true", job+" -E 9 -- true")
+	s.run("lockd jobs -o json")
+	s.recordExitCodes("lockd jobs forget report", "lockd jobs forget unknown")
+	s.run("lockd jobs -o json")
 }
 
 // backgroundJobScenario runs a job that holds a lock and starts a second job in the background,

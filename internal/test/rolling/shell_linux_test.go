@@ -21,6 +21,7 @@ import (
 	"github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
+	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // A shell runs the command lines of one scenario and records the results. It uses one binary as the
@@ -28,8 +29,6 @@ import (
 type shell struct {
 	*fleet
 	pairing
-	// clusterVersion is the cluster version that the serve method waits for.
-	clusterVersion uint64
 	// term is the Raft term of the most recently started node.
 	term            uint64
 	startTime       time.Time
@@ -51,7 +50,7 @@ func newShell(t *testing.T, p pairing) *shell {
 		t.Fatal(err)
 	}
 	s := &shell{
-		fleet: newFleet(t, 0, false), pairing: p, clusterVersion: p.server.ClusterVersion, startTime: time.Now(),
+		fleet: newFleet(t, 0, false), pairing: p, startTime: time.Now(),
 		runCounts:       map[string]int{},
 		identityPattern: regexp.MustCompile(`\b` + regexp.QuoteMeta(host) + `:\d+(-[0-9a-f]{6})?`),
 	}
@@ -70,15 +69,13 @@ func newShell(t *testing.T, p pairing) *shell {
 	return s
 }
 
-// serve starts a node with additional flags and waits until it has reached s.clusterVersion.
+// serve starts a node with additional flags and waits until it has reached the newest cluster version.
 func (s *shell) serve(m *machine, flags ...string) {
 	s.t.Helper()
 	m.binaryPath, m.flags = s.server.path, append(m.flags, flags...)
 	s.fleet.start(m)
 	s.awaitReady(m)
-	if s.clusterVersion > 1 { // 0.1.0 does not report its version
-		s.awaitVersion(m, s.clusterVersion)
-	}
+	s.awaitVersion(m, locktable.MaxVersion)
 	var status lockd.NodeStatus
 	s.await("the status of "+m.name, func() error { return s.get(m, "/status", &status) })
 	s.term = status.Term

@@ -53,14 +53,8 @@ func (t transcript) differences(old transcript) []string {
 // An idMapping is a one-to-one mapping from the identifiers of one run to those of another run.
 type idMapping map[string]string
 
-// anyIdentifier is the expected value of a corrected result that is an identifier.
-const anyIdentifier = "<an identifier>"
-
 // matches reports whether two values are equal apart from consistently renamed identifiers.
 func (m idMapping) matches(old, value string) bool {
-	if old == anyIdentifier {
-		return identifierPattern.MatchString(value)
-	}
 	if identifierPattern.ReplaceAllString(old, "\x00") != identifierPattern.ReplaceAllString(value, "\x00") {
 		return false
 	}

@@ -36,17 +36,13 @@ func BinaryAt(t testing.TB, commit string) string {
 	if path, ok := binaries.paths[commit]; ok {
 		return path
 	}
-	root := output(t, "", "go", "list", "-m", "-f", "{{.Dir}}", "github.com/lockd/lockd")
+	root := SourceAt(t, commit)
 	// Unlike go build, go run keeps the linked executable in the build cache. Its -exec flag copies
 	// the executable instead of running it.
 	build := []string{"go", "run", "-buildvcs=false", "-exec=cp"}
 	if commit == "" {
 		trackSources(t, root)
 	} else {
-		source := t.TempDir()
-		output(t, root, "git", "archive", "--output", filepath.Join(source, "source.tar"), commit)
-		output(t, source, "tar", "-xf", "source.tar")
-		root = source
 		// Releases do not use cgo. With -trimpath, cache keys do not include the directory.
 		build = append(append([]string{"env", "CGO_ENABLED=0"}, build...), "-trimpath")
 	}
@@ -62,6 +58,23 @@ func BinaryAt(t testing.TB, commit string) string {
 	}
 	binaries.paths[commit] = path
 	return path
+}
+
+// SourceAt returns a temporary directory with the files of a commit from the git history. If commit
+// is empty, it returns the root of the working tree.
+func SourceAt(t testing.TB, commit string) string {
+	t.Helper()
+	root := output(t, "", "go", "list", "-m", "-f", "{{.Dir}}", "github.com/lockd/lockd")
+	if commit == "" {
+		return root
+	}
+	if err := exec.CommandContext(t.Context(), "git", "-C", root, "cat-file", "-e", commit).Run(); err != nil {
+		t.Fatalf("find commit %s (a shallow clone needs git fetch --unshallow): %v", commit, err)
+	}
+	source, archive := t.TempDir(), filepath.Join(t.TempDir(), "source.tar")
+	output(t, root, "git", "archive", "--output", archive, commit)
+	output(t, source, "tar", "-xf", archive)
+	return source
 }
 
 // trackSources makes the source of the lockd executable an input of the test. The test cache
