@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"flag"
 	"fmt"
 	"io"
 	"os"
@@ -130,10 +131,17 @@ func manualPages(t *testing.T) []string {
 	return pages
 }
 
+// otherPage lets package releases check the docs of a release with the current parser.
+var otherPage = flag.String("page", "", "check the commands in this `file` instead of the manual")
+
 // TestDocsUseExistingCommands checks that the docs use only existing commands and flags.
 func TestDocsUseExistingCommands(t *testing.T) {
+	pages := manualPages(t)
+	if *otherPage != "" {
+		pages = []string{*otherPage}
+	}
 	var examples int
-	for _, name := range manualPages(t) {
+	for _, name := range pages {
 		text, err := os.ReadFile(name)
 		if err != nil {
 			t.Fatal(err)
