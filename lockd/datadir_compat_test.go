@@ -11,10 +11,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -31,9 +31,9 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// oldDirs is the directory with the test data of each published lockd version: NAME.tar.gz is a
-// data directory, and NAME.json describes its expected contents. CONTRIBUTING.md describes how to
-// add a version.
+// oldDirs is the directory with the test data of each release. NAME.tar.gz is a data directory,
+// NAME.json describes its expected contents, and NAME.snap is the release's snapshot of that state.
+// CONTRIBUTING.md describes how to add a release.
 const oldDirs = "testdata/datadirs"
 
 const oldGossipKey = "bG9ja2QgdGVzdCBrZXksIDMyIGJ5dGVzIGxvbmcuLi4="
@@ -64,6 +64,39 @@ type storedState struct {
 	Jobs []locktable.Job
 	// JobTable is empty in data that was written before cluster version 8.
 	JobTable []locktable.JobDetails
+}
+
+// loadStoredState reads the file path.json.
+func loadStoredState(t *testing.T, path string) (state storedState) {
+	t.Helper()
+	if err := json.Unmarshal(mustReadFile(t, path+".json"), &state); err != nil {
+		t.Fatal(err)
+	}
+	return state
+}
+
+// writtenAt returns the time at which a directory in oldDirs was written.
+func (s *storedState) writtenAt() time.Time {
+	if s.History == nil {
+		return time.Date(2026, time.December, 27, 0, 0, 0, 0, time.UTC)
+	}
+	return s.History.Epoch
+}
+
+func (s *storedState) lockNames() (names []string) {
+	for _, l := range s.Locks {
+		names = append(names, l.Name)
+	}
+	return names
+}
+
+func mustReadFile(t *testing.T, path string) []byte {
+	t.Helper()
+	b, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return b
 }
 
 // withAccessRules returns c with access rules, under which the node charges sessions, holds and
@@ -169,12 +202,17 @@ func readState(t *testing.T, server *lockd.Server, c *client.Client, names []str
 // copyTable returns a copy of the lock table of a node.
 func copyTable(t *testing.T, server *lockd.Server) *locktable.Table {
 	t.Helper()
+	table, _ := loadSnapshot(t, takeSnapshot(t, server))
+	return table
+}
+
+func takeSnapshot(t *testing.T, server *lockd.Server) []byte {
+	t.Helper()
 	var snapshot bytes.Buffer
 	if err := server.SaveSnapshot(t.Context(), &snapshot); err != nil {
 		t.Fatal(err)
 	}
-	table, _ := loadSnapshot(t, snapshot.Bytes())
-	return table
+	return snapshot.Bytes()
 }
 
 // accountUsage returns the replicated usage of each identity that has sessions or holds.
@@ -209,31 +247,22 @@ func TestOldDataDirectories(t *testing.T) {
 }
 
 func checkOldDirectory(t *testing.T, release releases.Release) {
-	archive := filepath.Join(oldDirs, release.DataDir+".tar.gz")
-	var want storedState
-	b, err := os.ReadFile(strings.TrimSuffix(archive, ".tar.gz") + ".json")
-	if err == nil {
-		err = json.Unmarshal(b, &want)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	path := filepath.Join(oldDirs, release.DataDir)
+	archive, want := path+".tar.gz", loadStoredState(t, path)
 	if want.History != nil && release.ClusterVersion < locktable.VersionOptions {
 		want.History.addDerivedFields()
 	}
 	// The history expires, so the test must not depend on today's date.
-	writtenAt := time.Date(2026, time.December, 27, 0, 0, 0, 0, time.UTC) // the releases without a history
-	if want.History != nil {
-		writtenAt = want.History.Epoch
-	}
-	time.Sleep(time.Until(writtenAt.Add(time.Hour)))
+	time.Sleep(time.Until(want.writtenAt().Add(time.Hour)))
 	synctest.Wait()
 	dir := filepath.Join(t.TempDir(), "data")
 	unpack(t, archive, dir)
-	checkSnapshot(t, dir, release.ClusterVersion)
+	checkSnapshot(t, mustReadFile(t, filepath.Join(dir, "state", "kept.snapshot")), release.ClusterVersion)
 	// Open the directory as the old version wrote it, and then as this build left it.
 	for range 2 {
-		checkStoredState(t, dir, want, release.ClusterVersion)
+		server, c, crash := openOldDirectory(t, dir, want.Accounts != nil)
+		checkStoredState(t, server, c, want, release.ClusterVersion)
+		crash()
 	}
 	dir = filepath.Join(t.TempDir(), "data")
 	unpack(t, archive, dir)
@@ -246,7 +275,29 @@ func checkOldDirectory(t *testing.T, release releases.Release) {
 			t.Fatal(err)
 		}
 	}
-	checkStoredState(t, dir, want, release.ClusterVersion)
+	server, c, crash := openOldDirectory(t, dir, want.Accounts != nil)
+	defer crash()
+	checkReplay(t, server, path)
+	checkStoredState(t, server, c, want, release.ClusterVersion)
+}
+
+// checkReplay verifies that a node has computed the same records from a stored log as the release
+// that saved the file path.snap from that log. It therefore covers the fields that no query returns.
+func checkReplay(t *testing.T, server *lockd.Server, path string) {
+	t.Helper()
+	_, want := loadSnapshot(t, mustReadFile(t, path+".snap"))
+	_, got := loadSnapshot(t, takeSnapshot(t, server))
+	maps.DeleteFunc(got, func(key, _ string) bool { return key[0] == 's' && want[key] == "" }) // later sessions
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Errorf("records differ (-saved by the release +replayed):\n%s", diff)
+	}
+}
+
+func checkNewestVersion(t *testing.T, server *lockd.Server) {
+	t.Helper()
+	if got := copyTable(t, server).Version(); got != locktable.MaxVersion {
+		t.Errorf("cluster version = %d, want %d", got, locktable.MaxVersion)
+	}
 }
 
 // recordFormats lists the records that a stored snapshot must contain, by the cluster version that
@@ -263,15 +314,11 @@ var recordFormats = map[uint64][]string{
 	8: {"h10", "w4", "o2", "o3"},
 }
 
-// checkSnapshot verifies that the snapshot in dir contains the record formats of a cluster version,
-// and that decoding and encoding it preserves every byte, including fields that no query returns.
-func checkSnapshot(t *testing.T, dir string, version uint64) {
+// checkSnapshot verifies that a snapshot contains the record formats of a cluster version, and that
+// decoding and encoding it preserves every byte, including fields that no query returns.
+func checkSnapshot(t *testing.T, snapshot []byte, version uint64) {
 	t.Helper()
-	b, err := os.ReadFile(filepath.Join(dir, "state", "kept.snapshot"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	table, storedRecords := loadSnapshot(t, b)
+	table, storedRecords := loadSnapshot(t, snapshot)
 	formats := map[string]bool{}
 	for key, value := range storedRecords {
 		formats[fmt.Sprintf("%c%d", key[0], value[0])] = true
@@ -363,28 +410,29 @@ func releaseStoredHold(t *testing.T, table *locktable.Table, name string) lockta
 	return after.Holders[0]
 }
 
-// checkStoredState starts a node on dir and compares its state with want. It must run in a synctest
-// bubble.
-func checkStoredState(t *testing.T, dir string, want storedState, version uint64) {
+// openOldDirectory starts a node on dir and connects a client. It must run in a synctest bubble.
+func openOldDirectory(t *testing.T, dir string, hasAccounts bool) (_ *lockd.Server, _ *client.Client, crash func()) {
 	t.Helper()
 	host := testcluster.HostConfig(fakenet.New(), "127.0.0.1")
 	config, clientConfig := oldConfig(dir), client.Config{Dial: host.Dial}
 	config.Listen, config.ListenPacket, config.Dial = host.Listen, host.ListenPacket, host.Dial
-	if want.Accounts != nil {
+	if hasAccounts {
 		config, clientConfig.Credential = withAccessRules(t, config), []byte(oldCredential)
 	}
 	server, endpoint, crash, _ := runNode(t, config)
-	defer crash()
 	clientConfig.Endpoints = []string{endpoint}
 	c, err := client.New(clientConfig)
 	if err != nil {
 		t.Fatal(err)
 	}
-	var names []string
-	for _, l := range want.Locks {
-		names = append(names, l.Name)
-	}
-	got := readState(t, server, c, names)
+	return server, c, crash
+}
+
+// checkStoredState compares the state of a node with want, and closes the client.
+func checkStoredState(t *testing.T, server *lockd.Server, c *client.Client, want storedState, version uint64) {
+	t.Helper()
+	checkNewestVersion(t, server)
+	got := readState(t, server, c, want.lockNames())
 	got.Leases, got.Scenarios = want.Leases, want.Scenarios
 	if len(got.Retained) == 0 {
 		got.Retained = nil
@@ -426,13 +474,26 @@ func checkStoredState(t *testing.T, dir string, want storedState, version uint64
 			}
 		}
 	}
+	if addresses := server.Addresses(); addresses.Gossip == "" {
+		t.Error("node has no gossip address, want gossip to be running")
+	}
+	checkUsable(t, c, want)
+	for _, prefix := range want.Scenarios {
+		checkParent(t, c, prefix)
+	}
+	if err := c.Close(t.Context()); err != nil {
+		t.Error(err)
+	}
+}
+
+// checkUsable verifies that the stored leases can be renewed, and that a new grant has a higher
+// token than the stored ones.
+func checkUsable(t *testing.T, c *client.Client, want storedState) {
+	t.Helper()
 	for _, ref := range want.Leases {
 		if err := c.Lease(ref).Renew(t.Context(), 30*24*time.Hour); err != nil {
 			t.Errorf("renew %v: %v", ref, err)
 		}
-	}
-	if addresses := server.Addresses(); addresses.Gossip == "" {
-		t.Error("node has no gossip address, want gossip to be running")
 	}
 	lock, err := c.Lock(t.Context(), newLock)
 	if err != nil {
@@ -441,10 +502,7 @@ func checkStoredState(t *testing.T, dir string, want storedState, version uint64
 	if lock.Token() <= want.Newest {
 		t.Errorf("got token %d, want more than the stored maximum %d", lock.Token(), want.Newest)
 	}
-	for _, prefix := range want.Scenarios {
-		checkParent(t, c, prefix)
-	}
-	if err := c.Close(t.Context()); err != nil {
+	if err := lock.Unlock(t.Context()); err != nil {
 		t.Error(err)
 	}
 }
@@ -468,11 +526,7 @@ func checkParent(t *testing.T, c *client.Client, prefix string) {
 
 func unpack(t *testing.T, archive, dir string) {
 	t.Helper()
-	b, err := os.ReadFile(archive)
-	if err != nil {
-		t.Fatal(err)
-	}
-	z, err := gzip.NewReader(bytes.NewReader(b))
+	z, err := gzip.NewReader(bytes.NewReader(mustReadFile(t, archive)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -491,13 +545,35 @@ func unpack(t *testing.T, archive, dir string) {
 		if h.Typeflag == tar.TypeDir {
 			err = os.MkdirAll(path, 0o700)
 		} else {
-			var text []byte
-			if text, err = io.ReadAll(r); err == nil {
-				err = os.WriteFile(path, text, 0o600)
-			}
+			err = writeSparse(path, r, h.Size)
 		}
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
+}
+
+// writeSparse creates a file from r without writing its blocks of zeros. Most of a data directory
+// is preallocated space.
+func writeSparse(path string, r io.Reader, size int64) (err error) {
+	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, f.Close()) }()
+	const blockBytes = 64 << 10
+	buffer, zeros := make([]byte, blockBytes), make([]byte, blockBytes)
+	for offset := int64(0); offset < size; offset += blockBytes {
+		block := buffer[:min(blockBytes, size-offset)]
+		if _, err := io.ReadFull(r, block); err != nil {
+			return err
+		}
+		if bytes.Equal(block, zeros[:len(block)]) {
+			continue
+		}
+		if _, err := f.WriteAt(block, offset); err != nil {
+			return err
+		}
+	}
+	return f.Truncate(size)
 }

@@ -24,8 +24,8 @@ import (
 // storedHost is the host name that stored data directories contain in their client metadata.
 const storedHost = "lockd-example"
 
-// TestWriteDataDirectory writes the data directory named by LOCKD_WRITE_DATADIR with this build. It
-// never overwrites an existing one.
+// TestWriteDataDirectory writes the data directory named by LOCKD_WRITE_DATADIR with this build,
+// and a snapshot of it. It never overwrites an existing file.
 func TestWriteDataDirectory(t *testing.T) {
 	name := os.Getenv("LOCKD_WRITE_DATADIR")
 	if name == "" {
@@ -76,6 +76,7 @@ func TestWriteDataDirectory(t *testing.T) {
 	state := readState(t, server, w.client, w.names)
 	state.Leases, state.Scenarios = w.leases, w.scenarios
 	state.History = readHistory(t, w.client)
+	snapshot := takeSnapshot(t, server)
 	crash()
 
 	b, err := json.Marshal(state)
@@ -86,6 +87,7 @@ func TestWriteDataDirectory(t *testing.T) {
 	path := filepath.Join(oldDirs, name)
 	writeNewFile(t, path+".json", append(b, '\n'))
 	writeNewFile(t, path+".tar.gz", pack(t, dir))
+	writeNewFile(t, path+".snap", snapshot)
 }
 
 // dirWriter fills a node with every kind of state, and records the names that it used.
