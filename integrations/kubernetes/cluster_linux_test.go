@@ -82,14 +82,9 @@ func (c *cluster) wantFailure(script, want string) {
 }
 
 // procedure returns the shell blocks of a section of the manual, with the namespace filled in.
-func (c *cluster) procedure(heading string) []string {
+func (c *cluster) procedure(heading string) (blocks []string) {
 	c.t.Helper()
-	return c.procedureIn(manual, heading)
-}
-
-func (c *cluster) procedureIn(page, heading string) (blocks []string) {
-	c.t.Helper()
-	_, section, _ := strings.Cut(check.Read(c.t, page), "# "+heading+"\n")
+	_, section, _ := strings.Cut(check.Read(c.t, manual), "# "+heading+"\n")
 	section, _, _ = strings.Cut(section, "\n##")
 	for _, block := range docgen.Parse(section) {
 		if block.Language == "sh" {
@@ -97,7 +92,7 @@ func (c *cluster) procedureIn(page, heading string) (blocks []string) {
 		}
 	}
 	if len(blocks) == 0 {
-		c.t.Fatalf("%s has no commands under the heading %q", page, heading)
+		c.t.Fatalf("%s has no commands under the heading %q", manual, heading)
 	}
 	return blocks
 }

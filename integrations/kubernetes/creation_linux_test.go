@@ -128,15 +128,8 @@ func syncManifests(t *testing.T, c *cluster) {
 		helmInstall + "--wait --set settings.bootstrap_expect=3") // overrides the record
 }
 
-// checkOutRelease040 returns the packaging directory of lockd 0.4.0, whose pods keep no record.
-// They run the current binary.
-func (c *cluster) checkOutRelease040() string {
-	c.images["lockd:0.4.0"] = c.images["lockd:next"]
-	return checkOutRelease(c.t, "0.4.0", "packaging") + "/packaging"
-}
-
-// addDeployer creates a user with only the permissions that the chart of lockd 0.4.0 needs, and
-// returns the flag that selects this user.
+// addDeployer creates a user with only the permissions that the chart needs without createCluster,
+// and returns the flag that selects this user.
 func (c *cluster) addDeployer() string {
 	c.run(`kubectl create role deployer --verb='*' \
 			--resource=secrets,services,statefulsets,poddisruptionbudgets,networkpolicies
@@ -149,11 +142,11 @@ func (c *cluster) addDeployer() string {
 func upgradeFromManualCreation(t *testing.T, c *cluster) {
 	c.addMachines(3)
 	user := c.addDeployer()
-	c.run("helm install lockd " + c.checkOutRelease040() + "/helm/lockd " + user)
+	c.run(helmInstall + user + "--set createCluster=false")
 	c.initCluster()
 	c.createLease()
 	for _, prepare := range []string{"", "kubectl delete statefulset/lockd --cascade=orphan\n", ""} {
-		c.run(prepare + "helm upgrade lockd packaging/helm/lockd " + user)
+		c.run(prepare + "helm upgrade lockd packaging/helm/lockd --reset-values " + user)
 		c.waitRollout()
 	}
 	c.checkLease("lockd-0")
@@ -167,7 +160,7 @@ func upgradeFromManualCreation(t *testing.T, c *cluster) {
 // upgradeWithoutVolumes applies the manifests to an installation that has neither volumes nor a
 // record.
 func upgradeWithoutVolumes(_ *testing.T, c *cluster) {
-	c.run("kubectl apply -k " + c.checkOutRelease040() + "/kubernetes")
+	c.run("helm template lockd packaging/helm/lockd --set createCluster=false | kubectl apply -f -")
 	c.initCluster()
 	const apply = "kubectl apply -k packaging/kubernetes\n"
 	c.run(loseVolumes + apply)

@@ -16,8 +16,6 @@ func TestValuesSelectTheCreation(t *testing.T) {
 		"--set=replicas=3":                   {"3", true, "The pods create the cluster"},
 		"--set=replicas=1":                   {"1", true, "The pods create the cluster"},
 		"--set=createCluster=false":          {"", false, "create it once"},
-		"--set=image.tag=0.4.0":              {"", true, "create it once"},
-		"--set=image.tag=0.10.0":             {"3", true, "The pods create the cluster"},
 		"--set=settings.bootstrap_expect=0":  {"", true, "create it once"},
 		"--set=settings.bootstrap_expect=3":  {"", true, "WARNING"},
 		"--set=settings.initial_cluster=a=b": {"", true, "WARNING"},

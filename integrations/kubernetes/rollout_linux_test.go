@@ -12,6 +12,7 @@ import (
 
 	"github.com/lockd/lockd/integrations/internal/check"
 	"github.com/lockd/lockd/internal/buildinfo"
+	"github.com/lockd/lockd/internal/test/releases"
 )
 
 const rejectedUpgrade = "restarting lockd-2 would remove the quorum"
@@ -170,13 +171,13 @@ func upgradeAsRestrictedUser(_ *testing.T, c *cluster) {
 	c.waitRollout()
 }
 
-// upgradeFromRelease upgrades the chart and the image of lockd 0.2.0, whose pods stop
-// unconditionally.
+// upgradeFromRelease upgrades the chart and the image of the latest release, and rolls them back.
 func upgradeFromRelease(t *testing.T, c *cluster) {
-	source := checkOutRelease(t, "0.2.0")
-	c.images["lockd:0.2.0"] = buildImage(t, source, "./cmd/lockd")
+	all := releases.All(t)
+	latest := all[len(all)-1]
+	source := checkOutRelease(t, latest)
+	c.images["lockd:"+latest.Version] = buildImage(t, source, "./cmd/lockd")
 	check.OK(t, os.WriteFile(filepath.Join(c.home, "values.yaml"), []byte(`
-image: {tag: 0.2.0}
 settings: {log_format: json}
 env: [{name: OTEL_SERVICE_NAME, value: locks}]
 podAnnotations: {example.org/team: platform}
@@ -186,73 +187,35 @@ podAnnotations: {example.org/team: platform}
 	c.monitorQuorum()
 	c.createLease()
 
-	const pin = "settings.max_cluster_version=4" // allows the rollback below
-	// The first round upgrades only the chart, and the second one the image.
-	for _, flags := range []string{"--reuse-values", "--values values.yaml --set image.tag=next," + pin} {
-		upgrade := "helm upgrade lockd packaging/helm/lockd " + flags
-		machine := c.killMachineOf("lockd-0")
-		c.waitTwoReady()
-		c.wantFailure(upgrade, rejectedUpgrade)
-		c.startMachine(machine)
-		c.waitRollout()
-		c.run(upgrade)
-		c.waitRollout()
-	}
+	// The pinned version allows the rollback below.
+	upgrade := fmt.Sprint("helm upgrade lockd packaging/helm/lockd --reuse-values --set settings.max_cluster_version=",
+		latest.ClusterVersion)
+	machine := c.killMachineOf("lockd-0")
+	c.waitTwoReady()
+	c.wantFailure(upgrade, rejectedUpgrade)
+	c.startMachine(machine)
+	c.waitRollout()
+	c.run(upgrade)
+	c.waitRollout()
+	checkEqual(t, "image", c.object("lockd-0").Spec.Containers[0].Image, "lockd:"+buildinfo.Number)
 	c.checkLease("lockd-0")
 
-	// Going back, a new pod must recognize that old pods keep the quorum.
 	c.run("helm rollback lockd")
 	c.waitRollout()
 	c.checkLease("lockd-0")
 }
 
-// installRelease030 installs the chart of lockd 0.3.0, which sets bootstrap_expect, with the
-// current binary. It returns the directory of that release.
-func (c *cluster) installRelease030() string {
-	source := checkOutRelease(c.t, "0.3.0", "packaging", "docs")
-	c.images["lockd:dev"] = c.images["lockd:next"] // the default image of that chart
-	c.run("helm install lockd " + source + "/packaging/helm/lockd")
-	c.waitRollout()
+// keepDataDirectory verifies that an upgrade cannot drop settings.data_dir, and that a restore uses
+// that directory.
+func keepDataDirectory(_ *testing.T, c *cluster) {
+	c.install("--set settings.data_dir=/var/lib/lockd/other")
 	c.createLease()
-	return source
-}
-
-// upgradeFromBootstrapExpect upgrades a release whose pods created their cluster automatically.
-func upgradeFromBootstrapExpect(_ *testing.T, c *cluster) {
-	c.installRelease030()
-	c.monitorQuorum()
-	for _, command := range []string{
-		"helm upgrade lockd packaging/helm/lockd --reuse-values",
-		"helm rollback lockd",
-		"helm upgrade lockd packaging/helm/lockd --set settings.bootstrap_expect=3",
-	} {
-		c.run(command)
-		c.waitRollout()
-		c.run("kubectl get secret lockd-created")
-		c.checkLease("lockd-0")
-	}
-}
-
-// upgradeFromRestoredRelease upgrades a release that was restored as the manual of lockd 0.3.0
-// describes, which changes the data directory and sets initial_cluster. It then restores it again.
-func upgradeFromRestoredRelease(_ *testing.T, c *cluster) {
-	source := c.installRelease030()
-	page := filepath.Join(source, "docs/kubernetes.md")
-	stop := c.procedureIn(page, "Recover from one volume")[0]
-	restore := c.procedureIn(page, "Back up and restore")
-	c.run("cd " + source + "\n" + restore[0] + stop + restore[1])
+	c.wantFailure("helm upgrade lockd packaging/helm/lockd --set image.tag=next", "/var/lib/lockd/other")
+	c.upgrade(onlyManualBackups)
 	c.waitRollout()
-
-	c.wantFailure("helm upgrade lockd packaging/helm/lockd --set image.tag=next", "/var/lib/lockd/restored")
-	c.run("helm get values lockd --output yaml > values.yaml")
-	for _, flags := range []string{"--reuse-values", "--values values.yaml " + onlyManualBackups} {
-		c.run("helm upgrade lockd packaging/helm/lockd " + flags)
-		c.waitRollout()
-		c.checkLease("lockd-0")
-	}
 	before := c.clusterID()
 	c.backUp("first")
-	c.upgrade("--set restore.snapshot=latest,restore.id=1,settings.initial_cluster=")
+	c.upgrade("--set restore.snapshot=latest,restore.id=1")
 	c.completeRestore()
 	c.checkRestored(before)
 }

@@ -3,7 +3,6 @@ package kubernetes_test
 import (
 	"fmt"
 	"os"
-	"slices"
 	"strings"
 	"testing"
 
@@ -155,28 +154,28 @@ func TestChartDisablesFeatures(t *testing.T) {
 	}
 }
 
-// An upgrade with --reuse-values uses the old chart's values.yaml with the new templates.
+// An upgrade with --reuse-values uses the installed chart's values.yaml with the new templates, and
+// stores it again. An installation can therefore still have the defaults of any release.
 func TestChartWithDefaultsOfRelease(t *testing.T) {
-	for _, version := range []string{"0.2.0", "0.3.0", "0.4.0"} {
+	for _, release := range releases.All(t)[1:] { // the first release had no chart
 		dir := t.TempDir()
 		check.OK(t, os.CopyFS(dir, os.DirFS(chart)))
-		old := check.Read(t, checkOutRelease(t, version, "packaging/helm")+"/packaging/helm/lockd/values.yaml")
+		old := check.Read(t, checkOutRelease(t, release, "packaging/helm")+"/packaging/helm/lockd/values.yaml")
 		check.OK(t, os.WriteFile(dir+"/values.yaml", []byte(old), 0o600))
 		for _, flag := range []string{"--set=replicas=3", enableGateway, enableBackup, requestRestore} {
 			got, err := helm(t, "template", "--kube-version=1.30.0", "lockd", dir, flag)
 			check.OK(t, err)
 			want, err := helmTemplate(t, "lockd", flag)
 			check.OK(t, err)
-			checkEqual(t, "manifests for "+version+" with "+flag, got, want)
+			checkEqual(t, "manifests for "+release.Version+" with "+flag, got, want)
 		}
 	}
 }
 
 // checkOutRelease returns a directory with the source of a release, or with some of its paths.
-func checkOutRelease(t *testing.T, version string, paths ...string) string {
+func checkOutRelease(t *testing.T, release releases.Release, paths ...string) string {
 	t.Helper()
-	all := releases.All(t)
-	commit := all[slices.IndexFunc(all, func(r releases.Release) bool { return r.Version == version })].Commit
+	commit := release.Commit
 	if check.Command(t, "git", "cat-file", "-e", commit).Run() != nil {
 		prereq.Missing(t, "commit "+commit+" is not available")
 	}

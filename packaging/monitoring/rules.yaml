@@ -239,8 +239,7 @@ groups:
           summary: The last run of a job failed or was interrupted.
           description: Run `lockd jobs` for the host and the cause.
 
-      # The second half covers jobs without a due time: those on older nodes, and those that have
-      # no interval and have only failed.
+      # The second half covers jobs without a due time, which have no interval and have only failed.
       - alert: LockdJobNotSucceeding
         expr: >-
           time() - (

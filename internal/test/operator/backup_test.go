@@ -101,15 +101,18 @@ func (h *harness) restore() bool {
 	}
 	first := oneOf(h.rand, oneOf(h.rand, machines...), machines[len(machines)-1])
 	var list []lockd.Member
-	if h.useOldProcedures { // The restored cluster is static, and it starts on the first node of the list.
-		voters := h.voterCandidates()
+	voters := h.voterCandidates()
+	canListVoters := h.gossip || (len(voters) == len(machines) && h.declaredSize == 0)
+	if h.restoresWithList && !h.createsOnce && canListVoters { // The cluster starts on the first listed node.
 		if h.declaredSize > 0 {
 			voters = voters[:min(len(voters), h.declaredSize)]
 		}
 		first = slices.MinFunc(voters, func(a, b *machine) int { return strings.Compare(a.flags.name, b.flags.name) })
 		list = membersOf(voters)
 		h.initialCluster, h.bootstrapExpect = list, 0
-		h.configureAll()
+		for _, m := range machines {
+			h.configure(m, true)
+		}
 	}
 	if first.disk.dir == "" {
 		first.disk = h.newDisk(true)
@@ -147,11 +150,6 @@ func (h *harness) recoverCluster() bool {
 	h.ackedLeases = h.ackedLeases[:ackedCount]
 	formerMembers := first.disk.members
 	first.disk = &disk{dir: first.disk.dir, generation: h.generation}
-	if h.useOldProcedures { // The survivor starts with --listen-gossip only.
-		h.gossip, h.initialCluster, h.bootstrapExpect = true, nil, 0
-		h.configureAll()
-		first.flags.join = nil
-	}
 	h.startGeneration(first, formerMembers)
 	return true
 }
@@ -194,7 +192,6 @@ func (h *harness) pickSurvivors() []*machine {
 		case !h.settled:
 			h.settle()
 		default:
-			h.enableJoin()
 			m := oneOf(h.rand, h.inService()...)
 			h.wipe(m)
 			h.updateList(m)
@@ -230,7 +227,7 @@ func (h *harness) endGeneration(keep *machine) {
 // configureAll updates the config file of every machine in service.
 func (h *harness) configureAll() {
 	for _, m := range h.inService() {
-		h.configure(m, h.gossip || h.useOldProcedures || len(m.flags.initialCluster) > 0)
+		h.configure(m, h.gossip || len(m.flags.initialCluster) > 0)
 	}
 }
 
@@ -243,7 +240,7 @@ func (h *harness) startGeneration(first *machine, formerMembers []lockd.NodeStat
 	// contacts the former members, so only other nodes need a current list.
 	creators := filter(others, func(m *machine) bool { return !h.onlyJoins(m) })
 	isUnknown := func(m *machine) bool { return !hasAddress(formerMembers, m) }
-	if !h.useOldProcedures && (slices.ContainsFunc(creators, isUnknown) || h.oneIn(4)) {
+	if slices.ContainsFunc(creators, isUnknown) || h.oneIn(4) {
 		h.configureAll()
 	}
 	first.disk.invites = true
@@ -254,7 +251,7 @@ func (h *harness) startGeneration(first *machine, formerMembers []lockd.NodeStat
 		h.startAll(machines)
 	} else {
 		h.startAll([]*machine{first})
-		if !h.useOldProcedures && h.oneIn(4) {
+		if !h.restoresWithList && h.oneIn(4) { // A listed first node waits for the others.
 			h.check()
 			h.revertCluster()
 		}

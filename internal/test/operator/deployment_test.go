@@ -27,8 +27,8 @@ func zones() []string { return []string{"a", "b", "c"} }
 
 // deployment is the operator's choice of settings. Some procedures change it.
 type deployment struct {
-	// useOldProcedures selects the procedures in the manual of version 0.2.0.
-	useOldProcedures bool
+	// restoresWithList is true if the operator passes --initial-cluster to a restore.
+	restoresWithList bool
 	gossip           bool // Every node has --join. Otherwise the cluster is static.
 	// initialCluster is the --initial-cluster list that nodes still use after gossip is enabled.
 	initialCluster []lockd.Member
@@ -88,17 +88,17 @@ func (h *harness) deploy() {
 	topology := oneOf(h.rand, "static", "static", "gossip", "static with --join", "init", "bootstrap file")
 	h.gossip, h.declaredSize = topology != "static", oneOf(h.rand, 0, 0, size)
 	h.createsOnce = topology == "init" || topology == "bootstrap file"
-	h.useOldProcedures, h.realDisks = !h.createsOnce && h.oneIn(3), h.oneIn(3)
+	h.restoresWithList, h.realDisks = !h.createsOnce && h.oneIn(3), h.oneIn(3)
 	h.clusterName = oneOf(h.rand, lockd.DefaultClusterName, "prod", "prod")
 	h.profile = oneOf(h.rand, membership.Default, membership.LAN, membership.LAN)
 	h.latency = oneOf(h.rand, 0, 0, h.randomDuration(20*time.Millisecond))
-	h.trace("%s cluster %q of %d, --declared-size %d, gossip profile %s, latency %v, 0.2.0 manual %t, real disks %t",
-		topology, h.clusterName, size, h.declaredSize, h.profile, h.latency, h.useOldProcedures, h.realDisks)
+	h.trace("%s cluster %q of %d, --declared-size %d, gossip profile %s, latency %v, real disks %t",
+		topology, h.clusterName, size, h.declaredSize, h.profile, h.latency, h.realDisks)
 	if h.oneIn(3) {
 		h.preferredLeaders = []string{oneOf(h.rand, zones()...)}
 		h.trace("--preferred-leaders %s", h.preferredLeaders)
 	}
-	if !h.useOldProcedures && h.oneIn(6) {
+	if h.oneIn(6) {
 		h.tls = tlsRequire
 		h.createFirstCA()
 		h.enableClientTLS()
@@ -128,7 +128,6 @@ func (h *harness) deploy() {
 	h.acquirePermanentLock()
 	h.recordHold()
 	if h.oneIn(2) {
-		h.enableJoin()
 		spare := h.newMachine()
 		spare.flags.nonVoter = h.declaredSize == 0
 		h.provision(spare)

@@ -1,9 +1,8 @@
 // Package operator tests the procedures of the operations manual in random order.
 //
 // A seed selects a deployment and a sequence of procedures, which run against real nodes on an
-// in-memory network and on fake time. Some runs use the procedures from the manual of version
-// 0.2.0, because those must keep working. Config files are often outdated, and a node that
-// exits is restarted, as under systemd. The test checks these invariants:
+// in-memory network and on fake time. Config files are often outdated, and a node that exits is
+// restarted, as under systemd. The test checks these invariants:
 //
 //   - No endpoint grants a lock that is held, and tokens never decrease.
 //   - No acknowledged lease is lost, unless the backup or every survivor lacked it.

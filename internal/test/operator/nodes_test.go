@@ -62,7 +62,6 @@ func (h *harness) powerOutage() bool {
 
 // loseDisk restarts a machine with an empty directory and unchanged flags.
 func (h *harness) loseDisk() bool {
-	h.enableJoin()
 	m := h.pickVictim()
 	h.trace("%s loses its disk", m)
 	if m.flags.isStandalone() {
@@ -132,7 +131,6 @@ func (h *harness) addNode() bool {
 	if len(h.inService()) >= maxInService-1 {
 		return false
 	}
-	h.enableJoin()
 	m := h.newMachine()
 	m.flags.nonVoter = h.oneIn(4)
 	h.trace("add %s", m)
@@ -147,7 +145,6 @@ func (h *harness) reuseMachines() bool {
 	if len(machines) == 0 {
 		return false
 	}
-	h.enableJoin()
 	if len(h.failedVoterSlots) > 0 {
 		h.settle() // Complete the replacement of these machines first.
 	}
@@ -202,7 +199,6 @@ func (h *harness) removeMachine(m *machine) {
 
 // replaceNode replaces a dead node with one that has a new name, a new machine or both.
 func (h *harness) replaceNode() bool {
-	h.enableJoin()
 	old := h.pickVictim()
 	h.trace("replace %s", old)
 	m := old
@@ -226,7 +222,6 @@ func (h *harness) moveCluster() bool {
 	if len(old)+3 > maxInService || h.declaredSize > 3 {
 		return false
 	}
-	h.enableJoin()
 	h.settle()
 	h.trace("move to new machines")
 	h.provision(h.newMachine(), h.newMachine(), h.newMachine())
@@ -237,20 +232,9 @@ func (h *harness) moveCluster() bool {
 	return true
 }
 
-// enableJoin prepares a static cluster for membership changes. The 0.2.0 manual requires adding
-// --join to every node. The current manual needs no preparation.
-func (h *harness) enableJoin() {
-	if !h.useOldProcedures || h.gossip {
-		return
-	}
-	h.settle()
-	h.gossip, h.initialCluster = true, h.inService()[0].flags.initialCluster
-	h.rollingRestart("add --join", func(m *machine) { h.configure(m, true) })
-}
-
 // removeBootstrapSettings replaces --bootstrap-expect and --initial-cluster with --join alone.
 func (h *harness) removeBootstrapSettings() bool {
-	if h.createsOnce || h.useOldProcedures {
+	if h.createsOnce {
 		return false
 	}
 	h.settle()

@@ -183,8 +183,7 @@ func (h *harness) handleExit(m *machine, err error) {
 }
 
 // recordExit checks the error with which a node exited. An error is expected only of a node with a
-// reverted disk, and of a wiped node that is configured according to the 0.2.0 manual. The operator
-// follows the advice in the error message when settle is called.
+// reverted disk. The operator follows the advice in the error message when settle is called.
 //
 // After a restore, a node on a new disk also exits if it finds a node with a conflicting list
 // before it is invited. The operator does nothing, so the node must join after its restart.
@@ -193,7 +192,7 @@ func (h *harness) recordExit(m *machine, err error) {
 	switch {
 	case m.disk.exitErr != nil:
 	case m.invited && h.hasConflictingList(m) && strings.Contains(err.Error(), "initial cluster"):
-	case m.disk.reverted && errors.Is(err, raft.ErrLogLost), h.useOldProcedures && errors.Is(err, lockd.ErrWiped):
+	case m.disk.reverted && errors.Is(err, raft.ErrLogLost):
 		m.disk.exitErr = err
 	default:
 		h.fail("unexpected exit", "%s: %v", m, err)

@@ -25,7 +25,6 @@ func (h *harness) unstablePeriod() bool {
 // stopped or isolated. The nodes therefore end up with logs of different lengths and terms. One
 // machine may also be reverted to a copy of its disk. The cluster need not be available meanwhile.
 func (h *harness) shiftFailures() {
-	h.enableJoin()
 	h.settle()
 	h.trace("unstable period")
 	copies := map[*machine]*disk{}

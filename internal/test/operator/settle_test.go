@@ -52,7 +52,7 @@ func (h *harness) repair() string {
 	for _, m := range h.inService() {
 		if m.disk.exitErr != nil {
 			h.empty(m)
-			h.configure(m, !h.useOldProcedures && len(m.flags.initialCluster) > 0)
+			h.updateList(m)
 		}
 		h.start(m)
 	}
@@ -132,7 +132,7 @@ func (h *harness) removeNextDeadMember(wantVoters int) (pendingReason string) {
 		}
 		pendingReason = fmt.Sprintf("the dead node %s is still a member", describe([]lockd.NodeState{n}))
 		superseded := slices.ContainsFunc(h.inService(), func(m *machine) bool { return m.flags.name == n.Name })
-		needsManualRemoval := h.useOldProcedures || !superseded || n.ID == h.restartedOldMemberID
+		needsManualRemoval := !superseded || n.ID == h.restartedOldMemberID
 		if needsManualRemoval && (!n.Voter || h.healthyVoters(h.view) >= wantVoters) {
 			if err := h.removeMember(n.ID); err != nil {
 				pendingReason += ": " + err.Error()

@@ -32,7 +32,7 @@ const (
 // enableTLS enables TLS with three rolling restarts. The clients switch to TLS after the first
 // restart. Handshakes double the CPU time of a run, so the procedure is usually skipped.
 func (h *harness) enableTLS() bool {
-	if h.tls != tlsOff || h.useOldProcedures || !h.oneIn(3) {
+	if h.tls != tlsOff || !h.oneIn(3) {
 		return false
 	}
 	h.settle()

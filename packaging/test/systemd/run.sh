@@ -31,8 +31,8 @@ CHECKOUT=$(git -C "$here" rev-parse --show-toplevel)
 CACHE=$(realpath -m "${CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/lockd-systemd}")
 programs=systemd-sysv,dbus,procps,sudo,openssh-server,iproute2,logrotate,cron,curl,jq
 IMAGE=$CACHE/bookworm-$(cksum <<<"$programs" | cut -d ' ' -f 1)
-RELEASES=$(grep '^[0-9]' "$CHECKOUT/internal/test/releases/releases.txt" | tail -n 2)
-export CHECKOUT CACHE IMAGE RELEASES PACKAGE SEED=${SEED:-$RANDOM}
+read -r RELEASE RELEASE_COMMIT _ < <(tail -n 1 "$CHECKOUT/internal/test/releases/releases.txt")
+export CHECKOUT CACHE IMAGE RELEASE RELEASE_COMMIT PACKAGE SEED=${SEED:-$RANDOM}
 
 tmp=$(mktemp -d -t lockd-systemd.XXXXXX)
 cgroup=$cgroups/${tmp##*/}
@@ -88,9 +88,7 @@ run_scenario() {
 
 cached "$IMAGE" unshare --mount debootstrap --variant=minbase --include="$programs" bookworm
 if [[ " ${scenarios[*]}" == *' upgrade'* ]]; then
-	while read -r version commit _; do
-		cached "$CACHE/$version" build_release "$version" "$commit" </dev/null
-	done <<<"$RELEASES"
+	cached "$CACHE/$RELEASE" build_release "$RELEASE" "$RELEASE_COMMIT" </dev/null
 fi
 if [[ -z ${PACKAGE-} ]]; then
 	build_package "$CHECKOUT" '' "$tmp/head"

@@ -17,7 +17,6 @@
 - {name: LOCKD_ADVERTISE_RAFT, value: "$(LOCKD_NAME).{{ $domain }}:7401"}
 - {name: LOCKD_JOIN, value: "{{ $domain }}:7402"}
 {{- if include "lockd.keepsRecord" . }}
-# Unlike a flag, a variable does not stop an older image.
 - {name: LOCKD_BOOTSTRAP_RECORD, value: {{ quote $name }}}
 {{- end }}
 # A pod with a new volume joins as a new member and replaces the lost voter.

@@ -1,6 +1,7 @@
 {{/*
-"helm upgrade --reuse-values" does not load the defaults of values that a chart has added. Every
-value that lockd 0.2.0 lacks therefore has its default in the templates.
+"helm upgrade --reuse-values" does not load the defaults of values that a chart has added, so an
+installation can keep the values.yaml of its first chart through any number of upgrades. Every value
+that the chart of lockd 0.2.0 lacks therefore has its default in the templates.
 */}}
 
 {{- define "lockd.name" -}}
@@ -97,14 +98,10 @@ whose pods keep no record never gets a Role, because its owner may not be allowe
 {{- if eq (include "lockd.recorder" .) "pods" }}true{{ end -}}
 {{- end -}}
 
-{{/*
-lockd.permitsCreation is not empty unless the values select another way to get a cluster. An image
-before 0.5.0 would not record its cluster, and would leave the permit valid for a later image.
-*/}}
+{{/* lockd.permitsCreation is not empty unless the values select another way to get a cluster. */}}
 {{- define "lockd.permitsCreation" -}}
 {{- $hasSetting := regexMatch "--bootstrap-expect=|--initial-cluster=[^\"]" (include "lockd.flags" .Values.settings) -}}
-{{- $isOldImage := regexMatch "^v?0\\.[1-4]($|[^0-9])" (toString .Values.image.tag) -}}
-{{- if not (or $hasSetting $isOldImage (.Values.restore).snapshot) }}{{ include "lockd.keepsRecord" . }}{{ end -}}
+{{- if not (or $hasSetting (.Values.restore).snapshot) }}{{ include "lockd.keepsRecord" . }}{{ end -}}
 {{- end -}}
 
 {{- define "lockd.image" -}}

@@ -94,7 +94,7 @@ plain_cluster() {
 		on "$n" "sed -i -E '/^#LOCKD_NAME=/,\$ s/^#LOCKD/LOCKD/; s/=n1/=n$n/; s/=10.0.0.1:/=10.0.0.$n:/' /etc/lockd/lockd.env
 			systemctl enable --now --no-block lockd"
 	done
-	on 1 'systemctl start lockd; grep -q ^LOCKD_BOOTSTRAP_EXPECT /etc/lockd/lockd.env || lockd cluster init'
+	on 1 'systemctl start lockd; lockd cluster init'
 	admin 'echo export LOCKD_ENDPOINTS=10.0.0.1,10.0.0.2,10.0.0.3 >admin.env'
 	await_voters 3 on 1
 }
