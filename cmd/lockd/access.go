@@ -200,9 +200,6 @@ func runAccessCheck(_ context.Context, c *cmdContext) error {
 	if err != nil {
 		return err
 	}
-	for _, warning := range rules.Rules().Warnings() {
-		c.Warnf("%s: %s", file, warning)
-	}
 	identity := rules.Rules().Identity(args[0])
 	verb := access.Verb(strings.ToLower(args[1]))
 	name := ""

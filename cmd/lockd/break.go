@@ -87,7 +87,9 @@ func runBreak(ctx context.Context, c *cmdContext) error {
 		return err
 	}
 	name, f := args[0], c.Flags
-	c.WarnAboutLockName(name)
+	if err := c.CheckLockNames(name); err != nil {
+		return err
+	}
 	if f.Bool("now") && f.IsSet("grace") {
 		return c.UsageErrorf("--now and --grace are mutually exclusive")
 	}

@@ -34,7 +34,9 @@ func runCheckToken(ctx context.Context, c *cmdContext) error {
 	if err != nil {
 		return err
 	}
-	c.WarnAboutLockName(args[0])
+	if err := c.CheckLockNames(args[0]); err != nil {
+		return err
+	}
 	token, err := strconv.ParseUint(args[1], 10, 64)
 	if err != nil {
 		return c.UsageErrorf("invalid token %q: must be a number", args[1])

@@ -46,9 +46,6 @@ func describeFinished(h client.Holder) string {
 // lookUpPreviousHold is like describePreviousHold, for a lock that is not in use. Only the history
 // has the previous hold of such a lock.
 func lookUpPreviousHold(ctx context.Context, cl *client.Client, name string) string {
-	if name == "" { // the query would select all locks
-		return ""
-	}
 	q := client.HistoryQuery{Name: name, Since: time.Now().Add(-maxPreviousHoldAge), Limit: 1}
 	h := lookUpHistory(ctx, cl, q)
 	isShared := func(r client.HoldRecord) bool { return r.Mode != client.ModeExclusive }

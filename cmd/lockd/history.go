@@ -126,7 +126,9 @@ func (c *cmdContext) historyQuery(now time.Time) (q client.HistoryQuery, err err
 		if q.Name == "" {
 			return q, c.UsageErrorf("NAME is empty; omit it to search all locks")
 		}
-		c.WarnAboutLockName(q.Name)
+		if err := c.CheckLockNames(q.Name); err != nil {
+			return q, err
+		}
 	}
 	switch {
 	case q.Name != "" && c.Flags.IsSet("prefix"):

@@ -27,7 +27,7 @@ func TestIdentityAndProgram(t *testing.T) {
 		{[]string{"elect", "--identity", "pod 1", "x", "--", "/bin/sh", "-c", script}, "pod 1"},
 	} {
 		p := clitest.NewProcess(t, endpoint, test.args...)
-		p.Env = append(p.Env, "LOCKD="+os.Args[0], "LOCKD_IDENTITY=inherited")
+		p.Env = append(p.Env, "LOCKD="+os.Args[0], "LOCKD_IDENTITY=inherited\r")
 		code := p.Start().ExitCode()
 		var lock struct{ Holders []apitypes.Holder }
 		if err := json.Unmarshal([]byte(p.OutBuf.String()), &lock); err != nil || code != 0 {
@@ -46,20 +46,5 @@ func TestIdentityAndProgram(t *testing.T) {
 			t.Fatalf("lease %s: got %+v, %v; want identity %q; stderr: %s", args[0], info, err, want, stderr)
 		}
 		args = []string{"take", strings.TrimSpace(ref)}
-	}
-}
-
-// TestInvalidIdentityIsInherited checks that a command inherits a variable that lockd ignores.
-func TestInvalidIdentityIsInherited(t *testing.T) {
-	tier.System(t)
-	t.Parallel()
-	endpoint := clitest.StartServer(t)
-	for _, args := range [][]string{{"lock", "x"}, {"watch", "x", "--current"}} {
-		p := clitest.NewProcess(t, endpoint, append(args, "--", "sh", "-c", `echo "got $LOCKD_IDENTITY." >&2`)...)
-		p.Env = append(p.Env, "LOCKD_IDENTITY=a\tb")
-		got := p.Start().WaitForLog(`got (.*)\.`)
-		if stderr := p.ErrBuf.String(); got != "a\tb" || strings.Count(stderr, "LOCKD_IDENTITY") != 1 {
-			t.Errorf("%s: got stderr %q, want the variable's value and one warning", args[0], stderr)
-		}
 	}
 }

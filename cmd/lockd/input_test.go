@@ -47,10 +47,18 @@ func TestInputIsNotIgnored(t *testing.T) {
 		{"LOCKD_HOST=NODE", "ls a b", exit.Usage, "LOCKD_HOST; did you mean LOCKD_ENDPOINTS?"},
 		{"lockd_endpoints=NODE", "show", exit.Usage, "lockd_endpoints; did you mean LOCKD_ENDPOINTS?"},
 		{"LOCKD_URL=http://localhost:7403", "show", exit.Usage, "missing NAME"},
-		{"LOCKD_ADDR=127.0.0.9:1 LOCKD_ENDPOINTS=NODE", "ls", 0, "warning: unknown environment variable LOCKD_ADDR"},
+		{"LOCKD_ADDR=127.0.0.9:1 LOCKD_ENDPOINTS=NODE", "-v ls", 0, "warning: unknown environment variable LOCKD_ADDR"},
 		{"LOCKD_CA_FILE=ca.pem", "-e NODE ls", exit.Usage, "did you mean LOCKD_CACERT?"},
-		{"LOCKD_CA_FILE=ca.pem", "-e NODE --tls=false ls", 0, "did you mean LOCKD_CACERT?"},
-		{"LOCKD_SSL=1 LOCKD_SESSION=1", "-e NODE lock a -c true", 0, "did you mean LOCKD_TLS?"},
+		{"LOCKD_TIME_OUT=1m", "-e NODE ls", exit.Usage, "did you mean LOCKD_TIMEOUT?"},
+		{"LOCKD_TTL=2h", "-e NODE lock a -c true", exit.Usage, "LOCKD_TTL; use the flag --ttl"},
+		{"LOCKD_WAIT=10", "-e NODE lease acquire b", exit.Usage, "LOCKD_WAIT; use the flag --wait"},
+		{"LOCKD_SHARED=1 LOCKD_SLOTS=2", "-e NODE lock a -c true", exit.Usage, "LOCKD_SLOTS"},
+		{"LOCKD_CREDENTIAL=x", "-e NODE ls", exit.Usage, "did you mean LOCKD_CREDENTIAL_FILE?"},
+		{"LOCKD_KEY_FILE=x", "-e NODE ls", exit.Usage, "did you mean LOCKD_KEY?"},
+		{"LOCKD_SSL=1 LOCKD_SESSION=1", "-v -e NODE lock a -c true", 0, "did you mean LOCKD_TLS?"},
+		{"LOCKD_IDENTITY=a\x01", "-e NODE lock a -c true", exit.Usage, "invalid LOCKD_IDENTITY"},
+		{"LOCKD_IDENTITY=a\x01", "-e NODE ls", exit.Usage, "invalid LOCKD_IDENTITY"},
+		{"LOCKD_IDENTITY=a\x01", "-e NODE lock a --identity b -c true", 0, ""},
 		{"LOCKD_TOKENFLOOR=9", "snapshot restore missing --data-dir missing", exit.Usage, "LOCKD_TOKENFLOOR"},
 		{"LOCKD_PREFIX=a", "-v -e NODE history a", 0, "warning: unknown environment variable LOCKD_PREFIX"},
 		{"LOCKD_BIN=x", "-v version", 0, "warning: unknown environment variable LOCKD_BIN\n"},
@@ -58,45 +66,32 @@ func TestInputIsNotIgnored(t *testing.T) {
 		{"LOCKD_TIMEOUT=1min LOCKD_TLS=no LOCKD_OUTPUT=JSON", "-e NODE lock a -c true", 0, ""},
 
 		{"", "-e lockd://NODE/, lock a -c true", 0, ""},
-		{"LOCKD_ENDPOINTS=a;b LOCKD_LISTEN_HTTP=off", "health", exit.Failure, "warning: LOCKD_ENDPOINTS: invalid"},
-		{"", "-e= show", exit.Usage, "warning: --endpoints contains no address; using 127.0.0.1:7400"},
-		{"LOCKD_ENDPOINTS=NODE", "-e= show", exit.Usage, "lockd: --endpoints contains no address"},
-		{"", "-e NODE,a;b ls", 0, `warning: --endpoints: invalid address "a;b"`},
-		{"", "-e a;b show", exit.Usage, `lockd: --endpoints: invalid address "a;b"`},
+		{"LOCKD_ENDPOINTS=a;b LOCKD_LISTEN_HTTP=off", "health", exit.Failure, "listen_http"},
+		{"", "-e= show", exit.Usage, "lockd: --endpoints contains no address"},
+		{"LOCKD_ENDPOINTS=,", "show", exit.Usage, "lockd: LOCKD_ENDPOINTS contains no address"},
+		{"", "-e NODE,a;b ls", exit.Usage, `lockd: --endpoints: "a;b" contains a semicolon`},
+		{"", "-e NODE,me@NODE ls", exit.Usage, "without a user name or password"},
 		{"", "-e NODE,ssl://NODE ls", exit.Usage, "without ssl://"},
 		{"", "-e https://NODE --tls=no ls", exit.Usage, "requires TLS, but --tls is false"},
 		{"", "-e https://NODE --timeout 100ms ls", exit.Unavailable, "TLS"},
-		{"LOCKD_KEY=KEYFILE", "-e NODE ls", 0, "warning: LOCKD_KEY has no effect without --cert"},
+		{"LOCKD_KEY=KEYFILE", "-e NODE ls", exit.Usage, "LOCKD_KEY has no effect without --cert"},
 		{"LOCKD_SERVER_NAME=n1", "-v -e NODE ls", 0, "warning: LOCKD_SERVER_NAME has no effect without --tls"},
 		{"", "-v -e NODE --cacert= ls", 0, "warning: --cacert is empty"},
-		{"", "-e NODE --credential-file " + os.DevNull + " ls", 0, "is empty, so no credential is sent"},
+		{"", "-e NODE --credential-file " + os.DevNull + " ls", exit.Failure, "is empty"},
 		{"", "-v -e NODE -o json ls -o table", 0, "warning: --output was given more than once"},
-		{"", "-e NODE ls --stale false", 0, "to set the flag, use --stale=false"},
-		{"", "-e NODE why a --shared --slots 2", 0, "warning: --shared has no effect with --slots"},
-		{"", "-e NODE why a --slots -1", 0, "warning: --slots has no effect"},
-		{"", "-v keyring generate -o json", 0, "warning: --output has no effect on this command"},
-	})
-}
-
-// TestInputOfReleasedScriptsWarns checks input with which 0.2.0 has the intended result. Standard
-// error is not a terminal.
-func TestInputOfReleasedScriptsWarns(t *testing.T) {
-	tier.System(t)
-	t.Parallel()
-	const unknown = "warning: unknown environment variable "
-	runInputTests(t, strings.NewReplacer("NODE", clitest.StartServer(t)), []inputTest{
-		{"LOCKD_TTL=2h", "-e NODE lock a -c true", 0, unknown + "LOCKD_TTL; use the flag --ttl"},
-		{"LOCKD_WAIT=10", "-e NODE lease acquire b", 0, unknown + "LOCKD_WAIT; use the flag --wait"},
-		{"LOCKD_SHARED=1 LOCKD_SLOTS=2", "-e NODE lock a -c true", 0, unknown + "LOCKD_SLOTS"},
-		{"LOCKD_CREDENTIAL=x", "-e NODE ls", 0, unknown + "LOCKD_CREDENTIAL; did you mean LOCKD_CREDENTIAL_FILE?"},
-		{"LOCKD_KEY_FILE=x", "-e NODE ls", 0, unknown + "LOCKD_KEY_FILE"},
-		{"LOCKD_CONF=x", "serve --dev --check-config", 0, unknown + "LOCKD_CONF"},
-		{"LOCKD_IDENTITY=a\x01", "-e NODE lock a -c true", 0, "warning: invalid LOCKD_IDENTITY"},
-		{"LOCKD_IDENTITY=a\x01", "-e NODE ls", 0, "warning: invalid LOCKD_IDENTITY"},
-		{"", "-e NODE --key k.pem ls", 0, "warning: --key has no effect without --cert"},
-		{"", "-e NODE --server-name n1 ls", 0, "warning: --server-name has no effect without --tls"},
-		{"", "-e NODE lock a --take -1 -c true", 0, "warning: --take has no effect"},
-		{"", "serve --dev --check-config --advertise-client a;b:1", 0, `advertise_client: invalid address "a;b:1"`},
+		{"", "-e NODE ls --stale false", exit.Usage, "to set the flag, use --stale=false"},
+		{"", "-e NODE lock true --try -c true", 0, ""},
+		{"", "-e NODE --key k.pem ls", exit.Usage, "--key has no effect without --cert"},
+		{"", "-e NODE --server-name n1 ls", exit.Usage, "--server-name has no effect without --tls"},
+		{"", "-e NODE why a --shared --slots 2", exit.Usage, "--shared and --slots are mutually exclusive"},
+		{"", "-e NODE why a --slots -1", exit.Usage, "invalid --slots -1"},
+		{"", "-e NODE lock a --take -1 -c true", exit.Usage, "invalid --take -1"},
+		{"", "-e NODE watch a --", exit.Usage, "missing command after --"},
+		{"", "-e NODE watch a --current --after 1", exit.Usage, "--current and --after are mutually exclusive"},
+		{"", "-e NODE ls --host fd00::1:7400", 0, ""},
+		{"", "keyring generate -o json", exit.Usage, "--output has no effect on this command"},
+		{"", "-e NODE snapshot inspect a", exit.Usage, "--endpoints has no effect on this command"},
+		{"", "gateway --log-level warn kubeconfig", exit.Usage, "--log-level has no effect on this command"},
 	})
 }
 
@@ -113,15 +108,15 @@ func TestHarmlessInputIsQuiet(t *testing.T) {
 		{"LOCKD_KEY=jobs/a LOCKD_SERVER_NAME=n1", "-e NODE lock jobs/a -c true", 0, ""},
 		{"", "-e NODE --cacert= --cert= --key= --server-name n1 lock a -c true", 0, ""},
 		{"", "-e NODE lock a -c true --ttl 5 --ttl 6", 0, ""},
-		{"", "-e NODE --timeout 5s version", 0, ""},
+		{"LOCKD_ENDPOINTS=NODE LOCKD_TIMEOUT=5s", "version", 0, ""},
+		{"LOCKD_URL=http://127.0.0.2:1 LOCKD_ENDPOINTS=NODE", "lock a -c true", 0, ""},
 		{"LOCKD_BINARY=x", "-v version", 0, ""},
 		{"LOCKD_BINARY=x", "serve --dev --check-config", 0, ""},
 	})
 }
 
-// TestNodeStartsUnlessInputIsUnsafe checks that input which earlier releases ignored does not stop
-// a rolling upgrade.
-func TestNodeStartsUnlessInputIsUnsafe(t *testing.T) {
+// TestCheckConfigRejectsUnusedInput uses a new node and one that has data.
+func TestCheckConfigRejectsUnusedInput(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
 	const block = "-----BEGIN CERTIFICATE-----\nAAAA"
@@ -141,16 +136,19 @@ func TestNodeStartsUnlessInputIsUnsafe(t *testing.T) {
 		"WITH_TLS", "--tls-cert "+filepath.Join(dir, "n1.pem")+" --tls-key "+filepath.Join(dir, "n1.key"),
 		"BUNDLE", clitest.WriteFile(t, "bundle.pem", string(ca)+block),
 		"ZONE_FILE", clitest.WriteFile(t, "zone.yaml", "name: n1\n---\n---\nzone: a"),
-		"TLS_FILE", clitest.WriteFile(t, "tls.yaml", "name: n1\n---\n---\ntls_cert: a"),
 		"RULES", clitest.WriteFile(t, "rules.yaml", "anonymous: {at_most: {requests_per_second: 2.5}}"),
 	)
 	const emptyKey = " --gossip-key-file " + os.DevNull
 	runInputTests(t, placeholders, []inputTest{
 		{"LOCKD_DATADIR=x", "serve --check-config", exit.Usage, "did you mean LOCKD_DATA_DIR?"},
+		{"LOCKD_DATADIR=x LOCKD_DATA_DIR=y", "serve --check-config", exit.Usage, "did you mean LOCKD_DATA_DIR?"},
+		{"LOCKD_DATADIR=x LOCKD_DATA_DIR=x", "serve --check-config", 0, "warning: unknown environment variable"},
 		{"LOCKD_DATADIR=x", "NEW", 0, "warning: unknown environment variable LOCKD_DATADIR"},
+		{"LOCKD_BIN=x LOCKD_URL=x", "NEW", 0, "warning: unknown environment variable LOCKD_BIN"},
 		{"LOCKD_CONF=x", "NEW", exit.Usage, "did you mean LOCKD_CONFIG?"},
-		{"LOCKD_CONF=x LOCKD_JOINS=x LOCKD_GOSSIP_KEY=x", "OLD", 0, "did you mean LOCKD_CONFIG?"},
-		{"LOCKD_NODE_NAME=x LOCKD_MINFREE=1 LOCKD_GOSSIP_KEY=x", "NEW", 0, "did you mean LOCKD_NAME?"},
+		{"LOCKD_CONF=x", "OLD", exit.Usage, "to keep its settings and its data in " + dir},
+		{"LOCKD_NODE_NAME=x", "NEW", exit.Usage, "did you mean LOCKD_NAME?"},
+		{"LOCKD_MINFREE=1GiB", "OLD", exit.Usage, "did you mean LOCKD_MIN_FREE?"},
 		{"LOCKD_TLS_CERT_FILE=x", "OLD", exit.Usage, "did you mean LOCKD_TLS_CERT?"},
 		{"LOCKD_ACCESSFILE=x", "OLD", exit.Usage, "did you mean LOCKD_ACCESS_FILE?"},
 		{"LOCKD_TLS=1", "NEW", 0, "this node does not use TLS"},
@@ -162,22 +160,17 @@ func TestNodeStartsUnlessInputIsUnsafe(t *testing.T) {
 		},
 
 		{"", "OLD --cert n1.pem", exit.Usage, "to configure this node, use --tls-cert"},
-		{"", "OLD WITH_TLS --cacert ca.pem --credential-file x", 0, "warning: --cacert has no effect"},
-		{"", "NEW -e 127.0.0.2:1", exit.Usage, "to configure this node, use --listen-client or"},
-		{"", "NEW -e 127.0.0.2:1 --listen-client 127.0.0.2:1", 0, "warning: --endpoints has no effect"},
-		{"", "NEW -e localhost", 0, "warning: --endpoints has no effect"},
-		{"", "OLD -e 127.0.0.2:1", 0, "warning: --endpoints has no effect"},
+		{"", "OLD WITH_TLS --credential-file x", exit.Usage, "--credential-file has no effect"},
+		{"", "OLD -e 127.0.0.2:1", exit.Usage, "to configure this node, use --listen-client or"},
 
-		{"", "NEW --max-connections -1", 0, "max_connections is negative; using the default"},
-		{"", "NEW --hello-timeout -1s", 0, "hello_timeout is negative; using the default"},
+		{"", "NEW --max-connections -1", exit.Usage, "max_connections must not be negative"},
+		{"", "NEW --hello-timeout -1s", exit.Usage, "hello_timeout must not be negative"},
+		{"", "NEW --advertise-client a?b:1", exit.Usage, `advertise_client: invalid address "a?b:1"`},
 		{"", "NEW --listen-gossip off --advertise-gossip off", 0, ""},
-		{"", "NEW --join 127.0.0.2" + emptyKey, exit.Usage, "is empty; create a key"},
-		{"", "OLD --join 127.0.0.2" + emptyKey, 0, "warning: gossip_key_file"},
-		{"", "NEW" + emptyKey, 0, "warning: gossip_key_file"},
-		{"", "NEW --config ZONE_FILE", 0, "zone.yaml:4: unexpected second YAML document"},
-		{"", "OLD --config TLS_FILE", exit.Usage, "tls.yaml:4: unexpected second YAML document"},
-		{"", "NEW --access-file RULES", 0, "line 1: quota requests_per_second is not a whole number; using 2"},
-		{"", "NEW WITH_TLS --tls-client-ca BUNDLE", 0, "skipping an incomplete or corrupt PEM block"},
-		{"", "-e 127.0.0.2:1 --cacert BUNDLE show", exit.Usage, "skipping an incomplete or corrupt PEM block"},
+		{"", "OLD --join 127.0.0.2" + emptyKey, exit.Usage, "is empty; create a key"},
+		{"", "NEW --config ZONE_FILE", exit.Usage, "zone.yaml:4: unexpected second YAML document"},
+		{"", "NEW --access-file RULES", exit.Usage, `line 1: invalid value "2.5" for quota requests_per_second`},
+		{"", "NEW WITH_TLS --tls-client-ca BUNDLE", exit.Usage, "incomplete or corrupt PEM block"},
+		{"", "-e 127.0.0.2:1 --cacert BUNDLE ls", exit.Failure, "incomplete or corrupt PEM block"},
 	})
 }

@@ -42,7 +42,9 @@ func runLeader(ctx context.Context, c *cmdContext) error {
 	if err != nil {
 		return err
 	}
-	c.WarnAboutLockName(args[0])
+	if err := c.CheckLockNames(args[0]); err != nil {
+		return err
+	}
 	if c.Flags.Bool("follow") {
 		return c.followLeader(ctx, args[0])
 	}

@@ -12,7 +12,7 @@ import (
 )
 
 // TestMistakenNamesAreExplained checks the messages for empty names and for names with surrounding
-// white space. The exit codes are those of 0.4.0.
+// white space.
 func TestMistakenNamesAreExplained(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
@@ -33,39 +33,22 @@ func TestMistakenNamesAreExplained(t *testing.T) {
 		{"why,", exit.Usage, "lockd: " + empty},
 		{"slots,,2", exit.Usage, "lockd: " + empty},
 		{"jobs,forget,", exit.Usage, "lockd: " + empty},
-		{"show,", exit.Failure, "lockd: warning: " + empty},
-		{"break,", exit.Failure, "lockd: warning: " + empty},
-		{"leader,", exit.Failure, "lockd: warning: " + empty},
-		{"check-token,,1", exit.Failure, "lockd: warning: " + empty},
+		{"show,", exit.Usage, "lockd: " + empty},
+		{"break,", exit.Usage, "lockd: " + empty},
+		{"leader,", exit.Usage, "lockd: " + empty},
+		{"check-token,,1", exit.Usage, "lockd: " + empty},
 
 		{"lock,a ,--,true", 0, spaced},
 		{"why,a ", 0, spaced},
 		{"history,a ", 0, spaced},
 		{"show,a ", exit.Failure, spaced},
 		{"lock,a b,--,true", 0, ""},
-		{"lock,a,-c, ", 0, "lockd: warning: -c is empty, so the run does nothing and is recorded as succeeded"},
+		{"lock,a,-c, ", exit.Usage, "lockd: -c is empty; if it comes from a shell variable, check that the variable is set"},
 	} {
 		_, stderr, code := clitest.Run(t, endpoint, strings.Split(test.args, ",")...)
 		if line, _, _ := strings.Cut(stderr, "\n"); code != test.code || line != test.stderr {
 			t.Errorf("%q: got exit code %d, stderr %q; want %d and %q", test.args, code, stderr, test.code, test.stderr)
 		}
-	}
-}
-
-// TestEmptyNameHasNoPreviousRun checks that show does not report the run of another lock. To the
-// history, an empty name selects all locks.
-func TestEmptyNameHasNoPreviousRun(t *testing.T) {
-	tier.System(t)
-	t.Parallel()
-	endpoint := clitest.StartServer(t)
-	clitest.Run(t, endpoint, "lock", "a", "--", "false")
-	reportsFailure := func(name string) bool {
-		_, stderr, _ := runAgainst(t, endpoint, "show", name)
-		return strings.Contains(stderr, "The previous run failed")
-	}
-	clitest.WaitFor(t, "the failure to be recorded", func() bool { return reportsFailure("a") })
-	if reportsFailure("") {
-		t.Error(`show "" reports the failure of lock "a"`)
 	}
 }
 

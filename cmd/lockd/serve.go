@@ -19,6 +19,7 @@ import (
 
 	"github.com/lockd/lockd/cmd/lockd/internal/command"
 	"github.com/lockd/lockd/cmd/lockd/internal/config"
+	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/service"
 	"github.com/lockd/lockd/cmd/lockd/internal/systemd"
 	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
@@ -92,7 +93,7 @@ func runServe(ctx context.Context, c *command.Context) error {
 	}
 	var err error
 	if d.settings, err = c.LoadSettings(); err != nil {
-		return err
+		return exit.Join([]error{err, d.settings.CheckFiles()})
 	}
 	if c.Flags.Bool("stop-at-eof") && !d.settings.Dev {
 		return c.UsageErrorf("--stop-at-eof requires --dev")
@@ -102,9 +103,6 @@ func runServe(ctx context.Context, c *command.Context) error {
 		return err
 	}
 	d.tls = tls
-	for _, warning := range d.settings.Warnings() {
-		c.Warnf("%s", warning)
-	}
 	if c.Flags.Bool("check-config") {
 		return d.printSettings(c.Stdout)
 	}

@@ -47,28 +47,77 @@ func TestEverySettingExplainsUnexpandedVariable(t *testing.T) {
 	}
 }
 
-// TestSuspiciousSettingsOnlyWarn covers values that nodes of earlier releases start with.
-func TestSuspiciousSettingsOnlyWarn(t *testing.T) {
+func TestMistakenSettingsAreRejected(t *testing.T) {
+	t.Chdir(t.TempDir())
+	if err := os.WriteFile("off", nil, 0o600); err != nil { // an existing audit log is no exception
+		t.Fatal(err)
+	}
+	for _, test := range []struct{ name, value, want string }{
+		{"name", "${HOSTNAME}", "does not expand"},
+		{"data-dir", "/data # disk 2", "includes a comment"},
+		{"join", "n1;n2", "semicolon"},
+		{"advertise-client", "fd00::1:7400", "use brackets"},
+		{"lock-classes", "jobs/*", "wildcard"},
+		{"audit", "off", "would be a file name"},
+		{"history-retention", "6m", "minutes or months"},
+		{"min-free", "10", "has no unit"},
+		{"election-timeout", "500m", "for milliseconds, use ms"},
+	} {
+		forEachSource(t, test.name, test.value, func(t *testing.T, _, stderr string, code int) {
+			if code != exit.Usage || !strings.Contains(stderr, test.value) || !strings.Contains(stderr, test.want) {
+				t.Errorf("got exit code %d, stderr %q; want a usage error with %q", code, stderr, test.want)
+			}
+		})
+	}
+}
+
+// TestUnusualSettingsAreAccepted covers valid values that resemble a mistake, and values that a node
+// with data or a running cluster cannot change.
+func TestUnusualSettingsAreAccepted(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for _, dir := range []string{config.Defaults().DataDir, "$DIR"} {
+		if err := os.MkdirAll(filepath.Join(dir, "log"), 0o700); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := os.WriteFile("*.yaml", nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
 	for _, test := range []struct{ name, value, effective, warning string }{
-		{"name", "${HOSTNAME}", "name: ${HOSTNAME} #", "does not expand"},
+		{"name", "${HOSTNAME}", "name: ${HOSTNAME} #", "must keep it"},
 		{"cluster-name", `"prod"`, `cluster_name: '"prod"' #`, "quotation marks"},
-		{"data-dir", "/data # disk 2", "data_dir: '/data # disk 2' #", "includes a comment"},
-		{"join", "n1;n2", "join: [n1;n2] #", "semicolon"},
-		{"advertise-client", "fd00::1:7400", "[fd00::1:7400]:7400", "use brackets"},
-		{"lock-classes", "jobs/*", "lock_classes: [jobs/*] #", "wildcard"},
-		{"audit", "off", `audit: "off" #`, "is used as a file name"},
-		{"history-retention", "6m", "history_retention: 6min #", "minutes or months"},
+		{"data-dir", "$DIR", "data_dir: $DIR #", "move the directory too"},
 		{"history-retention", "0", `history_retention: "off" #`, "disables the history"},
-		{"min-free", "10", "min_free: 10B #", "number of bytes"},
-		{"election-timeout", "500m", "election_timeout: 8h20m #", "for milliseconds, use ms"},
 		{"replace-after", "5", "replace_after: 5s #", "has no unit"},
+		{"history-retention", "6min", "history_retention: 6min #", ""},
+		{"min-free", "10B", "min_free: 10B #", ""},
+		{"zone", "a ", "zone: a #", ""},
+		{"access-file", "*.yaml", "access_file: '*.yaml' #", ""},
 	} {
 		forEachSource(t, test.name, test.value, func(t *testing.T, stdout, stderr string, code int) {
-			if code != 0 || !strings.Contains(stdout, test.effective) || !strings.Contains(stderr, test.warning) {
+			hasWarning := strings.Contains(stderr, test.warning) && (stderr == "") == (test.warning == "")
+			if code != 0 || !strings.Contains(stdout, test.effective) || !hasWarning {
 				t.Errorf("got exit code %d, stderr %q; want 0, the warning %q, and %q in:\n%s",
 					code, stderr, test.warning, test.effective, stdout)
 			}
 		})
+	}
+}
+
+func TestCheckConfigReportsAllSourcesTogether(t *testing.T) {
+	t.Setenv("LOCKD_MINFREE", "5GiB")
+	t.Setenv("LOCKD_PPROFF", "true")
+	_, stderr, code := runCheckConfig(t, "--server-name", "n1", "--gossip-key-file", os.DevNull,
+		"--config", clitest.WriteFile(t, "lockd.yaml", "join: n1;n2\nnmae: n1\n---\nzone: a"),
+		"--tls-ca", clitest.WriteFile(t, "ca.pem", "-----BEGIN CERTIFICATE-----\n"),
+		"--access-file", clitest.WriteFile(t, "access.yaml", "anonymous: {may: {hold: ^a}}"))
+	for _, want := range []string{
+		"LOCKD_MINFREE", "LOCKD_PPROFF", "--server-name", "create a key", "semicolon", `"nmae"`,
+		"second YAML document", "corrupt PEM block", "looks like a pattern",
+	} {
+		if code != exit.Usage || strings.Count(stderr, want) != 1 {
+			t.Errorf("got exit code %d, stderr:\n%s\nwant a usage error that has %q once", code, stderr, want)
+		}
 	}
 }
 
@@ -85,7 +134,7 @@ func TestPathsAreResolvedUnlessTheyExistAsWritten(t *testing.T) {
 		})
 	}
 
-	// Release 0.3.0 keeps its data in a directory named ~.
+	// A node whose data is in a directory named ~ must keep using it.
 	for _, dir := range []string{"~/lockd/log", filepath.Join(home, "lockd")} {
 		if err := os.MkdirAll(dir, 0o700); err != nil {
 			t.Fatal(err)

@@ -38,7 +38,9 @@ lockd show jobs/nightly -o json`,
 			if err != nil {
 				return err
 			}
-			c.WarnAboutLockName(args[0])
+			if err := c.CheckLockNames(args[0]); err != nil {
+				return err
+			}
 			return c.queryWithStaleHint(ctx, func(ctx context.Context, cl *client.Client) error {
 				options := append(c.readOptions(), client.Limit(maxListed), client.WithLiveness())
 				info, err := cl.Get(ctx, args[0], options...)

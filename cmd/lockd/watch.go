@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"os"
 	"os/exec"
 	"strings"
 	"syscall"
@@ -83,14 +84,19 @@ func runWatch(ctx context.Context, c *cmdContext) error {
 		return c.UnexpectedArg(names[1], "")
 	}
 	if argv != nil && len(argv) == 0 {
-		c.Warnf("no command follows --; printing the events")
+		return c.UsageErrorf("missing command after --")
+	}
+	if c.Flags.Bool("current") && c.Flags.String("after") != "" {
+		return c.UsageErrorf("--current and --after are mutually exclusive; to resume, use only --after")
 	}
 	var options []client.WatchOption
 	name := strings.Join(names, "")
 	if name == "" || c.Flags.Bool("prefix") {
 		options = append(options, client.Prefix())
 	} else {
-		c.WarnAboutLockName(name)
+		if err := c.CheckLockNames(name); err != nil {
+			return err
+		}
 		if hint := suggestPrefix(name, ""); hint != "" {
 			c.Infof("%s", hint)
 		}
@@ -103,9 +109,6 @@ func runWatch(ctx context.Context, c *cmdContext) error {
 		if err != nil {
 			return c.UsageErrorf("invalid revision %q for --after (use the revision of an event printed with -o json)",
 				text)
-		}
-		if c.Flags.Bool("current") {
-			c.Infof("warning: --after has no effect together with --current")
 		}
 		options = append(options, client.After(r))
 	}
@@ -254,7 +257,7 @@ func (c *cmdContext) runEventCommand(ctx context.Context, e client.Event, path s
 	}
 	cmd := exec.CommandContext(ctx, path)
 	cmd.Args = argv
-	cmd.Env = lockcmd.MergeEnv(c.Environ(), vars)
+	cmd.Env = lockcmd.MergeEnv(os.Environ(), vars)
 	cmd.Stdout = c.Stdout
 	cmd.Stderr = c.Stderr
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }

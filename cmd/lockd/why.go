@@ -74,9 +74,9 @@ func runWhy(ctx context.Context, c *cmdContext) error {
 	}
 	switch slots := c.Flags.Int("slots"); {
 	case slots < 0:
-		c.Warnf("--slots has no effect, because it is negative")
+		return c.UsageErrorf("invalid --slots %d: must be at least 1", slots)
 	case slots > 0 && c.Flags.Bool("shared"):
-		c.Warnf("--shared has no effect with --slots")
+		return c.UsageErrorf("--shared and --slots are mutually exclusive")
 	}
 	return c.queryWithStaleHint(ctx, func(ctx context.Context, cl *client.Client) error {
 		explain := cl.Explain

@@ -344,7 +344,6 @@ func TestWhyExplainsFreeLocksThatBlockRedisClients(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
 	cluster := clitest.StartCluster(t, 1)
-	cluster.WaitUpgraded()
 	endpoint := cluster.Endpoints()[0]
 	c := clitest.NewClient(t, endpoint)
 	for _, name := range []string{"db2/report", "db2/report2", "db2/old/report", "mutex:report"} {

@@ -4,13 +4,13 @@ import (
 	"encoding/pem"
 	"fmt"
 	"regexp"
-	"slices"
 	"strings"
 )
 
 // ReadPEM is like [Read], but also repairs the damage that concatenating and pasting do to PEM
 // files: byte order marks between blocks, a missing newline between blocks, indentation, and
 // carriage returns as line endings. Package pem would silently skip the affected blocks.
+// ReadPEM returns an error if a block remains invalid, such as a truncated certificate in a bundle.
 func ReadPEM(path string) ([]byte, error) {
 	data, err := Read(path)
 	if err != nil {
@@ -18,28 +18,17 @@ func ReadPEM(path string) ([]byte, error) {
 	}
 	text := strings.NewReplacer("\ufeff", "", "\r\n", "\n", "\r", "\n").Replace(string(data))
 	text = strings.ReplaceAll(text, "----------BEGIN ", "-----\n-----BEGIN ")
-	return []byte(indentation.ReplaceAllString(text, "")), nil
+	data = []byte(indentation.ReplaceAllString(text, ""))
+	if hasCorruptPEM(data) {
+		return nil, fmt.Errorf("%s contains an incomplete or corrupt PEM block; repair or delete the block", path)
+	}
+	return data, nil
 }
 
 var indentation = regexp.MustCompile(`(?m)^[ \t\x{a0}]+`)
 
-// PEMWarnings returns a message for each file with a block that package pem would silently skip,
-// such as a truncated certificate in a bundle. It omits files that it cannot read, and pipes, which
-// can be read only once.
-func PEMWarnings(paths ...string) (warnings []string) {
-	for _, path := range slices.Compact(slices.Sorted(slices.Values(paths))) {
-		if !IsRegular(path) {
-			continue
-		}
-		if data, err := ReadPEM(path); err == nil && HasCorruptPEM(data) {
-			warnings = append(warnings, fmt.Sprintf("%s: skipping an incomplete or corrupt PEM block", path))
-		}
-	}
-	return warnings
-}
-
-// HasCorruptPEM reports whether data has a BEGIN or END line that is not part of a valid block.
-func HasCorruptPEM(data []byte) bool {
+// hasCorruptPEM reports whether data has a BEGIN or END line that is not part of a valid block.
+func hasCorruptPEM(data []byte) bool {
 	blocks := 0
 	for block, rest := pem.Decode(data); block != nil; block, rest = pem.Decode(rest) {
 		blocks++

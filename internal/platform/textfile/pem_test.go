@@ -30,11 +30,11 @@ func TestReadPEMKeepsEveryBlock(t *testing.T) {
 	}
 }
 
-func TestHasCorruptPEM(t *testing.T) {
+func TestReadPEMRejectsCorruptBlocks(t *testing.T) {
 	block := string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: make([]byte, 100)}))
 	for _, test := range []struct {
 		name, text string
-		want       bool
+		isCorrupt  bool
 	}{
 		{"valid", "subject=a\n" + block + "\n" + block, false},
 		{"commented out", block + "#" + strings.ReplaceAll(block, "\n", "\n#"), false},
@@ -44,8 +44,12 @@ func TestHasCorruptPEM(t *testing.T) {
 		{"missing BEGIN line", block[50:] + block, true},
 		{"invalid base64", block + strings.Replace(block, "AA", "A?", 1), true},
 	} {
-		if got := textfile.HasCorruptPEM([]byte(test.text)); got != test.want {
-			t.Errorf("%s: HasCorruptPEM() = %t, want %t", test.name, got, test.want)
+		file := filepath.Join(t.TempDir(), "bundle.pem")
+		if err := os.WriteFile(file, []byte(test.text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := textfile.ReadPEM(file); (err != nil) != test.isCorrupt {
+			t.Errorf("%s: ReadPEM() = %v; want an error: %t", test.name, err, test.isCorrupt)
 		}
 	}
 }

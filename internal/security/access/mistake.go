@@ -8,8 +8,8 @@ import (
 	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
-// This file finds prefixes and certificate names that are written in the syntax of other systems.
-// They remain literal text, because any other reading would make an existing file grant more.
+// This file rejects prefixes and certificate names that are written in the syntax of other systems.
+// Lock names and certificates can contain such text, so the YAML tag !!str marks it as intended.
 
 var (
 	prefixMistakes = []textvalue.Pattern{
@@ -30,25 +30,28 @@ var (
 
 func isQuoted(n *yaml.Node) bool { return n.Style&(yaml.SingleQuotedStyle|yaml.DoubleQuotedStyle) != 0 }
 
-// checkPrefix warns if a prefix is unlikely to match the intended locks.
+// checkPrefix rejects a prefix that is unlikely to match the intended locks.
 func (p *parser) checkPrefix(verb Verb, prefix *yaml.Node, inList bool) {
 	cause := textvalue.Mistake(prefix.Value, prefixMistakes...)
 	if cause == "" && (!inList || !isQuoted(prefix)) {
 		cause = textvalue.Mistake(prefix.Value, prefixList)
 	}
-	if cause != "" {
-		p.warnf(prefix.Line, "%s: %q %s", verb, prefix.Value, cause)
-	}
+	p.reportMistake(string(verb), prefix, cause)
 }
 
-// checkCertificateName warns if a name is unlikely to match the intended certificates.
+// checkCertificateName rejects a name that is unlikely to match the intended certificates.
 func (p *parser) checkCertificateName(name *yaml.Node) {
 	text := strings.TrimSpace(name.Value)
 	cause := textvalue.Mistake(text, certificateMistakes...)
 	if cause == "" && !isQuoted(name) {
 		cause = textvalue.Mistake(text, certificateList)
 	}
-	if cause != "" {
-		p.warnf(name.Line, "certificates: %q %s", name.Value, cause)
+	p.reportMistake("certificates", name, cause)
+}
+
+// reportMistake records an error for the value of key, unless cause is empty or the value has a tag.
+func (p *parser) reportMistake(key string, value *yaml.Node, cause string) {
+	if cause != "" && value.Style&yaml.TaggedStyle == 0 {
+		p.errorf(value.Line, "%s: %q %s (for exactly this text, write !!str %[2]q)", key, value.Value, cause)
 	}
 }

@@ -121,40 +121,27 @@ type parser struct {
 	errs  []error
 }
 
+// errorf records an error that starts with the line number, unless line is 0.
 func (p *parser) errorf(line int, format string, args ...any) {
-	p.errs = append(p.errs, lineErrorf(line, format, args...))
-}
-
-// warnf records a problem that cannot be an error, because nodes of earlier releases start with it.
-func (p *parser) warnf(line int, format string, args ...any) {
-	p.rules.warnings = append(p.rules.warnings, lineErrorf(line, format, args...).Error())
-}
-
-// lineErrorf returns an error that starts with the line number, unless line is 0.
-func lineErrorf(line int, format string, args ...any) error {
 	err := fmt.Errorf(format, args...)
 	if line > 0 {
 		err = fmt.Errorf("line %d: %w", line, err)
 	}
-	return err
+	p.errs = append(p.errs, err)
 }
 
 // checkExtraDocuments reports a YAML document with content after the first one.
 func (p *parser) checkExtraDocuments(decoder *yaml.Decoder) {
-	for isSecond := true; ; isSecond = false {
-		report := p.warnf
-		if isSecond {
-			report = p.errorf
-		}
+	for {
 		var extra yaml.Node
 		switch err := decoder.Decode(&extra); {
 		case errors.Is(err, io.EOF):
 			return
 		case err != nil:
-			report(0, "%v", err)
+			p.errorf(0, "%v", err)
 			return
 		case extra.Content[0].Tag != "!!null":
-			report(extra.Content[0].Line, "unexpected second YAML document after ---; put all rules in one document")
+			p.errorf(extra.Content[0].Line, "unexpected second YAML document after ---; put all rules in one document")
 			return
 		}
 	}
@@ -205,24 +192,19 @@ func (p *parser) setQuota(q *Quota, key string, value *yaml.Node) {
 		"connections": &q.Connections,
 	}[strings.ReplaceAll(strings.ToLower(key), "-", "_")]
 	n, err := textvalue.ParseCount(value.Value)
-	switch {
-	case value.Tag == "!!int": // YAML also has octal and hexadecimal integers
+	if value.Tag == "!!int" { // YAML also has octal and hexadecimal integers
 		err = value.Decode(&n)
-	case value.Tag == "!!float" && err != nil:
-		err = value.Decode(&n) // rounds down
-		p.warnf(value.Line, "quota %s is not a whole number; using %d", key, n)
 	}
 	switch {
 	case field == nil:
 		p.errorf(value.Line, "unknown quota %q (use sessions, holds, waits, requests_per_second or connections)", key)
 	case err != nil || n < 1 || n > math.MaxUint32:
 		p.errorf(value.Line,
-			"invalid value %q for quota %s: use a number from 1 to 4294967295, or omit it for no limit",
+			"invalid value %q for quota %s: use a whole number from 1 to 4294967295, or omit it for no limit",
 			value.Value, key)
+	case *field != 0:
+		p.errorf(value.Line, "duplicate quota %q; keep one of the values", key)
 	default:
-		if *field != 0 {
-			p.warnf(value.Line, "duplicate quota %q; using %d", key, n)
-		}
 		*field = uint32(n)
 	}
 }

@@ -22,40 +22,21 @@ func TestQuotasAsPeopleTypeThem(t *testing.T) {
 	}
 }
 
-// TestParseWarnings covers files that nodes of earlier releases accept.
-func TestParseWarnings(t *testing.T) {
-	for _, test := range []struct {
-		text, warning string
-		holds         uint32
-	}{
-		{"anonymous: {at_most: {holds: 1.5}}", "line 1: quota holds is not a whole number; using 1", 1},
-		{"anonymous: {at_most: {holds: 10.000}}", "using 10", 10},
-		{"anonymous: {at_most: {Holds: 1, holds: 2}}", `duplicate quota "holds"; using 2`, 2},
-		{"identities:\n  a:\n    certificates: a, b", `line 3: certificates: "a, b" is one name`, 0},
-		{"identities: {a: {certificates: CN=a}}", "use only the name", 0},
-		{"identities: {a: {certificates: '*.example.com'}}", "contains a wildcard", 0},
-		{"anonymous: {}\n---\n---\nidentities: {}", "line 4: unexpected second YAML document", 0},
-	} {
-		rules, err := access.Parse([]byte(test.text))
-		if err != nil {
-			t.Fatalf("%q: %v", test.text, err)
-		}
-		warnings, holds := strings.Join(rules.Warnings(), "\n"), rules.Identity(access.Anonymous).Quota.Holds
-		if !strings.Contains(warnings, test.warning) || holds != test.holds {
-			t.Errorf("%q: got quota %d, warnings %q; want %d and %q",
-				test.text, holds, warnings, test.holds, test.warning)
-		}
-	}
-}
-
 func TestParseIgnoresNoInput(t *testing.T) {
 	for text, want := range map[string]string{
-		"anonymous: {at_most: {holds: 0.5}}": `invalid value "0.5" for quota holds`,
-		"anonymous: {may: {hold: a/, b/}}":   `"b/" is not a permission; write several prefixes as a list`,
-		"anonymous: {may: {hold: a/*/b/*}}":  "list each prefix",
-		"anonymous: {}\n---\nidentities: {}": "line 3: unexpected second YAML document",
-		"anonymous:\n\u00a0 may: {see: a}":   "line 2: unexpected no-break space",
-		"```\nanonymous: {}\n```":            "line 1: unexpected Markdown code fence",
+		"anonymous: {at_most: {holds: 0.5}}":         `invalid value "0.5" for quota holds`,
+		"anonymous: {at_most: {holds: 1.5}}":         `line 1: invalid value "1.5" for quota holds`,
+		"anonymous: {at_most: {holds: 10.000}}":      `invalid value "10.000"`,
+		"anonymous: {at_most: {Holds: 1, holds: 2}}": `duplicate quota "holds"`,
+		"identities:\n  a:\n    certificates: a, b":  `line 3: certificates: "a, b" is one name`,
+		"identities: {a: {certificates: CN=a}}":      "use only the name",
+		"identities: {a: {certificates: '*.a.com'}}": `write !!str "*.a.com"`,
+		"anonymous: {}\n---\n---\nidentities: {}":    "line 4: unexpected second YAML document",
+		"anonymous: {may: {hold: a/, b/}}":           `"b/" is not a permission; write several prefixes as a list`,
+		"anonymous: {may: {hold: a/*/b/*}}":          "list each prefix",
+		"anonymous: {}\n---\nidentities: {}":         "line 3: unexpected second YAML document",
+		"anonymous:\n\u00a0 may: {see: a}":           "line 2: unexpected no-break space",
+		"```\nanonymous: {}\n```":                    "line 1: unexpected Markdown code fence",
 	} {
 		if _, err := access.Parse([]byte(text)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: got error %v, want %q", text, err, want)
@@ -63,9 +44,7 @@ func TestParseIgnoresNoInput(t *testing.T) {
 	}
 }
 
-// TestForeignSyntaxWarnsAndGrantsNothingMore covers rules that nodes of earlier releases load as
-// literal text.
-func TestForeignSyntaxWarnsAndGrantsNothingMore(t *testing.T) {
+func TestForeignSyntaxIsRejected(t *testing.T) {
 	for value, want := range map[string]string{
 		"billing/, jobs/":   "is one prefix",
 		`"billing/ jobs/"`:  "is one prefix",
@@ -76,20 +55,26 @@ func TestForeignSyntaxWarnsAndGrantsNothingMore(t *testing.T) {
 		`"{billing,jobs}/"`: "looks like a pattern",
 		"${TEAM}/":          "does not expand",
 		"“billing/”":        "quotation marks",
-		`["a, b"]`:          "",
-		`"{user}:"`:         "",
-		"c++/":              "",
 	} {
-		rules, err := access.Parse([]byte("anonymous:\n  may:\n    - hold: " + value))
+		_, err := access.Parse([]byte("anonymous:\n  may:\n    - hold: " + value))
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got error %v, want %q", value, err, want)
+		}
+	}
+}
+
+func TestUnusualTextIsLiteral(t *testing.T) {
+	for value, prefix := range map[string]string{
+		`["a, b"]`: "a, b", `"{user}:"`: "{user}:", "c++/": "c++/", `!!str "a|b/"`: "a|b/", "[!!str $SYS/]": "$SYS/",
+	} {
+		rules, err := access.Parse([]byte("identities:\n  a:\n    certificates: !!str '*.a.com'\n" +
+			"    may:\n      - hold: " + value))
 		if err != nil {
 			t.Fatalf("%s: %v", value, err)
 		}
-		if got := strings.Join(rules.Warnings(), "\n"); !strings.Contains(got, want) || want == "" && got != "" {
-			t.Errorf("%s: got warnings %q, want %q", value, got, want)
-		}
-		for _, name := range []string{"billing/x/a", "jobs/a"} {
-			if _, ok := rules.Identity(access.Anonymous).Allows(access.Hold, name); ok {
-				t.Errorf("%s grants %s", value, name)
+		for name, want := range map[string]bool{prefix + "x": true, "a": false, "b/x": false} {
+			if _, got := rules.Identity("a").Allows(access.Hold, name); got != want {
+				t.Errorf("%s grants %q: got %t, want %t", value, name, got, want)
 			}
 		}
 	}

@@ -40,11 +40,7 @@ type Rules struct {
 	credentials []credentialEntry
 	byCertName  map[string]*Identity // keyed by lowercase certificate name
 	checksum    string
-	warnings    []string
 }
-
-// Warnings describes the parts of the file that were ignored or rounded, or are probably mistakes.
-func (r *Rules) Warnings() []string { return slices.Clone(r.warnings) }
 
 // Hash is the SHA-256 hash of a credential. Nodes store only hashes.
 type Hash [sha256.Size]byte

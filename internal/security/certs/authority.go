@@ -136,9 +136,6 @@ func ReplaceFirst(file string, cert *x509.Certificate) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if textfile.HasCorruptPEM(data) { // the result would lack that block
-		return nil, fmt.Errorf("%s contains an incomplete or corrupt PEM block; repair or delete the block", file)
-	}
 	var result []byte
 	replaced := false
 	for block, rest := pem.Decode(data); block != nil; block, rest = pem.Decode(rest) {

@@ -592,7 +592,7 @@ func TestRunReloadsChangedFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 		writeFile(t, cert, append(chain, chain[:100]...))
-		if got := step(); !strings.Contains(got, "server.pem: skipping an incomplete or corrupt PEM block") {
+		if got := step(); !strings.Contains(got, "server.pem contains an incomplete or corrupt PEM block") {
 			t.Errorf("truncated chain: got log output %q, want a warning", got)
 		}
 		if _, err := certs.ReplaceFirst(cert, &x509.Certificate{}); err == nil {

@@ -7,8 +7,6 @@ import (
 	"slices"
 	"sync"
 	"time"
-
-	"github.com/lockd/lockd/internal/platform/textfile"
 )
 
 // pollInterval is how often [Reloader.Run] checks the files for changes.
@@ -103,14 +101,6 @@ func (r *Reloader) statFiles() (stamps []fileStamps, changed bool) {
 func (r *Reloader) logReload(ctx context.Context, log *slog.Logger) {
 	first := r.stores[0]
 	log.InfoContext(ctx, "certificates reloaded", "file", first.opts.Cert, "not_after", first.NotAfter())
-	var files []string
-	for _, s := range r.stores {
-		files = append(files, s.opts.Cert, s.opts.Key, s.opts.CA)
-	}
-	slices.Sort(files)
-	for _, warning := range textfile.PEMWarnings(slices.Compact(files)...) {
-		log.WarnContext(ctx, "ignoring input", "problem", warning)
-	}
 }
 
 // fileStamps holds the size and modification time of the certificate, key and CA files, to detect

@@ -1,7 +1,6 @@
 package cmdline
 
 import (
-	"cmp"
 	"strings"
 
 	"github.com/lockd/lockd/internal/platform/netaddr"
@@ -16,18 +15,14 @@ func SplitAddresses(lists ...string) []string {
 }
 
 // ParseEndpoints converts the items of --endpoints to host:port. isTLS reports whether the scheme
-// of any address requires TLS. If some items are invalid, it returns the others and an error.
+// of any address requires TLS.
 func ParseEndpoints(items []string) (endpoints []string, isTLS bool, err error) {
-	for _, item := range items {
-		valid := len(endpoints)
-		for _, text := range SplitAddresses(item) {
-			address, hasTLSScheme, parseErr := netaddr.Parse(text, DefaultPort)
-			if parseErr != nil { // omit the whole item, so that "n1 9000" does not select n1:7400
-				endpoints, err = endpoints[:valid], cmp.Or(err, parseErr)
-				break
-			}
-			endpoints, isTLS = append(endpoints, address), isTLS || hasTLSScheme
+	for _, text := range SplitAddresses(items...) {
+		address, hasTLSScheme, err := netaddr.Parse(text, DefaultPort)
+		if err != nil {
+			return nil, false, err
 		}
+		endpoints, isTLS = append(endpoints, address), isTLS || hasTLSScheme
 	}
-	return endpoints, isTLS, err
+	return endpoints, isTLS, nil
 }

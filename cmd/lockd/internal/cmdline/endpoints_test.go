@@ -12,10 +12,3 @@ func TestParseEndpoints(t *testing.T) {
 		t.Errorf("got TLS %t, error %v; endpoints (-want +got):\n%s", isTLS, err, diff)
 	}
 }
-
-func TestParseEndpointsOmitsInvalidItems(t *testing.T) {
-	got, _, err := ParseEndpoints([]string{`"n1`, "n2", "n3 9000"})
-	if diff := cmp.Diff([]string{"n2:7400"}, got); diff != "" || err == nil {
-		t.Errorf("got error %v; endpoints (-want +got):\n%s", err, diff)
-	}
-}

@@ -26,8 +26,6 @@ type Line struct {
 	// UnknownFlag is the error for the first unknown flag that was added to Args because it may be
 	// part of a [SplitArgument]. The command must return it if that is not the case.
 	UnknownFlag error
-	// Warnings describes the arguments that are valid but probably mistakes, as in "--flag false".
-	Warnings []string
 }
 
 // SplitArgument is the ArgsUsage of a command whose only argument is a lease reference, which
@@ -198,12 +196,11 @@ func (line *Line) parseFlag(args []string, i int) (int, error) {
 		}
 		i++
 		value = args[i]
+	case i+1 < len(args) && (args[i+1] == "true" || args[i+1] == "false"):
+		return i, line.UsageError(fmt.Sprintf(
+			"%q is an argument, not the value of %s; to set the flag, use %[2]s=%[1]s", args[i+1], name))
 	default:
 		value = "true"
-		if i+1 < len(args) && (args[i+1] == "true" || args[i+1] == "false") {
-			line.Warnings = append(line.Warnings, fmt.Sprintf(
-				"%q is an argument, not the value of %s; to set the flag, use %[2]s=%[1]s", args[i+1], name))
-		}
 	}
 	value, err := normalizeValue(f, name, value)
 	if err != nil {

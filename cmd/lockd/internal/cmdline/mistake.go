@@ -24,11 +24,12 @@ const (
 	KindOther Kind = iota
 	KindPath
 	KindAddress
+	KindHost // an address that never has a port
 )
 
 var (
 	pathUsage    = regexp.MustCompile("`(FILE|DIRECTORY)`")
-	addressUsage = regexp.MustCompile("`(ADDRESS|SEED|URL|(NAME=)?HOST(:PORT)?)`")
+	addressUsage = regexp.MustCompile("`(ADDRESS|SEED|URL|(NAME=)?HOST:PORT)`")
 )
 
 // KindOf returns the kind of the value of f.
@@ -38,6 +39,8 @@ func KindOf(f cli.Flag) Kind {
 		return KindPath
 	case ok && addressUsage.MatchString(d.GetUsage()):
 		return KindAddress
+	case ok && strings.Contains(d.GetUsage(), "`HOST`"):
+		return KindHost
 	}
 	return KindOther
 }
@@ -51,23 +54,27 @@ var mistakesByKind = map[Kind][]textvalue.Pattern{
 		textvalue.NewPattern(`\*`, "contains a wildcard, which lockd does not expand"),
 		textvalue.NewPattern(`[,;]$`, "ends with a separator, which is part of the path"),
 	},
-	KindAddress: {
-		textvalue.NewPattern(`;`, "contains a semicolon; separate the items of a list with commas"),
-		textvalue.NewPattern(`^[^/]*[^[:ascii:]]`, "contains a character that is not ASCII"),
-		textvalue.NewPattern(`^[^:]*:\d+[A-Za-z]\w*$`, "has a letter in its port"),
-		textvalue.NewPattern(`^\*(:\w+)?$`, "has the host *; to listen on all interfaces, use 0.0.0.0"),
-		textvalue.NewPattern(`(^|=)\d+(\.\d+){3}/\d+`, "has a network prefix length; use only the IP address"),
-		textvalue.NewPattern(`(^|=)\d+(\.\d+){4}$`, "has five numbers; put a colon before the port"),
-		textvalue.NewPattern(`(^|=)\d+(\.\d+){1,2}(:|$)`, "has too few numbers for an IPv4 address"),
-		textvalue.NewPattern(`^\[[^:\]]*\]?$|^[^\[]*\]$`,
-			"has the brackets of a list; separate the items only with commas"),
-	},
+	KindAddress: addressMistakes,
+	KindHost:    addressMistakes,
+}
+
+var addressMistakes = []textvalue.Pattern{
+	textvalue.NewPattern(`;`, "contains a semicolon; separate the items of a list with commas"),
+	textvalue.NewPattern(`^[^/]*[^[:ascii:]]`, "contains a character that is not ASCII"),
+	textvalue.NewPattern(`^[^:]*:\d+[A-Za-z]\w*$`, "has a letter in its port"),
+	textvalue.NewPattern(`^\*(:\w+)?$`, "has the host *; to listen on all interfaces, use 0.0.0.0"),
+	textvalue.NewPattern(`(^|=)\d+(\.\d+){3}/\d+`, "has a network prefix length; use only the IP address"),
+	textvalue.NewPattern(`(^|=)\d+(\.\d+){4}$`, "has five numbers; put a colon before the port"),
+	textvalue.NewPattern(`(^|=)\d+(\.\d+){1,2}(:|$)`, "has too few numbers for an IPv4 address"),
+	textvalue.NewPattern(`^\[[^:\]]*\]?$|^[^\[]*\]$`,
+		"has the brackets of a list; separate the items only with commas"),
 }
 
 // Mistake describes why value is probably not what the user intended, or returns "". The result
 // starts with the quoted value, unless that may contain a password.
 func (k Kind) Mistake(value string, patterns ...textvalue.Pattern) string {
-	if k == KindAddress { // any white space separates addresses
+	isAddress := k == KindAddress || k == KindHost
+	if isAddress { // any white space separates addresses
 		value = strings.Join(strings.Fields(value), " ")
 	}
 	cause := textvalue.Mistake(value, slices.Concat(patterns, mistakesByKind[k])...)
@@ -77,7 +84,7 @@ func (k Kind) Mistake(value string, patterns ...textvalue.Pattern) string {
 	switch {
 	case cause == "":
 		return ""
-	case k == KindAddress && strings.Contains(value, "@"):
+	case isAddress && strings.Contains(value, "@"):
 		return "the address " + cause
 	}
 	return fmt.Sprintf("%q %s", value, cause)
@@ -97,7 +104,7 @@ var homePrefix = regexp.MustCompile(`^(~|\$HOME|\$\{HOME\})($|[/\\])`)
 
 // ResolvePath does to a path what a shell would have done: it removes surrounding white space and
 // quotes, and expands a leading ~ or $HOME. A path that exists as written is returned unchanged,
-// because earlier releases store their data there.
+// because a node may have its data there.
 //
 // Other variables are never expanded. A node whose variable was missing at one start would open an
 // empty data directory.

@@ -45,9 +45,7 @@ func (c *Context) ClientConfig() (cfg client.Config, err error) {
 		return cfg, c.UsageErrorf("invalid --prefer %q (use %s or %s)",
 			c.Flags.String("prefer"), client.PreferLeader, client.PreferLearners)
 	}
-	if cfg.Identity, err = c.identity(); err != nil {
-		return cfg, err
-	}
+	cfg.Identity = c.Flags.String("identity")
 	if cfg.TLS, err = c.tlsConfig(); err != nil {
 		return cfg, err
 	}
@@ -92,7 +90,7 @@ func (c *Context) credential() ([]byte, error) {
 	}
 	text = bytes.TrimSpace(text)
 	if len(text) == 0 {
-		c.warnEmptyCredential.Do(func() { c.Warnf("credential file %s is empty, so no credential is sent", file) })
+		return nil, fmt.Errorf("read credential: %s is empty; create one with: lockd access credential", file)
 	}
 	return text, nil
 }

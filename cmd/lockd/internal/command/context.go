@@ -2,11 +2,11 @@ package command
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 
 	"github.com/urfave/cli/v2"
@@ -31,9 +31,7 @@ type Context struct {
 	// DeferredWarnings collects the messages of Warnf, if it is not nil.
 	DeferredWarnings *[]string
 
-	warnEmptyCredential sync.Once
-	droppedEnv          []string  // see Environ
-	local               localNode // zero unless the command applies to the local node
+	local localNode // zero unless the command applies to the local node
 }
 
 // Path returns the names of the running command and its parents, outermost first.
@@ -76,7 +74,7 @@ func (p *Program) RawAction(run func(context.Context, *Context) error) cli.Actio
 		// A command that reads node settings checks its input in LoadSettings.
 		if !c.hasFlag("config") {
 			if err := c.checkInput(nil); err != nil {
-				return err
+				return c.UsageErrorf("%v", err)
 			}
 		}
 		if err := c.findLocalNode(flags.Context); err != nil {
@@ -142,17 +140,14 @@ func (c *Context) IsOnCommandLine(name string) bool {
 }
 
 // LoadSettings loads the node settings from --config, the environment and the command's flags, or
-// from the installed node. It then calls checkInput, which depends on them.
+// from the installed node. It then calls checkInput, which depends on them. After an error, the
+// settings are incomplete but not nil.
 func (c *Context) LoadSettings() (*config.Config, error) {
 	settings, err := c.nodeSettings()
-	if err != nil {
-		return nil, &exit.Error{
-			Code: exit.Usage,
-			Err:  err,
-			Hint: (&exit.UsageError{Command: commandPath(c.Flags)}).Hint(),
-		}
+	if err := errors.Join(err, c.checkInput(settings)); err != nil {
+		return settings, c.UsageErrorf("%v", err)
 	}
-	return settings, c.checkInput(settings)
+	return settings, nil
 }
 
 // HasNodeSettings reports whether the command line or the environment configures a node.

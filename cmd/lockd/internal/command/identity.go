@@ -20,32 +20,10 @@ func IdentityFlag() cli.Flag {
 	}
 }
 
-// identity returns the value of --identity. It returns "" if the flag is not set or the command
-// does not have it, or if the value is from an invalid variable.
-func (c *Context) identity() (string, error) {
-	identity := c.Flags.String("identity")
-	err := textvalue.CheckIdentity("--identity", identity)
-	switch {
-	case err == nil:
-		return identity, nil
-	case c.IsOnCommandLine("identity"):
-		return "", c.UsageErrorf("%v", err)
-	default:
-		return "", nil // dropInvalidIdentity has reported it
+// checkIdentity validates --identity or, if the command line does not have it, its variable.
+func (c *Context) checkIdentity() error {
+	if c.IsOnCommandLine("identity") {
+		return textvalue.CheckIdentity("--identity", c.Flags.String("identity"))
 	}
+	return textvalue.CheckIdentity(IdentityVariable, os.Getenv(IdentityVariable))
 }
-
-// dropInvalidIdentity removes an invalid LOCKD_IDENTITY, so that the client does not repeat the
-// warning.
-func (c *Context) dropInvalidIdentity() {
-	identity := os.Getenv(IdentityVariable)
-	if err := textvalue.CheckIdentity(IdentityVariable, identity); err != nil {
-		c.Warnf("%v; the variable is ignored", err)
-		c.droppedEnv = []string{IdentityVariable + "=" + identity}
-		_ = os.Unsetenv(IdentityVariable) // cannot fail for a valid name
-	}
-}
-
-// Environ returns the environment for a user's command. It includes an invalid LOCKD_IDENTITY,
-// because release 0.2.0 ignores the variable and a script may use it for another purpose.
-func (c *Context) Environ() []string { return append(os.Environ(), c.droppedEnv...) }

@@ -2,6 +2,7 @@ package command
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -18,10 +19,7 @@ import (
 	"github.com/lockd/lockd/internal/platform/textfile"
 )
 
-// This file finds input that a command would otherwise ignore. Earlier releases accept such input,
-// so it is an error only if the command would use the wrong cluster or data, or would lack TLS or
-// access control. The rest produces a warning, which is limited to terminals if the input cannot
-// have been meant to change the result.
+// This file rejects input that a command would otherwise ignore or misread.
 
 // KeeperVariable is set in the background process of "lockd lock --for".
 const KeeperVariable = "LOCKD_KEEPER"
@@ -48,18 +46,6 @@ var serveEquivalents = map[string][]string{
 	"tls":       {"tls-cert"}, "cert": {"tls-cert"}, "key": {"tls-key"},
 	"cacert": {"tls-cert", "tls-ca", "tls-client-ca"},
 }
-
-// kubeconfigEquivalents maps a flag of "lockd" or "lockd gateway" to the flag of "lockd gateway
-// kubeconfig" that it is mistaken for.
-var kubeconfigEquivalents = map[string]string{
-	"endpoints": "server", "tls": "server https://HOST:PORT", "cacert": "certificate-authority",
-	"server-name": "tls-server-name", "credential-file": "token-file", "cert": "client-certificate",
-	"key": "client-key", "tls-key": "client-key", "tls-client-ca": "certificate-authority",
-}
-
-// KubeconfigEquivalent returns the flag of "lockd gateway kubeconfig" that a flag of a parent
-// command is mistaken for, or "" if there is none.
-func KubeconfigEquivalent(name string) string { return kubeconfigEquivalents[name] }
 
 // IsOneOf reports whether the running command is in commands, or is a subcommand of one of them.
 func (c *Context) IsOneOf(commands ...string) bool {
@@ -105,46 +91,46 @@ func (c *Context) warnHarmlessf(format string, args ...any) {
 	}
 }
 
-// checkInput checks the command line and the environment. settings is nil if the command does not
-// read node settings.
+// checkInput checks the command line and the environment, and returns all errors together. settings
+// is nil if the command does not read node settings.
 func (c *Context) checkInput(settings *config.Config) error {
 	if c.IsOneOf("complete") { // the shell would print messages in the middle of the prompt
 		return nil
 	}
-	for _, warning := range c.Line.Warnings {
-		c.Warnf("%s", warning)
-	}
 	for _, notice := range c.Line.Notices() {
 		c.warnHarmlessf("%s", notice)
 	}
-	c.warnAboutMistakes(settings)
-	if err := c.checkIgnoredFlags(settings); err != nil {
-		return err
+	if settings != nil && !c.IsOneOf("health") {
+		c.warnAboutSettings(settings)
 	}
-	if c.IsOneOf("serve") && settings.TLSCert == "" &&
-		((settings.IsSet("tls-mode") && settings.TLSMode == "require") || c.IsEnabled("tls") || c.IsEnabled("cert")) {
-		c.Warnf("this node does not use TLS, because tls_cert is not set")
-	}
+	errs := slices.Concat(c.checkValues(settings), c.checkIgnoredFlags())
 	if !c.IsOneOf(offlineCommands...) {
-		c.dropInvalidIdentity()
-		if err := c.checkConnectionFlags(); err != nil {
-			return err
-		}
+		errs = append(errs, c.checkIdentity(), c.checkEndpoints(), c.checkTLSFlags())
 	}
-	return c.checkEnvironment(settings)
+	errs = append(errs, c.checkEnvironment(settings)...) // after checkEndpoints, which may set --tls
+	return errors.Join(errs...)
 }
 
-// warnAboutMistakes reports the paths and addresses that are probably not what the user meant.
-func (c *Context) warnAboutMistakes(settings *config.Config) {
-	if settings != nil && !c.IsOneOf("serve", "health") { // serve reports all warnings of its settings
-		for _, mistake := range settings.Mistakes() {
-			c.Warnf("%s", mistake)
-		}
+func (c *Context) warnAboutSettings(settings *config.Config) {
+	for _, warning := range settings.Warnings() {
+		c.Warnf("%s", warning)
 	}
+	// This is not an error, because a node may share its variables with the clients on its host, and
+	// because "require" is also the mode that --check-config prints as the default.
+	requiresTLS := settings.IsSet("tls-mode") && settings.TLSMode == "require"
+	if c.IsOneOf("serve") && settings.TLSCert == "" && (requiresTLS || c.IsEnabled("tls") || c.IsEnabled("cert")) {
+		c.Warnf("this node does not use TLS, because tls_cert is not set")
+	}
+}
+
+// checkValues rejects the paths and addresses that are probably not what the user meant. Package
+// config checks those that are node settings.
+func (c *Context) checkValues(settings *config.Config) (errs []error) {
 	for _, f := range c.Line.Flags() {
 		name, kind := f.Names()[0], cmdline.KindOf(f)
-		isSetting := settings != nil && settings.IsSet(name)
-		if kind == cmdline.KindOther || isSetting || c.ignoresFlag(name) || !c.Flags.IsSet(name) {
+		isSetting := settings != nil && (name == "config" || settings.IsSet(name))
+		isUnused := c.ignoresFlag(name) || (name == "endpoints" && c.ignoresEndpoints())
+		if kind == cmdline.KindOther || isSetting || isUnused || !c.Flags.IsSet(name) {
 			continue
 		}
 		values := []string{c.Flags.String(name)}
@@ -156,45 +142,30 @@ func (c *Context) warnAboutMistakes(settings *config.Config) {
 				continue
 			}
 			if mistake := kind.Mistake(value); mistake != "" {
-				c.Warnf("%s: %s", c.FlagSource(name), mistake)
+				errs = append(errs, fmt.Errorf("%s: %s", c.FlagSource(name), mistake))
 				break
 			}
 		}
 	}
+	return errs
 }
 
-// isSet reports whether a flag, a variable or the configuration file has set an option.
-func (c *Context) isSet(settings *config.Config, name string) bool {
-	return c.Flags.IsSet(name) || (settings != nil && settings.IsSet(name))
-}
-
-// checkIgnoredFlags reports the global flags on the command line that the command does not use.
-func (c *Context) checkIgnoredFlags(settings *config.Config) error {
+// checkIgnoredFlags rejects the global flags on the command line that the command does not use.
+func (c *Context) checkIgnoredFlags() (errs []error) {
+	if c.IsOneOf("gateway kubeconfig") { // the command suggests its own flags instead
+		return nil
+	}
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(c.Line.FlagNames()))) {
-		switch {
-		case !c.ignoresFlag(name), name == "output" && !c.JSON:
-		case c.IsOneOf("tls", "setup") && slices.Contains([]string{"cacert", "cert", "key"}, name):
-			return c.UsageErrorf("--%s is for connecting to a cluster and has no effect on this command", name)
-		case c.IsOneOf("gateway kubeconfig") && kubeconfigEquivalents[name] != "": // reported by the command
-		case c.IsOneOf("serve") && c.replacesSetting(settings, name):
-			return c.UsageErrorf("--%s is for connecting to a cluster; to configure this node, use --%s",
-				name, strings.Join(serveEquivalents[name], " or --"))
-		default:
-			c.warnHarmlessf("--%s has no effect on this command", name)
+		if !c.ignoresFlag(name) || (name == "output" && !c.JSON) {
+			continue
 		}
+		remedy := "omit it"
+		if equivalents := serveEquivalents[name]; c.IsOneOf("serve") && equivalents != nil {
+			remedy = "to configure this node, use --" + strings.Join(equivalents, " or --")
+		}
+		errs = append(errs, fmt.Errorf("--%s has no effect on this command; %s", name, remedy))
 	}
-	return nil
-}
-
-// replacesSetting reports whether a global flag of "lockd serve" was given in place of a setting
-// without which the node is unsafe.
-func (c *Context) replacesSetting(settings *config.Config, name string) bool {
-	if name == "endpoints" && slices.ContainsFunc(c.Endpoints(), func(e string) bool { return c.isDefault(name, e) }) {
-		return false
-	}
-	equivalents := serveEquivalents[name]
-	return c.IsEnabled(name) && !slices.ContainsFunc(equivalents, settings.IsSet) &&
-		slices.ContainsFunc(equivalents, settings.IsUnsafeToIgnore)
+	return errs
 }
 
 // IsEnabled reports whether a flag has a value other than false or the empty string.
@@ -202,77 +173,28 @@ func (c *Context) IsEnabled(name string) bool {
 	return !slices.Contains([]string{"", "false"}, c.Flags.String(name))
 }
 
-// checkConnectionFlags checks the endpoints, and reports TLS options that do not enable TLS.
-func (c *Context) checkConnectionFlags() error {
-	if err := c.checkEndpoints(); err != nil {
-		return err
-	}
-	for _, warning := range textfile.PEMWarnings(
-		c.Flags.String("cacert"), c.Flags.String("cert"), c.Flags.String("key")) {
-		c.Warnf("%s", warning)
-	}
+// checkTLSFlags rejects the TLS options that do not enable TLS.
+func (c *Context) checkTLSFlags() error {
 	if slices.ContainsFunc(tlsFlags, c.IsEnabled) {
 		return nil
 	}
-	const noEffect = "%s has no effect without %s; the connection is not encrypted"
+	const noEffect = "%s has no effect without %s; the connection would not be encrypted"
 	for _, option := range [][2]string{{"key", "--cert"}, {"server-name", "--tls or --cacert"}} {
 		switch name, required := option[0], option[1]; {
 		case !c.IsEnabled(name):
-		case c.IsOnCommandLine(name) && !slices.ContainsFunc(tlsFlags, c.Flags.IsSet),
-			name == "key" && textfile.IsRegular(c.Flags.String(name)):
-			c.Warnf(noEffect, c.FlagSource(name), required)
-		default: // TLS was disabled explicitly, or the variable belongs to a script
+		case slices.ContainsFunc(tlsFlags, c.Flags.IsSet): // TLS was disabled explicitly
+		case c.IsOnCommandLine(name), name == "key" && textfile.IsRegular(c.Flags.String(name)):
+			return fmt.Errorf(noEffect, c.FlagSource(name), required)
+		default: // the variable may belong to a script
 			c.warnHarmlessf(noEffect, c.FlagSource(name), required)
 		}
 	}
 	return nil
 }
 
-// isSignificant reports whether a flag selects the cluster, the kind of hold or the level of
-// security.
-func (c *Context) isSignificant(settings *config.Config, name string) bool {
-	switch {
-	case name == "", c.IsOneOf("health"): // a failed health check would restart a working node
-		return false
-	case c.IsOneOf("serve"):
-		return settings.IsUnsafeToIgnore(name)
-	}
-	switch name {
-	case "endpoints", "http", "tls", "cacert", "cert", "key", "server-name", "credential-file":
-		return true
-	case "ttl", "wait", "try", "shared", "slots", "grace", "lock-delay", "at-least":
-		return c.IsOneOf("lock", "elect", "lease")
-	case "config", "data-dir", "token-floor", "name", "cluster-name", "initial-cluster":
-		return c.IsOneOf("snapshot restore", "cluster recover")
-	case "tls-cert", "tls-key", "tls-client-ca", "require-credential":
-		return c.IsOneOf("gateway")
-	default:
-		return false
-	}
-}
-
-// isUnsafeToIgnore reports whether the command must not run if a significant flag was intended but
-// is missing.
-func (c *Context) isUnsafeToIgnore(name string) bool {
-	switch {
-	case c.IsOneOf("serve"):
-		return true
-	case slices.Contains(tlsFlags, name):
-		return !slices.ContainsFunc(tlsFlags, c.Flags.IsSet)
-	case c.IsOneOf("gateway"):
-		return true
-	default:
-		return slices.Contains([]string{"endpoints", "http", "data-dir", "token-floor"}, name)
-	}
-}
-
-// alternativeFlags maps a flag to another flag that makes the same choice.
-var alternativeFlags = map[string]string{
-	"endpoints": "http", "http": "endpoints", "wait": "try", "try": "wait", "data-dir": "dev", "tls": "cacert",
-}
-
-// checkEnvironment reports the LOCKD_* variables that lockd does not read.
-func (c *Context) checkEnvironment(settings *config.Config) error {
+// checkEnvironment reports the LOCKD_* variables that lockd does not read. Most of them are only
+// warnings, because scripts have variables of their own, such as LOCKD_BIN.
+func (c *Context) checkEnvironment(settings *config.Config) (errs []error) {
 	flags := slices.DeleteFunc(c.Line.Flags(), func(f cli.Flag) bool { return c.ignoresFlag(f.Names()[0]) })
 	environ := os.Environ()
 	var unit config.Environment
@@ -282,23 +204,57 @@ func (c *Context) checkEnvironment(settings *config.Config) error {
 	for _, name := range slices.Sorted(maps.Keys(unit.Variables)) {
 		environ = append(environ, name+"="+unit.Get(name))
 	}
+	getenv := func(name string) string { return cmp.Or(os.Getenv(name), unit.Get(name)) }
 	for _, v := range cmdline.UnknownVariables(environ, c.Flags.App, flags) {
-		value, alternative := cmp.Or(os.Getenv(v.Name), unit.Get(v.Name)), alternativeFlags[v.Flag]
-		switch {
-		// Scripts have variables of their own, such as LOCKD_BIN, and pass some of them as flags.
-		case !c.isSignificant(settings, v.Flag), c.isDefault(v.Flag, value),
-			c.IsOnCommandLine(v.Flag), c.IsOnCommandLine(alternative),
-			c.Flags.IsSet(v.Flag) && strings.Contains(os.Getenv(cmdline.Variable(v.Flag)), value):
+		if c.mayBeIntended(v.Flag) && c.changesResult(v, getenv) {
+			errs = append(errs, errors.New(v.String()))
+		} else {
 			c.warnHarmlessf("%s", v)
-		case !c.isUnsafeToIgnore(v.Flag), c.isSet(settings, v.Flag), c.isSet(settings, alternative),
-			// A nested command inherits the variables that were meant for the outer one.
-			os.Getenv(SessionVariable) != "" && c.IsOneOf("lock", "elect", "lease"):
-			c.Warnf("%s", v)
-		default:
-			return c.UsageErrorf("%s", v)
 		}
 	}
-	return nil
+	if len(errs) > 0 && c.IsOneOf("serve") && !settings.IsNewNode() {
+		errs = append(errs, fmt.Errorf("this node has run without such variables, so remove them "+
+			"to keep its settings and its data in %s", settings.DataDir))
+	}
+	return errs
+}
+
+// holdFlags lists the flags that select the kind of a hold. They have no variables, but a user who
+// sets LOCKD_TTL expects that they do.
+var holdFlags = []string{"ttl", "wait", "try", "shared", "slots", "grace", "lock-delay", "at-least"}
+
+// mayBeIntended reports whether an unknown variable that resembles the named flag is probably meant
+// for the running command.
+func (c *Context) mayBeIntended(name string) bool {
+	switch {
+	case name == "", c.IsOneOf("health"): // a failed health check would restart a working node
+		return false
+	case c.IsOneOf("lock", "elect", "lease") && os.Getenv(SessionVariable) != "":
+		return false // a nested command inherits the variables that were meant for the outer one
+	case c.IsOneOf("lock", "elect", "lease") && slices.Contains(holdFlags, name):
+		return true
+	default:
+		return len(cmdline.EnvVars(cmdline.Lookup(c.Line.Flags(), name))) > 0
+	}
+}
+
+// alternativeFlags maps a flag to another flag that makes the same choice.
+var alternativeFlags = map[string]string{
+	"endpoints": "http", "http": "endpoints", "wait": "try", "try": "wait", "data-dir": "dev", "tls": "cacert",
+}
+
+// changesResult reports whether the command would behave differently if v did set its flag.
+func (c *Context) changesResult(v cmdline.UnknownVariable, getenv func(string) string) bool {
+	value, alternative := getenv(v.Name), alternativeFlags[v.Flag]
+	switch {
+	case c.isDefault(v.Flag, value), c.IsOnCommandLine(v.Flag), c.IsOnCommandLine(alternative):
+		return false
+	case c.IsOneOf("serve", "snapshot restore", "cluster recover"):
+		// The unit and the image set variables, which v may have been meant to replace.
+		return value != getenv(cmdline.Variable(v.Flag))
+	default:
+		return !c.Flags.IsSet(v.Flag) && !c.Flags.IsSet(alternative)
+	}
 }
 
 // isDefault reports whether value selects the same as the default of a flag.

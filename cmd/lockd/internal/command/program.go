@@ -53,7 +53,7 @@ const (
 // Run executes the command line and returns the exit code.
 func (p *Program) Run(ctx context.Context, args []string) int {
 	supervise.ReapOrphans()
-	unsetEmptyVariables()
+	cleanVariables()
 	app := p.App()
 	if len(args) > 0 && args[0] == "--version" {
 		args = append([]string{"version"}, args[1:]...)
@@ -82,9 +82,11 @@ func (p *Program) Run(ctx context.Context, args []string) int {
 	return p.ReportError(app.RunContext(ctx, line.Normalize()))
 }
 
-// unsetEmptyVariables removes empty LOCKD_* variables, so that they count as unset. Compose files
-// and systemd units produce them when they expand an undefined variable.
-func unsetEmptyVariables() {
+// cleanVariables removes empty LOCKD_* variables, so that they count as unset. Compose files and
+// systemd units produce them when they expand an undefined variable. It also trims the identity,
+// which ends with a carriage return if its environment file has CRLF.
+func cleanVariables() {
+	_ = os.Setenv(IdentityVariable, strings.TrimSpace(os.Getenv(IdentityVariable))) // the name is valid
 	for _, v := range os.Environ() {
 		if name, value, _ := strings.Cut(v, "="); value == "" && strings.HasPrefix(name, "LOCKD_") {
 			_ = os.Unsetenv(name) // cannot fail for an existing name

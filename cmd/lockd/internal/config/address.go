@@ -22,16 +22,9 @@ func (c *Config) normalizeAddresses() (errs []error) {
 		if isTLS && c.TLSCert == "" {
 			err = fmt.Errorf("%q requires TLS; set tls_cert or use %s", text, address)
 		}
-		if err == nil {
-			return address
+		if err != nil {
+			errs = append(errs, fmt.Errorf("%s: %s: %w", c.sources[name], strings.ReplaceAll(name, "-", "_"), err))
 		}
-		err = fmt.Errorf("%s: %s: %w", c.sources[name], strings.ReplaceAll(name, "-", "_"), err)
-		// A node of 0.2.0 starts with any host and port that it does not have to listen on.
-		if !strings.HasPrefix(name, "listen-") && netaddr.Port(text) != "" && !strings.Contains(text, "://") {
-			c.warnings = append(c.warnings, err.Error())
-			return text
-		}
-		errs = append(errs, err)
 		return address
 	}
 	for _, a := range []struct {

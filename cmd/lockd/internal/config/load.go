@@ -23,11 +23,10 @@ type Config struct {
 	// sources maps the name of a setting to "flag --name", "LOCKD_NAME" or "file:line". Defaults
 	// have no entry.
 	sources map[string]string
-	// warnings describes the input that Load has ignored.
-	warnings    []string
-	ignoredKeys []ignoredKey
+	// warnings describes the input that is valid but may be unintended.
+	warnings []string
 	// mistakes maps the name of a setting to the reason why its value is probably unintended.
-	mistakes map[string]string
+	mistakes map[string]mistake
 }
 
 // A FlagSet provides the values of flags and their environment variables. *cli.Context implements
@@ -41,22 +40,23 @@ type FlagSet interface {
 
 // Load reads the settings from file, if it is not empty, and overrides them with flags. The
 // onCommandLine function distinguishes flags from environment variables. The error lists every
-// invalid value with its source.
+// invalid value with its source. The result is never nil, but is incomplete after an error.
 func Load(file string, flags FlagSet, onCommandLine func(name string) bool) (*Config, error) {
 	return load(file, func(c *Config) []error { return c.readFlags(flags, onCommandLine) })
 }
 
 // load reads file, if it is not empty, and calls override to apply the other sources.
 func load(file string, override func(*Config) []error) (*Config, error) {
-	c := &Config{Values: *Defaults(), sources: map[string]string{}, mistakes: map[string]string{}}
+	c := &Config{Values: *Defaults(), sources: map[string]string{}, mistakes: map[string]mistake{}}
 	var errs []error
 	if file != "" {
 		errs = append(errs, c.readFile(file)...)
 	}
 	errs = append(errs, override(c)...)
-	c.normalize()
+	errs = append(errs, c.normalize()...)
 	errs = append(errs, c.normalizeAddresses()...)
-	return c, c.withMistakes(errors.Join(errs...))
+	errs = append(errs, c.checkMistakes()...)
+	return c, errors.Join(errs...)
 }
 
 // readFlags applies the flags and their environment variables.
@@ -93,7 +93,7 @@ func (c *Config) IsSet(name string) bool { return c.sources[name] != "" }
 
 // normalize converts keywords to lowercase, replaces 0 with the default where 0 is not a valid
 // value, and scales the default of --min-free to the data volume.
-func (c *Config) normalize() {
+func (c *Config) normalize() (errs []error) {
 	defaults := Defaults()
 	for _, s := range Settings() {
 		if text, ok := s.field(&c.Values).(*string); ok {
@@ -110,9 +110,8 @@ func (c *Config) normalize() {
 		case value == defaultValue:
 		case strings.HasPrefix(value, "-") &&
 			slices.Contains([]string{"max-connections", "max-in-flight", "hello-timeout"}, s.Name):
-			_ = parseValue(s.field(&c.Values), defaultValue) // a default is always valid
-			c.warnings = append(c.warnings,
-				fmt.Sprintf("%s: %s is negative; using the default, %s", c.sources[s.Name], s.Key(), defaultValue))
+			errs = append(errs, fmt.Errorf("%s: %s must not be negative; remove the setting to use the default, %s",
+				c.sources[s.Name], s.Key(), defaultValue))
 		case value == "0", value == "0s", value == "0B":
 			if parseValue(s.field(&c.Values), defaultValue) == nil {
 				c.sources[s.Name] += ": 0 selects the default"
@@ -122,6 +121,7 @@ func (c *Config) normalize() {
 	if c.sources["min-free"] == "" {
 		c.MinFree = Size(lockd.DefaultMinFreeFor(c.DataDir))
 	}
+	return errs
 }
 
 // keywords returns the values of a setting that selects one of several words, and otherwise nil.
@@ -139,8 +139,8 @@ func keywords(name string) []string {
 func (c *Config) readFile(file string) []error {
 	data, err := textfile.Read(file)
 	if err != nil {
-		if mistake := cmdline.KindPath.Mistake(file); mistake != "" {
-			c.mistakes["config"] = "--config " + mistake
+		if cause := cmdline.KindPath.Mistake(file); cause != "" {
+			err = fmt.Errorf("%w\n%s", err, cause)
 		}
 		return []error{fmt.Errorf("--config: %w", err)}
 	}
@@ -169,17 +169,17 @@ func (c *Config) parseFile(file string, data []byte) []error {
 	case err != nil:
 		return []error{yamlError(file, err)}
 	}
-	if err := c.checkExtraDocuments(file, decoder); err != nil {
-		return []error{err}
+	var errs []error
+	if err := checkExtraDocuments(file, decoder); err != nil {
+		errs = append(errs, err)
 	}
 	root := document.Content[0]
 	if root.Tag == "!!null" {
-		return nil // only comments
+		return errs // only comments
 	}
 	if root.Kind != yaml.MappingNode {
-		return []error{fmt.Errorf("%s:%d: expected a mapping of keys to values", file, root.Line)}
+		return append(errs, fmt.Errorf("%s:%d: expected a mapping of keys to values", file, root.Line))
 	}
-	var errs []error
 	keyLines := map[string]int{}
 	for i := 0; i+1 < len(root.Content); i += 2 {
 		key, value := root.Content[i], root.Content[i+1]
@@ -188,6 +188,22 @@ func (c *Config) parseFile(file string, data []byte) []error {
 		}
 	}
 	return errs
+}
+
+// checkExtraDocuments returns an error if the rest of the file has a YAML document with content.
+func checkExtraDocuments(file string, decoder *yaml.Decoder) error {
+	for {
+		var extra yaml.Node
+		switch err := decoder.Decode(&extra); {
+		case errors.Is(err, io.EOF):
+			return nil
+		case err != nil:
+			return yamlError(file, err)
+		case extra.Content[0].Tag != "!!null":
+			return fmt.Errorf("%s:%d: unexpected second YAML document after ---; put all settings in one document",
+				file, extra.Content[0].Line)
+		}
+	}
 }
 
 // yamlError formats a YAML syntax error as file:line: message. Package yaml omits the number for

@@ -2,23 +2,22 @@ package config
 
 import (
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/cmdline"
+	"github.com/lockd/lockd/internal/platform/textfile"
 	"github.com/lockd/lockd/internal/protocol/textvalue"
 )
 
-// This file finds values that are probably not what the user meant. Nodes of earlier releases start
-// with many of them, so a mistake is only a warning, or the explanation of another error.
+// This file rejects values that are probably not what the user meant.
 
 var (
 	spacedList = textvalue.NewPattern(`[\s;]`, "is one item; separate the items of a list with commas")
 	listSyntax = textvalue.NewPattern(`^\[|\]$`, "has the brackets of a list; separate the items only with commas")
 	wildcard   = textvalue.NewPattern(`\*`, "contains a wildcard, which matches only the character *")
-	tinySize   = textvalue.NewPattern(`^[1-9]\d{0,3}$`, "has no unit, so it is a number of bytes; use e.g. MiB or GiB")
-	inMinutes  = textvalue.NewPattern(`^\d+m$`, "is in minutes; for milliseconds, use ms")
+	tinySize   = textvalue.NewPattern(`^[1-9]\d{0,3}$`, "has no unit; use e.g. MiB or GiB, or B for bytes")
+	inMinutes  = textvalue.NewPattern(`^\d+m$`, "is in minutes; for milliseconds, use ms, and for minutes, use min")
 	oneAddress = textvalue.NewPattern(`,`, "contains a comma, but the setting takes one address")
 )
 
@@ -33,17 +32,25 @@ var mistakesBySetting = map[string][]textvalue.Pattern{
 	"history-max-size":  {tinySize},
 	"heartbeat":         {inMinutes},
 	"election-timeout":  {inMinutes},
-	"replace-after": {textvalue.NewPattern(`^([1-9]|[1-5]\d)$`,
-		"has no unit, so a voter is replaced after that many seconds; use e.g. 30s or 30m")},
 	"audit": {textvalue.NewPattern(`^((?i:on|off|true|false|yes|no|none|stdout|syslog|-)|STDERR|Stderr)$`,
-		"is used as a file name; use a path or stderr, or remove the setting to disable the audit log")},
+		"would be a file name; use a path or stderr, or remove the setting to disable the audit log")},
 	"join": {textvalue.NewPattern(`^[^/]*=`, "has the form of initial_cluster; a seed is only an address")},
 	"history-retention": {
-		textvalue.NewPattern(`^0$`, "disables the history; the longest retention is 3650d"),
-		textvalue.NewPattern(minutesOrMonths.String(),
-			"could mean minutes or months, and counts as minutes unless the history is already older; "+
-				"use e.g. 30min or 180d"),
+		textvalue.NewPattern(minutesOrMonths.String(), "could mean minutes or months; use e.g. 30min or 180d"),
 	},
+}
+
+// doubtsBySetting lists the values that have a documented meaning, but are easy to misread.
+var doubtsBySetting = map[string]textvalue.Pattern{
+	"replace-after": textvalue.NewPattern(`^([1-9]|[1-5]\d)$`,
+		"has no unit, so a voter is replaced after that many seconds; use e.g. 30s or 30m"),
+	"history-retention": textvalue.NewPattern(`^0$`, "disables the history; the longest retention is 3650d"),
+}
+
+// A mistake describes why the value of a setting is probably unintended.
+type mistake struct {
+	message string
+	isDoubt bool // see doubtsBySetting
 }
 
 // set parses the value of a setting, whose source must have been recorded, and notes its mistakes.
@@ -53,6 +60,9 @@ func (c *Config) set(s Setting, value string) (err error) {
 		if value, err = cmdline.ResolvePath(value); err != nil {
 			return err
 		}
+	}
+	if s.Name == "zone" { // an environment file with CRLF leaves a carriage return
+		value = strings.TrimSpace(value)
 	}
 	err = parseValue(field, value)
 	items, patterns := []string{strings.TrimSpace(value)}, slices.Clone(mistakesBySetting[s.Name])
@@ -68,37 +78,49 @@ func (c *Config) set(s Setting, value string) (err error) {
 		}
 	}
 	delete(c.mistakes, s.Name) // a flag overrides the file
+	prefix := c.sources[s.Name] + ": " + s.Key() + " "
 	for _, item := range items {
-		if mistake := kind.Mistake(item, patterns...); mistake != "" {
-			c.mistakes[s.Name] = fmt.Sprintf("%s: %s %s", c.sources[s.Name], s.Key(), mistake)
+		if cause := kind.Mistake(item, patterns...); cause != "" {
+			c.mistakes[s.Name] = mistake{message: prefix + cause}
 			break
+		}
+		if doubt, ok := doubtsBySetting[s.Name]; ok {
+			if cause := kind.Mistake(item, doubt); cause != "" {
+				c.mistakes[s.Name] = mistake{message: prefix + cause, isDoubt: true}
+			}
 		}
 	}
 	return err
 }
 
-// Mistakes describes the values that are probably not what the user meant.
-func (c *Config) Mistakes() (mistakes []string) {
-	advice := map[string]string{
-		"name":         "; a node that has started with this name must keep it",
-		"cluster-name": "; a cluster that has started with this name must keep it",
-		"data-dir":     "; if you change the path, move the directory too",
-	}
-	if c.IsNewNode() {
-		advice["name"], advice["data-dir"] = "; the data directory stores the name at the first start", ""
-	}
-	for _, s := range append([]Setting{{Name: "config"}}, Settings()...) {
-		if mistake := c.mistakes[s.Name]; mistake != "" {
-			mistakes = append(mistakes, mistake+advice[s.Name])
+// checkMistakes returns an error for each mistake in the effective settings. It records only a
+// warning if a correction would separate the node from its data or its cluster.
+func (c *Config) checkMistakes() (errs []error) {
+	for _, s := range Settings() {
+		m, ok := c.mistakes[s.Name]
+		switch {
+		case !ok, c.namesInputFile(s):
+		case m.isDoubt:
+			c.warnings = append(c.warnings, m.message)
+		case s.Name == "cluster-name": // even a new node needs the name, to join such a cluster
+			c.warnings = append(c.warnings, m.message+"; a cluster that has started with this name must keep it")
+		case s.Name == "name" && !c.IsNewNode():
+			c.warnings = append(c.warnings, m.message+"; a node that has started with this name must keep it")
+		case s.Name == "data-dir" && !c.IsNewNode():
+			c.warnings = append(c.warnings, m.message+"; if you change the path, move the directory too")
+		default:
+			errs = append(errs, errors.New(m.message))
 		}
 	}
-	return mistakes
+	return errs
 }
 
-// withMistakes adds the mistakes, which may be its cause, to err. It returns nil if err is nil.
-func (c *Config) withMistakes(err error) error {
-	if err == nil || len(c.mistakes) == 0 {
-		return err
-	}
-	return errors.Join(err, errors.New(strings.Join(c.Mistakes(), "\n")))
+// namesInputFile reports whether s is the path of an existing file, which is valid however unusual
+// its name is. The audit log does not count, because the node creates it.
+func (c *Config) namesInputFile(s Setting) bool {
+	isPath := cmdline.KindOf(s.Flag(Defaults())) == cmdline.KindPath
+	return isPath && s.Name != "audit" && textfile.IsRegular(s.Format(&c.Values))
 }
+
+// Warnings describes the input that is valid but may be unintended.
+func (c *Config) Warnings() []string { return c.warnings }

@@ -12,7 +12,6 @@ import (
 
 	"github.com/lockd/lockd/cmd/lockd/internal/exit"
 	"github.com/lockd/lockd/cmd/lockd/internal/kuberecord"
-	"github.com/lockd/lockd/internal/security/access"
 	"github.com/lockd/lockd/lockd"
 	"github.com/lockd/lockd/membership"
 )
@@ -20,15 +19,13 @@ import (
 // Node returns the validated node configuration and its certificates. Any error is a usage error.
 func (c *Config) Node() (lockd.Config, *TLS, error) {
 	cfg, err := c.ServerConfig()
-	var tls *TLS
-	if err == nil {
-		tls, err = OpenTLS(&c.Values, &cfg)
-	}
+	tls, tlsErr := OpenTLS(&c.Values, &cfg)
+	err = errors.Join(err, tlsErr)
 	if err == nil {
 		err = UseSettingNames(cfg.Validate())
 	}
 	if err != nil {
-		err = &exit.Error{Code: exit.Usage, Err: c.withMistakes(c.addSources(err)), Hint: "see: lockd help serve"}
+		err = &exit.Error{Code: exit.Usage, Err: c.addSources(err), Hint: "see: lockd help serve"}
 	}
 	return cfg, tls, err
 }
@@ -114,7 +111,7 @@ func (c *Config) ServerConfig() (lockd.Config, error) {
 		TLSMode:           lockd.TLSMode(c.TLSMode),
 		MaxClusterVersion: c.MaxClusterVersion,
 		MaxState:          uint64(c.MaxState),
-		HistoryRetention:  c.historyRetention(),
+		HistoryRetention:  time.Duration(c.HistoryRetention),
 		HistoryMaxSize:    uint64(c.HistoryMaxSize),
 		DrainTimeout:      cmp.Or(c.DrainTimeout, 1), // lockd.Config treats 0 as the default
 		Heartbeat:         time.Duration(c.Heartbeat),
@@ -140,20 +137,11 @@ func (c *Config) ServerConfig() (lockd.Config, error) {
 	if c.BootstrapRecord != "" {
 		cfg.BootstrapRecord = kuberecord.New(kuberecord.InCluster(), c.BootstrapRecord)
 	}
-	errs := []error{c.checkIgnoredKeys()}
+	var keyErr error
+	cfg.GossipKey, keyErr = c.readGossipKey()
+	errs := []error{keyErr, c.checkAccessFile()}
 	if !c.Dev {
 		errs = append(errs, CheckDataDirSupport())
-	}
-	if c.GossipKeyFile != "" {
-		var err error
-		if cfg.GossipKey, err = c.readGossipKey(); err != nil {
-			errs = append(errs, fmt.Errorf("gossip_key_file: %w", err))
-		}
-	}
-	if c.AccessFile != "" {
-		if _, err := access.Open(c.AccessFile); err != nil {
-			errs = append(errs, fmt.Errorf("access_file: %w", err))
-		}
 	}
 	for _, item := range c.InitialCluster {
 		name, raft, ok := strings.Cut(item, "=")
@@ -174,7 +162,8 @@ func (c *Config) ServerConfig() (lockd.Config, error) {
 
 // usesGossip reports whether the node listens for gossip.
 func (c *Config) usesGossip() bool {
-	return c.ListenGossip != lockd.Off && (c.discoversPeers() || c.IsSet("listen-gossip"))
+	discoversPeers := len(c.Join) > 0 || c.BootstrapExpect != 0
+	return c.ListenGossip != lockd.Off && (discoversPeers || c.IsSet("listen-gossip"))
 }
 
 // ParseLogLevel parses the value of the log_level setting.

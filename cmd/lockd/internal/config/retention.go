@@ -2,15 +2,12 @@ package config
 
 import (
 	"fmt"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"time"
 
 	"github.com/lockd/lockd/internal/protocol/apitypes"
 	"github.com/lockd/lockd/internal/protocol/textvalue"
-	"github.com/lockd/lockd/internal/storage/historystore"
-	"github.com/lockd/lockd/internal/storage/nodestore"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -34,21 +31,6 @@ func (r *Retention) parse(value string) error {
 	}
 	*r = Retention(d)
 	return nil
-}
-
-// historyRetention returns the retention to apply. A value such as 6m means minutes, as in every
-// release, unless that would delete a much older history. The user then probably means months.
-// "Much older" means that the node starts with records more than an hour past the retention.
-func (c *Config) historyRetention() time.Duration {
-	retention := time.Duration(c.HistoryRetention)
-	if retention <= 0 || c.mistakes["history-retention"] == "" {
-		return retention
-	}
-	dir := historystore.DirFS(filepath.Join(c.DataDir, nodestore.HistoryDir))
-	if historystore.HasFileBefore(dir, time.Now().Add(-retention-time.Hour)) {
-		return time.Duration(retention.Minutes() * float64(30*day))
-	}
-	return retention
 }
 
 // String formats r in days if it is a whole number of days.

@@ -1,12 +1,7 @@
 package config
 
 import (
-	"errors"
-	"os"
-	"path/filepath"
-	"slices"
 	"testing"
-	"time"
 )
 
 func TestParseRetention(t *testing.T) {
@@ -24,28 +19,6 @@ func TestParseRetention(t *testing.T) {
 		var got Retention
 		if got.parse(text) == nil {
 			t.Errorf("parse(%q) = %s, want an error", text, got.String())
-		}
-	}
-}
-
-func TestAmbiguousRetentionKeepsAnOlderHistory(t *testing.T) {
-	for _, test := range []struct {
-		value     string
-		age, want time.Duration
-	}{
-		{"6m", 0, 6 * time.Minute},
-		{"6m", 2 * day, 180 * day},
-		{"6min", 2 * day, 6 * time.Minute},
-	} {
-		c := &Config{Values: Values{DataDir: t.TempDir()}, mistakes: map[string]string{}}
-		file, written := filepath.Join(c.DataDir, "history", "1.hist"), time.Now().Add(-test.age)
-		i := slices.IndexFunc(Settings(), func(s Setting) bool { return s.Name == "history-retention" })
-		if err := errors.Join(os.Mkdir(filepath.Dir(file), 0o700), os.WriteFile(file, nil, 0o600),
-			os.Chtimes(file, written, written), c.set(Settings()[i], test.value)); err != nil {
-			t.Fatal(err)
-		}
-		if got := c.historyRetention(); got != test.want {
-			t.Errorf("%s with a history of %v: got %v, want %v", test.value, test.age, got, test.want)
 		}
 	}
 }

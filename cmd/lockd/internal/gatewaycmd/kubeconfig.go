@@ -92,16 +92,24 @@ func runKubeconfig(_ context.Context, c *command.Context) (err error) {
 	return err
 }
 
-// checkKubeconfigFlags reports the flags of parent commands that the kubeconfig would not reflect.
+// kubeconfigEquivalents maps a flag of "lockd" or "lockd gateway" to the flag of "lockd gateway
+// kubeconfig" that it is mistaken for.
+var kubeconfigEquivalents = map[string]string{
+	"endpoints": "server", "tls": "server https://HOST:PORT", "cacert": "certificate-authority",
+	"server-name": "tls-server-name", "credential-file": "token-file", "cert": "client-certificate",
+	"key": "client-key", "tls-key": "client-key", "tls-client-ca": "certificate-authority",
+}
+
+// checkKubeconfigFlags rejects the flags of parent commands that the kubeconfig would not reflect.
 func checkKubeconfigFlags(c *command.Context) error {
-	gatewayFlags := c.Line.Levels[1].Flags
 	for _, name := range slices.Sorted(slices.Values(c.Line.FlagNames())) {
-		switch equivalent := command.KubeconfigEquivalent(name); {
+		switch equivalent := kubeconfigEquivalents[name]; {
 		case equivalent != "":
 			return c.UsageErrorf("--%s does not apply to a kubeconfig; use --%s", name, equivalent)
 		case (name == "listen-kubernetes" || name == "tls-cert") && !c.Flags.IsSet("server"):
-		case cmdline.Lookup(gatewayFlags, name) != nil:
-			c.Warnf("--%s has no effect on this command", name)
+		case name == "quiet", name == "verbose":
+		case cmdline.Lookup(c.Line.Last().Flags, name) == nil:
+			return c.UsageErrorf("--%s has no effect on this command; omit it", name)
 		}
 	}
 	return nil

@@ -25,7 +25,6 @@ import (
 	"github.com/lockd/lockd/internal/gateway/redis"
 	"github.com/lockd/lockd/internal/observability/telemetry"
 	"github.com/lockd/lockd/internal/platform/netaddr"
-	"github.com/lockd/lockd/internal/platform/textfile"
 	"github.com/lockd/lockd/lockd"
 )
 
@@ -72,7 +71,6 @@ func (d *gatewayDaemon) openTLS(t *telemetry.Telemetry) (err error) {
 		return &exit.Error{Code: exit.Usage, Err: err, Hint: "see: lockd help gateway"}
 	}
 	d.tlsConfig = cfg.ClientTLS
-	d.LogWarnings(textfile.PEMWarnings(files.TLSCert, files.TLSKey, files.TLSClientCA))
 	return errors.Join(d.certs.RegisterMetrics(t), telemetry.ObserveReload(t.MeterProvider, d.certs.ReloadError))
 }
 

@@ -3,6 +3,7 @@ package lockcmd
 import (
 	"context"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 
@@ -33,7 +34,7 @@ func (c *runner) commandEnv(ctx context.Context, req *lockRequest, l *client.Loc
 	if parent := traceParent(ctx); parent != "" {
 		vars = append(vars, traceParentVariable+"="+parent)
 	}
-	env := MergeEnv(c.Environ(), vars)
+	env := MergeEnv(os.Environ(), vars)
 	if req.isService { // systemd accepts notifications only from lockd
 		env = slices.DeleteFunc(env, func(v string) bool { return strings.HasPrefix(v, systemd.SocketVariable+"=") })
 	}

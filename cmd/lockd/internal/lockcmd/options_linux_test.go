@@ -102,6 +102,8 @@ var optionConflicts = []struct{ a, b, wordA, wordB string }{
 	{"for", "command", "--for", "--command"},
 	{"for", withCommand, "--for", "COMMAND"},
 	{"at-least", withoutCommand, "--at-least", "COMMAND"},
+	{"until-last", withoutCommand, "--until-last", "COMMAND"},
+	{"stop-time", withoutCommand, "--stop-time", "COMMAND"},
 	{"check", withoutCommand, "--check", "COMMAND"},
 	{"expect-every", withoutCommand, "--expect-every", "COMMAND"},
 	{"expect-every", "for", "--expect-every", "COMMAND"},
@@ -207,23 +209,8 @@ func (c *pairCase) conflictingOptions() []client.Option {
 	return nil
 }
 
-// warnsWithoutCommand reports whether the case runs without a command. If so, it checks that lockd
-// warns that the flag has no effect.
-func (c *pairCase) warnsWithoutCommand(flag string) bool {
-	if !c.has(withoutCommand) {
-		return false
-	}
-	r := c.start(c.newName(), "")
-	r.waitForGrant()
-	r.waitForStderr("warning: " + flag + " has no effect")
-	return true
-}
-
 // checkUntilLast checks that the lock stays held while a child of the exited command is running.
 func (c *pairCase) checkUntilLast() {
-	if c.warnsWithoutCommand("--until-last") {
-		return
-	}
 	r := c.start(c.newName(), `sh -c 'echo >"$0/started"; read go <"$0/pipe"' "$dir" &
 		until [ -s "$dir/started" ]; do sleep 0.01; done`)
 	h := r.waitForGrant()
@@ -236,9 +223,6 @@ func (c *pairCase) checkUntilLast() {
 
 // checkStopTime checks that a command that ignores SIGTERM is killed after --stop-time.
 func (c *pairCase) checkStopTime() {
-	if c.warnsWithoutCommand("--stop-time") {
-		return
-	}
 	r := c.start(c.newName(), `trap '' TERM; `+pairScript)
 	r.waitForGrant()
 	clitest.BreakHolder(c.t, c.node.client, r.name, client.BreakOptions{Now: true})

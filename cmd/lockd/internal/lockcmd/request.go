@@ -117,6 +117,8 @@ func (c *runner) validateLockFlags(req *lockRequest) error {
 		return c.UsageErrorf("invalid --slots %d: must be at least 1", f.Int("slots"))
 	case f.Int("take") > 0 && !f.IsSet("slots"):
 		return c.UsageErrorf("--take requires --slots")
+	case f.Int("take") < 0:
+		return c.UsageErrorf("invalid --take %d: must be at least 1", f.Int("take"))
 	case f.Int("take") > f.Int("slots"):
 		return c.UsageErrorf("invalid --take %d: must be between 1 and --slots %d", f.Int("take"), f.Int("slots"))
 	case f.Bool("try") && f.IsSet("wait"):
@@ -131,14 +133,11 @@ func (c *runner) validateLockFlags(req *lockRequest) error {
 			req.stopTime, req.minTimeToExpiry())
 	case f.IsSet("at-most") && req.maxHold <= 0:
 		return c.UsageErrorf("invalid --at-most %v: must be positive", req.maxHold)
-	case f.Int("take") < 0:
-		c.Warnf("--take has no effect, because it is negative")
 	}
 	return c.CheckLockNames(req.names...)
 }
 
-// validateCommandFlags rejects options that conflict with the presence or absence of a command. An
-// option that merely has no effect produces a warning.
+// validateCommandFlags rejects options that conflict with the presence or absence of a command.
 func (c *runner) validateCommandFlags(req *lockRequest) error {
 	const maxMinHold = 30 * 24 * time.Hour
 	f := c.Flags
@@ -156,15 +155,12 @@ func (c *runner) validateCommandFlags(req *lockRequest) error {
 		return c.UsageErrorf("invalid --at-least %s: must be between 1s and 720h", apitypes.FormatDuration(req.minHold))
 	case f.IsSet("at-least") && !hasCommand:
 		return c.UsageErrorf("--at-least requires a COMMAND; to hold a lock for a fixed time, use lockd lease acquire")
-	}
-	if f.IsSet("command") && strings.TrimSpace(f.String("command")) == "" {
-		c.Warnf("-c is empty, so the run does nothing and is recorded as succeeded")
-	}
-	if !hasCommand && f.Bool("until-last") {
-		c.Infof("warning: --until-last has no effect without a COMMAND")
-	}
-	if !hasCommand && f.IsSet("stop-time") {
-		c.Infof("warning: --stop-time has no effect without a COMMAND")
+	case f.IsSet("command") && strings.TrimSpace(f.String("command")) == "":
+		return c.UsageErrorf("-c is empty; if it comes from a shell variable, check that the variable is set")
+	case f.Bool("until-last") && !hasCommand:
+		return c.UsageErrorf("--until-last requires a COMMAND")
+	case f.IsSet("stop-time") && !hasCommand:
+		return c.UsageErrorf("--stop-time requires a COMMAND")
 	}
 	return nil
 }
