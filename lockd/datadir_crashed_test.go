@@ -34,7 +34,9 @@ const crashedCluster = "testdata/crashed/0.2.0"
 // that acknowledged the entries, and that the remaining nodes then reach the same state.
 func TestCrashedOldCluster(t *testing.T) {
 	for name, c := range map[string]struct{ first, later []int }{
-		"all nodes": {first: []int{0, 1, 2}},
+		"all nodes":                {first: []int{0, 1, 2}},
+		"without the leader":       {first: []int{1, 2}, later: []int{0}},
+		"longest and shortest log": {first: []int{0, 2}, later: []int{1}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
