@@ -156,8 +156,11 @@ func (c *Context) checkIgnoredFlags() (errs []error) {
 		return nil
 	}
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(c.Line.FlagNames()))) {
-		if !c.ignoresFlag(name) || (name == "output" && !c.JSON) {
+		switch {
+		case !c.ignoresFlag(name), name == "output" && !c.JSON:
 			continue
+		case name != "output" && c.IsOneOf("version", "man", "completion"):
+			continue // an alias or a wrapper passes its connection flags to every command
 		}
 		remedy := "omit it"
 		if equivalents := serveEquivalents[name]; c.IsOneOf("serve") && equivalents != nil {
