@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/lockd/lockd/client/go"
@@ -18,6 +19,7 @@ func keepRenewed(t *testing.T, l *client.Lease, ttl, d time.Duration) {
 	t.Helper()
 	for end := time.Now().Add(d); time.Now().Before(end); {
 		time.Sleep(ttl / 5)
+		synctest.Wait()
 		must(t, l.Renew(l.Context(), ttl))
 		must(t, l.Err())
 	}

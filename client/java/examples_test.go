@@ -61,7 +61,6 @@ func TestExamples(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			node := testcluster.Start(t, 1, func(_ int, c *lockd.Config) { c.Memory, c.DataDir = true, "" })
-			node.WaitUpgraded()
 			config := client.Config{Endpoints: node.Endpoints(), Identity: "test", TTL: exampleTimeout}
 			test(&exampleTest{t, node, testcluster.NewClient(t, config), jar + ":" + dir, name + ".Main"})
 		})

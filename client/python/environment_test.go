@@ -108,7 +108,6 @@ func startNode(t *testing.T, config *tls.Config) string {
 	node := testcluster.Start(t, 1, func(_ int, c *lockd.Config) {
 		c.Memory, c.DataDir, c.ClientTLS = true, "", config
 	})
-	node.WaitUpgraded()
 	return "LOCKD_ENDPOINTS=" + node.Endpoints()[0]
 }
 

@@ -48,7 +48,6 @@ func TestPrefer(t *testing.T) {
 	tier.System(t)
 	t.Parallel()
 	cluster := testcluster.Start(t, 3)
-	cluster.WaitUpgraded()
 	runUnitTests(t, findPython(t, baseModules), "prefer", "LOCKD_ENDPOINTS="+cluster.Endpoints()[cluster.MustLeader()])
 }
 

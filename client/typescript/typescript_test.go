@@ -128,7 +128,6 @@ func startNodeWithTLS(t *testing.T) []string {
 			MinVersion:   tls.VersionTLS13,
 		}
 	})
-	cluster.WaitUpgraded()
 	return []string{
 		"LOCKD_ENDPOINTS=" + cluster.Endpoints()[0], "LOCKD_SERVER_NAME=" + certServer.Certificate().DNSNames[0],
 		"LOCKD_CACERT=" + certFile, "LOCKD_CERT=" + certFile, "LOCKD_KEY=" + keyFile,

@@ -134,8 +134,8 @@ func TestClusterJoinHintDependsOnErrorCode(t *testing.T) {
 		wantHint  bool
 	}{
 		{lockd.CodeSeedUnreachable, "reworded", true},
-		{lockd.CodeNoLeader, "no node is met there", false},
-		{"", "no node is met there", false},
+		{lockd.CodeNoLeader, "no node responded at that address", false},
+		{"", "no node responded at that address", false},
 	} {
 		node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if r.Method != http.MethodPost {

@@ -185,7 +185,7 @@ func (d *daemon) run(ctx context.Context, cfg lockd.Config) error {
 			if d.settings.ProtectQuorum {
 				status += "; may be waiting until the other voters have a quorum"
 			}
-			d.Notify("STATUS="+status)
+			d.Notify("STATUS=" + status)
 			stop()
 		},
 	}

@@ -3,30 +3,18 @@ package main
 import (
 	"context"
 	"io"
-	"time"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
-	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/lockd"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// announceReady logs the addresses of a dev node once it has finished raising its cluster version,
-// which enables all features. The test packages of the clients wait for this record.
+// announceReady logs the addresses of a dev node once it is serving. The test packages of the
+// clients wait for this record.
 func (d *daemon) announceReady(ctx context.Context, cfg *lockd.Config, serving <-chan struct{}) {
 	select {
 	case <-serving:
 	case <-ctx.Done():
 		return
-	}
-	for {
-		status, err := d.server.Status(ctx)
-		if err == nil && (status.ClusterVersion == locktable.MaxVersion || len(status.HeldBackBy) > 0) {
-			break
-		}
-		if !sleep.For(ctx, time.Millisecond) {
-			return
-		}
 	}
 	addresses := d.server.Addresses()
 	attrs := []any{"client", addresses.Client}

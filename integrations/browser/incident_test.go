@@ -203,7 +203,6 @@ func TestUnusuallyLongHold(t *testing.T) {
 func TestKeyWithoutExpiry(t *testing.T) {
 	t.Parallel()
 	c := testcluster.Start(t, 1)
-	c.WaitUpgraded()
 	ctx := impersonate.NewContext(t.Context(), impersonate.Principal{Identity: "web1", Program: "redis"})
 	key := client.KeyUpdate{Name: "cron", Action: client.KeyPut, TTL: client.NoExpiry}
 	if _, err := connect(t, c.Endpoints(), "gateway").UpdateKeys(ctx, key); err != nil {

@@ -23,7 +23,6 @@ func finish(t *testing.T, held *client.Lock, result client.Result) {
 func TestFailedJobs(t *testing.T) {
 	t.Parallel()
 	c := testcluster.Start(t, 1)
-	c.WaitUpgraded()
 	worker := connect(t, c.Endpoints(), "worker")
 	failure := client.Result{Outcome: client.OutcomeFailed, ExitCode: 3, Message: "disk full"}
 	for _, name := range []string{"recovered", "failed", "killed"} {
@@ -126,7 +125,6 @@ func TestSkippedStandbyIsNotAProblem(t *testing.T) {
 func TestFinishedJobIsNotStuck(t *testing.T) {
 	t.Parallel()
 	c := testcluster.Start(t, 1)
-	c.WaitUpgraded()
 	held, err := connect(t, c.Endpoints(), "worker").Lock(t.Context(), "mail", client.AtLeast(time.Hour))
 	if err != nil {
 		t.Fatal(err)
@@ -150,7 +148,6 @@ func TestFinishedJobIsNotStuck(t *testing.T) {
 func TestStandbysAreNotContention(t *testing.T) {
 	t.Parallel()
 	c := testcluster.Start(t, 1)
-	c.WaitUpgraded()
 	if _, err := connect(t, c.Endpoints(), "leader").Campaign(t.Context(), "election", nil); err != nil {
 		t.Fatal(err)
 	}

@@ -64,7 +64,6 @@ func TestDocumentedElection(t *testing.T) {
 	t.Parallel()
 	prereq.Programs(t, "kubectl")
 	cluster, dir := testcluster.Start(t, 1), t.TempDir()
-	cluster.WaitUpgraded()
 	check.OK(t, os.Symlink(testcluster.Binary(t), filepath.Join(dir, "lockd")))
 	addresses := strings.NewReplacer("n1,n2,n3", cluster.Endpoints()[0], "127.0.0.1", testcluster.ReserveLoopback(t))
 	var token uint64

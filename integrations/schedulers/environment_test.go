@@ -44,7 +44,6 @@ func newClusterEnvironment(t *testing.T, nodes int) *environment {
 	cluster := testcluster.Start(t, nodes, func(_ int, c *lockd.Config) {
 		c.Memory, c.DataDir, c.Disk = true, "", &lockd.MemoryDisk{}
 	})
-	cluster.WaitUpgraded()
 	c, err := client.New(client.Config{Endpoints: cluster.Endpoints()})
 	check.OK(t, err)
 	env := &environment{t: t, dir: t.TempDir(), cluster: cluster, client: c}

@@ -33,7 +33,6 @@ func withAccessRules(t *testing.T, f func(t *testing.T, c *testcluster.Cluster))
 	}
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.StartBubble(t, 3, testcluster.BubbleAccess(t, file))
-		c.WaitUpgraded()
 		f(t, c)
 	})
 }

@@ -88,7 +88,6 @@ func inCluster(t *testing.T, f func(t *testing.T, c *testcluster.Cluster)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.StartBubble(t, 3)
-		c.WaitUpgraded()
 		f(t, c)
 	})
 }

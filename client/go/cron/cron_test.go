@@ -32,7 +32,6 @@ type replica struct {
 func withReplicas(t *testing.T, f func(t *testing.T, a, b *replica)) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := testcluster.StartBubble(t, 1)
-		cluster.WaitUpgraded()
 		a, b := &replica{host: "a", cluster: cluster}, &replica{host: "b", cluster: cluster}
 		for _, r := range []*replica{a, b} {
 			var err error

@@ -15,7 +15,6 @@ import (
 	"github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/client/go/internal/work"
 	"github.com/lockd/lockd/lockd"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 const (
@@ -92,8 +91,9 @@ func isInBubble() bool {
 	return now == now.Round(0) //nolint:staticcheck // Equal ignores the monotonic reading
 }
 
-// startServer runs the node until the test ends, and waits until it has the newest cluster version.
+// startServer runs the node until the test ends, and waits until it is ready.
 func (n *Node) startServer() error {
+	ready := make(chan struct{})
 	server, err := lockd.New(lockd.Config{
 		Memory: true, TokenFloor: firstToken, Logger: n.log.With("source", "node"),
 		Listen: n.network.listen, Dial: n.network.hosts.Host(nodeHost).Dial,
@@ -102,6 +102,7 @@ func (n *Node) startServer() error {
 		ListenRaft: "127.0.0.1:2", AdvertiseRaft: "127.0.0.1:2",
 		// A single node needs no heartbeats, and each one costs real time in a bubble.
 		Heartbeat: time.Second, ElectionTimeout: 10 * time.Second,
+		Ready: func(lockd.Addresses) { close(ready) },
 	})
 	if err != nil {
 		return err
@@ -118,21 +119,13 @@ func (n *Node) startServer() error {
 		_ = server.Close() // never fails
 		<-exited
 	})
-	ctx, cancel := n.withTimeout(maxWait)
-	defer cancel()
-	const pollInterval = 200 * time.Microsecond
-	for {
-		status, err := server.Status(ctx)
-		if err == nil && status.ClusterVersion == locktable.MaxVersion {
-			return nil
-		}
-		select {
-		case <-time.After(pollInterval):
-		case <-exited:
-			return lockd.ErrNotRunning
-		case <-ctx.Done():
-			return fmt.Errorf("not ready after %v", maxWait)
-		}
+	select {
+	case <-ready:
+		return nil
+	case <-exited:
+		return lockd.ErrNotRunning
+	case <-time.After(maxWait):
+		return fmt.Errorf("not ready after %v", maxWait)
 	}
 }
 

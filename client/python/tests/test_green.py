@@ -68,7 +68,9 @@ class GreenExitTest(test_exit.ProgramTest):
     def test_interrupted_client_releases_at_once_if_no_greenlet_is_alive(self) -> None:
         for library, patch in PATCHES.items():
             with self.subTest(library):
-                self.assertEqual(self.run_program(SINGLE_GREENLET_PROGRAM, before_import=patch), "[]\n")
+                warning, holders = self.run_program(SINGLE_GREENLET_PROGRAM, before_import=patch).splitlines()
+                self.assertIn("closing the client releases locks that are still held", warning)
+                self.assertEqual(holders, "[]")
 
     def test_blocked_log_handler_neither_prevents_the_exit_nor_keeps_a_lock(self) -> None:
         for library, patch in PATCHES.items():

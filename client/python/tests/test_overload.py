@@ -12,6 +12,7 @@ from lockd._backlog import Backlog
 from lockd._config import Config
 from lockd._engine import Engine
 from lockd._grant import Grant
+from lockd._messages import bare_outcome
 from lockd._request import Request
 from tests.support import INTERRUPTED, NODE, OVERLOADED, TIMEOUT, simulate_suspend
 
@@ -94,7 +95,7 @@ class OverloadTest(unittest.IsolatedAsyncioTestCase):
         await settle()
 
     async def reply(self, request: Sent, code: int = wire.GRANTED) -> None:
-        await self.receive(wire.REPLY, request.id, 1, 0, [code, request.id, 0, 0, 0, 0, [0, 0]])
+        await self.receive(wire.REPLY, request.id, 1, 0, list(bare_outcome(code, request.id, 0)))
 
     async def acquire(self, names: str, wait: int = wire.FOREVER, lease_ttl: int = 0) -> "list[asyncio.Task[Grant]]":
         requests = [Request((name,), wait=wait, lease_ttl=lease_ttl) for name in names]

@@ -11,7 +11,6 @@ import (
 	"github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/integrations/internal/check"
 	"github.com/lockd/lockd/internal/test/testcluster"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 const (
@@ -64,10 +63,6 @@ func Start(t testing.TB, options Options) *Cluster {
 	c.Processes = testcluster.StartAt(t, placements)
 	c.endpoints = c.Endpoints()
 	c.admin = c.Client(t, Admin)
-	WaitUntil(t, "the newest cluster version", func() bool {
-		status, err := c.admin.Status(t.Context(), c.endpoints[c.Leader()])
-		return err == nil && status.ClusterVersion == locktable.MaxVersion
-	})
 	return c
 }
 

@@ -143,7 +143,6 @@ func inCluster(t *testing.T, f func(*testing.T, *testcluster.Cluster, user), opt
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.StartBubble(t, 1, options...)
-		c.WaitUpgraded()
 		f(t, c, newUser(t, gateway.Options{Client: clientConfig(c)}))
 	})
 }

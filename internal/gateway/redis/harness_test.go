@@ -52,7 +52,6 @@ func withServer(t *testing.T, s setup, test func(t *testing.T, f *fixture)) {
 		} else {
 			f.cluster = testcluster.StartBubble(t, max(s.nodes, 1))
 		}
-		f.cluster.WaitUpgraded()
 		config := f.clientConfig("gateway")
 		config.Suspended = func() time.Duration { return time.Duration(f.suspended.Load()) }
 		options := gateway.Options{Client: config, RequireCredential: s.accessFile != ""}

@@ -95,8 +95,8 @@ func TestCheckOfOwnershipChangesTheRevision(t *testing.T) {
 func TestDelayedDelDoesNotEndTheNextHold(t *testing.T) {
 	withServer(t, setup{}, func(t *testing.T, f *fixture) {
 		c, other := f.dial(), f.dial()
-		c.run("SET k a NX PX 1000 => +OK")
 		other.run("SET long a NX PX 60000 => +OK")
+		c.run("SET k a NX PX 1000 => +OK")
 		f.cluster.Net.Delay("gateway", f.cluster.Name(0), 20*time.Millisecond)
 		c.send(strings.Repeat("GET x\r\n", 50))
 		advance(time.Millisecond)

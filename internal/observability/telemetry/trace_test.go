@@ -38,7 +38,6 @@ func TestAcquireIsTracedAcrossNodes(t *testing.T) {
 	cluster := testcluster.Start(t, 3, func(_ int, c *lockd.Config) {
 		c.Memory, c.DataDir, c.TracerProvider = true, "", process("lockd", c.Name)
 	})
-	cluster.WaitUpgraded()
 	leader, followers := roles(t, cluster)
 	a := newWorker(t, "worker-a", process("worker-a", ""), cluster.Addresses(followers[0]).Client)
 	b := newWorker(t, "worker-b", process("worker-b", ""), cluster.Addresses(followers[1]).Client)

@@ -138,7 +138,7 @@ func TestParseErrors(t *testing.T) {
 		},
 		{
 			"identities:\n  a: { at_most: { holds: 0 } }",
-			`line 2: invalid value "0" for quota holds: use a number from 1`,
+			`line 2: invalid value "0" for quota holds: use a whole number from 1`,
 		},
 		{"identities:\n  a: { at_most: { holds: 10,000 } }", `line 2: unknown quota "000"`},
 		{"identities:\n  a: { at_most: { waits: many } }", `line 2: invalid value "many" for quota waits`},

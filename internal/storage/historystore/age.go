@@ -1,7 +1,6 @@
 package historystore
 
 import (
-	"slices"
 	"time"
 )
 
@@ -27,14 +26,4 @@ func (s *Store) dateOldest() {
 	for _, seg := range undated {
 		s.readSegment(seg)
 	}
-}
-
-// HasFileBefore reports whether dir has a file whose contents end before t.
-func HasFileBefore(dir DirFS, t time.Time) bool {
-	files, _ := dir.List() // a new node has none
-	return slices.ContainsFunc(files, func(f FileInfo) bool {
-		data, _ := dir.Read(f.Name, 0, min(f.Size, maxReadBytes)) // lastWrite allows for a failure
-		frames, _ := decodeFrames(data)
-		return new(segmentIndex).with(frames).lastWrite(f.Modified).Before(t)
-	})
 }

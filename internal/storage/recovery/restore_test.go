@@ -156,8 +156,8 @@ func TestRestoreCreatesNewCluster(t *testing.T) {
 		}
 		renewReply := barenode.Propose(t, nodes,
 			&locktable.RenewLease{Name: "lease", ID: session.ID{9}, Token: lease, TTL: leaseTTL})
-		if renewReply.Code != locktable.OK {
-			t.Errorf("lease renewal = %v, want OK", renewReply.Code)
+		if renewReply.Code != locktable.Embargo {
+			t.Errorf("lease renewal during the embargo = %v, want Embargo", renewReply.Code)
 		}
 		if reply := tryAcquire(t, nodes, 1, session.MaxTTL-time.Second, "later"); reply.Code != locktable.Embargo {
 			t.Errorf("acquire while an old session may still be valid = %+v, want Embargo", reply)

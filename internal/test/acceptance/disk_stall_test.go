@@ -53,7 +53,6 @@ func TestDiskStallsKeepLocks(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				cluster := testcluster.StartBubble(t, len(c.starts))
-				cluster.WaitUpgraded()
 				leader, term := cluster.Leader()
 				var clients []*client.Client
 				var held []*client.Lock

@@ -45,7 +45,6 @@ func (fx *fixture) startCluster(nodes int, accessFile string) {
 		c.Disk = &lockd.MemoryDisk{}
 		c.AccessFile = accessFile
 	})
-	fx.cluster.WaitUpgraded()
 	fx.connectOther(client.Config{})
 }
 

@@ -55,9 +55,9 @@ func (m *manual) parseCommandLines(t *testing.T) []string {
 	page := strings.NewReplacer("/usr/bin/lockd ", " lockd ", "```ini", "```sh").Replace(m.text())
 	page += "\n```sh\n" + strings.Join(findAll(helpExamplesPattern, m.pages["docs/cli.md"]), "") + "```\n"
 	dir := t.TempDir()
-	writeFile(t, dir, "release.md", page)
+	writeFile(t, dir, "page", page)
 	out, err := run(t, m.current.dir, "go", "test", "-count=1", "-vet=off", "-run", "^TestDocsUseExistingCommands$",
-		"./cmd/lockd", "-page", filepath.Join(dir, "release.md"))
+		"./cmd/lockd", "-page", filepath.Join(dir, "page"))
 	findings := findAll(invalidLinePattern, out)
 	if (err != nil && len(findings) == 0) || strings.Contains(out, "no tests to run") {
 		t.Fatalf("parse the command lines: %v\n%s", err, out)

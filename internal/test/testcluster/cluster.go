@@ -1,7 +1,6 @@
 package testcluster
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,7 +17,6 @@ import (
 	"github.com/lockd/lockd/internal/test/fakenet"
 	"github.com/lockd/lockd/internal/test/tier"
 	"github.com/lockd/lockd/lockd"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // Cluster is a set of nodes that run in the test process. It is not safe for concurrent use.
@@ -163,27 +161,6 @@ func (c *Cluster) WaitReady() {
 	for i, n := range c.Nodes {
 		if c.Running(i) {
 			n.WaitReady()
-		}
-	}
-}
-
-// WaitUpgraded waits until every running node has applied its newest cluster version. Nodes stay
-// ready while a running cluster raises its version.
-func (c *Cluster) WaitUpgraded() {
-	c.t.Helper()
-	const pollInterval = 5 * time.Millisecond
-	deadline := time.Now().Add(nodeTimeout)
-	for i := range c.Nodes {
-		for c.Running(i) {
-			s, err := c.Server(i).Status(c.t.Context())
-			if err == nil && s.ClusterVersion == cmp.Or(c.Nodes[i].Config.MaxClusterVersion, locktable.MaxVersion) {
-				break
-			}
-			if time.Now().After(deadline) {
-				c.t.Fatalf("node %s is at cluster version %d after %v: %v",
-					c.Name(i), s.ClusterVersion, nodeTimeout, err)
-			}
-			time.Sleep(pollInterval)
 		}
 	}
 }

@@ -35,7 +35,6 @@ func StartServerAndClient(t *testing.T) (endpoint string, c *client.Client) {
 func StartCluster(t *testing.T, n int, options ...func(i int, c *lockd.Config)) *testcluster.Cluster {
 	t.Helper()
 	c := testcluster.Start(t, n, options...)
-	c.WaitUpgraded()
 	return c
 }
 

@@ -78,7 +78,7 @@ func (m *readinessMonitor) report(err error, hint string) {
 		return
 	}
 	m.log.Warn("not ready", "error", err, "hint", hint)
-	m.notify("STATUS=not ready: "+strings.ReplaceAll(err.Error(), "\n", "; "))
+	m.notify("STATUS=not ready: " + strings.ReplaceAll(err.Error(), "\n", "; "))
 }
 
 // probeHandler returns the handler of the gateway's HTTP listener. /ready fails once draining is

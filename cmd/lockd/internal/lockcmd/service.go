@@ -33,7 +33,7 @@ type serviceStatus struct {
 // leadership. SIGHUP must already be caught, because systemd may reload a ready service.
 func startService(c *command.Context, election string) *serviceStatus {
 	s := &serviceStatus{c: c, election: election}
-	s.notify("READY=1\nSTATUS="+waitingForCluster)
+	s.notify("READY=1\nSTATUS=" + waitingForCluster)
 	return s
 }
 
@@ -51,7 +51,7 @@ func (s *serviceStatus) set(status string) {
 	status = output.Sanitize(strings.ReplaceAll(status, "\n", "; "))
 	if status != s.current {
 		s.current = status
-		s.notify("STATUS="+status)
+		s.notify("STATUS=" + status)
 		s.c.Infof("%s", status)
 	}
 }

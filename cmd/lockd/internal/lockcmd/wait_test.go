@@ -51,11 +51,6 @@ func TestWaitIsLoggedOnce(t *testing.T) {
 			time.Hour,
 			"lockd: waiting: \"b\" must also be free\n",
 		},
-		{
-			client.Explanation{Lock: lock},
-			time.Hour,
-			"lockd: waiting: \"a\" is held by db1:7 for 1m; next in the queue\n",
-		},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var buf bytes.Buffer
