@@ -43,7 +43,10 @@ func TestMistakenNamesAreExplained(t *testing.T) {
 		{"history,a ", 0, spaced},
 		{"show,a ", exit.Failure, spaced},
 		{"lock,a b,--,true", 0, ""},
-		{"lock,a,-c, ", exit.Usage, "lockd: -c is empty; if it comes from a shell variable, check that the variable is set"},
+		{
+			"lock,a,-c, ", exit.Usage,
+			"lockd: -c is empty; if it comes from a shell variable, check that the variable is set",
+		},
 	} {
 		_, stderr, code := clitest.Run(t, endpoint, strings.Split(test.args, ",")...)
 		if line, _, _ := strings.Cut(stderr, "\n"); code != test.code || line != test.stderr {

@@ -108,11 +108,11 @@ func TestCheckConfigReportsAllSourcesTogether(t *testing.T) {
 	t.Setenv("LOCKD_MINFREE", "5GiB")
 	t.Setenv("LOCKD_PPROFF", "true")
 	_, stderr, code := runCheckConfig(t, "--server-name", "n1", "--gossip-key-file", os.DevNull,
-		"--config", clitest.WriteFile(t, "lockd.yaml", "join: n1;n2\nnmae: n1\n---\nzone: a"),
+		"--config", clitest.WriteFile(t, "lockd.yaml", "join: n1;n2\nnane: n1\n---\nzone: a"),
 		"--tls-ca", clitest.WriteFile(t, "ca.pem", "-----BEGIN CERTIFICATE-----\n"),
 		"--access-file", clitest.WriteFile(t, "access.yaml", "anonymous: {may: {hold: ^a}}"))
 	for _, want := range []string{
-		"LOCKD_MINFREE", "LOCKD_PPROFF", "--server-name", "create a key", "semicolon", `"nmae"`,
+		"LOCKD_MINFREE", "LOCKD_PPROFF", "--server-name", "create a key", "semicolon", `"nane"`,
 		"second YAML document", "corrupt PEM block", "looks like a pattern",
 	} {
 		if code != exit.Usage || strings.Count(stderr, want) != 1 {

@@ -67,7 +67,7 @@ func (m *manual) parseCommandLines(t *testing.T) []string {
 
 var (
 	commandPattern  = regexp.MustCompile(`(?m)^#+ (lockd[a-z -]*)$`)
-	flagsPattern    = regexp.MustCompile(`(?m)^  (?:-\w, )?--[\w-]+(?:, --[\w-]+)*`)
+	flagsPattern    = regexp.MustCompile(`(?m)^  -[\w-]+(?:(?: \S+)?, -[\w-]+)*`)
 	flagPattern     = regexp.MustCompile(`-[\w-]+`)
 	variablePattern = regexp.MustCompile(`\bLOCKD_[A-Z_]+`)
 )
@@ -163,7 +163,8 @@ func (m *manual) listRequests(t *testing.T, tr tree) (items []string) {
 		for key, child := range object {
 			switch key {
 			case "properties":
-				for field, schema := range child.(map[string]any) {
+				fields, _ := child.(map[string]any)
+				for field, schema := range fields {
 					walk(name+" "+field, schema, refs)
 				}
 			case "requestBody", "responses":

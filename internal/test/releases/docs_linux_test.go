@@ -27,7 +27,11 @@ type deliberateBreak struct {
 }
 
 // deliberateBreaks lists what the docs of the latest release show, but no longer works.
-var deliberateBreaks = []deliberateBreak{}
+var deliberateBreaks = []deliberateBreak{
+	// The pages use these two words for other things, but the check cannot distinguish that.
+	{"python", "lockd.Lease no longer exists", "Replace the names that are listed under"},
+	{"python", "lockd.BROKEN no longer exists", "Replace the names that are listed under"},
+}
 
 // checks contains the subtests of TestReleasedDocs. Each returns its findings.
 var checks = map[string]func(*manual, *testing.T) []string{

@@ -178,7 +178,7 @@ func runUntilDone(t *testing.T, host string, args []string) (string, error) {
 		}
 	}
 	err = cmd.Wait()
-	status := cmd.ProcessState.Sys().(syscall.WaitStatus)
+	status, _ := cmd.ProcessState.Sys().(syscall.WaitStatus)
 	isTerminated := status.Signal() == syscall.SIGTERM || status.ExitStatus() == 128+int(syscall.SIGTERM)
 	if (err == nil && stdout.Len() > 0) || (isStopped && isTerminated) {
 		return stdout.String(), nil

@@ -56,7 +56,8 @@ func (c *Config) readGossipKey() (string, error) {
 	}
 	key := strings.TrimSpace(string(text))
 	if key == "" {
-		return "", fmt.Errorf("gossip_key_file: %s is empty; create a key with: lockd keyring generate", c.GossipKeyFile)
+		return "", fmt.Errorf("gossip_key_file: %s is empty; create a key with: lockd keyring generate",
+			c.GossipKeyFile)
 	}
 	return key, nil
 }

@@ -52,7 +52,8 @@ const manTemplate = `{{$name := join .Names "-"}}.TH {{upper $name}} 1 {{date}} 
 // version and the date (YYYY-MM-DD) appear in the page footers.
 func WriteManPages(dir string, app *cli.App, version, date string) error {
 	funcs := map[string]any{
-		"label": flagLabel, "text": flagText, "roff": escapeRoff, "upper": strings.ToUpper, "replace": strings.ReplaceAll,
+		"label": flagLabel, "text": flagText, "roff": escapeRoff,
+		"upper": strings.ToUpper, "replace": strings.ReplaceAll,
 		"version": func() string { return version }, "date": func() string { return date },
 	}
 	for paths := [][]string{nil}; len(paths) > 0; paths = paths[1:] {
