@@ -3,6 +3,7 @@ package lockd_test
 import (
 	"fmt"
 	"path/filepath"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,6 +13,7 @@ import (
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
+	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // crashedCluster is the path, without the extension, of three nodes of release 0.2.0 that were
@@ -55,10 +57,14 @@ func checkCrashedCluster(t *testing.T, first, later []int) {
 		for _, i := range nodes {
 			cluster.Run(i)
 		}
+		var probes sync.WaitGroup
+		for _, i := range nodes {
+			probes.Go(func() { wantReadyAtVersion(t, "after the crash", cluster.Nodes[i], locktable.MaxVersion) })
+		}
+		probes.Wait()
 		cluster.WaitReady()
 		for _, i := range nodes {
 			checkReplay(t, cluster.Server(i), crashedCluster)
-			checkNewestVersion(t, cluster.Server(i))
 		}
 	}
 	start(first)
@@ -89,6 +95,7 @@ func unpackCrashedCluster(t *testing.T) *testcluster.Cluster {
 	dir := filepath.Join(t.TempDir(), "nodes")
 	unpack(t, crashedCluster+".tar.gz", dir)
 	cluster := testcluster.NewBubble(t)
+	cluster.Net.Delay("127.0.0.1", "127.0.0.1", 20*time.Millisecond) // so that raising the version takes time
 	var members []lockd.Member
 	for i := 1; i <= 3; i++ {
 		members = append(members, lockd.Member{Name: fmt.Sprint("n", i), Raft: fmt.Sprintf("127.0.0.1:21%d01", i)})

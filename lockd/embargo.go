@@ -2,7 +2,6 @@ package lockd
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"time"
 
@@ -29,7 +28,7 @@ func (n *node) endEmbargo(ctx context.Context) (string, error) {
 		return "", err
 	}
 	if err := n.awaitVersion(ctx); err != nil {
-		return "", errors.Join(n.cluster.UpgradeError(), err)
+		return "", err
 	}
 	var remaining time.Duration
 	n.state.View(func(t *locktable.Table) { remaining = t.EmbargoLeft() })

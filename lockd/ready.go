@@ -38,7 +38,7 @@ func (n *node) awaitVersion(ctx context.Context) error {
 	case <-n.upgraded:
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("wait for the leader to raise the cluster version: %w", context.Cause(ctx))
+		return n.cluster.PendingUpgradeError()
 	}
 }
 

@@ -48,6 +48,8 @@ type blocker struct {
 	id     raft.PeerID
 	name   string
 	reason error
+	// isAbsent reports that reason is from an earlier poll, because the member no longer responds.
+	isAbsent bool
 }
 
 var errNotResponding = errors.New("not responding")
@@ -84,6 +86,18 @@ func (n *Node) UpgradeError() error {
 		return nil
 	}
 	return peers.NewUpgradeError(strings.Join(blockers, "; "))
+}
+
+// PendingUpgradeError explains why the cluster has not yet reached [locktable.MinVersion].
+func (n *Node) PendingUpgradeError() error {
+	if err := n.UpgradeError(); err != nil {
+		return err
+	}
+	if blockers := n.UpgradeBlockers(); len(blockers) > 0 { // a leader of 0.5.0 waits for every member
+		return fmt.Errorf("this release needs cluster version %d, but the leader waits for other members (%s): "+
+			"start them, or remove them", locktable.MinVersion, strings.Join(blockers, "; "))
+	}
+	return fmt.Errorf("the leader has not yet raised the cluster version to %d", locktable.MinVersion)
 }
 
 // AwaitMinVersion blocks until the cluster has reached [locktable.MinVersion]. It returns false if
@@ -142,7 +156,7 @@ func (u *upgrader) step(ctx context.Context) error {
 	}
 	next := max(u.n.NodeInfo().ClusterVersion+1, locktable.MinVersion)
 	blockers := u.findBlockers(ctx, s.Config.Peers(), next)
-	u.setBlockers(blockers)
+	u.updateBlockers(blockers)
 	if s.Role != raft.Leader || !s.Ready || s.Config.Joint() {
 		return nil
 	}
@@ -169,7 +183,7 @@ func (u *upgrader) step(ctx context.Context) error {
 
 // mayRaise reports whether the cluster version may be raised to next. Every member must support
 // it, with one exception: below [locktable.MinVersion] the cluster serves no clients, so it does
-// not wait for an unresponsive minority.
+// not wait for an unresponsive minority, unless that is known to be incompatible.
 func mayRaise(c raft.Config, next uint64, blockers []blocker) bool {
 	if next > locktable.MinVersion || slices.ContainsFunc(blockers, blocker.isIncompatible) {
 		return len(blockers) == 0
@@ -182,7 +196,9 @@ func mayRaise(c raft.Config, next uint64, blockers []blocker) bool {
 // yieldToOlderVoter transfers the leadership to a voter that keeps the cluster below
 // [locktable.MinVersion]. Clients prefer the leader, and only that voter can serve them.
 func (u *upgrader) yieldToOlderVoter(ctx context.Context, s raft.Status, blockers []blocker) error {
-	i := slices.IndexFunc(blockers, func(b blocker) bool { return b.isIncompatible() && s.Config.IsVoter(b.id) })
+	i := slices.IndexFunc(blockers, func(b blocker) bool {
+		return b.isIncompatible() && !b.isAbsent && s.Config.IsVoter(b.id)
+	})
 	if i < 0 || u.n.UpgradeError() == nil {
 		return nil
 	}
@@ -202,7 +218,7 @@ func (u *upgrader) findBlockers(ctx context.Context, members []raft.Peer, versio
 	wg.Wait()
 	for i, p := range members {
 		if reasons[i] != nil {
-			blockers = append(blockers, blocker{p.ID, u.n.Directory.Name(p.ID), reasons[i]})
+			blockers = append(blockers, blocker{id: p.ID, name: u.n.Directory.Name(p.ID), reason: reasons[i]})
 		}
 	}
 	return blockers
@@ -216,10 +232,23 @@ func checkMember(info *peers.NodeInfo, version uint64) error {
 	return info.CheckVersion(version)
 }
 
-// setBlockers records the result of a poll, and logs it if it first keeps this node from serving.
-func (u *upgrader) setBlockers(blockers []blocker) {
+// keepIncompatible gives each unresponsive member in blockers its reason from the earlier poll.
+// Otherwise a restart of an older node would raise the version, which cannot be undone.
+func keepIncompatible(earlier, blockers []blocker) {
+	for i, b := range blockers {
+		j := slices.IndexFunc(earlier, func(e blocker) bool { return e.id == b.id && e.isIncompatible() })
+		if j >= 0 && !b.isIncompatible() {
+			blockers[i].reason, blockers[i].isAbsent = earlier[j].reason, true
+		}
+	}
+}
+
+// updateBlockers completes and records the result of a poll, and logs it if it first keeps this node
+// from serving.
+func (u *upgrader) updateBlockers(blockers []blocker) {
 	wasBlocked := u.n.UpgradeError() != nil
 	u.mu.Lock()
+	keepIncompatible(u.blockers, blockers)
 	u.blockers = blockers
 	u.mu.Unlock()
 	if err := u.n.UpgradeError(); err != nil && !wasBlocked {

@@ -44,3 +44,31 @@ func TestMembersThatBlockAnUpgrade(t *testing.T) {
 		}
 	}
 }
+
+func TestIncompatibleMemberBlocksUntilItRespondsAgain(t *testing.T) {
+	var config raft.Config
+	for id := range raft.NodeID(3) {
+		config.Voters = append(config.Voters, raft.Peer{ID: raft.PeerID{Node: id + 1}})
+	}
+	var earlier []blocker
+	for i, poll := range []struct {
+		info *peers.NodeInfo // of one voter, or nil if it is unresponsive
+		want bool
+	}{
+		{&peers.NodeInfo{MaxSupportedVersion: locktable.MinVersion - 1}, false},
+		{nil, false},
+		{nil, false},
+		{&peers.NodeInfo{MaxSupportedVersion: locktable.MinVersion}, true},
+		{nil, true},
+	} {
+		var blockers []blocker
+		if err := checkMember(poll.info, locktable.MinVersion); err != nil {
+			blockers = []blocker{{id: config.Voters[0].ID, reason: err}}
+		}
+		keepIncompatible(earlier, blockers)
+		if got := mayRaise(config, locktable.MinVersion, blockers); got != poll.want {
+			t.Errorf("poll %d: mayRaise = %t, want %t", i, got, poll.want)
+		}
+		earlier = blockers
+	}
+}
