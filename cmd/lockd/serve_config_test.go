@@ -129,6 +129,10 @@ func TestConfigFileWithoutSettingsOnlyWarns(t *testing.T) {
 			t.Errorf("%q: got exit code %d, stderr %q; want 0 and %q", text, code, stderr, want)
 		}
 	}
+	_, stderr, code := runCheckConfig(t, "--config", clitest.WriteFile(t, "lockd.yaml", "name: \"n1\n"))
+	if code != exit.Usage || strings.Contains(stderr, "no settings") {
+		t.Errorf("syntax error: got exit code %d, stderr %q; want only the error", code, stderr)
+	}
 }
 
 // TestEmptyVariablesAreIgnored checks that an empty variable counts as unset. Docker Compose passes

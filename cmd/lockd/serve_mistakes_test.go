@@ -104,6 +104,27 @@ func TestUnusualSettingsAreAccepted(t *testing.T) {
 	}
 }
 
+func TestStringTagMarksAValueAsIntended(t *testing.T) {
+	check := func(text string) (stdout, stderr string, code int) {
+		return runCheckConfig(t, "--config", clitest.WriteFile(t, "lockd.yaml", text))
+	}
+	_, stderr, code := check(`job_prefixes: ["Daily Sync"]`)
+	if code != exit.Usage || !strings.Contains(stderr, "!!str") {
+		t.Errorf("without the tag: got exit code %d, stderr %q; want an error that names the tag", code, stderr)
+	}
+	text := "job_prefixes: [a/, !!str Daily Sync]\nzone: !!str $east\n"
+	for range 2 { // the printed settings must load too
+		stdout, stderr, code := check(text)
+		if code != 0 || strings.Contains(stderr, "Daily") || !strings.Contains(stdout, "Daily Sync]") {
+			t.Fatalf("got exit code %d, stderr %q and the settings:\n%s", code, stderr, stdout)
+		}
+		text = stdout
+	}
+	if _, stderr, code := check("history_retention: !!str 6m"); code != exit.Usage {
+		t.Errorf("an ambiguous duration: got exit code %d, stderr %q; want a usage error", code, stderr)
+	}
+}
+
 func TestCheckConfigReportsAllSourcesTogether(t *testing.T) {
 	t.Setenv("LOCKD_MINFREE", "5GiB")
 	t.Setenv("LOCKD_PPROFF", "true")

@@ -224,7 +224,10 @@ func (c *Context) checkEnvironment(settings *config.Config) (errs []error) {
 
 // holdFlags lists the flags that select the kind of a hold. They have no variables, but a user who
 // sets LOCKD_TTL expects that they do.
-var holdFlags = []string{"ttl", "wait", "try", "shared", "slots", "grace", "lock-delay", "at-least"}
+var holdFlags = []string{
+	"ttl", "wait", "try", "shared", "slots", "take", "priority", "grace", "lock-delay", "stop-time", "until-last",
+	"at-least", "at-most", "retry-failed", "expect-every", "yield-after",
+}
 
 // mayBeIntended reports whether an unknown variable that resembles the named flag is probably meant
 // for the running command.

@@ -150,7 +150,7 @@ func (c *Config) readFile(file string) []error {
 		}
 	}
 	errs := c.parseFile(file, data)
-	if len(c.sources) == 0 { // the file is the first source
+	if len(errs) == 0 && len(c.sources) == 0 { // the file is the first source
 		c.warnings = append(c.warnings, file+": the file has no settings")
 	}
 	if line, message := textfile.FindPasteDamage(data); len(errs) > 0 && line > 0 {
@@ -186,6 +186,7 @@ func (c *Config) parseFile(file string, data []byte) []error {
 		if err := c.setFromYAML(file, key, value, keyLines); err != nil {
 			errs = append(errs, fmt.Errorf("%s:%d: %w", file, key.Line, err))
 		}
+		c.applyTag(settingName(key.Value), value)
 	}
 	return errs
 }
@@ -302,6 +303,11 @@ func (c *Config) Print(w io.Writer) error {
 		}
 		if value.Kind == yaml.SequenceNode {
 			value.Style = yaml.FlowStyle
+		}
+		if c.mistakes[s.Name].isIntended {
+			for _, item := range scalars(value) {
+				item.Style |= yaml.TaggedStyle
+			}
 		}
 		value.LineComment = cmp.Or(c.sources[s.Name], "default")
 		root.Content = append(root.Content, key, value)

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"go.yaml.in/yaml/v3"
+
 	"github.com/lockd/lockd/cmd/lockd/internal/cmdline"
 	"github.com/lockd/lockd/internal/platform/textfile"
 	"github.com/lockd/lockd/internal/protocol/textvalue"
@@ -40,6 +42,9 @@ var mistakesBySetting = map[string][]textvalue.Pattern{
 	},
 }
 
+// freeText lists the settings for which an apparent mistake can be intended.
+var freeText = []string{"lock-classes", "job-prefixes", "preferred-leaders", "zone"}
+
 // doubtsBySetting lists the values that have a documented meaning, but are easy to misread.
 var doubtsBySetting = map[string]textvalue.Pattern{
 	"replace-after": textvalue.NewPattern(`^([1-9]|[1-5]\d)$`,
@@ -49,8 +54,26 @@ var doubtsBySetting = map[string]textvalue.Pattern{
 
 // A mistake describes why the value of a setting is probably unintended.
 type mistake struct {
-	message string
-	isDoubt bool // see doubtsBySetting
+	message    string
+	isDoubt    bool // see doubtsBySetting
+	isIntended bool // see applyTag
+}
+
+// applyTag accepts the value of a setting in the file if it has a YAML tag, as the access rules do.
+// Names and prefixes can contain any text, so !!str marks an unusual one as intended.
+func (c *Config) applyTag(name string, value *yaml.Node) {
+	hasTag := func(n *yaml.Node) bool { return n.Style&yaml.TaggedStyle != 0 }
+	if slices.Contains(freeText, name) && slices.ContainsFunc(scalars(value), hasTag) {
+		c.mistakes[name] = mistake{isIntended: true}
+	}
+}
+
+// scalars returns the items of a list, or else the value itself.
+func scalars(value *yaml.Node) []*yaml.Node {
+	if value.Kind == yaml.SequenceNode {
+		return value.Content
+	}
+	return []*yaml.Node{value}
 }
 
 // set parses the value of a setting, whose source must have been recorded, and notes its mistakes.
@@ -99,7 +122,7 @@ func (c *Config) checkMistakes() (errs []error) {
 	for _, s := range Settings() {
 		m, ok := c.mistakes[s.Name]
 		switch {
-		case !ok, c.namesInputFile(s):
+		case !ok, m.isIntended, c.namesInputFile(s):
 		case m.isDoubt:
 			c.warnings = append(c.warnings, m.message)
 		case s.Name == "cluster-name": // even a new node needs the name, to join such a cluster
@@ -108,6 +131,8 @@ func (c *Config) checkMistakes() (errs []error) {
 			c.warnings = append(c.warnings, m.message+"; a node that has started with this name must keep it")
 		case s.Name == "data-dir" && !c.IsNewNode():
 			c.warnings = append(c.warnings, m.message+"; if you change the path, move the directory too")
+		case slices.Contains(freeText, s.Name):
+			errs = append(errs, errors.New(m.message+" (for exactly this text, write !!str before it in the file)"))
 		default:
 			errs = append(errs, errors.New(m.message))
 		}

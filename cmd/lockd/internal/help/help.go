@@ -8,6 +8,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/lockd/lockd/cmd/lockd/internal/terminal"
+	"github.com/lockd/lockd/internal/protocol/apitypes"
 )
 
 // Footer is the last line of the help of every command.
@@ -87,6 +88,9 @@ func flagLabel(f cli.Flag) string {
 // default, which means that the flag is not set: --at-most has no limit of 0s.
 func flagText(f cli.DocGenerationFlag) string {
 	_, text, _ := strings.Cut(f.String(), "\t")
+	if d, ok := f.(*cli.DurationFlag); ok && d.Value != 0 {
+		return strings.Replace(text, d.Value.String(), apitypes.FormatDuration(d.Value), 1)
+	}
 	if value := f.GetValue(); !f.TakesValue() || value == "0" || value == "0s" {
 		return strings.Replace(text, " (default: "+cmp.Or(value, "false")+")", "", 1)
 	}

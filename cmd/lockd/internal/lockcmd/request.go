@@ -117,7 +117,7 @@ func (c *runner) validateLockFlags(req *lockRequest) error {
 		return c.UsageErrorf("invalid --slots %d: must be at least 1", f.Int("slots"))
 	case f.Int("take") > 0 && !f.IsSet("slots"):
 		return c.UsageErrorf("--take requires --slots")
-	case f.Int("take") < 0:
+	case f.IsSet("take") && f.Int("take") < 1:
 		return c.UsageErrorf("invalid --take %d: must be at least 1", f.Int("take"))
 	case f.Int("take") > f.Int("slots"):
 		return c.UsageErrorf("invalid --take %d: must be between 1 and --slots %d", f.Int("take"), f.Int("slots"))
