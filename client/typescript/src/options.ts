@@ -33,18 +33,18 @@ export interface Signature {
 
 /**
  * Validates the options, and returns a copy with normalized values. `extra` contains the arguments
- * after the options. An undefined option or argument counts as absent.
+ * after the options. An undefined option or argument counts as absent, as do null options.
  */
 export function checkOptions<T extends object>(
   signature: Signature,
-  input: T | undefined,
+  input: T | undefined | null,
   extra: readonly unknown[] = [],
 ): T {
-  if (input !== undefined && !isOptions(input))
+  if (input !== undefined && input !== null && !isOptions(input))
     throw misplaced(signature, input, `expected an options object, got ${typeName(input)}`);
   for (const surplus of extra)
     if (surplus !== undefined) throw misplaced(signature, surplus, `unexpected ${typeName(surplus)} after the options`);
-  if (input === undefined) return {} as T;
+  if (input === undefined || input === null) return {} as T;
 
   for (const key in input)
     if (!Object.hasOwn(signature.rules, key) && input[key] !== undefined) throw unknownOption(signature, key);

@@ -61,7 +61,6 @@ test("the constructor rejects unknown options, wrong types and misplaced argumen
   const cases: [RegExp, ...unknown[]][] = [
     [/got Number.*new Client\("host:port"\)/, 7400, "127.0.0.9"],
     [/got Number/, "127.0.0.9", 7400],
-    [/got Null/, null],
     [/got Boolean/, false],
     [/got URL/, new URL(`tcp://${ADDRESS}`)],
     [/got Promise/, Promise.resolve({})],
@@ -193,10 +192,13 @@ test("calls reject unknown options, wrong types and misplaced arguments, before 
   assert(lock.held && lease.held);
 });
 
-test("an undefined option or argument counts as absent", async (t) => {
+test("an undefined option or argument, or null in place of the options, counts as absent", async (t) => {
   await using client = new Client({ ttl: TTL, port: undefined } as object);
   await call(client, "lock", t.name, { shared: undefined, mode: undefined, signal: null }, undefined);
   assert.equal((await client.get(t.name))?.holders[0]?.mode, "exclusive");
+  const lock = await client.lock(`${t.name}/other`);
+  await call(lock, "release", null);
+  assert.equal(lock.held, false);
 });
 
 test("tls accepts the socket options of tls.connect", () => {

@@ -53,8 +53,7 @@ type Lease struct {
 //     caller disconnects, the request closes its session. That ends the wait but does not end a
 //     lease.
 //   - The lock table rejects a second grant with the same ID, and the rejected request repeats the
-//     lookup. Before cluster version 5, concurrent duplicates for a shared lock or a slot can each
-//     be granted a lease. The unused leases then expire.
+//     lookup.
 //   - A duplicate that arrives after the lease was released acquires the lock again.
 func (a *API) acquireIdempotent(ctx context.Context, req *request, params *acquireParams) (*grant, error) {
 	// Check the access rules here, because findLease bypasses the client port.

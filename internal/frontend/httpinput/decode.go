@@ -69,8 +69,8 @@ func setFields(names []string, fields map[string]reflect.Value, params []param) 
 			field.Set(value)
 		case field.Kind() == reflect.Slice && p.json == nil && p.inBody == earlier.inBody: // names=a&names=b
 			field.Set(reflect.AppendSlice(field, value))
-		default:
-			return badRequest("parameter %s is repeated; send it once, in the query string or the body", p.name)
+		case !reflect.DeepEqual(field.Interface(), value.Interface()):
+			return badRequest("parameter %s is repeated with another value; send it once", p.name)
 		}
 	}
 	return nil

@@ -80,6 +80,7 @@ func TestDecodeAcceptsEveryNotation(t *testing.T) {
 		{form, "null", asJSON},
 		{form, " \n", "Content-Type: application/xml"},
 		{form, `{"ttl":null}`, asJSON},
+		{form + "&slots=3", object, asJSON},
 		{"TTL=10m&shared&&held-by=Zo%C3%AB", `{"slots":3}`, asJSON},
 	} {
 		got, err := in.decode()
@@ -151,7 +152,6 @@ func TestDecodeRejectsInputByName(t *testing.T) {
 		{headers: "Lockd-Credential: a"}:                    "Authorization: Bearer",
 		{query: "_=1700000000"}:                             `unknown query parameter "_"`,
 		{query: "%22%0D%0A%FF=1"}:                           `"\"\r\n\xff"`,
-		{query: "ttl=1&ttl=1"}:                              "ttl is repeated",
 		{query: "names=a?ttl=1"}:                            "second question mark",
 		{body: `{"names":["a"],"names":["b"]}`}:             "names is repeated",
 		{body: "{}}"}:                                       "unexpected data",
