@@ -197,7 +197,7 @@ class OverloadTest(unittest.IsolatedAsyncioTestCase):
         self.take(*[wire.ACQUIRE] * 3)
 
     async def test_slow_request_fails_over_only_without_progress(self) -> None:
-        reply = wire.REPLY, [0, 1, 0, [wire.OK, 0, 0, 0, 0, 0, [0, 0]]]
+        reply = wire.REPLY, [0, 1, 0, list(bare_outcome(wire.OK, 0, 0))]
         stall, nodes = (wire.DISK_STALLED, ["slow"]), (wire.NODES, [1, []])
         steps: list[tuple[int, list[tuple[int, wire.Fields]], bool]] = [
             (0, [], False),
