@@ -120,8 +120,10 @@ func TestStringTagMarksAValueAsIntended(t *testing.T) {
 		}
 		text = stdout
 	}
-	if _, stderr, code := check("history_retention: !!str 6m"); code != exit.Usage {
-		t.Errorf("an ambiguous duration: got exit code %d, stderr %q; want a usage error", code, stderr)
+	for _, text := range []string{"history_retention: !!str 6m", "job_prefixes: [!!str Daily Sync, jobs/*]"} {
+		if _, stderr, code := check(text); code != exit.Usage {
+			t.Errorf("%s: got exit code %d, stderr %q; want a usage error", text, code, stderr)
+		}
 	}
 }
 

@@ -70,7 +70,7 @@ func setFields(names []string, fields map[string]reflect.Value, params []param) 
 		case field.Kind() == reflect.Slice && p.json == nil && p.inBody == earlier.inBody: // names=a&names=b
 			field.Set(reflect.AppendSlice(field, value))
 		case !reflect.DeepEqual(field.Interface(), value.Interface()):
-			return badRequest("parameter %s is repeated with another value; send it once", p.name)
+			return badRequest("parameter %s is repeated; send it once, in the query string or the body", p.name)
 		}
 	}
 	return nil

@@ -226,7 +226,7 @@ func (c *Context) checkEnvironment(settings *config.Config) (errs []error) {
 // sets LOCKD_TTL expects that they do.
 var holdFlags = []string{
 	"ttl", "wait", "try", "shared", "slots", "take", "priority", "grace", "lock-delay", "stop-time", "until-last",
-	"at-least", "at-most", "retry-failed", "expect-every", "yield-after",
+	"at-least", "at-most", "retry-failed", "expect-every", "yield-after", "check",
 }
 
 // mayBeIntended reports whether an unknown variable that resembles the named flag is probably meant

@@ -27,6 +27,8 @@ type Config struct {
 	warnings []string
 	// mistakes maps the name of a setting to the reason why its value is probably unintended.
 	mistakes map[string]mistake
+	// intended maps the name of a setting to the items that are never mistakes.
+	intended map[string][]string
 }
 
 // A FlagSet provides the values of flags and their environment variables. *cli.Context implements
@@ -47,7 +49,9 @@ func Load(file string, flags FlagSet, onCommandLine func(name string) bool) (*Co
 
 // load reads file, if it is not empty, and calls override to apply the other sources.
 func load(file string, override func(*Config) []error) (*Config, error) {
-	c := &Config{Values: *Defaults(), sources: map[string]string{}, mistakes: map[string]mistake{}}
+	c := &Config{
+		Values: *Defaults(), sources: map[string]string{}, mistakes: map[string]mistake{}, intended: map[string][]string{},
+	}
 	var errs []error
 	if file != "" {
 		errs = append(errs, c.readFile(file)...)
@@ -186,7 +190,6 @@ func (c *Config) parseFile(file string, data []byte) []error {
 		if err := c.setFromYAML(file, key, value, keyLines); err != nil {
 			errs = append(errs, fmt.Errorf("%s:%d: %w", file, key.Line, err))
 		}
-		c.applyTag(settingName(key.Value), value)
 	}
 	return errs
 }
@@ -242,6 +245,7 @@ func (c *Config) setFromYAML(file string, key, value *yaml.Node, keyLines map[st
 	if value.Kind == yaml.AliasNode {
 		value = value.Alias
 	}
+	c.noteTags(name, value)
 	if _, ok := field.(*[]string); ok && value.Kind == yaml.SequenceNode {
 		var items []string
 		if err := value.Decode(&items); err != nil {
@@ -304,8 +308,8 @@ func (c *Config) Print(w io.Writer) error {
 		if value.Kind == yaml.SequenceNode {
 			value.Style = yaml.FlowStyle
 		}
-		if c.mistakes[s.Name].isIntended {
-			for _, item := range scalars(value) {
+		for _, item := range scalars(value) {
+			if slices.Contains(c.intended[s.Name], item.Value) {
 				item.Style |= yaml.TaggedStyle
 			}
 		}

@@ -55,16 +55,16 @@ var doubtsBySetting = map[string]textvalue.Pattern{
 // A mistake describes why the value of a setting is probably unintended.
 type mistake struct {
 	message    string
-	isDoubt    bool // see doubtsBySetting
-	isIntended bool // see applyTag
+	isDoubt bool // see doubtsBySetting
 }
 
-// applyTag accepts the value of a setting in the file if it has a YAML tag, as the access rules do.
-// Names and prefixes can contain any text, so !!str marks an unusual one as intended.
-func (c *Config) applyTag(name string, value *yaml.Node) {
-	hasTag := func(n *yaml.Node) bool { return n.Style&yaml.TaggedStyle != 0 }
-	if slices.Contains(freeText, name) && slices.ContainsFunc(scalars(value), hasTag) {
-		c.mistakes[name] = mistake{isIntended: true}
+// noteTags records the items of a setting in the file that have a YAML tag. Zones and prefixes can
+// contain any text, so !!str marks an unusual one as intended, as it does in the access rules.
+func (c *Config) noteTags(name string, value *yaml.Node) {
+	for _, item := range scalars(value) {
+		if item.Style&yaml.TaggedStyle != 0 && slices.Contains(freeText, name) {
+			c.intended[name] = append(c.intended[name], item.Value)
+		}
 	}
 }
 
@@ -103,6 +103,9 @@ func (c *Config) set(s Setting, value string) (err error) {
 	delete(c.mistakes, s.Name) // a flag overrides the file
 	prefix := c.sources[s.Name] + ": " + s.Key() + " "
 	for _, item := range items {
+		if slices.Contains(c.intended[s.Name], item) {
+			continue
+		}
 		if cause := kind.Mistake(item, patterns...); cause != "" {
 			c.mistakes[s.Name] = mistake{message: prefix + cause}
 			break
@@ -122,7 +125,7 @@ func (c *Config) checkMistakes() (errs []error) {
 	for _, s := range Settings() {
 		m, ok := c.mistakes[s.Name]
 		switch {
-		case !ok, m.isIntended, c.namesInputFile(s):
+		case !ok, c.namesInputFile(s):
 		case m.isDoubt:
 			c.warnings = append(c.warnings, m.message)
 		case s.Name == "cluster-name": // even a new node needs the name, to join such a cluster
@@ -132,7 +135,7 @@ func (c *Config) checkMistakes() (errs []error) {
 		case s.Name == "data-dir" && !c.IsNewNode():
 			c.warnings = append(c.warnings, m.message+"; if you change the path, move the directory too")
 		case slices.Contains(freeText, s.Name):
-			errs = append(errs, errors.New(m.message+" (for exactly this text, write !!str before it in the file)"))
+			errs = append(errs, errors.New(m.message+" (if it is intended, write !!str before it in the file)"))
 		default:
 			errs = append(errs, errors.New(m.message))
 		}
