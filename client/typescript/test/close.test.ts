@@ -8,6 +8,7 @@ import { promisify } from "node:util";
 import { deferred, ignore } from "../src/abort.js";
 import { Client } from "../src/client.js";
 import type { Lock } from "../src/lock.js";
+import { afterMicrotasks } from "../src/real-time.js";
 import { currentLock, runOnce } from "../src/run-once.js";
 
 const TTL = 600_000;
@@ -59,14 +60,16 @@ describe("close", { concurrency: true }, () => {
     await using other = new Client({ ttl: TTL });
     const finish = await startWork(client, t.name);
     await client.close();
-    await finish();
+    // The test stays in one turn of the event loop, in which no response can arrive.
+    const finished = finish();
+    await afterMicrotasks();
     let closed = false;
     const closing = client.close().then(() => {
       closed = true;
     });
-    for (let i = 0; i < 100; i++) await undefined; // No response can arrive between microtasks.
+    for (let i = 0; i < 100; i++) await afterMicrotasks();
     assert(!closed);
-    await closing;
+    await Promise.all([closing, finished]);
     assert(await other.tryLock(t.name));
   });
 
