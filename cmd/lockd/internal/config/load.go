@@ -50,7 +50,10 @@ func Load(file string, flags FlagSet, onCommandLine func(name string) bool) (*Co
 // load reads file, if it is not empty, and calls override to apply the other sources.
 func load(file string, override func(*Config) []error) (*Config, error) {
 	c := &Config{
-		Values: *Defaults(), sources: map[string]string{}, mistakes: map[string]mistake{}, intended: map[string][]string{},
+		Values:   *Defaults(),
+		sources:  map[string]string{},
+		mistakes: map[string]mistake{},
+		intended: map[string][]string{},
 	}
 	var errs []error
 	if file != "" {

@@ -54,7 +54,7 @@ var doubtsBySetting = map[string]textvalue.Pattern{
 
 // A mistake describes why the value of a setting is probably unintended.
 type mistake struct {
-	message    string
+	message string
 	isDoubt bool // see doubtsBySetting
 }
 
