@@ -59,12 +59,14 @@ func (m *Model) markJob(i int, name string, mode locktable.Mode, o *locktable.Op
 	if o.ExpectEvery != 0 {
 		m.isExclusiveJob[name] = mode == locktable.Exclusive
 	}
+	m.isOldJob[name] = m.version < locktable.VersionJobs
 	m.copyRunToJob(name)
 }
 
 // copyRunToJob applies the rule of cluster version 7, where a job's last run is its previous hold.
+// A job of that version keeps the rule until a later request selects it, or a run ends.
 func (m *Model) copyRunToJob(name string) {
-	if job, r := m.jobs[name], m.lastRuns[name]; job != nil && m.version < locktable.VersionJobs {
+	if job, r := m.jobs[name], m.lastRuns[name]; job != nil && m.isOldJob[name] {
 		job.Token = r.end.Token
 		job.Outcome = r.result.Outcome
 		job.LastSuccess = r.lastSuccess
@@ -85,7 +87,7 @@ func (m *Model) isRun(job *Job, h *hold, outcome locktypes.Outcome) bool {
 // endWork is called once for each name of a hold, when its work has ended.
 func (m *Model) endWork(h *hold, name string, outcome locktypes.Outcome) {
 	if job := m.jobs[name]; job != nil && m.isRun(job, h, outcome) {
-		job.Token, job.Outcome = h.token, outcome
+		job.Token, job.Outcome, m.isOldJob[name] = h.token, outcome, false
 		if outcome == locktypes.Succeeded {
 			job.LastSuccess = h.releasedAt
 		}

@@ -29,6 +29,7 @@ type Model struct {
 	lastRuns        map[string]run  // by lock name
 	jobs            map[string]*Job // by lock name
 	isExclusiveJob  map[string]bool // jobs whose shared holds are not runs
+	isOldJob        map[string]bool // see copyRunToJob
 	// needsRepair is true for a name whose last exclusive hold left unfinished work.
 	needsRepair map[string]bool
 
@@ -148,6 +149,7 @@ func New() *Model {
 		holds:           map[uint64]*hold{},
 		deletedLockEnds: map[string]locktable.HoldEnd{},
 		isExclusiveJob:  map[string]bool{},
+		isOldJob:        map[string]bool{},
 		needsRepair:     map[string]bool{},
 		lastRuns:        map[string]run{},
 		jobs:            map[string]*Job{},
