@@ -1,9 +1,12 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"net"
+	"net/netip"
 	"slices"
 	"time"
 
@@ -29,6 +32,25 @@ const (
 type deferredClose struct {
 	releases []wire.Message
 	close    wire.Message // nil if the client has requested nothing
+
+	since       time.Time // arrival of the connection's first request
+	isProxied   bool
+	proxyWindow time.Duration
+}
+
+// meansExit reports whether a disconnect at this time is evidence that the client's process has
+// ended. A proxy also closes connections when it restarts.
+func (d *deferredClose) meansExit() bool { return !d.isProxied || time.Since(d.since) < d.proxyWindow }
+
+// isSameAddress reports whether origin, which a client has written in its language's notation, is
+// the address of peer.
+func isSameAddress(origin string, peer net.Addr) bool {
+	a, errA := netip.ParseAddrPort(origin)
+	b, errB := netip.ParseAddrPort(peer.String())
+	if errA != nil || errB != nil {
+		return origin == peer.String()
+	}
+	return a.Port() == b.Port() && a.Addr().Unmap().WithZone("") == b.Addr().Unmap().WithZone("")
 }
 
 // deferClose validates and stores a request. Only the reader calls it.
@@ -40,7 +62,10 @@ func (c *client) deferClose(req *wire.CloseOnDisconnect) (wire.Message, *result)
 	if res != nil {
 		return nil, res
 	}
-	d := deferredClose{close: closeRequest}
+	d := deferredClose{
+		close: closeRequest, since: cmp.Or(c.deferred.since, time.Now()), proxyWindow: req.ProxyWindow,
+		isProxied: req.Origin != "" && !isSameAddress(req.Origin, c.NetConn().RemoteAddr()),
+	}
 	for i, h := range req.Holds {
 		id := firstDeferredID + 1 + uint64(i)
 		release := &wire.Release{
@@ -88,6 +113,9 @@ func (c *client) runDeferredClose(ctx context.Context, readErr error) {
 	defer c.server.deferredReleases.Add(-int64(len(c.deferred.releases)))
 	closedByClient := errors.Is(readErr, errGoodbye) || conn.IsClosedByPeer(readErr)
 	if !closedByClient || c.CloseReason() != nil {
+		return
+	}
+	if !c.deferred.meansExit() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, deferredCloseTimeout)

@@ -121,6 +121,29 @@ func TestCloseOnDisconnect(t *testing.T) {
 			c.disconnect()
 			c.wantHeld()
 		},
+		"has no time limit without a proxy": func(c *exitingClient) {
+			c.request.Origin = c.conn.LocalAddr().String()
+			c.call(c.request, wire.OK)
+			c.settle()
+			c.disconnect()
+			c.wantFreed(locktypes.Interrupted)
+		},
+		"applies within the window of a proxy": func(c *exitingClient) {
+			c.request.Origin, c.request.ProxyWindow = "10.0.0.7:50412", 1500*time.Millisecond
+			c.call(c.request, wire.OK)
+			c.settle()
+			c.disconnect()
+			c.wantFreed(locktypes.Interrupted)
+		},
+		"is dropped after the window of a proxy": func(c *exitingClient) {
+			c.request.Origin, c.request.ProxyWindow = "10.0.0.7:50412", 1500*time.Millisecond
+			for range 2 { // the second request must not restart the window
+				c.call(c.request, wire.OK)
+				c.settle()
+			}
+			c.disconnect()
+			c.wantHeld()
+		},
 		"is rejected with an invalid option": func(c *exitingClient) {
 			c.request.Holds[1].Options = []wire.Option{{Tag: locktypes.TagExitCode}}
 			c.send(c.request)

@@ -64,6 +64,13 @@ type CloseOnDisconnect struct {
 	Session Ref            // session ref
 	Holds   []FinalRelease `wire:"256"` // releases that precede the Close
 	Options []Option       `wire:"32"`  // options of the Close
+
+	// Origin is the local address of the client's socket, as IP:port. If the node sees another
+	// address, a proxy may close the connection while the process lives. Empty skips this check.
+	Origin string `wire:"128" optional:"true"`
+	// ProxyWindow is how long a disconnect still counts if Origin differs. It starts with the
+	// connection's first CloseOnDisconnect.
+	ProxyWindow time.Duration `optional:"true"`
 }
 
 // Type returns [TypeCloseOnDisconnect].
