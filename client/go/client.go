@@ -98,12 +98,12 @@ func New(cfg Config) (*Client, error) {
 		clock:     suspend.NewClock(cfg.Suspended),
 		log:       log,
 		tasks:     tasks,
-		dir:       newDirectory(&cfg, creds, tasks, log),
 		telemetry: instruments,
 		host:      host,
 		sessions:  make(map[*Session]struct{}),
 		cleanups:  make(map[chan struct{}]struct{}),
 	}
+	c.dir = newDirectory(&cfg, creds, tasks, log, c.spawn)
 	c.pool.c = c
 	//nolint:forbidigo // a Client outlives every call; Close ends it
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())

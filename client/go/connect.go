@@ -74,7 +74,7 @@ func (d *directory) connect(ctx context.Context, avoidNode uint64, hedgeAfter ti
 				return s.takeFallback(), nil
 			}
 			if cand != nil {
-				s.startAttempt(attemptCtx, cand)
+				s.try(attemptCtx, cand)
 			}
 		case update := <-s.updates:
 			l := s.handleUpdate(update)
@@ -241,21 +241,33 @@ func (s *nodeSearch) next(now time.Time) (next *candidate, wait time.Duration) {
 	return next, max(wait, next.retryAt.Sub(now))
 }
 
-// startAttempt connects to cand in a new goroutine, which exits once it has reported its result or
-// ctx is canceled.
-func (s *nodeSearch) startAttempt(ctx context.Context, cand *candidate) {
+// try starts an attempt to connect to cand.
+func (s *nodeSearch) try(ctx context.Context, cand *candidate) {
 	cand.inFlight, cand.started = true, time.Now()
 	cand.hedgeAt = cand.started.Add(dialHedgeDelay)
+	s.dir.startAttempt(ctx, cand, s.updates, func(onDialed func()) (*link, error) {
+		return s.dir.open(ctx, cand.address, true, onDialed)
+	})
+}
+
+// startAttempt calls open in a new goroutine, which exits once it has reported its result or ctx is
+// canceled.
+func (d *directory) startAttempt(
+	ctx context.Context,
+	cand *candidate,
+	updates chan<- attemptUpdate,
+	open func(onDialed func()) (*link, error),
+) {
 	report := func(update attemptUpdate) (delivered bool) {
 		select {
-		case s.updates <- update:
+		case updates <- update:
 			return true
 		case <-ctx.Done():
 			return false
 		}
 	}
-	s.dir.tasks.start(func() {
-		l, err := s.dir.open(ctx, cand.address, true, func() { report(attemptUpdate{candidate: cand, dialed: true}) })
+	d.tasks.start(func() {
+		l, err := open(func() { report(attemptUpdate{candidate: cand, dialed: true}) })
 		if !report(attemptUpdate{candidate: cand, link: l, err: err}) && l != nil {
 			l.close()
 		}

@@ -25,6 +25,7 @@ const failurePenalty = 30 * time.Second
 type directory struct {
 	endpoints     []string // from Config.Endpoints
 	dial          func(ctx context.Context, address string) (net.Conn, error)
+	resolver      *resolver // nil if Config.Dial resolves the names
 	creds         *credentialStore
 	onUnreachable func(elapsed time.Duration, err error)
 	outageReports *callQueue // calls of onUnreachable
@@ -50,7 +51,13 @@ type directory struct {
 	confirmedNodes []wire.Node
 }
 
-func newDirectory(cfg *Config, creds *credentialStore, tasks *taskGroup, log *queuedLogger) *directory {
+func newDirectory(
+	cfg *Config,
+	creds *credentialStore,
+	tasks *taskGroup,
+	log *queuedLogger,
+	spawn func(func(context.Context)) bool,
+) *directory {
 	d := &directory{
 		endpoints: slices.Clone(cfg.Endpoints), dial: cfg.Dial, creds: creds, onUnreachable: unreachableHandler(cfg),
 		prefer: cfg.Prefer, seed: maphash.MakeSeed(), failedAt: make(map[string]time.Time),
@@ -58,6 +65,7 @@ func newDirectory(cfg *Config, creds *credentialStore, tasks *taskGroup, log *qu
 		outageReports: log.newQueue(tasks, "outage reports", maxQueuedReports),
 	}
 	if d.dial == nil {
+		d.resolver = &resolver{spawn: spawn, lookup: net.DefaultResolver.LookupHost}
 		d.dial = func(ctx context.Context, address string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, "tcp", address)
 		}

@@ -8,7 +8,7 @@ import (
 )
 
 func TestLeaderlessNodeListKeepsKnownAddresses(t *testing.T) {
-	d := newDirectory(&Config{Endpoints: []string{"seed"}}, nil, nil, nil)
+	d := newDirectory(&Config{Endpoints: []string{"seed"}}, nil, nil, nil, nil)
 	for _, step := range []struct {
 		node   wire.Node
 		leader uint64

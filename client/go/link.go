@@ -108,12 +108,29 @@ func withSessionless(ctx context.Context) context.Context {
 	return context.WithValue(ctx, sessionlessKey{}, true)
 }
 
-// open dials a node and performs the handshake. If onDialed is not nil, it is called after the dial
+// open dials a node and performs the handshake. If onDialed is not nil, it is called after each dial
 // and before the handshake. If mayReplace is true, the client may switch to the node's cluster; see
 // replaceableLocked.
 func (d *directory) open(ctx context.Context, endpoint string, mayReplace bool, onDialed func()) (*link, error) {
+	addresses, err := d.resolver.resolve(ctx, endpoint)
+	if err != nil {
+		return nil, fmt.Errorf("connect to %s: %w", endpoint, err)
+	}
+	if len(addresses) == 1 {
+		return d.openAddress(ctx, endpoint, addresses[0], mayReplace, onDialed)
+	}
+	return d.openFirst(ctx, endpoint, addresses, mayReplace, onDialed)
+}
+
+// openAddress is like open, for one of the endpoint's addresses.
+func (d *directory) openAddress(
+	ctx context.Context,
+	endpoint, address string,
+	mayReplace bool,
+	onDialed func(),
+) (*link, error) {
 	start := time.Now()
-	raw, err := d.dialWithTimeout(ctx, endpoint)
+	raw, err := d.dialWithTimeout(ctx, address)
 	if err != nil {
 		return nil, fmt.Errorf("connect to %s: %w", endpoint, err)
 	}
@@ -139,8 +156,8 @@ func (d *directory) open(ctx context.Context, endpoint string, mayReplace bool, 
 		return nil, err
 	}
 	// Estimate the round-trip time from the faster of the dial and the handshake. Each can take
-	// much longer than a round trip: the dial includes the DNS lookup, and the handshake depends on
-	// the load of the node.
+	// much longer than a round trip: Config.Dial may include a DNS lookup, and the handshake
+	// depends on the load of the node.
 	l.rtt = min(dialed.Sub(start), time.Since(dialed))
 	if creds.tls == nil {
 		l.out.directWriter = newDirectWriter(raw)
@@ -148,12 +165,12 @@ func (d *directory) open(ctx context.Context, endpoint string, mayReplace bool, 
 	return l, nil
 }
 
-// dialWithTimeout dials endpoint, giving up after dialTimeout.
-func (d *directory) dialWithTimeout(ctx context.Context, endpoint string) (net.Conn, error) {
+// dialWithTimeout dials address, giving up after dialTimeout.
+func (d *directory) dialWithTimeout(ctx context.Context, address string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, dialTimeout, timeoutError(dialTimeout))
 	defer cancel()
-	dial := func() (net.Conn, error) { return d.dial(ctx, endpoint) }
-	raw, err := callInterruptibly(ctx, d.tasks, endpoint, dial, closeConn)
+	dial := func() (net.Conn, error) { return d.dial(ctx, address) }
+	raw, err := callInterruptibly(ctx, d.tasks, address, dial, closeConn)
 	if err != nil {
 		return nil, firstError(context.Cause(ctx), err)
 	}
