@@ -24,6 +24,15 @@ const (
 	defaultEndpoint = "127.0.0.1:" + defaultPort
 )
 
+// NewFromEnv returns a client with the configuration of [ConfigFromEnv].
+func NewFromEnv() (*Client, error) {
+	cfg, err := ConfigFromEnv()
+	if err != nil {
+		return nil, err
+	}
+	return New(cfg)
+}
+
 // ConfigFromEnv returns the configuration that the environment describes. The lockd command and the
 // Python and TypeScript clients read the same variables:
 //

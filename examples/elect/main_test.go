@@ -1,11 +1,13 @@
+//go:build unix
+
 package main
 
 import (
-	"context"
+	"bufio"
 	"fmt"
-	"io"
-	"strings"
-	"sync"
+	"os/exec"
+	"path/filepath"
+	"syscall"
 	"testing"
 
 	"github.com/lockd/lockd/internal/test/docgen"
@@ -13,56 +15,50 @@ import (
 	"github.com/lockd/lockd/internal/test/tier"
 )
 
-// lineWriter sends each line that is written to a channel.
-type lineWriter chan string
-
-func (l lineWriter) Write(b []byte) (int, error) {
-	for line := range strings.Lines(string(b)) {
-		l <- strings.TrimSpace(line)
-	}
-	return len(b), nil
-}
-
+// TestElect stops the leader of three replicas repeatedly, and checks that each successor has a
+// higher token.
 func TestElect(t *testing.T) {
 	tier.System(t)
-	cluster := testcluster.Start(t, 3)
-	checkSuccession(t, strings.Join(cluster.Endpoints(), ","))
-	cluster.Setenv()
-	checkSuccession(t, "")
-}
-
-// checkSuccession stops the leader of three replicas repeatedly, and checks that each successor has
-// a higher token.
-func checkSuccession(t *testing.T, endpoints string) {
-	t.Helper()
-	output := make(lineWriter, 100)
-	cancels := map[string]context.CancelFunc{}
-	var wg sync.WaitGroup
-	for i := range 3 {
-		name := fmt.Sprint("worker-", i)
-		ctx, cancel := context.WithCancel(t.Context())
-		cancels[name] = cancel
-		wg.Go(func() {
-			if err := run(ctx, endpoints, name, io.MultiWriter(output, t.Output())); err != nil {
-				t.Error(err)
-			}
-		})
+	program := filepath.Join(t.TempDir(), "elect")
+	if output, err := exec.CommandContext(t.Context(), "go", "build", "-o", program, ".").CombinedOutput(); err != nil {
+		t.Fatalf("go build: %v\n%s", err, output)
 	}
-	var lastToken uint64
-	for elected := 0; elected < 3; {
-		var name string
-		var token uint64
-		if n, _ := fmt.Sscanf(<-output, "%s is the leader, token %d", &name, &token); n != 2 {
-			continue
+	testcluster.Start(t, 3).Setenv()
+	type term struct {
+		replica *exec.Cmd
+		line    string
+	}
+	const replicas = 3
+	terms := make(chan term, replicas)
+	for range replicas {
+		replica := exec.CommandContext(t.Context(), program)
+		replica.Stderr = t.Output()
+		stdout, err := replica.StdoutPipe()
+		if err != nil {
+			t.Fatal(err)
 		}
-		if token <= lastToken {
-			t.Errorf("got token %d, want more than %d", token, lastToken)
+		if err := replica.Start(); err != nil {
+			t.Fatal(err)
+		}
+		go func() {
+			line, _ := bufio.NewReader(stdout).ReadString('\n')
+			terms <- term{replica, line}
+		}()
+	}
+	var lastToken, token uint64
+	for range replicas {
+		leader := <-terms
+		if _, err := fmt.Sscanf(leader.line, "scheduling with token %d", &token); err != nil || token <= lastToken {
+			t.Fatalf("got %q, want a token above %d", leader.line, lastToken)
 		}
 		lastToken = token
-		elected++
-		cancels[name]()
+		if err := leader.replica.Process.Signal(syscall.SIGTERM); err != nil {
+			t.Fatal(err)
+		}
+		if err := leader.replica.Wait(); err != nil {
+			t.Errorf("exit after SIGTERM: %v", err)
+		}
 	}
-	wg.Wait()
 }
 
 // TestPagesQuotePrograms checks that the manual shows the programs in this directory. The tests of

@@ -22,11 +22,7 @@ func run() error {
 	// Cancel the context on SIGINT or SIGTERM, so that the lock is released on shutdown.
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	cfg, err := client.ConfigFromEnv() // LOCKD_ENDPOINTS, or 127.0.0.1:7400
-	if err != nil {
-		return err
-	}
-	c, err := client.New(cfg)
+	c, err := client.NewFromEnv() // LOCKD_ENDPOINTS, or 127.0.0.1:7400
 	if err != nil {
 		return err
 	}
