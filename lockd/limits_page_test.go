@@ -103,11 +103,6 @@ func TestLimitsAreDocumented(t *testing.T) {
 			},
 			{"Waiting requests per session", locktable.MaxSessionWaits, wire.Code(locktable.TooManyWaits)},
 			{"Waiters per lock", locktable.MaxWaiters, wire.Code(locktable.TooManyWaiters)},
-			{
-				"Holds and waiting requests per session and lock name",
-				locktable.MaxRecordsPerName,
-				wire.Code(locktable.TooManyRecords),
-			},
 			{"Voters per cluster", raft.MaxVoters, "The change is rejected"},
 			{"Members per cluster", raft.MaxPeers, "New nodes are not admitted"},
 		}))

@@ -51,7 +51,7 @@ func (n *node) awaitReady(ctx context.Context) {
 	}
 	// Wait for the role update, so that /ready succeeds by the time that the callback runs.
 	_ = n.role.WaitTimeout(ctx, n.config.ElectionTimeout, func(s raft.SoftState) bool { return !s.Leader.IsZero() })
-	if !n.cluster.AwaitMinVersion(ctx) {
+	if !n.cluster.AwaitVersion(ctx) {
 		return
 	}
 	close(n.upgraded)

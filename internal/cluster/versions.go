@@ -26,6 +26,10 @@ const (
 	maxLeaderUpgradeBackoff = time.Second
 )
 
+// maxUpgradeWait is the maximum time that a starting node waits for a version above
+// [locktable.MinVersion], which an unresponsive member can delay indefinitely.
+const maxUpgradeWait = 2 * time.Second
+
 // upgrader raises the cluster version (see locktable.Upgrade) as soon as every member supports the
 // next one. Only the leader raises the version, but every node tracks which members block the
 // upgrade.
@@ -100,16 +104,31 @@ func (n *Node) PendingUpgradeError() error {
 	return fmt.Errorf("the leader has not yet raised the cluster version to %d", locktable.MinVersion)
 }
 
-// AwaitMinVersion blocks until the cluster has reached [locktable.MinVersion]. It returns false if
-// ctx is done first.
-func (n *Node) AwaitMinVersion(ctx context.Context) bool {
-	for delay := time.Millisecond; n.NodeInfo().ClusterVersion < locktable.MinVersion; {
+// AwaitVersion blocks until the cluster has reached [locktable.MinVersion], and has either reached
+// the newest version that its members allow or has had maxUpgradeWait to do so. A new cluster
+// therefore serves its first client at the newest version. The result is false if ctx is done
+// first.
+func (n *Node) AwaitVersion(ctx context.Context) bool {
+	deadline := time.Now().Add(maxUpgradeWait)
+	for delay := time.Millisecond; ; {
+		version := n.NodeInfo().ClusterVersion
+		if version >= locktable.MinVersion && (time.Now().After(deadline) || !n.upgrader.mayReach(ctx, version+1)) {
+			return true
+		}
 		if !sleep.For(ctx, delay) {
 			return false
 		}
 		delay = min(2*delay, minUpgradeBackoff)
 	}
-	return true
+}
+
+// mayReach reports whether this build supports version and no member that responds blocks it.
+func (u *upgrader) mayReach(ctx context.Context, version uint64) bool {
+	if version > locktable.MaxVersion {
+		return false
+	}
+	s, _, err := u.n.Raft.Status(ctx)
+	return err == nil && !slices.ContainsFunc(u.findBlockers(ctx, s.Config.Peers(), version), blocker.isIncompatible)
 }
 
 // RaiseVersion raises the cluster version whenever all members support a newer one, until ctx is
@@ -155,8 +174,7 @@ func (u *upgrader) step(ctx context.Context) error {
 		return err
 	}
 	next := max(u.n.NodeInfo().ClusterVersion+1, locktable.MinVersion)
-	blockers := u.findBlockers(ctx, s.Config.Peers(), next)
-	u.updateBlockers(blockers)
+	blockers := u.updateBlockers(u.findBlockers(ctx, s.Config.Peers(), next))
 	if s.Role != raft.Leader || !s.Ready || s.Config.Joint() {
 		return nil
 	}
@@ -232,28 +250,32 @@ func checkMember(info *peers.NodeInfo, version uint64) error {
 	return info.CheckVersion(version)
 }
 
-// keepIncompatible gives each unresponsive member in blockers its reason from the earlier poll.
-// Otherwise a restart of an older node would raise the version, which cannot be undone.
-func keepIncompatible(earlier, blockers []blocker) {
+// keepIncompatible returns a copy of polled in which each unresponsive member has its reason from
+// the earlier poll. Otherwise a restart of an older node would raise the version, which cannot be
+// undone.
+func keepIncompatible(earlier, polled []blocker) []blocker {
+	blockers := slices.Clone(polled)
 	for i, b := range blockers {
 		j := slices.IndexFunc(earlier, func(e blocker) bool { return e.id == b.id && e.isIncompatible() })
 		if j >= 0 && !b.isIncompatible() {
 			blockers[i].reason, blockers[i].isAbsent = earlier[j].reason, true
 		}
 	}
+	return blockers
 }
 
-// updateBlockers completes and records the result of a poll, and logs it if it first keeps this node
-// from serving.
-func (u *upgrader) updateBlockers(blockers []blocker) {
+// updateBlockers completes, records and returns the result of a poll. It logs the result if that
+// first keeps this node from serving.
+func (u *upgrader) updateBlockers(polled []blocker) []blocker {
 	wasBlocked := u.n.UpgradeError() != nil
 	u.mu.Lock()
-	keepIncompatible(u.blockers, blockers)
+	blockers := keepIncompatible(u.blockers, polled)
 	u.blockers = blockers
 	u.mu.Unlock()
 	if err := u.n.UpgradeError(); err != nil && !wasBlocked {
 		u.n.Logger.Error("this node rejects clients", slog.Any("error", err))
 	}
+	return blockers
 }
 
 // checkJoin returns an error if the new node p does not support the cluster version. The caller

@@ -65,7 +65,7 @@ func TestIncompatibleMemberBlocksUntilItRespondsAgain(t *testing.T) {
 		if err := checkMember(poll.info, locktable.MinVersion); err != nil {
 			blockers = []blocker{{id: config.Voters[0].ID, reason: err}}
 		}
-		keepIncompatible(earlier, blockers)
+		blockers = keepIncompatible(earlier, blockers)
 		if got := mayRaise(config, locktable.MinVersion, blockers); got != poll.want {
 			t.Errorf("poll %d: mayRaise = %t, want %t", i, got, poll.want)
 		}

@@ -204,18 +204,18 @@ func (t *Table) checkAcquire(c *clientSession, a *Acquire) (Reply, bool) {
 			l.limit = a.Limit
 			t.touch(l.expanded)
 		}
-		n, h, w := l.sessionRecords(c, a.Owner)
-		if a.Mode != Slot && h != nil {
+		n, records := l.sessionRecords(c, a.Owner)
+		if h := records.hold; a.Mode != Slot && h != nil {
 			if a.Reentrant && h.mode == a.Mode && len(h.extras().otherLocks) == 0 {
 				t.reenter(h, c, a)
 				return Reply{Code: Reentered, Token: h.token, Floor: l.floor()}, true
 			}
 			return Reply{Code: AlreadyHeld, Token: h.token}, true
 		}
-		if a.Mode != Slot && w != nil {
+		if a.Mode != Slot && records.waiters > 0 {
 			return Reply{Code: AlreadyHeld}, true
 		}
-		if n >= MaxRecordsPerName {
+		if n >= MaxRecordsPerName && t.limitsRecordsPerName() {
 			return Reply{Code: TooManyRecords}, true
 		}
 	}

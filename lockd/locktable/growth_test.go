@@ -85,9 +85,7 @@ func newBusyTable(t *testing.T, n int) *busyTable {
 		b.expect(b.acquire(ref, locktable.Shared, time.Hour, "read", "written").Code, locktable.Queued)
 		b.expect(b.acquire(b.largestSession, locktable.Exclusive, 0, fmt.Sprint("held/", i)).Code, locktable.Granted)
 		b.expect(b.acquire(b.largestSession, locktable.Exclusive, time.Hour, fmt.Sprint("held/", i), "hot").Code,
-			map[bool]locktable.Code{
-				true: locktable.Queued, false: locktable.TooManyRecords,
-			}[i < locktable.MaxRecordsPerName-1])
+			locktable.Queued)
 	}
 	return b
 }

@@ -244,7 +244,7 @@ func (t *Table) freeHold(h *hold, reason EndReason, endTime time.Duration, workE
 func (t *Table) startLockDelay(h *hold, reason EndReason, delayEnd time.Duration) {
 	for l := range h.locks {
 		if s := l.expanded; s != nil {
-			s.unindexHold(h)
+			s.owners.addHold(h, -1)
 			t.setLastEnd(s, h, HoldEnd{How: reason, Token: h.token})
 			t.touch(s)
 		}

@@ -1,7 +1,6 @@
 package locktable
 
 import (
-	"slices"
 	"time"
 
 	"github.com/lockd/lockd/internal/protocol/locktypes"
@@ -35,11 +34,11 @@ type lock struct {
 // expandedState is the state of a lock that needs more than a single exclusive holder: the list of
 // holders, the queue, and information about earlier holds. It is stored as a separate record.
 type expandedState struct {
-	lock      *lock
-	holders   orderedList[hold] // by token
-	queue     queue
-	bySession map[*clientSession]*sessionEntries
-	slots     *slotSet // nil unless a slot has been granted
+	lock    *lock
+	holders orderedList[hold] // by token
+	queue   queue
+	owners  *ownerIndex // nil until the lock has ownerIndexThreshold holders and waiters
+	slots   *slotSet    // nil unless a slot has been granted
 
 	// floor is the result of lock.floor. Before the first grant, it is the value that the token
 	// counter had when the lock was created.
@@ -61,16 +60,6 @@ type expandedState struct {
 	skipBefore uint64
 	row        rowState
 }
-
-// sessionEntries lists the holds and waiters of one session on a lock with an expandedState.
-type sessionEntries struct {
-	holds   []*hold
-	waiters []*waiter
-}
-
-// sessionIndexThreshold is the number of holders and waiters at which a lock starts to index them
-// by session. Below it, no session can have reached MaxRecordsPerName.
-const sessionIndexThreshold = MaxRecordsPerName
 
 // holdings is the lock table's state for one session. Its holds and waits form two doubly linked
 // lists in the order of creation.
@@ -217,12 +206,8 @@ func (l *lock) add(h *hold) {
 	if h.mode == Slot {
 		s.takeSlots(h)
 	}
-	if h.session == nil {
-		return
-	}
-	if entries := s.entriesForAdd(h.session); entries != nil {
-		entries.holds = append(entries.holds, h)
-	}
+	s.owners.addHold(h, 1)
+	s.indexOwnersIfLarge()
 }
 
 func (l *lock) remove(h *hold) {
@@ -235,15 +220,7 @@ func (l *lock) remove(h *hold) {
 	if h.mode == Slot {
 		s.releaseSlots(h)
 	}
-	s.unindexHold(h)
-}
-
-// unindexHold removes a hold from bySession when the hold ends or is detached from its session.
-func (s *expandedState) unindexHold(h *hold) {
-	if entries := s.bySession[h.session]; entries != nil && h.session != nil {
-		entries.holds = removeElement(entries.holds, h)
-		s.removeEntriesIfEmpty(h.session, entries)
-	}
+	s.owners.addHold(h, -1)
 }
 
 func (s *expandedState) enqueue(w *waiter) {
@@ -251,9 +228,8 @@ func (s *expandedState) enqueue(w *waiter) {
 	if w.extras().retryFailed {
 		lazy(&s.standbys).push(w.index(), w)
 	}
-	if entries := s.entriesForAdd(w.session); entries != nil {
-		entries.waiters = append(entries.waiters, w)
-	}
+	s.owners.addWaiter(w, 1)
+	s.indexOwnersIfLarge()
 }
 
 func (s *expandedState) dequeue(w *waiter) {
@@ -261,61 +237,7 @@ func (s *expandedState) dequeue(w *waiter) {
 	if w.extras().retryFailed {
 		s.removeStandby(w)
 	}
-	if entries := s.bySession[w.session]; entries != nil {
-		entries.waiters = removeElement(entries.waiters, w)
-		s.removeEntriesIfEmpty(w.session, entries)
-	}
-}
-
-func (s *expandedState) removeEntriesIfEmpty(c *clientSession, entries *sessionEntries) {
-	if len(entries.holds)+len(entries.waiters) == 0 {
-		delete(s.bySession, c)
-	}
-}
-
-func removeElement[T comparable](list []T, elem T) []T {
-	for i, x := range list {
-		if x == elem {
-			return append(list[:i], list[i+1:]...)
-		}
-	}
-	return list
-}
-
-// entriesForAdd returns the bySession entry to which the caller must add a new hold or waiter. It
-// returns nil in two cases, in which the caller has nothing to add:
-//
-//   - The lock has fewer than sessionIndexThreshold holders and waiters, so it has no index.
-//   - The lock has just reached the threshold. entriesForAdd then builds the index from the holders
-//     and the queue, which already include the new hold or waiter.
-func (s *expandedState) entriesForAdd(c *clientSession) *sessionEntries {
-	if s.bySession == nil {
-		if s.holders.len()+s.queue.len() < sessionIndexThreshold {
-			return nil
-		}
-		s.bySession = make(map[*clientSession]*sessionEntries)
-		for h := range s.holders.all {
-			if h.session != nil {
-				entries := s.getOrCreateEntries(h.session)
-				entries.holds = append(entries.holds, h)
-			}
-		}
-		for w := range s.queue.all {
-			entries := s.getOrCreateEntries(w.session)
-			entries.waiters = append(entries.waiters, w)
-		}
-		return nil
-	}
-	return s.getOrCreateEntries(c)
-}
-
-func (s *expandedState) getOrCreateEntries(c *clientSession) *sessionEntries {
-	entries := s.bySession[c]
-	if entries == nil {
-		entries = &sessionEntries{}
-		s.bySession[c] = entries
-	}
-	return entries
+	s.owners.addWaiter(w, -1)
 }
 
 // ensureExpanded returns the lock's expandedState, creating it if necessary.
@@ -349,43 +271,4 @@ func (l *lock) holder(token uint64) *hold {
 func (l *lock) isEmpty() bool {
 	return l.soleHold == nil && !l.fixed &&
 		(l.expanded == nil || (l.expanded.holders.len() == 0 && l.expanded.queue.len() == 0))
-}
-
-// sessionRecords returns the number of holds and waiters that the session has on the lock, and the
-// hold and the waiter of the given owner, if any.
-func (l *lock) sessionRecords(c *clientSession, owner uint64) (n int, h *hold, w *waiter) {
-	count := func(x *hold) {
-		if x.session == c {
-			n++
-			if x.owner == owner {
-				h = x
-			}
-		}
-	}
-	if l.expanded == nil {
-		if l.soleHold != nil {
-			count(l.soleHold)
-		}
-		return n, h, nil
-	}
-	holds, waiters := l.expanded.holders.all, l.expanded.queue.all
-	if l.expanded.bySession != nil {
-		entries := l.expanded.bySession[c]
-		if entries == nil {
-			return 0, nil, nil
-		}
-		holds, waiters = slices.Values(entries.holds), slices.Values(entries.waiters)
-	}
-	for x := range holds {
-		count(x)
-	}
-	for x := range waiters {
-		if x.session == c {
-			n++
-			if x.owner == owner {
-				w = x
-			}
-		}
-	}
-	return n, h, w
 }

@@ -65,7 +65,7 @@ func (t *Table) retain(h *hold, reason EndReason, endTime time.Duration, workEnd
 	minHoldEnd := h.retainUntil()
 	for l := range h.locks {
 		if l.expanded != nil {
-			l.expanded.unindexHold(h)
+			l.expanded.owners.addHold(h, -1)
 		}
 	}
 	c.Held.unlinkHold(h)

@@ -56,7 +56,7 @@ const (
 	// TooManyWaiters means that the lock has reached MaxWaiters.
 	TooManyWaiters Code = 19
 	// TooManyRecords means that the session already has MaxRecordsPerName holds and waiters on this
-	// lock.
+	// lock. It occurs only below cluster version 9.
 	TooManyRecords Code = 20
 	// Ignored means that the command had no effect, usually because the leader created it in a
 	// different term than that of its entry.

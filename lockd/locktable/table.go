@@ -297,6 +297,9 @@ func (t *Table) notifyChanged(h *hold) {
 	}
 }
 
+// maxInvalidHolders is the maximum number of invalid holds that newestHolder skips.
+const maxInvalidHolders = 64
+
 // newestHolder returns the token of the lock's newest valid hold, or 0 if there is none.
 func (t *Table) newestHolder(l *lock) uint64 {
 	if l.expanded == nil {
@@ -306,7 +309,7 @@ func (t *Table) newestHolder(l *lock) uint64 {
 		return 0
 	}
 	h := l.expanded.holders.last()
-	for n := 0; h != nil && !t.isValid(h) && (n < MaxRecordsPerName || t.skipsObsoleteRecords()); n++ {
+	for n := 0; h != nil && !t.isValid(h) && (n < maxInvalidHolders || t.skipsObsoleteRecords()); n++ {
 		h = l.expanded.holders.before(h.token)
 	}
 	if h == nil || !t.isValid(h) {

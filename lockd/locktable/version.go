@@ -41,11 +41,13 @@ const (
 	// VersionJobs adds ForgetJob, the options RetryFailed, ExpectEvery and NotStarted, and the
 	// details of jobs. It lets keys be jobs, and never evicts a failing job.
 	VersionJobs = 8
+	// VersionServices lets a session have any number of holds and waiters on one lock.
+	VersionServices = 9
 	// MinVersion is the oldest cluster version at which a node serves clients. The rules of the
 	// versions before it remain so that stored logs replay with their original results.
 	MinVersion = 8
 	// MaxVersion is the newest cluster version that this build supports.
-	MaxVersion = 8
+	MaxVersion = 9
 )
 
 // The following predicates name the rules that depend on the cluster version, oldest first.
@@ -146,6 +148,9 @@ func (t *Table) recordsJobDetails() bool { return t.version >= VersionJobs }
 // evictsOldestJob reports whether a job table that exceeds MaxJobs evicts its oldest job, even if
 // that job is failing.
 func (t *Table) evictsOldestJob() bool { return t.version < VersionJobs }
+
+// limitsRecordsPerName reports whether MaxRecordsPerName applies.
+func (t *Table) limitsRecordsPerName() bool { return t.version < VersionServices }
 
 // ErrVersion is wrapped by the error for a cluster version above [MaxVersion].
 var ErrVersion = errors.New("a newer build of lockd is required")

@@ -221,7 +221,7 @@ func (m *Model) immediateReply(s *sessionState, a *locktable.Acquire) (locktable
 				return locktable.Reply{Code: locktable.AlreadyHeld}, true
 			}
 		}
-		if records >= locktable.MaxRecordsPerName {
+		if records >= locktable.MaxRecordsPerName && m.version < locktable.VersionServices {
 			return locktable.Reply{Code: locktable.TooManyRecords}, true
 		}
 	}
