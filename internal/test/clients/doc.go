@@ -47,9 +47,16 @@
 //	                                          the lock-delay. timeout_ms limits the whole request.
 //	with       name, background?, nested?,    Runs a function that ignores all signals under the
 //	           delay_ms?, timeout_ms?, JOB,   with-lock helper. With nested, the function requests
-//	           wait_ms?, at_least_ms?         the same lock, without an explicit parent.
-//	elect      name, priority?,               Runs such a function in the callback election, until
-//	           at_most_ms?                    it returns or fails while it leads.
+//	           wait_ms?, at_least_ms?,        the same lock, without an explicit parent, and ends
+//	           detached?                      with that error. With detached, a task that the
+//	                                          function does not wait for makes the request.
+//	work       names, deadline_ms             Runs one nested block per name, and passes the caller's
+//	                                          deadline only to the outermost. The innermost function
+//	                                          ends with the deadline's error when it is signaled.
+//	burst      name, count, slots?, shared?   granted, failed, kind (of the first failure), cpu_us
+//	                                          Runs count concurrent callers, each with an empty block.
+//	elect      name, priority?, value?,       Runs such a function in the callback election, until
+//	           at_most_ms?, slots?, shared?   it returns or fails while it leads.
 //	finish     of, fail?, interrupt?          Ends the function of a with, elect, lead or lock
 //	                                          request. It follows that function's last event. The
 //	                                          first two can end with an error (fail), or with the
@@ -104,9 +111,11 @@
 //
 // The "error" field is one of not-acquired (the lock was not granted within wait_ms), cancelled,
 // wrong-kind, invalid, not-held (also used for a lease that has ended), already-held, unsupported,
-// lost, broken, unauthenticated, forbidden or closed. Other errors may use any other string. With
-// not-acquired, "identity" is the holder that the error names. Two errors take precedence over
-// their general forms: skipped over not-acquired, and time-limit over lost.
+// lost, broken, unauthenticated, forbidden, closed, unavailable or deadline (the caller's). Other
+// errors may use any other string. With not-acquired, "identity" is the holder that the error names.
+// Two errors take precedence over their general forms: skipped over not-acquired, and time-limit
+// over lost. The "kind" field has the error's class, if it has one: busy, lost, unavailable or
+// invalid.
 //
 // # Events
 //
@@ -124,7 +133,9 @@
 //     poll for the loss. The error is "broken" if an operator broke the hold, "time-limit" after
 //     at_most_ms, and "lost" otherwise. A break also has BREAK. The driver may also write
 //     this event after a release or close.
-//   - entered, when the function of a with or elect request starts, or a lead request is elected.
+//   - entered, when the function of a with, work or elect request starts, or a lead request is
+//     elected. For work, "deadline" is true if the function can see the deadline or its signal.
+//   - detached, when the task of a with request has received the lock.
 //   - stopping, when the client signals the function of an elect request to stop.
 //   - yielding, when the client signals a leader to stop for a candidate with a higher priority.
 //     The leader's work continues until the finish request.

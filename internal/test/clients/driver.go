@@ -23,6 +23,15 @@ const (
 	maxLoggedLines = 40
 )
 
+// errorClasses has the errors whose class is always the same. Every response is checked against it.
+var errorClasses = map[string]string{
+	"not-acquired": "busy", "skipped": "busy",
+	"lost": "lost", "broken": "lost", "time-limit": "lost", "not-held": "lost",
+	"unavailable": "unavailable", "closed": "unavailable",
+	"invalid": "invalid", "wrong-kind": "invalid", "already-held": "invalid", "unsupported": "invalid",
+	"unauthenticated": "invalid", "forbidden": "invalid",
+}
+
 // A driver is a subprocess that runs the client under test. Its methods must be called from the
 // test goroutine, and they fail the test on error.
 type driver struct {
@@ -153,6 +162,9 @@ func (d *driver) receive(line string) {
 	d.transcript = append(d.transcript, "← "+line)
 	var resp Response
 	d.fixture.must(json.Unmarshal([]byte(line), &resp))
+	if class, ok := errorClasses[resp.Error]; ok && resp.Event == "" {
+		checkEqual(d.fixture, "class of the error "+resp.Error, resp.Kind, class)
+	}
 	d.unread = append(d.unread, resp)
 }
 

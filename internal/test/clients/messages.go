@@ -35,6 +35,9 @@ type Request struct {
 	Nested        bool  `json:"nested,omitempty"`
 	Interrupt     bool  `json:"interrupt,omitempty"`
 
+	DeadlineMillis int64 `json:"deadline_ms,omitempty"`
+	Detached       bool  `json:"detached,omitempty"`
+
 	AtLeastMillis    int64 `json:"at_least_ms,omitempty"`
 	AfterMillis      int64 `json:"after_ms,omitempty"`
 	YieldAfterMillis int64 `json:"yield_after_ms,omitempty"`
@@ -86,6 +89,11 @@ type Response struct {
 	Holders   int    `json:"holders,omitempty"`
 	Waiting   int    `json:"waiting,omitempty"`
 	Drained   bool   `json:"drained,omitempty"`
+
+	Deadline  bool    `json:"deadline,omitempty"`
+	Granted   int     `json:"granted,omitempty"`
+	Failed    int     `json:"failed,omitempty"`
+	CPUMicros float64 `json:"cpu_us,omitempty"`
 
 	PreviousOutcome  string  `json:"previous_outcome,omitempty"`
 	PreviousExitCode *uint32 `json:"previous_exit_code,omitempty"`

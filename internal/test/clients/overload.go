@@ -36,7 +36,7 @@ func throttled(fx *fixture) {
 	// make the client prefer its newest request.
 	timeOut := func(r Request, wait time.Duration) {
 		r.WaitMillis = new(int(wait.Milliseconds()))
-		d.callWantError(r, "not-acquired")
+		d.callWantError(r, "unavailable") // the lock is free
 	}
 	first := d.send(Request{Op: "lock", Names: []string{"a"}, Value: "first"})
 	timeOut(lease("free", longTTL), quietPeriod)
@@ -88,7 +88,6 @@ func slowCommands(fx *fixture) {
 	id = d.send(Request{Op: "release", TargetID: d.wantSuccess(id).ID})
 	passLate(wire.TypeReleaseLease)
 	d.wantSuccess(id)
-	d.call(lock("makes the client wait for its Close"))
 	id = d.send(Request{Op: "close"})
 	passLate(wire.TypeClose)
 	d.wantSuccess(id)

@@ -3,15 +3,11 @@
 package clients
 
 import (
-	"strings"
 	"time"
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
-
-// openHoldsWarning is part of the warning of a close that releases open holds.
-const openHoldsWarning = "still held"
 
 func with(name string) Request { return Request{Op: "with", Name: name} }
 
@@ -64,8 +60,17 @@ func (fx *fixture) wantFreed(name string, want client.Outcome) {
 	checkEqual(fx, "previous outcome of "+name, fx.lockAsOther(name).PreviousResult().Outcome, want)
 }
 
+// connectDirectly bypasses the proxy, so that the node can take a disconnect for an exit.
+func (fx *fixture) connectDirectly() *driver {
+	d := fx.startDriver()
+	connect := d.connectRequest(longTTL)
+	connect.Endpoints = fx.cluster.Endpoints()
+	d.call(connect)
+	return d
+}
+
 func exitFreesLocks(fx *fixture) {
-	d := fx.connect(longTTL)
+	d := fx.connectDirectly()
 	d.enter(with("block"))
 	d.call(lock("handle"))
 	d.call(withLockDelay(lock("delayed")))
@@ -119,7 +124,6 @@ func shutdownLetsWorkFinish(fx *fixture) {
 	d.release(handle)
 	checkEqual(fx, "drained", d.wantSuccess(stopping).Drained, true)
 	checkEqual(fx, "holders of the lease", fx.info("lease").Held, 1)
-	checkEqual(fx, "warned", strings.Contains(d.stderr(), openHoldsWarning), false)
 }
 
 func shutdownSendsKeepAlives(fx *fixture) {
@@ -168,4 +172,41 @@ func closeKeepsLockOfBlock(fx *fixture) {
 	checkEqual(fx, "the block failed", d.finish(block) != "", true)
 	fx.wantFreed("a", client.OutcomeInterrupted)
 	d.wantSuccess(closing)
+}
+
+func closeKeepsLockOfHandle(fx *fixture) {
+	d := fx.connect(longTTL)
+	first, second := d.call(lock("a")), d.call(lock("b"))
+	d.call(Request{Op: "close"})
+	checkEqual(fx, "held after the close", d.held(first), false)
+	fx.wantKept("a", "b")
+	d.next(d.send(Request{Op: "release", TargetID: first.ID}), "")
+	fx.lockAsOther("a")
+	fx.wantKept("b")
+
+	d.proxy.reset(passAll)
+	fx.wantKept("b")
+	d.next(d.send(Request{Op: "release", TargetID: second.ID}), "")
+	fx.lockAsOther("b")
+}
+
+func exitAfterCloseFreesLocks(fx *fixture) {
+	d := fx.connectDirectly()
+	d.call(lock("a"))
+	d.call(Request{Op: "close"})
+	time.Sleep(quietPeriod)
+	fx.wantKept("a")
+	d.exit()
+	fx.lockAsOther("a")
+}
+
+// proxyRestartAfterShutdown closes the connections of a client whose work has outlasted a shutdown.
+func proxyRestartAfterShutdown(fx *fixture) {
+	d := fx.connect(longTTL)
+	block := d.enter(with("a"))
+	checkEqual(fx, "drained", d.call(shutdown(100*time.Millisecond)).Drained, false)
+	d.proxy.reset(passAll)
+	fx.wantKept("a")
+	d.finish(block)
+	fx.lockAsOther("a")
 }

@@ -3,14 +3,10 @@
 package clients
 
 import (
-	"strings"
 	"time"
 
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
-
-// selfWaitWarning is part of the warning about a request that waits for its own caller.
-const selfWaitWarning = "waits for itself"
 
 func withTimeout(r Request, timeout time.Duration) Request {
 	r.TimeoutMillis = timeout.Milliseconds()
@@ -56,25 +52,4 @@ func timeoutSparesWork(fx *fixture) {
 	time.Sleep(shortTTL)
 	fx.wantKept("a")
 	checkEqual(fx, "error of the block", d.finish(block), "")
-}
-
-func requestForOwnLockIsReported(fx *fixture) {
-	d := fx.connect(longTTL)
-	first := d.enter(with("a"))
-	second := d.send(with("a"))
-	fx.awaitLock("a", 1, 1)
-	time.Sleep(quietPeriod)
-	d.finish(first)
-	d.finish(d.next(second, "entered"))
-	checkEqual(fx, "warned about ordinary contention", strings.Contains(d.stderr(), selfWaitWarning), false)
-
-	nested := d.enter(Request{Op: "with", Name: "b", Nested: true})
-	fx.await("an error or a warning", func() bool {
-		d.drain()
-		if d.find(nested.ID, "") < 0 {
-			return strings.Contains(d.stderr(), selfWaitWarning)
-		}
-		d.wantError(nested.ID, "already-held")
-		return true
-	})
 }
