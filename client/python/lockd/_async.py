@@ -21,7 +21,7 @@ from ._listing import Pages
 from ._lock_jobs import AcquireJob
 from ._loop import call_when_done, wait_for_future
 from ._nesting import campaigning
-from ._options import CampaignOptions, LockOptions, build_request, campaign_options
+from ._options import CampaignOptions, LockOptions, build_request, campaign_options, check_campaign_options
 from ._request import lease_nanoseconds
 from ._result import Outcome
 from ._tasks import YieldOnError
@@ -358,6 +358,7 @@ class AsyncClient(BaseClient):
         """
         if not callable(function):
             raise wrong_type(f"lead requires an async function, not {type(function).__name__}")
+        check_campaign_options(options)
         campaign = self.campaign(name, **options)
         try:
             async for leadership in campaign:

@@ -21,7 +21,7 @@ from ._job import flush_telemetry
 from ._listing import Pages
 from ._lock_jobs import AcquireJob
 from ._nesting import campaigning
-from ._options import CampaignOptions, LockOptions, build_request, campaign_options
+from ._options import CampaignOptions, LockOptions, build_request, campaign_options, check_campaign_options
 from ._request import lease_nanoseconds
 from ._result import Outcome
 from ._views import Event, Holder, LockInfo, Summary, TokenCheck, Waiter, find_leader
@@ -365,6 +365,7 @@ class Client(BaseClient):
         """
         if not callable(function) or inspect.iscoroutinefunction(function):
             raise wrong_type("lead requires a function that is not async (for an async one, use AsyncClient)")
+        check_campaign_options(options)
         with contextlib.closing(self.campaign(name, **options)) as campaign:
             for leadership in campaign:
                 leadership._runs_function = True

@@ -122,9 +122,7 @@ class Acquire(Command):
             return  # the cluster is keeping up, and still grants a free lock
         if not self._session.transport.connections:
             return  # the client's timeout reports the outage
-        if self.request.standby:
-            self.request.standby.overloaded = True
-        self.finish(NotAcquired(wire.TIMED_OUT, f"{', '.join(self.request.names)}: timed out, {OVERLOAD_MESSAGE}"))
+        self.finish(Unavailable(f"{', '.join(self.request.names)}: timed out, {OVERLOAD_MESSAGE}"))
 
     def _stop_timer(self) -> None:
         if self._has_timer:

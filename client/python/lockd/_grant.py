@@ -15,7 +15,7 @@ from ._durations import format_duration
 from ._messages import Outcome, Reply
 from ._result import Report
 from ._threads import Caller, Future
-from .errors import Broken, Error, Lost, NotAcquired, NotHeld, Rejected, Skipped, TimeLimit, describe, error_for_code
+from .errors import Broken, Error, Lost, NotAcquired, NotHeld, Skipped, TimeLimit, Unavailable, describe, error_for_code
 
 CLOSED_MESSAGE = "the client is closed"
 SHUTDOWN_MESSAGE = "the client is closed to new work, because it is shutting down"
@@ -36,24 +36,26 @@ def validity_period(ttl: int) -> int:
 
 
 def check_outcome(name: str, reply: Reply) -> Outcome:
-    """Return the outcome of a Reply, or raise Rejected if the outcome is an error."""
+    """Return the outcome of a Reply, or raise the error that it stands for."""
     if error := outcome_error(name, reply.outcome):
         raise error
     return reply.outcome
 
 
-def outcome_error(name: str, outcome: Outcome) -> Rejected | None:
+def outcome_error(name: str, outcome: Outcome) -> Error | None:
     if outcome.code in _SUCCESS_CODES:
         return None
+    if outcome.code == wire.EMBARGO:
+        return Unavailable(f"{name}: {describe(outcome.code)}")
     if outcome.code == wire.SKIPPED:
         skipped = Skipped(outcome.code, f"{name}: skipped, because another run has succeeded")
         skipped.holder = outcome.holder or None
         return skipped
-    if not outcome.holder:
-        return error_for_code(outcome.code, f"{name}: {describe(outcome.code)}")
-    prefix = "" if outcome.code == wire.HELD else f"{describe(outcome.code)}, "
-    error = NotAcquired(outcome.code, f"{name}: {prefix}held by {_quote(outcome.holder)}")
-    error.holder = outcome.holder
+    error = error_for_code(outcome.code, f"{name}: {describe(outcome.code)}")
+    if outcome.holder and isinstance(error, NotAcquired):
+        prefix = "" if outcome.code == wire.HELD else f"{describe(outcome.code)}, "
+        error = NotAcquired(outcome.code, f"{name}: {prefix}held by {_quote(outcome.holder)}")
+        error.holder = outcome.holder
     return error
 
 

@@ -20,7 +20,7 @@ from ._log import log
 from ._messages import Reply
 from ._request import Request
 from ._worker import Worker
-from .errors import Closed, Error, Lost, NotAcquired, Rejected
+from .errors import Closed, Error, Lost, Rejected, TimedOut
 
 
 class AcquireJob(Job[Grant]):
@@ -71,7 +71,7 @@ class AcquireJob(Job[Grant]):
         engine, request = self.worker.engine, self._request
         session, seconds = engine.current_session, request.timeout or 0
         if session and session.is_waiting_for_a_holder(request):
-            self._interrupt(NotAcquired(wire.TIMED_OUT, f"{', '.join(request.names)}: timed out after {seconds:g} s"))
+            self._interrupt(TimedOut(wire.TIMED_OUT, f"{', '.join(request.names)}: timed out after {seconds:g} s"))
         else:
             self._interrupt(engine.timeout_error(seconds))
 

@@ -181,6 +181,12 @@ def campaign_options(
     return options
 
 
+def check_campaign_options(options: CampaignOptions) -> None:
+    if unknown := min(options.keys() - CampaignOptions.__annotations__.keys(), default=None):
+        valid = ", ".join(CampaignOptions.__annotations__)
+        raise wrong_type(f"{unknown} does not apply to an election (valid options: {valid})")
+
+
 def _read_timeout(timeout: Duration | None) -> float | None:
     if timeout is None:
         return None

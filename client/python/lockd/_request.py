@@ -57,7 +57,6 @@ class Standby:
     """The state of a run_once call that may wait. All attempts of its request share it."""
 
     queued: bool = False  # whether the cluster has queued any attempt
-    overloaded: bool = False  # whether the wait time has passed in the backlog
 
 
 @dataclass

@@ -36,7 +36,6 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 _MAX_DEFAULT_TIMEOUT = 10 * wire.SECOND  # long enough for the cluster to elect a new leader
-_EMBARGO = 16  # the outcome code of a restored cluster that does not grant locks yet
 _ADDRESS = re.compile(r" at 0x[0-9a-fA-F]+>")  # the end of an object's default repr
 _LAZY_TYPES = (
     Awaitable,
@@ -178,11 +177,7 @@ class _Attempt:
                 yield (
                     StandbyJob(worker, request, standby, self.timeout) if request.wait else AcquireJob(worker, request)
                 )
-        except NotAcquired as error:
-            if error.code == _EMBARGO:
-                raise Unavailable(f"{self.name}: the cluster was restored and does not grant locks yet") from error
-            if standby.overloaded:  # the lock may be free
-                raise Unavailable(error.text) from error
+        except NotAcquired:
             log.info("skipping %r: the job is running or has run recently", self.name)
         # A short wait time must not keep the job from running under a free lock.
         limit = request.wait if standby.queued else max(request.wait, self.timeout)

@@ -1,5 +1,9 @@
 """Exceptions raised by the client."""
 
+from typing import Literal
+
+ErrorKind = Literal["busy", "lost", "unavailable", "invalid"]
+
 _OUTCOMES = {
     5: "held",
     6: "timed out",
@@ -12,7 +16,7 @@ _OUTCOMES = {
     13: "stale",
     14: "window full",
     15: "invalid",
-    16: "embargo",
+    16: "the cluster was restored and does not grant locks yet (embargo)",
     17: "too many holds",
     18: "too many waits",
     19: "too many waiters",
@@ -21,10 +25,24 @@ _OUTCOMES = {
     23: "being broken",
     27: "skipped",
 }
+# All other codes are of the kind "unavailable".
+_KINDS: dict[ErrorKind, tuple[int, ...]] = {
+    "busy": (5, 6, 7, 22, 27),
+    "lost": (8, 9, 12, 23),
+    "invalid": (10, 11, 15, 100, 101, 102, 103, 105, 106),
+}
 
 
 class Error(Exception):
-    """Base class for all lockd exceptions."""
+    """Base class for all lockd exceptions.
+
+    Attributes:
+        kind: "busy" if the lock has another holder, "lost" if the hold has ended, "unavailable" if
+            the cluster or the client cannot serve the request now, and "invalid" if a retry cannot
+            succeed.
+    """
+
+    kind: ErrorKind = "unavailable"
 
 
 class Closed(Error):
@@ -32,11 +50,13 @@ class Closed(Error):
 
 
 class Unavailable(Error, TimeoutError):
-    """The cluster did not respond in time. The request may still take effect."""
+    """The cluster did not respond in time, or cannot grant locks now. The request may still take effect."""
 
 
 class Lost(Error):
     """The hold or its session has ended, and another client may acquire the lock."""
+
+    kind: ErrorKind = "lost"
 
 
 class Broken(Lost):
@@ -79,6 +99,7 @@ class Rejected(Error):
     def __init__(self, code: int, text: str = "") -> None:
         super().__init__(f"{text or describe(code)} (code {code})")
         self.code, self.text = code, text
+        self.kind = next((kind for kind, codes in _KINDS.items() if code in codes), "unavailable")
 
     def __reduce__(self) -> tuple[object, ...]:
         return type(self), (self.code, self.text)
@@ -97,6 +118,10 @@ class NotAcquired(Rejected):
         return *super().__reduce__(), {"holder": self.holder}
 
 
+class TimedOut(NotAcquired, TimeoutError):
+    """The timeout or deadline of a request has passed while the request was in the lock's queue."""
+
+
 class Skipped(NotAcquired):
     """A request with retry_failed was not granted, because another run has succeeded."""
 
@@ -106,11 +131,11 @@ class NotHeld(Rejected):
 
 
 class WrongKind(Rejected):
-    """The name is in use as another kind of lock, or with another number of slots."""
+    """The name is in use as another kind of lock."""
 
 
 class Deadlock(Rejected):
-    """The request would wait for its own parent."""
+    """The request would wait for a hold of its own caller, directly or through other holders."""
 
 
 class Invalid(Rejected, ValueError):
@@ -134,7 +159,7 @@ class Forbidden(Rejected):
 
 
 _CODES: dict[type[Rejected], tuple[int, ...]] = {
-    NotAcquired: (5, 6, 7, 16),
+    NotAcquired: (5, 6, 7),
     Skipped: (27,),
     NotHeld: (8, 9),
     WrongKind: (11,),

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import _socket
 import asyncio
+import contextlib
 import json
 import logging
 import os
@@ -31,6 +32,7 @@ ERRORS = {
     lockd.Unauthenticated: "unauthenticated",
     lockd.Forbidden: "forbidden",
     lockd.Closed: "closed",
+    lockd.Unavailable: "unavailable",
 }
 CODES = {10: "already-held", 23: "broken", 101: "unsupported"}
 METHODS = {"with": "with_lock", "break": "break_lock", "list": "list_locks"}
@@ -53,14 +55,14 @@ def write_response(request: Line, task: asyncio.Task[Line | None]) -> None:
     except asyncio.CancelledError:
         write(request, error="cancelled")
     except StopAsyncIteration:  # a shutdown has ended a campaign
-        write(request, error="closed")
+        write(request, error="closed", kind="unavailable")
     except WorkFailed:
         write(request, error="failed")
     except lockd.Error as error:
-        by_class = next((ERRORS[base] for base in type(error).__mro__ if base in ERRORS), "other")
+        by_class = next((ERRORS[base] for base in type(error).__mro__ if base in ERRORS), error.kind)
         error_name = CODES.get(getattr(error, "code", 0)) or by_class
-        holder = getattr(error, "holder", None)
-        write(request, error=error_name, message=str(error), identity=holder, **describe_break(error.__cause__))
+        details = {"identity": getattr(error, "holder", None), **describe_break(error.__cause__)}
+        write(request, error=error_name, kind=error.kind, message=str(error), **details)
 
 
 def pick(source: object, *names: str) -> Line:
@@ -174,6 +176,8 @@ class Driver:
         write(request, **event)
         if request.get("nested"):
             await self.client.lock(request["name"], **self.options(request))
+        if request.get("detached"):
+            self.tasks[-request["id"]] = asyncio.create_task(self.run_detached(request))
         finish = None
         while not finish:
             try:
@@ -185,6 +189,10 @@ class Driver:
             raise asyncio.CancelledError
         if finish.get("fail"):
             raise WorkFailed("text that must not be sent")
+
+    async def run_detached(self, request: Line) -> None:
+        async with self.client.lock(request["name"]) as lock:
+            write(request, event="detached", token=lock.token)
 
     async def find_waiter(self, request: Line) -> lockd.Waiter | None:
         info = await self.client.get(request["name"]) if request.get("waiter") else None
@@ -244,8 +252,7 @@ class Driver:
             leadership.on_lost(lambda _: write(request, event="stopping"))
             await self.run_until_finished(request, event="entered", token=leadership.token)
 
-        at_most = self.options(request).get("at_most")
-        await self.client.lead(request["name"], work, priority=request.get("priority", 0), at_most=at_most)
+        await self.client.lead(request["name"], work, **cast(Any, self.options(request)))
 
     async def lock(self, request: Line) -> Line:
         return self.track(request, await self.client.lock(*request["names"], **self.options(request)))
@@ -254,6 +261,41 @@ class Driver:
         async with self.client.lock(request["name"], **self.options(request)) as lock:
             self.locks[request["id"]] = lock
             await self.run_until_finished(request, event="entered", token=lock.token)
+
+    async def work(self, request: Line) -> Line:
+        deadline = time.monotonic() + request["deadline_ms"] / 1000
+        options: Any = {"deadline": deadline}
+        try:
+            async with contextlib.AsyncExitStack() as blocks:
+                for name in request["names"]:
+                    lock: Any = await blocks.enter_async_context(self.client.lock(name, **options))
+                    options = {}
+                write(request, event="entered", token=lock.token, deadline=lock.time_left is not None)
+                await lock.wait_ended()
+        except TimeoutError as error:
+            if time.monotonic() < deadline:
+                raise
+            return {"error": "deadline", "message": str(error), **pick(error, "kind")}
+        return {}
+
+    async def burst(self, request: Line) -> Line:
+        options = self.options({key: value for key, value in request.items() if key != "count"})
+
+        async def run() -> str | None:
+            try:
+                async with self.client.lock(request["name"], **options):
+                    return None
+            except lockd.Error as error:
+                return error.kind
+
+        start = time.process_time()
+        failures = list(filter(None, await asyncio.gather(*(run() for _ in range(request["count"])))))
+        return {
+            "granted": request["count"] - len(failures),
+            "failed": len(failures),
+            "kind": next(iter(failures), None),
+            "cpu_us": int((time.process_time() - start) * 10**6),
+        }
 
     async def progress(self, request: Line) -> None:
         self.locks[request["of"]].progress()

@@ -148,7 +148,7 @@ class OverloadTest(unittest.IsolatedAsyncioTestCase):
         first = await self.saturate()
         await self.acquire("a", wait=0)
         (timed,) = await self.acquire("b", wait=1)
-        with self.assertRaisesRegex(lockd.NotAcquired, "b: timed out, overloaded"):
+        with self.assertRaisesRegex(lockd.Unavailable, "b: timed out, overloaded"):
             await timed
         self.assertIn("overloaded", str(self.engine.timeout_error(1)))
         await self.reply(first)
