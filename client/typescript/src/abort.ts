@@ -83,8 +83,9 @@ export class Scope implements Disposable {
   readonly #second: Disposable | undefined;
   #timer: NodeJS.Timeout | undefined;
 
-  constructor(first?: Signal, second?: Signal) {
-    this.#first = first && onAbort(first, () => this.abort(first.reason));
+  /** `convert` replaces the reason of the first parent. */
+  constructor(first?: Signal, second?: Signal, convert?: (reason: unknown) => unknown) {
+    this.#first = first && onAbort(first, () => this.abort(convert ? convert(first.reason) : first.reason));
     this.#second = second && onAbort(second, () => this.abort(second.reason));
   }
 

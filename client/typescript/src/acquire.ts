@@ -3,7 +3,7 @@ import { abortable, ignore, onAbort, type Scope, type Signal } from "./abort.js"
 import { afterReleases } from "./background-releases.js";
 import type { Attempt, Context } from "./context.js";
 import type { Duration } from "./duration.js";
-import { hasCode, type LockdError, messageOf, wireError } from "./errors.js";
+import { abortError, hasCode, type LockdError, messageOf, wireError } from "./errors.js";
 import { BaseHold, type Hold, type Names } from "./hold.js";
 import { type Lease, newLease, releaseOrphan } from "./lease.js";
 import { type Owner, SessionLock } from "./lock.js";
@@ -37,7 +37,8 @@ export class Acquisition {
   /** Resolves when the background releases that preceded this request have finished. */
   readonly #earlierReleases: Promise<unknown> | undefined;
   #span: WaitSpan | undefined;
-  #queued = false;
+  /** The session in which the request was last queued. */
+  #queuedIn: Session | undefined;
   /** Makes the call inspect its callers, which only the function that they await can find. */
   #wake: (() => void) | undefined;
   #slowTimer: NodeJS.Timeout | undefined;
@@ -202,7 +203,7 @@ export class Acquisition {
   async #run<T extends Hold>(attempt: Attempt<T>): Promise<T> {
     const context = this.#context;
     const { signal, parent } = this.#options;
-    using scope = context.scope(signal, this.#params.wait);
+    using scope = context.scope(signal, this.#params.wait, this.#abortError);
     using _ = parent && onAbort(parent.signal, () => scope.abort(parent.signal.reason));
     const { draining } = context.lifecycle;
     if (draining.aborted) await this.#abortUnlessNested(scope);
@@ -241,6 +242,9 @@ export class Acquisition {
     }
   }
 
+  readonly #abortError = (reason: unknown): unknown =>
+    abortError(reason, this.#queuedIn?.isConnected ? "busy" : "unavailable");
+
   #untilWoken<T>(outcome: Promise<T>): Promise<T | undefined> {
     return new Promise((resolve, reject) => {
       this.#wake = () => resolve(undefined);
@@ -250,7 +254,7 @@ export class Acquisition {
 
   async #checkSelfWait(): Promise<void> {
     // Another holder can free a slot. A second reader, however, is queued behind a waiting writer.
-    if (!this.#queued || this.#params.mode === "slot") return;
+    if (!this.#queuedIn || this.#params.mode === "slot") return;
     const { locks } = this.#context.lifecycle;
     warnOfSelfWait(this.#names, await locks.callers());
     stopTimer(this.#slowTimer);
@@ -305,7 +309,7 @@ export class Acquisition {
       options,
     ];
     const type = options ? Type.AcquireWithOptions : minHold ? Type.AcquireWithMinHold : Type.Acquire;
-    const onQueued = (ahead: number) => this.#reportQueued(ahead);
+    const onQueued = (ahead: number) => this.#reportQueued(session, ahead);
     const prepare = () => this.#prepare();
     const names = this.#names;
     const deadline = noWait || wait === 0 ? Infinity : this.#startTime + wait;
@@ -341,9 +345,10 @@ export class Acquisition {
     }
   }
 
-  #reportQueued(ahead: number): void {
-    if (this.#queued) return;
-    this.#queued = true;
+  #reportQueued(session: Session, ahead: number): void {
+    const isRepeated = this.#queuedIn !== undefined;
+    this.#queuedIn = session;
+    if (isRepeated) return;
     this.#slowTimer = startTimer(() => this.#wake?.(), SLOW_REQUEST).unref();
     callLater(() => this.#options.onQueued?.(ahead));
     this.#span?.queued(ahead, async () => {

@@ -4,6 +4,7 @@ import { BackgroundReleases } from "./background-releases.js";
 import { Clock } from "./clock.js";
 import type { Config } from "./config.js";
 import { Dialer } from "./dialer.js";
+import { abortError } from "./errors.js";
 import { LeaseRegistry } from "./lease-registry.js";
 import { Lifecycle } from "./lifecycle.js";
 import { encode, type Value } from "./msgpack.js";
@@ -13,7 +14,7 @@ import { Telemetry } from "./telemetry.js";
 import { type Response, Transport } from "./transport.js";
 
 export interface CallOptions {
-  /** Aborts the call, which then rejects with the reason of the signal. */
+  /** Aborts the call, which then rejects with the reason of the signal. See `LockdError`. */
   signal?: AbortSignal | undefined;
 }
 
@@ -92,8 +93,8 @@ export class Context {
    * Returns a scope that aborts when the signal aborts, the client closes or the timeout expires.
    * If the client has ever connected to a node, `wait` is added to the timeout.
    */
-  scope(signal: Signal | undefined, wait = 0): Scope {
-    const scope = new Scope(signal, this.closing);
+  scope(signal: Signal | undefined, wait = 0, toError: (reason: unknown) => unknown = abortError): Scope {
+    const scope = new Scope(signal, this.closing, toError);
     const timeOut = () =>
       scope.abort(this.transport.unavailable(this.#session?.commands.pacer.isSaturated ? OVERLOAD_MESSAGE : ""));
     scope.after(this.config.timeout, () => scope.after(this.dialer.everConnected ? wait : 0, timeOut));

@@ -1,40 +1,55 @@
 import { isNativeError } from "node:util/types";
 import { Code } from "./wire.js";
 
+/**
+ * The class of an error:
+ *
+ * - `busy`: the cluster reported that the lock is in use.
+ * - `lost`: the hold has ended.
+ * - `unavailable`: the cluster or the client cannot serve the call now. The lock may be free.
+ * - `invalid`: the call cannot succeed until the program or its configuration changes.
+ */
+export type ErrorKind = "busy" | "lost" | "unavailable" | "invalid";
+
+const KINDS = {
+  "not-acquired": "busy",
+  deadlock: "busy",
+  lost: "lost",
+  broken: "lost",
+  released: "lost",
+  "not-held": "lost",
+  unavailable: "unavailable",
+  limit: "unavailable",
+  closed: "unavailable",
+  invalid: "invalid",
+  "already-held": "invalid",
+  "wrong-kind": "invalid",
+  unauthenticated: "invalid",
+  forbidden: "invalid",
+  tls: "invalid",
+  unsupported: "invalid",
+  "wrong-cluster": "invalid",
+  refused: "invalid",
+} as const;
+
 /** Identifies the cause of a LockdError. The README describes each code. */
-export type ErrorCode =
-  | "not-acquired"
-  | "already-held"
-  | "deadlock"
-  | "wrong-kind"
-  | "not-held"
-  | "lost"
-  | "broken"
-  | "released"
-  | "invalid"
-  | "limit"
-  | "unauthenticated"
-  | "forbidden"
-  | "tls"
-  | "unsupported"
-  | "wrong-cluster"
-  | "unavailable"
-  | "closed"
-  | "refused";
+export type ErrorCode = keyof typeof KINDS;
 
 /**
  * The base class for all client errors. An aborted call rejects with the reason of its signal
- * instead.
+ * instead. If that reason is a TimeoutError, the call rejects with a copy that has a `kind`.
  */
 export class LockdError extends Error {
   override name = "LockdError";
   readonly code: ErrorCode;
+  readonly kind: ErrorKind;
   /** For `not-acquired`, the identity of a holder of the lock. It is absent if it is unknown. */
   declare readonly holder?: string;
 
   constructor(code: ErrorCode, message: string, options?: ErrorOptions & { holder?: string }) {
     super(message, options);
     this.code = code;
+    this.kind = KINDS[code];
     if (options?.holder) this.holder = options.holder;
   }
 }
@@ -90,11 +105,15 @@ export class YieldedError extends LockdError {
   }
 }
 
-/** A restored cluster rejected the request because it does not grant locks yet. */
-export class EmbargoError extends LockdError {}
-
-/** A wait timed out before the client could send the request. The lock may be free. */
-export class BacklogTimeoutError extends LockdError {}
+/**
+ * Returns the error of a call whose signal has aborted. A timeout is copied, because other calls and
+ * the application's own work may fail with the same reason.
+ */
+export function abortError(reason: unknown, kind: ErrorKind = "unavailable"): unknown {
+  const { name, message, code, kind: existing } = Object(reason);
+  if (name !== "TimeoutError" || code !== DOMException.TIMEOUT_ERR || existing) return reason;
+  return Object.assign(new DOMException(message, name), { kind, cause: reason });
+}
 
 const WIRE_ERRORS: Record<number, [ErrorCode, string]> = {
   5: ["not-acquired", "the lock is held or has waiters"],
@@ -103,9 +122,9 @@ const WIRE_ERRORS: Record<number, [ErrorCode, string]> = {
   8: ["not-held", "the lock is not held with this token"],
   9: ["not-held", "the lease has ended"],
   10: ["already-held", "the parent already holds this lock"],
-  11: ["wrong-kind", "the lock is in use as another kind, or with another number of slots"],
+  11: ["wrong-kind", "the lock is in use as another kind"],
   15: ["invalid", "the request is invalid"],
-  16: ["not-acquired", "the cluster was restored and is not granting locks yet"],
+  16: ["unavailable", "the cluster was restored and is not granting locks yet"],
   17: ["limit", "the session holds too many locks"],
   18: ["limit", "the session is waiting for too many locks"],
   19: ["limit", "the lock has too many waiters"],
@@ -134,7 +153,7 @@ const WIRE_ERRORS: Record<number, [ErrorCode, string]> = {
 export function wireError(wireCode: number, text = "", holder = ""): LockdError {
   const [code, defaultMessage] = WIRE_ERRORS[wireCode] ?? ["refused", `the cluster responded with code ${wireCode}`];
   if (wireCode === Code.Skipped) return new SkippedError(text || defaultMessage, { holder });
-  return new (wireCode === Code.Embargo ? EmbargoError : LockdError)(code, text || defaultMessage, { holder });
+  return new LockdError(code, text || defaultMessage, { holder });
 }
 
 export function hasCode(error: unknown, ...codes: ErrorCode[]): boolean {

@@ -11,6 +11,7 @@ export type { Duration } from "./duration.js";
 export type { CampaignOptions } from "./election.js";
 export {
   type ErrorCode,
+  type ErrorKind,
   LockBrokenError,
   LockdError,
   LockLostError,

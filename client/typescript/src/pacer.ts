@@ -1,7 +1,7 @@
 import { deferred, onAbort, Scope, type Signal } from "./abort.js";
 import { Backlog } from "./backlog.js";
 import type { Clock } from "./clock.js";
-import { BacklogTimeoutError } from "./errors.js";
+import { LockdError } from "./errors.js";
 import { IdMap } from "./id-map.js";
 import { List } from "./list.js";
 import type { RequestWindow } from "./request-window.js";
@@ -58,7 +58,7 @@ export class Pacer {
     return result.promise;
   }
 
-  /** Is like `next` for an Acquire. It rejects with `not-acquired` if a throttle makes it too late. */
+  /** Is like `next` for an Acquire. It rejects with `unavailable` if a throttle makes it too late. */
   nextForAcquire(names: readonly string[], deadline: number, signal: Signal): number | Promise<number> {
     signal.throwIfAborted();
     const since = this.#clock.now();
@@ -88,7 +88,7 @@ export class Pacer {
       if (this.#limit === Infinity) return; // The cluster is keeping up, and still grants a free lock.
       if (!this.#isConnected()) return; // The client's timeout reports the outage.
       const message = `${names.join(", ")}: the wait timed out: ${OVERLOAD_MESSAGE}`;
-      scope.abort(new BacklogTimeoutError("not-acquired", message));
+      scope.abort(new LockdError("unavailable", message));
     };
     if (deadline < Infinity) scope.after(Math.max(Math.ceil(deadline - since), MIN_BACKLOG_TIMEOUT), timeOut);
     return result.promise;

@@ -4,7 +4,7 @@ import type { Client } from "./client.js";
 import { Clock } from "./clock.js";
 import { borrowDefaultClient } from "./default-client.js";
 import type { Duration } from "./duration.js";
-import { BacklogTimeoutError, EmbargoError, hasCode, LockdError } from "./errors.js";
+import { hasCode, LockdError } from "./errors.js";
 import { type Lock, SessionLock } from "./lock.js";
 import { type LockOptions, resolveLockParams } from "./lock-options.js";
 import { boolean, checkOptions, type Signature, typeName, unchecked } from "./options.js";
@@ -152,6 +152,7 @@ async function run(name: string, { request, wait, timeout, client }: Settings, j
       throw late();
     }
     started = true;
+    timer.abort(null);
     return running.run(lock, job);
   };
   try {
@@ -160,8 +161,6 @@ async function run(name: string, { request, wait, timeout, client }: Settings, j
   } catch (error) {
     const isSkipped = hasCode(error, "not-acquired") || (isStandby && hasCode(error, "closed"));
     if (started || !isSkipped) throw error;
-    const mayBeFree = error instanceof EmbargoError || error instanceof BacklogTimeoutError;
-    if (mayBeFree) throw new LockdError("unavailable", error.message, { cause: error });
     return undefined;
   }
 }

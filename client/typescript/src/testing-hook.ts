@@ -100,8 +100,8 @@ export class TestContext extends Context {
     }, signal);
   }
 
-  override scope(signal: Signal | undefined, wait = 0): Scope {
-    const scope = super.scope(signal, wait);
+  override scope(signal: Signal | undefined, wait = 0, toError?: (reason: unknown) => unknown): Scope {
+    const scope = super.scope(signal, wait, toError);
     this.#calls.set(scope, this.clock.now() + wait);
     return scope;
   }

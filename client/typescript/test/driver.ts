@@ -3,6 +3,7 @@
 
 import assert from "node:assert/strict";
 import dns from "node:dns";
+import { once } from "node:events";
 import { createInterface } from "node:readline";
 import {
   Client,
@@ -45,7 +46,9 @@ interface Request {
   credential?: string;
   credential_file?: string;
   current?: boolean;
+  deadline_ms: number;
   delay_ms?: number;
+  detached?: boolean;
   exit_code?: number;
   expect_every_ms?: number;
   fail?: boolean;
@@ -160,6 +163,13 @@ function runUntilFinished(id: number, event: object): Promise<void> {
   return new Promise((resolve, reject) => finishers.set(id, (error) => (error ? reject(error) : resolve())));
 }
 
+/** Writes an event, waits for the signal of the lock and throws its reason. */
+async function runUntilAborted(id: number, { token, signal }: Lock): Promise<void> {
+  write({ id, event: "entered", token, deadline: true });
+  if (!signal.aborted) await once(signal, "abort");
+  throw signal.reason;
+}
+
 async function findWaiter({ name, waiter }: Request): Promise<Waiter | undefined> {
   if (!waiter) return undefined;
   return (await client.get(name))?.waiters[waiter] ?? assert.fail(`${name} has no waiter ${waiter}`);
@@ -168,6 +178,10 @@ async function findWaiter({ name, waiter }: Request): Promise<Waiter | undefined
 function errorName(error: LockdError): string {
   if (error instanceof SkippedError) return "skipped";
   return error instanceof TimeLimitError ? "time-limit" : error.code;
+}
+
+function abortName({ op }: Request, { name }: DOMException): string {
+  return op === "work" && name === "TimeoutError" ? "deadline" : "cancelled";
 }
 
 function reportLoss(id: number, { signal }: Hold): void {
@@ -257,11 +271,30 @@ const operations: Record<string, (request: Request, signal: AbortSignal) => unkn
     const work = async (lock: Lock) => {
       locks.set(r.id, lock);
       const finished = runUntilFinished(r.id, { event: "entered", token: lock.token });
+      if (r.detached) void client.withLock(r.name, ({ token }) => write({ id: r.id, event: "detached", token }));
       await (r.nested ? client.withLock(r.name, () => {}, options(r, signal)) : finished);
     };
     return client.withLock(r.name, work, { ...options(r, signal), backgroundRelease: r.background });
   },
-  elect({ id, name, priority, at_most_ms: atMost, yield_after_ms: yieldAfter }, signal) {
+  work({ id, names = [], deadline_ms }) {
+    const nest = ([name = "", ...rest]: string[], signal?: AbortSignal): Promise<void> =>
+      client.withLock(name, (lock) => (rest.length > 0 ? nest(rest) : runUntilAborted(id, lock)), { signal });
+    return nest(names, AbortSignal.timeout(deadline_ms));
+  },
+  async burst({ name, count = 0, slots, shared }) {
+    const start = process.cpuUsage();
+    const failures: { kind?: string }[] = [];
+    const call = () => client.withLock(name, () => {}, { slots, shared }).catch((error) => failures.push(error));
+    await Promise.all(Array.from({ length: count }, call));
+    const { user, system } = process.cpuUsage(start);
+    return {
+      granted: count - failures.length,
+      failed: failures.length,
+      kind: failures[0]?.kind,
+      cpu_us: user + system,
+    };
+  },
+  elect({ id, name, value, slots, shared, priority, at_most_ms: atMost, yield_after_ms: yieldAfter }, signal) {
     const work = async (lock: Lock) => {
       locks.set(id, lock);
       const report = () => write({ id, event: "stopping" });
@@ -272,7 +305,8 @@ const operations: Record<string, (request: Request, signal: AbortSignal) => unkn
         lock.signal.removeEventListener("abort", report);
       }
     };
-    return client.lead(name, work, { priority, atMost, yieldAfter, signal });
+    const options = { value, slots, shared, priority, atMost, yieldAfter, signal };
+    return client.lead(name, work, options);
   },
   finish({ of, fail, interrupt }) {
     const failure = fail ? WORK_FAILED : undefined;
@@ -354,11 +388,13 @@ async function handleRequest(request: Request): Promise<void> {
       write({
         id,
         error: errorName(error),
+        kind: error.kind,
         message: error.message,
         identity: error.holder,
         ...describeBreak(error.cause),
       });
-    else if (error instanceof DOMException) write({ id, error: "cancelled" });
+    else if (error instanceof DOMException)
+      write({ id, error: abortName(request, error), kind: Reflect.get(error, "kind") });
     else if (error === WORK_FAILED) write({ id, error: "failed" });
     else throw error;
   } finally {

@@ -163,7 +163,7 @@ test("a wait times out in the backlog only under a throttle", async (t) => {
   const client = { withLock: (name: string, _: unknown, options: LockOptions) => node.lock(name, options) };
   const standby = runOnce("job", { atLeast: "1h", retryFailed: true, wait: "1ms", client: client as never }, ignore);
   await Promise.all([
-    assert.rejects(node.lock("b", { wait: 1 }), { code: "not-acquired", message: /^b: .*overloaded/ }),
+    assert.rejects(node.lock("b", { wait: 1 }), { code: "unavailable", message: /^b: .*overloaded/ }),
     assert.rejects(standby(), { code: "unavailable", message: /^job: .*overloaded/ }),
   ]);
   Object.assign(node.context.config, { timeout: 1 });
