@@ -24,11 +24,10 @@ import (
 // The context applies only to the wait. Canceling it after Lock returns does not release the lock;
 // the caller must call [Lock.Unlock].
 //
-// Lock returns [ErrNotAcquired] if [MaxWait] elapses. Other common errors are [ErrAlreadyHeld],
-// [ErrWrongKind], [ErrInvalid] and [ErrClosed]. If ctx is canceled, the error wraps its cause, and
-// also [ErrUnavailable] if no node was reachable. Lock returns [ErrLockLost] if the hold ends while
-// [OnQueued] or a trace exporter delays the return. Either timeout also matches [ErrOverloaded] if
-// an overload has kept the request from being sent.
+// If [MaxWait], [Timeout] or the deadline of ctx passes, the error matches [ErrNotAcquired] if the
+// request was waiting in the lock's queue, and otherwise [ErrUnavailable]. If ctx ends, the error
+// wraps its cause. Lock returns [ErrLockLost] if the hold ends while [OnQueued] or
+// a trace exporter delays the return.
 func (c *Client) Lock(ctx context.Context, name string, opts ...Option) (*Lock, error) {
 	return c.acquireLock(ctx, opLock, []string{name}, wire.Forever, opts)
 }

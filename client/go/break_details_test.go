@@ -97,7 +97,7 @@ func TestLeaseRenewalReportsBreak(t *testing.T) {
 		breakAsAnn(t, ops, ref.Token, 0)
 		b, err = renew(time.Minute)
 		checkBreakDetails(t, b)
-		if !errors.Is(err, client.ErrNotHeld) || errors.Is(err, client.ErrLockLost) ||
+		if !errors.Is(err, client.ErrNotHeld) || errors.Is(err, client.ErrBroken) ||
 			!strings.Contains(err.Error(), breakText) {
 			t.Errorf("after the lease ended: got %v, want only ErrNotHeld with the details", err)
 		}

@@ -123,7 +123,7 @@ func (s *Session) do(ctx context.Context, call *pendingCall, op clientcore.Op) *
 
 // doAfter is like do, but waits only for the background releases up to mark.
 func (s *Session) doAfter(ctx context.Context, mark uint64, call *pendingCall, op clientcore.Op) *result {
-	if err := firstError(context.Cause(ctx), s.c.followReleases(ctx, mark)); err != nil {
+	if err := firstError(contextError(ctx), s.c.followReleases(ctx, mark)); err != nil {
 		call.fail(&Error{Known: true, Err: err})
 		return &call.result
 	}
@@ -159,9 +159,9 @@ func (s *Session) await(ctx context.Context, call *pendingCall) *result {
 		}
 		s.warnIfSelfWait(call)
 	}
-	cause := context.Cause(ctx)
+	cause, isTimeout := contextError(ctx), errors.Is(ctx.Err(), context.DeadlineExceeded)
 	// A driver that has stopped has already finished the call.
-	s.driver.step(func(d *driver, now time.Duration) { d.cancelCall(now, call, cause) })
+	s.driver.step(func(d *driver, now time.Duration) { d.cancelCall(now, call, cause, isTimeout) })
 	return &call.result
 }
 
@@ -173,13 +173,8 @@ func asError(err error) *Error {
 	return &Error{Known: true, Err: err}
 }
 
-// A backlogTimeoutError reports a wait that timed out in the backlog. The lock may be free.
-type backlogTimeoutError struct{}
-
-func (backlogTimeoutError) Error() string { return "not acquired in time: " + ErrOverloaded.Error() }
-
-// Unwrap returns ErrNotAcquired and ErrOverloaded.
-func (backlogTimeoutError) Unwrap() []error { return []error{ErrNotAcquired, ErrOverloaded} }
+// errNotSent reports a wait that timed out in the client. The lock may be free.
+var errNotSent = newSubError(ErrUnavailable, "the request could not be sent within its wait timeout")
 
 // callError returns the error for a failed call. The body is the node's response, or nil if the
 // core detected the failure itself.
@@ -190,12 +185,15 @@ func callError(code clientcore.Code, body any) *Error {
 	case *Error:
 		return body
 	case clientcore.Throttle:
-		return &Error{Known: true, Err: backlogTimeoutError{}}
+		return &Error{Known: true, Err: wrapBoth(ErrOverloaded, errNotSent)}
 	case *wire.Outcome:
 		outcome, holder = body.Code, body.Holder
 	}
 	switch code {
 	case clientcore.NotAcquired, clientcore.TimedOut:
+		if body == nil {
+			return &Error{Known: true, Err: errNotSent}
+		}
 		if outcome == wire.Skipped {
 			return &Error{Code: uint16(outcome), Known: true, Holder: holder, Err: ErrSkipped}
 		}

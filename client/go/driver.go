@@ -310,14 +310,14 @@ func (d *driver) rejectCall(call *pendingCall, err error) {
 }
 
 // cancelCall fails a call whose context was canceled, and cancels it in the cluster.
-func (d *driver) cancelCall(now time.Duration, call *pendingCall, cause error) {
+func (d *driver) cancelCall(now time.Duration, call *pendingCall, cause error, isTimeout bool) {
 	if call.finished {
 		return
 	}
 	e := &Error{Known: !call.sent, Err: cause}
 	switch {
-	case d.timedOutInQueue(call, cause):
-		e = &Error{Code: uint16(wire.TimedOut), Known: true, Err: ErrNotAcquired}
+	case isTimeout && d.isQueued(call):
+		e = &Error{Code: uint16(wire.TimedOut), Known: true, Err: wrapBoth(ErrNotAcquired, cause)}
 	case call.lastErr != nil:
 		*e = *call.lastErr
 		e.Known, e.Err = !call.sent, wrapBoth(cause, call.lastErr.Err)

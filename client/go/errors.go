@@ -9,109 +9,88 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// Sentinel errors. Use [errors.Is] to test for them, because they are usually wrapped in an
-// [*Error]. Some are also used as the cause of a canceled context.
+// ErrDeadlock is returned when waiting would cause a deadlock; see [DeadlockError]. It matches
+// [ErrNotAcquired].
+var ErrDeadlock = newSubError(ErrNotAcquired, "deadlock detected")
+
+// These errors match [ErrLockLost], as does [ErrTimeLimit].
 var (
-	// ErrNotAcquired is returned when a lock is unavailable to TryLock or when MaxWait elapses.
-	ErrNotAcquired = errors.New("not acquired: the lock is in use")
-
-	// ErrLockLost indicates that a hold expired or was revoked.
-	ErrLockLost = errors.New("lock lost")
-
-	// ErrReleased indicates that this client released the hold.
-	ErrReleased = errors.New("released")
-
 	// ErrNotHeld is returned when the hold or lease does not exist in the cluster.
-	ErrNotHeld = errors.New("hold not found or already ended")
-
-	// ErrAlreadyHeld is returned when a nested request would wait for one of its enclosing locks,
-	// or when a lease ID is already in use.
-	ErrAlreadyHeld = errors.New("already held by an enclosing lock")
-
-	// ErrWrongKind is returned when a name that is in use as a semaphore is requested as a plain
-	// lock, or vice versa. It is also returned when a request specifies a different number of slots
-	// than the semaphore has.
-	ErrWrongKind = errors.New("lock is in use with a different kind or number of slots")
-
-	// ErrNotFound is returned when a lock is not in use or a session does not exist.
-	ErrNotFound = errors.New("not found")
-
-	// ErrNoLeader is returned by [Client.Leader] when the election has no leader.
-	ErrNoLeader = errors.New("election has no leader")
-
-	// ErrDeadlock is returned when waiting would cause a deadlock. See [DeadlockError].
-	ErrDeadlock = errors.New("deadlock detected")
-
-	// ErrUnavailable is returned when no node was able to serve the request, usually because the
-	// context was canceled first.
-	ErrUnavailable = errors.New("no node responded")
-
-	// ErrOverloaded is returned when a node or a queue has no capacity for the request.
-	ErrOverloaded = errors.New("cluster is overloaded")
-
-	// ErrStateFull is returned when the cluster has exhausted its memory budget. Releases, renewals
-	// and reads still succeed.
-	ErrStateFull = errors.New("cluster state is full")
-
-	// ErrDiskFull is returned when the cluster is out of disk space.
-	ErrDiskFull = errors.New("cluster disk is full")
-
-	// ErrDiskStalled is returned together with the context's error if a request was waiting for a
-	// stalled disk in the cluster. Sessions and their locks are not affected.
-	ErrDiskStalled = errors.New("cluster disk is stalled")
-
-	// ErrInvalid is returned when an argument is malformed or exceeds a limit.
-	ErrInvalid = errors.New("invalid")
-
-	// ErrVersion is returned when the client and the node are incompatible.
-	ErrVersion = errors.New("no common protocol version")
-
-	// ErrUnauthenticated is returned when the cluster rejects the client's credential.
-	ErrUnauthenticated = errors.New("missing or invalid credential")
-
-	// ErrForbidden is returned when access rules or a quota do not permit the request.
-	ErrForbidden = errors.New("permission denied")
-
-	// ErrClosed is returned when the client or the session is closed.
-	ErrClosed = errors.New("client is closed")
-
-	// ErrStop can be returned by the Lead function of [Callbacks] to make RunElection return nil.
-	ErrStop = errors.New("stop the election")
+	ErrNotHeld = newSubError(ErrLockLost, "hold not found or already ended")
 
 	// ErrSessionExpired indicates that a session and all of its locks were lost, usually because no
-	// keepalive was confirmed before the validity deadline. It matches [ErrLockLost].
-	ErrSessionExpired error = lossError("session expired")
+	// keepalive was confirmed before the validity deadline.
+	ErrSessionExpired = newSubError(ErrLockLost, "lock lost: session expired")
 
 	// ErrSessionEnded is a special case of [ErrSessionExpired], and matches it. It indicates that
 	// the cluster reported the end of a session that the client still considered valid, for example
 	// after a restore from a backup. Most callers need to test only for ErrSessionExpired.
 	ErrSessionEnded = fmt.Errorf("%w in the cluster", ErrSessionExpired)
 
-	// ErrUnsupported is returned when the node cannot serve a request of this kind, such as a
-	// history query for a prefix if the durable history is turned off. It matches [ErrVersion].
-	ErrUnsupported error = unsupportedError("request not supported by the node")
-
 	// ErrBroken indicates that an operator forcibly ended the hold with [Client.Break], or that
-	// another process took over its lease. It matches [ErrLockLost]. A [BrokenError] provides the
-	// details.
-	ErrBroken error = lossError("hold was broken or taken over")
+	// another process took over its lease. A [BrokenError] provides the details.
+	ErrBroken = newSubError(ErrLockLost, "lock lost: hold was broken or taken over")
 )
 
-// A lossError is a specific cause of ErrLockLost.
-type lossError string
+// These errors match [ErrUnavailable].
+var (
+	// ErrOverloaded is returned when the client, a node or a queue has no capacity for the request.
+	ErrOverloaded = newSubError(ErrUnavailable, "cluster is overloaded")
 
-func (l lossError) Error() string { return "lock lost: " + string(l) }
+	// ErrStateFull is returned when the cluster has exhausted its memory budget. Releases, renewals
+	// and reads still succeed.
+	ErrStateFull = newSubError(ErrUnavailable, "cluster state is full")
 
-// Is reports whether target is ErrLockLost.
-func (l lossError) Is(target error) bool { return target == ErrLockLost }
+	// ErrDiskFull is returned when the cluster is out of disk space.
+	ErrDiskFull = newSubError(ErrUnavailable, "cluster disk is full")
 
-// An unsupportedError reports that the node lacks a feature.
-type unsupportedError string
+	// ErrDiskStalled is returned together with the context's error if a request was waiting for a
+	// stalled disk in the cluster. Sessions and their locks are not affected.
+	ErrDiskStalled = newSubError(ErrUnavailable, "cluster disk is stalled")
 
-func (e unsupportedError) Error() string { return string(e) }
+	// ErrClosed is returned when the client or the session is closed. If that has interrupted the
+	// function of [Client.WithLock], the class is [ErrLockLost] instead.
+	ErrClosed = newSubError(ErrUnavailable, "client is closed")
+)
 
-// Is reports whether target is ErrVersion.
-func (e unsupportedError) Is(target error) bool { return target == ErrVersion }
+// These errors match [ErrInvalid].
+var (
+	// ErrAlreadyHeld is returned when a nested request would wait for one of its enclosing locks,
+	// or when a lease ID is already in use.
+	ErrAlreadyHeld = newSubError(ErrInvalid, "already held by an enclosing lock")
+
+	// ErrWrongKind is returned when a name that is in use as a semaphore is requested as a plain
+	// lock, or vice versa.
+	ErrWrongKind = newSubError(ErrInvalid, "lock is in use with a different kind or number of slots")
+
+	// ErrVersion is returned when the client and the node are incompatible.
+	ErrVersion = newSubError(ErrInvalid, "no common protocol version")
+
+	// ErrUnsupported is returned when the node cannot serve a request of this kind, such as a
+	// history query for a prefix if the durable history is turned off. It matches [ErrVersion].
+	ErrUnsupported = newSubError(ErrVersion, "request not supported by the node")
+
+	// ErrUnauthenticated is returned when the cluster rejects the client's credential.
+	ErrUnauthenticated = newSubError(ErrInvalid, "missing or invalid credential")
+
+	// ErrForbidden is returned when access rules or a quota do not permit the request.
+	ErrForbidden = newSubError(ErrInvalid, "permission denied")
+)
+
+// These values report an ordinary result, and have no class.
+var (
+	// ErrReleased indicates that this client released the hold.
+	ErrReleased = errors.New("released")
+
+	// ErrNotFound is returned by a read when a lock is not in use or a session does not exist.
+	ErrNotFound = errors.New("not found")
+
+	// ErrNoLeader is returned by [Client.Leader] when the election has no leader.
+	ErrNoLeader = errors.New("election has no leader")
+
+	// ErrStop can be returned by the Lead function of [Callbacks] to make RunElection return nil.
+	ErrStop = errors.New("stop the election")
+)
 
 // An Error describes a failed request.
 type Error struct {
@@ -170,18 +149,12 @@ func (e *Error) Error() string {
 	return b.String()
 }
 
-// Unwrap returns e.Err.
-func (e *Error) Unwrap() error { return e.Err }
+// Unwrap returns e.Err. If that has causes of several classes, the result matches only one class.
+func (e *Error) Unwrap() error { return withOneClass(e.Err) }
 
-// alsoMatch returns an error that also matches extra if err matches target. Otherwise it returns
-// err unchanged.
-func alsoMatch(err, target, extra error) error {
-	if !errors.Is(err, target) || errors.Is(err, extra) {
-		return err
-	}
-	e := *asError(err)
-	e.Err = wrapBoth(e.Err, extra)
-	return &e
+// endedHoldError returns the error of a call on a hold that has ended with the given cause.
+func endedHoldError(cause error) *Error {
+	return &Error{Known: true, Err: &classifiedError{ErrLockLost, cause}}
 }
 
 // codeSentinel returns the sentinel error for a protocol code.
@@ -203,9 +176,9 @@ func codeSentinel(code wire.Code) error {
 		return ErrBroken
 	case wire.SessionUnknown:
 		return ErrSessionExpired
-	case wire.Invalid, wire.Malformed, wire.TooLarge, wire.TooManyHolds, wire.TooManyWaits, wire.TooManyPerLock:
+	case wire.Invalid, wire.Malformed, wire.TooLarge:
 		return ErrInvalid
-	case wire.TooManyWaiters, wire.Overloaded:
+	case wire.Overloaded, wire.TooManyWaiters, wire.TooManyHolds, wire.TooManyWaits, wire.TooManyPerLock:
 		return ErrOverloaded
 	case wire.VersionMismatch:
 		return ErrVersion

@@ -15,23 +15,25 @@ const (
 
 // Nominate selects the waiter that receives this exclusive lock when it is unlocked. The argument
 // is a Waiter returned by [Client.Get], or the zero Waiter for the head of the queue. Nominate
-// returns [ErrNotHeld] if there is no such waiter.
+// returns [ErrNotHeld] if there is no such waiter. The class of that error is [ErrInvalid].
 //
 // The nominee is notified so that it can prepare; see [Prepare]. On Unlock, it receives the lock
 // regardless of its queue position. If it has left the queue by then, the lock goes to the head of
 // the queue as usual.
 func (l *Lock) Nominate(ctx context.Context, to Waiter) error {
 	if err := l.Err(); err != nil {
-		return (&Error{Known: true, Err: err}).withOp(opNominate, l.Name())
+		return endedHoldError(err).withOp(opNominate, l.Name())
 	}
 	// The cluster searches only the queue of the name in the request.
 	var err error
 	for _, name := range l.req.msg.Names {
 		if err = l.nominate(ctx, name, to); err == nil || asError(err).Code != uint16(wire.Gone) {
-			break
+			return err
 		}
 	}
-	return err
+	e := asError(err)
+	e.Err = &classifiedError{ErrInvalid, e.Err} // the lock is still held
+	return e
 }
 
 func (l *Lock) nominate(ctx context.Context, name string, to Waiter) error {

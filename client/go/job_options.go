@@ -13,14 +13,7 @@ import (
 
 // ErrSkipped is returned to a request with [RetryFailed] if another holder has completed the work.
 // It matches [ErrNotAcquired].
-var ErrSkipped error = skippedError{}
-
-type skippedError struct{}
-
-func (skippedError) Error() string { return "skipped: another run has succeeded" }
-
-// Is reports whether target is ErrNotAcquired.
-func (skippedError) Is(target error) bool { return target == ErrNotAcquired }
+var ErrSkipped = newSubError(ErrNotAcquired, "skipped: another run has succeeded")
 
 // RetryFailed makes [AtLeast] apply only if the hold ends with [OutcomeSucceeded], so that a failed
 // run can be repeated at once. [Client.WithLock] reports that outcome. Other holders must call
@@ -64,7 +57,7 @@ func (c *Client) ReportNotStarted(ctx context.Context, names []string, r Result,
 		job.RetryFailed = false
 	}
 	_, err = c.TryLockAll(ctx, names, append(slices.Clip(opts), notStarted)...)
-	if errors.Is(err, ErrNotAcquired) && !errors.Is(err, ErrOverloaded) {
+	if errors.Is(err, ErrNotAcquired) {
 		return nil
 	}
 	return err

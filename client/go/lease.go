@@ -179,14 +179,13 @@ func (l *Lease) parseOutcome(m wire.Message, op string) (*wire.Outcome, error) {
 	switch {
 	case errors.Is(err, ErrBroken):
 		e.Err = fmt.Errorf("%w: %s", b, codeDetail(wire.BeingBroken))
-	case errors.Is(err, ErrNotHeld): // b is not wrapped, because the error must not match ErrLockLost
+	case errors.Is(err, ErrNotHeld): // b is not wrapped, because the error must not match ErrBroken
 		e.Err = fmt.Errorf("%w: %s", e.Err, b.describe())
 	}
 	return nil, &e
 }
 
-// errLeaseExpired matches ErrLockLost.
-var errLeaseExpired error = lossError("lease expired")
+var errLeaseExpired = newSubError(ErrLockLost, "lock lost: lease expired")
 
 // endLocked ends the handle and cancels its context. Only the first cause is kept. The caller must
 // hold l.mu.

@@ -96,7 +96,7 @@ func newReleaseRPC(ref LeaseRef, after time.Duration, options ...wire.Option) *r
 // lease may expire sooner. If the cluster rejects the request, call [Client.Lease] to get a new
 // handle to the old lease.
 func (l *Lease) TakeOver(ctx context.Context, ttl time.Duration) (*Lease, error) {
-	if err := context.Cause(ctx); err != nil {
+	if err := contextError(ctx); err != nil {
 		return nil, &Error{Op: opTakeOver, Name: l.ref.Name, Known: true, Err: err}
 	}
 	if ttl < locktypes.MinShortLeaseTTL || ttl > locktypes.MaxLeaseTTL {

@@ -352,7 +352,7 @@ func (s *Session) setValue(ctx context.Context, m wire.SetValue, holdErr error) 
 		return call.result.err
 	}
 	if holdErr != nil {
-		call.fail(&Error{Known: true, Err: holdErr})
+		call.fail(endedHoldError(holdErr))
 		return call.result.err
 	}
 	m.Trace, m.Value = encodeTrace(ctx), slices.Clone(m.Value)

@@ -43,7 +43,7 @@ func (c *Client) lockAtLeast(ctx context.Context, req *acquireRequest) (*Lock, e
 		case !errors.Is(r.err, ErrSessionExpired):
 			return r.lock, r.err
 		case ctx.Err() != nil:
-			return nil, &Error{Op: req.op, Name: req.msg.Names[0], Err: context.Cause(ctx)}
+			return nil, &Error{Op: req.op, Name: req.msg.Names[0], Err: contextError(ctx)}
 		}
 	}
 }

@@ -51,13 +51,13 @@ func (l *Lock) Unlock(ctx context.Context) error {
 		return &Error{Op: opUnlock, Name: l.Name(), Known: isDone && r.err == nil, Err: ErrTimeLimit}
 	}
 	if !isDone {
-		return &Error{Op: opUnlock, Name: l.Name(), Err: context.Cause(ctx)}
+		return &Error{Op: opUnlock, Name: l.Name(), Err: contextError(ctx)}
 	}
 	if errors.Is(r.err, ErrSessionExpired) {
 		l.session.awaitLossReport(ctx)
 	}
 	c.waitForReleases(ctx, earlier) // this release has its result even if ctx ends
-	return alsoMatch(r.err, ErrNotHeld, ErrLockLost)
+	return r.err
 }
 
 // unlock ends the hold and starts l.release, unless it has done so before.

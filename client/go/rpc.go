@@ -256,7 +256,7 @@ type rpc struct {
 func (c *Client) invoke(ctx context.Context, req *rpc) (wire.Message, error) {
 	ctx, cancel := c.cancelOnClose(ctx)
 	defer cancel()
-	err := context.Cause(ctx)
+	err := contextError(ctx)
 	if err == nil && req.op != opRenew { // a delayed renewal could lose its lease
 		err = c.followReleases(ctx, c.releases.mark())
 	}

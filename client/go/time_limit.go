@@ -9,7 +9,7 @@ import (
 )
 
 // ErrTimeLimit indicates that a hold has exceeded the limit of [AtMost]. It matches [ErrLockLost].
-var ErrTimeLimit error = lossError("time limit exceeded")
+var ErrTimeLimit = newSubError(ErrLockLost, "lock lost: time limit exceeded")
 
 // maxStopTime is the longest time that work gets to stop after its time limit.
 const maxStopTime = 5 * time.Second

@@ -21,8 +21,8 @@ type totalTimeoutError time.Duration
 
 func (e totalTimeoutError) Error() string { return fmt.Sprintf("timed out after %v", time.Duration(e)) }
 
-// Is reports whether target is ErrUnavailable.
-func (totalTimeoutError) Is(target error) bool { return target == ErrUnavailable }
+// Is reports whether target is context.DeadlineExceeded.
+func (totalTimeoutError) Is(target error) bool { return target == context.DeadlineExceeded }
 
 // withTimeout applies the Timeout option to ctx.
 func (req *acquireRequest) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
@@ -32,11 +32,10 @@ func (req *acquireRequest) withTimeout(ctx context.Context) (context.Context, co
 	return context.WithTimeoutCause(ctx, req.timeout, totalTimeoutError(req.timeout))
 }
 
-// timedOutInQueue reports whether the Timeout option has ended a call that waits for another holder
-// rather than for the cluster. The core opens a second connection when the first is unresponsive.
-func (d *driver) timedOutInQueue(call *pendingCall, cause error) bool {
-	_, isTimeout := cause.(totalTimeoutError) //nolint:errorlint // a step must not call the application's errors
-	if !isTimeout || !call.wasQueued || call.instance != d.instance || call.lastErr != nil {
+// isQueued reports whether a call waits for another holder rather than for the cluster. The core
+// opens a second connection when the first is unresponsive.
+func (d *driver) isQueued(call *pendingCall) bool {
+	if !call.wasQueued || call.instance != d.instance || call.lastErr != nil {
 		return false
 	}
 	_, leader := d.c.dir.members()

@@ -97,7 +97,8 @@ func (p *pool) probeLeaderLink(ctx context.Context) error {
 // isUnavailability reports whether err may result from a broken path to the leader. That includes a
 // cancellation, because a caller's timeout can be shorter than the gateway's.
 func isUnavailability(err error) bool {
-	if errors.Is(err, client.ErrOverloaded) || errors.Is(err, client.ErrDiskStalled) {
+	if errors.Is(err, client.ErrOverloaded) || errors.Is(err, client.ErrDiskStalled) ||
+		errors.Is(err, client.ErrStateFull) || errors.Is(err, client.ErrDiskFull) {
 		return false
 	}
 	return errors.Is(err, client.ErrUnavailable) || errors.Is(err, context.DeadlineExceeded) ||

@@ -107,9 +107,9 @@ var failures = []struct {
 	{client.ErrStateFull, "unavailable", "STATE_FULL", false},
 	{client.ErrDiskFull, "unavailable", "DISK_FULL", false},
 	{client.ErrVersion, "unavailable", "UNSUPPORTED", false},
+	{client.ErrClosed, "unavailable", "SHUTTING_DOWN", false},
 	{client.ErrUnavailable, "unavailable", "UNAVAILABLE", false},
 	{context.DeadlineExceeded, "unavailable", "UNAVAILABLE", false},
-	{client.ErrClosed, "unavailable", "SHUTTING_DOWN", false},
 }
 
 // newRequestLabels classifies the error of a request. Invalid input and conflicts are not failures:

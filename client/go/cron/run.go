@@ -27,10 +27,6 @@ func (s *settings) admit(job context.Context, name string, acquire func(context.
 	defer cancel()
 	defer context.AfterFunc(job, cancel)()
 	err := acquire(ctx)
-	// The request was never sent, so the lock may be free. The error must not look like a skip.
-	if s.job.retryFailed && errors.Is(err, client.ErrNotAcquired) && errors.Is(err, client.ErrOverloaded) {
-		return fmt.Errorf("cron: acquire %q: %w: %w", name, client.ErrUnavailable, client.ErrOverloaded)
-	}
 	// If the process was paused, the response can arrive before the overdue timer fires.
 	if err != nil || time.Since(start) <= max(s.timeout, s.job.wait) {
 		return err

@@ -253,8 +253,7 @@ func (req *request) grantResponse(g *grant, params *acquireParams) *response {
 // explainFailure adds the reason why the lock is unavailable to an ErrNotAcquired. It returns other
 // errors, including deadlocks, unchanged.
 func (req *request) explainFailure(ctx context.Context, params *acquireParams, err error) error {
-	if !errors.Is(err, client.ErrNotAcquired) || errors.Is(err, client.ErrDeadlock) ||
-		errors.Is(err, client.ErrOverloaded) {
+	if !errors.Is(err, client.ErrNotAcquired) || errors.Is(err, client.ErrDeadlock) {
 		return err
 	}
 	p := *toProblem(err)

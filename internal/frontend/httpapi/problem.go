@@ -72,11 +72,8 @@ func toProblem(err error) *problem {
 	}
 	p.Detail = strings.TrimPrefix(p.Detail, "lockd: ")
 	info := apitypes.LookupError(err)
-	if errors.Is(err, client.ErrDeadlock) { // a deadlock also matches ErrNotAcquired
-		info = apitypes.LookupError(client.ErrDeadlock)
-	}
-	if errors.Is(err, client.ErrOverloaded) { // so does a wait that was never sent
-		info, p.retryAfter = apitypes.LookupError(client.ErrOverloaded), max(p.retryAfter, time.Second)
+	if errors.Is(err, client.ErrOverloaded) {
+		p.retryAfter = max(p.retryAfter, time.Second)
 	}
 	if errors.Is(err, client.ErrClosed) {
 		info, p.Detail = apitypes.LookupError(client.ErrUnavailable), errShuttingDown.Error()

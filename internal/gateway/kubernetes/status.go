@@ -139,7 +139,7 @@ func toStatus(err error) *statusError {
 		code, reason = http.StatusForbidden, "Forbidden"
 	case errors.Is(err, gateway.ErrForeign), errors.Is(err, gateway.ErrContended), errors.Is(err, client.ErrBroken):
 		code, reason = http.StatusConflict, "Conflict"
-	case errors.Is(err, client.ErrInvalid):
+	case errors.Is(err, client.ErrInvalid) && !errors.Is(err, client.ErrVersion):
 		code, reason = http.StatusBadRequest, "BadRequest"
 	case errors.Is(err, client.ErrOverloaded):
 		code, reason = http.StatusTooManyRequests, "TooManyRequests"

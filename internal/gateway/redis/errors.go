@@ -128,7 +128,7 @@ func errorCode(err error) string {
 		return "BROKEN"
 	case is(client.ErrStateFull), is(client.ErrDiskFull):
 		return "OOM"
-	case is(gateway.ErrContended), is(client.ErrUnavailable), is(client.ErrOverloaded):
+	case is(gateway.ErrContended), is(client.ErrUnavailable):
 		return "TRYAGAIN"
 	}
 	return "ERR"

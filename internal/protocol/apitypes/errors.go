@@ -34,6 +34,11 @@ const AuthHint = "add --credential-file, or --cert and --key"
 // KnownErrors lists the errors that have their own code. The first matching entry applies.
 var KnownErrors = []ErrorInfo{
 	{
+		Err: client.ErrDeadlock, Code: "deadlock", Status: http.StatusConflict, ExitCode: ExitFailure,
+		Cause:  "Two commands each waited for a lock that the other held.",
+		Remedy: "always acquire locks in the same order, or acquire them together with lockd lock --all",
+	},
+	{
 		Err: client.ErrNotAcquired, Code: "not-acquired", Status: http.StatusConflict, ExitCode: ExitNotAcquired,
 		Cause:  "Another client held the lock, and `--try` was set or `--wait` expired.",
 		Remedy: "find the holder with lockd show NAME",
@@ -110,11 +115,6 @@ var KnownErrors = []ErrorInfo{
 		Err: context.DeadlineExceeded, Code: "timeout", Status: http.StatusGatewayTimeout, ExitCode: ExitUnavailable,
 		Cause:  "The request did not complete within `--timeout`.",
 		Remedy: "check the nodes with lockd status",
-	},
-	{
-		Err: client.ErrDeadlock, Code: "deadlock", Status: http.StatusConflict, ExitCode: ExitFailure,
-		Cause:  "Two commands each waited for a lock that the other held.",
-		Remedy: "always acquire locks in the same order, or acquire them together with lockd lock --all",
 	},
 	{
 		Err: client.ErrBroken, Code: "broken", Status: http.StatusGone, ExitCode: ExitLost,

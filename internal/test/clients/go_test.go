@@ -96,6 +96,7 @@ func write(r clients.Request, resp clients.Response, err error) {
 	resp.ID = r.ID
 	if err != nil {
 		resp.Error, resp.Message = apitypes.LookupError(err).Code, err.Error()
+		resp.Kind = errorKind(err)
 	}
 	if e, ok := errors.AsType[*client.Error](err); ok {
 		resp.Identity = e.Holder
@@ -113,12 +114,29 @@ func write(r clients.Request, resp clients.Response, err error) {
 		resp.Error = "time-limit"
 	} else if errors.Is(err, client.ErrAlreadyHeld) {
 		resp.Error = "already-held"
-	} else if errors.Is(err, client.ErrSessionExpired) { // the error may also match ErrUnavailable
+	} else if errors.Is(err, client.ErrSessionExpired) {
 		resp.Error = "lost"
+	} else if errors.Is(err, context.DeadlineExceeded) && r.Op == "work" {
+		resp.Error = "deadline"
+	} else if errors.Is(err, client.ErrOverloaded) {
+		resp.Error = "unavailable"
 	}
 	if err := json.NewEncoder(os.Stdout).Encode(resp); err != nil {
 		panic(err)
 	}
+}
+
+// errorKind returns the names of all classes that err matches, of which there must be at most one.
+func errorKind(err error) (kind string) {
+	for class, name := range map[error]string{
+		client.ErrNotAcquired: "busy", client.ErrLockLost: "lost",
+		client.ErrUnavailable: "unavailable", client.ErrInvalid: "invalid",
+	} {
+		if errors.Is(err, class) {
+			kind += name
+		}
+	}
+	return kind
 }
 
 func operator(b *client.BrokenError) clients.Operator {

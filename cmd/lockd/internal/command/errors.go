@@ -66,7 +66,7 @@ func (c *Context) findCause(ctx context.Context, err error) error {
 	}
 	code, _ := exit.Status(err)
 	_, hasCode := errors.AsType[*exit.Error](err)
-	unreachable := errors.Is(err, client.ErrUnavailable) || errors.Is(err, context.DeadlineExceeded)
+	unreachable := apitypes.LookupError(err).Code == "unavailable" || errors.Is(err, context.DeadlineExceeded)
 	if !c.ClientCreated.Load() || hasCode || code != exit.Unavailable || !unreachable {
 		return err
 	}

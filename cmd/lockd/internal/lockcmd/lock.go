@@ -259,9 +259,9 @@ func (c *runner) acquire(
 	timedOut := errors.Is(context.Cause(reqCtx), errLimit)
 	switch _, isDeadlock := errors.AsType[*exit.Error](err); {
 	case err == nil, isDeadlock:
-	case errors.Is(err, client.ErrNotAcquired) && !errors.Is(err, client.ErrOverloaded):
+	case errors.Is(err, client.ErrNotAcquired) && !errors.Is(err, errLimit):
 		err = c.notAcquired(req, err)
-	case timedOut, errors.Is(err, client.ErrNotAcquired):
+	case timedOut:
 		err = c.limitError(waitCtx, req, cl, err)
 	}
 	cancel()
