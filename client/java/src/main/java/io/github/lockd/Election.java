@@ -1,6 +1,7 @@
 package io.github.lockd;
 
 import java.time.Duration;
+import java.time.Instant;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 
@@ -27,6 +28,9 @@ public interface Election {
      * #lead} has priority 0, so that a stuck candidate does not displace a healthy leader.
      */
     Election atMost(Duration limit);
+
+    /** Returns a copy whose campaign and work end by a time. See {@link NamedLock#deadline}. */
+    Election deadline(Instant deadline);
 
     /** Returns a copy that prepares for a handover. See {@link NamedLock#prepare}. */
     Election prepare(Runnable action);

@@ -2,9 +2,9 @@ package io.github.lockd;
 
 /** The reason for a {@link RejectedException}. */
 public enum ErrorCode {
-    /** The request would wait for a hold of its own parent or ancestor. */
+    /** The request would wait for a hold of its own task, parent or ancestor. */
     ALREADY_HELD,
-    /** The name is in use as another kind of lock, or with another number of slots. */
+    /** The name is in use as another kind of lock. */
     WRONG_KIND,
     /** An argument is outside the cluster's limits. */
     INVALID,

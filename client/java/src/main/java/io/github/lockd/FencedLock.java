@@ -11,9 +11,10 @@ import java.util.concurrent.locks.Lock;
  * <p>As with the JDK's locks, the lock stays held if its owner terminates without unlocking it.
  * Conditions are not supported. Even {@link #tryLock()} needs a round trip and respects the queue.
  *
- * <p>If the cluster does not respond, {@code tryLock} logs a warning and returns false after its
- * time. So that a short time can win a free lock, it waits at least one second for a response, or
- * three if the client has no session yet or is overloaded.
+ * <p>{@code tryLock} returns false only if the lock is in use. If the cluster does not respond, it
+ * throws {@link UnavailableException} after its time. So that a short time can win a free lock, it
+ * waits at least one second for a response, or three if the client has no session yet or is
+ * overloaded.
  */
 public interface FencedLock extends Lock {
     /**

@@ -52,10 +52,16 @@ public interface Hold extends AutoCloseable {
         return now.plus(validFor());
     }
 
+    /** Returns the time until the {@linkplain NamedLock#deadline deadline}, if there is one. */
+    default Optional<Duration> timeLeft() {
+        return Optional.empty();
+    }
+
     /**
-     * Returns normally if the hold is valid.
+     * Returns normally if the work may continue.
      *
      * @throws LockLostException if the hold was lost or released
+     * @throws DeadlineExceededException if the caller's deadline has passed
      */
     void check();
 
@@ -122,8 +128,8 @@ public interface Hold extends AutoCloseable {
      * thread and preserves the interrupt. Stop all work under the lock first.
      *
      * @throws LockLostException if the hold had been lost
-     * @throws UnavailableException if the cluster does not respond in time. The release then
-     *     continues in the background.
+     * @throws UnavailableException if the cluster does not respond within the client's timeout. The
+     *     release then continues in the background.
      */
     void release();
 

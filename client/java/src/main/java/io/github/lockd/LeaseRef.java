@@ -2,6 +2,7 @@ package io.github.lockd;
 
 import io.github.lockd.internal.util.Arguments;
 import io.github.lockd.internal.util.Ids;
+import io.github.lockd.internal.util.InvalidArgumentException;
 import java.util.Objects;
 import java.util.UUID;
 import java.util.regex.Matcher;
@@ -33,7 +34,7 @@ public record LeaseRef(String name, UUID id, long token) {
     public static LeaseRef parse(String text) {
         Matcher parts = SYNTAX.matcher(text);
         if (!parts.matches()) {
-            throw new IllegalArgumentException("invalid lease reference: expected ID.TOKEN.NAME");
+            throw new InvalidArgumentException("invalid lease reference: expected ID.TOKEN.NAME");
         }
         return new LeaseRef(parts.group(3), Ids.parse(parts.group(1)), Long.parseLong(parts.group(2)));
     }

@@ -28,6 +28,11 @@ public class LockLostException extends LockdException {
         return Optional.ofNullable(breakInfo);
     }
 
+    @Override
+    public ErrorKind kind() {
+        return ErrorKind.LOST;
+    }
+
     /** The reasons that a hold ends. */
     public enum Reason {
         /** The deadline or the time limit passed, or the cluster no longer has the hold. */

@@ -38,10 +38,7 @@ public interface LockdClient extends AutoCloseable {
      */
     NamedLock getLock(String name, String... moreNames);
 
-    /**
-     * Returns a lock that up to {@code slots} holders share, without acquiring it. All users of the
-     * name must pass the same number.
-     */
+    /** Returns a lock that up to {@code slots} holders share, without acquiring it. */
     NamedLock getSemaphore(String name, int slots);
 
     /** Returns the election with the given name, without campaigning. */
@@ -150,7 +147,7 @@ public interface LockdClient extends AutoCloseable {
      * that is inside {@link System#exit}.
      *
      * <p>At the timeout, the remaining holds are lost, and have up to a second to end. Their locks
-     * are then kept like that of a task that outlasts {@link #close}.
+     * are then kept as after {@link #close}.
      *
      * <p>This method is idempotent and preserves an interrupt. {@link #close} cuts it short.
      *
@@ -167,11 +164,9 @@ public interface LockdClient extends AutoCloseable {
      * Ends all requests, streams and holds, and closes the session. Leases end only locally.
      *
      * <p>Open holds are lost at once, which interrupts their tasks. The call waits for the tasks
-     * until the client's timeout, unless it is made inside one. The lock of a task is freed when
-     * the task or the process ends, and otherwise expires one TTL after that timeout.
-     *
-     * <p>A hold without a task has a tenth of the TTL, up to one second, to be closed, and is then
-     * freed with a warning. While the JVM is exiting, its lock is kept like that of a task.
+     * until the client's timeout, unless it is made inside one. It does not wait for other holds.
+     * Each lock stays held until its release or the end of the process, and otherwise expires
+     * after the TTL. The client keeps no thread or shutdown hook.
      *
      * <p>This method is idempotent, works on an interrupted thread and throws no exception.
      */

@@ -11,6 +11,7 @@ import io.github.lockd.internal.config.Identity;
 import io.github.lockd.internal.config.Security;
 import io.github.lockd.internal.config.SecuritySettings;
 import io.github.lockd.internal.util.Arguments;
+import io.github.lockd.internal.util.InvalidArgumentException;
 import java.net.InetAddress;
 import java.nio.file.Path;
 import java.time.Duration;
@@ -121,7 +122,7 @@ public final class LockdClientBuilder {
      */
     public LockdClientBuilder ttl(Duration ttl) {
         if (!isValidTtl(requireNonNull(ttl, "ttl"))) {
-            throw new IllegalArgumentException("ttl must be from 1 second to 10 minutes, not " + ttl);
+            throw new InvalidArgumentException("ttl must be from 1 second to 10 minutes, not " + ttl);
         }
         this.ttl = ttl;
         return this;
@@ -139,7 +140,7 @@ public final class LockdClientBuilder {
      */
     public LockdClientBuilder disconnectGrace(Duration grace) {
         if (!requireNonNull(grace, "disconnectGrace").isZero() && !isValidTtl(grace)) {
-            throw new IllegalArgumentException(
+            throw new InvalidArgumentException(
                     "disconnectGrace must be zero or from 1 second to the TTL, not " + grace);
         }
         this.disconnectGrace = grace;
@@ -156,7 +157,7 @@ public final class LockdClientBuilder {
      */
     public LockdClientBuilder timeout(Duration timeout) {
         if (requireNonNull(timeout, "timeout").compareTo(Duration.ZERO) <= 0) {
-            throw new IllegalArgumentException("timeout must be positive, not " + timeout);
+            throw new InvalidArgumentException("timeout must be positive, not " + timeout);
         }
         this.timeout = timeout.compareTo(MAX_TIMEOUT) > 0 ? MAX_TIMEOUT : timeout;
         return this;
@@ -355,7 +356,7 @@ public final class LockdClientBuilder {
 
     Config toConfig(Environment environment) {
         if (disconnectGrace.compareTo(ttl) > 0) {
-            throw new IllegalArgumentException(
+            throw new InvalidArgumentException(
                     "disconnectGrace (" + disconnectGrace + ") must not be longer than ttl (" + ttl + ")");
         }
         EndpointList nodes = endpoints == null ? EndpointList.from(environment) : endpoints;

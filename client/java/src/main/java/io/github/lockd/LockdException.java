@@ -13,4 +13,9 @@ public class LockdException extends RuntimeException {
     public LockdException(String message, Throwable cause) {
         super(message, cause);
     }
+
+    /** Returns the class of the error. See also {@link ErrorKind#of}. */
+    public ErrorKind kind() {
+        return ErrorKind.UNAVAILABLE;
+    }
 }

@@ -1,6 +1,7 @@
 package io.github.lockd;
 
 import java.time.Duration;
+import java.time.Instant;
 import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
@@ -11,8 +12,9 @@ import java.util.function.Function;
  * A lock in the cluster, and the options with which to acquire it.
  *
  * <p>A {@code NamedLock} is immutable: each option returns a copy. It holds nothing itself, so it
- * can be stored in a field and shared. Two acquisitions contend like separate processes, even on
- * one thread. For a reentrant lock, use {@link #asLock}.
+ * can be stored in a field and shared. Two acquisitions contend like separate processes. If a task
+ * waits for a lock that it holds, the request fails with {@link ErrorCode#ALREADY_HELD}, unless it
+ * is {@link #reentrant()}.
  *
  * <p>Waiters are served in order of arrival. A request that is interrupted, times out or is
  * canceled leaves the queue, and the client releases a grant that arrives too late.
@@ -33,7 +35,7 @@ public interface NamedLock {
      * while the cluster is unreachable.
      *
      * <p>If the cluster does not respond, the request fails one second after that time, but not
-     * before the client's timeout. Unless it was queued, the error is {@link UnavailableException}.
+     * before the client's timeout. The error is then {@link UnavailableException}.
      */
     NamedLock maxWait(Duration maxWait);
 
@@ -42,8 +44,23 @@ public interface NamedLock {
      * confirming, but not the work. The request then fails with {@link NotAcquiredException} if it
      * is queued in a responsive cluster, and otherwise with {@link UnavailableException}. Unlike
      * {@link #maxWait}, a very short timeout fails even if the lock is free.
+     *
+     * <p>The time also limits the wait for the release, like a {@link #deadline}.
      */
     NamedLock timeout(Duration timeout);
+
+    /**
+     * Returns a copy whose calls return by the given time. The deadline limits the wait like a
+     * {@link #timeout}, and the requests that a task makes on its thread inherit it.
+     *
+     * <p>At the deadline, the task is interrupted, and {@link Hold#check} throws {@link
+     * DeadlineExceededException}. That exception also replaces the task's {@link
+     * InterruptedException}. The lock stays held until the task ends.
+     *
+     * <p>The release waits for the cluster until the deadline, but for at least 100 ms. It then
+     * continues as a {@link #backgroundRelease}.
+     */
+    NamedLock deadline(Instant deadline);
 
     /** Returns a copy that queues ahead of lower priorities, from 0 (the default) to 100. */
     NamedLock priority(int priority);
@@ -100,10 +117,16 @@ public interface NamedLock {
     NamedLock parent(Hold parent);
 
     /**
-     * Works like {@link #parent}, but re-enters the lock if that hold or one of its ancestors holds
-     * it, in the same mode and without other names.
+     * Returns a copy that re-enters the lock if the calling thread's task, the {@link #parent} or
+     * one of its ancestors holds it, in the same mode and without other names. A re-entry cannot
+     * change the {@link #value}.
      */
-    NamedLock reentrant(Hold parent);
+    NamedLock reentrant();
+
+    /** Combines {@link #parent} and {@link #reentrant()}. */
+    default NamedLock reentrant(Hold parent) {
+        return parent(parent).reentrant();
+    }
 
     /**
      * Returns a copy whose release returns without waiting for the cluster, which saves a round
@@ -142,10 +165,8 @@ public interface NamedLock {
      */
     CompletableFuture<Hold> acquireAsync();
 
-    /** Acquires the lock if it is free, and otherwise returns an empty result. */
-    default Optional<Hold> tryAcquire() throws InterruptedException {
-        return tryAcquire(Duration.ZERO);
-    }
+    /** Calls {@link #tryAcquire(Duration)} with the {@link #maxWait}, or else with zero. */
+    Optional<Hold> tryAcquire() throws InterruptedException;
 
     /** Waits for the lock for at most the given time, and otherwise returns an empty result. */
     default Optional<Hold> tryAcquire(Duration maxWait) throws InterruptedException {
@@ -209,7 +230,7 @@ public interface NamedLock {
 
     /**
      * Returns a view that is owned by a thread and reentrant. All views of one client with the same
-     * names share their ownership. A view ignores {@link #maxWait} and {@link #timeout}.
+     * names share their ownership. The time of {@code tryLock} replaces the {@link #maxWait}.
      */
     FencedLock asLock();
 

@@ -2,7 +2,7 @@ package io.github.lockd;
 
 import java.util.Optional;
 
-/** Thrown if a lock was not granted within the {@linkplain NamedLock#maxWait maximum wait}. */
+/** Thrown if a lock was still in use at the end of the wait. */
 public class NotAcquiredException extends LockdException {
     private static final long serialVersionUID = 1L;
 
@@ -18,5 +18,10 @@ public class NotAcquiredException extends LockdException {
     /** Returns the identity of a conflicting holder, if the node reported one. */
     public Optional<String> holder() {
         return holder.isEmpty() ? Optional.empty() : Optional.of(holder);
+    }
+
+    @Override
+    public ErrorKind kind() {
+        return ErrorKind.BUSY;
     }
 }

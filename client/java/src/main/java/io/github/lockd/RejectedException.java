@@ -1,6 +1,6 @@
 package io.github.lockd;
 
-/** Thrown if the cluster rejected a request, and a retry would not help. */
+/** Thrown if the cluster rejected a request. */
 public final class RejectedException extends LockdException {
     private static final long serialVersionUID = 1L;
 
@@ -16,5 +16,15 @@ public final class RejectedException extends LockdException {
     /** Returns the reason for the rejection. */
     public ErrorCode code() {
         return code;
+    }
+
+    @Override
+    public ErrorKind kind() {
+        return switch (code) {
+            case DEADLOCK -> ErrorKind.BUSY;
+            case BEING_BROKEN -> ErrorKind.LOST;
+            case EMBARGO, LIMIT_EXCEEDED, OTHER -> ErrorKind.UNAVAILABLE;
+            case ALREADY_HELD, WRONG_KIND, INVALID, UNSUPPORTED, UNAUTHENTICATED, FORBIDDEN -> ErrorKind.INVALID;
+        };
     }
 }

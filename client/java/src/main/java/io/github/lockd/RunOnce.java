@@ -1,6 +1,7 @@
 package io.github.lockd;
 
 import java.time.Duration;
+import java.time.Instant;
 import java.util.Optional;
 import java.util.concurrent.CancellationException;
 
@@ -43,6 +44,9 @@ public interface RunOnce {
      * @throws IllegalArgumentException unless {@link #retryFailed} was called first
      */
     RunOnce maxWait(Duration maxWait);
+
+    /** Returns a copy whose calls return by the given time. See {@link NamedLock#deadline}. */
+    RunOnce deadline(Instant deadline);
 
     /** Returns a copy that limits the time of a run. See {@link NamedLock#atMost}. */
     RunOnce atMost(Duration limit);

@@ -15,8 +15,8 @@ public interface Tracer {
     String traceParent();
 
     /**
-     * Receives each wait and hold after it has ended, for a span or a timer. The calls come from
-     * one thread. If 4,096 spans are waiting for it, further ones are dropped.
+     * Receives each wait and hold after it has ended, for a span or a timer. The calls are made one
+     * at a time. If 4,096 spans are waiting, further ones are dropped.
      */
     default void export(Span span) {}
 

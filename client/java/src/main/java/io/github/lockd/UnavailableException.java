@@ -1,6 +1,6 @@
 package io.github.lockd;
 
-/** Thrown if the cluster did not respond in time. A lock request has been withdrawn. */
+/** Thrown if the cluster is unreachable or overloaded. A lock request has been withdrawn. */
 public final class UnavailableException extends LockdException {
     private static final long serialVersionUID = 1L;
 

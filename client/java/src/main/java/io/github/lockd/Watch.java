@@ -1,6 +1,7 @@
 package io.github.lockd;
 
 import io.github.lockd.internal.util.Arguments;
+import io.github.lockd.internal.util.InvalidArgumentException;
 import io.github.lockd.internal.wire.Revision;
 import java.util.Optional;
 
@@ -15,7 +16,7 @@ public final class Watch {
 
     private Watch(String name, boolean prefix, boolean current, String revision) {
         if (current && revision != null) {
-            throw new IllegalArgumentException("a watch cannot have both the current state and a revision");
+            throw new InvalidArgumentException("a watch cannot have both the current state and a revision");
         }
         this.name = name;
         this.prefix = prefix;

@@ -1,5 +1,6 @@
 package io.github.lockd;
 
+import io.github.lockd.internal.util.InvalidArgumentException;
 import java.util.Objects;
 import java.util.OptionalInt;
 
@@ -17,7 +18,7 @@ public record WorkResult(Outcome outcome, OptionalInt exitCode, String message) 
         Objects.requireNonNull(exitCode, "exitCode");
         Objects.requireNonNull(message, "message");
         if (outcome == Outcome.UNKNOWN && (exitCode.isPresent() || !message.isEmpty())) {
-            throw new IllegalArgumentException("an exit code or a message requires an outcome");
+            throw new InvalidArgumentException("an exit code or a message requires an outcome");
         }
     }
 

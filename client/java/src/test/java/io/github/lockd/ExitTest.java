@@ -5,6 +5,10 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import io.github.lockd.testing.LockdExtension;
 import io.github.lockd.testing.LockdNode;
 import java.io.IOException;
+import java.lang.ref.Reference;
+import java.lang.ref.WeakReference;
+import java.net.URL;
+import java.net.URLClassLoader;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.concurrent.Callable;
@@ -27,7 +31,7 @@ class ExitTest {
     }
 
     @ParameterizedTest
-    @CsvSource({"return,UNKNOWN", "background,SUCCEEDED", "exit-with-hook,INTERRUPTED"})
+    @CsvSource({"return,UNKNOWN", "background,SUCCEEDED", "exit-with-hook,INTERRUPTED", "close,UNKNOWN"})
     void exitFreesTheLock(String mode, WorkResult.Outcome outcome, LockdNode node) throws Exception {
         start(node, mode);
         assertEquals(0, child.waitFor());
@@ -56,11 +60,36 @@ class ExitTest {
         assertEquals("held: true", child.inputReader().readLine());
     }
 
+    @Test
+    void closedAndParkedClientsLeaveNothingInTheJvm(LockdNode node) throws Exception {
+        start(node, "unload");
+        assertEquals("threads: []", child.inputReader().readLine());
+        assertEquals("unloaded", child.inputReader().readLine());
+        assertEquals(0, child.waitFor());
+    }
+
     private void start(LockdNode node, String mode) throws IOException {
         child = new ProcessBuilder(Path.of(System.getProperty("java.home"), "bin", "java").toString(),
                 "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-cp",
                 System.getProperty("java.class.path"), Child.class.getName(), node.endpoint(), mode)
                 .redirectError(ProcessBuilder.Redirect.INHERIT).start();
+    }
+
+    /** Uses each kind of thread and thread-local value, and closes a client with an open handle. */
+    public static final class Application {
+        private Application() {}
+
+        public static void run(String endpoint) throws Exception {
+            LockdClientBuilder builder = LockdClient.builder().endpoints(endpoint).sessionListener(state -> {});
+            try (LockdClient client = builder.build(); LockdClient parked = builder.build()) {
+                client.watch(Watch.lock("a"));
+                FencedLock view = client.getLock("a").asLock();
+                view.lock();
+                view.unlock();
+                client.getLock("a").withLock(Hold::check);
+                parked.getLock("a").acquireAsync().join();
+            }
+        }
     }
 
     /** Exits while its client is open and an idle thread is alive. */
@@ -80,6 +109,12 @@ class ExitTest {
                     client.watch(Watch.lock("a"));
                     lock.acquireAsync().join();
                 }
+                case "close" -> {
+                    addHook(() -> client.shutdown(Duration.ZERO)); // the proxy's window must not decide the result
+                    lock.acquireAsync().join();
+                    client.close();
+                }
+                case "unload" -> unload(client, args[0]);
                 case "background" -> lock.backgroundRelease().withLock(hold -> {});
                 case "fan-out" -> lock.withLock(hold -> CompletableFuture.runAsync(() -> System.exit(0)).get());
                 case "exit-with-hook" -> {
@@ -88,6 +123,27 @@ class ExitTest {
                     lock.withLock(hold -> System.exit(0));
                 }
                 default -> useInHook(client, lock.acquire(), args[1].equals("closing-hook"));
+            }
+        }
+
+        /** Runs {@link Application} as a servlet container does. */
+        private static void unload(LockdClient unused, String endpoint) throws Exception {
+            unused.close();
+            Reference<?> loader = deploy(endpoint);
+            System.out.println("threads: " + Thread.getAllStackTraces().keySet().stream().map(Thread::getName)
+                    .filter(name -> name.startsWith("lockd")).toList());
+            while (loader.get() != null) {
+                System.gc();
+                Thread.sleep(100);
+            }
+            System.out.println("unloaded");
+        }
+
+        private static Reference<?> deploy(String endpoint) throws Exception {
+            URL[] path = {Application.class.getProtectionDomain().getCodeSource().getLocation()};
+            try (URLClassLoader loader = new URLClassLoader(path, ClassLoader.getPlatformClassLoader())) {
+                loader.loadClass(Application.class.getName()).getMethod("run", String.class).invoke(null, endpoint);
+                return new WeakReference<>(loader);
             }
         }
 

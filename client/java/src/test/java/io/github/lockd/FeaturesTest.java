@@ -20,12 +20,28 @@ import java.util.Set;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.LinkedBlockingQueue;
+import java.util.stream.IntStream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 
 /** Tests the behavior that the shared scenarios do not reach. */
 @ExtendWith(LockdExtension.class)
 class FeaturesTest {
+    @Test
+    void callersOfOneNameAreServedInOrder(LockdNode node, LockdClient client) throws Exception {
+        Hold blocker = node.hold("a");
+        client.getLock("b").backgroundRelease().withLock(hold -> node.disconnect());
+        // Only the requests without a wait timeout may overtake the release.
+        List<CompletableFuture<Long>> tokens = IntStream.range(0, 1000)
+                .mapToObj(i -> i % 2 == 0 ? client.getLock("a").maxWait(Fixtures.LONG) : client.getLock("a"))
+                .map(lock -> lock.withLockAsync(hold -> CompletableFuture.completedFuture(hold.token()))).toList();
+        node.reconnect();
+        Fixtures.awaitLock(node, "a", 1, tokens.size());
+        blocker.release();
+        List<Long> granted = tokens.stream().map(CompletableFuture::join).toList();
+        assertEquals(granted.stream().sorted().toList(), granted);
+    }
+
     @Test
     void runOnceSkipsARecentRunAndRecordsAFailure(LockdNode node, LockdClient client) throws Exception {
         RunOnce job = client.runOnce("job", Fixtures.LONG);

@@ -123,14 +123,14 @@ class FencedLockTest {
     }
 
     @Test
-    void tryLockWinsAFreeLockAndReturnsFalseInAnOutage(LockdNode node) throws Exception {
+    void tryLockWinsAFreeLockAndThrowsInAnOutage(LockdNode node) throws Exception {
         LockdClient client = node.clientBuilder().ttl(Fixtures.LONG).timeout(Fixtures.LONG).build();
         Lock lock = client.getLock("a").asLock();
         assertTrue(lock.tryLock(1, TimeUnit.NANOSECONDS));
         lock.unlock();
         node.disconnect();
-        assertFalse(lock.tryLock());
-        assertFalse(lock.tryLock(1, TimeUnit.MILLISECONDS));
+        assertThrows(UnavailableException.class, lock::tryLock);
+        assertThrows(UnavailableException.class, () -> lock.tryLock(1, TimeUnit.MILLISECONDS));
     }
 
     @Test

@@ -117,12 +117,37 @@ class OverloadTest {
     @Test
     void timeoutsInTheBacklogNameTheOverload() throws Exception {
         Future<Hold> timed = client.getLock("a").maxWait(Duration.ofMillis(1)).acquireAsync();
-        assertTrue(Fixtures.failure(NotAcquiredException.class, timed).getMessage().contains("overloaded"));
+        assertTrue(Fixtures.failure(UnavailableException.class, timed).getMessage().contains("overloaded"));
         RunOnce job = client.runOnce("a", Fixtures.LONG).timeout(Duration.ofMillis(1));
         assertTrue(assertThrows(UnavailableException.class, () -> job.run(unused -> {}))
                 .getMessage().contains("overloaded"));
         node.reply(first, Codes.GRANTED);
         assertNothingElseIsSent();
+    }
+
+    @Test
+    void rejectedRequestIsNotOvertaken() throws Exception {
+        acquire("first"); // waits in the backlog
+        assertNothingElseIsSent();
+        node.failAsOverloaded(first, true);
+        node.reply(expectAcquire("first"), Codes.GRANTED);
+        assertTrue(firstCall.get().isHeld());
+    }
+
+    @Test
+    void requestBeyondTheClientsLimitFailsAtOnce() throws Exception {
+        Future<Hold> last = null;
+        for (int pending = 1; pending < 100_000; pending++) {
+            last = acquire("a");
+        }
+        assertTrue(Fixtures.failure(UnavailableException.class, acquire("b")).getMessage().contains("overloaded"));
+        assertTrue(last.cancel(false));
+    }
+
+    @Test
+    void embargoIsNotBusy() throws Exception {
+        node.reply(first, Codes.EMBARGO);
+        assertEquals(ErrorKind.UNAVAILABLE, Fixtures.failure(LockdException.class, firstCall).kind());
     }
 
     @Test

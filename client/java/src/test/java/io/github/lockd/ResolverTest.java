@@ -7,8 +7,12 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import io.github.lockd.testing.LockdExtension;
 import io.github.lockd.testing.LockdNode;
 import java.net.InetAddress;
+import java.net.ServerSocket;
 import java.net.UnknownHostException;
 import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicInteger;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
@@ -44,6 +48,37 @@ class ResolverTest {
         }
         // Slow attempts overlap, but a client that tried one address would need dozens.
         assertTrue(lookups.get() <= 4, lookups + " lookups");
+    }
+
+    @Test
+    void passesOverAddressesThatNeverAnswer(LockdNode node) throws Exception {
+        int port = Integer.parseInt(node.endpoint().split(":")[1]);
+        List<ServerSocket> silent = new ArrayList<>();
+        InetAddress[] addresses = new InetAddress[20];
+        for (int i = 0; i < addresses.length; i++) {
+            addresses[i] = InetAddress.getByName("127.0.0." + (i + 1));
+            if (i > 0) {
+                silent.add(new ServerSocket(port, 0, addresses[i]));
+            }
+        }
+        try (LockdClient client = byName(node).resolver(host -> addresses).build()) {
+            assertEquals(TokenStatus.FREE, client.checkToken("a", 1));
+        } finally {
+            for (ServerSocket listener : silent) {
+                listener.close();
+            }
+        }
+    }
+
+    @Test
+    void blockedLookupDoesNotStopAnotherEndpoint(LockdNode node) throws Exception {
+        CompletableFuture<InetAddress[]> lookup = new CompletableFuture<>();
+        try (LockdClient client = byName(node).endpoints("a.invalid", "b.invalid", node.endpoint())
+                .resolver(host -> lookup.join()).build()) {
+            assertEquals(TokenStatus.FREE, client.checkToken("a", 1));
+        } finally {
+            lookup.cancel(false);
+        }
     }
 
     @Test

@@ -71,11 +71,39 @@ class ShutdownTest {
 
     @Test
     void closeCutsAShutdownShort(LockdNode node, LockdClient client) throws Exception {
-        client.getLock("a").acquire().setResult(WorkResult.of(WorkResult.Outcome.FAILED));
+        Hold hold = client.getLock("a").acquire();
+        hold.setResult(WorkResult.of(WorkResult.Outcome.FAILED));
         Future<Boolean> drained = startShutdown(node, client);
         client.close();
         assertFalse(drained.get());
+        hold.close();
         assertEquals(WorkResult.Outcome.FAILED, Fixtures.previousOutcome(node, "a"));
+    }
+
+    @Test
+    void closeKeepsEachHandleUntilItsRelease(LockdNode node) throws Exception {
+        LockdClient client = node.clientBuilder().ttl(Fixtures.LONG).timeout(Fixtures.LONG).build();
+        List<Hold> holds = List.of(client.getLock("a").acquire(), client.getLock("b").acquire());
+        client.close();
+        for (Hold hold : holds) {
+            assertFalse(hold.isHeld());
+            Fixtures.assertKept(node, hold.names().get(0));
+            hold.close();
+            assertTrue(Fixtures.isFree(node, hold.names().get(0)));
+        }
+    }
+
+    /** The test node's clients connect through a proxy, which an outage restarts. */
+    @Test
+    void proxyRestartFreesNoLockOfOverdueWork(LockdNode node) throws Exception {
+        LockdClient client = node.clientBuilder().ttl(Fixtures.LONG).timeout(Fixtures.LONG).build();
+        Hold hold = client.getLock("a").acquire();
+        assertFalse(client.shutdown(Duration.ZERO));
+        node.disconnect();
+        Fixtures.assertKept(node, "a");
+        node.reconnect();
+        hold.close();
+        assertTrue(Fixtures.isFree(node, "a"));
     }
 
     @Test
@@ -154,8 +182,8 @@ class ShutdownTest {
         Thread.currentThread().interrupt();
         client.close();
         assertTrue(Thread.interrupted());
-        assertTrue(Fixtures.isFree(node, "a"));
         hold.close();
+        assertTrue(Fixtures.isFree(node, "a"));
         client.close();
         assertThrows(ClientClosedException.class, events::take);
         assertThrows(ClientClosedException.class, client.getLock("a")::acquire);

@@ -64,9 +64,11 @@ class TimeLimitTest {
     }
 
     @Test
-    void closeReportsAnExceededLimit(LockdNode node) throws Exception {
-        try (LockdClient client = node.clientBuilder().ttl(Fixtures.LONG).build()) {
-            assertInstanceOf(TimeLimitException.class, client.getLock("a").atMost(LIMIT).acquire().onLoss().get());
+    void releaseAfterCloseReportsAnExceededLimit(LockdNode node) throws Exception {
+        LockdClient client = node.clientBuilder().ttl(Fixtures.LONG).build();
+        try (Hold hold = client.getLock("a").atMost(LIMIT).acquire()) {
+            assertInstanceOf(TimeLimitException.class, hold.onLoss().get());
+            client.close();
         }
         assertEndsByLimit(node);
     }

@@ -1,5 +1,6 @@
 package io.github.lockd.guard;
 
+import io.github.lockd.ErrorKind;
 import io.github.lockd.LockdException;
 import java.net.HttpURLConnection;
 
@@ -32,5 +33,14 @@ public class FencingException extends LockdException {
      */
     public int httpStatus() {
         return httpStatus;
+    }
+
+    @Override
+    public ErrorKind kind() {
+        return switch (httpStatus) {
+            case HttpURLConnection.HTTP_PRECON_FAILED -> ErrorKind.LOST;
+            case HttpURLConnection.HTTP_UNAVAILABLE -> ErrorKind.UNAVAILABLE;
+            default -> ErrorKind.INVALID;
+        };
     }
 }

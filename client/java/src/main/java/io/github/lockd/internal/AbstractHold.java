@@ -1,6 +1,7 @@
 package io.github.lockd.internal;
 
 import io.github.lockd.Break;
+import io.github.lockd.DeadlineExceededException;
 import io.github.lockd.Hold;
 import io.github.lockd.Lease;
 import io.github.lockd.LockLostException;
@@ -29,6 +30,10 @@ abstract class AbstractHold implements Hold {
     final Engine engine;
     /** The hold under which this one was acquired, or null. */
     final AbstractHold parent;
+    /** The caller's deadline for the work, as a time of the {@link Clock}. */
+    final long deadline;
+    /** The time after which the release does not wait for the cluster. */
+    final long releaseBy;
     final Signal<End> ended = new Signal<>();
 
     private final Grant grant;
@@ -38,10 +43,13 @@ abstract class AbstractHold implements Hold {
     /** A loss that only the release has revealed, or null. */
     private volatile End lateLoss;
 
-    AbstractHold(Engine engine, Grant grant, AbstractHold parent) {
+    /** Creates a hold. {@code request} is null for a lease that was given by its reference. */
+    AbstractHold(Engine engine, Grant grant, Acquisition<?> request) {
         this.engine = engine;
         this.grant = grant;
-        this.parent = parent;
+        parent = request == null ? null : request.spec.parent;
+        deadline = request == null ? Clock.FOREVER : request.holdDeadline();
+        releaseBy = request == null ? Clock.FOREVER : request.releaseBy();
     }
 
     /** Returns the nanoseconds until the deadline, or 0 if it has passed. */
@@ -123,6 +131,10 @@ abstract class AbstractHold implements Hold {
         }
     }
 
+    final DeadlineExceededException deadlineError() {
+        return new DeadlineExceededException("the work under the lock " + Text.quote(name()) + " missed its deadline");
+    }
+
     /** Makes {@link #close} do nothing. */
     final void markClosed() {
         isClosed.set(true);
@@ -188,10 +200,18 @@ abstract class AbstractHold implements Hold {
     }
 
     @Override
+    public final Optional<Duration> timeLeft() {
+        return deadline == Clock.FOREVER ? Optional.empty()
+                : Optional.of(Duration.ofNanos(Math.max(0, deadline - Clock.now())));
+    }
+
+    @Override
     public final void check() {
         End end = end();
         if (end != null) {
             throw end.toException(name());
+        } else if (Clock.hasPassed(deadline)) {
+            throw deadlineError();
         }
     }
 

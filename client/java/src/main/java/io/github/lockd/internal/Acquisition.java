@@ -15,9 +15,10 @@ import io.github.lockd.internal.wire.Codes;
 import io.github.lockd.internal.wire.Message;
 import io.github.lockd.internal.wire.Request;
 import java.util.List;
-import java.util.Set;
 import java.util.UUID;
 import java.util.function.Consumer;
+import java.util.function.Predicate;
+import java.util.function.Supplier;
 import java.util.stream.Collectors;
 
 /**
@@ -32,6 +33,8 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
 
     final LockSpec spec;
     private final Class<H> type;
+    /** Returns the holds that the current thread cannot release while it waits. */
+    private final Supplier<List<SessionHold>> ownHolds;
     private final Preparation preparation;
     private final Consumer<End> onParentEnded;
     /** Whether the background releases that preceded this operation have finished. */
@@ -55,10 +58,11 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
     private Rpc confirmation;
     private Loop.Timer backlogTimer;
 
-    Acquisition(Engine engine, LockSpec spec, Class<H> type) {
+    Acquisition(Engine engine, LockSpec spec, Class<H> type, Supplier<List<SessionHold>> ownHolds) {
         super(engine, "acquire", spec.name(), engine.telemetry.currentTrace());
         this.spec = spec;
         this.type = type;
+        this.ownHolds = ownHolds;
         preparation = new Preparation(engine.loop, spec.prepare);
         onParentEnded = end -> engine.loop.execute(() -> abort(end.toException(spec.parent.name())));
         if (engine.telemetry.isTracing()) {
@@ -72,8 +76,35 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
     }
 
     @Override
-    boolean isNested(Set<Thread> users) {
-        return !spec.isCandidate && !spec.isStandby && (spec.parent != null || super.isNested(users));
+    boolean isNested(Predicate<Thread> isUser) {
+        return !spec.isCandidate && !spec.isStandby && (spec.parent != null || super.isNested(isUser));
+    }
+
+    @Override
+    boolean waitsForCurrentThread() {
+        List<SessionHold> holds = ownHolds.get();
+        if (holds.isEmpty()) {
+            return false;
+        }
+        SessionHold entered = SessionHold.findAncestor(spec, holds.get(0).session);
+        return (entered == null || !spec.canReenter(entered.spec))
+                && spec.isBlockedBy(holds.stream().map(hold -> hold.spec).toList());
+    }
+
+    @Override
+    long deadline() {
+        return Math.min(super.deadline(), holdDeadline());
+    }
+
+    /** Returns the deadline of the hold. A handle can outlast the task that has acquired it. */
+    long holdDeadline() {
+        return spec.parent == null ? spec.deadline : Math.min(spec.deadline, spec.parent.deadline);
+    }
+
+    /** Returns the time after which the release of the hold does not wait for the cluster. */
+    long releaseBy() {
+        long own = spec.timeout == 0 ? spec.deadline : Math.min(spec.deadline, Clock.add(createdAt, spec.timeout));
+        return spec.parent == null ? own : Math.min(own, spec.parent.releaseBy);
     }
 
     /** Returns whether the current request was made after that of a hold. */
@@ -91,7 +122,7 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
 
     @Override
     LockdException timeoutError() {
-        return timeoutError(timeLimit());
+        return timeoutError(totalTime());
     }
 
     private LockdException timeoutError(long limit) {
@@ -99,7 +130,7 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
             return new UnavailableException(overloadMessage(limit));
         }
         boolean isQueued = command != null && command.hasWaited() && grant == null;
-        boolean isInUse = isQueued && (spec.timeLimit == 0 || engine.transport.isResponsive());
+        boolean isInUse = isQueued && engine.transport.isResponsive();
         return isInUse ? notAcquired(Codes.TIMED_OUT, "") : engine.unavailable(subject.get(), limit);
     }
 
@@ -116,16 +147,24 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
             spec.parent.subscribe(onParentEnded);
             result.whenComplete((hold, error) -> spec.parent.ended.unsubscribe(onParentEnded));
         }
+        // A request must not overtake an earlier one for its lock that waits for the releases.
+        boolean isEarly = engine.backgroundReleases.isEmpty()
+                || (spec.mayOvertakeReleases() && spec.names.stream().noneMatch(engine.delayedNames::containsKey));
+        if (!isEarly) {
+            spec.names.forEach(name -> engine.delayedNames.put(name, this));
+            whenOrdered = this::joinSession;
+        }
         engine.backgroundReleases.after(() -> {
             isOrdered = true;
+            if (!isEarly) {
+                spec.names.forEach(name -> engine.delayedNames.remove(name, this));
+            }
             if (whenOrdered != null && isRunning()) {
                 whenOrdered.run();
             }
         });
-        if (spec.mayOvertakeReleases()) {
+        if (isEarly) {
             joinSession();
-        } else {
-            afterReleases(this::joinSession);
         }
     }
 
@@ -151,8 +190,8 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
             abort(Codes.rejection(subject.get(), Codes.ALREADY_HELD, "the request would wait for its own parent"));
             return;
         }
-        if (ancestor != null && !ancestor.hasLimitOf(spec)) {
-            abort(ancestor.differentLimitError());
+        if (ancestor != null && !ancestor.hasOptionsOf(spec)) {
+            abort(ancestor.differentOptionsError());
             return;
         }
         if (ancestor != null) {
@@ -170,7 +209,6 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
     /** Enforces the wait timeout of a request that the cluster has not received. */
     void onBacklogged() {
         wasBacklogged = true;
-        // A job must not mistake an overload for the run of another replica.
         if (spec.maxWait == 0 || spec.maxWait == Clock.FOREVER || spec.isStandby) {
             return;
         }
@@ -178,7 +216,7 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
         backlogTimer = engine.loop.at(createdAt + Math.max(spec.maxWait, MIN_BACKLOG_TIMEOUT), () -> {
             // In an outage, or while the cluster is keeping up, only the time limit applies.
             if (isDelayedByOverload() && session.commands.isThrottled()) {
-                abort(new NotAcquiredException(overloadMessage(spec.maxWait), ""));
+                abort(new UnavailableException(overloadMessage(spec.maxWait)));
             }
         });
     }
@@ -244,7 +282,7 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
             restart(); // a hold that this client has released may be the cause
         } else if (code == Codes.SKIPPED) {
             abort(new SkippedException(subject.get() + ": skipped: another run has succeeded", outcome.holder()));
-        } else if (code == Codes.HELD || code == Codes.TIMED_OUT || code == Codes.EMBARGO) {
+        } else if (code == Codes.HELD || code == Codes.TIMED_OUT) {
             abort(notAcquired(code, outcome.holder()));
         } else {
             String cycle = outcome.cycle().stream().map(Text::quote).collect(Collectors.joining(" -> "));
@@ -264,11 +302,12 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
             abort(notAcquired(Codes.TIMED_OUT, ""));
             return;
         }
-        if (spec.minHold > 0 && spec.timeLimit > 0 && Clock.now() - createdAt > timeLimit()) {
+        boolean isLate = spec.timeLimit > 0 && Clock.now() - createdAt > timeLimit();
+        if (spec.minHold > 0 && (isLate || Clock.hasPassed(deadline()))) {
             abort(timeoutError());
             return;
         }
-        SessionHold hold = new SessionHold(engine, session, spec, grant, owner, holdLimit(), trace);
+        SessionHold hold = new SessionHold(this, session, grant, owner, holdLimit());
         hold.user = isBlocking ? caller : null;
         session.leave(this);
         session.holds.add(hold);
@@ -305,7 +344,7 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
     }
 
     private void deliverLease(long validFrom) {
-        LeaseHold lease = new LeaseHold(engine, leaseRef(), Grant.of(spec.names, grant), spec.parent, trace,
+        LeaseHold lease = new LeaseHold(engine, leaseRef(), Grant.of(spec.names, grant), this, trace,
                 validFrom + Validity.period(spec.leaseTtl));
         engine.leases.add(lease);
         deliver(lease, type);
@@ -377,10 +416,7 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
 
     private NotAcquiredException notAcquired(int code, String holder) {
         String cause = holder.isEmpty() ? "the lock is in use" : "held by " + Text.quote(holder);
-        if (code == Codes.EMBARGO) {
-            cause = "the cluster was restored and grants no locks yet";
-        }
-        long limit = Math.min(spec.maxWait, timeLimit());
+        long limit = Math.min(spec.maxWait, totalTime());
         String waited = code == Codes.TIMED_OUT ? "timed out after " + Text.duration(limit) + ": " : "";
         return new NotAcquiredException(subject.get() + ": " + waited + cause, holder);
     }

@@ -20,6 +20,7 @@ import io.github.lockd.WorkResult;
 import io.github.lockd.internal.config.Config;
 import io.github.lockd.internal.util.Arguments;
 import io.github.lockd.internal.util.Clock;
+import io.github.lockd.internal.util.InvalidArgumentException;
 import io.github.lockd.internal.util.Text;
 import io.github.lockd.internal.wire.Codes;
 import io.github.lockd.internal.wire.Message;
@@ -144,7 +145,7 @@ public final class Client implements LockdClient {
             throws InterruptedException {
         Arguments.inRange("limit", limit, 1, Integer.MAX_VALUE);
         if (List.of(options).contains(ReadOption.LIVENESS)) {
-            throw new IllegalArgumentException("a listing has no liveness; use inspect");
+            throw new InvalidArgumentException("a listing has no liveness; use inspect");
         }
         boolean stale = List.of(options).contains(ReadOption.STALE);
         List<LockSummary> locks = new ArrayList<>();
@@ -185,11 +186,11 @@ public final class Client implements LockdClient {
 
     @Override
     public boolean shutdown(Duration timeout) {
-        return engine.shutdown.drainAndClose(Arguments.timeout(timeout));
+        return engine.lifecycle.shutdown(Arguments.timeout(timeout));
     }
 
     @Override
     public void close() {
-        engine.shutdown.close();
+        engine.lifecycle.close();
     }
 }

@@ -42,6 +42,7 @@ final class Commands {
     /** The waits whose outcome the cluster may discard. */
     private final Queue<Long> finishedWaits = new ArrayDeque<>();
     private long nextSeq = 1;
+    private long commandCount;
     private int queuedCount;
     private boolean isLost;
 
@@ -181,8 +182,11 @@ final class Commands {
             command.isSettled = true;
             command.callback.accept(Answer.SESSION_LOST);
         } else if (command.isAcquire() && !(backlog.isEmpty() && hasRoomForAcquire())) {
-            backlog.add(command, command.acquisition.spec.names, Clock.now());
-            command.acquisition.onBacklogged();
+            backlog.add(command, command.acquisition.spec.names, command.number, Clock.now());
+            startWaiting(); // the backlog may contain only postponed requests for other locks
+            if (command.isBacklogged()) {
+                command.acquisition.onBacklogged();
+            }
         } else if (command.usesReserve || (blocked.isEmpty() && hasRoom())) {
             start(command);
         } else {
@@ -228,7 +232,7 @@ final class Commands {
             blocked.remove(next);
             start(next);
         }
-        while (!backlog.isEmpty() && hasRoomForAcquire() && session.isOpen()) {
+        while (backlog.hasNext() && hasRoomForAcquire() && session.isOpen()) {
             start(backlog.take(Clock.now()));
         }
         if (backlog.isEmpty()) {
@@ -274,6 +278,9 @@ final class Commands {
             postponed.add(command);
             finishedWaits.addAll(command.ackedWaits);
             command.ackedWaits = List.of();
+            if (command.isAcquire()) { // later requests for its lock must not overtake it
+                backlog.suspend(command, command.acquisition.spec.names, command.number, Clock.now());
+            }
             acknowledge(command);
             command.seq = 0;
         } else if (command.isAcquire() && failure.code() == Codes.DISK_FULL) {
@@ -295,6 +302,7 @@ final class Commands {
 
     /** One command of the session. */
     final class Command extends Call {
+        private final long number = ++commandCount;
         private final Supplier<Request> request;
         private final Trace trace;
         private final Consumer<Answer> callback;
@@ -321,7 +329,7 @@ final class Commands {
         }
 
         boolean isBacklogged() {
-            return backlog.contains(this);
+            return backlog.contains(this) && !postponed.contains(this);
         }
 
         /** Returns whether the request is known to have been in a queue. */
@@ -351,10 +359,16 @@ final class Commands {
 
         @Override
         protected void resume(Transport via) {
-            if (postponed.remove(this)) {
-                submit(this);
-            } else {
+            if (!postponed.remove(this)) {
                 via.send(this);
+            } else if (isAcquire()) {
+                backlog.resume(this);
+                startWaiting();
+                if (isBacklogged()) {
+                    acquisition.onBacklogged();
+                }
+            } else {
+                submit(this);
             }
         }
 

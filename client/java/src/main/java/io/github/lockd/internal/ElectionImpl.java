@@ -18,6 +18,7 @@ import io.github.lockd.internal.util.Clock;
 import io.github.lockd.internal.util.Log;
 import io.github.lockd.internal.util.Text;
 import java.time.Duration;
+import java.time.Instant;
 import java.util.Arrays;
 import java.util.Objects;
 import java.util.Optional;
@@ -53,6 +54,11 @@ record ElectionImpl(LockImpl lock, long minTerm) implements Election {
     }
 
     @Override
+    public Election deadline(Instant deadline) {
+        return new ElectionImpl(lock.deadline(deadline), minTerm);
+    }
+
+    @Override
     public Election prepare(Runnable action) {
         return new ElectionImpl(lock.prepare(action), minTerm);
     }
@@ -60,7 +66,8 @@ record ElectionImpl(LockImpl lock, long minTerm) implements Election {
     @Override
     public <E extends Exception> void lead(HoldTask<E> task) throws InterruptedException, E {
         Objects.requireNonNull(task, "task");
-        ElectionImpl candidate = this;
+        ElectionImpl original = new ElectionImpl(lock.forTask(), minTerm);
+        ElectionImpl candidate = original;
         while (true) {
             SessionHold term = null;
             try {
@@ -68,7 +75,7 @@ record ElectionImpl(LockImpl lock, long minTerm) implements Election {
                 Tasks.call(term, hold -> runTerm((SessionHold) hold, task));
                 return;
             } catch (ClientClosedException e) {
-                if (term == null && lock.engine.isDraining()) {
+                if (term == null && lock.engine.lifecycle.isShutdown()) {
                     return;
                 }
                 throw e;
@@ -78,10 +85,10 @@ record ElectionImpl(LockImpl lock, long minTerm) implements Election {
                 }
                 Arrays.stream(e.getSuppressed()).filter(error -> !Tasks.isSignal(error)).forEach(this::logFailure);
                 boolean isOverLimit = term != null && term.loss().isTimeLimit();
-                candidate = isOverLimit ? new ElectionImpl(lock.priority(0), minTerm) : this;
+                candidate = isOverLimit ? new ElectionImpl(original.lock.priority(0), minTerm) : original;
                 if (isOverLimit) {
                     Log.warn("the leadership of " + Text.quote(term.name()) + " has ended: " + term.loss().detail());
-                } else if (!lock.engine.isDraining()) {
+                } else if (lock.engine.lifecycle.phase() == Lifecycle.Phase.OPEN) {
                     Log.info(e.getMessage());
                 }
             }

@@ -1,6 +1,5 @@
 package io.github.lockd.internal;
 
-import io.github.lockd.ClientClosedException;
 import io.github.lockd.LockdException;
 import io.github.lockd.RejectedException;
 import io.github.lockd.UnavailableException;
@@ -9,17 +8,17 @@ import io.github.lockd.internal.net.Loop;
 import io.github.lockd.internal.net.Transport;
 import io.github.lockd.internal.util.Arguments;
 import io.github.lockd.internal.util.Clock;
-import io.github.lockd.internal.util.Jvm;
 import io.github.lockd.internal.util.Latch;
 import io.github.lockd.internal.util.Text;
 import io.github.lockd.internal.wire.Message;
 import io.github.lockd.internal.wire.Request;
+import java.util.HashMap;
 import java.util.List;
+import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.Supplier;
-import java.util.stream.Collectors;
 
 /** The state that a client's operations share. Unless noted, its members are for the loop only. */
 final class Engine implements Transport.Listener {
@@ -31,10 +30,9 @@ final class Engine implements Transport.Listener {
     final Loop loop = new Loop();
     final Telemetry telemetry;
     final Watchdog watchdog;
-    final Shutdown shutdown;
+    final Lifecycle lifecycle = new Lifecycle(this);
     final Watches watches = new Watches(this);
     final Warnings warnings = new Warnings(this);
-    final CompletableFuture<Void> stopped = new CompletableFuture<>();
     /** The operations that have been submitted and have not ended. */
     final Set<Operation<?>> operations = ConcurrentHashMap.newKeySet();
     /** The request timeout in nanoseconds. */
@@ -43,16 +41,20 @@ final class Engine implements Transport.Listener {
     final long span;
 
     final Transport transport;
-    final Closing closing = new Closing(this);
     final Leases leases = new Leases();
     /** The background releases, behind which later requests are ordered. */
     final Barrier backgroundReleases = new Barrier();
     /** The releases and cancellations, for which closing waits. */
     final Barrier cleanups = new Barrier();
 
-    private final ExitHook exitHook = new ExitHook(this);
+    /** The latest acquisition of each name that waits for the background releases. */
+    final Map<String, Acquisition<?>> delayedNames = new HashMap<>();
+    /** The number of running acquisitions. */
+    int acquisitions;
+    /** The number of unconfirmed releases whose callers have left at their deadlines. */
+    int overdueReleases;
+
     private Session session;
-    private volatile boolean isDraining;
 
     Engine(Config config) {
         this.config = config;
@@ -61,9 +63,8 @@ final class Engine implements Transport.Listener {
         span = (config.grace().isZero() ? config.ttl() : config.grace()).toNanos();
         transport = new Transport(loop, config, span, this);
         watchdog = new Watchdog(Validity.margin(span));
-        shutdown = new Shutdown(this);
-        loop.start(this::recover);
-        exitHook.register();
+        loop.start(this::recover, this::pauseIfIdle);
+        lifecycle.open();
     }
 
     /** Returns the current session, which may still be opening. */
@@ -89,41 +90,17 @@ final class Engine implements Transport.Listener {
         return session == null ? List.of() : session.holds.all().toList();
     }
 
-    /** Returns whether an operation may begin. */
-    boolean admits(Operation<?> operation) {
-        if (closing.hasStarted()) {
-            return operation.isRelease() && !isStopped();
-        }
-        return !isDraining || !operation.isAcquisition() || operation.isNested(users());
-    }
-
-    /** Ends the requests that no running work needs, and signals the leaders to stop. */
-    void startDraining() {
-        if (isDraining || closing.hasStarted()) {
-            return;
-        }
-        isDraining = true;
-        Set<Thread> users = users();
-        for (Operation<?> operation : List.copyOf(operations)) {
-            if (operation.isAcquisition() && !operation.isNested(users)) {
-                operation.abort(operation.closedError());
-            }
-        }
-        openHolds().stream().filter(hold -> hold.spec.isCandidate).forEach(hold -> hold.finish(End.CLOSED));
-    }
-
-    private Set<Thread> users() {
-        return openHolds().stream().filter(hold -> hold.hasTask() || hold.isHeld() || hold.isStoppingLeader())
-                .map(hold -> hold.user).collect(Collectors.toSet());
-    }
-
-    /** Returns whether a shutdown has begun. Any thread may call it. */
-    boolean isDraining() {
-        return isDraining;
-    }
-
+    /** Returns whether the client has reached its last phase. Any thread may call it. */
     boolean isStopped() {
-        return stopped.isDone();
+        return lifecycle.phase() == Lifecycle.Phase.CLOSED;
+    }
+
+    private boolean pauseIfIdle() {
+        boolean isIdle = lifecycle.isIdle();
+        if (isIdle) {
+            transport.pause();
+        }
+        return isIdle;
     }
 
     byte[] metadata(Trace trace, boolean candidate) {
@@ -141,22 +118,6 @@ final class Engine implements Transport.Listener {
         CompletableFuture<T> result = CompletableFuture.supplyAsync(() -> isStopped() ? fallback : read.get(), loop);
         new Latch(result).awaitUninterruptibly(QUERY_TIMEOUT);
         return result.getNow(fallback);
-    }
-
-    /** Closes the client without waiting for tasks or for the cluster. */
-    void abandon() {
-        closing.start();
-        stop();
-    }
-
-    /** Closes the connections and ends the threads. */
-    void stop() {
-        Jvm.removeHook(exitHook.thread);
-        transport.close();
-        loop.stop();
-        watchdog.stop();
-        stopped.complete(null);
-        List.copyOf(operations).forEach(operation -> operation.fail(new ClientClosedException("the client is closed")));
     }
 
     void abortAll(Supplier<? extends LockdException> error) {

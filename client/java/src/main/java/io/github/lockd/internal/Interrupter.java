@@ -1,11 +1,14 @@
 package io.github.lockd.internal;
 
+import io.github.lockd.internal.net.Loop;
+import io.github.lockd.internal.util.Clock;
 import io.github.lockd.internal.util.Threads;
 import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.Consumer;
 
 /**
- * Interrupts a thread when its hold ends, and takes that interrupt back when the thread is done.
+ * Interrupts a thread at its deadline and when its hold ends, and takes those interrupts back when
+ * the thread is done.
  */
 final class Interrupter implements Consumer<End> {
     private static final ThreadLocal<Target> TARGET = new ThreadLocal<>();
@@ -22,6 +25,7 @@ final class Interrupter implements Consumer<End> {
     private volatile boolean isDetached;
     // The target's lock guards these fields.
     private boolean hasFired;
+    private boolean hasSignaledEnd;
     private boolean isStopped;
     private boolean isDismissed;
 
@@ -40,6 +44,9 @@ final class Interrupter implements Consumer<End> {
         hold.registerTask(Thread.currentThread());
         hold.engine.watchdog.add(interrupter);
         hold.subscribe(interrupter);
+        if (hold.deadline != Clock.FOREVER) {
+            hold.engine.loop.execute(interrupter::watchDeadline);
+        }
         return interrupter;
     }
 
@@ -48,6 +55,30 @@ final class Interrupter implements Consumer<End> {
         if (end.isLoss() || !isForCurrentThread()) {
             cause = end;
             Threads.spawnUrgently(this::fire); // an interrupt closes channels, which can block
+        }
+    }
+
+    private void watchDeadline() {
+        if (!hold.released.isDone() && !hold.engine.isStopped()) {
+            Loop.Timer timer = hold.engine.loop.at(hold.deadline, () -> Threads.spawnUrgently(this::fireAtDeadline));
+            hold.released.thenRun(timer::cancel);
+        }
+    }
+
+    private void fireAtDeadline() {
+        target.lock.lock();
+        try {
+            if (!isStopped && !hasLeft && !hasFired) {
+                // Nested tasks share a deadline. A second interrupt would hit the cleanup.
+                if (target.fired == 0 || target.lastDeadline != hold.deadline) {
+                    target.interrupt();
+                }
+                target.lastDeadline = hold.deadline;
+                hasFired = true;
+                target.fired++;
+            }
+        } finally {
+            target.lock.unlock();
         }
     }
 
@@ -102,9 +133,10 @@ final class Interrupter implements Consumer<End> {
 
     private void fireAndUnlock() {
         try {
-            if (!isStopped && !hasLeft && !hasFired) {
+            if (!isStopped && !hasLeft && !hasSignaledEnd) {
+                hasSignaledEnd = true;
+                target.fired += hasFired ? 0 : 1;
                 hasFired = true;
-                target.fired++;
                 target.interrupt();
             }
         } finally {
@@ -147,6 +179,8 @@ final class Interrupter implements Consumer<End> {
         int started;
         /** The number of those that have fired and were not dismissed. */
         int fired;
+        /** The last deadline at which one of them has fired. */
+        long lastDeadline;
         /** Whether the interrupt status was clear before an interrupter set it. */
         boolean ownsStatus;
 

@@ -22,11 +22,11 @@ final class LeaseHold extends AbstractHold implements Lease {
     private volatile Operation<Void> release;
     private Loop.Timer timer; // belongs to the loop
 
-    LeaseHold(Engine engine, LeaseRef ref, Grant grant, AbstractHold parent, Trace trace, long deadline) {
-        super(engine, grant, parent);
+    LeaseHold(Engine engine, LeaseRef ref, Grant grant, Acquisition<?> request, Trace trace, long validUntil) {
+        super(engine, grant, request);
         this.ref = ref;
         key = new Leases.Key(ref.token());
-        validity = new Validity(deadline);
+        validity = new Validity(validUntil);
         trace(trace);
     }
 

@@ -2,14 +2,16 @@ package io.github.lockd.internal;
 
 import io.github.lockd.LeaseRef;
 import io.github.lockd.LockLostException;
+import io.github.lockd.RejectedException;
 import io.github.lockd.WorkResult;
 import io.github.lockd.internal.util.Arguments;
+import io.github.lockd.internal.util.Log;
 import io.github.lockd.internal.wire.Codes;
 import io.github.lockd.internal.wire.Request;
 import java.time.Duration;
 
-/** Releases a lease. It goes on after its caller has left. */
-final class LeaseRelease extends Operation<Void> {
+/** Releases a lease. */
+final class LeaseRelease extends ReleaseOperation {
     private final LeaseRef ref;
     private final LeaseHold caller;
     private final Request request;
@@ -17,7 +19,7 @@ final class LeaseRelease extends Operation<Void> {
 
     /** Creates an operation. {@code caller} is null for a lease that is given by its reference. */
     LeaseRelease(Engine engine, LeaseRef ref, long delay, WorkResult work, LeaseHold caller) {
-        super(engine, "release the lease of", ref.name());
+        super(engine, "release the lease of", ref.name(), caller);
         this.ref = ref;
         this.caller = caller;
         End loss = caller == null ? null : caller.loss();
@@ -32,11 +34,6 @@ final class LeaseRelease extends Operation<Void> {
     }
 
     @Override
-    boolean isRelease() {
-        return true;
-    }
-
-    @Override
     void start() {
         LeaseHold object = engine.leases.find(ref);
         if (object != null) {
@@ -44,11 +41,13 @@ final class LeaseRelease extends Operation<Void> {
         }
         Runnable answered = engine.leases.beginEnding(ref);
         Runnable cleaned = engine.cleanups.begin();
+        limitWait();
         engine.backgroundReleases.after(() -> Rpc.send(engine, request, trace, answer -> {
             if (!answer.isFailure() || !answer.isRepeated()) { // else an attempt can still arrive
                 answered.run();
             }
             conclude(answer);
+            onAnswered();
             cleaned.run();
         }));
     }
@@ -56,7 +55,11 @@ final class LeaseRelease extends Operation<Void> {
     private void conclude(Answer answer) {
         End loss = caller == null ? null : caller.loss();
         if (answer.code() != Codes.OK && !answer.isGone()) {
-            fail(answer.rejection(subject.get()));
+            RejectedException rejection = answer.rejection(subject.get());
+            if (result.isDone()) { // the caller has left
+                Log.warn(rejection.getMessage());
+            }
+            fail(rejection);
         } else if (loss != null) {
             fail(loss.toException(ref.name()));
         } else if (answer.isGone() && !answer.isRepeated()) {
@@ -65,7 +68,4 @@ final class LeaseRelease extends Operation<Void> {
             succeed(null);
         }
     }
-
-    @Override
-    void withdraw() {}
 }

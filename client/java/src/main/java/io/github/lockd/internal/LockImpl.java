@@ -9,13 +9,18 @@ import io.github.lockd.LockMode;
 import io.github.lockd.NamedLock;
 import io.github.lockd.Value;
 import io.github.lockd.internal.util.Arguments;
+import io.github.lockd.internal.util.Clock;
+import io.github.lockd.internal.util.InvalidArgumentException;
 import java.time.Duration;
+import java.time.Instant;
 import java.util.List;
 import java.util.Objects;
+import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
 import java.util.function.Consumer;
 import java.util.function.Function;
+import java.util.stream.Stream;
 
 /** Implements {@link NamedLock}. */
 final class LockImpl implements NamedLock {
@@ -41,7 +46,30 @@ final class LockImpl implements NamedLock {
 
     Acquisition<Hold> newAcquisition() {
         checkRetryFailed();
-        return new Acquisition<>(engine, spec, Hold.class);
+        return new Acquisition<>(engine, spec.isReentrant ? withOwnParent() : spec, Hold.class, this::ownHolds);
+    }
+
+    /** Returns a copy whose hold has the deadline of the enclosing tasks. */
+    LockImpl forTask() {
+        long inherited = Scope.current().deadline();
+        return inherited < spec.deadline ? with(copy -> copy.deadline = inherited) : this;
+    }
+
+    /** Returns the valid holds that cannot end while the current thread waits for this lock. */
+    private List<SessionHold> ownHolds() {
+        Scope scope = Scope.current();
+        if (scope == Scope.NONE && ownerships.isEmpty()) {
+            return List.of();
+        }
+        return Stream.concat(scope.holds(), ownerships.holdsOf(spec.names))
+                .filter(hold -> hold.engine == engine && hold.isHeld()).toList();
+    }
+
+    /** Returns the options with the thread's own hold of the lock as the parent, if needed. */
+    private LockSpec withOwnParent() {
+        return ownHolds().stream()
+                .filter(hold -> spec.canReenter(hold.spec) && SessionHold.findAncestor(spec, hold.session) == null)
+                .findFirst().map(hold -> parent(hold).spec).orElse(spec);
     }
 
     /** Checks the options that {@link #retryFailed} depends on, which can be set after it. */
@@ -78,7 +106,16 @@ final class LockImpl implements NamedLock {
 
     @Override
     public LockImpl timeout(Duration timeout) {
-        return with(copy -> copy.timeLimit = Math.max(1, Arguments.timeout(timeout)));
+        return with(copy -> {
+            copy.timeout = Math.max(1, Arguments.timeout(timeout));
+            copy.timeLimit = copy.timeout;
+        });
+    }
+
+    @Override
+    public LockImpl deadline(Instant deadline) {
+        long left = Arguments.timeout(Duration.between(Instant.now(), deadline));
+        return with(copy -> copy.deadline = Clock.add(Clock.now(), left));
     }
 
     @Override
@@ -124,9 +161,9 @@ final class LockImpl implements NamedLock {
     }
 
     @Override
-    public LockImpl reentrant(Hold parent) {
+    public LockImpl reentrant() {
         require(spec.mode != LockMode.SLOT && spec.names.size() == 1, "only a single lock can be re-entered");
-        return parent(parent).with(copy -> copy.isReentrant = true);
+        return with(copy -> copy.isReentrant = true);
     }
 
     @Override
@@ -145,6 +182,11 @@ final class LockImpl implements NamedLock {
     }
 
     @Override
+    public Optional<Hold> tryAcquire() throws InterruptedException {
+        return tryAcquire(Duration.ofNanos(spec.maxWait == Clock.FOREVER ? 0 : spec.maxWait));
+    }
+
+    @Override
     public CompletableFuture<Hold> acquireAsync() {
         return newAcquisition().submit().toFuture();
     }
@@ -152,13 +194,13 @@ final class LockImpl implements NamedLock {
     @Override
     public <T, E extends Exception> T callWithLock(HoldFunction<T, E> function) throws InterruptedException, E {
         Objects.requireNonNull(function, "function");
-        return Tasks.call(acquire(), function);
+        return Tasks.call(forTask().acquire(), function);
     }
 
     @Override
     public <T> CompletableFuture<T> withLockAsync(Function<? super Hold, ? extends CompletionStage<T>> work) {
         Objects.requireNonNull(work, "work");
-        return Tasks.callAsync(newAcquisition().submit(), work);
+        return Tasks.callAsync(forTask().newAcquisition().submit(), work);
     }
 
     @Override
@@ -175,7 +217,8 @@ final class LockImpl implements NamedLock {
         require(spec.minHold == 0 && !spec.isReentrant && !spec.releasesInBackground,
                 "a lease cannot have minHold, reentrant or backgroundRelease");
         require(spec.maxHold == 0 && !spec.retriesFailed, "a lease cannot have atMost or retryFailed");
-        return new Acquisition<>(engine, spec.with(copy -> copy.leaseTtl = Arguments.leaseTtl(ttl)), Lease.class);
+        LockSpec lease = spec.with(copy -> copy.leaseTtl = Arguments.leaseTtl(ttl));
+        return new Acquisition<>(engine, lease, Lease.class, this::ownHolds);
     }
 
     @Override
@@ -195,7 +238,7 @@ final class LockImpl implements NamedLock {
 
     private static void require(boolean condition, String problem) {
         if (!condition) {
-            throw new IllegalArgumentException(problem);
+            throw new InvalidArgumentException(problem);
         }
     }
 

@@ -4,6 +4,7 @@ import io.github.lockd.LockMode;
 import io.github.lockd.Value;
 import io.github.lockd.internal.util.Arguments;
 import io.github.lockd.internal.util.Clock;
+import io.github.lockd.internal.util.InvalidArgumentException;
 import io.github.lockd.internal.util.Text;
 import io.github.lockd.internal.wire.Request;
 import java.util.Collections;
@@ -39,9 +40,15 @@ final class LockSpec {
     long maxHold;
     long jobInterval;
     long leaseTtl;
+    /** The application's timeout, which also limits the wait for the release. */
+    long timeout;
+    /** The total time until the grant. Unlike the timeout, it can be a default. */
     long timeLimit;
     /** A shorter time limit for a request that needs no new session and is not backlogged. */
     long promptTimeLimit;
+
+    /** The caller's deadline, as a time of the {@link Clock}. */
+    long deadline = Clock.FOREVER;
 
     private LockSpec(List<String> names) {
         this.names = names;
@@ -53,7 +60,7 @@ final class LockSpec {
         names.add(Arguments.name(name));
         for (String another : moreNames) {
             if (!names.add(Arguments.name(another))) {
-                throw new IllegalArgumentException("invalid lock names: " + Text.quote(another) + " is repeated");
+                throw new InvalidArgumentException("invalid lock names: " + Text.quote(another) + " is repeated");
             }
         }
         return new LockSpec(List.copyOf(names));
@@ -80,6 +87,8 @@ final class LockSpec {
         copy.maxHold = maxHold;
         copy.jobInterval = jobInterval;
         copy.leaseTtl = leaseTtl;
+        copy.timeout = timeout;
+        copy.deadline = deadline;
         copy.timeLimit = timeLimit;
         copy.promptTimeLimit = promptTimeLimit;
         change.accept(copy);
@@ -107,15 +116,23 @@ final class LockSpec {
         return mode == LockMode.EXCLUSIVE && hasNoTimeout && priority == 0 && !isReentrant && !outlivesSession();
     }
 
-    /** Returns whether this request, once queued, cannot be granted while the holds last. */
+    /** Returns whether this request cannot be granted while the holds last. */
     boolean isBlockedBy(List<LockSpec> holds) {
-        Stream<LockSpec> overlapping = holds.stream().filter(held -> !Collections.disjoint(held.names, names));
+        // The cluster rejects a request that mixes up a semaphore and a lock.
+        Stream<LockSpec> overlapping = holds.stream()
+                .filter(held -> (held.slots > 0) == (slots > 0) && !Collections.disjoint(held.names, names));
         return switch (mode) {
             case SLOT -> overlapping.mapToInt(held -> held.slotCount).sum() + slotCount > slots;
-            // A second read lock is queued behind a writer, which waits for the first.
-            case SHARED -> overlapping.anyMatch(held -> held.mode != mode || held.names.containsAll(names));
+            case SHARED -> overlapping.anyMatch(held -> held.mode != mode);
             default -> overlapping.findAny().isPresent();
         };
+    }
+
+    /** Returns whether this request, once queued, cannot be granted while the holds last. */
+    boolean isStuckBehind(List<LockSpec> holds) {
+        // A second read lock is queued behind a writer, which waits for the first.
+        return isBlockedBy(holds)
+                || (mode == LockMode.SHARED && holds.stream().anyMatch(held -> held.names.containsAll(names)));
     }
 
     boolean canReenter(LockSpec held) {

@@ -3,9 +3,7 @@ package io.github.lockd.internal;
 import io.github.lockd.FencedLock;
 import io.github.lockd.Hold;
 import io.github.lockd.LockMode;
-import io.github.lockd.LockdException;
 import io.github.lockd.NotAcquiredException;
-import io.github.lockd.UnavailableException;
 import io.github.lockd.internal.util.Arguments;
 import io.github.lockd.internal.util.Clock;
 import io.github.lockd.internal.util.Text;
@@ -26,10 +24,7 @@ final class LockView implements FencedLock {
     private final Ownerships ownerships;
 
     LockView(LockImpl lock, Ownerships ownerships) {
-        this.lock = lock.with(copy -> {
-            copy.maxWait = Clock.FOREVER;
-            copy.timeLimit = 0;
-        });
+        this.lock = lock;
         this.ownerships = ownerships;
         mode = lock.spec.mode;
     }
@@ -53,8 +48,8 @@ final class LockView implements FencedLock {
     public boolean tryLock() {
         try {
             return !waitsForItself() && (reenter() || own(limitedTo(0).newAcquisition().runUninterruptibly()));
-        } catch (NotAcquiredException | UnavailableException e) {
-            return giveUp(e);
+        } catch (NotAcquiredException e) {
+            return false;
         }
     }
 
@@ -63,27 +58,22 @@ final class LockView implements FencedLock {
         throwIfInterrupted();
         try {
             return !waitsForItself() && (reenter() || own(limitedTo(unit.toNanos(time)).acquire()));
-        } catch (NotAcquiredException | UnavailableException e) {
-            return giveUp(e);
+        } catch (NotAcquiredException e) {
+            return false;
         }
     }
 
     private LockImpl limitedTo(long wait) {
         if (wait > Arguments.MAX_DURATION.toNanos()) {
-            return lock; // callers pass Long.MAX_VALUE to mean no limit
+            return lock.with(copy -> copy.maxWait = Clock.FOREVER); // callers pass Long.MAX_VALUE
         }
         return lock.with(copy -> {
             copy.maxWait = Math.max(wait, 0);
-            copy.promptTimeLimit = Math.max(wait + RESPONSE_ALLOWANCE, MIN_TIME_LIMIT);
-            copy.timeLimit = Math.max(copy.promptTimeLimit, MIN_COLD_TIME_LIMIT);
+            if (copy.timeout == 0) {
+                copy.promptTimeLimit = Math.max(wait + RESPONSE_ALLOWANCE, MIN_TIME_LIMIT);
+                copy.timeLimit = Math.max(copy.promptTimeLimit, MIN_COLD_TIME_LIMIT);
+            }
         });
-    }
-
-    private boolean giveUp(LockdException cause) {
-        if (cause instanceof UnavailableException outage) {
-            lock.engine.warnings.onHiddenOutage(outage);
-        }
-        return false;
     }
 
     @Override
@@ -147,8 +137,8 @@ final class LockView implements FencedLock {
         Ownerships.Ownership ownership = ownerships.findForEntry(lock.names());
         if (ownership != null) {
             ownership.hold.check();
-            if (!ownership.hold.hasLimitOf(lock.spec)) {
-                throw ownership.hold.differentLimitError();
+            if (!ownership.hold.hasOptionsOf(lock.spec)) {
+                throw ownership.hold.differentOptionsError();
             }
             ownership.entries.merge(mode, 1, Math::addExact);
         }

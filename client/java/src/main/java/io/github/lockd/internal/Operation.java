@@ -2,19 +2,21 @@ package io.github.lockd.internal;
 
 import io.github.lockd.ClientClosedException;
 import io.github.lockd.LockdException;
+import io.github.lockd.RejectedException;
 import io.github.lockd.UnavailableException;
 import io.github.lockd.internal.net.Loop;
 import io.github.lockd.internal.util.Clock;
 import io.github.lockd.internal.util.Latch;
 import io.github.lockd.internal.util.Text;
 import io.github.lockd.internal.util.Threads;
+import io.github.lockd.internal.wire.Codes;
 import java.util.ArrayList;
 import java.util.List;
-import java.util.Set;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.function.Predicate;
 import java.util.function.Supplier;
 
 /**
@@ -22,6 +24,8 @@ import java.util.function.Supplier;
  * gives up. The loser of that race undoes its part, so that no lock is left without an owner.
  */
 abstract class Operation<T> {
+    private static final int MAX_ACQUISITIONS = 100_000;
+
     final Engine engine;
     /** Names the operation in messages. */
     final Supplier<String> subject;
@@ -29,6 +33,7 @@ abstract class Operation<T> {
     final CompletableFuture<T> result = new CompletableFuture<>();
     final long createdAt = Clock.now();
     final Thread caller = Thread.currentThread();
+    final Scope scope = Scope.current();
     /** Whether the caller waits for the result. It is set before the operation is submitted. */
     boolean isBlocking;
 
@@ -63,9 +68,24 @@ abstract class Operation<T> {
         return false;
     }
 
-    /** Returns whether running work needs the operation. {@code users} have open holds. */
-    boolean isNested(Set<Thread> users) {
-        return users.contains(caller);
+    /** Returns whether running work needs the operation. {@code isUser} has an open hold. */
+    boolean isNested(Predicate<Thread> isUser) {
+        return scope.holds().anyMatch(hold -> hold.engine == engine) || isUser.test(caller);
+    }
+
+    /** Returns whether the operation cannot succeed while the current thread waits for it. */
+    boolean waitsForCurrentThread() {
+        return false;
+    }
+
+    /** Returns the caller's deadline, as a time of the {@link Clock}. */
+    long deadline() {
+        return scope.deadline();
+    }
+
+    /** Returns the nanoseconds until the time limit or the deadline, counted from the call. */
+    final long totalTime() {
+        return deadline() == Clock.FOREVER ? timeLimit() : Math.min(timeLimit(), Math.max(0, deadline() - createdAt));
     }
 
     final ClientClosedException closedError() {
@@ -78,7 +98,7 @@ abstract class Operation<T> {
     }
 
     LockdException timeoutError() {
-        return engine.unavailable(subject.get(), timeLimit());
+        return engine.unavailable(subject.get(), totalTime());
     }
 
     /** Returns the exception that the caller receives for an error. */
@@ -99,15 +119,21 @@ abstract class Operation<T> {
             return;
         }
         hasBegun = true;
-        if (!engine.admits(this)) {
+        if (!engine.lifecycle.admits(this)) {
             fail(closedError());
-            return;
+        } else if (totalTime() == 0) {
+            fail(new UnavailableException(subject.get() + ": not sent because the deadline has passed"));
+        } else if (isAcquisition() && engine.acquisitions >= MAX_ACQUISITIONS) {
+            fail(new UnavailableException(subject.get() + ": this client is overloaded: it has " + MAX_ACQUISITIONS
+                    + " pending requests"));
+        } else {
+            isRunning = true;
+            engine.acquisitions += isAcquisition() ? 1 : 0;
+            if (totalTime() != Clock.FOREVER) {
+                limitTo(totalTime(), () -> abort(timeoutError()));
+            }
+            start();
         }
-        isRunning = true;
-        if (timeLimit() != Clock.FOREVER) {
-            limitTo(timeLimit(), () -> abort(timeoutError()));
-        }
-        start();
     }
 
     /** Runs an action if the operation lasts for {@code limit} nanoseconds. */
@@ -176,6 +202,7 @@ abstract class Operation<T> {
     }
 
     private void finish() {
+        engine.acquisitions -= isRunning && isAcquisition() ? 1 : 0;
         isRunning = false;
         timers.forEach(Loop.Timer::cancel);
     }
@@ -198,15 +225,16 @@ abstract class Operation<T> {
 
     /** Submits the operation and waits. If an interrupt comes too late, it returns the result. */
     final T run() throws InterruptedException {
-        if (Thread.interrupted()) {
+        // A task is interrupted at its deadline, but only the operation's own timeout has the cause.
+        if (Thread.currentThread().isInterrupted() && !Clock.hasPassed(deadline())) {
+            Thread.interrupted();
             throw new InterruptedException();
         }
-        isBlocking = true;
-        submit();
+        submitBlocking();
         try {
             new Latch(result).await(Clock.FOREVER);
         } catch (InterruptedException e) {
-            if (cancel()) {
+            if (!Clock.hasPassed(deadline()) && cancel()) {
                 throw e;
             }
             Thread.currentThread().interrupt();
@@ -216,8 +244,28 @@ abstract class Operation<T> {
 
     /** Submits the operation and waits, and preserves an interrupt. */
     final T runUninterruptibly() {
+        submitBlocking();
+        return join();
+    }
+
+    private void submitBlocking() {
+        if (waitsForCurrentThread()) {
+            throw selfWaitError();
+        }
         isBlocking = true;
-        return submit().join();
+        submit();
+    }
+
+    /** Fails a submitted operation for whose future the current thread would wait forever. */
+    final void rejectSelfWait() {
+        if (!result.isDone() && waitsForCurrentThread()) {
+            RejectedException error = selfWaitError();
+            engine.loop.execute(() -> abort(error));
+        }
+    }
+
+    private RejectedException selfWaitError() {
+        return Codes.rejection(subject.get(), Codes.ALREADY_HELD, "the thread would wait for its own hold");
     }
 
     /** Waits for a submitted operation, and preserves an interrupt. */
@@ -235,7 +283,7 @@ abstract class Operation<T> {
 
     /** Returns the application's future for a submitted operation. It completes on a worker. */
     final CompletableFuture<T> toFuture() {
-        RequestFuture<T> future = new RequestFuture<>(this::abandon);
+        RequestFuture<T> future = new RequestFuture<>(this::abandon, this::rejectSelfWait);
         result.whenComplete((value, error) -> Threads.spawn(() -> {
             future.deliver(value, error);
             if (isAcquisition() && value instanceof AbstractHold hold && !future.isReceived()) {

@@ -12,6 +12,15 @@ import java.util.stream.Stream;
 final class Ownerships {
     private final ThreadLocal<Map<String, Ownership>> byName = new ThreadLocal<>();
 
+    boolean isEmpty() {
+        return byName.get() == null;
+    }
+
+    /** Returns the current thread's holds of the names. */
+    Stream<SessionHold> holdsOf(List<String> names) {
+        return findAll(names).map(ownership -> ownership.hold).distinct();
+    }
+
     /** Returns the current thread's ownership of any of the names, or null. */
     Ownership find(List<String> names) {
         return findAll(names).findFirst().orElse(null);

@@ -6,16 +6,14 @@ import io.github.lockd.internal.wire.Codes;
 import io.github.lockd.internal.wire.Request;
 import java.util.concurrent.CompletableFuture;
 
-/**
- * Frees the lock of a session hold that has ended locally. It goes on after its caller has left.
- */
-final class Release extends Operation<Void> {
+/** Frees the lock of a session hold that has ended locally. */
+final class Release extends ReleaseOperation {
     private final SessionHold hold;
     private final boolean isBackground;
     private final Trace trace;
 
     Release(SessionHold hold, boolean isBackground, Trace trace) {
-        super(hold.engine, "release", hold.name());
+        super(hold.engine, "release", hold.name(), hold);
         this.hold = hold;
         this.isBackground = isBackground;
         this.trace = trace;
@@ -25,19 +23,9 @@ final class Release extends Operation<Void> {
     Operation<Void> launch() {
         submit();
         if (isBackground) {
-            End loss = hold.loss();
-            if (loss == null) {
-                result.complete(null);
-            } else {
-                result.completeExceptionally(loss.toException(hold.name()));
-            }
+            returnEarly();
         }
         return this;
-    }
-
-    @Override
-    boolean isRelease() {
-        return true;
     }
 
     @Override
@@ -47,7 +35,11 @@ final class Release extends Operation<Void> {
         session.holds.remove(hold);
         CompletableFuture<Void> ordered = new CompletableFuture<>();
         engine.backgroundReleases.after(() -> ordered.complete(null));
-        Runnable unblock = isBackground ? engine.backgroundReleases.begin() : () -> {};
+        if (isBackground) {
+            orderLaterRequests();
+        } else {
+            limitWait();
+        }
         Runnable cleaned = engine.cleanups.begin();
         // Only the release that ends a re-entered hold reports a result.
         boolean isLast = session.holds.of(hold.token()).isEmpty();
@@ -58,7 +50,7 @@ final class Release extends Operation<Void> {
             session.holds.onReleaseAnswered(hold);
             record(answer);
             ordered.thenRun(this::conclude);
-            unblock.run();
+            onAnswered();
             cleaned.run();
         });
         hold.released.complete(null);
@@ -92,7 +84,4 @@ final class Release extends Operation<Void> {
         End loss = hold.loss();
         return loss == null ? error : loss.toException(hold.name());
     }
-
-    @Override
-    void withdraw() {}
 }

@@ -25,6 +25,8 @@ final class RequestFuture<T> extends CompletableFuture<T> {
     /** The future of the request itself. */
     private final RequestFuture<?> root;
     private final Runnable withdraw;
+    /** Runs on a thread that is about to wait for the future without a timeout. */
+    private final Runnable beforeWait;
     /** Set in the root by whichever comes first, the delivery or a withdrawal. */
     private final AtomicBoolean isDecided = new AtomicBoolean();
     private volatile boolean isReceived;
@@ -32,11 +34,12 @@ final class RequestFuture<T> extends CompletableFuture<T> {
     /**
      * Creates a future. {@code withdraw} must be idempotent, and must undo a result that exists.
      */
-    RequestFuture(Runnable withdraw) {
-        this(withdraw, null);
+    RequestFuture(Runnable withdraw, Runnable beforeWait) {
+        this(withdraw, beforeWait, null);
     }
 
-    private RequestFuture(Runnable withdraw, RequestFuture<?> root) {
+    private RequestFuture(Runnable withdraw, Runnable beforeWait, RequestFuture<?> root) {
+        this.beforeWait = beforeWait;
         this.withdraw = withdraw;
         this.root = root == null ? this : root;
     }
@@ -68,6 +71,7 @@ final class RequestFuture<T> extends CompletableFuture<T> {
 
     @Override
     public T get() throws InterruptedException, ExecutionException {
+        beforeWait.run();
         return receive(super.get());
     }
 
@@ -78,6 +82,7 @@ final class RequestFuture<T> extends CompletableFuture<T> {
 
     @Override
     public T join() {
+        beforeWait.run();
         return receive(super.join());
     }
 
@@ -95,7 +100,7 @@ final class RequestFuture<T> extends CompletableFuture<T> {
     @Override
     public <U> CompletableFuture<U> newIncompleteFuture() {
         isReceived = true;
-        return new RequestFuture<>(withdraw, root);
+        return new RequestFuture<>(withdraw, beforeWait, root);
     }
 
     @Override

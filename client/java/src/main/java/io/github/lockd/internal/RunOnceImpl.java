@@ -5,9 +5,11 @@ import io.github.lockd.HoldFunction;
 import io.github.lockd.HoldTask;
 import io.github.lockd.RunOnce;
 import io.github.lockd.internal.util.Arguments;
+import io.github.lockd.internal.util.InvalidArgumentException;
 import io.github.lockd.internal.util.Log;
 import io.github.lockd.internal.util.Text;
 import java.time.Duration;
+import java.time.Instant;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.CancellationException;
@@ -24,9 +26,9 @@ record RunOnceImpl(LockImpl lock) implements RunOnce {
     public RunOnce timeout(Duration timeout) {
         long nanos = Arguments.timeout(timeout);
         if (nanos == 0 || (lock.spec.minHold > 0 && nanos >= lock.spec.minHold)) {
-            throw new IllegalArgumentException("invalid timeout " + timeout + ": must be positive and below minHold");
+            throw new InvalidArgumentException("invalid timeout " + timeout + ": must be positive and below minHold");
         }
-        return new RunOnceImpl(lock.with(copy -> copy.timeLimit = nanos));
+        return new RunOnceImpl(lock.timeout(timeout));
     }
 
     @Override
@@ -40,9 +42,14 @@ record RunOnceImpl(LockImpl lock) implements RunOnce {
     public RunOnce maxWait(Duration maxWait) {
         LockImpl waiting = lock.maxWait(maxWait).with(copy -> copy.isStandby = copy.maxWait > 0);
         if (waiting.spec.isStandby && !lock.spec.retriesFailed) {
-            throw new IllegalArgumentException("maxWait must follow retryFailed, or the job would run twice");
+            throw new InvalidArgumentException("maxWait must follow retryFailed, or the job would run twice");
         }
         return new RunOnceImpl(waiting);
+    }
+
+    @Override
+    public RunOnce deadline(Instant deadline) {
+        return new RunOnceImpl(lock.deadline(deadline));
     }
 
     @Override
@@ -69,7 +76,7 @@ record RunOnceImpl(LockImpl lock) implements RunOnce {
     public <T, E extends Exception> Optional<T> call(HoldFunction<T, E> job) throws E {
         Objects.requireNonNull(job, "job");
         try {
-            Optional<Hold> hold = lock.tryAcquire(Duration.ofNanos(lock.spec.maxWait));
+            Optional<Hold> hold = lock.forTask().tryAcquire();
             if (hold.isEmpty()) {
                 Log.debug("skipping " + Text.quote(lock.spec.name()) + ", which is running or has just run");
                 return Optional.empty();

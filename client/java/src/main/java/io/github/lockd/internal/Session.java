@@ -7,6 +7,7 @@ import io.github.lockd.internal.wire.Codes;
 import io.github.lockd.internal.wire.Message;
 import io.github.lockd.internal.wire.Ref;
 import io.github.lockd.internal.wire.Request;
+import java.util.Comparator;
 import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Set;
@@ -78,7 +79,8 @@ final class Session {
         ref = new Ref(id, answer.reply().index());
         heartbeat = new Heartbeat(engine, this, opening.firstSentAt(), answer.reply().clock());
         heartbeat.start();
-        for (SessionOperation<?> member : List.copyOf(members)) {
+        // The members of a lost session rejoin in the order of their cancellations.
+        for (SessionOperation<?> member : members.stream().sorted(Comparator.comparingLong(m -> m.createdAt)).toList()) {
             if (members.contains(member)) {
                 member.onSessionOpen();
             }

@@ -7,6 +7,7 @@ import io.github.lockd.WorkResult;
 import io.github.lockd.internal.net.Loop;
 import io.github.lockd.internal.util.Arguments;
 import io.github.lockd.internal.util.Clock;
+import io.github.lockd.internal.util.InvalidArgumentException;
 import io.github.lockd.internal.util.Latch;
 import io.github.lockd.internal.util.Text;
 import io.github.lockd.internal.wire.Codes;
@@ -44,17 +45,16 @@ final class SessionHold extends AbstractHold {
     private long successorReadyAt;
     private Runnable onSuccessorReady = () -> {};
 
-    SessionHold(Engine engine, Session session, LockSpec spec, Message.Outcome outcome, long owner, HoldLimit limit,
-            Trace trace) {
-        super(engine, Grant.of(spec.names, outcome), spec.parent);
+    SessionHold(Acquisition<?> request, Session session, Message.Outcome outcome, long owner, HoldLimit limit) {
+        super(request.engine, Grant.of(request.spec.names, outcome), request);
         this.session = session;
-        this.spec = spec;
+        spec = request.spec;
         this.owner = owner;
         this.outcome = outcome;
         this.limit = limit;
         validity = session.validity();
         isReentered = outcome.code() == Codes.REENTERED;
-        trace(trace);
+        trace(request.trace);
     }
 
     /** Returns the ancestor of a request for which the request would wait, or null. */
@@ -71,13 +71,15 @@ final class SessionHold extends AbstractHold {
         return null;
     }
 
-    /** Returns whether a request may share the time limit of this hold, or its lack of one. */
-    boolean hasLimitOf(LockSpec request) {
-        return request.maxHold == 0 || (limit != null && limit.duration == request.maxHold);
+    /** Returns whether a re-entry sets no other time limit or value than this hold has. */
+    boolean hasOptionsOf(LockSpec request) {
+        boolean hasLimit = request.maxHold == 0 || (limit != null && limit.duration == request.maxHold);
+        return hasLimit && (request.value.equals(Value.EMPTY) || request.value.equals(spec.value));
     }
 
-    IllegalArgumentException differentLimitError() {
-        return new IllegalArgumentException("re-enter " + Text.quote(name()) + ": a re-entry cannot change atMost");
+    IllegalArgumentException differentOptionsError() {
+        return new InvalidArgumentException(
+                "re-enter " + Text.quote(name()) + ": a re-entry cannot change atMost or the value");
     }
 
     /** Returns whether the time limit has passed, unless the hold was released while valid. */
@@ -118,7 +120,7 @@ final class SessionHold extends AbstractHold {
 
     @Override
     boolean isStoppingLeader() {
-        return spec.isCandidate && loss() == End.CLOSED && engine.isDraining()
+        return spec.isCandidate && loss() == End.CLOSED && engine.lifecycle.isShutdown()
                 && Objects.requireNonNullElse(session.holds.commonEnd(), End.CLOSED) == End.CLOSED;
     }
 

@@ -1,6 +1,7 @@
 package io.github.lockd.internal;
 
 import io.github.lockd.ClientClosedException;
+import io.github.lockd.DeadlineExceededException;
 import io.github.lockd.Hold;
 import io.github.lockd.HoldFunction;
 import io.github.lockd.LockLostException;
@@ -37,8 +38,7 @@ final class Tasks {
         try {
             T value;
             try {
-                hold.check();
-                value = function.apply(hold);
+                value = Scope.call(hold, function);
             } catch (Throwable failure) {
                 boolean hasStopped = hold.isStoppingLeader() && isSignal(failure);
                 hold.setDefaultResult(hasStopped ? WorkResult.Outcome.INTERRUPTED : outcomeOf(failure));
@@ -128,7 +128,7 @@ final class Tasks {
      */
     static void finish(SessionHold hold, Interrupter interrupter, Throwable failure) {
         boolean hasFailedToStop = failure != null && hold.isStoppingLeader() && !isSignal(failure);
-        boolean wasInterruptedForLoss = interrupter.stop();
+        boolean wasInterrupted = interrupter.stop();
         try {
             hold.release();
         } catch (LockdException e) {
@@ -136,13 +136,14 @@ final class Tasks {
         }
         interrupter.unwatch();
         End end = hold.loss() == null ? interrupter.cause() : hold.loss();
-        if (end == null || failure instanceof Error || hasFailedToStop) {
+        boolean isLate = failure instanceof InterruptedException && Clock.hasPassed(hold.deadline);
+        if ((end == null && !isLate) || failure instanceof Error || hasFailedToStop) {
             return;
         }
-        if (failure instanceof InterruptedException && !wasInterruptedForLoss) {
-            Thread.currentThread().interrupt(); // the loss replaces the exception of another interrupt
+        if (failure instanceof InterruptedException && !wasInterrupted) {
+            Thread.currentThread().interrupt(); // the exception of another interrupt is replaced
         }
-        throw lossOf(hold, end, failure);
+        throw end == null ? (RuntimeException) hold.deadlineError().initCause(failure) : lossOf(hold, end, failure);
     }
 
     /** Implements {@link NamedLock#withLockAsync} for a submitted acquisition. */
@@ -153,7 +154,7 @@ final class Tasks {
             if (!isDecided.getAndSet(true)) {
                 acquisition.abandon();
             }
-        });
+        }, acquisition::rejectSelfWait);
         acquisition.result.whenComplete((hold, error) -> Threads.spawn(() -> {
             if (error != null) {
                 future.deliver(null, error);
@@ -170,8 +171,7 @@ final class Tasks {
         hold.user = Thread.currentThread();
         CompletionStage<T> stage;
         try {
-            hold.check();
-            stage = Objects.requireNonNull(work.apply(hold), "the work returned no stage");
+            stage = Objects.requireNonNull(Scope.call(hold, work::apply), "the work returned no stage");
         } catch (Throwable e) { // other JVM languages throw checked exceptions here
             stage = CompletableFuture.failedStage(e);
         }
@@ -218,7 +218,7 @@ final class Tasks {
 
     private static boolean isCancellation(Throwable failure) {
         return failure instanceof InterruptedException || failure instanceof CancellationException
-                || failure instanceof ClosedByInterruptException;
+                || failure instanceof ClosedByInterruptException || failure instanceof DeadlineExceededException;
     }
 
     /** Returns the outcome of work. {@code failure} is null if the work has returned. */

@@ -16,8 +16,8 @@ import java.util.function.Consumer;
 final class Telemetry {
     private final Tracer tracer;
     private final Consumer<SessionState> sessionListener;
-    private final Outbox spans = new Outbox("lockd-spans");
-    private final Outbox states = new Outbox("lockd-session-listener");
+    private final Outbox spans = new Outbox();
+    private final Outbox states = new Outbox();
     private final AtomicBoolean hasWarned = new AtomicBoolean();
 
     Telemetry(Config config) {

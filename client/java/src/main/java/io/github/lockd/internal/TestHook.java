@@ -50,7 +50,8 @@ public final class TestHook {
     /** Closes a client without waiting for its tasks or for the cluster. */
     public static void abandon(Client client) {
         onLoop(client, engine -> {
-            engine.abandon();
+            engine.lifecycle.signal();
+            engine.lifecycle.stop();
             return true;
         });
         client.close();

@@ -1,6 +1,7 @@
 package io.github.lockd.internal;
 
 import io.github.lockd.internal.util.Ids;
+import io.github.lockd.internal.util.InvalidArgumentException;
 import io.github.lockd.internal.util.Text;
 import java.util.HexFormat;
 import java.util.regex.Matcher;
@@ -17,7 +18,7 @@ record Trace(String parent, byte[] bytes) {
     static Trace parse(String parent) {
         Matcher parts = SYNTAX.matcher(parent);
         if (!parts.matches()) {
-            throw new IllegalArgumentException("invalid traceparent " + Text.quote(parent));
+            throw new InvalidArgumentException("invalid traceparent " + Text.quote(parent));
         }
         // OpenTelemetry uses a trace ID of all zeros outside a span.
         if (Ids.parse(parts.group(1)).equals(Ids.NONE)) {

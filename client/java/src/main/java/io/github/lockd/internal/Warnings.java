@@ -1,6 +1,5 @@
 package io.github.lockd.internal;
 
-import io.github.lockd.UnavailableException;
 import io.github.lockd.internal.util.Clock;
 import io.github.lockd.internal.util.Log;
 import io.github.lockd.internal.util.RateLimit;
@@ -13,7 +12,7 @@ import java.util.Map;
 import java.util.Set;
 import java.util.stream.Collectors;
 
-/** Logs the causes of waits that would otherwise be silent, each at most once a minute. */
+/** Logs the likely causes of endless waits, each at most once a minute. */
 final class Warnings {
     private static final long INTERVAL = 60 * Clock.SECOND;
     private static final long SCAN_INTERVAL = 500 * Clock.MILLISECOND;
@@ -26,7 +25,6 @@ final class Warnings {
     private final Engine engine;
     private final RateLimit selfWaits = new RateLimit(INTERVAL);
     private final RateLimit unreceivedHolds = new RateLimit(INTERVAL);
-    private final RateLimit outages = new RateLimit(INTERVAL);
     private final RateLimit futureWaits = new RateLimit(INTERVAL);
     /** The holds that a returned future prolongs, and since when. They belong to the loop. */
     private final Map<SessionHold, Long> prolonged = new HashMap<>();
@@ -41,13 +39,6 @@ final class Warnings {
     static String someNames(List<SessionHold> holds) {
         return holds.stream().limit(MAX_LOGGED_NAMES).map(hold -> Text.quote(hold.name()))
                 .collect(Collectors.joining(", ", "", holds.size() > MAX_LOGGED_NAMES ? ", ..." : ""));
-    }
-
-    /** Reports an outage to which the caller has no other clue. */
-    void onHiddenOutage(UnavailableException error) {
-        if (outages.allow()) {
-            Log.warn("tryLock returns false: " + error.getMessage());
-        }
     }
 
     /** Warns unless the application takes a hold from its future soon. */
@@ -87,7 +78,7 @@ final class Warnings {
             if (operation instanceof Acquisition<?> request && request.createdAt < cutoff) {
                 for (String name : request.spec.names) {
                     List<LockSpec> holds = byName.remove(name); // one request per name bounds the cost
-                    if (holds != null && request.spec.isBlockedBy(holds) && futureWaits.allow()) {
+                    if (holds != null && request.spec.isStuckBehind(holds) && futureWaits.allow()) {
                         Log.warn("a request waits for " + Text.quote(name) + ", which callWithLock keeps until a"
                                 + " returned future completes; if the future needs that request, it waits for itself:"
                                 + " use reentrant(hold), or start the work with withLock");
@@ -120,7 +111,7 @@ final class Warnings {
             }
             List<SessionHold> own = byUser.getOrDefault(request.caller, List.of()).stream()
                     .filter(hold -> request.follows(hold) && hold.isHeld()).toList();
-            if (!request.spec.isBlockedBy(own.stream().map(hold -> hold.spec).toList())) {
+            if (!request.spec.isStuckBehind(own.stream().map(hold -> hold.spec).toList())) {
                 continue;
             }
             if (!own.stream().allMatch(SessionHold::hasTask) && Clock.now() - request.createdAt < HANDOFF_TIME) {
@@ -129,7 +120,7 @@ final class Warnings {
                 Log.warn("thread " + Text.quote(request.caller.getName()) + " waits for itself"
                         + (request.isBlocking ? "" : " if it awaits the result") + ": it has requested "
                         + Text.quote(request.spec.name()) + " while holding that lock; release the first hold,"
-                        + " or re-enter the lock with reentrant(hold) or asLock()");
+                        + " or re-enter the lock with reentrant or asLock");
             }
         }
     }

@@ -41,6 +41,11 @@ final class Watchdog {
         LockSupport.unpark(thread);
     }
 
+    /** Waits for the end of the thread, or until a time of the {@link Clock}. */
+    void join(long deadline) {
+        Threads.join(thread, deadline);
+    }
+
     private void run() {
         boolean isDone = false;
         while (!isDone) {

@@ -46,7 +46,7 @@ final class Watcher<T> implements EventStream<T> {
     private final WatchCursor cursor;
     private final Converter<T> converter;
     private final Consumer<Watcher<?>> onEnd;
-    private final Thread thread = Threads.daemon("lockd-watch", this::run);
+    private final Thread thread = Threads.tracked("lockd-watch", this::run);
     /** The events. An empty element marks the end, and stays in the queue. */
     private final BlockingQueue<Optional<T>> events = new LinkedBlockingQueue<>();
     private final Semaphore room = new Semaphore(CAPACITY);

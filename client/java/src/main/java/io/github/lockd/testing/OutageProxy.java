@@ -67,7 +67,7 @@ final class OutageProxy implements AutoCloseable {
         try {
             while (true) {
                 Socket client = listener.accept();
-                Threads.spawn(() -> serve(client, port));
+                Threads.daemon("lockd-test-proxy", () -> serve(client, port)).start();
             }
         } catch (IOException e) {
             if (!listener.isClosed()) {
@@ -87,7 +87,7 @@ final class OutageProxy implements AutoCloseable {
             node.connect(new InetSocketAddress(HOST, port));
             node.setTcpNoDelay(true);
             client.setTcpNoDelay(true);
-            Threads.spawn(() -> copy(node, client));
+            Threads.daemon("lockd-test-proxy", () -> copy(node, client)).start();
             copy(client, node);
         } catch (IOException e) {
             Log.debug("the test node dropped a connection: " + e);

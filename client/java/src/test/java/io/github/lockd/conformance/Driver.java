@@ -2,6 +2,7 @@ package io.github.lockd.conformance;
 
 import io.github.lockd.BreakOptions;
 import io.github.lockd.Election;
+import io.github.lockd.ErrorKind;
 import io.github.lockd.EventStream;
 import io.github.lockd.Hold;
 import io.github.lockd.Leader;
@@ -15,25 +16,33 @@ import io.github.lockd.LockdClient;
 import io.github.lockd.LockdClientBuilder;
 import io.github.lockd.NamedLock;
 import io.github.lockd.NodePreference;
+import io.github.lockd.NotAcquiredException;
 import io.github.lockd.ReadOption;
 import io.github.lockd.TestThreads;
+import io.github.lockd.UnavailableException;
 import io.github.lockd.Value;
 import io.github.lockd.Watch;
 import io.github.lockd.WorkResult;
+import io.github.lockd.internal.util.InvalidArgumentException;
 import java.io.BufferedReader;
 import java.io.IOException;
 import java.io.InputStreamReader;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Path;
 import java.time.Duration;
+import java.time.Instant;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
+import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.FutureTask;
 import java.util.concurrent.ThreadFactory;
+import java.util.stream.Stream;
 
 /** Runs the shared client scenarios. The protocol is documented in internal/test/clients/doc.go. */
 public final class Driver {
@@ -68,6 +77,10 @@ public final class Driver {
             String op = request.text("op");
             boolean isLease = op.equals("lease") || refs.containsKey(request.number("of"));
             response.putError(e, isLease && !request.has("parent"));
+            // The deadline is the only limit of these waits.
+            if (op.equals("work") && (e instanceof NotAcquiredException || e instanceof UnavailableException)) {
+                response.put("error", "deadline");
+            }
         }
         if (request.text("op").equals("renew") && holds.containsKey(request.number("of"))) {
             response.putBreak(holds.get(request.number("of")).pendingBreak());
@@ -87,6 +100,8 @@ public final class Driver {
             case "shutdown" -> response.put("drained", client.shutdown(request.millis("wait_ms")));
             case "exit" -> exit();
             case "with" -> with(request);
+            case "work" -> work(request);
+            case "burst" -> burst(request, response);
             case "elect" -> elect(request);
             case "finish" -> finishOf(of).complete(request);
             case "campaign" -> track(request, response, election(request).campaign());
@@ -149,15 +164,16 @@ public final class Driver {
         lock = request.has("retry_failed") ? lock.retryFailed() : lock;
         lock = request.has("expect_every_ms") ? lock.expectEvery(request.millis("expect_every_ms")) : lock;
         lock = request.has("at_most_ms") ? lock.atMost(request.millis("at_most_ms")) : lock;
-        if (request.has("parent")) {
-            Hold parent = holds.get(request.number("parent"));
-            lock = request.has("reentrant") ? lock.reentrant(parent) : lock.parent(parent);
-        }
+        lock = request.has("parent") ? lock.parent(holds.get(request.number("parent"))) : lock;
+        lock = request.has("reentrant") ? lock.reentrant() : lock;
         lock = request.has("background") ? lock.backgroundRelease() : lock;
         return request.has("prepare") ? lock.prepare(() -> runUntilFinished(request, "nominated", 0)) : lock;
     }
 
     private Election election(Line request) {
+        if (request.has("slots") || request.has("shared")) {
+            throw new InvalidArgumentException("the API of an election has no such option");
+        }
         Election election = client.getElection(request.text("name")).value(Value.of(request.text("value")))
                 .priority((int) request.number("priority"));
         return request.has("at_most_ms") ? election.atMost(request.millis("at_most_ms")) : election;
@@ -198,10 +214,47 @@ public final class Driver {
             if (request.has("nested")) {
                 request.event("entered").put("token", hold.token()).write();
                 lock(request).withLock(inner -> {});
-            } else {
-                runUntilFinished(request, "entered", hold.token());
+                return;
             }
+            if (request.has("detached")) {
+                TestThreads.factory().newThread(new FutureTask<>(() -> lock(request).callWithLock(inner -> {
+                    request.event("detached").put("token", inner.token()).write();
+                    return null;
+                }))).start();
+            }
+            runUntilFinished(request, "entered", hold.token());
         });
+    }
+
+    private void work(Line request) throws InterruptedException {
+        List<String> names = request.texts("names");
+        client.getLock(names.get(0)).deadline(Instant.now().plus(request.millis("deadline_ms")))
+                .withLock(hold -> work(request, hold, names.subList(1, names.size())));
+    }
+
+    private void work(Line request, Hold hold, List<String> names) throws InterruptedException {
+        if (names.isEmpty()) {
+            request.event("entered").put("token", hold.token()).put("deadline", hold.timeLeft().isPresent()).write();
+            new CountDownLatch(1).await();
+        } else {
+            client.getLock(names.get(0)).withLock(inner -> work(request, inner, names.subList(1, names.size())));
+        }
+    }
+
+    private void burst(Line request, Line response) {
+        NamedLock lock = lock(request);
+        Duration before = cpuTime();
+        List<CompletableFuture<Hold>> callers = Stream.generate(() -> lock.<Hold>withLockAsync(
+                CompletableFuture::completedFuture)).limit(request.number("count")).toList();
+        List<Throwable> failures =
+                callers.stream().map(call -> call.handle((hold, e) -> e).join()).filter(Objects::nonNull).toList();
+        failures.stream().findFirst().flatMap(ErrorKind::of).ifPresent(kind -> response.put("kind", kind));
+        response.put("granted", callers.size() - failures.size()).put("failed", failures.size())
+                .put("cpu_us", cpuTime().minus(before).toNanos() / 1000);
+    }
+
+    private static Duration cpuTime() {
+        return ProcessHandle.current().info().totalCpuDuration().orElseThrow();
     }
 
     private void elect(Line request) throws InterruptedException {

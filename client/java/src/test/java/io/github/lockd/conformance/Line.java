@@ -4,8 +4,10 @@ import com.google.gson.JsonObject;
 import com.google.gson.JsonParser;
 import io.github.lockd.Break;
 import io.github.lockd.ClientClosedException;
+import io.github.lockd.DeadlineExceededException;
 import io.github.lockd.EndReason;
 import io.github.lockd.ErrorCode;
+import io.github.lockd.ErrorKind;
 import io.github.lockd.Leader;
 import io.github.lockd.LockLostException;
 import io.github.lockd.NotAcquiredException;
@@ -13,6 +15,7 @@ import io.github.lockd.Origin;
 import io.github.lockd.RejectedException;
 import io.github.lockd.SkippedException;
 import io.github.lockd.TimeLimitException;
+import io.github.lockd.UnavailableException;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.util.ArrayList;
@@ -106,6 +109,7 @@ final class Line {
 
     Line putError(RuntimeException error, boolean isLease) {
         put("message", String.valueOf(error.getMessage())).put("error", "other");
+        ErrorKind.of(error).ifPresent(kind -> put("kind", kind));
         if (error instanceof LockLostException lost) {
             String cause = lost.reason() == LockLostException.Reason.BROKEN ? "broken" : "lost";
             cause = lost instanceof TimeLimitException ? "time-limit" : cause;
@@ -118,6 +122,10 @@ final class Line {
             put("error", "broken");
         } else if (error instanceof RejectedException rejected) {
             put("error", rejected.code());
+        } else if (error instanceof UnavailableException) {
+            put("error", "unavailable");
+        } else if (error instanceof DeadlineExceededException) {
+            put("error", "deadline");
         } else if (error instanceof ClientClosedException) {
             put("error", "closed");
         } else if (error instanceof IllegalArgumentException) {

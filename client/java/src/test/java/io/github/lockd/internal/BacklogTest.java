@@ -10,10 +10,11 @@ import org.junit.jupiter.api.Test;
 /** Tests the order of the backlog. Each letter of a request is one of its lock names. */
 class BacklogTest {
     private final Backlog<String> backlog = new Backlog<>();
+    private long count;
 
     private void add(long now, String requests) {
         for (String request : requests.split(" ")) {
-            backlog.add(request, List.of(request.replaceAll("\\d", "").split("")), now);
+            backlog.add(request, List.of(request.replaceAll("\\d", "").split("")), count++, now);
         }
     }
 
@@ -51,10 +52,24 @@ class BacklogTest {
     }
 
     @Test
+    void postponedRequestKeepsItsPlaceAndDelaysOnlyItsLock() {
+        add(0, "a1 a2 a3 b");
+        assertEquals("a1", backlog.take(0));
+        assertEquals("a2", backlog.take(0));
+        backlog.suspend("a1", List.of("a"), 0, 0);
+        backlog.suspend("a2", List.of("a"), 1, 0);
+        backlog.resume("a2");
+        assertEquals("b", backlog.take(0));
+        assertFalse(backlog.hasNext());
+        backlog.resume("a1");
+        assertOrder(0, "a1 a2 a3");
+    }
+
+    @Test
     void largeBacklogSkipsRemovedRequests() {
         int size = 100_000;
         for (int i = 0; i <= size; i++) {
-            backlog.add("r" + i, List.of("lock" + i), 0);
+            backlog.add("r" + i, List.of("lock" + i), i, 0);
         }
         backlog.onGaveUp(10);
         for (int i = 0; i <= size; i += 2) {

@@ -69,7 +69,6 @@ class WatchdogTest {
         hold.engine.loop.execute(hold.engine.transport::reconnect);
         assertThrows(NotAcquiredException.class, () -> node.hold("a", lock -> lock.maxWait(Duration.ofSeconds(2))));
         hold.close();
-        hold.engine.stopped.get();
         node.hold("a");
     }
 

@@ -3,6 +3,7 @@ package io.github.lockd.internal.config;
 import static java.nio.charset.StandardCharsets.ISO_8859_1;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
+import io.github.lockd.internal.util.InvalidArgumentException;
 import java.util.List;
 
 /** Reads the secret that a client sends in Hello. */
@@ -15,7 +16,7 @@ final class Credentials {
     static Reloadable<byte[]> from(SecuritySettings settings, Environment environment) {
         if (settings.credential() != null) {
             if (settings.credentialFile() != null) {
-                throw new IllegalArgumentException("credential cannot be combined with credentialFile");
+                throw new InvalidArgumentException("credential cannot be combined with credentialFile");
             }
             return Reloadable.constant(parse("credential", settings.credential().getBytes(UTF_8)));
         }
@@ -31,10 +32,10 @@ final class Credentials {
         // ISO 8859-1 preserves every byte, so the credential does not have to be valid UTF-8.
         byte[] credential = new String(text, ISO_8859_1).replaceAll("\\A\\s+|(?<!\\s)\\s+\\z", "").getBytes(ISO_8859_1);
         if (credential.length == 0) {
-            throw new IllegalArgumentException(subject + " is empty");
+            throw new InvalidArgumentException(subject + " is empty");
         }
         if (credential.length > MAX_SIZE) {
-            throw new IllegalArgumentException(subject + " is longer than " + MAX_SIZE + " bytes");
+            throw new InvalidArgumentException(subject + " is longer than " + MAX_SIZE + " bytes");
         }
         return credential;
     }

@@ -1,5 +1,6 @@
 package io.github.lockd.internal.config;
 
+import io.github.lockd.internal.util.InvalidArgumentException;
 import io.github.lockd.internal.util.Text;
 import java.net.InetAddress;
 import java.net.UnknownHostException;
@@ -111,7 +112,7 @@ public record Endpoint(String host, int port) {
     /** Rejects the parts of a URL that can contain a password, without quoting the text. */
     static void rejectSecrets(String text) {
         if (text.indexOf('@') >= 0 || text.indexOf('?') >= 0) {
-            throw new IllegalArgumentException(
+            throw new InvalidArgumentException(
                     "invalid endpoint (use host:port, without a user name, password or query)");
         }
     }
@@ -139,6 +140,6 @@ public record Endpoint(String host, int port) {
     }
 
     private static IllegalArgumentException invalid(String text, String hint) {
-        return new IllegalArgumentException("invalid endpoint " + Text.quote(text) + " (" + hint + ")");
+        return new InvalidArgumentException("invalid endpoint " + Text.quote(text) + " (" + hint + ")");
     }
 }

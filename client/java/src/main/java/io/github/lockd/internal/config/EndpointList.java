@@ -1,5 +1,6 @@
 package io.github.lockd.internal.config;
 
+import io.github.lockd.internal.util.InvalidArgumentException;
 import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Set;
@@ -41,10 +42,10 @@ public record EndpointList(List<Endpoint> endpoints, boolean requiresTls) {
                 requiresTls |= Endpoint.hasTlsScheme(entry);
             }
         } catch (IllegalArgumentException e) {
-            throw new IllegalArgumentException(setting + ": " + e.getMessage(), e);
+            throw new InvalidArgumentException(setting + ": " + e.getMessage(), e);
         }
         if (endpoints.isEmpty()) {
-            throw new IllegalArgumentException(setting + " must contain the address of at least one node");
+            throw new InvalidArgumentException(setting + " must contain the address of at least one node");
         }
         return new EndpointList(List.copyOf(endpoints), requiresTls);
     }

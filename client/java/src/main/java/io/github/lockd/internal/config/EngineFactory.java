@@ -1,5 +1,6 @@
 package io.github.lockd.internal.config;
 
+import io.github.lockd.internal.util.InvalidArgumentException;
 import java.util.List;
 import javax.net.ssl.SNIHostName;
 import javax.net.ssl.SSLContext;
@@ -18,7 +19,7 @@ record EngineFactory(SSLContext context, String serverName, boolean hasNodeTrust
         try {
             context.createSSLEngine();
         } catch (IllegalStateException | UnsupportedOperationException e) {
-            throw new IllegalArgumentException("sslContext is not usable: " + e.getMessage(), e);
+            throw new InvalidArgumentException("sslContext is not usable: " + e.getMessage(), e);
         }
         return new EngineFactory(context, serverName, false);
     }

@@ -4,6 +4,7 @@ import static java.nio.charset.StandardCharsets.ISO_8859_1;
 import static java.nio.charset.StandardCharsets.US_ASCII;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
+import io.github.lockd.internal.util.InvalidArgumentException;
 import io.github.lockd.internal.util.Text;
 import java.io.File;
 import java.io.IOException;
@@ -45,7 +46,7 @@ public final class Environment {
         return switch (value.toLowerCase(Locale.ROOT)) {
             case "true", "t", "1", "yes", "y", "on" -> true;
             case "false", "f", "0", "no", "n", "off" -> false;
-            default -> throw new IllegalArgumentException(name + " must be true or false, not " + Text.quote(value));
+            default -> throw new InvalidArgumentException(name + " must be true or false, not " + Text.quote(value));
         };
     }
 

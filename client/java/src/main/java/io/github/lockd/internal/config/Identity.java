@@ -2,6 +2,7 @@ package io.github.lockd.internal.config;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 
+import io.github.lockd.internal.util.InvalidArgumentException;
 import io.github.lockd.internal.util.Text;
 
 /**
@@ -43,7 +44,7 @@ public record Identity(String name, String host, long pid, String program) {
         String value = environment.getUtf8(VARIABLE).strip();
         String problem = findProblem(value);
         if (problem != null) {
-            throw new IllegalArgumentException(VARIABLE + " " + problem + " (correct it, or unset it for the default)");
+            throw new InvalidArgumentException(VARIABLE + " " + problem + " (correct it, or unset it for the default)");
         }
         return value;
     }

@@ -1,5 +1,6 @@
 package io.github.lockd.internal.config;
 
+import io.github.lockd.internal.util.InvalidArgumentException;
 import java.io.IOException;
 import java.net.Socket;
 import java.security.GeneralSecurityException;
@@ -46,7 +47,7 @@ final class NodeTrustManager extends X509ExtendedTrustManager {
             }
             throw new KeyStoreException("the security provider has no X509ExtendedTrustManager");
         } catch (GeneralSecurityException | IOException e) {
-            throw new IllegalArgumentException(source + ": " + e.getMessage(), e);
+            throw new InvalidArgumentException(source + ": " + e.getMessage(), e);
         }
     }
 

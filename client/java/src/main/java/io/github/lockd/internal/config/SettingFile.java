@@ -1,5 +1,6 @@
 package io.github.lockd.internal.config;
 
+import io.github.lockd.internal.util.InvalidArgumentException;
 import io.github.lockd.internal.util.Text;
 import java.io.File;
 import java.io.IOException;
@@ -15,7 +16,7 @@ final class SettingFile {
 
     private SettingFile(String setting, File file) {
         if (file.getPath().contains("-----BEGIN")) {
-            throw new IllegalArgumentException(setting + " must be the path of a file, not its content");
+            throw new InvalidArgumentException(setting + " must be the path of a file, not its content");
         }
         this.setting = setting;
         // Symbolic links stay unresolved, because Kubernetes updates a secret by replacing one.
@@ -30,7 +31,7 @@ final class SettingFile {
             return value == null ? null : new SettingFile(variable, new File(value));
         }
         if (path.getFileSystem() != FileSystems.getDefault()) {
-            throw new IllegalArgumentException(setting + " must be a path in the default file system");
+            throw new InvalidArgumentException(setting + " must be a path in the default file system");
         }
         return new SettingFile(setting, path.toFile());
     }
@@ -77,7 +78,7 @@ final class SettingFile {
     }
 
     IllegalArgumentException invalid(String problem, Exception cause) {
-        return new IllegalArgumentException(this + ": " + problem, cause);
+        return new InvalidArgumentException(this + ": " + problem, cause);
     }
 
     @Override

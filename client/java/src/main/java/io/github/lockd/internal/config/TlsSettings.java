@@ -1,5 +1,6 @@
 package io.github.lockd.internal.config;
 
+import io.github.lockd.internal.util.InvalidArgumentException;
 import io.github.lockd.internal.util.Text;
 import javax.net.ssl.SSLContext;
 
@@ -18,10 +19,10 @@ record TlsSettings(SSLContext context, SettingFile ca, SettingFile certificate, 
     static TlsSettings resolve(SecuritySettings settings, boolean requiresTls, Environment environment) {
         if (Boolean.FALSE.equals(settings.tls())) {
             if (requiresTls) {
-                throw new IllegalArgumentException("tls(false) cannot be combined with a tls:// or https:// endpoint");
+                throw new InvalidArgumentException("tls(false) cannot be combined with a tls:// or https:// endpoint");
             }
             if (settings.sslContext() != null) {
-                throw new IllegalArgumentException("tls(false) cannot be combined with sslContext");
+                throw new InvalidArgumentException("tls(false) cannot be combined with sslContext");
             }
             rejectFiles("tls(false)", settings);
             return null;
@@ -47,7 +48,7 @@ record TlsSettings(SSLContext context, SettingFile ca, SettingFile certificate, 
 
     private static void rejectFiles(String setting, SecuritySettings settings) {
         if (settings.caFile() != null || settings.certFile() != null || settings.keyFile() != null) {
-            throw new IllegalArgumentException(setting + " cannot be combined with caFile, certFile or keyFile");
+            throw new InvalidArgumentException(setting + " cannot be combined with caFile, certFile or keyFile");
         }
     }
 
@@ -56,7 +57,7 @@ record TlsSettings(SSLContext context, SettingFile ca, SettingFile certificate, 
         String setting = isSet ? "serverName" : "LOCKD_SERVER_NAME";
         String name = isSet ? settings.serverName().strip() : environment.get(setting);
         if (name != null && !Endpoint.isIpAddress(name) && !name.matches("[\\p{L}\\p{M}\\p{N}_.-]+")) {
-            throw new IllegalArgumentException(
+            throw new InvalidArgumentException(
                     setting + " must be a host name or an IP address without a port, not " + Text.quote(name));
         }
         return name;

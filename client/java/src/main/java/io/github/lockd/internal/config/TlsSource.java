@@ -1,5 +1,6 @@
 package io.github.lockd.internal.config;
 
+import io.github.lockd.internal.util.InvalidArgumentException;
 import io.github.lockd.internal.util.Log;
 import java.security.GeneralSecurityException;
 import java.security.cert.X509Certificate;
@@ -25,7 +26,7 @@ final class TlsSource {
                     ? newEngines()
                     : EngineFactory.forApplicationContext(settings.context(), settings.serverName());
         } catch (GeneralSecurityException e) {
-            throw new IllegalArgumentException("tls: cannot create a context: " + e.getMessage(), e);
+            throw new InvalidArgumentException("tls: cannot create a context: " + e.getMessage(), e);
         }
     }
 

@@ -57,6 +57,12 @@ public final class Connection implements AutoCloseable {
         }
     }
 
+    /** Returns the local address as IP:port. */
+    String localAddress() {
+        String ip = channel.socket().getLocalAddress().getHostAddress();
+        return (ip.contains(":") ? "[" + ip + "]" : ip) + ":" + channel.socket().getLocalPort();
+    }
+
     /** Encrypts all further traffic. */
     void startTls(SSLEngine engine) throws SSLException {
         tls = new Tls(channel, engine);

@@ -17,18 +17,27 @@ import java.net.UnknownHostException;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.Collections;
+import java.util.HashSet;
+import java.util.Iterator;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
+import java.util.Set;
+import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.Callable;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ExecutionException;
+import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
 
 /** Makes one attempt to connect to an endpoint. Its methods block, and any thread may call them. */
 final class Connector {
+    /** The head start of each address of a host, as in RFC 8305, section 5. */
+    static final long STAGGER = 250 * Clock.MILLISECOND;
+
     private static final long CONNECT_TIMEOUT = 5 * Clock.SECOND;
-    /** The timeout for an address of a host that has further addresses. */
-    private static final long SHORT_CONNECT_TIMEOUT = Clock.SECOND;
+    private static final long LOAD_TIMEOUT = 30 * Clock.SECOND;
     /** A node that admits the clients of a failed node can take this long. */
     private static final long WELCOME_TIMEOUT = 30 * Clock.SECOND;
 
@@ -41,7 +50,13 @@ final class Connector {
         secrets = new Refreshed<>(config.security().current(), config.security()::load);
     }
 
-    /** Connects to each address of the endpoint in random order, until a node sends Welcome. */
+    /** Returns whether an attempt can start without waiting for a name lookup. */
+    boolean hasAddresses(Endpoint endpoint) {
+        Refreshed<?> addresses = hosts.get(endpoint.host());
+        return endpoint.isLiteral() || (addresses != null && addresses.hasValue());
+    }
+
+    /** Connects to the addresses of the endpoint in random order, until a node sends Welcome. */
     Greeted connect(Endpoint endpoint, Cluster.Id expected, boolean sessionless)
             throws IOException, InterruptedException {
         List<InetAddress> addresses = new ArrayList<>(resolve(endpoint));
@@ -49,20 +64,41 @@ final class Connector {
         Secrets current = config.security().hasFiles() ? get(secrets, "read the files") : config.security().current();
         byte[] hello = Request.helloFrame(expected.cluster(), expected.incarnation(), agent(), current.credential(),
                 sessionless);
-        IOException failure = new UnknownHostException("the host has no address");
-        for (int i = 0; i < addresses.size(); i++) {
-            long timeout = i == addresses.size() - 1 ? CONNECT_TIMEOUT : SHORT_CONNECT_TIMEOUT;
-            try {
-                InetSocketAddress address = new InetSocketAddress(addresses.get(i), endpoint.port());
-                return greet(Connection.open(address, timeout), endpoint, current, hello);
-            } catch (IOException e) {
-                failure = failure instanceof Refusal ? failure : e;
+        try {
+            return race(addresses.stream().<Callable<Greeted>>map(ip -> () -> greet(
+                    Connection.open(new InetSocketAddress(ip, endpoint.port()), CONNECT_TIMEOUT), endpoint, current,
+                    hello)).iterator());
+        } catch (Refusal refusal) {
+            if (refusal.code() == Codes.UNAUTHENTICATED && isOutdated(current)) {
+                throw new IOException("the credential has changed", refusal); // unlike a refusal, this is retried
             }
+            throw refusal;
         }
-        if (failure instanceof Refusal refusal && refusal.code() == Codes.UNAUTHENTICATED && isOutdated(current)) {
-            throw new IOException("the credential has changed", failure); // unlike a refusal, this is retried
+    }
+
+    /** Returns the first connection. Each attempt starts when another fails, or after a delay. */
+    private static Greeted race(Iterator<Callable<Greeted>> attempts) throws IOException, InterruptedException {
+        BlockingQueue<Attempt> finished = new LinkedBlockingQueue<>();
+        Set<Attempt> running = new HashSet<>();
+        Throwable failure = new UnknownHostException("the host has no address");
+        try {
+            while (attempts.hasNext() || !running.isEmpty()) {
+                if (attempts.hasNext()) {
+                    running.add(Attempt.start(attempts.next(), finished::add));
+                }
+                Attempt attempt = finished.poll(STAGGER, TimeUnit.NANOSECONDS);
+                try {
+                    if (running.remove(attempt)) {
+                        return attempt.result();
+                    }
+                } catch (ExecutionException e) {
+                    failure = failure instanceof Refusal ? failure : e.getCause();
+                }
+            }
+        } finally {
+            running.forEach(Attempt::abandon);
         }
-        throw failure;
+        throw failure instanceof IOException known ? known : new IOException(failure.getMessage(), failure);
     }
 
     /** Returns whether a credential was replaced, or stood in for a slow file. */
@@ -108,7 +144,7 @@ final class Connector {
 
     private static <T> T get(Refreshed<T> value, String action) throws IOException, InterruptedException {
         try {
-            return value.get(CONNECT_TIMEOUT);
+            return value.get(LOAD_TIMEOUT);
         } catch (ExecutionException e) {
             throw new IOException(action + ": " + e.getCause().getMessage(), e.getCause());
         } catch (TimeoutException e) {

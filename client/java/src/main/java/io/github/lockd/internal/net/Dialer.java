@@ -122,10 +122,12 @@ public final class Dialer {
         }
 
         private Greeted attempt(Endpoint endpoint, Cluster.Id expected) throws InterruptedException {
+            long patience = fallback == null ? goal.patience() : Math.min(goal.patience(), SHORT_PATIENCE);
+            long headStart = connector.hasAddresses(endpoint) ? patience : Math.min(patience, Connector.STAGGER);
             Attempt attempt = Attempt.start(
                     () -> connector.connect(endpoint, expected, goal.purpose() == Goal.Purpose.WATCH), finished::add);
             running.put(attempt, endpoint);
-            return await(attempt, fallback == null ? goal.patience() : Math.min(goal.patience(), SHORT_PATIENCE));
+            return await(attempt, headStart);
         }
 
         /** Returns an ideal connection, or null after the timeout or the end of {@code awaited}. */

@@ -66,6 +66,10 @@ final class Link {
         return attempt;
     }
 
+    String localAddress() {
+        return connection.localAddress();
+    }
+
     void expectProof(long now) {
         if (owesProofSince == 0) {
             owesProofSince = now;

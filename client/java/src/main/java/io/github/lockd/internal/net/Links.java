@@ -126,9 +126,14 @@ final class Links {
 
     /** Closes all links. The transport reconnects if it needs to. */
     void reset() {
+        pause();
+        use(null);
+    }
+
+    /** Stops all connection attempts. */
+    void pause() {
         stopSearch();
         mover.cancel();
-        use(null);
     }
 
     void keepConnectionsOpen() {

@@ -17,10 +17,11 @@ import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.Executor;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.locks.LockSupport;
+import java.util.function.BooleanSupplier;
 
 /**
  * The thread that owns a client's state. It never blocks and never runs application code. Only
- * {@link #execute} may be called from other threads.
+ * {@link #execute} and {@link #join} may be called from other threads.
  */
 public final class Loop implements Executor {
     /**
@@ -41,6 +42,11 @@ public final class Loop implements Executor {
     private final AtomicBoolean sleeping = new AtomicBoolean();
     private final NavigableSet<Timer> timers = new TreeSet<>();
     private final Queue<Runnable> deferred = new ArrayDeque<>();
+    /** Whether the loop has no thread, although it has not stopped. */
+    private final AtomicBoolean paused = new AtomicBoolean();
+    private Runnable recover;
+    private BooleanSupplier mayPause;
+    private volatile Thread thread;
     private long timerCount;
     private boolean stopping;
     private volatile boolean stopped;
@@ -56,9 +62,23 @@ public final class Loop implements Executor {
 
     /**
      * Starts the thread. {@code recover} runs after an unexpected error, such as a lack of memory.
+     * If {@code mayPause} is true after an iteration, the thread ends, and the next task starts
+     * another. No timer fires in between.
      */
-    public void start(Runnable recover) {
-        Threads.daemon("lockd-loop", () -> run(recover)).start();
+    public void start(Runnable recover, BooleanSupplier mayPause) {
+        this.recover = recover;
+        this.mayPause = mayPause;
+        startThread();
+    }
+
+    private void startThread() {
+        thread = Threads.daemon("lockd-loop", this::run);
+        thread.start();
+    }
+
+    /** Waits until the loop has no thread, or until a time of the {@link Clock}. */
+    public void join(long deadline) {
+        Threads.join(thread, deadline);
     }
 
     /**
@@ -72,6 +92,8 @@ public final class Loop implements Executor {
             runRemainingTasks();
         } else if (sleeping.compareAndSet(true, false)) {
             selector.wakeup();
+        } else if (paused.get() && paused.compareAndSet(true, false)) {
+            startThread();
         }
     }
 
@@ -109,7 +131,7 @@ public final class Loop implements Executor {
         return channel.register(selector, SelectionKey.OP_READ, onReady);
     }
 
-    private void run(Runnable recover) {
+    private void run() {
         boolean failed = false;
         while (!stopping) {
             try {
@@ -118,6 +140,9 @@ public final class Loop implements Executor {
                     failed = false;
                 }
                 iterate();
+                if (!stopping && mayPause.getAsBoolean() && pause()) {
+                    return;
+                }
             } catch (IOException | RuntimeException | Error e) {
                 // The thread must survive, because it signals the loss of every lock.
                 failed = true;
@@ -132,6 +157,12 @@ public final class Loop implements Executor {
         timers.clear();
         stopped = true;
         runRemainingTasks();
+    }
+
+    /** Gives up the loop, and returns false if a task has arrived that no other thread will run. */
+    private boolean pause() {
+        paused.set(true);
+        return tasks.isEmpty() || !paused.compareAndSet(true, false);
     }
 
     private static void report(Throwable error) {

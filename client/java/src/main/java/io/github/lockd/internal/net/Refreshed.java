@@ -26,6 +26,10 @@ final class Refreshed<T> {
         this.loader = loader;
     }
 
+    boolean hasValue() {
+        return previous != null;
+    }
+
     /**
      * Loads the value. Without a previous one, it waits for at most {@code timeout} nanoseconds.
      */

@@ -105,7 +105,7 @@ public final class Transport {
     /** Returns whether there is a link whose node is not late with a confirmation. */
     public boolean isResponsive() {
         Link link = links.active();
-        if (link == null || links.standby() != null) {
+        if (link == null || !link.hasProved || links.standby() != null) {
             return false;
         }
         return link.owesProofSince == 0 || Clock.now() - link.owesProofSince < timeouts.response;
@@ -127,6 +127,16 @@ public final class Transport {
     /** Closes no connection before {@link #close}, because its end would free the locks. */
     public void keepConnectionsOpen() {
         links.keepConnectionsOpen();
+    }
+
+    /** Returns the local IP:port of the active link, which must exist. */
+    public String localAddress() {
+        return links.active().localAddress();
+    }
+
+    /** Ends the threads that try to connect. The next call starts them again. */
+    public void pause() {
+        links.pause();
     }
 
     /** Closes the links for good. */

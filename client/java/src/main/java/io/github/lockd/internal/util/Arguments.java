@@ -18,7 +18,7 @@ public final class Arguments {
     /** Returns a valid lock name. */
     public static String name(String name) {
         if (prefix(name).isEmpty()) {
-            throw new IllegalArgumentException("invalid lock name: must not be empty");
+            throw new InvalidArgumentException("invalid lock name: must not be empty");
         }
         return name;
     }
@@ -30,7 +30,7 @@ public final class Arguments {
             int type = Character.getType(prefix.codePointAt(i));
             // UTF-8 would turn an unpaired surrogate into "?", and so name another lock.
             if (type == Character.CONTROL || type == Character.SURROGATE) {
-                throw new IllegalArgumentException(
+                throw new InvalidArgumentException(
                         "invalid lock name " + Text.quote(prefix) + ": has a control character or is not Unicode");
             }
         }
@@ -41,7 +41,7 @@ public final class Arguments {
     public static String text(String label, String text, int maxBytes) {
         Objects.requireNonNull(text, label);
         if (text.length() > maxBytes || text.getBytes(StandardCharsets.UTF_8).length > maxBytes) {
-            throw new IllegalArgumentException("invalid " + label + ": longer than " + maxBytes + " bytes");
+            throw new InvalidArgumentException("invalid " + label + ": longer than " + maxBytes + " bytes");
         }
         return text;
     }
@@ -49,7 +49,7 @@ public final class Arguments {
     /** Returns a fencing token, which is not negative. */
     public static long token(long token) {
         if (token < 0) {
-            throw new IllegalArgumentException("invalid token " + token + ": must not be negative");
+            throw new InvalidArgumentException("invalid token " + token + ": must not be negative");
         }
         return token;
     }
@@ -75,7 +75,7 @@ public final class Arguments {
     public static long positive(String label, Duration value) {
         long nanos = timeout(Objects.requireNonNull(value, label));
         if (nanos == 0) {
-            throw new IllegalArgumentException("invalid " + label + " " + format(value) + ": must be positive");
+            throw new InvalidArgumentException("invalid " + label + " " + format(value) + ": must be positive");
         }
         return nanos;
     }
@@ -96,6 +96,6 @@ public final class Arguments {
     }
 
     private static IllegalArgumentException outOfRange(String label, Object value, Object min, Object max) {
-        return new IllegalArgumentException("invalid " + label + " " + value + ": must be from " + min + " to " + max);
+        return new InvalidArgumentException("invalid " + label + " " + value + ": must be from " + min + " to " + max);
     }
 }

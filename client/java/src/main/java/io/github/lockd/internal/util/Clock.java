@@ -45,6 +45,11 @@ public final class Clock {
         return SYSTEM.read();
     }
 
+    /** Returns whether a time, which may be {@link #FOREVER}, has been reached. */
+    public static boolean hasPassed(long time) {
+        return time != FOREVER && now() >= time;
+    }
+
     /** Adds two non-negative times, and returns {@link #FOREVER} instead of overflowing. */
     public static long add(long time, long duration) {
         return duration > FOREVER - time ? FOREVER : time + duration;

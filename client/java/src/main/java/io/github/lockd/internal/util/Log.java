@@ -5,7 +5,7 @@ package io.github.lockd.internal.util;
  * caller.
  */
 public final class Log {
-    private static final Outbox OUTBOX = new Outbox("lockd-log");
+    private static final Outbox OUTBOX = new Outbox();
 
     private Log() {}
 

@@ -1,42 +1,55 @@
 package io.github.lockd.internal.util;
 
+import java.util.ArrayDeque;
+import java.util.Queue;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.LinkedBlockingQueue;
-import java.util.concurrent.ThreadPoolExecutor;
-import java.util.concurrent.TimeUnit;
 
 /**
- * Runs application code in order on its own thread. If that code blocks, the queue fills and
- * further tasks are dropped.
+ * Runs application code in order on a worker. If that code blocks, the queue fills and further
+ * tasks are dropped.
  */
 public final class Outbox {
     private static final int CAPACITY = 4096;
     private static final long FLUSH_TIMEOUT = 500 * Clock.MILLISECOND;
 
-    private final ThreadPoolExecutor executor;
-
-    /** Creates an outbox whose thread exists only while it has work. */
-    public Outbox(String threadName) {
-        executor = new ThreadPoolExecutor(1, 1, 1, TimeUnit.SECONDS, new LinkedBlockingQueue<>(CAPACITY),
-                task -> Threads.daemon(threadName, task), new ThreadPoolExecutor.DiscardPolicy());
-        executor.allowCoreThreadTimeOut(true);
-    }
+    /** The first task is the running one. The monitor guards the queue. */
+    private final Queue<Runnable> tasks = new ArrayDeque<>();
 
     /** Queues a task. */
-    public void post(Runnable task) {
-        try {
-            executor.execute(Threads.logFailure(task));
-        } catch (OutOfMemoryError e) {
-            return; // no thread could be started, and the caller must go on
+    public synchronized void post(Runnable task) {
+        if (tasks.size() <= CAPACITY) {
+            tasks.add(Threads.logFailure(task));
+        }
+        if (tasks.size() == 1) {
+            Threads.spawn(this::runFirst);
         }
     }
 
     /** Waits briefly until the queued tasks have run. */
     public void flush() {
-        if (executor.getPoolSize() > 0) {
+        if (first() != null) {
             CompletableFuture<Void> reached = new CompletableFuture<>();
             post(() -> reached.complete(null));
             new Latch(reached).awaitUninterruptibly(FLUSH_TIMEOUT);
+        }
+    }
+
+    private void runFirst() {
+        try {
+            first().run();
+        } finally {
+            advance();
+        }
+    }
+
+    private synchronized Runnable first() {
+        return tasks.peek();
+    }
+
+    private synchronized void advance() {
+        tasks.remove();
+        if (!tasks.isEmpty()) {
+            Threads.spawn(this::runFirst);
         }
     }
 }

@@ -1,6 +1,10 @@
 package io.github.lockd.internal.util;
 
+import java.util.Collections;
 import java.util.Deque;
+import java.util.List;
+import java.util.Set;
+import java.util.WeakHashMap;
 import java.util.concurrent.ConcurrentLinkedDeque;
 import java.util.concurrent.SynchronousQueue;
 import java.util.concurrent.ThreadPoolExecutor;
@@ -9,10 +13,68 @@ import java.util.concurrent.atomic.AtomicLong;
 
 /** Creates the client's threads, which are all platform daemon threads. */
 public final class Threads {
+    /** The time for which a worker waits for another task while a client is open. */
+    private static final long IDLE_TIME = 2 * Clock.SECOND;
+    /** The wait for threads that a callback or a name lookup may be blocking. */
+    private static final long JOIN_TIMEOUT = 500 * Clock.MILLISECOND;
+    /** The workers, which all clients share. */
     private static final ThreadPoolExecutor WORKERS = new ThreadPoolExecutor(0, Integer.MAX_VALUE,
-            2, TimeUnit.SECONDS, new SynchronousQueue<>(), task -> daemon("lockd-worker", task));
+            0, TimeUnit.SECONDS, new SynchronousQueue<>(), task -> tracked("lockd-worker", task));
+
+    // The class's monitor guards these fields.
+    private static final Set<Thread> TRACKED = Collections.newSetFromMap(new WeakHashMap<>());
+    private static int openClients;
 
     private Threads() {}
+
+    /** Records that a client is open. */
+    public static synchronized void retain() {
+        openClients++;
+        WORKERS.setKeepAliveTime(IDLE_TIME, TimeUnit.NANOSECONDS);
+    }
+
+    /** Undoes {@link #retain}. Without an open client, a worker ends as soon as it is idle. */
+    public static synchronized void release() {
+        openClients--;
+        if (openClients == 0) {
+            WORKERS.setKeepAliveTime(0, TimeUnit.NANOSECONDS);
+        }
+    }
+
+    /** Waits briefly for the {@linkplain #tracked tracked} threads, unless a client is open. */
+    public static void joinUnused() {
+        long deadline = Clock.now() + JOIN_TIMEOUT;
+        for (List<Thread> left = unused(); !left.isEmpty() && Clock.now() < deadline; left = unused()) {
+            left.forEach(thread -> join(thread, deadline));
+        }
+    }
+
+    private static synchronized List<Thread> unused() {
+        return openClients > 0 ? List.of()
+                : TRACKED.stream().filter(thread -> thread.isAlive() && thread != Thread.currentThread()).toList();
+    }
+
+    /** Waits for a thread until a time of the {@link Clock}, and preserves an interrupt. */
+    public static void join(Thread thread, long deadline) {
+        boolean interrupted = false;
+        while (thread.isAlive() && Clock.now() < deadline) {
+            try {
+                TimeUnit.NANOSECONDS.timedJoin(thread, deadline - Clock.now());
+            } catch (InterruptedException e) {
+                interrupted = true;
+            }
+        }
+        if (interrupted) {
+            Thread.currentThread().interrupt();
+        }
+    }
+
+    /** Returns a {@link #daemon} for which {@link #joinUnused} waits. */
+    public static synchronized Thread tracked(String name, Runnable task) {
+        Thread thread = daemon(name, task);
+        TRACKED.add(thread);
+        return thread;
+    }
 
     /** Returns a daemon thread that inherits no thread-local values. */
     public static Thread daemon(String name, Runnable task) {

@@ -45,7 +45,7 @@ public final class Codes {
     private static Meaning meaning(int code) {
         return switch (code) {
             case ALREADY_HELD -> new Meaning(ErrorCode.ALREADY_HELD, "already held");
-            case 11 -> new Meaning(ErrorCode.WRONG_KIND, "in use as another kind of lock or with other slots");
+            case 11 -> new Meaning(ErrorCode.WRONG_KIND, "in use as another kind of lock");
             case 15, 100, 102 -> new Meaning(ErrorCode.INVALID, "invalid request");
             case EMBARGO -> new Meaning(ErrorCode.EMBARGO, "the cluster was restored and grants no locks yet");
             case 17 -> new Meaning(ErrorCode.LIMIT_EXCEEDED, "the session has too many holds");

@@ -1,6 +1,7 @@
 package io.github.lockd.internal.wire;
 
 import io.github.lockd.internal.util.Ids;
+import io.github.lockd.internal.util.InvalidArgumentException;
 import io.github.lockd.internal.util.Text;
 import java.util.UUID;
 import java.util.regex.Matcher;
@@ -23,7 +24,7 @@ public record Revision(UUID incarnation, long index, long position) {
     public static Revision parse(String text) {
         Matcher parts = SYNTAX.matcher(text.strip());
         if (!parts.matches()) {
-            throw new IllegalArgumentException("invalid revision " + Text.quote(text) + ": use that of an event");
+            throw new InvalidArgumentException("invalid revision " + Text.quote(text) + ": use that of an event");
         }
         long position = parts.group(3) == null ? END : Long.parseLong(parts.group(3));
         return new Revision(Ids.parse(parts.group(1)), Long.parseLong(parts.group(2)), position);

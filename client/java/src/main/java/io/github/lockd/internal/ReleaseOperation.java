@@ -1,0 +1,77 @@
+package io.github.lockd.internal;
+
+import io.github.lockd.internal.util.Clock;
+
+/**
+ * An operation that frees a lock. It goes on after its caller has left, and while the client is
+ * closing.
+ */
+abstract class ReleaseOperation extends Operation<Void> {
+    /** The wait for a release after its deadline, within which a healthy cluster confirms it. */
+    private static final long MIN_WAIT = 100 * Clock.MILLISECOND;
+
+    /** The hold, or null for a lease that is given by its reference. */
+    private final AbstractHold hold;
+    private Runnable unblock = () -> {};
+    private boolean isAnswered;
+
+    ReleaseOperation(Engine engine, String verb, String name, AbstractHold hold) {
+        super(engine, verb, name);
+        this.hold = hold;
+    }
+
+    @Override
+    final boolean isRelease() {
+        return true;
+    }
+
+    /** The caller's deadline ends only the caller's wait. */
+    @Override
+    final long deadline() {
+        return Clock.FOREVER;
+    }
+
+    @Override
+    final void withdraw() {}
+
+    /** Makes the client's later requests wait for the release. */
+    final void orderLaterRequests() {
+        unblock = engine.backgroundReleases.begin();
+    }
+
+    /** Lets the caller return at its deadline. */
+    final void limitWait() {
+        long releaseBy = hold == null ? scope.releaseBy() : Math.min(scope.releaseBy(), hold.releaseBy);
+        if (releaseBy != Clock.FOREVER) {
+            // The minimum must not add up over nested locks.
+            limitTo(Math.max(releaseBy - createdAt, engine.overdueReleases > 0 ? 0 : MIN_WAIT), this::onOverdue);
+        }
+    }
+
+    private void onOverdue() {
+        if (!isAnswered) {
+            engine.overdueReleases++;
+            Runnable ordered = engine.backgroundReleases.begin();
+            unblock = () -> {
+                engine.overdueReleases--;
+                ordered.run();
+            };
+        }
+        returnEarly();
+    }
+
+    /** Gives the caller its result without the cluster's response. Any thread may call it. */
+    final void returnEarly() {
+        End loss = hold == null ? null : hold.loss();
+        if (loss == null) {
+            result.complete(null);
+        } else {
+            result.completeExceptionally(loss.toException(hold.name()));
+        }
+    }
+
+    final void onAnswered() {
+        isAnswered = true;
+        unblock.run();
+    }
+}

@@ -1,0 +1,117 @@
+package io.github.lockd;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import io.github.lockd.testing.LockdExtension;
+import io.github.lockd.testing.LockdNode;
+import java.time.Duration;
+import java.time.Instant;
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Executors;
+import java.util.concurrent.Future;
+import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.extension.ExtendWith;
+
+/** Tests the caller's deadline. The clients' own timeouts outlast a test. */
+@ExtendWith(LockdExtension.class)
+class DeadlineTest {
+    private LockdClient client;
+
+    @BeforeEach
+    void connect(LockdNode node) throws Exception {
+        client = node.clientBuilder().ttl(Fixtures.LONG).timeout(Fixtures.LONG).build();
+        client.getLock("session").withLock(hold -> assertTrue(hold.timeLeft().isEmpty()));
+    }
+
+    private static Instant soon() {
+        return Instant.now().plus(Fixtures.SHORT);
+    }
+
+    @Test
+    void workIsInterruptedAndKeepsItsLock(LockdNode node) throws Exception {
+        NamedLock lock = client.getLock("a").lockDelay(Duration.ofMinutes(1)).deadline(soon());
+        assertThrows(DeadlineExceededException.class, () -> lock.withLock(hold -> {
+            InterruptedException stop = assertThrows(InterruptedException.class, Fixtures::sleepUntilInterrupted);
+            assertEquals(Optional.of(Duration.ZERO), hold.timeLeft());
+            assertThrows(DeadlineExceededException.class, hold::check);
+            assertTrue(hold.isHeld());
+            Fixtures.assertKept(node, "a");
+            throw stop;
+        }));
+        assertFalse(Thread.interrupted());
+        assertEquals(WorkResult.Outcome.INTERRUPTED, Fixtures.previousOutcome(node, "a"));
+    }
+
+    @Test
+    void lossAfterTheDeadlineInterruptsAgain(LockdNode node) {
+        assertThrows(LockLostException.class, () -> client.getLock("a").deadline(soon()).withLock(hold -> {
+            assertThrows(InterruptedException.class, Fixtures::sleepUntilInterrupted);
+            Fixtures.Background.start(Executors.callable(() -> node.lose("a")));
+            Fixtures.sleepUntilInterrupted();
+        }));
+    }
+
+    @Test
+    void nestedWaitInheritsTheDeadlineAndIsBusy(LockdNode node) throws Exception {
+        node.hold("b");
+        assertThrows(NotAcquiredException.class,
+                () -> client.getLock("a").deadline(soon()).withLock(hold -> client.getLock("b").acquire()));
+        assertFalse(Thread.interrupted());
+        Fixtures.awaitLock(node, "b", 1, 0);
+    }
+
+    @Test
+    void leaseOutlastsTheDeadlineOfItsTask() throws Exception {
+        Lease lease = client.getLock("a").deadline(soon()).callWithLock(hold -> client.getLock("b").lease(Fixtures.LONG));
+        assertTrue(lease.timeLeft().isEmpty());
+    }
+
+    @Test
+    void passedDeadlineIsNotBusy() {
+        assertThrows(UnavailableException.class, client.getLock("a").deadline(Instant.MIN)::acquire);
+        assertThrows(UnavailableException.class, () -> client.runOnce("a", Fixtures.LONG).deadline(Instant.EPOCH)
+                .run(Hold::check));
+    }
+
+    @Test
+    void nestedCallsReturnInAnOutageAndReleaseAfterIt(LockdNode node) throws Exception {
+        assertThrows(DeadlineExceededException.class, () -> client.getElection("a").deadline(soon()).lead(
+                outer -> client.getLock("b").withLock(inner -> {
+                    assertTrue(inner.timeLeft().isPresent());
+                    node.disconnect();
+                    Fixtures.sleepUntilInterrupted();
+                })));
+        assertFalse(Thread.interrupted());
+        node.reconnect();
+        assertTrue(client.getLock("a", "b").tryAcquire().isPresent());
+    }
+
+    @Test
+    void timeoutLimitsEachKindOfRelease(LockdNode node) throws Exception {
+        Hold handle = client.getLock("handle").timeout(Fixtures.SHORT).acquire();
+        Lease lease = client.getLock("lease").timeout(Fixtures.SHORT).lease(Fixtures.LONG);
+        FencedLock view = client.getLock("view").timeout(Fixtures.SHORT).asLock();
+        view.lock();
+        client.getLock("future").timeout(Fixtures.SHORT).withLockAsync(hold -> CompletableFuture.runAsync(
+                node::disconnect)).get();
+        handle.release();
+        lease.release();
+        view.unlock();
+        node.reconnect();
+        assertTrue(client.getLock("handle", "lease", "view", "future").tryAcquire().isPresent());
+    }
+
+    @Test
+    void queuedRequestIsNotBusyInAnOutage(LockdNode node) throws Exception {
+        node.hold("a");
+        Future<Hold> waiter = client.getLock("a").deadline(soon()).acquireAsync();
+        Fixtures.awaitLock(node, "a", 1, 1);
+        node.disconnect();
+        Fixtures.failure(UnavailableException.class, waiter);
+    }
+}
