@@ -128,6 +128,13 @@ suite_rolling() { # restart and replace five nodes under load; no request may fa
 	LOCKD_ROLLING=${ROUNDS:-1} run_tests '^Test(Restart|Replace)' ./internal/test/rolling/
 }
 
+suite_service() { # the web service's replicas through a deploy, a leader kill, slow disks and an outage; CPU with CALLERS=10000: ONLY=go; needs root
+	need_root
+	LOCKD_ROOT=1 LOCKD_SERVICE=1 run_tests "^TestReplicas\$/${ONLY:-}" ./internal/test/service/
+	LOCKD_CALLERS=${CALLERS:-10000} run_tests '^Test(Go|Scenarios)$/^burst$|^TestTypeScript$/^scenarios$/^burst$' -p=1 \
+		./internal/test/clients/ ./client/{python,typescript,java}/
+}
+
 suite_keyring() { # rotate the gossip key under load, interrupted at each step: ROUNDS=1
 	LOCKD_ROLLING=${ROUNDS:-1} run_tests '^TestKeys' ./internal/test/rolling/
 }
