@@ -20,6 +20,7 @@ var featureScenarios = map[string]string{
 	"Exclusive locks":               "exclusive",
 	"Wait timeout":                  "session outlives its TTL",
 	"Total timeout":                 "timeout covers every phase",
+	"Deadline of the caller":        "deadline ends nested work",
 	"Draining shutdown":             "shutdown lets work finish",
 	"Elections with a callback":     "callback election",
 	"Shared locks":                  "shared",
