@@ -2,7 +2,7 @@ import "./realm.js";
 import { startTimer, stopTimer } from "./real-time.js";
 
 /** The maximum delay that setTimeout supports. It fires immediately for longer delays. */
-const MAX_TIMER_DELAY = 2 ** 31 - 1;
+export const MAX_TIMER_DELAY: number = 2 ** 31 - 1;
 
 /** A signal of the application, or one of the client's own. */
 export type Signal = AbortSignal | Scope;
@@ -13,6 +13,16 @@ export function onAbort(signal: Signal | undefined, listener: () => void): Dispo
   if (signal && !signal.aborted) return (relays.get(signal) ?? new Relay(signal)).listen(listener);
   if (signal) listener();
   return { [Symbol.dispose]: ignore };
+}
+
+/** Is like `onAbort` for several signals. The listener runs for each one that aborts. */
+export function onAnyAbort(signals: readonly Signal[], listener: (reason: unknown) => void): Disposable {
+  const listeners = signals.map((signal) => onAbort(signal, () => listener(signal.reason)));
+  return {
+    [Symbol.dispose]() {
+      for (const each of listeners) each[Symbol.dispose]();
+    },
+  };
 }
 
 const relays = new WeakMap<AbortSignal, Relay>();

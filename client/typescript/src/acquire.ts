@@ -1,17 +1,18 @@
 import { randomBytes } from "node:crypto";
-import { abortable, ignore, onAbort, type Scope, type Signal } from "./abort.js";
-import { afterReleases } from "./background-releases.js";
+import { abortable, type Deferred, deferred, ignore, onAbort, type Scope, type Signal } from "./abort.js";
 import type { Attempt, Context } from "./context.js";
 import type { Duration } from "./duration.js";
-import { abortError, hasCode, type LockdError, messageOf, wireError } from "./errors.js";
+import { abortError, hasCode, LockdError, messageOf, wireError } from "./errors.js";
 import { BaseHold, type Hold, type Names } from "./hold.js";
 import { type Lease, newLease, releaseOrphan } from "./lease.js";
 import { type Owner, SessionLock } from "./lock.js";
 import { checkNames, type LockOptions, type LockParams, resolveLockParams } from "./lock-options.js";
-import { warnIfUnreceived, warnOfSelfWait, watchOwnHandle } from "./lock-warnings.js";
+import { warnIfUnreceived, watchOwnHandle } from "./lock-warnings.js";
 import { releaseRetained, releaseUnclaimed } from "./min-hold.js";
 import type { Value } from "./msgpack.js";
+import { Nesting } from "./nesting.js";
 import { jobOptionList } from "./option-list.js";
+import { OVERLOAD_MESSAGE } from "./pacer.js";
 import { callLater, startTimer, stopTimer } from "./real-time.js";
 import type { Session } from "./session.js";
 import type { WaitSpan } from "./telemetry.js";
@@ -24,6 +25,12 @@ import { Code, type Fields, FOREVER, NO_ID, nanoseconds, Type } from "./wire.js"
 const MAX_LINKED_HOLDERS = 10;
 /** The time, in milliseconds, after which a request is slow enough to pay for a stack trace. */
 const SLOW_REQUEST = 500;
+/** The maximum number of pending acquisitions of a client. */
+export const MAX_PENDING = 100_000;
+/** The shortest interval, in milliseconds, at which a pending request inspects its callers. */
+const INSPECTION_INTERVAL = 25;
+/** The interval is longer by that time for each this many pending requests, which bounds the cost. */
+const REQUESTS_PER_INTERVAL = 10;
 
 /** A request for a lock or lease. If the session is lost, it is retried in a new session. */
 export class Acquisition {
@@ -32,7 +39,7 @@ export class Acquisition {
   readonly #options: LockOptions;
   readonly #params: LockParams;
   readonly #startTime: number;
-  readonly #ancestors: BaseHold[];
+  readonly #nesting: Nesting;
   readonly #isCandidate: boolean;
   /** Resolves when the background releases that preceded this request have finished. */
   readonly #earlierReleases: Promise<unknown> | undefined;
@@ -41,7 +48,10 @@ export class Acquisition {
   #queuedIn: Session | undefined;
   /** Makes the call inspect its callers, which only the function that they await can find. */
   #wake: (() => void) | undefined;
-  #slowTimer: NodeJS.Timeout | undefined;
+  /** The enclosing hold that made the request fail. */
+  #obstacle: BaseHold | undefined;
+  #inspectionTimer: NodeJS.Timeout | undefined;
+  #warningTimer: NodeJS.Timeout | undefined;
   /** Aborts when the request fails. It exists only if there is a `prepare` callback. */
   readonly #failed: AbortController | undefined;
   /** Ends the minimum hold of a grant that arrived as the call was aborted. */
@@ -61,13 +71,21 @@ export class Acquisition {
     this.#params = resolveLockParams(options, this.#names.length);
     this.#earlierReleases = context.releases.pending;
     this.#startTime = context.clock.now();
-    this.#ancestors = options.parent instanceof BaseHold ? options.parent.activeAncestry() : [];
+    this.#nesting = new Nesting(context, this.#names, this.#params, options);
   }
 
   lock(): Promise<SessionLock> {
-    return this.#run((session, signal) =>
+    const locked = this.#run((session, signal) =>
       this.#params.minHold ? this.#lockWithMinHold(session, signal) : this.#lockIn(session, signal),
     );
+    return this.#options.reentrant ? locked.catch((error: unknown) => this.#reenterLate(error)) : locked;
+  }
+
+  /** Re-enters the hold of a block that did not await the request from its start. */
+  #reenterLate(error: unknown): Promise<SessionLock> {
+    const parent = this.#obstacle;
+    if (!parent || this.#nesting.ancestors.includes(parent)) throw error;
+    return new Acquisition(this.#context, this.#names, { ...this.#options, parent }).lock();
   }
 
   async #lockWithMinHold(session: Session, signal: Signal): Promise<SessionLock> {
@@ -80,7 +98,7 @@ export class Acquisition {
   }
 
   async #lockIn(session: Session, signal: Signal): Promise<SessionLock> {
-    const reentry = this.#ancestors.length > 0 ? await this.#reenter(session, signal) : undefined;
+    const reentry = this.#nesting.ancestors.length > 0 ? await this.#reenter(session, signal) : undefined;
     const owner = reentry?.owner.id ?? this.#context.newOwner();
     const grant = reentry?.grant ?? this.#readGrant(session, await this.#sendNewLock(session, owner, signal));
     if (!session.check()) throw session.signal.reason;
@@ -115,7 +133,7 @@ export class Acquisition {
     const { mode, wait, priority, minHold } = this.#params;
     // To overtake a release, neither the grant nor the queue position may depend on the order.
     const isPlain = mode === "exclusive" && (wait === 0 || wait === Infinity) && !priority && !minHold;
-    const mayOvertake = isPlain && !this.#options.onQueued;
+    const mayOvertake = isPlain && !this.#options.onQueued && this.#context.releases.followers === 0;
     if (releases && mayOvertake) return this.#overtake(session, { owner, withhold: releases }, signal);
     return this.#sendInOrder(session, { owner }, signal);
   }
@@ -161,7 +179,7 @@ export class Acquisition {
   /** Returns the innermost ancestor that holds one of the names in the session. */
   #findHoldingAncestor(session: Session): { hold: Hold; owner: Owner } | undefined {
     if (this.#params.mode === "slot") return undefined;
-    for (const hold of this.#ancestors) {
+    for (const hold of this.#nesting.ancestors) {
       const owner = hold instanceof SessionLock ? hold.ownerIn(session) : undefined;
       const overlaps = hold.names.some((name) => this.#names.includes(name));
       if (owner && owner.mode !== "slot" && overlaps && hold.held) return { hold, owner };
@@ -182,6 +200,9 @@ export class Acquisition {
     // The minimum hold time can apply to the ancestor even if the request gets no response.
     if (this.#params.minHold) session.lastMinHoldToken = Math.max(session.lastMinHoldToken, hold.token);
     if (hold instanceof SessionLock) hold.markReentered();
+    // The cluster ignores the value of a re-entry.
+    const { value } = this.#params;
+    if (value) await session.commands.run(Type.SetValue, [hold.name, hold.token, NO_ID, value]);
     // The ancestor's hold can end while the request is in flight.
     try {
       const grant = await this.#acquireInOrder(session, { owner: owner.id, noWait: true }, signal);
@@ -202,24 +223,32 @@ export class Acquisition {
 
   async #run<T extends Hold>(attempt: Attempt<T>): Promise<T> {
     const context = this.#context;
-    const { signal, parent } = this.#options;
+    const { signal, parent, reentrant } = this.#options;
+    if (context.pendingAcquisitions >= MAX_PENDING)
+      throw new LockdError("unavailable", `${OVERLOAD_MESSAGE} (${MAX_PENDING} requests are pending)`);
     using scope = context.scope(signal, this.#params.wait, this.#abortError);
-    using _ = parent && onAbort(parent.signal, () => scope.abort(parent.signal.reason));
+    using nesting = this.#nesting;
+    nesting.onDeadline = (reason) => scope.abort(this.#abortError(reason));
+    using _ = parent && onAbort(parent.signal, () => nesting.onDeadline(parent.signal.reason));
     const { draining } = context.lifecycle;
     if (draining.aborted) await this.#abortUnlessNested(scope);
+    if (reentrant && nesting.mayBeHeld && !parent) await nesting.adoptCallers();
     if (scope.aborted) await context.lifecycle.refuse(scope.reason);
     this.#span = context.telemetry.startWait(this.#names, this.#params.mode);
     const granted = context.background(context.withSession(attempt, scope));
     const onDraining = draining.listen(() => this.#wake?.());
+    context.pendingAcquisitions++;
     try {
-      const outcome = abortable(granted, scope);
-      let hold = await this.#untilWoken(outcome);
+      const untilWoken = this.#interruptible(abortable(granted, scope));
+      this.#scheduleInspection(INSPECTION_INTERVAL);
+      let hold = await untilWoken();
       while (!hold) {
-        await this.#checkSelfWait();
+        this.#inspect(scope);
         if (draining.aborted) await this.#abortUnlessNested(scope);
-        hold = await this.#untilWoken(outcome);
+        hold = await untilWoken();
       }
-      if (hold instanceof BaseHold) hold.setAncestors(this.#ancestors);
+      nesting.inspect("granted");
+      if (hold instanceof BaseHold) hold.setRequest(this.#params, nesting.ancestors, nesting.deadlines);
       // A very short lease may have expired on arrival. The caller receives it nevertheless.
       const mustBeHeld = hold instanceof SessionLock || hold.held;
       this.#span?.granted(hold);
@@ -231,40 +260,66 @@ export class Acquisition {
         if (context.clock.now() - this.#startTime >= SLOW_REQUEST) warnIfUnreceived(hold);
       }
       return hold;
-    } catch (error) {
+    } catch (cause) {
       void context.background(granted.then((hold) => this.#discard(hold), ignore));
+      if (hasCode(cause, "not-acquired", "deadlock")) this.#obstacle = nesting.inspect("blocked");
+      const error = this.#obstacle ? this.#alreadyHeldError() : cause;
       this.#failed?.abort(error);
       this.#span?.failed(error);
       throw error;
     } finally {
+      context.pendingAcquisitions--;
       onDraining[Symbol.dispose]();
-      stopTimer(this.#slowTimer);
+      stopTimer(this.#inspectionTimer);
+      stopTimer(this.#warningTimer);
     }
   }
 
   readonly #abortError = (reason: unknown): unknown =>
     abortError(reason, this.#queuedIn?.isConnected ? "busy" : "unavailable");
 
-  #untilWoken<T>(outcome: Promise<T>): Promise<T | undefined> {
-    return new Promise((resolve, reject) => {
-      this.#wake = () => resolve(undefined);
-      outcome.then(resolve, reject);
-    });
+  /** Returns a function that waits for the outcome, or until `#wake` makes it return undefined. */
+  #interruptible<T>(outcome: Promise<T>): () => Promise<T | undefined> {
+    let waiting: Deferred<T | undefined>;
+    let isSettled = false;
+    outcome.then(
+      (value) => {
+        isSettled = true;
+        waiting.resolve(value);
+      },
+      (error: unknown) => {
+        isSettled = true;
+        waiting.reject(error);
+      },
+    );
+    return () => {
+      waiting = deferred();
+      this.#wake = () => waiting.resolve(undefined);
+      return isSettled ? outcome : waiting.promise;
+    };
   }
 
-  async #checkSelfWait(): Promise<void> {
-    // Another holder can free a slot. A second reader, however, is queued behind a waiting writer.
-    if (!this.#queuedIn || this.#params.mode === "slot") return;
-    const { locks } = this.#context.lifecycle;
-    warnOfSelfWait(this.#names, await locks.callers());
-    stopTimer(this.#slowTimer);
-    if (this.#params.wait === Infinity && !this.#isCandidate) this.#slowTimer = watchOwnHandle(this.#names, locks);
+  /** Ends the wait if an enclosing hold prevents the grant. */
+  #inspect(scope: Scope): void {
+    if (scope.aborted) return;
+    this.#obstacle = this.#nesting.inspect(this.#queuedIn ? "blocked" : "pending");
+    if (this.#obstacle) scope.abort(this.#alreadyHeldError());
+    else
+      this.#scheduleInspection(
+        INSPECTION_INTERVAL * Math.ceil(this.#context.pendingAcquisitions / REQUESTS_PER_INTERVAL),
+      );
+  }
+
+  /** A block can start to await the request at any time, and no event reports that. */
+  #scheduleInspection(delay: number): void {
+    stopTimer(this.#inspectionTimer);
+    if (this.#nesting.needsInspection) this.#inspectionTimer = startTimer(() => this.#wake?.(), delay).unref();
   }
 
   /** Applies a shutdown, which serves only the requests that running work needs. */
   async #abortUnlessNested(scope: Scope): Promise<void> {
     const { lifecycle } = this.#context;
-    const isNested = this.#ancestors.length > 0 || (await lifecycle.locks.callers()).length > 0;
+    const isNested = this.#nesting.ancestors.length > 0 || (await lifecycle.locks.callers()).length > 0;
     if (this.#isCandidate || !isNested) scope.abort(lifecycle.draining.reason);
   }
 
@@ -279,7 +334,9 @@ export class Acquisition {
   }
 
   #sendInOrder(session: Session, request: Request, signal: Signal): Promise<Fields> {
-    return afterReleases(this.#earlierReleases, signal, () => this.#send(session, request, signal));
+    return this.#context.releases.afterEarlier(this.#earlierReleases, signal, () =>
+      this.#send(session, request, signal),
+    );
   }
 
   #send(session: Session, request: Request, signal: Signal): Promise<Fields> {
@@ -349,7 +406,10 @@ export class Acquisition {
     const isRepeated = this.#queuedIn !== undefined;
     this.#queuedIn = session;
     if (isRepeated) return;
-    this.#slowTimer = startTimer(() => this.#wake?.(), SLOW_REQUEST).unref();
+    if (this.#nesting.needsInspection) this.#wake?.();
+    // Another holder can free a slot.
+    const mayHang = this.#params.wait === Infinity && this.#params.mode !== "slot" && !this.#isCandidate;
+    if (mayHang) this.#warningTimer = watchOwnHandle(this.#names, this.#context.lifecycle.locks);
     callLater(() => this.#options.onQueued?.(ahead));
     this.#span?.queued(ahead, async () => {
       const response = await this.#context.request(Type.Get, getRequest(this.#names[0], MAX_LINKED_HOLDERS));

@@ -1,8 +1,21 @@
-import { abortable, ignore, type Signal } from "./abort.js";
+import { abortable, deferred, ignore, onAnyAbort, Scope, type Signal } from "./abort.js";
+import type { Clock } from "./clock.js";
+
+/** How long a release may take despite a deadline, in milliseconds. It suffices in a healthy cluster. */
+const MIN_RELEASE_WAIT = 100;
 
 /** Tracks the releases that no caller waits for, so that later calls can be ordered after them. */
 export class BackgroundReleases {
+  /** The number of requests that wait for releases. A new acquisition must not overtake them. */
+  followers = 0;
+  readonly #clock: Clock;
   #pending: Promise<unknown> | undefined;
+  /** The number of pending releases that have outlasted a deadline. */
+  #overdue = 0;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
 
   /** Resolves when the releases that are pending now have finished. It is undefined without any. */
   get pending(): Promise<unknown> | undefined {
@@ -18,21 +31,49 @@ export class BackgroundReleases {
     });
   }
 
+  /**
+   * Waits for a release, and rejects when the scope aborts. At the first of the deadlines, it
+   * resolves. The release then continues in the background, and reports a failure to `onError`.
+   */
+  async awaitUntil(
+    release: Promise<void>,
+    scope: Scope,
+    deadlines: readonly AbortSignal[],
+    onError: (error: unknown) => void,
+  ): Promise<void> {
+    const graceEnd = this.#clock.now() + MIN_RELEASE_WAIT;
+    const abandoned = deferred();
+    using timer = new Scope();
+    const abandon = (): void => {
+      timer.abort(null);
+      this.#overdue++;
+      this.add(release.catch(onError).finally(() => this.#overdue--));
+      abandoned.resolve();
+    };
+    // Nested locks would otherwise each add the minimum wait.
+    const onDeadline = () => timer.after(this.#overdue > 0 ? 0 : Math.max(graceEnd - this.#clock.now(), 0), abandon);
+    using _ = onAnyAbort(deadlines, onDeadline);
+    await abortable(Promise.race([release, abandoned.promise]), scope);
+  }
+
   /** Starts a request once the pending releases have finished, or at once if there are none. */
   after<T>(signal: Signal | undefined, request: () => Promise<T>): Promise<T> {
-    return afterReleases(this.#pending, signal, request);
+    return this.afterEarlier(this.#pending, signal, request);
   }
-}
 
-/** Is like `after` for the releases that were pending at an earlier time. */
-export function afterReleases<T>(
-  releases: Promise<unknown> | undefined,
-  signal: Signal | undefined,
-  request: () => Promise<T>,
-): Promise<T> {
-  if (!releases) return request();
-  return abortable(releases, signal).then(() => {
-    signal?.throwIfAborted();
-    return request();
-  });
+  /** Is like `after` for the releases that were pending at an earlier time. */
+  afterEarlier<T>(
+    releases: Promise<unknown> | undefined,
+    signal: Signal | undefined,
+    request: () => Promise<T>,
+  ): Promise<T> {
+    if (!releases) return request();
+    this.followers++;
+    return abortable(releases, signal)
+      .finally(() => this.followers--)
+      .then(() => {
+        signal?.throwIfAborted();
+        return request();
+      });
+  }
 }

@@ -15,6 +15,9 @@ const MAX_NESTING = 16;
 
 const storage = process.versions.bun ? new AsyncLocalStorage<number[]>() : undefined;
 
+/** Whether a block that a lookup finds is waiting for the call, and has not merely started it. */
+export const FINDS_WAITING_BLOCKS: boolean = !storage;
+
 /** Runs `work` so that `callingBlocks` finds the ID. */
 export function runAsBlock<T>(id: number, work: () => T | Promise<T>): T | Promise<T> {
   if (storage) return storage.run([id, ...(storage.getStore() ?? [])].slice(0, MAX_NESTING), work);
@@ -27,8 +30,13 @@ export function runAsBlock<T>(id: number, work: () => T | Promise<T>): T | Promi
  * search ends at a promise that has several consumers.
  */
 export async function callingBlocks(): Promise<number[]> {
+  if (!storage) await afterMicrotasks(); // The callers of a new call are not waiting yet.
+  return surroundingBlocks();
+}
+
+/** Is like `callingBlocks` for the running function, which must have resumed from an `await`. */
+export function surroundingBlocks(): number[] {
   if (storage) return storage.getStore() ?? [];
-  await afterMicrotasks(); // The callers of a new call are not waiting yet.
   return awaitingFunctions()
     .filter((name) => name.startsWith(FRAME_PREFIX))
     .map((name) => Number(name.slice(FRAME_PREFIX.length)));

@@ -128,6 +128,9 @@ export class Client implements AsyncDisposable {
    * or was interrupted. An AbortError or the reason of a signal counts as an interruption, and an
    * error of node:child_process supplies the exit code.
    *
+   * `signal` limits the whole call, and the requests that `work` awaits. It aborts the signal of the
+   * lock, which stays held until `work` has ended.
+   *
    * An error from `work` takes precedence over a loss. That includes the AbortError with which many
    * APIs of Node.js reject when the signal of the lock aborts. Its `cause` is the LockLostError.
    */
@@ -140,11 +143,11 @@ export class Client implements AsyncDisposable {
     checkWork(signatures.WITH_LOCK, work);
     const checked = checkOptions(signatures.WITH_LOCK, options, extra);
     const lock = await this.lock(names, checked);
-    if (lock instanceof SessionLock) return await lock.run(work, checked.signal);
+    if (lock instanceof SessionLock) return await lock.run(work);
     // A replaced `lock` method returns a mock, or a wrapper around a lock that `close` must keep.
     const wrapped = this.#context.lifecycle.locks.values().findLast(({ token }) => token === lock.token);
     const run = () => runWithMock(lock, work);
-    return await (wrapped instanceof SessionLock ? wrapped.run(run, checked.signal) : run());
+    return await (wrapped instanceof SessionLock ? wrapped.run(run) : run());
   }
 
   /** Acquires a lease on one or more names. It lasts for `ttl` even if this client exits. */
@@ -327,11 +330,11 @@ export class Client implements AsyncDisposable {
   }
 
   /**
-   * Aborts all pending calls and the signals of all locks, and releases the locks, with a warning if
-   * any are still held. Leases remain. It waits at most one TTL for the cluster, and never rejects.
-   * While a function of `withLock`, `runOnce` or `lead` or the body of a campaign runs, the locks
-   * stay held until it has finished, the process ends or the session expires. The call waits at most
-   * one second for that. Use `shutdown` to let work finish.
+   * Aborts all pending calls and the signals of all locks. Each lock stays held until its release, the
+   * end of the process or the expiry of the session. Leases remain. The call waits at most one second
+   * for a function of `withLock`, `runOnce` or `lead` or the body of a campaign, and not at all for a
+   * hold from `lock`. It waits at most one TTL for the cluster, and never rejects. Use `shutdown` to
+   * let work finish.
    */
   close(): Promise<void> {
     return this.#contexts.close();

@@ -25,6 +25,11 @@ const MAX_FRAMES_PER_WRITE = 32;
 /** All sockets read into this buffer, which bypasses their streams. Each read is copied at once. */
 const READ_BUFFER = Buffer.alloc(64 * 1024);
 
+function fixedLookup(address: string): net.LookupFunction {
+  const family = net.isIP(address);
+  return (_, { all }, done) => nextTick(() => (all ? done(null, [{ address, family }]) : done(null, address, family)));
+}
+
 /** A connection to a node. */
 export class Connection {
   readonly endpoint: string;
@@ -45,13 +50,14 @@ export class Connection {
   #hello: Value[] = [];
   #flushed: Deferred<void> | undefined;
 
-  constructor(endpoint: string, secure: tls.ConnectionOptions | undefined, lookup?: net.LookupFunction) {
+  /** `ip` is the address of the endpoint's host. The node's certificate must still match the host. */
+  constructor(endpoint: string, secure: tls.ConnectionOptions | undefined, ip?: string) {
     const onread: net.OnReadOpts = {
       buffer: READ_BUFFER,
       // Bun passes a buffer of its own.
       callback: (length, buffer) => this.#reader.push(Buffer.from(buffer.subarray(0, length))),
     };
-    const address = { ...parseEndpoint(endpoint), ...(lookup && { lookup }), onread };
+    const address = { ...parseEndpoint(endpoint), ...(ip && { lookup: fixedLookup(ip) }), onread };
     const servername = secure?.servername ?? (net.isIP(address.host) ? undefined : address.host);
     const socket = secure ? tls.connect({ ...secure, ...address, servername }) : net.connect(address);
     socket.setNoDelay();
@@ -149,6 +155,12 @@ export class Connection {
     } finally {
       stopTimer(timer);
     }
+  }
+
+  /** The local address of the socket, as IP:port. */
+  get origin(): string {
+    const { localAddress = "", localPort } = this.#socket;
+    return `${net.isIPv6(localAddress) ? `[${localAddress}]` : localAddress}:${localPort}`;
   }
 
   get closed(): boolean {

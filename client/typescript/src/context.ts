@@ -26,10 +26,12 @@ export class Context {
   readonly clock: Clock = new Clock();
   readonly telemetry: Telemetry = new Telemetry();
   readonly leases: LeaseRegistry = new LeaseRegistry();
-  readonly releases: BackgroundReleases = new BackgroundReleases();
+  readonly releases: BackgroundReleases = new BackgroundReleases(this.clock);
   readonly dialer: Dialer;
   readonly transport: Transport;
   readonly lifecycle: Lifecycle;
+  /** The number of acquisitions whose callers are waiting. */
+  pendingAcquisitions = 0;
   readonly #closing = new Scope();
   #session: Session | undefined;
   #opening: Promise<void> | undefined;
@@ -39,8 +41,7 @@ export class Context {
     this.config = config;
     this.dialer = new Dialer(config, this.closing);
     this.transport = new Transport(this.dialer, this.clock, config);
-    // After one TTL, the cluster releases the locks anyway.
-    this.lifecycle = new Lifecycle(this.closing, this.transport, Math.min(config.timeout, config.ttl));
+    this.lifecycle = new Lifecycle(this.closing, this.transport, config);
   }
 
   /** Aborts when the client starts closing. */
@@ -94,7 +95,11 @@ export class Context {
    * If the client has ever connected to a node, `wait` is added to the timeout.
    */
   scope(signal: Signal | undefined, wait = 0, toError: (reason: unknown) => unknown = abortError): Scope {
-    const scope = new Scope(signal, this.closing, toError);
+    return this.limit(new Scope(signal, this.closing, toError), wait);
+  }
+
+  /** Makes the scope abort when the timeout of a call expires. */
+  limit(scope: Scope, wait = 0): Scope {
     const timeOut = () =>
       scope.abort(this.transport.unavailable(this.#session?.commands.pacer.isSaturated ? OVERLOAD_MESSAGE : ""));
     scope.after(this.config.timeout, () => scope.after(this.dialer.everConnected ? wait : 0, timeOut));

@@ -1,6 +1,6 @@
 import { performance } from "node:perf_hooks";
-import { abortable, backoff, onAbort, Scope, type Signal, sleep } from "./abort.js";
-import type { Config } from "./config.js";
+import { abortable, backoff, Scope, type Signal, sleep } from "./abort.js";
+import { type Config, parseEndpoint } from "./config.js";
 import { Connection } from "./connection.js";
 import type { CredentialState } from "./credentials.js";
 import { type ErrorCode, hasCode, LockdError, messageOf } from "./errors.js";
@@ -15,6 +15,17 @@ const MAX_LOOKUP_WAIT = 250;
 const SLOW_READ = 10_000;
 /** How long a client that has a working connection waits for a preferred node, in milliseconds. */
 const PREFERRED_TIMEOUT = 200;
+/** The time between the attempts on the addresses of one host, in milliseconds (RFC 8305, section 5). */
+const ATTEMPT_DELAY = 250;
+
+/** Concurrent connection attempts. The first successful one aborts the others. */
+class Race extends Scope {
+  winner: Connection | undefined;
+  /** The endpoints that are being resolved, and the pairs of endpoint and address that are being tried. */
+  readonly pending = new Set<string>();
+  /** The endpoints of which all addresses have failed. */
+  readonly failed = new Set<string>();
+}
 
 /** Tracks the addresses of a cluster's nodes and opens connections to them. */
 export class Dialer {
@@ -130,7 +141,9 @@ export class Dialer {
     attempt.after(PREFERRED_TIMEOUT, () => attempt.abort());
     for (const { id, address } of this.ranking.better(current.node, forWatch)) {
       if (attempt.aborted) break;
-      const connection = await this.#connect(address, attempt);
+      using race = new Race(attempt);
+      await this.#tryEndpoint(address, race);
+      const connection = race.winner;
       // A node without a leader is probably partitioned.
       if (connection?.node === id && connection.leader !== 0) return connection;
       connection?.close();
@@ -144,30 +157,15 @@ export class Dialer {
    * permanently rejected. A slow attempt continues concurrently with attempts on other nodes.
    */
   async dial(signal: Signal, avoid?: string): Promise<Connection> {
-    using race = new Scope(signal);
-    const pending = new Set<string>();
-    const failed = new Set<string>();
-    let winner: Connection | undefined;
-    const attempt = async (endpoint: string): Promise<void> => {
-      pending.add(endpoint);
-      const connection = await this.#connect(endpoint, race);
-      pending.delete(endpoint);
-      if (race.aborted) {
-        connection?.close();
-      } else if (connection) {
-        winner = connection;
-        race.abort();
-      } else {
-        failed.add(endpoint);
-      }
-    };
+    using race = new Race(signal);
     if (avoid) this.#moveToEnd(avoid);
     this.#outage.start();
     try {
       for (let round = 0; ; round++) {
         for (const endpoint of this.endpoints) {
           race.throwIfAborted();
-          if (!pending.has(endpoint)) await sleep(this.#config.responseTimeout / 2, race, attempt(endpoint));
+          if (race.pending.has(endpoint)) continue;
+          await sleep(this.#config.responseTimeout / 2, race, this.#tryEndpoint(endpoint, race));
         }
         // A session with waiters but no holds ends after one second without a connection, so the
         // backoff stays well below one second.
@@ -175,37 +173,69 @@ export class Dialer {
         this.#outage.report(this.lastErrors.join("; ") || `no response from ${this.endpoints.join(", ")}`);
         // Check for rejections once every endpoint has failed, even if attempts are still pending.
         // Attempts on unresponsive nodes overlap, so there may always be a pending attempt.
-        if (this.endpoints.every((endpoint) => failed.has(endpoint))) {
-          failed.clear();
+        if (this.endpoints.every((endpoint) => race.failed.has(endpoint))) {
+          race.failed.clear();
           this.#handleRejections(await abortable(this.#readCredentials(), race));
         }
       }
     } catch (error) {
       // After a rejection, the outage continues with the next call.
       if (race.aborted) this.#outage.end();
-      if (winner) return winner;
+      if (race.winner) return race.winner;
       throw error;
     }
   }
 
-  async #connect(endpoint: string, signal: Signal): Promise<Connection | undefined> {
+  /** Starts staggered attempts on the addresses that have none pending, and waits for them. */
+  async #tryEndpoint(endpoint: string, race: Race): Promise<void> {
     this.#moveToEnd(endpoint);
+    race.pending.add(endpoint);
     const used = await this.#readCredentials();
-    if (signal.aborted) return undefined;
-    let connection: Connection | undefined;
+    const attempts: unknown[] = [];
+    let isComplete = true;
     try {
-      connection = new Connection(endpoint, used.tls, this.#resolver.wrap(used.tls?.lookup));
-      using _ = onAbort(signal, () => connection?.close());
+      race.throwIfAborted();
+      for (const ip of await abortable(this.#resolver.resolve(parseEndpoint(endpoint).host, used.tls?.lookup), race)) {
+        if (race.pending.has(`${endpoint} ${ip}`)) {
+          isComplete = false;
+          continue;
+        }
+        const attempt = this.#tryAddress(endpoint, ip, used, race);
+        attempts.push(attempt);
+        await sleep(ATTEMPT_DELAY, race, attempt);
+      }
+    } catch (error) {
+      attempts.push(error);
+    }
+    race.pending.delete(endpoint);
+    const errors = await Promise.all(attempts);
+    if (race.aborted || !isComplete) return;
+    const error = errors.find((each) => each instanceof LockdError) ?? new AggregateError(errors);
+    this.#failures.set(endpoint, { error, used });
+    race.failed.add(endpoint);
+  }
+
+  /** Connects to an address, and returns the error if that fails. */
+  async #tryAddress(endpoint: string, ip: string, used: CredentialState, race: Race): Promise<unknown> {
+    let connection: Connection | undefined;
+    race.pending.add(`${endpoint} ${ip}`);
+    try {
+      connection = new Connection(endpoint, used.tls, ip);
       const [cluster, incarnation] = this.#hadLeader ? [this.#cluster, this.#incarnation] : [NO_ID, NO_ID];
-      this.#handleWelcome(connection, await connection.handshake(cluster, incarnation, used.credential));
+      const welcome = await abortable(connection.handshake(cluster, incarnation, used.credential), race);
+      race.throwIfAborted();
+      this.#handleWelcome(connection, welcome);
       this.#moveToEnd(endpoint);
       this.#failures.delete(endpoint);
       this.everConnected = true;
-      return connection;
+      race.winner = connection;
+      race.abort(null);
+      return undefined;
     } catch (error) {
       connection?.close();
-      if (!signal.aborted) this.#failures.set(endpoint, { error, used });
-      return undefined;
+      return error;
+    } finally {
+      race.pending.delete(`${endpoint} ${ip}`);
     }
   }
 

@@ -2,7 +2,7 @@ import { backoff, ignore, onAbort, Scope, sleep } from "./abort.js";
 import { Acquisition } from "./acquire.js";
 import type { Context } from "./context.js";
 import type { Duration } from "./duration.js";
-import { hasCode, messageOf, YieldedError } from "./errors.js";
+import { abortError, hasCode, messageOf, YieldedError } from "./errors.js";
 import type { Lock, SessionLock } from "./lock.js";
 import type { LockOptions } from "./lock-options.js";
 import { type Result, resultOfError } from "./result.js";
@@ -80,7 +80,7 @@ export async function lead<T>(
   const { draining } = context.lifecycle;
   for await (const lock of terms(context, name, options)) {
     using _ = stopOnShutdown(context, lock);
-    const signals = [lock.signal, options.signal];
+    const signals = [lock.signal, ...lock.deadlines];
     const hasYielded = () => lock.signal.reason instanceof YieldedError;
     let thrown: { error: unknown } | undefined;
     const observed = async (): Promise<T> => {
@@ -92,7 +92,7 @@ export async function lead<T>(
       }
     };
     try {
-      const value = await lock.run(observed, options.signal);
+      const value = await lock.run(observed);
       if (!hasYielded() && !lock.breaking.aborted) return value;
     } catch (error) {
       // An error that the function did not throw is the end of this hold.
@@ -135,7 +135,7 @@ async function* terms(context: Context, name: string, options: CampaignOptions):
       await sleep(backoff(attempt), stop);
     }
   } catch (error) {
-    if (!draining.aborted || !hasCode(error, "closed")) throw error;
+    if (!draining.aborted || !hasCode(error, "closed")) throw abortError(error);
   }
 }
 

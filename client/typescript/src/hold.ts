@@ -1,15 +1,22 @@
 import { setMaxListeners } from "node:events";
-import { ignore } from "./abort.js";
+import { abortable, ignore, Scope } from "./abort.js";
 import { CheckedController } from "./checked-controller.js";
 import type { CallOptions, Context } from "./context.js";
-import { hasCode, LockdError, messageOf } from "./errors.js";
+import { abortError, hasCode, LockdError, messageOf } from "./errors.js";
 import { checkOptions } from "./options.js";
 import { startTimer, stopTimer } from "./real-time.js";
 import { checkResult, type Result, type ResultOptions, SET_RESULT } from "./result.js";
-import type { EndReason, Grant } from "./views.js";
+import type { EndReason, Grant, Mode } from "./views.js";
 import { warn } from "./warnings.js";
 
 export type Names = readonly [string, ...string[]];
+
+/** The part of a lock that a request asks for. A `count` of 0 means one slot. */
+export interface Claim {
+  mode: Mode;
+  slots: number;
+  count: number;
+}
 
 /** The interface shared by locks and leases. */
 export interface Hold extends AsyncDisposable {
@@ -54,6 +61,9 @@ export interface Hold extends AsyncDisposable {
    * Releases the hold. It is idempotent, and rejects if the hold was already lost. If the call is
    * aborted, the release continues in the background. It reports the result in the options, or else
    * that of `setResult`. If the options are invalid, the call rejects and the hold continues.
+   *
+   * Without a `signal` of its own, the call waits for the cluster until the signal of the acquisition
+   * aborts, but for at least 100 ms. It then resolves, and the release continues in the background.
    */
   release(options?: CallOptions & ResultOptions): Promise<void>;
   /**
@@ -93,6 +103,8 @@ export abstract class BaseHold implements Hold {
   /** Created when the signal is first used. */
   #controller: CheckedController | undefined;
   #ancestors: readonly BaseHold[] = [];
+  #deadlines: readonly AbortSignal[] = [];
+  #claim: Claim | undefined;
   #endReason: LockdError | undefined;
   #result: Result | undefined;
   #notified = false;
@@ -134,8 +146,21 @@ export abstract class BaseHold implements Hold {
     return [this, ...this.#ancestors].filter((hold) => hold.held);
   }
 
-  setAncestors(ancestors: readonly BaseHold[]): void {
+  /** Records the request that acquired the hold. */
+  setRequest(claim: Claim, ancestors: readonly BaseHold[], deadlines: readonly AbortSignal[]): void {
+    this.#claim = claim;
     this.#ancestors = ancestors;
+    this.#deadlines = deadlines;
+  }
+
+  /** The signal of the acquisition, and those of the blocks that enclosed it. */
+  get deadlines(): readonly AbortSignal[] {
+    return this.#deadlines;
+  }
+
+  /** Returns what the acquisition requested, if that client made it. */
+  claimIn(context: Context): Claim | undefined {
+    return context === this.#context ? this.#claim : undefined;
   }
 
   get signal(): AbortSignal {
@@ -201,13 +226,26 @@ export abstract class BaseHold implements Hold {
     if (this.isLost) this.#result = { ...this.#result, outcome: "interrupted" };
   }
 
-  /** Waits for a release request, and rejects if the hold was lost before it. */
-  protected awaitRelease(sent: Promise<void>, signal: AbortSignal | undefined): Promise<void> {
-    if (!this.isLost) return this.#context.finish(sent, signal);
-    return this.#context
-      .finish(sent, signal)
-      .catch(ignore)
-      .then(() => Promise.reject(this.#endReason));
+  /**
+   * Waits for a release request, and rejects if the hold was lost before it. If `survivesClose` is
+   * not set, closing the client ends the wait.
+   */
+  protected awaitRelease(sent: Promise<void>, signal: AbortSignal | undefined, survivesClose = false): Promise<void> {
+    const confirmed = this.#awaitConfirmation(sent, signal, survivesClose);
+    return this.isLost ? confirmed.catch(ignore).then(() => Promise.reject(this.#endReason)) : confirmed;
+  }
+
+  async #awaitConfirmation(
+    sent: Promise<void>,
+    signal: AbortSignal | undefined,
+    survivesClose: boolean,
+  ): Promise<void> {
+    const context = this.#context;
+    void context.background(sent);
+    using scope = survivesClose ? context.limit(new Scope(signal, undefined, abortError)) : context.scope(signal);
+    if (scope.aborted) await context.lifecycle.refuse(scope.reason);
+    if (signal || this.deadlines.length === 0) await abortable(sent, scope);
+    else await context.releases.awaitUntil(sent, scope, this.deadlines, (error) => this.warnIfUnconfirmed(error));
   }
 
   /** Releases the hold and ignores errors, which would mask an error thrown by the block. */

@@ -1,8 +1,10 @@
-import { abortable, deferred, ignore, Scope, sleep } from "./abort.js";
+import { abortable, deferred, ignore, MAX_TIMER_DELAY, Scope, sleep } from "./abort.js";
+import type { Config } from "./config.js";
 import { LockdError } from "./errors.js";
 import { onExit } from "./exit.js";
 import { finalReleases } from "./final-releases.js";
-import { isInUse, type OpenLock, OpenLocks } from "./open-locks.js";
+import { isInBlock, isInUse, type OpenLock, OpenLocks } from "./open-locks.js";
+import { startTimer, stopTimer } from "./real-time.js";
 import type { Session } from "./session.js";
 import type { Transport } from "./transport.js";
 import { warn } from "./warnings.js";
@@ -12,6 +14,20 @@ const WORK_TIMEOUT = 1000;
 /** How long a shutdown waits for handles before a warning, in milliseconds. */
 const SLOW_SHUTDOWN = 2000;
 const MAX_NAMES_IN_WARNING = 3;
+/** How long after `close` a disconnect through a proxy counts as an exit, in milliseconds. */
+const EXIT_WINDOW = 1000;
+
+/** The phases of a client, in the only order in which it passes through them. It can skip some. */
+const Phase = {
+  Open: 0,
+  /** Only running work may request locks. */
+  Draining: 1,
+  /** All holds are signaled, and all new calls are rejected. */
+  Stopping: 2,
+  /** Locks are still in use. The session ends with their release, the process or the TTL. */
+  Parked: 3,
+  Closed: 4,
+} as const;
 
 /** Ends a client in one of three ways: by a shutdown, by a close, or when the process exits. */
 export class Lifecycle {
@@ -20,31 +36,33 @@ export class Lifecycle {
   readonly draining: Scope = new Scope();
   readonly #closing: Scope;
   readonly #transport: Transport;
+  readonly #ttl: number;
+  /** The limit of each wait for the cluster after `closing` has aborted. */
   readonly #timeout: number;
   /** The locks whose blocks have called `close` or `shutdown`, which must not wait for them. */
   readonly #callers = new Set<OpenLock>();
+  readonly #closed = deferred();
+  #phase: number = Phase.Open;
   #session: Session | undefined;
   #onExit: Disposable | undefined;
-  /** Whether the session stays open for handles as well as for blocks. */
-  #keepsHandles = false;
-  /** Whether all work had finished when the client started closing. */
+  /** Whether all work had finished when the client started stopping. */
   #isDrained = false;
-  /** Resolves when the work that was running at that time has finished. */
-  #work: Promise<void> | undefined;
-  #isDiscarded = false;
-  #hasWarnedOfWait = false;
-  #disconnected: Promise<void> | undefined;
+  #expiry: NodeJS.Timeout | undefined;
   /** The number of unfinished promises that were passed to `background`. */
   #background = 0;
   #onIdle: (() => void) | undefined;
 
-  /** `timeout` limits each wait for the cluster after `closing` has aborted. */
-  constructor(closing: Scope, transport: Transport, timeout: number) {
+  constructor(closing: Scope, transport: Transport, { timeout, ttl }: Config) {
     this.#closing = closing;
     this.#transport = transport;
-    this.#timeout = timeout;
+    this.#ttl = ttl;
+    this.#timeout = Math.min(timeout, ttl); // After one TTL, the cluster releases the locks anyway.
     // This is the first listener, so the holders are signaled before thousands of calls fail.
-    closing.listen(() => this.#session?.close(closing.reason, this.#work));
+    closing.listen(() => {
+      const work = this.locks.some(isInUse) ? this.locks.untilNone(isInUse) : undefined;
+      this.#session?.close(closing.reason, work);
+      void this.#disconnect(work);
+    });
   }
 
   /** Sets the session that ends with the client. */
@@ -70,107 +88,101 @@ export class Lifecycle {
    * that retries at once would otherwise starve the remaining work.
    */
   async refuse(reason: unknown): Promise<never> {
-    if (this.draining.aborted || this.#closing.aborted) await sleep(1, undefined);
+    if (this.#phase > Phase.Open) await sleep(1, undefined);
     throw reason;
   }
 
   /** Waits for the open locks until the deadline, closes, and reports whether all work finished. */
   async shutdown(deadline: Scope): Promise<boolean> {
-    this.draining.abort(new LockdError("closed", "the client is closed to new requests by a shutdown"));
-    await this.#findCallers();
     using wait = new Scope(deadline, this.#closing);
-    wait.after(SLOW_SHUTDOWN, () => this.#warnOfWait());
+    if (this.#advance(Phase.Draining)) {
+      wait.after(SLOW_SHUTDOWN, () => this.#warnOfWait());
+      this.draining.abort(new LockdError("closed", "the client is closed to new requests by a shutdown"));
+    }
+    await this.#findCallers();
     const finished = this.locks.untilNone((lock) => !this.#callers.has(lock));
     await abortable(finished, wait).catch(ignore);
-    this.#startClosing(true);
-    const closed = this.#finishClosing();
-    await abortable(closed, deadline).catch(() => sleep(WORK_TIMEOUT, undefined, closed));
-    await this.#closeAtDeath();
+    this.#stop();
+    const ended = this.#end(isInUse);
+    await abortable(ended, deadline).catch(() => sleep(WORK_TIMEOUT, undefined, ended));
     return this.#isDrained;
   }
 
-  /** Closes the client. Every call waits for the release, unless work is still running. */
+  /** Closes the client. It waits for blocks, but not for handles, which may never be released. */
   async close(): Promise<void> {
-    this.#startClosing(false);
+    this.#stop();
     await this.#findCallers();
-    await this.#finishClosing();
-    await this.#closeAtDeath();
+    await this.#end(isInBlock);
   }
 
-  /** Closes the client at once and without a warning, because its cluster no longer exists. */
+  /** Closes the client at once, because its cluster no longer exists. */
   discard(): void {
-    this.#isDiscarded = true;
-    this.#startClosing(false);
+    this.#stop();
     this.#closeTransport();
   }
 
-  readonly #keepsSession = (lock: OpenLock): boolean => (this.#keepsHandles ? isInUse(lock) : lock.isInBlock);
+  /** Enters a phase, and returns false if the client has already reached it. */
+  #advance(phase: number): boolean {
+    if (this.#phase >= phase) return false;
+    this.#phase = phase;
+    return true;
+  }
 
   async #findCallers(): Promise<void> {
     for (const lock of await this.locks.callers()) this.#callers.add(lock);
   }
 
-  /** Signals all holds, and ends the session when their work has finished. */
-  #startClosing(keepsHandles: boolean): void {
-    if (this.#disconnected) return;
-    this.#keepsHandles = keepsHandles;
+  /** Signals all holds. The session ends when they are no longer in use. */
+  #stop(): void {
+    if (!this.#advance(Phase.Stopping)) return;
     this.#isDrained = !this.locks.some((lock) => isInUse(lock) && !this.#callers.has(lock));
-    if (this.locks.some(this.#keepsSession)) this.#work = this.locks.untilNone(this.#keepsSession);
-    this.#disconnected = this.#disconnect();
     this.#closing.abort(new LockdError("closed", "the client is closed"));
     // If the work never finishes, the process can still exit.
     this.#transport.linger(this.#timeout);
   }
 
-  /** Gives the signaled work time to stop, and then waits for the release if it has stopped. */
-  async #finishClosing(): Promise<void> {
-    const stopped = this.locks.untilNone((lock) => this.#keepsSession(lock) && !this.#callers.has(lock));
+  /** Gives the signaled work time to stop, and then waits until the client is parked or closed. */
+  async #end(isAwaited: (lock: OpenLock) => boolean): Promise<void> {
+    const stopped = this.locks.untilNone((lock) => isAwaited(lock) && !this.#callers.has(lock));
     await sleep(WORK_TIMEOUT, undefined, stopped);
-    if (!this.locks.some(this.#keepsSession)) await this.#disconnected;
+    if (!this.locks.some(isInUse)) return await this.#closed.promise;
+    this.#park();
+    await (this.locks.some(isAwaited) ? this.#transport.flushed() : this.#transport.idle());
   }
 
   /** Covers work that outlasts the client, because a process that is killed runs no exit listener. */
-  async #closeAtDeath(): Promise<void> {
-    if (!this.locks.some(this.#keepsSession)) return;
-    this.#closeOnDisconnect(false);
-    await this.#transport.flushed();
+  #park(): void {
+    if (!this.#advance(Phase.Parked)) return;
+    const isOverdue = this.draining.aborted || this.locks.some(isInBlock);
+    this.#closeOnDisconnect(false, isOverdue ? 0 : EXIT_WINDOW);
+    // The session gets no more keepalives, so the connection has no purpose after its expiry.
+    this.#expiry = startTimer(() => this.#closeTransport(), Math.min(2 * this.#ttl, MAX_TIMER_DELAY)).unref();
   }
 
   /** Runs while the process exits, so nothing that is asynchronous has an effect. */
   #exit(failed: boolean): void {
     this.#session?.commands.cancelWaits();
-    this.#startClosing(true);
+    this.#stop();
     this.#closeOnDisconnect(failed);
     this.#transport.flushAtExit();
   }
 
-  #closeOnDisconnect(failed: boolean): void {
+  #closeOnDisconnect(failed: boolean, proxyWindow?: number): void {
     const session = this.#session;
     if (session?.isClosing)
-      this.#transport.closeOnDisconnect([session.ref, ...finalReleases(this.locks.values(), failed)]);
+      this.#transport.closeOnDisconnect([session.ref, ...finalReleases(this.locks.values(), failed)], proxyWindow);
   }
 
-  async #disconnect(): Promise<void> {
-    await this.#work;
-    if (!this.#isDiscarded) this.#warnOfHandles();
+  async #disconnect(work: Promise<void> | undefined): Promise<void> {
+    await work;
     await sleep(this.#timeout, undefined, this.#finishBackground());
     this.#closeTransport();
   }
 
   #warnOfWait(): void {
     const handles = this.locks.values().filter((lock) => !lock.isInBlock && !lock.isReleased);
-    if (handles.length === 0 || this.#hasWarnedOfWait) return;
-    this.#hasWarnedOfWait = true;
+    if (handles.length === 0) return;
     warn("LOCKD_SHUTDOWN_WAITING", `shutdown is waiting for locks that are not released: ${listNames(handles)}`);
-  }
-
-  #warnOfHandles(): void {
-    const held = this.locks.values().filter((lock) => !lock.isReleased);
-    if (held.length === 0) return;
-    warn(
-      "LOCKD_STILL_HELD",
-      `close releases locks that are still held: ${listNames(held)} (use shutdown to let their work finish)`,
-    );
   }
 
   async #finishBackground(): Promise<void> {
@@ -182,8 +194,11 @@ export class Lifecycle {
   }
 
   #closeTransport(): void {
+    if (!this.#advance(Phase.Closed)) return;
+    stopTimer(this.#expiry);
     this.#onExit?.[Symbol.dispose]();
     this.#transport.close(this.#closing.reason);
+    this.#closed.resolve();
   }
 }
 

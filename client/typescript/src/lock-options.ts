@@ -1,8 +1,7 @@
 import type { CallOptions } from "./context.js";
 import type { Duration } from "./duration.js";
-import type { Hold, Names } from "./hold.js";
+import type { Claim, Hold, Names } from "./hold.js";
 import { checkBytes, checkDuration, checkInteger, checkName, DAY, invalid } from "./validate.js";
-import type { Mode } from "./views.js";
 
 const MAX_NAMES = 64;
 const MAX_SLOTS = 1 << 20;
@@ -11,13 +10,16 @@ const MAX_MIN_HOLD = 30 * DAY;
 const MIN_JOB_INTERVAL = 1000;
 const MAX_JOB_INTERVAL = 366 * DAY;
 
-/** Options for acquiring a lock. `signal` aborts only the wait, and has no effect on the hold. */
+/**
+ * Options for acquiring a lock. `signal` limits the wait for the grant and for the release. In
+ * `withLock`, it also aborts the signal of the lock.
+ */
 export interface LockOptions extends CallOptions {
   /** The maximum time to wait before rejecting with `not-acquired`. Default: no limit. */
   wait?: Duration | undefined;
   /** Acquires the lock in shared (read) mode. */
   shared?: boolean | undefined;
-  /** Uses the lock as a semaphore with this many slots. All clients must use the same number. */
+  /** Uses the lock as a semaphore with this many slots. */
   slots?: number | undefined;
   /** The number of slots to acquire. Default: 1. */
   count?: number | undefined;
@@ -60,7 +62,10 @@ export interface LockOptions extends CallOptions {
    * ends.
    */
   parent?: Hold | undefined;
-  /** Re-enters the lock if `parent` or an ancestor holds it. Each level must be released. */
+  /**
+   * Re-enters the lock if it is held by `parent`, by an ancestor, or by a function of `withLock`,
+   * `runOnce` or `lead` that awaits the request. Each level must be released.
+   */
   reentrant?: boolean | undefined;
   /**
    * Makes the release return without waiting for the cluster. Later calls of this client are
@@ -87,10 +92,7 @@ export interface LeaseOptions
 }
 
 /** The validated options of a request. Durations are in milliseconds. */
-export interface LockParams {
-  mode: Mode;
-  slots: number;
-  count: number;
+export interface LockParams extends Claim {
   priority: number;
   value: Buffer | null;
   /** Infinity means no limit. */
@@ -109,6 +111,7 @@ export function resolveLockParams(options: LockOptions, nameCount = 1): LockPara
   if (retryFailed && atLeast === undefined) throw invalid("retryFailed", retryFailed, "a positive atLeast as well");
   if (retryFailed && (shared || slots || nameCount > 1))
     throw invalid("retryFailed", retryFailed, "one exclusive lock");
+  if (options.reentrant && (slots || nameCount > 1)) throw invalid("reentrant", true, "one lock without slots");
   if (slots && shared) throw invalid("shared", shared, "either shared or slots");
   if (count !== undefined && slots === undefined) throw invalid("count", count, "slots to be set as well");
   return {

@@ -1,6 +1,6 @@
 // Warnings about uses of locks that would otherwise hang or overlap silently.
 
-import { awaitingFunctions } from "./callers.js";
+import { awaitingFunctions, FINDS_WAITING_BLOCKS } from "./callers.js";
 import type { SessionLock } from "./lock.js";
 import type { OpenLock, OpenLocks } from "./open-locks.js";
 import { startTimer } from "./real-time.js";
@@ -12,31 +12,20 @@ const UNUSED_GRANT = 2000;
 const WAIT_BEHIND_HANDLE = 15_000;
 const MAX_SEARCHED_LOCKS = 100;
 
-const NESTING_REMEDY = "pass the enclosing lock, as in { parent: lock, reentrant: true }";
-
-function heldName(lock: OpenLock, names: readonly string[]): string | undefined {
-  return names.find((name) => lock.names.includes(name) && lock.held);
-}
-
-/** Warns if one of the callers of a queued request holds one of its names. */
-export function warnOfSelfWait(names: readonly string[], callers: readonly OpenLock[]): void {
-  const name = callers.map((lock) => heldName(lock, names)).find(Boolean);
-  if (!name) return;
-  warnOnce(`a request for ${name} waits for itself: its caller holds the lock (${NESTING_REMEDY})`, "LOCKD_SELF_WAIT");
-}
-
 /**
- * Starts a timer that warns if a request stays queued behind a handle of the same client. The task
- * that uses a handle is unknown, so only the length of the wait suggests that it is the caller.
+ * Starts a timer that warns if a request stays queued behind a hold of the same client whose user is
+ * unknown. Only the length of the wait then suggests that the user is the caller.
  */
-export function watchOwnHandle(names: readonly string[], locks: OpenLocks): NodeJS.Timeout | undefined {
-  const handle = locks.values(MAX_SEARCHED_LOCKS).find((lock) => !lock.isInBlock && heldName(lock, names));
-  if (!handle) return undefined;
+export function watchOwnHandle(names: readonly string[], locks: OpenLocks): NodeJS.Timeout {
+  const { lastId } = locks;
+  const isSuspect = (lock: OpenLock) => lock.id <= lastId && !(lock.isInBlock && FINDS_WAITING_BLOCKS) && lock.held;
   return startTimer(() => {
-    const name = heldName(handle, names);
+    const suspects = locks.values(MAX_SEARCHED_LOCKS).filter(isSuspect);
+    const name = names.find((name) => suspects.some((lock) => lock.names.includes(name)));
     if (!name) return;
     const problem = `a request for ${name} has waited ${WAIT_BEHIND_HANDLE / 1000}s for a hold of the same client`;
-    warnOnce(`${problem}; if its caller has that hold, it waits for itself (${NESTING_REMEDY})`, "LOCKD_SELF_WAIT");
+    const remedy = "pass the enclosing lock, as in { parent: lock, reentrant: true }";
+    warnOnce(`${problem}; if its caller has that hold, it waits for itself (${remedy})`, "LOCKD_SELF_WAIT");
   }, WAIT_BEHIND_HANDLE).unref();
 }
 

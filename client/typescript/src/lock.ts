@@ -1,4 +1,4 @@
-import { deferred, ignore, sleep } from "./abort.js";
+import { deferred, ignore, onAnyAbort, sleep } from "./abort.js";
 import { runAsBlock } from "./callers.js";
 import { CheckedController } from "./checked-controller.js";
 import type { CallOptions, Context } from "./context.js";
@@ -81,6 +81,7 @@ export class SessionLock extends BaseHold implements Lock, HoldListener, OpenLoc
   /** The ID among the open locks of the client, or 0 until the application receives the lock. */
   #id = 0;
   #isInBlock = false;
+  #onDeadline: Disposable | undefined;
   #isReleaseFinished = false;
   #released: Promise<void> | undefined;
   /** Callbacks that wake the pending `handOver` calls. */
@@ -148,6 +149,10 @@ export class SessionLock extends BaseHold implements Lock, HoldListener, OpenLoc
     return this.#overLimit?.result ?? super.result;
   }
 
+  get id(): number {
+    return this.#id;
+  }
+
   get isInBlock(): boolean {
     return this.#isInBlock;
   }
@@ -166,9 +171,11 @@ export class SessionLock extends BaseHold implements Lock, HoldListener, OpenLoc
     this.context.lifecycle.locks.update(this.#id, !this.#isInBlock && isGone);
   }
 
-  /** Prevents the client from freeing the lock before `endBlock`. */
+  /** Prevents the client from freeing the lock before `endBlock`, and signals the deadlines. */
   startBlock(): void {
     this.#isInBlock = true;
+    this.context.lifecycle.locks.countBlock(this, 1);
+    if (this.deadlines.length > 0) this.#onDeadline = onAnyAbort(this.deadlines, (reason) => this.interrupt(reason));
   }
 
   /**
@@ -180,6 +187,8 @@ export class SessionLock extends BaseHold implements Lock, HoldListener, OpenLoc
     const reason = this.endReason();
     const released = this.release();
     this.#isInBlock = false;
+    this.#onDeadline?.[Symbol.dispose]();
+    this.context.lifecycle.locks.countBlock(this, -1);
     this.#updateOpenLocks();
     try {
       await released;
@@ -193,8 +202,8 @@ export class SessionLock extends BaseHold implements Lock, HoldListener, OpenLoc
     return hasCode(reason, "released") ? undefined : reason;
   }
 
-  /** Runs a function as a block in the span of the hold, and releases the lock. `signal` may abort it. */
-  async run<T>(work: (lock: Lock) => T | Promise<T>, signal: AbortSignal | undefined): Promise<T> {
+  /** Runs a function as a block in the span of the hold, and releases the lock. */
+  async run<T>(work: (lock: Lock) => T | Promise<T>): Promise<T> {
     this.startBlock();
     let value: T;
     try {
@@ -204,7 +213,7 @@ export class SessionLock extends BaseHold implements Lock, HoldListener, OpenLoc
       }
       value = await runAsBlock(this.#id, () => (this.#span ? this.#span.run(() => work(this)) : work(this)));
     } catch (error) {
-      const result = resultOfError(error, [this.signal, signal]);
+      const result = resultOfError(error, [this.signal, ...this.deadlines]);
       const reason = await this.endBlock(result);
       // Many APIs reject with a generic AbortError instead of the reason of their signal.
       if (reason instanceof TimeLimitError && result.outcome === "interrupted") throw reason;
@@ -223,7 +232,7 @@ export class SessionLock extends BaseHold implements Lock, HoldListener, OpenLoc
     else if (!this.#released && !hasCode(this.endReason(), "released")) this.#inBackground = false;
     this.#released ??= this.#inBackground ? this.#releaseInBackground() : this.#releaseInOrder();
     this.#updateOpenLocks();
-    await (this.#inBackground ? this.#released : this.awaitRelease(this.#released, signal));
+    await (this.#inBackground ? this.#released : this.awaitRelease(this.#released, signal, !this.#isInBlock));
   }
 
   /** Sends the release at once, but settles only after the earlier background releases. */
@@ -337,7 +346,8 @@ export class SessionLock extends BaseHold implements Lock, HoldListener, OpenLoc
   }
 
   async #sendRelease(result: Result | undefined): Promise<void> {
-    using _ = this.#isUnused || result || this.#inBackground ? this.#session.reports.track() : undefined;
+    const mustPrecedeClose = this.#isUnused || result || this.#inBackground || this.#session.isClosing;
+    using _ = mustPrecedeClose ? this.#session.reports.track() : undefined;
     try {
       const options = this.#isUnused ? UNUSED : releaseOptionList(result, this.#span?.trace);
       const { limit } = this.#owner;

@@ -1,5 +1,5 @@
 import { type Deferred, deferred } from "./abort.js";
-import { callingBlocks } from "./callers.js";
+import { callingBlocks, surroundingBlocks } from "./callers.js";
 import { IdMap } from "./id-map.js";
 import { type Link, List } from "./list.js";
 import { afterMicrotasks } from "./real-time.js";
@@ -10,6 +10,7 @@ import type { Result } from "./result.js";
  * function of `withLock`. A lock without a block is a handle.
  */
 export interface OpenLock {
+  readonly id: number;
   readonly name: string;
   readonly names: readonly string[];
   readonly token: number;
@@ -23,7 +24,16 @@ export interface OpenLock {
   readonly isReleased: boolean;
 }
 
+/** Running work under a lock. */
+export interface Block {
+  readonly names: readonly string[];
+  /** The signals that limit the work: its caller's, and those of the enclosing blocks. */
+  readonly deadlines: readonly AbortSignal[];
+}
+
 type Filter = (lock: OpenLock) => boolean;
+
+export const isInBlock: Filter = (lock) => lock.isInBlock;
 
 /** Reports whether work may be running under the lock. */
 export const isInUse: Filter = (lock) => lock.isInBlock || !lock.isReleased;
@@ -38,7 +48,40 @@ let lastId = 0;
 export class OpenLocks {
   readonly #list = new List<OpenLock>();
   readonly #links = new IdMap<Link<OpenLock>>();
+  /** The number of running blocks under each name. */
+  readonly #blocks = new Map<string, number>();
+  #blocksWithDeadline = 0;
   #changed: Deferred<void> | undefined;
+
+  /** Counts the start of a block (1) or its end (-1), so that most requests need no stack trace. */
+  countBlock({ names, deadlines }: Block, change: 1 | -1): void {
+    if (deadlines.length > 0) this.#blocksWithDeadline += change;
+    for (const name of names) {
+      const count = (this.#blocks.get(name) ?? 0) + change;
+      if (count > 0) this.#blocks.set(name, count);
+      else this.#blocks.delete(name);
+    }
+  }
+
+  /** Whether a running block has a deadline. */
+  get hasDeadline(): boolean {
+    return this.#blocksWithDeadline > 0;
+  }
+
+  /** Reports whether a block runs under one of the names. */
+  hasBlock(names: readonly string[]): boolean {
+    return names.some((name) => this.#blocks.has(name));
+  }
+
+  /** The ID of the newest lock so far. */
+  get lastId(): number {
+    return lastId;
+  }
+
+  /** Reports whether a lock with this ID or an earlier one is still open. */
+  hasUpTo(id: number): boolean {
+    return (this.#list.first?.value.id ?? Infinity) <= id;
+  }
 
   /** Adds a lock and returns its ID. */
   add(lock: OpenLock): number {
@@ -77,7 +120,15 @@ export class OpenLocks {
 
   /** Returns the locks whose blocks await the result. See `callingBlocks`. */
   async callers(): Promise<OpenLock[]> {
-    const ids = this.#list.first ? await callingBlocks() : [];
-    return ids.flatMap((id) => this.#links.get(id)?.value ?? []).filter((lock) => lock.isInBlock);
+    return this.#list.first ? this.#inBlock(await callingBlocks()) : [];
+  }
+
+  /** Is like `callers` for the running function, which must have resumed from an `await`. */
+  surrounding(): OpenLock[] {
+    return this.#inBlock(surroundingBlocks());
+  }
+
+  #inBlock(ids: readonly number[]): OpenLock[] {
+    return ids.flatMap((id) => this.#links.get(id)?.value ?? []).filter(isInBlock);
   }
 }

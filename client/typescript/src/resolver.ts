@@ -1,12 +1,12 @@
-import dns, { type LookupAddress } from "node:dns";
-import type { LookupFunction } from "node:net";
-import { performance } from "node:perf_hooks";
-import { sleep } from "./abort.js";
+import dns from "node:dns";
+import { isIP, type LookupFunction } from "node:net";
+import { deferred, sleep } from "./abort.js";
+import { startTimer, stopTimer } from "./real-time.js";
 
-/** The time, in milliseconds, after which a lookup that has not finished is repeated. */
+/** The time, in milliseconds, after which a lookup fails. */
 const LOOKUP_TIMEOUT = 30_000;
-
-type Result = [error: NodeJS.ErrnoException | null, address: string | LookupAddress[], family?: number | undefined];
+/** The hints that net.connect uses. */
+const HINTS = process.platform === "win32" ? 0 : dns.ADDRCONFIG;
 
 /**
  * Resolves the host names of nodes. If a lookup is slow or the DNS servers are unavailable, it
@@ -16,41 +16,37 @@ type Result = [error: NodeJS.ErrnoException | null, address: string | LookupAddr
  */
 export class Resolver {
   readonly #maxWait: number;
-  readonly #previous = new Map<string, Result>();
-  readonly #pending = new Map<string, { start: number; result: Promise<Result> }>();
+  readonly #previous = new Map<string, string[]>();
+  readonly #pending = new Map<string, Promise<string[]>>();
 
   /** `maxWait` is how long to wait for a lookup if there are previous addresses. */
   constructor(maxWait: number) {
     this.#maxWait = maxWait;
   }
 
-  /** Returns the `lookup` option of a socket. */
-  wrap(lookup: LookupFunction = dns.lookup as LookupFunction): LookupFunction {
-    return (hostname, options, callback) => {
-      const key = JSON.stringify([hostname, options]);
-      void this.#resolve(key, (done) => lookup(hostname, options, done)).then((result) => callback(...result));
-    };
+  /** Returns the IP addresses of a host. */
+  async resolve(host: string, lookup: LookupFunction = dns.lookup as LookupFunction): Promise<string[]> {
+    if (isIP(host)) return [host];
+    const pending = this.#pending.get(host) ?? this.#lookUp(host, lookup).finally(() => this.#pending.delete(host));
+    this.#pending.set(host, pending);
+    if (this.#previous.has(host)) await sleep(this.#maxWait, undefined, pending);
+    return this.#previous.get(host) ?? (await pending);
   }
 
-  async #resolve(key: string, lookup: (done: (...result: Result) => void) => void): Promise<Result> {
-    let pending = this.#pending.get(key);
-    if (!pending || performance.now() - pending.start > LOOKUP_TIMEOUT) {
-      const result = new Promise<Result>((resolve) => lookup((...values) => resolve(values)))
-        .catch((error: Error): Result => [error, []])
-        .then((values) => this.#record(key, values));
-      pending = { start: performance.now(), result };
-      this.#pending.set(key, pending);
+  async #lookUp(host: string, lookup: LookupFunction): Promise<string[]> {
+    const { promise, resolve, reject } = deferred<string[]>();
+    const timer = startTimer(() => reject(new Error("the name lookup timed out")), LOOKUP_TIMEOUT).unref();
+    try {
+      lookup(host, { all: true, hints: HINTS }, (error, found) => {
+        if (error?.code === "ENOTFOUND") this.#previous.delete(host);
+        if (error) reject(error);
+        else resolve(typeof found === "string" ? [found] : found.map(({ address }) => address));
+      });
+      const addresses = [...new Set(await promise)];
+      this.#previous.set(host, addresses);
+      return addresses;
+    } finally {
+      stopTimer(timer);
     }
-    if (!this.#previous.has(key)) return await pending.result;
-    await sleep(this.#maxWait, undefined, pending.result);
-    return this.#previous.get(key) ?? (await pending.result);
-  }
-
-  #record(key: string, result: Result): Result {
-    const [error] = result;
-    this.#pending.delete(key);
-    if (!error) this.#previous.set(key, result);
-    else if (error.code === "ENOTFOUND") this.#previous.delete(key);
-    return result;
   }
 }

@@ -159,7 +159,7 @@ async function run(name: string, { request, wait, timeout, client }: Settings, j
     const options = { ...request, wait, onQueued: wait > 0 ? onQueued : undefined, signal: expired.signal };
     return await borrowed.client.withLock(name, work, options);
   } catch (error) {
-    const isSkipped = hasCode(error, "not-acquired") || (isStandby && hasCode(error, "closed"));
+    const isSkipped = hasCode(error, "not-acquired", "already-held") || (isStandby && hasCode(error, "closed"));
     if (started || !isSkipped) throw error;
     return undefined;
   }

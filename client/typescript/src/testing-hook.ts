@@ -100,10 +100,9 @@ export class TestContext extends Context {
     }, signal);
   }
 
-  override scope(signal: Signal | undefined, wait = 0, toError?: (reason: unknown) => unknown): Scope {
-    const scope = super.scope(signal, wait, toError);
+  override limit(scope: Scope, wait = 0): Scope {
     this.#calls.set(scope, this.clock.now() + wait);
-    return scope;
+    return super.limit(scope, wait);
   }
 
   /** The names that this context has held. */

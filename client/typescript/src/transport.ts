@@ -8,10 +8,10 @@ import { IdMap } from "./id-map.js";
 import { MoveSchedule } from "./move-schedule.js";
 import type { Value } from "./msgpack.js";
 import { Probe } from "./probe.js";
-import { startTimer, stopTimer } from "./real-time.js";
+import { afterMicrotasks, startTimer, stopTimer } from "./real-time.js";
 import { ResponseTimer } from "./response-timer.js";
 import { readEndReason } from "./views.js";
-import { Code, type Fields, type Message, NO_ID, Type } from "./wire.js";
+import { Code, type Fields, type Message, NO_ID, nanoseconds, Type } from "./wire.js";
 
 /** The time for which a DiskStalled event explains a timeout, in milliseconds. */
 const DISK_STALL_MEMORY = 2000;
@@ -108,7 +108,7 @@ export class Transport {
   /** Set while a move waits for the requests in flight. */
   #draining: Promise<void> | undefined;
   /** Set by `linger`. The timer runs while requests are pending. */
-  #lingering: { timeout: number; timer?: NodeJS.Timeout | undefined } | undefined;
+  #lingering: { timeout: number; timer?: NodeJS.Timeout | undefined; idle: Deferred<void> } | undefined;
   #lastCallId = 0;
   #lastId = 0;
   #lastFailure = "";
@@ -181,12 +181,14 @@ export class Transport {
 
   /**
    * Sends CloseOnDisconnect on every connection, and keeps those open until `close`. The response is
-   * ignored, because the session expires if the request fails.
+   * ignored, because the session expires if the request fails. A process that may keep running must
+   * pass `proxyWindow`, the time for which a disconnect counts if a proxy may have caused it.
    */
-  closeOnDisconnect(fields: readonly Value[]): void {
+  closeOnDisconnect(fields: readonly Value[], proxyWindow?: number): void {
     for (const connection of this.connections) this.#parked.add(connection);
     for (const connection of this.#parked) {
-      connection.send(Type.CloseOnDisconnect, [++this.#lastId, null, ...fields]);
+      const proxy = proxyWindow === undefined ? [] : [connection.origin, nanoseconds(proxyWindow)];
+      connection.send(Type.CloseOnDisconnect, [++this.#lastId, null, ...fields, ...proxy]);
       connection.unref();
     }
   }
@@ -202,9 +204,18 @@ export class Transport {
    * the grace period of the session.
    */
   linger(timeout: number): void {
-    this.#lingering = { timeout };
+    this.#lingering = { timeout, idle: deferred() };
     this.#moves.stop();
     this.#updateLingering();
+  }
+
+  /** Resolves when a lingering transport has written its frames and has no pending request. */
+  async idle(): Promise<void> {
+    await this.flushed();
+    while (this.#lingering && this.#calls.size > 0) {
+      await this.#lingering.idle.promise;
+      await afterMicrotasks(); // The end of one request can start another.
+    }
   }
 
   #updateLingering(): void {
@@ -219,6 +230,8 @@ export class Transport {
     }
     stopTimer(lingering.timer);
     lingering.timer = undefined;
+    lingering.idle.resolve();
+    lingering.idle = deferred();
     this.#stopDialing();
     for (const connection of this.connections) connection.unref();
   }

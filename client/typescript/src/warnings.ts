@@ -8,11 +8,9 @@
 //   LOCKD_TELEMETRY_FAILED  A span processor has thrown.
 //   LOCKD_RELEASE_FAILED    A release was not confirmed.
 //   LOCKD_LEADER_FAILED     The function of lead has thrown after a loss or a yield.
-//   LOCKD_STILL_HELD        close has released open locks.
 //   LOCKD_SHUTDOWN_WAITING  Holds from lock() have delayed a shutdown for 2 seconds.
-//   LOCKD_SELF_WAIT         A request waits for a lock that its caller holds. The user of a hold
-//                           from lock() is unknown, so any unlimited request that waits 15 seconds
-//                           for one is reported.
+//   LOCKD_SELF_WAIT         An unlimited request has waited 15 seconds for a hold of its own client
+//                           whose user is unknown, such as one from lock().
 //   LOCKD_UNRECEIVED        No code awaits or uses a slow grant. Bun cannot detect this. To avoid
 //                           it with lock().then(...), await the chain, or read token or signal
 //                           within 2 seconds.

@@ -8,7 +8,6 @@ import { performance } from "node:perf_hooks";
 import { type TestContext, test } from "node:test";
 import { trace } from "@opentelemetry/api";
 import { BasicTracerProvider, type SpanProcessor } from "@opentelemetry/sdk-trace-base";
-import { deferred } from "../src/abort.js";
 import { Client } from "../src/client.js";
 import { Clock } from "../src/clock.js";
 import { Resolver } from "../src/resolver.js";
@@ -129,12 +128,8 @@ test("a break without a grace period ends all levels before the listeners of bre
 
 test("a lookup that hangs or fails is shared, and yields the previous address", async (t) => {
   const lookup = t.mock.fn<LookupFunction>();
-  const wrapped = new Resolver(1).wrap(lookup);
-  const resolve = (): Promise<unknown> => {
-    const result = deferred<unknown>();
-    wrapped("node", {}, (error, address) => result.resolve(error?.code ?? address));
-    return result.promise;
-  };
+  const resolver = new Resolver(1);
+  const resolve = () => resolver.resolve("node", lookup).then(String, (error) => error.code);
   const respond = (code: string | null, address = ""): void =>
     lookup.mock.calls.at(-1)?.arguments[2](code ? Object.assign(new Error(code), { code }) : null, address);
   const first = resolve();

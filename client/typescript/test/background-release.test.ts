@@ -111,7 +111,7 @@ test("every later call waits for the release, and can be aborted meanwhile", asy
   await Promise.all(rejections);
   await client.close();
   assert.deepEqual(early, []);
-  assert.deepEqual(sent.toSorted(), [Type.Close, Type.ReleaseLease]);
+  assert.deepEqual(sent.toSorted(), [Type.CloseOnDisconnect, Type.ReleaseLease].toSorted());
 });
 
 test("a renewal by reference does not wait for the release", async (t) => {

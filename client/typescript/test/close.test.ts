@@ -5,11 +5,15 @@ import { execFile } from "node:child_process";
 import { once } from "node:events";
 import { describe, test } from "node:test";
 import { promisify } from "node:util";
-import { deferred, ignore } from "../src/abort.js";
+import { deferred, ignore, Scope } from "../src/abort.js";
+import { Acquisition } from "../src/acquire.js";
 import { Client } from "../src/client.js";
+import { resolveConfig } from "../src/config.js";
+import { Context } from "../src/context.js";
 import type { Lock } from "../src/lock.js";
 import { afterMicrotasks } from "../src/real-time.js";
 import { currentLock, runOnce } from "../src/run-once.js";
+import { Type } from "../src/wire.js";
 
 const TTL = 600_000;
 
@@ -53,6 +57,56 @@ describe("close", { concurrency: true }, () => {
         await other.lock(t.name, { wait: TTL / 10 });
       });
     }
+  }
+
+  test("signals a handle, and keeps its lock until the release", async (t) => {
+    const client = new Client({ ttl: TTL });
+    await using other = new Client({ ttl: TTL });
+    const [first, last] = [await client.lock(t.name), await client.lock(`${t.name}/last`)];
+    await client.close();
+    for (const lock of [first, last]) {
+      assert.equal(lock.signal.reason.code, "closed");
+      assert.equal(await other.tryLock(lock.name), undefined);
+      await lock.release();
+      await other.withLock(lock.name, ignore, { wait: 0 });
+    }
+  });
+
+  test("finishes the pending releases while a handle is open", async (t) => {
+    const client = new Client({ ttl: TTL });
+    await using _ = await client.lock(`${t.name}/open`);
+    const lock = await client.lock(t.name);
+    let isReleased = false;
+    void lock.release().then(() => {
+      isReleased = true;
+    });
+    await client.close();
+    assert(isReleased);
+  });
+
+  for (const [how, window] of [
+    ["close", 1e9],
+    ["shutdown", 0],
+    ["close in a block", 0],
+  ] as const) {
+    test(`limits the time in which a proxy can end the session after ${how}`, async (t) => {
+      const context = new Context(resolveConfig({ ttl: TTL }));
+      await using lock = await new Acquisition(context, t.name, {}).lock();
+      const [connection = assert.fail()] = context.transport.connections;
+      const send = t.mock.method(connection, "send");
+      const expired = new Scope(AbortSignal.abort());
+      if (how === "close in a block") lock.startBlock();
+      if (how === "shutdown") await context.lifecycle.shutdown(expired);
+      await context.close();
+      await context.close();
+      const requests = send.mock.calls.filter((call) => call.arguments[0] === Type.CloseOnDisconnect);
+      assert.deepEqual(
+        requests.map((call) => call.arguments[1].slice(5)),
+        [[connection.origin, window]],
+      );
+      assert.match(connection.origin, /^127\.0\.0\.1:\d+$/);
+      if (how === "close in a block") await lock.endBlock(undefined);
+    });
   }
 
   test("waits for the release if it is called again after the work", async (t) => {

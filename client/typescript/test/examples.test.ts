@@ -138,5 +138,5 @@ test("the programs in the READMEs work as .ts files in a CommonJS project", asyn
     assert.equal(await leader.stop(), 0);
     assert.equal(await client.leader("scheduler"), undefined);
   }
-  for (const file of ["first.js", "quickstart.js"]) await stopWhileQueued(join(project, file), "jobs/nightly");
+  await stopWhileQueued(join(project, "quickstart.js"), "jobs/nightly");
 });

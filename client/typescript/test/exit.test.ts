@@ -64,7 +64,7 @@ for (const [name, [body, expected, outcome]] of Object.entries(programs)) {
   test(`${name} frees the lock`, async (t) => {
     const { status, stderr } = await run(t.name, body);
     assert.equal(status, expected, stderr);
-    assert.doesNotMatch(stderr, /STILL_HELD|MaxListeners/);
+    assert.doesNotMatch(stderr, /MaxListeners/);
     await using client = new Client({ ttl: TTL });
     await using next = await client.lock(t.name, { wait: "20s" });
     assert.deepEqual([next.previous.how === "expired", next.previousResult?.outcome], [false, outcome]);
@@ -92,6 +92,7 @@ test("a closed client removes the exit listener", async (t) => {
 });
 
 const DELAYED: OpenLock = {
+  id: 1,
   name: "a",
   names: ["a"],
   token: 1,

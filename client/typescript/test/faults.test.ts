@@ -1,14 +1,15 @@
 // Fault injection tests that use the client's internals. typescript_test.go starts the node.
 
 import assert from "node:assert/strict";
+import dns from "node:dns";
 import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
 import { type TestContext, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
-import { type Deferred, deferred } from "../src/abort.js";
+import { type Deferred, deferred, ignore } from "../src/abort.js";
 import { Acquisition } from "../src/acquire.js";
 import { Client } from "../src/client.js";
-import { resolveConfig } from "../src/config.js";
+import { parseEndpoint, resolveConfig } from "../src/config.js";
 import { Connection } from "../src/connection.js";
 import { Context } from "../src/context.js";
 import { Dialer } from "../src/dialer.js";
@@ -108,6 +109,20 @@ test("a cluster is kept when its incarnation arrives late and when it loses its 
   second.close();
   assert.equal(second.endpoint, own);
   assert.equal(first.closed, false);
+});
+
+test("a name is reached although its first addresses refuse or never respond", async (t) => {
+  const config = resolveConfig({});
+  const { port } = parseEndpoint(config.endpoints[0] ?? "");
+  const closed = deferred<unknown>();
+  const silent = createServer((socket) => socket.on("error", ignore).on("close", closed.resolve).resume());
+  t.after(() => silent.close());
+  await once(silent.listen(port, "127.0.0.3"), "listening");
+  const addresses = ["127.0.0.2", "127.0.0.3", "127.0.0.1"].map((address) => ({ address, family: 4 }));
+  t.mock.method(dns, "lookup", (_: string, __: object, done: (...result: unknown[]) => void) => done(null, addresses));
+  const dialer = new Dialer(resolveConfig({ endpoints: `node.test:${port}` }));
+  (await dialer.dial(AbortSignal.timeout(TIMEOUT))).close();
+  await closed.promise;
 });
 
 test("a session survives a connection to a node that has no incarnation yet", async (t) => {

@@ -23,15 +23,16 @@ function loseNextGrant(t: TestContext): void {
   });
 }
 
-test("the lock stays unavailable after a release and after the client closes", async (t) => {
+test("the lock stays unavailable after a release, even if the client is closed", async (t) => {
   await using client = new Client({ ttl: TTL });
   await using other = new Client({ ttl: TTL });
   await client.withLock(`${t.name}/released`, () => {}, { atLeast });
-  await client.lock(`${t.name}/closed`, { atLeast });
+  const lock = await client.lock(`${t.name}/closed`, { atLeast });
   await client.close();
+  await lock.release();
   for (const how of ["released", "closed"]) {
     assert.equal(await other.tryLock(`${t.name}/${how}`), undefined);
-    assert.equal((await other.get(`${t.name}/${how}`))?.holders[0]?.retained, how);
+    assert.equal((await other.get(`${t.name}/${how}`))?.holders[0]?.retained, "released");
   }
 });
 

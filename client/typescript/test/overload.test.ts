@@ -5,7 +5,7 @@ import { getEventListeners } from "node:events";
 import { type TestContext, test } from "node:test";
 import { setImmediate, setTimeout } from "node:timers/promises";
 import { deferred, ignore } from "../src/abort.js";
-import { Acquisition } from "../src/acquire.js";
+import { Acquisition, MAX_PENDING } from "../src/acquire.js";
 import { Backlog } from "../src/backlog.js";
 import { Clock } from "../src/clock.js";
 import { resolveConfig } from "../src/config.js";
@@ -188,6 +188,52 @@ test("pending calls share one listener on their signal", async (t) => {
   assert.equal(getEventListeners(signal, "abort").length, 1);
   stop.abort();
   for (const call of pending) await assert.rejects(call, { name: "AbortError" });
+});
+
+test("a client with too many pending requests rejects the next one", async (t) => {
+  const node = await FakeNode.start(t);
+  node.context.pendingAcquisitions = MAX_PENDING - 1;
+  const last = node.lock("a");
+  await assert.rejects(node.lock("b"), { kind: "unavailable", message: /overloaded/ });
+  await node.reply(await node.take("a"));
+  await last;
+  node.lockEach("c");
+  await node.take("c");
+});
+
+test("a timeout is busy only for a request that is queued on a working connection", async (t) => {
+  const node = await FakeNode.start(t);
+  const [first, second] = [new AbortController(), new AbortController()];
+  const reason = new DOMException("too late", "TimeoutError");
+  const queued = node.lock("a", { signal: first.signal });
+  const stranded = node.lock("b", { signal: second.signal });
+  const unanswered = node.lock("c", { signal: first.signal });
+  await node.reply((await node.take(..."abc")).slice(0, 2), Code.Queued);
+  first.abort(reason);
+  await assert.rejects(queued, { name: "TimeoutError", code: 23, kind: "busy", cause: reason });
+  await assert.rejects(unanswered, { name: "TimeoutError", kind: "unavailable" });
+  (await node.context.session(node.context.closing)).sendProbe(node as never);
+  node.now += 1000;
+  second.abort(reason);
+  await assert.rejects(stranded, { name: "TimeoutError", kind: "unavailable" });
+  assert(!("kind" in reason));
+});
+
+test("nested blocks return at the deadline, and later requests follow their releases in order", async (t) => {
+  const node = await FakeNode.start(t);
+  const stop = new AbortController();
+  const outer = node.lock("a", { signal: stop.signal });
+  await node.reply(await node.take("a"));
+  const running = (await outer).run(async () => (await node.lock("b")).run(() => stop.abort()));
+  await node.reply(await node.take("b"));
+  await running;
+  const releases = await node.take(Type.Release, Type.Release);
+  void node.lock("a", { wait: "1m", value: "first" });
+  void node.lock("a", { value: "second" });
+  await node.take();
+  await node.reply(releases, Code.OK);
+  const values = (await node.take("a", "a")).map(({ fields }) => fields.bytes(12).toString());
+  assert.deepEqual(values, ["first", "second"]);
 });
 
 test("the backlog does not use up a lease", async (t) => {

@@ -28,7 +28,8 @@ type Work = (lock: Lock, client: Client) => unknown;
 /** Returns the result that the next holder receives. */
 async function nextHolderSees(name: string): Promise<Result | undefined> {
   await using client = new Client({ ttl: TTL });
-  return (await client.lock(name, { wait: "20s" })).previousResult;
+  await using lock = await client.lock(name, { wait: "20s" });
+  return lock.previousResult;
 }
 
 function throwing(error: unknown): Work {

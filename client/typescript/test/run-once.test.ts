@@ -37,7 +37,8 @@ test("atLeast 0 only prevents overlap, and concurrent calls share the default cl
 
 test("a failed run is not repeated, and its error is not a skip", async () => {
   await using client = new Client();
-  const job = runOnce("once/fail", { ...HOUR, client }, () => client.lock("once/fail", { wait: 0 }));
+  await using busy = await client.lock("once/fail/busy");
+  const job = runOnce("once/fail", { ...HOUR, client }, () => client.lock(busy.name, { wait: 0 }));
   await assert.rejects(job(), { code: "not-acquired" });
   assert.equal(await job(), undefined);
 });

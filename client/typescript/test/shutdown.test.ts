@@ -76,11 +76,7 @@ describe("shutdown", { concurrency: true }, () => {
   test("is cut short by close", async (t) => {
     const client = new Client({ ttl: TTL });
     await client.lock(t.name);
-    const [drained] = await Promise.all([
-      client.shutdown(FOREVER),
-      nextWarning("LOCKD_STILL_HELD", t.name),
-      client.close(),
-    ]);
+    const [drained] = await Promise.all([client.shutdown(FOREVER), client.close()]);
     assert.equal(drained, false);
   });
 
@@ -185,7 +181,7 @@ test("a failover does not close the connection whose end would free the lock", a
     next.close();
     assert.equal(parked?.closed, false);
   };
-  await assert.rejects(lock.run(work, undefined), { code: "closed" });
+  await assert.rejects(lock.run(work), { code: "closed" });
   await context.close();
 });
 
@@ -229,15 +225,6 @@ describe("a warning", { concurrency: true }, () => {
     });
     assert.equal(result, "second term");
     assert.match(await warning, /rollback failed/);
-  });
-
-  test("reports a nested request, but not another task", async (t) => {
-    await using client = new Client({ ttl: TTL });
-    const warning = nextWarning("LOCKD_SELF_WAIT", t.name);
-    const task = () => client.withLock(`${t.name}/tasks`, () => setTimeout(SLOW));
-    await Promise.all([task(), task()]);
-    client.withLock(`${t.name}/nested`, ({ name }) => client.lock(name)).catch(ignore);
-    assert.match(await warning, /nested waits for itself/);
   });
 
   test("reports the loser of a race, but not a lock that is awaited or used", async (t) => {

@@ -1,0 +1,171 @@
+// Tests for requests that are made inside a block. typescript_test.go starts the node.
+
+import assert from "node:assert/strict";
+import { getEventListeners, once } from "node:events";
+import { describe, test } from "node:test";
+import { setTimeout } from "node:timers/promises";
+import { deferred, ignore } from "../src/abort.js";
+import { Client } from "../src/client.js";
+import type { LockOptions } from "../src/lock-options.js";
+
+const TTL = 600_000;
+const ALREADY_HELD = { code: "already-held", kind: "invalid" };
+const TIMEOUT = new DOMException("too late", "TimeoutError");
+
+/** Starts a request, and awaits it only after it has been queued for some time. */
+async function awaitLater<T>(request: (options: LockOptions) => Promise<T>): Promise<T> {
+  const queued = deferred<number>();
+  const pending = request({ onQueued: queued.resolve });
+  await queued.promise;
+  await setTimeout(100);
+  return await pending;
+}
+
+describe("a request for the lock of the calling block fails", { concurrency: true }, () => {
+  const rethrow = (error: unknown) => Promise.reject(error);
+  const cases: Record<string, [outer: LockOptions, inner: (client: Client, name: string) => Promise<unknown>]> = {
+    directly: [{}, (client, name) => client.lock(name)],
+    "through catch": [{}, (client, name) => client.lock(name).catch(rethrow)],
+    "through Promise.all": [{}, (client, name) => Promise.all([client.get(name), client.lock(name)])],
+    "through another block": [{}, (client, name) => client.withLock(`${name}/b`, () => client.lock(name))],
+    "if it is awaited later": [{}, (client, name) => awaitLater((options) => client.lock(name, options))],
+    "as a try": [{}, (client, name) => client.tryLock(name)],
+    "as one of several names": [{}, (client, name) => client.lock([`${name}/b`, name])],
+    "as a lease": [{}, (client, name) => client.lease(name, { ttl: TTL })],
+    "as an election": [{}, (client, name) => client.lead(name, ignore)],
+    "as a reader under a writer": [{}, (client, name) => client.lock(name, { shared: true })],
+    "as a writer under a reader": [{ shared: true }, (client, name) => client.lock(name, { reentrant: true })],
+    "with too many slots": [{ slots: 3, count: 2 }, (client, name) => client.lock(name, { slots: 3, count: 2 })],
+  };
+  for (const [name, [outer, inner]] of Object.entries(cases)) {
+    test(name, async (t) => {
+      await using client = new Client({ ttl: TTL });
+      const name = `own/${t.name}`;
+      await assert.rejects(
+        client.withLock(name, () => inner(client, name), outer),
+        ALREADY_HELD,
+      );
+      await client.withLock(name, ignore, outer);
+    });
+  }
+});
+
+describe("a nested request", { concurrency: true }, () => {
+  test("fails for the lock of a parent lease", async (t) => {
+    await using client = new Client({ ttl: TTL });
+    await using parent = await client.lease(t.name, { ttl: TTL });
+    await assert.rejects(client.lock(t.name, { parent }), ALREADY_HELD);
+  });
+
+  for (const reentrant of [false, true]) {
+    test(`is queued if the block does not await it, with reentrant ${reentrant}`, async (t) => {
+      await using client = new Client({ ttl: TTL });
+      const { outer, inner } = await client.withLock(t.name, async (lock) => {
+        const queued = deferred<number>();
+        const inner = client.withLock(t.name, ({ token }) => token, { reentrant, onQueued: queued.resolve });
+        await queued.promise;
+        await setTimeout(100);
+        return { outer: lock.token, inner };
+      });
+      assert((await inner) > outer);
+    });
+  }
+
+  test("waits for a slot that another holder can free", async (t) => {
+    await using client = new Client({ ttl: TTL });
+    const other = await client.lock(t.name, { slots: 2 });
+    const inner = () => client.withLock(t.name, () => "granted", { slots: 2, onQueued: () => other.release() });
+    assert.equal(await client.withLock(t.name, inner, { slots: 2 }), "granted");
+  });
+
+  test("shares a lock with its block, unless a writer is waiting", async (t) => {
+    await using client = new Client({ ttl: TTL });
+    const read = <T>(work: () => T) => client.withLock(t.name, work, { shared: true });
+    const { writer } = await read(async () => {
+      await read(ignore);
+      const queued = deferred<number>();
+      const writer = client.withLock(t.name, ignore, { onQueued: queued.resolve });
+      await queued.promise;
+      await read(assert.fail).catch(({ code }) => assert.equal(code, "already-held"));
+      return { writer };
+    });
+    await writer;
+  });
+
+  test("re-enters without a parent, and sets its value", async (t) => {
+    await using client = new Client({ ttl: TTL });
+    const enter = (options: LockOptions) =>
+      client.withLock(t.name, ({ token }) => token, { ...options, reentrant: true });
+    await client.withLock(t.name, async ({ token }) => {
+      assert.equal(await enter({ value: "inner", onQueued: () => assert.fail("queued") }), token);
+      assert.equal((await client.leader(t.name))?.value.toString(), "inner");
+      assert.equal(await awaitLater(enter), token);
+    });
+    await client.withLock(t.name, ignore, { wait: 0 });
+  });
+
+  test("stops waiting at the deadline of its block", async (t) => {
+    await using client = new Client({ ttl: TTL });
+    await using blocker = await client.lock(`${t.name}/busy`);
+    const stop = new AbortController();
+    const inner = () => client.lock(blocker.name, { onQueued: () => stop.abort(TIMEOUT) });
+    await assert.rejects(client.withLock(t.name, inner, { signal: stop.signal }), {
+      name: "TimeoutError",
+      kind: "busy",
+    });
+  });
+
+  test("signals its work at that deadline, and keeps the lock", async (t) => {
+    await using client = new Client({ ttl: TTL });
+    await using other = new Client({ ttl: TTL });
+    const stop = new AbortController();
+    const inner = () =>
+      client.withLock(
+        `${t.name}/inner`,
+        async (lock) => {
+          await Promise.all([once(lock.signal, "abort"), stop.abort(TIMEOUT)]);
+          assert(lock.held);
+          assert.equal(await other.tryLock(lock.name), undefined);
+          throw lock.signal.reason;
+        },
+        { lockDelay: "1m" },
+      );
+    await assert.rejects(client.withLock(t.name, inner, { signal: stop.signal }), (error) => error === TIMEOUT);
+    await using next = await other.lock(`${t.name}/inner`, { wait: "30s" });
+    assert.equal(next.previousResult?.outcome, "interrupted");
+  });
+
+  test("does not pass that deadline to a task that the block does not await", async (t) => {
+    await using client = new Client({ ttl: TTL });
+    const stop = new AbortController();
+    await client.withLock(
+      t.name,
+      async () => {
+        const isAborted = deferred<boolean>();
+        void client.withLock(`${t.name}/task`, ({ signal }) => {
+          stop.abort();
+          isAborted.resolve(signal.aborted);
+        });
+        assert.equal(await isAborted.promise, false);
+      },
+      { signal: stop.signal },
+    );
+  });
+});
+
+test("the signal of an acquisition does not abort a handle", async (t) => {
+  await using client = new Client({ ttl: TTL });
+  const stop = new AbortController();
+  await using lock = await client.lock(t.name, { signal: stop.signal });
+  stop.abort();
+  assert(!lock.signal.aborted);
+});
+
+test("blocks share one listener on their signal, and remove it", async (t) => {
+  await using client = new Client({ ttl: TTL });
+  const { signal } = new AbortController();
+  const count = () => getEventListeners(signal, "abort").length;
+  const call = () => client.withLock(t.name, () => client.withLock(`${t.name}/inner`, count), { signal, shared: true });
+  assert.deepEqual(await Promise.all(Array.from({ length: 20 }, call)), Array(20).fill(1));
+  assert.equal(count(), 0);
+});
