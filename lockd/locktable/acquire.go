@@ -150,7 +150,7 @@ func (t *Table) acquire(a *Acquire) Reply {
 		return t.saveReply(c, a.Seq, t.enqueue(c, a, t.requestedLocks))
 	}
 	x := newHoldExtra(t.requestedLocks, a.Delay, a.LeaseID, paddedTTL(a.LeaseTTL), slices.Clone(a.Value),
-		slices.Clone(a.Metadata), newHoldDetails(a.Count, a.Parent))
+		slices.Clone(a.Metadata), newHoldDetails(a.Count, t.ownLimit(a), a.Parent))
 	x = t.withMinHold(x, c, a.MinHold, o.RetryFailed)
 	t.recordWaitTime(t.requestedLocks[0].name, 0, Granted)
 	reply = t.grant(c, a.Owner, a.Mode, t.requestedLocks, x)
@@ -195,7 +195,7 @@ func (t *Table) checkAcquire(c *clientSession, a *Acquire) (Reply, bool) {
 		if l == nil {
 			continue
 		}
-		if !l.matchesKind(a.Limit) {
+		if !t.matchesKind(l, a) {
 			// Version 1 changes the kind of a lock that contains only obsolete records.
 			if !t.skipsObsoleteRecords() || t.inUse(l) {
 				return Reply{Code: WrongKind}, true

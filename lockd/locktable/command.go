@@ -132,7 +132,8 @@ type Acquire struct {
 	Names []string
 	Mode  Mode
 	// Limit is the number of slots of the lock, from 1 to MaxSlots. It must be 0 unless Mode is
-	// Slot.
+	// Slot. From cluster version 9 on, the requests for a lock can have different limits. No grant
+	// then raises the number of slots in use above the limit of any holder.
 	Limit uint32
 	// Wait is how long the request may stay queued: at most MaxWait, or Forever. If it is 0, the
 	// request fails instead of being queued.

@@ -77,23 +77,23 @@ func (t *Table) tallyWaitersV1(n *tally, q *queue, stopAt *waiter) {
 //
 // While the lock has records of ended sessions, it admits no request that has a waiter ahead of it.
 // Removing those records may unblock that waiter, which must not be overtaken.
-func (t *Table) admitsV1(l *lock, w *waiter, mode Mode, limit uint32) bool {
+func (t *Table) admitsV1(l *lock, w *waiter, mode Mode) bool {
 	n := t.tallyHolders(l)
-	if !n.admits(mode, limit, 1) {
+	if !n.admits(l, mode, demand{slots: 1}) {
 		return false
 	}
 	if l.expanded != nil {
 		t.tallyWaitersV1(&n, &l.expanded.queue, w)
 		t.cost.Steps += n.waiters
 	}
-	return n.admits(mode, limit, 1) && (!n.hasOrphans || n.waiters <= 0)
+	return n.admits(l, mode, demand{slots: 1}) && (!n.hasOrphans || n.waiters <= 0)
 }
 
 // admittedExceptV1 reports whether all locks of the waiter, other than skipLock, admit it under the
 // rules of cluster version 1.
 func (t *Table) admittedExceptV1(w *waiter, skipLock *lock) bool {
 	blocksWaiter := func(l *lock) bool {
-		return l != skipLock && (l.expanded.deferredKey != 0 || !t.admitsV1(l, w, w.mode, l.limit))
+		return l != skipLock && (l.expanded.deferredKey != 0 || !t.admitsV1(l, w, w.mode))
 	}
 	if blocksWaiter(w.locks[w.lastBlocker]) {
 		return false
@@ -116,7 +116,7 @@ func (t *Table) grantWaitersV1(l *lock) {
 		if !t.isWaiting(w) {
 			continue
 		}
-		if !n.admits(w.mode, l.limit, 1) {
+		if !n.admits(l, w.mode, demand{slots: 1}) {
 			return
 		}
 		if t.clock < t.embargoEnd || !t.hasBudget(grantBudget) {

@@ -10,13 +10,13 @@ import (
 	"github.com/lockd/lockd/lockd/locktable"
 )
 
-// TestVersions2To7AreUnchanged applies random histories at cluster versions 2 to 7, and checks the
+// TestVersions2To8AreUnchanged applies random histories at cluster versions 2 to 8, and checks the
 // reply, the effects and the state hash of every entry. The expected results come from builds that
-// supported at most version 5, 6 and 7. The histories include leases below one second, which the
+// supported at most version 5, 6, 7 and 8. The histories include leases below one second, which the
 // first of those builds rejected.
 //
 // The golden checksums must never change, and neither must the commands that the test generates.
-func TestVersions2To7AreUnchanged(t *testing.T) {
+func TestVersions2To8AreUnchanged(t *testing.T) {
 	datadriven.RunTest(t, "testdata/golden/versions.txt", func(t *testing.T, d *datadriven.TestData) string {
 		var version, seeds, entries uint64
 		d.ScanArgs(t, "version", &version)

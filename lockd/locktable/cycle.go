@@ -13,7 +13,7 @@ import (
 // vertices:
 //
 //   - A waiter for a single lock or a single slot. The conflicting waiters behind it have all of
-//     its dependencies too, so it adds no new ones.
+//     its dependencies too, so it adds no new ones. Only its limit can matter.
 //   - A hold without children, which can always be released.
 //
 // A deadlock in a subgraph is also a deadlock in the whole graph. The search therefore starts with
@@ -26,25 +26,27 @@ const (
 	// is reserved for executing the command.
 	maxSearchSteps = MaxEntrySteps - 4*MaxNames
 
-	// maxParentScan is the number of a session's newest holds that ancestorsUncontended checks to
-	// rule out a cycle without a search.
+	// maxParentScan is the number of a session's newest holds that ancestorsUncontended checks, and
+	// the number of ancestors in scopeAncestors.
 	maxParentScan = 16
 )
 
-// scope selects the waiters that a search follows.
+// scope selects the vertices that a search follows.
 type scope uint8
 
 const (
-	scopeHolders   scope = iota // children of holds, and the last writer ahead of a reader
+	scopeAncestors scope = iota // ancestors of the request, and the last writer ahead of a reader
+	scopeHolders                // also other holders, and their children
 	scopeMultiLock              // also waiters for several locks
-	scopeMultiSlot              // also waiters for several slots, which matter only for counting slots
+	scopeMultiSlot              // also waiters for several slots or with lower limits; see findStuck
 )
 
 // cycleSearch determines whether a request depends on itself.
 type cycleSearch struct {
-	t       *Table
-	request *waiter
-	queued  bool // the request is already in its queues
+	t         *Table
+	request   *waiter
+	queued    bool    // the request is already in its queues
+	ancestors []*hold // of the request, nearest first
 
 	scope      scope
 	exhausted  bool // the step budget is used up
@@ -93,7 +95,14 @@ func (s *cycleSearch) spend(n int) bool {
 
 // find returns the cycle through the request, or nil.
 func (s *cycleSearch) find() []DeadlockStep {
-	for s.scope = scopeHolders; s.scope <= scopeMultiSlot && !s.exhausted; s.scope++ {
+	s.scope = scopeHolders
+	if s.t.findsHoldsByToken() && !s.queued {
+		s.scope, s.ancestors = scopeAncestors, s.t.ancestorsOf(s.request.extras().parent)
+	}
+	for ; s.scope <= scopeMultiSlot && !s.exhausted; s.scope++ {
+		if s.scope == scopeHolders && len(s.ancestors) > 0 && s.willGetSlots() {
+			break
+		}
 		s.stuck = nil
 		cycleEnd := s.search()
 		if cycleEnd < 0 && s.scope == scopeMultiLock {
@@ -170,6 +179,15 @@ func (s *cycleSearch) isNewParent(h *hold) bool {
 
 // childrenOf returns the holds and waiters that must end before h is released.
 func (s *cycleSearch) childrenOf(h *hold) []vertex {
+	if s.scope == scopeAncestors {
+		switch i := slices.Index(s.ancestors, h); {
+		case i < 0:
+			return nil
+		case i > 0:
+			return []vertex{{hold: s.ancestors[i-1]}}
+		}
+		return []vertex{{waiter: s.request}}
+	}
 	if !s.spend(len(s.t.children[h.token])) {
 		return nil
 	}
@@ -237,6 +255,9 @@ func (s *cycleSearch) followWriter(w *waiter, l *lock, visit func(vertex)) {
 			visit(vertex{waiter: earlierWaiter})
 		}
 	}
+	if s.scope == scopeMultiSlot && w.mode == Slot {
+		s.followLowerLimits(w, l, visit)
+	}
 }
 
 // followHolders visits the holders of l that have children. It iterates over the holders or over
@@ -244,6 +265,14 @@ func (s *cycleSearch) followWriter(w *waiter, l *lock, visit func(vertex)) {
 func (s *cycleSearch) followHolders(l *lock, visit func(vertex)) {
 	if l.expanded == nil {
 		visit(vertex{hold: l.soleHold})
+		return
+	}
+	if s.scope == scopeAncestors {
+		for _, h := range s.ancestors {
+			if s.spend(1) && l.holder(h.token) == h {
+				visit(vertex{hold: h})
+			}
+		}
 		return
 	}
 	holders, parents := l.expanded.holders.len(), len(s.t.children)
@@ -256,7 +285,11 @@ func (s *cycleSearch) followHolders(l *lock, visit func(vertex)) {
 		}
 		return
 	}
-	for _, token := range append(slices.Sorted(maps.Keys(s.t.children)), s.request.extras().parent) {
+	tokens := slices.Sorted(maps.Keys(s.t.children))
+	if parent := s.request.extras().parent; s.t.children[parent] == nil {
+		tokens = append(tokens, parent)
+	}
+	for _, token := range tokens {
 		if h := l.holder(token); h != nil {
 			visit(vertex{hold: h})
 		}
@@ -276,6 +309,16 @@ func (q *queue) indexedWaiters(sc scope) iter.Seq[*orderedList[waiter]] {
 			}
 		}
 	}
+}
+
+// hasIndexedWaiters reports whether any of the lists of indexedWaiters has a waiter.
+func (q *queue) hasIndexedWaiters(sc scope) bool {
+	for waiters := range q.indexedWaiters(sc) {
+		if waiters.len() > 0 {
+			return true
+		}
+	}
+	return false
 }
 
 // writerBefore returns the last exclusive waiter ahead of position p, or nil.

@@ -60,7 +60,7 @@ func (s *cycleSearch) markWaiters(set *stuckSet, holds []*hold, waiters []*waite
 		}
 		for l := range h.locks {
 			n := tallies[l]
-			n.holders, n.hasExclusive = n.holders+h.slotCount(), n.hasExclusive || h.mode == Exclusive
+			n.addHold(h)
 			tallies[l] = n
 		}
 	}
@@ -70,7 +70,7 @@ func (s *cycleSearch) markWaiters(set *stuckSet, holds []*hold, waiters []*waite
 		}
 		stuck := false
 		for _, l := range w.locks {
-			blocked := l != nil && !tallies[l].admits(w.mode, l.limit, w.slotCount())
+			blocked := l != nil && !tallies[l].admits(l, w.mode, w.demand())
 			set.blocked[waiterOnLock{w, l}], stuck = blocked, stuck || blocked
 		}
 		set.vertices[vertex{waiter: w}] = stuck
@@ -79,8 +79,63 @@ func (s *cycleSearch) markWaiters(set *stuckSet, holds []*hold, waiters []*waite
 		}
 		for _, l := range w.locks {
 			n := tallies[l]
-			n.waiters, n.hasWriter = n.waiters+w.slotCount(), n.hasWriter || w.mode == Exclusive
+			n.addWaiters(w.demand())
+			n.hasWriter = n.hasWriter || w.mode == Exclusive
 			tallies[l] = n
+		}
+	}
+}
+
+// willGetSlots reports whether the request is for semaphores that have enough slots for it and for
+// each waiter, even if no holder with children is ever released. This spares the search the
+// children of those holders, which can be many.
+func (s *cycleSearch) willGetSlots() bool {
+	r := s.request
+	if r.mode != Slot {
+		return false
+	}
+	for _, l := range r.locks {
+		if l == nil || l.expanded == nil {
+			continue
+		}
+		if l.expanded.queue.hasIndexedWaiters(scopeMultiSlot) {
+			return false
+		}
+		n := tally{limits: l.limits()}
+		s.followHolders(l, func(v vertex) {
+			if s.mayBeStuck(v) {
+				n.addHold(v.hold)
+			}
+		})
+		if !n.admits(l, Slot, r.demand()) {
+			return false
+		}
+	}
+	return true
+}
+
+// followLowerLimits visits the waiters ahead of w that have a lower limit than w. They can be stuck,
+// and block w, although the slots suffice for w. The first one with the lowest limit stands for all
+// of them, unless waiters for several locks reserve slots in between.
+func (s *cycleSearch) followLowerLimits(w *waiter, l *lock, visit func(vertex)) {
+	q := &l.expanded.queue
+	ahead, limit := q.demandBefore(w.pos), l.lowestLimit(w.demand().limits)
+	lowest := l.lowestLimit(ahead.limits)
+	if ahead.slots == 0 || lowest >= limit {
+		return
+	}
+	first := q.firstReaching(func(d demand) bool { return d.slots > 0 && l.lowestLimit(d.limits) <= lowest })
+	overtaken := len(s.request.locks) > 1 && s.request.pos < w.pos
+	if s.t.isWaiting(first) && !overtaken && !q.hasIndexedWaiters(scopeMultiLock) {
+		visit(vertex{waiter: first})
+		return
+	}
+	for earlier := range q.all {
+		if earlier.pos >= w.pos || !s.spend(1) {
+			break
+		}
+		if l.lowestLimit(earlier.demand().limits) < limit {
+			visit(vertex{waiter: earlier})
 		}
 	}
 }

@@ -64,6 +64,7 @@ func TestDeadlockIsFoundBehindAnyQueue(t *testing.T) {
 		"readers":       {exclusiveOn("a"), sharedOn("a")},
 		"several names": {exclusiveOn("a"), exclusiveOn("a", "c")},
 		"one slot":      {slotsOn(1, 1, "a"), slotsOn(1, 1, "a")},
+		"lower limit":   {slotsOn(5, 1, "a"), slotsOn(1, 1, "a")},
 		"several slots": {slotsOn(3, 2, "a"), slotsOn(3, 2, "a")},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -136,7 +137,9 @@ func TestDeadlockSearchStopsAtItsBudget(t *testing.T) {
 	fx := newFixture(t)
 	fx.acquireInNewSession(exclusiveOn("a"), locktable.Granted)
 	parent := fx.acquireInNewSession(exclusiveOn("b"), locktable.Granted)
-	fx.acquireInNewSession(exclusiveOn("b"), locktable.Queued)
+	for range 300 { // too many to rule out a cycle through "b" without a search
+		fx.acquireInNewSession(exclusiveOn("b", "c"), locktable.Queued)
+	}
 	multiLock := exclusiveOn(append(numberedNames("n/", 0, locktable.MaxNames-1), "a")...)
 	for range 300 {
 		fx.acquireInNewSession(multiLock, locktable.Queued)

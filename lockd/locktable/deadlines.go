@@ -138,6 +138,8 @@ func (t *Table) dropObsoleteWaiter(w *waiter) {
 		t.dropWaiter(w)
 	case w.isSkipped():
 		t.failWaiter(w, Skipped)
+	case t.reportsEmbargoToWaiters() && t.isEmbargoed(w):
+		t.failWaiter(w, Embargo)
 	default:
 		t.failWaiter(w, TimedOut)
 	}

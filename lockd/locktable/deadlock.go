@@ -80,9 +80,12 @@ func (t *Table) overtakes(priority uint8) bool {
 	})
 }
 
-// parentUncontended calls ancestorsUncontended with the limit and the step accounting of the
-// cluster version.
+// parentUncontended reports whether a cycle through the parent can be ruled out without a full
+// search, with the method and the step accounting of the cluster version.
 func (t *Table) parentUncontended(c *clientSession, parent uint64) bool {
+	if t.findsHoldsByToken() {
+		return !t.mayDelayRequestedLocks(parent)
+	}
 	if !t.boundsDeadlockSearch() {
 		uncontended, _ := t.ancestorsUncontended(c, parent, MaxEntryRecords)
 		return uncontended
@@ -97,7 +100,8 @@ func (t *Table) pendingWaiter(c *clientSession, a *Acquire) *waiter {
 	return &waiter{
 		pos: makePosition(a.Priority, t.index), session: c, seq: a.Seq, owner: a.Owner,
 		locks: t.requestedLocks, mode: a.Mode,
-		count: a.Count, extra: newWaiterExtra(waiterExtra{parent: a.Parent}), metadata: a.Metadata,
+		count: a.Count, extra: newWaiterExtra(waiterExtra{parent: a.Parent, limit: t.ownLimit(a)}),
+		metadata: a.Metadata,
 	}
 }
 
@@ -315,7 +319,7 @@ func (s *legacySearch) remainsStuck(n vertex) bool {
 				takenSlots += slotCount
 			}
 		}
-		if takenSlots > 0 && (w.mode != Slot || !(tally{holders: takenSlots}).admits(Slot, l.limit, w.slotCount())) {
+		if takenSlots > 0 && (w.mode != Slot || !(tally{holders: takenSlots}).admits(l, Slot, w.demand())) {
 			return true
 		}
 	}

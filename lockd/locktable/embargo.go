@@ -2,6 +2,7 @@ package locktable
 
 import (
 	"encoding/binary"
+	"slices"
 	"time"
 )
 
@@ -29,4 +30,11 @@ func (t *Table) EmbargoLeft() time.Duration { return max(t.embargoEnd-t.clock, 0
 func (t *Table) endEmbargo() Reply {
 	t.embargoEnd = min(t.embargoEnd, t.clock)
 	return t.tick()
+}
+
+// isEmbargoed reports whether the embargo has kept a waiter from its locks until its timeout. That
+// includes a timeout just after the embargo, before a Tick has granted a lock that has no holder.
+func (t *Table) isEmbargoed(w *waiter) bool {
+	awaitsTick := func(l *lock) bool { return l.expanded.deferredKey != 0 && l.expanded.holders.len() == 0 }
+	return w.timeoutAt < t.embargoEnd || (w.since < t.embargoEnd && slices.ContainsFunc(w.locks, awaitsTick))
 }

@@ -39,11 +39,11 @@ func (t *Table) Explain(a *Acquire) Explanation {
 		return Explanation{Obstacle: Embargoed, Until: t.embargoEnd}
 	case l == nil || !t.inUse(l):
 		return Explanation{Obstacle: NoObstacle}
-	case !l.matchesKind(a.Limit):
+	case !t.matchesKind(l, a):
 		return Explanation{Obstacle: KindMismatch}
 	case t.admits(l, a, pos):
 		return Explanation{Obstacle: NoObstacle}
-	case !t.tallyHolders(l).admits(a.Mode, l.limit, int(max(a.Count, 1))):
+	case !t.tallyHolders(l).admits(l, a.Mode, a.demand()):
 		return t.explainHolders(l)
 	}
 	return Explanation{Obstacle: WaitersAhead, Elsewhere: t.otherBlockingLocks(l, a.Mode, pos)}

@@ -50,16 +50,17 @@ func (t *Table) hasObsolete() bool {
 
 // tally summarizes the holders of one lock and the waiters ahead of a request.
 type tally struct {
-	holders      int  // number of holders, or of taken slots for a semaphore
-	hasExclusive bool // a holder is exclusive
-	waiters      int  // number of waiters, or of requested slots for a semaphore
-	hasWriter    bool // a waiter is exclusive
-	hasOrphans   bool // ended sessions have records whose removal will unblock waiters
+	holders      int      // number of holders, or of taken slots for a semaphore
+	hasExclusive bool     // a holder is exclusive
+	waiters      int      // number of waiters, or of requested slots for a semaphore
+	hasWriter    bool     // a waiter is exclusive
+	hasOrphans   bool     // ended sessions have records whose removal will unblock waiters
+	limits       limitSet // limits of the holders and waiters
 }
 
-// admits reports whether a lock with this tally admits a request. A request for more slots than the
-// limit is admitted only if there are no holders and no waiters ahead of it.
-func (n tally) admits(mode Mode, limit uint32, slots int) bool {
+// admits reports whether lock l with this tally admits a request. A waiter for more slots than
+// SetSlots has left is admitted only if there are no holders and no waiters ahead of it.
+func (n tally) admits(l *lock, mode Mode, d demand) bool {
 	switch mode {
 	case Exclusive:
 		return n.holders == 0 && n.waiters == 0
@@ -67,8 +68,26 @@ func (n tally) admits(mode Mode, limit uint32, slots int) bool {
 		return !n.hasExclusive && !n.hasWriter
 	default:
 		taken := n.holders + n.waiters
-		return taken == 0 || taken+slots <= int(limit)
+		return taken == 0 || taken+d.slots <= int(l.lowestLimit(n.limits.union(d.limits)))
 	}
+}
+
+// addHold adds a holder to the tally.
+func (n *tally) addHold(h *hold) {
+	n.holders += h.slotCount()
+	n.hasExclusive = n.hasExclusive || h.mode == Exclusive
+	n.limits = n.limits.union(limitOf(h.details().limit))
+}
+
+// addWaiters adds the demand of waiters to the tally.
+func (n *tally) addWaiters(d demand) {
+	n.waiters += d.slots
+	n.limits = n.limits.union(d.limits)
+}
+
+// demand returns the demand of a new request for an existing lock.
+func (a *Acquire) demand() demand {
+	return demand{slots: int(max(a.Count, 1)), limits: limitOf(a.Limit)}
 }
 
 // tallyHolders returns a tally of the holds that block other requests for the lock.
@@ -82,7 +101,7 @@ func (t *Table) tallyHolders(l *lock) (n tally) {
 	if t.hasObsoleteRecordsV1() {
 		return t.tallyHoldersV1(l)
 	}
-	n.holders = l.expanded.slotsInUse()
+	n.holders, n.limits = l.expanded.slotsInUse(), l.expanded.holderLimits()
 	if n.holders > 0 {
 		n.hasExclusive = l.expanded.holders.first().mode == Exclusive
 	}
@@ -98,14 +117,15 @@ func (t *Table) admits(l *lock, a *Acquire, pos position) bool {
 		return false
 	}
 	if t.hasObsoleteRecordsV1() {
-		return t.admitsV1(l, nil, a.Mode, l.limit)
+		return t.admitsV1(l, nil, a.Mode)
 	}
 	n := t.tallyHolders(l)
 	if s != nil {
 		writer := s.queue.firstWriter()
-		n.waiters, n.hasWriter = s.queue.slotsBefore(pos), writer != nil && writer.pos < pos
+		n.hasWriter = writer != nil && writer.pos < pos
+		n.addWaiters(s.queue.demandBefore(pos))
 	}
-	return n.admits(a.Mode, l.limit, int(max(a.Count, 1)))
+	return n.admits(l, a.Mode, a.demand())
 }
 
 // admits reports whether the holders of the lock and the waiters ahead of w allow w to be granted.
@@ -118,8 +138,9 @@ func (s *expandedState) admits(w *waiter) bool {
 		writer := s.queue.firstWriter()
 		return (holder == nil || holder.mode != Exclusive) && (writer == nil || writer.pos > w.pos)
 	default:
-		n := tally{holders: s.slotsInUse(), waiters: s.queue.slotsBefore(w.pos)}
-		return n.admits(Slot, s.lock.limit, w.slotCount())
+		n := tally{holders: s.slotsInUse(), limits: s.holderLimits()}
+		n.addWaiters(s.queue.demandBefore(w.pos))
+		return n.admits(s.lock, Slot, w.demand())
 	}
 }
 
@@ -128,7 +149,10 @@ func (s *expandedState) admits(w *waiter) bool {
 func (s *expandedState) firstBlocked(endPos position) position {
 	w := s.queue.first()
 	if s.lock.limit > 0 {
-		w = s.queue.firstExceeding(max(int(s.lock.limit)-s.slotsInUse(), 0))
+		inUse, limits := s.slotsInUse(), s.holderLimits()
+		w = s.queue.firstReaching(func(d demand) bool {
+			return d.slots > 0 && inUse+d.slots > int(s.lock.lowestLimit(limits.union(d.limits)))
+		})
 		if w != nil && s.admits(w) {
 			// The waiter exceeds the limit, but is admitted because no slots are in use.
 			w = s.queue.after(w.pos)

@@ -87,9 +87,7 @@ func (t *Table) grant(c *clientSession, owner uint64, mode Mode, locks []*lock, 
 		t.indexTakeover(h)
 		t.leaseIDs.add(h, 1)
 	} else {
-		c.Held.linkHold(h)
-		t.addSessionUsage(c, 1, 0)
-		t.children.add(h.details().parent, vertex{hold: h})
+		t.linkHold(h)
 	}
 	if mode == Slot && t.numbersSlots() {
 		t.assignSlots(h)
@@ -250,8 +248,7 @@ func (t *Table) startLockDelay(h *hold, reason EndReason, delayEnd time.Duration
 		}
 	}
 	if h.session != nil {
-		h.session.Held.unlinkHold(h)
-		t.addSessionUsage(h.session, -1, 0)
+		t.unlinkHold(h)
 	}
 	x := h.extra
 	t.unindexLease(h)
@@ -304,8 +301,7 @@ func (t *Table) removeHold(h *hold, end HoldEnd) {
 		}
 	}
 	if h.session != nil {
-		h.session.Held.unlinkHold(h)
-		t.addSessionUsage(h.session, -1, 0)
+		t.unlinkHold(h)
 	}
 }
 
@@ -342,7 +338,12 @@ func (t *Table) cancelDeadline(d **deadline) {
 	*d = nil
 }
 
-func (h *holdings) linkHold(x *hold) {
+// linkHold adds a hold to its session and its parent. Its token must be the highest so far.
+func (t *Table) linkHold(x *hold) {
+	t.sessionHolds.push(x.token, x)
+	t.addSessionUsage(x.session, 1, 0)
+	t.children.add(x.details().parent, vertex{hold: x})
+	h := &x.session.Held
 	x.prev = h.lastHold
 	if x.prev == nil {
 		h.firstHold = x
@@ -353,7 +354,11 @@ func (h *holdings) linkHold(x *hold) {
 	h.holds++
 }
 
-func (h *holdings) unlinkHold(x *hold) {
+// unlinkHold removes a hold from its session.
+func (t *Table) unlinkHold(x *hold) {
+	t.sessionHolds.remove(x.token)
+	t.addSessionUsage(x.session, -1, 0)
+	h := &x.session.Held
 	if x.prev == nil {
 		h.firstHold = x.next
 	} else {

@@ -12,6 +12,7 @@ import (
 // separately.
 type holdDetails struct {
 	count        uint32     // number of slots held in each lock; 0 means 1
+	limit        uint32     // own limit; 0 if the hold has the limit of its locks
 	slots        []uint32   // slot numbers from 1, grouped by lock; nil if there is only one
 	parent       uint64     // see Acquire.Parent
 	breakMark    *BreakMark // nil unless the hold is being broken
@@ -33,7 +34,8 @@ type holdDetails struct {
 var emptyHoldDetails holdDetails
 
 func (d *holdDetails) isZero() bool {
-	return d.count == 0 && d.slots == nil && d.parent == 0 && d.breakMark == nil && d.successor == 0 && !d.hasMinHold()
+	return d.count == 0 && d.limit == 0 && d.slots == nil && d.parent == 0 && d.breakMark == nil &&
+		d.successor == 0 && !d.hasMinHold()
 }
 
 // hasMinHold reports whether the hold has a minimum hold time or is being retained for one. Such a
@@ -70,7 +72,7 @@ func (w *waiter) slotCount() int { return int(max(w.count, 1)) }
 func (w *waiter) index() uint64 { return indexOf(w.pos) }
 
 // clearHolderState clears the details that apply only while a hold has a holder. The hold keeps its
-// slots.
+// slots and its limit.
 func (t *Table) clearHolderState(h *hold) {
 	d := h.extra.details
 	if d == nil {
@@ -89,11 +91,11 @@ func (t *Table) clearHolderState(h *hold) {
 }
 
 // newHoldDetails returns the details for a new hold, or nil if it needs none.
-func newHoldDetails(count uint32, parent uint64) *holdDetails {
-	if count <= 1 && parent == 0 {
+func newHoldDetails(count, limit uint32, parent uint64) *holdDetails {
+	if count <= 1 && limit == 0 && parent == 0 {
 		return nil
 	}
-	return &holdDetails{count: count, parent: parent}
+	return &holdDetails{count: count, limit: limit, parent: parent}
 }
 
 // childIndex maps the token of a hold to the holds and waiters that name it as their parent. See

@@ -100,10 +100,7 @@ func (l *Loader) read(r Record) (row, error) {
 	case keySession:
 		return l.readSession(key, r.Value)
 	case keyHold:
-		if len(r.Value) > 0 && r.Value[0] == holdWithWorkEnd {
-			return l.readHoldWithWorkEnd(key, session.NewCursor(r.Value[1:]))
-		}
-		return l.readHold(key, c)
+		return l.readAnyHold(key, c)
 	case keyWait:
 		return l.readWaiter(key, c)
 	case keyLock:
@@ -180,6 +177,37 @@ func readNames(c *session.Cursor) []string {
 		names = append(names, string(c.Bytes(MaxNameLen)))
 	}
 	return names
+}
+
+// readOwnLimit reads the version and the own limit at the start of a record, if that is its version.
+// Otherwise it reads nothing and returns 0.
+func readOwnLimit(c *session.Cursor, version byte) uint32 {
+	rest := *c
+	if rest.Byte() != version {
+		return 0
+	}
+	limit := uint32(rest.Uint(MaxSlots))
+	if limit != 0 { // The caller rejects the version of a record without a valid limit.
+		*c = rest
+	}
+	return limit
+}
+
+// readAnyHold reads a hold record, including the prefixes holdWithLimit and holdWithWorkEnd.
+func (l *Loader) readAnyHold(key []byte, c session.Cursor) (*hold, error) {
+	limit, read := readOwnLimit(&c, holdWithLimit), l.readHold
+	if rest := c; rest.Byte() == holdWithWorkEnd {
+		c, read = rest, l.readHoldWithWorkEnd
+	}
+	h, err := read(key, c)
+	if err != nil || limit == 0 {
+		return h, err
+	}
+	if h.mode != Slot || h.extra == nil {
+		return nil, session.ErrRange
+	}
+	h.mutableDetails().limit = limit
+	return h, nil
 }
 
 func (l *Loader) readHold(key []byte, c session.Cursor) (*hold, error) {
@@ -320,13 +348,13 @@ func (l *Loader) readWaiter(key []byte, c session.Cursor) (row, error) {
 	if err := parseKey(key, &loaded.sessionIndex, &w.seq); err != nil {
 		return nil, err
 	}
+	x := waiterExtra{limit: readOwnLimit(&c, waiterWithLimit)}
 	v := c.Byte()
 	if v < recordVersion || v > waiterWithRetry {
 		return nil, fmt.Errorf("unknown record version %d", v)
 	}
 	index := c.Uint64()
 	priority := uint8(0)
-	x := waiterExtra{}
 	if finished := c.Bool(); finished {
 		w.outcome = readOutcome(&c)
 	} else {
@@ -355,6 +383,9 @@ func (l *Loader) readWaiter(key []byte, c session.Cursor) (row, error) {
 	}
 	if err := c.Close(); err != nil {
 		return nil, err
+	}
+	if x.limit != 0 && w.mode != Slot {
+		return nil, session.ErrRange
 	}
 	w.pos, w.extra = makePosition(priority, index), newWaiterExtra(x)
 	l.waiters = append(l.waiters, loaded)
@@ -460,9 +491,7 @@ func (l *Loader) attachHold(loaded loadedHold) error {
 		if h.session == nil {
 			return errNoSession
 		}
-		h.session.Held.linkHold(h)
-		t.addSessionUsage(h.session, 1, 0)
-		t.children.add(h.details().parent, vertex{hold: h})
+		t.linkHold(h)
 		t.indexBroken(h)
 	} else {
 		t.setHoldDeadline(h, h.extra.expiresAt)

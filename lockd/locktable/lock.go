@@ -18,7 +18,7 @@ type lock struct {
 	// soleHold is the exclusive holder if expanded is nil.
 	soleHold *hold
 	expanded *expandedState
-	// limit is the number of slots, or 0 for a read-write lock.
+	// limit is the number of slots, or 0 for a read-write lock. See also lowestLimit.
 	limit uint32
 	// fixed indicates that SetSlots set limit. A fixed limit overrides the limits in requests and
 	// keeps the lock in existence.
@@ -172,6 +172,7 @@ type waiterExtra struct {
 	ttl     time.Duration // TTL of the requested lease; 0 if the request is not for a lease
 	parent  uint64        // see Acquire.Parent
 	minHold time.Duration // see Acquire.MinHold
+	limit   uint32        // own limit; 0 if the waiter has the limit of its locks
 
 	retryFailed bool // see Options.RetryFailed
 }

@@ -32,7 +32,7 @@ func (t *Table) NewestHolder(name string) uint64 {
 type Lease struct {
 	Holder
 	Count      int     // number of slots held in each lock; 1 in the other modes
-	Limit      uint32  // number of slots of the lock; 0 for a read-write lock
+	Limit      uint32  // limit of the request, unless AnyLimit is set; 0 for a read-write lock
 	AnyLimit   bool    // SetSlots has set Limit, so requests may specify any number of slots
 	Last       HoldEnd // how the previous hold on the lock ended
 	LastResult Result  // result of the work under that hold
@@ -50,8 +50,9 @@ func (t *Table) LeasesByID(name string, id session.ID) []Lease {
 		if h.extras().leaseID == id && t.isValid(h) {
 			last, result := t.withResult(l, last)
 			leases = append(leases, Lease{
-				Holder: t.appendHolder(nil, l, h)[0], Count: h.slotCount(), Limit: l.limit,
-				AnyLimit: l.fixed || l.fixedUntilIdle, Last: last, LastResult: result,
+				Holder: t.appendHolder(nil, l, h)[0], Count: h.slotCount(),
+				Limit:    l.lowestLimit(limitOf(h.details().limit)),
+				AnyLimit: l.isOverridden(), Last: last, LastResult: result,
 			})
 		}
 	}

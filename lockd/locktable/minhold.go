@@ -68,8 +68,7 @@ func (t *Table) retain(h *hold, reason EndReason, endTime time.Duration, workEnd
 			l.expanded.owners.addHold(h, -1)
 		}
 	}
-	c.Held.unlinkHold(h)
-	t.addSessionUsage(c, -1, 0)
+	t.unlinkHold(h)
 	t.clearHolderState(h)
 	h.session, h.levels = nil, 1
 	x.details.retainedReason = reason

@@ -47,6 +47,9 @@ func TestQueueMatchesSortedSlice(t *testing.T) {
 		for step := range uint64(1500) {
 			if rng.IntN(100) < 40+int(seed) || len(want) == 0 {
 				w := &waiter{pos: makePosition(0, 1+step), mode: Mode(1 + rng.IntN(2))}
+				if rng.IntN(20) < int(seed) {
+					w.extra = &waiterExtra{limit: 1 + rng.Uint32N(1000)}
+				}
 				q.push(w)
 				want = append(want, w)
 			} else {
@@ -72,12 +75,15 @@ func checkQueue(t *testing.T, q *queue, want []*waiter, p position) {
 	}
 	i, _ := slices.BinarySearchFunc(want, p, func(w *waiter, p position) int { return cmp.Compare(w.pos, p) })
 	writers := slices.DeleteFunc(slices.Clone(want), func(w *waiter) bool { return w.mode != Exclusive })
-	if q.len() != len(want) || q.slotsBefore(p) != i || q.atOrAfter(p) != waiterAt(i) ||
-		q.firstExceeding(i) != waiterAt(i) || q.first() != waiterAt(0) ||
-		!slices.Equal(slices.Collect(q.writers.all), writers) {
-		t.Fatalf("position %d among %d waiters: slotsBefore = %d, atOrAfter = %+v, firstExceeding = %+v; "+
-			"want index %d, waiter %+v", p, len(want), q.slotsBefore(p),
-			q.atOrAfter(p), q.firstExceeding(i), i, waiterAt(i))
+	var ahead demand
+	for _, w := range want[:i] {
+		ahead = ahead.plus(w.demand())
+	}
+	next := q.firstReaching(func(d demand) bool { return d.slots > i })
+	if q.len() != len(want) || q.demandBefore(p) != ahead || q.atOrAfter(p) != waiterAt(i) ||
+		next != waiterAt(i) || q.first() != waiterAt(0) || !slices.Equal(slices.Collect(q.writers.all), writers) {
+		t.Fatalf("position %d among %d waiters: demandBefore = %+v, atOrAfter = %+v, firstReaching = %+v; "+
+			"want demand %+v, waiter %+v", p, len(want), q.demandBefore(p), q.atOrAfter(p), next, ahead, waiterAt(i))
 	}
 }
 

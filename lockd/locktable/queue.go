@@ -2,7 +2,6 @@ package locktable
 
 import (
 	"iter"
-	"math/bits"
 	"slices"
 )
 
@@ -20,13 +19,11 @@ type higherLevels []*level
 type level struct {
 	orderedList[waiter]
 	writers orderedList[waiter] // the subset of exclusive waiters
-	// slotSums has the prefix sums of the waiters' slot counts. It is nil for a short list.
-	slotSums fenwickTree
-	index    *waiterIndex // for deadlock detection; may be nil
+	demands demandTree          // nil for a short list
+	index   *waiterIndex        // for deadlock detection; may be nil
 }
 
-// maxLinearScan is the maximum length of a level whose slot counts are summed without a Fenwick
-// tree.
+// maxLinearScan is the maximum length of a level whose demand is summed without a demandTree.
 const maxLinearScan = 64
 
 // levels iterates over the levels, highest priority first.
@@ -128,23 +125,24 @@ func (q *queue) firstWriter() *waiter {
 	return nil
 }
 
-// slotsBefore returns the total number of slots that the waiters ahead of position p have
-// requested. A waiter for a read-write lock counts as one slot.
-func (q *queue) slotsBefore(p position) (n int) {
+// demandBefore returns the demand of the waiters ahead of position p.
+func (q *queue) demandBefore(p position) (d demand) {
 	for l := range q.levels {
-		n += l.slotsBefore(p)
+		d = d.plus(l.demandBefore(p))
 	}
-	return n
+	return d
 }
 
-// firstExceeding returns the first waiter at which the running total of requested slots exceeds n,
-// or nil.
-func (q *queue) firstExceeding(n int) *waiter {
+// firstReaching returns the first waiter at which the running total of the demand satisfies
+// reached, or nil. The function must be false for no demand. Once it is true, it must be true for
+// any greater demand.
+func (q *queue) firstReaching(reached func(demand) bool) *waiter {
+	var ahead demand
 	for l := range q.levels {
-		if w := l.firstExceeding(n); w != nil {
+		if w := l.firstReaching(ahead, reached); w != nil {
 			return w
 		}
-		n -= l.slotsBefore(maxPosition)
+		ahead = ahead.plus(l.demandBefore(maxPosition))
 	}
 	return nil
 }
@@ -155,11 +153,11 @@ func (l *level) push(w *waiter) {
 	if w.mode == Exclusive {
 		l.writers.push(w.pos, w)
 	}
-	if l.slotSums != nil {
-		l.slotSums.push(w.slotCount())
+	if l.demands != nil {
+		l.demands.push(w)
 	} else if len(l.items) > maxLinearScan {
 		l.compact()
-		l.rebuildSlotSums()
+		l.rebuildDemands()
 	}
 }
 
@@ -170,99 +168,57 @@ func (l *level) remove(w *waiter) {
 		l.writers.remove(w.pos)
 	}
 	if compacted {
-		l.rebuildSlotSums()
-	} else if l.slotSums != nil {
-		l.slotSums.subtract(i, w.slotCount())
-		l.slotSums = l.slotSums[:len(l.items)] // The list has dropped its trailing gaps.
+		l.rebuildDemands()
+	} else if l.demands != nil {
+		l.demands = l.demands[:len(l.items)] // The list has dropped its trailing gaps.
+		l.demands.remove(l.items, i, w)
 	}
 }
 
-// rebuildSlotSums rebuilds the Fenwick tree. The list must have no gaps.
-func (l *level) rebuildSlotSums() {
-	l.slotSums = l.slotSums[:0]
+func (l *level) rebuildDemands() {
+	l.demands = l.demands[:0]
 	if len(l.items) <= maxLinearScan {
-		l.slotSums = nil
+		l.demands = nil
 		return
 	}
 	for _, it := range l.items {
-		l.slotSums.push(it.value.slotCount())
+		l.demands.push(it.value)
 	}
 }
 
 func (l *level) atOrAfter(p position) *waiter {
 	i := l.search(p)
-	if l.slotSums == nil || i == len(l.items) || l.items[i].value != nil {
+	if l.demands == nil || i == len(l.items) || l.items[i].value != nil {
 		return l.orderedList.atOrAfter(p)
 	}
 	// Use the tree to skip a run of gaps in logarithmic time.
-	return l.items[l.slotSums.search(l.slotSums.sumBefore(i))].value
+	ahead := l.demands.before(i).slots
+	return l.firstReaching(demand{}, func(d demand) bool { return d.slots > ahead })
 }
 
-func (l *level) slotsBefore(p position) (n int) {
+func (l *level) demandBefore(p position) (d demand) {
 	end := l.search(p)
-	if l.slotSums != nil {
-		return l.slotSums.sumBefore(end)
+	if l.demands != nil {
+		return l.demands.before(end)
 	}
 	for _, it := range l.items[l.start:end] {
-		if it.value != nil {
-			n += it.value.slotCount()
-		}
+		d = d.plus(it.value.demand())
 	}
-	return n
+	return d
 }
 
-func (l *level) firstExceeding(n int) *waiter {
-	if l.slotSums != nil {
-		if i := l.slotSums.search(n); i < len(l.items) {
+func (l *level) firstReaching(total demand, reached func(demand) bool) *waiter {
+	if l.demands != nil {
+		if i := l.demands.search(total, reached); i < len(l.items) {
 			return l.items[i].value
 		}
 		return nil
 	}
 	for w := range l.all {
-		n -= w.slotCount()
-		if n < 0 {
+		total = total.plus(w.demand())
+		if reached(total) {
 			return w
 		}
 	}
 	return nil
-}
-
-// fenwickTree maintains prefix sums over the indexes of an orderedList. Element i is the sum of the
-// lowestBit(i+1) values that end at index i.
-type fenwickTree []int
-
-func lowestBit(i int) int { return i & -i }
-
-// push appends the value n.
-func (t *fenwickTree) push(n int) {
-	i := len(*t) + 1
-	for span := 1; span < lowestBit(i); span <<= 1 {
-		n += (*t)[i-span-1]
-	}
-	*t = append(*t, n)
-}
-
-// subtract subtracts n from the value at index.
-func (t fenwickTree) subtract(index, n int) {
-	for i := index + 1; i <= len(t); i += lowestBit(i) {
-		t[i-1] -= n
-	}
-}
-
-// sumBefore returns the sum of the values before index.
-func (t fenwickTree) sumBefore(index int) (n int) {
-	for i := index; i > 0; i -= lowestBit(i) {
-		n += t[i-1]
-	}
-	return n
-}
-
-// search returns the first index at which the inclusive prefix sum exceeds n.
-func (t fenwickTree) search(n int) (index int) {
-	for step := 1 << bits.Len(uint(len(t))); step > 0; step >>= 1 {
-		if next := index + step; next <= len(t) && t[next-1] <= n {
-			index, n = next, n-t[next-1]
-		}
-	}
-	return index
 }

@@ -43,9 +43,9 @@ func (t *Table) Ahead(name string, ref session.Ref) int {
 	if c := t.sessions.Find(ref); c != nil {
 		for w := c.Held.firstWaiter; w != nil; w = w.next {
 			if slices.Contains(w.locks, l) { // A finished waiter has no locks.
-				return l.expanded.queue.slotsBefore(w.pos)
+				return l.expanded.queue.demandBefore(w.pos).slots
 			}
 		}
 	}
-	return l.expanded.queue.slotsBefore(maxPosition)
+	return l.expanded.queue.demandBefore(maxPosition).slots
 }

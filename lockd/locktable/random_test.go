@@ -103,6 +103,7 @@ func (gen *commandGen) acquire() locktable.Command {
 		a.Priority = uint8(max(gen.intN(6)-3, 0))
 		if a.Mode == locktable.Slot {
 			a.Count = uint32(gen.intN(3))
+			a.Limit += uint32(gen.intN(3))
 		}
 		if gen.intN(3) == 0 {
 			a.Parent = gen.token()
@@ -384,6 +385,9 @@ func (h *history) v3Command() locktable.Command {
 	default:
 		a := h.randomAcquire()
 		a.Priority = uint8(max(0, h.rng.IntN(6)-2))
+		if a.Limit > 0 && h.table.Version() >= locktable.VersionServices && h.oneIn(2) {
+			a.Limit = 1 + h.rng.Uint32N(2*a.Limit)
+		}
 		if a.Mode == locktable.Slot && a.Limit > 0 && h.oneIn(2) {
 			a.Count = uint32(h.rng.IntN(int(min(a.Limit, 12))))
 		}

@@ -63,6 +63,10 @@ const holdWithWorkEnd = 9
 // complete record of a version with a minimum hold time.
 const holdWithRetry = 10
 
+// holdWithLimit is the version of a hold record that consists of the hold's own limit followed by
+// a complete record of one of the other versions.
+const holdWithLimit = 11
+
 func (h *hold) appendValue(b []byte) []byte {
 	x := h.extras()
 	version := byte(recordVersion)
@@ -81,6 +85,9 @@ func (h *hold) appendValue(b []byte) []byte {
 	}
 	if s.breakMark != nil && s.breakMark.Account != "" {
 		version = holdWithOperator
+	}
+	if s.limit != 0 {
+		b = binary.AppendUvarint(append(b, holdWithLimit), uint64(s.limit))
 	}
 	if s.workEnd != nil {
 		b = s.workEnd.appendTo(append(b, holdWithWorkEnd))
@@ -182,6 +189,10 @@ const waiterWithMinHold = 3
 // waiterWithRetry is the version of a standby's record. It has the fields of waiterWithMinHold.
 const waiterWithRetry = 4
 
+// waiterWithLimit is the version of a waiter record that consists of the waiter's own limit
+// followed by a complete record of one of the other versions.
+const waiterWithLimit = 5
+
 // hasOptions reports whether the record of the waiter needs the fields of waiterWithOptions.
 func (w *waiter) hasOptions() bool {
 	return w.outcome.Code == 0 &&
@@ -190,6 +201,9 @@ func (w *waiter) hasOptions() bool {
 
 func (w *waiter) appendValue(b []byte) []byte {
 	x, hasOptions := w.extras(), w.hasOptions()
+	if x.limit != 0 && w.outcome.Code == 0 {
+		b = binary.AppendUvarint(append(b, waiterWithLimit), uint64(x.limit))
+	}
 	switch {
 	case hasOptions && x.retryFailed:
 		b = append(b, waiterWithRetry)

@@ -112,8 +112,13 @@ func containsName(name string, locks iter.Seq[*lock]) bool {
 }
 
 // nameMismatch reports whether the session has a hold with this token that does not include the
-// name. It searches only the newest holds, and counts them as steps from cluster version 5 on.
+// name. Below cluster version 9 it searches only the newest holds, and counts them as steps from
+// version 5 on.
 func (t *Table) nameMismatch(c *clientSession, name string, token uint64) bool {
+	if t.findsHoldsByToken() {
+		h := t.sessionHolds.get(token)
+		return h != nil && h.session == c && !containsName(name, h.locks)
+	}
 	h, n := c.Held.lastHold, 0
 	for ; h != nil && h.token > token && n < MaxEntryRecords; n++ {
 		h = h.prev
@@ -266,7 +271,7 @@ func (t *Table) takeLease(cmd *TakeLease) Reply {
 		return Reply{Code: HoldQuota}
 	}
 	x := newHoldExtra(locks, oldLease.extra.delay, cmd.NewID, paddedTTL(cmd.TTL), oldLease.extra.value,
-		slices.Clone(cmd.Metadata), newHoldDetails(oldLease.details().count, 0))
+		slices.Clone(cmd.Metadata), newHoldDetails(oldLease.details().count, oldLease.details().limit, 0))
 	x.takenFrom = oldLease.token
 	if t.takeoverKeepsSlots() {
 		x.inheritSlots(oldLease)

@@ -36,7 +36,8 @@ const (
 	// AlreadyHeld means that the owner already holds or waits for the lock, or that the lease ID is
 	// in use.
 	AlreadyHeld Code = 10
-	// WrongKind means that the lock is in use with a different kind or number of slots.
+	// WrongKind means that the lock is in use as a different kind, or that SetSlots has given it
+	// fewer slots than Acquire.Count. Below cluster version 9, it also means a different limit.
 	WrongKind Code = 11
 	// SessionUnknown means that the session does not exist or has ended.
 	SessionUnknown Code = 12
@@ -47,7 +48,8 @@ const (
 	WindowFull Code = 14
 	// Invalid means that a field of the command is invalid.
 	Invalid Code = 15
-	// Embargo means that the cluster does not grant locks yet after a restore or recovery.
+	// Embargo means that the cluster does not grant locks yet after a restore or recovery. From
+	// cluster version 9 on, it replaces TimedOut during that period.
 	Embargo Code = 16
 	// TooManyHolds means that the session has reached MaxSessionHolds.
 	TooManyHolds Code = 17
@@ -182,7 +184,7 @@ type Effect struct {
 type Timing struct {
 	Name string // first name of the waiter or hold
 	Took time.Duration
-	Code Code      // outcome of a waiter: Granted, TimedOut, Cancelled, AlreadyHeld or Skipped
+	Code Code      // outcome of a waiter: Granted, TimedOut, Embargo, Cancelled, AlreadyHeld or Skipped
 	How  EndReason // end reason of a hold
 }
 

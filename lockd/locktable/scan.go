@@ -46,8 +46,8 @@ func (t *Table) Scan(prefix, from string) iter.Seq[ScannedLock] {
 // Name returns the name of the lock.
 func (s ScannedLock) Name() string { return s.lock.name }
 
-// Limit returns the number of slots, or 0 for a read-write lock.
-func (s ScannedLock) Limit() uint32 { return s.lock.limit }
+// Limit returns the same number of slots as [View.Limit].
+func (s ScannedLock) Limit() uint32 { return s.lock.lowestLimit(s.lock.limits()) }
 
 // Counts returns the numbers of holds, including those in their lock-delay, and of waiters.
 func (s ScannedLock) Counts() (held, waiting int) {

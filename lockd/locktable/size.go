@@ -5,7 +5,7 @@ package locktable
 // compares them with the actual heap usage.
 const (
 	sessionMemory       = 230 // in addition to the encoded session record
-	holdMemory          = 132
+	holdMemory          = 150
 	holdExtraMemory     = 176
 	keyRevisionMemory   = 24
 	deadlineMemory      = 64
@@ -109,6 +109,9 @@ func (w *waiter) size() (encoded, memory int) {
 	encoded, memory = 160+payload, waiterMemory+payload+queueEntryMemory*len(w.locks)
 	for _, l := range w.locks {
 		encoded += len(l.name) + 2
+	}
+	if w.outcome.Code == 0 && w.extras().limit != 0 {
+		encoded += 4
 	}
 	if w.hasOptions() {
 		encoded += 32

@@ -9,7 +9,7 @@ import (
 )
 
 // SetSlots changes the number of slots of a semaphore, even while it is in use. The new number
-// overrides the limit in later requests. If it is lower than the number of slots in use, the lock
+// overrides the limits of all requests. If it is lower than the number of slots in use, the lock
 // grants nothing until enough slots are released. The command requires cluster version 3. It does
 // not need a session and is safe to retry.
 type SetSlots struct {
@@ -36,6 +36,9 @@ type slotSet struct {
 	usedCount int      // includes the unnumbered slots granted before cluster version 3
 	bitmap    []uint64 // bitmap of the slot numbers in use
 	firstFree int      // index of the first bitmap word with a free number
+
+	ownLimits     limitCounts
+	withLockLimit int // number of holders without an own limit
 }
 
 // lowestFree returns the n lowest free slot numbers.
@@ -90,11 +93,21 @@ func (s *expandedState) takeSlots(h *hold) {
 	}
 	s.slots.usedCount += h.slotCount()
 	s.slots.take(h.slotsOf(s.lock))
+	if limit := h.details().limit; limit != 0 {
+		s.slots.ownLimits.add(limit)
+	} else {
+		s.slots.withLockLimit++
+	}
 }
 
 func (s *expandedState) releaseSlots(h *hold) {
 	s.slots.usedCount -= h.slotCount()
 	s.slots.release(h.slotsOf(s.lock))
+	if limit := h.details().limit; limit != 0 {
+		s.slots.ownLimits.remove(limit)
+	} else {
+		s.slots.withLockLimit--
+	}
 }
 
 // assignSlots assigns slot numbers to a new hold. It uses the inherited numbers if there are any,
@@ -152,10 +165,15 @@ func (h *hold) slotsOf(l *lock) []uint32 {
 	return numbers[i : i+h.slotCount()]
 }
 
-// matchesKind reports whether the lock is compatible with the limit in a request. If SetSlots has
-// set the number of slots, any positive limit is compatible.
-func (l *lock) matchesKind(limit uint32) bool {
-	return l.limit == limit || ((l.fixed || l.fixedUntilIdle) && limit > 0)
+// matchesKind reports whether the mode and the slots of a request are compatible with the lock.
+func (t *Table) matchesKind(l *lock, a *Acquire) bool {
+	switch {
+	case l.limit == 0 || a.Limit == 0:
+		return l.limit == a.Limit
+	case l.isOverridden():
+		return a.Count <= l.limit || !t.rejectsCountAboveSize()
+	}
+	return l.limit == a.Limit || t.allowsOwnLimits()
 }
 
 func (t *Table) setSlots(cmd *SetSlots) Reply {
@@ -170,12 +188,13 @@ func (t *Table) setSlots(cmd *SetSlots) Reply {
 	}
 	s := t.ensureExpanded(l)
 	oldLimit, wasFixed := l.limit, l.fixed
+	overridesOwnLimits := !l.isOverridden() && l.limits().lowestOwn != 0
 	t.markForScan(l)
 	l.fixed = cmd.Limit > 0
 	if l.fixed {
 		l.limit = cmd.Limit
 	}
-	if l.limit < oldLimit {
+	if l.limit < oldLimit || overridesOwnLimits {
 		t.cycle = t.findCycleAfterResize(l)
 		if t.cycle != nil {
 			l.limit, l.fixed = oldLimit, wasFixed

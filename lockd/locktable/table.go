@@ -20,6 +20,7 @@ type Table struct {
 
 	sessions        *session.Table[holdings]
 	sessionsByIndex orderedList[holdings] // the same sessions, ordered by index
+	sessionHolds    orderedList[hold]     // the holds of all sessions, by token
 	locks           map[string]*lock
 	catalog         catalog // the same locks, ordered by name
 	deadlines       deadlineHeap

@@ -41,7 +41,9 @@ const (
 	// VersionJobs adds ForgetJob, the options RetryFailed, ExpectEvery and NotStarted, and the
 	// details of jobs. It lets keys be jobs, and never evicts a failing job.
 	VersionJobs = 8
-	// VersionServices lets a session have any number of holds and waiters on one lock.
+	// VersionServices lets a session have any number of holds and waiters on one lock, and the
+	// requests for a semaphore have different limits. It rejects a request for more slots than
+	// SetSlots allows, and reports a wait that the embargo has outlasted as Embargo.
 	VersionServices = 9
 	// MinVersion is the oldest cluster version at which a node serves clients. The rules of the
 	// versions before it remain so that stored logs replay with their original results.
@@ -151,6 +153,20 @@ func (t *Table) evictsOldestJob() bool { return t.version < VersionJobs }
 
 // limitsRecordsPerName reports whether MaxRecordsPerName applies.
 func (t *Table) limitsRecordsPerName() bool { return t.version < VersionServices }
+
+// allowsOwnLimits reports whether the requests for a semaphore can have different limits.
+func (t *Table) allowsOwnLimits() bool { return t.version >= VersionServices }
+
+// rejectsCountAboveSize reports whether a request for more slots than SetSlots has set is rejected.
+func (t *Table) rejectsCountAboveSize() bool { return t.version >= VersionServices }
+
+// reportsEmbargoToWaiters reports whether a wait that times out because of the embargo has the
+// outcome Embargo.
+func (t *Table) reportsEmbargoToWaiters() bool { return t.version >= VersionServices }
+
+// findsHoldsByToken reports whether Cancel and deadlock detection use Table.sessionHolds, instead
+// of searching the newest holds of the session.
+func (t *Table) findsHoldsByToken() bool { return t.version >= VersionServices }
 
 // ErrVersion is wrapped by the error for a cluster version above [MaxVersion].
 var ErrVersion = errors.New("a newer build of lockd is required")

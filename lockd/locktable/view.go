@@ -93,7 +93,7 @@ type Waiter struct {
 // View is an immutable description of one lock as of the last applied entry.
 type View struct {
 	Name    string
-	Limit   uint32   // number of slots; 0 for a read-write lock
+	Limit   uint32   // lowest limit of the holders and waiters, unless Fixed; 0 for a read-write lock
 	Fixed   bool     // Limit was set by SetSlots
 	Holders []Holder // in token order, truncated to the requested limit
 	Waiters []Waiter // in queue order, truncated to the requested limit
@@ -243,7 +243,7 @@ func (t *Table) Lock(name string, limit int) (v View, ok bool) {
 	}
 	v = View{
 		Name:  name,
-		Limit: l.limit,
+		Limit: l.lowestLimit(l.limits()),
 		Fixed: l.fixed,
 		Floor: l.floor(),
 		Held:  t.countHolders(l),

@@ -16,7 +16,7 @@ func (t *Table) enqueue(c *clientSession, a *Acquire, locks []*lock) Reply {
 		value: slices.Clone(a.Value), metadata: slices.Clone(a.Metadata), count: a.Count,
 		extra: newWaiterExtra(waiterExtra{
 			leaseID: a.LeaseID, ttl: paddedTTL(a.LeaseTTL), parent: a.Parent, minHold: a.MinHold,
-			retryFailed: a.options().RetryFailed,
+			limit: t.ownLimit(a), retryFailed: a.options().RetryFailed,
 		}),
 	}
 	if a.MinHold > 0 {
@@ -59,7 +59,7 @@ func (t *Table) setWaiterDeadline(w *waiter) {
 func (t *Table) grantWaiter(w *waiter) {
 	locks := w.locks
 	x := newHoldExtra(locks, w.delay, w.extras().leaseID, w.extras().ttl, w.value, w.metadata,
-		newHoldDetails(w.count, w.extras().parent))
+		newHoldDetails(w.count, w.extras().limit, w.extras().parent))
 	x = t.withMinHold(x, w.session, t.remainingMinHold(w), w.extras().retryFailed)
 	t.removeFromQueues(w)
 	r := t.grant(w.session, w.owner, w.mode, locks, x)
@@ -131,7 +131,7 @@ func (t *Table) waitersAhead(w *waiter) (n int) {
 		if t.hasObsoleteRecordsV1() {
 			n = max(n, t.tallyAheadV1(l, w).waiters)
 		} else {
-			n = max(n, l.expanded.queue.slotsBefore(w.pos))
+			n = max(n, l.expanded.queue.demandBefore(w.pos).slots)
 		}
 	}
 	return n

@@ -6,12 +6,13 @@ package locktable
 type waiterIndex struct {
 	multiLock orderedList[waiter] // waiters for several locks
 	multiSlot orderedList[waiter] // waiters for several slots of one lock
+	nested    orderedList[waiter] // waiters for one lock that have a parent
 }
 
-// add adds w to the index if w waits for several locks or slots, and returns the resulting index.
-// The caller must have filled in w.locks.
+// add adds w to the index if w waits for several locks or slots or has a parent, and returns the
+// resulting index. The caller must have filled in w.locks.
 func (x *waiterIndex) add(w *waiter) *waiterIndex {
-	if len(w.locks) == 1 && w.slotCount() == 1 {
+	if len(w.locks) == 1 && w.slotCount() == 1 && w.extras().parent == 0 {
 		return x
 	}
 	if x == nil {
@@ -19,8 +20,13 @@ func (x *waiterIndex) add(w *waiter) *waiterIndex {
 	}
 	if len(w.locks) > 1 {
 		x.multiLock.push(w.pos, w)
-	} else {
+		return x
+	}
+	if w.slotCount() > 1 {
 		x.multiSlot.push(w.pos, w)
+	}
+	if w.extras().parent != 0 {
+		x.nested.push(w.pos, w)
 	}
 	return x
 }
@@ -32,7 +38,8 @@ func (x *waiterIndex) remove(w *waiter) *waiterIndex {
 	}
 	x.multiLock.remove(w.pos)
 	x.multiSlot.remove(w.pos)
-	if x.multiLock.len()+x.multiSlot.len() == 0 {
+	x.nested.remove(w.pos)
+	if x.multiLock.len()+x.multiSlot.len()+x.nested.len() == 0 {
 		return nil
 	}
 	return x

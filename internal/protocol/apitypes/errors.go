@@ -65,8 +65,8 @@ var KnownErrors = []ErrorInfo{
 	},
 	{
 		Err: client.ErrWrongKind, Code: "wrong-kind", Status: http.StatusConflict, ExitCode: ExitFailure,
-		Cause: "The request specifies a different kind of lock or number of slots than the current holders and " +
-			"waiters use.",
+		Cause: "The request is for a semaphore and the name is in use as a plain lock, or the reverse. " +
+			"The request can also be for more slots than `lockd slots` has set.",
 		Remedy: "check the kind and number of slots with lockd show NAME",
 	},
 	{

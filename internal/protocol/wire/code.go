@@ -19,7 +19,7 @@ const (
 	NotHeld        Code = 8  // the session has no hold with this token
 	Gone           Code = 9  // the lease does not exist
 	AlreadyHeld    Code = 10 // duplicate request by the same owner, or duplicate lease ID
-	WrongKind      Code = 11 // the lock exists with a different kind or slot limit
+	WrongKind      Code = 11 // the lock exists with a different kind, or with too few fixed slots
 	SessionUnknown Code = 12 // the session does not exist or has ended
 	StaleSeq       Code = 13 // the result of this seq was already acknowledged
 	WindowFull     Code = 14 // seq exceeds acked by more than the request window

@@ -128,7 +128,8 @@ func (h *history) advancedCommand(t *rapid.T) locktable.Command {
 	case len(view.Waiters) == 0 && randomInt(t, "no waiter", 8) != 7 || randomInt(t, "extra acquire", 4) == 3:
 		a := h.acquire(t, h.requestFor(t, holder.Session))
 		if a.Owner = holder.Owner; view.Limit > 0 {
-			a.Names, a.Mode, a.Limit, a.Reentrant = []string{name}, locktable.Slot, view.Limit, false
+			a.Names, a.Mode, a.Reentrant = []string{name}, locktable.Slot, false
+			a.Limit = view.Limit + pick(t, "higher limit", []uint32{0, 0, 1, 3})
 		}
 		return a
 	case n < 12:
@@ -200,6 +201,15 @@ var lockScenarios = map[string]scenario{
 		view, _ := s.h.model.Lock(a.Names[0])
 		return a.Count > view.Limit
 	},
+	"grant with a limit above that of a holder": func(s appliedEntry) bool {
+		a, ok := s.cmd.(*locktable.Acquire)
+		if !ok || s.reply.Code != locktable.Granted {
+			return false
+		}
+		view, _ := s.h.model.Lock(a.Names[0])
+		return !view.Fixed && view.Held > 1 && view.Limit < a.Limit
+	},
+	"wait ends with the embargo": withEffect(func(e locktable.Effect) bool { return e.Reply.Code == locktable.Embargo }),
 	"immediate grant of a slot above 1": func(s appliedEntry) bool {
 		return s.reply.Slot > 1
 	},

@@ -51,10 +51,19 @@ func (m *Model) scheduleTimeout(w *waiter) {
 		case w.outcome.Code != 0 || w.session.waiters[w.seq] != w:
 		case w.session.endReason != locktable.NotEnded:
 			m.dropWaiter(w)
+		case m.version >= locktable.VersionServices && m.isEmbargoed(w):
+			m.failWaiter(w, locktable.Embargo)
 		default:
 			m.failWaiter(w, locktable.TimedOut)
 		}
 	}})
+}
+
+// isEmbargoed reports whether a waiter times out during the embargo, or before the grants that the
+// embargo has deferred for a lock without holders.
+func (m *Model) isEmbargoed(w *waiter) bool {
+	return w.deadline < m.embargoEnd || (w.queuedAt < m.embargoEnd && slices.ContainsFunc(m.deferredLocks,
+		func(l *lock) bool { return len(l.holders) == 0 && slices.Contains(l.queue, w) }))
 }
 
 // fireDue fires the deadlines that are due, in order. Each one runs with m.now set to its own time.

@@ -88,21 +88,22 @@ func (s *blockedSet) children(h *hold) []vertex {
 // slots become free once the vertices that can make progress have finished.
 func (s *blockedSet) blockersAt(l *lock, w *waiter) []vertex {
 	var result []vertex
-	count := 0
-	consider := func(n vertex, mode locktable.Mode, slots int) {
+	var stuck occupancy
+	consider := func(n vertex, mode locktable.Mode, slots int, limit uint32) {
 		if s.vertices[n] && (w.req.Mode != locktable.Shared || mode == locktable.Exclusive) {
-			result, count = append(result, n), count+slots
+			result = append(result, n)
+			stuck.add(mode, slots, limit)
 		}
 	}
 	for _, h := range l.holders {
-		consider(h, h.mode, h.slotCount)
+		consider(h, h.mode, h.slotCount, h.limit)
 	}
 	for _, o := range s.waiters {
 		if o.before(w.queuePos) && slices.Contains(o.req.Names, l.name) {
-			consider(o, o.req.Mode, slotCount(o.req))
+			consider(o, o.req.Mode, slotCount(o.req), o.req.Limit)
 		}
 	}
-	if w.req.Mode == locktable.Slot && count+slotCount(w.req) <= int(l.limit) {
+	if stuck.admits(w.req, l) {
 		return nil
 	}
 	return result

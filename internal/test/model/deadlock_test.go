@@ -42,7 +42,7 @@ type nestedWorkload struct {
 	index        uint64
 	sessions     []session.Ref
 	seq          uint64
-	limits       map[string]uint32 // slot limit by lock name; 0 for a read-write lock
+	limits       map[string]uint32 // limit from SetSlots by lock name, or 0
 	acquisitions []*acquisition
 }
 
@@ -53,11 +53,16 @@ type acquisition struct {
 	token uint64 // 0 while queued
 }
 
+var semaphores = []string{"c", "d", "e"}
+
 func newNestedWorkload(t *rapid.T) *nestedWorkload {
-	w := &nestedWorkload{table: locktable.NewTable(), limits: map[string]uint32{"a": 0, "b": 0, "c": 1, "d": 2, "e": 3}}
+	w := &nestedWorkload{table: locktable.NewTable(), limits: map[string]uint32{}}
 	w.apply(t, &locktable.Upgrade{Term: 1, Version: locktable.MaxVersion})
-	for _, name := range []string{"c", "d", "e"} {
-		w.apply(t, &locktable.SetSlots{Name: name, Limit: w.limits[name]})
+	if rapid.Bool().Draw(t, "fixed") {
+		for i, name := range semaphores {
+			w.limits[name] = uint32(1 + i)
+			w.apply(t, &locktable.SetSlots{Name: name, Limit: w.limits[name]})
+		}
 	}
 	for id := range byte(2) {
 		reply := w.apply(t, &locktable.Open{ID: session.ID{id + 1}, TTL: session.MaxTTL})
@@ -86,7 +91,7 @@ func (w *nestedWorkload) apply(t *rapid.T, cmd locktable.Command) locktable.Repl
 func (w *nestedWorkload) step(t *rapid.T) string {
 	held := w.snapshot().held
 	switch n := randomInt(t, "step", 12); {
-	case n > 9:
+	case n > 10 || (n > 9 && len(w.limits) > 0):
 		return w.setSlots(t)
 	case n > 7 && len(held) > 0:
 		return w.release(t, pick(t, "released", held))
@@ -99,8 +104,9 @@ func (w *nestedWorkload) step(t *rapid.T) string {
 		Mode:     pick(t, "mode", []locktable.Mode{locktable.Exclusive, locktable.Exclusive, locktable.Shared}),
 		Names:    pick(t, "names", [][]string{{"a"}, {"b"}, {"a", "b"}, {"c"}, {"d"}, {"d"}, {"e"}, {"e"}, {"d", "e"}}),
 	}
-	if w.limits[a.Names[0]] > 0 {
-		a.Mode, a.Limit, a.Count = locktable.Slot, 4, 1+uint32(randomInt(t, "count", 3))
+	if slices.Contains(semaphores, a.Names[0]) {
+		a.Mode, a.Limit = locktable.Slot, 1+uint32(randomInt(t, "own limit", 5))
+		a.Count = min(pick(t, "count", []uint32{1, 1, 1, 2, 3}), a.Limit)
 	}
 	if len(held) > 0 && randomInt(t, "has parent", 4) > 0 {
 		a.Parent = pick(t, "parent", held).token
@@ -132,6 +138,12 @@ func (w *nestedWorkload) acquire(t *rapid.T, x *acquisition) string {
 		}
 		w.acquisitions = w.acquisitions[:len(w.acquisitions)-1]
 		return "rejected"
+	case locktable.WrongKind:
+		isTooSmall := func(name string) bool { return w.limits[name] > 0 && w.limits[name] < x.req.Count }
+		if slices.ContainsFunc(x.req.Names, isTooSmall) {
+			w.acquisitions = w.acquisitions[:len(w.acquisitions)-1]
+			return "too large"
+		}
 	}
 	t.Fatalf("entry %d: unexpected result %v", w.index, reply.Code)
 	return ""
@@ -167,7 +179,7 @@ func (w *nestedWorkload) release(t *rapid.T, x *acquisition) string {
 }
 
 func (w *nestedWorkload) setSlots(t *rapid.T) string {
-	name := pick(t, "semaphore", []string{"c", "d", "e"})
+	name := pick(t, "semaphore", semaphores)
 	oldLimit := w.limits[name]
 	w.limits[name] = pick(t, "limit", []uint32{max(oldLimit, 2) - 1, max(oldLimit, 2) - 1, oldLimit + 1, 4})
 	if w.apply(t, &locktable.SetSlots{Name: name, Limit: w.limits[name]}).Code != locktable.Deadlock {
@@ -272,14 +284,16 @@ func (s searchState) grantAll() searchState {
 }
 
 func (s searchState) admits(x *acquisition, name string, ahead []*acquisition) bool {
-	usedSlots := 0
+	usedSlots, limit := 0, x.req.Limit
 	for _, others := range [...][]*acquisition{s.held, ahead} {
 		for _, other := range others {
 			if slices.Contains(other.req.Names, name) &&
 				(x.req.Mode != locktable.Shared || other.req.Mode == locktable.Exclusive) {
 				usedSlots += int(max(other.req.Count, 1))
+				limit = min(limit, other.req.Limit)
 			}
 		}
 	}
-	return usedSlots == 0 || x.req.Mode == locktable.Slot && usedSlots+int(x.req.Count) <= int(s.limits[name])
+	limit = cmp.Or(s.limits[name], limit)
+	return usedSlots == 0 || (x.req.Mode == locktable.Slot && usedSlots+int(x.req.Count) <= int(limit))
 }

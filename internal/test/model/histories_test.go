@@ -32,6 +32,9 @@ func TestHistories(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		h := newHistory(t)
 		h.counts = counts
+		if randomInt(t, "long queue", 40) == 39 {
+			h.queueInOneSession(t)
+		}
 		for range 1 + randomInt(t, "entries", 120) {
 			h.step(t)
 		}
@@ -89,7 +92,7 @@ func newHistory(t *rapid.T) *history {
 	const newest = locktable.MaxVersion
 	versions := []uint64{
 		1, 1, locktable.VersionAccounts, locktable.VersionMinHold, locktable.VersionKeys,
-		locktable.VersionOptions, newest, newest, newest, newest, newest,
+		locktable.VersionOptions, locktable.VersionJobs, newest, newest, newest, newest, newest,
 	}
 	if v := pick(t, "version", versions); v > 1 {
 		h.apply(t, &locktable.Upgrade{Term: h.term, Version: v})
@@ -100,6 +103,20 @@ func newHistory(t *rapid.T) *history {
 		h.apply(t, h.open(t))
 	}
 	return h
+}
+
+// queueInOneSession makes more requests for one lock than MaxRecordsPerName, which is also more
+// than the table handles without its indexes.
+func (h *history) queueInOneSession(t *rapid.T) {
+	ref, name := h.randomSession(t), h.randomName(t)
+	for owner := range uint64(2 * locktable.MaxRecordsPerName) {
+		a := h.acquire(t, h.requestFor(t, ref))
+		a.Names, a.Owner, a.Wait = []string{name}, owner, max(a.Wait, time.Second)
+		if name == "c" && a.Mode != locktable.Slot {
+			a.Mode, a.Limit = locktable.Slot, 2
+		}
+		h.apply(t, a)
+	}
 }
 
 // randomInt returns a random number in [0, n). Unlike rapid's generators it is unbiased, but it
@@ -458,7 +475,7 @@ func (h *history) compareState(t *rapid.T, desc entry) {
 		t.Fatalf("%v: got names %v, want %v", desc, got, want)
 	}
 	for _, name := range names {
-		got, exists := h.table.Lock(name, 100)
+		got, exists := h.table.Lock(name, 1000)
 		want, wantExists := h.model.Lock(name)
 		if exists != wantExists || got.Limit != want.Limit || got.Fixed != want.Fixed ||
 			got.Held != want.Held || got.Queue != want.Queue || got.Floor != want.Floor ||

@@ -88,6 +88,7 @@ func (m *Model) newHold(s *sessionState, a *locktable.Acquire) *hold {
 		lease:     a.LeaseID,
 		value:     a.Value,
 		slotCount: slotCount(a),
+		limit:     a.Limit,
 		parent:    a.Parent,
 	}
 	m.extendMinHold(h, a)

@@ -136,6 +136,7 @@ func (m *Model) takeLease(cmd *locktable.TakeLease) locktable.Reply {
 		previousToken: old.token,
 		value:         old.value,
 		slotCount:     old.slotCount,
+		limit:         old.limit,
 		account:       account,
 		slots:         slots,
 	}, leaseDuration(cmd.TTL))

@@ -48,9 +48,11 @@ func (m *Model) isWaiterCounted(w *waiter) bool { return m.version > 1 || m.isWa
 type occupancy struct {
 	count     int // number of holders and waiters, or of their slots
 	exclusive bool
+	limits    []uint32 // own limits of the holders and waiters
 }
 
-func (o *occupancy) add(mode locktable.Mode, count int) {
+func (o *occupancy) add(mode locktable.Mode, count int, limit uint32) {
+	o.limits = append(o.limits, limit)
 	o.count += count
 	o.exclusive = o.exclusive || mode == locktable.Exclusive
 }
@@ -61,20 +63,28 @@ func slotCount(req *locktable.Acquire) int { return int(max(req.Count, 1)) }
 
 // admits reports whether req can be granted without delaying any holder or waiter ahead of it. A
 // request for more slots than the limit is granted when nothing is ahead of it.
-func (o *occupancy) admits(req *locktable.Acquire, limit uint32) bool {
+func (o *occupancy) admits(req *locktable.Acquire, l *lock) bool {
 	switch req.Mode {
 	case locktable.Exclusive:
 		return o.count == 0
 	case locktable.Shared:
 		return !o.exclusive
 	default:
-		return o.count == 0 || o.count+slotCount(req) <= int(limit)
+		return o.count == 0 || o.count+slotCount(req) <= int(l.lowestLimit(append(o.limits, req.Limit)))
 	}
 }
 
+// lowestLimit returns the number of slots for holds and requests with the given limits.
+func (l *lock) lowestLimit(limits []uint32) uint32 {
+	if l.limit == 0 || l.hasExplicitLimit || l.limitRemoved || len(limits) == 0 {
+		return l.limit
+	}
+	return slices.Min(limits)
+}
+
 // admitsNone reports whether no further request of any mode can be granted.
-func (o *occupancy) admitsNone(limit uint32) bool {
-	return o.exclusive || (limit > 0 && o.count >= int(limit))
+func (o *occupancy) admitsNone(l *lock) bool {
+	return o.exclusive || (l.limit > 0 && o.count >= int(l.lowestLimit(o.limits)))
 }
 
 // holderOccupancy returns the occupancy of the holders of l.
@@ -82,7 +92,7 @@ func (m *Model) holderOccupancy(l *lock) occupancy {
 	var o occupancy
 	for _, h := range l.holders {
 		if m.isHoldCounted(h) {
-			o.add(h.mode, h.slotCount)
+			o.add(h.mode, h.slotCount, h.limit)
 		}
 	}
 	return o
@@ -94,10 +104,10 @@ func (m *Model) canGrant(l *lock, req *locktable.Acquire, pos queuePos) bool {
 	o := m.holderOccupancy(l)
 	for _, w := range l.queue {
 		if w.before(pos) && m.isWaiterCounted(w) {
-			o.add(w.req.Mode, slotCount(w.req))
+			o.add(w.req.Mode, slotCount(w.req), w.req.Limit)
 		}
 	}
-	return !slices.Contains(m.deferredLocks, l) && o.admits(req, l.limit)
+	return !slices.Contains(m.deferredLocks, l) && o.admits(req, l)
 }
 
 // slotsAhead returns the total slot count of the waiters ahead of pos.
@@ -134,12 +144,12 @@ func (m *Model) markForScan(l *lock) {
 	l.firstBlocked = queuePos{index: m.index}
 	o := m.holderOccupancy(l)
 	for _, w := range l.queue {
-		if !o.admits(w.req, l.limit) {
+		if !o.admits(w.req, l) {
 			l.firstBlocked = w.queuePos
 			return
 		}
 		if m.isWaiterCounted(w) {
-			o.add(w.req.Mode, slotCount(w.req))
+			o.add(w.req.Mode, slotCount(w.req), w.req.Limit)
 		}
 	}
 }
@@ -162,9 +172,9 @@ func (m *Model) grantWaiters(l *lock) {
 	// Copy l.firstBlocked, because rejecting a waiter changes it.
 	o, firstBlocked := m.holderOccupancy(l), l.firstBlocked
 	m.removeSkipped(l)
-	for i := 0; i < len(l.queue) && !o.admitsNone(l.limit); {
+	for i := 0; i < len(l.queue) && !o.admitsNone(l); {
 		w := l.queue[i]
-		if m.isWaiterCounted(w) && o.admits(w.req, l.limit) && (m.version < 2 || !w.before(firstBlocked)) {
+		if m.isWaiterCounted(w) && o.admits(w.req, l) && (m.version < 2 || !w.before(firstBlocked)) {
 			if m.clock < m.embargoEnd {
 				if !slices.Contains(m.deferredLocks, l) {
 					m.deferredLocks, l.firstBlocked = append(m.deferredLocks, l), w.queuePos
@@ -177,13 +187,13 @@ func (m *Model) grantWaiters(l *lock) {
 					continue
 				}
 				m.grantWaiter(w) // removes w from the queue
-				o.add(w.req.Mode, slotCount(w.req))
+				o.add(w.req.Mode, slotCount(w.req), w.req.Limit)
 				continue
 			}
 		}
 		i++
 		if m.isWaiterCounted(w) {
-			o.add(w.req.Mode, slotCount(w.req))
+			o.add(w.req.Mode, slotCount(w.req), w.req.Limit)
 		}
 	}
 }

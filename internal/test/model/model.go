@@ -95,7 +95,8 @@ type hold struct {
 	previousToken uint64
 	delayReason   locktable.EndReason // end reason, if only the lock-delay remains
 	value         []byte
-	slotCount     int // number of slots
+	slotCount     int    // number of slots
+	limit         uint32 // limit in the request
 	// slots lists the slot numbers in each lock. Holds granted before cluster version 3 have none.
 	slots        map[string][]uint32
 	parent       uint64 // token of the parent hold

@@ -190,7 +190,7 @@ func (m *Model) immediateReply(s *sessionState, a *locktable.Acquire) (locktable
 		if l == nil {
 			continue
 		}
-		if l.limit != a.Limit && ((!l.hasExplicitLimit && !l.limitRemoved) || a.Limit == 0) {
+		if !m.matchesKind(l, a) {
 			return locktable.Reply{Code: locktable.WrongKind}, true
 		}
 		records := 0

@@ -30,6 +30,37 @@ func (h *hold) slot() uint32 {
 	return 0
 }
 
+// ownLimits returns the limits in the requests of the holders and waiters of l.
+func (l *lock) ownLimits() (limits []uint32) {
+	for _, h := range l.holders {
+		limits = append(limits, h.limit)
+	}
+	for _, w := range l.queue {
+		limits = append(limits, w.req.Limit)
+	}
+	return limits
+}
+
+// highestLimit returns the highest number of slots that applies to any holder or waiter of l.
+func (l *lock) highestLimit() uint32 {
+	if l.hasExplicitLimit || l.limitRemoved {
+		return l.limit
+	}
+	return slices.Max(append(l.ownLimits(), l.limit))
+}
+
+// matchesKind reports whether a can be granted or queued for l, according to its mode and slots.
+func (m *Model) matchesKind(l *lock, a *locktable.Acquire) bool {
+	isOverridden := l.hasExplicitLimit || l.limitRemoved
+	switch {
+	case (l.limit == 0) != (a.Limit == 0):
+		return false
+	case m.version < locktable.VersionServices:
+		return l.limit == a.Limit || isOverridden
+	}
+	return !isOverridden || a.Count <= l.limit
+}
+
 func (m *Model) setSlots(cmd *locktable.SetSlots) locktable.Reply {
 	if !validName(cmd.Name) || cmd.Limit > locktable.MaxSlots {
 		return locktable.Reply{Code: locktable.Invalid}
@@ -49,13 +80,13 @@ func (m *Model) setSlots(cmd *locktable.SetSlots) locktable.Reply {
 	case l.limit == 0:
 		return locktable.Reply{Code: locktable.WrongKind}
 	}
-	oldLimit := l.limit
-	l.limit = cmd.Limit
-	if cmd.Limit < oldLimit && slices.ContainsFunc(l.queue, m.findBlocked().isOnCycle) {
-		l.limit = oldLimit
+	old := *l
+	l.limit, l.hasExplicitLimit = cmd.Limit, true
+	isDeadlock := cmd.Limit < old.highestLimit() && slices.ContainsFunc(l.queue, m.findBlocked().isOnCycle)
+	*l = old
+	if isDeadlock {
 		return locktable.Reply{Code: locktable.Deadlock}
 	}
-	l.limit = oldLimit
 	m.markForScan(l)
 	l.limit = cmd.Limit
 	l.hasExplicitLimit = true

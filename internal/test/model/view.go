@@ -53,7 +53,10 @@ func (m *Model) Lock(name string) (v locktable.View, ok bool) {
 	if l == nil {
 		return v, false
 	}
-	v = locktable.View{Name: name, Limit: l.limit, Fixed: l.hasExplicitLimit, Floor: l.floor, Queue: m.queueLen(l)}
+	v = locktable.View{
+		Name: name, Limit: l.lowestLimit(l.ownLimits()), Fixed: l.hasExplicitLimit, Floor: l.floor,
+		Queue: m.queueLen(l),
+	}
 	for _, h := range l.holders {
 		if m.isHoldCounted(h) {
 			v.Held++

@@ -27,7 +27,7 @@ func LeaseAcquire(p *command.Program) *cli.Command {
 			&cli.BoolFlag{Name: "shared", Usage: "Acquire in shared (reader) mode"},
 			&cli.IntFlag{
 				Name:  "slots",
-				Usage: "Acquire one of `N` semaphore slots; all clients must use the same N",
+				Usage: "Acquire one of `N` semaphore slots",
 			},
 			allFlag(),
 			expectEveryFlag(),

@@ -96,7 +96,7 @@ func Lock(p *command.Program) *cli.Command {
 		Description: lockHelp,
 		Flags: append([]cli.Flag{
 			&cli.BoolFlag{Name: "shared", Usage: "Acquire in shared (reader) mode"},
-			&cli.IntFlag{Name: "slots", Usage: "Acquire one of `N` semaphore slots; all clients must use the same N"},
+			&cli.IntFlag{Name: "slots", Usage: "Acquire one of `N` semaphore slots"},
 			&cli.IntFlag{Name: "take", Usage: "With --slots N, acquire `K` of the N slots", DefaultText: "1"},
 			allFlag(),
 			&cli.IntFlag{
