@@ -5,14 +5,18 @@ from __future__ import annotations
 import math
 import re
 import reprlib
+import time
 from numbers import Real
 from typing import cast
 
+from . import wire
 from ._durations import SECOND, Duration, nanoseconds
 from .errors import invalid, wrong_type
 
 MAX_NAME_SIZE = 512
 _MAX_VALUE_SIZE = 1 << 16
+# In seconds. A deadline beyond these distances from now is taken for a value of another kind.
+_MAX_AHEAD, _MAX_OVERDUE = 366 * 86400, 60
 
 
 def text(what: str, value: object, max_size: int | None = None) -> str:
@@ -67,6 +71,21 @@ def flag(what: str, value: object, advice: str = "") -> bool:
     if value is None or isinstance(value, bool):
         return bool(value)
     raise wrong_type(f"invalid {what} {reprlib.repr(value)}: expected True or False{advice and f' ({advice})'}")
+
+
+def deadline(value: object) -> int:
+    """Convert a value of time.monotonic to one of wire.now. None and infinity mean no deadline."""
+    if value is None or value == math.inf:
+        return wire.FOREVER
+    advice = "expected a value of time.monotonic(), such as time.monotonic() + 2"
+    if isinstance(value, bool) or not isinstance(value, (int, float)) or math.isnan(value):
+        raise wrong_type(f"invalid deadline {reprlib.repr(value)}: {advice}")
+    now = time.monotonic()
+    if value - now > _MAX_AHEAD:
+        raise invalid(f"invalid deadline {value}: {advice}, and not of time.time()")
+    if now - value > max(_MAX_OVERDUE, now / 2):
+        raise invalid(f"invalid deadline {value}: {advice} (for a duration, use timeout)")
+    return wire.now() + math.ceil((value - now) * SECOND)
 
 
 def timeout_seconds(timeout: Duration) -> float:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar
 from . import _telemetry, wire
 from ._base import BaseClient
 from ._base_lock import BaseLease, BaseLock, LostBeforeRelease
-from ._body import Body, callback_context
+from ._body import Body, announce_interrupted_wait, callback_context
 from ._callbacks import Foreign, check_callback, prepare_in_current_loop, run_in_current_loop, with_error_parameter
 from ._drain import DEFAULT_TIMEOUT
 from ._durations import Duration, nanoseconds
@@ -45,6 +45,8 @@ class AsyncLock(BaseLock):
     that entered the block is canceled and the block raises Lost. Tasks that the block has started
     count as its own code. The task is canceled only once, and before Python 3.13, even wait_for and
     TaskGroup can swallow a cancellation, so also call check before each step.
+
+    The task is also canceled at the request's deadline. The block then raises TimeoutError.
     """
 
     def __init__(self, worker: Worker, grant: Grant) -> None:
@@ -66,7 +68,7 @@ class AsyncLock(BaseLock):
         if self._grant.kept_until_death and not isinstance(exc, GeneratorExit):
             await stop_task_if_exiting()
         body, self._body = self._body, None
-        cancelled_by_loss = body and body.finish()
+        canceled_by_body = body and body.finish()
         if self._on_end:
             self._grant.ended.remove_done_callback(self._on_end)
             self._on_end = None
@@ -77,7 +79,9 @@ class AsyncLock(BaseLock):
             self._handle_release_error(error, exc)
         finally:
             self._complete_block()
-        if cancelled_by_loss and isinstance(exc, asyncio.CancelledError):
+        if body and canceled_by_body and isinstance(exc, asyncio.CancelledError):
+            if not body.canceled:
+                raise body.interrupted_wait or self._deadline_error()
             raise self.lost or LostBeforeRelease(wire.NOT_HELD, f"{self.names[0]}: released outside its block")
 
     async def _resign(self, exc: BaseException | None) -> None:
@@ -276,7 +280,7 @@ class AsyncClient(BaseClient):
 
     async def __aexit__(self, exc_type: object = None, exc: object = None, traceback: object = None) -> None:
         if self._worker.handle_exit(exc):
-            await (self.shutdown(None) if self._worker.engine.draining else self.aclose())
+            await (self.shutdown(None) if self._worker.lifecycle.has_shutdown else self.aclose())
 
     async def shutdown(self, timeout: Duration | None = DEFAULT_TIMEOUT) -> bool:
         """Let the running work finish, and close the client. See Client.shutdown.
@@ -291,14 +295,14 @@ class AsyncClient(BaseClient):
                 return False
             await wait_for_future(worker.stopped, worker.drain.remaining())
         except BaseException:
-            worker.drain.limit(0)
+            worker.lifecycle.limit(0)
             raise
         await _wait_for_threads()
         return worker.engine.drained
 
     async def aclose(self) -> None:
-        """Release all locks except leases, and stop all requests and watches. See Client.close."""
-        await wait_for_future(self._worker.close(warn=True))
+        """End all holds with Lost, and stop all requests and watches. See Client.close."""
+        await wait_for_future(self._worker.close())
         await _wait_for_threads()
 
     def lock(self, *names: str, **options: Unpack[LockOptions]) -> PendingLock[AsyncLock]:
@@ -384,20 +388,21 @@ class AsyncClient(BaseClient):
         yield_after: Duration | None = None,
         at_most: Duration | None = None,
         prepare: Callable[[], object] | None = None,
+        deadline: float | None = None,
     ) -> AsyncGenerator[AsyncLock, None]:
         """Run for election, and yield a lock each time this client becomes the leader.
 
         Use the lock with async with, so that losing leadership cancels the work. See
         Client.campaign for the options.
         """
-        options = usual_options = campaign_options(value, priority, prepare, at_most)
+        options = usual_options = campaign_options(value, priority, prepare, at_most, deadline)
         min_term = None if yield_after is None else nanoseconds("yield_after", yield_after)
         while True:
             try:
                 with campaigning():
                     lock = await self.lock(name, **options)
             except Closed:
-                if self._worker.engine.draining:
+                if self._worker.lifecycle.has_shutdown:
                     return
                 raise
             try:
@@ -409,7 +414,7 @@ class AsyncClient(BaseClient):
             await lock._resign(None)
             options = usual_options
             if lock._has_exceeded_limit():
-                options = campaign_options(value, 0, prepare, at_most)
+                options = campaign_options(value, 0, prepare, at_most, deadline)
 
     async def leader(self, name: str, *, liveness: bool = False) -> Holder | None:
         """Return the leader of an election, or None if there is no leader.
@@ -464,12 +469,18 @@ class AsyncClient(BaseClient):
     async def _acquire(
         self, lock_class: type[L], names: tuple[str, ...], options: LockOptions, lease_ttl: int = 0
     ) -> L:
-        async with YieldOnError():
-            with prepare_in_current_loop(options.get("prepare")) as on_nominated:
-                request = build_request(names, options, lease_ttl, on_nominated)
-                job = AcquireJob(self._worker, request)
-                with _telemetry.trace_wait(request):
-                    grant = await job.raw_result()
+        job = None
+        try:
+            async with YieldOnError():
+                with prepare_in_current_loop(options.get("prepare")) as on_nominated:
+                    request = build_request(names, options, lease_ttl, on_nominated)
+                    job = AcquireJob(self._worker, request)
+                    with _telemetry.trace_wait(request):
+                        grant = await job.raw_result()
+        except asyncio.CancelledError:
+            if job and request.due <= wire.now():
+                announce_interrupted_wait(job.timeout_error())
+            raise
         return lock_class(job.worker, grant)
 
     async def _wait_for_lease(self, new_job: Callable[[], Job[Grant]]) -> AsyncLeasedLock:

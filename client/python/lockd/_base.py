@@ -10,7 +10,6 @@ from collections.abc import Callable, Iterable
 
 from . import _arguments, _config, wire
 from ._body import announce_release
-from ._drain import OpenWork
 from ._durations import Duration, nanoseconds
 from ._engine import Engine, LeaseRef
 from ._grant import SHUTDOWN_MESSAGE, Grant
@@ -123,7 +122,7 @@ class BaseClient:
 
     def _take_lease(self, ref: str, ttl: Duration) -> Job[Grant]:
         lease, duration, undo = LeaseRef.parse(ref), lease_nanoseconds(ttl), self._worker.engine.discard
-        if self._worker.engine.draining and not OpenWork(self._worker.engine).includes(Origin()):
+        if self._worker.lifecycle.has_shutdown and not Origin().is_work_of(self._worker.lifecycle):
             raise Closed(SHUTDOWN_MESSAGE)
         announce_release(lease.id)
         return Job.with_timeout(self._worker, lambda engine: engine.take_lease(lease, duration), undo)

@@ -13,11 +13,12 @@ from ._durations import Duration
 from ._engine import LeaseRef
 from ._grant import SHUTDOWN_MESSAGE, Grant
 from ._job import Job
+from ._lifecycle import Phase
 from ._lock_jobs import ReleaseJob
 from ._log import log
 from ._request import delay_nanoseconds, lease_nanoseconds
 from ._result import Outcome, Result, build_optional_result, build_result, read_result, result_of
-from ._threads import Caller, Future, is_exiting, is_own_thread, stop_if_exiting
+from ._threads import Caller, Future, is_exiting, stop_if_exiting
 from ._views import END_REASONS, EndReason, Waiter, enum_name
 from ._worker import Worker
 from .errors import Broken, Closed, Error, Lost, NotHeld, Rejected, TimeLimit, Unavailable, Yielded, invalid, wrong_type
@@ -34,8 +35,6 @@ class BaseLock:
 
     def __init__(self, worker: Worker, grant: Grant) -> None:
         self._worker, self._grant = worker, grant
-        if is_own_thread():  # a log handler or span processor, which other_threads_alive overlooks
-            grant.user = Caller()
         # Acquired by the first call to release(), and unlocked only if a delayed release fails.
         self._release_once = threading.Lock()
         self._rejects_blocks = False  # set when the last block or an iteration ends
@@ -101,6 +100,12 @@ class BaseLock:
         return 0.0 if self._error() else self._grant.remaining() / wire.SECOND
 
     @property
+    def time_left(self) -> float | None:
+        """The seconds until the request's deadline, 0 after it, or None if there is no deadline."""
+        due = self._grant.due
+        return None if due == wire.FOREVER else max(due - wire.now(), 0) / wire.SECOND
+
+    @property
     def lost(self) -> Lost | None:
         """The error that describes the loss, or None if the lock is held or was released."""
         error = self._grant.shared_error()
@@ -117,9 +122,10 @@ class BaseLock:
         return grace.error if grace and isinstance(grace.error, Broken) else self._grant.lease_break
 
     def check(self) -> None:
-        """Raise Lost if the lock was lost, or NotHeld if it was released."""
-        if error := self._error():
-            raise error
+        """Raise Lost after a loss, NotHeld after a release, or TimeoutError after the deadline."""
+        self._require_held()
+        if self.time_left == 0:
+            raise self._deadline_error()
 
     def progress(self) -> None:
         """Restart the timer of at_most. The call does not contact the cluster.
@@ -140,6 +146,13 @@ class BaseLock:
             message: Text for the history. It is truncated to 256 bytes.
         """
         self._grant.report.explicit = build_result(outcome, exit_code, message)
+
+    def _require_held(self) -> None:
+        if error := self._error():
+            raise error
+
+    def _deadline_error(self) -> TimeoutError:
+        return TimeoutError(f"{self.names[0]}: the deadline has passed")
 
     def _error(self) -> Error | None:
         """Return the error that ended the hold. At exit, a daemon thread's work stops here."""
@@ -164,7 +177,7 @@ class BaseLock:
 
     def _begin_block(self) -> Error | None:
         """Register a with block, and return the error that keeps its body from running, if any."""
-        _nesting.enter(self._grant)
+        _nesting.enter(self._grant, self._worker.lifecycle)
         if self._grant.lease != wire.NO_ID:
             self._worker.engine.lease_blocks.append(self._grant)
         _telemetry.enter_hold(self._grant)
@@ -193,7 +206,7 @@ class BaseLock:
 
     def _has_stopped_in_time(self, exc: BaseException | None) -> bool:
         """Return whether a leader's function has finished while a shutdown was waiting for it."""
-        if not self._runs_function or isinstance(exc, (Lost, Closed)) or self._worker.closed:
+        if not self._runs_function or isinstance(exc, (Lost, Closed)) or self._worker.lifecycle.phase >= Phase.STOPPING:
             return False
         return str(self._grant.shared_error()) == SHUTDOWN_MESSAGE and not self._grant.find_expiry()
 
@@ -218,12 +231,12 @@ class BaseLock:
 
     def _begin_iteration(self, min_term: int | None, priority: int) -> bool:
         """Register an iteration of a campaign loop, and return whether its body may run."""
-        _nesting.enter(self._grant)
+        _nesting.enter(self._grant, self._worker.lifecycle)
         if min_term is not None:
             self._yield_after(min_term, priority)
         self._grant.is_leadership = True
         self._grant.user = Caller()  # close ends the grant, and then reads this
-        if self._worker.engine.draining:
+        if self._worker.lifecycle.has_shutdown:
             self._grant.report.unused = True  # the next leader must see the previous one's outcome
             return False
         return self.held
@@ -283,7 +296,7 @@ class BaseLock:
         return True
 
     def _set_value(self, value: str | bytes) -> Job[None]:
-        self.check()
+        self._require_held()
         data = _arguments.lock_value(value)
         return Job.with_timeout(self._worker, lambda engine: engine.set_value(LeaseRef.from_grant(self._grant), data))
 
@@ -310,10 +323,10 @@ class BaseLock:
             raise invalid(f"{self.names[0]}: a lease cannot be handed over to a waiter (use take_lease)")
         if self._grant.mode != wire.EXCLUSIVE:
             raise invalid(f"{self.names[0]}: only an exclusive lock can be handed over")
-        self.check()
+        self._require_held()
 
     def _renew(self, ttl: Duration) -> Job[None]:
-        self.check()
+        self._require_held()
         duration = lease_nanoseconds(ttl)
         return Job.with_timeout(self._worker, lambda engine: engine.extend(self._grant, duration))
 
@@ -323,7 +336,7 @@ class BaseLock:
         exit_code: int | None = None,
         message: str = "",
         after: Duration | None = None,
-    ) -> contextlib.AbstractContextManager[Job[None] | None]:
+    ) -> contextlib.AbstractContextManager[ReleaseJob | None]:
         """End the hold locally. The block receives the job, or None if there is nothing to send."""
         try:
             if result := build_optional_result(outcome, exit_code, message):
@@ -369,7 +382,7 @@ class _Release:
     def __init__(self, lock: BaseLock, delay: int) -> None:
         self._lock, self._delay = lock, delay
 
-    def __enter__(self) -> Job[None] | None:
+    def __enter__(self) -> ReleaseJob | None:
         worker, grant, delay = self._lock._worker, self._lock._grant, self._delay
         # Send the release even if release_lease() or take_lease() has already ended this hold
         # locally. The cluster may have rejected that request, so the lease may still exist.
@@ -382,9 +395,7 @@ class _Release:
         if grant.background_release and not worker.parked:
             self._release_in_background()
             return None
-        if grant.lease == wire.NO_ID:
-            return ReleaseJob(worker, grant)
-        return Job.with_timeout(worker, lambda engine: engine.release(grant, delay))
+        return ReleaseJob(worker, grant, delay)
 
     def _release_in_background(self) -> None:
         worker = self._lock._worker

@@ -228,10 +228,7 @@ class Client(BaseClient):
 
     - Garbage collection of a client releases nothing, because a program may rely on a lock that it
       no longer refers to. After os._exit, the locks of an open client expire.
-    - If a cancellation, SystemExit or Ctrl-C ends the client's with block, other threads or
-      greenlets may still be working. If there are any, unreleased locks therefore stay held until
-      their release, the exit or their expiry.
-    - Ctrl-C inside the client's own code can leave a lock held until close.
+    - Ctrl-C inside the client's own code can leave a lock held until the exit.
     - A finalizer can run on one of the client's threads, where a call cannot wait for a response.
       It raises Unavailable, but a release or close continues. A finalizer that blocks there can
       stop the keepalives, as can a system CA directory that hangs.
@@ -248,7 +245,7 @@ class Client(BaseClient):
 
     def __exit__(self, exc_type: object = None, exc: object = None, traceback: object = None) -> None:
         if self._worker.handle_exit(exc):
-            if self._worker.engine.draining:
+            if self._worker.lifecycle.has_shutdown:
                 self.shutdown(None)
             else:
                 self.close()
@@ -270,19 +267,19 @@ class Client(BaseClient):
         try:
             _threads.wait(worker.stopped, worker.drain.remaining())
         except BaseException:
-            worker.drain.limit(0)
+            worker.lifecycle.limit(0)
             raise
         _wait_for_threads()
         return worker.engine.drained
 
     def close(self) -> None:
-        """Release all locks except leases, and stop all pending requests and watches.
+        """End all holds with Lost, and stop all pending requests and watches.
 
-        A running with block loses its lock, which is released when the block or the process ends.
-        The call waits up to 2 seconds for the blocks of other threads, and then up to the client's
-        timeout for the cluster to respond. Use shutdown to let the work finish.
+        No lock is freed under running work. Each stays unavailable until its release, the end of
+        the process, or its expiry. The call waits up to 2 seconds for the blocks of other threads,
+        and then up to the client's timeout for the cluster. Use shutdown to let the work finish.
         """
-        self._worker.close(warn=True).result()
+        self._worker.close().result()
         _wait_for_threads()
 
     def lock(self, *names: str, **options: Unpack[LockOptions]) -> Lock:
@@ -388,6 +385,7 @@ class Client(BaseClient):
         yield_after: Duration | None = None,
         at_most: Duration | None = None,
         prepare: Callable[[], object] | None = None,
+        deadline: float | None = None,
     ) -> Generator[Lock, None, None]:
         """Run for election, and yield a lock each time this client becomes the leader.
 
@@ -407,15 +405,16 @@ class Client(BaseClient):
                 a call to its progress method. The next campaign then has priority 0, so that a
                 stuck candidate does not displace a healthy leader. See LockOptions.
             prepare: A function to call if the leader nominates this client as its successor.
+            deadline: The value of time.monotonic() at which the campaign and the work must end.
         """
-        options = usual_options = campaign_options(value, priority, prepare, at_most)
+        options = usual_options = campaign_options(value, priority, prepare, at_most, deadline)
         min_term = None if yield_after is None else nanoseconds("yield_after", yield_after)
         while True:
             try:
                 with campaigning():
                     lock = self.lock(name, **options)
             except Closed:
-                if self._worker.engine.draining:
+                if self._worker.lifecycle.has_shutdown:
                     return
                 raise
             try:
@@ -427,7 +426,7 @@ class Client(BaseClient):
             lock._resign(None)
             options = usual_options
             if lock._has_exceeded_limit():
-                options = campaign_options(value, 0, prepare, at_most)
+                options = campaign_options(value, 0, prepare, at_most, deadline)
 
     def leader(self, name: str, *, liveness: bool = False) -> Holder | None:
         """Return the leader of an election, or None if there is no leader.

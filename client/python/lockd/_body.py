@@ -1,4 +1,4 @@
-"""Cancels the body of an async with block when its hold ends."""
+"""Cancels the body of an async with block when its hold ends or its deadline passes."""
 
 from __future__ import annotations
 
@@ -8,11 +8,12 @@ import sys
 import weakref
 from typing import Any
 
+from . import wire
 from ._grant import Grant
 from ._log import warn_once
 from ._nesting import is_campaigning
 from ._tasks import current_task
-from .errors import Lost
+from .errors import Error, Lost
 
 # The bodies that the current code belongs to. The tasks that a body starts inherit them, because
 # asyncio.wait_for, gather and shield make their calls in a new task.
@@ -26,35 +27,55 @@ class Body:
 
     def __init__(self, grant: Grant) -> None:
         self.grant = grant
-        self.canceled = False
+        self.canceled = False  # by the end of the hold
+        self.interrupted_wait: Error | None = None  # of a nested request at the deadline
+        self._cancellations = 0
         self.released_by_itself = False
         self._task: asyncio.Task[Any] | None = current_task()
         self._cancellations_at_entry = _count_cancellations(self._task)
         self._task.add_done_callback(self._warn)
-        _enclosing.set((*_running_bodies(), self))
+        outer, self._timer = _running_bodies(), None
+        _enclosing.set((*outer, self))
+        if grant.due != wire.FOREVER and not any(b._task is self._task and b.grant.due <= grant.due for b in outer):
+            self._timer = self._task.get_loop().call_later((grant.due - wire.now()) / wire.SECOND, self._expire)
 
     def cancel_if_ended(self) -> None:
         """Cancel the task once, if the hold has ended other than by the body's own release."""
         error = self.grant.error()
         expected = not error or (self.released_by_itself and not isinstance(error, Lost))
-        if self._task and not self.canceled and not expected and self._task.cancel():
-            self.canceled = True
-            _cancellations[self._task] = _cancellations.get(self._task, 0) + 1
+        if not self.canceled and not expected:
+            self.canceled = self._cancel()
 
     def finish(self) -> bool:
-        """End the body, and return whether only its hold's end has canceled the task."""
+        """End the body, and return whether only its hold or deadline has canceled the task."""
         task, self._task = self._task, None
         assert task
         task.remove_done_callback(self._warn)
+        if self._timer:
+            self._timer.cancel()
         _enclosing.set(tuple(_running_bodies()))
-        if not self.canceled:
+        if not self._cancellations:
             return False
-        _cancellations[task] -= 1
+        _cancellations[task] -= self._cancellations
         if sys.version_info >= (3, 11):
-            task.uncancel()
-        elif any(body.canceled for body in _enclosing.get()):
+            for _ in range(self._cancellations):
+                task.uncancel()
+        elif any(body._cancellations for body in _enclosing.get()):
             return False  # a parent task forwards its cancellation, which is not counted here
         return _count_cancellations(task) <= self._cancellations_at_entry
+
+    def _cancel(self) -> bool:
+        if not self._task or not self._task.cancel():
+            return False
+        self._cancellations += 1
+        _cancellations[self._task] = _cancellations.get(self._task, 0) + 1
+        return True
+
+    def _expire(self) -> None:
+        if (remaining := self.grant.due - wire.now()) > 0:  # the timers of some event loops are coarse
+            self._timer = asyncio.get_running_loop().call_later(remaining / wire.SECOND, self._expire)
+        else:
+            self._cancel()
 
     def _warn(self, _: object) -> None:
         warn_once(
@@ -68,6 +89,13 @@ def announce_release(hold: Grant | bytes) -> None:
     for body in _enclosing.get():
         if hold in (body.grant, body.grant.lease) and not body.grant.error():
             body.released_by_itself = True
+
+
+def announce_interrupted_wait(error: Error) -> None:
+    """Make the blocks whose deadline has canceled a request raise its error, which has a kind."""
+    for body in _enclosing.get():
+        if body._cancellations:
+            body.interrupted_wait = error
 
 
 def callback_context() -> contextvars.Context:

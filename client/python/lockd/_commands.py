@@ -9,14 +9,16 @@ from collections.abc import Callable
 from typing import Protocol
 
 from . import wire
+from ._connection import Connection
 from ._grant import Grant, outcome_error
 from ._messages import Outcome, Ref, Reply
 from ._pacer import OVERLOAD_MESSAGE, Pacer
 from ._request import Request
 from ._tasks import Tasks
 from ._transport import Call, Transport
+from ._turns import Turns
 from ._window import RequestWindow
-from .errors import Closed, Error, NotAcquired, Unavailable
+from .errors import Closed, Error, Lost, NotAcquired, Unavailable
 from .wire import Fields
 
 _MIN_BACKLOG_TIMEOUT = 3 * wire.SECOND  # a burst must not fail a short wait for a free lock
@@ -29,6 +31,7 @@ class Owner(Protocol):
     window: RequestWindow
     pacer: Pacer
     transport: Transport
+    turns: Turns
     commands: dict[int, Command]
 
     def handle_queued(self, command: Acquire) -> None: ...
@@ -56,7 +59,7 @@ class Command(Call):
         session.commands[self.seq] = self
         session.transport.start(self)
 
-    def message(self, request_id: int) -> Fields:
+    def message(self, request_id: int, conn: Connection) -> Fields:
         session = self._session
         return [request_id, self.trace, [session.ref, self.seq, session.window.acked, self._seen], *self.fields()]
 
@@ -94,7 +97,7 @@ class Acquire(Command):
         if request.options:
             kind = wire.ACQUIRE_OPTIONS
         Command.__init__(self, session, kind, request.fields, on_done)
-        self.request = request
+        self.request, self.name = request, request.names[0]
 
     def start(self) -> None:
         pacer, request = self._session.pacer, self.request
@@ -132,9 +135,13 @@ class Acquire(Command):
     def _handle_error(self, error: Error) -> None:
         super()._handle_error(error)
         self._stop_timer()
+        if isinstance(error, Lost):  # the request is repeated in a new session
+            self._session.turns.join(self.request)
         gave_up = isinstance(error, (Closed, Unavailable, NotAcquired))
         if gave_up and (not self.seq or self._session.window.is_outstanding(self.seq)):
-            self._session.pacer.backlog.record_give_up(wire.now() - (self._backlogged_at or self.first_sent))
+            self._session.pacer.backlog.record_give_up(
+                wire.now() - (self._backlogged_at or self.first_sent or wire.now())
+            )
 
 
 class Withdrawn(Error):

@@ -8,6 +8,7 @@ import os
 import random
 import ssl
 from collections.abc import Collection
+from typing import Any
 
 from . import _clock, wire
 from ._config import Config, parse_endpoint
@@ -20,7 +21,9 @@ from ._prefer import Ranking
 from .errors import Rejected, error_for_code
 from .wire import Fields
 
-_CONNECT_TIMEOUT, _HANDSHAKE_TIMEOUT = 5, 30
+_LOOKUP_TIMEOUT, _CONNECT_TIMEOUT, _HANDSHAKE_TIMEOUT = 60, 5, 30  # seconds
+_QUICK_LOOKUP = 0.05  # seconds; the next endpoint is dialed while a slower lookup continues
+_ADDRESS_DELAY = 0.25  # seconds between the attempts on a name's addresses (RFC 8305, section 5)
 _WARNING_DELAY = 2  # seconds without a connection
 _QUICK_HANDSHAKE = 0.25  # seconds; a slower one indicates a busy cluster, which needs no second one
 _PREFERRED_NODE_TIMEOUT = 0.2  # seconds for connecting to a preferred node if another one works
@@ -194,7 +197,10 @@ class Dialer:
                 for address in self.addresses():
                     if address not in attempts:
                         attempts[address] = asyncio.create_task(self._try_dial(address, errors))
-                        if conn := await _wait_for_attempt(attempts, self._config.response_timeout):
+                        conn = await _wait_for_attempt(attempts, _QUICK_LOOKUP)
+                        if not conn and address in attempts and not self._resolver.is_pending(*parse_endpoint(address)):
+                            conn = await _wait_for_attempt(attempts, self._config.response_timeout - _QUICK_LOOKUP)
+                        if conn:
                             return conn
                 causes = "; ".join(_describe(address, errors.get(address)) for address in self.addresses())
                 self._handle_rejections(errors)  # may clear errors
@@ -238,7 +244,39 @@ class Dialer:
         return None
 
     async def _dial(self, address: str) -> Connection:
+        """Race the IP addresses of an endpoint until one completes the handshake or all fail."""
         host, port = parse_endpoint(address)
+        try:
+            targets = await asyncio.wait_for(self._resolver.resolve(host, port), _LOOKUP_TIMEOUT)
+        except asyncio.TimeoutError:
+            raise OSError(f"resolving {host} has timed out") from None
+        if len(targets) == 1:
+            return await self._dial_target(address, targets[0])
+        attempts: dict[Any, asyncio.Task[Connection | None]] = {}
+        errors: dict[Any, Exception] = {}
+
+        async def attempt(target: Any) -> Connection | None:
+            try:
+                return await self._dial_target(address, target)
+            except (*CONNECTION_ERRORS, Rejected, asyncio.TimeoutError) as error:
+                errors[target] = error
+                return None
+
+        try:
+            # An address that has failed is tried again for as long as another one is silent.
+            for target in itertools.cycle(targets):
+                if target not in attempts:
+                    attempts[target] = asyncio.create_task(attempt(target))
+                if conn := await _wait_for_attempt(attempts, _ADDRESS_DELAY):
+                    return conn
+                if errors.keys() >= set(targets):
+                    raise max(errors.values(), key=lambda error: isinstance(error, (Rejected, ssl.SSLError)))
+        finally:
+            _abandon(attempts)
+        raise OSError(f"no address for {host}")
+
+    async def _dial_target(self, address: str, target: Any) -> Connection:
+        host, _ = parse_endpoint(address)
         security = self._config.security
         tls, credential = await self._files.get() if security.has_files else security.current
         server_name = (security.server_name or host) if tls else None
@@ -246,7 +284,7 @@ class Dialer:
         conn, start = Connection(self, address), _clock.monotonic()
 
         async def open_transport() -> None:
-            sock = await open_socket(host, port, self._resolver.resolve)
+            sock = await open_socket(target)
             loop = asyncio.get_running_loop()
             await loop.create_connection(lambda: conn, sock=sock, ssl=tls, server_hostname=server_name)
 

@@ -8,49 +8,35 @@ import math
 from . import _clock
 from ._engine import Engine
 from ._grant import SHUTDOWN_MESSAGE, Grant
-from ._nesting import Origin
 from ._request import Request
 from ._threads import Caller
 from ._warnings import warn_unreleased
 from .errors import Yielded
 
 DEFAULT_TIMEOUT = 25  # seconds; Kubernetes kills a process 30 seconds after SIGTERM
-# The seconds after the deadline for which a shutdown waits for signaled blocks, and in total.
-STOP_WAIT, _CLOSE_WAIT = 0.5, 1
+_CLOSE_WAIT = 1  # the seconds after the deadline at which a shutdown returns
 _WARNING_DELAY = 2  # seconds after which a wait for holds without a block is reported
 _POLL_INTERVAL = 0.01  # seconds; polling keeps all cost out of a release
 
 
-class OpenWork:
-    """A snapshot of the work whose requests a shutdown still serves. Any thread may take one."""
-
-    def __init__(self, engine: Engine) -> None:
-        self._holds = engine.holds()
-
-    def includes(self, origin: Origin) -> bool:
-        return not self._holds.isdisjoint(origin.enclosing())
-
-    def needs(self, request: Request) -> bool:
-        if request.candidate or request.standby or not request.origin:
-            return False
-        return self.includes(request.origin) or any(grant.is_open() for grant in request.ancestors)
+def is_needed(request: Request, engine: Engine) -> bool:
+    """Return whether a request belongs to running work, which a shutdown still serves."""
+    if request.candidate or request.standby or not request.origin:
+        return False
+    return request.origin.is_work_of(engine.lifecycle) or any(grant.is_open() for grant in request.ancestors)
 
 
 class Drain:
     """Waits for the open holds of an engine. Any thread may call the methods other than run."""
 
     def __init__(self, engine: Engine) -> None:
-        self._engine, self._deadlines = engine, [math.inf]
+        self._engine = engine
         self._departed: list[Caller] = []
         self._ended_loops: list[Grant] = []
 
-    def limit(self, seconds: float) -> None:
-        """Stop waiting after this time, unless there is an earlier deadline."""
-        self._deadlines.append(_clock.monotonic() + seconds)
-
     def remaining(self) -> float:
         """Return the seconds for which a caller waits until the client is closed."""
-        return max(min(self._deadlines) - _clock.monotonic(), 0) + _CLOSE_WAIT
+        return max(self._engine.lifecycle.time_left(), 0) + _CLOSE_WAIT
 
     def ignore(self, caller: Caller) -> None:
         """Stop waiting for the holds of the caller that is ending the process."""
@@ -61,12 +47,12 @@ class Drain:
         self._ended_loops.append(leadership)
 
     async def run(self) -> None:
-        engine, work = self._engine, OpenWork(self._engine)
+        engine = self._engine
         for job, request in list(engine.acquisitions.items()):
-            if not work.needs(request):
+            if not is_needed(request, engine):
                 job.cancel()
         warn_at = _clock.monotonic() + _WARNING_DELAY
-        while _clock.monotonic() < min(self._deadlines):
+        while engine.lifecycle.time_left() > 0:
             await asyncio.sleep(_POLL_INTERVAL)
             holds = engine.holds()
             for grant in holds:

@@ -7,7 +7,6 @@ import contextlib
 import dataclasses
 import functools
 import itertools
-import math
 import os
 import re
 from collections.abc import Callable
@@ -19,6 +18,7 @@ from ._config import Config
 from ._dialer import Dialer
 from ._grant import CLOSED_MESSAGE, Grant, check_outcome, holds_in_use, safety_margin, validity_period
 from ._leases import LeaseRegistry
+from ._lifecycle import Lifecycle
 from ._log import log
 from ._messages import Outcome, Reply, decode, decode_list
 from ._pacer import OVERLOAD_MESSAGE
@@ -27,11 +27,10 @@ from ._request import Request
 from ._result import Report
 from ._session_state import SessionState, lease_deadline, lease_grant
 from ._tasks import NO_LIMIT, Cancelable, SharedTask, Tasks, Timeout, until_lost
-from ._threads import Caller
 from ._timers import Timers
 from ._transport import Call, Transport
+from ._turns import Turns
 from ._views import VALIDITIES, Holder, LockInfo, TokenCheck, enum_name, read_lock_info
-from ._warnings import warn_still_held
 from .errors import Broken, Deadlock, Error, Lost, NotAcquired, NotHeld, Rejected, Unavailable, error_for_code, invalid
 from .wire import Fields
 
@@ -40,6 +39,7 @@ _MAX_LINKED_HOLDERS = 10
 _UNKNOWN_FLOOR = 1  # fences off no holder, whereas a guard would replace 0 with the token
 # The seconds that close waits for the with blocks of other threads and tasks, and between checks.
 _MAX_BLOCK_WAIT, _BLOCK_POLL_INTERVAL = 2, 0.002
+_STOP_WAIT = 0.5  # the limit on that wait, in seconds after the deadline of a shutdown
 
 
 class LeaseRef(NamedTuple):
@@ -72,16 +72,6 @@ class Renewal(NamedTuple):
     broken: Broken | None  # the pending break, if an operator is breaking the lease
 
 
-class Closing(NamedTuple):
-    """Selects how a client is closed."""
-
-    closer: Caller | None = None  # its blocks are not waited for
-    keep_handles: bool = False  # whether unreleased holds without a block may be in use
-    abnormal: bool = False  # whether the work under those holds counts as interrupted
-    warn: bool = False  # whether their release causes a warning
-    max_wait: float = math.inf  # a further limit on the seconds to wait for the work
-
-
 class Engine:
     """Implements the operations of one client. Its methods must run in the worker's thread."""
 
@@ -94,7 +84,8 @@ class Engine:
         self.background = Tasks()  # commands and cleanup; close() waits for them
         self.releases = _releases.PendingReleases()
         self.acquisitions: dict[Cancelable, Request] = {}  # the calls that wait for a lock
-        self.draining = False  # whether a shutdown has begun; any thread may set it
+        self.turns = Turns()
+        self.lifecycle = Lifecycle()
         self.drained = False  # whether the client was closed without unfinished work
         # The lease of each with block that has not completed its release. Any thread may change it.
         self.lease_blocks: list[Grant] = []
@@ -136,7 +127,7 @@ class Engine:
         return session
 
     async def _open(self) -> None:
-        self._session = await SessionState.open(self.config, self.transport, self.background)
+        self._session = await SessionState.open(self.config, self.transport, self.background, self.turns)
 
     def holds(self) -> set[Grant]:
         """Return the unreleased locks and the leases with a block. Any thread may call it."""
@@ -148,11 +139,9 @@ class Engine:
     def is_releasing(self) -> bool:
         return bool(self.lease_blocks or self._leases.has_pending_end or self.unconfirmed_releases())
 
-    async def close(self, how: Closing) -> ParkedSession | None:
+    async def close(self) -> ParkedSession | None:
         """End all holds and requests. Return the session if some locks are still in use."""
-        unfinished = [grant for grant in self.holds() if grant.is_open()]
-        handles = {grant for grant in unfinished if not grant.is_running()}
-        self.drained = not unfinished
+        self.drained = not any(grant.is_open() for grant in self.holds())
         self.calls.cancel()
         self._leases.end_all(Lost(CLOSED_MESSAGE))
         if not (session := self.current_session):
@@ -160,10 +149,8 @@ class Engine:
             return None
         for grant in session.grants:
             grant.end(Lost(CLOSED_MESSAGE))
-        await self._wait_for_work(session, how)
-        in_use = holds_in_use(session.grants, how.keep_handles)
-        if how.warn:
-            warn_still_held(grant for grant in handles - in_use if not grant.relinquished)
+        await self._wait_for_work(session)
+        in_use = holds_in_use(session.grants)
         # Close is not sent if it would free a lock in use, and it cannot report a result.
         releases = [
             grant for grant in session.grants - in_use if in_use or grant.report.result or grant.was_taken_away()
@@ -173,13 +160,14 @@ class Engine:
             self.background.start(self.send_release(grant))
         is_arranged = any(grant.kept_until_death for grant in in_use)
         if in_use and not is_arranged and session.deadline.remaining():
-            self.background.start(self._close_on_disconnect(session, how.abnormal))
+            is_overdue = self.lifecycle.time_left() <= 0 or any(map(Grant.is_running, in_use))
+            self.background.start(self._close_on_disconnect(session, self.lifecycle.abnormal, is_overdue))
         start = wire.now()  # these requests share one timeout with Close
         if releases or in_use or self.releases.pending:
             await self.join()
         session.end(CLOSED_MESSAGE, leave_locks=bool(in_use), at_once=True, lost=False)
         await self.join(wire.now() - start)
-        return ParkedSession(self.config, self.dialer, session, how.keep_handles) if in_use else None
+        return ParkedSession(self.config, self.dialer, session, self.lifecycle.abnormal) if in_use else None
 
     async def prepare_exit(self, abnormal: bool) -> None:
         """Cancel all requests, and arrange that the locks are freed when the process dies.
@@ -198,8 +186,9 @@ class Engine:
                 session.end(CLOSED_MESSAGE)
         await self.background.join()
 
-    async def _close_on_disconnect(self, session: SessionState, abnormal: bool) -> None:
-        await close_on_disconnect(session, [*session.grants, *self.unconfirmed_releases()], abnormal)
+    async def _close_on_disconnect(self, session: SessionState, abnormal: bool, is_overdue: bool = False) -> None:
+        grants = [*session.grants, *self.unconfirmed_releases()]
+        await close_on_disconnect(self.transport, session, grants, abnormal, is_overdue)
 
     async def join(self, waited: int = 0) -> None:
         """Wait for all tasks, up to the client's timeout minus the nanoseconds already waited."""
@@ -207,10 +196,10 @@ class Engine:
             await self.calls.join()
             await self.background.join()
 
-    async def _wait_for_work(self, session: SessionState, how: Closing) -> None:
+    async def _wait_for_work(self, session: SessionState) -> None:
         """Give the blocks of other callers some time to end."""
-        end = _clock.monotonic() + min(self.config.timeout, _MAX_BLOCK_WAIT, how.max_wait)
-        while any(grant.is_used_by_another(how.closer) for grant in session.grants):
+        end = _clock.monotonic() + min(self.config.timeout, _MAX_BLOCK_WAIT, self.lifecycle.time_left() + _STOP_WAIT)
+        while any(grant.is_used_by_another(self.lifecycle.closer) for grant in session.grants):
             if _clock.monotonic() >= end or _threads.is_exiting():
                 return
             await asyncio.sleep(_BLOCK_POLL_INTERVAL)
@@ -314,6 +303,8 @@ class Engine:
             raise error_for_code(wire.ALREADY_HELD, f"{', '.join(request.names)}: already held")
         if request.at_most:
             raise invalid(f"{request.names[0]}: at_most does not apply to a re-entry (set it on the outermost lock)")
+        if request.value not in (b"", ancestor.value):
+            raise invalid(f"{request.names[0]}: a re-entry cannot change the value (use set_value)")
         if request.min_hold:  # it can apply to the ancestor even if the request gets no response
             session.keep_min_hold(ancestor)
         ancestor.background_release = False  # the releases of one hold must not overtake each other
@@ -322,14 +313,18 @@ class Engine:
             grant = await self._acquire_in_session(session, dataclasses.replace(request, owner=ancestor.owner, wait=0))
             if grant.token == ancestor.token:
                 grant.limit = ancestor.limit
+                grant.value, grant.root = ancestor.value, ancestor.root or ancestor
+                # Any level can set the lock-delay of the hold, and can outlast the others.
+                grant.has_lock_delay = grant.root.has_lock_delay = grant.has_lock_delay or grant.root.has_lock_delay
                 return grant
-            with contextlib.suppress(NotHeld):
-                await self.release(grant)  # another nested request may share this new hold
+            with contextlib.suppress(NotHeld, Lost):
+                await self.background.run(self.send_release(grant))  # another nested request may share it
         return None
 
     async def _acquire_in_session(self, session: SessionState, request: Request) -> Grant:
         if not request.names:
             raise invalid("at least one lock name is required")
+        await self.turns.take(request)
         request.owner = request.owner or next(self.owner_ids)
         if not (request.lease_ttl or request.candidate or _telemetry.is_traced()):
             return await session.acquire(request)
@@ -367,9 +362,6 @@ class Engine:
         if lock := await self.get(name, _MAX_LINKED_HOLDERS):
             wait.holders = decode_list(_messages.Holder, lock.holders)
 
-    async def release(self, grant: Grant, delay: int = 0) -> None:
-        await self.background.run(self.send_release(grant, delay))
-
     def discard(self, grant: Grant) -> None:
         """Release a grant whose caller is no longer waiting for it, and end its minimum hold."""
         grant.relinquish()
@@ -377,7 +369,8 @@ class Engine:
         grant.report.unused = grant.outcome.code == wire.GRANTED and grant.lease == wire.NO_ID
 
         async def release() -> None:
-            await self.send_release(grant)
+            with contextlib.suppress(Lost):  # the session's end also releases the lock
+                await self.send_release(grant)
             if grant.retained_lease:
                 await self.release_lease(LeaseRef(grant.names[0], grant.retained_lease, grant.token))
 
@@ -397,11 +390,15 @@ class Engine:
         self.start_release(grant, done.put_nowait)
         error = await done.get()
         await _releases.wait_for_earlier()
-        if error and not isinstance(error, Lost):  # ending the session also releases the lock
+        if error:
             raise error
 
     def release_in_background(self, grant: Grant) -> None:
         """Start the release of a session hold. Later calls wait for it."""
+        self.start_release(grant, self.add_background_release(grant))
+
+    def add_background_release(self, grant: Grant) -> Callable[[Error | None], None]:
+        """Order later calls after a release, and return the function that receives its error."""
         finish = self.releases.add()
 
         def on_done(error: Error | None) -> None:
@@ -409,7 +406,7 @@ class Engine:
             if error and not isinstance(grant.shared_error(), Lost):  # or else the caller has raised that
                 log.warning("the background release of %s failed: %s", grant.names[0], error)
 
-        self.start_release(grant, on_done)
+        return on_done
 
     def start_release(self, grant: Grant, on_done: Callable[[Error | None], None]) -> None:
         """Release a session hold that has ended locally, and pass the error to on_done."""

@@ -125,6 +125,11 @@ class Grant:
     grace: Deadline | None = None  # end of the grace period, if an operator broke the hold
     limit: Limit | None = None
     lease_break: Broken | None = None  # a pending break that a renewal reported
+    client: object = None  # identifies the client, once a block has started
+    due = wire.FOREVER  # the caller's deadline, which does not end the hold
+    return_by = wire.FOREVER  # the time after which the caller no longer waits for the release
+    root: Grant | None = None  # for a re-entry, the grant that has started the hold
+    value = b""  # as requested
     mode = wire.EXCLUSIVE
     count = 0  # the requested number of slots; 0 means 1
     has_lock_delay = False
@@ -138,8 +143,7 @@ class Grant:
     successor_ready_at = 0  # log index at which a nominee last reported that it is ready
     ancestors: tuple[Grant, ...] = ()  # the enclosing holds, innermost first
     entries = 0  # the running with blocks and campaign iterations, even after a release
-    # Who may work under the hold without a with block: a campaign's loop, or a log handler.
-    user: Caller | None = None
+    user: Caller | None = None  # the caller whose campaign loop is working under the hold
     relinquished = False  # whether the hold may be released once it has no user
     # Set if the application has requested a delayed release of the lease. Even if that has failed,
     # the end of a with block must not release the lease.
@@ -203,8 +207,9 @@ class Grant:
         """Return whether a with block or an iteration is working under the hold."""
         return self.is_used_by_another(None)
 
-    def is_run_by(self, caller: Caller) -> bool:
-        return self.user == caller or caller in self.blocks.copy().values()
+    def users(self) -> list[Caller]:
+        """Return the callers that run a with block or an iteration under the hold."""
+        return [caller for caller in (self.user, *self.blocks.copy().values()) if caller]
 
     def handle_owner(self) -> Caller | None:
         """Return the caller that has acquired the hold, if that is open and has no block."""
@@ -282,8 +287,7 @@ class Grant:
         _watchdog.watch(grace.remaining, self.ended, self.expire)
 
 
-def holds_in_use(grants: Set[Grant], with_handles: bool) -> set[Grant]:
-    """Return the grants of running blocks and their ancestors, and optionally unreleased ones."""
-    busy = [grant for grant in grants if grant.is_running() or (with_handles and not grant.relinquished)]
-    busy += [grant for grant in grants if grant.kept_until_death]
+def holds_in_use(grants: Set[Grant]) -> set[Grant]:
+    """Return the grants under which work may be running, and their ancestors."""
+    busy = [grant for grant in grants if grant.is_running() or not grant.relinquished or grant.kept_until_death]
     return {held for grant in busy for held in (grant, *grant.ancestors) if held in grants}

@@ -11,12 +11,10 @@ import _socket
 import collections
 import contextlib
 import functools
-import gc
 import importlib
 import os
 import socket
 import sys
-import weakref
 from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple, cast
 
@@ -91,6 +89,7 @@ class Mailbox:
     def __init__(self, library: Library) -> None:
         self.library, self.hub = library, library.get_hub()
         self.users = 0
+        self.sleepers: set[Any] = set()  # the semaphores on which greenlets wait for the engine
         self._actions: collections.deque[Callable[[], object]] = collections.deque()
         self._reader, self._writer = native_socketpair()
         self._reading = False
@@ -140,9 +139,10 @@ class Mailbox:
         peer.close()
         os.dup2(at_eof.fileno(), self._reader.fileno(), inheritable=False)
         at_eof.close()
+        for semaphore in self.sleepers:  # the engine does not run in the child
+            semaphore.release()
 
     def _read(self) -> None:
-        mark_own_greenlet()
         try:
             while self.users and self._pid == os.getpid():
                 self.library.wait_readable(self._reader.fileno())
@@ -157,20 +157,22 @@ class Mailbox:
             self._actions.popleft()()
 
 
+_get_ident: Callable[[], int] = original("_thread", "get_ident")
+
+
 class _Process:
     """The state of this module, which a forked child resets."""
 
     def __init__(self) -> None:
-        self.main_thread: int = original("_thread", "get_ident")()
+        self.main_thread = _get_ident()
         self.main_mailbox: Mailbox | None = None
-        self.own: weakref.WeakSet[Any] = weakref.WeakSet()  # the greenlets that do the client's work
         self.local = native_local()  # mailbox is the Mailbox of the current thread
 
     def reset(self) -> None:
         for mailbox in {self.main_mailbox, getattr(self.local, "mailbox", None)}:
             if mailbox:
                 mailbox.detach()
-        self.main_thread, self.main_mailbox, self.local.mailbox = original("_thread", "get_ident")(), None, None
+        self.main_thread, self.main_mailbox, self.local.mailbox = _get_ident(), None, None
 
 
 def native_local(**defaults: object) -> Any:
@@ -215,8 +217,8 @@ def _hubs() -> Iterator[tuple[object, Callable[[], Library]]]:
         yield hub.greenlet, _eventlet
 
 
-def _is_main_thread() -> bool:
-    return bool(original("_thread", "get_ident")() == _process.main_thread)
+def is_main_thread() -> bool:
+    return _get_ident() == _process.main_thread
 
 
 def open_main_mailbox() -> Mailbox | None:
@@ -224,7 +226,7 @@ def open_main_mailbox() -> Mailbox | None:
 
     It returns None unless threads are green and the caller is on the main thread.
     """
-    if "greenlet" not in sys.modules or not threads_are_green() or not _is_main_thread():
+    if "greenlet" not in sys.modules or not threads_are_green() or not is_main_thread():
         return None
     mailbox = _mailbox(_gevent() if _patched_by_gevent("_thread") else _eventlet())
     if mailbox is not _process.main_mailbox:
@@ -245,23 +247,3 @@ def spawn_in_application(action: Callable[[], object]) -> bool:
     else:
         return False
     return True
-
-
-def mark_own_greenlet() -> None:
-    """Record that the running greenlet works for the client, and not under a lock."""
-    _process.own.add(current_greenlet())
-
-
-def other_greenlets_alive() -> bool:
-    """Search the heap for another unfinished greenlet of the application. This can be slow."""
-    if not (greenlet := _attribute("greenlet", "greenlet")):
-        return False
-    objects, module = gc.get_objects(), sys.modules.get("greenlet")
-    # gc.freeze hides greenlets, but only if it also hid their module. The count alone does not show
-    # that, because some versions of Python freeze objects at startup.
-    if gc.get_freeze_count() and not any(item is module for item in objects):
-        return True
-    ignored = [current_greenlet(), *(hub for hub, _ in _hubs()), *_process.own]
-    # No library lists all greenlets. isinstance would evaluate the lazy proxies of the application.
-    found = (item for item in objects if issubclass(type(item), greenlet))
-    return any(item and item.parent is not None and item not in ignored for item in found)

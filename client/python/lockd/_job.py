@@ -8,14 +8,16 @@ import math
 from collections.abc import Callable, Coroutine
 from typing import Any, Generic, TypeVar
 
-from . import _outbox, _telemetry, _threads, wire
+from . import _nesting, _outbox, _telemetry, _threads, wire
 from ._engine import Engine
 from ._grant import CLOSED_MESSAGE, Grant
 from ._loop import wait_for_future
-from ._tasks import YieldOnError
+from ._tasks import Timeout, YieldOnError
 from ._threads import Future
 from ._worker import FORKED_MESSAGE, Worker
 from .errors import Closed, Unavailable
+
+MIN_WAIT = 0.1  # the seconds that a healthy cluster has for a response even after the deadline
 
 T = TypeVar("T")
 Work = Callable[[Engine], Coroutine[Any, Any, T]]
@@ -28,6 +30,8 @@ class Job(Generic[T]):
     then, its result is passed to undo.
     """
 
+    _patience: float | None = None  # the seconds after which the caller returns with _stop_waiting
+
     def __init__(self, worker: Worker, work: Work[T], undo: Callable[[T], None] | None = None) -> None:
         self.worker, self._work, self._undo = worker, work, undo
         self._future: Future[T] = Future()
@@ -35,10 +39,12 @@ class Job(Generic[T]):
 
     @classmethod
     def with_timeout(cls, worker: Worker, work: Work[T], undo: Callable[[T], None] | None = None) -> Job[T]:
-        """Return a job that raises Unavailable after the client's timeout."""
+        """Return a job that raises Unavailable after the client's timeout or a block's deadline."""
+        due = min((grant.due for grant in _nesting.limiting_blocks()), default=wire.FOREVER)
 
         async def run_with_timeout(engine: Engine) -> T:
-            with engine.timeout_scope():
+            seconds = min(engine.config.timeout, max((due - wire.now()) / wire.SECOND, MIN_WAIT))
+            with Timeout(seconds, lambda: engine.timeout_error(seconds)):
                 return await work(engine)
 
         return cls(worker, run_with_timeout, undo)
@@ -47,9 +53,11 @@ class Job(Generic[T]):
         _threads.stop_if_exiting()
         try:
             self._submit()
-            if not _threads.wait(self._future):
+            if not _threads.wait(self._future, self._patience):
                 if _threads.must_not_wait():  # as after a timeout, a release continues
                     raise Unavailable("a finalizer cannot wait for a response on a thread of lockd")
+                if self._patience is not None and not self.worker.inherited:
+                    return self._stop_waiting()
                 raise Closed(FORKED_MESSAGE if self.worker.inherited else CLOSED_MESSAGE)
             flush_telemetry(self._finish())
             _threads.stop_if_exiting()
@@ -71,7 +79,8 @@ class Job(Generic[T]):
             await _threads.stop_task_if_exiting()
         try:
             self._submit()
-            await wait_for_future(self._future)
+            if not await wait_for_future(self._future, self._patience):
+                return self._stop_waiting()
             grant = self._finish()
             if _outbox.has_telemetry():
                 await flush_telemetry_async(grant)
@@ -82,10 +91,8 @@ class Job(Generic[T]):
             self._abandon()
             raise
 
-    def detach(self) -> None:
-        """Start a release, and let it continue in the background."""
-        self._submit()
-        self._abandon()
+    def _stop_waiting(self) -> T:
+        raise NotImplementedError
 
     def _submit(self) -> None:
         self.worker.call_soon(self._start)

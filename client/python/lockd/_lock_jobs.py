@@ -7,20 +7,30 @@ time than all the rest of the request.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import contextvars
+import dataclasses
+import math
 import sys
+from collections.abc import Callable, Coroutine
+from typing import Any
 
-from . import _telemetry, wire
+from . import _nesting, _own_holds, _telemetry, _threads, wire
 from ._commands import Acquire
-from ._drain import OpenWork
-from ._engine import Engine
+from ._drain import is_needed
 from ._grant import CLOSED_MESSAGE, SHUTDOWN_MESSAGE, Grant
-from ._job import Job
+from ._job import MIN_WAIT, Job
 from ._log import log
 from ._messages import Reply
-from ._request import Request
+from ._request import Place, Request
 from ._worker import Worker
-from .errors import Closed, Error, Lost, Rejected, TimedOut
+from .errors import Closed, Error, Lost, Rejected, TimedOut, Unavailable
+
+MAX_PENDING = 100_000  # acquisitions of one client
+# asyncio takes two steps to close an abandoned generator, and with it the block that it runs.
+_CLOSING_STEPS = 8
+# The seconds between checks of whether a block's task has started to wait for its child task.
+_MIN_POLL_INTERVAL, _MAX_POLL_INTERVAL = 0.01, 1
 
 
 class AcquireJob(Job[Grant]):
@@ -33,8 +43,71 @@ class AcquireJob(Job[Grant]):
         Job.__init__(self, worker, lambda engine: engine.acquire(request), worker.engine.discard)
         self._request = request
 
+    def result(self) -> Grant:
+        if self._request.origin and self._request.origin.enclosing:
+            _own_holds.reenter_or_reject(self._request, self.worker.lifecycle)
+        return Job.result(self)
+
+    def raw_result(self) -> Coroutine[Any, Any, Grant]:
+        origin = self._request.origin
+        if origin and origin.enclosing and _own_holds.enclosing_holds(self._request, self.worker.lifecycle):
+            return self._result_under_own_hold()
+        return Job.raw_result(self)
+
+    async def _result_under_own_hold(self) -> Grant:
+        """Wait until the request is granted, or the task of an enclosing block waits for it."""
+        request, client, loop = self._request, self.worker.lifecycle, asyncio.get_running_loop()
+        for _ in range(_CLOSING_STEPS):
+            if _own_holds.blocking_holds(request, client):
+                await asyncio.sleep(0)
+        _own_holds.reenter_or_reject(request, client)
+        awaited = Error()
+        timer: asyncio.TimerHandle
+
+        def check(interval: float) -> None:
+            nonlocal timer
+            if set(_own_holds.blocking_holds(request, client)).difference(request.ancestors):
+                with contextlib.suppress(Closed):
+                    self.worker.call_soon(lambda: self._interrupt(awaited))
+            elif _own_holds.enclosing_holds(request, client):
+                timer = loop.call_later(interval, check, min(2 * interval, _MAX_POLL_INTERVAL))
+
+        timer = loop.call_later(_MIN_POLL_INTERVAL, check, _MIN_POLL_INTERVAL)
+        try:
+            return await Job.raw_result(self)
+        except Error as error:
+            if error is not awaited:
+                raise
+        finally:
+            timer.cancel()
+        return await AcquireJob(self.worker, dataclasses.replace(request, owner=0, place=Place())).raw_result()
+
     def cancel(self) -> None:
-        self._interrupt(Closed(SHUTDOWN_MESSAGE if self.worker.engine.draining else CLOSED_MESSAGE))
+        self._interrupt(Closed(SHUTDOWN_MESSAGE if self.worker.lifecycle.has_shutdown else CLOSED_MESSAGE))
+
+    def timeout_error(self) -> Error:
+        """Return the error for the end of the timeout or the deadline. Any thread may call it."""
+        engine, request = self.worker.engine, self._request
+        session, seconds = engine.current_session, round(self._time_limit(), 3)
+        if session and request.place.queued_in is session and session.is_responsive():
+            return TimedOut(wire.TIMED_OUT, f"{', '.join(request.names)}: timed out after {seconds:g} s")
+        return engine.timeout_error(seconds)
+
+    def _time_limit(self) -> float:
+        """Return the seconds from the call until the end of the timeout or the deadline."""
+        request = self._request
+        return min(request.timeout or math.inf, (request.due - request.created_at) / wire.SECOND)
+
+    def _rejection(self) -> Error | None:
+        """Return the error of a request that must not be sent."""
+        engine, request = self.worker.engine, self._request
+        if engine.lifecycle.has_shutdown and not is_needed(request, engine):
+            return Closed(SHUTDOWN_MESSAGE)
+        if len(engine.acquisitions) >= MAX_PENDING:
+            return Unavailable(f"{', '.join(request.names)}: overloaded: {MAX_PENDING} requests are already waiting")
+        if request.due != wire.FOREVER and request.due <= wire.now():
+            return Unavailable(f"{', '.join(request.names)}: the deadline passed before the request was sent")
+        return None
 
     def _interrupt(self, error: Error) -> None:
         if self._command:
@@ -44,15 +117,16 @@ class AcquireJob(Job[Grant]):
 
     def _start(self) -> None:
         engine, request = self.worker.engine, self._request
-        if engine.draining and not OpenWork(engine).needs(request):
-            self._future.set_exception(Closed(SHUTDOWN_MESSAGE))
+        if error := self._rejection():
+            self._future.set_exception(error)
             return
         engine.acquisitions[self] = request
-        if request.timeout:
-            engine.timers.start(request.timeout - (wire.now() - request.created_at) / wire.SECOND, self._give_up)
+        if request.timeout or request.due != wire.FOREVER:
+            engine.timers.start(self._time_limit() - (wire.now() - request.created_at) / wire.SECOND, self._give_up)
         session = engine.live_session()
         is_simple = request.is_ordinary() and not engine.releases.pending and not _telemetry.is_traced()
-        if not session or not is_simple:
+        if not session or not is_simple or not engine.turns.is_clear(request):
+            engine.turns.join(request)
             super()._start()
             return
         self._session, request.owner = session, next(engine.owner_ids)
@@ -68,20 +142,16 @@ class AcquireJob(Job[Grant]):
             self._command.finish(self.worker.engine.timeout_error(self._seconds))
 
     def _give_up(self) -> None:
-        engine, request = self.worker.engine, self._request
-        session, seconds = engine.current_session, request.timeout or 0
-        if session and session.is_waiting_for_a_holder(request):
-            self._interrupt(TimedOut(wire.TIMED_OUT, f"{', '.join(request.names)}: timed out after {seconds:g} s"))
-        else:
-            self._interrupt(engine.timeout_error(seconds))
+        self._interrupt(self.timeout_error())
 
     def _unregister(self) -> None:
-        engine = self.worker.engine
+        engine, request = self.worker.engine, self._request
         del engine.acquisitions[self]
-        session = engine.current_session
-        if session and self._request.origin:
-            session.queued.pop(self._request.origin, None)
-        if self._request.timeout:
+        if self._task:
+            engine.turns.leave(request)
+        if request.place.queued_in and (session := engine.current_session):
+            session.warnings.new_waits.pop(request.place, None)
+        if request.timeout or request.due != wire.FOREVER:
             engine.timers.cancel(self._give_up)
 
     def _on_done(self, task: asyncio.Task[Grant]) -> None:
@@ -131,14 +201,42 @@ class AcquireJob(Job[Grant]):
 
 
 class ReleaseJob(Job[None]):
-    """Releases a session hold. The release continues after an interruption or a timeout."""
+    """Releases a hold. If the caller stops waiting, the release continues in the background."""
 
-    def __init__(self, worker: Worker, grant: Grant) -> None:
-        Job.__init__(self, worker, lambda engine: _release_in_order(engine, grant))
+    _is_pending = False  # whether the engine is sending the release
+    _on_finished: Callable[[Error | None], None] | None = None  # set once no caller waits
+
+    def __init__(self, worker: Worker, grant: Grant, delay: int) -> None:
+        Job.__init__(self, worker, lambda engine: engine.send_release(grant, delay))
         self._grant = grant
+        return_by = 0 if _is_canceled() else grant.return_by
+        for block in _nesting.limiting_blocks():
+            return_by = min(return_by, block.return_by)
+        if return_by != wire.FOREVER:
+            overdue = worker.engine.releases.overdue  # nested locks share one minimum
+            minimum = 0 if overdue and not overdue.done() else MIN_WAIT
+            self._patience = max((return_by - wire.now()) / wire.SECOND, minimum)
 
     def cancel(self) -> None:
         self._complete(Closed(CLOSED_MESSAGE))
+
+    def detach(self) -> None:
+        """Start the release, and let it continue in the background."""
+        self._submit()
+        self._abandon()
+
+    def _stop_waiting(self) -> None:
+        self._abandon()
+
+    def _abandon(self) -> None:
+        if not self._future.done():
+            self.worker.engine.releases.overdue = self._future
+            with contextlib.suppress(Closed):
+                self.worker.call_soon(self._move_to_background)
+
+    def _move_to_background(self) -> None:
+        if self._is_pending:
+            self._on_finished = self.worker.engine.add_background_release(self._grant)
 
     def _submit(self) -> None:
         try:
@@ -150,13 +248,33 @@ class ReleaseJob(Job[None]):
             self._future = parked.release_finished()
 
     def _start(self) -> None:
-        engine = self.worker.engine
-        if engine.releases.pending:
-            super()._start()
-            return
+        engine, self._is_pending = self.worker.engine, True
         engine.calls.add(self)
         engine.timers.start(engine.config.timeout, self._time_out)
-        engine.start_release(self._grant, self._complete)
+        if self._grant.lease == wire.NO_ID and not engine.releases.pending:
+            engine.start_release(self._grant, self._on_released)
+            return
+        engine.releases.begin_call()
+        engine.background.start(self._work(engine), self._on_done)
+
+    def _on_done(self, task: asyncio.Task[None]) -> None:
+        error: Error | None = Closed(CLOSED_MESSAGE)
+        try:
+            error = task.result()
+        except Error as failure:
+            error = failure
+        except asyncio.CancelledError:
+            pass
+        finally:
+            self._on_released(error)
+
+    def _on_released(self, error: Error | None) -> None:
+        self._is_pending = False
+        if self._on_finished:
+            self._on_finished(error)
+        elif isinstance(error, Lost) and not self._future.done():
+            _warn_unconfirmed(self._grant, error)
+        self._complete(None if isinstance(error, Lost) else error)  # the session's end also releases the lock
 
     def _time_out(self) -> None:
         engine = self.worker.engine
@@ -168,20 +286,20 @@ class ReleaseJob(Job[None]):
         engine = self.worker.engine
         engine.calls.remove(self)
         engine.timers.cancel(self._time_out)
-        if isinstance(error, Lost):
-            _warn_unconfirmed(self._grant, error)
-        if error and not isinstance(error, Lost):  # ending the session also releases the lock
+        if error:
             self._future.set_exception(error)
         else:
             self._future.set_result(None)
 
 
-async def _release_in_order(engine: Engine, grant: Grant) -> None:
-    session = engine.current_session
-    with engine.timeout_scope():
-        await engine.release(grant)
-    if session and session.ended.done():
-        _warn_unconfirmed(grant, session.ended.result())
+def _is_canceled() -> bool:
+    """Return whether the caller is handling a cancellation, which is how it enforces a deadline."""
+    if not (error := sys.exc_info()[1]):
+        return False
+    if sys.version_info >= (3, 11) and (task := _threads.calling_task()):
+        return task.cancelling() > 0
+    # The timeouts of gevent and eventlet are not derived from Exception either.
+    return not isinstance(error, (Exception, GeneratorExit, KeyboardInterrupt, SystemExit))
 
 
 def _warn_unconfirmed(grant: Grant, cause: Error) -> None:

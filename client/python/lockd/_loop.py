@@ -12,7 +12,7 @@ import io
 import os
 import socket
 import sys
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from typing import Any, TypeVar
 
 from . import _clock, _green
@@ -102,28 +102,18 @@ def numeric_address(host: str, port: int) -> Any:
     """Return an IP address in the format of socket.getaddrinfo, or raise OSError for a name."""
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     _socket.inet_pton(family, host)
-    return [(family, socket.SOCK_STREAM, socket.IPPROTO_TCP, "", (host, port))]
+    return family, socket.SOCK_STREAM, socket.IPPROTO_TCP, "", (host, port)
 
 
-async def open_socket(
-    host: str, port: int, resolve: Callable[[str, int], Awaitable[Any]] | None = None
-) -> socket.socket:
-    """Connect an unpatched socket to the first address of host that accepts the connection.
-
-    Without resolve, host must be an IP address.
-    """
-    failure = OSError(f"no address for {host}")
-    for family, kind, protocol, _, address in await resolve(host, port) if resolve else numeric_address(host, port):
-        try:
-            with contextlib.ExitStack() as cleanup:
-                sock: socket.socket = cleanup.enter_context(_green.original("socket", "socket")(family, kind, protocol))
-                sock.setblocking(False)
-                await _connect(sock, address)
-                cleanup.pop_all()
-                return sock
-        except OSError as error:
-            failure = error
-    raise failure
+async def open_socket(target: Any) -> socket.socket:
+    """Connect an unpatched socket to an address in the format of socket.getaddrinfo."""
+    family, kind, protocol, _, address = target
+    with contextlib.ExitStack() as cleanup:
+        sock: socket.socket = cleanup.enter_context(_green.original("socket", "socket")(family, kind, protocol))
+        sock.setblocking(False)
+        await _connect(sock, address)
+        cleanup.pop_all()
+    return sock
 
 
 async def _connect(sock: socket.socket, address: Any) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import difflib
+import math
 from collections.abc import Callable
 from typing import TypedDict
 
@@ -13,8 +14,9 @@ from ._request import NominationHandler, Request, min_hold_nanoseconds, ready_at
 from .errors import invalid, wrong_type
 
 _MAX_NAMES, _MAX_PRIORITY, _MAX_SLOTS, _MAX_COUNT = 64, 100, 1 << 20, 1000
-_BASIC_OPTIONS = {"wait", "timeout", "background_release"}  # most requests have no others
+_BASIC_OPTIONS = {"wait", "timeout", "deadline", "background_release"}  # most requests have no others
 _JOB_OPTIONS = {"at_most", "retry_failed", "expect_every"}
+_NOT_FOR_LEASES = "at_least", "at_most", "background_release", "reentrant", "retry_failed"
 _MAX_INTERVAL = 366 * 86400 * wire.SECOND
 
 # Advice for the options of other lock libraries.
@@ -37,7 +39,18 @@ class LockOptions(TypedDict, total=False):
     0 or False does not wait. True, like the default, has no limit.
     """
     timeout: Duration | None
-    """Maximum time for the whole call, even in an outage. It raises NotAcquired or Unavailable."""
+    """Maximum time until the grant, even in an outage. It raises NotAcquired or Unavailable.
+
+    It does not limit the work. A release after this time waits only briefly, as after a deadline.
+    """
+    deadline: float | None
+    """The value of time.monotonic() at which the wait and the work must end.
+
+    The wait ends as with timeout. Requests in the lock's block inherit the deadline. After it,
+    check raises TimeoutError, as does an async with block, which first cancels its task. The lock
+    stays held until its release, which then waits for at most 0.1 seconds before it continues in
+    the background.
+    """
     shared: bool
     """Acquire the lock in shared (read) mode."""
     slots: int
@@ -53,7 +66,7 @@ class LockOptions(TypedDict, total=False):
     parent: BaseLock | None
     """Enclosing lock. The wait fails if it is lost. A request that needs it raises Deadlock."""
     reentrant: bool
-    """Re-enter the lock if the parent or one of its ancestors holds it. Requires parent."""
+    """Re-enter the lock if the caller's own block, the parent or one of its ancestors holds it."""
     at_least: Duration | None
     """Minimum time from the grant for which the lock stays unavailable, even after a release."""
     retry_failed: bool
@@ -91,6 +104,7 @@ class CampaignOptions(TypedDict, total=False):
 
     value: str | bytes
     priority: int
+    deadline: float | None
     yield_after: Duration | None
     at_most: Duration | None
     prepare: Callable[[], object] | None
@@ -102,15 +116,20 @@ def build_request(
     """Validate the arguments and return the request. The cluster checks its own limits."""
     candidate = _nesting.is_campaigning.get()
     request = Request(_read_names(names), lease_ttl=lease_ttl, candidate=candidate, on_nominated=on_nominated)
-    request.origin = _nesting.Origin()
+    request.origin = origin = _nesting.Origin()
+    if lease_ttl and (option := next(filter(options.get, _NOT_FOR_LEASES), None)):
+        raise invalid(f"{option} does not apply to a lease")
     if not options.keys() <= _BASIC_OPTIONS:
         _apply_other_options(request, options)
     if options:
         request.wait = wait_nanoseconds(options.get("wait"))
         request.timeout = _read_timeout(options.get("timeout"))
         request.background_release = _arguments.flag("background_release", options.get("background_release"))
-    if request.background_release and lease_ttl:
-        raise invalid("background_release does not apply to a lease")
+        request.due = _arguments.deadline(options.get("deadline"))
+    if options or origin.enclosing:
+        for grant in (*origin.limiting_blocks(), *request.ancestors[:1]):
+            request.due = min(request.due, grant.due)
+        request.return_by = int(min(request.due, request.created_at + (request.timeout or math.inf) * wire.SECOND))
     return request
 
 
@@ -125,14 +144,12 @@ def _apply_other_options(request: Request, options: LockOptions) -> None:
         raise invalid(f"count {count} requires slots of at least {count}")
     if shared and slots:
         raise invalid("shared and slots are mutually exclusive")
-    if reentrant and "parent" not in options:
-        raise invalid("reentrant requires parent (the enclosing lock, or None)")
-    if min_hold and request.lease_ttl:
-        raise invalid("at_least does not apply to a lease")
+    if reentrant and (slots or len(request.names) > 1):
+        raise invalid("reentrant requires one lock that is not a semaphore")
     if parent is not None and not isinstance(parent, BaseLock):
         raise wrong_type(f"parent must be a held lock or None, not {type(parent).__name__}")
     if parent:
-        parent.check()
+        parent._require_held()
         parent._end_future()  # the wait must end when a lease expires
         request.parent = parent.token
         request.ancestors = parent._grant, *(grant for grant in parent._grant.ancestors if not grant.error())
@@ -151,8 +168,6 @@ def _apply_job_options(request: Request, options: LockOptions) -> None:
         request.at_most = wire.nanoseconds("at_most", at_most)
         if not request.at_most:
             raise invalid("at_most must be positive")
-        if request.lease_ttl:
-            raise invalid("at_most does not apply to a lease (use its ttl)")
     request.retry_failed = _arguments.flag("retry_failed", options.get("retry_failed"))
     if request.retry_failed:
         if not request.min_hold:
@@ -168,7 +183,11 @@ def _apply_job_options(request: Request, options: LockOptions) -> None:
 
 
 def campaign_options(
-    value: str | bytes, priority: int, prepare: Callable[[], object] | None, at_most: Duration | None
+    value: str | bytes,
+    priority: int,
+    prepare: Callable[[], object] | None,
+    at_most: Duration | None,
+    deadline: float | None,
 ) -> LockOptions:
     """Return the options for lock(), without defaults that a subclass's method may not accept."""
     options: LockOptions = {"value": value}
@@ -178,6 +197,8 @@ def campaign_options(
         options["prepare"] = prepare
     if at_most is not None:
         options["at_most"] = at_most
+    if deadline is not None:
+        options["deadline"] = deadline
     return options
 
 

@@ -10,7 +10,7 @@ import sys
 from collections.abc import Callable
 from typing import NamedTuple
 
-from . import _green, _threads
+from . import _threads
 from ._loop import wait_for_future
 from ._service import Service
 from ._threads import Future
@@ -39,7 +39,6 @@ class Outbox(Service):
         self._items: collections.deque[_Item] = collections.deque()  # includes the running item
         self._overdue: Future[None] | None = None
         self._overdue_at_exit: Future[None] | None = None
-        self.busy = False  # whether an action is running
         self.dropped = 0
 
     def submit(self, action: Callable[[], object]) -> None:
@@ -78,7 +77,6 @@ class Outbox(Service):
         items = self._items
         while items and items is self._items:  # a forked child has a new queue
             action, context, done = items[0]
-            self.busy = True
             try:
                 context.run(action)
             except BaseException as error:
@@ -86,7 +84,6 @@ class Outbox(Service):
                     raise  # the hub handles Ctrl-C and a killed greenlet
                 sys.excepthook(*sys.exc_info())
             finally:
-                self.busy = False
                 items.popleft()
                 done.set_result(None)
 
@@ -104,7 +101,6 @@ class Outbox(Service):
         def run() -> None:
             try:
                 if os.getpid() == pid:
-                    _green.mark_own_greenlet()
                     self._idle.acquire(False)
                     self.work()
             finally:

@@ -11,10 +11,12 @@ import collections
 import contextlib
 import os
 import socket
-from collections.abc import Iterable
+from collections.abc import Callable, Coroutine, Iterable
+from typing import Any
 
-from . import _threads, wire
+from . import _clock, _threads, wire
 from ._config import Config
+from ._connection import Connection
 from ._dialer import Dialer
 from ._grant import Grant, holds_in_use
 from ._log import log
@@ -29,30 +31,46 @@ from .errors import Error, Unavailable
 from .wire import Fields
 
 _MAX_CONCURRENT_RELEASES = 256  # they must fit in the request window
+# Behind a proxy, only a disconnect within this time after a close counts as the process's exit.
+_PROXY_WINDOW = wire.SECOND
+_EXIT_TIMEOUT = 1  # maximum number of seconds by which parked sessions delay the exit
 
 _descriptors: dict[int, SessionState] = {}  # the parked sockets
 
 
-async def close_on_disconnect(session: SessionState, grants: Iterable[Grant], abnormal: bool) -> None:
+class _CloseOnDisconnect(Call):
+    """Parks each connection on which it is sent."""
+
+    def __init__(self, session: SessionState, fields: Fields, window: int) -> None:
+        super().__init__(wire.CLOSE_ON_DISCONNECT, fields.copy)
+        self._session, self._window = session, window
+        self._origins: dict[Connection, str] = {}
+
+    def message(self, request_id: int, conn: Connection) -> Fields:
+        if conn.is_open and conn not in self._origins:
+            _descriptors[socket.dup(conn.socket.fileno())] = self._session
+            host, port, *_ = conn.socket.getsockname()
+            self._origins[conn] = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+        # The origin of a connection that is already closed matches no address.
+        proxy_check = [] if _threads.is_exiting() else [self._origins.get(conn, "0.0.0.0:0"), self._window]
+        return [*super().message(request_id, conn), *proxy_check]
+
+
+async def close_on_disconnect(
+    transport: Transport, session: SessionState, grants: Iterable[Grant], abnormal: bool, is_overdue: bool = False
+) -> None:
     """Make the death of the process release the grants and end the session.
 
-    If abnormal is true, unreleased holds without a block also count as interrupted.
+    If abnormal is true, unreleased holds without a block also count as interrupted. is_overdue
+    means that some work has outlasted the wait for it, so that no exit is expected.
     """
     releases = _final_releases(grants, abnormal)
     listed, omitted = releases[: wire.MAX_FINAL_RELEASES], releases[wire.MAX_FINAL_RELEASES :]
     holds = [[grant.names[0], grant.token, report.options()] for grant, report in listed]
     options = [wire.option(wire.OPTION_LOST, 1)] if any(report.expired for _, report in omitted) else []
-    parked: set[object] = set()
-
-    def fields() -> Fields:
-        for conn in session.transport.connections:  # each attempt can use a new one
-            if conn.is_open and conn not in parked:
-                _descriptors[socket.dup(conn.socket.fileno())] = session
-                parked.add(conn)
-        return [session.ref, holds, options]
-
+    call = _CloseOnDisconnect(session, [session.ref, holds, options], 0 if is_overdue else _PROXY_WINDOW)
     try:
-        await session.transport.request(Call(wire.CLOSE_ON_DISCONNECT, fields))
+        await transport.request(call)
     except OSError as error:
         log.warning("cannot keep a connection open, so unreleased locks are left to expire: %s", error)
 
@@ -93,16 +111,16 @@ class ParkedSession:
     It has a thread only while it releases the holds whose work has ended.
     """
 
-    def __init__(self, config: Config, dialer: Dialer, session: SessionState, with_handles: bool) -> None:
+    def __init__(self, config: Config, dialer: Dialer, session: SessionState, abnormal: bool) -> None:
         self.grants = frozenset(session.grants)
-        self._config, self._dialer, self._session, self._with_handles = config, dialer, session, with_handles
+        self._config, self._dialer, self._session, self._abnormal = config, dialer, session, abnormal
         self._requests: collections.deque[Future[None]] = collections.deque()
         self._running = _threads.new_lock()  # locked while the thread exists
         self._expires_at = wire.now() + 2 * config.ttl  # a new leader can restart the TTL
         # A program that never ends such work must not run out of descriptors.
         for other in _sessions.copy():
             if other._expires_at < wire.now():
-                other._end()
+                other.end()
         _sessions[self] = None
 
     def release_finished(self) -> Future[None]:
@@ -124,24 +142,32 @@ class ParkedSession:
     def _run(self) -> None:
         requests = [self._requests.popleft() for _ in range(len(self._requests))]
         try:
-            finished = self.grants - holds_in_use(self.grants, self._with_handles)
+            finished = self.grants - holds_in_use(self.grants)
             self.grants -= finished
             if finished and self._session.deadline.remaining():  # or else the holds are expiring
-                self._send(list(finished))
+                grants = list(finished)
+                try:
+                    self._send(lambda transport: self._release(transport, grants), self._config.timeout)
+                except Error as error:
+                    log.warning("cannot release %r, so it is left to expire: %s", grants[0].names[0], error)
             if not self.grants:
-                self._end()
+                self.end()
         finally:
             for done in requests:
                 done.set_result(None)
             self._running.release()
             self._start()
 
-    def _send(self, grants: list[Grant]) -> None:
+    def _send(self, work: Callable[[Transport], Coroutine[Any, Any, None]], timeout: float) -> None:
+        """Run work in the calling thread, on a new connection."""
+
+        async def run() -> None:
+            with Timeout(timeout, lambda: Unavailable("lockd did not respond")):
+                await work(Transport(self._config, self._dialer, loop.timers))
+
         loop = Loop(Timers())
         try:
-            loop.run_until_complete(self._release(Transport(self._config, self._dialer, loop.timers), grants))
-        except Error as error:
-            log.warning("cannot release %r, so it is left to expire: %s", grants[0].names[0], error)
+            loop.run_until_complete(run())
         finally:
             self._dialer.close_with(loop)
 
@@ -154,18 +180,39 @@ class ParkedSession:
             await transport.request(Call(wire.RELEASE, lambda: wire.with_options(fields, grant.release_options())))
             window.acknowledge(seq)
 
-        with Timeout(self._config.timeout, lambda: Unavailable("lockd did not respond")):
-            for start in range(0, len(grants), _MAX_CONCURRENT_RELEASES):
-                await asyncio.gather(*map(release, grants[start : start + _MAX_CONCURRENT_RELEASES]))
-            if not self.grants:
-                await transport.request(Call(wire.CLOSE, lambda: [ref]))
+        for start in range(0, len(grants), _MAX_CONCURRENT_RELEASES):
+            await asyncio.gather(*map(release, grants[start : start + _MAX_CONCURRENT_RELEASES]))
+        if not self.grants:
+            await transport.request(Call(wire.CLOSE, lambda: [ref]))
 
-    def _end(self) -> None:
+    def prepare_exit(self, abnormal: bool, end: float) -> None:
+        """Repeat CloseOnDisconnect by the time end, so that the exit counts even behind a proxy."""
+        session, abnormal = self._session, abnormal or self._abnormal
+        if not self._running.acquire(timeout=max(end - _clock.monotonic(), 0)):
+            return
+        try:
+            if self.grants and session.deadline.remaining() and not _threads.in_event_loop():
+                with contextlib.suppress(Error):  # the first request still applies
+                    self._send(
+                        lambda to: close_on_disconnect(to, session, self.grants, abnormal), end - _clock.monotonic()
+                    )
+        finally:
+            self._running.release()
+
+    def end(self) -> None:
+        """Close the parked connections, which frees the locks that have not expired."""
+        self.grants = frozenset()
         if _sessions.pop(self, self) is None:  # only one thread may close the descriptors
             _unpark(self._session)
 
 
 _sessions: dict[ParkedSession, None] = {}
+
+
+def prepare_exit(abnormal: bool) -> None:
+    end = _clock.monotonic() + _EXIT_TIMEOUT
+    for session in _sessions.copy():
+        session.prepare_exit(abnormal, end)
 
 
 def _after_fork() -> None:

@@ -7,6 +7,8 @@ import collections
 import contextvars
 from collections.abc import Callable
 
+from ._threads import Future
+
 
 class _Release:
     def __init__(self) -> None:
@@ -20,6 +22,9 @@ _earlier: contextvars.ContextVar[_Release | None] = contextvars.ContextVar("lock
 
 class PendingReleases:
     """The background releases of a client that are not confirmed yet."""
+
+    # The end of the last release that has outlasted its caller's deadline. Any thread sets it.
+    overdue: Future[None] | None = None
 
     def __init__(self) -> None:
         self._queue: collections.deque[_Release] = collections.deque()

@@ -52,11 +52,10 @@ def _limited_nanoseconds(what: str, value: Duration) -> int:
     return duration
 
 
-@dataclass
-class Standby:
-    """The state of a run_once call that may wait. All attempts of its request share it."""
+class Place:
+    """Identifies a request, of which the engine can make several attempts and copies."""
 
-    queued: bool = False  # whether the cluster has queued any attempt
+    queued_in: object = None  # the last session in which the cluster has queued it
 
 
 @dataclass
@@ -81,14 +80,17 @@ class Request:
     retry_failed: bool = False
     options: tuple[Fields, ...] = ()  # none of them is droppable
     at_most: int = 0
-    standby: Standby | None = None
+    standby: bool = False  # whether this is a run_once call that may wait
     candidate: bool = False  # whether the request campaigns in an election
     background_release: bool = False
     # The parent and its enclosing holds, innermost first.
     ancestors: tuple[Grant, ...] = ()
     on_nominated: NominationHandler = ready_at_once
     timeout: float | None = None  # the limit on the whole call, in seconds
+    due: int = wire.FOREVER  # the caller's deadline
+    return_by: int = wire.FOREVER  # the earlier of the deadline and the end of the timeout
     origin: Origin | None = None
+    place: Place = field(default_factory=Place)
     created_at: int = field(default_factory=wire.now)
 
     def is_ordinary(self) -> bool:

@@ -24,9 +24,9 @@ from ._job import Job
 from ._lock_jobs import AcquireJob
 from ._log import log, warn_once
 from ._options import LockOptions, build_request
-from ._request import Standby, min_hold_nanoseconds
+from ._request import min_hold_nanoseconds
 from ._standby import StandbyJob
-from .errors import NotAcquired, Unavailable, invalid, wrong_type
+from .errors import Deadlock, NotAcquired, Unavailable, invalid, wrong_type
 
 if TYPE_CHECKING:
     from typing_extensions import ParamSpec
@@ -118,6 +118,8 @@ def run_once(
     validated = build_request((), options)
     if validated.wait and not retry_failed:
         raise invalid("wait requires retry_failed, because the job would otherwise run twice")
+    if timeout is not None and validated.wait != wire.FOREVER:  # it also limits the wait for the release
+        options["timeout"] = (validated.wait + limit) / wire.SECOND
 
     def decorate(job: Callable[..., Any]) -> Callable[..., Any]:
         _check_job(job)
@@ -170,22 +172,20 @@ class _Attempt:
     def request(self) -> Iterator[Job[Grant]]:
         """Yield the job that acquires the lock. The caller must store its result in grant."""
         start, worker = wire.now(), self.client._worker
-        request, standby = build_request((self.name,), self.options), Standby()
+        request = build_request((self.name,), self.options)
         request.timeout = self.timeout / wire.SECOND
         try:
             with _telemetry.trace_wait(request):
-                yield (
-                    StandbyJob(worker, request, standby, self.timeout) if request.wait else AcquireJob(worker, request)
-                )
-        except NotAcquired:
+                yield StandbyJob(worker, request, self.timeout) if request.wait else AcquireJob(worker, request)
+        except (NotAcquired, Deadlock):  # the caller itself can be running the job
             log.info("skipping %r: the job is running or has run recently", self.name)
         # A short wait time must not keep the job from running under a free lock.
-        limit = request.wait if standby.queued else max(request.wait, self.timeout)
+        limit = request.wait if request.place.queued_in else max(request.wait, self.timeout)
         # If the process was paused, the response can arrive before the overdue timer fires.
         if (grant := self.grant) and wire.now() - start > limit:
             self.grant = None
             worker.call_soon(lambda: worker.engine.discard(grant))
-            if not standby.queued:
+            if not request.place.queued_in:
                 raise Unavailable(f"{self.name}: the job could not start within {limit / wire.SECOND:g} s")
             log.info("skipping %r: the lock was granted after the wait time", self.name)
 

@@ -30,7 +30,6 @@ from ._messages import (
     decode,
     decode_reply,
 )
-from ._nesting import Origin
 from ._orphans import release_orphans, retained_lease
 from ._pacer import Pacer
 from ._request import Request
@@ -38,6 +37,7 @@ from ._revocations import Revocations
 from ._tasks import Pending, SharedTask, Tasks, Timeout
 from ._threads import Future
 from ._transport import Call, Transport
+from ._turns import Turns
 from ._warnings import Warnings
 from ._window import RequestWindow
 from .errors import Broken, Closed, Error, Lost, Unavailable
@@ -63,17 +63,24 @@ class SessionState:
     """An open session. It cannot be reopened after it ends."""
 
     @classmethod
-    async def open(cls, config: Config, transport: Transport, background: Tasks) -> SessionState:
+    async def open(cls, config: Config, transport: Transport, background: Tasks, turns: Turns) -> SessionState:
         session_id, metadata = b"priv" + os.urandom(12), config.metadata()
         call = Call(wire.OPEN, lambda: [session_id, config.ttl, config.grace, metadata])
         reply = await transport.command(call)
         check_outcome("open session", reply)
-        return cls(config, transport, background, Ref(session_id, reply.log_index), call.first_sent, reply.clock)
+        return cls(config, transport, background, turns, Ref(session_id, reply.log_index), call.first_sent, reply.clock)
 
     def __init__(
-        self, config: Config, transport: Transport, background: Tasks, ref: Ref, sent: int, cluster_time: int
+        self,
+        config: Config,
+        transport: Transport,
+        background: Tasks,
+        turns: Turns,
+        ref: Ref,
+        sent: int,
+        cluster_time: int,
     ) -> None:
-        self.ref = ref
+        self.ref, self.turns = ref, turns
         # The ID that identifies the session in reads. See "Private IDs" in client/README.md.
         self.public_id = b"publ" + ref.log_index.to_bytes(8, "big") + hashlib.sha256(ref.id).digest()[:4]
         self.deadline = Deadline(
@@ -88,8 +95,6 @@ class SessionState:
         self.pacer = Pacer(self.window)
         self.commands: dict[int, Command] = {}  # those that were sent, by sequence number
         self.warnings = Warnings()
-        self.queued: dict[Origin, Request] = {}  # the requests that wait in the cluster
-        self._checked: set[Origin] = set()  # those that the warnings have examined
         self._revocations = Revocations()
         self._last_min_hold_token = 0  # the highest token received for a minimum hold
         # The send time and cluster time of the last confirmed request, which set the deadline.
@@ -220,17 +225,17 @@ class SessionState:
         if command.seq:
             self._background.start(self._cancel(command))
 
-    def is_waiting_for_a_holder(self, request: Request) -> bool:
-        """Return whether a request is queued in a cluster that still responds."""
+    def is_responsive(self) -> bool:
+        """Return whether the cluster still responds. Any thread may call it."""
         now = wire.now()
-        silence = now - min(self._pending_keepalives.values(), default=now)
-        return request.origin in self.queued and bool(self.transport.connections) and silence < _MAX_RESPONSIVE_DELAY
+        silence = now - min(self._pending_keepalives.copy().values(), default=now)
+        return bool(self.transport.connections) and silence < _MAX_RESPONSIVE_DELAY
 
     def handle_queued(self, command: Acquire) -> None:
-        if command.request.standby:
-            command.request.standby.queued = True
-        if command.request.origin:
-            self.queued[command.request.origin] = command.request
+        request = command.request
+        if request.place.queued_in is not self:  # each new connection repeats the request
+            request.place.queued_in = self
+            self.warnings.new_waits[request.place] = request
         self.pacer.acknowledge(command)
         self._schedule_keepalive_within(_WAITING_KEEPALIVE_INTERVAL)
 
@@ -250,15 +255,13 @@ class SessionState:
         else:
             grant = Grant(request.names, outcome, self.deadline, request.owner, wire.NO_ID)
         grant.mode, grant.count, grant.has_lock_delay = request.mode, request.count, request.delay > 0
+        grant.due, grant.return_by, grant.value = request.due, request.return_by, request.value
         if request.origin:
             grant.requester = request.origin.caller
         if request.lease_ttl:
             return grant
         grant.background_release = request.background_release and outcome.code != wire.REENTERED
-        if outcome.code == wire.REENTERED:  # it can outlast the grant that set the lock-delay
-            same_hold = (other for other in (*request.ancestors, *self.grants) if other.token == grant.token)
-            grant.has_lock_delay |= any(other.has_lock_delay for other in same_hold)
-        elif request.at_most:
+        if request.at_most and outcome.code != wire.REENTERED:
             grant.limit = Limit(request.at_most)
         if request.min_hold:
             self.keep_min_hold(grant)
@@ -331,9 +334,7 @@ class SessionState:
                 self.transport.probe.watch_keepalive(conn)
         if not self.transport.connections:
             self.transport.start_failover()
-        if unchecked := {origin: self.queued[origin] for origin in self.queued.keys() - self._checked}:
-            self.warnings.check_waits(unchecked, self.grants)
-        self._checked = set(self.queued)
+        self.warnings.check_waits(self.grants)
 
     def _schedule_keepalive_within(self, seconds: float) -> None:
         if self._timer.when() > self._loop.time() + seconds:

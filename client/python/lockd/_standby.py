@@ -9,7 +9,7 @@ import weakref
 
 from . import wire
 from ._lock_jobs import AcquireJob
-from ._request import Request, Standby
+from ._request import Request
 from ._worker import Worker
 from .errors import Closed
 
@@ -23,10 +23,10 @@ class StandbyJob(AcquireJob):
     before that. Any other thread may be meant to outlive the main thread, so it continues to wait.
     """
 
-    def __init__(self, worker: Worker, request: Request, standby: Standby, timeout: int) -> None:
+    def __init__(self, worker: Worker, request: Request, timeout: int) -> None:
         """Create the job. The cluster has timeout nanoseconds to respond, beyond the wait time."""
         super().__init__(worker, request)
-        request.standby = self._standby = standby
+        request.standby = True
         request.timeout = None if request.wait == wire.FOREVER else (request.wait + timeout) / wire.SECOND
         self._response_due = request.created_at + timeout
         self._pools = sys.modules.get("concurrent.futures.thread")
@@ -41,7 +41,7 @@ class StandbyJob(AcquireJob):
         if self._future.done():
             return
         # A call that finds the lock free still runs its job, like any other work of the pool.
-        is_waiting = self._standby.queued or wire.now() > self._response_due
+        is_waiting = self._request.place.queued_in or wire.now() > self._response_due
         if not is_waiting or not getattr(self._pools, "_shutdown", False):
             asyncio.get_running_loop().call_later(_POLL_INTERVAL, self._check_exit)
         elif self._thread() in getattr(self._pools, "_threads_queues", ()):

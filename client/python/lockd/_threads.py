@@ -24,11 +24,11 @@ from . import _clock, _green
 
 T = TypeVar("T")
 
-# An unbounded wait can miss Ctrl-C, and a greenlet would not notice a fork.
-_MAX_SLEEP = 1.0
+# In seconds. The main thread can miss Ctrl-C or a fork in a signal handler while it sleeps. Other
+# callers do not poll, because thousands of them can be waiting.
+_MAX_MAIN_SLEEP, _MAX_SLEEP = 1.0, 86400.0
 _UNTIL_EXIT = 86400  # seconds; unlike a bare future, a timer keeps its task from being collected
 
-get_ident: Callable[[], int] = _green.original("_thread", "get_ident")
 # Returns a native lock, which any thread can release.
 new_lock: Callable[[], threading.Lock] = _green.original("_thread", "allocate_lock")
 # The state of each native thread. The defaults avoid slow lookups of missing attributes.
@@ -37,9 +37,8 @@ _local = _green.native_local(
     started_by_lockd=False,
     may_wait=False,
 )
-# Maps the marker of each thread that lockd has started for its own work to the thread's ID, once it
-# is known. An ID cannot be the key, because it can be reused before start_own_thread returns.
-_own_threads: dict[weakref.ref[_Marker], set[int]] = {}
+# The markers of the running threads that lockd has started for its own work.
+_own_threads: set[weakref.ref[_Marker]] = set()
 # Maps a process ID to the thread or greenlet that is stopping the clients at exit.
 _exiting: dict[int, Caller] = {}
 
@@ -130,9 +129,11 @@ def wait(future: Future[Any], timeout: float | None = None) -> bool:
         if "greenlet" in sys.modules and not is_exiting() and (mailbox := _green.current_mailbox()):
             semaphore = mailbox.library.semaphore(0)
             mailbox.add_user()
+            mailbox.sleepers.add(semaphore)
             try:
                 _sleep_until_done(future, timeout, semaphore.acquire, lambda _: mailbox.post(semaphore.release))
             finally:
+                mailbox.sleepers.remove(semaphore)
                 mailbox.remove_user()
         else:
             lock = new_lock()
@@ -146,10 +147,11 @@ def _sleep_until_done(
 ) -> None:
     pid, remaining = os.getpid(), math.inf if timeout is None else timeout
     end = _clock.monotonic() + remaining
+    max_sleep = _MAX_MAIN_SLEEP if _green.is_main_thread() and _green.current_greenlet() is None else _MAX_SLEEP
     try:
         future.add_done_callback(wake)
         while remaining > 0 and not future._outcome:
-            sleep(True, remaining if remaining < _MAX_SLEEP else _MAX_SLEEP)
+            sleep(True, remaining if remaining < max_sleep else max_sleep)
             if future._outcome or os.getpid() != pid:
                 return
             remaining = end - _clock.monotonic()
@@ -164,29 +166,28 @@ class _Thread(threading.Thread):
             cast(Any, super())._delete()
 
 
-def start_native_thread(name: str, action: Callable[[], object]) -> int:
-    """Run action in a new daemon thread of the operating system, and return the thread's ID.
+def start_native_thread(name: str, action: Callable[[], object]) -> None:
+    """Run action in a new daemon thread of the operating system.
 
     Raises RuntimeError if the process cannot start a thread.
     """
     if _green.threads_are_green():
-        return int(_green.original("_thread", "start_new_thread")(action, ()))
+        _green.original("_thread", "start_new_thread")(action, ())
+        return
     thread = _Thread(target=action, name=name, daemon=True)
     contextvars.Context().run(thread.start)  # a thread can inherit the context of this call
-    return thread.ident or 0
 
 
 def start_own_thread(name: str, action: Callable[[], object]) -> None:
     """Like start_native_thread, for a thread that does not count as one of the application."""
     box = [_Marker()]  # only the thread keeps its marker, because a traceback can outlive it
-    ids = _own_threads[weakref.ref(box[0], _own_threads.pop)] = set[int]()
+    _own_threads.add(weakref.ref(box[0], _own_threads.discard))
 
     def run() -> None:
         _local.marker, _local.started_by_lockd = box.pop(), True
-        ids.add(get_ident())
         action()
 
-    ids.add(start_native_thread(name, run))  # the thread may not have run yet
+    start_native_thread(name, run)
 
 
 def is_own_thread() -> bool:
@@ -195,10 +196,6 @@ def is_own_thread() -> bool:
 
 def has_own_threads() -> bool:
     return bool(_own_threads)
-
-
-def _own_thread_ids() -> set[int]:
-    return set[int]().union(*_own_threads.copy().values())
 
 
 def allow_waiting() -> None:
@@ -212,16 +209,6 @@ def must_not_wait() -> bool:
     Such a call could wait for its own thread.
     """
     return bool(_local.started_by_lockd) and is_own_thread() and not _local.may_wait
-
-
-def other_threads_alive() -> bool:
-    """Return whether the application has a thread besides the calling one.
-
-    The threading module omits threads that were started with _thread or by native code.
-    """
-    # Only the second dictionary has the threads without a Python frame. It requires Python 3.10.
-    threads = {*sys._current_frames(), *getattr(sys, "_current_exceptions", dict)()} - {get_ident()}
-    return not threads <= _own_thread_ids()
 
 
 class _Marker:
@@ -248,6 +235,10 @@ class Caller:
 
     def __hash__(self) -> int:
         return id(self._marker)
+
+    def task(self) -> asyncio.Task[Any] | None:
+        marker = self._marker()
+        return marker if isinstance(marker, asyncio.Task) else None
 
     def is_alive(self) -> bool:
         marker = self._marker()

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import functools
 import itertools
 from collections.abc import Callable
 from typing import Any, Protocol
@@ -50,6 +49,7 @@ class Call:
     """
 
     done = False
+    name: str | None = None  # the lock of an Acquire, whose requests keep their order
     first_sent = 0
     attempt_sent = 0  # send time of the attempt that received the response
     attempts = 0  # number of attempts that may take effect
@@ -62,10 +62,9 @@ class Call:
     def __init__(self, kind: int, fields: Callable[[], Fields]) -> None:
         self.kind, self.fields = kind, fields
         self.trace = _telemetry.trace_context()
-        self.retries: dict[Connection, Callable[[], None]] = {}  # the functions of its timers
         self.on_response: Callable[[Reply | Fields | Error], None] | None = None
 
-    def message(self, request_id: int) -> Fields:
+    def message(self, request_id: int, conn: Connection) -> Fields:
         return [request_id, self.trace, *self.fields()]
 
     def handle_queued(self, outcome: Outcome) -> None:
@@ -95,7 +94,9 @@ class Transport:
         self.probe = Probe(config, self)
         self._response_timer = ResponseTimer(config.response_timeout, self)
         self._response_timeout, self._dialer = config.response_timeout, dialer
-        self._calls: dict[Call, None] = {}  # used as an ordered set
+        self._calls: dict[Call, int] = {}  # with the number that orders each
+        # The calls that wait for a retry. Those for one lock are retried together.
+        self._retries: dict[tuple[Connection, str | Call], list[Call]] = {}
         self._ids = itertools.count(1)
         self._tasks, self.timers = Tasks(), timers
         self._migration = Migration(dialer, self._migrate)
@@ -125,9 +126,12 @@ class Transport:
 
     def start(self, call: Call) -> None:
         """Send a request, and retry it until stop is called, which its finish method must do."""
-        self._calls[call] = None
+        self._calls[call] = next(self._ids)
         for conn in self.connections:
-            self._send(call, conn)
+            if self._retries and (earlier := self._retries.get((conn, call.name or call))):
+                earlier.append(call)
+            else:
+                self._send(call, conn)
         if not self.connections:
             self.start_failover()
 
@@ -136,8 +140,6 @@ class Transport:
             return
         call.done, call.on_response = True, None
         del self._calls[call]
-        while call.retries:
-            self.timers.cancel(call.retries.popitem()[1])
         if not self.listener and not self._calls:
             self._stop_connecting()
 
@@ -240,25 +242,21 @@ class Transport:
         for remaining in self.connections:
             self._migration.restart(remaining)
             self._response_timer.start()
-        for call in self._calls:
-            self._cancel_retry(call, conn)
 
     def _send(self, call: Call, conn: Connection) -> None:
         request_id, now = next(self._ids), wire.now()
         call.first_sent = call.first_sent or now
         call.attempts += 1
         self.connections[conn][request_id] = call, now
-        conn.send(call.kind, call.message(request_id))
+        conn.send(call.kind, call.message(request_id, conn))
         self._response_timer.start()
         self.probe.watch_requests(conn)
 
-    def _cancel_retry(self, call: Call, conn: Connection) -> None:
-        if conn in call.retries:
-            self.timers.cancel(call.retries.pop(conn))
-
-    def _retry(self, call: Call, conn: Connection) -> None:
-        self._cancel_retry(call, conn)
-        self._send(call, conn)
+    def _retry(self, key: tuple[Connection, str | Call]) -> None:
+        (conn, _), calls = key, self._retries.pop(key)
+        if conn in self.connections:
+            for call in sorted((call for call in calls if not call.done), key=self._calls.__getitem__):
+                self._send(call, conn)
 
     def _handle_message(self, conn: Connection, kind: int, fields: Fields) -> None:
         if conn not in self.connections:
@@ -336,8 +334,11 @@ class Transport:
             call.finish(error_for_code(failure.code, failure.text))
             return
         self.last_error = f"{conn.address}: {failure.text}"
-        retry = call.retries[conn] = functools.partial(self._retry, call, conn)
-        self.timers.start(max(failure.retry_after / wire.SECOND, backoff(call.failures)), retry)
+        key = conn, call.name or call
+        if key not in self._retries:
+            delay = max(failure.retry_after / wire.SECOND, backoff(call.failures))
+            asyncio.get_running_loop().call_later(delay, self._retry, key)
+        self._retries.setdefault(key, []).append(call)
         call.failures += 1
         if failure.code in wire.FAILOVER_CODES:
             self.start_failover()

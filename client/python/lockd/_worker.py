@@ -14,11 +14,12 @@ import weakref
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from . import _clock, _exit, _green, _log, _nesting, _outbox, _service, _telemetry, _threads
+from . import _clock, _exit, _green, _log, _nesting, _parking, _service, _telemetry, _threads
 from ._config import Config
-from ._drain import STOP_WAIT, Drain
-from ._engine import Closing, Engine
+from ._drain import Drain
+from ._engine import Engine
 from ._grant import CLOSED_MESSAGE, Grant
+from ._lifecycle import Phase
 from ._log import log
 from ._loop import Loop
 from ._parking import ParkedSession
@@ -50,7 +51,7 @@ class Worker:
 
     def __init__(self, config: Config) -> None:
         runner = _Runner(config)
-        self.engine, self._runner = runner.engine, runner
+        self.engine, self.lifecycle, self._runner = runner.engine, runner.engine.lifecycle, runner
         self.call_soon, self.close = runner.call_soon, runner.close
         self.drain, self.stopped = runner.drain, runner._stopped
         finalizer: Any = weakref.finalize(self, runner.close_when_idle)
@@ -61,24 +62,20 @@ class Worker:
         return self._runner.inherited
 
     @property
-    def closed(self) -> bool:
-        return self._runner._closed
-
-    @property
     def parked(self) -> ParkedSession | None:
         return self._runner.parked
 
     def shut_down(self, seconds: float) -> None:
         """Reject new work, and close the client once its holds have ended or the time is up."""
-        self.drain.limit(seconds)
+        self.lifecycle.limit(seconds)
         self._runner.start_drain()
 
     def is_blocked_by_caller(self) -> bool:
         """Return whether the work that a shutdown waits for may need the caller to return."""
-        if self.stopped.done():
+        if self.lifecycle.phase >= Phase.PARKED:
             return False
         caller = Caller()
-        return any(grant.is_run_by(caller) for grant in self.engine.holds()) or in_signal_handler()
+        return any(caller in grant.users() for grant in self.engine.holds()) or in_signal_handler()
 
     def warn_if_dropped(self, lock: object, grant: Grant) -> None:
         """Warn if lock, which is the result of a task or future, is collected while it is held."""
@@ -88,8 +85,7 @@ class Worker:
     def handle_exit(self, cause: object) -> bool:
         """Handle the end of a client's with block, and return whether the caller must close it.
 
-        After an interruption, other threads may still work under any unreleased lock. If an
-        exception is leaving an ended hold, the client closes in the background.
+        If an exception is leaving an ended hold, the client closes in the background.
         """
         caller = Caller()
         for grant in self.engine.holds():
@@ -97,10 +93,9 @@ class Worker:
                 grant.report.end_work(None, lost=cause is not None or isinstance(grant.shared_error(), Lost))
                 grant.relinquished, grant.user = True, None
                 self.drain.end_loop(grant)
-        if isinstance(cause, BaseException) and _is_interruption(cause) and _may_others_run():
-            self._runner.leave_locks = True
-            self._runner.abnormal = result_of(cause).outcome != "succeeded"
-        if self.engine.draining:
+        if isinstance(cause, BaseException):
+            self.lifecycle.abnormal = result_of(cause).outcome != "succeeded"
+        if self.lifecycle.has_shutdown:
             return True
         if cause is None or not _nesting.is_under_ended_hold():
             return True
@@ -115,14 +110,12 @@ class _Runner:
         self.engine = Engine(config)
         self._pid = os.getpid()
         self._stopped: Future[None] = Future()
-        self.leave_locks = self.abnormal = False  # see keep_handles and abnormal in Closing
+        self._lifecycle = self.engine.lifecycle
         self.drain = Drain(self.engine)
         self.parked: ParkedSession | None = None
         self._exit_tasks = Tasks()
-        self._mutex = _threads.new_mutex()  # guards the attributes below
+        self._mutex = _threads.new_mutex()  # guards the loop, and the step to STOPPING
         self._loop: Loop | None = None
-        self._closed = False
-        self._closing = Closing()
 
     @property
     def inherited(self) -> bool:
@@ -138,38 +131,36 @@ class _Runner:
         _green.open_main_mailbox()
         context = _telemetry.engine_context()
         with self._mutex:
-            if self._closed or sys.is_finalizing():
+            if self._lifecycle.phase >= Phase.STOPPING or sys.is_finalizing():
                 raise Closed(CLOSED_MESSAGE)
             self._loop = self._loop or self._start()
             if not self._loop.post(action, context):  # a signal handler has closed the client
                 raise Closed(CLOSED_MESSAGE)
 
-    def close(self, *, warn: bool = False) -> Future[None]:
+    def close(self) -> Future[None]:
         """Start closing, and return a future that completes when the thread has stopped."""
-        return self._close(Closing(Caller(), self.leave_locks, self.abnormal, warn))
-
-    def _close(self, how: Closing) -> Future[None]:
         if self.inherited or sys.is_finalizing():  # the thread is gone and may have left the mutex locked
             return self._stopped
         with self._mutex:
-            closed, self._closed = self._closed, True
-            if not closed and self._loop:
-                self._closing = how
+            if not self._lifecycle.advance(Phase.STOPPING):
+                return self._stopped
+            self._lifecycle.closer = Caller()
+            if self._loop:
                 self._loop.post(self._loop.stop, contextvars.Context())
-            elif not closed:
+            else:
                 self.engine.drained = True
-                self._stopped.set_result(None)
+                self._finish()
         return self._stopped
 
     def start_drain(self) -> None:
         async def drain() -> None:
             await self.drain.run()
-            self._close(Closing(keep_handles=True, abnormal=self.abnormal, max_wait=STOP_WAIT))
+            self.close()
 
-        started, self.engine.draining = self.engine.draining, True
+        is_new = self._lifecycle.advance(Phase.DRAINING)
         if not self._loop:
             self.close()
-        elif not started:
+        elif is_new:
             with contextlib.suppress(Closed):
                 self.call_soon(lambda: self.engine.calls.start(drain()))
 
@@ -185,8 +176,9 @@ class _Runner:
             if any(not grant.error() for grant in grants):
                 loop.call_later(_IDLE_CHECK_INTERVAL, check)
             elif grants:  # the work under a lost lock needs time to stop
-                how = Closing(keep_handles=any(grant.has_lock_delay for grant in grants))
-                loop.call_later(_IDLE_CHECK_INTERVAL, self._close, how)
+                for grant in grants:
+                    grant.relinquished |= not grant.has_lock_delay
+                loop.call_later(_IDLE_CHECK_INTERVAL, self.close)
             else:
                 self.close()
 
@@ -204,8 +196,7 @@ class _Runner:
 
         async def release() -> None:
             try:
-                # Python sets this attribute after an uncaught exception, but hides the exit code.
-                await self.engine.prepare_exit(hasattr(sys, "last_value"))
+                await self.engine.prepare_exit(_has_crashed())
             finally:
                 finish(None)
 
@@ -242,7 +233,7 @@ class _Runner:
     def _run(self, loop: Loop) -> None:
         try:
             loop.run_forever()
-            parked = loop.run_until_complete(self.engine.close(self._closing))
+            parked = loop.run_until_complete(self.engine.close())
             self.engine.dialer.close_with(loop)
             self.parked = parked
             if parked:  # work that has ended during the close did not find the attribute
@@ -251,7 +242,11 @@ class _Runner:
         finally:
             _running.discard(self)
             _service.remove_client(self)
-            self._stopped.set_result(None)
+            self._finish()
+
+    def _finish(self) -> None:
+        self._lifecycle.advance(Phase.PARKED if self.parked else Phase.CLOSED)
+        self._stopped.set_result(None)
 
 
 def pauses_until_threads_end() -> Iterator[float]:
@@ -265,32 +260,15 @@ def _log_loop_error(_: object, details: dict[str, Any]) -> None:
     log.error("internal error: %s", details["message"], error=details.get("exception"))
 
 
-def _is_interruption(error: object) -> bool:
-    """Return whether error is, or has replaced, an exception such as SystemExit.
-
-    A cancellation counts too, because asyncio.run delivers Ctrl-C and SystemExit that way.
-    """
-    task = None if error is None else _threads.calling_task()
-    if sys.version_info >= (3, 11) and task and task.cancelling():
-        return True  # the error of a TaskGroup does not refer to the cancellation
-    seen: set[int] = set()
-    while isinstance(error, (Exception, GeneratorExit)) and id(error) not in seen:
-        seen.add(id(error))
-        error = error.__context__
-    return error is not None and id(error) not in seen
-
-
-def _may_others_run() -> bool:
-    """Return whether another thread or greenlet may be running. Each can work under any lock."""
-    if _green.current_greenlet() is not None:  # the main greenlet is alive too
-        return True
-    return _threads.other_threads_alive() or _outbox.standby.busy or _green.other_greenlets_alive()
+def _has_crashed() -> bool:
+    """Return whether an uncaught exception is ending the process. Python hides the exit code."""
+    return hasattr(sys, "last_value")
 
 
 def _release_all() -> None:
     """Complete the shutdowns in progress, and then prepare all clients for the exit."""
     for runner in list(_running):
-        if runner.engine.draining:
+        if runner.engine.lifecycle.has_shutdown:
             runner.drain.ignore(Caller())
             _threads.wait(runner._stopped, timeout=runner.drain.remaining())
     _threads.begin_exit()
@@ -304,6 +282,7 @@ def _release_all() -> None:
     # An on_lost callback often interrupts or terminates its own process.
     with surviving_signals(is_only_loss) if any(map(Grant.is_running, grants)) else contextlib.nullcontext():
         _prepare_exits(runners)
+        _parking.prepare_exit(_has_crashed())
         _wait_for_loss_callbacks(grants)
         _telemetry.flush_at_exit()
         _log.flush_at_exit()

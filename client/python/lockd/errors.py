@@ -50,7 +50,7 @@ class Closed(Error):
 
 
 class Unavailable(Error, TimeoutError):
-    """The cluster did not respond in time, or cannot grant locks now. The request may still take effect."""
+    """The cluster did not respond in time or grants no locks. The request may still take effect."""
 
 
 class Lost(Error):

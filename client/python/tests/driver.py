@@ -167,8 +167,6 @@ class Driver:
             options["background_release"] = True
         if "parent" in request:
             options["parent"] = self.locks[request["parent"]]
-        elif request.get("reentrant"):
-            options["parent"] = None
         return cast(lockd.LockOptions, options)
 
     async def run_until_finished(self, request: Line, **event: object) -> None:
@@ -271,7 +269,7 @@ class Driver:
                     lock: Any = await blocks.enter_async_context(self.client.lock(name, **options))
                     options = {}
                 write(request, event="entered", token=lock.token, deadline=lock.time_left is not None)
-                await lock.wait_ended()
+                await lock.wait_ended()  # canceled at the deadline
         except TimeoutError as error:
             if time.monotonic() < deadline:
                 raise

@@ -1,6 +1,7 @@
 """Driver that runs the shared client scenarios against the blocking Client under gevent.
 
-It replaces the AsyncClient of driver.py with an adapter that makes each call in a new greenlet.
+It replaces the AsyncClient of driver.py with an adapter that makes the calls of each task in a
+greenlet of its own.
 """
 
 from __future__ import annotations
@@ -10,39 +11,58 @@ from gevent import monkey
 monkey.patch_all()
 
 import asyncio
-import contextvars
 import importlib
 import sys
 import types
+import weakref
 from collections.abc import AsyncIterator, Callable, Generator
 from typing import Any
 
 import gevent
+import gevent.queue
 from gevent.fileobject import FileObjectPosix
 
 import lockd
 
+# The greenlet of each task, and the queue of its calls.
+GREENLETS: weakref.WeakKeyDictionary[object, tuple[Any, Any]] = weakref.WeakKeyDictionary()
+
+
+def greenlet_of_task() -> tuple[Any, Any]:
+    def serve() -> None:
+        for action in calls:
+            action()
+
+    task = asyncio.current_task()
+    assert task
+    if task not in GREENLETS:
+        calls = gevent.queue.Queue()
+        GREENLETS[task] = gevent.spawn(serve), calls
+        task.add_done_callback(lambda _: calls.put(StopIteration))
+    return GREENLETS[task]
+
 
 async def call(function: Callable[..., Any], *args: object, **kwargs: object) -> Any:
-    """Call a blocking function in a greenlet. Cancellation kills the greenlet."""
-    loop, finished = asyncio.get_running_loop(), asyncio.Event()
+    """Call a blocking function in the task's greenlet. Cancellation kills the call."""
+    loop, finished, (greenlet, calls) = asyncio.get_running_loop(), asyncio.Event(), greenlet_of_task()
+    results: list[Any] = []
 
-    def run() -> object:
+    def run() -> None:
         try:
-            return function(*args, **kwargs)
-        except (Exception, asyncio.CancelledError) as error:
-            return error  # gevent would print it
+            results.append(function(*args, **kwargs))
+        except BaseException as error:
+            results.append(error)
+        loop.call_soon_threadsafe(finished.set)
 
-    greenlet = gevent.spawn(contextvars.copy_context().run, run)
-    greenlet.rawlink(lambda _: loop.call_soon_threadsafe(finished.set))
+    calls.put(run)
     try:
         await finished.wait()
     except asyncio.CancelledError:
-        greenlet.kill(block=False)
+        gevent.get_hub().loop.run_callback(lambda: results or greenlet.throw())
         await finished.wait()
-        if isinstance(greenlet.value, gevent.GreenletExit):
+        if isinstance(results[0], gevent.GreenletExit):
             raise
-    if isinstance(result := greenlet.get(), (Exception, asyncio.CancelledError)):
+    if isinstance(result := results[0], BaseException):
         raise result
     return (
         Lease(result)
@@ -73,6 +93,11 @@ class Lock(Adapter):
 
     def on_breaking(self, callback: Callable[[lockd.Broken], object]) -> None:
         self.target.on_breaking(blocking_callback(callback))
+
+    async def wait_ended(self) -> None:
+        """Wait like a task that its deadline cancels."""
+        while not await call(self.target.wait_ended, self.target.time_left):
+            self.target.check()
 
     async def __aexit__(self, *error: object) -> None:
         await call(self.target.__exit__, *error)
@@ -112,7 +137,7 @@ class PendingLock(Adapter):
 
     async def __aenter__(self) -> Any:
         self.lock = await self
-        return self.lock.target.__enter__()  # the block must enclose the task's later calls
+        return await call(self.lock.target.__enter__)
 
     async def __aexit__(self, *error: object) -> None:
         await self.lock.__aexit__(*error)

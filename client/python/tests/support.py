@@ -1,5 +1,7 @@
 """Shared test helpers. python_test.go starts a node and sets LOCKD_ENDPOINTS to its address."""
 
+from __future__ import annotations
+
 import contextlib
 import faulthandler
 import os
@@ -32,6 +34,11 @@ def count_waiters(name: str) -> int:
     with lockd.Client(NODE, timeout=TIMEOUT) as client:
         info = client.get(name, limit=0)
     return info.waiting if info else 0
+
+
+def is_queued(client: lockd.Client | lockd.AsyncClient) -> bool:
+    """Return whether the client has received the response that one of its requests is queued."""
+    return any(request.place.queued_in for request in client._worker.engine.acquisitions.copy().values())
 
 
 def read_holder(client: lockd.Client, name: str) -> _messages.Holder:

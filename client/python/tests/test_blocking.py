@@ -156,7 +156,7 @@ class BlockingTest(ClientTest):
         lock = self.client.lock(self.name)
         for names in [(), ("",), ("a", "a"), ("a" * 513,), ("\udc80",)]:
             self.assertRaises(lockd.Invalid, self.client.lock, *names)
-        invalid_options = {"wait": -1, "slots": 0, "priority": -1, "value": bytes(2 << 20), "reentrant": True}
+        invalid_options = {"wait": -1, "slots": 0, "priority": -1, "value": bytes(2 << 20)}
         for option, value in invalid_options.items():
             self.assertRaises(lockd.Invalid, self.client.lock, "a", **{option: value})
         self.assertRaises(lockd.Invalid, self.client.lease, "a", ttl=0)

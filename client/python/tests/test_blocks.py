@@ -218,10 +218,9 @@ class BlockTest(unittest.IsolatedAsyncioTestCase):
         await self.assert_lost(tasks[1])
         self.assertEqual([lock.name for lock in self.other.list(self.name)], [self.name + "/bare"])
 
-    async def test_interrupted_close_releases_the_lock_of_a_block_that_is_ending(self) -> None:
+    async def test_close_releases_the_lock_of_a_block_that_is_ending(self) -> None:
         def close(**_: object) -> bool:
             """Close the client after the block has been unregistered, and before its release."""
-            client._worker._runner.leave_locks = True
             client.close()
             self.assertEqual(self.other.holders(name), [])  # the block's own release would hide this
             return False

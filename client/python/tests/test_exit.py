@@ -15,6 +15,7 @@ from pathlib import Path
 from unittest import mock
 
 import lockd
+from lockd._lifecycle import Phase
 from tests.support import NODE, TIMEOUT, ClientTest, count_waiters, wait_until
 
 PREAMBLE = """
@@ -266,16 +267,6 @@ class ExitTest(ProgramTest):
         self.wait_until_free()
         self.assertRaises(lockd.NotAcquired, self.other.lock, self.name, wait=0)
 
-    def test_interrupted_client_of_a_single_thread_releases_at_once(self) -> None:
-        self.run_program("""
-            try:
-                with client:
-                    client.lock(name)
-                    raise KeyboardInterrupt
-            except KeyboardInterrupt:
-                lockd.Client(timeout=60).lock(name, wait=0)
-        """)
-
     def test_forked_child_does_not_keep_a_parked_socket_open(self) -> None:
         process = self.start_program("""
             with client.lock(name):
@@ -507,7 +498,6 @@ class CloseTest(ClientTest):
     def test_lock_of_an_unfinished_block_is_released_at_its_end(self) -> None:
         entered, closed = threading.Barrier(3), threading.Event()
         parent = self.client.lock(self.name + "/parent")
-        self.client.lock(self.name + "/idle")
 
         def work() -> None:
             with self.client.lock(self.name + "/block", parent=parent):
@@ -523,6 +513,7 @@ class CloseTest(ClientTest):
             worker, _ = pool.submit(work), pool.submit(lead)
             entered.wait()
             self.client.close()
+            self.assertRaises(lockd.Lost, parent.release)
             names = [lock.name.removeprefix(self.name) for lock in self.other.list(self.name)]
             closed.set()
         self.assertIsInstance(worker.exception(), lockd.Lost)
@@ -559,7 +550,7 @@ class GarbageTest(ClientTest):
         checked = threading.Event()
         runner.call_soon(checked.set)  # runs after the check that the collection scheduled
         self.assertTrue(checked.wait(TIMEOUT))
-        self.assertFalse(runner._closed)
+        self.assertEqual(runner.engine.lifecycle.phase, Phase.OPEN)
         self.assertTrue(self.client.check_token(self.name + "/dropped", token))
         self.assertTrue(kept.held and next(events).token == kept.token)
         kept.release()
@@ -576,4 +567,4 @@ class GarbageTest(ClientTest):
             checked = threading.Event()
             runner.call_soon(checked.set)
             self.assertTrue(checked.wait(TIMEOUT))
-        self.assertFalse(runner._closed)
+        self.assertEqual(runner.engine.lifecycle.phase, Phase.OPEN)

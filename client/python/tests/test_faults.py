@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import gc
+import itertools
 import queue
 import socket
 import subprocess
@@ -14,13 +15,14 @@ from unittest import mock
 
 import lockd
 from lockd import wire
-from lockd._config import Config
+from lockd._config import Config, parse_endpoint
 from lockd._connection import Connection
 from lockd._dialer import Dialer
 from lockd._engine import Engine
 from lockd._grant import Deadline
 from lockd._job import Job
 from lockd._log import log
+from lockd._loop import numeric_address
 from lockd._orphans import release_orphans
 from lockd._request import Request
 from lockd._revocations import SPARE_CAPACITY, Revocations
@@ -157,6 +159,36 @@ class FaultsTest(ClientTest):
             engine_thread = Job(self.client._worker, write).result()
             wait_until(lambda: logs.records)
         self.assertNotEqual(logs.records[0].thread, engine_thread)
+
+    def test_name_with_silent_and_refusing_addresses(self) -> None:
+        with socket.create_server(("127.0.0.1", 0)) as silent, socket.socket() as refusing:
+            refusing.bind(("127.0.0.1", 0))
+            addresses = silent.getsockname(), refusing.getsockname(), parse_endpoint(NODE)
+            with (
+                mock.patch("lockd._lookup._getaddrinfo", return_value=[numeric_address(*a) for a in addresses]),
+                mock.patch("lockd._dialer._HANDSHAKE_TIMEOUT", 600),
+                lockd.Client("node.invalid", timeout=TIMEOUT) as client,
+            ):
+                self.assertEqual(client.holders(self.name), [])
+
+    def test_lookup_is_repeated_and_its_first_result_counts(self) -> None:
+        repeated, finished = threading.Semaphore(0), threading.Event()
+        self.addCleanup(finished.set)
+        calls = itertools.count()
+
+        def resolve(*_: object) -> object:
+            if next(calls):
+                repeated.release()
+                finished.wait()
+            repeated.acquire(timeout=TIMEOUT)
+            return [numeric_address(*parse_endpoint(NODE))]
+
+        with (
+            mock.patch("lockd._lookup._getaddrinfo", resolve),
+            mock.patch("lockd._lookup._RETRY_INTERVAL", 0.01),
+            lockd.Client("node.invalid", timeout=TIMEOUT) as client,
+        ):
+            self.assertEqual(client.holders(self.name), [])
 
     def test_names_resolve_after_the_main_thread_has_ended(self) -> None:
         output = subprocess.check_output([sys.executable, "-B", "-c", AFTER_MAIN, NODE, str(TIMEOUT)], text=True)

@@ -25,15 +25,6 @@ def leave():
 client.lock(name)
 green.spawn(leave).join()
 """
-SINGLE_GREENLET_PROGRAM = """
-green.sleep(0)
-try:
-    with client:
-        client.lock(name)
-        sys.exit()
-except SystemExit:
-    print(lockd.Client(timeout=60).holders(name))
-"""
 WAIT_PROGRAM = """
 green.spawn(lockd.run_once(name, at_least=600)(lambda: lockd.current_lock().on_lost(print)))
 client.lock(name + "/held")
@@ -64,13 +55,6 @@ class GreenExitTest(test_exit.ProgramTest):
 
     def test_interrupted_client_keeps_the_locks_of_greenlets(self) -> None:
         self.assert_freed_at_death(PROGRAM + "with client: sys.exit()", before_import=PATCHES["gevent"])
-
-    def test_interrupted_client_releases_at_once_if_no_greenlet_is_alive(self) -> None:
-        for library, patch in PATCHES.items():
-            with self.subTest(library):
-                warning, holders = self.run_program(SINGLE_GREENLET_PROGRAM, before_import=patch).splitlines()
-                self.assertIn("closing the client releases locks that are still held", warning)
-                self.assertEqual(holders, "[]")
 
     def test_blocked_log_handler_neither_prevents_the_exit_nor_keeps_a_lock(self) -> None:
         for library, patch in PATCHES.items():

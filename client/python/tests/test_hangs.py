@@ -11,8 +11,9 @@ from unittest import mock
 import lockd
 from lockd import wire
 from lockd._connection import Connection
-from lockd._tasks import current_task
-from tests.support import TIMEOUT, ClientTest, count_waiters, wait_until
+from lockd._engine import Engine
+from lockd._job import Job
+from tests.support import TIMEOUT, ClientTest, count_waiters, is_queued, wait_until
 
 
 class TimeoutTest(ClientTest):
@@ -23,7 +24,7 @@ class TimeoutTest(ClientTest):
             for priority in 0, 1:  # without and with a task
                 with ThreadPoolExecutor() as pool, mock.patch("lockd._session_state._MAX_RESPONSIVE_DELAY", limit):
                     waiter = pool.submit(self.client.lock, self.name, timeout=600, priority=priority)
-                    wait_until(lambda: worker.engine.current_session and worker.engine.current_session.queued)
+                    wait_until(lambda: is_queued(self.client))
                     job: Any = next(iter(worker.engine.acquisitions))
                     worker.call_soon(job._give_up)
                     self.assertIsInstance(waiter.exception(TIMEOUT), error)
@@ -40,6 +41,11 @@ class TimeoutTest(ClientTest):
 class WarningTest(ClientTest):
     def warns(self, *, same_thread: bool, **options: Any) -> bool:
         """Queue a request behind a hold of the same client, and return whether that is reported."""
+
+        async def check(engine: Engine) -> None:
+            assert engine.current_session
+            engine.current_session.warnings.check_waits(engine.current_session.grants)
+
         with ThreadPoolExecutor(1) as pool:
             first = pool.submit(self.client.lock, self.name, **options).result() if same_thread else None
             first = first or self.client.lock(self.name, **options)
@@ -47,7 +53,9 @@ class WarningTest(ClientTest):
             assert session
             with mock.patch.object(session.warnings, "_possible_self_wait") as warning:
                 second = pool.submit(self.client.lock, self.name, **options)
-                wait_until(lambda: session._checked & set(session.queued.copy()))
+                wait_until(lambda: is_queued(self.client))
+                session.warnings._next_check = 0
+                Job(self.client._worker, check).result()
             first.release()
             second.result().release()
         return bool(warning.log.called)
@@ -58,23 +66,6 @@ class WarningTest(ClientTest):
         self.assertTrue(self.warns(same_thread=True, slots=3, count=2))
         self.other.lock(self.name, slots=2)
         self.assertFalse(self.warns(same_thread=True, slots=2))
-
-    def test_warning_is_definite_only_for_a_block_of_the_same_task(self) -> None:
-        async def run() -> None:
-            async with lockd.AsyncClient(ttl=600, timeout=TIMEOUT) as client:
-                async with client.lock(self.name):
-                    follower = asyncio.create_task(client.lock(self.name))
-                    await asyncio.to_thread(wait_until, lambda: logs.output)
-                async with await follower:
-                    logged = asyncio.create_task(asyncio.to_thread(wait_until, lambda: logs.output[1:]))
-                    task = current_task()
-                    logged.add_done_callback(lambda _: task.cancel())
-                    await client.lock(self.name)
-
-        with self.assertLogs("lockd", "WARNING") as logs, self.assertRaises(asyncio.CancelledError):
-            asyncio.run(run())
-        self.assertRegex(logs.output[0], "if that hold .* waits for itself")
-        self.assertIn("waits for itself, because", logs.output[1])
 
     @mock.patch("lockd._warnings._UNRECEIVED_DELAY", 0)
     def test_dropped_result_is_reported(self) -> None:

@@ -12,6 +12,7 @@ import socket
 import tempfile
 import threading
 import time
+import weakref
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -55,28 +56,17 @@ class BlockedTest(ClientTest):
 
 
 class IsolationTest(BlockedTest):
-    def test_traceback_does_not_keep_the_id_of_an_ended_thread(self) -> None:
-        errors: list[tuple[int, Exception]] = []
+    def test_traceback_does_not_keep_an_ended_thread_registered(self) -> None:
+        errors: list[tuple[weakref.ref[object], Exception]] = []
 
         def fail() -> None:
             try:
                 raise OSError
             except OSError as error:
-                errors.append((_threads.get_ident(), error))
+                errors.append((weakref.ref(_threads._local.marker), error))
 
         _threads.start_own_thread("test", fail)
-        wait_until(lambda: bool(errors) and errors[0][0] not in _threads._own_thread_ids())
-
-    def test_thread_id_is_reused_before_its_starter_resumes(self) -> None:
-        self.client.lock(self.name)
-        ids, own = queue.Queue[int](), queue.Queue[bool]()
-        self.client._worker.call_soon(lambda: ids.put(_threads.get_ident()))
-        reused = ids.get(timeout=TIMEOUT)
-        with mock.patch.object(_threads, "start_native_thread", lambda *_: reused):
-            _threads.start_own_thread("ended", lambda: None)
-        self.client._worker.call_soon(lambda: own.put(_threads.is_own_thread()))
-        self.assertTrue(own.get(timeout=TIMEOUT))
-        self.assertIn(reused, _threads._own_thread_ids())
+        wait_until(lambda: errors and not any(marker() for marker, _ in errors))
 
     @contextlib.contextmanager
     def blocked_logger(self) -> Iterator[Any]:

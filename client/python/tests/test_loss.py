@@ -53,11 +53,11 @@ class MarginTest(ClientTest):
         self.assertTrue(self.other.check_token(self.name, lock.token))
 
     def test_session_without_holds_is_closed_at_once(self) -> None:
-        self.other.lock(self.name)
+        blocker = self.other.lock(self.name)
         waiter = ThreadPoolExecutor().submit(self.client.lock, self.name)
         wait_until(lambda: count_waiters(self.name))
         self.lose_session(self.client, lambda session: setattr(session.deadline, "until", 0))
-        self.other.close()
+        blocker.release()
         self.assertTrue(waiter.result(TIMEOUT / 2).held)
 
     def test_holds_are_released_after_the_margin(self) -> None:
@@ -137,9 +137,11 @@ class LockDelayTest(ClientTest):
                 lease._grant.deadline.until = 0
             self.assertRaises(lockd.NotAcquired, self.other.lock, *lease.names, wait=0)
 
-    def test_close_releases_a_valid_hold(self) -> None:
-        self.client.lock(self.name, delay=60)
+    def test_release_after_close_skips_the_delay(self) -> None:
+        lock = self.client.lock(self.name, delay=60)
         self.client.close()
+        self.assert_kept(lock.token)
+        self.assertRaises(lockd.Lost, lock.release)
         self.assertIsNone(self.other.get(self.name))
 
     def test_orphan_cleanup_does_not_release_the_locks_that_close_leaves(self) -> None:
@@ -204,6 +206,8 @@ class FinalizerTest(unittest.TestCase):
             finalize(generator.close)
             wait_until(lambda: not other.get(name))
         finalize(acquire)
-        client.lock(name, wait=TIMEOUT)
+        lock = client.lock(name, wait=TIMEOUT)
         finalize(client.close)
+        self.assertTrue(lock.wait_ended(TIMEOUT))
+        self.assertRaises(lockd.Lost, lock.release)
         wait_until(lambda: not other.get(name))

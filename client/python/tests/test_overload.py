@@ -184,6 +184,17 @@ class OverloadTest(unittest.IsolatedAsyncioTestCase):
                 await self.receive(wire.FAILURE, request.id, OVERLOADED, True, 0, "")
         self.assertEqual(self.take(wire.CANCEL)[0].acknowledged, (0, []))
 
+    async def test_retries_for_one_lock_keep_their_order(self) -> None:
+        await self.acquire("aa")
+        with mock.patch("lockd._transport.backoff", side_effect=[600, 0]):
+            for request in reversed(self.take_acquires("aa")):
+                await self.receive(wire.FAILURE, request.id, OVERLOADED, True, 0, "")
+        await self.acquire("ab")
+        self.take_acquires("b")
+        self.transport._retry((self.conn, "a"))
+        headers = [header for header, *_ in (request.fields for request in self.take_acquires("aaa"))]
+        self.assertEqual([seq for _, seq, *_ in headers], [1, 2, 3])
+
     async def test_backlog_of_a_lost_session_shares_one_close_and_one_open(self) -> None:
         await self.saturate()
         first, *_ = await self.acquire("abc")

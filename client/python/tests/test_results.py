@@ -137,8 +137,9 @@ class ResultTest(ClientTest):
         with self.assertRaises(lockd.Lost), self.client.lock(self.name):
             campaign = self.client.campaign(self.name + "/loop")
             next(campaign)
-            self.client.lock(self.name + "/bare")
+            bare = self.client.lock(self.name + "/bare")
             self.client.close()
+        self.assertRaises(lockd.Lost, bare.release)
         campaign.close()
         results = [self.other.lock(self.name + suffix).previous_result for suffix in ("", "/loop", "/bare")]
         self.assertEqual(results, [INTERRUPTED, INTERRUPTED, UNKNOWN])

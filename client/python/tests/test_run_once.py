@@ -16,9 +16,9 @@ from unittest import mock
 import lockd
 from lockd import current_lock, run_once, wire
 from lockd._engine import Engine
-from lockd._grant import Grant
+from lockd._grant import Grant, outcome_error
+from lockd._messages import bare_outcome
 from lockd._request import Request
-from lockd.errors import error_for_code
 from tests.support import TIMEOUT, ClientTest, break_hold, wait_until
 
 HOUR = 3600
@@ -152,7 +152,9 @@ class RunOnceTest(ClientTest):
                 self.assertRaises(lockd.Unavailable, asyncio.run, decorate(coroutine)())
 
     def test_embargo_is_an_error(self) -> None:
-        with mock.patch.object(Engine, "acquire", side_effect=error_for_code(16)):
+        with mock.patch.object(
+            Engine, "acquire", side_effect=outcome_error(self.name, bare_outcome(wire.EMBARGO, 0, 0))
+        ):
             self.assertRaisesRegex(lockd.Unavailable, "restored", self.once(token))
 
     def test_late_grant_does_not_start_job(self) -> None:

@@ -8,11 +8,13 @@ import functools
 import random
 import signal
 import threading
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
 import lockd
-from lockd import _commands, _parking
+from lockd import _commands, _parking, wire
+from lockd._connection import Connection
 from tests import test_exit
 from tests.support import TIMEOUT, count_waiters, simulate_suspend, wait_until
 
@@ -87,7 +89,7 @@ class ShutdownTest(test_exit.ProgramTest):
         with ThreadPoolExecutor() as pool, self.client:
             lock = self.client.lock(self.name)
             pool.submit(self.client.shutdown, None)
-            wait_until(lambda: self.client._worker.engine.draining)
+            wait_until(lambda: self.client._worker.lifecycle.has_shutdown)
             pool.submit(lock.wait_ended, 0.3).add_done_callback(lambda _: lock.release())
         self.assertIsNone(lock.lost)
 
@@ -152,13 +154,43 @@ class ShutdownTest(test_exit.ProgramTest):
         self.assertEqual(list(_parking._descriptors.values()), [self.other._worker.engine._session])
 
     def test_close_cuts_a_shutdown_short(self) -> None:
-        self.client.lock(self.name)
-        with ThreadPoolExecutor() as pool, self.assertLogs("lockd") as logs:
+        lock = self.client.lock(self.name)
+        with ThreadPoolExecutor() as pool:
             drained = pool.submit(self.client.shutdown, None)
-            wait_until(lambda: self.client._worker.engine.draining)
+            wait_until(lambda: self.client._worker.lifecycle.has_shutdown)
             self.client.close()
-            wait_until(lambda: any("still held" in line for line in logs.output))
-        self.assertEqual((drained.result(), self.other.holders(self.name)), (False, []))
+        self.assertEqual((drained.result(), lock.held), (False, False))
+        self.assert_kept()
+
+    def test_proxy_window_is_zero_for_overdue_work(self) -> None:
+        def window(end: Callable[[lockd.Client, lockd.Lock], object]) -> object:
+            client = lockd.Client(ttl=600, timeout=TIMEOUT)
+            lock = client.lock(self.name)
+            with mock.patch.object(Connection, "send", autospec=True, side_effect=Connection.send) as send:
+                end(client, lock)
+            self.assertRaises(lockd.Lost, lock.release)
+            *_, origin, window = next(c.args[2] for c in send.call_args_list if c.args[1] == wire.CLOSE_ON_DISCONNECT)
+            self.assertRegex(origin, r"^127\.0\.0\.1:[1-9]")
+            return window
+
+        def close_in_block(client: lockd.Client, lock: lockd.Lock) -> None:
+            lock.__enter__()
+            client.close()
+
+        self.assertEqual(window(lambda client, _: client.close()), wire.SECOND)
+        self.assertEqual(window(lambda client, _: client.shutdown(0)), 0)
+        self.assertEqual(window(close_in_block), 0)
+
+    def test_exit_frees_the_locks_of_a_closed_client_behind_a_proxy(self) -> None:
+        self.assert_freed_at_death("""
+            message = lockd._parking._CloseOnDisconnect.message
+            def through_proxy(*args):
+                return ["192.0.2.1:1" if type(field) is str else field for field in message(*args)]
+            lockd._parking._CloseOnDisconnect.message = through_proxy
+            lockd._parking._PROXY_WINDOW, lockd._parking._EXIT_TIMEOUT = 0, 60
+            client.lock(name)
+            client.close()
+        """)
 
     def test_cancellation_ends_the_wait(self) -> None:
         async def run() -> None:

@@ -13,7 +13,7 @@ from unittest import mock
 
 import lockd
 from lockd._pacer import Pacer
-from tests.support import TIMEOUT, ClientTest, count_waiters, simulate_suspend, wait_until
+from tests.support import TIMEOUT, ClientTest, count_waiters, is_queued, simulate_suspend, wait_until
 
 
 def previous_outcome() -> str:
@@ -29,10 +29,10 @@ class StandbyTest(ClientTest):
         return self.other.lock(self.name, at_least="1h", retry_failed=True)
 
     def stand_by(self, call: Callable[[], Any]) -> Future[Any]:
-        pool, engine = ThreadPoolExecutor(), self.client._worker.engine
+        pool = ThreadPoolExecutor()
         self.addCleanup(pool.shutdown, wait=False)
         result = pool.submit(call)
-        wait_until(lambda: result.done() or (engine.current_session and engine.current_session.queued))
+        wait_until(lambda: result.done() or is_queued(self.client))
         return result
 
     def test_failed_run_is_repeated_until_it_succeeds(self) -> None:

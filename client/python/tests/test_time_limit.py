@@ -109,9 +109,11 @@ class TimeLimitTest(ClientTest):
             self.assertEqual(self.client.lead(self.name, work, at_most=LIMIT), "interrupted")
             wait_until(lambda: "time limit" in str(logs.output))
 
-    def test_close_reports_the_limit(self) -> None:
-        self.client.lock(self.name, at_most="1ms").wait_ended(TIMEOUT)
+    def test_release_after_close_reports_the_limit(self) -> None:
+        lock = self.client.lock(self.name, at_most="1ms")
+        lock.wait_ended(TIMEOUT)
         self.client.close()
+        self.assertRaises(lockd.TimeLimit, lock.release)
         self.assert_replaced()
 
     def test_exit_reports_the_limit(self) -> None:

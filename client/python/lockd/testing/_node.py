@@ -19,7 +19,7 @@ from ..errors import Closed, invalid
 from ._loss import OPERATOR, lose
 from ._process import take_process
 from ._proxy import Proxy
-from ._redirect import Redirect
+from ._redirect import Redirect, end_parked
 
 if TYPE_CHECKING:
     from typing_extensions import Self, Unpack
@@ -60,6 +60,7 @@ class Node:
             # The operator bypasses the proxy, and its thread also runs the proxy.
             self._operator = Client(address, ttl=_OPERATOR_TTL, identity=OPERATOR, tls=False, credential=b"")
             self._worker = self._operator._worker
+            cleanup.callback(end_parked, self._worker)
             cleanup.callback(self._operator.close)
             self._proxy = Proxy(process.listener, address)
             Job(self._worker, lambda _: self._proxy.start()).result()

@@ -9,7 +9,7 @@ from typing import Any, cast
 
 from .. import _green, wire
 from .._config import parse_endpoint
-from .._loop import open_socket
+from .._loop import numeric_address, open_socket
 from .._tasks import Tasks
 
 _BUFFER_SIZE = 1 << 16
@@ -55,7 +55,7 @@ class Proxy:
                 client.send(wire.HEADER.pack(len(_GOODBYE) + 1, wire.GOODBYE) + _GOODBYE)
 
     async def _forward(self, client: socket.socket) -> None:
-        with contextlib.suppress(OSError), await open_socket(*self._address) as node:
+        with contextlib.suppress(OSError), await open_socket(numeric_address(*self._address)) as node:
             for end in (client, node):
                 end.setblocking(False)
                 end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)

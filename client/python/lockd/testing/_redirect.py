@@ -79,6 +79,8 @@ class Redirect:
             self.limit_timeouts(0)
             for stopped in [worker.close() for worker in self.workers()]:
                 _threads.wait(stopped, timeout=_CLOSE_TIMEOUT)
+            for worker in self.workers():
+                end_parked(worker)
         finally:
             _leftover_threads.update(set(threading.enumerate()) - self._earlier_threads)
             _active.remove(self)
@@ -89,6 +91,12 @@ class Redirect:
         if self._timeout is not None:
             config = dataclasses.replace(config, timeout=min(config.timeout, self._timeout))
         engine.config = config
+
+
+def end_parked(worker: Worker) -> None:
+    """Close the connections that a closed client keeps for its unreleased locks."""
+    if worker.parked:
+        worker.parked.end()
 
 
 @functools.cache

@@ -1,0 +1,50 @@
+"""The phase of a client, and the deadline from which a shutdown derives its waits."""
+
+from __future__ import annotations
+
+import enum
+import math
+
+from . import _clock
+from ._threads import Caller
+
+
+class Phase(enum.IntEnum):
+    OPEN = 0
+    DRAINING = 1  # only running work can make requests; shutdown enters here
+    STOPPING = 2  # all work has been signaled; close enters here
+    PARKED = 3  # the thread has ended, but some locks were still in use
+    CLOSED = 4
+
+
+class Lifecycle:
+    """Any thread or signal handler may use it, because its lists only grow."""
+
+    closer: Caller | None = None  # the caller of close, whose blocks are not waited for
+    abnormal = False  # whether the work under unreleased handles counts as interrupted
+
+    def __init__(self) -> None:
+        self._phases, self._deadlines = [Phase.OPEN], [math.inf]
+
+    @property
+    def phase(self) -> Phase:
+        return max(self._phases)
+
+    @property
+    def has_shutdown(self) -> bool:
+        """Whether a shutdown is in progress or has closed the client."""
+        return Phase.DRAINING in self._phases
+
+    def advance(self, phase: Phase) -> bool:
+        """Enter a phase and return True, unless the client has already reached or passed it."""
+        if is_new := self.phase < phase:
+            self._phases.append(phase)
+        return is_new
+
+    def limit(self, seconds: float) -> None:
+        """Set the deadline, unless there is an earlier one."""
+        self._deadlines.append(_clock.monotonic() + seconds)
+
+    def time_left(self) -> float:
+        """Return the seconds until the deadline, which are negative after it."""
+        return min(self._deadlines) - _clock.monotonic()

@@ -1,0 +1,176 @@
+"""Tests for the caller's deadline, and for the kinds of errors."""
+
+from __future__ import annotations
+
+import asyncio
+import pickle
+import time
+import unittest
+from typing import Any
+from unittest import mock
+
+import lockd
+from lockd import _threads, wire
+from lockd._connection import Connection
+from lockd._grant import outcome_error
+from lockd._messages import bare_outcome
+from lockd._tasks import current_task
+from lockd.errors import error_for_code
+from tests.support import TIMEOUT, ClientTest, is_queued, simulate_suspend, wait_until
+from tests.test_background import stuck_release
+
+SOON = 100  # seconds; simulate_suspend passes this deadline within the clients' TTL
+
+
+def soon() -> float:
+    return time.monotonic() + SOON
+
+
+class KindTest(unittest.TestCase):
+    def test_codes(self) -> None:
+        kinds = {
+            "busy": [5, 6, 22, 27],
+            "lost": [8, 9, 23],
+            "unavailable": [16, 17, 18, 19, 20, 107, 108, 114, 999],
+            "invalid": [10, 11, 15, 101, 103, 105, 106],
+        }
+        for kind, codes in kinds.items():
+            for code in codes:
+                error = outcome_error("a", bare_outcome(code, 0, 0)._replace(holder="other"))
+                self.assertEqual(pickle.loads(pickle.dumps(error)).kind, kind, code)
+                self.assertEqual(error_for_code(code).kind, kind, code)
+                self.assertTrue(kind == "busy" or not isinstance(error, lockd.NotAcquired), code)
+
+
+class BlockingTest(ClientTest):
+    def test_value_must_come_from_the_monotonic_clock(self) -> None:
+        values: list[tuple[Any, str]] = [(time.time() + 2, "time.time"), (2, "use timeout"), ("2s", "monotonic")]
+        for value, advice in values:
+            with mock.patch("time.monotonic", return_value=3600):
+                self.assertRaisesRegex(lockd.Invalid, advice, self.client.lock, self.name, deadline=value)
+
+    def test_request_after_the_deadline_is_not_sent(self) -> None:
+        self.assertRaises(lockd.Unavailable, self.client.lock, self.name, deadline=time.monotonic() - 1)
+        self.assertIsNone(self.client._worker.engine.current_session)
+
+    def test_deadline_is_not_a_loss(self) -> None:
+        with mock.patch("lockd._lock_jobs.MIN_WAIT", TIMEOUT), mock.patch("lockd._job.MIN_WAIT", TIMEOUT):
+            lock = self.client.lock(self.name, deadline=soon(), delay=60)
+            with simulate_suspend(SOON), lock:
+                self.assertEqual((lock.time_left, lock.held), (0, True))
+                self.assertRaises(TimeoutError, lock.check)
+                lock.set_value("late")
+        self.assertEqual(self.other.lock(self.name, wait=0).previous_result.outcome, "succeeded")
+
+    def test_nested_requests_inherit_the_earliest_deadline(self) -> None:
+        with self.client.lock(self.name, deadline=soon()) as outer:
+            lease = self.client.lease(self.name + "/lease", ttl=600, deadline=soon() + 50)
+            leader = self.client.lead(self.name + "/leader", lambda lock: lock._grant.due)
+            job = lockd.run_once(self.name + "/job", at_least=0, client=self.client)
+            due = job(lambda: lockd.current_lock()._grant.due)()
+        self.assertEqual([lease._grant.due, leader, due], [outer._grant.due] * 3)
+        self.assertIsNone(self.client.lock(self.name).time_left)
+
+    def test_timeout_limits_the_release_but_not_the_work(self) -> None:
+        lock = self.client.lock(self.name, slots=1, timeout=SOON)
+        with simulate_suspend(SOON):
+            with stuck_release(lock.token):
+                with lock:
+                    lock.check()
+                self.assertTrue(self.other.check_token(self.name, lock.token))
+            self.assertTrue(self.client.lock(self.name, slots=1, wait=0).held)  # follows the release
+
+    def test_nested_releases_share_the_minimum_wait(self) -> None:
+        outer = self.client.lease(self.name, ttl=600, deadline=soon())
+        with mock.patch.object(_threads, "wait", wraps=_threads.wait) as wait, outer:
+            inner = self.client.lock(self.name + "/inner")
+            with simulate_suspend(SOON), mock.patch.object(Connection, "send"):
+                wait.reset_mock()
+                inner.release()
+                outer.release()
+                self.assertEqual([call.args[1] for call in wait.call_args_list], [0.1, 0])
+            self.client._worker.call_soon(self.client._worker.engine.transport.start_failover)
+        wait_until(lambda: not list(self.other.list(self.name)))
+
+    def test_read_in_a_block_ends_at_the_deadline(self) -> None:
+        lock = self.client.lock(self.name, deadline=soon())
+        with simulate_suspend(SOON), lock, mock.patch.object(Connection, "send"):
+            self.assertRaisesRegex(lockd.Unavailable, "within 0.1 s", self.client.get, self.name)
+
+    def test_release_after_close_ends_at_the_deadline(self) -> None:
+        lock = self.client.lock(self.name, deadline=soon())
+        self.client.close()
+        with simulate_suspend(SOON), stuck_release(lock.token):
+            self.assertRaises(lockd.Lost, lock.release)
+            self.assertTrue(self.other.check_token(self.name, lock.token))
+        self.assertTrue(self.other.lock(self.name, wait=TIMEOUT).held)
+
+
+class AsyncTest(ClientTest, unittest.IsolatedAsyncioTestCase):
+    async def asyncSetUp(self) -> None:
+        self.locks = lockd.AsyncClient(ttl=600, timeout=TIMEOUT)
+        self.addAsyncCleanup(self.locks.aclose)
+
+    async def test_deadline_cancels_the_block_and_a_later_loss_does_too(self) -> None:
+        lock = await self.locks.lock(self.name, deadline=soon())
+        with simulate_suspend(SOON), self.assertRaises(lockd.Broken):
+            async with lock:
+                with self.assertRaises(asyncio.CancelledError):
+                    await asyncio.Event().wait()
+                self.other.break_lock(self.name, lock.token)
+                await asyncio.Event().wait()
+
+    async def test_nested_wait_that_the_deadline_cancels_is_busy(self) -> None:
+        self.other.lock(self.name + "/inner")
+        suspend = simulate_suspend(SOON)
+
+        async def pass_deadline() -> None:
+            await asyncio.to_thread(wait_until, lambda: is_queued(self.locks))
+            suspend.__enter__()
+            self.addCleanup(suspend.__exit__, None, None, None)
+            assert lock._body
+            lock._body._expire()
+
+        limit = mock.patch("lockd._session_state._MAX_RESPONSIVE_DELAY", 2 * SOON * wire.SECOND)
+        with limit, self.assertRaises(lockd.NotAcquired) as caught:
+            async with self.locks.lock(self.name, deadline=soon()) as lock:
+                await asyncio.gather(pass_deadline(), self.locks.lock(self.name + "/inner"))
+        self.assertIsInstance(caught.exception, TimeoutError)
+        self.assertEqual(getattr(current_task(), "cancelling", int)(), 0)
+
+    async def test_only_an_awaited_task_inherits_the_deadline(self) -> None:
+        async def has_deadline(suffix: str) -> bool:
+            async with self.locks.lock(self.name + suffix) as lock:
+                return lock.time_left is not None
+
+        async with self.locks.lock(self.name, deadline=soon()):
+            self.assertEqual(await asyncio.gather(has_deadline("/awaited")), [True])
+            detached = asyncio.create_task(has_deadline("/detached"))
+            await asyncio.to_thread(wait_until, detached.done)
+        self.assertFalse(detached.result())
+
+    async def test_canceled_task_does_not_wait_for_the_release(self) -> None:
+        async def work(lock: lockd.AsyncLock, in_block: bool) -> None:
+            async with lock:
+                current_task().cancel()
+                if in_block:
+                    await asyncio.Event().wait()
+
+        for in_block in True, False:
+            lock = await self.locks.lock(self.name, slots=1, wait=0)  # follows the previous release
+            with stuck_release(lock.token), mock.patch.object(lockd.AsyncLock, "_log_if_unconfirmed") as unconfirmed:
+                await asyncio.wait([task := asyncio.create_task(work(lock, in_block))])
+                self.assertTrue(task.cancelled() and self.other.check_token(self.name, lock.token))
+            unconfirmed.assert_not_called()
+        self.assertIsNone(await self.locks.get(self.name))
+
+    async def test_deadline_ends_a_campaign(self) -> None:
+        async def work(lock: lockd.AsyncLock) -> None:
+            assert lock._body
+            with simulate_suspend(SOON):
+                lock._body._expire()
+                await asyncio.Event().wait()
+
+        with self.assertRaisesRegex(TimeoutError, "deadline has passed"):
+            await self.locks.lead(self.name, work, deadline=soon())
+        self.assertIsNone(await self.locks.leader(self.name))
