@@ -40,7 +40,7 @@ class DeadlineTest {
             assertEquals(Optional.of(Duration.ZERO), hold.timeLeft());
             assertThrows(DeadlineExceededException.class, hold::check);
             assertTrue(hold.isHeld());
-            Fixtures.assertKept(node, "a");
+            Fixtures.Background.start(Executors.callable(() -> Fixtures.assertKept(node, "a"))).get();
             throw stop;
         }));
         assertFalse(Thread.interrupted());
@@ -67,7 +67,8 @@ class DeadlineTest {
 
     @Test
     void leaseOutlastsTheDeadlineOfItsTask() throws Exception {
-        Lease lease = client.getLock("a").deadline(soon()).callWithLock(hold -> client.getLock("b").lease(Fixtures.LONG));
+        Lease lease = client.getLock("a").deadline(soon())
+                .callWithLock(hold -> client.getLock("b").lease(Fixtures.LONG));
         assertTrue(lease.timeLeft().isEmpty());
     }
 

@@ -64,13 +64,14 @@ class ExitTest {
     void closedAndParkedClientsLeaveNothingInTheJvm(LockdNode node) throws Exception {
         start(node, "unload");
         assertEquals("threads: []", child.inputReader().readLine());
-        assertEquals("unloaded", child.inputReader().readLine());
+        assertEquals("unloaded: true", child.inputReader().readLine());
         assertEquals(0, child.waitFor());
     }
 
     private void start(LockdNode node, String mode) throws IOException {
         child = new ProcessBuilder(Path.of(System.getProperty("java.home"), "bin", "java").toString(),
-                "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-cp",
+                "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData",
+                "-XX:SoftRefLRUPolicyMSPerMB=0", "-cp", // the JDK caches method handles softly
                 System.getProperty("java.class.path"), Child.class.getName(), node.endpoint(), mode)
                 .redirectError(ProcessBuilder.Redirect.INHERIT).start();
     }
@@ -130,13 +131,14 @@ class ExitTest {
         private static void unload(LockdClient unused, String endpoint) throws Exception {
             unused.close();
             Reference<?> loader = deploy(endpoint);
+            deploy(endpoint); // JDK 17 retains the last class loader that has used a record's methods
             System.out.println("threads: " + Thread.getAllStackTraces().keySet().stream().map(Thread::getName)
                     .filter(name -> name.startsWith("lockd")).toList());
-            while (loader.get() != null) {
+            for (int i = 0; i < 100 && loader.get() != null; i++) {
                 System.gc();
                 Thread.sleep(100);
             }
-            System.out.println("unloaded");
+            System.out.println("unloaded: " + (loader.get() == null));
         }
 
         private static Reference<?> deploy(String endpoint) throws Exception {

@@ -40,7 +40,8 @@ class InvalidRequestTest {
             assertAlreadyHeld(lock.withLockAsync(CompletableFuture::completedFuture).thenApply(Hold::token)::join);
         }));
         lock.shared().withLock(hold -> assertAlreadyHeld(lock::acquire));
-        assertAlreadyHeld(lock.withLockAsync(hold -> CompletableFuture.completedFuture(lock.acquireAsync().join()))::get);
+        assertAlreadyHeld(lock.withLockAsync(
+                hold -> CompletableFuture.completedFuture(lock.acquireAsync().join()))::get);
         lock.asLock().lock();
         assertAlreadyHeld(lock::acquire);
         lock.asLock().unlock();
@@ -52,6 +53,16 @@ class InvalidRequestTest {
         slot.withLock(first -> {
             assertAlreadyHeld(slot.slotCount(2)::acquire);
             slot.withLock(second -> assertAlreadyHeld(slot::acquire));
+        });
+    }
+
+    @Test
+    void secondReadLockCannotWaitBehindAWriter(LockdNode node, LockdClient client) throws Exception {
+        NamedLock reader = client.getLock("a").shared();
+        reader.withLock(hold -> {
+            node.otherClient().getLock("a").acquireAsync();
+            Fixtures.awaitLock(node, "a", 1, 1);
+            assertEquals(ErrorCode.DEADLOCK, assertThrows(RejectedException.class, reader::acquire).code());
         });
     }
 

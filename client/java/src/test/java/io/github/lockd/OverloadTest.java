@@ -145,6 +145,21 @@ class OverloadTest {
     }
 
     @Test
+    void overdueReleasePrecedesLaterRequests() throws Exception {
+        node.reply(first, Codes.GRANTED);
+        firstCall.get();
+        Future<Hold> timed = client.getLock("a").timeout(Fixtures.SHORT).acquireAsync();
+        node.reply(expectAcquire("a"), Codes.GRANTED);
+        Future<Void> returned = timed.get().releaseAsync();
+        Received release = node.expect(RELEASE);
+        returned.get();
+        client.getLock("a").shared().acquireAsync();
+        assertNothingElseIsSent();
+        node.reply(release, Codes.OK);
+        expectAcquire("a");
+    }
+
+    @Test
     void embargoIsNotBusy() throws Exception {
         node.reply(first, Codes.EMBARGO);
         assertEquals(ErrorKind.UNAVAILABLE, Fixtures.failure(LockdException.class, firstCall).kind());

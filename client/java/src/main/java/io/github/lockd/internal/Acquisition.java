@@ -2,6 +2,7 @@ package io.github.lockd.internal;
 
 import io.github.lockd.Hold;
 import io.github.lockd.LeaseRef;
+import io.github.lockd.LockMode;
 import io.github.lockd.LockdException;
 import io.github.lockd.NotAcquiredException;
 import io.github.lockd.SkippedException;
@@ -14,6 +15,7 @@ import io.github.lockd.internal.util.Text;
 import io.github.lockd.internal.wire.Codes;
 import io.github.lockd.internal.wire.Message;
 import io.github.lockd.internal.wire.Request;
+import java.util.Collections;
 import java.util.List;
 import java.util.UUID;
 import java.util.function.Consumer;
@@ -37,6 +39,8 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
     private final Supplier<List<SessionHold>> ownHolds;
     private final Preparation preparation;
     private final Consumer<End> onParentEnded;
+    /** The hold from which the cluster searches for a deadlock, or null. */
+    private AbstractHold waitingHold;
     /** Whether the background releases that preceded this operation have finished. */
     private boolean isOrdered;
     private boolean wasBacklogged;
@@ -63,6 +67,7 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
         this.spec = spec;
         this.type = type;
         this.ownHolds = ownHolds;
+        waitingHold = spec.parent;
         preparation = new Preparation(engine.loop, spec.prepare);
         onParentEnded = end -> engine.loop.execute(() -> abort(end.toException(spec.parent.name())));
         if (engine.telemetry.isTracing()) {
@@ -89,6 +94,15 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
         SessionHold entered = SessionHold.findAncestor(spec, holds.get(0).session);
         return (entered == null || !spec.canReenter(entered.spec))
                 && spec.isBlockedBy(holds.stream().map(hold -> hold.spec).toList());
+    }
+
+    /** Only the cluster can tell whether a writer is queued between two read locks of a thread. */
+    @Override
+    void onBlocking() {
+        if (spec.mode == LockMode.SHARED && spec.parent == null) {
+            waitingHold = ownHolds.get().stream().filter(hold -> !Collections.disjoint(hold.names(), spec.names))
+                    .findFirst().orElse(null);
+        }
     }
 
     @Override
@@ -202,8 +216,9 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
         wasSentEarly = !isOrdered;
         boolean hasOwnMetadata = spec.isLease() || spec.isCandidate || trace != Trace.NONE;
         byte[] metadata = hasOwnMetadata ? engine.metadata(trace, spec.isCandidate) : null;
-        command = session.commands.sendAcquire(this, () -> spec.request(
-                remainingWait(), Clock.now() - createdAt, owner, ancestor != null, leaseId, metadata), this::onAnswer);
+        long parent = waitingHold == null ? 0 : waitingHold.token();
+        command = session.commands.sendAcquire(this, () -> spec.request(remainingWait(), Clock.now() - createdAt, owner,
+                ancestor != null, parent, leaseId, metadata), this::onAnswer);
     }
 
     /** Enforces the wait timeout of a request that the cluster has not received. */

@@ -129,7 +129,7 @@ final class LockSpec {
     }
 
     /** Returns whether this request, once queued, cannot be granted while the holds last. */
-    boolean isStuckBehind(List<LockSpec> holds) {
+    boolean mayWaitFor(List<LockSpec> holds) {
         // A second read lock is queued behind a writer, which waits for the first.
         return isBlockedBy(holds)
                 || (mode == LockMode.SHARED && holds.stream().anyMatch(held -> held.names.containsAll(names)));
@@ -140,10 +140,11 @@ final class LockSpec {
     }
 
     /** Returns the request of a call that started {@code elapsed} nanoseconds ago. */
-    Request request(long wait, long elapsed, long owner, boolean reenters, UUID lease, byte[] metadata) {
+    Request request(long wait, long elapsed, long owner, boolean reenters, long parentToken, UUID lease,
+            byte[] metadata) {
         long remainingMinHold = retriesFailed ? Math.max(minHold - elapsed, 1) : minHold;
         return Request.acquire(new Request.Acquire(names, mode, slots, wait, owner, reenters, lockDelay, lease,
                 leaseTtl, value, metadata, priority, slotCount > 1 ? slotCount : 0,
-                parent == null ? 0 : parent.token(), remainingMinHold, retriesFailed, jobInterval));
+                parentToken, remainingMinHold, retriesFailed, jobInterval));
     }
 }

@@ -78,6 +78,9 @@ abstract class Operation<T> {
         return false;
     }
 
+    /** Runs on a caller that will wait for the result, before the operation is submitted. */
+    void onBlocking() {}
+
     /** Returns the caller's deadline, as a time of the {@link Clock}. */
     long deadline() {
         return scope.deadline();
@@ -225,7 +228,7 @@ abstract class Operation<T> {
 
     /** Submits the operation and waits. If an interrupt comes too late, it returns the result. */
     final T run() throws InterruptedException {
-        // A task is interrupted at its deadline, but only the operation's own timeout has the cause.
+        // At the deadline, the operation's timeout is more informative than the task's interrupt.
         if (Thread.currentThread().isInterrupted() && !Clock.hasPassed(deadline())) {
             Thread.interrupted();
             throw new InterruptedException();
@@ -253,9 +256,9 @@ abstract class Operation<T> {
             throw selfWaitError();
         }
         isBlocking = true;
+        onBlocking();
         submit();
     }
-
     /** Fails a submitted operation for whose future the current thread would wait forever. */
     final void rejectSelfWait() {
         if (!result.isDone() && waitsForCurrentThread()) {

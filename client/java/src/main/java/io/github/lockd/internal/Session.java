@@ -80,7 +80,8 @@ final class Session {
         heartbeat = new Heartbeat(engine, this, opening.firstSentAt(), answer.reply().clock());
         heartbeat.start();
         // The members of a lost session rejoin in the order of their cancellations.
-        for (SessionOperation<?> member : members.stream().sorted(Comparator.comparingLong(m -> m.createdAt)).toList()) {
+        Comparator<Operation<?>> callOrder = Comparator.comparingLong(member -> member.createdAt);
+        for (SessionOperation<?> member : members.stream().sorted(callOrder).toList()) {
             if (members.contains(member)) {
                 member.onSessionOpen();
             }

@@ -78,7 +78,7 @@ final class Warnings {
             if (operation instanceof Acquisition<?> request && request.createdAt < cutoff) {
                 for (String name : request.spec.names) {
                     List<LockSpec> holds = byName.remove(name); // one request per name bounds the cost
-                    if (holds != null && request.spec.isStuckBehind(holds) && futureWaits.allow()) {
+                    if (holds != null && request.spec.mayWaitFor(holds) && futureWaits.allow()) {
                         Log.warn("a request waits for " + Text.quote(name) + ", which callWithLock keeps until a"
                                 + " returned future completes; if the future needs that request, it waits for itself:"
                                 + " use reentrant(hold), or start the work with withLock");
@@ -111,7 +111,7 @@ final class Warnings {
             }
             List<SessionHold> own = byUser.getOrDefault(request.caller, List.of()).stream()
                     .filter(hold -> request.follows(hold) && hold.isHeld()).toList();
-            if (!request.spec.isStuckBehind(own.stream().map(hold -> hold.spec).toList())) {
+            if (!request.spec.mayWaitFor(own.stream().map(hold -> hold.spec).toList())) {
                 continue;
             }
             if (!own.stream().allMatch(SessionHold::hasTask) && Clock.now() - request.createdAt < HANDOFF_TIME) {

@@ -159,7 +159,8 @@ public final class Driver {
                 .minHold(request.millis("at_least_ms")).lockDelay(request.millis("delay_ms"));
         lock = request.has("timeout_ms") ? lock.timeout(request.millis("timeout_ms")) : lock;
         lock = request.has("shared") ? lock.shared() : lock;
-        lock = request.has("count") ? lock.slotCount((int) request.number("count")) : lock;
+        boolean hasSlotCount = request.has("count") && !request.text("op").equals("burst");
+        lock = hasSlotCount ? lock.slotCount((int) request.number("count")) : lock;
         lock = request.has("wait_ms") ? lock.maxWait(request.millis("wait_ms")) : lock;
         lock = request.has("retry_failed") ? lock.retryFailed() : lock;
         lock = request.has("expect_every_ms") ? lock.expectEvery(request.millis("expect_every_ms")) : lock;
@@ -294,7 +295,7 @@ public final class Driver {
         BreakOptions options = new BreakOptions(request.text("by"), request.text("reason"),
                 request.millis("grace_ms"), request.has("now"));
         if (!client.breakLock(request.text("name"), request.number("token"), options)) {
-            response.put("error", "not-held");
+            response.put("error", "not-held").put("kind", ErrorKind.LOST);
         }
     }
 
@@ -318,7 +319,9 @@ public final class Driver {
     private void release(Line request, Hold hold) {
         WorkResult result = WorkResult.unknown();
         if (request.has("outcome")) {
-            result = WorkResult.of(WorkResult.Outcome.valueOf(request.text("outcome").toUpperCase(Locale.ROOT)))
+            result = Stream.of(WorkResult.Outcome.values())
+                    .filter(outcome -> outcome.name().equalsIgnoreCase(request.text("outcome"))).findFirst()
+                    .map(WorkResult::of).orElseThrow(() -> new InvalidArgumentException("the API has no such outcome"))
                     .withMessage(request.text("message"));
         }
         result = request.has("exit_code") ? result.withExitCode((int) request.number("exit_code")) : result;
