@@ -65,11 +65,10 @@ func (c *Client) acquireLock(
 
 // lockForFunction acquires a lock for runLocked.
 func (c *Client) lockForFunction(ctx context.Context, op, name string, opts []Option) (*Lock, error) {
-	req, err := newAcquireRequest(c, op, []string{name}, wire.Forever, opts)
-	if err != nil {
+	req := &acquireRequest{op: op, hasFunction: true}
+	if err := req.init(c, []string{name}, wire.Forever, opts); err != nil {
 		return nil, err
 	}
-	req.hasFunction = true
 	return c.lock(ctx, req)
 }
 
@@ -91,19 +90,21 @@ func newAcquireRequest(
 	wait time.Duration,
 	opts []Option,
 ) (*acquireRequest, error) {
-	req := &acquireRequest{op: op, msg: wire.Acquire{Names: names, Mode: ModeExclusive, Wait: wait}}
+	req := &acquireRequest{op: op}
+	return req, req.init(c, names, wait, opts)
+}
+
+func (req *acquireRequest) init(c *Client, names []string, wait time.Duration, opts []Option) error {
+	req.msg, req.isTry = wire.Acquire{Names: names, Mode: ModeExclusive, Wait: wait}, wait == 0
 	for _, opt := range opts {
 		opt(req)
-	}
-	if wait == 0 {
-		req.msg.Wait = 0
 	}
 	if err := req.validate(c); err != nil {
 		name := ""
 		if len(names) > 0 {
 			name = names[0]
 		}
-		return nil, &Error{Code: uint16(wire.Invalid), Op: op, Name: name, Known: true, Err: err}
+		return &Error{Code: uint16(wire.Invalid), Op: req.op, Name: name, Known: true, Err: err}
 	}
 	req.msg.Limit, req.msg.SlotCount = uint32(req.slotLimit), uint32(req.slotCount)
 	req.msg.Priority = uint8(req.priority)
@@ -117,7 +118,7 @@ func newAcquireRequest(
 	if req.session == nil {
 		req.session = c.Session()
 	}
-	return req, nil
+	return nil
 }
 
 func (req *acquireRequest) validate(c *Client) error {
@@ -149,14 +150,8 @@ func (req *acquireRequest) validate(c *Client) error {
 		return fmt.Errorf("%w: Timeout %v is not positive", ErrInvalid, req.timeout)
 	case req.msg.Delay < 0:
 		return fmt.Errorf("%w: LockDelay %v is negative", ErrInvalid, req.msg.Delay)
-	case req.hasMinHold && req.op == opLease:
-		return fmt.Errorf("%w: AtLeast does not apply to a lease", ErrInvalid)
-	case req.hasLimit && req.op == opLease:
-		return fmt.Errorf("%w: AtMost does not apply to a lease", ErrInvalid)
 	case req.hasLimit && req.atMost <= 0:
 		return fmt.Errorf("%w: AtMost(%v) is not positive", ErrInvalid, req.atMost)
-	case req.inBackground && req.op == opLease:
-		return fmt.Errorf("%w: BackgroundRelease does not apply to a lease", ErrInvalid)
 	case req.hasMinHold && (req.msg.MinHold <= 0 || req.msg.MinHold > locktypes.MinHoldLimit):
 		return fmt.Errorf("%w: AtLeast(%v) must be positive and at most %v",
 			ErrInvalid, req.msg.MinHold, locktypes.MinHoldLimit)
@@ -165,7 +160,7 @@ func (req *acquireRequest) validate(c *Client) error {
 	case req.session != nil && req.session.c != c:
 		return fmt.Errorf("%w: the session passed to InSession belongs to another client", ErrInvalid)
 	}
-	return req.validateJob()
+	return firstError(req.checkOptions(), req.validateJob())
 }
 
 func tooLongError(field string, n, limit int) error {
@@ -196,7 +191,7 @@ func (c *Client) acquireWithOwner(ctx context.Context, req *acquireRequest, owne
 	ctx, span := c.telemetry.startWait(ctx, req, start)
 	msg := &req.msg
 	msg.Owner, msg.Trace = owner, encodeTrace(ctx)
-	if token, held := TokenFrom(ctx); held {
+	if token, held := TokenFrom(ctx); held && !req.isDetached {
 		msg.Parent = token
 	}
 	isLease := msg.LeaseTTL > 0
@@ -291,13 +286,16 @@ func (c *Client) observeQueue(
 }
 
 // WithLock acquires the named lock, calls fn, and releases the lock when fn returns or panics. The
-// context passed to fn is canceled when ctx is canceled or the lock is no longer guaranteed to be
-// held. The release reports [ResultOf] the error of fn. A panic counts as a failure.
+// context passed to fn has the deadline of ctx. It also ends when ctx is canceled or the lock is no
+// longer guaranteed to be held. The release reports [ResultOf] the error of fn. A panic counts as a
+// failure.
 //
 // WithLock returns the error of fn. If the hold ended while fn was running, the error also matches
 // [ErrLockLost], unless fn called Unlock itself, and [ErrClosed] if the client or session was
-// closed. A release that is not confirmed within the request timeout only causes a warning.
-// WithLock does not call fn if the hold has already ended.
+// closed. WithLock does not call fn if the hold has already ended.
+//
+// WithLock waits for the release until the request timeout or the deadline of ctx, as [Lock.Unlock]
+// does. It then logs a warning, and the release continues in the background.
 func (c *Client) WithLock(
 	ctx context.Context,
 	name string,
@@ -314,16 +312,12 @@ func (c *Client) WithLock(
 // runLocked calls fn with a context that is canceled when ctx is canceled or l ends. It releases l
 // when fn returns or panics. It does not call fn if l has already ended.
 func (c *Client) runLocked(ctx context.Context, l *Lock, fn func(context.Context) error) (err error) {
-	inner, cancel := context.WithCancelCause(l.Context())
-	stop := context.AfterFunc(ctx, func() { cancel(context.Cause(ctx)) })
+	inner, cancel := l.workContext(ctx)
 	var lossErr error
 	result := Result{Outcome: OutcomeFailed} // unless fn returns
 	defer func() {
-		stop()
 		cancel(ErrReleased)
-		unlockCtx, cancelUnlock := context.WithTimeout(context.WithoutCancel(ctx), c.cfg.RequestTimeout)
-		defer cancelUnlock()
-		unlockErr := l.Unlock(unlockCtx)
+		unlockErr := l.unlockAndWait(ctx, c.cfg.RequestTimeout)
 		switch {
 		case lossErr != nil:
 			err = errors.Join(&Error{Op: opUnlock, Name: l.Name(), Known: true, Err: lossErr}, err)
@@ -340,7 +334,7 @@ func (c *Client) runLocked(ctx context.Context, l *Lock, fn func(context.Context
 	if !l.beginWork() {
 		return nil // the deferred function returns the cause
 	}
-	err = l.work.Call(&holdContext{Context: inner, hold: l, caller: ctx}, fn)
+	err = c.blocks.call(inner, l, fn)
 	result = ResultOf(err)
 	if work.IsCancellation(ctx, err) {
 		result.Outcome = OutcomeInterrupted

@@ -31,9 +31,6 @@ const (
 	// still running after their timeout.
 	maxAbandonedCalls = 64
 
-	// exitTimeout is how long Close waits for goroutines to exit after its context has ended.
-	exitTimeout = 250 * time.Millisecond
-
 	// maxExitWait limits the wait for goroutines even if the context of Close never ends.
 	maxExitWait = 5 * time.Second
 

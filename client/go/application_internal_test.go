@@ -18,7 +18,7 @@ func TestCallQueueIsBounded(t *testing.T) {
 			q.post(func() { got = append(got, i) })
 		}
 		close(release)
-		q.tasks.wait(t.Context(), exitTimeout)
+		q.tasks.wait(t.Context(), stopTimeout)
 		if diff := cmp.Diff([]int{0, 1, -3}, got); diff != "" {
 			t.Errorf("calls, and the negated number of dropped calls (-want +got):\n%s", diff)
 		}

@@ -182,6 +182,7 @@ func TestBlockedHook(t *testing.T) {
 				if err := c.Close(ctx); !errors.Is(err, context.DeadlineExceeded) {
 					t.Errorf("Close: got error %v, want a timeout", err)
 				}
+				must(t, l.Unlock(t.Context()))
 				mustGet[*client.Lock](t)(other.TryLock(t.Context(), "after"))
 			})
 		})

@@ -171,6 +171,9 @@ func (sc *sessionConn) markQueued(m *wire.WaitOver) {
 // notifyQueued passes the queue position of a request to its caller.
 func notifyQueued(call *pendingCall, ahead uint64) {
 	call.wasQueued, call.lastErr = true, nil
+	if req := call.acquire; req != nil && req.msg.Mode == ModeShared {
+		call.done.nudge() // see checkQueuedReader
+	}
 	select {
 	case call.queued <- ahead:
 	default:

@@ -45,7 +45,6 @@ type pendingCall struct {
 	lastErr       *Error            // most recent error from a node
 	sent          bool              // the request was sent at least once
 	finished      bool              // result is set
-	wasNudged     bool              // see nudgeQueued
 
 	// The following fields describe the attempts in instance, which is the session instance in
 	// which the call was last sent.
@@ -148,7 +147,7 @@ func (s *Session) await(ctx context.Context, call *pendingCall) *result {
 			continue
 		}
 		// The call was nudged, for the checks that need the caller's stack.
-		if err := s.c.checkAdmission(ctx, call.acquire); err != nil {
+		if err := firstError(s.c.checkAdmission(ctx, call.acquire), s.checkQueuedReader(call)); err != nil {
 			s.driver.step(func(d *driver, now time.Duration) {
 				if !call.finished {
 					call.fail(&Error{Known: true, Err: err})
@@ -157,7 +156,6 @@ func (s *Session) await(ctx context.Context, call *pendingCall) *result {
 			})
 			return &call.result
 		}
-		s.warnIfSelfWait(call)
 	}
 	cause, isTimeout := contextError(ctx), errors.Is(ctx.Err(), context.DeadlineExceeded)
 	// A driver that has stopped has already finished the call.

@@ -10,7 +10,6 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/lockd/lockd/internal/platform/suspend"
 	"github.com/lockd/lockd/internal/protocol/locktypes"
@@ -38,23 +37,13 @@ type Client struct {
 	host            string
 	tasks           *taskGroup // all background goroutines
 	onThrottle      atomic.Pointer[impersonate.ThrottleFunc]
+	blocks          runningBlocks
+	lifecycle       lifecycle
+	hasInterrupted  atomic.Bool // closing the client has ended a hold that was in use
 
-	ctx    context.Context // canceled by Close once the releases have finished
-	cancel context.CancelCauseFunc
-
-	callsCtx    context.Context // canceled as soon as Close is called
-	cancelCalls context.CancelCauseFunc
-
-	draining       context.Context // canceled by Shutdown
-	startDraining  context.CancelCauseFunc
-	hasInterrupted atomic.Bool // closing the client has ended a hold that was in use
-
-	mu               sync.Mutex // guards the fields below
-	closed           bool       // no new sessions can be opened
-	closedByShutdown bool       // only Unlock then releases a lock
-	stopped          bool       // no new goroutines can be started
-	defaultSession   *Session
-	sessions         map[*Session]struct{}
+	mu             sync.Mutex // guards the fields below
+	defaultSession *Session
+	sessions       map[*Session]struct{}
 
 	// cleanups contains one channel for each running release of an abandoned grant. The channel is
 	// closed when the release finishes.
@@ -100,23 +89,21 @@ func New(cfg Config) (*Client, error) {
 		tasks:     tasks,
 		telemetry: instruments,
 		host:      host,
+		lifecycle: newLifecycle(),
 		sessions:  make(map[*Session]struct{}),
 		cleanups:  make(map[chan struct{}]struct{}),
 	}
 	c.dir = newDirectory(&cfg, creds, tasks, log, c.spawn)
 	c.pool.c = c
-	//nolint:forbidigo // a Client outlives every call; Close ends it
-	c.ctx, c.cancel = context.WithCancelCause(context.Background())
-	c.callsCtx, c.cancelCalls = context.WithCancelCause(c.ctx)
-	c.draining, c.startDraining = context.WithCancelCause(context.WithoutCancel(c.ctx))
 	return c, nil
 }
 
-// waitForTasks waits until the client's goroutines have exited, or until grace after the end of ctx.
-func (c *Client) waitForTasks(ctx context.Context, grace time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, maxExitWait-grace)
+// waitForTasks waits until the client's goroutines have exited, or until stopTimeout after the end
+// of ctx.
+func (c *Client) waitForTasks(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, maxExitWait-stopTimeout)
 	defer cancel()
-	if !c.tasks.wait(ctx, grace) {
+	if !c.tasks.wait(ctx, stopTimeout) {
 		return &Error{Op: "close client", Known: true, Err: wrapBoth(context.Cause(ctx), errBlocked)}
 	}
 	return nil
@@ -148,10 +135,10 @@ func (c *Client) waitForCleanups(ctx context.Context) error {
 func (c *Client) spawn(f func(ctx context.Context)) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.stopped {
+	if c.hasReached(phaseClosed) {
 		return false
 	}
-	c.tasks.start(func() { f(c.ctx) })
+	c.tasks.start(func() { f(c.until(phaseClosed)) })
 	return true
 }
 
@@ -165,9 +152,9 @@ func asCleanup(ctx context.Context) context.Context {
 // cancelOnClose returns a copy of ctx that is also canceled when Close is called, because a
 // function that Close waits for may be blocked in the call. See asCleanup for the exception.
 func (c *Client) cancelOnClose(ctx context.Context) (context.Context, context.CancelFunc) {
-	closed := c.callsCtx
+	closed := c.until(phaseStopping)
 	if ctx.Value(cleanupKey{}) != nil {
-		closed = c.ctx
+		closed = c.until(phaseClosed)
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	if closed.Err() != nil {
@@ -178,19 +165,4 @@ func (c *Client) cancelOnClose(ctx context.Context) (context.Context, context.Ca
 		stop()
 		cancel(context.Canceled)
 	}
-}
-
-// releaseContext returns the context to use while waiting for the cluster to confirm a release.
-// Callers often pass a hold's own context to Unlock, and the release cancels that context. In that
-// case the returned context ignores the cancellation and expires after the request timeout. The
-// alreadyDone argument reports whether ctx was canceled before the release started, as by a signal.
-// The release then still gets lastAttemptTimeout.
-func (c *Client) releaseContext(ctx context.Context, alreadyDone bool) (context.Context, context.CancelFunc) {
-	if alreadyDone {
-		return context.WithTimeoutCause(context.WithoutCancel(ctx), lastAttemptTimeout, context.Cause(ctx))
-	}
-	if !errors.Is(context.Cause(ctx), ErrReleased) {
-		return ctx, func() {}
-	}
-	return context.WithTimeout(context.WithoutCancel(ctx), c.cfg.RequestTimeout)
 }

@@ -14,60 +14,81 @@ import (
 const (
 	opClose = "close session"
 
-	// lastAttemptTimeout limits a release or a close whose context has already ended. The process
-	// usually exits next, so the request cannot be left to a background goroutine.
-	lastAttemptTimeout = 500 * time.Millisecond
-
-	// maxNamesInWarning limits the locks that a warning names.
-	maxNamesInWarning = 5
+	// stopTimeout is how long Shutdown waits for the work that it has interrupted, and how long Close
+	// waits for goroutines after its context has ended. Twice this time plus lastAttemptTimeout is
+	// the second by which Shutdown can exceed its deadline.
+	stopTimeout = 250 * time.Millisecond
 )
 
 var errStillWorking = errors.New("work is still running under a lock, which is freed when the work or the process ends")
 
-// Close closes all of the client's sessions, which releases their locks, and then closes its
-// connections. Leases that were returned to a caller are not released. All pending and later calls
-// fail with [ErrClosed], except that releases continue until the sessions are closed.
+// Close closes all of the client's sessions, as [Session.Close] does, and then its connections.
+// Leases that were returned to a caller are not released. All pending and later calls fail with
+// [ErrClosed], except for the release of a lock.
 //
-// Close interrupts running work; see [Session.Close]. It cannot wait for the work under a lock from
-// [Client.Lock], so it logs a warning if it releases one. Use [Client.Shutdown] to let work finish.
-//
-// Close waits until the cluster confirms the releases or ctx is canceled, and returns an error if
-// they were not confirmed.
+// Close interrupts running work, but never frees a lock under it. Use [Client.Shutdown] to let work
+// finish.
 //
 // Close also waits for the client's goroutines to exit, and thus for its calls to application code,
 // such as a callback, a logger or an exporter. If one is still blocked after 5 seconds, or 250 ms
 // after ctx is canceled, Close returns an error.
-func (c *Client) Close(ctx context.Context) error { return c.close(ctx, newCloser(ctx)) }
+func (c *Client) Close(ctx context.Context) error {
+	cl := newCloser(ctx)
+	ctx, cancel := closeContext(ctx)
+	defer cancel()
+	return c.close(ctx, cl)
+}
 
-// Close closes the session and releases its locks. It blocks until the cluster confirms the
-// request. If ctx is canceled first, Close returns an error and the session expires after its TTL.
-// If ctx has ended before the call, Close still tries for half a second.
-//
-// Close first cancels the contexts of the locks, and fails the session's pending requests with
+// Close cancels the contexts of the session's locks, and fails its pending requests with
 // [ErrClosed]. It then waits at most one TTL for the functions of [Client.WithLock] and
-// [Client.RunElection] and the jobs of package cron, except for one that has called Close.
+// [Client.RunElection] and the jobs of package cron, except for one that has called Close. It does
+// not wait for a lock from [Client.Lock].
 //
-// Close never frees a lock under such a function. The lock is freed when the function returns or
-// the process exits, and otherwise expires. The session's other locks follow the last of them.
+// A lock is freed when its function returns, when it is unlocked or when the process exits, and
+// otherwise expires after the TTL. The session ends with its last lock.
+//
+// Close returns an error if ctx ends before the functions have returned and the cluster has
+// confirmed the releases. If ctx has ended before the call, Close still tries for half a second.
 func (s *Session) Close(ctx context.Context) error {
 	cl := newCloser(ctx)
+	ctx, cancel := closeContext(ctx)
+	defer cancel()
 	running := cl.interrupt(s)
 	return cl.finish(ctx, s, running)
 }
 
+// closeContext returns the context that limits Close or Shutdown. The caller may pass the context of
+// its own hold, so a cancellation by the client is ignored.
+func closeContext(parent context.Context) (context.Context, context.CancelFunc) {
+	ctx, stopTimer := context.WithoutCancel(parent), context.CancelFunc(func() {})
+	if deadline, ok := parent.Deadline(); ok {
+		ctx, stopTimer = context.WithDeadline(ctx, deadline)
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	forward := func() {
+		if cause := context.Cause(parent); !errors.Is(cause, errShuttingDown) && !errors.Is(cause, ErrReleased) {
+			cancel(cause)
+		}
+	}
+	if parent.Err() != nil {
+		forward()
+	}
+	stop := context.AfterFunc(parent, forward)
+	return ctx, func() {
+		stop()
+		stopTimer()
+	}
+}
+
 // A closer is the state of one call to Close or Shutdown.
 type closer struct {
-	caller           caller
-	alreadyDone      bool // the context had ended before the holds were interrupted
-	isShutdown       bool
-	closedByShutdown bool // see Client.closedByShutdown
-
-	trace wire.TraceContext
-	freed []string // locks that are released although the application may still use them
+	caller     caller
+	trace      wire.TraceContext
+	isShutdown bool
 }
 
 func newCloser(ctx context.Context) *closer {
-	return &closer{caller: currentCaller(ctx), alreadyDone: ctx.Err() != nil, trace: encodeTrace(ctx)}
+	return &closer{caller: currentCaller(ctx), trace: encodeTrace(ctx)}
 }
 
 // awaits reports whether cl waits for the work under l. Work that is itself closing the client
@@ -80,48 +101,35 @@ func (cl *closer) awaits(l *Lock) bool {
 	return !cl.caller.isNested() || !l.isClosing.Load()
 }
 
-func (c *Client) close(ctx context.Context, cl *closer) error {
-	c.mu.Lock()
-	if !c.closed {
-		c.closed, c.closedByShutdown = true, cl.isShutdown
+// lastAttempt returns the context for the requests that follow the wait for work. They get
+// lastAttemptTimeout if that wait has used up ctx, or if a shutdown's drain nearly has.
+func (cl *closer) lastAttempt(ctx context.Context) (context.Context, context.CancelFunc) {
+	deadline, _ := ctx.Deadline()
+	if ctx.Err() == nil && (!cl.isShutdown || time.Until(deadline) >= lastAttemptTimeout) {
+		return ctx, func() {}
 	}
-	cl.closedByShutdown = c.closedByShutdown
-	c.mu.Unlock()
-	c.cancelCalls(ErrClosed)
+	return context.WithTimeoutCause(context.WithoutCancel(ctx), lastAttemptTimeout, context.Cause(ctx))
+}
+
+func (c *Client) close(ctx context.Context, cl *closer) error {
+	c.advance(phaseStopping)
 	sessions := c.openSessions()
 	running := make([][]<-chan struct{}, len(sessions))
 	for i, s := range sessions {
 		running[i] = cl.interrupt(s)
-	}
-	if len(cl.freed) > 0 {
-		c.log.warn("Close is releasing locks that are still held; unlock them first, or use Shutdown to wait for them",
-			lockAttributes(cl.freed)...)
 	}
 	errs := make([]error, len(sessions))
 	var wg sync.WaitGroup
 	for i, s := range sessions {
 		wg.Go(func() { errs[i] = cl.finish(ctx, s, running[i]) })
 	}
+	cleanupCtx, cancel := cl.lastAttempt(ctx)
+	defer cancel()
 	wg.Wait()
 	c.unclaimedLeases.close(c.releaseAbandoned)
-	ctx, cancel := c.releaseContext(ctx, cl.alreadyDone)
-	defer cancel()
-	cleanupErr := c.waitForCleanups(ctx)
-	c.mu.Lock()
-	c.stopped = true
-	c.mu.Unlock()
-	c.cancel(ErrClosed)
-	grace := exitTimeout
-	if cl.isShutdown {
-		grace = shutdownExitTimeout
-	}
-	return errors.Join(errors.Join(errs...), cleanupErr, c.waitForTasks(ctx, grace))
-}
-
-// lockAttributes sorts names, and returns the log attributes that summarize them.
-func lockAttributes(names []string) []any {
-	slices.Sort(names)
-	return []any{"count", len(names), "locks", names[:min(len(names), maxNamesInWarning)]}
+	cleanupErr := c.waitForCleanups(cleanupCtx)
+	c.advance(phaseClosed)
+	return errors.Join(errors.Join(errs...), cleanupErr, c.waitForTasks(ctx))
 }
 
 func (c *Client) openSessions() []*Session {
@@ -136,23 +144,23 @@ func (cl *closer) interrupt(s *Session) (running []<-chan struct{}) {
 	s.driver.step(func(d *driver, now time.Duration) {
 		locks := d.openLocks()
 		for _, l := range locks {
-			switch {
-			case d.holdsEnded || !l.isHandle():
-			case cl.closedByShutdown:
+			if d.state == driverRunning && l.isHandle() {
 				l.keepUntilUnlock()
-			case l.Err() == nil:
-				cl.freed = append(cl.freed, l.Name())
 			}
 		}
 		d.endHolds()
 		d.instance.cancel(ErrReleased)
 		for _, l := range locks {
-			if done := l.work.Pending(); done != nil && cl.awaits(l) {
+			done := l.work.Pending()
+			if done == nil || !cl.awaits(l) {
+				continue
+			}
+			if s.c.hasReached(phaseStopping) {
+				s.c.hasInterrupted.Store(true)
+			}
+			if cl.isShutdown || !l.isHandle() {
 				running = append(running, done)
 			}
-		}
-		if s.c.callsCtx.Err() != nil && len(running)+len(cl.freed) > 0 {
-			s.c.hasInterrupted.Store(true)
 		}
 		d.closeTrace = cl.trace
 		if d.isQuiet() {
@@ -187,12 +195,13 @@ func (cl *closer) finish(ctx context.Context, s *Session, running []<-chan struc
 	s.driver.step(func(d *driver, _ time.Duration) {
 		isWorking, isConnected = slices.ContainsFunc(d.openLocks(), (*Lock).isWorking), d.hasLink()
 	})
-	hasEnded := cl.alreadyDone || (workErr != nil && ctx.Err() != nil)
-	ctx, cancel := s.c.releaseContext(ctx, hasEnded && (isConnected || isWorking))
-	defer cancel()
+	if isConnected || isWorking || cl.isShutdown {
+		var cancel context.CancelFunc
+		ctx, cancel = cl.lastAttempt(ctx)
+		defer cancel()
+	}
 	if isWorking {
-		s.park(ctx)
-		return workErr
+		return firstError(workErr, s.park(ctx, workErr != nil))
 	}
 	return firstError(cl.closeInCluster(ctx, s), workErr)
 }
@@ -200,11 +209,9 @@ func (cl *closer) finish(ctx context.Context, s *Session, running []<-chan struc
 // awaitWork waits until all channels are closed. Under Close, work gets one TTL to stop, as after
 // any other loss.
 func (cl *closer) awaitWork(ctx context.Context, s *Session, running []<-chan struct{}) error {
-	ctx, cancel := s.c.releaseContext(ctx, false)
-	defer cancel()
 	limit := s.cfg.TTL
 	if cl.isShutdown {
-		limit = stopTimeout
+		ctx, limit = context.WithoutCancel(ctx), stopTimeout
 	}
 	timeout := time.After(limit)
 	for _, done := range running {
@@ -226,8 +233,8 @@ func (cl *closer) closeInCluster(ctx context.Context, s *Session) error {
 	// A Close that overtook a release would discard its result, and the lock-delay of a forfeit.
 	var reports []*release
 	s.driver.step(func(d *driver, now time.Duration) {
-		if cl.closedByShutdown && len(d.holds)+len(d.releases) == 0 {
-			expired = time.After(idleCloseTimeout)
+		if s.c.wasShutDown() && len(d.holds)+len(d.releases) == 0 {
+			expired = time.After(lastAttemptTimeout)
 		}
 		for _, l := range d.holdsInnermostFirst() {
 			if l.hasResult() {

@@ -11,15 +11,10 @@ import (
 type completion struct {
 	isDone atomic.Bool
 
-	mu       sync.Mutex // guards the fields below, and the change of isDone
-	waiters  *waiter
-	isNudged bool // the next wait returns immediately
-}
-
-// A waiter is one goroutine's wait for a completion.
-type waiter struct {
-	woken chan struct{} // buffer of one
-	next  *waiter
+	mu       sync.Mutex    // guards the fields below, and the change of isDone
+	first    chan struct{} // from the pool; receives a value to wake the first waiter
+	others   chan struct{} // closed to wake any further waiters
+	isNudged bool          // the next wait returns immediately
 }
 
 // complete wakes all waiters. It never blocks.
@@ -32,23 +27,23 @@ func (c *completion) complete() {
 // nudge ends the current or next wait without completing c. It never blocks.
 func (c *completion) nudge() {
 	c.mu.Lock()
-	c.isNudged = c.waiters == nil
+	c.isNudged = c.first == nil
 	c.wakeAndUnlock()
 }
 
 func (c *completion) wakeAndUnlock() {
-	w := c.waiters
-	c.waiters = nil
+	first, others := c.first, c.others
+	c.first, c.others = nil, nil
 	c.mu.Unlock()
-	for w != nil {
-		next := w.next // w may be reused as soon as it is woken
-		w.next = nil
-		w.woken <- struct{}{}
-		w = next
+	if first != nil {
+		first <- struct{}{}
+	}
+	if others != nil {
+		close(others)
 	}
 }
 
-// A waiterPool reuses waiters. Each client has its own, because a channel cannot be shared between
+// A waiterPool reuses channels. Each client has its own, because a channel cannot be shared between
 // the bubbles of package synctest.
 type waiterPool struct{ idle sync.Pool }
 
@@ -58,47 +53,52 @@ func (p *waiterPool) wait(ctx context.Context, c *completion) bool {
 		return true
 	}
 	canceled := ctx.Done()
-	w, ok := p.idle.Get().(*waiter)
+	own, ok := p.idle.Get().(chan struct{})
 	if !ok {
-		w = &waiter{woken: make(chan struct{}, 1)}
+		own = make(chan struct{}, 1)
 	}
-	defer p.idle.Put(w)
-	if !c.add(w) {
+	defer p.idle.Put(own)
+	woken := c.add(own)
+	if woken == nil {
 		return true
 	}
 	select {
-	case <-w.woken:
+	case <-woken:
 		return true
 	case <-canceled:
 	}
-	if c.remove(w) {
-		return false
+	if woken != own || c.remove(own) {
+		return c.isDone.Load()
 	}
-	<-w.woken
+	<-own
 	return true
 }
 
-// add registers w. It returns false if c is already complete or nudged.
-func (c *completion) add(w *waiter) bool {
+// add registers a waiter, and returns the channel that wakes it. It returns nil if c is already
+// complete or nudged.
+func (c *completion) add(own chan struct{}) chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.isDone.Load() || c.isNudged {
+	switch {
+	case c.isDone.Load() || c.isNudged:
 		c.isNudged = false
-		return false
+		return nil
+	case c.first == nil:
+		c.first = own
+		return own
+	case c.others == nil:
+		c.others = make(chan struct{})
 	}
-	w.next, c.waiters = c.waiters, w
-	return true
+	return c.others
 }
 
-// remove unregisters w. It returns false if w is about to be woken.
-func (c *completion) remove(w *waiter) bool {
+// remove unregisters the first waiter. It returns false if that waiter is about to be woken.
+func (c *completion) remove(own chan struct{}) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for link := &c.waiters; *link != nil; link = &(*link).next {
-		if *link == w {
-			*link, w.next = w.next, nil
-			return true
-		}
+	if c.first != own {
+		return false
 	}
-	return false
+	c.first = nil
+	return true
 }

@@ -34,7 +34,7 @@ type driver struct {
 
 	mu       sync.Mutex // guards the fields below
 	core     *clientcore.Core
-	stopped  bool             // no more steps can run
+	state    driverState
 	instance *sessionInstance // current session instance
 	flushes  [2]pendingFlush  // connections to flush at the end of this step
 
@@ -61,15 +61,11 @@ type driver struct {
 	wakeAt           time.Duration     // monotonic time at which the timer fires
 	suspended        time.Duration     // total suspended time reported to the core
 	suspendCheckedAt time.Duration     // monotonic time of the last suspend check
-	nudgedAt         time.Duration     // monotonic time of the last call to nudgeQueued
 	connectErr       error             // why the last attempt to connect or open the session failed
 	rejection        *Error            // why the cluster rejected the session
 	closeTrace       wire.TraceContext // span of the Session.Close call
 	stopping         []*Lock           // lost locks under which a function was still running
-	holdsEnded       bool              // Session.Close was called; it may still be waiting for work under the holds
-	closing          bool
-	closed           bool       // the core has shut down
-	deferredSteps    []stepFunc // run before the current step ends
+	deferredSteps    []stepFunc        // run before the current step ends
 }
 
 // A pendingFlush is a call to sendQueue.flush that must wait until the driver's mutex is unlocked.
@@ -78,8 +74,8 @@ type pendingFlush struct {
 	batch bool
 }
 
-// newDriver returns the driver for s. If the session configuration is invalid, it returns a stopped
-// driver along with the error.
+// newDriver returns the driver for s. If the session configuration is invalid, it returns an
+// unusable driver along with the error.
 func newDriver(s *Session) (*driver, error) {
 	var id wire.ID
 	_, _ = rand.Read(id[:]) // never fails
@@ -88,7 +84,6 @@ func newDriver(s *Session) (*driver, error) {
 		s:              s,
 		c:              s.c,
 		core:           core,
-		stopped:        err != nil,
 		instance:       s.instance,
 		metadata:       s.c.metadata(wire.Metadata{Identity: s.cfg.Identity}),
 		calls:          make(map[clientcore.CallID]*pendingCall),
@@ -111,10 +106,9 @@ func (d *driver) run() {
 			d.step(func(d *driver, now time.Duration) {
 				d.wakeAt = math.MaxInt64
 				d.core.Wake(now)
-				d.nudgeQueued(now)
 			})
 		case <-d.s.ctx.Done():
-			d.step(func(d *driver, _ time.Duration) { d.closed = true })
+			d.step(func(d *driver, _ time.Duration) { d.advance(driverStopping) })
 			return
 		}
 	}
@@ -134,7 +128,7 @@ func (d *driver) step(f stepFunc) bool {
 // stopped. Otherwise the caller must call endStep.
 func (d *driver) beginStep() (now time.Duration, ok bool) {
 	d.mu.Lock()
-	if d.stopped {
+	if d.state == driverStopped {
 		d.mu.Unlock()
 		return 0, false
 	}
@@ -156,7 +150,7 @@ func (d *driver) endStep(now time.Duration) {
 		d.applyEffects(now)
 	}
 	d.resetTimer(now)
-	if d.closed {
+	if d.state == driverStopping {
 		d.shutdown()
 	}
 	flushes := d.flushes
@@ -205,7 +199,7 @@ func (d *driver) resetTimer(now time.Duration) {
 
 // shutdown stops the driver. It fails all pending calls and ends all holds.
 func (d *driver) shutdown() {
-	d.stopped = true
+	d.advance(driverStopped)
 	reason := ErrClosed
 	if d.rejection != nil {
 		reason = d.rejection
@@ -274,14 +268,14 @@ func (d *driver) applyEffect(now time.Duration, e clientcore.Effect) {
 			d.handleRevocation(l, e)
 		}
 	case clientcore.Closed:
-		d.closed = true
+		d.advance(driverStopping)
 	}
 }
 
 // startCall submits a call to the core. It is also used to resubmit a call in a new session
 // instance.
 func (d *driver) startCall(now time.Duration, call *pendingCall, op clientcore.Op) {
-	if d.holdsEnded {
+	if d.state >= driverInterrupted {
 		d.rejectCall(call, nil)
 		return
 	}
@@ -292,7 +286,7 @@ func (d *driver) startCall(now time.Duration, call *pendingCall, op clientcore.O
 	}
 	call.id, call.priorAttempts = id, d.connectAttempts.Load()
 	d.calls[id] = call
-	if d.c.draining.Err() != nil {
+	if d.c.hasReached(phaseDraining) {
 		call.done.nudge() // Shutdown may have started after the call was admitted
 	}
 }
@@ -303,7 +297,7 @@ func (d *driver) rejectCall(call *pendingCall, err error) {
 	switch {
 	case d.rejection != nil:
 		e = d.rejection
-	case !d.closing && err != nil:
+	case !d.isClosing() && err != nil:
 		e.Err = wrapBoth(ErrOverloaded, err)
 	}
 	call.fail(e)
@@ -468,11 +462,11 @@ func (d *driver) handleFinished(now time.Duration, e clientcore.Finished) {
 		call.finish(result{outcome: new(*out)})
 	case e.Code == clientcore.Done:
 		call.finish(result{})
-	case e.Code == clientcore.SessionLost && call.op == opUpdateKeys && call.sent && d.closing:
+	case e.Code == clientcore.SessionLost && call.op == opUpdateKeys && call.sent && d.isClosing():
 		call.fail(&Error{Err: ErrClosed}) // a key outlives the session
 	case e.Code == clientcore.SessionLost && call.acquire != nil && call.acquire.msg.MinHold > 0:
 		d.failMinHoldCall(call)
-	case e.Code == clientcore.SessionLost && (d.closing || d.rejection != nil):
+	case e.Code == clientcore.SessionLost && (d.isClosing() || d.rejection != nil):
 		d.rejectCall(call, nil)
 	case e.Code == clientcore.SessionLost && !call.finished && call.acquire != nil && call.acquire.msg.LeaseTTL == 0:
 		d.startCall(now, call, call.acquire.coreOp(call))
@@ -494,7 +488,7 @@ func (d *driver) failLeaseCall(call *pendingCall) {
 		return
 	}
 	ref := LeaseRef{Name: call.name, ID: LeaseID(call.acquire.msg.Lease)}
-	if call.finished || d.closing {
+	if call.finished || d.isClosing() {
 		d.c.releaseAbandoned(ref, call.instance.ref, call.acquire.msg.LeaseTTL)
 		return
 	}
@@ -506,10 +500,10 @@ func (d *driver) failLeaseCall(call *pendingCall) {
 
 // close starts closing the session and ends all of its holds.
 func (d *driver) close(now time.Duration) {
-	if d.closing {
+	if d.isClosing() {
 		return
 	}
-	d.closing = true
+	d.advance(driverClosing)
 	d.endHolds()
 	clear(d.holds)
 	d.instance.cancel(ErrReleased)
@@ -518,7 +512,7 @@ func (d *driver) close(now time.Duration) {
 
 // endHolds ends the session's validity and every lock in it, without releasing them.
 func (d *driver) endHolds() {
-	d.holdsEnded = true
+	d.advance(driverInterrupted)
 	d.s.markClosing()
 	now := time.Now()
 	d.s.closedAt.CompareAndSwap(nil, &now)

@@ -1,8 +1,10 @@
 package client
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -51,9 +53,17 @@ type Callbacks struct {
 
 // Campaign joins the named election and blocks until the caller becomes the leader. The value is
 // published to observers; see [Client.Leader]. The context, options and errors are the same as for
-// [Client.Lock].
+// [Client.Lock], but an election has one leader, so [Shared] and [Slots] are errors.
 func (c *Client) Campaign(ctx context.Context, name string, value []byte, opts ...Option) (*Leadership, error) {
-	l, err := c.acquireLock(ctx, opCampaign, []string{name}, wire.Forever, append(slices.Clone(opts), Value(value)))
+	req, err := newAcquireRequest(c, opCampaign, []string{name}, wire.Forever, append([]Option{Value(value)}, opts...))
+	if err != nil {
+		return nil, err
+	}
+	if len(value) > 0 && !bytes.Equal(req.msg.Value, value) {
+		err := fmt.Errorf("%w: the option Value differs from the argument", ErrInvalid)
+		return nil, &Error{Code: uint16(wire.Invalid), Op: opCampaign, Name: name, Known: true, Err: err}
+	}
+	l, err := c.lock(ctx, req)
 	if err != nil {
 		return nil, err
 	}
@@ -97,7 +107,8 @@ const (
 
 // RunElection campaigns in the named election, calls cb.Lead when it wins, and campaigns again when
 // Lead returns. It resigns only after Lead has returned, so no other candidate is elected while
-// Lead is running and the leadership is valid.
+// Lead is running and the leadership is valid. The option [Value] publishes a value with each
+// leadership. [Shared] and [Slots] are errors.
 //
 // RunElection returns nil if Lead returns [ErrStop], or if [Client.Shutdown] ends it. Otherwise it
 // runs until ctx is canceled or a campaign fails permanently, and returns the reason.
@@ -114,8 +125,7 @@ func (c *Client) RunElection(ctx context.Context, name string, cb Callbacks, opt
 			Err:   wrapBoth(ErrInvalid, errors.New("Callbacks.Lead is nil")),
 		}
 	}
-	opts = append(slices.Clone(opts), Value(nil))
-	wasDraining := isClosed(c.draining.Done())
+	wasShutDown := c.wasShutDown()
 	var penalty []Option
 	for attempt := 0; ; attempt++ {
 		start := time.Now()
@@ -131,10 +141,10 @@ func (c *Client) RunElection(ctx context.Context, name string, cb Callbacks, opt
 				penalty = []Option{Priority(0)}
 			}
 		}
-		if !wasDraining && isClosed(c.draining.Done()) {
+		if !wasShutDown && c.wasShutDown() {
 			return nil
 		}
-		if l == nil && isFatalCampaignError(asError(err)) {
+		if l == nil && (isFatalCampaignError(asError(err)) || errors.Is(ctx.Err(), context.DeadlineExceeded)) {
 			return err
 		}
 		if ctx.Err() != nil {
@@ -143,8 +153,8 @@ func (c *Client) RunElection(ctx context.Context, name string, cb Callbacks, opt
 		if time.Since(start) >= stableLeadershipAge {
 			attempt = 0
 		}
-		pause, cancel := c.cancelOnClose(ctx)
-		stop := context.AfterFunc(c.draining, cancel)
+		pause, cancel := context.WithCancel(ctx)
+		stop := context.AfterFunc(c.until(phaseDraining), cancel)
 		backoff(pause, attempt, campaignBackoff, maxCampaignBackoff)
 		stop()
 		cancel()

@@ -273,7 +273,7 @@ func TestCloseDuringPartition(t *testing.T) {
 		if !errors.Is(context.Cause(l.Context()), client.ErrReleased) {
 			t.Errorf("context cause = %v, want ErrReleased", context.Cause(l.Context()))
 		}
-		must(t, l.Unlock(t.Context()))
+		wantMatch(t, l.Unlock(t.Context()), client.ErrUnavailable)
 		for name, err := range map[string]error{
 			"lock": func() error { _, err := c.Lock(t.Context(), "a"); return err }(),
 			"get":  func() error { _, err := c.Get(t.Context(), "a"); return err }(),

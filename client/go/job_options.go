@@ -48,6 +48,7 @@ func (c *Client) ReportNotStarted(ctx context.Context, names []string, r Result,
 		return &Error{Code: uint16(wire.Invalid), Known: true, Err: err}
 	}
 	notStarted := func(req *acquireRequest) {
+		req.msg.Wait = 0
 		req.msg.MinHold = 0
 		req.hasMinHold = false
 		req.msg.Reentrant = false
@@ -57,7 +58,7 @@ func (c *Client) ReportNotStarted(ctx context.Context, names []string, r Result,
 		job.RetryFailed = false
 	}
 	_, err = c.TryLockAll(ctx, names, append(slices.Clip(opts), notStarted)...)
-	if errors.Is(err, ErrNotAcquired) {
+	if errors.Is(err, ErrNotAcquired) || errors.Is(err, ErrAlreadyHeld) {
 		return nil
 	}
 	return err

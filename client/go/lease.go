@@ -27,7 +27,7 @@ type Lease struct {
 	previous       Previous
 	previousResult Result
 	slot           int
-	hasNoDelay     bool // the lease is known to have no lock-delay
+	req            *acquireRequest // nil for a handle created by Client.Lease
 	ctx            *holdContext
 	cancel         context.CancelCauseFunc
 
@@ -70,13 +70,13 @@ const (
 // The handle has already ended if this client has sent a release or takeover of the lease that can
 // still take effect. A renewal does not revive it, because that request could arrive afterward.
 func (c *Client) Lease(ref LeaseRef) *Lease {
-	return c.newLease(c.ctx, ref, Previous{}, 0)
+	return c.newLease(c.until(phaseClosed), ref, Previous{}, 0)
 }
 
 func (c *Client) newLease(parent context.Context, ref LeaseRef, previous Previous, floor uint64) *Lease {
 	l := &Lease{c: c, ref: ref, names: []string{ref.Name}, previous: previous, slot: -1}
 	l.floor.Store(floor)
-	ctx, cancel := context.WithCancelCause(holdInfo{token: ref.Token}.attach(parent))
+	ctx, cancel := context.WithCancelCause(holdInfo{token: ref.Token, lease: l}.attach(parent))
 	l.ctx, l.cancel = &holdContext{Context: ctx, hold: l}, cancel
 	c.leases.add(l)
 	return l
@@ -264,7 +264,8 @@ func (l *Lease) Renew(ctx context.Context, ttl time.Duration) error {
 	trace := encodeTrace(ctx)
 	m, err := l.c.invoke(ctx, &rpc{
 		op: opRenew, name: l.ref.Name, mutates: true, onSend: func(now time.Duration) { sent = now },
-		timeout: l.attemptTimeout(ttl),
+		timeout:     l.attemptTimeout(ttl),
+		mayOvertake: true, // a delayed renewal could lose its lease
 		request: func(id uint64) wire.Message {
 			return &wire.RenewLease{
 				ID:    id,

@@ -71,7 +71,7 @@ func (c *Client) acquireLease(
 	if !c.unclaimedLeases.remove(lease.ref.ID) {
 		return nil, &Error{Op: opLease, Name: name, Err: ErrClosed}
 	}
-	lease.names, lease.hasNoDelay = names, req.msg.Delay == 0
+	lease.names, lease.req = names, req
 	return lease, nil
 }
 

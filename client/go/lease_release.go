@@ -15,8 +15,8 @@ import (
 // Release releases the lease. All of this client's handles to the lease end before the request is
 // sent. Release returns [ErrNotHeld] if the lease no longer exists, and it is safe to retry.
 //
-// Release blocks until the cluster confirms the release. If ctx is canceled first, it returns an
-// error and the release continues in the background.
+// Release blocks until the cluster confirms the release. If ctx ends first, it returns an error and
+// the release continues in the background, as for [Lock.Unlock].
 //
 // If the validity deadline has passed, the lease ends as [EndExpired] and its lock-delay applies.
 func (l *Lease) Release(ctx context.Context) error { return l.ReleaseAfter(ctx, 0) }
@@ -30,12 +30,12 @@ func (l *Lease) ReleaseAfter(ctx context.Context, d time.Duration) error {
 		err := fmt.Errorf("%w: delay %v is not between 0s and %v", ErrInvalid, d, locktypes.MaxLeaseTTL)
 		return &Error{Code: uint16(wire.Invalid), Op: opRelease, Name: l.ref.Name, Known: true, Err: err}
 	}
-	alreadyDone, isLost := ctx.Err() != nil, l.hasExpired()
+	lastAttempt, isLost := timeoutIfDone(ctx), l.hasExpired()
 	timeout := l.attemptTimeout(locktypes.MaxLeaseTTL)
 	defer l.c.leases.beginRelease(l.ref)()
-	ctx, cancel := l.c.releaseContext(ctx, alreadyDone)
+	ctx, cancel := l.c.releaseContext(ctx, lastAttempt)
 	defer cancel()
-	if isLost && !l.hasNoDelay && d > 0 {
+	if isLost && d > 0 && (l.req == nil || l.req.msg.Delay > 0) {
 		// A delayed release would skip the lock-delay, so the lease is left to expire.
 		return &Error{Op: opRelease, Name: l.ref.Name, Known: true, Err: wrapBoth(ErrNotHeld, errLeaseExpired)}
 	}
@@ -47,8 +47,7 @@ func (l *Lease) ReleaseAfter(ctx context.Context, d time.Duration) error {
 	m, err := l.c.giveUpLease(asCleanup(ctx), l.ref, req)
 	if err != nil {
 		if ctx.Err() != nil {
-			l.c.startCleanup(cleanupTimeout,
-				func(ctx context.Context) { l.c.sendRelease(ctx, l.ref, d, options...) })
+			l.c.continueRelease(func(ctx context.Context) { l.c.sendRelease(ctx, l.ref, d, options...) })
 		}
 		return err
 	}
@@ -56,6 +55,25 @@ func (l *Lease) ReleaseAfter(ctx context.Context, d time.Duration) error {
 		return nil // an earlier attempt probably released it
 	}
 	return err
+}
+
+// continueRelease runs the rest of an overdue release in the background. The client's later
+// requests follow it, for at most one request timeout, because a lease does not end with a session.
+func (c *Client) continueRelease(release func(context.Context)) {
+	done := new(completion)
+	c.releases.addOverdue(done)
+	timer := time.AfterFunc(c.cfg.RequestTimeout, done.complete)
+	finish := func() {
+		timer.Stop()
+		done.complete()
+	}
+	ended := c.startCleanup(cleanupTimeout, func(ctx context.Context) {
+		defer finish()
+		release(ctx)
+	})
+	if isClosed(ended) { // the cleanup may not have started
+		finish()
+	}
 }
 
 // hasExpired reports whether the validity deadline of l has passed, and no other handle of the
@@ -68,7 +86,9 @@ func (l *Lease) hasExpired() bool {
 // sendRelease releases a lease on a best-effort basis. If that fails, the lease expires.
 func (c *Client) sendRelease(ctx context.Context, ref LeaseRef, after time.Duration, options ...wire.Option) {
 	defer c.leases.beginRelease(ref)()
-	_, _ = c.giveUpLease(ctx, ref, newReleaseRPC(ref, after, options...))
+	req := newReleaseRPC(ref, after, options...)
+	req.mayOvertake = true // it may itself be among the background releases
+	_, _ = c.giveUpLease(ctx, ref, req)
 }
 
 func newReleaseRPC(ref LeaseRef, after time.Duration, options ...wire.Option) *rpc {
@@ -107,7 +127,7 @@ func (l *Lease) TakeOver(ctx context.Context, ttl time.Duration) (*Lease, error)
 	timeout := l.attemptTimeout(ttl)
 	defer l.c.leases.beginRelease(l.ref)()
 	defer l.c.leases.expectGrant()()
-	ctx, cancel := l.c.releaseContext(ctx, false)
+	ctx, cancel := l.c.releaseContext(ctx, 0)
 	defer cancel()
 	firstSent := time.Duration(-1)
 	id, isRetry := l.takeoverID(ctx)
@@ -148,7 +168,7 @@ func (l *Lease) TakeOver(ctx context.Context, ttl time.Duration) (*Lease, error)
 	if err != nil {
 		return nil, err
 	}
-	next.names, next.hasNoDelay = l.names, l.hasNoDelay
+	next.names, next.req = l.names, l.req
 	return next, nil
 }
 

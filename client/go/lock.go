@@ -45,6 +45,7 @@ type Lock struct {
 	pendingBreak atomic.Pointer[breakNotice] // nil unless a break is pending
 	work         work.Counter                // functions and jobs that Close waits for
 	span         atomic.Pointer[holdSpan]    // nil until startSpan has run, or if the hold is not traced
+	lateRelease  atomic.Pointer[release]     // nil unless the work has ended after Close
 	startSpan    sync.Once
 	startRelease sync.Once
 	release      release // started by the first call to Unlock
@@ -54,15 +55,16 @@ type Lock struct {
 	closed bool       // the hold ended because its session was closed
 	// holdEnded is set when the hold ends. With StopOnBreak, cause is set earlier, at the start of
 	// the grace period.
-	holdEnded bool
-	unlocked  bool            // Unlock was called
-	unused    bool            // the caller never received the lock
-	forfeited bool            // the release ends the hold as expired
-	until     time.Duration   // final validity deadline, in client time
-	ctx       *holdContext    // created by the first call to Context
-	heldCtx   context.Context // like ctx, but not canceled to signal a leader
-	cancel    context.CancelCauseFunc
-	result    Result // reported by the release
+	holdEnded  bool
+	unlocked   bool            // Unlock was called
+	unused     bool            // the caller never received the lock
+	forfeited  bool            // the release ends the hold as expired
+	until      time.Duration   // final validity deadline, in client time
+	ctx        *holdContext    // created by the first call to Context
+	heldCtx    context.Context // like ctx, but not canceled to signal a leader
+	cancel     context.CancelCauseFunc
+	cancelWork context.CancelCauseFunc // cancels the context of the lock's function, if it has one
+	result     Result                  // reported by the release
 }
 
 // Previous describes the previous hold of a lock: the one that ended most recently before the
@@ -95,6 +97,7 @@ func newLock(s *Session, call *pendingCall, out *wire.Outcome) *Lock {
 type holdInfo struct {
 	token  uint64
 	lock   *Lock           // nil for a lease
+	lease  *Lease          // nil for a lock
 	parent context.Context // the context that the hold was requested with
 }
 
@@ -166,10 +169,7 @@ func (l *Lock) Context() context.Context {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.ctx == nil {
-		ctx := holdInfo{token: l.token, lock: l}.attach(l.req.callerCtx)
-		if span := l.span.Load(); span != nil && span.isParent {
-			ctx = trace.ContextWithSpan(ctx, span.Span)
-		}
+		ctx := l.withSpan(holdInfo{token: l.token, lock: l}.attach(l.req.callerCtx))
 		l.heldCtx, l.cancel = context.WithCancelCause(ctx)
 		if l.cause != nil {
 			l.cancel(l.cause)
@@ -180,6 +180,34 @@ func (l *Lock) Context() context.Context {
 		}
 	}
 	return l.ctx
+}
+
+// workContext returns the context of the lock's function. It is like Context, but also has the
+// deadline and the cancellation of caller.
+func (l *Lock) workContext(caller context.Context) (context.Context, context.CancelCauseFunc) {
+	// Canceling a context calls into its parent. A step cancels the inner context, so the outer one
+	// keeps the application's code out of that step.
+	ctx, cancel := context.WithCancelCause(caller)
+	ctx = l.withSpan(context.WithValue(ctx, holdKey{}, holdInfo{token: l.token, lock: l, parent: caller}))
+	ctx, cancelWork := context.WithCancelCause(ctx)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.cancelWork = cancelWork
+	if l.cause != nil {
+		cancelWork(l.cause)
+	}
+	if l.req.op == opCampaign {
+		ctx = l.cancelOnShutdown(ctx)
+	}
+	return &holdContext{Context: ctx, hold: l, caller: caller}, cancel
+}
+
+// withSpan adds the span of the hold to ctx, if work should be traced under it.
+func (l *Lock) withSpan(ctx context.Context) context.Context {
+	if span := l.span.Load(); span != nil && span.isParent {
+		return trace.ContextWithSpan(ctx, span.Span)
+	}
+	return ctx
 }
 
 // done returns a channel that is closed when Err starts to return an error.
@@ -285,10 +313,12 @@ func (l *Lock) setCauseAndUnlockMutex(cause error) bool {
 	}
 	l.cause = cause
 	l.interrupted.Store(true)
-	cancel := l.cancel
+	cancels := [...]context.CancelCauseFunc{l.cancelWork, l.cancel}
 	l.mu.Unlock()
-	if cancel != nil {
-		cancel(cause)
+	for _, cancel := range cancels {
+		if cancel != nil {
+			cancel(cause)
+		}
 	}
 	return true
 }

@@ -59,7 +59,7 @@ func (d *driver) failMinHoldCall(call *pendingCall) {
 		cleanupDone = d.c.startCleanup(call.acquire.msg.MinHold,
 			func(ctx context.Context) { d.c.releaseRetained(ctx, sessionRef, call.name, lastReceived) })
 	}
-	if d.closing || d.rejection != nil {
+	if d.isClosing() || d.rejection != nil {
 		d.rejectCall(call, nil)
 		return
 	}

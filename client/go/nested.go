@@ -5,29 +5,54 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// ancestorHolding returns the enclosing lock that would block the request, or nil if there is none.
-// A lock is an enclosing lock, or ancestor, if ctx derives from its context. It blocks the request
-// if it is still held, belongs to the same session, and has one of the requested names. Semaphores
-// are exempt because one caller may hold several slots.
-func ancestorHolding(ctx context.Context, req *acquireRequest) *Lock {
-	if req.msg.Mode == ModeSlot {
-		return nil
+// An enclosingHold is a hold of the caller that has a requested name and is still held.
+type enclosingHold struct {
+	req       *acquireRequest
+	lock      *Lock // nil for a lease
+	inContext bool  // the request's context derives from that of the hold
+}
+
+// enclosingHolds returns the holds of ctx, innermost first, and then those whose function the
+// calling goroutine runs. It omits holds of another kind, for which the cluster rejects req.
+//
+// A context that cannot be canceled shows that its user may outlive the function or the lease, so
+// only a re-entry counts it as nested.
+func (c *Client) enclosingHolds(ctx context.Context, req *acquireRequest) (holds []enclosingHold) {
+	isRelevant := func(other *acquireRequest) bool {
+		return other != nil && other.session.c == c && (other.msg.Mode == ModeSlot) == (req.msg.Mode == ModeSlot) &&
+			slices.ContainsFunc(other.msg.Names, func(name string) bool { return slices.Contains(req.msg.Names, name) })
 	}
-	requested := func(name string) bool { return slices.Contains(req.msg.Names, name) }
 	for h, ok := ctx.Value(holdKey{}).(holdInfo); ok; h, ok = h.parent.Value(holdKey{}).(holdInfo) {
-		l := h.lock
-		if l == nil || l.session != req.session || l.req.msg.Mode == ModeSlot {
+		hold := enclosingHold{lock: h.lock, inContext: true}
+		switch {
+		case h.lock != nil && isRelevant(h.lock.req) && h.lock.isHeld():
+			hold.req = h.lock.req
+		case h.lease != nil && isRelevant(h.lease.req) && h.lease.Err() == nil:
+			hold.req = h.lease.req
+		default:
 			continue
 		}
-		if slices.ContainsFunc(l.req.msg.Names, requested) && l.isHeld() {
-			return l
+		if ctx.Done() == nil && !req.msg.Reentrant && (h.lock == nil || !h.lock.isHandle()) {
+			req.isDetached = true
+			continue
+		}
+		holds = append(holds, hold)
+	}
+	if !c.blocks.mayEnclose(req) {
+		return holds
+	}
+	for _, l := range c.blocks.enclosing(req.msg.Names) {
+		isListed := slices.ContainsFunc(holds, func(h enclosingHold) bool { return h.lock == l })
+		if !isListed && isRelevant(l.req) && l.isHeld() {
+			holds = append(holds, enclosingHold{req: l.req, lock: l})
 		}
 	}
-	return nil
+	return holds
 }
 
 // acquire re-enters the lock if an enclosing lock holds it, and otherwise requests it with a new
@@ -37,12 +62,62 @@ func (c *Client) acquire(ctx context.Context, req *acquireRequest) *result {
 	if err := c.checkAdmission(ctx, req); err != nil {
 		return &result{err: &Error{Op: req.op, Name: req.msg.Names[0], Known: true, Err: err}}
 	}
-	if ancestor := ancestorHolding(ctx, req); ancestor != nil {
-		if r, ok := c.reenter(ctx, req, ancestor); ok {
+	holds := c.enclosingHolds(ctx, req)
+	// A re-entry goes to the innermost lock. A reader is also rejected under the context of its own
+	// shared lock, so that the error does not depend on whether a writer is waiting.
+	i := slices.IndexFunc(holds, func(h enclosingHold) bool {
+		return h.lock != nil && h.req.session == req.session && (h.inContext || req.msg.Reentrant)
+	})
+	if i >= 0 && req.msg.Mode != ModeSlot {
+		if r, ok := c.reenter(ctx, req, holds[i].lock); ok {
 			return r
 		}
+	} else if err := c.checkCapacity(ctx, req, holds); err != nil {
+		return &result{err: asError(err).withOp(req.op, req.msg.Names[0])}
 	}
 	return c.acquireWithOwner(ctx, req, req.session.lastOwner.Add(1))
+}
+
+// checkCapacity returns ErrAlreadyHeld if req cannot be granted before one of the holds ends.
+func (c *Client) checkCapacity(ctx context.Context, req *acquireRequest, holds []enclosingHold) error {
+	for _, name := range req.msg.Names {
+		d := demand{}.with(req)
+		for _, h := range holds {
+			if slices.Contains(h.req.msg.Names, name) {
+				d = d.with(h.req)
+			}
+		}
+		if !d.fits() && req.msg.Mode == ModeSlot { // SetSlots may have overridden the limits
+			info, err := c.Get(ctx, name, Limit(1))
+			if err != nil && !errors.Is(err, ErrNotFound) && !errors.Is(err, ErrForbidden) {
+				return err
+			}
+			if info.Fixed {
+				d.limit = info.Slots
+			}
+		}
+		if !d.fits() {
+			return &Error{Code: uint16(wire.AlreadyHeld), Known: true, Err: ErrAlreadyHeld}
+		}
+	}
+	return nil
+}
+
+// checkQueuedReader returns ErrDeadlock if call is a shared request that is queued under a function
+// that holds the same lock. The writer ahead of it waits for that function. It must run on the
+// goroutine that made the request.
+func (s *Session) checkQueuedReader(call *pendingCall) error {
+	m := &call.acquire.msg
+	if m.Mode != ModeShared || len(m.Names) > 1 || !slices.ContainsFunc(s.c.blocks.enclosing(m.Names), (*Lock).isHeld) {
+		return nil
+	}
+	var err error
+	s.driver.step(func(*driver, time.Duration) {
+		if call.wasQueued {
+			err = ErrDeadlock
+		}
+	})
+	return err
 }
 
 // reenter handles a request for a name that an enclosing lock holds. It returns false if the

@@ -86,8 +86,8 @@ func TestNestedRequestForEnclosingLock(t *testing.T) {
 
 		slot := mustLock(t, c, "pool", client.Slots(2))
 		second := mustGet[*client.Lock](t)(c.Lock(slot.Context(), "pool", client.Slots(2)))
-		if _, err := c.Lock(second.Context(), "pool", client.Slots(2)); !errors.Is(err, client.ErrDeadlock) {
-			t.Errorf("third of two slots: got %v, want ErrDeadlock", err)
+		if _, err := c.Lock(second.Context(), "pool", client.Slots(2)); !errors.Is(err, client.ErrAlreadyHeld) {
+			t.Errorf("third of two slots: got %v, want ErrAlreadyHeld", err)
 		}
 	})
 }

@@ -9,7 +9,8 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
-// An Option configures a lock, lease or election request.
+// An Option configures a lock, lease or election request. A call that cannot honor an option fails
+// with [ErrInvalid].
 type Option func(*acquireRequest)
 
 // A ReadOption configures a read request such as [Client.Get] or [Client.List].
@@ -33,8 +34,9 @@ func Slots(limit int) Option {
 func MaxWait(d time.Duration) Option { return func(req *acquireRequest) { req.msg.Wait = d } }
 
 // Reentrant lets a call re-enter a lock that is still held, if the call's context derives from that
-// lock's [Lock.Context]. Each entry must be unlocked separately. Calls with other contexts wait as
-// usual. A re-entry keeps the hold's [Value], and extends its [LockDelay].
+// lock's context, or if its goroutine runs the lock's function. Other calls wait as usual. Each
+// entry must be unlocked separately. A re-entry keeps the hold's [Value], and extends its
+// [LockDelay]. The option requires one lock that is not a semaphore, a lease or an election.
 func Reentrant() Option { return func(req *acquireRequest) { req.msg.Reentrant = true } }
 
 // LockDelay keeps the lock unavailable for d if the hold is lost because its session expired. This
@@ -191,6 +193,8 @@ type acquireRequest struct {
 	hasInterval   bool            // the ExpectEvery option was used
 	inBackground  bool            // Unlock does not wait for the cluster
 	hasFunction   bool            // the client runs the work, and therefore sees its end
+	isTry         bool            // the call never waits
+	isDetached    bool            // the request queues behind a hold of its context; see enclosingHolds
 	hasTimeout    bool
 	hasLimit      bool // the AtMost option was used
 	timeout       time.Duration

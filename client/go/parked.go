@@ -1,7 +1,9 @@
 package client
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"math"
 	"slices"
 	"sync"
@@ -18,18 +20,31 @@ const (
 	// parkedHedgeDelay is how long a parked session waits for its node before it looks for another.
 	parkedHedgeDelay = 500 * time.Millisecond
 
+	// exitWindow is how long after Close a disconnect counts as the exit of the process, even if a
+	// proxy could have caused it.
+	exitWindow = time.Second
+
+	// maxOriginLen is the maximum length of CloseOnDisconnect.Origin.
+	maxOriginLen = 128
+
 	// disconnectReportDelay is how long a node usually needs at most to report a disconnect.
 	disconnectReportDelay = 100 * time.Millisecond
 )
 
+var (
+	errNotParked    = newSubError(ErrUnavailable, "no node responded, so open locks may stay held for the TTL")
+	errNotConfirmed = newSubError(ErrUnavailable, "the cluster has not confirmed the release")
+)
+
 // A parkedSession is a session that was closed under running work. It has no goroutine and sends
 // no keepalives. Its connection carries a CloseOnDisconnect request, so the exit of the process
-// ends the session. Work that ends earlier sends its release from its own goroutine.
+// ends the session. Work that ends earlier sends its release from a goroutine of its own.
 //
 // Closing a connection frees all locks, so even a failed one stays open until the work has ended.
 type parkedSession struct {
-	s    *Session
-	turn chan struct{} // semaphore that guards the fields below, and is held during I/O
+	s           *Session
+	proxyWindow time.Duration // see wire.CloseOnDisconnect
+	turn        chan struct{} // semaphore that guards the fields below, and is held during I/O
 
 	ref      wire.Ref
 	lastSeq  uint64
@@ -45,12 +60,16 @@ type parkedSession struct {
 	expiry *time.Timer
 }
 
-// park stops the driver of s without freeing the locks under which work is running.
-func (s *Session) park(ctx context.Context) {
+// park stops the driver of s without freeing the locks under which work is running. If the
+// work has outlasted the wait for it, nothing suggests that the process is about to exit.
+func (s *Session) park(ctx context.Context, isOverdue bool) error {
 	ctx, cancel := context.WithTimeout(ctx, parkedTimeout)
 	defer cancel()
 	p := &parkedSession{
 		s: s, turn: make(chan struct{}, 1), working: make(map[*Lock]bool), released: make(map[*Lock]bool),
+	}
+	if !isOverdue {
+		p.proxyWindow = exitWindow
 	}
 	// A concurrent Close must not return, and let the process exit, before the request is sent.
 	s.c.tasks.running.Begin()
@@ -61,14 +80,18 @@ func (s *Session) park(ctx context.Context) {
 	s.driver.step(p.takeOver)
 	if p.expiry == nil {
 		p.disconnect()
-		return
+		return nil
 	}
 	p.update(ctx, nil)
+	if p.link == nil && len(p.working) > 0 {
+		return &Error{Op: opClose, Err: wrapBoth(firstError(context.Cause(ctx), errConnLost), errNotParked)}
+	}
 	if s.cfg.Grace != 0 && p.link != nil {
 		// Closing the driver's connections starts the grace period, and a later keepalive ends it.
 		sleep(ctx, disconnectReportDelay)
 		p.roundTrip(ctx, &wire.KeepAlive{Session: p.ref, Number: math.MaxInt64, Urgent: true})
 	}
+	return nil
 }
 
 // awaitResponses gives the releases and cancellations in flight a moment to finish.
@@ -89,14 +112,18 @@ func (p *parkedSession) takeTurn() (done func()) {
 
 // takeOver stops the driver, and moves its session to p if that is open.
 func (p *parkedSession) takeOver(d *driver, _ time.Duration) {
-	d.closed = true
+	d.advance(driverStopping)
 	ref, isOpen := d.core.Ref()
 	if !isOpen {
 		return
 	}
 	p.ref, p.lastSeq = ref, d.core.LastSeq()
-	for _, r := range d.releases {
+	for id, r := range d.releases {
 		p.holds, p.released[r.lock] = append(p.holds, r.lock), true
+		if r == r.lock.lateRelease.Load() { // p completes the release when it closes the session
+			delete(d.releases, id)
+			r.finish(nil)
+		}
 	}
 	for _, l := range d.holdsInnermostFirst() {
 		p.holds = append(p.holds, l)
@@ -111,21 +138,26 @@ func (p *parkedSession) takeOver(d *driver, _ time.Duration) {
 	p.s.parked.Store(p)
 }
 
-// release frees l, whose work has ended.
-func (p *parkedSession) release(l *Lock) {
+// release frees the lock of r, whose work has ended.
+func (p *parkedSession) release(r *release) {
+	l := r.lock
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(p.s.ctx), parkedTimeout)
 	defer cancel()
 	defer p.takeTurn()()
 	if len(p.working) > 0 && slices.Contains(p.holds, l) && !p.released[l] {
 		delete(p.working, l)
 		p.released[l] = true
-		p.update(ctx, l)
+		if !p.update(ctx, l) {
+			r.fail(&Error{Err: errNotConfirmed})
+			return
+		}
 	}
+	r.finish(nil)
 }
 
 // update sends the current CloseOnDisconnect request, and releases ended unless it is nil. If no
-// work remains, it closes the session.
-func (p *parkedSession) update(ctx context.Context, ended *Lock) {
+// work remains, it closes the session. It reports whether the cluster has confirmed the release.
+func (p *parkedSession) update(ctx context.Context, ended *Lock) (isReleased bool) {
 	var header wire.Request
 	if ended != nil {
 		p.lastSeq++
@@ -139,14 +171,16 @@ func (p *parkedSession) update(ctx context.Context, ended *Lock) {
 			backoff(ctx, attempt, retryBackoff, maxRetryBackoff)
 		}
 	}
+	isReleased = !slices.Contains(p.holds, ended)
 	if len(p.working) > 0 {
-		return
+		return isReleased
 	}
 	if !slices.ContainsFunc(p.holds, (*Lock).hasResult) {
 		p.roundTrip(ctx, &wire.Close{ID: p.nextID(), Session: p.ref})
 	}
 	p.expiry.Stop()
 	p.disconnect()
+	return isReleased
 }
 
 // sendOrMove calls send on the current connection, whose node may hang by now, and reports whether
@@ -197,6 +231,11 @@ func (p *parkedSession) closeOnDisconnect() *wire.CloseOnDisconnect {
 		delayed[l.token] = delayed[l.token] || l.req.msg.Delay > 0
 	}
 	m := &wire.CloseOnDisconnect{ID: p.nextID(), Session: p.ref}
+	if len(p.working) > 0 { // otherwise any disconnect may close the session
+		// A custom connection may have no address, and an empty origin would skip the check.
+		m.Origin = cmp.Or(locktypes.FitText(fmt.Sprint(p.link.conn.LocalAddr()), maxOriginLen), "unknown")
+		m.ProxyWindow = p.proxyWindow
+	}
 	for _, l := range p.holds {
 		o := l.releaseOptions()
 		if p.working[l] && !l.isHandle() && o.Result.Outcome == OutcomeUnknown {

@@ -21,7 +21,8 @@ import (
 type proxy struct {
 	t *testing.T
 
-	mu sync.Mutex // guards the hooks and is held while they run
+	mu    sync.Mutex // guards the fields below, and is held while the hooks run
+	conns []net.Conn
 
 	// onRequest and onResponse, if not nil, return the messages to send in place of a message from
 	// the client or from the node.
@@ -32,6 +33,7 @@ type proxy struct {
 // newProxiedClient is like newClient, but routes all connections through the returned proxy.
 func (env *testEnv) newProxiedClient(host string, configure ...func(*client.Config)) (*client.Client, *proxy) {
 	p := &proxy{t: env.t}
+	env.t.Cleanup(p.disconnect) // a client that is closed under an open lock keeps a connection
 	c := env.newClient(host, append(configure, func(c *client.Config) {
 		dial := c.Dial
 		c.Dial = func(ctx context.Context, address string) (net.Conn, error) {
@@ -54,6 +56,15 @@ func (p *proxy) withMutex(f func()) {
 	f()
 }
 
+// disconnect closes all connections, as a restart of the proxy does.
+func (p *proxy) disconnect() {
+	p.withMutex(func() {
+		for _, conn := range p.conns {
+			_ = conn.Close()
+		}
+	})
+}
+
 // run forwards messages in both directions until either side closes.
 func (p *proxy) run(toClient, toNode net.Conn) {
 	var mu sync.Mutex // guards clientWriter
@@ -65,6 +76,7 @@ func (p *proxy) run(toClient, toNode net.Conn) {
 		_ = writer.Flush()
 	}
 	closeBoth := func() { _, _ = toClient.Close(), toNode.Close() }
+	p.withMutex(func() { p.conns = append(p.conns, toClient, toNode) })
 	go func() {
 		defer closeBoth()
 		r, writer := wire.NewReader(toClient, wire.MaxFrameSize), frames.NewWriter(toNode)

@@ -13,6 +13,7 @@ import (
 type release struct {
 	lock         *Lock
 	inBackground bool // Unlock does not wait for the result
+	isDeferred   bool // the end of the work releases the lock instead; see leaveWork
 	done         completion
 	err          error // set before done is complete
 }
@@ -28,25 +29,35 @@ func (r *release) fail(e *Error) { r.finish(e.withOp(opUnlock, r.lock.Name())) }
 // locally as soon as Unlock is called, even if it fails. It is safe to call Unlock more than once.
 //
 // Unlock blocks until the cluster confirms the release, unless the lock was acquired with
-// [BackgroundRelease]. If ctx is canceled first, it returns an error and the release continues. If
-// ctx has ended before the call, as after a signal, Unlock still waits for half a second.
+// [BackgroundRelease]. If ctx ends first, Unlock returns an error, and the release continues as with
+// that option. A deadline leaves the release at least 100 ms. If ctx was canceled before the call,
+// as by a signal, Unlock still waits for half a second.
 //
 // An error that matches [ErrLockLost] means that the hold had already ended. If the Known field of
 // that [Error] is false, the session was lost before the release was confirmed, and the lock may
 // stay unavailable until the session expires.
-func (l *Lock) Unlock(ctx context.Context) error {
+func (l *Lock) Unlock(ctx context.Context) error { return l.unlockAndWait(ctx, timeoutIfDone(ctx)) }
+
+// unlockAndWait implements Unlock. See releaseContext for the timeout.
+func (l *Lock) unlockAndWait(ctx context.Context, timeout time.Duration) error {
 	c, r := l.session.c, &l.release
-	alreadyDone, earlier := ctx.Err() != nil, c.releases.mark()
+	earlier := c.releases.mark()
 	l.unlock()
+	if late := l.lateRelease.Load(); late != nil && r.isDeferred {
+		r = late
+	}
 	if r.inBackground {
 		if !r.done.isDone.Load() {
 			return nil
 		}
 		earlier = 0
 	}
-	ctx, cancel := c.releaseContext(ctx, alreadyDone)
+	ctx, cancel := c.releaseContext(ctx, timeout)
 	defer cancel()
 	isDone := c.waiters.wait(ctx, &r.done)
+	if !isDone {
+		c.releases.addOverdue(&r.done)
+	}
 	if l.isOverLimit.Load() && errors.Is(l.Err(), ErrTimeLimit) {
 		return &Error{Op: opUnlock, Name: l.Name(), Known: isDone && r.err == nil, Err: ErrTimeLimit}
 	}
@@ -96,7 +107,8 @@ func (l *Lock) endAndRelease() (first bool) {
 	err := l.Err()
 	first = l.endUnrecorded(ErrReleased)
 	switch {
-	case errors.Is(err, ErrReleased): // released by closing the session
+	case errors.Is(err, ErrReleased): // the session is closing
+		r.isDeferred = true
 		r.finish(nil)
 	case errors.Is(err, ErrTimeLimit): // the cluster still has the hold
 		r.inBackground = false
@@ -147,7 +159,7 @@ func (d *driver) startRelease(now time.Duration, r *release) {
 func (d *driver) handleReleased(r *release, e clientcore.Finished) {
 	delete(d.releases, e.Call)
 	switch {
-	case e.Code == clientcore.Done, e.Code == clientcore.SessionLost && d.closing:
+	case e.Code == clientcore.Done, e.Code == clientcore.SessionLost && d.isClosing():
 		r.finish(nil) // closing the session also completes a release
 		return
 	case e.Code == clientcore.SessionLost:

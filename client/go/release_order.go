@@ -13,8 +13,9 @@ import (
 // A releaseQueue numbers the background releases of a client, so that a request can wait for those
 // that preceded it. It is safe for concurrent use.
 type releaseQueue struct {
-	last     atomic.Uint64 // number of the latest release
-	finished atomic.Uint64 // all releases up to this number have finished
+	last     atomic.Uint64              // number of the latest release
+	finished atomic.Uint64              // all releases up to this number have finished
+	overdue  atomic.Pointer[completion] // the latest argument of addOverdue
 
 	mu      sync.Mutex    // guards pending, and changes to the numbers
 	pending []*completion // the releases after finished
@@ -27,6 +28,18 @@ func (q *releaseQueue) add(done *completion) {
 	q.trimLocked()
 	q.pending = append(q.pending, done)
 	q.last.Add(1)
+}
+
+// addOverdue is like add for a release whose caller has stopped waiting.
+func (q *releaseQueue) addOverdue(done *completion) {
+	q.overdue.Store(done)
+	q.add(done)
+}
+
+// hasOverdue reports whether the latest overdue release is still pending.
+func (q *releaseQueue) hasOverdue() bool {
+	done := q.overdue.Load()
+	return done != nil && !done.isDone.Load()
 }
 
 func (q *releaseQueue) trimLocked() {
@@ -117,7 +130,7 @@ func (c *Client) acquireInOrder(ctx context.Context, call *pendingCall) *pending
 	}
 	original := *req // the driver modifies req
 	r := s.doAfter(ctx, 0, call, op)
-	if r.err != nil && !isRejection(r.err) {
+	if r.err != nil && (!isRejection(r.err) || ctx.Err() != nil) {
 		return call
 	}
 	err := c.followReleases(ctx, mark)

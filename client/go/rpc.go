@@ -235,6 +235,7 @@ type rpc struct {
 	op, name       string
 	mutates        bool // the request changes state, so a lost response leaves the outcome unknown
 	freesResources bool // the request frees resources, so it is retried even if the cluster is full
+	mayOvertake    bool // the request does not wait for background releases
 	request        func(id uint64) wire.Message
 
 	// onSend, if not nil, is called with the client time before each attempt.
@@ -257,7 +258,7 @@ func (c *Client) invoke(ctx context.Context, req *rpc) (wire.Message, error) {
 	ctx, cancel := c.cancelOnClose(ctx)
 	defer cancel()
 	err := contextError(ctx)
-	if err == nil && req.op != opRenew { // a delayed renewal could lose its lease
+	if err == nil && !req.mayOvertake {
 		err = c.followReleases(ctx, c.releases.mark())
 	}
 	if err != nil {

@@ -150,7 +150,7 @@ type SessionEvent struct {
 func (c *Client) Session() *Session {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if s := c.defaultSession; s == nil || (s.unusable.Load() && !c.closed) {
+	if s := c.defaultSession; s == nil || (s.unusable.Load() && !c.hasReached(phaseStopping)) {
 		c.defaultSession = c.startSessionLocked(c.withDefaults(SessionConfig{}), nil)
 	}
 	return c.defaultSession
@@ -194,15 +194,16 @@ func (c *Client) startSessionLocked(cfg SessionConfig, trace wire.TraceContext) 
 		c: c, cfg: cfg, closing: make(chan struct{}), ended: make(chan struct{}),
 		listeners: make(map[*listener]struct{}),
 	}
-	s.ctx, s.stop = context.WithCancelCause(c.ctx)
+	s.ctx, s.stop = context.WithCancelCause(c.until(phaseClosed))
 	s.instance = s.newInstance()
 	s.instance.openTrace = trace
 	var err error
 	s.driver, err = newDriver(s)
-	if err == nil && c.closed {
-		s.driver.stopped, err = true, ErrClosed
+	if err == nil && c.hasReached(phaseStopping) {
+		err = ErrClosed
 	}
 	if err != nil {
+		s.driver.advance(driverStopped)
 		s.end(err)
 		return s
 	}
@@ -233,7 +234,7 @@ func (s *Session) end(reason error) {
 // newInstance returns a session instance that is not open yet.
 func (s *Session) newInstance() *sessionInstance {
 	inst := &sessionInstance{opened: make(chan struct{})}
-	ctx, cancel := context.WithCancelCause(context.WithoutCancel(s.c.ctx))
+	ctx, cancel := context.WithCancelCause(context.WithoutCancel(s.ctx))
 	inst.ctx, inst.cancel = &holdContext{Context: ctx, hold: errFunc(func() error {
 		if isClosed(inst.opened) && int64(s.c.clock.Now()) >= inst.until.Load() {
 			s.driver.step(func(d *driver, now time.Duration) { // cancels ctx

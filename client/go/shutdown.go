@@ -15,17 +15,11 @@ const DefaultShutdownTimeout = 25 * time.Second
 const (
 	opShutdown = "shut down client"
 
-	// stopTimeout is how long Shutdown waits for the work that it has interrupted.
-	stopTimeout = 400 * time.Millisecond
-
-	// shutdownExitTimeout is the part of Shutdown's last second that remains for goroutines to exit.
-	shutdownExitTimeout = time.Second - stopTimeout - lastAttemptTimeout
-
 	// handleWarningDelay is how long Shutdown waits for Unlock before it names the locks.
 	handleWarningDelay = 2 * time.Second
 
-	// idleCloseTimeout is how long Shutdown waits for the end of a session that has no locks.
-	idleCloseTimeout = time.Second
+	// maxNamesInWarning limits the locks that a warning names.
+	maxNamesInWarning = 5
 
 	// maxPollInterval limits the pause between the checks of pollUntil.
 	maxPollInterval = 20 * time.Millisecond
@@ -52,10 +46,14 @@ var (
 // Shutdown may be called more than once, and concurrently. [Client.Close] ends its wait.
 func (c *Client) Shutdown(ctx context.Context) error {
 	cl := newCloser(ctx)
-	cl.isShutdown, cl.alreadyDone = true, false
-	ctx, cancel := drainContext(ctx)
+	cl.isShutdown = true
+	ctx, cancel := closeContext(ctx)
 	defer cancel()
-	c.startDraining(errShuttingDown)
+	if _, ok := ctx.Deadline(); !ok {
+		ctx, cancel = context.WithTimeout(ctx, DefaultShutdownTimeout)
+		defer cancel()
+	}
+	c.advance(phaseDraining)
 	for _, s := range c.openSessions() {
 		s.driver.step(func(d *driver, _ time.Duration) {
 			for _, call := range d.calls {
@@ -65,7 +63,7 @@ func (c *Client) Shutdown(ctx context.Context) error {
 	}
 	start, hasWarned := time.Now(), false
 	pollUntil(ctx, func() bool {
-		if c.callsCtx.Err() != nil {
+		if c.hasReached(phaseStopping) {
 			return true
 		}
 		locks, isDrained := c.drain(cl)
@@ -74,34 +72,12 @@ func (c *Client) Shutdown(ctx context.Context) error {
 		}
 		return isDrained
 	})
-	closeCtx, cancelClose := linger(ctx, stopTimeout+lastAttemptTimeout)
-	defer cancelClose()
-	err := c.close(closeCtx, cl)
+	err := c.close(ctx, cl)
 	if c.hasInterrupted.Load() {
 		cause := firstError(context.Cause(ctx), ErrClosed)
 		return &Error{Op: opShutdown, Known: true, Err: wrapBoth(cause, errNotDrained)}
 	}
 	return err
-}
-
-// drainContext returns the context that limits the wait of Shutdown. The caller may pass the
-// context of its own hold, so a cancellation by Shutdown itself is ignored.
-func drainContext(parent context.Context) (context.Context, context.CancelFunc) {
-	deadline, ok := parent.Deadline()
-	if !ok {
-		deadline = time.Now().Add(DefaultShutdownTimeout)
-	}
-	ctx, stopTimer := context.WithDeadline(context.WithoutCancel(parent), deadline)
-	ctx, cancel := context.WithCancelCause(ctx)
-	stop := context.AfterFunc(parent, func() {
-		if cause := context.Cause(parent); !errors.Is(cause, errShuttingDown) && !errors.Is(cause, ErrReleased) {
-			cancel(cause)
-		}
-	})
-	return ctx, func() {
-		stop()
-		stopTimer()
-	}
 }
 
 // drain releases the locks that are held only for future jobs. It returns the locks that cl awaits,
@@ -134,7 +110,9 @@ func (c *Client) warnOfHandles(locks []*Lock) bool {
 		}
 	}
 	if len(names) > 0 {
-		c.log.warnRarely("shutdown is waiting for locks that are not released", lockAttributes(names)...)
+		slices.Sort(names)
+		c.log.warnRarely("shutdown is waiting for locks that are not released",
+			"count", len(names), "locks", names[:min(len(names), maxNamesInWarning)])
 	}
 	return len(names) > 0
 }
@@ -144,11 +122,11 @@ func (c *Client) warnOfHandles(locks []*Lock) bool {
 func (l *Lock) cancelOnShutdown(parent context.Context) context.Context {
 	ctx, cancel := context.WithCancelCause(parent)
 	signal := func() {
-		if l.req.hasFunction || l.isHandle() {
+		if l.session.c.wasShutDown() && (l.req.hasFunction || l.isHandle()) {
 			cancel(errShuttingDown)
 		}
 	}
-	draining := l.session.c.draining
+	draining := l.session.c.until(phaseDraining)
 	if draining.Err() != nil {
 		signal()
 		return ctx
@@ -161,7 +139,7 @@ func (l *Lock) cancelOnShutdown(parent context.Context) context.Context {
 // checkAdmission returns an error if Shutdown was called and running work does not need req. It
 // must run on the goroutine that made the request.
 func (c *Client) checkAdmission(ctx context.Context, req *acquireRequest) error {
-	if c.draining.Err() == nil {
+	if !c.hasReached(phaseDraining) || !c.wasShutDown() {
 		return nil
 	}
 	if req.op == opCampaign {
@@ -178,18 +156,5 @@ func (c *Client) checkAdmission(ctx context.Context, req *acquireRequest) error 
 func pollUntil(ctx context.Context, isDone func() bool) {
 	for pause := time.Millisecond; !isDone() && ctx.Err() == nil; pause = min(2*pause, maxPollInterval) {
 		sleep(ctx, pause)
-	}
-}
-
-// linger returns a context that ends d after parent has ended, with the same cause.
-func linger(parent context.Context, d time.Duration) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancelCause(context.WithoutCancel(parent))
-	stop := context.AfterFunc(parent, func() {
-		sleep(ctx, d)
-		cancel(context.Cause(parent))
-	})
-	return ctx, func() {
-		stop()
-		cancel(context.Canceled)
 	}
 }

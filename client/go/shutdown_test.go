@@ -314,9 +314,10 @@ func TestCloseCutsShutdownShort(t *testing.T) {
 		mustLock(t, p.Client, "y", client.InSession(s))
 		time.AfterFunc(time.Second, func() { wantMatch(t, p.Close(t.Context()), nil) })
 		wantMatch(t, p.Shutdown(t.Context()), client.ErrClosed)
+		env.wantKept("x")
+		p.exit()
 		env.wantFreed("x", client.OutcomeFailed)
-		p.wantLogged("still held", 1)
-		p.wantLogged("[x y]", 1)
+		env.wantFreed("y", client.OutcomeUnknown)
 	})
 }
 
@@ -327,6 +328,7 @@ func TestReleaseWithEndedContextIsConfirmed(t *testing.T) {
 		must(t, mustGet[*client.Lease](t)(p.TryLease(t.Context(), "x", time.Hour)).Release(ctx))
 		mustLock(t, p.Client, "x")
 		must(t, p.Close(ctx))
+		p.exit()
 		env.wantFreed("x", client.OutcomeUnknown)
 	})
 }

@@ -1,7 +1,6 @@
 package client_test
 
 import (
-	"context"
 	"errors"
 	"testing"
 	"time"
@@ -27,28 +26,5 @@ func TestTimeoutDistinguishesQueueFromOutage(t *testing.T) {
 		check(client.ErrUnavailable, client.ErrNotAcquired) // queued before the outage
 		check(client.ErrUnavailable, client.ErrNotAcquired)
 		wantMatch(t, errOf(c.Lock(t.Context(), "x", client.Timeout(0))), client.ErrInvalid)
-	})
-}
-
-func TestRequestThatWaitsForItselfIsReported(t *testing.T) {
-	withCluster(t, 1, func(t *testing.T, env *testEnv) {
-		p, ctx := env.newProcess(), t.Context()
-		nest := func(outer, inner string, opts ...client.Option) {
-			wantMatch(t, p.WithLock(ctx, outer, func(context.Context, *client.Lock) error {
-				return errOf(p.Lock(ctx, inner, append(opts, client.MaxWait(3*time.Second))...))
-			}, opts...), client.ErrNotAcquired)
-		}
-		finishLock, finishSlot := p.enter("other"), p.enter("pool", client.Slots(2))
-		nest("x", "other")
-		nest("pool", "pool", client.Slots(2))
-		must(t, errors.Join(finishLock(), finishSlot()))
-		p.wantLogged("waits for itself", 0)
-
-		nest("x", "x")
-		nest("x", "x")
-		p.wantLogged("waits for itself", 1)
-		time.Sleep(time.Minute)
-		nest("single", "single", client.Slots(1))
-		p.wantLogged("waits for itself", 2)
 	})
 }

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"context"
 	"time"
 
 	"github.com/lockd/lockd/client/go/internal/work"
@@ -18,7 +19,11 @@ func (h holdInfo) Work() work.Hold {
 type jobHold struct{ l *Lock }
 
 func (h jobHold) Counter() *work.Counter { return &h.l.work }
-func (h jobHold) IsDraining() bool       { return h.l.session.c.draining.Err() != nil }
+func (h jobHold) IsDraining() bool       { return h.l.session.c.wasShutDown() }
+
+func (h jobHold) Call(ctx context.Context, job func(context.Context) error) error {
+	return h.l.session.c.blocks.call(ctx, h.l, job)
+}
 
 // Discard is used by work.Discard.
 func (h jobHold) Discard() { h.l.discard() }
@@ -77,8 +82,16 @@ func (l *Lock) leaveWork() {
 	if !isIdle || !isClosed(l.session.closing) {
 		return
 	}
-	isStarted := l.session.driver.step(func(d *driver, now time.Duration) { d.startRelease(now, &release{lock: l}) })
-	if p := l.session.parked.Load(); !isStarted && p != nil {
-		p.release(l)
+	r := &release{lock: l}
+	if !l.lateRelease.CompareAndSwap(nil, r) {
+		return
 	}
+	if l.session.driver.step(func(d *driver, now time.Duration) { d.startRelease(now, r) }) {
+		return
+	}
+	if p := l.session.parked.Load(); p != nil {
+		l.session.c.tasks.start(func() { p.release(r) })
+		return
+	}
+	r.finish(nil) // the session has ended
 }

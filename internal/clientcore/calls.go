@@ -87,7 +87,11 @@ func (c *Core) startCall(newCall *call) (CallID, error) {
 	if c.phase >= stopping {
 		return 0, ErrClosed
 	}
-	if c.calls.numUnsent() >= MaxBacklog && newCall.op.Kind != OpRelease {
+	pending := c.calls.numUnsent()
+	if newCall.isAcquire() {
+		pending += c.calls.numAcquiring + c.calls.numQueued
+	}
+	if pending >= MaxBacklog && newCall.op.Kind != OpRelease {
 		return 0, ErrBacklog
 	}
 	c.calls.lastID++

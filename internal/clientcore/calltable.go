@@ -46,6 +46,7 @@ type callTable struct {
 	inFlight       []*call
 	retryAt        time.Duration // no retry is due before this time
 	hasRetry       bool
+	detached       []*call                // queued acquires that failOver has not resent yet
 	brokenHolds    []*call                // holds that have a break deadline
 	revocations    map[uint64]*revocation // by token
 	pruneThreshold int                    // number of revocations that triggers the next prune
@@ -66,6 +67,14 @@ func (t *callTable) step(core *Core) {
 	}
 	if t.timeoutAt != 0 && core.now >= t.timeoutAt {
 		t.expireBacklog(core)
+	}
+	for len(t.detached) > 0 && t.numSent < maxReattaching {
+		c := t.detached[0]
+		t.detached[0], t.detached = nil, t.detached[1:]
+		if c.state == queued && c.cancel == nil {
+			t.markSent(c)
+			t.send(core, c, best)
+		}
 	}
 	for t.lastSeq < t.acked+Window {
 		c := t.pop(core.now)
@@ -201,6 +210,10 @@ func (t *callTable) failOver(core *Core, closed ConnID) {
 			continue
 		}
 		c.conn = noConn
+		if c.state == queued && t.numSent >= maxReattaching {
+			t.detached = append(t.detached, c)
+			continue
+		}
 		t.markSent(c)
 		if best != noConn {
 			t.send(core, c, best)
@@ -292,6 +305,7 @@ func (t *callTable) reset(core *Core) {
 	t.acked = 0
 	t.seenAcquires = nil
 	t.inFlight = nil
+	t.detached = nil
 	t.hasRetry = false
 	t.brokenHolds = nil
 	t.pruneThreshold = 0

@@ -18,8 +18,12 @@ const (
 	Window = session.MaxWindow
 
 	// MaxBacklog is the maximum number of calls that may wait for a sequence number or a
-	// connection.
+	// connection. For a new acquire, the acquires that are sent or queued also count.
 	MaxBacklog = 100_000
+
+	// maxReattaching is the number of calls in flight at which queued acquires stop being resent
+	// after a disconnect. It exceeds Window, so that new calls cannot use it up.
+	maxReattaching = 2 * Window
 
 	// maxClosingSessions is the maximum number of earlier sessions that the core tries to close. A
 	// session that is not closed expires after its TTL.

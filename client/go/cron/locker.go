@@ -198,7 +198,7 @@ func (l *Locker[L]) Task(job func(context.Context) error) func(context.Context) 
 		lock := r.lock
 		result := client.Result{Outcome: client.OutcomeFailed} // unless the job returns
 		defer func() { _ = lock.SetResult(result) }()          // the outcome is valid
-		err := work.FromContext(lock.Context()).Counter().Call(ctx, job)
+		err := work.FromContext(lock.Context()).Call(ctx, job)
 		lockErr := lock.Err()
 		result = client.ResultOf(errors.Join(err, lockErr))
 		if work.IsCancellation(ctx, err) {

@@ -25,7 +25,16 @@ func (s *settings) admit(job context.Context, name string, acquire func(context.
 	late := fmt.Errorf("cron: acquire %q: %w within %v", name, client.ErrUnavailable, limit)
 	ctx, cancel := context.WithTimeoutCause(context.Background(), limit, late) //nolint:forbidigo // see above
 	defer cancel()
-	defer context.AfterFunc(job, cancel)()
+	if deadline, ok := job.Deadline(); ok {
+		var stop context.CancelFunc
+		ctx, stop = context.WithDeadline(ctx, deadline)
+		defer stop()
+	}
+	defer context.AfterFunc(job, func() {
+		if errors.Is(job.Err(), context.Canceled) {
+			cancel()
+		}
+	})()
 	err := acquire(ctx)
 	// If the process was paused, the response can arrive before the overdue timer fires.
 	if err != nil || time.Since(start) <= max(s.timeout, s.job.wait) {
@@ -60,7 +69,11 @@ func holdError(l *client.Lock) error {
 // release unlocks l, even if ctx is canceled. Older versions of gocron pass a canceled context
 // during shutdown.
 func release(ctx context.Context, l *client.Lock) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), client.DefaultRequestTimeout)
+	deadline := time.Now().Add(client.DefaultRequestTimeout)
+	if own, ok := ctx.Deadline(); ok && own.Before(deadline) {
+		deadline = own
+	}
+	ctx, cancel := context.WithDeadline(context.WithoutCancel(ctx), deadline)
 	defer cancel()
 	return l.Unlock(ctx)
 }

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"os"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -116,7 +117,7 @@ func write(r clients.Request, resp clients.Response, err error) {
 		resp.Error = "already-held"
 	} else if errors.Is(err, client.ErrSessionExpired) {
 		resp.Error = "lost"
-	} else if errors.Is(err, context.DeadlineExceeded) && r.Op == "work" {
+	} else if errors.Is(err, context.DeadlineExceeded) && r.DeadlineMillis > 0 {
 		resp.Error = "deadline"
 	} else if errors.Is(err, client.ErrOverloaded) {
 		resp.Error = "unavailable"
@@ -211,8 +212,10 @@ func (d *goDriver) options(r clients.Request) []client.Option {
 		opts = append(opts, client.AtMost(millis(r.AtMostMillis)))
 	}
 	if d.hooks.hasCallbacks() {
-		opts = append(opts, client.OnQueued(func(client.QueueInfo) { d.hooks.enter("OnQueued") }),
-			client.OnBreak(func(*client.BrokenError) { d.hooks.enter("OnBreak") }))
+		opts = append(opts, client.OnQueued(func(client.QueueInfo) { d.hooks.enter("OnQueued") }))
+	}
+	if d.hooks.hasCallbacks() && r.Op != "lease" {
+		opts = append(opts, client.OnBreak(func(*client.BrokenError) { d.hooks.enter("OnBreak") }))
 	}
 	if r.Prepare {
 		opts = append(opts, client.Prepare(func(context.Context) {
@@ -279,6 +282,12 @@ func (d *goDriver) handle(ctx context.Context, r clients.Request) (zero clients.
 		return zero, d.watch(ctx, r)
 	case "with":
 		return zero, d.withLock(ctx, r)
+	case "work":
+		ctx, cancel := context.WithTimeout(ctx, millis(r.DeadlineMillis))
+		defer cancel()
+		return zero, d.work(ctx, r, r.Names)
+	case "burst":
+		return d.burst(ctx, r), nil
 	case "elect":
 		return zero, d.elect(ctx, r)
 	case "lead":
@@ -334,6 +343,9 @@ func (d *goDriver) withLock(ctx context.Context, r clients.Request) error {
 	return d.client.WithLock(ctx, r.Name, func(_ context.Context, l *client.Lock) error {
 		d.holds.Store(r.ID, l)
 		entered := clients.Response{Event: "entered", Token: l.Token()}
+		if r.Detached {
+			go d.runDetached(ctx, r)
+		}
 		if !r.Nested {
 			return d.awaitFinish(r, entered)
 		}
@@ -341,6 +353,57 @@ func (d *goDriver) withLock(ctx context.Context, r clients.Request) error {
 		_, err := d.client.Lock(ctx, r.Name)
 		return err
 	}, d.options(r)...)
+}
+
+func (d *goDriver) runDetached(ctx context.Context, r clients.Request) {
+	err := d.client.WithLock(ctx, r.Name, func(_ context.Context, l *client.Lock) error {
+		write(r, clients.Response{Event: "detached", Token: l.Token()}, nil)
+		return nil
+	})
+	if err != nil {
+		write(r, clients.Response{Event: "detached"}, err)
+	}
+}
+
+// work runs one nested block for each name.
+func (d *goDriver) work(ctx context.Context, r clients.Request, names []string) error {
+	return d.client.WithLock(ctx, names[0], func(ctx context.Context, l *client.Lock) error {
+		if len(names) > 1 {
+			return d.work(ctx, r, names[1:])
+		}
+		_, hasDeadline := ctx.Deadline()
+		write(r, clients.Response{Event: "entered", Token: l.Token(), Deadline: hasDeadline}, nil)
+		<-ctx.Done()
+		return ctx.Err()
+	})
+}
+
+func (d *goDriver) burst(ctx context.Context, r clients.Request) (resp clients.Response) {
+	callers := r.Count
+	r.Count = 0 // each caller takes one slot
+	opts, start := d.options(r), cpuTime()
+	results := make(chan error)
+	for range callers {
+		go func() {
+			results <- d.client.WithLock(ctx, r.Name, func(context.Context, *client.Lock) error { return nil }, opts...)
+		}()
+	}
+	for range callers {
+		if err := <-results; err != nil {
+			resp.Failed++
+			resp.Kind = cmp.Or(resp.Kind, errorKind(err))
+		}
+	}
+	resp.Granted, resp.CPUMicros = callers-resp.Failed, float64((cpuTime() - start).Microseconds())
+	return resp
+}
+
+func cpuTime() time.Duration {
+	var usage syscall.Rusage
+	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {
+		panic(err)
+	}
+	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }
 
 var errWorkFailed = errors.New("the work failed")

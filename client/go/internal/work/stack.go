@@ -1,11 +1,13 @@
 package work
 
 import (
-	"bytes"
 	"context"
-	"fmt"
+	"reflect"
 	"runtime"
 	"runtime/debug"
+	"slices"
+	"strconv"
+	"strings"
 )
 
 // Call calls fn, and leaves a frame on the stack by which [Stack.IsInside] finds c. Go has no cheap
@@ -18,21 +20,34 @@ func (c *Counter) Call(ctx context.Context, fn func(context.Context) error) erro
 	return err
 }
 
-const callFrame = "work.(*Counter).Call("
+const (
+	callFrame = "work.(*Counter).Call(0x"
 
-// A Stack is the stack trace of a goroutine.
-type Stack []byte
+	// maxTracedFrames is the number of frames above which the runtime omits the middle of a trace.
+	maxTracedFrames = 100
+)
+
+// A Stack lists the addresses of the counters in whose Call a goroutine is.
+type Stack []uintptr
 
 // CurrentStack returns the stack of the calling goroutine, or nil if it is not inside any Call. It
-// takes several microseconds. The runtime omits the middle of a stack of more than 100 frames.
-func CurrentStack() Stack {
-	if trace := debug.Stack(); bytes.Contains(trace, []byte(callFrame)) {
-		return trace
+// takes about a microsecond in that case, and otherwise more than ten. It can miss a Call in the
+// middle of more than maxTracedFrames frames.
+func CurrentStack() (s Stack) {
+	var frames [maxTracedFrames]uintptr
+	n := runtime.Callers(2, frames[:])
+	entry := reflect.ValueOf((*Counter).Call).Pointer()
+	isCall := func(pc uintptr) bool { return runtime.FuncForPC(pc-1).Entry() == entry }
+	if n < len(frames) && !slices.ContainsFunc(frames[:n], isCall) {
+		return nil
 	}
-	return nil
+	for _, arguments := range strings.Split(string(debug.Stack()), callFrame)[1:] {
+		receiver, _, _ := strings.Cut(arguments, ",")
+		address, _ := strconv.ParseUint(receiver, 16, 64) // zero matches no counter
+		s = append(s, uintptr(address))
+	}
+	return s
 }
 
 // IsInside reports whether the goroutine was inside c.Call.
-func (s Stack) IsInside(c *Counter) bool {
-	return s != nil && bytes.Contains(s, fmt.Appendf(nil, "%s%p,", callFrame, c))
-}
+func (s Stack) IsInside(c *Counter) bool { return slices.Contains(s, reflect.ValueOf(c).Pointer()) }

@@ -57,6 +57,9 @@ type Hold interface {
 
 	Counter() *Counter
 
+	// Call runs a job on the calling goroutine, so that its requests are recognized as nested.
+	Call(ctx context.Context, job func(context.Context) error) error
+
 	// MarkStanding declares that the lock is kept between jobs, so Shutdown releases it once idle.
 	MarkStanding()
 
@@ -94,8 +97,8 @@ func Discard(h Hold) {
 	}
 }
 
-// IsCancellation reports whether err is the cause with which ctx was canceled. A cause, such as a
-// signal, need not match context.Canceled.
+// IsCancellation reports whether err results from the end of ctx, which includes its deadline. A
+// cause, such as a signal, need not match the context's error.
 func IsCancellation(ctx context.Context, err error) bool {
-	return err != nil && errors.Is(ctx.Err(), context.Canceled) && errors.Is(err, context.Cause(ctx))
+	return err != nil && ctx.Err() != nil && (errors.Is(err, ctx.Err()) || errors.Is(err, context.Cause(ctx)))
 }

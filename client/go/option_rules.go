@@ -1,0 +1,59 @@
+package client
+
+import "fmt"
+
+// A callKind is a property of a call that rules out some options.
+type callKind struct {
+	name    string
+	matches func(*acquireRequest) bool
+}
+
+var (
+	aTry       = callKind{"a call that does not wait", func(req *acquireRequest) bool { return req.isTry }}
+	aLease     = callKind{"a lease", func(req *acquireRequest) bool { return req.op == opLease }}
+	anElection = callKind{"an election", func(req *acquireRequest) bool { return req.op == opCampaign }}
+	aSemaphore = callKind{"a semaphore", func(req *acquireRequest) bool { return req.msg.Mode == ModeSlot }}
+	manyNames  = callKind{"several names", func(req *acquireRequest) bool { return len(req.msg.Names) > 1 }}
+	noLeadLoop = callKind{"a call other than Lead and RunElection", func(req *acquireRequest) bool {
+		return req.op != opCampaign || !req.hasFunction
+	}}
+)
+
+// optionRules lists the options that some calls cannot honor.
+var optionRules = []struct {
+	name       string
+	isSet      func(*acquireRequest) bool
+	rejectedBy []callKind
+}{
+	{"Shared", func(req *acquireRequest) bool { return req.isShared }, []callKind{anElection}},
+	{"Slots", func(req *acquireRequest) bool { return req.msg.Mode == ModeSlot }, []callKind{anElection}},
+	{"MaxWait", func(req *acquireRequest) bool { return req.msg.Wait != 0 }, []callKind{aTry}},
+	{"AtLeast", func(req *acquireRequest) bool { return req.hasMinHold }, []callKind{aLease}},
+	{"AtMost", func(req *acquireRequest) bool { return req.hasLimit }, []callKind{aLease}},
+	{"BackgroundRelease", func(req *acquireRequest) bool { return req.inBackground }, []callKind{aLease}},
+	{"OnBreak", func(req *acquireRequest) bool { return req.hooks.orDefault().onBreak != nil }, []callKind{aLease}},
+	{"StopOnBreak", func(req *acquireRequest) bool { return req.hooks.orDefault().stopOnBreak }, []callKind{aLease}},
+	{
+		"YieldAfter", func(req *acquireRequest) bool { return req.hooks.orDefault().yieldAfter > 0 },
+		[]callKind{noLeadLoop},
+	},
+	{
+		"Reentrant", func(req *acquireRequest) bool { return req.msg.Reentrant },
+		[]callKind{aLease, anElection, aSemaphore, manyNames},
+	},
+}
+
+// checkOptions returns an error if the call cannot honor an option of req.
+func (req *acquireRequest) checkOptions() error {
+	for _, rule := range optionRules {
+		if !rule.isSet(req) {
+			continue
+		}
+		for _, kind := range rule.rejectedBy {
+			if kind.matches(req) {
+				return fmt.Errorf("%w: %s does not apply to %s", ErrInvalid, rule.name, kind.name)
+			}
+		}
+	}
+	return nil
+}

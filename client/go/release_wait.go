@@ -1,0 +1,52 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+)
+
+const (
+	// lastAttemptTimeout limits a release or a close whose context has already ended. The process
+	// usually exits next, so the request cannot be left to a background goroutine.
+	lastAttemptTimeout = 500 * time.Millisecond
+
+	// minReleaseWait is how long a release waits for its confirmation even if that passes the
+	// caller's deadline. A healthy cluster needs less.
+	minReleaseWait = 100 * time.Millisecond
+)
+
+// timeoutIfDone returns the timeout for releaseContext. It must be called before the hold ends,
+// which may cancel ctx.
+func timeoutIfDone(ctx context.Context) time.Duration {
+	if ctx.Err() != nil {
+		return lastAttemptTimeout
+	}
+	return 0
+}
+
+// releaseContext returns the context that limits the wait for the confirmation of a release.
+//
+// A timeout other than zero replaces the cancellation of ctx. So does the request timeout if the
+// caller has passed the hold's own context, which the release cancels. The deadline of ctx applies
+// in every case, but see minReleaseWait. That minimum is skipped while another release is overdue,
+// so that nested locks do not add up their waits.
+func (c *Client) releaseContext(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
+	cause := context.Cause(ctx)
+	if errors.Is(cause, ErrReleased) {
+		cause, timeout = nil, cmp.Or(timeout, c.cfg.RequestTimeout)
+	}
+	deadline, hasDeadline := ctx.Deadline()
+	if timeout == 0 && (!hasDeadline || time.Until(deadline) >= minReleaseWait) {
+		return ctx, func() {}
+	}
+	if hasDeadline {
+		remaining := time.Until(deadline)
+		if !c.releases.hasOverdue() {
+			remaining = max(remaining, minReleaseWait)
+		}
+		timeout = min(cmp.Or(timeout, remaining), remaining)
+	}
+	return context.WithTimeoutCause(context.WithoutCancel(ctx), timeout, cause)
+}
