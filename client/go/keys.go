@@ -86,12 +86,16 @@ type KeyInfo struct {
 // in time. It returns [ErrNotHeld] if another lock is no longer in the state that an element of
 // earlier expects. The only option is [Stale].
 func (c *Client) ReadKey(ctx context.Context, name string, earlier []KeyUpdate, opts ...ReadOption) (KeyInfo, error) {
+	o := newReadOptions(opts)
+	if err := o.check(opReadKey, name); err != nil {
+		return KeyInfo{}, err
+	}
 	trace, versions := encodeTrace(ctx), make([]wire.KeyVersion, len(earlier))
 	for i, u := range earlier {
 		versions[i] = wire.KeyVersion{Name: u.Name, InUse: u.InUse, Token: u.Token, Deadline: u.Deadline}
 	}
 	m, err := c.invoke(ctx, &rpc{op: opReadKey, name: name, request: func(id uint64) wire.Message {
-		return &wire.ReadKey{ID: id, Trace: trace, Name: name, Earlier: versions, Stale: newReadOptions(opts).stale}
+		return &wire.ReadKey{ID: id, Trace: trace, Name: name, Earlier: versions, Stale: o.stale}
 	}})
 	if err != nil {
 		return KeyInfo{}, err

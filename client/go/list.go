@@ -131,9 +131,8 @@ func (o *readOptions) pageLimit() uint64 { return uint64(max(cmp.Or(o.pageSize, 
 
 // fetchPage sends a request for one page, and returns its response of type R.
 func fetchPage[R wire.Message](ctx context.Context, c *Client, o *readOptions, req *rpc) (r R, err error) {
-	if o.hasLimit {
-		err := fmt.Errorf("%w: Limit does not apply to a listing; use PageSize, and end the loop early", ErrInvalid)
-		return r, &Error{Op: req.op, Name: req.name, Known: true, Err: err}
+	if err := o.check(req.op, req.name); err != nil {
+		return r, err
 	}
 	if o.pageSize < 0 || o.pageSize > maxPageSize {
 		err := fmt.Errorf("%w: page size %d is not between 1 and %d", ErrInvalid, o.pageSize, maxPageSize)

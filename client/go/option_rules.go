@@ -1,6 +1,9 @@
 package client
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+)
 
 // A callKind is a property of a call that rules out some options.
 type callKind struct {
@@ -53,6 +56,39 @@ func (req *acquireRequest) checkOptions() error {
 			if kind.matches(req) {
 				return fmt.Errorf("%w: %s does not apply to %s", ErrInvalid, rule.name, kind.name)
 			}
+		}
+	}
+	return nil
+}
+
+// readOptionRules lists the reads that honor each option. Stale applies to all of them.
+var readOptionRules = []struct {
+	name  string
+	isSet func(*readOptions) bool
+	ops   []string
+}{
+	{"Limit", func(o *readOptions) bool { return o.hasLimit }, []string{opGet}},
+	{"WithLiveness", func(o *readOptions) bool { return o.liveness }, []string{opGet, opList, opSessions, opSession}},
+	{"WithLocks", func(o *readOptions) bool { return o.withLocks }, []string{opSession}},
+	{"WithHolder", func(o *readOptions) bool { return o.withHolder }, []string{opList}},
+	{"a filter by holder", func(o *readOptions) bool { return o.filtered }, []string{opList}},
+	{"NameContains", func(o *readOptions) bool { return o.search != "" }, []string{opList}},
+	{"GroupBy", func(o *readOptions) bool { return o.delimiter != "" }, []string{opList}},
+	{"AfterName", func(o *readOptions) bool { return o.afterName != "" }, []string{opList}},
+	{"AfterIndex", func(o *readOptions) bool { return o.afterIndex != 0 }, []string{opSessions}},
+	{"PageSize", func(o *readOptions) bool { return o.pageSize != 0 }, []string{opList, opSessions}},
+	{
+		"PageTimeout", func(o *readOptions) bool { return o.pageTimeout != 0 },
+		[]string{opList, opSessions, opSession, opJobs},
+	},
+}
+
+// check returns an error if the read op cannot honor an option.
+func (o *readOptions) check(op, name string) error {
+	for _, rule := range readOptionRules {
+		if rule.isSet(o) && !slices.Contains(rule.ops, op) {
+			err := fmt.Errorf("%w: %s does not apply to this call", ErrInvalid, rule.name)
+			return &Error{Op: op, Name: name, Known: true, Err: err}
 		}
 	}
 	return nil

@@ -13,7 +13,8 @@ import (
 // with [ErrInvalid].
 type Option func(*acquireRequest)
 
-// A ReadOption configures a read request such as [Client.Get] or [Client.List].
+// A ReadOption configures a read request such as [Client.Get] or [Client.List]. A read that
+// cannot honor an option fails with [ErrInvalid].
 type ReadOption func(*readOptions)
 
 // Shared requests the lock in shared (read) mode. Any number of shared holds can coexist, but not

@@ -93,6 +93,9 @@ func (c *Client) ValidTokens(ctx context.Context, name string, tokens []uint64) 
 // waiters.
 func (c *Client) Get(ctx context.Context, name string, opts ...ReadOption) (LockInfo, error) {
 	o, trace := newReadOptions(opts), encodeTrace(ctx)
+	if err := o.check(opGet, name); err != nil {
+		return LockInfo{}, err
+	}
 	if o.limit < 1 || o.limit > wire.MaxEntries {
 		err := fmt.Errorf("%w: Limit(%d) is not between 1 and %d", ErrInvalid, o.limit, wire.MaxEntries)
 		return LockInfo{}, &Error{Op: opGet, Name: name, Known: true, Err: err}
