@@ -291,7 +291,7 @@ func (c *Client) observeQueue(
 // failure.
 //
 // WithLock returns the error of fn. If the hold ended while fn was running, the error also matches
-// [ErrLockLost], unless fn called Unlock itself, and [ErrClosed] if the client or session was
+// [ErrLockLost], unless fn called Unlock itself, or [ErrClosed] if the client or session was
 // closed. WithLock does not call fn if the hold has already ended.
 //
 // WithLock waits for the release until the request timeout or the deadline of ctx, as [Lock.Unlock]

@@ -192,7 +192,9 @@ func (c *Client) lead(ctx context.Context, l *Leadership, cb Callbacks) error {
 	}
 	if hasLed && cb.Lost != nil {
 		switch {
-		case errors.Is(lossErr, ErrLockLost):
+		case errors.Is(lossErr, ErrClosed):
+			cb.Lost(&classifiedError{ErrLockLost, lossErr})
+		case lossErr != nil:
 			cb.Lost(lossErr)
 		case leadErr == nil && ctx.Err() != nil:
 			cb.Lost(context.Cause(ctx))

@@ -48,8 +48,7 @@ var (
 	// stalled disk in the cluster. Sessions and their locks are not affected.
 	ErrDiskStalled = newSubError(ErrUnavailable, "cluster disk is stalled")
 
-	// ErrClosed is returned when the client or the session is closed. If that has interrupted the
-	// function of [Client.WithLock], the class is [ErrLockLost] instead.
+	// ErrClosed is returned when the client or the session is closed.
 	ErrClosed = newSubError(ErrUnavailable, "client is closed")
 )
 

@@ -93,8 +93,8 @@ func TestWithLockReportsClose(t *testing.T) {
 			must(t, l.Session().Close(ctx))
 			return l.Unlock(ctx)
 		})
-		if !errors.Is(err, client.ErrLockLost) || !errors.Is(err, client.ErrClosed) {
-			t.Errorf("WithLock returned %v, want ErrLockLost and ErrClosed", err)
+		if !errors.Is(err, client.ErrClosed) {
+			t.Errorf("WithLock returned %v, want ErrClosed", err)
 		}
 
 		var lost error

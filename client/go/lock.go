@@ -253,8 +253,8 @@ func (l *Lock) isHeld() bool {
 	return !l.holdEnded
 }
 
-// lossCause returns an error that matches ErrLockLost if anything other than Unlock has ended the
-// lock, and nil otherwise.
+// lossCause returns ErrClosed or an error that matches ErrLockLost if anything other than Unlock has
+// ended the lock, and nil otherwise.
 func (l *Lock) lossCause() error {
 	err := l.Err()
 	l.mu.Lock()
@@ -263,7 +263,7 @@ func (l *Lock) lossCause() error {
 	case !errors.Is(err, ErrReleased):
 		return err
 	case l.closed:
-		return wrapBoth(ErrLockLost, ErrClosed)
+		return ErrClosed
 	}
 	return nil
 }

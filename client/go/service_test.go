@@ -58,7 +58,7 @@ func TestEveryErrorHasOneClass(t *testing.T) {
 		env.heal("a")
 		wantClass(t, c.WithLock(ctx, "work", func(context.Context, *client.Lock) error {
 			return c.Close(ctx)
-		}), client.ErrLockLost)
+		}), client.ErrUnavailable)
 		wantClass(t, errOf(c.Lock(ctx, "free")), client.ErrUnavailable)
 	})
 }

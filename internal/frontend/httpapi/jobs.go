@@ -18,7 +18,11 @@ func (a *API) listJobs(req *request) (*response, error) {
 	}
 	ctx, cancel := req.timeoutContext()
 	defer cancel()
-	table, err := req.client.Jobs(ctx, params.Prefix, readOptions(params.Stale)...)
+	var options []client.ReadOption
+	if params.Stale {
+		options = append(options, client.Stale())
+	}
+	table, err := req.client.Jobs(ctx, params.Prefix, options...)
 	if err != nil {
 		return nil, err
 	}
