@@ -56,6 +56,7 @@ func operations() []choice[operation] {
 		{"break", 4, (*actor).breakHold},
 		{"set slots", 1, (*actor).setSlots},
 		{"burst", 1, (*actor).burst},
+		{"long queue", 1, (*actor).queueInOneSession},
 		{"crowd", 1, (*actor).fillSemaphore},
 		{"read", 4, (*actor).read},
 		{"HTTP read", 1, (*actor).httpRead},
@@ -130,6 +131,9 @@ func (a *actor) pickName(verb access.Verb) string {
 	return name
 }
 
+// maxOwnLimit is the highest limit in a request for a semaphore other than largeSemaphore.
+const maxOwnLimit = 5
+
 // request describes an acquisition, independently of the API that sends it.
 type request struct {
 	names       []string
@@ -160,6 +164,9 @@ func (a *actor) newRequestFor(name string) request {
 	switch {
 	case isSemaphore(req.names[0]):
 		req.mode, req.slotLimit = client.ModeSlot, 3
+		if a.chance("own limit") {
+			req.slotLimit = 1 + a.rand.IntN(maxOwnLimit)
+		}
 		if a.chance("slot count") {
 			req.slotCount = 1 + a.rand.IntN(req.slotLimit)
 		}

@@ -238,6 +238,16 @@ func (o *oracle) checkOverlap(name string, claims []*claim) {
 		o.w.fail("too many slots", name, "%d slots are held, but the limit is %d for %s: %v",
 			usedSlots, limit, name, holders)
 	}
+	for _, c := range holders {
+		if c.mode != client.ModeSlot || o.wasResized[name] {
+			continue
+		}
+		o.w.countIf(c.slotLimit != holders[0].slotLimit, "holders with different limits")
+		if usedSlots > c.slotLimit || (c.names[0] == name && c.slot >= c.slotLimit) {
+			o.w.fail("own limit", name, "%v has the limit %d and slot %d, and %d slots of %s are held: %v",
+				c, c.slotLimit, c.slot, usedSlots, name, holders)
+		}
+	}
 }
 
 func (o *oracle) checkPair(name string, a, b *claim) {

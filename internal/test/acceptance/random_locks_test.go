@@ -9,6 +9,7 @@ import (
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/security/access"
+	"github.com/lockd/lockd/lockd/locktable"
 )
 
 const maxGrace = 1500 * time.Millisecond
@@ -260,6 +261,24 @@ func (a *actor) burst(ctx context.Context) {
 	}
 	breakers.Wait()
 	a.countIf(breaks > 64 && ctx.Err() == nil, "burst of revocations")
+}
+
+// queueInOneSession makes many concurrent requests for one lock through one client. This is
+// expensive, so only a few runs do it.
+func (a *actor) queueInOneSession(ctx context.Context) {
+	if a.seed.newRand("long queues").IntN(4) > 0 || a.queueStarted.Swap(true) {
+		return
+	}
+	name := a.pickName(access.Hold)
+	var callers sync.WaitGroup
+	defer callers.Wait()
+	for range 2 * locktable.MaxRecordsPerName {
+		caller := a.fork()
+		caller.preferredName = name
+		callers.Go(func() { caller.lock(ctx) })
+	}
+	pause(ctx, 50*time.Millisecond)
+	a.countIf(a.oracle.waiterCount(name) > locktable.MaxRecordsPerName, "long queue")
 }
 
 func (a *actor) holdBriefly(ctx context.Context, name string, timeout time.Duration) error {

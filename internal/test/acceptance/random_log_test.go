@@ -29,6 +29,7 @@ type oracle struct {
 	lastApplied [nodeCount]uint64   // Last index applied by each node.
 	events      []logEvent
 	grants      map[uint64]*grant // Keyed by token.
+	wasResized  map[string]bool   // Semaphores whose limit an operator has set.
 	maxSlots    map[string]int    // Highest limit that each semaphore has had.
 	failedWaits []failedWait
 	sessions    map[string]*loggedSession // Keyed by public ID.
@@ -68,7 +69,7 @@ type grant struct {
 	names       []string
 	mode        client.Mode
 	lease       client.LeaseID // Zero for a session lock.
-	limits      map[string]int // Slots of each name at the time of the grant.
+	limits      map[string]int // Upper bound of the slots of each name at the time of the grant.
 	session     string         // Public ID; empty for a lease.
 	isCandidate bool           // The holder campaigned in an election.
 	start, end  moment
@@ -104,7 +105,8 @@ func (g *grant) heldSince(t time.Time) bool { return g.start.appliedAt.Before(t)
 func newOracle(w *workload) *oracle {
 	return &oracle{
 		w: w, hashes: map[uint64][16]byte{}, grants: map[uint64]*grant{}, maxSlots: map[string]int{},
-		sessions: map[string]*loggedSession{}, highestTokens: map[string]uint64{}, writes: map[keyValue]*keyWrite{},
+		wasResized: map[string]bool{},
+		sessions:   map[string]*loggedSession{}, highestTokens: map[string]uint64{}, writes: map[keyValue]*keyWrite{},
 		observedAt: map[string]time.Time{}, resourceVersions: map[keyValue]string{},
 		queuedAt: map[requestID]moment{}, lastResults: map[string]client.Result{},
 		wasForgotten: map[string]bool{}, standbys: map[requestID]*standby{},
@@ -264,6 +266,7 @@ func (o *oracle) recordEvent(e *locktable.Event, rev client.Revision) {
 		o.w.count("value")
 	case locktable.SlotsSet:
 		o.w.count("slots changed")
+		o.wasResized[e.Name] = true
 	default:
 	}
 }
@@ -297,7 +300,10 @@ func (o *oracle) recordGrant(e *locktable.Event, host string, at moment) {
 		}
 	}
 	g.limits[e.Name] = int(view.Limit)
-	o.maxSlots[e.Name] = max(o.maxSlots[e.Name], int(view.Limit))
+	if !view.Fixed {
+		g.limits[e.Name] = max(g.limits[e.Name], maxOwnLimit)
+	}
+	o.maxSlots[e.Name] = max(o.maxSlots[e.Name], g.limits[e.Name])
 	if view.Last.How == client.EndHandedOver {
 		// A takeover keeps its slots even if the limit has been lowered since the original grant.
 		g.limits[e.Name] = o.maxSlots[e.Name]

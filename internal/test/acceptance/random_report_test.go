@@ -122,7 +122,7 @@ func busySituations() []string {
 		"sent " + wire.TypeKeepAlive.String(),
 		"readers together", "slot holders together", "several slots", "several names", "lease of several names",
 		"priority overtakes", "deadlock", "re-entry", "lock-delay", "value", "wait timed out", "minimum hold",
-		"lease value set",
+		"lease value set", "long queue", "holders with different limits",
 		"lease renewed", "lease released by reference", "ended: handed on", "ended: expired", "ended: closed",
 		"short lease", "delayed release",
 		"standby skipped", "standby granted", "time limit", "time limit ignored", "run not started", "job listed",

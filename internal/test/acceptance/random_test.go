@@ -110,6 +110,7 @@ type workload struct {
 
 	offers       chan leaseOffer // Leases that their holders have passed on by reference.
 	burstStarted atomic.Bool     // An actor has called burst.
+	queueStarted atomic.Bool     // An actor has called queueInOneSession.
 	fillStarted  atomic.Bool     // An actor has called fillSemaphore.
 	background   sync.WaitGroup  // Goroutines that end client network faults.
 	ownNames     atomic.Int32    // Number of locks that lockRepeatedly has used.

@@ -44,6 +44,7 @@ const (
 type holder struct {
 	token uint64
 	mode  Mode
+	limit int
 }
 
 // lockState is the state of a lock in the search.
@@ -259,7 +260,7 @@ func (s lockState) apply(x step) (bool, lockState) {
 		if x.token <= s.highestToken || !s.admits(x.mode, x.limit) {
 			return false, s
 		}
-		return true, lockState{x.token, append(slices.Clone(s.holders), holder{x.token, x.mode})}
+		return true, lockState{x.token, append(slices.Clone(s.holders), holder{x.token, x.mode, x.limit})}
 	case stepEnd:
 		i := s.index(x.token)
 		if i < 0 {
@@ -291,7 +292,8 @@ func (s lockState) apply(x step) (bool, lockState) {
 func (s lockState) admits(mode Mode, limit int) bool {
 	switch mode {
 	case Slot:
-		return limit == 0 || len(s.holders) < limit
+		isFull := func(limit int) bool { return limit > 0 && len(s.holders) >= limit }
+		return !isFull(limit) && !slices.ContainsFunc(s.holders, func(h holder) bool { return isFull(h.limit) })
 	case Shared:
 		return !slices.ContainsFunc(s.holders, func(h holder) bool { return h.mode != Shared })
 	default:

@@ -165,9 +165,10 @@ func checkOverlaps(key string, list []*holdInterval, r *report) {
 				heap.Pop(&slots)
 			}
 			heap.Push(&slots, iv)
-			if iv.limit > 0 && len(slots) > iv.limit {
+			isExceeded := func(holder *holdInterval) bool { return holder.limit > 0 && len(slots) > holder.limit }
+			if i := slices.IndexFunc(slots, isExceeded); i >= 0 {
 				r.add("validity", fmt.Sprintf("%d holders share the %d slots of %s at %s",
-					len(slots), iv.limit, key, formatTime(iv.start)), slots)
+					len(slots), slots[i].limit, key, formatTime(iv.start)), slots)
 			}
 		case Exclusive:
 		}

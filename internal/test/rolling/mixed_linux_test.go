@@ -35,7 +35,7 @@ func TestMixedVersionUpgrade(t *testing.T) {
 	for _, m := range mf.machines {
 		mf.awaitReady(m)
 	}
-	mf.awaitVersion(mf.leader(mf.machines), locktable.MaxVersion)
+	mf.awaitVersion(mf.leader(mf.machines), locktable.MinVersion)
 	mf.load = startLoad(t, clientAddrs(mf.machines))
 	mf.load.addFeatureClients()
 	mf.load.awaitProgress()

@@ -51,6 +51,8 @@ func ExpectedEvents() []string {
 		"duplicate key update",
 		"orphaned key broken",
 		"hold retained",
+		"holders with different limits",
+		"grant in a crowded session",
 		"revocation sent on a new connection",
 		// Traffic between nodes.
 		"service message dropped",

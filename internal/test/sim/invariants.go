@@ -167,6 +167,9 @@ func (o *oracle) checkGrant(id requestID, c *locktable.Acquire, token uint64) {
 		o.env.fail("request %d is granted to session %v, which ended with reason %v", id.seq, id.ref, reason)
 	}
 	o.checkTokenIncreases(token)
+	if o.table.SessionTotal(id.ref) > locktable.MaxRecordsPerName {
+		o.env.countEvent("grant in a crowded session")
+	}
 	for _, n := range c.Names {
 		o.checkMutualExclusion(n, token, c.Mode, int(c.Limit))
 	}
@@ -175,12 +178,9 @@ func (o *oracle) checkGrant(id requestID, c *locktable.Acquire, token uint64) {
 // checkTakeOver checks the grant of a lease to its successor.
 func (o *oracle) checkTakeOver(c *locktable.TakeLease, token uint64) {
 	o.checkTokenIncreases(token)
-	v, _ := o.table.Lock(c.Name, 1<<10)
-	for _, h := range v.Holders {
-		if h.Token == token {
-			for _, n := range h.Names {
-				o.checkMutualExclusion(n, token, h.Mode, int(v.Limit))
-			}
+	for _, lease := range o.table.LeasesByID(c.Name, c.NewID) {
+		for _, n := range lease.Names {
+			o.checkMutualExclusion(n, token, lease.Mode, int(lease.Limit))
 		}
 	}
 }
@@ -202,6 +202,10 @@ func (o *oracle) checkMutualExclusion(name string, token uint64, mode locktable.
 			return
 		}
 		slots++
+		if mode == locktable.Slot && int(j.limit) != limit {
+			o.env.countEvent("holders with different limits")
+		}
+		limit = min(limit, int(j.limit))
 		if mode == locktable.Exclusive || j.mode == locktable.Exclusive || (mode == locktable.Slot && slots > limit) {
 			o.env.fail("%s is granted with token %d while client %d still relies on token %d",
 				name, token, p.id, otherToken)

@@ -25,6 +25,7 @@ type options struct {
 	maxFlushDelay   time.Duration // maximum time before a checkpoint flush starts
 	flushCrashRate  int
 	backupInterval  time.Duration // mean time between backups; 0 disables them
+	upgradeDelay    time.Duration // time after which a leader raises the cluster version
 	// restoreFromBackup causes all nodes to be lost at the end of the fault phase. The cluster is
 	// then restored from a backup.
 	restoreFromBackup bool
@@ -119,8 +120,13 @@ func randomOptions(seed uint64, rng *rand.Rand) options {
 		maxFlushDelay:   pickDuration(0, 10*ms, s),
 		flushCrashRate:  pickInt(0, 0, 2, 50),
 		saturateNode:    seed%4 == 0,
+		upgradeDelay:    []time.Duration{0, 0, 3 * s}[seed%3],
 	}
 	client := &o.client
+	if seed%20 == 7 { // More requests than MaxRecordsPerName share a session and a lock.
+		client.clients, client.workers, client.lockCount = 2, 2*locktable.MaxRecordsPerName, 1
+		client.maxHoldTime, client.maxThinkTime = 10*ms, 500*ms
+	}
 	for _, interval := range []*time.Duration{
 		&client.disconnectInterval, &client.pauseInterval, &client.suspendInterval,
 		&client.killInterval, &client.exitInterval,
@@ -179,7 +185,8 @@ func randomOptions(seed uint64, rng *rand.Rand) options {
 // String formats all options for a failure report.
 func (o *options) String() string {
 	return fmt.Sprintf("%v drop=%d duplicate=%d late=%d peer-latency=%v propose=%v flush=%v crash-in-flush=%d "+
-		"backup=%v restore=%t saturated=%t only-disk-stalls=%t raft=%v",
+		"backup=%v restore=%t saturated=%t only-disk-stalls=%t upgrade=%v raft=%v",
 		&o.client, o.dropRate, o.duplicateRate, o.lateRate, o.maxPeerLatency, o.maxProposeDelay, o.maxFlushDelay,
-		o.flushCrashRate, o.backupInterval, o.restoreFromBackup, o.saturateNode, o.onlyDiskStalls, o.raft)
+		o.flushCrashRate, o.backupInterval, o.restoreFromBackup, o.saturateNode, o.onlyDiskStalls,
+		o.upgradeDelay, o.raft)
 }

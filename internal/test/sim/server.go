@@ -232,6 +232,7 @@ func (srv *server) stepLeader() {
 	if d.Started {
 		srv.tracef("node %d starts serving term %d at index %d", srv.nodeIndex, core.Term(), srv.lastApplied.Index)
 		srv.startServing()
+		srv.upgradeLater(core)
 	}
 	if d.Stall > 0 {
 		srv.countEvent("leader loop stalled")
@@ -316,6 +317,17 @@ func (srv *server) expire(core *leader.Core) {
 		}
 		core.ExpireDone(refs)
 		srv.expire(core)
+	})
+}
+
+// upgradeLater raises the cluster version after the configured delay, if the node is then still the
+// leader.
+func (srv *server) upgradeLater(core *leader.Core) {
+	srv.node.After(srv.config.upgradeDelay, "upgrade", func() {
+		if srv.core == core && srv.oracle.table.Version() < locktable.MaxVersion {
+			cmd := &locktable.Upgrade{Term: uint64(core.Term()), Version: locktable.MaxVersion}
+			srv.proposeInternal(core, cmd, func(error) {})
+		}
 	})
 }
 

@@ -124,7 +124,7 @@ func (env *environment) randomJob() job {
 	j := job{names: []string{lockName(first)}, mode: locktable.Exclusive}
 	switch {
 	case first == 2:
-		j.mode, j.limit = locktable.Slot, 2
+		j.mode, j.limit = locktable.Slot, 2+uint32(env.rand.IntN(3)/2)
 	case env.opts.lockCount > 1 && env.rand.IntN(5) == 0:
 		j.names = []string{lockName(0), lockName(1)}
 	}
