@@ -49,6 +49,16 @@ func (t *Table) Explain(a *Acquire) Explanation {
 	return Explanation{Obstacle: WaitersAhead, Elsewhere: t.otherBlockingLocks(l, a.Mode, pos)}
 }
 
+// LimitFor returns the number of slots that would apply to the request in the first lock that it
+// names. The result is 0 if that lock is not a semaphore.
+func (t *Table) LimitFor(a *Acquire) uint32 {
+	l := t.locks[a.Names[0]]
+	if l == nil || l.limit == 0 {
+		return 0
+	}
+	return l.lowestLimit(l.limits().union(limitSet{lowestOwn: a.Limit}))
+}
+
 // explainHolders reports whether the lock is blocked by a valid hold or only by the lock-delay of a
 // lost hold, and until when.
 func (t *Table) explainHolders(l *lock) Explanation {

@@ -236,6 +236,7 @@ func (s *Server) execute(ctx context.Context, q *query) (m wire.Message, res *re
 			if req.Mode != 0 {
 				acquire := &locktable.Acquire{Names: []string{req.Name}, Mode: req.Mode, Limit: req.Limit}
 				reply.Explanation = wire.Explanation(t.Explain(acquire))
+				reply.Lock.Limit = t.LimitFor(acquire)
 				reply.Explanation.Elsewhere = q.visibleNames(reply.Explanation.Elsewhere)
 				reply.Forecast = s.history.Forecast(t, req, resolveSession(t, req.Session))
 			}

@@ -88,8 +88,7 @@ func ExplainObstacle(e client.Explanation, queueText string) string {
 	case client.ObstacleRestore:
 		return "the cluster was restored and will not grant locks for another " + ApproxDuration(e.Left)
 	case client.ObstacleKind:
-		return fmt.Sprintf("%s is in use as %s; the kind and number of slots must match", name,
-			describeKind(e.Lock.Slots))
+		return fmt.Sprintf("%s is in use as %s, which does not fit the request", name, describeKind(e.Lock.Slots))
 	case client.ObstacleHeld:
 		text := name + " is held by " + DescribeHolders(e.Lock.Holders, e.Lock.Held)
 		if e.Lock.Slots > 0 {

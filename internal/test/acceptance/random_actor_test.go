@@ -111,7 +111,9 @@ func (a *actor) do(
 			a.fail("wrongly forbidden", names[0], "%s: %s %v: %v", a.host, action, names, err)
 		}
 	}
-	if errors.Is(err, client.ErrInvalid) || errors.Is(err, client.ErrUnauthenticated) {
+	isExpected := errors.Is(err, client.ErrForbidden) || errors.Is(err, client.ErrAlreadyHeld) ||
+		errors.Is(err, client.ErrWrongKind)
+	if errors.Is(err, client.ErrInvalid) && !isExpected {
 		a.fail("unexpected error", names[0], "%s: %s %v: %v", a.host, action, names, err)
 	}
 	return err

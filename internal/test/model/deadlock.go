@@ -29,6 +29,9 @@ func (m *Model) findBlocked(extra ...*waiter) *blockedSet {
 			}
 		}
 	}
+	if !slices.ContainsFunc(s.waiters, func(w *waiter) bool { return m.holds[w.req.Parent] != nil }) {
+		return s // No hold waits for a waiter.
+	}
 	for _, w := range s.waiters {
 		s.vertices[w] = true
 	}

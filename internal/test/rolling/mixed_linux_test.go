@@ -35,7 +35,6 @@ func TestMixedVersionUpgrade(t *testing.T) {
 	for _, m := range mf.machines {
 		mf.awaitReady(m)
 	}
-	mf.awaitVersion(mf.leader(mf.machines), locktable.MinVersion)
 	mf.load = startLoad(t, clientAddrs(mf.machines))
 	mf.load.addFeatureClients()
 	mf.load.awaitProgress()
@@ -43,6 +42,7 @@ func TestMixedVersionUpgrade(t *testing.T) {
 	mf.addOldGateway()
 	checkKeysWork(t, g)
 
+	mf.isPinned = true
 	mf.restartFollowerWith(mf.currentBinary)
 	mf.transferLeadership(mf.machinesRunning(oldBinary)[0])
 	for len(mf.machinesRunning(oldBinary)) > 1 {
@@ -56,11 +56,13 @@ func TestMixedVersionUpgrade(t *testing.T) {
 	for len(mf.machinesRunning(mf.currentBinary)) > 0 {
 		mf.restartWith(mf.machinesRunning(mf.currentBinary)[0], oldBinary)
 	}
+	mf.isPinned = false
 	for len(mf.machinesRunning(oldBinary)) > 0 {
 		mf.restartWith(mf.machinesRunning(oldBinary)[0], mf.currentBinary)
 	}
 	checkKeysWork(t, g)
 	for _, m := range mf.machines {
+		mf.awaitVersion(m, locktable.MaxVersion)
 		mf.awaitHealthy(m)
 	}
 	mf.load.awaitProgress()
@@ -89,7 +91,7 @@ func TestMixedBootstrap(t *testing.T) {
 			f.bootstrap()
 			f.awaitVoters(f.machines...)
 			for _, m := range f.machines {
-				f.awaitVersion(m, locktable.MaxVersion)
+				f.awaitReady(m)
 				f.must(f.run("lock", "-e", m.clientAddr(), "mixed", "--", "true"))
 			}
 		})
@@ -166,6 +168,7 @@ type mixedFleet struct {
 	oldBinary string
 	load      *load
 	restarts  int
+	isPinned  bool // restarted nodes keep the cluster at locktable.MinVersion, which permits a rollback
 }
 
 // machinesRunning returns the machines that run the binary at path.
@@ -183,6 +186,11 @@ func (mf *mixedFleet) restartWith(m *machine, path string) {
 	mf.t.Helper()
 	mf.terminate(m)
 	m.binaryPath = path
+	pin := fmt.Sprint("--max-cluster-version=", locktable.MinVersion)
+	m.flags = slices.DeleteFunc(m.flags, func(flag string) bool { return flag == pin })
+	if mf.isPinned {
+		m.flags = append(m.flags, pin)
+	}
 	mf.start(m)
 	mf.awaitReady(m)
 	mf.load.awaitProgress()

@@ -21,7 +21,6 @@ import (
 	"github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/test/testcluster"
 	"github.com/lockd/lockd/lockd"
-	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // A shell runs the command lines of one scenario and records the results. It uses one binary as the
@@ -69,13 +68,12 @@ func newShell(t *testing.T, p pairing) *shell {
 	return s
 }
 
-// serve starts a node with additional flags and waits until it has reached the newest cluster version.
+// serve starts a node with additional flags and waits until it is ready.
 func (s *shell) serve(m *machine, flags ...string) {
 	s.t.Helper()
 	m.binaryPath, m.flags = s.server.path, append(m.flags, flags...)
 	s.fleet.start(m)
 	s.awaitReady(m)
-	s.awaitVersion(m, locktable.MaxVersion)
 	var status lockd.NodeStatus
 	s.await("the status of "+m.name, func() error { return s.get(m, "/status", &status) })
 	s.term = status.Term

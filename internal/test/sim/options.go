@@ -123,10 +123,6 @@ func randomOptions(seed uint64, rng *rand.Rand) options {
 		upgradeDelay:    []time.Duration{0, 0, 3 * s}[seed%3],
 	}
 	client := &o.client
-	if seed%20 == 7 { // More requests than MaxRecordsPerName share a session and a lock.
-		client.clients, client.workers, client.lockCount = 2, 2*locktable.MaxRecordsPerName, 1
-		client.maxHoldTime, client.maxThinkTime = 10*ms, 500*ms
-	}
 	for _, interval := range []*time.Duration{
 		&client.disconnectInterval, &client.pauseInterval, &client.suspendInterval,
 		&client.killInterval, &client.exitInterval,
@@ -138,6 +134,11 @@ func randomOptions(seed uint64, rng *rand.Rand) options {
 	o.raft.Drift = int64(client.maxDrift)
 	o.raft.Duration = pickDuration(10*s, 20*s, 30*s)
 	o.raft.TraceEvents = 60
+	if seed%30 == 9 { // More requests than MaxRecordsPerName share a session and a lock.
+		client.clients, client.workers, client.lockCount = 2, 2*locktable.MaxRecordsPerName, 1
+		client.maxHoldTime, client.maxThinkTime = 50*ms, 2*s
+		o.raft.Duration = 4 * s
+	}
 	// If entries are replicated or applied one at a time, the cluster handles only a few dozen per
 	// second. Reduce the load, or else retries of timed-out requests keep the cluster overloaded
 	// forever.

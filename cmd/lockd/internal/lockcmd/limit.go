@@ -38,16 +38,16 @@ func (c *runner) withLimit(ctx context.Context, req *lockRequest) (context.Conte
 }
 
 // limitError returns the error for a request that was canceled at its time limit. That is a
-// conflict only if the request was queued and the cluster responds, as after a leader election that
-// has delayed the cluster's clock.
+// conflict only if the request was queued and the cluster responds and grants locks, as after a
+// leader election that has delayed the cluster's clock.
 func (c *runner) limitError(ctx context.Context, req *lockRequest, cl *client.Client, cause error) error {
 	c.Verbosef("no result in time; withdrawing the request")
 	// During this read, the client cancels the request, which undoes a late grant.
 	ctx, cancel := context.WithTimeout(ctx, command.CloseTimeout)
 	defer cancel()
-	_, err := cl.Get(ctx, req.names[0], client.Limit(1))
+	why, err := cl.Explain(ctx, req.names[0])
 	c.ReleaseTimedOut = ctx.Err() != nil || errors.Is(err, client.ErrUnavailable)
-	if c.wasQueued && !c.ReleaseTimedOut {
+	if c.wasQueued && !c.ReleaseTimedOut && why.Obstacle != client.ObstacleRestore {
 		return c.notAcquired(req, cause)
 	}
 	return diagnose.NoResult.Wrap(apitypes.QuoteList(req.names), nil)
