@@ -1,10 +1,13 @@
 package httpapi_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"io"
 	"net/http"
+	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -13,6 +16,7 @@ import (
 
 	client "github.com/lockd/lockd/client/go"
 	"github.com/lockd/lockd/internal/test/testcluster"
+	"github.com/lockd/lockd/lockd"
 )
 
 type lease struct {
@@ -129,6 +133,62 @@ func TestAcquireWaits(t *testing.T) {
 		}
 		if status, l := n.acquire("a", `{"wait":"50ms"}`); status != http.StatusConflict || l.Code != "not-acquired" {
 			t.Errorf("acquire whose wait timed out: got %d %+v, want 409 not-acquired", status, l)
+		}
+	})
+}
+
+func TestRestoredClusterIsUnavailableNotBusy(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var snapshot bytes.Buffer
+		if err := testcluster.StartBubble(t, 1).Server(0).SaveSnapshot(t.Context(), &snapshot); err != nil {
+			t.Fatal(err)
+		}
+		file := filepath.Join(t.TempDir(), "backup")
+		if err := os.WriteFile(file, snapshot.Bytes(), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		n := startNode(t, func(_ int, c *lockd.Config) {
+			c.Memory, c.Disk, c.DataDir = false, nil, filepath.Join(t.TempDir(), "data")
+			c.TokenFloor *= 2 // The clock of a bubble is too early to derive tokens from it.
+			_, err := lockd.Restore(t.Context(), lockd.RestoreOptions{
+				Snapshot: file, Name: c.Name, DataDir: c.DataDir, InitialCluster: c.InitialCluster,
+				TokenFloor: c.TokenFloor,
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+		})
+		for _, body := range []string{`{}`, `{"wait":"1s"}`} {
+			if status, l := n.acquire("a", body); status != http.StatusServiceUnavailable {
+				t.Errorf("acquire with %s: got %d %+v, want 503", body, status, l)
+			}
+		}
+	})
+}
+
+func TestSlotsCanDiffer(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		n := startNode(t)
+		const id = `"id":"0123456789abcdef0123456789abcdef"`
+		for _, step := range []struct {
+			body string
+			want int
+		}{
+			{`{"slots":5}`, http.StatusOK},
+			{`{"slots":1}`, http.StatusConflict},
+			{`{"slots":2,` + id + `}`, http.StatusOK},
+			{`{"slots":2,` + id + `}`, http.StatusOK},
+			{`{"slots":5,` + id + `}`, http.StatusUnprocessableEntity},
+			{`{"slots":5}`, http.StatusConflict},
+		} {
+			if status, l := n.acquire("a", step.body); status != step.want {
+				t.Errorf("acquire with %s: got %d %+v, want %d", step.body, status, l, step.want)
+			}
+		}
+		if why, err := n.client.Explain(t.Context(), "a", client.Slots(1)); err != nil || why.Lock.Slots != 1 {
+			t.Errorf("Explain for one slot: got %d slots and error %v, want 1", why.Lock.Slots, err)
 		}
 	})
 }

@@ -112,7 +112,7 @@ func (a *actor) do(
 		}
 	}
 	isExpected := errors.Is(err, client.ErrForbidden) || errors.Is(err, client.ErrAlreadyHeld) ||
-		errors.Is(err, client.ErrWrongKind)
+		errors.Is(err, client.ErrWrongKind) || errors.Is(err, client.ErrNotHeld)
 	if errors.Is(err, client.ErrInvalid) && !isExpected {
 		a.fail("unexpected error", names[0], "%s: %s %v: %v", a.host, action, names, err)
 	}
