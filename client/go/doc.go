@@ -5,7 +5,7 @@
 //
 //	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 //	defer stop()
-//	c, err := client.New(client.Config{Endpoints: []string{"127.0.0.1:7400"}})
+//	c, err := client.NewFromEnv()
 //	if err != nil {
 //		return err
 //	}
@@ -14,7 +14,7 @@
 //		return run(ctx, l.Token()) // ctx is canceled on a signal or if the lock is lost
 //	})
 //
-// [ConfigFromEnv] reads the endpoints and the TLS settings from the environment. Package
+// [NewFromEnv] reads the endpoints and the TLS settings from the environment. Package
 // [github.com/lockd/lockd/client/go/lockdtest] runs a node inside a test.
 //
 // # Holding a lock
@@ -47,7 +47,8 @@
 //
 // Concurrent calls compete for a lock like separate processes, even if their contexts derive from
 // the same [Lock.Context]. A nested call that requests a name held by one of its enclosing locks
-// would deadlock. It returns [ErrAlreadyHeld] instead, unless the [Reentrant] option is set.
+// would deadlock. It returns [ErrAlreadyHeld] instead, unless the [Reentrant] option is set. A
+// call is nested if it has the context of the lock, or runs on the goroutine of its function.
 //
 // # Watching
 //
@@ -63,9 +64,10 @@
 //
 // # Errors and retries
 //
-// A failed request returns an [*Error] that wraps one of this package's sentinel errors or the
-// cause of the context's cancellation. Use [errors.Is] to test for them. The Error also contains
-// the operation, the responding node and whether the outcome is known.
+// A failed request returns an [*Error], which contains the operation, the responding node and
+// whether the outcome is known. Use [errors.Is] to test for its class, which is [ErrNotAcquired],
+// [ErrLockLost], [ErrUnavailable] or [ErrInvalid], for a more specific error, or for the cause of
+// the context's cancellation.
 //
 // The client retries a request until its context is canceled or the cluster rejects it permanently.
 // If the context is canceled while a lock request is in flight, the client cancels the request in

@@ -192,6 +192,14 @@ func TestDetachedGoroutineQueuesForOwnLock(t *testing.T) {
 					}), nil)
 				})
 			}
+			wg.Go(func() { // nested, but in another lock
+				wantMatch(t, c.WithLock(t.Context(), "other", func(ctx context.Context, _ *client.Lock) error {
+					return c.WithLock(ctx, "x", func(context.Context, *client.Lock) error {
+						wantMatch(t, l.Err(), client.ErrReleased)
+						return nil
+					}, client.Reentrant())
+				}), nil)
+			})
 			time.Sleep(time.Second)
 			wantMatch(t, errOf(c.Lock(context.WithoutCancel(ctx), "x")), client.ErrAlreadyHeld)
 			return nil

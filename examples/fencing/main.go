@@ -55,8 +55,8 @@ func (s *Store) Put(key, value string, floor, token uint64) error {
 	return nil
 }
 
-// run acts as both holders. It closes the first holder's session to simulate its expiry during a
-// long pause, which the cluster cannot distinguish from a crash.
+// run acts as both holders. It breaks the first hold to simulate its expiry during a long pause,
+// which the cluster cannot distinguish from a crash.
 func run(ctx context.Context, endpoints []string, out io.Writer) error {
 	c, err := client.New(client.Config{Endpoints: endpoints})
 	if err != nil {
@@ -65,11 +65,7 @@ func run(ctx context.Context, endpoints []string, out io.Writer) error {
 	defer func() { _ = c.Shutdown(context.WithoutCancel(ctx)) }()
 	store := &Store{}
 
-	session, err := c.NewSession(ctx, client.SessionConfig{Identity: "first"})
-	if err != nil {
-		return err
-	}
-	first, err := c.Lock(ctx, "ledger", client.InSession(session))
+	first, err := c.Lock(ctx, "ledger")
 	if err != nil {
 		return err
 	}
@@ -77,7 +73,7 @@ func run(ctx context.Context, endpoints []string, out io.Writer) error {
 	fmt.Fprintf(out, "first holder: token %d, write: %v\n",
 		first.Token(), store.Put("ledger", "first", first.Floor(), first.Token()))
 
-	if err := session.Close(ctx); err != nil { // simulate the expiry
+	if err := c.Break(ctx, "ledger", first.Token(), client.BreakOptions{Now: true}); err != nil { // as an expiry
 		return err
 	}
 	second, err := c.Lock(ctx, "ledger")

@@ -27,11 +27,7 @@ func main() {
 
 // run waits for the lock until ctx is canceled, and calls work while it holds the lock.
 func run(ctx context.Context, out io.Writer, work func(ctx context.Context, token uint64) error) error {
-	cfg, err := client.ConfigFromEnv()
-	if err != nil {
-		return err
-	}
-	c, err := client.New(cfg)
+	c, err := client.NewFromEnv()
 	if err != nil {
 		return err
 	}

@@ -13,27 +13,17 @@ import (
 )
 
 func main() {
-	if err := run(); err != nil {
-		log.Fatal(err)
-	}
-}
-
-func run() error {
-	// Cancel the context on SIGINT or SIGTERM, so that the lock is released on shutdown.
-	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
-	defer stop()
 	c, err := client.NewFromEnv() // LOCKD_ENDPOINTS, or 127.0.0.1:7400
 	if err != nil {
-		return err
+		log.Fatal(err)
 	}
-	defer func() { _ = c.Shutdown(context.WithoutCancel(ctx)) }()
+	ctx, _ := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	err = c.WithLock(ctx, "jobs/nightly", func(ctx context.Context, l *client.Lock) error {
 		// Do the work here. ctx is canceled as soon as the lock may be lost.
 		fmt.Println("token", l.Token())
 		return context.Cause(ctx)
 	})
-	if errors.Is(err, context.Cause(ctx)) {
-		return nil // stopped by a signal
+	if err := errors.Join(err, c.Shutdown(context.Background())); err != nil {
+		log.Fatal(err)
 	}
-	return err
 }

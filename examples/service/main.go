@@ -36,14 +36,14 @@ func main() {
 			}, client.Slots(20))
 		})))
 	})
+	stop := make(chan os.Signal, 1)
+	signal.Notify(stop, syscall.SIGINT, syscall.SIGTERM)
 	server := &http.Server{Addr: "127.0.0.1:" + os.Args[1], ReadHeaderTimeout: 2 * time.Second}
 	go func() {
 		if err := server.ListenAndServe(); !errors.Is(err, http.ErrServerClosed) {
 			log.Fatal(err)
 		}
 	}()
-	stop := make(chan os.Signal, 1)
-	signal.Notify(stop, syscall.SIGINT, syscall.SIGTERM)
 	<-stop
 	// The server stops first, because the requests in flight may still wait for their locks.
 	if err := errors.Join(server.Shutdown(context.Background()), locks.Shutdown(context.Background())); err != nil {
