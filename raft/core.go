@@ -49,6 +49,7 @@ type Core struct {
 	// blockedSince is the start of the oldest unfinished work other than log writes, or never. The
 	// Engine sets it.
 	blockedSince time.Duration
+	appliesEarly bool // see EngineOptions.ApplyEarly
 	startedAt    time.Duration
 	// ledUntil is the last time at which this node was the leader.
 	ledUntil   time.Duration

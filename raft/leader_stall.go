@@ -22,6 +22,7 @@ type leaderStall struct {
 // surveyProgress holds one voter's replies to the leader's surveys.
 type surveyProgress struct {
 	writtenAt time.Duration // arrival of the last SurveyWritten
+	writeTime time.Duration // time from the start of its survey to that message
 	// written and passed are the highest stamps in a SurveyWritten and in a SurveyPassed.
 	written, passed uint64
 	// slowPassAt and slowPassTime are the end and the duration of the last slow survey.
@@ -67,6 +68,7 @@ func (l *leader) handleSurvey(c *Core, from PeerID, s Survey) {
 	switch s.Step {
 	case SurveyWritten:
 		replies.written, replies.writtenAt = max(replies.written, s.Stamp), c.now
+		replies.writeTime = c.now - time.Duration(s.Stamp)
 	case SurveyPassed:
 		replies.passed = max(replies.passed, s.Stamp)
 	default:
@@ -76,9 +78,19 @@ func (l *leader) handleSurvey(c *Core, from PeerID, s Survey) {
 	if stamp == previous || !replies.recordPass(c, startedAt) {
 		return
 	}
+	if replies.writeTime >= c.opt.maxHealthyWrite() && l.isServing(c) {
+		return
+	}
 	if elapsed := c.now - startedAt; l.stallAge(c) >= max(c.opt.DiskStall, minStallRatio*elapsed) {
 		l.yield(c, p, elapsed)
 	}
+}
+
+// isServing reports whether this node still commits and applies entries, which it can do without
+// its own log. Yielding would then gain little, and no node would lead if the stall spread during
+// the election. Slow disks make that more likely, and prolong the election.
+func (l *leader) isServing(c *Core) bool {
+	return c.appliesEarly && !c.stateLost && c.now-min(l.stall.committedAt, c.blockedSince) < c.opt.DiskStall
 }
 
 // recordPass records a successful survey, and reports whether its result is still valid. During a

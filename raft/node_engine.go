@@ -125,6 +125,7 @@ func NewEngine(now time.Duration, opt Options, engineOpt EngineOptions, s State,
 	if err != nil {
 		return nil, err
 	}
+	core.appliesEarly = engineOpt.ApplyEarly
 	e := &Engine{core: core, opt: engineOpt.withDefaults(), applied: meta.Index}
 	e.reads.awaitingIndex = make(map[uint64]*Request)
 	// Do not initialize retention.durableIndex from meta, because the state machine may still need

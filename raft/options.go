@@ -124,6 +124,9 @@ func (o Options) heartbeatTimeout() time.Duration { return maxMissedHeartbeats *
 // less time counts as fast.
 func (o Options) surveyInterval() time.Duration { return o.ElectionTimeout / 4 }
 
+// maxHealthyWrite returns the time within which a voter with a healthy disk responds to a survey.
+func (o Options) maxHealthyWrite() time.Duration { return o.ElectionTimeout / 10 }
+
 // maxWriteWait returns the longest time until a write to a working disk is durable. The write may
 // have to wait for the one in progress.
 func (o Options) maxWriteWait() time.Duration { return 2 * o.DiskStall }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -89,6 +90,62 @@ func TestDiskStallsKeepLocks(t *testing.T) {
 			})
 		})
 	}
+}
+
+// hangLeader blocks the leader's disk until stallLength, and sets the sync delays of the followers.
+func hangLeader(t *testing.T, cluster *testcluster.Cluster, delays ...time.Duration) (leader int) {
+	t.Helper()
+	leader = cluster.MustLeader()
+	for i, delay := range slices.Concat([]time.Duration{stallLength}, delays) {
+		cluster.Nodes[(leader+i)%len(cluster.Nodes)].Config.Disk.SetSyncDelay(delay)
+	}
+	return leader
+}
+
+// TestSpreadingStallKeepsLocks lets the followers' slow disks hang some time after the leader's.
+func TestSpreadingStallKeepsLocks(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	const ms = time.Millisecond
+	for _, slow := range []time.Duration{100 * ms, 400 * ms} {
+		for spread := 2100 * ms; spread < 7*time.Second; spread += 2 * max(slow, spread/20) {
+			t.Run(fmt.Sprint(slow, "/", spread), func(t *testing.T) {
+				runInBubble(t, func(t *testing.T, cluster *testcluster.Cluster) {
+					c := dialFrom(t, cluster, "app", stallTTL)
+					held := mustLock(t, c, "held")
+					hangLeader(t, cluster, slow, slow)
+					start := time.Now()
+					mustLock(t, c, "during")
+					time.Sleep(spread - time.Since(start))
+					for _, n := range cluster.Nodes {
+						n.Config.Disk.SetSyncDelay(stallLength)
+					}
+					time.Sleep(2 * stallTTL)
+					for _, n := range cluster.Nodes {
+						n.Config.Disk.SetSyncDelay(0)
+					}
+					checkAllHeld(t, c, []*client.Lock{held})
+				})
+			})
+		}
+	}
+}
+
+func TestHungLeaderYieldsDespiteOneSlowFollower(t *testing.T) {
+	tier.System(t)
+	t.Parallel()
+	runInBubble(t, func(t *testing.T, cluster *testcluster.Cluster) {
+		c := dialFrom(t, cluster, "app", stallTTL)
+		held := mustLock(t, c, "held")
+		hung := hangLeader(t, cluster, 400*time.Millisecond, 0)
+		mustLock(t, c, "during")
+		time.Sleep(stallTTL + time.Second)
+		if got, want := cluster.MustLeader(), (hung+2)%3; got != want {
+			t.Errorf("node %d leads, want node %d, whose disk is fast", got, want)
+		}
+		cluster.Nodes[hung].Config.Disk.SetSyncDelay(0)
+		checkAllHeld(t, c, []*client.Lock{held})
+	})
 }
 
 // onlyNode is a client option that makes all nodes but one unreachable.
