@@ -205,6 +205,30 @@ func TestOrdinaryLoadIsNotShed(t *testing.T) {
 	}
 }
 
+// A commit takes between one and two syncs, so the requests in flight grow as in an overload.
+func TestSlowdownIsNotShed(t *testing.T) {
+	for _, seconds := range []int{3, 6, 30} {
+		withCluster(t, fmt.Sprint("in ", seconds, " seconds"), func(t *testing.T, c *cluster) {
+			const slowest = 520 * time.Millisecond
+			start := time.Now()
+			c.cost = 0
+			c.sleep = func(d time.Duration) {
+				if d == 0 { // a commit
+					sync := max(min(time.Since(start)/time.Duration(seconds)*520/1000, slowest), 1)
+					d = 2*sync - time.Since(start)%sync
+				}
+				time.Sleep(d)
+			}
+			h := &host{timeout: 2 * time.Second}
+			c.offer(h, 200, seconds+5)
+			c.Wait()
+			if h.rejected.Load() > 0 || h.timedOut.Load() > 0 {
+				t.Errorf("got %d rejections and %d timeouts, want none", h.rejected.Load(), h.timedOut.Load())
+			}
+		})
+	}
+}
+
 // A request is written as its source followed by its locks. An exclamation mark shows a rejection.
 func TestOrderOfAdmission(t *testing.T) {
 	for name, test := range map[string]struct{ requests, want string }{
