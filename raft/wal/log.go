@@ -6,7 +6,6 @@ import (
 	"io"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/lockd/lockd/raft"
 )
@@ -86,12 +85,14 @@ func (l *Log) Write(ws []raft.Write) error {
 	}
 	s := l.activeSegment()
 	l.batch.finish(s.checksumSeed, l.lastBatch+1)
-	start := time.Now()
+	if l.events.Appending != nil {
+		l.events.Appending(len(records))
+	}
 	if err := s.append(records); err != nil {
 		return l.fail(err)
 	}
 	if l.events.Appended != nil {
-		l.events.Appended(time.Since(start))
+		l.events.Appended()
 	}
 	l.publish(ws, s.end)
 	return nil

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/lockd/lockd/raft"
 )
@@ -43,8 +42,10 @@ type Events struct {
 	// SpareFailed is called when the next segment cannot be preallocated. This is the first sign of
 	// a full disk.
 	SpareFailed func(error)
-	// Appended is called with the time that the file system took to write and sync a batch.
-	Appended func(elapsed time.Duration)
+	// Appending is called with the size of a batch before it is written and synced.
+	Appending func(bytes int)
+	// Appended is called once that batch is durable.
+	Appended func()
 }
 
 func (o *Options) validateAndSetDefaults() error {

@@ -129,7 +129,7 @@ func (s *Server) isDuplicate(cmd *command) (duplicate bool) {
 func (s *Server) finish(cmd *command, res *result) {
 	s.pendingBytes.Add(-int64(len(cmd.proposal.Data)))
 	if res.load.Target > 0 {
-		s.commands.SetSlow(res.load.HasSlowBase())
+		s.commands.SetBaseLatency(res.load.Base())
 	}
 	s.commands.Done(cmd.ticket, !res.outcome.Code.IsFailure())
 	s.acquisitions.Done(cmd.admission, cmd.sentAt, res.load)

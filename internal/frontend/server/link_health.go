@@ -18,24 +18,59 @@ const (
 	// of an idle link. A heartbeat is an empty GetLiveness with the number heartbeatBatch.
 	linkHeartbeatInterval = 500 * time.Millisecond
 	heartbeatBatch        = math.MaxInt64
+	// slowHeartbeatInterval applies while the write time that heartbeats report is slowWriteTime or
+	// more. The leader's target latency then depends on it.
+	slowHeartbeatInterval = 100 * time.Millisecond
+	slowWriteTime         = 10 * time.Millisecond
 	// maxLinkSilence is the time without any message after which the leader considers a link down.
 	maxLinkSilence = linkHeartbeatInterval + 2*linkProbeTimeout
 )
 
 // sendHeartbeats sends heartbeats until the link is closed.
 func (l *link) sendHeartbeats() {
-	ticker := time.NewTicker(linkHeartbeatInterval)
-	defer ticker.Stop()
+	timer := time.NewTimer(linkHeartbeatInterval)
+	defer timer.Stop()
 	for {
+		heartbeat := &wire.GetLiveness{Batch: heartbeatBatch}
+		if syncTime := l.server.opts.SyncTime; syncTime != nil {
+			heartbeat.WriteTime = syncTime()
+		}
 		l.mu.Lock()
 		l.expectResponseLocked()
+		l.heartbeatsSentAt = append(l.heartbeatsSentAt, time.Now())
+		heartbeat.WriteTime += l.roundTrip / 2
 		l.mu.Unlock()
-		_ = l.Send(&wire.GetLiveness{Batch: heartbeatBatch}, true) // encoding an empty request cannot fail
+		_ = l.Send(heartbeat, true) // encoding an empty request cannot fail
+		if heartbeat.WriteTime >= slowWriteTime {
+			timer.Reset(slowHeartbeatInterval)
+		} else {
+			timer.Reset(linkHeartbeatInterval)
+		}
 		select {
-		case <-ticker.C:
+		case <-timer.C:
 		case <-l.Done():
 			return
 		}
+	}
+}
+
+// recordHeartbeatResponse measures the round trip of the oldest heartbeat without a response.
+func (l *link) recordHeartbeatResponse() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if len(l.heartbeatsSentAt) > 0 {
+		l.roundTrip = time.Since(l.heartbeatsSentAt[0])
+		l.heartbeatsSentAt = l.heartbeatsSentAt[1:]
+	}
+}
+
+// recordWriteTime passes the write time in a heartbeat to the meter, if the sender is a voter.
+func (s *Server) recordWriteTime(from raft.PeerID, writeTime time.Duration) {
+	s.members.mu.Lock()
+	isVoter := s.members.config.IsVoter(from)
+	s.members.mu.Unlock()
+	if isVoter {
+		s.load.ReportWriteTime(uint64(from.Node), writeTime, time.Now())
 	}
 }
 
@@ -46,9 +81,12 @@ type inboundLink struct {
 }
 
 // recordMessage counts every message as a sign of life, because heartbeats can be late under load.
-func (l *inboundLink) recordMessage(m wire.Message) {
+func (s *Server) recordMessage(l *inboundLink, m wire.Message) {
 	request, ok := m.(*wire.GetLiveness)
 	isHeartbeat := ok && request.Batch == heartbeatBatch
+	if isHeartbeat {
+		s.recordWriteTime(l.node, request.WriteTime)
+	}
 	if isHeartbeat || l.silence() >= linkHeartbeatInterval {
 		l.heardAt.Store(new(time.Now()))
 	}

@@ -72,6 +72,7 @@ func (m *members) evict(stream *conn.Stream) {
 // server rejects new links from non-members, and closes their existing links after
 // removedLinkGrace.
 func (s *Server) SetMembers(c raft.Config) {
+	s.load.SetVoters(len(c.Voters))
 	m := &s.members
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -97,7 +97,7 @@ type Options struct {
 	// CheckGrowth is called with each encoded command that can grow the state, and returns an error
 	// to reject it. If nil, all such commands are accepted.
 	CheckGrowth func(command []byte) error
-	// SyncTime returns the duration of the latest sync of the log. It may be nil.
+	// SyncTime returns the time that the disk currently takes for a write. It may be nil.
 	SyncTime func() time.Duration
 
 	// Access returns the current access rules. If nil, access control is off. Call

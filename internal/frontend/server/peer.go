@@ -49,7 +49,7 @@ func (s *Server) servePeer(ctx context.Context, stream *conn.Stream, hello *wire
 	for err == nil {
 		var m wire.Message
 		if m, err = stream.Read(); err == nil {
-			inbound.recordMessage(m)
+			s.recordMessage(inbound, m)
 			err = p.handle(ctx, m)
 		}
 	}

@@ -187,7 +187,7 @@ func examples() []wire.Message {
 			Confirmations: []wire.Confirmation{{Session: ref, Number: 12, Result: wire.Renewed}},
 		},
 		&wire.Disconnected{Sessions: []wire.Ref{ref}},
-		&wire.GetLiveness{Batch: 33, Sessions: []wire.Ref{ref}},
+		&wire.GetLiveness{Batch: 33, Sessions: []wire.Ref{ref}, WriteTime: time.Millisecond},
 		&wire.LivenessResponse{Batch: 33, Clock: clock, Sessions: []wire.Liveness{
 			{State: locktypes.Connected, KeepAliveAge: time.Second, ExpiresIn: 14 * time.Second},
 		}},

@@ -12,8 +12,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync/atomic"
-	"time"
 
 	"github.com/lockd/lockd/internal/storage/checkpoint"
 	"github.com/lockd/lockd/raft"
@@ -49,7 +47,7 @@ type Dir struct {
 	// InsecurePerm is the directory's mode if it gives other users access and this process cannot
 	// change it. Otherwise it is 0.
 	InsecurePerm fs.FileMode
-	syncTime     atomic.Int64 // a time.Duration
+	syncTimer
 }
 
 var _ Store = (*Dir)(nil)
@@ -255,9 +253,6 @@ func (d *Dir) OpenCheckpoint(id Identity, log *slog.Logger) (checkpoint.Store, e
 	return store, nil
 }
 
-// SyncTime implements Store.
-func (d *Dir) SyncTime() time.Duration { return time.Duration(d.syncTime.Load()) }
-
 // OpenLog implements Store.
 func (d *Dir) OpenLog(id Identity) (raft.Storage, error) {
 	path := filepath.Join(d.Path, LogDir)
@@ -274,7 +269,7 @@ func (d *Dir) OpenLog(id Identity) (raft.Storage, error) {
 	}
 	o := wal.Options{FS: files, Identity: wal.Identity{Cluster: id.Cluster(), Peer: id.Peer()}}
 	o.SegmentBytes = checkpoint.LimitsFor(d.Path).SegmentBytes
-	o.Events.Appended = func(elapsed time.Duration) { d.syncTime.Store(int64(elapsed)) }
+	o.Events.Appending, o.Events.Appended = d.startWrite, d.endWrite
 	open := wal.Open
 	if !id.Bootstrapped {
 		open = wal.Create

@@ -31,7 +31,8 @@ type logStore interface {
 	// OpenLog opens the Raft log. If the node has not been bootstrapped, OpenLog discards any
 	// existing log and creates an empty one.
 	OpenLog(id Identity) (raft.Storage, error)
-	// SyncTime returns the time that the disk took for the latest write to the log.
+	// SyncTime returns the time that the disk takes for a small write to the log, judging by the
+	// latest write and the one in progress.
 	SyncTime() time.Duration
 }
 

@@ -13,8 +13,8 @@ import (
 
 // Memory is an in-memory [Store]. The zero value is an empty store. Its contents survive Close.
 type Memory struct {
+	syncTimer
 	syncDelay  atomic.Int64 // a time.Duration
-	syncTime   atomic.Int64 // the syncDelay of the latest write
 	readDelay  atomic.Int64 // a time.Duration
 	entryDelay atomic.Int64 // a time.Duration
 
@@ -93,9 +93,6 @@ func (m *Memory) OpenLog(id Identity) (raft.Storage, error) {
 	return delayedLog{m.log, m}, nil
 }
 
-// SyncTime implements Store.
-func (m *Memory) SyncTime() time.Duration { return time.Duration(m.syncTime.Load()) }
-
 // SetSyncDelay sets the time that each later write to the log takes.
 func (m *Memory) SetSyncDelay(delay time.Duration) { m.syncDelay.Store(int64(delay)) }
 
@@ -112,9 +109,9 @@ type delayedLog struct {
 
 // Write implements raft.Storage.
 func (l delayedLog) Write(ws []raft.Write) error {
-	delay := l.store.syncDelay.Load()
-	time.Sleep(time.Duration(delay))
-	l.store.syncTime.Store(delay)
+	l.store.startWrite(0)
+	time.Sleep(time.Duration(l.store.syncDelay.Load()))
+	l.store.endWrite()
 	for _, w := range ws {
 		time.Sleep(time.Duration(int64(len(w.Entries)) * l.store.entryDelay.Load()))
 	}

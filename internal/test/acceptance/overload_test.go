@@ -164,8 +164,8 @@ func TestFloodLeavesRoomForOthers(t *testing.T) {
 		}
 		pause(ctx, time.Millisecond)
 		_, err := flood.clients[0].Lock(ctx, "free", client.MaxWait(time.Second), client.Shared())
-		if !errors.Is(err, client.ErrNotAcquired) || !errors.Is(err, client.ErrOverloaded) {
-			t.Errorf("got error %v, want ErrNotAcquired and ErrOverloaded", err)
+		if errors.Is(err, client.ErrNotAcquired) || !errors.Is(err, client.ErrOverloaded) {
+			t.Errorf("got error %v, want ErrOverloaded without ErrNotAcquired", err)
 		}
 		flood.wg.Wait()
 		moderate.checkAllGranted(t)
@@ -213,6 +213,99 @@ func TestSlowDisksAreNotOverload(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestGradualSlowdownIsNotOverload raises a delay each second, under a steady load beside a light
+// client.
+func TestGradualSlowdownIsNotOverload(t *testing.T) {
+	tier.System(t)
+	skipLongLoad(t)
+	t.Parallel()
+	const ms = time.Millisecond
+	steep := []time.Duration{0, 50 * ms, 100 * ms, 200 * ms, 300 * ms, 400 * ms, 500 * ms}
+	mild := []time.Duration{0, 10 * ms, 20 * ms, 40 * ms, 60 * ms, 80 * ms}
+	for name, test := range map[string]struct {
+		disks, links []int // the nodes that slow down, counted from the leader
+		delays       []time.Duration
+		rate         int
+		timeout      time.Duration
+	}{
+		"all disks":       {[]int{0, 1, 2}, nil, steep, 200, 2 * time.Second},
+		"followers":       {[]int{1, 2}, nil, steep, 200, 2 * time.Second},
+		"network":         {nil, []int{1, 2}, steep, 200, 2 * time.Second},
+		"disk and link":   {[]int{1}, []int{2}, steep, 200, 2 * time.Second},
+		"many in a batch": {[]int{0, 1, 2}, nil, mild, 1500, time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runInBubble(t, func(t *testing.T, cluster *testcluster.Cluster) {
+				ctx, leader, seconds := t.Context(), cluster.MustLeader(), len(test.delays)+3
+				var load, light offeredLoad
+				for _, l := range []*offeredLoad{&load, &light} {
+					l.clients, l.timeout = []*client.Client{dialFrom(t, cluster, "app", time.Minute)}, test.timeout
+				}
+				load.wg.Go(func() { load.offer(ctx, test.rate, seconds) })
+				light.wg.Go(func() { light.offer(ctx, 5, seconds) })
+				for _, delay := range test.delays {
+					for _, i := range test.disks {
+						cluster.Nodes[(leader+i)%3].Config.Disk.SetSyncDelay(delay + ms)
+					}
+					for _, i := range test.links {
+						cluster.Net.Delay(cluster.Name(leader), cluster.Name((leader+i)%3), delay/2)
+					}
+					pause(ctx, time.Second)
+				}
+				load.checkAllGranted(t)
+				light.checkAllGranted(t)
+			})
+		})
+	}
+}
+
+// TestDelayedBurstKeepsItsOrder requests one lock many times, faster than the disks can write.
+func TestDelayedBurstKeepsItsOrder(t *testing.T) {
+	tier.System(t)
+	skipLongLoad(t)
+	t.Parallel()
+	const callers = 10_000
+	runInBubble(t, func(t *testing.T, cluster *testcluster.Cluster) {
+		ctx := t.Context()
+		held := mustLock(t, dialFrom(t, cluster, "holder", time.Minute), "hot")
+		c := dialFrom(t, cluster, "app", time.Minute, onlyNode(cluster, (cluster.MustLeader()+1)%3))
+		mustUnlock(t, mustLock(t, c, "first"))
+		for _, n := range cluster.Nodes {
+			n.Config.Disk.SetEntryDelay(time.Millisecond)
+		}
+		var queued, done sync.WaitGroup
+		tokens := make([]uint64, callers)
+		for i := range callers {
+			queued.Add(1)
+			markQueued := sync.OnceFunc(queued.Done)
+			done.Go(func() {
+				defer markQueued()
+				lock, err := c.Lock(ctx, "hot", client.OnQueued(func(client.QueueInfo) { markQueued() }))
+				if err == nil {
+					tokens[i] = lock.Token()
+					err = lock.Unlock(ctx)
+				}
+				if err != nil {
+					t.Errorf("caller %d: %v", i, err)
+				}
+			})
+			pause(ctx, 100*time.Microsecond)
+			if i%100 == 0 { // reads must not displace a request
+				done.Go(func() { _, _ = c.Get(ctx, "first") })
+			}
+		}
+		queued.Wait()
+		if !reportsOverload(t, cluster) {
+			t.Error("admission control has not delayed the burst")
+		}
+		mustUnlock(t, held)
+		done.Wait()
+		if !slices.IsSorted(tokens) {
+			t.Error("a request has overtaken an earlier one")
+		}
+	})
 }
 
 // TestOverloadAfterSlowSyncs starts an overload while syncs are slow. If they recover, the target

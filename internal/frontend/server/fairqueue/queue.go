@@ -27,7 +27,7 @@ const (
 // Queue is a fair queue of items of type T. It is safe for concurrent use.
 type Queue[T any] struct {
 	dispatch func(T, Ticket[T])
-	isSlow   atomic.Bool // see SetSlow
+	base     atomic.Int64 // a time.Duration; see SetBaseLatency
 
 	mu       sync.Mutex    // guards the fields below and all flows
 	window   window        // the first limit
@@ -129,13 +129,14 @@ func (q *Queue[T]) markLightLocked(flow *Flow[T], now time.Time) {
 	q.light[0] = activity[T]{flow, now.Add(activityPeriod)}
 }
 
-// SetSlow reports whether commits are slow even without a queue, which suspends the window. It
-// would be too large to matter, and measuring it would block heavy flows for several commits.
-func (q *Queue[T]) SetSlow(isSlow bool) { q.isSlow.Store(isSlow) }
+// SetBaseLatency reports the latency of a commit without a queue. The window follows it at once,
+// whereas its own measurements take seconds to follow a cluster that slows down.
+func (q *Queue[T]) SetBaseLatency(d time.Duration) { q.base.Store(int64(d)) }
 
 // admitLocked adds an item to the window if there is capacity, and reports whether it did.
 func (q *Queue[T]) admitLocked() bool {
-	if q.isSlow.Load() {
+	q.window.base = time.Duration(q.base.Load())
+	if q.window.base >= maxLatency {
 		q.window.admitUnlimited()
 		return true
 	}

@@ -12,6 +12,9 @@ const (
 	// CPU time of an item on a slow machine, so a full window takes at most about one commit to
 	// process.
 	latencyPerItem = 50 * time.Microsecond
+	// maxLatency is the base latency that suspends the window. It would be too large to matter, and
+	// measuring it would block heavy flows for several slow commits.
+	maxLatency = 100 * time.Millisecond
 	// unsharedFactor multiplies the window while no light flow is active.
 	unsharedFactor = 8
 	// measureInterval is the time between two measurements of the commit latency, as a multiple of
@@ -31,7 +34,8 @@ const (
 // The zero value is an empty window of the minimum size.
 type window struct {
 	inFlight int
-	size     int // ignored if it is below minWindow
+	size     int           // ignored if it is below minWindow
+	base     time.Duration // latency that the size must cover; see Queue.SetBaseLatency
 
 	state      windowState
 	measuredAt time.Time // start of the latest measurement
@@ -56,7 +60,7 @@ const (
 // The window holds at least as many items as currently bypass it. Otherwise a producer could take
 // almost all of the throughput by spreading its items over many flows.
 func (w *window) admit(shared bool, bypassed int) bool {
-	limit := max(w.size, minWindow)
+	limit := max(w.size, int(w.base/latencyPerItem), minWindow)
 	if !shared {
 		limit *= unsharedFactor
 	}

@@ -12,10 +12,6 @@ const (
 	minDelay = 100 * time.Millisecond
 	maxDelay = 2 * time.Second
 
-	// maxSyncTime is the highest base latency that Meter.SyncTime can justify. On a disk that lacks
-	// bandwidth, syncs grow with the queue.
-	maxSyncTime = 200 * time.Millisecond
-
 	// peakMemory is how long a base latency above minDelay determines the target. Otherwise, an
 	// uneven disk would count as overloaded whenever a slow sync follows a fast one.
 	peakMemory = 5 * time.Second
@@ -35,9 +31,12 @@ type Load struct {
 	Share   uint32        // acquisitions in progress that each node may claim; 0 under light load
 }
 
-// HasSlowBase reports whether commits are slow even without a queue.
-func (l Load) HasSlowBase() bool {
-	return l.Latency >= minDelay && (l.Target >= targetFor(minDelay) || l.Target == probeTarget)
+// Base returns the latency that the commit would have had without a queue.
+func (l Load) Base() time.Duration {
+	if l.Target == probeTarget {
+		return l.Latency
+	}
+	return min(l.Latency, l.Target-minDelay, max(l.Target/3, l.Target-maxDelay))
 }
 
 func targetFor(base time.Duration) time.Duration { return base + min(max(2*base, minDelay), maxDelay) }
@@ -45,30 +44,42 @@ func targetFor(base time.Duration) time.Duration { return base + min(max(2*base,
 // A Meter measures the commits of a leader. The zero value is ready for concurrent use.
 //
 // A slow disk or network is not an overload, so the target depends on the base latency of a commit
-// without a queue. Any commit can lower that estimate. Raising it requires a commit under light
-// load, or a slow sync. All gates use the leader's estimate. With estimates of their own, the node
-// with the highest would starve the others.
+// without a queue. The voters measure their disks and links for that, because under a constant load
+// the commits of a cluster that slows down look like those of a growing queue. Commits under light
+// load show any other delay. All gates use the leader's estimate. With estimates of their own, the
+// node with the highest would starve the others.
 type Meter struct {
-	// SyncTime, if not nil, returns the duration of the leader's latest sync. That is a lower bound
-	// for the base latency which needs no light load.
+	// SyncTime, if not nil, returns the time that the leader's disk currently takes for a write.
 	SyncTime func() time.Duration
 
 	applied atomic.Uint64
 	nodes   atomic.Uint64
 
 	mu     sync.Mutex    // guards the fields below
-	base   time.Duration // 0 until the first commit
+	base   time.Duration // lowest latency since the latest light load; 0 until the first commit
 	peak   time.Duration // highest recent base
 	peakAt time.Time
-	// cost is the lowest recent latency per entry of a commit under load, which ended at costAt.
-	cost   time.Duration
-	costAt time.Time
 	busyAt time.Time // end of the latest commit that was not under light load
 	probe  probe
+	quorum quorum
 }
 
 // SetNodes sets the number of nodes in the cluster, each of which has its own [Gate].
 func (m *Meter) SetNodes(n int) { m.nodes.Store(uint64(n)) }
+
+// SetVoters sets the number of voters, and discards their reports.
+func (m *Meter) SetVoters(n int) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.quorum = quorum{voters: n}
+}
+
+// ReportWriteTime records the time that another voter currently takes to receive and sync an entry.
+func (m *Meter) ReportWriteTime(node uint64, writeTime time.Duration, now time.Time) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.quorum.record(report{node, writeTime, now})
+}
 
 // RecordApplied counts an applied acquisition or release from any node. Renewals do not count,
 // because no limit reduces them.
@@ -89,7 +100,7 @@ func (m *Meter) Measure(mark uint64, start, end time.Time) Load {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if load.Share > 0 {
-		m.observeBusyLocked(end, load.Latency, applied)
+		m.busyAt = end
 	}
 	isLight := start.Sub(m.busyAt) >= settleTime
 	if isLight || m.base == 0 || load.Latency < m.base {
@@ -99,10 +110,11 @@ func (m *Meter) Measure(mark uint64, start, end time.Time) Load {
 	if m.SyncTime != nil {
 		syncTime = m.SyncTime()
 	}
-	m.updatePeakLocked(end, max(m.base, min(syncTime, maxSyncTime)))
+	writeTime := m.quorum.writeTime(syncTime)
+	m.updatePeakLocked(end, max(m.base, writeTime))
 	load.Target = targetFor(m.peak)
-	// A slow cluster without a queue needs no probe, and neither does a base that syncs explain.
-	needsProbe := load.Latency > load.Target && m.base > max(minDelay, 2*syncTime)
+	// A slow cluster without a queue needs no probe, and neither does a base that writes explain.
+	needsProbe := load.Latency > load.Target && m.base > max(minDelay, 2*writeTime)
 	m.probe.observe(end, load.Latency, isLight, needsProbe)
 	if m.probe.isActive() {
 		load.Target = probeTarget
@@ -116,18 +128,5 @@ func (m *Meter) updatePeakLocked(now time.Time, base time.Duration) {
 		m.peak, m.peakAt = base, now
 	} else if base >= m.peak*3/4 {
 		m.peak, m.peakAt = max(m.peak, base), now
-	}
-}
-
-// observeBusyLocked records a commit under load. An uneven disk may leave no time for a light load,
-// so the peak also stays valid while commits are far slower than their entries can explain.
-func (m *Meter) observeBusyLocked(end time.Time, latency time.Duration, entries uint64) {
-	m.busyAt = end
-	cost := latency / time.Duration(entries)
-	if cost <= m.cost || end.Sub(m.costAt) > peakMemory/2 {
-		m.cost, m.costAt = cost, end
-	}
-	if cost > 4*m.cost && latency >= m.peak*3/4 {
-		m.peakAt = end
 	}
 }

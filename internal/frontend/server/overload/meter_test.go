@@ -11,22 +11,23 @@ import (
 func TestTargetAfterSlowSync(t *testing.T) {
 	const ms = time.Millisecond
 	type commit struct {
-		entries int
-		latency time.Duration
+		entries       int
+		latency, sync time.Duration
 	}
 	for name, test := range map[string]struct {
 		commits [2]commit
 		want    time.Duration
 	}{
-		"fast again":                   {[2]commit{{1, 10 * ms}, {1, 10 * ms}}, 110 * ms},
-		"slow disk under load":         {[2]commit{{100, 500 * ms}, {200, 1000 * ms}}, 1500 * ms},
-		"uneven disk under load":       {[2]commit{{100, 10 * ms}, {100, 500 * ms}}, 1500 * ms},
-		"queue":                        {[2]commit{{20, 20 * ms}, {500, 500 * ms}}, 120 * ms},
-		"small commit after large one": {[2]commit{{40, 40 * ms}, {5, 200 * ms}}, 140 * ms},
+		"fast again":                   {[2]commit{{1, 10 * ms, 0}, {1, 10 * ms, 0}}, 110 * ms},
+		"slow disk under load":         {[2]commit{{100, 500 * ms, 0}, {200, 1000 * ms, 0}}, 1500 * ms},
+		"uneven disk under load":       {[2]commit{{100, 10 * ms, 10 * ms}, {100, 500 * ms, 500 * ms}}, 1500 * ms},
+		"queue":                        {[2]commit{{20, 20 * ms, ms}, {500, 500 * ms, ms}}, 120 * ms},
+		"small commit after large one": {[2]commit{{40, 40 * ms, 0}, {5, 200 * ms, 0}}, 140 * ms},
 	} {
 		var meter overload.Meter
 		now := time.Unix(1, 0)
 		measure := func(c commit) time.Duration {
+			meter.SyncTime = func() time.Duration { return c.sync }
 			mark, start := meter.Mark(), now
 			for range c.entries {
 				meter.RecordApplied()
@@ -34,7 +35,7 @@ func TestTargetAfterSlowSync(t *testing.T) {
 			now = now.Add(c.latency)
 			return meter.Measure(mark, start, now).Target
 		}
-		target := measure(commit{1, 500 * ms})
+		target := measure(commit{1, 500 * ms, 0})
 		for i := range 1000 {
 			target = measure(test.commits[i%2])
 		}
@@ -51,6 +52,43 @@ func TestFastBatchDoesNotEraseASlowSync(t *testing.T) {
 	for latency := 400 * time.Millisecond; latency > 0; latency -= 10 * time.Millisecond {
 		if got := meter.Measure(meter.Mark(), end.Add(-latency), end).Target; got != 1200*time.Millisecond {
 			t.Fatalf("after a latency of %v: got the target %v, want 1.2s", latency, got)
+		}
+	}
+}
+
+// The first write time is the leader's. A negative one is from a voter that has stopped reporting.
+func TestBaseIsTheWriteTimeOfTheFastestMajority(t *testing.T) {
+	for _, test := range []struct {
+		writeTimes []time.Duration // in milliseconds
+		want       time.Duration
+	}{
+		{[]time.Duration{300}, 300},
+		{[]time.Duration{5, 400, 300}, 300},
+		{[]time.Duration{5, 400, 10}, 10},
+		{[]time.Duration{900, 20, 10}, 20},
+		{[]time.Duration{300, 400, 10}, 300},
+		{[]time.Duration{5, -10, 400}, 400},
+		{[]time.Duration{5, 10, 300, 400, 200}, 200},
+	} {
+		const ms = time.Millisecond
+		var meter overload.Meter
+		meter.SetVoters(len(test.writeTimes))
+		now := time.Unix(100, 0)
+		meter.Measure(meter.Mark(), now.Add(-ms), now)
+		meter.SyncTime = func() time.Duration { return test.writeTimes[0] * ms }
+		for node, writeTime := range test.writeTimes[1:] {
+			at := now
+			if writeTime < 0 {
+				at = now.Add(-time.Minute)
+			}
+			meter.ReportWriteTime(uint64(node), writeTime.Abs()*ms, at)
+		}
+		mark := meter.Mark()
+		for range 1000 {
+			meter.RecordApplied()
+		}
+		if got := meter.Measure(mark, now, now.Add(time.Second)).Base(); got != test.want*ms {
+			t.Errorf("write times %d: got the base %v, want %v", test.writeTimes, got, test.want*ms)
 		}
 	}
 }
