@@ -1,5 +1,5 @@
 import { randomBytes } from "node:crypto";
-import { abortable, type Deferred, deferred, ignore, onAbort, type Scope, type Signal } from "./abort.js";
+import { type Deferred, deferred, ignore, onAbort, type Scope, type Signal } from "./abort.js";
 import type { Attempt, Context } from "./context.js";
 import type { Duration } from "./duration.js";
 import { abortError, hasCode, LockdError, messageOf, wireError } from "./errors.js";
@@ -41,6 +41,8 @@ export class Acquisition {
   readonly #startTime: number;
   readonly #nesting: Nesting;
   readonly #isCandidate: boolean;
+  /** Whether `withLock` receives the lock. */
+  readonly #isBlock: boolean;
   /** Resolves when the background releases that preceded this request have finished. */
   readonly #earlierReleases: Promise<unknown> | undefined;
   #span: WaitSpan | undefined;
@@ -61,12 +63,13 @@ export class Acquisition {
     context: Context,
     names: string | readonly string[],
     options: LockOptions,
-    { isCandidate = false }: { isCandidate?: boolean } = {},
+    { isCandidate = false, isBlock = false }: { isCandidate?: boolean; isBlock?: boolean } = {},
   ) {
     this.#context = context;
     this.#names = checkNames(names);
     this.#options = options;
     this.#isCandidate = isCandidate;
+    this.#isBlock = isBlock;
     this.#failed = options.prepare && new AbortController();
     this.#params = resolveLockParams(options, this.#names.length);
     this.#earlierReleases = context.releases.pending;
@@ -227,7 +230,7 @@ export class Acquisition {
     if (context.pendingAcquisitions >= MAX_PENDING)
       throw new LockdError("unavailable", `${OVERLOAD_MESSAGE} (${MAX_PENDING} requests are pending)`);
     using scope = context.scope(signal, this.#params.wait, this.#abortError);
-    using nesting = this.#nesting;
+    const nesting = this.#nesting;
     nesting.onDeadline = (reason) => scope.abort(this.#abortError(reason));
     using _ = parent && onAbort(parent.signal, () => nesting.onDeadline(parent.signal.reason));
     const { draining } = context.lifecycle;
@@ -239,7 +242,7 @@ export class Acquisition {
     const onDraining = draining.listen(() => this.#wake?.());
     context.pendingAcquisitions++;
     try {
-      const untilWoken = this.#interruptible(abortable(granted, scope));
+      const untilWoken = this.#interruptible(granted, scope);
       this.#scheduleInspection(INSPECTION_INTERVAL);
       let hold = await untilWoken();
       while (!hold) {
@@ -257,7 +260,7 @@ export class Acquisition {
       if (mustBeHeld && !hold.held && hasCode(hold.signal.reason, "lost", "broken")) throw hold.signal.reason;
       if (hold instanceof SessionLock) {
         hold.markReceived();
-        if (context.clock.now() - this.#startTime >= SLOW_REQUEST) warnIfUnreceived(hold);
+        if (!this.#isBlock && context.clock.now() - this.#startTime >= SLOW_REQUEST) warnIfUnreceived(hold);
       }
       return hold;
     } catch (cause) {
@@ -269,6 +272,7 @@ export class Acquisition {
       throw error;
     } finally {
       context.pendingAcquisitions--;
+      nesting[Symbol.dispose]();
       onDraining[Symbol.dispose]();
       stopTimer(this.#inspectionTimer);
       stopTimer(this.#warningTimer);
@@ -278,24 +282,26 @@ export class Acquisition {
   readonly #abortError = (reason: unknown): unknown =>
     abortError(reason, this.#queuedIn?.isConnected ? "busy" : "unavailable");
 
-  /** Returns a function that waits for the outcome, or until `#wake` makes it return undefined. */
-  #interruptible<T>(outcome: Promise<T>): () => Promise<T | undefined> {
-    let waiting: Deferred<T | undefined>;
+  /** Returns a function that is like `abortable`, but resolves to undefined at a call of `#wake`. */
+  #interruptible<T>(granted: Promise<T>, scope: Scope): () => Promise<T | undefined> {
+    let waiting: Deferred<T | undefined> | undefined;
     let isSettled = false;
-    outcome.then(
+    scope.listen(() => waiting?.reject(scope.reason));
+    granted.then(
       (value) => {
         isSettled = true;
-        waiting.resolve(value);
+        waiting?.resolve(value);
       },
       (error: unknown) => {
         isSettled = true;
-        waiting.reject(error);
+        waiting?.reject(error);
       },
     );
+    this.#wake = () => waiting?.resolve(undefined);
     return () => {
+      scope.throwIfAborted();
       waiting = deferred();
-      this.#wake = () => waiting.resolve(undefined);
-      return isSettled ? outcome : waiting.promise;
+      return isSettled ? granted : waiting.promise;
     };
   }
 

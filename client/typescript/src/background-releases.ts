@@ -1,5 +1,4 @@
 import { abortable, deferred, ignore, onAnyAbort, Scope, type Signal } from "./abort.js";
-import type { Clock } from "./clock.js";
 
 /** How long a release may take despite a deadline, in milliseconds. It suffices in a healthy cluster. */
 const MIN_RELEASE_WAIT = 100;
@@ -8,14 +7,9 @@ const MIN_RELEASE_WAIT = 100;
 export class BackgroundReleases {
   /** The number of requests that wait for releases. A new acquisition must not overtake them. */
   followers = 0;
-  readonly #clock: Clock;
   #pending: Promise<unknown> | undefined;
   /** The number of pending releases that have outlasted a deadline. */
   #overdue = 0;
-
-  constructor(clock: Clock) {
-    this.#clock = clock;
-  }
 
   /** Resolves when the releases that are pending now have finished. It is undefined without any. */
   get pending(): Promise<unknown> | undefined {
@@ -41,19 +35,29 @@ export class BackgroundReleases {
     deadlines: readonly AbortSignal[],
     onError: (error: unknown) => void,
   ): Promise<void> {
-    const graceEnd = this.#clock.now() + MIN_RELEASE_WAIT;
-    const abandoned = deferred();
-    using timer = new Scope();
+    const { promise, resolve, reject } = deferred();
+    const timer = new Scope();
     const abandon = (): void => {
+      if (timer.aborted) return;
       timer.abort(null);
       this.#overdue++;
       this.add(release.catch(onError).finally(() => this.#overdue--));
-      abandoned.resolve();
+      resolve();
     };
+    let listener: Disposable | undefined;
     // Nested locks would otherwise each add the minimum wait.
-    const onDeadline = () => timer.after(this.#overdue > 0 ? 0 : Math.max(graceEnd - this.#clock.now(), 0), abandon);
-    using _ = onAnyAbort(deadlines, onDeadline);
-    await abortable(Promise.race([release, abandoned.promise]), scope);
+    const isLate = this.#overdue > 0 && deadlines.some((signal) => signal.aborted);
+    timer.after(isLate ? 0 : MIN_RELEASE_WAIT, () => {
+      listener = onAnyAbort(deadlines, abandon);
+    });
+    release.then(resolve, reject);
+    scope.listen(() => reject(scope.reason));
+    try {
+      await promise;
+    } finally {
+      timer.abort(null);
+      listener?.[Symbol.dispose]();
+    }
   }
 
   /** Starts a request once the pending releases have finished, or at once if there are none. */

@@ -142,7 +142,9 @@ export class Client implements AsyncDisposable {
   ): Promise<T> {
     checkWork(signatures.WITH_LOCK, work);
     const checked = checkOptions(signatures.WITH_LOCK, options, extra);
-    const lock = await this.lock(names, checked);
+    const lock = await (this.lock === originalLock
+      ? new Acquisition(this.#context, names, checked, { isBlock: true }).lock()
+      : this.lock(names, checked));
     if (lock instanceof SessionLock) return await lock.run(work);
     // A replaced `lock` method returns a mock, or a wrapper around a lock that `close` must keep.
     const wrapped = this.#context.lifecycle.locks.values().findLast(({ token }) => token === lock.token);
@@ -344,6 +346,8 @@ export class Client implements AsyncDisposable {
     return this.close();
   }
 }
+
+const originalLock = Client.prototype.lock;
 
 function checkWork({ usage }: Signature, work: (lock: Lock) => unknown): void {
   if (typeof work !== "function") throw invalid("work type", typeName(work), `a function, as in ${usage}`);

@@ -26,7 +26,7 @@ export class Context {
   readonly clock: Clock = new Clock();
   readonly telemetry: Telemetry = new Telemetry();
   readonly leases: LeaseRegistry = new LeaseRegistry();
-  readonly releases: BackgroundReleases = new BackgroundReleases(this.clock);
+  readonly releases: BackgroundReleases = new BackgroundReleases();
   readonly dialer: Dialer;
   readonly transport: Transport;
   readonly lifecycle: Lifecycle;
