@@ -260,7 +260,9 @@ export class Acquisition {
       if (mustBeHeld && !hold.held && hasCode(hold.signal.reason, "lost", "broken")) throw hold.signal.reason;
       if (hold instanceof SessionLock) {
         hold.markReceived();
-        if (!this.#isBlock && context.clock.now() - this.#startTime >= SLOW_REQUEST) warnIfUnreceived(hold);
+        // The scope still has its event listener, which is expensive to add again.
+        if (this.#isBlock) hold.signalDeadlines();
+        else if (context.clock.now() - this.#startTime >= SLOW_REQUEST) warnIfUnreceived(hold);
       }
       return hold;
     } catch (cause) {

@@ -105,7 +105,10 @@ export class Commands {
     };
     try {
       // The outcome arrives in the reply or in a WaitOver event.
-      this.#send(seq, { type, trace, fields, isQueued, attempts }, scope).then(result.resolve, result.reject);
+      this.#send(seq, { type, trace, fields, isQueued, attempts, orderKey: names[0] }, scope).then(
+        result.resolve,
+        result.reject,
+      );
       const outcome = await result.promise;
       this.#session.throwIfEnded(outcome);
       if (withhold) await abortable(withhold, scope);
@@ -188,8 +191,9 @@ export class Commands {
       return request.isQueued?.(reply) ?? false;
     };
     try {
-      const { type, trace, attempts } = request;
-      return (await this.#transport.request({ type, trace, fields, isQueued, attempts }, signal)).fields.struct(3);
+      const { type, trace, attempts, orderKey } = request;
+      const response = await this.#transport.request({ type, trace, fields, isQueued, attempts, orderKey }, signal);
+      return response.fields.struct(3);
     } finally {
       this.#window.addSeen(...seen);
     }

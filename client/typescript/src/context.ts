@@ -1,5 +1,5 @@
 import { hostname } from "node:os";
-import { abortable, Scope, type Signal } from "./abort.js";
+import { abortable, type Deferred, deferred, Scope, type Signal } from "./abort.js";
 import { BackgroundReleases } from "./background-releases.js";
 import { Clock } from "./clock.js";
 import type { Config } from "./config.js";
@@ -35,6 +35,8 @@ export class Context {
   readonly #closing = new Scope();
   #session: Session | undefined;
   #opening: Promise<void> | undefined;
+  readonly #awaitingSession = new Map<number, Deferred<void>>();
+  #lastPosition = 0;
   #lastOwner = 0;
 
   constructor(config: Config) {
@@ -49,20 +51,27 @@ export class Context {
     return this.#closing;
   }
 
-  /** Returns the current session, opening one if necessary. */
-  async session(signal: Signal): Promise<Session> {
+  /** Returns the current session, opening one if necessary. Calls resume in the order of `position`. */
+  async session(signal: Signal, position: number = ++this.#lastPosition): Promise<Session> {
     while (!this.#session?.check()) {
       signal.throwIfAborted();
       this.#opening ??= this.#open();
-      await abortable(this.#opening, signal);
+      const opened = deferred();
+      this.#awaitingSession.set(position, opened);
+      try {
+        await abortable(opened.promise, signal);
+      } finally {
+        this.#awaitingSession.delete(position);
+      }
     }
     return this.#session;
   }
 
   /** Runs an attempt in the current session, and again in a new one if the session is lost. */
   async withSession<T>(attempt: Attempt<T>, signal: Signal): Promise<T> {
+    const position = ++this.#lastPosition;
     for (;;) {
-      const session = this.#session?.check() ? this.#session : await this.session(signal);
+      const session = this.#session?.check() ? this.#session : await this.session(signal, position);
       try {
         return await attempt(session, signal);
       } catch (error) {
@@ -77,6 +86,9 @@ export class Context {
       await this.#session?.closed;
       this.#session = await Session.open(this);
       this.lifecycle.setSession(this.#session);
+      for (const [, call] of [...this.#awaitingSession].sort(([a], [b]) => a - b)) call.resolve();
+    } catch (error) {
+      for (const call of this.#awaitingSession.values()) call.reject(error);
     } finally {
       this.#opening = undefined;
     }

@@ -171,11 +171,16 @@ export class SessionLock extends BaseHold implements Lock, HoldListener, OpenLoc
     this.context.lifecycle.locks.update(this.#id, !this.#isInBlock && isGone);
   }
 
-  /** Prevents the client from freeing the lock before `endBlock`, and signals the deadlines. */
+  /** Prevents the client from freeing the lock before `endBlock`. */
   startBlock(): void {
     this.#isInBlock = true;
     this.context.lifecycle.locks.countBlock(this, 1);
-    if (this.deadlines.length > 0) this.#onDeadline = onAnyAbort(this.deadlines, (reason) => this.interrupt(reason));
+    this.signalDeadlines();
+  }
+
+  /** Makes the deadlines abort `signal` until `endBlock`. */
+  signalDeadlines(): void {
+    if (this.deadlines.length > 0) this.#onDeadline ??= onAnyAbort(this.deadlines, (reason) => this.interrupt(reason));
   }
 
   /**

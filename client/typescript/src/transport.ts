@@ -43,6 +43,8 @@ export interface Request {
   /** Called if the request ends while one of its attempts may still take effect. */
   onInDoubt?(): void;
   attempts?: Attempts | undefined;
+  /** Requests with the same key are retried together, and in their original order. */
+  orderKey?: string | undefined;
 }
 
 export interface Response {
@@ -72,14 +74,14 @@ interface Call {
   inDoubt: number;
   firstSent: number | undefined;
   revoked: Fields | undefined;
-  /** The timer of the next attempt on each connection. */
-  retries: Map<ConnectionState, NodeJS.Timeout>;
 }
 
 /** A connection and its in-flight requests. */
 interface ConnectionState {
   connection: Connection;
   inFlight: IdMap<{ call: Call; sent: number; attempt: number }>;
+  /** The calls that wait for their next attempt, grouped by their order key. */
+  retries: Map<string | Call, { calls: Call[]; timer: NodeJS.Timeout }>;
   probe: Probe;
   /** Set during a move. New requests wait for the next connection, until none is in flight here. */
   drained?: Deferred<void>;
@@ -155,7 +157,6 @@ export class Transport {
       inDoubt: 0,
       firstSent: undefined,
       revoked: undefined,
-      retries: new Map(),
     };
     this.#calls.add(call.id, call);
     this.#updateLingering();
@@ -167,7 +168,6 @@ export class Transport {
     } finally {
       listener[Symbol.dispose]();
       this.#calls.take(call.id);
-      for (const timer of call.retries.values()) stopTimer(timer);
       if (call.inDoubt > 0) request.onInDoubt?.();
       this.#updateLingering();
     }
@@ -350,7 +350,7 @@ export class Transport {
       sendProbe: () => this.listener?.sendProbe(connection),
       failOver: () => this.#leaveSilentLeader(connection),
     });
-    const state: ConnectionState = { connection, inFlight: new IdMap(), probe };
+    const state: ConnectionState = { connection, inFlight: new IdMap(), retries: new Map(), probe };
     this.#states.set(connection, state);
     this.#connectedAt = this.#clock.now();
     this.#unconfirmedConnections++;
@@ -434,7 +434,9 @@ export class Transport {
   }
 
   #send(state: ConnectionState, call: Call, attempt: number): void {
-    const { type, trace, fields, attempts } = call.request;
+    const { type, trace, fields, attempts, orderKey } = call.request;
+    const earlier = orderKey === undefined ? undefined : state.retries.get(orderKey);
+    if (earlier) return void earlier.calls.push(call);
     const id = ++this.#lastId;
     const sent = this.#clock.now();
     call.firstSent ??= sent;
@@ -451,18 +453,27 @@ export class Transport {
    * trigger a failover.
    */
   #retry(state: ConnectionState, call: Call, attempt: number, delay: number, busy: boolean): void {
-    const timer = startTimer(() => {
-      if (state.inFlight.size < MAX_IN_FLIGHT) this.#send(state, call, attempt);
-      else this.#retry(state, call, attempt, this.#responseTimeout, busy);
+    const key = call.request.orderKey ?? call;
+    const earlier = state.retries.get(key);
+    if (earlier) return void earlier.calls.push(call);
+    const calls = [call];
+    const resend = (): void => {
+      state.retries.delete(key);
+      const pending = calls.filter(({ id }) => this.#calls.get(id)).sort((a, b) => a.id - b.id);
+      for (const each of pending) {
+        if (state.inFlight.size < MAX_IN_FLIGHT) this.#send(state, each, attempt);
+        else this.#retry(state, each, attempt, this.#responseTimeout, busy);
+      }
+      const waited = this.#clock.now() - (pending[0]?.firstSent ?? Infinity);
       // Compare with 90% of the timeout, because timers can fire a little early.
-      if (!busy && this.#clock.now() - (call.firstSent ?? 0) >= 0.9 * this.#responseTimeout) this.startFailover();
-    }, delay);
-    call.retries.set(state, timer);
+      if (!busy && waited >= 0.9 * this.#responseTimeout) this.startFailover();
+    };
+    state.retries.set(key, { calls, timer: startTimer(resend, delay).unref() });
   }
 
   #drop(connection: Connection): void {
     const state = this.#states.get(connection);
-    if (state) for (const call of this.#calls.values()) stopTimer(call.retries.get(state));
+    for (const { timer } of state?.retries.values() ?? []) stopTimer(timer);
     state?.probe.stop();
     this.#states.delete(connection);
     if (this.#states.size > 0) this.#responseTimer.start();

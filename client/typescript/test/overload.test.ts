@@ -91,6 +91,10 @@ class FakeNode {
   }
 }
 
+function valuesOf(acquires: Message[]): string[] {
+  return acquires.map(({ fields }) => fields.bytes(12).toString());
+}
+
 function acknowledged([request]: Message[]): [acked: number, waits: Fields] {
   assert(request);
   const header = request.fields.struct(2);
@@ -232,8 +236,32 @@ test("nested blocks return at the deadline, and later requests follow their rele
   void node.lock("a", { value: "second" });
   await node.take();
   await node.reply(releases, Code.OK);
-  const values = (await node.take("a", "a")).map(({ fields }) => fields.bytes(12).toString());
-  assert.deepEqual(values, ["first", "second"]);
+  assert.deepEqual(valuesOf(await node.take(..."aa")), ["first", "second"]);
+});
+
+test("the requests for a lock are retried in order, and a new one does not overtake them", async (t) => {
+  const node = await FakeNode.start(t);
+  const request = (value: string) => void node.lock("a", { value });
+  for (const value of "123") request(value);
+  const first = await node.take(..."aaa");
+  await node.emit(Type.Failure, first[2]?.fields.number(0) ?? 0, Code.Overloaded, true, 500e6);
+  await node.fail(first.slice(0, 2), Code.Overloaded);
+  request("4");
+  while (node.sent.length < 4) await setTimeout(1, undefined, { signal: t.signal });
+  assert.deepEqual(valuesOf(await node.take(..."aaaa")), [..."1234"]);
+});
+
+test("the requests for a lock keep their order in a new session", async (t) => {
+  const node = await FakeNode.start(t);
+  const session = await node.context.session(node.context.closing);
+  void node.lock("a", { value: "1" });
+  await node.emit(Type.Throttle, 1);
+  for (const value of "23") void node.lock("a", { value });
+  await node.take("a");
+  session.markEnded("by the test");
+  await node.reply(await node.take(Type.Close), Code.OK);
+  await node.reply(await node.take(Type.Open), Code.OK);
+  assert.deepEqual(valuesOf(await node.take(..."aaa")), [..."123"]);
 });
 
 test("the backlog does not use up a lease", async (t) => {
