@@ -37,7 +37,7 @@ def _waiter_of(callback: Any) -> object:
     if getattr(callback, "__module__", None) != "asyncio.tasks" or not getattr(callback, "__closure__", None):
         return None
     cells = dict(zip(callback.__code__.co_freevars, callback.__closure__))
-    if callback.__qualname__.startswith("gather."):
+    if "gather." in callback.__qualname__:  # some versions name the function _gather
         return cells["outer"].cell_contents if "outer" in cells else None
     if cells.keys() >= {"waiter", "return_when", "timeout_handle"}:  # wait
         is_patient = cells["return_when"].cell_contents == asyncio.ALL_COMPLETED

@@ -53,7 +53,7 @@ class Body:
         task.remove_done_callback(self._warn)
         if self._timer:
             self._timer.cancel()
-        _enclosing.set(tuple(_running_bodies()))
+        _enclosing.set(_running_bodies())
         if not self._cancellations:
             return False
         _cancellations[task] -= self._cancellations
@@ -106,8 +106,9 @@ def callback_context() -> contextvars.Context:
     return context
 
 
-def _running_bodies() -> list[Body]:
-    return [body for body in _enclosing.get() if body._task]
+def _running_bodies() -> tuple[Body, ...]:
+    bodies = _enclosing.get()
+    return bodies and tuple([body for body in bodies if body._task])
 
 
 def _count_cancellations(task: asyncio.Task[Any]) -> int:

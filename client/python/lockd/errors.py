@@ -25,12 +25,12 @@ _OUTCOMES = {
     23: "being broken",
     27: "skipped",
 }
-# All other codes are of the kind "unavailable".
-_KINDS: dict[ErrorKind, tuple[int, ...]] = {
+_CODES_OF_KINDS: dict[ErrorKind, tuple[int, ...]] = {
     "busy": (5, 6, 7, 22, 27),
     "lost": (8, 9, 12, 23),
     "invalid": (10, 11, 15, 100, 101, 102, 103, 105, 106),
 }
+_KINDS = {code: kind for kind, codes in _CODES_OF_KINDS.items() for code in codes}
 
 
 class Error(Exception):
@@ -99,7 +99,7 @@ class Rejected(Error):
     def __init__(self, code: int, text: str = "") -> None:
         super().__init__(f"{text or describe(code)} (code {code})")
         self.code, self.text = code, text
-        self.kind = next((kind for kind, codes in _KINDS.items() if code in codes), "unavailable")
+        self.kind = _KINDS.get(code, "unavailable")
 
     def __reduce__(self) -> tuple[object, ...]:
         return type(self), (self.code, self.text)

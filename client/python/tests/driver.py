@@ -220,7 +220,7 @@ class Driver:
         try:
             self.hooks = Hooks(request)
         except ImportError as error:
-            return {"error": "unsupported", "message": f"this scenario requires opentelemetry-sdk: {error}"}
+            return {"error": "unsupported", "kind": "invalid", "message": f"requires opentelemetry-sdk: {error}"}
         self.client = lockd.AsyncClient(
             request["endpoints"],
             ttl=request["ttl_ms"] / 1000,
