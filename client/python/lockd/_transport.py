@@ -75,6 +75,12 @@ class Call:
             self.on_response(response)
 
 
+class _Retry:
+    def __init__(self) -> None:
+        self.calls: list[Call] = []
+        self.timer: asyncio.TimerHandle | None = None
+
+
 class Transport:
     """Sends requests to the cluster and retries them until they complete.
 
@@ -96,7 +102,7 @@ class Transport:
         self._response_timeout, self._dialer = config.response_timeout, dialer
         self._calls: dict[Call, int] = {}  # with the number that orders each
         # The calls that wait for a retry. Those for one lock are retried together.
-        self._retries: dict[tuple[Connection, str | Call], list[Call]] = {}
+        self._retries: dict[tuple[Connection, str | Call], _Retry] = {}
         self._ids = itertools.count(1)
         self._tasks, self.timers = Tasks(), timers
         self._migration = Migration(dialer, self._migrate)
@@ -129,7 +135,7 @@ class Transport:
         self._calls[call] = next(self._ids)
         for conn in self.connections:
             if self._retries and (earlier := self._retries.get((conn, call.name or call))):
-                earlier.append(call)
+                earlier.calls.append(call)
             else:
                 self._send(call, conn)
         if not self.connections:
@@ -253,7 +259,7 @@ class Transport:
         self.probe.watch_requests(conn)
 
     def _retry(self, key: tuple[Connection, str | Call]) -> None:
-        (conn, _), calls = key, self._retries.pop(key)
+        (conn, _), calls = key, self._retries.pop(key).calls
         if conn in self.connections:
             for call in sorted((call for call in calls if not call.done), key=self._calls.__getitem__):
                 self._send(call, conn)
@@ -335,10 +341,13 @@ class Transport:
             return
         self.last_error = f"{conn.address}: {failure.text}"
         key = conn, call.name or call
-        if key not in self._retries:
-            delay = max(failure.retry_after / wire.SECOND, backoff(call.failures))
-            asyncio.get_running_loop().call_later(delay, self._retry, key)
-        self._retries.setdefault(key, []).append(call)
+        retry, loop = self._retries.setdefault(key, _Retry()), asyncio.get_running_loop()
+        retry.calls.append(call)
+        due = loop.time() + max(failure.retry_after / wire.SECOND, backoff(call.failures))
+        if retry.timer:
+            retry.timer.cancel()
+            due = max(due, retry.timer.when())
+        retry.timer = loop.call_at(due, self._retry, key)
         call.failures += 1
         if failure.code in wire.FAILOVER_CODES:
             self.start_failover()
