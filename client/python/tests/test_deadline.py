@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextvars
 import pickle
 import time
 import unittest
@@ -117,7 +118,7 @@ class AsyncTest(ClientTest, unittest.IsolatedAsyncioTestCase):
             async with lock:
                 with self.assertRaises(asyncio.CancelledError):
                     await asyncio.Event().wait()
-                self.other.break_lock(self.name, lock.token)
+                contextvars.Context().run(self.other.break_lock, self.name, lock.token)  # without the deadline
                 await asyncio.Event().wait()
 
     async def test_nested_wait_that_the_deadline_cancels_is_busy(self) -> None:
