@@ -14,7 +14,7 @@ const (
 	// may take longer than callers wait.
 	crowdFactor = 4
 
-	// maxWaiting caps the requests that may wait without a throttle before the limit has adapted.
+	// maxWaiting caps the requests of a flow that may wait without a throttle.
 	maxWaiting = 256
 
 	// minOverload is the time for which requests must keep waiting to count as an overload. The
@@ -84,7 +84,7 @@ func (g *Gate[K, T]) Push(group string, f *Flow[K, T], key K, value T, arrivedAt
 	g.waiting.push(now, group, f, key, value)
 	// A flow with few requests in progress must keep enough waiting to use each of its turns.
 	share := max(f.inProgress, min(g.limit.settled(), maxWaiting)/g.waiting.flows)
-	if f.isThrottled || f.requests.Len() <= share {
+	if f.isThrottled || f.requests.Len() <= min(share, maxWaiting) {
 		return 0
 	}
 	f.isThrottled = true

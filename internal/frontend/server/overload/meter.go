@@ -8,11 +8,16 @@ import (
 
 const (
 	// minDelay and maxDelay bound the latency that acquisitions may add to a commit. Between them,
-	// that delay is twice the base latency, because a commit also waits for the previous sync.
-	minDelay = 100 * time.Millisecond
+	// that delay is twice the base latency, because a commit also waits for the previous sync. A
+	// node at its CPU limit pauses for about 100 ms. If such pauses lowered the limits, the batches
+	// would shrink, and each entry would cost more.
+	minDelay = 200 * time.Millisecond
 	maxDelay = 2 * time.Second
 
-	// peakMemory is how long a base latency above minDelay determines the target. Otherwise, an
+	// slowBase is the base latency from which the delay exceeds minDelay.
+	slowBase = minDelay / 2
+
+	// peakMemory is how long a base latency above slowBase determines the target. Otherwise, an
 	// uneven disk would count as overloaded whenever a slow sync follows a fast one.
 	peakMemory = 5 * time.Second
 
@@ -114,7 +119,7 @@ func (m *Meter) Measure(mark uint64, start, end time.Time) Load {
 	m.updatePeakLocked(end, max(m.base, writeTime))
 	load.Target = targetFor(m.peak)
 	// A slow cluster without a queue needs no probe, and neither does a base that writes explain.
-	needsProbe := load.Latency > load.Target && m.base > max(minDelay, 2*writeTime)
+	needsProbe := load.Latency > load.Target && m.base > max(slowBase, 2*writeTime)
 	m.probe.observe(end, load.Latency, isLight, needsProbe)
 	if m.probe.isActive() {
 		load.Target = probeTarget
@@ -124,7 +129,7 @@ func (m *Meter) Measure(mark uint64, start, end time.Time) Load {
 
 // updatePeakLocked records a base latency. A high peak stays valid while similar latencies recur.
 func (m *Meter) updatePeakLocked(now time.Time, base time.Duration) {
-	if m.probe.isActive() || m.peak < minDelay || now.Sub(m.peakAt) > peakMemory {
+	if m.probe.isActive() || m.peak < slowBase || now.Sub(m.peakAt) > peakMemory {
 		m.peak, m.peakAt = base, now
 	} else if base >= m.peak*3/4 {
 		m.peak, m.peakAt = max(m.peak, base), now

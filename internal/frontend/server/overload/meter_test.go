@@ -18,11 +18,11 @@ func TestTargetAfterSlowSync(t *testing.T) {
 		commits [2]commit
 		want    time.Duration
 	}{
-		"fast again":                   {[2]commit{{1, 10 * ms, 0}, {1, 10 * ms, 0}}, 110 * ms},
+		"fast again":                   {[2]commit{{1, 10 * ms, 0}, {1, 10 * ms, 0}}, 210 * ms},
 		"slow disk under load":         {[2]commit{{100, 500 * ms, 0}, {200, 1000 * ms, 0}}, 1500 * ms},
 		"uneven disk under load":       {[2]commit{{100, 10 * ms, 10 * ms}, {100, 500 * ms, 500 * ms}}, 1500 * ms},
-		"queue":                        {[2]commit{{20, 20 * ms, ms}, {500, 500 * ms, ms}}, 120 * ms},
-		"small commit after large one": {[2]commit{{40, 40 * ms, 0}, {5, 200 * ms, 0}}, 140 * ms},
+		"queue":                        {[2]commit{{20, 20 * ms, ms}, {500, 500 * ms, ms}}, 220 * ms},
+		"small commit after large one": {[2]commit{{40, 40 * ms, 0}, {5, 200 * ms, 0}}, 240 * ms},
 	} {
 		var meter overload.Meter
 		now := time.Unix(1, 0)
