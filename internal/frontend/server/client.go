@@ -24,6 +24,7 @@ type client struct {
 	principal
 	server   *Server
 	inFlight atomic.Int32
+	queries  atomic.Int32 // the part of inFlight that is not commands
 	// readOnly is set if the connection was admitted beyond the connection limit of the node or of
 	// its identity. Only the reader uses this field.
 	readOnly bool
@@ -229,12 +230,13 @@ func requestID(m wire.Message) (id uint64, ok bool) {
 	return 0, false
 }
 
-// startRequest counts a request as in flight, or returns a rejection.
-func (c *client) startRequest() *result {
+// startRequest counts a request as in flight, or returns a rejection. The given number of requests
+// do not count toward the limit.
+func (c *client) startRequest(exempt int32) *result {
 	if c.server.draining.Load() {
 		return rejection(wire.ShuttingDown, 0, "the node is shutting down")
 	}
-	if int(c.inFlight.Add(1)) > c.server.opts.Limits.InFlight {
+	if int(c.inFlight.Add(1)-exempt) > c.server.opts.Limits.InFlight {
 		c.inFlight.Add(-1)
 		return rejection(wire.Overloaded, overloadRetryAfter,
 			fmt.Sprintf("connection has reached its limit of %d requests in flight", c.server.opts.Limits.InFlight))
@@ -285,7 +287,8 @@ func (c *client) reject(t wire.Type, id uint64, res *result) {
 func (c *client) handleCommand(ctx context.Context, t wire.Type, info commandInfo, tableCmd locktable.Command) {
 	quotaName, res := c.checkRate(requestTypes[t].urgent && !info.growsState)
 	if res == nil {
-		res = c.startRequest()
+		// A read must not displace a command, whose retry would follow the later commands.
+		res = c.startRequest(c.queries.Load())
 		if res != nil && quotaName != "" {
 			c.server.quotas.EndCommand(quotaName)
 		}

@@ -299,6 +299,22 @@ func TestInFlightLimit(t *testing.T) {
 	})
 }
 
+func TestReadDoesNotDisplaceCommand(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := newTestCluster(t, 1, func(o *server.Options) { o.Limits.InFlight = 1 })
+		c := cluster.connect(0)
+		ref := c.openSession(1)
+		cluster.update(func() { cluster.leader = -1 }) // blocks reads
+		c.send(&wire.Get{ID: c.nextID(), Name: "a"})
+		c.send(c.newAcquire(ref, 1, 0, "a"))
+		excess := c.newAcquire(ref, 2, 0, "a")
+		c.send(excess)
+		if f := c.expectFailure(); f.ID != excess.ID || f.Code != wire.Overloaded {
+			t.Errorf("got %+v, want Overloaded for request %d", f, excess.ID)
+		}
+	})
+}
+
 func TestPendingBytesLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := newTestCluster(t, 1, func(o *server.Options) { o.Limits.PendingBytes = 100 << 10 })

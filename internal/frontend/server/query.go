@@ -44,12 +44,13 @@ func (c *client) handleQuery(ctx context.Context, q *query) {
 		c.server.quotas.EndQuery(quotaName)
 	}
 	if res == nil {
-		res = c.startRequest()
+		res = c.startRequest(0)
 	}
 	if res != nil {
 		c.reject(q.request.Type(), q.id, res)
 		return
 	}
+	c.queries.Add(1)
 	q.arrivedAt = time.Now()
 	q.span = c.server.startSpan(ctx, q.request.Type(), q.trace, q.name)
 	switch req := q.request.(type) {
@@ -129,6 +130,7 @@ func (c *client) finishQuery(q *query, m wire.Message, res *result) {
 	}
 	endSpan(q.span, res)
 	c.endRequest(Request{Type: q.request.Type(), Code: res.outcome.Code, Name: q.name, Span: q.span}, q.arrivedAt)
+	c.queries.Add(-1)
 	if minEncodedSize(m) < largeResponseBytes {
 		c.send(m)
 	} else {
