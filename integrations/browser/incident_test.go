@@ -348,12 +348,15 @@ func TestEndedSession(t *testing.T) {
 	t.Parallel()
 	c := testcluster.Start(t, 1)
 	holder := connect(t, c.Endpoints(), "holder")
-	mustLock(t, holder, "a")
+	l := mustLock(t, holder, "a")
 	page := openTab(t, c.Addresses(0).HTTP, 1280)
 	page.navigate("/sessions", "Sessions")
 	page.waitForList("[data-label=Holds] a[href^='#/lock/']", "a")
 	page.click("tbody th a")
 	page.waitForText(".facts", "holder")
+	if err := l.Unlock(t.Context()); err != nil {
+		t.Fatal(err)
+	}
 	if err := holder.Close(t.Context()); err != nil {
 		t.Fatal(err)
 	}

@@ -72,7 +72,7 @@ func exerciseCluster(t *testing.T, c *testcluster.Cluster) {
 	}
 	for i := range 3 {
 		l, err := cl.Lock(t.Context(), fmt.Sprint("exercise/", i))
-		if err == nil && i > 0 {
+		if err == nil {
 			err = l.Unlock(t.Context())
 		}
 		if err != nil {
