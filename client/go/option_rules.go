@@ -42,7 +42,7 @@ var optionRules = []struct {
 	},
 	{
 		"Reentrant", func(req *acquireRequest) bool { return req.msg.Reentrant },
-		[]callKind{aLease, anElection, aSemaphore, manyNames},
+		[]callKind{aLease, aSemaphore, manyNames},
 	},
 }
 

@@ -37,7 +37,7 @@ func MaxWait(d time.Duration) Option { return func(req *acquireRequest) { req.ms
 // Reentrant lets a call re-enter a lock that is still held, if the call's context derives from that
 // lock's context, or if its goroutine runs the lock's function. Other calls wait as usual. Each
 // entry must be unlocked separately. A re-entry keeps the hold's [Value], and extends its
-// [LockDelay]. The option requires one lock that is not a semaphore, a lease or an election.
+// [LockDelay]. The option requires one lock that is not a semaphore or a lease.
 func Reentrant() Option { return func(req *acquireRequest) { req.msg.Reentrant = true } }
 
 // LockDelay keeps the lock unavailable for d if the hold is lost because its session expired. This

@@ -35,7 +35,7 @@ type hostEntry struct {
 func (r *resolver) resolve(ctx context.Context, endpoint string) ([]string, error) {
 	host, port, err := net.SplitHostPort(endpoint)
 	if r == nil || err != nil || host == "" || isIP(host) {
-		return []string{endpoint}, nil //nolint:nilerr // the dial reports a malformed address
+		return []string{endpoint}, nil // the dial reports a malformed address
 	}
 	done, hasEarlier := r.startLookup(host)
 	var patience <-chan time.Time

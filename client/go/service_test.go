@@ -146,7 +146,9 @@ func TestRequestForOwnLockFailsWithAnyContext(t *testing.T) {
 			"several names": {
 				nil, func() error { return errOf(c.LockAll(outside, []string{"y", "x"})) }, client.ErrAlreadyHeld,
 			},
-			"lease":    {nil, func() error { return errOf(c.AcquireLease(outside, "x", time.Hour)) }, client.ErrAlreadyHeld},
+			"lease": {
+				nil, func() error { return errOf(c.AcquireLease(outside, "x", time.Hour)) }, client.ErrAlreadyHeld,
+			},
 			"election": {nil, func() error { return errOf(c.Campaign(outside, "x", nil)) }, client.ErrAlreadyHeld},
 		} {
 			err := c.WithLock(outside, "x", func(context.Context, *client.Lock) error {

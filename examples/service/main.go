@@ -61,7 +61,7 @@ func charge(ctx context.Context, account string, token uint64) error {
 	if err != nil {
 		return err
 	}
-	defer resp.Body.Close()
+	_ = resp.Body.Close()
 	if resp.StatusCode >= 300 {
 		return fmt.Errorf("ledger: %s", resp.Status)
 	}

@@ -69,8 +69,8 @@ func Start(t testing.TB) (*client.Client, *Node) {
 	}
 	n.other = n.newClient(client.Config{
 		Endpoints: []string{n.endpoint}, Dial: n.network.dialAsOther, Identity: "lockdtest",
-		TTL:    10 * time.Minute,              // a pause in a debugger must not end a hold
-		Logger: slog.New(slog.DiscardHandler), // the locks of Hold are meant to last until Close
+		TTL:    10 * time.Minute, // a pause in a debugger must not end a hold
+		Logger: slog.New(slog.DiscardHandler),
 		// A test that checks the spans or metrics of its own code must not see this client's.
 		TracerProvider: tracenoop.NewTracerProvider(), MeterProvider: noop.NewMeterProvider(),
 	})

@@ -66,7 +66,7 @@ func (e *exclusionChecker) runClient(ctx context.Context, c *client.Client, rng 
 		}
 		cancel()
 		if err != nil {
-			if !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, context.Canceled) &&
+			if !errors.Is(err, client.ErrUnavailable) && !errors.Is(err, context.Canceled) &&
 				!errors.Is(err, client.ErrNotAcquired) {
 				e.t.Errorf("acquire: %v", err)
 			}

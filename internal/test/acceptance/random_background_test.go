@@ -209,6 +209,7 @@ func (a *actor) lockRepeatedly(ctx context.Context) {
 // lockOnce tries to acquire a lock that only the caller uses, and releases it in the background.
 func (a *actor) lockOnce(ctx context.Context, name string) (acquired bool) {
 	req := a.newRequestFor(name)
+	req.isTry = true
 	req.inBackground, req.slotCount = true, req.slotLimit
 	var l *client.Lock
 	acquired = a.acquire(ctx, req, func(ctx context.Context, options ...client.Option) (err error) {

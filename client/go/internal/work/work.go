@@ -49,16 +49,21 @@ func (c *Counter) SealIfIdle() bool {
 	return true
 }
 
-// A Hold is a lock under which package cron runs jobs.
-type Hold interface {
+// A Runner records the jobs under a lock.
+type Runner interface {
 	// Begin and End enclose a job, like the methods of Counter.
 	Begin() bool
 	End()
 
-	Counter() *Counter
-
 	// Call runs a job on the calling goroutine, so that its requests are recognized as nested.
 	Call(ctx context.Context, job func(context.Context) error) error
+
+	Counter() *Counter
+}
+
+// A Hold is a lock under which package cron runs jobs.
+type Hold interface {
+	Runner
 
 	// MarkStanding declares that the lock is kept between jobs, so Shutdown releases it once idle.
 	MarkStanding()
