@@ -114,9 +114,9 @@ func (s *cycleSearch) willGetSlots() bool {
 	return true
 }
 
-// followLowerLimits visits the waiters ahead of w that have a lower limit than w. They can be stuck,
-// and block w, although the slots suffice for w. The first one with the lowest limit stands for all
-// of them, unless waiters for several locks reserve slots in between.
+// followLowerLimits visits the waiters ahead of w that have a lower limit than w. They can be
+// stuck, and block w, although the slots suffice for w. The first one with the lowest limit stands
+// for all of them, unless waiters for several locks reserve slots in between.
 func (s *cycleSearch) followLowerLimits(w *waiter, l *lock, visit func(vertex)) {
 	q := &l.expanded.queue
 	ahead, limit := q.demandBefore(w.pos), l.lowestLimit(w.demand().limits)

@@ -179,8 +179,8 @@ func readNames(c *session.Cursor) []string {
 	return names
 }
 
-// readOwnLimit reads the version and the own limit at the start of a record, if that is its version.
-// Otherwise it reads nothing and returns 0.
+// readOwnLimit reads the version and the own limit at the start of a record, if that is its
+// version. Otherwise it reads nothing and returns 0.
 func readOwnLimit(c *session.Cursor, version byte) uint32 {
 	rest := *c
 	if rest.Byte() != version {

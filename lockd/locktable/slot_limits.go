@@ -70,7 +70,7 @@ type limitCounts []limitCount
 type limitCount struct{ limit, holders uint32 }
 
 func (c limitCounts) search(limit uint32) (index int, found bool) {
-	return slices.BinarySearchFunc(c, limit, func(x limitCount, limit uint32) int { return cmp.Compare(x.limit, limit) })
+	return slices.BinarySearchFunc(c, limit, func(x limitCount, n uint32) int { return cmp.Compare(x.limit, n) })
 }
 
 func (c *limitCounts) add(limit uint32) {

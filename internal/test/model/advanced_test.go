@@ -209,7 +209,7 @@ var lockScenarios = map[string]scenario{
 		view, _ := s.h.model.Lock(a.Names[0])
 		return !view.Fixed && view.Held > 1 && view.Limit < a.Limit
 	},
-	"wait ends with the embargo": withEffect(func(e locktable.Effect) bool { return e.Reply.Code == locktable.Embargo }),
+	"wait fails in an embargo": withEffect(func(e locktable.Effect) bool { return e.Reply.Code == locktable.Embargo }),
 	"immediate grant of a slot above 1": func(s appliedEntry) bool {
 		return s.reply.Slot > 1
 	},

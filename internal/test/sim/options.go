@@ -137,7 +137,7 @@ func randomOptions(seed uint64, rng *rand.Rand) options {
 	if seed%30 == 9 { // More requests than MaxRecordsPerName share a session and a lock.
 		client.clients, client.workers, client.lockCount = 2, 2*locktable.MaxRecordsPerName, 1
 		client.maxHoldTime, client.maxThinkTime = 50*ms, 2*s
-		// A lease or a leadership lasts for seconds, so a queue full of them would not drain in time.
+		// A lease or a leadership lasts for seconds, so a queue of them would not drain in time.
 		client.leaseRate, client.electionRate = min(client.leaseRate, 10), min(client.electionRate, 10)
 		o.raft.Duration = 4 * s
 	}
