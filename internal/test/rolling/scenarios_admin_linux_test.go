@@ -12,12 +12,21 @@ import (
 	"time"
 
 	"github.com/lockd/lockd/lockd"
+	"github.com/lockd/lockd/lockd/locktable"
 )
 
 // gossipFlags returns the flags that enable gossip on a node, with a constant key.
 func (s *shell) gossipFlags(m *machine) []string {
 	s.writeFile(m.name+".key", "bG9ja2QgdGVzdCBrZXksIDMyIGJ5dGVzIGxvbmcuLi4=\n")
 	return []string{"--listen-gossip", m.address("7402"), "--gossip-key-file", filepath.Join(s.dir, m.name+".key")}
+}
+
+// pinForCLI keeps the cluster of m at a version that an older CLI supports. A scenario needs that
+// if the CLI reads a snapshot or a data directory.
+func (s *shell) pinForCLI(m *machine) {
+	if s.cli.path != s.currentBinary {
+		m.flags = append(m.flags, "--max-cluster-version", strconv.Itoa(locktable.MinVersion))
+	}
 }
 
 // awaitQuorumRTT waits until the health report has the first round-trip time of a single node.
@@ -38,6 +47,7 @@ func (s *shell) awaitQuorumRTT(m *machine) {
 // nodeScenario covers the administration of one node with a data directory.
 func nodeScenario(s *shell) {
 	m := s.machines[0]
+	s.pinForCLI(m)
 	s.serve(m, append(s.gossipFlags(m), "--bootstrap-expect", "1")...)
 	s.retryUntilSuccess("lockd cluster health")
 	s.awaitQuorumRTT(m)
@@ -75,6 +85,7 @@ func membershipScenario(s *shell) {
 	second.flags = append(second.flags, "--non-voter") // otherwise autopilot promotes it in a slow run
 	for _, m := range s.machines {
 		m.binaryPath = s.server.path
+		s.pinForCLI(m)
 		m.flags = append(append(m.flags, s.gossipFlags(m)...), "--join", m.address("7398"))
 		s.fleet.start(m)
 		s.await(m.name+" is alive", func() error { return s.get(m, "/health", nil) })
@@ -108,6 +119,7 @@ func membershipScenario(s *shell) {
 // embargoScenario restores a snapshot and ends the embargo of the new cluster.
 func embargoScenario(s *shell) {
 	m := s.machines[0]
+	s.pinForCLI(m)
 	s.serve(m)
 	s.run("lockd lease acquire kept --ttl 2h")
 	s.recordExitCodes("lockd cluster end-wait", "lockd snapshot save saved.snap")

@@ -109,7 +109,7 @@ func modesScenario(s *shell) {
 		s.run("lockd show -o json " + name)
 	}
 	s.recordExitCodes(
-		"lockd lock config -n -- true", "lockd lock gpu --slots 2 -n -- true", "lockd lock gpu --slots 3 -n -- true",
+		"lockd lock config -n -- true", "lockd lock gpu --slots 2 -n -- true", "lockd lock gpu -n -- true",
 		"lockd lock --all a c -n -- true", "lockd lock outer -- lockd lock outer -n -- true",
 		"lockd lock outer -- lockd lock outer -w 50ms -- true",
 		"lockd lock outer --shared -- lockd lock outer --shared -- true",
