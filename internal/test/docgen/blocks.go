@@ -98,7 +98,7 @@ func Examples(t testing.TB, file string) []Block {
 }
 
 // extensions maps the language of a block to the extension of its source files.
-var extensions = map[string]string{"go": ".go", "java": ".java", "python": ".py", "ts": ".ts"}
+var extensions = map[string]string{"go": ".go", "java": ".java", "js": ".mjs", "python": ".py", "ts": ".ts"}
 
 // CheckExcerpts fails the test unless each of the document's [Examples] is an excerpt of one of the
 // source files in its language.
