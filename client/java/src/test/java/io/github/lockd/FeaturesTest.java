@@ -28,18 +28,19 @@ import org.junit.jupiter.api.extension.ExtendWith;
 @ExtendWith(LockdExtension.class)
 class FeaturesTest {
     @Test
-    void callersOfOneNameAreServedInOrder(LockdNode node, LockdClient client) throws Exception {
-        Hold blocker = node.hold("a");
+    void callersOfOneNameQueueInOrder(LockdNode node, LockdClient client) throws Exception {
+        node.hold("a");
         client.getLock("b").backgroundRelease().withLock(hold -> node.disconnect());
-        // Only the requests without a wait timeout may overtake the release.
-        List<CompletableFuture<Long>> tokens = IntStream.range(0, 1000)
-                .mapToObj(i -> i % 2 == 0 ? client.getLock("a").maxWait(Fixtures.LONG) : client.getLock("a"))
-                .map(lock -> lock.withLockAsync(hold -> CompletableFuture.completedFuture(hold.token()))).toList();
+        List<Value> calls = IntStream.range(0, 600).mapToObj(i -> Value.of("call " + i)).toList(); // above the window
+        for (int i = 0; i < calls.size(); i++) {
+            NamedLock lock = client.getLock("a").value(calls.get(i));
+            // Only a request without a wait timeout could overtake the release.
+            (i % 2 == 0 ? lock.maxWait(Fixtures.LONG) : lock).acquireAsync();
+        }
         node.reconnect();
-        Fixtures.awaitLock(node, "a", 1, tokens.size());
-        blocker.release();
-        List<Long> granted = tokens.stream().map(CompletableFuture::join).toList();
-        assertEquals(granted.stream().sorted().toList(), granted);
+        Fixtures.awaitLock(node, "a", 1, calls.size());
+        List<LockInfo.Waiter> queue = client.inspect("a").orElseThrow().waiters();
+        assertEquals(calls, queue.stream().map(LockInfo.Waiter::value).toList());
     }
 
     @Test

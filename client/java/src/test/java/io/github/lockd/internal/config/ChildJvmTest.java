@@ -73,11 +73,9 @@ class ChildJvmTest {
                 Files.writeString(file, "secret");
                 security.load();
             }
-            // The thread ends once it is idle. Log.flush would give up on a busy machine.
-            for (Thread thread : Thread.getAllStackTraces().keySet()) {
-                if (thread.getName().equals("lockd-log")) {
-                    thread.join();
-                }
+            // A worker ends once it is idle. Log.flush would give up on a busy machine.
+            while (Thread.getAllStackTraces().keySet().stream().anyMatch(t -> t.getName().equals("lockd-worker"))) {
+                Thread.sleep(10);
             }
             System.out.writeBytes((describeIdentity() + "\n").getBytes("UTF-8"));
         }
