@@ -23,15 +23,16 @@ func Shared() Option {
 	return func(req *acquireRequest) { req.msg.Mode, req.isShared = ModeShared, true }
 }
 
-// Slots requests one slot of a semaphore that has limit slots. All clients of the semaphore must
-// use the same limit, unless it is overridden with [Client.SetSlots].
+// Slots requests one slot of a semaphore that has limit slots. If clients use different limits,
+// as during a rollout, no holder's own limit is exceeded. [Client.SetSlots] overrides all limits.
 func Slots(limit int) Option {
 	return func(req *acquireRequest) { req.msg.Mode, req.slotLimit = ModeSlot, limit }
 }
 
 // MaxWait limits the time that a request waits in the queue. After d, the request fails with
 // [ErrNotAcquired]. Unlike a context deadline, the limit is also enforced by the cluster. It does
-// not apply during an outage; see [Timeout].
+// not apply during an outage; see [Timeout]. A request that the client could not send in time fails
+// with [ErrUnavailable].
 func MaxWait(d time.Duration) Option { return func(req *acquireRequest) { req.msg.Wait = d } }
 
 // Reentrant lets a call re-enter a lock that is still held, if the call's context derives from that
