@@ -53,13 +53,13 @@ func checkCrashedCluster(t *testing.T, first, later []int) {
 	synctest.Wait()
 	cluster := unpackCrashedCluster(t)
 	defer cluster.CrashAll()
-	start := func(nodes []int) {
+	start := func(nodes []int, version uint64) {
 		for _, i := range nodes {
 			cluster.Run(i)
 		}
 		var probes sync.WaitGroup
 		for _, i := range nodes {
-			probes.Go(func() { wantReadyAtVersion(t, "after the crash", cluster.Nodes[i], locktable.MaxVersion) })
+			probes.Go(func() { wantReadyAtVersion(t, "after the crash", cluster.Nodes[i], version) })
 		}
 		probes.Wait()
 		cluster.WaitReady()
@@ -67,7 +67,11 @@ func checkCrashedCluster(t *testing.T, first, later []int) {
 			checkReplay(t, cluster.Server(i), crashedCluster)
 		}
 	}
-	start(first)
+	if len(later) > 0 {
+		start(first, locktable.MinVersion) // A later version requires every member.
+	} else {
+		start(first, locktable.MaxVersion)
+	}
 
 	dial := cluster.Net.Host("127.0.0.1").Dial
 	c := testcluster.NewClient(t, client.Config{Endpoints: cluster.Endpoints(), Dial: dial})
@@ -75,7 +79,7 @@ func checkCrashedCluster(t *testing.T, first, later []int) {
 	if diff := cmp.Diff(want.Locks, got.Locks); diff != "" || got.Cluster != want.Cluster {
 		t.Errorf("got cluster %s, want %s; locks (-acknowledged +opened):\n%s", got.Cluster, want.Cluster, diff)
 	}
-	start(later)
+	start(later, locktable.MaxVersion)
 	checkUsable(t, c, want)
 	if err := c.Close(t.Context()); err != nil {
 		t.Error(err)
