@@ -87,18 +87,22 @@ class LockDelayTest(ClientTest):
                 self.assert_kept(lock.token)
 
     def test_session_that_expires_while_close_waits_is_not_closed(self) -> None:
-        async def expire(*_: object) -> None:
+        def expire_and_close() -> None:
+            assert session
             lock._grant.deadline.until = 0
+            session.end("closed", at_once=True, lost=False)
 
-        lock = self.client.lock(self.name, delay=60)
-        with mock.patch("lockd._engine.Engine._wait_for_work", expire):
-            self.client.close()
+        lock, session = self.client.lock(self.name, delay=60), self.client._worker.engine.current_session
+        self.client._worker.call_soon(expire_and_close)
+        self.client.close()
         self.assert_kept(lock.token)
 
+    @mock.patch("lockd._session_state.safety_margin", lambda _: 0)
     def test_reentry_keeps_the_delay_of_its_released_parent(self) -> None:
         with self.client.lock(self.name, delay=60) as parent:
             lock = self.client.lock(self.name, parent=parent, reentrant=True)
         lock._grant.deadline.until = 0
+        self.assertRaises(lockd.Lost, lock.release)
         self.client.close()
         self.assert_kept(lock.token)
 
