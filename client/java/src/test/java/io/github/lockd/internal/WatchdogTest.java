@@ -63,13 +63,13 @@ class WatchdogTest {
     /** The end of the connection that carries CloseOnDisconnect would free the lock. */
     @Test
     void reconnectionAfterAShutdownFreesNoLock(LockdNode node) throws Exception {
-        LockdClient client = node.clientBuilder().ttl(Duration.ofMinutes(10)).timeout(Duration.ofMinutes(10)).build();
-        SessionHold hold = (SessionHold) client.getLock("a").acquire();
-        client.shutdown(Duration.ZERO);
+        LockdClient direct = node.otherClient(); // the node would ignore a disconnect of its proxy
+        SessionHold hold = (SessionHold) direct.getLock("a").acquire();
+        direct.shutdown(Duration.ZERO);
         hold.engine.loop.execute(hold.engine.transport::reconnect);
-        assertThrows(NotAcquiredException.class, () -> node.hold("a", lock -> lock.maxWait(Duration.ofSeconds(2))));
+        assertThrows(NotAcquiredException.class, node.client().getLock("a").maxWait(Duration.ofSeconds(2))::acquire);
         hold.close();
-        node.hold("a");
+        node.client().getLock("a").acquire();
     }
 
     @Test
