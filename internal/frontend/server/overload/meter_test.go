@@ -19,6 +19,7 @@ func TestTargetAfterSlowSync(t *testing.T) {
 		want    time.Duration
 	}{
 		"fast again":                   {[2]commit{{1, 10 * ms, 0}, {1, 10 * ms, 0}}, 210 * ms},
+		"other delay, light load":      {[2]commit{{1, 10 * ms, 0}, {1, 800 * ms, 0}}, 2400 * ms},
 		"slow disk under load":         {[2]commit{{100, 500 * ms, 0}, {200, 1000 * ms, 0}}, 1500 * ms},
 		"uneven disk under load":       {[2]commit{{100, 10 * ms, 10 * ms}, {100, 500 * ms, 500 * ms}}, 1500 * ms},
 		"queue":                        {[2]commit{{20, 20 * ms, ms}, {500, 500 * ms, ms}}, 220 * ms},
