@@ -10,8 +10,8 @@ const (
 	// minRises is the number of rises that make an overload lasting. A burst or a stall causes one
 	// or two, whatever its size.
 	minRises = 4
-	// harmfulWait is the wait from which callers with a timeout of two seconds are at risk. Disks that
-	// slow down also cause rises, so a shorter wait is harmful only if callers give up.
+	// harmfulWait is the wait from which callers with a timeout of two seconds are at risk. Disks
+	// that slow down also cause rises, so a shorter wait is harmful only if callers give up.
 	harmfulWait = 1250 * time.Millisecond
 	// shedPeriod is the time after the last rise or rejection for which a gate sheds load.
 	shedPeriod = 2 * time.Second
