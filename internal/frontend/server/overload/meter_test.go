@@ -59,37 +59,37 @@ func TestFastBatchDoesNotEraseASlowSync(t *testing.T) {
 
 // The first write time is the leader's. A negative one is from a voter that has stopped reporting.
 func TestBaseIsTheWriteTimeOfTheFastestMajority(t *testing.T) {
+	const ms = time.Millisecond
 	for _, test := range []struct {
-		writeTimes []time.Duration // in milliseconds
+		writeTimes []time.Duration
 		want       time.Duration
 	}{
-		{[]time.Duration{300}, 300},
-		{[]time.Duration{5, 400, 300}, 300},
-		{[]time.Duration{5, 400, 10}, 10},
-		{[]time.Duration{900, 20, 10}, 20},
-		{[]time.Duration{300, 400, 10}, 300},
-		{[]time.Duration{5, -10, 400}, 400},
-		{[]time.Duration{5, 10, 300, 400, 200}, 200},
+		{[]time.Duration{300 * ms}, 300 * ms},
+		{[]time.Duration{5 * ms, 400 * ms, 300 * ms}, 300 * ms},
+		{[]time.Duration{5 * ms, 400 * ms, 10 * ms}, 10 * ms},
+		{[]time.Duration{900 * ms, 20 * ms, 10 * ms}, 20 * ms},
+		{[]time.Duration{300 * ms, 400 * ms, 10 * ms}, 300 * ms},
+		{[]time.Duration{5 * ms, -10 * ms, 400 * ms}, 400 * ms},
+		{[]time.Duration{5 * ms, 10 * ms, 300 * ms, 400 * ms, 200 * ms}, 200 * ms},
 	} {
-		const ms = time.Millisecond
 		var meter overload.Meter
 		meter.SetVoters(len(test.writeTimes))
 		now := time.Unix(100, 0)
 		meter.Measure(meter.Mark(), now.Add(-ms), now)
-		meter.SyncTime = func() time.Duration { return test.writeTimes[0] * ms }
+		meter.SyncTime = func() time.Duration { return test.writeTimes[0] }
 		for node, writeTime := range test.writeTimes[1:] {
 			at := now
 			if writeTime < 0 {
 				at = now.Add(-time.Minute)
 			}
-			meter.ReportWriteTime(uint64(node), writeTime.Abs()*ms, at)
+			meter.ReportWriteTime(uint64(node), writeTime.Abs(), at)
 		}
 		mark := meter.Mark()
 		for range 1000 {
 			meter.RecordApplied()
 		}
-		if got := meter.Measure(mark, now, now.Add(time.Second)).Base(); got != test.want*ms {
-			t.Errorf("write times %d: got the base %v, want %v", test.writeTimes, got, test.want*ms)
+		if got := meter.Measure(mark, now, now.Add(time.Second)).Base(); got != test.want {
+			t.Errorf("write times %v: got the base %v, want %v", test.writeTimes, got, test.want)
 		}
 	}
 }
