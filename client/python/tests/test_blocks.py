@@ -430,7 +430,8 @@ class BlockTest(unittest.IsolatedAsyncioTestCase):
         with self.assertRaises(lockd.Lost), mock.patch("lockd._engine._MAX_BLOCK_WAIT", 0):
             async with contextlib.AsyncExitStack() as stack:
                 with self.assertLogs("lockd") as logs:
-                    await asyncio.gather(stack.enter_async_context(self.client.lock(self.name)))
+                    (lock,) = await asyncio.gather(stack.enter_async_context(self.client.lock(self.name)))
+                    self.assertTrue(lock._grant.is_running(), "close would take the block for a handle")
                     await self.client.aclose()
                     self.assertTrue(self.other.holders(self.name))
                     wait_until(lambda: any("cannot cancel" in line for line in logs.output))
