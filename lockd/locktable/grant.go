@@ -86,8 +86,8 @@ func (n *tally) addWaiters(d demand) {
 }
 
 // demand returns the demand of a new request for an existing lock.
-func (a *Acquire) demand() demand {
-	return demand{slots: int(max(a.Count, 1)), limits: limitOf(a.Limit)}
+func (c *Acquire) demand() demand {
+	return demand{slots: int(max(c.Count, 1)), limits: limitOf(c.Limit)}
 }
 
 // tallyHolders returns a tally of the holds that block other requests for the lock.
