@@ -98,7 +98,7 @@ func TestThrottledAcquisitionsOfCallersThatLeaveCostNoEntries(t *testing.T) {
 		p.delaySyncs(time.Second)
 		for _, n := range []int{20, 280} {
 			first.start(n)
-			advance(200 * time.Millisecond)
+			advance(400 * time.Millisecond) // beyond the target latency
 		}
 		later.start(300)
 		advance(time.Millisecond)
