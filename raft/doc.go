@@ -70,7 +70,8 @@
 // After a successful survey, the leader transfers leadership to the follower that reported it. If
 // that follower is far behind, or if the transfer times out and another survey succeeds, the leader
 // steps down instead. A leader that still commits and applies entries (see [EarlyApplier]) yields
-// only to a follower whose own disk is fast. [Status] reports stalled writes.
+// only to a follower whose own disk is fast, until the stall has lasted ten times
+// Options.DiskStall. [Status] reports stalled writes.
 //
 // # Failover
 //

@@ -6,6 +6,10 @@ import "time"
 // slow, a new leader would not help.
 const minStallRatio = 3
 
+// localStallFactor, times Options.DiskStall, is the age at which a stall that has not spread counts
+// as local. The leader then yields even to slow disks, because its unwritten entries take memory.
+const localStallFactor = 10
+
 // leaderStall is the state with which a leader detects that it is stalled, and yields. See Stalls
 // in the package documentation.
 type leaderStall struct {
@@ -78,7 +82,8 @@ func (l *leader) handleSurvey(c *Core, from PeerID, s Survey) {
 	if stamp == previous || !replies.recordPass(c, startedAt) {
 		return
 	}
-	if replies.writeTime >= c.opt.maxHealthyWrite() && l.isServing(c) {
+	maySpread := replies.writeTime >= c.opt.maxHealthyWrite() && c.syncAge() < localStallFactor*c.opt.DiskStall
+	if maySpread && l.isServing(c) {
 		return
 	}
 	if elapsed := c.now - startedAt; l.stallAge(c) >= max(c.opt.DiskStall, minStallRatio*elapsed) {
