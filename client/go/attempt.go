@@ -104,6 +104,7 @@ func (d *driver) handleReply(now time.Duration, sc *sessionConn, m *wire.Reply) 
 	delete(sc.pending, m.ID)
 	code, body := translateOutcome(&m.Outcome, sc.link.endpoint)
 	if m.Outcome.Code == wire.Queued && request.call != nil {
+		request.call.isEmbargoed = m.Outcome.Deadline != 0
 		notifyQueued(request.call, m.Outcome.WaitersAhead)
 	}
 	d.respond(now, sc.id, request, code, body, m, 0)

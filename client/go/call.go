@@ -49,6 +49,7 @@ type pendingCall struct {
 	// The following fields describe the attempts in instance, which is the session instance in
 	// which the call was last sent.
 	wasQueued           bool  // a node has reported that the request is queued
+	isEmbargoed         bool  // the latest such report came during an embargo
 	outstandingAttempts int32 // attempts sent and not known to have failed
 	instance            *sessionInstance
 	seq                 uint64

@@ -35,7 +35,7 @@ func (req *acquireRequest) withTimeout(ctx context.Context) (context.Context, co
 // isQueued reports whether a call waits for another holder rather than for the cluster. The core
 // opens a second connection when the first is unresponsive.
 func (d *driver) isQueued(call *pendingCall) bool {
-	if !call.wasQueued || call.instance != d.instance || call.lastErr != nil {
+	if !call.wasQueued || call.isEmbargoed || call.instance != d.instance || call.lastErr != nil {
 		return false
 	}
 	_, leader := d.c.dir.members()

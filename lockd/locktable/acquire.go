@@ -161,6 +161,15 @@ func (t *Table) acquire(a *Acquire) Reply {
 	return t.saveReply(c, a.Seq, reply)
 }
 
+// withEmbargoEnd marks a Queued reply during an embargo, so that a client that gives up does not
+// report the lock as busy. Stored replies do not include the mark.
+func (t *Table) withEmbargoEnd(r Reply) Reply {
+	if r.Code == Queued && t.clock < t.embargoEnd && t.reportsEmbargoToWaiters() {
+		r.Deadline = t.embargoEnd
+	}
+	return r
+}
+
 // withSlot adds the slot number to a replayed reply, because stored replies do not include it.
 func (t *Table) withSlot(r Reply, name string) Reply {
 	if l := t.locks[name]; l != nil && r.Code == Granted {

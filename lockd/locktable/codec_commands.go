@@ -131,7 +131,7 @@ func (c *Acquire) kind() kind {
 	return kindAcquire
 }
 
-func (c *Acquire) apply(t *Table) Reply { return t.acquire(c) }
+func (c *Acquire) apply(t *Table) Reply { return t.withEmbargoEnd(t.acquire(c)) }
 
 func (c *Acquire) appendTo(b []byte) []byte {
 	b = appendRequest(b, &c.Request)

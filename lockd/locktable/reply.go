@@ -108,7 +108,8 @@ type Reply struct {
 	// Floor is the lowest token that a fenced resource should accept. From cluster version 5 on, it
 	// is the highest floor among the names of the hold.
 	Floor uint64
-	// Deadline is the cluster time at which a lease expires.
+	// Deadline is the cluster time at which a lease expires. For Queued, it is the end of the
+	// embargo, or 0 without one.
 	Deadline time.Duration
 	// Slot is the granted slot number, counted from 1. For several slots it is the lowest number,
 	// and for several names it refers to the first name. It is 0 if the hold has no slot or was

@@ -400,5 +400,5 @@ func (t *Table) Wait(ref session.Ref, seq uint64) (r Reply, ok bool) {
 	case w.outcome.Code != 0:
 		return w.outcome, true
 	}
-	return Reply{Code: Queued, Index: w.index(), Ahead: t.waitersAhead(w)}, true
+	return t.withEmbargoEnd(Reply{Code: Queued, Index: w.index(), Ahead: t.waitersAhead(w)}), true
 }

@@ -116,6 +116,7 @@ class Acquire(Command):
         Command.send(self)
 
     def handle_queued(self, outcome: Outcome) -> None:
+        self.request.place.is_embargoed = outcome.deadline != 0
         self._session.handle_queued(self)
         if self.on_queued:
             self.on_queued(outcome)

@@ -56,6 +56,7 @@ class Place:
     """Identifies a request, of which the engine can make several attempts and copies."""
 
     queued_in: object = None  # the last session in which the cluster has queued it
+    is_embargoed = False  # it was queued during the embargo after a restore
 
 
 @dataclass

@@ -48,6 +48,7 @@ export class Acquisition {
   #span: WaitSpan | undefined;
   /** The session in which the request was last queued. */
   #queuedIn: Session | undefined;
+  #isEmbargoed = false;
   /** Makes the call inspect its callers, which only the function that they await can find. */
   #wake: (() => void) | undefined;
   /** The enclosing hold that made the request fail. */
@@ -282,7 +283,7 @@ export class Acquisition {
   }
 
   readonly #abortError = (reason: unknown): unknown =>
-    abortError(reason, this.#queuedIn?.isConnected ? "busy" : "unavailable");
+    abortError(reason, this.#queuedIn?.isConnected && !this.#isEmbargoed ? "busy" : "unavailable");
 
   /** Returns a function that is like `abortable`, but resolves to undefined at a call of `#wake`. */
   #interruptible<T>(granted: Promise<T>, scope: Scope): () => Promise<T | undefined> {
@@ -374,7 +375,10 @@ export class Acquisition {
       options,
     ];
     const type = options ? Type.AcquireWithOptions : minHold ? Type.AcquireWithMinHold : Type.Acquire;
-    const onQueued = (ahead: number) => this.#reportQueued(session, ahead);
+    const onQueued = (ahead: number, isEmbargoed: boolean) => {
+      this.#isEmbargoed = isEmbargoed;
+      this.#reportQueued(session, ahead);
+    };
     const prepare = () => this.#prepare();
     const names = this.#names;
     const deadline = noWait || wait === 0 ? Infinity : this.#startTime + wait;

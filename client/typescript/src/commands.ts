@@ -35,7 +35,7 @@ export interface AcquireCommand {
   withhold: Promise<unknown> | undefined;
   /** Called before the first attempt. */
   onSend: (() => void) | undefined;
-  onQueued(ahead: number): void;
+  onQueued(ahead: number, isEmbargoed: boolean): void;
   /** Prepares for a handover. It never rejects. */
   prepare(): Promise<void>;
 }
@@ -100,7 +100,7 @@ export class Commands {
       const outcome = reply.struct(3);
       if (outcome.number(0) !== Code.Queued) return false;
       this.pacer.acknowledge(seq);
-      onQueued(outcome.number(4));
+      onQueued(outcome.number(4), outcome.number(3) !== 0);
       return true;
     };
     try {

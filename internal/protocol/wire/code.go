@@ -25,7 +25,7 @@ const (
 	WindowFull     Code = 14 // seq exceeds acked by more than the request window
 	Invalid        Code = 15 // a field is invalid; sent in a Failure that names the field
 	// Embargo means that the cluster was restored and grants no locks yet, and the request cannot
-	// wait.
+	// wait that long.
 	Embargo        Code = 16
 	TooManyHolds   Code = 17 // the session has the maximum number of holds
 	TooManyWaits   Code = 18 // the session has the maximum number of waits

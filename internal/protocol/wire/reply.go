@@ -14,8 +14,10 @@ type Outcome struct {
 	Token uint64 // fencing token of the hold
 	// Floor is the lowest token among the lock's holders as of the last grant. For several locks,
 	// it is the highest of their floors. A protected resource rejects lower tokens.
-	Floor    uint64
-	Deadline time.Duration // cluster time at which the lease expires
+	Floor uint64
+	// Deadline is the cluster time at which the lease expires. If the code is Queued, it is the end
+	// of the embargo, or 0 without one.
+	Deadline time.Duration
 	// WaitersAhead is the number of waiters ahead of a queued request. For several locks, it refers
 	// to the longest queue. If the code is Held, it is the number of waiters for the first lock.
 	WaitersAhead uint64

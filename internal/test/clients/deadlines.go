@@ -72,3 +72,29 @@ func unansweredRequestIsNotBusy(fx *fixture) {
 	d.call(lock("b"))
 	fx.lockAsOther("a")
 }
+
+// embargoIsNotBusy rewrites the responses for a held lock into those of a restored cluster.
+func embargoIsNotBusy(fx *fixture) {
+	d := fx.connectPatiently()
+	fx.lockAsOther("a")
+	d.proxy.setFilter(func(_ *proxyConn, m wire.Message) wire.Message {
+		switch m := m.(type) {
+		case *wire.Reply:
+			if m.Outcome.Code == wire.Queued {
+				m.Outcome.Deadline = m.Clock + time.Hour
+			} else if m.Outcome.Code == wire.Held {
+				m.Outcome.Code = wire.Embargo
+			}
+		case *wire.WaitOver:
+			if m.Outcome.Code == wire.TimedOut {
+				m.Outcome.Code = wire.Embargo
+			}
+		}
+		return m
+	})
+	waiting := lock("a")
+	waiting.WaitMillis = new(100)
+	for _, r := range []Request{nonBlocking(lock("a")), waiting, work("a")} {
+		checkEqual(fx, "class of the error", d.next(d.send(r), "").Kind, "unavailable")
+	}
+}

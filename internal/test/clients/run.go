@@ -26,6 +26,7 @@ var scenarios = []scenario{
 	{"deadline ends nested work", 1, deadlineEndsNestedWork},
 	{"deadline ends a nested wait", 1, deadlineEndsNestedWait},
 	{"unanswered request is not busy", 1, unansweredRequestIsNotBusy},
+	{"embargo is not busy", 1, embargoIsNotBusy},
 	{"detached task queues", 1, detachedTaskQueues},
 	{"time limit ends hung work", 1, timeLimitEndsHungWork},
 	{"time limit is a watchdog", 1, leaderWatchdog},

@@ -244,7 +244,11 @@ func (m *Model) execute(cmd locktable.Command) locktable.Reply {
 	case *locktable.Incarnate:
 		return m.incarnate(c)
 	case *locktable.Acquire:
-		return m.acquire(c)
+		r := m.acquire(c)
+		if r.Code == locktable.Queued && m.clock < m.embargoEnd && m.version >= locktable.VersionServices {
+			r.Deadline = m.embargoEnd
+		}
+		return r
 	case *locktable.Release:
 		return m.release(c)
 	case *locktable.Cancel:

@@ -46,6 +46,7 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
     private boolean wasBacklogged;
     /** Whether a request has been queued, in any session. */
     private boolean wasQueued;
+    private boolean isEmbargoed;
     private Runnable whenOrdered;
     /** Whether the cluster has shown that the ancestor's hold has ended. */
     private boolean ignoresAncestors;
@@ -144,7 +145,7 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
             return new UnavailableException(overloadMessage(limit));
         }
         boolean isQueued = command != null && command.hasWaited() && grant == null;
-        boolean isInUse = isQueued && engine.transport.isResponsive();
+        boolean isInUse = isQueued && !isEmbargoed && engine.transport.isResponsive();
         return isInUse ? notAcquired(Codes.TIMED_OUT, "") : engine.unavailable(subject.get(), limit);
     }
 
@@ -284,6 +285,7 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
         } else if (isGranted) {
             afterReleases(this::deliverHold);
         } else {
+            isEmbargoed = outcome.deadline() != 0;
             engine.warnings.onQueued(this);
         }
     }

@@ -117,14 +117,15 @@ public final class Decoder {
         int code = in.smallNumber();
         long token = in.number();
         long floor = in.number();
-        Fields previousEnd = in.skip(3).struct(2);
+        long deadline = in.number();
+        Fields previousEnd = in.skip(2).struct(2);
         int slot = in.smallNumber();
         List<String> cycle = in.list(steps -> steps.struct(4).skip(2).string());
         String holder = in.string();
         PreviousHold previous = previous(previousEnd, Views.workResult(in));
         List<Tracer.Link> blockers = new ArrayList<>(0);
         in.list(Decoder::blocker).forEach(link -> link.ifPresent(blockers::add));
-        return new Message.Outcome(code, token, floor, previous, slot, cycle, holder, List.copyOf(blockers));
+        return new Message.Outcome(code, token, floor, deadline, previous, slot, cycle, holder, List.copyOf(blockers));
     }
 
     private static Optional<Tracer.Link> blocker(Fields parent) throws MalformedException {

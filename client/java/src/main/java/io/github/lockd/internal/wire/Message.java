@@ -52,8 +52,8 @@ public interface Message {
      * The result of a command. {@code slot} counts from 1. {@code cycle} lists the locks of a
      * deadlock.
      */
-    record Outcome(int code, long token, long floor, PreviousHold previous, int slot, List<String> cycle,
-            String holder, List<Tracer.Link> blockers) {}
+    record Outcome(int code, long token, long floor, long deadline, PreviousHold previous, int slot,
+            List<String> cycle, String holder, List<Tracer.Link> blockers) {}
 
     /** Responds to a command or a watch. */
     record Reply(long id, long index, long clock, Outcome outcome) implements Response, Timed {}
