@@ -89,7 +89,8 @@ class AcquireJob(Job[Grant]):
         """Return the error for the end of the timeout or the deadline. Any thread may call it."""
         engine, request = self.worker.engine, self._request
         session, seconds = engine.current_session, round(self._time_limit(), 3)
-        if session and request.place.queued_in is session and session.is_responsive() and not request.place.is_embargoed:
+        place = request.place
+        if session and place.queued_in is session and session.is_responsive() and not place.is_embargoed:
             return TimedOut(wire.TIMED_OUT, f"{', '.join(request.names)}: timed out after {seconds:g} s")
         return engine.timeout_error(seconds)
 

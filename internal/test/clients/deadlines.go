@@ -82,7 +82,8 @@ func embargoIsNotBusy(fx *fixture) {
 		case *wire.Reply:
 			if m.Outcome.Code == wire.Queued {
 				m.Outcome.Deadline = m.Clock + time.Hour
-			} else if m.Outcome.Code == wire.Held {
+			}
+			if m.Outcome.Code == wire.Held {
 				m.Outcome.Code = wire.Embargo
 			}
 		case *wire.WaitOver:

@@ -10,7 +10,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -61,7 +60,8 @@ var languages = map[string]func(*testing.T) []string{
 		prereq.Programs(t, "javac")
 		dir := t.TempDir()
 		args := append(jvm.CompilerFlags(), "-proc:none", "-encoding", "UTF-8", "-d", dir, example+"Service.java")
-		check(t, filepath.WalkDir(root+"/client/java/src/main/java/io", func(path string, _ fs.DirEntry, err error) error {
+		const sources = root + "/client/java/src/main/java/io"
+		check(t, filepath.WalkDir(sources, func(path string, _ fs.DirEntry, err error) error {
 			if strings.HasSuffix(path, ".java") && !strings.Contains(path, "/testing/") {
 				args = append(args, path)
 			}
@@ -110,7 +110,8 @@ func startReplica(t *testing.T, command, endpoints []string, l *ledger) *replica
 	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	check(t, err)
 	check(t, listener.Close())
-	port := strconv.Itoa(listener.Addr().(*net.TCPAddr).Port)
+	_, port, err := net.SplitHostPort(listener.Addr().String())
+	check(t, err)
 	args := slices.Concat(command[1:], []string{port, l.URL})
 	cmd := exec.CommandContext(context.WithoutCancel(t.Context()), command[0], args...)
 	cmd.Env = append(cmd.Environ(), "LOCKD_ENDPOINTS="+strings.Join(endpoints, ","))
@@ -130,7 +131,7 @@ var web = &http.Client{Timeout: stepTimeout, Transport: &http.Transport{MaxIdleC
 
 // charge returns the status of a request, or 0 if there was no response.
 func (r *replica) charge(account string) int {
-	resp, err := web.Post("http://"+r.address+"/charge/"+account, "text/plain", nil) //nolint:noctx // web has a timeout
+	resp, err := web.Post("http://"+r.address+"/charge/"+account, "text/plain", nil)
 	if err != nil {
 		return 0
 	}
