@@ -252,10 +252,15 @@ func (c siteCluster) keepWriting(node int) (stop func()) {
 func TestFaultyLeaderYieldsToVotersWithSlowDisks(t *testing.T) {
 	for name, test := range map[string]struct {
 		fault func(c siteCluster)
-		syncs int // allowed time for the change, in addition to 4 s
+		// The change may take this time and this number of syncs. A leader with a hung disk still
+		// commits, so it first waits 20 s for the stall to spread.
+		base  time.Duration
+		syncs int
 	}{
-		"blocked port": {func(c siteCluster) { c.blockClientPort("n1", "n2", "n3") }, 6},
-		"hung disk":    {func(c siteCluster) { c.Nodes[0].Config.Disk.SetSyncDelay(50 * time.Second) }, 12},
+		"blocked port": {func(c siteCluster) { c.blockClientPort("n1", "n2", "n3") }, 4 * time.Second, 6},
+		"hung disk": {
+			func(c siteCluster) { c.Nodes[0].Config.Disk.SetSyncDelay(50 * time.Second) }, 22 * time.Second, 12,
+		},
 	} {
 		for _, ms := range []int{600, 800, 1500, 1900} {
 			delay := time.Duration(ms) * time.Millisecond
@@ -268,7 +273,7 @@ func TestFaultyLeaderYieldsToVotersWithSlowDisks(t *testing.T) {
 					c.Nodes[2].Config.Disk.SetSyncDelay(delay + 10*time.Millisecond)
 					time.Sleep(3 * time.Second)
 					test.fault(c)
-					time.Sleep(4*time.Second + time.Duration(test.syncs)*delay)
+					time.Sleep(test.base + time.Duration(test.syncs)*delay)
 					if leader, _ := c.Leader(); leader < 1 {
 						t.Errorf("the leader has index %d, want n2 or n3", leader)
 					}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -23,14 +22,7 @@ func pythonCommand(t *testing.T) string {
 	t.Helper()
 	client := t.TempDir()
 	check.OK(t, os.CopyFS(filepath.Join(client, "lockd"), os.DirFS("../../client/python/lockd")))
-	for _, dir := range filepath.SplitList(os.Getenv("PATH")) {
-		python := filepath.Join(dir, "python3")
-		if exec.CommandContext(t.Context(), python, "-c", "import msgpack, uvicorn").Run() == nil {
-			return fmt.Sprintf("env PYTHONPATH=%q %q", client, python)
-		}
-	}
-	prereq.Missing(t, "no python3 in PATH can import msgpack and uvicorn")
-	return ""
+	return fmt.Sprintf("env PYTHONPATH=%q %q", client, prereq.Python(t, "msgpack, uvicorn"))
 }
 
 // pythonExample returns a shell command that runs the example containing text with testdata/run.py.

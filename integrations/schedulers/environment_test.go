@@ -5,7 +5,6 @@ package schedulers_test
 import (
 	"context"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -116,14 +115,7 @@ func tail(text string) string {
 // pythonCommand returns a command line for the first python3 on the PATH that can import module.
 func pythonCommand(t *testing.T, module string, args ...string) []string {
 	t.Helper()
-	for _, dir := range filepath.SplitList(os.Getenv("PATH")) {
-		program := filepath.Join(dir, "python3")
-		if exec.CommandContext(t.Context(), program, "-c", "import msgpack, "+module).Run() == nil {
-			return append([]string{program, "-Bu"}, args...)
-		}
-	}
-	prereq.Missing(t, "no python3 on the PATH can import msgpack and "+module)
-	return nil
+	return append([]string{prereq.Python(t, "msgpack, "+module), "-Bu"}, args...)
 }
 
 // packageDir contains the lockd npm package, which the first test that needs it builds. TestMain

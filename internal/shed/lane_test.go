@@ -212,12 +212,13 @@ func TestSlowdownIsNotShed(t *testing.T) {
 			const slowest = 520 * time.Millisecond
 			start := time.Now()
 			c.cost = 0
+			sleep := c.sleep
 			c.sleep = func(d time.Duration) {
 				if d == 0 { // a commit
 					sync := max(min(time.Since(start)/time.Duration(seconds)*520/1000, slowest), 1)
 					d = 2*sync - time.Since(start)%sync
 				}
-				time.Sleep(d)
+				sleep(d)
 			}
 			h := &host{timeout: 2 * time.Second}
 			c.offer(h, 200, seconds+5)

@@ -264,8 +264,8 @@ func (w *worker) useLease(ctx context.Context) error {
 	return nil
 }
 
-// useSession opens a new session, acquires a lock in it, and closes the session with or without
-// unlocking first.
+// useSession opens a new session, acquires a lock in it, and unlocks it before or after closing
+// the session.
 func (w *worker) useSession(ctx context.Context) error {
 	s, err := w.client.NewSession(ctx, client.SessionConfig{TTL: 10 * time.Second})
 	if err != nil {
@@ -282,6 +282,7 @@ func (w *worker) useSession(ctx context.Context) error {
 	if err := s.Close(ctx); err != nil {
 		return fmt.Errorf("close a session: %w", err)
 	}
+	_ = l.Unlock(ctx) // it reports the close, or the earlier Unlock
 	return nil
 }
 

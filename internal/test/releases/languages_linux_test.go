@@ -128,16 +128,7 @@ var pythonClient = language{
 
 func buildPython(t *testing.T, tr tree, files sources) build {
 	prereq.Programs(t, "mypy")
-	var python string
-	for _, dir := range filepath.SplitList(os.Getenv("PATH")) {
-		if out, err := run(t, "", dir+"/python3", "-c", "import msgpack, sys; print(sys.executable)"); err == nil {
-			python = strings.TrimSpace(out)
-			break
-		}
-	}
-	if python == "" {
-		prereq.Missing(t, "no python3 on the PATH can import msgpack")
-	}
+	python := prereq.Python(t, "msgpack")
 	dir := files.write(t)
 	must(t, os.CopyFS(filepath.Join(dir, "lockd"), os.DirFS(filepath.Join(tr.dir, "client/python/lockd"))))
 	mypy := []string{

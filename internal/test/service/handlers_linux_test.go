@@ -3,6 +3,7 @@ package service_test
 import (
 	"context"
 	"net/http"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -14,7 +15,7 @@ import (
 )
 
 func TestGuideQuotesPrograms(t *testing.T) {
-	docgen.CheckExcerpts(t, root+"/docs/web-service.md",
+	docgen.CheckExcerpts(t, filepath.Join(root, "docs/web-service.md"),
 		example+"main.go", example+"service.py", example+"service.mjs", example+"Service.java")
 }
 
@@ -27,11 +28,11 @@ func TestHandlers(t *testing.T) {
 
 func checkHandler(t *testing.T, command []string) {
 	t.Helper()
-	resume := make(chan struct{})
+	resume := map[string]chan struct{}{"slow-broken": make(chan struct{}), "slow-deploy": make(chan struct{})}
 	l := startLedger(t, func(ctx context.Context, account string) {
 		if strings.HasPrefix(account, "slow") {
 			select {
-			case <-resume:
+			case <-resume[account]:
 			case <-ctx.Done():
 			}
 		}
@@ -63,7 +64,7 @@ func checkHandler(t *testing.T, command []string) {
 	wantLost := send("slow-broken")
 	awaitWork("slow-broken")
 	check(t, other.Break(t.Context(), "accounts/slow-broken", l.token("slow-broken"), client.BreakOptions{Now: true}))
-	// A program may be unable to interrupt its request to the ledger, so it reports the loss later.
+	close(resume["slow-broken"]) // a Python thread notices the loss only when its work ends
 	wantLost(http.StatusInternalServerError)
 
 	node.Signal(0, syscall.SIGSTOP)
@@ -81,7 +82,7 @@ func checkHandler(t *testing.T, command []string) {
 	})
 	r.Signal(syscall.SIGTERM)
 	pause(shutdownOverlap)
-	close(resume)
+	close(resume["slow-deploy"])
 	wantWorking(http.StatusNoContent)
 	wantWaiting(http.StatusNoContent)
 	_ = r.Wait() // the exit code after a signal depends on the language

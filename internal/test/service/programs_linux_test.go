@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockd/lockd/internal/platform/sleep"
 	"github.com/lockd/lockd/internal/test/jvm"
 	"github.com/lockd/lockd/internal/test/prereq"
 	"github.com/lockd/lockd/internal/test/testcluster"
@@ -38,10 +39,8 @@ var languages = map[string]func(*testing.T) []string{
 	},
 	"python": func(t *testing.T) []string {
 		t.Helper()
-		if err := exec.CommandContext(t.Context(), "python3", "-c", "import msgpack").Run(); err != nil {
-			prereq.Missing(t, "this test needs python3 with msgpack")
-		}
-		return []string{"env", "PYTHONPATH=" + root + "/client/python", "python3", "-B", example + "service.py"}
+		python := prereq.Python(t, "msgpack")
+		return []string{"env", "PYTHONPATH=" + root + "/client/python", python, "-B", example + "service.py"}
 	},
 	"typescript": func(t *testing.T) []string {
 		t.Helper()
@@ -86,7 +85,8 @@ func run(t *testing.T, program string, args ...string) {
 	}
 }
 
-func pause(d time.Duration) { <-time.After(d) }
+// pause paces the load and the faults, which run in real time.
+func pause(d time.Duration) { sleep.For(context.Background(), d) }
 
 func await(t *testing.T, what string, isDone func() bool) {
 	t.Helper()
