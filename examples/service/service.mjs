@@ -20,7 +20,7 @@ async function charge(request) {
   const work = (lock) => client.withLock("ledger", () => post(account, lock), { slots: 20 });
   try {
     // The deadline also applies to the semaphore, and aborts lock.signal.
-    await client.withLock(`accounts/${account}`, work, { signal: AbortSignal.timeout(2000) });
+    await client.withLock(`accounts/${account}`, work, { deadline: AbortSignal.timeout(2000) });
     return 204;
   } catch (error) {
     return STATUS[error.kind] ?? 502; // an error of the work has no kind

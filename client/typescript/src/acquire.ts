@@ -2,7 +2,7 @@ import { randomBytes } from "node:crypto";
 import { type Deferred, deferred, ignore, onAbort, type Scope, type Signal } from "./abort.js";
 import type { Attempt, Context } from "./context.js";
 import type { Duration } from "./duration.js";
-import { abortError, hasCode, LockdError, messageOf, wireError } from "./errors.js";
+import { abortError, deadlineError, type ErrorKind, hasCode, LockdError, messageOf, wireError } from "./errors.js";
 import { BaseHold, type Hold, type Names } from "./hold.js";
 import { type Lease, newLease, releaseOrphan } from "./lease.js";
 import { type Owner, SessionLock } from "./lock.js";
@@ -196,8 +196,11 @@ export class Acquisition {
     const ancestor = this.#findHoldingAncestor(session);
     if (!ancestor) return undefined;
     const { hold, owner } = ancestor;
-    if (!this.#options.reentrant || owner.mode !== this.#params.mode || hold.names.length > 1)
+    if (!this.#options.reentrant || owner.mode !== this.#params.mode || hold.names.length > 1) {
+      // A try without a parent finds the lock busy.
+      if (this.#params.wait === 0 && !this.#options.parent) return undefined;
       throw this.#alreadyHeldError();
+    }
     if (this.#params.atMost)
       throw invalid("atMost", this.#options.atMost, "no limit for a re-entry, which shares that of its hold");
     using _ = owner.limit?.requests.track();
@@ -227,12 +230,13 @@ export class Acquisition {
 
   async #run<T extends Hold>(attempt: Attempt<T>): Promise<T> {
     const context = this.#context;
-    const { signal, parent, reentrant } = this.#options;
+    const { signal, deadline, parent, reentrant } = this.#options;
     if (context.pendingAcquisitions >= MAX_PENDING)
       throw new LockdError("unavailable", `${OVERLOAD_MESSAGE} (${MAX_PENDING} requests are pending)`);
-    using scope = context.scope(signal, this.#params.wait, this.#abortError);
+    using scope = context.scope(signal, this.#params.wait, (reason) => abortError(reason, this.#timeoutKind));
     const nesting = this.#nesting;
-    nesting.onDeadline = (reason) => scope.abort(this.#abortError(reason));
+    nesting.onDeadline = (reason) => scope.abort(deadlineError(reason, this.#timeoutKind));
+    using _deadline = deadline && onAbort(deadline, () => nesting.onDeadline(deadline.reason));
     using _ = parent && onAbort(parent.signal, () => nesting.onDeadline(parent.signal.reason));
     const { draining } = context.lifecycle;
     if (draining.aborted) await this.#abortUnlessNested(scope);
@@ -241,6 +245,7 @@ export class Acquisition {
     this.#span = context.telemetry.startWait(this.#names, this.#params.mode);
     const granted = context.background(context.withSession(attempt, scope));
     const onDraining = draining.listen(() => this.#wake?.());
+    const onSearch = context.deadlines.exist ? context.deadlines.onSearch(() => this.#wake?.()) : undefined;
     context.pendingAcquisitions++;
     try {
       const untilWoken = this.#interruptible(granted, scope);
@@ -252,7 +257,7 @@ export class Acquisition {
         hold = await untilWoken();
       }
       nesting.inspect("granted");
-      if (hold instanceof BaseHold) hold.setRequest(this.#params, nesting.ancestors, nesting.deadlines);
+      if (hold instanceof BaseHold) hold.setRequest(this.#params, nesting.ancestors, this.#options);
       // A very short lease may have expired on arrival. The caller receives it nevertheless.
       const mustBeHeld = hold instanceof SessionLock || hold.held;
       this.#span?.granted(hold);
@@ -261,8 +266,7 @@ export class Acquisition {
       if (mustBeHeld && !hold.held && hasCode(hold.signal.reason, "lost", "broken")) throw hold.signal.reason;
       if (hold instanceof SessionLock) {
         hold.markReceived();
-        // The scope still has its event listener, which is expensive to add again.
-        if (this.#isBlock) hold.signalDeadlines();
+        if (this.#isBlock || this.#isCandidate) hold.setEnclosing(nesting.enclosing);
         else if (context.clock.now() - this.#startTime >= SLOW_REQUEST) warnIfUnreceived(hold);
       }
       return hold;
@@ -277,13 +281,15 @@ export class Acquisition {
       context.pendingAcquisitions--;
       nesting[Symbol.dispose]();
       onDraining[Symbol.dispose]();
+      onSearch?.[Symbol.dispose]();
       stopTimer(this.#inspectionTimer);
       stopTimer(this.#warningTimer);
     }
   }
 
-  readonly #abortError = (reason: unknown): unknown =>
-    abortError(reason, this.#queuedIn?.isConnected && !this.#isEmbargoed ? "busy" : "unavailable");
+  get #timeoutKind(): ErrorKind {
+    return this.#queuedIn?.isConnected && !this.#isEmbargoed ? "busy" : "unavailable";
+  }
 
   /** Returns a function that is like `abortable`, but resolves to undefined at a call of `#wake`. */
   #interruptible<T>(granted: Promise<T>, scope: Scope): () => Promise<T | undefined> {

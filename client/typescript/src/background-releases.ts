@@ -32,7 +32,7 @@ export class BackgroundReleases {
   async awaitUntil(
     release: Promise<void>,
     scope: Scope,
-    deadlines: readonly AbortSignal[],
+    deadlines: readonly Signal[],
     onError: (error: unknown) => void,
   ): Promise<void> {
     const { promise, resolve, reject } = deferred();

@@ -128,8 +128,8 @@ export class Client implements AsyncDisposable {
    * or was interrupted. An AbortError or the reason of a signal counts as an interruption, and an
    * error of node:child_process supplies the exit code.
    *
-   * `signal` limits the whole call, and the requests that `work` awaits. It aborts the signal of the
-   * lock, which stays held until `work` has ended.
+   * `deadline` limits the whole call, and the calls that `work` awaits. It aborts the signal of the
+   * lock, which stays held until `work` has ended. `signal` has no effect on `work`.
    *
    * An error from `work` takes precedence over a loss. That includes the AbortError with which many
    * APIs of Node.js reject when the signal of the lock aborts. Its `cause` is the LockLostError.

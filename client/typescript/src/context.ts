@@ -3,8 +3,9 @@ import { abortable, type Deferred, deferred, Scope, type Signal } from "./abort.
 import { BackgroundReleases } from "./background-releases.js";
 import { Clock } from "./clock.js";
 import type { Config } from "./config.js";
+import { Deadlines } from "./deadlines.js";
 import { Dialer } from "./dialer.js";
-import { abortError } from "./errors.js";
+import { abortError, deadlineError } from "./errors.js";
 import { LeaseRegistry } from "./lease-registry.js";
 import { Lifecycle } from "./lifecycle.js";
 import { encode, type Value } from "./msgpack.js";
@@ -27,6 +28,7 @@ export class Context {
   readonly telemetry: Telemetry = new Telemetry();
   readonly leases: LeaseRegistry = new LeaseRegistry();
   readonly releases: BackgroundReleases = new BackgroundReleases();
+  readonly deadlines: Deadlines = new Deadlines();
   readonly dialer: Dialer;
   readonly transport: Transport;
   readonly lifecycle: Lifecycle;
@@ -118,10 +120,12 @@ export class Context {
     return scope;
   }
 
-  /** Runs a call in a new `scope`, or refuses it if the client is closed. */
+  /** Runs a call in a new `scope`, which also aborts at the deadline of a calling block. A closed client refuses it. */
   async call<T>(signal: Signal | undefined, run: (scope: Scope) => Promise<T>): Promise<T> {
     using scope = this.scope(signal);
-    return await (this.closing.aborted ? this.lifecycle.refuse(scope.reason) : run(scope));
+    if (this.closing.aborted) await this.lifecycle.refuse(scope.reason);
+    if (!this.deadlines.exist) return await run(scope);
+    return await this.deadlines.limit(run(scope), (reason) => scope.abort(deadlineError(reason)));
   }
 
   /**

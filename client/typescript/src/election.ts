@@ -2,7 +2,7 @@ import { backoff, ignore, onAbort, Scope, sleep } from "./abort.js";
 import { Acquisition } from "./acquire.js";
 import type { Context } from "./context.js";
 import type { Duration } from "./duration.js";
-import { abortError, hasCode, messageOf, YieldedError } from "./errors.js";
+import { hasCode, messageOf, YieldedError } from "./errors.js";
 import type { Lock, SessionLock } from "./lock.js";
 import type { LockOptions } from "./lock-options.js";
 import { type Result, resultOfError } from "./result.js";
@@ -24,7 +24,7 @@ const MAX_YIELD_POLL = 10_000;
  */
 export type CampaignOptions = Pick<
   LockOptions,
-  "signal" | "value" | "priority" | "lockDelay" | "atMost" | "onQueued" | "prepare"
+  "signal" | "deadline" | "value" | "priority" | "lockDelay" | "atMost" | "onQueued" | "prepare"
 > & {
   /**
    * Makes the leader yield to a candidate with a higher priority once it has led for this long.
@@ -80,7 +80,7 @@ export async function lead<T>(
   const { draining } = context.lifecycle;
   for await (const lock of terms(context, name, options)) {
     using _ = stopOnShutdown(context, lock);
-    const signals = [lock.signal, ...lock.deadlines];
+    const signals = [lock.signal, ...lock.limits];
     const hasYielded = () => lock.signal.reason instanceof YieldedError;
     let thrown: { error: unknown } | undefined;
     const observed = async (): Promise<T> => {
@@ -131,11 +131,10 @@ async function* terms(context: Context, name: string, options: CampaignOptions):
       }
       termOptions = lock.isOverLimit ? { ...options, priority: 0 } : options;
       if (context.clock.now() - startTime >= STABLE_LEADERSHIP) attempt = 0;
-      using stop = new Scope(signal, draining);
-      await sleep(backoff(attempt), stop);
+      await pause(attempt, options, draining);
     }
   } catch (error) {
-    if (!draining.aborted || !hasCode(error, "closed")) throw abortError(error);
+    if (!draining.aborted || !hasCode(error, "closed")) throw error;
   }
 }
 
@@ -147,8 +146,17 @@ async function elect(context: Context, name: string, options: CampaignOptions): 
     } catch (error) {
       if (!hasCode(error, "lost", "broken")) throw error;
     }
-    await sleep(backoff(attempt), options.signal);
+    await pause(attempt, options, context.lifecycle.draining);
   }
+}
+
+/** Waits before the next request, which reports an abort. It rejects at a shutdown. */
+async function pause(attempt: number, { signal, deadline }: CampaignOptions, draining: Scope): Promise<void> {
+  using limit = new Scope(signal, deadline);
+  using stop = new Scope(limit, draining);
+  await sleep(backoff(attempt), stop).catch((error: unknown) => {
+    if (error === draining.reason) throw error;
+  });
 }
 
 /**

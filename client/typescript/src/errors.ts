@@ -37,7 +37,7 @@ export type ErrorCode = keyof typeof KINDS;
 
 /**
  * The base class for all client errors. An aborted call rejects with the reason of its signal
- * instead. If that reason is a TimeoutError, the call rejects with a copy that has a `kind`.
+ * instead. If that reason is a TimeoutError, it gets a `kind`.
  */
 export class LockdError extends Error {
   override name = "LockdError";
@@ -106,13 +106,23 @@ export class YieldedError extends LockdError {
 }
 
 /**
- * Returns the error of a call whose signal has aborted. A timeout is copied, because other calls and
- * the application's own work may fail with the same reason.
+ * Returns the reason of an aborted call's signal, after adding a `kind` to a timeout. If several calls
+ * share the signal, it is `busy` only if all of them were queued.
  */
 export function abortError(reason: unknown, kind: ErrorKind = "unavailable"): unknown {
-  const { name, message, code, kind: existing } = Object(reason);
-  if (name !== "TimeoutError" || code !== DOMException.TIMEOUT_ERR || existing) return reason;
-  return Object.assign(new DOMException(message, name), { kind, cause: reason });
+  if (isTimeout(reason) && Reflect.get(reason, "kind") !== "unavailable") Reflect.set(reason, "kind", kind);
+  return reason;
+}
+
+/** Is like `abortError` for a deadline. A timeout is copied, because the work may fail with the same reason. */
+export function deadlineError(reason: unknown, kind: ErrorKind = "unavailable"): unknown {
+  if (!isTimeout(reason)) return reason;
+  return Object.assign(new DOMException(reason.message, reason.name), { kind, cause: reason });
+}
+
+function isTimeout(reason: unknown): reason is DOMException {
+  const { name, code } = Object(reason);
+  return name === "TimeoutError" && code === DOMException.TIMEOUT_ERR;
 }
 
 const WIRE_ERRORS: Record<number, [ErrorCode, string]> = {

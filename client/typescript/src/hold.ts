@@ -1,5 +1,5 @@
 import { setMaxListeners } from "node:events";
-import { abortable, ignore, Scope } from "./abort.js";
+import { abortable, ignore, onAbort, Scope, type Signal } from "./abort.js";
 import { CheckedController } from "./checked-controller.js";
 import type { CallOptions, Context } from "./context.js";
 import { abortError, hasCode, LockdError, messageOf } from "./errors.js";
@@ -16,6 +16,11 @@ export interface Claim {
   mode: Mode;
   slots: number;
   count: number;
+}
+
+/** The signals of an acquisition. */
+interface Limits extends CallOptions {
+  deadline?: AbortSignal | undefined;
 }
 
 /** The interface shared by locks and leases. */
@@ -62,8 +67,9 @@ export interface Hold extends AsyncDisposable {
    * aborted, the release continues in the background. It reports the result in the options, or else
    * that of `setResult`. If the options are invalid, the call rejects and the hold continues.
    *
-   * Without a `signal` of its own, the call waits for the cluster until the signal of the acquisition
-   * aborts, but for at least 100 ms. It then resolves, and the release continues in the background.
+   * Without a `signal` of its own, the call waits for the cluster until the `signal` or `deadline` of
+   * the acquisition aborts, or the deadline of a calling block passes, but for at least 100 ms. It then
+   * resolves, and the release continues in the background.
    */
   release(options?: CallOptions & ResultOptions): Promise<void>;
   /**
@@ -103,7 +109,9 @@ export abstract class BaseHold implements Hold {
   /** Created when the signal is first used. */
   #controller: CheckedController | undefined;
   #ancestors: readonly BaseHold[] = [];
-  #deadlines: readonly AbortSignal[] = [];
+  #signal: AbortSignal | undefined;
+  #deadline: AbortSignal | undefined;
+  #onDeadline: Disposable | undefined;
   #claim: Claim | undefined;
   #endReason: LockdError | undefined;
   #result: Result | undefined;
@@ -147,15 +155,22 @@ export abstract class BaseHold implements Hold {
   }
 
   /** Records the request that acquired the hold. */
-  setRequest(claim: Claim, ancestors: readonly BaseHold[], deadlines: readonly AbortSignal[]): void {
+  setRequest(claim: Claim, ancestors: readonly BaseHold[], { signal, deadline }: Limits): void {
     this.#claim = claim;
     this.#ancestors = ancestors;
-    this.#deadlines = deadlines;
+    this.#signal = signal;
+    this.#deadline = deadline;
+    if (deadline && !this.#endReason) this.#onDeadline = onAbort(deadline, () => this.interrupt(deadline.reason));
   }
 
-  /** The signal of the acquisition, and those of the blocks that enclosed it. */
-  get deadlines(): readonly AbortSignal[] {
-    return this.#deadlines;
+  /** The deadlines that limit the work. */
+  protected get deadlines(): Signal[] {
+    return this.#deadline ? [this.#deadline] : [];
+  }
+
+  /** The deadlines, and the signal of the acquisition. */
+  get limits(): Signal[] {
+    return this.#signal ? [this.#signal, ...this.deadlines] : this.deadlines;
   }
 
   /** Returns what the acquisition requested, if that client made it. */
@@ -244,8 +259,12 @@ export abstract class BaseHold implements Hold {
     void context.background(sent);
     using scope = survivesClose ? context.limit(new Scope(signal, undefined, abortError)) : context.scope(signal);
     if (scope.aborted) await context.lifecycle.refuse(scope.reason);
-    if (signal || this.deadlines.length === 0) await abortable(sent, scope);
-    else await context.releases.awaitUntil(sent, scope, this.deadlines, (error) => this.warnIfUnconfirmed(error));
+    const { limits } = this;
+    if (limits.length === 0 && !context.deadlines.exist) return await abortable(sent, scope);
+    const inherited = new Scope();
+    const waits = signal ? [inherited] : [inherited, ...limits];
+    const confirmed = context.releases.awaitUntil(sent, scope, waits, (error) => this.warnIfUnconfirmed(error));
+    await context.deadlines.limit(confirmed, (reason) => inherited.abort(reason));
   }
 
   /** Releases the hold and ignores errors, which would mask an error thrown by the block. */
@@ -279,6 +298,7 @@ export abstract class BaseHold implements Hold {
   /** Is like `end`, but runs no application code. The caller must then call `end`. */
   markEnded(reason: LockdError): void {
     this.#endReason ??= reason;
+    this.#onDeadline?.[Symbol.dispose]();
     stopTimer(this.#timer);
   }
 

@@ -14,8 +14,6 @@ const WORK_TIMEOUT = 1000;
 /** How long a shutdown waits for handles before a warning, in milliseconds. */
 const SLOW_SHUTDOWN = 2000;
 const MAX_NAMES_IN_WARNING = 3;
-/** How long after `close` a disconnect through a proxy counts as an exit, in milliseconds. */
-const EXIT_WINDOW = 1000;
 
 /** The phases of a client, in the only order in which it passes through them. It can skip some. */
 const Phase = {
@@ -153,8 +151,10 @@ export class Lifecycle {
   /** Covers work that outlasts the client, because a process that is killed runs no exit listener. */
   #park(): void {
     if (!this.#advance(Phase.Parked)) return;
-    const isOverdue = this.draining.aborted || this.locks.some(isInBlock);
-    this.#closeOnDisconnect(false, isOverdue ? 0 : EXIT_WINDOW);
+    this.#closeOnDisconnect({ failed: false, isExiting: false });
+    const names = this.#handleNames();
+    const until = "they stay held until they are released, the process exits or the TTL passes";
+    if (names) warn("LOCKD_STILL_HELD", `the client is closed, but locks are still held: ${names} (${until})`);
     // The session gets no more keepalives, so the connection has no purpose after its expiry.
     this.#expiry = startTimer(() => this.#closeTransport(), Math.min(2 * this.#ttl, MAX_TIMER_DELAY)).unref();
   }
@@ -163,14 +163,14 @@ export class Lifecycle {
   #exit(failed: boolean): void {
     this.#session?.commands.cancelWaits();
     this.#stop();
-    this.#closeOnDisconnect(failed);
+    this.#closeOnDisconnect({ failed, isExiting: true });
     this.#transport.flushAtExit();
   }
 
-  #closeOnDisconnect(failed: boolean, proxyWindow?: number): void {
+  #closeOnDisconnect({ failed, isExiting }: { failed: boolean; isExiting: boolean }): void {
     const session = this.#session;
     if (session?.isClosing)
-      this.#transport.closeOnDisconnect([session.ref, ...finalReleases(this.locks.values(), failed)], proxyWindow);
+      this.#transport.closeOnDisconnect([session.ref, ...finalReleases(this.locks.values(), failed)], isExiting);
   }
 
   async #disconnect(work: Promise<void> | undefined): Promise<void> {
@@ -180,9 +180,12 @@ export class Lifecycle {
   }
 
   #warnOfWait(): void {
-    const handles = this.locks.values().filter((lock) => !lock.isInBlock && !lock.isReleased);
-    if (handles.length === 0) return;
-    warn("LOCKD_SHUTDOWN_WAITING", `shutdown is waiting for locks that are not released: ${listNames(handles)}`);
+    const names = this.#handleNames();
+    if (names) warn("LOCKD_SHUTDOWN_WAITING", `shutdown is waiting for locks that are not released: ${names}`);
+  }
+
+  #handleNames(): string {
+    return listNames(this.locks.values().filter((lock) => !lock.isInBlock && !lock.isReleased));
   }
 
   async #finishBackground(): Promise<void> {

@@ -11,10 +11,15 @@ const MIN_JOB_INTERVAL = 1000;
 const MAX_JOB_INTERVAL = 366 * DAY;
 
 /**
- * Options for acquiring a lock. `signal` limits the wait for the grant and for the release. In
- * `withLock`, it also aborts the signal of the lock.
+ * Options for acquiring a lock. `signal` aborts the wait for the grant, and shortens the wait for the
+ * release. It has no effect on the work.
  */
 export interface LockOptions extends CallOptions {
+  /**
+   * Limits the wait, the work and the release, as in `AbortSignal.timeout(2000)`. It aborts the signal
+   * of the hold, which lasts until it is released. It also limits the calls that a block awaits.
+   */
+  deadline?: AbortSignal | undefined;
   /** The maximum time to wait before rejecting with `not-acquired`. Default: no limit. */
   wait?: Duration | undefined;
   /** Acquires the lock in shared (read) mode. */

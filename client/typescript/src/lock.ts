@@ -1,4 +1,4 @@
-import { deferred, ignore, onAnyAbort, sleep } from "./abort.js";
+import { deferred, ignore, onAnyAbort, Scope, type Signal, sleep } from "./abort.js";
 import { runAsBlock } from "./callers.js";
 import { CheckedController } from "./checked-controller.js";
 import type { CallOptions, Context } from "./context.js";
@@ -81,7 +81,9 @@ export class SessionLock extends BaseHold implements Lock, HoldListener, OpenLoc
   /** The ID among the open locks of the client, or 0 until the application receives the lock. */
   #id = 0;
   #isInBlock = false;
-  #onDeadline: Disposable | undefined;
+  /** The blocks from which the block of this lock inherits deadlines. */
+  #enclosing: readonly SessionLock[] = [];
+  #blockDeadline: { scope: Scope; subscriptions: Disposable[] } | undefined;
   #isReleaseFinished = false;
   #released: Promise<void> | undefined;
   /** Callbacks that wake the pending `handOver` calls. */
@@ -174,13 +176,30 @@ export class SessionLock extends BaseHold implements Lock, HoldListener, OpenLoc
   /** Prevents the client from freeing the lock before `endBlock`. */
   startBlock(): void {
     this.#isInBlock = true;
-    this.context.lifecycle.locks.countBlock(this, 1);
-    this.signalDeadlines();
+    this.context.lifecycle.locks.countBlock(this.names, 1);
+    const isOwn = super.deadlines.length > 0;
+    if (!isOwn && !this.context.deadlines.exist) return;
+    const scope = new Scope();
+    const subscriptions = [this.context.deadlines.add(this.#id, scope, isOwn)];
+    this.#blockDeadline = { scope, subscriptions };
+    scope.listen(() => this.interrupt(scope.reason));
+    subscriptions.push(onAnyAbort(this.deadlines, (reason) => scope.abort(reason)));
   }
 
-  /** Makes the deadlines abort `signal` until `endBlock`. */
-  signalDeadlines(): void {
-    if (this.deadlines.length > 0) this.#onDeadline ??= onAnyAbort(this.deadlines, (reason) => this.interrupt(reason));
+  /** Makes the block of this lock inherit the deadlines of other blocks, for as long as they run. */
+  setEnclosing(blocks: readonly SessionLock[]): void {
+    this.#enclosing = blocks;
+  }
+
+  /** Aborts at a deadline of the running block, but never after the end of the block. */
+  get blockDeadline(): Scope | undefined {
+    return this.#blockDeadline?.scope;
+  }
+
+  protected override get deadlines(): Signal[] {
+    const deadlines = super.deadlines;
+    for (const { blockDeadline } of this.#enclosing) if (blockDeadline) deadlines.push(blockDeadline);
+    return deadlines;
   }
 
   /**
@@ -192,8 +211,10 @@ export class SessionLock extends BaseHold implements Lock, HoldListener, OpenLoc
     const reason = this.endReason();
     const released = this.release();
     this.#isInBlock = false;
-    this.#onDeadline?.[Symbol.dispose]();
-    this.context.lifecycle.locks.countBlock(this, -1);
+    for (const subscription of this.#blockDeadline?.subscriptions ?? []) subscription[Symbol.dispose]();
+    this.#blockDeadline = undefined;
+    this.#enclosing = [];
+    this.context.lifecycle.locks.countBlock(this.names, -1);
     this.#updateOpenLocks();
     try {
       await released;
@@ -216,9 +237,11 @@ export class SessionLock extends BaseHold implements Lock, HoldListener, OpenLoc
         this.markUnused();
         throw this.endReason();
       }
-      value = await runAsBlock(this.#id, () => (this.#span ? this.#span.run(() => work(this)) : work(this)));
+      const scope = this.blockDeadline;
+      const running = runAsBlock(this.#id, () => (this.#span ? this.#span.run(() => work(this)) : work(this)));
+      value = await (scope ? this.context.deadlines.limit(running, (reason) => scope.abort(reason)) : running);
     } catch (error) {
-      const result = resultOfError(error, [this.signal, ...this.deadlines]);
+      const result = resultOfError(error, [this.signal, ...this.limits]);
       const reason = await this.endBlock(result);
       // Many APIs reject with a generic AbortError instead of the reason of their signal.
       if (reason instanceof TimeLimitError && result.outcome === "interrupted") throw reason;
@@ -294,7 +317,9 @@ export class SessionLock extends BaseHold implements Lock, HoldListener, OpenLoc
     try {
       await this.nominate(to, { signal });
       // A campaign aborts the lock's signal before the hold ends, so onEnd wakes the call instead.
-      await sleep(checkDuration("timeout", timeout), signal, ready.promise).catch(ignore);
+      using _ = onAnyAbort(this.deadlines, () => ready.resolve());
+      const prepared = sleep(checkDuration("timeout", timeout), signal, ready.promise).catch(ignore);
+      await this.context.deadlines.limit(prepared, () => ready.resolve());
     } finally {
       this.#onSuccessorReady.delete(ready.resolve);
     }

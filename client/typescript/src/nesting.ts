@@ -1,9 +1,9 @@
-import { ignore, onAbort } from "./abort.js";
+import { ignore } from "./abort.js";
 import { FINDS_WAITING_BLOCKS } from "./callers.js";
 import type { Context } from "./context.js";
-import { BaseHold, type Claim } from "./hold.js";
+import { BaseHold } from "./hold.js";
 import { SessionLock } from "./lock.js";
-import type { LockOptions } from "./lock-options.js";
+import type { LockOptions, LockParams } from "./lock-options.js";
 import type { OpenLock } from "./open-locks.js";
 
 /**
@@ -13,24 +13,23 @@ import type { OpenLock } from "./open-locks.js";
 export class Nesting implements Disposable {
   /** The parent and its ancestors, innermost first. */
   readonly ancestors: BaseHold[];
-  /** The request's own signal, and the deadlines of the enclosing blocks. */
-  readonly deadlines: AbortSignal[];
-  /** Called when an inherited deadline passes. */
+  /** The enclosing blocks that have a deadline. */
+  readonly enclosing: SessionLock[] = [];
+  /** Called when a deadline passes. */
   onDeadline: (reason: unknown) => void = ignore;
   readonly #context: Context;
   readonly #names: readonly string[];
-  readonly #claim: Claim;
+  readonly #claim: LockParams;
   /** Only the locks up to this ID were open at the time of the call, and can enclose it. */
   readonly #lastId: number;
   readonly #listeners: Disposable[] = [];
 
-  constructor(context: Context, names: readonly string[], claim: Claim, { parent, signal }: LockOptions) {
+  constructor(context: Context, names: readonly string[], claim: LockParams, { parent }: LockOptions) {
     this.#context = context;
     this.#names = names;
     this.#claim = claim;
     this.#lastId = context.lifecycle.locks.lastId;
     this.ancestors = parent instanceof BaseHold ? parent.activeAncestry() : [];
-    this.deadlines = signal ? [signal] : [];
   }
 
   /** Whether a block may await the request while it holds one of the names. */
@@ -45,8 +44,7 @@ export class Nesting implements Disposable {
   }
 
   get #mayInherit(): boolean {
-    const { locks } = this.#context.lifecycle;
-    return locks.hasDeadline && locks.hasUpTo(this.#lastId);
+    return this.#context.deadlines.exist && this.#context.lifecycle.locks.hasUpTo(this.#lastId);
   }
 
   /** Treats the blocks that await the result as ancestors, so that the request can re-enter them. */
@@ -59,12 +57,14 @@ export class Nesting implements Disposable {
    * grant. The caller must be the function that the application awaits, resumed from an `await`.
    */
   inspect(state: "pending" | "blocked" | "granted"): BaseHold | undefined {
-    const needsTrace = this.#mayInherit || (state !== "granted" && this.mayBeHeld);
+    // A try cannot wait for its callers, so it reports their holds like any others.
+    const mayWait = FINDS_WAITING_BLOCKS && this.#claim.wait > 0;
+    const needsTrace = this.#mayInherit || (state !== "granted" && mayWait && this.mayBeHeld);
     if (!needsTrace && this.ancestors.length === 0) return undefined;
     const blocks = needsTrace ? holdsOf(this.#context.lifecycle.locks.surrounding()) : [];
     for (const hold of [...this.ancestors, ...blocks]) this.#inherit(hold);
     if (state === "granted") return undefined;
-    const holds = new Set([...this.ancestors, ...(FINDS_WAITING_BLOCKS ? blocks : [])]);
+    const holds = new Set([...this.ancestors, ...(mayWait ? blocks : [])]);
     // A lock among the ancestors is re-entered or rejected before the request is sent.
     if (this.#claim.mode !== "slot")
       for (const hold of this.ancestors) if (hold instanceof SessionLock) holds.delete(hold);
@@ -72,11 +72,10 @@ export class Nesting implements Disposable {
   }
 
   #inherit(hold: BaseHold): void {
-    if (!(hold instanceof SessionLock && hold.isInBlock)) return;
-    for (const signal of hold.deadlines.filter((signal) => !this.deadlines.includes(signal))) {
-      this.deadlines.push(signal);
-      this.#listeners.push(onAbort(signal, () => this.onDeadline(signal.reason)));
-    }
+    if (!(hold instanceof SessionLock && hold.blockDeadline) || this.enclosing.includes(hold)) return;
+    const deadline = hold.blockDeadline;
+    this.enclosing.push(hold);
+    this.#listeners.push(deadline.listen(() => this.onDeadline(deadline.reason)));
   }
 
   /** `isBlocked` means that the cluster has queued or refused the request. */

@@ -24,13 +24,6 @@ export interface OpenLock {
   readonly isReleased: boolean;
 }
 
-/** Running work under a lock. */
-export interface Block {
-  readonly names: readonly string[];
-  /** The signals that limit the work: its caller's, and those of the enclosing blocks. */
-  readonly deadlines: readonly AbortSignal[];
-}
-
 type Filter = (lock: OpenLock) => boolean;
 
 export const isInBlock: Filter = (lock) => lock.isInBlock;
@@ -50,22 +43,15 @@ export class OpenLocks {
   readonly #links = new IdMap<Link<OpenLock>>();
   /** The number of running blocks under each name. */
   readonly #blocks = new Map<string, number>();
-  #blocksWithDeadline = 0;
   #changed: Deferred<void> | undefined;
 
   /** Counts the start of a block (1) or its end (-1), so that most requests need no stack trace. */
-  countBlock({ names, deadlines }: Block, change: 1 | -1): void {
-    if (deadlines.length > 0) this.#blocksWithDeadline += change;
+  countBlock(names: readonly string[], change: 1 | -1): void {
     for (const name of names) {
       const count = (this.#blocks.get(name) ?? 0) + change;
       if (count > 0) this.#blocks.set(name, count);
       else this.#blocks.delete(name);
     }
-  }
-
-  /** Whether a running block has a deadline. */
-  get hasDeadline(): boolean {
-    return this.#blocksWithDeadline > 0;
   }
 
   /** Reports whether a block runs under one of the names. */

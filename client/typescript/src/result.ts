@@ -1,5 +1,6 @@
 // The result of the work under a hold, as callers report it and as errors imply it.
 
+import type { Signal } from "./abort.js";
 import { LockLostError, YieldedError } from "./errors.js";
 import { type Rule, type Signature, typeName, unchecked } from "./options.js";
 import { checkInteger, invalid, truncate } from "./validate.js";
@@ -55,11 +56,11 @@ export function resultInOptions(options: ResultOptions): Result | undefined {
  * Returns the result of work that threw the error. It never contains the text of the error, which
  * may include secrets. `signals` are those that could abort the work.
  */
-export function resultOfError(error: unknown, signals: readonly (AbortSignal | undefined)[]): Result {
+export function resultOfError(error: unknown, signals: readonly Signal[]): Result {
   const chain: unknown[] = [];
   for (let each = error; each !== undefined && chain.length < MAX_CAUSES; each = propertiesOf(each).cause)
     chain.push(each);
-  const isReason = (each: unknown) => signals.some((signal) => signal?.aborted && signal.reason === each);
+  const isReason = (each: unknown) => signals.some((signal) => signal.aborted && signal.reason === each);
   const isInterrupted = chain.some((each) => isReason(each) || isInterruption(each));
   return { outcome: isInterrupted ? "interrupted" : "failed", exitCode: chain.map(exitCodeOf).find(isSet) };
 }

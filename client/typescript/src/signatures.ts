@@ -45,6 +45,7 @@ const LEASE_TTL: Hint = { keys: DURATION_KEYS, advice: "use ttl" };
 /** The rules that locks, leases and elections share. */
 const REQUEST_RULES = {
   signal,
+  deadline: signal,
   value: unchecked,
   priority: unchecked,
   lockDelay: unchecked,

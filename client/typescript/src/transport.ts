@@ -11,7 +11,7 @@ import { Probe } from "./probe.js";
 import { afterMicrotasks, startTimer, stopTimer } from "./real-time.js";
 import { ResponseTimer } from "./response-timer.js";
 import { readEndReason } from "./views.js";
-import { Code, type Fields, type Message, NO_ID, nanoseconds, Type } from "./wire.js";
+import { Code, type Fields, type Message, NO_ID, Type } from "./wire.js";
 
 /** The time for which a DiskStalled event explains a timeout, in milliseconds. */
 const DISK_STALL_MEMORY = 2000;
@@ -181,13 +181,13 @@ export class Transport {
 
   /**
    * Sends CloseOnDisconnect on every connection, and keeps those open until `close`. The response is
-   * ignored, because the session expires if the request fails. A process that may keep running must
-   * pass `proxyWindow`, the time for which a disconnect counts if a proxy may have caused it.
+   * ignored, because the session expires if the request fails. Unless the process `isExiting`, a
+   * disconnect does not count if a proxy may have caused it.
    */
-  closeOnDisconnect(fields: readonly Value[], proxyWindow?: number): void {
+  closeOnDisconnect(fields: readonly Value[], isExiting: boolean): void {
     for (const connection of this.connections) this.#parked.add(connection);
     for (const connection of this.#parked) {
-      const proxy = proxyWindow === undefined ? [] : [connection.origin, nanoseconds(proxyWindow)];
+      const proxy = isExiting ? [] : [connection.origin, 0];
       connection.send(Type.CloseOnDisconnect, [++this.#lastId, null, ...fields, ...proxy]);
       connection.unref();
     }

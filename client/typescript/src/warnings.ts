@@ -9,6 +9,7 @@
 //   LOCKD_RELEASE_FAILED    A release was not confirmed.
 //   LOCKD_LEADER_FAILED     The function of lead has thrown after a loss or a yield.
 //   LOCKD_SHUTDOWN_WAITING  Holds from lock() have delayed a shutdown for 2 seconds.
+//   LOCKD_STILL_HELD        The client was closed before holds from lock() were released.
 //   LOCKD_SELF_WAIT         An unlimited request has waited 15 seconds for a hold of its own client
 //                           whose user is unknown, such as one from lock().
 //   LOCKD_UNRECEIVED        No code awaits or uses a slow grant. Bun cannot detect this. To avoid

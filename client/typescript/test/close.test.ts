@@ -84,12 +84,18 @@ describe("close", { concurrency: true }, () => {
     assert(isReleased);
   });
 
-  for (const [how, window] of [
-    ["close", 1e9],
-    ["shutdown", 0],
-    ["close in a block", 0],
-  ] as const) {
-    test(`limits the time in which a proxy can end the session after ${how}`, async (t) => {
+  test("warns once of open handles", async (t) => {
+    const warn = t.mock.method(process, "emitWarning");
+    const client = new Client({ ttl: TTL });
+    await using _ = await client.lock(t.name);
+    await client.close();
+    await client.close();
+    const warnings = warn.mock.calls.filter((call) => String(call.arguments[0]).includes(`still held: ${t.name}`));
+    assert.equal(warnings.length, 1);
+  });
+
+  for (const how of ["close", "shutdown", "close in a block"]) {
+    test(`does not let a proxy end the session after ${how}`, async (t) => {
       const context = new Context(resolveConfig({ ttl: TTL }));
       await using lock = await new Acquisition(context, t.name, {}).lock();
       const [connection = assert.fail()] = context.transport.connections;
@@ -102,7 +108,7 @@ describe("close", { concurrency: true }, () => {
       const requests = send.mock.calls.filter((call) => call.arguments[0] === Type.CloseOnDisconnect);
       assert.deepEqual(
         requests.map((call) => call.arguments[1].slice(5)),
-        [[connection.origin, window]],
+        [[connection.origin, 0]],
       );
       assert.match(connection.origin, /^127\.0\.0\.1:\d+$/);
       if (how === "close in a block") await lock.endBlock(undefined);

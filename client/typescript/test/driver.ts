@@ -277,8 +277,8 @@ const operations: Record<string, (request: Request, signal: AbortSignal) => unkn
     return client.withLock(r.name, work, { ...options(r, signal), backgroundRelease: r.background });
   },
   work({ id, names = [], deadline_ms }) {
-    const nest = ([name = "", ...rest]: string[], signal?: AbortSignal): Promise<void> =>
-      client.withLock(name, (lock) => (rest.length > 0 ? nest(rest) : runUntilAborted(id, lock)), { signal });
+    const nest = ([name = "", ...rest]: string[], deadline?: AbortSignal): Promise<void> =>
+      client.withLock(name, (lock) => (rest.length > 0 ? nest(rest) : runUntilAborted(id, lock)), { deadline });
     return nest(names, AbortSignal.timeout(deadline_ms));
   },
   async burst({ name, count = 0, slots, shared }) {

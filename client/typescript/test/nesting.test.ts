@@ -29,7 +29,6 @@ describe("a request for the lock of the calling block fails", { concurrency: tru
     "through Promise.all": [{}, (client, name) => Promise.all([client.get(name), client.lock(name)])],
     "through another block": [{}, (client, name) => client.withLock(`${name}/b`, () => client.lock(name))],
     "if it is awaited later": [{}, (client, name) => awaitLater((options) => client.lock(name, options))],
-    "as a try": [{}, (client, name) => client.tryLock(name)],
     "as one of several names": [{}, (client, name) => client.lock([`${name}/b`, name])],
     "as a lease": [{}, (client, name) => client.lease(name, { ttl: TTL })],
     "as an election": [{}, (client, name) => client.lead(name, ignore)],
@@ -109,7 +108,7 @@ describe("a nested request", { concurrency: true }, () => {
     await using blocker = await client.lock(`${t.name}/busy`);
     const stop = new AbortController();
     const inner = () => client.lock(blocker.name, { onQueued: () => stop.abort(TIMEOUT) });
-    await assert.rejects(client.withLock(t.name, inner, { signal: stop.signal }), {
+    await assert.rejects(client.withLock(t.name, inner, { deadline: stop.signal }), {
       name: "TimeoutError",
       kind: "busy",
     });
@@ -130,7 +129,7 @@ describe("a nested request", { concurrency: true }, () => {
         },
         { lockDelay: "1m" },
       );
-    await assert.rejects(client.withLock(t.name, inner, { signal: stop.signal }), (error) => error === TIMEOUT);
+    await assert.rejects(client.withLock(t.name, inner, { deadline: stop.signal }), (error) => error === TIMEOUT);
     await using next = await other.lock(`${t.name}/inner`, { wait: "30s" });
     assert.equal(next.previousResult?.outcome, "interrupted");
   });
@@ -148,9 +147,109 @@ describe("a nested request", { concurrency: true }, () => {
         });
         assert.equal(await isAborted.promise, false);
       },
-      { signal: stop.signal },
+      { deadline: stop.signal },
     );
   });
+});
+
+describe("a try for the lock of the calling block finds it busy", { concurrency: true }, () => {
+  const cases: Record<string, [outer: LockOptions, inner: LockOptions]> = {
+    exclusive: [{}, {}],
+    "with a full semaphore": [{ slots: 1 }, { slots: 1 }],
+    "if it cannot re-enter": [{ shared: true }, { reentrant: true }],
+  };
+  for (const [name, [outer, inner]] of Object.entries(cases)) {
+    test(name, async (t) => {
+      await using client = new Client({ ttl: TTL });
+      const name = `try/${t.name}`;
+      assert.equal(await client.withLock(name, () => client.tryLock(name, inner), outer), undefined);
+    });
+  }
+
+  test("unless it has a parent", async (t) => {
+    await using client = new Client({ ttl: TTL });
+    await assert.rejects(
+      client.withLock(t.name, (parent) => client.tryLock(t.name, { parent })),
+      ALREADY_HELD,
+    );
+  });
+});
+
+describe("a deadline", { concurrency: true }, () => {
+  test("ends with its block", async (t) => {
+    await using client = new Client({ ttl: TTL });
+    const blocker = await client.lock(`${t.name}/busy`);
+    const stop = new AbortController();
+    const [queued, entered] = [deferred<number>(), deferred()];
+    const waiting = () => client.withLock(blocker.name, ({ signal }) => signal.aborted, { onQueued: queued.resolve });
+    const running = () =>
+      client.withLock(`${t.name}/running`, async ({ signal }) => {
+        await Promise.all([once(stop.signal, "abort"), entered.resolve()]);
+        return signal.aborted;
+      });
+    const results = [deferred<unknown>(), deferred<unknown>()];
+    const work = () => {
+      const tasks = [waiting, running].map((task, i) =>
+        task().then((value) => results[i]?.resolve(value), results[i]?.resolve),
+      );
+      return Promise.race([...tasks, Promise.all([queued.promise, entered.promise]).then(() => setTimeout(100))]);
+    };
+    await client.withLock(t.name, work, { deadline: stop.signal });
+    stop.abort(TIMEOUT);
+    await blocker.release();
+    assert.deepEqual(await Promise.all(results.map(({ promise }) => promise)), [false, false]);
+  });
+
+  test("reaches a running block that is awaited after its grant", async (t) => {
+    await using client = new Client({ ttl: TTL });
+    const stop = new AbortController();
+    const work = async () => {
+      const entered = deferred();
+      const inner = client.withLock(`${t.name}/inner`, async ({ signal }) => {
+        await Promise.all([once(signal, "abort"), entered.resolve()]);
+        return signal.reason;
+      });
+      await entered.promise;
+      stop.abort(TIMEOUT);
+      return await inner;
+    };
+    assert.equal(await client.withLock(t.name, work, { deadline: stop.signal }), TIMEOUT);
+  });
+
+  test("aborts the signal of its own handle, but not of a nested one", async (t) => {
+    await using client = new Client({ ttl: TTL });
+    const stop = new AbortController();
+    await using own = await client.lock(`${t.name}/own`, { deadline: stop.signal });
+    const work = async () => {
+      await using nested = await client.lock(`${t.name}/nested`);
+      stop.abort(TIMEOUT);
+      assert.deepEqual([own.signal.reason, own.held, nested.signal.aborted], [TIMEOUT, true, false]);
+    };
+    await client.withLock(t.name, work, { deadline: stop.signal });
+  });
+});
+
+test("the signal of a block affects neither its work nor nested requests", async (t) => {
+  await using client = new Client({ ttl: TTL });
+  const stop = new AbortController();
+  await client.withLock(
+    t.name,
+    async (lock) => {
+      stop.abort();
+      await client.withLock(`${t.name}/inner`, ({ signal }) => assert(!signal.aborted && !lock.signal.aborted));
+    },
+    { signal: stop.signal },
+  );
+});
+
+test("a waiting request rejects with the very reason of its signal, which gets a kind", async (t) => {
+  await using client = new Client({ ttl: TTL });
+  await using blocker = await client.lock(t.name);
+  const stop = new AbortController();
+  const reason = new DOMException("too late", "TimeoutError");
+  const request = client.lock(blocker.name, { signal: stop.signal, onQueued: () => stop.abort(reason) });
+  await assert.rejects(request, (error) => error === reason);
+  await assert.rejects(request, { kind: "busy" });
 });
 
 test("the signal of an acquisition does not abort a handle", async (t) => {
@@ -165,7 +264,8 @@ test("blocks share one listener on their signal, and remove it", async (t) => {
   await using client = new Client({ ttl: TTL });
   const { signal } = new AbortController();
   const count = () => getEventListeners(signal, "abort").length;
-  const call = () => client.withLock(t.name, () => client.withLock(`${t.name}/inner`, count), { signal, shared: true });
+  const call = () =>
+    client.withLock(t.name, () => client.withLock(`${t.name}/inner`, count), { deadline: signal, shared: true });
   assert.deepEqual(await Promise.all(Array.from({ length: 20 }, call)), Array(20).fill(1));
   assert.equal(count(), 0);
 });

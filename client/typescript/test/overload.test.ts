@@ -10,7 +10,8 @@ import { Backlog } from "../src/backlog.js";
 import { Clock } from "../src/clock.js";
 import { resolveConfig } from "../src/config.js";
 import { Context } from "../src/context.js";
-import type { SessionLock } from "../src/lock.js";
+import { renewLease } from "../src/lease.js";
+import type { Lock, SessionLock } from "../src/lock.js";
 import type { LockOptions } from "../src/lock-options.js";
 import type { Value } from "../src/msgpack.js";
 import { WINDOW } from "../src/request-window.js";
@@ -209,9 +210,9 @@ test("a timeout is busy only for a request that is queued on a working connectio
   const node = await FakeNode.start(t);
   const [first, second] = [new AbortController(), new AbortController()];
   const reason = new DOMException("too late", "TimeoutError");
-  const queued = node.lock("a", { signal: first.signal });
-  const stranded = node.lock("b", { signal: second.signal });
-  const unanswered = node.lock("c", { signal: first.signal });
+  const queued = node.lock("a", { deadline: first.signal });
+  const stranded = node.lock("b", { deadline: second.signal });
+  const unanswered = node.lock("c", { deadline: first.signal });
   await node.reply((await node.take(..."abc")).slice(0, 2), Code.Queued);
   first.abort(reason);
   await assert.rejects(queued, { name: "TimeoutError", code: 23, kind: "busy", cause: reason });
@@ -226,7 +227,7 @@ test("a timeout is busy only for a request that is queued on a working connectio
 test("nested blocks return at the deadline, and later requests follow their releases in order", async (t) => {
   const node = await FakeNode.start(t);
   const stop = new AbortController();
-  const outer = node.lock("a", { signal: stop.signal });
+  const outer = node.lock("a", { deadline: stop.signal });
   await node.reply(await node.take("a"));
   const running = (await outer).run(async () => (await node.lock("b")).run(() => stop.abort()));
   await node.reply(await node.take("b"));
@@ -238,6 +239,26 @@ test("nested blocks return at the deadline, and later requests follow their rele
   await node.reply(releases, Code.OK);
   assert.deepEqual(valuesOf(await node.take(..."aa")), ["first", "second"]);
 });
+
+const AWAITED_CALLS: Record<string, (lock: Lock, context: Context) => Promise<unknown>> = {
+  setValue: (lock) => lock.setValue("value"),
+  nominate: (lock) => lock.nominate(),
+  handOver: (lock) => lock.handOver(),
+  "a read": (_, context) => context.request(Type.Get, []),
+  "a renewal": (_, context) => renewLease(context, ["lease", Buffer.alloc(16), 1], TTL),
+};
+for (const [name, call] of Object.entries(AWAITED_CALLS)) {
+  test(`the deadline of a block ends the wait for ${name}`, { timeout: 20_000 }, async (t) => {
+    const node = await FakeNode.start(t);
+    const stop = new AbortController();
+    const locked = node.lock("a", { deadline: stop.signal });
+    await node.reply(await node.take("a"));
+    const running = (await locked).run((lock) => call(lock, node.context));
+    const reason = new DOMException("too late", "TimeoutError");
+    stop.abort(reason);
+    await assert.rejects(running, { name: "TimeoutError", kind: "unavailable", cause: reason });
+  });
+}
 
 test("the requests for a lock are retried in order, and a new one does not overtake them", async (t) => {
   const node = await FakeNode.start(t);
