@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import builtins
+import math
 import weakref
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Coroutine, Generator, Iterable
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
@@ -11,14 +12,14 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar
 from . import _telemetry, wire
 from ._base import BaseClient
 from ._base_lock import BaseLease, BaseLock, LostBeforeRelease
-from ._body import Body, announce_interrupted_wait, callback_context
+from ._body import Body, announce_interrupted_wait, callback_context, postponing_deadlines
 from ._callbacks import Foreign, check_callback, prepare_in_current_loop, run_in_current_loop, with_error_parameter
 from ._drain import DEFAULT_TIMEOUT
 from ._durations import Duration, nanoseconds
 from ._grant import Grant
 from ._job import Job, flush_telemetry_async
 from ._listing import Pages
-from ._lock_jobs import AcquireJob
+from ._lock_jobs import AcquireJob, ReleaseJob
 from ._loop import call_when_done, wait_for_future
 from ._nesting import campaigning
 from ._options import CampaignOptions, LockOptions, build_request, campaign_options, check_campaign_options
@@ -113,7 +114,7 @@ class AsyncLock(BaseLock):
         """Release the lock, like Lock.release. The release continues if the caller is canceled."""
         with self._release_job(outcome, exit_code, message) as job:
             if job:
-                await job.raw_result()
+                await _wait_for_release(job)
 
     async def set_value(self, value: str | bytes) -> None:
         """Replace the value that other clients can read from the lock."""
@@ -135,9 +136,9 @@ class AsyncLock(BaseLock):
         await self.release()
 
     async def wait_ended(self) -> None:
-        """Wait until the lock is lost or released."""
-        if not self._grant.shared_error():
-            await wait_for_future(self._end_future())
+        """Wait until the lock is lost or released. Raises TimeoutError at the deadline."""
+        for seconds in self._waits_for_end(math.inf):
+            await wait_for_future(self._end_future(), seconds)
 
     def on_lost(self, callback: Callable[[Lost], object] | Callable[[], object]) -> None:
         """Run callback in the current event loop when the lock is lost.
@@ -202,7 +203,7 @@ class AsyncLeasedLock(AsyncLock, BaseLease):
         """Release the lease, optionally with a delay. See LeasedLock.release."""
         with self._release_job(outcome, exit_code, message, after) as job:
             if job:
-                await job.raw_result()
+                await _wait_for_release(job)
 
 
 class PendingLock(Coroutine[Any, Any, L]):
@@ -485,6 +486,14 @@ class AsyncClient(BaseClient):
 
     async def _wait_for_lease(self, new_job: Callable[[], Job[Grant]]) -> AsyncLeasedLock:
         return AsyncLeasedLock(self._worker, await new_job().async_result())
+
+
+async def _wait_for_release(job: ReleaseJob) -> None:
+    if job.limiting_blocks:
+        with postponing_deadlines(job.limiting_blocks):
+            await job.raw_result()
+    else:
+        await job.raw_result()
 
 
 async def _wait_for_threads() -> None:

@@ -5,7 +5,10 @@ from __future__ import annotations
 import contextlib
 import copy
 import functools
+import math
+import sys
 import threading
+from collections.abc import Iterator
 
 from . import _arguments, _handover, _nesting, _telemetry, _watchdog, wire
 from ._body import announce_release
@@ -38,6 +41,7 @@ class BaseLock:
         # Acquired by the first call to release(), and unlocked only if a delayed release fails.
         self._release_once = threading.Lock()
         self._rejects_blocks = False  # set when the last block or an iteration ends
+        self._sites: list[_nesting.Site] = []
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {', '.join(self.names)} token={self.token} held={not self._grant.error()}>"
@@ -151,6 +155,17 @@ class BaseLock:
         if error := self._error():
             raise error
 
+    def _waits_for_end(self, seconds: float) -> Iterator[float | None]:
+        """Yield the timeouts of a wait for the end. Raises TimeoutError at the deadline."""
+        while not self._grant.shared_error():
+            if (left := self.time_left) == 0:
+                raise self._deadline_error()
+            if left is None or left > seconds:
+                yield None if seconds == math.inf else seconds
+                return
+            yield left  # an inherited deadline can end with its block in the meantime
+            seconds -= left
+
     def _deadline_error(self) -> TimeoutError:
         return TimeoutError(f"{self.names[0]}: the deadline has passed")
 
@@ -177,7 +192,7 @@ class BaseLock:
 
     def _begin_block(self) -> Error | None:
         """Register a with block, and return the error that keeps its body from running, if any."""
-        _nesting.enter(self._grant, self._worker.lifecycle)
+        _nesting.enter(self._grant, self._worker.lifecycle, self._sites, _nesting.Site(sys._getframe(1)))
         if self._grant.lease != wire.NO_ID:
             self._worker.engine.lease_blocks.append(self._grant)
         _telemetry.enter_hold(self._grant)
@@ -191,7 +206,7 @@ class BaseLock:
 
         If the hold has ended, its last user releases it, because the others need time to stop.
         """
-        _nesting.leave(self._grant)
+        _nesting.leave(self._grant, self._sites)
         _telemetry.leave_hold(self._grant)
         # A block that was rejected has done no work.
         result = None if self._rejects_blocks and isinstance(exc, NotHeld) else result_of(exc)
@@ -231,7 +246,8 @@ class BaseLock:
 
     def _begin_iteration(self, min_term: int | None, priority: int) -> bool:
         """Register an iteration of a campaign loop, and return whether its body may run."""
-        _nesting.enter(self._grant, self._worker.lifecycle)
+        campaign = sys._getframe(1)
+        _nesting.enter(self._grant, self._worker.lifecycle, self._sites, _nesting.LoopSite(campaign.f_back or campaign))
         if min_term is not None:
             self._yield_after(min_term, priority)
         self._grant.is_leadership = True
@@ -248,7 +264,7 @@ class BaseLock:
         campaign was abandoned, any with block continues to lead.
         """
         grant, abandoned = self._grant, isinstance(exc, GeneratorExit)
-        _nesting.leave(grant)
+        _nesting.leave(grant, self._sites)
         if self._has_exceeded_limit():
             log.warning("the leadership of %r has ended: %s", self.names[0], str(self.lost))
         # A generator receives GeneratorExit both after a break statement and after an exception.

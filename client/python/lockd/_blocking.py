@@ -5,6 +5,7 @@ from __future__ import annotations
 import builtins
 import contextlib
 import inspect
+import math
 import sys
 import weakref
 from collections.abc import Callable, Generator, Iterable, Iterator
@@ -95,9 +96,11 @@ class Lock(BaseLock):
         self.release()
 
     def wait_ended(self, timeout: Duration | None = None) -> bool:
-        """Wait until the lock is lost or released. Return False if the timeout expires first."""
-        if not self._grant.shared_error():
-            seconds = None if timeout is None else timeout_seconds(timeout)
+        """Wait until the lock is lost or released. Return False if the timeout expires first.
+
+        Raises TimeoutError at the request's deadline.
+        """
+        for seconds in self._waits_for_end(math.inf if timeout is None else timeout_seconds(timeout)):
             _threads.wait(self._end_future(), timeout=seconds)
         return not self.held
 

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import contextvars
 import sys
 import weakref
+from collections.abc import Iterator
 from typing import Any
 
 from . import wire
@@ -30,14 +32,16 @@ class Body:
         self.canceled = False  # by the end of the hold
         self.interrupted_wait: Error | None = None  # of a nested request at the deadline
         self._cancellations = 0
+        self._is_postponed = False  # whether the task is waiting for a nested release
+        self._timer: asyncio.Handle | None = None  # set until the deadline has canceled the task
         self.released_by_itself = False
         self._task: asyncio.Task[Any] | None = current_task()
         self._cancellations_at_entry = _count_cancellations(self._task)
         self._task.add_done_callback(self._warn)
-        outer, self._timer = _running_bodies(), None
+        outer, due = _running_bodies(), grant.due
         _enclosing.set((*outer, self))
-        if grant.due != wire.FOREVER and not any(b._task is self._task and b.grant.due <= grant.due for b in outer):
-            self._timer = self._task.get_loop().call_later((grant.due - wire.now()) / wire.SECOND, self._expire)
+        if due != wire.FOREVER and not any(b._task is self._task and b.grant.own_due <= due for b in outer):
+            self._timer = self._task.get_loop().call_later((due - wire.now()) / wire.SECOND, self._expire)
 
     def cancel_if_ended(self) -> None:
         """Cancel the task once, if the hold has ended other than by the body's own release."""
@@ -72,9 +76,12 @@ class Body:
         return True
 
     def _expire(self) -> None:
-        if (remaining := self.grant.due - wire.now()) > 0:  # the timers of some event loops are coarse
+        if (due := self.grant.due) == wire.FOREVER:  # an inherited deadline has ended with its block
+            self._timer = None
+        elif (remaining := due - wire.now()) > 0:  # the timers of some event loops are coarse
             self._timer = asyncio.get_running_loop().call_later(remaining / wire.SECOND, self._expire)
-        else:
+        elif not self._is_postponed:
+            self._timer = None
             self._cancel()
 
     def _warn(self, _: object) -> None:
@@ -82,6 +89,26 @@ class Body:
             f"{self.grant.names[0]!r}: the task that entered the async with block has ended, so a loss cannot cancel "
             "the work (enter the block in the task that does the work, or use on_lost)"
         )
+
+
+@contextlib.contextmanager
+def postponing_deadlines(holds: list[Grant]) -> Iterator[None]:
+    """Keep the deadlines of these holds from canceling a release, which ends by them anyway.
+
+    The cancellation would replace the result of finished work. It follows if the work continues.
+    """
+    task = asyncio.current_task()
+    bodies = [body for body in _running_bodies() if body._task is task and body.grant in holds]
+    for body in bodies:
+        body._is_postponed = True
+    try:
+        yield
+    finally:
+        for body in bodies:
+            body._is_postponed = False
+            if body._timer and body._task and body.grant.due <= wire.now():
+                body._timer.cancel()
+                body._timer = body._task.get_loop().call_soon(body._expire)
 
 
 def announce_release(hold: Grant | bytes) -> None:

@@ -31,6 +31,7 @@ from ._timers import Timers
 from ._transport import Call, Transport
 from ._turns import Turns
 from ._views import VALIDITIES, Holder, LockInfo, TokenCheck, enum_name, read_lock_info
+from ._warnings import warn_still_held
 from .errors import Broken, Deadlock, Error, Lost, NotAcquired, NotHeld, Rejected, Unavailable, error_for_code, invalid
 from .wire import Fields
 
@@ -147,10 +148,13 @@ class Engine:
         if not (session := self.current_session):
             await self.join()
             return None
+        handles = [grant for grant in session.grants if grant.handle_owner()]
         for grant in session.grants:
             grant.end(Lost(CLOSED_MESSAGE))
         await self._wait_for_work(session)
         in_use = holds_in_use(session.grants)
+        if not self.lifecycle.has_shutdown:  # which has its own warning
+            warn_still_held(grant for grant in handles if grant in in_use)
         # Close is not sent if it would free a lock in use, and it cannot report a result.
         releases = [
             grant for grant in session.grants - in_use if in_use or grant.report.result or grant.was_taken_away()
@@ -160,8 +164,7 @@ class Engine:
             self.background.start(self.send_release(grant))
         is_arranged = any(grant.kept_until_death for grant in in_use)
         if in_use and not is_arranged and session.deadline.remaining():
-            is_overdue = self.lifecycle.time_left() <= 0 or any(map(Grant.is_running, in_use))
-            self.background.start(self._close_on_disconnect(session, self.lifecycle.abnormal, is_overdue))
+            self.background.start(self._close_on_disconnect(session, self.lifecycle.abnormal))
         start = wire.now()  # these requests share one timeout with Close
         if releases or in_use or self.releases.pending:
             await self.join()
@@ -186,9 +189,9 @@ class Engine:
                 session.end(CLOSED_MESSAGE)
         await self.background.join()
 
-    async def _close_on_disconnect(self, session: SessionState, abnormal: bool, is_overdue: bool = False) -> None:
+    async def _close_on_disconnect(self, session: SessionState, abnormal: bool) -> None:
         grants = [*session.grants, *self.unconfirmed_releases()]
-        await close_on_disconnect(self.transport, session, grants, abnormal, is_overdue)
+        await close_on_disconnect(self.transport, session, grants, abnormal)
 
     async def join(self, waited: int = 0) -> None:
         """Wait for all tasks, up to the client's timeout minus the nanoseconds already waited."""

@@ -126,7 +126,9 @@ class Grant:
     limit: Limit | None = None
     lease_break: Broken | None = None  # a pending break that a renewal reported
     client: object = None  # identifies the client, once a block has started
-    due = wire.FOREVER  # the caller's deadline, which does not end the hold
+    own_due = wire.FOREVER  # the request's own deadline, which does not end the hold
+    limited_by: tuple[Grant, ...] = ()  # the holds whose deadlines the request has inherited
+    finished_at = wire.FOREVER  # the end of the work, if the hold has its own deadline
     return_by = wire.FOREVER  # the time after which the caller no longer waits for the release
     root: Grant | None = None  # for a re-entry, the grant that has started the hold
     value = b""  # as requested
@@ -172,6 +174,18 @@ class Grant:
         A child must not acquire the grant's mutexes, which may have been locked during the fork.
         """
         return self._pid != os.getpid()
+
+    @property
+    def due(self) -> int:
+        """The deadline of the work. Only a block inherits one, so a handle can be kept."""
+        return earliest_due(self.own_due, self.limited_by) if self.limited_by and self.client else self.own_due
+
+    def has_time_limit(self) -> bool:
+        return self.return_by != wire.FOREVER or self.due != wire.FOREVER
+
+    def note_finish(self) -> None:
+        if self.own_due != wire.FOREVER and self.entries <= 0:
+            self.finished_at = min(self.finished_at, wire.now())
 
     def error(self) -> Error | None:
         """Check the deadlines, and return the error that ended the hold or None if it is held."""
@@ -241,6 +255,7 @@ class Grant:
     def relinquish(self) -> None:
         """Record that the application has finished its work under the hold."""
         self.relinquished = True
+        self.note_finish()
         self.blocks.clear()
         self.user = None
 
@@ -285,6 +300,11 @@ class Grant:
             self.breaking.set_result(grace.error)
         grace.watch(ttl, self.ended, self.expire)
         _watchdog.watch(grace.remaining, self.ended, self.expire)
+
+
+def earliest_due(own: int, holds: Sequence[Grant]) -> int:
+    """Return the earliest deadline. That of a hold no longer counts if its work ended in time."""
+    return min([own, *(grant.own_due for grant in holds if grant.own_due <= grant.finished_at)])
 
 
 def holds_in_use(grants: Set[Grant]) -> set[Grant]:

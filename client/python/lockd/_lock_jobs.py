@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import contextvars
-import dataclasses
 import math
 import sys
 from collections.abc import Callable, Coroutine
@@ -22,7 +21,7 @@ from ._grant import CLOSED_MESSAGE, SHUTDOWN_MESSAGE, Grant
 from ._job import MIN_WAIT, Job
 from ._log import log
 from ._messages import Reply
-from ._request import Place, Request
+from ._request import Request
 from ._worker import Worker
 from .errors import Closed, Error, Lost, Rejected, TimedOut, Unavailable
 
@@ -38,6 +37,7 @@ class AcquireJob(Job[Grant]):
 
     _command: Acquire | None = None  # set while the job waits for it
     _interruption: Error | None = None  # the reason why the task was canceled
+    _timer_limit = math.inf  # the time limit for which the timer was started
 
     def __init__(self, worker: Worker, request: Request) -> None:
         Job.__init__(self, worker, lambda engine: engine.acquire(request), worker.engine.discard)
@@ -45,7 +45,7 @@ class AcquireJob(Job[Grant]):
 
     def result(self) -> Grant:
         if self._request.origin and self._request.origin.enclosing:
-            _own_holds.reenter_or_reject(self._request, self.worker.lifecycle)
+            self._reenter_or_reject()
         return Job.result(self)
 
     def raw_result(self) -> Coroutine[Any, Any, Grant]:
@@ -54,33 +54,33 @@ class AcquireJob(Job[Grant]):
             return self._result_under_own_hold()
         return Job.raw_result(self)
 
+    def _reenter_or_reject(self) -> None:
+        _own_holds.reenter(self._request, self.worker.lifecycle)
+        if error := _own_holds.self_wait_error(self._request, self.worker.lifecycle):
+            raise error
+
     async def _result_under_own_hold(self) -> Grant:
         """Wait until the request is granted, or the task of an enclosing block waits for it."""
         request, client, loop = self._request, self.worker.lifecycle, asyncio.get_running_loop()
         for _ in range(_CLOSING_STEPS):
-            if _own_holds.blocking_holds(request, client):
+            if request.infers_parent or _own_holds.self_wait_error(request, client):
                 await asyncio.sleep(0)
-        _own_holds.reenter_or_reject(request, client)
-        awaited = Error()
+        self._reenter_or_reject()
         timer: asyncio.TimerHandle
 
         def check(interval: float) -> None:
             nonlocal timer
-            if set(_own_holds.blocking_holds(request, client)).difference(request.ancestors):
+            if error := _own_holds.self_wait_error(request, client):
                 with contextlib.suppress(Closed):
-                    self.worker.call_soon(lambda: self._interrupt(awaited))
+                    self.worker.call_soon(lambda: self._interrupt(error))
             elif _own_holds.enclosing_holds(request, client):
                 timer = loop.call_later(interval, check, min(2 * interval, _MAX_POLL_INTERVAL))
 
         timer = loop.call_later(_MIN_POLL_INTERVAL, check, _MIN_POLL_INTERVAL)
         try:
             return await Job.raw_result(self)
-        except Error as error:
-            if error is not awaited:
-                raise
         finally:
             timer.cancel()
-        return await AcquireJob(self.worker, dataclasses.replace(request, owner=0, place=Place())).raw_result()
 
     def cancel(self) -> None:
         self._interrupt(Closed(SHUTDOWN_MESSAGE if self.worker.lifecycle.has_shutdown else CLOSED_MESSAGE))
@@ -97,7 +97,8 @@ class AcquireJob(Job[Grant]):
     def _time_limit(self) -> float:
         """Return the seconds from the call until the end of the timeout or the deadline."""
         request = self._request
-        return min(request.timeout or math.inf, (request.due - request.created_at) / wire.SECOND)
+        due = math.inf if request.due == wire.FOREVER else request.due
+        return min(request.timeout or math.inf, (due - request.created_at) / wire.SECOND)
 
     def _rejection(self) -> Error | None:
         """Return the error of a request that must not be sent."""
@@ -123,7 +124,7 @@ class AcquireJob(Job[Grant]):
             return
         engine.acquisitions[self] = request
         if request.timeout or request.due != wire.FOREVER:
-            engine.timers.start(self._time_limit() - (wire.now() - request.created_at) / wire.SECOND, self._give_up)
+            self._start_timer()
         session = engine.live_session()
         is_simple = request.is_ordinary() and not engine.releases.pending and not _telemetry.is_traced()
         if not session or not is_simple or not engine.turns.is_clear(request):
@@ -142,8 +143,18 @@ class AcquireJob(Job[Grant]):
         if self._command:
             self._command.finish(self.worker.engine.timeout_error(self._seconds))
 
+    def _start_timer(self) -> None:
+        self._timer_limit = self._time_limit()
+        if self._timer_limit != math.inf:
+            elapsed = (wire.now() - self._request.created_at) / wire.SECOND
+            self.worker.engine.timers.start(self._timer_limit - elapsed, self._give_up)
+
     def _give_up(self) -> None:
-        self._interrupt(self.timeout_error())
+        if self._time_limit() > self._timer_limit:  # an inherited deadline has ended with its block
+            self.worker.engine.timers.cancel(self._give_up)
+            self._start_timer()
+        else:
+            self._interrupt(self.timeout_error())
 
     def _unregister(self) -> None:
         engine, request = self.worker.engine, self._request
@@ -152,7 +163,7 @@ class AcquireJob(Job[Grant]):
             engine.turns.leave(request)
         if request.place.queued_in and (session := engine.current_session):
             session.warnings.new_waits.pop(request.place, None)
-        if request.timeout or request.due != wire.FOREVER:
+        if self._timer_limit != math.inf:
             engine.timers.cancel(self._give_up)
 
     def _on_done(self, task: asyncio.Task[Grant]) -> None:
@@ -210,9 +221,10 @@ class ReleaseJob(Job[None]):
     def __init__(self, worker: Worker, grant: Grant, delay: int) -> None:
         Job.__init__(self, worker, lambda engine: engine.send_release(grant, delay))
         self._grant = grant
-        return_by = 0 if _is_canceled() else grant.return_by
-        for block in _nesting.limiting_blocks():
-            return_by = min(return_by, block.return_by)
+        self.limiting_blocks = _nesting.limiting_blocks()
+        return_by = 0 if _is_canceled() else wire.FOREVER
+        for hold in (grant, *self.limiting_blocks):
+            return_by = min(return_by, hold.return_by, hold.due)
         if return_by != wire.FOREVER:
             overdue = worker.engine.releases.overdue  # nested locks share one minimum
             minimum = 0 if overdue and not overdue.done() else MIN_WAIT

@@ -46,10 +46,10 @@ class LockOptions(TypedDict, total=False):
     deadline: float | None
     """The value of time.monotonic() at which the wait and the work must end.
 
-    The wait ends as with timeout. Requests in the lock's block inherit the deadline. After it,
-    check raises TimeoutError, as does an async with block, which first cancels its task. The lock
-    stays held until its release, which then waits for at most 0.1 seconds before it continues in
-    the background.
+    The wait ends as with timeout. Requests in the lock's block inherit the deadline while that
+    block runs. After it, check and wait_ended raise TimeoutError, as does an async with block,
+    which first cancels its task. The lock stays held until its release, which then waits for at
+    most 0.1 seconds before it continues in the background.
     """
     shared: bool
     """Acquire the lock in shared (read) mode."""
@@ -66,7 +66,10 @@ class LockOptions(TypedDict, total=False):
     parent: BaseLock | None
     """Enclosing lock. The wait fails if it is lost. A request that needs it raises Deadlock."""
     reentrant: bool
-    """Re-enter the lock if the caller's own block, the parent or one of its ancestors holds it."""
+    """Re-enter the lock if the parent or one of its ancestors holds it.
+
+    Without the parent option, re-enter an enclosing block of the same thread or task.
+    """
     at_least: Duration | None
     """Minimum time from the grant for which the lock stays unavailable, even after a release."""
     retry_failed: bool
@@ -125,11 +128,12 @@ def build_request(
         request.wait = wait_nanoseconds(options.get("wait"))
         request.timeout = _read_timeout(options.get("timeout"))
         request.background_release = _arguments.flag("background_release", options.get("background_release"))
-        request.due = _arguments.deadline(options.get("deadline"))
-    if options or origin.enclosing:
-        for grant in (*origin.limiting_blocks(), *request.ancestors[:1]):
-            request.due = min(request.due, grant.due)
-        request.return_by = int(min(request.due, request.created_at + (request.timeout or math.inf) * wire.SECOND))
+        request.own_due = _arguments.deadline(options.get("deadline"))
+        request.return_by = int(min(request.own_due, request.created_at + (request.timeout or math.inf) * wire.SECOND))
+    if origin.enclosing or request.ancestors:
+        outer = *origin.limiting_blocks(), *request.ancestors[:1]
+        holds = {hold for grant in outer for hold in (grant, *(grant.limited_by if grant.entries > 0 else ()))}
+        request.limited_by = tuple(hold for hold in holds if hold.own_due != wire.FOREVER)
     return request
 
 
@@ -155,6 +159,7 @@ def _apply_other_options(request: Request, options: LockOptions) -> None:
         request.ancestors = parent._grant, *(grant for grant in parent._grant.ancestors if not grant.error())
     request.mode = wire.SLOT if slots else wire.SHARED if shared else wire.EXCLUSIVE
     request.limit, request.count, request.reentrant, request.min_hold = slots, count, reentrant, min_hold
+    request.infers_parent = reentrant and "parent" not in options
     request.delay = wire.nanoseconds("delay", options.get("delay", 0))
     request.value = _arguments.lock_value(options.get("value"))
     request.priority = _arguments.integer("priority", options.get("priority", 0), 0, _MAX_PRIORITY)

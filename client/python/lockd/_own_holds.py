@@ -5,7 +5,7 @@ from __future__ import annotations
 from . import wire
 from ._grant import Grant
 from ._request import Request
-from .errors import Yielded, error_for_code
+from .errors import Error, Yielded, error_for_code
 
 
 def enclosing_holds(request: Request, client: object) -> list[Grant]:
@@ -17,23 +17,27 @@ def enclosing_holds(request: Request, client: object) -> list[Grant]:
     ]
 
 
-def blocking_holds(request: Request, client: object) -> list[Grant]:
-    """Return the enclosing holds that the request must re-enter or would wait for forever."""
-    origin = request.origin
-    held = [grant for grant in enclosing_holds(request, client) if origin and origin.is_awaited_by(grant)]
-    return held if request.reentrant or conflicts(request, held) else []
+def reenter(request: Request, client: object) -> None:
+    """Make the blocks of the caller's own thread or task the ancestors of a reentrant request.
+
+    Child tasks must not re-enter, because several of them can run at once.
+    """
+    if request.infers_parent and request.origin:
+        for grant in reversed(enclosing_holds(request, client)):
+            if grant in request.origin.own:
+                request.ancestors += tuple(each for each in (grant, *grant.ancestors) if each not in request.ancestors)
+                request.parent = request.parent or grant.token
 
 
-def reenter_or_reject(request: Request, client: object) -> None:
-    """Make the caller's own holds the ancestors of a reentrant request, or else raise Deadlock."""
-    held = blocking_holds(request, client)
-    if request.reentrant:
-        for grant in reversed(held):
-            request.ancestors += tuple(each for each in (grant, *grant.ancestors) if each not in request.ancestors)
-            request.parent = request.parent or grant.token
-        held = [grant for grant in held if grant.lease != wire.NO_ID]  # a lease cannot be re-entered
-    if conflicts(request, held):
-        raise error_for_code(wire.ALREADY_HELD, f"{', '.join(request.names)}: already held by the caller's own block")
+def self_wait_error(request: Request, client: object) -> Error | None:
+    """Return the error of a request that would wait for an enclosing block forever."""
+    if not request.wait or not (origin := request.origin):  # the cluster answers a try at once
+        return None
+    reentered = {grant.token for grant in request.ancestors if request.reentrant and grant.lease == wire.NO_ID}
+    held = [grant for grant in enclosing_holds(request, client) if origin.is_awaited_by(grant)]
+    if not conflicts(request, [grant for grant in held if grant.token not in reentered]):
+        return None
+    return error_for_code(wire.ALREADY_HELD, f"{', '.join(request.names)}: already held by the caller's own block")
 
 
 def conflicts(request: Request, held: list[Grant]) -> bool:

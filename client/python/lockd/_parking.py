@@ -31,8 +31,8 @@ from .errors import Error, Unavailable
 from .wire import Fields
 
 _MAX_CONCURRENT_RELEASES = 256  # they must fit in the request window
-# Behind a proxy, only a disconnect within this time after a close counts as the process's exit.
-_PROXY_WINDOW = wire.SECOND
+# Behind a proxy, a disconnect is no evidence of an exit. The exit hook repeats the request instead.
+_PROXY_WINDOW = 0
 _EXIT_TIMEOUT = 1  # maximum number of seconds by which parked sessions delay the exit
 
 _descriptors: dict[int, SessionState] = {}  # the parked sockets
@@ -41,9 +41,9 @@ _descriptors: dict[int, SessionState] = {}  # the parked sockets
 class _CloseOnDisconnect(Call):
     """Parks each connection on which it is sent."""
 
-    def __init__(self, session: SessionState, fields: Fields, window: int) -> None:
+    def __init__(self, session: SessionState, fields: Fields) -> None:
         super().__init__(wire.CLOSE_ON_DISCONNECT, fields.copy)
-        self._session, self._window = session, window
+        self._session = session
         self._origins: dict[Connection, str] = {}
 
     def message(self, request_id: int, conn: Connection) -> Fields:
@@ -52,23 +52,22 @@ class _CloseOnDisconnect(Call):
             host, port, *_ = conn.socket.getsockname()
             self._origins[conn] = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
         # The origin of a connection that is already closed matches no address.
-        proxy_check = [] if _threads.is_exiting() else [self._origins.get(conn, "0.0.0.0:0"), self._window]
+        proxy_check = [] if _threads.is_exiting() else [self._origins.get(conn, "0.0.0.0:0"), _PROXY_WINDOW]
         return [*super().message(request_id, conn), *proxy_check]
 
 
 async def close_on_disconnect(
-    transport: Transport, session: SessionState, grants: Iterable[Grant], abnormal: bool, is_overdue: bool = False
+    transport: Transport, session: SessionState, grants: Iterable[Grant], abnormal: bool
 ) -> None:
     """Make the death of the process release the grants and end the session.
 
-    If abnormal is true, unreleased holds without a block also count as interrupted. is_overdue
-    means that some work has outlasted the wait for it, so that no exit is expected.
+    If abnormal is true, unreleased holds without a block also count as interrupted.
     """
     releases = _final_releases(grants, abnormal)
     listed, omitted = releases[: wire.MAX_FINAL_RELEASES], releases[wire.MAX_FINAL_RELEASES :]
     holds = [[grant.names[0], grant.token, report.options()] for grant, report in listed]
     options = [wire.option(wire.OPTION_LOST, 1)] if any(report.expired for _, report in omitted) else []
-    call = _CloseOnDisconnect(session, [session.ref, holds, options], 0 if is_overdue else _PROXY_WINDOW)
+    call = _CloseOnDisconnect(session, [session.ref, holds, options])
     try:
         await transport.request(call)
     except OSError as error:

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 from . import wire
 from ._durations import Duration
-from ._grant import Grant
+from ._grant import Grant, earliest_due
 from ._nesting import Origin
 from .errors import invalid
 from .wire import Fields
@@ -69,6 +69,7 @@ class Request:
     wait: int = wire.FOREVER
     owner: int = 0  # 0 means generate a new owner ID
     reentrant: bool = False
+    infers_parent: bool = False  # whether it is reentrant and has no parent option, not even None
     delay: int = 0
     lease: bytes = wire.NO_ID
     lease_ttl: int = 0
@@ -88,11 +89,17 @@ class Request:
     ancestors: tuple[Grant, ...] = ()
     on_nominated: NominationHandler = ready_at_once
     timeout: float | None = None  # the limit on the whole call, in seconds
-    due: int = wire.FOREVER  # the caller's deadline
-    return_by: int = wire.FOREVER  # the earlier of the deadline and the end of the timeout
+    own_due: int = wire.FOREVER  # the deadline option
+    limited_by: tuple[Grant, ...] = ()  # the holds whose deadlines it inherits
+    return_by: int = wire.FOREVER  # the earlier of own_due and the end of the timeout
     origin: Origin | None = None
     place: Place = field(default_factory=Place)
     created_at: int = field(default_factory=wire.now)
+
+    @property
+    def due(self) -> int:
+        """The deadline of the wait. It moves if an enclosing block ends."""
+        return earliest_due(self.own_due, self.limited_by) if self.limited_by else self.own_due
 
     def is_ordinary(self) -> bool:
         """Return whether one command does the whole job, with nothing to check or to clean up."""

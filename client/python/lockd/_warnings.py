@@ -46,8 +46,8 @@ class Warnings:
         for request in requests:
             if origin := request.origin:
                 for name in request.names:
-                    blocks = [grant for grant in origin.enclosing if name in grant.names and not grant.shared_error()]
-                    if _is_queued_behind(request, blocks + handles[origin.caller, name]):
+                    blocks = {grant for grant in origin.entered if name in grant.names and not grant.shared_error()}
+                    if _is_queued_behind(request, list(blocks) + handles[origin.caller, name]):
                         self._possible_self_wait.log(name)
 
     def check_dropped(self, grant: Grant) -> None:
@@ -70,6 +70,16 @@ def warn_unreleased(grants: Iterable[Grant]) -> None:
     """Warn that these holds delay a shutdown, if there are any."""
     if names := _list_names(grants):
         log.warning("shutdown is waiting for locks that are not released: %s", names)
+
+
+def warn_still_held(grants: Iterable[Grant]) -> None:
+    """Warn that these handles outlast their client, if there are any."""
+    if names := _list_names(grants):
+        log.warning(
+            "the client is closed, but these locks are still held until they are released, the process exits or the "
+            "TTL passes: %s",
+            names,
+        )
 
 
 def _list_names(grants: Iterable[Grant]) -> str:

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import contextvars
 import pickle
 import time
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 from unittest import mock
 
@@ -60,17 +62,46 @@ class BlockingTest(ClientTest):
             with simulate_suspend(SOON), lock:
                 self.assertEqual((lock.time_left, lock.held), (0, True))
                 self.assertRaises(TimeoutError, lock.check)
+                self.assertRaises(TimeoutError, lock.wait_ended, 1)
                 lock.set_value("late")
         self.assertEqual(self.other.lock(self.name, wait=0).previous_result.outcome, "succeeded")
 
     def test_nested_requests_inherit_the_earliest_deadline(self) -> None:
         with self.client.lock(self.name, deadline=soon()) as outer:
-            lease = self.client.lease(self.name + "/lease", ttl=600, deadline=soon() + 50)
+            with self.client.lease(self.name + "/lease", ttl=600, deadline=soon() + 50) as lease:
+                leased = lease._grant.due
             leader = self.client.lead(self.name + "/leader", lambda lock: lock._grant.due)
             job = lockd.run_once(self.name + "/job", at_least=0, client=self.client)
             due = job(lambda: lockd.current_lock()._grant.due)()
-        self.assertEqual([lease._grant.due, leader, due], [outer._grant.due] * 3)
+        self.assertEqual([leased, leader, due], [outer._grant.due] * 3)
         self.assertIsNone(self.client.lock(self.name).time_left)
+
+    def test_inherited_deadline_limits_only_the_wait_for_a_handle(self) -> None:
+        with self.client.lock(self.name, deadline=soon()):
+            self.assertIsNone(self.client.lock(self.name + "/handle").time_left)
+            self.assertIsNone(self.client.lease(self.name + "/lease", ttl=600).time_left)
+
+    def test_inherited_deadline_ends_with_a_block_that_ends_in_time(self) -> None:
+        for duration, time_left in (0, None), (SOON, 0):
+            outer = self.client.lock(f"{self.name}/{duration}", deadline=soon()).__enter__()
+            with self.client.lock(self.name, parent=outer) as inner:
+                self.assertTrue(inner.time_left)
+                with simulate_suspend(duration):
+                    outer.__exit__(None, None, None)
+                    self.assertEqual(inner.time_left, time_left)
+
+    def test_wait_outlives_an_inherited_deadline(self) -> None:
+        blocker, engine = self.other.lock(self.name), self.client._worker.engine
+        with ThreadPoolExecutor() as pool:
+            with self.client.lock(self.name + "/outer", deadline=soon()):
+                context = contextvars.copy_context()
+                waiter = pool.submit(lambda: context.run(self.client.lock, self.name))
+                wait_until(lambda: is_queued(self.client))
+            job: Any = next(iter(engine.acquisitions))
+            self.client._worker.call_soon(job._give_up)
+            self.client.get(self.name)
+            blocker.release()
+        self.assertTrue(waiter.result().held)
 
     def test_timeout_limits_the_release_but_not_the_work(self) -> None:
         lock = self.client.lock(self.name, slots=1, timeout=SOON)
@@ -138,6 +169,28 @@ class AsyncTest(ClientTest, unittest.IsolatedAsyncioTestCase):
                 await asyncio.gather(pass_deadline(), self.locks.lock(self.name + "/inner"))
         self.assertIsInstance(caught.exception, TimeoutError)
         self.assertEqual(getattr(current_task(), "cancelling", int)(), 0)
+
+    async def test_deadline_during_a_nested_release_cancels_only_further_work(self) -> None:
+        async def run(name: str, continues: bool) -> str:
+            with contextlib.ExitStack() as stack:
+                async with self.locks.lock(name, deadline=soon()) as outer:
+                    async with self.locks.lock(name + "/inner") as inner:
+                        stack.enter_context(stuck_release(inner.token))
+                        stack.enter_context(simulate_suspend(SOON))
+                        assert outer._body
+                        asyncio.get_running_loop().call_soon(outer._body._expire)
+                    if continues:
+                        await asyncio.Event().wait()
+            return "done"
+
+        self.assertEqual(await run(self.name, False), "done")
+        with self.assertRaisesRegex(TimeoutError, "deadline has passed"):
+            await run(self.name + "/2", True)
+
+    async def test_wait_for_the_end_stops_at_the_deadline(self) -> None:
+        lock = await self.locks.lock(self.name, deadline=soon())
+        with simulate_suspend(SOON), self.assertRaises(TimeoutError):
+            await lock.wait_ended()
 
     async def test_only_an_awaited_task_inherits_the_deadline(self) -> None:
         async def has_deadline(suffix: str) -> bool:

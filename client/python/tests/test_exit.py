@@ -146,10 +146,16 @@ class ProgramTest(ClientTest):
         return output
 
     def assert_freed_at_death(
-        self, source: str, before_import: str = "", before_death: Callable[[], None] = lambda: None
+        self,
+        source: str,
+        before_import: str = "",
+        before_death: Callable[[], None] = lambda: None,
+        closes_with_handle: bool = False,
     ) -> None:
         process = self.start_program(LAST_DESTRUCTOR + textwrap.dedent(source), before_import=before_import)
         assert process.stdout
+        if closes_with_handle:
+            self.assertIn("still held", process.stdout.readline())
         self.assertEqual(process.stdout.readline(), "finalizing\n")
         self.assert_kept()
         before_death()
@@ -309,7 +315,8 @@ class ExitTest(ProgramTest):
         for kind, source in {"none": "client.lock(name)", **THREADS}.items():
             with self.subTest(kind):
                 self.name = f"{prefix}/{kind}"
-                self.assert_freed_at_death(WORK + textwrap.dedent(source))
+                closes = kind in ("low-level", "with", "replaced", "asyncio")
+                self.assert_freed_at_death(WORK + textwrap.dedent(source), closes_with_handle=closes)
 
     def test_waits_are_canceled_before_the_locks_are_freed(self) -> None:
         self.client.lock(self.name + "/busy")

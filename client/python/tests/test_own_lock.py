@@ -6,9 +6,11 @@ import asyncio
 import contextlib
 import contextvars
 import sys
+import time
 import unittest
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from multiprocessing.pool import ThreadPool
 from typing import Any
 from unittest import mock
 
@@ -26,14 +28,14 @@ class BlockingTest(ClientTest):
         client, name = self.client, self.name
         for is_lease in False, True:
             with client.lease(name + "/2", name, ttl=600) if is_lease else client.lock(name, shared=True):
-                self.assert_already_held(client.lock, name, wait=0)
-                self.assert_already_held(client.lock, name + "/3", name, wait=0)
-                self.assert_already_held(client.lock, name, reentrant=True, wait=0)
-                self.assert_already_held(client.lease, name, ttl=600, wait=0)
+                self.assert_already_held(client.lock, name, wait=1)
+                self.assert_already_held(client.lock, name + "/3", name, wait=1)
+                self.assert_already_held(client.lock, name, reentrant=True, wait=1)
+                self.assert_already_held(client.lease, name, ttl=600, wait=1)
                 self.assert_already_held(client.lead, name, print)
                 self.assertIsNone(lockd.run_once(name, at_least=0, client=client)(lambda: "ran")())
         for _ in client.campaign(name):
-            self.assert_already_held(client.lock, name, wait=0)
+            self.assert_already_held(client.lock, name, wait=1)
             break
 
     def test_block_of_a_generator_belongs_to_its_thread(self) -> None:
@@ -43,11 +45,53 @@ class BlockingTest(ClientTest):
                 yield
 
         with locked():
-            self.assert_already_held(self.client.lock, self.name, wait=0)
+            self.assert_already_held(self.client.lock, self.name, wait=1)
+        with contextlib.ExitStack() as stack:
+            stack.enter_context(locked())
+            self.assert_already_held(self.client.lock, self.name, wait=1)
+
+    def test_block_that_a_pool_has_entered_does_not_enclose_its_next_call(self) -> None:
+        def steps() -> Iterator[None]:
+            with self.client.lock(self.name, deadline=time.monotonic() + 600):
+                yield
+
+        def unrelated() -> None:
+            for reentrant in False, True:
+                self.assertRaises(lockd.NotAcquired, self.client.lock, self.name, reentrant=reentrant, wait=0.01)
+            with self.client.lock(self.name + "/2") as lock:
+                self.assertIsNone(lock.time_left)
+
+        with ThreadPool(1) as pool:
+            pool.apply(next, [generator := steps()])
+            pool.apply(unrelated)
+            list(generator)
+            with contextlib.ExitStack() as stack:
+                pool.apply(lambda: stack.enter_context(contextlib.contextmanager(steps)()))
+                pool.apply(unrelated)
+            with contextlib.ExitStack() as stack:
+                pool.apply(stack.enter_context, [contextlib.contextmanager(steps)()])
+                pool.apply(unrelated)
+
+    def test_return_from_a_loop_drops_its_campaign(self) -> None:
+        def run() -> lockd.Lock:
+            campaign = self.client.campaign(self.name)
+            for leadership in campaign:
+                self.assert_already_held(self.client.lock, self.name, wait=1)
+                return leadership
+            raise AssertionError("not elected")
+
+        self.assertFalse(run().held)
+
+    def test_try_is_busy_without_a_parent(self) -> None:
+        with self.client.lock(self.name) as lock, self.client.lock(self.name + "/2", slots=1):
+            self.assertRaises(lockd.NotAcquired, self.client.lock, self.name, wait=0)
+            self.assertRaises(lockd.NotAcquired, self.client.lock, self.name + "/2", slots=1, wait=0)
+            self.assertRaises(lockd.NotAcquired, self.client.lock, self.name, reentrant=True, parent=None, wait=0)
+            self.assertRaises(lockd.Deadlock, self.client.lock, self.name, parent=lock, wait=0)
 
     def test_slots_fail_only_if_the_own_holds_leave_too_few(self) -> None:
         with self.client.lock(self.name, slots=3, count=2), self.client.lock(self.name, slots=3):
-            self.assert_already_held(self.client.lock, self.name, slots=3, wait=0)
+            self.assert_already_held(self.client.lock, self.name, slots=3, wait=1)
 
     def test_other_requests_queue(self) -> None:
         def assert_busy(client: lockd.Client) -> None:
@@ -106,7 +150,6 @@ class AsyncTest(ClientTest, unittest.IsolatedAsyncioTestCase):
             await task
 
         ways: list[Callable[[Any], Awaitable[object]]] = [
-            lambda work: work,
             asyncio.create_task,
             asyncio.gather,
             lambda work: asyncio.wait_for(asyncio.gather(work), TIMEOUT),
@@ -114,12 +157,22 @@ class AsyncTest(ClientTest, unittest.IsolatedAsyncioTestCase):
             later,
             *([in_group] if sys.version_info >= (3, 11) else []),
         ]
-        async with self.locks.lock(self.name):
+        async with self.locks.lock(self.name) as lock:
+            with self.assertRaises(lockd.Deadlock):
+                await self.request()
+            self.assertEqual(await self.request(reentrant=True), lock.token)
             for way in ways:
-                with self.assertRaises(lockd.Deadlock, msg=way):
-                    await way(self.request())
-                await way(self.request(reentrant=True))
+                for reentrant in False, True:
+                    with self.assertRaises(lockd.Deadlock, msg=way):
+                        await way(self.request(reentrant=reentrant))
+            await asyncio.gather(self.request(reentrant=True, parent=lock))
         self.assertEqual(count_waiters(self.name), 0)
+
+    async def test_campaign_loop_encloses_its_body(self) -> None:
+        async for _ in self.locks.campaign(self.name):
+            with self.assertRaises(lockd.Deadlock):
+                await self.request()
+            break
 
     async def test_task_that_may_outlast_the_block_queues(self) -> None:
         async with self.locks.lock(self.name) as lock:

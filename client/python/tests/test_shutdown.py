@@ -162,7 +162,14 @@ class ShutdownTest(test_exit.ProgramTest):
         self.assertEqual((drained.result(), lock.held), (False, False))
         self.assert_kept()
 
-    def test_proxy_window_is_zero_for_overdue_work(self) -> None:
+    def test_close_warns_about_open_handles(self) -> None:
+        self.client.lock(self.name)
+        with self.assertLogs("lockd", "WARNING") as logs:
+            self.client.close()
+        (message,) = logs.output
+        self.assertRegex(message, f"still held.*{self.name}")
+
+    def test_proxy_window_is_zero(self) -> None:
         def window(end: Callable[[lockd.Client, lockd.Lock], object]) -> object:
             client = lockd.Client(ttl=600, timeout=TIMEOUT)
             lock = client.lock(self.name)
@@ -177,20 +184,23 @@ class ShutdownTest(test_exit.ProgramTest):
             lock.__enter__()
             client.close()
 
-        self.assertEqual(window(lambda client, _: client.close()), wire.SECOND)
+        self.assertEqual(window(lambda client, _: client.close()), 0)
         self.assertEqual(window(lambda client, _: client.shutdown(0)), 0)
         self.assertEqual(window(close_in_block), 0)
 
     def test_exit_frees_the_locks_of_a_closed_client_behind_a_proxy(self) -> None:
-        self.assert_freed_at_death("""
+        self.assert_freed_at_death(
+            """
             message = lockd._parking._CloseOnDisconnect.message
             def through_proxy(*args):
                 return ["192.0.2.1:1" if type(field) is str else field for field in message(*args)]
             lockd._parking._CloseOnDisconnect.message = through_proxy
-            lockd._parking._PROXY_WINDOW, lockd._parking._EXIT_TIMEOUT = 0, 60
+            lockd._parking._EXIT_TIMEOUT = 60
             client.lock(name)
             client.close()
-        """)
+        """,
+            closes_with_handle=True,
+        )
 
     def test_cancellation_ends_the_wait(self) -> None:
         async def run() -> None:
