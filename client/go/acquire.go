@@ -66,6 +66,7 @@ func (c *Client) acquireLock(
 // lockForFunction acquires a lock for runLocked.
 func (c *Client) lockForFunction(ctx context.Context, op, name string, opts []Option) (*Lock, error) {
 	req := &acquireRequest{op: op, hasFunction: true}
+	req.deadline, _ = ctx.Deadline()
 	if err := req.init(c, []string{name}, wire.Forever, opts); err != nil {
 		return nil, err
 	}
@@ -191,7 +192,7 @@ func (c *Client) acquireWithOwner(ctx context.Context, req *acquireRequest, owne
 	ctx, span := c.telemetry.startWait(ctx, req, start)
 	msg := &req.msg
 	msg.Owner, msg.Trace = owner, encodeTrace(ctx)
-	if token, held := TokenFrom(ctx); held && !req.isDetached {
+	if token, held := TokenFrom(ctx); held && req.detachedFrom == nil {
 		msg.Parent = token
 	}
 	isLease := msg.LeaseTTL > 0
@@ -292,10 +293,11 @@ func (c *Client) observeQueue(
 //
 // WithLock returns the error of fn. If the hold ended while fn was running, the error also matches
 // [ErrLockLost], unless fn called Unlock itself, or [ErrClosed] if the client or session was
-// closed. WithLock does not call fn if the hold has already ended.
+// closed. It then matches no other error class. WithLock does not call fn if the hold has already
+// ended.
 //
-// WithLock waits for the release until the request timeout or the deadline of ctx, as [Lock.Unlock]
-// does. It then logs a warning, and the release continues in the background.
+// WithLock waits for the release until the request timeout or the end of ctx, but for at least
+// 100 ms. It then logs a warning, and the release continues in the background.
 func (c *Client) WithLock(
 	ctx context.Context,
 	name string,
@@ -317,14 +319,16 @@ func (c *Client) runLocked(ctx context.Context, l *Lock, fn func(context.Context
 	result := Result{Outcome: OutcomeFailed} // unless fn returns
 	defer func() {
 		cancel(ErrReleased)
-		unlockErr := l.unlockAndWait(ctx, c.cfg.RequestTimeout)
+		wait, stop := c.blockReleaseContext(ctx)
+		defer stop()
+		unlockErr := l.unlockAndWait(wait, 0)
 		switch {
 		case lossErr != nil:
-			err = errors.Join(&Error{Op: opUnlock, Name: l.Name(), Known: true, Err: lossErr}, err)
+			err = withOneClass(errors.Join(&Error{Op: opUnlock, Name: l.Name(), Known: true, Err: lossErr}, err))
 		case errors.Is(unlockErr, ErrNotHeld): // the notification of the loss is still on its way
-			err = errors.Join(err, unlockErr)
+			err = withOneClass(errors.Join(err, unlockErr))
 		case errors.Is(unlockErr, ErrTimeLimit): // the limit has passed since fn returned
-			err = errors.Join(err, unlockErr)
+			err = withOneClass(errors.Join(err, unlockErr))
 		case unlockErr != nil:
 			c.log.warnRarely("the release of a lock is not confirmed; it stays held at most until its session ends",
 				"lock", l.Name(), "error", unlockErr)

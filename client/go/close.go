@@ -42,7 +42,7 @@ func (c *Client) Close(ctx context.Context) error {
 // Close cancels the contexts of the session's locks, and fails its pending requests with
 // [ErrClosed]. It then waits at most one TTL for the functions of [Client.WithLock] and
 // [Client.RunElection] and the jobs of package cron, except for one that has called Close. It does
-// not wait for a lock from [Client.Lock].
+// not wait for a lock from [Client.Lock], but logs a warning.
 //
 // A lock is freed when its function returns, when it is unlocked or when the process exits, and
 // otherwise expires after the TTL. The session ends with its last lock.
@@ -191,16 +191,23 @@ func (cl *closer) finish(ctx context.Context, s *Session, running []<-chan struc
 		<-s.ended
 	}()
 	workErr := cl.awaitWork(ctx, s, running)
-	var isWorking, isConnected bool
+	var working []*Lock
+	var isConnected bool
 	s.driver.step(func(d *driver, _ time.Duration) {
-		isWorking, isConnected = slices.ContainsFunc(d.openLocks(), (*Lock).isWorking), d.hasLink()
+		working = slices.DeleteFunc(d.openLocks(), func(l *Lock) bool { return !l.isWorking() })
+		isConnected = d.hasLink()
 	})
+	isWorking := len(working) > 0
 	if isConnected || isWorking || cl.isShutdown {
 		var cancel context.CancelFunc
 		ctx, cancel = cl.lastAttempt(ctx)
 		defer cancel()
 	}
 	if isWorking {
+		s.closeWarning.Do(func() {
+			warnOfHandles("closed with locks that are still held; they stay held until they are unlocked, "+
+				"the process exits or the TTL passes", working, s.c.log.warn)
+		})
 		return firstError(workErr, s.park(ctx, workErr != nil))
 	}
 	return firstError(cl.closeInCluster(ctx, s), workErr)

@@ -10,6 +10,9 @@ import (
 	"github.com/lockd/lockd/internal/protocol/wire"
 )
 
+// detachedWarningDelay is how long a detached request waits for its ancestor before a warning.
+const detachedWarningDelay = 5 * time.Second
+
 // An enclosingHold is a hold of the caller that has a requested name and is still held.
 type enclosingHold struct {
 	req       *acquireRequest
@@ -20,8 +23,8 @@ type enclosingHold struct {
 // enclosingHolds returns the holds of ctx, innermost first, and then those whose function the
 // calling goroutine runs. It omits holds of another kind, for which the cluster rejects req.
 //
-// A context that cannot be canceled shows that its user may outlive the function or the lease, so
-// only a re-entry counts it as nested.
+// A detached context shows that its user may outlive the function or the lease, so only a re-entry
+// counts it as nested.
 func (c *Client) enclosingHolds(ctx context.Context, req *acquireRequest) (holds []enclosingHold) {
 	isRelevant := func(other *acquireRequest) bool {
 		return other != nil && other.session.c == c && (other.msg.Mode == ModeSlot) == (req.msg.Mode == ModeSlot) &&
@@ -37,8 +40,8 @@ func (c *Client) enclosingHolds(ctx context.Context, req *acquireRequest) (holds
 		default:
 			continue
 		}
-		if ctx.Done() == nil && !req.msg.Reentrant && (h.lock == nil || !h.lock.isHandle()) {
-			req.isDetached = true
+		if !req.msg.Reentrant && (h.lock == nil || !h.lock.isHandle()) && h.isDetached(ctx) {
+			req.detachedFrom = new(h)
 			continue
 		}
 		holds = append(holds, hold)
@@ -75,11 +78,23 @@ func (c *Client) acquire(ctx context.Context, req *acquireRequest) *result {
 	} else if err := c.checkCapacity(ctx, req, holds); err != nil {
 		return &result{err: asError(err).withOp(req.op, req.msg.Names[0])}
 	}
+	if h := req.detachedFrom; h != nil {
+		name := req.msg.Names[0]
+		defer time.AfterFunc(detachedWarningDelay, func() {
+			if (h.lock != nil && h.lock.isHeld()) || (h.lease != nil && h.lease.Err() == nil) {
+				c.log.warnRarely("a request is waiting for the lock that its context derives from; "+
+					"this is a deadlock if the holder waits for the request", "lock", name)
+			}
+		}).Stop()
+	}
 	return c.acquireWithOwner(ctx, req, req.session.lastOwner.Add(1))
 }
 
-// checkCapacity returns ErrAlreadyHeld if req cannot be granted before one of the holds ends.
+// checkCapacity returns ErrAlreadyHeld if req would wait until one of the holds ends.
 func (c *Client) checkCapacity(ctx context.Context, req *acquireRequest, holds []enclosingHold) error {
+	if req.msg.Wait == 0 {
+		return nil
+	}
 	for _, name := range req.msg.Names {
 		d := demand{}.with(req)
 		for _, h := range holds {

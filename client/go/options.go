@@ -196,7 +196,8 @@ type acquireRequest struct {
 	inBackground  bool            // Unlock does not wait for the cluster
 	hasFunction   bool            // the client runs the work, and therefore sees its end
 	isTry         bool            // the call never waits
-	isDetached    bool            // the request queues behind a hold of its context; see enclosingHolds
+	detachedFrom  *holdInfo       // a hold of the context that the request queues behind; see enclosingHolds
+	deadline      time.Time       // the caller's deadline for the function, or zero
 	hasTimeout    bool
 	hasLimit      bool // the AtMost option was used
 	timeout       time.Duration

@@ -30,14 +30,17 @@ func timeoutIfDone(ctx context.Context) time.Duration {
 //
 // A timeout other than zero replaces the cancellation of ctx. So does the request timeout if the
 // caller has passed the hold's own context, which the release cancels. The deadline of ctx applies
-// in every case, but see minReleaseWait. That minimum is skipped while another release is overdue,
-// so that nested locks do not add up their waits.
+// in every case, but see minReleaseWait. An ended ctx gets no time while another release is
+// overdue, so that nested locks do not add up their waits.
 func (c *Client) releaseContext(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
 	cause := context.Cause(ctx)
 	if errors.Is(cause, ErrReleased) {
 		cause, timeout = nil, cmp.Or(timeout, c.cfg.RequestTimeout)
 	}
 	deadline, hasDeadline := ctx.Deadline()
+	if cause != nil && c.releases.hasOverdue() {
+		deadline, hasDeadline = time.Now(), true
+	}
 	if timeout == 0 && (!hasDeadline || time.Until(deadline) >= minReleaseWait) {
 		return ctx, func() {}
 	}
@@ -49,4 +52,24 @@ func (c *Client) releaseContext(ctx context.Context, timeout time.Duration) (con
 		timeout = min(cmp.Or(timeout, remaining), remaining)
 	}
 	return context.WithTimeoutCause(context.WithoutCancel(ctx), timeout, cause)
+}
+
+// blockReleaseContext is like releaseContext for the release after a function. A cancellation of ctx
+// counts as a deadline that has passed, unless the client has caused it by closing.
+func (c *Client) blockReleaseContext(ctx context.Context) (context.Context, context.CancelFunc) {
+	wait, cancel := c.releaseContext(ctx, c.cfg.RequestTimeout)
+	if ctx.Done() == nil {
+		return wait, cancel
+	}
+	start := time.Now()
+	stop := context.AfterFunc(ctx, func() {
+		if !errors.Is(context.Cause(ctx), ErrReleased) {
+			sleep(wait, minReleaseWait-time.Since(start))
+			cancel()
+		}
+	})
+	return wait, func() {
+		stop()
+		cancel()
+	}
 }

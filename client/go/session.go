@@ -74,8 +74,9 @@ type Session struct {
 	lastOwner atomic.Uint64 // most recently assigned owner ID
 	unusable  atomic.Bool   // the session is rejected, closing or closed
 
-	closedAt atomic.Pointer[time.Time]     // nil until the session is closed
-	parked   atomic.Pointer[parkedSession] // nil unless it was closed under running work
+	closedAt     atomic.Pointer[time.Time]     // nil until the session is closed
+	parked       atomic.Pointer[parkedSession] // nil unless it was closed under running work
+	closeWarning sync.Once                     // concurrent calls to Close warn once
 
 	mu        sync.Mutex       // guards the fields below
 	instance  *sessionInstance // current instance; may not be open yet

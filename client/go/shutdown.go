@@ -68,7 +68,7 @@ func (c *Client) Shutdown(ctx context.Context) error {
 		}
 		locks, isDrained := c.drain(cl)
 		if !hasWarned && time.Since(start) >= handleWarningDelay {
-			hasWarned = c.warnOfHandles(locks)
+			hasWarned = warnOfHandles("shutdown is waiting for locks that are not released", locks, c.log.warnRarely)
 		}
 		return isDrained
 	})
@@ -102,7 +102,7 @@ func (c *Client) drain(cl *closer) (locks []*Lock, isDrained bool) {
 }
 
 // warnOfHandles logs the names of the handles among locks, and reports whether there are any.
-func (c *Client) warnOfHandles(locks []*Lock) bool {
+func warnOfHandles(message string, locks []*Lock, warn func(string, ...any)) bool {
 	var names []string
 	for _, l := range locks {
 		if l.isHandle() {
@@ -111,8 +111,7 @@ func (c *Client) warnOfHandles(locks []*Lock) bool {
 	}
 	if len(names) > 0 {
 		slices.Sort(names)
-		c.log.warnRarely("shutdown is waiting for locks that are not released",
-			"count", len(names), "locks", names[:min(len(names), maxNamesInWarning)])
+		warn(message, "count", len(names), "locks", names[:min(len(names), maxNamesInWarning)])
 	}
 	return len(names) > 0
 }
