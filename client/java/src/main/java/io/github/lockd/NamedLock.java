@@ -14,7 +14,7 @@ import java.util.function.Function;
  * <p>A {@code NamedLock} is immutable: each option returns a copy. It holds nothing itself, so it
  * can be stored in a field and shared. Two acquisitions contend like separate processes. If a task
  * waits for a lock that it holds, the request fails with {@link ErrorCode#ALREADY_HELD}, unless it
- * is {@link #reentrant()}.
+ * is {@link #reentrant()}. A try without a {@link #parent} only reports that the lock is in use.
  *
  * <p>Waiters are served in order of arrival. A request that is interrupted, times out or is
  * canceled leaves the queue, and the client releases a grant that arrives too late.
@@ -51,11 +51,14 @@ public interface NamedLock {
 
     /**
      * Returns a copy whose calls return by the given time. The deadline limits the wait like a
-     * {@link #timeout}, and the requests that a task makes on its thread inherit it.
+     * {@link #timeout}, and the requests that a task makes on its thread inherit it until that task
+     * ends. For a handle or a lease, an inherited deadline limits only the wait.
      *
      * <p>At the deadline, the task is interrupted, and {@link Hold#check} throws {@link
      * DeadlineExceededException}. That exception also replaces the task's {@link
-     * InterruptedException}. The lock stays held until the task ends.
+     * InterruptedException}. The lock stays held until the task ends. If the work is a future, the
+     * caller's future fails with that exception, and the lock stays held until the work completes.
+     * In nested calls with one deadline, only the future of the outermost call fails.
      *
      * <p>The release waits for the cluster until the deadline, but for at least 100 ms. It then
      * continues as a {@link #backgroundRelease}.

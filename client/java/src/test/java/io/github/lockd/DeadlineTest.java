@@ -9,6 +9,7 @@ import io.github.lockd.testing.LockdExtension;
 import io.github.lockd.testing.LockdNode;
 import java.time.Duration;
 import java.time.Instant;
+import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executors;
@@ -70,6 +71,48 @@ class DeadlineTest {
         Lease lease = client.getLock("a").deadline(soon())
                 .callWithLock(hold -> client.getLock("b").lease(Fixtures.LONG));
         assertTrue(lease.timeLeft().isEmpty());
+    }
+
+    @Test
+    void handleDoesNotKeepTheDeadlineOfItsParent() throws Exception {
+        client.getLock("a").deadline(soon()).withLock(outer -> {
+            assertTrue(client.getLock("b").parent(outer).acquire().timeLeft().isEmpty());
+            client.getLock("c").parent(outer).withLock(inner -> assertTrue(inner.timeLeft().isPresent()));
+        });
+    }
+
+    @Test
+    void inheritedDeadlineEndsWithItsTask() throws Exception {
+        Hold blocker = client.getLock("b", "c").acquire();
+        List<Future<?>> background = client.getLock("a").deadline(soon()).callWithLock(outer -> List.of(
+                client.getLock("b").acquireAsync(),
+                client.getLock("c").withLockAsync(hold -> CompletableFuture.completedFuture(hold.timeLeft()))));
+        assertFalse(blocker.awaitEnd(Fixtures.SHORT.plusSeconds(1)));
+        blocker.release();
+        background.get(0).get();
+        assertEquals(Optional.empty(), background.get(1).get());
+    }
+
+    @Test
+    void asyncWaitInheritsTheDeadlineOfARunningTask(LockdNode node) throws Exception {
+        node.hold("b");
+        client.getLock("a").deadline(soon()).withLock(hold -> assertTrue(client.getLock("b").acquireAsync()
+                .handle((granted, error) -> error instanceof NotAcquiredException).join()));
+    }
+
+    @Test
+    void futureFailsAtTheDeadlineAndItsWorkKeepsTheLocks(LockdNode node) throws Exception {
+        CompletableFuture<Void> work = new CompletableFuture<>();
+        Instant deadline = soon();
+        List<Future<Void>> calls = List.of(client.getLock("a").deadline(deadline).withLockAsync(hold -> work),
+                client.getLock("b").deadline(deadline).callWithLock(outer -> client.getLock("c").callWithLock(
+                        middle -> client.getLock("d").deadline(deadline).withLockAsync(inner -> work))));
+        calls.forEach(call -> Fixtures.failure(DeadlineExceededException.class, call));
+        List.of("a", "b", "c", "d").forEach(name -> Fixtures.assertKept(node, name));
+        work.complete(null);
+        for (String name : List.of("a", "b", "c", "d")) {
+            assertEquals(WorkResult.Outcome.SUCCEEDED, Fixtures.previousOutcome(node, name));
+        }
     }
 
     @Test

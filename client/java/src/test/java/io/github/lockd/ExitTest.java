@@ -13,6 +13,7 @@ import java.nio.file.Path;
 import java.time.Duration;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Executors;
 import java.util.concurrent.FutureTask;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
@@ -41,6 +42,14 @@ class ExitTest {
     @Test
     void exitWithoutAHookLeavesTheLockToExpire(LockdNode node) throws Exception {
         start(node, "fan-out");
+        assertEquals(0, child.waitFor());
+        Fixtures.assertKept(node, "a");
+    }
+
+    /** Behind the test node's proxy, a disconnect does not prove that the JVM has halted. */
+    @Test
+    void workThatOutlastsAHookKeepsItsLockBehindAProxy(LockdNode node) throws Exception {
+        start(node, "overdue");
         assertEquals(0, child.waitFor());
         Fixtures.assertKept(node, "a");
     }
@@ -106,7 +115,7 @@ class ExitTest {
             NamedLock lock = client.getLock("a");
             switch (args[1]) {
                 case "return" -> {
-                    addHook(() -> client.shutdown(Duration.ZERO));
+                    addHook(Executors.callable(client::close));
                     client.watch(Watch.lock("a"));
                     lock.acquireAsync().join();
                 }
@@ -114,6 +123,10 @@ class ExitTest {
                     addHook(() -> client.shutdown(Duration.ZERO)); // the proxy's window must not decide the result
                     lock.acquireAsync().join();
                     client.close();
+                }
+                case "overdue" -> {
+                    addHook(() -> client.shutdown(Duration.ZERO));
+                    lock.callWithLock(hold -> new CompletableFuture<>());
                 }
                 case "unload" -> unload(client, args[0]);
                 case "background" -> lock.backgroundRelease().withLock(hold -> {});

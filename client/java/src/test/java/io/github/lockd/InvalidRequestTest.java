@@ -29,7 +29,9 @@ class InvalidRequestTest {
         NamedLock lock = client.getLock("a");
         lock.withLock(outer -> client.getLock("b").withLock(inner -> {
             assertAlreadyHeld(lock::acquire);
-            assertAlreadyHeld(lock::tryAcquire);
+            assertTrue(lock.tryAcquire().isEmpty());
+            assertAlreadyHeld(lock.parent(outer)::tryAcquire);
+            assertAlreadyHeld(() -> lock.tryAcquire(Fixtures.LONG));
             assertAlreadyHeld(lock.shared()::acquire);
             assertAlreadyHeld(lock.parent(inner)::acquire);
             assertAlreadyHeld(lock.asLock()::lock);
@@ -52,6 +54,7 @@ class InvalidRequestTest {
         NamedLock slot = client.getSemaphore("a", 2);
         slot.withLock(first -> {
             assertAlreadyHeld(slot.slotCount(2)::acquire);
+            assertTrue(slot.slotCount(2).tryAcquire().isEmpty());
             slot.withLock(second -> assertAlreadyHeld(slot::acquire));
         });
     }

@@ -30,13 +30,15 @@ abstract class AbstractHold implements Hold {
     final Engine engine;
     /** The hold under which this one was acquired, or null. */
     final AbstractHold parent;
-    /** The caller's deadline for the work, as a time of the {@link Clock}. */
-    final long deadline;
-    /** The time after which the release does not wait for the cluster. */
-    final long releaseBy;
+    /** The request's own deadline for the work, as a time of the {@link Clock}. */
+    final long ownDeadline;
+    final Deadlines inherited;
+    /** The limits that nested requests inherit. */
+    final Deadlines deadlines;
     final Signal<End> ended = new Signal<>();
 
     private final Grant grant;
+    private final long ownReleaseBy;
     private final Signal<Break> breaking = new Signal<>();
     private final AtomicBoolean isClosed = new AtomicBoolean();
     private final AtomicReference<WorkResult> result = new AtomicReference<>();
@@ -48,8 +50,20 @@ abstract class AbstractHold implements Hold {
         this.engine = engine;
         this.grant = grant;
         parent = request == null ? null : request.spec.parent;
-        deadline = request == null ? Clock.FOREVER : request.holdDeadline();
-        releaseBy = request == null ? Clock.FOREVER : request.releaseBy();
+        ownDeadline = request == null ? Clock.FOREVER : request.spec.deadline;
+        ownReleaseBy = request == null ? Clock.FOREVER : request.releaseBy();
+        inherited = request == null ? Deadlines.NONE : request.spec.inherited;
+        deadlines = inherited.and(Deadlines.of(ownDeadline, ownReleaseBy, isClosed));
+    }
+
+    /** Returns the caller's deadline for the work. */
+    final long deadline() {
+        return Math.min(ownDeadline, inherited.deadline());
+    }
+
+    /** Returns the time after which the release does not wait for the cluster. */
+    final long releaseBy() {
+        return Math.min(ownReleaseBy, inherited.releaseBy());
     }
 
     /** Returns the nanoseconds until the deadline, or 0 if it has passed. */
@@ -140,6 +154,11 @@ abstract class AbstractHold implements Hold {
         isClosed.set(true);
     }
 
+    /** Returns whether the application has started the release. */
+    final boolean isClosed() {
+        return isClosed.get();
+    }
+
     final boolean hasResult() {
         return result.get() != null;
     }
@@ -201,6 +220,7 @@ abstract class AbstractHold implements Hold {
 
     @Override
     public final Optional<Duration> timeLeft() {
+        long deadline = deadline();
         return deadline == Clock.FOREVER ? Optional.empty()
                 : Optional.of(Duration.ofNanos(Math.max(0, deadline - Clock.now())));
     }
@@ -210,7 +230,7 @@ abstract class AbstractHold implements Hold {
         End end = end();
         if (end != null) {
             throw end.toException(name());
-        } else if (Clock.hasPassed(deadline)) {
+        } else if (Clock.hasPassed(deadline())) {
             throw deadlineError();
         }
     }

@@ -88,7 +88,7 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
 
     @Override
     boolean waitsForCurrentThread() {
-        List<SessionHold> holds = ownHolds.get();
+        List<SessionHold> holds = spec.maxWait == 0 ? List.of() : ownHolds.get();
         if (holds.isEmpty()) {
             return false;
         }
@@ -108,18 +108,12 @@ final class Acquisition<H extends Hold> extends SessionOperation<H> {
 
     @Override
     long deadline() {
-        return Math.min(super.deadline(), holdDeadline());
-    }
-
-    /** Returns the deadline of the hold. A handle can outlast the task that has acquired it. */
-    long holdDeadline() {
-        return spec.parent == null ? spec.deadline : Math.min(spec.deadline, spec.parent.deadline);
+        return Math.min(Math.min(super.deadline(), spec.deadline), spec.parentDeadlines().deadline());
     }
 
     /** Returns the time after which the release of the hold does not wait for the cluster. */
     long releaseBy() {
-        long own = spec.timeout == 0 ? spec.deadline : Math.min(spec.deadline, Clock.add(createdAt, spec.timeout));
-        return spec.parent == null ? own : Math.min(own, spec.parent.releaseBy);
+        return spec.timeout == 0 ? spec.deadline : Math.min(spec.deadline, Clock.add(createdAt, spec.timeout));
     }
 
     /** Returns whether the current request was made after that of a hold. */

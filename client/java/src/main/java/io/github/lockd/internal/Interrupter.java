@@ -1,7 +1,5 @@
 package io.github.lockd.internal;
 
-import io.github.lockd.internal.net.Loop;
-import io.github.lockd.internal.util.Clock;
 import io.github.lockd.internal.util.Threads;
 import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.Consumer;
@@ -44,9 +42,7 @@ final class Interrupter implements Consumer<End> {
         hold.registerTask(Thread.currentThread());
         hold.engine.watchdog.add(interrupter);
         hold.subscribe(interrupter);
-        if (hold.deadline != Clock.FOREVER) {
-            hold.engine.loop.execute(interrupter::watchDeadline);
-        }
+        interrupter.watchDeadline();
         return interrupter;
     }
 
@@ -59,21 +55,25 @@ final class Interrupter implements Consumer<End> {
     }
 
     private void watchDeadline() {
-        if (!hold.released.isDone() && !hold.engine.isStopped()) {
-            Loop.Timer timer = hold.engine.loop.at(hold.deadline, () -> Threads.spawnUrgently(this::fireAtDeadline));
-            hold.released.thenRun(timer::cancel);
-        }
+        long deadline = hold.deadline();
+        hold.at(deadline, () -> {
+            if (hold.deadline() > deadline) {
+                watchDeadline();
+            } else {
+                Threads.spawnUrgently(() -> fireAtDeadline(deadline));
+            }
+        });
     }
 
-    private void fireAtDeadline() {
+    private void fireAtDeadline(long deadline) {
         target.lock.lock();
         try {
             if (!isStopped && !hasLeft && !hasFired) {
                 // Nested tasks share a deadline. A second interrupt would hit the cleanup.
-                if (target.fired == 0 || target.lastDeadline != hold.deadline) {
+                if (target.fired == 0 || target.lastDeadline != deadline) {
                     target.interrupt();
                 }
-                target.lastDeadline = hold.deadline;
+                target.lastDeadline = deadline;
                 hasFired = true;
                 target.fired++;
             }

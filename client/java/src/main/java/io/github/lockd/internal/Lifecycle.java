@@ -277,8 +277,8 @@ final class Lifecycle {
     private void deferToDisconnect() {
         engine.transport.keepConnectionsOpen();
         closeOnDisconnect = Rpc.sendOnEachLink(engine, () -> {
-            boolean mayKeepWorking = hasOpenHolds() && !Jvm.isExiting();
-            boolean isOverdue = isShutdown() || session.holds.all().anyMatch(SessionHold::hasTask);
+            boolean isOverdue = session.holds.all().anyMatch(terms.get().isAwaited.and(this::canEnd));
+            boolean mayKeepWorking = isOverdue || (hasOpenHolds() && !Jvm.isExiting()); // hooks can run for long
             return Request.closeOnDisconnect(session.ref(), session.holds.finalReleases(),
                     mayKeepWorking ? engine.transport.localAddress() : "", isOverdue ? 0 : PROXY_WINDOW);
         }, answer -> closeOnDisconnect = null);

@@ -49,10 +49,10 @@ final class LockImpl implements NamedLock {
         return new Acquisition<>(engine, spec.isReentrant ? withOwnParent() : spec, Hold.class, this::ownHolds);
     }
 
-    /** Returns a copy whose hold has the deadline of the enclosing tasks. */
+    /** Returns a copy whose hold inherits the deadlines of its parent and the enclosing tasks. */
     LockImpl forTask() {
-        long inherited = Scope.current().deadline();
-        return inherited < spec.deadline ? with(copy -> copy.deadline = inherited) : this;
+        Deadlines inherited = Scope.current().deadlines().and(spec.parentDeadlines());
+        return inherited == Deadlines.NONE ? this : with(copy -> copy.inherited = inherited);
     }
 
     /** Returns the valid holds that cannot end while the current thread waits for this lock. */

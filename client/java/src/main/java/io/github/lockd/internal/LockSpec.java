@@ -49,6 +49,8 @@ final class LockSpec {
 
     /** The caller's deadline, as a time of the {@link Clock}. */
     long deadline = Clock.FOREVER;
+    /** The limits that the hold inherits. Only a task has any. */
+    Deadlines inherited = Deadlines.NONE;
 
     private LockSpec(List<String> names) {
         this.names = names;
@@ -89,10 +91,15 @@ final class LockSpec {
         copy.leaseTtl = leaseTtl;
         copy.timeout = timeout;
         copy.deadline = deadline;
+        copy.inherited = inherited;
         copy.timeLimit = timeLimit;
         copy.promptTimeLimit = promptTimeLimit;
         change.accept(copy);
         return copy;
+    }
+
+    Deadlines parentDeadlines() {
+        return parent == null ? Deadlines.NONE : parent.deadlines;
     }
 
     String name() {

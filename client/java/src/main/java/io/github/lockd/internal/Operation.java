@@ -81,14 +81,15 @@ abstract class Operation<T> {
     /** Runs on a caller that will wait for the result, before the operation is submitted. */
     void onBlocking() {}
 
-    /** Returns the caller's deadline, as a time of the {@link Clock}. */
+    /** Returns the caller's deadline, as a time of the {@link Clock}. It can only grow. */
     long deadline() {
-        return scope.deadline();
+        return scope.deadlines().deadline();
     }
 
     /** Returns the nanoseconds until the time limit or the deadline, counted from the call. */
     final long totalTime() {
-        return deadline() == Clock.FOREVER ? timeLimit() : Math.min(timeLimit(), Math.max(0, deadline() - createdAt));
+        long deadline = deadline();
+        return deadline == Clock.FOREVER ? timeLimit() : Math.min(timeLimit(), Math.max(0, deadline - createdAt));
     }
 
     final ClientClosedException closedError() {
@@ -132,10 +133,21 @@ abstract class Operation<T> {
         } else {
             isRunning = true;
             engine.acquisitions += isAcquisition() ? 1 : 0;
-            if (totalTime() != Clock.FOREVER) {
-                limitTo(totalTime(), () -> abort(timeoutError()));
-            }
+            watchTotalTime();
             start();
+        }
+    }
+
+    private void watchTotalTime() {
+        long limit = totalTime();
+        if (limit != Clock.FOREVER) {
+            limitTo(limit, () -> {
+                if (totalTime() > limit) {
+                    watchTotalTime();
+                } else {
+                    abort(timeoutError());
+                }
+            });
         }
     }
 

@@ -41,7 +41,7 @@ abstract class ReleaseOperation extends Operation<Void> {
 
     /** Lets the caller return at its deadline. */
     final void limitWait() {
-        long releaseBy = hold == null ? scope.releaseBy() : Math.min(scope.releaseBy(), hold.releaseBy);
+        long releaseBy = Math.min(scope.deadlines().releaseBy(), hold == null ? Clock.FOREVER : hold.releaseBy());
         if (releaseBy != Clock.FOREVER) {
             // The minimum must not add up over nested locks.
             limitTo(Math.max(releaseBy - createdAt, engine.overdueReleases > 0 ? 0 : MIN_WAIT), this::onOverdue);

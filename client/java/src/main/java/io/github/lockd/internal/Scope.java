@@ -1,22 +1,20 @@
 package io.github.lockd.internal;
 
 import io.github.lockd.HoldFunction;
-import io.github.lockd.internal.util.Clock;
 import java.util.Objects;
 import java.util.stream.Stream;
 
 /**
- * A task that runs on the current thread. Its requests inherit its limits, which are times of the
- * {@link Clock}, and its hold cannot end while they block.
+ * A task that runs on the current thread. Its requests inherit its deadlines, and its hold cannot
+ * end while they block.
  *
  * @param hold the hold of the task
  * @param outer the scope of the enclosing task, which can belong to another client
- * @param deadline the earliest deadline of the tasks
- * @param releaseBy the time after which no release in the tasks waits for the cluster
+ * @param deadlines the limits of the tasks
  */
-record Scope(SessionHold hold, Scope outer, long deadline, long releaseBy) {
+record Scope(SessionHold hold, Scope outer, Deadlines deadlines) {
     /** The scope of a thread without a task. */
-    static final Scope NONE = new Scope(null, null, Clock.FOREVER, Clock.FOREVER);
+    static final Scope NONE = new Scope(null, null, Deadlines.NONE);
 
     private static final ThreadLocal<Scope> CURRENT = new ThreadLocal<>();
 
@@ -28,9 +26,7 @@ record Scope(SessionHold hold, Scope outer, long deadline, long releaseBy) {
     static <T, E extends Exception> T call(SessionHold hold, HoldFunction<T, E> function)
             throws InterruptedException, E {
         Scope outer = CURRENT.get();
-        Scope limits = Objects.requireNonNullElse(outer, NONE);
-        CURRENT.set(new Scope(hold, limits, Math.min(limits.deadline, hold.deadline),
-                Math.min(limits.releaseBy, hold.releaseBy)));
+        CURRENT.set(new Scope(hold, Objects.requireNonNullElse(outer, NONE), hold.deadlines));
         try {
             hold.check();
             return function.apply(hold);

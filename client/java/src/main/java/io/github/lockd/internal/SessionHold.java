@@ -87,6 +87,17 @@ final class SessionHold extends AbstractHold {
         return limit != null && limit.remaining() == 0 && end().isLoss();
     }
 
+    /** Runs an action on the loop at the given time, unless the hold is released by then. */
+    void at(long time, Runnable action) {
+        if (time != Clock.FOREVER) {
+            engine.loop.execute(() -> {
+                if (!released.isDone() && !engine.isStopped()) {
+                    released.thenRun(engine.loop.at(time, action)::cancel);
+                }
+            });
+        }
+    }
+
     @Override
     public void progress() {
         if (limit != null) {

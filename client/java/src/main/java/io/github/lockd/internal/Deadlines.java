@@ -1,0 +1,63 @@
+package io.github.lockd.internal;
+
+import io.github.lockd.internal.util.Clock;
+import java.util.List;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.stream.Stream;
+
+/**
+ * The limits that a request inherits from enclosing holds, as times of the {@link Clock}. Each ends
+ * when its hold is released, so the results can only grow.
+ */
+final class Deadlines {
+    static final Deadlines NONE = new Deadlines(List.of());
+
+    private final List<Limit> limits;
+
+    private Deadlines(List<Limit> limits) {
+        this.limits = limits;
+    }
+
+    /** Returns the limits of one hold. */
+    static Deadlines of(long deadline, long releaseBy, AtomicBoolean isOver) {
+        return releaseBy == Clock.FOREVER ? NONE : new Deadlines(List.of(new Limit(deadline, releaseBy, isOver)));
+    }
+
+    Deadlines and(Deadlines other) {
+        if (this == NONE || other == NONE) {
+            return this == NONE ? other : this;
+        }
+        return new Deadlines(Stream.concat(limits.stream(), other.limits.stream())
+                .filter(limit -> !limit.isOver.get()).distinct().toList());
+    }
+
+    long deadline() {
+        long earliest = Clock.FOREVER;
+        for (Limit limit : limits) {
+            earliest = limit.isOver.get() ? earliest : Math.min(earliest, limit.deadline);
+        }
+        return earliest;
+    }
+
+    /** Returns the time after which no release waits for the cluster. */
+    long releaseBy() {
+        long earliest = Clock.FOREVER;
+        for (Limit limit : limits) {
+            earliest = limit.isOver.get() ? earliest : Math.min(earliest, limit.releaseBy);
+        }
+        return earliest;
+    }
+
+    /** It has no reference to its hold, which endless chains of work would retain. */
+    private static final class Limit {
+        final long deadline;
+        final long releaseBy;
+        final AtomicBoolean isOver;
+
+        Limit(long deadline, long releaseBy, AtomicBoolean isOver) {
+            this.deadline = deadline;
+            this.releaseBy = releaseBy;
+            this.isOver = isOver;
+        }
+    }
+}
