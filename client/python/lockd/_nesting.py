@@ -51,8 +51,10 @@ class Site:
         frame: FrameType | None = sys._getframe()
         while frame and not self._is_frame(frame):
             frame = frame.f_back
-        # A frame that is at the same call again is the loop of a pool, and has no with statement.
-        return frame is not None and frame.f_lasti != self._instruction
+        if frame is None:
+            return False
+        # A frame that is at the same call again is a pool's loop, unless it fills an ExitStack.
+        return frame.f_lasti != self._instruction or not _ENTERING.isdisjoint(frame.f_code.co_names)
 
     def _is_frame(self, frame: FrameType) -> bool:
         return frame is self._frame

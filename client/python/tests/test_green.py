@@ -51,10 +51,12 @@ class GreenExitTest(test_exit.ProgramTest):
                 self.assert_freed_at_death(PROGRAM, before_import=patch)
 
     def test_interrupted_client_keeps_the_lock_of_the_main_greenlet(self) -> None:
-        self.assert_freed_at_death(MAIN_GREENLET_PROGRAM, before_import=PATCHES["gevent"])
+        self.assert_freed_at_death(MAIN_GREENLET_PROGRAM, before_import=PATCHES["gevent"], closes_with_handle=True)
 
     def test_interrupted_client_keeps_the_locks_of_greenlets(self) -> None:
-        self.assert_freed_at_death(PROGRAM + "with client: sys.exit()", before_import=PATCHES["gevent"])
+        self.assert_freed_at_death(
+            PROGRAM + "with client: sys.exit()", before_import=PATCHES["gevent"], closes_with_handle=True
+        )
 
     def test_blocked_log_handler_neither_prevents_the_exit_nor_keeps_a_lock(self) -> None:
         for library, patch in PATCHES.items():

@@ -168,6 +168,12 @@ class AsyncTest(ClientTest, unittest.IsolatedAsyncioTestCase):
             await asyncio.gather(self.request(reentrant=True, parent=lock))
         self.assertEqual(count_waiters(self.name), 0)
 
+    async def test_loop_that_fills_an_exit_stack_nests_its_blocks(self) -> None:
+        with self.assertRaises(lockd.Deadlock):
+            async with contextlib.AsyncExitStack() as stack:
+                for _ in range(2):
+                    await stack.enter_async_context(self.locks.lock(self.name, wait=1))
+
     async def test_campaign_loop_encloses_its_body(self) -> None:
         async for _ in self.locks.campaign(self.name):
             with self.assertRaises(lockd.Deadlock):
