@@ -122,6 +122,61 @@ func (d *directory) open(ctx context.Context, endpoint string, mayReplace bool, 
 	return d.openFirst(ctx, endpoint, addresses, mayReplace, onDialed)
 }
 
+// openFirst is like open, for an endpoint with several addresses. It tries the next one when an
+// attempt fails or is slow, and returns the first link. If all fail, it returns the error of an
+// address that has accepted the connection, because that one names the cause.
+func (d *directory) openFirst(
+	ctx context.Context,
+	endpoint string,
+	addresses []string,
+	mayReplace bool,
+	onDialed func(),
+) (*link, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	updates := make(chan attemptUpdate)
+	start := func(cand *candidate) {
+		d.startAttempt(ctx, cand, updates, func(onDialed func()) (*link, error) {
+			return d.openAddress(ctx, endpoint, cand.address, mayReplace, onDialed)
+		})
+	}
+	var dialErr, handshakeErr error
+	hasDialed := make(map[*candidate]bool)
+	next := time.NewTimer(0)
+	defer next.Stop()
+	for started, failed := 0, 0; failed < len(addresses); {
+		select {
+		case <-next.C:
+			if started < len(addresses) {
+				start(&candidate{address: addresses[started]})
+				started++
+				next.Reset(dialHedgeDelay)
+			}
+		case update := <-updates:
+			switch {
+			case update.dialed:
+				hasDialed[update.candidate] = true
+				next.Reset(handshakeHedgeDelay)
+				if onDialed != nil {
+					onDialed()
+				}
+				continue
+			case update.err == nil:
+				return update.link, nil
+			case hasDialed[update.candidate]:
+				handshakeErr = firstError(handshakeErr, update.err)
+			default:
+				dialErr = firstError(dialErr, update.err)
+			}
+			failed++
+			next.Reset(0)
+		case <-ctx.Done():
+			return nil, fmt.Errorf("connect to %s: %w", endpoint, context.Cause(ctx))
+		}
+	}
+	return nil, firstError(handshakeErr, dialErr)
+}
+
 // openAddress is like open, for one of the endpoint's addresses.
 func (d *directory) openAddress(
 	ctx context.Context,

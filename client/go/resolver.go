@@ -38,13 +38,13 @@ func (r *resolver) resolve(ctx context.Context, endpoint string) ([]string, erro
 		return []string{endpoint}, nil // the dial reports a malformed address
 	}
 	done, hasEarlier := r.startLookup(host)
-	var patience <-chan time.Time
+	var useEarlier <-chan time.Time
 	if hasEarlier {
-		patience = time.After(dialHedgeDelay)
+		useEarlier = time.After(dialHedgeDelay)
 	}
 	select {
 	case <-done:
-	case <-patience:
+	case <-useEarlier:
 	case <-ctx.Done():
 		return nil, fmt.Errorf("lookup %s: %w", host, context.Cause(ctx))
 	}
@@ -109,59 +109,4 @@ func (r *resolver) finishLookup(entry *hostEntry, addresses []string, err error)
 	entry.err, entry.pending = err, nil
 	r.mu.Unlock()
 	close(done)
-}
-
-// openFirst is like open, for an endpoint with several addresses. It tries the next one when an
-// attempt fails or is slow, and returns the first link. If all fail, it returns the error of an
-// address that has accepted the connection, because that one names the cause.
-func (d *directory) openFirst(
-	ctx context.Context,
-	endpoint string,
-	addresses []string,
-	mayReplace bool,
-	onDialed func(),
-) (*link, error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	updates := make(chan attemptUpdate)
-	start := func(cand *candidate) {
-		d.startAttempt(ctx, cand, updates, func(onDialed func()) (*link, error) {
-			return d.openAddress(ctx, endpoint, cand.address, mayReplace, onDialed)
-		})
-	}
-	var dialErr, handshakeErr error
-	hasDialed := make(map[*candidate]bool)
-	next := time.NewTimer(0)
-	defer next.Stop()
-	for started, failed := 0, 0; failed < len(addresses); {
-		select {
-		case <-next.C:
-			if started < len(addresses) {
-				start(&candidate{address: addresses[started]})
-				started++
-				next.Reset(dialHedgeDelay)
-			}
-		case update := <-updates:
-			switch {
-			case update.dialed:
-				hasDialed[update.candidate] = true
-				next.Reset(handshakeHedgeDelay)
-				if onDialed != nil {
-					onDialed()
-				}
-				continue
-			case update.err == nil:
-				return update.link, nil
-			case hasDialed[update.candidate]:
-				handshakeErr = firstError(handshakeErr, update.err)
-			default:
-				dialErr = firstError(dialErr, update.err)
-			}
-			failed++
-			next.Reset(0)
-		case <-ctx.Done():
-			return nil, fmt.Errorf("connect to %s: %w", endpoint, context.Cause(ctx))
-		}
-	}
-	return nil, firstError(handshakeErr, dialErr)
 }

@@ -24,24 +24,10 @@ func (fx *fixture) connectPatiently() *driver {
 	return d
 }
 
-// delayAll holds back the messages of the given types at a new gate.
-func (d *driver) delayAll(types ...wire.Type) *gate {
-	g := &gate{}
-	d.proxy.setFilter(func(c *proxyConn, m wire.Message) wire.Message {
-		for _, typ := range types {
-			if m.Type() == typ {
-				return g.delay(c, m)
-			}
-		}
-		return m
-	})
-	return g
-}
-
 // deadlineEndsNestedWork stalls all releases, as an outage does.
 func deadlineEndsNestedWork(fx *fixture) {
 	d := fx.connectPatiently()
-	releases := d.delayAll(wire.TypeRelease)
+	releases := d.proxy.delayAll(wire.TypeRelease)
 	names := []string{"outer", "middle", "inner"}
 	entered := d.enter(work(names...))
 	checkEqual(fx, "the work sees the deadline", entered.Deadline, true)
@@ -65,7 +51,7 @@ func deadlineEndsNestedWait(fx *fixture) {
 // unansweredRequestIsNotBusy stalls the requests for a free lock, and their cancellations.
 func unansweredRequestIsNotBusy(fx *fixture) {
 	d := fx.connectPatiently()
-	requests := d.delayAll(wire.TypeAcquire, wire.TypeCancel)
+	requests := d.proxy.delayAll(wire.TypeAcquire, wire.TypeCancel)
 	resp := d.next(d.send(work("a")), "")
 	checkEqual(fx, "error and class", resp.Error+" "+resp.Kind, "deadline unavailable")
 	requests.open()

@@ -73,13 +73,7 @@ func unconfirmedReleaseIsNoFailure(fx *fixture) {
 	connect.TimeoutMillis = shortTTL.Milliseconds()
 	d.call(connect)
 	block := d.enter(with("a"))
-	var releases gate
-	d.proxy.setFilter(func(c *proxyConn, m wire.Message) wire.Message {
-		if m.Type() == wire.TypeRelease {
-			return releases.delay(c, m)
-		}
-		return m
-	})
+	releases := d.proxy.delayAll(wire.TypeRelease)
 	checkEqual(fx, "error of the block", d.finish(block), "")
 	d.awaitWarning("release")
 	releases.open()

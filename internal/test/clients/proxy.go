@@ -211,6 +211,18 @@ func (g *gate) open() {
 	}
 }
 
+// delayAll holds back the messages of the given types at a new gate.
+func (p *proxy) delayAll(types ...wire.Type) *gate {
+	g := &gate{}
+	p.setFilter(func(c *proxyConn, m wire.Message) wire.Message {
+		if slices.Contains(types, m.Type()) {
+			return g.delay(c, m)
+		}
+		return m
+	})
+	return g
+}
+
 func (p *proxy) setFilter(f filter) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
